@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/fanout"
 )
@@ -189,6 +190,7 @@ func (f *feed) put(t events.Tick) {
 type subscription struct {
 	f                    *feed
 	filter               events.Filter
+	ownStreams           bool            // see Options.OwnStreams
 	maxRecords, maxBytes int             // the limits of one batch
 	begin                events.Position // only records after this position are returned
 	filled               chan struct{}   // capacity 1; signalled when a full batch is available
@@ -256,7 +258,7 @@ func (s *subscription) readAndUnlock(into []events.Record) (batch []events.Recor
 	f.mu.Unlock()
 
 	for _, r := range shared {
-		if r.Pos > s.begin && s.filter.Match(r.Stream, r.Type) {
+		if r.Pos > s.begin && s.filter.Match(r.Stream, r.Type) && (!s.ownStreams || rooms.Owns(r.Stream)) {
 			into = append(into, *r)
 		}
 	}

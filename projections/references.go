@@ -1,6 +1,7 @@
 package projections
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -36,7 +38,8 @@ func (s BlobSet) Has(sum [32]byte) bool {
 }
 
 // References reads the whole log and returns every blob that is still needed: those that a fact or
-// a recorded command refers to, and those that the manifests among them refer to.
+// a recorded command refers to, and those that the manifests among them refer to. It skips
+// the records of other applications.
 //
 // It never misses a reference. Every 32-byte field at any depth counts as one, so fields that are
 // added to the schema later are covered too. As a result, the set also contains values that are not
@@ -51,6 +54,9 @@ func References(ctx context.Context, log events.Log, blobs BlobReader) (BlobSet,
 		if err != nil {
 			return nil, fmt.Errorf("collect blob references: %w", err)
 		}
+		if !rooms.Owns(r.Stream) && !hasEnvelope(r) {
+			continue
+		}
 		if err := c.record(r); err != nil {
 			return nil, fmt.Errorf("collect blob references: %s/%d: %w", r.Stream, r.Rev, err)
 		}
@@ -61,6 +67,17 @@ func References(ctx context.Context, log events.Log, blobs BlobReader) (BlobSet,
 		}
 	}
 	return c.names, nil
+}
+
+// hasEnvelope reports whether Shardy encoded r. A newer release may have streams whose names this
+// one takes for foreign, and their blobs must not be removed.
+func hasEnvelope(r events.Record) bool {
+	e, err := events.DecodeEnvelope(r)
+	if err != nil || len(e.Digest) == 0 {
+		return false
+	}
+	sum := events.Digest(r.Data)
+	return bytes.Equal(e.Digest, sum[:])
 }
 
 // refCollector collects blob hashes from messages. It is not safe for concurrent use.

@@ -278,13 +278,35 @@ func TestReferencesFailsOnUnreadableRecords(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			l := memlog.New()
-			if _, err := l.Append(t.Context(), "s", events.Any, events.Draft{ID: events.NewCommandID([]byte(name)).Event(0), Type: c.kind, Data: c.data}); err != nil {
+			if _, err := l.Append(t.Context(), "shard-1", events.Any, events.Draft{ID: events.NewCommandID([]byte(name)).Event(0), Type: c.kind, Data: c.data}); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := References(t.Context(), l, noBlobs{blobs.ErrNotFound}); !errors.Is(err, c.want) {
 				t.Errorf("got %v", err)
 			}
 		})
+	}
+}
+
+func TestReferencesSkipsForeignRecordsButNotUnknownEntityTypes(t *testing.T) {
+	l := memlog.New()
+	drafts, err := events.Encode(events.Origin{ID: events.NewCommandID([]byte("a")), Command: &eventv1.Command{}}, []events.Fact{&eventv1.ShardTaken{}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	drafts[0].Type = "GadgetMade"
+	foreign := events.Draft{ID: events.ID{1}, Type: "JobSubmitted", JSON: true, Data: []byte("{}")}
+	for _, c := range []struct {
+		stream string
+		draft  events.Draft
+		want   error
+	}{{"job-42", foreign, nil}, {"gadget-1", drafts[0], ErrForeign}} {
+		if _, err := l.Append(t.Context(), c.stream, events.Any, c.draft); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := References(t.Context(), l, noBlobs{blobs.ErrNotFound}); !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", c.stream, err, c.want)
+		}
 	}
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
@@ -119,6 +120,9 @@ func (r *projectionRun) startTail(ctx context.Context, stop context.CancelCauseF
 	b = newBuffer(r.opts.MaxBatch, r.opts.MaxBatchBytes, at)
 	wg.Go(func() {
 		for tick, err := range r.log.Tail(ctx, at, r.p.Filter()) {
+			if tick.Event != nil && r.opts.OwnStreams && !rooms.Owns(tick.Event.Stream) {
+				tick.Event = nil
+			}
 			if err == nil {
 				err = b.put(ctx, tick)
 			}

@@ -53,6 +53,10 @@ type Batch struct {
 // Batcher is implemented by a projection that chooses its own batch size.
 type Batcher interface{ Batch() Batch }
 
+// ForeignReader is implemented by a projection that may receive the records of other applications
+// despite [Options.OwnStreams].
+type ForeignReader interface{ ReadsForeign() bool }
+
 // Lazy is implemented by a projection that accumulates records in memory before it writes. This
 // suits a projection that writes less per record when batches are large, and whose accumulated
 // state is smaller than the records. The runner passes several batches to Fold and then calls Apply
@@ -103,12 +107,18 @@ type Options struct {
 	MinBackoff, MaxBackoff time.Duration
 	// Logger receives failures. Default: slog.Default().
 	Logger *slog.Logger
+	// OwnStreams withholds the records of other applications from the projections, even if their
+	// types are named like facts.
+	OwnStreams bool
 
 	minCoalesce, maxCoalesce time.Duration // set from the projection's Batch method
 }
 
-// forProjection returns the options with the batch preferences of p applied.
+// forProjection returns the options with the preferences of p applied.
 func (o Options) forProjection(p Projection) Options {
+	if f, ok := p.(ForeignReader); ok && f.ReadsForeign() {
+		o.OwnStreams = false
+	}
 	if l, ok := p.(Batcher); ok {
 		b := l.Batch()
 		if b.Records > 0 {

@@ -132,6 +132,29 @@ func waitFor(t *testing.T, r *Runner, name string, pos events.Position) {
 	}
 }
 
+type foreignRecorder struct{ *recorder }
+
+func (foreignRecorder) ReadsForeign() bool { return true }
+
+// The first round is read from each projection's own tail, and the later ones from the shared feed.
+func TestOwnStreamsWithholdsForeignRecords(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := memlog.New()
+		own, all := &recorder{name: "own"}, &recorder{name: "all"}
+		appendN(t, l, "job-42", 1)
+		r := start(t, l, Options{OwnStreams: true}, own, foreignRecorder{all})
+		for round := 1; round <= 3; round++ {
+			appendN(t, l, "shard-1", 1)
+			_, last := appendN(t, l, "job-42", 1)
+			waitFor(t, r, "own", last)
+			waitFor(t, r, "all", last)
+			if len(own.entries()) != round || len(all.entries()) != 2*round+1 {
+				t.Fatalf("got %v and %v", own.entries(), all.entries())
+			}
+		}
+	})
+}
+
 func TestRunnerFollowsTheLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := memlog.New()

@@ -67,6 +67,7 @@ func (r *switchingSource) toFeed(upTo events.Position) {
 	}
 	if r.sub == nil {
 		r.sub = r.run.feed.subscribe(upTo, r.run.p.Filter(), r.run.opts.MaxBatch, r.run.opts.MaxBatchBytes)
+		r.sub.ownStreams = r.run.opts.OwnStreams
 	}
 	if r.sub.begin <= upTo {
 		r.endTail()

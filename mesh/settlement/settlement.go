@@ -184,7 +184,9 @@ func (m logMark) check(ctx context.Context, log Log) error {
 		if r.Pos == m.last && r.ID == m.id {
 			return nil
 		}
-		break
+		if r.Pos >= m.last { // Earlier records are those of other applications, which were skipped.
+			break
+		}
 	}
 	return fmt.Errorf("%w: the log does not contain the last record that it processed", ErrForeign)
 }

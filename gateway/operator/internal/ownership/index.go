@@ -14,6 +14,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -82,7 +83,7 @@ func (x *index) catchUp(ctx context.Context) error {
 	if x.position >= head {
 		return nil
 	}
-	for record, err := range x.log.ReadAll(ctx, x.position, indexed) {
+	for record, err := range projections.OwnRecords(x.log.ReadAll(ctx, x.position, indexed)) {
 		if err != nil {
 			return err
 		}
