@@ -3,7 +3,8 @@
 // verify with only the server's public key.
 //
 // As long as the tree's directory is preserved, two different roots are never signed for the same
-// size, and nothing is signed over a history that contradicts a stored checkpoint. [Verify] detects
+// size, and nothing is signed over a history that contradicts a stored checkpoint.
+// [Tree.HoldPublished] extends that to a checkpoint that was stored elsewhere. [Verify] detects
 // any record that was changed, moved, inserted or removed after a checkpoint covered it, and
 // identifies the record as precisely as the hash tiles allow.
 //
@@ -15,7 +16,8 @@
 //
 // # Leaves
 //
-// Every record whose type does not begin with "$" is a leaf. Leaves are in log order and numbered
+// Every record whose type does not begin with "$" is a leaf, unless [Options.OwnStreams] leaves it
+// out because it is foreign: another application wrote it. Leaves are in log order and numbered
 // from 0. Types that begin with "$" are internal to the store (stream metadata, links, statistics)
 // and differ between stores. Deleting a stream hides its records from readers of that stream but
 // does not remove them from the log, so their leaves remain. A log that was scavenged or truncated
@@ -42,4 +44,14 @@
 // "shardy/" followed by the first 8 bytes of that key in hexadecimal. Hash tiles follow
 // c2sp.org/tlog-tiles, with a height of 8; there are no entry bundles. A proof file is a
 // c2sp.org/tlog-proof whose extra data is the leaf.
+//
+// # The second origin
+//
+// Releases before rules version 4 made leaves of foreign records too. Where such a release may have
+// read a foreign record, it has signed other roots for the same sizes, so the tree signs under a
+// second origin, which ends in "/2". That is the case if a foreign record precedes a record of the
+// earlier rules, or directly follows one. Every member derives this from the log before it signs
+// the next leaf, and records it in the stream "deployment-origin", which survives a scavenge. The
+// leaves are the same under both origins. A stored tree with foreign leaves is kept for Verify, and
+// a new one is built beside it.
 package transparency

@@ -1,6 +1,7 @@
 package transparency
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,7 +70,7 @@ func (t *Tree) signingError() error {
 	if t.stopped == nil && t.ahead != nil {
 		return fmt.Errorf("%w: it has %d records, but %d were signed", ErrAhead, t.live.size, t.ahead.Size)
 	}
-	return t.stopped
+	return cmp.Or(t.stopped, t.shortError())
 }
 
 func externalMismatch(size int64) error {

@@ -20,11 +20,14 @@ import (
 //	positions      log position of the last record of each full level 0 tile; 8 bytes each, big-endian
 //	edge           the tree's size and its partial tiles
 //	checkpoints    the signed checkpoints
+//	scope          states that the tree has no foreign leaves
+//	2/             the same files for the successor of a tree that has foreign leaves
 //	lock           locked by the writing process
 const (
 	edgeFile        = "edge"
 	positionsFile   = "positions"
 	checkpointsFile = "checkpoints"
+	scopeFile       = "scope"
 )
 
 // ErrLocked is returned when another process has the directory open for writing.
@@ -76,6 +79,13 @@ func decodeEdge(b []byte) (*edge, events.Position, error) {
 		return nil, 0, fmt.Errorf("%w: %s: trailing data", ErrDamaged, edgeFile)
 	}
 	return e, at, nil
+}
+
+func encodePositions(positions []events.Position) (b []byte) {
+	for _, p := range positions {
+		b = binary.BigEndian.AppendUint64(b, uint64(p))
+	}
+	return b
 }
 
 // decodePositions decodes the given number of entries from the start of the positions file.

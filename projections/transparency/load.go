@@ -14,6 +14,9 @@ import (
 
 // load reads the stored tree and compares it with the log.
 func (t *Tree) load(ctx context.Context) error {
+	if err := t.loadScope(ctx); err != nil {
+		return err
+	}
 	var server ed25519.PublicKey
 	if t.key != nil {
 		server = t.key.Public().(ed25519.PublicKey)
@@ -32,6 +35,15 @@ func (t *Tree) load(ctx context.Context) error {
 	}
 	if err == nil {
 		err = t.restore(ctx, s)
+	}
+	if errors.Is(err, errMismatch) && t.stopped == nil && s.edge.size >= t.signedSize() {
+		found, rerr := t.relocate(ctx, s)
+		if rerr != nil {
+			return rerr
+		}
+		if found {
+			err = t.restore(ctx, s)
+		}
 	}
 	if err == nil || t.stopped != nil {
 		return nil
@@ -89,35 +101,83 @@ func (t *Tree) restore(ctx context.Context, s *storedTree) error {
 		t.checked = n
 		t.publish(last, e)
 	}
-	return t.verifyLastTile(ctx, s)
+	r, err := t.lastLeaf(ctx, t.log, s)
+	if err != nil {
+		return err
+	}
+	// The tree resumes after its last leaf, because s.at may be a position in another copy of the log.
+	t.at, t.writtenAt, t.watch.earlier = r.Pos, r.Pos, t.watch.isEarlier(&r)
+	return nil
 }
 
-// verifyLastTile compares the leaves of the last tile with the log.
-func (t *Tree) verifyLastTile(ctx context.Context, s *storedTree) error {
+// lastLeaf compares the leaves of the last tile of s with the log, and returns the record of the
+// last one. It starts one tile earlier, so that it also checks a stored position.
+func (t *Tree) lastLeaf(ctx context.Context, log Log, s *storedTree) (events.Record, error) {
 	size := s.edge.size
 	if size == 0 {
-		return nil
+		return events.Record{}, nil
 	}
 	first := (size - 1) &^ (tileWidth - 1)
 	want, err := t.tilesOf(ctx, s, false).tile(0, first>>tileHeight)
 	if err != nil {
-		return asMismatch(err)
+		return events.Record{}, asMismatch(err)
 	}
-	i := 0
-	var buf []byte
-	var h tlog.Hash
-	for r, err := range t.log.ReadAll(ctx, positionBefore(s.positions, first), events.Filter{}) {
-		if err != nil {
-			return fmt.Errorf("read the log: %w", err)
+	i := max(0, first-tileWidth)
+	after := positionBefore(s.positions, i)
+	for r, err := range log.ReadAll(ctx, after, events.Filter{}) {
+		switch {
+		case err != nil && after > 0 && !errors.Is(err, events.ErrUnavailable) && ctx.Err() == nil:
+			// A server may refuse a position of another copy of the log.
+			return r, fmt.Errorf("%w: read after position %d: %w", errMismatch, after, err)
+		case err != nil:
+			return r, fmt.Errorf("read the log: %w", err)
+		case i >= first && LeafHash(r) != want[i-first]:
+			return r, fmt.Errorf("%w: leaf %d differs from %s", errMismatch, i, recordName(&r))
+		case (i+1)%tileWidth == 0 && r.Pos != s.positions[i>>tileHeight]:
+			return r, fmt.Errorf("%w: leaf %d has moved to position %d", errMismatch, i, r.Pos)
 		}
-		if h, buf = hashLeaf(buf, &r); h != want[i] {
-			return fmt.Errorf("%w: leaf %d differs from %s", errMismatch, first+int64(i), recordName(&r))
-		}
-		if i++; i == len(want) {
-			return nil
+		if i++; i == size {
+			return r, nil
 		}
 	}
-	return fmt.Errorf("%w: the log has %d records, but the tree has %d leaves", errMismatch, first+int64(i), size)
+	return events.Record{}, fmt.Errorf("%w: the log has %d records, but the tree has %d leaves", errMismatch, i, size)
+}
+
+// relocate finds the leaves of s by counting from the start of the log, and gives s their
+// positions, which differ in a copy of the log. It reports false, and changes nothing, unless the
+// records reproduce the root of s.
+func (t *Tree) relocate(ctx context.Context, s *storedTree) (bool, error) {
+	var e edge
+	var positions []events.Position
+	var at events.Position
+	err := scan(ctx, t.log, 0, 0, func(records []events.Record, hashes []tlog.Hash) error {
+		for i, h := range hashes {
+			if e.size == s.edge.size {
+				return errStopScan
+			}
+			e.add(h, nil)
+			if at = records[i].Pos; e.size%tileWidth == 0 {
+				positions = append(positions, at)
+			}
+		}
+		return nil
+	})
+	if err != nil && !errors.Is(err, errStopScan) && !errors.Is(err, events.ErrCorrupt) {
+		return false, fmt.Errorf("read the log: %w", err)
+	}
+	if e.size != s.edge.size || e.root() != s.edge.root() {
+		return false, nil
+	}
+	s.positions, s.at = positions, at
+	if t.key == nil {
+		return true, nil
+	}
+	t.opts.Logger.Info("found the leaves of the Merkle tree at other positions of the log", "leaves", e.size)
+	// After a crash between these writes, the next start relocates or rebuilds the tree.
+	if err := t.dir.replace(positionsFile, encodePositions(positions)); err != nil {
+		return false, err
+	}
+	return true, t.dir.replace(edgeFile, encodeEdge(s.edge, at))
 }
 
 // findContradiction reads the whole log and compares it with the checkpoints, without writing

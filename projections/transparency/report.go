@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections"
 )
 
 // Kind classifies a finding.
@@ -21,6 +22,7 @@ const (
 	Tile       Kind = "tile"       // a tree file is damaged, which does not imply a changed log
 	Signature  Kind = "signature"  // a stored checkpoint is malformed or signed by another key
 	Outside    Kind = "outside"    // an external checkpoint contradicts the log
+	Scavenged  Kind = "scavenged"  // a checkpoint of an earlier release covers foreign records that appear to be gone
 )
 
 // A Finding is one inconsistency between the log, the tiles and the checkpoints. Stream, Revision,
@@ -67,6 +69,9 @@ type Report struct {
 	Found       []Finding  `json:"found"`    // the first MaxFound findings, in log order
 	Seconds     float64    `json:"seconds"`
 	EventsPerS  float64    `json:"events_per_s"`
+
+	Foreign   projections.Foreign   `json:"foreign"`   // records that were skipped
+	Retention projections.Retention `json:"retention"` // warnings, which are not findings
 }
 
 // Clean reports whether the log, the tiles and the checkpoints all agree.

@@ -16,6 +16,9 @@ import (
 func (t *Tree) Latest() ([]byte, error) {
 	h, err := t.published()
 	if err != nil {
+		if reason := t.Err(); reason != nil {
+			err = fmt.Errorf("%w: %v", err, reason)
+		}
 		return nil, err
 	}
 	return slices.Clone(h.kept.Signed), nil

@@ -1,7 +1,6 @@
 package transparency
 
 import (
-	"encoding/binary"
 	"fmt"
 	"time"
 )
@@ -51,6 +50,9 @@ func (t *Tree) flushAndSign() error {
 	if err := t.write(); err != nil {
 		return err
 	}
+	if err := t.writeScope(); err != nil {
+		return err
+	}
 	if t.unpublished != nil {
 		t.publish(t.kept[len(t.kept)-1], t.unpublished)
 		t.unpublished = nil
@@ -76,11 +78,7 @@ func (t *Tree) write() error {
 		return fmt.Errorf("write tiles: %w", err)
 	}
 	if first := t.written >> tileHeight; int64(len(t.positions)) > first {
-		var b []byte
-		for _, p := range t.positions[first:] {
-			b = binary.BigEndian.AppendUint64(b, uint64(p))
-		}
-		if err := t.dir.extend(positionsFile, 8*first, b); err != nil {
+		if err := t.dir.extend(positionsFile, 8*first, encodePositions(t.positions[first:])); err != nil {
 			return fmt.Errorf("write positions: %w", err)
 		}
 	}
@@ -97,10 +95,10 @@ func (t *Tree) write() error {
 // it is published. After a crash between those two steps, the next start publishes it, so a
 // different root can never be signed for the same size.
 func (t *Tree) sign() error {
-	if t.ahead != nil || t.checked < len(t.kept) || t.written <= t.signedSize() || t.written != t.live.size {
+	if t.ahead != nil || t.checked < len(t.kept) || t.written <= t.signedSize() || t.written < t.heldSize() || t.written != t.live.size {
 		return nil
 	}
-	c := Checkpoint{Origin: t.opts.Origin, Size: t.live.size, Root: t.live.root()}
+	c := Checkpoint{Origin: t.origin(), Size: t.live.size, Root: t.live.root()}
 	signed, err := SignCheckpoint(c, t.key)
 	if err != nil {
 		return err

@@ -29,6 +29,10 @@ type Options struct {
 	MaxPending int64
 	// Origin is the log's name in its checkpoints. The default is the key's [Origin].
 	Origin string
+	// OwnStreams leaves the records of other applications out of the tree, as an orchestrator does.
+	// Unless the tree is read-only, the log must be an events.Log, because a change of the origin is
+	// recorded in it.
+	OwnStreams bool
 	// Logger receives reports of damaged files and of a log that contradicts a checkpoint. The
 	// default is slog.Default().
 	Logger *slog.Logger
@@ -73,28 +77,34 @@ type head struct {
 // Apply adds records in memory. A background goroutine, which Close stops, writes them to storage
 // and signs checkpoints.
 type Tree struct {
-	log   Log
+	whole Log
+	log   Log                // the records of whole that are leaves
 	key   ed25519.PrivateKey // nil if read-only
 	opts  Options
 	dir   storage
 	cache *tileCache
 	head  atomic.Pointer[head] // nil until a checkpoint is published
 
-	mu          sync.Mutex        // guards the fields below; held while writing to dir
-	live        *edge             // the in-memory tree of all applied records
-	at          events.Position   // log position applied so far
-	positions   []events.Position // position of the last record of each full level 0 tile; append-only
-	tiles       []file            // full tiles not yet written
-	written     int64             // number of leaves that are durable, which is the size in the edge file
-	writtenAt   events.Position
-	kept        []Kept
-	keptBytes   int64       // length of the valid prefix of the checkpoints file
-	checked     int         // number of stored checkpoints (entries of kept) whose root live has reproduced
-	unpublished *edge       // after a rebuild, the tree at the latest stored checkpoint; nil once it is published again
-	ahead       *Checkpoint // external checkpoint not yet reached; blocks signing
-	dueSince    time.Time   // when the oldest unwritten or unsigned change was applied; zero if none
-	stopped     error       // if set, nothing more is applied or signed
-	closed      bool
+	mu            sync.Mutex        // guards the fields below; held while writing to dir
+	live          *edge             // the in-memory tree of all applied records
+	at            events.Position   // log position applied so far
+	positions     []events.Position // position of the last record of each full level 0 tile; append-only
+	tiles         []file            // full tiles not yet written
+	written       int64             // number of leaves that are durable, which is the size in the edge file
+	writtenAt     events.Position
+	kept          []Kept
+	keptBytes     int64           // length of the valid prefix of the checkpoints file
+	checked       int             // number of stored checkpoints (entries of kept) whose root live has reproduced
+	unpublished   *edge           // after a rebuild, the tree at the latest stored checkpoint; nil once it is published again
+	ahead         *Checkpoint     // external checkpoint not yet reached; blocks signing
+	held          []Checkpoint    // published checkpoints; see HoldPublished
+	heldUntil     events.Position // the head of the log after they were published
+	reportedShort bool
+	watch         originWatch
+	scope         string    // content of the scope file
+	dueSince      time.Time // when the oldest unwritten or unsigned change was applied; zero if none
+	stopped       error     // if set, nothing more is applied or signed
+	closed        bool
 
 	repairMu  sync.Mutex // guards dirClosed; held while a tile is replaced
 	dirClosed bool       // set by Close
@@ -105,8 +115,9 @@ type Tree struct {
 }
 
 var (
-	_ projections.Projection = (*Tree)(nil)
-	_ projections.Batcher    = (*Tree)(nil)
+	_ projections.Projection    = (*Tree)(nil)
+	_ projections.Batcher       = (*Tree)(nil)
+	_ projections.ForeignReader = (*Tree)(nil)
 )
 
 // Open opens the tree in dir, creating it if necessary. If dir is empty, the tree is kept in
@@ -121,7 +132,7 @@ func Open(ctx context.Context, dir string, log Log, key ed25519.PrivateKey, opts
 		return nil, checkpoint.ErrKey
 	}
 	t := &Tree{
-		log: log, key: key, opts: opts.withDefaults(), cache: newTileCache(), live: new(edge), dir: opts.storage,
+		whole: log, log: log, key: key, opts: opts.withDefaults(), cache: newTileCache(), live: new(edge), dir: opts.storage,
 		wake: make(chan struct{}, 1), quit: make(chan struct{}), ended: make(chan struct{}),
 	}
 	if t.opts.Origin == "" && key != nil {
@@ -152,7 +163,10 @@ func Open(ctx context.Context, dir string, log Log, key ed25519.PrivateKey, opts
 // Name returns "transparency".
 func (t *Tree) Name() string { return "transparency" }
 
-// Filter matches every record that is a leaf, which is all but those whose type begins with "$".
+// ReadsForeign returns true, because the origin depends on whether the log has foreign records.
+func (t *Tree) ReadsForeign() bool { return true }
+
+// Filter matches all records but those whose type begins with "$".
 func (t *Tree) Filter() events.Filter { return events.Filter{} }
 
 // Batch limits the projection to about two batches per second, because checkpoints are signed only
@@ -185,11 +199,15 @@ func (t *Tree) stop(err error) {
 }
 
 // Apply adds a batch of records to the tree.
-func (t *Tree) Apply(_ context.Context, batch []events.Record, upTo events.Position) error {
-	hashes := make([]tlog.Hash, len(batch))
+func (t *Tree) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
+	leaves, watch, err := t.selectLeaves(ctx, batch)
+	if err != nil {
+		return fmt.Errorf("tree: %w", err)
+	}
+	hashes := make([]tlog.Hash, len(leaves))
 	var buf []byte
-	for i := range batch {
-		hashes[i], buf = hashLeaf(buf, &batch[i])
+	for i, r := range leaves {
+		hashes[i], buf = hashLeaf(buf, r)
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -200,19 +218,20 @@ func (t *Tree) Apply(_ context.Context, batch []events.Record, upTo events.Posit
 		return events.ErrClosed
 	case t.stopped != nil:
 		return t.stopped
-	case t.live.size-t.written+int64(len(batch)) > t.opts.MaxPending:
+	case t.live.size-t.written+int64(len(leaves)) > t.opts.MaxPending:
 		if err := t.write(); err != nil {
 			return fmt.Errorf("tree: %w", err)
 		}
 	}
-	for i := range batch {
-		t.add(hashes[i], batch[i].Pos)
+	for i, r := range leaves {
+		t.add(hashes[i], r.Pos)
 		if err := t.checkLive(); err != nil {
 			t.stop(err)
 			return err
 		}
 	}
-	t.at = upTo
+	t.at, t.watch = upTo, watch
+	t.reportShort()
 	if t.dueSince.IsZero() && (t.live.size > t.signedSize() || t.at != t.writtenAt) {
 		t.dueSince = time.Now()
 		t.signal()
@@ -248,6 +267,14 @@ func (t *Tree) checkLive() error {
 			return externalMismatch(a.Size)
 		}
 		t.ahead = nil
+	}
+	for _, c := range t.held {
+		if c.Size != t.live.size {
+			continue
+		}
+		if err := comparePublished(c, t.live.root()); err != nil {
+			return err
+		}
 	}
 	if t.checked == len(t.kept) || t.kept[t.checked].Checkpoint.Size != t.live.size {
 		return nil
@@ -304,6 +331,7 @@ func (t *Tree) Reset(ctx context.Context) error {
 func (t *Tree) resetLive() {
 	t.live, t.at, t.positions, t.tiles, t.written, t.writtenAt, t.checked = new(edge), 0, nil, nil, 0, 0, 0
 	t.dueSince, t.unpublished = time.Time{}, nil
+	t.watch.foreignAt, t.watch.earlier = 0, false
 	t.cache.Purge()
 }
 
@@ -344,8 +372,17 @@ func (t *Tree) Close() error {
 func (t *Tree) catchUp() {
 	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout)
 	defer cancel()
-	err := scan(ctx, t.log, t.at, 0, func(records []events.Record, hashes []tlog.Hash) error {
+	err := scan(ctx, t.whole, t.at, 0, func(records []events.Record, hashes []tlog.Hash) error {
 		for i := range records {
+			watch := t.watch
+			leaf := !t.opts.OwnStreams || watch.observe(&records[i])
+			if watch.changed != t.watch.changed {
+				return errStopScan // The next start changes the origin.
+			}
+			if t.watch = watch; !leaf {
+				t.at = records[i].Pos
+				continue
+			}
 			t.add(hashes[i], records[i].Pos)
 			if err := t.checkLive(); err != nil {
 				t.stop(err)

@@ -23,6 +23,9 @@ type VerifyOptions struct {
 	Workers int
 	// MaxFound is the maximum number of findings to list. The default is 20.
 	MaxFound int
+	// OwnStreams skips and counts the records of other applications, like [Options.OwnStreams]. A
+	// checkpoint of an earlier release, which covers those records too, still matches.
+	OwnStreams bool
 }
 
 const defaultMaxFound = 20
@@ -38,6 +41,9 @@ func Verify(ctx context.Context, log Log, dir string, opts VerifyOptions) (Repor
 			return Report{}, err
 		}
 		tree = d
+	}
+	if opts.OwnStreams {
+		return verifyOwn(ctx, log, tree, opts)
 	}
 	return verify(ctx, log, tree, opts)
 }
@@ -119,7 +125,11 @@ func ReadCheckpoints(dir string, server ed25519.PublicKey) ([]Kept, error) {
 	if err != nil {
 		return nil, err
 	}
-	kept, _, err := readKept(d, server)
+	current, _, err := currentTree(d)
+	if err != nil {
+		return nil, err
+	}
+	kept, _, err := readKept(current, server)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}
