@@ -33,7 +33,7 @@ func verifyEvidence(ctx context.Context, log Log, opts Options, found *findings)
 		verifiers[i] = newEvidenceVerifier(log, opts)
 	}
 	var order findings // discarded; the first pass has reported records that are out of order
-	if err := processInParallel(ctx, log, events.Filter{Types: evidenceTypes}, verifiers, &order); err != nil {
+	if err := processInParallel(ctx, opts.audited(log, nil), events.Filter{Types: evidenceTypes}, verifiers, &order); err != nil {
 		return Evidence{}, err
 	}
 	var sum Evidence

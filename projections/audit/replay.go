@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/history"
 )
 
@@ -32,7 +33,7 @@ type Log interface {
 // Options configures [Replay]. The zero value audits everything except blobs.
 type Options struct {
 	// Rooms returns the entity type and entity ID of a stream. If it is nil, the entity types of
-	// this build are used.
+	// this build are used, and the streams of other applications are skipped and counted.
 	Rooms func(stream string) (entityType actors.Kind, id string, ok bool)
 	// Blobs supplies the content that facts refer to. If it is nil, content is not checked.
 	Blobs Blobs
@@ -50,7 +51,8 @@ type Options struct {
 	// MaxFound is the maximum number of divergences to list. The default is 20.
 	MaxFound int
 
-	draws *drawKeys // collected by the first pass for the second
+	draws       *drawKeys // collected by the first pass for the second
+	everyStream bool      // the caller has set Rooms, so no stream is foreign
 }
 
 const (
@@ -77,6 +79,7 @@ func (o Options) withDefaults() Options {
 // Replay audits a log up to its current end. It returns an error only if the log cannot be read or
 // ctx is done. Divergences are in the report.
 func Replay(ctx context.Context, log Log, opts Options) (Report, error) {
+	opts.everyStream = opts.Rooms != nil
 	opts = opts.withDefaults()
 	found := findings{max: opts.MaxFound}
 	opts.draws = newDrawKeys()
@@ -107,7 +110,8 @@ func replay(ctx context.Context, log Log, opts Options, found *findings) (Report
 	order, whole := findings{max: opts.MaxFound}, findings{max: opts.MaxFound}
 	past := history.New()
 	past.Unfenced = opts.Unfenced
-	all := observedLog{log, func(r *events.Record) {
+	var survey projections.Survey
+	all := observedLog{opts.audited(log, &survey), func(r *events.Record) {
 		opts.draws.observe(r)
 		for _, f := range past.Take(r) {
 			whole.add(r, Kind(f.Rule), "%s", f.Detail)
@@ -118,7 +122,7 @@ func replay(ctx context.Context, log Log, opts Options, found *findings) (Report
 	}
 	found.merge(order)
 	found.merge(whole)
-	r := Report{History: past.Counts()}
+	r := Report{History: past.Counts(), Foreign: survey.Foreign, Retention: survey.Limits()}
 	for _, j := range replayers {
 		r.Streams += j.streams
 		r.Events += j.events
@@ -131,6 +135,27 @@ func replay(ctx context.Context, log Log, opts Options, found *findings) (Report
 		r.EventsPerS = float64(r.Events) / r.Seconds
 	}
 	return r, nil
+}
+
+// audited returns the part of log that Replay examines. The survey may be nil.
+func (o Options) audited(log Log, survey *projections.Survey) Log {
+	if o.everyStream {
+		return log
+	}
+	return ownLog{log, survey}
+}
+
+// ownLog is a Log whose ReadAll omits the records of other applications.
+type ownLog struct {
+	Log
+	survey *projections.Survey // if not nil, it receives every record of the log
+}
+
+func (l ownLog) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
+	if l.survey == nil {
+		return projections.OwnRecords(l.Log.ReadAll(ctx, after, f))
+	}
+	return projections.OwnRecords(l.survey.Read(ctx, l.Log, after, f))
 }
 
 // observedLog is a Log that passes each record of ReadAll to a callback.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/history"
 )
 
@@ -84,6 +85,9 @@ type Report struct {
 	Seconds     float64        `json:"seconds"` // duration of the command replay, without the verification of evidence
 	EventsPerS  float64        `json:"events_per_s"`
 	Found       []Divergence   `json:"found"` // the first MaxFound divergences, in log order
+
+	Foreign   projections.Foreign   `json:"foreign"`   // skipped, and not included in Streams and Events
+	Retention projections.Retention `json:"retention"` // warnings, which are not divergences
 }
 
 // Clean reports whether there are no divergences and every command could be replayed.

@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -60,6 +61,9 @@ type Comparison struct {
 	Events     uint64       `json:"events"` // events read
 	Seconds    float64      `json:"seconds"`
 	EventsPerS float64      `json:"events_per_s"`
+
+	Foreign   projections.Foreign   `json:"foreign"` // skipped, and not included in Events
+	Retention projections.Retention `json:"retention"`
 }
 
 // Truth counts jobs by the source from which their correct result is known.
@@ -142,7 +146,8 @@ func WhatIf(ctx context.Context, log Log, o WhatIfOptions) (Comparison, error) {
 		comparers[i] = newPolicyComparer(log, o, max(1, opts.MaxOpen/opts.Workers))
 	}
 	var order findings // discarded; Replay reports these
-	if err := processInParallel(ctx, log, events.Filter{Streams: []string{jobPrefix}}, comparers, &order); err != nil {
+	var survey projections.Survey
+	if err := processInParallel(ctx, ownLog{log, &survey}, events.Filter{Streams: []string{jobPrefix}}, comparers, &order); err != nil {
 		return Comparison{}, err
 	}
 	sum := comparers[0]
@@ -152,6 +157,7 @@ func WhatIf(ctx context.Context, log Log, o WhatIfOptions) (Comparison, error) {
 		}
 	}
 	c := sum.comparison(o)
+	c.Foreign, c.Retention = survey.Foreign, survey.Limits()
 	c.Seconds = time.Since(begun).Seconds()
 	if c.Seconds > 0 {
 		c.EventsPerS = float64(c.Events) / c.Seconds

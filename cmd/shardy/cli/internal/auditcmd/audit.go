@@ -76,11 +76,15 @@ func showReport(a *core.App, r audit.Report) error {
 	}
 	e, h := r.Evidence, r.History
 	err := a.PrintFields("verdict", verdict, "read", fmt.Sprintf("%d events in %d streams, %d commands", r.Events, r.Streams, r.Commands),
+		"skipped", foreignText(r.Foreign),
 		"speed", fmt.Sprintf("%.0f events/s, %.2f s", r.EventsPerS, r.Seconds),
 		"evidence", fmt.Sprintf("%d signatures, %d unsigned results, %d checksums, %d placements, %d blobs%s",
 			e.Attestations, e.Unattested, e.Checksums, e.Placements, e.Blobs, drawsText(e.Draws)),
 		"history", fmt.Sprintf("%d jobs accepted: %d ended, %d dead letters, %d open; %d shards taken over, %d late writes",
 			h.Jobs, h.Ended, h.Dead, h.Open, h.Takeovers, h.LateWrites))
+	if err == nil {
+		err = a.PrintLines(retentionLines(r.Retention)...)
+	}
 	for _, d := range r.Found {
 		if err == nil {
 			err = a.PrintLine("%s", d)

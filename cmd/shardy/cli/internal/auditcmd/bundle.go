@@ -171,7 +171,7 @@ func treeProver(ctx context.Context, a *core.App, from treeFlags, log *auditLog)
 	if key == nil {
 		return nil, noop, core.Usagef("the orchestrator's public key is unknown: give --key")
 	}
-	tree, err := transparency.Open(ctx, dir, log, nil, transparency.Options{})
+	tree, err := transparency.Open(ctx, dir, log, nil, transparency.Options{OwnStreams: true})
 	if err != nil {
 		return nil, noop, treeError(err)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -88,7 +89,8 @@ func (h *auditLog) jobID(ctx context.Context, text string) (string, error) {
 	return core.CompleteID("job", text, core.IsEntityID, func(string) ([]string, string, error) {
 		var ids []string
 		prefix := actors.JobAddress(strings.ToLower(strings.TrimSpace(text))).Stream()
-		for r, err := range h.ReadAll(ctx, 0, events.Filter{Streams: []string{prefix}, Types: []string{events.TypeOf(&eventv1.JobSubmitted{})}}) {
+		submissions := events.Filter{Streams: []string{prefix}, Types: []string{events.TypeOf(&eventv1.JobSubmitted{})}}
+		for r, err := range projections.OwnRecords(h.ReadAll(ctx, 0, submissions)) {
 			if err != nil {
 				return nil, "", err
 			}

@@ -119,7 +119,7 @@ func auditVerify(a *core.App) *cobra.Command {
 				err = showVerified(a, r)
 			}
 			if err == nil && !r.Clean() {
-				err = core.Exitf(core.ExitFailed, "the log does not match what was signed: %s", phrase.Count(r.Findings, "finding"))
+				err = core.Exitf(core.ExitFailed, "%s: %s", mismatchText(r), phrase.Count(r.Findings, "finding"))
 			}
 			return err
 		}),
@@ -130,7 +130,7 @@ func auditVerify(a *core.App) *cobra.Command {
 }
 
 func verifyLog(ctx context.Context, from treeFlags, outside []string) (r transparency.Report, err error) {
-	opts := transparency.VerifyOptions{}
+	opts := transparency.VerifyOptions{OwnStreams: true}
 	if opts.Key, err = from.publicKey(); err != nil {
 		return r, err
 	}
@@ -180,23 +180,42 @@ func treeError(err error) error {
 	return err
 }
 
+// onlyScavenged reports whether scavenged records of other applications explain all findings.
+func onlyScavenged(r transparency.Report) bool {
+	f, _ := r.First()
+	return r.Findings == 1 && f.Kind == transparency.Scavenged
+}
+
+func mismatchText(r transparency.Report) string {
+	if onlyScavenged(r) {
+		return "checkpoints of an earlier release can no longer be verified"
+	}
+	return "the log does not match what was signed"
+}
+
 func showVerified(a *core.App, r transparency.Report) error {
 	verdict := "clean: the log matches what was signed"
 	if !r.Clean() {
-		verdict = phrase.Count(r.Findings, "finding") + ": the log does not match what was signed"
+		verdict = phrase.Count(r.Findings, "finding") + ": " + mismatchText(r)
 	}
 	err := a.PrintFields("verdict", verdict,
 		"log", fmt.Sprintf("%s, root %s", phrase.Count(r.Events, "event"), r.Root),
+		"skipped", foreignText(r.Foreign),
 		"tree", fmt.Sprintf("%d leaves, signed up to %d; %d of %s match", r.TreeSize, r.Signed, r.Matched, phrase.Count(r.Checkpoints, "checkpoint")),
 		"speed", fmt.Sprintf("%.0f events/s, %.2f s", r.EventsPerS, r.Seconds))
 	for _, o := range r.Outside {
 		result := "matches"
-		if !o.Matches {
+		if !o.Matches && onlyScavenged(r) {
+			result = "cannot be verified"
+		} else if !o.Matches {
 			result = "DOES NOT MATCH"
 		}
 		if err == nil {
 			err = a.PrintFields("external checkpoint", fmt.Sprintf("%s, %d leaves: %s", o.Origin, o.Size, result))
 		}
+	}
+	if err == nil {
+		err = a.PrintLines(retentionLines(r.Retention)...)
 	}
 	for _, f := range r.Found {
 		if err == nil {
@@ -294,7 +313,7 @@ func proveRecord(ctx context.Context, from treeFlags, dir, stream string, rev ui
 		return e, err
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
-	tree, err := transparency.Open(ctx, dir, log, nil, transparency.Options{})
+	tree, err := transparency.Open(ctx, dir, log, nil, transparency.Options{OwnStreams: true})
 	if err != nil {
 		return e, err
 	}
