@@ -23,8 +23,8 @@ var ErrReplaced = errors.New("the server's event log is empty, different or shor
 //
 // A Guard serves one Log and is safe for concurrent use.
 type Guard struct {
-	streams []string
-	at      atomic.Uint64 // the log position of the event in g.newest; written with mu held
+	permanent func(stream, eventType string) bool
+	at        atomic.Uint64 // the log position of the event in g.newest; written with mu held
 
 	mu       sync.Mutex // guards the following fields
 	pinned   events.Bookmark
@@ -34,7 +34,17 @@ type Guard struct {
 
 // NewGuard returns a guard that remembers events of streams with the given prefixes. These streams
 // must never be deleted or truncated.
-func NewGuard(streams ...string) *Guard { return &Guard{streams: slices.Clone(streams)} }
+func NewGuard(streams ...string) *Guard {
+	streams = slices.Clone(streams)
+	return NewGuardFunc(func(stream, _ string) bool {
+		return slices.ContainsFunc(streams, func(prefix string) bool { return strings.HasPrefix(stream, prefix) })
+	})
+}
+
+// NewGuardFunc returns a guard that remembers the events for which permanent returns true.
+func NewGuardFunc(permanent func(stream, eventType string) bool) *Guard {
+	return &Guard{permanent: permanent}
+}
 
 // Pin sets an event that identifies the log. A server that lacks this event is rejected.
 func (g *Guard) Pin(b events.Bookmark) {
@@ -63,8 +73,7 @@ func (g *Guard) Err() error {
 
 // observe records a durable event. It does nothing on a nil Guard.
 func (g *Guard) observe(stream string, at events.Appended, d *events.Draft) {
-	if g == nil || uint64(at.Pos) <= g.at.Load() ||
-		!slices.ContainsFunc(g.streams, func(prefix string) bool { return strings.HasPrefix(stream, prefix) }) {
+	if g == nil || uint64(at.Pos) <= g.at.Load() || g.permanent == nil || !g.permanent(stream, d.Type) {
 		return
 	}
 	b := d.Bookmark(stream, at.Rev)

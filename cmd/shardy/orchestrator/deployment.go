@@ -48,6 +48,7 @@ func (o *Orchestrator) bindStores(ctx context.Context) (err error) {
 	work, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { o.monitor.Run(work) })
+	running.Go(func() { o.stores().WatchRetention(work, o.cfg.Logger) })
 	o.onClose(func() error {
 		stop()
 		running.Wait()

@@ -38,7 +38,7 @@ func (o *Orchestrator) buildProjections(ctx context.Context) error {
 			all = append(all, p)
 		}
 	}
-	if o.runner, err = projections.NewRunner(o.log, projections.Options{Logger: o.cfg.Logger}, all...); err != nil {
+	if o.runner, err = projections.NewRunner(o.log, projections.Options{Logger: o.cfg.Logger, OwnStreams: true}, all...); err != nil {
 		return err
 	}
 	work, stop := context.WithCancel(context.Background())
@@ -84,11 +84,28 @@ func (o *Orchestrator) openModel(ctx context.Context, _ events.Position) (_ proj
 
 // openTree opens the Merkle tree that makes tampering with the log evident.
 func (o *Orchestrator) openTree(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
-	o.tree, err = transparency.Open(ctx, o.inDataDir("tree"), o.log, o.key, transparency.Options{Logger: o.cfg.Logger})
+	published, err := o.stores().Published(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("log tree: %w", err)
+	}
+	o.tree, err = transparency.Open(ctx, o.inDataDir("tree"), o.log, o.key, transparency.Options{Logger: o.cfg.Logger, OwnStreams: true})
 	if err != nil {
 		return nil, fmt.Errorf("log tree: %w", err)
 	}
 	o.onClose(o.tree.Close)
+	for _, signed := range published {
+		if err := o.tree.HoldPublished(ctx, signed); err != nil {
+			return nil, fmt.Errorf("log tree: %w", err)
+		}
+	}
+	o.monitor.RecordCheckpoints(func() []byte {
+		// A stopped tree still serves its last checkpoint, which `log adopt` may have discarded.
+		if o.tree.Err() != nil {
+			return nil
+		}
+		signed, _ := o.tree.Latest() // nil before the first checkpoint
+		return signed
+	})
 	return o.tree, nil
 }
 

@@ -2,6 +2,7 @@ package orchestrator
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"sync"
@@ -54,6 +55,9 @@ func (o *Orchestrator) openSettlement(ctx context.Context, _ events.Position) (p
 func (o *Orchestrator) checkAnchor(size uint64, root [32]byte) error {
 	if size > transparency.MaxSize {
 		return transparency.ErrAhead
+	}
+	if a := o.node.Chain().State().Anchor(o.key.Public().(ed25519.PublicKey)); a != nil && a.Origin != o.tree.Origin() {
+		return nil // The anchor is of another tree. Settlement reports the different origins.
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), checkAnchorTimeout)
 	defer cancel()

@@ -149,3 +149,34 @@ func TestBackupAndRestore(t *testing.T) {
 	s.CheckLog()
 	s.MustRun("audit", "verify", "--data-dir", s.Dir)
 }
+
+// TestPublishedCheckpointOutlivesTheTree loses everything that knows of a checkpoint, apart from the
+// copy in the blob store, and then continues with an older log.
+func TestPublishedCheckpointOutlivesTheTree(t *testing.T) {
+	t.Parallel()
+	s := site.Open(t, site.QuickPolicy())
+	s.Stop()
+	backup := filepath.Join(t.TempDir(), "copy")
+	s.MustRun("log", "backup", backup, "--data-dir", s.Dir)
+	s.Start()
+	s.StartWorkers(1)[0].Kill()
+	s.Stop()
+
+	for _, name := range []string{"log", "tree", "openwork", "deployment.json", "deployment-checkpoint", "blobs/deployment-last-event.json"} {
+		s.Must(os.RemoveAll(filepath.Join(s.Dir, name)))
+	}
+	s.Must(os.Rename(backup, filepath.Join(s.Dir, "log")))
+	s.Start()
+	s.Poll("the orchestrator names the remedy", func() bool {
+		status, body := get(s, "/checkpoint")
+		return status == http.StatusNotFound && strings.Contains(body, "shardy log adopt")
+	})
+	s.Stop()
+	s.MustRun("log", "adopt", "--data-dir", s.Dir)
+	s.Start()
+	s.StartWorkers(1)[0].Kill()
+	s.Poll("a checkpoint is signed", func() bool {
+		status, _ := get(s, "/checkpoint")
+		return status == http.StatusOK
+	})
+}

@@ -210,7 +210,7 @@ type Adopted struct {
 }
 
 // Adopt makes the directory and the bucket accept the log as it is now, after a deliberate restore or move. It refuses an
-// empty log and the stores of another deployment.
+// empty log and the stores of another deployment. It discards their copies of the latest published checkpoint.
 func (s Stores) Adopt(ctx context.Context) (Adopted, error) {
 	o, err := s.observe(ctx)
 	if err != nil {
@@ -232,6 +232,9 @@ func (s Stores) Adopt(ctx context.Context) (Adopted, error) {
 			return Adopted{}, err
 		}
 		o.log = id
+	}
+	if err := s.forgetLog(ctx); err != nil {
+		return Adopted{}, err
 	}
 	return Adopted{ID: id, Shorter: o.shorter()}, s.mark(ctx, o, last.Bookmark(last.Stream, last.Rev), true)
 }

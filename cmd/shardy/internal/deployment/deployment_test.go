@@ -52,7 +52,7 @@ func serve(t *testing.T, s Stores) error {
 	if err != nil {
 		return err
 	}
-	if _, err := s.Log.Append(t.Context(), "job-1", events.Any, eventstest.Draft("A")); err != nil {
+	if _, err := s.Log.Append(t.Context(), "shard-1", events.Any, eventstest.Draft("A")); err != nil {
 		return err
 	}
 	stopped, stop := context.WithCancel(t.Context())
@@ -111,7 +111,7 @@ func TestStoresThatDoNotBelongTogetherAreRefused(t *testing.T) {
 		"older log, fresh directory": {func(s *Stores) { older(s); s.Dir = t.TempDir() }, "older copy", true},
 		"backup without an identity": {func(s *Stores) {
 			s.Log = newLog(t)
-			_, err := s.Log.Append(t.Context(), "job-0", events.Any, eventstest.Draft("A"))
+			_, err := s.Log.Append(t.Context(), "shard-0", events.Any, eventstest.Draft("A"))
 			must(t, err)
 		}, "has no identity", true},
 	} {
@@ -184,11 +184,11 @@ func TestProcessesThatStartAtOnceAgreeOnOneBucket(t *testing.T) {
 func TestDirectoryWithoutIdentityIsMatchedByCheckpoint(t *testing.T) {
 	ctx, s := t.Context(), newStores(t)
 	d := eventstest.Draft("Unknown")
-	at, err := s.Log.Append(ctx, "job-1", events.Any, d)
+	at, err := s.Log.Append(ctx, "shard-1", events.Any, d)
 	must(t, err)
 	work, err := openwork.Open(ctx, filepath.Join(s.Dir, OpenWorkFile), s.Log, openwork.Options{Logger: quiet})
 	must(t, err)
-	must(t, work.Apply(ctx, []events.Record{{Draft: d, Stream: "job-1", Pos: at.Pos}}, at.Pos))
+	must(t, work.Apply(ctx, []events.Record{{Draft: d, Stream: "shard-1", Pos: at.Pos}}, at.Pos))
 	must(t, work.Close())
 
 	wrong := s
@@ -234,7 +234,7 @@ func TestADamagedRecordIsRefused(t *testing.T) {
 }
 
 func FuzzParseRecord(f *testing.F) {
-	f.Add(record{newID(), events.Bookmark{Stream: "job-1", Rev: 2, ID: events.ID{3}, Checksum: 4}}.encode())
+	f.Add(record{newID(), events.Bookmark{Stream: "shard-1", Rev: 2, ID: events.ID{3}, Checksum: 4}}.encode())
 	f.Fuzz(func(t *testing.T, data []byte) {
 		r, err := parseRecord(data)
 		if err != nil {

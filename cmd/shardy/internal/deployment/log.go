@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -19,11 +20,9 @@ var identityAddress = actors.Address{Room: actors.DeploymentType, ID: "identity"
 // NewGuard returns a guard that detects when a remote log is replaced by an empty, different or
 // older one. The guard remembers only events of entity streams, because those are never deleted.
 func NewGuard() *kurrent.Guard {
-	var prefixes []string
-	for _, kind := range rooms.All() {
-		prefixes = append(prefixes, kind.Prefix()+"-")
-	}
-	return kurrent.NewGuard(prefixes...)
+	return kurrent.NewGuardFunc(func(stream, eventType string) bool {
+		return !strings.HasPrefix(eventType, "$") && rooms.Owns(stream)
+	})
 }
 
 // Identified reports whether a log contains a deployment identity.
@@ -83,7 +82,7 @@ func LastEvent(ctx context.Context, log events.Log, after events.Position) (even
 		if err != nil || r.Pos <= after {
 			return events.Record{}, err
 		}
-		if _, _, ours := rooms.ByStream(r.Stream); ours {
+		if rooms.Owns(r.Stream) {
 			return r, nil
 		}
 	}

@@ -4,10 +4,12 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/singleflight"
 
+	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 )
@@ -26,6 +28,8 @@ type Monitor struct {
 	id     ID // zero for a log in memory
 	logger *slog.Logger
 
+	latest atomic.Pointer[func() []byte] // see RecordCheckpoints
+
 	checks     singleflight.Group // allows only one check of the bucket at a time, even if that check hangs
 	bucketDown bool               // whether the last check failed; accessed only by the running check
 
@@ -34,6 +38,9 @@ type Monitor struct {
 	newest          events.Bookmark
 	inDir, inBucket events.Bookmark // the bookmarks that were last written to each store
 	dirFailed       bool
+
+	signedInDir, signedInBucket checkpoint.Head // the checkpoints that were last written to each store
+	checkpointFailed            bool
 }
 
 // Err returns why the process cannot use its stores now: the log was replaced, or the bucket is unavailable.
@@ -112,12 +119,14 @@ func (m *Monitor) save(ctx context.Context, withBucket bool) {
 		}
 		m.dirFailed = err != nil
 	}
-	if withBucket && m.stores.Bucket != nil && m.checkBucket() == nil && m.inBucket != r.Last {
+	withBucket = withBucket && m.stores.Bucket != nil && m.checkBucket() == nil
+	if withBucket && m.inBucket != r.Last {
 		// An error is not logged here, because checkBucket reports an unavailable bucket.
 		if m.stores.writeBucketRecord(ctx, r) == nil {
 			m.inBucket = r.Last
 		}
 	}
+	m.saveCheckpoint(ctx, withBucket)
 }
 
 // advance sets m.newest to the log's newest event. For a remote log, the guard already knows that

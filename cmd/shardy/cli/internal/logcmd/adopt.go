@@ -25,7 +25,8 @@ func logAdopt(a *core.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "adopt", Short: "Accept a log that was restored from a backup, or a blob store that was replaced", Args: cobra.NoArgs,
 		Long: "An orchestrator refuses to use a log that lacks events it has already seen, or a blob store that lacks the\n" +
-			"deployment's identity. This command makes the data directory and the blob store accept the log in its current state.\n\n" +
+			"deployment's identity. This command makes the data directory and the blob store accept the log in its current state,\n" +
+			"and discards their copies of the latest published checkpoint.\n\n" +
 			"Stop all orchestrators first, then run the command for each data directory. It refuses an empty log, and a directory\n" +
 			"or blob store that belongs to another deployment.",
 		Example: "  shardy log adopt --data-dir /var/lib/shardy\n" +
