@@ -168,6 +168,16 @@ func verifyOwn(ctx context.Context, log Log, dir storage, opts VerifyOptions) (R
 	return r, nil
 }
 
+// affected returns the number of leaves that the findings of r concern, counting an unlisted
+// finding as one.
+func affected(r Report) int64 {
+	n := r.Findings - int64(len(r.Found))
+	for _, f := range r.Found {
+		n += f.Count
+	}
+	return n
+}
+
 // reverify revises the report first, which compared Shardy's own records with the tree current. The
 // tree old may have foreign leaves. It is either current itself, its predecessor, or empty.
 func reverify(ctx context.Context, log Log, old, current storage, opts VerifyOptions, first Report, survey *projections.Survey) (Report, error) {
@@ -189,8 +199,8 @@ func reverify(ctx context.Context, log Log, old, current storage, opts VerifyOpt
 	}
 	accepted := old == current && serr == nil && kerr == nil && worst(outcomes[:stored]) != contradicted
 	if old == current && !accepted {
-		// The rule with fewer findings is the one under which the tree was built.
-		if r, err := verify(ctx, log, old, opts); err != nil || !r.Clean() && r.Findings < first.Findings {
+		// The tree was built under the rule that leaves less to explain.
+		if r, err := verify(ctx, log, old, opts); err != nil || !r.Clean() && affected(r) < affected(first) {
 			return r, err
 		}
 	}
