@@ -89,7 +89,7 @@ func (c *chunkRunner) run(id string) {
 // runEffect runs one effect, and retries it while the blob store is unavailable, because an outage
 // must not fail a pipeline.
 func (c *chunkRunner) runEffect(x actors.Effect) (err error) {
-	for pause := minProbe; ; pause = min(2*pause, maxProbe) {
+	for pause := minProbe; ; pause = min(2*pause, maxRetry) {
 		switch x := x.(type) {
 		case actors.SubmitChunks:
 			err = c.submit(x)

@@ -41,10 +41,12 @@ type health struct {
 }
 
 // These are the bounds of the backoff between probes of the log and between retries, the timeout of
-// one probe, and the minimum grace period.
+// one probe, and the minimum grace period. maxProbe is short because it delays the first verdict
+// after an election in the log's cluster.
 const (
 	minProbe     = 20 * time.Millisecond
-	maxProbe     = time.Second
+	maxProbe     = 250 * time.Millisecond
+	maxRetry     = time.Second
 	probeTimeout = 5 * time.Second
 	minGrace     = time.Second // the grace period after the shortest outage
 )
@@ -166,7 +168,7 @@ func (hl *health) inOutage() bool { return hl.down.Load() }
 // positive, it first sleeps with exponential backoff.
 func (hl *health) awaitLog(try int) bool {
 	if try > 0 {
-		d := min(minProbe<<min(try, 10), maxProbe)
+		d := min(minProbe<<min(try, 10), maxRetry)
 		select {
 		case <-time.After(d/2 + rand.N(d/2+1)):
 		case <-hl.closing:
@@ -196,7 +198,7 @@ func (hl *health) awaitLog(try int) bool {
 func (hl *health) postponed(due time.Time) (time.Time, bool) {
 	now := hl.checkForPause()
 	if hl.inOutage() {
-		return now.Add(maxProbe), true
+		return now.Add(maxRetry), true
 	}
 	hl.mu.Lock()
 	defer hl.mu.Unlock()
@@ -267,7 +269,7 @@ func (h *Host) Paused() (woke, forgiven time.Time) {
 	h.health.mu.Lock()
 	defer h.health.mu.Unlock()
 	if h.health.recovered != nil {
-		return h.health.resumedAt, now.Add(maxProbe)
+		return h.health.resumedAt, now.Add(maxRetry)
 	}
 	return h.health.resumedAt, h.health.graceEnd
 }

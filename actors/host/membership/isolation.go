@@ -18,6 +18,20 @@ var (
 // margin for latency.
 const outageDetectionTime = pollInterval + logTimeout + pollInterval
 
+// reconnectTime is how much longer than this process a peer may take to reach the log again after an
+// outage that both have seen, such as an election in the log's cluster.
+const reconnectTime = 10 * time.Second
+
+// ownOutage returns the part of a peer's current outage of the log that counts against the peer. The
+// caller holds mu.
+func (m *Membership) ownOutage(p *peer, now time.Time) time.Duration {
+	start := p.heartbeatAt.Add(-p.outage)
+	if m.lastOutage.IsZero() || start.Before(m.lastOutage.Add(-outageDetectionTime)) || start.After(m.outageEnd) {
+		return p.outage
+	}
+	return min(p.outage, max(now.Sub(m.outageEnd)-reconnectTime, 0))
+}
+
 // LogUnavailable returns how long this process has been unable to reach the log, or zero. The log
 // is probed four times a second, so an outage is noticed within 1.25 seconds even when the process
 // is idle.

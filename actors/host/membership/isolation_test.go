@@ -4,6 +4,7 @@ import (
 	"context"
 	"iter"
 	"math/rand/v2"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -110,6 +111,28 @@ func TestMemberThatAloneStaysWithoutTheLogIsIsolated(t *testing.T) {
 		time.Sleep(4 * time.Second)
 		if a, b := members[0].Isolation(), members[1].Isolation(); a != nil || b == nil {
 			t.Errorf("isolation of the members: %v and %v, want only the second", a, b)
+		}
+	})
+}
+
+func TestMemberThatReconnectsLateAfterACommonOutageStays(t *testing.T) {
+	t.Parallel()
+	withTwoMembers(t, func(t *testing.T, _ *testNetwork, _ [2]*testMember, logs [2]*droppingLog) {
+		outage := func(lateBy time.Duration) (lost bool) {
+			logs[0].cut.Store(true)
+			logs[1].cut.Store(true)
+			time.Sleep(5 * time.Second)
+			logs[0].cut.Store(false)
+			time.Sleep(lateBy)
+			logs[1].cut.Store(false)
+			time.Sleep(time.Minute)
+			return slices.Contains(facts(t, logs[0].Log), "MemberLost")
+		}
+		if outage(9 * time.Second) {
+			t.Error("a member that reconnected 9 s late was removed")
+		}
+		if !outage(15 * time.Second) {
+			t.Error("a member that stayed without the log for 15 s was not removed")
 		}
 	})
 }

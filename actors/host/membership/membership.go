@@ -103,6 +103,7 @@ type Membership struct {
 	outageStart   time.Time     // the start of the current outage of the log; zero if there is none
 	failedProbeAt time.Time     // the start of the latest poll that found the log unavailable
 	outageEnd     time.Time     // the end of the latest outage
+	lastOutage    time.Time     // the start of the outage that ended at outageEnd; zero if there was none
 	appendedAt    time.Time     // the start of the latest append
 	skew          time.Duration // how far the local clock was ahead of the log's at the join; zero if within maxSkew
 }
@@ -371,7 +372,7 @@ func (m *Membership) markCaughtUp() {
 	}
 	if !m.outageStart.IsZero() {
 		if now.Sub(m.outageStart) >= minPause {
-			m.outageEnd = now
+			m.lastOutage, m.outageEnd = m.outageStart, now
 		}
 		m.outageStart = time.Time{}
 	}

@@ -277,7 +277,7 @@ func (m *Membership) watchCommand() *eventv1.Command {
 		w.Works = w.Works || p.workers > 0 && now.Sub(p.mutualAt) < cluster.Silence
 		w.Members = append(w.Members, &eventv1.SensedMember{
 			Node: x.Node, SilentMs: ms(later(p.heartbeatAt, since)), CutMs: ms(later(p.mutualAt, since)), Broken: p.broken,
-			LogAwayMs: uint64(p.outage.Milliseconds()), ReadMs: ms(p.factReadAt), ToldMs: ms(p.reportReadAt),
+			LogAwayMs: uint64(m.ownOutage(p, now).Milliseconds()), ReadMs: ms(p.factReadAt), ToldMs: ms(p.reportReadAt),
 		})
 	}
 	slices.SortFunc(w.Members, func(a, b *eventv1.SensedMember) int {
