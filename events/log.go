@@ -215,3 +215,7 @@ type Batch struct {
 type Atomic interface {
 	AppendAll(ctx context.Context, parts ...Batch) ([]Appended, error)
 }
+
+// PackStream is the stream in which package blobs lists the content of each pack, so that every
+// process can find it. Only administrators of a log may write to a stream whose name begins with "$".
+const PackStream = "$shardy-packs"

@@ -44,9 +44,10 @@ func TestSurveyListsTheLimitsInForce(t *testing.T) {
 		recordOf("shard-4", "$streamDeleted", ""),
 		recordOf("$$shard-5", "$metadata", `{"$tb":0}`),
 		recordOf("$$$scavenges", "$metadata", `{"$maxAge":60}`),
+		recordOf("$$$shardy-packs", "$metadata", `{"$maxCount":5}`),
 		recordOf("job-42", "JobSubmitted", "{}"),
 	}.survey(t)
-	want := []Limit{{"shard-2", "$maxAge=9, $tb=3"}, {"shard-3", "deleted"}, {"shard-4", "deleted"}}
+	want := []Limit{{"shard-2", "$maxAge=9, $tb=3"}, {"shard-3", "deleted"}, {"shard-4", "deleted"}, {"$shardy-packs", "$maxCount=5"}}
 	if !slices.Equal(s.Retention.Limits, want) || own != 1 || s.Foreign != (Foreign{1, 1}) || s.Trimmed {
 		t.Errorf("got %+v and %d own records", s, own)
 	}

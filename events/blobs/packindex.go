@@ -17,15 +17,11 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// PackStream is the stream of the log that lists the blobs of each pack, so that every process can find them.
-// Only administrators of the log may write to a stream whose name begins with "$".
-const PackStream = "$shardy-packs"
-
-// packEvent is the type of the events in PackStream. It begins with "$" because they are not facts: projections,
+// packEvent is the type of the events in events.PackStream. It begins with "$" because they are not facts: projections,
 // audits and copies of the log pass over them. An event's data is the pack's ID followed by the hashes of its blobs.
 const packEvent = "$ShardyPack1"
 
-// A packIndex finds the packs that were written with a blob. It is a projection of PackStream, and is rebuilt if it is
+// A packIndex finds the packs that were written with a blob. It is a projection of events.PackStream, and is rebuilt if it is
 // lost or belongs to another log. It does not learn of removals, so a pack that it names may lack the blob.
 type packIndex struct {
 	log events.Log
@@ -78,7 +74,7 @@ func (x *packIndex) add(ctx context.Context, id packID, blobs []packedBlob) erro
 	for _, b := range blobs {
 		d.Data = append(d.Data, b.sum[:]...)
 	}
-	at, err := x.log.Append(ctx, PackStream, events.Any, d)
+	at, err := x.log.Append(ctx, events.PackStream, events.Any, d)
 	if err != nil {
 		return err
 	}
@@ -87,7 +83,7 @@ func (x *packIndex) add(ctx context.Context, id packID, blobs []packedBlob) erro
 		case at.Rev < x.next:
 			return nil
 		case at.Rev == x.next:
-			return x.apply(events.Record{Draft: d, Stream: PackStream, Rev: at.Rev})
+			return x.apply(events.Record{Draft: d, Stream: events.PackStream, Rev: at.Rev})
 		}
 		return x.readStream(ctx)
 	})
@@ -106,7 +102,7 @@ func (x *packIndex) catchUp(ctx context.Context) error {
 
 func (x *packIndex) readStream(ctx context.Context) error {
 	read := x.reads.Add(1)
-	for r, err := range x.log.Read(ctx, PackStream, events.Span{From: x.next}) {
+	for r, err := range x.log.Read(ctx, events.PackStream, events.Span{From: x.next}) {
 		if errors.Is(err, events.ErrNotFound) {
 			break
 		}
@@ -171,9 +167,9 @@ func (x *packIndex) apply(r events.Record) error {
 	const idBytes = len(packID{})
 	switch {
 	case r.Rev != x.next:
-		return fmt.Errorf("%w: the stream %s lacks revision %d, so it must have been truncated", events.ErrCorrupt, PackStream, x.next)
+		return fmt.Errorf("%w: the stream %s lacks revision %d, so it must have been truncated", events.ErrCorrupt, events.PackStream, x.next)
 	case r.Type != packEvent || len(r.Data)%32 != idBytes:
-		return fmt.Errorf("%w: revision %d of the stream %s does not describe a pack", events.ErrCorrupt, r.Rev, PackStream)
+		return fmt.Errorf("%w: revision %d of the stream %s does not describe a pack", events.ErrCorrupt, r.Rev, events.PackStream)
 	}
 	cursor, err := json.Marshal(r.Bookmark(r.Stream, r.Rev))
 	if err != nil {

@@ -1,7 +1,7 @@
 // Package blobs is a content-addressed store keyed by SHA-256. It keeps small blobs in the event
 // log, if the log implements events.Stager, and all other blobs in a bucket, which is a local
 // directory or an object store. With any other log, small blobs that are put at about the same time
-// share one object in the bucket, a pack. The log's stream PackStream says which pack has which blobs.
+// share one object in the bucket, a pack. The log's stream events.PackStream says which pack has which blobs.
 //
 // A blob in the bucket is durable when Put returns. A blob in the log becomes durable with the next
 // append, and that append fails if the blob cannot be made durable. Every read verifies the hash.

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/secrecy"
+	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -38,11 +39,11 @@ func (x *redactor) event(ctx context.Context, r events.Record) (*operatorv1.Even
 		Data: r.Data, Meta: r.Meta,
 	}
 	fact, err := events.Decode(r)
-	if errors.Is(err, events.ErrUnknownType) && x.caller.hasRole(byAdmin) {
-		return e, nil // A newer version wrote the record, or it is not a fact. Return the raw bytes.
-	}
-	if errors.Is(err, events.ErrUnknownType) {
-		e.Data, e.Meta = nil, nil
+	if errors.Is(err, events.ErrUnknownType) || !rooms.Owns(r.Stream) {
+		// A newer version or another application wrote the record. Only an admin gets the raw bytes.
+		if !x.caller.hasRole(byAdmin) {
+			e.Data, e.Meta = nil, nil
+		}
 		return e, nil
 	}
 	if err != nil {

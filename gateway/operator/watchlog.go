@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -65,7 +66,7 @@ func updateFromRecord(r *events.Record) (*operatorv1.JobUpdate, error) {
 		return nil, nil
 	}
 	id, ok := strings.CutPrefix(r.Stream, actors.JobType+"-")
-	if !ok {
+	if !ok || !rooms.Owns(r.Stream) {
 		return nil, nil
 	}
 	fact, err := events.Decode(*r)

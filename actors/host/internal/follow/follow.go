@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
@@ -61,10 +62,10 @@ func (f *Follower) Run(ctx context.Context, after events.Position) {
 }
 
 func (f *Follower) handle(r events.Record) {
-	entityType, id, ok := strings.Cut(r.Stream, "-")
-	if !ok {
+	if !rooms.Owns(r.Stream) {
 		return
 	}
+	entityType, id, _ := strings.Cut(r.Stream, "-")
 	e, err := events.DecodeEnvelope(r)
 	if err != nil || e.Node == f.Node { // The observers have already been notified of the facts that this member wrote.
 		return
