@@ -26,7 +26,7 @@ func TestNoCallUsesAnUncheckedConnection(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	d, err := newDialer(cfg)
+	d, err := newDialer(cfg, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

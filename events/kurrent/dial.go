@@ -29,13 +29,14 @@ const maxMessage = 17 << 20
 type dialer struct {
 	cfg      *esdb.Configuration
 	seeds    []string
-	cluster  bool // whether to discover the node by asking the seeds
+	cluster  bool   // whether to discover the node by asking the seeds
+	scheme   string // selects how gRPC resolves an address; empty for DNS
 	opts     []grpc.DialOption
 	security credentials.TransportCredentials
 	breaks   atomic.Uint64 // the counter that checkedConn.breaks points to
 }
 
-func newDialer(cfg *esdb.Configuration) (*dialer, error) {
+func newDialer(cfg *esdb.Configuration, dial func(context.Context, string) (net.Conn, error)) (*dialer, error) {
 	d := &dialer{cfg: cfg, seeds: []string{cfg.Address}, cluster: cfg.DnsDiscover || len(cfg.GossipSeeds) > 0}
 	if len(cfg.GossipSeeds) > 0 {
 		d.seeds = nil
@@ -51,6 +52,9 @@ func newDialer(cfg *esdb.Configuration) (*dialer, error) {
 		}),
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(0),
+	}
+	if dial != nil {
+		d.scheme, d.opts = "passthrough:///", append(d.opts, grpc.WithContextDialer(dial))
 	}
 	if cfg.KeepAliveInterval >= 0 {
 		k := keepalive.ClientParameters{Time: cfg.KeepAliveInterval, PermitWithoutStream: true}
@@ -84,7 +88,7 @@ func (d *dialer) dial(addr string, checked *checkedConn) (*grpc.ClientConn, erro
 	if checked != nil {
 		opts = checked.dialOptions(d.security)
 	}
-	cc, err := grpc.NewClient(addr, append(opts, d.opts...)...)
+	cc, err := grpc.NewClient(d.scheme+addr, append(opts, d.opts...)...)
 	if err != nil {
 		return nil, unavailable("dial: %v", err)
 	}

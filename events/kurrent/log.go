@@ -74,7 +74,7 @@ func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	if cfg.DefaultDeadline != nil {
 		o.CallTimeout = *cfg.DefaultDeadline
 	}
-	dialer, err := newDialer(cfg)
+	dialer, err := newDialer(cfg, o.Dial)
 	if err != nil {
 		return nil, err
 	}

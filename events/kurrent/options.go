@@ -1,9 +1,11 @@
 package kurrent
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"time"
 )
 
@@ -36,6 +38,9 @@ type Options struct {
 	Plain bool
 	// Guard rejects a server that restarts with a different log. By default any log is accepted.
 	Guard *Guard
+	// Dial opens a connection to a node's host:port. By default the Log resolves the host and uses
+	// TCP.
+	Dial func(ctx context.Context, addr string) (net.Conn, error)
 }
 
 // Validate returns an ErrOptions if an option is out of range.
