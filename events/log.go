@@ -158,7 +158,7 @@ type Tick struct {
 
 // All logs have the same limits, so that an append that one backend accepts is accepted by all.
 const (
-	MaxAppendBytes  = 1 << 20 // data and metadata of one append; the same limit as in EventStoreDB
+	MaxAppendBytes  = 1 << 20 // the total [Draft.Size] of one append; the same limit as in EventStoreDB
 	MaxAppendNames  = 4 << 20 // bytes of stream and type names in one append; every event stores both
 	MaxAppendEvents = 1 << 16
 	MaxStreamName   = 1024 // in bytes

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"unicode"
+	"unicode/utf16"
 	"unicode/utf8"
 )
 
@@ -61,10 +62,20 @@ func checkPart(stream string, evs []Draft) (size, names int, err error) {
 		if err := checkName("type", d.Type, MaxTypeName); err != nil {
 			return 0, 0, err
 		}
-		size += len(d.Data) + len(d.Meta)
+		size += d.Size()
 		names += len(stream) + len(d.Type)
 	}
 	return size, names, nil
+}
+
+// Size returns the number of bytes that d counts towards MaxAppendBytes. As in EventStoreDB, these are
+// its data, its metadata, and its type in UTF-16.
+func (d *Draft) Size() int {
+	size := len(d.Data) + len(d.Meta)
+	for _, r := range d.Type {
+		size += 2 * utf16.RuneLen(r)
+	}
+	return size
 }
 
 func checkSize(count, size, names int) error {
@@ -74,7 +85,7 @@ func checkSize(count, size, names int) error {
 	case names > MaxAppendNames:
 		return fmt.Errorf("%w: %d bytes of stream and type names, limit %d", ErrTooLarge, names, MaxAppendNames)
 	case size > MaxAppendBytes:
-		return fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, size, MaxAppendBytes)
+		return fmt.Errorf("%w: %d bytes of data, metadata and event types, limit %d", ErrTooLarge, size, MaxAppendBytes)
 	}
 	return nil
 }

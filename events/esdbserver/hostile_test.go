@@ -234,7 +234,7 @@ func TestOversizedAppends(t *testing.T) {
 	_, addr := serve(t, memlog.New(), Config{MaxMessageBytes: 2 << 20})
 	c, conn := dial(t, "esdb://"+addr+"?tls=false"), raw(t, addr)
 	ctx := testContext(t)
-	put(t, c, "s", esdb.NoStream{}, esdb.EventData{EventID: [16]byte{1}, EventType: "Big", Data: make([]byte, events.MaxAppendBytes), ContentType: esdb.ContentTypeBinary})
+	put(t, c, "s", esdb.NoStream{}, esdb.EventData{EventID: [16]byte{1}, EventType: "Big", Data: make([]byte, events.MaxAppendBytes-2*len("Big")), ContentType: esdb.ContentTypeBinary})
 	for desc, sizes := range map[string][]int{"one": {events.MaxAppendBytes + 1}, "several": {600 << 10, 600 << 10}} {
 		messages := []proto.Message{expect("s")}
 		for _, n := range sizes {

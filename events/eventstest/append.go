@@ -133,8 +133,8 @@ func testRepeat(t *testing.T, l events.Log) {
 }
 
 func testLimits(t *testing.T, l events.Log) {
-	big := Draft("Big")
-	big.Data, big.Meta = make([]byte, events.MaxAppendBytes-10), make([]byte, 10)
+	big := Draft("Bé𝄞") // This type counts as 8 bytes, its size in UTF-16.
+	big.Data, big.Meta = make([]byte, events.MaxAppendBytes-18), make([]byte, 10)
 	mustAppend(t, l, "big", events.Absent, big)
 	over, many := big, make([]events.Draft, events.MaxAppendEvents+1)
 	over.ID, over.Meta = NewID(), make([]byte, 11)
