@@ -167,6 +167,11 @@ const (
 
 // Log is an append-only event log with many small streams, one global order and live tails.
 //
+// The position at which a read of the whole log starts is 0, the position of an event or a tick, or
+// any value beyond the head. In a log whose positions are not consecutive, a read from any other value
+// either fails with ErrInvalid at once or starts at the next event. It MUST NOT fail with
+// ErrUnavailable, because a retry cannot succeed.
+//
 // Implementations MUST be safe for concurrent use. They share one contract suite (package eventstest).
 type Log interface {
 	// Append atomically adds events to one stream. When it returns nil, the events MUST be durable

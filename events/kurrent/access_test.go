@@ -165,8 +165,11 @@ func TestTLSPasswordsAndCertificates(t *testing.T) {
 		if err != nil && strings.Contains(err.Error(), "s3cr") || strings.Contains(logged.String(), "s3cr") {
 			t.Errorf("%s: the password is in %v or %s", name, err, logged.String())
 		}
-		if name == "nobody" && (err == nil || !strings.Contains(err.Error(), "$admins")) {
-			t.Errorf("the error does not mention the group $admins: %v", err)
+		if (name == "nobody" || name == "wrong password") && (err == nil || !strings.Contains(err.Error(), "user name and password")) {
+			t.Errorf("%s: the error does not mention the password: %v", name, err)
+		}
+		if strings.Contains(logged.String(), "waiting") {
+			t.Errorf("%s: Open waited for a Shardy log server to create its users: %s", name, logged.String())
 		}
 		if name == "unknown authority" && (err == nil || !strings.Contains(err.Error(), "certificate")) {
 			t.Errorf("the error does not mention the certificate: %v", err)

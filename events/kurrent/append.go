@@ -42,7 +42,7 @@ func (l *Log) append(ctx context.Context, stream string, want events.Expect, evs
 	if rev, ok := want.Rev(); ok && rev > maxRev {
 		return events.Appended{}, l.readConflict(ctx, stream, want)
 	}
-	got, err := retryAppend(ctx, l, safeToRetry(want), func(cc *grpc.ClientConn) (events.Appended, error) {
+	got, err := callLeader(ctx, l.writes, safeToRetry(want), func(cc *grpc.ClientConn) (events.Appended, error) {
 		return l.appendOnce(ctx, cc, stream, want, evs)
 	})
 	var noPos *noPositionError
@@ -82,38 +82,6 @@ func (l *Log) locate(ctx context.Context, stream string, rev uint64, id events.I
 func safeToRetry(want events.Expect) bool {
 	_, at := want.Rev()
 	return at || want == events.Absent
-}
-
-// retryAppend calls put, which makes one append. If the response is lost, usually together with the
-// connection, and the append is safe to retry, it calls put once more. The retry also reveals the
-// outcome of the first attempt.
-func retryAppend[T any](ctx context.Context, l *Log, repeatable bool, put func(*grpc.ClientConn) (T, error)) (T, error) {
-	got, err := callLeader(ctx, l, put)
-	var dialErr *unreachableError
-	if errors.Is(err, events.ErrUnavailable) && !errors.As(err, &dialErr) && repeatable && ctx.Err() == nil {
-		return callLeader(ctx, l, put)
-	}
-	return got, err
-}
-
-// callLeader makes a call that only the leader accepts. It follows up to two redirects from other
-// nodes.
-func callLeader[T any](ctx context.Context, l *Log, call func(*grpc.ClientConn) (T, error)) (T, error) {
-	for attempt := 0; ; attempt++ {
-		cc, err := l.writes.conn(ctx)
-		if err != nil {
-			var none T
-			return none, err
-		}
-		got, err := call(cc)
-		var redirect *notLeaderError
-		if !errors.As(err, &redirect) || attempt == 2 {
-			return got, err
-		}
-		if err := l.writes.followLeader(cc, redirect.addr); err != nil {
-			return got, err
-		}
-	}
 }
 
 // leaderOnly returns a context whose calls are rejected by any node other than the leader.
@@ -286,7 +254,7 @@ func (l *Log) delete(ctx context.Context, stream string, want events.Expect) err
 	if got == events.Absent {
 		return events.ErrNotFound
 	}
-	_, err = callLeader(ctx, l, func(cc *grpc.ClientConn) (*streams.DeleteResp, error) {
+	_, err = callLeader(ctx, l.writes, false, func(cc *grpc.ClientConn) (*streams.DeleteResp, error) {
 		var trailer metadata.MD
 		resp, err := streams.NewStreamsClient(cc).Delete(leaderOnly(ctx), deleteRequest(stream, want), grpc.Trailer(&trailer))
 		if err == nil && resp.GetPositionOption() == nil {

@@ -30,7 +30,7 @@ func (l linkedLog) appendAll(ctx context.Context, parts []events.Batch) ([]event
 			return nil, l.readConflict(ctx, p.Stream, p.Want)
 		}
 	}
-	got, err := retryAppend(ctx, l.Log, allSafeToRetry(parts), func(cc *grpc.ClientConn) ([]events.Appended, error) { return l.appendOverLink(ctx, cc, parts) })
+	got, err := callLeader(ctx, l.writes, allSafeToRetry(parts), func(cc *grpc.ClientConn) ([]events.Appended, error) { return l.appendOverLink(ctx, cc, parts) })
 	if err != nil {
 		return nil, err
 	}

@@ -122,7 +122,11 @@ func (ln *batchStream) receive() {
 }
 
 func (ln *batchStream) fail(err error) {
-	for _, p := range ln.close(err) {
+	pending := ln.close(err)
+	if redirect, ok := errors.AsType[*notLeaderError](err); ok && len(pending) > 1 {
+		err = &notLeaderError{addr: redirect.addr, maybeWritten: true}
+	}
+	for _, p := range pending {
 		p.result <- batchResult{err: err}
 	}
 }

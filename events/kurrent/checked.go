@@ -87,15 +87,10 @@ func (c *checkedConn) current() bool {
 }
 
 // check runs the Guard's check against the server, unless the last check is still valid.
-func (n *nodeConn) check(ctx context.Context, cc *grpc.ClientConn) error {
-	n.mu.Lock()
-	c, switched := n.checked, n.cc != cc
-	n.mu.Unlock()
-	switch {
-	case c == nil:
+func (n *nodeConn) check(ctx context.Context, cc *connection) error {
+	c := cc.checked
+	if c == nil {
 		return nil
-	case switched:
-		return unavailable("the client has switched to another node")
 	}
 	select {
 	case c.checking <- struct{}{}:
@@ -107,7 +102,7 @@ func (n *nodeConn) check(ctx context.Context, cc *grpc.ClientConn) error {
 		return nil
 	}
 	connections, breaks := c.connections.Load(), c.breaks.Load()
-	first, err := n.guard.check(unchecked(ctx), func(ctx context.Context, b events.Bookmark) (bool, error) { return b.In(ctx, nodeReader{cc}.read) })
+	first, err := n.guard.check(unchecked(ctx), func(ctx context.Context, b events.Bookmark) (bool, error) { return n.has(ctx, cc, b) })
 	if first {
 		n.log.Error("event log was replaced", "error", err)
 	}
@@ -118,7 +113,21 @@ func (n *nodeConn) check(ctx context.Context, cc *grpc.ClientConn) error {
 	return err
 }
 
-// nodeReader reads from one node, whether or not it is the leader.
+// has reports whether the log has an event. A follower redirects the read, but a leader that has been
+// replaced without noticing answers it from its old log. The event is therefore missing only if it
+// still is after the other nodes have confirmed the leader.
+func (n *nodeConn) has(ctx context.Context, cc *connection, b events.Bookmark) (bool, error) {
+	read := nodeReader{cc.ClientConn}.read
+	if found, err := b.In(ctx, read); found || err != nil {
+		return found, err
+	}
+	if err := n.leader.confirm(ctx, cc.addr); err != nil {
+		return false, err
+	}
+	return b.In(ctx, read)
+}
+
+// nodeReader reads from one node, provided that it calls itself leader.
 type nodeReader struct{ cc *grpc.ClientConn }
 
 // read yields the first event of a span, if there is one.
@@ -128,7 +137,7 @@ func (n nodeReader) read(ctx context.Context, stream string, span events.Span) i
 		defer cancel()
 		var trailer metadata.MD
 		q := query{stream: stream, rev: span.From, limit: 1}
-		s, err := streams.NewStreamsClient(n.cc).Read(ctx, q.request(), grpc.Trailer(&trailer))
+		s, err := streams.NewStreamsClient(n.cc).Read(leaderOnly(ctx), q.request(), grpc.Trailer(&trailer))
 		for err == nil {
 			var resp *streams.ReadResp
 			if resp, err = s.Recv(); err != nil {

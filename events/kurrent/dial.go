@@ -5,16 +5,12 @@ import (
 	"crypto/tls"
 	"encoding/base64"
 	"fmt"
-	"math/rand/v2"
 	"net"
-	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
 
 	"github.com/EventStore/EventStore-Client-Go/v4/esdb"
-	"github.com/EventStore/EventStore-Client-Go/v4/protos/gossip"
-	"github.com/EventStore/EventStore-Client-Go/v4/protos/shared"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials"
@@ -25,19 +21,27 @@ import (
 // maxMessage is the maximum size in bytes of a message to or from a server.
 const maxMessage = 17 << 20
 
-// dialer discovers nodes and creates connections to them.
+// dialer creates connections to nodes.
 type dialer struct {
-	cfg      *esdb.Configuration
-	seeds    []string
-	cluster  bool   // whether to discover the node by asking the seeds
-	scheme   string // selects how gRPC resolves an address; empty for DNS
-	opts     []grpc.DialOption
-	security credentials.TransportCredentials
-	breaks   atomic.Uint64 // the counter that checkedConn.breaks points to
+	seeds []string
+	// discover is set if the seeds serve only to find the leader. Otherwise there is one seed, and
+	// calls go to it until it redirects them or another node replaces it as the leader.
+	discover      bool
+	gossipTimeout time.Duration
+	logsIn        bool   // whether a password or a client certificate is sent
+	loginRemedy   string // what to do if the server does not accept the client
+	scheme        string // selects how gRPC resolves an address; empty for DNS
+	opts          []grpc.DialOption
+	security      credentials.TransportCredentials
+	breaks        atomic.Uint64 // the counter that checkedConn.breaks points to
 }
 
 func newDialer(cfg *esdb.Configuration, dial func(context.Context, string) (net.Conn, error)) (*dialer, error) {
-	d := &dialer{cfg: cfg, seeds: []string{cfg.Address}, cluster: cfg.DnsDiscover || len(cfg.GossipSeeds) > 0}
+	d := &dialer{
+		seeds: []string{cfg.Address}, discover: cfg.DnsDiscover || len(cfg.GossipSeeds) > 0,
+		gossipTimeout: time.Duration(cfg.GossipTimeout) * time.Second,
+		loginRemedy:   "put a user name and password into the connection string, and use TLS",
+	}
 	if len(cfg.GossipSeeds) > 0 {
 		d.seeds = nil
 		for _, s := range cfg.GossipSeeds {
@@ -74,25 +78,59 @@ func newDialer(cfg *esdb.Configuration, dial func(context.Context, string) (net.
 			return nil, fmt.Errorf("%w: user certificate: %w", ErrURI, err)
 		}
 		t.Certificates = []tls.Certificate{cert}
+		d.logsIn, d.loginRemedy = true, "check userCertFile in the connection string, or use a user name and password"
 	}
 	d.security = credentials.NewTLS(t)
 	if cfg.Username != "" {
+		d.logsIn, d.loginRemedy = true, "check the user name and password in the connection string"
 		d.opts = append(d.opts, grpc.WithPerRPCCredentials(basicAuth(base64.StdEncoding.EncodeToString([]byte(cfg.Username+":"+cfg.Password)))))
 	}
 	return d, nil
 }
 
+// connection is a gRPC connection to one address.
+type connection struct {
+	*grpc.ClientConn
+	addr    string
+	checked *checkedConn             // nil without a guard
+	socket  atomic.Pointer[net.Conn] // the socket of the last successful handshake
+}
+
 // dial creates a connection. If checked is not nil, it controls the calls on that connection.
-func (d *dialer) dial(addr string, checked *checkedConn) (*grpc.ClientConn, error) {
-	opts := []grpc.DialOption{grpc.WithTransportCredentials(d.security)}
+func (d *dialer) dial(addr string, checked *checkedConn) (*connection, error) {
+	cc := &connection{addr: addr, checked: checked}
+	security := recordedSocket{d.security, &cc.socket}
+	opts := []grpc.DialOption{grpc.WithTransportCredentials(security)}
 	if checked != nil {
-		opts = checked.dialOptions(d.security)
+		opts = checked.dialOptions(security)
 	}
-	cc, err := grpc.NewClient(d.scheme+addr, append(opts, d.opts...)...)
-	if err != nil {
+	var err error
+	if cc.ClientConn, err = grpc.NewClient(d.scheme+addr, append(opts, d.opts...)...); err != nil {
 		return nil, unavailable("dial: %v", err)
 	}
 	return cc, nil
+}
+
+// close ends the calls on the connection at once. It closes the socket itself, because gRPC first
+// spends up to 5 s on saying goodbye to a node that no longer reads.
+func (cc *connection) close() {
+	if socket := cc.socket.Load(); socket != nil {
+		_ = (*socket).Close()
+	}
+	_ = cc.Close()
+}
+
+type recordedSocket struct {
+	credentials.TransportCredentials
+	socket *atomic.Pointer[net.Conn]
+}
+
+func (r recordedSocket) ClientHandshake(ctx context.Context, authority string, socket net.Conn) (net.Conn, credentials.AuthInfo, error) {
+	conn, info, err := r.TransportCredentials.ClientHandshake(ctx, authority, socket)
+	if err == nil {
+		r.socket.Store(&socket)
+	}
+	return conn, info, err
 }
 
 // basicAuth is a base64-encoded user name and password. It is sent only over TLS.
@@ -106,80 +144,3 @@ func (basicAuth) RequireTransportSecurity() bool { return true }
 
 func (basicAuth) String() string   { return "login" }
 func (basicAuth) GoString() string { return "login" }
-
-// find returns the address of the node to use: the leader for writes, and the kind of node that the
-// connection string prefers for reads.
-func (d *dialer) find(ctx context.Context, writes bool) (string, error) {
-	if !d.cluster {
-		return d.seeds[0], nil
-	}
-	seeds := slices.Clone(d.seeds)
-	rand.Shuffle(len(seeds), func(i, j int) { seeds[i], seeds[j] = seeds[j], seeds[i] })
-	var last error
-	for _, seed := range seeds {
-		addr, err := d.discover(ctx, seed, writes)
-		if err == nil {
-			return addr, nil
-		}
-		last = err
-	}
-	return "", last
-}
-
-// discover asks one seed for the members of its cluster, and returns the address of the best one.
-func (d *dialer) discover(ctx context.Context, seed string, writes bool) (string, error) {
-	cc, err := d.dial(seed, nil)
-	if err != nil {
-		return "", err
-	}
-	defer cc.Close()
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(d.cfg.GossipTimeout)*time.Second)
-	defer cancel()
-	info, err := gossip.NewGossipClient(cc).Read(ctx, &shared.Empty{})
-	if err != nil {
-		return "", translateError(err, nil, "")
-	}
-	prefer := d.cfg.NodePreference
-	if writes {
-		prefer = esdb.NodePreferenceLeader
-	}
-	m := pickMember(info.GetMembers(), prefer)
-	if m == nil {
-		return "", unavailable("the cluster has no live member in a usable state")
-	}
-	e := m.GetHttpEndPoint()
-	if e.GetAddress() == "" || e.GetPort() == 0 || e.GetPort() > 65535 {
-		return "", unavailable("the chosen cluster member has no valid address")
-	}
-	return net.JoinHostPort(e.GetAddress(), strconv.Itoa(int(e.GetPort()))), nil
-}
-
-// preferredStates lists the usable member states for each node preference, best first.
-var preferredStates = map[esdb.NodePreference][]gossip.MemberInfo_VNodeState{
-	esdb.NodePreferenceLeader:   {gossip.MemberInfo_Leader, gossip.MemberInfo_Follower, gossip.MemberInfo_ReadOnlyReplica},
-	esdb.NodePreferenceFollower: {gossip.MemberInfo_Follower, gossip.MemberInfo_Leader, gossip.MemberInfo_ReadOnlyReplica},
-	esdb.NodePreferenceReadOnlyReplica: {
-		gossip.MemberInfo_ReadOnlyReplica, gossip.MemberInfo_PreReadOnlyReplica,
-		gossip.MemberInfo_ReadOnlyLeaderless, gossip.MemberInfo_Follower, gossip.MemberInfo_Leader,
-	},
-}
-
-func pickMember(members []*gossip.MemberInfo, prefer esdb.NodePreference) *gossip.MemberInfo {
-	members = slices.Clone(members)
-	rand.Shuffle(len(members), func(i, j int) { members[i], members[j] = members[j], members[i] })
-	states, ok := preferredStates[prefer]
-	if !ok { // The preference is "random".
-		states = preferredStates[esdb.NodePreferenceReadOnlyReplica]
-	}
-	for _, want := range states {
-		for _, m := range members {
-			if !m.GetIsAlive() {
-				continue
-			}
-			if m.GetState() == want || !ok && slices.Contains(states, m.GetState()) {
-				return m
-			}
-		}
-	}
-	return nil
-}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"strings"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -22,8 +23,34 @@ type unreachableError struct{ error }
 
 func (u *unreachableError) Unwrap() error { return u.error }
 
-// notLeaderError is a redirect from a node that knows the leader's address. Nothing was written.
-type notLeaderError struct{ addr string }
+// errUnauthenticated is an ErrDenied for a client that the server does not know, as opposed to one
+// that lacks a permission.
+var errUnauthenticated = fmt.Errorf("%w: the server does not accept the credentials", events.ErrDenied)
+
+// positionError is an ErrInvalid for a read of the whole log from an offset inside a record.
+type positionError struct{ at events.Position }
+
+func (p *positionError) Error() string {
+	return fmt.Sprintf("no event is at position %d: positions in this log are not consecutive, so use the position of an event", p.at)
+}
+
+func (*positionError) Is(target error) bool { return target == events.ErrInvalid }
+
+// isInvalidPosition recognises both answers that EventStoreDB has for a position inside a record.
+// Neither has a trailer, and the first has the status code of an outage.
+func isInvalidPosition(err error) bool {
+	s := status.Convert(err)
+	return s.Code() == codes.Unknown && strings.Contains(s.Message(), "InvalidPosition") ||
+		s.Code() == codes.InvalidArgument && strings.Contains(s.Message(), "invalid position")
+}
+
+// notLeaderError is a redirect from a node that knows the leader's address.
+type notLeaderError struct {
+	addr string
+	// maybeWritten is set if the redirect may answer another append on the same batchStream. The node
+	// may then have accepted this one while it was the leader.
+	maybeWritten bool
+}
 
 func (n *notLeaderError) Error() string { return "the node is not the leader" }
 
@@ -66,7 +93,9 @@ func translateError(err error, trailer metadata.MD, stream string) error {
 		return fmt.Errorf("%w: %q", events.ErrDeleted, stream)
 	case "stream-not-found":
 		return fmt.Errorf("%w: %q", events.ErrNotFound, stream)
-	case "access-denied", "not-authenticated":
+	case "not-authenticated":
+		return fmt.Errorf("%w (%s)", errUnauthenticated, s.Message())
+	case "access-denied":
 		return fmt.Errorf("%w: %s", events.ErrDenied, s.Message())
 	case "maximum-append-size-exceeded", "maximum-append-event-size-exceeded":
 		return fmt.Errorf("%w: %s", events.ErrTooLarge, s.Message())
@@ -81,7 +110,9 @@ func translateError(err error, trailer metadata.MD, stream string) error {
 		return &wrongVersionError{got: events.At(uint64(n))}
 	}
 	switch s.Code() {
-	case codes.Unauthenticated, codes.PermissionDenied:
+	case codes.Unauthenticated:
+		return fmt.Errorf("%w (%s)", errUnauthenticated, s.Message())
+	case codes.PermissionDenied:
 		return fmt.Errorf("%w: %s", events.ErrDenied, s.Message())
 	case codes.InvalidArgument, codes.OutOfRange:
 		return fmt.Errorf("%w: %s", events.ErrInvalid, s.Message())

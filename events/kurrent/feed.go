@@ -114,10 +114,10 @@ func (f *feed) follow(ctx context.Context) (up bool, err error) {
 	}
 	var invalid error
 	if f.l.linked {
-		invalid, err = f.receivePages(ctx, cc, after, &trailer, confirmed)
+		invalid, err = f.receivePages(ctx, cc.ClientConn, after, &trailer, confirmed)
 	}
 	if !f.l.linked || status.Code(err) == codes.Unimplemented { // Older Shardy log servers lack the method.
-		invalid, err = f.receiveEvents(ctx, cc, after, &trailer, confirmed)
+		invalid, err = f.receiveEvents(ctx, cc.ClientConn, after, &trailer, confirmed)
 	}
 	if invalid != nil {
 		return up, invalid
@@ -126,10 +126,7 @@ func (f *feed) follow(ctx context.Context) (up bool, err error) {
 		return up, unavailable("%v", errStalled)
 	}
 	err = translateError(err, trailer, "")
-	var redirect *notLeaderError
-	if errors.As(err, &redirect) {
-		err = errors.Join(err, f.l.reads.followLeader(cc, redirect.addr))
-	}
+	f.l.reads.follow(cc, err)
 	return up, err
 }
 
@@ -138,7 +135,7 @@ func (f *feed) follow(ctx context.Context) (up bool, err error) {
 func (f *feed) receiveEvents(
 	ctx context.Context, cc *grpc.ClientConn, after events.Position, trailer *metadata.MD, confirmed func(),
 ) (invalid, err error) {
-	s, err := streams.NewStreamsClient(cc).Read(f.l.withNodePreference(ctx), subscribeRequest(after), grpc.Trailer(trailer))
+	s, err := streams.NewStreamsClient(cc).Read(leaderOnly(ctx), subscribeRequest(after), grpc.Trailer(trailer))
 	for err == nil && invalid == nil {
 		var resp *streams.ReadResp
 		if resp, err = s.Recv(); err != nil {

@@ -7,10 +7,12 @@
 // second, blocks callers regardless of their context, panics if it is closed during a read, and
 // terminates the process on a malformed date.
 //
-// One Log uses one cluster. Atomic appends to several streams and staged blobs work only on
-// Shardy's own log server. They use the "log link" (loglink.go), an additional gRPC service that is
-// also cheaper for both sides. If EventStoreDB scavenges events before a tail has reached them, the
-// tail never sees them.
+// One Log uses one cluster. It sends all calls to the leader regardless of nodePreference, so that a
+// read sees every earlier append, and it follows the leader through elections (leader.go).
+//
+// Atomic appends to several streams and staged blobs work only on Shardy's own log server. They use
+// the "log link" (loglink.go), an additional gRPC service that is also cheaper for both sides. If
+// EventStoreDB scavenges events before a tail has reached them, the tail never sees them.
 package kurrent
 
 import (
@@ -21,8 +23,9 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/EventStore/EventStore-Client-Go/v4/esdb"
+
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 // Log is an [events.Log] on a remote server.
@@ -32,6 +35,7 @@ import (
 type Log struct {
 	opts          Options
 	log           *slog.Logger
+	leader        *leaderTracker
 	writes        *nodeConn
 	reads         *nodeConn
 	readSlots     chan struct{} // a semaphore that limits concurrent page reads
@@ -57,8 +61,10 @@ var (
 
 // Open connects to the server in a connection string with the scheme esdb, esdb+discover, kurrentdb
 // or kurrentdb+discover. It waits for the server until ctx is done, so client and server may start
-// in any order. It returns at once if access is denied (ErrDenied) or the string is malformed
-// (ErrURI). Errors never contain the password.
+// in any order. It returns at once if the string is malformed (ErrURI) or the user lacks a permission
+// (ErrDenied). Credentials that EventStoreDB rejects end in ErrDenied only after 30 s, or after half
+// of the time until the deadline of ctx, because a new cluster rejects all of them at first. Errors
+// never contain the password.
 //
 // On Shardy's own log server, the returned log also implements [events.Atomic], [events.Stager] and
 // [events.Chainer].
@@ -80,42 +86,28 @@ func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	}
 	l := &Log{opts: o, log: o.Logger, readSlots: make(chan struct{}, o.Reads)}
 	l.lifetime, l.cancel = context.WithCancel(context.Background())
-	l.writes = newNodeConn(dialer, o, true)
-	l.reads = newNodeConn(dialer, o, false)
+	l.leader = newLeaderTracker(l.lifetime, dialer, l.log, func() {
+		l.writes.dropStale()
+		l.reads.dropStale()
+	})
+	l.writes = newNodeConn(l.leader, o, true)
+	l.reads = newNodeConn(l.leader, o, false)
 	l.feed = newFeed(l)
 	if cfg.DisableTLS && cfg.Username != "" {
 		l.log.Warn("the connection string has a password but disables TLS, so the password is not sent")
 	}
+	if cfg.NodePreference != esdb.NodePreferenceLeader {
+		l.log.Info("nodePreference has no effect: reads go to the leader, because other nodes may lack the newest events")
+	}
+	l.leader.start()
 	if err := l.awaitServer(ctx); err != nil {
 		_ = l.Close()
-		if errors.Is(err, events.ErrDenied) {
-			err = fmt.Errorf("%w (to read the whole EventStoreDB log, the user must be in the group $admins)", err)
-		}
 		return nil, err
 	}
 	if l.linked {
 		return linkedLog{l}, nil
 	}
 	return l, nil
-}
-
-// awaitServer requests the head of the log and the server's features until the server responds.
-func (l *Log) awaitServer(ctx context.Context) error {
-	var last error
-	for {
-		_, err := l.Head(ctx)
-		if err == nil && !l.opts.Plain {
-			l.linked, err = l.offersLink(ctx)
-		}
-		if ctx.Err() != nil && last != nil {
-			return last // The last failure is more informative than the context's error.
-		}
-		if err == nil || !errors.Is(err, events.ErrUnavailable) {
-			return err
-		}
-		last = err
-		_ = ctxtime.Sleep(ctx, retryPause)
-	}
 }
 
 // beginCall registers a call in flight. It fails if ctx is done or the log is closed.
@@ -175,6 +167,7 @@ func (l *Log) Close() error {
 	l.calls.Wait()
 	l.feed.wait()
 	l.batches.work.Wait()
+	l.leader.work.Wait()
 	l.writes.close()
 	l.reads.close()
 	return nil

@@ -57,7 +57,7 @@ func (l *Log) offersLink(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	_, offered, err := linkFeatures(ctx, cc)
+	_, offered, err := linkFeatures(ctx, cc.ClientConn)
 	return offered, err
 }
 

@@ -15,49 +15,96 @@ import (
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/shared"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
-// nodeConn is the connection to the node that serves either appends or reads. It switches to
-// another node when necessary.
+// nodeConn is the connection that carries either the appends or the reads of a Log. It goes to the
+// node that the leaderTracker has chosen.
 type nodeConn struct {
-	dialer  *dialer
+	leader  *leaderTracker
 	log     *slog.Logger
-	writes  bool
 	timeout time.Duration
 	guard   *Guard // may be nil
 
-	mu         sync.Mutex       // guards the following fields
-	cc         *grpc.ClientConn // nil until a node has been found
-	checked    *checkedConn     // the check state of cc; nil without a guard
-	discovered bool             // whether the node came from discovery or a redirect, and so may become stale
-	finding    chan struct{}    // not nil while a goroutine is discovering a node; closed when it finishes
-	inOutage   bool             // whether the start of an outage has been logged, but not its end
-	closed     bool
+	mu       sync.Mutex  // guards the following fields; taken before the tracker's mutex
+	current  *connection // nil before the first call and after a move
+	inOutage bool        // whether the start of an outage has been logged, but not its end
+	closed   bool
 }
 
-func newNodeConn(d *dialer, o Options, writes bool) *nodeConn {
-	return &nodeConn{dialer: d, log: o.Logger.With("writes", writes), writes: writes, timeout: o.Patience, guard: o.Guard}
+func newNodeConn(leader *leaderTracker, o Options, writes bool) *nodeConn {
+	return &nodeConn{leader: leader, log: o.Logger.With("writes", writes), timeout: o.Patience, guard: o.Guard}
+}
+
+// maxRedirects limits the redirects that one call follows without a pause.
+const maxRedirects = 2
+
+// callLeader makes a call on the leader, and follows redirects. If the call fails with
+// ErrUnavailable and is repeatable, callLeader makes it again, which also reveals the outcome of the
+// first attempt: once on a single server, and in a cluster until n.timeout has passed, so that the
+// call reaches a new leader as soon as there is one.
+func callLeader[T any](ctx context.Context, n *nodeConn, repeatable bool, call func(*grpc.ClientConn) (T, error)) (got T, err error) {
+	var failed time.Time // of the first failure
+	for redirects := 0; ; {
+		cc, err := n.conn(ctx)
+		if err != nil {
+			return got, err
+		}
+		if got, err = call(cc.ClientConn); !errors.Is(err, events.ErrUnavailable) {
+			return got, err
+		}
+		if r := n.follow(cc, err); r != nil && redirects < maxRedirects && (repeatable || !r.maybeWritten) {
+			redirects++
+			continue
+		}
+		first, cluster := failed.IsZero(), n.leader.inCluster()
+		if first {
+			failed = time.Now()
+		}
+		moved := n.leader.address() != cc.addr
+		if !repeatable || !first && !(cluster && (moved || time.Since(failed) < n.timeout)) {
+			return got, err
+		}
+		if cluster {
+			n.leader.awaitMove(ctx, cc.addr, gossipInterval)
+			if redirects == maxRedirects { // Nodes that redirect to each other must not cause a busy loop.
+				n.leader.awaitMove(ctx, n.leader.address(), retryPause)
+			}
+		}
+		if ctx.Err() != nil {
+			return got, err
+		}
+	}
+}
+
+// follow tells the tracker if err is a redirect that arrived on cc, and returns that redirect.
+func (n *nodeConn) follow(cc *connection, err error) *notLeaderError {
+	redirect, ok := errors.AsType[*notLeaderError](err)
+	if ok {
+		n.leader.redirected(cc.addr, redirect.addr)
+	}
+	return redirect
 }
 
 // conn returns a connection that is ready and has passed the guard's check. It waits for one until
 // n.timeout has passed or ctx is done.
-func (n *nodeConn) conn(ctx context.Context) (*grpc.ClientConn, error) {
+func (n *nodeConn) conn(ctx context.Context) (*connection, error) {
 	n.mu.Lock()
-	cc, checked := n.cc, n.checked
+	cc := n.current
 	n.mu.Unlock()
-	if cc != nil && cc.GetState() == connectivity.Ready && checked.current() {
+	if cc != nil && cc.GetState() == connectivity.Ready && cc.checked.current() {
 		return cc, nil
 	}
-	waitCtx, cancel := context.WithTimeout(ctx, n.timeout)
+	ctx, cancel := context.WithTimeout(ctx, n.timeout)
 	defer cancel()
 	for {
-		cc, err := n.node(waitCtx)
+		cc, err := n.node(ctx)
 		if err == nil {
-			err = n.waitReady(waitCtx, cc)
+			if err = cc.waitReady(ctx); err != nil {
+				n.leader.unreachable(cc.addr)
+			}
 		}
 		if err == nil {
-			err = n.check(waitCtx, cc)
+			err = n.check(ctx, cc)
 		}
 		if err == nil {
 			n.logAvailability(nil)
@@ -66,10 +113,12 @@ func (n *nodeConn) conn(ctx context.Context) (*grpc.ClientConn, error) {
 		if errors.Is(err, events.ErrDenied) {
 			return nil, err
 		}
-		if cc != nil {
-			n.forget(cc)
+		if n.follow(cc, err) != nil || cc == nil {
+			n.leader.awaitMove(ctx, n.leader.address(), retryPause)
+		} else {
+			n.leader.awaitMove(ctx, cc.addr, retryPause)
 		}
-		if waitCtx.Err() != nil || ctxtime.Sleep(waitCtx, retryPause) != nil {
+		if ctx.Err() != nil {
 			err = cmp.Or(n.guard.Err(), err)
 			n.logAvailability(err)
 			return nil, &unreachableError{err}
@@ -77,102 +126,62 @@ func (n *nodeConn) conn(ctx context.Context) (*grpc.ClientConn, error) {
 	}
 }
 
-// node returns the connection to the current node, and discovers a node first if there is none.
-func (n *nodeConn) node(ctx context.Context) (*grpc.ClientConn, error) {
-	for {
-		n.mu.Lock()
-		if n.closed {
-			n.mu.Unlock()
-			return nil, events.ErrClosed
-		}
-		if n.cc != nil {
-			defer n.mu.Unlock()
-			return n.cc, nil
-		}
-		if finding := n.finding; finding != nil {
-			n.mu.Unlock()
-			select {
-			case <-finding:
-				continue
-			case <-ctx.Done():
-				return nil, unavailable("timed out discovering a cluster node")
-			}
-		}
-		done := make(chan struct{})
-		n.finding = done
-		n.mu.Unlock()
-		addr, err := n.dialer.find(ctx, n.writes)
-		if err == nil {
-			err = n.switchTo(addr, n.dialer.cluster)
-		}
-		n.mu.Lock()
-		n.finding = nil
-		n.mu.Unlock()
-		close(done)
-		if err != nil {
-			return nil, err
-		}
+// node returns the connection to the chosen node. It waits for the first node to be discovered.
+func (n *nodeConn) node(ctx context.Context) (*connection, error) {
+	if err := n.leader.awaitFirst(ctx); err != nil {
+		return nil, err
 	}
-}
-
-// switchTo replaces the current connection with one to addr. The argument found indicates that addr
-// came from discovery or a redirect.
-func (n *nodeConn) switchTo(addr string, found bool) error {
-	var checked *checkedConn
-	if n.guard != nil {
-		checked = &checkedConn{breaks: &n.dialer.breaks, checking: make(chan struct{}, 1)}
-	}
-	cc, err := n.dialer.dial(addr, checked)
-	if err != nil {
-		return err
-	}
+	n.dropStale()
 	n.mu.Lock()
-	old := n.cc
+	defer n.mu.Unlock()
 	if n.closed {
-		old = cc
-	} else {
-		n.cc, n.checked, n.discovered = cc, checked, found
+		return nil, events.ErrClosed
 	}
-	n.mu.Unlock()
-	if old != nil {
-		_ = old.Close()
+	var err error
+	if n.current == nil {
+		var checked *checkedConn
+		if n.guard != nil {
+			checked = &checkedConn{breaks: &n.leader.dialer.breaks, checking: make(chan struct{}, 1)}
+		}
+		n.current, err = n.leader.dialer.dial(n.leader.address(), checked)
 	}
-	return nil
+	return n.current, err
 }
 
-// followLeader switches to the leader that a redirect named. The argument from is the connection
-// that received the redirect; if it has already been replaced, followLeader does nothing.
-func (n *nodeConn) followLeader(from *grpc.ClientConn, leader string) error {
+// dropStale closes a connection to a node that the tracker has left, which ends the calls on it.
+func (n *nodeConn) dropStale() {
 	n.mu.Lock()
-	current := n.cc
-	n.mu.Unlock()
-	if current != from {
-		return nil
+	cc := n.current
+	stale := cc != nil && cc.addr != n.leader.address()
+	if stale {
+		n.current = nil
 	}
-	n.log.Info("log server redirected to a new leader", "address", leader)
-	return n.switchTo(leader, true)
+	n.mu.Unlock()
+	if stale {
+		cc.close()
+	}
 }
 
 // waitReady waits until the connection is ready.
-func (n *nodeConn) waitReady(ctx context.Context, cc *grpc.ClientConn) error {
+func (cc *connection) waitReady(ctx context.Context) error {
 	for {
 		s := cc.GetState()
 		switch s {
 		case connectivity.Ready:
 			return nil
-		case connectivity.Shutdown: // Another goroutine has switched to a different node.
+		case connectivity.Shutdown:
 			return unavailable("the client has switched to another node")
 		case connectivity.Idle:
 			cc.Connect()
 		}
 		if !cc.WaitForStateChange(ctx, s) {
-			return n.connectError(cc)
+			return cc.connectError()
 		}
 	}
 }
 
 // connectError returns the reason why a connection is not ready.
-func (n *nodeConn) connectError(cc *grpc.ClientConn) error {
+func (cc *connection) connectError() error {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Millisecond)
 	defer cancel()
 	if cc.GetState() == connectivity.TransientFailure { // In this state a call fails at once with the cause.
@@ -181,18 +190,6 @@ func (n *nodeConn) connectError(cc *grpc.ClientConn) error {
 		}
 	}
 	return unavailable("the server is not responding")
-}
-
-// forget drops the connection to a discovered node, so that the next call runs discovery again.
-func (n *nodeConn) forget(cc *grpc.ClientConn) {
-	n.mu.Lock()
-	if n.cc != cc || !n.discovered {
-		n.mu.Unlock()
-		return
-	}
-	n.cc = nil
-	n.mu.Unlock()
-	_ = cc.Close()
 }
 
 // logAvailability logs the start and the end of an outage.
@@ -214,10 +211,10 @@ func (n *nodeConn) logAvailability(err error) {
 // close closes the connection. No call may be in flight.
 func (n *nodeConn) close() {
 	n.mu.Lock()
-	cc := n.cc
-	n.cc, n.closed = nil, true
+	cc := n.current
+	n.current, n.closed = nil, true
 	n.mu.Unlock()
 	if cc != nil {
-		_ = cc.Close()
+		cc.close()
 	}
 }

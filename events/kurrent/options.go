@@ -21,8 +21,8 @@ type Options struct {
 	// server is unavailable for this long. The setting defaultDeadline in the connection string
 	// takes precedence. Default: 10 s; range: 100 ms to 10 min.
 	CallTimeout time.Duration
-	// Patience is the connection timeout: how long a call waits for a connection. Default: 2 s;
-	// range: 10 ms to CallTimeout.
+	// Patience is the connection timeout: how long a call waits for a connection, or for a cluster
+	// to elect a leader. Default: 2 s; range: 10 ms to CallTimeout.
 	Patience time.Duration
 	// Reads is the number of pages that may be read concurrently. A server allows 100 streams per
 	// connection. Default: 32; range: 1 to 64.

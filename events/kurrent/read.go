@@ -55,10 +55,15 @@ func (l *Log) readPage(ctx context.Context, q *query) (rs []events.Record, more 
 	case <-ctx.Done():
 		return rs, false, unavailable("too many concurrent reads")
 	}
-	cc, err := l.reads.conn(ctx)
-	if err != nil {
-		return rs, false, err
-	}
+	rs, err = callLeader(ctx, l.reads, true, func(cc *grpc.ClientConn) (rs []events.Record, err error) {
+		rs, more, err = l.readPageOn(ctx, cc, q)
+		return rs, err
+	})
+	return rs, more, err
+}
+
+// readPageOn is one attempt of readPage.
+func (l *Log) readPageOn(ctx context.Context, cc *grpc.ClientConn, q *query) (rs []events.Record, more bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var trailer metadata.MD
@@ -67,7 +72,7 @@ func (l *Log) readPage(ctx context.Context, q *query) (rs []events.Record, more 
 		if filtered {
 			return openFilteredRead(ctx, cc, q, &trailer)
 		}
-		return streams.NewStreamsClient(cc).Read(l.withNodePreference(ctx), q.request(), grpc.Trailer(&trailer))
+		return streams.NewStreamsClient(cc).Read(leaderOnly(ctx), q.request(), grpc.Trailer(&trailer))
 	}
 	s, err := open()
 	if err != nil {
@@ -80,13 +85,11 @@ func (l *Log) readPage(ctx context.Context, q *query) (rs []events.Record, more 
 		if errors.Is(err, io.EOF) {
 			return rs, seen >= q.size() || q.seen > q.after, nil
 		}
+		if isInvalidPosition(err) {
+			return rs, false, &positionError{max(q.after, q.before)}
+		}
 		if err != nil {
-			err = translateError(err, trailer, q.stream)
-			var redirect *notLeaderError
-			if errors.As(err, &redirect) {
-				err = errors.Join(err, l.reads.followLeader(cc, redirect.addr))
-			}
-			return rs, false, err
+			return rs, false, translateError(err, trailer, q.stream)
 		}
 		r, ok, err := parseReadResponse(resp, q.stream)
 		if err != nil {
@@ -121,14 +124,6 @@ func openFilteredRead(ctx context.Context, cc *grpc.ClientConn, q *query, traile
 		err = s.CloseSend()
 	}
 	return &grpc.GenericClientStream[streams.ReadReq, streams.ReadResp]{ClientStream: s}, err
-}
-
-// withNodePreference requires the leader for a read if the connection string prefers the leader.
-func (l *Log) withNodePreference(ctx context.Context) context.Context {
-	if l.reads.dialer.cfg.NodePreference == "Leader" {
-		return leaderOnly(ctx)
-	}
-	return ctx
 }
 
 func (q *query) request() *streams.ReadReq {
@@ -189,17 +184,13 @@ func (l *Log) head(ctx context.Context) (events.Position, error) {
 	return last[0].Pos, nil
 }
 
-// readPageWithRetry reads one page within CallTimeout. It retries once if the connection is lost.
+// readPageWithRetry reads one page within CallTimeout. It drops a filter that the server refuses.
 func (l *Log) readPageWithRetry(ctx context.Context, q *query) ([]events.Record, bool, error) {
 	c, cancel := l.callContext(ctx)
 	defer cancel()
 	rs, more, err := l.readPage(c, q)
 	if q.filter != nil && (errors.Is(err, events.ErrUnsupported) || errors.Is(err, events.ErrInvalid)) {
 		q.filter = nil // The server does not support filtered reads, or accepts fewer prefixes.
-		rs, more, err = l.readPage(c, q)
-	}
-	var dialErr *unreachableError
-	if errors.Is(err, events.ErrUnavailable) && !errors.As(err, &dialErr) && c.Err() == nil {
 		rs, more, err = l.readPage(c, q)
 	}
 	return rs, more, l.callerError(ctx, err)
@@ -318,15 +309,18 @@ func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.
 			return
 		}
 		defer l.calls.Done()
-		q := &query{back: true, before: min(before, maxRev)}
+		q, err := l.backwardQuery(ctx, before)
+		if err != nil {
+			yield(events.Record{}, err)
+			return
+		}
 		for more := true; more && q.before > 0; {
 			var rs []events.Record
-			var err error
 			rs, more, err = l.readPageWithRetry(ctx, q)
 			if len(rs) > 0 {
 				q.before = rs[len(rs)-1].Pos
 			}
-			if !l.yieldAll(ctx, keepMatching(rs, maxRev, &f), yield) {
+			if !l.yieldAll(ctx, keepMatching(rs, before-1, &f), yield) {
 				return
 			}
 			if err != nil {
@@ -335,4 +329,19 @@ func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.
 			}
 		}
 	}
+}
+
+// backwardQuery returns the first query of a backward read of the whole log. EventStoreDB refuses a
+// position beyond its end, so such a read starts at the end instead.
+func (l *Log) backwardQuery(ctx context.Context, before events.Position) (*query, error) {
+	if before > 0 && before < maxRev {
+		head, err := l.head(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if before > head {
+			before = maxRev
+		}
+	}
+	return &query{back: true, before: min(before, maxRev)}, nil
 }
