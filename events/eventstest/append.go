@@ -12,10 +12,14 @@ import (
 
 func testAppend(t *testing.T, l events.Log) {
 	head, err := l.Head(timeoutCtx(t))
-	if err != nil || head != 0 {
+	if err != nil || !isHead(l, head, 0) {
 		t.Fatalf("head of an empty log: %v, %v", head, err)
 	}
-	before := time.Now().Add(-time.Second)
+	skew := time.Second
+	if isShared(l) {
+		skew = 5 * time.Minute // The server has a clock of its own.
+	}
+	before := time.Now().Add(-skew)
 	a, b := Draft("A"), Draft("B")
 	b.JSON, b.Data, b.Meta = true, []byte(`{"b":1}`), nil
 	got := mustAppend(t, l, "job-1", events.Absent, a, b)
@@ -26,7 +30,7 @@ func testAppend(t *testing.T, l events.Log) {
 	if other.Rev != 0 || other.Pos <= got.Pos {
 		t.Fatalf("Append = %+v, want revision 0 at a position after %+v", other, got)
 	}
-	if head, err = l.Head(timeoutCtx(t)); err != nil || head != other.Pos {
+	if head, err = l.Head(timeoutCtx(t)); err != nil || !isHead(l, head, other.Pos) {
 		t.Fatalf("head %v, %v, want %v", head, err, other.Pos)
 	}
 	rs, err := readStream(t, l, "job-1", events.Span{})
@@ -41,7 +45,7 @@ func testAppend(t *testing.T, l events.Log) {
 		if r.Stream != "job-1" || r.Rev != uint64(i) || r.Pos == 0 || r.Pos > got.Pos {
 			t.Errorf("record has stream %s, revision %d, position %d", r.Stream, r.Rev, r.Pos)
 		}
-		if r.Time.Before(before) || r.Time.After(time.Now().Add(time.Second)) || r.Time.Location() != time.UTC {
+		if r.Time.Before(before) || r.Time.After(time.Now().Add(skew)) || r.Time.Location() != time.UTC {
 			t.Errorf("record time %v is not the current time in UTC", r.Time)
 		}
 	}
@@ -144,7 +148,7 @@ func testLimits(t *testing.T, l events.Log) {
 	mustAppend(t, l, "many", events.Absent, many[1:]...)
 	noID, noType, longType, badType := Draft("A"), Draft(""), Draft(strings.Repeat("t", events.MaxTypeName+1)), Draft("A\xff")
 	noID.ID = events.ID{}
-	mustAppend(t, l, strings.Repeat("n", events.MaxStreamName), events.Absent, Draft(strings.Repeat("t", events.MaxTypeName)))
+	mustAppend(t, l, strings.Repeat("n", longestName(l)), events.Absent, Draft(strings.Repeat("t", events.MaxTypeName)))
 	for _, c := range []struct {
 		what, stream string
 		evs          []events.Draft
@@ -159,7 +163,7 @@ func testLimits(t *testing.T, l events.Log) {
 		{"long type", "s", []events.Draft{longType}, events.ErrInvalid},
 		{"type that is not UTF-8", "s", []events.Draft{badType}, events.ErrInvalid},
 		{"no stream", "", []events.Draft{Draft("A")}, events.ErrInvalid},
-		{"long stream", strings.Repeat("n", events.MaxStreamName+1), []events.Draft{Draft("A")}, events.ErrInvalid},
+		{"long stream", strings.Repeat("n", longestName(l)+1), []events.Draft{Draft("A")}, events.ErrInvalid},
 		{"control character in the stream", "a\x00b", []events.Draft{Draft("A")}, events.ErrInvalid},
 	} {
 		_, err := l.Append(timeoutCtx(t), c.stream, events.Any, c.evs...)
@@ -189,6 +193,9 @@ func testBuffersAreCopied(t *testing.T, l events.Log) {
 		rs[0].Data[0] = '!'
 		_ = append(rs[0].Meta, "more"...)
 		for tick, err := range l.Tail(ctx, 0, events.Filter{}) {
+			if err == nil && tick.Event == nil {
+				continue
+			}
 			if err != nil || string(tick.Event.Data) != want {
 				t.Fatalf("Tail after modifying the buffers = %+v, %v", tick, err)
 			}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"sync"
 	"testing"
@@ -194,8 +195,57 @@ func testFilteredProgress(t *testing.T, l events.Log) {
 			appended = true
 			last = mustAppend(t, l, "s", events.Exists, Draft("B")).Pos
 		}
-		if appended && tick.Pos == last {
+		if appended && isHead(l, tick.Pos, last) {
 			return
+		}
+	}
+}
+
+// testPositions starts reads at positions that no event has.
+func testPositions(t *testing.T, l events.Log) {
+	first := mustAppend(t, l, "s", events.Absent, Draft("A")).Pos
+	second := mustAppend(t, l, "s", events.At(0), Draft("B")).Pos
+	ctx, beyond := timeoutCtx(t), second+1<<50
+	check := func(what string, records iter.Seq2[events.Record, error], want string, mayRefuse bool) {
+		t.Helper()
+		var got []events.Record
+		for r, err := range records {
+			if mayRefuse && len(got) == 0 && errors.Is(err, events.ErrInvalid) {
+				return
+			}
+			if err != nil {
+				t.Errorf("%s: %v", what, err)
+				return
+			}
+			got = append(got, r)
+		}
+		if types(got) != want {
+			t.Errorf("%s: %q, want %q", what, types(got), want)
+		}
+	}
+	history := func(after events.Position) iter.Seq2[events.Record, error] {
+		return func(yield func(events.Record, error) bool) {
+			for tick, err := range l.Tail(ctx, after, events.Filter{}) {
+				if err != nil {
+					yield(events.Record{}, err)
+				}
+				if err != nil || tick.Event == nil && tick.Live || tick.Event != nil && !yield(*tick.Event, nil) {
+					return
+				}
+			}
+		}
+	}
+	check("ReadAll beyond the head", l.ReadAll(ctx, beyond, events.Filter{}), "", false)
+	check("Tail beyond the head", history(beyond), "", false)
+	bw, backward := l.(events.Backward)
+	if backward {
+		check("ReadAllBack beyond the head", bw.ReadAllBack(ctx, beyond, events.Filter{}), "B1 A0", false)
+	}
+	if inside := first + 1; inside < second {
+		check("ReadAll inside a record", l.ReadAll(ctx, inside, events.Filter{}), "B1", true)
+		check("Tail inside a record", history(inside), "B1", true)
+		if backward {
+			check("ReadAllBack inside a record", bw.ReadAllBack(ctx, inside, events.Filter{}), "A0", true)
 		}
 	}
 }
@@ -263,8 +313,10 @@ func testClose(t *testing.T, l events.Log) {
 	waits := make(chan struct{}, 3)
 	go func() {
 		var last error
+		live := false
 		for tick, err := range l.Tail(ctx, 0, events.Filter{}) {
-			if last = err; tick.Live && err == nil {
+			if last = err; tick.Live && err == nil && !live {
+				live = true
 				waits <- struct{}{}
 			}
 		}

@@ -1,5 +1,6 @@
 // Package eventstest supports tests that involve an event log. [Run] is the conformance suite that
 // every backend must pass; it tests the contract of [events.Log], not a backend's implementation.
+// [RunShared] runs it on a log that others use too.
 // [Faults] injects failures into a log, and [AheadLog] simulates delayed syncs.
 //
 // Only tests may import this package.
@@ -10,6 +11,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -21,31 +23,44 @@ import (
 // waitTimeout limits every wait for something that must happen.
 const waitTimeout = 2 * time.Minute
 
+type testCase struct {
+	name string
+	run  func(t *testing.T, l events.Log)
+}
+
+// streamCases touch nothing but the streams that they name.
+var streamCases = []testCase{
+	{"appends events and reads them back", testAppend},
+	{"enforces expected revisions", testExpectations},
+	{"returns the original result for a repeated append", testRepeat},
+	{"reads the requested span", testSpans},
+	{"filters by prefix", testFilters},
+	{"rejects malformed or oversized input", testLimits},
+	{"shares no buffers with callers", testBuffersAreCopied},
+	{"deletes and recreates a stream", testDelete},
+	{"tails from history to live without gaps or duplicates", testTailCatchUp},
+	{"reports the progress of a filtered tail", testFilteredProgress},
+	{"honours context cancellation", testContext},
+	{"interrupts calls in progress when closed", testClose},
+	{"reads the whole log backwards", testBackward},
+	{"accepts any position without reporting an outage", testPositions},
+	{"agrees with a model", testModel},
+}
+
+// extensionCases test the optional interfaces that a log on EventStoreDB lacks.
+var extensionCases = []testCase{
+	{"appends to several streams atomically", testAtomic},
+	{"stages blobs", testStager},
+	{"tombstones a stream", testTombstoner},
+}
+
 // Run runs the conformance suite. Each subtest calls open for an empty log and closes the log
 // afterwards. The optional interfaces are tested if the log implements them.
 func Run(t *testing.T, open func(t *testing.T) events.Log) {
-	cases := []struct {
-		name string
-		run  func(t *testing.T, l events.Log)
-	}{
-		{"appends events and reads them back", testAppend},
-		{"enforces expected revisions", testExpectations},
-		{"returns the original result for a repeated append", testRepeat},
-		{"reads the requested span", testSpans},
-		{"filters by prefix", testFilters},
-		{"rejects malformed or oversized input", testLimits},
-		{"shares no buffers with callers", testBuffersAreCopied},
-		{"deletes and recreates a stream", testDelete},
-		{"tails from history to live without gaps or duplicates", testTailCatchUp},
-		{"reports the progress of a filtered tail", testFilteredProgress},
-		{"honours context cancellation", testContext},
-		{"interrupts calls in progress when closed", testClose},
-		{"appends to several streams atomically", testAtomic},
-		{"stages blobs", testStager},
-		{"tombstones a stream", testTombstoner},
-		{"reads the whole log backwards", testBackward},
-		{"agrees with a model", testModel},
-	}
+	runCases(t, slices.Concat(streamCases, extensionCases), open)
+}
+
+func runCases(t *testing.T, cases []testCase, open func(t *testing.T) events.Log) {
 	for _, s := range cases {
 		t.Run(s.name, func(t *testing.T) {
 			l := open(t)
