@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
@@ -41,30 +42,49 @@ type batchResult struct {
 
 // batchStreams holds the current batchStream.
 type batchStreams struct {
-	mu      sync.Mutex // guards current
-	current *batchStream
+	current atomic.Pointer[batchStream]
+	opening chan struct{}  // holds a token while current is being replaced
 	work    sync.WaitGroup // the goroutines of all batch streams and log links; they exit when the Log is closed
 }
 
-// open returns the current stream if it is alive and uses cc, and otherwise opens a new one.
-func (ls *batchStreams) open(life context.Context, cc *grpc.ClientConn) (*batchStream, error) {
-	ls.mu.Lock()
-	defer ls.mu.Unlock()
-	if ln := ls.current; ln != nil && ln.cc == cc && ln.ctx.Err() == nil {
+// alive returns the current stream if it is alive and uses cc, and otherwise nil.
+func (ls *batchStreams) alive(cc *grpc.ClientConn) *batchStream {
+	if ln := ls.current.Load(); ln != nil && ln.cc == cc && ln.ctx.Err() == nil {
+		return ln
+	}
+	return nil
+}
+
+// open returns the current stream on cc, or opens one that lasts until life is done. Opening blocks
+// if the connection has just broken, so it ends with the caller's context.
+func (ls *batchStreams) open(caller, life context.Context, cc *grpc.ClientConn) (*batchStream, error) {
+	if ln := ls.alive(cc); ln != nil {
+		return ln, nil
+	}
+	select {
+	case ls.opening <- struct{}{}:
+		defer func() { <-ls.opening }()
+	case <-caller.Done():
+		return nil, unavailable("timed out waiting for a connection")
+	}
+	if ln := ls.alive(cc); ln != nil {
 		return ln, nil
 	}
 	ctx, cancel := context.WithCancel(life)
+	stop := context.AfterFunc(caller, cancel)
 	call, err := streams.NewStreamsClient(cc).BatchAppend(leaderOnly(ctx))
-	if err != nil {
+	if stop(); err != nil {
 		cancel()
 		return nil, translateError(err, nil, "")
 	}
-	if ls.current != nil {
-		ls.current.cancel()
-	}
+	// This turns off gRPC's own retry of the call, which would keep the appends for a replay and
+	// block Send while it reconnects.
+	call.Context()
 	ln := &batchStream{cc: cc, call: call, ctx: ctx, cancel: cancel, queue: make(chan []*streams.BatchAppendReq)}
 	ln.init()
-	ls.current = ln
+	if old := ls.current.Swap(ln); old != nil {
+		old.cancel()
+	}
 	ls.work.Go(ln.send)
 	ls.work.Go(ln.receive)
 	return ln, nil
@@ -72,9 +92,9 @@ func (ls *batchStreams) open(life context.Context, cc *grpc.ClientConn) (*batchS
 
 // register adds p to the pending appends of a stream, and returns that stream and the sequence
 // number of p.
-func (ls *batchStreams) register(life context.Context, cc *grpc.ClientConn, p *batchAppend) (*batchStream, uint64, error) {
+func (ls *batchStreams) register(caller, life context.Context, cc *grpc.ClientConn, p *batchAppend) (*batchStream, uint64, error) {
 	for attempt := 0; ; attempt++ {
-		ln, err := ls.open(life, cc)
+		ln, err := ls.open(caller, life, cc)
 		if err != nil {
 			return nil, 0, err
 		}
@@ -144,7 +164,7 @@ func (ln *batchStream) abandon(n uint64, timeout time.Duration) {
 // *events.Conflict.
 func (l *Log) appendBatched(ctx context.Context, cc *grpc.ClientConn, stream string, want events.Expect, evs []events.Draft) (events.Appended, error) {
 	p := &batchAppend{stream: stream, want: want, result: make(chan batchResult, 1)}
-	ln, n, err := l.batches.register(l.lifetime, cc, p)
+	ln, n, err := l.batches.register(ctx, l.lifetime, cc, p)
 	if err != nil {
 		return events.Appended{}, err
 	}

@@ -322,3 +322,32 @@ func TestLogSurvivesTheLossOfAllNodes(t *testing.T) {
 		ld.finish(t, c, f)
 	})
 }
+
+// TestDeadlinesHoldWhileReconnecting breaks the connections just before several appends, and lets no
+// new connection through.
+func TestDeadlinesHoldWhileReconnecting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := kurrenttest.New(t, kurrenttest.Config{})
+		k := c.NewClient()
+		l := openIn(t, k, c.URI(), kurrent.Options{})
+		for round := range 10 {
+			mustAppend(t, l, fmt.Sprint("job-", round), events.Absent, eventstest.Draft("A"))
+			k.Block(0)
+			k.Reset()
+			ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+			began := time.Now()
+			var calls sync.WaitGroup
+			for range 4 {
+				calls.Go(func() {
+					_, err := l.Append(ctx, "job-x", events.Absent, eventstest.Draft("A"))
+					if took := time.Since(began); !errors.Is(err, events.ErrUnavailable) || took > 100*time.Millisecond {
+						t.Errorf("append: %v after %v", err, took)
+					}
+				})
+			}
+			calls.Wait()
+			cancel()
+			k.Unblock(0)
+		}
+	})
+}

@@ -92,6 +92,7 @@ func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	})
 	l.writes = newNodeConn(l.leader, o, true)
 	l.reads = newNodeConn(l.leader, o, false)
+	l.batches.opening = make(chan struct{}, 1)
 	l.feed = newFeed(l)
 	if cfg.DisableTLS && cfg.Username != "" {
 		l.log.Warn("the connection string has a password but disables TLS, so the password is not sent")
