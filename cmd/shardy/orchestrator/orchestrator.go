@@ -31,6 +31,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
@@ -299,15 +300,24 @@ func (o *Orchestrator) observePolicy(to actors.Address, facts []events.Fact) {
 	}
 }
 
-// applyPolicy makes the configured policy, if any, the current one.
+// applyPolicy makes the configured policy, if any, the current one. It waits while the log is
+// unavailable.
 func (o *Orchestrator) applyPolicy(ctx context.Context) error {
 	if o.cfg.Policy == nil || proto.Equal(o.cfg.Policy, o.policy.Load()) {
 		return nil
 	}
-	_, err := o.host.Do(ctx, policyAddress, &eventv1.Command{Kind: &eventv1.Command_ChangePolicy{
+	change := &eventv1.Command{Kind: &eventv1.Command_ChangePolicy{
 		ChangePolicy: &eventv1.ChangePolicy{Policy: o.cfg.Policy, By: "configuration", Reason: "configured at startup"},
-	}})
-	return err
+	}}
+	for {
+		// A repetition is harmless, because a change to the current policy records nothing.
+		if _, err := o.host.Do(ctx, policyAddress, change); !errors.Is(err, events.ErrUnavailable) {
+			return err
+		}
+		if err := ctxtime.Sleep(ctx, 250*time.Millisecond); err != nil {
+			return err
+		}
+	}
 }
 
 // clusterPing is the longest interval at which a cluster member pings its workers. It is short so

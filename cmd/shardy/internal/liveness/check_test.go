@@ -135,7 +135,7 @@ const manyAttempts = 20
 // checkHistory replays the log. It also checks that every verdict is right, that no slot was dispatched in a loop, and that
 // no fault has failed a pipeline directly.
 func (s *simulation) checkHistory() {
-	report, err := audit.Replay(s.t.Context(), s.log.Load(), audit.Options{SkipEvidence: true, Unfenced: s.topology == plainCluster})
+	report, err := audit.Replay(s.t.Context(), s.storedLog(), audit.Options{SkipEvidence: true, Unfenced: s.topology >= plainCluster})
 	if err != nil || report.Divergences > 0 {
 		s.t.Errorf("replay: %v, divergences %+v", err, report.Found)
 	}
@@ -166,7 +166,7 @@ func (s *simulation) checkHistory() {
 }
 
 func (s *simulation) records(filter events.Filter) (all []events.Record) {
-	for r, err := range s.log.Load().ReadAll(s.t.Context(), 0, filter) {
+	for r, err := range s.storedLog().ReadAll(s.t.Context(), 0, filter) {
 		if err != nil {
 			s.t.Fatal(err)
 		}

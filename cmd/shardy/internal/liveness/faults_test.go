@@ -13,6 +13,13 @@ type fault func(*simulation, *rand.Rand)
 // faults lists the faults that can happen in the simulation's topology.
 func (s *simulation) faults() []fault {
 	all := []fault{(*simulation).restartProcess, (*simulation).restartWorker, (*simulation).disturbWorker, (*simulation).sabotageTask}
+	if s.eventStore != nil {
+		elections := []fault{(*simulation).disturbLogNode, (*simulation).disturbLogNode, (*simulation).disturbLogNode, (*simulation).resignLeader}
+		if s.eventStore.onlyElections {
+			return elections
+		}
+		all = append(all, elections...)
+	}
 	if s.topology != embedded {
 		all = append(all, (*simulation).loseLogEverywhere, (*simulation).loseLogAtOneNode)
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/hosttest"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/kurrent/kurrenttest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -44,15 +45,16 @@ const (
 type topology int
 
 const (
-	embedded      topology = iota // one process with the log in its data directory
-	remote                        // one process with a log server
-	fencedCluster                 // a cluster on a Shardy log server
-	plainCluster                  // a cluster on EventStoreDB, which cannot refuse late writes
+	embedded          topology = iota // one process with the log in its data directory
+	remote                            // one process with a log server
+	fencedCluster                     // a cluster on a Shardy log server
+	plainCluster                      // a cluster on EventStoreDB, which cannot refuse late writes
+	eventStoreCluster                 // the same, with the product's client and three nodes that hold elections
 	topologies
 )
 
 func (t topology) String() string {
-	return [...]string{"embedded", "remote", "fenced-cluster", "plain-cluster"}[t]
+	return [...]string{"embedded", "remote", "fenced-cluster", "plain-cluster", "eventstore-cluster"}[t]
 }
 
 func TestGoesIdleAfterFaults(t *testing.T) {
@@ -81,6 +83,7 @@ type simulation struct {
 	workers    []*worker
 	network    *hosttest.Network
 	log        atomic.Pointer[memlog.Log] // replaced when a crash truncates it
+	eventStore *eventStore                // nil unless the topology is eventStoreCluster, which does not use log
 	blobs      blobStore
 	challenges challenges
 
@@ -109,6 +112,7 @@ func simulate(t *testing.T, seed uint64, shape topology) {
 	s.note("the faults have ended")
 	s.awaitIdle(recoveryTime)
 	s.checkHistory()
+	s.checkElections()
 }
 
 func newSimulation(t *testing.T, shape topology, random *rand.Rand) *simulation {
@@ -130,6 +134,10 @@ func newSimulation(t *testing.T, shape topology, random *rand.Rand) *simulation 
 	for i := range nodes {
 		n := &node{name: fmt.Sprintf("node-%c", 'a'+i), address: fmt.Sprintf("127.0.0.%d:80", 1+i)}
 		s.nodes, urls = append(s.nodes, n), append(urls, "http://"+n.address)
+	}
+	if shape == eventStoreCluster {
+		s.eventStore = &eventStore{Cluster: kurrenttest.New(t, kurrenttest.Config{Seed: random.Uint64()}), onlyElections: random.IntN(2) == 0}
+		pick(random, s.nodes).leaderDelay = between(random, 0, maxLeaderDelay)
 	}
 	for i := range 4 + random.IntN(2) {
 		w := &worker{name: fmt.Sprint("worker-", i), runners: 1 + random.IntN(2), servers: slices.Clone(urls)}
@@ -180,6 +188,14 @@ func (s *simulation) shutDown() {
 		n.process.Load().crash()
 	}
 	time.Sleep(time.Minute) // timers of the closed processes run out
+}
+
+// storedLog returns the log without any faults.
+func (s *simulation) storedLog() events.Log {
+	if s.eventStore != nil {
+		return s.eventStore.Log()
+	}
+	return s.log.Load()
 }
 
 func (s *simulation) printLog() {

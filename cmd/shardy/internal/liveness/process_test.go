@@ -37,6 +37,7 @@ const mailbox = 8
 type node struct {
 	name, address             string
 	toLog, toPeers, toWorkers valve
+	leaderDelay               time.Duration // how long it takes to reach a new leader of an eventStore
 	restarting                atomic.Bool
 	runs                      int // guarded by restarting
 	process                   atomic.Pointer[process]
@@ -93,12 +94,11 @@ func (s *simulation) start(n *node) {
 
 // crash ends the process at once. An embedded log loses what it has not synced.
 func (p *process) crash() {
-	ahead, loses := p.log.(*eventstest.AheadLog)
 	p.kill()
 	p.listener.close()
 	p.sim.network.Leave(p.address)
-	if loses {
-		kept, err := truncated(p.client.Log, ahead.Crash())
+	if p.sim.topology == embedded {
+		kept, err := truncated(p.client.Log, p.log.(*eventstest.AheadLog).Crash())
 		if err != nil {
 			p.sim.t.Error(err)
 		}
@@ -114,6 +114,14 @@ func (p *process) stop() {
 }
 
 func (p *process) run(ctx context.Context) error {
+	if p.sim.eventStore != nil {
+		log, err := p.connect(ctx)
+		if err != nil {
+			return err
+		}
+		defer log.Close()
+		p.log = log
+	}
 	work, stop := context.WithCancel(context.Background())
 	var background sync.WaitGroup
 	defer background.Wait()
@@ -181,7 +189,7 @@ func (p *process) build(head events.Position) (err error) {
 		Policy: func() *eventv1.Policy { return s.policy }, RingerKey: []byte("the key of ringers"), EntityMailbox: mailbox,
 		WorkingIdleAfter: time.Minute,
 		FindVerdicts: func(ctx context.Context, keys []job.ReuseKey, _ bool) ([]string, error) {
-			return operatortest.FindVerdicts(ctx, s.log.Load(), keys)
+			return operatortest.FindVerdicts(ctx, s.storedLog(), keys)
 		},
 	}
 	if s.topology == remote || s.topology == fencedCluster {
