@@ -43,6 +43,9 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 // to pass over records of other types than [Types].
 func (s *Settler) Skip(to events.Position) { s.state.Position = max(s.state.Position, uint64(to)) }
 
+// Relocate sets the position to that of the last applied fact in a copy of the log.
+func (s *Settler) Relocate(to events.Position) { s.state.Position = uint64(to) }
+
 func (s *Settler) applyJobFact(id string, fact events.Fact) {
 	if f, ok := fact.(*eventv1.JobSubmitted); ok {
 		s.onSubmitted(id, f)

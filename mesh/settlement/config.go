@@ -26,6 +26,8 @@ type Config struct {
 	Ledger Ledger
 	Log    Log    // the event log that is settled
 	File   string // path of the state file
+	// LogCopied reports that Log is a copy of an earlier log, whose positions the file may hold.
+	LogCopied bool
 
 	Prices settle.Schedule
 	// Ahead opens an escrow when a job is submitted, so that workers can see that it is funded.

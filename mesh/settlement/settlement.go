@@ -140,7 +140,13 @@ func (s *Settlement) resume(ctx context.Context, b []byte) error {
 	if s.settler, err = settle.Decode(s.settlerConfig, state); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if err := t.logMark.check(ctx, s.config.Log); err != nil {
+	if s.config.LogCopied {
+		t.logMark, err = t.logMark.locate(ctx, s.config.Log)
+		s.settler.Relocate(t.logMark.last) // Any later position was reached by skipping records of other types.
+	} else {
+		err = t.logMark.check(ctx, s.config.Log)
+	}
+	if err != nil {
 		return err
 	}
 	if err := s.checkNotForgotten(s.config.Ledger.State().Height()); err != nil {
