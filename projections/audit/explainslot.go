@@ -53,7 +53,7 @@ func (b *storyBuilder) startAttempt(s *storySlot, r *events.Record, f *eventv1.A
 		Attempt: f.Attempt, Worker: f.Worker, Group: f.Group, DispatchedUs: atUs,
 		Placement: &auditv1.Placement{
 			Head: f.Head, Seed: f.Seed, Candidates: uint32(len(f.Candidates)),
-			Fault: placementFault(r.Pos, b.story.Job, s.slot.Slot, f, nil),
+			Fault: placementFault(b.story.Job, s.slot.Slot, f, nil),
 		},
 	})
 }

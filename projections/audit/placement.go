@@ -13,18 +13,18 @@ import (
 // verifyPlacement verifies the dispatcher's choice of a worker.
 func (x *evidenceVerifier) verifyPlacement(r *events.Record, job string, slot uint32, f *eventv1.AssignmentDispatched) {
 	x.sum.Placements++
-	if wrong := placementFault(r.Pos, job, slot, f, x.draws.keyOf(r, f.GetOpening())); wrong != "" {
+	if wrong := placementFault(job, slot, f, x.draws.keyOf(r, f.GetOpening())); wrong != "" {
 		x.found.add(r, Placement, "%s", wrong)
 	}
 }
 
 // placementFault describes why a placement is invalid, or returns "". A placement is valid if its
-// seed derives from an earlier log position and selects the recorded worker from the candidates. A
+// seed derives from the recorded log position and selects the recorded worker from the candidates. A
 // seed that derives from a secret key is accepted as recorded until that key is revealed.
-func placementFault(pos events.Position, job string, slot uint32, f *eventv1.AssignmentDispatched, key *allowance.Key) string {
-	if f.GetHead() >= uint64(pos) {
-		return fmt.Sprintf("the seed refers to position %d, which does not precede this record", f.GetHead())
-	}
+//
+// The recorded position cannot be compared with that of the record, which differs in a copy of the
+// log and is not covered by the Merkle tree.
+func placementFault(job string, slot uint32, f *eventv1.AssignmentDispatched, key *allowance.Key) string {
 	draw := dispatch.Seed
 	if key != nil {
 		draw = key.Seed
