@@ -169,6 +169,9 @@ func (o *Orchestrator) join(ctx context.Context) error {
 		return err
 	}
 	o.onClose(o.member.Close)
+	if err := deployment.RefuseMoved(ctx, o.log); err != nil { // See followMove.
+		return err
+	}
 	// Check again, because two processes may have joined at the same time.
 	if s, _ := o.member.List(); o.cfg.Mesh != nil {
 		return checkSingleLedgerNode(s, o.cfg.Node)

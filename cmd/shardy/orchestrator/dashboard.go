@@ -23,7 +23,7 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 		return nil
 	}
 	deps := dashboard.Deps{
-		Model: o.model, Runner: o.runner, Log: o.log, Blobs: o.blobs,
+		Model: o.model, Runner: o.runner, Log: o.history(), Blobs: o.blobs,
 		Actions: actions{o.api}, Figures: o.dashboardStats, Explain: o.host.Explain, Diagnostics: o.diagnostics,
 		Live: func(key []byte) (dashboard.LiveWorker, bool) {
 			credits, held, ok := o.gateway.Live(key)

@@ -37,6 +37,22 @@ func (o *Orchestrator) openLog(ctx context.Context) (events.Log, error) {
 	return log, nil
 }
 
+// followMove prepares the data directory for a log into which the deployment has moved. It must run
+// after the process has joined the members: a move that ends meanwhile then either sees this process
+// or is seen by it.
+func (o *Orchestrator) followMove(ctx context.Context) (err error) {
+	if o.move, err = deployment.LastMove(ctx, o.log); err != nil {
+		return fmt.Errorf("event log: %w", err)
+	}
+	if err := o.move.Refusal(); err != nil {
+		return err
+	}
+	return deployment.FollowMove(o.cfg.DataDir, o.move)
+}
+
+// history returns the log for the readers that use the times of events.
+func (o *Orchestrator) history() events.Log { return deployment.OriginalTimes(o.log, o.move) }
+
 // logFailed returns a channel that is closed when the embedded log fails permanently, for example
 // on a full or broken disk, after which nothing can be made durable. It returns nil for other logs;
 // the orchestrator waits for a remote log to come back.

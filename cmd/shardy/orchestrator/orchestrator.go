@@ -59,6 +59,7 @@ type Orchestrator struct {
 	log        events.Log
 	guard      *kurrent.Guard // nil unless the log is remote
 	monitor    *deployment.Monitor
+	move       deployment.Move        // the log's last move
 	member     *membership.Membership // nil unless the log is remote
 	cluster    *clusterNode           // nil outside a cluster
 	logServer  *logserver.Server      // nil unless the log is served
@@ -162,6 +163,9 @@ func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 			return err
 		}
 		o.onClose(o.member.Close)
+	}
+	if err := o.followMove(ctx); err != nil {
+		return err
 	}
 	if o.cfg.LogListen != "" {
 		if o.logServer, err = logserver.Start(ctx, o.log, o.cfg.LogListen, o.cfg.LogServer); err != nil {
@@ -364,7 +368,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		return err
 	}
 	deps := operator.Deps{
-		Orchestrator: o.host, Log: o.log, Blobs: o.blobs, Catalogue: catalogue{o}, Counts: catalogue{o},
+		Orchestrator: o.host, Log: o.history(), Blobs: o.blobs, Catalogue: catalogue{o}, Counts: catalogue{o},
 		Trial: trial{box}, Public: o.isPublicModule, Ticket: o.gateway.Honours, Status: o.status, Ready: o.ready,
 		Address: o.gateway.AddressOf, Expect: o.gateway.Expect, Rules: o.host.Rules,
 		Live: func(key []byte) (operator.Live, bool) {

@@ -38,7 +38,7 @@ func (o *Orchestrator) buildProjections(ctx context.Context) error {
 			all = append(all, p)
 		}
 	}
-	if o.runner, err = projections.NewRunner(o.log, projections.Options{Logger: o.cfg.Logger, OwnStreams: true}, all...); err != nil {
+	if o.runner, err = projections.NewRunner(o.history(), projections.Options{Logger: o.cfg.Logger, OwnStreams: true}, all...); err != nil {
 		return err
 	}
 	work, stop := context.WithCancel(context.Background())
@@ -74,7 +74,7 @@ func (o *Orchestrator) openWork(ctx context.Context, _ events.Position) (_ proje
 // openModel opens the read model, which backs lists and the dashboard. A model that belongs to
 // another log is rebuilt.
 func (o *Orchestrator) openModel(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
-	o.model, err = readmodel.Open(ctx, o.inDataDir("readmodel.db"), o.log, readmodel.Options{Logger: o.cfg.Logger})
+	o.model, err = readmodel.Open(ctx, o.inDataDir(deployment.ReadModelFile), o.history(), readmodel.Options{Logger: o.cfg.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("read model: %w", err)
 	}

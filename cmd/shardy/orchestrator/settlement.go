@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/mesh/node"
 	"github.com/shardy-network/orchestrator/mesh/settlement"
@@ -29,7 +30,7 @@ func (o *Orchestrator) openSettlement(ctx context.Context, _ events.Position) (p
 	s, err := settlement.Open(ctx, settlement.Config{
 		Key: o.key, Ledger: settlement.On(o.node.Chain(), o.node), Log: o.log, File: o.meshDir("settlement"),
 		Prices: c.Prices, Ahead: c.Ahead, Referee: o.recompute, Checkpoint: o.latestCheckpoint, Hold: o.checkAnchor,
-		AnchorEvery: c.AnchorEvery, Share: c.Share, Logger: o.cfg.Logger,
+		AnchorEvery: c.AnchorEvery, Share: c.Share, Logger: o.cfg.Logger, LogCopied: o.move.State == deployment.Arrived,
 	})
 	if err != nil {
 		return nil, err

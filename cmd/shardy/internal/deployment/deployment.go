@@ -97,6 +97,9 @@ func (s Stores) lost(ctx context.Context, b events.Bookmark) (events.Bookmark, e
 // check reads the state of the stores and returns an ErrMismatch if they do not belong together. It
 // also pins the log's identity event in the guard of a remote log.
 func (s Stores) check(ctx context.Context) (observation, error) {
+	if err := RefuseMoved(ctx, s.Log); err != nil {
+		return observation{}, err
+	}
 	o, err := s.observe(ctx)
 	if err != nil {
 		return o, fmt.Errorf("deployment identity: %w", err)

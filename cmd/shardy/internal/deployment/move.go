@@ -1,0 +1,146 @@
+package deployment
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/durable"
+)
+
+// moveStream records how "shardy log copy" has moved the deployment into and out of a log. Its last
+// event says whether an orchestrator may use the log. The types begin with "$", so the events are
+// neither facts nor leaves, and are not copied.
+const moveStream = "$shardy-moves"
+
+// MoveState is the type of an event that records a move.
+type MoveState string
+
+// A move writes Arriving to its target, then Left to its source, and then Arrived to its target, so
+// that at most one of the two logs is usable at any time.
+const (
+	NeverMoved MoveState = ""
+	Arriving   MoveState = "$ShardyArriving"
+	Left       MoveState = "$ShardyLeft"
+	Arrived    MoveState = "$ShardyArrived"
+)
+
+// A Move is the last record of a move in a log.
+type Move struct {
+	ID      string `json:"id"`      // the same in the source and the target
+	History string `json:"history"` // identifies the deployment by its first event
+	Other   string `json:"other"`   // the name of the other log, without credentials
+
+	State MoveState       `json:"-"`
+	Pos   events.Position `json:"-"`
+	next  uint64          // the revision of the stream's next event
+}
+
+// Usable reports whether an orchestrator may use the log.
+func (m Move) Usable() bool { return m.State == NeverMoved || m.State == Arrived }
+
+// LastMove returns the last record of a move in a log, or the zero Move.
+func LastMove(ctx context.Context, log events.Log) (Move, error) {
+	for r, err := range log.Read(ctx, moveStream, events.Span{Back: true, Limit: 1}) {
+		if errors.Is(err, events.ErrNotFound) {
+			break
+		}
+		if err != nil {
+			return Move{}, err
+		}
+		m := Move{State: MoveState(r.Type), Pos: r.Pos, next: r.Rev + 1}
+		if json.Unmarshal(r.Data, &m) != nil || m.ID == "" || m.State != Arriving && m.State != Left && m.State != Arrived {
+			return Move{}, fmt.Errorf("%w: revision %d of the stream %s does not describe a move", events.ErrMalformed, r.Rev, moveStream)
+		}
+		return m, nil
+	}
+	return Move{}, nil
+}
+
+// Then appends next to the log whose last move is m, and returns it as the new last move. A call
+// that has failed may be repeated.
+func (m Move) Then(ctx context.Context, log events.Log, next Move) (Move, error) {
+	want := events.Absent
+	if m.next > 0 {
+		want = events.At(m.next - 1)
+	}
+	data, _ := json.Marshal(next) // cannot fail
+	id := events.NewCommandID(data, []byte(next.State), strconv.AppendUint(nil, m.next, 10)).Event(0)
+	at, err := log.Append(ctx, moveStream, want, events.Draft{ID: id, Type: string(next.State), JSON: true, Data: data})
+	if err != nil {
+		return m, fmt.Errorf("record the move: %w", err)
+	}
+	next.Pos, next.next = at.Pos, at.Rev+1
+	return next, nil
+}
+
+// NewMoveID returns a random value for Move.ID.
+func NewMoveID() string { return newID().String() }
+
+// Refusal returns an ErrMismatch that says what to do, unless the log is usable.
+func (m Move) Refusal() error {
+	switch m.State {
+	case Arriving:
+		return fmt.Errorf("%w: the log is an unfinished copy of %q. Run the same `shardy log copy` again to finish it", ErrMismatch, m.Other)
+	case Left:
+		return fmt.Errorf("%w: the deployment has moved from this log to %q. Use that log, or move back with `shardy log copy`. "+
+			"If that log is lost, `shardy log adopt` returns to this one, without the events since the move", ErrMismatch, m.Other)
+	}
+	return nil
+}
+
+// RefuseMoved returns an ErrMismatch if the log is an unfinished copy, or the deployment has left it.
+func RefuseMoved(ctx context.Context, log events.Log) error {
+	m, err := LastMove(ctx, log)
+	if err != nil {
+		return fmt.Errorf("deployment identity: %w", err)
+	}
+	return m.Refusal()
+}
+
+// Reclaim makes a log that the deployment has left usable again, and returns the name of the log to
+// which it had moved, if any.
+func Reclaim(ctx context.Context, log events.Log) (abandoned string, err error) {
+	m, err := LastMove(ctx, log)
+	if err != nil || m.State != Left {
+		return "", err
+	}
+	_, err = m.Then(ctx, log, Move{ID: NewMoveID(), History: m.History, Other: m.Other, State: Arrived})
+	return m.Other, err
+}
+
+// ReadModelFile is the name of the read model's database in a data directory.
+const ReadModelFile = "readmodel.db"
+
+// moveFile holds the ID of the move after which the projections in a data directory were built.
+const moveFile = "deployment-move"
+
+// FollowMove deletes the read model and the checkpoint of open work from a data directory that has
+// not been used since the move m, because they hold positions of the previous log. Their own checks
+// compare only one position, which can be the same in both logs by chance.
+func FollowMove(dir string, m Move) error {
+	if dir == "" || m.State != Arrived {
+		return nil
+	}
+	name := filepath.Join(dir, moveFile)
+	if seen, err := os.ReadFile(name); string(seen) == m.ID || err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	entries, err := os.ReadDir(dir)
+	for _, e := range entries {
+		if e.Name() == OpenWorkFile || strings.HasPrefix(e.Name(), ReadModelFile) {
+			err = errors.Join(err, os.Remove(filepath.Join(dir, e.Name())))
+		}
+	}
+	if err = errors.Join(err, durable.SyncDir(dir)); err != nil {
+		return err
+	}
+	return durable.Replace(name, []byte(m.ID))
+}
