@@ -21,7 +21,7 @@ var runnable = regexp.MustCompile("(?s)<!-- run -->\n```sh\n(.*?)```")
 var wantOutput = map[string][]string{
 	"docs/api.md":       {"serverKey", "found blueberry\nfound cranberry"},
 	"docs/cluster.md":   {"664,579 primes", "late writes:"},
-	"docs/event-log.md": {"ModuleAdmitted: 1", "verdict:   clean"},
+	"docs/event-log.md": {"both logs match", "ModuleAdmitted: 1", "verdict:   clean"},
 	"docs/ledger.md":    {"against genesis", "verdict:       good"},
 	"docs/kernels.md":   {"cost:", "       6542", "     163712"},
 	"docs/modules.md":   {"784 bytes"},

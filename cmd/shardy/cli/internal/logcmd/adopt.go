@@ -32,7 +32,7 @@ func logAdopt(a *core.App) *cobra.Command {
 		Example: "  shardy log adopt --data-dir /var/lib/shardy\n" +
 			"  shardy log adopt --data-dir /var/lib/shardy --log 'esdb://127.0.0.1:2113?tls=false' --blobs /mnt/blobs",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
-			res, err := adopt(ctx, from)
+			res, err := adopt(ctx, a, from)
 			if err != nil {
 				return err
 			}
@@ -80,7 +80,7 @@ func openStores(ctx context.Context, from Flags, bucket string) (s deployment.St
 	return s, nil
 }
 
-func adopt(ctx context.Context, from Flags) (res deployment.Adopted, err error) {
+func adopt(ctx context.Context, a *core.App, from Flags) (res deployment.Adopted, err error) {
 	if _, err := os.Stat(from.Dir); err != nil {
 		return res, err
 	}
@@ -89,5 +89,15 @@ func adopt(ctx context.Context, from Flags) (res deployment.Adopted, err error) 
 		return res, err
 	}
 	defer func() { err = errors.Join(err, s.Bucket.Close(), s.Log.Close()) }()
-	return s.Adopt(ctx)
+	if m, err := deployment.LastMove(ctx, s.Log); err != nil || m.State == deployment.Arriving {
+		return res, cmp.Or(err, m.Refusal())
+	}
+	if res, err = s.Adopt(ctx); err != nil {
+		return res, err
+	}
+	abandoned, err := deployment.Reclaim(ctx, s.Log)
+	if abandoned != "" && err == nil {
+		a.LogLine("The deployment had moved to " + abandoned + ", and has now returned to this log. Never use that one again.")
+	}
+	return res, err
 }

@@ -19,7 +19,7 @@ import (
 // Command returns the "shardy log" command.
 func Command(a *core.App) *cobra.Command {
 	c := &cobra.Command{Use: "log", Short: "Maintain the event log in a data directory (the orchestrator must be stopped)"}
-	c.AddCommand(logFsck(a), logBackup(a), logSweep(a), logArchive(a), logAdopt(a))
+	c.AddCommand(logFsck(a), logBackup(a), logSweep(a), logArchive(a), logAdopt(a), logCopy(a))
 	return c
 }
 

@@ -1,0 +1,100 @@
+package logcopy
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"hash/crc32"
+	"iter"
+
+	"github.com/shardy-network/orchestrator/actors/rooms"
+	"github.com/shardy-network/orchestrator/events"
+)
+
+// survey counts the source's events, and lists the foreign streams of an embedded source.
+func (c *copier) survey(ctx context.Context) error {
+	for r, err := range c.allEvents(ctx, c.Source, 0) {
+		if err != nil {
+			return fmt.Errorf("read %s: %w", c.Source.Name, err)
+		}
+		if !rooms.Owns(r.Stream) {
+			c.countForeign(&r)
+			continue
+		}
+		if c.result.Events++; c.history == "" {
+			c.history = fmt.Sprintf("%v/%08x", r.ID, crc32.ChecksumIEEE(r.Meta))
+		}
+		c.Progress(Counting, c.result.Events, 0)
+	}
+	if c.result.Events == 0 {
+		return refuse("%s has none of Shardy's events. Check the direction of the copy", c.Source.Name)
+	}
+	return nil
+}
+
+// A prefix is the longest sequence of the product's events with which both logs begin.
+type prefix struct {
+	events int64
+	last   events.Position // the position of its last event in the source
+	// These are the events that follow it. Each is nil at the end of its log.
+	inSource, inTarget *events.Record
+}
+
+func (c *copier) commonPrefix(ctx context.Context, phase Phase) (p prefix, err error) {
+	source, stopSource := iter.Pull2(c.ownEvents(ctx, c.Source, 0))
+	defer stopSource()
+	target, stopTarget := iter.Pull2(c.ownEvents(ctx, c.Target, 0))
+	defer stopTarget()
+	for {
+		if p.inSource, err = pull(source, c.Source); err != nil {
+			return p, err
+		}
+		if p.inTarget, err = pull(target, c.Target); err != nil {
+			return p, err
+		}
+		if p.inSource == nil || p.inTarget == nil || !same(p.inSource, p.inTarget) {
+			return p, nil
+		}
+		p.events, p.last = p.events+1, p.inSource.Pos
+		c.Progress(phase, p.events, c.result.Events)
+	}
+}
+
+func pull(next func() (events.Record, error, bool), s Side) (*events.Record, error) {
+	r, err, ok := next()
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", s.Name, err)
+	}
+	if !ok {
+		return nil, nil
+	}
+	return &r, nil
+}
+
+// same compares everything but the position and the time, which each log assigns itself.
+func same(a, b *events.Record) bool {
+	return a.Stream == b.Stream && a.Rev == b.Rev && a.ID == b.ID && a.Type == b.Type && a.JSON == b.JSON &&
+		bytes.Equal(a.Data, b.Data) && bytes.Equal(a.Meta, b.Meta)
+}
+
+func name(r *events.Record) string {
+	if r == nil {
+		return "no event"
+	}
+	return fmt.Sprintf("%q revision %d (%q)", r.Stream, r.Rev, r.Type)
+}
+
+// compareEvents returns an error unless both logs have the same events.
+func (c *copier) compareEvents(ctx context.Context) (prefix, error) {
+	p, err := c.commonPrefix(ctx, ComparingEvents)
+	switch {
+	case err != nil:
+		return p, err
+	case p.inSource != nil && p.inTarget == nil && p.events >= c.result.Events:
+		return p, c.sourceGrew()
+	case p.inSource != nil || p.inTarget != nil:
+		return p, fmt.Errorf("%w: after %d events, %s has %s where the source has %s", ErrDiffers, p.events, c.Target.Name, name(p.inTarget), name(p.inSource))
+	}
+	c.result.Events = p.events
+	return p, c.compareForeign(ctx)
+}
