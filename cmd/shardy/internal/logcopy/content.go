@@ -125,7 +125,7 @@ func (c *copier) eachContent(ctx context.Context, phase Phase, do func([]events.
 func (c *copier) packed(ctx context.Context, store *blobs.Store) iter.Seq2[events.Blob, error] {
 	return func(yield func(events.Blob, error) bool) {
 		err := c.retry(ctx, func() error {
-			for _, err := range c.Source.Log.Read(ctx, blobs.PackStream, events.Span{Limit: 1}) {
+			for _, err := range c.Source.Log.Read(ctx, events.PackStream, events.Span{Limit: 1}) {
 				return err
 			}
 			return events.ErrNotFound

@@ -239,7 +239,7 @@ func TestCopyResumesAfterCrashAtEveryAppend(t *testing.T) {
 			_, err := x.copy(from, to)
 			must(x.T, err)
 			if to.Name == "plain" {
-				for r, err := range to.Log.Read(x.Context(), blobs.PackStream, events.Span{From: 1}) {
+				for r, err := range to.Log.Read(x.Context(), events.PackStream, events.Span{From: 1}) {
 					x.Errorf("the content was packed again: revision %d, %v", r.Rev, err)
 				}
 			}
