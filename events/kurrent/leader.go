@@ -36,6 +36,7 @@ type leaderTracker struct {
 
 	mu      sync.Mutex // guards the following fields
 	current string     // empty until a leader has been discovered
+	movedAt time.Time  // when current last changed from one node to another
 	nodes   map[string]*nodeReport
 	// single is set while the only known node is a server without peers, or does not offer gossip.
 	single    bool
@@ -73,10 +74,14 @@ func (t *leaderTracker) update(do func()) {
 	from := t.current
 	do()
 	to := t.current
+	moved := to != from && from != ""
+	if moved {
+		t.movedAt = time.Now()
+	}
 	close(t.changed)
 	t.changed = make(chan struct{})
 	t.mu.Unlock()
-	if to != from && from != "" {
+	if moved {
 		t.log.Info("event log has moved to another node", "from", from, "to", to)
 		t.moved()
 	}

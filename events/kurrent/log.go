@@ -22,6 +22,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/EventStore/EventStore-Client-Go/v4/esdb"
 
@@ -109,6 +110,14 @@ func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 		return linkedLog{l}, nil
 	}
 	return l, nil
+}
+
+// LeaderChangedAt returns when the log last moved its calls to another node of the cluster, or the
+// zero time if it never has.
+func (l *Log) LeaderChangedAt() time.Time {
+	l.leader.mu.Lock()
+	defer l.leader.mu.Unlock()
+	return l.leader.movedAt
 }
 
 // beginCall registers a call in flight. It fails if ctx is done or the log is closed.

@@ -19,17 +19,31 @@ var (
 const outageDetectionTime = pollInterval + logTimeout + pollInterval
 
 // reconnectTime is how much longer than this process a peer may take to reach the log again after an
-// outage that both have seen, such as an election in the log's cluster.
+// outage that both have seen, or after an election in the log's cluster.
 const reconnectTime = 10 * time.Second
+
+// A replicatedLog is a log on a cluster that elects a leader.
+type replicatedLog interface {
+	// LeaderChangedAt returns when this process last moved to another node, or the zero time.
+	LeaderChangedAt() time.Time
+}
 
 // ownOutage returns the part of a peer's current outage of the log that counts against the peer. The
 // caller holds mu.
 func (m *Membership) ownOutage(p *peer, now time.Time) time.Duration {
+	var reconnectedAt time.Time
+	// A short election is no outage for the process that finds the new leader first.
+	if log, ok := m.cfg.Log.(replicatedLog); ok {
+		reconnectedAt = log.LeaderChangedAt()
+	}
 	start := p.heartbeatAt.Add(-p.outage)
-	if m.lastOutage.IsZero() || start.Before(m.lastOutage.Add(-outageDetectionTime)) || start.After(m.outageEnd) {
+	if !m.lastOutage.IsZero() && !start.Before(m.lastOutage.Add(-outageDetectionTime)) && !start.After(m.outageEnd) {
+		reconnectedAt = later(reconnectedAt, m.outageEnd)
+	}
+	if reconnectedAt.IsZero() {
 		return p.outage
 	}
-	return min(p.outage, max(now.Sub(m.outageEnd)-reconnectTime, 0))
+	return min(p.outage, max(now.Sub(reconnectedAt)-reconnectTime, 0))
 }
 
 // LogUnavailable returns how long this process has been unable to reach the log, or zero. The log

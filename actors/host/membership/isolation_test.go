@@ -20,6 +20,14 @@ type droppingLog struct {
 	events.Log
 	cut     atomic.Bool
 	latency atomic.Int64 // the duration of a read, as a time.Duration
+	movedAt atomic.Pointer[time.Time]
+}
+
+func (l *droppingLog) LeaderChangedAt() (at time.Time) {
+	if moved := l.movedAt.Load(); moved != nil {
+		at = *moved
+	}
+	return at
 }
 
 func (l *droppingLog) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
@@ -132,6 +140,26 @@ func TestMemberThatReconnectsLateAfterACommonOutageStays(t *testing.T) {
 			t.Error("a member that reconnected 9 s late was removed")
 		}
 		if !outage(15 * time.Second) {
+			t.Error("a member that stayed without the log for 15 s was not removed")
+		}
+	})
+}
+
+func TestMemberThatFindsANewLeaderLateStays(t *testing.T) {
+	t.Parallel()
+	withTwoMembers(t, func(t *testing.T, _ *testNetwork, _ [2]*testMember, logs [2]*droppingLog) {
+		election := func(lateBy time.Duration) (lost bool) {
+			logs[0].movedAt.Store(new(time.Now())) // The first member notices no outage.
+			logs[1].cut.Store(true)
+			time.Sleep(lateBy)
+			logs[1].cut.Store(false)
+			time.Sleep(time.Minute)
+			return slices.Contains(facts(t, logs[0].Log), "MemberLost")
+		}
+		if election(9 * time.Second) {
+			t.Error("a member that found the leader 9 s late was removed")
+		}
+		if !election(15 * time.Second) {
 			t.Error("a member that stayed without the log for 15 s was not removed")
 		}
 	})

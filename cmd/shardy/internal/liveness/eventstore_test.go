@@ -57,12 +57,15 @@ func (p *process) connect(ctx context.Context) (events.Log, error) {
 		}
 	}()
 	log, err := kurrent.Open(ctx, store.URI(), kurrent.Options{Dial: client.Dial, Guard: deployment.NewGuard(), Logger: p.logger})
-	return countedLog{log, &p.sim.logCalls}, err
+	if err != nil {
+		return nil, err
+	}
+	return countedLog{log.(*kurrent.Log), &p.sim.logCalls}, nil
 }
 
 // countedLog counts the same calls as logClient does.
 type countedLog struct {
-	events.Log
+	*kurrent.Log
 	calls *atomic.Int64
 }
 
