@@ -239,7 +239,7 @@ func (l *Log) Delete(ctx context.Context, stream string, want events.Expect) err
 }
 
 func (l *Log) delete(ctx context.Context, stream string, want events.Expect) error {
-	// Servers report success when deleting a missing stream, so read the stream first.
+	// A server's answer does not distinguish a missing stream from a conflict, so read the stream first.
 	last, _, err := l.readPage(ctx, &query{stream: stream, back: true, fromEnd: true, limit: 1})
 	got := events.Absent
 	switch {

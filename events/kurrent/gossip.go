@@ -86,14 +86,32 @@ func (views clusterViews) trusts(addr string) bool {
 	return true
 }
 
-// leader returns a trusted leader, preferably the current node, or "" if there is none.
+// leader returns a trusted leader, preferably the current node, or "" if there is none. While any node
+// names the current one, a node that has only its own vote may be a former leader and is ignored.
 func (views clusterViews) leader(current string) string {
 	for _, addr := range append([]string{current}, slices.Sorted(maps.Keys(views))...) {
-		if views.trusts(addr) {
+		if views.trusts(addr) && (addr == current || views.votes(addr) > 1 || views.votes(current) == 0) {
 			return addr
 		}
 	}
 	return ""
+}
+
+// elected returns a node that a majority names as leader, which may be unreachable. It returns
+// previous if that node still has a majority, or if no node has one.
+func (views clusterViews) elected(previous string) string {
+	found := previous
+	for _, v := range views {
+		for _, addr := range v.leaders {
+			if 2*views.votes(addr) <= len(v.voters) {
+				continue
+			}
+			if found = addr; addr == previous {
+				return previous
+			}
+		}
+	}
+	return found
 }
 
 // confirms reports whether the node at addr names exactly one leader, and a majority agrees.

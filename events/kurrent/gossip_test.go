@@ -26,6 +26,15 @@ func gossipOf(states string) *gossip.ClusterInfo {
 	return info
 }
 
+// viewsOf parses fields of the form node=states.
+func viewsOf(text string) clusterViews {
+	views := clusterViews{}
+	for field := range strings.FieldsSeq(text) {
+		views[field[:1]+":1"] = parseView(gossipOf(field[2:]))
+	}
+	return views
+}
+
 func TestChoiceOfLeader(t *testing.T) {
 	for _, c := range []struct {
 		name, views, current, want string
@@ -42,15 +51,23 @@ func TestChoiceOfLeader(t *testing.T) {
 		{"dead leader is still listed", "b=LLF c=LLF", "a:1", "b:1", false},
 		{"a tie keeps the current node", "a=LFF b=xLF", "b:1", "b:1", false},
 		{"stale leader does not replace a slow one", "a=LFFFF c=xLFFF d=xLFFF", "b:1", "", false},
+		{"stale leader does not replace one that missed a question", "a=LFF c=xLF", "b:1", "", false},
 		{"election", "a=UUU b=UUU", "a:1", "", false},
 		{"single server", "a=L", "", "a:1", true},
 	} {
-		views := clusterViews{}
-		for field := range strings.FieldsSeq(c.views) {
-			views[field[:1]+":1"] = parseView(gossipOf(field[2:]))
-		}
+		views := viewsOf(c.views)
 		if got, confirmed := views.leader(c.current), views.confirms("a:1"); got != c.want || confirmed != c.confirmed {
 			t.Errorf("%s: leader %q, confirmed %v; want %q, %v", c.name, got, confirmed, c.want, c.confirmed)
+		}
+	}
+}
+
+func TestElectionIsSeenThroughFollowers(t *testing.T) {
+	for views, want := range map[string]string{
+		"a=LFF b=LFF c=LFF": "a:1", "b=UUU c=UUU": "a:1", "b=LLF c=LLF": "a:1", "c=xLF": "a:1", "a=FLF c=FLF": "b:1",
+	} {
+		if got := viewsOf(views).elected("a:1"); got != want {
+			t.Errorf("%s: %q, want %q", views, got, want)
 		}
 	}
 }

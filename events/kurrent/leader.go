@@ -36,8 +36,10 @@ type leaderTracker struct {
 
 	mu      sync.Mutex // guards the following fields
 	current string     // empty until a leader has been discovered
-	movedAt time.Time  // when current last changed from one node to another
-	nodes   map[string]*nodeReport
+	// trusted and elected are the latest results of clusterViews.leader and clusterViews.elected.
+	trusted, elected string
+	electedAt        time.Time // when current or elected last changed from one node to another
+	nodes            map[string]*nodeReport
 	// single is set while the only known node is a server without peers, or does not offer gossip.
 	single    bool
 	clustered bool          // whether any node has ever reported peers
@@ -71,12 +73,12 @@ func (t *leaderTracker) start() {
 // update calls do with t.mu held, and announces the result.
 func (t *leaderTracker) update(do func()) {
 	t.mu.Lock()
-	from := t.current
+	from, elected := t.current, t.elected
 	do()
 	to := t.current
 	moved := to != from && from != ""
-	if moved {
-		t.movedAt = time.Now()
+	if moved || t.elected != elected && elected != "" {
+		t.electedAt = time.Now()
 	}
 	close(t.changed)
 	t.changed = make(chan struct{})
@@ -160,8 +162,12 @@ func (t *leaderTracker) record(addr string, r nodeReport) (keep bool) {
 		}
 		views := t.recentViews()
 		leader := views.leader(t.current)
-		if leader != "" && !t.isAlias(views, leader) {
-			t.current = leader
+		if t.elected = views.elected(t.elected); leader != "" {
+			// After an election, the connections through an alias may still end at the former leader.
+			if t.trusted != "" && t.trusted != leader || !t.isAlias(views, leader) {
+				t.current = leader
+			}
+			t.trusted = leader
 		}
 		keep = leader == "" || addr == t.current || slices.Contains(t.dialer.seeds, addr) || slices.Contains(views[leader].members, addr)
 		if !keep {

@@ -112,12 +112,12 @@ func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	return l, nil
 }
 
-// LeaderChangedAt returns when the log last moved its calls to another node of the cluster, or the
+// LeaderChangedAt returns when the log last learnt of a new leader or moved its calls to one, or the
 // zero time if it never has.
 func (l *Log) LeaderChangedAt() time.Time {
 	l.leader.mu.Lock()
 	defer l.leader.mu.Unlock()
-	return l.leader.movedAt
+	return l.leader.electedAt
 }
 
 // beginCall registers a call in flight. It fails if ctx is done or the log is closed.

@@ -24,18 +24,23 @@ const reconnectTime = 10 * time.Second
 
 // A replicatedLog is a log on a cluster that elects a leader.
 type replicatedLog interface {
-	// LeaderChangedAt returns when this process last moved to another node, or the zero time.
+	// LeaderChangedAt returns when this process last learnt of a new leader, or the zero time.
 	LeaderChangedAt() time.Time
+}
+
+// lastElection returns the zero time if the log has had no election. A short election is no outage for
+// the process that finds the new leader first, so it must be considered separately.
+func (m *Membership) lastElection() time.Time {
+	if log, ok := m.cfg.Log.(replicatedLog); ok {
+		return log.LeaderChangedAt()
+	}
+	return time.Time{}
 }
 
 // ownOutage returns the part of a peer's current outage of the log that counts against the peer. The
 // caller holds mu.
 func (m *Membership) ownOutage(p *peer, now time.Time) time.Duration {
-	var reconnectedAt time.Time
-	// A short election is no outage for the process that finds the new leader first.
-	if log, ok := m.cfg.Log.(replicatedLog); ok {
-		reconnectedAt = log.LeaderChangedAt()
-	}
+	reconnectedAt := m.lastElection()
 	start := p.heartbeatAt.Add(-p.outage)
 	if !m.lastOutage.IsZero() && !start.Before(m.lastOutage.Add(-outageDetectionTime)) && !start.After(m.outageEnd) {
 		reconnectedAt = later(reconnectedAt, m.outageEnd)
@@ -81,10 +86,16 @@ func (m *Membership) Isolation() error {
 			continue
 		}
 		reachable++
-		// The peer can reach the log, but that proves isolation only under two conditions. This
-		// process's failed probe must have begun after the peer's own outage ended, or both may
-		// have seen the same outage. The peer must also have had time to notice a new outage.
-		if p.outage == 0 && m.failedProbeAt.After(p.outageEnd) && p.heartbeatAt.Sub(later(m.outageStart, p.outageEnd)) >= outageDetectionTime {
+		// After an election or a common outage, the peer waits for this process (see ownOutage).
+		reconnectedAt := m.lastElection()
+		if p.outageEnd.After(m.outageStart) {
+			reconnectedAt = later(reconnectedAt, p.outageEnd)
+		}
+		if !reconnectedAt.IsZero() && m.failedProbeAt.Sub(reconnectedAt) < reconnectTime {
+			continue
+		}
+		// The peer's access to the log proves isolation only if it has had time to notice an outage.
+		if p.outage == 0 && p.heartbeatAt.Sub(m.outageStart) >= outageDetectionTime {
 			return errNoLog
 		}
 	}

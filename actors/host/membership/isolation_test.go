@@ -18,14 +18,14 @@ import (
 // droppingLog does not answer reads while it is cut, like a log behind a firewall that drops packets.
 type droppingLog struct {
 	events.Log
-	cut     atomic.Bool
-	latency atomic.Int64 // the duration of a read, as a time.Duration
-	movedAt atomic.Pointer[time.Time]
+	cut       atomic.Bool
+	latency   atomic.Int64 // the duration of a read, as a time.Duration
+	electedAt atomic.Pointer[time.Time]
 }
 
 func (l *droppingLog) LeaderChangedAt() (at time.Time) {
-	if moved := l.movedAt.Load(); moved != nil {
-		at = *moved
+	if elected := l.electedAt.Load(); elected != nil {
+		at = *elected
 	}
 	return at
 }
@@ -116,6 +116,10 @@ func TestMemberThatAloneStaysWithoutTheLogIsIsolated(t *testing.T) {
 		logs[1].cut.Store(true)
 		time.Sleep(10 * time.Second)
 		logs[0].cut.Store(false)
+		time.Sleep(9 * time.Second)
+		if err := members[1].Isolation(); err != nil {
+			t.Errorf("while the other member still waits: %v", err)
+		}
 		time.Sleep(4 * time.Second)
 		if a, b := members[0].Isolation(), members[1].Isolation(); a != nil || b == nil {
 			t.Errorf("isolation of the members: %v and %v, want only the second", a, b)
@@ -147,11 +151,15 @@ func TestMemberThatReconnectsLateAfterACommonOutageStays(t *testing.T) {
 
 func TestMemberThatFindsANewLeaderLateStays(t *testing.T) {
 	t.Parallel()
-	withTwoMembers(t, func(t *testing.T, _ *testNetwork, _ [2]*testMember, logs [2]*droppingLog) {
+	withTwoMembers(t, func(t *testing.T, _ *testNetwork, members [2]*testMember, logs [2]*droppingLog) {
 		election := func(lateBy time.Duration) (lost bool) {
-			logs[0].movedAt.Store(new(time.Now())) // The first member notices no outage.
+			logs[0].electedAt.Store(new(time.Now())) // The first member notices no outage.
+			logs[1].electedAt.Store(new(time.Now()))
 			logs[1].cut.Store(true)
 			time.Sleep(lateBy)
+			if err := members[1].Isolation(); (err != nil) != (lateBy > 10*time.Second) {
+				t.Errorf("isolation after %v: %v", lateBy, err)
+			}
 			logs[1].cut.Store(false)
 			time.Sleep(time.Minute)
 			return slices.Contains(facts(t, logs[0].Log), "MemberLost")
