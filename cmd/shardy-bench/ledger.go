@@ -71,7 +71,7 @@ func (f metrics) settlement(before, after *operatorv1.GetLedgerResponse, seconds
 	paid := float64(s.GetPaid() - before.GetSettlement().GetPaid())
 	f["settled"], f["settled_per_s"] = paid, round(paid/seconds, 1)
 	f["blocks"] = after.GetHeight() - before.GetHeight()
-	f["settlement_behind"] = s.GetLogHead() - min(s.GetPosition(), s.GetLogHead())
+	f["settlement_behind"] = s.GetLogHead() - min(s.GetPosition(), s.GetLogHead()) // positions, which count events only in Shardy's own logs
 	f["refused"], f["unpaid"] = s.GetRefused(), s.GetUnpaid()
 }
 
