@@ -208,8 +208,7 @@ func (s *Server) clearDeletedMark(ctx context.Context, stream string, first uint
 		return
 	}
 	if first == 0 && !s.deletedEmpty.mayContain(stream) {
-		s.ids.setNotDeleted(stream, true)
-		return
+		return // This may be a retry, so the stream may have been deleted since revision 0.
 	}
 	m, err := s.streamInfo(ctx, stream)
 	if err == nil && m.marked {

@@ -183,3 +183,31 @@ func TestStreamIsRecreatedBeforeItsMetadataIsUpdated(t *testing.T) {
 		}
 	}
 }
+
+func TestRetryOfTheFirstAppendLeavesAStreamDeleted(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		mem := memlog.New()
+		r := retrier{t: t, open: func() (events.Log, error) { return mem, nil }}
+		r.restart()
+		var appends [][]events.Batch
+		for _, want := range []events.Expect{events.Absent, events.Exists, events.Any} {
+			parts := []events.Batch{{Stream: "a", Want: want, Events: []events.Draft{{ID: newUUID(), Type: "E"}}}}
+			if _, ok := r.append(parts); !ok {
+				t.Fatalf("the append with %v was refused", want)
+			}
+			appends = append(appends, parts)
+		}
+		_, err := r.s.softDelete(t.Context(), "a", events.Any)
+		r.must(err)
+		if restarts {
+			r.restart()
+		}
+		for _, parts := range appends {
+			r.append(parts)
+		}
+		if last, _, err := r.s.lastRevision(t.Context(), "a"); last != 2 || err != nil {
+			t.Errorf("restarts %t: the last revision is %d, want 2 (error: %v)", restarts, last, err)
+		}
+		r.stop()
+	}
+}
