@@ -54,7 +54,7 @@ func References(ctx context.Context, log events.Log, blobs BlobReader) (BlobSet,
 		if err != nil {
 			return nil, fmt.Errorf("collect blob references: %w", err)
 		}
-		if !rooms.Owns(r.Stream) && !hasEnvelope(r) {
+		if !rooms.Owns(r.Stream) && validEnvelope(r) == nil {
 			continue
 		}
 		if err := c.record(r); err != nil {
@@ -69,15 +69,17 @@ func References(ctx context.Context, log events.Log, blobs BlobReader) (BlobSet,
 	return c.names, nil
 }
 
-// hasEnvelope reports whether Shardy encoded r. A newer release may have streams whose names this
-// one takes for foreign, and their blobs must not be removed.
-func hasEnvelope(r events.Record) bool {
+// validEnvelope returns the envelope of r if Shardy encoded r, and otherwise nil. A newer release may
+// have streams whose names this one takes for foreign.
+func validEnvelope(r events.Record) *eventv1.Envelope {
 	e, err := events.DecodeEnvelope(r)
 	if err != nil || len(e.Digest) == 0 {
-		return false
+		return nil
 	}
-	sum := events.Digest(r.Data)
-	return bytes.Equal(e.Digest, sum[:])
+	if sum := events.Digest(r.Data); !bytes.Equal(e.Digest, sum[:]) {
+		return nil
+	}
+	return e
 }
 
 // refCollector collects blob hashes from messages. It is not safe for concurrent use.

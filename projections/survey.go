@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // Foreign counts what other applications have written to the log. It omits system events, whose
@@ -28,6 +29,9 @@ type Survey struct {
 	// Trimmed reports that a foreign stream has a limit or lacks its first event, so a scavenge may
 	// have removed foreign records.
 	Trimmed bool
+	// Unknown, if not nil, receives the envelope of each record that Shardy wrote to a stream whose
+	// name this release does not know. Such records then do not count as foreign.
+	Unknown func(*eventv1.Envelope)
 
 	seen map[uint64]struct{} // hashes of the names of foreign streams
 }
@@ -69,6 +73,12 @@ func (s *Survey) observeSystem(r *events.Record) {
 }
 
 func (s *Survey) observeForeign(r *events.Record) {
+	if s.Unknown != nil {
+		if e := validEnvelope(*r); e != nil {
+			s.Unknown(e)
+			return
+		}
+	}
 	s.Foreign.Events++
 	name := maphash.String(surveySeed, r.Stream)
 	if _, known := s.seen[name]; known {

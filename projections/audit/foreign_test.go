@@ -17,7 +17,7 @@ func TestAuditsSkipAndCountForeignStreams(t *testing.T) {
 	w.Work()
 	before := replay(t, w.Log, audit.Options{Blobs: w})
 	for _, e := range [][3]string{
-		{"sensor-1", "Reading", "{}"},
+		{"shardytest-X-s", "Reading", "{}"}, // as the conformance suite writes it
 		{"job-42", "JobSubmitted", "{}"},
 		{"job-42", "TaskVerified", "{}"},
 		{"$$job-42", "$metadata", `{"$maxCount":1}`},

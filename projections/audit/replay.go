@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/history"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // Blobs reads content by its SHA-256. Get MUST return an error that matches events.ErrNotFound for
@@ -110,7 +111,13 @@ func replay(ctx context.Context, log Log, opts Options, found *findings) (Report
 	order, whole := findings{max: opts.MaxFound}, findings{max: opts.MaxFound}
 	past := history.New()
 	past.Unfenced = opts.Unfenced
-	var survey projections.Survey
+	var r Report
+	survey := projections.Survey{Unknown: func(e *eventv1.Envelope) {
+		if r.Events++; e.Index == 0 {
+			r.Commands++
+			r.Undecidable++
+		}
+	}}
 	all := observedLog{opts.audited(log, &survey), func(r *events.Record) {
 		opts.draws.observe(r)
 		for _, f := range past.Take(r) {
@@ -122,7 +129,7 @@ func replay(ctx context.Context, log Log, opts Options, found *findings) (Report
 	}
 	found.merge(order)
 	found.merge(whole)
-	r := Report{History: past.Counts(), Foreign: survey.Foreign, Retention: survey.Limits()}
+	r.History, r.Foreign, r.Retention = past.Counts(), survey.Foreign, survey.Limits()
 	for _, j := range replayers {
 		r.Streams += j.streams
 		r.Events += j.events

@@ -488,6 +488,21 @@ func TestUnknownRulesVersionIsUndecidable(t *testing.T) {
 	}
 }
 
+func TestUnknownEntityTypeIsUndecidable(t *testing.T) {
+	log := memlog.New()
+	drafts, err := events.Encode(events.Origin{ID: events.NewCommandID([]byte("x")), Command: &eventv1.Command{}, Rules: 1},
+		[]events.Fact{&eventv1.ShardTaken{Node: "a"}, &eventv1.ShardTaken{Node: "b"}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := log.Append(t.Context(), "elsewhere-1", events.Absent, drafts...); err != nil {
+		t.Fatal(err)
+	}
+	if r := replay(t, log, audit.Options{}); r.Undecidable != 1 || r.Foreign.Events != 0 || r.Clean() {
+		t.Errorf("stream of an unknown entity type: %+v", r)
+	}
+}
+
 // A forged command must not crash the audit.
 func TestReplayRecoversFromPanicInRules(t *testing.T) {
 	bomb := &actors.EntityType[int]{
