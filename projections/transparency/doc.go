@@ -52,6 +52,7 @@
 // second origin, which ends in "/2". That is the case if a foreign record precedes a record of the
 // earlier rules, or directly follows one. Every member derives this from the log before it signs
 // the next leaf, and records it in the stream "deployment-origin", which survives a scavenge. The
-// leaves are the same under both origins. A stored tree with foreign leaves is kept for Verify, and
-// a new one is built beside it.
+// leaves are the same under both origins. The stored tree is kept for Verify and for a rollback. The
+// tree of the second origin is in a subdirectory. It begins as a copy, or is built again if the
+// stored tree has foreign leaves.
 package transparency

@@ -118,23 +118,28 @@ func (w *leafWalk) step(r *events.Record, h tlog.Hash) {
 func checkWithForeign(ctx context.Context, log Log, s *storedTree, heads []Checkpoint, survey *projections.Survey) ([]outcome, error) {
 	tiles := &tileReader{edge: s.edge, cache: newTileCache(), read: func(level int, n int64) ([]tlog.Hash, error) { return s.tile(level, n, tileWidth) }}
 	w := leafWalk{tiles: tiles, end: s.at, missing: math.MaxInt64, altered: math.MaxInt64}
-	earlier := false
+	origin, err := readOrigin(ctx, log)
+	if err != nil {
+		return nil, err
+	}
 	outcomes, err := rootsAt(ctx, log, heads, func(r *events.Record, h tlog.Hash) {
-		earlier = earlier || rooms.Owns(r.Stream) && byEarlierRelease(r)
+		origin.observe(r)
 		w.step(r, h)
 	})
 	if err != nil {
 		return nil, err
 	}
 	explained := survey.Trimmed && len(survey.Retention.Limits) == 0
+	// No checkpoint has foreign leaves if the log has kept its first origin through the upgrade.
+	mayHaveForeign := origin.changed || origin.earlier
 	for i, c := range heads {
 		e, err := tiles.edgeAt(c.Size)
 		inTiles := err == nil && e.root() == c.Root
 		switch {
-		case outcomes[i] == intact, inTiles && w.altered < c.Size:
+		case outcomes[i] == intact, (inTiles || c.Size > s.edge.size) && w.altered < c.Size:
 		case inTiles && min(w.missing, w.next) >= c.Size:
 			outcomes[i] = intact
-		case explained && (inTiles || s.edge.size == 0 && earlier):
+		case explained && (inTiles || c.Size > s.edge.size && mayHaveForeign):
 			outcomes[i] = scavenged
 		}
 	}

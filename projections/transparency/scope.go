@@ -37,30 +37,6 @@ func (l surveyedLog) ReadAll(ctx context.Context, after events.Position, f event
 	return l.survey.Read(ctx, l.Log, after, f)
 }
 
-// successor is the storage of the tree that replaces one with foreign leaves. It is a subdirectory,
-// so that the old tree stays as it is.
-type successor struct{ storage }
-
-const successorDir = "2/"
-
-func (s successor) read(name string) ([]byte, error) { return s.storage.read(successorDir + name) }
-
-func (s successor) create(files []file) error {
-	moved := make([]file, len(files))
-	for i, f := range files {
-		moved[i] = file{successorDir + f.name, f.data}
-	}
-	return s.storage.create(moved)
-}
-
-func (s successor) replace(name string, data []byte) error {
-	return s.storage.replace(successorDir+name, data)
-}
-
-func (s successor) extend(name string, at int64, data []byte) error {
-	return s.storage.extend(successorDir+name, at, data)
-}
-
 // currentTree returns the storage of the newest tree in dir, and the content of its scope file,
 // which is empty if there is none.
 func currentTree(dir storage) (_ storage, scope string, _ error) {
@@ -91,7 +67,10 @@ func (t *Tree) writeScope() error {
 
 // loadScope chooses the tree's storage, its origin and the records that are its leaves.
 func (t *Tree) loadScope(ctx context.Context) (err error) {
-	if t.dir, t.scope, err = currentTree(t.dir); err != nil || !t.opts.OwnStreams {
+	if !t.opts.OwnStreams {
+		return nil
+	}
+	if t.dir, t.scope, err = currentTree(t.dir); err != nil {
 		return err
 	}
 	t.log = ownLog{t.whole}
@@ -172,6 +151,5 @@ func (t *Tree) takeOver(ctx context.Context, s *storedTree, kept []Kept) error {
 	if err := t.changeOrigin(ctx); err != nil {
 		return err
 	}
-	t.dir, t.scope = successor{t.dir}, scopeOwn
-	return t.dir.replace(scopeFile, []byte(scopeOwn))
+	return t.startSuccessor()
 }

@@ -235,7 +235,7 @@ func (t *Tree) Tile(ctx context.Context, level int, n int64, w int) ([]byte, err
 
 // publishedTiles returns a reader for the tiles of the published tree, which repairs damaged tiles.
 func (t *Tree) publishedTiles(ctx context.Context, h *head) *tileReader {
-	return t.tilesOf(ctx, &storedTree{dir: t.dir, edge: h.edge, positions: h.positions}, true)
+	return t.tilesOf(ctx, &storedTree{dir: h.dir, edge: h.edge, positions: h.positions}, true)
 }
 
 // tilesOf returns a reader for the tiles of s that rebuilds damaged tiles. If the log does not
@@ -277,7 +277,7 @@ func (t *Tree) repairTile(ctx context.Context, s *storedTree, level int, n int64
 	if t.key == nil || t.dirClosed {
 		return hashes, nil
 	}
-	if err := t.dir.replace(tileName(level, n), encodeHashes(hashes)); err != nil {
+	if err := s.dir.replace(tileName(level, n), encodeHashes(hashes)); err != nil {
 		t.opts.Logger.Warn("cannot write the rebuilt tile to disk", "tile", tileName(level, n), "error", err)
 	}
 	return hashes, nil

@@ -178,6 +178,78 @@ func TestMembersOfTwoReleasesNeverSignConflictingRoots(t *testing.T) {
 	}
 }
 
+// The origin changes before the tree is opened, while it is closed, or while it runs.
+func TestRolledBackMemberSignsWhatItsReleaseSigns(t *testing.T) {
+	for _, when := range []string{"before", "closed", "running"} {
+		t.Run(when, func(t *testing.T) {
+			log, dir := newSharedLog(t).own(300, 3), t.TempDir()
+			var signed []Kept
+			if when != "before" {
+				signed = append(signed, signAll(t, dir, log, ownOnly))
+			}
+			if when != "running" {
+				log.foreign(3)
+			}
+			tree := open(t, dir, log, ownOnly)
+			if when == "running" {
+				log.foreign(3)
+			}
+			check(t, feed(t, tree, log.own(900, 3)))
+			k, err := tree.Sign(t.Context())
+			check(t, err)
+			check(t, tree.Close())
+			signed = append(signed, k)
+			wantProof(t, log, dir, 1200)
+			if r := wantFindings(t, log, dir, signed); r.Checkpoints != int64(len(signed)) {
+				t.Errorf("the tree has %d checkpoints, want %d", r.Checkpoints, len(signed))
+			}
+
+			log.own(10, 3)
+			old := signAll(t, dir, log, Options{})
+			if want := signAll(t, "", log, Options{}); old.Checkpoint != want.Checkpoint {
+				t.Errorf("after the rollback, the member signed %v, and another one %v", old.Checkpoint, want.Checkpoint)
+			}
+			log.own(10, 4)
+			k = signAll(t, dir, log, ownOnly)
+			if want := signAll(t, "", log, ownOnly); k.Checkpoint != want.Checkpoint {
+				t.Errorf("after the next upgrade, the member signed %v, and another one %v", k.Checkpoint, want.Checkpoint)
+			}
+			wantFindings(t, log, dir, append(signed, old, k))
+		})
+	}
+}
+
+func TestReadOnlyTreeProvesARecordAfterAnEarlyForeignOne(t *testing.T) {
+	log, dir := newSharedLog(t).own(10, 3).foreign(3).own(900, 3), t.TempDir()
+	signAll(t, dir, log, ownOnly)
+	wantProof(t, log, dir, 910)
+}
+
+func TestScavengeExplainsTheCheckpointOfAnotherMember(t *testing.T) {
+	log, dir := newSharedLog(t).own(300, 3), t.TempDir()
+	signAll(t, dir, log, ownOnly)
+	old := signAll(t, "", log.foreign(3).own(10, 3), Options{})
+	signAll(t, dir, log.own(1, 4), ownOnly)
+	log.scavenge()
+	wantFindings(t, log, dir, []Kept{old}, Scavenged)
+}
+
+func TestScavengeExplainsNothingUnderTheFirstOrigin(t *testing.T) {
+	log := newSharedLog(t).own(10, 3).own(10, 4).foreign(3).own(10, 4)
+	k := signAll(t, "", log, ownOnly)
+	log.gone = func(r *events.Record) bool {
+		if r.Pos == 15 {
+			r.Data = []byte("changed")
+		}
+		return r.Pos == 21
+	}
+	r, err := Verify(t.Context(), log, "", VerifyOptions{Key: public(testKey(1)), OwnStreams: true, Outside: [][]byte{k.Signed}})
+	check(t, err)
+	if r.Clean() || slices.ContainsFunc(r.Found, func(f Finding) bool { return f.Kind == Scavenged }) {
+		t.Errorf("got %+v, want a contradiction", r.Found)
+	}
+}
+
 // treeWithForeignLeaves returns a log, and the tree and checkpoint that an earlier release made of
 // it.
 func treeWithForeignLeaves(t *testing.T) (*sharedLog, string, []Kept) {

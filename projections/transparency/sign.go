@@ -71,6 +71,9 @@ func (t *Tree) flushAndSign() error {
 //  2. It appends their positions after those that the edge file covers.
 //  3. It replaces the edge file atomically. From then on, a restart resumes after these leaves.
 func (t *Tree) write() error {
+	if err := t.moveToSuccessor(); err != nil {
+		return err
+	}
 	if t.live.size == t.written && t.at == t.writtenAt {
 		return nil
 	}
@@ -119,7 +122,7 @@ func (t *Tree) sign() error {
 }
 
 func (t *Tree) publish(k Kept, e *edge) {
-	t.head.Store(&head{kept: k, edge: e, positions: t.positions[:e.size>>tileHeight]})
+	t.head.Store(&head{dir: t.dir, kept: k, edge: e, positions: t.positions[:e.size>>tileHeight]})
 }
 
 // pruneCheckpoints occasionally rewrites the checkpoints file without the entries that prune drops.

@@ -154,7 +154,7 @@ func (d *diskStorage) extend(name string, at int64, data []byte) error {
 	if err := writeFile(path, os.O_CREATE, at, data, true); err != nil || !fresh {
 		return err
 	}
-	return durable.SyncDir(d.dir)
+	return durable.SyncDir(filepath.Dir(path))
 }
 
 func (d *diskStorage) close() error {

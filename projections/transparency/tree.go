@@ -67,6 +67,7 @@ var (
 
 // head is the immutable state that readers use: the latest published checkpoint and its tree.
 type head struct {
+	dir       storage
 	kept      Kept
 	edge      *edge
 	positions []events.Position
@@ -81,11 +82,11 @@ type Tree struct {
 	log   Log                // the records of whole that are leaves
 	key   ed25519.PrivateKey // nil if read-only
 	opts  Options
-	dir   storage
 	cache *tileCache
 	head  atomic.Pointer[head] // nil until a checkpoint is published
 
 	mu            sync.Mutex        // guards the fields below; held while writing to dir
+	dir           storage           // becomes its successor when the origin changes
 	live          *edge             // the in-memory tree of all applied records
 	at            events.Position   // log position applied so far
 	positions     []events.Position // position of the last record of each full level 0 tile; append-only
