@@ -9,6 +9,7 @@
 //   - While an orchestrator reports that its event log is unavailable, as during an election, a call is
 //     retried for up to 30 seconds. A call that is not safe to repeat is retried only if it had no effect.
 //   - A submission takes effect at most once. If it has no request ID, the client gives it a random one.
+//     If it fails but may have been accepted, the error is an [*UnknownOutcomeError] with that ID.
 //   - The code DeadlineExceeded always means that the caller's own deadline has passed.
 //   - Once an orchestrator has served the client, uploads and streams survive an outage of up to ten
 //     minutes. A download continues where it stopped, and writes every byte once and in order.

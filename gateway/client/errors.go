@@ -76,12 +76,13 @@ const (
 
 // isTransient reports whether an orchestrator is running, but has said that it cannot serve the call for a
 // reason that normally lasts only seconds. After a failover, it is enough that one orchestrator has said so.
+// An orchestrator that was left after [failoverTimeout] counts too, because it waits longer than that for its log.
 func isTransient(err error) bool {
 	if all, ok := errors.AsType[*allFailedError](err); ok {
 		return slices.ContainsFunc(all.errs, isTransient)
 	}
 	reason := Reason(err)
-	return reason == reasonLogUnavailable || reason == reasonTimeout || reason == reasonShardMoving
+	return reason == reasonLogUnavailable || reason == reasonTimeout || reason == reasonShardMoving || errors.Is(err, errFailoverTimeout)
 }
 
 // isOverload reports whether an orchestrator has refused a call because it receives too many.

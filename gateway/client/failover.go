@@ -94,9 +94,12 @@ const failoverTimeout = 5 * time.Second
 // healthCheckInterval is the pause before each health check during an upload.
 const healthCheckInterval = 5 * time.Second
 
-var errNoResponse = errors.New("no response")
+var (
+	errNoResponse      = errors.New("no response")
+	errFailoverTimeout = fmt.Errorf("no response within %s", failoverTimeout)
+)
 
-func (f failover) wrap(next connect.UnaryFunc) connect.UnaryFunc {
+func (f failover) wrap(next connect.UnaryFunc, observe failureObserver) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 		var failures allFailedError
 		for {
@@ -125,10 +128,12 @@ func (f failover) wrap(next connect.UnaryFunc) connect.UnaryFunc {
 				return res, explainUnreachable(address, err)
 			case !wasNotExecuted(err) && !isIdempotent(req):
 				return res, unavailablef("%s may or may not have executed the request, so it was not retried%s: %w", address, f.elsewhere(), err)
-			case len(f.addresses.all) == 1:
+			}
+			more := observe(err)
+			if len(f.addresses.all) == 1 {
 				return res, err
 			}
-			if failures.add(address, err); last {
+			if failures.add(address, err); last || !more {
 				return res, &failures
 			}
 		}
@@ -146,12 +151,12 @@ func callAddress(ctx context.Context, index int, limited bool, next connect.Unar
 	callCtx := context.WithValue(ctx, addressIndexKey{}, index)
 	if limited {
 		var cancel context.CancelFunc
-		callCtx, cancel = context.WithTimeoutCause(callCtx, failoverTimeout, errNoResponse)
+		callCtx, cancel = context.WithTimeoutCause(callCtx, failoverTimeout, errFailoverTimeout)
 		defer cancel()
 	}
 	res, err := next(callCtx, req)
 	if err = mapForeignTimeout(callCtx, err); err != nil && ctx.Err() == nil && callCtx.Err() != nil {
-		err = connect.NewError(connect.CodeUnavailable, fmt.Errorf("%w within %s", errNoResponse, failoverTimeout))
+		err = connect.NewError(connect.CodeUnavailable, errFailoverTimeout)
 	}
 	return res, mapClosedConnection(ctx, err)
 }

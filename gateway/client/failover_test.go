@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"net/http"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -26,7 +27,8 @@ func (l pipeListener) Accept() (net.Conn, error) {
 func (l pipeListener) Close() error   { close(l); return nil }
 func (l pipeListener) Addr() net.Addr { return &net.UnixAddr{} }
 
-// dialHandler returns a client whose requests to all addresses reach h, without using the network.
+// dialHandler returns a client whose requests to all addresses reach h, without using the network. Only
+// down.invalid refuses connections.
 func dialHandler(t *testing.T, h http.HandlerFunc, addresses ...string) *Client {
 	listener, server := make(pipeListener), &http.Server{Handler: h}
 	go func() { _ = server.Serve(listener) }()
@@ -34,7 +36,10 @@ func dialHandler(t *testing.T, h http.HandlerFunc, addresses ...string) *Client 
 		synctest.Wait()
 		server.Close()
 	})
-	c, err := New(Config{Addresses: addresses, Transport: &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+	c, err := New(Config{Addresses: addresses, Transport: &http.Transport{DialContext: func(_ context.Context, _, address string) (net.Conn, error) {
+		if address == "down.invalid:80" {
+			return nil, &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
+		}
 		near, far := net.Pipe()
 		listener <- far
 		return near, nil

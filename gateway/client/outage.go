@@ -66,14 +66,38 @@ func (o *outage) backOff(c *Client, p retryPolicy, workStatus string, err error)
 	if elapsed >= p.timeout {
 		return 0, false
 	}
-	if elapsed >= p.reportDelay && !o.reported {
-		o.reported, o.ended = true, p.ended
-		if c.outages.Add(1) == 1 {
-			c.notify(fmt.Sprintf("%s; %sretrying for up to %s: %s", p.began, workStatus, p.timeout, err))
-		}
+	if elapsed >= p.reportDelay {
+		o.report(c, p, workStatus, err)
 	}
 	o.backoff = min(max(2*o.backoff, initialBackoff), p.maxBackoff)
 	return o.backoff, true
+}
+
+func (o *outage) report(c *Client, p retryPolicy, workStatus string, err error) {
+	if o.reported {
+		return
+	}
+	o.reported, o.ended = true, p.ended
+	if c.outages.Add(1) == 1 {
+		c.notify(fmt.Sprintf("%s; %sretrying for up to %s: %s", p.began, workStatus, p.timeout, err))
+	}
+}
+
+// addressFailed records that an attempt, which began at the given time, has failed at one address. It
+// reports whether there is time to try another. A transient error can take seconds to arrive, so that time
+// counts towards the timeout, and the user is notified without waiting for the other addresses.
+func (o *outage) addressFailed(c *Client, p retryPolicy, workStatus string, began time.Time, err error) bool {
+	if !isTransient(err) {
+		return true
+	}
+	if o.since.IsZero() {
+		o.since = time.Now().Add(-min(time.Since(began), maxFirstAttempt))
+	}
+	elapsed := time.Since(o.since)
+	if outageReportDelay <= elapsed && elapsed < p.timeout {
+		o.report(c, p, workStatus, err)
+	}
+	return elapsed < p.timeout
 }
 
 // reset ends the outage. If backOff reported the outage to the user, reset reports the recovery.

@@ -19,26 +19,32 @@ const (
 	maxQuickRequest = 1 << 20
 )
 
-// retriedKey marks the context of a call whose caller retries it, and reports the outage, itself.
+// A failureObserver receives the error of each address at which a call has failed and may be repeated. It
+// reports whether the next address should be tried.
+type failureObserver func(error) bool
+
+// retriedKey is the context key for the failureObserver of a caller that retries a call, and reports the
+// outage, itself.
 type retriedKey struct{}
 
-func withOwnRetries(ctx context.Context) context.Context {
-	return context.WithValue(ctx, retriedKey{}, true)
+func withOwnRetries(ctx context.Context, observe failureObserver) context.Context {
+	return context.WithValue(ctx, retriedKey{}, observe)
 }
 
-// retryTransient repeats a unary call for up to [retryTimeout] while it fails with a transient error. A
-// call that is not safe to repeat is repeated only if it certainly had no effect.
-func (c *Client) retryTransient(next connect.UnaryFunc) connect.UnaryFunc {
+// retryTransient adds failover to a unary call, and repeats it for up to [retryTimeout] while it fails with a
+// transient error. A call that is not safe to repeat is repeated only if it certainly had no effect.
+func (f failover) retryTransient(attempt connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
-		begin := time.Now()
-		res, err := next(ctx, req)
-		if !isTransient(err) || ctx.Value(retriedKey{}) != nil {
-			return res, err
+		if observe, ok := ctx.Value(retriedKey{}).(failureObserver); ok {
+			return f.wrap(attempt, observe)(ctx, req)
 		}
-		o := outage{since: time.Now().Add(-min(time.Since(begin), maxFirstAttempt))}
+		var o outage
+		c, began := f.Client, time.Now()
 		defer o.abandon(c)
+		next := f.wrap(attempt, func(err error) bool { return o.addressFailed(c, transientRetries(retryTimeout), "", began, err) })
+		res, err := next(ctx, req)
 		// The retries of many callers may exceed a limit that their first attempts did not.
-		for isTransient(err) || isOverload(err) {
+		for retried := false; isTransient(err) || retried && isOverload(err); retried = true {
 			if !isIdempotent(req) && !wasNotExecuted(err) {
 				return nil, err
 			}
@@ -46,12 +52,12 @@ func (c *Client) retryTransient(next connect.UnaryFunc) connect.UnaryFunc {
 			if ok && ctxtime.Sleep(ctx, pause) != nil {
 				return nil, interruptedRetry(ctx, err)
 			}
-			last := err
-			if ok {
-				res, err = callBefore(ctx, o.since.Add(retryTimeout), next, req)
+			last, end := err, o.since.Add(retryTimeout)
+			if ok = ok && time.Now().Before(end); ok {
+				res, err = callBefore(ctx, end, next, req)
 			}
 			if !ok || err == errNoResponse {
-				return nil, gaveUp(req, last)
+				return nil, unavailablef("the orchestrator is still unavailable after %s: %w", retryTimeout, last)
 			}
 		}
 		if endsOutage(err) && ctx.Err() == nil {
@@ -75,14 +81,6 @@ func callBefore(ctx context.Context, end time.Time, next connect.UnaryFunc, req 
 		return nil, errNoResponse
 	}
 	return res, err
-}
-
-// gaveUp returns the error for a call whose retries have ended with err.
-func gaveUp(req connect.AnyRequest, err error) error {
-	if isSubmission(req) {
-		return unavailablef("the orchestrator is still unavailable after %s, and may or may not have accepted the submission: %w", retryTimeout, err)
-	}
-	return unavailablef("the orchestrator is still unavailable after %s: %w", retryTimeout, err)
 }
 
 // interruptedRetry returns the error for a call whose context has ended while it waited to be retried after

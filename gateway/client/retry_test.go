@@ -40,6 +40,7 @@ type election struct {
 	begin    time.Time
 	mu       sync.Mutex
 	messages []string
+	silence  time.Duration // until the first message
 }
 
 func (e *election) fail(ctx context.Context) error {
@@ -60,6 +61,10 @@ func handleUnary[Req, Res any](mux *http.ServeMux, e *election, procedure string
 }
 
 func (e *election) dial(t *testing.T, addresses int) *Client {
+	return e.dialAt(t, []string{"http://anna.invalid", "http://bert.invalid", "http://carl.invalid"}[:addresses]...)
+}
+
+func (e *election) dialAt(t *testing.T, addresses ...string) *Client {
 	mux := http.NewServeMux()
 	handleUnary[operatorv1.GetStatusRequest, operatorv1.GetStatusResponse](mux, e, op.SystemServiceGetStatusProcedure)
 	handleUnary[operatorv1.SubmitPipelineRequest, operatorv1.SubmitPipelineResponse](mux, e, op.PipelineServiceSubmitPipelineProcedure)
@@ -70,11 +75,13 @@ func (e *election) dial(t *testing.T, addresses int) *Client {
 			_ = out.Send(&operatorv1.WatchJobsResponse{Position: 7})
 			return e.fail(ctx)
 		}, uncompressed))
-	c := dialHandler(t, mux.ServeHTTP, []string{"http://anna.invalid", "http://bert.invalid"}[:addresses]...)
+	c := dialHandler(t, mux.ServeHTTP, addresses...)
 	c.notify = func(message string) {
 		e.mu.Lock()
 		defer e.mu.Unlock()
-		e.messages = append(e.messages, message)
+		if e.messages = append(e.messages, message); len(e.messages) == 1 {
+			e.silence = time.Since(e.begin)
+		}
 	}
 	e.begin = time.Now()
 	return c
@@ -157,6 +164,31 @@ func TestSlowFailuresCountTowardsTheThirtySeconds(t *testing.T) {
 		err := retriedCalls["read"](t.Context(), e.dial(t, 1))
 		if took := time.Since(e.begin); !errors.Is(err, ErrUnavailable) || Reason(err) != "LOG_UNAVAILABLE" || took != retryTimeout {
 			t.Errorf("%v after %s", err, took)
+		}
+	})
+}
+
+// An orchestrator whose log is frozen fails each call after about ten seconds.
+func TestFrozenLogIsReportedAtOnceAndCountsTowardsTheThirtySeconds(t *testing.T) {
+	for name, call := range retriedCalls {
+		for addresses := 1; addresses <= 3; addresses++ {
+			synctest.Test(t, func(t *testing.T) {
+				e := &election{err: errLogDown, lasts: time.Hour, delay: 10 * time.Second}
+				err := call(t.Context(), e.dial(t, addresses))
+				took := time.Since(e.begin)
+				if connect.CodeOf(err) != connect.CodeUnavailable || took.Truncate(time.Second) != retryTimeout || len(e.messages) != 1 || e.silence > e.delay {
+					t.Errorf("%s at %d addresses: %v after %s, and %d messages after %s", name, addresses, err, took, len(e.messages), e.silence)
+				}
+			})
+		}
+	}
+}
+
+func TestSilentMemberIsRetriedIfTheOtherIsDown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := &election{err: errLogDown, lasts: 8 * time.Second, delay: 10 * time.Second}
+		if err := retriedCalls["read"](t.Context(), e.dialAt(t, "http://anna.invalid", "http://down.invalid")); err != nil || len(e.messages) != 2 {
+			t.Errorf("%v after %s and the messages %q", err, time.Since(e.begin), e.messages)
 		}
 	})
 }

@@ -90,6 +90,8 @@ type resumedStream[T any] struct {
 	outage   outage
 	failures allFailedError // of the addresses that were tried since the last backoff
 	refused  bool           // an orchestrator has ended the stream with an error during this outage
+	opened   time.Time      // when the current connection began
+	flowed   bool           // the current connection has delivered content or a heartbeat
 }
 
 // endOutage records that the stream has made progress. Not every message is progress, because a stream
@@ -115,19 +117,16 @@ func (s *resumedStream[T]) receive(ctx context.Context, do func(*T) bool) error 
 		s.refused = s.refused || Reason(err) != ""
 		c.addresses.advance(at)
 		s.failures.add(c.addresses.all[at], err)
+		more := s.addressFailed(err)
 		_, allTried := errors.AsType[*allFailedError](err) // A unary call inside open has already tried every address.
-		if !allTried && len(s.failures.errs) < len(c.addresses.all) {
+		if more && !allTried && len(s.failures.errs) < len(c.addresses.all) {
 			continue
 		}
 		if !allTried && len(c.addresses.all) > 1 {
 			err = &allFailedError{s.failures.addresses, s.failures.errs}
 		}
 		s.failures = allFailedError{}
-		workStatus := ""
-		if c.submitted.Load() {
-			workStatus = "the submitted work continues, "
-		}
-		pause, ok := s.outage.backOff(c, c.transferRetries(err), workStatus, err)
+		pause, ok := s.outage.backOff(c, c.transferRetries(err), s.workStatus(), err)
 		if !ok {
 			return err
 		}
@@ -137,11 +136,28 @@ func (s *resumedStream[T]) receive(ctx context.Context, do func(*T) bool) error 
 	}
 }
 
+// addressFailed is the stream's [failureObserver].
+func (s *resumedStream[T]) addressFailed(err error) bool {
+	began := s.opened
+	if s.flowed {
+		began = time.Now()
+	}
+	return s.outage.addressFailed(s.client, s.client.transferRetries(err), s.workStatus(), began, err)
+}
+
+func (s *resumedStream[T]) workStatus() string {
+	if s.client.submitted.Load() {
+		return "the submitted work continues, "
+	}
+	return ""
+}
+
 // receiveOnce is like receive for a single connection.
 func (s *resumedStream[T]) receiveOnce(ctx context.Context, do func(*T) bool) (err error) {
 	streamCtx, watchdog := withIdleWatchdog(ctx, len(s.client.addresses.all) > 1)
 	defer func() { err = mapClosedConnection(ctx, mapForeignTimeout(ctx, watchdog.end(err))) }()
-	stream, err := s.open(withOwnRetries(streamCtx))
+	s.opened, s.flowed = time.Now(), false
+	stream, err := s.open(withOwnRetries(streamCtx, s.addressFailed))
 	if err != nil {
 		return err
 	}
@@ -151,7 +167,8 @@ func (s *resumedStream[T]) receiveOnce(ctx context.Context, do func(*T) bool) (e
 	for stream.Receive() {
 		watchdog.Stop() // The time spent in do does not count as silence.
 		s.client.answered.Store(true)
-		if !s.client.served.Load() && (hasLasted() || hasContent(stream.Msg())) {
+		if !s.flowed && (hasLasted() || hasContent(stream.Msg())) {
+			s.flowed = true
 			s.client.served.Store(true)
 		}
 		if first.IsZero() {

@@ -273,7 +273,10 @@ func (u *uploader) probe(ctx context.Context, sum [32]byte) bool {
 	if known || !ask {
 		return known
 	}
-	res, err := u.client.PutBlob(withOwnRetries(ctx), &operatorv1.PutBlobRequest{Sha256: sum[:]}) // The upload that follows is retried.
+	// The upload that follows is retried, so a probe does not spend time on further addresses during an outage.
+	observe := u.observer()
+	ctx = withOwnRetries(ctx, func(err error) bool { return observe(err) && !isTransient(err) })
+	res, err := u.client.PutBlob(ctx, &operatorv1.PutBlobRequest{Sha256: sum[:]})
 	// A still older orchestrator does not understand the probe and stores an empty blob instead.
 	known = err == nil && bytes.Equal(res.GetRef().GetSha256(), sum[:])
 	u.mu.Lock()
@@ -284,10 +287,25 @@ func (u *uploader) probe(ctx context.Context, sum [32]byte) bool {
 	return known
 }
 
+const uploadStatus = "the upload is not complete, "
+
+// observer counts the failures of an attempt that begins now towards the uploader's outage.
+func (u *uploader) observer() failureObserver {
+	began := time.Now()
+	return func(err error) bool {
+		if !isTransient(err) {
+			return true
+		}
+		u.outageMu.Lock()
+		defer u.outageMu.Unlock()
+		return u.outage.addressFailed(u.client, u.client.transferRetries(err), uploadStatus, began, err)
+	}
+}
+
 // retry repeats an idempotent call while the orchestrator is unavailable.
 func (u *uploader) retry(ctx context.Context, call func(context.Context) error) error {
 	for {
-		err := call(withOwnRetries(ctx))
+		err := call(withOwnRetries(ctx, u.observer()))
 		if again, err := u.awaitRetry(ctx, err); !again {
 			return err
 		}
@@ -303,7 +321,7 @@ func (u *uploader) awaitRetry(ctx context.Context, err error) (again bool, _ err
 	}
 	var pause time.Duration
 	if ctx.Err() == nil {
-		pause, again = u.outage.backOff(u.client, u.client.transferRetries(err), "the upload is not complete, ", err)
+		pause, again = u.outage.backOff(u.client, u.client.transferRetries(err), uploadStatus, err)
 	}
 	switch {
 	case again && isTransient(err): // The pauses of concurrent uploads must not add up.
