@@ -60,6 +60,12 @@ var (
 	errHidden       = errors.New("results stay hidden while the job may be computed again")
 )
 
+// These errors of the API's dependencies mean that a call cannot be served although the log is available.
+var (
+	ErrNoFullNode = errors.New("this process runs with --lean, and no other cluster member is available to serve lists and proofs")
+	ErrTreeBehind = errors.New("the log's Merkle tree has not caught up")
+)
+
 // fieldError reports an invalid field of a request.
 type fieldError struct{ field, why string }
 
@@ -106,6 +112,7 @@ var mappings = []mapping{
 	{errClosing, connect.CodeUnavailable, "CLOSING"},
 	{readmodel.ErrPage, connect.CodeInvalidArgument, "PAGE_TOKEN"},
 	{ErrLists, connect.CodeUnavailable, "LISTS_BUILDING"},
+	{ErrNoFullNode, connect.CodeUnavailable, "NO_FULL_NODE"},
 
 	{events.ErrBadID, connect.CodeInvalidArgument, "BAD_ID"},
 	{events.ErrConflict, connect.CodeAborted, "CONFLICT"},
@@ -125,6 +132,7 @@ var mappings = []mapping{
 	{actors.ErrUndecidable, connect.CodeInternal, "UNDECIDABLE"},
 
 	{audit.ErrTooLarge, connect.CodeResourceExhausted, "TOO_MANY_RECORDS"},
+	{ErrTreeBehind, connect.CodeUnavailable, "NOT_SIGNED_YET"},
 	{transparency.ErrBeyond, connect.CodeUnavailable, "NOT_SIGNED_YET"},
 	{transparency.ErrNone, connect.CodeUnavailable, "NOT_SIGNED_YET"},
 	{transparency.ErrHistory, connect.CodeDataLoss, "CORRUPT"},

@@ -1,14 +1,13 @@
 package orchestrator
 
 import (
-	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/gateway/operator"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -33,7 +32,7 @@ var (
 
 // errNoFullNode is returned when a process without a read model (--lean) finds no other member that
 // has one and could serve the request.
-var errNoFullNode = fmt.Errorf("%w: this process runs with --lean, and no other cluster member is available to serve lists and proofs", events.ErrUnavailable)
+var errNoFullNode = operator.ErrNoFullNode
 
 // lean reports whether this process keeps no read model or Merkle tree, and so relies on other
 // members for lists, the dashboard and proofs.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/projections/audit"
 )
 
@@ -22,7 +23,7 @@ func (o *Orchestrator) prover() audit.Prover {
 			ctx, cancel := context.WithTimeout(ctx, treeTimeout)
 			defer cancel()
 			if err := o.runner.WaitFor(ctx, o.tree.Name(), pos); err != nil {
-				return fmt.Errorf("%w: the log's Merkle tree has not caught up: %w", events.ErrUnavailable, err)
+				return fmt.Errorf("%w: %w", operator.ErrTreeBehind, err)
 			}
 			return nil
 		},
