@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -75,6 +76,87 @@ func TestSubmissionThatFailedAfterItsWriteRunsOnce(t *testing.T) {
 		if s.shardy([]string{"event", "read", "--type", event}); strings.Count(s.out, "\n") != want {
 			t.Errorf("want %d of %s:\n%s", want, event, s.out)
 		}
+	}
+}
+
+// unconfirmed executes every command, and calls interrupt instead of confirming a submission while it is set.
+type unconfirmed struct {
+	operator.Orchestrator
+	interrupt atomic.Pointer[context.CancelFunc]
+}
+
+func (u *unconfirmed) outcome(cmd *eventv1.Command, err error) error {
+	interrupt := u.interrupt.Load()
+	if interrupt == nil || cmd.GetSubmitJob() == nil && cmd.GetSubmitPipeline() == nil {
+		return err
+	}
+	(*interrupt)()
+	return events.ErrUnavailable
+}
+
+func (u *unconfirmed) Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
+	reply, err := u.Orchestrator.Do(ctx, to, cmd)
+	return reply, u.outcome(cmd, err)
+}
+
+func (u *unconfirmed) Tell(to actors.Address, cmd *eventv1.Command, done func(any, error)) {
+	u.Orchestrator.Tell(to, cmd, func(reply any, err error) { done(reply, u.outcome(cmd, err)) })
+}
+
+func TestInterruptedSubmissionSaysHowToRepeatIt(t *testing.T) {
+	t.Parallel()
+	host := new(unconfirmed)
+	s := scriptWith(t, func(d *operator.Deps) { host.Orchestrator, d.Orchestrator = d.Orchestrator, host })
+	s.write("pipeline.json", []byte(`{"input": "in", "stages": [{"program": "echo.wasm"}]}`))
+	job := []string{"job", "submit", admitEcho(t, s), "--input", s.path("in")}
+	run := []string{"run", s.path("echo.wasm"), "--input", s.path("in"), "--detach"}
+	for _, c := range []struct {
+		first, again []string
+		event        string
+		want         int
+	}{
+		{job, job, "JobSubmitted", 1},
+		{run, run, "PipelineSubmitted", 1},
+		{[]string{"pipeline", "submit", s.path("pipeline.json")}, []string{"run", s.path("pipeline.json"), "--detach"}, "PipelineSubmitted", 2},
+	} {
+		ctx, cancel := context.WithCancel(t.Context())
+		host.interrupt.Store(&cancel)
+		out, code := s.start(ctx, c.first...)
+		<-code
+		host.interrupt.Store(nil)
+		id := regexp.MustCompile(`interrupted; .* may or may not .* --request-id (\w+)`).FindStringSubmatch(out.String())
+		if id == nil {
+			t.Fatalf("%s: %s", c.first, out)
+		}
+		if s.shardy(append(c.again, "--request-id", id[1])) != 0 {
+			t.Fatal(s.err)
+		}
+		if s.shardy([]string{"event", "read", "--type", c.event}); strings.Count(s.out, "\n") != c.want {
+			t.Errorf("%s: want %d of %s:\n%s", c.first, c.want, c.event, s.out)
+		}
+	}
+}
+
+func TestTailAfterAPositionNeedsNoStatus(t *testing.T) {
+	t.Parallel()
+	var lean atomic.Bool
+	s := scriptWith(t, func(d *operator.Deps) {
+		d.Status = func(context.Context) (*operatorv1.GetStatusResponse, error) {
+			if lean.Load() {
+				return nil, operator.ErrNoFullNode
+			}
+			return new(operatorv1.GetStatusResponse), nil
+		}
+	})
+	if s.shardy([]string{"job", "submit", admitEcho(t, s), "--input", s.path("in"), "--wait"}) != 0 {
+		t.Fatal(s.err)
+	}
+	lean.Store(true)
+	if code := s.shardy([]string{"status", "--json"}); code != core.ExitUnavailable || !strings.Contains(s.err, "NO_FULL_NODE") {
+		t.Errorf("status: exit code %d: %s", code, s.err)
+	}
+	if code := s.shardy([]string{"event", "tail", "--after", "1", "--limit", "1"}); code != 0 || firstWord(s.out) != "2" {
+		t.Errorf("tail: exit code %d: %s%s", code, s.out, s.err)
 	}
 }
 

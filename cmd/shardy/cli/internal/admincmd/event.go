@@ -1,9 +1,9 @@
 package admincmd
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
+	"time"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
@@ -49,14 +49,13 @@ func eventTail(a *core.App) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				status, err := api.GetStatus(ctx, &operatorv1.GetStatusRequest{})
-				if err != nil {
+				if req.After != 0 {
+					warnIfBeyondHead(ctx, a, api, req.After)
+				} else if status, err := api.GetStatus(ctx, &operatorv1.GetStatusRequest{}); err != nil {
 					return err
+				} else {
+					req.After = status.Head
 				}
-				if req.After > status.Head {
-					a.Logf("the log ends at position %d; waiting for events after position %d", status.Head, req.After)
-				}
-				req.After = cmp.Or(req.After, status.Head)
 			}
 			return readEvents(ctx, a, req, args)
 		}),
@@ -66,6 +65,19 @@ func eventTail(a *core.App) *cobra.Command {
 	c.Flags().Uint32Var(&req.Limit, "limit", 0, "exit after printing this many events (0 for no limit)")
 	c.Flags().StringArrayVar(&req.Types, "type", nil, "filter by event type prefix (repeatable; whole log only)")
 	return c
+}
+
+// headTimeout is how long "event tail --after" waits for the position of the log's end.
+const headTimeout = 2 * time.Second
+
+// warnIfBeyondHead tells the user if the log ends before the given position. It ignores errors, because a
+// member that cannot report its status may still serve events.
+func warnIfBeyondHead(ctx context.Context, a *core.App, api *core.Client, after uint64) {
+	ctx, cancel := context.WithTimeout(ctx, headTimeout)
+	defer cancel()
+	if status, err := api.GetStatus(ctx, &operatorv1.GetStatusRequest{}); err == nil && after > status.Head {
+		a.Logf("the log ends at position %d; waiting for events after position %d", status.Head, after)
+	}
 }
 
 func readEvents(ctx context.Context, a *core.App, req *operatorv1.ReadEventsRequest, args []string) error {

@@ -42,7 +42,7 @@ func (a *App) RunE(do func(ctx context.Context, args []string) error) func(*cobr
 		if err := a.checkFiles(c); err != nil {
 			return err
 		}
-		err := do(ctx, args)
+		err := ExplainRepeat(do(ctx, args), repeatWithFlag(c))
 		if end, ok := ctx.Deadline(); err == nil || ctx.Err() != nil || ok && !time.Now().Before(end) {
 			return err
 		}

@@ -154,6 +154,9 @@ func (a *App) ReportError(err error) int {
 	case errors.Is(err, context.Canceled) || connect.CodeOf(err) == connect.CodeCanceled:
 		f.Error = "interrupted"
 	}
+	if e, ok := errors.AsType[repeatError](err); ok && f.Error != message {
+		f.Error += "; " + redact.Text(e.outcome+"; "+e.remedy)
+	}
 	if e, ok := errors.AsType[*connect.Error](err); ok {
 		f.Code, f.Reason = e.Code().String(), Reason(e)
 	}

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
+	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -40,7 +41,9 @@ func pipelineSubmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return run(ctx, a, file, module, f)
+			return core.ExplainRepeat(run(ctx, a, file, module, f), func(id string) string {
+				return fmt.Sprintf("to repeat it safely, run `shardy run %s --detach --request-id %s`", args[0], id)
+			})
 		}),
 	}
 }
@@ -62,7 +65,9 @@ func submitRequest(ctx context.Context, a *core.App, file string, data []byte) e
 	}
 	res, err := api.SubmitPipeline(ctx, req)
 	if err != nil {
-		return err
+		return core.ExplainRepeat(err, func(id string) string {
+			return fmt.Sprintf("to repeat it safely, set spec.request_id to %q in %s", id, file)
+		})
 	}
 	if a.JSON {
 		return a.PrintMessage(res)
