@@ -40,7 +40,8 @@ func newPackID() (id packID) {
 	return id
 }
 
-func (id packID) time() time.Time { return time.UnixMicro(int64(binary.BigEndian.Uint64(id[:]))) }
+// stripe returns one of the random bytes.
+func (id packID) stripe() byte { return id[len(id)-1] }
 
 // packKeyLen is the length of a pack's key: the prefix, "ab/" and 32 hex digits.
 const packKeyLen = len(packPrefix) + 3 + 32

@@ -160,21 +160,13 @@ func TestPutsWaitWhileTheBucketHangs(t *testing.T) {
 	})
 }
 
-// refusingLog fails its appends while down is set, and counts the events that it reads.
-type refusingLog struct {
+// countingLog counts the events that it reads.
+type countingLog struct {
 	events.Log
-	down atomic.Bool
 	read atomic.Int32
 }
 
-func (l *refusingLog) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
-	if l.down.Load() {
-		return events.Appended{}, events.ErrUnavailable
-	}
-	return l.Log.Append(ctx, stream, want, evs...)
-}
-
-func (l *refusingLog) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
+func (l *countingLog) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		for r, err := range l.Log.Read(ctx, stream, span) {
 			if l.read.Add(1); !yield(r, err) {
@@ -184,25 +176,8 @@ func (l *refusingLog) Read(ctx context.Context, stream string, span events.Span)
 	}
 }
 
-func TestPutFailsUntilItsPackIsInTheLog(t *testing.T) {
-	dir, log := t.TempDir(), &refusingLog{Log: memlog.New()}
-	s, all := openPacking(t, dir, Options{Log: log}), numbered(0, 10, 16)
-	log.down.Store(true)
-	if err := s.PutAll(t.Context(), all); !errors.Is(err, events.ErrUnavailable) {
-		t.Fatalf("got %v", err)
-	}
-	log.down.Store(false)
-	must(t, s.PutAll(t.Context(), all))
-	wantStored(t, openPacking(t, dir, Options{Log: log}), all)
-	age(t, dir)
-	_, err := s.Sweep(t.Context(), keepNone, time.Hour)
-	if must(t, err); len(filesIn(t, dir)) > 0 {
-		t.Errorf("the sweep left %v", filesIn(t, dir))
-	}
-}
-
 func TestIndexIsKeptOnlyForItsOwnLog(t *testing.T) {
-	dir, index, log := t.TempDir(), filepath.Join(t.TempDir(), "index"), &refusingLog{Log: memlog.New()}
+	dir, index, log := t.TempDir(), filepath.Join(t.TempDir(), "index"), &countingLog{Log: memlog.New()}
 	s, all := openPacking(t, dir, Options{Log: log, IndexDir: index}), numbered(0, 100, 16)
 	for i := 0; i < len(all); i += 10 {
 		must(t, s.PutAll(t.Context(), all[i:i+10]))
@@ -267,6 +242,31 @@ func TestARenewedPackSurvivesASweep(t *testing.T) {
 	}, time.Hour)
 	must(t, err)
 	wantStored(t, openPacking(t, dir, Options{Log: log}), all[:1])
+}
+
+func TestDeleteErasesPacksThatTheLogDoesNotList(t *testing.T) {
+	dir, all := t.TempDir(), numbered(0, 3, 64)
+	must(t, openPacking(t, dir, Options{Log: plainLog{memlog.New()}}).PutAll(t.Context(), all))
+	must(t, openPacking(t, dir, Options{Log: memlog.New()}).Delete(t.Context(), all[0].Sum()))
+	if onDisk(t, dir, all[0]) || !onDisk(t, dir, all[1]) {
+		t.Error("the pack must lose exactly the deleted blob")
+	}
+}
+
+func TestSweepAndDeleteContinueAfterADamagedPack(t *testing.T) {
+	dir, all := t.TempDir(), numbered(0, 3, 64)
+	s := openPacking(t, dir, Options{Log: plainLog{memlog.New()}})
+	must(t, s.PutAll(t.Context(), all))
+	first := packID{}.key() // It is listed before every other pack.
+	must(t, s.writeChecked(t.Context(), first, []byte("damaged")))
+	if err := s.Delete(t.Context(), all[0].Sum()); !errors.Is(err, ErrCorrupt) || onDisk(t, dir, all[0]) {
+		t.Errorf("Delete must erase what it can, and report the pack that it cannot check: %v", err)
+	}
+	age(t, dir)
+	got, err := s.Sweep(t.Context(), keepNone, time.Hour)
+	if want := (Swept{Removed: 2, Bytes: 128, Damaged: 1, FirstDamaged: first}); got != want || err != nil {
+		t.Errorf("got %+v, %v; want %+v", got, err, want)
+	}
 }
 
 func TestDamagedPackIsReportedAndReplaced(t *testing.T) {

@@ -27,38 +27,48 @@ const (
 
 // A loadedPack is one version of a pack. It is not modified.
 type loadedPack struct {
-	blobs  map[[32]byte][]byte
-	size   int64 // of the object
-	loaded time.Time
+	blobs   map[[32]byte][]byte
+	size    int64     // of the object
+	written time.Time // the object's modification time
+	loaded  time.Time
 }
 
-func newLoadedPack(blobs []packedBlob, size int64) *loadedPack {
-	p := &loadedPack{blobs: make(map[[32]byte][]byte, len(blobs)), size: size, loaded: time.Now()}
+func newLoadedPack(blobs []packedBlob, size int64, written time.Time) *loadedPack {
+	p := &loadedPack{blobs: make(map[[32]byte][]byte, len(blobs)), size: size, written: written, loaded: time.Now()}
 	for _, b := range blobs {
 		p.blobs[b.sum] = b.data
 	}
 	return p
 }
 
-// readPack returns the list of a pack's blobs, and their content unless skip accepts that list. A missing pack is empty.
-func (s *Store) readPack(ctx context.Context, id packID, skip func([]Ref) bool) (refs []Ref, blobs []packedBlob, size int64, err error) {
+// A packFile is the result of one read of a pack. A missing pack is the zero value.
+type packFile struct {
+	refs    []Ref
+	blobs   []packedBlob // nil if the content was skipped
+	size    int64
+	written time.Time
+}
+
+// readPack returns the list of a pack's blobs, and their content unless skip accepts that list.
+func (s *Store) readPack(ctx context.Context, id packID, skip func([]Ref) bool) (f packFile, err error) {
 	r, err := s.bucket.NewReader(ctx, id.key(), nil)
 	if gcerrors.Code(err) == gcerrors.NotFound {
-		return nil, nil, 0, s.checkMarker(ctx)
+		return packFile{}, s.checkMarker(ctx)
 	}
 	if err == nil {
 		defer r.Close()
-		if refs, err = readPackList(r, r.Size()); err == nil && (skip == nil || !skip(refs)) {
-			blobs, err = readPackContent(r, refs)
+		f.size, f.written = r.Size(), r.ModTime()
+		if f.refs, err = readPackList(r, f.size); err == nil && (skip == nil || !skip(f.refs)) {
+			f.blobs, err = readPackContent(r, f.refs)
 		}
 	}
 	switch {
 	case errors.Is(err, ErrCorrupt):
-		return nil, nil, 0, fmt.Errorf("%w: %s", err, id.key())
+		return packFile{}, fmt.Errorf("%w: %s", err, id.key())
 	case err != nil:
-		return nil, nil, 0, unavailable(ctx, err)
+		return packFile{}, unavailable(ctx, err)
 	}
-	return refs, blobs, r.Size(), nil
+	return f, nil
 }
 
 // loadPack returns a pack from the cache or the bucket. Concurrent calls share one read, because the blobs of a
@@ -70,9 +80,9 @@ func (s *Store) loadPack(ctx context.Context, id packID) (*loadedPack, error) {
 	result := s.loads.DoChan(string(id[:]), func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), batchTimeout)
 		defer cancel()
-		_, blobs, size, err := s.readPack(ctx, id, nil)
-		p := newLoadedPack(blobs, size)
-		if err == nil && size > 0 { // A sweep may have moved a pack aside only briefly.
+		f, err := s.readPack(ctx, id, nil)
+		p := newLoadedPack(f.blobs, f.size, f.written)
+		if err == nil && f.size > 0 { // A sweep may have moved a pack aside only briefly.
 			s.packs.Add(id, p)
 		}
 		return p, err
@@ -132,19 +142,6 @@ func (s *Store) fromPack(ctx context.Context, id packID, sum [32]byte) (*loadedP
 	return p, data, nil
 }
 
-// touchPacked resets the age of a pack, like touch. It reports false unless the pack has the blob and will keep it.
-func (s *Store) touchPacked(ctx context.Context, id packID, sum [32]byte) bool {
-	if s.dir == nil && time.Since(id.time()) >= s.slack {
-		return false
-	}
-	p, _, err := s.fromPack(ctx, id, sum)
-	if err != nil || s.dir == nil {
-		return err == nil // No sweep removes anything from an object that is this young.
-	}
-	size, ok := s.dir.touch(id.key())
-	return ok && size == p.size
-}
-
 // listPacks yields the objects below packPrefix.
 func (s *Store) listPacks(ctx context.Context) iter.Seq2[*blob.ListObject, error] {
 	return func(yield func(*blob.ListObject, error) bool) {
@@ -182,26 +179,25 @@ func (s *Store) list(ctx context.Context, prefix string) (objects []*blob.ListOb
 	return nil, err
 }
 
-// Packed yields the verified blobs of all packs in the bucket, or an error as the last element. It may yield a blob
-// more than once.
+// Packed yields the verified blobs of all packs in the bucket, some of them more than once. After the intact blobs
+// of a damaged pack it yields one ErrCorrupt, and continues. Any other error is the last element.
 func (s *Store) Packed(ctx context.Context) iter.Seq2[events.Blob, error] {
 	return func(yield func(events.Blob, error) bool) {
 		for obj, err := range s.listPacks(ctx) {
-			var blobs []packedBlob
+			var f packFile
 			if err == nil {
 				if id, ok := parsePackKey(obj.Key); ok {
-					_, blobs, _, err = s.readPack(ctx, id, nil)
+					f, err = s.readPack(ctx, id, nil)
 				}
 			}
-			for i := 0; i < len(blobs) && err == nil; i++ {
-				if content := events.NewBlob(blobs[i].data); content.Sum() != blobs[i].sum {
-					err = fmt.Errorf("%w: %x in %s", ErrCorrupt, blobs[i].sum, obj.Key)
+			for _, b := range f.blobs {
+				if content := events.NewBlob(b.data); content.Sum() != b.sum {
+					err = fmt.Errorf("%w: %x in %s", ErrCorrupt, b.sum, obj.Key)
 				} else if !yield(content, nil) {
 					return
 				}
 			}
-			if err != nil {
-				yield(events.Blob{}, err)
+			if err != nil && (!yield(events.Blob{}, err) || !errors.Is(err, ErrCorrupt)) {
 				return
 			}
 		}

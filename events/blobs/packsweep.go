@@ -1,9 +1,10 @@
 package blobs
 
 import (
+	"cmp"
 	"context"
 	"errors"
-	"math"
+	"fmt"
 	"os"
 	"slices"
 	"time"
@@ -31,20 +32,25 @@ func (s *Store) sweepPacks(ctx context.Context, w *sweep) error {
 }
 
 func (s *Store) sweepPack(ctx context.Context, id packID, w *sweep) error {
-	s.rewriting.Lock()
-	defer s.rewriting.Unlock()
+	s.rewriting[id.stripe()].Lock()
+	defer s.rewriting[id.stripe()].Unlock()
 	unwanted := func(r Ref) bool { return !w.keep(r.Sum) }
-	refs, blobs, _, err := s.readPack(ctx, id, func(refs []Ref) bool { return w.dry || !slices.ContainsFunc(refs, unwanted) })
+	f, err := s.readPack(ctx, id, func(refs []Ref) bool { return w.dry || !slices.ContainsFunc(refs, unwanted) })
+	if errors.Is(err, ErrCorrupt) {
+		w.done.Damaged++
+		w.done.FirstDamaged = cmp.Or(w.done.FirstDamaged, id.key())
+		return nil
+	}
 	if err != nil {
 		return err
 	}
-	if blobs != nil {
-		kept := slices.DeleteFunc(slices.Clone(blobs), func(b packedBlob) bool { return !w.keep(b.sum) })
-		if replaced, err := s.shrinkPack(ctx, id, blobs, kept, w.before); !replaced {
+	if f.blobs != nil {
+		kept := slices.DeleteFunc(slices.Clone(f.blobs), func(b packedBlob) bool { return !w.keep(b.sum) })
+		if replaced, err := s.shrinkPack(ctx, id, f.blobs, kept, w.before); !replaced {
 			return err
 		}
 	}
-	for _, r := range refs {
+	for _, r := range f.refs {
 		if unwanted(r) {
 			w.done.Removed++
 			w.done.Bytes += int64(r.Size)
@@ -56,14 +62,18 @@ func (s *Store) sweepPack(ctx context.Context, id packID, w *sweep) error {
 }
 
 // shrinkPack replaces a pack that has the blobs old by one with the blobs kept, unless the pack was renewed at or after
-// the given time. Only a pack in a directory can be renewed.
+// the given time.
 //
-// touchPacked sets a file's time and then checks its size. If both happen before the replacement, the old file has
+// In a directory, touchPacked sets a file's time and then checks its size. If both happen before the replacement, the old file has
 // the new time afterwards, and it is written back. Otherwise touchPacked sees the change and fails.
 func (s *Store) shrinkPack(ctx context.Context, id packID, old, kept []packedBlob, before time.Time) (replaced bool, err error) {
 	defer s.packs.Remove(id)
 	renewed := func() bool { return false }
-	if s.dir != nil {
+	if s.dir == nil {
+		if now, err := s.bucket.Attributes(ctx, id.key()); err != nil || !now.ModTime.Before(before) {
+			return false, unavailable(ctx, ignoreNotFound(err))
+		}
+	} else {
 		file, err := os.Open(s.dir.path(id.key()))
 		if err != nil {
 			return false, ignoreMissing(err)
@@ -88,18 +98,22 @@ func (s *Store) shrinkPack(ctx context.Context, id packID, old, kept []packedBlo
 	return err == nil, err
 }
 
-// deletePacked removes a blob from every pack, whatever its age.
+// deletePacked removes a blob from every pack, whatever its age. It searches the bucket, because the log does not
+// list the packs of an earlier log, or those whose announcement has failed.
 func (s *Store) deletePacked(ctx context.Context, sum [32]byte) error {
-	if s.index == nil {
-		return nil
-	}
-	if err := s.index.catchUp(ctx); err != nil {
-		return err
-	}
-	ids, err := s.index.packsOf(ctx, sum, math.MaxInt)
 	w := &sweep{keep: func(other [32]byte) bool { return other != sum }, before: endOfTime}
-	for i := 0; i < len(ids) && err == nil; i++ {
-		err = s.sweepPack(ctx, ids[i], w)
+	for obj, err := range s.listPacks(ctx) {
+		if err != nil {
+			return err
+		}
+		if id, ok := parsePackKey(obj.Key); ok {
+			if err := s.sweepPack(ctx, id, w); err != nil {
+				return err
+			}
+		}
 	}
-	return err
+	if w.done.Damaged > 0 {
+		return fmt.Errorf("%w: the damaged pack %s may still hold it; restore that file from a backup, or remove it", ErrCorrupt, w.done.FirstDamaged)
+	}
+	return nil
 }

@@ -3,9 +3,12 @@ package blobs
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/shardy-network/orchestrator/events"
 )
@@ -19,6 +22,10 @@ const (
 	maxBatches = 8
 	// batchTimeout limits the write of a batch, which no single caller's context governs.
 	batchTimeout = time.Minute
+	// announceTimeout limits the wait for the log to record a pack, and probeTimeout the wait for a log that has
+	// failed to do so. Both are far below the time for which the gateway tries to store a result.
+	announceTimeout = 5 * time.Second
+	probeTimeout    = 500 * time.Millisecond
 )
 
 // A packer collects small blobs in batches, and writes each batch as one object. A batch is written when it is full or
@@ -172,23 +179,64 @@ func (p *packer) close() {
 	p.writes.Wait()
 }
 
-// writeBatch stores a batch as a pack, or a single blob under its own key, which needs no event in the log.
+// writeBatch stores a batch as a pack. It stores the blobs under their own keys, which needs no event in the log, if
+// there is only one or the log is unavailable.
 func (s *Store) writeBatch(ctx context.Context, blobs []packedBlob) error {
-	if len(blobs) == 1 {
-		return s.upload(ctx, blobs[0].sum, blobs[0].data)
+	if len(blobs) == 1 || !s.logAnswers(ctx) {
+		return s.uploadEach(ctx, blobs)
 	}
-	id := newPackID()
-	data := encodePack(blobs)
-	err := s.writeChecked(ctx, id.key(), data)
-	if err == nil {
-		s.packs.Add(id, newLoadedPack(blobs, int64(len(data))))
-		err = s.index.add(ctx, id, blobs)
+	id, data := newPackID(), encodePack(blobs)
+	pack := newLoadedPack(blobs, int64(len(data)), time.Now())
+	if err := s.writeChecked(ctx, id.key(), data); err != nil {
+		return fmt.Errorf("put blob: %w", err)
 	}
-	if err != nil {
+	s.packs.Add(id, pack)
+	limited, cancel := context.WithTimeout(ctx, announceTimeout)
+	defer cancel()
+	switch err := s.index.add(limited, id, blobs); {
+	case errors.Is(err, events.ErrUnavailable), err != nil && limited.Err() != nil:
+		s.logFailed.Store(true)
+		return s.unpack(ctx, id, blobs)
+	case err != nil:
 		return fmt.Errorf("put blob: %w", err)
 	}
 	for _, b := range blobs {
 		s.inPacks.Add(b.sum, id)
 	}
 	return nil
+}
+
+// logAnswers reports whether a new pack is likely to be announced. It reads the log only after a failure.
+func (s *Store) logAnswers(ctx context.Context) bool {
+	if !s.logFailed.Load() {
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	if err := s.index.catchUp(ctx); errors.Is(err, events.ErrUnavailable) || ctx.Err() != nil {
+		return false
+	}
+	s.logFailed.Store(false)
+	return true
+}
+
+// unpack replaces a pack whose announcement has failed by one object for each blob. The announcement may have been
+// written nevertheless, and another process may rely on it, so the pack is removed last.
+func (s *Store) unpack(ctx context.Context, id packID, blobs []packedBlob) error {
+	defer s.packs.Remove(id)
+	if err := s.uploadEach(ctx, blobs); err != nil {
+		return err
+	}
+	_ = s.bucket.Delete(ctx, id.key()) // The blobs are durable, and a pack that remains is only a spare copy.
+	return nil
+}
+
+// uploadEach stores each blob under its own key.
+func (s *Store) uploadEach(ctx context.Context, blobs []packedBlob) error {
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelPuts)
+	for _, b := range blobs {
+		group.Go(func() error { return s.upload(ctx, b.sum, b.data) })
+	}
+	return group.Wait()
 }

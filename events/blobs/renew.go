@@ -49,5 +49,46 @@ func (s *Store) touch(ctx context.Context, sum [32]byte) (size int64, ok bool) {
 	if err != nil {
 		return 0, false
 	}
-	return a.Size, time.Since(a.ModTime) < s.slack
+	return a.Size, s.isYoung(a.ModTime)
+}
+
+// touchPacked resets the age of a pack, and thus of all its blobs. It reports false unless the pack has the blob and
+// will keep it.
+func (s *Store) touchPacked(ctx context.Context, id packID, sum [32]byte) bool {
+	p, _, err := s.fromPack(ctx, id, sum)
+	switch {
+	case err != nil:
+		return false
+	case s.dir != nil:
+		size, ok := s.dir.touch(id.key())
+		return ok && size == p.size
+	case s.isYoung(p.written):
+		return true
+	case s.slack == 0 || s.rewritePack(ctx, id) != nil: // Without slack, every blob would rewrite its pack.
+		return false
+	}
+	p, _, err = s.fromPack(ctx, id, sum)
+	return err == nil && s.isYoung(p.written)
+}
+
+// isYoung reports whether an object that was written at the given time needs no renewal.
+func (s *Store) isYoung(written time.Time) bool { return time.Since(written) < s.slack }
+
+// rewritePack renews a pack in an object store by writing it again under its key, unless it is young. It does not
+// write the cached version, which may have blobs that another process has removed.
+func (s *Store) rewritePack(ctx context.Context, id packID) error {
+	s.rewriting[id.stripe()].Lock()
+	defer s.rewriting[id.stripe()].Unlock()
+	if p, ok := s.packs.Get(id); ok && s.isYoung(p.written) {
+		return nil
+	}
+	f, err := s.readPack(ctx, id, nil)
+	if err == nil && f.size > 0 && !s.isYoung(f.written) {
+		f.written = time.Now()
+		err = s.writeChecked(ctx, id.key(), encodePack(f.blobs))
+	}
+	if err == nil {
+		s.packs.Add(id, newLoadedPack(f.blobs, f.size, f.written))
+	}
+	return err
 }

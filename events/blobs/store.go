@@ -2,6 +2,7 @@
 // log, if the log implements events.Stager, and all other blobs in a bucket, which is a local
 // directory or an object store. With any other log, small blobs that are put at about the same time
 // share one object in the bucket, a pack. The log's stream events.PackStream says which pack has which blobs.
+// While that log is unavailable, each small blob becomes an object of its own.
 //
 // A blob in the bucket is durable when Put returns. A blob in the log becomes durable with the next
 // append, and that append fails if the blob cannot be made durable. Every read verifies the hash.
@@ -100,7 +101,9 @@ type Store struct {
 	packs     *lru.Cache[packID, *loadedPack]
 	inPacks   *lru.Cache[[32]byte, packID] // a pack for each recently used blob, which saves a search of the index
 	loads     singleflight.Group           // reads of packs, by ID
-	rewriting sync.Mutex                   // held while blobs are removed from a pack
+	logFailed atomic.Bool                  // whether the log has failed to record a pack, and has not answered since
+	// rewriting are locks, indexed by packID.stripe. One is held while a pack is read and written again.
+	rewriting [256]sync.Mutex
 }
 
 // Open opens the store at the given address, which is one of:
@@ -259,7 +262,7 @@ func (s *Store) renewInBucket(ctx context.Context, content events.Blob, search b
 	if id, ok := s.inPacks.Get(content.Sum()); ok {
 		return s.touchPacked(ctx, id, content.Sum())
 	}
-	if !search {
+	if !search || s.logFailed.Load() { // The first search needs the log.
 		return false
 	}
 	ids, err := s.index.packsOf(ctx, content.Sum(), 1)

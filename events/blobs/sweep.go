@@ -32,18 +32,24 @@ type Swept struct {
 	Kept, Removed int   // numbers of blobs, counting only those older than the age limit
 	Bytes         int64 // total size of the removed blobs
 	Leftovers     int   // number of removed temporary files from interrupted uploads
+	// Damaged is the number of packs that were left as they are because their list of blobs is
+	// invalid. FirstDamaged is the key of one of them.
+	Damaged      int
+	FirstDamaged string
 }
 
 // Sweep removes the blobs that were last put or renewed at least olderThan ago and for which keep
 // returns false. olderThan must exceed the time between a Put and the append of the event that
-// refers to the blob. Blobs in a remote log are not swept. The blobs of a pack share its age.
+// refers to the blob. Blobs in a remote log are not swept. The blobs of a pack share its age, so
+// renewing one of them keeps all. Damaged packs are counted and left as they are.
 //
 // A blob that any process puts or renews during the sweep is kept, with two exceptions. An object
 // store has no conditional delete, so a Put by another process can be lost during the one round
 // trip between the final age check and the removal. A Put that renews a pack while the sweep
 // replaces it is lost if the sweep is killed before it has written the pack back.
 //
-// If two processes remove blobs from one pack at the same time, one may undo the other's removal.
+// If two processes remove blobs from one pack at the same time, one may undo the other's removal. In
+// an object store, so may a process that renews the pack at that time.
 func (s *Store) Sweep(ctx context.Context, keep func(sum [32]byte) bool, olderThan time.Duration) (Swept, error) {
 	return s.sweep(ctx, &sweep{keep: keep}, olderThan)
 }
@@ -245,7 +251,8 @@ func ignoreNotFound(err error) error {
 var endOfTime = time.UnixMicro(math.MaxInt64 / 2)
 
 // Delete removes a blob from both the log and the bucket. It is not an error if the blob does not
-// exist.
+// exist. Delete reads the list of every pack in the bucket. If one is damaged, it removes all other
+// copies and returns ErrCorrupt. As with Sweep, another process may undo the removal from a pack.
 func (s *Store) Delete(ctx context.Context, sum [32]byte) error {
 	if log, ok := s.stager.(StagedSweeper); ok {
 		if _, err := log.Unstage(ctx, sum, endOfTime); err != nil {
@@ -254,13 +261,14 @@ func (s *Store) Delete(ctx context.Context, sum [32]byte) error {
 	} else if _, err := s.staged(ctx, sum); err == nil {
 		return fmt.Errorf("delete blob %x: it is in a remote event log, and only that log's server can delete it: %w", sum, events.ErrUnsupported)
 	}
-	if err := s.deletePacked(ctx, sum); err != nil {
-		return fmt.Errorf("delete blob %x: %w", sum, err)
-	}
 	stripe := &s.stripes[sum[0]]
 	stripe.Lock()
-	defer stripe.Unlock()
-	if err := ignoreNotFound(s.bucket.Delete(ctx, Key(sum))); err != nil {
+	err := ignoreNotFound(s.bucket.Delete(ctx, Key(sum)))
+	stripe.Unlock()
+	if err == nil {
+		err = s.deletePacked(ctx, sum)
+	}
+	if err != nil {
 		return fmt.Errorf("delete blob %x: %w", sum, err)
 	}
 	return nil
