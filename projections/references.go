@@ -49,24 +49,34 @@ func (s BlobSet) Has(sum [32]byte) bool {
 // The set is held in memory, at about 50 bytes per entry. If the log grows during the call, the
 // caller must keep the blobs that were stored in the meantime.
 func References(ctx context.Context, log events.Log, blobs BlobReader) (BlobSet, error) {
-	c := refCollector{names: BlobSet{}, manifests: BlobSet{}, fields: map[protoreflect.FullName][]protoreflect.FieldDescriptor{}}
+	names := BlobSet{}
+	if err := EachReference(ctx, log, blobs, func(sum [32]byte) { names[sum] = struct{}{} }); err != nil {
+		return nil, err
+	}
+	return names, nil
+}
+
+// EachReference calls visit for each reference that References collects, including repeated ones:
+// first for those in the log, in its order, and then for those in each manifest.
+func EachReference(ctx context.Context, log events.Log, blobs BlobReader, visit func(sum [32]byte)) error {
+	c := refCollector{visit: visit, manifests: BlobSet{}, fields: map[protoreflect.FullName][]protoreflect.FieldDescriptor{}}
 	for r, err := range log.ReadAll(ctx, 0, events.Filter{}) {
 		if err != nil {
-			return nil, fmt.Errorf("collect blob references: %w", err)
+			return fmt.Errorf("collect blob references: %w", err)
 		}
 		if !rooms.Owns(r.Stream) && validEnvelope(r) == nil {
 			continue
 		}
 		if err := c.record(r); err != nil {
-			return nil, fmt.Errorf("collect blob references: %s/%d: %w", r.Stream, r.Rev, err)
+			return fmt.Errorf("collect blob references: %s/%d: %w", r.Stream, r.Rev, err)
 		}
 	}
 	for sum := range c.manifests {
 		if err := c.manifest(ctx, blobs, sum); err != nil {
-			return nil, fmt.Errorf("collect blob references: manifest %x: %w", sum, err)
+			return fmt.Errorf("collect blob references: manifest %x: %w", sum, err)
 		}
 	}
-	return c.names, nil
+	return nil
 }
 
 // validEnvelope returns the envelope of r if Shardy encoded r, and otherwise nil. A newer release may
@@ -84,7 +94,7 @@ func validEnvelope(r events.Record) *eventv1.Envelope {
 
 // refCollector collects blob hashes from messages. It is not safe for concurrent use.
 type refCollector struct {
-	names     BlobSet
+	visit     func(sum [32]byte)
 	manifests BlobSet // the hashes that refer to a ChunkManifest
 	// fields caches, for each message type, the fields that can hold hashes or nested messages.
 	fields map[protoreflect.FullName][]protoreflect.FieldDescriptor
@@ -137,7 +147,7 @@ func (c *refCollector) message(m protoreflect.Message) error {
 func (c *refCollector) value(f protoreflect.FieldDescriptor, v protoreflect.Value) error {
 	if f.Kind() == protoreflect.BytesKind {
 		if b := v.Bytes(); len(b) == 32 {
-			c.names[[32]byte(b)] = struct{}{}
+			c.visit([32]byte(b))
 		}
 		return nil
 	}

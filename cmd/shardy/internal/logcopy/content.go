@@ -1,12 +1,10 @@
 package logcopy
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
 	"time"
 
@@ -35,7 +33,7 @@ func (c *copier) copyContent(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	return c.eachContent(ctx, CopyingContent, func(batch []events.Blob) error {
+	err = c.eachContent(ctx, CopyingContent, func(batch []events.Blob) error {
 		return c.retry(ctx, func() error {
 			// The search for a missing blob makes the store read which packs the target has, including
 			// those of an earlier attempt.
@@ -48,6 +46,10 @@ func (c *copier) copyContent(ctx context.Context) (err error) {
 			return events.SyncStaged(ctx, c.Target.Log.(events.Atomic)) // Every Stager is Atomic.
 		})
 	})
+	if err != nil || c.result.DamagedPacks == 0 {
+		return err
+	}
+	return c.checkDamage(ctx, store)
 }
 
 // compareContent reads all small content back from the target. Every read verifies the hash.
@@ -95,6 +97,7 @@ func (c *copier) eachContent(ctx context.Context, phase Phase, do func([]events.
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
 	seen := projections.BlobSet{}
+	c.result.DamagedPacks = 0
 	var batch []events.Blob
 	flush := func() error {
 		if len(batch) == 0 {
@@ -121,7 +124,8 @@ func (c *copier) eachContent(ctx context.Context, phase Phase, do func([]events.
 	return flush()
 }
 
-// packed yields the blobs in the bucket's packs, unless the source knows of no pack.
+// packed yields the intact blobs in the bucket's packs, unless the source knows of no pack. It counts
+// the damaged packs.
 func (c *copier) packed(ctx context.Context, store *blobs.Store) iter.Seq2[events.Blob, error] {
 	return func(yield func(events.Blob, error) bool) {
 		err := c.retry(ctx, func() error {
@@ -130,10 +134,18 @@ func (c *copier) packed(ctx context.Context, store *blobs.Store) iter.Seq2[event
 			}
 			return events.ErrNotFound
 		})
-		if err == nil {
-			store.Packed(ctx)(yield)
-		} else if !errors.Is(err, events.ErrNotFound) {
-			yield(events.Blob{}, err)
+		if err != nil {
+			if !errors.Is(err, events.ErrNotFound) {
+				yield(events.Blob{}, err)
+			}
+			return
+		}
+		for b, err := range store.Packed(ctx) {
+			if errors.Is(err, blobs.ErrCorrupt) {
+				c.result.DamagedPacks++
+			} else if !yield(b, err) {
+				return
+			}
 		}
 	}
 }
@@ -180,25 +192,28 @@ type stagedLister interface {
 	StagedBefore(ctx context.Context, at time.Time) iter.Seq2[[32]byte, error]
 }
 
-// stagedCandidates returns the hashes that the source may store. They are sorted, so that the
-// comparison reads one of the target's packs after the other. A log server cannot list its blobs, so
-// it is asked for every hash in the events.
+// stagedCandidates returns the hashes that the source may store, in the order of their first
+// reference. Blobs that are read together thus share a pack in the target. A log server cannot list
+// its blobs, so it is asked for every hash in the events.
 func (c *copier) stagedCandidates(ctx context.Context, store *blobs.Store) (sums [][32]byte, _ error) {
-	if log, ok := c.Source.Log.(stagedLister); ok {
-		for sum, err := range log.StagedBefore(ctx, time.Now().AddDate(1000, 0, 0)) { // regardless of a wrong clock
-			if err != nil {
-				return nil, err
-			}
-			sums = append(sums, sum)
+	seen := projections.BlobSet{}
+	add := func(sum [32]byte) {
+		if !seen.Has(sum) {
+			seen[sum], sums = struct{}{}, append(sums, sum)
 		}
-	} else {
-		referenced, err := projections.References(ctx, ownLog{c.Source.Log, c}, store)
+	}
+	err := projections.EachReference(ctx, ownLog{c.Source.Log, c}, store, add)
+	log, ok := c.Source.Log.(stagedLister)
+	if !ok {
+		return sums, err
+	}
+	// The list is complete by itself, so a lost manifest or a newer record only worsens the order.
+	for sum, err := range log.StagedBefore(ctx, time.Now().AddDate(1000, 0, 0)) { // regardless of a wrong clock
 		if err != nil {
 			return nil, err
 		}
-		sums = slices.Collect(maps.Keys(referenced))
+		add(sum)
 	}
-	slices.SortFunc(sums, func(a, b [32]byte) int { return bytes.Compare(a[:], b[:]) })
 	return sums, nil
 }
 

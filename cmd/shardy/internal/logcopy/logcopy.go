@@ -79,6 +79,8 @@ type Result struct {
 	// Blobs and BlobBytes count the small content that was compared.
 	Blobs     int64 `json:"blobs"`
 	BlobBytes int64 `json:"blob_bytes"`
+	// DamagedPacks counts the damaged packs in the bucket. No event needs the content that they have lost.
+	DamagedPacks int64 `json:"damaged_packs"`
 	// These count the events of other applications that the target has and lacks.
 	ForeignCopied  int64 `json:"foreign_copied"`
 	ForeignSkipped int64 `json:"foreign_skipped"`
