@@ -71,6 +71,17 @@ func Fsck(dir string) (Report, error) {
 	return fsck(dir, vfs.Default)
 }
 
+// Inspect opens the log in dir without modifying it, and calls read, which MUST NOT write to the log
+// or close it.
+func Inspect(dir string, read func(events.Log)) error {
+	l, err := load(dir, Options{Logger: slog.New(slog.DiscardHandler)}.withDefaults(), true)
+	if err != nil {
+		return err
+	}
+	read(l)
+	return errors.Join(l.closeFiles(), l.lock.Close())
+}
+
 func fsck(dir string, fs vfs.FS) (rep Report, err error) {
 	opts := Options{Logger: slog.New(slog.DiscardHandler), fs: fs}.withDefaults()
 	l, err := load(dir, opts, true)

@@ -137,7 +137,7 @@ func (s Stores) Bind(ctx context.Context, logger *slog.Logger) (*Monitor, error)
 	case o.log.isZero():
 		return nil, fmt.Errorf("%w: the log does not show its deployment identity yet; start again", events.ErrUnavailable)
 	case o.unclaimedBucket():
-		logger.Warn("the log was copied here without its blob store; copy the store too, or content above 64 KiB will be missing", "blobs", BlobDir(s.Dir))
+		logger.Warn("the log was copied here without its blob store; copy the store too, or the content that it holds will be missing", "blobs", BlobDir(s.Dir))
 	}
 	if err := s.mark(ctx, o, o.logEvent, false); err != nil {
 		return nil, err

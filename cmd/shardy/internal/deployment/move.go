@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/durable"
 )
@@ -90,8 +91,8 @@ func (m Move) Refusal() error {
 	case Arriving:
 		return fmt.Errorf("%w: the log is an unfinished copy of %q. Run the same `shardy log copy` again to finish it", ErrMismatch, m.Other)
 	case Left:
-		return fmt.Errorf("%w: the deployment has moved from this log to %q. Use that log, or move back with `shardy log copy`. "+
-			"If that log is lost, `shardy log adopt` returns to this one, without the events since the move", ErrMismatch, m.Other)
+		return fmt.Errorf("%w: the deployment has moved from this log to %q. Use that log (--log selects a remote one), or move back "+
+			"with `shardy log copy`. Only if that log is lost, `shardy log adopt --reclaim` returns to this one, without the events since the move", ErrMismatch, m.Other)
 	}
 	return nil
 }
@@ -105,15 +106,46 @@ func RefuseMoved(ctx context.Context, log events.Log) error {
 	return m.Refusal()
 }
 
-// Reclaim makes a log that the deployment has left usable again, and returns the name of the log to
-// which it had moved, if any.
-func Reclaim(ctx context.Context, log events.Log) (abandoned string, err error) {
-	m, err := LastMove(ctx, log)
-	if err != nil || m.State != Left {
-		return "", err
+// CheckReclaim returns an ErrMismatch unless the deployment can return to the log whose last move is
+// m. It can return to a log that it has left, even if a copy back to that log was interrupted, because
+// the log then has the beginning of the history and its content.
+func (m Move) CheckReclaim(ctx context.Context, log events.Log) error {
+	if m.State != Arriving {
+		return nil
 	}
-	_, err = m.Then(ctx, log, Move{ID: NewMoveID(), History: m.History, Other: m.Other, State: Arrived})
-	return m.Other, err
+	for r, err := range log.ReadAll(ctx, 0, events.Filter{}) {
+		switch {
+		case err != nil:
+			return err
+		case r.Pos >= m.Pos:
+			return m.Refusal()
+		case rooms.Owns(r.Stream):
+			return m.checkLastDecision(ctx, log)
+		}
+	}
+	return m.Refusal()
+}
+
+// checkLastDecision refuses a log that ends within a decision. A copy divides only a decision that is
+// too large for one append.
+func (m Move) checkLastDecision(ctx context.Context, log events.Log) error {
+	last, err := LastEvent(ctx, log, m.Pos)
+	if err != nil || last.Pos == 0 {
+		return err
+	}
+	e, err := events.DecodeEnvelope(last)
+	if err == nil && e.Index+1 < e.Count {
+		return fmt.Errorf("%w. If that log is lost, restore a backup: this one has only %d of the %d events of the last decision in %q",
+			m.Refusal(), e.Index+1, e.Count, last.Stream)
+	}
+	return err
+}
+
+// Reclaim makes the log whose last move is m usable again, and abandons the log m.Other. The caller
+// has called CheckReclaim.
+func (m Move) Reclaim(ctx context.Context, log events.Log) error {
+	_, err := m.Then(ctx, log, Move{ID: NewMoveID(), History: m.History, Other: m.Other, State: Arrived})
+	return err
 }
 
 // ReadModelFile is the name of the read model's database in a data directory.

@@ -85,6 +85,34 @@ func TestCopiedEventsHaveTheTimeOfTheirCommand(t *testing.T) {
 	}
 }
 
+func TestReclaimAfterAnInterruptedCopy(t *testing.T) {
+	for name, c := range map[string]struct {
+		before, copied int // the number of events before and after the start of the copy
+		ok             bool
+	}{
+		"new log":          {0, 2, false},
+		"nothing copied":   {2, 0, true},
+		"whole decision":   {2, 2, true},
+		"divided decision": {2, 1, false},
+	} {
+		ctx, log := t.Context(), newLog(t)
+		decide := func(command byte, n int) {
+			drafts, err := events.Encode(events.Origin{ID: events.NewCommandID([]byte{command})}, []events.Fact{&eventv1.ReplicaReturned{}, &eventv1.TaskVerified{}})
+			if err == nil && n > 0 {
+				_, err = log.Append(ctx, "shard-1", events.Any, drafts[:n]...)
+			}
+			must(t, err)
+		}
+		decide(1, c.before)
+		m, err := Move{}.Then(ctx, log, Move{ID: "a", State: Arriving})
+		must(t, err)
+		decide(2, c.copied)
+		if err := m.CheckReclaim(ctx, log); (err == nil) != c.ok || err != nil && !errors.Is(err, ErrMismatch) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}
+
 func FuzzLastMove(f *testing.F) {
 	f.Add([]byte(`{"id":"a","history":"b","other":"c"}`))
 	f.Fuzz(func(t *testing.T, data []byte) {

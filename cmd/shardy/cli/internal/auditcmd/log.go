@@ -52,16 +52,22 @@ func openForAudit(ctx context.Context, l *logcmd.Flags) (*auditLog, error) {
 	return h, nil
 }
 
-func openEventLog(ctx context.Context, l *logcmd.Flags) (events.Log, error) {
+func openEventLog(ctx context.Context, l *logcmd.Flags) (log events.Log, err error) {
 	switch {
 	case !l.IsSet():
 		return nil, core.Usagef("no event log specified: give --data-dir or --log")
 	case l.Dir != "" && l.URI != "":
 		return nil, core.Usagef("give --data-dir or --log, not both")
 	case l.URI != "":
-		return logcmd.OpenRemote(ctx, l.URI, nil)
+		log, err = logcmd.OpenRemote(ctx, l.URI, nil)
+	default:
+		log, err = logcmd.OpenLog(l.Dir)
 	}
-	return logcmd.OpenLog(l.Dir)
+	if err != nil {
+		return nil, err
+	}
+	l.WarnIfMoved(ctx, log)
+	return log, nil
 }
 
 // Close closes the blob store and the log.

@@ -33,8 +33,7 @@ type treeFlags struct {
 }
 
 func (f *treeFlags) addFlags(c *cobra.Command) {
-	c.Flags().StringVar(&f.log.Dir, "data-dir", "", "data directory of a stopped orchestrator, or a backup of one")
-	c.Flags().StringVar(&f.log.URI, "log", "", "URL of a remote event log, for example esdb://127.0.0.1:2113?tls=false")
+	f.log.AddLogFlags(c)
 	c.Flags().StringVar(&f.tiles, "tiles", "", "directory of the Merkle tree (default: the subdirectory tree of --data-dir)")
 	keyFlag(c, &f.key)
 }

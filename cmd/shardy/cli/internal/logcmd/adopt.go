@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 
@@ -22,17 +23,18 @@ type adoptResult struct {
 
 func logAdopt(a *core.App) *cobra.Command {
 	var from Flags
+	var reclaim bool
 	c := &cobra.Command{
 		Use: "adopt", Short: "Accept a log that was restored from a backup, or a blob store that was replaced", Args: cobra.NoArgs,
 		Long: "An orchestrator refuses to use a log that lacks events it has already seen, or a blob store that lacks the\n" +
 			"deployment's identity. This command makes the data directory and the blob store accept the log in its current state,\n" +
 			"and discards their copies of the latest published checkpoint.\n\n" +
 			"Stop all orchestrators first, then run the command for each data directory. It refuses an empty log, and a directory\n" +
-			"or blob store that belongs to another deployment.",
+			"or blob store that belongs to another deployment. After log copy, give --log if the deployment uses a remote log.",
 		Example: "  shardy log adopt --data-dir /var/lib/shardy\n" +
 			"  shardy log adopt --data-dir /var/lib/shardy --log 'esdb://127.0.0.1:2113?tls=false' --blobs /mnt/blobs",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
-			res, err := adopt(ctx, a, from)
+			res, err := adopt(ctx, a, from, reclaim)
 			if err != nil {
 				return err
 			}
@@ -49,6 +51,7 @@ func logAdopt(a *core.App) *cobra.Command {
 	}
 	DataDirFlag(c, &from.Dir)
 	storeFlags(c, &from)
+	c.Flags().BoolVar(&reclaim, "reclaim", false, "return to a log that the deployment has left with log copy; use it only if the other log is lost")
 	return c
 }
 
@@ -80,7 +83,7 @@ func openStores(ctx context.Context, from Flags, bucket string) (s deployment.St
 	return s, nil
 }
 
-func adopt(ctx context.Context, a *core.App, from Flags) (res deployment.Adopted, err error) {
+func adopt(ctx context.Context, a *core.App, from Flags, reclaim bool) (res deployment.Adopted, err error) {
 	if _, err := os.Stat(from.Dir); err != nil {
 		return res, err
 	}
@@ -89,15 +92,23 @@ func adopt(ctx context.Context, a *core.App, from Flags) (res deployment.Adopted
 		return res, err
 	}
 	defer func() { err = errors.Join(err, s.Bucket.Close(), s.Log.Close()) }()
-	if m, err := deployment.LastMove(ctx, s.Log); err != nil || m.State == deployment.Arriving {
-		return res, cmp.Or(err, m.Refusal())
+	m, err := deployment.LastMove(ctx, s.Log)
+	if err == nil {
+		err = m.CheckReclaim(ctx, s.Log)
 	}
-	if res, err = s.Adopt(ctx); err != nil {
+	switch {
+	case err != nil:
+		return res, err
+	case m.State == deployment.Arriving && !reclaim:
+		return res, fmt.Errorf("%w. Only if that log is lost, `shardy log adopt --reclaim` returns to this one, without the events that were not copied", m.Refusal())
+	case m.State == deployment.Left && !reclaim:
+		return res, m.Refusal()
+	}
+	if res, err = s.Adopt(ctx); err != nil || m.Usable() {
 		return res, err
 	}
-	abandoned, err := deployment.Reclaim(ctx, s.Log)
-	if abandoned != "" && err == nil {
-		a.LogLine("The deployment had moved to " + abandoned + ", and has now returned to this log. Never use that one again.")
+	if err = m.Reclaim(ctx, s.Log); err == nil {
+		a.LogLine("The deployment had moved to " + m.Other + ", and has now returned to this log. Never use that one again.")
 	}
 	return res, err
 }

@@ -36,6 +36,7 @@ func logArchive(a *core.App) *cobra.Command {
 				return err
 			}
 			defer func() { err = errors.Join(err, log.Close()) }()
+			warnIfMoved(ctx, a.Err, log)
 			until, err := log.Archive(ctx, time.UnixMicro(atUs))
 			if err != nil {
 				return err

@@ -87,6 +87,9 @@ func printCopy(a *core.App, f copyFlags, res logcopy.Result) error {
 	if res.ForeignCopied+res.ForeignSkipped > 0 {
 		fields = append(fields, "other applications", fmt.Sprintf("%d events copied, %d skipped", res.ForeignCopied, res.ForeignSkipped))
 	}
+	if res.DamagedPacks > 0 {
+		fields = append(fields, "damaged packs", fmt.Sprintf("%d, whose lost content no event needs", res.DamagedPacks))
+	}
 	return a.PrintFields(append(fields, "comparison", "both logs match", "next", next)...)
 }
 

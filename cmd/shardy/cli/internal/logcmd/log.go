@@ -72,10 +72,12 @@ func logFsck(a *core.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "fsck", Short: "Check the whole log for corruption, without modifying it", Args: cobra.NoArgs,
 		Example: "  shardy log fsck --data-dir /var/lib/shardy",
-		RunE: a.RunE(func(context.Context, []string) error {
+		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			if err := requireLog(dir); err != nil {
 				return err
 			}
+			// Fsck reports a log that cannot be opened.
+			_ = pebblelog.Inspect(LogDir(dir), func(log events.Log) { warnIfMoved(ctx, a.Err, log) })
 			r, err := pebblelog.Fsck(LogDir(dir))
 			if err != nil && !errors.Is(err, events.ErrCorrupt) {
 				return err
@@ -98,6 +100,7 @@ func logFsck(a *core.App) *cobra.Command {
 
 func logBackup(a *core.App) *cobra.Command {
 	var dir string
+	var old bool
 	c := &cobra.Command{
 		Use: "backup DIR", Short: "Copy the event log to a new directory", Args: cobra.ExactArgs(1),
 		Long: "Copy the event log, including content of up to 64 KiB, to a new directory. Back up the blob store and the *.key files\n" +
@@ -109,7 +112,12 @@ func logBackup(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			err = log.Backup(ctx, args[0])
+			if !old {
+				err = refuseOldBackup(ctx, log)
+			}
+			if err == nil {
+				err = log.Backup(ctx, args[0])
+			}
 			if cerr := log.Close(); err == nil {
 				err = cerr
 			}
@@ -117,5 +125,6 @@ func logBackup(a *core.App) *cobra.Command {
 		}),
 	}
 	DataDirFlag(c, &dir)
+	c.Flags().BoolVar(&old, "old-log", false, "copy the log even if the deployment has moved to another one with log copy")
 	return c
 }

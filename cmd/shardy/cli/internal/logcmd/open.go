@@ -17,13 +17,21 @@ type Flags struct {
 	Dir   string // data directory of a stopped orchestrator, or a backup of one
 	URI   string // URL of a remote log
 	Blobs string // location of the blob store; if empty, the one in Dir
+
+	command *cobra.Command // set by AddLogFlags
 }
 
 // AddFlags adds --data-dir, --log and --blobs to c.
 func (l *Flags) AddFlags(c *cobra.Command) {
+	l.AddLogFlags(c)
+	c.Flags().StringVar(&l.Blobs, "blobs", "", "location of the blob store (default: the one in the data directory)")
+}
+
+// AddLogFlags adds --data-dir and --log to c.
+func (l *Flags) AddLogFlags(c *cobra.Command) {
+	l.command = c
 	c.Flags().StringVar(&l.Dir, "data-dir", "", "data directory of a stopped orchestrator, or a backup of one")
 	c.Flags().StringVar(&l.URI, "log", "", "URL of a remote event log, for example esdb://127.0.0.1:2113?tls=false")
-	c.Flags().StringVar(&l.Blobs, "blobs", "", "location of the blob store (default: the one in the data directory)")
 }
 
 // IsSet reports whether the flags select a log.

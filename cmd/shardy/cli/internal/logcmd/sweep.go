@@ -25,6 +25,7 @@ type sweepResult struct {
 	Leftovers    int   `json:"leftovers"`
 	Named        int   `json:"named"`
 	DryRun       bool  `json:"dry_run"`
+	DamagedPacks int   `json:"damaged_packs,omitzero"`
 }
 
 func logSweep(a *core.App) *cobra.Command {
@@ -132,8 +133,13 @@ func sweep(ctx context.Context, a *core.App, from Flags, age time.Duration, dry 
 		do = store.Orphans
 	}
 	done, err := do(ctx, referenced.Has, age+time.Since(begin)) // measure the age from the start of the scan
+	if done.Damaged > 0 {
+		a.LogLine(fmt.Sprintf("warning: %d damaged packs were not swept, such as %s in the blob store. Restore them from a backup, "+
+			"or remove them to give up their content.", done.Damaged, done.FirstDamaged))
+	}
 	return sweepResult{
 		Kept: done.Kept, Removed: done.Removed, RemovedBytes: done.Bytes, Leftovers: done.Leftovers, Named: len(referenced), DryRun: dry,
+		DamagedPacks: done.Damaged,
 	}, err
 }
 
