@@ -23,3 +23,11 @@ plugins:
     opt:
       - paths=source_relative
       - features=marshal+size
+  - local: ["go", "tool", "-modfile=tools.mod", "protoc-gen-go-vtproto"] # the same for the log server's appends; see events/esdbserver/frame.go
+    out: .
+    types:
+      - shardy.esdb.v1.BatchAppendRequest
+      - shardy.esdb.v1.BatchAppendResponse
+    opt:
+      - paths=source_relative
+      - features=marshal_strict+size+unmarshal

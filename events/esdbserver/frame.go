@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/shardy-network/orchestrator/events"
+	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
 // frame is a ReadResponse with one event, which codec encodes without building the nested protobuf
@@ -23,8 +24,8 @@ type frame struct {
 // encoded is a message that codec passes on as bytes, for package linkwire.
 type encoded []byte
 
-// codec encodes frames by hand, and all other messages except those of type encoded with the
-// standard protobuf codec.
+// codec encodes frames by hand, the messages of BatchAppend with generated code, and all other
+// messages except those of type encoded with the standard protobuf codec.
 type codec struct{ encoding.CodecV2 }
 
 func newCodec() codec { return codec{encoding.GetCodecV2("proto")} }
@@ -35,6 +36,11 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 		*b = data.Materialize()
 		return nil
 	}
+	if m, ok := v.(*esdbv1.BatchAppendRequest); ok {
+		buf := data.MaterializeToBuffer(mem.DefaultBufferPool())
+		defer buf.Free()
+		return m.UnmarshalVT(buf.ReadOnlyData())
+	}
 	return c.CodecV2.Unmarshal(data, v)
 }
 
@@ -42,6 +48,10 @@ func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
 	if b, ok := v.(encoded); ok {
 		return mem.BufferSlice{mem.SliceBuffer(b)}, nil
+	}
+	if m, ok := v.(*esdbv1.BatchAppendResponse); ok {
+		b, err := m.MarshalVTStrict()
+		return mem.BufferSlice{mem.SliceBuffer(b)}, err
 	}
 	f, ok := v.(*frame)
 	if !ok {

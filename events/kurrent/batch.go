@@ -2,16 +2,17 @@ package kurrent
 
 import (
 	"fmt"
+	"time"
 
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/emptypb"
 
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/shared"
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/streams"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/internal/linkwire"
 )
 
 // correlationID returns the ID that matches the n-th append on a batchStream with its response.
@@ -37,43 +38,30 @@ func correlationSeq(id events.ID) (n uint64) {
 // accept messages of 4 MiB or less.
 const messageBytes = 1 << 20
 
-// batchRequests encodes an append as one or more messages. The first one carries the options.
-func batchRequests(n uint64, stream string, want events.Expect, evs []events.Draft) []*streams.BatchAppendReq {
-	o := &streams.BatchAppendReq_Options{StreamIdentifier: &shared.StreamIdentifier{StreamName: []byte(stream)}}
-	switch rev, at := want.Rev(); {
-	case at:
-		o.ExpectedStreamPosition = &streams.BatchAppendReq_Options_StreamPosition{StreamPosition: rev}
-	case want == events.Absent:
-		o.ExpectedStreamPosition = &streams.BatchAppendReq_Options_NoStream{NoStream: &emptypb.Empty{}}
-	case want == events.Exists:
-		o.ExpectedStreamPosition = &streams.BatchAppendReq_Options_StreamExists{StreamExists: &emptypb.Empty{}}
-	default:
-		o.ExpectedStreamPosition = &streams.BatchAppendReq_Options_Any{Any: &emptypb.Empty{}}
-	}
+// batchMessages encodes an append as one or more messages. The first one carries the options.
+func batchMessages(n uint64, timeout time.Duration, stream string, want events.Expect, evs []events.Draft) (all [][]byte) {
 	const overhead = 128 // bytes per event in a message
-	id := uuid(correlationID(n))
-	req := &streams.BatchAppendReq{CorrelationId: id, Options: o, ProposedMessages: make([]*streams.BatchAppendReq_ProposedMessage, 0, len(evs))}
-	all, size := []*streams.BatchAppendReq{req}, 0
+	m := linkwire.BatchAppend{Correlation: correlationID(n), Stream: stream, Want: want, Timeout: timeout}
+	first, size := 0, 0
 	for i := range evs {
-		d := &evs[i]
-		more := overhead + len(d.Type) + len(d.Data) + len(d.Meta)
+		more := overhead + len(evs[i].Type) + len(evs[i].Data) + len(evs[i].Meta)
 		if size > 0 && size+more > messageBytes {
-			req, size = &streams.BatchAppendReq{CorrelationId: id}, 0
-			all = append(all, req)
+			m.Events = evs[first:i]
+			all = append(all, m.Message())
+			m.Stream, first, size = "", i, 0
 		}
 		size += more
-		req.ProposedMessages = append(req.ProposedMessages, &streams.BatchAppendReq_ProposedMessage{
-			Id: uuid(d.ID), Metadata: systemMetadata(d), CustomMetadata: d.Meta, Data: d.Data,
-		})
 	}
-	req.IsFinal = true
-	return all
+	m.Events, m.Final = evs[first:], true
+	return append(all, m.Message())
 }
+
+var errOtherStream = unavailable("the server's response is for a different stream")
 
 // parseResponse converts a BatchAppend response into a result or an error of package events.
 func (p *batchAppend) parseResponse(resp *streams.BatchAppendResp) batchResult {
 	if to := resp.GetStreamIdentifier().GetStreamName(); len(to) > 0 && string(to) != p.stream {
-		return batchResult{err: unavailable("the server's response is for a different stream")}
+		return batchResult{err: errOtherStream}
 	}
 	if ok := resp.GetSuccess(); ok != nil {
 		_, known := ok.GetCurrentRevisionOption().(*streams.BatchAppendResp_Success_CurrentRevision)

@@ -8,11 +8,12 @@ import (
 	"time"
 
 	"google.golang.org/grpc"
-	"google.golang.org/protobuf/types/known/durationpb"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/streams"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/internal/linkwire"
 )
 
 // batchStream is one long-lived BatchAppend call that carries all appends of a Log that does not
@@ -24,7 +25,7 @@ type batchStream struct {
 	call   streams.Streams_BatchAppendClient
 	ctx    context.Context // the context of the call; cancelled when the stream ends
 	cancel context.CancelFunc
-	queue  chan []*streams.BatchAppendReq // complete appends, for the only goroutine that may send
+	queue  chan [][]byte // complete appends, for the only goroutine that may send
 	pendingCalls[*batchAppend]
 }
 
@@ -72,7 +73,7 @@ func (ls *batchStreams) open(caller, life context.Context, cc *grpc.ClientConn) 
 	}
 	ctx, cancel := context.WithCancel(life)
 	stop := context.AfterFunc(caller, cancel)
-	call, err := streams.NewStreamsClient(cc).BatchAppend(leaderOnly(ctx))
+	call, err := streams.NewStreamsClient(cc).BatchAppend(leaderOnly(ctx), withLinkCodec())
 	if stop(); err != nil {
 		cancel()
 		return nil, translateError(err, nil, "")
@@ -80,7 +81,7 @@ func (ls *batchStreams) open(caller, life context.Context, cc *grpc.ClientConn) 
 	// This turns off gRPC's own retry of the call, which would keep the appends for a replay and
 	// block Send while it reconnects.
 	call.Context()
-	ln := &batchStream{cc: cc, call: call, ctx: ctx, cancel: cancel, queue: make(chan []*streams.BatchAppendReq)}
+	ln := &batchStream{cc: cc, call: call, ctx: ctx, cancel: cancel, queue: make(chan [][]byte)}
 	ln.init()
 	if old := ls.current.Swap(ln); old != nil {
 		old.cancel()
@@ -109,8 +110,8 @@ func (ln *batchStream) send() {
 	for {
 		select {
 		case all := <-ln.queue:
-			for _, req := range all {
-				if ln.call.Send(req) != nil {
+			for i := range all {
+				if ln.call.SendMsg(all[i:i+1]) != nil {
 					return // The receive goroutine gets the cause from Recv and fails the pending appends.
 				}
 			}
@@ -121,24 +122,43 @@ func (ln *batchStream) send() {
 }
 
 func (ln *batchStream) receive() {
-	for {
-		resp, err := ln.call.Recv()
-		if err != nil {
-			ln.cancel() // Prevent new appends from using this stream.
-			ln.fail(translateError(err, ln.call.Trailer(), ""))
-			return
-		}
-		ln.noteResponse()
-		id, err := parseUUID(resp.GetCorrelationId())
-		if err != nil {
-			ln.cancel()
-			ln.fail(unavailable("the server sent a response without a valid correlation ID"))
-			return
-		}
-		if p, ok := ln.remove(correlationSeq(id)); ok {
-			p.result <- p.parseResponse(resp)
+	var err error
+	var b []byte
+	for err == nil {
+		if err = ln.call.RecvMsg(&b); err != nil {
+			err = translateError(err, ln.call.Trailer(), "")
+		} else {
+			ln.noteResponse()
+			err = ln.handleResponse(b)
 		}
 	}
+	ln.cancel() // Prevent new appends from using this stream.
+	ln.fail(err)
+}
+
+// handleResponse completes the append that a response is for, if it is still pending.
+func (ln *batchStream) handleResponse(b []byte) error {
+	if s, ok := linkwire.ParseBatchSuccess(b); ok {
+		switch p, pending := ln.remove(correlationSeq(s.Correlation)); {
+		case pending && string(s.Stream) == p.stream:
+			p.result <- batchResult{at: s.At}
+		case pending:
+			p.result <- batchResult{err: errOtherStream}
+		}
+		return nil
+	}
+	var resp streams.BatchAppendResp
+	if err := proto.Unmarshal(b, &resp); err != nil {
+		return unavailable("the server sent a malformed response: %v", err)
+	}
+	id, err := parseUUID(resp.GetCorrelationId())
+	if err != nil {
+		return unavailable("the server sent a response without a valid correlation ID")
+	}
+	if p, ok := ln.remove(correlationSeq(id)); ok {
+		p.result <- p.parseResponse(&resp)
+	}
+	return nil
 }
 
 func (ln *batchStream) fail(err error) {
@@ -168,11 +188,11 @@ func (l *Log) appendBatched(ctx context.Context, cc *grpc.ClientConn, stream str
 	if err != nil {
 		return events.Appended{}, err
 	}
-	all := batchRequests(n, stream, want, evs)
+	var timeout time.Duration
 	if end, ok := ctx.Deadline(); ok {
-		all[0].Options.DeadlineOption = &streams.BatchAppendReq_Options_Deadline{Deadline: durationpb.New(max(time.Until(end), 0))}
+		timeout = max(time.Until(end), 1)
 	}
-	queue := ln.queue
+	all, queue := batchMessages(n, timeout, stream, want, evs), ln.queue
 	for {
 		select {
 		case queue <- all:

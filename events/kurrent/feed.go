@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/protobuf/proto"
 	"google.golang.org/grpc/status"
 
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/shared"
@@ -135,11 +136,19 @@ func (f *feed) follow(ctx context.Context) (up bool, err error) {
 func (f *feed) receiveEvents(
 	ctx context.Context, cc *grpc.ClientConn, after events.Position, trailer *metadata.MD, confirmed func(),
 ) (invalid, err error) {
-	s, err := streams.NewStreamsClient(cc).Read(leaderOnly(ctx), subscribeRequest(after), grpc.Trailer(trailer))
+	s, err := streams.NewStreamsClient(cc).Read(leaderOnly(ctx), subscribeRequest(after), grpc.Trailer(trailer), withLinkCodec())
+	var b []byte
 	for err == nil && invalid == nil {
-		var resp *streams.ReadResp
-		if resp, err = s.Recv(); err != nil {
+		if err = s.RecvMsg(&b); err != nil {
 			break
+		}
+		if r, ok := linkwire.ParseReadEvent(b); ok {
+			f.store(r)
+			continue
+		}
+		resp := new(streams.ReadResp)
+		if err := proto.Unmarshal(b, resp); err != nil {
+			return unavailable("the server sent a malformed response: %v", err), nil
 		}
 		if resp.GetConfirmation() != nil {
 			confirmed()

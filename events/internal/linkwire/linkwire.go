@@ -1,5 +1,6 @@
-// Package linkwire encodes and decodes the frequent messages of the log link (see link.proto) without the generated code.
-// Every event crosses the link once to the server and once to each cluster member, and the generated code makes about ten
+// Package linkwire encodes and decodes the frequent messages between an orchestrator and a remote log without the
+// generated code: those of the log link (see link.proto), and three of EventStoreDB's protocol (see streams.proto).
+// Every event travels once to the server and once to each cluster member, and the generated code makes ten or more
 // allocations each time. The tests compare this package with it.
 //
 // Decoded events refer to the memory of their message.
