@@ -199,16 +199,17 @@ func truncatedBefore(data []byte, first uint64) (events.Draft, error) {
 	return events.Draft{ID: newUUID(), Type: typeMetadata, JSON: true, Data: data}, err
 }
 
-// clearDeletedMark runs after an append whose first event has the revision first. If the append has
-// recreated the stream, it updates $tb. To save reading the metadata, it skips streams that are
-// known not to be deleted. It also skips an append at revision 0, unless this server may have
-// deleted the stream while it had no events.
-func (s *Server) clearDeletedMark(ctx context.Context, stream string, first uint64) {
+// clearDeletedMark runs after an append. If the append has recreated the stream, it updates $tb. To
+// save reading the metadata, it skips streams that are known not to be deleted. It also skips a stream
+// whose revision 0 the append has just created, unless this server may have deleted the stream while
+// it had no events.
+func (s *Server) clearDeletedMark(ctx context.Context, stream string, created bool) {
 	if _, ok := metadataOf(stream); ok || s.ids.isNotDeleted(stream) {
 		return
 	}
-	if first == 0 && !s.deletedEmpty.mayContain(stream) {
-		return // This may be a retry, so the stream may have been deleted since revision 0.
+	if created && !s.deletedEmpty.mayContain(stream) {
+		s.ids.setNotDeleted(stream, true)
+		return
 	}
 	m, err := s.streamInfo(ctx, stream)
 	if err == nil && m.marked {

@@ -44,9 +44,13 @@ func (s *Server) write(ctx context.Context, stream string, want events.Expect, d
 	if err != nil {
 		return nil, err
 	}
+	head, err := s.log.Head(ctx)
+	if err != nil {
+		return nil, err
+	}
 	got, err := s.appendToLog(ctx, events.Batch{Stream: stream, Want: want, Events: all})
 	if err == nil {
-		got, err = s.finishAppend(ctx, stream, drafts, len(all)-len(drafts), got)
+		got, err = s.finishAppend(ctx, stream, drafts, len(all)-len(drafts), head, got)
 	}
 	if err != nil {
 		return nil, err
@@ -55,11 +59,14 @@ func (s *Server) write(ctx context.Context, stream string, want events.Expect, d
 }
 
 // finishAppend runs after the log has accepted a client's drafts, followed by extra events of the
-// server. It returns the revision and position of the client's last event.
-func (s *Server) finishAppend(ctx context.Context, stream string, drafts []events.Draft, extra int, got events.Appended) (_ events.Appended, err error) {
+// server. It returns the revision and position of the client's last event. head is the log's head
+// before the append, which reveals a retry.
+func (s *Server) finishAppend(
+	ctx context.Context, stream string, drafts []events.Draft, extra int, head events.Position, got events.Appended,
+) (_ events.Appended, err error) {
 	got.Rev -= uint64(extra)
 	s.ids.add(stream, got.Rev, drafts)
-	s.clearDeletedMark(ctx, stream, got.Rev+1-uint64(len(drafts)))
+	s.clearDeletedMark(ctx, stream, got.Rev+1 == uint64(len(drafts)) && got.Pos > head)
 	if extra > 0 {
 		got.Pos, err = s.positionOf(ctx, stream, got.Rev)
 	} else if of, ok := metadataOf(stream); ok && softDeletes(drafts) && deletedInLog(of) {
@@ -185,6 +192,10 @@ func (s *Server) appendAll(ctx context.Context, parts []events.Batch) ([]events.
 			return got, err
 		}
 	}
+	head, err := s.log.Head(ctx)
+	if err != nil {
+		return nil, err
+	}
 	written, got, err := s.appendAllToLog(ctx, parts)
 	if err != nil {
 		return nil, err
@@ -193,7 +204,7 @@ func (s *Server) appendAll(ctx context.Context, parts []events.Batch) ([]events.
 		if len(p.Events) == 0 {
 			continue
 		}
-		if got[i], err = s.finishAppend(ctx, p.Stream, p.Events, len(written[i].Events)-len(p.Events), got[i]); err != nil {
+		if got[i], err = s.finishAppend(ctx, p.Stream, p.Events, len(written[i].Events)-len(p.Events), head, got[i]); err != nil {
 			return nil, err
 		}
 	}
