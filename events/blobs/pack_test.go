@@ -109,10 +109,14 @@ func TestSmallBlobsShareObjectsThatOtherProcessesFind(t *testing.T) {
 	}
 }
 
+type earlierRelease struct{}
+
+func (earlierRelease) CanReadPacks() bool { return false }
+
 func TestNoPacksWhileAnotherProcessCannotReadThem(t *testing.T) {
 	dir := t.TempDir()
 	all := numbered(0, 5, 16)
-	must(t, openPacking(t, dir, Options{Log: plainLog{memlog.New()}, MayPack: func() bool { return false }}).PutAll(t.Context(), all))
+	must(t, openPacking(t, dir, Options{Log: plainLog{memlog.New()}, Readers: earlierRelease{}}).PutAll(t.Context(), all))
 	wantStored(t, openDir(t, dir), all)
 }
 

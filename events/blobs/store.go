@@ -70,10 +70,16 @@ type Options struct {
 	// IndexDir is the directory for this process's index of the packs. By default the index is kept
 	// in memory, and built from the log when it is first needed.
 	IndexDir string
-	// MayPack reports whether all processes that share the bucket can read packs. If it is nil, they can.
-	MayPack func() bool
+	// Readers are the processes that share the bucket. If it is nil, all of them can read packs.
+	Readers Readers
 	// MaxBytes is the size limit of one blob. The default is DefaultMaxBytes.
 	MaxBytes int64
+}
+
+// Readers describes the processes that share a bucket.
+type Readers interface {
+	// CanReadPacks reports whether all of them can read packs at present.
+	CanReadPacks() bool
 }
 
 // Store is a content-addressed blob store. It is safe for concurrent use.
@@ -97,7 +103,7 @@ type Store struct {
 
 	index     *packIndex // nil without a log
 	packer    *packer
-	mayPack   func() bool
+	readers   Readers
 	packs     *lru.Cache[packID, *loadedPack]
 	inPacks   *lru.Cache[[32]byte, packID] // a pack for each recently used blob, which saves a search of the index
 	loads     singleflight.Group           // reads of packs, by ID
@@ -122,7 +128,7 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{max: opts.MaxBytes, written: written, mayPack: opts.MayPack}
+	s := &Store{max: opts.MaxBytes, written: written, readers: opts.Readers}
 	if s.packs, err = lru.New[packID, *loadedPack](cachedPacks); err != nil {
 		return nil, err
 	}
@@ -250,7 +256,7 @@ func (s *Store) check(content events.Blob) error {
 
 // Packs reports whether the store writes small blobs in packs.
 func (s *Store) Packs() bool {
-	return s.index != nil && s.stager == nil && (s.mayPack == nil || s.mayPack())
+	return s.index != nil && s.stager == nil && (s.readers == nil || s.readers.CanReadPacks())
 }
 
 // renewInBucket resets the age of a small blob that is known to be in the bucket. If it reports false, the caller

@@ -61,7 +61,7 @@ func TestWrongPassword(t *testing.T) {
 				ctx, cancel := context.WithTimeout(t.Context(), c.deadline)
 				defer cancel()
 				began := time.Now()
-				_, err := kurrent.Open(ctx, uri, kurrent.Options{Dial: cluster.NewClient().Dial})
+				_, err := kurrent.Open(ctx, uri, kurrent.Options{Network: cluster.NewClient()})
 				if took := time.Since(began); !errors.Is(err, events.ErrDenied) || took < c.want || took > c.want+recovery {
 					t.Fatalf("Open = %v after %v, want ErrDenied after %v", err, took, c.want)
 				}

@@ -36,7 +36,7 @@ type dialer struct {
 	breaks        atomic.Uint64 // the counter that checkedConn.breaks points to
 }
 
-func newDialer(cfg *esdb.Configuration, dial func(context.Context, string) (net.Conn, error)) (*dialer, error) {
+func newDialer(cfg *esdb.Configuration, network Network) (*dialer, error) {
 	d := &dialer{
 		seeds: []string{cfg.Address}, discover: cfg.DnsDiscover || len(cfg.GossipSeeds) > 0,
 		gossipTimeout: time.Duration(cfg.GossipTimeout) * time.Second,
@@ -57,8 +57,8 @@ func newDialer(cfg *esdb.Configuration, dial func(context.Context, string) (net.
 		grpc.WithDisableServiceConfig(),
 		grpc.WithIdleTimeout(0),
 	}
-	if dial != nil {
-		d.scheme, d.opts = "passthrough:///", append(d.opts, grpc.WithContextDialer(dial))
+	if network != nil {
+		d.scheme, d.opts = "passthrough:///", append(d.opts, grpc.WithContextDialer(network.Dial))
 	}
 	if cfg.KeepAliveInterval >= 0 {
 		k := keepalive.ClientParameters{Time: cfg.KeepAliveInterval, PermitWithoutStream: true}

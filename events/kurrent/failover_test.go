@@ -41,7 +41,7 @@ var clusterURIs = map[string]func(*kurrenttest.Cluster) string{
 // openIn opens a Log with the default timeouts and a guard, as an orchestrator does.
 func openIn(t *testing.T, k *kurrenttest.Client, uri string, o kurrent.Options) events.Log {
 	t.Helper()
-	if o.Dial = k.Dial; o.Guard == nil {
+	if o.Network = k; o.Guard == nil {
 		o.Guard = kurrent.NewGuard("job-")
 	}
 	o.CallTimeout, o.Patience = 10*time.Second, 2*time.Second

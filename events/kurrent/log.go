@@ -81,7 +81,7 @@ func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	if cfg.DefaultDeadline != nil {
 		o.CallTimeout = *cfg.DefaultDeadline
 	}
-	dialer, err := newDialer(cfg, o.Dial)
+	dialer, err := newDialer(cfg, o.Network)
 	if err != nil {
 		return nil, err
 	}

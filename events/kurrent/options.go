@@ -38,9 +38,13 @@ type Options struct {
 	Plain bool
 	// Guard rejects a server that restarts with a different log. By default any log is accepted.
 	Guard *Guard
-	// Dial opens a connection to a node's host:port. By default the Log resolves the host and uses
-	// TCP.
-	Dial func(ctx context.Context, addr string) (net.Conn, error)
+	// Network opens the connections. By default the Log resolves a node's host and uses TCP.
+	Network Network
+}
+
+// A Network opens a connection to a node's host:port.
+type Network interface {
+	Dial(ctx context.Context, addr string) (net.Conn, error)
 }
 
 // Validate returns an ErrOptions if an option is out of range.

@@ -13,15 +13,17 @@ import (
 
 // blobOptions returns the options of the blob store. The log must already be open.
 func (o *Orchestrator) blobOptions() blobs.Options {
-	opts := blobs.Options{
-		Log:     o.log,
-		MayPack: func() bool { return o.hosting.Load() && o.host.Rules() >= 4 }, // Members with earlier rules cannot read packs.
-	}
+	opts := blobs.Options{Log: o.log, Readers: bucketReaders{o}}
 	if o.cfg.DataDir != "" {
 		opts.IndexDir = filepath.Join(o.cfg.DataDir, "pack-index")
 	}
 	return opts
 }
+
+// bucketReaders are the members of the cluster. Those with rules below version 4 cannot read packs.
+type bucketReaders struct{ o *Orchestrator }
+
+func (r bucketReaders) CanReadPacks() bool { return r.o.hosting.Load() && r.o.host.Rules() >= 4 }
 
 // stores returns the deployment's stores: the log, the data directory and the bucket. They must
 // already be open.

@@ -7,7 +7,7 @@
 // testing/synctest bubble, unless Config.TCP is set:
 //
 //	c := kurrenttest.New(t, kurrenttest.Config{})
-//	log, err := kurrent.Open(ctx, c.URI(), kurrent.Options{Dial: c.NewClient().Dial})
+//	log, err := kurrent.Open(ctx, c.URI(), kurrent.Options{Network: c.NewClient()})
 //	c.Freeze(c.Leader())
 //
 // Only tests may import this package.

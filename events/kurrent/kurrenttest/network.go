@@ -64,7 +64,7 @@ func (k *Client) Reset() {
 	})
 }
 
-// Dial connects to a node in memory. It is meant for kurrent.Options.Dial. The cluster's DNS name
+// Dial connects to a node in memory. It implements kurrent.Network. The cluster's DNS name
 // resolves to each node in turn.
 func (k *Client) Dial(ctx context.Context, addr string) (net.Conn, error) {
 	c := k.c

@@ -56,7 +56,7 @@ func (p *process) connect(ctx context.Context) (events.Log, error) {
 			}
 		}
 	}()
-	log, err := kurrent.Open(ctx, store.URI(), kurrent.Options{Dial: client.Dial, Guard: deployment.NewGuard(), Logger: p.logger})
+	log, err := kurrent.Open(ctx, store.URI(), kurrent.Options{Network: client, Guard: deployment.NewGuard(), Logger: p.logger})
 	if err != nil {
 		return nil, err
 	}
