@@ -29,9 +29,9 @@ type Survey struct {
 	// Trimmed reports that a foreign stream has a limit or lacks its first event, so a scavenge may
 	// have removed foreign records.
 	Trimmed bool
-	// Unknown, if not nil, receives the envelope of each record that Shardy wrote to a stream whose
-	// name this release does not know. Such records then do not count as foreign.
-	Unknown func(*eventv1.Envelope)
+	// Unknown, if not nil, receives the stream and envelope of each record that Shardy encoded and whose
+	// stream this release does not know. Such records then do not count as foreign.
+	Unknown func(stream string, e *eventv1.Envelope)
 
 	seen map[uint64]struct{} // hashes of the names of foreign streams
 }
@@ -66,16 +66,21 @@ func (s *Survey) Read(ctx context.Context, log AllReader, after events.Position,
 
 func (s *Survey) observeSystem(r *events.Record) {
 	s.Retention.Observe(r)
+	s.Trimmed = s.Trimmed || TrimsForeign(r)
+}
+
+// TrimsForeign reports whether r is a system event that lets a scavenge remove the records of a
+// foreign stream. It may be all that remains of that stream.
+func TrimsForeign(r *events.Record) bool {
+	l, _ := limitOf(r)
 	// The server limits some of its own streams, whose names begin with "$".
-	if l, _ := limitOf(r); l.Setting != "" && !strings.HasPrefix(l.Stream, "$") && !rooms.Owns(l.Stream) {
-		s.Trimmed = true
-	}
+	return l.Setting != "" && !strings.HasPrefix(l.Stream, "$") && !rooms.Owns(l.Stream)
 }
 
 func (s *Survey) observeForeign(r *events.Record) {
 	if s.Unknown != nil {
 		if e := validEnvelope(*r); e != nil {
-			s.Unknown(e)
+			s.Unknown(r.Stream, e)
 			return
 		}
 	}

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"cmp"
 	"context"
 	"iter"
 	"runtime"
@@ -112,7 +113,8 @@ func replay(ctx context.Context, log Log, opts Options, found *findings) (Report
 	past := history.New()
 	past.Unfenced = opts.Unfenced
 	var r Report
-	survey := projections.Survey{Unknown: func(e *eventv1.Envelope) {
+	survey := projections.Survey{Unknown: func(stream string, e *eventv1.Envelope) {
+		r.UnknownStream = cmp.Or(r.UnknownStream, stream)
 		if r.Events++; e.Index == 0 {
 			r.Commands++
 			r.Undecidable++

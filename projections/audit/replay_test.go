@@ -498,7 +498,7 @@ func TestUnknownEntityTypeIsUndecidable(t *testing.T) {
 	if _, err := log.Append(t.Context(), "elsewhere-1", events.Absent, drafts...); err != nil {
 		t.Fatal(err)
 	}
-	if r := replay(t, log, audit.Options{}); r.Undecidable != 1 || r.Foreign.Events != 0 || r.Clean() {
+	if r := replay(t, log, audit.Options{}); r.Undecidable != 1 || r.UnknownStream != "elsewhere-1" || r.Foreign.Events != 0 || r.Clean() {
 		t.Errorf("stream of an unknown entity type: %+v", r)
 	}
 }

@@ -75,16 +75,18 @@ type Evidence struct {
 
 // Report is the result of an audit. Its JSON form is a documented contract.
 type Report struct {
-	Streams     uint64         `json:"streams"`
-	Events      uint64         `json:"events"`
-	Commands    uint64         `json:"commands"`    // all recorded commands, including those that could not be replayed
-	Divergences uint64         `json:"divergences"` // total, including those not in Found
-	Undecidable uint64         `json:"undecidable"` // commands whose rules version or stream state is unavailable
-	Evidence    Evidence       `json:"evidence"`
-	History     history.Counts `json:"history"`
-	Seconds     float64        `json:"seconds"` // duration of the command replay, without the verification of evidence
-	EventsPerS  float64        `json:"events_per_s"`
-	Found       []Divergence   `json:"found"` // the first MaxFound divergences, in log order
+	Streams     uint64 `json:"streams"`
+	Events      uint64 `json:"events"`
+	Commands    uint64 `json:"commands"`    // all recorded commands, including those that could not be replayed
+	Divergences uint64 `json:"divergences"` // total, including those not in Found
+	Undecidable uint64 `json:"undecidable"` // commands whose rules version or stream state is unavailable
+	// UnknownStream is the first stream of an unknown kind that has events in Shardy's format.
+	UnknownStream string         `json:"unknown_stream,omitempty"`
+	Evidence      Evidence       `json:"evidence"`
+	History       history.Counts `json:"history"`
+	Seconds       float64        `json:"seconds"` // duration of the command replay, without the verification of evidence
+	EventsPerS    float64        `json:"events_per_s"`
+	Found         []Divergence   `json:"found"` // the first MaxFound divergences, in log order
 
 	Foreign   projections.Foreign   `json:"foreign"`   // skipped, and not included in Streams and Events
 	Retention projections.Retention `json:"retention"` // warnings, which are not divergences

@@ -5,11 +5,13 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"strings"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -36,7 +38,7 @@ type originWatch struct {
 	earlier   bool            // the latest own record was written while an earlier release was running
 }
 
-// observe takes the next record that is not a system event, and reports whether it is Shardy's own.
+// observe takes the next record, and reports whether it is Shardy's own.
 func (w *originWatch) observe(r *events.Record) (own bool) {
 	if own = rooms.Owns(r.Stream); own {
 		w.earlier = w.isEarlier(r)
@@ -47,6 +49,33 @@ func (w *originWatch) observe(r *events.Record) (own bool) {
 		w.changed = true
 	}
 	return own
+}
+
+// scan observes the log from its start, until the origin must change or done returns true. Unlike a
+// tree, it also sees the settings of foreign streams whose records have all been scavenged.
+func (w *originWatch) scan(ctx context.Context, log Log, done func(own bool) bool) error {
+	for r, err := range log.ReadAll(ctx, 0, events.Filter{Types: []string{""}}) { // The empty prefix also matches system events.
+		if err != nil {
+			return fmt.Errorf("read the log: %w", err)
+		}
+		if strings.HasPrefix(r.Type, "$") && !projections.TrimsForeign(&r) {
+			continue
+		}
+		if own := w.observe(&r); w.changed || done(own) {
+			break
+		}
+	}
+	return nil
+}
+
+// checkScavenged changes the origin of an empty tree if an earlier release may have signed foreign
+// records that no longer exist.
+func (t *Tree) checkScavenged(ctx context.Context) error {
+	w := t.watch
+	if err := w.scan(ctx, t.whole, func(own bool) bool { return own && !w.earlier }); err != nil || !w.changed {
+		return err
+	}
+	return t.changeOrigin(ctx)
 }
 
 // isEarlier reports whether an earlier release may have been reading this log when r was written.
@@ -115,13 +144,11 @@ func CarryOrigin(ctx context.Context, source Log, target events.Log) error {
 	if err != nil {
 		return err
 	}
-	for r, err := range source.ReadAll(ctx, 0, events.Filter{}) {
-		if err != nil {
-			return err
-		}
-		if w.observe(&r); w.changed {
-			return appendOrigin(ctx, target, typeOriginChanged)
-		}
+	if err := w.scan(ctx, source, func(bool) bool { return false }); err != nil {
+		return err
+	}
+	if w.changed {
+		return appendOrigin(ctx, target, typeOriginChanged)
 	}
 	return appendOrigin(ctx, target, typeLogCopied)
 }

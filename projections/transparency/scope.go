@@ -100,8 +100,11 @@ func (t *Tree) loadScope(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if t.scope != "" || s.edge.size == 0 && len(kept) == 0 {
+	if t.scope != "" {
 		return nil
+	}
+	if s.edge.size == 0 && len(kept) == 0 {
+		return t.checkScavenged(ctx)
 	}
 	if err = t.takeOver(ctx, s, kept); errors.Is(err, events.ErrCorrupt) {
 		t.stop(err)

@@ -393,3 +393,20 @@ func FuzzByEarlierRelease(f *testing.F) {
 		}
 	})
 }
+
+func TestEmptyTreeChangesItsOriginIfSignedForeignRecordsAreAllGone(t *testing.T) {
+	log := newSharedLog(t).own(5, 3).foreign(2).own(5, 3)
+	before := signAll(t, "", log, Options{})
+	limit := draft(1 << 30)
+	limit.Type, limit.Data = "$metadata", []byte(`{"$maxAge": 1}`)
+	_, err := log.Append(t.Context(), "$$job-42", events.Any, limit)
+	check(t, err)
+	log.own(2, 4).scavenge()
+	copied, dir := log.copy(), t.TempDir()
+	for where, c := range map[string]Kept{"the log": signAll(t, dir, log, ownOnly), "its copy": signAll(t, "", copied, ownOnly)} {
+		if c.Checkpoint.Origin != firstOrigin+secondOrigin {
+			t.Errorf("%s: signed %v, which contradicts %v", where, c.Checkpoint, before.Checkpoint)
+		}
+	}
+	wantFindings(t, log, dir, []Kept{before}, Scavenged)
+}

@@ -144,6 +144,11 @@ func (d *diskStorage) replace(name string, data []byte) error {
 	if err := os.Rename(temp, path); err != nil {
 		return err
 	}
+	if filepath.Dir(path) != filepath.Clean(d.dir) { // The subdirectory may be new.
+		if err := durable.SyncDir(d.dir); err != nil {
+			return err
+		}
+	}
 	return durable.SyncDir(filepath.Dir(path))
 }
 

@@ -74,6 +74,9 @@ func showReport(a *core.App, r audit.Report) error {
 	if !r.Clean() {
 		verdict = fmt.Sprintf("%d divergences, %d commands undecidable", r.Divergences, r.Undecidable)
 	}
+	if r.UnknownStream != "" {
+		verdict += fmt.Sprintf("; the stream %q has Shardy's events, from a newer release or copied by another application", r.UnknownStream)
+	}
 	e, h := r.Evidence, r.History
 	err := a.PrintFields("verdict", verdict, "read", fmt.Sprintf("%d events in %d streams, %d commands", r.Events, r.Streams, r.Commands),
 		"skipped", foreignText(r.Foreign),
