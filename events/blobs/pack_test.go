@@ -273,6 +273,28 @@ func TestSweepAndDeleteContinueAfterADamagedPack(t *testing.T) {
 	}
 }
 
+func TestContentSurvivesADamagedHashInItsPack(t *testing.T) {
+	dir, log, all := t.TempDir(), plainLog{memlog.New()}, numbered(0, 2, 16)
+	must(t, openPacking(t, dir, Options{Log: log}).PutAll(t.Context(), all))
+	path, sum := filesIn(t, dir)[0], all[0].Sum()
+	data, err := os.ReadFile(path)
+	must(t, err)
+	data[bytes.Index(data, sum[:])] ^= 1
+	must(t, os.WriteFile(path, data, 0o600))
+	age(t, dir)
+	s := openPacking(t, dir, Options{Log: log})
+	if got, err := s.Sweep(t.Context(), func(other [32]byte) bool { return other == sum }, time.Hour); got.Damaged != 1 || err != nil {
+		t.Errorf("got %+v, %v; want one damaged pack", got, err)
+	}
+	found := false
+	for b := range s.Packed(t.Context()) {
+		found = found || b.Sum() == sum
+	}
+	if !found {
+		t.Error("the intact content cannot be recovered")
+	}
+}
+
 func TestDamagedPackIsReportedAndReplaced(t *testing.T) {
 	for name, damage := range map[string]func([]byte) []byte{
 		"changed":   func(b []byte) []byte { return append(b[:len(b)-1], '!') },

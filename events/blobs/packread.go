@@ -179,8 +179,9 @@ func (s *Store) list(ctx context.Context, prefix string) (objects []*blob.ListOb
 	return nil, err
 }
 
-// Packed yields the verified blobs of all packs in the bucket, some of them more than once. After the intact blobs
-// of a damaged pack it yields one ErrCorrupt, and continues. Any other error is the last element.
+// Packed yields the blobs of all packs in the bucket, some of them more than once. Each has the hash of its
+// content, because it may be the pack's list that is damaged. After the blobs of a damaged pack it yields one
+// ErrCorrupt, and continues. Any other error is the last element.
 func (s *Store) Packed(ctx context.Context) iter.Seq2[events.Blob, error] {
 	return func(yield func(events.Blob, error) bool) {
 		for obj, err := range s.listPacks(ctx) {
@@ -191,9 +192,11 @@ func (s *Store) Packed(ctx context.Context) iter.Seq2[events.Blob, error] {
 				}
 			}
 			for _, b := range f.blobs {
-				if content := events.NewBlob(b.data); content.Sum() != b.sum {
+				content := events.NewBlob(b.data)
+				if content.Sum() != b.sum {
 					err = fmt.Errorf("%w: %x in %s", ErrCorrupt, b.sum, obj.Key)
-				} else if !yield(content, nil) {
+				}
+				if !yield(content, nil) {
 					return
 				}
 			}

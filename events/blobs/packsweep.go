@@ -3,6 +3,7 @@ package blobs
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -36,7 +37,9 @@ func (s *Store) sweepPack(ctx context.Context, id packID, w *sweep) error {
 	defer s.rewriting[id.stripe()].Unlock()
 	unwanted := func(r Ref) bool { return !w.keep(r.Sum) }
 	f, err := s.readPack(ctx, id, func(refs []Ref) bool { return w.dry || !slices.ContainsFunc(refs, unwanted) })
-	if errors.Is(err, ErrCorrupt) {
+	// If it is the hash in the list that is damaged, the content may still be needed.
+	misnamed := func(b packedBlob) bool { return !w.keep(b.sum) && sha256.Sum256(b.data) != b.sum }
+	if errors.Is(err, ErrCorrupt) || slices.ContainsFunc(f.blobs, misnamed) {
 		w.done.Damaged++
 		w.done.FirstDamaged = cmp.Or(w.done.FirstDamaged, id.key())
 		return nil

@@ -33,7 +33,7 @@ type Swept struct {
 	Bytes         int64 // total size of the removed blobs
 	Leftovers     int   // number of removed temporary files from interrupted uploads
 	// Damaged is the number of packs that were left as they are because their list of blobs is
-	// invalid. FirstDamaged is the key of one of them.
+	// invalid or does not match their content. FirstDamaged is the key of one of them.
 	Damaged      int
 	FirstDamaged string
 }

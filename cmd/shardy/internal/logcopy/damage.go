@@ -21,7 +21,7 @@ func (c *copier) checkDamage(ctx context.Context, target *blobs.Store) (err erro
 	}
 	defer func() { err = errors.Join(err, source.Close()) }()
 	either := eitherStore{source, target}
-	referenced, err := projections.References(ctx, ownLog{c.Source.Log, c}, either)
+	referenced, err := projections.References(ctx, ownLog{c.Source.Log, c}, withoutLost{either})
 	if err == nil {
 		sums := slices.Collect(maps.Keys(referenced))
 		err = c.inParallel(ctx, len(sums), func(ctx context.Context, i int) error {
@@ -46,6 +46,17 @@ func (e eitherStore) Get(ctx context.Context, sum [32]byte, limit int64) ([]byte
 	data, err := e.target.Get(ctx, sum, limit)
 	if errors.Is(err, blobs.ErrNotFound) {
 		return e.source.Get(ctx, sum, limit)
+	}
+	return data, err
+}
+
+// withoutLost reads a missing manifest as an empty one. It has been given up, so it protects nothing.
+type withoutLost struct{ eitherStore }
+
+func (s withoutLost) Get(ctx context.Context, sum [32]byte, limit int64) ([]byte, error) {
+	data, err := s.eitherStore.Get(ctx, sum, limit)
+	if errors.Is(err, blobs.ErrNotFound) {
+		return nil, nil
 	}
 	return data, err
 }
