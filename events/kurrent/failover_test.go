@@ -351,3 +351,26 @@ func TestDeadlinesHoldWhileReconnecting(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyAnElectionCountsAsAChangeOfLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := kurrenttest.New(t, kurrenttest.Config{})
+		k := c.NewClient()
+		l := openIn(t, k, c.NodeURI(2), kurrent.Options{}).(*kurrent.Log)
+		k.Block(c.Leader())
+		k.Reset()
+		for range 10 {
+			if _, err := l.Head(t.Context()); !errors.Is(err, events.ErrUnavailable) {
+				t.Fatalf("without a route to the leader: %v", err)
+			}
+		}
+		if at := l.LeaderChangedAt(); !at.IsZero() {
+			t.Errorf("redirects counted as an election at %v", at)
+		}
+		loseLeader(t, c, func(c *kurrenttest.Cluster) { c.Kill(c.Leader()) })
+		time.Sleep(time.Second)
+		if l.LeaderChangedAt().IsZero() {
+			t.Error("the election was not noticed")
+		}
+	})
+}

@@ -38,7 +38,7 @@ type leaderTracker struct {
 	current string     // empty until a leader has been discovered
 	// trusted and elected are the latest results of clusterViews.leader and clusterViews.elected.
 	trusted, elected string
-	electedAt        time.Time // when current or elected last changed from one node to another
+	electedAt        time.Time // when either last changed from one node to another
 	nodes            map[string]*nodeReport
 	// single is set while the only known node is a server without peers, or does not offer gossip.
 	single    bool
@@ -73,17 +73,17 @@ func (t *leaderTracker) start() {
 // update calls do with t.mu held, and announces the result.
 func (t *leaderTracker) update(do func()) {
 	t.mu.Lock()
-	from, elected := t.current, t.elected
+	from, trusted, elected := t.current, t.trusted, t.elected
 	do()
 	to := t.current
-	moved := to != from && from != ""
-	if moved || t.elected != elected && elected != "" {
+	// A move alone is no election: a process that cannot reach the leader is redirected again and again.
+	if t.trusted != trusted && trusted != "" || t.elected != elected && elected != "" {
 		t.electedAt = time.Now()
 	}
 	close(t.changed)
 	t.changed = make(chan struct{})
 	t.mu.Unlock()
-	if moved {
+	if to != from && from != "" {
 		t.log.Info("event log has moved to another node", "from", from, "to", to)
 		t.moved()
 	}

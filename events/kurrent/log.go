@@ -112,8 +112,7 @@ func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	return l, nil
 }
 
-// LeaderChangedAt returns when the log last learnt of a new leader or moved its calls to one, or the
-// zero time if it never has.
+// LeaderChangedAt returns when the log last learnt of a new leader, or the zero time if it never has.
 func (l *Log) LeaderChangedAt() time.Time {
 	l.leader.mu.Lock()
 	defer l.leader.mu.Unlock()
