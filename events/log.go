@@ -224,3 +224,6 @@ type Atomic interface {
 // PackStream is the stream in which package blobs lists the content of each pack, so that every
 // process can find it. Only administrators of a log may write to a stream whose name begins with "$".
 const PackStream = "$shardy-packs"
+
+// MoveStream records how "shardy log copy" has moved a deployment into and out of a log.
+const MoveStream = "$shardy-moves"

@@ -81,7 +81,7 @@ type Retention struct {
 // of Shardy's streams, and returns that limit.
 func (x *Retention) Observe(r *events.Record) (Limit, bool) {
 	l, ok := limitOf(r)
-	if !ok || !rooms.Owns(l.Stream) && l.Stream != events.PackStream || slices.Contains(x.Limits, l) {
+	if !ok || !rooms.Owns(l.Stream) && l.Stream != events.PackStream && l.Stream != events.MoveStream || slices.Contains(x.Limits, l) {
 		return Limit{}, false
 	}
 	x.Limits = slices.DeleteFunc(x.Limits, func(old Limit) bool { return old.Stream == l.Stream })

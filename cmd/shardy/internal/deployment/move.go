@@ -16,12 +16,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/durable"
 )
 
-// moveStream records how "shardy log copy" has moved the deployment into and out of a log. Its last
-// event says whether an orchestrator may use the log. The types begin with "$", so the events are
-// neither facts nor leaves, and are not copied.
-const moveStream = "$shardy-moves"
-
-// MoveState is the type of an event that records a move.
+// MoveState is the type of an event in events.MoveStream. The last one says whether an orchestrator may
+// use the log. The types begin with "$", so the events are neither facts nor leaves, and are not copied.
 type MoveState string
 
 // A move writes Arriving to its target, then Left to its source, and then Arrived to its target, so
@@ -49,7 +45,7 @@ func (m Move) Usable() bool { return m.State == NeverMoved || m.State == Arrived
 
 // LastMove returns the last record of a move in a log, or the zero Move.
 func LastMove(ctx context.Context, log events.Log) (Move, error) {
-	for r, err := range log.Read(ctx, moveStream, events.Span{Back: true, Limit: 1}) {
+	for r, err := range log.Read(ctx, events.MoveStream, events.Span{Back: true, Limit: 1}) {
 		if errors.Is(err, events.ErrNotFound) {
 			break
 		}
@@ -58,7 +54,7 @@ func LastMove(ctx context.Context, log events.Log) (Move, error) {
 		}
 		m := Move{State: MoveState(r.Type), Pos: r.Pos, next: r.Rev + 1}
 		if json.Unmarshal(r.Data, &m) != nil || m.ID == "" || m.State != Arriving && m.State != Left && m.State != Arrived {
-			return Move{}, fmt.Errorf("%w: revision %d of the stream %s does not describe a move", events.ErrMalformed, r.Rev, moveStream)
+			return Move{}, fmt.Errorf("%w: revision %d of the stream %s does not describe a move", events.ErrMalformed, r.Rev, events.MoveStream)
 		}
 		return m, nil
 	}
@@ -74,7 +70,7 @@ func (m Move) Then(ctx context.Context, log events.Log, next Move) (Move, error)
 	}
 	data, _ := json.Marshal(next) // cannot fail
 	id := events.NewCommandID(data, []byte(next.State), strconv.AppendUint(nil, m.next, 10)).Event(0)
-	at, err := log.Append(ctx, moveStream, want, events.Draft{ID: id, Type: string(next.State), JSON: true, Data: data})
+	at, err := log.Append(ctx, events.MoveStream, want, events.Draft{ID: id, Type: string(next.State), JSON: true, Data: data})
 	if err != nil {
 		return m, fmt.Errorf("record the move: %w", err)
 	}

@@ -117,7 +117,7 @@ func FuzzLastMove(f *testing.F) {
 	f.Add([]byte(`{"id":"a","history":"b","other":"c"}`))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		log := memlog.New()
-		if _, err := log.Append(t.Context(), moveStream, events.Any, events.Draft{ID: events.ID{1}, Type: string(Left), Data: data}); err != nil {
+		if _, err := log.Append(t.Context(), events.MoveStream, events.Any, events.Draft{ID: events.ID{1}, Type: string(Left), Data: data}); err != nil {
 			t.Skip(err)
 		}
 		if err := RefuseMoved(t.Context(), log); !errors.Is(err, ErrMismatch) && !errors.Is(err, events.ErrMalformed) {
