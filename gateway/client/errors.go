@@ -88,9 +88,13 @@ func isTransient(err error) bool {
 // isOverload reports whether an orchestrator has refused a call because it receives too many.
 func isOverload(err error) bool { return Reason(err) == "RATE" || Reason(err) == "BUSY" }
 
-// unavailableBecause returns an error in the form that the orchestrator sends.
 func unavailableBecause(reason string, cause error) error {
-	err := connect.NewError(connect.CodeUnavailable, cause)
+	return withReason(connect.CodeUnavailable, reason, cause)
+}
+
+// withReason returns an error in the form that the orchestrator sends.
+func withReason(code connect.Code, reason string, cause error) error {
+	err := connect.NewError(code, cause)
 	if d, derr := connect.NewErrorDetail(&errdetails.ErrorInfo{Reason: reason}); derr == nil {
 		err.AddDetail(d)
 	}

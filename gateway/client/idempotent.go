@@ -143,7 +143,8 @@ type jobBatch struct {
 // attempts have ended with a refusal of each job.
 func (b *jobBatch) unknownOutcomeError(err error) error {
 	if err == nil {
-		err = connect.NewError(connect.Code(b.results[0].GetCode()), errors.New(b.results[0].GetDetail()))
+		first := b.results[0]
+		err = withReason(connect.Code(first.GetCode()), first.GetReason(), errors.New(first.GetDetail()))
 	}
 	e := &UnknownOutcomeError{Err: err}
 	for _, job := range b.jobs {

@@ -75,11 +75,11 @@ func TestBatchNamesTheRequestIDOfAJobWithAnUnknownOutcome(t *testing.T) {
 		submit := func(_ context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
 			res := new(operatorv1.SubmitJobsResponse)
 			for _, job := range req.Jobs {
-				code := connect.CodeResourceExhausted
+				code, reason := connect.CodeResourceExhausted, "FULL"
 				if attempts[job.Spec.RequestId]++; job.Spec.RequestId != "refused" && attempts[job.Spec.RequestId] == 1 {
-					code = connect.CodeUnavailable
+					code, reason = connect.CodeUnavailable, reasonLogUnavailable
 				}
-				res.Jobs = append(res.Jobs, &operatorv1.SubmittedJob{Code: uint32(code), Detail: "no"})
+				res.Jobs = append(res.Jobs, &operatorv1.SubmittedJob{Code: uint32(code), Reason: reason, Detail: "no"})
 			}
 			return res, nil
 		}
@@ -90,7 +90,7 @@ func TestBatchNamesTheRequestIDOfAJobWithAnUnknownOutcome(t *testing.T) {
 			t.Errorf("%v, %v", res, err)
 		}
 		_, err = c.SubmitJobs(t.Context(), &operatorv1.SubmitJobsRequest{Jobs: []*operatorv1.NewJob{job("only")}})
-		if connect.CodeOf(err) != connect.CodeResourceExhausted || !strings.Contains(err.Error(), "request ID only") {
+		if connect.CodeOf(err) != connect.CodeResourceExhausted || Reason(err) != "FULL" || !strings.Contains(err.Error(), "request ID only") {
 			t.Errorf("a single job: %v", err)
 		}
 	})
