@@ -91,11 +91,12 @@ func (m *Membership) Isolation() error {
 		if p.outageEnd.After(m.outageStart) {
 			reconnectedAt = later(reconnectedAt, p.outageEnd)
 		}
-		if !reconnectedAt.IsZero() && m.failedProbeAt.Sub(reconnectedAt) < reconnectTime {
+		if !reconnectedAt.IsZero() && time.Since(reconnectedAt) < reconnectTime {
 			continue
 		}
-		// The peer's access to the log proves isolation only if it has had time to notice an outage.
-		if p.outage == 0 && p.heartbeatAt.Sub(m.outageStart) >= outageDetectionTime {
+		// The peer's access to the log proves isolation only if a probe has failed since the peer's own
+		// outage ended, and the peer has had time to notice a new one.
+		if p.outage == 0 && m.failedProbeAt.After(p.outageEnd) && p.heartbeatAt.Sub(m.outageStart) >= outageDetectionTime {
 			return errNoLog
 		}
 	}
