@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -40,7 +40,7 @@ func (r *rig) feed(t *testing.T, a *agent.Agent, name string, n int, input []byt
 
 func TestCreditsCoverTheRoundTrip(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r, runner := newPipeRig(t, withoutTrials), newTimedRunner(2*time.Millisecond)
 		a := (&link{delay: 65 * time.Millisecond}).startAgent(t, r, func(c *agent.Config) { c.Runner = runner })
 		if took := r.feed(t, a, "tiny", 500, []byte("input")); took > 1400*time.Millisecond {
@@ -80,7 +80,7 @@ func TestIdleAgentReturnsToInitialCredits(t *testing.T) {
 		"fixed prefetch": {takes: 10 * time.Millisecond, prefetch: 2, busy: 8},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
 				r := newPipeRig(t, nil)
 				a := new(link).startAgent(t, r, func(cfg *agent.Config) {
 					cfg.Runner, cfg.Runners, cfg.Prefetch = newTimedRunner(c.takes), 4, c.prefetch
@@ -113,7 +113,7 @@ func TestLongQueueIsTakenBackWhenCreditsStayLow(t *testing.T) {
 		"lower and paused": {[]uint32{3, 0}, 40},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
 				r := newPipeRig(t, withoutTrials)
 				r.host.executionTimeout = time.Minute
 				w, _ := r.join(t, nil)
@@ -144,7 +144,7 @@ func TestLongQueueIsTakenBackWhenCreditsStayLow(t *testing.T) {
 
 func TestQueueTimeNeedsAnEarlierResult(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		w, _ := r.join(t, nil)
 		task, input := w.assign("job", r.spec(t, []byte("input")))
@@ -173,7 +173,7 @@ func (f runnerFunc) Run(ctx context.Context, t agent.Task) (agent.Result, error)
 
 func TestAgentSendsMoreResultsThanItsConnectionQueues(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r, output := newPipeRig(t, nil), make([]byte, 12<<20)
 		a := (&link{delay: time.Millisecond}).startAgent(t, r, func(c *agent.Config) {
 			c.Prefetch, c.Runner = 4, runnerFunc(func(agent.Task) (agent.Result, error) {
@@ -189,7 +189,7 @@ func TestAgentSendsMoreResultsThanItsConnectionQueues(t *testing.T) {
 
 func TestAgentReportsTaskThatFailsDuringHandshake(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r, l, fail := newPipeRig(t, nil), &link{delay: 50 * time.Millisecond}, make(chan struct{})
 		a := l.startAgent(t, r, func(c *agent.Config) {
 			c.Runner = runnerFunc(func(agent.Task) (agent.Result, error) { <-fail; return agent.Result{}, errors.New("no memory") })
@@ -208,7 +208,7 @@ func TestAgentReportsTaskThatFailsDuringHandshake(t *testing.T) {
 // Tiny tasks raise the credits, and the tasks that fill them have large outputs.
 func TestAgentWaitsWhileItHoldsLargeOutputs(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r, l, large := newPipeRig(t, withoutTrials), &link{delay: time.Millisecond}, make([]byte, 8<<20)
 		var produced atomic.Int64
 		a := l.startAgent(t, r, func(c *agent.Config) {

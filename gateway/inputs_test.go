@@ -5,10 +5,10 @@ import (
 	"crypto/sha256"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -35,7 +35,7 @@ func (b *countingBlobs) PutBlob(ctx context.Context, content events.Blob) (*even
 
 func TestReplicasShareOneReadAndResultsAreHashedOnce(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		store := new(countingBlobs)
 		r := newPipeRig(t, func(_ *gateway.Config, d *gateway.Deps) { store.Blobs, d.Blobs = d.Blobs, store })
 		a, _ := r.join(t, nil)

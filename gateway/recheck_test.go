@@ -3,12 +3,12 @@ package gateway_test
 import (
 	"context"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -28,7 +28,7 @@ func TestSlowWorkerIsMeasuredAgainWhileItWorks(t *testing.T) {
 		"always slow": {100, "", 1},
 		"cannot run":  {100, "time limit exceeded", 2},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			r := newPipeRig(t, fastRetries)
 			w, _ := r.join(t, nil)
 			r.host.announce(actors.WorkerAddress(w.public()), &eventv1.BenchmarkRequested{})
@@ -58,7 +58,7 @@ func TestSlowWorkerIsMeasuredAgainWhileItWorks(t *testing.T) {
 // A recheck that the worker cannot run leaves its earlier results valid.
 func TestFailedRecheckKeepsTheTier(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := newPipeRig(t, fastRetries)
 		w := r.introduce(t, honestProfile())
 		first := w.answerChallenges(func(q *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
@@ -87,7 +87,7 @@ func (m *slowBenchmarkRunner) Run(ctx context.Context, t agent.Task) (agent.Resu
 
 func TestDistanceDoesNotLowerTheTier(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		a := (&link{delay: 150 * time.Millisecond}).startAgent(t, r, func(c *agent.Config) { c.Runner = new(slowBenchmarkRunner) })
 		if w := r.host.waitReady(t, a.PublicKey()); w.Tier != 2 || w.MFlops > 2100 {
@@ -137,7 +137,7 @@ func (w *scriptedWorker) expectTier(tier uint32) {
 // The first challenge waits behind the worker's task, so the second is sent when the task is done.
 func TestSlowChallengeIsRepeatedWithoutTasks(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := newPipeRig(t, fastRetries)
 		w, _ := r.join(t, nil)
 		m := w.holdTask()
@@ -150,7 +150,7 @@ func TestSlowChallengeIsRepeatedWithoutTasks(t *testing.T) {
 
 func TestWorkerThatIsNeverIdleKeepsItsTier(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) { fastRetries(c, d); c.Benchmark.Wait = 4 * time.Second })
 		w, _ := r.join(t, nil)
 		w.holdTask()
@@ -170,7 +170,7 @@ func TestWorkerThatIsNeverIdleKeepsItsTier(t *testing.T) {
 
 func TestBacklogDoesNotPreventARecheck(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) { fastRetries(c, d); c.Benchmark.Look = time.Second })
 		w := r.introduce(t, honestProfile())
 		first := w.answerChallenges(func(q *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
@@ -189,7 +189,7 @@ func TestBacklogDoesNotPreventARecheck(t *testing.T) {
 
 func TestRechecksPauseFewWorkersAtOnce(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
 			fastRetries(c, d)
 			c.Benchmark.Look, c.Benchmark.Parallel = 15*time.Second, 1
@@ -216,7 +216,7 @@ func TestRechecksPauseFewWorkersAtOnce(t *testing.T) {
 // The worker cannot run the repeated challenge, and its earlier results have expired by then.
 func TestExpiredBenchmarkIsRepeatedWithoutTasks(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
 			fastRetries(c, d)
 			policy := proto.CloneOf(d.Admission())
@@ -261,7 +261,7 @@ func (r *rig) joinBelowClaim(t *testing.T, rechecks int) *scriptedWorker {
 
 func TestRechecksContinueWithGrowingPauses(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
 			fastRetries(c, d)
 			c.PingInterval = time.Hour // A scripted worker answers pings only while it reads.
@@ -279,7 +279,7 @@ func TestRechecksContinueWithGrowingPauses(t *testing.T) {
 
 func TestRecoveryRestartsTheRechecks(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := newPipeRig(t, fastRetries)
 		w := r.joinBelowClaim(t, 7)
 		w.expectTier(2)

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -11,7 +12,7 @@ import (
 // has been recorded.
 func TestTaskDeliveredAgainBeforeItsAcknowledgementIsNotKept(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := newPipeRig(t, withoutTrials)
 		w, _ := r.join(t, nil)
 		spec := r.spec(t, []byte("a"))
@@ -33,7 +34,7 @@ func TestTaskDeliveredAgainBeforeItsAcknowledgementIsNotKept(t *testing.T) {
 // The reply to a result with an unknown token does not come from the slot, whose attempt may be open.
 func TestTaskDeliveredBeforeAStaleReplyIsGivenBack(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		r := newPipeRig(t, withoutTrials)
 		w, _ := r.join(t, nil)
 		spec := r.spec(t, []byte("a"))

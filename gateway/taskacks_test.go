@@ -4,17 +4,17 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 // An acknowledgement whose result arrives first is dropped. All others are forwarded after the same
 // delay.
 func TestTaskAcksAreDelayedUntilResultOrTimeout(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		type forwarded struct {
 			token uint64
 			at    time.Duration // arrival time

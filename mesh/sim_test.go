@@ -6,7 +6,6 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
-	"runtime"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -18,6 +17,7 @@ import (
 	"github.com/libp2p/go-libp2p/x/simlibp2p"
 	"github.com/marcopolo/simnet"
 
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -114,21 +114,13 @@ func sparse(degree int) func(int, *Config, []host.Host) {
 	}
 }
 
-// simulate runs a test in virtual time on one CPU. A virtual timer that fires on two CPUs at once
-// breaks the race detector (golang/go#78156), and these tests have thousands of timers.
-func simulate(t *testing.T, test func(*testing.T)) {
-	t.Helper()
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	synctest.Test(t, test)
-}
-
 // TestManyUnderVirtualTime runs up to 100 sparsely connected orchestrators over links with a
 // latency of 25 ms. Every message must arrive everywhere exactly once. The counts are exact, and
 // the timing does not depend on the machine.
 func TestManyUnderVirtualTime(t *testing.T) {
 	soaktest.SkipShort(t)
 	n, blocks := soaktest.Size(20, 20, 100), 5
-	simulate(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		w := newSimNetwork(t, n, sparse(4))
 		defer w.close()
 		time.Sleep(20 * time.Second)
@@ -186,7 +178,7 @@ func TestManyUnderVirtualTime(t *testing.T) {
 func TestPartitionAndHeal(t *testing.T) {
 	soaktest.SkipShort(t)
 	n := soaktest.Size(6, 6, 12)
-	simulate(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		w := newSimNetwork(t, n, func(i int, c *Config, hosts []host.Host) {
 			c.PresenceEvery, c.PresenceExpiry = 5*time.Second, 30*time.Second
 			for j := range i {

@@ -3,11 +3,11 @@ package host
 import (
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -45,7 +45,7 @@ func (p *testMember) computeFor(d time.Duration) (lent *atomic.Int64) {
 // wait for that backlog.
 func TestBorrowerWithBacklogReturnsLoansThatTheLenderNeeds(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		u := newTestCluster(t, 2)
 		borrower, lender := u.members[0], u.members[1]
 		lender.computeFor(330 * time.Millisecond)
@@ -68,7 +68,7 @@ func TestBorrowerWithBacklogReturnsLoansThatTheLenderNeeds(t *testing.T) {
 // One member borrows while the other is idle. Once both have a steady backlog, each must use its own workers again.
 func TestBusyMembersUseTheirOwnWorkers(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		u := newTestCluster(t, 2)
 		var lent []*atomic.Int64
 		for i, p := range u.members {
@@ -104,7 +104,7 @@ func TestBusyMembersUseTheirOwnWorkers(t *testing.T) {
 func TestLoansKeepWorkersBusy(t *testing.T) {
 	t.Parallel()
 	for _, workers := range [][]int{{8, 8, 8}, {20, 4, 0}} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			const credits, task, rounds = 24, 610 * time.Millisecond, 25
 			u := newTestCluster(t, 3)
 			var next, verified atomic.Int64

@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -70,7 +71,7 @@ func countEvents(t *testing.T, log events.Log, typ string) int {
 
 func TestStalledWorkerIsBypassed(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		f.stallWorker()
 		f.host.Start(t.Context(), Open{})
@@ -87,7 +88,7 @@ func TestStalledWorkerIsBypassed(t *testing.T) {
 // Only the stalled worker's tasks are left at the restart, so the usual time must come from the log.
 func TestStalledWorkerIsBypassedAfterRestart(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		f := newFixture(t, memlog.New(), nil)
 		f.stallWorker()
 		f.host.Start(t.Context(), Open{})
@@ -112,7 +113,7 @@ func TestStalledWorkerIsBypassedAfterRestart(t *testing.T) {
 // Each member has one worker, so late tasks and their spares run on borrowed workers.
 func TestStalledWorkerIsBypassedInCluster(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		u := newTestCluster(t, 3)
 		for i, p := range u.members {
 			p.stallWorker()

@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -102,7 +103,7 @@ func (f *fixture) submitPipeline(name string, chunks int, more bool) error {
 
 func TestPipelineFeaturesWaitForUpgrade(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		u := newUpgradingCluster(t, 2)
 		defer u.close()
 		for i, p := range u.members {
@@ -136,7 +137,7 @@ func TestPipelineFeaturesWaitForUpgrade(t *testing.T) {
 
 func TestModuleSourceWaitsForUpgrade(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		u := newUpgradingCluster(t, 1)
 		defer u.close()
 		for _, rules := range []uint32{3, actors.Rules} {
@@ -157,7 +158,7 @@ func TestModuleSourceWaitsForUpgrade(t *testing.T) {
 
 func TestLateTasksWaitForUpgrade(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		u := newUpgradingCluster(t, 1)
 		defer u.close()
 		p := u.members[0]
@@ -194,7 +195,7 @@ func TestLateTasksWaitForUpgrade(t *testing.T) {
 
 func TestQuarantineWaitsForUpgrade(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		u := newUpgradingCluster(t, 2)
 		defer u.close()
 		to, p := actors.WorkerAddress(key(0)), u.members[0]
@@ -240,7 +241,7 @@ func TestQuarantineWaitsForUpgrade(t *testing.T) {
 
 func TestOldRulesOutlastTheirMemberBriefly(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		var g rulesGate
 		old, left, replaced := View{Members: []string{"old"}, Rules: 3}, View{Rules: 4}, View{Members: []string{"new"}, Rules: 4}
 		for i, c := range []struct {

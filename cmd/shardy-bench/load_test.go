@@ -7,8 +7,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 )
 
 // delayedVerifier verifies every job after a fixed delay.
@@ -32,7 +33,7 @@ func (p *delayedVerifier) submit(_ context.Context, j *job, _ []byte) error {
 }
 
 func TestClosedLoopKeepsItsWindow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		p := &delayedVerifier{after: 10 * time.Millisecond}
 		p.l = newLoad(p)
 		stop := make(chan struct{})
@@ -55,7 +56,7 @@ func TestClosedLoopKeepsItsWindow(t *testing.T) {
 
 func TestOpenLoopHoldsItsRateAndCountsFromTheSchedule(t *testing.T) {
 	for _, uniform := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
+		bubbletest.Run(t, func(t *testing.T) {
 			p := &delayedVerifier{after: 50 * time.Millisecond}
 			p.l = newLoad(p)
 			stop := make(chan struct{})

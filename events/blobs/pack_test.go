@@ -11,10 +11,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 )
 
@@ -121,7 +121,7 @@ func TestNoPacksWhileAnotherProcessCannotReadThem(t *testing.T) {
 }
 
 func TestOnlyBatchedPutsWaitForOthers(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		var sizes []int
 		p := newPacker(func(_ context.Context, blobs []packedBlob) error {
 			sizes = append(sizes, len(blobs))
@@ -148,7 +148,7 @@ func TestOnlyBatchedPutsWaitForOthers(t *testing.T) {
 }
 
 func TestPutsWaitWhileTheBucketHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		var writes atomic.Int32
 		p := newPacker(func(ctx context.Context, _ []packedBlob) error {
 			writes.Add(1)

@@ -9,7 +9,6 @@ import (
 
 // Sleep waits for d and returns nil, or returns the context's cause as soon as ctx is done.
 func Sleep(ctx context.Context, d time.Duration) error {
-	// In Go 1.26, a timer that is already due can crash the race detector inside testing/synctest.
 	if d <= 0 {
 		return context.Cause(ctx)
 	}

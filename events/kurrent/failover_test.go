@@ -8,10 +8,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/events/kurrent/kurrenttest"
@@ -169,7 +169,7 @@ func TestFailoverUnderLoad(t *testing.T) {
 		for way, uri := range clusterURIs {
 			seed := uint64(len(name) + 16*len(way))
 			t.Run(name+"/"+way, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubbletest.Run(t, func(t *testing.T) {
 					c := kurrenttest.New(t, kurrenttest.Config{Seed: seed})
 					c.SetLatency(70 * time.Millisecond)
 					c.SetLag(time.Second)
@@ -203,7 +203,7 @@ func TestFailoverUnderLoad(t *testing.T) {
 func TestIdleLogFollowsTheLeader(t *testing.T) {
 	for name, fault := range leaderFaults {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
 				c := kurrenttest.New(t, kurrenttest.Config{})
 				l := openIn(t, c.NewClient(), c.NodeURI(0), kurrent.Options{Watch: 10 * time.Minute})
 				f := startFollower(t, l)
@@ -220,7 +220,7 @@ func TestIdleLogFollowsTheLeader(t *testing.T) {
 
 // TestCallsLeaveAFrozenLeader fills the connection's buffers, so that not even a goodbye gets through.
 func TestCallsLeaveAFrozenLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		l := openIn(t, c.NewClient(), c.URI(), kurrent.Options{})
 		big := eventstest.Draft("A")
@@ -242,7 +242,7 @@ func TestCallsLeaveAFrozenLeader(t *testing.T) {
 }
 
 func TestSlowLeaderIsKept(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		k := c.NewClient()
 		l := openIn(t, k, c.URI(), kurrent.Options{})
@@ -261,7 +261,7 @@ func TestSlowLeaderIsKept(t *testing.T) {
 func TestOpenIgnoresSilentAndIsolatedNodes(t *testing.T) {
 	for _, name := range []string{"frozen", "isolated", "killed"} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
 				c := kurrenttest.New(t, kurrenttest.Config{})
 				loseLeader(t, c, leaderFaults[name])
 				began := time.Now()
@@ -275,7 +275,7 @@ func TestOpenIgnoresSilentAndIsolatedNodes(t *testing.T) {
 }
 
 func TestClientsReachTheNewLeaderAtTheirOwnTimes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		var clients sync.WaitGroup
 		var start []func()
@@ -301,7 +301,7 @@ func TestClientsReachTheNewLeaderAtTheirOwnTimes(t *testing.T) {
 }
 
 func TestLogSurvivesTheLossOfAllNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		c.SetLatency(70 * time.Millisecond)
 		l := openIn(t, c.NewClient(), c.DiscoverURI(), kurrent.Options{})
@@ -326,7 +326,7 @@ func TestLogSurvivesTheLossOfAllNodes(t *testing.T) {
 // TestDeadlinesHoldWhileReconnecting breaks the connections just before several appends, and lets no
 // new connection through.
 func TestDeadlinesHoldWhileReconnecting(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		k := c.NewClient()
 		l := openIn(t, k, c.URI(), kurrent.Options{})
@@ -353,7 +353,7 @@ func TestDeadlinesHoldWhileReconnecting(t *testing.T) {
 }
 
 func TestOnlyAnElectionCountsAsAChangeOfLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c := kurrenttest.New(t, kurrenttest.Config{})
 		k := c.NewClient()
 		l := openIn(t, k, c.NodeURI(2), kurrent.Options{}).(*kurrent.Log)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -57,7 +58,7 @@ func (h *rulingRecorder) Inspect(_ context.Context, to actors.Address) (any, uin
 }
 
 func TestLongRunsWaitOnlyForEachOther(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		h := &rulingRecorder{begin: time.Now()}
 		r := New(Config{Referee: timedReferee{}, RefereeQueue: 2, RefereeRuns: 1, Policy: func() *eventv1.Policy { return nil }}, h).Referees
 		go r.run(t.Context())
@@ -93,7 +94,7 @@ func TestLongRunsWaitOnlyForEachOther(t *testing.T) {
 }
 
 func TestCancellationEndsALongRun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		h := &rulingRecorder{begin: time.Now()}
 		r := New(Config{Referee: timedReferee{}, RefereeQueue: 2, RefereeRuns: 1, Policy: func() *eventv1.Policy { return nil }}, h).Referees
 		go r.run(t.Context())
