@@ -9,6 +9,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/internal/linkwire"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
@@ -164,7 +165,7 @@ func draftOf(m *esdbv1.ProposedMessage) (events.Draft, error) {
 	if typ == typeTombstone {
 		return events.Draft{}, invalid("the event type %s is reserved for the server", typ)
 	}
-	return events.Draft{ID: id, Type: typ, JSON: content == contentJSON, Data: m.GetData(), Meta: m.GetCustomMetadata()}, nil
+	return events.Draft{ID: id, Type: typ, JSON: content == linkwire.JSONContent, Data: m.GetData(), Meta: m.GetCustomMetadata()}, nil
 }
 
 func expectOf(o *esdbv1.StreamExpectation) (events.Expect, error) {

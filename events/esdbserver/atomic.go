@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/types/known/anypb"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/internal/linkwire"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
@@ -71,10 +72,7 @@ func (a *atomicAppend) add(stream string, m *esdbv1.AtomicRecord) error {
 	if err != nil {
 		return err
 	}
-	content := contentBinary
-	if m.GetSchema().GetFormat() == esdbv1.SchemaInfo_FORMAT_JSON {
-		content = contentJSON
-	}
+	content := linkwire.ContentType(m.GetSchema().GetFormat() == esdbv1.SchemaInfo_FORMAT_JSON)
 	var meta []byte
 	if len(m.GetProperties()) > 0 {
 		values := make(map[string]any, len(m.GetProperties()))

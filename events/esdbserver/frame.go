@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/internal/linkwire"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
@@ -108,10 +109,7 @@ func (f *frame) sizes() (p frameSizes) {
 	if f.text {
 		p.id = fieldSize(36)
 	}
-	p.content, p.created = contentBinary, strconv.FormatInt(ticks(r.Time), 10)
-	if r.JSON {
-		p.content = contentJSON
-	}
+	p.content, p.created = linkwire.ContentType(r.JSON), strconv.FormatInt(ticks(r.Time), 10)
 	p.event = fieldSize(p.id) + fieldSize(fieldSize(len(r.Stream))) + varintFieldSize(revisionOf(r)) + 2*varintFieldSize(uint64(r.Pos)) +
 		fieldSize(mapEntrySize(len("type"), len(r.Type))) + fieldSize(mapEntrySize(len("content-type"), len(p.content))) +
 		fieldSize(mapEntrySize(len("created"), len(p.created))) + optionalFieldSize(len(r.Meta)) + optionalFieldSize(len(r.Data))

@@ -88,7 +88,7 @@ func expect(stream string) *esdbv1.AppendRequest {
 
 func proposed(size int) *esdbv1.ProposedMessage {
 	return &esdbv1.ProposedMessage{
-		Id: uuidMessage(newUUID(), false), Metadata: map[string]string{"type": "E", "content-type": contentBinary}, Data: make([]byte, size),
+		Id: uuidMessage(newUUID(), false), Metadata: map[string]string{"type": "E", "content-type": "application/octet-stream"}, Data: make([]byte, size),
 	}
 }
 

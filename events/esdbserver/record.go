@@ -9,13 +9,11 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/internal/linkwire"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
 const (
-	contentJSON   = "application/json"
-	contentBinary = "application/octet-stream"
-
 	// typeTombstone is the type of the event that deletes a stream permanently. Clients may not
 	// append it.
 	typeTombstone = "$streamDeleted"
@@ -100,17 +98,13 @@ func positionMessage(p events.Position) *esdbv1.Position {
 
 // recordedEvent converts a record for a client. The result shares the record's byte slices.
 func recordedEvent(r *events.Record, text bool) *esdbv1.RecordedEvent {
-	content := contentBinary
-	if r.JSON {
-		content = contentJSON
-	}
 	return &esdbv1.RecordedEvent{
 		Id:               uuidMessage(r.ID, text),
 		StreamIdentifier: identifier(r.Stream),
 		StreamRevision:   revisionOf(r),
 		PreparePosition:  uint64(r.Pos),
 		CommitPosition:   uint64(r.Pos),
-		Metadata:         map[string]string{"type": r.Type, "content-type": content, "created": strconv.FormatInt(ticks(r.Time), 10)},
+		Metadata:         map[string]string{"type": r.Type, "content-type": linkwire.ContentType(r.JSON), "created": strconv.FormatInt(ticks(r.Time), 10)},
 		CustomMetadata:   r.Meta,
 		Data:             r.Data,
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/streams"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/internal/linkwire"
 )
 
 // These are keys and values of an event's system metadata.
@@ -20,16 +21,10 @@ const (
 	keyType        = "type"
 	keyContentType = "content-type"
 	keyCreated     = "created"
-	contentJSON    = "application/json"
-	contentBinary  = "application/octet-stream"
 )
 
 func systemMetadata(d *events.Draft) map[string]string {
-	content := contentBinary
-	if d.JSON {
-		content = contentJSON
-	}
-	return map[string]string{keyType: d.Type, keyContentType: content}
+	return map[string]string{keyType: d.Type, keyContentType: linkwire.ContentType(d.JSON)}
 }
 
 func uuid(id events.ID) *shared.UUID {
@@ -123,7 +118,7 @@ func parseRecord(e *streams.ReadResp_ReadEvent) (events.Record, error) {
 	}
 	return events.Record{
 		Draft: events.Draft{
-			ID: id, Type: meta[keyType], JSON: meta[keyContentType] == contentJSON,
+			ID: id, Type: meta[keyType], JSON: meta[keyContentType] == linkwire.JSONContent,
 			Data: w.GetData(), Meta: w.GetCustomMetadata(),
 		},
 		Stream: stream, Rev: w.GetStreamRevision(), Pos: events.Position(pos),

@@ -9,12 +9,6 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// These are the content types of EventStoreDB's events.
-const (
-	contentJSON   = "application/json"
-	contentBinary = "application/octet-stream"
-)
-
 // A BatchAppend is one message of EventStoreDB's BatchAppend call.
 type BatchAppend struct {
 	Correlation events.ID
@@ -64,12 +58,8 @@ func (m *BatchAppend) appendOptions(b []byte) []byte {
 
 // appendProposed appends the fields of a ProposedMessage.
 func appendProposed(b []byte, d *events.Draft) []byte {
-	content := contentBinary
-	if d.JSON {
-		content = contentJSON
-	}
 	b = appendUUID(b, d.ID)
-	for _, entry := range [][2]string{{"content-type", content}, {"type", d.Type}} {
+	for _, entry := range [][2]string{{"content-type", ContentType(d.JSON)}, {"type", d.Type}} {
 		b = appendHeader(b, 2, bytesSize(len(entry[0]))+bytesSize(len(entry[1])))
 		b = appendBytes(appendBytes(b, 1, entry[0]), 2, entry[1])
 	}

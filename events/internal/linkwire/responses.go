@@ -120,7 +120,7 @@ func ParseReadEvent(b []byte) (r events.Record, ok bool) {
 		case "type":
 			r.Type = string(value)
 		case "content-type":
-			r.JSON = string(value) == contentJSON
+			r.JSON = string(value) == JSONContent
 		case "created":
 			var err error
 			ticks, err = strconv.ParseInt(string(value), 10, 64)
