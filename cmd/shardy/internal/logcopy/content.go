@@ -52,7 +52,8 @@ func (c *copier) copyContent(ctx context.Context) (err error) {
 	return c.checkDamage(ctx, store)
 }
 
-// compareContent reads all small content back from the target. Every read verifies the hash.
+// compareContent reads all small content back from the target. Every read verifies the hash. It lists
+// the source's content again, so that it also notices blobs that were added after copyContent.
 func (c *copier) compareContent(ctx context.Context) (err error) {
 	store, err := c.openStore(ctx, c.Target)
 	if err != nil {
