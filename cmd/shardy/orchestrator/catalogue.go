@@ -42,7 +42,7 @@ func (c catalogue) awaitProjection(ctx context.Context, projection string) error
 // the log held when it was created.
 func (c catalogue) ready(ctx context.Context) error {
 	if c.o.lean() {
-		return errNoFullNode
+		return operator.ErrNoFullNode
 	}
 	if err := c.awaitProjection(ctx, c.o.model.Name()); err != nil {
 		return err

@@ -30,10 +30,6 @@ var (
 	fullNodePages = []string{"GET /checkpoint", "GET /tile/", "GET /proof/", "/"}
 )
 
-// errNoFullNode is returned when a process without a read model (--lean) finds no other member that
-// has one and could serve the request.
-var errNoFullNode = operator.ErrNoFullNode
-
 // lean reports whether this process keeps no read model or Merkle tree, and so relies on other
 // members for lists, the dashboard and proofs.
 func (o *Orchestrator) lean() bool { return o.cfg.Cluster != nil && o.cfg.Cluster.Lean }
@@ -46,7 +42,7 @@ func (o *Orchestrator) forwardToFullNodes(mux *http.ServeMux) {
 		mux.Handle(path, calls)
 	}
 	pages := o.forward(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		http.Error(w, errNoFullNode.Error(), http.StatusServiceUnavailable)
+		http.Error(w, operator.ErrNoFullNode.Error(), http.StatusServiceUnavailable)
 	}), o.fullNodeURL)
 	for _, path := range fullNodePages {
 		mux.Handle(path, pages)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/gateway/operator"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -35,7 +36,7 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 	}
 	counts, gw := o.open.Counts(), o.gateway.Stats()
 	if o.lean() {
-		return nil, errNoFullNode
+		return nil, operator.ErrNoFullNode
 	}
 	totals, err := o.model.Totals(ctx)
 	if err != nil {
