@@ -15,13 +15,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
-	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission/challenge"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/host/membership"
-	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
@@ -31,7 +27,6 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
-	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
@@ -272,58 +267,6 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 	return nil
 }
 
-var policyAddress = actors.Address{Room: actors.PolicyType, ID: policy.ID}
-
-// loadPolicy loads the current policy from the log, or the built-in policy if the log has none.
-func (o *Orchestrator) loadPolicy(ctx context.Context) error {
-	o.policy.Store(policy.Default())
-	for r, err := range o.log.Read(ctx, policyAddress.Stream(), events.Span{Back: true, Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) {
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("policy: %w", err)
-		}
-		f, err := events.Decode(r)
-		if err != nil {
-			return fmt.Errorf("policy: %w", err)
-		}
-		o.observePolicy(policyAddress, []events.Fact{f})
-	}
-	return nil
-}
-
-func (o *Orchestrator) observePolicy(to actors.Address, facts []events.Fact) {
-	if to != policyAddress {
-		return
-	}
-	for _, f := range facts {
-		if changed, ok := f.(*eventv1.PolicyChanged); ok {
-			o.policy.Store(changed.Policy)
-		}
-	}
-}
-
-// applyPolicy makes the configured policy, if any, the current one. It waits while the log is
-// unavailable.
-func (o *Orchestrator) applyPolicy(ctx context.Context) error {
-	if o.cfg.Policy == nil || proto.Equal(o.cfg.Policy, o.policy.Load()) {
-		return nil
-	}
-	change := &eventv1.Command{Kind: &eventv1.Command_ChangePolicy{
-		ChangePolicy: &eventv1.ChangePolicy{Policy: o.cfg.Policy, By: "configuration", Reason: "configured at startup"},
-	}}
-	for {
-		// A repetition is harmless, because a change to the current policy records nothing.
-		if _, err := o.host.Do(ctx, policyAddress, change); !errors.Is(err, events.ErrUnavailable) {
-			return err
-		}
-		if err := ctxtime.Sleep(ctx, 250*time.Millisecond); err != nil {
-			return err
-		}
-	}
-}
-
 // clusterPing is the longest interval at which a cluster member pings its workers. It is short so
 // that, if this process hangs, its workers soon notice the missing pings and move to another
 // member.
@@ -516,7 +459,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	o.host.Start(work, open)
 	err := o.join(ctx)
 	if err == nil {
-		if err = o.applyPolicy(ctx); err != nil {
+		if err = applyPolicy(ctx, o.host, o.cfg.Policy, o.policy.Load()); err != nil {
 			err = fmt.Errorf("policy: %w", err)
 		}
 	}

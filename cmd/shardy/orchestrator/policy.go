@@ -1,0 +1,73 @@
+package orchestrator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+var policyAddress = actors.Address{Room: actors.PolicyType, ID: policy.ID}
+
+// loadPolicy loads the current policy from the log, or the built-in policy if the log has none.
+func (o *Orchestrator) loadPolicy(ctx context.Context) error {
+	o.policy.Store(policy.Default())
+	for r, err := range o.log.Read(ctx, policyAddress.Stream(), events.Span{Back: true, Limit: 1}) {
+		if errors.Is(err, events.ErrNotFound) {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("policy: %w", err)
+		}
+		f, err := events.Decode(r)
+		if err != nil {
+			return fmt.Errorf("policy: %w", err)
+		}
+		o.observePolicy(policyAddress, []events.Fact{f})
+	}
+	return nil
+}
+
+func (o *Orchestrator) observePolicy(to actors.Address, facts []events.Fact) {
+	if to != policyAddress {
+		return
+	}
+	for _, f := range facts {
+		if changed, ok := f.(*eventv1.PolicyChanged); ok {
+			o.policy.Store(changed.Policy)
+		}
+	}
+}
+
+// A commander sends a command to an entity, and returns when its facts are durable.
+type commander interface {
+	Do(context.Context, actors.Address, *eventv1.Command) (any, error)
+}
+
+// applyPolicy makes the configured policy, if any, the current one. It waits while the log is
+// unavailable.
+func applyPolicy(ctx context.Context, to commander, configured, current *eventv1.Policy) error {
+	if configured == nil || proto.Equal(configured, current) {
+		return nil
+	}
+	change := &eventv1.Command{Kind: &eventv1.Command_ChangePolicy{
+		ChangePolicy: &eventv1.ChangePolicy{Policy: configured, By: "configuration", Reason: "configured at startup"},
+	}}
+	for {
+		// A repetition is harmless, because a change to the current policy records nothing.
+		if _, err := to.Do(ctx, policyAddress, change); !errors.Is(err, events.ErrUnavailable) {
+			return err
+		}
+		if err := ctxtime.Sleep(ctx, 250*time.Millisecond); err != nil {
+			return err
+		}
+	}
+}
