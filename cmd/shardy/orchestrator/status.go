@@ -56,6 +56,11 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 	if at := o.open.Position(); head > at {
 		res.Lag = uint64(head - at)
 	}
+	if o.tree != nil {
+		if err := o.tree.Err(); err != nil {
+			res.CheckpointError = strings.ToValidUTF8(err.Error(), "?") // It can contain a path.
+		}
+	}
 	for _, t := range stats.Dispatch.Tiers {
 		x := &operatorv1.TierCount{Tier: t.Tier, Connected: uint32(t.Workers), Idle: uint32(t.Idle)}
 		if o.cluster == nil {

@@ -171,6 +171,9 @@ func TestPublishedCheckpointOutlivesTheTree(t *testing.T) {
 		status, body := get(s, "/checkpoint")
 		return status == http.StatusNotFound && strings.Contains(body, "shardy log adopt")
 	})
+	if out := s.MustRun("status").Out; !strings.Contains(out, "not signing:") || !strings.Contains(out, "shardy log adopt") {
+		t.Errorf("status does not say that signing has stopped, or not how to continue:\n%s", out)
+	}
 	s.Stop()
 	s.MustRun("log", "adopt", "--data-dir", s.Dir)
 	s.Start()
@@ -179,4 +182,7 @@ func TestPublishedCheckpointOutlivesTheTree(t *testing.T) {
 		status, _ := get(s, "/checkpoint")
 		return status == http.StatusOK
 	})
+	if out := s.MustRun("status").Out; strings.Contains(out, "not signing") {
+		t.Errorf("status reports a problem although checkpoints are signed:\n%s", out)
+	}
 }

@@ -5829,9 +5829,12 @@ type GetStatusResponse struct {
 	MaxPipelineChunks uint32 `protobuf:"varint,30,opt,name=max_pipeline_chunks,json=maxPipelineChunks,proto3" json:"max_pipeline_chunks,omitempty"`
 	// The age of the oldest event that the read model, or the projection that tracks open jobs, has yet to
 	// apply. It is 0 if both have caught up.
-	LagSeconds    float64 `protobuf:"fixed64,31,opt,name=lag_seconds,json=lagSeconds,proto3" json:"lag_seconds,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	LagSeconds float64 `protobuf:"fixed64,31,opt,name=lag_seconds,json=lagSeconds,proto3" json:"lag_seconds,omitempty"`
+	// The reason why the orchestrator signs no checkpoints, for example that the log contradicts one that
+	// it has published. It is empty while checkpoints are signed.
+	CheckpointError string `protobuf:"bytes,32,opt,name=checkpoint_error,json=checkpointError,proto3" json:"checkpoint_error,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -5974,6 +5977,13 @@ func (x *GetStatusResponse) GetLagSeconds() float64 {
 		return x.LagSeconds
 	}
 	return 0
+}
+
+func (x *GetStatusResponse) GetCheckpointError() string {
+	if x != nil {
+		return x.CheckpointError
+	}
+	return ""
 }
 
 type TierCount struct {
@@ -6911,7 +6921,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x12ReadEventsResponse\x121\n" +
 	"\x06events\x18\x01 \x03(\v2\x19.shardy.operator.v1.EventR\x06events\x12\x12\n" +
 	"\x04live\x18\x02 \x01(\bR\x04live\"\x12\n" +
-	"\x10GetStatusRequest\"\xa6\x04\n" +
+	"\x10GetStatusRequest\"\xd1\x04\n" +
 	"\x11GetStatusResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +
@@ -6934,7 +6944,8 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\bcounters\x18\x0e \x03(\v2\x1b.shardy.operator.v1.CounterR\bcounters\x12.\n" +
 	"\x13max_pipeline_chunks\x18\x1e \x01(\rR\x11maxPipelineChunks\x12\x1f\n" +
 	"\vlag_seconds\x18\x1f \x01(\x01R\n" +
-	"lagSeconds\"\xa3\x01\n" +
+	"lagSeconds\x12)\n" +
+	"\x10checkpoint_error\x18  \x01(\tR\x0fcheckpointError\"\xa3\x01\n" +
 	"\tTierCount\x12\x12\n" +
 	"\x04tier\x18\x01 \x01(\rR\x04tier\x12\x1c\n" +
 	"\tconnected\x18\x02 \x01(\rR\tconnected\x12\x12\n" +
