@@ -45,6 +45,13 @@ func (m *Mesh) Submit(tx []byte) error {
 	}
 }
 
+// HasTransactionPeers reports whether any peer has subscribed to transactions. A peer does so only
+// some time after it has connected, and misses the transactions that are published before then.
+func (m *Mesh) HasTransactionPeers() bool {
+	topic, ok := m.gossip.topics[TransactionsTopic]
+	return ok && len(topic.ListPeers()) > 0
+}
+
 // PublishTransactions gossips transactions immediately, with at most MaxBatch in each message.
 func (m *Mesh) PublishTransactions(ctx context.Context, txs [][]byte) error {
 	if m.cfg.Ports.CheckTransaction == nil {

@@ -103,10 +103,10 @@ func (n *Node) offer(ctx context.Context, c ledger.Checked) error {
 	return fmt.Errorf("node: submit: %w", err)
 }
 
-// gossip broadcasts a transaction if any peer is connected. Without peers, the transaction would be
+// gossip broadcasts a transaction if any peer would receive it. Otherwise the transaction would be
 // marked as gossiped although it reached no one.
 func (n *Node) gossip(c ledger.Checked) {
-	if len(n.mesh.Host().Network().Peers()) == 0 {
+	if !n.mesh.HasTransactionPeers() {
 		return
 	}
 	switch err := n.mesh.Submit(c.Encoded()); {
@@ -139,7 +139,7 @@ func (n *Node) resubmitLoop(ctx context.Context) {
 			n.offerAll(ctx)
 			continue
 		}
-		if len(n.mesh.Host().Network().Peers()) == 0 {
+		if !n.mesh.HasTransactionPeers() {
 			continue
 		}
 		var txs [][]byte

@@ -114,7 +114,7 @@ func TestGossipIsHarmless(t *testing.T) {
 }
 
 // TestObserver checks that an observer follows the chain and that a transaction submitted to it is
-// committed, even if it had no peers at the time.
+// committed, even if it had no peer that receives transactions at the time.
 func TestObserver(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
@@ -127,6 +127,15 @@ func TestObserver(t *testing.T) {
 	if s := o.Status(); s.Sync.Phase != Behind || s.Sync.Err == nil {
 		t.Fatalf("%+v", s)
 	}
+	// Every peer is in this state for a moment: connected, but not subscribed to transactions.
+	unsubscribed, err := mesh.New(mesh.Config{Key: chaintest.Key(7), Chain: chaintest.ChainID, NoDHT: true, Logger: testLog()})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unsubscribed.Close()
+	if err := o.Mesh().Connect(w.ctx(), unsubscribed.Bootstrap().Addresses[0]); err != nil {
+		t.Fatal(err)
+	}
 	tx := transfer(n, 2001, 1)
 	id, err := o.Submit(w.ctx(), tx)
 	if err != nil {
@@ -137,6 +146,12 @@ func TestObserver(t *testing.T) {
 	}
 	if s := o.Status(); s.Waiting != 1 || s.Pending != 0 {
 		t.Fatalf("%+v", s)
+	}
+	o.pool.mu.Lock()
+	gossiped := o.pool.byID[id].gossiped
+	o.pool.mu.Unlock()
+	if !gossiped.IsZero() {
+		t.Fatalf("the transaction reached no peer, but will not be sent again for %v", regossipAfter)
 	}
 	if err := o.Mesh().Connect(w.ctx(), n.Mesh().Bootstrap().Addresses[0]); err != nil {
 		t.Fatal(err)
