@@ -96,7 +96,6 @@ func TestRetryMessageMentionsOnlySubmittedWork(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
 	s := newParallelScript(t)
-	s.write("in", make([]byte, 20<<10)) // large enough for an upload of its own
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	cases := []struct {
@@ -107,8 +106,11 @@ func TestRetryMessageMentionsOnlySubmittedWork(t *testing.T) {
 	}{{procedure: "PutBlob"}, {procedure: "DownloadOutput", submitted: true}}
 	// The commands run concurrently, because each takes seconds to announce its retries.
 	for i, c := range cases {
+		// The input is large enough for an upload of its own. It differs between the commands, because
+		// content that the server already has is not uploaded again.
+		s.write(c.procedure, bytes.Repeat([]byte{byte(i)}, 20<<10))
 		address, _ := s.proxyThatAnswers(c.procedure, respond(502, "text/html", ""))
-		cases[i].out, cases[i].code = s.start(ctx, "run", s.path("echo.wasm"), "--input", s.path("in"), "--address", address)
+		cases[i].out, cases[i].code = s.start(ctx, "run", s.path("echo.wasm"), "--input", s.path(c.procedure), "--address", address)
 	}
 	for _, c := range cases {
 		eventually(t, "a retry is announced", func() bool { return strings.Contains(c.out.String(), "retrying") })
