@@ -147,6 +147,7 @@ const (
 	PipelineType   = "pipeline"
 	ModuleType     = "module"
 	PolicyType     = "policy"
+	TenantType     = "tenant"
 	ShardType      = "shard"
 	ClusterType    = "cluster"
 	AllowanceType  = "allowance"

@@ -36,7 +36,7 @@ var facts = []Fact{
 	&eventv1.PipelineCompleted{}, &eventv1.PipelineFailed{}, &eventv1.PipelineCancelled{}, &eventv1.ChunksAdded{}, &eventv1.WindowChanged{},
 	&eventv1.PipelineResumed{},
 
-	&eventv1.ModuleAdmitted{}, &eventv1.ModuleRefused{}, &eventv1.PolicyChanged{}, &eventv1.ShardTaken{},
+	&eventv1.ModuleAdmitted{}, &eventv1.ModuleRefused{}, &eventv1.PolicyChanged{}, &eventv1.TenantChanged{}, &eventv1.ShardTaken{},
 
 	&eventv1.MemberJoined{}, &eventv1.MemberDoubted{}, &eventv1.MemberConfirmed{}, &eventv1.MemberLost{}, &eventv1.MemberLeft{},
 

@@ -106,6 +106,9 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 	case *eventv1.Command_ResumePipeline, *eventv1.Command_ReuseVerdict:
 		req.reply(nil, ErrUpgrading)
 		return false
+	case *eventv1.Command_ChangeTenant:
+		req.reply(nil, ErrUpgrading)
+		return false
 	case *eventv1.Command_RecordWork:
 		w := k.RecordWork
 		w.OutvotedIn, w.FailedAtUs, w.Policy = nil, 0, nil

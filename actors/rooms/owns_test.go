@@ -16,7 +16,7 @@ func TestOwnsAcceptsOnlyGeneratedNames(t *testing.T) {
 	for _, stream := range []string{
 		actors.JobAddress(id).Stream(), actors.SlotAddress(id, 0).Stream(), actors.SlotAddress(id, 1<<32-1).Stream(),
 		actors.PipelineAddress(id).Stream(), actors.WorkerAddress(bytes.Repeat([]byte{0xab}, 32)).Stream(),
-		"module-" + hash, "content-" + hash, "policy-default", "shard-0", "shard-255", "cluster-members", "allowance-node-1",
+		"module-" + hash, "content-" + hash, "tenant-" + hash, "policy-default", "shard-0", "shard-255", "cluster-members", "allowance-node-1",
 		"deployment-identity", "deployment-origin",
 	} {
 		kind, _, ok := rooms.ByStream(stream)

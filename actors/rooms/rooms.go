@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/shard"
+	"github.com/shardy-network/orchestrator/actors/tenant"
 	"github.com/shardy-network/orchestrator/actors/worker"
 )
 
@@ -25,7 +26,7 @@ import (
 func All() []actors.Kind {
 	return []actors.Kind{
 		&job.EntityType, &assignment.EntityType, &worker.EntityType, &pipeline.EntityType, &module.EntityType, &policy.EntityType, &shard.EntityType, &cluster.EntityType,
-		&allowance.EntityType, &content.EntityType, &deployment.EntityType,
+		&allowance.EntityType, &content.EntityType, &deployment.EntityType, &tenant.EntityType,
 	}
 }
 

@@ -111,6 +111,7 @@ type Config struct {
 func DefaultProtected() []string {
 	return []string{
 		"job-", "assignment-", "worker-", "pipeline-", "module-", "policy-", "shard-", "cluster-", "allowance-", "content-", "deployment-",
+		"tenant-",
 	}
 }
 

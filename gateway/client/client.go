@@ -79,6 +79,7 @@ type Client struct {
 	op.PipelineOutcomeServiceClient
 	op.ModuleServiceClient
 	op.ContentServiceClient
+	op.TenantServiceClient
 	op.WorkerServiceClient
 	op.DeadLetterServiceClient
 	op.EventServiceClient
@@ -121,6 +122,7 @@ func New(cfg Config) (*Client, error) {
 	c.PipelineOutcomeServiceClient = op.NewPipelineOutcomeServiceClient(h, at, opts)
 	c.ModuleServiceClient = op.NewModuleServiceClient(h, at, opts)
 	c.ContentServiceClient = op.NewContentServiceClient(h, at, opts)
+	c.TenantServiceClient = op.NewTenantServiceClient(h, at, opts)
 	c.WorkerServiceClient = op.NewWorkerServiceClient(h, at, opts)
 	c.DeadLetterServiceClient = op.NewDeadLetterServiceClient(h, at, opts)
 	c.EventServiceClient = op.NewEventServiceClient(h, at, opts)

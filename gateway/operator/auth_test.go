@@ -42,7 +42,8 @@ var allowed = map[string]string{
 	"ListDeadLetters": "roae", "DescribeDeadLetter": "roae", "RequeueDeadLetters": "roa", "DiscardDeadLetters": "roa",
 	"EditDeadLetter": "roa", "DownloadPayload": "roa",
 	"ReadEvents": "roae", "ExplainVerdict": "roae", "GetBundle": "roa", "GetStatus": "roae", "GetPolicy": "roae", "ChangePolicy": "r",
-	"GetMesh": "roe", "GetCluster": "roe", "DrainNode": "ro",
+	"ChangeTenant": "r",
+	"GetMesh":      "roe", "GetCluster": "roe", "DrainNode": "ro",
 	"GetLedger": "roae*", "GetGenesis": "roae*", "GetProof": "roae*", "ListAccounts": "roae*", "GetBlock": "roae*", "GetBlocks": "roae*", "ListBlocks": "roae*",
 	"GetTransaction": "roae*", "ListTransactions": "roae*", "SubmitTransaction": "roae*", "ListValidatorChanges": "roae*",
 }
@@ -101,6 +102,7 @@ func TestEveryProcedureEnforcesItsRoles(t *testing.T) {
 		operatorv1.File_shardy_operator_v1_operator_proto, operatorv1.File_shardy_operator_v1_ledger_proto,
 		operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
 		operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
+		operatorv1.File_shardy_operator_v1_tenant_proto,
 		operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
 	} {
 		all := file.Services()

@@ -28,6 +28,7 @@ var repeatedLimits = map[protoreflect.FullName]int{
 	"shardy.operator.v1.ListJobsRequest.states":       maxStates,
 	"shardy.operator.v1.ListPipelinesRequest.states":  maxStates,
 	"shardy.operator.v1.ReadEventsRequest.types":      maxTypes,
+	"shardy.operator.v1.ChangeTenantRequest.unset":    maxParts,
 	"shardy.operator.v1.LabelList.labels":             maxParts,
 	"shardy.event.v1.PipelineSpec.stages":             MaxStages,
 	"shardy.event.v1.OutputSpec.shape":                maxParts,

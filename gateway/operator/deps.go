@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/projections/audit"
+	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -82,6 +83,8 @@ type Deps struct {
 	Catalogue    Catalogue
 	Trial        ModuleTrial
 
+	// Tenants looks up the settings of tenants. Optional: without it, the API uses a directory of its own.
+	Tenants *tenants.Directory
 	// Counts provides the totals for list requests that ask for them. Optional: without it,
 	// responses have no totals.
 	Counts Counts

@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/module"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/actors/tenant"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
@@ -164,6 +165,7 @@ var mappings = []mapping{
 	{pipeline.ErrEnded, connect.CodeFailedPrecondition, "PIPELINE_ENDED"},
 	{pipeline.ErrNotResumable, connect.CodeFailedPrecondition, "PIPELINE_NOT_RESUMABLE"},
 	{policy.ErrInvalid, connect.CodeInvalidArgument, "POLICY_INVALID"},
+	{tenant.ErrInvalid, connect.CodeInvalidArgument, "TENANT_INVALID"},
 	{module.ErrInvalid, connect.CodeInvalidArgument, "MODULE_INVALID"},
 	{worker.ErrInvalid, connect.CodeInvalidArgument, "WORKER_INVALID"},
 	{worker.ErrNotRegistered, connect.CodeNotFound, "NOT_FOUND"},

@@ -43,6 +43,12 @@ func (a *API) observe(to actors.Address, facts []events.Fact) {
 		}
 	case actors.PolicyType:
 		a.policies.invalidate()
+	case actors.TenantType:
+		for _, f := range facts {
+			if changed, ok := f.(*eventv1.TenantChanged); ok {
+				a.deps.Tenants.Invalidate(changed.Tenant)
+			}
+		}
 	case actors.PipelineType:
 		a.hub.notifyPipeline(to.ID)
 	case actors.ModuleType:

@@ -32,6 +32,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
+	"github.com/shardy-network/orchestrator/projections/tenants"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -67,6 +68,7 @@ type API struct {
 // schemaFiles are the protobuf files that define the API's services.
 var schemaFiles = []protoreflect.FileDescriptor{
 	operatorv1.File_shardy_operator_v1_operator_proto, operatorv1.File_shardy_operator_v1_ledger_proto,
+	operatorv1.File_shardy_operator_v1_tenant_proto,
 	operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
 	operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
 	operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
@@ -113,6 +115,9 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 		}
 	}
 	cfg = cfg.withDefaults()
+	if deps.Tenants == nil {
+		deps.Tenants = tenants.NewDirectory(deps.Log, deps.Cluster != nil)
+	}
 	a := &API{
 		cfg: cfg, deps: deps, auth: newAuthenticator(cfg), trials: make(chan struct{}, cfg.Trials), audits: make(auditSemaphore, MaxAudits),
 		anonymous: newAnonymousClients(cfg.Visitors), blockHashes: newHashIndex(maxHashes),
@@ -183,6 +188,7 @@ func (a *API) routes() http.Handler {
 	// larger.
 	mux.Handle(op.NewModuleServiceHandler(a, append(opts, connect.WithReadMaxBytes(max(a.cfg.MaxRequestBytes, MaxModuleBytes/2*3)))...))
 	mux.Handle(op.NewContentServiceHandler(a, opts...))
+	mux.Handle(op.NewTenantServiceHandler(a, opts...))
 	mux.Handle(op.NewWorkerServiceHandler(a, opts...))
 	mux.Handle(op.NewDeadLetterServiceHandler(a, opts...))
 	mux.Handle(op.NewEventServiceHandler(a, opts...))

@@ -14,6 +14,7 @@ var unrepeatable = map[string]bool{
 	op.JobServiceCancelJobProcedure:                  true,
 	op.PipelineServiceCancelPipelineProcedure:        true,
 	op.PipelineOutcomeServiceResumePipelineProcedure: true,
+	op.TenantServiceChangeTenantProcedure:            true,
 	op.WorkerServiceDrainWorkerProcedure:             true,
 	op.WorkerServiceBanWorkerProcedure:               true,
 	op.WorkerServiceReinstateWorkerProcedure:         true,

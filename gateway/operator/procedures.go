@@ -52,6 +52,8 @@ var procedures = map[string]roles{
 	op.ContentServiceFindBlobsProcedure: submitters,
 	op.ContentServicePutBlobsProcedure:  submitters,
 
+	op.TenantServiceChangeTenantProcedure: byAdmin,
+
 	op.WorkerServiceListWorkersProcedure:     readers,
 	op.WorkerServiceGetWorkerProcedure:       readers,
 	op.WorkerServiceDrainWorkerProcedure:     staff,

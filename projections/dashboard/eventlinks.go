@@ -414,6 +414,8 @@ func commandOrigin(c *eventv1.Command) string {
 		return "a client uploaded the content"
 	case *eventv1.Command_ChangePolicy:
 		return attributed(k.ChangePolicy.GetBy(), "changed the policy")
+	case *eventv1.Command_ChangeTenant:
+		return attributed(k.ChangeTenant.GetBy(), "changed the settings of the tenant")
 	case *eventv1.Command_TakeShard:
 		return "a process took ownership of the shard"
 	case nil:

@@ -40,6 +40,7 @@ import (
 	"github.com/shardy-network/orchestrator/projections/metrics"
 	"github.com/shardy-network/orchestrator/projections/openwork"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
+	"github.com/shardy-network/orchestrator/projections/tenants"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -62,6 +63,7 @@ type Orchestrator struct {
 	runner     *projections.Runner
 	open       *openwork.Work
 	model      *readmodel.Model
+	tenants    *tenants.Directory
 	tree       *transparency.Tree
 	metrics    *metrics.Metrics
 	host       *host.Host
@@ -313,7 +315,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 	deps := operator.Deps{
 		Orchestrator: o.host, Log: o.history(), Blobs: o.blobs, Catalogue: catalogue{o}, Counts: catalogue{o},
 		Trial: trial{box}, Public: o.isPublicModule, Ticket: o.gateway.Honours, Status: o.status, Ready: o.ready,
-		Address: o.gateway.AddressOf, Expect: o.gateway.Expect, Rules: o.host.Rules,
+		Address: o.gateway.AddressOf, Expect: o.gateway.Expect, Rules: o.host.Rules, Tenants: o.tenants,
 		Live: func(key []byte) (operator.Live, bool) {
 			credits, held, ok := o.gateway.Live(key)
 			return operator.Live{Credits: credits, InFlight: held}, ok

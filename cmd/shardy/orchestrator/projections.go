@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/projections/metrics"
 	"github.com/shardy-network/orchestrator/projections/openwork"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
+	"github.com/shardy-network/orchestrator/projections/tenants"
 	"github.com/shardy-network/orchestrator/projections/traces"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 )
@@ -24,6 +25,7 @@ func (o *Orchestrator) buildProjections(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	o.tenants = tenants.NewDirectory(o.history(), o.cluster != nil)
 	var all []projections.Projection
 	opens := []func(context.Context, events.Position) (projections.Projection, error){o.openWork, o.openMetrics, o.openTraces}
 	if !o.lean() {

@@ -132,6 +132,8 @@ func deploymentFact(f events.Fact) Sentence {
 		return sentence("uploaded for %s", f.Owner)
 	case *eventv1.PolicyChanged:
 		return sentence("%s", Action("policy changed", f.By, f.Reason))
+	case *eventv1.TenantChanged:
+		return sentence("%s", Action("settings of tenant "+f.Tenant+" changed", f.By, f.Reason))
 	case *eventv1.ShardTaken:
 		return sentence("shard acquired by %s", f.Node)
 	case *eventv1.DeploymentIdentified:

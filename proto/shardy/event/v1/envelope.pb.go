@@ -74,6 +74,7 @@ type Command struct {
 	//	*Command_AdmitModule
 	//	*Command_RefuseModule
 	//	*Command_ChangePolicy
+	//	*Command_ChangeTenant
 	//	*Command_TakeShard
 	//	*Command_WatchMembers
 	//	*Command_LeaveCluster
@@ -544,6 +545,15 @@ func (x *Command) GetChangePolicy() *ChangePolicy {
 	return nil
 }
 
+func (x *Command) GetChangeTenant() *ChangeTenant {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ChangeTenant); ok {
+			return x.ChangeTenant
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetTakeShard() *TakeShard {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_TakeShard); ok {
@@ -795,6 +805,10 @@ type Command_ChangePolicy struct {
 	ChangePolicy *ChangePolicy `protobuf:"bytes,92,opt,name=change_policy,json=changePolicy,proto3,oneof"`
 }
 
+type Command_ChangeTenant struct {
+	ChangeTenant *ChangeTenant `protobuf:"bytes,110,opt,name=change_tenant,json=changeTenant,proto3,oneof"`
+}
+
 type Command_TakeShard struct {
 	TakeShard *TakeShard `protobuf:"bytes,93,opt,name=take_shard,json=takeShard,proto3,oneof"`
 }
@@ -914,6 +928,8 @@ func (*Command_AdmitModule) isCommand_Kind() {}
 func (*Command_RefuseModule) isCommand_Kind() {}
 
 func (*Command_ChangePolicy) isCommand_Kind() {}
+
+func (*Command_ChangeTenant) isCommand_Kind() {}
 
 func (*Command_TakeShard) isCommand_Kind() {}
 
@@ -1038,7 +1054,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xda\x1c\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1cshardy/event/v1/worker.proto\"\xa0\x1d\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1103,7 +1119,8 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\x0fresume_pipeline\x18O \x01(\v2\x1f.shardy.event.v1.ResumePipelineH\x00R\x0eresumePipeline\x12A\n" +
 	"\fadmit_module\x18Z \x01(\v2\x1c.shardy.event.v1.AdmitModuleH\x00R\vadmitModule\x12D\n" +
 	"\rrefuse_module\x18[ \x01(\v2\x1d.shardy.event.v1.RefuseModuleH\x00R\frefuseModule\x12D\n" +
-	"\rchange_policy\x18\\ \x01(\v2\x1d.shardy.event.v1.ChangePolicyH\x00R\fchangePolicy\x12;\n" +
+	"\rchange_policy\x18\\ \x01(\v2\x1d.shardy.event.v1.ChangePolicyH\x00R\fchangePolicy\x12D\n" +
+	"\rchange_tenant\x18n \x01(\v2\x1d.shardy.event.v1.ChangeTenantH\x00R\fchangeTenant\x12;\n" +
 	"\n" +
 	"take_shard\x18] \x01(\v2\x1a.shardy.event.v1.TakeShardH\x00R\ttakeShard\x12D\n" +
 	"\rwatch_members\x18^ \x01(\v2\x1d.shardy.event.v1.WatchMembersH\x00R\fwatchMembers\x12D\n" +
@@ -1186,13 +1203,14 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*AdmitModule)(nil),        // 45: shardy.event.v1.AdmitModule
 	(*RefuseModule)(nil),       // 46: shardy.event.v1.RefuseModule
 	(*ChangePolicy)(nil),       // 47: shardy.event.v1.ChangePolicy
-	(*TakeShard)(nil),          // 48: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),       // 49: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),       // 50: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),          // 51: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),      // 52: shardy.event.v1.NoteAllowance
-	(*IdentifyDeployment)(nil), // 53: shardy.event.v1.IdentifyDeployment
-	(*ClaimContent)(nil),       // 54: shardy.event.v1.ClaimContent
+	(*ChangeTenant)(nil),       // 48: shardy.event.v1.ChangeTenant
+	(*TakeShard)(nil),          // 49: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 50: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 51: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 52: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 53: shardy.event.v1.NoteAllowance
+	(*IdentifyDeployment)(nil), // 54: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 55: shardy.event.v1.ClaimContent
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1241,19 +1259,20 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	45, // 43: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
 	46, // 44: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
 	47, // 45: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
-	48, // 46: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
-	49, // 47: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
-	50, // 48: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
-	51, // 49: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
-	52, // 50: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	53, // 51: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
-	54, // 52: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	0,  // 53: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	54, // [54:54] is the sub-list for method output_type
-	54, // [54:54] is the sub-list for method input_type
-	54, // [54:54] is the sub-list for extension type_name
-	54, // [54:54] is the sub-list for extension extendee
-	0,  // [0:54] is the sub-list for field type_name
+	48, // 46: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
+	49, // 47: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
+	50, // 48: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
+	51, // 49: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
+	52, // 50: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
+	53, // 51: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
+	54, // 52: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	55, // 53: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	0,  // 54: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1268,6 +1287,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 	file_shardy_event_v1_deployment_proto_init()
 	file_shardy_event_v1_job_proto_init()
 	file_shardy_event_v1_pipeline_proto_init()
+	file_shardy_event_v1_tenant_proto_init()
 	file_shardy_event_v1_worker_proto_init()
 	file_shardy_event_v1_envelope_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_SubmitJob)(nil),
@@ -1316,6 +1336,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_AdmitModule)(nil),
 		(*Command_RefuseModule)(nil),
 		(*Command_ChangePolicy)(nil),
+		(*Command_ChangeTenant)(nil),
 		(*Command_TakeShard)(nil),
 		(*Command_WatchMembers)(nil),
 		(*Command_LeaveCluster)(nil),
