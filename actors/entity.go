@@ -145,6 +145,7 @@ const (
 	AssignmentType = "assignment"
 	WorkerType     = "worker"
 	PipelineType   = "pipeline"
+	DeletionType   = "deletion"
 	ModuleType     = "module"
 	PolicyType     = "policy"
 	TenantType     = "tenant"

@@ -42,6 +42,9 @@ var facts = []Fact{
 
 	&eventv1.DrawsOpened{}, &eventv1.AllowanceNoted{},
 
+	&eventv1.DeletionRequested{}, &eventv1.DeletionStarted{}, &eventv1.ErasureAnnounced{}, &eventv1.ErasureAcknowledged{},
+	&eventv1.ErasureDecided{}, &eventv1.ErasureCompleted{}, &eventv1.DeletionFinished{}, &eventv1.ContentDeleted{}, &eventv1.ClaimReleased{},
+
 	&eventv1.ContentClaimed{},
 	&eventv1.DeploymentIdentified{},
 }

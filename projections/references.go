@@ -39,7 +39,7 @@ func (s BlobSet) Has(sum [32]byte) bool {
 
 // References reads the whole log and returns every blob that is still needed: those that a fact or
 // a recorded command refers to, and those that the manifests among them refer to. It skips
-// the records of other applications.
+// the records of other applications, and omits deleted content (see [ReadErasures]).
 //
 // It never misses a reference. Every 32-byte field at any depth counts as one, so fields that are
 // added to the schema later are covered too. As a result, the set also contains values that are not
@@ -59,7 +59,16 @@ func References(ctx context.Context, log events.Log, blobs BlobReader) (BlobSet,
 // EachReference calls visit for each reference that References collects, including repeated ones:
 // first for those in the log, in its order, and then for those in each manifest.
 func EachReference(ctx context.Context, log events.Log, blobs BlobReader, visit func(sum [32]byte)) error {
-	c := refCollector{visit: visit, manifests: BlobSet{}, fields: map[protoreflect.FullName][]protoreflect.FieldDescriptor{}}
+	erased, err := ReadErasures(ctx, log, blobs)
+	if err != nil {
+		return fmt.Errorf("collect blob references: %w", err)
+	}
+	visitKept := func(sum [32]byte) {
+		if erased[sum] == nil {
+			visit(sum)
+		}
+	}
+	c := refCollector{visit: visitKept, manifests: BlobSet{}, fields: map[protoreflect.FullName][]protoreflect.FieldDescriptor{}}
 	for r, err := range log.ReadAll(ctx, 0, events.Filter{}) {
 		if err != nil {
 			return fmt.Errorf("collect blob references: %w", err)
@@ -72,7 +81,17 @@ func EachReference(ctx context.Context, log events.Log, blobs BlobReader, visit 
 		}
 	}
 	for sum := range c.manifests {
-		if err := c.manifest(ctx, blobs, sum); err != nil {
+		if erased[sum] != nil {
+			continue
+		}
+		err := c.manifest(ctx, blobs, sum)
+		if errors.Is(err, events.ErrNotFound) { // A deletion may have erased it during the scan.
+			if latest, _ := ReadErasures(ctx, log, blobs); latest[sum] != nil {
+				erased = latest
+				continue
+			}
+		}
+		if err != nil {
 			return fmt.Errorf("collect blob references: manifest %x: %w", sum, err)
 		}
 	}
@@ -107,6 +126,9 @@ func (c *refCollector) record(r events.Record) error {
 	}
 	if err != nil {
 		return err
+	}
+	if _, ok := f.(*eventv1.ErasureAnnounced); ok { // Neither it nor its command refers to the content that it lists.
+		return nil
 	}
 	if err := c.message(f.ProtoReflect()); err != nil {
 		return err

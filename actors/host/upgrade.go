@@ -115,9 +115,18 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 		if w.Delta != nil {
 			w.Delta.Refuted, w.Delta.Redone = 0, 0
 		}
+	case *eventv1.Command_RequestDeletion:
+		req.reply(nil, ErrUpgrading)
+		return false
+	case *eventv1.Command_ClaimContent:
+		k.ClaimContent.Size = 0
 	case *eventv1.Command_AdmitModule:
 		k.AdmitModule.Source = nil
 	case *eventv1.Command_ChangePolicy:
+		if k.ChangePolicy.GetPolicy().GetRetentionMs() != 0 {
+			req.reply(nil, ErrUpgrading)
+			return false
+		}
 		// An old member stores the new settings without checking them, and a replay would refuse invalid ones.
 		if err := policy.Validate(k.ChangePolicy.GetPolicy()); err != nil {
 			req.reply(nil, err)

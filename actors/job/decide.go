@@ -13,6 +13,9 @@ import (
 
 // Decide returns the facts, effects and reply for a command under rules version 1.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
+	if s.Deleted != nil && needsContent(cmd) {
+		return actors.Decision{}, actors.Deleted(s.Deleted)
+	}
 	if submit, ok := cmd.Kind.(*eventv1.Command_SubmitJob); ok {
 		return s.submit(submit.SubmitJob, cmd.AtUs)
 	}
@@ -42,6 +45,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		return s.review(k.ReviewJob)
 	case *eventv1.Command_ReuseVerdict:
 		return s.reuse(k.ReuseVerdict)
+	case *eventv1.Command_DeleteContent:
+		return s.deleteContent(k.DeleteContent)
 	default:
 		return actors.Decision{}, fmt.Errorf("job: %w: %T", actors.ErrUnknownCommand, cmd.Kind)
 	}

@@ -76,6 +76,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.JobCancelled:
 		s.Phase, s.DecidedUs, s.By, s.Reason = Cancelled, f.AtUs, f.By, f.Reason
 		s.Refereeing = false
+	case *eventv1.ContentDeleted:
+		s.Deleted, s.Refereeing = f, false
 	default:
 		return s, fmt.Errorf("job %s: %w: %s", s.ID, actors.ErrUnknownFact, events.TypeOf(fact))
 	}
@@ -87,7 +89,8 @@ func isJobFact(fact events.Fact) bool {
 	switch fact.(type) {
 	case *eventv1.ReplicaReturned, *eventv1.ReplicaFailed, *eventv1.ConsensusMismatch, *eventv1.WaveOpened,
 		*eventv1.RefereeRequested, *eventv1.RefereeDecided, *eventv1.TaskVerified, *eventv1.JobDeadLettered,
-		*eventv1.JobRequeued, *eventv1.JobDiscarded, *eventv1.JobCancelled, *eventv1.SpareOpened, *eventv1.VerdictReused:
+		*eventv1.JobRequeued, *eventv1.JobDiscarded, *eventv1.JobCancelled, *eventv1.SpareOpened, *eventv1.VerdictReused,
+		*eventv1.ContentDeleted:
 		return true
 	}
 	return false

@@ -131,6 +131,8 @@ type State struct {
 	By         string                   // the caller that cancelled or discarded the job
 	ReplacedBy string                   // id of the edited job that replaces this discarded one, if any
 
+	Deleted *eventv1.ContentDeleted // set once the job has given up its content
+
 	Reuses []*eventv1.VerdictReused // the chunks of pipelines that have taken the round's verdict
 	misled int                      // the number of Reuses that took a verdict which has been corrected since
 }

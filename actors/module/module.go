@@ -5,7 +5,8 @@
 // that. The code that rewrites modules, the rewriter, has a version. The first verdict of each
 // version is final, and later commands for that version receive it as their reply, whatever they
 // contain. A newer rewriter may validate the original again. A form that was accepted earlier
-// remains valid, because jobs refer to modules by the hash of the rewritten bytes.
+// remains valid, because jobs refer to modules by the hash of the rewritten bytes. A module whose
+// bytes were deleted can be admitted again.
 package module
 
 import (
@@ -55,6 +56,9 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		c := k.AdmitModule
 		if err := s.checkAdmit(c); err != nil {
 			return actors.Decision{}, err
+		}
+		if c.Again {
+			s.Admitted = nil
 		}
 		return s.recordVerdict(c.Rewriter, &eventv1.ModuleAdmitted{
 			Original: c.Original, Name: c.Name, Rewriter: c.Rewriter, Class: c.Class, MemoryBytes: c.MemoryBytes,

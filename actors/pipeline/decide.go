@@ -14,6 +14,9 @@ import (
 // Decide handles a command under any version of the rules. The Detail texts of PipelineFailed are recorded
 // in the log and compared on replay, so they must not change.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
+	if s.Deleted != nil {
+		return s.decideDeleted(cmd)
+	}
 	if k, ok := cmd.Kind.(*eventv1.Command_SubmitPipeline); ok {
 		return s.submit(k.SubmitPipeline, cmd.AtUs)
 	}
@@ -37,6 +40,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		return s.cancel(k.CancelPipeline)
 	case *eventv1.Command_ResumePipeline:
 		return s.resume(k.ResumePipeline)
+	case *eventv1.Command_DeleteContent:
+		return s.deleteContent(k.DeleteContent)
 	case *eventv1.Command_ReopenPipeline:
 		return actors.Decision{}, nil // Loading the pipeline has already repeated its effects.
 	default:

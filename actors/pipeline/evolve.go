@@ -40,6 +40,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		return s.applyResumed(f), nil
 	case *eventv1.PipelineCancelled:
 		s.Phase, s.By, s.Detail = Cancelled, f.By, f.Reason
+	case *eventv1.ContentDeleted:
+		s.Deleted = f
 	default:
 		return s, fmt.Errorf("pipeline %s: %w: %s", s.ID, actors.ErrUnknownFact, events.TypeOf(fact))
 	}

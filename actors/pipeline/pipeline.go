@@ -117,6 +117,8 @@ type State struct {
 	Detail      string // the reason, if failed or cancelled
 	By          string // the user who cancelled it
 	Tainted     bool   // see PipelineFailed.tainted
+
+	Deleted *eventv1.ContentDeleted // set once the pipeline has given up its content
 }
 
 // SubmitReply is the reply to SubmitPipeline. Existing is true if the pipeline had already been

@@ -29,6 +29,8 @@ func (s *State) keepsOutputs() bool { return s.stopped() && s.underRules4() && !
 func (s *State) CheckResumable() error {
 	why := ""
 	switch {
+	case s.Deleted != nil:
+		return actors.Deleted(s.Deleted)
 	case !s.stopped():
 		why = "it has neither failed nor been cancelled"
 	case s.Tainted:

@@ -5,6 +5,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/allowance"
+	"github.com/shardy-network/orchestrator/actors/tenant"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -39,6 +40,8 @@ func Validate(p *eventv1.Policy) error {
 	switch {
 	case p.ReconnectGraceMs < 1 || p.ReconnectGraceMs > MaxGraceMs:
 		return invalid("reconnect_grace_ms %d: want 1 to %d", p.ReconnectGraceMs, MaxGraceMs)
+	case p.RetentionMs > uint64(tenant.MaxRetention.Milliseconds()):
+		return invalid("retention_ms %d: want at most 100 years, or 0 to keep everything", p.RetentionMs)
 	case p.MaxFuel == 0 || p.MaxFuel > MaxFuel:
 		return invalid("max_fuel %d: want 1 to %d", p.MaxFuel, MaxFuel)
 	case p.MaxInputBytes < 1 || p.MaxInputBytes > MaxInputBytes:

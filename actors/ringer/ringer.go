@@ -73,10 +73,11 @@ type Ringer struct {
 	Barred []actors.Holder // workers that must not receive it; also listed in Submit
 }
 
-// Fits reports whether a job can be used as a ringer, which requires a verified standard job.
+// Fits reports whether a job can be used as a ringer, which requires a verified standard job
+// with its content.
 func Fits(s *job.State) bool {
 	k := s.Spec.GetKind()
-	return s.Phase == job.Verified && (k == eventv1.JobKind_JOB_KIND_STANDARD || k == eventv1.JobKind_JOB_KIND_UNSPECIFIED)
+	return s.Phase == job.Verified && s.Deleted == nil && (k == eventv1.JobKind_JOB_KIND_STANDARD || k == eventv1.JobKind_JOB_KIND_UNSPECIFIED)
 }
 
 // Of returns the ringer for a job that satisfies [Fits].

@@ -18,7 +18,7 @@ import (
 func Owns(stream string) bool {
 	entityType, id, _ := strings.Cut(stream, "-")
 	switch entityType {
-	case actors.JobType, actors.PipelineType:
+	case actors.JobType, actors.PipelineType, actors.DeletionType:
 		return events.CheckEntityID(id) == nil
 	case actors.AssignmentType:
 		job, slot, _ := strings.Cut(id, "-")

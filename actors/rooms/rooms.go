@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/allowance"
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/cluster"
+	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/internal/content"
 	"github.com/shardy-network/orchestrator/actors/internal/deployment"
 	"github.com/shardy-network/orchestrator/actors/job"
@@ -25,6 +26,7 @@ import (
 // All returns all entity types. The caller may modify the slice.
 func All() []actors.Kind {
 	return []actors.Kind{
+		&deletion.EntityType,
 		&job.EntityType, &assignment.EntityType, &worker.EntityType, &pipeline.EntityType, &module.EntityType, &policy.EntityType, &shard.EntityType, &cluster.EntityType,
 		&allowance.EntityType, &content.EntityType, &deployment.EntityType, &tenant.EntityType,
 	}

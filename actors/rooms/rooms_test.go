@@ -25,7 +25,7 @@ func TestEveryFactHasOneEntityType(t *testing.T) {
 				owners = append(owners, kind.Prefix())
 			}
 		}
-		if len(owners) != 1 {
+		if len(owners) != 1 && (name != "ContentDeleted" || len(owners) != 2) { // Jobs and pipelines share that one.
 			t.Errorf("%s is handled by %v, want exactly one entity type", name, owners)
 		}
 	}

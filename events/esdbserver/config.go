@@ -110,6 +110,7 @@ type Config struct {
 // DefaultProtected returns the prefixes of Shardy's own streams.
 func DefaultProtected() []string {
 	return []string{
+		"deletion-",
 		"job-", "assignment-", "worker-", "pipeline-", "module-", "policy-", "shard-", "cluster-", "allowance-", "content-", "deployment-",
 		"tenant-",
 	}

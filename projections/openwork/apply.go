@@ -41,7 +41,7 @@ func (w *Work) applyJob(id string, r *events.Record, fact events.Fact) {
 		if f.Again {
 			w.jobs.remove(id)
 		}
-	case *eventv1.TaskVerified, *eventv1.JobDeadLettered, *eventv1.JobDiscarded, *eventv1.JobCancelled:
+	case *eventv1.TaskVerified, *eventv1.JobDeadLettered, *eventv1.JobDiscarded, *eventv1.JobCancelled, *eventv1.ContentDeleted:
 		w.jobs.remove(id)
 		w.chunks.remove(id)
 	}

@@ -121,7 +121,7 @@ func (w *Work) Batch() projections.Batch {
 // anchor.
 func (w *Work) Filter() events.Filter {
 	return events.Filter{Types: []string{
-		"JobSubmitted", "TaskVerified", "JobDeadLettered", "JobRequeued", "JobDiscarded", "JobCancelled", "Referee",
+		"JobSubmitted", "TaskVerified", "JobDeadLettered", "JobRequeued", "JobDiscarded", "JobCancelled", "Referee", "ContentDeleted",
 		"Pipeline", "StageStarted", "JobsSettled", "ChunksReopened",
 		"Worker", "ProfileReported", "ChallengePassed", "ChallengeFailed", "AdmissionRejected", "TierChanged", "ReliabilityChanged",
 		"TrustChanged", "QuarantineEnded", "BenchmarkRequested", "ModuleAdmitted",

@@ -110,7 +110,8 @@ func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
 		}
 		return
 	}
-	if _, ok := fact.(*eventv1.VerdictReused); ok {
+	switch fact.(type) {
+	case *eventv1.VerdictReused, *eventv1.ContentDeleted:
 		return // The fact changes no row, so the job need not be read back.
 	}
 	j := b.job(id)

@@ -1,5 +1,5 @@
 // Package content records the owners that have uploaded a piece of content. There is one entity per
-// SHA-256, and one fact per owner.
+// SHA-256, and one claim per owner, which lasts until a deletion releases it.
 package content
 
 import (
@@ -26,8 +26,14 @@ var EntityType = actors.EntityType[State]{
 	Evolve:   Evolve,
 }
 
-// Decide records a claim, unless the owner has one already.
+// Decide records a claim, unless the owner has one already, or releases one.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
+	if r := cmd.GetReleaseClaim(); r != nil {
+		if !slices.Contains(s.Owners, r.Owner) {
+			return actors.Decision{}, nil
+		}
+		return actors.Decision{Facts: []events.Fact{&eventv1.ClaimReleased{Owner: r.Owner, Deletion: r.Deletion}}}, nil
+	}
 	c := cmd.GetClaimContent()
 	switch {
 	case c == nil:
@@ -37,11 +43,14 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	case slices.Contains(s.Owners, c.Owner):
 		return actors.Decision{}, nil
 	}
-	return actors.Decision{Facts: []events.Fact{&eventv1.ContentClaimed{Owner: c.Owner}}}, nil
+	return actors.Decision{Facts: []events.Fact{&eventv1.ContentClaimed{Owner: c.Owner, Size: c.Size}}}, nil
 }
 
-// Evolve adds the owner of a claim to the state.
+// Evolve adds the owner of a claim to the state, or removes it.
 func Evolve(s State, fact events.Fact) (State, error) {
+	if r, ok := fact.(*eventv1.ClaimReleased); ok {
+		return State{Owners: slices.DeleteFunc(slices.Clone(s.Owners), func(owner string) bool { return owner == r.Owner })}, nil
+	}
 	f, ok := fact.(*eventv1.ContentClaimed)
 	if !ok {
 		return s, fmt.Errorf("content: %w: %s", actors.ErrUnknownFact, events.TypeOf(fact))

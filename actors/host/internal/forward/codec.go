@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/allowance"
 	"github.com/shardy-network/orchestrator/actors/assignment"
+	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/module"
@@ -50,6 +51,8 @@ var namedErrors = map[string]error{
 	"module.ErrInvalid": module.ErrInvalid, "policy.ErrInvalid": policy.ErrInvalid, "shard.ErrInvalid": shardroom.ErrInvalid,
 
 	"actors.ErrUnknownFact": actors.ErrUnknownFact, "actors.ErrUnknownCommand": actors.ErrUnknownCommand,
+	"actors.ErrDeleted": actors.ErrDeleted, "actors.ErrOpen": actors.ErrOpen, "actors.ErrErasing": actors.ErrErasing,
+	"deletion.ErrInvalid": deletion.ErrInvalid, "deletion.ErrTaken": deletion.ErrTaken, "deletion.ErrStale": deletion.ErrStale,
 	"actors.ErrUndecidable": actors.ErrUndecidable,
 
 	"events.ErrConflict": events.ErrConflict, "events.ErrNotFound": events.ErrNotFound, "events.ErrDeleted": events.ErrDeleted,

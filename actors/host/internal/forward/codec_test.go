@@ -78,7 +78,7 @@ func TestErrorsRoundTrip(t *testing.T) {
 			}
 		}
 	}
-	for _, dir := range []string{"job", "assignment", "worker", "pipeline", "module", "policy", "shard", "allowance", ".", "../events", "host"} {
+	for _, dir := range []string{"deletion", "job", "assignment", "worker", "pipeline", "module", "policy", "shard", "allowance", ".", "../events", "host"} {
 		files, err := filepath.Glob(filepath.Join("../../..", dir, "*.go"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("%s: %d files, %v", dir, len(files), err)

@@ -270,6 +270,7 @@ type Story struct {
 	LastPosition  uint64                 `protobuf:"varint,14,opt,name=last_position,json=lastPosition,proto3" json:"last_position,omitempty"`    // Log position of the last record.
 	ReplacedBy    string                 `protobuf:"bytes,16,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"`           // For a job that was discarded by an edit, the id of its replacement.
 	Withheld      bool                   `protobuf:"varint,15,opt,name=withheld,proto3" json:"withheld,omitempty"`                                // Results are omitted because the caller may not see them, or not yet.
+	Deleted       *v1.ContentDeleted     `protobuf:"bytes,25,opt,name=deleted,proto3" json:"deleted,omitempty"`                                   // Set if the job's content was deleted.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -414,6 +415,13 @@ func (x *Story) GetWithheld() bool {
 		return x.Withheld
 	}
 	return false
+}
+
+func (x *Story) GetDeleted() *v1.ContentDeleted {
+	if x != nil {
+		return x.Deleted
+	}
+	return nil
 }
 
 // Round is one try at deciding a job. Submission opens the first round, and each requeue opens
@@ -1526,7 +1534,7 @@ var File_shardy_audit_v1_story_proto protoreflect.FileDescriptor
 
 const file_shardy_audit_v1_story_proto_rawDesc = "" +
 	"\n" +
-	"\x1bshardy/audit/v1/story.proto\x12\x0fshardy.audit.v1\x1a shardy/event/v1/assignment.proto\x1a\x19shardy/event/v1/job.proto\"\xbc\x04\n" +
+	"\x1bshardy/audit/v1/story.proto\x12\x0fshardy.audit.v1\x1a shardy/event/v1/assignment.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a\x19shardy/event/v1/job.proto\"\xf7\x04\n" +
 	"\x05Story\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12/\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x19.shardy.audit.v1.JobPhaseR\x05phase\x12,\n" +
@@ -1546,7 +1554,8 @@ const file_shardy_audit_v1_story_proto_rawDesc = "" +
 	"\rlast_position\x18\x0e \x01(\x04R\flastPosition\x12\x1f\n" +
 	"\vreplaced_by\x18\x10 \x01(\tR\n" +
 	"replacedBy\x12\x1a\n" +
-	"\bwithheld\x18\x0f \x01(\bR\bwithheld\"\xef\x01\n" +
+	"\bwithheld\x18\x0f \x01(\bR\bwithheld\x129\n" +
+	"\adeleted\x18\x19 \x01(\v2\x1f.shardy.event.v1.ContentDeletedR\adeleted\"\xef\x01\n" +
 	"\x05Round\x12\x14\n" +
 	"\x05round\x18\x01 \x01(\rR\x05round\x12\x13\n" +
 	"\x05at_us\x18\x02 \x01(\x03R\x04atUs\x12\x0e\n" +
@@ -1702,35 +1711,36 @@ func file_shardy_audit_v1_story_proto_rawDescGZIP() []byte {
 var file_shardy_audit_v1_story_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
 var file_shardy_audit_v1_story_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_shardy_audit_v1_story_proto_goTypes = []any{
-	(JobPhase)(0),            // 0: shardy.audit.v1.JobPhase
-	(SlotPhase)(0),           // 1: shardy.audit.v1.SlotPhase
-	(AttemptEnd)(0),          // 2: shardy.audit.v1.AttemptEnd
-	(SignatureState)(0),      // 3: shardy.audit.v1.SignatureState
-	(*Story)(nil),            // 4: shardy.audit.v1.Story
-	(*Round)(nil),            // 5: shardy.audit.v1.Round
-	(*Wave)(nil),             // 6: shardy.audit.v1.Wave
-	(*Slot)(nil),             // 7: shardy.audit.v1.Slot
-	(*Attempt)(nil),          // 8: shardy.audit.v1.Attempt
-	(*Result)(nil),           // 9: shardy.audit.v1.Result
-	(*Placement)(nil),        // 10: shardy.audit.v1.Placement
-	(*Tally)(nil),            // 11: shardy.audit.v1.Tally
-	(*Referee)(nil),          // 12: shardy.audit.v1.Referee
-	(*Verdict)(nil),          // 13: shardy.audit.v1.Verdict
-	(*Evidence)(nil),         // 14: shardy.audit.v1.Evidence
-	(*Fault)(nil),            // 15: shardy.audit.v1.Fault
-	(*v1.JobSpec)(nil),       // 16: shardy.event.v1.JobSpec
-	(*v1.JobPolicy)(nil),     // 17: shardy.event.v1.JobPolicy
-	(v1.SlotFailure)(0),      // 18: shardy.event.v1.SlotFailure
-	(*v1.SpareOpened)(nil),   // 19: shardy.event.v1.SpareOpened
-	(v1.StripReason)(0),      // 20: shardy.event.v1.StripReason
-	(v1.RejectReason)(0),     // 21: shardy.event.v1.RejectReason
-	(v1.ResultStatus)(0),     // 22: shardy.event.v1.ResultStatus
-	(*v1.BlobRef)(nil),       // 23: shardy.event.v1.BlobRef
-	(v1.OutputMisfit)(0),     // 24: shardy.event.v1.OutputMisfit
-	(*v1.Vote)(nil),          // 25: shardy.event.v1.Vote
-	(v1.RefereeOutcome)(0),   // 26: shardy.event.v1.RefereeOutcome
-	(v1.VerdictBasis)(0),     // 27: shardy.event.v1.VerdictBasis
-	(v1.DeadLetterReason)(0), // 28: shardy.event.v1.DeadLetterReason
+	(JobPhase)(0),             // 0: shardy.audit.v1.JobPhase
+	(SlotPhase)(0),            // 1: shardy.audit.v1.SlotPhase
+	(AttemptEnd)(0),           // 2: shardy.audit.v1.AttemptEnd
+	(SignatureState)(0),       // 3: shardy.audit.v1.SignatureState
+	(*Story)(nil),             // 4: shardy.audit.v1.Story
+	(*Round)(nil),             // 5: shardy.audit.v1.Round
+	(*Wave)(nil),              // 6: shardy.audit.v1.Wave
+	(*Slot)(nil),              // 7: shardy.audit.v1.Slot
+	(*Attempt)(nil),           // 8: shardy.audit.v1.Attempt
+	(*Result)(nil),            // 9: shardy.audit.v1.Result
+	(*Placement)(nil),         // 10: shardy.audit.v1.Placement
+	(*Tally)(nil),             // 11: shardy.audit.v1.Tally
+	(*Referee)(nil),           // 12: shardy.audit.v1.Referee
+	(*Verdict)(nil),           // 13: shardy.audit.v1.Verdict
+	(*Evidence)(nil),          // 14: shardy.audit.v1.Evidence
+	(*Fault)(nil),             // 15: shardy.audit.v1.Fault
+	(*v1.JobSpec)(nil),        // 16: shardy.event.v1.JobSpec
+	(*v1.JobPolicy)(nil),      // 17: shardy.event.v1.JobPolicy
+	(*v1.ContentDeleted)(nil), // 18: shardy.event.v1.ContentDeleted
+	(v1.SlotFailure)(0),       // 19: shardy.event.v1.SlotFailure
+	(*v1.SpareOpened)(nil),    // 20: shardy.event.v1.SpareOpened
+	(v1.StripReason)(0),       // 21: shardy.event.v1.StripReason
+	(v1.RejectReason)(0),      // 22: shardy.event.v1.RejectReason
+	(v1.ResultStatus)(0),      // 23: shardy.event.v1.ResultStatus
+	(*v1.BlobRef)(nil),        // 24: shardy.event.v1.BlobRef
+	(v1.OutputMisfit)(0),      // 25: shardy.event.v1.OutputMisfit
+	(*v1.Vote)(nil),           // 26: shardy.event.v1.Vote
+	(v1.RefereeOutcome)(0),    // 27: shardy.event.v1.RefereeOutcome
+	(v1.VerdictBasis)(0),      // 28: shardy.event.v1.VerdictBasis
+	(v1.DeadLetterReason)(0),  // 29: shardy.event.v1.DeadLetterReason
 }
 var file_shardy_audit_v1_story_proto_depIdxs = []int32{
 	0,  // 0: shardy.audit.v1.Story.phase:type_name -> shardy.audit.v1.JobPhase
@@ -1738,41 +1748,42 @@ var file_shardy_audit_v1_story_proto_depIdxs = []int32{
 	17, // 2: shardy.audit.v1.Story.policy:type_name -> shardy.event.v1.JobPolicy
 	5,  // 3: shardy.audit.v1.Story.rounds:type_name -> shardy.audit.v1.Round
 	14, // 4: shardy.audit.v1.Story.evidence:type_name -> shardy.audit.v1.Evidence
-	6,  // 5: shardy.audit.v1.Round.waves:type_name -> shardy.audit.v1.Wave
-	12, // 6: shardy.audit.v1.Round.referee:type_name -> shardy.audit.v1.Referee
-	13, // 7: shardy.audit.v1.Round.verdict:type_name -> shardy.audit.v1.Verdict
-	7,  // 8: shardy.audit.v1.Wave.slots:type_name -> shardy.audit.v1.Slot
-	11, // 9: shardy.audit.v1.Wave.tally:type_name -> shardy.audit.v1.Tally
-	1,  // 10: shardy.audit.v1.Slot.phase:type_name -> shardy.audit.v1.SlotPhase
-	18, // 11: shardy.audit.v1.Slot.failure:type_name -> shardy.event.v1.SlotFailure
-	8,  // 12: shardy.audit.v1.Slot.attempts:type_name -> shardy.audit.v1.Attempt
-	19, // 13: shardy.audit.v1.Slot.spare:type_name -> shardy.event.v1.SpareOpened
-	2,  // 14: shardy.audit.v1.Attempt.end:type_name -> shardy.audit.v1.AttemptEnd
-	20, // 15: shardy.audit.v1.Attempt.strip:type_name -> shardy.event.v1.StripReason
-	21, // 16: shardy.audit.v1.Attempt.reject:type_name -> shardy.event.v1.RejectReason
-	9,  // 17: shardy.audit.v1.Attempt.result:type_name -> shardy.audit.v1.Result
-	10, // 18: shardy.audit.v1.Attempt.placement:type_name -> shardy.audit.v1.Placement
-	22, // 19: shardy.audit.v1.Result.status:type_name -> shardy.event.v1.ResultStatus
-	23, // 20: shardy.audit.v1.Result.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 21: shardy.audit.v1.Result.signature:type_name -> shardy.audit.v1.SignatureState
-	24, // 22: shardy.audit.v1.Result.misfit:type_name -> shardy.event.v1.OutputMisfit
-	25, // 23: shardy.audit.v1.Tally.votes:type_name -> shardy.event.v1.Vote
-	26, // 24: shardy.audit.v1.Referee.outcome:type_name -> shardy.event.v1.RefereeOutcome
-	22, // 25: shardy.audit.v1.Referee.status:type_name -> shardy.event.v1.ResultStatus
-	23, // 26: shardy.audit.v1.Referee.output:type_name -> shardy.event.v1.BlobRef
-	24, // 27: shardy.audit.v1.Referee.misfit:type_name -> shardy.event.v1.OutputMisfit
-	27, // 28: shardy.audit.v1.Verdict.basis:type_name -> shardy.event.v1.VerdictBasis
-	28, // 29: shardy.audit.v1.Verdict.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
-	22, // 30: shardy.audit.v1.Verdict.status:type_name -> shardy.event.v1.ResultStatus
-	23, // 31: shardy.audit.v1.Verdict.output:type_name -> shardy.event.v1.BlobRef
-	24, // 32: shardy.audit.v1.Verdict.misfit:type_name -> shardy.event.v1.OutputMisfit
-	13, // 33: shardy.audit.v1.Verdict.corrects:type_name -> shardy.audit.v1.Verdict
-	15, // 34: shardy.audit.v1.Evidence.faults:type_name -> shardy.audit.v1.Fault
-	35, // [35:35] is the sub-list for method output_type
-	35, // [35:35] is the sub-list for method input_type
-	35, // [35:35] is the sub-list for extension type_name
-	35, // [35:35] is the sub-list for extension extendee
-	0,  // [0:35] is the sub-list for field type_name
+	18, // 5: shardy.audit.v1.Story.deleted:type_name -> shardy.event.v1.ContentDeleted
+	6,  // 6: shardy.audit.v1.Round.waves:type_name -> shardy.audit.v1.Wave
+	12, // 7: shardy.audit.v1.Round.referee:type_name -> shardy.audit.v1.Referee
+	13, // 8: shardy.audit.v1.Round.verdict:type_name -> shardy.audit.v1.Verdict
+	7,  // 9: shardy.audit.v1.Wave.slots:type_name -> shardy.audit.v1.Slot
+	11, // 10: shardy.audit.v1.Wave.tally:type_name -> shardy.audit.v1.Tally
+	1,  // 11: shardy.audit.v1.Slot.phase:type_name -> shardy.audit.v1.SlotPhase
+	19, // 12: shardy.audit.v1.Slot.failure:type_name -> shardy.event.v1.SlotFailure
+	8,  // 13: shardy.audit.v1.Slot.attempts:type_name -> shardy.audit.v1.Attempt
+	20, // 14: shardy.audit.v1.Slot.spare:type_name -> shardy.event.v1.SpareOpened
+	2,  // 15: shardy.audit.v1.Attempt.end:type_name -> shardy.audit.v1.AttemptEnd
+	21, // 16: shardy.audit.v1.Attempt.strip:type_name -> shardy.event.v1.StripReason
+	22, // 17: shardy.audit.v1.Attempt.reject:type_name -> shardy.event.v1.RejectReason
+	9,  // 18: shardy.audit.v1.Attempt.result:type_name -> shardy.audit.v1.Result
+	10, // 19: shardy.audit.v1.Attempt.placement:type_name -> shardy.audit.v1.Placement
+	23, // 20: shardy.audit.v1.Result.status:type_name -> shardy.event.v1.ResultStatus
+	24, // 21: shardy.audit.v1.Result.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 22: shardy.audit.v1.Result.signature:type_name -> shardy.audit.v1.SignatureState
+	25, // 23: shardy.audit.v1.Result.misfit:type_name -> shardy.event.v1.OutputMisfit
+	26, // 24: shardy.audit.v1.Tally.votes:type_name -> shardy.event.v1.Vote
+	27, // 25: shardy.audit.v1.Referee.outcome:type_name -> shardy.event.v1.RefereeOutcome
+	23, // 26: shardy.audit.v1.Referee.status:type_name -> shardy.event.v1.ResultStatus
+	24, // 27: shardy.audit.v1.Referee.output:type_name -> shardy.event.v1.BlobRef
+	25, // 28: shardy.audit.v1.Referee.misfit:type_name -> shardy.event.v1.OutputMisfit
+	28, // 29: shardy.audit.v1.Verdict.basis:type_name -> shardy.event.v1.VerdictBasis
+	29, // 30: shardy.audit.v1.Verdict.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
+	23, // 31: shardy.audit.v1.Verdict.status:type_name -> shardy.event.v1.ResultStatus
+	24, // 32: shardy.audit.v1.Verdict.output:type_name -> shardy.event.v1.BlobRef
+	25, // 33: shardy.audit.v1.Verdict.misfit:type_name -> shardy.event.v1.OutputMisfit
+	13, // 34: shardy.audit.v1.Verdict.corrects:type_name -> shardy.audit.v1.Verdict
+	15, // 35: shardy.audit.v1.Evidence.faults:type_name -> shardy.audit.v1.Fault
+	36, // [36:36] is the sub-list for method output_type
+	36, // [36:36] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_shardy_audit_v1_story_proto_init() }

@@ -27,6 +27,7 @@ type ContentClaimed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The tenants of the caller's token, sorted and joined with commas; "*" for a module that every tenant may use.
 	Owner         string `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	Size          uint64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"` // In bytes. 0 if it is unknown.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -68,9 +69,17 @@ func (x *ContentClaimed) GetOwner() string {
 	return ""
 }
 
+func (x *ContentClaimed) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
 type ClaimContent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Owner         string                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"` // See ContentClaimed.owner.
+	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -112,15 +121,135 @@ func (x *ClaimContent) GetOwner() string {
 	return ""
 }
 
+func (x *ClaimContent) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+// ClaimReleased records that a deletion has ended an owner's claim.
+type ClaimReleased struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Owner         string                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	Deletion      string                 `protobuf:"bytes,2,opt,name=deletion,proto3" json:"deletion,omitempty"` // The id of the deletion.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ClaimReleased) Reset() {
+	*x = ClaimReleased{}
+	mi := &file_shardy_event_v1_content_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ClaimReleased) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ClaimReleased) ProtoMessage() {}
+
+func (x *ClaimReleased) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_content_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ClaimReleased.ProtoReflect.Descriptor instead.
+func (*ClaimReleased) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_content_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ClaimReleased) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *ClaimReleased) GetDeletion() string {
+	if x != nil {
+		return x.Deletion
+	}
+	return ""
+}
+
+type ReleaseClaim struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Owner         string                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
+	Deletion      string                 `protobuf:"bytes,2,opt,name=deletion,proto3" json:"deletion,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseClaim) Reset() {
+	*x = ReleaseClaim{}
+	mi := &file_shardy_event_v1_content_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseClaim) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseClaim) ProtoMessage() {}
+
+func (x *ReleaseClaim) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_content_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseClaim.ProtoReflect.Descriptor instead.
+func (*ReleaseClaim) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_content_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ReleaseClaim) GetOwner() string {
+	if x != nil {
+		return x.Owner
+	}
+	return ""
+}
+
+func (x *ReleaseClaim) GetDeletion() string {
+	if x != nil {
+		return x.Deletion
+	}
+	return ""
+}
+
 var File_shardy_event_v1_content_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_content_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardy/event/v1/content.proto\x12\x0fshardy.event.v1\"&\n" +
+	"\x1dshardy/event/v1/content.proto\x12\x0fshardy.event.v1\":\n" +
 	"\x0eContentClaimed\x12\x14\n" +
-	"\x05owner\x18\x01 \x01(\tR\x05owner\"$\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"8\n" +
 	"\fClaimContent\x12\x14\n" +
-	"\x05owner\x18\x01 \x01(\tR\x05ownerBFZDgithub.com/shardy-network/orchestrator/proto/shardy/event/v1;eventv1b\x06proto3"
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"A\n" +
+	"\rClaimReleased\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x1a\n" +
+	"\bdeletion\x18\x02 \x01(\tR\bdeletion\"@\n" +
+	"\fReleaseClaim\x12\x14\n" +
+	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x1a\n" +
+	"\bdeletion\x18\x02 \x01(\tR\bdeletionBFZDgithub.com/shardy-network/orchestrator/proto/shardy/event/v1;eventv1b\x06proto3"
 
 var (
 	file_shardy_event_v1_content_proto_rawDescOnce sync.Once
@@ -134,10 +263,12 @@ func file_shardy_event_v1_content_proto_rawDescGZIP() []byte {
 	return file_shardy_event_v1_content_proto_rawDescData
 }
 
-var file_shardy_event_v1_content_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_shardy_event_v1_content_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
 var file_shardy_event_v1_content_proto_goTypes = []any{
 	(*ContentClaimed)(nil), // 0: shardy.event.v1.ContentClaimed
 	(*ClaimContent)(nil),   // 1: shardy.event.v1.ClaimContent
+	(*ClaimReleased)(nil),  // 2: shardy.event.v1.ClaimReleased
+	(*ReleaseClaim)(nil),   // 3: shardy.event.v1.ReleaseClaim
 }
 var file_shardy_event_v1_content_proto_depIdxs = []int32{
 	0, // [0:0] is the sub-list for method output_type
@@ -158,7 +289,7 @@ func file_shardy_event_v1_content_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_content_proto_rawDesc), len(file_shardy_event_v1_content_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   4,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

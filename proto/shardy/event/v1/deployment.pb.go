@@ -264,6 +264,7 @@ type AdmitModule struct {
 	Size          uint64                 `protobuf:"varint,7,opt,name=size,proto3" json:"size,omitempty"`
 	CanonicalNan  bool                   `protobuf:"varint,8,opt,name=canonical_nan,json=canonicalNan,proto3" json:"canonical_nan,omitempty"`
 	Source        *BlobRef               `protobuf:"bytes,9,opt,name=source,proto3" json:"source,omitempty"`
+	Again         bool                   `protobuf:"varint,10,opt,name=again,proto3" json:"again,omitempty"` // The content of the earlier admission was deleted, so this one replaces it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -361,6 +362,13 @@ func (x *AdmitModule) GetSource() *BlobRef {
 	return nil
 }
 
+func (x *AdmitModule) GetAgain() bool {
+	if x != nil {
+		return x.Again
+	}
+	return false
+}
+
 type RefuseModule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Original      []byte                 `protobuf:"bytes,1,opt,name=original,proto3" json:"original,omitempty"`
@@ -432,17 +440,20 @@ func (x *RefuseModule) GetRewriter() uint32 {
 // Policy is the complete policy of a deployment. The Go package actors/policy documents the
 // defaults.
 type Policy struct {
-	state                 protoimpl.MessageState `protogen:"open.v1"`
-	Standard              *JobPolicy             `protobuf:"bytes,1,opt,name=standard,proto3" json:"standard,omitempty"`                 // The policy for standard jobs.
-	Stress                *JobPolicy             `protobuf:"bytes,2,opt,name=stress,proto3" json:"stress,omitempty"`                     // The policy for stress jobs.
-	LiteTest              *JobPolicy             `protobuf:"bytes,3,opt,name=lite_test,json=liteTest,proto3" json:"lite_test,omitempty"` // The policy for ringers, which are jobs with a known answer.
-	Admission             *AdmissionPolicy       `protobuf:"bytes,4,opt,name=admission,proto3" json:"admission,omitempty"`
-	ReconnectGraceMs      uint32                 `protobuf:"varint,5,opt,name=reconnect_grace_ms,json=reconnectGraceMs,proto3" json:"reconnect_grace_ms,omitempty"` // How long workers have to reconnect after the orchestrator restarts.
-	MaxFuel               uint64                 `protobuf:"varint,6,opt,name=max_fuel,json=maxFuel,proto3" json:"max_fuel,omitempty"`                              // The largest fuel limit that a job may have.
-	MaxInputBytes         uint64                 `protobuf:"varint,7,opt,name=max_input_bytes,json=maxInputBytes,proto3" json:"max_input_bytes,omitempty"`
-	MaxOutputBytes        uint64                 `protobuf:"varint,8,opt,name=max_output_bytes,json=maxOutputBytes,proto3" json:"max_output_bytes,omitempty"`
-	RingerPerMillion      uint32                 `protobuf:"varint,9,opt,name=ringer_per_million,json=ringerPerMillion,proto3" json:"ringer_per_million,omitempty"`                     // Number of ringers (lite_test jobs) per million standard jobs of a worker.
-	RefereeCpuMsPerMinute uint64                 `protobuf:"varint,10,opt,name=referee_cpu_ms_per_minute,json=refereeCpuMsPerMinute,proto3" json:"referee_cpu_ms_per_minute,omitempty"` // CPU time that the referee may spend on recomputing jobs.
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Standard  *JobPolicy             `protobuf:"bytes,1,opt,name=standard,proto3" json:"standard,omitempty"`                 // The policy for standard jobs.
+	Stress    *JobPolicy             `protobuf:"bytes,2,opt,name=stress,proto3" json:"stress,omitempty"`                     // The policy for stress jobs.
+	LiteTest  *JobPolicy             `protobuf:"bytes,3,opt,name=lite_test,json=liteTest,proto3" json:"lite_test,omitempty"` // The policy for ringers, which are jobs with a known answer.
+	Admission *AdmissionPolicy       `protobuf:"bytes,4,opt,name=admission,proto3" json:"admission,omitempty"`
+	// How long the content of work is kept after the work has ended, unless its tenant has its own
+	// period. 0 keeps everything.
+	RetentionMs           uint64 `protobuf:"varint,25,opt,name=retention_ms,json=retentionMs,proto3" json:"retention_ms,omitempty"`
+	ReconnectGraceMs      uint32 `protobuf:"varint,5,opt,name=reconnect_grace_ms,json=reconnectGraceMs,proto3" json:"reconnect_grace_ms,omitempty"` // How long workers have to reconnect after the orchestrator restarts.
+	MaxFuel               uint64 `protobuf:"varint,6,opt,name=max_fuel,json=maxFuel,proto3" json:"max_fuel,omitempty"`                              // The largest fuel limit that a job may have.
+	MaxInputBytes         uint64 `protobuf:"varint,7,opt,name=max_input_bytes,json=maxInputBytes,proto3" json:"max_input_bytes,omitempty"`
+	MaxOutputBytes        uint64 `protobuf:"varint,8,opt,name=max_output_bytes,json=maxOutputBytes,proto3" json:"max_output_bytes,omitempty"`
+	RingerPerMillion      uint32 `protobuf:"varint,9,opt,name=ringer_per_million,json=ringerPerMillion,proto3" json:"ringer_per_million,omitempty"`                     // Number of ringers (lite_test jobs) per million standard jobs of a worker.
+	RefereeCpuMsPerMinute uint64 `protobuf:"varint,10,opt,name=referee_cpu_ms_per_minute,json=refereeCpuMsPerMinute,proto3" json:"referee_cpu_ms_per_minute,omitempty"` // CPU time that the referee may spend on recomputing jobs.
 	// This field has no effect. A job's min_tier determines whether tier 1 workers may run it.
 	Tier1Standard bool `protobuf:"varint,11,opt,name=tier1_standard,json=tier1Standard,proto3" json:"tier1_standard,omitempty"`
 	// How long a slot waits for an eligible worker once other slots have returned results. 0 selects
@@ -509,6 +520,13 @@ func (x *Policy) GetAdmission() *AdmissionPolicy {
 		return x.Admission
 	}
 	return nil
+}
+
+func (x *Policy) GetRetentionMs() uint64 {
+	if x != nil {
+		return x.RetentionMs
+	}
+	return 0
 }
 
 func (x *Policy) GetReconnectGraceMs() uint32 {
@@ -957,7 +975,7 @@ const file_shardy_event_v1_deployment_proto_rawDesc = "" +
 	"\boriginal\x18\x01 \x01(\fR\boriginal\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x1a\n" +
-	"\brewriter\x18\x04 \x01(\rR\brewriter\"\xbc\x02\n" +
+	"\brewriter\x18\x04 \x01(\rR\brewriter\"\xd2\x02\n" +
 	"\vAdmitModule\x12\x1a\n" +
 	"\boriginal\x18\x01 \x01(\fR\boriginal\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x1a\n" +
@@ -968,17 +986,20 @@ const file_shardy_event_v1_deployment_proto_rawDesc = "" +
 	"canaryFuel\x12\x12\n" +
 	"\x04size\x18\a \x01(\x04R\x04size\x12#\n" +
 	"\rcanonical_nan\x18\b \x01(\bR\fcanonicalNan\x120\n" +
-	"\x06source\x18\t \x01(\v2\x18.shardy.event.v1.BlobRefR\x06source\"r\n" +
+	"\x06source\x18\t \x01(\v2\x18.shardy.event.v1.BlobRefR\x06source\x12\x14\n" +
+	"\x05again\x18\n" +
+	" \x01(\bR\x05again\"r\n" +
 	"\fRefuseModule\x12\x1a\n" +
 	"\boriginal\x18\x01 \x01(\fR\boriginal\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x1a\n" +
-	"\brewriter\x18\x04 \x01(\rR\brewriter\"\x8a\x05\n" +
+	"\brewriter\x18\x04 \x01(\rR\brewriter\"\xad\x05\n" +
 	"\x06Policy\x126\n" +
 	"\bstandard\x18\x01 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\bstandard\x122\n" +
 	"\x06stress\x18\x02 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06stress\x127\n" +
 	"\tlite_test\x18\x03 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\bliteTest\x12>\n" +
-	"\tadmission\x18\x04 \x01(\v2 .shardy.event.v1.AdmissionPolicyR\tadmission\x12,\n" +
+	"\tadmission\x18\x04 \x01(\v2 .shardy.event.v1.AdmissionPolicyR\tadmission\x12!\n" +
+	"\fretention_ms\x18\x19 \x01(\x04R\vretentionMs\x12,\n" +
 	"\x12reconnect_grace_ms\x18\x05 \x01(\rR\x10reconnectGraceMs\x12\x19\n" +
 	"\bmax_fuel\x18\x06 \x01(\x04R\amaxFuel\x12&\n" +
 	"\x0fmax_input_bytes\x18\a \x01(\x04R\rmaxInputBytes\x12(\n" +

@@ -71,6 +71,15 @@ type Command struct {
 	//	*Command_ExpireInput
 	//	*Command_ChangeWindow
 	//	*Command_ResumePipeline
+	//	*Command_RequestDeletion
+	//	*Command_StartDeletion
+	//	*Command_AnnounceErasure
+	//	*Command_AcknowledgeErasure
+	//	*Command_DecideErasure
+	//	*Command_CompleteErasure
+	//	*Command_FinishDeletion
+	//	*Command_DeleteContent
+	//	*Command_ReleaseClaim
 	//	*Command_AdmitModule
 	//	*Command_RefuseModule
 	//	*Command_ChangePolicy
@@ -518,6 +527,87 @@ func (x *Command) GetResumePipeline() *ResumePipeline {
 	return nil
 }
 
+func (x *Command) GetRequestDeletion() *RequestDeletion {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RequestDeletion); ok {
+			return x.RequestDeletion
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetStartDeletion() *StartDeletion {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_StartDeletion); ok {
+			return x.StartDeletion
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAnnounceErasure() *AnnounceErasure {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_AnnounceErasure); ok {
+			return x.AnnounceErasure
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetAcknowledgeErasure() *AcknowledgeErasure {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_AcknowledgeErasure); ok {
+			return x.AcknowledgeErasure
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDecideErasure() *DecideErasure {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_DecideErasure); ok {
+			return x.DecideErasure
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCompleteErasure() *CompleteErasure {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_CompleteErasure); ok {
+			return x.CompleteErasure
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetFinishDeletion() *FinishDeletion {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_FinishDeletion); ok {
+			return x.FinishDeletion
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDeleteContent() *DeleteContent {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_DeleteContent); ok {
+			return x.DeleteContent
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetReleaseClaim() *ReleaseClaim {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ReleaseClaim); ok {
+			return x.ReleaseClaim
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetAdmitModule() *AdmitModule {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_AdmitModule); ok {
@@ -793,6 +883,42 @@ type Command_ResumePipeline struct {
 	ResumePipeline *ResumePipeline `protobuf:"bytes,79,opt,name=resume_pipeline,json=resumePipeline,proto3,oneof"`
 }
 
+type Command_RequestDeletion struct {
+	RequestDeletion *RequestDeletion `protobuf:"bytes,115,opt,name=request_deletion,json=requestDeletion,proto3,oneof"`
+}
+
+type Command_StartDeletion struct {
+	StartDeletion *StartDeletion `protobuf:"bytes,116,opt,name=start_deletion,json=startDeletion,proto3,oneof"`
+}
+
+type Command_AnnounceErasure struct {
+	AnnounceErasure *AnnounceErasure `protobuf:"bytes,117,opt,name=announce_erasure,json=announceErasure,proto3,oneof"`
+}
+
+type Command_AcknowledgeErasure struct {
+	AcknowledgeErasure *AcknowledgeErasure `protobuf:"bytes,118,opt,name=acknowledge_erasure,json=acknowledgeErasure,proto3,oneof"`
+}
+
+type Command_DecideErasure struct {
+	DecideErasure *DecideErasure `protobuf:"bytes,119,opt,name=decide_erasure,json=decideErasure,proto3,oneof"`
+}
+
+type Command_CompleteErasure struct {
+	CompleteErasure *CompleteErasure `protobuf:"bytes,120,opt,name=complete_erasure,json=completeErasure,proto3,oneof"`
+}
+
+type Command_FinishDeletion struct {
+	FinishDeletion *FinishDeletion `protobuf:"bytes,121,opt,name=finish_deletion,json=finishDeletion,proto3,oneof"`
+}
+
+type Command_DeleteContent struct {
+	DeleteContent *DeleteContent `protobuf:"bytes,122,opt,name=delete_content,json=deleteContent,proto3,oneof"`
+}
+
+type Command_ReleaseClaim struct {
+	ReleaseClaim *ReleaseClaim `protobuf:"bytes,123,opt,name=release_claim,json=releaseClaim,proto3,oneof"`
+}
+
 type Command_AdmitModule struct {
 	AdmitModule *AdmitModule `protobuf:"bytes,90,opt,name=admit_module,json=admitModule,proto3,oneof"`
 }
@@ -922,6 +1048,24 @@ func (*Command_ExpireInput) isCommand_Kind() {}
 func (*Command_ChangeWindow) isCommand_Kind() {}
 
 func (*Command_ResumePipeline) isCommand_Kind() {}
+
+func (*Command_RequestDeletion) isCommand_Kind() {}
+
+func (*Command_StartDeletion) isCommand_Kind() {}
+
+func (*Command_AnnounceErasure) isCommand_Kind() {}
+
+func (*Command_AcknowledgeErasure) isCommand_Kind() {}
+
+func (*Command_DecideErasure) isCommand_Kind() {}
+
+func (*Command_CompleteErasure) isCommand_Kind() {}
+
+func (*Command_FinishDeletion) isCommand_Kind() {}
+
+func (*Command_DeleteContent) isCommand_Kind() {}
+
+func (*Command_ReleaseClaim) isCommand_Kind() {}
 
 func (*Command_AdmitModule) isCommand_Kind() {}
 
@@ -1054,7 +1198,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1cshardy/event/v1/worker.proto\"\xa0\x1d\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1cshardy/event/v1/worker.proto\"\xd2\"\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1116,7 +1260,16 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"add_chunks\x18L \x01(\v2\x1a.shardy.event.v1.AddChunksH\x00R\taddChunks\x12A\n" +
 	"\fexpire_input\x18M \x01(\v2\x1c.shardy.event.v1.ExpireInputH\x00R\vexpireInput\x12D\n" +
 	"\rchange_window\x18N \x01(\v2\x1d.shardy.event.v1.ChangeWindowH\x00R\fchangeWindow\x12J\n" +
-	"\x0fresume_pipeline\x18O \x01(\v2\x1f.shardy.event.v1.ResumePipelineH\x00R\x0eresumePipeline\x12A\n" +
+	"\x0fresume_pipeline\x18O \x01(\v2\x1f.shardy.event.v1.ResumePipelineH\x00R\x0eresumePipeline\x12M\n" +
+	"\x10request_deletion\x18s \x01(\v2 .shardy.event.v1.RequestDeletionH\x00R\x0frequestDeletion\x12G\n" +
+	"\x0estart_deletion\x18t \x01(\v2\x1e.shardy.event.v1.StartDeletionH\x00R\rstartDeletion\x12M\n" +
+	"\x10announce_erasure\x18u \x01(\v2 .shardy.event.v1.AnnounceErasureH\x00R\x0fannounceErasure\x12V\n" +
+	"\x13acknowledge_erasure\x18v \x01(\v2#.shardy.event.v1.AcknowledgeErasureH\x00R\x12acknowledgeErasure\x12G\n" +
+	"\x0edecide_erasure\x18w \x01(\v2\x1e.shardy.event.v1.DecideErasureH\x00R\rdecideErasure\x12M\n" +
+	"\x10complete_erasure\x18x \x01(\v2 .shardy.event.v1.CompleteErasureH\x00R\x0fcompleteErasure\x12J\n" +
+	"\x0ffinish_deletion\x18y \x01(\v2\x1f.shardy.event.v1.FinishDeletionH\x00R\x0efinishDeletion\x12G\n" +
+	"\x0edelete_content\x18z \x01(\v2\x1e.shardy.event.v1.DeleteContentH\x00R\rdeleteContent\x12D\n" +
+	"\rrelease_claim\x18{ \x01(\v2\x1d.shardy.event.v1.ReleaseClaimH\x00R\freleaseClaim\x12A\n" +
 	"\fadmit_module\x18Z \x01(\v2\x1c.shardy.event.v1.AdmitModuleH\x00R\vadmitModule\x12D\n" +
 	"\rrefuse_module\x18[ \x01(\v2\x1d.shardy.event.v1.RefuseModuleH\x00R\frefuseModule\x12D\n" +
 	"\rchange_policy\x18\\ \x01(\v2\x1d.shardy.event.v1.ChangePolicyH\x00R\fchangePolicy\x12D\n" +
@@ -1200,17 +1353,26 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*ExpireInput)(nil),        // 42: shardy.event.v1.ExpireInput
 	(*ChangeWindow)(nil),       // 43: shardy.event.v1.ChangeWindow
 	(*ResumePipeline)(nil),     // 44: shardy.event.v1.ResumePipeline
-	(*AdmitModule)(nil),        // 45: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),       // 46: shardy.event.v1.RefuseModule
-	(*ChangePolicy)(nil),       // 47: shardy.event.v1.ChangePolicy
-	(*ChangeTenant)(nil),       // 48: shardy.event.v1.ChangeTenant
-	(*TakeShard)(nil),          // 49: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),       // 50: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),       // 51: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),          // 52: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),      // 53: shardy.event.v1.NoteAllowance
-	(*IdentifyDeployment)(nil), // 54: shardy.event.v1.IdentifyDeployment
-	(*ClaimContent)(nil),       // 55: shardy.event.v1.ClaimContent
+	(*RequestDeletion)(nil),    // 45: shardy.event.v1.RequestDeletion
+	(*StartDeletion)(nil),      // 46: shardy.event.v1.StartDeletion
+	(*AnnounceErasure)(nil),    // 47: shardy.event.v1.AnnounceErasure
+	(*AcknowledgeErasure)(nil), // 48: shardy.event.v1.AcknowledgeErasure
+	(*DecideErasure)(nil),      // 49: shardy.event.v1.DecideErasure
+	(*CompleteErasure)(nil),    // 50: shardy.event.v1.CompleteErasure
+	(*FinishDeletion)(nil),     // 51: shardy.event.v1.FinishDeletion
+	(*DeleteContent)(nil),      // 52: shardy.event.v1.DeleteContent
+	(*ReleaseClaim)(nil),       // 53: shardy.event.v1.ReleaseClaim
+	(*AdmitModule)(nil),        // 54: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),       // 55: shardy.event.v1.RefuseModule
+	(*ChangePolicy)(nil),       // 56: shardy.event.v1.ChangePolicy
+	(*ChangeTenant)(nil),       // 57: shardy.event.v1.ChangeTenant
+	(*TakeShard)(nil),          // 58: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 59: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 60: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 61: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 62: shardy.event.v1.NoteAllowance
+	(*IdentifyDeployment)(nil), // 63: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 64: shardy.event.v1.ClaimContent
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1256,23 +1418,32 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	42, // 40: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
 	43, // 41: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
 	44, // 42: shardy.event.v1.Command.resume_pipeline:type_name -> shardy.event.v1.ResumePipeline
-	45, // 43: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
-	46, // 44: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
-	47, // 45: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
-	48, // 46: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
-	49, // 47: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
-	50, // 48: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
-	51, // 49: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
-	52, // 50: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
-	53, // 51: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	54, // 52: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
-	55, // 53: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	0,  // 54: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	55, // [55:55] is the sub-list for method output_type
-	55, // [55:55] is the sub-list for method input_type
-	55, // [55:55] is the sub-list for extension type_name
-	55, // [55:55] is the sub-list for extension extendee
-	0,  // [0:55] is the sub-list for field type_name
+	45, // 43: shardy.event.v1.Command.request_deletion:type_name -> shardy.event.v1.RequestDeletion
+	46, // 44: shardy.event.v1.Command.start_deletion:type_name -> shardy.event.v1.StartDeletion
+	47, // 45: shardy.event.v1.Command.announce_erasure:type_name -> shardy.event.v1.AnnounceErasure
+	48, // 46: shardy.event.v1.Command.acknowledge_erasure:type_name -> shardy.event.v1.AcknowledgeErasure
+	49, // 47: shardy.event.v1.Command.decide_erasure:type_name -> shardy.event.v1.DecideErasure
+	50, // 48: shardy.event.v1.Command.complete_erasure:type_name -> shardy.event.v1.CompleteErasure
+	51, // 49: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
+	52, // 50: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
+	53, // 51: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
+	54, // 52: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
+	55, // 53: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
+	56, // 54: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
+	57, // 55: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
+	58, // 56: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
+	59, // 57: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
+	60, // 58: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
+	61, // 59: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
+	62, // 60: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
+	63, // 61: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	64, // 62: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	0,  // 63: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	64, // [64:64] is the sub-list for method output_type
+	64, // [64:64] is the sub-list for method input_type
+	64, // [64:64] is the sub-list for extension type_name
+	64, // [64:64] is the sub-list for extension extendee
+	0,  // [0:64] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1284,6 +1455,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 	file_shardy_event_v1_assignment_proto_init()
 	file_shardy_event_v1_cluster_proto_init()
 	file_shardy_event_v1_content_proto_init()
+	file_shardy_event_v1_deletion_proto_init()
 	file_shardy_event_v1_deployment_proto_init()
 	file_shardy_event_v1_job_proto_init()
 	file_shardy_event_v1_pipeline_proto_init()
@@ -1333,6 +1505,15 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_ExpireInput)(nil),
 		(*Command_ChangeWindow)(nil),
 		(*Command_ResumePipeline)(nil),
+		(*Command_RequestDeletion)(nil),
+		(*Command_StartDeletion)(nil),
+		(*Command_AnnounceErasure)(nil),
+		(*Command_AcknowledgeErasure)(nil),
+		(*Command_DecideErasure)(nil),
+		(*Command_CompleteErasure)(nil),
+		(*Command_FinishDeletion)(nil),
+		(*Command_DeleteContent)(nil),
+		(*Command_ReleaseClaim)(nil),
 		(*Command_AdmitModule)(nil),
 		(*Command_RefuseModule)(nil),
 		(*Command_ChangePolicy)(nil),

@@ -483,6 +483,7 @@ type Job struct {
 	Round       uint32                 `protobuf:"varint,10,opt,name=round,proto3" json:"round,omitempty"`
 	Replicas    []*v1.ReplicaReturned  `protobuf:"bytes,11,rep,name=replicas,proto3" json:"replicas,omitempty"` // Outputs are omitted until the job is decided.
 	Slots       []*Slot                `protobuf:"bytes,12,rep,name=slots,proto3" json:"slots,omitempty"`
+	Deleted     *v1.ContentDeleted     `protobuf:"bytes,25,opt,name=deleted,proto3" json:"deleted,omitempty"`                            // Set if the content was deleted. ListJobs does not set this.
 	ReplacedBy  string                 `protobuf:"bytes,13,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"`    // For a job that was discarded by an edit, the id of its replacement.
 	EndedBy     string                 `protobuf:"bytes,14,opt,name=ended_by,json=endedBy,proto3" json:"ended_by,omitempty"`             // The caller that cancelled or discarded the job.
 	EndedReason string                 `protobuf:"bytes,15,opt,name=ended_reason,json=endedReason,proto3" json:"ended_reason,omitempty"` // The reason for cancelling or discarding the job.
@@ -602,6 +603,13 @@ func (x *Job) GetReplicas() []*v1.ReplicaReturned {
 func (x *Job) GetSlots() []*Slot {
 	if x != nil {
 		return x.Slots
+	}
+	return nil
+}
+
+func (x *Job) GetDeleted() *v1.ContentDeleted {
+	if x != nil {
+		return x.Deleted
 	}
 	return nil
 }
@@ -1832,6 +1840,7 @@ type Pipeline struct {
 	EndedUs       int64                  `protobuf:"varint,11,opt,name=ended_us,json=endedUs,proto3" json:"ended_us,omitempty"`
 	Detail        string                 `protobuf:"bytes,12,opt,name=detail,proto3" json:"detail,omitempty"`
 	OutputBytes   uint64                 `protobuf:"varint,13,opt,name=output_bytes,json=outputBytes,proto3" json:"output_bytes,omitempty"`
+	Deleted       *v1.ContentDeleted     `protobuf:"bytes,25,opt,name=deleted,proto3" json:"deleted,omitempty"`                          // Set if the content was deleted. ListPipelines does not set this.
 	MoreChunks    bool                   `protobuf:"varint,14,opt,name=more_chunks,json=moreChunks,proto3" json:"more_chunks,omitempty"` // The input is not complete yet. ListPipelines does not set this.
 	Reused        uint32                 `protobuf:"varint,15,opt,name=reused,proto3" json:"reused,omitempty"`                           // Number of chunks, in all stages, that took an earlier verdict instead of being computed.
 	Resumptions   uint32                 `protobuf:"varint,16,opt,name=resumptions,proto3" json:"resumptions,omitempty"`                 // Number of times that the pipeline was resumed. ListPipelines does not set this.
@@ -1959,6 +1968,13 @@ func (x *Pipeline) GetOutputBytes() uint64 {
 		return x.OutputBytes
 	}
 	return 0
+}
+
+func (x *Pipeline) GetDeleted() *v1.ContentDeleted {
+	if x != nil {
+		return x.Deleted
+	}
+	return nil
 }
 
 func (x *Pipeline) GetMoreChunks() bool {
@@ -6480,7 +6496,7 @@ var File_shardy_operator_v1_operator_proto protoreflect.FileDescriptor
 
 const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\n" +
-	"!shardy/operator/v1/operator.proto\x12\x12shardy.operator.v1\x1a\x1bshardy/audit/v1/story.proto\x1a shardy/event/v1/assignment.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xd0\x02\n" +
+	"!shardy/operator/v1/operator.proto\x12\x12shardy.operator.v1\x1a\x1bshardy/audit/v1/story.proto\x1a shardy/event/v1/assignment.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xd0\x02\n" +
 	"\x0fPolicyOverrides\x12\x1e\n" +
 	"\n" +
 	"redundancy\x18\x01 \x01(\rR\n" +
@@ -6505,7 +6521,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\rR\x04code\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x16\n" +
-	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x9a\x05\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\xd5\x05\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x122\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1c.shardy.operator.v1.JobStateR\x05state\x12,\n" +
@@ -6521,7 +6537,8 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x05round\x18\n" +
 	" \x01(\rR\x05round\x12<\n" +
 	"\breplicas\x18\v \x03(\v2 .shardy.event.v1.ReplicaReturnedR\breplicas\x12.\n" +
-	"\x05slots\x18\f \x03(\v2\x18.shardy.operator.v1.SlotR\x05slots\x12\x1f\n" +
+	"\x05slots\x18\f \x03(\v2\x18.shardy.operator.v1.SlotR\x05slots\x129\n" +
+	"\adeleted\x18\x19 \x01(\v2\x1f.shardy.event.v1.ContentDeletedR\adeleted\x12\x1f\n" +
 	"\vreplaced_by\x18\r \x01(\tR\n" +
 	"replacedBy\x12\x19\n" +
 	"\bended_by\x18\x0e \x01(\tR\aendedBy\x12!\n" +
@@ -6614,7 +6631,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x06origin\x18\x03 \x01(\tR\x06origin\"Z\n" +
 	"\x16SubmitPipelineResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
-	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\xe9\x03\n" +
+	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\xa4\x04\n" +
 	"\bPipeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x127\n" +
 	"\x05state\x18\x02 \x01(\x0e2!.shardy.operator.v1.PipelineStateR\x05state\x12\x12\n" +
@@ -6629,7 +6646,8 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	" \x01(\x03R\vsubmittedUs\x12\x19\n" +
 	"\bended_us\x18\v \x01(\x03R\aendedUs\x12\x16\n" +
 	"\x06detail\x18\f \x01(\tR\x06detail\x12!\n" +
-	"\foutput_bytes\x18\r \x01(\x04R\voutputBytes\x12\x1f\n" +
+	"\foutput_bytes\x18\r \x01(\x04R\voutputBytes\x129\n" +
+	"\adeleted\x18\x19 \x01(\v2\x1f.shardy.event.v1.ContentDeletedR\adeleted\x12\x1f\n" +
 	"\vmore_chunks\x18\x0e \x01(\bR\n" +
 	"moreChunks\x12\x16\n" +
 	"\x06reused\x18\x0f \x01(\rR\x06reused\x12 \n" +
@@ -7149,22 +7167,23 @@ var file_shardy_operator_v1_operator_proto_goTypes = []any{
 	(*v1.TaskVerified)(nil),            // 99: shardy.event.v1.TaskVerified
 	(*v1.JobDeadLettered)(nil),         // 100: shardy.event.v1.JobDeadLettered
 	(*v1.ReplicaReturned)(nil),         // 101: shardy.event.v1.ReplicaReturned
-	(*v1.Diagnosis)(nil),               // 102: shardy.event.v1.Diagnosis
-	(v1.JobKind)(0),                    // 103: shardy.event.v1.JobKind
-	(v1.DeadLetterReason)(0),           // 104: shardy.event.v1.DeadLetterReason
-	(v1.VerdictBasis)(0),               // 105: shardy.event.v1.VerdictBasis
-	(*v1.PipelineSpec)(nil),            // 106: shardy.event.v1.PipelineSpec
-	(*v1.BlobRef)(nil),                 // 107: shardy.event.v1.BlobRef
-	(*v1.ChunkPart)(nil),               // 108: shardy.event.v1.ChunkPart
-	(*v1.ModuleAdmitted)(nil),          // 109: shardy.event.v1.ModuleAdmitted
-	(*v1.Profile)(nil),                 // 110: shardy.event.v1.Profile
-	(*v1.Proven)(nil),                  // 111: shardy.event.v1.Proven
-	(*v1.Tally)(nil),                   // 112: shardy.event.v1.Tally
-	(*v1.Label)(nil),                   // 113: shardy.event.v1.Label
-	(*v1.OutputSpec)(nil),              // 114: shardy.event.v1.OutputSpec
-	(v1.RejectReason)(0),               // 115: shardy.event.v1.RejectReason
-	(*v1.Policy)(nil),                  // 116: shardy.event.v1.Policy
-	(*v11.Story)(nil),                  // 117: shardy.audit.v1.Story
+	(*v1.ContentDeleted)(nil),          // 102: shardy.event.v1.ContentDeleted
+	(*v1.Diagnosis)(nil),               // 103: shardy.event.v1.Diagnosis
+	(v1.JobKind)(0),                    // 104: shardy.event.v1.JobKind
+	(v1.DeadLetterReason)(0),           // 105: shardy.event.v1.DeadLetterReason
+	(v1.VerdictBasis)(0),               // 106: shardy.event.v1.VerdictBasis
+	(*v1.PipelineSpec)(nil),            // 107: shardy.event.v1.PipelineSpec
+	(*v1.BlobRef)(nil),                 // 108: shardy.event.v1.BlobRef
+	(*v1.ChunkPart)(nil),               // 109: shardy.event.v1.ChunkPart
+	(*v1.ModuleAdmitted)(nil),          // 110: shardy.event.v1.ModuleAdmitted
+	(*v1.Profile)(nil),                 // 111: shardy.event.v1.Profile
+	(*v1.Proven)(nil),                  // 112: shardy.event.v1.Proven
+	(*v1.Tally)(nil),                   // 113: shardy.event.v1.Tally
+	(*v1.Label)(nil),                   // 114: shardy.event.v1.Label
+	(*v1.OutputSpec)(nil),              // 115: shardy.event.v1.OutputSpec
+	(v1.RejectReason)(0),               // 116: shardy.event.v1.RejectReason
+	(*v1.Policy)(nil),                  // 117: shardy.event.v1.Policy
+	(*v11.Story)(nil),                  // 118: shardy.audit.v1.Story
 }
 var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
 	97,  // 0: shardy.operator.v1.NewJob.spec:type_name -> shardy.event.v1.JobSpec
@@ -7178,155 +7197,157 @@ var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
 	100, // 8: shardy.operator.v1.Job.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
 	101, // 9: shardy.operator.v1.Job.replicas:type_name -> shardy.event.v1.ReplicaReturned
 	8,   // 10: shardy.operator.v1.Job.slots:type_name -> shardy.operator.v1.Slot
-	102, // 11: shardy.operator.v1.Job.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	7,   // 12: shardy.operator.v1.GetJobResponse.job:type_name -> shardy.operator.v1.Job
-	0,   // 13: shardy.operator.v1.ListJobsRequest.state:type_name -> shardy.operator.v1.JobState
-	103, // 14: shardy.operator.v1.ListJobsRequest.kind:type_name -> shardy.event.v1.JobKind
-	0,   // 15: shardy.operator.v1.ListJobsRequest.states:type_name -> shardy.operator.v1.JobState
-	0,   // 16: shardy.operator.v1.JobRow.state:type_name -> shardy.operator.v1.JobState
-	103, // 17: shardy.operator.v1.JobRow.kind:type_name -> shardy.event.v1.JobKind
-	104, // 18: shardy.operator.v1.JobRow.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
-	105, // 19: shardy.operator.v1.JobRow.basis:type_name -> shardy.event.v1.VerdictBasis
-	12,  // 20: shardy.operator.v1.ListJobsResponse.jobs:type_name -> shardy.operator.v1.JobRow
-	14,  // 21: shardy.operator.v1.ListJobsResponse.counts:type_name -> shardy.operator.v1.JobCount
-	0,   // 22: shardy.operator.v1.JobCount.state:type_name -> shardy.operator.v1.JobState
-	0,   // 23: shardy.operator.v1.JobUpdate.state:type_name -> shardy.operator.v1.JobState
-	99,  // 24: shardy.operator.v1.JobUpdate.verdict:type_name -> shardy.event.v1.TaskVerified
-	100, // 25: shardy.operator.v1.JobUpdate.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
-	16,  // 26: shardy.operator.v1.WatchJobsResponse.updates:type_name -> shardy.operator.v1.JobUpdate
-	106, // 27: shardy.operator.v1.SubmitPipelineRequest.spec:type_name -> shardy.event.v1.PipelineSpec
-	107, // 28: shardy.operator.v1.SubmitPipelineRequest.chunks:type_name -> shardy.event.v1.BlobRef
-	25,  // 29: shardy.operator.v1.SubmitPipelineRequest.inputs:type_name -> shardy.operator.v1.ChunkInput
-	107, // 30: shardy.operator.v1.ChunkInput.ref:type_name -> shardy.event.v1.BlobRef
-	108, // 31: shardy.operator.v1.SubmitPipelineResponse.parts:type_name -> shardy.event.v1.ChunkPart
-	1,   // 32: shardy.operator.v1.Pipeline.state:type_name -> shardy.operator.v1.PipelineState
-	27,  // 33: shardy.operator.v1.GetPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
-	1,   // 34: shardy.operator.v1.ListPipelinesRequest.state:type_name -> shardy.operator.v1.PipelineState
-	1,   // 35: shardy.operator.v1.ListPipelinesRequest.states:type_name -> shardy.operator.v1.PipelineState
-	27,  // 36: shardy.operator.v1.ListPipelinesResponse.pipelines:type_name -> shardy.operator.v1.Pipeline
-	32,  // 37: shardy.operator.v1.ListPipelinesResponse.counts:type_name -> shardy.operator.v1.PipelineCount
-	1,   // 38: shardy.operator.v1.PipelineCount.state:type_name -> shardy.operator.v1.PipelineState
-	27,  // 39: shardy.operator.v1.WatchPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
-	107, // 40: shardy.operator.v1.PutBlobResponse.ref:type_name -> shardy.event.v1.BlobRef
-	42,  // 41: shardy.operator.v1.AdmitModuleRequest.program:type_name -> shardy.operator.v1.Program
-	43,  // 42: shardy.operator.v1.Program.data:type_name -> shardy.operator.v1.DataFile
-	109, // 43: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
-	109, // 44: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
-	110, // 45: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
-	111, // 46: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
-	112, // 47: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
-	47,  // 48: shardy.operator.v1.ListWorkersResponse.workers:type_name -> shardy.operator.v1.Worker
-	50,  // 49: shardy.operator.v1.ListWorkersResponse.counts:type_name -> shardy.operator.v1.WorkerCount
-	47,  // 50: shardy.operator.v1.GetWorkerResponse.worker:type_name -> shardy.operator.v1.Worker
-	104, // 51: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
-	103, // 52: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
-	104, // 53: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
-	103, // 54: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
-	60,  // 55: shardy.operator.v1.ListDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	59,  // 56: shardy.operator.v1.ListDeadLettersResponse.dead_letters:type_name -> shardy.operator.v1.DeadLetter
-	63,  // 57: shardy.operator.v1.ListDeadLettersResponse.counts:type_name -> shardy.operator.v1.DeadLetterCount
-	104, // 58: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
-	59,  // 59: shardy.operator.v1.DescribeDeadLetterResponse.dead_letter:type_name -> shardy.operator.v1.DeadLetter
-	7,   // 60: shardy.operator.v1.DescribeDeadLetterResponse.job:type_name -> shardy.operator.v1.Job
-	81,  // 61: shardy.operator.v1.DescribeDeadLetterResponse.attempts:type_name -> shardy.operator.v1.Attempt
-	66,  // 62: shardy.operator.v1.DescribeDeadLetterResponse.rounds:type_name -> shardy.operator.v1.DeadLetterRound
-	67,  // 63: shardy.operator.v1.DescribeDeadLetterResponse.payloads:type_name -> shardy.operator.v1.DeadLetterPayload
-	100, // 64: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
-	107, // 65: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
-	70,  // 66: shardy.operator.v1.RequeueDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
-	60,  // 67: shardy.operator.v1.RequeueDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	75,  // 68: shardy.operator.v1.RequeueDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
-	70,  // 69: shardy.operator.v1.DiscardDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
-	60,  // 70: shardy.operator.v1.DiscardDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	75,  // 71: shardy.operator.v1.DiscardDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
-	59,  // 72: shardy.operator.v1.DeadLetterOutcome.dead_letter:type_name -> shardy.operator.v1.DeadLetter
-	113, // 73: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
-	107, // 74: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
-	76,  // 75: shardy.operator.v1.DeadLetterEdit.labels:type_name -> shardy.operator.v1.LabelList
-	114, // 76: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
-	2,   // 77: shardy.operator.v1.DeadLetterEdit.overrides:type_name -> shardy.operator.v1.PolicyOverrides
-	77,  // 78: shardy.operator.v1.EditDeadLetterRequest.edit:type_name -> shardy.operator.v1.DeadLetterEdit
-	97,  // 79: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
-	98,  // 80: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
-	80,  // 81: shardy.operator.v1.EditDeadLetterResponse.changes:type_name -> shardy.operator.v1.FieldChange
-	115, // 82: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
-	83,  // 83: shardy.operator.v1.ReadEventsResponse.events:type_name -> shardy.operator.v1.Event
-	87,  // 84: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
-	88,  // 85: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
-	116, // 86: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
-	116, // 87: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
-	117, // 88: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
-	4,   // 89: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
-	9,   // 90: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
-	11,  // 91: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
-	15,  // 92: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
-	18,  // 93: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
-	20,  // 94: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
-	22,  // 95: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
-	24,  // 96: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
-	28,  // 97: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
-	30,  // 98: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
-	33,  // 99: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
-	35,  // 100: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
-	37,  // 101: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
-	39,  // 102: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
-	41,  // 103: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
-	45,  // 104: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
-	48,  // 105: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
-	51,  // 106: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
-	53,  // 107: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
-	55,  // 108: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
-	57,  // 109: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
-	61,  // 110: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
-	64,  // 111: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
-	68,  // 112: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
-	71,  // 113: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
-	73,  // 114: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
-	78,  // 115: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
-	82,  // 116: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
-	93,  // 117: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
-	95,  // 118: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
-	85,  // 119: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
-	89,  // 120: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
-	91,  // 121: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
-	5,   // 122: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
-	10,  // 123: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
-	13,  // 124: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
-	17,  // 125: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
-	19,  // 126: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
-	21,  // 127: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
-	23,  // 128: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
-	26,  // 129: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
-	29,  // 130: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
-	31,  // 131: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
-	34,  // 132: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
-	36,  // 133: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
-	38,  // 134: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
-	40,  // 135: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
-	44,  // 136: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
-	46,  // 137: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
-	49,  // 138: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
-	52,  // 139: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
-	54,  // 140: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
-	56,  // 141: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
-	58,  // 142: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
-	62,  // 143: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
-	65,  // 144: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
-	69,  // 145: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
-	72,  // 146: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
-	74,  // 147: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
-	79,  // 148: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
-	84,  // 149: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
-	94,  // 150: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
-	96,  // 151: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
-	86,  // 152: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
-	90,  // 153: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
-	92,  // 154: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
-	122, // [122:155] is the sub-list for method output_type
-	89,  // [89:122] is the sub-list for method input_type
-	89,  // [89:89] is the sub-list for extension type_name
-	89,  // [89:89] is the sub-list for extension extendee
-	0,   // [0:89] is the sub-list for field type_name
+	102, // 11: shardy.operator.v1.Job.deleted:type_name -> shardy.event.v1.ContentDeleted
+	103, // 12: shardy.operator.v1.Job.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	7,   // 13: shardy.operator.v1.GetJobResponse.job:type_name -> shardy.operator.v1.Job
+	0,   // 14: shardy.operator.v1.ListJobsRequest.state:type_name -> shardy.operator.v1.JobState
+	104, // 15: shardy.operator.v1.ListJobsRequest.kind:type_name -> shardy.event.v1.JobKind
+	0,   // 16: shardy.operator.v1.ListJobsRequest.states:type_name -> shardy.operator.v1.JobState
+	0,   // 17: shardy.operator.v1.JobRow.state:type_name -> shardy.operator.v1.JobState
+	104, // 18: shardy.operator.v1.JobRow.kind:type_name -> shardy.event.v1.JobKind
+	105, // 19: shardy.operator.v1.JobRow.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
+	106, // 20: shardy.operator.v1.JobRow.basis:type_name -> shardy.event.v1.VerdictBasis
+	12,  // 21: shardy.operator.v1.ListJobsResponse.jobs:type_name -> shardy.operator.v1.JobRow
+	14,  // 22: shardy.operator.v1.ListJobsResponse.counts:type_name -> shardy.operator.v1.JobCount
+	0,   // 23: shardy.operator.v1.JobCount.state:type_name -> shardy.operator.v1.JobState
+	0,   // 24: shardy.operator.v1.JobUpdate.state:type_name -> shardy.operator.v1.JobState
+	99,  // 25: shardy.operator.v1.JobUpdate.verdict:type_name -> shardy.event.v1.TaskVerified
+	100, // 26: shardy.operator.v1.JobUpdate.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
+	16,  // 27: shardy.operator.v1.WatchJobsResponse.updates:type_name -> shardy.operator.v1.JobUpdate
+	107, // 28: shardy.operator.v1.SubmitPipelineRequest.spec:type_name -> shardy.event.v1.PipelineSpec
+	108, // 29: shardy.operator.v1.SubmitPipelineRequest.chunks:type_name -> shardy.event.v1.BlobRef
+	25,  // 30: shardy.operator.v1.SubmitPipelineRequest.inputs:type_name -> shardy.operator.v1.ChunkInput
+	108, // 31: shardy.operator.v1.ChunkInput.ref:type_name -> shardy.event.v1.BlobRef
+	109, // 32: shardy.operator.v1.SubmitPipelineResponse.parts:type_name -> shardy.event.v1.ChunkPart
+	1,   // 33: shardy.operator.v1.Pipeline.state:type_name -> shardy.operator.v1.PipelineState
+	102, // 34: shardy.operator.v1.Pipeline.deleted:type_name -> shardy.event.v1.ContentDeleted
+	27,  // 35: shardy.operator.v1.GetPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
+	1,   // 36: shardy.operator.v1.ListPipelinesRequest.state:type_name -> shardy.operator.v1.PipelineState
+	1,   // 37: shardy.operator.v1.ListPipelinesRequest.states:type_name -> shardy.operator.v1.PipelineState
+	27,  // 38: shardy.operator.v1.ListPipelinesResponse.pipelines:type_name -> shardy.operator.v1.Pipeline
+	32,  // 39: shardy.operator.v1.ListPipelinesResponse.counts:type_name -> shardy.operator.v1.PipelineCount
+	1,   // 40: shardy.operator.v1.PipelineCount.state:type_name -> shardy.operator.v1.PipelineState
+	27,  // 41: shardy.operator.v1.WatchPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
+	108, // 42: shardy.operator.v1.PutBlobResponse.ref:type_name -> shardy.event.v1.BlobRef
+	42,  // 43: shardy.operator.v1.AdmitModuleRequest.program:type_name -> shardy.operator.v1.Program
+	43,  // 44: shardy.operator.v1.Program.data:type_name -> shardy.operator.v1.DataFile
+	110, // 45: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
+	110, // 46: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
+	111, // 47: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
+	112, // 48: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
+	113, // 49: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
+	47,  // 50: shardy.operator.v1.ListWorkersResponse.workers:type_name -> shardy.operator.v1.Worker
+	50,  // 51: shardy.operator.v1.ListWorkersResponse.counts:type_name -> shardy.operator.v1.WorkerCount
+	47,  // 52: shardy.operator.v1.GetWorkerResponse.worker:type_name -> shardy.operator.v1.Worker
+	105, // 53: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
+	104, // 54: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
+	105, // 55: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
+	104, // 56: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
+	60,  // 57: shardy.operator.v1.ListDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	59,  // 58: shardy.operator.v1.ListDeadLettersResponse.dead_letters:type_name -> shardy.operator.v1.DeadLetter
+	63,  // 59: shardy.operator.v1.ListDeadLettersResponse.counts:type_name -> shardy.operator.v1.DeadLetterCount
+	105, // 60: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
+	59,  // 61: shardy.operator.v1.DescribeDeadLetterResponse.dead_letter:type_name -> shardy.operator.v1.DeadLetter
+	7,   // 62: shardy.operator.v1.DescribeDeadLetterResponse.job:type_name -> shardy.operator.v1.Job
+	81,  // 63: shardy.operator.v1.DescribeDeadLetterResponse.attempts:type_name -> shardy.operator.v1.Attempt
+	66,  // 64: shardy.operator.v1.DescribeDeadLetterResponse.rounds:type_name -> shardy.operator.v1.DeadLetterRound
+	67,  // 65: shardy.operator.v1.DescribeDeadLetterResponse.payloads:type_name -> shardy.operator.v1.DeadLetterPayload
+	100, // 66: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
+	108, // 67: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
+	70,  // 68: shardy.operator.v1.RequeueDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
+	60,  // 69: shardy.operator.v1.RequeueDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	75,  // 70: shardy.operator.v1.RequeueDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
+	70,  // 71: shardy.operator.v1.DiscardDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
+	60,  // 72: shardy.operator.v1.DiscardDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	75,  // 73: shardy.operator.v1.DiscardDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
+	59,  // 74: shardy.operator.v1.DeadLetterOutcome.dead_letter:type_name -> shardy.operator.v1.DeadLetter
+	114, // 75: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
+	108, // 76: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
+	76,  // 77: shardy.operator.v1.DeadLetterEdit.labels:type_name -> shardy.operator.v1.LabelList
+	115, // 78: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
+	2,   // 79: shardy.operator.v1.DeadLetterEdit.overrides:type_name -> shardy.operator.v1.PolicyOverrides
+	77,  // 80: shardy.operator.v1.EditDeadLetterRequest.edit:type_name -> shardy.operator.v1.DeadLetterEdit
+	97,  // 81: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
+	98,  // 82: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
+	80,  // 83: shardy.operator.v1.EditDeadLetterResponse.changes:type_name -> shardy.operator.v1.FieldChange
+	116, // 84: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
+	83,  // 85: shardy.operator.v1.ReadEventsResponse.events:type_name -> shardy.operator.v1.Event
+	87,  // 86: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
+	88,  // 87: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
+	117, // 88: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
+	117, // 89: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
+	118, // 90: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
+	4,   // 91: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
+	9,   // 92: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
+	11,  // 93: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
+	15,  // 94: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
+	18,  // 95: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
+	20,  // 96: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
+	22,  // 97: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
+	24,  // 98: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
+	28,  // 99: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
+	30,  // 100: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
+	33,  // 101: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
+	35,  // 102: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
+	37,  // 103: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
+	39,  // 104: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
+	41,  // 105: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
+	45,  // 106: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
+	48,  // 107: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
+	51,  // 108: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
+	53,  // 109: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
+	55,  // 110: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
+	57,  // 111: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
+	61,  // 112: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
+	64,  // 113: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
+	68,  // 114: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
+	71,  // 115: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
+	73,  // 116: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
+	78,  // 117: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
+	82,  // 118: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
+	93,  // 119: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
+	95,  // 120: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
+	85,  // 121: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
+	89,  // 122: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
+	91,  // 123: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
+	5,   // 124: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
+	10,  // 125: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
+	13,  // 126: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
+	17,  // 127: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
+	19,  // 128: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
+	21,  // 129: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
+	23,  // 130: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
+	26,  // 131: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
+	29,  // 132: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
+	31,  // 133: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
+	34,  // 134: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
+	36,  // 135: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
+	38,  // 136: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
+	40,  // 137: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
+	44,  // 138: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
+	46,  // 139: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
+	49,  // 140: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
+	52,  // 141: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
+	54,  // 142: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
+	56,  // 143: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
+	58,  // 144: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
+	62,  // 145: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
+	65,  // 146: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
+	69,  // 147: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
+	72,  // 148: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
+	74,  // 149: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
+	79,  // 150: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
+	84,  // 151: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
+	94,  // 152: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
+	96,  // 153: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
+	86,  // 154: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
+	90,  // 155: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
+	92,  // 156: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
+	124, // [124:157] is the sub-list for method output_type
+	91,  // [91:124] is the sub-list for method input_type
+	91,  // [91:91] is the sub-list for extension type_name
+	91,  // [91:91] is the sub-list for extension extendee
+	0,   // [0:91] is the sub-list for field type_name
 }
 
 func init() { file_shardy_operator_v1_operator_proto_init() }

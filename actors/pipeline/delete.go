@@ -1,0 +1,30 @@
+package pipeline
+
+import (
+	"github.com/shardy-network/orchestrator/actors"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// deleteContent records that a pipeline which has ended gives up its content.
+func (s *State) deleteContent(c *eventv1.DeleteContent) (actors.Decision, error) {
+	switch {
+	case c.GetDeleted() == nil:
+		return actors.Decision{}, malformed("deleted: is required")
+	case s.Phase < Completed:
+		return actors.Decision{}, actors.ErrOpen
+	}
+	return decideFact(c.Deleted), nil
+}
+
+// decideDeleted handles a command for a pipeline whose content was deleted. Its stream has ended.
+func (s *State) decideDeleted(cmd *eventv1.Command) (actors.Decision, error) {
+	switch k := cmd.Kind.(type) {
+	case *eventv1.Command_SettleJobs:
+		return actors.Decision{Effects: s.cancelLateJobs(k.SettleJobs)}, nil
+	case *eventv1.Command_SubmitPipeline, *eventv1.Command_AddChunks, *eventv1.Command_ResumePipeline:
+		return actors.Decision{}, actors.Deleted(s.Deleted)
+	case *eventv1.Command_CancelPipeline:
+		return actors.Decision{}, ErrEnded
+	}
+	return actors.Decision{}, nil
+}

@@ -1,0 +1,126 @@
+package projections
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors/deletion"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// Reader reads single streams and the whole log.
+type Reader interface {
+	StreamReader
+	ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error]
+}
+
+// Erasures holds, for each blob that is deleted, when and by whom.
+type Erasures map[[32]byte]*eventv1.ContentDeleted
+
+// ReadErasures returns the blobs that are deleted according to the log. A blob counts as deleted
+// from the decision to erase it, which precedes the removal of its bytes, until a fact uses it again.
+// A reader that finds a blob missing while a server runs should therefore call ReadErasures again.
+//
+// It costs one read in a log without deletions, and otherwise a scan from the first deletion on.
+func ReadErasures(ctx context.Context, log Reader, blobs BlobReader) (Erasures, error) {
+	for first, err := range log.Read(ctx, deletion.Address(1).Stream(), events.Span{Limit: 1}) {
+		if errors.Is(err, events.ErrNotFound) {
+			break
+		}
+		erased := Erasures{}
+		if err == nil {
+			err = erased.scan(ctx, log, blobs, first)
+		}
+		if err != nil {
+			return nil, fmt.Errorf("find deleted content: %w", err)
+		}
+		return erased, nil
+	}
+	return nil, nil
+}
+
+func (e Erasures) scan(ctx context.Context, log Reader, blobs BlobReader, first events.Record) error {
+	open := Deletions{}
+	apply := func(r events.Record) error {
+		fact, err := events.Decode(r)
+		if errors.Is(err, events.ErrUnknownType) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		d, err := open.Apply(r.Stream, fact)
+		if _, decided := fact.(*eventv1.ErasureDecided); decided {
+			mark := d.Mark()
+			for _, sum := range d.Sums {
+				e[sum] = mark
+			}
+		}
+		if err != nil || len(e) == 0 {
+			return err
+		}
+		used, err := UsedContent(ctx, blobs, r.Stream, fact)
+		for _, ref := range used {
+			delete(e, [32]byte(ref.Sha256))
+		}
+		return err
+	}
+	if err := apply(first); err != nil {
+		return err
+	}
+	for r, err := range OwnRecords(log.ReadAll(ctx, first.Pos, events.Filter{Types: append(deletion.UsingTypes(), "Deletion", "Erasure")})) {
+		if err == nil {
+			err = apply(r)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Deletions holds the unfinished deletions by stream, for a reader of the whole log.
+type Deletions map[string]deletion.State
+
+// Apply returns the state of a deletion after one of its facts. It ignores the facts of other entities.
+func (d Deletions) Apply(stream string, fact events.Fact) (deletion.State, error) {
+	s, ok := d[stream]
+	if f, requested := fact.(*eventv1.DeletionRequested); requested {
+		s, ok = deletion.State{ID: deletion.Address(f.Number).ID}, true
+	}
+	if !ok {
+		return s, nil
+	}
+	s, err := deletion.Evolve(s, fact)
+	if d[stream] = s; s.Phase == deletion.Finished {
+		delete(d, stream)
+	}
+	return s, err
+}
+
+// UsedContent returns the blobs of [deletion.Uses], followed by the chunks of its manifest and then
+// by the manifest itself. A manifest that is missing or malformed has no chunks, because it may
+// have been erased since.
+func UsedContent(ctx context.Context, blobs BlobReader, stream string, fact events.Fact) ([]*eventv1.BlobRef, error) {
+	used, ref := deletion.Uses(stream, fact)
+	if ref == nil {
+		return used, nil
+	}
+	data, err := blobs.Get(ctx, [32]byte(ref.Sha256), MaxManifestBytes)
+	if err != nil && !errors.Is(err, events.ErrNotFound) {
+		return nil, fmt.Errorf("manifest %x: %w", ref.Sha256, err)
+	}
+	if m := new(eventv1.ChunkManifest); proto.Unmarshal(data, m) == nil {
+		for _, chunk := range m.Chunks {
+			if len(chunk.GetSha256()) == 32 {
+				used = append(used, chunk)
+			}
+		}
+	}
+	return append(used, ref), nil
+}
