@@ -183,6 +183,9 @@ func TestEveryReferenceIsFound(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		if name == "ErasureAnnounced" { // It lists content without referring to it.
+			continue
+		}
 		f.fill(fact.ProtoReflect(), zero)
 		appendDecision(t, l, uint64(i), nil, fact)
 	}
@@ -223,6 +226,9 @@ func TestSweepRemovesOnlyUnreferencedBlobs(t *testing.T) {
 			fact, err := events.NewFact(rapid.SampledFrom(events.Types()).Draw(r, "type"))
 			if err != nil {
 				r.Fatal(err)
+			}
+			if events.TypeOf(fact) == "ErasureAnnounced" {
+				continue
 			}
 			f.fill(fact.ProtoReflect(), pick)
 			cmd := new(eventv1.Command)

@@ -414,6 +414,10 @@ func commandOrigin(c *eventv1.Command) string {
 		return "a client uploaded the content"
 	case *eventv1.Command_ChangePolicy:
 		return attributed(k.ChangePolicy.GetBy(), "changed the policy")
+	case *eventv1.Command_RequestDeletion:
+		return attributed(k.RequestDeletion.GetRequest().GetBy(), "requested the deletion")
+	case *eventv1.Command_DeleteContent:
+		return attributed(k.DeleteContent.GetDeleted().GetBy(), "had the content deleted")
 	case *eventv1.Command_ChangeTenant:
 		return attributed(k.ChangeTenant.GetBy(), "changed the settings of the tenant")
 	case *eventv1.Command_TakeShard:
