@@ -54,3 +54,18 @@ func CheckStaged(b Blob) error {
 	}
 	return nil
 }
+
+// Eraser is an optional interface of a Stager for removing blobs without a trace.
+type Eraser interface {
+	// EraseStaged removes blobs. When it returns nil, no file of the log holds a copy of their
+	// content, and a crash MUST NOT bring one back. It MUST NOT change events or their positions.
+	// It ignores blobs that do not exist. A blob that is staged during the call may remain.
+	EraseStaged(ctx context.Context, sums [][32]byte) error
+}
+
+// Forgetter is an optional interface of a Stager that remembers blobs which another process can erase.
+type Forgetter interface {
+	// ForgetStaged makes the next Stage or Staged of each blob reach the server. It MUST NOT block,
+	// and MUST NOT lose a blob that is not yet durable.
+	ForgetStaged(sums [][32]byte)
+}

@@ -223,5 +223,17 @@ func (f *Faults) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 	return st.Staged(ctx, sum)
 }
 
+// EraseStaged calls the wrapped log's EraseStaged, and fails during an outage.
+func (f *Faults) EraseStaged(ctx context.Context, sums [][32]byte) error {
+	log, ok := f.log.(events.Eraser)
+	if !ok {
+		return events.ErrUnsupported
+	}
+	if _, err := f.state(); err != nil {
+		return err
+	}
+	return log.EraseStaged(ctx, sums)
+}
+
 // Close closes the wrapped log.
 func (f *Faults) Close() error { return f.log.Close() }

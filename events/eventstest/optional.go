@@ -3,6 +3,7 @@ package eventstest
 import (
 	"bytes"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -111,6 +112,37 @@ func testStager(t *testing.T, l events.Log) {
 	wg.Wait()
 	if seen := types(readAll(t, l, 0, events.Filter{})); seen != "A0" {
 		t.Errorf("ReadAll = %s, want only the event and no blobs", seen)
+	}
+}
+
+func testEraser(t *testing.T, l events.Log) {
+	eraser, ok := l.(events.Eraser)
+	if !ok {
+		t.Skip("this log does not implement events.Eraser")
+	}
+	st, ctx := l.(events.Stager), timeoutCtx(t)
+	durable, pending, kept := events.NewBlob([]byte("durable")), events.NewBlob([]byte("pending")), events.NewBlob([]byte("kept"))
+	wantErr(t, "stage", errors.Join(st.Stage(ctx, durable), st.Stage(ctx, kept)), nil)
+	mustAppend(t, l, "s", events.Absent, Draft("A"))
+	wantErr(t, "stage", st.Stage(ctx, pending), nil)
+	for range 2 {
+		wantErr(t, "erase", eraser.EraseStaged(ctx, [][32]byte{durable.Sum(), {1}, pending.Sum(), durable.Sum()}), nil)
+	}
+	wantErr(t, "erase nothing", eraser.EraseStaged(ctx, nil), nil)
+	mustAppend(t, l, "s", events.At(0), Draft("B"))
+	for _, b := range []events.Blob{durable, pending} {
+		_, err := st.Staged(ctx, b.Sum())
+		wantErr(t, "after the erasure", err, events.ErrNotFound)
+	}
+	wantErr(t, "stage again", st.Stage(ctx, pending), nil)
+	mustAppend(t, l, "s", events.At(1), Draft("C"))
+	for _, b := range []events.Blob{kept, pending} {
+		if got, err := st.Staged(ctx, b.Sum()); err != nil || !bytes.Equal(got, b.Data()) {
+			t.Errorf("Staged = %q, %v; want %q", got, err, b.Data())
+		}
+	}
+	if seen := types(readAll(t, l, 0, events.Filter{})); seen != "A0 B1 C2" {
+		t.Errorf("ReadAll = %s", seen)
 	}
 }
 

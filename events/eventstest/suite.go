@@ -51,6 +51,7 @@ var streamCases = []testCase{
 var extensionCases = []testCase{
 	{"appends to several streams atomically", testAtomic},
 	{"stages blobs", testStager},
+	{"erases blobs", testEraser},
 	{"tombstones a stream", testTombstoner},
 }
 

@@ -262,3 +262,17 @@ func (l *Log) Unstage(ctx context.Context, sum [32]byte, before time.Time) (bool
 
 // Reclaim does nothing, because Unstage already frees a blob's memory.
 func (l *Log) Reclaim(context.Context) error { return nil }
+
+// EraseStaged removes blobs.
+func (l *Log) EraseStaged(ctx context.Context, sums [][32]byte) error {
+	if err := l.beginCall(ctx); err != nil {
+		return err
+	}
+	defer l.calls.Done()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, sum := range sums {
+		delete(l.staged, sum)
+	}
+	return nil
+}

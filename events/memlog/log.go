@@ -19,7 +19,8 @@ import (
 const tailBatch = 256
 
 // Log is an [events.Log] that also implements the optional interfaces [events.Atomic],
-// [events.Stager], [events.Tombstoner] and [events.Backward]. It is safe for concurrent use.
+// [events.Stager], [events.Eraser], [events.Tombstoner] and [events.Backward]. It is safe for
+// concurrent use.
 type Log struct {
 	mu      sync.RWMutex // guards the fields through closed
 	records []events.Record
@@ -52,6 +53,7 @@ var (
 	_ events.Log    = (*Log)(nil)
 	_ events.Atomic = (*Log)(nil)
 	_ events.Stager = (*Log)(nil)
+	_ events.Eraser = (*Log)(nil)
 
 	_ events.Tombstoner = (*Log)(nil)
 	_ events.Backward   = (*Log)(nil)

@@ -20,8 +20,8 @@ var ErrArchive = errors.New("an archive of the event log is missing")
 
 const archiveDir = "archive"
 
-// An archive is a directory of old segments, named after its first and last position. It is
-// immutable, so an operator can move it to another disk and leave a symbolic link.
+// An archive is a directory of old segments, named after its first and last position. Only
+// EraseStaged changes it. An operator can move it to another disk and leave a symbolic link.
 type archive struct {
 	first, last uint64
 	dir         string
@@ -115,9 +115,10 @@ func (l *Log) archiveSegments(ctx context.Context, before time.Time, minEvents u
 	if err := l.fillArchive(ctx, a.dir+tempSuffix, ends); err != nil {
 		return 0, errors.Join(err, s.fs.RemoveAll(a.dir+tempSuffix))
 	}
-	if err := renameIntoPlace(s.fs, a.dir); err != nil {
+	if err := s.fs.Rename(a.dir+tempSuffix, a.dir); err != nil {
 		return 0, err
 	}
+	// The next Open uses the archive even if the sync fails, so EraseStaged must know of it.
 	for _, end := range ends {
 		s.setDir(end.segment, a.dir)
 	}
@@ -130,13 +131,7 @@ func (l *Log) fillArchive(ctx context.Context, dir string, ends []address) error
 	if err := makeDir(disk, l.archiveDir()); err != nil {
 		return err
 	}
-	names, err := disk.List(l.archiveDir())
-	for _, name := range names {
-		if filepath.Ext(name) == tempSuffix { // An interrupted call left this directory behind.
-			err = errors.Join(err, disk.RemoveAll(filepath.Join(l.archiveDir(), name)))
-		}
-	}
-	if err := errors.Join(err, disk.MkdirAll(dir, 0o700)); err != nil {
+	if err := errors.Join(l.removeIncompleteArchives(), disk.MkdirAll(dir, 0o700)); err != nil {
 		return err
 	}
 	for _, end := range ends {
@@ -156,14 +151,33 @@ func (l *Log) fillArchive(ctx context.Context, dir string, ends []address) error
 	return syncDir(disk, dir)
 }
 
+// removeIncompleteArchives removes the directories that an interrupted fillArchive has left behind.
+func (l *Log) removeIncompleteArchives() error {
+	names, err := l.opts.fs.List(l.archiveDir())
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, name := range names {
+		if filepath.Ext(name) == tempSuffix {
+			err = errors.Join(err, l.opts.fs.RemoveAll(filepath.Join(l.archiveDir(), name)))
+		}
+	}
+	return err
+}
+
 // removeArchived removes the segments that exist in an archive from the log's own directory,
 // including those that an interrupted call left behind.
 func (s *segments) removeArchived() error {
 	numbers, err := s.list(s.dir)
+	numbers = slices.DeleteFunc(numbers, func(n uint32) bool { return s.dirOf(n) == s.dir || s.dirOf(n) == "" })
+	if err != nil || len(numbers) == 0 {
+		return err
+	}
+	if err := syncDir(s.fs, filepath.Dir(s.dirOf(numbers[0]))); err != nil { // The archive's name must be durable first.
+		return err
+	}
 	for _, n := range numbers {
-		if segDir := s.dirOf(n); segDir != s.dir && segDir != "" {
-			err = errors.Join(err, s.fs.Remove(filepath.Join(s.dir, segmentName(n))))
-		}
+		err = errors.Join(err, s.fs.Remove(filepath.Join(s.dir, segmentName(n))))
 	}
 	return err
 }

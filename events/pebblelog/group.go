@@ -24,6 +24,7 @@ type group struct {
 	events  int
 	calls   int  // number of calls in the group
 	roll    bool // whether a new segment is started before the group is written
+	flush   bool // whether the group ends its generation, even if that is not full
 
 	callbacks []func(error) // from AppendAhead
 	outcome   *outcome      // shared by the blocked callers; nil if there are none

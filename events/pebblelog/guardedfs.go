@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -28,6 +29,9 @@ type guardedFS struct {
 	failed chan struct{} // closed on the first failure
 	once   sync.Once
 	err    error // the first failure; set before failed is closed
+	// opening is set while Pebble opens a database. It would retry a failed flush for ever then, so
+	// writes to tables are discarded like those to journals.
+	opening atomic.Bool
 }
 
 func newGuardedFS(fs vfs.FS, log *slog.Logger) *guardedFS {
@@ -54,6 +58,9 @@ func (d *guardedFS) cause() error {
 
 func (d *guardedFS) hasFailed() bool { return d.cause() != nil }
 
+// tableSuffix ends the names of Pebble's tables.
+const tableSuffix = ".sst"
+
 // isWAL reports whether name is one of Pebble's write-ahead logs.
 func isWAL(name string) bool { return strings.HasSuffix(name, ".log") }
 
@@ -68,7 +75,7 @@ func isJournal(name string) bool {
 func (d *guardedFS) Unwrap() vfs.FS { return d.FS }
 
 func (d *guardedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	if !isJournal(name) {
+	if hidden := isJournal(name) || d.opening.Load() && strings.HasSuffix(name, tableSuffix); !hidden {
 		if err := d.cause(); err != nil {
 			return nil, err
 		}

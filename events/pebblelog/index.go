@@ -94,13 +94,13 @@ func (t *reusedMap[K, V]) sorted(order func(a, b *V) int) []*V {
 // while waiting.
 func (l *Log) rotateGenerations() *generation {
 	seq := &l.seq
-	if !l.generationExceeds(seq.active, 1) {
+	if !seq.open.flush && !l.generationExceeds(seq.active, 1) {
 		return nil
 	}
 	select {
 	case <-seq.previous.indexed:
 	default:
-		if !l.generationExceeds(seq.active, 3) {
+		if !seq.open.flush && !l.generationExceeds(seq.active, 3) {
 			return nil
 		}
 		seq.mu.Unlock()

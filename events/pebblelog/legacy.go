@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -22,18 +23,22 @@ import (
 type legacyRecords struct {
 	db       *pebble.DB
 	last     uint64 // position of the last legacy record; later records are in segments
-	archives atomic.Pointer[[]legacyArchive]
+	archives atomic.Pointer[[]*legacyArchive]
 }
 
 type legacyArchive struct {
 	archive
-	db   *pebble.DB
+	mu   sync.RWMutex // read-locked to use db, and locked while purgeLegacyArchive replaces it
+	db   *pebble.DB   // nil if it could not be opened again
 	lock *pebble.Lock
 }
 
+// legacyArchiveCache is the size of the read cache of a legacyArchive, in bytes.
+const legacyArchiveCache = 4 << 20
+
 func openLegacyRecords(db *pebble.DB, archives []archive, opts Options) (*legacyRecords, error) {
 	t := &legacyRecords{db: db}
-	t.archives.Store(new([]legacyArchive))
+	t.archives.Store(new([]*legacyArchive))
 	v, err := get(db, keyArchived)
 	if err != nil {
 		return nil, err
@@ -77,17 +82,34 @@ func lastPosition(db *pebble.DB) (uint64, error) {
 	return parseEventKey(it.Key())
 }
 
-func openLegacyArchive(a archive, opts Options) (legacyArchive, error) {
-	opts.BlockCacheBytes = 4 << 20
-	db, lock, err := openDB(a.dir, opts, newGuardedFS(opts.fs, slog.New(slog.DiscardHandler)), true)
-	if err != nil {
-		return legacyArchive{}, fmt.Errorf("%w: %w", ErrArchive, err)
-	}
-	return legacyArchive{a, db, lock}, nil
+func openLegacyArchive(a archive, opts Options) (*legacyArchive, error) {
+	opened := &legacyArchive{archive: a}
+	return opened, opened.open(opts)
 }
 
-func (a legacyArchive) close() error {
-	return errors.Join(wrapCorruption(a.db.Close()), a.lock.Close())
+func (a *legacyArchive) open(opts Options) (err error) {
+	opts.BlockCacheBytes = legacyArchiveCache
+	if a.db, a.lock, err = openDB(a.dir, opts, newGuardedFS(opts.fs, slog.New(slog.DiscardHandler)), true); err != nil {
+		return fmt.Errorf("%w: %w", ErrArchive, err)
+	}
+	return nil
+}
+
+func (a *legacyArchive) close() error {
+	db := a.db
+	if a.db = nil; db == nil {
+		return nil
+	}
+	return errors.Join(wrapCorruption(db.Close()), a.lock.Close())
+}
+
+func (a *legacyArchive) block(pos, towards uint64) (block, error) {
+	a.mu.RLock()
+	defer a.mu.RUnlock()
+	if a.db == nil {
+		return block{}, fmt.Errorf("%w: %s could not be opened again after an erasure", ErrArchive, a.dir)
+	}
+	return legacyBlock(a.db, pos, min(max(towards, a.first), a.last))
 }
 
 func (t *legacyRecords) close() (err error) {
@@ -97,7 +119,7 @@ func (t *legacyRecords) close() (err error) {
 	return err
 }
 
-func (t *legacyRecords) add(a legacyArchive) {
+func (t *legacyRecords) add(a *legacyArchive) {
 	t.archives.Store(new(append(slices.Clone(*t.archives.Load()), a)))
 }
 
@@ -119,8 +141,8 @@ func (t *legacyRecords) block(pos, towards uint64) (block, error) {
 		}
 	}
 	all := *t.archives.Load()
-	i, _ := slices.BinarySearchFunc(all, pos, func(a legacyArchive, pos uint64) int { return cmp.Compare(a.last, pos) })
-	return legacyBlock(all[i].db, pos, min(max(towards, all[i].first), all[i].last))
+	i, _ := slices.BinarySearchFunc(all, pos, func(a *legacyArchive, pos uint64) int { return cmp.Compare(a.last, pos) })
+	return all[i].block(pos, towards)
 }
 
 func legacyBlock(db *pebble.DB, pos, towards uint64) (block, error) {
@@ -196,7 +218,7 @@ func (l *Log) lastBefore(before time.Time, first, last uint64) (uint64, error) {
 
 // createLegacyArchive creates an archive of legacy records as a Pebble checkpoint and verifies every
 // record in it.
-func (l *Log) createLegacyArchive(ctx context.Context, a archive) (opened legacyArchive, err error) {
+func (l *Log) createLegacyArchive(ctx context.Context, a archive) (opened *legacyArchive, err error) {
 	fs := l.opts.fs
 	if err := errors.Join(wrapCorruption(l.db.Flush()), makeDir(fs, l.archiveDir())); err != nil {
 		return opened, err

@@ -25,7 +25,8 @@
 //
 //	<dir>/                         Pebble's files and the lock file (keys.go describes the keys)
 //	<dir>/segments/<number>.seg    segments, made of checksummed frames (frame.go, record.go)
-//	<dir>/archive/<first>-<last>/  immutable archives of old events, named by position (archive.go)
+//	<dir>/archive/<first>-<last>/  archives of old events, named by position (archive.go)
+//	<dir>/summaries/               a cache of the blobs in each segment, for erasure (summary.go)
 //
 // Events are never removed, but old segments can be moved into archives. Formats 1 and 2 stored
 // records in Pebble itself, and those records are still read from there (legacy.go).
@@ -34,10 +35,10 @@
 //
 //   - sequencer.mu guards the open group, the generations and the stream filter. Every write takes
 //     it, and readers take it briefly to copy a stream's head. It is never held during a write to
-//     disk. Stream heads are read from Pebble without it; only the check for a repeated append and
-//     Unstage read the disk while holding it.
-//   - Log.filesMu is held exclusively by Archive and Reclaim, which move or replace files, and is
-//     shared by Backup. It is acquired before sequencer.mu.
+//     disk. Stream heads are read from Pebble without it; only the check for a repeated append,
+//     Unstage and moveToSegment read the disk while holding it.
+//   - Log.filesMu is held exclusively by Archive, Reclaim and EraseStaged, which move or replace
+//     files, and is shared by Backup. It is acquired before sequencer.mu.
 //   - Log.mu only orders Close against the start of other calls.
 //   - The caches of blocks, iterators and open segments each have their own mutex, which may be
 //     acquired while sequencer.mu is held.
@@ -78,8 +79,8 @@ var (
 const closeTimeout = 3 * time.Second
 
 // Log is an [events.Log] that also implements the optional interfaces [events.Atomic],
-// [events.Stager], [events.Ahead], [events.Tombstoner] and [events.Backward]. It is safe for
-// concurrent use.
+// [events.Stager], [events.Eraser], [events.Ahead], [events.Tombstoner] and [events.Backward]. It is
+// safe for concurrent use.
 type Log struct {
 	dir  string
 	db   *pebble.DB
@@ -87,6 +88,10 @@ type Log struct {
 	disk *guardedFS // intercepts Pebble's writes and holds the failed state
 	log  *slog.Logger
 	opts Options
+
+	// inherited is the last segment, and inheritedWALs are Pebble's write-ahead logs, that existed before Open.
+	inherited     uint32
+	inheritedWALs []string
 
 	healthChecks  io.Closer // stops the detection of stuck segment writes
 	segments      *segments
@@ -118,6 +123,7 @@ var (
 	_ events.Log    = (*Log)(nil)
 	_ events.Atomic = (*Log)(nil)
 	_ events.Stager = (*Log)(nil)
+	_ events.Eraser = (*Log)(nil)
 	_ events.Ahead  = (*Log)(nil)
 
 	_ events.Tombstoner = (*Log)(nil)

@@ -17,10 +17,13 @@ func Open(dir string, opts Options) (*Log, error) {
 	if err := opts.Validate(); err != nil {
 		return nil, err
 	}
-	l, err := load(dir, opts.withDefaults(), false)
+	opts = opts.withDefaults()
+	wals := listWALs(opts.fs, dir)
+	l, err := load(dir, opts, false)
 	if err != nil {
 		return nil, err
 	}
+	l.inherited, l.inheritedWALs = l.seq.tip.end.segment, wals
 	l.writer = segmentWriter{segments: l.segments, limit: uint32(l.opts.segmentBytes), tip: l.seq.tip}
 	l.writer.fs, l.healthChecks = vfs.WithDiskHealthChecks(l.opts.fs, stuckWrite, nil, l.disk.reportStuckWrite)
 	l.seq.filter.streams, l.seq.filter.baseBudget = l.indexed.streams, l.opts.missesBeforeBloom
@@ -107,7 +110,9 @@ func openDB(dir string, opts Options, d *guardedFS, readOnly bool) (*pebble.DB, 
 	po.Lock = lock
 	po.ReadOnly = readOnly
 	po.ErrorIfNotExists = readOnly
+	d.opening.Store(true)
 	db, err := pebble.Open(dir, po)
+	d.opening.Store(false)
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("event log: %w", wrapCorruption(err)), lock.Close())
 	}

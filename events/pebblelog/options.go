@@ -39,6 +39,7 @@ type Options struct {
 	lingerFrom        int
 	missesBeforeBloom uint64 // lookups of new streams after which a small log builds its Bloom filters
 	segmentBytes      int    // size after which a new segment is started
+	manualCompactions bool   // whether Pebble compacts only on request
 }
 
 // Validate returns an error if an option is out of range.
@@ -97,6 +98,7 @@ func (o Options) pebble(d *guardedFS, cache *pebble.Cache) *pebble.Options {
 		MaxManifestFileSize:         64 << 10, // Open reads the whole manifest.
 		LBaseMaxBytes:               32 << 20,
 		CompactionConcurrencyRange:  func() (int, int) { return 1, max(1, runtime.GOMAXPROCS(0)/2) },
+		DisableAutomaticCompactions: o.manualCompactions,
 		Logger:                      d,
 		EventListener:               d.listener(),
 	}

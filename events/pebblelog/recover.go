@@ -144,7 +144,7 @@ func (l *Log) replay(f frame) error {
 	case frameBlock:
 		return l.replayBlock(f)
 	case frameBlob:
-		seq.addBlob(blob{sum: [32]byte(f.body[8:]), micros: int64(le.Uint64(f.body)), extent: f.extent})
+		seq.addBlob(blob{sum: f.blobSum(), micros: int64(le.Uint64(f.body)), extent: f.extent})
 	case frameUnstage:
 		seq.addBlob(blob{sum: [32]byte(f.body)})
 	case frameHide:

@@ -36,6 +36,8 @@ type segments struct {
 	mu   sync.Mutex        // guards the fields below
 	dirs map[uint32]string // directory of each segment, by number
 	open map[uint32]*segment
+	// changes counts the calls of setDir. A file that was opened across one may have been replaced.
+	changes uint64
 }
 
 // A segment is a segment file that is open for reading.
@@ -98,6 +100,7 @@ func (s *segments) setDir(n uint32, segDir string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.dirs[n] = segDir
+	s.changes++
 	s.evict(n)
 }
 
@@ -129,11 +132,11 @@ func (s *segments) acquire(n uint32) (*segment, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for s.open[n] == nil {
-		segDir := s.dirs[n]
+		segDir, changes := s.dirs[n], s.changes
 		s.mu.Unlock()
 		seg, err := openSegment(s.fs, segDir, n)
 		s.mu.Lock()
-		if s.dirs[n] != segDir || s.open[n] != nil { // The segment has moved, or another goroutine opened it first.
+		if s.changes != changes || s.open[n] != nil { // The file may be outdated, or another goroutine opened it first.
 			if err == nil {
 				seg.unref()
 			}

@@ -42,6 +42,23 @@ func (seq *sequencer) addBlob(b blob) *blob {
 	return entry
 }
 
+// writeBlob adds a new copy of a blob to the open group. The sequencer must be locked.
+func (seq *sequencer) writeBlob(sum [32]byte, micros int64, data []byte) {
+	g, from := seq.open, len(seq.open.frames)
+	g.frames = appendFrame(g.frames, frameBlob, func(b []byte) []byte {
+		return appendCompressed(append(le.AppendUint64(b, uint64(micros)), sum[:]...), data)
+	})
+	at := extent{address{offset: uint32(from)}, uint32(len(g.frames) - from)}
+	g.blobs = append(g.blobs, seq.addBlob(blob{sum: sum, micros: micros, extent: at, pending: g}))
+}
+
+// removeBlob adds the removal of a blob to the open group. The sequencer must be locked.
+func (seq *sequencer) removeBlob(sum [32]byte) {
+	seq.addBlob(blob{sum: sum})
+	seq.blobEpoch++
+	seq.open.frames = appendFrame(seq.open.frames, frameUnstage, func(b []byte) []byte { return append(b, sum[:]...) })
+}
+
 // Stage copies a blob into the log, ordered before every append that starts later. It does not wait
 // for the sync, only for space in the open group.
 func (l *Log) Stage(ctx context.Context, content events.Blob) error {
@@ -70,12 +87,7 @@ func (l *Log) Stage(ctx context.Context, content events.Blob) error {
 		// zero.
 		seq.active.bytes++
 	default:
-		g, from := seq.open, len(seq.open.frames)
-		g.frames = appendFrame(g.frames, frameBlob, func(b []byte) []byte {
-			return appendCompressed(append(le.AppendUint64(b, uint64(now)), sum[:]...), data)
-		})
-		at := extent{address{offset: uint32(from)}, uint32(len(g.frames) - from)}
-		g.blobs = append(g.blobs, seq.addBlob(blob{sum: sum, micros: now, extent: at, pending: g}))
+		seq.writeBlob(sum, now, data)
 	}
 	return nil
 }
@@ -115,7 +127,7 @@ func (l *Log) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 		if !errors.Is(err, events.ErrCorrupt) || b.extent == tried {
 			return data, err
 		}
-		tried = b.extent // Reclaim may have just erased this copy, so look the blob up again.
+		tried = b.extent // Reclaim or EraseStaged may have just erased this copy, so look the blob up again.
 	}
 }
 
@@ -144,6 +156,9 @@ func (l *Log) indexedBlob(sum [32]byte) (blob, error) {
 	}
 	return parseBlobEntry(key, v)
 }
+
+// blobSum returns the hash in a frameBlob.
+func (f frame) blobSum() [32]byte { return [32]byte(f.body[8:]) }
 
 func (f frame) content() ([]byte, error) { return f.decompress(frameBlob, blobHeaderSize) }
 

@@ -6,7 +6,9 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"iter"
+	"path/filepath"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -93,9 +95,7 @@ func (l *Log) Unstage(ctx context.Context, sum [32]byte, before time.Time) (remo
 			b = &indexed
 		}
 		if removed = !b.removed() && b.micros < before.UnixMicro(); removed {
-			seq.addBlob(blob{sum: sum})
-			seq.blobEpoch++
-			seq.open.frames = appendFrame(seq.open.frames, frameUnstage, func(b []byte) []byte { return append(b, sum[:]...) })
+			seq.removeBlob(sum)
 		}
 		return nil
 	})
@@ -119,48 +119,75 @@ func (l *Log) Reclaim(ctx context.Context) error {
 		if l.segments.dirOf(n) != l.segments.dir {
 			continue
 		}
-		if err := l.reclaim(ctx, n); err != nil {
+		if _, err := l.reclaim(ctx, n, func([32]byte) bool { return true }); err != nil {
 			return fmt.Errorf("reclaim: %w", err)
 		}
 	}
 	return nil
 }
 
-func (l *Log) reclaim(ctx context.Context, n uint32) error {
+// reclaim erases from a complete segment any torn write, and the unused copies of the blobs for which
+// selected returns true. It returns the summary of what remains. filesMu must be held.
+func (l *Log) reclaim(ctx context.Context, n uint32, selected func(sum [32]byte) bool) (left summary, err error) {
 	after, err := l.segments.tipAfter(n)
 	if err != nil {
-		return err
+		return left, err
+	}
+	changed, err := l.segments.isTorn(after.end)
+	if err != nil {
+		return left, err
 	}
 	var holes []extent
-	hasNewHoles := false
 	err = l.segments.scan(firstGroup(n), after.end, func(f frame) error {
 		unused := f.kind == frameErased
-		if f.kind == frameBlob {
-			b, err := l.findBlob([32]byte(f.body[8:]))
+		if f.kind == frameBlob && selected(f.blobSum()) {
+			b, err := l.findBlob(f.blobSum())
 			if err != nil {
 				return err
 			}
 			unused = b.extent != f.extent
-			hasNewHoles = hasNewHoles || unused
+			changed = changed || unused
 		}
 		if unused {
 			holes = addHole(holes, f.extent)
+		} else if f.kind == frameBlob {
+			left.add(f.blobSum())
 		}
 		return l.stopError(ctx)
 	})
-	if err != nil || !hasNewHoles {
-		return err
+	if err != nil || !changed {
+		return left, err
 	}
 	// The writes that made these blobs unused must be durable before the blobs are erased.
 	if err := l.runWrite(ctx, nil, func() error { return nil }); err != nil {
-		return err
+		return left, err
 	}
-	name := l.segments.path(n)
+	name := l.segments.target(n)
 	if err := l.segments.copy(name+tempSuffix, after.end, holes); err != nil {
-		return errors.Join(err, l.opts.fs.RemoveAll(name+tempSuffix))
+		return left, errors.Join(err, l.segments.removeCopy(n))
 	}
-	defer l.segments.setDir(n, l.segments.dir)
-	return renameIntoPlace(l.opts.fs, name)
+	defer l.segments.setDir(n, l.segments.dirOf(n))
+	return left, renameIntoPlace(l.opts.fs, name)
+}
+
+// target returns the path of a segment without symbolic links. Replacing a link would leave the
+// file that it refers to.
+func (s *segments) target(n uint32) string {
+	if s.fs == vfs.Default {
+		if name, err := filepath.EvalSymlinks(s.path(n)); err == nil {
+			return name
+		}
+	}
+	return s.path(n)
+}
+
+// removeCopy removes the incomplete replacement of a segment, if there is one.
+func (s *segments) removeCopy(n uint32) error {
+	name := s.target(n) + tempSuffix
+	if _, err := s.fs.Stat(name); errors.Is(err, fs.ErrNotExist) { // Remove would fail on a read-only disk.
+		return nil
+	}
+	return s.fs.Remove(name)
 }
 
 // addHole appends next to holes. It merges adjacent holes, because a file system frees only whole

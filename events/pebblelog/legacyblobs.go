@@ -1,0 +1,207 @@
+package pebblelog
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// purgedFile, in summaryDir, exists once no Pebble file of the log or its archives holds a blob's content.
+const purgedFile = "index-has-no-content"
+
+// purgeLegacyBlobs moves the blobs that formats 1 and 2 stored in Pebble into segments, and removes
+// all traces of them from Pebble's files. Hashes are spread over all tables, so removing a few blobs
+// from Pebble would rewrite as much as this does, but on every erasure. It also runs if no such blob
+// is indexed, because tables may still hold removed or replaced ones. filesMu must be held.
+func (l *Log) purgeLegacyBlobs(ctx context.Context) error {
+	marker := filepath.Join(l.dir, summaryDir, purgedFile)
+	if _, err := l.opts.fs.Stat(marker); err == nil {
+		return nil
+	}
+	ctx, cancel := l.disk.untilFailure(ctx)
+	defer cancel()
+	// Releases that store content in Pebble refuse the current format.
+	if err := l.db.Set(keyFormat, []byte(format), pebble.Sync); err != nil {
+		return err
+	}
+	err := eachKey(l.db, blobPrefix, blobsEnd, func(k, v []byte) error {
+		b, err := parseBlobEntry(k, v)
+		if err != nil || b.inline == nil {
+			return cmp.Or(err, l.stopError(ctx))
+		}
+		return l.moveToSegment(ctx, b.sum)
+	})
+	if err == nil {
+		err = l.flushIndex(ctx)
+	}
+	if err == nil {
+		err = l.purgeDB(ctx, l.db, l.dir, l.inheritedWALs)
+	}
+	if err != nil {
+		return fmt.Errorf("content may remain in the index in %s: %w", l.dir, cmp.Or(l.writeError(), err))
+	}
+	if err := l.purgeLegacyArchives(ctx); err != nil {
+		return err
+	}
+	return l.writeSummaryFile(marker, nil)
+}
+
+// moveToSegment writes a blob to the log if its newest version is still in Pebble.
+func (l *Log) moveToSegment(ctx context.Context, sum [32]byte) error {
+	if err := l.lockForWrite(ctx); err != nil {
+		return err
+	}
+	defer l.unlockAndWake()
+	if l.seq.blob(sum) != nil {
+		return nil
+	}
+	b, err := l.indexedBlob(sum)
+	if b.inline != nil {
+		l.seq.writeBlob(sum, b.micros, b.inline)
+	}
+	return err
+}
+
+// flushIndex returns when Pebble has the index changes of all earlier writes.
+func (l *Log) flushIndex(ctx context.Context) error {
+	var indexed <-chan struct{}
+	err := l.runWrite(ctx, nil, func() error {
+		l.seq.open.flush, indexed = true, l.seq.active.indexed
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	select {
+	case <-indexed:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	return l.writeError()
+}
+
+// purgeDB compacts the blob keys of a database, which drops their old values, and waits until Pebble
+// has deleted the replaced tables and the given write-ahead logs.
+func (l *Log) purgeDB(ctx context.Context, db *pebble.DB, dir string, wals []string) error {
+	flushed, err := db.AsyncFlush()
+	if err != nil {
+		return err
+	}
+	select {
+	case <-flushed:
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if err := db.Compact(ctx, []byte(blobPrefix), []byte(blobsEnd), false); err != nil {
+		return wrapCorruption(err)
+	}
+	l.iterators.expire()
+	old, err := l.opts.fs.List(dir)
+	old = slices.DeleteFunc(old, func(name string) bool { return !strings.HasSuffix(name, tableSuffix) && !slices.Contains(wals, name) })
+	for deadline := time.Now().Add(obsoleteTimeout); err == nil; time.Sleep(obsoletePoll) {
+		if old, err = l.obsolete(db, dir, old); err == nil && len(old) == 0 {
+			return cmp.Or(syncDir(l.opts.fs, dir), l.writeError())
+		}
+		if err = cmp.Or(err, l.writeError(), ctx.Err()); err == nil && time.Now().After(deadline) {
+			err = fmt.Errorf("the obsolete file %s has not been deleted", old[0])
+		}
+	}
+	return err
+}
+
+// Pebble deletes a table in the background once no iterator uses it, and cannot be waited for.
+const (
+	obsoletePoll    = 10 * time.Millisecond
+	obsoleteTimeout = time.Minute
+)
+
+// obsolete returns those of the named files that exist and are not tables of the database.
+func (l *Log) obsolete(db *pebble.DB, dir string, names []string) ([]string, error) {
+	levels, err := db.SSTables()
+	if err != nil {
+		return nil, err
+	}
+	present, err := l.opts.fs.List(dir)
+	unused := map[string]bool{}
+	for _, name := range present {
+		unused[name] = true
+	}
+	for _, table := range slices.Concat(levels...) {
+		delete(unused, table.BackingSSTNum.String()+tableSuffix)
+	}
+	return slices.DeleteFunc(names, func(name string) bool { return !unused[name] }), err
+}
+
+// listWALs returns the write-ahead logs in a directory. Pebble does not reuse those that exist when it
+// opens a database, but deletes them.
+func listWALs(fs vfs.FS, dir string) []string {
+	names, _ := fs.List(dir) // Opening the database reports the same error, or creates the directory.
+	return slices.DeleteFunc(names, func(name string) bool { return !isWAL(name) })
+}
+
+// purgeLegacyArchives removes the blobs that archives of legacy records have. Such an archive is a
+// checkpoint of whole tables, so it may hold any key.
+func (l *Log) purgeLegacyArchives(ctx context.Context) error {
+	listed, err := listArchives(l.opts.fs, l.archiveDir())
+	for _, a := range listed {
+		if a.last > l.legacy.archived() && a.last <= l.legacy.last { // An interrupted Archive left it behind.
+			err = errors.Join(err, l.opts.fs.RemoveAll(a.dir), syncDir(l.opts.fs, l.archiveDir()))
+		}
+	}
+	for _, a := range *l.legacy.archives.Load() {
+		if failure := l.purgeLegacyArchive(ctx, a); failure != nil && err == nil {
+			err = fmt.Errorf("content may remain in the archive %s, which must be writable: %w", a.dir, failure)
+		}
+	}
+	return err
+}
+
+// purgeLegacyArchive briefly opens an archive for writing. Reads of the archive wait meanwhile.
+func (l *Log) purgeLegacyArchive(ctx context.Context, a *legacyArchive) error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	err := a.close()
+	if err == nil {
+		err = l.dropBlobKeys(ctx, a.dir)
+	}
+	return errors.Join(err, a.open(l.opts))
+}
+
+func (l *Log) dropBlobKeys(ctx context.Context, dir string) error {
+	disk, wals := newGuardedFS(l.opts.fs, slog.New(slog.DiscardHandler)), listWALs(l.opts.fs, dir)
+	opts := l.opts
+	opts.BlockCacheBytes, opts.manualCompactions = legacyArchiveCache, true
+	db, lock, err := openDB(dir, opts, disk, false)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := disk.untilFailure(ctx)
+	defer cancel()
+	if err = db.DeleteRange([]byte(blobPrefix), []byte(blobsEnd), pebble.Sync); err == nil {
+		err = l.purgeDB(ctx, db, dir, wals)
+	}
+	return errors.Join(cmp.Or(disk.cause(), err), db.Close(), lock.Close())
+}
+
+// untilFailure returns a context that is also cancelled when the disk fails, after which Pebble would
+// retry a flush or compaction for ever.
+func (d *guardedFS) untilFailure(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		select {
+		case <-d.failed:
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
+	return ctx, cancel
+}
