@@ -57,6 +57,7 @@ var services = []*grpc.ServiceDesc{
 		Methods: []grpc.MethodDesc{unary("Staged", (*Server).staged)},
 		Streams: []grpc.StreamDesc{
 			streaming("Append", true, true, (*Server).linkAppends),
+			streaming("Erase", true, false, (*Server).erase),
 			serverStreaming("ReadFiltered", (*Server).readFiltered),
 			serverStreaming("Follow", (*Server).linkFollow),
 		},

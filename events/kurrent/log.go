@@ -67,8 +67,8 @@ var (
 // of the time until the deadline of ctx, because a new cluster rejects all of them at first. Errors
 // never contain the password.
 //
-// On Shardy's own log server, the returned log also implements [events.Atomic], [events.Stager] and
-// [events.Chainer].
+// On Shardy's own log server, the returned log also implements [events.Atomic], [events.Stager],
+// [events.Eraser], [events.Forgetter] and [events.Chainer].
 func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err

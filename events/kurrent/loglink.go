@@ -31,6 +31,7 @@ const (
 	linkFeature  = "shardy.log.v1.link"
 	linkMethod   = "/shardy.log.v1.Link/Append"
 	blobMethod   = "/shardy.log.v1.Link/Staged"
+	eraseMethod  = "/shardy.log.v1.Link/Erase"
 	filterMethod = "/shardy.log.v1.Link/ReadFiltered"
 	followMethod = "/shardy.log.v1.Link/Follow"
 )
@@ -47,6 +48,9 @@ var (
 	_ events.Atomic   = linkedLog{}
 	_ events.Stager   = linkedLog{}
 	_ events.Chainer  = linkedLog{}
+
+	_ events.Eraser    = linkedLog{}
+	_ events.Forgetter = linkedLog{}
 )
 
 // offersLink asks the server whether it supports the log link.

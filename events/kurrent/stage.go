@@ -14,7 +14,7 @@ import (
 // forgotten once an append that followed it has succeeded.
 type pendingBlobs struct {
 	queue []stagedBlob
-	at    map[[32]byte][]byte // the blobs in queue, by hash
+	at    map[[32]byte]stagedBlob // the blobs in queue, by hash, except those that were forgotten
 	bytes int
 	last  uint64 // the sequence number of the last staged blob
 }
@@ -48,12 +48,12 @@ func (ls *logLinks) stage(sum [32]byte, data []byte) bool {
 		return false
 	}
 	if u.at == nil {
-		u.at = make(map[[32]byte][]byte)
+		u.at = make(map[[32]byte]stagedBlob)
 	}
 	u.last++
 	b := stagedBlob{number: u.last, sum: sum, data: append(make([]byte, 0, len(data)), data...)}
 	u.queue = append(u.queue, b)
-	u.at[sum] = b.data
+	u.at[sum] = b
 	u.bytes += size
 	// Without a live link, the next link sends the blob when it opens.
 	if k := ls.current; k != nil && k.ctx.Err() == nil {
@@ -70,7 +70,9 @@ func (ls *logLinks) confirmBlobs(number uint64) {
 	u := &ls.blobs
 	n := 0
 	for ; n < len(u.queue) && u.queue[n].number <= number; n++ {
-		delete(u.at, u.queue[n].sum)
+		if b := &u.queue[n]; u.at[b.sum].number == b.number {
+			delete(u.at, b.sum)
+		}
 		u.bytes -= len(u.queue[n].data) + blobOverhead
 		u.queue[n] = stagedBlob{}
 	}
@@ -117,10 +119,10 @@ func (l linkedLog) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 	}
 	defer l.calls.Done()
 	l.links.mu.Lock()
-	data, ok := l.links.blobs.at[sum]
+	b, ok := l.links.blobs.at[sum]
 	l.links.mu.Unlock()
 	if ok {
-		return slices.Clone(data), nil
+		return slices.Clone(b.data), nil
 	}
 	c, cancel := l.callContext(ctx)
 	defer cancel()

@@ -141,3 +141,6 @@ func parseBlob(b []byte) (x Blob, err error) {
 	}
 	return x, err
 }
+
+// MaxErased is the number of blobs that one Erase call may name.
+const MaxErased = 1 << 20

@@ -462,6 +462,87 @@ func (x *StagedResponse) GetMore() []*StagedResponse {
 	return nil
 }
 
+// EraseRequest is a message of the Erase call. One call may name up to 1,048,576 blobs.
+type EraseRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Hashes        []byte                 `protobuf:"bytes,1,opt,name=hashes,proto3" json:"hashes,omitempty"` // SHA-256 hashes of 32 bytes each, concatenated.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseRequest) Reset() {
+	*x = EraseRequest{}
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseRequest) ProtoMessage() {}
+
+func (x *EraseRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseRequest.ProtoReflect.Descriptor instead.
+func (*EraseRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *EraseRequest) GetHashes() []byte {
+	if x != nil {
+		return x.Hashes
+	}
+	return nil
+}
+
+type EraseResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *EraseResponse) Reset() {
+	*x = EraseResponse{}
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *EraseResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*EraseResponse) ProtoMessage() {}
+
+func (x *EraseResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use EraseResponse.ProtoReflect.Descriptor instead.
+func (*EraseResponse) Descriptor() ([]byte, []int) {
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{9}
+}
+
 // LinkAppend is an atomic append to one or more streams.
 type LinkAppend struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -480,7 +561,7 @@ type LinkAppend struct {
 
 func (x *LinkAppend) Reset() {
 	*x = LinkAppend{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[8]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -492,7 +573,7 @@ func (x *LinkAppend) String() string {
 func (*LinkAppend) ProtoMessage() {}
 
 func (x *LinkAppend) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[8]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -505,7 +586,7 @@ func (x *LinkAppend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkAppend.ProtoReflect.Descriptor instead.
 func (*LinkAppend) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{8}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LinkAppend) GetNumber() uint64 {
@@ -556,7 +637,7 @@ type LinkPart struct {
 
 func (x *LinkPart) Reset() {
 	*x = LinkPart{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[9]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -568,7 +649,7 @@ func (x *LinkPart) String() string {
 func (*LinkPart) ProtoMessage() {}
 
 func (x *LinkPart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[9]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -581,7 +662,7 @@ func (x *LinkPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkPart.ProtoReflect.Descriptor instead.
 func (*LinkPart) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{9}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LinkPart) GetStream() string {
@@ -618,7 +699,7 @@ type LinkEvent struct {
 
 func (x *LinkEvent) Reset() {
 	*x = LinkEvent{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -630,7 +711,7 @@ func (x *LinkEvent) String() string {
 func (*LinkEvent) ProtoMessage() {}
 
 func (x *LinkEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -643,7 +724,7 @@ func (x *LinkEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkEvent.ProtoReflect.Descriptor instead.
 func (*LinkEvent) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{10}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LinkEvent) GetId() []byte {
@@ -690,7 +771,7 @@ type LinkResponse struct {
 
 func (x *LinkResponse) Reset() {
 	*x = LinkResponse{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -702,7 +783,7 @@ func (x *LinkResponse) String() string {
 func (*LinkResponse) ProtoMessage() {}
 
 func (x *LinkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -715,7 +796,7 @@ func (x *LinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkResponse.ProtoReflect.Descriptor instead.
 func (*LinkResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{11}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LinkResponse) GetAnswers() []*LinkAnswer {
@@ -737,7 +818,7 @@ type LinkAnswer struct {
 
 func (x *LinkAnswer) Reset() {
 	*x = LinkAnswer{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -749,7 +830,7 @@ func (x *LinkAnswer) String() string {
 func (*LinkAnswer) ProtoMessage() {}
 
 func (x *LinkAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -762,7 +843,7 @@ func (x *LinkAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkAnswer.ProtoReflect.Descriptor instead.
 func (*LinkAnswer) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{12}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LinkAnswer) GetNumber() uint64 {
@@ -797,7 +878,7 @@ type LinkPlace struct {
 
 func (x *LinkPlace) Reset() {
 	*x = LinkPlace{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -809,7 +890,7 @@ func (x *LinkPlace) String() string {
 func (*LinkPlace) ProtoMessage() {}
 
 func (x *LinkPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -822,7 +903,7 @@ func (x *LinkPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkPlace.ProtoReflect.Descriptor instead.
 func (*LinkPlace) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{13}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LinkPlace) GetRevision() uint64 {
@@ -852,7 +933,7 @@ type LinkRefusal struct {
 
 func (x *LinkRefusal) Reset() {
 	*x = LinkRefusal{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -864,7 +945,7 @@ func (x *LinkRefusal) String() string {
 func (*LinkRefusal) ProtoMessage() {}
 
 func (x *LinkRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -877,7 +958,7 @@ func (x *LinkRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkRefusal.ProtoReflect.Descriptor instead.
 func (*LinkRefusal) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{14}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *LinkRefusal) GetCode() int32 {
@@ -927,7 +1008,7 @@ type LinkConflict struct {
 
 func (x *LinkConflict) Reset() {
 	*x = LinkConflict{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -939,7 +1020,7 @@ func (x *LinkConflict) String() string {
 func (*LinkConflict) ProtoMessage() {}
 
 func (x *LinkConflict) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -952,7 +1033,7 @@ func (x *LinkConflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkConflict.ProtoReflect.Descriptor instead.
 func (*LinkConflict) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{15}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *LinkConflict) GetStream() string {
@@ -1008,7 +1089,10 @@ const file_shardy_esdb_v1_link_proto_rawDesc = "" +
 	"\x04more\x18\x02 \x03(\fR\x04more\"r\n" +
 	"\x0eStagedResponse\x12,\n" +
 	"\x04blob\x18\x01 \x01(\v2\x18.shardy.esdb.v1.LinkBlobR\x04blob\x122\n" +
-	"\x04more\x18\x02 \x03(\v2\x1e.shardy.esdb.v1.StagedResponseR\x04more\"\x9f\x01\n" +
+	"\x04more\x18\x02 \x03(\v2\x1e.shardy.esdb.v1.StagedResponseR\x04more\"&\n" +
+	"\fEraseRequest\x12\x16\n" +
+	"\x06hashes\x18\x01 \x01(\fR\x06hashes\"\x0f\n" +
+	"\rEraseResponse\"\x9f\x01\n" +
 	"\n" +
 	"LinkAppend\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12.\n" +
@@ -1060,7 +1144,7 @@ func file_shardy_esdb_v1_link_proto_rawDescGZIP() []byte {
 	return file_shardy_esdb_v1_link_proto_rawDescData
 }
 
-var file_shardy_esdb_v1_link_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
+var file_shardy_esdb_v1_link_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
 var file_shardy_esdb_v1_link_proto_goTypes = []any{
 	(*LinkRequest)(nil),         // 0: shardy.esdb.v1.LinkRequest
 	(*LinkBlob)(nil),            // 1: shardy.esdb.v1.LinkBlob
@@ -1070,28 +1154,30 @@ var file_shardy_esdb_v1_link_proto_goTypes = []any{
 	(*LinkRecord)(nil),          // 5: shardy.esdb.v1.LinkRecord
 	(*StagedRequest)(nil),       // 6: shardy.esdb.v1.StagedRequest
 	(*StagedResponse)(nil),      // 7: shardy.esdb.v1.StagedResponse
-	(*LinkAppend)(nil),          // 8: shardy.esdb.v1.LinkAppend
-	(*LinkPart)(nil),            // 9: shardy.esdb.v1.LinkPart
-	(*LinkEvent)(nil),           // 10: shardy.esdb.v1.LinkEvent
-	(*LinkResponse)(nil),        // 11: shardy.esdb.v1.LinkResponse
-	(*LinkAnswer)(nil),          // 12: shardy.esdb.v1.LinkAnswer
-	(*LinkPlace)(nil),           // 13: shardy.esdb.v1.LinkPlace
-	(*LinkRefusal)(nil),         // 14: shardy.esdb.v1.LinkRefusal
-	(*LinkConflict)(nil),        // 15: shardy.esdb.v1.LinkConflict
+	(*EraseRequest)(nil),        // 8: shardy.esdb.v1.EraseRequest
+	(*EraseResponse)(nil),       // 9: shardy.esdb.v1.EraseResponse
+	(*LinkAppend)(nil),          // 10: shardy.esdb.v1.LinkAppend
+	(*LinkPart)(nil),            // 11: shardy.esdb.v1.LinkPart
+	(*LinkEvent)(nil),           // 12: shardy.esdb.v1.LinkEvent
+	(*LinkResponse)(nil),        // 13: shardy.esdb.v1.LinkResponse
+	(*LinkAnswer)(nil),          // 14: shardy.esdb.v1.LinkAnswer
+	(*LinkPlace)(nil),           // 15: shardy.esdb.v1.LinkPlace
+	(*LinkRefusal)(nil),         // 16: shardy.esdb.v1.LinkRefusal
+	(*LinkConflict)(nil),        // 17: shardy.esdb.v1.LinkConflict
 }
 var file_shardy_esdb_v1_link_proto_depIdxs = []int32{
-	8,  // 0: shardy.esdb.v1.LinkRequest.appends:type_name -> shardy.esdb.v1.LinkAppend
+	10, // 0: shardy.esdb.v1.LinkRequest.appends:type_name -> shardy.esdb.v1.LinkAppend
 	1,  // 1: shardy.esdb.v1.LinkRequest.blobs:type_name -> shardy.esdb.v1.LinkBlob
 	5,  // 2: shardy.esdb.v1.FollowResponse.records:type_name -> shardy.esdb.v1.LinkRecord
-	10, // 3: shardy.esdb.v1.LinkRecord.event:type_name -> shardy.esdb.v1.LinkEvent
+	12, // 3: shardy.esdb.v1.LinkRecord.event:type_name -> shardy.esdb.v1.LinkEvent
 	1,  // 4: shardy.esdb.v1.StagedResponse.blob:type_name -> shardy.esdb.v1.LinkBlob
 	7,  // 5: shardy.esdb.v1.StagedResponse.more:type_name -> shardy.esdb.v1.StagedResponse
-	9,  // 6: shardy.esdb.v1.LinkAppend.parts:type_name -> shardy.esdb.v1.LinkPart
-	10, // 7: shardy.esdb.v1.LinkPart.events:type_name -> shardy.esdb.v1.LinkEvent
-	12, // 8: shardy.esdb.v1.LinkResponse.answers:type_name -> shardy.esdb.v1.LinkAnswer
-	13, // 9: shardy.esdb.v1.LinkAnswer.places:type_name -> shardy.esdb.v1.LinkPlace
-	14, // 10: shardy.esdb.v1.LinkAnswer.refusal:type_name -> shardy.esdb.v1.LinkRefusal
-	15, // 11: shardy.esdb.v1.LinkRefusal.conflict:type_name -> shardy.esdb.v1.LinkConflict
+	11, // 6: shardy.esdb.v1.LinkAppend.parts:type_name -> shardy.esdb.v1.LinkPart
+	12, // 7: shardy.esdb.v1.LinkPart.events:type_name -> shardy.esdb.v1.LinkEvent
+	14, // 8: shardy.esdb.v1.LinkResponse.answers:type_name -> shardy.esdb.v1.LinkAnswer
+	15, // 9: shardy.esdb.v1.LinkAnswer.places:type_name -> shardy.esdb.v1.LinkPlace
+	16, // 10: shardy.esdb.v1.LinkAnswer.refusal:type_name -> shardy.esdb.v1.LinkRefusal
+	17, // 11: shardy.esdb.v1.LinkRefusal.conflict:type_name -> shardy.esdb.v1.LinkConflict
 	12, // [12:12] is the sub-list for method output_type
 	12, // [12:12] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
@@ -1110,7 +1196,7 @@ func file_shardy_esdb_v1_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_esdb_v1_link_proto_rawDesc), len(file_shardy_esdb_v1_link_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   16,
+			NumMessages:   18,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,72 @@
+package kurrent_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/esdbserver"
+	"github.com/shardy-network/orchestrator/events/kurrent"
+	"github.com/shardy-network/orchestrator/events/memlog"
+)
+
+// erasingLog is a log whose erasures have a given outcome.
+type erasingLog struct {
+	*memlog.Log
+	erase func(sums [][32]byte) error
+}
+
+func (l erasingLog) EraseStaged(_ context.Context, sums [][32]byte) error { return l.erase(sums) }
+
+func TestALargeErasureIsOneCallOfTheLog(t *testing.T) {
+	calls := make(chan int, 100)
+	l := serve(t, erasingLog{memlog.New(), func(sums [][32]byte) error {
+		calls <- len(sums)
+		return nil
+	}}, esdbserver.Config{}).open(kurrent.Options{})
+	if err := l.(events.Eraser).EraseStaged(t.Context(), make([][32]byte, 100_000)); err != nil || len(calls) != 1 || <-calls != 100_000 {
+		t.Errorf("got %v, or the hashes were divided", err)
+	}
+}
+
+func TestRefusedErasuresNameTheirCause(t *testing.T) {
+	for _, c := range []struct {
+		cfg     esdbserver.Config
+		outcome error
+		want    string
+	}{
+		{esdbserver.Config{Anonymous: esdbserver.RoleWriter}, nil, "require the role cluster"},
+		{esdbserver.Config{ReadOnly: true}, nil, "read-only"},
+		{esdbserver.Config{}, events.ErrUnsupported, "upgrade it"}, // An older server answers with the same code.
+		{esdbserver.Config{}, errors.New("archive/1-9 is read-only"), "on the log server: archive/1-9 is read-only"},
+	} {
+		l := serve(t, erasingLog{memlog.New(), func([][32]byte) error { return c.outcome }}, c.cfg).open(kurrent.Options{})
+		if err := l.(events.Eraser).EraseStaged(t.Context(), make([][32]byte, 100_000)); err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("got %v, want %q", err, c.want)
+		}
+	}
+}
+
+func TestAForgottenBlobIsSentAgain(t *testing.T) {
+	mem, ctx, b := memlog.New(), t.Context(), events.NewBlob([]byte("content"))
+	l, sums := serve(t, mem, esdbserver.Config{}).open(kurrent.Options{}), [][32]byte{b.Sum()}
+	if err := errors.Join(events.SyncStaged(ctx, l.(events.Atomic)), l.(events.Stager).Stage(ctx, b)); err != nil {
+		t.Fatal(err)
+	}
+	for err := events.ErrNotFound; err != nil && ctx.Err() == nil; { // The client does not learn that the blob has arrived.
+		_, err = mem.Staged(ctx, b.Sum())
+	}
+	if err := mem.EraseStaged(ctx, sums); err != nil {
+		t.Fatal(err)
+	}
+	l.(events.Forgetter).ForgetStaged(sums)
+	if _, err := l.(events.Stager).Staged(ctx, b.Sum()); !errors.Is(err, events.ErrNotFound) {
+		t.Errorf("Staged of the erased blob: %v", err)
+	}
+	err := errors.Join(l.(events.Stager).Stage(ctx, b), events.SyncStaged(ctx, l.(events.Atomic)))
+	if _, missing := mem.Staged(ctx, b.Sum()); err != nil || missing != nil {
+		t.Errorf("after staging it again: %v, %v", err, missing)
+	}
+}
