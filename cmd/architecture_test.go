@@ -66,9 +66,10 @@ var importers = map[string][]string{
 	"github.com/ebitengine/purego":      {"gateway/agent/gpu"},
 	"connectrpc.com":                    {"gateway/operator", "gateway/client", "proto", "cmd"},
 	"github.com/spf13/cobra":            {"cmd"},
+	"github.com/aws":                    {"events/blobs"},
 	"gocloud.dev":                       {"events/blobs"},
 	"github.com/consensys/gnark-crypto": {"actors/proof"},
-	"net":                               {"gateway", "proto", "cmd", "mesh", "projections/dashboard", "projections/metrics", "projections/transparency", "events/kurrent", "events/esdbserver"},
+	"net":                               {"gateway", "proto", "cmd", "mesh", "projections/dashboard", "projections/metrics", "projections/transparency", "events/kurrent", "events/esdbserver", "events/blobs/s3test"},
 	"time/tzdata":                       {},
 	"math/rand":                         {},
 }

@@ -91,7 +91,7 @@ func (s *Store) writeChecked(ctx context.Context, key string, data []byte) error
 	if err := mounted(); err != nil {
 		return err
 	}
-	err := s.write(ctx, key, bytes.NewReader(data))
+	err := s.write(ctx, key, bytes.NewReader(data), "")
 	if ctx.Err() == nil {
 		s.writeFailed.Store(err != nil)
 	}

@@ -40,7 +40,7 @@ func numbered(from, n, size int) (all []events.Blob) {
 func wantStored(t *testing.T, s *Store, all []events.Blob) {
 	t.Helper()
 	for i, b := range all {
-		if got, err := s.Get(t.Context(), b.Sum(), events.MaxStagedBytes); err != nil || !bytes.Equal(got, b.Data()) {
+		if got, err := s.Get(t.Context(), b.Sum(), DefaultMaxBytes); err != nil || !bytes.Equal(got, b.Data()) {
 			t.Fatalf("blob %d: got %.16q, %v", i, got, err)
 		}
 	}

@@ -34,7 +34,7 @@ type packIndex struct {
 	lastRead uint64        // the value of reads for the last read that reached the end
 
 	mu     sync.RWMutex // held for writing to set the fields below, and for reading to use db
-	db     *pebble.DB   // nil while the log has no pack; its keys are cursorKey, and a hash followed by a packID
+	db     *pebble.DB   // nil while the log has no pack; its keys are cursorKey, a packID, and a hash followed by a packID
 	closed bool
 }
 
@@ -65,6 +65,21 @@ func (x *packIndex) packsOf(ctx context.Context, sum [32]byte, limit int) (ids [
 	for ok := it.Last(); ok && len(ids) < limit; ok = it.Prev() {
 		ids = append(ids, packID(it.Key()[len(sum):]))
 	}
+	return ids, x.failure(it.Close())
+}
+
+// unknown returns those of the given packs that are not indexed. It reuses their slice.
+func (x *packIndex) unknown(ids []packID) ([]packID, error) {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	if x.db == nil {
+		return ids, nil
+	}
+	it, err := x.db.NewIter(nil)
+	if err != nil {
+		return nil, x.failure(err)
+	}
+	ids = slices.DeleteFunc(ids, func(id packID) bool { return it.SeekGE(id[:]) && string(it.Key()) == string(id[:]) })
 	return ids, x.failure(it.Close())
 }
 
@@ -184,7 +199,7 @@ func (x *packIndex) apply(r events.Record) error {
 				return err
 			}
 		}
-		return errors.Join(batch.Set(cursorKey, cursor, nil), batch.Commit(pebble.NoSync))
+		return errors.Join(batch.Set(r.Data[:idBytes], nil, nil), batch.Set(cursorKey, cursor, nil), batch.Commit(pebble.NoSync))
 	})
 	if err == nil {
 		x.next++

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
@@ -31,10 +32,11 @@ type loadedPack struct {
 	size    int64     // of the object
 	written time.Time // the object's modification time
 	loaded  time.Time
+	epoch   uint64 // Store.epoch before the pack was read or written
 }
 
-func newLoadedPack(blobs []packedBlob, size int64, written time.Time) *loadedPack {
-	p := &loadedPack{blobs: make(map[[32]byte][]byte, len(blobs)), size: size, written: written, loaded: time.Now()}
+func newLoadedPack(blobs []packedBlob, size int64, written time.Time, epoch uint64) *loadedPack {
+	p := &loadedPack{blobs: make(map[[32]byte][]byte, len(blobs)), size: size, written: written, loaded: time.Now(), epoch: epoch}
 	for _, b := range blobs {
 		p.blobs[b.sum] = b.data
 	}
@@ -47,6 +49,7 @@ type packFile struct {
 	blobs   []packedBlob // nil if the content was skipped
 	size    int64
 	written time.Time
+	version string // empty unless the bucket has conditional uploads
 }
 
 // readPack returns the list of a pack's blobs, and their content unless skip accepts that list.
@@ -57,7 +60,7 @@ func (s *Store) readPack(ctx context.Context, id packID, skip func([]Ref) bool) 
 	}
 	if err == nil {
 		defer r.Close()
-		f.size, f.written = r.Size(), r.ModTime()
+		f.size, f.written, f.version = r.Size(), r.ModTime(), versionOf(r)
 		if f.refs, err = readPackList(r, f.size); err == nil && (skip == nil || !skip(f.refs)) {
 			f.blobs, err = readPackContent(r, f.refs)
 		}
@@ -74,15 +77,16 @@ func (s *Store) readPack(ctx context.Context, id packID, skip func([]Ref) bool) 
 // loadPack returns a pack from the cache or the bucket. Concurrent calls share one read, because the blobs of a
 // pack are often needed together.
 func (s *Store) loadPack(ctx context.Context, id packID) (*loadedPack, error) {
-	if p, ok := s.packs.Get(id); ok && time.Since(p.loaded) < packCacheTime {
+	epoch := s.epoch.Load()
+	if p, ok := s.packs.Get(id); ok && p.epoch == epoch && time.Since(p.loaded) < packCacheTime {
 		return p, nil
 	}
-	result := s.loads.DoChan(string(id[:]), func() (any, error) {
+	result := s.loads.DoChan(string(binary.BigEndian.AppendUint64(id[:], epoch)), func() (any, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), batchTimeout)
 		defer cancel()
 		f, err := s.readPack(ctx, id, nil)
-		p := newLoadedPack(f.blobs, f.size, f.written)
-		if err == nil && f.size > 0 { // A sweep may have moved a pack aside only briefly.
+		p := newLoadedPack(f.blobs, f.size, f.written, epoch)
+		if err == nil && f.size > 0 {
 			s.packs.Add(id, p)
 		}
 		return p, err
@@ -145,6 +149,15 @@ func (s *Store) fromPack(ctx context.Context, id packID, sum [32]byte) (*loadedP
 // listPacks yields the objects below packPrefix.
 func (s *Store) listPacks(ctx context.Context) iter.Seq2[*blob.ListObject, error] {
 	return func(yield func(*blob.ListObject, error) bool) {
+		if s.dir == nil { // An object store charges by the request, and its listings do not fail when objects disappear.
+			list := s.bucket.List(&blob.ListOptions{Prefix: packPrefix})
+			for {
+				obj, err := list.Next(ctx)
+				if errors.Is(err, io.EOF) || !yield(obj, unavailable(ctx, err)) || err != nil {
+					return
+				}
+			}
+		}
 		for part := range 256 {
 			objects, err := s.list(ctx, fmt.Sprintf("%s%02x/", packPrefix, part))
 			if err != nil {

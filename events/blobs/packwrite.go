@@ -186,7 +186,7 @@ func (s *Store) writeBatch(ctx context.Context, blobs []packedBlob) error {
 		return s.uploadEach(ctx, blobs)
 	}
 	id, data := newPackID(), encodePack(blobs)
-	pack := newLoadedPack(blobs, int64(len(data)), time.Now())
+	pack := newLoadedPack(blobs, int64(len(data)), time.Now(), s.epoch.Load())
 	if err := s.writeChecked(ctx, id.key(), data); err != nil {
 		return fmt.Errorf("put blob: %w", err)
 	}

@@ -60,8 +60,7 @@ func (s *Store) touchPacked(ctx context.Context, id packID, sum [32]byte) bool {
 	case err != nil:
 		return false
 	case s.dir != nil:
-		size, ok := s.dir.touch(id.key())
-		return ok && size == p.size
+		return s.dir.touchPack(id, p.size)
 	case s.isYoung(p.written):
 		return true
 	case s.slack == 0 || s.rewritePack(ctx, id) != nil: // Without slack, every blob would rewrite its pack.
@@ -74,21 +73,12 @@ func (s *Store) touchPacked(ctx context.Context, id packID, sum [32]byte) bool {
 // isYoung reports whether an object that was written at the given time needs no renewal.
 func (s *Store) isYoung(written time.Time) bool { return time.Since(written) < s.slack }
 
-// rewritePack renews a pack in an object store by writing it again under its key, unless it is young. It does not
-// write the cached version, which may have blobs that another process has removed.
+// rewritePack renews a pack in an object store by writing it again under its key, unless it is young. Concurrent calls
+// share one write.
 func (s *Store) rewritePack(ctx context.Context, id packID) error {
-	s.rewriting[id.stripe()].Lock()
-	defer s.rewriting[id.stripe()].Unlock()
-	if p, ok := s.packs.Get(id); ok && s.isYoung(p.written) {
-		return nil
-	}
-	f, err := s.readPack(ctx, id, nil)
-	if err == nil && f.size > 0 && !s.isYoung(f.written) {
-		f.written = time.Now()
-		err = s.writeChecked(ctx, id.key(), encodePack(f.blobs))
-	}
-	if err == nil {
-		s.packs.Add(id, newLoadedPack(f.blobs, f.size, f.written))
-	}
+	_, err, _ := s.renewals.Do(string(id[:]), func() (any, error) {
+		defer s.packs.Remove(id)
+		return s.editPack(ctx, id, func(f packFile) ([]packedBlob, bool) { return f.blobs, !s.isYoung(f.written) })
+	})
 	return err
 }

@@ -6,8 +6,8 @@
 //
 // A blob in the bucket is durable when Put returns. A blob in the log becomes durable with the next
 // append, and that append fails if the blob cannot be made durable. Every read verifies the hash.
-// The store has no access control and does not track which blobs are in use; the caller of Sweep
-// supplies that information.
+// The store has no access control and does not track which blobs are in use; the callers of Sweep
+// and Erase supply that information.
 package blobs
 
 import (
@@ -106,7 +106,9 @@ type Store struct {
 	readers   Readers
 	packs     *lru.Cache[packID, *loadedPack]
 	inPacks   *lru.Cache[[32]byte, packID] // a pack for each recently used blob, which saves a search of the index
-	loads     singleflight.Group           // reads of packs, by ID
+	epoch     atomic.Uint64                // the number of calls of dropCached; packs read in an earlier epoch are invalid
+	loads     singleflight.Group           // reads of packs, by ID and epoch
+	renewals  singleflight.Group           // calls of rewritePack, by ID
 	logFailed atomic.Bool                  // whether the log has failed to record a pack, and has not answered since
 	// rewriting are locks, indexed by packID.stripe. One is held while a pack is read and written again.
 	rewriting [256]sync.Mutex
@@ -300,7 +302,8 @@ func (s *Store) upload(ctx context.Context, sum [32]byte, data []byte) error {
 	return nil
 }
 
-func (s *Store) write(ctx context.Context, key string, r io.Reader) error {
+// write stores an object. Unless replaces is empty, it fails if the object does not have that version.
+func (s *Store) write(ctx context.Context, key string, r io.Reader, replaces string) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // Cancelling aborts an unfinished upload without leaving anything under the key.
 	var file *os.File
@@ -309,6 +312,9 @@ func (s *Store) write(ctx context.Context, key string, r io.Reader) error {
 		BeforeWrite: func(as func(any) bool) error {
 			if s.dir != nil && !as(&file) {
 				return errors.New("the directory driver does not expose its file for syncing")
+			}
+			if replaces != "" && !requireVersion(as, replaces) {
+				return errors.New("the driver does not support conditional uploads")
 			}
 			return nil
 		},

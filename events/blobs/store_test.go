@@ -25,9 +25,12 @@ func content(n, size int) []byte {
 	return b[:size]
 }
 
+// newBucket is set while TestS3 repeats tests against a real object store.
+var newBucket func(testing.TB) string
+
 // forEachStore runs test as a subtest for each kind of store.
 func forEachStore(t *testing.T, opts Options, test func(t *testing.T, s *Store)) {
-	for name, open := range map[string]func(t *testing.T) (string, events.Log){
+	stores := map[string]func(t *testing.T) (string, events.Log){
 		"directory":        func(t *testing.T) (string, events.Log) { return t.TempDir(), nil },
 		"file URL":         func(t *testing.T) (string, events.Log) { return "file://" + t.TempDir() + "/made", nil },
 		"memory":           func(*testing.T) (string, events.Log) { return "mem://", nil },
@@ -41,7 +44,13 @@ func forEachStore(t *testing.T, opts Options, test func(t *testing.T, s *Store))
 			}
 			return t.TempDir(), l
 		},
-	} {
+	}
+	if newBucket != nil {
+		clear(stores)
+		stores["objects"] = func(t *testing.T) (string, events.Log) { return newBucket(t), nil }
+		stores["packs"] = func(t *testing.T) (string, events.Log) { return newBucket(t), plainLog{memlog.New()} }
+	}
+	for name, open := range stores {
 		t.Run(name, func(t *testing.T) {
 			at, log := open(t)
 			opts.Log = log
@@ -137,6 +146,7 @@ func TestLimits(t *testing.T) {
 func TestSweep(t *testing.T) {
 	forEachStore(t, Options{}, func(t *testing.T, s *Store) {
 		ctx := t.Context()
+		s.slack = 0 // An object store would otherwise keep every blob for ten minutes.
 		var refs []Ref
 		for i := range 6 {
 			ref, err := s.Put(ctx, content(i, 1000+i*40_000)) // Some blobs go to the log and some to the bucket.

@@ -43,13 +43,9 @@ type Swept struct {
 // refers to the blob. Blobs in a remote log are not swept. The blobs of a pack share its age, so
 // renewing one of them keeps all. Damaged packs are counted and left as they are.
 //
-// A blob that any process puts or renews during the sweep is kept, with two exceptions. An object
-// store has no conditional delete, so a Put by another process can be lost during the one round
-// trip between the final age check and the removal. A Put that renews a pack while the sweep
-// replaces it is lost if the sweep is killed before it has written the pack back.
-//
-// If two processes remove blobs from one pack at the same time, one may undo the other's removal. In
-// an object store, so may a process that renews the pack at that time.
+// A blob that any process puts or renews during the sweep is kept, with one exception. An object
+// store cannot make a removal depend on an object's age, so a Put by another process can be lost
+// during the one round trip between the final age check and the removal.
 func (s *Store) Sweep(ctx context.Context, keep func(sum [32]byte) bool, olderThan time.Duration) (Swept, error) {
 	return s.sweep(ctx, &sweep{keep: keep}, olderThan)
 }
@@ -249,27 +245,3 @@ func ignoreNotFound(err error) error {
 
 // endOfTime is later than the time of any blob.
 var endOfTime = time.UnixMicro(math.MaxInt64 / 2)
-
-// Delete removes a blob from both the log and the bucket. It is not an error if the blob does not
-// exist. Delete reads the list of every pack in the bucket. If one is damaged, it removes all other
-// copies and returns ErrCorrupt. As with Sweep, another process may undo the removal from a pack.
-func (s *Store) Delete(ctx context.Context, sum [32]byte) error {
-	if log, ok := s.stager.(StagedSweeper); ok {
-		if _, err := log.Unstage(ctx, sum, endOfTime); err != nil {
-			return fmt.Errorf("delete blob %x: %w", sum, err)
-		}
-	} else if _, err := s.staged(ctx, sum); err == nil {
-		return fmt.Errorf("delete blob %x: it is in a remote event log, and only that log's server can delete it: %w", sum, events.ErrUnsupported)
-	}
-	stripe := &s.stripes[sum[0]]
-	stripe.Lock()
-	err := ignoreNotFound(s.bucket.Delete(ctx, Key(sum)))
-	stripe.Unlock()
-	if err == nil {
-		err = s.deletePacked(ctx, sum)
-	}
-	if err != nil {
-		return fmt.Errorf("delete blob %x: %w", sum, err)
-	}
-	return nil
-}

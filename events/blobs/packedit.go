@@ -1,0 +1,84 @@
+package blobs
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"gocloud.dev/gcerrors"
+)
+
+// errPackChanged means that another process has replaced a pack, or has begun to, since it was read.
+var errPackChanged = errors.New("another process is changing the pack")
+
+const (
+	editAttempts = 32
+	editBackoff  = 5 * time.Millisecond // the longest pause grows by this much with each attempt
+)
+
+// A packChange decides whether to write a pack again, and with which of its blobs.
+type packChange func(packFile) (kept []packedBlob, write bool)
+
+// editPack reads a pack and replaces it as change decides. It removes a pack without blobs. If the pack is missing,
+// it does not call change.
+//
+// This is the only way in which a pack is written again, and it is a compare-and-swap: the write fails, and change is
+// called again, if the pack was replaced after it was read. No process can therefore bring back a blob that another
+// one has removed, however long it was paused.
+func (s *Store) editPack(ctx context.Context, id packID, change packChange) (written bool, err error) {
+	s.rewriting[id.stripe()].Lock()
+	defer s.rewriting[id.stripe()].Unlock()
+	for attempt := 1; ; attempt++ {
+		if written, err = s.tryEditPack(ctx, id, change); !errors.Is(err, errPackChanged) {
+			return written, err
+		}
+		if attempt == editAttempts {
+			return false, fmt.Errorf("%w: %v %s; try again", ErrUnavailable, err, id.key())
+		}
+		select {
+		case <-time.After(rand.N(time.Duration(attempt) * editBackoff)):
+		case <-ctx.Done():
+			return false, unavailable(ctx, ctx.Err())
+		}
+	}
+}
+
+func (s *Store) tryEditPack(ctx context.Context, id packID, change packChange) (written bool, err error) {
+	var claim *packClaim
+	if s.dir != nil {
+		if claim, err = s.dir.claim(id); err != nil {
+			return false, editFailure(ctx, err)
+		}
+		defer claim.release()
+	}
+	f, err := s.readPack(ctx, id, nil)
+	if err != nil || f.size == 0 {
+		return false, err
+	}
+	kept, write := change(f)
+	if !write {
+		return false, nil
+	}
+	defer s.packs.Remove(id)
+	if claim != nil {
+		err = claim.commit(encodePack(kept))
+	} else {
+		err = s.write(ctx, id.key(), bytes.NewReader(encodePack(kept)), f.version)
+	}
+	// A removal cannot be conditional. It is safe once the pack is empty, because a pack never gains a blob.
+	if err == nil && len(kept) == 0 {
+		err = ignoreNotFound(s.bucket.Delete(ctx, id.key()))
+	}
+	return err == nil, editFailure(ctx, err)
+}
+
+func editFailure(ctx context.Context, err error) error {
+	code := gcerrors.Code(err)
+	if errors.Is(err, errPackChanged) || code == gcerrors.FailedPrecondition || code == gcerrors.NotFound || isWriteConflict(err) {
+		return errPackChanged
+	}
+	return unavailable(ctx, err)
+}
