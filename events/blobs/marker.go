@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-
-	"gocloud.dev/gcerrors"
 )
 
 // A marker is a small named object at the top level of the bucket. It is not a blob, and sweeps
@@ -24,7 +22,7 @@ const maxMarkerBytes = 16 << 10
 // ReadMarker returns the content of a marker, or ErrNotFound.
 func (s *Store) ReadMarker(ctx context.Context, name string) ([]byte, error) {
 	r, err := s.bucket.NewReader(ctx, name, nil)
-	if gcerrors.Code(err) == gcerrors.NotFound {
+	if isNotFound(err) {
 		return nil, fmt.Errorf("%w: %s", ErrNotFound, name)
 	}
 	if err != nil {

@@ -4,10 +4,14 @@ package blobs
 
 import "gocloud.dev/blob"
 
-// Without the S3 driver, no bucket has versions or conditional uploads. See s3.go.
+// Without the S3 driver, these functions of s3.go have nothing to do.
 
 func versionOf(*blob.Reader) string { return "" }
 
 func requireVersion(func(any) bool, string) bool { return false }
 
 func isWriteConflict(error) bool { return false }
+
+func isMissingBucket(error) bool { return false }
+
+func withDriverDefaults(at string) string { return at }

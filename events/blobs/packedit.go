@@ -76,8 +76,7 @@ func (s *Store) tryEditPack(ctx context.Context, id packID, change packChange) (
 }
 
 func editFailure(ctx context.Context, err error) error {
-	code := gcerrors.Code(err)
-	if errors.Is(err, errPackChanged) || code == gcerrors.FailedPrecondition || code == gcerrors.NotFound || isWriteConflict(err) {
+	if errors.Is(err, errPackChanged) || gcerrors.Code(err) == gcerrors.FailedPrecondition || isNotFound(err) || isWriteConflict(err) {
 		return errPackChanged
 	}
 	return unavailable(ctx, err)

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"gocloud.dev/blob"
-	"gocloud.dev/gcerrors"
 
 	"github.com/shardy-network/orchestrator/events"
 )
@@ -55,7 +54,7 @@ type packFile struct {
 // readPack returns the list of a pack's blobs, and their content unless skip accepts that list.
 func (s *Store) readPack(ctx context.Context, id packID, skip func([]Ref) bool) (f packFile, err error) {
 	r, err := s.bucket.NewReader(ctx, id.key(), nil)
-	if gcerrors.Code(err) == gcerrors.NotFound {
+	if isNotFound(err) {
 		return packFile{}, s.checkMarker(ctx)
 	}
 	if err == nil {
@@ -185,7 +184,7 @@ func (s *Store) list(ctx context.Context, prefix string) (objects []*blob.ListOb
 		if errors.Is(err, io.EOF) {
 			return objects, nil
 		}
-		if gcerrors.Code(err) != gcerrors.NotFound {
+		if !isNotFound(err) {
 			break
 		}
 	}

@@ -9,7 +9,6 @@ import (
 	"io"
 
 	"gocloud.dev/blob"
-	"gocloud.dev/gcerrors"
 
 	"github.com/shardy-network/orchestrator/events"
 )
@@ -110,7 +109,7 @@ func (s *Store) fromBucket(ctx context.Context, sum [32]byte) (*blob.Reader, err
 // readFailure classifies a failed read of the bucket. It returns ErrNotFound only if the blob is
 // missing and the file set by RequireMarker, if any, shows that the right bucket is mounted.
 func (s *Store) readFailure(ctx context.Context, sum [32]byte, err error) error {
-	if gcerrors.Code(err) != gcerrors.NotFound {
+	if !isNotFound(err) {
 		return fmt.Errorf("blob %x: %w", sum, unavailable(ctx, err))
 	}
 	if err := s.checkMarker(ctx); err != nil {

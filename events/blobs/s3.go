@@ -4,6 +4,7 @@ package blobs
 
 import (
 	"errors"
+	"net/url"
 
 	"github.com/aws/aws-sdk-go-v2/feature/s3/transfermanager"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -31,7 +32,24 @@ func requireVersion(as func(any) bool, version string) bool {
 }
 
 // isWriteConflict reports whether S3 has refused a conditional upload because another one was in progress.
-func isWriteConflict(err error) bool {
+func isWriteConflict(err error) bool { return hasS3Code(err, "ConditionalRequestConflict") }
+
+// isMissingBucket reports whether it is the bucket that was not found. The driver's code is the same as for an object.
+func isMissingBucket(err error) bool { return hasS3Code(err, "NoSuchBucket") }
+
+func hasS3Code(err error, code string) bool {
 	var refusal interface{ ErrorCode() string }
-	return errors.As(err, &refusal) && refusal.ErrorCode() == "ConditionalRequestConflict"
+	return errors.As(err, &refusal) && refusal.ErrorCode() == code
+}
+
+// withDriverDefaults completes the URL of a bucket. By default the SDK would print a warning for every response without
+// a checksum, although the store compares all content with its hash.
+func withDriverDefaults(at string) string {
+	const validation = "response_checksum_validation"
+	u, err := url.Parse(at)
+	if err != nil || u.Scheme != "s3" || u.Query().Has(validation) {
+		return at
+	}
+	u.RawQuery = validation + "=when_required&" + u.RawQuery
+	return u.String()
 }

@@ -105,7 +105,6 @@ func testWrongConfiguration(t *testing.T, server *s3test.Server) {
 }
 
 func testOutage(t *testing.T, server *s3test.Server) {
-	t.Setenv("AWS_MAX_ATTEMPTS", "1") // The SDK's pauses between attempts would only slow the test.
 	s, all := openPacking(t, server.Bucket(t), Options{}), numbered(0, 2, 64)
 	must(t, s.PutAll(t.Context(), all[:1]))
 	server.Stop()

@@ -163,7 +163,7 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 			return nil, fmt.Errorf("%w: this binary has no driver for %s://; use a directory, or build with `go build -tags s3` for S3", ErrConfig, scheme)
 		}
 		s.slack = objectStoreSlack
-		s.bucket, err = blob.OpenBucket(ctx, at)
+		s.bucket, err = blob.OpenBucket(ctx, withDriverDefaults(at))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("blob store: %w", err)

@@ -144,7 +144,7 @@ func (s *Store) sweepBucket(ctx context.Context, w *sweep) error {
 			if err == nil {
 				break
 			}
-			if gcerrors.Code(err) != gcerrors.NotFound || attempt == listAttempts {
+			if !isNotFound(err) || attempt == listAttempts {
 				return err
 			}
 			if w.done.Kept = before.Kept; w.dry { // The next attempt counts these blobs again.
@@ -235,9 +235,14 @@ func (s *Store) removeOld(ctx context.Context, sum [32]byte, listed *blob.ListOb
 	return true, ignoreNotFound(s.bucket.Delete(ctx, listed.Key))
 }
 
-// ignoreNotFound returns nil for a bucket's not-found error, and err otherwise.
+// isNotFound reports whether a bucket's error means that an object does not exist.
+func isNotFound(err error) bool {
+	return gcerrors.Code(err) == gcerrors.NotFound && !isMissingBucket(err)
+}
+
+// ignoreNotFound returns nil if isNotFound accepts err, and err otherwise.
 func ignoreNotFound(err error) error {
-	if gcerrors.Code(err) == gcerrors.NotFound {
+	if isNotFound(err) {
 		return nil
 	}
 	return err

@@ -111,6 +111,11 @@ func (s *Server) Stop() {
 		_ = s.cmd.Process.Kill() // It fails only if the process has already ended.
 		<-s.exited
 		s.cmd = nil
+		for flag, port := range s.ports { // No flag moves these sockets, and a killed server leaves them behind.
+			if service, ok := strings.CutSuffix(flag, ".port.grpc"); ok {
+				_ = os.Remove(fmt.Sprintf("/tmp/seaweedfs-%s-grpc-%d.sock", service, port))
+			}
+		}
 	}
 }
 
