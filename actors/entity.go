@@ -154,4 +154,6 @@ const (
 	AllowanceType  = "allowance"
 	ContentType    = "content"
 	DeploymentType = "deployment"
+	TokenType      = "token"
+	ReloadType     = "reload"
 )

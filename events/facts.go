@@ -47,6 +47,8 @@ var facts = []Fact{
 
 	&eventv1.ContentClaimed{},
 	&eventv1.DeploymentIdentified{},
+
+	&eventv1.TokenCreated{}, &eventv1.TokenRevoked{}, &eventv1.ConfigReloaded{},
 }
 
 var factTypes = func() map[string]protoreflect.MessageType {

@@ -25,6 +25,8 @@ func Owns(stream string) bool {
 		return events.CheckEntityID(job) == nil && isNumber(slot)
 	case actors.WorkerType, actors.ModuleType, actors.ContentType, actors.TenantType:
 		return isHash(id)
+	case actors.TokenType, actors.ReloadType:
+		return isHash(id)
 	case actors.ShardType:
 		return isNumber(id)
 	case actors.PolicyType:

@@ -14,12 +14,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/internal/content"
 	"github.com/shardy-network/orchestrator/actors/internal/deployment"
+	"github.com/shardy-network/orchestrator/actors/internal/reload"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/module"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/shard"
 	"github.com/shardy-network/orchestrator/actors/tenant"
+	"github.com/shardy-network/orchestrator/actors/token"
 	"github.com/shardy-network/orchestrator/actors/worker"
 )
 
@@ -29,6 +31,7 @@ func All() []actors.Kind {
 		&deletion.EntityType,
 		&job.EntityType, &assignment.EntityType, &worker.EntityType, &pipeline.EntityType, &module.EntityType, &policy.EntityType, &shard.EntityType, &cluster.EntityType,
 		&allowance.EntityType, &content.EntityType, &deployment.EntityType, &tenant.EntityType,
+		&token.EntityType, &reload.EntityType,
 	}
 }
 

@@ -64,7 +64,7 @@ func (f *serveFlags) dev(ctx context.Context, cfg orchestrator.Config, workers, 
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return errors.Join(err, o.Close())
 	}
-	server, closeProxy, err := localGateway(cfg, o.Addr())
+	server, closeProxy, err := localGateway(cfg, o.Addr(), o.Certificate)
 	if err != nil {
 		return errors.Join(err, o.Close())
 	}

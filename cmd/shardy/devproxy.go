@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
-	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 // dialAddress converts a listen address into one that can be dialled from this machine.
@@ -36,18 +35,14 @@ func localURL(cfg orchestrator.Config, addr string) string {
 
 // localGateway returns the gateway address for workers on this machine. With TLS, the
 // orchestrator's certificate may be self-signed or issued for another name, so the workers connect
-// through a loopback proxy that pins that certificate.
-func localGateway(cfg orchestrator.Config, addr string) (at string, closeProxy func() error, err error) {
+// through a loopback proxy that pins the current certificate, which own returns.
+func localGateway(cfg orchestrator.Config, addr string, own func() *tls.Certificate) (at string, closeProxy func() error, err error) {
 	target, err := url.Parse(localURL(cfg, addr))
 	if err != nil {
 		return "", nil, err
 	}
 	if cfg.TLSCert == "" {
 		return target.String(), func() error { return nil }, nil
-	}
-	own, err := written.KeyPair(cfg.TLSCert, cfg.TLSKey)
-	if err != nil {
-		return "", nil, err
 	}
 	ln, err := new(net.ListenConfig).Listen(context.Background(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -58,7 +53,7 @@ func localGateway(cfg orchestrator.Config, addr string) (at string, closeProxy f
 		Transport: &http.Transport{TLSClientConfig: &tls.Config{
 			InsecureSkipVerify: true, // VerifyConnection pins the certificate instead
 			VerifyConnection: func(s tls.ConnectionState) error {
-				if !bytes.Equal(s.PeerCertificates[0].Raw, own.Certificate[0]) {
+				if !bytes.Equal(s.PeerCertificates[0].Raw, own().Certificate[0]) {
 					return errors.New("the server's certificate differs from --tls-cert")
 				}
 				return nil

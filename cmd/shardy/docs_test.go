@@ -19,12 +19,13 @@ var runnable = regexp.MustCompile("(?s)<!-- run -->\n```sh\n(.*?)```")
 
 // wantOutput lists, for each page, strings that its snippets print when they succeed.
 var wantOutput = map[string][]string{
-	"docs/api.md":       {"serverKey", "found blueberry\nfound cranberry"},
-	"docs/cluster.md":   {"664,579 primes", "late writes:"},
-	"docs/event-log.md": {"both logs match", "ModuleAdmitted: 1", "verdict:   clean"},
-	"docs/ledger.md":    {"against genesis", "verdict:       good"},
-	"docs/kernels.md":   {"cost:", "       6542", "     163712"},
-	"docs/modules.md":   {"784 bytes"},
+	"docs/api.md":        {"serverKey", "found blueberry\nfound cranberry"},
+	"docs/cluster.md":    {"664,579 primes", "late writes:"},
+	"docs/event-log.md":  {"both logs match", "ModuleAdmitted: 1", "verdict:   clean"},
+	"docs/ledger.md":     {"against genesis", "verdict:       good"},
+	"docs/kernels.md":    {"cost:", "       6542", "     163712"},
+	"docs/modules.md":    {"784 bytes"},
+	"docs/operations.md": {"ci: revoked"},
 	"docs/pipelines.md": {
 		"the most frequent word: the ", " reused, ", "\naardvark ", "2026/broken.png (chunk 1) failed: exit status 1", "| cannot decode the image",
 		"\nthumbnails/2025/first.png thumbnails/2026/second.png\n", "out of fuel at the limit of 10000000", "1000 walks match",

@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/reload"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/events"
@@ -71,6 +72,7 @@ func logServeCommand() *cobra.Command {
 		Example: "  shardy log serve --data-dir /var/lib/shardy-log --listen 127.0.0.1:2113",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			reloads := handleHangup(cmd)
 			logger, err := logger(cmd.ErrOrStderr(), logFormat, logLevel)
 			if err != nil {
 				return err
@@ -114,9 +116,12 @@ func logServeCommand() *cobra.Command {
 			if err := writeAddressFile(cmd.Context(), addressFile, s.Addr()); err != nil {
 				return err
 			}
-			pacing, stopPacing := context.WithCancel(cmd.Context())
-			defer stopPacing()
-			go collector.Pace(pacing, collector.OrchestratorFloor)
+			background, stop := context.WithCancel(cmd.Context())
+			defer stop()
+			go collector.Pace(background, collector.OrchestratorFloor)
+			watcher := reload.New(logger, nil, s.Sources(f.Files())...)
+			watcher.LoadAll() // The files may have changed while the log was opened.
+			go watcher.Run(background, reloads)
 			logger.Info("serving the log", "address", s.Addr(), "data_dir", dataDir)
 			select {
 			case <-cmd.Context().Done():

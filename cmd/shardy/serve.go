@@ -19,6 +19,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenfile"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/gateway/operator"
@@ -56,8 +57,8 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.node, "node", "node", "name of this process, as recorded in the event log")
 	flags.StringVar(&f.blobURL, "blob-url", "", "location of large blobs: a directory, or s3://BUCKET?region=... in a binary built with -tags s3 (default: a subdirectory of --data-dir)")
 	flags.StringVar(&f.policyFile, "policy", "", "file with the deployment's policy (JSON of shardy.event.v1.Policy)")
-	flags.StringVar(&f.tokenFile, "tokens", "", "file with the API's bearer tokens (JSON: [{Name, SHA256, Role, Tenants}])")
-	flags.StringVar(&f.tlsCert, "tls-cert", "", "TLS certificate file (PEM)")
+	flags.StringVar(&f.tokenFile, "tokens", "", "file with the API's bearer tokens (create it with shardy token create --file); it is reloaded when it changes")
+	flags.StringVar(&f.tlsCert, "tls-cert", "", "TLS certificate file (PEM); it is reloaded when it changes")
 	flags.StringVar(&f.tlsKey, "tls-key", "", "TLS private key file (PEM)")
 	flags.StringVar(&f.addressFile, "address-file", "", "write the listen address to this file when the server is ready")
 	flags.StringSliceVar(&f.trustedProxies, "trusted-proxy", nil, "IP prefix of proxies whose X-Forwarded-For header is trusted, for example 10.0.0.0/8")
@@ -95,6 +96,7 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 // ok reports whether the command should continue; it is false after an error and after
 // --print-config.
 func (f *serveFlags) load(cmd *cobra.Command) (cfg orchestrator.Config, ok bool, err error) {
+	reloads := handleHangup(cmd)
 	all, err := resolveSettings(cmd, os.Getenv)
 	if err != nil {
 		return cfg, false, err
@@ -107,6 +109,7 @@ func (f *serveFlags) load(cmd *cobra.Command) (cfg orchestrator.Config, ok bool,
 	if cfg, err = f.config(cmd.ErrOrStderr()); err == nil {
 		err = cfg.Validate()
 	}
+	cfg.Reload = reloads
 	if cfg.Logger != nil {
 		for _, name := range unknownVariables(all, os.Environ()) {
 			cfg.Logger.Warn("ignoring environment variable that matches no flag", "variable", name)
@@ -145,6 +148,7 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 			return cfg, err
 		}
 	}
+	cfg.TokenFile, cfg.LogServerFiles = f.tokenFile, f.logServer.Files()
 	cfg.LogURL, cfg.LogListen = f.logURL, f.logServer.Listen
 	if cfg.LogServer, err = f.logServer.Config(cfg.Logger); err != nil {
 		return cfg, cli.Usage(err)
@@ -200,18 +204,11 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 }
 
 func readTokens(name string) ([]operator.Token, error) {
-	data, err := written.File(name, 16<<20)
-	if err != nil {
-		return nil, err
+	tokens, err := tokenfile.Read(name)
+	if _, invalid := errors.AsType[*tokenfile.InvalidError](err); invalid {
+		return nil, cli.Usage(err)
 	}
-	var tokens []operator.Token
-	if err := written.JSON(data, &tokens); err != nil {
-		return nil, cli.Usage(fmt.Errorf("tokens %s: %w", name, err))
-	}
-	if len(tokens) == 0 {
-		return nil, cli.Usage(fmt.Errorf("tokens %s: the file contains no tokens", name))
-	}
-	return tokens, nil
+	return tokens, err
 }
 
 func logger(w io.Writer, format, level string) (*slog.Logger, error) {

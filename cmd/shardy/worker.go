@@ -83,6 +83,7 @@ func workerCommand() *cobra.Command {
 		Example: "  shardy worker --server http://127.0.0.1:7420 --sandboxes 2\n  shardy worker list",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			handleHangup(cmd) // A worker has nothing to reload.
 			return f.run(cmd)
 		},
 	}

@@ -43,9 +43,7 @@ for prefix in EVENTSTORE KURRENTDB; do
   printf '%s_DEFAULT_ADMIN_PASSWORD=%s\n%s_DEFAULT_OPS_PASSWORD=%s\n' "$prefix" "$password" "$prefix" "$ops"
 done > kurrentdb.env
 
-openssl rand -hex 24 > token
-hash=$(tr -d '\n' < token | openssl sha256 -r | cut -d ' ' -f 1)
-printf '[{"Name": "admin", "SHA256": "%s", "Role": "admin"}]\n' "$hash" > tokens.json
+shardy token create admin --role admin --file tokens.json > token
 
 shardy cluster invite cluster.json > /dev/null
 cat > orchestrator.json <<END

@@ -1,11 +1,14 @@
 package esdbserver
 
 import (
+	"cmp"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
+	"crypto/tls"
 	"encoding/base64"
+	"errors"
 	"strings"
 	"sync"
 
@@ -36,17 +39,18 @@ func callerOf(ctx context.Context) caller {
 // computations.
 type authenticator struct {
 	anonymous Role
+	tls       *tls.Config // nil without TLS
 	users     map[string]user
 	dummyHash passwordHash // checked for unknown users, so that timing does not reveal which users exist
 	key       [32]byte
 	slots     chan struct{} // a semaphore that limits concurrent hash computations
 
 	mu       sync.RWMutex // guards verified
-	verified map[[sha256.Size]byte]caller
+	verified map[[sha256.Size]byte]User
 }
 
 type user struct {
-	caller
+	User
 	hash        passwordHash
 	hasPassword bool
 }
@@ -60,8 +64,8 @@ const (
 
 func newAuthenticator(cfg Config) *authenticator {
 	g := &authenticator{
-		anonymous: cfg.Anonymous, users: make(map[string]user, len(cfg.Users)),
-		slots: make(chan struct{}, hashSlots), verified: make(map[[sha256.Size]byte]caller),
+		anonymous: cfg.Anonymous, tls: cfg.TLS, users: make(map[string]user, len(cfg.Users)),
+		slots: make(chan struct{}, hashSlots), verified: make(map[[sha256.Size]byte]User),
 		dummyHash: passwordHash{rounds: hashRounds, salt: make([]byte, saltSize), key: make([]byte, sha256.Size)},
 	}
 	if cfg.unauthenticated() {
@@ -70,7 +74,7 @@ func newAuthenticator(cfg Config) *authenticator {
 	rand.Read(g.key[:]) // never fails
 	for _, u := range cfg.Users {
 		h, err := parseHash(u.Hash) // Validate has already checked the hash.
-		g.users[u.Name] = user{caller: caller{u.Name, u.Role}, hash: h, hasPassword: u.Hash != "" && err == nil}
+		g.users[u.Name] = user{User: u, hash: h, hasPassword: u.Hash != "" && err == nil}
 		if err == nil {
 			g.dummyHash.rounds = h.rounds
 		}
@@ -80,24 +84,29 @@ func newAuthenticator(cfg Config) *authenticator {
 
 // identify identifies the caller by password or, failing that, by client certificate. A caller with
 // neither is anonymous.
-func (g *authenticator) identify(ctx context.Context) (caller, error) {
+func (g *authenticator) identify(ctx context.Context) (login, error) {
 	md, _ := metadata.FromIncomingContext(ctx)
 	if auth := md.Get("authorization"); len(auth) > 0 && len(g.users) > 0 {
 		name, password, ok := parseBasicAuth(auth[0])
 		if !ok {
-			return caller{}, refuse(codes.Unauthenticated, "malformed credentials", "exception", "authentication-failed")
+			return login{}, refuse(codes.Unauthenticated, "malformed credentials", "exception", "authentication-failed")
 		}
-		return g.login(ctx, name, password)
+		u, err := g.checkPassword(ctx, name, password)
+		return login{User: u}, err
 	}
 	if p, ok := peer.FromContext(ctx); ok {
-		if info, ok := p.AuthInfo.(credentials.TLSInfo); ok && len(info.State.VerifiedChains) > 0 {
-			if u, ok := g.users[info.State.VerifiedChains[0][0].Subject.CommonName]; ok {
-				return u.caller, nil
+		info, _ := p.AuthInfo.(credentials.TLSInfo)
+		for _, chain := range info.State.VerifiedChains {
+			if u, ok := g.users[chain[0].Subject.CommonName]; ok && g.trusts(chain[len(chain)-1]) {
+				return login{u.User, chain[len(chain)-1]}, nil
 			}
 		}
 	}
-	return caller{name: "anonymous", role: g.anonymous}, nil
+	return login{User: User{Role: g.anonymous}}, nil
 }
+
+// caller returns the caller that has logged in.
+func (l login) caller() caller { return caller{cmp.Or(l.Name, "anonymous"), l.Role} }
 
 // parseBasicAuth parses HTTP basic credentials (RFC 7617).
 func parseBasicAuth(header string) (name, password string, ok bool) {
@@ -113,7 +122,7 @@ func parseBasicAuth(header string) (name, password string, ok bool) {
 	return name, password, ok && len(password) <= MaxPassword
 }
 
-func (g *authenticator) login(ctx context.Context, name, password string) (caller, error) {
+func (g *authenticator) checkPassword(ctx context.Context, name, password string) (User, error) {
 	mac := hmac.New(sha256.New, g.key[:])
 	mac.Write([]byte(name + ":" + password)) // User names contain no colon.
 	sum := [sha256.Size]byte(mac.Sum(nil))
@@ -126,7 +135,7 @@ func (g *authenticator) login(ctx context.Context, name, password string) (calle
 	select {
 	case g.slots <- struct{}{}:
 	case <-ctx.Done():
-		return caller{}, ctx.Err()
+		return User{}, ctx.Err()
 	}
 	defer func() { <-g.slots }()
 	u, known := g.users[name]
@@ -135,14 +144,14 @@ func (g *authenticator) login(ctx context.Context, name, password string) (calle
 		h, known = g.dummyHash, false
 	}
 	if !h.matches(password) || !known {
-		return caller{}, refuse(codes.Unauthenticated, "wrong user or password", "exception", "authentication-failed")
+		return User{}, refuse(codes.Unauthenticated, "wrong user or password", "exception", "authentication-failed")
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if len(g.verified) < maxVerified {
-		g.verified[sum] = u.caller
+		g.verified[sum] = u.User
 	}
-	return u.caller, nil
+	return u.User, nil
 }
 
 // requiredRole returns the minimum role for a method. Feature and cluster discovery need none,
@@ -173,20 +182,20 @@ func requiredRole(method string) Role {
 }
 
 // authorize identifies the caller and checks that its role allows the method.
-func (s *Server) authorize(ctx context.Context, method string) (caller, error) {
+func (s *Server) authorize(ctx context.Context, method string) (login, error) {
 	need := requiredRole(method)
 	if need == RoleNone {
-		return caller{}, nil
+		return login{}, nil
 	}
-	principal, err := s.auth.identify(ctx)
+	principal, err := s.auth.Load().identify(ctx)
 	if err != nil {
 		return principal, err
 	}
-	if principal.role == RoleNone {
+	if principal.Role == RoleNone {
 		return principal, refuse(codes.Unauthenticated, "credentials are required", "exception", "not-authenticated")
 	}
-	if principal.role < need {
-		return principal, denied("user %s has only the role %s", principal.name, principal.role)
+	if principal.Role < need {
+		return principal, denied("user %s has only the role %s", principal.caller().name, principal.Role)
 	}
 	return principal, nil
 }
@@ -229,7 +238,7 @@ func (s *Server) interceptUnary(ctx context.Context, q any, info *grpc.UnaryServ
 	principal, err := s.authorize(ctx, info.FullMethod)
 	if err == nil {
 		var a any
-		if a, err = handle(context.WithValue(ctx, callerKey{}, principal), q); err == nil {
+		if a, err = handle(context.WithValue(ctx, callerKey{}, principal.caller()), q); err == nil {
 			return a, nil
 		}
 	}
@@ -244,9 +253,13 @@ func (s *Server) interceptStream(srv any, ss grpc.ServerStream, info *grpc.Strea
 	ctx := ss.Context()
 	principal, err := s.authorize(ctx, info.FullMethod)
 	if err == nil {
-		if err = handle(srv, &callerStream{ServerStream: ss, ctx: context.WithValue(ctx, callerKey{}, principal)}); err == nil {
+		defer s.track(ctx, principal)()
+		if err = handle(srv, &callerStream{ServerStream: ss, ctx: context.WithValue(ctx, callerKey{}, principal.caller())}); err == nil {
 			return nil
 		}
+	}
+	if errors.Is(context.Cause(ctx), errAccessChanged) {
+		err = refuse(codes.Unauthenticated, errAccessChanged.Error(), "exception", "not-authenticated")
 	}
 	if info.FullMethod == "/"+streamsService+"/Append" {
 		drain(ss)

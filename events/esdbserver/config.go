@@ -113,6 +113,7 @@ func DefaultProtected() []string {
 		"deletion-",
 		"job-", "assignment-", "worker-", "pipeline-", "module-", "policy-", "shard-", "cluster-", "allowance-", "content-", "deployment-",
 		"tenant-",
+		"token-", "reload-",
 	}
 }
 

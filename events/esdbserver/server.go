@@ -2,6 +2,7 @@ package esdbserver
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
@@ -30,10 +31,12 @@ var (
 type Server struct {
 	log  events.Log
 	cfg  Config
-	auth *authenticator
+	auth atomic.Pointer[authenticator] // has the current users and TLS configuration, unlike cfg
 	grpc *grpc.Server
 	hub  *hub
 	ids  recentIDs
+
+	calls openCalls
 
 	locks        streamLocks
 	deletedEmpty streamSet // the streams that were deleted while they had no events; see clearDeletedMark
@@ -62,9 +65,11 @@ func New(log events.Log, cfg Config) (*Server, error) {
 		return nil, err
 	}
 	cfg = cfg.withDefaults()
-	s := &Server{log: log, cfg: cfg, auth: newAuthenticator(cfg), id: newUUID(), closeTimeout: defaultCloseTimeout}
+	s := &Server{log: log, cfg: cfg, id: newUUID(), closeTimeout: defaultCloseTimeout}
 	s.shutdown, s.beginShutdown = context.WithCancel(context.Background())
 	s.abort, s.abortWrites = context.WithCancel(context.Background())
+	s.auth.Store(newAuthenticator(cfg))
+	s.calls.open = map[*openCall]struct{}{}
 	s.ids.init()
 	s.hub = newHub(s.shutdown, log, &s.work)
 	s.groups = &groups{s: s}
@@ -83,7 +88,7 @@ func New(log events.Log, cfg Config) (*Server, error) {
 		grpc.UnknownServiceHandler(handleUnknown),
 	}
 	if cfg.TLS != nil {
-		opts = append(opts, grpc.Creds(credentials.NewTLS(cfg.TLS)))
+		opts = append(opts, grpc.Creds(credentials.NewTLS(&tls.Config{GetConfigForClient: s.currentTLS})))
 	}
 	s.grpc = grpc.NewServer(opts...)
 	for _, d := range services {
@@ -155,7 +160,7 @@ var longLived = map[string]bool{
 // deadline applies CallTimeout to a call before any of its messages is read.
 func (s *Server) deadline(ctx context.Context, info *tap.Info) (context.Context, error) {
 	if longLived[info.FullMethodName] {
-		return ctx, nil
+		return withCancel(ctx), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.CallTimeout)
 	context.AfterFunc(ctx, cancel) // Release the timer when the call ends.

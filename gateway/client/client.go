@@ -88,6 +88,7 @@ type Client struct {
 	op.LedgerServiceClient
 	op.MeshServiceClient
 	op.ClusterServiceClient
+	op.TokenServiceClient
 
 	addresses addressList
 	notify    func(message string)
@@ -131,6 +132,7 @@ func New(cfg Config) (*Client, error) {
 	c.LedgerServiceClient = op.NewLedgerServiceClient(h, at, opts)
 	c.MeshServiceClient = op.NewMeshServiceClient(h, at, opts)
 	c.ClusterServiceClient = op.NewClusterServiceClient(h, at, opts)
+	c.TokenServiceClient = op.NewTokenServiceClient(h, at, opts)
 	return c, nil
 }
 

@@ -4,16 +4,17 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
-	"crypto/subtle"
-	"encoding/hex"
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
 
 	"connectrpc.com/connect"
 	"golang.org/x/time/rate"
 
-	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
+	"github.com/shardy-network/orchestrator/actors/token"
 )
 
 // caller is the authenticated sender of a request.
@@ -24,6 +25,12 @@ type caller struct {
 	owner   string        // for clients, the owner of their uploads; see ownership.Owner
 	limit   *rate.Limiter // nil if there is no rate limit
 	streams *counter
+
+	id        string // see tokenEntry.id
+	hash      token.Hash
+	expires   time.Time       // zero if the token does not expire
+	withdrawn context.Context // cancelled, with the reason, when the token is revoked, removed or changed
+	withdraw  context.CancelCauseFunc
 }
 
 // canAccess reports whether the caller may see this tenant's jobs, pipelines and other resources.
@@ -53,36 +60,31 @@ var anonymousCaller = &caller{}
 
 // authenticator maps bearer tokens to callers.
 type authenticator struct {
-	hashes     [][sha256.Size]byte
-	callers    []*caller
+	cfg        Config
 	localAdmin *caller // the caller of every request if no tokens are configured; otherwise nil
+	table      atomic.Pointer[tokenTable]
+	// catchUp waits for the tokens that other members have created. It is nil outside a cluster.
+	catchUp func(context.Context) error
+
+	mu       sync.Mutex // guards the fields below, from which publish builds table
+	file     []Token
+	recorded token.State
+	revision uint64 // of the next fact in the token stream
 }
 
 func newAuthenticator(cfg Config) *authenticator {
-	g := &authenticator{}
-	newCaller := func(name string, role Role, tenants []string) *caller {
-		c := &caller{name: name, role: role, tenants: tenants, owner: ownership.Owner(tenants), streams: newCounter(cfg.MaxStreamsToken)}
-		if cfg.RequestRate > 0 && len(cfg.Tokens) > 0 {
-			c.limit = rate.NewLimiter(rate.Limit(cfg.RequestRate), cfg.RequestBurst)
-		}
-		return c
-	}
+	g := &authenticator{cfg: cfg, recorded: token.Zero()}
 	if len(cfg.Tokens) == 0 {
-		g.localAdmin = newCaller("local", Admin, nil)
+		g.localAdmin = g.newCaller(Token{Name: "local", Role: Admin})
 	}
-	for _, t := range cfg.Tokens {
-		var h [sha256.Size]byte
-		sum, _ := hex.DecodeString(t.SHA256) // Config.Validate has checked the encoding.
-		copy(h[:], sum)
-		g.hashes = append(g.hashes, h)
-		g.callers = append(g.callers, newCaller(t.Name, t.Role, t.Tenants))
-	}
+	g.table.Store(&tokenTable{})
+	g.setFile(cfg.Tokens)
 	return g
 }
 
-// identify returns the caller that a request's token belongs to. It compares the token with every
-// hash in constant time, so that timing reveals nothing about the tokens.
-func (g *authenticator) identify(h http.Header) (*caller, error) {
+// identify returns the caller that a request's token belongs to. It looks up only the hash of the
+// secret, so its timing does not reveal how much of a secret was correct.
+func (g *authenticator) identify(ctx context.Context, h http.Header) (*caller, error) {
 	if g.localAdmin != nil {
 		return g.localAdmin, nil
 	}
@@ -90,36 +92,59 @@ func (g *authenticator) identify(h http.Header) (*caller, error) {
 	if !strings.EqualFold(scheme, "Bearer") || secret == "" {
 		return nil, errNoToken
 	}
-	sum := sha256.Sum256([]byte(secret))
-	found := -1
-	for i := range g.hashes {
-		found = subtle.ConstantTimeSelect(subtle.ConstantTimeCompare(sum[:], g.hashes[i][:]), i, found)
+	sum, table := sha256.Sum256([]byte(secret)), g.table.Load()
+	if g.catchUp != nil && table.byHash[sum] == nil && !table.revoked[sum] && strings.HasPrefix(secret, secretPrefix) {
+		if err := g.catchUp(ctx); err != nil {
+			return nil, err
+		}
+		table = g.table.Load()
 	}
-	if found < 0 {
+	c := table.byHash[sum]
+	switch {
+	case table.revoked[sum]:
+		return nil, errRevoked
+	case c == nil:
 		return nil, errBadToken
 	}
-	return g.callers[found], nil
+	if err := c.lapsed(); err != nil {
+		return nil, err
+	}
+	return c, nil
+}
+
+// identifyHTTP is like identify for a plain HTTP route. It returns the status for an error.
+func (g *authenticator) identifyHTTP(r *http.Request) (c *caller, status int, err error) {
+	if c, err = g.identify(r.Context(), r.Header); err == nil {
+		return c, 0, nil
+	}
+	if code, _ := classify(err); code == connect.CodeUnauthenticated {
+		return nil, http.StatusUnauthorized, err
+	}
+	return nil, http.StatusServiceUnavailable, errUnchecked
 }
 
 // gate authenticates and authorises a request before its message is read. A call of a public
 // procedure is charged to the rate limit of the client's address, unless the request has a valid
 // token.
 func (g *authenticator) gate(ctx context.Context, spec connect.Spec, _ connect.Peer, h http.Header) (context.Context, error) {
-	c, err := g.identify(h)
+	c, err := g.identify(ctx, h)
 	if v := anonymousRequestOf(ctx); v != nil && procedures[spec.Procedure]&byAnyone != 0 {
 		if err != nil || g.localAdmin != nil {
 			if err := v.client.spend(1); err != nil {
-				return nil, toConnect(err)
+				return nil, noteError(ctx, err)
 			}
 			return withCaller(ctx, cmp.Or(c, anonymousCaller)), nil
 		}
 		v.token = true
 	}
 	if err != nil {
-		return nil, toConnect(err)
+		if code, _ := classify(err); code != connect.CodeUnauthenticated {
+			err = notExecuted{err}
+		}
+		return nil, noteError(ctx, err)
 	}
 	if err := c.authorize(spec.Procedure); err != nil {
-		return nil, toConnect(err)
+		return nil, noteError(ctx, err)
 	}
 	return withCaller(ctx, c), nil
 }

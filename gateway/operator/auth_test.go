@@ -43,7 +43,8 @@ var allowed = map[string]string{
 	"EditDeadLetter": "roa", "DownloadPayload": "roa",
 	"ReadEvents": "roae", "ExplainVerdict": "roae", "GetBundle": "roa", "GetStatus": "roae", "GetPolicy": "roae", "ChangePolicy": "r",
 	"ChangeTenant": "r",
-	"GetMesh":      "roe", "GetCluster": "roe", "DrainNode": "ro",
+	"CreateToken":  "r", "ListTokens": "r", "RevokeToken": "r",
+	"GetMesh": "roe", "GetCluster": "roe", "DrainNode": "ro",
 	"GetLedger": "roae*", "GetGenesis": "roae*", "GetProof": "roae*", "ListAccounts": "roae*", "GetBlock": "roae*", "GetBlocks": "roae*", "ListBlocks": "roae*",
 	"GetTransaction": "roae*", "ListTransactions": "roae*", "SubmitTransaction": "roae*", "ListValidatorChanges": "roae*",
 }
@@ -104,6 +105,7 @@ func TestEveryProcedureEnforcesItsRoles(t *testing.T) {
 		operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
 		operatorv1.File_shardy_operator_v1_tenant_proto,
 		operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
+		operatorv1.File_shardy_operator_v1_token_proto,
 	} {
 		all := file.Services()
 		for i := range all.Len() {

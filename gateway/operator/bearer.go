@@ -12,12 +12,15 @@ type Bearer struct {
 	Name    string
 	Role    Role
 	Tenants []string // set for clients only
+	// TokenID identifies the token with its rights on every member of a cluster. It is derived from the
+	// secret, and must not be shown. It is empty if no tokens are configured.
+	TokenID string
 
 	caller *caller
 }
 
 func newBearer(c *caller) *Bearer {
-	return &Bearer{Name: c.name, Role: c.role, Tenants: slices.Clone(c.tenants), caller: c}
+	return &Bearer{Name: c.name, Role: c.role, Tenants: slices.Clone(c.tenants), TokenID: c.id, caller: c}
 }
 
 // Open returns the admin that every local caller acts as when no tokens are configured. It returns
@@ -31,25 +34,58 @@ func (a *API) Open() *Bearer {
 
 // Identify returns the bearer of the token with this secret.
 func (a *API) Identify(secret string) (*Bearer, error) {
-	c, err := a.auth.identify(http.Header{"Authorization": {"Bearer " + secret}})
+	c, err := a.auth.identify(a.ctx, http.Header{"Authorization": {"Bearer " + secret}})
 	if err != nil {
 		return nil, toConnect(err)
 	}
 	return newBearer(c), nil
 }
 
-// Named returns the bearer of the token with this name, or nil if there is none. Without tokens it
-// returns the same as Open.
-func (a *API) Named(name string) *Bearer {
+// Named returns the bearer of the token with this name, or nil unless there is exactly one. Without
+// tokens it returns the same as Open. A name may pass to a new token, so sessions should use ByTokenID.
+func (a *API) Named(name string) (b *Bearer) {
 	if a.auth.localAdmin != nil {
 		return a.Open()
 	}
-	for _, c := range a.auth.callers {
-		if c.name == name {
-			return newBearer(c)
+	for _, c := range a.auth.table.Load().byID {
+		switch {
+		case c.name != name || c.lapsed() != nil:
+		case b != nil:
+			return nil
+		default:
+			b = newBearer(c)
 		}
 	}
-	return nil
+	return b
+}
+
+// ByTokenID returns the bearer with this TokenID, or nil if its token is no longer valid. Without tokens
+// it returns the same as Open.
+func (a *API) ByTokenID(ctx context.Context, id string) *Bearer {
+	if a.auth.localAdmin != nil {
+		return a.Open()
+	}
+	c := a.auth.table.Load().byID[id]
+	if c == nil && id != "" && a.auth.catchUp != nil && a.auth.catchUp(ctx) == nil {
+		c = a.auth.table.Load().byID[id]
+	}
+	if c == nil || c.lapsed() != nil {
+		return nil
+	}
+	return newBearer(c)
+}
+
+// WhileValid returns a context that ends when the token with this TokenID is revoked, expires, or is
+// removed or changed. If that has happened, the context has already ended.
+func (a *API) WhileValid(ctx context.Context, id string) (context.Context, context.CancelFunc) {
+	b := a.ByTokenID(ctx, id)
+	ctx, cancel := context.WithCancel(ctx)
+	if b == nil {
+		cancel()
+		return ctx, cancel
+	}
+	stop := b.caller.onLapse(func(error) { cancel() })
+	return ctx, func() { stop(); cancel() }
 }
 
 // Act returns a context for calling the API's methods on the bearer's behalf. It fails if the
@@ -57,6 +93,9 @@ func (a *API) Named(name string) *Bearer {
 func (a *API) Act(ctx context.Context, b *Bearer, procedure string) (context.Context, error) {
 	if b == nil || b.caller == nil {
 		return nil, toConnect(errNoToken)
+	}
+	if err := b.caller.lapsed(); err != nil {
+		return nil, toConnect(err)
 	}
 	if err := b.caller.authorize(procedure); err != nil {
 		return nil, toConnect(err)
@@ -68,10 +107,10 @@ func (a *API) Act(ctx context.Context, b *Bearer, procedure string) (context.Con
 // that may see data outside any tenant. Without tokens it behaves like Local.
 func (a *API) Protect(next http.Handler) http.Handler {
 	h := http.Handler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		c, err := a.auth.identify(r.Header)
+		c, status, err := a.auth.identifyHTTP(r)
 		if err != nil {
 			w.Header().Set("WWW-Authenticate", "Bearer")
-			http.Error(w, err.Error(), http.StatusUnauthorized)
+			http.Error(w, err.Error(), status)
 			return
 		}
 		if !c.hasRole(readers) {

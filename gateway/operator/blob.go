@@ -173,9 +173,9 @@ func (a *API) mayFetch(sum [32]byte, r *http.Request) (public bool, status int, 
 	if t := r.URL.Query().Get("ticket"); t != "" && a.deps.Ticket != nil && a.deps.Ticket(sum, t) {
 		return false, 0, nil
 	}
-	c, err := a.auth.identify(r.Header)
+	c, status, err := a.auth.identifyHTTP(r)
 	if err != nil {
-		return false, http.StatusUnauthorized, err
+		return false, status, err
 	}
 	if !c.hasRole(staff) {
 		return false, http.StatusForbidden, errRole

@@ -39,6 +39,7 @@ var repeatedLimits = map[protoreflect.FullName]int{
 	"shardy.event.v1.ChunkManifest.chunks":            MaxChunks,
 	"shardy.event.v1.ChunkManifest.origins":           MaxChunks,
 	"shardy.operator.v1.FindBlobsRequest.sha256":      MaxInputs,
+	"shardy.operator.v1.CreateTokenRequest.tenants":   maxTokenTenants,
 	"shardy.operator.v1.PutBlobsRequest.data":         MaxInputs,
 	"shardy.operator.v1.Program.args":                 link.MaxArguments,
 	"shardy.operator.v1.Program.env":                  link.MaxArguments,

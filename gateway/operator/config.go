@@ -37,8 +37,15 @@ type Token struct {
 	Name    string // identifies the bearer in recorded events; at most 64 characters
 	SHA256  string // hash of the secret, in hexadecimal
 	Role    Role
-	Tenants []string // for clients only, which need at least one
+	Tenants []string  `json:",omitempty"` // for clients only, which need at least one
+	Expires time.Time `json:",omitzero"`  // zero if the token does not expire
 }
+
+// maxTokenName is the maximum length of a token's name, in bytes.
+const maxTokenName = 64
+
+// Expired reports whether the token has expired at the given time.
+func (t Token) Expired(now time.Time) bool { return !t.Expires.IsZero() && !now.Before(t.Expires) }
 
 // HashToken returns the value of Token.SHA256 for a secret.
 func HashToken(secret string) string {
@@ -116,8 +123,13 @@ func (c Config) Validate() error {
 	if err := c.Visitors.validate(); err != nil {
 		return err
 	}
+	return ValidateTokens(c.Tokens)
+}
+
+// ValidateTokens returns an error that wraps ErrConfig if a token is invalid or is listed twice.
+func ValidateTokens(tokens []Token) error {
 	seen := map[string]bool{}
-	for _, t := range c.Tokens {
+	for _, t := range tokens {
 		if err := t.validate(); err != nil {
 			return err
 		}
@@ -131,7 +143,7 @@ func (c Config) Validate() error {
 }
 
 func (t Token) validate() error {
-	if t.Name == "" || len(t.Name) > 64 {
+	if t.Name == "" || len(t.Name) > maxTokenName {
 		return fmt.Errorf("%w: a token's name must have 1 to 64 characters", ErrConfig)
 	}
 	if sum, err := hex.DecodeString(t.SHA256); err != nil || len(sum) != sha256.Size {

@@ -19,6 +19,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/tenant"
+	"github.com/shardy-network/orchestrator/actors/token"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
@@ -61,6 +62,16 @@ var (
 	errHidden       = errors.New("results stay hidden while the job may be computed again")
 )
 
+// These errors concern the lifetime of tokens.
+var (
+	errRevoked        = errors.New("the bearer token was revoked; ask an admin for a new one")
+	errExpired        = errors.New("the bearer token expired")
+	errTokenChanged   = errors.New("the rights of the bearer token have changed; repeat the call")
+	errUnchecked      = errors.New("the bearer token cannot be checked at the moment; try again")
+	errTokensDisabled = errors.New("this orchestrator runs without --tokens, so it checks no tokens and every local user is an admin; " +
+		"run \"shardy token create NAME --role admin --file FILE\", and restart it with --tokens FILE")
+)
+
 // These errors of the API's dependencies mean that a call cannot be served although the log is available.
 var (
 	ErrNoFullNode = errors.New("this process runs with --lean, and no other cluster member is available to serve lists and proofs")
@@ -85,6 +96,16 @@ type mapping struct {
 var mappings = []mapping{
 	{errNoToken, connect.CodeUnauthenticated, "NO_TOKEN"},
 	{errBadToken, connect.CodeUnauthenticated, "BAD_TOKEN"},
+	{errRevoked, connect.CodeUnauthenticated, "TOKEN_REVOKED"},
+	{errExpired, connect.CodeUnauthenticated, "TOKEN_EXPIRED"},
+	{errTokenChanged, connect.CodeUnavailable, "TOKEN_CHANGED"},
+	{errTokensDisabled, connect.CodeFailedPrecondition, "TOKENS_DISABLED"},
+	{token.ErrInvalid, connect.CodeInvalidArgument, "INVALID"},
+	{token.ErrExists, connect.CodeAlreadyExists, "TOKEN_EXISTS"},
+	{token.ErrNotFound, connect.CodeNotFound, "NOT_FOUND"},
+	{token.ErrTooMany, connect.CodeFailedPrecondition, "TOO_MANY_TOKENS"},
+	{token.ErrLastAdmin, connect.CodeFailedPrecondition, "LAST_ADMIN"},
+	{token.ErrStale, connect.CodeAborted, "CONFLICT"},
 	{errRole, connect.CodePermissionDenied, "ROLE"},
 	{errTenant, connect.CodePermissionDenied, "TENANT"},
 	{errRate, connect.CodeResourceExhausted, "RATE"},

@@ -49,6 +49,8 @@ func (a *API) observe(to actors.Address, facts []events.Fact) {
 				a.deps.Tenants.Invalidate(changed.Tenant)
 			}
 		}
+	case actors.TokenType:
+		a.tokens.notify()
 	case actors.PipelineType:
 		a.hub.notifyPipeline(to.ID)
 	case actors.ModuleType:

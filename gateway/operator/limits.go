@@ -66,7 +66,7 @@ func limitConcurrency(cfg Config, anonymous, next http.Handler) http.Handler {
 // refuseEarly rejects a request without reading its message.
 func refuseEarly(refusal *connect.ErrorWriter, w http.ResponseWriter, r *http.Request, why error) {
 	if refusal.IsSupported(r) {
-		_ = refusal.Write(w, r, toConnect(why)) // This fails only if the client has disconnected.
+		_ = refusal.Write(w, r, noteError(r.Context(), why)) // This fails only if the client has disconnected.
 		return
 	}
 	http.Error(w, why.Error(), http.StatusServiceUnavailable)

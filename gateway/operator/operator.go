@@ -44,6 +44,8 @@ type API struct {
 	deps Deps
 
 	auth        *authenticator
+	tokens      *tokenFollower
+	requests    requestCounts
 	hub         *hub
 	modules     *moduleIndex
 	policies    *policyCache
@@ -72,6 +74,7 @@ var schemaFiles = []protoreflect.FileDescriptor{
 	operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
 	operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
 	operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
+	operatorv1.File_shardy_operator_v1_token_proto,
 }
 
 // services lists the names of all services, and streaming is the set of procedures that stream
@@ -100,7 +103,7 @@ func eachMethod(s protoreflect.ServiceDescriptor, do func(procedure string, m pr
 	}
 }
 
-// New returns an API that uses deps. It loads the admitted modules and the policy before it
+// New returns an API that uses deps. It loads the tokens, the admitted modules and the policy before it
 // returns, so the catalogue must have caught up with the log.
 func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 	if err := cfg.Validate(); err != nil {
@@ -128,6 +131,10 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 	}
 	a.owners = ownership.New(deps.Log, deps.Orchestrator, a.manifestChunks)
 	a.ctx, a.end = context.WithCancelCause(context.Background())
+	a.tokens, a.requests = newTokenFollower(a.ctx, deps.Log, a.auth), newRequestCounts()
+	if deps.Cluster != nil {
+		a.auth.catchUp = a.tokens.catchUp
+	}
 	a.stop = sync.OnceFunc(deps.Orchestrator.Observe(a.observe)) // Observe before loading, so that no fact is missed.
 	if err := a.load(ctx); err != nil {
 		a.Close()
@@ -138,6 +145,9 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 }
 
 func (a *API) load(ctx context.Context) error {
+	if err := a.loadTokens(ctx); err != nil {
+		return err
+	}
 	if err := a.modules.load(ctx, a.deps.Catalogue); err != nil {
 		return fmt.Errorf("load modules: %w", err)
 	}
@@ -194,6 +204,7 @@ func (a *API) routes() http.Handler {
 	mux.Handle(op.NewEventServiceHandler(a, opts...))
 	mux.Handle(op.NewAuditServiceHandler(a, opts...))
 	mux.Handle(op.NewSystemServiceHandler(a, opts...))
+	mux.Handle(op.NewTokenServiceHandler(a, opts...))
 	mux.Handle(op.NewMeshServiceHandler(a, opts...))
 	mux.Handle(op.NewClusterServiceHandler(a, opts...))
 	mux.Handle(op.NewLedgerServiceHandler(a, append(opts, connect.WithReadMaxBytes(maxLedgerRequestBytes))...))
@@ -206,7 +217,7 @@ func (a *API) routes() http.Handler {
 	if a.auth.localAdmin != nil {
 		h = localOnly(h)
 	}
-	return h
+	return a.requests.count(h)
 }
 
 // apiInterceptor converts errors to Connect errors and accounts for responses to anonymous clients.
@@ -217,16 +228,16 @@ type apiInterceptor struct{ api *API }
 func (d apiInterceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 		if err := d.api.refuseDuringOutage(ctx, req.Spec().Procedure); err != nil {
-			return nil, toConnect(ownDeadline(ctx, err))
+			return nil, noteError(ctx, ownDeadline(ctx, err))
 		}
 		res, err := next(ctx, req)
 		if err != nil {
-			return nil, toConnect(ownDeadline(ctx, err))
+			return nil, noteError(ctx, ownDeadline(ctx, err))
 		}
 		if v := anonymousRequestOf(ctx); v != nil {
 			m, _ := res.Any().(proto.Message)
 			if err := v.reserveResponse(proto.Size(m)); err != nil {
-				return nil, toConnect(err)
+				return nil, noteError(ctx, err)
 			}
 		}
 		return res, nil
@@ -244,11 +255,12 @@ func (d apiInterceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) 
 			defer out.stop()
 			return next(ctx, out)
 		})
-		return toConnect(ownDeadline(ctx, err))
+		return noteError(ctx, ownDeadline(ctx, err))
 	}
 }
 
-// runStream runs a streaming call within its token's limit of streams, and ends it when the API is closed.
+// runStream runs a streaming call within its token's limit of streams, and ends it when the API is closed
+// or the token is no longer valid.
 func (a *API) runStream(ctx context.Context, run func(context.Context) error) error {
 	c := callerOf(ctx)
 	if !c.streams.acquire() {
@@ -258,9 +270,12 @@ func (a *API) runStream(ctx context.Context, run func(context.Context) error) er
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	defer context.AfterFunc(a.ctx, func() { cancel(errClosing) })()
+	defer c.onLapse(cancel)()
 	err := run(ctx)
-	if err != nil && errors.Is(context.Cause(ctx), errClosing) {
-		return errClosing
+	for _, cause := range []error{errClosing, errRevoked, errExpired, errBadToken, errTokenChanged} {
+		if err != nil && errors.Is(context.Cause(ctx), cause) {
+			return cause
+		}
 	}
 	return err
 }

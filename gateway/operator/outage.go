@@ -11,6 +11,8 @@ import (
 // unrepeatable is the set of procedures that append to the log, and that a client cannot repeat safely
 // unless it knows that the first call had no effect.
 var unrepeatable = map[string]bool{
+	op.TokenServiceCreateTokenProcedure:              true,
+	op.TokenServiceRevokeTokenProcedure:              true,
 	op.JobServiceCancelJobProcedure:                  true,
 	op.PipelineServiceCancelPipelineProcedure:        true,
 	op.PipelineOutcomeServiceResumePipelineProcedure: true,

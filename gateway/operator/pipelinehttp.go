@@ -51,7 +51,7 @@ func (a *API) serveOutput(w http.ResponseWriter, r *http.Request) {
 	case err != nil && started:
 		panic(http.ErrAbortHandler)
 	case err != nil:
-		_ = connect.NewErrorWriter().Write(w, r, toConnect(err)) // The client has left if this fails.
+		_ = connect.NewErrorWriter().Write(w, r, noteError(r.Context(), err)) // The client has left if this fails.
 	}
 }
 

@@ -76,6 +76,10 @@ var procedures = map[string]roles{
 	op.SystemServiceGetPolicyProcedure:    everyone,
 	op.SystemServiceChangePolicyProcedure: byAdmin,
 
+	op.TokenServiceCreateTokenProcedure: byAdmin,
+	op.TokenServiceListTokensProcedure:  byAdmin,
+	op.TokenServiceRevokeTokenProcedure: byAdmin,
+
 	op.MeshServiceGetMeshProcedure: readers,
 
 	op.ClusterServiceGetClusterProcedure: readers,

@@ -8,7 +8,7 @@ import (
 
 // WithMemory calls withMemory as the holder of a token.
 func (a *API) WithMemory(ctx context.Context, token, tenant string, module []byte, memory uint64) (*eventv1.ModuleAdmitted, error) {
-	c, err := a.auth.identify(map[string][]string{"Authorization": {"Bearer " + token}})
+	c, err := a.auth.identify(ctx, map[string][]string{"Authorization": {"Bearer " + token}})
 	if err != nil {
 		return nil, err
 	}

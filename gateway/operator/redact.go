@@ -22,7 +22,7 @@ const maxDecided = 4096
 // redactor converts log records to events that the caller may see. Admins get the original bytes.
 // For all other callers, the results of an undecided job and the answer of an open ringer are
 // removed from the fact and the envelope, which are then encoded again. Viewers never get a
-// program's standard error.
+// program's standard error. Not even admins get the hashes of tokens.
 type redactor struct {
 	api     *API
 	caller  *caller
@@ -60,7 +60,7 @@ func (x *redactor) event(ctx context.Context, r events.Record) (*operatorv1.Even
 	if hidden {
 		secrecy.Cut(fact, env.Command)
 	}
-	if hidden || !x.caller.hasRole(submitters) && secrecy.CutStderr(fact, env.Command) {
+	if secrecy.CutTokenHashes(fact, env) || hidden || !x.caller.hasRole(submitters) && secrecy.CutStderr(fact, env.Command) {
 		if e.Data, err = proto.Marshal(fact); err != nil {
 			return nil, err
 		}

@@ -45,6 +45,7 @@ type Viewer struct {
 	Name    string // name of the token; recorded with the user's actions
 	Role    Role
 	Tenants []string // tenants that the user may see; nil means all
+	TokenID string   // identifies the token for Deps.WhileValid; never shown
 }
 
 // Can reports whether the viewer has at least the named role. Templates call it.
@@ -95,8 +96,8 @@ type session struct {
 }
 
 // sessionStore holds the sessions of this process. A cookie contains a random ID, and the store
-// keeps only the hash of that ID. A session can outlive the token that created it by at most
-// maxAge. Without a cipher it never outlives the process.
+// keeps only the hash of that ID. The authenticator checks that a session's token is still valid.
+// Without a cipher a session never outlives the process.
 type sessionStore struct {
 	cipher *sessionCipher // nil if sessions are valid only in this process
 	limit  int

@@ -27,6 +27,11 @@ type Deps struct {
 	// Access authenticates tokens. If it is nil, every user is an admin and only requests addressed
 	// to a loopback host are served.
 	Access Access
+	// WhileValid returns a context that ends when the token with the given Viewer.TokenID is no longer
+	// valid, and has already ended if it is not valid now. If it is nil, sessions outlive their tokens.
+	WhileValid func(ctx context.Context, tokenID string) (context.Context, context.CancelFunc)
+	// Tokens manages the API's tokens. If it is nil, there is no page for them.
+	Tokens Tokens
 	// Actions executes operators' requests. If it is nil, the dashboard is read-only.
 	Actions Actions
 	// Figures returns in-memory statistics, such as the numbers of connected workers and waiting
@@ -176,6 +181,7 @@ func pageGroups(deps Deps, rt *router) []pageGroup {
 		&submitPages{model: model, runner: deps.Runner, log: deps.Log, modules: modules, maxUpload: deps.Limits.UploadBytes, actions: actions},
 		&workerPages{model: model, figures: deps.Figures, connected: deps.Live, hasLedger: deps.Ledger != nil, actions: actions},
 		&projectionPages{runner: deps.Runner, log: deps.Log, logger: deps.Logger},
+		&tokenPages{tokens: deps.Tokens},
 		&eventPages{model: model, log: log},
 		&ledgerPages{model: model, ledger: ledger, modules: modules},
 		&meshPages{source: deps.Mesh},

@@ -49,6 +49,6 @@
 // templates/partials.html, and links.go builds the URLs. Templates must not contain style attributes
 // or inline scripts, because the content security policy blocks both.
 //
-// A routeSet can also list actions, which handle posted forms, and raws, which serve images and
-// downloads.
+// A routeSet can also list actions, which handle posted forms, results, which answer a posted form
+// with a page, and raws, which serve images and downloads.
 package dashboard

@@ -24,7 +24,7 @@ func (v Viewer) seesJob(tenant string, kind eventv1.JobKind) bool {
 }
 
 // redactor removes from records the data that the viewer must not see, following the API's rules.
-// Admins without a tenant restriction see everything. Other viewers see neither the results of an
+// Admins without a tenant restriction see everything but the hashes of tokens. Other viewers see neither the results of an
 // undecided job nor the known answer of an open ringer. Standard error is hidden like other content.
 type redactor struct {
 	viewer  Viewer
@@ -53,6 +53,10 @@ func newJobRedactor(v Viewer, job string, state operatorv1.JobState) *redactor {
 // not be shared with other viewers. A record that could not be decoded may contain hidden data, so
 // its bytes are removed as well.
 func (x *redactor) redact(d *decodedRecord) bool {
+	if secrecy.CutTokenHashes(d.Fact, d.Env) {
+		d.Data, d.Meta = nil, nil
+		return true
+	}
 	if x.viewer.Role >= RoleAdmin && x.viewer.Tenants == nil {
 		return false
 	}

@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -20,6 +21,8 @@ type authenticator struct {
 	cookies  cookieWriter
 	render   *renderer
 	logger   *slog.Logger
+
+	whileValid func(context.Context, string) (context.Context, context.CancelFunc) // may be nil; see Deps.WhileValid
 }
 
 func newAuthenticator(deps Deps, render *renderer) (*authenticator, error) {
@@ -30,7 +33,7 @@ func newAuthenticator(deps Deps, render *renderer) (*authenticator, error) {
 	}
 	return &authenticator{
 		access: deps.Access, address: deps.Address, sessions: sessions, limiter: newLoginLimiter(deps.Limits.LoginsMinute),
-		cookies: render.cookies, render: render, logger: deps.Logger,
+		cookies: render.cookies, render: render, logger: deps.Logger, whileValid: deps.WhileValid,
 	}, nil
 }
 
@@ -47,7 +50,26 @@ func (a *authenticator) identify(r *http.Request) (identity, bool) {
 	if !ok {
 		return identity{}, false
 	}
+	if a.whileValid != nil {
+		valid, stop := a.whileValid(r.Context(), s.viewer.TokenID)
+		defer stop()
+		if valid.Err() != nil {
+			return identity{}, false
+		}
+	}
 	return identity{Viewer: s.viewer, session: s}, true
+}
+
+// endWithToken wraps a streaming handler so that its request ends when the viewer's token is no longer valid.
+func (a *authenticator) endWithToken(next http.Handler) http.Handler {
+	if a.whileValid == nil {
+		return next
+	}
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		ctx, stop := a.whileValid(r.Context(), TokenID(r.Context()))
+		defer stop()
+		next.ServeHTTP(w, r.WithContext(ctx))
+	})
 }
 
 // loginLimiter limits the login attempts per address in fixed one-minute windows.

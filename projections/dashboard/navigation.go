@@ -18,6 +18,7 @@ const (
 	featureMesh
 	featureCluster
 	featureJoin
+	featureTokens
 )
 
 // navigation lists all entries by group. templateData.Groups filters it for a viewer.
@@ -46,6 +47,7 @@ var navigation = []struct {
 	}},
 	{"Record", []navEntry{{"events", "Events", linkEvents(), true, featureNone}}},
 	{"System", []navEntry{
+		{"tokens", "Tokens", linkTokens(), true, featureTokens},
 		{"projections", "Projections", linkProjections(), true, featureNone},
 		{"diagnostics", "Diagnostics", linkDiagnostics(), true, featureNone},
 	}},

@@ -63,6 +63,7 @@ type rawRoute struct {
 // routeSet holds the routes of one pageGroup, such as the pages, forms and downloads for jobs.
 type routeSet struct {
 	pages   []page
+	results []page // pages that answer a posted form; see serveResult
 	actions []action
 	raws    []rawRoute
 }
@@ -73,7 +74,7 @@ type pageRequest struct {
 	Path      map[string]string // values of the route's {wildcards}
 	URL       *url.URL          // path and query of the page
 	Query     url.Values        // parsed query; must not be modified
-	Form      url.Values        // posted values; set only for actions
+	Form      url.Values        // posted values; set only for actions and results
 	Files     map[string][]*multipart.FileHeader
 	maxUpload int64 // maximum size of an uploaded input, in bytes
 	Now       time.Time

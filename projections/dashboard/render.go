@@ -37,6 +37,7 @@ type templateData struct {
 	Mesh       bool   // whether there is a mesh
 	Cluster    bool   // whether there is a cluster
 	Join       string // see Deps.Join
+	Tokens     bool   // whether there is a page for tokens
 	// Rebuilding reports that the read model is being rebuilt from the log and is still incomplete.
 	Rebuilding bool
 	View       any
@@ -79,6 +80,8 @@ func (f templateData) has(s feature) bool {
 		return f.Mesh
 	case featureCluster:
 		return f.Cluster
+	case featureTokens:
+		return f.Tokens && f.Viewer.Role >= RoleAdmin
 	case featureJoin:
 		return f.Join != ""
 	}
@@ -156,6 +159,7 @@ func newRenderer(deps Deps) (*renderer, error) {
 		site: templateData{
 			NoAuth: deps.Access == nil, HasActions: deps.Actions != nil, Theme: "auto", Node: deps.Node, Version: deps.Version,
 			Ledger: deps.Ledger != nil, Mesh: deps.Mesh != nil, Cluster: deps.Cluster != nil, Join: deps.Join,
+			Tokens: deps.Tokens != nil,
 		},
 		model: deps.Model, assets: assets, layout: layout,
 		bare:    map[string]*pageTemplate{"login": layout.forPage(page{name: "login"}), "error": layout.forPage(page{name: "error"})},

@@ -43,8 +43,11 @@ func (rt *router) handler(groups []pageGroup) http.Handler {
 			t := rt.render.layout.forPage(p)
 			mux.Handle("GET "+p.route, rt.authorize(p.audience, rt.servePage(t)))
 			if p.isLive() {
-				mux.Handle("GET /live"+p.route, rt.authorize(p.audience, rt.live.handler(t)))
+				mux.Handle("GET /live"+p.route, rt.authorize(p.audience, rt.auth.endWithToken(rt.live.handler(t))))
 			}
+		}
+		for _, p := range set.results {
+			mux.Handle("POST "+p.route, rt.authorize(p.audience, rt.serveResult(rt.render.layout.forPage(p))))
 		}
 		for _, a := range set.actions {
 			mux.Handle("POST "+a.route, rt.authorize(a.audience, rt.serveAction(a)))
@@ -250,6 +253,37 @@ func (rt *router) serveAction(a action) http.Handler {
 			}
 			http.Redirect(w, r, localPath(to), http.StatusSeeOther)
 			return nil
+		})
+	})
+}
+
+// serveResult answers a posted form with a page instead of a redirect, so that its content is in no
+// cookie and no URL. A refusal redirects to the page with the same route.
+func (rt *router) serveResult(s *pageTemplate) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		rt.run(w, r, func(ctx context.Context) error {
+			done, err := rt.readForm(w, r, false)
+			if err != nil {
+				return err
+			}
+			defer done()
+			q, err := parseRequest(r, s.page.route, "")
+			if err != nil {
+				return err
+			}
+			q.Form = r.PostForm
+			view, err := s.page.view(ctx, q)
+			if refusal, ok := errors.AsType[*Refusal](err); ok {
+				rt.render.flash.set(w, r, flash{flashRefused, refusal.Text})
+				http.Redirect(w, r, localPath(q.URL.EscapedPath()), http.StatusSeeOther)
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+			f := rt.render.pageData(w, r, s.page)
+			f.View = view
+			return rt.render.send(w, http.StatusOK, s, f)
 		})
 	})
 }

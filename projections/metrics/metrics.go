@@ -45,6 +45,8 @@ type Figure struct {
 	Label   string
 	Of      string // value of Label; set both or neither
 	Value   float64
+
+	SecondLabel, SecondOf string // another label and its value; only together with Label
 }
 
 // Metrics is the projection that serves /metrics.

@@ -37,7 +37,7 @@ func (c processCollector) Collect(out chan<- prometheus.Metric) {
 		if f.Counter {
 			kind = prometheus.CounterValue
 		}
-		sendMetric(out, f.Name, f.Help, kind, f.Value, f.Label, f.Of)
+		sendMetric(out, f.Name, f.Help, kind, f.Value, f.Label, f.Of, f.SecondLabel, f.SecondOf)
 	}
 }
 
@@ -56,10 +56,10 @@ func collectProjection(out chan<- prometheus.Metric, s projections.Status) {
 }
 
 // sendMetric sends one value. An invalid metric makes the scrape fail instead of causing a panic.
-func sendMetric(out chan<- prometheus.Metric, name, help string, kind prometheus.ValueType, v float64, label, labelValue string) {
+func sendMetric(out chan<- prometheus.Metric, name, help string, kind prometheus.ValueType, v float64, pairs ...string) {
 	var labels, values []string
-	if label != "" {
-		labels, values = []string{label}, []string{labelValue}
+	for ; len(pairs) > 1 && pairs[0] != ""; pairs = pairs[2:] {
+		labels, values = append(labels, pairs[0]), append(values, pairs[1])
 	}
 	d := prometheus.NewDesc("shardy_"+name, help, labels, nil)
 	m, err := prometheus.NewConstMetric(d, kind, v, values...)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"sync/atomic"
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
@@ -14,6 +15,7 @@ type Server struct {
 	server *esdbserver.Server
 	addr   string
 	ended  chan error
+	access atomic.Pointer[access]
 }
 
 // Start listens on the given address and serves the log in the background. The log must stay open
@@ -28,6 +30,7 @@ func Start(ctx context.Context, log events.Log, listen string, cfg esdbserver.Co
 		return nil, errors.Join(err, server.Close())
 	}
 	s := &Server{server: server, addr: l.Addr().String(), ended: make(chan error, 1)}
+	s.access.Store(&access{cfg.Users, cfg.TLS})
 	go func() {
 		err := server.Serve(l)
 		if errors.Is(err, esdbserver.ErrClosed) {

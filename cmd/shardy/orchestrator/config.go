@@ -4,11 +4,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"regexp"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	"github.com/shardy-network/orchestrator/gateway"
@@ -44,6 +46,11 @@ type Config struct {
 	Policy *eventv1.Policy
 	// Tokens are the bearer tokens that the API accepts.
 	Tokens []operator.Token
+	// TokenFile, if set, is the file from which Tokens were read. It is reloaded when it changes, as are
+	// TLSCert, TLSKey and LogServerFiles.
+	TokenFile string
+	// Reload, if not nil, delivers requests to reload those files at once.
+	Reload <-chan os.Signal
 	// API holds the limits for API clients. The orchestrator sets its Listen and Tokens fields.
 	API operator.Config
 	// Door configures the worker gateway. The orchestrator sets its Key, GroupKey and Node fields.
@@ -61,6 +68,8 @@ type Config struct {
 	// empty, the log is not served. LogServer configures that server and its users.
 	LogListen string
 	LogServer esdbserver.Config
+	// LogServerFiles are the files from which LogServer was read.
+	LogServerFiles logserver.Files
 	// Log configures the embedded log.
 	Log pebblelog.Options
 	// Mesh, if not nil, makes the orchestrator share a ledger with other orchestrators. It requires
@@ -127,6 +136,8 @@ func (c Config) Validate() error {
 		return fmt.Errorf("%w: node %q: want at most 32 letters, digits and dashes", ErrConfig, c.Node)
 	case (c.TLSCert == "") != (c.TLSKey == ""):
 		return fmt.Errorf("%w: TLS needs both a certificate and a key", ErrConfig)
+	case c.TokenFile != "" && len(c.Tokens) == 0:
+		return fmt.Errorf("%w: TokenFile is set, but Tokens is empty", ErrConfig)
 	case c.LogURL != "" && c.DataDir == "":
 		return fmt.Errorf("%w: a remote log requires a data directory for the keys and the blobs (--data-dir)", ErrConfig)
 	case c.Mesh != nil && c.DataDir == "":

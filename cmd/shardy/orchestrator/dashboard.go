@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/browser"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
@@ -48,8 +49,9 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 		deps.Cluster = clusterAPI{o}
 	}
 	if o.api.Open() == nil {
-		deps.Access = access{o.api}
+		deps.Access, deps.WhileValid = access{o.api}, o.api.WhileValid
 	}
+	deps.Tokens = actions{o.api}
 	if o.dashboard, err = dashboard.New(deps); err != nil {
 		return err
 	}
@@ -72,10 +74,13 @@ type access struct{ api *operator.API }
 
 func (a access) Identify(_ context.Context, token string) (dashboard.Viewer, error) {
 	b, err := a.api.Identify(token)
+	if err != nil && connect.CodeOf(err) != connect.CodeUnauthenticated {
+		return dashboard.Viewer{}, errors.Join(events.ErrUnavailable, err)
+	}
 	if err != nil {
 		return dashboard.Viewer{}, errors.Join(dashboard.ErrDenied, err)
 	}
-	v := dashboard.Viewer{Name: b.Name, Tenants: b.Tenants}
+	v := dashboard.Viewer{Name: b.Name, Tenants: b.Tenants, TokenID: b.TokenID}
 	switch b.Role {
 	case operator.Admin:
 		v.Role = dashboard.RoleAdmin
@@ -92,7 +97,7 @@ type actions struct{ api *operator.API }
 
 // act authorises and calls one API method, and converts its error for the dashboard.
 func act[Req, Res any](ctx context.Context, a actions, by, procedure string, method func(context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
-	ctx, err := a.api.Act(ctx, a.api.Named(by), procedure)
+	ctx, err := a.api.Act(ctx, a.bearer(ctx, by), procedure)
 	if err != nil {
 		return nil, dashboardError(err)
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/referee"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/reload"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events"
@@ -31,7 +32,6 @@ import (
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
-	"github.com/shardy-network/orchestrator/gateway/written"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/node"
 	"github.com/shardy-network/orchestrator/mesh/settlement"
@@ -80,6 +80,10 @@ type Orchestrator struct {
 
 	policy atomic.Pointer[eventv1.Policy]
 
+	watcher     *reload.Watcher
+	unrecorded  chan *eventv1.ConfigReloaded    // reloads that wait to be recorded
+	certificate atomic.Pointer[tls.Certificate] // nil without TLS
+
 	hosting  atomic.Bool // whether host has been set
 	draining atomic.Bool
 	listener net.Listener
@@ -101,7 +105,7 @@ func New(ctx context.Context, cfg Config) (o *Orchestrator, err error) {
 			o = nil
 		}
 	}()
-	for _, build := range []func(context.Context) error{o.openStores, o.openMesh, o.buildProjections, o.buildHost, o.buildGateway, o.buildAPI, o.buildDashboard, o.listen} {
+	for _, build := range []func(context.Context) error{o.openStores, o.openMesh, o.buildProjections, o.buildHost, o.buildGateway, o.buildAPI, o.buildDashboard, o.watchFiles, o.listen} {
 		if err := build(ctx); err != nil {
 			return o, err
 		}
@@ -476,6 +480,9 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	if o.cluster != nil {
 		working.Go(func() { member.Steer(work, o.member, o.gateway, o.cfg.Logger) })
 	}
+	o.watcher.LoadAll() // The files may have changed during a long startup.
+	working.Go(func() { o.watcher.Run(work, o.cfg.Reload) })
+	working.Go(func() { o.recordReloads(work) })
 	served := make(chan error, 1)
 	go func() { served <- o.serve() }()
 	o.cfg.Logger.Info("serving", "address", o.Addr(), "log_address", o.LogAddr(), "node", o.cfg.Node, "data_dir", o.cfg.DataDir)
@@ -509,11 +516,9 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 func (o *Orchestrator) serve() error {
 	var err error
 	if o.cfg.TLSCert != "" {
-		var pair tls.Certificate
-		if pair, err = written.KeyPair(o.cfg.TLSCert, o.cfg.TLSKey); err == nil {
-			o.server.TLSConfig = &tls.Config{Certificates: []tls.Certificate{pair}, MinVersion: tls.VersionTLS12}
-			err = o.server.ServeTLS(o.listener, "", "")
-		}
+		current := func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return o.Certificate(), nil }
+		o.server.TLSConfig = &tls.Config{GetCertificate: current, MinVersion: tls.VersionTLS12}
+		err = o.server.ServeTLS(o.listener, "", "")
 	} else {
 		err = o.server.Serve(o.listener)
 	}

@@ -58,7 +58,7 @@ func (a actions) Submit(ctx context.Context, by string, w dashboard.Work) (job, 
 // storeChunks uploads the chunks of one submission from the dashboard. They count as one request
 // against the caller's rate limit.
 func (a actions) storeChunks(ctx context.Context, by string, chunks [][]byte) ([]*eventv1.BlobRef, error) {
-	ctx, err := a.api.Act(ctx, a.api.Named(by), op.ModuleServicePutBlobProcedure)
+	ctx, err := a.api.Act(ctx, a.bearer(ctx, by), op.ModuleServicePutBlobProcedure)
 	if err != nil {
 		return nil, dashboardError(err)
 	}

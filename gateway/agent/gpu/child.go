@@ -42,7 +42,7 @@ type response struct {
 // Child loads the library at path and serves requests from in. When in is closed it exits the
 // process, even if a kernel is running.
 func Child(path string, in io.Reader, out io.Writer) error {
-	signal.Ignore(os.Interrupt, syscall.SIGTERM) // the parent handles these signals
+	signal.Ignore(os.Interrupt, syscall.SIGTERM, syscall.SIGHUP) // the parent handles these signals
 	answers := gob.NewEncoder(out)
 	dev, err := open(path)
 	if err != nil {

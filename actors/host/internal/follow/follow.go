@@ -21,6 +21,7 @@ var observedTypes = []string{
 	"Pipeline", "Stage", "JobsSettled", "Chunks", "PolicyChanged", "Module",
 	"WorkerBanned", "WorkerDrained", "WorkerReinstated", "TierChanged",
 	"TrustChanged", "WorkerQuarantined", "QuarantineEnded", "BenchmarkRequested",
+	"TokenCreated", "TokenRevoked",
 }
 
 // typeJobSubmitted is the type of a job's first event. Observers are notified of it only in the

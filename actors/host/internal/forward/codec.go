@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	shardroom "github.com/shardy-network/orchestrator/actors/shard"
+	"github.com/shardy-network/orchestrator/actors/token"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
@@ -49,6 +50,9 @@ var namedErrors = map[string]error{
 	"allowance.ErrInvalid": allowance.ErrInvalid, "allowance.ErrWrongKey": allowance.ErrWrongKey,
 
 	"module.ErrInvalid": module.ErrInvalid, "policy.ErrInvalid": policy.ErrInvalid, "shard.ErrInvalid": shardroom.ErrInvalid,
+
+	"token.ErrInvalid": token.ErrInvalid, "token.ErrExists": token.ErrExists, "token.ErrNotFound": token.ErrNotFound,
+	"token.ErrTooMany": token.ErrTooMany, "token.ErrLastAdmin": token.ErrLastAdmin, "token.ErrStale": token.ErrStale,
 
 	"actors.ErrUnknownFact": actors.ErrUnknownFact, "actors.ErrUnknownCommand": actors.ErrUnknownCommand,
 	"actors.ErrDeleted": actors.ErrDeleted, "actors.ErrOpen": actors.ErrOpen, "actors.ErrErasing": actors.ErrErasing,

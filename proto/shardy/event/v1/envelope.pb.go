@@ -91,6 +91,9 @@ type Command struct {
 	//	*Command_NoteAllowance
 	//	*Command_IdentifyDeployment
 	//	*Command_ClaimContent
+	//	*Command_CreateToken
+	//	*Command_RevokeToken
+	//	*Command_RecordReload
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -707,6 +710,33 @@ func (x *Command) GetClaimContent() *ClaimContent {
 	return nil
 }
 
+func (x *Command) GetCreateToken() *CreateToken {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_CreateToken); ok {
+			return x.CreateToken
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRevokeToken() *RevokeToken {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RevokeToken); ok {
+			return x.RevokeToken
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordReload() *RecordReload {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordReload); ok {
+			return x.RecordReload
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -963,6 +993,18 @@ type Command_ClaimContent struct {
 	ClaimContent *ClaimContent `protobuf:"bytes,99,opt,name=claim_content,json=claimContent,proto3,oneof"`
 }
 
+type Command_CreateToken struct {
+	CreateToken *CreateToken `protobuf:"bytes,130,opt,name=create_token,json=createToken,proto3,oneof"`
+}
+
+type Command_RevokeToken struct {
+	RevokeToken *RevokeToken `protobuf:"bytes,131,opt,name=revoke_token,json=revokeToken,proto3,oneof"`
+}
+
+type Command_RecordReload struct {
+	RecordReload *RecordReload `protobuf:"bytes,132,opt,name=record_reload,json=recordReload,proto3,oneof"`
+}
+
 func (*Command_SubmitJob) isCommand_Kind() {}
 
 func (*Command_RecordReplica) isCommand_Kind() {}
@@ -1089,6 +1131,12 @@ func (*Command_IdentifyDeployment) isCommand_Kind() {}
 
 func (*Command_ClaimContent) isCommand_Kind() {}
 
+func (*Command_CreateToken) isCommand_Kind() {}
+
+func (*Command_RevokeToken) isCommand_Kind() {}
+
+func (*Command_RecordReload) isCommand_Kind() {}
+
 // Envelope is the metadata of every record.
 //
 // The last two bytes of a command id are zero. A record's event id is the id of the command that
@@ -1198,7 +1246,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1cshardy/event/v1/worker.proto\"\xd2\"\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xa1$\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1282,7 +1330,10 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"open_draws\x18` \x01(\v2\x1a.shardy.event.v1.OpenDrawsH\x00R\topenDraws\x12G\n" +
 	"\x0enote_allowance\x18a \x01(\v2\x1e.shardy.event.v1.NoteAllowanceH\x00R\rnoteAllowance\x12V\n" +
 	"\x13identify_deployment\x18b \x01(\v2#.shardy.event.v1.IdentifyDeploymentH\x00R\x12identifyDeployment\x12D\n" +
-	"\rclaim_content\x18c \x01(\v2\x1d.shardy.event.v1.ClaimContentH\x00R\fclaimContentB\x06\n" +
+	"\rclaim_content\x18c \x01(\v2\x1d.shardy.event.v1.ClaimContentH\x00R\fclaimContent\x12B\n" +
+	"\fcreate_token\x18\x82\x01 \x01(\v2\x1c.shardy.event.v1.CreateTokenH\x00R\vcreateToken\x12B\n" +
+	"\frevoke_token\x18\x83\x01 \x01(\v2\x1c.shardy.event.v1.RevokeTokenH\x00R\vrevokeToken\x12E\n" +
+	"\rrecord_reload\x18\x84\x01 \x01(\v2\x1d.shardy.event.v1.RecordReloadH\x00R\frecordReloadB\x06\n" +
 	"\x04kind\"\xe4\x01\n" +
 	"\bEnvelope\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x14\n" +
@@ -1373,6 +1424,9 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*NoteAllowance)(nil),      // 62: shardy.event.v1.NoteAllowance
 	(*IdentifyDeployment)(nil), // 63: shardy.event.v1.IdentifyDeployment
 	(*ClaimContent)(nil),       // 64: shardy.event.v1.ClaimContent
+	(*CreateToken)(nil),        // 65: shardy.event.v1.CreateToken
+	(*RevokeToken)(nil),        // 66: shardy.event.v1.RevokeToken
+	(*RecordReload)(nil),       // 67: shardy.event.v1.RecordReload
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1438,12 +1492,15 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	62, // 60: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
 	63, // 61: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
 	64, // 62: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	0,  // 63: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	64, // [64:64] is the sub-list for method output_type
-	64, // [64:64] is the sub-list for method input_type
-	64, // [64:64] is the sub-list for extension type_name
-	64, // [64:64] is the sub-list for extension extendee
-	0,  // [0:64] is the sub-list for field type_name
+	65, // 63: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
+	66, // 64: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
+	67, // 65: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
+	0,  // 66: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	67, // [67:67] is the sub-list for method output_type
+	67, // [67:67] is the sub-list for method input_type
+	67, // [67:67] is the sub-list for extension type_name
+	67, // [67:67] is the sub-list for extension extendee
+	0,  // [0:67] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1459,7 +1516,9 @@ func file_shardy_event_v1_envelope_proto_init() {
 	file_shardy_event_v1_deployment_proto_init()
 	file_shardy_event_v1_job_proto_init()
 	file_shardy_event_v1_pipeline_proto_init()
+	file_shardy_event_v1_reload_proto_init()
 	file_shardy_event_v1_tenant_proto_init()
+	file_shardy_event_v1_token_proto_init()
 	file_shardy_event_v1_worker_proto_init()
 	file_shardy_event_v1_envelope_proto_msgTypes[0].OneofWrappers = []any{
 		(*Command_SubmitJob)(nil),
@@ -1525,6 +1584,9 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_NoteAllowance)(nil),
 		(*Command_IdentifyDeployment)(nil),
 		(*Command_ClaimContent)(nil),
+		(*Command_CreateToken)(nil),
+		(*Command_RevokeToken)(nil),
+		(*Command_RecordReload)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
