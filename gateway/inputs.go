@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -14,6 +15,22 @@ import (
 // Expect caches an input that has just been stored and will soon be delivered. The caller must not
 // modify input afterwards.
 func (g *Gateway) Expect(sum [32]byte, input []byte) { g.inputs.put(sum, input) }
+
+// ForgetInputs removes deleted content from the cache of inputs.
+func (g *Gateway) ForgetInputs(sums [][32]byte) {
+	c := g.inputs
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, sum := range sums {
+		c.size -= uint64(len(c.m[sum]))
+		delete(c.m, sum)
+	}
+	c.order = slices.DeleteFunc(c.order[c.head:], func(sum [32]byte) bool {
+		_, cached := c.m[sum]
+		return !cached
+	})
+	c.head = 0
+}
 
 // maxInputs limits the number of cached inputs, regardless of their size.
 const maxInputs = 2048

@@ -294,7 +294,8 @@ func (p *pendingResult) waitBeforeRetry(attempt int) bool {
 func (p *pendingResult) submit() {
 	g := p.session.gw
 	g.deps.Orchestrator.Tell(actors.SlotAddress(p.task.Job, p.task.Slot), p.command, func(_ any, err error) {
-		if err != nil && temporary(err) && time.Since(p.receivedAt) < g.cfg.SettleTimeout && g.ctx.Err() == nil {
+		// After ErrErasing the output must be stored again, so the worker has to send it again.
+		if err != nil && temporary(err) && !errors.Is(err, actors.ErrErasing) && time.Since(p.receivedAt) < g.cfg.SettleTimeout && g.ctx.Err() == nil {
 			p.tries++
 			time.AfterFunc(backoff(p.tries), p.submit)
 			return

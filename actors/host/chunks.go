@@ -81,13 +81,13 @@ func (c *chunkRunner) run(id string) {
 		}
 		if err := c.runEffect(x); err != nil && c.host.ctx.Err() == nil && !errors.Is(err, ErrStopped) {
 			c.host.cfg.Logger.Error("pipeline failed", "pipeline", id, "error", err)
-			c.commandPipeline(id, &eventv1.Command{Kind: &eventv1.Command_FailPipeline{FailPipeline: &eventv1.FailPipeline{Detail: err.Error()}}})
+			_ = c.commandPipeline(id, &eventv1.Command{Kind: &eventv1.Command_FailPipeline{FailPipeline: &eventv1.FailPipeline{Detail: err.Error()}}})
 		}
 	}
 }
 
-// runEffect runs one effect, and retries it while the blob store is unavailable, because an outage
-// must not fail a pipeline.
+// runEffect runs one effect, and retries it while the blob store is unavailable or a deletion
+// has erased what it stored, because neither must fail a pipeline.
 func (c *chunkRunner) runEffect(x actors.Effect) (err error) {
 	for pause := minProbe; ; pause = min(2*pause, maxRetry) {
 		switch x := x.(type) {
@@ -98,7 +98,7 @@ func (c *chunkRunner) runEffect(x actors.Effect) (err error) {
 		case actors.GatherStage:
 			err = c.gather(x)
 		}
-		if !unavailable(err) {
+		if !unavailable(err) && !errors.Is(err, actors.ErrErasing) {
 			return err
 		}
 		if ctxtime.Sleep(c.host.ctx, pause) != nil {
@@ -304,8 +304,14 @@ func (c *chunkRunner) put(data []byte) (*eventv1.BlobRef, error) {
 	return c.host.cfg.Blobs.Put(c.host.ctx, data)
 }
 
-func (c *chunkRunner) commandPipeline(pipeline string, cmd *eventv1.Command) {
-	if _, err := c.host.perform(c.host.ctx, actors.PipelineAddress(pipeline), cmd); err != nil && c.host.ctx.Err() == nil && !errors.Is(err, context.Canceled) {
+// commandPipeline returns only actors.ErrErasing, and logs any other refusal.
+func (c *chunkRunner) commandPipeline(pipeline string, cmd *eventv1.Command) error {
+	_, err := c.host.perform(c.host.ctx, actors.PipelineAddress(pipeline), cmd)
+	if errors.Is(err, actors.ErrErasing) {
+		return err
+	}
+	if err != nil && c.host.ctx.Err() == nil && !errors.Is(err, context.Canceled) {
 		c.host.cfg.Logger.Warn("pipeline rejected a command", "pipeline", pipeline, "error", err)
 	}
+	return nil
 }

@@ -229,13 +229,13 @@ func (e *entityActor) repeatEffects() {
 // A finished entity leaves memory after every request, and reports its outcome to its parent (slot
 // to job, job to pipeline) whenever it is loaded. If it also cancelled its children at every load,
 // parent and child would load each other for ever. It therefore repeats its cancellations only when
-// it is reopened explicitly. A job whose verdict is reused repeats nothing, because its report would
-// load its own pipeline again for every batch of the pipeline that reuses it.
+// it is reopened explicitly. A job whose verdict is reused, or whose content is deleted, repeats
+// nothing, because its report would load its own pipeline again for every batch of such commands.
 func (e *entityActor) repeatEffectsFor(req *request) {
 	switch {
 	case !e.entity.Done() || reopens(req.cmd):
 		e.repeatEffects()
-	case req.cmd.GetReuseVerdict() == nil:
+	case req.cmd.GetReuseVerdict() == nil && req.cmd.GetDeleteContent() == nil:
 		e.repeatEffectsExcept(cancels)
 	}
 }
@@ -388,6 +388,10 @@ func (e *entityActor) decide(req *request, source stateSource) (*actors.Decision
 		e.parent.host.checks.Allowances.Draw(e.entity, req.cmd)
 		req.rules = e.parent.host.Rules()
 		d, refusal := e.entity.Decide(req.rules, req.cmd)
+		var leave func()
+		if refusal == nil && len(d.Facts) > 0 {
+			leave, refusal = e.passGate(d.Facts)
+		}
 		if refusal != nil && source == stateInMemory && req.kind.failsFast() && e.parent.host.mode.clustered() {
 			if err := e.refresh(); err != nil {
 				return nil, err
@@ -404,7 +408,7 @@ func (e *entityActor) decide(req *request, source stateSource) (*actors.Decision
 		source = stateRead // If the append conflicts, the stream is read again.
 		e.parent.host.postCommits.awaitCapacity()
 		commit := &postCommit{host: e.parent.host, entity: e.addr}
-		switch outcome, err := e.append(req, d, commit); {
+		switch outcome, err := e.append(req, d, commit, leave); {
 		case outcome == notAttempted:
 			return nil, err
 		case err != nil:
@@ -467,8 +471,10 @@ const (
 var encoders = sync.Pool{New: func() any { return new(events.Encoder) }}
 
 // append writes the facts of one decision at the expected revision. If the outcome is appended,
-// commit has adopted the decision, and the log calls commit.synced when the facts are durable.
-func (e *entityActor) append(req *request, d actors.Decision, commit *postCommit) (appendOutcome, error) {
+// commit has adopted the decision, and the log calls commit.synced when the facts are durable. It
+// leaves the gate when it returns.
+func (e *entityActor) append(req *request, d actors.Decision, commit *postCommit, leaveGate func()) (appendOutcome, error) {
+	defer leaveGate()
 	encoder := encoders.Get().(*events.Encoder)
 	defer encoders.Put(encoder)
 	drafts, err := encoder.Encode(e.origin(req), d.Facts)

@@ -59,8 +59,7 @@ func (c *chunkRunner) gather(x actors.GatherStage) error {
 		}
 		start.Further = append(start.Further, part)
 	}
-	c.commandPipeline(x.Pipeline, &eventv1.Command{Kind: &eventv1.Command_StartStage{StartStage: start}})
-	return nil
+	return c.commandPipeline(x.Pipeline, &eventv1.Command{Kind: &eventv1.Command_StartStage{StartStage: start}})
 }
 
 func (c *chunkRunner) putManifest(chunks []*eventv1.BlobRef) (*eventv1.ChunkPart, error) {

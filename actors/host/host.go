@@ -99,6 +99,9 @@ type Config struct {
 	// referee, so no single result is accepted on its own.
 	Paid bool
 
+	// Gate is asked before every append. It is required if content can be deleted.
+	Gate ContentGate
+
 	Dispatch dispatch.Config
 
 	// Cluster makes the host share the log's work with other processes. If it is nil, the host owns

@@ -82,6 +82,7 @@ type Client struct {
 	op.TenantServiceClient
 	op.WorkerServiceClient
 	op.DeadLetterServiceClient
+	op.DeletionServiceClient
 	op.EventServiceClient
 	op.AuditServiceClient
 	op.SystemServiceClient
@@ -125,6 +126,7 @@ func New(cfg Config) (*Client, error) {
 	c.ContentServiceClient = op.NewContentServiceClient(h, at, opts)
 	c.TenantServiceClient = op.NewTenantServiceClient(h, at, opts)
 	c.WorkerServiceClient = op.NewWorkerServiceClient(h, at, opts)
+	c.DeletionServiceClient = op.NewDeletionServiceClient(h, at, opts)
 	c.DeadLetterServiceClient = op.NewDeadLetterServiceClient(h, at, opts)
 	c.EventServiceClient = op.NewEventServiceClient(h, at, opts)
 	c.AuditServiceClient = op.NewAuditServiceClient(h, at, opts)

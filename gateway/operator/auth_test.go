@@ -37,6 +37,7 @@ var allowed = map[string]string{
 	"SubmitPipeline": "roa", "GetPipeline": "roae", "ListPipelines": "roae", "WatchPipeline": "roae",
 	"CancelPipeline": "roa", "DownloadOutput": "roa", "AddChunks": "roa",
 	"WatchResults": "roa", "ListFailedChunks": "roae", "ResumePipeline": "roa",
+	"DeleteContent": "roa", "GetDeletion": "roae", "ListDeletions": "roae",
 	"PutBlob": "roa", "AdmitModule": "roa", "ListModules": "roae", "FindBlobs": "roa", "PutBlobs": "roa",
 	"ListWorkers": "roe", "GetWorker": "roe", "DrainWorker": "ro", "BanWorker": "ro", "ReinstateWorker": "ro",
 	"ListDeadLetters": "roae", "DescribeDeadLetter": "roae", "RequeueDeadLetters": "roa", "DiscardDeadLetters": "roa",
@@ -104,6 +105,7 @@ func TestEveryProcedureEnforcesItsRoles(t *testing.T) {
 		operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
 		operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
 		operatorv1.File_shardy_operator_v1_tenant_proto,
+		operatorv1.File_shardy_operator_v1_deletion_proto,
 		operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
 		operatorv1.File_shardy_operator_v1_token_proto,
 	} {

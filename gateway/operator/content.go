@@ -93,7 +93,9 @@ func (a *API) putBlobs(ctx context.Context, data ...[]byte) ([]*eventv1.BlobRef,
 		err = a.deps.SyncStaged(ctx)
 	}
 	if c := callerOf(ctx); err == nil && c.role == Client {
-		err = eachBlob(ctx, len(refs), func(ctx context.Context, i int) error { return a.owners.Claim(ctx, c.owner, [32]byte(refs[i].Sha256)) })
+		err = eachBlob(ctx, len(refs), func(ctx context.Context, i int) error {
+			return a.owners.Claim(ctx, c.owner, [32]byte(refs[i].Sha256), refs[i].Size)
+		})
 	}
 	return refs, err
 }

@@ -6,6 +6,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -99,7 +100,7 @@ func (a *API) DescribeDeadLetter(ctx context.Context, req *operatorv1.DescribeDe
 // caller may read the blob.
 func (v *jobView) payloads(c *caller) []*operatorv1.DeadLetterPayload {
 	show := func(p *operatorv1.DeadLetterPayload, ref *eventv1.BlobRef, readable bool) *operatorv1.DeadLetterPayload {
-		if p.Readable = readable; readable {
+		if p.Readable = readable && v.job.Deleted == nil; p.Readable {
 			p.Ref = ref
 		}
 		return p
@@ -143,10 +144,13 @@ func (a *API) ReadPayload(ctx context.Context, req *operatorv1.DownloadPayloadRe
 	if err != nil {
 		return err
 	}
-	return a.sendContent(ctx, ref, send)
+	return a.orDeleted(ctx, actors.JobAddress(req.Id), a.sendContent(ctx, ref, send))
 }
 
 func (v *jobView) payload(c *caller, slot *uint32) (*eventv1.BlobRef, error) {
+	if err := actors.Deleted(v.job.Deleted); err != nil {
+		return nil, err
+	}
 	if slot == nil {
 		if !c.hasRole(submitters) {
 			return nil, errRole

@@ -39,6 +39,9 @@ func (a *API) RequeueDeadLetters(ctx context.Context, req *operatorv1.RequeueDea
 	which := bulkSelection{req.GetIds(), req.GetFilter(), req.Limit, req.PageToken}
 	outcomes, next, err := a.applyBulk(ctx, which, req.Reason, req.DryRun, bulkAction{
 		check: func(ctx context.Context, v *jobView) error {
+			if err := actors.Deleted(v.job.Deleted); err != nil {
+				return err
+			}
 			if v.job.Round >= job.MaxRounds {
 				return job.ErrTooManyRounds
 			}

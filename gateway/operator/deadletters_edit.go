@@ -55,6 +55,9 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 	if !v.isDeadLetterOrDiscarded() {
 		return nil, v.notDeadLetterError()
 	}
+	if err := actors.Deleted(v.job.Deleted); err != nil {
+		return nil, err
+	}
 	e, err := a.prepareEdit(ctx, c, v, req.Edit, req.DryRun)
 	if err != nil {
 		return nil, err

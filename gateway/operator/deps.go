@@ -9,6 +9,7 @@ import (
 	"net/netip"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/host/deleter"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/projections/audit"
@@ -85,6 +86,9 @@ type Deps struct {
 
 	// Tenants looks up the settings of tenants. Optional: without it, the API uses a directory of its own.
 	Tenants *tenants.Directory
+	// Deleter deletes content. Blobs must then be the store of its gate. Optional: without it,
+	// DeletionService returns CodeUnimplemented.
+	Deleter *deleter.Deleter
 	// Counts provides the totals for list requests that ask for them. Optional: without it,
 	// responses have no totals.
 	Counts Counts

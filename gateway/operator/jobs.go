@@ -255,10 +255,14 @@ func (a *API) DownloadResult(ctx context.Context, req *operatorv1.DownloadResult
 	if err != nil {
 		return err
 	}
+	if err := actors.Deleted(v.job.Deleted); err != nil {
+		return err
+	}
 	if v.job.State != operatorv1.JobState_JOB_STATE_VERIFIED {
 		return fmt.Errorf("%w: it is %s", errUndecided, enumName(v.job.State.String(), "JOB_STATE_"))
 	}
-	return a.sendContent(ctx, v.job.Verdict.GetOutput(), func(part []byte) error {
+	err = a.sendContent(ctx, v.job.Verdict.GetOutput(), func(part []byte) error {
 		return out.Send(&operatorv1.DownloadResultResponse{Data: part})
 	})
+	return a.orDeleted(ctx, actors.JobAddress(req.Id), err)
 }

@@ -64,6 +64,11 @@ func (v *jobView) apply(f events.Fact, atUs int64) {
 	case *eventv1.JobDiscarded:
 		j.State, j.ReplacedBy = operatorv1.JobState_JOB_STATE_DISCARDED, f.ReplacedBy
 		j.EndedBy, j.EndedReason = f.By, f.Reason
+	case *eventv1.ContentDeleted:
+		j.Deleted = f
+		for _, r := range j.Replicas {
+			secrecy.CutStderr(r, nil)
+		}
 	}
 }
 
@@ -96,7 +101,7 @@ func (a *API) addDiagnosis(ctx context.Context, c *caller, j *operatorv1.Job) er
 	if err != nil {
 		return err
 	}
-	if j.Diagnosis = s.Diagnosis(); !c.hasRole(submitters) {
+	if j.Diagnosis = s.Diagnosis(); !c.hasRole(submitters) || s.Deleted != nil {
 		secrecy.CutStderr(j, nil)
 	}
 	return nil

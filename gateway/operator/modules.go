@@ -124,6 +124,9 @@ func (a *API) findModule(ctx context.Context, original [32]byte) (*eventv1.Modul
 			return nil, cmp.Or(err, errModule)
 		}
 	}
+	if stands, err := a.admissionStands(ctx, known); !stands {
+		return nil, cmp.Or(err, errModule)
+	}
 	a.modules.add(known)
 	return known, nil
 }
@@ -139,8 +142,12 @@ func (a *API) admit(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*e
 	}
 	at := moduleAddress(sha256.Sum256(req.Module))
 	known, err := a.knownModule(ctx, at)
-	if known == nil && err == nil {
-		known, err = a.validateModule(ctx, at, req)
+	stands := false
+	if known != nil {
+		stands, err = a.admissionStands(ctx, known)
+	}
+	if !stands && err == nil {
+		known, err = a.validateModule(ctx, at, req, known != nil)
 	}
 	if err != nil {
 		return nil, err
@@ -151,7 +158,7 @@ func (a *API) admit(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*e
 
 // knownModule returns the recorded outcome of a module's validation, with a refusal as an error, or
 // nil, nil if there is none. An admitted module keeps its name (the hash of its rewritten form)
-// permanently. A refusal applies only until wasm.RewriterVersion increases.
+// until it is deleted. A refusal applies only until wasm.RewriterVersion increases.
 func (a *API) knownModule(ctx context.Context, at actors.Address) (admitted *eventv1.ModuleAdmitted, err error) {
 	var verdict events.Fact
 	err = a.readFacts(ctx, at.Stream(), events.Span{Back: true, Limit: 1}, func(f events.Fact, _ events.Record) bool {
@@ -183,8 +190,8 @@ func moduleVerdict(v any) (*eventv1.ModuleAdmitted, error) {
 	}
 }
 
-// validateModule validates a module and records the verdict.
-func (a *API) validateModule(ctx context.Context, at actors.Address, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, error) {
+// validateModule validates a module and records the verdict. again says that it was admitted before, and then deleted.
+func (a *API) validateModule(ctx context.Context, at actors.Address, req *operatorv1.AdmitModuleRequest, again bool) (*eventv1.ModuleAdmitted, error) {
 	sum := sha256.Sum256(req.Module)
 	cmd := &eventv1.Command{}
 	admit, err := a.tryModule(ctx, req)
@@ -195,7 +202,7 @@ func (a *API) validateModule(ctx context.Context, at actors.Address, req *operat
 	} else if err != nil {
 		return nil, err
 	} else {
-		admit.Original = sum[:]
+		admit.Original, admit.Again = sum[:], again
 		cmd.Kind = &eventv1.Command_AdmitModule{AdmitModule: admit}
 	}
 	verdict, err := a.deps.Orchestrator.Do(ctx, at, cmd)

@@ -61,6 +61,8 @@ type API struct {
 	checks      semaphore // limits signature checks of transactions
 	proofs      semaphore
 
+	storedModules *lru.Cache[[32]byte, uint64] // the generation in which each was last found in the store
+
 	ctx     context.Context // cancelled by Close, which ends every stream
 	end     context.CancelCauseFunc
 	stop    func() // unregisters observe from the host
@@ -71,6 +73,7 @@ type API struct {
 var schemaFiles = []protoreflect.FileDescriptor{
 	operatorv1.File_shardy_operator_v1_operator_proto, operatorv1.File_shardy_operator_v1_ledger_proto,
 	operatorv1.File_shardy_operator_v1_tenant_proto,
+	operatorv1.File_shardy_operator_v1_deletion_proto,
 	operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
 	operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
 	operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
@@ -130,6 +133,10 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 		failures: newLRU[string, *sharedView](maxSharedViews),
 	}
 	a.owners = ownership.New(deps.Log, deps.Orchestrator, a.manifestChunks)
+	a.storedModules = newLRU[[32]byte, uint64](maxStoredModules)
+	if d := deps.Deleter; d != nil {
+		a.owners.Follow(d.Generation, d.Holdings())
+	}
 	a.ctx, a.end = context.WithCancelCause(context.Background())
 	a.tokens, a.requests = newTokenFollower(a.ctx, deps.Log, a.auth), newRequestCounts()
 	if deps.Cluster != nil {
@@ -201,6 +208,7 @@ func (a *API) routes() http.Handler {
 	mux.Handle(op.NewTenantServiceHandler(a, opts...))
 	mux.Handle(op.NewWorkerServiceHandler(a, opts...))
 	mux.Handle(op.NewDeadLetterServiceHandler(a, opts...))
+	mux.Handle(op.NewDeletionServiceHandler(a, opts...))
 	mux.Handle(op.NewEventServiceHandler(a, opts...))
 	mux.Handle(op.NewAuditServiceHandler(a, opts...))
 	mux.Handle(op.NewSystemServiceHandler(a, opts...))

@@ -22,6 +22,7 @@ var unrepeatable = map[string]bool{
 	op.WorkerServiceReinstateWorkerProcedure:         true,
 	op.DeadLetterServiceRequeueDeadLettersProcedure:  true,
 	op.DeadLetterServiceDiscardDeadLettersProcedure:  true,
+	op.DeletionServiceDeleteContentProcedure:         true,
 	op.SystemServiceChangePolicyProcedure:            true,
 }
 

@@ -41,6 +41,9 @@ func (a *API) checkModule(ctx context.Context, tenant string, name []byte) error
 	if !a.modules.admitted(name) {
 		return errModule
 	}
+	if stored, err := a.moduleStored(ctx, name); !stored {
+		return cmp.Or(err, errModule)
+	}
 	return nil
 }
 
@@ -50,7 +53,7 @@ func (a *API) claimModule(ctx context.Context, name []byte) error {
 	if a.auth.localAdmin != nil {
 		return nil
 	}
-	return a.owners.Claim(ctx, cmp.Or(callerOf(ctx).owner, ownership.Everyone), [32]byte(name))
+	return a.owners.Claim(ctx, cmp.Or(callerOf(ctx).owner, ownership.Everyone), [32]byte(name), 0) // The admission has its size.
 }
 
 // TenantModules returns a predicate that reports whether a module is listed for a client with these
@@ -68,7 +71,10 @@ func (a *API) TenantModules(ctx context.Context, tenants []string) (func(name []
 func (a *API) visibleModules(ctx context.Context, page readmodel.Page) ([]*eventv1.ModuleAdmitted, string, error) {
 	c := callerOf(ctx)
 	if c.role != Client {
-		return a.deps.Catalogue.Modules(ctx, page)
+		if a.generation() == 0 {
+			return a.deps.Catalogue.Modules(ctx, page)
+		}
+		return readmodel.FilterPage(ctx, page, a.deps.Catalogue.Modules, func(m *eventv1.ModuleAdmitted) bool { return !a.moduleErased(ctx, m.Name) })
 	}
 	owns, err := a.TenantModules(ctx, c.tenants)
 	if err != nil {

@@ -101,7 +101,7 @@ func (a *API) describeFailure(ctx context.Context, c *caller, failed *operatorv1
 	}
 	failed.Reason, failed.Status, failed.FuelLimit = s.DeadLetter.GetReason(), s.DeadLetter.GetStatus(), s.Spec.GetFuelLimit()
 	failed.Cause = failureCause(&s)
-	if c.hasRole(submitters) {
+	if c.hasRole(submitters) && s.Deleted == nil {
 		failed.Stderr = s.Diagnosis().GetStderr()
 	} else {
 		failed.Cause = secrecy.WithoutPath(failed.Cause)

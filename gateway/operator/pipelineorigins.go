@@ -37,7 +37,7 @@ func (r *originReader) of(ctx context.Context, stage, chunk uint32) (input *uint
 		}
 	}
 	n, _ := slices.BinarySearch(r.ends, chunk+1)
-	if n == len(r.ends) {
+	if n == len(r.ends) || r.view.p.Deleted != nil {
 		return &chunk, "", nil
 	}
 	part := r.view.input[n]

@@ -60,7 +60,7 @@ func (a *API) sendOutput(ctx context.Context, req *operatorv1.DownloadOutputRequ
 			}
 		}
 		if err := sender.sendReady(ctx, cursor); err != nil {
-			return err
+			return a.orDeleted(ctx, actors.PipelineAddress(req.Id), err)
 		}
 		if running {
 			select {
@@ -92,6 +92,8 @@ func (a *API) sendOutput(ctx context.Context, req *operatorv1.DownloadOutputRequ
 func checkDownloadable(v *pipelineView, req *operatorv1.DownloadOutputRequest) error {
 	state := enumName(v.p.State.String(), "PIPELINE_STATE_")
 	switch {
+	case v.p.Deleted != nil:
+		return actors.Deleted(v.p.Deleted)
 	case v.stopped() && !req.Partial:
 		return fmt.Errorf("%w: it is %s; a partial download has its verified outputs", errNotCompleted, state)
 	case v.p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING && !req.Follow:

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 
 	"connectrpc.com/connect"
@@ -23,7 +24,7 @@ func (a *API) WatchResults(ctx context.Context, req *operatorv1.WatchResultsRequ
 	if err != nil {
 		return err
 	}
-	if err := current.checkUntainted(); err != nil {
+	if err := cmp.Or(actors.Deleted(current.p.Deleted), current.checkUntainted()); err != nil {
 		return err
 	}
 	if err := out.Send(&operatorv1.WatchResultsResponse{Cursor: req.Cursor}); err != nil {
@@ -38,7 +39,7 @@ func (a *API) WatchResults(ctx context.Context, req *operatorv1.WatchResultsRequ
 		}
 		for _, b := range batches {
 			if err := a.sendResults(ctx, b, origins, out); err != nil {
-				return err
+				return a.orDeleted(ctx, actors.PipelineAddress(req.Id), err)
 			}
 		}
 		if more {

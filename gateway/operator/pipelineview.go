@@ -92,6 +92,8 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 		end(operatorv1.PipelineState_PIPELINE_STATE_FAILED, f.Detail)
 	case *eventv1.PipelineCancelled:
 		end(operatorv1.PipelineState_PIPELINE_STATE_CANCELLED, f.Reason)
+	case *eventv1.ContentDeleted:
+		p.Deleted, p.Resumable = f, false
 	}
 }
 
@@ -204,7 +206,7 @@ func (v *pipelineView) checkUntainted() error {
 
 // checkResumable applies the pipeline entity's rule to the view.
 func (v *pipelineView) checkResumable() error {
-	s := pipeline.State{Spec: v.spec, Tainted: v.tainted, Resumptions: v.p.Resumptions}
+	s := pipeline.State{Spec: v.spec, Tainted: v.tainted, Resumptions: v.p.Resumptions, Deleted: v.p.Deleted}
 	if v.stopped() {
 		s.Phase = pipeline.Failed
 	}

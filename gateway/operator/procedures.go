@@ -67,6 +67,10 @@ var procedures = map[string]roles{
 	op.DeadLetterServiceDiscardDeadLettersProcedure: submitters,
 	op.DeadLetterServiceEditDeadLetterProcedure:     submitters,
 
+	op.DeletionServiceDeleteContentProcedure: submitters,
+	op.DeletionServiceGetDeletionProcedure:   everyone,
+	op.DeletionServiceListDeletionsProcedure: everyone,
+
 	op.EventServiceReadEventsProcedure: everyone, // Clients may read only the streams of their own work.
 
 	op.AuditServiceExplainVerdictProcedure: everyone,

@@ -125,7 +125,7 @@ func (a *API) withMemory(ctx context.Context, tenant string, module []byte, memo
 	admitted, err := a.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Reviewed: reviewed})
 	// Only the tenant gains the new module, even if an operator asks for it.
 	if err == nil && a.auth.localAdmin == nil {
-		err = a.owners.Claim(ctx, tenant, [32]byte(admitted.Name))
+		err = a.owners.Claim(ctx, tenant, [32]byte(admitted.Name), admitted.Size)
 	}
 	return admitted, err
 }

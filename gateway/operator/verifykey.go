@@ -39,6 +39,9 @@ func (a *API) checkVerificationKey(ctx context.Context, tenant string, p *eventv
 		return fmt.Errorf("%s: %w", field, err)
 	}
 	if size, ok := a.validKeys.Get([32]byte(ref.Sha256)); ok && size == ref.Size {
+		if a.generation() > 0 { // A deletion may have erased it.
+			return a.checkContent(ctx, tenant, field, ref, MaxKeyBytes)
+		}
 		return nil
 	}
 	if err := a.checkContent(ctx, tenant, field, ref, MaxKeyBytes); err != nil {

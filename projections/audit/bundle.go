@@ -64,6 +64,9 @@ type Bundled struct {
 // in memory at a time.
 func (c *Case) WriteBundle(ctx context.Context, to io.Writer, o BundleOptions) (Bundled, error) {
 	b := Bundled{Job: c.Job, Records: len(c.records), Left: []string{}}
+	if err := actors.Deleted(c.deleted()); err != nil && o.Content != nil {
+		return b, fmt.Errorf("job %s: %w: a bundle without content (--no-content) still has its records", c.Job, err)
+	}
 	var anchor *Anchor
 	if o.Prover != nil {
 		a, err := o.Prover.Prove(ctx, c.records)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
@@ -36,7 +37,8 @@ type Checked struct {
 	Evidence     Evidence        `json:"evidence"`
 	Anchor       *Anchored       `json:"anchor,omitempty"` // nil without a valid checkpoint
 	Contents     int             `json:"contents"`
-	Missing      []string        `json:"missing"` // hashes of referenced blobs that the bundle lacks
+	Missing      []string        `json:"missing"`           // hashes of referenced blobs that the bundle lacks
+	Deleted      string          `json:"deleted,omitempty"` // when and by whom the job's content was deleted
 	Phase        string          `json:"phase"`
 	Verdict      *Ruling         `json:"verdict,omitempty"`
 	Contradicted []Contradiction `json:"contradicted"`
@@ -98,6 +100,9 @@ func Check(ctx context.Context, file []byte, o CheckOptions) (Checked, error) {
 		Job: u.job, Records: uint64(len(u.records)), Streams: report.Streams, Commands: report.Commands,
 		Undecidable: report.Undecidable, Evidence: report.Evidence, Anchor: anchor, Contents: len(contents),
 		Missing: missing(c, contents), Phase: phrase.Of(story.Phase), Story: story,
+	}
+	if err := actors.Deleted(story.Deleted); err != nil {
+		out.Deleted = err.Error()
 	}
 	out.setVerdict(story)
 	out.checkComplete(c, story, &found)

@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -46,6 +47,7 @@ func verifyEvidence(ctx context.Context, log Log, opts Options, found *findings)
 		sum.Placements += x.sum.Placements
 		sum.Draws += x.sum.Draws
 		sum.Blobs += x.sum.Blobs
+		sum.Deleted += x.sum.Deleted
 		found.merge(x.found)
 	}
 	sum.Seconds = time.Since(begun).Seconds()
@@ -54,11 +56,12 @@ func verifyEvidence(ctx context.Context, log Log, opts Options, found *findings)
 
 // evidenceVerifier verifies the evidence of the jobs in one partition.
 type evidenceVerifier struct {
-	log   Streams
-	blobs Blobs
-	jobs  *cache[*jobEvidence]
-	found findings
-	sum   Evidence
+	log    Streams
+	blobs  Blobs
+	erased projections.Erasures
+	jobs   *cache[*jobEvidence]
+	found  findings
+	sum    Evidence
 	// allowMissingBlobs is set if a missing blob is not a fault, as in a bundle.
 	allowMissingBlobs bool
 	draws             *drawKeys // nil if draws cannot be recomputed
@@ -81,7 +84,7 @@ type lastAttempt struct {
 }
 
 func newEvidenceVerifier(log Streams, opts Options) *evidenceVerifier {
-	x := &evidenceVerifier{log: log, blobs: opts.Blobs, draws: opts.draws, found: findings{max: opts.MaxFound}}
+	x := &evidenceVerifier{log: log, blobs: opts.Blobs, erased: opts.erased, draws: opts.draws, found: findings{max: opts.MaxFound}}
 	never := func(*jobEvidence) bool { return false }
 	x.jobs = newCache(max(1, opts.MaxOpen/opts.Workers), never, func(string, *jobEvidence) {})
 	return x
@@ -358,6 +361,10 @@ func checksum(status eventv1.ResultStatus, fuel uint64, out *eventv1.BlobRef) (s
 func (x *evidenceVerifier) verifyBlob(ctx context.Context, r *events.Record, what string, ref *eventv1.BlobRef) error {
 	var sum [32]byte
 	if x.blobs == nil || !copyHash(&sum, ref.GetSha256()) {
+		return nil
+	}
+	if x.erased[sum] != nil {
+		x.sum.Deleted++
 		return nil
 	}
 	x.sum.Blobs++

@@ -142,6 +142,8 @@ func (b *storyBuilder) addJobFact(r *events.Record, fact events.Fact, atUs int64
 		b.openWave(1, f.FirstSlot, f.Slots, "", atUs)
 	case *eventv1.JobCancelled:
 		s.Phase, s.By, s.Reason, s.DecidedUs = auditv1.JobPhase_JOB_PHASE_CANCELLED, f.By, f.Reason, atUs
+	case *eventv1.ContentDeleted:
+		s.Deleted = f
 	case *eventv1.JobDiscarded:
 		s.Phase, s.By, s.Reason, s.ReplacedBy = auditv1.JobPhase_JOB_PHASE_DISCARDED, f.By, f.Reason, f.ReplacedBy
 	default:

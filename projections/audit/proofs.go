@@ -45,7 +45,7 @@ func (x *evidenceVerifier) verifyProof(ctx context.Context, r *events.Record, e 
 			continue // not every system has this part; the verifier fails if it needs it
 		}
 		data, err := x.blobs.Get(ctx, sum)
-		if errors.Is(err, events.ErrNotFound) && x.allowMissingBlobs {
+		if errors.Is(err, events.ErrNotFound) && (x.allowMissingBlobs || x.erased[sum] != nil) {
 			return nil
 		}
 		if errors.Is(err, events.ErrNotFound) {

@@ -53,8 +53,9 @@ type Options struct {
 	// MaxFound is the maximum number of divergences to list. The default is 20.
 	MaxFound int
 
-	draws       *drawKeys // collected by the first pass for the second
-	everyStream bool      // the caller has set Rooms, so no stream is foreign
+	draws       *drawKeys            // collected by the first pass for the second
+	erased      projections.Erasures // the content that may be absent
+	everyStream bool                 // the caller has set Rooms, so no stream is foreign
 }
 
 const (
@@ -90,7 +91,7 @@ func Replay(ctx context.Context, log Log, opts Options) (Report, error) {
 		return Report{}, err
 	}
 	if !opts.SkipEvidence {
-		if report.Evidence, err = verifyEvidence(ctx, log, opts, &found); err != nil {
+		if report.Evidence, err = verifyEvidenceOfKept(ctx, log, opts, &found); err != nil {
 			return Report{}, err
 		}
 	}

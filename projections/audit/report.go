@@ -70,6 +70,7 @@ type Evidence struct {
 	Placements   uint64  `json:"placements"`   // worker placements
 	Draws        uint64  `json:"draws"`        // draws whose key has been revealed
 	Blobs        uint64  `json:"blobs"`        // blobs hashed
+	Deleted      uint64  `json:"deleted"`      // references to content that was deleted, and could not be hashed
 	Seconds      float64 `json:"seconds"`
 }
 

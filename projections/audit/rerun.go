@@ -57,6 +57,9 @@ func (out *Checked) rerun(ctx context.Context, c *Case, contents bundleBlobs, ru
 		return err
 	}
 	out.Rerun.Why = "the bundle holds no module, or lacks part of the input"
+	if out.Deleted != "" {
+		out.Rerun.Why = out.Deleted
+	}
 	return nil
 }
 

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
@@ -26,6 +27,10 @@ func Tell(s *auditv1.Story) []string {
 		t.writeRound(r)
 	}
 	t.writeFinalState()
+	if err := actors.Deleted(s.Deleted); err != nil {
+		t.blankLine()
+		t.line("The job cannot be run again, because %v (deletion %s).", err, s.Deleted.Deletion)
+	}
 	t.writeEvidence()
 	t.list("Not proven by these records:", s.Unproven)
 	return t.lines

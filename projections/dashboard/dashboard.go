@@ -34,6 +34,8 @@ type Deps struct {
 	Tokens Tokens
 	// Actions executes operators' requests. If it is nil, the dashboard is read-only.
 	Actions Actions
+	// Deletions lists deletions and, unless the dashboard is read-only, requests them. It is optional.
+	Deletions Deletions
 	// Figures returns in-memory statistics, such as the numbers of connected workers and waiting
 	// slots. It is optional.
 	Figures func(ctx context.Context) (Figures, error)
@@ -172,11 +174,12 @@ func pageGroups(deps Deps, rt *router) []pageGroup {
 		&overviewPages{model: model, runner: deps.Runner, log: deps.Log, ledger: deps.Ledger, figures: deps.Figures, actions: actions},
 		&pipelinePages{
 			model: model, modules: modules, content: content, tiles: newTileRenderer(model, content), actions: actions,
-			listFailed: deps.FailedChunks, logger: deps.Logger,
+			log: log, listFailed: deps.FailedChunks, logger: deps.Logger,
 		},
 		&jobPages{model: model, log: log, modules: modules, content: content, ledger: ledger, explainJob: deps.Explain, actions: actions},
 		&deadLetterPages{model: model, log: log, modules: modules, content: content, actions: actions},
 		&modulePages{modules: modules},
+		&deletionPages{source: deps.Deletions, readOnly: actions == nil},
 		&searchPages{model: model, log: deps.Log, modules: modules, ledger: ledger},
 		&submitPages{model: model, runner: deps.Runner, log: deps.Log, modules: modules, maxUpload: deps.Limits.UploadBytes, actions: actions},
 		&workerPages{model: model, figures: deps.Figures, connected: deps.Live, hasLedger: deps.Ledger != nil, actions: actions},

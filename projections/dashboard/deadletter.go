@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
@@ -58,6 +59,14 @@ func (pg *deadLetterPages) show(ctx context.Context, q *pageRequest) (any, error
 	}
 	if by := pg.log.replacedBy(ctx, j); by != "" {
 		v.Properties = append(v.Properties, property{"Replaced by", idCell(by, jobSpan(by).Href)})
+	}
+	if v.UnavailableReason, err = pg.log.deletedNotice(ctx, actors.JobAddress(j.ID)); err != nil {
+		return nil, err
+	}
+	if v.UnavailableReason != "" {
+		v.Requeue, v.Edit = nil, nil
+		v.History, err = pg.log.jobHistory(ctx, q, j)
+		return v, err
 	}
 	if q.Viewer.seesContent() {
 		p := pg.content.preview(ctx, "input", j.Spec.GetInput(), nil, linkJob(j.ID)+"/input")

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
@@ -21,6 +22,8 @@ type jobView struct {
 	Dead              string // link to the dead-letter page, if the job is dead-lettered
 	Properties        []property
 	Cancel            *form
+	Delete            *form
+	Deleted           string // when and by whom the content was deleted
 	Ballot            ballot
 	Timeline          timeline
 	Attempts          table
@@ -85,7 +88,15 @@ func (pg *jobPages) show(ctx context.Context, q *pageRequest) (any, error) {
 	if f := pg.ledger.settlementProperty(ctx, j); f != nil {
 		v.Properties = append(v.Properties, *f)
 	}
-	v.Result, v.UnavailableReason = pg.outputPreview(ctx, q, j)
+	if v.Deleted, err = pg.log.deletedNotice(ctx, actors.JobAddress(j.ID)); err != nil {
+		return nil, err
+	}
+	if v.UnavailableReason = v.Deleted; v.Deleted == "" {
+		v.Result, v.UnavailableReason = pg.outputPreview(ctx, q, j)
+		if j.Pipeline == "" && j.Tenant != "" {
+			v.Delete = deleteForm("job", j.ID, v.Cancel != nil)
+		}
+	}
 	v.History, err = pg.log.jobHistory(ctx, q, j)
 	return v, err
 }
@@ -188,7 +199,7 @@ func (pg *jobPages) verifiedJob(r *http.Request, q *pageRequest) (*readmodel.Job
 	if j.State != operatorv1.JobState_JOB_STATE_VERIFIED || j.Verdict == nil {
 		return nil, errNotFound
 	}
-	return j, nil
+	return j, pg.log.refuseDeleted(r.Context(), actors.JobAddress(j.ID))
 }
 
 func (pg *jobPages) downloadOutput(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
@@ -220,6 +231,9 @@ func (pg *jobPages) jobWithContent(r *http.Request, q *pageRequest) (*readmodel.
 	j, err := visibleJob(r.Context(), pg.model, q)
 	if err == nil && !q.Viewer.seesContent() {
 		err = errForbidden
+	}
+	if err == nil {
+		err = pg.log.refuseDeleted(r.Context(), actors.JobAddress(j.ID))
 	}
 	return j, err
 }

@@ -32,6 +32,7 @@ var navigation = []struct {
 		{"jobs", "Jobs", linkJobs(), false, featureNone},
 		{"deadletters", "Dead letters", linkDeadLetters(), false, featureNone},
 		{"modules", "Modules", linkModules(), false, featureNone},
+		{"deletions", "Deletions", linkDeletions(), false, featureNone},
 	}},
 	{"Fleet", []navEntry{
 		{"workers", "Workers", linkWorkers(), true, featureNone},

@@ -25,6 +25,8 @@ type pipelineView struct {
 	Summary           string
 	Properties        []property
 	Cancel            *form
+	Delete            *form
+	Deleted           string // when and by whom the content was deleted
 	Image             string // link to the output image
 	Width             int
 	Height            int
@@ -103,14 +105,20 @@ func (pg *pipelinePages) show(ctx context.Context, q *pageRequest) (any, error) 
 	if q.Viewer.Staff() {
 		v.Stream = linkStream(actors.PipelineAddress(p.ID).Stream())
 	}
-	v.addNextSteps(p)
+	if v.Deleted, err = pg.log.deletedNotice(ctx, actors.PipelineAddress(p.ID)); err != nil {
+		return nil, err
+	}
+	if v.UnavailableReason = v.Deleted; v.Deleted == "" {
+		v.addNextSteps(p)
+		v.Delete = deleteForm("pipeline", p.ID, v.Cancel != nil)
+		pg.addOutput(ctx, q, p, v)
+	}
 	stage := selectedStage(q, p)
 	for i := range p.Progress {
 		line := newStageRow(q, p, i, stage)
 		line.Module = pg.modules.cell(ctx, p.Progress[i].Module)
 		v.Stages = append(v.Stages, line)
 	}
-	pg.addOutput(ctx, q, p, v)
 	if v.Grid, err = pg.grid(ctx, q, p, stage); err != nil {
 		return nil, err
 	}
@@ -302,6 +310,9 @@ func (pg *pipelinePages) pipelineWithContent(r *http.Request, q *pageRequest) (*
 	p, err := pg.visiblePipeline(r.Context(), q)
 	if err == nil && !q.Viewer.seesContent() {
 		err = errForbidden
+	}
+	if err == nil {
+		err = pg.log.refuseDeleted(r.Context(), actors.PipelineAddress(p.ID))
 	}
 	return p, err
 }

@@ -15,6 +15,7 @@ import (
 type pipelinePages struct {
 	model      *readmodel.Model
 	modules    *moduleCatalog
+	log        logReader
 	content    blobReader
 	tiles      *tileRenderer
 	actions    Actions      // nil if the dashboard is read-only

@@ -18,7 +18,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"slices"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/deletion"
@@ -68,16 +67,16 @@ func (x *Index) StoredBytes(ctx context.Context, tenant string) (bytes uint64, e
 	return bytes, err
 }
 
-// UsedBy returns those of the blobs that the undeleted work of one of the tenants holds.
-func (x *Index) UsedBy(ctx context.Context, tenants []string, sums ...[32]byte) (used [][32]byte, err error) {
+// User returns one of the tenants whose undeleted work holds a blob, or "".
+func (x *Index) User(ctx context.Context, sum [32]byte, tenants []string) (user string, err error) {
 	err = x.read(ctx, func(s *state) {
-		for _, sum := range sums {
-			if slices.ContainsFunc(tenants, func(t string) bool { return s.held[holding{s.tenantIDs[t], s.blobIDs[sum]}].work > 0 }) {
-				used = append(used, sum)
+		for _, tenant := range tenants {
+			if s.held[holding{s.tenantIDs[tenant], s.blobIDs[sum]}].work > 0 {
+				user = tenant
 			}
 		}
 	})
-	return used, err
+	return user, err
 }
 
 // Spared returns the indexes of those of the announced blobs that are in use again, and the total

@@ -13,7 +13,22 @@ import (
 
 // blobStore adapts the blob store to the interfaces that the actor host and the worker gateway
 // expect.
-type blobStore struct{ *blobs.Store }
+type blobStore struct{ Store contentStore }
+
+// contentStore is the part of [blobs.Store] that a blobStore uses.
+type contentStore interface {
+	Get(ctx context.Context, sum [32]byte, limit int64) ([]byte, error)
+	PutBlob(ctx context.Context, content events.Blob) (blobs.Ref, error)
+	PutBatched(ctx context.Context, content events.Blob) (blobs.Ref, error)
+	Size(ctx context.Context, sum [32]byte) (int64, error)
+	Packs() bool
+}
+
+func (s blobStore) Size(ctx context.Context, sum [32]byte) (int64, error) {
+	return s.Store.Size(ctx, sum)
+}
+
+func (s blobStore) Packs() bool { return s.Store.Packs() }
 
 func (s blobStore) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 	data, err := s.Store.Get(ctx, sum, blobs.DefaultMaxBytes)

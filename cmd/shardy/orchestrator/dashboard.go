@@ -35,6 +35,7 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 		FailedChunks:  o.api.ListFailedChunksForDashboard,
 		ModuleNames:   exampleNames(), Secure: o.cfg.SecureCookies, Version: o.cfg.Version, Node: o.cfg.Node, Logger: o.cfg.Logger,
 	}
+	deps.Deletions = dashboardDeletions{actions{o.api}}
 	if !o.cfg.NoBrowsers {
 		deps.Join = browser.Path
 	}

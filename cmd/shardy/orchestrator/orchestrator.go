@@ -17,6 +17,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/challenge"
 	"github.com/shardy-network/orchestrator/actors/host"
+	"github.com/shardy-network/orchestrator/actors/host/deleter"
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
@@ -37,6 +38,7 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/settlement"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
+	"github.com/shardy-network/orchestrator/projections/holdings"
 	"github.com/shardy-network/orchestrator/projections/metrics"
 	"github.com/shardy-network/orchestrator/projections/openwork"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
@@ -60,6 +62,10 @@ type Orchestrator struct {
 	cluster    *clusterNode           // nil outside a cluster
 	logServer  *logserver.Server      // nil unless the log is served
 	blobs      *blobs.Store
+	gate       *deleter.Gate // content is written through its store
+	holdings   *holdings.Index
+	deleter    *deleter.Deleter
+	sandboxes  []*sandbox.Sandbox
 	runner     *projections.Runner
 	open       *openwork.Work
 	model      *readmodel.Model
@@ -105,7 +111,7 @@ func New(ctx context.Context, cfg Config) (o *Orchestrator, err error) {
 			o = nil
 		}
 	}()
-	for _, build := range []func(context.Context) error{o.openStores, o.openMesh, o.buildProjections, o.buildHost, o.buildGateway, o.buildAPI, o.buildDashboard, o.watchFiles, o.listen} {
+	for _, build := range []func(context.Context) error{o.openStores, o.openGate, o.openMesh, o.buildProjections, o.buildHost, o.buildGateway, o.buildAPI, o.buildDashboard, o.watchFiles, o.listen} {
 		if err := build(ctx); err != nil {
 			return o, err
 		}
@@ -196,6 +202,7 @@ func (o *Orchestrator) sandbox(memory uint64, nice int) (*sandbox.Sandbox, error
 		return nil, err
 	}
 	o.onClose(box.Close)
+	o.sandboxes = append(o.sandboxes, box)
 	return box, nil
 }
 
@@ -222,9 +229,9 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		return err
 	}
 	p := o.policy.Load()
-	var content host.Blobs = blobStore{o.blobs}
+	var content host.Blobs = blobStore{o.gate.Store()}
 	if o.cluster != nil {
-		content = retryingStore{blobStore{o.blobs}}
+		content = retryingStore{blobStore{o.gate.Store()}}
 	}
 	ref := referee.New(referee.Config{
 		Sandbox: box, LongSandbox: longBox, Blobs: content, Policy: o.policy.Load, Logger: o.cfg.Logger,
@@ -245,6 +252,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		ReconnectGrace: time.Duration(p.ReconnectGraceMs) * time.Millisecond,
 		Agreed:         o.agreedJobs,
 		Written:        o.runner.Written,
+		Gate:           o.gate,
 		RefereeRuns:    ref.Concurrency(),
 		Paid:           o.node != nil || o.cluster != nil, // in a cluster, another member may run the ledger node
 	}
@@ -265,6 +273,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		defer cancel()
 		return o.host.Close(ctx)
 	})
+	o.buildDeleter()
 	o.hosting.Store(true)
 	ref.Attach(o.host)
 	o.referee.Store(ref)
@@ -287,12 +296,12 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 	if err != nil {
 		return err
 	}
-	o.challenges = newChallenges(box, blobStore{o.blobs}, o.cfg.Challenges, o.cfg.Logger)
+	o.challenges = newChallenges(box, blobStore{o.gate.Store()}, o.cfg.Challenges, o.cfg.Logger)
 	cfg := o.cfg.Door
 	cfg.Key, cfg.GroupKey, cfg.Node = o.key, groupKey, o.cfg.Node
 	cfg.ReconnectGrace = time.Duration(o.policy.Load().ReconnectGraceMs) * time.Millisecond
 	deps := gateway.Deps{
-		Orchestrator: o.host, Blobs: blobStore{o.blobs}, Challenges: o.challenges,
+		Orchestrator: o.host, Blobs: blobStore{o.gate.Store()}, Challenges: o.challenges,
 		Admission: func() *eventv1.AdmissionPolicy { return o.policy.Load().Admission }, Log: o.cfg.Logger,
 		Paused: o.host.Paused, Attested: new(keyring).Verify,
 	}
@@ -317,7 +326,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		return err
 	}
 	deps := operator.Deps{
-		Orchestrator: o.host, Log: o.history(), Blobs: o.blobs, Catalogue: catalogue{o}, Counts: catalogue{o},
+		Orchestrator: o.host, Log: o.history(), Blobs: o.gate.Store(), Deleter: o.deleter, Catalogue: catalogue{o}, Counts: catalogue{o},
 		Trial: trial{box}, Public: o.isPublicModule, Ticket: o.gateway.Honours, Status: o.status, Ready: o.ready,
 		Address: o.gateway.AddressOf, Expect: o.gateway.Expect, Rules: o.host.Rules, Tenants: o.tenants,
 		Live: func(key []byte) (operator.Live, bool) {
@@ -465,6 +474,9 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	o.host.Start(work, open)
 	err := o.join(ctx)
 	if err == nil {
+		err = o.gate.Join(ctx)
+	}
+	if err == nil {
 		if err = applyPolicy(ctx, o.host, o.cfg.Policy, o.policy.Load()); err != nil {
 			err = fmt.Errorf("policy: %w", err)
 		}
@@ -483,6 +495,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	o.watcher.LoadAll() // The files may have changed during a long startup.
 	working.Go(func() { o.watcher.Run(work, o.cfg.Reload) })
 	working.Go(func() { o.recordReloads(work) })
+	stopDeleting := o.startDeleter(work, &working)
 	served := make(chan error, 1)
 	go func() { served <- o.serve() }()
 	o.cfg.Logger.Info("serving", "address", o.Addr(), "log_address", o.LogAddr(), "node", o.cfg.Node, "data_dir", o.cfg.DataDir)
@@ -490,6 +503,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	for serving := true; serving; {
 		select {
 		case <-o.retired():
+			stopDeleting()
 			o.leaveCluster()
 			continue
 		case <-ctx.Done():
@@ -505,6 +519,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 		}
 		serving = false
 	}
+	stopDeleting()
 	if err == nil {
 		o.drain()
 	}

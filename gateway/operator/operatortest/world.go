@@ -22,11 +22,13 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/host"
+	"github.com/shardy-network/orchestrator/actors/host/deleter"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
+	"github.com/shardy-network/orchestrator/projections/holdings"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -41,6 +43,8 @@ type World struct {
 	Blobs *blobs.Store
 	API   *operator.API
 	URL   string
+
+	Deleter *deleter.Deleter
 
 	reuses atomic.Bool
 
@@ -63,8 +67,13 @@ func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *Wo
 	if w.Blobs, err = blobs.Open(t.Context(), "mem://", blobs.Options{Log: w.Log}); err != nil {
 		t.Fatal(err)
 	}
+	gate, err := deleter.OpenGate(t.Context(), w.Log, w.Blobs, func([][32]byte) {})
+	if err != nil {
+		t.Fatal(err)
+	}
 	w.Host, err = host.New(host.Config{
-		Log: w.Log, Rooms: rooms.Of, Courier: w, Blobs: hostBlobs{w.Blobs}, Node: "test", Shards: 4, FindVerdicts: w.findVerdicts,
+		Gate: gate,
+		Log:  w.Log, Rooms: rooms.Of, Courier: w, Blobs: hostBlobs{w.Blobs}, Node: "test", Shards: 4, FindVerdicts: w.findVerdicts,
 		Logger: slog.New(slog.DiscardHandler), FlushEvery: time.Millisecond, CountEvery: time.Millisecond,
 	})
 	if err != nil {
@@ -85,12 +94,20 @@ func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *Wo
 			return &operatorv1.GetStatusResponse{Version: "test", Node: "test"}, nil
 		},
 	}
+	w.Deleter = deleter.New(deleter.Config{
+		Host: w.Host, Gate: gate, Holdings: holdings.New(w.Log, w.Blobs), Node: "test", Logger: slog.New(slog.DiscardHandler),
+		Retention: func() time.Duration { return 0 },
+	})
+	deps.Deleter = w.Deleter
 	more(&deps)
 	w.API, err = operator.New(t.Context(), cfg, deps)
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.Host.Start(t.Context(), host.Open{})
+	var deleting sync.WaitGroup
+	deleting.Go(func() { w.Deleter.Follow(t.Context()) })
+	deleting.Go(func() { w.Deleter.Execute(t.Context()) })
 	for i := range 4 {
 		w.Host.WorkerReady(dispatch.Worker{
 			Key: Key(i), Tier: 3, MemoryBytes: 1 << 40, ChunkBytes: 1 << 30, MFlops: 1e6, FuelPerMs: 1e6, Credits: 64,
@@ -101,6 +118,7 @@ func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *Wo
 	server.Start()
 	w.URL = server.URL
 	t.Cleanup(func() {
+		deleting.Wait()
 		w.API.Close()
 		server.Close()
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)

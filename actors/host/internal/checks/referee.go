@@ -2,6 +2,7 @@ package checks
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -138,7 +139,7 @@ func (r *Referees) work(ctx context.Context, q refereeQueues, handle func(contex
 }
 
 func (r *Referees) runShort(ctx context.Context, x actors.Referee) {
-	if _, long := r.cfg.Referee.(LongRunner); long && !x.Again && r.cancelled(ctx, x.Job) || r.refute(ctx, x) {
+	if _, long := r.cfg.Referee.(LongRunner); (long || x.Again) && r.cancelled(ctx, x.Job) || r.refute(ctx, x) {
 		return
 	}
 	r.deciding.Add(1)
@@ -148,7 +149,7 @@ func (r *Referees) runShort(ctx context.Context, x actors.Referee) {
 	case verdict == nil:
 		r.enqueue(r.long, x)
 	default:
-		r.record(x.Job, verdict)
+		r.recordRun(x, verdict)
 	}
 }
 
@@ -164,16 +165,16 @@ func (r *Referees) runLong(ctx context.Context, x actors.Referee) {
 		}
 	})
 	if verdict := r.cfg.Referee.(LongRunner).RunLong(ctx, x.Spec); ctx.Err() == nil {
-		r.record(x.Job, verdict)
+		r.recordRun(x, verdict)
 	}
 }
 
-// cancelled reports whether a job was cancelled after it asked for the referee, which may be hours ago. A job
-// that cannot be read is assumed to need the run.
+// cancelled reports whether a job was cancelled or deleted after it asked for the referee, which may be hours
+// ago. A job that cannot be read is assumed to need the run.
 func (r *Referees) cancelled(ctx context.Context, id string) bool {
 	state, _, _ := r.host.Inspect(ctx, actors.JobAddress(id))
 	s, ok := state.(job.State)
-	return ok && s.Phase == job.Cancelled
+	return ok && (s.Phase == job.Cancelled || s.Deleted != nil)
 }
 
 // refute tries to decide a dispute by computing only a part of the chunk. It does so on a separate
@@ -247,4 +248,13 @@ func (q refereeQueues) next(ctx context.Context) (x actors.Referee, ok bool) {
 
 func (r *Referees) record(job string, verdict *eventv1.RecordReferee) {
 	r.host.Tell(actors.JobAddress(job), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: verdict}}, nil)
+}
+
+// recordRun records the result of a run. If a deletion of the same bytes has erased its output, the run is repeated.
+func (r *Referees) recordRun(x actors.Referee, verdict *eventv1.RecordReferee) {
+	r.host.Tell(actors.JobAddress(x.Job), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: verdict}}, func(_ any, err error) {
+		if errors.Is(err, actors.ErrErasing) {
+			r.enqueue(r.short, x)
+		}
+	})
 }

@@ -2,6 +2,7 @@ package checks
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -77,7 +78,7 @@ func (r *Ringers) run(ctx context.Context) {
 	for {
 		select {
 		case id := <-r.queue:
-			if err := r.Issue(ctx, id); err != nil && ctx.Err() == nil {
+			if err := r.Issue(ctx, id); err != nil && ctx.Err() == nil && !errors.Is(err, actors.ErrErasing) {
 				r.cfg.Logger.Warn("cannot issue ringer", "original", id, "error", err)
 			}
 		case <-ctx.Done():

@@ -119,7 +119,7 @@ func (j *checkJobs) submit(ctx context.Context, to actors.Address, check *eventv
 	defer unsubscribe()
 	reply, err := j.host.Do(ctx, to, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: check}})
 	if err != nil {
-		if ctx.Err() == nil {
+		if ctx.Err() == nil && !errors.Is(err, actors.ErrDeleted) {
 			j.logger.Warn("cannot submit a check job", "error", err)
 		}
 		return nil
@@ -185,7 +185,7 @@ func (j *checkJobs) result(ctx context.Context, of actors.Address) (ruling *even
 		return nil, false
 	}
 	for i := range s.Slots {
-		if r := &s.Slots[i].Result; s.Slots[i].Phase == job.SlotReturned {
+		if r := &s.Slots[i].Result; s.Slots[i].Phase == job.SlotReturned && s.Deleted == nil {
 			return &eventv1.RecordReferee{
 				Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: r.Status, Misfit: r.Misfit, Output: r.Output, Fuel: r.Fuel,
 				Detail: fmt.Sprintf("computed by the operator's machine %.8x, job %s", r.Worker, of.ID), Diagnosis: r.Diagnosis,

@@ -7,6 +7,8 @@
 //   - One of its jobs or pipelines named or produced the content. Nothing extra is written for this, so it is free for
 //     inline input and also covers logs that hold no claims. Finding it takes an index of the log, which is built in
 //     memory when it is first needed.
+//
+// A deletion ends both: it releases claims, and deleted work no longer counts.
 package ownership
 
 import (
@@ -22,6 +24,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/holdings"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -50,13 +53,22 @@ type Host interface {
 // ChunksFunc returns the chunks that a manifest lists.
 type ChunksFunc func(ctx context.Context, manifest *eventv1.BlobRef) ([]*eventv1.BlobRef, error)
 
-// Registry records and looks up owners. It is safe for concurrent use. Ownership is never revoked, so only positive
-// answers are cached.
+// Registry records and looks up owners. It is safe for concurrent use. Only a deletion ends ownership, so
+// positive answers are cached until the next one.
 type Registry struct {
 	log    Log
 	host   Host
-	recent *lru.Cache[holding, struct{}]
+	recent *lru.Cache[holding, uint64] // the generation in which each holding was known to be true
 	index  *index
+
+	generation func() uint64
+	holdings   *holdings.Index // consulted only if generation is not 0
+}
+
+// Follow makes the registry respect deletions, and must precede all other calls. generation MUST
+// return 0 until the first deletion, and another number whenever one has made progress.
+func (r *Registry) Follow(generation func() uint64, index *holdings.Index) {
+	r.generation, r.holdings = generation, index
 }
 
 // holding records that an owner has some content.
@@ -67,7 +79,7 @@ type holding struct {
 
 // New returns a registry. It does not read the log until the first lookup.
 func New(log Log, host Host, chunks ChunksFunc) *Registry {
-	return &Registry{log: log, host: host, recent: newCache[holding, struct{}](), index: newIndex(log, chunks)}
+	return &Registry{log: log, host: host, recent: newCache[holding, uint64](), index: newIndex(log, chunks), generation: func() uint64 { return 0 }}
 }
 
 // cacheSize is the number of entries in each of the package's caches.
@@ -82,23 +94,24 @@ func address(sum [32]byte) actors.Address {
 	return actors.Address{Room: actors.ContentType, ID: hex.EncodeToString(sum[:])}
 }
 
-// Claim durably records that the owner has sent the content's bytes.
-func (r *Registry) Claim(ctx context.Context, owner string, sum [32]byte) error {
+// Claim durably records that the owner has sent the content's bytes. A size of 0 means that it is unknown.
+func (r *Registry) Claim(ctx context.Context, owner string, sum [32]byte, size uint64) error {
+	generation := r.generation()
 	_, err := r.host.Do(ctx, address(sum), &eventv1.Command{Kind: &eventv1.Command_ClaimContent{
-		ClaimContent: &eventv1.ClaimContent{Owner: owner},
+		ClaimContent: &eventv1.ClaimContent{Owner: owner, Size: size},
 	}})
 	// During a rolling upgrade, the shard may be on an older member that does not support claims.
 	// The claim is then valid only in this process, until a job refers to the content.
 	if err != nil && !errors.Is(err, host.ErrUnknownEntityType) {
 		return err
 	}
-	r.Remember(owner, sum)
+	r.recent.Add(holding{owner, sum}, generation)
 	return nil
 }
 
 // Remember caches, in this process only, that the owner has the content. The entry may be evicted.
 func (r *Registry) Remember(owner string, sum [32]byte) {
-	r.recent.Add(holding{owner, sum}, struct{}{})
+	r.recent.Add(holding{owner, sum}, r.generation())
 }
 
 // Claimed reports whether the log holds the owner's claim of the content.
@@ -107,6 +120,7 @@ func (r *Registry) Claimed(ctx context.Context, owner string, sum [32]byte) (boo
 }
 
 func (r *Registry) claimedByAny(ctx context.Context, sum [32]byte, owners []string) (bool, error) {
+	generation, claimed := r.generation(), map[string]bool{}
 	for record, err := range r.log.Read(ctx, address(sum).Stream(), events.Span{}) {
 		if errors.Is(err, events.ErrNotFound) {
 			break
@@ -118,8 +132,16 @@ func (r *Registry) claimedByAny(ctx context.Context, sum [32]byte, owners []stri
 		if err != nil {
 			return false, err
 		}
-		if claim, ok := fact.(*eventv1.ContentClaimed); ok && slices.Contains(owners, claim.Owner) {
-			r.Remember(claim.Owner, sum)
+		switch f := fact.(type) {
+		case *eventv1.ContentClaimed:
+			claimed[f.Owner] = true
+		case *eventv1.ClaimReleased:
+			delete(claimed, f.Owner)
+		}
+	}
+	for _, owner := range owners {
+		if claimed[owner] {
+			r.recent.Add(holding{owner, sum}, generation)
 			return true, nil
 		}
 	}
@@ -129,12 +151,13 @@ func (r *Registry) claimedByAny(ctx context.Context, sum [32]byte, owners []stri
 // Owns reports whether one of the owners has the content. The result reflects everything that was
 // in the log when Owns was called.
 func (r *Registry) Owns(ctx context.Context, sum [32]byte, owners ...string) (bool, error) {
+	generation := r.generation()
 	for _, owner := range owners {
-		if _, ok := r.recent.Get(holding{owner, sum}); ok {
+		if known, ok := r.recent.Get(holding{owner, sum}); ok && known == generation {
 			return true, nil
 		}
 	}
-	if r.index.has(sum, owners) {
+	if generation == 0 && r.index.has(sum, owners) {
 		return true, nil
 	}
 	if claimed, err := r.claimedByAny(ctx, sum, owners); claimed || err != nil {
@@ -143,14 +166,27 @@ func (r *Registry) Owns(ctx context.Context, sum [32]byte, owners ...string) (bo
 	if err := r.index.catchUp(ctx); err != nil {
 		return false, err
 	}
-	return r.index.has(sum, owners), nil
+	if has := r.index.has(sum, owners); !has || generation == 0 {
+		return has, nil
+	}
+	owner, err := r.holdings.User(ctx, sum, owners)
+	if owner != "" {
+		r.recent.Add(holding{owner, sum}, generation)
+	}
+	return owner != "", err
 }
 
 // OwnedBy returns a predicate for checking many hashes. It gives the same results as Owns, from
-// memory.
+// memory unless content was deleted.
 func (r *Registry) OwnedBy(ctx context.Context, owners ...string) (func(sum [32]byte) bool, error) {
 	if err := r.index.catchUp(ctx); err != nil {
 		return nil, err
 	}
-	return func(sum [32]byte) bool { return r.index.has(sum, owners) }, nil
+	return func(sum [32]byte) bool {
+		if has := r.index.has(sum, owners); !has || r.generation() == 0 {
+			return has
+		}
+		owns, _ := r.Owns(ctx, sum, owners...) // An error hides the content.
+		return owns
+	}, nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/audit"
 )
 
@@ -83,6 +84,7 @@ func showReport(a *core.App, r audit.Report) error {
 		"speed", fmt.Sprintf("%.0f events/s, %.2f s", r.EventsPerS, r.Seconds),
 		"evidence", fmt.Sprintf("%d signatures, %d unsigned results, %d checksums, %d placements, %d blobs%s",
 			e.Attestations, e.Unattested, e.Checksums, e.Placements, e.Blobs, drawsText(e.Draws)),
+		"deleted", deletedText(e.Deleted),
 		"history", fmt.Sprintf("%d jobs accepted: %d ended, %d dead letters, %d open; %d shards taken over, %d late writes",
 			h.Jobs, h.Ended, h.Dead, h.Open, h.Takeovers, h.LateWrites))
 	if err == nil {
@@ -94,6 +96,14 @@ func showReport(a *core.App, r audit.Report) error {
 		}
 	}
 	return err
+}
+
+// deletedText describes the references to deleted content, or returns "" for zero.
+func deletedText(n uint64) string {
+	if n == 0 {
+		return ""
+	}
+	return phrase.Count(int(n), "reference") + " to content that was deleted (see `shardy deletion list`)"
 }
 
 // drawsText formats the number of verified draws as a suffix, or returns "" for zero. A draw is the

@@ -112,7 +112,7 @@ func printCheckResult(a *core.App, r audit.Checked, story bool) error {
 		"bundle", verdict, "job", fmt.Sprintf("%s, %s", r.Job, r.Phase),
 		"read", fmt.Sprintf("%d records in %d streams, %d commands replayed", r.Records, r.Streams, r.Commands),
 		"evidence", fmt.Sprintf("%d signatures, %d placements, %d checksums", e.Attestations, e.Placements, e.Checksums),
-		"contents", fmt.Sprintf("%d verified, %d not in the bundle", r.Contents, len(r.Missing)),
+		"contents", fmt.Sprintf("%d verified, %d not in the bundle", r.Contents, len(r.Missing)), "note", r.Deleted,
 	}
 	if at := r.Anchor; at != nil {
 		keySource := "the key in the bundle, which is unverified without --key"

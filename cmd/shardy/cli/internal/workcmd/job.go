@@ -21,7 +21,7 @@ import (
 // JobCommand returns "shardy job".
 func JobCommand(a *core.App) *cobra.Command {
 	c := &cobra.Command{Use: "job", Short: "Submit and manage individual jobs"}
-	c.AddCommand(jobSubmit(a), jobList(a), jobDescribe(a), jobWatch(a), jobCancel(a), jobExplain(a), jobResult(a))
+	c.AddCommand(jobSubmit(a), jobList(a), jobDescribe(a), jobWatch(a), jobCancel(a), jobDelete(a), jobExplain(a), jobResult(a))
 	return c
 }
 
@@ -224,7 +224,7 @@ func jobDescribe(a *core.App) *cobra.Command {
 }
 
 func describeJob(a *core.App, j *operatorv1.Job) error {
-	err := a.PrintFields("job", j.Id, "state", core.EnumName(j.State), "kind", core.EnumName(j.Spec.GetKind()), "tenant", j.Spec.GetTenant(),
+	err := a.PrintFields("job", j.Id, "state", core.EnumName(j.State), "note", deletedText(j.Deleted), "kind", core.EnumName(j.Spec.GetKind()), "tenant", j.Spec.GetTenant(),
 		"pipeline", j.Spec.GetPipeline(), "module", core.Hex(j.Spec.GetModule()),
 		"input", fmt.Sprintf("%s, %x", core.FormatBytes(j.Spec.GetInput().GetSize()), j.Spec.GetInput().GetSha256()),
 		"fuel limit", j.Spec.GetFuelLimit(), "submitted", core.FormatTime(j.SubmittedUs), "decided", core.FormatTime(j.DecidedUs),

@@ -1,0 +1,153 @@
+package deleter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"time"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/deletion"
+	"github.com/shardy-network/orchestrator/actors/host"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/holdings"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+const (
+	// maxQueued is the number of deletions that may wait for their turn.
+	maxQueued = 4096
+	// retryEvery is the interval at which a failed step is repeated, and at which a member looks whether it must take over.
+	retryEvery = time.Second
+	// pollEvery is the interval at which a member reads the current deletion although it was not notified of a fact.
+	pollEvery = 10 * time.Second
+)
+
+// Host is the part of [host.Host] that a Deleter uses. The host's Gate MUST be the Deleter's.
+type Host interface {
+	Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (reply any, err error)
+	Observe(fn func(to actors.Address, facts []events.Fact)) (stop func())
+	Near(to actors.Address) bool
+	AwaitAppends(ctx context.Context) error
+}
+
+// Config configures a Deleter. All fields but Clustered are required.
+type Config struct {
+	Host      Host
+	Gate      *Gate
+	Holdings  *holdings.Index
+	Node      string // the name of this member
+	Clustered bool   // whether other members share the log
+	// Retention returns the deployment's period, which applies to tenants without their own. 0 keeps everything.
+	Retention func() time.Duration
+	Logger    *slog.Logger
+}
+
+// A Deleter requests deletions and carries them out. Its methods are safe for concurrent use.
+type Deleter struct {
+	cfg     Config
+	gate    *Gate
+	periods periods
+	erased  round // the latest round whose bytes this process has removed; owned by Execute
+}
+
+// A round identifies a round of erasure.
+type round struct {
+	deletion uint64
+	number   uint32
+}
+
+// New returns a Deleter. Every member must run [Deleter.Follow] and [Deleter.Execute].
+func New(cfg Config) *Deleter { return &Deleter{cfg: cfg, gate: cfg.Gate} }
+
+// Generation is [Gate.Generation].
+func (d *Deleter) Generation() uint64 { return d.gate.Generation() }
+
+// Holdings returns the index of who holds which content.
+func (d *Deleter) Holdings() *holdings.Index { return d.cfg.Holdings }
+
+// Request durably records a deletion under the next free number, and returns its ID.
+func (d *Deleter) Request(ctx context.Context, r *eventv1.DeletionRequested) (id string, err error) {
+	for {
+		last, err := d.Last(ctx)
+		if err != nil {
+			return "", err
+		}
+		if first, _, _ := d.gate.snapshot(); last+1 >= first+maxQueued {
+			return "", fmt.Errorf("%w: %d deletions are waiting", host.ErrBusy, maxQueued)
+		}
+		numbered := proto.CloneOf(r) // The host keeps the command if ctx ends first.
+		numbered.Number = last + 1
+		at := deletion.Address(numbered.Number)
+		_, err = d.cfg.Host.Do(ctx, at, &eventv1.Command{Kind: &eventv1.Command_RequestDeletion{RequestDeletion: &eventv1.RequestDeletion{Request: numbered}}})
+		if !errors.Is(err, deletion.ErrTaken) {
+			return at.ID, err
+		}
+	}
+}
+
+// Follow keeps the gate up to date and acknowledges each round, until ctx is done. It must run for
+// as long as the process owns a shard.
+func (d *Deleter) Follow(ctx context.Context) {
+	news := make(chan struct{}, 1)
+	defer d.cfg.Host.Observe(func(to actors.Address, facts []events.Fact) {
+		switch to.Room {
+		case actors.DeletionType:
+			select {
+			case news <- struct{}{}:
+			default:
+			}
+		case actors.TenantType:
+			d.periods.note(facts...)
+		}
+	})()
+	d.periods.observing.Store(true)
+	expiry := time.NewTicker(erasedMemory / 10)
+	defer expiry.Stop()
+	for ctx.Err() == nil {
+		wait := pollEvery
+		if err := d.acknowledge(ctx); err != nil && ctx.Err() == nil {
+			d.cfg.Logger.Debug("cannot follow the deletions", "error", err) // Execute reports a deletion that makes no progress.
+			wait = retryEvery
+		}
+		select {
+		case <-news:
+		case <-time.After(wait):
+		case <-expiry.C:
+			d.gate.expire()
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (d *Deleter) acknowledge(ctx context.Context) error {
+	if err := d.gate.catchUp(ctx); err != nil {
+		return err
+	}
+	number, s, _ := d.gate.snapshot()
+	if s.Phase != deletion.Announced || slices.Contains(s.Acknowledged, d.cfg.Node) {
+		return nil
+	}
+	if err := d.gate.drain(ctx); err != nil {
+		return err
+	}
+	if err := d.cfg.Host.AwaitAppends(ctx); err != nil {
+		return err
+	}
+	return d.command(ctx, number, &eventv1.Command{Kind: &eventv1.Command_AcknowledgeErasure{
+		AcknowledgeErasure: &eventv1.AcknowledgeErasure{Node: d.cfg.Node, Round: s.Round},
+	}})
+}
+
+func (d *Deleter) command(ctx context.Context, number uint64, cmd *eventv1.Command) error {
+	_, err := d.cfg.Host.Do(ctx, deletion.Address(number), cmd)
+	return err
+}
+
+// leads reports whether this member starts new deletions and enforces retention. One member does
+// both, so that only it needs the index.
+func (d *Deleter) leads() bool { return !d.cfg.Clustered || d.cfg.Host.Near(deletion.Address(1)) }

@@ -1,0 +1,49 @@
+// Package deleter deletes the content of jobs, pipelines and tenants while the deployment runs, and
+// enforces retention periods.
+//
+// # The steps of a deletion
+//
+// Deletions are carried out one at a time, in the order of their numbers, by the member that the
+// latest DeletionStarted names. It derives each step from the log, so it or its successor can
+// continue after a crash at any point:
+//
+//  1. Each pipeline, and then each job, records ContentDeleted, which it refuses while it is open. Its
+//     own stream thus orders the deletion against a requeue, a resumption, a review or a reuse.
+//  2. The claims on uploads that only this work used are released.
+//  3. The blobs that nothing holds any more (see package holdings) are erased, in rounds.
+//  4. When a new look at the log finds nothing to do for steps 1 to 3, DeletionFinished is recorded.
+//
+// # Erasing while others write
+//
+// A writer first stores a blob, or finds it stored, and later appends a fact that uses it (see
+// deletion.Uses), possibly at another member. A round must not erase the blob in between. It has
+// four steps, each of which is a fact:
+//
+//   - Announced. The round lists its blobs. A member that has read the list closes its [Gate] for
+//     them: calls that store one of them wait, and facts that would use one are refused with
+//     actors.ErrErasing.
+//   - Acknowledged. Each member records this once everything that had passed its gate before is
+//     complete. From then on the log has every use of the listed blobs that this member will append.
+//   - Decided. When all members and all owners of shards have acknowledged, no further use can
+//     appear. The blobs that the log shows to be in use again are spared. The others count as
+//     deleted, and only now are their bytes removed.
+//   - Completed. Each member drops its caches of the blobs and opens its gate.
+//
+// A process that joins after the members were listed has joined after the announcement, and reads
+// the deletions before its first append. A member that fails is not waited for once it has been
+// declared lost and its shards have been taken, which fences its appends.
+//
+// One case remains: a writer has stored a blob before the announcement, and its fact arrives after
+// the completion. The gate therefore remembers erased blobs, and admits a fact that uses one only
+// if the store has it again.
+//
+// So a fact either precedes the decision and saves its content, or is appended after the round with
+// its content in the store, or is refused. Its sender then stores the content again: a client repeats
+// its request, a worker sends its result again, and the referee and a pipeline repeat their work.
+//
+// # Assumptions
+//
+//   - Less than an hour passes between storing a blob and appending its fact. A sweep assumes the same.
+//   - A member that has been declared lost no longer removes bytes. A bucket cannot fence it. It ends
+//     when it learns of its loss, and a successor starts only after that loss is in the log.
+package deleter

@@ -1,0 +1,301 @@
+package deleter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/deletion"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/projections"
+	"github.com/shardy-network/orchestrator/projections/holdings"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// erasedMemory is how long a gate remembers that a blob was erased.
+const erasedMemory = time.Hour
+
+// A Gate keeps one process from storing or using the blobs of a round of erasure. It implements
+// host.ContentGate, and is safe for concurrent use.
+type Gate struct {
+	log    holdings.Log
+	store  *blobs.Store
+	forget func(sums [][32]byte)
+
+	reading chan struct{} // a mutex that can be waited for with a context; guards rev and serialises apply
+	rev     uint64        // the next revision to read of the current deletion
+
+	mu         sync.RWMutex   // guards the fields below
+	number     uint64         // the first deletion that has not finished; it may not exist yet
+	current    deletion.State // that deletion
+	generation uint64         // see Generation
+	changed    chan struct{}  // closed and replaced with each fact
+	joined     bool           // whether the log has been read since this process became a member
+	announced  map[[32]byte]bool
+	erased     map[[32]byte]int64 // the time of the erasure, in seconds since the Unix epoch
+	passed     *sync.WaitGroup    // the appends and the stores in progress since the last drain
+	leave      func()             // passed.Done
+}
+
+// OpenGate reads the recent deletions. forget is called with the blobs of each completed round, and
+// must drop them from the process's other caches without blocking.
+func OpenGate(ctx context.Context, log holdings.Log, store *blobs.Store, forget func(sums [][32]byte)) (*Gate, error) {
+	g := &Gate{
+		log: log, store: store, forget: forget, reading: make(chan struct{}, 1), changed: make(chan struct{}),
+		announced: map[[32]byte]bool{}, erased: map[[32]byte]int64{}, passed: new(sync.WaitGroup),
+	}
+	g.leave = g.passed.Done
+	old, err := search(0, func(number uint64) (bool, error) {
+		r, fact, err := readEnd(ctx, log, deletion.Address(number), true)
+		_, finished := fact.(*eventv1.DeletionFinished)
+		return finished && time.Since(r.Time) > erasedMemory, err
+	})
+	if err == nil {
+		g.generation = old
+		g.moveTo(old + 1)
+		err = g.catchUp(ctx)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read the deletions: %w", err)
+	}
+	return g, nil
+}
+
+// Generation returns a number that changes whenever a deletion may have removed content or ended
+// ownership. It is 0 while the process knows of no deletion.
+func (g *Gate) Generation() uint64 {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	return g.generation
+}
+
+// Enter admits facts if that takes no I/O, and otherwise returns nil.
+func (g *Gate) Enter(stream string, facts []events.Fact) (leave func()) {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	if !g.joined {
+		return nil
+	}
+	if len(g.announced)+len(g.erased) > 0 {
+		for _, fact := range facts {
+			if used, manifest := deletion.Uses(stream, fact); manifest != nil || slices.ContainsFunc(used, g.suspects) {
+				return nil
+			}
+		}
+	}
+	g.passed.Add(1)
+	return g.leave
+}
+
+// suspects reports whether a blob is being erased or was erased recently. g.mu must be held.
+func (g *Gate) suspects(ref *eventv1.BlobRef) bool {
+	return g.announced[[32]byte(ref.Sha256)] || g.erased[[32]byte(ref.Sha256)] != 0
+}
+
+// Check admits facts that Enter has not, or returns actors.ErrErasing. It does not wait for a round.
+func (g *Gate) Check(ctx context.Context, stream string, facts []events.Fact) (leave func(), err error) {
+	if err := g.Join(ctx); err != nil { // The process decides, so it is a member.
+		return nil, err
+	}
+	if leave := g.Enter(stream, facts); leave != nil {
+		return leave, nil
+	}
+	var used []*eventv1.BlobRef
+	for _, fact := range facts {
+		refs, err := projections.UsedContent(ctx, g.store, stream, fact)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %v", actors.ErrErasing, err) // The sender repeats the command.
+		}
+		used = append(used, refs...)
+	}
+	for leave == nil && err == nil {
+		leave, err = g.checkStored(ctx, used)
+	}
+	return leave, err
+}
+
+// checkStored returns nil, nil if a deletion has made progress meanwhile.
+func (g *Gate) checkStored(ctx context.Context, used []*eventv1.BlobRef) (leave func(), err error) {
+	g.mu.RLock()
+	generation := g.generation
+	suspects := slices.DeleteFunc(slices.Clone(used), func(ref *eventv1.BlobRef) bool { return !g.suspects(ref) })
+	announced := slices.ContainsFunc(suspects, func(ref *eventv1.BlobRef) bool { return g.announced[[32]byte(ref.Sha256)] })
+	g.mu.RUnlock()
+	if announced {
+		return nil, actors.ErrErasing
+	}
+	for _, ref := range suspects {
+		if stored, err := g.store.Has(ctx, [32]byte(ref.Sha256)); err != nil {
+			return nil, fmt.Errorf("%w: %v", actors.ErrErasing, err)
+		} else if !stored {
+			return nil, actors.ErrErasing
+		}
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.generation != generation {
+		return nil, nil
+	}
+	for _, ref := range suspects {
+		delete(g.erased, [32]byte(ref.Sha256))
+	}
+	g.passed.Add(1)
+	return g.leave, nil
+}
+
+// await waits until none of the blobs is announced, and then admits a call that stores them.
+func (g *Gate) await(ctx context.Context, sums ...[32]byte) (leave func(), err error) {
+	for {
+		g.mu.RLock()
+		changed := g.changed
+		if !slices.ContainsFunc(sums, func(sum [32]byte) bool { return g.announced[sum] }) {
+			g.passed.Add(1)
+			leave = g.leave
+		}
+		g.mu.RUnlock()
+		if leave != nil {
+			return leave, nil
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+	}
+}
+
+// drain waits for everything that has been admitted so far. After an error it must not be called again.
+func (g *Gate) drain(ctx context.Context) error {
+	g.mu.Lock()
+	passed := g.passed
+	g.passed = new(sync.WaitGroup)
+	g.leave = g.passed.Done
+	g.mu.Unlock()
+	done := make(chan struct{})
+	go func() {
+		passed.Wait()
+		close(done)
+	}()
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// Join reads the deletions that began before the process became a member. The process MUST be a
+// member, and MUST call Join before it accepts content.
+func (g *Gate) Join(ctx context.Context) error {
+	g.mu.RLock()
+	joined := g.joined
+	g.mu.RUnlock()
+	if joined {
+		return nil
+	}
+	if err := g.catchUp(ctx); err != nil {
+		return err
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.joined = true
+	return nil
+}
+
+// snapshot returns the first deletion that has not finished, and a channel that is closed at its next fact.
+func (g *Gate) snapshot() (number uint64, s deletion.State, changed <-chan struct{}) {
+	g.mu.RLock()
+	defer g.mu.RUnlock()
+	return g.number, g.current, g.changed
+}
+
+// catchUp applies the facts of the deletions up to the end of the log.
+func (g *Gate) catchUp(ctx context.Context) error {
+	select {
+	case g.reading <- struct{}{}:
+		defer func() { <-g.reading }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	for number := uint64(0); number != g.number; {
+		number = g.number
+		for r, err := range g.log.Read(ctx, deletion.Address(number).Stream(), events.Span{From: g.rev}) {
+			if errors.Is(err, events.ErrNotFound) {
+				break
+			}
+			if err == nil {
+				err = g.apply(r)
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (g *Gate) apply(r events.Record) error {
+	fact, err := events.Decode(r)
+	if err != nil {
+		return err
+	}
+	next, err := deletion.Evolve(g.current, fact)
+	if err != nil {
+		return err
+	}
+	if _, completed := fact.(*eventv1.ErasureCompleted); completed {
+		g.store.Forget(g.current.Sums)
+		g.forget(g.current.Sums)
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	switch f := fact.(type) {
+	case *eventv1.ErasureAnnounced:
+		for _, sum := range f.Sha256 {
+			g.announced[[32]byte(sum)] = true
+		}
+	case *eventv1.ErasureCompleted:
+		g.announced = map[[32]byte]bool{}
+		for _, sum := range g.current.Sums {
+			g.erased[sum] = time.Now().Unix()
+		}
+	}
+	g.current, g.rev = next, r.Rev+1
+	if g.generation++; next.Phase == deletion.Finished {
+		g.moveTo(g.number + 1)
+	}
+	close(g.changed)
+	g.changed = make(chan struct{})
+	return nil
+}
+
+func (g *Gate) moveTo(number uint64) {
+	g.number, g.rev, g.current = number, 0, deletion.State{ID: deletion.Address(number).ID}
+}
+
+// expire forgets the blobs that were erased long ago.
+func (g *Gate) expire() {
+	limit := time.Now().Add(-erasedMemory).Unix()
+	var old [][32]byte
+	g.mu.RLock()
+	for sum, at := range g.erased {
+		if at < limit {
+			old = append(old, sum)
+		}
+	}
+	g.mu.RUnlock()
+	for batch := range slices.Chunk(old, deletion.MaxBatch) {
+		g.mu.Lock()
+		for _, sum := range batch {
+			if g.erased[sum] < limit {
+				delete(g.erased, sum)
+			}
+		}
+		g.mu.Unlock()
+	}
+}

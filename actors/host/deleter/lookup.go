@@ -1,0 +1,90 @@
+package deleter
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/deletion"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// Last returns the number of the latest deletion, or 0 if there is none.
+func (d *Deleter) Last(ctx context.Context) (uint64, error) {
+	number, _, _ := d.gate.snapshot()
+	return search(number-1, func(number uint64) (bool, error) {
+		_, fact, err := readEnd(ctx, d.gate.log, deletion.Address(number), false)
+		return fact != nil, err
+	})
+}
+
+// Get returns the request, the phase and the outcome of a deletion, and its member while it runs.
+// The phase is Absent if there is no such deletion. If it is Finished, this process has learnt of
+// all its effects.
+func (d *Deleter) Get(ctx context.Context, id string) (deletion.State, error) {
+	s, at := deletion.State{ID: id}, actors.Address{Room: actors.DeletionType, ID: id}
+	_, first, err := readEnd(ctx, d.gate.log, at, false)
+	if first == nil {
+		return s, err
+	}
+	if s, err = deletion.Evolve(s, first); err != nil {
+		return s, err
+	}
+	if number, _, _ := d.gate.snapshot(); s.Request.GetNumber() >= number {
+		if err := d.gate.catchUp(ctx); err != nil {
+			return s, err
+		}
+	}
+	switch number, current, _ := d.gate.snapshot(); {
+	case s.Request.GetNumber() == number:
+		return current, nil
+	case s.Request.GetNumber() > number:
+		return s, nil
+	}
+	_, last, err := readEnd(ctx, d.gate.log, at, true)
+	if err != nil {
+		return s, err
+	}
+	if _, ok := last.(*eventv1.DeletionFinished); !ok {
+		return s, fmt.Errorf("%w: deletion %s does not end with its outcome", events.ErrMalformed, id)
+	}
+	return deletion.Evolve(s, last)
+}
+
+// readEnd returns the first or the last fact of an entity, or nil if it has none.
+func readEnd(ctx context.Context, log projections.StreamReader, at actors.Address, last bool) (events.Record, events.Fact, error) {
+	for r, err := range log.Read(ctx, at.Stream(), events.Span{Back: last, Limit: 1}) {
+		if errors.Is(err, events.ErrNotFound) {
+			break
+		}
+		if err != nil {
+			return r, nil, err
+		}
+		fact, err := events.Decode(r)
+		return r, fact, err
+	}
+	return events.Record{}, nil, nil
+}
+
+// search returns the greatest number for which holds is true. It must be true up to some number
+// that is at least known, and false for all others.
+func search(known uint64, holds func(number uint64) (bool, error)) (uint64, error) {
+	for step, bounded := uint64(1), false; step > 0; {
+		ok, err := holds(known + step)
+		if err != nil {
+			return 0, err
+		}
+		if ok {
+			known += step
+		}
+		if bounded = bounded || !ok; bounded {
+			step /= 2
+		} else {
+			step *= 2
+		}
+	}
+	return known, nil
+}

@@ -1,0 +1,210 @@
+package operator
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/deletion"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/readmodel"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+var errNoDeleter = errors.New("this orchestrator cannot delete content")
+
+// maxScannedDeletions is the number of deletions that one page of a list looks at.
+const maxScannedDeletions = 2 * maxPage
+
+// DeleteContent records the deletion of a job's, a pipeline's or a tenant's content.
+func (a *API) DeleteContent(ctx context.Context, req *operatorv1.DeleteContentRequest) (*operatorv1.DeleteContentResponse, error) {
+	c, d := callerOf(ctx), a.deps.Deleter
+	switch {
+	case !c.hasRole(submitters): // The caller is in this process, and did not get its context from Act.
+		return nil, errRole
+	case d == nil:
+		return nil, errNoDeleter
+	}
+	if err := checkReason(req.Reason, false); err != nil {
+		return nil, err
+	}
+	r := &eventv1.DeletionRequested{Cancel: req.Cancel, By: c.name, Reason: req.Reason}
+	earlier, err := a.resolveTarget(ctx, c, req, r)
+	if err != nil {
+		return nil, err
+	}
+	id := earlier.GetDeletion()
+	if id == "" {
+		var totals *eventv1.DeletionTotals
+		if totals, err = a.preview(ctx, r, req.DryRun); err != nil {
+			return nil, err
+		}
+		if req.DryRun {
+			return &operatorv1.DeleteContentResponse{Deletion: c.withhold(&operatorv1.Deletion{Request: r, Totals: totals})}, nil
+		}
+		if id, err = d.Request(ctx, r); err != nil {
+			return nil, err
+		}
+	}
+	res, err := a.GetDeletion(ctx, &operatorv1.GetDeletionRequest{Id: id})
+	return &operatorv1.DeleteContentResponse{Deletion: res.GetDeletion()}, err
+}
+
+// resolveTarget fills in the scope, the tenant and the work of r. It returns the work's earlier deletion, if it has one.
+func (a *API) resolveTarget(ctx context.Context, c *caller, req *operatorv1.DeleteContentRequest, r *eventv1.DeletionRequested) (*eventv1.ContentDeleted, error) {
+	switch t := req.Target.(type) {
+	case *operatorv1.DeleteContentRequest_Job:
+		v, err := a.readJob(ctx, c, t.Job)
+		switch {
+		case err != nil:
+			return nil, err
+		case v.job.Deleted != nil:
+		case v.job.Spec.Pipeline != "":
+			return nil, invalidField("job", "is a chunk of pipeline "+v.job.Spec.Pipeline+", which holds the same content: delete that pipeline")
+		case v.job.Spec.Tenant == "":
+			return nil, invalidField("job", "is a ringer or a check: delete the job or the pipeline whose input it has")
+		case v.job.State == operatorv1.JobState_JOB_STATE_OPEN && !req.Cancel:
+			return nil, stillOpen(1)
+		}
+		r.Scope, r.Tenant, r.Work = eventv1.DeletionScope_DELETION_SCOPE_JOB, v.job.Spec.Tenant, t.Job
+		return v.job.Deleted, nil
+	case *operatorv1.DeleteContentRequest_Pipeline:
+		v, err := a.readPipeline(ctx, c, t.Pipeline)
+		if err != nil {
+			return nil, err
+		}
+		if v.p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING && !req.Cancel {
+			return nil, stillOpen(1)
+		}
+		r.Scope, r.Tenant, r.Work = eventv1.DeletionScope_DELETION_SCOPE_PIPELINE, v.p.Tenant, t.Pipeline
+		return v.p.Deleted, nil
+	case *operatorv1.DeleteContentRequest_Tenant:
+		if t.Tenant != "" {
+			var err error
+			r.Scope = eventv1.DeletionScope_DELETION_SCOPE_TENANT
+			r.Tenant, err = c.resolveTenant(t.Tenant)
+			return nil, err
+		}
+	}
+	return nil, invalidField("target", "set one of job, pipeline and tenant")
+}
+
+// preview refuses the deletion of a tenant with open work. For a dry run it returns the totals.
+func (a *API) preview(ctx context.Context, r *eventv1.DeletionRequested, dry bool) (*eventv1.DeletionTotals, error) {
+	if !dry && (r.Work != "" || r.Cancel) {
+		return nil, nil
+	}
+	plan, err := a.deps.Deleter.Holdings().Plan(ctx, r)
+	if open := plan.Totals.GetOpen(); open > 0 {
+		return nil, stillOpen(open)
+	}
+	return plan.Totals, err
+}
+
+func stillOpen(n uint64) error {
+	err := actors.ErrOpen
+	if n > 1 {
+		err = fmt.Errorf("%w (%d jobs and pipelines)", err, n)
+	}
+	return fmt.Errorf("%w: wait for its end, or have the deletion cancel it (--cancel)", err)
+}
+
+// GetDeletion returns the progress of a deletion.
+func (a *API) GetDeletion(ctx context.Context, req *operatorv1.GetDeletionRequest) (*operatorv1.GetDeletionResponse, error) {
+	if a.deps.Deleter == nil {
+		return nil, errNoDeleter
+	}
+	if err := events.CheckEntityID(req.Id); err != nil {
+		return nil, err
+	}
+	c := callerOf(ctx)
+	s, err := a.deps.Deleter.Get(ctx, req.Id)
+	if err != nil {
+		return nil, err
+	}
+	if s.Phase == deletion.Absent || !c.canAccess(s.Request.Tenant) {
+		return nil, fmt.Errorf("%w: deletion-%s", errNotFound, req.Id)
+	}
+	return &operatorv1.GetDeletionResponse{Deletion: c.withhold(deletionOf(&s))}, nil
+}
+
+// ListDeletions lists the deletions of the caller's tenants, newest first.
+func (a *API) ListDeletions(ctx context.Context, req *operatorv1.ListDeletionsRequest) (*operatorv1.ListDeletionsResponse, error) {
+	c, d := callerOf(ctx), a.deps.Deleter
+	if d == nil {
+		return nil, errNoDeleter
+	}
+	tenants, err := c.tenantFilter(req.Tenant)
+	if err != nil {
+		return nil, err
+	}
+	cursor, page, err := openPage(req.PageSize, req.PageToken, "deletions", tenants)
+	if err != nil {
+		return nil, err
+	}
+	number, err := d.Last(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if page.After != "" {
+		from, err := strconv.ParseUint(page.After, 10, 64)
+		if err != nil || from > number {
+			return nil, readmodel.ErrPage
+		}
+		number = from
+	}
+	res := new(operatorv1.ListDeletionsResponse)
+	for scanned := 0; number > 0 && len(res.Deletions) < page.Limit && scanned < maxScannedDeletions; number, scanned = number-1, scanned+1 {
+		s, err := d.Get(ctx, deletion.Address(number).ID)
+		if err != nil {
+			return nil, err
+		}
+		if tenants == nil || slices.Contains(tenants, s.Request.GetTenant()) {
+			res.Deletions = append(res.Deletions, c.withhold(deletionOf(&s)))
+		}
+	}
+	if number > 0 {
+		res.NextPageToken = cursor.token(strconv.FormatUint(number, 10))
+	}
+	return res, nil
+}
+
+// ListDeletionsForDashboard is ListDeletions with the rights of a client that has these tenants or,
+// for nil, of a viewer. It is for a caller in this process that has authenticated its user.
+func (a *API) ListDeletionsForDashboard(ctx context.Context, tenants []string, req *operatorv1.ListDeletionsRequest) (*operatorv1.ListDeletionsResponse, error) {
+	c := &caller{role: Viewer}
+	if tenants != nil {
+		c = &caller{role: Client, tenants: tenants}
+	}
+	return a.ListDeletions(withCaller(ctx, c), req)
+}
+
+func deletionOf(s *deletion.State) *operatorv1.Deletion {
+	d := &operatorv1.Deletion{
+		Id: s.ID, State: operatorv1.DeletionState_DELETION_STATE_RUNNING, Request: s.Request, Node: s.Node,
+		Totals: s.Outcome.GetTotals(), FinishedUs: s.Outcome.GetAtUs(),
+	}
+	switch s.Phase {
+	case deletion.Queued:
+		d.State = operatorv1.DeletionState_DELETION_STATE_QUEUED
+	case deletion.Finished:
+		d.State = operatorv1.DeletionState_DELETION_STATE_FINISHED
+	}
+	return d
+}
+
+// withhold removes the totals from which a client could learn that another tenant has the same content.
+func (c *caller) withhold(d *operatorv1.Deletion) *operatorv1.Deletion {
+	if c.role == Client && d.Totals != nil {
+		t := proto.CloneOf(d.Totals)
+		t.ErasedBlobs, t.ErasedBytes, t.KeptBlobs, t.KeptBytes = 0, 0, 0, 0
+		d.Totals, d.Withheld = t, true
+	}
+	return d
+}
