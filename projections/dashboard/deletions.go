@@ -97,8 +97,6 @@ func deletionCells(d *operatorv1.Deletion) []cell {
 	}
 }
 
-func sentenceCase(s string) string { return strings.TrimSuffix(sentence(s), ".") }
-
 // deleteForm returns the form that deletes a job, a pipeline or a tenant. If open is set, it cancels open work.
 func deleteForm(scope, id string, open bool) *form {
 	f := &form{

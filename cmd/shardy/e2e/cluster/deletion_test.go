@@ -1,0 +1,42 @@
+package cluster
+
+import (
+	"context"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+)
+
+func TestDeletionLeavesNoBytesInCluster(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 2, false)
+	c.startWorkers(2)
+	rng := site.Rand(t)
+	run, dirs := c.NewMarkedRun(rng), []string{c.Dir, filepath.Dir(c.logDataDir)}
+	c.RunMarked(run)
+
+	others, primes := site.SmallTasks(rng, 50), c.AdmitModule("primes", (&site.Task{High: 1000}).Chunk())
+	sent := make(chan error, 1)
+	go func() { sent <- c.SubmitWithRetry(t.Context(), primes, others, 10) }()
+	c.DeleteMarked(run, dirs...)
+	c.Must(<-sent)
+	c.AwaitVerified(others)
+
+	// The other member must not take the content for stored. It then deletes it without the first one.
+	c.Addr = c.nodes[1].addr
+	c.RunMarked(run)
+	c.nodes[0].Kill()
+	c.transport.current.Store(1)
+	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(time.Minute))
+	defer cancel()
+	c.Poll("the killed member is lost", func() bool {
+		names, _ := c.nodes[1].members(ctx)
+		return len(names) == 1
+	})
+	c.DeleteMarked(run, dirs...)
+	c.nodes = c.nodes[1:]
+	c.stopAndCheck()
+	c.CheckAuditCountsDeleted("--data-dir", c.logDataDir, "--blobs", filepath.Join(c.logDataDir, "..", "blobs"))
+}

@@ -1,0 +1,56 @@
+package single
+
+import (
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+)
+
+func TestDeletionLeavesNoBytes(t *testing.T) {
+	t.Parallel()
+	p := site.QuickPolicy()
+	p.RingerPerMillion = 1_000_000
+	s := site.Open(t, p)
+	s.StartWorkers(3)
+	rng := site.Rand(t)
+	run := s.NewMarkedRun(rng)
+	s.RunMarked(run)
+
+	others, primes := site.SmallTasks(rng, 50), s.AdmitModule("primes", (&site.Task{High: 1000}).Chunk())
+	sent := make(chan error, 1)
+	go func() { sent <- s.SubmitWithRetry(t.Context(), primes, others, 10) }()
+	s.DeleteMarked(run, s.Dir)
+	s.Must(<-sent)
+	s.AwaitVerified(others)
+
+	page := func(res *http.Response, err error) string {
+		s.Must(err)
+		defer res.Body.Close()
+		text, err := io.ReadAll(res.Body)
+		s.Must(err)
+		return string(text)
+	}
+	for _, path := range []string{"/pipelines/" + run.ID, "/pipelines/" + run.ID + "/output"} {
+		if text := page(http.Get(s.URL() + path)); !strings.Contains(text, "The content was deleted at") {
+			t.Errorf("%s does not mention the deletion:\n%s", path, text)
+		}
+	}
+
+	s.RunMarked(run) // The module is admitted again, and no verdict is reused.
+	if text := page(http.PostForm(s.URL()+"/deletions/pipeline", url.Values{"pipeline": {run.ID}, "reason": {"from a form"}})); !strings.Contains(text, "from a form") {
+		t.Errorf("the list lacks the deletion:\n%s", text)
+	}
+	s.MustRun("pipeline", "delete", run.ID, "--yes") // This waits for the same deletion.
+	s.Stop()
+	if _, files := s.FindMarkers(run, s.Dir); len(files) > 0 {
+		t.Errorf("markers remain in %v", files)
+	}
+	s.CheckLog()
+	s.CheckAuditCountsDeleted("--data-dir", s.Dir)
+	s.MustRun("audit", "verify", "--data-dir", s.Dir)
+	s.MustRun("log", "sweep", "--data-dir", s.Dir, "--dry-run")
+}
