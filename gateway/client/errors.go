@@ -72,6 +72,7 @@ const (
 	reasonLogUnavailable = "LOG_UNAVAILABLE"
 	reasonTimeout        = "TIMEOUT"
 	reasonShardMoving    = "SHARD_MOVING"
+	reasonErasing        = "ERASING"
 )
 
 // isTransient reports whether an orchestrator is running, but has said that it cannot serve the call for a
@@ -82,7 +83,8 @@ func isTransient(err error) bool {
 		return slices.ContainsFunc(all.errs, isTransient)
 	}
 	reason := Reason(err)
-	return reason == reasonLogUnavailable || reason == reasonTimeout || reason == reasonShardMoving || errors.Is(err, errFailoverTimeout)
+	return reason == reasonLogUnavailable || reason == reasonTimeout || reason == reasonShardMoving || reason == reasonErasing ||
+		errors.Is(err, errFailoverTimeout)
 }
 
 // isOverload reports whether an orchestrator has refused a call because it receives too many.

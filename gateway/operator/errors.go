@@ -264,7 +264,7 @@ func toConnect(err error) error {
 	if bad, ok := errors.AsType[*fieldError](err); ok {
 		info.Metadata = map[string]string{"field": bad.field}
 	}
-	if _, ok := errors.AsType[notExecuted](err); ok {
+	if _, ok := errors.AsType[notExecuted](err); ok || errors.Is(err, actors.ErrErasing) {
 		info.Metadata = map[string]string{"executed": "false"}
 	}
 	if reason == "TIMEOUT" {

@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/tenant"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -37,6 +38,7 @@ var writers = map[string]func(*member) (use func() error){
 // TestConcurrentUseKeepsItsContent stores the bytes at each step of their deletion, and uses them at each later step,
 // at the member that deletes and at one that lags.
 func TestConcurrentUseKeepsItsContent(t *testing.T) {
+	soaktest.SkipShort(t)
 	const steps = 9 // start, mark, announce, two acknowledgements, decide, complete, finish, and afterwards
 	for name, prepare := range writers {
 		for _, at := range []string{"a", "b"} {
@@ -65,6 +67,7 @@ func interleave(t *testing.T, prepare func(*member) func() error, at string, sto
 		w.listMember(&eventv1.MemberJoined{Who: &eventv1.MemberId{Node: node, Run: 1}})
 	}
 	members := map[string]*member{"a": w.start("a", true), "b": w.start("b", false)}
+	w.must(members["a"].claim("*", "module"))
 	members["a"].ended("old", "ann", secret)
 	writer := members[at]
 	use := prepare(writer)

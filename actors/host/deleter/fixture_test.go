@@ -44,6 +44,7 @@ func newWorld(t *testing.T) *world {
 	w.store, err = blobs.Open(t.Context(), "mem://", blobs.Options{Log: w.log})
 	w.must(err)
 	t.Cleanup(func() {
+		time.Sleep(2 * time.Second) // This ends the goroutine that throttles the actor library's log.
 		w.store.Close()
 		w.log.Close()
 	})
