@@ -266,7 +266,10 @@ func (s *Sandbox) load(ctx context.Context, name [32]byte, module []byte) error 
 		return err
 	}
 	if s.child.loaded[name] {
-		s.modules.use(name)
+		if _, ok := s.modules.use(name); !ok { // It was forgotten, but the child has not freed it yet.
+			s.modules.evictFor(name, len(module))
+			s.modules.put(name, module)
+		}
 		return nil
 	}
 	s.modules.evictFor(name, len(module))
