@@ -149,6 +149,7 @@ const (
 	ModuleType     = "module"
 	PolicyType     = "policy"
 	TenantType     = "tenant"
+	PoolType       = "pool"
 	ShardType      = "shard"
 	ClusterType    = "cluster"
 	AllowanceType  = "allowance"

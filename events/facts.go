@@ -44,6 +44,8 @@ var facts = []Fact{
 
 	&eventv1.DeletionRequested{}, &eventv1.DeletionStarted{}, &eventv1.ErasureAnnounced{}, &eventv1.ErasureAcknowledged{},
 	&eventv1.ErasureDecided{}, &eventv1.ErasureCompleted{}, &eventv1.DeletionFinished{}, &eventv1.ContentDeleted{}, &eventv1.ClaimReleased{},
+	&eventv1.PoolCreated{}, &eventv1.PoolChanged{}, &eventv1.PoolInvitationIssued{}, &eventv1.PoolInvitationRevoked{},
+	&eventv1.PoolWorkerEnrolled{}, &eventv1.PoolWorkerRemoved{}, &eventv1.JobRestricted{}, &eventv1.PipelineRestricted{},
 
 	&eventv1.ContentClaimed{},
 	&eventv1.DeploymentIdentified{},

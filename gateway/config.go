@@ -42,7 +42,7 @@ type Config struct {
 	// MaxConnections limits the number of open connections. Default 20,000.
 	MaxConnections int
 	// MaxConnectionsPerIP limits the connections per address prefix (/32 for IPv4, /64 for IPv6).
-	// Loopback addresses are exempt. Default 64.
+	// Loopback addresses are exempt, and so are members of pools after their handshake. Default 64.
 	MaxConnectionsPerIP int
 	// HandshakesPerSecond and HandshakeBurst limit the total rate of handshakes. The default rate
 	// is 2,000, and the default burst equals the rate.

@@ -82,11 +82,21 @@ func (l *connLimiter) acquireHost(h netip.Prefix, now time.Time) *wire.Error {
 	return nil
 }
 
-func (l *connLimiter) release(ip netip.Addr) {
+// exempt stops counting a connection against its address, because it belongs to a member of a pool.
+func (l *connLimiter) exempt(ip netip.Addr) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.releaseHost(ip)
+}
+
+// release ends a connection. exempt reports whether exempt was called for it.
+func (l *connLimiter) release(ip netip.Addr, exempt bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.open--
-	l.releaseHost(ip)
+	if !exempt {
+		l.releaseHost(ip)
+	}
 }
 
 func (l *connLimiter) releaseHost(ip netip.Addr) {

@@ -99,6 +99,21 @@ func (d *disconnectedWorkers) deleteTask(worker []byte, token uint64) bool {
 	return true
 }
 
+// removeTasks removes and returns the selected tasks of all workers.
+func (d *disconnectedWorkers) removeTasks(selected func(*task) bool) (removed []*task) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, x := range d.m {
+		for token, t := range x.tasks {
+			if selected(t) {
+				removed = append(removed, t)
+				delete(x.tasks, token)
+			}
+		}
+	}
+	return removed
+}
+
 // remove removes and returns the entry of a worker that has reconnected. It returns nil if there is
 // none.
 func (d *disconnectedWorkers) remove(worker [32]byte) *disconnectedWorker {

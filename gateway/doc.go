@@ -6,6 +6,8 @@
 //
 //   - A result reaches its slot only after it has been checked (token, length, digest, shape,
 //     finite numbers, fuel, signature and any additional proof).
+//   - The input of a job with a pool, and the tickets for its module and shared data, go only to
+//     current members of that pool.
 //   - A result is acknowledged only after it is durable in the log.
 //   - When a connection ends, its tasks are stripped (taken from the worker, so that their slots
 //     can be assigned again), either at once or after a grace period in which the worker may

@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/crew"
+	"github.com/shardy-network/orchestrator/actors/pool"
 	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
@@ -70,6 +71,7 @@ type Gateway struct {
 	suspended    atomic.Pointer[wire.Error] // the reason for refusing sessions; nil unless suspended
 	unmovable    unmovableWorkers
 	proxyWarning rate.Sometimes
+	poolReads    *rate.Limiter // see poolReadsPerSecond
 }
 
 // New returns a gateway that is ready to accept workers. The caller must call Close.
@@ -104,6 +106,7 @@ func New(cfg Config, deps Deps) (*Gateway, error) {
 		rechecking:     make(chan struct{}, cfg.Benchmark.Parallel),
 		verifySlots:    make(chan struct{}, 4),
 		pool:           crew.New(512),
+		poolReads:      rate.NewLimiter(poolReadsPerSecond, poolReadsPerSecond),
 		poller:         socket.NewLobby(),
 	}
 	g.smallBlobQueue = g.pool.Queue(runtime.GOMAXPROCS(0) / 2)
@@ -111,6 +114,9 @@ func New(cfg Config, deps Deps) (*Gateway, error) {
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.renewSharedDeadline()
 	g.stopObserving = deps.Orchestrator.Observe(g.observe)
+	if deps.Pools != nil {
+		deps.Pools.OnChange(g.ReviewMemberships)
+	}
 	g.spawn(g.sweep)
 	return g, nil
 }
@@ -156,7 +162,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		MaxQueue: g.cfg.MaxQueue, WriteTimeout: g.cfg.WriteTimeout, Gather: s.gather, Go: g.pool.Go, Lobby: g.poller,
 	})
 	if err != nil {
-		g.limiter.release(ip)
+		g.limiter.release(ip, false)
 		return
 	}
 	s.attach(conn)
@@ -164,7 +170,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	// buffers.
 	if !g.trySpawn(s.start) {
 		_ = conn.Close()
-		g.limiter.release(ip)
+		g.limiter.release(ip, false)
 	}
 }
 
@@ -403,6 +409,7 @@ var permanentErrors = []error{
 	assignment.ErrInvalid, assignment.ErrNotWaiting, assignment.ErrStaleToken, assignment.ErrStaleTimer,
 	assignment.ErrDuplicate, assignment.ErrClosed,
 	worker.ErrInvalid, worker.ErrNotRegistered, worker.ErrBanned, worker.ErrNoProfile,
+	pool.ErrInvalid, pool.ErrFull, pool.ErrNoInvitation, pool.ErrExpired, pool.ErrUsed, pool.ErrRevoked, pool.ErrRemoved,
 	actors.ErrUnknownCommand, actors.ErrUndecidable,
 }
 

@@ -143,7 +143,7 @@ func TestConnLimiterCountsByHost(t *testing.T) {
 	if err := g.acquire(b, now); err != nil {
 		t.Fatal(err)
 	}
-	g.release(a)
+	g.release(a, false)
 	if err := g.acquire(sibling, now); err != nil {
 		t.Fatalf("after a release: %v", err)
 	}
@@ -156,7 +156,7 @@ func TestConnLimiterCountsByHost(t *testing.T) {
 		t.Fatalf("%v with %d open", err, g.connections())
 	}
 	for _, ip := range []netip.Addr{a, sibling, sibling, b} {
-		g.release(ip)
+		g.release(ip, false)
 	}
 	g.sweep(now.Add(2 * time.Minute))
 	if len(g.hosts) != 0 {

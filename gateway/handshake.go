@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"net"
+	"net/netip"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/worker"
@@ -41,6 +42,9 @@ func (s *session) handshake() error {
 	if err := s.verifyKeys(nonce, proof); err != nil {
 		return err
 	}
+	if err := s.join(proof); err != nil {
+		return err
+	}
 	// The worker has authenticated, so any further delay is the gateway's and must not cost the
 	// worker its tasks.
 	s.gw.disconnected.extendDeadline(s.key, time.Now().Add(s.gw.cfg.CommandTimeout))
@@ -51,6 +55,9 @@ func (s *session) handshake() error {
 	s.phase.Store(uint32(wire.PhaseProfile))
 	s.register(proof)
 	if why := s.gw.suspended.Load(); why != nil { // Suspend may have run before this session was registered.
+		return why
+	}
+	if why := s.whyUnwelcome(); why != nil { // The same holds for ReviewMemberships.
 		return why
 	}
 	s.sendWelcome(proof.GetHeld())
@@ -82,7 +89,7 @@ func (s *session) exchangeHello() (nonce []byte, err error) {
 	s.id = randomBytes(16)
 	nonce = randomBytes(32)
 	s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Challenge{
-		Challenge: &workerv1.Challenge{Nonce: nonce, ServerKey: s.gw.publicKey},
+		Challenge: &workerv1.Challenge{Nonce: nonce, ServerKey: s.gw.publicKey, Pools: s.gw.deps.Pools != nil},
 	}})
 	return nonce, nil
 }
@@ -133,7 +140,11 @@ func (s *session) verifyKeys(nonce []byte, p *workerv1.Proof) error {
 
 // recordConnection records the new session with the worker's entity.
 func (s *session) recordConnection() error {
-	s.group = identityGroup(s.gw.cfg.GroupKey, s.owner, s.ip)
+	ip := s.ip
+	if s.membership.Independent {
+		ip = netip.Addr{} // The group then has no network.
+	}
+	s.group = identityGroup(s.gw.cfg.GroupKey, s.owner, ip)
 	reply, err := s.gw.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_ConnectWorker{
 		ConnectWorker: &eventv1.ConnectWorker{Key: s.key[:], Owner: s.owner, Session: s.id, Group: s.group, Node: s.gw.cfg.Node},
 	}})
@@ -162,7 +173,7 @@ func (s *session) sendWelcome(held []uint64) {
 			MaxFrameBytes: cfg.MaxFrame, MaxCredits: cfg.MaxCredits, MaxBytesInFlight: cfg.SessionBytesInFlight,
 			PingIntervalMs: uint32(cfg.PingInterval.Milliseconds()), LongQueues: true,
 		},
-		Doors: s.gw.peerAddresses(), PartialResult: s.gw.partials.describe(s.key),
+		Doors: s.gw.peerAddresses(), PartialResult: s.gw.partials.describe(s.key), Pool: s.membership.Pool,
 	}
 	buf := getBuffer(metaBuffer)
 	defer releaseBuffer(buf)

@@ -139,6 +139,11 @@ func (s *session) holdOrphanFailure(m *workerv1.TaskFailed) bool {
 // so, it stores the latest version of the attempt and forwards any messages that were buffered for
 // it.
 func (s *session) matchKnownTask(t actors.Task) bool {
+	if !s.mayRun(t.Spec.GetPool()) { // The task counts as known, so that it is not sent.
+		s.deleteTask(t.Token)
+		s.gw.stripForbidden(t)
+		return true
+	}
 	s.mu.Lock()
 	old := s.tasks.get(t.Token)
 	x := s.orphans.remove(t.Token)

@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/pools"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -91,6 +92,11 @@ type Deps struct {
 	Attested proof.Attested
 	// Admission returns the part of the deployment's policy that is sent in AdmitWorker commands.
 	Admission func() *eventv1.AdmissionPolicy
+	// Pools, if set, holds the deployment's pools. Without it, no worker is a member of any.
+	Pools *pools.Directory
+	// RequireInvitation, if set, reports whether workers must be members of a pool. Call
+	// Gateway.ReviewMemberships when that has become true.
+	RequireInvitation func() bool
 	// Progress, if set, is called for each task_progress message. It MUST NOT block.
 	Progress func(worker []byte, job string, slot, permille uint32)
 	// Paused, if set, reports on pauses of this process, such as being stopped or running on a

@@ -32,6 +32,10 @@ func (s *session) register(p *workerv1.Proof) {
 // the worker with the given reason. If s has ended in the meantime, the task waits for the worker
 // to reconnect again.
 func (s *session) resumeTask(t *task, why eventv1.StripReason) {
+	if !s.mayRun(t.Spec.GetPool()) {
+		s.gw.stripForbidden(t.Task)
+		return
+	}
 	if lost := s.tryResumeTask(t, why); lost != keepTasks {
 		s.gw.strip(t.Task, lost, "the worker reconnected without the task")
 	}

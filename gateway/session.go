@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
+	"github.com/shardy-network/orchestrator/projections/pools"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -56,10 +57,12 @@ type session struct {
 // first benchmark, and the other fields before the session enters the session table. It is read-only afterwards.
 type workerIdentity struct {
 	ip            netip.Addr
-	browser       bool             // the request came from a web page
-	key           [32]byte         // the worker's public key
-	owner         []byte           // the owner's public key; empty if there is no owner
-	group         string           // see identityGroup
+	browser       bool     // the request came from a web page
+	key           [32]byte // the worker's public key
+	owner         []byte   // the owner's public key; empty if there is no owner
+	group         string   // see identityGroup
+	membership    pools.Membership
+	exempt        bool             // the connection does not count against its address
 	id            []byte           // the session ID, 16 random bytes
 	hasValidProof bool             // the recorded results of an earlier benchmark are still valid
 	profile       *eventv1.Profile // the capabilities that the worker claims
@@ -124,7 +127,7 @@ var errParked = errors.New("gateway: session is parked")
 func (s *session) finish() {
 	defer s.gw.goroutines.Done()
 	s.conn.Discard()
-	s.gw.limiter.release(s.ip)
+	s.gw.limiter.release(s.ip, s.exempt)
 }
 
 // handleReadError ends the session after reading or the handshake has failed with err.
@@ -156,6 +159,8 @@ func (s *session) close(cause *wire.Error) {
 	switch cause.Code {
 	case workerv1.ErrorCode_ERROR_CODE_BANNED:
 		reason = eventv1.StripReason_STRIP_REASON_BANNED
+	case workerv1.ErrorCode_ERROR_CODE_INVITATION:
+		reason = eventv1.StripReason_STRIP_REASON_DRAINED
 	case workerv1.ErrorCode_ERROR_CODE_TIMEOUT, workerv1.ErrorCode_ERROR_CODE_SLOW_READER:
 		reason = eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED
 	case workerv1.ErrorCode_ERROR_CODE_DRAINING, workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE:

@@ -100,6 +100,10 @@ func (s *session) hasTask(token uint64) bool {
 
 func (s *session) assign(t actors.Task, input []byte) {
 	spec := t.Spec
+	if !s.mayRun(spec.GetPool()) { // Every input leaves through this function.
+		s.undeliverable(t, eventv1.StripReason_STRIP_REASON_DRAINED, forbiddenDetail)
+		return
+	}
 	ack := max(t.AckDeadlineUs/1000-time.Now().UnixMilli(), 0)
 	offset := s.inputOffset(spec.GetInput())
 	m := workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskAssign{TaskAssign: &workerv1.TaskAssign{
@@ -107,7 +111,7 @@ func (s *session) assign(t actors.Task, input []byte) {
 		Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256(), InputSize: uint64(len(input)),
 		FuelLimit: spec.GetFuelLimit(), Output: spec.GetOutput(), MinMemoryBytes: spec.GetMinMemoryBytes(),
 		AckTimeoutMs: uint32(min(ack, 1<<31)), ExecutionTimeoutMs: t.ExecutionTimeoutMs, Proof: spec.GetProof(),
-		Shared: s.gw.sharedData(spec), InputOffset: offset,
+		Shared: s.gw.sharedData(spec), InputOffset: offset, ModuleTicket: s.moduleTicket(spec),
 	}}}
 	buf := getBuffer(metaBuffer)
 	defer releaseBuffer(buf)

@@ -17,9 +17,8 @@ type Slot struct {
 	Number uint32
 }
 
-// A dependence is a period in which no two workers can check each other.
+// A dependence is a period in which no two workers can check each other's results for the jobs of one pool.
 type dependence struct {
-	present         bool
 	strandedSinceUs int64 // when its first job was stranded; math.MaxInt64 until then
 }
 
@@ -44,12 +43,7 @@ func (m *Matcher) Abandoned(nowUs int64, timeout time.Duration) []Slot {
 	m.nowUs = max(m.nowUs, nowUs)
 	m.sweep++
 	m.abandonAfterUs = timeout.Microseconds()
-	switch {
-	case m.commonIdentity().independent():
-		m.dependence = dependence{}
-	case !m.dependence.present:
-		m.dependence = dependence{present: true, strandedSinceUs: math.MaxInt64}
-	}
+	m.updateDependences()
 	if m.onlyQuarantined() {
 		return nil
 	}
@@ -72,6 +66,21 @@ func (m *Matcher) Abandoned(nowUs int64, timeout time.Duration) []Slot {
 		}
 	}
 	return slots
+}
+
+// updateDependences begins and ends the dependences of the pools that have queues.
+func (m *Matcher) updateDependences() {
+	pools := map[string]bool{"": true}
+	for n, q := range m.queues {
+		pools[n.pool] = pools[n.pool] || q.jobs > 0 || m.dependences[n.pool] != nil
+	}
+	before := m.dependences
+	m.dependences = map[string]*dependence{}
+	for pool, relevant := range pools {
+		if relevant && !m.commonIdentity(pool).independent() {
+			m.dependences[pool] = cmp.Or(before[pool], &dependence{strandedSinceUs: math.MaxInt64})
+		}
+	}
 }
 
 // onlyQuarantined reports whether every connected worker, if there is any, is in quarantine.
@@ -101,7 +110,7 @@ func (m *Matcher) appendStranded(due []*job, q *queue, f *flow, paused []*worker
 		if p.strandedSweep == 0 || p.strandedSweep != m.sweep-1 {
 			p.strandedSinceUs = m.nowUs
 		}
-		if d := &m.dependence; d.present {
+		if d := m.dependences[q.need.pool]; d != nil {
 			d.strandedSinceUs = min(d.strandedSinceUs, p.strandedSinceUs)
 			p.strandedSinceUs = d.strandedSinceUs
 		}

@@ -26,10 +26,10 @@ type cohort struct {
 
 // cohortKey holds the fields that the jobs of a cohort have in common.
 type cohortKey struct {
-	tenant, module, pipeline string
-	stage, tier              uint32
-	fuel, memory             uint64
-	data                     dataset
+	tenant, pool, module, pipeline string
+	stage, tier                    uint32
+	fuel, memory                   uint64
+	data                           dataset
 }
 
 // groupTimes holds the run times of one identity group in a cohort.
@@ -73,7 +73,7 @@ func (x *watch) cohortOf(t *terms) *cohort {
 	if t.cohort != nil && !t.cohort.removed {
 		return t.cohort
 	}
-	key := cohortKey{t.tenant, t.module, t.pipeline, t.stage, t.tier, t.fuel, t.memory, t.data}
+	key := cohortKey{t.tenant, t.pool, t.module, t.pipeline, t.stage, t.tier, t.fuel, t.memory, t.data}
 	if t.cohort = x.cohorts[key]; t.cohort == nil {
 		t.cohort = &cohort{groups: make(map[identity]*groupTimes)}
 		x.cohorts[key] = t.cohort

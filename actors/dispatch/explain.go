@@ -82,7 +82,11 @@ func (m *Matcher) Explain(id string) []string {
 	}
 	var lines []string
 	if j.waiting > 0 {
-		lines = append(lines, fmt.Sprintf("waiting for %d of %s: %s", j.waiting, phrase.Count(j.replicas(), "worker"), m.explainWait(j)))
+		workers := phrase.Count(j.replicas(), "worker")
+		if j.terms.pool != "" {
+			workers += " in pool " + j.terms.pool
+		}
+		lines = append(lines, fmt.Sprintf("waiting for %d of %s: %s", j.waiting, workers, m.explainWait(j)))
 		if text := m.explainAbandonment(j); text != "" {
 			lines = append(lines, text)
 		}
@@ -129,7 +133,7 @@ func (m *Matcher) heldFor(sl *slot) string {
 // obstacles counts the connected workers by the reason why they have not received a job's waiting
 // slot.
 type obstacles struct {
-	tier, referee, other, memory, chunk, shared, quarantined, draining, paused, late, barred, lost, busy, idle int
+	pool, tier, referee, other, memory, chunk, shared, quarantined, draining, paused, late, barred, lost, busy, idle int
 }
 
 // explainWait describes why a job is waiting.
@@ -145,15 +149,19 @@ func (m *Matcher) explainWait(j *job) string {
 			t.add(w, n, &b, applySoft)
 		}
 	}
-	tiered := m.counts.connected - t.tier
+	tiered := m.counts.connected - t.pool - t.tier
 	switch {
+	case n.pool != "" && t.pool == m.counts.connected:
+		return fmt.Sprintf("no worker is connected that is a member of pool %s; \"shardy pool invite %[1]s\" issues an invitation", n.pool)
 	case m.counts.connected == 0:
 		return "no worker is connected"
+	case t.pool == m.counts.connected:
+		return "no worker is connected outside exclusive pools, whose members take only the jobs of their pool"
 	case tiered == 0:
 		return fmt.Sprintf("no tier %d worker is connected", n.tier)
 	}
 	if t.barred > 0 && t.lost+t.busy+t.idle == 0 {
-		if text := m.explainSharedIdentity(); text != "" {
+		if text := m.explainSharedIdentity(n.pool); text != "" {
 			return text
 		}
 	}
@@ -193,6 +201,8 @@ func (m *Matcher) explainWait(j *job) string {
 
 func (t *obstacles) add(w *worker, n requirement, b *exclusions, applySoft bool) {
 	switch {
+	case !w.cap.serves(n.pool):
+		t.pool++
 	case w.cap.tier < n.tier:
 		t.tier++
 	case w.cap.referee != n.referee:

@@ -7,7 +7,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/quorum"
 )
 
-// A commonIdentity describes what all the workers that take ordinary jobs have in common.
+// A commonIdentity describes what all the workers that take the ordinary jobs of one pool, or those
+// without a pool, have in common.
 type commonIdentity struct {
 	workers        int
 	network, owner bool // whether they all share one
@@ -17,11 +18,11 @@ type commonIdentity struct {
 func (c commonIdentity) independent() bool { return c.workers != 1 && !c.network && !c.owner }
 
 // commonIdentity visits the workers until it has found two that share nothing.
-func (m *Matcher) commonIdentity() commonIdentity {
+func (m *Matcher) commonIdentity(pool string) commonIdentity {
 	var c commonIdentity
 	var network, owner string
 	for _, w := range m.workers {
-		if !w.connected || w.draining || w.cap.referee {
+		if !w.connected || w.draining || w.cap.referee || !w.cap.serves(pool) {
 			continue
 		}
 		n, o := w.networkAndOwner()
@@ -50,8 +51,8 @@ func (w *worker) networkAndOwner() (network, owner string) {
 
 // explainSharedIdentity names the cause and the remedy if the workers cannot check each other because
 // they all share a network or an owner. Otherwise it returns "".
-func (m *Matcher) explainSharedIdentity() string {
-	c := m.commonIdentity()
+func (m *Matcher) explainSharedIdentity(pool string) string {
+	c := m.commonIdentity(pool)
 	var shared, remedy string
 	switch {
 	case c.workers < 2 || c.independent():
@@ -62,6 +63,9 @@ func (m *Matcher) explainSharedIdentity() string {
 		shared, remedy = "one address prefix (/24 for IPv4, /48 for IPv6)", "connect a worker from another network"
 	default:
 		shared, remedy = "one owner key", "connect a worker with another --owner-key-file, or with none"
+	}
+	if c.network && pool != "" {
+		remedy += fmt.Sprintf(", or run \"shardy pool set %s --independent\" if the machines are independent", pool)
 	}
 	if c.network {
 		remedy += ", or set serve --trusted-proxy if the address is that of a proxy"

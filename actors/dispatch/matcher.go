@@ -25,7 +25,8 @@
 // # Eligibility
 //
 // A worker can take a slot if it is connected, is not draining, has free credits, meets the job's
-// tier, memory and chunk size, and supports shared data if the job has any.
+// tier, memory and chunk size, and supports shared data if the job has any. A job with a pool goes
+// only to members of that pool, and a member of an exclusive pool takes no other jobs.
 //
 // Workers that hold a slot of the job, have returned one (Seek.Used) or must not get one
 // (Seek.Barred) are permanently excluded, as are all workers that share an owner or a network with
@@ -96,10 +97,10 @@ type Matcher struct {
 	// arrived holds the number of jobs added so far; the source of job.seq, which orders jobs of
 	// equal age.
 	arrived        uint64
-	nowUs          int64  // latest time seen
-	sweep          uint64 // number of calls to Abandoned so far
-	abandonAfterUs int64  // timeout passed to the last call of Abandoned
-	dependence     dependence
+	nowUs          int64                  // latest time seen
+	sweep          uint64                 // number of calls to Abandoned so far
+	abandonAfterUs int64                  // timeout passed to the last call of Abandoned
+	dependences    map[string]*dependence // by pool; the empty name stands for unrestricted jobs
 	dataCache      dataCache
 	counts         counts
 	watch          watch

@@ -16,6 +16,7 @@ type requirement struct {
 	priority            int8
 	tier, memory, chunk uint8
 	shared, referee     bool
+	pool                string
 }
 
 func requirementOf(j *job) requirement {
@@ -26,6 +27,7 @@ func requirementOf(j *job) requirement {
 		chunk:    sizeClassCeil(j.input),
 		shared:   len(j.terms.shared) > 0,
 		referee:  j.terms.kind == eventv1.JobKind_JOB_KIND_CHECK && j.terms.only == "",
+		pool:     j.terms.pool,
 	}
 }
 

@@ -21,6 +21,7 @@ type termsKey struct {
 	tenant   string
 	kind     eventv1.JobKind
 	only     string // key of the only eligible worker; empty if there is no such restriction
+	pool     string
 	memory   uint64
 	fuel     uint64
 	data     dataset // the job's shared data
@@ -43,7 +44,7 @@ const maxTerms = 1024
 func (m *Matcher) termsOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *terms {
 	c := termsKey{
 		priority: spec.GetPriority(), tier: spec.GetMinTier(), tenant: spec.GetTenant(), kind: spec.GetKind(),
-		only:   string(spec.GetOnly()),
+		only: string(spec.GetOnly()), pool: spec.GetPool(),
 		module: string(spec.GetModule()), pipeline: spec.GetPipeline(), stage: spec.GetStage(), bypass: policy.BypassesStragglers(spec.GetKind(), p),
 		memory: spec.GetMinMemoryBytes(), fuel: spec.GetFuelLimit(),
 		maxAttempts: p.GetMaxAttempts(), ackTimeoutMs: p.GetAckTimeoutMs(), minExecutionMs: p.GetMinExecutionTimeoutMs(),
@@ -67,6 +68,6 @@ func (j *job) spec() *eventv1.JobSpec {
 	return &eventv1.JobSpec{
 		Input: &eventv1.BlobRef{Size: j.input}, FuelLimit: j.terms.fuel, Kind: j.terms.kind, MinTier: j.terms.tier,
 		MinMemoryBytes: j.terms.memory, Priority: j.terms.priority, Tenant: j.terms.tenant, Shared: j.terms.shared,
-		Only: []byte(j.terms.only),
+		Only: []byte(j.terms.only), Pool: j.terms.pool,
 	}
 }

@@ -32,6 +32,9 @@ type Cluster struct {
 	// must not block. If it is nil, a task stops using its worker's credit as soon as its job's
 	// shard moves to another member, although the worker may still be running it.
 	Held func(worker []byte) uint32
+	// IsMember, if set, reports whether a worker is a member of a pool. It must not block. The host
+	// refuses to borrow a worker whose lender has not yet learned that its membership has ended.
+	IsMember func(pool string, worker []byte) bool
 	// From is the log position after which observers are notified of the facts that other members
 	// write.
 	From events.Position

@@ -43,6 +43,11 @@ func (h *Host) loansDelayed() bool {
 }
 
 func (l lendingHost) ShardOfJob(job string) int { return l.h.shardOfJob(job) }
+func (l lendingHost) IsMember(pool string, worker []byte) bool {
+	isMember := l.h.cfg.Cluster.IsMember
+	return isMember == nil || isMember(pool, worker)
+}
+
 func (l lendingHost) SetLender(worker []byte, member string) {
 	l.h.member.tasks.SetLender(worker, member)
 }

@@ -266,6 +266,9 @@ func (m *member) syncContent() error {
 }
 
 func (m *member) transmit(t forward.Transmission) {
+	if m.host.upgrading() && concernsPools(t.Order.GetCommand()) {
+		return // An old member has joined since the request was routed. The outbox sends it again later.
+	}
 	m.host.system.Root.RequestWithCustomSender(actor.NewPID(t.Owner, shardName(t.Shard)), t.Order, m.orders)
 }
 

@@ -79,6 +79,9 @@ func (x *recoveryScans) noteAppend(to actors.Address) {
 // typeJobSubmitted is the type of the first event of a job.
 const typeJobSubmitted = "JobSubmitted"
 
+// typeJobRestricted is the type of the event that completes the submission of a job with a pool.
+const typeJobRestricted = "JobRestricted"
+
 // maxRecoveredInFlight bounds the jobs that have been read and wait in the dispatcher's mailbox.
 // Each takes about 1 KB.
 const maxRecoveredInFlight = 4096
@@ -148,7 +151,7 @@ func (s *recoveryScan) scanLog(ctx context.Context, after events.Position) {
 		}
 		budget--
 		end = r.Pos
-		if entityType, id, _ := strings.Cut(r.Stream, "-"); r.Type != typeJobSubmitted {
+		if entityType, id, _ := strings.Cut(r.Stream, "-"); r.Type != typeJobSubmitted && r.Type != typeJobRestricted {
 			s.markChanged(actors.Address{Room: entityType, ID: id})
 		}
 	}

@@ -76,6 +76,10 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 	if req.kind == kindPeerInternal || req.kind == kindPeerExternal {
 		return true // The sender has done this, unless it already knows that the upgrade is over.
 	}
+	if concernsPools(req.cmd) {
+		req.reply(nil, ErrUpgrading)
+		return false
+	}
 	switch k := req.cmd.Kind.(type) {
 	case *eventv1.Command_ChangeWindow, *eventv1.Command_OpenSpare, *eventv1.Command_TakeBackSlot, *eventv1.Command_ExtendDeadline:
 		req.reply(nil, nil)

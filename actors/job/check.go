@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/actors/pool"
 	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -136,6 +137,8 @@ func checkNames(s *eventv1.JobSpec) error {
 	switch {
 	case !isText(s.Tenant, MaxTenant):
 		return invalidField("tenant", "must be at most %d bytes of UTF-8", MaxTenant)
+	case s.Pool != "" && pool.CheckName(s.Pool) != nil:
+		return invalidField("pool", "is not a valid name of a pool")
 	case !isText(s.RequestId, MaxRequestID):
 		return invalidField("request_id", "must be at most %d bytes of UTF-8", MaxRequestID)
 	case s.Pipeline != "" && events.CheckEntityID(s.Pipeline) != nil:

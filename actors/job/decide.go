@@ -66,12 +66,13 @@ func (s State) submit(c *eventv1.SubmitJob, atUs int64) (actors.Decision, error)
 	if c.FirstSlot > policy.MaxReplicas {
 		return actors.Decision{}, malformed("first_slot %d: want at most %d", c.FirstSlot, policy.MaxReplicas)
 	}
-	return actors.Decision{
-		Facts: []events.Fact{&eventv1.JobSubmitted{
-			Spec: spec, Policy: c.Policy, Slots: firstWave(c.Policy), FirstSlot: c.FirstSlot, AtUs: atUs,
-		}},
-		Reply: SubmitReply{ID: s.ID},
-	}, nil
+	facts := []events.Fact{&eventv1.JobSubmitted{
+		Spec: spec, Policy: c.Policy, Slots: firstWave(c.Policy), FirstSlot: c.FirstSlot, AtUs: atUs,
+	}}
+	if spec.Pool != "" {
+		facts = append(facts, &eventv1.JobRestricted{Pool: spec.Pool})
+	}
+	return actors.Decision{Facts: facts, Reply: SubmitReply{ID: s.ID}}, nil
 }
 
 // firstWave returns the number of slots in the first wave of a round.

@@ -38,8 +38,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		}})
 	case *eventv1.ReplicaFailed:
 		return s.withSlotClosed(f.Slot, Slot{Phase: SlotFailed, Failure: f.Reason})
-	case *eventv1.ConsensusMismatch:
-		// This fact only summarises results that are already in the state.
+	case *eventv1.ConsensusMismatch, *eventv1.JobRestricted:
+		// These facts only repeat what is already in the state.
 	case *eventv1.WaveOpened:
 		return s.openWave(f)
 	case *eventv1.SpareOpened:
@@ -90,7 +90,7 @@ func isJobFact(fact events.Fact) bool {
 	case *eventv1.ReplicaReturned, *eventv1.ReplicaFailed, *eventv1.ConsensusMismatch, *eventv1.WaveOpened,
 		*eventv1.RefereeRequested, *eventv1.RefereeDecided, *eventv1.TaskVerified, *eventv1.JobDeadLettered,
 		*eventv1.JobRequeued, *eventv1.JobDiscarded, *eventv1.JobCancelled, *eventv1.SpareOpened, *eventv1.VerdictReused,
-		*eventv1.ContentDeleted:
+		*eventv1.ContentDeleted, *eventv1.JobRestricted:
 		return true
 	}
 	return false

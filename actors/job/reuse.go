@@ -19,8 +19,8 @@ import (
 // further chunk is computed, and its own verdict is reused from then on.
 const MaxReuses = 256
 
-// A ReuseKey identifies a computation of one tenant by its module, shared data and input. Jobs with
-// the same key have the same result, unless one of them exceeds its limits.
+// A ReuseKey identifies a computation of one tenant in one pool by its module, shared data and input.
+// Jobs with the same key have the same result, unless one of them exceeds its limits.
 type ReuseKey [16]byte
 
 // ReuseKeyOf returns the key of a job. An index of keys only proposes a verdict for reuse. The job
@@ -32,7 +32,7 @@ func ReuseKeyOf(spec *eventv1.JobSpec) ReuseKey {
 	for _, ref := range spec.GetShared() {
 		b = append(b, ref.GetSha256()...)
 	}
-	sum := sha256.Sum256(b)
+	sum := sha256.Sum256(append(b, spec.GetPool()...))
 	return ReuseKey(sum[:])
 }
 
@@ -66,6 +66,8 @@ func (s *State) whyNotReusable(spec *eventv1.JobSpec, p *eventv1.JobPolicy) stri
 		return "the job is not verified, or the referee is checking it"
 	case s.kind() != standard || cmp.Or(spec.Kind, standard) != standard:
 		return "only standard jobs share verdicts"
+	case s.Spec.Pool != spec.Pool:
+		return "the pool differs"
 	case !sameComputation(s.Spec, spec):
 		return "the tenant, the module, the shared data or the input differs"
 	case spec.FuelLimit < s.Spec.FuelLimit && spec.FuelLimit <= s.Verdict.Fuel:

@@ -53,6 +53,7 @@ func TestVerdictIsReusedOnlyUnderRulesAtLeastAsStrict(t *testing.T) {
 		"a wider allowance": {func(_ *eventv1.JobSpec, p *eventv1.JobPolicy) { p.MaxWrongPerMillion++ }, true},
 		"too little fuel":   {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.FuelLimit = 4 }, false},
 		"another tenant":    {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Tenant = "other" }, false},
+		"another pool":      {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Pool = "office" }, false},
 		"another module":    {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Module[0]++ }, false},
 		"another input":     {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Input = blob("other") }, false},
 		"shared data":       {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Shared = append(s.Shared, blob("data")) }, false},

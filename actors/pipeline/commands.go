@@ -42,14 +42,14 @@ func Check(p *eventv1.PipelineSpec) error {
 		return malformed("%d stages: want 1 to %d", len(p.Stages), MaxStages)
 	}
 	for i, stage := range p.Stages {
-		if err := checkStage(stage, p.Manifest); err != nil {
+		if err := checkStage(stage, p.Pool, p.Manifest); err != nil {
 			return fmt.Errorf("stage %d: %w", i, err)
 		}
 	}
 	return nil
 }
 
-func checkStage(s *eventv1.StageSpec, anyBlob *eventv1.BlobRef) error {
+func checkStage(s *eventv1.StageSpec, pool string, anyBlob *eventv1.BlobRef) error {
 	t := s.GetTemplate()
 	switch {
 	case t == nil:
@@ -60,6 +60,8 @@ func checkStage(s *eventv1.StageSpec, anyBlob *eventv1.BlobRef) error {
 		return malformed("feed %d is unknown", s.Feed)
 	case t.Input != nil || t.Pipeline != "" || t.Stage != 0 || t.Chunk != 0 || t.Resumption != 0:
 		return malformed("template: input, pipeline, stage, chunk and resumption must be unset, because they are filled in for each job")
+	case t.Pool != pool:
+		return malformed("template: pool must be that of the pipeline")
 	case t.Replaces != "":
 		return malformed("template: replaces must be unset; it is only for edited jobs")
 	case t.RequestId != "":

@@ -62,13 +62,12 @@ func (s State) submit(c *eventv1.SubmitPipeline, atUs int64) (actors.Decision, e
 	if err := Check(c.Spec); err != nil {
 		return actors.Decision{}, err
 	}
-	return actors.Decision{
-		Facts: []events.Fact{
-			&eventv1.PipelineSubmitted{Spec: c.Spec},
-			&eventv1.StageStarted{Manifest: c.Spec.Manifest, Chunks: c.Spec.Chunks, InputDeadlineUs: inputDeadline(c.Spec.MoreChunks, atUs)},
-		},
-		Reply: SubmitReply{ID: s.ID},
-	}, nil
+	facts := []events.Fact{&eventv1.PipelineSubmitted{Spec: c.Spec}}
+	if c.Spec.Pool != "" {
+		facts = append(facts, &eventv1.PipelineRestricted{Pool: c.Spec.Pool})
+	}
+	started := &eventv1.StageStarted{Manifest: c.Spec.Manifest, Chunks: c.Spec.Chunks, InputDeadlineUs: inputDeadline(c.Spec.MoreChunks, atUs)}
+	return actors.Decision{Facts: append(facts, started), Reply: SubmitReply{ID: s.ID}}, nil
 }
 
 // settle records the outcomes of jobs, and the jobs that were requeued or replaced. It ignores a

@@ -14,6 +14,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	switch f := fact.(type) {
 	case *eventv1.PipelineSubmitted:
 		s.Spec, s.Window, s.MaxFailures = f.Spec, Window, f.Spec.GetMaxFailures()
+	case *eventv1.PipelineRestricted: // It only repeats the spec's pool.
 	case *eventv1.StageStarted:
 		s.selectWork(f)
 		s.Phase, s.Stage, s.Manifest, s.InputDeadlineUs = Running, f.Stage, f.Manifest, f.InputDeadlineUs

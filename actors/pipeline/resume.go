@@ -63,7 +63,7 @@ func (s State) resume(c *eventv1.ResumePipeline) (actors.Decision, error) {
 		return actors.Decision{}, malformed("max_failures %d: %d chunks of earlier stages have failed, and cannot be retried", c.MaxFailures, earlier)
 	}
 	if c.Template != nil {
-		if err := checkStage(withTemplate(s.Work, c.Template), s.Manifest); err != nil {
+		if err := checkStage(withTemplate(s.Work, c.Template), s.Spec.GetPool(), s.Manifest); err != nil {
 			return actors.Decision{}, err
 		}
 	}

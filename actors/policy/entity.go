@@ -44,22 +44,36 @@ var EntityType = actors.EntityType[State]{
 // Decide handles a command under rules version 1. It writes the policy's new version number into
 // the policy for each kind of job. A command whose policy equals the one in effect writes nothing.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
-	k, ok := cmd.Kind.(*eventv1.Command_ChangePolicy)
-	if !ok {
-		return actors.Decision{}, fmt.Errorf("policy: %w: %T", actors.ErrUnknownCommand, cmd.Kind)
+	switch k := cmd.Kind.(type) {
+	case *eventv1.Command_ChangePolicy:
+		return s.change(k.ChangePolicy)
+	case *eventv1.Command_RequireInvitation:
+		c, p := k.RequireInvitation, proto.CloneOf(s.Current())
+		p.RequireInvitation = new(c.GetRequired())
+		return s.change(&eventv1.ChangePolicy{Policy: p, By: c.GetBy(), Reason: c.GetReason()})
 	}
-	c := k.ChangePolicy
+	return actors.Decision{}, fmt.Errorf("policy: %w: %T", actors.ErrUnknownCommand, cmd.Kind)
+}
+
+func (s State) change(c *eventv1.ChangePolicy) (actors.Decision, error) {
 	if err := Validate(c.Policy); err != nil {
 		return actors.Decision{}, err
 	}
 	if !isText(c.By) || !isText(c.Reason) {
 		return actors.Decision{}, invalid("by and reason: want at most %d bytes of UTF-8", MaxText)
 	}
-	if proto.Equal(withVersion(c.Policy, s.Version), s.Current()) {
+	next := withVersion(c.Policy, s.Version)
+	// An unset value keeps the current one. False is stored as unset, so that equal policies have one form.
+	if next.RequireInvitation == nil {
+		next.RequireInvitation = s.Current().RequireInvitation
+	} else if !*next.RequireInvitation {
+		next.RequireInvitation = nil
+	}
+	if proto.Equal(next, s.Current()) {
 		return actors.Decision{}, nil
 	}
 	return actors.Decision{Facts: []events.Fact{&eventv1.PolicyChanged{
-		Policy: withVersion(c.Policy, s.Version+1), By: c.By, Reason: c.Reason,
+		Policy: withVersion(next, s.Version+1), By: c.By, Reason: c.Reason,
 	}}}, nil
 }
 

@@ -195,3 +195,20 @@ func TestChange(t *testing.T) {
 		t.Errorf("before any change: %v", got)
 	}
 }
+
+// A policy file that was written without pools in mind must not open the deployment.
+func TestInvitationsStayRequiredUntilAChangeSaysOtherwise(t *testing.T) {
+	stricter, open := policy.Default(), policy.Default()
+	stricter.Standard.Redundancy, open.RequireInvitation = 3, new(false)
+	s := story.Of(t, &policy.EntityType, policy.ID).
+		When(&eventv1.RequireInvitation{}).Nothing().
+		When(&eventv1.RequireInvitation{Required: true}).ThenTypes("PolicyChanged").
+		When(&eventv1.RequireInvitation{Required: true}).Nothing().
+		When(&eventv1.ChangePolicy{Policy: stricter}).ThenTypes("PolicyChanged")
+	if !s.State().(policy.State).Current().GetRequireInvitation() {
+		t.Error("a change of the redundancy lets uninvited workers connect")
+	}
+	if s.When(&eventv1.ChangePolicy{Policy: open}).State().(policy.State).Current().GetRequireInvitation() {
+		t.Error("invitations are still required")
+	}
+}

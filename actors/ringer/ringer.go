@@ -98,8 +98,8 @@ func specOf(s *job.State) (*eventv1.JobSpec, []actors.Holder) {
 	spec := &eventv1.JobSpec{
 		Module: s.Spec.Module, Input: s.Spec.Input, FuelLimit: s.Spec.FuelLimit, Output: s.Spec.Output,
 		MinTier: s.Spec.MinTier, MinMemoryBytes: s.Spec.MinMemoryBytes, Priority: s.Spec.Priority, Proof: s.Spec.Proof,
-		Shared: s.Spec.Shared,
-		Kind:   eventv1.JobKind_JOB_KIND_LITE_TEST, KnownChecksum: s.Verdict.Checksum,
+		Shared: s.Spec.Shared, Pool: s.Spec.Pool,
+		Kind: eventv1.JobKind_JOB_KIND_LITE_TEST, KnownChecksum: s.Verdict.Checksum,
 	}
 	var barred []actors.Holder
 	for i := range s.Slots {

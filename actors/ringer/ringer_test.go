@@ -4,8 +4,10 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // TestChoiceIsSecret checks that the requested share of jobs is selected, and that different keys
@@ -52,5 +54,12 @@ func BenchmarkChoice(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		k.Chooses(id, 10_000)
+	}
+}
+
+func TestRingerStaysInThePoolOfItsOriginal(t *testing.T) {
+	spec, _ := specOf(&job.State{Spec: &eventv1.JobSpec{Pool: "office"}, Verdict: &eventv1.TaskVerified{}})
+	if spec.Pool != "office" {
+		t.Errorf("the ringer's pool is %q", spec.Pool)
 	}
 }

@@ -25,7 +25,7 @@ func Owns(stream string) bool {
 		return events.CheckEntityID(job) == nil && isNumber(slot)
 	case actors.WorkerType, actors.ModuleType, actors.ContentType, actors.TenantType:
 		return isHash(id)
-	case actors.TokenType, actors.ReloadType:
+	case actors.TokenType, actors.ReloadType, actors.PoolType:
 		return isHash(id)
 	case actors.ShardType:
 		return isNumber(id)

@@ -72,12 +72,13 @@ func (s *Settler) applyJobFact(id string, fact events.Fact) {
 	}
 }
 
-// onSubmitted starts tracking a job if it is payable. Stress jobs and ringers are not.
+// onSubmitted starts tracking a job if it is payable. Stress jobs and ringers are not. Nor are the jobs
+// of a pool: the ledger is public, and the hash of a short input or output reveals it.
 func (s *Settler) onSubmitted(id string, f *eventv1.JobSubmitted) {
 	spec := f.GetSpec()
 	pays := spec.GetKind() == eventv1.JobKind_JOB_KIND_UNSPECIFIED || spec.GetKind() == eventv1.JobKind_JOB_KIND_STANDARD
 	input, ok := proof.InputOf(spec)
-	if !pays || s.jobs[id] != nil || len(spec.GetModule()) != sha256.Size || !ok {
+	if !pays || spec.GetPool() != "" || s.jobs[id] != nil || len(spec.GetModule()) != sha256.Size || !ok {
 		return
 	}
 	j := &ledgerv1.PendingJob{Id: id, Round: 1, Module: spec.Module, Input: input[:], Escrowed: s.config.Ahead}

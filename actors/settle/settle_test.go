@@ -697,3 +697,24 @@ func TestCorrectedVerdict(t *testing.T) {
 		}
 	}
 }
+
+func TestJobOfAPoolIsNotPublished(t *testing.T) {
+	c := config()
+	c.Ahead = true
+	s := newScene(t, c, 10_000_000)
+	sum := sha256.Sum256(nil)
+	s.write("job-restricted", &eventv1.JobSubmitted{
+		Spec:   &eventv1.JobSpec{Module: sum[:], Input: &eventv1.BlobRef{Sha256: sum[:]}, FuelLimit: 5_000_000, Pool: "office"},
+		Policy: &eventv1.JobPolicy{MaxReplicas: 7}, Slots: 2,
+	})
+	s.work("restricted", 0, 1, 5)
+	s.work("restricted", 1, 2, 5)
+	s.verify("restricted", 5, quorum, []uint32{0, 1}, nil)
+	s.finish()
+	for range 5 {
+		s.block()
+	}
+	if len(s.paid) != 0 || s.state.Supply().Escrows != 0 {
+		t.Errorf("paid %v, locked %d", s.paid, s.state.Supply().Escrows)
+	}
+}

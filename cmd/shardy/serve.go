@@ -34,6 +34,7 @@ type serveFlags struct {
 	trustedProxies, workerOrigins   []string
 	referees                        []string
 	secureCookies, browsers         bool
+	requireInvitation               bool
 	maxConnections, handshakesPerIP int
 	pingInterval, dropGrace         time.Duration
 	archiveAfter                    time.Duration
@@ -64,6 +65,7 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 	flags.StringSliceVar(&f.trustedProxies, "trusted-proxy", nil, "IP prefix of proxies whose X-Forwarded-For header is trusted, for example 10.0.0.0/8")
 	flags.BoolVar(&f.secureCookies, "secure-cookies", false, "mark the dashboard's cookies Secure; set this behind a proxy that terminates TLS (implied by --tls-cert)")
 	flags.BoolVar(&f.browsers, "browser-workers", true, "serve /join, the page that turns a browser tab into a worker")
+	flags.BoolVar(&f.requireInvitation, "require-invitation", false, "refuse workers that are not members of a pool; this is recorded in the policy, and lasts until shardy policy require-invitation off")
 	flags.StringSliceVar(&f.workerOrigins, "worker-origin", nil, "additional web origin whose pages may connect as workers, for example https://pages.example")
 	flags.StringSliceVar(&f.referees, "referee", nil, "public key (hex) of a worker that you operate; the orchestrator uses it to recompute chunks when it settles a dispute or checks a result, and it runs no other jobs")
 	flags.IntVar(&f.maxConnections, "max-connections", 20_000, "maximum number of connected workers")
@@ -192,7 +194,7 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 			return cfg, cli.Usage(fmt.Errorf("--worker-origin: %w", err))
 		}
 	}
-	cfg.Door.Origins = f.workerOrigins
+	cfg.Door.Origins, cfg.RequireInvitation = f.workerOrigins, f.requireInvitation
 	for _, text := range f.referees {
 		key, err := hex.DecodeString(text)
 		if err != nil || len(key) != ed25519.PublicKeySize {

@@ -59,7 +59,7 @@ func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger) (wait fu
 	running.Go(func() {
 		for pause := time.Second; ctx.Err() == nil; pause = min(2*pause, time.Minute) {
 			begun := time.Now()
-			err := headless.Run(ctx, headless.Config{Server: f.servers[0], Profile: profile, Drain: f.drain, Log: log})
+			err := headless.Run(ctx, headless.Config{Server: f.servers[0], Profile: profile, Drain: f.drain, Log: log, Invitation: f.invitation})
 			if err == nil {
 				return
 			}

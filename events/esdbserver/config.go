@@ -114,6 +114,7 @@ func DefaultProtected() []string {
 		"job-", "assignment-", "worker-", "pipeline-", "module-", "policy-", "shard-", "cluster-", "allowance-", "content-", "deployment-",
 		"tenant-",
 		"token-", "reload-",
+		"pool-",
 	}
 }
 

@@ -99,7 +99,8 @@ func (a *Agent) Quit() { a.quitOnce.Do(func() { close(a.quit) }) }
 // at most DrainTimeout for the others, and returns nil.
 //
 // Run returns a [*RejectedError] if the orchestrator refuses the worker permanently, and a
-// [*wire.Error] if the protocol version or the signature is not accepted or the worker is banned.
+// [*wire.Error] if the protocol version, the signature or the invitation is not accepted, or if the
+// worker is banned or needs an invitation.
 // It reconnects after any other connection error.
 func (a *Agent) Run(ctx context.Context) error {
 	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
@@ -208,7 +209,7 @@ func isFinal(err error) bool {
 	}
 	code, ok := wire.CodeOf(err)
 	return ok && (code == workerv1.ErrorCode_ERROR_CODE_VERSION || code == workerv1.ErrorCode_ERROR_CODE_SIGNATURE ||
-		code == workerv1.ErrorCode_ERROR_CODE_BANNED)
+		code == workerv1.ErrorCode_ERROR_CODE_BANNED || code == workerv1.ErrorCode_ERROR_CODE_INVITATION)
 }
 
 // maxRetry caps the retry delay that an orchestrator can request.

@@ -47,7 +47,7 @@ func newBlobStore(cfg Config) *blobStore {
 }
 
 // get returns a blob from memory, from disk or from an orchestrator. The ticket authorises the
-// download of shared data, and is empty for modules.
+// download of shared data, or of a module for a member of a pool.
 func (l *blobStore) get(ctx context.Context, name [32]byte, ticket string) ([]byte, error) {
 	if data, ok := l.inMemory(name); ok {
 		return data, nil
@@ -67,8 +67,8 @@ func (l *blobStore) get(ctx context.Context, name [32]byte, ticket string) ([]by
 		}
 		l.writeToDisk(name, data)
 	}
-	// Shared data, which comes with a ticket, is large and each sandbox has a copy. It is cached in
-	// memory only if there is no disk cache.
+	// Most blobs with a ticket are shared data, which is large and of which each sandbox has a copy.
+	// They are cached in memory only if there is no disk cache.
 	if ticket == "" || l.cfg.CacheDir == "" {
 		l.addToMemory(name, data)
 	}

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/pool"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -41,6 +42,10 @@ type Config struct {
 	KeyFile string
 	// OwnerKey, if set, signs a proof that the worker belongs to the owner of this key.
 	OwnerKey ed25519.PrivateKey
+	// Invitation, if set, is an invitation to a pool. It is a secret. A worker that has joined stays
+	// a member by its key, but without an invitation it would also compute for an orchestrator at
+	// which it is none.
+	Invitation string
 
 	// Runner runs modules. The agent does not close it.
 	Runner Runner
@@ -137,6 +142,9 @@ func (c Config) withDefaults() (Config, error) {
 		return c, fmt.Errorf("%w: OwnerKey has %d bytes, want 64", ErrConfig, len(c.OwnerKey))
 	case c.Runner == nil:
 		return c, fmt.Errorf("%w: Runner is required", ErrConfig)
+	}
+	if _, _, err := pool.ParseInvitation(c.Invitation); c.Invitation != "" && err != nil {
+		return c, fmt.Errorf("%w: Invitation: %w", ErrConfig, err)
 	}
 	c.Server = strings.TrimSuffix(c.Server, "/")
 	c.Servers = slices.Clone(c.Servers)

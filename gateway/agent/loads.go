@@ -21,12 +21,12 @@ type moduleLoad struct {
 //
 // The end of ctx ends only the caller's wait. A task that waits for a slow load is soon recalled, so
 // a load that ended with its task might never finish.
-func (l *blobStore) load(ctx context.Context, name [32]byte) error {
+func (l *blobStore) load(ctx context.Context, name [32]byte, ticket string) error {
 	l.mu.Lock()
 	m := l.loads[name]
 	switch {
 	case m == nil:
-		m = l.startLoadLocked(ctx, name)
+		m = l.startLoadLocked(ctx, name, ticket)
 	case m.finished:
 		l.mu.Unlock()
 		return nil
@@ -43,13 +43,13 @@ func (l *blobStore) load(ctx context.Context, name [32]byte) error {
 }
 
 // startLoadLocked starts a load in the background. The caller holds mu.
-func (l *blobStore) startLoadLocked(ctx context.Context, name [32]byte) *moduleLoad {
+func (l *blobStore) startLoadLocked(ctx context.Context, name [32]byte, ticket string) *moduleLoad {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	m := &moduleLoad{cancel: cancel, ready: make(chan struct{})}
 	l.loads[name] = m
 	l.loaders.Go(func() {
 		defer cancel()
-		module, err := l.get(ctx, name, "")
+		module, err := l.get(ctx, name, ticket)
 		if err == nil {
 			err = l.cfg.Runner.Load(ctx, name, module)
 		}

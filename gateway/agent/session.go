@@ -92,6 +92,10 @@ func (s *session) sendHello() error {
 	if s.addr.key != nil && !bytes.Equal(s.addr.key, s.serverKey) {
 		return errWrongServerKey
 	}
+	if s.agent.cfg.Invitation != "" && !s.challenge.GetPools() {
+		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_INVITATION,
+			"the orchestrator at %s runs a release without pools, so the invitation was not sent; upgrade it, or check the address", s.addr.base)
+	}
 	return nil
 }
 
@@ -115,6 +119,8 @@ func (s *session) handshake() error {
 		Signature:    ed25519.Sign(a.key, wire.HelloText(challenge.GetNonce(), s.serverKey, a.public, owner)),
 		Held:         a.tasks.heldTokens(),
 		PartialInput: a.partial.describe(),
+		Pools:        true,
+		Invitation:   a.cfg.Invitation,
 	}
 	if owner != nil {
 		p.OwnerSignature = ed25519.Sign(a.cfg.OwnerKey, wire.OwnerText(challenge.GetNonce(), s.serverKey, a.public))
@@ -131,6 +137,9 @@ func (s *session) handshake() error {
 	}
 	s.limits, s.offer.turnaround = welcome.GetLimits(), time.Since(asked)
 	s.partialResult = welcome.GetPartialResult()
+	if pool := welcome.GetPool(); pool != "" {
+		a.cfg.Log.Info("connected as a member of a pool", "pool", pool)
+	}
 	a.tasks.resume(p.Held, welcome.GetResume())
 	a.gateways.learn(welcome.GetDoors(), s.serverKey)
 	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_ProfileV2{ProfileV2: &workerv1.ProfileV2{Profile: a.profile}}})
@@ -228,7 +237,7 @@ func (s *session) runBenchmark(ctx context.Context, c *workerv1.BenchmarkChallen
 		s.gpuBenchmarked.Store(true)
 		run = s.agent.gpuRunner.runBenchmark
 	}
-	if err := s.agent.blobs.load(ctx, module); err != nil {
+	if err := s.agent.blobs.load(ctx, module, ""); err != nil {
 		a.Failure = failureText(err)
 	} else if onGPU || !c.GetPrepare() {
 		r, err := run(ctx, t)

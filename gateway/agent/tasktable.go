@@ -145,7 +145,7 @@ func (tt *taskTable) run(ctx context.Context, it *heldTask) (_ Result, began tim
 	blobs := tt.agent.blobs
 	t.Shared = blobs.shared(m.GetShared())
 	for retried := false; ; retried = true {
-		if err := blobs.load(ctx, t.Module); err != nil {
+		if err := blobs.load(ctx, t.Module, m.GetModuleTicket()); err != nil {
 			return Result{}, began, err
 		}
 		began = time.Now()

@@ -10,6 +10,7 @@
 //     retried for up to 30 seconds. A call that is not safe to repeat is retried only if it had no effect.
 //   - A submission takes effect at most once. If it has no request ID, the client gives it a random one.
 //     If it fails but may have been accepted, the error is an [*UnknownOutcomeError] with that ID.
+//   - A submission that names a pool fails at an orchestrator without pools, and is never run unrestricted.
 //   - The code DeadlineExceeded always means that the caller's own deadline has passed.
 //   - Once an orchestrator has served the client, uploads and streams survive an outage of up to ten
 //     minutes. A download continues where it stopped, and writes every byte once and in order.
@@ -81,6 +82,7 @@ type Client struct {
 	op.ContentServiceClient
 	op.TenantServiceClient
 	op.WorkerServiceClient
+	op.PoolServiceClient
 	op.DeadLetterServiceClient
 	op.DeletionServiceClient
 	op.EventServiceClient
@@ -118,8 +120,9 @@ func New(cfg Config) (*Client, error) {
 	h, at := routingClient{&http.Client{Transport: transport}, &c.addresses}, c.addresses.all[0]
 	opts := connect.WithInterceptors(append(slices.Clip(cfg.Interceptors),
 		connect.UnaryInterceptorFunc(failover{c, transport}.intercept), retryLedgerReads)...)
-	c.JobServiceClient = op.NewJobServiceClient(h, at, opts)
-	c.PipelineServiceClient = op.NewPipelineServiceClient(h, at, opts)
+	c.PoolServiceClient = op.NewPoolServiceClient(h, at, connect.WithInterceptors(explainNoPools), opts)
+	c.JobServiceClient = restrictingJobClient{op.NewJobServiceClient(h, at, opts), c.PoolServiceClient}
+	c.PipelineServiceClient = restrictingPipelineClient{op.NewPipelineServiceClient(h, at, opts), c.PoolServiceClient}
 	c.PipelineInputServiceClient = op.NewPipelineInputServiceClient(h, at, opts)
 	c.PipelineOutcomeServiceClient = op.NewPipelineOutcomeServiceClient(h, at, opts)
 	c.ModuleServiceClient = op.NewModuleServiceClient(h, at, opts)

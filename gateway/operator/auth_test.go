@@ -39,6 +39,8 @@ var allowed = map[string]string{
 	"WatchResults": "roa", "ListFailedChunks": "roae", "ResumePipeline": "roa",
 	"DeleteContent": "roa", "GetDeletion": "roae", "ListDeletions": "roae",
 	"PutBlob": "roa", "AdmitModule": "roa", "ListModules": "roae", "FindBlobs": "roa", "PutBlobs": "roa",
+	"CreatePool": "ro", "ChangePool": "ro", "ListPools": "roae", "GetPool": "roae", "IssueInvitation": "ro", "RevokeInvitation": "ro",
+	"RemoveWorker": "ro", "RequireInvitation": "r", "SubmitRestrictedJobs": "roa", "SubmitRestrictedPipeline": "roa",
 	"ListWorkers": "roe", "GetWorker": "roe", "DrainWorker": "ro", "BanWorker": "ro", "ReinstateWorker": "ro",
 	"ListDeadLetters": "roae", "DescribeDeadLetter": "roae", "RequeueDeadLetters": "roa", "DiscardDeadLetters": "roa",
 	"EditDeadLetter": "roa", "DownloadPayload": "roa",
@@ -106,6 +108,7 @@ func TestEveryProcedureEnforcesItsRoles(t *testing.T) {
 		operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
 		operatorv1.File_shardy_operator_v1_tenant_proto,
 		operatorv1.File_shardy_operator_v1_deletion_proto,
+		operatorv1.File_shardy_operator_v1_pool_proto,
 		operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
 		operatorv1.File_shardy_operator_v1_token_proto,
 	} {

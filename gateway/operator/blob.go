@@ -163,21 +163,23 @@ func readEnd(content io.Reader) error {
 	return err
 }
 
-// mayFetch authorises a download of a blob by its hash. Modules are public, a job's shared data
-// requires the ticket that a worker receives with its task, and everything else is restricted to
-// admins and operators. Clients use DownloadResult for the results of their jobs instead.
+// mayFetch authorises a download of a blob by its hash. Modules are public unless pools protect them.
+// Those modules and a job's shared data require the ticket that a worker receives with its task, and
+// everything else is restricted to admins and operators. Clients use DownloadResult for the results
+// of their jobs instead.
 func (a *API) mayFetch(sum [32]byte, r *http.Request) (public bool, status int, err error) {
-	if a.modules.admitted(sum[:]) || a.deps.Public != nil && a.deps.Public(sum) {
-		return true, 0, nil
-	}
 	if t := r.URL.Query().Get("ticket"); t != "" && a.deps.Ticket != nil && a.deps.Ticket(sum, t) {
 		return false, 0, nil
+	}
+	module := a.modules.admitted(sum[:])
+	if module && (a.deps.PublicModule == nil || a.deps.PublicModule(r.Context(), sum)) || a.deps.Public != nil && a.deps.Public(sum) {
+		return true, 0, nil
 	}
 	c, status, err := a.auth.identifyHTTP(r)
 	if err != nil {
 		return false, status, err
 	}
-	if !c.hasRole(staff) {
+	if !c.hasRole(staff) && (!module || !a.mayReadModule(r.Context(), c, sum)) {
 		return false, http.StatusForbidden, errRole
 	}
 	if c.limit != nil && !c.limit.Allow() {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/pool"
 )
 
 // repeatedLimits is the maximum number of elements of each repeated field in a request. The limits
@@ -30,6 +31,8 @@ var repeatedLimits = map[protoreflect.FullName]int{
 	"shardy.operator.v1.ReadEventsRequest.types":      maxTypes,
 	"shardy.operator.v1.ChangeTenantRequest.unset":    maxParts,
 	"shardy.operator.v1.LabelList.labels":             maxParts,
+	"shardy.event.v1.PoolSettings.tenants":            pool.MaxTenants,
+	"shardy.event.v1.PoolTenants.names":               pool.MaxTenants,
 	"shardy.event.v1.PipelineSpec.stages":             MaxStages,
 	"shardy.event.v1.OutputSpec.shape":                maxParts,
 	"shardy.event.v1.JobSpec.labels":                  maxParts,

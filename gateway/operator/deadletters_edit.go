@@ -115,6 +115,9 @@ func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *oper
 	if proto.Equal(e.spec, applyEdit(v.job.Spec, nil)) && edit.GetOverrides() == nil {
 		return nil, invalidField("edit", "changes nothing: requeue the dead letter instead")
 	}
+	if e.spec.Pool, err = a.resolvePool(ctx, e.spec.Tenant, e.spec.Pool); err != nil {
+		return nil, err
+	}
 	e.spec.Replaces, e.spec.ReplacedRound = v.job.Id, v.job.Round
 	e.spec.RequestId = "" // The request id identifies the old job.
 	e.id, err = editID(v, e.spec, edit.GetOverrides())
@@ -235,6 +238,7 @@ func (e *editedJob) changes() []*operatorv1.FieldChange {
 	add("min_tier", fmt.Sprint(before.MinTier), fmt.Sprint(after.MinTier))
 	add("min_memory_bytes", fmt.Sprint(before.MinMemoryBytes), fmt.Sprint(after.MinMemoryBytes))
 	add("priority", fmt.Sprint(before.Priority), fmt.Sprint(after.Priority))
+	add("pool", before.Pool, after.Pool)
 	add("labels", labelText(before.Labels), labelText(after.Labels))
 	add("output", outputText(before.Output), outputText(after.Output))
 	for _, p := range []struct {

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/projections/audit"
+	"github.com/shardy-network/orchestrator/projections/pools"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -107,6 +108,11 @@ type Deps struct {
 	// Public reports whether a blob other than an admitted module may be fetched without a token,
 	// as the benchmark modules may. Optional.
 	Public func(sum [32]byte) bool
+	// PublicModule reports whether an admitted module may be fetched without a token or a ticket.
+	// Optional: the default is that all may.
+	PublicModule func(ctx context.Context, sum [32]byte) bool
+	// Pools holds the deployment's pools. Optional: without it, no pool can be created or used.
+	Pools *pools.Directory
 	// Ticket reports whether a ticket authorises a download of the blob. Workers receive tickets
 	// with their tasks. Optional.
 	Ticket func(sum [32]byte, ticket string) bool

@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/module"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/actors/pool"
 	"github.com/shardy-network/orchestrator/actors/tenant"
 	"github.com/shardy-network/orchestrator/actors/token"
 	"github.com/shardy-network/orchestrator/actors/worker"
@@ -189,6 +190,15 @@ var mappings = []mapping{
 	{pipeline.ErrInputConflict, connect.CodeAlreadyExists, "INPUT_CONFLICT"},
 	{pipeline.ErrEnded, connect.CodeFailedPrecondition, "PIPELINE_ENDED"},
 	{pipeline.ErrNotResumable, connect.CodeFailedPrecondition, "PIPELINE_NOT_RESUMABLE"},
+	{errNoPools, connect.CodeUnimplemented, "NO_POOLS"},
+	{errPoolRefused, connect.CodePermissionDenied, "POOL"},
+	{pool.ErrInvalid, connect.CodeInvalidArgument, "POOL_INVALID"},
+	{pool.ErrNotFound, connect.CodeNotFound, "POOL_UNKNOWN"},
+	{pool.ErrExists, connect.CodeAlreadyExists, "POOL_EXISTS"},
+	{pool.ErrFull, connect.CodeFailedPrecondition, "POOL_FULL"},
+	{pool.ErrNotMember, connect.CodeNotFound, "NOT_FOUND"},
+	{pool.ErrNoInvitation, connect.CodeNotFound, "NOT_FOUND"},
+
 	{policy.ErrInvalid, connect.CodeInvalidArgument, "POLICY_INVALID"},
 	{tenant.ErrInvalid, connect.CodeInvalidArgument, "TENANT_INVALID"},
 	{module.ErrInvalid, connect.CodeInvalidArgument, "MODULE_INVALID"},

@@ -134,6 +134,9 @@ func (a *API) prepareJob(ctx context.Context, c *caller, current versionedPolicy
 		return nil, err
 	}
 	spec.Tenant = tenant
+	if spec.Pool, err = a.resolvePool(ctx, tenant, spec.Pool); err != nil {
+		return nil, err
+	}
 	if err := a.repeatJobFuel(ctx, spec); err != nil {
 		return nil, err
 	}

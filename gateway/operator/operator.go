@@ -75,6 +75,7 @@ var schemaFiles = []protoreflect.FileDescriptor{
 	operatorv1.File_shardy_operator_v1_tenant_proto,
 	operatorv1.File_shardy_operator_v1_deletion_proto,
 	operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
+	operatorv1.File_shardy_operator_v1_pool_proto,
 	operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
 	operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
 	operatorv1.File_shardy_operator_v1_token_proto,
@@ -207,6 +208,7 @@ func (a *API) routes() http.Handler {
 	mux.Handle(op.NewContentServiceHandler(a, opts...))
 	mux.Handle(op.NewTenantServiceHandler(a, opts...))
 	mux.Handle(op.NewWorkerServiceHandler(a, opts...))
+	mux.Handle(op.NewPoolServiceHandler(a, opts...))
 	mux.Handle(op.NewDeadLetterServiceHandler(a, opts...))
 	mux.Handle(op.NewDeletionServiceHandler(a, opts...))
 	mux.Handle(op.NewEventServiceHandler(a, opts...))

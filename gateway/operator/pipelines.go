@@ -34,6 +34,9 @@ func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipeline
 	if len(spec.Stages) == 0 || len(spec.Stages) > MaxStages {
 		return nil, invalidField("stages", "must have 1 to 16 entries")
 	}
+	if err := a.resolvePipelinePool(ctx, spec); err != nil {
+		return nil, err
+	}
 	if err := a.repeatStageFuel(ctx, spec); err != nil {
 		return nil, err
 	}

@@ -56,7 +56,7 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 	case *eventv1.PipelineSubmitted:
 		v.spec = f.Spec
 		p.State, p.SubmittedUs = operatorv1.PipelineState_PIPELINE_STATE_RUNNING, atUs
-		p.Name, p.Tenant = f.Spec.GetName(), f.Spec.GetTenant()
+		p.Name, p.Tenant, p.Pool = f.Spec.GetName(), f.Spec.GetTenant(), f.Spec.GetPool()
 		p.Stages, p.Chunks = uint32(len(f.Spec.GetStages())), f.Spec.GetChunks()
 	case *eventv1.StageStarted:
 		p.Chunks = 0

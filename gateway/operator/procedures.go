@@ -60,6 +60,17 @@ var procedures = map[string]roles{
 	op.WorkerServiceBanWorkerProcedure:       staff,
 	op.WorkerServiceReinstateWorkerProcedure: staff,
 
+	op.PoolServiceListPoolsProcedure:                everyone,
+	op.PoolServiceGetPoolProcedure:                  everyone,
+	op.PoolServiceCreatePoolProcedure:               staff,
+	op.PoolServiceChangePoolProcedure:               staff,
+	op.PoolServiceIssueInvitationProcedure:          staff,
+	op.PoolServiceRevokeInvitationProcedure:         staff,
+	op.PoolServiceRemoveWorkerProcedure:             staff,
+	op.PoolServiceRequireInvitationProcedure:        byAdmin,
+	op.PoolServiceSubmitRestrictedJobsProcedure:     submitters,
+	op.PoolServiceSubmitRestrictedPipelineProcedure: submitters,
+
 	op.DeadLetterServiceListDeadLettersProcedure:    everyone,
 	op.DeadLetterServiceDescribeDeadLetterProcedure: everyone,
 	op.DeadLetterServiceDownloadPayloadProcedure:    submitters,

@@ -2,6 +2,7 @@ package operator
 
 import (
 	"context"
+	"errors"
 
 	"google.golang.org/protobuf/proto"
 
@@ -28,6 +29,12 @@ func (a *API) ChangeTenant(ctx context.Context, req *operatorv1.ChangeTenantRequ
 	}
 	if err := checkReason(req.Reason, true); err != nil {
 		return nil, err
+	}
+	if name := req.Set.GetPool(); name != "" {
+		// The default pool need not be open to every tenant, since a tenant can have a setting of its own.
+		if err := a.checkPool(ctx, req.Name, name, true); err != nil && (req.Name != tenant.Defaults || !errors.Is(err, errPoolRefused)) {
+			return nil, err
+		}
 	}
 	_, err := a.deps.Orchestrator.Do(ctx, tenant.Address(req.Name), &eventv1.Command{Kind: &eventv1.Command_ChangeTenant{
 		ChangeTenant: &eventv1.ChangeTenant{Tenant: req.Name, Set: req.Set, Unset: req.Unset, By: callerOf(ctx).name, Reason: req.Reason},

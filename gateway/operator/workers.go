@@ -101,6 +101,7 @@ func checkWorkerKey(key []byte) error {
 }
 
 func (a *API) addLive(w *operatorv1.Worker) {
+	w.Pool = a.deps.Pools.Latest(w.Key).Pool
 	if a.deps.Live == nil {
 		return
 	}

@@ -69,6 +69,7 @@ func checkFromWorker(m *workerv1.FromWorker) error {
 		b.size(len(k.Proof.GetSignature()), signatureSize, "signature")
 		b.optional(len(k.Proof.GetOwnerSignature()), signatureSize, "owner_signature")
 		b.atMost(len(k.Proof.GetHeld()), MaxTokens, "held")
+		b.atMost(len(k.Proof.GetInvitation()), maxName, "invitation")
 		b.partial(k.Proof.GetPartialInput(), "partial_input")
 	case *workerv1.FromWorker_ProfileV2:
 		b.profile(k.ProfileV2.GetProfile())
@@ -123,6 +124,7 @@ func checkFromOrchestrator(m *workerv1.FromOrchestrator) error {
 	case *workerv1.FromOrchestrator_Welcome:
 		b.atMost(len(k.Welcome.GetSession()), maxNonce, "session")
 		b.atMost(len(k.Welcome.GetResume()), MaxTokens, "resume")
+		b.atMost(len(k.Welcome.GetPool()), maxName, "pool")
 		b.check(k.Welcome.GetLimits() != nil, "limits")
 		b.partial(k.Welcome.GetPartialResult(), "partial_result")
 	case *workerv1.FromOrchestrator_BenchmarkChallenge:
@@ -136,6 +138,7 @@ func checkFromOrchestrator(m *workerv1.FromOrchestrator) error {
 	case *workerv1.FromOrchestrator_TaskAssign:
 		b.atMost(len(k.TaskAssign.GetJob()), maxName, "job")
 		b.size(len(k.TaskAssign.GetModule()), sumSize, "module")
+		b.atMost(len(k.TaskAssign.GetModuleTicket()), maxName, "module_ticket")
 		b.size(len(k.TaskAssign.GetInputSha256()), sumSize, "input_sha256")
 		b.check(k.TaskAssign.GetInputOffset() <= k.TaskAssign.GetInputSize(), "input_offset")
 		b.atMost(len(k.TaskAssign.GetOutput().GetShape()), maxShape, "shape")

@@ -32,6 +32,7 @@ func verifyEvidence(ctx context.Context, log Log, opts Options, found *findings)
 	verifiers := make([]*evidenceVerifier, opts.Workers)
 	for i := range verifiers {
 		verifiers[i] = newEvidenceVerifier(log, opts)
+		verifiers[i].pools = map[string]*poolHistory{}
 	}
 	var order findings // discarded; the first pass has reported records that are out of order
 	if err := processInParallel(ctx, opts.audited(log, nil), events.Filter{Types: evidenceTypes}, verifiers, &order); err != nil {
@@ -65,6 +66,8 @@ type evidenceVerifier struct {
 	// allowMissingBlobs is set if a missing blob is not a fault, as in a bundle.
 	allowMissingBlobs bool
 	draws             *drawKeys // nil if draws cannot be recomputed
+
+	pools map[string]*poolHistory // by name; nil if the log lacks their streams, as in a bundle
 }
 
 // jobEvidence holds the facts needed to verify one job's evidence.
@@ -192,7 +195,7 @@ func (x *evidenceVerifier) verifySlotFact(ctx context.Context, r *events.Record,
 	if d, ok := f.(*eventv1.AssignmentDispatched); ok {
 		e.slots[slot] = &lastAttempt{attempt: d}
 		x.verifyPlacement(r, job, slot, d)
-		return nil
+		return x.verifyMembership(ctx, r, e.spec.GetPool(), d)
 	}
 	h, err := x.loadAttempt(ctx, e, job, slot, r.Rev)
 	if err != nil {

@@ -31,6 +31,7 @@ const (
 	Fit         Kind = "fit"         // an output was misclassified against the job's specification
 	Checksum    Kind = "checksum"    // a verdict's checksum does not match its result
 	Placement   Kind = "placement"   // the worker is not the one that the seed selects
+	Membership  Kind = "membership"  // a slot of a job with a pool went to a worker outside that pool
 	Draw        Kind = "draw"        // a random number does not derive from the revealed key
 	Replica     Kind = "replica"     // a job counted a result that its slot did not return
 	Reuse       Kind = "reuse"       // a pipeline took a verdict that the job did not supply

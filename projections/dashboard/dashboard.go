@@ -46,6 +46,8 @@ type Deps struct {
 	Explain func(ctx context.Context, job string) ([]string, error)
 	// FailedChunks lists the failed chunks of a pipeline. If it is nil, they are only counted.
 	FailedChunks FailedChunks
+	// Pools reads and changes the pools. If it is nil, there are no pool pages.
+	Pools Pools
 	// Ledger is the ledger that this orchestrator shares with others. If it is nil, the ledger
 	// pages are left out of the navigation.
 	Ledger Ledger
@@ -182,7 +184,8 @@ func pageGroups(deps Deps, rt *router) []pageGroup {
 		&deletionPages{source: deps.Deletions, readOnly: actions == nil},
 		&searchPages{model: model, log: deps.Log, modules: modules, ledger: ledger},
 		&submitPages{model: model, runner: deps.Runner, log: deps.Log, modules: modules, maxUpload: deps.Limits.UploadBytes, actions: actions},
-		&workerPages{model: model, figures: deps.Figures, connected: deps.Live, hasLedger: deps.Ledger != nil, actions: actions},
+		&workerPages{model: model, figures: deps.Figures, connected: deps.Live, hasLedger: deps.Ledger != nil, actions: actions, pools: deps.Pools},
+		&poolPages{pools: deps.Pools, join: deps.Join},
 		&projectionPages{runner: deps.Runner, log: deps.Log, logger: deps.Logger},
 		&tokenPages{tokens: deps.Tokens},
 		&eventPages{model: model, log: log},

@@ -420,6 +420,20 @@ func commandOrigin(c *eventv1.Command) string {
 		return attributed(k.DeleteContent.GetDeleted().GetBy(), "had the content deleted")
 	case *eventv1.Command_ChangeTenant:
 		return attributed(k.ChangeTenant.GetBy(), "changed the settings of the tenant")
+	case *eventv1.Command_CreatePool:
+		return attributed(k.CreatePool.GetBy(), "created the pool")
+	case *eventv1.Command_ChangePool:
+		return attributed(k.ChangePool.GetBy(), "changed the settings of the pool")
+	case *eventv1.Command_IssueInvitation:
+		return attributed(k.IssueInvitation.GetBy(), "issued the invitation")
+	case *eventv1.Command_RevokeInvitation:
+		return attributed(k.RevokeInvitation.GetBy(), "revoked the invitation")
+	case *eventv1.Command_EnrolWorker:
+		return "the worker presented an invitation"
+	case *eventv1.Command_RemoveWorker:
+		return attributed(k.RemoveWorker.GetBy(), "removed the worker from the pool")
+	case *eventv1.Command_RequireInvitation:
+		return attributed(k.RequireInvitation.GetBy(), "decided whether workers need an invitation")
 	case *eventv1.Command_TakeShard:
 		return "a process took ownership of the shard"
 	case nil:

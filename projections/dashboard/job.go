@@ -131,6 +131,7 @@ func jobProperties(ctx context.Context, modules *moduleCatalog, j *readmodel.Job
 		{"Module", modules.cell(ctx, j.Module)},
 		{"Input", bytesCell(spec.GetInput().GetSize())},
 	}
+	props = withPool(props, spec.GetPool(), q.Viewer)
 	if j.Pipeline != "" {
 		props = append(props, property{"Pipeline", idCell(j.Pipeline, linkPipeline(j.Pipeline)).withDetail(fmt.Sprintf("chunk %d of stage %d", j.Chunk, j.Stage))})
 	}

@@ -17,6 +17,7 @@ const (
 	featureLedger
 	featureMesh
 	featureCluster
+	featurePools
 	featureJoin
 	featureTokens
 )
@@ -36,6 +37,7 @@ var navigation = []struct {
 	}},
 	{"Fleet", []navEntry{
 		{"workers", "Workers", linkWorkers(), true, featureNone},
+		{"pools", "Pools", linkPools(), true, featurePools},
 		{"cluster", "Cluster", linkCluster(), true, featureCluster},
 		{"join", "Use this browser as a worker", "", false, featureJoin},
 	}},

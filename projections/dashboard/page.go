@@ -76,7 +76,8 @@ type pageRequest struct {
 	Query     url.Values        // parsed query; must not be modified
 	Form      url.Values        // posted values; set only for actions and results
 	Files     map[string][]*multipart.FileHeader
-	maxUpload int64 // maximum size of an uploaded input, in bytes
+	maxUpload int64  // maximum size of an uploaded input, in bytes
+	origin    string // scheme and host of the page that posted the form; empty if the browser did not say
 	Now       time.Time
 }
 

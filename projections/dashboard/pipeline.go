@@ -179,6 +179,9 @@ func pipelineProperties(p *readmodel.Pipeline, now time.Time) []property {
 	if p.Ended.IsZero() {
 		props[1] = property{"Running for", durationCell(max(0, now.Sub(p.Submitted)).Truncate(time.Second)).withDetail(timeRemaining(&p.PipelineRow, now))}
 	}
+	if name := p.Spec.GetPool(); name != "" {
+		props = append(props, property{"Pool", textCell(name)})
+	}
 	if p.Reused > 0 {
 		props = append(props, property{"Reused chunks", countCell(p.Reused).withDetail("took an earlier verdict")})
 	}

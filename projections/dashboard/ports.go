@@ -83,6 +83,7 @@ type WorkActions interface {
 // Work is a submission from the dashboard's form.
 type Work struct {
 	Name, Tenant string
+	Pool         string   // empty for the tenant's pool, or none
 	Module       []byte   // SHA-256 of an admitted module; if empty, Upload is validated and used
 	Upload       []byte   // bytes of a module
 	Chunks       [][]byte // at least one; none is empty

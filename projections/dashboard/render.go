@@ -36,6 +36,7 @@ type templateData struct {
 	Ledger     bool   // whether there is a ledger
 	Mesh       bool   // whether there is a mesh
 	Cluster    bool   // whether there is a cluster
+	Pools      bool   // whether there are pool pages
 	Join       string // see Deps.Join
 	Tokens     bool   // whether there is a page for tokens
 	// Rebuilding reports that the read model is being rebuilt from the log and is still incomplete.
@@ -82,6 +83,8 @@ func (f templateData) has(s feature) bool {
 		return f.Cluster
 	case featureTokens:
 		return f.Tokens && f.Viewer.Role >= RoleAdmin
+	case featurePools:
+		return f.Pools
 	case featureJoin:
 		return f.Join != ""
 	}
@@ -160,6 +163,7 @@ func newRenderer(deps Deps) (*renderer, error) {
 			NoAuth: deps.Access == nil, HasActions: deps.Actions != nil, Theme: "auto", Node: deps.Node, Version: deps.Version,
 			Ledger: deps.Ledger != nil, Mesh: deps.Mesh != nil, Cluster: deps.Cluster != nil, Join: deps.Join,
 			Tokens: deps.Tokens != nil,
+			Pools:  deps.Pools != nil,
 		},
 		model: deps.Model, assets: assets, layout: layout,
 		bare:    map[string]*pageTemplate{"login": layout.forPage(page{name: "login"}), "error": layout.forPage(page{name: "error"})},

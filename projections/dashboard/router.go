@@ -234,7 +234,7 @@ func (rt *router) serveAction(a action) http.Handler {
 			if err != nil {
 				return err
 			}
-			q.Form, q.maxUpload = r.PostForm, rt.limits.UploadBytes
+			q.Form, q.maxUpload, q.origin = r.PostForm, rt.limits.UploadBytes, r.Header.Get("Origin")
 			if r.MultipartForm != nil {
 				q.Files = r.MultipartForm.File
 			}

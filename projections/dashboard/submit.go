@@ -43,7 +43,7 @@ const (
 
 // formFields lists the fields of the submit form whose values are restored after a rejected
 // submission.
-var formFields = []string{"module", "name", "chunk", "fuel", "tier", "failures", "tenant"}
+var formFields = []string{"module", "name", "chunk", "fuel", "tier", "failures", "tenant", "pool"}
 
 type submitView struct {
 	Modules   []option
@@ -138,6 +138,7 @@ func (pg *submitPages) catchUp(ctx context.Context) {
 func parseWork(q *pageRequest) (w Work, err error) {
 	w.Fuel = defaultFuel
 	w.Name, w.Tenant = strings.TrimSpace(q.Form.Get("name")), strings.TrimSpace(q.Form.Get("tenant"))
+	w.Pool = strings.TrimSpace(q.Form.Get("pool"))
 	var name string
 	if w.Upload, name, err = q.file("upload", maxFormModule); err != nil {
 		return w, err

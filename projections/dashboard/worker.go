@@ -111,6 +111,9 @@ func (pg *workerPages) show(ctx context.Context, q *pageRequest) (any, error) {
 		v.WrongResults = "This worker returned wrong results: " + wrongResultsText(w.Record) + "."
 	}
 	v.Properties = pg.properties(w)
+	if pg.pools != nil {
+		v.Properties = withPool(v.Properties, pg.pools.PoolOf(key), q.Viewer)
+	}
 	if pg.hasLedger {
 		v.Properties = append(v.Properties, property{"Account", hexCell(key, linkAccount(key)).withDetail("on the ledger")})
 	}

@@ -19,6 +19,7 @@ type workerPages struct {
 	figures   func(context.Context) (Figures, error) // may be nil
 	connected func(key []byte) (LiveWorker, bool)    // may be nil
 	hasLedger bool
+	pools     Pools   // may be nil
 	actions   Actions // nil if the dashboard is read-only
 }
 

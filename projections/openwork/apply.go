@@ -16,6 +16,15 @@ func (w *Work) apply(r *events.Record, fact events.Fact) {
 		w.applyPipeline(id, r, fact)
 	} else if f, ok := fact.(*eventv1.ModuleAdmitted); ok {
 		w.modules.add(hex.EncodeToString(f.GetName()), uint64(r.Pos), f)
+	} else if f, ok := fact.(*eventv1.PoolCreated); ok {
+		w.pools.add(f.GetName(), uint64(r.Pos), struct{}{})
+	}
+}
+
+// noteUse records that a job uses its module, unless the job is restricted to a pool.
+func (w *Work) noteUse(r *events.Record, spec *eventv1.JobSpec) {
+	if _, known := w.unrestricted.rows[string(spec.GetModule())]; !known && spec.GetPool() == "" {
+		w.unrestricted.add(string(spec.GetModule()), uint64(r.Pos), struct{}{})
 	}
 }
 
@@ -28,6 +37,7 @@ func (w *Work) applyJob(id string, r *events.Record, fact events.Fact) {
 	switch f := fact.(type) {
 	case *eventv1.JobSubmitted:
 		open()
+		w.noteUse(r, f.GetSpec())
 		if pipeline := f.GetSpec().GetPipeline(); pipeline != "" {
 			w.chunks.add(strings.Clone(id), uint64(r.Pos), pipeline)
 		}

@@ -30,9 +30,11 @@ import (
 //
 // Entries of one kind are sorted by position. The kinds are s (the last event's stream), j and p
 // (the ID of an open job or pipeline), c (the IDs of an open job and its pipeline, separated by a
-// space) and m (a ModuleAdmitted fact).
+// space), m (a ModuleAdmitted fact), o (the name of a pool) and u (the SHA-256 of a module that a
+// job without a pool has used).
 const (
-	checkpointMagic = "shardyw2"
+	checkpointMagic = "shardyw3"
+	previousMagic   = "shardyw2" // lacks the kinds o and u, so only its anchor is of use
 	headLen         = len(checkpointMagic) + 8 + 8 + 16
 	sumLen          = 4
 
@@ -45,7 +47,10 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // ErrCheckpoint means that a checkpoint file is corrupt or has an unsupported version.
 var ErrCheckpoint = errors.New("malformed checkpoint")
 
-var errOtherLog = errors.New("checkpoint belongs to a different log")
+var (
+	errOtherLog = errors.New("checkpoint belongs to a different log")
+	errPrevious = errors.New("an earlier release wrote the checkpoint")
+)
 
 // snapshot holds the contents of a checkpoint. It shares its rows with the projection, which is
 // safe because rows are replaced and never modified.
@@ -55,6 +60,8 @@ type snapshot struct {
 	chunks    []entryOf[string]
 	pipelines []entryOf[struct{}]
 	modules   []entryOf[*eventv1.ModuleAdmitted]
+
+	pools, unrestricted []entryOf[struct{}]
 }
 
 type entryOf[T any] struct {
@@ -76,6 +83,7 @@ func rowsOf[T any](t *table[T]) []entryOf[T] {
 func (w *Work) snapshot() *snapshot {
 	return &snapshot{
 		anchor: w.anchor, jobs: rowsOf(&w.jobs), chunks: rowsOf(&w.chunks), pipelines: rowsOf(&w.pipelines), modules: rowsOf(&w.modules),
+		pools: rowsOf(&w.pools), unrestricted: rowsOf(&w.unrestricted),
 	}
 }
 
@@ -152,6 +160,12 @@ func (s *snapshot) encode() ([]byte, error) {
 		}
 		b = appendEntry(b, 'm', e.at, data)
 	}
+	for _, e := range s.pools {
+		b = appendEntry(b, 'o', e.at, []byte(e.id))
+	}
+	for _, e := range s.unrestricted {
+		b = appendEntry(b, 'u', e.at, []byte(e.id))
+	}
 	b = append(b, 0)
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), nil
 }
@@ -168,7 +182,7 @@ func appendEntry(b []byte, kind byte, at uint64, data []byte) []byte {
 func OfOtherLog(ctx context.Context, path string, log projections.StreamReader) (bool, error) {
 	w := &Work{path: path}
 	w.clear()
-	if w.readFile() != nil || w.anchor.stream == "" {
+	if err := w.readFile(); err != nil && !errors.Is(err, errPrevious) || w.anchor.stream == "" {
 		return false, nil
 	}
 	for r, err := range log.Read(ctx, w.anchor.stream, events.Span{From: w.anchor.rev, Limit: 1}) {
@@ -219,7 +233,7 @@ func (a anchor) check(ctx context.Context, log projections.StreamReader) error {
 
 // decode loads a checkpoint into an empty projection.
 func (w *Work) decode(data []byte) error {
-	if len(data) < headLen+1+sumLen || string(data[:len(checkpointMagic)]) != checkpointMagic {
+	if len(data) < headLen+1+sumLen || !bytes.HasPrefix(data, []byte(checkpointMagic)) && !bytes.HasPrefix(data, []byte(previousMagic)) {
 		return fmt.Errorf("%w: unknown format or version", ErrCheckpoint)
 	}
 	body, sum := data[:len(data)-sumLen], binary.BigEndian.Uint32(data[len(data)-sumLen:])
@@ -260,6 +274,9 @@ func (w *Work) decode(data []byte) error {
 	if r.Len() > 0 {
 		return fmt.Errorf("%w: data after the end marker", ErrCheckpoint)
 	}
+	if bytes.HasPrefix(data, []byte(previousMagic)) {
+		return errPrevious
+	}
 	return nil
 }
 
@@ -282,6 +299,10 @@ func (w *Work) decodeEntry(kind byte, at uint64, b []byte) error {
 		return addUnique(&w.chunks, job, at, pipeline)
 	case 'p':
 		return addUnique(&w.pipelines, string(b), at, struct{}{})
+	case 'o':
+		return addUnique(&w.pools, string(b), at, struct{}{})
+	case 'u':
+		return addUnique(&w.unrestricted, string(b), at, struct{}{})
 	case 'm':
 		m := new(eventv1.ModuleAdmitted)
 		if err := proto.Unmarshal(b, m); err != nil {

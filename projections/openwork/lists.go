@@ -92,3 +92,18 @@ func (w *Work) ListModules(after string, limit int) (rows []*eventv1.ModuleAdmit
 	})
 	return rows, next, nil
 }
+
+// Pools returns the names of all pools, oldest first.
+func (w *Work) Pools() []string {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return w.pools.ids()
+}
+
+// UsedWithoutPool reports whether a job that is not restricted to a pool has used the module.
+func (w *Work) UsedWithoutPool(module [32]byte) bool {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	_, used := w.unrestricted.get(string(module[:]))
+	return used
+}

@@ -1,5 +1,5 @@
 // Package openwork tracks the state that an orchestrator needs at startup: the open jobs, the open
-// pipelines and the admitted modules.
+// pipelines, the admitted modules and the names of the pools.
 //
 // A checkpoint file makes startup fast, because the whole log need not be read. A checkpoint that
 // is corrupt, has an old format or belongs to another log is ignored. Finished work is not kept;
@@ -47,16 +47,18 @@ type Work struct {
 	opts Options
 	path string // checkpoint file; empty if there is none
 
-	mu        sync.RWMutex // guards the fields below
-	at        events.Position
-	anchor    anchor
-	jobs      table[struct{}]
-	chunks    table[string] // pipeline ID by job ID, for open jobs of pipelines
-	pipelines table[struct{}]
-	modules   table[*eventv1.ModuleAdmitted] // rows are replaced, never modified
-	dirty     bool                           // changed since the last checkpoint
-	saved     time.Time
-	saving    bool
+	mu           sync.RWMutex // guards the fields below
+	at           events.Position
+	anchor       anchor
+	jobs         table[struct{}]
+	chunks       table[string] // pipeline ID by job ID, for open jobs of pipelines
+	pipelines    table[struct{}]
+	modules      table[*eventv1.ModuleAdmitted] // rows are replaced, never modified
+	pools        table[struct{}]                // by name
+	unrestricted table[struct{}]                // by SHA-256, the modules that a job without a pool has used
+	dirty        bool                           // changed since the last checkpoint
+	saved        time.Time
+	saving       bool
 
 	saves sync.WaitGroup
 }
@@ -104,6 +106,7 @@ func (w *Work) clear() {
 	w.at, w.anchor, w.dirty = 0, anchor{}, false
 	w.jobs, w.pipelines, w.modules = newTable[struct{}](), newTable[struct{}](), newTable[*eventv1.ModuleAdmitted]()
 	w.chunks = newTable[string]()
+	w.pools, w.unrestricted = newTable[struct{}](), newTable[struct{}]()
 	w.saved = time.Now()
 }
 
@@ -125,6 +128,7 @@ func (w *Work) Filter() events.Filter {
 		"Pipeline", "StageStarted", "JobsSettled", "ChunksReopened",
 		"Worker", "ProfileReported", "ChallengePassed", "ChallengeFailed", "AdmissionRejected", "TierChanged", "ReliabilityChanged",
 		"TrustChanged", "QuarantineEnded", "BenchmarkRequested", "ModuleAdmitted",
+		"PoolCreated",
 	}}
 }
 

@@ -65,6 +65,7 @@ func newRoot(in io.Reader, out, errOut io.Writer, env func(string) string, extra
 	add(groupOperate, admincmd.WorkerCommand(a, ledgercmd.WorkerCommands(a)...), workcmd.DLQCommand(a),
 		admincmd.PolicyCommand(a), admincmd.StatusCommand(a), admincmd.ClusterCommand(a))
 	add(groupOperate, admincmd.TokenCommand(a))
+	add(groupOperate, admincmd.PoolCommand(a))
 	add(groupInspect, workcmd.DeletionCommand(a), admincmd.AssignmentCommand(a), admincmd.EventCommand(a), logcmd.Command(a), auditcmd.Command(a))
 	add(groupLedger, ledgercmd.LedgerCommand(a), ledgercmd.GenesisCommand(a), admincmd.MeshCommand(a))
 	add(groupSelf, admincmd.ContextCommand(a), admincmd.VersionCommand(a))

@@ -44,6 +44,8 @@ type Config struct {
 	Node string
 	// Policy, if set and different from the deployment's current policy, replaces it at startup.
 	Policy *eventv1.Policy
+	// RequireInvitation sets the policy's require_invitation at startup. False leaves it as it is.
+	RequireInvitation bool
 	// Tokens are the bearer tokens that the API accepts.
 	Tokens []operator.Token
 	// TokenFile, if set, is the file from which Tokens were read. It is reloaded when it changes, as are
@@ -142,6 +144,8 @@ func (c Config) Validate() error {
 		return fmt.Errorf("%w: a remote log requires a data directory for the keys and the blobs (--data-dir)", ErrConfig)
 	case c.Mesh != nil && c.DataDir == "":
 		return fmt.Errorf("%w: the mesh requires a data directory, because a validator must remember its votes (--data-dir)", ErrConfig)
+	case c.RequireInvitation && c.Policy != nil && c.Policy.RequireInvitation != nil && !*c.Policy.RequireInvitation:
+		return fmt.Errorf("%w: invitations are required, but the policy sets require_invitation to false", ErrConfig)
 	case c.DrainTimeout < 0:
 		return fmt.Errorf("%w: negative drain timeout", ErrConfig)
 	case c.Challenges < 0 || c.Challenges > 1024:

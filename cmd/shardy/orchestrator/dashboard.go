@@ -31,6 +31,7 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 			return dashboard.LiveWorker{Credits: credits, InFlight: int(held), Node: o.cfg.Node}, ok
 		},
 		Address:       func(r *http.Request) string { return o.gateway.AddressOf(r).String() },
+		Pools:         dashboardPools{actions{o.api}, o.pools},
 		TenantModules: o.api.TenantModules,
 		FailedChunks:  o.api.ListFailedChunksForDashboard,
 		ModuleNames:   exampleNames(), Secure: o.cfg.SecureCookies, Version: o.cfg.Version, Node: o.cfg.Node, Logger: o.cfg.Logger,

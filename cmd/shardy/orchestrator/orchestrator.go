@@ -41,6 +41,7 @@ import (
 	"github.com/shardy-network/orchestrator/projections/holdings"
 	"github.com/shardy-network/orchestrator/projections/metrics"
 	"github.com/shardy-network/orchestrator/projections/openwork"
+	"github.com/shardy-network/orchestrator/projections/pools"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	"github.com/shardy-network/orchestrator/projections/transparency"
@@ -73,6 +74,7 @@ type Orchestrator struct {
 	tree       *transparency.Tree
 	metrics    *metrics.Metrics
 	host       *host.Host
+	pools      *pools.Directory
 	gateway    *gateway.Gateway
 	api        *operator.API
 	dashboard  *dashboard.Dashboard
@@ -111,7 +113,7 @@ func New(ctx context.Context, cfg Config) (o *Orchestrator, err error) {
 			o = nil
 		}
 	}()
-	for _, build := range []func(context.Context) error{o.openStores, o.openGate, o.openMesh, o.buildProjections, o.buildHost, o.buildGateway, o.buildAPI, o.buildDashboard, o.watchFiles, o.listen} {
+	for _, build := range []func(context.Context) error{o.openStores, o.openGate, o.openMesh, o.buildProjections, o.buildHost, o.buildPools, o.buildGateway, o.buildAPI, o.buildDashboard, o.watchFiles, o.listen} {
 		if err := build(ctx); err != nil {
 			return o, err
 		}
@@ -237,10 +239,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		Sandbox: box, LongSandbox: longBox, Blobs: content, Policy: o.policy.Load, Logger: o.cfg.Logger,
 		CPUPerMinute:   time.Duration(min(p.RefereeCpuMsPerMinute, 1<<40)) * time.Millisecond,
 		TrustedWorkers: o.cfg.Door.Referees,
-		Connected: func(worker []byte) bool {
-			_, _, connected := o.gateway.Live(worker)
-			return connected
-		},
+		Connected:      func(worker []byte, pool string) bool { return o.gateway.Serves(worker, pool) },
 	})
 	var fence events.Atomic
 	if o.member != nil {
@@ -263,6 +262,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		cfg.Cluster = &host.Cluster{
 			System: o.cluster.transport.System(), Open: o.openWorkAt, Door: clusterGateway{o}, Held: clusterGateway{o}.held, From: begin,
 			Heard: o.member.Hear, Broke: o.member.Broke, Retire: o.retire,
+			IsMember: func(pool string, worker []byte) bool { return o.pools.Has(pool, worker) },
 		}
 	}
 	if o.host, err = host.New(cfg); err != nil {
@@ -303,7 +303,7 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 	deps := gateway.Deps{
 		Orchestrator: o.host, Blobs: blobStore{o.gate.Store()}, Challenges: o.challenges,
 		Admission: func() *eventv1.AdmissionPolicy { return o.policy.Load().Admission }, Log: o.cfg.Logger,
-		Paused: o.host.Paused, Attested: new(keyring).Verify,
+		Paused: o.host.Paused, Attested: new(keyring).Verify, Pools: o.pools, RequireInvitation: o.requiresInvitation,
 	}
 	if o.attestations != nil {
 		deps.Attested = o.attestations.Verify
@@ -317,6 +317,7 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 		return err
 	}
 	o.onClose(o.gateway.Close)
+	o.host.Observe(o.enforceInvitations)
 	return nil
 }
 
@@ -329,6 +330,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		Orchestrator: o.host, Log: o.history(), Blobs: o.gate.Store(), Deleter: o.deleter, Catalogue: catalogue{o}, Counts: catalogue{o},
 		Trial: trial{box}, Public: o.isPublicModule, Ticket: o.gateway.Honours, Status: o.status, Ready: o.ready,
 		Address: o.gateway.AddressOf, Expect: o.gateway.Expect, Rules: o.host.Rules, Tenants: o.tenants,
+		Pools: o.pools, PublicModule: o.servesModule,
 		Live: func(key []byte) (operator.Live, bool) {
 			credits, held, ok := o.gateway.Live(key)
 			return operator.Live{Credits: credits, InFlight: held}, ok
@@ -362,7 +364,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 // those that the referee generates.
 func (o *Orchestrator) isPublicModule(sum [32]byte) bool {
 	r := o.referee.Load()
-	return o.challenges.isPublic(sum) || r != nil && r.IsPublic(sum)
+	return o.challenges.isPublic(sum) || r != nil && r.IsPublic(sum) && !o.requiresInvitation()
 }
 
 // listen binds the listen address, so that Addr is known before Run, and sets up the HTTP routes.
@@ -480,6 +482,9 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 		if err = applyPolicy(ctx, o.host, o.cfg.Policy, o.policy.Load()); err != nil {
 			err = fmt.Errorf("policy: %w", err)
 		}
+	}
+	if err == nil {
+		err = o.applyRequireInvitation(ctx)
 	}
 	if err != nil {
 		stop()

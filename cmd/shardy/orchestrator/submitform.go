@@ -29,7 +29,7 @@ func (a actions) Submit(ctx context.Context, by string, w dashboard.Work) (job, 
 		}
 		module = res.GetModule().GetName()
 	}
-	spec := &eventv1.JobSpec{Module: module, FuelLimit: w.Fuel, MinTier: w.MinTier, Tenant: w.Tenant, Output: &eventv1.OutputSpec{}}
+	spec := &eventv1.JobSpec{Module: module, FuelLimit: w.Fuel, MinTier: w.MinTier, Tenant: w.Tenant, Pool: w.Pool, Output: &eventv1.OutputSpec{}}
 	if len(w.Chunks) == 1 {
 		res, err := act(ctx, a, by, op.JobServiceSubmitJobsProcedure, a.api.SubmitJobs, &operatorv1.SubmitJobsRequest{
 			Jobs: []*operatorv1.NewJob{{Spec: spec, Payload: w.Chunks[0]}},

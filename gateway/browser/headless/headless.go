@@ -51,6 +51,8 @@ type Config struct {
 	Drain   time.Duration // how long Run waits for running tasks after its context has ended
 	Log     *slog.Logger
 	Flags   []chromedp.ExecAllocatorOption // added after the default flags
+
+	Invitation string // an invitation to a pool, or empty
 }
 
 // loadTimeout is how long the page may take to enable its Start button.
@@ -67,7 +69,11 @@ func Run(ctx context.Context, cfg Config) error {
 	defer stop()
 	browser, stop = chromedp.NewContext(browser)
 	defer stop()
-	if err := chromedp.Do(browser, chromedp.Navigate(cfg.Server+"/join")); err != nil {
+	page := cfg.Server + "/join"
+	if cfg.Invitation != "" {
+		page += "#invitation=" + cfg.Invitation
+	}
+	if err := chromedp.Do(browser, chromedp.Navigate(page)); err != nil {
 		return fmt.Errorf("open the join page: %w", err)
 	}
 	if err := pressStart(ctx, browser); err != nil {

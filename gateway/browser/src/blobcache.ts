@@ -1,5 +1,5 @@
 // Downloads, verifies and caches modules and shared data by their SHA-256. The browser's HTTP cache
-// keeps modules, because their URL never changes. The URL of shared data contains a new ticket each
+// keeps modules, because their URL rarely changes. The URL of shared data contains a new ticket each
 // time, so this file stores it with the Cache API.
 import type { Shared } from "./protocol";
 import { hex, bytesEqual, sha256 } from "./signed";
@@ -46,8 +46,8 @@ export class BlobCache {
   private readonly data = new PromiseCache<Blob>(512 << 20); // bytes
 
   /** module returns a compiled module, which all threads share. */
-  module(name: Bytes): Promise<WebAssembly.Module> {
-    return this.compiled.get(hex(name), 1, async () => WebAssembly.compile(await download(name, "")));
+  module(name: Bytes, ticket = ""): Promise<WebAssembly.Module> {
+    return this.compiled.get(hex(name), 1, async () => WebAssembly.compile(await download(name, ticket && `?ticket=${encodeURIComponent(ticket)}`)));
   }
 
   /**

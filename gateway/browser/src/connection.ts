@@ -42,6 +42,10 @@ export class WorkerConnection {
     return { phase: s?.admitted ? "admitted" : "connecting" };
   }
 
+  get poolName(): string {
+    return this.session?.poolName ?? "";
+  }
+
   get admitted() {
     return this.session?.admitted;
   }

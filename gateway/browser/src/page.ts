@@ -7,6 +7,7 @@ import { ThreadPool } from "./threadpool";
 import { TaskTable } from "./tasktable";
 import { importKeyFile, generateKeyFile, type Identity, loadIdentity } from "./identity";
 import { BlobCache } from "./blobcache";
+import { takeInvitation } from "./invitation";
 import * as receipts from "./receipts";
 import { hex, recordText } from "./signed";
 import { element, describeGPU, setCount, formatDuration, formatBenchmark, saveFile, showStatus, showTasks, setText } from "./view";
@@ -25,6 +26,7 @@ class Page {
   private wanted = sessionStorage.getItem("shardy wanted") === "yes"; // survives reloads of this tab
   private lockWait?: AbortController; // set while waiting for the worker lock
   private releaseLock?: () => void; // set while holding the worker lock
+  private invitation = takeInvitation();
   private otherTabActive = false;
   private record?: WorkerRecord;
   private lastRecordFetch = { recorded: -1, at: 0 };
@@ -42,6 +44,7 @@ class Page {
     this.worker = new WorkerConnection({
       identity, onChange, taskTable: this.taskTable, blobs: this.blobs, pool: this.pool, gpu: this.gpu, threads: () => this.settings.threads,
       claim: { mflops: 4000, memory: maxModuleMemory(), cores: this.settings.threads, os: "", engine: engine() },
+      invitation: () => this.invitation,
     });
     this.bindControls();
     this.watchLifecycle();
@@ -104,6 +107,11 @@ class Page {
     document.addEventListener("resume", resume);
     addEventListener("pagehide", stopNow);
     addEventListener("pageshow", (e) => { if (e.persisted) resume(); });
+    addEventListener("hashchange", () => { // opening a link in this tab does not reload the page
+      this.invitation = takeInvitation();
+      this.worker.reconnect("the invitation has changed");
+      this.scheduleRender();
+    });
     document.addEventListener("visibilitychange", () => this.scheduleRender());
   }
 
@@ -194,17 +202,18 @@ class Page {
     const s = this.worker.status, pauseReason = this.conditions.pauseReason(this.settings);
     if (s.phase === "refused") return showStatus("dead", "Refused", `The orchestrator refused this worker: ${s.detail}`);
     if (s.phase === "leaving") return showStatus("running", "Stopping", "Finishing the running tasks, for at most 10 s.");
-    if (!this.wanted) return showStatus("quiet", "Off", "Nothing runs until you press Start.");
+    if (!this.wanted) return showStatus("quiet", "Off", `${this.invitation ? "You are invited to a pool. " : ""}Nothing runs until you press Start.`);
     if (pauseReason) return showStatus("waiting", "Paused", `${pauseReason} The worker resumes automatically when that changes.`);
     if (this.otherTabActive) return showStatus("waiting", "Waiting", "Another tab of this browser is already the worker. This tab takes over when that one stops.");
     if (!navigator.onLine) return showStatus("mismatch", "Offline", "This browser is offline. Tasks that it already has keep running.");
+    const member = this.worker.poolName && ` It is a member of pool ${this.worker.poolName}.`;
     switch (s.phase) {
       case "testing": return showStatus("running", "Benchmarking", s.detail);
       case "drained": return showStatus("mismatch", "Drained", `The orchestrator assigns no new tasks to this worker: ${s.detail}`);
       case "retrying": return showStatus("mismatch", "Disconnected", `${s.detail}. Retrying in ${formatDuration(s.at - Date.now())}.`);
       case "admitted":
-        if (held) return showStatus("verified", "Working", `This worker has ${held} ${held === 1 ? "task" : "tasks"}. You can use other tabs, but keep this one open.`);
-        return showStatus("waiting", "Ready", "There is no work for this worker at the moment.");
+        if (held) return showStatus("verified", "Working", `This worker has ${held} ${held === 1 ? "task" : "tasks"}.${member} You can use other tabs, but keep this one open.`);
+        return showStatus("waiting", "Ready", `There is no work for this worker at the moment.${member}`);
     }
     showStatus("waiting", "Connecting", "Connecting to the orchestrator.");
   }

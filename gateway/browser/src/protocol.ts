@@ -6,7 +6,7 @@ export const subprotocol = "shardy.worker.v1";
 
 export const enum Status { OK = 1, Trap, OutOfFuel, BadOutput }
 export const enum Outcome { Recorded = 1, Stale, Duplicate, Rejected }
-export const enum Code { Version = 3, Signature = 4, Replaced = 11, Banned = 12, Unavailable = 13, Draining = 14 }
+export const enum Code { Version = 3, Signature = 4, Replaced = 11, Banned = 12, Unavailable = 13, Draining = 14, Invitation = 15 }
 export const enum BenchmarkKind { GPU = 3 }
 export const enum Refusal { ProfileInvalid = 1, Banned = 6 }
 
@@ -20,6 +20,7 @@ export interface Assign {
   job: string;
   slot: number;
   module: Bytes;
+  moduleTicket: string; // empty unless the worker is a member of a pool
   inputSum: Bytes;
   inputSize: number;
   fuel: bigint;
@@ -70,8 +71,8 @@ export interface Admitted { kind: "admitted"; tier: number; mflops: number; memo
 export interface PartialPayload { sha256: Bytes; size: number }
 
 export type FromOrchestrator =
-  | { kind: "challenge"; nonce: Bytes; server: Bytes }
-  | { kind: "welcome"; resume: bigint[]; longQueues: boolean; partialResult: PartialPayload }
+  | { kind: "challenge"; nonce: Bytes; server: Bytes; pools: boolean }
+  | { kind: "welcome"; resume: bigint[]; longQueues: boolean; partialResult: PartialPayload; pool: string }
   | Benchmark | Admitted | Rejected | Assign | Settled
   | { kind: "cancel"; tokens: bigint[] }
   | { kind: "drain"; reason: string; hasGateways: boolean }
@@ -85,8 +86,8 @@ const defaultMaxOutput = 16 << 20;
 export function decode(data: Bytes): FromOrchestrator {
   const outer = new Message(data), kind = outer.last, raw = outer.bytes(kind), m = new Message(raw);
   switch (kind) {
-    case 1: return { kind: "challenge", nonce: m.bytes(1, 32), server: m.bytes(2, 32) };
-    case 2: return { kind: "welcome", resume: m.repeated(3), longQueues: m.message(2).uint64(5) !== 0n, partialResult: partial(m.message(5)) };
+    case 1: return { kind: "challenge", nonce: m.bytes(1, 32), server: m.bytes(2, 32), pools: m.uint64(3) !== 0n };
+    case 2: return { kind: "welcome", resume: m.repeated(3), longQueues: m.message(2).uint64(5) !== 0n, partialResult: partial(m.message(5)), pool: m.text(6) };
     case 3: return {
       kind: "benchmark", measures: m.uint32(1), nonce: m.bytes(2), module: m.bytes(3, 32), input: m.bytes(4), fuel: m.uint64(5), prepare: m.uint64(6) !== 0n, again: m.text(7),
     };
@@ -114,7 +115,7 @@ const partial = (m: Message): PartialPayload => ({ sha256: m.bytes(1), size: m.s
 function assign(m: Message): Assign {
   const output = m.message(9);
   return {
-    kind: "assign", token: m.uint64(1), job: m.text(2), slot: m.uint32(3), module: m.bytes(5, 32), inputSum: m.bytes(6, 32),
+    kind: "assign", token: m.uint64(1), job: m.text(2), slot: m.uint32(3), module: m.bytes(5, 32), moduleTicket: m.text(16), inputSum: m.bytes(6, 32),
     inputSize: m.size(7), fuel: m.uint64(8), dtype: output.uint32(1), shape: output.repeated(2), maxOutput: output.size(4) || defaultMaxOutput,
     timeout: m.uint32(12), shared: m.messages(14).map((s) => ({ sha256: s.bytes(1, 32), size: s.size(2), ticket: s.text(3) })),
   };
@@ -133,7 +134,8 @@ export interface GPUInfo { vendor: string; architecture: string; description: st
 
 export const outgoing = {
   hello: (key: Bytes) => encode([1, encode([1, key], [2, 1])]),
-  proof: (signature: Bytes, held: bigint[]) => encode([2, encode([1, signature], [3, packVarints(held)])]),
+  proof: (signature: Bytes, held: bigint[], invitation: string) =>
+    encode([2, encode([1, signature], [3, packVarints(held)], [5, 1], [6, invitation || undefined])]),
   profile: (p: { mflops: number; memory: number; cores: number; os: string; engine: string; gpu?: GPUInfo }) => encode([3, encode([1, encode(
     [1, p.mflops], [2, p.memory], [4, p.cores], [5, "wasm32"], [6, p.os], [7, p.engine], [8, "shardy tab"], [9, 1],
     [10, p.gpu && encode([1, p.gpu.vendor], [2, p.gpu.architecture], [3, p.gpu.description])],

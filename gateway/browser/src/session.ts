@@ -25,6 +25,8 @@ export interface WorkerContext {
   readonly pool: ThreadPool;
   readonly gpu: GPUBackend;
   readonly claim: Claim;
+  /** invitation returns the invitation to a pool, or "". */
+  invitation(): string;
   threads(): number;
   /** onChange is called when the displayed state may have changed. */
   onChange(): void;
@@ -50,6 +52,7 @@ export class Session implements Sender {
   admitted?: Admitted;
   benchmarkReason = ""; // status text while a benchmark runs
   drainReason?: string; // set once the orchestrator stops assigning tasks
+  poolName = ""; // the pool of which the worker is a member
   leaving = false;
   closed = false;
 
@@ -171,6 +174,7 @@ export class Session implements Sender {
       case "challenge": return this.sendProof(m);
       case "welcome":
         this.longQueues = m.longQueues;
+        this.poolName = m.pool;
         taskTable.meter.turnaround = at - this.proofSentAt;
         return this.handleWelcome(m.resume, m.partialResult);
       case "benchmark": return void this.runBenchmark(m);
@@ -193,7 +197,7 @@ export class Session implements Sender {
       case "drain": this.drainReason = m.reason; break;
       case "error":
         this.end.reason = m.detail;
-        this.end.final = [Code.Version, Code.Signature, Code.Banned].includes(m.code);
+        this.end.final = [Code.Version, Code.Signature, Code.Banned, Code.Invitation].includes(m.code);
         if (m.code === Code.Replaced) this.end.minDelay = 30_000; // another worker is using this key
     }
     this.context.onChange();
@@ -230,8 +234,14 @@ export class Session implements Sender {
 
   private async sendProof(m: FromOrchestrator & { kind: "challenge" }): Promise<void> {
     const { identity, taskTable } = this.context;
+    const invitation = this.context.invitation();
+    if (invitation && !m.pools) {
+      this.end.reason = "it runs a release without pools, so the invitation was not sent";
+      this.end.final = true;
+      return this.close();
+    }
     this.serverKey = m.server;
-    this.send(outgoing.proof(await identity.sign(helloText(m.nonce, m.server, identity.publicKey)), taskTable.held));
+    this.send(outgoing.proof(await identity.sign(helloText(m.nonce, m.server, identity.publicKey)), taskTable.held, invitation));
     this.proofSentAt = performance.now();
   }
 

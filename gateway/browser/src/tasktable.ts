@@ -90,7 +90,7 @@ export class TaskTable {
     let started = arrived;
     this.waiting.set(task, arrived);
     try {
-      const [module, shared] = await Promise.all([this.blobs.module(a.module), this.blobs.shared(a.shared)]);
+      const [module, shared] = await Promise.all([this.blobs.module(a.module, a.moduleTicket), this.blobs.shared(a.shared)]);
       if (!isCurrent()) return;
       const request = { module, shared, input, fuel: a.fuel, maxOutput: a.maxOutput };
       const runOn = async <T>(backend: { run(r: Run, timeout: number, onStart: () => void): { result: Promise<T>; stop: () => void } }) => {

@@ -22,6 +22,7 @@ var observedTypes = []string{
 	"WorkerBanned", "WorkerDrained", "WorkerReinstated", "TierChanged",
 	"TrustChanged", "WorkerQuarantined", "QuarantineEnded", "BenchmarkRequested",
 	"TokenCreated", "TokenRevoked",
+	"Pool",
 }
 
 // typeJobSubmitted is the type of a job's first event. Observers are notified of it only in the

@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/module"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/actors/pool"
 	shardroom "github.com/shardy-network/orchestrator/actors/shard"
 	"github.com/shardy-network/orchestrator/actors/token"
 	"github.com/shardy-network/orchestrator/actors/worker"
@@ -46,6 +47,10 @@ var namedErrors = map[string]error{
 	"pipeline.ErrRequestConflict": pipeline.ErrRequestConflict, "pipeline.ErrEnded": pipeline.ErrEnded,
 	"pipeline.ErrNotGathering": pipeline.ErrNotGathering, "pipeline.ErrInputConflict": pipeline.ErrInputConflict,
 	"pipeline.ErrNotResumable": pipeline.ErrNotResumable,
+
+	"pool.ErrInvalid": pool.ErrInvalid, "pool.ErrNotFound": pool.ErrNotFound, "pool.ErrExists": pool.ErrExists, "pool.ErrFull": pool.ErrFull,
+	"pool.ErrNotMember": pool.ErrNotMember, "pool.ErrNoInvitation": pool.ErrNoInvitation, "pool.ErrExpired": pool.ErrExpired, "pool.ErrUsed": pool.ErrUsed,
+	"pool.ErrRevoked": pool.ErrRevoked, "pool.ErrRemoved": pool.ErrRemoved, "pool.ErrMalformedInvitation": pool.ErrMalformedInvitation,
 
 	"allowance.ErrInvalid": allowance.ErrInvalid, "allowance.ErrWrongKey": allowance.ErrWrongKey,
 

@@ -32,6 +32,8 @@ type Host interface {
 	ShardOfJob(job string) int
 	// SetLender records the member to which a borrowed worker's tasks must be sent. An empty member removes the record.
 	SetLender(worker []byte, member string)
+	// IsMember reports whether a worker is a member of a pool, as far as this process knows.
+	IsMember(pool string, worker []byte) bool
 }
 
 // Loans is one member's state as a borrower and as a lender. It changes the dispatcher's matcher directly, so only the
@@ -231,7 +233,7 @@ func (l *Loans) HandleLend(from string, m *clusterv1.Lend) {
 	}
 	for _, x := range m.Loans {
 		key := string(x.Worker)
-		if _, here := l.local[key]; here || !slices.Contains(l.peers, from) {
+		if _, here := l.local[key]; here || !slices.Contains(l.peers, from) || x.Pool != "" && !l.host.IsMember(x.Pool, x.Worker) {
 			l.host.Send(from, &clusterv1.GiveBack{Loans: []uint64{x.Id}})
 			continue
 		}
@@ -245,6 +247,7 @@ func (l *Loans) HandleLend(from string, m *clusterv1.Lend) {
 		b.worker = dispatch.Worker{
 			Key: x.Worker, Group: x.Group, Tier: x.Tier, MemoryBytes: x.MemoryBytes, ChunkBytes: x.ChunkBytes, MFlops: x.Mflops,
 			FuelPerMs: x.FuelPerMs, Credits: uint32(len(b.loans)), SharedData: x.SharedData, Referee: x.Referee,
+			Pool: x.Pool, Exclusive: x.Exclusive,
 		}
 		l.matcher.Ready(b.worker)
 	}
@@ -345,7 +348,7 @@ func (l *Loans) Lend(p dispatch.Placement) {
 	l.lent[l.lastLoanID] = &loan{borrower: to, worker: w.Key, job: name, expires: time.Now().Add(leaseTime)}
 	l.host.Send(to, &clusterv1.Lend{Loans: []*clusterv1.Loan{{
 		Id: l.lastLoanID, Worker: w.Key, Group: w.Group, Tier: w.Tier, MemoryBytes: w.MemoryBytes, ChunkBytes: w.ChunkBytes, Mflops: w.MFlops,
-		FuelPerMs: w.FuelPerMs, SharedData: w.SharedData, Referee: w.Referee,
+		FuelPerMs: w.FuelPerMs, SharedData: w.SharedData, Referee: w.Referee, Pool: w.Pool, Exclusive: w.Exclusive,
 	}}})
 }
 

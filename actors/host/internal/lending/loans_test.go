@@ -3,6 +3,7 @@ package lending
 import (
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -14,6 +15,8 @@ type silentHost struct{}
 func (silentHost) Send(string, any)         {}
 func (silentHost) ShardOfJob(string) int    { return 0 }
 func (silentHost) SetLender([]byte, string) {}
+
+func (silentHost) IsMember(_ string, worker []byte) bool { return string(worker) != "revoked" }
 
 // A worker is barred while it holds another slot of the job, and is eligible again once it has lost
 // that slot.
@@ -30,6 +33,24 @@ func TestAnnouncedSlotFollowsItsBarredWorkers(t *testing.T) {
 		}}})
 		if got := len(matcher.Match(0, 0, 1)); got != c.want {
 			t.Fatalf("with worker %q barred, %d slots were placed, want %d", c.barred, got, c.want)
+		}
+	}
+}
+
+func TestOnlyMembersAreBorrowedForAPool(t *testing.T) {
+	matcher := dispatch.New(dispatch.Config{})
+	loans := New(silentHost{}, matcher, 1, nil)
+	loans.SetMembers([]string{"peer"})
+	matcher.Seek(actors.Seek{Job: "job", Slots: []uint32{0}, Spec: &eventv1.JobSpec{Pool: "office"}, Policy: &eventv1.JobPolicy{}})
+	for i, c := range []struct {
+		worker, pool string
+		want         int
+	}{{"outsider", "", 0}, {"revoked", "office", 0}, {"member", "office", 1}} {
+		loans.HandleLend("peer", &clusterv1.Lend{Loans: []*clusterv1.Loan{{
+			Id: uint64(i + 1), Worker: []byte(c.worker), Pool: c.pool, Tier: 1, MemoryBytes: 1 << 30, ChunkBytes: 1 << 20,
+		}}})
+		if got := len(matcher.Match(0, 0, 1)); got != c.want {
+			t.Fatalf("after the loan of %s, %d slots were placed, want %d", c.worker, got, c.want)
 		}
 	}
 }

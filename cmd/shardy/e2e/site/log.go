@@ -66,6 +66,7 @@ type History struct {
 	Counts       map[string]int // number of records by event type
 	Stripped     map[eventv1.StripReason]int
 	Connected    map[string]int // number of connections by worker key
+	Dispatched   map[string]int // number of dispatched slots by worker key
 }
 
 // ReadHistory reads the log of a stopped orchestrator.
@@ -77,7 +78,7 @@ func (s *Site) ReadHistory() *History {
 	h := &History{
 		Verified: map[string][]*eventv1.TaskVerified{}, DeadLettered: map[string][]*eventv1.JobDeadLettered{},
 		submitted: map[string]*eventv1.JobSubmitted{}, Pipelines: map[string]int{}, Replicas: map[string]map[uint32]string{},
-		Counts: map[string]int{}, Stripped: map[eventv1.StripReason]int{}, Connected: map[string]int{},
+		Counts: map[string]int{}, Stripped: map[eventv1.StripReason]int{}, Connected: map[string]int{}, Dispatched: map[string]int{},
 	}
 	for r, err := range log.ReadAll(s.Context(), 0, events.Filter{}) {
 		s.Must(err)
@@ -105,6 +106,8 @@ func (h *History) add(r events.Record, f events.Fact) {
 			h.Replicas[id] = map[uint32]string{}
 		}
 		h.Replicas[id][f.Slot] = fmt.Sprintf("%x", f.Worker)
+	case *eventv1.AssignmentDispatched:
+		h.Dispatched[fmt.Sprintf("%x", f.Worker)]++
 	case *eventv1.AssignmentStripped:
 		h.Stripped[f.Reason]++
 	case *eventv1.WorkerConnected:

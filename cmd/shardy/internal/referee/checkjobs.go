@@ -30,7 +30,7 @@ const (
 type checkJobs struct {
 	host      Host // set by Referee.Attach
 	trusted   [][]byte
-	connected func(worker []byte) bool
+	connected func(worker []byte, pool string) bool
 	policy    func() *eventv1.Policy
 	logger    *slog.Logger
 
@@ -82,14 +82,12 @@ func (j *checkJobs) subscribe(id string) (done <-chan struct{}, unsubscribe func
 	}
 }
 
-// trustedWorkerConnected reports whether any trusted worker is connected to this process.
-func (j *checkJobs) trustedWorkerConnected() bool {
-	return slices.ContainsFunc(j.trusted, j.connected)
-}
-
-// runOnTrustedWorker computes a chunk on a trusted worker. It returns nil if none computed it.
+// runOnTrustedWorker computes a chunk on a trusted worker. It returns nil if none computed it. For
+// a job with a pool, the worker must be a member.
 func (j *checkJobs) runOnTrustedWorker(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee {
-	ruling, _ := j.compute(ctx, spec, j.trustedWorkerConnected)
+	ruling, _ := j.compute(ctx, spec, func() bool {
+		return slices.ContainsFunc(j.trusted, func(worker []byte) bool { return j.connected(worker, spec.GetPool()) })
+	})
 	return ruling
 }
 
@@ -172,7 +170,7 @@ func (j *checkJobs) newCheck(of *eventv1.JobSpec) (*eventv1.SubmitJob, error) {
 	p.RequireAttestation = true
 	return &eventv1.SubmitJob{Policy: p, Spec: &eventv1.JobSpec{
 		Module: of.Module, Input: of.Input, Shared: of.Shared, FuelLimit: of.FuelLimit, Output: of.Output,
-		MinMemoryBytes: of.MinMemoryBytes, Kind: eventv1.JobKind_JOB_KIND_CHECK, Only: of.Only,
+		MinMemoryBytes: of.MinMemoryBytes, Kind: eventv1.JobKind_JOB_KIND_CHECK, Only: of.Only, Pool: of.Pool,
 	}}, nil
 }
 

@@ -37,8 +37,9 @@ type Config struct {
 	// TrustedWorkers are the public keys of the operator's own workers, which compute whole chunks
 	// for the referee.
 	TrustedWorkers [][]byte
-	// Connected reports whether a worker is connected to this process.
-	Connected func(worker []byte) bool
+	// Connected reports whether a worker is connected to this process, and may compute the jobs of
+	// the named pool. The empty name stands for unrestricted jobs.
+	Connected func(worker []byte, pool string) bool
 	// Policy returns the deployment's current policy.
 	Policy func() *eventv1.Policy
 	// Logger receives warnings about check jobs that cannot be submitted.

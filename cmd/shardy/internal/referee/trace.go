@@ -66,11 +66,13 @@ func (c traceRunner) Ask(ctx context.Context, worker []byte, k *kernel.Kernel) (
 	if err != nil {
 		return said, "", err
 	}
-	defer c.r.public.retain([32]byte(ref.Sha256))()
+	if c.spec.Pool == "" { // A member of a pool fetches the module with a ticket.
+		defer c.r.public.retain([32]byte(ref.Sha256))()
+	}
 	spec := proto.CloneOf(c.spec)
 	spec.Module, spec.FuelLimit, spec.Only = ref.Sha256, k.Cost(), worker
 	spec.Output = &eventv1.OutputSpec{MaxBytes: uint64(k.Output())}
-	ruling, job := c.r.jobs.compute(ctx, spec, func() bool { return c.r.jobs.connected(worker) })
+	ruling, job := c.r.jobs.compute(ctx, spec, func() bool { return c.r.jobs.connected(worker, spec.Pool) })
 	if ruling == nil {
 		return said, "", errNoAnswer
 	}

@@ -1728,6 +1728,8 @@ type Loan struct {
 	FuelPerMs     uint64                 `protobuf:"varint,8,opt,name=fuel_per_ms,json=fuelPerMs,proto3" json:"fuel_per_ms,omitempty"`
 	SharedData    bool                   `protobuf:"varint,9,opt,name=shared_data,json=sharedData,proto3" json:"shared_data,omitempty"` // The worker accepts jobs with shared data.
 	Referee       bool                   `protobuf:"varint,10,opt,name=referee,proto3" json:"referee,omitempty"`                        // The operator trusts the worker to run jobs for the referee.
+	Pool          string                 `protobuf:"bytes,20,opt,name=pool,proto3" json:"pool,omitempty"`                               // The pool of which the worker is a member, if any.
+	Exclusive     bool                   `protobuf:"varint,21,opt,name=exclusive,proto3" json:"exclusive,omitempty"`                    // The worker takes only the jobs of its pool.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1828,6 +1830,20 @@ func (x *Loan) GetSharedData() bool {
 func (x *Loan) GetReferee() bool {
 	if x != nil {
 		return x.Referee
+	}
+	return false
+}
+
+func (x *Loan) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
+}
+
+func (x *Loan) GetExclusive() bool {
+	if x != nil {
+		return x.Exclusive
 	}
 	return false
 }
@@ -2452,7 +2468,7 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x05loans\x18\x01 \x03(\v2\x17.shardy.cluster.v1.LoanR\x05loans\x12\x10\n" +
 	"\x03may\x18\x02 \x03(\tR\x03may\x12\x12\n" +
 	"\x04gone\x18\x03 \x03(\fR\x04gone\x12\x14\n" +
-	"\x05ended\x18\x04 \x03(\x04R\x05ended\"\x8f\x02\n" +
+	"\x05ended\x18\x04 \x03(\x04R\x05ended\"\xc1\x02\n" +
 	"\x04Loan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\fR\x06worker\x12\x14\n" +
@@ -2466,7 +2482,9 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\vshared_data\x18\t \x01(\bR\n" +
 	"sharedData\x12\x18\n" +
 	"\areferee\x18\n" +
-	" \x01(\bR\areferee\" \n" +
+	" \x01(\bR\areferee\x12\x12\n" +
+	"\x04pool\x18\x14 \x01(\tR\x04pool\x12\x1c\n" +
+	"\texclusive\x18\x15 \x01(\bR\texclusive\" \n" +
 	"\bGiveBack\x12\x14\n" +
 	"\x05loans\x18\x01 \x03(\x04R\x05loans\"\xdc\x02\n" +
 	"\x04Task\x12\x10\n" +

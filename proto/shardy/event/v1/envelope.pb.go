@@ -80,6 +80,13 @@ type Command struct {
 	//	*Command_FinishDeletion
 	//	*Command_DeleteContent
 	//	*Command_ReleaseClaim
+	//	*Command_CreatePool
+	//	*Command_ChangePool
+	//	*Command_IssueInvitation
+	//	*Command_RevokeInvitation
+	//	*Command_EnrolWorker
+	//	*Command_RemoveWorker
+	//	*Command_RequireInvitation
 	//	*Command_AdmitModule
 	//	*Command_RefuseModule
 	//	*Command_ChangePolicy
@@ -611,6 +618,69 @@ func (x *Command) GetReleaseClaim() *ReleaseClaim {
 	return nil
 }
 
+func (x *Command) GetCreatePool() *CreatePool {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_CreatePool); ok {
+			return x.CreatePool
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetChangePool() *ChangePool {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ChangePool); ok {
+			return x.ChangePool
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetIssueInvitation() *IssueInvitation {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_IssueInvitation); ok {
+			return x.IssueInvitation
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRevokeInvitation() *RevokeInvitation {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RevokeInvitation); ok {
+			return x.RevokeInvitation
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetEnrolWorker() *EnrolWorker {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_EnrolWorker); ok {
+			return x.EnrolWorker
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRemoveWorker() *RemoveWorker {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RemoveWorker); ok {
+			return x.RemoveWorker
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRequireInvitation() *RequireInvitation {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RequireInvitation); ok {
+			return x.RequireInvitation
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetAdmitModule() *AdmitModule {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_AdmitModule); ok {
@@ -949,6 +1019,34 @@ type Command_ReleaseClaim struct {
 	ReleaseClaim *ReleaseClaim `protobuf:"bytes,123,opt,name=release_claim,json=releaseClaim,proto3,oneof"`
 }
 
+type Command_CreatePool struct {
+	CreatePool *CreatePool `protobuf:"bytes,100,opt,name=create_pool,json=createPool,proto3,oneof"`
+}
+
+type Command_ChangePool struct {
+	ChangePool *ChangePool `protobuf:"bytes,101,opt,name=change_pool,json=changePool,proto3,oneof"`
+}
+
+type Command_IssueInvitation struct {
+	IssueInvitation *IssueInvitation `protobuf:"bytes,102,opt,name=issue_invitation,json=issueInvitation,proto3,oneof"`
+}
+
+type Command_RevokeInvitation struct {
+	RevokeInvitation *RevokeInvitation `protobuf:"bytes,103,opt,name=revoke_invitation,json=revokeInvitation,proto3,oneof"`
+}
+
+type Command_EnrolWorker struct {
+	EnrolWorker *EnrolWorker `protobuf:"bytes,104,opt,name=enrol_worker,json=enrolWorker,proto3,oneof"`
+}
+
+type Command_RemoveWorker struct {
+	RemoveWorker *RemoveWorker `protobuf:"bytes,105,opt,name=remove_worker,json=removeWorker,proto3,oneof"`
+}
+
+type Command_RequireInvitation struct {
+	RequireInvitation *RequireInvitation `protobuf:"bytes,106,opt,name=require_invitation,json=requireInvitation,proto3,oneof"`
+}
+
 type Command_AdmitModule struct {
 	AdmitModule *AdmitModule `protobuf:"bytes,90,opt,name=admit_module,json=admitModule,proto3,oneof"`
 }
@@ -1109,6 +1207,20 @@ func (*Command_DeleteContent) isCommand_Kind() {}
 
 func (*Command_ReleaseClaim) isCommand_Kind() {}
 
+func (*Command_CreatePool) isCommand_Kind() {}
+
+func (*Command_ChangePool) isCommand_Kind() {}
+
+func (*Command_IssueInvitation) isCommand_Kind() {}
+
+func (*Command_RevokeInvitation) isCommand_Kind() {}
+
+func (*Command_EnrolWorker) isCommand_Kind() {}
+
+func (*Command_RemoveWorker) isCommand_Kind() {}
+
+func (*Command_RequireInvitation) isCommand_Kind() {}
+
 func (*Command_AdmitModule) isCommand_Kind() {}
 
 func (*Command_RefuseModule) isCommand_Kind() {}
@@ -1246,7 +1358,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xa1$\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xa0(\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1317,7 +1429,16 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\x10complete_erasure\x18x \x01(\v2 .shardy.event.v1.CompleteErasureH\x00R\x0fcompleteErasure\x12J\n" +
 	"\x0ffinish_deletion\x18y \x01(\v2\x1f.shardy.event.v1.FinishDeletionH\x00R\x0efinishDeletion\x12G\n" +
 	"\x0edelete_content\x18z \x01(\v2\x1e.shardy.event.v1.DeleteContentH\x00R\rdeleteContent\x12D\n" +
-	"\rrelease_claim\x18{ \x01(\v2\x1d.shardy.event.v1.ReleaseClaimH\x00R\freleaseClaim\x12A\n" +
+	"\rrelease_claim\x18{ \x01(\v2\x1d.shardy.event.v1.ReleaseClaimH\x00R\freleaseClaim\x12>\n" +
+	"\vcreate_pool\x18d \x01(\v2\x1b.shardy.event.v1.CreatePoolH\x00R\n" +
+	"createPool\x12>\n" +
+	"\vchange_pool\x18e \x01(\v2\x1b.shardy.event.v1.ChangePoolH\x00R\n" +
+	"changePool\x12M\n" +
+	"\x10issue_invitation\x18f \x01(\v2 .shardy.event.v1.IssueInvitationH\x00R\x0fissueInvitation\x12P\n" +
+	"\x11revoke_invitation\x18g \x01(\v2!.shardy.event.v1.RevokeInvitationH\x00R\x10revokeInvitation\x12A\n" +
+	"\fenrol_worker\x18h \x01(\v2\x1c.shardy.event.v1.EnrolWorkerH\x00R\venrolWorker\x12D\n" +
+	"\rremove_worker\x18i \x01(\v2\x1d.shardy.event.v1.RemoveWorkerH\x00R\fremoveWorker\x12S\n" +
+	"\x12require_invitation\x18j \x01(\v2\".shardy.event.v1.RequireInvitationH\x00R\x11requireInvitation\x12A\n" +
 	"\fadmit_module\x18Z \x01(\v2\x1c.shardy.event.v1.AdmitModuleH\x00R\vadmitModule\x12D\n" +
 	"\rrefuse_module\x18[ \x01(\v2\x1d.shardy.event.v1.RefuseModuleH\x00R\frefuseModule\x12D\n" +
 	"\rchange_policy\x18\\ \x01(\v2\x1d.shardy.event.v1.ChangePolicyH\x00R\fchangePolicy\x12D\n" +
@@ -1413,20 +1534,27 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*FinishDeletion)(nil),     // 51: shardy.event.v1.FinishDeletion
 	(*DeleteContent)(nil),      // 52: shardy.event.v1.DeleteContent
 	(*ReleaseClaim)(nil),       // 53: shardy.event.v1.ReleaseClaim
-	(*AdmitModule)(nil),        // 54: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),       // 55: shardy.event.v1.RefuseModule
-	(*ChangePolicy)(nil),       // 56: shardy.event.v1.ChangePolicy
-	(*ChangeTenant)(nil),       // 57: shardy.event.v1.ChangeTenant
-	(*TakeShard)(nil),          // 58: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),       // 59: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),       // 60: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),          // 61: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),      // 62: shardy.event.v1.NoteAllowance
-	(*IdentifyDeployment)(nil), // 63: shardy.event.v1.IdentifyDeployment
-	(*ClaimContent)(nil),       // 64: shardy.event.v1.ClaimContent
-	(*CreateToken)(nil),        // 65: shardy.event.v1.CreateToken
-	(*RevokeToken)(nil),        // 66: shardy.event.v1.RevokeToken
-	(*RecordReload)(nil),       // 67: shardy.event.v1.RecordReload
+	(*CreatePool)(nil),         // 54: shardy.event.v1.CreatePool
+	(*ChangePool)(nil),         // 55: shardy.event.v1.ChangePool
+	(*IssueInvitation)(nil),    // 56: shardy.event.v1.IssueInvitation
+	(*RevokeInvitation)(nil),   // 57: shardy.event.v1.RevokeInvitation
+	(*EnrolWorker)(nil),        // 58: shardy.event.v1.EnrolWorker
+	(*RemoveWorker)(nil),       // 59: shardy.event.v1.RemoveWorker
+	(*RequireInvitation)(nil),  // 60: shardy.event.v1.RequireInvitation
+	(*AdmitModule)(nil),        // 61: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),       // 62: shardy.event.v1.RefuseModule
+	(*ChangePolicy)(nil),       // 63: shardy.event.v1.ChangePolicy
+	(*ChangeTenant)(nil),       // 64: shardy.event.v1.ChangeTenant
+	(*TakeShard)(nil),          // 65: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 66: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 67: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 68: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 69: shardy.event.v1.NoteAllowance
+	(*IdentifyDeployment)(nil), // 70: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 71: shardy.event.v1.ClaimContent
+	(*CreateToken)(nil),        // 72: shardy.event.v1.CreateToken
+	(*RevokeToken)(nil),        // 73: shardy.event.v1.RevokeToken
+	(*RecordReload)(nil),       // 74: shardy.event.v1.RecordReload
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1481,26 +1609,33 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	51, // 49: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
 	52, // 50: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
 	53, // 51: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
-	54, // 52: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
-	55, // 53: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
-	56, // 54: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
-	57, // 55: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
-	58, // 56: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
-	59, // 57: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
-	60, // 58: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
-	61, // 59: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
-	62, // 60: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	63, // 61: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
-	64, // 62: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	65, // 63: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
-	66, // 64: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
-	67, // 65: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
-	0,  // 66: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	67, // [67:67] is the sub-list for method output_type
-	67, // [67:67] is the sub-list for method input_type
-	67, // [67:67] is the sub-list for extension type_name
-	67, // [67:67] is the sub-list for extension extendee
-	0,  // [0:67] is the sub-list for field type_name
+	54, // 52: shardy.event.v1.Command.create_pool:type_name -> shardy.event.v1.CreatePool
+	55, // 53: shardy.event.v1.Command.change_pool:type_name -> shardy.event.v1.ChangePool
+	56, // 54: shardy.event.v1.Command.issue_invitation:type_name -> shardy.event.v1.IssueInvitation
+	57, // 55: shardy.event.v1.Command.revoke_invitation:type_name -> shardy.event.v1.RevokeInvitation
+	58, // 56: shardy.event.v1.Command.enrol_worker:type_name -> shardy.event.v1.EnrolWorker
+	59, // 57: shardy.event.v1.Command.remove_worker:type_name -> shardy.event.v1.RemoveWorker
+	60, // 58: shardy.event.v1.Command.require_invitation:type_name -> shardy.event.v1.RequireInvitation
+	61, // 59: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
+	62, // 60: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
+	63, // 61: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
+	64, // 62: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
+	65, // 63: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
+	66, // 64: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
+	67, // 65: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
+	68, // 66: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
+	69, // 67: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
+	70, // 68: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	71, // 69: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	72, // 70: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
+	73, // 71: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
+	74, // 72: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
+	0,  // 73: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	74, // [74:74] is the sub-list for method output_type
+	74, // [74:74] is the sub-list for method input_type
+	74, // [74:74] is the sub-list for extension type_name
+	74, // [74:74] is the sub-list for extension extendee
+	0,  // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1516,6 +1651,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 	file_shardy_event_v1_deployment_proto_init()
 	file_shardy_event_v1_job_proto_init()
 	file_shardy_event_v1_pipeline_proto_init()
+	file_shardy_event_v1_pool_proto_init()
 	file_shardy_event_v1_reload_proto_init()
 	file_shardy_event_v1_tenant_proto_init()
 	file_shardy_event_v1_token_proto_init()
@@ -1573,6 +1709,13 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_FinishDeletion)(nil),
 		(*Command_DeleteContent)(nil),
 		(*Command_ReleaseClaim)(nil),
+		(*Command_CreatePool)(nil),
+		(*Command_ChangePool)(nil),
+		(*Command_IssueInvitation)(nil),
+		(*Command_RevokeInvitation)(nil),
+		(*Command_EnrolWorker)(nil),
+		(*Command_RemoveWorker)(nil),
+		(*Command_RequireInvitation)(nil),
 		(*Command_AdmitModule)(nil),
 		(*Command_RefuseModule)(nil),
 		(*Command_ChangePolicy)(nil),

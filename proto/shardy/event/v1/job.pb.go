@@ -1005,6 +1005,7 @@ type JobSpec struct {
 	// the operator named as referee runs it.
 	Only          []byte `protobuf:"bytes,21,opt,name=only,proto3" json:"only,omitempty"`
 	Resumption    uint32 `protobuf:"varint,22,opt,name=resumption,proto3" json:"resumption,omitempty"` // The number of times that the job's pipeline had been resumed when it submitted the job.
+	Pool          string `protobuf:"bytes,30,opt,name=pool,proto3" json:"pool,omitempty"`              // If set, only members of this pool receive the job.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1191,6 +1192,13 @@ func (x *JobSpec) GetResumption() uint32 {
 		return x.Resumption
 	}
 	return 0
+}
+
+func (x *JobSpec) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
 }
 
 // JobPolicy is the deployment's policy as resolved for one job. The job stores it, so a later
@@ -3606,7 +3614,7 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x06stderr\x18\x02 \x01(\tR\x06stderr\"5\n" +
 	"\x05Party\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\tR\x05group\"\x95\x06\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\xa9\x06\n" +
 	"\aJobSpec\x12\x16\n" +
 	"\x06module\x18\x01 \x01(\fR\x06module\x12.\n" +
 	"\x05input\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\x05input\x12\x1d\n" +
@@ -3634,7 +3642,8 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x04only\x18\x15 \x01(\fR\x04only\x12\x1e\n" +
 	"\n" +
 	"resumption\x18\x16 \x01(\rR\n" +
-	"resumption\"\xa3\x05\n" +
+	"resumption\x12\x12\n" +
+	"\x04pool\x18\x1e \x01(\tR\x04pool\"\xa3\x05\n" +
 	"\tJobPolicy\x12\x1e\n" +
 	"\n" +
 	"redundancy\x18\x01 \x01(\rR\n" +

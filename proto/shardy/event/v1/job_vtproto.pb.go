@@ -353,6 +353,15 @@ func (m *JobSpec) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if len(m.Pool) > 0 {
+		i -= len(m.Pool)
+		copy(dAtA[i:], m.Pool)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Pool)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xf2
+	}
 	if m.Resumption != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Resumption))
 		i--
@@ -1399,6 +1408,10 @@ func (m *JobSpec) SizeVT() (n int) {
 	}
 	if m.Resumption != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.Resumption))
+	}
+	l = len(m.Pool)
+	if l > 0 {
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n

@@ -164,6 +164,7 @@ type PipelineSpec struct {
 	MoreChunks    bool                   `protobuf:"varint,8,opt,name=more_chunks,json=moreChunks,proto3" json:"more_chunks,omitempty"`       // The manifest is only the beginning of the input. AddChunks supplies the rest.
 	PrefixedJobs  bool                   `protobuf:"varint,9,opt,name=prefixed_jobs,json=prefixedJobs,proto3" json:"prefixed_jobs,omitempty"` // The IDs of the pipeline's jobs have a common prefix. The orchestrator sets this.
 	NoReuse       bool                   `protobuf:"varint,10,opt,name=no_reuse,json=noReuse,proto3" json:"no_reuse,omitempty"`               // Every chunk is computed, even if the tenant has an earlier verdict for it.
+	Pool          string                 `protobuf:"bytes,20,opt,name=pool,proto3" json:"pool,omitempty"`                                     // If set, only members of this pool receive the jobs of any stage.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -266,6 +267,13 @@ func (x *PipelineSpec) GetNoReuse() bool {
 		return x.NoReuse
 	}
 	return false
+}
+
+func (x *PipelineSpec) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
 }
 
 // ChunkManifest lists consecutive inputs of a stage. It is stored as a blob.
@@ -1704,7 +1712,7 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\x04feed\x18\x03 \x01(\x0e2\x1a.shardy.event.v1.StageFeedR\x04feed\x12\x1f\n" +
 	"\vchunk_bytes\x18\x04 \x01(\x04R\n" +
 	"chunkBytes\x122\n" +
-	"\x06policy\x18\x05 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\"\xdf\x02\n" +
+	"\x06policy\x18\x05 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\"\xf3\x02\n" +
 	"\fPipelineSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x122\n" +
@@ -1718,7 +1726,8 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"moreChunks\x12#\n" +
 	"\rprefixed_jobs\x18\t \x01(\bR\fprefixedJobs\x12\x19\n" +
 	"\bno_reuse\x18\n" +
-	" \x01(\bR\anoReuse\"[\n" +
+	" \x01(\bR\anoReuse\x12\x12\n" +
+	"\x04pool\x18\x14 \x01(\tR\x04pool\"[\n" +
 	"\rChunkManifest\x120\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06chunks\x12\x18\n" +
 	"\aorigins\x18\x02 \x03(\tR\aorigins\"Y\n" +

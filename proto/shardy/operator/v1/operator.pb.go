@@ -1845,6 +1845,7 @@ type Pipeline struct {
 	Reused        uint32                 `protobuf:"varint,15,opt,name=reused,proto3" json:"reused,omitempty"`                           // Number of chunks, in all stages, that took an earlier verdict instead of being computed.
 	Resumptions   uint32                 `protobuf:"varint,16,opt,name=resumptions,proto3" json:"resumptions,omitempty"`                 // Number of times that the pipeline was resumed. ListPipelines does not set this.
 	Resumable     bool                   `protobuf:"varint,17,opt,name=resumable,proto3" json:"resumable,omitempty"`                     // ResumePipeline would accept the pipeline. ListPipelines does not set this.
+	Pool          string                 `protobuf:"bytes,30,opt,name=pool,proto3" json:"pool,omitempty"`                                // The pool to which the pipeline is restricted, if any. ListPipelines does not set this.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2003,6 +2004,13 @@ func (x *Pipeline) GetResumable() bool {
 		return x.Resumable
 	}
 	return false
+}
+
+func (x *Pipeline) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
 }
 
 type GetPipelineRequest struct {
@@ -3153,6 +3161,7 @@ type Worker struct {
 	Credits       uint32                 `protobuf:"varint,9,opt,name=credits,proto3" json:"credits,omitempty"`                    // Number of tasks that the worker is willing to hold at once.
 	InFlight      uint32                 `protobuf:"varint,10,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"` // Number of tasks that the worker holds.
 	Detail        string                 `protobuf:"bytes,11,opt,name=detail,proto3" json:"detail,omitempty"`
+	Pool          string                 `protobuf:"bytes,20,opt,name=pool,proto3" json:"pool,omitempty"` // The pool of which the worker is a member. Of several, it is the one that it joined last.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3260,6 +3269,13 @@ func (x *Worker) GetInFlight() uint32 {
 func (x *Worker) GetDetail() string {
 	if x != nil {
 		return x.Detail
+	}
+	return ""
+}
+
+func (x *Worker) GetPool() string {
+	if x != nil {
+		return x.Pool
 	}
 	return ""
 }
@@ -6631,7 +6647,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x06origin\x18\x03 \x01(\tR\x06origin\"Z\n" +
 	"\x16SubmitPipelineResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
-	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\xa4\x04\n" +
+	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\xb8\x04\n" +
 	"\bPipeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x127\n" +
 	"\x05state\x18\x02 \x01(\x0e2!.shardy.operator.v1.PipelineStateR\x05state\x12\x12\n" +
@@ -6652,7 +6668,8 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"moreChunks\x12\x16\n" +
 	"\x06reused\x18\x0f \x01(\rR\x06reused\x12 \n" +
 	"\vresumptions\x18\x10 \x01(\rR\vresumptions\x12\x1c\n" +
-	"\tresumable\x18\x11 \x01(\bR\tresumable\"$\n" +
+	"\tresumable\x18\x11 \x01(\bR\tresumable\x12\x12\n" +
+	"\x04pool\x18\x1e \x01(\tR\x04pool\"$\n" +
 	"\x12GetPipelineRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"O\n" +
 	"\x13GetPipelineResponse\x128\n" +
@@ -6728,7 +6745,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"page_token\x18\x02 \x01(\tR\tpageToken\"x\n" +
 	"\x13ListModulesResponse\x129\n" +
 	"\amodules\x18\x01 \x03(\v2\x1f.shardy.event.v1.ModuleAdmittedR\amodules\x12&\n" +
-	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xdc\x02\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"\xf0\x02\n" +
 	"\x06Worker\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x12\n" +
@@ -6742,7 +6759,8 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\acredits\x18\t \x01(\rR\acredits\x12\x1b\n" +
 	"\tin_flight\x18\n" +
 	" \x01(\rR\binFlight\x12\x16\n" +
-	"\x06detail\x18\v \x01(\tR\x06detail\"\xaa\x01\n" +
+	"\x06detail\x18\v \x01(\tR\x06detail\x12\x12\n" +
+	"\x04pool\x18\x14 \x01(\tR\x04pool\"\xaa\x01\n" +
 	"\x12ListWorkersRequest\x12\x12\n" +
 	"\x04tier\x18\x01 \x01(\rR\x04tier\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x12\x1b\n" +

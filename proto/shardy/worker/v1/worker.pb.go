@@ -102,6 +102,7 @@ const (
 	ErrorCode_ERROR_CODE_BANNED           ErrorCode = 12
 	ErrorCode_ERROR_CODE_UNAVAILABLE      ErrorCode = 13
 	ErrorCode_ERROR_CODE_DRAINING         ErrorCode = 14
+	ErrorCode_ERROR_CODE_INVITATION       ErrorCode = 15 // The worker needs a valid invitation, or its membership of a pool has ended.
 )
 
 // Enum value maps for ErrorCode.
@@ -122,6 +123,7 @@ var (
 		12: "ERROR_CODE_BANNED",
 		13: "ERROR_CODE_UNAVAILABLE",
 		14: "ERROR_CODE_DRAINING",
+		15: "ERROR_CODE_INVITATION",
 	}
 	ErrorCode_value = map[string]int32{
 		"ERROR_CODE_UNSPECIFIED":      0,
@@ -139,6 +141,7 @@ var (
 		"ERROR_CODE_BANNED":           12,
 		"ERROR_CODE_UNAVAILABLE":      13,
 		"ERROR_CODE_DRAINING":         14,
+		"ERROR_CODE_INVITATION":       15,
 	}
 )
 
@@ -672,6 +675,7 @@ type Challenge struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nonce         []byte                 `protobuf:"bytes,1,opt,name=nonce,proto3" json:"nonce,omitempty"`                          // 32 bytes.
 	ServerKey     []byte                 `protobuf:"bytes,2,opt,name=server_key,json=serverKey,proto3" json:"server_key,omitempty"` // The orchestrator's ed25519 public key, which signs receipts.
+	Pools         bool                   `protobuf:"varint,3,opt,name=pools,proto3" json:"pools,omitempty"`                         // The orchestrator supports pools. Otherwise a worker must not send an invitation.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -720,6 +724,13 @@ func (x *Challenge) GetServerKey() []byte {
 	return nil
 }
 
+func (x *Challenge) GetPools() bool {
+	if x != nil {
+		return x.Pools
+	}
+	return false
+}
+
 type Proof struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Signature []byte                 `protobuf:"bytes,1,opt,name=signature,proto3" json:"signature,omitempty"` // Signature by public_key over "shardy/hello/v1\0" nonce server_key public_key owner_key.
@@ -728,8 +739,11 @@ type Proof struct {
 	OwnerSignature []byte   `protobuf:"bytes,2,opt,name=owner_signature,json=ownerSignature,proto3" json:"owner_signature,omitempty"`
 	Held           []uint64 `protobuf:"varint,3,rep,packed,name=held,proto3" json:"held,omitempty"`                             // Tokens of the tasks that the worker still holds from an earlier session.
 	PartialInput   *Partial `protobuf:"bytes,4,opt,name=partial_input,json=partialInput,proto3" json:"partial_input,omitempty"` // Optional. See TaskAssign.input_offset.
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The worker supports TaskAssign.module_ticket. Otherwise it is not treated as a member of any pool.
+	Pools         bool   `protobuf:"varint,5,opt,name=pools,proto3" json:"pools,omitempty"`
+	Invitation    string `protobuf:"bytes,6,opt,name=invitation,proto3" json:"invitation,omitempty"` // Optional. An invitation to a pool, of at most 256 bytes.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Proof) Reset() {
@@ -788,6 +802,20 @@ func (x *Proof) GetPartialInput() *Partial {
 		return x.PartialInput
 	}
 	return nil
+}
+
+func (x *Proof) GetPools() bool {
+	if x != nil {
+		return x.Pools
+	}
+	return false
+}
+
+func (x *Proof) GetInvitation() string {
+	if x != nil {
+		return x.Invitation
+	}
+	return ""
 }
 
 // Partial describes the start of a payload that arrived before a connection broke.
@@ -933,6 +961,7 @@ type Welcome struct {
 	// over to them if this one is unavailable.
 	Doors         []string `protobuf:"bytes,4,rep,name=doors,proto3" json:"doors,omitempty"`
 	PartialResult *Partial `protobuf:"bytes,5,opt,name=partial_result,json=partialResult,proto3" json:"partial_result,omitempty"` // See TaskResult.output_offset.
+	Pool          string   `protobuf:"bytes,6,opt,name=pool,proto3" json:"pool,omitempty"`                                        // The pool for which the worker computes in this session, if any.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1000,6 +1029,13 @@ func (x *Welcome) GetPartialResult() *Partial {
 		return x.PartialResult
 	}
 	return nil
+}
+
+func (x *Welcome) GetPool() string {
+	if x != nil {
+		return x.Pool
+	}
+	return ""
 }
 
 type ProfileV2 struct {
@@ -1435,7 +1471,9 @@ type TaskAssign struct {
 	Shared []*SharedData `protobuf:"bytes,14,rep,name=shared,proto3" json:"shared,omitempty"`
 	// The payload omits this many bytes at its start. It is 0 or, for at most one task of a session,
 	// the size of Proof.partial_input. input_size and input_sha256 describe the whole input.
-	InputOffset   uint64 `protobuf:"varint,15,opt,name=input_offset,json=inputOffset,proto3" json:"input_offset,omitempty"`
+	InputOffset uint64 `protobuf:"varint,15,opt,name=input_offset,json=inputOffset,proto3" json:"input_offset,omitempty"`
+	// Set for a member of a pool, which fetches the module from GET /blob/{sha256}?ticket={module_ticket}.
+	ModuleTicket  string `protobuf:"bytes,16,opt,name=module_ticket,json=moduleTicket,proto3" json:"module_ticket,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1573,6 +1611,13 @@ func (x *TaskAssign) GetInputOffset() uint64 {
 		return x.InputOffset
 	}
 	return 0
+}
+
+func (x *TaskAssign) GetModuleTicket() string {
+	if x != nil {
+		return x.ModuleTicket
+	}
+	return ""
 }
 
 // SharedData is content that many tasks have in common.
@@ -2399,16 +2444,21 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\n" +
 	"public_key\x18\x01 \x01(\fR\tpublicKey\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\rR\aversion\x12\x1b\n" +
-	"\towner_key\x18\x03 \x01(\fR\bownerKey\"@\n" +
+	"\towner_key\x18\x03 \x01(\fR\bownerKey\"V\n" +
 	"\tChallenge\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\fR\x05nonce\x12\x1d\n" +
 	"\n" +
-	"server_key\x18\x02 \x01(\fR\tserverKey\"\xa2\x01\n" +
+	"server_key\x18\x02 \x01(\fR\tserverKey\x12\x14\n" +
+	"\x05pools\x18\x03 \x01(\bR\x05pools\"\xd8\x01\n" +
 	"\x05Proof\x12\x1c\n" +
 	"\tsignature\x18\x01 \x01(\fR\tsignature\x12'\n" +
 	"\x0fowner_signature\x18\x02 \x01(\fR\x0eownerSignature\x12\x12\n" +
 	"\x04held\x18\x03 \x03(\x04R\x04held\x12>\n" +
-	"\rpartial_input\x18\x04 \x01(\v2\x19.shardy.worker.v1.PartialR\fpartialInput\"5\n" +
+	"\rpartial_input\x18\x04 \x01(\v2\x19.shardy.worker.v1.PartialR\fpartialInput\x12\x14\n" +
+	"\x05pools\x18\x05 \x01(\bR\x05pools\x12\x1e\n" +
+	"\n" +
+	"invitation\x18\x06 \x01(\tR\n" +
+	"invitation\"5\n" +
 	"\aPartial\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\"\xcb\x01\n" +
@@ -2419,13 +2469,14 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x13max_bytes_in_flight\x18\x03 \x01(\x04R\x10maxBytesInFlight\x12(\n" +
 	"\x10ping_interval_ms\x18\x04 \x01(\rR\x0epingIntervalMs\x12\x1f\n" +
 	"\vlong_queues\x18\x05 \x01(\bR\n" +
-	"longQueues\"\xc5\x01\n" +
+	"longQueues\"\xd9\x01\n" +
 	"\aWelcome\x12\x18\n" +
 	"\asession\x18\x01 \x01(\fR\asession\x120\n" +
 	"\x06limits\x18\x02 \x01(\v2\x18.shardy.worker.v1.LimitsR\x06limits\x12\x16\n" +
 	"\x06resume\x18\x03 \x03(\x04R\x06resume\x12\x14\n" +
 	"\x05doors\x18\x04 \x03(\tR\x05doors\x12@\n" +
-	"\x0epartial_result\x18\x05 \x01(\v2\x19.shardy.worker.v1.PartialR\rpartialResult\"?\n" +
+	"\x0epartial_result\x18\x05 \x01(\v2\x19.shardy.worker.v1.PartialR\rpartialResult\x12\x12\n" +
+	"\x04pool\x18\x06 \x01(\tR\x04pool\"?\n" +
 	"\tProfileV2\x122\n" +
 	"\aprofile\x18\x01 \x01(\v2\x18.shardy.event.v1.ProfileR\aprofile\"\xdb\x01\n" +
 	"\x12BenchmarkChallenge\x122\n" +
@@ -2457,7 +2508,7 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\areceipt\x18\x04 \x01(\fR\areceipt\x12\"\n" +
 	"\rretry_after_s\x18\x05 \x01(\rR\vretryAfterS\"#\n" +
 	"\aCredits\x12\x18\n" +
-	"\acredits\x18\x01 \x01(\rR\acredits\"\x9d\x04\n" +
+	"\acredits\x18\x01 \x01(\rR\acredits\"\xc2\x04\n" +
 	"\n" +
 	"TaskAssign\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x10\n" +
@@ -2477,7 +2528,8 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x14execution_timeout_ms\x18\f \x01(\rR\x12executionTimeoutMs\x120\n" +
 	"\x05proof\x18\r \x01(\v2\x1a.shardy.event.v1.ProofSpecR\x05proof\x124\n" +
 	"\x06shared\x18\x0e \x03(\v2\x1c.shardy.worker.v1.SharedDataR\x06shared\x12!\n" +
-	"\finput_offset\x18\x0f \x01(\x04R\vinputOffset\"P\n" +
+	"\finput_offset\x18\x0f \x01(\x04R\vinputOffset\x12#\n" +
+	"\rmodule_ticket\x18\x10 \x01(\tR\fmoduleTicket\"P\n" +
 	"\n" +
 	"SharedData\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x12\n" +
@@ -2543,7 +2595,7 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x15TASK_OUTCOME_RECORDED\x10\x01\x12\x16\n" +
 	"\x12TASK_OUTCOME_STALE\x10\x02\x12\x1a\n" +
 	"\x16TASK_OUTCOME_DUPLICATE\x10\x03\x12\x19\n" +
-	"\x15TASK_OUTCOME_REJECTED\x10\x04*\x99\x03\n" +
+	"\x15TASK_OUTCOME_REJECTED\x10\x04*\xb4\x03\n" +
 	"\tErrorCode\x12\x1a\n" +
 	"\x16ERROR_CODE_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14ERROR_CODE_MALFORMED\x10\x01\x12\x1b\n" +
@@ -2560,7 +2612,8 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x13ERROR_CODE_REPLACED\x10\v\x12\x15\n" +
 	"\x11ERROR_CODE_BANNED\x10\f\x12\x1a\n" +
 	"\x16ERROR_CODE_UNAVAILABLE\x10\r\x12\x17\n" +
-	"\x13ERROR_CODE_DRAINING\x10\x0eBHZFgithub.com/shardy-network/orchestrator/proto/shardy/worker/v1;workerv1b\x06proto3"
+	"\x13ERROR_CODE_DRAINING\x10\x0e\x12\x19\n" +
+	"\x15ERROR_CODE_INVITATION\x10\x0fBHZFgithub.com/shardy-network/orchestrator/proto/shardy/worker/v1;workerv1b\x06proto3"
 
 var (
 	file_shardy_worker_v1_worker_proto_rawDescOnce sync.Once

@@ -61,7 +61,7 @@ func textIf(cond bool, text string) string {
 // PolicyCommand returns "shardy policy".
 func PolicyCommand(a *core.App) *cobra.Command {
 	c := &cobra.Command{Use: "policy", Short: "Show and change the deployment's policy"}
-	c.AddCommand(policyShow(a), policySet(a))
+	c.AddCommand(policyShow(a), policySet(a), policyRequireInvitation(a))
 	return c
 }
 
@@ -115,6 +115,11 @@ func policySet(a *core.App) *cobra.Command {
 			api, err := a.Dial()
 			if err != nil {
 				return err
+			}
+			if p.RequireInvitation != nil { // A release without pools would store the setting and ignore it.
+				if _, err := api.ListPools(ctx, &operatorv1.ListPoolsRequest{}); err != nil {
+					return fmt.Errorf("require_invitation: %w", err)
+				}
 			}
 			if err := a.Confirm("replace the policy for all future jobs"); err != nil {
 				return err

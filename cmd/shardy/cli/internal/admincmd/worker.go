@@ -56,10 +56,10 @@ func workerList(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return core.PrintList(a, "workers", rows, next, "KEY STATE TIER PROVEN CREDITS HOLDS AGREED CONTRADICTED SEEN", func(w *operatorv1.Worker) []any {
+			return core.PrintList(a, "workers", rows, next, "KEY STATE TIER PROVEN CREDITS HOLDS AGREED CONTRADICTED SEEN POOL", func(w *operatorv1.Worker) []any {
 				return []any{
 					core.Hex(w.Key), w.State, w.Tier, gflops(w.Proven), w.Credits, w.InFlight, w.Record.GetAgreed(),
-					w.Record.GetContradicted(), core.FormatTime(w.LastSeenUs),
+					w.Record.GetContradicted(), core.FormatTime(w.LastSeenUs), w.Pool,
 				}
 			})
 		}),
@@ -106,7 +106,7 @@ func workerDescribe(a *core.App) *cobra.Command {
 				return a.PrintMessage(w)
 			}
 			claim, r := w.GetClaim(), w.GetRecord()
-			return a.PrintFields("worker", core.Hex(w.Key), "state", w.State, "detail", w.Detail, "tier", w.Tier, "group", w.Group,
+			return a.PrintFields("worker", core.Hex(w.Key), "state", w.State, "detail", w.Detail, "tier", w.Tier, "group", w.Group, "pool", w.Pool,
 				"claims", fmt.Sprintf("%.2f GFLOPS, %s, %d cores, %s/%s, %s", float64(claim.GetMflops())/1000,
 					core.FormatBytes(claim.GetMaxAllocationBytes()), claim.GetCores(), claim.GetOs(), claim.GetArch(), claim.GetAgent())+gpuText(claim.GetGpu()),
 				"proved", gflops(w.Proven)+", "+core.FormatBytes(w.Proven.GetMemoryBytes())+gpuSpeedText(w.Proven),

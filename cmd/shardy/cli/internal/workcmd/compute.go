@@ -49,6 +49,9 @@ func Compute(ctx context.Context, a *core.App, api *core.Client, b Batch, f *Run
 
 func (c *computation) run(ctx context.Context) error {
 	a, b := c.app, &c.batch
+	if err := c.flags.pool.check(ctx, c.api); err != nil {
+		return err
+	}
 	admitted, err := c.api.Admit(ctx, &operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary})
 	if err != nil {
 		return err
@@ -131,7 +134,7 @@ func (c *computation) prepare(ctx context.Context, module []byte) (*eventv1.Pipe
 	}
 	later, err := prepareLaterStages(ctx, a, c.api, *b, f)
 	return &eventv1.PipelineSpec{
-		Name: b.Title, Tenant: f.tenant, RequestId: f.requestID, MaxFailures: f.failures, NoReuse: f.NoReuse,
+		Name: b.Title, Tenant: f.tenant, RequestId: f.requestID, MaxFailures: f.failures, NoReuse: f.NoReuse, Pool: string(f.pool),
 		Stages: append([]*eventv1.StageSpec{{Name: "run", Template: work, Policy: f.stagePolicy()}}, later...),
 	}, err
 }

@@ -32,6 +32,7 @@ type WorkFlags struct {
 	Memory     uint64
 	priority   int32
 	tenant     string
+	pool       poolFlag
 	kind       string
 	redundancy uint32
 	maxWrong   uint32
@@ -50,6 +51,7 @@ func (w *WorkFlags) AddFlags(c *cobra.Command) {
 	f.Uint64Var(&w.Memory, "min-memory", 0, "minimum worker memory, in bytes")
 	f.Int32Var(&w.priority, "priority", 0, "scheduling priority, -100 to 100; higher runs first")
 	f.StringVar(&w.tenant, "tenant", "", "tenant that owns the work (default: the token's tenant, if it has only one)")
+	f.Var(&w.pool, "pool", poolUsage)
 	f.StringVar(&w.kind, "kind", "", "job kind: standard, or stress for one unverified, unpaid replica (requires the operator or admin role)")
 	f.Uint32Var(&w.redundancy, "redundancy", 0, "number of replicas that each job starts with; cannot be lower than in the deployment's policy")
 	f.Uint32Var(&w.maxWrong, "max-wrong-per-million", 0, "stricter allowance for this work: the average number of wrong results per million that may be accepted; the deployment's policy must have an allowance, which this cannot exceed")
@@ -67,7 +69,7 @@ func (w *WorkFlags) spec(module []byte) (*eventv1.JobSpec, error) {
 	}
 	spec := &eventv1.JobSpec{
 		Module: module, FuelLimit: w.Fuel, MinTier: w.Tier, MinMemoryBytes: w.Memory, Priority: w.priority, Kind: kind,
-		Tenant: w.tenant, Output: &eventv1.OutputSpec{MaxBytes: w.maxOutput},
+		Tenant: w.tenant, Pool: string(w.pool), Output: &eventv1.OutputSpec{MaxBytes: w.maxOutput},
 	}
 	for _, l := range w.labels {
 		key, value, ok := strings.Cut(l, "=")
@@ -225,7 +227,7 @@ func jobDescribe(a *core.App) *cobra.Command {
 
 func describeJob(a *core.App, j *operatorv1.Job) error {
 	err := a.PrintFields("job", j.Id, "state", core.EnumName(j.State), "note", deletedText(j.Deleted), "kind", core.EnumName(j.Spec.GetKind()), "tenant", j.Spec.GetTenant(),
-		"pipeline", j.Spec.GetPipeline(), "module", core.Hex(j.Spec.GetModule()),
+		"pool", j.Spec.GetPool(), "pipeline", j.Spec.GetPipeline(), "module", core.Hex(j.Spec.GetModule()),
 		"input", fmt.Sprintf("%s, %x", core.FormatBytes(j.Spec.GetInput().GetSize()), j.Spec.GetInput().GetSha256()),
 		"fuel limit", j.Spec.GetFuelLimit(), "submitted", core.FormatTime(j.SubmittedUs), "decided", core.FormatTime(j.DecidedUs),
 		"round and wave", fmt.Sprintf("%d, %d", j.Round, j.Wave),

@@ -70,7 +70,7 @@ func pipelineDescribe(a *core.App) *cobra.Command {
 			if a.JSON {
 				return a.PrintMessage(p)
 			}
-			return a.PrintFields("pipeline", p.Id, "name", p.Name, "state", core.EnumName(p.State), "note", deletedText(p.Deleted), "tenant", p.Tenant,
+			return a.PrintFields("pipeline", p.Id, "name", p.Name, "state", core.EnumName(p.State), "note", deletedText(p.Deleted), "tenant", p.Tenant, "pool", p.Pool,
 				"stage", fmt.Sprintf("%d of %d", p.Stage+1, p.Stages), "chunks", fmt.Sprintf("%d of %s settled, %d failed", p.Settled, chunkTotal(p), p.Failed),
 				"reused", phrase.Count(int(p.Reused), "chunk"), "submitted", core.FormatTime(p.SubmittedUs), "ended", core.FormatTime(p.EndedUs), "output", core.FormatBytes(p.OutputBytes), "detail", p.Detail)
 		}),

@@ -16,7 +16,8 @@ import (
 )
 
 func pipelineSubmit(a *core.App) *cobra.Command {
-	return &cobra.Command{
+	var pool poolFlag
+	cmd := &cobra.Command{
 		Use: "submit FILE", Short: "Submit a pipeline that is defined in a JSON file", Args: cobra.ExactArgs(1),
 		Long: "Submit a pipeline and print its ID. FILE is either a pipeline file that names local programs and input, which is\n" +
 			"submitted as by \"shardy run FILE --detach\", or a SubmitPipelineRequest in protobuf JSON format (bytes are base64).",
@@ -31,7 +32,7 @@ func pipelineSubmit(a *core.App) *cobra.Command {
 				return core.Usagef("%s: %w", args[0], err)
 			}
 			if fields["spec"].Value != nil || fields["stages"].Value == nil && fields["input"].Value == nil {
-				return submitRequest(ctx, a, args[0], data)
+				return submitRequest(ctx, a, args[0], data, pool)
 			}
 			f := new(RunFlags)
 			c := f.command()
@@ -41,18 +42,28 @@ func pipelineSubmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			if err := pool.addTo((*string)(&f.pool), args[0]); err != nil {
+				return err
+			}
 			return core.ExplainRepeat(run(ctx, a, file, module, f), func(id string) string {
-				return fmt.Sprintf("to repeat it safely, run `shardy run %s --detach --request-id %s`", args[0], id)
+				return fmt.Sprintf("to repeat it safely, run `shardy run %s --detach --request-id %s%s`", args[0], id, pool.argument())
 			})
 		}),
 	}
+	cmd.Flags().Var(&pool, "pool", poolUsage)
+	return cmd
 }
 
 // submitRequest submits a SubmitPipelineRequest in JSON form.
-func submitRequest(ctx context.Context, a *core.App, file string, data []byte) error {
+func submitRequest(ctx context.Context, a *core.App, file string, data []byte, pool poolFlag) error {
 	req := new(operatorv1.SubmitPipelineRequest)
 	if err := written.Message(data, req); err != nil {
 		return core.Usagef("%s: %w", file, err)
+	}
+	if req.Spec != nil {
+		if err := pool.addTo(&req.Spec.Pool, file); err != nil {
+			return err
+		}
 	}
 	for _, hash := range requestHashes(req) {
 		if err := refuseHex(file, hash); err != nil {

@@ -143,6 +143,7 @@ const (
 // JobServiceClient is a client for the shardy.operator.v1.JobService service.
 type JobServiceClient interface {
 	// SubmitJobs submits up to 256 jobs. Each job is accepted or refused independently.
+	// buf:lint:ignore RPC_REQUEST_RESPONSE_UNIQUE
 	SubmitJobs(context.Context, *v1.SubmitJobsRequest) (*v1.SubmitJobsResponse, error)
 	// GetJob returns a job with its slots.
 	GetJob(context.Context, *v1.GetJobRequest) (*v1.GetJobResponse, error)
@@ -289,6 +290,7 @@ func (c *jobServiceClient) DownloadResult(ctx context.Context, req *v1.DownloadR
 // JobServiceHandler is an implementation of the shardy.operator.v1.JobService service.
 type JobServiceHandler interface {
 	// SubmitJobs submits up to 256 jobs. Each job is accepted or refused independently.
+	// buf:lint:ignore RPC_REQUEST_RESPONSE_UNIQUE
 	SubmitJobs(context.Context, *v1.SubmitJobsRequest) (*v1.SubmitJobsResponse, error)
 	// GetJob returns a job with its slots.
 	GetJob(context.Context, *v1.GetJobRequest) (*v1.GetJobResponse, error)
@@ -415,6 +417,7 @@ func (UnimplementedJobServiceHandler) DownloadResult(context.Context, *v1.Downlo
 // PipelineServiceClient is a client for the shardy.operator.v1.PipelineService service.
 type PipelineServiceClient interface {
 	// SubmitPipeline validates all stages and submits the pipeline.
+	// buf:lint:ignore RPC_REQUEST_RESPONSE_UNIQUE
 	SubmitPipeline(context.Context, *v1.SubmitPipelineRequest) (*v1.SubmitPipelineResponse, error)
 	// GetPipeline returns a pipeline's current state.
 	GetPipeline(context.Context, *v1.GetPipelineRequest) (*v1.GetPipelineResponse, error)
@@ -541,6 +544,7 @@ func (c *pipelineServiceClient) DownloadOutput(ctx context.Context, req *v1.Down
 // PipelineServiceHandler is an implementation of the shardy.operator.v1.PipelineService service.
 type PipelineServiceHandler interface {
 	// SubmitPipeline validates all stages and submits the pipeline.
+	// buf:lint:ignore RPC_REQUEST_RESPONSE_UNIQUE
 	SubmitPipeline(context.Context, *v1.SubmitPipelineRequest) (*v1.SubmitPipelineResponse, error)
 	// GetPipeline returns a pipeline's current state.
 	GetPipeline(context.Context, *v1.GetPipelineRequest) (*v1.GetPipelineResponse, error)

@@ -1,0 +1,45 @@
+package main
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/actors/pool"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/gateway/written"
+)
+
+const invitationVariable = "SHARDY_INVITATION"
+
+// readInvitation sets f.invitation from the flags or the environment, and checks its form. Its errors never quote the
+// invitation. An empty flag or file is an error, because the worker would otherwise connect without a pool.
+func (f *workerFlags) readInvitation(cmd *cobra.Command) error {
+	source := "--invitation"
+	switch fromFlag, fromFile := cmd.Flags().Changed("invitation"), cmd.Flags().Changed("invitation-file"); {
+	case fromFlag && fromFile:
+		return cli.Usage(errors.New("--invitation and --invitation-file: set only one of them"))
+	case fromFile && strings.Contains(f.invitationFile, "shardy-invitation."):
+		return cli.Usage(errors.New("--invitation-file: want the name of a file; use --invitation for the invitation itself"))
+	case fromFile:
+		data, err := written.File(f.invitationFile, 4096)
+		if err != nil {
+			return fmt.Errorf("--invitation-file: %w", err)
+		}
+		f.invitation, source = string(data), "--invitation-file"
+	case !fromFlag:
+		if f.invitation, source = os.Getenv(invitationVariable), invitationVariable; f.invitation == "" {
+			return nil
+		}
+	}
+	_, fragment, _ := strings.Cut(f.invitation, "#invitation=") // The link for a browser is accepted too.
+	f.invitation = strings.Trim(cmp.Or(fragment, f.invitation), "\ufeff \t\r\n")
+	if _, _, err := pool.ParseInvitation(f.invitation); err != nil {
+		return cli.Usage(fmt.Errorf("%s: %w", source, err))
+	}
+	return nil
+}
