@@ -63,6 +63,8 @@ var importers = map[string][]string{
 	"github.com/evanw/esbuild":          {"gateway/browser"},
 	"github.com/tetratelabs/wazero":     {"gateway/agent/sandbox"},
 	"github.com/bytecodealliance":       {"gateway/agent/sandbox"},
+	"github.com/elastic/go-seccomp-bpf": {"gateway/agent/sandbox"},
+	"github.com/landlock-lsm":           {"gateway/agent/sandbox"},
 	"github.com/ebitengine/purego":      {"gateway/agent/gpu"},
 	"connectrpc.com":                    {"gateway/operator", "gateway/client", "proto", "cmd"},
 	"github.com/spf13/cobra":            {"cmd"},

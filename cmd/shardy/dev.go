@@ -89,6 +89,9 @@ func (f *serveFlags) dev(ctx context.Context, cfg orchestrator.Config, workers, 
 				"--cache-dir", cfg.Sandbox.CacheDir,
 				"--nice", "0", // At a low priority, they could not pass the benchmark while this machine is busy.
 			}
+			if f.requireConfinement {
+				args = append(args, "--require-confinement")
+			}
 			switch {
 			case i >= workers+liars:
 				args = append(args, "--dishonest", "collude")

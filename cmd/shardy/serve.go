@@ -35,6 +35,7 @@ type serveFlags struct {
 	referees                        []string
 	secureCookies, browsers         bool
 	requireInvitation               bool
+	requireConfinement              bool
 	maxConnections, handshakesPerIP int
 	pingInterval, dropGrace         time.Duration
 	archiveAfter                    time.Duration
@@ -77,6 +78,7 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 	flags.IntVar(&f.api.MaxRequests, "max-requests", 512, "maximum number of concurrent API requests, excluding streams")
 	flags.IntVar(&f.api.MaxRequestBytes, "max-request-bytes", 20<<20, "maximum size of an API request in bytes, at least 65536")
 	flags.Uint64Var(&f.moduleMiB, "module-memory", 512, "maximum memory that a module or WASI program may use, in MiB, at most 2048 (only programs can exceed 512); the local referee needs this much, plus a copy of the job's shared data")
+	confinementFlag(flags, &f.requireConfinement)
 	flags.IntVar(&f.api.MaxStreams, "max-streams", 1024, "maximum number of concurrent streams (watches, downloads and tails)")
 	flags.IntVar(&f.api.MaxStreamsToken, "max-streams-per-token", 256, "maximum number of concurrent streams per token")
 	flags.Float64Var(&f.api.Visitors.Rate, "visitor-rate", 50, "rate limit per IP address for anonymous ledger queries, in units per second; a request costs one unit, plus more for large responses (one per 64 KiB), block reads and signature checks; negative means no limit")
@@ -163,6 +165,7 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 	}
 	cfg.API = f.api
 	cfg.API.MaxModuleMemory = f.moduleMiB * mebibyte
+	cfg.Sandbox.RequireConfinement = f.requireConfinement
 	cfg.Traces.Ratio = f.tracesRatio
 	if f.tracesEndpoint != "" {
 		if cfg.Traces.Endpoint, err = cli.CleanAddress(f.tracesEndpoint); err != nil {
@@ -276,6 +279,9 @@ func serveCommand() *cobra.Command {
 // then on, although requests are not served until Run is called.
 func (f *serveFlags) start(ctx context.Context, cfg orchestrator.Config) (*orchestrator.Orchestrator, error) {
 	if err := errors.Join(cli.CheckFile(f.addressFile), cli.CheckFile(f.logAddressFile)); err != nil {
+		return nil, err
+	}
+	if err := checkServerConfinement(ctx, cfg.Logger, cfg.Sandbox); err != nil {
 		return nil, err
 	}
 	ignoreFileSizeSignal()

@@ -48,6 +48,7 @@ type workerFlags struct {
 	receiptsDir                     string
 	receiptsMiB                     int64
 	logFormat, logLevel             string
+	requireConfinement              bool
 }
 
 func (f *workerFlags) register(cmd *cobra.Command) {
@@ -65,6 +66,7 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags.Uint64Var(&f.mflops, "mflops", 0, "compute speed to claim, in MFLOPS; 0 claims the speed measured at startup, but at least 4000")
 	flags.IntVar(&f.nice, "nice", 10, "niceness of task processes, from 0 (normal priority) to 19 (lowest)")
 	cli.EngineFlag(cmd, &f.engine)
+	confinementFlag(flags, &f.requireConfinement)
 	flags.StringVar(&f.gpu, "gpu", "", "run kernels on the GPU: the path of the wgpu-native library, or browser to run an installed Chromium headless as an additional worker with its own key")
 	flags.StringVar(&f.cacheDir, "cache-dir", "", "directory for cached modules, shared data and compiled code, up to 1 GiB or twice --memory, whichever is larger; the value none disables the cache (default: the user's cache directory)")
 	flags.StringVar(&f.receiptsDir, "receipts-dir", "", "directory for the receipts that orchestrators sign for this worker (default: next to the key file)")
@@ -141,6 +143,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	disk := int64(max(1024, 2*f.memoryMiB)) * mebibyte
 	box := sandbox.Config{
 		Engine: f.engine, CacheDir: f.cacheDir, CacheBytes: disk, Nice: f.nice, MaxModuleMemory: max(f.memoryMiB, 64) * mebibyte,
+		RequireConfinement: f.requireConfinement,
 	}
 	pool, err := agent.NewSandboxPool(f.sandboxes, box)
 	if err != nil {
@@ -189,8 +192,14 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
+	confinement, err := checkConfinement(cmd.Context(), log, pool.Confinement)
+	if cmd.Context().Err() != nil {
+		return nil // The worker was stopped while it started.
+	} else if err != nil {
+		return err
+	}
 	log.Info("worker", "key", fmt.Sprintf("%x", []byte(a.PublicKey())), "server", strings.Join(f.servers, ","), "sandboxes", f.sandboxes,
-		"engine", f.engine)
+		"engine", f.engine, "confinement", confinement.String())
 	wait, err := f.runBrowser(cmd.Context(), log)
 	if err != nil {
 		return err

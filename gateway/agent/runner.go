@@ -75,6 +75,11 @@ func NewSandboxPool(n int, cfg sandbox.Config) (*SandboxPool, error) {
 	return p, nil
 }
 
+// Confinement starts one child process and reports how it is confined. The others are alike.
+func (p *SandboxPool) Confinement(ctx context.Context) (sandbox.Confinement, error) {
+	return p.all[0].Confinement(ctx)
+}
+
 // Load implements Runner. It compiles the module in one sandbox to detect errors. The other
 // sandboxes compile it when they first need it.
 func (p *SandboxPool) Load(ctx context.Context, name [32]byte, module []byte) error {

@@ -1,12 +1,16 @@
 package sandbox
 
 import (
+	"bytes"
+	"encoding/hex"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -46,6 +50,49 @@ func TestCacheKeepsCompiledCode(t *testing.T) {
 		t.Fatal(err)
 	}
 	run()
+	if repaired, err := os.ReadFile(kept[0]); err != nil || bytes.Equal(repaired, b) {
+		t.Errorf("the corrupt file was not replaced (error: %v)", err)
+	}
+}
+
+// A child that has seen another module may have been taken over, so its code is never stored. A
+// large module still reaches the cache, through a new child.
+func TestCacheTakesCodeOnlyFromNewChild(t *testing.T) {
+	dir := t.TempDir()
+	s := open(t, Config{CacheDir: dir})
+	entry := func(name [32]byte) string { return filepath.Join(s.cfg.codeDir(), hex.EncodeToString(name[:])) }
+	first := load(t, s, metered(t, echo))
+	pid := s.child.cmd.Process.Pid
+	load(t, s, metered(t, spin))
+	if got := cached(t, dir); len(got) != 1 || got[0] != entry(first) {
+		t.Fatalf("cache files are %q, want only that of the child's first module", got)
+	}
+
+	large := echo
+	large.bodies = slices.Repeat([][]byte{bytes.Repeat([]byte{0x10, 2}, 20)}, 1500) // Each makes 20 calls.
+	code := metered(t, large)
+	name := load(t, s, code)
+	stored, err := os.ReadFile(entry(name))
+	if err != nil || len(code) < minSeparateCompile || len(stored) <= entryPart {
+		t.Fatalf("a module of %d bytes has an entry of %d, want several parts (error: %v)", len(code), len(stored), err)
+	}
+	if r, err := s.Run(t.Context(), Task{Module: name, Input: []byte("x"), FuelLimit: 1e6}); err != nil || string(r.Output) != "x" {
+		t.Fatalf("%+v, %v", r, err)
+	}
+	if s.child.cmd.Process.Pid != pid {
+		t.Error("the child was replaced, and lost its modules")
+	}
+
+	// An intact entry of another module is not run. A used child cannot replace it, so it is removed.
+	s = open(t, Config{CacheDir: dir})
+	load(t, s, metered(t, spin))
+	if err := os.Rename(entry(wasm.Name(metered(t, spin))), entry(first)); err != nil {
+		t.Fatal(err)
+	}
+	checkUsable(t, s)
+	if _, err := os.Stat(entry(first)); err == nil {
+		t.Error("the wrong entry is still in the cache")
+	}
 }
 
 func cached(t *testing.T, dir string) []string {

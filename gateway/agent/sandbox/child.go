@@ -43,7 +43,7 @@ func ServeChild() {
 }
 
 // Child serves one sandbox's requests from in until in is closed. main calls it when the first
-// argument is [Argument]. Child takes over the whole process: it lowers the resource limits
+// argument is [Argument]. Child takes over the whole process: it limits and confines it
 // permanently, and exits the process if in is closed while a module is running.
 func Child(in io.Reader, out io.Writer) error {
 	// A garbage collection would wait for the running module and block every other goroutine
@@ -78,7 +78,7 @@ type childServer struct {
 	running atomic.Bool // set while a request is being handled
 }
 
-// configure reads the first frame, applies the resource limits and starts the engine.
+// configure reads the first frame, restricts the process and starts the engine.
 func (s *childServer) configure() error {
 	kind, size, err := readHeader(s.in)
 	if err != nil {
@@ -94,15 +94,15 @@ func (s *childServer) configure() error {
 	if s.cfg, err = decodeChildConfig(payload); err != nil {
 		return err
 	}
-	if err := confine(s.cfg); err != nil {
+	confinement, err := restrict(s.cfg) // An engine may start threads, so this comes first.
+	if err != nil {
 		return err
 	}
-	watchCPU()
 	debug.SetMemoryLimit(int64(s.cfg.memoryLimit / 4 * 3))
 	if s.engine, err = newEngine(s.cfg); err != nil {
 		return err
 	}
-	return s.send(frameDone)
+	return s.send(frameDone, confinement.encode())
 }
 
 func (s *childServer) serve() error {
@@ -120,7 +120,9 @@ func (s *childServer) serve() error {
 		if err != nil {
 			return err
 		}
-		collectIfNeeded(cap(s.shared))
+		if kind != frameOffer && kind != frameFetch { // These create no garbage.
+			collectIfNeeded(cap(s.shared))
+		}
 	}
 }
 
@@ -132,7 +134,7 @@ func (s *childServer) receive() (kind byte, payload []byte, err error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	payload, err = readPayload(s.in, s.buf, size, max(s.cfg.maxPayload+runHeaderSize, uint64(s.cfg.maxModuleBytes)+32))
+	payload, err = readPayload(s.in, s.buf, size, max(s.cfg.maxPayload+runHeaderSize, uint64(s.cfg.maxModuleBytes)+32, entryPart+8))
 	s.buf = payload[:0]
 	return kind, payload, err
 }
@@ -159,7 +161,17 @@ func (s *childServer) watchInput(done <-chan struct{}) {
 // handle serves one request. An error that affects only this request is sent as an error frame. A
 // returned error ends the child.
 func (s *childServer) handle(kind byte, payload []byte) error {
+	if kind != frameFetch {
+		s.engine.cache.produced = nil // The parent does not want it.
+	}
 	switch kind {
+	case frameOffer:
+		if err := s.engine.cache.receive(payload); err != nil {
+			return err
+		}
+		return s.reply(nil)
+	case frameFetch:
+		return s.send(frameDone, s.engine.cache.nextPart())
 	case frameLoad:
 		if len(payload) < 32 {
 			return fmt.Errorf("%w: load frame of %d bytes", ErrProtocol, len(payload))
@@ -168,7 +180,10 @@ func (s *childServer) handle(kind byte, payload []byte) error {
 			return err
 		}
 		s.buf = nil // the engine keeps the payload, so it cannot be reused
-		return s.reply(s.engine.load([32]byte(payload), payload[32:]))
+		if err := s.engine.load([32]byte(payload), payload[32:]); err != nil || s.engine.cache.produced == nil {
+			return s.reply(err)
+		}
+		return s.send(frameDone, []byte{1})
 	case frameDrop:
 		if len(payload) != 32 {
 			return fmt.Errorf("%w: drop frame of %d bytes", ErrProtocol, len(payload))

@@ -61,11 +61,13 @@ type Config struct {
 	// Nice is the child's nice value, from 0 to 19. Default 10; a negative value selects 0.
 	Nice int
 	// CacheDir is a directory in which compiled code is kept for later child processes. Its
-	// contents are executed as native code, so it must not be writable by other users. Default: no
-	// cache.
+	// contents are executed as native code, so it must not be writable by other users. Only the
+	// parent accesses it. Default: no cache.
 	CacheDir string
 	// CacheBytes limits the size of the cache. The oldest files are deleted first. Default 1 GiB.
 	CacheBytes int64
+	// RequireConfinement refuses to use a child that lacks a part of its [Confinement].
+	RequireConfinement bool
 }
 
 // Validate reports the first value that is out of range.
@@ -150,28 +152,28 @@ type childConfig struct {
 	maxPayload     uint64
 	compileSeconds uint32
 	nice           uint32
+	caching        bool
 	engine         string
-	cacheDir       string
 }
 
-const childConfigSize = 32
+const childConfigSize = 33
 
 func (c Config) encode() []byte {
-	b := make([]byte, 0, childConfigSize+len(c.CacheDir))
+	b := make([]byte, 0, childConfigSize+len(c.Engine))
 	b = binary.LittleEndian.AppendUint64(b, c.MemoryLimit)
 	b = binary.LittleEndian.AppendUint32(b, uint32(c.MaxModuleMemory/65536))
 	b = binary.LittleEndian.AppendUint32(b, uint32(c.MaxModuleBytes))
 	b = binary.LittleEndian.AppendUint64(b, c.MaxPayload)
 	b = binary.LittleEndian.AppendUint32(b, wholeSeconds(c.CompileTimeout))
 	b = binary.LittleEndian.AppendUint32(b, uint32(c.Nice))
-	return append(b, c.Engine+"\x00"+c.CacheDir...)
+	b = append(b, byte(min(len(c.CacheDir), 1)))
+	return append(b, c.Engine...)
 }
 
 func decodeChildConfig(b []byte) (childConfig, error) {
 	if len(b) < childConfigSize || len(b) > childConfigSize+4096 {
 		return childConfig{}, fmt.Errorf("%w: configuration of %d bytes", ErrProtocol, len(b))
 	}
-	engine, cacheDir, _ := strings.Cut(string(b[childConfigSize:]), "\x00")
 	return childConfig{
 		memoryLimit:    binary.LittleEndian.Uint64(b),
 		maxPages:       min(binary.LittleEndian.Uint32(b[8:]), 65536),
@@ -179,8 +181,8 @@ func decodeChildConfig(b []byte) (childConfig, error) {
 		maxPayload:     binary.LittleEndian.Uint64(b[16:]),
 		compileSeconds: binary.LittleEndian.Uint32(b[24:]),
 		nice:           binary.LittleEndian.Uint32(b[28:]),
-		engine:         engine,
-		cacheDir:       cacheDir,
+		caching:        b[32] != 0,
+		engine:         string(b[childConfigSize:]),
 	}, nil
 }
 

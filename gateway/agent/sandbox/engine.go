@@ -12,8 +12,9 @@ import (
 // Wazero is the name of the engine that every build includes.
 const Wazero = "wazero"
 
-// compilers maps the name of each engine in this build to its constructor.
-var compilers = map[string]func(childConfig) (compiler, error){Wazero: newWazero}
+// compilers maps the name of each engine in this build to its constructor. A compiler uses the cache
+// only if childConfig.caching is set.
+var compilers = map[string]func(childConfig, *nativeCode) (compiler, error){Wazero: newWazero}
 
 // Engines returns the names of the engines in this build, fastest first. All engines give the same
 // results.
@@ -98,6 +99,7 @@ const fuelGlobal = "__shardy_fuel"
 // engine compiles and runs modules inside the child.
 type engine struct {
 	config      childConfig
+	cache       *nativeCode
 	compiler    compiler
 	interpreter compiler // nil until a task needs it
 	modules     map[[32]byte]*module
@@ -121,11 +123,12 @@ func newEngine(cfg childConfig) (*engine, error) {
 	if !ok {
 		return nil, fmt.Errorf("%w: engine %q", ErrProtocol, cfg.engine)
 	}
-	c, err := open(cfg)
+	cache := &nativeCode{}
+	c, err := open(cfg, cache)
 	if err != nil {
 		return nil, err
 	}
-	return &engine{config: cfg, compiler: c, modules: map[[32]byte]*module{}}, nil
+	return &engine{config: cfg, cache: cache, compiler: c, modules: map[[32]byte]*module{}}, nil
 }
 
 func (e *engine) close() {
@@ -140,6 +143,7 @@ func (e *engine) close() {
 
 // load compiles a module. The engine keeps the slice.
 func (e *engine) load(name [32]byte, bytes []byte) error {
+	defer func() { e.cache.offered = nil }()
 	if _, ok := e.modules[name]; ok {
 		return nil
 	}
@@ -149,6 +153,10 @@ func (e *engine) load(name [32]byte, bytes []byte) error {
 		source = bytes
 	}
 	compiled, err := e.compiler.compile(source)
+	if err != nil && e.cache.offered != nil { // an unusable cache entry must not fail the module
+		e.cache.offered = nil
+		compiled, err = e.compiler.compile(source)
+	}
 	if err != nil {
 		return err
 	}

@@ -28,6 +28,10 @@ var (
 	ErrProtocol      = errors.New("sandbox: child broke the protocol")
 )
 
+// ErrUnconfined means that Config.RequireConfinement is set and a mechanism is missing. It comes
+// with ErrStart.
+var ErrUnconfined = errors.New("confinement is incomplete")
+
 // ErrDiverged means that the compiler and the interpreter gave different results in
 // [Sandbox.Trial].
 var ErrDiverged = errors.New("sandbox: engines disagree")

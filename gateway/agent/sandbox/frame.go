@@ -13,12 +13,16 @@ import (
 const (
 	frameConfig byte = 'C' // childConfig
 	frameLoad   byte = 'L' // module hash, module bytes
+	frameOffer  byte = 'O' // size of the next module's cache entry, next part of that entry
+	frameFetch  byte = 'F' // empty
 	frameDrop   byte = 'D' // module hash
 	frameShare  byte = 'S' // size of new shared data, which replaces the old; parts follow
 	framePart   byte = 'P' // next part of the shared data
 	frameRun    byte = 'R' // Task.header, input
 
-	frameDone byte = 'K' // the response to C, L, D, S and P
+	// the response to all requests but R. For C it holds the Confinement, for L one byte if there is a
+	// new cache entry, and for F the next part of that entry, or nothing at its end.
+	frameDone byte = 'K'
 	// the response to R: status, fuel, the sizes of the detail and of the standard error, those two
 	// texts, and the output
 	frameVerdict byte = 'V'

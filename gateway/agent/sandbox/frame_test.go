@@ -53,7 +53,7 @@ func TestConfig(t *testing.T) {
 	got, err := decodeChildConfig(full.encode())
 	want := childConfig{
 		memoryLimit: 2 << 30, maxPages: 8192, maxModuleBytes: 64 << 20, maxPayload: 64 << 20,
-		compileSeconds: 10, nice: 3, engine: Wazero, cacheDir: "/some/where",
+		compileSeconds: 10, nice: 3, engine: Wazero, caching: true,
 	}
 	if err != nil || got != want {
 		t.Errorf("%v: got %+v, want %+v", err, got, want)
@@ -105,6 +105,14 @@ func FuzzFrames(f *testing.F) {
 		}
 		if _, err := decodeChildConfig(b); err != nil && !errors.Is(err, ErrProtocol) {
 			t.Error(err)
+		}
+		var code nativeCode
+		if code.receive(b[:min(len(b), 7)]) == nil || decodeConfinement(b).String() == "" {
+			t.Error("a short offer must be an error, and a confinement must have a name")
+		}
+		code.offered = b
+		if found, ok := code.lookup([32]byte(append(b[:len(b):len(b)], make([]byte, 32)...))); ok && len(found) != len(b)-entryOverhead {
+			t.Errorf("code of %d bytes in an entry of %d", len(found), len(b))
 		}
 		if decodeError(b) == nil {
 			t.Error("an error frame must be an error")

@@ -28,6 +28,9 @@ type child struct {
 	loaded map[[32]byte]bool
 	shared [32]byte // name of the shared data that the child holds
 
+	confinement Confinement
+	exposed     bool // the child has received a module; maintained only if there is a cache
+
 	exited chan struct{} // closed when the process has been reaped
 }
 
@@ -50,26 +53,33 @@ func startChild(cfg Config) (*child, error) {
 		writer: bufio.NewWriter(requestWriter(inWrite)),
 		reader: bufio.NewReaderSize(outRead, 64<<10),
 		stderr: &prefixBuffer{},
-		limit:  cfg.MaxPayload + verdictHeaderSize + maxDetail + max(maxErrorText, link.StateBytes),
+		limit:  max(entryPart, cfg.MaxPayload+verdictHeaderSize+maxDetail+max(maxErrorText, link.StateBytes)),
 		loaded: map[[32]byte]bool{},
 		exited: make(chan struct{}),
 	}
-	c.cmd.Env = []string{}
+	c.cmd.Env = []string{} // The parent's environment may hold tokens.
 	c.cmd.Dir = os.TempDir()
 	c.cmd.Stdin, c.cmd.Stdout, c.cmd.Stderr = inRead, outWrite, c.stderr
 	c.cmd.WaitDelay = time.Second
-	tieToParent(c.cmd)
+	prepare(c.cmd, cfg)
 
 	started := make(chan error, 1)
 	go func() {
 		runtime.LockOSThread()
 		defer runtime.UnlockOSThread()
-		err := c.cmd.Start()
-		started <- err
-		if err == nil {
-			_ = c.cmd.Wait() // the exit status is in ProcessState
-			close(c.exited)
+		if err := c.cmd.Start(); err != nil {
+			started <- err
+			return
 		}
+		defer close(c.exited)
+		release, err := adopt(c.cmd.Process, cfg)
+		if err == nil {
+			defer release()
+		} else {
+			c.kill()
+		}
+		started <- err
+		_ = c.cmd.Wait() // the exit status is in ProcessState
 	}()
 	err = <-started
 	err = errors.Join(err, inRead.Close(), outWrite.Close())

@@ -1,6 +1,7 @@
 package sandbox
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -10,16 +11,40 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/internal/confine"
 )
 
-// tieToParent makes the kernel kill the child when its parent dies. It also puts the child in its
+// prepare makes the kernel kill the child when its parent dies. It also puts the child in its
 // own process group, so that only the parent receives an interrupt from the terminal.
-func tieToParent(cmd *exec.Cmd) {
+func prepare(cmd *exec.Cmd, _ Config) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 }
 
-// confine applies the child's resource limits to the calling process. It cannot be undone.
-func confine(cfg childConfig) error {
+// adopt does nothing, because the child restricts itself.
+func adopt(*os.Process, Config) (release func(), err error) { return func() {}, nil }
+
+// restrict limits and confines the calling process. It cannot be undone. A mechanism that the kernel
+// lacks is not an error, because the parent decides whether it is required.
+func restrict(cfg childConfig) (Confinement, error) {
+	if err := errors.Join(confine.CloseInherited(), limitResources(cfg)); err != nil {
+		return Confinement{}, err
+	}
+	watchCPU()
+	var active, missing []string
+	note := func(name string, err error) {
+		if err != nil {
+			missing = append(missing, name+": "+err.Error())
+		} else {
+			active = append(active, name)
+		}
+	}
+	note("landlock", confine.Landlock())
+	note("seccomp", confine.Seccomp())
+	return Confinement{strings.Join(active, ","), strings.Join(missing, "; ")}, nil
+}
+
+func limitResources(cfg childConfig) error {
 	resource, held, err := memoryInUse(cfg.engine, "self")
 	if err != nil {
 		return err

@@ -1,22 +1,20 @@
-//go:build !linux
+//go:build !linux && !windows
 
 package sandbox
 
 import (
-	"io"
 	"os"
 	"os/exec"
+	"runtime"
 )
 
 // Other systems have no parent-death signal and no portable resource limits. There the parent's
 // timeouts are the only protection, and the child exits when its input is closed.
 
-func tieToParent(*exec.Cmd) {}
+func prepare(*exec.Cmd, Config) {}
 
-func confine(childConfig) error { return nil }
+func adopt(*os.Process, Config) (release func(), err error) { return func() {}, nil }
 
-func requestWriter(pipe *os.File) io.Writer { return pipe }
-
-func watchCPU() {}
-
-func limitCPU(uint64) error { return nil }
+func restrict(childConfig) (Confinement, error) {
+	return Confinement{Missing: "on " + runtime.GOOS + ", memory and access to files and the network are not restricted"}, nil
+}

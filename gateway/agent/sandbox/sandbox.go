@@ -2,17 +2,20 @@
 // limit is exceeded. No module can therefore block, crash or starve the calling process.
 //
 // A [Sandbox] has one child and runs one task at a time; concurrent calls wait. The only way to
-// stop a running task is to kill the child. Memory limits, CPU time limits and the parent-death
-// signal exist on Linux only. On other systems, timeouts are the only protection.
+// stop a running task is to kill the child.
+//
+// The child has an empty environment and needs nothing but its three pipes. On Linux it has limits
+// on memory and CPU time, and is confined with Landlock and seccomp before it receives a module. On
+// Windows a job object limits it. On other systems, timeouts are the only protection.
 package sandbox
 
 import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"iter"
+	"os"
 	"sync"
 	"time"
 )
@@ -276,21 +279,11 @@ func (s *Sandbox) load(ctx context.Context, name [32]byte, module []byte) error 
 	if err := s.dropEvicted(ctx); err != nil {
 		return err
 	}
-	limit := s.cfg.CompileTimeout * time.Duration(compileTimeFactor(len(module)))
-	compile, cancel := context.WithTimeoutCause(ctx, compileWallFactor*limit, ErrTimeout)
-	defer cancel()
-	_, err := s.exchange(compile, frameLoad, name[:], module)
-	switch {
-	case errors.Is(err, ErrTimeout):
-		return fmt.Errorf("%w within %s: %w", ErrCompile, limit, err)
-	case err != nil:
-		return fmt.Errorf("load: %w", err)
+	if err := s.compile(ctx, name, module); err != nil {
+		return err
 	}
 	s.modules.put(name, module)
 	s.child.loaded[name] = true
-	if s.cfg.CacheDir != "" {
-		TrimCache(s.cfg.CacheDir, s.cfg.CacheBytes)
-	}
 	return nil
 }
 
@@ -346,6 +339,11 @@ func (s *Sandbox) ensureChild(ctx context.Context) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
+	if s.cfg.CacheDir != "" {
+		if err := os.MkdirAll(s.cfg.codeDir(), 0o700); err != nil {
+			return fmt.Errorf("%w: open compilation cache: %w", ErrStart, err)
+		}
+	}
 	c, err := startChild(s.cfg)
 	if err != nil {
 		return err
@@ -353,10 +351,12 @@ func (s *Sandbox) ensureChild(ctx context.Context) error {
 	s.child = c
 	begin, cancel := context.WithTimeoutCause(ctx, s.cfg.StartTimeout, ErrTimeout)
 	defer cancel()
-	if _, err := s.exchange(begin, frameConfig, s.cfg.encode()); err != nil {
+	response, err := s.exchange(begin, frameConfig, s.cfg.encode())
+	if err != nil {
+		s.stopChild() // Even after a refusal, a child whose confinement is unknown must not be used.
 		return fmt.Errorf("%w: %w", ErrStart, err)
 	}
-	return nil
+	return s.checkConfinement(response)
 }
 
 // exchange sends a request and returns the payload of the response. It stops the child after any

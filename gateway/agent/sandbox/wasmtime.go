@@ -3,15 +3,10 @@
 package sandbox
 
 import (
+	"bytes"
 	"crypto/sha256"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/crc32"
-	"io"
-	"os"
-	"path/filepath"
-	"runtime"
 
 	"github.com/bytecodealliance/wasmtime-go/v44"
 )
@@ -25,10 +20,10 @@ func init() { compilers[Wasmtime] = newWasmtime }
 type wasmtimeCompiler struct {
 	engine   *wasmtime.Engine
 	maxPages uint32
-	cache    string // directory of compiled code; empty if there is no cache
+	cache    *nativeCode // nil if there is no cache
 }
 
-func newWasmtime(cfg childConfig) (compiler, error) {
+func newWasmtime(cfg childConfig, cache *nativeCode) (compiler, error) {
 	config := wasmtime.NewConfig()
 	// A 1 MiB stack fits into a thread's stack, which has at least 2 MiB. It is also what browsers
 	// provide, and validated modules need less.
@@ -38,12 +33,10 @@ func newWasmtime(cfg childConfig) (compiler, error) {
 	config.SetWasmMemory64(false)
 	config.SetWasmMultiMemory(false)
 	config.SetWasmTailCall(false)
+	config.SetMemoryInitCOWSet(false) // It needs memfd_create, with which a child could exceed its memory limit.
 	c := &wasmtimeCompiler{engine: wasmtime.NewEngineWithConfig(config), maxPages: cfg.maxPages}
-	if cfg.cacheDir != "" {
-		c.cache = filepath.Join(cfg.cacheDir, "wasmtime-44-"+runtime.GOARCH)
-		if err := os.MkdirAll(c.cache, 0o700); err != nil {
-			return nil, fmt.Errorf("open compilation cache: %w", err)
-		}
+	if cfg.caching {
+		c.cache = cache
 	}
 	return c, nil
 }
@@ -51,11 +44,7 @@ func newWasmtime(cfg childConfig) (compiler, error) {
 func (c *wasmtimeCompiler) close() { c.engine.Close() }
 
 func (c *wasmtimeCompiler) compile(module []byte) (code, error) {
-	file := filepath.Join(c.cache, fmt.Sprintf("%x", sha256.Sum256(module)))
-	if m := c.loadCached(file); m != nil {
-		return &wasmtimeCode{c.engine, m}, nil
-	}
-	m, err := wasmtime.NewModule(c.engine, module)
+	m, err := c.cachedOrCompiled(module)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCompile, err)
 	}
@@ -65,67 +54,25 @@ func (c *wasmtimeCompiler) compile(module []byte) (code, error) {
 			return nil, fmt.Errorf("%w: memory of %d pages, limit %d", ErrCompile, t.Minimum(), c.maxPages)
 		}
 	}
-	if c.cache != "" {
-		if b, err := m.Serialize(); err == nil {
-			_ = writeCached(file, b) // a cache error, such as a full disk, must not fail the module
-		}
-	}
 	return &wasmtimeCode{c.engine, m}, nil
 }
 
-// loadCached returns the code that an earlier child compiled, or nil if the file is missing or
-// unusable.
-func (c *wasmtimeCompiler) loadCached(file string) *wasmtime.Module {
-	if c.cache == "" {
-		return nil
+func (c *wasmtimeCompiler) cachedOrCompiled(module []byte) (*wasmtime.Module, error) {
+	if c.cache == nil {
+		return wasmtime.NewModule(c.engine, module)
 	}
-	if !checksumValid(file) {
-		return nil
+	key := sha256.Sum256(module)
+	if code, ok := c.cache.lookup(key); ok {
+		return wasmtime.NewModuleDeserialize(c.engine, code) // fails for another version or CPU
 	}
-	m, err := wasmtime.NewModuleDeserializeFile(c.engine, file)
-	if err != nil { // for example, compiled for a different CPU
-		return nil
-	}
-	return m
-}
-
-// Each cache file ends with a CRC-32C of its contents. This detects corruption but not tampering,
-// so the directory must not be writable by other users.
-var castagnoli = crc32.MakeTable(crc32.Castagnoli) // CPUs have an instruction for it
-
-func checksumValid(file string) bool {
-	f, err := os.Open(file)
+	m, err := wasmtime.NewModule(c.engine, module)
 	if err != nil {
-		return false
+		return nil, err
 	}
-	defer f.Close()
-	info, err := f.Stat()
-	if err != nil || info.Size() < crc32.Size {
-		return false
+	if code, err := m.Serialize(); err == nil {
+		_ = c.cache.Add(key, bytes.NewReader(code)) // Reading from memory cannot fail.
 	}
-	sum := crc32.New(castagnoli)
-	if _, err := io.CopyN(sum, f, info.Size()-crc32.Size); err != nil {
-		return false
-	}
-	want := make([]byte, crc32.Size)
-	_, err = io.ReadFull(f, want)
-	return err == nil && binary.BigEndian.Uint32(want) == sum.Sum32()
-}
-
-// writeCached writes code and its checksum to a file atomically.
-func writeCached(file string, code []byte) error {
-	f, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".*.tmp")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(binary.BigEndian.AppendUint32(code, crc32.Checksum(code, castagnoli)))
-	if err = errors.Join(err, f.Close()); err == nil {
-		err = os.Rename(f.Name(), file)
-	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	return nil
+	return m, nil
 }
 
 type wasmtimeCode struct {

@@ -3,7 +3,8 @@ package sandbox
 import (
 	"context"
 	"fmt"
-	goruntime "runtime"
+	"reflect"
+	"runtime"
 	"strings"
 	"unsafe"
 
@@ -19,25 +20,31 @@ var sharedAllocator = newAllocator()
 
 // wazeroCompiler wraps wazero's compiler or its interpreter.
 type wazeroCompiler struct {
-	runtime  wazero.Runtime
-	cache    wazero.CompilationCache // nil if there is no cache
-	plain    wazero.RuntimeConfig    // the same configuration without the cache
-	uncached wazero.Runtime          // nil until a compilation with the cache fails
+	runtime wazero.Runtime
+	cache   wazero.CompilationCache // nil if there is no cache
 }
 
-func newWazero(cfg childConfig) (compiler, error) {
+func newWazero(cfg childConfig, cache *nativeCode) (compiler, error) {
 	config := wazero.NewRuntimeConfig().WithCoreFeatures(api.CoreFeaturesV2).WithMemoryLimitPages(cfg.maxPages)
-	c := &wazeroCompiler{plain: config}
-	if cfg.cacheDir != "" {
-		cache, err := wazero.NewCompilationCacheWithDir(cfg.cacheDir)
-		if err != nil {
-			return nil, fmt.Errorf("open compilation cache: %w", err)
-		}
-		c.cache = cache
-		config = config.WithCompilationCache(cache)
+	c := &wazeroCompiler{}
+	if cfg.caching {
+		c.cache = wazeroCache(cache)
+		config = config.WithCompilationCache(c.cache)
 	}
 	c.runtime = wazero.NewRuntimeWithConfig(context.Background(), config)
 	return c, nil
+}
+
+// wazeroCache returns a compilation cache that is backed by code. wazero's API offers only a
+// directory, which the child cannot open, so this sets the unexported field behind that API. If a
+// later wazero has no such field, nothing is cached, and TestCacheKeepsCompiledCode fails.
+func wazeroCache(code *nativeCode) wazero.CompilationCache {
+	cache := wazero.NewCompilationCache()
+	field := reflect.Indirect(reflect.ValueOf(cache)).FieldByName("fileCache")
+	if field.CanAddr() && reflect.TypeFor[*nativeCode]().AssignableTo(field.Type()) {
+		reflect.NewAt(field.Type(), field.Addr().UnsafePointer()).Elem().Set(reflect.ValueOf(code))
+	}
+	return cache
 }
 
 func newInterpreter(cfg childConfig) compiler {
@@ -48,29 +55,12 @@ func newInterpreter(cfg childConfig) compiler {
 func (c *wazeroCompiler) close() {
 	ctx := context.Background()
 	_ = c.runtime.Close(ctx)
-	if c.uncached != nil {
-		_ = c.uncached.Close(ctx)
-	}
 	if c.cache != nil {
 		_ = c.cache.Close(ctx)
 	}
 }
 
-func (c *wazeroCompiler) compile(module []byte) (code, error) {
-	compiled, err := c.compileWith(c.runtime, module)
-	if err != nil && c.cache != nil { // a full disk or a corrupt cache file must not fail the module
-		if c.uncached == nil {
-			c.uncached = wazero.NewRuntimeWithConfig(context.Background(), c.plain)
-		}
-		compiled, err = c.compileWith(c.uncached, module)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return compiled, nil
-}
-
-func (c *wazeroCompiler) compileWith(runtime wazero.Runtime, module []byte) (m *wazeroCode, err error) {
+func (c *wazeroCompiler) compile(module []byte) (m code, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = panicError(p, ErrCompile)
@@ -78,13 +68,13 @@ func (c *wazeroCompiler) compileWith(runtime wazero.Runtime, module []byte) (m *
 	}()
 	ctx := context.Background()
 	if len(module) > mebibyte {
-		ctx = experimental.WithCompilationWorkers(ctx, min(goruntime.NumCPU(), 4))
+		ctx = experimental.WithCompilationWorkers(ctx, min(runtime.NumCPU(), 4))
 	}
-	compiled, err := runtime.CompileModule(ctx, module)
+	compiled, err := c.runtime.CompileModule(ctx, module)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCompile, err)
 	}
-	return &wazeroCode{runtime, compiled}, nil
+	return &wazeroCode{c.runtime, compiled}, nil
 }
 
 type wazeroCode struct {
