@@ -29,10 +29,13 @@ export async function verify(key: Bytes, signature: Bytes, text: Bytes): Promise
   }
 }
 
-/** supportsEd25519 reports whether this browser can generate Ed25519 keys. */
+/**
+ * supportsEd25519 reports whether this browser can generate Ed25519 keys and store them. IndexedDB
+ * holds a structured clone, and Firefox 129 to 135 cannot read the clone of such a key back.
+ */
 export async function supportsEd25519(): Promise<boolean> {
   try {
-    await crypto.subtle.generateKey(ed25519, false, ["sign", "verify"]);
+    structuredClone(await crypto.subtle.generateKey(ed25519, false, ["sign", "verify"]));
     return true;
   } catch {
     return false;

@@ -19,7 +19,7 @@ export async function unsupportedReason(): Promise<string | undefined> {
     return "This browser does not support WebAssembly SIMD, or it is disabled. Use a current version of Chrome, Edge, Firefox or Safari.";
   }
   if (!("locks" in navigator) || !await hasKeys()) {
-    return "This browser does not support Ed25519 signatures. Use Chrome or Edge 137, Firefox 129, Safari 17, or a later version.";
+    return "This browser cannot create and store Ed25519 keys. Use Chrome or Edge 137, Firefox 136, Safari 17, or a later version.";
   }
   return undefined;
 }
