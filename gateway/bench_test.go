@@ -15,7 +15,6 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -23,6 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/cputime"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
@@ -138,11 +138,11 @@ func BenchmarkTasks(b *testing.B) {
 				time.Sleep(time.Millisecond)
 			}
 			b.ResetTimer()
-			begin := cpuTime()
+			begin := cputime.Used()
 			close(m.gate)
 			<-m.done
 			b.StopTimer()
-			b.ReportMetric(float64((cpuTime()-begin).Microseconds())/float64(b.N), "cpu-µs/task")
+			b.ReportMetric(float64((cputime.Used()-begin).Microseconds())/float64(b.N), "cpu-µs/task")
 			b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "tasks/s")
 			b.ReportMetric(float64(m.acked.Load())/float64(b.N), "acks/task")
 			cancel()
@@ -212,14 +212,6 @@ func TestIdleWorkersAreCheap(t *testing.T) {
 	if each > 16<<10 {
 		t.Fatalf("each idle worker uses %d bytes, want at most 16 KiB", each)
 	}
-}
-
-// cpuTime returns the CPU time of this process, which includes the gateway and both ends of every
-// socket.
-func cpuTime() time.Duration {
-	var u syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u)
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
 func memory() uint64 {

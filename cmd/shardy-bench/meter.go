@@ -7,7 +7,8 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
+
+	"github.com/shardy-network/orchestrator/events/cputime"
 )
 
 // ticksPerSecond is USER_HZ, the unit of CPU times in /proc. It is 100 on every Linux platform that
@@ -115,16 +116,8 @@ func (m *meter) usage() map[string]usage {
 		}
 		out[group] = u
 	}
-	out[clientGroup] = usage{cpu: ownCPU()}
+	out[clientGroup] = usage{cpu: cputime.Used().Seconds()}
 	return out
-}
-
-func ownCPU() float64 {
-	var ru syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &ru); err != nil {
-		return 0
-	}
-	return float64(ru.Utime.Sec+ru.Stime.Sec) + float64(ru.Utime.Usec+ru.Stime.Usec)/1e6
 }
 
 // memory returns each group's sum of a field of /proc/PID/FILE, converted from KiB to MiB.
@@ -181,9 +174,7 @@ func (m *meter) disk() int64 {
 				return nil // The running server may delete a file while the directory is being read.
 			}
 			if info, err := e.Info(); err == nil {
-				if st, ok := info.Sys().(*syscall.Stat_t); ok {
-					sum += st.Blocks * 512
-				}
+				sum += allocated(info)
 			}
 			return nil
 		})

@@ -3,10 +3,10 @@ package main
 import (
 	"os"
 	"path/filepath"
-	"syscall"
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/cputime"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -39,7 +39,7 @@ func TestUsageCountsDescendants(t *testing.T) {
 	m := &meter{groups: map[string][]int{serverGroup: {os.Getpid()}}}
 	before := m.usage()
 	// Spin on CPU time, because wall time is unreliable on a busy machine.
-	for began := cpuTime(t); cpuTime(t) < began+300*time.Millisecond; {
+	for began := cputime.Used(); cputime.Used() < began+300*time.Millisecond; {
 	}
 	spent := m.usage()[serverGroup].cpu - before[serverGroup].cpu
 	if spent < 0.05 || spent > 5 {
@@ -48,15 +48,6 @@ func TestUsageCountsDescendants(t *testing.T) {
 	if m.usage()[clientGroup].cpu <= 0 || m.pss()[serverGroup] <= 0 || m.rss()[serverGroup] <= 0 {
 		t.Error("a running process has no CPU time or no memory")
 	}
-}
-
-// cpuTime returns the CPU time that this process has used.
-func cpuTime(t *testing.T) time.Duration {
-	var used syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
-		t.Fatal(err)
-	}
-	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
 }
 
 func TestForest(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	shardyprocess "github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/kurrent"
@@ -186,7 +187,7 @@ func (b *takeoverTracker) loseNode(ctx context.Context, n *node, freeze bool) er
 	first := make(chan struct{})
 	sign := syscall.SIGKILL
 	if freeze {
-		sign = syscall.SIGSTOP
+		sign = shardyprocess.Suspend
 	}
 	b.mu.Lock()
 	b.lost, b.at, b.first = n.name, time.Now(), first

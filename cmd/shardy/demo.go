@@ -25,6 +25,9 @@ func demoCommand() *cobra.Command {
 		Example: "  shardy demo --quick\n  shardy demo --workers 6 --liars 2 --json\n  shardy demo --processes 3\n  shardy demo --orchestrators 4",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := cli.RefuseOnWindows("the demo", "try shardy dev, or run the demo on Linux"); err != nil {
+				return err
+			}
 			cfg.Out, cfg.Err, cfg.Terminal = cmd.OutOrStdout(), cmd.ErrOrStderr(), isTerminal(cmd.ErrOrStderr())
 			var err error
 			if cfg.JSON, err = cmd.Flags().GetBool("json"); err != nil {

@@ -73,6 +73,9 @@ func logServeCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
 			reloads := handleHangup(cmd)
+			if err := cli.RefuseOnWindows("the log server", "run it on Linux"); err != nil {
+				return err
+			}
 			logger, err := logger(cmd.ErrOrStderr(), logFormat, logLevel)
 			if err != nil {
 				return err

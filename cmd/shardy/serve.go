@@ -135,6 +135,9 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 	if cfg.Logger, err = logger(stderr, f.logFormat, f.logLevel); err != nil {
 		return cfg, err
 	}
+	if err := cli.RefuseOnWindows("--data-dir", "omit it to keep everything in memory, or run the orchestrator on Linux"); err != nil && f.dataDir != "" {
+		return cfg, err
+	}
 	if f.moduleMiB < 64 || f.moduleMiB > link.MaxMemory/mebibyte {
 		return cfg, cli.Usage(fmt.Errorf("--module-memory %d: must be 64 to %d MiB", f.moduleMiB, link.MaxMemory/mebibyte))
 	}

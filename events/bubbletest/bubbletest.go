@@ -11,13 +11,15 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // Run is synctest.Test. With the race detector, the whole process uses one CPU while any bubble is
 // running. Races are still found, because the detector does not need accesses to overlap in time.
 func Run(t *testing.T, test func(*testing.T)) {
 	t.Helper()
-	if raceEnabled {
+	if soaktest.Race {
 		defer useOneCPU()()
 	}
 	synctest.Test(t, test)

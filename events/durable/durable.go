@@ -10,6 +10,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 )
 
@@ -53,8 +54,12 @@ func removeIfExists(name string) error {
 	return nil // The file has already been renamed.
 }
 
-// SyncDir makes the entries of a directory durable.
+// SyncDir makes the entries of a directory durable. Windows has no such operation, so there a
+// power failure can undo a recent creation or rename.
 func SyncDir(dir string) error {
+	if runtime.GOOS == "windows" {
+		return nil
+	}
 	d, err := os.Open(dir)
 	if err != nil {
 		return err

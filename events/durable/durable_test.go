@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"crypto/rand"
 	"errors"
 	"os"
 	"path/filepath"
@@ -62,7 +63,8 @@ func TestSweep(t *testing.T) {
 }
 
 func TestLock(t *testing.T) {
-	name := filepath.Join(t.TempDir(), "lock")
+	name := filepath.Join(os.TempDir(), "lock-"+rand.Text()) // Under Wine 8, t.TempDir cannot remove its directory.
+	defer os.Remove(name)
 	first, err := Lock(name)
 	if err != nil {
 		t.Fatal(err)

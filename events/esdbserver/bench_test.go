@@ -5,30 +5,21 @@ import (
 	"io"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/EventStore/EventStore-Client-Go/v4/esdb"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/cputime"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// cpu returns the CPU time that this process has used, for client and server together.
-func cpu() time.Duration {
-	var u syscall.Rusage
-	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
-		return 0
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
-
 func report(b *testing.B, n int, start time.Time, used time.Duration) {
 	b.ReportMetric(float64(n)/time.Since(start).Seconds(), "events/s")
-	b.ReportMetric(float64((cpu()-used).Microseconds())/float64(n), "cpu-µs/event")
+	b.ReportMetric(float64((cputime.Used()-used).Microseconds())/float64(n), "cpu-µs/event")
 }
 
 func durable(b *testing.B) (*pebblelog.Log, string) {
@@ -51,7 +42,7 @@ func BenchmarkAppend(b *testing.B) {
 			var left atomic.Int64
 			left.Store(int64(b.N))
 			b.ResetTimer()
-			start, used := time.Now(), cpu()
+			start, used := time.Now(), cputime.Used()
 			var wg sync.WaitGroup
 			for a := range appenders {
 				wg.Go(func() {
@@ -80,7 +71,7 @@ func BenchmarkBatchAppend(b *testing.B) {
 	_, addr := durable(b)
 	ss := call(b, b.Context(), raw(b, addr), methodBatch)
 	b.ResetTimer()
-	start, used := time.Now(), cpu()
+	start, used := time.Now(), cputime.Used()
 	go func() {
 		for i := range b.N {
 			err := ss.SendMsg(&esdbv1.BatchAppendRequest{
@@ -121,7 +112,7 @@ func BenchmarkRead(b *testing.B) {
 	b.Run("bytes", func(b *testing.B) {
 		c := raw(b, addr)
 		n := 0
-		start, used := time.Now(), cpu()
+		start, used := time.Now(), cputime.Used()
 		for b.Loop() {
 			q := followEverything()
 			q.Options.Amount = &esdbv1.ReadOptions_Count{Count: size}
@@ -140,7 +131,7 @@ func BenchmarkRead(b *testing.B) {
 	b.Run("official", func(b *testing.B) {
 		c := dial(b, "esdb://"+addr+"?tls=false")
 		n := 0
-		start, used := time.Now(), cpu()
+		start, used := time.Now(), cputime.Used()
 		for b.Loop() {
 			rs, err := c.ReadAll(b.Context(), esdb.ReadAllOptions{From: esdb.Start{}}, size)
 			if err != nil {

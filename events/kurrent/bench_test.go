@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/cputime"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/kurrent"
@@ -59,8 +59,7 @@ func underCondition(l events.Atomic) appendFunc {
 func appendAll(b *testing.B, put appendFunc, appenders int) {
 	var left atomic.Int64
 	left.Store(int64(b.N))
-	var before, after syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &before)
+	before := cputime.Used()
 	b.ResetTimer()
 	var wg sync.WaitGroup
 	for i := range appenders {
@@ -80,8 +79,7 @@ func appendAll(b *testing.B, put appendFunc, appenders int) {
 	}
 	wg.Wait()
 	b.StopTimer()
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &after)
-	cpu := after.Utime.Nano() + after.Stime.Nano() - before.Utime.Nano() - before.Stime.Nano()
+	cpu := cputime.Used() - before
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "appends/s")
 	b.ReportMetric(float64(cpu)/float64(b.N)/1000, "cpu-us/append")
 }

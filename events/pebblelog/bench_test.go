@@ -9,21 +9,12 @@ import (
 	"path/filepath"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/cputime"
 )
-
-// cpu returns the CPU time that this process has used.
-func cpu() time.Duration {
-	var u syscall.Rusage
-	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
-		return 0
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
 
 func dirSize(t testing.TB, dir string) (n int64) {
 	err := filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
@@ -59,7 +50,7 @@ func BenchmarkAppend(b *testing.B) {
 			var waited atomic.Int64
 			b.ReportAllocs()
 			b.ResetTimer()
-			start, used := time.Now(), cpu()
+			start, used := time.Now(), cputime.Used()
 			var wg sync.WaitGroup
 			for a := range appenders {
 				wg.Go(func() {
@@ -81,7 +72,7 @@ func BenchmarkAppend(b *testing.B) {
 			}
 			wg.Wait()
 			b.StopTimer()
-			report(b, b.N, start, cpu()-used)
+			report(b, b.N, start, cputime.Used()-used)
 			b.ReportMetric(float64(waited.Load())/float64(b.N)/1e3, "wait-µs/event")
 		})
 	}
@@ -140,7 +131,7 @@ func BenchmarkJob(b *testing.B) {
 	var n atomic.Uint64
 	b.ReportAllocs()
 	b.ResetTimer()
-	start, used := time.Now(), cpu()
+	start, used := time.Now(), cputime.Used()
 	var wg sync.WaitGroup
 	for w := range 512 {
 		wg.Go(func() {
@@ -159,7 +150,7 @@ func BenchmarkJob(b *testing.B) {
 	}
 	wg.Wait()
 	b.StopTimer()
-	report(b, b.N*10, start, cpu()-used)
+	report(b, b.N*10, start, cputime.Used()-used)
 	b.ReportMetric(float64(b.N)/time.Since(start).Seconds(), "jobs/s")
 	m := l.db.Metrics()
 	b.ReportMetric(float64(dirSize(b, dir))/float64(b.N), "B/job-live")
@@ -185,7 +176,7 @@ func BenchmarkReadAll(b *testing.B) {
 	n := 0
 	b.ReportAllocs()
 	b.ResetTimer()
-	start, used := time.Now(), cpu()
+	start, used := time.Now(), cputime.Used()
 	for b.Loop() {
 		for _, err := range l.ReadAll(context.Background(), 0, events.Filter{}) {
 			if err != nil {
@@ -195,5 +186,5 @@ func BenchmarkReadAll(b *testing.B) {
 		}
 	}
 	b.StopTimer()
-	report(b, n, start, cpu()-used)
+	report(b, n, start, cputime.Used()-used)
 }

@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -178,8 +177,7 @@ func filler() int {
 		fmt.Printf(what+"\n", args...)
 		return 1
 	}
-	limit := &syscall.Rlimit{Cur: 3 << 20, Max: 3 << 20}
-	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, limit); err != nil {
+	if err := limitFileSize(3 << 20); err != nil {
 		return fail("limit: %v", err)
 	}
 	return fill(os.Getenv(envDir), fail)

@@ -2,9 +2,10 @@ package consensus
 
 import (
 	"context"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/cputime"
 )
 
 // BenchmarkFourValidators measures the cost of ordering. Signed transactions of 105 bytes are
@@ -30,14 +31,6 @@ func unsigned(i int) []byte {
 	return tx
 }
 
-func cpu() time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		panic(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
-
 func benchmark(b *testing.B, n int, makeTx func(int) []byte) {
 	const batch = 2000
 	net := newNetworkIn(b, b.TempDir(), n, func(c *Config) { c.BatchInterval = 50 * time.Millisecond })
@@ -54,7 +47,7 @@ func benchmark(b *testing.B, n int, makeTx func(int) []byte) {
 			txs[j] = makeTx(i)
 			i++
 		}
-		before := cpu()
+		before := cputime.Used()
 		done := make(chan error, n)
 		for _, node := range nodes {
 			go func() {
@@ -73,7 +66,7 @@ func benchmark(b *testing.B, n int, makeTx func(int) []byte) {
 				b.Fatal(err)
 			}
 		}
-		used += cpu() - before
+		used += cputime.Used() - before
 	}
 	b.ReportMetric(float64(used.Microseconds())/float64(i)/float64(n), "cpu-us/tx/node")
 	b.ReportMetric(float64(i)/time.Since(began).Seconds(), "tx/s")

@@ -1,23 +1,15 @@
 package transport
 
 import (
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
 
+	"github.com/shardy-network/orchestrator/events/cputime"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
-
-func cpu(b *testing.B) time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		b.Fatal(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
 
 // BenchmarkOrders sends requests and waits for their replies, with 1,000 in flight. Both ends are
 // in this process.
@@ -41,7 +33,7 @@ func BenchmarkOrders(b *testing.B) {
 		Room: "assignment", Id: "0190c0de-0000-7000-8000-000000000001/2", CommandId: make([]byte, 16), Command: &eventv1.Command{},
 	}
 	shard := actor.NewPID(two.ID(), "shard-1")
-	before, began, n := cpu(b), time.Now(), 0
+	before, began, n := cputime.Used(), time.Now(), 0
 	for b.Loop() {
 		inFlight <- struct{}{}
 		one.system.Root.RequestWithCustomSender(shard, order, asker)
@@ -51,6 +43,6 @@ func BenchmarkOrders(b *testing.B) {
 		inFlight <- struct{}{}
 	}
 	b.ReportMetric(float64(n)/time.Since(began).Seconds(), "messages/s")
-	b.ReportMetric(float64((cpu(b)-before).Microseconds())/float64(n), "cpu-us/message")
+	b.ReportMetric(float64((cputime.Used()-before).Microseconds())/float64(n), "cpu-us/message")
 	b.ReportMetric(0, "ns/op")
 }

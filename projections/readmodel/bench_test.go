@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"path/filepath"
 	"runtime"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/cputime"
 )
 
 // stream returns the records of verified jobs, interleaved as they are with inFlight jobs running
@@ -48,14 +48,6 @@ func streamOf(jobs, inFlight int, pipeline string) []events.Record {
 	return w.records
 }
 
-func cpu() time.Duration {
-	var u syscall.Rusage
-	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
-		return 0
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
-
 // BenchmarkApply measures the rate at which verified jobs are applied, for several batch sizes.
 func BenchmarkApply(b *testing.B) { benchmarkApply(b, stream(40_000, 500)) }
 
@@ -75,12 +67,12 @@ func benchmarkApply(b *testing.B, all []events.Record) {
 					b.Fatal(err)
 				}
 				runtime.GC()
-				begin, used := time.Now(), cpu()
+				begin, used := time.Now(), cputime.Used()
 				for i := 0; i < len(all); i += size {
 					apply(b, m, all[i:min(i+size, len(all))])
 				}
 				wall += time.Since(begin)
-				worked += cpu() - used
+				worked += cputime.Used() - used
 				records += len(all)
 				if err := m.Close(); err != nil {
 					b.Fatal(err)

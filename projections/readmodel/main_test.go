@@ -12,4 +12,12 @@ func TestMain(m *testing.M) {
 }
 
 // sizeDivisor returns the factor by which the longer scenarios are shortened.
-func sizeDivisor() int { return max(raceDivisor, soaktest.Size(6, 6, 1)) }
+func sizeDivisor() int { return max(raceDivisor(), soaktest.Size(6, 6, 1)) }
+
+// raceDivisor scales the tests down for the race detector.
+func raceDivisor() int {
+	if soaktest.Race {
+		return 6
+	}
+	return 1
+}

@@ -162,7 +162,7 @@ func TestBatchBoundariesDoNotMatter(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
-		w := randomWorld(rapid.Uint64().Draw(t, "world"), rapid.IntRange(1, 150/raceDivisor).Draw(t, "steps"))
+		w := randomWorld(rapid.Uint64().Draw(t, "world"), rapid.IntRange(1, 150/raceDivisor()).Draw(t, "steps"))
 		one := openFor(t, w.records, "", Options{})
 		for i := range w.records {
 			apply(t, one, w.records[i:i+1])

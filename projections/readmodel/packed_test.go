@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/cputime"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -293,13 +294,13 @@ func BenchmarkLists(b *testing.B) {
 			"job":                func(ctx context.Context) error { _, err := m.Job(ctx, rows[len(rows)/2].ID); return err },
 		} {
 			b.Run(list+"/"+name, func(b *testing.B) {
-				used := cpu()
+				used := cputime.Used()
 				for b.Loop() {
 					if err := ask(b.Context()); err != nil {
 						b.Fatal(err)
 					}
 				}
-				b.ReportMetric(float64((cpu()-used).Microseconds())/float64(b.N), "cpu-us/page")
+				b.ReportMetric(float64((cputime.Used()-used).Microseconds())/float64(b.N), "cpu-us/page")
 			})
 		}
 		if err := m.Close(); err != nil {

@@ -1,28 +1,14 @@
-//go:build unix
-
 package transparency
 
 import (
 	"context"
 	"fmt"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/cputime"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 )
-
-// cpu returns the CPU time that the process has used. Unlike wall time, it is not inflated by other
-// processes.
-func cpu(b *testing.B) time.Duration {
-	b.Helper()
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		b.Fatal(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
 
 // BenchmarkApply measures the tree's cost to a running server: hashing, writing tiles and signing
 // checkpoints.
@@ -35,7 +21,7 @@ func BenchmarkApply(b *testing.B) {
 		b.Run(name, func(b *testing.B) {
 			tree := open(b, dir, new(sliceLog), Options{})
 			b.ReportAllocs()
-			n, begun := 0, cpu(b)
+			n, begun := 0, cputime.Used()
 			for b.Loop() {
 				if err := tree.Apply(context.Background(), s.records, tree.Position()+4096); err != nil {
 					b.Fatal(err)
@@ -45,7 +31,7 @@ func BenchmarkApply(b *testing.B) {
 			if err := tree.Close(); err != nil {
 				b.Fatal(err)
 			}
-			b.ReportMetric(float64((cpu(b)-begun).Nanoseconds())/float64(n), "cpu-ns/event")
+			b.ReportMetric(float64((cputime.Used()-begun).Nanoseconds())/float64(n), "cpu-ns/event")
 			b.ReportMetric(float64(n)/b.Elapsed().Seconds(), "events/s")
 		})
 	}
@@ -79,7 +65,7 @@ func BenchmarkVerify(b *testing.B) {
 	}
 	for _, workers := range []int{1, 2} {
 		b.Run(fmt.Sprint(workers), func(b *testing.B) {
-			begun := cpu(b)
+			begun := cputime.Used()
 			for b.Loop() {
 				r, err := Verify(b.Context(), log, dir, VerifyOptions{Key: public(testKey(1)), Workers: workers})
 				if err != nil || !r.Clean() {
@@ -87,7 +73,7 @@ func BenchmarkVerify(b *testing.B) {
 				}
 			}
 			b.ReportMetric(float64(n*b.N)/b.Elapsed().Seconds(), "events/s")
-			b.ReportMetric(float64(n*b.N)/(cpu(b)-begun).Seconds(), "events/cpu-s")
+			b.ReportMetric(float64(n*b.N)/(cputime.Used()-begun).Seconds(), "events/cpu-s")
 		})
 	}
 }

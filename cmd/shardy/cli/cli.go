@@ -124,6 +124,7 @@ func Main(extra ...*cobra.Command) int {
 		}
 		return core.ExitOK
 	}
+	prepareConsole()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	return run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, os.Getenv, extra...)

@@ -20,6 +20,9 @@ const (
 	MaxPolicyFile = core.MaxPolicyFile
 )
 
+// RefuseOnWindows returns a usage error on Windows, for a feature that needs a data directory.
+func RefuseOnWindows(feature, remedy string) error { return core.RefuseOnWindows(feature, remedy) }
+
 // CheckFile returns an error if [WriteFile] could not write the named file. It accepts an empty name.
 func CheckFile(name string) error { return core.CheckOutput(name) }
 

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"path/filepath"
-	"syscall"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -109,8 +108,8 @@ func (d *session) killMember(ctx context.Context) error {
 func (d *session) freezeMember(ctx context.Context) error {
 	m := d.members[1]
 	at := time.Now()
-	m.proc.Signal(syscall.SIGSTOP)
-	defer m.proc.Signal(syscall.SIGCONT)
+	m.proc.Signal(process.Suspend)
+	defer m.proc.Signal(process.Resume)
 	d.console.printf("suspended %s (pid %d) for %s", m.name, m.proc.Pid(), freezeDuration)
 	if err := d.awaitTakeover(ctx, m, at); err != nil {
 		return err
@@ -120,7 +119,7 @@ func (d *session) freezeMember(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	m.proc.Signal(syscall.SIGCONT)
+	m.proc.Signal(process.Resume)
 	for {
 		now, err := m.cluster.GetCluster(ctx, &operatorv1.GetClusterRequest{})
 		if err != nil {

@@ -9,6 +9,7 @@
 //   - cluster: several orchestrator processes that share one log.
 //   - federation: several operators that share one ledger.
 //   - tab: browser tabs as workers.
+//   - windows: the binary for Windows, under Wine.
 //   - released: data directories written by a released version.
 //   - site: the support code that the other packages share.
 //

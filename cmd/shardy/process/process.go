@@ -120,7 +120,11 @@ func (p *Process) Pid() int { return p.cmd.Process.Pid }
 func (p *Process) Done() <-chan struct{} { return p.done }
 
 // Signal sends a signal to the process. It does nothing if the process has already exited.
+// Windows has no SIGTERM, so there it kills the process.
 func (p *Process) Signal(s syscall.Signal) {
+	if runtime.GOOS == "windows" && s == syscall.SIGTERM {
+		s = syscall.SIGKILL
+	}
 	select {
 	case <-p.done:
 	default:

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"time"
 
@@ -65,6 +66,9 @@ type GPU struct {
 func Open(ctx context.Context, cfg Config) (*GPU, error) {
 	if cfg.Library == "" {
 		return nil, errors.New("no library is configured")
+	}
+	if runtime.GOOS == "windows" {
+		return nil, errors.New("GPU libraries are not supported on Windows: open the orchestrator's /join page in a browser to use the GPU")
 	}
 	if len(cfg.Command) == 0 {
 		self, err := sandbox.Self()

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // large is a kernel that uses the maximum amount of memory.
@@ -23,13 +24,11 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) {
 }
 `
 
-var raceEnabled bool // the race detector needs far more memory than the limit below
-
 // A kernel that needs more memory than the GPU has causes an error, and smaller kernels still run
 // afterwards.
 func TestOutOfMemory(t *testing.T) {
 	path := libraryPath(t)
-	if runtime.GOOS != "linux" || raceEnabled {
+	if runtime.GOOS != "linux" || soaktest.Race { // The race detector needs far more memory than the limit below.
 		t.Skip("memory cannot be limited here")
 	}
 	t.Setenv("LP_NUM_THREADS", "1") // each thread of the software GPU needs memory

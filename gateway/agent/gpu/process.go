@@ -8,6 +8,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 )
 
@@ -30,6 +31,8 @@ func startChild(cfg Config) (*child, error) {
 		return nil, err
 	}
 	c := &child{cmd: exec.Command(cfg.Command[0], append(cfg.Command[1:], cfg.Library)...), responsePipe: from, exited: make(chan struct{})}
+	// Drivers read many variables, so only Shardy's own, which may hold secrets, are withheld.
+	c.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "SHARDY_") })
 	c.cmd.ExtraFiles = []*os.File{out}
 	c.cmd.Stdout, c.cmd.Stderr = &c.output, &c.output
 	if c.stdin, err = c.cmd.StdinPipe(); err == nil {

@@ -18,13 +18,10 @@ import (
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
-// raceEnabled reports whether this binary, and therefore each child process, has the race detector.
-var raceEnabled bool
-
 // goProgram compiles a directory in testdata for WASI.
 func goProgram(t testing.TB, name string) []byte {
 	t.Helper()
-	if raceEnabled {
+	if soaktest.Race {
 		t.Skip("compiling a Go program takes the engine minutes with the race detector; this test runs without it")
 	}
 	goPrograms.Lock()

@@ -2,24 +2,16 @@ package ordered_test
 
 import (
 	"context"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/events/cputime"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	"github.com/shardy-network/orchestrator/mesh/chain/ordered"
 	"github.com/shardy-network/orchestrator/mesh/consensus"
 )
-
-func cpu() time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		panic(err)
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
-}
 
 // BenchmarkFourChains measures a transfer from its submission to each of four validators, as gossip
 // would deliver it, until all have executed and stored it. It reports CPU time per transaction and
@@ -71,7 +63,7 @@ func BenchmarkFourChains(b *testing.B) {
 			}
 			ids[i] = checked.ID()
 		}
-		before := cpu()
+		before := cputime.Used()
 		done := make(chan error, nodes)
 		for n, e := range engines {
 			go func() {
@@ -95,7 +87,7 @@ func BenchmarkFourChains(b *testing.B) {
 				b.Fatal(err)
 			}
 		}
-		used += cpu() - before
+		used += cputime.Used() - before
 		count += batch
 	}
 	b.ReportMetric(float64(used.Microseconds())/float64(count)/nodes, "cpu-us/tx/node")

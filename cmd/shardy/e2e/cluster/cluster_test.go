@@ -4,12 +4,12 @@ import (
 	"context"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
@@ -83,15 +83,15 @@ func killAndPauseMembers(t *testing.T, plain bool, rounds int) {
 		switch {
 		case round == 3:
 			t.Logf("pausing %s for 15 s", x.name)
-			x.Signal(syscall.SIGSTOP)
+			x.Signal(process.Suspend)
 			time.Sleep(15 * time.Second)
-			x.Signal(syscall.SIGCONT)
+			x.Signal(process.Resume)
 		case rng.IntN(2) == 0:
 			pause := time.Duration(rng.IntN(5000)) * time.Millisecond
 			t.Logf("pausing %s for %s", x.name, pause)
-			x.Signal(syscall.SIGSTOP)
+			x.Signal(process.Suspend)
 			time.Sleep(pause)
-			x.Signal(syscall.SIGCONT)
+			x.Signal(process.Resume)
 		default:
 			pause := time.Duration(rng.IntN(2000)) * time.Millisecond
 			t.Logf("killing %s and restarting it after %s", x.name, pause)

@@ -3,7 +3,6 @@ package faults
 import (
 	"context"
 	"path/filepath"
-	"syscall"
 	"testing"
 	"time"
 
@@ -95,9 +94,9 @@ func TestLogServerKilledRepeatedly(t *testing.T) {
 		time.Sleep(time.Duration(300+rng.IntN(700)) * time.Millisecond) // Kill at a random moment.
 		l.outage(downtime)
 	}
-	l.Signal(syscall.SIGSTOP) // A paused server keeps its connections open but does not respond.
+	l.Signal(process.Suspend) // A paused server keeps its connections open but does not respond.
 	time.Sleep(2 * time.Second)
-	l.Signal(syscall.SIGCONT)
+	l.Signal(process.Resume)
 	s.Must(<-sent)
 	s.AwaitVerified(tasks)
 	s.AwaitPipeline(pipeline)

@@ -3,11 +3,11 @@ package faults
 import (
 	"fmt"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -36,7 +36,7 @@ type fault struct {
 
 var faults = []fault{
 	{"killed", func(v *victim) { v.Kill() }, nil},
-	{"stopped", func(v *victim) { v.Signal(syscall.SIGSTOP) }, func(v *victim) { v.Signal(syscall.SIGCONT) }},
+	{"stopped", func(v *victim) { v.Signal(process.Suspend) }, func(v *victim) { v.Signal(process.Resume) }},
 	{"silent", func(v *victim) { v.link.Freeze() }, func(v *victim) { v.link.Thaw() }},
 }
 

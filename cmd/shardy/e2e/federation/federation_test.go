@@ -22,6 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
+	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -248,13 +249,13 @@ func (f *federation) kill(all ...*operator) {
 
 func (f *federation) freeze(all ...*operator) {
 	for _, o := range all {
-		o.Server.Signal(syscall.SIGSTOP)
+		o.Server.Signal(process.Suspend)
 	}
 }
 
 func (f *federation) thaw(all ...*operator) {
 	for _, o := range all {
-		o.Server.Signal(syscall.SIGCONT)
+		o.Server.Signal(process.Resume)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -61,7 +62,7 @@ func TestDeadLettersAreRequeuedAndEdited(t *testing.T) {
 
 	// Both workers are paused, and each job has only one attempt. Each worker is sent the four
 	// replicas for which it has credits, and no more until it responds.
-	signalAll(workers, syscall.SIGSTOP)
+	signalAll(workers, process.Suspend)
 	overrides := site.ShortTimeouts()
 	overrides.MaxAttempts = 1
 	lost := site.SmallTasks(site.Rand(t), 4)
@@ -71,7 +72,7 @@ func TestDeadLettersAreRequeuedAndEdited(t *testing.T) {
 		ids = append(ids, x.ID)
 	}
 	awaitDeadLetters(s, eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED, ids...)
-	signalAll(workers, syscall.SIGCONT)
+	signalAll(workers, process.Resume)
 	s.Poll("the dry run finds all dead letters", func() bool {
 		r := s.RunJSON(0, "dlq", "requeue", "--all", "--reason-code", "delivery_exhausted", "--dry-run")
 		return countOutcomes(t, r)["would_be_requeued"] == len(lost)
@@ -151,10 +152,10 @@ func repairPipelineChunk(s *site.Site, module []byte, workers []*site.Worker) *s
 		_, dead := e.Fact.(*eventv1.JobDeadLettered)
 		return dead && e.Stream == deadStream
 	})
-	signalAll(workers, syscall.SIGSTOP) // Keep the long chunk open while the other one is edited.
+	signalAll(workers, process.Suspend) // Keep the long chunk open while the other one is edited.
 	var edited struct{ ID string }
 	s.RunJSON(0, "dlq", "edit", strings.TrimPrefix(deadStream, "job-"), "--input", s.WriteFile("whole", repaired.Chunk()), "--reason", "mended").JSON(s.T, &edited)
-	signalAll(workers, syscall.SIGCONT)
+	signalAll(workers, process.Resume)
 	s.RunJSON(0, "pipeline", "watch", res.Id, "--timeout", site.Timeout(50*time.Second).String())
 	if r := s.MustRun("pipeline", "output", res.Id); r.Out != string(repaired.Answer())+string(long.Answer()) {
 		s.Errorf("the pipeline's output is %x", r.Out)

@@ -7,11 +7,17 @@ import (
 	"os"
 	"testing"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // Binary is the path of the shardy binary under test. It is the value of the environment variable
 // E2E_BINARY if that is set, and otherwise the result of [Build]. It is empty under -short.
 var Binary string
+
+// RaceEnabled reports whether the tests run with the race detector, which makes timings
+// unrepresentative.
+const RaceEnabled = soaktest.Race
 
 var seedFlag = flag.Uint64("seed", 0, "seed for the tests' random choices; 0 picks a new seed")
 
@@ -34,7 +40,11 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	if Binary, err = Build(dir, buildFlags...); err != nil {
+	var flags []string
+	if RaceEnabled {
+		flags = []string{"-race"}
+	}
+	if Binary, err = Build(dir, flags...); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	"github.com/shardy-network/orchestrator/events/cputime"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -57,7 +58,7 @@ type badBlock struct {
 // An invalid block is recorded in the report's Bad field. VerifyChain returns an error only if
 // verification cannot proceed.
 func VerifyChain(ctx context.Context, api Source, genesis *Genesis, status *operatorv1.GetLedgerResponse, from uint64) (ChainReport, error) {
-	begin, cpuBefore := time.Now(), cpuTime()
+	begin, cpuBefore := time.Now(), cputime.Used()
 	r := ChainReport{
 		ChainID: genesis.State.Chain(), Genesis: hex.EncodeToString(genesis.Hash[:]), From: max(from, 1), LowHeight: status.LowHeight, Pruned: status.LowHeight > 1,
 	}
@@ -87,7 +88,7 @@ func VerifyChain(ctx context.Context, api Source, genesis *Genesis, status *oper
 	if err == nil && r.Bad == nil && status.Height >= r.From && (r.Hash != hex.EncodeToString(status.Block) || r.State != hex.EncodeToString(status.State)) {
 		r.Bad = &badBlock{Height: status.Height, Hash: hex.EncodeToString(status.Block), Reason: "it differs from the last block that the orchestrator reported earlier"}
 	}
-	r.Seconds, r.CPUSeconds = time.Since(begin).Seconds(), (cpuTime() - cpuBefore).Seconds()
+	r.Seconds, r.CPUSeconds = time.Since(begin).Seconds(), (cputime.Used() - cpuBefore).Seconds()
 	return r, err
 }
 

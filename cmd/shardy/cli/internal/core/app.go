@@ -36,6 +36,9 @@ func (a *App) RunE(do func(ctx context.Context, args []string) error) func(*cobr
 			ctx, cancel = context.WithTimeout(ctx, a.Timeout)
 			defer cancel()
 		}
+		if err := checkPlatform(c); err != nil {
+			return err
+		}
 		if err := checkOutputs(c); err != nil {
 			return err
 		}

@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
@@ -51,6 +52,9 @@ type ResolvedSettings struct {
 
 func (a *App) configPath() (string, error) {
 	dir := a.Env("XDG_CONFIG_HOME")
+	if dir == "" && runtime.GOOS == "windows" {
+		dir = a.Env("APPDATA")
+	}
 	if dir == "" {
 		home := a.Env("HOME")
 		if home == "" {
@@ -76,7 +80,7 @@ func (a *App) ReadConfig() (*Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	if info.Mode().Perm()&0o077 != 0 {
+	if runtime.GOOS != "windows" && info.Mode().Perm()&0o077 != 0 {
 		return nil, Exitf(ExitRefused, "%s contains tokens and is accessible by other users: run chmod 600 on it", name)
 	}
 	data, err := written.File(name, maxConfigFile)

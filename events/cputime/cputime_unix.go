@@ -1,14 +1,14 @@
 //go:build unix
 
-package ledgerverify
+package cputime
 
 import (
 	"syscall"
 	"time"
 )
 
-// cpuTime returns the user and system CPU time that this process has used.
-func cpuTime() time.Duration {
+// Used returns the user and system CPU time that this process has used, or 0 if it is unknown.
+func Used() time.Duration {
 	var u syscall.Rusage
 	if syscall.Getrusage(syscall.RUSAGE_SELF, &u) != nil {
 		return 0

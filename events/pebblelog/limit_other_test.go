@@ -1,0 +1,7 @@
+//go:build !unix
+
+package pebblelog
+
+import "errors"
+
+func limitFileSize(uint64) error { return errors.ErrUnsupported }

@@ -1,5 +1,0 @@
-//go:build race
-
-package gpu
-
-func init() { raceEnabled = true }
