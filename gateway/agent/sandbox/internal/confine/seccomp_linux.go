@@ -97,8 +97,17 @@ func Seccomp() error {
 	if err := seccomp.SetNoNewPrivs(); err != nil {
 		return fmt.Errorf("set no_new_privs: %w", err)
 	}
-	thread, _, errno := unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_TSYNC,
-		uintptr(unsafe.Pointer(&unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]})))
+	install := func(flags uintptr) (thread uintptr, errno unix.Errno) {
+		thread, _, errno = unix.Syscall(unix.SYS_SECCOMP, unix.SECCOMP_SET_MODE_FILTER, unix.SECCOMP_FILTER_FLAG_TSYNC|flags,
+			uintptr(unsafe.Pointer(&unix.SockFprog{Len: uint16(len(code)), Filter: &code[0]})))
+		return thread, errno
+	}
+	// Before Linux 5.16, a filter without this flag also disables speculative store bypass, which slows
+	// down all computation. The flag exists from 4.17.
+	thread, errno := install(unix.SECCOMP_FILTER_FLAG_SPEC_ALLOW)
+	if errno == unix.EINVAL {
+		thread, errno = install(0)
+	}
 	switch {
 	case errno != 0:
 		return fmt.Errorf("%w (it needs a kernel with CONFIG_SECCOMP_FILTER, and a container must allow it)", errno)
