@@ -23,12 +23,6 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// check is like expect but takes a command line, which it splits at spaces.
-func (s *script) check(line string, code int, want string) {
-	s.t.Helper()
-	s.expect(s.t, code, want, strings.Fields(line)...)
-}
-
 func (s *script) expectNothingSubmitted() {
 	s.t.Helper()
 	if s.check("pipeline list --json", core.ExitOK, ""); strings.Contains(s.out, `"id"`) {

@@ -418,3 +418,9 @@ func returnExitStatus(w *operatortest.World, t actors.Task) {
 		Diagnosis: &eventv1.Diagnosis{Cause: "exit status 3, after writing to /a failed: only /tmp is writable", Stderr: "bad record\n"},
 	}}}, nil)
 }
+
+// check is like expect but takes a command line, which it splits at spaces.
+func (s *script) check(line string, code int, want string) {
+	s.t.Helper()
+	s.expect(s.t, code, want, strings.Fields(line)...)
+}
