@@ -2,11 +2,11 @@ package cluster
 
 import (
 	"fmt"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -28,7 +28,7 @@ func TestPoolAcrossMembers(t *testing.T) {
 
 	// The suspended worker holds its slots until they are taken away.
 	head := c.Head()
-	thief.Signal(syscall.SIGSTOP)
+	thief.Signal(process.Suspend)
 	held := site.SmallTasks(site.Rand(t), 8)
 	c.SubmitToPool("office", module, "held", held, &operatorv1.PolicyOverrides{AckTimeoutMs: 60_000})
 	var slot string
@@ -43,7 +43,7 @@ func TestPoolAcrossMembers(t *testing.T) {
 	if took := time.Since(begin); took > site.Timeout(10*time.Second) {
 		t.Errorf("the slot was taken back after %s", took)
 	}
-	thief.Signal(syscall.SIGCONT)
+	thief.Signal(process.Resume)
 	c.AwaitRefusal(thief, "revoked")
 	c.AwaitRefusal(c.StartWorker("thief", c.nodes[0].addr, "--invitation", leaked), "revoked")
 	c.StartWorker("bob", c.nodes[0].addr, "--invitation", kept)
