@@ -15,6 +15,7 @@
 //   - openwork tracks unfinished work, for recovery after a restart.
 //   - readmodel keeps rows in SQLite for lists, counts and the dashboard.
 //   - transparency keeps the Merkle tree over the log, with checkpoints and proofs.
+//   - tenants keeps the usage of tenants, for quotas and billing.
 //   - metrics exports Prometheus series.
 //   - traces exports OpenTelemetry spans.
 //

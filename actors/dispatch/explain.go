@@ -41,8 +41,8 @@ func (m *Matcher) Stats() Stats {
 		Workers: m.counts.connected, Draining: m.counts.draining, Jobs: len(m.jobs),
 		WaitingSlots: m.counts.waiting, InFlight: m.counts.inflight, Placed: m.counts.placed,
 	}
-	for _, l := range m.levels {
-		s.WaitingJobs += l.waiting
+	for _, q := range m.order {
+		s.WaitingJobs += q.jobs
 	}
 	tiers := make(map[uint8]*TierStats)
 	for _, p := range m.pools {
@@ -90,8 +90,8 @@ func (m *Matcher) Explain(id string) []string {
 		if text := m.explainAbandonment(j); text != "" {
 			lines = append(lines, text)
 		}
-		if l := m.level(requirementOf(j).priority); l.waiting > 1 {
-			lines = append(lines, fmt.Sprintf("%s at priority %d", phrase.Count(l.waiting, "job")+" waiting", l.priority))
+		if n := j.flow.lane.account.jobs; n > 1 {
+			lines = append(lines, fmt.Sprintf("%s of the same tenant waiting", phrase.Count(n, "job")))
 		}
 	}
 	for i := range j.slots {
@@ -138,6 +138,9 @@ type obstacles struct {
 
 // explainWait describes why a job is waiting.
 func (m *Matcher) explainWait(j *job) string {
+	if j.flow.isSuspended() {
+		return m.shares.suspended[j.terms.tenant]
+	}
 	n, b := requirementOf(j), j.exclusions()
 	applySoft := true // whether workers that lost a slot of the job remain excluded
 	if q := m.queues[n]; q != nil {

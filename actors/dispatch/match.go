@@ -16,7 +16,7 @@ type Placement struct {
 
 // Match places at most limit waiting slots. The argument head is a recent log position. It goes
 // into the random seed of each placement, because no worker or client can choose it. The argument
-// nowUs is the time of a monotonic clock, in microseconds, and does not affect the placements.
+// nowUs is the time of a monotonic clock, in microseconds, by which the tenants' use is measured.
 func (m *Matcher) Match(head uint64, nowUs int64, limit int) []Placement {
 	m.nowUs = max(m.nowUs, nowUs)
 	var placed []Placement
@@ -33,27 +33,29 @@ func (m *Matcher) Match(head uint64, nowUs int64, limit int) []Placement {
 // next returns the flow (one tenant's waiting jobs with the same requirements and exclusions) to
 // serve next, or nil if no waiting slot can be placed.
 func (m *Matcher) next() *flow {
-	for _, l := range m.levels {
-		if l.waiting == 0 {
+	s := &m.shares
+	s.contest++
+	s.contenders = s.contenders[:0]
+	for _, q := range m.order {
+		if q.idle == 0 {
 			continue
 		}
-		var first *flow
-		for _, q := range l.queues {
-			if f := q.next(); f != nil && (first == nil || f.before(first)) {
-				first = f
+		for _, l := range q.lanes {
+			for len(l.ready) > 0 && l.ready[0].isSuspended() {
+				q.park(l.ready[0])
+			}
+			if len(l.ready) > 0 {
+				s.offer(l.ready[0])
 			}
 		}
-		if first != nil {
-			return first
-		}
 	}
-	return nil
+	return s.winner(m.counts.inflight, m.nowUs)
 }
 
 // placeJob places as many waiting slots of f's oldest job as there are workers for. If it can place
 // none, it sets f aside until an eligible worker becomes idle.
 func (m *Matcher) placeJob(placed []Placement, f *flow, head uint64, limit int) []Placement {
-	j, q, t := f.jobs[0], f.queue, f.tenant
+	j, q := f.jobs[0], f.queue
 	b := &f.excluded
 	var own exclusions
 	for i := range j.slots {
@@ -71,7 +73,6 @@ func (m *Matcher) placeJob(placed []Placement, f *flow, head uint64, limit int) 
 		if n == 0 {
 			break
 		}
-		q.level.charge(t)
 		// The placement changes the workers that the job excludes, so the job must move to another
 		// flow.
 		if j.flow != nil {

@@ -2,7 +2,7 @@
 //
 //   - No two slots of a job go to the same worker, owner or network.
 //   - No worker holds more slots than it has credits.
-//   - A slot does not wait while an eligible worker is idle.
+//   - A slot does not wait while an eligible worker is idle, unless its tenant is suspended.
 //   - The same calls in the same order produce the same placements, and each placement contains the
 //     data that an auditor needs to reproduce the draw.
 //
@@ -14,8 +14,8 @@
 //
 // # Order
 //
-// Higher priorities are served first. Within a priority, tenants take turns, one slot each
-// (start-time fair queueing: Goyal, Vin and Cheng, 1996). Within a tenant, the oldest job is first.
+// Tenants share the workers' time in proportion to their weights, however long their tasks are (see
+// shares.go). Within a tenant, higher priorities are served first, and then the oldest job.
 // All waiting slots of a job are placed together if there are enough workers. Jobs that no worker
 // can take now are skipped; this happens if their class has no idle worker, or if the idle workers
 // already had a slot of the job. If a job has results and no connected worker is eligible for its
@@ -93,7 +93,8 @@ type Matcher struct {
 	pools   map[capacity]*pool
 	queues  map[requirement]*queue
 	terms   map[termsKey]*terms // the terms of recent jobs, so that equal ones share one value
-	levels  []*level            // by priority, highest first; never removed (at most MaxPriority-MinPriority+1)
+	order   []*queue            // the values of queues, in order of creation
+	shares  shares
 	// arrived holds the number of jobs added so far; the source of job.seq, which orders jobs of
 	// equal age.
 	arrived        uint64
@@ -125,6 +126,7 @@ func New(cfg Config) *Matcher {
 		pools:     make(map[capacity]*pool),
 		queues:    make(map[requirement]*queue),
 		terms:     make(map[termsKey]*terms),
+		shares:    newShares(),
 		dataCache: newDataCache(),
 		watch:     watch{workers: make(map[string]*progress), cohorts: make(map[cohortKey]*cohort)},
 	}
@@ -205,6 +207,7 @@ type lease struct {
 	runMs  uint64  // predicted run time
 	fromUs int64   // time of the placement; 0 if it was before a restart
 	task   task
+	usage  usage
 }
 
 // An identity is a worker's key together with its identity group.
@@ -233,11 +236,12 @@ func (m *Matcher) job(id string) *job {
 // held by a worker or have been returned.
 func (m *Matcher) Seek(s actors.Seek) {
 	j := m.job(s.Job)
-	m.dequeue(j)
 	j.decided = false
-	if !j.hasSpec {
+	if !j.hasSpec { // It is not queued, so its terms may change.
 		j.hasSpec, j.terms, j.input, j.since = true, m.termsOf(s.Spec, s.Policy), s.Spec.GetInput().GetSize(), s.SinceUs
 	}
+	m.noteDemand(j.terms.tenant)
+	m.dequeue(j)
 	j.returned = j.returned || len(s.Used) > 0
 	for _, list := range [...][]actors.Holder{s.Used, s.Barred} {
 		for _, h := range list {
@@ -321,6 +325,7 @@ func (m *Matcher) assign(j *job, sl *slot, w *worker, group string, atUs int64) 
 
 // unassign marks a held slot as released and frees its worker's credit.
 func (m *Matcher) unassign(j *job, sl *slot, returned bool) {
+	sl.usage.end(returned && !sl.task.restored, m.nowUs)
 	m.untrack(&sl.task, returned)
 	w := sl.worker
 	sl.state, sl.worker = slotReleased, nil

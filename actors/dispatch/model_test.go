@@ -206,10 +206,13 @@ func (m *model) placeable(j *modelJob) bool {
 
 // mustPrecede reports whether a must be served before b, regardless of which tenant's turn it is.
 func mustPrecede(a, b *modelJob) bool {
+	if a.seek.Spec.Tenant != b.seek.Spec.Tenant {
+		return false
+	}
 	if a.seek.Spec.Priority != b.seek.Spec.Priority {
 		return a.seek.Spec.Priority > b.seek.Spec.Priority
 	}
-	return a.seek.Spec.Tenant == b.seek.Spec.Tenant && a.seek.SinceUs < b.seek.SinceUs
+	return a.seek.SinceUs < b.seek.SinceUs
 }
 
 // check validates a placement against the model and then applies it.

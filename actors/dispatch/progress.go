@@ -43,6 +43,7 @@ type task struct {
 	progress   *progress // nil if the task is not tracked
 	cohort     *cohort   // nil if the task is not compared with others
 	times      *groupTimes
+	usage      *usage
 	prev, next *task
 	sinceUs    int64 // when it started or, while it is queued, when it was placed
 	started    bool
@@ -103,10 +104,15 @@ func (p *progress) onTrial() bool { return p != nil && p.stalls > 0 }
 // hasFreeCore reports whether the worker would start another task at once. p may be nil.
 func (p *progress) hasFreeCore() bool { return p == nil || p.running.len < max(p.cores, 1) }
 
-// track starts to measure a slot that w has received. It ignores the jobs that have no spec, such
-// as the placeholders for the credits that a cluster member has lent.
+// track starts to measure a slot that w has received. The placeholder for a credit that a cluster
+// member has lent has no module. It is only charged to its tenant, as a fixed part of the worker.
 func (m *Matcher) track(j *job, sl *slot, w *worker, restored bool) {
+	sl.usage.end(false, m.nowUs)
+	if j.terms != unknownTerms {
+		sl.usage.begin(m.shares.account(j.terms.tenant, m.nowUs))
+	}
 	if j.terms.module == "" || w.gone {
+		sl.usage.start(w.creditRate(), m.nowUs)
 		return
 	}
 	if w.progress == nil {
@@ -114,7 +120,7 @@ func (m *Matcher) track(j *job, sl *slot, w *worker, restored bool) {
 		m.watch.workers[w.key] = w.progress
 	}
 	p, t := w.progress, &sl.task
-	*t = task{job: j, slot: sl.number, progress: p, sinceUs: m.nowUs, restored: restored, bytes: j.input}
+	*t = task{job: j, slot: sl.number, progress: p, usage: &sl.usage, sinceUs: m.nowUs, restored: restored, bytes: j.input}
 	if j.terms.bypass {
 		t.cohort = m.watch.cohortOf(j.terms)
 		t.times = t.cohort.add(sl.holder, j.input)
@@ -175,6 +181,7 @@ func (m *Matcher) startQueued(p *progress) {
 // start counts a task as running.
 func (p *progress) start(t *task, nowUs int64) {
 	t.started, t.sinceUs, t.asked, t.bytesAhead = true, nowUs, false, p.runningBytes
+	t.usage.start(wholeCore, nowUs)
 	p.runningBytes += t.bytes
 	p.running.push(t)
 }

@@ -157,7 +157,7 @@ func (c *stragglerCheck) endRests(resting []*progress) {
 	var unserved, stranded []*flow // without an eligible worker in this matcher, and without one anywhere
 	for _, q := range c.queues {
 		for _, f := range q.flows {
-			if hasUnbarredWorker(q.pools, &f.excluded, false) {
+			if f.isSuspended() || hasUnbarredWorker(q.pools, &f.excluded, false) {
 				continue
 			}
 			if unserved = append(unserved, f); !c.elsewhere(f.jobs[0].waitingSlot()) {

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 
@@ -16,30 +17,68 @@ type Want struct {
 	SinceUs int64
 }
 
-// Wanting returns at most limit slots that no idle worker can take. Higher priorities come first.
-// Within a priority, it alternates between tenants and requirements, and prefers the jobs that have
-// waited longest. Call it after Match, which places all other slots.
+// Wanting returns at most limit slots that no idle worker can take. The tenants contribute one job
+// each in turn, beginning with the one that is furthest below its share. Call it after Match, which
+// places all other slots.
 func (m *Matcher) Wanting(limit int) []Want {
-	var wants []Want
-	for _, l := range m.levels {
-		for depth := 0; len(wants) < limit; depth++ { // Take one job from each flow (set of similar jobs) in turn.
-			more := false
-			for _, q := range l.queues {
-				for _, flows := range [...][]*flow{q.ready, q.parked} {
-					for _, f := range flows {
-						if depth < len(f.jobs) {
-							more = true
-							wants = f.jobs[depth].appendWants(wants, limit)
-						}
-					}
+	var accounts []*account
+	flows := map[*account][]*flow{}
+	add := func(list []*flow) {
+		for _, f := range list {
+			if a := f.lane.account; !f.isSuspended() {
+				if flows[a] == nil {
+					accounts = append(accounts, a)
 				}
+				flows[a] = append(flows[a], f)
 			}
-			if !more {
-				break
+		}
+	}
+	for _, q := range m.order {
+		for _, l := range q.lanes {
+			add(l.ready)
+		}
+		add(q.parked)
+	}
+	slices.SortStableFunc(accounts, func(a, b *account) int { return cmp.Compare(a.score(), b.score()) })
+	jobs := make([][]*job, min(len(accounts), limit))
+	for i := range jobs {
+		jobs[i] = firstJobs(flows[accounts[i]], limit)
+	}
+	var wants []Want
+	for turn, more := 0, true; more && len(wants) < limit; turn++ {
+		more = false
+		for _, list := range jobs {
+			if turn < len(list) && len(wants) < limit {
+				wants, more = list[turn].appendWants(wants, limit), true
 			}
 		}
 	}
 	return wants
+}
+
+// firstJobs returns at most limit jobs from the flows of one tenant. Higher priorities come first.
+// Within a priority, it alternates between the flows, and prefers the jobs that have waited longest.
+func firstJobs(flows []*flow, limit int) (jobs []*job) {
+	slices.SortStableFunc(flows, func(a, b *flow) int { return cmp.Compare(b.key.priority, a.key.priority) })
+	for len(flows) > 0 {
+		n := 1
+		for n < len(flows) && flows[n].key.priority == flows[0].key.priority {
+			n++
+		}
+		for depth, more := 0, true; more; depth++ {
+			more = false
+			for _, f := range flows[:n] {
+				if len(jobs) == limit {
+					return jobs
+				}
+				if depth < len(f.jobs) {
+					jobs, more = append(jobs, f.jobs[depth]), true
+				}
+			}
+		}
+		flows = flows[n:]
+	}
+	return jobs
 }
 
 func (j *job) appendWants(wants []Want, limit int) []Want {
@@ -70,6 +109,14 @@ func (m *Matcher) Jobs() []string {
 	}
 	slices.Sort(ids)
 	return ids
+}
+
+// Tenant returns the tenant of a job, or "" if it has none or is unknown.
+func (m *Matcher) Tenant(job string) string {
+	if j := m.jobs[job]; j != nil {
+		return j.terms.tenant
+	}
+	return ""
 }
 
 // Idle returns the number of additional slots that a worker can take now.

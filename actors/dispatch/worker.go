@@ -273,15 +273,13 @@ func (m *Matcher) removeFromPool(w *worker) {
 
 // linkPool links a new pool to the queues that it can serve.
 func (m *Matcher) linkPool(p *pool) {
-	for _, l := range m.levels {
-		for _, q := range l.queues {
-			if !p.cap.meets(q.need) {
-				continue
-			}
-			p.queues = append(p.queues, q)
-			i, _ := slices.BinarySearchFunc(q.pools, p, compareCapacity)
-			q.pools = slices.Insert(q.pools, i, p)
+	for _, q := range m.order {
+		if !p.cap.meets(q.need) {
+			continue
 		}
+		p.queues = append(p.queues, q)
+		i, _ := slices.BinarySearchFunc(q.pools, p, compareCapacity)
+		q.pools = slices.Insert(q.pools, i, p)
 	}
 }
 

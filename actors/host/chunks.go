@@ -127,17 +127,34 @@ func (c *chunkRunner) submit(x actors.SubmitChunks) error {
 			spec.Input, spec.Pipeline, spec.Stage, spec.Chunk, spec.Tenant = input, x.Pipeline, x.Stage, next, x.Spec.Tenant
 			specs[i], spec.Resumption, next = spec, x.Resumption, next+1
 		}
-		if err := c.submitJobs(x, c.reuseVerdicts(x, specs)); err != nil {
+		if wanted, err := c.submitAdmitted(x, c.reuseVerdicts(x, specs)); !wanted || err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-func (c *chunkRunner) submitJobs(x actors.SubmitChunks, specs []*eventv1.JobSpec) error {
+// submitAdmitted submits the jobs as their tenant's quota allows. It reports false if it has given up; see admit.
+func (c *chunkRunner) submitAdmitted(x actors.SubmitChunks, specs []*eventv1.JobSpec) (wanted bool, err error) {
+	ids := make([]string, len(specs))
+	for i, spec := range specs {
+		ids[i] = ownJobID(x, spec.Chunk)
+	}
+	for len(ids) > 0 && err == nil {
+		n, release := c.admit(x, ids)
+		if n == 0 {
+			return false, nil
+		}
+		err = c.submitJobs(x, ids[:n], specs[:n])
+		release()
+		ids, specs = ids[n:], specs[n:]
+	}
+	return true, err
+}
+
+func (c *chunkRunner) submitJobs(x actors.SubmitChunks, ids []string, specs []*eventv1.JobSpec) error {
 	refusals, err := c.commandJobs(len(specs), func(i int) (string, *eventv1.Command) {
-		return ownJobID(x, specs[i].Chunk),
-			&eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: specs[i], Policy: x.Work.Policy}}}
+		return ids[i], &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: specs[i], Policy: x.Work.Policy}}}
 	})
 	for i, refusal := range refusals {
 		if refusal != nil {

@@ -96,6 +96,7 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 	switch m := ctx.Message().(type) {
 	case actors.Seek:
 		d.requireKey(m.Policy)
+		d.matcher.Advance(d.host.monotonicUs())
 		d.seek(m)
 	case *recoveredJob:
 		d.requireKey(m.seek.Policy)
@@ -135,6 +136,9 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 		return
 	case *workerGone:
 		d.matcher.Gone(m.key)
+	case matcherUpdate:
+		d.matcher.Advance(d.host.monotonicUs())
+		m(d.matcher)
 	case *dispatchFailed:
 		d.handleFailure(m)
 	case *abandonCheck:

@@ -90,6 +90,10 @@ type Config struct {
 	// missing one only costs time. If FindVerdicts is nil, no verdict is reused.
 	FindVerdicts func(ctx context.Context, keys []job.ReuseKey, current bool) ([]string, error)
 
+	// AdmitChunks, if set, waits until the tenant may open some of a pipeline's jobs, and returns how many, counted from
+	// the first. The host calls release when it has submitted them. AdmitChunks MUST fail only when ctx ends.
+	AdmitChunks func(ctx context.Context, tenant string, jobs []string) (n int, release func(), err error)
+
 	// Written, if set, is called with each appended fact and its position, possibly before the fact
 	// is durable. It is used only in the modes that run ahead (see the package comment). The facts of
 	// pipelines are left out. It MUST NOT block.

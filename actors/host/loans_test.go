@@ -42,7 +42,7 @@ func (p *testMember) computeFor(d time.Duration) (lent *atomic.Int64) {
 }
 
 // A member without workers has a long backlog and has borrowed every credit. Another tenant's job at the lender must not
-// wait for that backlog.
+// wait for that backlog, whatever its priority.
 func TestBorrowerWithBacklogReturnsLoansThatTheLenderNeeds(t *testing.T) {
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {
@@ -53,7 +53,7 @@ func TestBorrowerWithBacklogReturnsLoansThatTheLenderNeeds(t *testing.T) {
 		lender.worker(1, 1)
 		time.Sleep(time.Second)
 		next := 0
-		backlog := borrower.submitOwned(&next, 100, nil)
+		backlog := borrower.submitOwned(&next, 100, func(s *eventv1.JobSpec) { s.Tenant, s.Priority = "busy", 100 })
 		time.Sleep(time.Second)
 		id := lender.submitOwned(&next, 1, func(s *eventv1.JobSpec) { s.Tenant = "other" })[0]
 		time.Sleep(3 * time.Second)

@@ -16,8 +16,8 @@ import (
 const (
 	// resizeWindowsEvery is the interval at which windows are compared with the fleet's capacity.
 	resizeWindowsEvery = 250 * time.Millisecond
-	// openJobsPerHost bounds the memory for the open jobs of pipelines. The pipelines that have
-	// unsubmitted chunks share it as windowLimit says, but each may have pipeline.Window jobs.
+	// openJobsPerHost bounds the memory for the open jobs of pipelines. The tenants share it as
+	// windowLimits says, but each pipeline may have pipeline.Window jobs.
 	openJobsPerHost = 1 << 17
 )
 
@@ -30,17 +30,23 @@ type windowSizer struct {
 
 	mu      sync.Mutex
 	limited map[string]windowState // the pipelines with unsubmitted chunks, by ID
-	// ending holds the number of open jobs of each other running pipeline that has more than pipeline.Window.
-	ending map[string]uint32
+	// ending holds each other running pipeline that has more than pipeline.Window open jobs.
+	ending map[string]endingPipeline
+}
+
+type endingPipeline struct {
+	tenant string
+	open   uint32 // jobs
 }
 
 // A windowState holds the properties of a pipeline that its window depends on.
 type windowState struct {
+	tenant                    string
 	window, replicas, minTier uint32
 }
 
 func newWindowSizer(h *Host) *windowSizer {
-	return &windowSizer{host: h, wake: make(chan struct{}, 1), limited: map[string]windowState{}, ending: map[string]uint32{}}
+	return &windowSizer{host: h, wake: make(chan struct{}, 1), limited: map[string]windowState{}, ending: map[string]endingPipeline{}}
 }
 
 // observe notes the state of a pipeline that was loaded or has changed. It does not block.
@@ -51,12 +57,12 @@ func (w *windowSizer) observe(s *pipeline.State) {
 	delete(w.ending, s.ID)
 	if !s.Unsubmitted() {
 		if s.Phase == pipeline.Running && s.Submitted > s.Settled+pipeline.Window {
-			w.ending[s.ID] = s.Submitted - s.Settled
+			w.ending[s.ID] = endingPipeline{s.Spec.GetTenant(), s.Submitted - s.Settled}
 		}
 		return
 	}
 	stage := s.Work
-	state := windowState{window: s.Window, replicas: stage.GetPolicy().GetRedundancy(), minTier: stage.GetTemplate().GetMinTier()}
+	state := windowState{tenant: s.Spec.GetTenant(), window: s.Window, replicas: stage.GetPolicy().GetRedundancy(), minTier: stage.GetTemplate().GetMinTier()}
 	if stage.GetPolicy().GetInTurn() {
 		state.replicas = 1
 	}
@@ -92,14 +98,20 @@ func (w *windowSizer) resize() bool {
 	if len(limited) == 0 {
 		return false
 	}
-	stats, err := query(h.ctx, h, func(d *dispatcher) dispatch.Stats { return d.matcher.Stats() })
+	demands := windowDemands(limited, ending)
+	stats, err := query(h.ctx, h, func(d *dispatcher) dispatch.Stats {
+		for name, demand := range demands {
+			demand.weight = int(d.matcher.Weight(name))
+		}
+		return d.matcher.Stats()
+	})
 	if err != nil {
 		return false
 	}
 	members := w.members()
-	limit := windowLimit(members*openJobsPerHost, len(limited), ending)
+	limits := windowLimits(members*openJobsPerHost, demands)
 	for id, s := range limited {
-		window := pipeline.WindowFor(s.window, members*creditsFrom(stats, s.minTier), int(s.replicas), limit)
+		window := pipeline.WindowFor(s.window, members*creditsFrom(stats, s.minTier), int(s.replicas), limits[s.tenant])
 		if window != s.window {
 			h.chunks.commandPipeline(id, &eventv1.Command{Kind: &eventv1.Command_ChangeWindow{ChangeWindow: &eventv1.ChangeWindow{Window: window}}})
 		}
@@ -107,7 +119,55 @@ func (w *windowSizer) resize() bool {
 	return true
 }
 
-// windowLimit returns the largest window for each of the limited pipelines, which have unsubmitted chunks. They share
+// A windowDemand describes the pipelines of one tenant.
+type windowDemand struct {
+	weight  int
+	limited int      // the number of those with unsubmitted chunks
+	ending  []uint32 // the open jobs of each of the others
+}
+
+func windowDemands(limited map[string]windowState, ending []endingPipeline) map[string]*windowDemand {
+	demands := map[string]*windowDemand{}
+	of := func(tenant string) *windowDemand {
+		if demands[tenant] == nil {
+			demands[tenant] = new(windowDemand)
+		}
+		return demands[tenant]
+	}
+	for _, s := range limited {
+		of(s.tenant).limited++
+	}
+	for _, p := range ending {
+		d := of(p.tenant)
+		d.ending = append(d.ending, p.open)
+	}
+	return demands
+}
+
+// windowLimits returns, by tenant, the largest window for its pipelines that have unsubmitted chunks. It divides total
+// between tenants by weight, in the way that windowLimit divides it between pipelines, so that a tenant gains nothing
+// from having more pipelines.
+func windowLimits(total int, demands map[string]*windowDemand) map[string]int {
+	left, all, limited := total, 0, 0
+	for _, d := range demands {
+		if all += d.weight; d.limited > 0 {
+			limited += d.weight
+			continue
+		}
+		for _, open := range d.ending {
+			left -= int(open)
+		}
+	}
+	limits := map[string]int{}
+	for name, d := range demands {
+		if d.limited > 0 {
+			limits[name] = windowLimit(max(left*d.weight/limited, total*d.weight/all), d.limited, d.ending)
+		}
+	}
+	return limits
+}
+
+// windowLimit returns the largest window for each of a tenant's limited pipelines, which have unsubmitted chunks. They share
 // what the ending ones leave of total. An ending pipeline may keep its open jobs indefinitely, for example if no worker can
 // run them, so each limited one gets at least an equal share, even if the sum then exceeds total.
 func windowLimit(total, limited int, ending []uint32) int {
@@ -118,14 +178,14 @@ func windowLimit(total, limited int, ending []uint32) int {
 	return max(left/limited, total/(limited+len(ending)))
 }
 
-// snapshot returns the pipelines with unsubmitted chunks, and the numbers of open jobs of the others.
+// snapshot returns the pipelines with unsubmitted chunks, and the ending ones.
 // It forgets the pipelines whose shards have moved.
-func (w *windowSizer) snapshot() (limited map[string]windowState, ending []uint32) {
+func (w *windowSizer) snapshot() (limited map[string]windowState, ending []endingPipeline) {
 	moved := func(id string) bool { return w.host.mode.clustered() && !w.host.Near(actors.PipelineAddress(id)) }
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	maps.DeleteFunc(w.limited, func(id string, _ windowState) bool { return moved(id) })
-	maps.DeleteFunc(w.ending, func(id string, _ uint32) bool { return moved(id) })
+	maps.DeleteFunc(w.ending, func(id string, _ endingPipeline) bool { return moved(id) })
 	return maps.Clone(w.limited), slices.Collect(maps.Values(w.ending))
 }
 

@@ -20,3 +20,12 @@ func TestWindowLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestTenantGainsNoWindowFromMorePipelines(t *testing.T) {
+	got := windowLimits(120_000, map[string]*windowDemand{
+		"many": {weight: 1, limited: 100}, "one": {weight: 2, limited: 1}, "stuck": {weight: 1, ending: slices.Repeat([]uint32{10_000}, 50)},
+	})
+	if got["many"] != 300 || got["one"] != 60_000 {
+		t.Errorf("got the limits %v", got)
+	}
+}

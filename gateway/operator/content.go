@@ -81,10 +81,15 @@ func (a *API) PutBlobs(ctx context.Context, req *operatorv1.PutBlobsRequest) (*o
 // putBlobs stores the caller's uploads durably, and records that a client owns them.
 func (a *API) putBlobs(ctx context.Context, data ...[]byte) ([]*eventv1.BlobRef, error) {
 	refs := make([]*eventv1.BlobRef, len(data))
+	release, err := a.admitUpload(ctx, nil, data...)
+	defer release()
+	if err != nil {
+		return refs, err
+	}
 	if err := packTogether(ctx, a, data, func(d []byte) []byte { return d }); err != nil {
 		return refs, err
 	}
-	err := eachBlob(ctx, len(data), func(ctx context.Context, i int) (err error) {
+	err = eachBlob(ctx, len(data), func(ctx context.Context, i int) (err error) {
 		refs[i], err = a.storeBlob(ctx, data[i])
 		return err
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -29,6 +30,8 @@ const (
 type bulkAction struct {
 	check   func(ctx context.Context, v *jobView) error // returns an error if the action is not possible for this job
 	command func(v *jobView) *eventv1.Command
+	// admission applies the quotas. Its zero value, for an action that opens no job, admits everything.
+	admission *tenants.Admission
 }
 
 // RequeueDeadLetters opens a new round for each selected dead letter. A pipeline's chunk is
@@ -38,6 +41,7 @@ func (a *API) RequeueDeadLetters(ctx context.Context, req *operatorv1.RequeueDea
 	pipelines := pipelineCache{api: a}
 	which := bulkSelection{req.GetIds(), req.GetFilter(), req.Limit, req.PageToken}
 	outcomes, next, err := a.applyBulk(ctx, which, req.Reason, req.DryRun, bulkAction{
+		admission: a.deps.Quotas.Begin(),
 		check: func(ctx context.Context, v *jobView) error {
 			if err := actors.Deleted(v.job.Deleted); err != nil {
 				return err
@@ -67,7 +71,8 @@ func (a *API) DiscardDeadLetters(ctx context.Context, req *operatorv1.DiscardDea
 	by := callerOf(ctx).name
 	which := bulkSelection{req.GetIds(), req.GetFilter(), req.Limit, req.PageToken}
 	outcomes, next, err := a.applyBulk(ctx, which, req.Reason, req.DryRun, bulkAction{
-		check: func(context.Context, *jobView) error { return nil },
+		admission: new(tenants.Admission),
+		check:     func(context.Context, *jobView) error { return nil },
 		command: func(v *jobView) *eventv1.Command {
 			return &eventv1.Command{Kind: &eventv1.Command_DiscardJob{
 				DiscardJob: &eventv1.DiscardJob{By: by, Reason: req.Reason, Round: v.job.Round},
@@ -186,7 +191,13 @@ func (a *API) applyToDeadLetter(ctx context.Context, id string, dry bool, act bu
 		err = v.notDeadLetterError()
 	default:
 		out.DeadLetter = v.deadLetter()
-		if err = act.check(ctx, v); err == nil && !dry {
+		if err = act.check(ctx, v); err != nil {
+			break
+		}
+		var release func()
+		release, err = act.admission.Admit(ctx, tenants.Demand{Tenant: v.job.Spec.Tenant, Work: true, Job: id})
+		defer release()
+		if err == nil && !dry {
 			_, err = a.doWithRetry(ctx, actors.JobAddress(id), act.command(v))
 		}
 	}

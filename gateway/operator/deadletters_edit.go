@@ -58,6 +58,11 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 	if err := actors.Deleted(v.job.Deleted); err != nil {
 		return nil, err
 	}
+	release, err := a.admitEdit(ctx, v, req.Edit)
+	defer release()
+	if err != nil {
+		return nil, err
+	}
 	e, err := a.prepareEdit(ctx, c, v, req.Edit, req.DryRun)
 	if err != nil {
 		return nil, err

@@ -90,6 +90,9 @@ type Deps struct {
 	// Deleter deletes content. Blobs must then be the store of its gate. Optional: without it,
 	// DeletionService returns CodeUnimplemented.
 	Deleter *deleter.Deleter
+	// Quotas enforces the quotas of tenants and knows their usage. Its Settings must be Tenants. Optional: without it, no
+	// quota applies, and TenantService can only change settings.
+	Quotas *tenants.Quotas
 	// Counts provides the totals for list requests that ask for them. Optional: without it,
 	// responses have no totals.
 	Counts Counts

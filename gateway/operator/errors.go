@@ -26,6 +26,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
+	"github.com/shardy-network/orchestrator/projections/tenants"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 )
 
@@ -201,6 +202,8 @@ var mappings = []mapping{
 
 	{policy.ErrInvalid, connect.CodeInvalidArgument, "POLICY_INVALID"},
 	{tenant.ErrInvalid, connect.CodeInvalidArgument, "TENANT_INVALID"},
+	{tenants.ErrBehind, connect.CodeUnavailable, "USAGE_BUILDING"},
+	{errNoUsage, connect.CodeUnimplemented, "NO_USAGE"},
 	{module.ErrInvalid, connect.CodeInvalidArgument, "MODULE_INVALID"},
 	{worker.ErrInvalid, connect.CodeInvalidArgument, "WORKER_INVALID"},
 	{worker.ErrNotRegistered, connect.CodeNotFound, "NOT_FOUND"},
@@ -234,6 +237,10 @@ func classify(err error) (connect.Code, string) {
 	}
 	if _, ok := errors.AsType[*fieldError](err); ok {
 		return connect.CodeInvalidArgument, "INVALID"
+	}
+	// The code is not ResourceExhausted, which clients take for a passing overload and retry.
+	if q, ok := errors.AsType[*tenants.QuotaError](err); ok {
+		return connect.CodeFailedPrecondition, "QUOTA_" + toReasonCase(string(q.Quota))
 	}
 	if r, ok := errors.AsType[*ModuleRefusal](err); ok {
 		return connect.CodeInvalidArgument, "MODULE_REFUSED_" + toReasonCase(r.Code)
@@ -273,6 +280,9 @@ func toConnect(err error) error {
 	info := &errdetails.ErrorInfo{Reason: reason, Domain: ErrorDomain}
 	if bad, ok := errors.AsType[*fieldError](err); ok {
 		info.Metadata = map[string]string{"field": bad.field}
+	}
+	if q, ok := errors.AsType[*tenants.QuotaError](err); ok {
+		info.Metadata = quotaMetadata(q)
 	}
 	if _, ok := errors.AsType[notExecuted](err); ok || errors.Is(err, actors.ErrErasing) {
 		info.Metadata = map[string]string{"executed": "false"}

@@ -55,7 +55,16 @@ func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest)
 	if err != nil {
 		return nil, err
 	}
-	if err := packTogether(ctx, a, req.Jobs, (*operatorv1.NewJob).GetPayload); err != nil {
+	admission, admitted, payloads := a.deps.Quotas.Begin(), make([]admittedJob, n), make([][]byte, n)
+	for i, job := range req.Jobs {
+		if admitted[i] = a.admitJob(ctx, admission, job); admitted[i].err == nil {
+			payloads[i] = job.Payload
+		}
+	}
+	if err := packTogether(ctx, a, payloads, func(p []byte) []byte { return p }); err != nil {
+		for _, j := range admitted {
+			j.release()
+		}
 		return nil, err
 	}
 	out := make([]operatorv1.SubmittedJob, n)
@@ -64,6 +73,7 @@ func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest)
 	pending.Store(int64(n))
 	done := make(chan struct{})
 	finish := func(i int, err error) { // finish is also called on the actor host's goroutines, so it must not block.
+		admitted[i].release()
 		if err != nil {
 			setRefusal(&out[i], err)
 		}
@@ -73,7 +83,7 @@ func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest)
 	}
 	for i, job := range req.Jobs {
 		res.Jobs[i] = &out[i]
-		id, cmd, err := a.submission(ctx, c, current, job)
+		id, cmd, err := a.submission(ctx, c, current, job, admitted[i])
 		if err != nil {
 			finish(i, err)
 			continue
@@ -114,13 +124,15 @@ func setRefusal(to *operatorv1.SubmittedJob, err error) {
 }
 
 // submission validates a job and returns its id and the command that submits it.
-func (a *API) submission(ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob) (string, *eventv1.Command, error) {
+func (a *API) submission(ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob, admitted admittedJob) (string, *eventv1.Command, error) {
+	if admitted.err != nil {
+		return "", nil, admitted.err
+	}
 	cmd, err := a.prepareJob(ctx, c, current, job)
 	if err != nil {
 		return "", nil, err
 	}
-	spec := cmd.SubmitJob.Spec
-	return a.idFor("job", spec.Tenant, spec.RequestId, actors.JobAddress), &eventv1.Command{Kind: cmd}, nil
+	return admitted.id, &eventv1.Command{Kind: cmd}, nil
 }
 
 // prepareJob validates a job, stores its payload and resolves its policy.

@@ -100,6 +100,11 @@ func (a *API) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleReques
 	default:
 		admitted, err = a.admit(ctx, req)
 	}
+	if err != nil {
+		return nil, err
+	}
+	release, err := a.admitUpload(ctx, moduleContent(admitted)) // Another tenant may have stored it.
+	defer release()
 	if err == nil {
 		err = a.claimModule(ctx, admitted.Name)
 	}
@@ -231,6 +236,15 @@ func (a *API) tryModule(ctx context.Context, req *operatorv1.AdmitModuleRequest)
 		return nil, invalidField("module", fmt.Sprintf("needs %d MiB of memory, but this orchestrator allows %d MiB; ask for less, or have its operator "+
 			"raise the limit (shardy serve --module-memory)",
 			needs>>20, a.cfg.MaxModuleMemory>>20))
+	}
+	stored := [][]byte{form.Metered}
+	if link.IsProgram(req.Module) {
+		stored = append(stored, req.Module)
+	}
+	release, err := a.admitUpload(ctx, nil, stored...)
+	defer release()
+	if err != nil {
+		return nil, err
 	}
 	trial, err := a.deps.Trial.Trial(ctx, form.Plain, form.Metered, req.Canary)
 	if err != nil {

@@ -35,6 +35,11 @@ func (a *API) AddChunks(ctx context.Context, req *operatorv1.AddChunksRequest) (
 		if err != nil {
 			return nil, err
 		}
+		release, err := a.admitInputs(ctx, tenant, req.Inputs)
+		defer release()
+		if err != nil {
+			return nil, err
+		}
 		if add.Part, err = a.storeInputs(ctx, tenant, req.Inputs, current.policy.GetMaxInputBytes()); err != nil {
 			return nil, err
 		}

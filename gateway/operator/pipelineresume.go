@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -24,6 +25,11 @@ func (a *API) ResumePipeline(ctx context.Context, req *operatorv1.ResumePipeline
 		return nil, err
 	}
 	if err := s.CheckResumable(); err != nil {
+		return nil, err
+	}
+	release, err := a.deps.Quotas.Begin().Admit(ctx, tenants.Demand{Tenant: s.Spec.GetTenant(), Work: true})
+	defer release()
+	if err != nil {
 		return nil, err
 	}
 	resume := &eventv1.ResumePipeline{By: c.name, Resumptions: s.Resumptions, MaxFailures: *cmp.Or(req.MaxFailures, &s.MaxFailures)}

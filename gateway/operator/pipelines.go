@@ -45,6 +45,11 @@ func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipeline
 			return nil, fmt.Errorf("stage %d: %w", i, err)
 		}
 	}
+	release, err := a.admitPipeline(ctx, req)
+	defer release()
+	if err != nil {
+		return nil, err
+	}
 	if err := a.prepareManifest(ctx, req, current.policy.GetMaxInputBytes()); err != nil {
 		return nil, err
 	}
@@ -121,7 +126,7 @@ func (a *API) GetPipeline(ctx context.Context, req *operatorv1.GetPipelineReques
 	if err != nil {
 		return nil, err
 	}
-	return &operatorv1.GetPipelineResponse{Pipeline: v.p}, nil
+	return &operatorv1.GetPipelineResponse{Pipeline: a.withWaiting(ctx, v.p)}, nil
 }
 
 // CancelPipeline cancels a pipeline and its open jobs.

@@ -52,6 +52,9 @@ var procedures = map[string]roles{
 	op.ContentServiceFindBlobsProcedure: submitters,
 	op.ContentServicePutBlobsProcedure:  submitters,
 
+	op.TenantServiceListTenantsProcedure:  everyone,
+	op.TenantServiceGetTenantProcedure:    everyone,
+	op.TenantServiceGetUsageProcedure:     everyone,
 	op.TenantServiceChangeTenantProcedure: byAdmin,
 
 	op.WorkerServiceListWorkersProcedure:     readers,

@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/projections/tenants"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -73,6 +74,7 @@ type jobRun struct {
 type runJob struct {
 	run       *jobRun
 	id        string // immutable; empty if the job was rejected before it got an id
+	release   func() // see admittedJob
 	submitted operatorv1.SubmittedJob
 	end       operatorv1.EndedJob
 	answered  bool
@@ -95,8 +97,9 @@ func (r *jobRun) receive(ctx context.Context) error {
 		if err == nil && r.caller.limit != nil && r.caller.limit.Wait(ctx) != nil {
 			err = errRate
 		}
+		admission := r.api.deps.Quotas.Begin()
 		for i := 0; err == nil && i < len(req.Jobs); i++ {
-			err = r.submit(ctx, req.Jobs[i])
+			err = r.submit(ctx, admission, req.Jobs[i])
 		}
 		if err != nil {
 			return err
@@ -106,7 +109,7 @@ func (r *jobRun) receive(ctx context.Context) error {
 
 // submit waits for capacity and then submits a job. It subscribes to the job first, so that the
 // outcome cannot be missed.
-func (r *jobRun) submit(ctx context.Context, wanted *operatorv1.NewJob) error {
+func (r *jobRun) submit(ctx context.Context, admission *tenants.Admission, wanted *operatorv1.NewJob) error {
 	select {
 	case r.capacity <- struct{}{}:
 	case <-ctx.Done():
@@ -117,8 +120,9 @@ func (r *jobRun) submit(ctx context.Context, wanted *operatorv1.NewJob) error {
 	if err != nil {
 		return err
 	}
-	id, cmd, refused := a.submission(ctx, r.caller, current, wanted)
-	j := &runJob{run: r, id: id}
+	admitted := a.admitJob(ctx, admission, wanted)
+	id, cmd, refused := a.submission(ctx, r.caller, current, wanted, admitted)
+	j := &runJob{run: r, id: id, release: admitted.release}
 	j.submitted.Id, j.end.Index = id, r.count
 	r.count++
 	r.mu.Lock()
@@ -135,6 +139,7 @@ func (r *jobRun) submit(ctx context.Context, wanted *operatorv1.NewJob) error {
 
 // onSubmitted records the result of the submission.
 func (j *runJob) onSubmitted(reply any, err error) {
+	j.release()
 	r := j.run
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -56,6 +56,8 @@ type Deps struct {
 	// Cluster reports the processes that share the work with this one. If it is nil, the cluster
 	// page is left out of the navigation.
 	Cluster Cluster
+	// Tenants has the settings and the usage of tenants. If it is nil, there are no pages for them.
+	Tenants Tenants
 	// Join is the URL of the page that turns a browser into a worker, or empty if there is none.
 	Join string
 	// ModuleNames holds display names for known modules. The key is the SHA-256 of the module as it
@@ -182,6 +184,7 @@ func pageGroups(deps Deps, rt *router) []pageGroup {
 		&deadLetterPages{model: model, log: log, modules: modules, content: content, actions: actions},
 		&modulePages{modules: modules},
 		&deletionPages{source: deps.Deletions, readOnly: actions == nil},
+		&tenantPages{source: deps.Tenants},
 		&searchPages{model: model, log: deps.Log, modules: modules, ledger: ledger},
 		&submitPages{model: model, runner: deps.Runner, log: deps.Log, modules: modules, maxUpload: deps.Limits.UploadBytes, actions: actions},
 		&workerPages{model: model, figures: deps.Figures, connected: deps.Live, hasLedger: deps.Ledger != nil, actions: actions, pools: deps.Pools},

@@ -15,6 +15,7 @@ type feature uint8
 const (
 	featureNone feature = iota
 	featureLedger
+	featureTenants
 	featureMesh
 	featureCluster
 	featurePools
@@ -34,6 +35,7 @@ var navigation = []struct {
 		{"deadletters", "Dead letters", linkDeadLetters(), false, featureNone},
 		{"modules", "Modules", linkModules(), false, featureNone},
 		{"deletions", "Deletions", linkDeletions(), false, featureNone},
+		{"tenants", "Tenants", "/tenants", false, featureTenants},
 	}},
 	{"Fleet", []navEntry{
 		{"workers", "Workers", linkWorkers(), true, featureNone},

@@ -34,6 +34,7 @@ type templateData struct {
 	Node       string
 	Version    string
 	Ledger     bool   // whether there is a ledger
+	Tenants    bool   // whether there are pages for tenants
 	Mesh       bool   // whether there is a mesh
 	Cluster    bool   // whether there is a cluster
 	Pools      bool   // whether there are pool pages
@@ -77,6 +78,8 @@ func (f templateData) has(s feature) bool {
 	switch s {
 	case featureLedger:
 		return f.Ledger
+	case featureTenants:
+		return f.Tenants
 	case featureMesh:
 		return f.Mesh
 	case featureCluster:
@@ -162,8 +165,9 @@ func newRenderer(deps Deps) (*renderer, error) {
 		site: templateData{
 			NoAuth: deps.Access == nil, HasActions: deps.Actions != nil, Theme: "auto", Node: deps.Node, Version: deps.Version,
 			Ledger: deps.Ledger != nil, Mesh: deps.Mesh != nil, Cluster: deps.Cluster != nil, Join: deps.Join,
-			Tokens: deps.Tokens != nil,
-			Pools:  deps.Pools != nil,
+			Tokens:  deps.Tokens != nil,
+			Pools:   deps.Pools != nil,
+			Tenants: deps.Tenants != nil,
 		},
 		model: deps.Model, assets: assets, layout: layout,
 		bare:    map[string]*pageTemplate{"login": layout.forPage(page{name: "login"}), "error": layout.forPage(page{name: "error"})},

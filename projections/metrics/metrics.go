@@ -2,7 +2,7 @@
 // results, rejections, verdicts and their durations.
 //
 // Each fact after the start position is counted once. Label values come from fixed sets (kinds,
-// reasons, tiers) and never contain an ID, a tenant or free text. A scrape waits only for the
+// reasons, tiers) and never contain an ID or free text; only shardy_tenant_* name tenants. A scrape waits only for the
 // statistics of its own process.
 //
 // Counters start at zero with the process, as Prometheus expects, so startup does not have to read

@@ -1,4 +1,4 @@
-// Package tenants derives the settings and the usage of tenants from the log.
+// Package tenants derives the settings and the usage of tenants from the log, and enforces their quotas.
 package tenants
 
 import (

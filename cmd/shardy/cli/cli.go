@@ -64,7 +64,7 @@ func newRoot(in io.Reader, out, errOut io.Writer, env func(string) string, extra
 		workcmd.PipelineCommand(a), workcmd.ModuleCommand(a), wasmcmd.WasmCommand(a), wasmcmd.GPUCommand(a))
 	add(groupOperate, admincmd.WorkerCommand(a, ledgercmd.WorkerCommands(a)...), workcmd.DLQCommand(a),
 		admincmd.PolicyCommand(a), admincmd.StatusCommand(a), admincmd.ClusterCommand(a))
-	add(groupOperate, admincmd.TokenCommand(a))
+	add(groupOperate, admincmd.TokenCommand(a), admincmd.TenantCommand(a, workcmd.TenantDeleteCommand(a)), admincmd.UsageCommand(a))
 	add(groupOperate, admincmd.PoolCommand(a))
 	add(groupInspect, workcmd.DeletionCommand(a), admincmd.AssignmentCommand(a), admincmd.EventCommand(a), logcmd.Command(a), auditcmd.Command(a))
 	add(groupLedger, ledgercmd.LedgerCommand(a), ledgercmd.GenesisCommand(a), admincmd.MeshCommand(a))

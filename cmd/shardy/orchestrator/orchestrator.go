@@ -71,6 +71,7 @@ type Orchestrator struct {
 	open       *openwork.Work
 	model      *readmodel.Model
 	tenants    *tenants.Directory
+	quotas     *tenants.Quotas
 	tree       *transparency.Tree
 	metrics    *metrics.Metrics
 	host       *host.Host
@@ -252,6 +253,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		Agreed:         o.agreedJobs,
 		Written:        o.runner.Written,
 		Gate:           o.gate,
+		AdmitChunks:    o.quotas.AdmitChunks,
 		RefereeRuns:    ref.Concurrency(),
 		Paid:           o.node != nil || o.cluster != nil, // in a cluster, another member may run the ledger node
 	}
@@ -329,7 +331,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 	deps := operator.Deps{
 		Orchestrator: o.host, Log: o.history(), Blobs: o.gate.Store(), Deleter: o.deleter, Catalogue: catalogue{o}, Counts: catalogue{o},
 		Trial: trial{box}, Public: o.isPublicModule, Ticket: o.gateway.Honours, Status: o.status, Ready: o.ready,
-		Address: o.gateway.AddressOf, Expect: o.gateway.Expect, Rules: o.host.Rules, Tenants: o.tenants,
+		Address: o.gateway.AddressOf, Expect: o.gateway.Expect, Rules: o.host.Rules, Tenants: o.tenants, Quotas: o.quotas,
 		Pools: o.pools, PublicModule: o.servesModule,
 		Live: func(key []byte) (operator.Live, bool) {
 			credits, held, ok := o.gateway.Live(key)
@@ -463,6 +465,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	var working sync.WaitGroup
 	working.Go(func() { collector.Pace(work, collector.OrchestratorFloor) })
 	working.Go(func() { o.challenges.refill(work) })
+	working.Go(func() { o.quotas.Govern(work, o.host) })
 	if o.node != nil {
 		working.Go(func() { o.countCapacity(work) })
 	}

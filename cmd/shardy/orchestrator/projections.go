@@ -27,7 +27,7 @@ func (o *Orchestrator) buildProjections(ctx context.Context) error {
 	}
 	o.tenants = tenants.NewDirectory(o.history(), o.cluster != nil)
 	var all []projections.Projection
-	opens := []func(context.Context, events.Position) (projections.Projection, error){o.openWork, o.openMetrics, o.openTraces}
+	opens := []func(context.Context, events.Position) (projections.Projection, error){o.openWork, o.openUsage, o.openMetrics, o.openTraces}
 	if !o.lean() {
 		opens = append(opens, o.openModel, o.openTree, o.openSettlement)
 	}
@@ -43,6 +43,7 @@ func (o *Orchestrator) buildProjections(ctx context.Context) error {
 	if o.runner, err = projections.NewRunner(o.history(), projections.Options{Logger: o.cfg.Logger, OwnStreams: true}, all...); err != nil {
 		return err
 	}
+	o.quotas.Runner = o.runner
 	work, stop := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() { ended <- o.runner.Run(work) }()

@@ -29,6 +29,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	"github.com/shardy-network/orchestrator/projections/holdings"
+	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -38,11 +39,12 @@ type Answer func(w *World, t actors.Task)
 
 // World is a complete orchestrator whose workers are simulated in the process.
 type World struct {
-	Log   *memlog.Log
-	Host  *host.Host
-	Blobs *blobs.Store
-	API   *operator.API
-	URL   string
+	Log    *memlog.Log
+	Host   *host.Host
+	Blobs  *blobs.Store
+	API    *operator.API
+	Quotas *tenants.Quotas
+	URL    string
 
 	Deleter *deleter.Deleter
 
@@ -67,13 +69,14 @@ func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *Wo
 	if w.Blobs, err = blobs.Open(t.Context(), "mem://", blobs.Options{Log: w.Log}); err != nil {
 		t.Fatal(err)
 	}
+	runQuotas := w.openQuotas(t)
 	gate, err := deleter.OpenGate(t.Context(), w.Log, w.Blobs, func([][32]byte) {})
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.Host, err = host.New(host.Config{
-		Gate: gate,
-		Log:  w.Log, Rooms: rooms.Of, Courier: w, Blobs: hostBlobs{w.Blobs}, Node: "test", Shards: 4, FindVerdicts: w.findVerdicts,
+		Gate: gate, AdmitChunks: w.Quotas.AdmitChunks,
+		Log: w.Log, Rooms: rooms.Of, Courier: w, Blobs: hostBlobs{w.Blobs}, Node: "test", Shards: 4, FindVerdicts: w.findVerdicts,
 		Logger: slog.New(slog.DiscardHandler), FlushEvery: time.Millisecond, CountEvery: time.Millisecond,
 	})
 	if err != nil {
@@ -90,6 +93,7 @@ func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *Wo
 	}
 	deps := operator.Deps{
 		Orchestrator: w.Host, Log: w.Log, Blobs: w.Blobs, Catalogue: Catalogue{w.Log}, Trial: fakeTrial{},
+		Tenants: w.Quotas.Settings, Quotas: w.Quotas,
 		Status: func(context.Context) (*operatorv1.GetStatusResponse, error) {
 			return &operatorv1.GetStatusResponse{Version: "test", Node: "test"}, nil
 		},
@@ -108,6 +112,7 @@ func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *Wo
 	var deleting sync.WaitGroup
 	deleting.Go(func() { w.Deleter.Follow(t.Context()) })
 	deleting.Go(func() { w.Deleter.Execute(t.Context()) })
+	stopQuotas := runQuotas()
 	for i := range 4 {
 		w.Host.WorkerReady(dispatch.Worker{
 			Key: Key(i), Tier: 3, MemoryBytes: 1 << 40, ChunkBytes: 1 << 30, MFlops: 1e6, FuelPerMs: 1e6, Credits: 64,
@@ -121,6 +126,7 @@ func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *Wo
 		deleting.Wait()
 		w.API.Close()
 		server.Close()
+		stopQuotas()
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 		defer cancel()
 		if err := errors.Join(w.Host.Close(ctx), w.Blobs.Close(), w.Log.Close()); err != nil {
@@ -173,6 +179,17 @@ func (w *World) Release(a Answer) {
 	w.mu.Lock()
 	held := w.tasks
 	w.tasks, w.answer = nil, a
+	w.mu.Unlock()
+	for _, t := range held {
+		a(w, t)
+	}
+}
+
+// Step applies a to the tasks that are held now. Later tasks are still held.
+func (w *World) Step(a Answer) {
+	w.mu.Lock()
+	held := w.tasks
+	w.tasks = nil
 	w.mu.Unlock()
 	for _, t := range held {
 		a(w, t)

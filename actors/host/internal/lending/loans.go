@@ -22,6 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // Host is the part of the host that Loans uses. Its methods must not block.
@@ -343,8 +344,9 @@ func (l *Loans) Lend(p dispatch.Placement) {
 	// The lent credit gets a placeholder job of its own, because the slot may be announced again
 	// under the ID p.Job.
 	name := fmt.Sprint(foreignPrefix, "lent", foreignPrefix, l.lastLoanID)
+	charged := &eventv1.JobSpec{Tenant: l.matcher.Tenant(p.Job)} // The loan counts towards the share of the slot's tenant.
 	l.matcher.Drop(p.Job)
-	l.matcher.Hold(actors.Hold{Job: name, Holder: actors.Holder{Worker: w.Key, Group: w.Group}})
+	l.matcher.Hold(actors.Hold{Job: name, Spec: charged, Holder: actors.Holder{Worker: w.Key, Group: w.Group}})
 	l.lent[l.lastLoanID] = &loan{borrower: to, worker: w.Key, job: name, expires: time.Now().Add(leaseTime)}
 	l.host.Send(to, &clusterv1.Lend{Loans: []*clusterv1.Loan{{
 		Id: l.lastLoanID, Worker: w.Key, Group: w.Group, Tier: w.Tier, MemoryBytes: w.MemoryBytes, ChunkBytes: w.ChunkBytes, Mflops: w.MFlops,

@@ -14,6 +14,9 @@ import (
 // jobs and pipelines.
 const OpenWorkFile = "openwork"
 
+// UsageFile is the name of the file in a data directory in which package tenants saves the usage.
+const UsageFile = "usage"
+
 // LogDir returns the directory of the embedded log within a data directory.
 func LogDir(dataDir string) string { return filepath.Join(dataDir, "log") }
 

@@ -163,7 +163,7 @@ func FollowMove(dir string, m Move) error {
 	}
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
-		if e.Name() == OpenWorkFile || strings.HasPrefix(e.Name(), ReadModelFile) {
+		if e.Name() == OpenWorkFile || e.Name() == UsageFile || strings.HasPrefix(e.Name(), ReadModelFile) {
 			err = errors.Join(err, os.Remove(filepath.Join(dir, e.Name())))
 		}
 	}

@@ -22,6 +22,586 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// Tenant holds the settings of a tenant, and its use of the quotas.
+type Tenant struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Settings      *v1.TenantSettings     `protobuf:"bytes,2,opt,name=settings,proto3" json:"settings,omitempty"` // The settings that are in effect. Every field is present.
+	Own           *v1.TenantSettings     `protobuf:"bytes,3,opt,name=own,proto3" json:"own,omitempty"`           // Those that were set for this tenant. The others are defaults.
+	StoredBytes   uint64                 `protobuf:"varint,4,opt,name=stored_bytes,json=storedBytes,proto3" json:"stored_bytes,omitempty"`
+	OpenJobs      uint64                 `protobuf:"varint,5,opt,name=open_jobs,json=openJobs,proto3" json:"open_jobs,omitempty"`
+	FuelToday     uint64                 `protobuf:"varint,6,opt,name=fuel_today,json=fuelToday,proto3" json:"fuel_today,omitempty"` // The verified and the failed fuel of the current UTC day.
+	ChangedBy     string                 `protobuf:"bytes,7,opt,name=changed_by,json=changedBy,proto3" json:"changed_by,omitempty"`  // The caller that last changed the tenant's own settings.
+	Reason        string                 `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`                         // The reason for that change.
+	ChangedUs     int64                  `protobuf:"varint,9,opt,name=changed_us,json=changedUs,proto3" json:"changed_us,omitempty"`
+	Waiting       string                 `protobuf:"bytes,10,opt,name=waiting,proto3" json:"waiting,omitempty"` // Describes the quota that makes further work of the tenant wait, if there is one.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Tenant) Reset() {
+	*x = Tenant{}
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Tenant) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Tenant) ProtoMessage() {}
+
+func (x *Tenant) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Tenant.ProtoReflect.Descriptor instead.
+func (*Tenant) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_tenant_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *Tenant) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Tenant) GetSettings() *v1.TenantSettings {
+	if x != nil {
+		return x.Settings
+	}
+	return nil
+}
+
+func (x *Tenant) GetOwn() *v1.TenantSettings {
+	if x != nil {
+		return x.Own
+	}
+	return nil
+}
+
+func (x *Tenant) GetStoredBytes() uint64 {
+	if x != nil {
+		return x.StoredBytes
+	}
+	return 0
+}
+
+func (x *Tenant) GetOpenJobs() uint64 {
+	if x != nil {
+		return x.OpenJobs
+	}
+	return 0
+}
+
+func (x *Tenant) GetFuelToday() uint64 {
+	if x != nil {
+		return x.FuelToday
+	}
+	return 0
+}
+
+func (x *Tenant) GetChangedBy() string {
+	if x != nil {
+		return x.ChangedBy
+	}
+	return ""
+}
+
+func (x *Tenant) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *Tenant) GetChangedUs() int64 {
+	if x != nil {
+		return x.ChangedUs
+	}
+	return 0
+}
+
+func (x *Tenant) GetWaiting() string {
+	if x != nil {
+		return x.Waiting
+	}
+	return ""
+}
+
+type ListTenantsRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	PageSize      uint32                 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
+	PageToken     string                 `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTenantsRequest) Reset() {
+	*x = ListTenantsRequest{}
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTenantsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTenantsRequest) ProtoMessage() {}
+
+func (x *ListTenantsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTenantsRequest.ProtoReflect.Descriptor instead.
+func (*ListTenantsRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_tenant_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *ListTenantsRequest) GetPageSize() uint32 {
+	if x != nil {
+		return x.PageSize
+	}
+	return 0
+}
+
+func (x *ListTenantsRequest) GetPageToken() string {
+	if x != nil {
+		return x.PageToken
+	}
+	return ""
+}
+
+type ListTenantsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenants       []*Tenant              `protobuf:"bytes,1,rep,name=tenants,proto3" json:"tenants,omitempty"`
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListTenantsResponse) Reset() {
+	*x = ListTenantsResponse{}
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListTenantsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListTenantsResponse) ProtoMessage() {}
+
+func (x *ListTenantsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListTenantsResponse.ProtoReflect.Descriptor instead.
+func (*ListTenantsResponse) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_tenant_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *ListTenantsResponse) GetTenants() []*Tenant {
+	if x != nil {
+		return x.Tenants
+	}
+	return nil
+}
+
+func (x *ListTenantsResponse) GetNextPageToken() string {
+	if x != nil {
+		return x.NextPageToken
+	}
+	return ""
+}
+
+type GetTenantRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // "*" selects the defaults, which a client may not read.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetTenantRequest) Reset() {
+	*x = GetTenantRequest{}
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetTenantRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetTenantRequest) ProtoMessage() {}
+
+func (x *GetTenantRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetTenantRequest.ProtoReflect.Descriptor instead.
+func (*GetTenantRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_tenant_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *GetTenantRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+type GetTenantResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        *Tenant                `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetTenantResponse) Reset() {
+	*x = GetTenantResponse{}
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetTenantResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetTenantResponse) ProtoMessage() {}
+
+func (x *GetTenantResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetTenantResponse.ProtoReflect.Descriptor instead.
+func (*GetTenantResponse) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_tenant_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *GetTenantResponse) GetTenant() *Tenant {
+	if x != nil {
+		return x.Tenant
+	}
+	return nil
+}
+
+// Usage is the usage of one tenant on one UTC day, or over a period. A job counts as submitted on the day on which it
+// is submitted or requeued. Its outcome, fuel and output count on the day on which that round ends.
+type Usage struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Tenant           string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Day              string                 `protobuf:"bytes,2,opt,name=day,proto3" json:"day,omitempty"` // YYYY-MM-DD. Empty in a total.
+	JobsSubmitted    uint64                 `protobuf:"varint,3,opt,name=jobs_submitted,json=jobsSubmitted,proto3" json:"jobs_submitted,omitempty"`
+	JobsVerified     uint64                 `protobuf:"varint,4,opt,name=jobs_verified,json=jobsVerified,proto3" json:"jobs_verified,omitempty"`
+	JobsDeadLettered uint64                 `protobuf:"varint,5,opt,name=jobs_dead_lettered,json=jobsDeadLettered,proto3" json:"jobs_dead_lettered,omitempty"`
+	JobsCancelled    uint64                 `protobuf:"varint,6,opt,name=jobs_cancelled,json=jobsCancelled,proto3" json:"jobs_cancelled,omitempty"`
+	ChunksReused     uint64                 `protobuf:"varint,7,opt,name=chunks_reused,json=chunksReused,proto3" json:"chunks_reused,omitempty"`          // Chunks that took an earlier verdict. They have no job and use no fuel.
+	VerifiedFuel     uint64                 `protobuf:"varint,8,opt,name=verified_fuel,json=verifiedFuel,proto3" json:"verified_fuel,omitempty"`          // The fuel of one run of each verified job.
+	FailedFuel       uint64                 `protobuf:"varint,9,opt,name=failed_fuel,json=failedFuel,proto3" json:"failed_fuel,omitempty"`                // The fuel of one run of each job whose verdict is that its module fails.
+	ReplicaFuel      uint64                 `protobuf:"varint,10,opt,name=replica_fuel,json=replicaFuel,proto3" json:"replica_fuel,omitempty"`            // The fuel that workers reported for all returned replicas, including wrong ones.
+	BytesIn          uint64                 `protobuf:"varint,11,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`                        // The size of the inputs of the submitted jobs, without shared data.
+	BytesOut         uint64                 `protobuf:"varint,12,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`                     // The size of the outputs of the verified jobs.
+	StoredBytesNow   uint64                 `protobuf:"varint,13,opt,name=stored_bytes_now,json=storedBytesNow,proto3" json:"stored_bytes_now,omitempty"` // The tenant's stored bytes at the time of the call. It is the same in all of its rows.
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
+}
+
+func (x *Usage) Reset() {
+	*x = Usage{}
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Usage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Usage) ProtoMessage() {}
+
+func (x *Usage) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Usage.ProtoReflect.Descriptor instead.
+func (*Usage) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_tenant_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Usage) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *Usage) GetDay() string {
+	if x != nil {
+		return x.Day
+	}
+	return ""
+}
+
+func (x *Usage) GetJobsSubmitted() uint64 {
+	if x != nil {
+		return x.JobsSubmitted
+	}
+	return 0
+}
+
+func (x *Usage) GetJobsVerified() uint64 {
+	if x != nil {
+		return x.JobsVerified
+	}
+	return 0
+}
+
+func (x *Usage) GetJobsDeadLettered() uint64 {
+	if x != nil {
+		return x.JobsDeadLettered
+	}
+	return 0
+}
+
+func (x *Usage) GetJobsCancelled() uint64 {
+	if x != nil {
+		return x.JobsCancelled
+	}
+	return 0
+}
+
+func (x *Usage) GetChunksReused() uint64 {
+	if x != nil {
+		return x.ChunksReused
+	}
+	return 0
+}
+
+func (x *Usage) GetVerifiedFuel() uint64 {
+	if x != nil {
+		return x.VerifiedFuel
+	}
+	return 0
+}
+
+func (x *Usage) GetFailedFuel() uint64 {
+	if x != nil {
+		return x.FailedFuel
+	}
+	return 0
+}
+
+func (x *Usage) GetReplicaFuel() uint64 {
+	if x != nil {
+		return x.ReplicaFuel
+	}
+	return 0
+}
+
+func (x *Usage) GetBytesIn() uint64 {
+	if x != nil {
+		return x.BytesIn
+	}
+	return 0
+}
+
+func (x *Usage) GetBytesOut() uint64 {
+	if x != nil {
+		return x.BytesOut
+	}
+	return 0
+}
+
+func (x *Usage) GetStoredBytesNow() uint64 {
+	if x != nil {
+		return x.StoredBytesNow
+	}
+	return 0
+}
+
+type GetUsageRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Tenant        string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"` // If empty, all tenants that the caller may see.
+	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`     // The first UTC day, as YYYY-MM-DD. The default is the first day of the month of the last day.
+	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`         // The last UTC day, which is included. The default is today.
+	Total         bool                   `protobuf:"varint,4,opt,name=total,proto3" json:"total,omitempty"`  // Returns one row for each tenant instead of one for each tenant and day.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetUsageRequest) Reset() {
+	*x = GetUsageRequest{}
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetUsageRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetUsageRequest) ProtoMessage() {}
+
+func (x *GetUsageRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetUsageRequest.ProtoReflect.Descriptor instead.
+func (*GetUsageRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_tenant_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *GetUsageRequest) GetTenant() string {
+	if x != nil {
+		return x.Tenant
+	}
+	return ""
+}
+
+func (x *GetUsageRequest) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *GetUsageRequest) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *GetUsageRequest) GetTotal() bool {
+	if x != nil {
+		return x.Total
+	}
+	return false
+}
+
+type GetUsageResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	From  string                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
+	To    string                 `protobuf:"bytes,2,opt,name=to,proto3" json:"to,omitempty"`
+	// Ordered by tenant and day. Days without usage are omitted, except that a tenant with stored bytes has at least one row.
+	Usage         []*Usage `protobuf:"bytes,3,rep,name=usage,proto3" json:"usage,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *GetUsageResponse) Reset() {
+	*x = GetUsageResponse{}
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[7]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *GetUsageResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*GetUsageResponse) ProtoMessage() {}
+
+func (x *GetUsageResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[7]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use GetUsageResponse.ProtoReflect.Descriptor instead.
+func (*GetUsageResponse) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_tenant_proto_rawDescGZIP(), []int{7}
+}
+
+func (x *GetUsageResponse) GetFrom() string {
+	if x != nil {
+		return x.From
+	}
+	return ""
+}
+
+func (x *GetUsageResponse) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *GetUsageResponse) GetUsage() []*Usage {
+	if x != nil {
+		return x.Usage
+	}
+	return nil
+}
+
 type ChangeTenantRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`     // "*" changes the defaults of all tenants.
@@ -34,7 +614,7 @@ type ChangeTenantRequest struct {
 
 func (x *ChangeTenantRequest) Reset() {
 	*x = ChangeTenantRequest{}
-	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[0]
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -46,7 +626,7 @@ func (x *ChangeTenantRequest) String() string {
 func (*ChangeTenantRequest) ProtoMessage() {}
 
 func (x *ChangeTenantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[0]
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -59,7 +639,7 @@ func (x *ChangeTenantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeTenantRequest.ProtoReflect.Descriptor instead.
 func (*ChangeTenantRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_tenant_proto_rawDescGZIP(), []int{0}
+	return file_shardy_operator_v1_tenant_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ChangeTenantRequest) GetName() string {
@@ -99,7 +679,7 @@ type ChangeTenantResponse struct {
 
 func (x *ChangeTenantResponse) Reset() {
 	*x = ChangeTenantResponse{}
-	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[1]
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -111,7 +691,7 @@ func (x *ChangeTenantResponse) String() string {
 func (*ChangeTenantResponse) ProtoMessage() {}
 
 func (x *ChangeTenantResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[1]
+	mi := &file_shardy_operator_v1_tenant_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -124,7 +704,7 @@ func (x *ChangeTenantResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeTenantResponse.ProtoReflect.Descriptor instead.
 func (*ChangeTenantResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_tenant_proto_rawDescGZIP(), []int{1}
+	return file_shardy_operator_v1_tenant_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ChangeTenantResponse) GetSettings() *v1.TenantSettings {
@@ -138,15 +718,69 @@ var File_shardy_operator_v1_tenant_proto protoreflect.FileDescriptor
 
 const file_shardy_operator_v1_tenant_proto_rawDesc = "" +
 	"\n" +
-	"\x1fshardy/operator/v1/tenant.proto\x12\x12shardy.operator.v1\x1a\x1cshardy/event/v1/tenant.proto\"\x8a\x01\n" +
+	"\x1fshardy/operator/v1/tenant.proto\x12\x12shardy.operator.v1\x1a\x1cshardy/event/v1/tenant.proto\"\xdb\x02\n" +
+	"\x06Tenant\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12;\n" +
+	"\bsettings\x18\x02 \x01(\v2\x1f.shardy.event.v1.TenantSettingsR\bsettings\x121\n" +
+	"\x03own\x18\x03 \x01(\v2\x1f.shardy.event.v1.TenantSettingsR\x03own\x12!\n" +
+	"\fstored_bytes\x18\x04 \x01(\x04R\vstoredBytes\x12\x1b\n" +
+	"\topen_jobs\x18\x05 \x01(\x04R\bopenJobs\x12\x1d\n" +
+	"\n" +
+	"fuel_today\x18\x06 \x01(\x04R\tfuelToday\x12\x1d\n" +
+	"\n" +
+	"changed_by\x18\a \x01(\tR\tchangedBy\x12\x16\n" +
+	"\x06reason\x18\b \x01(\tR\x06reason\x12\x1d\n" +
+	"\n" +
+	"changed_us\x18\t \x01(\x03R\tchangedUs\x12\x18\n" +
+	"\awaiting\x18\n" +
+	" \x01(\tR\awaiting\"P\n" +
+	"\x12ListTenantsRequest\x12\x1b\n" +
+	"\tpage_size\x18\x01 \x01(\rR\bpageSize\x12\x1d\n" +
+	"\n" +
+	"page_token\x18\x02 \x01(\tR\tpageToken\"s\n" +
+	"\x13ListTenantsResponse\x124\n" +
+	"\atenants\x18\x01 \x03(\v2\x1a.shardy.operator.v1.TenantR\atenants\x12&\n" +
+	"\x0fnext_page_token\x18\x02 \x01(\tR\rnextPageToken\"&\n" +
+	"\x10GetTenantRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"G\n" +
+	"\x11GetTenantResponse\x122\n" +
+	"\x06tenant\x18\x01 \x01(\v2\x1a.shardy.operator.v1.TenantR\x06tenant\"\xc2\x03\n" +
+	"\x05Usage\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x10\n" +
+	"\x03day\x18\x02 \x01(\tR\x03day\x12%\n" +
+	"\x0ejobs_submitted\x18\x03 \x01(\x04R\rjobsSubmitted\x12#\n" +
+	"\rjobs_verified\x18\x04 \x01(\x04R\fjobsVerified\x12,\n" +
+	"\x12jobs_dead_lettered\x18\x05 \x01(\x04R\x10jobsDeadLettered\x12%\n" +
+	"\x0ejobs_cancelled\x18\x06 \x01(\x04R\rjobsCancelled\x12#\n" +
+	"\rchunks_reused\x18\a \x01(\x04R\fchunksReused\x12#\n" +
+	"\rverified_fuel\x18\b \x01(\x04R\fverifiedFuel\x12\x1f\n" +
+	"\vfailed_fuel\x18\t \x01(\x04R\n" +
+	"failedFuel\x12!\n" +
+	"\freplica_fuel\x18\n" +
+	" \x01(\x04R\vreplicaFuel\x12\x19\n" +
+	"\bbytes_in\x18\v \x01(\x04R\abytesIn\x12\x1b\n" +
+	"\tbytes_out\x18\f \x01(\x04R\bbytesOut\x12(\n" +
+	"\x10stored_bytes_now\x18\r \x01(\x04R\x0estoredBytesNow\"c\n" +
+	"\x0fGetUsageRequest\x12\x16\n" +
+	"\x06tenant\x18\x01 \x01(\tR\x06tenant\x12\x12\n" +
+	"\x04from\x18\x02 \x01(\tR\x04from\x12\x0e\n" +
+	"\x02to\x18\x03 \x01(\tR\x02to\x12\x14\n" +
+	"\x05total\x18\x04 \x01(\bR\x05total\"g\n" +
+	"\x10GetUsageResponse\x12\x12\n" +
+	"\x04from\x18\x01 \x01(\tR\x04from\x12\x0e\n" +
+	"\x02to\x18\x02 \x01(\tR\x02to\x12/\n" +
+	"\x05usage\x18\x03 \x03(\v2\x19.shardy.operator.v1.UsageR\x05usage\"\x8a\x01\n" +
 	"\x13ChangeTenantRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x121\n" +
 	"\x03set\x18\x02 \x01(\v2\x1f.shardy.event.v1.TenantSettingsR\x03set\x12\x14\n" +
 	"\x05unset\x18\x03 \x03(\tR\x05unset\x12\x16\n" +
 	"\x06reason\x18\x04 \x01(\tR\x06reason\"S\n" +
 	"\x14ChangeTenantResponse\x12;\n" +
-	"\bsettings\x18\x01 \x01(\v2\x1f.shardy.event.v1.TenantSettingsR\bsettings2r\n" +
-	"\rTenantService\x12a\n" +
+	"\bsettings\x18\x01 \x01(\v2\x1f.shardy.event.v1.TenantSettingsR\bsettings2\x92\x03\n" +
+	"\rTenantService\x12c\n" +
+	"\vListTenants\x12&.shardy.operator.v1.ListTenantsRequest\x1a'.shardy.operator.v1.ListTenantsResponse\"\x03\x90\x02\x01\x12]\n" +
+	"\tGetTenant\x12$.shardy.operator.v1.GetTenantRequest\x1a%.shardy.operator.v1.GetTenantResponse\"\x03\x90\x02\x01\x12Z\n" +
+	"\bGetUsage\x12#.shardy.operator.v1.GetUsageRequest\x1a$.shardy.operator.v1.GetUsageResponse\"\x03\x90\x02\x01\x12a\n" +
 	"\fChangeTenant\x12'.shardy.operator.v1.ChangeTenantRequest\x1a(.shardy.operator.v1.ChangeTenantResponseBLZJgithub.com/shardy-network/orchestrator/proto/shardy/operator/v1;operatorv1b\x06proto3"
 
 var (
@@ -161,22 +795,41 @@ func file_shardy_operator_v1_tenant_proto_rawDescGZIP() []byte {
 	return file_shardy_operator_v1_tenant_proto_rawDescData
 }
 
-var file_shardy_operator_v1_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 2)
+var file_shardy_operator_v1_tenant_proto_msgTypes = make([]protoimpl.MessageInfo, 10)
 var file_shardy_operator_v1_tenant_proto_goTypes = []any{
-	(*ChangeTenantRequest)(nil),  // 0: shardy.operator.v1.ChangeTenantRequest
-	(*ChangeTenantResponse)(nil), // 1: shardy.operator.v1.ChangeTenantResponse
-	(*v1.TenantSettings)(nil),    // 2: shardy.event.v1.TenantSettings
+	(*Tenant)(nil),               // 0: shardy.operator.v1.Tenant
+	(*ListTenantsRequest)(nil),   // 1: shardy.operator.v1.ListTenantsRequest
+	(*ListTenantsResponse)(nil),  // 2: shardy.operator.v1.ListTenantsResponse
+	(*GetTenantRequest)(nil),     // 3: shardy.operator.v1.GetTenantRequest
+	(*GetTenantResponse)(nil),    // 4: shardy.operator.v1.GetTenantResponse
+	(*Usage)(nil),                // 5: shardy.operator.v1.Usage
+	(*GetUsageRequest)(nil),      // 6: shardy.operator.v1.GetUsageRequest
+	(*GetUsageResponse)(nil),     // 7: shardy.operator.v1.GetUsageResponse
+	(*ChangeTenantRequest)(nil),  // 8: shardy.operator.v1.ChangeTenantRequest
+	(*ChangeTenantResponse)(nil), // 9: shardy.operator.v1.ChangeTenantResponse
+	(*v1.TenantSettings)(nil),    // 10: shardy.event.v1.TenantSettings
 }
 var file_shardy_operator_v1_tenant_proto_depIdxs = []int32{
-	2, // 0: shardy.operator.v1.ChangeTenantRequest.set:type_name -> shardy.event.v1.TenantSettings
-	2, // 1: shardy.operator.v1.ChangeTenantResponse.settings:type_name -> shardy.event.v1.TenantSettings
-	0, // 2: shardy.operator.v1.TenantService.ChangeTenant:input_type -> shardy.operator.v1.ChangeTenantRequest
-	1, // 3: shardy.operator.v1.TenantService.ChangeTenant:output_type -> shardy.operator.v1.ChangeTenantResponse
-	3, // [3:4] is the sub-list for method output_type
-	2, // [2:3] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	10, // 0: shardy.operator.v1.Tenant.settings:type_name -> shardy.event.v1.TenantSettings
+	10, // 1: shardy.operator.v1.Tenant.own:type_name -> shardy.event.v1.TenantSettings
+	0,  // 2: shardy.operator.v1.ListTenantsResponse.tenants:type_name -> shardy.operator.v1.Tenant
+	0,  // 3: shardy.operator.v1.GetTenantResponse.tenant:type_name -> shardy.operator.v1.Tenant
+	5,  // 4: shardy.operator.v1.GetUsageResponse.usage:type_name -> shardy.operator.v1.Usage
+	10, // 5: shardy.operator.v1.ChangeTenantRequest.set:type_name -> shardy.event.v1.TenantSettings
+	10, // 6: shardy.operator.v1.ChangeTenantResponse.settings:type_name -> shardy.event.v1.TenantSettings
+	1,  // 7: shardy.operator.v1.TenantService.ListTenants:input_type -> shardy.operator.v1.ListTenantsRequest
+	3,  // 8: shardy.operator.v1.TenantService.GetTenant:input_type -> shardy.operator.v1.GetTenantRequest
+	6,  // 9: shardy.operator.v1.TenantService.GetUsage:input_type -> shardy.operator.v1.GetUsageRequest
+	8,  // 10: shardy.operator.v1.TenantService.ChangeTenant:input_type -> shardy.operator.v1.ChangeTenantRequest
+	2,  // 11: shardy.operator.v1.TenantService.ListTenants:output_type -> shardy.operator.v1.ListTenantsResponse
+	4,  // 12: shardy.operator.v1.TenantService.GetTenant:output_type -> shardy.operator.v1.GetTenantResponse
+	7,  // 13: shardy.operator.v1.TenantService.GetUsage:output_type -> shardy.operator.v1.GetUsageResponse
+	9,  // 14: shardy.operator.v1.TenantService.ChangeTenant:output_type -> shardy.operator.v1.ChangeTenantResponse
+	11, // [11:15] is the sub-list for method output_type
+	7,  // [7:11] is the sub-list for method input_type
+	7,  // [7:7] is the sub-list for extension type_name
+	7,  // [7:7] is the sub-list for extension extendee
+	0,  // [0:7] is the sub-list for field type_name
 }
 
 func init() { file_shardy_operator_v1_tenant_proto_init() }
@@ -190,7 +843,7 @@ func file_shardy_operator_v1_tenant_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_operator_v1_tenant_proto_rawDesc), len(file_shardy_operator_v1_tenant_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   2,
+			NumMessages:   10,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -63,6 +63,8 @@ func addHint(address string, only bool, procedure string, err error) error {
 		return Exitf(ExitRefused, "the orchestrator at %s has no ledger (see serve --mesh): %w", address, err)
 	case e.Code() == connect.CodeUnimplemented && service == op.DeletionServiceName:
 		return Exitf(ExitRefused, "the orchestrator at %s cannot delete content; upgrade it: %w", address, err)
+	case e.Code() == connect.CodeUnimplemented && service == op.TenantServiceName:
+		return Exitf(ExitRefused, "the orchestrator at %s runs a release without settings and usage of tenants; upgrade it: %w", address, err)
 	case e.Code() == connect.CodeUnimplemented && service == op.ClusterServiceName:
 		return Exitf(ExitRefused, "the orchestrator at %s is not part of a cluster (see serve --cluster): %w", address, err)
 	}

@@ -282,6 +282,10 @@ func watchPipeline(ctx context.Context, a *core.App, api *core.Client, id string
 	defer bar.finish()
 	defer startExplainingWaits(ctx, a, api, waitTarget{
 		idle: bar.idle, note: bar.note, job: func(ctx context.Context) string { return findOpenJob(ctx, api, id) },
+		quota: func(ctx context.Context) string {
+			res, _ := api.GetPipeline(ctx, &operatorv1.GetPipelineRequest{Id: id}) // The watch reports errors.
+			return res.GetPipeline().GetDetail()
+		},
 	})()
 	return api.Wait(ctx, id, bar.update)
 }

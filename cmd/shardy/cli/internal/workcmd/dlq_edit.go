@@ -42,7 +42,7 @@ func (e *editFlags) addFlags(c *cobra.Command) {
 	})
 	f.Uint32Var(&e.tier, "min-tier", 0, "minimum worker tier, by measured speed and memory: 1 (lowest) to 3 (0 for any tier)")
 	f.Uint64Var(&e.memory, "min-memory", 0, "minimum worker memory, in bytes")
-	f.Int32Var(&e.priority, "priority", 0, "scheduling priority, -100 to 100; higher runs first")
+	f.Int32Var(&e.priority, "priority", 0, "priority among the tenant's own jobs, -100 to 100; higher runs first")
 	f.StringArrayVar(&e.labels, "label", nil, "replace all labels with the given KEY=VALUE pairs (repeatable)")
 	f.BoolVar(&e.noLabels, "no-labels", false, "remove all labels")
 	f.Uint64Var(&e.maxOutput, "max-output", 0, "maximum size of the output, in bytes (0 for the deployment's limit)")

@@ -49,7 +49,7 @@ func (w *WorkFlags) AddFlags(c *cobra.Command) {
 	f.Uint64Var(&w.Fuel, "fuel", 1_000_000_000, "maximum fuel per chunk, for example 2e9; one unit is about one instruction")
 	f.Uint32Var(&w.Tier, "min-tier", 0, "minimum worker tier, by measured speed and memory: 1 (lowest) to 3 (default: any tier)")
 	f.Uint64Var(&w.Memory, "min-memory", 0, "minimum worker memory, in bytes")
-	f.Int32Var(&w.priority, "priority", 0, "scheduling priority, -100 to 100; higher runs first")
+	f.Int32Var(&w.priority, "priority", 0, "priority among the tenant's own jobs, -100 to 100; higher runs first")
 	f.StringVar(&w.tenant, "tenant", "", "tenant that owns the work (default: the token's tenant, if it has only one)")
 	f.Var(&w.pool, "pool", poolUsage)
 	f.StringVar(&w.kind, "kind", "", "job kind: standard, or stress for one unverified, unpaid replica (requires the operator or admin role)")

@@ -36,6 +36,8 @@ type waitTarget struct {
 	idle func() time.Duration         // returns the time since the last progress
 	job  func(context.Context) string // returns the ID of an open job, or "" if there is none
 	note func(line string)
+	// quota, if set, returns why a pipeline without an open job waits, or "".
+	quota func(context.Context) string
 }
 
 // explainWaits prints why the work is making no progress, until ctx ends. It first checks after
@@ -62,6 +64,12 @@ func explainWaits(ctx context.Context, a *core.App, api *core.Client, w waitTarg
 		threshold *= 2
 		id := w.job(ctx)
 		if id == "" {
+			if w.quota != nil {
+				if why := []string{w.quota(ctx)}; why[0] != "" && !slices.Equal(why, previous) {
+					previous = why
+					w.note(why[0])
+				}
+			}
 			continue
 		}
 		explanation, err := api.ExplainJob(ctx, &operatorv1.ExplainJobRequest{Id: id})

@@ -5,12 +5,14 @@
 package operatorv1connect
 
 import (
-	connect "connectrpc.com/connect"
 	context "context"
 	errors "errors"
-	v1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	http "net/http"
 	strings "strings"
+
+	connect "connectrpc.com/connect"
+
+	v1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // This is a compile-time assertion to ensure that this generated file and the connect package are
@@ -33,6 +35,13 @@ const (
 // reflection-formatted method names, remove the leading slash and convert the remaining slash to a
 // period.
 const (
+	// TenantServiceListTenantsProcedure is the fully-qualified name of the TenantService's ListTenants
+	// RPC.
+	TenantServiceListTenantsProcedure = "/shardy.operator.v1.TenantService/ListTenants"
+	// TenantServiceGetTenantProcedure is the fully-qualified name of the TenantService's GetTenant RPC.
+	TenantServiceGetTenantProcedure = "/shardy.operator.v1.TenantService/GetTenant"
+	// TenantServiceGetUsageProcedure is the fully-qualified name of the TenantService's GetUsage RPC.
+	TenantServiceGetUsageProcedure = "/shardy.operator.v1.TenantService/GetUsage"
 	// TenantServiceChangeTenantProcedure is the fully-qualified name of the TenantService's
 	// ChangeTenant RPC.
 	TenantServiceChangeTenantProcedure = "/shardy.operator.v1.TenantService/ChangeTenant"
@@ -40,6 +49,12 @@ const (
 
 // TenantServiceClient is a client for the shardy.operator.v1.TenantService service.
 type TenantServiceClient interface {
+	// ListTenants lists, by name, the tenants that have settings or have had a job.
+	ListTenants(context.Context, *v1.ListTenantsRequest) (*v1.ListTenantsResponse, error)
+	// GetTenant describes a tenant. Every valid name is a tenant, whether or not it has been used.
+	GetTenant(context.Context, *v1.GetTenantRequest) (*v1.GetTenantResponse, error)
+	// GetUsage reports the usage of a period. It includes everything that was in the log when it was called.
+	GetUsage(context.Context, *v1.GetUsageRequest) (*v1.GetUsageResponse, error)
 	// ChangeTenant changes some settings of a tenant. Once it has returned, the settings apply to every
 	// submission at every member of a cluster.
 	ChangeTenant(context.Context, *v1.ChangeTenantRequest) (*v1.ChangeTenantResponse, error)
@@ -56,6 +71,27 @@ func NewTenantServiceClient(httpClient connect.HTTPClient, baseURL string, opts 
 	baseURL = strings.TrimRight(baseURL, "/")
 	tenantServiceMethods := v1.File_shardy_operator_v1_tenant_proto.Services().ByName("TenantService").Methods()
 	return &tenantServiceClient{
+		listTenants: connect.NewClient[v1.ListTenantsRequest, v1.ListTenantsResponse](
+			httpClient,
+			baseURL+TenantServiceListTenantsProcedure,
+			connect.WithSchema(tenantServiceMethods.ByName("ListTenants")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		getTenant: connect.NewClient[v1.GetTenantRequest, v1.GetTenantResponse](
+			httpClient,
+			baseURL+TenantServiceGetTenantProcedure,
+			connect.WithSchema(tenantServiceMethods.ByName("GetTenant")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
+		getUsage: connect.NewClient[v1.GetUsageRequest, v1.GetUsageResponse](
+			httpClient,
+			baseURL+TenantServiceGetUsageProcedure,
+			connect.WithSchema(tenantServiceMethods.ByName("GetUsage")),
+			connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+			connect.WithClientOptions(opts...),
+		),
 		changeTenant: connect.NewClient[v1.ChangeTenantRequest, v1.ChangeTenantResponse](
 			httpClient,
 			baseURL+TenantServiceChangeTenantProcedure,
@@ -67,7 +103,37 @@ func NewTenantServiceClient(httpClient connect.HTTPClient, baseURL string, opts 
 
 // tenantServiceClient implements TenantServiceClient.
 type tenantServiceClient struct {
+	listTenants  *connect.Client[v1.ListTenantsRequest, v1.ListTenantsResponse]
+	getTenant    *connect.Client[v1.GetTenantRequest, v1.GetTenantResponse]
+	getUsage     *connect.Client[v1.GetUsageRequest, v1.GetUsageResponse]
 	changeTenant *connect.Client[v1.ChangeTenantRequest, v1.ChangeTenantResponse]
+}
+
+// ListTenants calls shardy.operator.v1.TenantService.ListTenants.
+func (c *tenantServiceClient) ListTenants(ctx context.Context, req *v1.ListTenantsRequest) (*v1.ListTenantsResponse, error) {
+	response, err := c.listTenants.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GetTenant calls shardy.operator.v1.TenantService.GetTenant.
+func (c *tenantServiceClient) GetTenant(ctx context.Context, req *v1.GetTenantRequest) (*v1.GetTenantResponse, error) {
+	response, err := c.getTenant.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// GetUsage calls shardy.operator.v1.TenantService.GetUsage.
+func (c *tenantServiceClient) GetUsage(ctx context.Context, req *v1.GetUsageRequest) (*v1.GetUsageResponse, error) {
+	response, err := c.getUsage.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // ChangeTenant calls shardy.operator.v1.TenantService.ChangeTenant.
@@ -81,6 +147,12 @@ func (c *tenantServiceClient) ChangeTenant(ctx context.Context, req *v1.ChangeTe
 
 // TenantServiceHandler is an implementation of the shardy.operator.v1.TenantService service.
 type TenantServiceHandler interface {
+	// ListTenants lists, by name, the tenants that have settings or have had a job.
+	ListTenants(context.Context, *v1.ListTenantsRequest) (*v1.ListTenantsResponse, error)
+	// GetTenant describes a tenant. Every valid name is a tenant, whether or not it has been used.
+	GetTenant(context.Context, *v1.GetTenantRequest) (*v1.GetTenantResponse, error)
+	// GetUsage reports the usage of a period. It includes everything that was in the log when it was called.
+	GetUsage(context.Context, *v1.GetUsageRequest) (*v1.GetUsageResponse, error)
 	// ChangeTenant changes some settings of a tenant. Once it has returned, the settings apply to every
 	// submission at every member of a cluster.
 	ChangeTenant(context.Context, *v1.ChangeTenantRequest) (*v1.ChangeTenantResponse, error)
@@ -93,6 +165,27 @@ type TenantServiceHandler interface {
 // and JSON codecs. They also support gzip compression.
 func NewTenantServiceHandler(svc TenantServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
 	tenantServiceMethods := v1.File_shardy_operator_v1_tenant_proto.Services().ByName("TenantService").Methods()
+	tenantServiceListTenantsHandler := connect.NewUnaryHandlerSimple(
+		TenantServiceListTenantsProcedure,
+		svc.ListTenants,
+		connect.WithSchema(tenantServiceMethods.ByName("ListTenants")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	tenantServiceGetTenantHandler := connect.NewUnaryHandlerSimple(
+		TenantServiceGetTenantProcedure,
+		svc.GetTenant,
+		connect.WithSchema(tenantServiceMethods.ByName("GetTenant")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
+	tenantServiceGetUsageHandler := connect.NewUnaryHandlerSimple(
+		TenantServiceGetUsageProcedure,
+		svc.GetUsage,
+		connect.WithSchema(tenantServiceMethods.ByName("GetUsage")),
+		connect.WithIdempotency(connect.IdempotencyNoSideEffects),
+		connect.WithHandlerOptions(opts...),
+	)
 	tenantServiceChangeTenantHandler := connect.NewUnaryHandlerSimple(
 		TenantServiceChangeTenantProcedure,
 		svc.ChangeTenant,
@@ -101,6 +194,12 @@ func NewTenantServiceHandler(svc TenantServiceHandler, opts ...connect.HandlerOp
 	)
 	return "/shardy.operator.v1.TenantService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
+		case TenantServiceListTenantsProcedure:
+			tenantServiceListTenantsHandler.ServeHTTP(w, r)
+		case TenantServiceGetTenantProcedure:
+			tenantServiceGetTenantHandler.ServeHTTP(w, r)
+		case TenantServiceGetUsageProcedure:
+			tenantServiceGetUsageHandler.ServeHTTP(w, r)
 		case TenantServiceChangeTenantProcedure:
 			tenantServiceChangeTenantHandler.ServeHTTP(w, r)
 		default:
@@ -111,6 +210,18 @@ func NewTenantServiceHandler(svc TenantServiceHandler, opts ...connect.HandlerOp
 
 // UnimplementedTenantServiceHandler returns CodeUnimplemented from all methods.
 type UnimplementedTenantServiceHandler struct{}
+
+func (UnimplementedTenantServiceHandler) ListTenants(context.Context, *v1.ListTenantsRequest) (*v1.ListTenantsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.TenantService.ListTenants is not implemented"))
+}
+
+func (UnimplementedTenantServiceHandler) GetTenant(context.Context, *v1.GetTenantRequest) (*v1.GetTenantResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.TenantService.GetTenant is not implemented"))
+}
+
+func (UnimplementedTenantServiceHandler) GetUsage(context.Context, *v1.GetUsageRequest) (*v1.GetUsageResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.TenantService.GetUsage is not implemented"))
+}
 
 func (UnimplementedTenantServiceHandler) ChangeTenant(context.Context, *v1.ChangeTenantRequest) (*v1.ChangeTenantResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("shardy.operator.v1.TenantService.ChangeTenant is not implemented"))

@@ -1,0 +1,160 @@
+package operator
+
+import (
+	"context"
+	"crypto/sha256"
+	"slices"
+	"strconv"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/projections/tenants"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// This file applies the tenants' quotas to requests, before they store anything. Each function returns a release
+// function, which must be called once when the request's facts are in the log or it has failed.
+
+// An admittedJob is a job of a request after the check of its tenant's quotas.
+type admittedJob struct {
+	id      string
+	err     error
+	release func()
+}
+
+// admitJob chooses the ID of a job and reserves what it needs.
+func (a *API) admitJob(ctx context.Context, admission *tenants.Admission, job *operatorv1.NewJob) admittedJob {
+	spec := job.GetSpec()
+	if spec == nil {
+		return admittedJob{err: invalidField("spec", "is required"), release: func() {}}
+	}
+	tenant, err := callerOf(ctx).resolveTenant(spec.Tenant)
+	if err != nil {
+		return admittedJob{err: err, release: func() {}}
+	}
+	j := admittedJob{id: a.idFor("job", tenant, spec.RequestId, actors.JobAddress)}
+	demand := tenants.Demand{Tenant: tenant, Work: true, Job: j.id, Content: func() ([]*eventv1.BlobRef, error) {
+		return appendData(a.contentOf(spec), job.Payload), nil
+	}}
+	if spec.RequestId != "" {
+		demand.Repeats = actors.JobAddress(j.id).Stream()
+	}
+	j.release, j.err = admission.Admit(ctx, demand)
+	return j
+}
+
+// admitPipeline checks a pipeline whose stages are valid. Its jobs wait for the quota of open jobs, so that does not apply.
+func (a *API) admitPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (release func(), err error) {
+	spec := req.Spec
+	demand := tenants.Demand{Tenant: spec.Tenant, Work: true, Content: func() ([]*eventv1.BlobRef, error) {
+		refs := slices.Concat(req.Chunks, inputContent(req.Inputs))
+		for _, stage := range spec.Stages {
+			refs = append(refs, a.contentOf(stage.Template)...)
+		}
+		if spec.Manifest == nil {
+			return refs, nil
+		}
+		if err := a.checkContent(ctx, spec.Tenant, "manifest", spec.Manifest, maxManifestBytes); err != nil {
+			return nil, err
+		}
+		manifest, err := a.readManifest(ctx, spec.Manifest)
+		return append(append(refs, spec.Manifest), manifest.GetChunks()...), err
+	}}
+	if spec.RequestId != "" {
+		demand.Repeats = actors.PipelineAddress(a.idFor("pipeline", spec.Tenant, spec.RequestId, actors.PipelineAddress)).Stream()
+	}
+	return a.deps.Quotas.Begin().Admit(ctx, demand)
+}
+
+// admitInputs checks the chunks that are added to a pipeline. Only stored bytes apply: a refusal for another quota would
+// end a pipeline that can wait instead.
+func (a *API) admitInputs(ctx context.Context, tenant string, inputs []*operatorv1.ChunkInput) (release func(), err error) {
+	return a.deps.Quotas.Begin().Admit(ctx, tenants.Demand{Tenant: tenant, Content: func() ([]*eventv1.BlobRef, error) {
+		return inputContent(inputs), nil
+	}})
+}
+
+// admitUpload checks content that counts for each tenant of the caller's token. The uploads of admins and operators
+// belong to no tenant until work refers to them.
+func (a *API) admitUpload(ctx context.Context, refs []*eventv1.BlobRef, data ...[]byte) (release func(), err error) {
+	var releases []func()
+	release = func() {
+		for _, r := range releases {
+			r()
+		}
+	}
+	content := func() ([]*eventv1.BlobRef, error) {
+		refs, data = appendData(refs, data...), nil
+		return refs, nil
+	}
+	for _, tenant := range callerOf(ctx).tenants {
+		r, err := a.deps.Quotas.Begin().Admit(ctx, tenants.Demand{Tenant: tenant, Content: content})
+		if releases = append(releases, r); err != nil {
+			return release, err
+		}
+	}
+	return release, nil
+}
+
+// admitEdit checks the job that replaces a dead letter. Its ID is not known before its payload has been stored, so it
+// reserves a place under the ID of the dead letter. An edit that repeats an earlier one finds that discarded.
+func (a *API) admitEdit(ctx context.Context, v *jobView, edit *operatorv1.DeadLetterEdit) (release func(), err error) {
+	if !v.isDeadLetter() {
+		return func() {}, nil
+	}
+	return a.deps.Quotas.Begin().Admit(ctx, tenants.Demand{
+		Tenant: v.job.Spec.Tenant, Work: true, Job: v.job.Id, Content: func() ([]*eventv1.BlobRef, error) {
+			return appendData(a.contentOf(applyEdit(v.job.Spec, edit)), edit.GetPayload()), nil
+		},
+	})
+}
+
+// contentOf returns the blobs that a spec refers to. Some may be nil.
+func (a *API) contentOf(spec *eventv1.JobSpec) []*eventv1.BlobRef {
+	return slices.Concat(spec.Shared, moduleContent(a.modules.find(spec.Module)), []*eventv1.BlobRef{spec.Input, spec.Proof.GetVerificationKey()})
+}
+
+func moduleContent(m *eventv1.ModuleAdmitted) []*eventv1.BlobRef {
+	return []*eventv1.BlobRef{{Sha256: m.GetName(), Size: m.GetSize()}}
+}
+
+func inputContent(inputs []*operatorv1.ChunkInput) (refs []*eventv1.BlobRef) {
+	for _, in := range inputs {
+		refs = appendData(append(refs, in.GetRef()), in.GetData())
+	}
+	return refs
+}
+
+func appendData(refs []*eventv1.BlobRef, data ...[]byte) []*eventv1.BlobRef {
+	for _, d := range data {
+		if len(d) > 0 {
+			sum := sha256.Sum256(d)
+			refs = append(refs, &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(d))})
+		}
+	}
+	return refs
+}
+
+// withWaiting sets the detail of a running pipeline to the quota that makes its chunks wait. The detail is only
+// advice, so it is left out if it cannot be determined.
+func (a *API) withWaiting(ctx context.Context, p *operatorv1.Pipeline) *operatorv1.Pipeline {
+	q := a.deps.Quotas
+	if q == nil || p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
+		return p
+	}
+	s, stored := q.Usage.Status(p.Tenant), uint64(0)
+	if s.Settings.MaxStoredBytes > 0 {
+		stored, _ = q.Storage.StoredBytes(ctx, p.Tenant)
+	}
+	if why := s.Waiting(stored); why != "" {
+		p.Detail = "further chunks wait, because " + why
+	}
+	return p
+}
+
+// quotaMetadata returns the metadata of the ErrorInfo for a refusal.
+func quotaMetadata(e *tenants.QuotaError) map[string]string {
+	return map[string]string{
+		"tenant": e.Tenant, "quota": "max_" + string(e.Quota), "limit": strconv.FormatUint(e.Limit, 10), "used": strconv.FormatUint(e.Used, 10),
+	}
+}
