@@ -3,6 +3,7 @@ package pebblelog
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/cputime"
+	"github.com/shardy-network/orchestrator/events/eventstest"
 )
 
 func dirSize(t testing.TB, dir string) (n int64) {
@@ -187,4 +189,31 @@ func BenchmarkReadAll(b *testing.B) {
 	}
 	b.StopTimer()
 	report(b, n, start, cputime.Used()-used)
+}
+
+// BenchmarkErase erases 100,000 of 200,000 blobs of 1 KiB in one call, while another goroutine appends.
+func BenchmarkErase(b *testing.B) {
+	var slowest time.Duration
+	for b.Loop() {
+		b.StopTimer()
+		l, rng := open(b, b.TempDir(), Options{}), rand.New(rand.NewPCG(1, 1))
+		var sums [][32]byte
+		for i := range 200_000 {
+			content := randomBlob(rng, 1<<10)
+			if must(b, l.Stage(b.Context(), content)); i%2 == 0 {
+				sums = append(sums, content.Sum())
+			}
+		}
+		b.StartTimer()
+		erased := make(chan error, 1)
+		go func() { erased <- l.EraseStaged(b.Context(), sums) }()
+		for len(erased) == 0 {
+			begin := time.Now()
+			_, err := l.Append(b.Context(), "s", events.Any, eventstest.Draft("A"))
+			must(b, err)
+			slowest = max(slowest, time.Since(begin))
+		}
+		must(b, errors.Join(<-erased, l.Close()))
+	}
+	b.ReportMetric(float64(slowest.Milliseconds()), "ms/slowest-append")
 }
