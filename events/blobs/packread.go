@@ -8,8 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"iter"
 	"math"
+	"os"
 	"slices"
 	"time"
 
@@ -53,13 +55,12 @@ type packFile struct {
 
 // readPack returns the list of a pack's blobs, and their content unless skip accepts that list.
 func (s *Store) readPack(ctx context.Context, id packID, skip func([]Ref) bool) (f packFile, err error) {
-	r, err := s.bucket.NewReader(ctx, id.key(), nil)
-	if isNotFound(err) {
+	r, f, err := s.openPack(ctx, id)
+	if isNotFound(err) || s.dir != nil && errors.Is(err, fs.ErrNotExist) {
 		return packFile{}, s.checkMarker(ctx)
 	}
 	if err == nil {
 		defer r.Close()
-		f.size, f.written, f.version = r.Size(), r.ModTime(), versionOf(r)
 		if f.refs, err = readPackList(r, f.size); err == nil && (skip == nil || !skip(f.refs)) {
 			f.blobs, err = readPackContent(r, f.refs)
 		}
@@ -71,6 +72,30 @@ func (s *Store) readPack(ctx context.Context, id packID, skip func([]Ref) bool) 
 		return packFile{}, unavailable(ctx, err)
 	}
 	return f, nil
+}
+
+// openPack returns a reader for a pack, and the attributes of the version that it reads. The driver of a directory gets
+// them before it opens the file, so a pack that is replaced in between would appear to be damaged.
+func (s *Store) openPack(ctx context.Context, id packID) (io.ReadCloser, packFile, error) {
+	if s.dir == nil {
+		r, err := s.bucket.NewReader(ctx, id.key(), nil)
+		if err != nil {
+			return nil, packFile{}, err
+		}
+		return r, packFile{size: r.Size(), written: r.ModTime(), version: versionOf(r)}, nil
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, packFile{}, err
+	}
+	file, err := os.Open(s.dir.path(id.key()))
+	if err != nil {
+		return nil, packFile{}, err
+	}
+	info, err := file.Stat()
+	if err != nil {
+		return nil, packFile{}, errors.Join(err, file.Close())
+	}
+	return file, packFile{size: info.Size(), written: info.ModTime()}, nil
 }
 
 // loadPack returns a pack from the cache or the bucket. Concurrent calls share one read, because the blobs of a
