@@ -13,13 +13,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-const (
-	second = 1_000_000
-	start  = 1000 * second
-)
+const second = 1_000_000
 
 func office(t *testing.T) *story.Story {
-	return story.Of(t, &pool.EntityType, pool.ID("office")).At(start).When(&eventv1.CreatePool{Name: "office"}).ThenTypes("PoolCreated")
+	return story.Of(t, &pool.EntityType, pool.ID("office")).At(0).When(&eventv1.CreatePool{Name: "office"}).ThenTypes("PoolCreated")
 }
 
 func filled(n byte) []byte { return bytes.Repeat([]byte{n}, 32) }
@@ -49,11 +46,11 @@ func expectMembers(t *testing.T, s *story.Story, workers ...byte) {
 }
 
 func TestCreationCanBeRepeated(t *testing.T) {
-	story.Of(t, &pool.EntityType, pool.ID("office")).At(start).
+	story.Of(t, &pool.EntityType, pool.ID("office")).At(0).
 		When(issue(1, 0)).Refuses(pool.ErrNotFound).
 		When(&eventv1.ChangePool{Exclusive: new(true)}).Refuses(pool.ErrNotFound).
 		When(&eventv1.CreatePool{Name: "office", Settings: &eventv1.PoolSettings{Tenants: []string{"b", "a", "b"}}}).
-		Then(&eventv1.PoolCreated{AtUs: start, Name: "office", Settings: &eventv1.PoolSettings{Tenants: []string{"a", "b"}}}).
+		Then(&eventv1.PoolCreated{AtUs: story.Start, Name: "office", Settings: &eventv1.PoolSettings{Tenants: []string{"a", "b"}}}).
 		When(&eventv1.CreatePool{Name: "office", Settings: &eventv1.PoolSettings{Tenants: []string{"a", "b"}}}).Nothing().
 		When(&eventv1.CreatePool{Name: "office"}).Refuses(pool.ErrExists).
 		When(&eventv1.TakeShard{}).Refuses(actors.ErrUnknownCommand)
@@ -63,7 +60,7 @@ func TestChangeKeepsTheSettingsThatItDoesNotName(t *testing.T) {
 	s := office(t).
 		When(&eventv1.ChangePool{Exclusive: new(true), Tenants: &eventv1.PoolTenants{Names: []string{"ada"}}}).ThenTypes("PoolChanged").
 		When(&eventv1.ChangePool{Independent: new(true)}).
-		Then(&eventv1.PoolChanged{AtUs: start, Settings: &eventv1.PoolSettings{Independent: true, Exclusive: true, Tenants: []string{"ada"}}}).
+		Then(&eventv1.PoolChanged{AtUs: story.Start, Settings: &eventv1.PoolSettings{Independent: true, Exclusive: true, Tenants: []string{"ada"}}}).
 		When(&eventv1.ChangePool{Independent: new(true)}).Nothing()
 	if state := s.State().(pool.State); !state.Allows("ada") || state.Allows("bob") {
 		t.Errorf("the tenants are %v, want only ada", state.Settings.Tenants)
@@ -76,8 +73,8 @@ func TestChangeKeepsTheSettingsThatItDoesNotName(t *testing.T) {
 
 func TestExpiryStopsOnlyNewWorkers(t *testing.T) {
 	s := office(t).When(issue(1, 0)).ThenTypes("PoolInvitationIssued").When(issue(1, 0)).Nothing().
-		At(start + 60*second - 1).When(enrol(7, 1)).ThenTypes("PoolWorkerEnrolled").
-		At(start + 60*second).When(enrol(8, 1)).Refuses(pool.ErrExpired).
+		At(60*second - 1).When(enrol(7, 1)).ThenTypes("PoolWorkerEnrolled").
+		At(60 * second).When(enrol(8, 1)).Refuses(pool.ErrExpired).
 		When(enrol(7, 1)).Nothing()
 	expectMembers(t, s, 7)
 }

@@ -5,16 +5,25 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/encoding/protojson"
+
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
-	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // TestPoolAcrossMembers connects a pool's workers to one process and outsiders to both. The other process owns about half
 // of the jobs, and must borrow the pool's workers for them. It also receives the operator's commands.
 func TestPoolAcrossMembers(t *testing.T) {
-	c := startCluster(t, 2, false)
+	c := newCluster(t, false)
+	p := site.QuickPolicy()
+	p.Standard.AckTimeoutMs = 120_000
+	text, err := protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(p)
+	c.Must(err)
+	c.Flags = append(c.Flags, "--policy", c.WriteFile("patient.json", text))
+	c.addNode()
+	c.addNode()
+	c.start()
 	far := c.nodes[1].addr
 	c.MustRun("pool", "create", "office")
 	kept, leaked := c.Invite("office"), c.Invite("office")
@@ -23,14 +32,14 @@ func TestPoolAcrossMembers(t *testing.T) {
 	c.AwaitAdmitted(ann, thief)
 	module := c.AdmitModule("primes", site.Task{Low: 2, High: 100}.Chunk())
 	tasks := site.SmallTasks(site.Rand(t), 24)
-	c.SubmitToPool("office", module, "small", tasks, nil)
+	c.SubmitToPool("office", module, "small", tasks)
 	c.AwaitVerified(tasks)
 
 	// The suspended worker holds its slots until they are taken away.
 	head := c.Head()
 	thief.Signal(process.Suspend)
 	held := site.SmallTasks(site.Rand(t), 8)
-	c.SubmitToPool("office", module, "held", held, &operatorv1.PolicyOverrides{AckTimeoutMs: 60_000})
+	c.SubmitToPool("office", module, "held", held)
 	var slot string
 	c.AwaitEvent("the thief has a slot", head, []string{"AssignmentDispatched"}, func(e *site.Event) bool {
 		slot = e.Stream
@@ -38,11 +47,10 @@ func TestPoolAcrossMembers(t *testing.T) {
 	})
 	begin := time.Now()
 	c.MustRun("pool", "revoke", "office", leaked, "--yes")
-	c.AwaitEvent("the slot is taken back", head, []string{"AssignmentStripped"}, func(e *site.Event) bool { return e.Stream == slot })
+	c.AwaitEvent("the slot is taken back", head, []string{"AssignmentStripped"}, func(e *site.Event) bool {
+		return e.Stream == slot && e.Fact.(*eventv1.AssignmentStripped).Reason == eventv1.StripReason_STRIP_REASON_DRAINED
+	})
 	t.Logf("the slot was taken back after %s", time.Since(begin))
-	if took := time.Since(begin); took > site.Timeout(10*time.Second) {
-		t.Errorf("the slot was taken back after %s", took)
-	}
 	thief.Signal(process.Resume)
 	c.AwaitRefusal(thief, "revoked")
 	c.AwaitRefusal(c.StartWorker("thief", c.nodes[0].addr, "--invitation", leaked), "revoked")

@@ -3,8 +3,6 @@ package site
 import (
 	"strings"
 	"time"
-
-	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // Invite returns a new invitation to a pool.
@@ -14,9 +12,9 @@ func (s *Site) Invite(pool string) string {
 }
 
 // SubmitToPool submits tasks that are restricted to a pool, and stores their job IDs.
-func (s *Site) SubmitToPool(pool string, module []byte, key string, tasks []*Task, overrides *operatorv1.PolicyOverrides) {
+func (s *Site) SubmitToPool(pool string, module []byte, key string, tasks []*Task) {
 	s.Helper()
-	req := NewSubmitRequest(module, key, tasks, overrides)
+	req := NewSubmitRequest(module, key, tasks, nil)
 	for _, j := range req.Jobs {
 		j.Spec.Pool = pool
 	}

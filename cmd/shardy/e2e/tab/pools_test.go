@@ -36,7 +36,7 @@ func TestTabJoinsAPoolByLink(t *testing.T) {
 	tab.Do(chromedp.Reload())
 	awaitReason(tab, "member of pool office")
 	tasks := site.SmallTasks(site.Rand(t), 4)
-	s.SubmitToPool("office", s.AdmitModule("primes", site.Task{Low: 2, High: 100}.Chunk()), "first", tasks, nil)
+	s.SubmitToPool("office", s.AdmitModule("primes", site.Task{Low: 2, High: 100}.Chunk()), "first", tasks)
 	s.AwaitVerified(tasks)
 	tab.Await(`Number(document.getElementById("recorded").textContent) >= 4`)
 
