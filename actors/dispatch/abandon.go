@@ -125,13 +125,13 @@ func (m *Matcher) appendStranded(due []*job, q *queue, f *flow, paused []*worker
 // hasEligibleWorker reports whether any connected worker, even one that is busy or has zero credits
 // (paused), could eventually take a slot from the queue under the given exclusions.
 func (m *Matcher) hasEligibleWorker(q *queue, b *exclusions, paused []*worker) bool {
-	return hasUnbarredWorker(q.pools, b, false) || slices.ContainsFunc(paused, func(w *worker) bool {
+	return hasUnbarredWorker(q.buckets, b, false) || slices.ContainsFunc(paused, func(w *worker) bool {
 		return w.cap.meets(q.need) && !b.excludes(w, false)
 	})
 }
 
 // pausedWorkers returns the connected, non-draining workers that have no credits or are held back
-// as stragglers. They are not in any pool.
+// as stragglers. They are not in any bucket.
 func (m *Matcher) pausedWorkers() []*worker {
 	var paused []*worker
 	for _, w := range m.workers {
@@ -167,8 +167,8 @@ func (m *Matcher) Anyone(spec *eventv1.JobSpec, barred []actors.Holder) bool {
 		j.mutableHistory().used = append(j.mutableHistory().used, identity{string(h.Worker), h.Group})
 	}
 	n, b := requirementOf(j), j.exclusions()
-	for _, p := range m.pools {
-		if p.cap.meets(n) && hasUnbarredWorker([]*pool{p}, &b, false) {
+	for _, p := range m.buckets {
+		if p.cap.meets(n) && hasUnbarredWorker([]*bucket{p}, &b, false) {
 			return true
 		}
 	}

@@ -45,7 +45,7 @@ func (m *Matcher) Stats() Stats {
 		s.WaitingJobs += q.jobs
 	}
 	tiers := make(map[uint8]*TierStats)
-	for _, p := range m.pools {
+	for _, p := range m.buckets {
 		t := tiers[p.cap.tier]
 		if t == nil {
 			t = &TierStats{Tier: uint32(p.cap.tier)}
@@ -144,7 +144,7 @@ func (m *Matcher) explainWait(j *job) string {
 	n, b := requirementOf(j), j.exclusions()
 	applySoft := true // whether workers that lost a slot of the job remain excluded
 	if q := m.queues[n]; q != nil {
-		applySoft = hasUnbarredWorker(q.pools, &b, true)
+		applySoft = hasUnbarredWorker(q.buckets, &b, true)
 	}
 	var t obstacles
 	for _, w := range m.workers {

@@ -124,36 +124,36 @@ func (m *Matcher) place(j *job, sl *slot, q *queue, list []*worker, head uint64)
 // eligible.
 func (m *Matcher) shortlist(q *queue, b *exclusions) (list [maxCandidates]*worker, n int) {
 	list, n = m.collectCandidates(q, b, true)
-	if n > 0 || len(b.soft) == 0 || hasUnbarredWorker(q.pools, b, true) {
+	if n > 0 || len(b.soft) == 0 || hasUnbarredWorker(q.buckets, b, true) {
 		return list, n
 	}
 	return m.collectCandidates(q, b, false)
 }
 
-// A groupIterator cycles through the idle worker groups of a queue's pools.
+// A groupIterator cycles through the idle worker groups of a queue's buckets.
 type groupIterator struct {
-	pools []*pool
-	at, i int
+	buckets []*bucket
+	at, i   int
 }
 
 // idleGroups returns an iterator that starts at the queue's cursor. At least one group must be
 // idle.
 func (q *queue) idleGroups() groupIterator {
-	r := groupIterator{pools: q.pools, i: int(q.cursor % uint64(q.idle))}
-	for r.i >= len(r.pools[r.at].idle) {
-		r.i -= len(r.pools[r.at].idle)
+	r := groupIterator{buckets: q.buckets, i: int(q.cursor % uint64(q.idle))}
+	for r.i >= len(r.buckets[r.at].idle) {
+		r.i -= len(r.buckets[r.at].idle)
 		r.at++
 	}
 	return r
 }
 
 func (r *groupIterator) next() *workerGroup {
-	for r.i >= len(r.pools[r.at].idle) {
+	for r.i >= len(r.buckets[r.at].idle) {
 		r.i = 0
-		r.at = (r.at + 1) % len(r.pools)
+		r.at = (r.at + 1) % len(r.buckets)
 	}
 	r.i++
-	return r.pools[r.at].idle[r.i-1]
+	return r.buckets[r.at].idle[r.i-1]
 }
 
 // collectCandidates takes one eligible worker from each of the queue's worker groups that has an
@@ -197,11 +197,11 @@ func (c *workerGroup) nextCandidate(b *exclusions, soft bool) *worker {
 	return nil
 }
 
-// hasUnbarredWorker reports whether any worker in the pools, busy or not, is not excluded. If soft
+// hasUnbarredWorker reports whether any worker in the buckets, busy or not, is not excluded. If soft
 // is true, workers that lost a slot of the job count as excluded. It stops at the first such
 // worker.
-func hasUnbarredWorker(pools []*pool, b *exclusions, soft bool) bool {
-	for _, p := range pools {
+func hasUnbarredWorker(buckets []*bucket, b *exclusions, soft bool) bool {
+	for _, p := range buckets {
 		for _, c := range p.all {
 			if b.excludesGroup(c.group) {
 				continue

@@ -90,7 +90,7 @@ type Matcher struct {
 	cfg     Config
 	jobs    map[string]*job
 	workers map[string]*worker // by key; includes disconnected workers that hold a slot from before a restart
-	pools   map[capacity]*pool
+	buckets map[capacity]*bucket
 	queues  map[requirement]*queue
 	terms   map[termsKey]*terms // the terms of recent jobs, so that equal ones share one value
 	order   []*queue            // the values of queues, in order of creation
@@ -123,7 +123,7 @@ func New(cfg Config) *Matcher {
 		cfg:       cfg.resolved(),
 		jobs:      make(map[string]*job),
 		workers:   make(map[string]*worker),
-		pools:     make(map[capacity]*pool),
+		buckets:   make(map[capacity]*bucket),
 		queues:    make(map[requirement]*queue),
 		terms:     make(map[termsKey]*terms),
 		shares:    newShares(),

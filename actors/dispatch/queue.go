@@ -43,15 +43,15 @@ func maxSizeOf(class uint8) uint64 { return 1 << class >> 1 }
 
 // A queue holds the waiting jobs that have the same requirement, grouped into flows.
 type queue struct {
-	need   requirement
-	pools  []*pool // the worker pools that meet the requirement
-	idle   int     // number of worker groups in these pools that have an idle member
-	cursor uint64  // round-robin position among those groups, at which the next search for candidates starts
-	flows  map[flowKey]*flow
-	lanes  []*lane // one for each tenant that has a flow, in an arbitrary but deterministic order
-	laneOf map[*account]*lane
-	parked []*flow // flows that no idle worker may serve; they return to their lanes when that may have changed
-	jobs   int
+	need    requirement
+	buckets []*bucket // the worker buckets that meet the requirement
+	idle    int       // number of worker groups in these buckets that have an idle member
+	cursor  uint64    // round-robin position among those groups, at which the next search for candidates starts
+	flows   map[flowKey]*flow
+	lanes   []*lane // one for each tenant that has a flow, in an arbitrary but deterministic order
+	laneOf  map[*account]*lane
+	parked  []*flow // flows that no idle worker may serve; they return to their lanes when that may have changed
+	jobs    int
 }
 
 // A lane holds the flows of one tenant in one queue.
@@ -154,7 +154,7 @@ func (b exclusions) key() string {
 }
 
 // maxIdleQueues is the total number of queues at which the empty ones are removed. They are kept
-// until then because creating a queue visits every worker pool.
+// until then because creating a queue visits every worker bucket.
 const maxIdleQueues = 256
 
 func (m *Matcher) queue(n requirement) *queue {
@@ -180,7 +180,7 @@ func (m *Matcher) sweepQueues() {
 		}
 		delete(m.queues, n)
 		m.order = slices.DeleteFunc(m.order, func(o *queue) bool { return o == q })
-		for _, p := range q.pools {
+		for _, p := range q.buckets {
 			p.queues = slices.DeleteFunc(p.queues, func(o *queue) bool { return o == q })
 		}
 	}

@@ -157,7 +157,7 @@ func (c *stragglerCheck) endRests(resting []*progress) {
 	var unserved, stranded []*flow // without an eligible worker in this matcher, and without one anywhere
 	for _, q := range c.queues {
 		for _, f := range q.flows {
-			if f.isSuspended() || hasUnbarredWorker(q.pools, &f.excluded, false) {
+			if f.isSuspended() || hasUnbarredWorker(q.buckets, &f.excluded, false) {
 				continue
 			}
 			if unserved = append(unserved, f); !c.elsewhere(f.jobs[0].waitingSlot()) {
@@ -240,7 +240,7 @@ func (c *stragglerCheck) usualTime(t *task) usualTime {
 	// result then does not depend on which of them is judged first.
 	fleet, need := 0, requirementOf(t.job)
 	need.chunk = 0
-	for _, p := range c.pools {
+	for _, p := range c.buckets {
 		if p.cap.meets(need) {
 			fleet += len(p.all)
 		}
@@ -286,7 +286,7 @@ func (c *stragglerCheck) remedy(t lateTask) (tell actors.Tell, ok bool) {
 		ok = 2*l.withCredit >= l.groups && c.reserve(t, q, l)
 	case t.stalled:
 		b := j.exclusions()
-		ok = hasUnbarredWorker(q.pools, &b, false) || c.elsewhere(Slot{j.id, t.slot})
+		ok = hasUnbarredWorker(q.buckets, &b, false) || c.elsewhere(Slot{j.id, t.slot})
 	default:
 		ok = l.withFreeCore >= twoThirds(l.groups) && c.reserve(t, q, l)
 	}
@@ -311,7 +311,7 @@ func (c *stragglerCheck) remedy(t lateTask) (tell actors.Tell, ok bool) {
 // reserve reports whether an eligible worker has a credit that no waiting slot wants, and counts
 // that credit as used.
 func (c *stragglerCheck) reserve(t lateTask, q *queue, l *load) bool {
-	if b := t.job.exclusions(); l.credits > 0 && hasIdleWorker(q.pools, &b) {
+	if b := t.job.exclusions(); l.credits > 0 && hasIdleWorker(q.buckets, &b) {
 		l.credits--
 		return true
 	}
@@ -323,9 +323,9 @@ func (c *stragglerCheck) loadOf(q *queue) *load {
 		return l
 	}
 	l := new(load)
-	// A group may have workers in several pools.
+	// A group may have workers in several buckets.
 	all, withCredit, withFreeCore := map[identity]bool{}, map[identity]bool{}, map[identity]bool{}
-	for _, p := range q.pools {
+	for _, p := range q.buckets {
 		for _, g := range p.all {
 			all[g.id] = true
 			for _, w := range g.idle {
@@ -342,9 +342,9 @@ func (c *stragglerCheck) loadOf(q *queue) *load {
 	return l
 }
 
-// hasIdleWorker reports whether any idle worker in the pools is not excluded.
-func hasIdleWorker(pools []*pool, b *exclusions) bool {
-	for _, p := range pools {
+// hasIdleWorker reports whether any idle worker in the buckets is not excluded.
+func hasIdleWorker(buckets []*bucket, b *exclusions) bool {
+	for _, p := range buckets {
 		for _, g := range p.idle {
 			if !b.excludesGroup(g.group) && slices.ContainsFunc(g.idle, func(w *worker) bool { return !b.excludes(w, true) }) {
 				return true

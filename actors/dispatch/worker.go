@@ -44,7 +44,7 @@ type worker struct {
 
 	quarantined, hasOwner bool // see Worker
 
-	peers    *workerGroup // its group within its pool; nil if the worker is not in a pool
+	peers    *workerGroup // its group within its bucket; nil if the worker is not in a bucket
 	memberAt int          // index in peers.members
 	idleAt   int          // index in peers.idle, or -1 if busy
 }
@@ -66,7 +66,7 @@ func (c capacity) meets(n requirement) bool {
 // serves reports whether the workers may take jobs that are restricted to the named pool, or to none.
 func (c capacity) serves(pool string) bool { return c.pool == pool || pool == "" && !c.exclusive }
 
-func compareCapacity(a, b *pool) int {
+func compareCapacity(a, b *bucket) int {
 	return cmp.Or(cmp.Compare(a.cap.tier, b.cap.tier), cmp.Compare(a.cap.memory, b.cap.memory), cmp.Compare(a.cap.chunk, b.cap.chunk),
 		compareBool(a.cap.shared, b.cap.shared), compareBool(a.cap.referee, b.cap.referee),
 		cmp.Compare(a.cap.pool, b.cap.pool), compareBool(a.cap.exclusive, b.cap.exclusive))
@@ -82,9 +82,9 @@ func compareBool(a, b bool) int {
 	return 1
 }
 
-// A pool holds the available workers of one capacity: those that are connected, are not draining,
+// A bucket holds the available workers of one capacity: those that are connected, are not draining,
 // have credits and are not held back as stragglers.
-type pool struct {
+type bucket struct {
 	cap    capacity
 	groups map[identity]*workerGroup
 	all    []*workerGroup // all groups, in an arbitrary but deterministic order
@@ -92,7 +92,7 @@ type pool struct {
 	queues []*queue
 }
 
-// A workerGroup holds the workers of a pool that share a network or, if they have none, an owner. A
+// A workerGroup holds the workers of a bucket that share a network or, if they have none, an owner. A
 // group provides one candidate per draw, so using more owner keys in one network does not raise its
 // chance of being drawn.
 type workerGroup struct {
@@ -100,12 +100,12 @@ type workerGroup struct {
 	// worker with neither.
 	group   string
 	id      identity
-	pool    *pool
+	bucket  *bucket
 	members []*worker
 	idle    []*worker
 	cursor  uint64 // selects the idle member that is the next candidate
-	allAt   int    // index in pool.all
-	idleAt  int    // index in pool.idle, or -1 if no member is idle
+	allAt   int    // index in bucket.all
+	idleAt  int    // index in bucket.idle, or -1 if no member is idle
 }
 
 // Ready records that a worker is connected and has passed the benchmark, or updates its properties.
@@ -116,7 +116,7 @@ func (m *Matcher) Ready(r Worker) {
 		m.workers[w.key] = w
 	}
 	if w.connected {
-		m.removeFromPool(w)
+		m.removeFromBucket(w)
 		m.counts.connected--
 		if w.draining {
 			m.counts.draining--
@@ -171,7 +171,7 @@ func (m *Matcher) Gone(key []byte) {
 	if w == nil || !w.connected {
 		return
 	}
-	m.removeFromPool(w)
+	m.removeFromBucket(w)
 	m.dataCache.invalidate(w.key)
 	delete(m.workers, w.key)
 	m.counts.connected--
@@ -189,15 +189,15 @@ func (w *worker) freeCredits() uint32 {
 	return w.credits - w.inflight
 }
 
-// updateAvailability moves a worker into or out of its pool and its group's idle list, according to
+// updateAvailability moves a worker into or out of its bucket and its group's idle list, according to
 // its state.
 func (m *Matcher) updateAvailability(w *worker) {
 	if !w.connected || w.draining || w.credits == 0 || w.progress.heldBack() {
-		m.removeFromPool(w)
+		m.removeFromBucket(w)
 		return
 	}
 	if w.peers == nil {
-		m.addToPool(w)
+		m.addToBucket(w)
 	}
 	idle := w.freeCredits() > 0 && (w.inflight == 0 || !w.progress.onTrial())
 	if idle == (w.idleAt >= 0) {
@@ -205,7 +205,7 @@ func (m *Matcher) updateAvailability(w *worker) {
 	}
 	if idle {
 		w.peers.markIdle(w)
-		for _, q := range w.peers.pool.queues {
+		for _, q := range w.peers.bucket.queues {
 			q.wake(func(f *flow) bool { return !f.excluded.excludes(w, false) })
 		}
 		return
@@ -213,13 +213,13 @@ func (m *Matcher) updateAvailability(w *worker) {
 	w.peers.markBusy(w)
 }
 
-// addToPool adds a worker to its group, creating the group and the pool if necessary.
-func (m *Matcher) addToPool(w *worker) {
-	p := m.pools[w.cap]
+// addToBucket adds a worker to its group, creating the group and the bucket if necessary.
+func (m *Matcher) addToBucket(w *worker) {
+	p := m.buckets[w.cap]
 	if p == nil {
-		p = &pool{cap: w.cap, groups: make(map[identity]*workerGroup)}
-		m.pools[w.cap] = p
-		m.linkPool(p)
+		p = &bucket{cap: w.cap, groups: make(map[identity]*workerGroup)}
+		m.buckets[w.cap] = p
+		m.linkBucket(p)
 	}
 	id := identity{group: quorum.PrimaryPart(w.group)}
 	if id.group == "" {
@@ -227,7 +227,7 @@ func (m *Matcher) addToPool(w *worker) {
 	}
 	c := p.groups[id]
 	if c == nil {
-		c = &workerGroup{group: id.group, id: id, pool: p, allAt: len(p.all), idleAt: -1}
+		c = &workerGroup{group: id.group, id: id, bucket: p, allAt: len(p.all), idleAt: -1}
 		p.groups[id] = c
 		p.all = append(p.all, c)
 	}
@@ -235,9 +235,9 @@ func (m *Matcher) addToPool(w *worker) {
 	c.members = append(c.members, w)
 }
 
-// removeFromPool removes a worker from its group, if it is in one, and deletes the group and the
-// pool if they become empty.
-func (m *Matcher) removeFromPool(w *worker) {
+// removeFromBucket removes a worker from its group, if it is in one, and deletes the group and the
+// bucket if they become empty.
+func (m *Matcher) removeFromBucket(w *worker) {
 	c := w.peers
 	if c == nil {
 		return
@@ -251,7 +251,7 @@ func (m *Matcher) removeFromPool(w *worker) {
 	c.members[last] = nil
 	c.members = c.members[:last]
 	w.peers = nil
-	p := c.pool
+	p := c.bucket
 	// A worker that lost a slot of a job becomes eligible for it again if no other worker is, so
 	// the flows with such exclusions must be examined again.
 	for _, q := range p.queues {
@@ -267,41 +267,41 @@ func (m *Matcher) removeFromPool(w *worker) {
 	p.all[end] = nil
 	p.all = p.all[:end]
 	if len(p.all) == 0 {
-		m.removePool(p)
+		m.removeBucket(p)
 	}
 }
 
-// linkPool links a new pool to the queues that it can serve.
-func (m *Matcher) linkPool(p *pool) {
+// linkBucket links a new bucket to the queues that it can serve.
+func (m *Matcher) linkBucket(p *bucket) {
 	for _, q := range m.order {
 		if !p.cap.meets(q.need) {
 			continue
 		}
 		p.queues = append(p.queues, q)
-		i, _ := slices.BinarySearchFunc(q.pools, p, compareCapacity)
-		q.pools = slices.Insert(q.pools, i, p)
+		i, _ := slices.BinarySearchFunc(q.buckets, p, compareCapacity)
+		q.buckets = slices.Insert(q.buckets, i, p)
 	}
 }
 
-// removePool deletes an empty pool.
-func (m *Matcher) removePool(p *pool) {
-	delete(m.pools, p.cap)
+// removeBucket deletes an empty bucket.
+func (m *Matcher) removeBucket(p *bucket) {
+	delete(m.buckets, p.cap)
 	for _, q := range p.queues {
-		q.pools = slices.DeleteFunc(q.pools, func(o *pool) bool { return o == p })
+		q.buckets = slices.DeleteFunc(q.buckets, func(o *bucket) bool { return o == p })
 	}
 }
 
-// linkQueue links a new queue to the pools that can serve it.
+// linkQueue links a new queue to the buckets that can serve it.
 func (m *Matcher) linkQueue(q *queue) {
-	for _, p := range m.pools {
+	for _, p := range m.buckets {
 		if !p.cap.meets(q.need) {
 			continue
 		}
 		p.queues = append(p.queues, q)
-		q.pools = append(q.pools, p)
+		q.buckets = append(q.buckets, p)
 		q.idle += len(p.idle)
 	}
-	slices.SortFunc(q.pools, compareCapacity)
+	slices.SortFunc(q.buckets, compareCapacity)
 }
 
 // markIdle adds a member to the group's idle list.
@@ -311,7 +311,7 @@ func (c *workerGroup) markIdle(w *worker) {
 	if len(c.idle) > 1 {
 		return
 	}
-	p := c.pool
+	p := c.bucket
 	c.idleAt = len(p.idle)
 	p.idle = append(p.idle, c)
 	for _, q := range p.queues {
@@ -330,7 +330,7 @@ func (c *workerGroup) markBusy(w *worker) {
 	if last > 0 {
 		return
 	}
-	p := c.pool
+	p := c.bucket
 	end := len(p.idle) - 1
 	p.idle[c.idleAt] = p.idle[end]
 	p.idle[c.idleAt].idleAt = c.idleAt
