@@ -2,6 +2,7 @@ package host
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -94,7 +95,7 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 		return false
 	case *eventv1.Command_SubmitPipeline:
 		if spec := k.SubmitPipeline.GetSpec(); spec.GetMoreChunks() || slices.ContainsFunc(spec.GetStages(), reduces) {
-			req.reply(nil, ErrUpgrading)
+			req.reply(nil, fmt.Errorf("a pipeline with more_chunks or a reduction: %w", ErrUpgrading))
 			return false
 		} else if spec != nil {
 			spec.PrefixedJobs = false

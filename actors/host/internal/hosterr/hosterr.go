@@ -9,7 +9,7 @@ var (
 	ErrStopped           = errors.New("host is stopped")
 	ErrUnknownEntityType = errors.New("unknown entity type")
 	ErrFenced            = errors.New("another process has taken over this work")
-	ErrUpgrading         = errors.New("a pipeline cannot have more_chunks until all members of the cluster are upgraded; submit its whole input at once")
+	ErrUpgrading         = errors.New("this is not possible until all members of the cluster are upgraded")
 )
 
 // ErrMoved is the error for a request whose shard has moved to another member, if the request
