@@ -85,6 +85,23 @@ func TestMembersBehindOneAddressAreToldOfIndependence(t *testing.T) {
 	}
 }
 
+// Other members of a cluster must learn of slots that they can fill, however many they cannot.
+func TestBacklogOfOnePoolDoesNotHideOtherWants(t *testing.T) {
+	m := dispatch.New(dispatch.Config{})
+	for i := range 100 {
+		s := seekIn("empty", fmt.Sprint("urgent", i), 0)
+		s.Spec.Priority = 5
+		m.Seek(s)
+	}
+	m.Seek(seek("open", 0))
+	for _, w := range m.Wanting(8) {
+		if w.Job == "open" {
+			return
+		}
+	}
+	t.Error("the unrestricted job is not among the wants")
+}
+
 // BenchmarkBusyPoolBesideEmptyPool places jobs while the jobs of a pool without workers wait.
 func BenchmarkBusyPoolBesideEmptyPool(b *testing.B) {
 	for _, backlog := range []int{0, 1000, 100_000} {

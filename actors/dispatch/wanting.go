@@ -18,18 +18,23 @@ type Want struct {
 }
 
 // Wanting returns at most limit slots that no idle worker can take. The tenants contribute one job
-// each in turn, beginning with the one that is furthest below its share. Call it after Match, which
+// each in turn, beginning with the one that is furthest below its share. A tenant has a turn for
+// each pool, so that a pool without workers does not hide its other jobs. Call it after Match, which
 // places all other slots.
 func (m *Matcher) Wanting(limit int) []Want {
-	var accounts []*account
-	flows := map[*account][]*flow{}
+	type source struct {
+		account *account
+		pool    string
+	}
+	var sources []source
+	flows := map[source][]*flow{}
 	add := func(list []*flow) {
 		for _, f := range list {
-			if a := f.lane.account; !f.isSuspended() {
-				if flows[a] == nil {
-					accounts = append(accounts, a)
+			if s := (source{f.lane.account, f.queue.need.pool}); !f.isSuspended() {
+				if flows[s] == nil {
+					sources = append(sources, s)
 				}
-				flows[a] = append(flows[a], f)
+				flows[s] = append(flows[s], f)
 			}
 		}
 	}
@@ -39,10 +44,10 @@ func (m *Matcher) Wanting(limit int) []Want {
 		}
 		add(q.parked)
 	}
-	slices.SortStableFunc(accounts, func(a, b *account) int { return cmp.Compare(a.score(), b.score()) })
-	jobs := make([][]*job, min(len(accounts), limit))
+	slices.SortStableFunc(sources, func(a, b source) int { return cmp.Compare(a.account.score(), b.account.score()) })
+	jobs := make([][]*job, min(len(sources), limit))
 	for i := range jobs {
-		jobs[i] = firstJobs(flows[accounts[i]], limit)
+		jobs[i] = firstJobs(flows[sources[i]], limit)
 	}
 	var wants []Want
 	for turn, more := 0, true; more && len(wants) < limit; turn++ {
