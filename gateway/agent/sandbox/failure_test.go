@@ -320,6 +320,10 @@ func TestTrial(t *testing.T) {
 	if s.Loaded(wasm.Name(original)) || !s.Loaded(wasm.Name(rewritten)) {
 		t.Error("want the rewritten module loaded and the original unloaded after a trial")
 	}
+	s.Forget(wasm.Name(rewritten))
+	if _, err := s.Trial(t.Context(), original, rewritten, nil, CanaryFuel); err != nil {
+		t.Errorf("a second trial of a forgotten module: %v", err)
+	}
 	canary, err = s.Trial(t.Context(), spin.build(), metered(t, spin), nil, CanaryFuel)
 	if err != nil || canary.Result.Status != OutOfFuel || canary.Result.FuelUsed != CanaryFuel {
 		t.Fatalf("%v %+v", err, canary)
