@@ -9,7 +9,7 @@
 //   - A module holds its source.
 //
 // The index is kept in memory and has no pointer per blob. It is built when it is first asked, so a
-// deployment that uses neither deletion nor quotas does not pay for it. It takes about 300 bytes for
+// deployment that uses neither deletion nor quotas does not pay for it. It takes about 400 bytes for
 // a job with its own input and output, until that job is deleted.
 package holdings
 

@@ -44,15 +44,16 @@ type Config struct {
 	Clustered bool   // whether other members share the log
 	// Retention returns the deployment's period, which applies to tenants without their own. 0 keeps everything.
 	Retention func() time.Duration
-	Logger    *slog.Logger
+	// TenantPeriods returns the periods that tenants have set. They determine only how often retention is enforced.
+	TenantPeriods func() []time.Duration
+	Logger        *slog.Logger
 }
 
 // A Deleter requests deletions and carries them out. Its methods are safe for concurrent use.
 type Deleter struct {
-	cfg     Config
-	gate    *Gate
-	periods periods
-	erased  round // the latest round whose bytes this process has removed; owned by Execute
+	cfg    Config
+	gate   *Gate
+	erased round // the latest round whose bytes this process has removed; owned by Execute
 }
 
 // A round identifies a round of erasure.
@@ -94,18 +95,14 @@ func (d *Deleter) Request(ctx context.Context, r *eventv1.DeletionRequested) (id
 // as long as the process owns a shard.
 func (d *Deleter) Follow(ctx context.Context) {
 	news := make(chan struct{}, 1)
-	defer d.cfg.Host.Observe(func(to actors.Address, facts []events.Fact) {
-		switch to.Room {
-		case actors.DeletionType:
+	defer d.cfg.Host.Observe(func(to actors.Address, _ []events.Fact) {
+		if to.Room == actors.DeletionType {
 			select {
 			case news <- struct{}{}:
 			default:
 			}
-		case actors.TenantType:
-			d.periods.note(facts...)
 		}
 	})()
-	d.periods.observing.Store(true)
 	expiry := time.NewTicker(erasedMemory / 10)
 	defer expiry.Stop()
 	for ctx.Err() == nil {

@@ -35,12 +35,12 @@ var errWaiting = errors.New("waiting for a member")
 // Execute carries out deletions and enforces retention whenever that falls to this member, until
 // ctx is done. It MUST have returned before the process leaves its cluster.
 func (d *Deleter) Execute(ctx context.Context) {
-	var checked time.Time // the last look for expired content
+	var retention retentionTimer
 	for calm := time.Now(); ctx.Err() == nil; {
 		number, s, changed := d.gate.snapshot()
 		var err error
 		if s.Phase == deletion.Absent {
-			err = d.enforceRetention(ctx, &checked)
+			err = d.enforceRetention(ctx, &retention)
 		} else if err = d.step(ctx, number, &s); err == nil {
 			if err = d.gate.catchUp(ctx); err == nil {
 				calm = time.Now()

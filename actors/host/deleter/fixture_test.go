@@ -100,7 +100,7 @@ func (w *world) start(node string, executes bool) *member {
 	m.host.Start(ctx, host.Open{})
 	m.Deleter = New(Config{
 		Host: pacedHost{m.host, w}, Gate: gate, Holdings: holdings.New(w.log, w.store), Node: node, Clustered: w.clustered, Logger: quiet,
-		Retention: func() time.Duration { return w.retention },
+		Retention: func() time.Duration { return w.retention }, TenantPeriods: func() []time.Duration { return nil },
 	})
 	var running sync.WaitGroup
 	running.Go(func() { m.Follow(ctx) })

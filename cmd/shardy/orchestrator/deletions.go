@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
+	"github.com/shardy-network/orchestrator/actors/tenant"
 	"github.com/shardy-network/orchestrator/projections/holdings"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -34,6 +35,12 @@ func (o *Orchestrator) buildDeleter() {
 	o.deleter = deleter.New(deleter.Config{
 		Host: o.host, Gate: o.gate, Holdings: o.holdings, Node: o.cfg.Node, Clustered: o.cluster != nil, Logger: o.cfg.Logger,
 		Retention: func() time.Duration { return time.Duration(o.policy.Load().GetRetentionMs()) * time.Millisecond },
+		TenantPeriods: func() (periods []time.Duration) {
+			for _, s := range append(o.quotas.Usage.All(), o.quotas.Usage.Status(tenant.Defaults)) {
+				periods = append(periods, s.Settings.Retention)
+			}
+			return periods
+		},
 	})
 }
 

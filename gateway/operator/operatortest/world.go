@@ -100,7 +100,7 @@ func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *Wo
 	}
 	w.Deleter = deleter.New(deleter.Config{
 		Host: w.Host, Gate: gate, Holdings: holdings.New(w.Log, w.Blobs), Node: "test", Logger: slog.New(slog.DiscardHandler),
-		Retention: func() time.Duration { return 0 },
+		Retention: func() time.Duration { return 0 }, TenantPeriods: func() []time.Duration { return nil },
 	})
 	deps.Deleter = w.Deleter
 	more(&deps)

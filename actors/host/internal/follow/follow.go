@@ -17,7 +17,7 @@ import (
 // observedTypes are the event types, or prefixes of them, that observers need no matter which member wrote them.
 var observedTypes = []string{
 	"TaskVerified", "JobDeadLettered", "JobCancelled", "JobDiscarded", "JobRequeued",
-	"Deletion", "Erasure", "TenantChanged",
+	"Deletion", "Erasure",
 	"Pipeline", "Stage", "JobsSettled", "Chunks", "PolicyChanged", "Module",
 	"WorkerBanned", "WorkerDrained", "WorkerReinstated", "TierChanged",
 	"TrustChanged", "WorkerQuarantined", "QuarantineEnded", "BenchmarkRequested",

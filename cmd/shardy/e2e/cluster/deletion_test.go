@@ -7,11 +7,23 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func TestDeletionLeavesNoBytesInCluster(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, 2, false)
+	deleteInCluster(t, false)
+}
+
+// TestDeletionLeavesNoBytesInPacks uses a log that stores no content.
+func TestDeletionLeavesNoBytesInPacks(t *testing.T) {
+	soaktest.Only(t)
+	t.Parallel()
+	deleteInCluster(t, true)
+}
+
+func deleteInCluster(t *testing.T, plain bool) {
+	c := startCluster(t, 2, plain)
 	c.startWorkers(2)
 	rng := site.Rand(t)
 	run, dirs := c.NewMarkedRun(rng), []string{c.Dir, filepath.Dir(c.logDataDir)}

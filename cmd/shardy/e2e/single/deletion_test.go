@@ -45,6 +45,19 @@ func TestDeletionLeavesNoBytes(t *testing.T) {
 		t.Errorf("the list lacks the deletion:\n%s", text)
 	}
 	s.MustRun("pipeline", "delete", run.ID, "--yes") // This waits for the same deletion.
+
+	s.RunMarked(run)
+	if r := s.MustRun("tenant", "delete", "default", "--dry-run"); !strings.Contains(r.Out, "1 pipeline, 53 jobs") {
+		t.Errorf("the dry run prints:\n%s", r.Out)
+	}
+	s.MustRun("tenant", "set", "default", "--retention", "1s", "--reason", "a test")
+	s.Poll("retention has deleted the pipeline", func() bool { return s.Shardy("pipeline", "output", run.ID).Code == 4 })
+	s.AwaitListed("retention", "deletion", "list")
+	tasks := site.SmallTasks(rng, 1) // The audit needs some content that stays.
+	s.MustRun("tenant", "set", "default", "--retention", "0", "--reason", "a test")
+	s.MustRun("tenant", "delete", "default", "--yes")
+	s.Submit(s.AdmitModule("primes", tasks[0].Chunk()), "last", tasks, nil)
+	s.AwaitVerified(tasks)
 	s.Stop()
 	if _, files := s.FindMarkers(run, s.Dir); len(files) > 0 {
 		t.Errorf("markers remain in %v", files)
