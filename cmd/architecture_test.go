@@ -69,6 +69,7 @@ var importers = map[string][]string{
 	"connectrpc.com":                    {"gateway/operator", "gateway/client", "proto", "cmd"},
 	"github.com/spf13/cobra":            {"cmd"},
 	"github.com/aws":                    {"events/blobs"},
+	"filippo.io/age":                    {"cmd/shardy/internal/backup"},
 	"gocloud.dev":                       {"events/blobs"},
 	"github.com/consensys/gnark-crypto": {"actors/proof"},
 	"net":                               {"gateway", "proto", "cmd", "mesh", "projections/dashboard", "projections/metrics", "projections/transparency", "events/kurrent", "events/esdbserver", "events/blobs/s3test"},

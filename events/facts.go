@@ -48,7 +48,7 @@ var facts = []Fact{
 	&eventv1.PoolWorkerEnrolled{}, &eventv1.PoolWorkerRemoved{}, &eventv1.JobRestricted{}, &eventv1.PipelineRestricted{},
 
 	&eventv1.ContentClaimed{},
-	&eventv1.DeploymentIdentified{},
+	&eventv1.DeploymentIdentified{}, &eventv1.BackupStarted{}, &eventv1.BackupCompleted{}, &eventv1.DeploymentRestored{},
 
 	&eventv1.TokenCreated{}, &eventv1.TokenRevoked{}, &eventv1.ConfigReloaded{},
 }

@@ -117,6 +117,9 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 	case *eventv1.Command_CreateToken, *eventv1.Command_RevokeToken, *eventv1.Command_RecordReload:
 		req.reply(nil, ErrUpgrading)
 		return false
+	case *eventv1.Command_StartBackup, *eventv1.Command_CompleteBackup:
+		req.reply(nil, ErrUpgrading)
+		return false
 	case *eventv1.Command_RecordWork:
 		w := k.RecordWork
 		w.OutvotedIn, w.FailedAtUs, w.Policy = nil, 0, nil

@@ -34,7 +34,7 @@ func Owns(stream string) bool {
 	case actors.ClusterType:
 		return id == cluster.ID
 	case actors.DeploymentType:
-		return id == "identity" || id == "origin"
+		return id == "identity" || id == "origin" || id == actors.BackupsAddress.ID || id == actors.RestoresAddress.ID
 	case actors.AllowanceType:
 		return id != "" // The ID is the name of a node, which the operator chooses.
 	}

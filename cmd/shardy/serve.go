@@ -47,6 +47,7 @@ type serveFlags struct {
 	tracesRatio                     float64
 	mesh                            meshFlags
 	cluster                         clusterFlags
+	backup                          backupFlags
 	logFormat, logLevel             string
 	configFile                      string
 	printConfig                     bool
@@ -90,6 +91,7 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 	flags.Float64Var(&f.tracesRatio, "traces-ratio", 1, "fraction of traces to export, greater than 0 and at most 1")
 	f.mesh.register(flags)
 	f.cluster.register(flags)
+	f.backup.register(flags)
 	flags.StringVar(&f.logFormat, "log-format", "text", "format of diagnostic output: text or json")
 	flags.StringVar(&f.logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
 	flags.StringVar(&f.configFile, configFlag, "", "JSON file whose fields are named like these flags; a flag overrides SHARDY_<FLAG>, which overrides the file")
@@ -164,6 +166,9 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 		return cfg, err
 	}
 	if cfg.Cluster, err = f.cluster.config(); err != nil {
+		return cfg, err
+	}
+	if cfg.Backup, err = f.backup.config(); err != nil {
 		return cfg, err
 	}
 	cfg.API = f.api

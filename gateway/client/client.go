@@ -87,6 +87,7 @@ type Client struct {
 	op.DeletionServiceClient
 	op.EventServiceClient
 	op.AuditServiceClient
+	op.BackupServiceClient
 	op.SystemServiceClient
 	op.LedgerServiceClient
 	op.MeshServiceClient
@@ -133,6 +134,7 @@ func New(cfg Config) (*Client, error) {
 	c.DeadLetterServiceClient = op.NewDeadLetterServiceClient(h, at, opts)
 	c.EventServiceClient = op.NewEventServiceClient(h, at, opts)
 	c.AuditServiceClient = op.NewAuditServiceClient(h, at, opts)
+	c.BackupServiceClient = op.NewBackupServiceClient(h, at, opts)
 	c.SystemServiceClient = op.NewSystemServiceClient(h, at, opts)
 	c.LedgerServiceClient = op.NewLedgerServiceClient(h, at, opts)
 	c.MeshServiceClient = op.NewMeshServiceClient(h, at, opts)

@@ -229,6 +229,8 @@ func isIdempotent(req connect.AnyRequest) bool {
 	case *operatorv1.PutBlobRequest, *operatorv1.AdmitModuleRequest, *operatorv1.EditDeadLetterRequest, *operatorv1.SubmitTransactionRequest,
 		*operatorv1.DrainNodeRequest, *operatorv1.AddChunksRequest, *operatorv1.FindBlobsRequest, *operatorv1.PutBlobsRequest:
 		return true
+	case *operatorv1.BeginBackupRequest, *operatorv1.FinishBackupRequest: // A repeat only adds a record.
+		return true
 	}
 	return false
 }
@@ -245,6 +247,8 @@ func expectsQuickResponse(req connect.AnyRequest) bool {
 func isUpload(req connect.AnyRequest) bool {
 	switch m := req.Any().(type) {
 	case *operatorv1.PutBlobRequest, *operatorv1.PutBlobsRequest, *operatorv1.FindBlobsRequest, *operatorv1.AddChunksRequest:
+		return true
+	case *operatorv1.ReadBackupRecordsRequest, *operatorv1.ReadBackupContentRequest: // Their responses are as large.
 		return true
 	case *operatorv1.SubmitPipelineRequest:
 		return len(m.Inputs) > 0

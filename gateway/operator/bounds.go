@@ -48,6 +48,9 @@ var repeatedLimits = map[protoreflect.FullName]int{
 	"shardy.operator.v1.Program.env":                  link.MaxArguments,
 	"shardy.operator.v1.Program.data":                 link.MaxDataEntries,
 	"shardy.operator.v1.Program.ok_statuses":          255,
+
+	"shardy.operator.v1.ReadBackupRecordsRequest.after":  maxBookmarks,
+	"shardy.operator.v1.ReadBackupContentRequest.sha256": MaxInputs,
 }
 
 const (

@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
 // Orchestrator sends commands to entities and observes their facts. A *host.Host implements it.
@@ -128,6 +129,9 @@ type Deps struct {
 	// Cluster gives access to the processes that share this one's log and work. Optional: without
 	// it, ClusterService returns CodeUnimplemented.
 	Cluster Cluster
+	// Backups returns the implementation of BackupService for a caller, which gets only validated requests.
+	// Optional: without it, that service returns ErrNoDataDir.
+	Backups func(by string) op.BackupServiceHandler
 	// SyncStaged makes the small blobs that were stored so far durable. A cluster member needs it,
 	// because a client may use an uploaded blob at another member. Optional.
 	SyncStaged func(ctx context.Context) error

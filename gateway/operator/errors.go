@@ -209,6 +209,9 @@ var mappings = []mapping{
 	{worker.ErrNotRegistered, connect.CodeNotFound, "NOT_FOUND"},
 	{worker.ErrBanned, connect.CodeFailedPrecondition, "WORKER_BANNED"},
 
+	{ErrNoDataDir, connect.CodeFailedPrecondition, "NO_DATA_DIR"},
+	{ErrNoBackupDestination, connect.CodeFailedPrecondition, "NO_BACKUP_DESTINATION"},
+
 	{ErrNoNode, connect.CodeNotFound, "NOT_FOUND"},
 	{ErrLastNode, connect.CodeFailedPrecondition, "LAST_NODE"},
 	{ErrNodeSilent, connect.CodeUnavailable, "NODE_SILENT"},

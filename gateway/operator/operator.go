@@ -77,6 +77,7 @@ var schemaFiles = []protoreflect.FileDescriptor{
 	operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
 	operatorv1.File_shardy_operator_v1_pool_proto,
 	operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
+	operatorv1.File_shardy_operator_v1_backup_proto,
 	operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
 	operatorv1.File_shardy_operator_v1_token_proto,
 }
@@ -215,6 +216,7 @@ func (a *API) routes() http.Handler {
 	mux.Handle(op.NewAuditServiceHandler(a, opts...))
 	mux.Handle(op.NewSystemServiceHandler(a, opts...))
 	mux.Handle(op.NewTokenServiceHandler(a, opts...))
+	mux.Handle(op.NewBackupServiceHandler(a, opts...))
 	mux.Handle(op.NewMeshServiceHandler(a, opts...))
 	mux.Handle(op.NewClusterServiceHandler(a, opts...))
 	mux.Handle(op.NewLedgerServiceHandler(a, append(opts, connect.WithReadMaxBytes(maxLedgerRequestBytes))...))

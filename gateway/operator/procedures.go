@@ -98,6 +98,13 @@ var procedures = map[string]roles{
 	op.TokenServiceListTokensProcedure:  byAdmin,
 	op.TokenServiceRevokeTokenProcedure: byAdmin,
 
+	op.BackupServiceBeginBackupProcedure:       byAdmin,
+	op.BackupServiceReadBackupRecordsProcedure: byAdmin,
+	op.BackupServiceReadBackupContentProcedure: byAdmin,
+	op.BackupServiceFinishBackupProcedure:      byAdmin,
+	op.BackupServiceRequestBackupProcedure:     byAdmin,
+	op.BackupServiceListBackupsProcedure:       readers,
+
 	op.MeshServiceGetMeshProcedure: readers,
 
 	op.ClusterServiceGetClusterProcedure: readers,

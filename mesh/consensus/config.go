@@ -53,6 +53,9 @@ type Config struct {
 	// height, although its vote log is missing. Without it, such a validator only observes until
 	// one more block is final.
 	FreshLog bool
+	// Restored reports that this key's files were restored from a backup. An empty chain then does not show
+	// that the key has never voted, so without a vote log and without FreshLog even a sole validator observes.
+	Restored bool
 
 	// OnEquivocation receives two conflicting votes of one validator, once per validator and
 	// height. It must not block.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -106,7 +107,7 @@ func (s *supervisor) start(ctx context.Context) {
 	}
 	s.checkVoteLog(target)
 	m := e.members()
-	if !m.has(e.self) || len(m.nodes) > 1 && e.height.Load() < s.minHeight {
+	if !m.has(e.self) || (len(m.nodes) > 1 || e.cfg.Restored) && e.height.Load() < s.minHeight {
 		e.role.Store(Observer)
 		return
 	}
@@ -137,9 +138,17 @@ func (s *supervisor) checkVoteLog(target uint64) {
 	if s.voteLogChecked {
 		return
 	}
-	s.voteLogChecked = true
 	h := max(s.e.height.Load(), target)
-	if h == 0 || s.e.cfg.FreshLog || hasVoteLog(s.e.cfg.Dir) {
+	lost := !s.e.cfg.FreshLog && !hasVoteLog(s.e.cfg.Dir)
+	if h == 0 && lost && s.e.cfg.Restored { // The check is repeated until a peer has shown the chain.
+		if s.minHeight == 0 {
+			s.e.log.Warn("restored without a vote log; not voting until peers have supplied the chain, or --mesh-fresh-log is given")
+		}
+		s.minHeight = math.MaxUint64
+		return
+	}
+	s.voteLogChecked = true
+	if h == 0 || !lost {
 		return
 	}
 	s.minHeight = h + 1

@@ -36,6 +36,8 @@ type Config struct {
 	// FreshLog lets a validator vote immediately although its vote log is missing. It is safe only
 	// if this key has not voted at the chain's current height; see consensus.Config.
 	FreshLog bool
+	// Restored reports that the key comes from a backup, so that it may have voted although Dir is empty.
+	Restored bool
 
 	// Trusted identifies a block that the operator trusts. The node may start from a snapshot of
 	// that block.

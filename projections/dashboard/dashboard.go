@@ -58,6 +58,8 @@ type Deps struct {
 	Cluster Cluster
 	// Tenants has the settings and the usage of tenants. If it is nil, there are no pages for them.
 	Tenants Tenants
+	// Backups reports the recorded backups and restores. It is optional.
+	Backups Backups
 	// Join is the URL of the page that turns a browser into a worker, or empty if there is none.
 	Join string
 	// ModuleNames holds display names for known modules. The key is the SHA-256 of the module as it
@@ -193,6 +195,7 @@ func pageGroups(deps Deps, rt *router) []pageGroup {
 		&tokenPages{tokens: deps.Tokens},
 		&eventPages{model: model, log: log},
 		&ledgerPages{model: model, ledger: ledger, modules: modules},
+		&backupPages{source: deps.Backups},
 		&meshPages{source: deps.Mesh},
 		&clusterPages{source: deps.Cluster},
 		&diagnosticsPages{version: deps.Version, node: deps.Node, started: time.Now(), extra: deps.Diagnostics, router: rt},

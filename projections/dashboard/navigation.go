@@ -54,6 +54,7 @@ var navigation = []struct {
 	{"System", []navEntry{
 		{"tokens", "Tokens", linkTokens(), true, featureTokens},
 		{"projections", "Projections", linkProjections(), true, featureNone},
+		{"backups", "Backups", linkBackups(), true, featureNone},
 		{"diagnostics", "Diagnostics", linkDiagnostics(), true, featureNone},
 	}},
 }

@@ -55,4 +55,11 @@
 // leaves are the same under both origins. The stored tree is kept for Verify and for a rollback. The
 // tree of the second origin is in a subdirectory. It begins as a copy, or is built again if the
 // stored tree has foreign leaves.
+//
+// # Restores
+//
+// A restored log may have lost records that a checkpoint covers, and nobody can know that there is no
+// such checkpoint. Each restore therefore records a new, random origin in the log, with a signed
+// checkpoint of the records that it kept. The tree of that origin is in a subdirectory of its own, and
+// is built from the first record, so the checkpoints of earlier origins still match the kept records.
 package transparency

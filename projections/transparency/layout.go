@@ -22,6 +22,7 @@ import (
 //	checkpoints    the signed checkpoints
 //	scope          states that the tree has no foreign leaves
 //	2/             the same files for the successor of a tree that has foreign leaves
+//	restore-<ID>/  the same files for the tree of a restored log
 //	lock           locked by the writing process
 const (
 	edgeFile        = "edge"

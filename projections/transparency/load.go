@@ -14,9 +14,25 @@ import (
 
 // load reads the stored tree and compares it with the log.
 func (t *Tree) load(ctx context.Context) error {
-	if err := t.loadScope(ctx); err != nil {
+	restored, err := t.followRestore(ctx)
+	if err != nil && !errors.Is(err, events.ErrCorrupt) {
 		return err
 	}
+	if err != nil {
+		t.stop(err) // The origin is unknown.
+	}
+	if restored == nil {
+		if err := t.loadScope(ctx); err != nil {
+			return err
+		}
+	}
+	if err := t.loadFiles(ctx); err != nil || restored == nil || t.key == nil {
+		return err
+	}
+	return t.HoldPublished(ctx, restored)
+}
+
+func (t *Tree) loadFiles(ctx context.Context) error {
 	var server ed25519.PublicKey
 	if t.key != nil {
 		server = t.key.Public().(ed25519.PublicKey)

@@ -11,9 +11,7 @@ import (
 )
 
 // afterRestore is the remedy for a log that contradicts a published checkpoint.
-const afterRestore = "Use the current log. If you restored it from a backup on purpose, stop all orchestrators and run `shardy log adopt`. " +
-	"Then move the directory tree out of the data directory, but not if the orchestrator is on a ledger, " +
-	"where a conflicting checkpoint costs stake"
+const afterRestore = "Use the current log. If you restored it from a backup on purpose, stop all orchestrators and run `shardy log adopt`"
 
 // HoldPublished makes the tree sign only what extends a checkpoint that this deployment has
 // published and stored outside the tree's directory. Call it before the first Apply. It ignores a

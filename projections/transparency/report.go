@@ -23,6 +23,7 @@ const (
 	Signature  Kind = "signature"  // a stored checkpoint is malformed or signed by another key
 	Outside    Kind = "outside"    // an external checkpoint contradicts the log
 	Scavenged  Kind = "scavenged"  // a checkpoint of an earlier release covers foreign records that appear to be gone
+	Lost       Kind = "lost"       // an external checkpoint covers records that a recorded restore has lost
 )
 
 // A Finding is one inconsistency between the log, the tiles and the checkpoints. Stream, Revision,
@@ -54,6 +55,7 @@ type Compared struct {
 	Size    int64  `json:"size"`
 	Root    string `json:"root"` // base64
 	Matches bool   `json:"matches"`
+	Lost    bool   `json:"lost"` // it does not match, because it covers records that a restore has lost
 }
 
 // Report is the result of [Verify]. Its JSON form is a documented contract.
@@ -72,6 +74,7 @@ type Report struct {
 
 	Foreign   projections.Foreign   `json:"foreign"`   // records that were skipped
 	Retention projections.Retention `json:"retention"` // warnings, which are not findings
+	Restores  []Restore             `json:"restores"`  // oldest first
 }
 
 // Clean reports whether the log, the tiles and the checkpoints all agree.

@@ -12,22 +12,38 @@ type successor struct{ storage }
 
 const successorDir = "2/"
 
-func (s successor) read(name string) ([]byte, error) { return s.storage.read(successorDir + name) }
+func (s successor) read(name string) ([]byte, error)       { return s.files().read(name) }
+func (s successor) create(files []file) error              { return s.files().create(files) }
+func (s successor) replace(name string, data []byte) error { return s.files().replace(name, data) }
 
-func (s successor) create(files []file) error {
+func (s successor) extend(name string, at int64, data []byte) error {
+	return s.files().extend(name, at, data)
+}
+
+func (s successor) files() storage { return subdirectory{s.storage, successorDir} }
+
+// subdirectory is the part of a storage whose names begin with prefix.
+type subdirectory struct {
+	storage
+	prefix string
+}
+
+func (s subdirectory) read(name string) ([]byte, error) { return s.storage.read(s.prefix + name) }
+
+func (s subdirectory) create(files []file) error {
 	moved := make([]file, len(files))
 	for i, f := range files {
-		moved[i] = file{successorDir + f.name, f.data}
+		moved[i] = file{s.prefix + f.name, f.data}
 	}
 	return s.storage.create(moved)
 }
 
-func (s successor) replace(name string, data []byte) error {
-	return s.storage.replace(successorDir+name, data)
+func (s subdirectory) replace(name string, data []byte) error {
+	return s.storage.replace(s.prefix+name, data)
 }
 
-func (s successor) extend(name string, at int64, data []byte) error {
-	return s.storage.extend(successorDir+name, at, data)
+func (s subdirectory) extend(name string, at int64, data []byte) error {
+	return s.storage.extend(s.prefix+name, at, data)
 }
 
 // startSuccessor makes the successor the tree's storage. The scope file makes that durable, so it

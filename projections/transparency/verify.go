@@ -43,7 +43,7 @@ func Verify(ctx context.Context, log Log, dir string, opts VerifyOptions) (Repor
 		tree = d
 	}
 	if opts.OwnStreams {
-		return verifyOwn(ctx, log, tree, opts)
+		return verifyRestored(ctx, log, tree, opts)
 	}
 	return verify(ctx, log, tree, opts)
 }
@@ -96,7 +96,7 @@ func (c *comparer) report(kept []Kept, outside []Checkpoint, begun time.Time) Re
 	root := c.live.root()
 	r := Report{
 		Events: c.live.size, Root: root.String(), TreeSize: c.tiles.edge.size,
-		Checkpoints: int64(len(kept)), Outside: []Compared{}, Found: []Finding{},
+		Checkpoints: int64(len(kept)), Outside: []Compared{}, Found: []Finding{}, Restores: []Restore{},
 		Findings: c.found.count, Seconds: time.Since(begun).Seconds(),
 	}
 	r.Found = append(r.Found, c.found.kept...)

@@ -1,4 +1,5 @@
-// Package deployment records the identity of a log. A log gets its identity once and never changes it.
+// Package deployment records the identity of a log, its backups and its restores, each in a stream of its own.
+// A log gets its identity once and never changes it.
 package deployment
 
 import (
@@ -29,12 +30,12 @@ var EntityType = actors.EntityType[State]{
 	Evolve:   Evolve,
 }
 
-// Decide accepts the first identity and refuses every later one.
+// Decide accepts the first identity and refuses every later one. It records every backup and restore.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	c := cmd.GetIdentifyDeployment()
 	switch {
 	case c == nil:
-		return actors.Decision{}, fmt.Errorf("deployment: %w: %T", actors.ErrUnknownCommand, cmd.Kind)
+		return decideBackup(cmd)
 	case len(c.Id) != idBytes:
 		return actors.Decision{}, fmt.Errorf("%w, not %d", ErrInvalid, len(c.Id))
 	case s.Identified:
@@ -45,8 +46,11 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 
 // Evolve applies a fact to the state. It returns an error for facts of other entity types.
 func Evolve(s State, fact events.Fact) (State, error) {
-	if _, ok := fact.(*eventv1.DeploymentIdentified); !ok {
-		return s, fmt.Errorf("deployment: %w: %s", actors.ErrUnknownFact, events.TypeOf(fact))
+	switch fact.(type) {
+	case *eventv1.DeploymentIdentified:
+		return State{Identified: true}, nil
+	case *eventv1.BackupStarted, *eventv1.BackupCompleted, *eventv1.DeploymentRestored:
+		return s, nil
 	}
-	return State{Identified: true}, nil
+	return s, fmt.Errorf("deployment: %w: %s", actors.ErrUnknownFact, events.TypeOf(fact))
 }

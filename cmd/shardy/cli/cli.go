@@ -66,6 +66,7 @@ func newRoot(in io.Reader, out, errOut io.Writer, env func(string) string, extra
 		admincmd.PolicyCommand(a), admincmd.StatusCommand(a), admincmd.ClusterCommand(a))
 	add(groupOperate, admincmd.TokenCommand(a), admincmd.TenantCommand(a, workcmd.TenantDeleteCommand(a)), admincmd.UsageCommand(a))
 	add(groupOperate, admincmd.PoolCommand(a))
+	add(groupOperate, logcmd.BackupCommand(a), logcmd.RestoreCommand(a))
 	add(groupInspect, workcmd.DeletionCommand(a), admincmd.AssignmentCommand(a), admincmd.EventCommand(a), logcmd.Command(a), auditcmd.Command(a))
 	add(groupLedger, ledgercmd.LedgerCommand(a), ledgercmd.GenesisCommand(a), admincmd.MeshCommand(a))
 	add(groupSelf, admincmd.ContextCommand(a), admincmd.VersionCommand(a))

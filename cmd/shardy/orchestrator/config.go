@@ -80,6 +80,8 @@ type Config struct {
 	// Cluster, if not nil, makes the process share the log and the work with other processes of the
 	// same operator.
 	Cluster *ClusterConfig
+	// Backup makes the process write backups. It requires a DataDir.
+	Backup BackupConfig
 	// Traces configures trace export, which is enabled if an endpoint is set. The orchestrator sets
 	// its Node, Version and Logger fields.
 	Traces traces.Config
@@ -155,6 +157,9 @@ func (c Config) Validate() error {
 		if err := c.Cluster.validate(given); err != nil {
 			return err
 		}
+	}
+	if err := c.Backup.validate(c.DataDir); err != nil {
+		return err
 	}
 	if c.LogListen != "" {
 		if err := c.LogServer.Validate(); err != nil {

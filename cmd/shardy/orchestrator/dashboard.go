@@ -38,6 +38,7 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 		ModuleNames:   exampleNames(), Secure: o.cfg.SecureCookies, Version: o.cfg.Version, Node: o.cfg.Node, Logger: o.cfg.Logger,
 	}
 	deps.Deletions = dashboardDeletions{actions{o.api}}
+	deps.Backups = dashboardBackups{o}
 	if !o.cfg.NoBrowsers {
 		deps.Join = browser.Path
 	}

@@ -57,6 +57,9 @@ func (o *Orchestrator) treeSection() dashboard.Section {
 		state = err.Error()
 	}
 	s.Rows = append(s.Rows, dashboard.SectionRow{Name: "State", Value: state})
+	if text := o.restoredText(); text != "" {
+		s.Rows = append(s.Rows, dashboard.SectionRow{Name: "Restored", Value: text})
+	}
 	if note, err := o.tree.Latest(); err == nil {
 		if c, err := transparency.OpenCheckpoint(note, o.key.Public().(ed25519.PublicKey)); err == nil {
 			s.Rows = append(s.Rows, dashboard.SectionRow{Name: "Origin", Value: c.Origin},

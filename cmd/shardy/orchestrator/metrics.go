@@ -40,6 +40,7 @@ func (o *Orchestrator) processMetrics(ctx context.Context) []metrics.Figure {
 	}
 	all = append(all, o.accessMetrics()...)
 	all = append(all, o.tenantMetrics(ctx)...)
+	all = append(all, o.backupMetric(ctx, o.logUnavailable(stats)))
 	if o.tree != nil {
 		all = append(all, gauge("log_tree_stopped", "1 if the log's Merkle tree has stopped growing and signing, because the log contradicts a signed checkpoint or the tree's directory is damaged.", boolValue(o.tree.Err() != nil)))
 	}

@@ -80,6 +80,7 @@ type Orchestrator struct {
 	api        *operator.API
 	dashboard  *dashboard.Dashboard
 	challenges *challenges
+	backups    backups
 
 	node         *node.Node             // nil without a mesh
 	settlement   *settlement.Settlement // nil if settlement is disabled
@@ -114,7 +115,7 @@ func New(ctx context.Context, cfg Config) (o *Orchestrator, err error) {
 			o = nil
 		}
 	}()
-	for _, build := range []func(context.Context) error{o.openStores, o.openGate, o.openMesh, o.buildProjections, o.buildHost, o.buildPools, o.buildGateway, o.buildAPI, o.buildDashboard, o.watchFiles, o.listen} {
+	for _, build := range []func(context.Context) error{o.openStores, o.openGate, o.openBackups, o.openMesh, o.buildProjections, o.buildHost, o.buildPools, o.buildGateway, o.buildAPI, o.buildDashboard, o.watchFiles, o.listen} {
 		if err := build(ctx); err != nil {
 			return o, err
 		}
@@ -338,6 +339,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 			return operator.Live{Credits: credits, InFlight: held}, ok
 		},
 	}
+	deps.Backups = o.backupAPI
 	if !o.lean() {
 		deps.Prover = o.prover()
 	}
@@ -504,6 +506,9 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	working.Go(func() { o.watcher.Run(work, o.cfg.Reload) })
 	working.Go(func() { o.recordReloads(work) })
 	stopDeleting := o.startDeleter(work, &working)
+	if s := o.backups.schedule; s != nil {
+		working.Go(func() { s.Run(work) })
+	}
 	served := make(chan error, 1)
 	go func() { served <- o.serve() }()
 	o.cfg.Logger.Info("serving", "address", o.Addr(), "log_address", o.LogAddr(), "node", o.cfg.Node, "data_dir", o.cfg.DataDir)

@@ -51,7 +51,7 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 		OpenJobs: uint64(counts.OpenJobs), DeadLetters: uint64(letters),
 		WaitingSlots: uint64(stats.Dispatch.WaitingSlots), InFlight: uint64(stats.Dispatch.InFlight),
 		StartedUs: o.started.UnixMicro(), Recovering: stats.Recovering > 0, Draining: o.draining.Load(),
-		LagSeconds: o.lag(o.open.Name(), o.model.Name()).Seconds(),
+		LagSeconds: o.lag(o.open.Name(), o.model.Name()).Seconds(), Restored: o.restoredText(),
 	}
 	if at := o.open.Position(); head > at {
 		res.Lag = uint64(head - at)

@@ -136,7 +136,7 @@ func TestBackupAndRestore(t *testing.T) {
 	checkRefused(s, "older copy", serve...)
 	checkRefused(s, "older copy", "log", "sweep", "--data-dir", s.Dir)
 	s.MustRun("log", "adopt", "--data-dir", s.Dir)
-	s.Must(os.Rename(filepath.Join(s.Dir, "tree"), filepath.Join(s.Dir, "tree.before-restore")))
+	s.MustRun("log", "adopt", "--data-dir", s.Dir) // A second run records nothing.
 	s.Start()
 	if out := s.MustRun("worker", "list", "--json").Out; strings.Contains(out, `"key"`) {
 		t.Errorf("the list includes a worker that connected after the backup was taken: %s", out)
@@ -147,7 +147,9 @@ func TestBackupAndRestore(t *testing.T) {
 	})
 	s.Stop()
 	s.CheckLog()
-	s.MustRun("audit", "verify", "--data-dir", s.Dir)
+	if out := s.MustRun("audit", "verify", "--data-dir", s.Dir).Out; strings.Count(out, "later ones were lost") != 1 || !strings.Contains(out, "at least") {
+		t.Errorf("the audit does not report one restore with its loss:\n%s", out)
+	}
 }
 
 // TestPublishedCheckpointOutlivesTheTree loses everything that knows of a checkpoint, apart from the

@@ -11,10 +11,10 @@ import (
 	"github.com/shardy-network/orchestrator/events/durable"
 )
 
-// checkpointFile names the copy of the latest published checkpoint, both in a data directory and in
+// CheckpointFile names the copy of the latest published checkpoint, both in a data directory and in
 // the bucket. The copies outlive the Merkle tree's directory, so that a rebuilt tree can be compared
 // with what was published.
-const checkpointFile = "deployment-checkpoint"
+const CheckpointFile = "deployment-checkpoint"
 
 func parseCheckpoint(signed []byte) ([]byte, error) {
 	_, err := checkpoint.Read(signed)
@@ -27,7 +27,7 @@ func (s Stores) Published(ctx context.Context) (all [][]byte, _ error) {
 	if s.Dir == "" {
 		return nil, nil
 	}
-	name := filepath.Join(s.Dir, checkpointFile)
+	name := filepath.Join(s.Dir, CheckpointFile)
 	signed, err := os.ReadFile(name)
 	switch {
 	case err == nil:
@@ -38,7 +38,7 @@ func (s Stores) Published(ctx context.Context) (all [][]byte, _ error) {
 	case !errors.Is(err, fs.ErrNotExist):
 		return nil, err
 	}
-	if signed, err = readMarker(ctx, s.Bucket, checkpointFile, parseCheckpoint); signed != nil {
+	if signed, err = readMarker(ctx, s.Bucket, CheckpointFile, parseCheckpoint); signed != nil {
 		all = append(all, signed)
 	}
 	return all, err
@@ -46,7 +46,7 @@ func (s Stores) Published(ctx context.Context) (all [][]byte, _ error) {
 
 // forgetLog removes what the stores have recorded about the log, apart from the bookmarks.
 func (s Stores) forgetLog(ctx context.Context) error {
-	for _, name := range []string{checkpointFile, retentionFile} {
+	for _, name := range []string{CheckpointFile, retentionFile} {
 		if err := os.Remove(filepath.Join(s.Dir, name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
@@ -54,7 +54,7 @@ func (s Stores) forgetLog(ctx context.Context) error {
 	if s.Bucket == nil {
 		return nil
 	}
-	return s.Bucket.DeleteMarker(ctx, checkpointFile)
+	return s.Bucket.DeleteMarker(ctx, CheckpointFile)
 }
 
 // RecordCheckpoints makes the monitor store the checkpoint that latest returns, as often as the
@@ -74,7 +74,7 @@ func (m *Monitor) saveCheckpoint(ctx context.Context, withBucket bool) {
 		return
 	}
 	if m.signedInDir != c {
-		err := durable.Replace(filepath.Join(m.stores.Dir, checkpointFile), signed)
+		err := durable.Replace(filepath.Join(m.stores.Dir, CheckpointFile), signed)
 		if err == nil {
 			m.signedInDir = c
 		} else if !m.checkpointFailed {
@@ -86,8 +86,8 @@ func (m *Monitor) saveCheckpoint(ctx context.Context, withBucket bool) {
 		return
 	}
 	// The members of a cluster share the bucket, and another one may be further ahead.
-	there, err := readMarker(ctx, m.stores.Bucket, checkpointFile, checkpoint.Read)
-	if err == nil && (there.Origin == c.Origin && there.Size >= c.Size || m.stores.Bucket.WriteMarker(ctx, checkpointFile, signed) == nil) {
+	there, err := readMarker(ctx, m.stores.Bucket, CheckpointFile, checkpoint.Read)
+	if err == nil && (there.Origin == c.Origin && there.Size >= c.Size || m.stores.Bucket.WriteMarker(ctx, CheckpointFile, signed) == nil) {
 		m.signedInBucket = c
 	}
 }

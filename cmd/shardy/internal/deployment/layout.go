@@ -35,8 +35,20 @@ func IsBackup(dir string) bool {
 	return lacksLog(dir) && slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), "MANIFEST-") })
 }
 
-// RefuseBackup returns an error if a backup was given in place of a data directory.
+// These files mark a data directory whose restore is unfinished, and a destination of "shardy backup".
+const (
+	RestoreFile = "restore-unfinished.json"
+	BackupFile  = "shardy-backup.json"
+)
+
+// RefuseBackup returns an error if a backup or an unfinished restore was given in place of a data directory.
 func RefuseBackup(dir string) error {
+	if _, err := os.Stat(filepath.Join(dir, RestoreFile)); err == nil {
+		return fmt.Errorf("%w: the restore into %s is unfinished. Run the same `shardy restore` again to finish it", ErrMismatch, dir)
+	}
+	if _, err := os.Stat(filepath.Join(dir, BackupFile)); err == nil {
+		return fmt.Errorf("%w: %s holds backups and is not a data directory. Restore it with `shardy restore %[2]s --data-dir DIR`", ErrMismatch, dir)
+	}
 	if !IsBackup(dir) {
 		return nil
 	}

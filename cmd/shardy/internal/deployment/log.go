@@ -31,6 +31,15 @@ func Identified(ctx context.Context, log events.Log) (bool, error) {
 	return !id.isZero(), err
 }
 
+// Identity returns a log's deployment identity in hexadecimal, or "" if it has none.
+func Identity(ctx context.Context, log events.Log) (string, error) {
+	id, _, err := readIdentity(ctx, log)
+	if id.isZero() {
+		return "", err
+	}
+	return id.String(), nil
+}
+
 // readIdentity returns a log's identity and the event that holds it, or zero values.
 func readIdentity(ctx context.Context, log events.Log) (ID, events.Bookmark, error) {
 	for r, err := range log.Read(ctx, identityAddress.Stream(), events.Span{Limit: 1}) {
@@ -55,20 +64,26 @@ func appendIdentity(ctx context.Context, log events.Log, id ID) error {
 		AtUs: time.Now().UnixMicro(),
 		Kind: &eventv1.Command_IdentifyDeployment{IdentifyDeployment: &eventv1.IdentifyDeployment{Id: id[:]}},
 	}
-	kind, _ := rooms.Of(identityAddress.Room)
-	decision, err := kind.Open(identityAddress.ID).Decide(actors.Rules, command)
-	if err != nil {
-		return err
-	}
-	origin := events.Origin{ID: events.NewCommandID([]byte(identityAddress.Stream()), id[:]), Command: command, Rules: actors.Rules}
-	drafts, err := events.Encode(origin, decision.Facts)
-	if err == nil {
-		_, err = log.Append(ctx, identityAddress.Stream(), events.Absent, drafts...)
-	}
-	if err != nil {
+	if err := appendDecision(ctx, log, identityAddress, events.Absent, id[:], command); err != nil {
 		return fmt.Errorf("write the deployment identity: %w", err)
 	}
 	return nil
+}
+
+// appendDecision decides a command without an actor host, as if the entity had no events, and appends the
+// facts. The command's ID is derived from unique.
+func appendDecision(ctx context.Context, log events.Log, to actors.Address, want events.Expect, unique []byte, command *eventv1.Command) error {
+	kind, _ := rooms.Of(to.Room)
+	decision, err := kind.Open(to.ID).Decide(actors.Rules, command)
+	if err != nil {
+		return err
+	}
+	origin := events.Origin{ID: events.NewCommandID([]byte(to.Stream()), unique), Command: command, Rules: actors.Rules}
+	drafts, err := events.Encode(origin, decision.Facts)
+	if err == nil {
+		_, err = log.Append(ctx, to.Stream(), want, drafts...)
+	}
+	return err
 }
 
 // LastEvent returns the newest event of any entity stream, ignoring streams that other programs

@@ -34,6 +34,8 @@ type Move struct {
 	ID      string `json:"id"`      // the same in the source and the target
 	History string `json:"history"` // identifies the deployment by its first event
 	Other   string `json:"other"`   // the name of the other log, without credentials
+	// Backup identifies the backup if the events come from one. Other is then the name of its source.
+	Backup string `json:"backup,omitempty"`
 
 	State MoveState       `json:"-"`
 	Pos   events.Position `json:"-"`
@@ -85,6 +87,9 @@ func NewMoveID() string { return newID().String() }
 func (m Move) Refusal() error {
 	switch m.State {
 	case Arriving:
+		if m.Backup != "" {
+			return fmt.Errorf("%w: the log is an unfinished restore of %q. Run the same `shardy restore` again to finish it", ErrMismatch, m.Other)
+		}
 		return fmt.Errorf("%w: the log is an unfinished copy of %q. Run the same `shardy log copy` again to finish it", ErrMismatch, m.Other)
 	case Left:
 		return fmt.Errorf("%w: the deployment has moved from this log to %q. Use that log (--log selects a remote one), or move back "+

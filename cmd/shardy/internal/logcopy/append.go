@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/rooms"
@@ -73,6 +74,10 @@ const groupAppends = 512
 
 // copyEvents appends the events that follow the prefix to the target.
 func (c *copier) copyEvents(ctx context.Context, present prefix) error {
+	return c.appendAll(ctx, c.allEvents(ctx, c.Source, present.last), present)
+}
+
+func (c *copier) appendAll(ctx context.Context, records iter.Seq2[events.Record, error], present prefix) error {
 	var j joiner
 	var group []events.Chained
 	var groupBytes int
@@ -101,7 +106,7 @@ func (c *copier) copyEvents(ctx context.Context, present prefix) error {
 		}
 		return nil
 	}
-	for r, err := range c.allEvents(ctx, c.Source, present.last) {
+	for r, err := range records {
 		if err == nil && (rooms.Owns(r.Stream) || c.takeForeign(&r)) {
 			err = enqueue(j.add(r))
 		}

@@ -22,7 +22,7 @@ func (c *copier) survey(ctx context.Context) error {
 			continue
 		}
 		if c.result.Events++; c.history == "" {
-			c.history = fmt.Sprintf("%v/%08x", r.ID, crc32.ChecksumIEEE(r.Meta))
+			c.history = History(&r)
 		}
 		c.Progress(Counting, c.result.Events, 0)
 	}
@@ -30,6 +30,11 @@ func (c *copier) survey(ctx context.Context) error {
 		return refuse("%s has none of Shardy's events. Check the direction of the copy", c.Source.Name)
 	}
 	return nil
+}
+
+// History returns the value of deployment.Move.History for the log with this first event.
+func History(first *events.Record) string {
+	return fmt.Sprintf("%v/%08x", first.ID, crc32.ChecksumIEEE(first.Meta))
 }
 
 // A prefix is the longest sequence of the product's events with which both logs begin.
@@ -40,8 +45,12 @@ type prefix struct {
 	inSource, inTarget *events.Record
 }
 
-func (c *copier) commonPrefix(ctx context.Context, phase Phase) (p prefix, err error) {
-	source, stopSource := iter.Pull2(c.ownEvents(ctx, c.Source, 0))
+func (c *copier) commonPrefix(ctx context.Context, phase Phase) (prefix, error) {
+	return c.prefixOf(ctx, c.ownEvents(ctx, c.Source, 0), phase)
+}
+
+func (c *copier) prefixOf(ctx context.Context, records iter.Seq2[events.Record, error], phase Phase) (p prefix, err error) {
+	source, stopSource := iter.Pull2(records)
 	defer stopSource()
 	target, stopTarget := iter.Pull2(c.ownEvents(ctx, c.Target, 0))
 	defer stopTarget()

@@ -33,23 +33,26 @@ func (c *copier) copyContent(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	err = c.eachContent(ctx, CopyingContent, func(batch []events.Blob) error {
-		return c.retry(ctx, func() error {
-			// The search for a missing blob makes the store read which packs the target has, including
-			// those of an earlier attempt.
-			if _, err := store.Has(ctx, [32]byte{}); err != nil {
-				return err
-			}
-			if err := store.PutAll(ctx, batch); err != nil || store.Packs() {
-				return err
-			}
-			return events.SyncStaged(ctx, c.Target.Log.(events.Atomic)) // Every Stager is Atomic.
-		})
-	})
+	err = c.eachContent(ctx, CopyingContent, func(batch []events.Blob) error { return c.put(ctx, store, batch) })
 	if err != nil || c.result.DamagedPacks == 0 {
 		return err
 	}
 	return c.checkDamage(ctx, store)
+}
+
+// put makes blobs durable in the target's store.
+func (c *copier) put(ctx context.Context, store *blobs.Store, batch []events.Blob) error {
+	return c.retry(ctx, func() error {
+		// The search for a missing blob makes the store read which packs the target has, including
+		// those of an earlier attempt.
+		if _, err := store.Has(ctx, [32]byte{}); err != nil {
+			return err
+		}
+		if err := store.PutAll(ctx, batch); err != nil || store.Packs() {
+			return err
+		}
+		return events.SyncStaged(ctx, c.Target.Log.(events.Atomic)) // Every Stager is Atomic.
+	})
 }
 
 // compareContent reads all small content back from the target. Every read verifies the hash. It lists

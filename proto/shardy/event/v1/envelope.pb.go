@@ -98,6 +98,9 @@ type Command struct {
 	//	*Command_NoteAllowance
 	//	*Command_IdentifyDeployment
 	//	*Command_ClaimContent
+	//	*Command_StartBackup
+	//	*Command_CompleteBackup
+	//	*Command_RestoreDeployment
 	//	*Command_CreateToken
 	//	*Command_RevokeToken
 	//	*Command_RecordReload
@@ -780,6 +783,33 @@ func (x *Command) GetClaimContent() *ClaimContent {
 	return nil
 }
 
+func (x *Command) GetStartBackup() *StartBackup {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_StartBackup); ok {
+			return x.StartBackup
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCompleteBackup() *CompleteBackup {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_CompleteBackup); ok {
+			return x.CompleteBackup
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRestoreDeployment() *RestoreDeployment {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RestoreDeployment); ok {
+			return x.RestoreDeployment
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetCreateToken() *CreateToken {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_CreateToken); ok {
@@ -1091,6 +1121,18 @@ type Command_ClaimContent struct {
 	ClaimContent *ClaimContent `protobuf:"bytes,99,opt,name=claim_content,json=claimContent,proto3,oneof"`
 }
 
+type Command_StartBackup struct {
+	StartBackup *StartBackup `protobuf:"bytes,125,opt,name=start_backup,json=startBackup,proto3,oneof"`
+}
+
+type Command_CompleteBackup struct {
+	CompleteBackup *CompleteBackup `protobuf:"bytes,126,opt,name=complete_backup,json=completeBackup,proto3,oneof"`
+}
+
+type Command_RestoreDeployment struct {
+	RestoreDeployment *RestoreDeployment `protobuf:"bytes,127,opt,name=restore_deployment,json=restoreDeployment,proto3,oneof"`
+}
+
 type Command_CreateToken struct {
 	CreateToken *CreateToken `protobuf:"bytes,130,opt,name=create_token,json=createToken,proto3,oneof"`
 }
@@ -1243,6 +1285,12 @@ func (*Command_IdentifyDeployment) isCommand_Kind() {}
 
 func (*Command_ClaimContent) isCommand_Kind() {}
 
+func (*Command_StartBackup) isCommand_Kind() {}
+
+func (*Command_CompleteBackup) isCommand_Kind() {}
+
+func (*Command_RestoreDeployment) isCommand_Kind() {}
+
 func (*Command_CreateToken) isCommand_Kind() {}
 
 func (*Command_RevokeToken) isCommand_Kind() {}
@@ -1358,7 +1406,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xa0(\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\x84*\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1451,7 +1499,10 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"open_draws\x18` \x01(\v2\x1a.shardy.event.v1.OpenDrawsH\x00R\topenDraws\x12G\n" +
 	"\x0enote_allowance\x18a \x01(\v2\x1e.shardy.event.v1.NoteAllowanceH\x00R\rnoteAllowance\x12V\n" +
 	"\x13identify_deployment\x18b \x01(\v2#.shardy.event.v1.IdentifyDeploymentH\x00R\x12identifyDeployment\x12D\n" +
-	"\rclaim_content\x18c \x01(\v2\x1d.shardy.event.v1.ClaimContentH\x00R\fclaimContent\x12B\n" +
+	"\rclaim_content\x18c \x01(\v2\x1d.shardy.event.v1.ClaimContentH\x00R\fclaimContent\x12A\n" +
+	"\fstart_backup\x18} \x01(\v2\x1c.shardy.event.v1.StartBackupH\x00R\vstartBackup\x12J\n" +
+	"\x0fcomplete_backup\x18~ \x01(\v2\x1f.shardy.event.v1.CompleteBackupH\x00R\x0ecompleteBackup\x12S\n" +
+	"\x12restore_deployment\x18\x7f \x01(\v2\".shardy.event.v1.RestoreDeploymentH\x00R\x11restoreDeployment\x12B\n" +
 	"\fcreate_token\x18\x82\x01 \x01(\v2\x1c.shardy.event.v1.CreateTokenH\x00R\vcreateToken\x12B\n" +
 	"\frevoke_token\x18\x83\x01 \x01(\v2\x1c.shardy.event.v1.RevokeTokenH\x00R\vrevokeToken\x12E\n" +
 	"\rrecord_reload\x18\x84\x01 \x01(\v2\x1d.shardy.event.v1.RecordReloadH\x00R\frecordReloadB\x06\n" +
@@ -1552,9 +1603,12 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*NoteAllowance)(nil),      // 69: shardy.event.v1.NoteAllowance
 	(*IdentifyDeployment)(nil), // 70: shardy.event.v1.IdentifyDeployment
 	(*ClaimContent)(nil),       // 71: shardy.event.v1.ClaimContent
-	(*CreateToken)(nil),        // 72: shardy.event.v1.CreateToken
-	(*RevokeToken)(nil),        // 73: shardy.event.v1.RevokeToken
-	(*RecordReload)(nil),       // 74: shardy.event.v1.RecordReload
+	(*StartBackup)(nil),        // 72: shardy.event.v1.StartBackup
+	(*CompleteBackup)(nil),     // 73: shardy.event.v1.CompleteBackup
+	(*RestoreDeployment)(nil),  // 74: shardy.event.v1.RestoreDeployment
+	(*CreateToken)(nil),        // 75: shardy.event.v1.CreateToken
+	(*RevokeToken)(nil),        // 76: shardy.event.v1.RevokeToken
+	(*RecordReload)(nil),       // 77: shardy.event.v1.RecordReload
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1627,15 +1681,18 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	69, // 67: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
 	70, // 68: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
 	71, // 69: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	72, // 70: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
-	73, // 71: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
-	74, // 72: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
-	0,  // 73: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	74, // [74:74] is the sub-list for method output_type
-	74, // [74:74] is the sub-list for method input_type
-	74, // [74:74] is the sub-list for extension type_name
-	74, // [74:74] is the sub-list for extension extendee
-	0,  // [0:74] is the sub-list for field type_name
+	72, // 70: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
+	73, // 71: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
+	74, // 72: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
+	75, // 73: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
+	76, // 74: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
+	77, // 75: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
+	0,  // 76: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	77, // [77:77] is the sub-list for method output_type
+	77, // [77:77] is the sub-list for method input_type
+	77, // [77:77] is the sub-list for extension type_name
+	77, // [77:77] is the sub-list for extension extendee
+	0,  // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1645,6 +1702,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 	}
 	file_shardy_event_v1_allowance_proto_init()
 	file_shardy_event_v1_assignment_proto_init()
+	file_shardy_event_v1_backup_proto_init()
 	file_shardy_event_v1_cluster_proto_init()
 	file_shardy_event_v1_content_proto_init()
 	file_shardy_event_v1_deletion_proto_init()
@@ -1727,6 +1785,9 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_NoteAllowance)(nil),
 		(*Command_IdentifyDeployment)(nil),
 		(*Command_ClaimContent)(nil),
+		(*Command_StartBackup)(nil),
+		(*Command_CompleteBackup)(nil),
+		(*Command_RestoreDeployment)(nil),
 		(*Command_CreateToken)(nil),
 		(*Command_RevokeToken)(nil),
 		(*Command_RecordReload)(nil),

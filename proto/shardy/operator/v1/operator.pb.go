@@ -5865,8 +5865,11 @@ type GetStatusResponse struct {
 	// The reason why the orchestrator signs no checkpoints, for example that the log contradicts one that
 	// it has published. It is empty while checkpoints are signed.
 	CheckpointError string `protobuf:"bytes,32,opt,name=checkpoint_error,json=checkpointError,proto3" json:"checkpoint_error,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// When and by whom the deployment was last restored from a backup, and what was lost. It is empty if the
+	// deployment was never restored.
+	Restored      string `protobuf:"bytes,125,opt,name=restored,proto3" json:"restored,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -6014,6 +6017,13 @@ func (x *GetStatusResponse) GetLagSeconds() float64 {
 func (x *GetStatusResponse) GetCheckpointError() string {
 	if x != nil {
 		return x.CheckpointError
+	}
+	return ""
+}
+
+func (x *GetStatusResponse) GetRestored() string {
+	if x != nil {
+		return x.Restored
 	}
 	return ""
 }
@@ -6957,7 +6967,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x12ReadEventsResponse\x121\n" +
 	"\x06events\x18\x01 \x03(\v2\x19.shardy.operator.v1.EventR\x06events\x12\x12\n" +
 	"\x04live\x18\x02 \x01(\bR\x04live\"\x12\n" +
-	"\x10GetStatusRequest\"\xd1\x04\n" +
+	"\x10GetStatusRequest\"\xed\x04\n" +
 	"\x11GetStatusResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +
@@ -6981,7 +6991,8 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x13max_pipeline_chunks\x18\x1e \x01(\rR\x11maxPipelineChunks\x12\x1f\n" +
 	"\vlag_seconds\x18\x1f \x01(\x01R\n" +
 	"lagSeconds\x12)\n" +
-	"\x10checkpoint_error\x18  \x01(\tR\x0fcheckpointError\"\xa3\x01\n" +
+	"\x10checkpoint_error\x18  \x01(\tR\x0fcheckpointError\x12\x1a\n" +
+	"\brestored\x18} \x01(\tR\brestored\"\xa3\x01\n" +
 	"\tTierCount\x12\x12\n" +
 	"\x04tier\x18\x01 \x01(\rR\x04tier\x12\x1c\n" +
 	"\tconnected\x18\x02 \x01(\rR\tconnected\x12\x12\n" +

@@ -35,7 +35,7 @@ func StatusCommand(a *core.App) *cobra.Command {
 				"node", s.Node, "version", s.Version, "key", core.Hex(s.ServerKey), "started", core.FormatTime(s.StartedUs),
 				"log", fmt.Sprintf("position %d, read model %s", s.Head, core.FormatLag(s.Lag > 0, s.LagSeconds)),
 				"jobs", fmt.Sprintf("%d open, %d slots waiting, %d in flight, %d dead letters", s.OpenJobs, s.WaitingSlots, s.InFlight, s.DeadLetters),
-				"not signing", s.CheckpointError,
+				"not signing", s.CheckpointError, "restored", s.Restored,
 			}
 			for _, t := range s.Workers {
 				pairs = append(pairs, fmt.Sprintf("tier %d", t.Tier), fmt.Sprintf("%d workers, %d idle", t.Connected, t.Idle))

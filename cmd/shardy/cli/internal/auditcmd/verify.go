@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -185,7 +186,15 @@ func onlyScavenged(r transparency.Report) bool {
 	return r.Findings == 1 && f.Kind == transparency.Scavenged
 }
 
+// onlyLost reports whether recorded restores explain all findings.
+func onlyLost(r transparency.Report) bool {
+	return r.Findings == int64(len(r.Found)) && !slices.ContainsFunc(r.Found, func(f transparency.Finding) bool { return f.Kind != transparency.Lost })
+}
+
 func mismatchText(r transparency.Report) string {
+	if onlyLost(r) {
+		return "a restore has lost events that were signed"
+	}
 	if onlyScavenged(r) {
 		return "checkpoints of an earlier release can no longer be verified"
 	}
@@ -202,9 +211,16 @@ func showVerified(a *core.App, r transparency.Report) error {
 		"skipped", foreignText(r.Foreign),
 		"tree", fmt.Sprintf("%d leaves, signed up to %d; %d of %s match", r.TreeSize, r.Signed, r.Matched, phrase.Count(r.Checkpoints, "checkpoint")),
 		"speed", fmt.Sprintf("%.0f events/s, %.2f s", r.EventsPerS, r.Seconds))
+	for _, restore := range r.Restores {
+		if err == nil {
+			err = a.PrintFields("restored", restore.String())
+		}
+	}
 	for _, o := range r.Outside {
 		result := "matches"
-		if !o.Matches && onlyScavenged(r) {
+		if o.Lost {
+			result = "LOST IN A RESTORE"
+		} else if !o.Matches && onlyScavenged(r) {
 			result = "cannot be verified"
 		} else if !o.Matches {
 			result = "DOES NOT MATCH"

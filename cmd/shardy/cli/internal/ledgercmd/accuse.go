@@ -117,6 +117,7 @@ func resolveAccused(ctx context.Context, a *core.App, given, origin string) ([]b
 		return api.ResolveAccount(ctx, given)
 	}
 	begin, ok := strings.CutPrefix(origin, "shardy/")
+	begin, _, _ = strings.Cut(begin, "/") // A second origin and a restored log have a suffix.
 	prefix, err := hex.DecodeString(begin)
 	if !ok || err != nil || len(prefix) != 8 {
 		return nil, core.Usagef("the origin %s does not identify an orchestrator: use --accused", origin)

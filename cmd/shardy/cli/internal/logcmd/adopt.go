@@ -3,15 +3,16 @@ package logcmd
 import (
 	"cmp"
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events/blobs"
 )
 
@@ -28,7 +29,8 @@ func logAdopt(a *core.App) *cobra.Command {
 		Use: "adopt", Short: "Accept a log that was restored from a backup, or a blob store that was replaced", Args: cobra.NoArgs,
 		Long: "An orchestrator refuses to use a log that lacks events it has already seen, or a blob store that lacks the\n" +
 			"deployment's identity. This command makes the data directory and the blob store accept the log in its current state,\n" +
-			"and discards their copies of the latest published checkpoint.\n\n" +
+			"and discards their copies of the latest published checkpoint. If the log has lost events, it records that as a restore,\n" +
+			"which gives the checkpoints a new origin.\n\n" +
 			"Stop all orchestrators first, then run the command for each data directory. It refuses an empty log, and a directory\n" +
 			"or blob store that belongs to another deployment. After log copy, give --log if the deployment uses a remote log.",
 		Example: "  shardy log adopt --data-dir /var/lib/shardy\n" +
@@ -37,11 +39,6 @@ func logAdopt(a *core.App) *cobra.Command {
 			res, err := adopt(ctx, a, from, reclaim)
 			if err != nil {
 				return err
-			}
-			tree := filepath.Join(from.Dir, "tree")
-			if _, err := os.Stat(tree); err == nil && res.Shorter {
-				a.LogLine("The log has lost events. If a signed checkpoint covers them, no new checkpoint is signed until you move " +
-					tree + " elsewhere. Do not move it if this deployment is on a ledger.")
 			}
 			if a.JSON {
 				return a.PrintJSON(adoptResult{res.ID.String(), res.Shorter})
@@ -104,6 +101,9 @@ func adopt(ctx context.Context, a *core.App, from Flags, reclaim bool) (res depl
 	case m.State == deployment.Left && !reclaim:
 		return res, m.Refusal()
 	}
+	if err := recordLoss(ctx, a, s); err != nil {
+		return res, err
+	}
 	if res, err = s.Adopt(ctx); err != nil || m.Usable() {
 		return res, err
 	}
@@ -111,4 +111,20 @@ func adopt(ctx context.Context, a *core.App, from Flags, reclaim bool) (res depl
 		a.LogLine("The deployment had moved to " + m.Other + ", and has now returned to this log. Never use that one again.")
 	}
 	return res, err
+}
+
+// recordLoss records a restore if the log has lost events. A data directory without keys has signed nothing.
+func recordLoss(ctx context.Context, a *core.App, s deployment.Stores) error {
+	keys, err := identity.NewCluster(s.Dir)
+	if errors.Is(err, identity.ErrNoKeys) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	restore, err := s.RecordLoss(ctx, ed25519.NewKeyFromSeed(keys.Server[:]), localUser())
+	if err == nil && restore != nil {
+		a.LogLine("The log has lost events, which is recorded as a restore " + restore.String() + ". New checkpoints have the origin " + restore.Origin + ".")
+	}
+	return err
 }

@@ -1,0 +1,226 @@
+package logcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/backup"
+	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/phrase"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// BackupCommand returns "shardy backup".
+func BackupCommand(a *core.App) *cobra.Command {
+	var passphraseFile string
+	c := &cobra.Command{
+		Use: "backup DEST", Short: "Back up a running deployment to a directory or a bucket", Args: cobra.ExactArgs(1),
+		Long: "Copy the events, the content and the secret keys of a running orchestrator or cluster to DEST, which is a directory or\n" +
+			"the URL of a bucket, as for serve --blob-url. This needs an admin's token. A run copies only what DEST lacks, and removes\n" +
+			"deleted content from it. After an interruption, the previous backup stays valid and the next run continues.",
+		Example: "  shardy backup /mnt/backups/shardy --passphrase-file passphrase\n  shardy backup 's3://backups?region=eu-west-1&prefix=shardy/'",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			if _, err := os.Stat(args[0]); err != nil && !strings.ContainsAny(args[0], `/\`) {
+				return core.Usagef("%q is neither a subcommand (list, verify, now) nor an existing directory; write ./%s to create that directory", args[0], args[0])
+			}
+			res, err := runBackup(ctx, a, args[0], passphraseFile)
+			if err != nil {
+				return backupError(err)
+			}
+			return printBackup(a, res)
+		}),
+	}
+	passphraseFlag(c, &passphraseFile, "file with a passphrase that encrypts the keys in the backup")
+	c.AddCommand(backupList(a), backupVerify(a), backupNow(a))
+	return c
+}
+
+func passphraseFlag(c *cobra.Command, to *string, usage string) {
+	c.Flags().StringVar(to, "passphrase-file", "", usage)
+}
+
+// backupError attaches an exit code to the errors of a backup or a restore.
+func backupError(err error) error {
+	switch {
+	case errors.Is(err, backup.ErrRefused):
+		return core.Exitf(core.ExitRefused, "%w", err)
+	case errors.Is(err, backup.ErrNoBackup):
+		return core.Exitf(core.ExitNotFound, "%w", err)
+	case errors.Is(err, blobs.ErrConfig):
+		return core.Usage(err)
+	case connect.CodeOf(err) == connect.CodeUnimplemented:
+		return core.Exitf(core.ExitRefused, "the orchestrator's release has no backups while it runs; upgrade it, or stop it and use `shardy log backup`: %w", err)
+	}
+	return copyError(err)
+}
+
+func runBackup(ctx context.Context, a *core.App, destination, passphraseFile string) (backup.Result, error) {
+	passphrase, err := backup.ReadPassphrase(passphraseFile)
+	if err != nil {
+		return backup.Result{}, err
+	}
+	api, err := a.Dial()
+	if err != nil {
+		return backup.Result{}, err
+	}
+	printed := time.Now()
+	return backup.Run(ctx, backup.Config{Source: api, Destination: destination, Passphrase: passphrase, Progress: func(events int64) {
+		if time.Since(printed) >= progressInterval {
+			a.Logf("copied the log up to event %d", events)
+			printed = time.Now()
+		}
+	}})
+}
+
+// missingText describes blobs that a backup lacks. It is empty if there are none.
+func missingText(n int64) string {
+	if n == 0 {
+		return ""
+	}
+	return phrase.Count(n, "blob") + " that the blob store has lost"
+}
+
+func printBackup(a *core.App, res backup.Result) (err error) {
+	keys, removed := "not encrypted; whoever can read the backup can impersonate the orchestrator", ""
+	if res.Encrypted {
+		keys = "encrypted"
+	}
+	if res.Removed > 0 {
+		removed = phrase.Count(res.Removed, "deleted blob")
+	}
+	if a.JSON {
+		err = a.PrintJSON(res)
+	} else {
+		err = a.PrintFields("backup", res.Number, "events", fmt.Sprintf("%d, of which %d are new", res.Events, res.NewEvents),
+			"written", core.FormatBytes(uint64(res.Bytes)), "removed", removed, "missing", missingText(res.Missing), "keys", keys)
+	}
+	if err != nil || res.Missing == 0 {
+		return err
+	}
+	text := fmt.Sprintf("the backup can be restored, but lacks %s, such as %s. Put the content back, or delete the work that refers to it",
+		missingText(res.Missing), res.MissingHashes[0])
+	if res.NewlyMissing > 0 {
+		return core.Exitf(core.ExitFailed, "%s", text)
+	}
+	a.LogLine("warning: " + text)
+	return nil
+}
+
+func backupList(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "list [DEST]", Short: "List the backups in a destination, or those that the orchestrator has recorded", Args: cobra.MaximumNArgs(1),
+		Example: "  shardy backup list\n  shardy backup list /mnt/backups/shardy",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			if len(args) == 0 {
+				return backupError(listRecorded(ctx, a))
+			}
+			all, err := backup.List(ctx, args[0])
+			if err != nil && len(all) == 0 {
+				return backupError(err)
+			}
+			if a.JSON {
+				return errors.Join(err, a.PrintJSON(map[string]any{"backups": append([]backup.Summary{}, all...)}))
+			}
+			return errors.Join(err, a.PrintTable("BACKUP\tTIME\tEVENTS\tNEW\tWRITTEN\tMISSING", func(row func(...any)) {
+				for _, b := range all {
+					row(b.Number, core.FormatTime(b.Time.UnixMicro()), b.Events, b.NewEvents, core.FormatBytes(uint64(b.Bytes)), b.Missing)
+				}
+			}))
+		}),
+	}
+}
+
+func listRecorded(ctx context.Context, a *core.App) error {
+	api, err := a.Dial()
+	if err != nil {
+		return err
+	}
+	res, err := api.ListBackups(ctx, &operatorv1.ListBackupsRequest{})
+	if err != nil {
+		return err
+	}
+	if a.JSON {
+		return a.PrintMessage(res)
+	}
+	if res.Error != "" {
+		a.LogLine("warning: the last backup to " + res.Destination + " has failed: " + res.Error)
+	}
+	return a.PrintTable("BACKUP\tTIME\tEVENTS\tWRITTEN\tMISSING\tBY\tDESTINATION", func(row func(...any)) {
+		for _, b := range res.Backups {
+			row(b.Number, core.FormatTime(b.AtUs), b.Events, core.FormatBytes(b.Bytes), b.Missing, b.By, b.Destination)
+		}
+	})
+}
+
+func backupNow(a *core.App) *cobra.Command {
+	return &cobra.Command{
+		Use: "now", Short: "Ask an orchestrator that runs with --backup-to for a backup, without waiting for it", Args: cobra.NoArgs,
+		Example: "  shardy backup now",
+		RunE: a.RunE(func(ctx context.Context, _ []string) error {
+			api, err := a.Dial()
+			if err != nil {
+				return err
+			}
+			res, err := api.RequestBackup(ctx, &operatorv1.RequestBackupRequest{})
+			if err != nil {
+				return backupError(err)
+			}
+			if a.JSON {
+				return a.PrintMessage(res)
+			}
+			return a.PrintFields("destination", res.Destination, "backup", "requested; `shardy backup list` shows it when it is complete")
+		}),
+	}
+}
+
+func backupVerify(a *core.App) *cobra.Command {
+	var passphraseFile string
+	c := &cobra.Command{
+		Use: "verify DEST", Short: "Read a whole destination, and check it against its hashes and its signed checkpoint", Args: cobra.ExactArgs(1),
+		Example: "  shardy backup verify /mnt/backups/shardy --passphrase-file passphrase",
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			passphrase, err := backup.ReadPassphrase(passphraseFile)
+			if err != nil {
+				return backupError(err)
+			}
+			r, err := backup.Verify(ctx, args[0], passphrase)
+			if err != nil {
+				return backupError(err)
+			}
+			if err := printVerified(a, r); err != nil || r.Damaged == 0 {
+				return err
+			}
+			return core.Exitf(core.ExitFailed, "the backup has %s. Make a backup in a new destination", phrase.Count(r.Damaged, "damaged file"))
+		}),
+	}
+	passphraseFlag(c, &passphraseFile, "file with the passphrase of the keys; without it, encrypted keys are not checked")
+	return c
+}
+
+func printVerified(a *core.App, r backup.Report) error {
+	if a.JSON {
+		return a.PrintJSON(r)
+	}
+	verdict, keys := "intact", "not checked"
+	if r.Damaged > 0 {
+		verdict = "DAMAGED"
+	}
+	if r.KeysChecked {
+		keys = "checked"
+	}
+	err := a.PrintFields("verdict", verdict, "backup", fmt.Sprintf("%d, of %s", r.Number, core.FormatTime(r.Time.UnixMicro())), "deployment", r.Deployment,
+		"events", fmt.Sprintf("%d, signed up to %d", r.Events, r.Signed),
+		"content", phrase.Count(r.Blobs, "blob")+", "+core.FormatBytes(uint64(r.BlobBytes)), "missing", missingText(r.Missing), "keys", keys)
+	if err != nil {
+		return err
+	}
+	return a.PrintLines(r.Damage...)
+}

@@ -1,0 +1,137 @@
+package single
+
+import (
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	"github.com/shardy-network/orchestrator/events/soaktest"
+)
+
+// awaitPage waits until a page of the orchestrator contains the text, and returns the page.
+func awaitPage(s *site.Site, path, text string) (page string) {
+	s.Helper()
+	s.Poll(path+" shows "+text, func() bool {
+		res, err := http.Get(s.URL() + path)
+		s.Must(err)
+		defer res.Body.Close()
+		body, err := io.ReadAll(res.Body)
+		s.Must(err)
+		page = string(body)
+		return res.StatusCode == http.StatusOK && strings.Contains(page, text)
+	})
+	return page
+}
+
+// TestBackupUnderLoadAndRestore makes backups while jobs and a pipeline run, loses the machine, and
+// finishes the work after a restore.
+func TestBackupUnderLoadAndRestore(t *testing.T) {
+	s := site.Open(t, site.QuickPolicy())
+	to, passphrase := filepath.Join(t.TempDir(), "backups"), s.WriteFile("passphrase", []byte("open sesame\n"))
+	workers := s.StartWorkers(2)
+	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	deleted := []*site.Task{{Low: 5_000_000, High: 5_001_000}}
+	s.Submit(primes, "deleted", deleted, nil)
+	s.AwaitVerified(deleted)
+	early := s.WriteFile("early.checkpoint", []byte(awaitPage(s, "/checkpoint", "shardy/")))
+
+	tasks, program, sent := site.SmallTasks(site.Rand(t), 100), examples.NewCNN(true), make(chan error, 1)
+	pipeline := s.SubmitProgram(program)
+	go func() { sent <- s.SubmitWithRetry(t.Context(), primes, tasks[:80], 10) }()
+	for loaded := true; loaded; loaded = len(sent) == 0 {
+		s.MustRun("backup", to)
+	}
+	s.Must(<-sent)
+	s.MustRun("job", "delete", deleted[0].ID, "--reason", "test", "--yes")
+	for _, w := range workers {
+		w.Kill()
+	}
+	s.Submit(primes, "open", tasks[80:], nil)
+	var last struct{ Events, Removed, Missing int }
+	if s.RunJSON(0, "backup", to, "--passphrase-file", passphrase).JSON(t, &last); last.Removed == 0 || last.Missing > 0 {
+		t.Errorf("the last backup is %+v, want removed content and none missing", last)
+	}
+	awaitPage(s, "/metrics", "shardy_backup_last_success_timestamp_seconds 1.")
+	s.Stop() // It signs the record of the backup, which the backup lacks.
+	old := filepath.Join(t.TempDir(), "old")
+	s.Must(os.Rename(s.Dir, old))
+
+	s.MustRun("backup", "verify", to)
+	s.RunJSON(4, "restore", to, "--data-dir", s.Dir)
+	s.RunJSON(4, "restore", to, "--data-dir", old, "--passphrase-file", passphrase)
+	s.MustRun("restore", to, "--data-dir", s.Dir, "--passphrase-file", passphrase, "--checkpoint", old, "--reason", "the disk has failed")
+	s.Flags = append(s.Flags, "--backup-to", to, "--backup-every", "0", "--backup-passphrase-file", passphrase)
+	s.Start()
+	s.StartWorkers(2)
+	s.AwaitVerified(tasks)
+	s.AwaitPipeline(pipeline)
+	if examples.Digest(s.Assemble(program, s.PipelineOutput(pipeline))) != s.Reference(program, true) {
+		t.Error("the pipeline's output is wrong")
+	}
+	awaitPage(s, "/checkpoint", "/restore-")
+	if out := s.MustRun("status").Out; !strings.Contains(out, "later ones were lost") || strings.Contains(out, "not signing") {
+		t.Errorf("status does not show the restore, or a problem:\n%s", out)
+	}
+	awaitPage(s, "/backups", "the disk has failed")
+	res, err := http.Post(s.URL()+"/backups/now", "application/x-www-form-urlencoded", nil)
+	s.Must(err)
+	s.Must(res.Body.Close())
+	s.Poll("the orchestrator has made a backup", func() bool {
+		var list struct{ Backups []struct{ Events int } }
+		s.RunJSON(0, "backup", "list", to).JSON(t, &list)
+		return list.Backups[len(list.Backups)-1].Events > last.Events
+	})
+	s.Stop()
+
+	s.CheckOutputs(s.ReadHistory(), tasks)
+	s.CheckLog()
+	s.MustRun("audit", "verify", "--data-dir", s.Dir, "--checkpoint", early)
+	r := s.Shardy("audit", "verify", "--data-dir", s.Dir, "--checkpoint", filepath.Join(old, "deployment-checkpoint"))
+	if r.Code != 1 || !strings.Contains(r.Out, "which were lost in the restore at") || strings.Contains(r.Out, "DOES NOT MATCH") {
+		t.Errorf("audit verify with a lost checkpoint: exit %d\n%s", r.Code, r.Out)
+	}
+}
+
+// TestRestoredSoleValidatorDoesNotStartItsChainAgain would otherwise sign other blocks for the same heights,
+// and pay every job again.
+func TestRestoredSoleValidatorDoesNotStartItsChainAgain(t *testing.T) {
+	soaktest.SkipShort(t)
+	genesis, to := filepath.Join(t.TempDir(), "genesis"), filepath.Join(t.TempDir(), "backups")
+	s := site.New(t, site.QuickPolicy(), "--mesh", "--mesh-genesis", genesis, "--mesh-listen", "/ip4/127.0.0.1/tcp/0")
+	s.MustRun("genesis", "key", "--data-dir", s.Dir)
+	s.MustRun("genesis", "create", "--chain", "lab", "--validator", s.Dir+"@anna", "--endow", s.Dir+"=100000,20000", "-o", genesis)
+	transfer := func(flags ...string) site.Result {
+		return s.Shardy(append([]string{"ledger", "transfer", strings.Repeat("ab", 32), "1", "--key", s.Dir}, flags...)...)
+	}
+	s.Start()
+	if r := transfer(); r.Code != 0 {
+		t.Fatalf("transfer: %+v", r)
+	}
+	s.MustRun("backup", to)
+	s.Stop()
+	s.Must(os.Rename(filepath.Join(s.Dir, "mesh"), filepath.Join(s.LogDir, "mesh")))
+	s.Must(os.RemoveAll(s.Dir))
+	s.MustRun("restore", to, "--data-dir", s.Dir)
+
+	s.Start()
+	s.Poll("the orchestrator says why it does not vote", func() bool {
+		return strings.Contains(strings.Join(s.Group.LastLines("orchestrator", 100), "\n"), "restored without a vote log")
+	})
+	if r := transfer("--timeout", "2s"); r.Code == 0 {
+		t.Errorf("a block was made: %+v", r)
+	}
+	s.Stop()
+
+	s.Must(os.RemoveAll(filepath.Join(s.Dir, "mesh")))
+	s.Must(os.Rename(filepath.Join(s.LogDir, "mesh"), filepath.Join(s.Dir, "mesh")))
+	s.Must(os.Remove(filepath.Join(s.Dir, "mesh", "settlement")))
+	s.Start()
+	if r := transfer(); r.Code != 0 {
+		t.Errorf("with its blocks and votes back, the validator makes no block: %+v", r)
+	}
+}

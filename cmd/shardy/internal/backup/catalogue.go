@@ -1,0 +1,145 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"slices"
+	"sync"
+
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/transparency"
+)
+
+// A catalogue holds consecutive manifests of a destination.
+type catalogue struct {
+	manifests []*manifest     // oldest first
+	replaced  map[string]bool // the packs that one of them replaces
+}
+
+// parallelReads is the number of manifests that are read at once. It hides the latency of an object store.
+const parallelReads = 16
+
+func (a *archive) readCatalogue(ctx context.Context, last int64) (catalogue, error) {
+	return a.readManifests(ctx, 1, last)
+}
+
+// readManifests reads the manifests with the numbers from first to last. If it fails, the catalogue has those
+// before the one that could not be read.
+func (a *archive) readManifests(ctx context.Context, first, last int64) (catalogue, error) {
+	c := catalogue{replaced: map[string]bool{}}
+	for ; first <= last; first += parallelReads {
+		var read [parallelReads]*manifest
+		var errs [parallelReads]error
+		var reading sync.WaitGroup
+		n := min(parallelReads, last-first+1)
+		for i := range n {
+			reading.Go(func() { read[i], errs[i] = a.readManifest(ctx, first+i) })
+		}
+		reading.Wait()
+		for i, m := range read[:n] {
+			if errs[i] != nil {
+				return c, errs[i]
+			}
+			c.manifests = append(c.manifests, m)
+			for _, name := range m.Replaces {
+				c.replaced[name] = true
+			}
+		}
+	}
+	return c, nil
+}
+
+// readAll reads all manifests, like readManifests.
+func (a *archive) readAll(ctx context.Context) (catalogue, error) {
+	last, err := a.lastNumber(ctx)
+	if err != nil {
+		return catalogue{}, err
+	}
+	return a.readCatalogue(ctx, last)
+}
+
+// backup returns the complete backup with the given number, or the latest one for 0. It returns nil if there is none.
+func (c catalogue) backup(number int64) *manifest {
+	for _, m := range slices.Backward(c.manifests) {
+		if m.Complete != nil && (number == 0 || number == m.Number) {
+			return m
+		}
+	}
+	return nil
+}
+
+// packs yields the packs that have not been replaced.
+func (c catalogue) packs() iter.Seq[object] {
+	return func(yield func(object) bool) {
+		for _, m := range c.manifests {
+			for _, g := range m.Content {
+				for _, p := range g.Packs {
+					if !c.replaced[p.Name] && !yield(p) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// history returns the manifests that have the events of a backup, in order. The catalogue must begin with the
+// first manifest.
+func (c catalogue) history(backup *manifest) (all []*manifest, _ error) {
+	for _, m := range c.manifests[:backup.Number] {
+		for len(all) > 0 && all[len(all)-1].Tree.Size > m.First {
+			all = all[:len(all)-1]
+		}
+		var size int64
+		if len(all) > 0 {
+			size = all[len(all)-1].Tree.Size
+		}
+		if m.First != size {
+			return nil, damaged(manifestName(m.Number), fmt.Sprintf("it continues after %d events, but its predecessors have %d", m.First, size))
+		}
+		if m.Tree.Size > m.First {
+			all = append(all, m)
+		}
+	}
+	return all, nil
+}
+
+// records yields the events of a history after the given number of them. Their positions count from 1.
+func (a *archive) records(ctx context.Context, history []*manifest, after events.Position) iter.Seq2[events.Record, error] {
+	return func(yield func(events.Record, error) bool) {
+		for _, m := range history {
+			if events.Position(m.Tree.Size) <= after {
+				continue
+			}
+			all, err := a.readEvents(ctx, m)
+			if err != nil {
+				yield(events.Record{}, err)
+				return
+			}
+			for _, r := range all {
+				if r.Pos > after && !yield(r, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+func (a *archive) readEvents(ctx context.Context, m *manifest) ([]events.Record, error) {
+	leaves, err := a.readItems(ctx, m.Events)
+	if err != nil {
+		return nil, err
+	}
+	if int64(len(leaves)) != m.Tree.Size-m.First {
+		return nil, damaged(m.Events.Name, fmt.Sprintf("it has %d events, want %d", len(leaves), m.Tree.Size-m.First))
+	}
+	all := make([]events.Record, len(leaves))
+	for i, leaf := range leaves {
+		if all[i], err = transparency.ParseLeaf(leaf); err != nil {
+			return nil, damaged(m.Events.Name, err)
+		}
+		all[i].Pos = events.Position(m.First + int64(i) + 1)
+	}
+	return all, nil
+}

@@ -1,0 +1,173 @@
+package backup
+
+import (
+	"bytes"
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/klauspost/compress/zstd"
+
+	"github.com/shardy-network/orchestrator/projections/transparency"
+)
+
+// formatVersion is raised whenever an earlier release would misread a destination.
+const formatVersion = 1
+
+// A header is the content of deployment.BackupFile. It is written once.
+type header struct {
+	Format     int    `json:"format"`
+	Deployment string `json:"deployment"`
+}
+
+// A manifest is one commit of a run.
+type manifest struct {
+	Number int64     `json:"number"`
+	Time   time.Time `json:"time"`
+	// Events holds the leaves from First up to Tree.Size, unless there are none. First is below the previous
+	// manifest's size only if the history of an interrupted run was lost, and those leaves are then void.
+	First  int64                 `json:"first"`
+	Events object                `json:"events,omitzero"`
+	Tree   transparency.Frontier `json:"tree"`
+	// Last identifies the first and the last record of the last decision. Only the first has a time, without
+	// which another history could have the same record.
+	Last    []bookmark `json:"last"`
+	Content []group    `json:"content,omitempty"`
+	// Journal has the changes to the run's state. That of a complete backup has only the missing content.
+	Journal object `json:"journal,omitzero"`
+	// Replaces names earlier packs with deleted content. Content has their other blobs.
+	Replaces []string    `json:"replaces,omitempty"`
+	Erased   bool        `json:"erased,omitempty"` // content was deleted, so no stray object may remain
+	Complete *completion `json:"complete,omitempty"`
+}
+
+// A completion marks a manifest as a backup that can be restored.
+type completion struct {
+	Cluster    bool   `json:"cluster"`
+	Checkpoint string `json:"checkpoint"` // signed; empty if the orchestrator had none that the events reach
+	NewEvents  int64  `json:"new_events"`
+	Bytes      int64  `json:"bytes"` // written since the previous backup
+	Missing    int64  `json:"missing"`
+}
+
+type bookmark struct {
+	Stream   string `json:"stream"`
+	Revision uint64 `json:"revision"`
+	ID       []byte `json:"id"`
+	Checksum uint32 `json:"checksum"`
+}
+
+// A group is a set of packs with their index, whose item i has the hashes of the blobs in Packs[i].
+type group struct {
+	Index object   `json:"index"`
+	Packs []object `json:"packs"`
+}
+
+// An object is a file with a compressed list of items. The zero value stands for an empty list.
+type object struct {
+	Name   string `json:"name"`
+	Size   int64  `json:"size"`
+	SHA256 string `json:"sha256"`
+}
+
+func (m *manifest) objects() []object {
+	all := []object{m.Events, m.Journal}
+	for _, g := range m.Content {
+		all = append(append(all, g.Index), g.Packs...)
+	}
+	return slices.DeleteFunc(all, func(o object) bool { return o == object{} })
+}
+
+func (m *manifest) bytes() (n int64) {
+	for _, o := range m.objects() {
+		n += o.Size
+	}
+	return n
+}
+
+const (
+	manifestDir = "manifests/"
+	dataDir     = "data/"
+)
+
+func manifestName(number int64) string { return fmt.Sprintf("%s%010d", manifestDir, number) }
+
+func dataPrefix(number int64) string { return fmt.Sprintf("%s%010d/", dataDir, number) }
+
+var objectName = regexp.MustCompile(`^data/\d{10}/[A-Z2-7]{26}\.[a-z]+$`)
+
+// These are the limits on what is read. A pack may consist of one blob of the largest size.
+const (
+	maxDocumentBytes = 64 << 20
+	maxObjectBytes   = 1<<30 + 64<<20
+)
+
+func parseManifest(data []byte, number int64) (*manifest, error) {
+	m := new(manifest)
+	if err := parseDocument(data, m); err != nil {
+		return nil, err
+	}
+	switch {
+	case m.Number != number:
+		return nil, fmt.Errorf("it has the number %d", m.Number)
+	case m.First < 0 || m.First > m.Tree.Size || (m.First == m.Tree.Size) != (m.Events == object{}):
+		return nil, errors.New("its range of events is invalid")
+	case slices.ContainsFunc(m.objects(), func(o object) bool { return !objectName.MatchString(o.Name) }):
+		return nil, errors.New("it lists an invalid name")
+	}
+	return m, m.Tree.Validate()
+}
+
+func digest(data []byte) string {
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:])
+}
+
+// encodeDocument returns a line of JSON, and a line with its SHA-256.
+func encodeDocument(v any) []byte {
+	line, _ := json.Marshal(v) // cannot fail for the types of this package
+	return fmt.Appendf(line, "\n%s\n", digest(line))
+}
+
+func parseDocument(data []byte, v any) error {
+	line, sum, _ := bytes.Cut(data, []byte("\n"))
+	if string(sum) != digest(line)+"\n" {
+		return errors.New("it does not match its checksum")
+	}
+	return json.Unmarshal(line, v)
+}
+
+var (
+	compressor = sync.OnceValue(func() *zstd.Encoder {
+		e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1)) // The options are valid.
+		return e
+	})
+	decompressor = sync.OnceValue(func() *zstd.Decoder {
+		d, _ := zstd.NewReader(nil, zstd.WithDecoderMaxMemory(maxObjectBytes), zstd.WithDecoderConcurrency(1)) // The options are valid.
+		return d
+	})
+)
+
+// appendItem appends an item to an uncompressed list.
+func appendItem(list, item []byte) []byte {
+	return append(binary.BigEndian.AppendUint32(list, uint32(len(item))), item...)
+}
+
+// parseItems splits an uncompressed list. The items alias it.
+func parseItems(list []byte) (items [][]byte, _ error) {
+	for len(list) > 0 {
+		if len(list) < 4 || uint64(binary.BigEndian.Uint32(list)) > uint64(len(list)-4) {
+			return nil, errors.New("its last item is truncated")
+		}
+		end := 4 + int(binary.BigEndian.Uint32(list))
+		items, list = append(items, list[4:end:end]), list[end:]
+	}
+	return items, nil
+}

@@ -1,0 +1,72 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"iter"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// maxRecorded is the length of each list that Recorded returns.
+const maxRecorded = 100
+
+// newestFirst yields the facts of an entity backwards.
+func newestFirst(ctx context.Context, log events.Log, of actors.Address) iter.Seq2[events.Fact, error] {
+	return func(yield func(events.Fact, error) bool) {
+		for r, err := range log.Read(ctx, of.Stream(), events.Span{Back: true}) {
+			if errors.Is(err, events.ErrNotFound) {
+				return
+			}
+			var fact events.Fact
+			if err == nil {
+				fact, err = events.Decode(r)
+			}
+			if !yield(fact, err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// Recorded returns the latest backups and restores that a log records.
+func Recorded(ctx context.Context, log events.Log) (*operatorv1.ListBackupsResponse, error) {
+	res := new(operatorv1.ListBackupsResponse)
+	for _, of := range []actors.Address{actors.RestoresAddress, actors.BackupsAddress} {
+	stream:
+		for fact, err := range newestFirst(ctx, log, of) {
+			if err != nil {
+				return nil, err
+			}
+			switch f := fact.(type) {
+			case *eventv1.BackupStarted:
+				if len(res.Backups) == 0 && len(res.Unfinished) < maxRecorded {
+					res.Unfinished = append(res.Unfinished, f)
+				}
+			case *eventv1.BackupCompleted:
+				if res.Backups = append(res.Backups, f); len(res.Backups) == maxRecorded {
+					break stream
+				}
+			case *eventv1.DeploymentRestored:
+				if res.Restores = append(res.Restores, f); len(res.Restores) == maxRecorded {
+					break stream
+				}
+			}
+		}
+	}
+	return res, nil
+}
+
+// LastCompleted returns the latest recorded backup to a destination, or to any if that is "". It returns nil if
+// there is none.
+func LastCompleted(ctx context.Context, log events.Log, destination string) (*eventv1.BackupCompleted, error) {
+	for fact, err := range newestFirst(ctx, log, actors.BackupsAddress) {
+		if f, ok := fact.(*eventv1.BackupCompleted); err != nil || ok && (destination == "" || f.Destination == destination) {
+			return f, err
+		}
+	}
+	return nil, nil
+}

@@ -1,0 +1,355 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	lru "github.com/hashicorp/golang-lru/v2/simplelru"
+
+	"github.com/shardy-network/orchestrator/actors/checkpoint"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections"
+	"github.com/shardy-network/orchestrator/projections/transparency"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// Source is the part of the API's BackupService that a run uses.
+type Source interface {
+	BeginBackup(context.Context, *operatorv1.BeginBackupRequest) (*operatorv1.BeginBackupResponse, error)
+	ReadBackupRecords(context.Context, *operatorv1.ReadBackupRecordsRequest) (*operatorv1.ReadBackupRecordsResponse, error)
+	ReadBackupContent(context.Context, *operatorv1.ReadBackupContentRequest) (*operatorv1.ReadBackupContentResponse, error)
+	FinishBackup(context.Context, *operatorv1.FinishBackupRequest) (*operatorv1.FinishBackupResponse, error)
+}
+
+// Config describes a run.
+type Config struct {
+	Source      Source
+	Destination string // a directory, or the URL of a bucket
+	Passphrase  string // encrypts the keys; optional
+	// Progress is called after each page of records with the number of events in the destination. It is optional.
+	Progress func(events int64)
+
+	limits limits // tests lower them
+}
+
+// Result describes a run that has completed a backup.
+type Result struct {
+	Summary
+	Encrypted bool `json:"encrypted"`
+	// Removed counts the deleted blobs that this run has removed from the destination.
+	Removed int64 `json:"removed"`
+	// NewlyMissing is the part of Missing that the previous backup has not reported, and MissingHashes lists
+	// the first of all missing blobs.
+	NewlyMissing  int64    `json:"newly_missing"`
+	MissingHashes []string `json:"missing_hashes"`
+}
+
+// errResponse is returned for a response that breaks the rules of the API.
+var errResponse = errors.New("the orchestrator has sent an invalid response")
+
+// A run is the state of one backup. It is not safe for concurrent use.
+type run struct {
+	Config
+	writer
+	absences
+	previous   *manifest                            // the latest complete backup, or an empty manifest
+	knownGone  map[[32]byte]projections.ContentKind // the content that it lacks
+	recent     *lru.LRU[[32]byte, struct{}]         // some of the blobs that the destination has
+	checkpoint checkpoint.Head                      // the orchestrator's latest, or zero
+	matched    bool                                 // the events have reproduced checkpoint
+	// behind is set when a blob turns out to be absent, because a later record may explain that.
+	behind bool
+}
+
+// Run adds a backup to the destination, or continues an interrupted one.
+func Run(ctx context.Context, cfg Config) (_ Result, err error) {
+	a, err := createArchive(ctx, cfg.Destination)
+	if err != nil {
+		return Result{}, err
+	}
+	defer func() { err = errors.Join(err, a.Close()) }()
+	if encrypted, err := a.encrypted(ctx); err != nil || encrypted && cfg.Passphrase == "" {
+		return Result{}, cmp.Or(err, a.needsPassphrase())
+	}
+	begun, err := cfg.Source.BeginBackup(ctx, &operatorv1.BeginBackupRequest{Destination: a.name})
+	if err != nil {
+		return Result{}, err
+	}
+	if err := keys(begun.Keys).validate(); err != nil {
+		return Result{}, fmt.Errorf("%w: %w", errResponse, err)
+	}
+	if err := a.claim(ctx, begun.Deployment); err != nil {
+		return Result{}, err
+	}
+	r := &run{Config: cfg, writer: writer{archive: a, limits: cmp.Or(cfg.limits, defaultLimits)}}
+	r.checkpoint, _ = checkpoint.Open(begun.Checkpoint, keys(begun.Keys).public()) // There may be none.
+	if err := r.resume(ctx); err != nil {
+		return Result{}, err
+	}
+	res, err := r.complete(ctx, begun)
+	if err != nil {
+		return res, r.giveWay(ctx, err)
+	}
+	_, err = cfg.Source.FinishBackup(ctx, &operatorv1.FinishBackupRequest{Backup: &eventv1.BackupCompleted{
+		Destination: a.name, Number: uint64(res.Number), Events: uint64(res.Events), NewEvents: uint64(res.NewEvents),
+		Bytes: uint64(res.Bytes), Missing: uint64(res.Missing),
+	}})
+	if err != nil {
+		return res, fmt.Errorf("backup %d is complete, but the orchestrator has not recorded that: %w", res.Number, err)
+	}
+	return res, nil
+}
+
+// giveWay checks whether a run has failed because another one has taken its number, and then removes the objects
+// that it has written in vain.
+func (r *run) giveWay(ctx context.Context, cause error) error {
+	m, err := r.archive.readManifest(ctx, r.next.Number)
+	if err != nil || m.Time.Equal(r.next.Time) {
+		return cause
+	}
+	return errors.Join(r.archive.concurrentRun(), r.archive.tidy(ctx, m))
+}
+
+// resume reads the state of the destination.
+func (r *run) resume(ctx context.Context) error {
+	last, err := r.archive.lastNumber(ctx)
+	if err != nil {
+		return err
+	}
+	c, err := r.archive.readManifests(ctx, max(1, last-r.writer.limits.recentCommit+1), last)
+	if err != nil {
+		return err
+	}
+	if last > 0 { // The previous run may have ended before it had done this.
+		if err := r.archive.tidy(ctx, c.manifests[len(c.manifests)-1]); err != nil {
+			return err
+		}
+	}
+	if err := r.loadRecent(ctx, c); err != nil {
+		return err
+	}
+	for c.backup(0) == nil && last > 0 && c.manifests[0].Number > 1 {
+		end := c.manifests[0].Number - 1
+		older, err := r.archive.readManifests(ctx, max(1, end-r.writer.limits.recentCommit+1), end)
+		if err != nil {
+			return err
+		}
+		c.manifests = append(older.manifests, c.manifests...)
+	}
+	r.previous = cmp.Or(c.backup(0), new(manifest))
+	unfinished := c.manifests[slices.Index(c.manifests, r.previous)+1:]
+	for _, m := range unfinished {
+		r.written += m.bytes()
+	}
+	return r.continueAfter(ctx, unfinished, last+1)
+}
+
+// continueAfter continues after the manifests of interrupted runs. If the orchestrator lacks their events, as
+// after a restore of the previous backup, it continues after that backup.
+func (r *run) continueAfter(ctx context.Context, unfinished []*manifest, number int64) error {
+	for i := len(unfinished) - 1; i > 0; i-- { // An earlier run may have done the same.
+		if unfinished[i].First < unfinished[i-1].Tree.Size {
+			unfinished = unfinished[i:]
+			break
+		}
+	}
+	if n := len(unfinished); n > 0 {
+		page, err := r.Source.ReadBackupRecords(ctx, recordsAfter(unfinished[n-1]))
+		if err != nil {
+			return err
+		}
+		if page.Diverged {
+			unfinished = nil
+		}
+	}
+	r.absences = newAbsences()
+	for _, m := range append([]*manifest{r.previous}, unfinished...) {
+		items, err := r.archive.readItems(ctx, m.Journal)
+		if err != nil {
+			return err
+		}
+		if err := r.replay(items); err != nil {
+			return damaged(m.Journal.Name, err)
+		}
+		if m == r.previous {
+			r.knownGone = maps.Clone(r.missing)
+		}
+		r.continueFrom(m, number)
+	}
+	return nil
+}
+
+// loadRecent remembers the blobs that the newest manifests have added.
+func (r *run) loadRecent(ctx context.Context, c catalogue) (err error) {
+	var sums [][32]byte
+	for _, m := range slices.Backward(c.manifests) {
+		for _, g := range m.Content {
+			if len(sums) >= r.writer.limits.recentBlobs {
+				break
+			}
+			index, err := r.archive.readIndex(ctx, g)
+			if err != nil {
+				return err
+			}
+			for i, pack := range g.Packs {
+				if !c.replaced[pack.Name] {
+					sums = append(sums, index[i]...)
+				}
+			}
+		}
+	}
+	if r.recent, err = lru.NewLRU[[32]byte, struct{}](r.writer.limits.recentBlobs, nil); err != nil {
+		return err
+	}
+	for _, sum := range slices.Backward(sums) {
+		r.recent.Add(sum, struct{}{})
+	}
+	return nil
+}
+
+// complete copies what the destination lacks, and commits the backup.
+func (r *run) complete(ctx context.Context, begun *operatorv1.BeginBackupResponse) (res Result, err error) {
+	for r.behind = true; r.behind; {
+		r.behind = false
+		if err := r.copyToHead(ctx); err != nil {
+			return res, err
+		}
+		if !r.behind {
+			if err := r.retryMissing(ctx); err != nil {
+				return res, err
+			}
+		}
+	}
+	if res.Removed, err = r.purge(ctx); err != nil {
+		return res, err
+	}
+	if err := r.archive.writeKeys(ctx, begun.Keys, r.Passphrase); err != nil {
+		return res, err
+	}
+	m := r.next
+	m.Complete = &completion{Cluster: begun.Cluster, NewEvents: m.Tree.Size - r.previous.Tree.Size, Missing: int64(len(r.missing))}
+	if r.matched {
+		m.Complete.Checkpoint = string(begun.Checkpoint)
+	} else if previous := r.previous.Complete; previous != nil {
+		if _, err := checkpoint.Open([]byte(previous.Checkpoint), keys(begun.Keys).public()); err == nil {
+			m.Complete.Checkpoint = previous.Checkpoint
+		}
+	}
+	r.journal = r.journal[:0]
+	for sum, kind := range r.missing {
+		r.journal = appendChange(r.journal, missingChange(kind), sum)
+		if _, known := r.knownGone[sum]; !known {
+			res.NewlyMissing++
+		}
+	}
+	if err := r.commit(ctx); err != nil {
+		return res, err
+	}
+	res.Summary, res.Encrypted, res.MissingHashes = summarise(m), r.Passphrase != "", firstHashes(r.missing)
+	return res, nil
+}
+
+func recordsAfter(m *manifest) *operatorv1.ReadBackupRecordsRequest {
+	req := new(operatorv1.ReadBackupRecordsRequest)
+	for _, b := range m.Last {
+		req.After = append(req.After, &operatorv1.RecordBookmark{Stream: b.Stream, Revision: b.Revision, Id: b.ID, Checksum: b.Checksum})
+	}
+	return req
+}
+
+// copyToHead copies at least the records that the log has now, with their content.
+func (r *run) copyToHead(ctx context.Context) error {
+	for head := uint64(0); ; {
+		page, err := r.Source.ReadBackupRecords(ctx, recordsAfter(r.next))
+		switch {
+		case err != nil:
+			return err
+		case page.Diverged:
+			return refuse("the orchestrator's log lacks events that %s holds, so its history has diverged, for example through the restore "+
+				"of an older backup. Use a new destination", r.archive.name)
+		case len(page.Leaves) == 0:
+			return nil
+		}
+		if err := r.copyPage(ctx, page); err != nil {
+			return err
+		}
+		if r.Progress != nil {
+			r.Progress(r.next.Tree.Size)
+		}
+		if head = cmp.Or(head, page.Head); page.Position >= head {
+			return nil
+		}
+	}
+}
+
+func (r *run) copyPage(ctx context.Context, page *operatorv1.ReadBackupRecordsResponse) error {
+	first, records := r.next.Tree.Size, make([]events.Record, len(page.Leaves))
+	tree := r.next.Tree.Clone()
+	var wanted wants
+	for i, leaf := range page.Leaves {
+		var err error
+		if records[i], err = transparency.ParseLeaf(leaf); err != nil {
+			return fmt.Errorf("%w: %w", errResponse, err)
+		}
+		refs, err := projections.ContentOf(records[i])
+		if errors.Is(err, projections.ErrForeign) {
+			return refuse("revision %d of %s was %v. Make the backup with the orchestrator's release", records[i].Rev, records[i].Stream, err)
+		}
+		if err != nil {
+			return err
+		}
+		wanted.add(refs, first+int64(i))
+		tree.Add(transparency.HashLeaf(leaf))
+		if err := r.compare(tree); err != nil {
+			return err
+		}
+	}
+	for _, e := range page.Erasures {
+		for _, sum := range e.Sha256 {
+			if len(sum) != 32 {
+				return fmt.Errorf("%w: a hash has %d bytes", errResponse, len(sum))
+			}
+			r.note(blobErased, [32]byte(sum), first+int64(e.Leaf))
+		}
+	}
+	if err := r.fetch(ctx, wanted.all); err != nil {
+		return err
+	}
+	for _, leaf := range page.Leaves {
+		r.events = appendItem(r.events, leaf)
+	}
+	r.next.Tree, r.next.Last = tree, lastDecision(records)
+	r.journal, r.changes = append(r.journal, r.changes...), r.changes[:0]
+	return r.commitIfFull(ctx)
+}
+
+// compare refuses a tree that contradicts the orchestrator's checkpoint.
+func (r *run) compare(tree transparency.Frontier) error {
+	if tree.Size != r.checkpoint.Size {
+		return nil
+	}
+	if r.matched = tree.Root() == r.checkpoint.Root; !r.matched {
+		return refuse("the first %d events of %s and the log do not match the orchestrator's checkpoint. Check the log with "+
+			"`shardy audit verify`, and the destination with `shardy backup verify`", tree.Size, r.archive.name)
+	}
+	return nil
+}
+
+// lastDecision returns the value of manifest.Last for a page of records.
+func lastDecision(records []events.Record) (marks []bookmark) {
+	last := len(records) - 1
+	first := last
+	for first > 0 && records[first-1].Stream == records[last].Stream && records[first-1].ID.Command() == records[last].ID.Command() {
+		first--
+	}
+	for _, i := range slices.Compact([]int{first, last}) {
+		b := records[i].Bookmark(records[i].Stream, records[i].Rev)
+		marks = append(marks, bookmark{b.Stream, b.Rev, b.ID[:], b.Checksum})
+	}
+	return marks
+}

@@ -1,0 +1,105 @@
+package backup
+
+import (
+	"context"
+	"time"
+
+	"github.com/shardy-network/orchestrator/events"
+)
+
+// limits bound the memory of a run, and the work that an interruption wastes.
+type limits struct {
+	objectBytes  int   // a list of events or blobs is written when it has this size
+	groupBlobs   int   // an index is written when it has this many hashes
+	commitBytes  int64 // a manifest is written when it has this much content
+	recentBlobs  int   // the hashes that are remembered, so that their blobs are not stored again
+	recentCommit int64 // the manifests from which those hashes are read
+}
+
+var defaultLimits = limits{objectBytes: 16 << 20, groupBlobs: 1 << 17, commitBytes: 256 << 20, recentBlobs: 1 << 19, recentCommit: 256}
+
+// A writer collects the objects of the next manifest.
+type writer struct {
+	archive *archive
+	limits  limits
+	next    *manifest
+	written int64 // bytes of the manifests that were committed since the previous backup
+
+	// These are uncompressed lists that have not been written yet.
+	events, journal, pack, index []byte
+
+	packSums []byte   // the hashes of the blobs in pack
+	packs    []object // the packs that index describes
+	content  int64    // the bytes of all blobs of next, before compression
+}
+
+// continueFrom begins the manifest with the given number, whose events follow those of base.
+func (w *writer) continueFrom(base *manifest, number int64) {
+	w.next = &manifest{Number: number, First: base.Tree.Size, Tree: base.Tree.Clone(), Last: base.Last}
+	w.events, w.journal, w.content = w.events[:0], w.journal[:0], 0
+}
+
+func (w *writer) addBlob(ctx context.Context, b events.Blob) error {
+	sum := b.Sum()
+	w.pack, w.packSums = appendItem(w.pack, b.Data()), append(w.packSums, sum[:]...)
+	if w.content += int64(len(b.Data())); len(w.pack) < w.limits.objectBytes && len(w.packSums) < 32*w.limits.groupBlobs {
+		return nil
+	}
+	if err := w.writePack(ctx); err != nil || len(w.index) < 32*w.limits.groupBlobs {
+		return err
+	}
+	return w.writeIndex(ctx)
+}
+
+func (w *writer) writePack(ctx context.Context) error {
+	if len(w.pack) == 0 {
+		return nil
+	}
+	pack, err := w.archive.writeItems(ctx, w.next.Number, "pack", w.pack)
+	w.packs, w.index = append(w.packs, pack), appendItem(w.index, w.packSums)
+	w.pack, w.packSums = w.pack[:0], w.packSums[:0]
+	return err
+}
+
+func (w *writer) writeIndex(ctx context.Context) error {
+	if len(w.packs) == 0 {
+		return nil
+	}
+	index, err := w.archive.writeItems(ctx, w.next.Number, "index", w.index)
+	w.next.Content = append(w.next.Content, group{index, w.packs})
+	w.packs, w.index = nil, w.index[:0]
+	return err
+}
+
+// commitIfFull commits the next manifest if it has enough events or content.
+func (w *writer) commitIfFull(ctx context.Context) error {
+	if max(len(w.events), len(w.journal)) < w.limits.objectBytes && w.content < w.limits.commitBytes {
+		return nil
+	}
+	return w.commit(ctx)
+}
+
+// commit writes the next manifest after its remaining objects, and begins its successor.
+func (w *writer) commit(ctx context.Context) (err error) {
+	m := w.next
+	if err := w.writePack(ctx); err != nil {
+		return err
+	}
+	if err := w.writeIndex(ctx); err != nil {
+		return err
+	}
+	if m.Events, err = w.archive.writeItems(ctx, m.Number, "events", w.events); err != nil {
+		return err
+	}
+	if m.Journal, err = w.archive.writeItems(ctx, m.Number, "journal", w.journal); err != nil {
+		return err
+	}
+	if m.Time, w.written = time.Now().UTC(), w.written+m.bytes(); m.Complete != nil {
+		m.Complete.Bytes = w.written
+	}
+	if err := w.archive.commit(ctx, m); err != nil {
+		return err
+	}
+	w.continueFrom(m, m.Number+1)
+	return w.archive.tidy(ctx, m)
+}

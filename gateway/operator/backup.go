@@ -1,0 +1,78 @@
+package operator
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
+)
+
+// Errors that the implementation of Deps.Backups returns.
+var (
+	ErrNoDataDir           = errors.New("this orchestrator runs without --data-dir, so it has nothing to back up")
+	ErrNoBackupDestination = errors.New("this orchestrator runs without --backup-to: set that flag, or run `shardy backup DEST`")
+)
+
+const (
+	maxDestination = 4096 // bytes in the name of a backup's destination
+	maxBookmarks   = 8
+)
+
+// withBackups calls a method of BackupService on behalf of the request's caller.
+func withBackups[Req, Res any](ctx context.Context, a *API, method func(op.BackupServiceHandler, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
+	if a.deps.Backups == nil {
+		return nil, ErrNoDataDir
+	}
+	return method(a.deps.Backups(callerOf(ctx).name), ctx, req)
+}
+
+func checkDestination(field, name string) error {
+	if name == "" {
+		return invalidField(field, "is required")
+	}
+	return checkText(field, name, maxDestination)
+}
+
+// BeginBackup records the start of a backup, and returns the deployment's keys.
+func (a *API) BeginBackup(ctx context.Context, req *operatorv1.BeginBackupRequest) (*operatorv1.BeginBackupResponse, error) {
+	if err := checkDestination("destination", req.Destination); err != nil {
+		return nil, err
+	}
+	return withBackups(ctx, a, op.BackupServiceHandler.BeginBackup, req)
+}
+
+// ReadBackupRecords returns the next records for a backup.
+func (a *API) ReadBackupRecords(ctx context.Context, req *operatorv1.ReadBackupRecordsRequest) (*operatorv1.ReadBackupRecordsResponse, error) {
+	return withBackups(ctx, a, op.BackupServiceHandler.ReadBackupRecords, req)
+}
+
+// ReadBackupContent returns blobs for a backup.
+func (a *API) ReadBackupContent(ctx context.Context, req *operatorv1.ReadBackupContentRequest) (*operatorv1.ReadBackupContentResponse, error) {
+	for i, sum := range req.Sha256 {
+		if len(sum) != sha256.Size {
+			return nil, invalidField(fmt.Sprintf("sha256[%d]", i), "must be 32 bytes long")
+		}
+	}
+	return withBackups(ctx, a, op.BackupServiceHandler.ReadBackupContent, req)
+}
+
+// FinishBackup records that a backup is complete.
+func (a *API) FinishBackup(ctx context.Context, req *operatorv1.FinishBackupRequest) (*operatorv1.FinishBackupResponse, error) {
+	if err := checkDestination("backup.destination", req.GetBackup().GetDestination()); err != nil {
+		return nil, err
+	}
+	return withBackups(ctx, a, op.BackupServiceHandler.FinishBackup, req)
+}
+
+// ListBackups returns the latest recorded backups and restores.
+func (a *API) ListBackups(ctx context.Context, req *operatorv1.ListBackupsRequest) (*operatorv1.ListBackupsResponse, error) {
+	return withBackups(ctx, a, op.BackupServiceHandler.ListBackups, req)
+}
+
+// RequestBackup starts a backup to the orchestrator's own destination.
+func (a *API) RequestBackup(ctx context.Context, req *operatorv1.RequestBackupRequest) (*operatorv1.RequestBackupResponse, error) {
+	return withBackups(ctx, a, op.BackupServiceHandler.RequestBackup, req)
+}
