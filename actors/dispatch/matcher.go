@@ -148,6 +148,7 @@ type job struct {
 	// longestMs is the longest run time of its results. It shows whether the chunk is heavier than
 	// similar ones.
 	longestMs uint32
+	foreign   bool // see SeekForeign
 	hasSpec   bool // whether a Seek has supplied the spec
 	decided   bool // Forget was called while slots were held; the last Release deletes the job
 	returned  bool // at least one replica was returned in this round

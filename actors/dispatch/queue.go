@@ -15,6 +15,7 @@ import (
 type requirement struct {
 	tier, memory, chunk uint8
 	shared, referee     bool
+	foreign             bool // see SeekForeign
 	pool                string
 }
 
@@ -23,6 +24,7 @@ func requirementOf(j *job) requirement {
 		tier:    uint8(min(max(j.terms.tier, 1), 255)),
 		memory:  sizeClassCeil(j.terms.memory),
 		chunk:   sizeClassCeil(j.input),
+		foreign: j.foreign,
 		shared:  len(j.terms.shared) > 0,
 		referee: j.terms.kind == eventv1.JobKind_JOB_KIND_CHECK && j.terms.only == "",
 		pool:    j.terms.pool,

@@ -116,6 +116,12 @@ func (m *Matcher) Jobs() []string {
 	return ids
 }
 
+// SeekForeign is like Seek for a placeholder of another cluster member's slot, which only this member's own workers can take.
+func (m *Matcher) SeekForeign(s actors.Seek) {
+	m.job(s.Job).foreign = true
+	m.Seek(s)
+}
+
 // Tenant returns the tenant of a job, or "" if it has none or is unknown.
 func (m *Matcher) Tenant(job string) string {
 	if j := m.jobs[job]; j != nil {

@@ -22,6 +22,7 @@ type Worker struct {
 	Quarantined bool   // the reason why it is draining
 	HasOwner    bool   // Group includes an owner; used only for explanations
 	SharedData  bool   // supports jobs with shared data
+	Borrowed    bool   // connected to another cluster member, which has lent its credits
 	Referee     bool   // takes only the referee's checks
 	Pool        string // the pool of which it is a member, if any
 	Exclusive   bool   // takes only the jobs of its pool
@@ -54,13 +55,14 @@ type worker struct {
 type capacity struct {
 	tier, memory, chunk uint8
 	shared, referee     bool
+	borrowed            bool
 	exclusive           bool
 	pool                string
 }
 
 func (c capacity) meets(n requirement) bool {
 	return c.tier >= n.tier && c.memory >= n.memory && c.chunk >= n.chunk && (c.shared || !n.shared) && c.referee == n.referee &&
-		c.serves(n.pool)
+		c.serves(n.pool) && !(c.borrowed && n.foreign)
 }
 
 // serves reports whether the workers may take jobs that are restricted to the named pool, or to none.
@@ -69,7 +71,7 @@ func (c capacity) serves(pool string) bool { return c.pool == pool || pool == ""
 func compareCapacity(a, b *bucket) int {
 	return cmp.Or(cmp.Compare(a.cap.tier, b.cap.tier), cmp.Compare(a.cap.memory, b.cap.memory), cmp.Compare(a.cap.chunk, b.cap.chunk),
 		compareBool(a.cap.shared, b.cap.shared), compareBool(a.cap.referee, b.cap.referee),
-		cmp.Compare(a.cap.pool, b.cap.pool), compareBool(a.cap.exclusive, b.cap.exclusive))
+		cmp.Compare(a.cap.pool, b.cap.pool), compareBool(a.cap.exclusive, b.cap.exclusive), compareBool(a.cap.borrowed, b.cap.borrowed))
 }
 
 func compareBool(a, b bool) int {
@@ -124,7 +126,7 @@ func (m *Matcher) Ready(r Worker) {
 	}
 	w.connected, w.group, w.draining = true, r.Group, r.Draining
 	w.quarantined, w.hasOwner = r.Quarantined, r.HasOwner
-	w.cap = capacity{uint8(min(r.Tier, 255)), sizeClassFloor(r.MemoryBytes), sizeClassFloor(r.ChunkBytes), r.SharedData, r.Referee, r.Exclusive, r.Pool}
+	w.cap = capacity{uint8(min(r.Tier, 255)), sizeClassFloor(r.MemoryBytes), sizeClassFloor(r.ChunkBytes), r.SharedData, r.Referee, r.Borrowed, r.Exclusive, r.Pool}
 	w.fuelPerMs, w.mflops, w.credits = r.FuelPerMs, r.MFlops, min(r.Credits, m.cfg.MaxCredits)
 	w.cores = int(min(r.Cores, m.cfg.MaxCredits))
 	if p := w.progress; p != nil {

@@ -144,3 +144,33 @@ func TestLoansKeepWorkersBusy(t *testing.T) {
 		})
 	}
 }
+
+// One tenant's jobs wait at the member that has the workers, and the other's at a member without any.
+func TestLoansFollowTheTenantsWeights(t *testing.T) {
+	t.Parallel()
+	for weights, want := range map[[2]uint32]float64{{1, 3}: 0.75, {3, 1}: 0.25} {
+		bubbletest.Run(t, func(t *testing.T) {
+			u := newTestCluster(t, 2)
+			lender, borrower := u.members[0], u.members[1]
+			lent := lender.computeFor(530 * time.Millisecond)
+			next, workers := 0, 4
+			var ids []string
+			for i, p := range u.members {
+				name := []string{"local", "remote"}[i]
+				lender.host.SetTenantWeight(name, weights[i])
+				borrower.host.SetTenantWeight(name, weights[i])
+				ids = append(ids, p.submitOwned(&next, 100, func(s *eventv1.JobSpec) { s.Tenant, s.Priority = name, -int32(weights[i]) })...)
+			}
+			for i := range workers {
+				lender.worker(i, 1)
+			}
+			const tasks = 50 // per worker
+			time.Sleep(tasks * 530 * time.Millisecond)
+			if got := float64(lent.Load()) / float64(workers*tasks); got < want-0.1 || got > want+0.1 {
+				t.Errorf("with the weights %v, the remote tenant got %.2f of the workers, want %.2f", weights, got, want)
+			}
+			u.waitVerified(ids)
+			u.close()
+		})
+	}
+}

@@ -3,8 +3,8 @@
 // A member announces the slots for which it has no idle worker. The other members queue those slots with their own, and
 // lend one credit of a worker when such a slot reaches the head of the queue. A task on a lent credit costs several
 // messages, so members with similar backlogs keep their workers to themselves: another member's slot counts as younger than
-// it is (localPreference), and every loan ends after maxLoanAge. A loan also ends when its credit would go to a slot of
-// another member, so a borrower with a backlog cannot keep it from work that has a better claim.
+// it is (localPreference), and every loan ends after maxLoanAge. Only the lender knows how the tenants have shared its workers,
+// so the borrower uses a loan for its own slots until then, whatever the other members have announced.
 //
 // Messages between members can be lost, and members can disagree about the membership. A loan is therefore a lease. The
 // borrower lists its loans in every announcement. The lender ends the loans that are not listed in time, and replies
@@ -248,7 +248,7 @@ func (l *Loans) HandleLend(from string, m *clusterv1.Lend) {
 		b.worker = dispatch.Worker{
 			Key: x.Worker, Group: x.Group, Tier: x.Tier, MemoryBytes: x.MemoryBytes, ChunkBytes: x.ChunkBytes, MFlops: x.Mflops,
 			FuelPerMs: x.FuelPerMs, Credits: uint32(len(b.loans)), SharedData: x.SharedData, Referee: x.Referee,
-			Pool: x.Pool, Exclusive: x.Exclusive,
+			Pool: x.Pool, Exclusive: x.Exclusive, Borrowed: true,
 		}
 		l.matcher.Ready(b.worker)
 	}
@@ -303,7 +303,7 @@ func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 		barred[name] = seek.Barred
 		if old, queued := before[name]; !queued || !slices.EqualFunc(old, seek.Barred, sameParty) {
 			l.matcher.Forget(name) // Seek only adds to a job's barred workers.
-			l.matcher.Seek(seek)
+			l.matcher.SeekForeign(seek)
 		}
 		if l.matcher.Anyone(w.Spec, seek.Barred) && !slices.Contains(answer.May, w.Job) {
 			answer.May = append(answer.May, w.Job)
@@ -334,12 +334,7 @@ func (l *Loans) removeAnnouncement(from string) {
 func (l *Loans) Lend(p dispatch.Placement) {
 	to, _, _ := strings.Cut(p.Job[len(foreignPrefix):], foreignPrefix)
 	delete(l.announced[to].barred, p.Job)
-	w, here := l.local[string(p.Dispatch.Worker)]
-	if !here { // Only the worker's own member can lend it.
-		l.matcher.Drop(p.Job)
-		l.returnOne(p.Dispatch.Worker)
-		return
-	}
+	w := l.local[string(p.Dispatch.Worker)] // The matcher gives such a slot no borrowed worker.
 	l.lastLoanID++
 	// The lent credit gets a placeholder job of its own, because the slot may be announced again
 	// under the ID p.Job.
