@@ -135,19 +135,10 @@ func appendData(refs []*eventv1.BlobRef, data ...[]byte) []*eventv1.BlobRef {
 	return refs
 }
 
-// withWaiting sets the detail of a running pipeline to the quota that makes its chunks wait. The detail is only
-// advice, so it is left out if it cannot be determined.
+// withWaiting sets the detail of a running pipeline to the quota that makes its chunks wait, if there is one.
 func (a *API) withWaiting(ctx context.Context, p *operatorv1.Pipeline) *operatorv1.Pipeline {
-	q := a.deps.Quotas
-	if q == nil || p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
-		return p
-	}
-	s, stored := q.Usage.Status(p.Tenant), uint64(0)
-	if s.Settings.MaxStoredBytes > 0 {
-		stored, _ = q.Storage.StoredBytes(ctx, p.Tenant)
-	}
-	if why := s.Waiting(stored); why != "" {
-		p.Detail = "further chunks wait, because " + why
+	if q := a.deps.Quotas; q != nil && p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
+		p.Detail = q.WhyChunksWait(ctx, p.Tenant)
 	}
 	return p
 }

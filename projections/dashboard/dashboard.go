@@ -180,7 +180,7 @@ func pageGroups(deps Deps, rt *router) []pageGroup {
 		&overviewPages{model: model, runner: deps.Runner, log: deps.Log, ledger: deps.Ledger, figures: deps.Figures, actions: actions},
 		&pipelinePages{
 			model: model, modules: modules, content: content, tiles: newTileRenderer(model, content), actions: actions,
-			log: log, listFailed: deps.FailedChunks, logger: deps.Logger,
+			log: log, listFailed: deps.FailedChunks, tenants: deps.Tenants, logger: deps.Logger,
 		},
 		&jobPages{model: model, log: log, modules: modules, content: content, ledger: ledger, explainJob: deps.Explain, actions: actions},
 		&deadLetterPages{model: model, log: log, modules: modules, content: content, actions: actions},

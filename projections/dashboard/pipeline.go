@@ -19,6 +19,8 @@ import (
 const gridPageSize = 500
 
 type pipelineView struct {
+	Waiting string // the quota that holds the pipeline back, if any
+
 	ID                string
 	Name              string
 	State             badge
@@ -110,6 +112,9 @@ func (pg *pipelinePages) show(ctx context.Context, q *pageRequest) (any, error) 
 	}
 	if v.UnavailableReason = v.Deleted; v.Deleted == "" {
 		v.addNextSteps(p)
+		if pg.tenants != nil && p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
+			v.Waiting = sentence(sanitize(pg.tenants.WhyChunksWait(ctx, p.Tenant)))
+		}
 		v.Delete = deleteForm("pipeline", p.ID, v.Cancel != nil)
 		pg.addOutput(ctx, q, p, v)
 	}

@@ -20,6 +20,7 @@ type pipelinePages struct {
 	tiles      *tileRenderer
 	actions    Actions      // nil if the dashboard is read-only
 	listFailed FailedChunks // may be nil
+	tenants    Tenants      // may be nil
 	logger     *slog.Logger
 }
 

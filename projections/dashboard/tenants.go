@@ -24,6 +24,8 @@ type Tenants interface {
 	GetTenant(ctx context.Context, visible []string, req *operatorv1.GetTenantRequest) (*operatorv1.GetTenantResponse, error)
 	GetUsage(ctx context.Context, visible []string, req *operatorv1.GetUsageRequest) (*operatorv1.GetUsageResponse, error)
 	ChangeTenant(ctx context.Context, by string, req *operatorv1.ChangeTenantRequest) error
+	// WhyChunksWait describes the quota that holds back the tenant's pipelines, or returns "".
+	WhyChunksWait(ctx context.Context, tenant string) string
 }
 
 // tenantPages serves the tenants' settings and usage.

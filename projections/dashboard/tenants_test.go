@@ -49,6 +49,8 @@ func (f fakeTenants) ChangeTenant(_ context.Context, _ string, req *operatorv1.C
 	return nil
 }
 
+func (fakeTenants) WhyChunksWait(context.Context, string) string { return "" }
+
 func TestTenantPages(t *testing.T) {
 	changes := make(fakeTenants, 4)
 	s := newFixture(t, func(d *Deps) {

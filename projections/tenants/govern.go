@@ -140,3 +140,16 @@ func (s Status) Waiting(storedBytes uint64) string {
 	}
 	return ""
 }
+
+// WhyChunksWait describes the quota that holds back the tenant's pipelines. It is only advice, so it returns "" both if
+// there is none and if that cannot be determined.
+func (q *Quotas) WhyChunksWait(ctx context.Context, name string) string {
+	s, stored := q.Usage.Status(name), uint64(0)
+	if s.Settings.MaxStoredBytes > 0 {
+		stored, _ = q.Storage.StoredBytes(ctx, name)
+	}
+	if why := s.Waiting(stored); why != "" {
+		return "further chunks wait, because " + why
+	}
+	return ""
+}

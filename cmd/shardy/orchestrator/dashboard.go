@@ -33,7 +33,7 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 		Address:       func(r *http.Request) string { return o.gateway.AddressOf(r).String() },
 		Pools:         dashboardPools{actions{o.api}, o.pools},
 		TenantModules: o.api.TenantModules,
-		Tenants:       tenantPages{actions{o.api}},
+		Tenants:       tenantPages{actions{o.api}, o.quotas},
 		FailedChunks:  o.api.ListFailedChunksForDashboard,
 		ModuleNames:   exampleNames(), Secure: o.cfg.SecureCookies, Version: o.cfg.Version, Node: o.cfg.Node, Logger: o.cfg.Logger,
 	}

@@ -27,7 +27,10 @@ func (o *Orchestrator) openUsage(ctx context.Context, _ events.Position) (projec
 }
 
 // tenantPages implements dashboard.Tenants.
-type tenantPages struct{ actions }
+type tenantPages struct {
+	actions
+	*tenants.Quotas
+}
 
 func (p tenantPages) ListTenants(ctx context.Context, visible []string, req *operatorv1.ListTenantsRequest) (*operatorv1.ListTenantsResponse, error) {
 	res, err := p.api.ListTenants(p.api.ViewTenants(ctx, visible), req)
