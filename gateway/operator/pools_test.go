@@ -72,8 +72,8 @@ func jobIn(name string, module []byte) *operatorv1.NewJob {
 	return j
 }
 
-// refusalOf returns the reason why a job is refused, or "".
-func refusalOf(t *testing.T, w *operatortest.World, token string, j *operatorv1.NewJob) string {
+// poolRefusalOf returns the reason why a job is refused, or "".
+func poolRefusalOf(t *testing.T, w *operatortest.World, token string, j *operatorv1.NewJob) string {
 	res, err := poolClient(w, token).SubmitRestrictedJobs(t.Context(), &operatorv1.SubmitJobsRequest{Jobs: []*operatorv1.NewJob{j}})
 	if err != nil {
 		t.Fatal(err)
@@ -104,7 +104,7 @@ func TestClientSeesAndUsesOnlyItsPools(t *testing.T) {
 	for _, c := range []struct{ token, pool, want string }{
 		{"alice", "office", ""}, {"bob", "office", "POOL_UNKNOWN"}, {"alice", "attic", "POOL_UNKNOWN"}, {"alice", "No Name", "POOL_INVALID"},
 	} {
-		if got := refusalOf(t, w, c.token, jobIn(c.pool, w.Module(t))); got != c.want {
+		if got := poolRefusalOf(t, w, c.token, jobIn(c.pool, w.Module(t))); got != c.want {
 			t.Errorf("%s in pool %s: refused with %q, want %q", c.token, c.pool, got, c.want)
 		}
 	}
@@ -122,7 +122,7 @@ func TestTenantIsHeldToItsPool(t *testing.T) {
 	if err := restrict("alice", "office"); err != nil {
 		t.Fatal(err)
 	}
-	if got := refusalOf(t, w, "alice", jobIn("rack", w.Module(t))); got != "POOL" {
+	if got := poolRefusalOf(t, w, "alice", jobIn("rack", w.Module(t))); got != "POOL" {
 		t.Errorf("a job for another pool is refused with %q", got)
 	}
 	w.Do(byMembers(t, operatortest.Echo))
