@@ -23,13 +23,6 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-func (s *script) expectNothingSubmitted() {
-	s.t.Helper()
-	if s.check("pipeline list --json", core.ExitOK, ""); strings.Contains(s.out, `"id"`) {
-		s.t.Errorf("work was submitted: %s", s.out)
-	}
-}
-
 func TestNoCommandOverwritesItsInput(t *testing.T) {
 	soaktest.SkipShort(t)
 	s := newScript(t)

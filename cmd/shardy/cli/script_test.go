@@ -424,3 +424,10 @@ func (s *script) check(line string, code int, want string) {
 	s.t.Helper()
 	s.expect(s.t, code, want, strings.Fields(line)...)
 }
+
+func (s *script) expectNothingSubmitted() {
+	s.t.Helper()
+	if s.check("pipeline list --json", core.ExitOK, ""); strings.Contains(s.out, `"id"`) {
+		s.t.Errorf("work was submitted: %s", s.out)
+	}
+}
