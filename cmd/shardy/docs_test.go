@@ -22,6 +22,7 @@ var wantOutput = map[string][]string{
 	"docs/api.md":        {"serverKey", "found blueberry\nfound cranberry"},
 	"docs/cluster.md":    {"664,579 primes", "late writes:"},
 	"docs/event-log.md":  {"both logs match", "ModuleAdmitted: 1", "verdict:   clean"},
+	"docs/deletion.md":   {"1 pipeline, 1 job", "the content was deleted at ", "exit code 4"},
 	"docs/ledger.md":     {"against genesis", "verdict:       good"},
 	"docs/kernels.md":    {"cost:", "       6542", "     163712"},
 	"docs/modules.md":    {"784 bytes"},
