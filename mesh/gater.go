@@ -25,6 +25,7 @@ type connGater struct {
 	isValidator         func(peer.ID) bool
 	dials, burst        int
 	refused             atomic.Int64
+	accepted            atomic.Bool // whether a peer has ever connected to this host
 
 	mu       sync.Mutex
 	blocked  map[peer.ID]time.Time // end of the block; zero means indefinite
@@ -158,5 +159,10 @@ func (g *connGater) InterceptSecured(_ network.Direction, id peer.ID, _ network.
 	return g.countRefusal(g.allows(id))
 }
 
-// InterceptUpgraded implements connmgr.ConnectionGater.
-func (g *connGater) InterceptUpgraded(network.Conn) (bool, control.DisconnectReason) { return true, 0 }
+// InterceptUpgraded notes an inbound connection, which shows that the host is reachable.
+func (g *connGater) InterceptUpgraded(c network.Conn) (bool, control.DisconnectReason) {
+	if c.Stat().Direction == network.DirInbound {
+		g.accepted.Store(true)
+	}
+	return true, 0
+}

@@ -11,6 +11,7 @@ import (
 
 	dht "github.com/libp2p/go-libp2p-kad-dht"
 	pubsub "github.com/libp2p/go-libp2p-pubsub"
+	"github.com/libp2p/go-libp2p/core/event"
 	"github.com/libp2p/go-libp2p/core/host"
 	"github.com/libp2p/go-libp2p/core/metrics"
 	"github.com/libp2p/go-libp2p/core/peer"
@@ -129,10 +130,16 @@ func (m *Mesh) start() error {
 		events.Cancel()
 		return err
 	}
+	identified, err := m.host.EventBus().Subscribe(new(event.EvtPeerIdentificationCompleted))
+	if err != nil {
+		events.Cancel()
+		return fmt.Errorf("mesh: %w", err)
+	}
 	ctx, stop := context.WithCancel(pubsubCtx)
 	m.stop = stop
 	for _, f := range []func(context.Context){
 		m.presenceLoop, m.batchLoop, m.redialLoop, m.peerStoreLoop, m.pingLoop, m.dialLocalPeers,
+		func(ctx context.Context) { m.recordObserved(ctx, identified) },
 		func(ctx context.Context) { m.gossip.watchJoins(ctx, events, m.joined) },
 		func(ctx context.Context) { m.gossip.read(ctx, m.self, PresenceTopic, m.handlePresence) },
 		func(ctx context.Context) { m.gossip.read(ctx, m.self, TransactionsTopic, m.handleTransactions) },

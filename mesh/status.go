@@ -30,6 +30,9 @@ type Status struct {
 	Refused       int64         `json:"refused"`       // connections, dials and streams refused by the gater
 	Cut           int64         `json:"cut"`           // gossip messages dropped by the per-peer rate limit
 	Queued        int           `json:"queued"`        // transactions waiting to be sent
+
+	Reachability       Reachability `json:"reachability"`
+	ReachabilityDetail string       `json:"reachability_detail"` // the cause and the remedy; empty if Reachable
 }
 
 // PeerStatus describes one connected peer.
@@ -72,6 +75,7 @@ func (m *Mesh) Status() Status {
 		Peers: []PeerStatus{}, Topics: []TopicStatus{}, Orchestrators: len(m.Orchestrators()),
 		Book: m.store.size(), Refused: m.gater.refused.Load(), Cut: m.gossip.limits.dropped.Load(), Queued: len(m.outgoing),
 	}
+	s.Reachability, s.ReachabilityDetail = m.reachFacts().decide()
 	for _, id := range m.validators.all() {
 		s.Validators++
 		if m.connected(id) {

@@ -84,6 +84,8 @@ func meshSummary(m *operatorv1.GetMeshResponse) (richText, tone) {
 		return richText{textf("No peers are connected. None are needed, because this is the only validator.")}, toneVerified
 	case len(m.GetPeers()) == 0:
 		return richText{textf("No peers are connected. Pass the address of another orchestrator with --mesh-bootstrap.")}, toneDead
+	case m.GetReachability() == "unreachable":
+		return richText{textf("%s connected, but %s.", peers, phrase.Clip(sanitize(m.GetReachabilityDetail()), 400))}, toneMismatch
 	case others == 0:
 		return richText{textf("%s connected.", peers)}, toneVerified
 	case m.GetValidatorsReached() < others:
@@ -106,6 +108,7 @@ func meshProperties(m *operatorv1.GetMeshResponse, now time.Time) []property {
 		{"Chain", textCell(m.GetChainId()).withDetail(part)},
 		{"Height", countCell(m.GetHeight())},
 		{"Uptime", up},
+		{"Inbound connections", textCell(m.GetReachability()).withDetail(m.GetReachabilityDetail())},
 		{"Peers in the peer store", countCell(m.GetKnown())},
 		{"Routes", countCell(m.GetRoutes()).withDetail("in the Kademlia table")},
 		{"Rejected by the connection filter", countCell(m.GetRefused()).withDetail("connections, dials and streams")},

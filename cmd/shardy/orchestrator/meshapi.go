@@ -20,6 +20,7 @@ func meshStatus(s mesh.Status, orchestrators []mesh.Orchestrator) *operatorv1.Ge
 		Height: s.Height, Listen: s.Listen, Validators: count32(s.Validators), ValidatorsReached: count32(s.Reached),
 		Routes: count32(s.Routes), Known: count32(s.Book), Refused: count(s.Refused), Cut: count(s.Cut), Queued: count(s.Queued),
 		BytesIn: count(s.Bandwidth.In), BytesOut: count(s.Bandwidth.Out),
+		Reachability: string(s.Reachability), ReachabilityDetail: s.ReachabilityDetail,
 	}
 	for _, p := range s.Peers {
 		out.Peers = append(out.Peers, &operatorv1.MeshPeer{

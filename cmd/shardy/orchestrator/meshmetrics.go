@@ -1,6 +1,7 @@
 package orchestrator
 
 import (
+	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/consensus"
 	"github.com/shardy-network/orchestrator/projections/metrics"
 )
@@ -24,6 +25,7 @@ func (o *Orchestrator) meshMetrics() []metrics.Figure {
 		gauge("mesh_peers", "Connected peers.", float64(len(m.Peers))),
 		gauge("mesh_orchestrators", "Other orchestrators that have recently announced themselves.", float64(m.Orchestrators)),
 		gauge("mesh_validators_reached", "Other validators that are connected.", float64(m.Reached)),
+		gauge("mesh_unreachable", "1 while no peer has connected to this orchestrator and its advertised addresses cannot work for them.", boolValue(m.Reachability == mesh.Unreachable)),
 		counter("mesh_refused", "Connections, dials and streams that were refused.", float64(m.Refused)),
 		counter("mesh_gossip_cut", "Gossip messages dropped because their sender exceeded its rate limit.", float64(m.Cut)),
 		counter("mesh_bytes_in", "Bytes received from peers.", float64(m.Bandwidth.In)),

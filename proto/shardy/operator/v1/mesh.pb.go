@@ -79,8 +79,12 @@ type GetMeshResponse struct {
 	Queued            uint64                 `protobuf:"varint,18,opt,name=queued,proto3" json:"queued,omitempty"`                                                // Transactions that are waiting to be sent.
 	BytesIn           uint64                 `protobuf:"varint,19,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
 	BytesOut          uint64                 `protobuf:"varint,20,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// Whether peers can connect to this orchestrator: "reachable" once one has, "unreachable" if the advertised addresses
+	// cannot work for them, and otherwise "unconfirmed". Earlier releases leave it empty.
+	Reachability       string `protobuf:"bytes,21,opt,name=reachability,proto3" json:"reachability,omitempty"`
+	ReachabilityDetail string `protobuf:"bytes,22,opt,name=reachability_detail,json=reachabilityDetail,proto3" json:"reachability_detail,omitempty"` // The cause and the remedy, unless it is reachable.
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *GetMeshResponse) Reset() {
@@ -251,6 +255,20 @@ func (x *GetMeshResponse) GetBytesOut() uint64 {
 		return x.BytesOut
 	}
 	return 0
+}
+
+func (x *GetMeshResponse) GetReachability() string {
+	if x != nil {
+		return x.Reachability
+	}
+	return ""
+}
+
+func (x *GetMeshResponse) GetReachabilityDetail() string {
+	if x != nil {
+		return x.ReachabilityDetail
+	}
+	return ""
 }
 
 type MeshPeer struct {
@@ -632,7 +650,7 @@ var File_shardy_operator_v1_mesh_proto protoreflect.FileDescriptor
 const file_shardy_operator_v1_mesh_proto_rawDesc = "" +
 	"\n" +
 	"\x1dshardy/operator/v1/mesh.proto\x12\x12shardy.operator.v1\"\x10\n" +
-	"\x0eGetMeshRequest\"\x87\x05\n" +
+	"\x0eGetMeshRequest\"\xdc\x05\n" +
 	"\x0fGetMeshResponse\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x19\n" +
 	"\bchain_id\x18\x02 \x01(\tR\achainId\x12\x12\n" +
@@ -656,7 +674,9 @@ const file_shardy_operator_v1_mesh_proto_rawDesc = "" +
 	"\x03cut\x18\x11 \x01(\x04R\x03cut\x12\x16\n" +
 	"\x06queued\x18\x12 \x01(\x04R\x06queued\x12\x19\n" +
 	"\bbytes_in\x18\x13 \x01(\x04R\abytesIn\x12\x1b\n" +
-	"\tbytes_out\x18\x14 \x01(\x04R\bbytesOut\"\xe0\x02\n" +
+	"\tbytes_out\x18\x14 \x01(\x04R\bbytesOut\x12\"\n" +
+	"\freachability\x18\x15 \x01(\tR\freachability\x12/\n" +
+	"\x13reachability_detail\x18\x16 \x01(\tR\x12reachabilityDetail\"\xe0\x02\n" +
 	"\bMeshPeer\x12\x12\n" +
 	"\x04peer\x18\x01 \x01(\tR\x04peer\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1c\n" +

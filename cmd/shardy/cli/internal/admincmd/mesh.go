@@ -47,13 +47,20 @@ func meshStatus(a *core.App) *cobra.Command {
 				role = "validator"
 			}
 			return a.PrintFields("peer", m.Peer, "node", strings.TrimSpace(m.Node+" "+m.Version), "chain", fmt.Sprintf("%s, height %d, %s", m.ChainId, m.Height, role),
-				"since", core.FormatTime(m.SinceUs), "listening on", strings.Join(m.Listen, ", "),
+				"since", core.FormatTime(m.SinceUs), "listening on", strings.Join(m.Listen, ", "), "inbound", reachabilityText(m),
 				"peers", fmt.Sprintf("%d connected, %d in the routing table, %d known", len(m.Peers), m.Routes, m.Known),
 				"validators", fmt.Sprintf("%d in total, connected to %d others", m.Validators, m.ValidatorsReached), "alive", fmt.Sprintf("%d other orchestrators", len(m.Orchestrators)),
 				"refused", fmt.Sprintf("%d connections or streams, %d messages over the rate limit", m.Refused, m.Cut), "queued", fmt.Sprintf("%d transactions", m.Queued),
 				"traffic", fmt.Sprintf("%s in, %s out", core.FormatBytes(m.BytesIn), core.FormatBytes(m.BytesOut)))
 		}),
 	}
+}
+
+func reachabilityText(m *operatorv1.GetMeshResponse) string {
+	if m.ReachabilityDetail == "" {
+		return m.Reachability
+	}
+	return m.Reachability + ": " + m.ReachabilityDetail
 }
 
 func meshPeers(a *core.App) *cobra.Command {
