@@ -70,13 +70,15 @@ type verifyingReader struct {
 	r    io.ReadCloser
 	hash hash.Hash
 	sum  [32]byte
+
+	failures *failureCounts
 }
 
 func (v *verifyingReader) Read(p []byte) (int, error) {
 	n, err := v.r.Read(p)
 	v.hash.Write(p[:n])
 	if err == io.EOF && [32]byte(v.hash.Sum(nil)) != v.sum {
-		return n, fmt.Errorf("%w: %x", ErrCorrupt, v.sum)
+		return n, v.failures.read(fmt.Errorf("%w: %x", ErrCorrupt, v.sum))
 	}
 	return n, err
 }

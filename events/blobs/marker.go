@@ -79,7 +79,8 @@ func (s *Store) checkMarker(ctx context.Context) error {
 // writeChecked writes an object to the bucket. A write to a directory would also succeed on an
 // empty mount point, so for a directory it checks before and after the write that the file set by
 // RequireMarker exists.
-func (s *Store) writeChecked(ctx context.Context, key string, data []byte) error {
+func (s *Store) writeChecked(ctx context.Context, key string, data []byte) (err error) {
+	defer func() { s.failures.write(err) }()
 	mounted := func() error {
 		if s.dir == nil {
 			return nil
@@ -89,7 +90,7 @@ func (s *Store) writeChecked(ctx context.Context, key string, data []byte) error
 	if err := mounted(); err != nil {
 		return err
 	}
-	err := s.write(ctx, key, bytes.NewReader(data), "")
+	err = s.write(ctx, key, bytes.NewReader(data), "")
 	if ctx.Err() == nil {
 		s.writeFailed.Store(err != nil)
 	}

@@ -39,6 +39,9 @@ func TestAnAbsentDirectoryIsUnavailableUntilItReturns(t *testing.T) {
 					t.Errorf("%s: %v", call, err)
 				}
 			}
+			if got, want := s.Failures(), (Failures{Reads: 4, Writes: 2}); got != want {
+				t.Errorf("failures: got %+v, want %+v", got, want)
+			}
 			if written, _ := filepath.Glob(filepath.Join(dir, "??")); len(written) > 0 {
 				t.Errorf("written to the wrong directory: %q", written)
 			}

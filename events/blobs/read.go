@@ -16,6 +16,7 @@ import (
 // find returns the verified content of a small blob from the log or a pack. Otherwise it calls inBucket, which
 // returns nil if the blob is an object of its own, and then reports false.
 func (s *Store) find(ctx context.Context, sum [32]byte, inBucket func() error) (data []byte, small bool, err error) {
+	defer func() { s.failures.read(err) }()
 	data, logErr := s.staged(ctx, sum)
 	if !mayBeInBucket(logErr) {
 		return data, logErr == nil, logErr
@@ -61,10 +62,10 @@ func (s *Store) Get(ctx context.Context, sum [32]byte, limit int64) ([]byte, err
 	}
 	data = make([]byte, size)
 	if _, err := io.ReadFull(r, data); err != nil {
-		return nil, fmt.Errorf("get blob %x: %w", sum, unavailable(ctx, err))
+		return nil, s.failures.read(fmt.Errorf("get blob %x: %w", sum, unavailable(ctx, err)))
 	}
 	if sha256.Sum256(data) != sum {
-		return nil, fmt.Errorf("%w: %x", ErrCorrupt, sum)
+		return nil, s.failures.read(fmt.Errorf("%w: %x", ErrCorrupt, sum))
 	}
 	return data, nil
 }
@@ -133,7 +134,7 @@ func (s *Store) Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, e
 	case small:
 		return io.NopCloser(bytes.NewReader(data)), int64(len(data)), nil
 	}
-	return &verifyingReader{r: r, hash: sha256.New(), sum: sum}, r.Size(), nil
+	return &verifyingReader{r: r, hash: sha256.New(), sum: sum, failures: &s.failures}, r.Size(), nil
 }
 
 // Size returns a blob's length in bytes, without reading a large blob.

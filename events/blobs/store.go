@@ -92,6 +92,7 @@ type Store struct {
 
 	required    atomic.Pointer[marker] // nil until RequireMarker
 	writeFailed atomic.Bool            // whether the last write to the bucket failed
+	failures    failureCounts
 
 	// stripes are locks, indexed by the first byte of a blob's hash. One is held while a blob in
 	// the bucket is written, or checked and removed, so that a sweep cannot remove a blob that is

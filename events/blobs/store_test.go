@@ -269,6 +269,9 @@ func TestCorruptionIsReported(t *testing.T) {
 		}
 		r.Close()
 	}
+	if got, want := s.Failures(), (Failures{Corrupt: 6}); got != want {
+		t.Errorf("failures: got %+v, want %+v", got, want)
+	}
 	// A Put by another process repairs the blob.
 	again, err := Open(t.Context(), dir, Options{})
 	if err != nil {

@@ -33,11 +33,7 @@ func (c processCollector) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
 	for _, f := range c.src.Figures(ctx) {
-		kind := prometheus.GaugeValue
-		if f.Counter {
-			kind = prometheus.CounterValue
-		}
-		sendMetric(out, f.Name, f.Help, kind, f.Value, f.Label, f.Of, f.SecondLabel, f.SecondOf)
+		sendMetric(out, f)
 	}
 }
 
@@ -46,23 +42,34 @@ func collectProjection(out chan<- prometheus.Metric, s projections.Status) {
 	if s.Head > s.Position {
 		lag = float64(s.Head - s.Position)
 	}
-	const label = "projection"
-	sendMetric(out, "projection_position", "Log position up to which the projection has applied all events.", prometheus.GaugeValue, float64(s.Position), label, s.Name)
-	sendMetric(out, "projection_lag", "Difference between the head of the log and the projection's position. On EventStoreDB it counts bytes, not events.", prometheus.GaugeValue, lag, label, s.Name)
-	sendMetric(out, "projection_lag_seconds", "Age of the oldest event that the projection has yet to apply, in seconds.", prometheus.GaugeValue, s.Lag.Seconds(), label, s.Name)
-	sendMetric(out, "projection_behind_seconds", "Time for which the projection has been behind the head of the log, in seconds.", prometheus.GaugeValue, s.Behind.Seconds(), label, s.Name)
-	sendMetric(out, "projection_records_total", "Records applied by the projection since the process started.", prometheus.CounterValue, float64(s.Records), label, s.Name)
-	sendMetric(out, "projection_restarts_total", "Times the projection restarted reading the log after a failure.", prometheus.CounterValue, float64(s.Restarts), label, s.Name)
+	for _, f := range []Figure{
+		{Name: "projection_position", Help: "Log position up to which the projection has applied all events.", Label: "projection", Value: float64(s.Position)},
+		{Name: "projection_lag", Help: "Difference between the head of the log and the projection's position. On EventStoreDB it counts bytes, not events.", Label: "projection", Value: lag},
+		{Name: "projection_lag_seconds", Help: "Age of the oldest event that the projection has yet to apply, in seconds.", Label: "projection", Value: s.Lag.Seconds()},
+		{Name: "projection_behind_seconds", Help: "Time for which the projection has been behind the head of the log, in seconds.", Label: "projection", Value: s.Behind.Seconds()},
+		{Name: "projection_records_total", Help: "Records applied by the projection since the process started.", Counter: true, Label: "projection", Value: float64(s.Records)},
+		{Name: "projection_restarts_total", Help: "Times the projection restarted reading the log after a failure.", Counter: true, Label: "projection", Value: float64(s.Restarts)},
+	} {
+		f.Of = s.Name
+		sendMetric(out, f)
+	}
 }
 
 // sendMetric sends one value. An invalid metric makes the scrape fail instead of causing a panic.
-func sendMetric(out chan<- prometheus.Metric, name, help string, kind prometheus.ValueType, v float64, pairs ...string) {
-	var labels, values []string
-	for ; len(pairs) > 1 && pairs[0] != ""; pairs = pairs[2:] {
-		labels, values = append(labels, pairs[0]), append(values, pairs[1])
+func sendMetric(out chan<- prometheus.Metric, f Figure) {
+	kind := prometheus.GaugeValue
+	if f.Counter {
+		kind = prometheus.CounterValue
 	}
-	d := prometheus.NewDesc("shardy_"+name, help, labels, nil)
-	m, err := prometheus.NewConstMetric(d, kind, v, values...)
+	var labels, values []string
+	if f.Label != "" {
+		labels, values = []string{f.Label}, []string{f.Of}
+	}
+	if f.SecondLabel != "" {
+		labels, values = append(labels, f.SecondLabel), append(values, f.SecondOf)
+	}
+	d := prometheus.NewDesc("shardy_"+f.Name, f.Help, labels, nil)
+	m, err := prometheus.NewConstMetric(d, kind, f.Value, values...)
 	if err != nil {
 		m = prometheus.NewInvalidMetric(d, err)
 	}

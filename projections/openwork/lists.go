@@ -25,14 +25,20 @@ func (w *Work) OpenJobs() []string {
 }
 
 // Since returns the log position at which the oldest open job was opened, or 0 if no job is open.
-func (w *Work) Since() (at events.Position) {
+func (w *Work) Since() events.Position {
+	_, at := w.Oldest()
+	return at
+}
+
+// Oldest returns the oldest open job and the log position at which it was opened. The ID is empty if no job is open.
+func (w *Work) Oldest() (id string, at events.Position) {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
-	w.jobs.oldest(func(_ string, began uint64, _ struct{}) bool {
-		at = events.Position(began)
+	w.jobs.oldest(func(job string, began uint64, _ struct{}) bool {
+		id, at = job, events.Position(began)
 		return false
 	})
-	return at
+	return id, at
 }
 
 // OpenPipelines returns the IDs of all open pipelines, oldest first.

@@ -56,7 +56,8 @@ func (o *Orchestrator) processMetrics(ctx context.Context) []metrics.Figure {
 			Label: "code", Of: strings.ToLower(code), Value: float64(gw.Closed[code]),
 		})
 	}
-	return append(all, o.meshMetrics()...)
+	// The stores come last, because one that hangs uses up the time of the scrape.
+	return slices.Concat(all, o.clusterMetrics(stats), o.meshMetrics(), o.workMetrics(ctx), o.storeMetrics(ctx, stats))
 }
 
 func gauge(name, help string, v float64) metrics.Figure {

@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/shardy-network/orchestrator/actors/admission/challenge"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
@@ -98,6 +100,8 @@ type Orchestrator struct {
 	draining atomic.Bool
 	listener net.Listener
 	server   *http.Server
+
+	diskChecks singleflight.Group // see diskMetrics
 
 	closers []func() error // run in reverse order by release
 }

@@ -38,13 +38,9 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 	if o.lean() {
 		return nil, operator.ErrNoFullNode
 	}
-	totals, err := o.model.Totals(ctx)
+	letters, err := o.openDeadLetters(ctx)
 	if err != nil {
 		return nil, err
-	}
-	letters := int64(0)
-	for _, n := range totals.DeadLetters {
-		letters += n
 	}
 	res := &operatorv1.GetStatusResponse{
 		Version: o.cfg.Version, Node: o.cfg.Node, ServerKey: o.key.Public().(ed25519.PublicKey), Head: uint64(head),
@@ -122,6 +118,11 @@ func (o *Orchestrator) ready(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	return o.hostReady(stats)
+}
+
+// hostReady is the part of ready that concerns the actor host.
+func (o *Orchestrator) hostReady(stats host.Stats) error {
 	switch {
 	case o.logUnavailable(stats):
 		return fmt.Errorf("%w: cannot reach the event log", events.ErrUnavailable)

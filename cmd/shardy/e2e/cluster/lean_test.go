@@ -50,6 +50,12 @@ func TestLeanMember(t *testing.T) {
 		})
 	}
 
+	tc.Poll("the members report all shards", func() bool {
+		a, b := tc.Metrics(full.addr), tc.Metrics(lean.addr)
+		return a["shardy_cluster_members"] == 2 && b["shardy_cluster_shards_owned"] > 0 &&
+			a["shardy_cluster_shards_owned"]+b["shardy_cluster_shards_owned"] == b["shardy_cluster_shards"]
+	})
+
 	full.Kill()
 	tc.Poll("only the lean member remains", func() bool {
 		names, _ := lean.members(t.Context())

@@ -199,14 +199,17 @@ type Worker struct {
 }
 
 // StartWorker starts a worker that connects to addr, which is the orchestrator or a relay in front
-// of it. Workers with the same name use the same key.
+// of it, as host:port or as a URL. Workers with the same name use the same key.
 func (s *Site) StartWorker(name, addr string, args ...string) *Worker {
 	s.Helper()
 	file := filepath.Join(s.LogDir, name+".key")
 	key, err := agent.LoadKey(file)
 	s.Must(err)
+	if !strings.Contains(addr, "://") {
+		addr = "http://" + addr
+	}
 	p, err := s.Group.Start(name, append([]string{
-		"worker", "--server", "http://" + addr, "--key-file", file, "--sandboxes", "1",
+		"worker", "--server", addr, "--key-file", file, "--sandboxes", "1",
 		// Claiming little speed and memory keeps the worker's benchmark short.
 		"--mflops", "300", "--memory", "64", "--nice", "0", "--log-level", "debug",
 	}, args...)...)

@@ -1,0 +1,125 @@
+package orchestrator
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/host"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/projections/metrics"
+)
+
+// workMetrics returns the metrics of the deployment's unfinished work. A value that cannot be read now is left out.
+func (o *Orchestrator) workMetrics(ctx context.Context) []metrics.Figure {
+	counts := o.open.Counts()
+	all := []metrics.Figure{
+		gauge("jobs_open", "Jobs of the whole deployment that have not ended.", float64(counts.OpenJobs)),
+		gauge("pipelines_open", "Pipelines of the whole deployment that have not ended.", float64(counts.OpenPipelines)),
+	}
+	if age, ok := o.oldestJobAge(ctx); ok {
+		all = append(all, gauge("oldest_job_age_seconds", "Time since the oldest open job was submitted or requeued; 0 if no job is open.", age.Seconds()))
+	}
+	if o.lean() {
+		return all
+	}
+	if letters, err := o.openDeadLetters(ctx); err == nil {
+		all = append(all, gauge("dead_letters_open", "Dead letters that were neither requeued nor discarded. Lean members omit it.", float64(letters)))
+	}
+	return all
+}
+
+func (o *Orchestrator) oldestJobAge(ctx context.Context) (age time.Duration, ok bool) {
+	id, opened := o.open.Oldest()
+	if id == "" {
+		return 0, true
+	}
+	for r, err := range o.history().Read(ctx, actors.JobAddress(id).Stream(), events.Span{}) {
+		if err == nil && r.Pos == opened {
+			return max(time.Since(r.Time), 0), true
+		}
+	}
+	return 0, false
+}
+
+func (o *Orchestrator) openDeadLetters(ctx context.Context) (letters int64, err error) {
+	totals, err := o.model.Totals(ctx)
+	for _, n := range totals.DeadLetters {
+		letters += n
+	}
+	return letters, err
+}
+
+// clusterMetrics returns this process's view of its cluster.
+func (o *Orchestrator) clusterMetrics(stats host.Stats) []metrics.Figure {
+	if o.cluster == nil {
+		return nil
+	}
+	list, _ := o.member.List()
+	suspected, owned := 0, 0
+	for _, m := range list.Members {
+		if m.Doubted {
+			suspected++
+		}
+	}
+	for _, s := range o.host.Shards() {
+		if s.Mine {
+			owned++
+		}
+	}
+	o.cluster.mu.Lock()
+	takeovers, handovers := o.cluster.takeovers, o.cluster.handovers
+	o.cluster.mu.Unlock()
+	return []metrics.Figure{
+		gauge("cluster_members", "Members of the cluster, as this process knows them.", float64(len(list.Members))),
+		gauge("cluster_members_suspected", "Members that have missed their heartbeats and are about to be removed.", float64(suspected)),
+		gauge("cluster_shards", "Shards of the cluster.", host.DefaultShards),
+		gauge("cluster_shards_owned", "Shards that this process owns.", float64(owned)),
+		gauge("cluster_rules_version", "Version of the rules in force, which is the lowest among the members.", float64(o.host.Rules())),
+		counter("cluster_shard_takeovers", "Shards that moved because their owner had failed.", float64(takeovers)),
+		counter("cluster_shard_handovers", "Shards that moved because a member joined or left.", float64(handovers)),
+		counter("cluster_late_writes_refused", "Appends of this process that the log refused because the shard had a new owner.", float64(stats.Fenced)),
+	}
+}
+
+// storeMetrics returns the metrics of the disks and the blob store, and the readiness that depends on them.
+func (o *Orchestrator) storeMetrics(ctx context.Context, stats host.Stats) []metrics.Figure {
+	all := append(o.diskMetrics(ctx, "data", o.cfg.DataDir), o.diskMetrics(ctx, "blobs", o.blobs.Dir())...)
+	check, failures := o.monitor.Err(), o.blobs.Failures()
+	all = append(all,
+		gauge("ready", "1 while /readyz succeeds.", boolValue(check == nil && o.hostReady(stats) == nil)),
+		gauge("blob_store_unavailable", "1 while the blob store cannot be used.", boolValue(errors.Is(check, blobs.ErrUnavailable))))
+	for kind, n := range map[string]uint64{"read": failures.Reads, "write": failures.Writes, "corrupt": failures.Corrupt} {
+		all = append(all, metrics.Figure{
+			Name: "blob_errors_total", Help: "Reads and writes of the blob store that failed, and blobs that did not match their hash.",
+			Counter: true, Label: "kind", Of: kind, Value: float64(n),
+		})
+	}
+	return all
+}
+
+// diskMetrics returns the space on the file system of dir, or nothing if that is unknown.
+func (o *Orchestrator) diskMetrics(ctx context.Context, name, dir string) []metrics.Figure {
+	if dir == "" {
+		return nil
+	}
+	// The call can hang on a network file system. It then occupies one goroutine, however often it is repeated.
+	result := o.diskChecks.DoChan(name, func() (any, error) {
+		free, size, err := pebblelog.DiskSpace(dir)
+		return []metrics.Figure{
+			{Name: "disk_free_bytes", Help: "Free space on the file system of the data directory, and of the blob store if that is a directory.", Label: "directory", Of: name, Value: float64(free)},
+			{Name: "disk_size_bytes", Help: "Size of the same file systems.", Label: "directory", Of: name, Value: float64(size)},
+		}, err
+	})
+	select {
+	case r := <-result:
+		if r.Err == nil {
+			return r.Val.([]metrics.Figure)
+		}
+	case <-ctx.Done():
+	}
+	return nil
+}
