@@ -1,0 +1,217 @@
+package single
+
+import (
+	"bufio"
+	"bytes"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/http/httptest"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"connectrpc.com/connect"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
+)
+
+const deployDir = "../../../../docs/deploy"
+
+// A proxied is a deployment as docs/deploy.md sets it up: an orchestrator with tokens behind nginx.
+type proxied struct {
+	*site.Site
+	url, token string
+	env        []string     // makes the shardy command use the proxy
+	anonymous  *http.Client // uses HTTP/2
+	admin      *http.Client // also sends the token
+}
+
+// TestBehindNginx runs the configuration files of docs/deploy.
+func TestBehindNginx(t *testing.T) {
+	soaktest.SkipShort(t)
+	if _, err := exec.LookPath("nginx"); err != nil && os.Getenv("CI") == "" {
+		t.Skip("nginx is not installed")
+	}
+	p := startProxied(t)
+	p.AwaitAdmitted(p.StartWorker("a", p.url), p.StartWorker("b", p.url))
+
+	if r := p.ShardyEnv(p.env, "example", "run", "primes"); r.Code != 0 {
+		t.Fatalf("example run: exit %d\n%s%s", r.Code, r.Out, r.ErrOut)
+	}
+	p.checkLargeUpload()
+	p.checkJobStream()
+	p.checkDashboard()
+	p.checkRoutesWithoutToken()
+	if log := strings.Join(p.Group.LastLines("orchestrator", 10000), "\n"); strings.Contains(log, "X-Forwarded-For") {
+		t.Errorf("the orchestrator cannot use the proxy's header:\n%s", log)
+	}
+}
+
+func startProxied(t *testing.T) *proxied {
+	s := site.New(t, site.QuickPolicy())
+	tokens := filepath.Join(s.LogDir, "tokens.json")
+	var created struct{ Secret string }
+	s.RunJSON(0, "token", "create", "root", "--role", "admin", "--file", tokens).JSON(t, &created)
+	s.Flags = append(s.Flags, "--config", deployDir+"/serve.json", "--tokens", tokens)
+	s.Start()
+
+	// The test server of net/http has a certificate for 127.0.0.1, and a client that trusts it.
+	source := httptest.NewUnstartedServer(nil)
+	source.EnableHTTP2 = true
+	source.StartTLS()
+	t.Cleanup(source.Close)
+	addr := site.FreeAddress(t)
+	certificate := startNginx(s, addr, source.TLS.Certificates[0])
+	p := &proxied{Site: s, url: "https://" + addr, token: created.Secret, anonymous: source.Client()}
+	t.Setenv("SSL_CERT_FILE", certificate) // The workers and commands inherit it.
+	p.env = []string{"SHARDY_ADDRESS=" + p.url, "SHARDY_TOKEN=" + p.token}
+	p.admin = &http.Client{Transport: bearer{p.anonymous.Transport, p.token}}
+	direct := &http.Transport{}
+	t.Cleanup(direct.CloseIdleConnections)
+	s.UseHTTPClient(&http.Client{Transport: bearer{direct, p.token}})
+	s.Poll("nginx forwards requests", func() bool {
+		res, err := p.anonymous.Get(p.url + "/readyz")
+		return err == nil && res.Body.Close() == nil && res.StatusCode == http.StatusOK
+	})
+	return p
+}
+
+type bearer struct {
+	next  http.RoundTripper
+	token string
+}
+
+func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.Header.Set("Authorization", "Bearer "+b.token)
+	return b.next.RoundTrip(r)
+}
+
+// startNginx runs nginx.conf with other addresses and paths, and returns the path of the certificate.
+func startNginx(s *site.Site, addr string, pair tls.Certificate) string {
+	key, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
+	s.Must(err)
+	certificate := s.WriteFile("fullchain.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: pair.Certificate[0]}))
+	server, err := os.ReadFile(deployDir + "/nginx.conf")
+	s.Must(err)
+	const live = "/etc/letsencrypt/live/shardy.example/"
+	config := "daemon off; master_process off; pid nginx.pid; events {}\nhttp { access_log off;\n"
+	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
+		config += kind + "_temp_path nginx-temp;\n"
+	}
+	config += strings.NewReplacer("127.0.0.1:7420", s.Addr, "listen 443", "listen "+addr, live+"fullchain.pem", certificate,
+		live+"privkey.pem", s.WriteFile("privkey.pem", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))).Replace(string(server)) + "}\n"
+
+	nginx := exec.CommandContext(s.Context(), "nginx", "-p", s.LogDir, "-e", filepath.Join(s.LogDir, "nginx.log"), "-c", s.WriteFile("nginx.conf", []byte(config)))
+	s.Must(nginx.Start())
+	s.Cleanup(func() { _ = nginx.Wait() }) // The end of the test kills it.
+	return certificate
+}
+
+// checkLargeUpload sends a blob of 14 MiB as JSON over HTTP/1.1, and downloads it again.
+func (p *proxied) checkLargeUpload() {
+	data := make([]byte, 14<<20)
+	rand.Read(data)
+	transport := p.anonymous.Transport.(*http.Transport).Clone()
+	transport.ForceAttemptHTTP2, transport.TLSClientConfig.NextProtos, transport.TLSNextProto = false, nil, nil
+	defer transport.CloseIdleConnections()
+	modules := operatorv1connect.NewModuleServiceClient(&http.Client{Transport: bearer{transport, p.token}}, p.url, connect.WithProtoJSON())
+	put, err := modules.PutBlob(p.Context(), &operatorv1.PutBlobRequest{Data: data})
+	p.Must(err)
+	if status, got := p.get(p.admin, fmt.Sprintf("/blob/%x", put.GetRef().GetSha256())); !bytes.Equal(got, data) {
+		p.Errorf("the download has status %d and %d bytes, want the %d that were uploaded", status, len(got), len(data))
+	}
+}
+
+// checkJobStream checks that RunJobs answers while the request is still open, in both protocols.
+func (p *proxied) checkJobStream() {
+	primes := p.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	for name, options := range map[string][]connect.ClientOption{"grpc": {connect.WithGRPC()}, "connect": nil} {
+		stream, err := operatorv1connect.NewJobStreamServiceClient(p.admin, p.url, options...).RunJobs(p.Context())
+		p.Must(err)
+		for _, job := range site.NewSubmitRequest(primes, name, site.SmallTasks(site.Rand(p.T), 2), nil).Jobs {
+			p.Must(stream.Send(&operatorv1.RunJobsRequest{Jobs: []*operatorv1.NewJob{job}}))
+			res := new(operatorv1.RunJobsResponse)
+			for len(res.Ended) == 0 {
+				res, err = stream.Receive()
+				p.Must(err)
+			}
+			if state := res.Ended[0].GetUpdate().GetState(); state != operatorv1.JobState_JOB_STATE_VERIFIED {
+				p.Errorf("%s: the job is %s", name, state)
+			}
+		}
+		p.Must(stream.CloseRequest())
+		for err == nil {
+			_, err = stream.Receive()
+		}
+		if !errors.Is(err, io.EOF) {
+			p.Errorf("%s: the call ends with %v", name, err)
+		}
+	}
+}
+
+// checkDashboard logs in as a browser does, and reads the first update of a live page.
+func (p *proxied) checkDashboard() {
+	jar, err := cookiejar.New(nil)
+	p.Must(err)
+	browser := &http.Client{Transport: p.anonymous.Transport, Jar: jar}
+	login, err := http.NewRequestWithContext(p.Context(), http.MethodPost, p.url+"/login", strings.NewReader(url.Values{"token": {p.token}}.Encode()))
+	p.Must(err)
+	login.Header = http.Header{"Content-Type": {"application/x-www-form-urlencoded"}, "Origin": {p.url}}
+	res, err := browser.Do(login)
+	p.Must(err)
+	p.Must(res.Body.Close())
+	live, err := browser.Get(p.url + "/live/jobs")
+	p.Must(err)
+	defer live.Body.Close()
+	if _, err := bufio.NewReader(live.Body).ReadString('\n'); err != nil || !strings.HasPrefix(live.Header.Get("Content-Type"), "text/event-stream") {
+		p.Errorf("the live page after the login (%s): %s, %v", res.Status, live.Status, err)
+	}
+}
+
+// checkRoutesWithoutToken checks the table of open routes in docs/deploy.md.
+func (p *proxied) checkRoutesWithoutToken() {
+	p.Poll("a checkpoint is signed", func() bool {
+		status, _ := p.get(p.anonymous, "/checkpoint")
+		return status == http.StatusOK
+	})
+	for path, want := range map[string]int{
+		"/healthz": http.StatusOK, "/readyz": http.StatusOK, "/join": http.StatusOK, "/login": http.StatusOK,
+		"/metrics": http.StatusUnauthorized, "/api/pipelines/x/output": http.StatusUnauthorized,
+		"/shardy.operator.v1.SystemService/GetStatus?encoding=json&message=%7B%7D": http.StatusUnauthorized,
+	} {
+		if status, body := p.get(p.anonymous, path); status != want {
+			p.Errorf("GET %s: status %d, want %d: %.200s", path, status, want, body)
+		}
+	}
+	if _, body := p.get(p.anonymous, "/jobs"); !bytes.Contains(body, []byte(`name="token"`)) {
+		p.Errorf("GET /jobs does not ask for a token: %.200s", body)
+	}
+	var status struct{ Version string }
+	if _, body := p.get(p.admin, "/shardy.operator.v1.SystemService/GetStatus?encoding=json&message=%7B%7D"); json.Unmarshal(body, &status) != nil || status.Version == "" {
+		p.Errorf("GetStatus with a token: %.200s", body)
+	}
+}
+
+func (p *proxied) get(client *http.Client, path string) (status int, body []byte) {
+	res, err := client.Get(p.url + path)
+	p.Must(err)
+	defer res.Body.Close()
+	body, err = io.ReadAll(res.Body)
+	p.Must(err)
+	return res.StatusCode, body
+}
