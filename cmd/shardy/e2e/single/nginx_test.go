@@ -113,7 +113,7 @@ func startNginx(s *site.Site, addr string, pair tls.Certificate) string {
 	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		config += kind + "_temp_path nginx-temp;\n"
 	}
-	config += strings.NewReplacer("127.0.0.1:7420", s.Addr, "listen 443", "listen "+addr, live+"fullchain.pem", certificate,
+	config += strings.NewReplacer("127.0.0.1:7420", s.Addr, "listen 443", "listen "+addr, "/var/log/nginx/", "access-", live+"fullchain.pem", certificate,
 		live+"privkey.pem", s.WriteFile("privkey.pem", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))).Replace(string(server)) + "}\n"
 
 	nginx := exec.CommandContext(s.Context(), "nginx", "-p", s.LogDir, "-e", filepath.Join(s.LogDir, "nginx.log"), "-c", s.WriteFile("nginx.conf", []byte(config)))
