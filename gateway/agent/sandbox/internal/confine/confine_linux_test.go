@@ -198,6 +198,8 @@ func TestFilterChecksArguments(t *testing.T) {
 		{"clone", []uint64{uint64(unix.SIGCHLD)}, false},
 		{"clone", []uint64{unix.CLONE_THREAD << 32}, false},
 		{"clone", []uint64{unix.CLONE_THREAD | unix.CLONE_NEWNET}, false},
+		{"mmap", []uint64{0, 0, 0, unix.MAP_PRIVATE | unix.MAP_ANONYMOUS}, true},
+		{"mmap", []uint64{0, 0, 0, unix.MAP_SHARED | unix.MAP_ANONYMOUS}, false},
 		{"tgkill", []uint64{pid, pid + 7}, true},
 		{"kill", []uint64{pid}, true},
 		{"kill", []uint64{1<<64 - 1}, false},
@@ -216,7 +218,7 @@ func TestFilterChecksArguments(t *testing.T) {
 	}
 	for n := range 1024 {
 		name := native.SyscallNumbers[n]
-		if got := allows(native.ID, n, other, other, other); got != slices.Contains(allowed, name) {
+		if got := allows(native.ID, n, other, other, other, other); got != slices.Contains(allowed, name) {
 			t.Errorf("system call %d (%s) is allowed: %t", n, name, got)
 		}
 		if allows(arch.I386.ID, n) || allows(native.ID, n|arch.X32.SeccompMask) {

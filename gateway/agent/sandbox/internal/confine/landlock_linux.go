@@ -1,7 +1,9 @@
 package confine
 
 import (
+	"errors"
 	"fmt"
+	"syscall"
 
 	"github.com/landlock-lsm/go-landlock/landlock"
 	landlocksys "github.com/landlock-lsm/go-landlock/landlock/syscall"
@@ -14,5 +16,9 @@ func Landlock() error {
 	if _, err := landlocksys.LandlockGetABIVersion(); err != nil {
 		return fmt.Errorf("%w (it needs Linux 5.13 with landlock in the lsm boot parameter, and a container must allow it)", err)
 	}
-	return landlock.V11.BestEffort().Restrict()
+	err := landlock.V11.BestEffort().Restrict()
+	if errors.Is(err, syscall.ENOTSUP) { // Before ABI 8, each thread makes the call, which purego's threads cannot do.
+		return errors.New("this kernel cannot apply it to a binary that was built with -tags webgpu; build with a C compiler instead")
+	}
+	return err
 }

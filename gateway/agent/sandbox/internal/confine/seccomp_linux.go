@@ -18,7 +18,7 @@ var allowed = []string{
 	"read", "write", "readv", "writev", "pread64", "close", "fstat",
 	"epoll_create1", "epoll_ctl", "epoll_pwait", "epoll_pwait2", "eventfd2",
 	// Memory.
-	"mmap", "munmap", "mremap", "mprotect", "mincore", "brk", "membarrier",
+	"munmap", "mremap", "mprotect", "mincore", "brk", "membarrier",
 	// Threads.
 	"futex", "sched_yield", "sched_getaffinity", "getcpu", "set_robust_list", "rseq", "getpid", "gettid", "exit", "exit_group",
 	// Signals.
@@ -41,6 +41,8 @@ func restricted(pid int) []seccomp.NameWithConditions {
 	return []seccomp.NameWithConditions{
 		// Threads, but no processes. A filter cannot read the flags of clone3, so libc must fall back to clone.
 		call("clone", arg(0, seccomp.BitsSet, unix.CLONE_THREAD), arg(0, seccomp.BitsNotSet, namespaces)),
+		// RLIMIT_DATA counts neither shared mappings nor stacks.
+		call("mmap", arg(3, seccomp.BitsNotSet, unix.MAP_SHARED|unix.MAP_GROWSDOWN)),
 		call("tgkill", arg(0, seccomp.Equal, pid)),
 		call("kill", arg(0, seccomp.Equal, pid)),
 		// With MADV_HWPOISON and MADV_SOFT_OFFLINE, root could take the machine's memory out of service.
