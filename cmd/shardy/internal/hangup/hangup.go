@@ -16,6 +16,9 @@ import (
 // hangups keeps a signal that arrives before Handle is called.
 var hangups = make(chan os.Signal, 1)
 
+// detached reports that the process began with SIGHUP ignored, as under nohup. Catching the signal hides that.
+var detached = signal.Ignored(syscall.SIGHUP)
+
 // Initialising the other packages and parsing the command line take long enough for a reload to arrive. This
 // package imports little, so that it is initialised early.
 func init() {
@@ -36,7 +39,7 @@ func Handle(ctx context.Context, hasTerminal func() bool) (context.Context, <-ch
 	reloads := make(chan os.Signal, 1)
 	go func() {
 		defer stop()
-		watch(ctx, hangups, reloads, hasTerminal(), hasTerminal)
+		watch(ctx, hangups, reloads, !detached && hasTerminal(), hasTerminal)
 	}()
 	return ctx, reloads
 }
