@@ -38,8 +38,6 @@ func (o *Orchestrator) processMetrics(ctx context.Context) []metrics.Figure {
 		counter("handshakes_refused", "Worker connections that were refused.", float64(gw.Refused)),
 		counter("stale_messages", "Acknowledgements and results ignored because they arrived too late.", float64(gw.Stale)),
 	}
-	all = append(all, o.accessMetrics()...)
-	all = append(all, o.tenantMetrics(ctx)...)
 	all = append(all, o.backupMetric(ctx, o.logUnavailable(stats)))
 	if o.tree != nil {
 		all = append(all, gauge("log_tree_stopped", "1 if the log's Merkle tree has stopped growing and signing, because the log contradicts a signed checkpoint or the tree's directory is damaged.", boolValue(o.tree.Err() != nil)))
@@ -57,7 +55,7 @@ func (o *Orchestrator) processMetrics(ctx context.Context) []metrics.Figure {
 		})
 	}
 	// The stores come last, because one that hangs uses up the time of the scrape.
-	return slices.Concat(all, o.clusterMetrics(stats), o.meshMetrics(), o.workMetrics(ctx), o.storeMetrics(ctx, stats))
+	return slices.Concat(all, o.clusterMetrics(stats), o.meshMetrics(), o.accessMetrics(), o.workMetrics(ctx), o.tenantMetrics(ctx), o.storeMetrics(ctx, stats))
 }
 
 func gauge(name, help string, v float64) metrics.Figure {
