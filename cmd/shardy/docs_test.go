@@ -31,6 +31,7 @@ var wantOutput = map[string][]string{
 		"the most frequent word: the ", " reused, ", "\naardvark ", "2026/broken.png (chunk 1) failed: exit status 1", "| cannot decode the image",
 		"\nthumbnails/2025/first.png thumbnails/2026/second.png\n", "out of fuel at the limit of 10000000", "1000 walks match",
 	},
+	"docs/tenants.md":         {"0 B of 20.0 GiB", "1000 (default)", "tenant,from,to,"},
 	"docs/tour.md":            {"664,579 primes", "connected", "sound: no faults found", "verdict:   clean", "matches"},
 	"docs/worker-protocol.md": {"admitted: tier", "2 agree, 0 contradicted"},
 }
