@@ -20,6 +20,9 @@ var runnable = regexp.MustCompile("(?s)<!-- run -->\n```sh\n(.*?)```")
 // wantOutput lists, for each page, strings that its snippets print when they succeed.
 var wantOutput = map[string][]string{
 	"docs/api.md":        {"serverKey", "found blueberry\nfound cranberry"},
+	"docs/backup.md":     {"restored:", "verdict:   clean"},
+	"docs/pools.md":      {"664,579 primes", "office"},
+	"docs/tenants.md":    {"acme", "verified_fuel"},
 	"docs/cluster.md":    {"664,579 primes", "late writes:"},
 	"docs/event-log.md":  {"both logs match", "ModuleAdmitted: 1", "verdict:   clean"},
 	"docs/deletion.md":   {"1 pipeline, 1 job", "the content was deleted at ", "exit code 4"},
@@ -38,7 +41,7 @@ var wantOutput = map[string][]string{
 
 // slowPages start several servers and compute a full example, so their snippets run only in soak
 // runs, which include CI.
-var slowPages = map[string]bool{"docs/cluster.md": true, "docs/ledger.md": true}
+var slowPages = map[string]bool{"docs/cluster.md": true, "docs/ledger.md": true, "docs/pools.md": true}
 
 // prerequisite maps a page to another page whose snippets must run first, in the same shell.
 var prerequisite = map[string]string{"docs/tour.md": "README.md"}

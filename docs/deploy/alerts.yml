@@ -112,6 +112,11 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations: {summary: "No backup has succeeded in the last two days."}
+      - alert: ShardyDeletionStuck
+        expr: max by (job) (shardy_deletion_running) == 1
+        for: 2h
+        labels: {severity: warning}
+        annotations: {summary: "A deletion has not finished for two hours, and later ones wait."}
       - alert: ShardyLedgerFailed
         expr: shardy_ledger_failed == 1 or shardy_settlement_failed == 1
         for: 1m

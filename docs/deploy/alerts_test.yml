@@ -220,6 +220,15 @@ tests:
       - expr: count by (job) (ALERTS{alertname="ShardyBackupOld", alertstate="firing"})
         eval_time: 70m
         exp_samples: [{labels: '{job="shardy-bad"}', value: 1}]
+  - name: ShardyDeletionStuck
+    interval: 1m
+    input_series:
+      - {series: 'shardy_deletion_running{job="shardy-bad", instance="a"}', values: '1x130'}
+      - {series: 'shardy_deletion_running{job="shardy-good", instance="a"}', values: '1x60 0x5 1x63'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="ShardyDeletionStuck", alertstate="firing"})
+        eval_time: 130m
+        exp_samples: [{labels: '{job="shardy-bad"}', value: 1}]
   - name: ShardyLedgerFailed
     interval: 1m
     input_series:

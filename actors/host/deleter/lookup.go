@@ -88,3 +88,9 @@ func search(known uint64, holds func(number uint64) (bool, error)) (uint64, erro
 	}
 	return known, nil
 }
+
+// Running reports whether a deletion has been requested and has not finished, as far as this process has read the log.
+func (d *Deleter) Running() bool {
+	_, s, _ := d.gate.snapshot()
+	return s.Phase != deletion.Absent
+}

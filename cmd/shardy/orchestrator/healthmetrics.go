@@ -19,6 +19,7 @@ func (o *Orchestrator) workMetrics(ctx context.Context) []metrics.Figure {
 	all := []metrics.Figure{
 		gauge("jobs_open", "Jobs of the whole deployment that have not ended.", float64(counts.OpenJobs)),
 		gauge("pipelines_open", "Pipelines of the whole deployment that have not ended.", float64(counts.OpenPipelines)),
+		gauge("deletion_running", "1 while a deletion has been requested and has not finished.", boolValue(o.deleter.Running())),
 	}
 	if age, ok := o.oldestJobAge(ctx); ok {
 		all = append(all, gauge("oldest_job_age_seconds", "Time since the oldest open job was submitted or requeued; 0 if no job is open.", age.Seconds()))
