@@ -36,9 +36,15 @@ groups:
           sum by (job) (shardy_slots_waiting) > 0
           and sum by (job) (shardy_workers_idle) > 0
           unless sum by (job) (increase(shardy_jobs_decided_total[10m])) > 0
+          unless max by (job) (shardy_tenants_suspended) > 0
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "Jobs wait, workers are idle, and nothing is decided."}
+      - alert: ShardyTenantSuspended
+        expr: max by (job) (shardy_tenants_suspended) > 0 and sum by (job) (shardy_slots_waiting) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations: {summary: "A tenant's jobs wait because it has reached a quota."}
       - alert: ShardyNoWorkers
         expr: sum by (job) (shardy_slots_waiting) > 0 unless sum by (job) (shardy_workers_willing) > 0
         for: 10m

@@ -71,12 +71,26 @@ tests:
       - {series: 'shardy_jobs_decided_total{job="shardy-deciding", instance="a", outcome="verified"}', values: '0+1x20'}
       - {series: 'shardy_slots_waiting{job="shardy-long-tasks", instance="a"}', values: '4x20'}
       - {series: 'shardy_workers_idle{job="shardy-long-tasks", instance="a", tier="2"}', values: '0x20'}
+      - {series: 'shardy_slots_waiting{job="shardy-quota", instance="a"}', values: '4x20'}
+      - {series: 'shardy_workers_idle{job="shardy-quota", instance="a", tier="2"}', values: '2x20'}
+      - {series: 'shardy_tenants_suspended{job="shardy-quota", instance="a"}', values: '1x20'}
       - {series: 'shardy_slots_waiting{job="shardy-no-work", instance="a"}', values: '0x20'}
       - {series: 'shardy_workers_idle{job="shardy-no-work", instance="a", tier="2"}', values: '2x20'}
     promql_expr_test:
       - expr: count by (job) (ALERTS{alertname="ShardyStalled", alertstate="firing"})
         eval_time: 20m
         exp_samples: [{labels: '{job="shardy-bad"}', value: 1}, {labels: '{job="shardy-bad-from-the-start"}', value: 1}]
+  - name: ShardyTenantSuspended
+    interval: 1m
+    input_series:
+      - {series: 'shardy_tenants_suspended{job="shardy-bad", instance="a"}', values: '1x20'}
+      - {series: 'shardy_slots_waiting{job="shardy-bad", instance="a"}', values: '4x20'}
+      - {series: 'shardy_tenants_suspended{job="shardy-good", instance="a"}', values: '1x20'}
+      - {series: 'shardy_slots_waiting{job="shardy-good", instance="a"}', values: '0x20'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="ShardyTenantSuspended", alertstate="firing"})
+        eval_time: 20m
+        exp_samples: [{labels: '{job="shardy-bad"}', value: 1}]
   - name: ShardyNoWorkers
     interval: 1m
     input_series:
