@@ -76,6 +76,7 @@ func (m *Matcher) placeJob(placed []Placement, f *flow, head uint64, limit int) 
 		// The placement changes the workers that the job excludes, so the job must move to another
 		// flow.
 		if j.flow != nil {
+			f.losing = false
 			m.dequeue(j)
 		}
 		placed = append(placed, m.place(j, sl, q, list[:n], head))

@@ -75,6 +75,9 @@ type flow struct {
 	excluded exclusions
 	parked   bool
 	at       int // index in lane.ready or queue.parked
+
+	losing   bool  // it has lost a contest since one of its jobs was last placed
+	losingUs int64 // the time of the first such contest
 }
 
 type flowKey struct {

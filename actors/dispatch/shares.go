@@ -13,7 +13,8 @@ import (
 // with the lowest score is served.
 //
 // There is no common virtual clock, because tenants may need different workers and then advance at unrelated rates.
-// Accounts are compared, and corrected, only when they contend.
+// Accounts are compared, and corrected, only when they contend. A tenant that keeps other workers busy always has the
+// higher score, so a flow that has lost for too long is served regardless of its score.
 
 const (
 	// wholeCore is the rate at which a running task is charged, per microsecond. A lent credit can have a lower rate.
@@ -252,8 +253,8 @@ func (s *shares) offer(f *flow) {
 	}
 }
 
-// winner returns the flow of the contender with the lowest score, or nil if there is no contender. inflight is the
-// number of slots that workers hold.
+// winner returns an overdue flow, or else that of the contender with the lowest score, or nil if there is no contender.
+// inflight is the number of slots that workers hold.
 func (s *shares) winner(inflight int, nowUs int64) *flow {
 	if len(s.contenders) == 0 {
 		return nil
@@ -263,14 +264,46 @@ func (s *shares) winner(inflight int, nowUs int64) *flow {
 		return best.flow
 	}
 	s.admitNewcomers(nowUs)
-	s.settle(inflight)
+	horizonUs := s.horizonUs()
+	s.settle(inflight, horizonUs)
 	lowest := best.score()
 	for _, a := range s.contenders[1:] {
 		if score := a.score(); score < lowest || score == lowest && a.flow.jobs[0].before(best.flow.jobs[0]) {
 			best, lowest = a, score
 		}
 	}
-	return best.flow
+	won := cmp.Or(s.overdue(horizonUs, nowUs), best.flow)
+	for _, a := range s.contenders {
+		if f := a.flow; f != won && !f.losing {
+			f.losing, f.losingUs = true, nowUs
+		}
+	}
+	return won
+}
+
+// horizonUs returns the time that is allowed for one task of any contender.
+func (s *shares) horizonUs() int64 {
+	us := int64(minHorizonUs)
+	for _, a := range s.contenders {
+		us = max(us, a.longestUs)
+	}
+	return us
+}
+
+// overdue returns the flow that has been losing longest, of those whose weight would have given them a turn by now even
+// on a single core. It returns nil if there is none.
+func (s *shares) overdue(horizonUs, nowUs int64) (oldest *flow) {
+	var weights int64
+	for _, a := range s.contenders {
+		weights += a.weight
+	}
+	for _, a := range s.contenders {
+		f := a.flow
+		if f.losing && nowUs-f.losingUs > horizonUs*weights/a.weight && (oldest == nil || f.losingUs < oldest.losingUs) {
+			oldest = f
+		}
+	}
+	return oldest
 }
 
 // admitNewcomers raises the score of the contenders that have just begun to wait to the level of the others, so that
@@ -297,10 +330,10 @@ func (s *shares) admitNewcomers(nowUs int64) {
 
 // settle removes the use that all contenders have in common, and limits the rest to what the tasks in flight can cause.
 // Any more was incurred on workers that the other contenders could not use, and must not stop the tenant for long.
-func (s *shares) settle(inflight int) {
-	common, expected, horizonUs := int64(math.MaxInt64), int64(0), int64(minHorizonUs)
+func (s *shares) settle(inflight int, horizonUs int64) {
+	common, expected := int64(math.MaxInt64), int64(0)
 	for _, a := range s.contenders {
-		common, expected, horizonUs = min(common, a.used), max(expected, a.expected()), max(horizonUs, a.longestUs)
+		common, expected = min(common, a.used), max(expected, a.expected())
 	}
 	limit := 2 * int64(inflight+1) * horizonUs * wholeCore
 	for _, a := range s.contenders {

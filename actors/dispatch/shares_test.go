@@ -168,6 +168,35 @@ func TestSharesHoldBesideTenantWithOtherWorkers(t *testing.T) {
 	wantShares(t, "without the other workers", 0.05, anywhere, short, long)
 }
 
+func TestTenantThatIsBusyElsewhereGetsTurnsOnScarceWorkers(t *testing.T) {
+	f := newSimFleet(1)
+	f.addWorkers(12, 1, 2)
+	f.addWorkers(2, 3, 2)
+	busy := f.addTenant(simTenant{weight: 1, tier: 1, task: 200 * time.Millisecond, active: true})
+	f.addTenant(simTenant{weight: 1, tier: 3, task: 200 * time.Millisecond, active: true})
+	f.run(time.Minute)
+	for i := range 3 {
+		s := seekFor(busy.name, 0, fmt.Sprint(busy.name, "-scarce", i), 0)
+		s.Spec.MinTier, s.Spec.Module, s.SinceUs = 3, []byte("m"), f.now.Microseconds()
+		f.m.Seek(s)
+	}
+	for want := 2; want >= 0; want-- {
+		f.run(25 * time.Second)
+		if left := slices.DeleteFunc(f.m.Jobs(), func(id string) bool { return !strings.Contains(id, "scarce") }); len(left) != want {
+			t.Fatalf("at %v, the jobs %v are left, want %d", f.now, left, want)
+		}
+	}
+}
+
+func TestLongWaitDoesNotOverrideWeights(t *testing.T) {
+	f := newSimFleet(1)
+	f.addWorkers(1, 1, 1)
+	light := f.addTenant(simTenant{weight: 1, task: 5 * time.Second, active: true})
+	heavy := f.addTenant(simTenant{weight: 30, task: 5 * time.Second, active: true})
+	f.run(30 * time.Minute)
+	wantShares(t, "with long tasks", 0.02, light, heavy)
+}
+
 func seekFor(tenant string, priority int32, job string, slots ...uint32) actors.Seek {
 	s := seek(job, slots...)
 	s.Spec.Tenant, s.Spec.Priority = tenant, priority
