@@ -58,12 +58,7 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 	if err := actors.Deleted(v.job.Deleted); err != nil {
 		return nil, err
 	}
-	release, err := a.admitEdit(ctx, v, req.Edit)
-	defer release()
-	if err != nil {
-		return nil, err
-	}
-	e, err := a.prepareEdit(ctx, c, v, req.Edit, req.DryRun)
+	e, err := a.prepareEdit(ctx, c, v, req.Edit)
 	if err != nil {
 		return nil, err
 	}
@@ -80,8 +75,19 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 	if err := pipelines.checkChunkOpen(ctx, v, e.id); err != nil {
 		return nil, err
 	}
+	release, err := a.admitEdit(ctx, e)
+	defer release()
+	if err != nil {
+		return nil, err
+	}
 	if req.DryRun {
 		return res, nil
+	}
+	if payload := req.Edit.GetPayload(); len(payload) > 0 {
+		e.spec.Input = nil // prepareInput sets the same reference again. The size has been checked.
+		if err := a.prepareInput(ctx, e.spec, payload, uint64(len(payload))); err != nil {
+			return nil, err
+		}
 	}
 	if err := a.replace(ctx, e, c.name, req.Reason); err != nil {
 		return nil, err
@@ -90,9 +96,8 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 	return res, nil
 }
 
-// prepareEdit builds the replacement job and validates it like a new submission. A dry run stores
-// nothing.
-func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *operatorv1.DeadLetterEdit, dry bool) (*editedJob, error) {
+// prepareEdit builds the replacement job and validates it like a new submission. It stores nothing.
+func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *operatorv1.DeadLetterEdit) (*editedJob, error) {
 	if v.job.Spec.Kind == eventv1.JobKind_JOB_KIND_LITE_TEST {
 		return nil, errRinger
 	}
@@ -109,7 +114,7 @@ func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *oper
 	if err := a.checkModule(ctx, e.spec.Tenant, e.spec.Module); err != nil {
 		return nil, err
 	}
-	if err := a.prepareEditedInput(ctx, e.spec, edit, current.policy.GetMaxInputBytes(), dry); err != nil {
+	if err := a.prepareEditedInput(ctx, e.spec, edit, current.policy.GetMaxInputBytes()); err != nil {
 		return nil, err
 	}
 	if edit.GetOverrides() != nil {
@@ -163,14 +168,13 @@ func applyEdit(old *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit) *eventv1.J
 	return spec
 }
 
-// prepareEditedInput stores the edit's payload, or checks that the referenced input exists. A dry
-// run only hashes the payload.
-func (a *API) prepareEditedInput(ctx context.Context, spec *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit, limit uint64, dry bool) error {
+// prepareEditedInput hashes the edit's payload, or checks that the referenced input exists.
+func (a *API) prepareEditedInput(ctx context.Context, spec *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit, limit uint64) error {
 	payload := edit.GetPayload()
 	if len(payload) > 0 && edit.GetInput() != nil {
 		return invalidField("payload", "set either payload or input, not both")
 	}
-	if len(payload) > 0 && dry {
+	if len(payload) > 0 {
 		if uint64(len(payload)) > limit {
 			return invalidField("payload", "exceeds the deployment's max_input_bytes")
 		}
@@ -178,10 +182,7 @@ func (a *API) prepareEditedInput(ctx context.Context, spec *eventv1.JobSpec, edi
 		spec.Input = &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(payload))}
 		return a.checkVerificationKey(ctx, spec.Tenant, spec.GetProof())
 	}
-	if len(payload) > 0 {
-		spec.Input = nil
-	}
-	return a.prepareInput(ctx, spec, payload, limit)
+	return a.prepareInput(ctx, spec, nil, limit)
 }
 
 // editID returns the id of the replacement job, which is the same for the same edit of the same

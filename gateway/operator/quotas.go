@@ -96,16 +96,11 @@ func (a *API) admitUpload(ctx context.Context, refs []*eventv1.BlobRef, data ...
 	return release, nil
 }
 
-// admitEdit checks the job that replaces a dead letter. Its ID is not known before its payload has been stored, so it
-// reserves a place under the ID of the dead letter. An edit that repeats an earlier one finds that discarded.
-func (a *API) admitEdit(ctx context.Context, v *jobView, edit *operatorv1.DeadLetterEdit) (release func(), err error) {
-	if !v.isDeadLetter() {
-		return func() {}, nil
-	}
+// admitEdit checks the job that replaces a dead letter.
+func (a *API) admitEdit(ctx context.Context, e *editedJob) (release func(), err error) {
 	return a.deps.Quotas.Begin().Admit(ctx, tenants.Demand{
-		Tenant: v.job.Spec.Tenant, Work: true, Job: v.job.Id, Content: func() ([]*eventv1.BlobRef, error) {
-			return appendData(a.contentOf(applyEdit(v.job.Spec, edit)), edit.GetPayload()), nil
-		},
+		Tenant: e.spec.Tenant, Work: true, Job: e.id, Repeats: actors.JobAddress(e.id).Stream(),
+		Content: func() ([]*eventv1.BlobRef, error) { return a.contentOf(e.spec), nil },
 	})
 }
 

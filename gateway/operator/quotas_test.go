@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/client"
+	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -131,6 +132,76 @@ func TestEveryWayInRespectsQuotas(t *testing.T) {
 			wantRefusal(t, "another tenant", submitOne(t, dial(w, "bob"), newJob(module, "other")).Detail, "")
 			wantCleanReplay(t, w)
 		})
+	}
+}
+
+func TestRepeatedRequestsStoreNothingBeyondQuota(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
+	module, alice, ctx := w.Module(t), dial(w, "alice"), t.Context()
+	letter := submitDeadLetters(t, w, alice, newJob(module, "dies"))[0]
+	w.Do(operatortest.Hold)
+	ways := map[string]func(text string) string{
+		"job": func(text string) string {
+			job := newJob(module, text)
+			job.Spec.RequestId = "once"
+			return submitOne(t, alice, job).Detail
+		},
+		"pipeline": func(text string) string {
+			return errorText(alice.SubmitPipeline(ctx, pipelineOfTexts(module, "once", text)))
+		},
+		"edit": func(text string) string {
+			return errorText(alice.EditDeadLetter(ctx, editOf(letter, &operatorv1.DeadLetterEdit{Payload: []byte(text)})))
+		},
+	}
+	for way, send := range ways {
+		wantRefusal(t, way, send(way), "")
+	}
+	setTenant(t, w, "alice", &eventv1.TenantSettings{MaxStoredBytes: new(uint64(1)), MaxOpenJobs: new(uint64(1))})
+	for way, send := range ways {
+		wantRefusal(t, "repeated "+way, send(way), "")
+		other := "another " + way
+		refusal := send(other)
+		if _, _, err := w.Blobs.Open(ctx, [32]byte(refOf(other).Sha256)); err == nil || refusal == "" {
+			t.Errorf("%s: the answer is %q, and looking for the content yields %v", other, refusal, err)
+		}
+	}
+}
+
+func TestEditsOfOneDeadLetterStayWithinOpenJobs(t *testing.T) {
+	host := new(faultyHost)
+	w := operatortest.StartWith(t, configWithTokens(), func(d *operator.Deps) { host.Orchestrator, d.Orchestrator = d.Orchestrator, host })
+	alice := dial(w, "alice")
+	letter := submitDeadLetters(t, w, alice, newJob(w.Module(t), "dies"))[0]
+	w.Do(operatortest.Hold)
+	setTenant(t, w, "alice", &eventv1.TenantSettings{MaxOpenJobs: new(uint64(1))})
+	edit := func(text string) string {
+		return errorText(alice.EditDeadLetter(t.Context(), editOf(letter, &operatorv1.DeadLetterEdit{Payload: []byte(text)})))
+	}
+	second := make(chan string, 1)
+	beforeFirstSubmission := func(*eventv1.Command) error {
+		host.stop.Store(nil)
+		second <- edit("second")
+		return nil
+	}
+	host.stop.Store(&beforeFirstSubmission)
+	wantRefusal(t, "first edit", edit("first"), "")
+	if got := <-second; !strings.Contains(got, "max_open_jobs") {
+		t.Errorf("second edit: got %q", got)
+	}
+}
+
+func TestTenantThatOnlyUploadsIsReported(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
+	if _, err := dial(w, "bob").PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: []byte("12345")}); err != nil {
+		t.Fatal(err)
+	}
+	usage, err := tenantsAs(w, "eye").GetUsage(t.Context(), &operatorv1.GetUsageRequest{})
+	if err != nil || len(usage.Usage) != 1 || usage.Usage[0].Tenant != "bob" || usage.Usage[0].StoredBytesNow != 5 {
+		t.Errorf("the usage is %v (%v)", usage, err)
+	}
+	list, err := tenantsAs(w, "eye").ListTenants(t.Context(), &operatorv1.ListTenantsRequest{})
+	if err != nil || len(list.Tenants) != 1 || list.Tenants[0].Name != "bob" {
+		t.Errorf("the list is %v (%v)", list, err)
 	}
 }
 

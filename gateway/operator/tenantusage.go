@@ -57,13 +57,17 @@ func (a *API) tenantNames(ctx context.Context, asked string) ([]string, error) {
 	if err := a.deps.Quotas.CatchUp(ctx); err != nil {
 		return nil, err
 	}
-	if names != nil {
-		return slices.Compact(slices.Sorted(slices.Values(names))), nil
+	if names == nil {
+		stored, err := a.deps.Quotas.Storage.AllStoredBytes(ctx)
+		if err != nil {
+			return nil, err
+		}
+		names = slices.Collect(maps.Keys(stored))
+		for _, s := range a.deps.Quotas.Usage.All() {
+			names = append(names, s.Name)
+		}
 	}
-	for _, s := range a.deps.Quotas.Usage.All() {
-		names = append(names, s.Name)
-	}
-	return names, nil
+	return slices.Compact(slices.Sorted(slices.Values(names))), nil
 }
 
 // GetTenant returns a tenant's settings and its use of the quotas.

@@ -12,3 +12,16 @@ func (x *Index) Holds(ctx context.Context, tenant string, sums [][32]byte) (held
 	})
 	return held, err
 }
+
+// AllStoredBytes returns the stored bytes of each tenant that has any.
+func (x *Index) AllStoredBytes(ctx context.Context) (map[string]uint64, error) {
+	stored := map[string]uint64{}
+	err := x.read(ctx, func(s *state) {
+		for name, t := range s.tenantIDs {
+			if s.storedBytes[t] > 0 {
+				stored[name] = s.storedBytes[t]
+			}
+		}
+	})
+	return stored, err
+}

@@ -22,7 +22,8 @@ type Demand struct {
 	// Content returns the blobs that the request stores or refers to. It may be nil, and is called only if the tenant has a
 	// quota of stored bytes. Malformed references are ignored.
 	Content func() ([]*eventv1.BlobRef, error)
-	// Repeats is the stream that exists if the request has been accepted before. It is then not refused.
+	// Repeats is the stream that exists if the request has been accepted before. It then starts no work, but its
+	// content must still fit, because that may differ from the first time.
 	Repeats string
 }
 
@@ -53,10 +54,15 @@ func (a *Admission) Admit(ctx context.Context, d Demand) (release func(), err er
 		return noRelease, err
 	}
 	release, err = q.reserve(ctx, d, s)
-	if refusal, ok := errors.AsType[*QuotaError](err); ok {
-		if repeated, err := q.exists(ctx, d.Repeats); repeated || err != nil {
-			return noRelease, err
+	if _, refused := errors.AsType[*QuotaError](err); refused {
+		switch repeated, readErr := q.exists(ctx, d.Repeats); {
+		case readErr != nil:
+			return noRelease, readErr
+		case repeated:
+			release, err = q.reserve(ctx, Demand{Tenant: d.Tenant, Content: d.Content}, s)
 		}
+	}
+	if refusal, ok := errors.AsType[*QuotaError](err); ok {
 		q.countRefusal(refusal)
 	}
 	return release, err

@@ -2,6 +2,7 @@ package tenants
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
@@ -22,7 +23,7 @@ type governor struct {
 	dispatcher Dispatcher
 	weights    map[string]uint32
 	suspended  map[string]string // the reasons
-	stored     map[string]uint64 // of the tenants with open jobs and a quota of stored bytes
+	stored     map[string]uint64 // by tenant; nil while no tenant has a quota of stored bytes
 	storedAt   time.Time
 }
 
@@ -32,7 +33,7 @@ func (q *Quotas) Govern(ctx context.Context, d Dispatcher) {
 	g := &governor{quotas: q, dispatcher: d, weights: map[string]uint32{}, suspended: map[string]string{}}
 	for {
 		var recheck <-chan time.Time
-		if g.update(ctx); len(g.suspended)+len(g.stored) > 0 {
+		if g.update(ctx); len(g.suspended) > 0 || g.stored != nil {
 			recheck = time.After(recheckEvery)
 		}
 		select {
@@ -45,16 +46,16 @@ func (q *Quotas) Govern(ctx context.Context, d Dispatcher) {
 }
 
 func (g *governor) update(ctx context.Context) {
-	weights, busy := g.quotas.Usage.governed()
+	weights, limited := g.quotas.Usage.governed()
 	for name, weight := range weights {
 		if g.weights[name] != weight {
 			g.weights[name] = weight
 			g.dispatcher.SetTenantWeight(name, weight)
 		}
 	}
-	g.measure(ctx, busy)
+	g.measure(ctx, limited)
 	suspended := map[string]string{}
-	for _, s := range busy {
+	for _, s := range limited {
 		if e := s.suspension(g.stored[s.Name]); e != nil {
 			if suspended[s.Name] = e.Error(); suspended[s.Name] != g.suspended[s.Name] {
 				g.dispatcher.SuspendTenant(s.Name, suspended[s.Name])
@@ -74,30 +75,27 @@ func (g *governor) update(ctx context.Context) {
 
 // measure updates g.stored. A measurement that fails or takes long keeps its previous value, so that the weights and the
 // fuel quota do not wait for the index of content.
-func (g *governor) measure(ctx context.Context, busy []Status) {
-	due := time.Since(g.storedAt) >= recheckEvery
+func (g *governor) measure(ctx context.Context, limited []Status) {
+	switch {
+	case !slices.ContainsFunc(limited, func(s Status) bool { return s.Settings.MaxStoredBytes > 0 }):
+		g.stored = nil
+		return
+	case g.stored == nil:
+		g.stored = map[string]uint64{}
+	case time.Since(g.storedAt) < recheckEvery:
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, recheckEvery)
 	defer cancel()
-	stored := map[string]uint64{}
-	for _, s := range busy {
-		if s.Settings.MaxStoredBytes == 0 {
-			continue
-		}
-		n, known := g.stored[s.Name]
-		if due || !known {
-			if measured, err := g.quotas.Storage.StoredBytes(ctx, s.Name); err == nil {
-				n = measured
-			}
-		}
-		stored[s.Name] = n
+	if stored, err := g.quotas.Storage.AllStoredBytes(ctx); err == nil {
+		g.stored = stored
 	}
-	if g.stored = stored; due {
-		g.storedAt = time.Now()
-	}
+	g.storedAt = time.Now()
 }
 
-// governed returns the tenants' own weights, and the status of those that have open jobs and a quota that can suspend them.
-func (u *Usage) governed() (weights map[string]uint32, busy []Status) {
+// governed returns the tenants' own weights, and the status of those that have had a job and have a quota that can suspend
+// them. That includes tenants without an open job, because their pipelines can submit further jobs at any time.
+func (u *Usage) governed() (weights map[string]uint32, limited []Status) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if len(u.settings) == 0 {
@@ -108,15 +106,12 @@ func (u *Usage) governed() (weights map[string]uint32, busy []Status) {
 		weights[name] = f.Settings.GetWeight()
 	}
 	today := Today()
-	for name, a := range u.accounts {
-		if a.open == 0 {
-			continue
-		}
+	for name := range u.accounts {
 		if s := u.status(name, today); s.Settings.MaxFuelPerDay > 0 || s.Settings.MaxStoredBytes > 0 {
-			busy = append(busy, s)
+			limited = append(limited, s)
 		}
 	}
-	return weights, busy
+	return weights, limited
 }
 
 // suspension returns the quota that keeps the tenant's jobs from starting, or nil.

@@ -35,6 +35,8 @@ type Runner interface {
 type Storage interface {
 	// StoredBytes returns the total size of the distinct content that a tenant holds.
 	StoredBytes(ctx context.Context, tenant string) (uint64, error)
+	// AllStoredBytes returns the stored bytes of each tenant that has any. The map is not nil, and belongs to the caller.
+	AllStoredBytes(ctx context.Context) (map[string]uint64, error)
 	// Holds reports for each blob whether the tenant holds it.
 	Holds(ctx context.Context, tenant string, sums [][32]byte) ([]bool, error)
 }

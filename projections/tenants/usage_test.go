@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -149,7 +150,6 @@ func TestFuelReturnsAtMidnight(t *testing.T) {
 		log, today := newLog(t), tenants.Today()
 		log.set("*", &eventv1.TenantSettings{MaxFuelPerDay: new(uint64(5))})
 		log.write("job-a", submitted("acme", time.Now()), &eventv1.TaskVerified{Fuel: 5, AtUs: time.Now().UnixMicro()})
-		log.write("job-b", submitted("acme", time.Now()))
 		q, told := openQuotas(t, log, ""), make(suspensions)
 		catchUp(t, q)
 		go q.Govern(t.Context(), told)
@@ -158,6 +158,38 @@ func TestFuelReturnsAtMidnight(t *testing.T) {
 		}
 		if reason := <-told; reason != "" || time.Since((today+1).Time()).Abs() > time.Second {
 			t.Fatalf("told %q at %v", reason, time.Now())
+		}
+	})
+}
+
+// acmeStorage holds content only for the tenant acme.
+type acmeStorage struct {
+	tenants.Storage
+	bytes atomic.Uint64
+}
+
+func (s *acmeStorage) AllStoredBytes(context.Context) (map[string]uint64, error) {
+	return map[string]uint64{"acme": s.bytes.Load()}, nil
+}
+
+func TestStoredBytesSuspendTenantWithoutOpenJob(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		log, storage, told := newLog(t), new(acmeStorage), make(suspensions, 9)
+		log.set("acme", &eventv1.TenantSettings{MaxStoredBytes: new(uint64(5))})
+		log.write("job-a", submitted("acme", time.Now()), &eventv1.TaskVerified{})
+		q := openQuotas(t, log, "")
+		q.Storage = storage
+		catchUp(t, q)
+		go q.Govern(t.Context(), told)
+		for _, step := range []struct {
+			bytes     uint64
+			suspended int
+		}{{5, 0}, {6, 1}, {6, 1}, {5, 0}} {
+			storage.bytes.Store(step.bytes)
+			time.Sleep(1100 * time.Millisecond)
+			if got := q.Suspended(); got != step.suspended {
+				t.Fatalf("with %d bytes, %d tenants are suspended", step.bytes, got)
+			}
 		}
 	})
 }
