@@ -54,9 +54,12 @@ func (g *governor) update(ctx context.Context) {
 		}
 	}
 	g.measure(ctx, limited)
-	suspended := map[string]string{}
+	suspended, withJobs := map[string]string{}, 0
 	for _, s := range limited {
 		if e := s.suspension(g.stored[s.Name]); e != nil {
+			if s.OpenJobs > 0 {
+				withJobs++
+			}
 			if suspended[s.Name] = e.Error(); suspended[s.Name] != g.suspended[s.Name] {
 				g.dispatcher.SuspendTenant(s.Name, suspended[s.Name])
 			}
@@ -70,7 +73,7 @@ func (g *governor) update(ctx context.Context) {
 	g.suspended = suspended
 	g.quotas.mu.Lock()
 	defer g.quotas.mu.Unlock()
-	g.quotas.suspended = len(suspended)
+	g.quotas.suspended = withJobs
 }
 
 // measure updates g.stored. A measurement that fails or takes long keeps its previous value, so that the weights and the

@@ -68,7 +68,7 @@ type gate struct {
 	storedBy      uint64        // the number of the one that stored is from
 }
 
-// Suspended returns the number of tenants that Govern has suspended.
+// Suspended returns the number of tenants that Govern has suspended and that have open jobs.
 func (q *Quotas) Suspended() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()

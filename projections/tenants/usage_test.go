@@ -181,14 +181,15 @@ func TestStoredBytesSuspendTenantWithoutOpenJob(t *testing.T) {
 		q.Storage = storage
 		catchUp(t, q)
 		go q.Govern(t.Context(), told)
-		for _, step := range []struct {
-			bytes     uint64
-			suspended int
-		}{{5, 0}, {6, 1}, {6, 1}, {5, 0}} {
-			storage.bytes.Store(step.bytes)
+		suspended := false
+		for _, bytes := range []uint64{5, 6, 6, 5} {
+			storage.bytes.Store(bytes)
 			time.Sleep(1100 * time.Millisecond)
-			if got := q.Suspended(); got != step.suspended {
-				t.Fatalf("with %d bytes, %d tenants are suspended", step.bytes, got)
+			for len(told) > 0 {
+				suspended = <-told != ""
+			}
+			if suspended != (bytes > 5) || q.Suspended() > 0 {
+				t.Fatalf("with %d bytes, suspended is %t, and the open jobs of %d tenants wait", bytes, suspended, q.Suspended())
 			}
 		}
 	})

@@ -68,7 +68,7 @@ func (o *Orchestrator) tenantMetrics(ctx context.Context) []metrics.Figure {
 	metered := all[:min(len(all), maxMeteredTenants)]
 	figures := []metrics.Figure{
 		gauge("tenants_omitted", "Tenants that have no metrics of their own, because there are more than 200.", float64(len(all)-len(metered))),
-		gauge("tenants_suspended", "Tenants whose jobs would not start, because of their quota of fuel or stored bytes.", float64(o.quotas.Suspended())),
+		gauge("tenants_suspended", "Tenants whose open jobs do not start, because of their quota of fuel or stored bytes.", float64(o.quotas.Suspended())),
 	}
 	for _, s := range metered {
 		own := tenantFigures(s, refusals[s.Name])
