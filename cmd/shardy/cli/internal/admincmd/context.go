@@ -28,7 +28,8 @@ func ContextCommand(a *core.App) *cobra.Command {
 func contextAdd(a *core.App) *cobra.Command {
 	var s core.Settings
 	var stdin bool
-	c := &cobra.Command{
+	var c *cobra.Command
+	c = &cobra.Command{
 		Use: "add NAME", Short: "Save a context, and select it if no other is selected", Args: cobra.ExactArgs(1),
 		Example: "  shardy context add prod --to https://shardy.example --token-stdin < token.txt\n" +
 			"  shardy context add all --to http://anna:7420,http://bert:7420",
@@ -36,6 +37,9 @@ func contextAdd(a *core.App) *cobra.Command {
 			name := args[0]
 			if name == "" || len(name) > 64 || strings.ContainsAny(name, " \t\n/") {
 				return core.Usagef("invalid context name %q: want 1 to 64 characters without spaces or slashes", name)
+			}
+			if a.Flags.Address != "" && !c.Flags().Changed("to") {
+				s.Address = a.Flags.Address
 			}
 			all, err := core.CleanAddresses(s.Address)
 			if err != nil {
