@@ -45,6 +45,8 @@ var allowed = map[string]string{
 	"ListDeadLetters": "roae", "DescribeDeadLetter": "roae", "RequeueDeadLetters": "roa", "DiscardDeadLetters": "roa",
 	"EditDeadLetter": "roa", "DownloadPayload": "roa",
 	"ReadEvents": "roae", "ExplainVerdict": "roae", "GetBundle": "roa", "GetStatus": "roae", "GetPolicy": "roae", "ChangePolicy": "r",
+	"BeginBackup": "r", "ReadBackupRecords": "r", "ReadBackupContent": "r", "FinishBackup": "r", "RequestBackup": "r", "ListBackups": "roe",
+
 	"CreateToken": "r", "ListTokens": "r", "RevokeToken": "r",
 	"ChangeTenant": "r", "ListTenants": "roae", "GetTenant": "roae", "GetUsage": "roae",
 	"GetMesh": "roe", "GetCluster": "roe", "DrainNode": "ro",
@@ -109,6 +111,7 @@ func TestEveryProcedureEnforcesItsRoles(t *testing.T) {
 		operatorv1.File_shardy_operator_v1_tenant_proto,
 		operatorv1.File_shardy_operator_v1_deletion_proto,
 		operatorv1.File_shardy_operator_v1_pool_proto,
+		operatorv1.File_shardy_operator_v1_backup_proto,
 		operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
 		operatorv1.File_shardy_operator_v1_token_proto,
 	} {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -64,7 +65,7 @@ func OpenRestore(f *eventv1.DeploymentRestored, server ed25519.PublicKey) (Resto
 func (r Restore) String() string {
 	loss := "any later ones were lost"
 	if r.Published > r.Kept {
-		loss = fmt.Sprintf("at least %d later ones were lost", r.Published-r.Kept)
+		loss = "a published checkpoint covers " + phrase.Count(r.Published-r.Kept, "lost event")
 	} else if r.Published > 0 {
 		loss = fmt.Sprintf("they differ from a published checkpoint of %d", r.Published)
 	}

@@ -147,7 +147,7 @@ func TestBackupAndRestore(t *testing.T) {
 	})
 	s.Stop()
 	s.CheckLog()
-	if out := s.MustRun("audit", "verify", "--data-dir", s.Dir).Out; strings.Count(out, "later ones were lost") != 1 || !strings.Contains(out, "at least") {
+	if out := s.MustRun("audit", "verify", "--data-dir", s.Dir).Out; strings.Count(out, "events were kept") != 1 || !strings.Contains(out, "lost event") {
 		t.Errorf("the audit does not report one restore with its loss:\n%s", out)
 	}
 }

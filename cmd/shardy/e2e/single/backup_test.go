@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -74,7 +75,7 @@ func TestBackupUnderLoadAndRestore(t *testing.T) {
 		t.Error("the pipeline's output is wrong")
 	}
 	awaitPage(s, "/checkpoint", "/restore-")
-	if out := s.MustRun("status").Out; !strings.Contains(out, "later ones were lost") || strings.Contains(out, "not signing") {
+	if out := s.MustRun("status").Out; !strings.Contains(out, "lost event") || strings.Contains(out, "not signing") {
 		t.Errorf("status does not show the restore, or a problem:\n%s", out)
 	}
 	awaitPage(s, "/backups", "the disk has failed")
@@ -97,8 +98,8 @@ func TestBackupUnderLoadAndRestore(t *testing.T) {
 	}
 }
 
-// TestRestoredSoleValidatorDoesNotStartItsChainAgain would otherwise sign other blocks for the same heights,
-// and pay every job again.
+// TestRestoredSoleValidatorDoesNotStartItsChainAgain checks that a restore leads neither to other blocks for
+// the same heights nor to second payments.
 func TestRestoredSoleValidatorDoesNotStartItsChainAgain(t *testing.T) {
 	soaktest.SkipShort(t)
 	genesis, to := filepath.Join(t.TempDir(), "genesis"), filepath.Join(t.TempDir(), "backups")
@@ -109,9 +110,23 @@ func TestRestoredSoleValidatorDoesNotStartItsChainAgain(t *testing.T) {
 		return s.Shardy(append([]string{"ledger", "transfer", strings.Repeat("ab", 32), "1", "--key", s.Dir}, flags...)...)
 	}
 	s.Start()
-	if r := transfer(); r.Code != 0 {
-		t.Fatalf("transfer: %+v", r)
+	worker := s.StartWorkers(2)[0]
+	tasks := site.SmallTasks(site.Rand(t), 2)
+	primes := s.AdmitModule("primes", tasks[0].Chunk())
+	earned := func(jobs int) string {
+		s.Poll("the jobs are settled", func() bool {
+			var status struct{ Settlement struct{ Paid int } }
+			s.RunJSON(0, "ledger", "status").JSON(t, &status)
+			return status.Settlement.Paid == jobs
+		})
+		out := s.MustRun("worker", "balance", "--key-file", filepath.Join(s.LogDir, worker.Name+".key")).Out
+		return regexp.MustCompile(`earned:.*`).FindString(out)
 	}
+	// The jobs are paid one by one now, and together after the restore. The ledger would ignore an identical transaction.
+	s.Submit(primes, "first", tasks[:1], nil)
+	earned(1)
+	s.Submit(primes, "second", tasks[1:], nil)
+	before := earned(2)
 	s.MustRun("backup", to)
 	s.Stop()
 	s.Must(os.Rename(filepath.Join(s.Dir, "mesh"), filepath.Join(s.LogDir, "mesh")))
@@ -133,5 +148,8 @@ func TestRestoredSoleValidatorDoesNotStartItsChainAgain(t *testing.T) {
 	s.Start()
 	if r := transfer(); r.Code != 0 {
 		t.Errorf("with its blocks and votes back, the validator makes no block: %+v", r)
+	}
+	if after := earned(2); after != before || strings.Contains(before, " 0 (") || before == "" {
+		t.Errorf("a worker had %q, and has %q after the restored log was settled", before, after)
 	}
 }

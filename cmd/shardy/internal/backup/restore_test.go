@@ -127,7 +127,7 @@ func TestRestoreRecordsTheKnownLoss(t *testing.T) {
 	w.append("shard-1", &eventv1.ShardTaken{})
 	cfg = target(t, from)
 	cfg.Checkpoints = [][]byte{w.checkpoint()}
-	if _, res := w.restore(cfg); res.Published != backup.Events+1 || res.By != "anna" || !strings.Contains(res.String(), "at least 1 later") {
+	if _, res := w.restore(cfg); res.Published != backup.Events+1 || res.By != "anna" || !strings.Contains(res.String(), "covers 1 lost event") {
 		t.Errorf("got %+v", res)
 	}
 	foreign, err := checkpoint.Sign(checkpoint.Head{Origin: "other", Size: 1}, keys{"server.key": make([]byte, 32)}.server())

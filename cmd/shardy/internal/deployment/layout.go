@@ -47,7 +47,7 @@ func RefuseBackup(dir string) error {
 		return fmt.Errorf("%w: the restore into %s is unfinished. Run the same `shardy restore` again to finish it", ErrMismatch, dir)
 	}
 	if _, err := os.Stat(filepath.Join(dir, BackupFile)); err == nil {
-		return fmt.Errorf("%w: %s holds backups and is not a data directory. Restore it with `shardy restore %[2]s --data-dir DIR`", ErrMismatch, dir)
+		return fmt.Errorf("%s holds backups and is not a data directory. Restore it with `shardy restore %[1]s --data-dir DIR`", dir)
 	}
 	if !IsBackup(dir) {
 		return nil

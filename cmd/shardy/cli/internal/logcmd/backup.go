@@ -129,7 +129,7 @@ func backupList(a *core.App) *cobra.Command {
 			if a.JSON {
 				return errors.Join(err, a.PrintJSON(map[string]any{"backups": append([]backup.Summary{}, all...)}))
 			}
-			return errors.Join(err, a.PrintTable("BACKUP\tTIME\tEVENTS\tNEW\tWRITTEN\tMISSING", func(row func(...any)) {
+			return errors.Join(err, a.PrintTable("BACKUP TIME EVENTS NEW WRITTEN MISSING", func(row func(...any)) {
 				for _, b := range all {
 					row(b.Number, core.FormatTime(b.Time.UnixMicro()), b.Events, b.NewEvents, core.FormatBytes(uint64(b.Bytes)), b.Missing)
 				}
@@ -153,7 +153,7 @@ func listRecorded(ctx context.Context, a *core.App) error {
 	if res.Error != "" {
 		a.LogLine("warning: the last backup to " + res.Destination + " has failed: " + res.Error)
 	}
-	return a.PrintTable("BACKUP\tTIME\tEVENTS\tWRITTEN\tMISSING\tBY\tDESTINATION", func(row func(...any)) {
+	return a.PrintTable("BACKUP TIME EVENTS WRITTEN MISSING BY DESTINATION", func(row func(...any)) {
 		for _, b := range res.Backups {
 			row(b.Number, core.FormatTime(b.AtUs), b.Events, core.FormatBytes(b.Bytes), b.Missing, b.By, b.Destination)
 		}
