@@ -117,6 +117,10 @@ var (
 	ErrCorrupt     = errors.New("log is corrupt")
 )
 
+// ErrCorruptBlob is the blob store's error for content that does not match its hash. It is declared
+// here for the packages that read blobs through an interface.
+var ErrCorruptBlob = errors.New("blob does not match its SHA-256")
+
 // Conflict is an ErrConflict with the expected and the actual state of the stream. Got is Absent or
 // At(n).
 type Conflict struct {

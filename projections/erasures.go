@@ -105,14 +105,14 @@ func (d Deletions) Apply(stream string, fact events.Fact) (deletion.State, error
 
 // UsedContent returns the blobs of [deletion.Uses], followed by the chunks of its manifest and then
 // by the manifest itself. A manifest that is missing or malformed has no chunks, because it may
-// have been erased since.
+// have been erased since. Neither has a corrupt one, which would otherwise stop every reader.
 func UsedContent(ctx context.Context, blobs BlobReader, stream string, fact events.Fact) ([]*eventv1.BlobRef, error) {
 	used, ref := deletion.Uses(stream, fact)
 	if ref == nil {
 		return used, nil
 	}
 	data, err := blobs.Get(ctx, [32]byte(ref.Sha256), MaxManifestBytes)
-	if err != nil && !errors.Is(err, events.ErrNotFound) {
+	if err != nil && !errors.Is(err, events.ErrNotFound) && !errors.Is(err, events.ErrCorruptBlob) {
 		return nil, fmt.Errorf("manifest %x: %w", ref.Sha256, err)
 	}
 	if m := new(eventv1.ChunkManifest); proto.Unmarshal(data, m) == nil {

@@ -48,6 +48,8 @@ type entityActor struct {
 	blocking bool          // whether the goroutine has left the host's queue; see mayBlock
 	held     *heldResult   // see paired.go; nil unless a request waits for the next one
 	deadline *deadline     // the deadline that the entity armed last; nil if there is none, or if deadlines.parked holds it
+
+	leaveGate func() // set while the outcome of an append is unknown
 }
 
 func (e *entityActor) Receive(ctx actor.Context) {
@@ -257,6 +259,7 @@ func (e *entityActor) handle(req *request, unconfirmed *actors.Decision) {
 	if req.job != nil {
 		e.job = req.job
 	}
+	defer e.leaveUnconfirmed()
 	for try := 0; ; try++ {
 		var err error
 		if unconfirmed, err = e.attempt(req, unconfirmed); err == nil {
@@ -312,6 +315,7 @@ func (e *entityActor) attempt(req *request, unconfirmed *actors.Decision) (*acto
 		} else if finished {
 			return nil, nil
 		}
+		e.leaveUnconfirmed()
 	}
 	if req.kind == kindJobContext {
 		return nil, e.replyWithJobContext(req)
@@ -472,9 +476,15 @@ var encoders = sync.Pool{New: func() any { return new(events.Encoder) }}
 
 // append writes the facts of one decision at the expected revision. If the outcome is appended,
 // commit has adopted the decision, and the log calls commit.synced when the facts are durable. It
-// leaves the gate when it returns.
-func (e *entityActor) append(req *request, d actors.Decision, commit *postCommit, leaveGate func()) (appendOutcome, error) {
-	defer leaveGate()
+// leaves the gate when it returns, unless the facts may still arrive in the log.
+func (e *entityActor) append(req *request, d actors.Decision, commit *postCommit, leaveGate func()) (outcome appendOutcome, err error) {
+	defer func() {
+		if err != nil && outcome != notAttempted {
+			e.leaveGate = leaveGate
+		} else {
+			leaveGate()
+		}
+	}()
 	encoder := encoders.Get().(*events.Encoder)
 	defer encoders.Put(encoder)
 	drafts, err := encoder.Encode(e.origin(req), d.Facts)

@@ -7,7 +7,8 @@ import (
 )
 
 // A ContentGate keeps facts that use content out of the log while that content may be erased. The
-// host calls leave once it has passed the admitted facts to the log, or has given up.
+// host calls leave once it has passed the admitted facts to the log, or has given up. After an append
+// with an unknown outcome, it first reads the stream again.
 type ContentGate interface {
 	// Enter admits the facts of a decision, or returns nil if they need Check. It MUST NOT block.
 	Enter(stream string, facts []events.Fact) (leave func())
@@ -26,6 +27,14 @@ func (e *entityActor) passGate(facts []events.Fact) (leave func(), refusal error
 	}
 	e.mayBlock()
 	return h.cfg.Gate.Check(h.ctx, e.stream, facts)
+}
+
+// leaveUnconfirmed leaves the gate for an append whose outcome was unknown, if there is one.
+func (e *entityActor) leaveUnconfirmed() {
+	if e.leaveGate != nil {
+		e.leaveGate()
+		e.leaveGate = nil
+	}
 }
 
 // AwaitAppends returns when no fact that the host has passed to the log can be ordered after one

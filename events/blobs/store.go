@@ -37,7 +37,7 @@ import (
 var (
 	ErrNotFound error = notFound{}
 	ErrTooLarge       = errors.New("blob is too large")
-	ErrCorrupt        = errors.New("blob does not match its SHA-256")
+	ErrCorrupt        = events.ErrCorruptBlob
 	ErrConfig         = errors.New("invalid blob store configuration")
 	// ErrUnavailable means that the bucket cannot be used at the moment. The blob may or may not
 	// exist.

@@ -103,10 +103,19 @@ func (a *API) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleReques
 	if err != nil {
 		return nil, err
 	}
-	release, err := a.admitUpload(ctx, moduleContent(admitted)) // Another tenant may have stored it.
+	content := moduleContent(admitted)
+	// A claim gives access, so a client that has only named the source by its hash gets none.
+	claimsSource := admitted.Source != nil && callerOf(ctx).role == Client && (req.Program != nil || len(req.Module) > 0)
+	if claimsSource {
+		content = append(content, admitted.Source)
+	}
+	release, err := a.admitUpload(ctx, content) // Another tenant may have stored it.
 	defer release()
 	if err == nil {
 		err = a.claimModule(ctx, admitted.Name)
+	}
+	if err == nil && claimsSource {
+		err = a.owners.Claim(ctx, callerOf(ctx).owner, [32]byte(admitted.Source.Sha256), admitted.Source.Size)
 	}
 	if err != nil {
 		return nil, err

@@ -2,11 +2,12 @@
 // blob. It yields the stored bytes of a tenant, and the content that a deletion must erase.
 //
 //   - A job holds its module, shared data, verification key and input, and every output and proof
-//     that a worker or the referee returned for it.
+//     that a worker or the referee returned for it. Of these results, only a verdict's output counts
+//     for the tenant, so that a dishonest worker cannot use up its quota.
 //   - A pipeline holds the same for its stages, its manifests with their chunks, and the outputs that
-//     it has reused. Its jobs hold only their outputs.
+//     it has reused. Its jobs hold only their results, and their inputs if a manifest cannot be read.
 //   - An upload is held by its claim, which counts for each tenant of the token that sent it.
-//   - A module holds its source.
+//   - A module holds its source. A claim on the source lasts as long as one on the module would.
 //
 // The index is kept in memory and has no pointer per blob. It is built when it is first asked, so a
 // deployment that uses neither deletion nor quotas does not pay for it. It takes about 400 bytes for
@@ -15,6 +16,7 @@ package holdings
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"math"
@@ -136,6 +138,9 @@ func (x *Index) apply(ctx context.Context, r events.Record) error {
 	refs, err := projections.UsedContent(ctx, x.store, r.Stream, fact)
 	if err != nil {
 		return err
+	}
+	if f, ok := fact.(*eventv1.JobSubmitted); ok && len(refs) == 0 && x.state.lacksManifest(f.Spec.GetPipeline()) && len(f.Spec.GetInput().GetSha256()) == sha256.Size {
+		refs = append(refs, f.Spec.Input)
 	}
 	used := make([]blobID, len(refs))
 	for i, ref := range refs {

@@ -77,7 +77,7 @@ func TestStoredBytesCountDistinctContent(t *testing.T) {
 	x.write(upload, &eventv1.ContentClaimed{Owner: "ann,bob", Size: 4}, &eventv1.ContentClaimed{Owner: "*", Size: 4})
 	x.verified("a", "ann", "1234", "12", "12", "1")
 	x.verified("b", "ann", "12", "12")
-	x.wantStored(map[string]uint64{"ann": 7, "bob": 4, "*": 0, "nobody": 0})
+	x.wantStored(map[string]uint64{"ann": 6, "bob": 4, "*": 0, "nobody": 0})
 	x.write("job-"+idOf("a"), &eventv1.ContentDeleted{})
 	x.wantStored(map[string]uint64{"ann": 6})
 	x.write(upload, &eventv1.ClaimReleased{Owner: "ann,bob"})

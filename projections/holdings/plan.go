@@ -148,26 +148,36 @@ func (p *planner) selectWork() {
 		named := scope == eventv1.DeletionScope_DELETION_SCOPE_JOB && string(key[:]) == p.request.Work
 		if j.tenant != 0 && (gone[j.pipeline] || j.pipeline == 0 && p.selects(&j.work, named)) {
 			p.plan.Jobs = append(p.plan.Jobs, p.drop(string(key[:]), &j.work))
+			for _, b := range p.unverified[key] {
+				p.dropped[b]++
+			}
 			p.plan.Totals.Jobs++
 		}
 	}
 }
 
-// selectCopies adds the ringers and checks that have the input of deleted work. They do not record
-// their original, and deleting one too many costs only a test or a run of the referee.
+// selectCopies adds the ringers and checks that hold content of the deleted work which no remaining
+// work of a tenant holds. They do not record their original. Sharing content with deleted work is not
+// enough, or a worker could cancel its own test by submitting and deleting a job with the same input.
 func (p *planner) selectCopies() {
-	var copies []jobKey
-	for key, j := range p.jobs {
-		if j.tenant != 0 || len(j.blobs) == 0 {
-			continue
-		}
-		if _, ok := p.touched[holding{p.tenant, j.blobs[0]}]; ok {
-			copies = append(copies, key)
+	abandoned := map[blobID]bool{}
+	for h := range p.touched {
+		if h.tenant == p.tenant && h.blob != p.blobIDs[emptySum] {
+			abandoned[h.blob] = true
 		}
 	}
-	for _, key := range copies {
-		j := p.jobs[key]
-		p.plan.Jobs = append(p.plan.Jobs, p.drop(string(key[:]), &j.work))
+	if len(abandoned) == 0 {
+		return
+	}
+	for h := range p.held {
+		if abandoned[h.blob] && p.staysInUse(h) {
+			delete(abandoned, h.blob)
+		}
+	}
+	for key, j := range p.jobs {
+		if j.tenant == 0 && slices.ContainsFunc(j.blobs, func(b blobID) bool { return abandoned[b] }) {
+			p.plan.Jobs = append(p.plan.Jobs, p.drop(string(key[:]), &j.work))
+		}
 	}
 }
 
@@ -181,10 +191,14 @@ func (p *planner) drop(id string, w *work) Work {
 	return Work{ID: id, Open: w.endedUs == 0}
 }
 
-// used reports whether work that stays, of one of a claim's tenants, holds its blob.
+// staysInUse reports whether work that stays has this holding.
+func (p *planner) staysInUse(h holding) bool { return p.held[h].work > p.touched[h].work }
+
+// used reports whether work that stays, of one of a claim's tenants, holds its blob or the module
+// whose source that is.
 func (p *planner) used(key claimKey) bool {
 	return slices.ContainsFunc(p.owners[key.owner].tenants, func(t tenantID) bool {
-		return p.held[holding{t, key.blob}].work > p.touched[holding{t, key.blob}].work
+		return p.staysInUse(holding{t, key.blob}) || p.staysInUse(holding{t, p.modules[key.blob]})
 	})
 }
 
@@ -196,11 +210,15 @@ func (p *planner) selectClaims() (selected []claimKey) {
 			continue
 		}
 		_, touched := p.touched[holding{p.tenant, key.blob}]
+		_, moduleTouched := p.touched[holding{p.tenant, p.modules[key.blob]}]
 		expired := p.request.Scope == eventv1.DeletionScope_DELETION_SCOPE_RETENTION && c.atUs < p.request.BeforeUs
-		if p.request.Scope != eventv1.DeletionScope_DELETION_SCOPE_TENANT && (!touched && !expired || p.used(key)) {
-			continue
+		// The upload of a token with several tenants may be meant for one of the others.
+		covered := p.request.Scope == eventv1.DeletionScope_DELETION_SCOPE_TENANT && len(tenants) == 1
+		if covered || (touched || moduleTouched || expired) && !p.used(key) {
+			selected = append(selected, key)
 		}
-		selected = append(selected, key)
+	}
+	for _, key := range selected {
 		p.dropped[key.blob]++
 		n := p.touched[holding{p.tenant, key.blob}]
 		n.claims++

@@ -60,6 +60,7 @@ type pipeline struct {
 	work
 	id      string
 	deleted bool // The entry stays, because the pipeline's jobs are deleted after it.
+	damaged bool // One of its manifests is missing or corrupt.
 }
 
 type owner struct {
@@ -83,12 +84,14 @@ type state struct {
 	blobs   []blob
 	unheld  map[blobID]bool     // the blobs that have lost their last reference, and are not erased yet
 	sources map[blobID][]blobID // by module
+	modules map[blobID]blobID   // by source
 
 	tenantIDs   map[string]tenantID
 	storedBytes []uint64 // by tenant
 	held        map[holding]counts
 
 	jobs        map[jobKey]job
+	unverified  map[jobKey][]blobID // the results of tenants' jobs that are not the output of a verdict
 	pipelineIDs map[string]pipelineID
 	pipelines   []pipeline
 	reusers     map[jobKey][]pipelineID
@@ -110,6 +113,7 @@ func newState() *state {
 		tenantIDs: map[string]tenantID{}, storedBytes: make([]uint64, 1), held: map[holding]counts{},
 		jobs: map[jobKey]job{}, pipelineIDs: map[string]pipelineID{}, pipelines: make([]pipeline, 1), reusers: map[jobKey][]pipelineID{},
 		ownerIDs: map[string]ownerID{}, owners: make([]owner, 1), claims: map[claimKey]claim{},
+		modules: map[blobID]blobID{}, unverified: map[jobKey][]blobID{},
 		deletions: projections.Deletions{}, released: map[holding]bool{},
 	}
 }
@@ -130,8 +134,10 @@ func (s *state) apply(entityType, id string, fact events.Fact, used []blobID, at
 
 func (s *state) applyJob(key jobKey, fact events.Fact, used []blobID, atUs int64) {
 	j, ok := s.jobs[key]
-	if f, submitted := fact.(*eventv1.JobSubmitted); submitted && !ok {
-		j, ok = job{work: work{tenant: s.tenant(f.Spec.GetTenant()), epoch: s.epoch}, pipeline: s.pipelineIDs[f.Spec.GetPipeline()]}, true
+	submission, submitted := fact.(*eventv1.JobSubmitted)
+	if submitted && !ok {
+		spec := submission.Spec
+		j, ok = job{work: work{tenant: s.tenant(spec.GetTenant()), epoch: s.epoch}, pipeline: s.pipelineIDs[spec.GetPipeline()]}, true
 	}
 	if !ok { // A result has arrived after its job was deleted.
 		for _, b := range used {
@@ -140,13 +146,19 @@ func (s *state) applyJob(key jobKey, fact events.Fact, used []blobID, atUs int64
 		return
 	}
 	for _, b := range used {
-		if !slices.Contains(j.blobs, b) {
+		switch {
+		case slices.Contains(j.blobs, b) || slices.Contains(s.unverified[key], b):
+		case submitted || j.tenant == 0:
 			s.hold(&j.work, b)
+		default:
+			s.unverified[key] = append(s.unverified[key], b)
+			s.ref(b)
 		}
 	}
 	switch f := fact.(type) {
 	case *eventv1.TaskVerified:
 		j.endedUs, j.verdict = atUs, s.find(f.Output.GetSha256())
+		s.holdVerdict(key, &j)
 		for _, p := range s.reusers[key] { // The verdict is a correction.
 			s.reuse(p, j.verdict)
 		}
@@ -159,6 +171,10 @@ func (s *state) applyJob(key jobKey, fact events.Fact, used []blobID, atUs int64
 		s.reuse(s.pipelineIDs[f.Pipeline], j.verdict)
 	case *eventv1.ContentDeleted:
 		s.release(&j.work)
+		for _, b := range s.unverified[key] {
+			s.unref(b)
+		}
+		delete(s.unverified, key)
 		delete(s.jobs, key)
 		delete(s.reusers, key)
 		if j.tenant != 0 {
@@ -167,6 +183,24 @@ func (s *state) applyJob(key jobKey, fact events.Fact, used []blobID, atUs int64
 		return
 	}
 	s.jobs[key] = j
+}
+
+// holdVerdict makes the output of a job's verdict count for its tenant.
+func (s *state) holdVerdict(key jobKey, j *job) {
+	i := slices.Index(s.unverified[key], j.verdict)
+	if i < 0 {
+		return
+	}
+	s.hold(&j.work, j.verdict)
+	s.unref(j.verdict)
+	if s.unverified[key] = slices.Delete(s.unverified[key], i, i+1); len(s.unverified[key]) == 0 {
+		delete(s.unverified, key)
+	}
+}
+
+// lacksManifest reports whether some chunks of a pipeline are known only from its jobs.
+func (s *state) lacksManifest(pipeline string) bool {
+	return s.pipelines[s.pipelineIDs[pipeline]].damaged
 }
 
 func (s *state) reuse(p pipelineID, output blobID) {
@@ -191,6 +225,7 @@ func (s *state) applyPipeline(id string, fact events.Fact, used []blobID, atUs i
 	case *eventv1.StageStarted, *eventv1.ChunksAdded:
 		if len(used) > 0 {
 			s.blobs[used[len(used)-1]].manifest = true
+			p.damaged = p.damaged || len(used) == 1
 		}
 	case *eventv1.PipelineCompleted, *eventv1.PipelineFailed, *eventv1.PipelineCancelled:
 		p.endedUs = atUs
@@ -240,6 +275,7 @@ func (s *state) applyModule(used []blobID) {
 	for _, source := range used[1:] {
 		if !slices.Contains(s.sources[module], source) {
 			s.sources[module] = append(s.sources[module], source)
+			s.modules[source] = module
 			s.ref(source)
 		}
 	}
@@ -270,6 +306,9 @@ func (s *state) forget(sum [32]byte) {
 	}
 	for _, source := range s.sources[b] {
 		s.unref(source)
+		if s.modules[source] == b {
+			delete(s.modules, source)
+		}
 	}
 	delete(s.sources, b)
 	delete(s.unheld, b)

@@ -44,6 +44,8 @@
 // # Assumptions
 //
 //   - Less than an hour passes between storing a blob and appending its fact. A sweep assumes the same.
+//   - An append that has timed out does not arrive after a later read of its stream has missed it.
+//     Until that read, it keeps its member from acknowledging.
 //   - A member that has been declared lost no longer removes bytes. A bucket cannot fence it. It ends
 //     when it learns of its loss, and a successor starts only after that loss is in the log.
 package deleter

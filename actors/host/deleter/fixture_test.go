@@ -31,6 +31,7 @@ import (
 type world struct {
 	t         *testing.T
 	log       *memlog.Log
+	hostLog   events.Log // the log as the hosts see it
 	store     *blobs.Store
 	clustered bool
 	retention time.Duration
@@ -40,6 +41,7 @@ type world struct {
 
 func newWorld(t *testing.T) *world {
 	w := &world{t: t, log: memlog.New()}
+	w.hostLog = w.log
 	var err error
 	w.store, err = blobs.Open(t.Context(), "mem://", blobs.Options{Log: w.log})
 	w.must(err)
@@ -95,7 +97,7 @@ func (w *world) start(node string, executes bool) *member {
 	gate, err := OpenGate(ctx, w.log, w.store, func([][32]byte) {})
 	w.must(err)
 	w.must(gate.Join(ctx))
-	m.host, err = host.New(host.Config{Log: w.log, Rooms: rooms.Of, Courier: m, Blobs: hostBlobs{gate.Store()}, Gate: gate, Node: node, Shards: 1, Logger: quiet})
+	m.host, err = host.New(host.Config{Log: w.hostLog, Rooms: rooms.Of, Courier: m, Blobs: hostBlobs{gate.Store()}, Gate: gate, Node: node, Shards: 1, Logger: quiet})
 	w.must(err)
 	m.host.Start(ctx, host.Open{})
 	m.Deleter = New(Config{

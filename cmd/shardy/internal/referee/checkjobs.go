@@ -109,32 +109,40 @@ func (j *checkJobs) compute(ctx context.Context, spec *eventv1.JobSpec, connecte
 		return nil, ""
 	}
 	to := actors.JobAddress(events.DeriveEntityID([]byte("check"), content))
-	return j.submit(ctx, to, check, connected), to.ID
+	for {
+		ruling, deleted := j.submit(ctx, to, check, connected)
+		if !deleted {
+			return ruling, to.ID
+		}
+		// The same work has been submitted again since a deletion, and needs a new check.
+		to = actors.JobAddress(events.DeriveEntityID([]byte("check after"), []byte(to.ID)))
+	}
 }
 
-func (j *checkJobs) submit(ctx context.Context, to actors.Address, check *eventv1.SubmitJob, connected func() bool) *eventv1.RecordReferee {
+// submit runs a check under the given ID, unless it reports that this job has been deleted.
+func (j *checkJobs) submit(ctx context.Context, to actors.Address, check *eventv1.SubmitJob, connected func() bool) (ruling *eventv1.RecordReferee, deleted bool) {
 	done, unsubscribe := j.subscribe(to.ID)
 	defer unsubscribe()
 	reply, err := j.host.Do(ctx, to, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: check}})
 	if err != nil {
-		if ctx.Err() == nil && !errors.Is(err, actors.ErrDeleted) {
+		if deleted = errors.Is(err, actors.ErrDeleted); ctx.Err() == nil && !deleted {
 			j.logger.Warn("cannot submit a check job", "error", err)
 		}
-		return nil
+		return nil, deleted
 	}
 	if was, ok := reply.(job.SubmitReply); ok && was.Existing {
 		if ruling, ended := j.result(ctx, to); ended {
-			return ruling
+			return ruling, false
 		}
 	}
 	if !j.wait(ctx, done, connected) {
 		j.host.Tell(to, &eventv1.Command{Kind: &eventv1.Command_CancelJob{
 			CancelJob: &eventv1.CancelJob{By: "referee", Reason: "no eligible worker is connected, or none computed it in time"},
 		}}, nil)
-		return nil
+		return nil, false
 	}
-	ruling, _ := j.result(ctx, to)
-	return ruling
+	ruling, _ = j.result(ctx, to)
+	return ruling, false
 }
 
 // wait waits for the check to end. It returns false if ctx ends first or if no eligible worker has

@@ -18,9 +18,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// indexed selects the facts that establish ownership of content. Unverified results are omitted on
+// indexed selects the facts that establish or may end ownership. Unverified results are omitted on
 // purpose, because they stay hidden from the tenant while the job may be computed again.
-var indexed = events.Filter{Types: []string{"ContentClaimed", "JobSubmitted", "TaskVerified", "PipelineSubmitted", "StageStarted", "ChunksAdded"}}
+var indexed = events.Filter{Types: []string{"ContentClaimed", "JobSubmitted", "TaskVerified", "PipelineSubmitted", "StageStarted", "ChunksAdded", "DeletionRequested"}}
 
 // fingerprint is a hash of an owner and a content hash. It is long enough that finding a second
 // pair with the same fingerprint is infeasible.
@@ -41,12 +41,13 @@ type index struct {
 	position events.Position
 	tenants  *lru.Cache[string, string] // tenant by stream, because only a stream's first fact names its tenant
 
-	mu   sync.RWMutex // guards held
-	held map[fingerprint]struct{}
+	mu      sync.RWMutex // guards the fields below
+	held    map[fingerprint]struct{}
+	deleted map[string]bool // the tenants that have had a deletion, for which held may be out of date
 }
 
 func newIndex(log Log, chunks ChunksFunc) *index {
-	return &index{log: log, chunks: chunks, reading: make(chan struct{}, 1), tenants: newCache[string, string](), held: map[fingerprint]struct{}{}}
+	return &index{log: log, chunks: chunks, reading: make(chan struct{}, 1), tenants: newCache[string, string](), held: map[fingerprint]struct{}{}, deleted: map[string]bool{}}
 }
 
 func (x *index) has(sum [32]byte, owners []string) bool {
@@ -55,6 +56,15 @@ func (x *index) has(sum [32]byte, owners []string) bool {
 	return slices.ContainsFunc(owners, func(owner string) bool {
 		_, ok := x.held[fingerprintOf(owner, sum[:])]
 		return ok
+	})
+}
+
+// withoutDeletions returns those owners of which no tenant has had a deletion.
+func (x *index) withoutDeletions(owners []string) []string {
+	x.mu.RLock()
+	defer x.mu.RUnlock()
+	return slices.DeleteFunc(slices.Clone(owners), func(owner string) bool {
+		return slices.ContainsFunc(strings.Split(owner, ","), func(tenant string) bool { return x.deleted[tenant] })
 	})
 }
 
@@ -104,6 +114,12 @@ func (x *index) apply(ctx context.Context, record events.Record) error {
 	}
 	if err != nil {
 		return err
+	}
+	if f, ok := fact.(*eventv1.DeletionRequested); ok {
+		x.mu.Lock()
+		defer x.mu.Unlock()
+		x.deleted[f.Tenant] = true
+		return nil
 	}
 	tenant, err := x.tenantOf(ctx, record.Stream, fact)
 	if err != nil {

@@ -62,7 +62,7 @@ type Registry struct {
 	index  *index
 
 	generation func() uint64
-	holdings   *holdings.Index // consulted only if generation is not 0
+	holdings   *holdings.Index // consulted only for tenants that have had a deletion
 }
 
 // Follow makes the registry respect deletions, and must precede all other calls. generation MUST
@@ -168,6 +168,12 @@ func (r *Registry) Owns(ctx context.Context, sum [32]byte, owners ...string) (bo
 	}
 	if has := r.index.has(sum, owners); !has || generation == 0 {
 		return has, nil
+	}
+	for _, owner := range r.index.withoutDeletions(owners) {
+		if r.index.has(sum, []string{owner}) {
+			r.recent.Add(holding{owner, sum}, generation)
+			return true, nil
+		}
 	}
 	owner, err := r.holdings.User(ctx, sum, owners)
 	if owner != "" {
