@@ -164,18 +164,7 @@ func TestVoteLogLost(t *testing.T) {
 				t.Fatal(err)
 			}
 		},
-		"unreadable": func(t *testing.T, dir string) {
-			names, err := filepath.Glob(filepath.Join(voteLogDir(dir), "*.wal"))
-			if err != nil || len(names) == 0 {
-				t.Fatal(err)
-			}
-			if err := os.WriteFile(names[0], make([]byte, 1000), 0o600); err != nil {
-				t.Fatal(err)
-			}
-			if err := os.WriteFile(filepath.Join(voteLogDir(dir), "00000000000000ff.wal"), []byte("nonsense"), 0o600); err != nil {
-				t.Fatal(err)
-			}
-		},
+		"unreadable": damageVoteLog,
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -210,6 +199,19 @@ func TestVoteLogLost(t *testing.T) {
 	}
 }
 
+func damageVoteLog(t *testing.T, dir string) {
+	names, err := filepath.Glob(filepath.Join(voteLogDir(dir), "*.wal"))
+	if err != nil || len(names) == 0 {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(names[0], make([]byte, 1000), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(filepath.Join(voteLogDir(dir), "00000000000000ff.wal"), []byte("nonsense"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
 // TestRestoredValidatorDoesNotStartTheChainAgain checks that a key from a backup, which comes with neither
 // blocks nor votes, does not take its empty chain for a new one.
 func TestRestoredValidatorDoesNotStartTheChainAgain(t *testing.T) {
@@ -227,6 +229,21 @@ func TestRestoredValidatorDoesNotStartTheChainAgain(t *testing.T) {
 			t.Errorf("after peers have shown height 7, the validator waits for height %d", s.minHeight)
 		}
 	}
+}
+
+// TestSoleValidatorSurvivesAnUnreadableVoteLogAfterARestore checks that a restore stops mattering once the
+// validator has voted again.
+func TestSoleValidatorSurvivesAnUnreadableVoteLogAfterARestore(t *testing.T) {
+	t.Parallel()
+	fresh := true
+	net := newNetwork(t, 1, func(c *Config) { c.Restored, c.FreshLog = true, fresh })
+	nodes := net.startAll()
+	net.submit(nodes, toyTx(1))
+	net.awaitTxs(nodes, toyTxs(1, 1))
+	net.stop(nodes[0])
+	damageVoteLog(t, nodes[0].dir)
+	fresh = false
+	net.awaitRole(net.start(0), Validator)
 }
 
 // TestFreshLogSkipsWait checks that a validator with Config.FreshLog votes immediately although its

@@ -21,6 +21,7 @@ type supervisor struct {
 	in *instance
 
 	voteLogChecked bool   // whether checkVoteLog has run
+	restored       bool   // the key comes from a backup without a vote log, and has not voted since
 	minHeight      uint64 // after losing the vote log, do not vote until this height is final
 	lastHeight     uint64 // height at the previous lag check
 	behind         int    // consecutive checks in which the chain was ahead and this node made no progress
@@ -107,7 +108,7 @@ func (s *supervisor) start(ctx context.Context) {
 	}
 	s.checkVoteLog(target)
 	m := e.members()
-	if !m.has(e.self) || (len(m.nodes) > 1 || e.cfg.Restored) && e.height.Load() < s.minHeight {
+	if !m.has(e.self) || (len(m.nodes) > 1 || s.restored) && e.height.Load() < s.minHeight {
 		e.role.Store(Observer)
 		return
 	}
@@ -123,7 +124,7 @@ func (s *supervisor) start(ctx context.Context) {
 		s.discardVoteLog(err)
 		return
 	}
-	s.in = in
+	s.in, s.restored = in, false
 	s.behind, s.lastHeight, s.startedAt = 0, e.height.Load(), time.Now()
 	e.running.Store(in)
 	e.role.Store(Validator)
@@ -140,7 +141,8 @@ func (s *supervisor) checkVoteLog(target uint64) {
 	}
 	h := max(s.e.height.Load(), target)
 	lost := !s.e.cfg.FreshLog && !hasVoteLog(s.e.cfg.Dir)
-	if h == 0 && lost && s.e.cfg.Restored { // The check is repeated until a peer has shown the chain.
+	s.restored = lost && s.e.cfg.Restored
+	if h == 0 && s.restored { // The check is repeated until a peer has shown the chain.
 		if s.minHeight == 0 {
 			s.e.log.Warn("restored without a vote log; not voting until peers have supplied the chain, or --mesh-fresh-log is given")
 		}
@@ -152,6 +154,11 @@ func (s *supervisor) checkVoteLog(target uint64) {
 		return
 	}
 	s.minHeight = h + 1
+	if s.restored {
+		s.e.log.Warn("restored without a vote log; not voting until another block is final. "+
+			"A ledger's only validator needs --mesh-fresh-log once it has every block", "height", s.minHeight)
+		return
+	}
 	s.e.log.Warn("vote log is missing; not voting until another block is final", "height", s.minHeight)
 }
 
