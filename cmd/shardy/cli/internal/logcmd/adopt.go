@@ -113,16 +113,15 @@ func adopt(ctx context.Context, a *core.App, from Flags, reclaim bool) (res depl
 	return res, err
 }
 
-// recordLoss records a restore if the log has lost events. A data directory without keys has signed nothing.
+// recordLoss records a restore if the log has lost events.
 func recordLoss(ctx context.Context, a *core.App, s deployment.Stores) error {
-	keys, err := identity.NewCluster(s.Dir)
-	if errors.Is(err, identity.ErrNoKeys) {
-		return nil
-	}
-	if err != nil {
+	var key ed25519.PrivateKey
+	if keys, err := identity.NewCluster(s.Dir); err == nil {
+		key = ed25519.NewKeyFromSeed(keys.Server[:])
+	} else if !errors.Is(err, identity.ErrNoKeys) {
 		return err
 	}
-	restore, err := s.RecordLoss(ctx, ed25519.NewKeyFromSeed(keys.Server[:]), localUser())
+	restore, err := s.RecordLoss(ctx, key, localUser())
 	if err == nil && restore != nil {
 		a.LogLine("The log has lost events, which is recorded as a restore " + restore.String() + ". New checkpoints have the origin " + restore.Origin + ".")
 	}
