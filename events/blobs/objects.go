@@ -59,7 +59,7 @@ func objectError(ctx context.Context, name string, err error) error {
 // Read returns an object, ErrNotFound, or ErrTooLarge if it has more than limit bytes.
 func (o *Objects) Read(ctx context.Context, name string, limit int64) ([]byte, error) {
 	r, err := o.store.bucket.NewReader(ctx, name, nil)
-	if gcerrors.Code(err) == gcerrors.NotFound {
+	if isNotFound(err) {
 		return nil, fmt.Errorf("%w: %s", ErrNotFound, name)
 	}
 	if err != nil {

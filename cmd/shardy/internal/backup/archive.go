@@ -121,9 +121,10 @@ func (a *archive) readHeader(ctx context.Context) error {
 	return nil
 }
 
-// claim gives an unused destination to a deployment, and refuses that of another deployment.
-func (a *archive) claim(ctx context.Context, id string) error {
-	want := header{formatVersion, id}
+// claim gives an unused destination to a deployment, and refuses that of another deployment. It also refuses other
+// keys, because the run would overwrite those that the earlier backups need.
+func (a *archive) claim(ctx context.Context, id string, k keys) error {
+	want := header{formatVersion, id, k.fingerprint()}
 	data, _ := json.Marshal(want) // cannot fail
 	data = append(data, '\n')
 	if a.header == (header{}) {
@@ -134,8 +135,12 @@ func (a *archive) claim(ctx context.Context, id string) error {
 			return err
 		}
 	}
-	if a.header != want {
+	if a.header.Deployment != id {
 		return refuse("%s holds the backups of deployment %s, not of deployment %s. Use another destination", a.name, a.header.Deployment, id)
+	}
+	if a.header != want {
+		return refuse("the orchestrator has other keys than the backups in %s, for example because it was started with an empty data directory. "+
+			"Put the earlier *.key files back (`shardy restore` into a spare directory yields them), or use a new destination", a.name)
 	}
 	switch err := a.Create(ctx, deployment.BackupFile, data); {
 	case err == nil:
@@ -146,17 +151,24 @@ func (a *archive) claim(ctx context.Context, id string) error {
 	return nil
 }
 
-// lastNumber returns the number of the newest manifest, or 0.
-func (a *archive) lastNumber(ctx context.Context) (last int64, _ error) {
+// numbers lists the numbers of the manifests in ascending order.
+func (a *archive) numbers(ctx context.Context) (all []int64, _ error) {
 	for name, err := range a.List(ctx, manifestDir) {
 		if err != nil {
-			return 0, err
+			return nil, err
 		}
-		if n, err := strconv.ParseInt(strings.TrimPrefix(name, manifestDir), 10, 64); err == nil && manifestName(n) == name {
-			last = max(last, n)
+		if n, err := strconv.ParseInt(strings.TrimPrefix(name, manifestDir), 10, 64); err == nil && n > 0 && manifestName(n) == name {
+			all = append(all, n)
 		}
 	}
-	return last, nil
+	slices.Sort(all)
+	return all, nil
+}
+
+// lastNumber returns the number of the newest manifest, or 0.
+func (a *archive) lastNumber(ctx context.Context) (int64, error) {
+	all, err := a.numbers(ctx)
+	return slices.Max(append(all, 0)), err
 }
 
 // readFile reads a file that must exist.
@@ -257,7 +269,7 @@ func (a *archive) commit(ctx context.Context, m *manifest) error {
 // tidy removes the objects that a committed manifest has made useless. It may be repeated.
 func (a *archive) tidy(ctx context.Context, m *manifest) error {
 	c, prefix := catalogue{manifests: []*manifest{m}}, dataPrefix(m.Number)
-	if m.Erased {
+	if m.Erased || len(m.Replaces) > 0 {
 		var err error
 		if c, err = a.readCatalogue(ctx, m.Number); err != nil {
 			return err

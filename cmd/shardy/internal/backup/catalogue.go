@@ -2,6 +2,7 @@ package backup
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -13,8 +14,17 @@ import (
 
 // A catalogue holds consecutive manifests of a destination.
 type catalogue struct {
-	manifests []*manifest     // oldest first
-	replaced  map[string]bool // the packs that one of them replaces
+	manifests []*manifest // oldest first
+	// later has the manifests that follow a damaged one or were written meanwhile. They only supply content.
+	later    []*manifest
+	replaced map[string]bool // the packs that any of these manifests replaces
+	last     int64           // the highest number that readAll or currentPack has found
+}
+
+func (c *catalogue) noteReplaced(m *manifest) {
+	for _, name := range m.Replaces {
+		c.replaced[name] = true
+	}
 }
 
 // parallelReads is the number of manifests that are read at once. It hides the latency of an object store.
@@ -42,21 +52,59 @@ func (a *archive) readManifests(ctx context.Context, first, last int64) (catalog
 				return c, errs[i]
 			}
 			c.manifests = append(c.manifests, m)
-			for _, name := range m.Replaces {
-				c.replaced[name] = true
-			}
+			c.noteReplaced(m)
 		}
 	}
 	return c, nil
 }
 
-// readAll reads all manifests, like readManifests.
+// readAll reads all manifests, like readManifests. It continues after a damaged one, because a later one may have
+// replaced the packs of an earlier backup.
 func (a *archive) readAll(ctx context.Context) (catalogue, error) {
-	last, err := a.lastNumber(ctx)
-	if err != nil {
+	numbers, err := a.numbers(ctx)
+	if err != nil || len(numbers) == 0 {
 		return catalogue{}, err
 	}
-	return a.readCatalogue(ctx, last)
+	last := numbers[len(numbers)-1]
+	c, damage := a.readCatalogue(ctx, last)
+	if c.last = last; !errors.Is(damage, ErrDamaged) {
+		return c, damage
+	}
+	for _, number := range numbers[min(len(c.manifests), len(numbers)):] {
+		if err := a.readLater(ctx, &c, number); err != nil && !errors.Is(err, ErrDamaged) {
+			return c, err
+		}
+	}
+	return c, damage
+}
+
+func (a *archive) readLater(ctx context.Context, c *catalogue, number int64) error {
+	m, err := a.readManifest(ctx, number)
+	if err == nil {
+		c.later, c.last = append(c.later, m), max(c.last, number)
+		c.noteReplaced(m)
+	}
+	return err
+}
+
+// currentPack returns the content of a pack, or nil if the pack was replaced. A concurrent run removes the packs
+// that it replaces, so currentPack adds that run's manifests to the result of readAll before it reports damage.
+func (a *archive) currentPack(ctx context.Context, c *catalogue, pack object) ([]events.Blob, error) {
+	if c.replaced[pack.Name] {
+		return nil, nil
+	}
+	content, damage := a.readPack(ctx, pack)
+	if !errors.Is(damage, ErrDamaged) {
+		return content, damage
+	}
+	for !c.replaced[pack.Name] {
+		if err := a.readLater(ctx, c, c.last+1); errors.Is(err, ErrDamaged) {
+			return nil, damage
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return nil, nil
 }
 
 // backup returns the complete backup with the given number, or the latest one for 0. It returns nil if there is none.
@@ -69,18 +117,14 @@ func (c catalogue) backup(number int64) *manifest {
 	return nil
 }
 
-// packs yields the packs that have not been replaced.
-func (c catalogue) packs() iter.Seq[object] {
-	return func(yield func(object) bool) {
-		for _, m := range c.manifests {
-			for _, g := range m.Content {
-				for _, p := range g.Packs {
-					if !c.replaced[p.Name] && !yield(p) {
-						return
-					}
-				}
-			}
+// all yields the manifests in order, including those that are added during the iteration.
+func (c *catalogue) all(yield func(*manifest) bool) {
+	for _, m := range c.manifests {
+		if !yield(m) {
+			return
 		}
+	}
+	for i := 0; i < len(c.later) && yield(c.later[i]); i++ {
 	}
 }
 

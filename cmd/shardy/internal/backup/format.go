@@ -25,6 +25,7 @@ const formatVersion = 1
 type header struct {
 	Format     int    `json:"format"`
 	Deployment string `json:"deployment"`
+	Keys       string `json:"keys"` // their fingerprint
 }
 
 // A manifest is one commit of a run.
@@ -38,11 +39,14 @@ type manifest struct {
 	Tree   transparency.Frontier `json:"tree"`
 	// Last identifies the first and the last record of the last decision. Only the first has a time, without
 	// which another history could have the same record.
-	Last    []bookmark `json:"last"`
+	Last []bookmark `json:"last"`
+	// Pending is like Last, for later records that are not committed yet although some of their content is.
+	Pending []bookmark `json:"pending,omitempty"`
 	Content []group    `json:"content,omitempty"`
 	// Journal has the changes to the run's state. That of a complete backup has only the missing content.
 	Journal object `json:"journal,omitzero"`
-	// Replaces names earlier packs with deleted content. Content has their other blobs.
+	// Replaces names earlier packs with deleted content, whose other blobs are in Content, and the packs of an
+	// interrupted run whose history was lost.
 	Replaces []string    `json:"replaces,omitempty"`
 	Erased   bool        `json:"erased,omitempty"` // content was deleted, so no stray object may remain
 	Complete *completion `json:"complete,omitempty"`
@@ -83,6 +87,13 @@ func (m *manifest) objects() []object {
 		all = append(append(all, g.Index), g.Packs...)
 	}
 	return slices.DeleteFunc(all, func(o object) bool { return o == object{} })
+}
+
+func (m *manifest) packs() (all []object) {
+	for _, g := range m.Content {
+		all = append(all, g.Packs...)
+	}
+	return all
 }
 
 func (m *manifest) bytes() (n int64) {

@@ -114,13 +114,13 @@ func Verify(ctx context.Context, at, passphrase string) (r Report, err error) {
 	if err := r.count(a.verifyEvents(ctx, c, latest, head, &r)); err != nil {
 		return r, err
 	}
-	for _, m := range c.manifests {
+	for m := range c.all {
 		_, err := a.readItems(ctx, m.Journal)
 		if err := r.count(err); err != nil {
 			return r, err
 		}
 		for _, g := range m.Content {
-			if err := a.verifyGroup(ctx, c, g, &r); err != nil {
+			if err := a.verifyGroup(ctx, &c, g, &r); err != nil {
 				return r, err
 			}
 		}
@@ -180,16 +180,16 @@ func (a *archive) verifyEvents(ctx context.Context, c catalogue, latest *manifes
 	return nil
 }
 
-func (a *archive) verifyGroup(ctx context.Context, c catalogue, g group, r *Report) error {
+func (a *archive) verifyGroup(ctx context.Context, c *catalogue, g group, r *Report) error {
 	index, err := a.readIndex(ctx, g)
 	if err := r.count(err); err != nil {
 		return err
 	}
 	for i, pack := range g.Packs {
+		content, err := a.currentPack(ctx, c, pack)
 		if c.replaced[pack.Name] {
 			continue
 		}
-		content, err := a.readPack(ctx, pack)
 		if err == nil && index != nil && !slices.EqualFunc(content, index[i], func(b events.Blob, sum [32]byte) bool { return b.Sum() == sum }) {
 			err = damaged(pack.Name, "it does not match its index")
 		}

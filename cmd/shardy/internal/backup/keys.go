@@ -41,6 +41,9 @@ func (k keys) validate() error {
 	return nil
 }
 
+// fingerprint identifies the keys without revealing them.
+func (k keys) fingerprint() string { return digest(encodeDocument(k)) }
+
 func (k keys) server() ed25519.PrivateKey { return ed25519.NewKeyFromSeed(k[identity.ServerKey]) }
 
 func (k keys) public() ed25519.PublicKey { return k.server().Public().(ed25519.PublicKey) }

@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
@@ -63,6 +62,7 @@ type restorer struct {
 	backup    *manifest
 	keys      keys
 	progress  progress
+	skipped   map[string]bool // the damaged packs
 	result    Restored
 }
 
@@ -74,7 +74,7 @@ type restorer struct {
 //  4. It removes the marks in the opposite order.
 func Restore(ctx context.Context, cfg RestoreConfig) (_ Restored, err error) {
 	cfg.Copy.Bucket = cmp.Or(cfg.Copy.Bucket, deployment.BlobDir(cfg.Copy.Dir))
-	r := &restorer{RestoreConfig: cfg}
+	r := &restorer{RestoreConfig: cfg, skipped: map[string]bool{}}
 	if r.archive, err = openArchive(ctx, cfg.Source); err != nil {
 		return Restored{}, err
 	}
@@ -231,7 +231,7 @@ func (r *restorer) load(ctx context.Context, store *blobs.Store, source logcopy.
 		return nil
 	}
 	loader := logcopy.NewLoader(r.Copy)
-	if err := r.loadContent(ctx, loader, store); err != nil {
+	if err := r.loadContent(ctx, loader, store, source); err != nil {
 		return err
 	}
 	if err := loader.AppendEvents(ctx, source, r.backup.Tree.Size); err != nil {
@@ -254,35 +254,6 @@ func (r *restorer) explainDamage(err error) error {
 		return fmt.Errorf("%w. Put that file back, or restore a backup with a lower number than its directory (--backup) into a new, empty target", err)
 	}
 	return err
-}
-
-// loadContent restores all packs, including those of later backups, which may have replaced the backup's own.
-func (r *restorer) loadContent(ctx context.Context, loader *logcopy.Loader, store *blobs.Store) error {
-	packs := slices.Collect(r.catalogue.packs())
-	done := 1 + slices.IndexFunc(packs, func(p object) bool { return p.Name == r.progress.Pack })
-	for i := done; i < len(packs); i++ {
-		r.Copy.Progress(logcopy.CopyingContent, int64(i), int64(len(packs)))
-		content, err := r.archive.readPack(ctx, packs[i])
-		switch {
-		case errors.Is(err, ErrDamaged) && r.SkipDamaged:
-			r.result.SkippedPacks++
-			continue
-		case errors.Is(err, ErrDamaged):
-			return fmt.Errorf("%w. Put that file back, or add --skip-damaged to continue without its content", err)
-		case err != nil:
-			return err
-		}
-		if err := loader.PutContent(ctx, store, content); err != nil {
-			return err
-		}
-		if r.result.SkippedPacks == 0 {
-			r.progress.Pack = packs[i].Name
-			if err := r.progress.save(r.Copy.Dir); err != nil {
-				return err
-			}
-		}
-	}
-	return nil
 }
 
 // writeKeys writes the keys to the data directory. A cluster gets new secrets for its network and its logins, so

@@ -83,7 +83,7 @@ func Run(ctx context.Context, cfg Config) (_ Result, err error) {
 	if err := keys(begun.Keys).validate(); err != nil {
 		return Result{}, fmt.Errorf("%w: %w", errResponse, err)
 	}
-	if err := a.claim(ctx, begun.Deployment); err != nil {
+	if err := a.claim(ctx, begun.Deployment, begun.Keys); err != nil {
 		return Result{}, err
 	}
 	r := &run{Config: cfg, writer: writer{archive: a, limits: cmp.Or(cfg.limits, defaultLimits)}}
@@ -130,9 +130,7 @@ func (r *run) resume(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := r.loadRecent(ctx, c); err != nil {
-		return err
-	}
+	newest := c
 	for c.backup(0) == nil && last > 0 && c.manifests[0].Number > 1 {
 		end := c.manifests[0].Number - 1
 		older, err := r.archive.readManifests(ctx, max(1, end-r.writer.limits.recentCommit+1), end)
@@ -146,11 +144,16 @@ func (r *run) resume(ctx context.Context) error {
 	for _, m := range unfinished {
 		r.written += m.bytes()
 	}
-	return r.continueAfter(ctx, unfinished, last+1)
+	if err := r.continueAfter(ctx, unfinished, last+1); err != nil {
+		return err
+	}
+	newest.noteReplaced(r.next)
+	return r.loadRecent(ctx, newest)
 }
 
 // continueAfter continues after the manifests of interrupted runs. If the orchestrator lacks their events, as
-// after a restore of the previous backup, it continues after that backup.
+// after a restore of the previous backup, it continues after that backup, and discards their content,
+// which no deletion would ever reach.
 func (r *run) continueAfter(ctx context.Context, unfinished []*manifest, number int64) error {
 	for i := len(unfinished) - 1; i > 0; i-- { // An earlier run may have done the same.
 		if unfinished[i].First < unfinished[i-1].Tree.Size {
@@ -158,12 +161,22 @@ func (r *run) continueAfter(ctx context.Context, unfinished []*manifest, number 
 			break
 		}
 	}
+	var void []string
 	if n := len(unfinished); n > 0 {
-		page, err := r.Source.ReadBackupRecords(ctx, recordsAfter(unfinished[n-1]))
+		seen := unfinished[n-1].Pending
+		if seen == nil {
+			seen = unfinished[n-1].Last
+		}
+		page, err := r.Source.ReadBackupRecords(ctx, recordsAfter(seen))
 		if err != nil {
 			return err
 		}
 		if page.Diverged {
+			for _, m := range unfinished {
+				for _, pack := range m.packs() {
+					void = append(void, pack.Name)
+				}
+			}
 			unfinished = nil
 		}
 	}
@@ -181,6 +194,7 @@ func (r *run) continueAfter(ctx context.Context, unfinished []*manifest, number 
 		}
 		r.continueFrom(m, number)
 	}
+	r.next.Replaces = void
 	return nil
 }
 
@@ -254,9 +268,9 @@ func (r *run) complete(ctx context.Context, begun *operatorv1.BeginBackupRespons
 	return res, nil
 }
 
-func recordsAfter(m *manifest) *operatorv1.ReadBackupRecordsRequest {
+func recordsAfter(last []bookmark) *operatorv1.ReadBackupRecordsRequest {
 	req := new(operatorv1.ReadBackupRecordsRequest)
-	for _, b := range m.Last {
+	for _, b := range last {
 		req.After = append(req.After, &operatorv1.RecordBookmark{Stream: b.Stream, Revision: b.Revision, Id: b.ID, Checksum: b.Checksum})
 	}
 	return req
@@ -265,7 +279,7 @@ func recordsAfter(m *manifest) *operatorv1.ReadBackupRecordsRequest {
 // copyToHead copies at least the records that the log has now, with their content.
 func (r *run) copyToHead(ctx context.Context) error {
 	for head := uint64(0); ; {
-		page, err := r.Source.ReadBackupRecords(ctx, recordsAfter(r.next))
+		page, err := r.Source.ReadBackupRecords(ctx, recordsAfter(r.next.Last))
 		switch {
 		case err != nil:
 			return err
@@ -317,13 +331,14 @@ func (r *run) copyPage(ctx context.Context, page *operatorv1.ReadBackupRecordsRe
 			r.note(blobErased, [32]byte(sum), first+int64(e.Leaf))
 		}
 	}
+	r.pending = lastDecision(records)
 	if err := r.fetch(ctx, wanted.all); err != nil {
 		return err
 	}
 	for _, leaf := range page.Leaves {
 		r.events = appendItem(r.events, leaf)
 	}
-	r.next.Tree, r.next.Last = tree, lastDecision(records)
+	r.next.Tree, r.next.Last, r.pending = tree, r.pending, nil
 	r.journal, r.changes = append(r.journal, r.changes...), r.changes[:0]
 	return r.commitIfFull(ctx)
 }

@@ -95,7 +95,7 @@ func TestPagesEndWithWholeDecisions(t *testing.T) {
 	check(t, err)
 	m := new(manifest)
 	for _, want := range []int{1, 3, 0} {
-		page, err := w.ReadBackupRecords(t.Context(), recordsAfter(m))
+		page, err := w.ReadBackupRecords(t.Context(), recordsAfter(m.Last))
 		if check(t, err); len(page.Leaves) != want {
 			t.Fatalf("a page has %d records, want %d", len(page.Leaves), want)
 		}
@@ -307,6 +307,19 @@ func TestKeysAreSecret(t *testing.T) {
 	}
 	cfg.Passphrase = "open sesame"
 	w.restore(cfg)
+}
+
+func TestOtherKeysDoNotReplaceThoseOfEarlierBackups(t *testing.T) {
+	w, to := newWorld(t), t.TempDir()
+	w.work(1)
+	w.backup(to)
+	for name := range testKeys {
+		w.keys = maps.Clone(testKeys)
+		w.keys[name] = w.bytes(32)
+		_, err := w.tryBackup(to, "")
+		wantError(t, err, ErrRefused, "other keys")
+	}
+	w.restore(target(t, to))
 }
 
 func TestNameHasNoCredentials(t *testing.T) {

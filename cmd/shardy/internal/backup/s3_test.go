@@ -4,8 +4,10 @@ package backup
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/blobs/s3test"
 )
 
@@ -19,6 +21,10 @@ func TestS3(t *testing.T) {
 	t.Run("incremental", func(t *testing.T) { testIncremental(t, fresh()) })
 	t.Run("conditional writes", func(t *testing.T) { testCreate(t, fresh()) })
 	t.Run("concurrent runs and a deletion", func(t *testing.T) { testConcurrentRuns(t, fresh) })
+	t.Run("missing bucket", func(t *testing.T) {
+		_, err := List(t.Context(), strings.Replace(bucket, "s3://", "s3://missing-", 1))
+		wantError(t, err, blobs.ErrUnavailable, "NoSuchBucket")
+	})
 	t.Run("restore into a bucket", func(t *testing.T) {
 		w, from := newWorld(t), fresh()
 		w.limits = limits{}

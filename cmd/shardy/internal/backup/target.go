@@ -23,8 +23,8 @@ type progress struct {
 	Backup string `json:"backup"` // the SHA-256 of its manifest
 	Log    string `json:"log"`    // the name of a remote log
 	Bucket string `json:"bucket"`
-	// Pack is the last pack that was restored without any damaged one before it. Packs are restored in the order
-	// of their manifests.
+	// Pack is the last of the backup's own packs that was restored without any damaged one before it. Packs are
+	// restored in the order of their manifests.
 	Pack string `json:"pack"`
 }
 

@@ -62,6 +62,7 @@ type world struct {
 	gone      map[[32]byte][]byte // the content that it must not have
 	deletions uint64
 	limits    limits
+	keys      keys
 
 	before  func() error // runs before each read, and may fail it
 	fetched int          // the blobs that were sent
@@ -80,7 +81,7 @@ func worldOf(t *testing.T, log events.Log, bucket string) *world {
 	check(t, err)
 	t.Cleanup(func() { check(t, errors.Join(store.Close(), log.Close())) })
 	return &world{
-		Reader: Reader{Log: log, Blobs: store, pageBytes: 600}, t: t, random: rand.NewChaCha8([32]byte{}), limits: smallLimits,
+		Reader: Reader{Log: log, Blobs: store, pageBytes: 600}, t: t, random: rand.NewChaCha8([32]byte{}), limits: smallLimits, keys: testKeys,
 		live: map[[32]byte][]byte{}, gone: map[[32]byte][]byte{}, before: func() error { return nil },
 	}
 }
@@ -173,7 +174,7 @@ func (w *world) checkpoint() []byte {
 
 func (w *world) BeginBackup(ctx context.Context, _ *operatorv1.BeginBackupRequest) (*operatorv1.BeginBackupResponse, error) {
 	id, err := deployment.Identity(ctx, w.Log)
-	res := &operatorv1.BeginBackupResponse{Deployment: id, Keys: testKeys, Checkpoint: w.signed}
+	res := &operatorv1.BeginBackupResponse{Deployment: id, Keys: w.keys, Checkpoint: w.signed}
 	if w.signed == nil {
 		res.Checkpoint = w.checkpoint()
 	}

@@ -23,7 +23,8 @@ type writer struct {
 	archive *archive
 	limits  limits
 	next    *manifest
-	written int64 // bytes of the manifests that were committed since the previous backup
+	written int64      // bytes of the manifests that were committed since the previous backup
+	pending []bookmark // the value of manifest.Pending
 
 	// These are uncompressed lists that have not been written yet.
 	events, journal, pack, index []byte
@@ -82,6 +83,7 @@ func (w *writer) commitIfFull(ctx context.Context) error {
 // commit writes the next manifest after its remaining objects, and begins its successor.
 func (w *writer) commit(ctx context.Context) (err error) {
 	m := w.next
+	m.Pending = w.pending
 	if err := w.writePack(ctx); err != nil {
 		return err
 	}
