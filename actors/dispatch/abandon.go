@@ -30,8 +30,9 @@ type dependence struct {
 // Call Abandoned every few seconds. A job's timeout starts at the first call that finds no eligible
 // worker, and starts again after a call that finds one. No slot times out while no worker at all is
 // connected, apart from quarantined ones, because that is a temporary outage and not a shortage of
-// eligible workers. As for Match, nowUs must come from a monotonic clock; if it went backwards,
-// timeouts would not advance until it had caught up.
+// eligible workers. The same holds for the slots of a pool that no worker serves, here or at another
+// member of the cluster. As for Match, nowUs must come from a monotonic clock; if it went
+// backwards, timeouts would not advance until it had caught up.
 //
 // While no two workers can check each other, the timeout is served only once: jobs that are stranded
 // later count from the time at which the first one was.
@@ -49,7 +50,14 @@ func (m *Matcher) Abandoned(nowUs int64, timeout time.Duration) []Slot {
 	}
 	var due []*job
 	paused := m.pausedWorkers()
-	for _, q := range m.queues {
+	served := map[string]bool{}
+	for n, q := range m.queues {
+		if _, known := served[n.pool]; !known && len(q.flows) > 0 {
+			served[n.pool] = m.servedElsewhere[n.pool] || m.Serves(n.pool)
+		}
+		if !served[n.pool] {
+			continue
+		}
 		for _, f := range q.flows {
 			due = m.appendStranded(due, q, f, paused)
 		}
@@ -94,6 +102,29 @@ func (m *Matcher) onlyQuarantined() bool {
 		}
 	}
 	return true
+}
+
+// Serves reports whether a connected worker that is not in quarantine may take the jobs of the named
+// pool. The empty name stands for unrestricted jobs.
+func (m *Matcher) Serves(pool string) bool {
+	for _, w := range m.workers {
+		if w.connected && !w.quarantined && w.cap.serves(pool) {
+			return true
+		}
+	}
+	return false
+}
+
+// SetServedElsewhere records whether [Matcher.Serves] is true at another member of the cluster.
+func (m *Matcher) SetServedElsewhere(pool string, served bool) {
+	if !served {
+		delete(m.servedElsewhere, pool)
+		return
+	}
+	if m.servedElsewhere == nil {
+		m.servedElsewhere = map[string]bool{}
+	}
+	m.servedElsewhere[pool] = true
 }
 
 // appendStranded appends to due the jobs of f that already have a result and have had no eligible

@@ -97,14 +97,15 @@ type Matcher struct {
 	shares  shares
 	// arrived holds the number of jobs added so far; the source of job.seq, which orders jobs of
 	// equal age.
-	arrived        uint64
-	nowUs          int64                  // latest time seen
-	sweep          uint64                 // number of calls to Abandoned so far
-	abandonAfterUs int64                  // timeout passed to the last call of Abandoned
-	dependences    map[string]*dependence // by pool; the empty name stands for unrestricted jobs
-	dataCache      dataCache
-	counts         counts
-	watch          watch
+	arrived         uint64
+	nowUs           int64                  // latest time seen
+	sweep           uint64                 // number of calls to Abandoned so far
+	abandonAfterUs  int64                  // timeout passed to the last call of Abandoned
+	dependences     map[string]*dependence // by pool; the empty name stands for unrestricted jobs
+	servedElsewhere map[string]bool        // by pool; see SetServedElsewhere
+	dataCache       dataCache
+	counts          counts
+	watch           watch
 
 	// key is the secret from which the placements' seeds are derived; unused if opening, its serial
 	// number, is 0.

@@ -85,6 +85,28 @@ func TestMembersBehindOneAddressAreToldOfIndependence(t *testing.T) {
 	}
 }
 
+func TestNoSlotIsAbandonedWhileNoWorkerServesItsPool(t *testing.T) {
+	for _, pool := range []string{"office", ""} {
+		m := dispatch.New(dispatch.Config{})
+		other := member("other", "rack")
+		other.Exclusive = true
+		m.Ready(other)
+		s := seekIn(pool, "j", 1)
+		s.Used = []actors.Holder{holder(0, "ann")}
+		m.Seek(s)
+		expectAbandoned(t, m, 0, "[]")
+		expectAbandoned(t, m, 100*second, "[]")
+		ann := member("ann", pool)
+		ann.Draining, ann.Quarantined = true, true
+		m.Ready(ann)
+		expectAbandoned(t, m, 200*second, "[]")
+		expectAbandoned(t, m, 300*second, "[]")
+		m.Ready(member("ann", pool))
+		expectAbandoned(t, m, 301*second, "[]")
+		expectAbandoned(t, m, 331*second, "[{j 1}]")
+	}
+}
+
 // Other members of a cluster must learn of slots that they can fill, however many they cannot.
 func TestBacklogOfOnePoolDoesNotHideOtherWants(t *testing.T) {
 	m := dispatch.New(dispatch.Config{})

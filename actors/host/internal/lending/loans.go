@@ -56,6 +56,8 @@ type Loans struct {
 	// eligibleAt holds, by job ID, the time at which another member last reported that one of its
 	// workers is eligible for the job.
 	eligibleAt map[string]time.Time
+	// servedAt holds, by pool, the time at which another member last reported that it has workers for the pool.
+	servedAt map[string]time.Time
 
 	// These fields hold this member's state as a lender.
 	lastLoanID uint64
@@ -110,7 +112,7 @@ func New(host Host, matcher *dispatch.Matcher, shards int, held func(worker []by
 	return &Loans{
 		host: host, matcher: matcher, local: map[string]dispatch.Worker{}, owned: make([]bool, shards), orphans: newOrphans(matcher, held),
 		borrowed: map[string]*borrowedWorker{}, eligibleAt: map[string]time.Time{}, lent: map[uint64]*loan{},
-		announced: map[string]*announcement{},
+		announced: map[string]*announcement{}, servedAt: map[string]time.Time{},
 	}
 }
 
@@ -207,6 +209,12 @@ func (l *Loans) expire(now time.Time) {
 		}
 	}
 	maps.DeleteFunc(l.eligibleAt, func(_ string, at time.Time) bool { return now.Sub(at) > leaseTime })
+	for pool, at := range l.servedAt {
+		if now.Sub(at) > leaseTime {
+			delete(l.servedAt, pool)
+			l.matcher.SetServedElsewhere(pool, false)
+		}
+	}
 }
 
 // removeBorrowed stops dispatching to a borrowed worker. The worker may finish the tasks that it
@@ -223,6 +231,10 @@ func (l *Loans) HandleLend(from string, m *clusterv1.Lend) {
 	now := time.Now()
 	for _, job := range m.May {
 		l.eligibleAt[job] = now
+	}
+	for _, pool := range m.ServedPools {
+		l.servedAt[pool] = now
+		l.matcher.SetServedElsewhere(pool, true)
 	}
 	for _, key := range m.Gone {
 		if b := l.borrowed[string(key)]; b != nil && b.lender == from {
@@ -294,6 +306,7 @@ func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 		before = w.barred
 	}
 	barred := make(map[string][]actors.Holder, len(m.Wants))
+	lacking := map[string]bool{} // the pools of the slots for which no worker is eligible
 	for _, w := range m.Wants[:min(len(m.Wants), maxAnnounced)] {
 		name := fmt.Sprint(foreignPrefix, from, foreignPrefix, w.Job, foreignPrefix, w.Slot)
 		seek := actors.Seek{Job: name, Spec: w.Spec, Slots: []uint32{0}, SinceUs: w.SinceUs + localPreference.Microseconds()}
@@ -305,17 +318,20 @@ func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 			l.matcher.Forget(name) // Seek only adds to a job's barred workers.
 			l.matcher.SeekForeign(seek)
 		}
-		if l.matcher.Anyone(w.Spec, seek.Barred) && !slices.Contains(answer.May, w.Job) {
+		if !l.matcher.Anyone(w.Spec, seek.Barred) {
+			lacking[w.Spec.GetPool()] = true
+		} else if !slices.Contains(answer.May, w.Job) {
 			answer.May = append(answer.May, w.Job)
 		}
 	}
+	answer.ServedPools = slices.DeleteFunc(slices.Sorted(maps.Keys(lacking)), func(pool string) bool { return !l.matcher.Serves(pool) })
 	for name := range before {
 		if _, waiting := barred[name]; !waiting {
 			l.matcher.Forget(name)
 		}
 	}
 	l.announced[from] = &announcement{barred, expires}
-	if len(answer.May)+len(answer.Ended) > 0 {
+	if len(answer.May)+len(answer.Ended)+len(answer.ServedPools) > 0 {
 		l.host.Send(from, answer)
 	}
 }

@@ -2,6 +2,7 @@ package lending
 
 import (
 	"testing"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
@@ -53,4 +54,47 @@ func TestOnlyMembersAreBorrowedForAPool(t *testing.T) {
 			t.Fatalf("after the loan of %s, %d slots were placed, want %d", c.worker, got, c.want)
 		}
 	}
+}
+
+// directHost delivers every message to one member at once.
+type directHost struct {
+	silentHost
+	to *Loans
+}
+
+func (h *directHost) Send(_ string, message any) {
+	switch m := message.(type) {
+	case *clusterv1.Borrow:
+		h.to.HandleBorrow("peer", m)
+	case *clusterv1.Lend:
+		h.to.HandleLend("peer", m)
+	}
+}
+
+// The job's owner has only an outsider. The pool's only worker is connected to another member, and has had its slot.
+func TestSlotTimesOutOnlyWhileSomeMemberServesItsPool(t *testing.T) {
+	here, there := dispatch.New(dispatch.Config{}), dispatch.New(dispatch.Config{})
+	toLender, toOwner := new(directHost), new(directHost)
+	owner := New(toLender, here, 1, nil)
+	toOwner.to, toLender.to = owner, New(toOwner, there, 1, nil)
+	owner.SetMembers([]string{"peer"})
+	here.Ready(dispatch.Worker{Key: []byte("outsider"), Tier: 1, Credits: 1})
+	here.Seek(actors.Seek{
+		Job: "job", Slots: []uint32{1}, Spec: &eventv1.JobSpec{Pool: "office"}, Policy: &eventv1.JobPolicy{},
+		Used: []actors.Holder{{Worker: []byte("ann")}},
+	})
+	check := func(when string, want int) {
+		t.Helper()
+		if got := here.Abandoned(0, 0); len(got) != want {
+			t.Errorf("%s, %d slots time out, want %d", when, len(got), want)
+		}
+	}
+	owner.Tick(time.Now())
+	check("before the worker connects", 0)
+	there.Ready(dispatch.Worker{Key: []byte("ann"), Pool: "office", Tier: 1, Credits: 1})
+	owner.Tick(time.Now().Add(announceInterval))
+	check("while it is connected", 1)
+	there.Gone([]byte("ann"))
+	owner.Tick(time.Now().Add(2 * leaseTime))
+	check("after it has left", 0)
 }

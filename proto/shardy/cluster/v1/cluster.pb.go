@@ -1648,11 +1648,14 @@ func (x *Party) GetGroup() string {
 
 // Lend grants loans. Each loan is the right to assign one task to a worker.
 type Lend struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Loans         []*Loan                `protobuf:"bytes,1,rep,name=loans,proto3" json:"loans,omitempty"`
-	May           []string               `protobuf:"bytes,2,rep,name=may,proto3" json:"may,omitempty"`             // Requested jobs for which one of the sender's workers is eligible, now or later.
-	Gone          [][]byte               `protobuf:"bytes,3,rep,name=gone,proto3" json:"gone,omitempty"`           // Lent workers that accept no more tasks.
-	Ended         []uint64               `protobuf:"varint,4,rep,packed,name=ended,proto3" json:"ended,omitempty"` // Loans listed in Borrow that have expired or been withdrawn.
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Loans []*Loan                `protobuf:"bytes,1,rep,name=loans,proto3" json:"loans,omitempty"`
+	May   []string               `protobuf:"bytes,2,rep,name=may,proto3" json:"may,omitempty"`             // Requested jobs for which one of the sender's workers is eligible, now or later.
+	Gone  [][]byte               `protobuf:"bytes,3,rep,name=gone,proto3" json:"gone,omitempty"`           // Lent workers that accept no more tasks.
+	Ended []uint64               `protobuf:"varint,4,rep,packed,name=ended,proto3" json:"ended,omitempty"` // Loans listed in Borrow that have expired or been withdrawn.
+	// The pools of announced slots for which the lender has workers, but no eligible one. The empty name stands for
+	// unrestricted jobs.
+	ServedPools   []string `protobuf:"bytes,5,rep,name=served_pools,json=servedPools,proto3" json:"served_pools,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1711,6 +1714,13 @@ func (x *Lend) GetGone() [][]byte {
 func (x *Lend) GetEnded() []uint64 {
 	if x != nil {
 		return x.Ended
+	}
+	return nil
+}
+
+func (x *Lend) GetServedPools() []string {
+	if x != nil {
+		return x.ServedPools
 	}
 	return nil
 }
@@ -2463,12 +2473,13 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\bsince_us\x18\x05 \x01(\x03R\asinceUs\"5\n" +
 	"\x05Party\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\tR\x05group\"q\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\x94\x01\n" +
 	"\x04Lend\x12-\n" +
 	"\x05loans\x18\x01 \x03(\v2\x17.shardy.cluster.v1.LoanR\x05loans\x12\x10\n" +
 	"\x03may\x18\x02 \x03(\tR\x03may\x12\x12\n" +
 	"\x04gone\x18\x03 \x03(\fR\x04gone\x12\x14\n" +
-	"\x05ended\x18\x04 \x03(\x04R\x05ended\"\xc1\x02\n" +
+	"\x05ended\x18\x04 \x03(\x04R\x05ended\x12!\n" +
+	"\fserved_pools\x18\x05 \x03(\tR\vservedPools\"\xc1\x02\n" +
 	"\x04Loan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\fR\x06worker\x12\x14\n" +
