@@ -125,7 +125,7 @@ func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *oper
 	if proto.Equal(e.spec, applyEdit(v.job.Spec, nil)) && edit.GetOverrides() == nil {
 		return nil, invalidField("edit", "changes nothing: requeue the dead letter instead")
 	}
-	if e.spec.Pool, err = a.resolvePool(ctx, e.spec.Tenant, e.spec.Pool); err != nil {
+	if err := a.resolveEditPool(ctx, e.spec); err != nil {
 		return nil, err
 	}
 	e.spec.Replaces, e.spec.ReplacedRound = v.job.Id, v.job.Round

@@ -146,7 +146,7 @@ func (a *API) prepareJob(ctx context.Context, c *caller, current versionedPolicy
 		return nil, err
 	}
 	spec.Tenant = tenant
-	if spec.Pool, err = a.resolvePool(ctx, tenant, spec.Pool); err != nil {
+	if err := a.resolveJobPool(ctx, spec); err != nil {
 		return nil, err
 	}
 	if err := a.repeatJobFuel(ctx, spec); err != nil {

@@ -2,6 +2,7 @@ package operator_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -129,6 +130,62 @@ func TestTenantIsHeldToItsPool(t *testing.T) {
 	alice := dial(w, "alice")
 	await(t, alice, submit(t, alice, jobIn("", w.Module(t))), operatorv1.JobState_JOB_STATE_VERIFIED)
 	submitTexts(t, w, &eventv1.PipelineSpec{}, "a b").wantOutput("?follow", "ab")
+}
+
+// moveAlice sets the pool of the tenant alice. The empty name removes it.
+func moveAlice(t *testing.T, w *operatortest.World, name string) {
+	t.Helper()
+	req := &operatorv1.ChangeTenantRequest{Name: "alice", Set: &eventv1.TenantSettings{Pool: &name}, Reason: "test"}
+	if name == "" {
+		req.Set, req.Unset = nil, []string{"pool"}
+	}
+	if _, err := op.NewTenantServiceClient(operatortest.Client("root"), w.URL).ChangeTenant(t.Context(), req); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestRequestCanBeRepeatedAfterTheTenantsPoolChanges(t *testing.T) {
+	w, _ := startWithPools(t)
+	job := func(requestID, name string) *operatorv1.NewJob {
+		j := jobIn(name, w.Module(t))
+		j.Spec.RequestId = requestID
+		return j
+	}
+	for _, c := range []struct{ from, to, asked string }{{"", "office", ""}, {"office", "rack", ""}, {"office", "rack", "office"}, {"office", "", ""}} {
+		requestID := fmt.Sprint(c)
+		for _, name := range []string{c.from, c.to} {
+			moveAlice(t, w, name)
+			if got := poolRefusalOf(t, w, "alice", job(requestID, c.asked)); got != "" {
+				t.Errorf("%+v: the job is refused with %s", c, got)
+			}
+			submitTexts(t, w, &eventv1.PipelineSpec{RequestId: requestID, Pool: c.asked}, "a")
+		}
+		if poolRefusalOf(t, w, "alice", job(requestID, cmp.Or(c.to, "rack"))) != "REQUEST_CONFLICT" {
+			t.Errorf("%+v: a request that names another pool does not conflict", c)
+		}
+	}
+	moveAlice(t, w, "rack")
+	if got := poolRefusalOf(t, w, "alice", job("new", "office")); got != "POOL" {
+		t.Errorf("a new request for the former pool is refused with %q", got)
+	}
+}
+
+func TestEditFollowsTheTenantsCurrentPool(t *testing.T) {
+	w, _ := startWithPools(t)
+	alice := dial(w, "alice")
+	ids := submitDeadLetters(t, w, alice, jobIn("", w.Module(t)), jobIn("office", w.Module(t)))
+	moveAlice(t, w, "rack")
+	edit := &operatorv1.DeadLetterEdit{FuelLimit: new(uint64(2000))}
+	if res, err := alice.EditDeadLetter(t.Context(), editOf(ids[0], edit)); err != nil || res.Spec.Pool != "rack" {
+		t.Errorf("the edit of an unrestricted job gives %v and error %v, want the tenant's pool", res, err)
+	}
+	_, err := alice.EditDeadLetter(t.Context(), editOf(ids[1], edit))
+	if wantCode(t, "an edit in the former pool", err, connect.CodePermissionDenied, "POOL"); !strings.Contains(fmt.Sprint(err), "requeue it") {
+		t.Errorf("the error is %q, want the advice to requeue", err)
+	}
+	w.Do(byMembers(t, operatortest.Echo))
+	requeue(t, alice, "again", ids[1])
+	await(t, alice, ids[1:], operatorv1.JobState_JOB_STATE_VERIFIED)
 }
 
 func TestDeadLettersStayInTheirPool(t *testing.T) {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pool"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -36,6 +37,46 @@ func (a *API) resolvePool(ctx context.Context, tenant, asked string) (string, er
 	}
 	name := cmp.Or(asked, settings.Pool)
 	return name, a.checkPool(ctx, tenant, name, settings.Pool != "" || callerOf(ctx).role != Client)
+}
+
+// resolveRepeatablePool is like resolvePool, but gives a repeated request the pool of the work that it has created. The
+// tenant's pool may have changed since then, and the request must still match. stored returns that pool, and whether there
+// is such work.
+func (a *API) resolveRepeatablePool(ctx context.Context, tenant, asked, requestID string, stored func() (string, bool, error)) (string, error) {
+	name, refusal := a.resolvePool(ctx, tenant, asked)
+	if requestID == "" || refusal == nil && (asked != "" || a.deps.Pools.Empty()) {
+		return name, refusal
+	}
+	earlier, exists, err := stored()
+	if err != nil || exists && (asked == "" || asked == earlier) {
+		return earlier, err
+	}
+	return name, refusal
+}
+
+// resolveJobPool sets the pool of a job whose tenant is resolved.
+func (a *API) resolveJobPool(ctx context.Context, spec *eventv1.JobSpec) (err error) {
+	spec.Pool, err = a.resolveRepeatablePool(ctx, spec.Tenant, spec.Pool, spec.RequestId, func() (string, bool, error) {
+		id := a.idFor("job", spec.Tenant, spec.RequestId, actors.JobAddress)
+		f, err := firstFact[*eventv1.JobSubmitted](ctx, a, actors.JobAddress(id))
+		return f.GetSpec().GetPool(), f != nil, err
+	})
+	return err
+}
+
+// resolveEditPool sets the pool of the job that replaces a dead letter. That job is new work, so the tenant's current pool
+// applies, but an edit never moves data from one pool to another.
+func (a *API) resolveEditPool(ctx context.Context, spec *eventv1.JobSpec) error {
+	settings, err := a.TenantSettings(ctx, spec.Tenant)
+	if err != nil {
+		return err
+	}
+	if spec.Pool != "" && settings.Pool != "" && spec.Pool != settings.Pool {
+		return fmt.Errorf("%w: the dead letter belongs to pool %s, but new work of %s is restricted to pool %s; requeue it unchanged, or submit a new job",
+			errPoolRefused, spec.Pool, spec.Tenant, settings.Pool)
+	}
+	spec.Pool, err = a.resolvePool(ctx, spec.Tenant, spec.Pool)
+	return err
 }
 
 // checkPool returns an error unless the named pool exists and the tenant may use it. Without disclose, a pool of other
@@ -69,7 +110,12 @@ func (a *API) resolvePipelinePool(ctx context.Context, spec *eventv1.PipelineSpe
 			return invalidField(fmt.Sprintf("stages[%d].template.pool", i), "must be empty or equal to the pipeline's pool")
 		}
 	}
-	if spec.Pool, err = a.resolvePool(ctx, spec.Tenant, spec.Pool); err != nil {
+	spec.Pool, err = a.resolveRepeatablePool(ctx, spec.Tenant, spec.Pool, spec.RequestId, func() (string, bool, error) {
+		id := a.idFor("pipeline", spec.Tenant, spec.RequestId, actors.PipelineAddress)
+		f, err := firstFact[*eventv1.PipelineSubmitted](ctx, a, actors.PipelineAddress(id))
+		return f.GetSpec().GetPool(), f != nil, err
+	})
+	if err != nil {
 		return err
 	}
 	for _, stage := range spec.Stages {
