@@ -89,6 +89,12 @@ export class WorkerConnection {
     this.pause = undefined;
   }
 
+  /** changeInvitation makes a started worker present its new invitation, and forgets an earlier refusal. */
+  changeInvitation(): void {
+    this.refused = undefined;
+    this.reconnect("the invitation has changed");
+  }
+
   /** reconnect replaces a connection that may be dead. The worker keeps its tasks. */
   reconnect(reason: string): void {
     if (!this.started) return;

@@ -109,7 +109,7 @@ class Page {
     addEventListener("pageshow", (e) => { if (e.persisted) resume(); });
     addEventListener("hashchange", () => { // opening a link in this tab does not reload the page
       this.invitation = takeInvitation();
-      this.worker.reconnect("the invitation has changed");
+      this.worker.changeInvitation();
       this.scheduleRender();
     });
     document.addEventListener("visibilitychange", () => this.scheduleRender());

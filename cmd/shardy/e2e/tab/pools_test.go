@@ -12,7 +12,7 @@ import (
 )
 
 // TestTabJoinsAPoolByLink follows a tab in a deployment that requires invitations: it is refused, opens a link, works for
-// the pool, is reloaded, and loses its invitation.
+// the pool, is reloaded, loses its invitation, and opens the link of another.
 func TestTabJoinsAPoolByLink(t *testing.T) {
 	soaktest.SkipShort(t)
 	browser := browsertest.Start(t)
@@ -42,6 +42,12 @@ func TestTabJoinsAPoolByLink(t *testing.T) {
 
 	s.MustRun("pool", "revoke", "office", invitation.Secret, "--yes")
 	awaitReason(tab, "revoked")
+
+	s.RunJSON(0, "pool", "invite", "office").JSON(t, &invitation)
+	tab.Await(`(location.href = "` + invitation.Link + `") !== ""`) // Only the fragment differs, so the page stays.
+	awaitReason(tab, "You are invited to a pool")
+	tab.Do(chromedp.Click("#go"))
+	awaitReason(tab, "member of pool office")
 	s.Stop()
 	s.CheckLog()
 }
