@@ -142,7 +142,7 @@ func (s *session) verifyKeys(nonce []byte, p *workerv1.Proof) error {
 func (s *session) recordConnection() error {
 	ip := s.ip
 	if s.membership.Independent {
-		ip = netip.Addr{} // The group then has no network.
+		ip = netip.Addr{} // The group then has no network. The worker takes only the jobs of its pool; see pool.IsExclusive.
 	}
 	s.group = identityGroup(s.gw.cfg.GroupKey, s.owner, ip)
 	reply, err := s.gw.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_ConnectWorker{

@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"crypto/subtle"
+	"encoding/hex"
 	"errors"
 	"time"
 
@@ -49,7 +50,8 @@ func (s *session) join(p *workerv1.Proof) (err error) {
 }
 
 // redeem returns the membership that an invitation gives a worker, and enrols the worker if necessary. A member keeps its
-// membership whatever has become of the invitation that it presents.
+// membership if the invitation that it presents is refused. After a temporary failure it must try again, because the
+// operator may be about to revoke the invitation that the new one replaces.
 func (g *Gateway) redeem(key []byte, text string) (pools.Membership, error) {
 	name, sum, err := pool.ParseInvitation(text)
 	if err != nil {
@@ -69,13 +71,17 @@ func (g *Gateway) redeem(key []byte, text string) (pools.Membership, error) {
 	}
 	m := g.deps.Pools.In(name, key)
 	switch {
+	case err != nil && (temporary(err) || errors.Is(err, context.Canceled)):
+		g.log.Error("cannot enrol a worker", "pool", name, "error", err)
+		return pools.Membership{}, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "try again later")
 	case m.Pool != "":
+		if err != nil {
+			g.log.Warn("a member's new invitation is refused, so its membership still depends on the earlier one",
+				"pool", name, "worker", hex.EncodeToString(key), "error", err)
+		}
 		return m, nil
 	case err == nil: // The membership has already ended.
 		err = pool.ErrRevoked
-	case temporary(err):
-		g.log.Error("cannot enrol a worker", "pool", name, "error", err)
-		return m, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "try again later")
 	}
 	return m, invitationError("cannot join pool %s: %s; ask the operator for a new invitation", name, err)
 }

@@ -4,7 +4,9 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
+	"errors"
 	"fmt"
+	"log/slog"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -40,6 +42,8 @@ type poolRig struct {
 	mu       sync.Mutex
 	office   actors.Entity
 	commands int
+	outage   error // fails the commands of the pool
+	logged   strings.Builder
 }
 
 func newPoolRig(t *testing.T, perAddress int) *poolRig {
@@ -49,6 +53,7 @@ func newPoolRig(t *testing.T, perAddress int) *poolRig {
 		cfg.TrustedProxies, cfg.MaxConnectionsPerIP = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}, perAddress
 		r.Orchestrator = deps.Orchestrator
 		deps.Orchestrator, deps.Pools, deps.RequireInvitation = r, r.directory, r.required.Load
+		deps.Log = slog.New(slog.NewTextHandler(r, nil))
 	})
 	r.mux.HandleFunc("/office/ws/worker", func(w http.ResponseWriter, req *http.Request) {
 		req.Header.Set("X-Forwarded-For", "203.0.113.1")
@@ -67,6 +72,9 @@ func (r *poolRig) Do(ctx context.Context, to actors.Address, cmd *eventv1.Comman
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.commands++
+	if r.outage != nil {
+		return nil, r.outage
+	}
 	d, err := r.office.Decide(actors.Rules, cmd)
 	if len(d.Facts) == 0 {
 		return nil, err
@@ -79,6 +87,13 @@ func (r *poolRig) Do(ctx context.Context, to actors.Address, cmd *eventv1.Comman
 		return nil, err
 	}
 	return nil, r.office.Evolve(d.Facts[0])
+}
+
+// Write receives the gateway's log.
+func (r *poolRig) Write(p []byte) (int, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.logged.Write(p)
 }
 
 func (r *poolRig) command(cmd proto.Message) {
@@ -150,6 +165,41 @@ func TestMemberIsKnownByItsKey(t *testing.T) {
 	r.present(nil, invitation).expectRefusal("limit of uses")
 	if task, input := w.assign("job", r.restricted()); string(input) != "confidential" || !r.gw.Honours([32]byte(task.Module), task.ModuleTicket) {
 		t.Errorf("the member got input %q and module ticket %q", input, task.ModuleTicket)
+	}
+}
+
+func TestMemberRetriesAFailedChangeOfInvitation(t *testing.T) {
+	t.Parallel()
+	r := newPoolRig(t, 64)
+	old, oldID := r.invite(0)
+	w, _ := r.enter(nil, old)
+	replacement, _ := r.invite(0)
+	for _, outage := range []error{errors.New("the log is unavailable"), context.Canceled, nil} {
+		r.mu.Lock()
+		r.outage = outage
+		r.mu.Unlock()
+		m, _, err := r.present(w.key, replacement).receive()
+		if retry := m.GetError().GetCode() == workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE; err != nil || retry != (outage != nil) {
+			t.Fatalf("with the failure %v, the member got %v and error %v", outage, m, err)
+		}
+	}
+	if r.command(&eventv1.RevokeInvitation{Id: oldID}); !r.directory.Has("office", w.public()) {
+		t.Error("the membership ended with the replaced invitation")
+	}
+}
+
+func TestRefusedChangeOfInvitationIsLogged(t *testing.T) {
+	t.Parallel()
+	r := newPoolRig(t, 64)
+	old, _ := r.invite(0)
+	w, _ := r.enter(nil, old)
+	usedUp, _ := r.invite(1)
+	r.enter(nil, usedUp)
+	r.enter(w.key, usedUp)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if text := r.logged.String(); strings.Count(text, "new invitation is refused") != 1 || !strings.Contains(text, "limit of uses") {
+		t.Errorf("the log lacks one warning with the cause:\n%s", text)
 	}
 }
 
@@ -246,6 +296,9 @@ func TestIndependentMembersShareAnAddress(t *testing.T) {
 	w, welcome := r.enter(members[0].key, "", task.Token)
 	if group := r.host.waitReady(t, w.public()).Group; group != "" || len(welcome.Resume) != 1 {
 		t.Errorf("the member is in group %q and resumes %d tasks, want no group and 1 task", group, len(welcome.Resume))
+	}
+	if !r.host.waitReady(t, w.public()).Exclusive || r.gw.Serves(w.public(), "") {
+		t.Error("a member without a network may take unrestricted jobs")
 	}
 	outsider, _ := r.join(t, nil)
 	if r.host.waitReady(t, outsider.public()).Group == "" {

@@ -119,3 +119,7 @@ func (i Invitation) Check(atUs int64) error {
 	}
 	return nil
 }
+
+// IsExclusive reports whether the members of a pool take only its jobs. Those of an independent pool do, because their
+// identity groups have no network: a member and an outsider on one machine could take all slots of an unrestricted job.
+func IsExclusive(s *eventv1.PoolSettings) bool { return s.GetExclusive() || s.GetIndependent() }

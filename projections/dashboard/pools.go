@@ -87,7 +87,7 @@ func (pg *poolPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	for _, p := range res.Pools {
 		s := p.GetSettings()
 		v.Pools.add(p.Name, linkCell(p.Name, linkPool(p.Name)), countCell(p.Members), countCell(p.OpenInvitations),
-			settingCell(s.GetIndependent()), settingCell(s.GetExclusive()), poolTenantsCell(s))
+			settingCell(s.GetIndependent()), settingCell(pool.IsExclusive(s)), poolTenantsCell(s))
 	}
 	v.Require = form{
 		Action: "/policy/require-invitation", Button: "Require invitations", Reason: true, Danger: true,
@@ -142,7 +142,7 @@ func (pg *poolPages) show(ctx context.Context, q *pageRequest) (any, error) {
 			{"Created", timeCell(time.UnixMicro(res.Pool.GetCreatedUs()))},
 			{"Members", countCell(res.Pool.GetMembers())},
 			{"Independent", settingCell(s.GetIndependent())},
-			{"Exclusive", settingCell(s.GetExclusive())},
+			{"Exclusive", settingCell(pool.IsExclusive(s))},
 			{"Tenants", poolTenantsCell(s)},
 		},
 	}

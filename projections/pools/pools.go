@@ -215,7 +215,7 @@ type Membership struct {
 }
 
 func membershipOf(s *pool.State) Membership {
-	return Membership{Pool: s.Name, Independent: s.Settings.GetIndependent(), Exclusive: s.Settings.GetExclusive()}
+	return Membership{Pool: s.Name, Independent: s.Settings.GetIndependent(), Exclusive: pool.IsExclusive(s.Settings)}
 }
 
 // In returns a worker's membership of the named pool.

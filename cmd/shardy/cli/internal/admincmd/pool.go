@@ -41,7 +41,7 @@ func runWithClient(a *core.App, do func(ctx context.Context, api *core.Client, a
 
 func addPoolFlags(c *cobra.Command, s *eventv1.PoolSettings) {
 	f := c.Flags()
-	f.BoolVar(&s.Independent, "independent", false, "let members behind one address check each other's results")
+	f.BoolVar(&s.Independent, "independent", false, "let members behind one address check each other's results; implies --exclusive")
 	f.BoolVar(&s.Exclusive, "exclusive", false, "give the members only the pool's jobs")
 	f.StringSliceVar(&s.Tenants, "tenants", nil, "comma-separated tenants that may use the pool; an empty list allows all")
 }
@@ -98,7 +98,7 @@ func printPool(a *core.App, p *operatorv1.Pool) error {
 		return a.PrintMessage(p)
 	}
 	s := p.GetSettings()
-	return a.PrintFields("pool", p.GetName(), "independent", s.GetIndependent(), "exclusive", s.GetExclusive(),
+	return a.PrintFields("pool", p.GetName(), "independent", s.GetIndependent(), "exclusive", pool.IsExclusive(s),
 		"tenants", strings.Join(s.GetTenants(), ", "), "members", p.GetMembers(), "created", core.FormatTime(p.GetCreatedUs()))
 }
 
@@ -119,7 +119,7 @@ func poolList(a *core.App) *cobra.Command {
 			return a.PrintTable("NAME MEMBERS INVITATIONS INDEPENDENT EXCLUSIVE TENANTS", func(row func(...any)) {
 				for _, p := range res.Pools {
 					s := p.GetSettings()
-					row(p.Name, p.Members, p.OpenInvitations, s.GetIndependent(), s.GetExclusive(), strings.Join(s.GetTenants(), ","))
+					row(p.Name, p.Members, p.OpenInvitations, s.GetIndependent(), pool.IsExclusive(s), strings.Join(s.GetTenants(), ","))
 				}
 			})
 		}),
