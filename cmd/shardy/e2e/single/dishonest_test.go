@@ -262,22 +262,23 @@ func TestOneWorkgroupRefutesWrongResult(t *testing.T) {
 	s.CheckLog()
 }
 
-// TestSpotCheckCorrectsColluders has both workers sign the same wrong kernel output and win the
-// vote. The orchestrator then recomputes some workgroups of the accepted result and must correct
-// the verdict.
-func TestSpotCheckCorrectsColluders(t *testing.T) {
-	const twice = `//! dispatch main 2 1 1
+const twiceKernel = `//! dispatch main 2 1 1
 @group(0) @binding(0) var<storage, read> a: array<u32, 2>;
 @group(0) @binding(1) var<storage, read_write> b: array<u32, 2>;
 @compute @workgroup_size(1)
 fn main(@builtin(global_invocation_id) id: vec3<u32>) { b[id.x] = 2 * a[id.x]; }`
+
+// TestSpotCheckCorrectsColluders has both workers sign the same wrong kernel output and win the
+// vote. The orchestrator then recomputes some workgroups of the accepted result and must correct
+// the verdict.
+func TestSpotCheckCorrectsColluders(t *testing.T) {
 	p := site.QuickPolicy()
 	p.RingerPerMillion = 1_000_000
 	s := site.Open(t, p)
 	colluders := s.StartWorkers(2, "--dishonest", "collude")
-	k, err := kernel.Parse([]byte(twice))
+	k, err := kernel.Parse([]byte(twiceKernel))
 	s.Must(err)
-	admitted, err := s.Modules.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: []byte(twice)})
+	admitted, err := s.Modules.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: []byte(twiceKernel)})
 	s.Must(err)
 	res, err := s.Jobs.SubmitJobs(t.Context(), &operatorv1.SubmitJobsRequest{Jobs: []*operatorv1.NewJob{{
 		Payload: []byte{1, 0, 0, 0, 2, 0, 0, 0}, Spec: &eventv1.JobSpec{Module: admitted.Module.Name, FuelLimit: k.Cost()},

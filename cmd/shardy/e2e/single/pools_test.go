@@ -13,11 +13,13 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // A recorder relays connections to the orchestrator, and keeps all that the orchestrator sends.
@@ -147,5 +149,57 @@ func TestOutsiderReceivesNothingOfAPool(t *testing.T) {
 		if text, err := os.ReadFile(file); err != nil || bytes.Contains(text, []byte(invitation[len(invitation)-32:])) {
 			t.Errorf("%s holds the invitation, or cannot be read: %v", file, err)
 		}
+	}
+}
+
+// TestRefereeStaysInThePool has two members agree on a wrong result of a kernel. The job gets a spot check and then a
+// review or, if it has an allowance, a check. A --referee worker takes part only if it is a member.
+func TestRefereeStaysInThePool(t *testing.T) {
+	soaktest.SkipShort(t)
+	for name, c := range map[string]struct{ allowance, member bool }{
+		"review": {}, "review with a member": {member: true}, "check": {allowance: true}, "check with a member": {true, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := withoutQuarantine()
+			p.RingerPerMillion = 1_000_000
+			if c.allowance {
+				p.Standard.MaxWrongPerMillion, p.Allowance = 1, &eventv1.AllowancePolicy{Span: 1}
+			}
+			s := site.Open(t, p)
+			s.MustRun("pool", "create", "office")
+			invitation, wire := s.Invite("office"), startRecorder(s)
+			referees := []*site.Worker{s.StartWorker("outsider", wire.addr)}
+			if c.member {
+				referees = append(referees, s.StartWorker("member", s.Addr, "--invitation", invitation))
+			}
+			s.Stop()
+			for _, w := range referees {
+				s.Flags = append(s.Flags, "--referee", w.Key)
+			}
+			s.Start()
+			s.AwaitAdmitted(referees...)
+			s.StartWorkers(2, "--dishonest", "collude", "--invitation", invitation)
+
+			k, err := kernel.Parse([]byte(twiceKernel))
+			s.Must(err)
+			admitted, err := s.Modules.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: []byte(twiceKernel)})
+			s.Must(err)
+			spec := &eventv1.JobSpec{Module: admitted.Module.Name, FuelLimit: k.Cost(), Pool: "office"}
+			res, err := s.Jobs.SubmitJobs(t.Context(), &operatorv1.SubmitJobsRequest{Jobs: []*operatorv1.NewJob{{Payload: []byte("a secret"), Spec: spec}}})
+			s.Must(err)
+			s.Must(site.RecordIDs([]*site.Task{{}}, res))
+			s.AwaitEvent("the referee has computed the job", 0, []string{"RefereeDecided"}, func(e *site.Event) bool {
+				return e.Stream == "job-"+res.Jobs[0].Id && e.Fact.(*eventv1.RefereeDecided).Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED
+			})
+			s.Stop()
+			h := s.ReadHistory()
+			if n := h.Dispatched[referees[0].Key]; n > 0 || wire.saw([]byte("a secret")) || wire.saw(admitted.Module.Name) {
+				t.Errorf("the outsider got %d slots, or was sent the kernel's name or input", n)
+			}
+			if c.member && h.Dispatched[referees[1].Key] == 0 {
+				t.Error("the referee worker in the pool got no check")
+			}
+			s.CheckLog()
+		})
 	}
 }
