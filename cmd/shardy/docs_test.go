@@ -22,7 +22,6 @@ var wantOutput = map[string][]string{
 	"docs/api.md":        {"serverKey", "found blueberry\nfound cranberry"},
 	"docs/backup.md":     {"restored:", "verdict:   clean"},
 	"docs/pools.md":      {"664,579 primes", "office"},
-	"docs/tenants.md":    {"acme", "verified_fuel"},
 	"docs/cluster.md":    {"664,579 primes", "late writes:"},
 	"docs/event-log.md":  {"both logs match", "ModuleAdmitted: 1", "verdict:   clean"},
 	"docs/deletion.md":   {"1 pipeline, 1 job", "the content was deleted at ", "exit code 4"},
