@@ -2,6 +2,7 @@ package cmd
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -70,14 +71,14 @@ func TestPanelQueriesParse(t *testing.T) {
 	if err := json.Unmarshal([]byte(readFile(t, deployDir+"/grafana.json")), &dashboard); err != nil {
 		t.Fatal(err)
 	}
-	rules := "groups:\n- name: panels\n  rules:\n"
+	rules := []byte("groups:\n- name: panels\n  rules:\n")
 	for _, panel := range dashboard.Panels {
 		for _, target := range panel.Targets {
-			rules += "  - record: panel\n    expr: '" + strings.ReplaceAll(target.Expr, "$__rate_interval", "1m") + "'\n"
+			rules = fmt.Appendf(rules, "  - record: panel\n    expr: '%s'\n", strings.ReplaceAll(target.Expr, "$__rate_interval", "1m"))
 		}
 	}
 	file := filepath.Join(t.TempDir(), "panels.yml")
-	if err := os.WriteFile(file, []byte(rules), 0o600); err != nil {
+	if err := os.WriteFile(file, rules, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	promtool(t, "check", "rules", file)

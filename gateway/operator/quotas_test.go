@@ -61,7 +61,15 @@ func pipelineOfTexts(module []byte, requestID string, texts ...string) *operator
 	}}
 }
 
+// skipBeforeMidnight skips a test of the daily fuel if the UTC day could end while it runs.
+func skipBeforeMidnight(t *testing.T) {
+	if now := time.Now().UTC(); now.Add(2*time.Minute).Day() != now.Day() {
+		t.Skip("the fuel of the day is about to start again at zero")
+	}
+}
+
 func TestEveryWayInRespectsQuotas(t *testing.T) {
+	skipBeforeMidnight(t)
 	big := strings.Repeat("x", 5000)
 	for reason, c := range map[string]struct {
 		settings *eventv1.TenantSettings
@@ -292,6 +300,7 @@ func TestCancelledPipelineStopsWaitingForQuota(t *testing.T) {
 }
 
 func TestPipelineWaitsForFuel(t *testing.T) {
+	skipBeforeMidnight(t)
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
 	for i := range 4 {

@@ -109,10 +109,11 @@ func startNginx(s *site.Site, addr string, pair tls.Certificate) string {
 	server, err := os.ReadFile(deployDir + "/nginx.conf")
 	s.Must(err)
 	const live = "/etc/letsencrypt/live/shardy.example/"
-	config := "daemon off; master_process off; pid nginx.pid; events {}\nhttp { access_log off;\n"
-	for _, kind := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
-		config += kind + "_temp_path nginx-temp;\n"
-	}
+	config := `daemon off; master_process off; pid nginx.pid; events {}
+http {
+	client_body_temp_path temp; proxy_temp_path temp; fastcgi_temp_path temp; uwsgi_temp_path temp; scgi_temp_path temp;
+	access_log off;
+`
 	config += strings.NewReplacer("127.0.0.1:7420", s.Addr, "listen 443", "listen "+addr, "/var/log/nginx/", "access-", live+"fullchain.pem", certificate,
 		live+"privkey.pem", s.WriteFile("privkey.pem", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))).Replace(string(server)) + "}\n"
 

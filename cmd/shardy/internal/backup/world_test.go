@@ -48,7 +48,7 @@ func check(t testing.TB, err error) {
 
 func wantError(t testing.TB, err, kind error, text string) {
 	t.Helper()
-	if !errors.Is(err, kind) || !bytes.Contains([]byte(fmt.Sprint(err)), []byte(text)) {
+	if !errors.Is(err, kind) || !bytes.Contains(fmt.Append(nil, err), []byte(text)) {
 		t.Fatalf("got the error %v, want %v with %q", err, kind, text)
 	}
 }
