@@ -169,8 +169,9 @@ func usageTable(days []*operatorv1.Usage) table {
 // admin's change to a different setting is kept.
 func settingsForm(t *operatorv1.Tenant) form {
 	f := form{
-		Action: "/tenants/settings", Button: "Change settings", Confirm: "An empty field takes the default.", Reason: true,
-		Hidden: map[string]string{"name": t.Name}, Back: linkTenant(t.Name),
+		Action: "/tenants/settings", Button: "Change settings", Reason: true,
+		Confirm: "An empty field takes the default. A retention period permanently deletes older content at once; its unit m means minutes.",
+		Hidden:  map[string]string{"name": t.Name}, Back: linkTenant(t.Name),
 	}
 	for _, s := range tenants.Settings {
 		f.Hidden["was-"+s.Flag] = s.Format(t.Own)

@@ -28,7 +28,7 @@ func TestRevokedTokenEndsARunningCommand(t *testing.T) {
 	case code := <-exit:
 		t.Fatalf("exit %d before any task: %s", code, &errOut)
 	}
-	if code := s.shardy([]string{"token", "revoke", "alice"}); code != core.ExitOK {
+	if code := s.shardy([]string{"token", "revoke", "--yes", "alice"}); code != core.ExitOK {
 		t.Fatal(s.err)
 	}
 	if code := <-exit; code != core.ExitRefused || !strings.Contains(errOut.String(), "token was revoked") || strings.Contains(errOut.String(), "trying") {

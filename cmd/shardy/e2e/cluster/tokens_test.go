@@ -68,7 +68,7 @@ func TestTokensTakeEffectOnEveryMember(t *testing.T) {
 		return strings.TrimSpace(r.Out + strings.Repeat(r.ErrOut, min(code, 1)))
 	}
 	for _, x := range c.nodes { // Two of them forward the command.
-		if text := shardy(x, root, 4, "token", "revoke", "root"); !strings.Contains(text, "no valid admin") {
+		if text := shardy(x, root, 4, "token", "revoke", "--yes", "root"); !strings.Contains(text, "no valid admin") {
 			t.Error(text)
 		}
 	}
@@ -104,7 +104,7 @@ func TestTokensTakeEffectOnEveryMember(t *testing.T) {
 		t.Errorf("the list of tokens: %s", got)
 	}
 
-	shardy(lean, root, 0, "token", "revoke", "ci")
+	shardy(lean, root, 0, "token", "revoke", "--yes", "ci")
 	for _, ended := range streams {
 		if err := ended(); client.Reason(err) != "TOKEN_REVOKED" {
 			t.Errorf("a stream ended with %v", err)

@@ -50,11 +50,11 @@ func TestDeletionLeavesNoBytes(t *testing.T) {
 	if r := s.MustRun("tenant", "delete", "default", "--dry-run"); !strings.Contains(r.Out, "1 pipeline, 53 jobs") {
 		t.Errorf("the dry run prints:\n%s", r.Out)
 	}
-	s.MustRun("tenant", "set", "default", "--retention", "1s", "--reason", "a test")
+	s.MustRun("tenant", "set", "default", "--yes", "--retention", "1s", "--reason", "a test")
 	s.Poll("retention has deleted the pipeline", func() bool { return s.Shardy("pipeline", "output", run.ID).Code == 4 })
 	s.AwaitListed("retention", "deletion", "list")
 	tasks := site.SmallTasks(rng, 1) // The audit needs some content that stays.
-	s.MustRun("tenant", "set", "default", "--retention", "0", "--reason", "a test")
+	s.MustRun("tenant", "set", "default", "--yes", "--retention", "0", "--reason", "a test")
 	s.MustRun("tenant", "delete", "default", "--yes")
 	s.Submit(s.AdmitModule("primes", tasks[0].Chunk()), "last", tasks, nil)
 	s.AwaitVerified(tasks)

@@ -82,7 +82,7 @@ func TestReloadKeepsWorkersConnected(t *testing.T) {
 	expires := time.Now().Add(48 * time.Hour)
 	writeCertificate(s, "second", expires)
 	added := create("new")
-	s.MustRun("token", "revoke", "old", "--file", tokens)
+	s.MustRun("token", "revoke", "--yes", "old", "--file", tokens)
 	s.Server.Signal(syscall.SIGHUP)
 	awaitCertificate(s, s.Addr, "second")
 	awaitCertificate(s, logAddr, "second")

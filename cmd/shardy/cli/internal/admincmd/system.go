@@ -98,7 +98,8 @@ func policySet(a *core.App) *cobra.Command {
 	var reason string
 	c := &cobra.Command{
 		Use: "set FILE", Short: "Replace the policy for new jobs; existing jobs keep theirs", Args: cobra.ExactArgs(1),
-		Long:    "Replace the policy for new jobs. Existing jobs keep the policy that they were submitted with. FILE must contain a\n" + "complete policy, as printed by \"shardy policy show\". A missing rule is an error; it is not treated as switched off.",
+		Long: "Replace the policy for new jobs. Existing jobs keep the policy that they were submitted with. FILE must contain a\n" + "complete policy, as printed by \"shardy policy show\". A missing rule is an error; it is not treated as switched off.\n" +
+			"A retention period (retention_ms) also deletes the content of work that has already ended.",
 		Example: "  shardy policy set policy.json --reason 'more replicas' --yes",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			if reason == "" {
@@ -116,12 +117,16 @@ func policySet(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if p.RequireInvitation != nil { // A release without pools would store the setting and ignore it.
+			if p.RequireInvitation != nil || p.RetentionMs != 0 { // A release without pools would store these and ignore them.
 				if _, err := api.ListPools(ctx, &operatorv1.ListPoolsRequest{}); err != nil {
-					return fmt.Errorf("require_invitation: %w", err)
+					return fmt.Errorf("require_invitation and retention_ms: %w", err)
 				}
 			}
-			if err := a.Confirm("replace the policy for all future jobs"); err != nil {
+			question := "replace the policy for all future jobs"
+			if p.RetentionMs != 0 {
+				question += ", and " + retentionText(p.RetentionMs)
+			}
+			if err := a.Confirm("%s", question); err != nil {
 				return err
 			}
 			_, err = api.ChangePolicy(ctx, &operatorv1.ChangePolicyRequest{Policy: p, Reason: reason})

@@ -103,7 +103,8 @@ func tenantSet(a *core.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "set TENANT", Short: "Change some settings of a tenant, or with '*' the defaults", Args: cobra.ExactArgs(1),
 		Long: "Change the settings that the flags name, and leave the others as they are. A tenant takes each setting that it does\n" +
-			"not have from the tenant '*'. Lowering a quota deletes and cancels nothing.",
+			"not have from the tenant '*'. Lowering a quota deletes and cancels nothing, but a retention period also\n" +
+			"deletes the content of work that has already ended. The tenant's clients can read the reason.",
 		Example: "  shardy tenant set acme --weight 3 --max-stored-bytes 20GiB --reason 'new contract'\n" +
 			"  shardy tenant set '*' --max-open-jobs 1000 --reason 'default for new tenants'\n" +
 			"  shardy tenant set acme --unset weight --reason 'contract ended'",
@@ -115,6 +116,9 @@ func tenantSet(a *core.App) *cobra.Command {
 		}
 		api, err := a.Dial()
 		if err != nil {
+			return err
+		}
+		if err := confirmRetention(a, c, unset, req); err != nil {
 			return err
 		}
 		res, err := api.ChangeTenant(ctx, req)
@@ -136,6 +140,38 @@ func tenantSet(a *core.App) *cobra.Command {
 	c.Flags().StringSliceVar(&unset, "unset", nil, "settings that return to their defaults, named like their flags")
 	c.Flags().StringVar(&reason, "reason", "", "reason to record in the event log (required)")
 	return c
+}
+
+// confirmRetention asks before a change that can shorten the retention period.
+func confirmRetention(a *core.App, c *cobra.Command, unset []string, req *operatorv1.ChangeTenantRequest) error {
+	whose := "the tenant " + req.Name
+	if req.Name == tenant.Defaults {
+		whose = "every tenant without a period of its own"
+	}
+	switch ms := req.Set.GetRetentionMs(); {
+	case ms > 0:
+		return a.Confirm("%s, for %s", retentionText(ms), whose)
+	case c.Flags().Changed("retention") || slices.Contains(unset, "retention"):
+		return a.Confirm("apply the default retention period, if there is one, to the existing content of %s", whose)
+	}
+	return nil
+}
+
+// retentionText describes the effect of a retention period. It spells out the unit, because "6m" could be meant as months.
+func retentionText(ms uint64) string {
+	n, name := ms, "millisecond"
+	for _, unit := range []struct {
+		name string
+		ms   uint64
+	}{{"second", 1000}, {"minute", 60_000}, {"hour", 3_600_000}, {"day", 86_400_000}} {
+		if ms%unit.ms == 0 {
+			n, name = ms/unit.ms, unit.name
+		}
+	}
+	if n != 1 {
+		name += "s"
+	}
+	return fmt.Sprintf("permanently delete, now and from now on, the content of work that ended more than %d %s ago", n, name)
 }
 
 func readTenantFlags(c *cobra.Command, unset []string, req *operatorv1.ChangeTenantRequest) error {

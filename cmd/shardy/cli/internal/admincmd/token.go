@@ -139,6 +139,9 @@ func tokenRevoke(a *core.App) *cobra.Command {
 		Example: "  shardy token revoke ci --reason 'printed in a build log'",
 	}
 	runWithTokens(a, c, func(ctx context.Context, tokens op.TokenServiceClient, args []string) error {
+		if err := a.Confirm("revoke the token %s permanently", args[0]); err != nil {
+			return err
+		}
 		_, err := tokens.RevokeToken(ctx, &operatorv1.RevokeTokenRequest{Name: args[0], Reason: reason})
 		return workcmd.ReportDone(a, err, args[0], "revoked")
 	})
