@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/hex"
-	"fmt"
 	"net/url"
 	"strconv"
 	"strings"
@@ -47,9 +46,10 @@ func (pg *poolPages) routes() routeSet {
 			{name: "pools", route: "/pools", title: "Pools", nav: "pools", audience: staffOnly, view: pg.list},
 			{name: "pool", route: "/pools/{name}", title: "Pool", nav: "pools", audience: staffOnly, view: pg.show},
 		},
+		results: []page{{name: "invitation", route: "/pools/{name}", title: "New invitation", nav: "pools", audience: staffOnly, view: pg.invite}},
 		actions: []action{
 			act("/pools", RoleOperator, pg.create), act("/pools/{name}/set", RoleOperator, pg.change),
-			act("/pools/{name}/invite", RoleOperator, pg.invite), act("/pools/{name}/revoke", RoleOperator, pg.revoke),
+			act("/pools/{name}/revoke", RoleOperator, pg.revoke),
 			act("/pools/{name}/remove", RoleOperator, pg.remove), act("/policy/require-invitation", RoleAdmin, pg.require),
 		},
 	}
@@ -146,7 +146,7 @@ func (pg *poolPages) show(ctx context.Context, q *pageRequest) (any, error) {
 			{"Tenants", poolTenantsCell(s)},
 		},
 	}
-	v.Invite = form{Action: v.Link + "/invite", Button: "Invite", Confirm: "The invitation is shown once.", Fields: []field{
+	v.Invite = form{Action: v.Link, Button: "Invite", Confirm: "The invitation is shown once.", Fields: []field{
 		{Name: "hours", Label: "Expires after, in hours", Value: "168", Number: true, Hint: "Workers that have joined stay members."},
 		{Name: "uses", Label: "Number of workers", Number: true, Hint: "Leave empty for no limit."},
 		{Name: "note", Label: "Note", Hint: "For example, whom the invitation is for."},
@@ -218,27 +218,34 @@ func (pg *poolPages) change(ctx context.Context, q *pageRequest) (done, to strin
 	return "The settings were changed.", linkPool(req.Name), err
 }
 
-func (pg *poolPages) invite(ctx context.Context, q *pageRequest) (done, to string, err error) {
-	to = linkPool(q.Path["name"])
+type invitationView struct {
+	Secret, Back string
+	Join         string // the link for a browser tab; empty without browser workers
+}
+
+func (pg *poolPages) invite(ctx context.Context, q *pageRequest) (any, error) {
+	if q.Viewer.Role < RoleOperator {
+		return nil, errForbidden
+	}
 	hours, err := strconv.ParseUint(strings.TrimSpace(q.Form.Get("hours")), 10, 32)
 	if err != nil || hours == 0 {
-		return "", to, formErrorf("The number of hours must be a whole number in digits, and at least 1.")
+		return nil, formErrorf("The number of hours must be a whole number in digits, and at least 1.")
 	}
 	uses, err := strconv.ParseUint(cmp.Or(strings.TrimSpace(q.Form.Get("uses")), "0"), 10, 32)
 	if err != nil {
-		return "", to, formErrorf("The number of workers must be a whole number in digits, or empty.")
+		return nil, formErrorf("The number of workers must be a whole number in digits, or empty.")
 	}
 	res, err := pg.pools.Invite(ctx, q.Viewer.Name, &operatorv1.IssueInvitationRequest{
 		Pool: q.Path["name"], ValidS: hours * 3600, MaxUses: uint32(uses), Note: strings.TrimSpace(q.Form.Get("note")),
 	})
 	if err != nil {
-		return "", to, err
+		return nil, err
 	}
-	invitation := res.Secret
+	v := &invitationView{Secret: res.Secret, Back: linkPool(q.Path["name"])}
 	if pg.join != "" {
-		invitation = fmt.Sprintf("open it in a browser, or pass it to shardy worker --invitation: %s%s#invitation=%s", q.origin, pg.join, res.Secret)
+		v.Join = q.origin + pg.join + "#invitation=" + res.Secret
 	}
-	return "Copy this invitation now, because it is not shown again; " + invitation, to, nil
+	return v, nil
 }
 
 func (pg *poolPages) revoke(ctx context.Context, q *pageRequest) (done, to string, err error) {

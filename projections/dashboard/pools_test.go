@@ -87,8 +87,8 @@ func TestPoolPagesAndForms(t *testing.T) {
 		{"/pools/office/set", "independent on reason why", &operatorv1.ChangePoolRequest{
 			Name: "office", Independent: new(true), Exclusive: new(false), Tenants: &eventv1.PoolTenants{}, Reason: "why",
 		}},
-		{"/pools/office/invite", "hours 2 uses 3", &operatorv1.IssueInvitationRequest{Pool: "office", ValidS: 7200, MaxUses: 3}},
-		{"/pools/office/invite", "hours 2 uses -3", nil},
+		{"/pools/office", "hours 2 uses 3", &operatorv1.IssueInvitationRequest{Pool: "office", ValidS: 7200, MaxUses: 3}},
+		{"/pools/office", "hours 2 uses -3", nil},
 		{"/pools/office/revoke", "id 3f9a2c41d07b reason why", &operatorv1.RevokeInvitationRequest{Pool: "office", Id: "3f9a2c41d07b", Reason: "why"}},
 		{"/pools/office/remove", "reason why key " + strings.Repeat("ab", 32), &operatorv1.RemoveWorkerRequest{Pool: "office", Key: memberKey, Reason: "why"}},
 		{"/policy/require-invitation", "required true reason why", &operatorv1.RequireInvitationRequest{Required: true, Reason: "why"}},
@@ -100,7 +100,7 @@ func TestPoolPagesAndForms(t *testing.T) {
 		}
 	}
 
-	if page := s.post("/pools/office/invite", "hours", "1").body; !strings.Contains(page, "/join#invitation=the-secret") {
+	if page := s.post("/pools/office", "hours", "1").body; !strings.Contains(page, "/join#invitation=the-secret") {
 		t.Error("the page after an invitation lacks its link")
 	}
 	if strings.Contains(s.get("/pools/office").body, "the-secret") {

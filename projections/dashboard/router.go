@@ -234,7 +234,7 @@ func (rt *router) serveAction(a action) http.Handler {
 			if err != nil {
 				return err
 			}
-			q.Form, q.maxUpload, q.origin = r.PostForm, rt.limits.UploadBytes, r.Header.Get("Origin")
+			q.Form, q.maxUpload = r.PostForm, rt.limits.UploadBytes
 			if r.MultipartForm != nil {
 				q.Files = r.MultipartForm.File
 			}
@@ -271,7 +271,7 @@ func (rt *router) serveResult(s *pageTemplate) http.Handler {
 			if err != nil {
 				return err
 			}
-			q.Form = r.PostForm
+			q.Form, q.origin = r.PostForm, r.Header.Get("Origin")
 			view, err := s.page.view(ctx, q)
 			if refusal, ok := errors.AsType[*Refusal](err); ok {
 				rt.render.flash.set(w, r, flash{flashRefused, refusal.Text})
