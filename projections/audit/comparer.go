@@ -52,7 +52,7 @@ func (t *policyComparer) process(_ context.Context, r *events.Record) error {
 		return nil
 	}
 	l, ok := t.histories.get(id)
-	if !ok && r.Rev > 0 && isReviewRecord(r) {
+	if !ok && r.Rev > 0 && followsVerdict(r) {
 		return nil // the job was already compared at its first verdict
 	}
 	if !ok {
@@ -67,9 +67,13 @@ func (t *policyComparer) process(_ context.Context, r *events.Record) error {
 	return nil
 }
 
-// isReviewRecord reports whether r belongs to a later review of a verdict.
-func isReviewRecord(r *events.Record) bool {
+// followsVerdict reports whether r belongs to a later review, reuse or deletion of a job that has ended.
+func followsVerdict(r *events.Record) bool {
 	f, err := events.Decode(*r)
+	switch f.(type) {
+	case *eventv1.VerdictReused, *eventv1.ContentDeleted:
+		return true
+	}
 	again, _ := f.(interface{ GetAgain() bool })
 	return err == nil && (again != nil && again.GetAgain() || events.Corrects(f))
 }

@@ -65,5 +65,9 @@ func TestDeletionLeavesNoBytes(t *testing.T) {
 	s.CheckLog()
 	s.CheckAuditCountsDeleted("--data-dir", s.Dir)
 	s.MustRun("audit", "verify", "--data-dir", s.Dir)
+	var compared struct{ Jobs, Unreadable int }
+	if s.RunJSON(0, "audit", "what-if", "--data-dir", s.Dir, "--policy", s.LogDir+"/policy.json").JSON(t, &compared); compared.Jobs == 0 || compared.Unreadable > 0 {
+		t.Errorf("what-if: %+v, want jobs of which none is unreadable", compared)
+	}
 	s.MustRun("log", "sweep", "--data-dir", s.Dir, "--dry-run")
 }
