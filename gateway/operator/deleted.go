@@ -25,8 +25,16 @@ func (a *API) generation() uint64 {
 
 // moduleStored reports whether the bytes of an admitted module, or of its source, are still in the store.
 func (a *API) moduleStored(ctx context.Context, name []byte) (bool, error) {
+	if checked, _ := a.storedModules.Get([32]byte(name)); checked == a.generation() {
+		return true, nil
+	}
+	return a.lookUpInStore(ctx, name)
+}
+
+// lookUpInStore is like moduleStored, but looks in the store even if nothing was ever deleted, because a restore can lack content too.
+func (a *API) lookUpInStore(ctx context.Context, name []byte) (bool, error) {
 	generation := a.generation()
-	if checked, _ := a.storedModules.Get([32]byte(name)); checked == generation {
+	if checked, ok := a.storedModules.Get([32]byte(name)); ok && checked == generation {
 		return true, nil
 	}
 	_, err := a.renew(ctx, [32]byte(name))
@@ -41,11 +49,11 @@ func (a *API) moduleStored(ctx context.Context, name []byte) (bool, error) {
 
 // admissionStands reports whether the content of an admission is still in the store.
 func (a *API) admissionStands(ctx context.Context, m *eventv1.ModuleAdmitted) (bool, error) {
-	stored, err := a.moduleStored(ctx, m.Name)
+	stored, err := a.lookUpInStore(ctx, m.Name)
 	if !stored || m.Source == nil {
 		return stored, err
 	}
-	return a.moduleStored(ctx, m.Source.Sha256)
+	return a.lookUpInStore(ctx, m.Source.Sha256)
 }
 
 // moduleErased reports whether a deletion has removed a module. It does not wait for one that is in progress.

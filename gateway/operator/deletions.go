@@ -88,11 +88,22 @@ func (a *API) resolveTarget(ctx context.Context, c *caller, req *operatorv1.Dele
 		if t.Tenant != "" {
 			var err error
 			r.Scope = eventv1.DeletionScope_DELETION_SCOPE_TENANT
-			r.Tenant, err = c.resolveTenant(t.Tenant)
-			return nil, err
+			if r.Tenant, err = c.resolveTenant(t.Tenant); err != nil {
+				return nil, err
+			}
+			return nil, a.checkTenantKnown(ctx, r.Tenant)
 		}
 	}
 	return nil, invalidField("target", "set one of job, pipeline and tenant")
+}
+
+// checkTenantKnown keeps the deletion of a mistyped tenant from reporting success.
+func (a *API) checkTenantKnown(ctx context.Context, name string) error {
+	known, err := a.deps.Deleter.Holdings().Knows(ctx, name)
+	if err == nil && !known {
+		return fmt.Errorf("%w: the tenant %s has never had work or uploads; \"shardy tenant list\" shows the names", errNotFound, name)
+	}
+	return err
 }
 
 // preview refuses the deletion of a tenant with open work. For a dry run it returns the totals.

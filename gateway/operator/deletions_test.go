@@ -90,6 +90,8 @@ func TestDeletedTenantLosesContentThatOthersKeep(t *testing.T) {
 	wantCode(t, "another tenant", err, connect.CodePermissionDenied, "TENANT")
 	_, err = deletions(w, "bob").DeleteContent(t.Context(), ofJob(hers[0]))
 	wantCode(t, "another tenant's job", err, connect.CodeNotFound, "")
+	_, err = deletions(w, "ops").DeleteContent(t.Context(), ofTenant("alicee"))
+	wantCode(t, "a mistyped tenant", err, connect.CodeNotFound, "")
 	dry := ofTenant("alice")
 	dry.DryRun = true
 	planned := deleteNow(t, w, "ops", dry).Totals
@@ -123,6 +125,19 @@ func TestDeletedTenantLosesContentThatOthersKeep(t *testing.T) {
 	submit(t, bob, byHash)
 	await(t, alice, submit(t, alice, newJob(module, "private")), verified)
 	wantStored(t, w, map[string]bool{"private": true})
+}
+
+// A restore of an earlier backup can lack a module although its log has no deletion.
+func TestAdmissionStoresAMissingModuleAgain(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
+	name := [32]byte(w.Module(t))
+	if err := w.Blobs.Delete(t.Context(), name); err != nil {
+		t.Fatal(err)
+	}
+	w.Module(t)
+	if has, err := w.Blobs.Has(t.Context(), name); !has {
+		t.Errorf("the module is still missing: %v", err)
+	}
 }
 
 func TestOpenWorkIsDeletedOnlyWithCancel(t *testing.T) {

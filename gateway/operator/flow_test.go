@@ -463,7 +463,11 @@ func TestAdmittedModulesKeepTheirNames(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	early := bytes.Repeat([]byte{7}, 32)
+	stored, err := w.Blobs.Put(t.Context(), []byte{7}) // This stands for the output of the earlier rewriter.
+	if err != nil {
+		t.Fatal(err)
+	}
+	early := stored.Sum[:]
 	judge(operatortest.EchoModule, &eventv1.Command{Kind: &eventv1.Command_AdmitModule{AdmitModule: &eventv1.AdmitModule{
 		Name: early, Rewriter: 1, Class: eventv1.ModuleClass_MODULE_CLASS_INTEGER, MemoryBytes: 1 << 16, Size: 1,
 	}}})

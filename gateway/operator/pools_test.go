@@ -234,12 +234,14 @@ func TestPoolDoesNotReuseAnOutsidersVerdict(t *testing.T) {
 func TestProtectedModuleNeedsAToken(t *testing.T) {
 	w, _ := startWithPools(t)
 	url := fmt.Sprintf("%s/blob/%x", w.URL, w.Module(t))
-	res, err := operatortest.Client("").Get(url)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer res.Body.Close()
-	if res.StatusCode != http.StatusUnauthorized {
-		t.Errorf("status %d, want 401", res.StatusCode)
+	for token, want := range map[string]int{"": http.StatusUnauthorized, "eye": http.StatusForbidden, "ops": http.StatusOK} {
+		res, err := operatortest.Client(token).Get(url)
+		if err != nil {
+			t.Fatal(err)
+		}
+		res.Body.Close()
+		if res.StatusCode != want {
+			t.Errorf("token %q: status %d, want %d", token, res.StatusCode, want)
+		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pool"
+	"github.com/shardy-network/orchestrator/actors/tenant"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -44,7 +45,7 @@ func (a *API) resolvePool(ctx context.Context, tenant, asked string) (string, er
 // is such work.
 func (a *API) resolveRepeatablePool(ctx context.Context, tenant, asked, requestID string, stored func() (string, bool, error)) (string, error) {
 	name, refusal := a.resolvePool(ctx, tenant, asked)
-	if requestID == "" || refusal == nil && (asked != "" || a.deps.Pools.Empty()) {
+	if requestID == "" || refusal == nil && (asked != "" || a.deps.Pools.Empty() || a.neverConfigured(ctx, tenant)) {
 		return name, refusal
 	}
 	earlier, exists, err := stored()
@@ -52,6 +53,14 @@ func (a *API) resolveRepeatablePool(ctx context.Context, tenant, asked, requestI
 		return earlier, err
 	}
 	return name, refusal
+}
+
+// neverConfigured reports whether a tenant is known never to have had settings, and so never a pool. That saves a read of
+// the log for each of its jobs.
+func (a *API) neverConfigured(ctx context.Context, name string) bool {
+	own, err := a.deps.Tenants.Latest(ctx, name)
+	defaults, defaultsErr := a.deps.Tenants.Latest(ctx, tenant.Defaults)
+	return own == nil && defaults == nil && err == nil && defaultsErr == nil
 }
 
 // resolveJobPool sets the pool of a job whose tenant is resolved.
@@ -126,7 +135,7 @@ func (a *API) resolvePipelinePool(ctx context.Context, spec *eventv1.PipelineSpe
 	return nil
 }
 
-// mayReadModule reports whether a caller may download an admitted module that is not public.
+// mayReadModule reports whether a client may download an admitted module that is not public.
 func (a *API) mayReadModule(ctx context.Context, c *caller, sum [32]byte) bool {
 	ctx = withCaller(ctx, c)
 	for _, tenant := range c.tenants {
@@ -134,5 +143,5 @@ func (a *API) mayReadModule(ctx context.Context, c *caller, sum [32]byte) bool {
 			return true
 		}
 	}
-	return c.hasRole(readers)
+	return false
 }

@@ -25,3 +25,9 @@ func (x *Index) AllStoredBytes(ctx context.Context) (map[string]uint64, error) {
 	})
 	return stored, err
 }
+
+// Knows reports whether a tenant has ever had work or uploads.
+func (x *Index) Knows(ctx context.Context, tenant string) (known bool, err error) {
+	err = x.read(ctx, func(s *state) { _, known = s.tenantIDs[tenant] })
+	return known, err
+}
