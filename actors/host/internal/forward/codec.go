@@ -68,7 +68,8 @@ var namedErrors = map[string]error{
 	"events.ErrTooLarge": events.ErrTooLarge, "events.ErrInvalid": events.ErrInvalid, "events.ErrUnavailable": events.ErrUnavailable,
 	"events.ErrDenied": events.ErrDenied, "events.ErrClosed": events.ErrClosed, "events.ErrUnsupported": events.ErrUnsupported,
 	"events.ErrCorrupt": events.ErrCorrupt, "events.ErrUnknownType": events.ErrUnknownType, "events.ErrMalformed": events.ErrMalformed,
-	"events.ErrBadID": events.ErrBadID, "events.ErrSkipped": events.ErrSkipped,
+	"events.ErrCorruptBlob": events.ErrCorruptBlob,
+	"events.ErrBadID":       events.ErrBadID, "events.ErrSkipped": events.ErrSkipped,
 
 	"host.ErrBusy": hosterr.ErrBusy, "host.ErrStopped": hosterr.ErrStopped, "host.ErrUpgrading": hosterr.ErrUpgrading,
 	"host.ErrUnknownRoom": hosterr.ErrUnknownEntityType, "host.ErrFenced": hosterr.ErrFenced,
