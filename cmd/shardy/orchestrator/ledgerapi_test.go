@@ -229,7 +229,7 @@ func TestMeshStatusSetsEveryField(t *testing.T) {
 			Score: -1.5, Height: 2, Agent: "g", Protocols: []string{"x"}, In: 3, Out: 4,
 		}},
 		Topics: []mesh.TopicStatus{topic}, Bandwidth: mesh.Bandwidth{In: 5, Out: 6}, Orchestrators: 1, Validators: 4, Reached: 3,
-		Routes: 7, Book: 8, Refused: 9, Cut: 10, Queued: 11,
+		Routes: 7, Book: 8, Refused: 9, Cut: 10, Queued: 11, Reachability: mesh.Unreachable, ReachabilityDetail: "d",
 	}, []mesh.Orchestrator{{
 		Peer: "q", Key: []byte{1}, Validator: true, Node: "m", Version: "w", Height: 9,
 		Capacity: mesh.Capacity{Idle: [3]uint32{1, 2, 3}, FreeCredits: 4}, Seen: at,
