@@ -1,6 +1,7 @@
 package kurrent
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -77,7 +78,9 @@ func (t *leaderTracker) update(do func()) {
 	do()
 	to := t.current
 	// A move alone is no election: a process that cannot reach the leader is redirected again and again.
-	if t.trusted != trusted && trusted != "" || t.elected != elected && elected != "" {
+	// One that never reached the former leader knew it only as elected, which it remains for some seconds after its loss.
+	former := cmp.Or(trusted, elected)
+	if t.trusted != trusted && former != "" && t.trusted != former || t.elected != elected && elected != "" {
 		t.electedAt = time.Now()
 	}
 	close(t.changed)
