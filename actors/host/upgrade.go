@@ -108,16 +108,9 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 		if k.RecordReferee.GetDiagnosis() != nil {
 			k.RecordReferee.Diagnosis = nil
 		}
-	case *eventv1.Command_ResumePipeline, *eventv1.Command_ReuseVerdict:
-		req.reply(nil, ErrUpgrading)
-		return false
-	case *eventv1.Command_ChangeTenant:
-		req.reply(nil, ErrUpgrading)
-		return false
-	case *eventv1.Command_CreateToken, *eventv1.Command_RevokeToken, *eventv1.Command_RecordReload:
-		req.reply(nil, ErrUpgrading)
-		return false
-	case *eventv1.Command_StartBackup, *eventv1.Command_CompleteBackup:
+	case *eventv1.Command_ResumePipeline, *eventv1.Command_ReuseVerdict, *eventv1.Command_ChangeTenant, *eventv1.Command_RequestDeletion,
+		*eventv1.Command_CreateToken, *eventv1.Command_RevokeToken, *eventv1.Command_RecordReload,
+		*eventv1.Command_StartBackup, *eventv1.Command_CompleteBackup:
 		req.reply(nil, ErrUpgrading)
 		return false
 	case *eventv1.Command_RecordWork:
@@ -126,9 +119,6 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 		if w.Delta != nil {
 			w.Delta.Refuted, w.Delta.Redone = 0, 0
 		}
-	case *eventv1.Command_RequestDeletion:
-		req.reply(nil, ErrUpgrading)
-		return false
 	case *eventv1.Command_ClaimContent:
 		k.ClaimContent.Size = 0
 	case *eventv1.Command_AdmitModule:

@@ -23,9 +23,7 @@ func Owns(stream string) bool {
 	case actors.AssignmentType:
 		job, slot, _ := strings.Cut(id, "-")
 		return events.CheckEntityID(job) == nil && isNumber(slot)
-	case actors.WorkerType, actors.ModuleType, actors.ContentType, actors.TenantType:
-		return isHash(id)
-	case actors.TokenType, actors.ReloadType, actors.PoolType:
+	case actors.WorkerType, actors.ModuleType, actors.ContentType, actors.TenantType, actors.TokenType, actors.ReloadType, actors.PoolType:
 		return isHash(id)
 	case actors.ShardType:
 		return isNumber(id)

@@ -110,11 +110,8 @@ type Config struct {
 // DefaultProtected returns the prefixes of Shardy's own streams.
 func DefaultProtected() []string {
 	return []string{
-		"deletion-",
 		"job-", "assignment-", "worker-", "pipeline-", "module-", "policy-", "shard-", "cluster-", "allowance-", "content-", "deployment-",
-		"tenant-",
-		"token-", "reload-",
-		"pool-",
+		"deletion-", "tenant-", "token-", "reload-", "pool-",
 	}
 }
 
