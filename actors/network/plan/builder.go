@@ -15,6 +15,10 @@ type port struct {
 	pixels bool
 }
 
+func (p port) describe() Port {
+	return Port{Name: p.name, Type: p.kind, Dims: p.dims, Pixels: p.pixels}
+}
+
 // builder translates the nodes of a network into steps and collects their weights.
 type builder struct {
 	opset       int64

@@ -81,10 +81,10 @@ func (b *section) list() *Listing {
 		return Arg{a.n, indices[a.in], false}
 	}
 	for _, p := range b.inputs {
-		l.Inputs = append(l.Inputs, Listed{Port{p.name, p.kind, p.dims, p.pixels}, convert(p.operand())})
+		l.Inputs = append(l.Inputs, Listed{p.describe(), convert(p.operand())})
 	}
 	for _, p := range b.outputs {
-		l.Outputs = append(l.Outputs, Listed{Port{p.name, p.kind, p.dims, p.pixels}, convert(p.operand())})
+		l.Outputs = append(l.Outputs, Listed{p.describe(), convert(p.operand())})
 	}
 	for _, s := range b.steps {
 		step := Step{Code: s.code, Node: s.node}

@@ -14,8 +14,6 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
-
-	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
 // Error describes why a network cannot be planned.
@@ -32,33 +30,6 @@ func (e *Error) Error() string {
 }
 
 func fail(format string, args ...any) { panic(&Error{Detail: fmt.Sprintf(format, args...)}) }
-
-// Port describes an input or output of a plan.
-type Port struct {
-	Name   string
-	Type   onnx.Type
-	Dims   []int
-	Pixels bool // the elements are transferred as bytes instead of float32
-}
-
-// Bytes returns the size of the port's data in one sample.
-func (p Port) Bytes() int {
-	if p.Pixels {
-		return p.Count()
-	}
-	return 4 * p.Count()
-}
-
-// Pixels specifies that the network's only input is an image that is sent as bytes, which takes a
-// quarter of the bandwidth of float32. The plan multiplies each colour channel by its element of By
-// and then adds its element of Shift.
-type Pixels struct {
-	Axis      int // axis of the colour channels
-	By, Shift []float32
-}
-
-// Count returns the number of elements of the port in one sample.
-func (p Port) Count() int { return size(p.Dims) }
 
 // Plan is a network that has been compiled for samples of one size. Bytes is its encoding,
 // including the weights, which the program in package kernel executes.
@@ -122,7 +93,7 @@ func (b *section) encode() *Plan {
 			if i == 1 {
 				to = &p.Outputs
 			}
-			*to = append(*to, Port{v.name, v.kind, v.dims, v.pixels})
+			*to = append(*to, v.describe())
 		}
 	}
 	for _, s := range b.steps {
