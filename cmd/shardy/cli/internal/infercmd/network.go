@@ -1,0 +1,196 @@
+package infercmd
+
+import (
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/actors/network/onnx"
+	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+)
+
+// A Network is an ONNX model with its execution plan, or with the reason why it could not be
+// planned.
+type Network struct {
+	file            string
+	weightFiles     []string // paths of external weight files
+	bytes           int
+	model           *onnx.Model
+	plan            *plan.Plan // summary of all stages: inputs, outputs and total work
+	stages          []stage
+	planErr         error
+	sizes           map[string][]int // input shapes from --size
+	pixels          *plan.Pixels     // pixel normalisation; nil unless the input is images
+	requestedStages int              // 0 means as many as necessary
+	jobMemory       uint64           // memory available to a job, in bytes
+}
+
+// OpenNetwork reads and plans a model. An unsupported model is not an error, because it can still
+// be described; an invalid file is.
+func OpenNetwork(a *core.App, file string, sizes, fixed []string, stages int) (*Network, error) {
+	data, err := a.ReadInput(file, onnx.MaxBytes)
+	if err != nil {
+		return nil, err
+	}
+	n, err := NewNetwork(file, data, sizes, fixed, stages)
+	if err != nil {
+		return nil, err
+	}
+	for _, path := range n.weightFiles {
+		if err := a.DeclareInput(path); err != nil {
+			return nil, err
+		}
+	}
+	return n, nil
+}
+
+// NewNetwork is like [OpenNetwork], but takes the contents of the model file. sizes, fixed and stages are the values of
+// --size, --set and --stages.
+func NewNetwork(file string, data []byte, sizes, fixed []string, stages int) (n *Network, err error) {
+	n = &Network{file: file, bytes: len(data), requestedStages: stages, jobMemory: defaultJobMemory}
+	if n.model, err = onnx.Read(data); err != nil {
+		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
+	}
+	dims, err := parseSizes(n.model, sizes)
+	if err != nil {
+		return nil, err
+	}
+	if err := setConstantInputs(n.model, fixed, dims); err != nil {
+		return nil, err
+	}
+	if weights := n.model.Graph.Parameters() * 4; weights > maxWeights {
+		n.planErr = fmt.Errorf("the network has %s of weights; the limit is %s", core.FormatBytes(uint64(weights)), core.FormatBytes(maxWeights))
+		return n, nil
+	}
+	if err := n.attachWeights(); err != nil {
+		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
+	}
+	n.sizes = dims
+	n.makePlan(nil)
+	return n, nil
+}
+
+// parseSizes parses the values of --size, such as NAME=1x3x48x320. The name is optional if the
+// model has one input.
+func parseSizes(m *onnx.Model, sizes []string) (map[string][]int, error) {
+	dims := map[string][]int{}
+	inputs := plan.Inputs(m)
+	for _, s := range sizes {
+		name, text := "", s
+		if i := strings.LastIndexByte(s, '='); i >= 0 {
+			name, text = s[:i], s[i+1:]
+		} else if len(inputs) == 1 {
+			name = inputs[0].Name
+		} else {
+			return nil, core.Usagef("--size %s: the network has %d inputs, so name one, as in --size %s=%s", s, len(inputs), inputs[0].Name, s)
+		}
+		if dims[name] != nil {
+			return nil, core.Usagef("--size: input %s is given twice", name)
+		}
+		for part := range strings.SplitSeq(strings.ReplaceAll(text, "×", "x"), "x") {
+			n, err := strconv.Atoi(strings.TrimSpace(part))
+			if err != nil || n < 1 {
+				return nil, core.Usagef("--size %s: want positive integers separated by x, as in 1x3x224x224", s)
+			}
+			dims[name] = append(dims[name], n)
+		}
+	}
+	return dims, nil
+}
+
+// setConstantInputs turns the inputs that --set names into constant weights.
+func setConstantInputs(m *onnx.Model, fixed []string, sizes map[string][]int) error {
+	for _, s := range fixed {
+		i := strings.LastIndexByte(s, '=')
+		number, err := strconv.ParseFloat(s[i+1:], 64)
+		if i < 0 || err != nil {
+			return core.Usagef("--set %s: want NAME=NUMBER", s)
+		}
+		name, inputs := s[:i], plan.Inputs(m)
+		at := slices.IndexFunc(inputs, func(v onnx.Value) bool { return v.Name == name })
+		if at < 0 {
+			return core.Usagef("--set %s: the network has no such input, or it is already set", s)
+		}
+		if len(inputs) == 1 {
+			return core.Usagef("--set %s: this would leave the network without inputs", s)
+		}
+		dims := []int64{}
+		for j, d := range inputs[at].Dims {
+			n := max(d.Size, 1)
+			if given := sizes[name]; len(given) == len(inputs[at].Dims) {
+				n = int64(given[j])
+			}
+			dims = append(dims, n)
+		}
+		delete(sizes, name)
+		if m.Graph.Weights[name], err = onnx.Filled(inputs[at].Type, dims, number); err != nil {
+			return core.Usagef("--set %s: %w", s, err)
+		}
+	}
+	return nil
+}
+
+// attachWeights loads the model's external weight files, which must be in or below the model's
+// directory.
+func (n *Network) attachWeights() error {
+	file, m := n.file, n.model
+	loaded := map[string][]byte{}
+	for _, name := range slices.Sorted(maps.Keys(m.Graph.Weights)) {
+		w := m.Graph.Weights[name]
+		if w.File == "" {
+			continue
+		}
+		data, ok := loaded[w.File]
+		if !ok {
+			if !filepath.IsLocal(w.File) {
+				return fmt.Errorf("the external weight file %q is outside the model's directory", w.File)
+			}
+			path := filepath.Join(filepath.Dir(file), w.File)
+			info, err := os.Stat(path)
+			switch {
+			case err != nil:
+				return fmt.Errorf("the external weight file %s is missing: put it next to the model", w.File)
+			case !info.Mode().IsRegular() || info.Size() > 2*maxWeights:
+				return fmt.Errorf("the external weight file %s (%s) must be a regular file with at most %s of weights", w.File, core.FormatBytes(uint64(info.Size())), core.FormatBytes(maxWeights))
+			}
+			if data, err = os.ReadFile(path); err != nil {
+				return err
+			}
+			loaded[w.File], n.weightFiles = data, append(n.weightFiles, path)
+		}
+		if err := w.Attach(name, data); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// planError converts n.planErr to the command's error. An error that --size can fix is a usage
+// error.
+func (n *Network) planError() error {
+	if p, ok := errors.AsType[*plan.Error](n.planErr); ok && strings.Contains(p.Detail, "--size") {
+		return core.Usagef("%w", n.planErr)
+	}
+	return core.Exitf(core.ExitRefused, "%s: %w", n.file, n.planErr)
+}
+
+// ReduceToTopClass extends the model so that it outputs only the best class and its score for each
+// column. For text recognition, this makes the workers' output about a thousand times smaller.
+func (n *Network) ReduceToTopClass() {
+	g := *n.model.Graph
+	row, last := g.Outputs[0].Name, &onnx.Attribute{Kind: onnx.Int, Int: -1}
+	node := func(op, out string, attributes map[string]*onnx.Attribute) {
+		g.Nodes = append(g.Nodes[:len(g.Nodes):len(g.Nodes)], &onnx.Node{Op: op, Inputs: []string{row}, Outputs: []string{out}, Attributes: attributes})
+	}
+	node("ArgMax", row+" class", map[string]*onnx.Attribute{"axis": last})
+	node("ReduceMax", row+" score", map[string]*onnx.Attribute{"axes": {Kind: onnx.Ints, Ints: []int64{-1}}})
+	g.Outputs = []onnx.Value{{Name: row + " class"}, {Name: row + " score"}}
+	model := *n.model
+	model.Graph, n.model = &g, &model
+}
