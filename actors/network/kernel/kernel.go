@@ -9,6 +9,7 @@ import (
 	_ "embed"
 	"encoding/binary"
 	"fmt"
+	"slices"
 )
 
 //go:embed kernel.wasm
@@ -41,8 +42,33 @@ func Program(plan []byte, needs int64) (module []byte, memory uint64, err error)
 	if len(plan) > MaxPlan {
 		return nil, 0, &TooLarge{int64(len(plan))}
 	}
+	if len(plan) > MaxInside {
+		plan = header(fromFile)
+	}
+	module, memory = withSegment(plan, needs)
+	return module, memory, nil
+}
+
+// Interpreter is like [Program], but the program reads its plan from the start of standard input.
+// One program can therefore execute any plan that needs at most the given memory.
+func Interpreter(needs int64) (module []byte, memory uint64) {
+	return withSegment(header(fromStdin), needs)
+}
+
+// These values of a header's first word tell the program where its plan is; see read_plan in
+// c/kernel.c.
+const (
+	fromFile  = 0
+	fromStdin = 1
+)
+
+func header(source byte) []byte { return append([]byte{source}, make([]byte, headBytes-1)...) }
+
+// withSegment returns the program with data as its first data segment, which is passive.
+func withSegment(data []byte, needs int64) (module []byte, memory uint64) {
 	memory = uint64(planAt+needs+page-1) / page * page
-	module = append(make([]byte, 0, len(program)+min(len(plan), MaxInside)+64), program[:8]...)
+	module = append(make([]byte, 0, len(program)+len(data)+64), program[:8]...)
+	var code []byte
 	for rest := program[8:]; len(rest) > 0; {
 		id := rest[0]
 		size, n := binary.Uvarint(rest[1:])
@@ -50,19 +76,19 @@ func Program(plan []byte, needs int64) (module []byte, memory uint64, err error)
 		rest = rest[1+n+int(size):]
 		switch id {
 		case memorySection: // one memory of fixed size
-			body = append([]byte{1, 1}, binary.AppendUvarint(binary.AppendUvarint(nil, memory/page), memory/page)...)
-		case codeSection: // the data count section must precede the code
-			module = section(module, dataCountSection, []byte{1})
+			module = section(module, id, binary.AppendUvarint(binary.AppendUvarint([]byte{1, 1}, memory/page), memory/page))
+		case codeSection:
+			code = body
+		case dataSection: // The number of segments must precede the code.
+			own, n := binary.Uvarint(body)
+			count := binary.AppendUvarint(nil, own+1)
+			module = section(section(module, dataCountSection, count), codeSection, code)
+			module = section(module, id, slices.Concat(count, binary.AppendUvarint([]byte{1}, uint64(len(data))), data, body[n:]))
+		default:
+			module = section(module, id, body)
 		}
-		module = section(module, id, body)
 	}
-	if len(plan) > MaxInside {
-		plan = make([]byte, headBytes) // a zero header makes the program read the plan from File
-	}
-	// The program has no data of its own (TestProgram checks this), so the plan is the only data
-	// segment. The segment is passive, and the program copies it into memory.
-	segment := append(binary.AppendUvarint([]byte{1, 1}, uint64(len(plan))), plan...)
-	return section(module, dataSection, segment), memory, nil
+	return module, memory
 }
 
 func section(to []byte, id byte, body []byte) []byte {

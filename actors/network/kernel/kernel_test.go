@@ -2,7 +2,6 @@ package kernel
 
 import (
 	"bytes"
-	"encoding/binary"
 	"errors"
 	"os"
 	"os/exec"
@@ -15,13 +14,6 @@ import (
 
 // The program links into a job, and the job has more memory than Program says that it needs.
 func TestProgram(t *testing.T) {
-	for rest := program[8:]; len(rest) > 0; {
-		size, n := binary.Uvarint(rest[1:])
-		if rest[0] == dataSection {
-			t.Error("the program has its own data section, which Program would discard")
-		}
-		rest = rest[1+n+int(size):]
-	}
 	module, memory, err := Program(make([]byte, 1<<20), 3<<20)
 	if err != nil || memory != planAt+3<<20 {
 		t.Fatalf("got %d bytes of memory, error %v", memory, err)
@@ -33,7 +25,7 @@ func TestProgram(t *testing.T) {
 	if !form.Program || uint64(form.Info.MemoryPages)<<16 <= memory {
 		t.Errorf("%+v", form.Info)
 	}
-	if module, _, err = Program(make([]byte, MaxInside+1), 20<<20); err != nil || len(module) > 64<<10 {
+	if module, _, err = Program(make([]byte, MaxInside+1), 20<<20); err != nil || len(module) > len(program)+1<<10 {
 		t.Errorf("a large plan must not be embedded: got a module of %d bytes, error %v", len(module), err)
 	}
 	if _, _, err := Program(make([]byte, MaxPlan+1), 300<<20); !errors.As(err, new(*TooLarge)) {
@@ -47,6 +39,9 @@ func TestProgramIsBuiltFromItsSources(t *testing.T) {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("%s is not installed", tool)
 		}
+	}
+	if _, err := os.Stat("/usr/lib/wasm32-wasi/libc.a"); err != nil {
+		t.Skip("wasi-libc is not installed")
 	}
 	out := filepath.Join(t.TempDir(), "out.wasm")
 	if text, err := exec.CommandContext(t.Context(), "./build.sh", out).CombinedOutput(); err != nil || len(text) > 0 {

@@ -19,6 +19,7 @@ type Tensor struct {
 	raw     []byte // little-endian values from raw_data
 	fixed   []byte // little-endian values from float_data or double_data
 	varints []byte
+	texts   []string
 	count   int64
 }
 
@@ -64,6 +65,9 @@ func (r *reader) tensor(s []byte) (name string, t *Tensor) {
 				s = protowire.AppendVarint(nil, v)
 			}
 			join(&t.varints, s)
+		case 6:
+			r.countItem()
+			t.texts = append(t.texts, string(s))
 		case 8:
 			name = r.text(s)
 		case 9:
@@ -181,6 +185,25 @@ func (t *Tensor) Ints() ([]int64, error) {
 		}
 	})
 	return out, err
+}
+
+// Float64s returns the values as float64.
+func (t *Tensor) Float64s() ([]float64, error) {
+	out := make([]float64, t.count)
+	err := t.each(func(i int64, f float64, n int64) {
+		if out[i] = f; t.Type.Whole() {
+			out[i] = float64(n)
+		}
+	})
+	return out, err
+}
+
+// Strings returns the values of a tensor of type String.
+func (t *Tensor) Strings() ([]string, error) {
+	if t.Type != String || int64(len(t.texts)) != t.count {
+		return nil, &Error{"a weight does not have as many strings as its shape requires"}
+	}
+	return t.texts, nil
 }
 
 func (t *Tensor) missingFileError() error {

@@ -2,6 +2,7 @@ package plan
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -12,11 +13,23 @@ import (
 type port struct {
 	name string
 	*value
-	pixels bool
+	pixels  bool
+	strings *stringTable
 }
 
+// maxVariableEstimate limits Port.MaxBytes. The estimated size of a variable value is that of the
+// largest value that it is derived from, whereas most such outputs are a short list of detections.
+const maxVariableEstimate = 256 << 10
+
 func (p port) describe() Port {
-	return Port{Name: p.name, Type: p.kind, Dims: p.dims, Pixels: p.pixels}
+	d := Port{Name: p.name, Type: p.kind, Dims: p.dims, Pixels: p.pixels, Encoding: p.encoding, Keys: p.keys}
+	if p.kind == onnx.String {
+		d.Strings = p.strings.all
+	}
+	if p.isVariable() {
+		d.Variable, d.MaxBytes = true, 4*(1+maxRank)+min(4*p.in.heap, maxVariableEstimate)
+	}
+	return d
 }
 
 // builder translates the nodes of a network into steps and collects their weights.
@@ -32,13 +45,18 @@ type builder struct {
 	outputs     []port
 	operations  int64
 	work        int64
-	integerSums bool       // always sum quantised values as integers; see List
+	integerSums bool                        // see Options
+	evaluate    func(*Plan) ([]byte, error) // see Options
+	strings     *stringTable
 	node        *onnx.Node // node that is being translated into steps
 }
 
 // Make plans a network for samples whose inputs have the given sizes. An input that is not in sizes
 // has the shape that the file declares, with a batch size of 1 if that is not fixed. Errors are of
 // type *Error or *onnx.Error.
+//
+// All numbers in the plan's ports are encoded as float32. Use [Options] for a network with int32,
+// int64 or float64 inputs or outputs whose values float32 cannot hold.
 func Make(m *onnx.Model, sizes map[string][]int) (p *Plan, err error) {
 	return MakeForPixels(m, sizes, nil)
 }
@@ -47,7 +65,7 @@ func Make(m *onnx.Model, sizes map[string][]int) (p *Plan, err error) {
 // sent as bytes instead of float32 values.
 func MakeForPixels(m *onnx.Model, sizes map[string][]int, pixels *Pixels) (*Plan, error) {
 	return catchError(func() *Plan {
-		b := build(m, sizes, pixels, false)
+		b := build(m, Options{Sizes: sizes, Pixels: pixels, float32Ports: true})
 		return b.wholeSection().encode()
 	})
 }
@@ -70,19 +88,22 @@ func (b *builder) wholeSection() *section {
 	return &section{inputs: b.inputs, outputs: b.outputs, steps: b.steps, weights: b.weights, operations: b.operations, work: b.work}
 }
 
-func build(m *onnx.Model, sizes map[string][]int, pixels *Pixels, integerSums bool) *builder {
-	b := &builder{opset: m.Opset, integerSums: integerSums, placed: map[*float32]weightBlock{}, values: map[string]*value{}}
+func build(m *onnx.Model, o Options) *builder {
+	b := &builder{
+		opset: m.Opset, integerSums: o.integerSums, evaluate: o.Evaluate,
+		placed: map[*float32]weightBlock{}, values: map[string]*value{}, strings: &stringTable{numbers: map[string]int64{}},
+	}
 	b.constants(m.Graph)
-	for name := range sizes {
+	for name := range o.Sizes {
 		if !slices.ContainsFunc(m.Graph.Inputs, func(v onnx.Value) bool { return v.Name == name }) {
 			fail("the network has no input %q; its inputs are %s", name, names(Inputs(m)))
 		}
 	}
 	for _, in := range Inputs(m) {
-		b.inputs = append(b.inputs, b.input(in, sizes[in.Name]))
+		b.inputs = append(b.inputs, b.input(in, o.Sizes[in.Name], o.float32Ports))
 	}
-	if pixels != nil {
-		b.normalizePixels(pixels)
+	if o.Pixels != nil {
+		b.normalizePixels(o.Pixels)
 	}
 	graph := *m.Graph
 	graph.Nodes = simplified(&graph)
@@ -91,7 +112,7 @@ func build(m *onnx.Model, sizes map[string][]int, pixels *Pixels, integerSums bo
 		b.lower(n)
 	}
 	for _, out := range graph.Outputs {
-		b.outputs = append(b.outputs, b.output(out.Name))
+		b.outputs = append(b.outputs, b.output(out, o.float32Ports))
 	}
 	// Release the original weights, which would otherwise stay in memory beside the rearranged
 	// copies that pack makes.
@@ -100,19 +121,37 @@ func build(m *onnx.Model, sizes map[string][]int, pixels *Pixels, integerSums bo
 	return b
 }
 
-func (b *builder) output(name string) port {
+func (b *builder) output(declared onnx.Value, asFloat32 bool) port {
+	name := declared.Name
 	v := b.values[name]
 	switch {
 	case v == nil:
 		fail("no node produces the output %q", name)
 	case v.wide:
 		fail("the output %q may contain integers above 2^24: cast it to float32 in the network", name)
+	case v.unknownStrings:
+		fail("the output %q may repeat a string of the sample, which is not supported", name)
 	case size(v.dims) == 0:
 		fail("the output %q has the empty shape %v", name, v.dims)
-	case v.constant():
-		v = b.copied(v.asFloats(), inOrder(v.rank()))
 	}
-	return port{name: name, value: b.arranged(v, inOrder(v.rank()))}
+	keys, kind := v.keys, v.kind
+	if declared.Type == onnx.Float16 && kind == onnx.Float32 {
+		v, kind = b.converted(v, onnx.Float16), onnx.Float16
+	}
+	if v.constant() {
+		stored := b.newEncoded(v.kind, EncodingOf(v.kind), v.dims, inOrder(v.rank()))
+		b.copyTo(stored, v)
+		v = stored
+	}
+	if asFloat32 && v.encoding != Float32 && kind != onnx.String {
+		v = b.converted(v, onnx.Float32)
+	}
+	if !v.isVariable() {
+		v = b.arranged(v, inOrder(v.rank()))
+	}
+	v = v.as(kind)
+	v.keys = keys
+	return port{name: name, value: v, strings: b.strings}
 }
 
 // Inputs returns the inputs that the user must supply, which are those without a weight of the same
@@ -135,22 +174,29 @@ func names(in []onnx.Value) string {
 }
 
 func (b *builder) constants(g *onnx.Graph) {
-	for name, t := range g.Weights {
-		b.values[name] = decodeWeight("weight "+fmt.Sprintf("%q", name), t)
+	for _, name := range slices.Sorted(maps.Keys(g.Weights)) { // The order determines the numbers of strings.
+		b.values[name] = b.decodeWeight(fmt.Sprintf("weight %q", name), g.Weights[name])
 	}
 }
 
 // decodeWeight converts a tensor to a constant value. The where argument names it in errors.
-func decodeWeight(where string, t *onnx.Tensor) *value {
+func (b *builder) decodeWeight(where string, t *onnx.Tensor) *value {
 	dims := make([]int, len(t.Dims))
 	for i, d := range t.Dims {
 		dims[i] = int(d)
 	}
 	v := &value{kind: t.Type, dims: dims, strides: rowMajor(dims)}
 	var err error
-	if t.Type.Whole() {
+	switch {
+	case t.Type == onnx.String:
+		var texts []string
+		texts, err = t.Strings()
+		v = b.strings.constant(texts, dims...)
+	case t.Type == onnx.Float64:
+		v.doubles, err = t.Float64s()
+	case t.Type.Whole():
 		v.ints, err = t.Ints()
-	} else {
+	default:
 		v.floats, err = t.Floats()
 		v.kind = onnx.Float32
 	}
@@ -164,12 +210,10 @@ const maxRank = 8
 
 // input creates the value for a network input. Its shape is dims if the user gave one, and
 // otherwise the declared shape with an unspecified batch size set to 1.
-func (b *builder) input(in onnx.Value, dims []int) port {
+func (b *builder) input(in onnx.Value, dims []int, asFloat32 bool) port {
 	where := fmt.Sprintf("input %q", in.Name)
 	refuse := func(format string, args ...any) { panic(&Error{where, fmt.Sprintf(format, args...)}) }
-	switch in.Type {
-	case onnx.Float32, onnx.Float16, onnx.Float64, onnx.Uint8, onnx.Int8, onnx.Int16, onnx.Uint16, onnx.Int32, onnx.Int64, onnx.Bool:
-	default:
+	if !supportedType(in.Type) {
 		refuse("type %s is not supported", in.Type)
 	}
 	if dims == nil {
@@ -198,14 +242,14 @@ func (b *builder) input(in onnx.Value, dims []int) port {
 	if len(dims) > maxRank {
 		refuse("it has %d axes, but at most %d are supported", len(dims), maxRank)
 	}
-	kind := in.Type
-	if !kind.Whole() {
-		kind = onnx.Float32
+	encoding := EncodingOf(in.Type)
+	if asFloat32 {
+		encoding = Float32
 	}
-	v := b.newValue(kind, dims, inOrder(len(dims)))
-	v.in.shared = true
+	v := b.newEncoded(computedType(in.Type), encoding, dims, inOrder(len(dims)))
+	v.in.shared, v.unknownStrings = true, in.Type == onnx.String
 	b.values[in.Name] = v
-	return port{name: in.Name, value: v}
+	return port{name: in.Name, value: v.as(in.Type), strings: b.strings}
 }
 
 // normalizePixels adds the steps that scale and shift pixel bytes to the values that the network
@@ -216,7 +260,9 @@ func (b *builder) normalizePixels(p *Pixels) {
 	}
 	in := &b.inputs[0]
 	in.pixels = true
-	x := in.value
+	// The bytes are expanded to float32, whatever the type of the input.
+	in.encoding, in.in.size = Float32, size(in.dims)
+	x := in.as(onnx.Float32)
 	for _, step := range []struct {
 		op   string
 		with []float32
@@ -225,7 +271,13 @@ func (b *builder) normalizePixels(p *Pixels) {
 		dims[p.Axis] = len(step.with)
 		x = b.binary(step.op, x, floatConstant(step.with, dims...))
 	}
-	b.values[in.name] = b.markShared(x)
+	if in.kind.Whole() && slices.ContainsFunc(slices.Concat(p.By, p.Shift), func(f float32) bool { return f != float32(int32(f)) }) {
+		fail("the input %q has the type %s, so its pixels cannot be scaled to fractions", in.name, in.kind)
+	}
+	if unchanged := slices.Min(p.By) == 1 && slices.Max(p.By) == 1 && slices.Min(p.Shift) == 0 && slices.Max(p.Shift) == 0; in.kind != onnx.Uint8 || !unchanged {
+		x = b.converted(x, in.kind)
+	}
+	b.values[in.name] = b.markShared(x.as(computedType(in.kind)))
 }
 
 // Shape formats the shape of an input or output, for example as 1x3xheightx640.

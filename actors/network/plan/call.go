@@ -59,7 +59,12 @@ func (b *builder) lower(n *onnx.Node) {
 		}
 		c.in = append(c.in, v)
 	}
-	out := op.lower(c)
+	form := c.lowering(name)
+	out, ok := c.evaluated(form)
+	if !ok {
+		out = form(c)
+	}
+	unknownStrings := passesStrings(n) && slices.ContainsFunc(c.in, func(v *value) bool { return v != nil && v.unknownStrings })
 	if len(out) < len(n.Outputs) && slices.ContainsFunc(n.Outputs[len(out):], func(o string) bool { return b.uses[o] > 0 }) {
 		fail("output %d is not supported", len(out)+1)
 	}
@@ -74,6 +79,9 @@ func (b *builder) lower(n *onnx.Node) {
 		if old := b.values[name]; old != nil {
 			fail("the name %q is defined twice", name)
 		}
+		if unknownStrings && v.kind == onnx.String {
+			v.unknownStrings = true
+		}
 		if v.in != nil && b.uses[name] != 1 {
 			v.in.shared = true
 		}
@@ -87,6 +95,14 @@ func (c *call) arg(i int) *value {
 		fail("input %d is missing", i+1)
 	}
 	return c.in[i]
+}
+
+// allArgs returns the inputs of a variadic operator, none of which may be omitted.
+func (c *call) allArgs() []*value {
+	for i := range c.in {
+		c.arg(i)
+	}
+	return c.in
 }
 
 // optional returns input i, or nil if it is omitted.
@@ -151,7 +167,7 @@ func (c *call) intsParameter(name string, input int) []int {
 // requireConstant returns v, and fails if v depends on the network's inputs.
 func (c *call) requireConstant(v *value, name string) *value {
 	if !v.constant() {
-		fail("the %s must be constant and not depend on the network's input", name)
+		fail("the %s must be known at planning time, but is computed for each sample", name)
 	}
 	return v
 }

@@ -11,31 +11,40 @@ func (c *call) constant() *value {
 	for name, a := range c.node.Attributes {
 		switch {
 		case a.Tensor != nil && name == "value":
-			return decodeWeight(c.node.Describe(), a.Tensor)
+			return c.decodeWeight(c.node.Describe(), a.Tensor)
 		case name == "value_float":
 			return scalar(a.Float)
 		case name == "value_floats":
 			return floatConstant(a.Floats, len(a.Floats))
+		case name == "value_string":
+			return c.strings.constant([]string{a.Text})
+		case name == "value_strings":
+			return c.strings.constant(a.Texts, len(a.Texts))
 		case name == "value_int":
 			return intConstant([]int64{a.Int})
 		case name == "value_ints":
 			return intConstant(a.Ints, len(a.Ints))
 		}
 	}
-	fail("the value is not numeric")
+	fail("the value is not a dense tensor")
 	return nil
 }
 
 func (c *call) constantOfShape() *value {
 	dims := c.intsParameter("input", 0)
 	size(dims)
+	return c.fillValue().view(dims, make([]int, len(dims)), 0)
+}
+
+// fillValue returns the value of ConstantOfShape, without axes.
+func (c *call) fillValue() *value {
 	v := scalar(0)
 	if a := c.attribute("value", onnx.Weight); a != nil && a.Tensor != nil {
-		if v = decodeWeight(c.node.Describe(), a.Tensor); size(v.dims) != 1 {
+		if v = c.decodeWeight(c.node.Describe(), a.Tensor); size(v.dims) != 1 {
 			fail("the value must be a single number")
 		}
 	}
-	return v.view(dims, make([]int, len(dims)), 0)
+	return v.view(nil, nil, 0)
 }
 
 func (c *call) shape() *value {
@@ -71,7 +80,7 @@ func (c *call) lowerRange() *value {
 		for i := from; step > 0 && i < to || step < 0 && i > to; i += step {
 			out = append(out, i)
 		}
-		return intConstant(out, len(out))
+		return intConstant(out, len(out)).as(p[0].kind)
 	}
 	from, to, step := float64(p[0].allFloats()[0]), float64(p[1].allFloats()[0]), float64(p[2].allFloats()[0])
 	if n := (to - from) / step; !(n < maxSize/16) {

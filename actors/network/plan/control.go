@@ -26,7 +26,7 @@ func (c *call) where() *value {
 					out.ints[i] = other[i]
 				}
 			}
-			return out
+			return out.as(x.kind)
 		}
 		out, other := floatConstant(slices.Clone(p.allFloats()), dims...), q.allFloats()
 		for i := range w {
@@ -52,51 +52,9 @@ func (b *builder) selected(which, x, y *value, dims []int) *value {
 	return out
 }
 
-func (c *call) cast() *value {
-	x, a := c.arg(0), c.attribute("to", onnx.Int)
-	if a == nil {
-		fail("the attribute \"to\" is missing")
-	}
-	to := onnx.Type(a.Int)
-	switch to {
-	case onnx.Float32, onnx.Float64, onnx.Float16:
-		if x = x.asFloats(); x.kind == onnx.Float32 {
-			return x
-		}
-		y := *x
-		y.kind, y.wide = onnx.Float32, false
-		return &y
-	case onnx.Int32, onnx.Int64, onnx.Bool, onnx.Uint8, onnx.Int8, onnx.Int16, onnx.Uint16, onnx.Uint32, onnx.Uint64:
-	default:
-		fail("casting to %s is not supported", to)
-	}
-	if x.constant() {
-		y := intConstant(x.allInts(), x.dims...)
-		y.kind = to
-		if to == onnx.Bool {
-			for i, v := range x.allFloats() {
-				y.ints[i] = boolToInt(v != 0)
-			}
-		}
-		return y
-	}
-	y := x
-	switch {
-	case to == onnx.Bool && x.kind != onnx.Bool:
-		y = c.activated(c.activated(c.markShared(x), activation{code: actNot}), activation{code: actNot})
-	case !x.kind.Whole():
-		y = c.activated(x, activation{code: actTrunc})
-	case to != onnx.Int32 && to != onnx.Int64 && x.kind != onnx.Bool:
-		fail("casting from %s to %s is not supported", x.kind, to)
-	}
-	z := *y
-	z.kind = to
-	return &z
-}
-
 // lowerIf lowers If. Exporters mostly use it for conditions on shapes, which are constant, so only
-// one branch is lowered. If the condition depends on the input, both branches are computed and one
-// result is selected.
+// one branch is lowered. If the condition depends on the input, the steps of the other branch are
+// skipped.
 func (c *call) lowerIf() []*value {
 	which := c.arg(0)
 	if which.constant() {
@@ -106,25 +64,41 @@ func (c *call) lowerIf() []*value {
 		}
 		return c.branch(name)
 	}
-	if size(which.dims) != 1 {
-		fail("the condition has the shape %v, but must be a single value", which.dims)
-	}
-	which = c.markShared(which.view([]int{}, []int{}, 0))
+	which = c.markShared(c.generalOperand(which))
 	outside := maps.Clone(c.values)
-	yes := c.branch("then_branch")
+	yes := c.guardedBranch("then_branch", which, true)
 	c.values = maps.Clone(outside) // the branches may define the same names
-	no := c.branch("else_branch")
+	no := c.guardedBranch("else_branch", which, false)
 	c.values = outside
 	if len(yes) != len(no) {
 		fail("the branches return different numbers of values, %d and %d", len(yes), len(no))
 	}
 	out := make([]*value, len(yes))
-	for i := range yes {
-		if !slices.Equal(yes[i].dims, no[i].dims) || size(yes[i].dims) == 0 || yes[i].wide || no[i].wide {
-			fail("the branches return the shapes %v and %v, but when the condition depends on the network's input they must be equal, non-empty and without integers above 2^24", yes[i].dims, no[i].dims)
-		}
-		out[i] = c.selected(which, yes[i], no[i], yes[i].dims)
+	for i, v := range yes {
+		requireSameType(v, no[i])
+		r := like(v, v.kind)
+		r.variable = r.variable || no[i].isVariable() || !slices.Equal(v.dims, no[i].dims)
+		out[i] = c.general(opChoose, r, []*value{which, v, no[i]})
+		out[i].unknownStrings = v.unknownStrings || no[i].unknownStrings
 	}
+	return out
+}
+
+// guardedBranch lowers a branch whose steps run only if the condition has the given value.
+func (c *call) guardedBranch(name string, condition *value, when bool) []*value {
+	c.generalAll(opSkip, nil, []*value{condition}, int(boolToInt(when)), 0)
+	skip, first := c.steps[len(c.steps)-1], len(c.steps)
+	for _, v := range c.values { // Nothing in the branch may be fused into an earlier step.
+		c.markShared(v)
+	}
+	out := c.branch(name)
+	for i, v := range out {
+		out[i] = c.generalOperand(v)
+	}
+	for _, s := range c.steps[first:] {
+		s.guarded = true
+	}
+	skip.args[len(skip.args)-1] = word(len(c.steps) - first)
 	return out
 }
 

@@ -7,37 +7,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// arranged returns v with its axes contiguous in memory in the given order, copying it if
-// necessary.
-func (b *builder) arranged(v *value, order []int) *value {
-	if v.constant() {
-		v = v.asFloats()
-	}
-	if v.isContiguous(order) {
-		return v
-	}
-	return b.copied(v, order)
-}
-
-func (b *builder) copied(v *value, order []int) *value {
-	out := b.newValue(v.kind, v.dims, order)
-	out.wide = v.wide
-	b.copyTo(out, v)
-	return out
-}
-
-// copyTo emits a step that copies v into to, which has the same shape.
-func (b *builder) copyTo(to, v *value) {
-	v = v.asFloats()
-	order := inOrder(v.rank())
-	if o, ok := to.order(); ok {
-		order = o
-	}
-	b.emit(stepCopy, nil, append([]arg{b.operand(v), {n: to.offset, in: to.in}},
-		mergeAxes(pick(v.dims, order), pick(v.strides, order), pick(to.strides, order))...)...)
-	b.work += int64(size(v.dims))
-}
-
 // window describes how a convolution or pooling kernel slides over a two-dimensional image.
 type window struct {
 	kernel, stride, dilation, before, out [2]int

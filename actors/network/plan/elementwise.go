@@ -141,13 +141,9 @@ func (b *builder) binary(op string, x, y *value) *value {
 	if by, shift, ok := asScaleAndShift(op, y); ok && !x.kind.Whole() && slices.Equal(broadcast(x.dims, y.dims), x.dims) {
 		return b.scaled(x, by, shift)
 	}
-	integer := x.kind.Whole() && !slices.Contains(booleanOperators, op)
 	out := b.combined(binaryCodes[op], x, y)
 	if out.kind = x.kind; slices.Contains(booleanOperators, op) {
 		out.kind = onnx.Bool
-	}
-	if op == "Div" && integer {
-		out = b.activated(out, activation{code: actTrunc})
 	}
 	return out
 }
@@ -273,21 +269,4 @@ func (c *call) power(x, y *value) *value {
 		}
 	}
 	return c.binary("Pow", x, y)
-}
-
-func (c *call) modulo() *value {
-	x, y := c.arg(0), c.arg(1)
-	if !x.constant() || !y.constant() || x.ints == nil || y.ints == nil {
-		fail("only constant integer operands are supported")
-	}
-	q := c.binary("Div", x, y)
-	r := c.binary("Sub", x, c.binary("Mul", q, y))
-	if c.int("fmod", 0) == 0 { // the result takes the sign of the divisor
-		for i, d := range y.broadcastTo(r.dims).allInts() {
-			if r.ints[i] != 0 && (r.ints[i] < 0) != (d < 0) {
-				r.ints[i] += d
-			}
-		}
-	}
-	return r
 }

@@ -13,6 +13,9 @@ func foldBinary(op string, x, y *value) *value {
 	dims := broadcast(x.dims, y.dims)
 	compares := slices.Contains(booleanOperators, op)
 	allInts := x.ints != nil && y.ints != nil
+	if allInts && (x.kind == onnx.Uint64 || !slices.Contains(foldedIntOperators, op)) {
+		return nil
+	}
 	if !allInts && (x.ints != nil || y.ints != nil || size(dims) > 1<<16) {
 		return nil
 	}
@@ -25,7 +28,7 @@ func foldBinary(op string, x, y *value) *value {
 	q.walk(func(i, a int) { at[i] = a })
 	if allInts {
 		out.ints = make([]int64, len(at))
-		p.walk(func(i, a int) { out.ints[i] = foldedInt(op, p.ints[a], q.ints[at[i]]) })
+		p.walk(func(i, a int) { out.ints[i] = wrap(foldedInt(op, p.ints[a], q.ints[at[i]]), out.kind) })
 		return out
 	}
 	out.floats = make([]float32, len(at))
@@ -51,6 +54,8 @@ func boolToInt(b bool) int64 {
 	return 0
 }
 
+var foldedIntOperators = append([]string{"Add", "Sub", "Mul", "Div", "Mod", "fmod", "Min", "Max"}, booleanOperators...)
+
 func foldedInt(op string, x, y int64) int64 {
 	switch op {
 	case "Add":
@@ -59,26 +64,20 @@ func foldedInt(op string, x, y int64) int64 {
 		return x - y
 	case "Mul":
 		return x * y
-	case "Div":
-		if y == 0 {
+	case "Div", "Mod", "fmod":
+		switch {
+		case y == 0:
 			fail("division by zero")
+		case op == "Div":
+			return x / y
+		case op == "Mod" && x%y != 0 && (x%y < 0) != (y < 0): // the result takes the sign of the divisor
+			return x%y + y
 		}
-		return x / y
+		return x % y
 	case "Min", "And":
 		return min(x, y)
 	case "Max", "Or":
 		return max(x, y)
-	case "Pow":
-		r := int64(1)
-		for range min(max(y, 0), 64) {
-			r *= x
-		}
-		return r
-	case "PRelu":
-		if x < 0 {
-			return x * y
-		}
-		return x
 	case "Xor":
 		return boolToInt(x != y)
 	case "Equal":
@@ -118,23 +117,28 @@ func foldedFloat(op string, x, y float32) (float32, bool) {
 	return 0, false
 }
 
+// foldUnaryInts evaluates the unary operators that occur in arithmetic on shapes. It returns nil for
+// other operators, and if x is not an integer constant.
+func foldUnaryInts(op string, x *value) *value {
+	f := map[string]func(n int64) int64{
+		"Neg": func(n int64) int64 { return -n }, "Abs": func(n int64) int64 { return max(n, -n) },
+		"Not": func(n int64) int64 { return boolToInt(n == 0) }, "Sign": func(n int64) int64 { return boolToInt(n > 0) - boolToInt(n < 0) },
+	}[op]
+	if f == nil || x.ints == nil || x.kind == onnx.Uint64 {
+		return nil
+	}
+	out := intConstant(x.allInts(), x.dims...).as(x.kind)
+	for i, n := range out.ints {
+		out.ints[i] = wrap(f(n), x.kind)
+	}
+	return out
+}
+
 // foldedActivation applies an activation to a constant if its result is the same on every machine,
 // and returns nil otherwise.
 func foldedActivation(x *value, a activation) *value {
-	if x.ints != nil {
-		f := map[int]func(n int64) int64{
-			actNegate: func(n int64) int64 { return -n }, actAbs: func(n int64) int64 { return max(n, -n) },
-			actNot: func(n int64) int64 { return boolToInt(n == 0) }, actSign: func(n int64) int64 { return boolToInt(n > 0) - boolToInt(n < 0) },
-		}[a.code]
-		if f == nil {
-			return nil
-		}
-		out := intConstant(x.allInts(), x.dims...)
-		out.kind = x.kind
-		for i, n := range out.ints {
-			out.ints[i] = f(n)
-		}
-		return out
+	if x.floats == nil {
+		return nil
 	}
 	f := map[int]func(v float64) float64{
 		actSqrt: math.Sqrt, actFloor: math.Floor, actCeil: math.Ceil, actRound: math.RoundToEven, actAbs: math.Abs,

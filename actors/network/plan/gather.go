@@ -3,14 +3,16 @@ package plan
 import "slices"
 
 func (c *call) concat() *value {
+	all := c.allArgs()
+	requireSameType(all[0], all[1:]...)
+	return c.concatenate(axis(c.concatAxis(), all[0].rank()), all)
+}
+
+func (c *call) concatAxis() int {
 	if c.node.Attributes["axis"] == nil {
 		fail("attribute axis is missing")
 	}
-	all := make([]*value, len(c.in))
-	for i := range c.in {
-		all[i] = c.arg(i)
-	}
-	return c.concatenate(axis(c.int("axis", 0), all[0].rank()), all)
+	return c.int("axis", 0)
 }
 
 func (b *builder) concatenate(a int, all []*value) *value {
@@ -26,7 +28,7 @@ func (b *builder) concatenate(a int, all []*value) *value {
 			fail("shapes %v and %v are incompatible", first.dims, v.dims)
 		}
 		dims[a] += v.dims[a]
-		allConstant, allInts = allConstant && v.constant(), allInts && v.ints != nil
+		allConstant, allInts = allConstant && v.constant() && v.doubles == nil, allInts && v.ints != nil
 	}
 	order := inOrder(len(dims))
 	if allConstant {
@@ -56,7 +58,7 @@ func (b *builder) concatenate(a int, all []*value) *value {
 			break
 		}
 	}
-	out := b.newValue(first.kind, dims, order)
+	out := b.newEncoded(first.kind, EncodingOf(first.kind), dims, order)
 	out.in.shared = true
 	from := 0
 	for _, v := range all {
@@ -73,9 +75,6 @@ func (c *call) gather() *value {
 	a := axis(c.int("axis", 0), x.rank())
 	before, after := x.dims[:a], x.dims[a+1:]
 	dims := slices.Concat(before, which.dims, after)
-	if !which.constant() {
-		return c.gatherRows(x, which, a, dims)
-	}
 	at := which.allInts()
 	for i := range at {
 		if at[i] < int64(-x.dims[a]) || at[i] >= int64(x.dims[a]) {
@@ -92,8 +91,11 @@ func (c *call) gather() *value {
 		s[a] *= step
 		return c.reshaped(c.markShared(x.view(cut, s, int(at[0])*x.strides[a])), dims)
 	}
-	if x.constant() {
+	if x.constant() && x.doubles == nil {
 		return c.gatherConstant(x, at, a, dims)
+	}
+	if EncodingOf(x.kind) != Float32 {
+		return c.gathered(x, which, a)
 	}
 	taps := make([]tap, len(at))
 	for i, n := range at {
@@ -130,31 +132,16 @@ func (c *call) gatherConstant(x *value, at []int64, a int, dims []int) *value {
 	return c.reshaped(c.concatenate(a, parts), dims)
 }
 
-// gatherRows selects rows by indices that are computed at run time, as in an embedding look-up.
-func (c *call) gatherRows(x, which *value, a int, dims []int) *value {
-	if a != 0 {
-		fail("indices that depend on the network's input are supported only along axis 0")
-	}
-	x, which = c.arranged(x, inOrder(x.rank())), c.arranged(which, inOrder(which.rank()))
-	out := c.newValue(x.kind, dims, inOrder(len(dims)))
-	row := size(x.dims[1:])
-	c.emit(stepGather, out.in, append([]arg{c.operand(x), c.operand(which), {in: out.in}}, words(x.dims[0], row, size(which.dims))...)...)
-	return out
-}
-
-func (c *call) pad() *value {
-	x, pads, fill := c.arg(0), c.intsParameter("pads", 1), c.floatParameter("value", 2, 0)
-	mode, axes := c.text("mode", "constant"), c.intsParameter("axes", 3)
+// padAmounts returns the padding before and after each axis of x.
+func (c *call) padAmounts(x *value) (before, after []int) {
+	pads, axes := c.intsParameter("pads", 1), c.intsParameter("axes", 3)
 	if axes == nil {
 		axes = inOrder(x.rank())
 	}
 	if len(pads) != 2*len(axes) {
 		fail("pads has %d values for %d axes, want two per axis", len(pads), len(axes))
 	}
-	if mode != "constant" && mode != "reflect" && mode != "edge" && mode != "wrap" {
-		fail("mode %q is not supported", mode)
-	}
-	before, after := make([]int, x.rank()), make([]int, x.rank())
+	before, after = make([]int, x.rank()), make([]int, x.rank())
 	for i, a := range axes {
 		a = axis(a, x.rank())
 		before[a], after[a] = pads[i], pads[i+len(axes)]
@@ -162,6 +149,15 @@ func (c *call) pad() *value {
 			fail("negative pads remove %d elements from an axis of size %d", cut, x.dims[a])
 		}
 	}
+	return before, after
+}
+
+func (c *call) pad() *value {
+	x, fill, mode := c.arg(0), c.floatParameter("value", 2, 0), c.text("mode", "constant")
+	if mode != "constant" && mode != "reflect" && mode != "edge" && mode != "wrap" {
+		fail("mode %q is not supported", mode)
+	}
+	before, after := c.padAmounts(x)
 	// Apply the negative pads, which crop, first.
 	dims, from := slices.Clone(x.dims), 0
 	for a := range dims {

@@ -61,10 +61,7 @@ const (
 // List plans a network like MakeForPixels, and the listing computes the same results. Sums of
 // quantised values always use integers, even where the C program would use float32 for speed.
 func List(m *onnx.Model, sizes map[string][]int, pixels *Pixels) (*Listing, error) {
-	return catchError(func() *Listing {
-		b := build(m, sizes, pixels, true)
-		return b.wholeSection().list()
-	})
+	return Options{Sizes: sizes, Pixels: pixels, float32Ports: true}.List(m)
 }
 
 func (b *section) list() *Listing {

@@ -71,10 +71,14 @@ func (c *call) stacked(iterations [][]*value) (out []*value) {
 	for i := range iterations[0] {
 		var all []*value
 		for _, t := range iterations {
-			v := t[i]
-			all = append(all, v.view(append([]int{1}, v.dims...), append([]int{0}, v.strides...), 0))
+			all = append(all, c.withFirstAxis(t[i]))
 		}
-		out = append(out, c.concatenate(0, all))
+		if slices.ContainsFunc(all, (*value).isVariable) {
+			out = append(out, c.concatenateVariable(0, all))
+		} else {
+			out = append(out, c.concatenate(0, all))
+		}
+		out[i].unknownStrings = slices.ContainsFunc(all, func(v *value) bool { return v.unknownStrings })
 	}
 	return out
 }
@@ -87,7 +91,7 @@ func (c *call) loop() []*value {
 	iterations := c.intsParameter("trip count", 0)
 	condition := c.optional(1)
 	if condition == nil {
-		condition = intConstant([]int64{1})
+		condition = typedScalar(1, onnx.Bool)
 	}
 	carried := slices.Clone(c.in[2:])
 	if slices.Contains(carried, nil) || len(iterations) != 1 || iterations[0] > maxIterations {
@@ -120,6 +124,9 @@ func (c *call) scan() []*value {
 	}
 	carried, scanned := slices.Clone(c.in[:len(c.in)-n]), c.in[len(c.in)-n:]
 	for _, v := range scanned {
+		if v.isVariable() {
+			fail("the shape of a scanned input depends on the values in the sample, which is not supported")
+		}
 		if v.rank() == 0 || v.dims[0] != scanned[0].dims[0] || v.dims[0] > maxIterations {
 			fail("cannot scan inputs of shapes %v and %v: their first axes must be equal and within the limit on iterations", scanned[0].dims, v.dims)
 		}

@@ -51,9 +51,6 @@ func Operators() []string {
 var operators map[string]operator
 
 func init() { // a variable initialiser would form a cycle with the functions in the table
-	one := func(f func(c *call) *value) func(c *call) []*value {
-		return func(c *call) []*value { return []*value{f(c)} }
-	}
 	operators = map[string]operator{
 		"Conv":                  {one((*call).conv), 2, 3, "auto_pad dilations group kernel_shape pads strides"},
 		"ConvTranspose":         {one((*call).convTranspose), 2, 3, "auto_pad dilations group kernel_shape output_padding output_shape pads strides"},
@@ -102,13 +99,14 @@ func init() { // a variable initialiser would form a cycle with the functions in
 		"Upsample":     {one((*call).resize), 1, 2, "mode scales"},
 		"Where":        {one((*call).where), 3, 3, ""},
 		"Cast":         {one((*call).cast), 1, 1, "to saturate"},
+		"CastLike":     {one(func(c *call) *value { return c.converted(c.arg(0), c.arg(1).kind) }), 2, 2, "saturate"},
 		"If":           {(*call).lowerIf, 1, 1, "then_branch else_branch"},
 		"Loop":         {(*call).loop, 2, maxInputs, "body"},
 		"Scan":         {(*call).scan, 1, maxInputs, "body num_scan_inputs"},
 		"LSTM":         {(*call).lstm, 3, 8, "activations direction hidden_size input_forget layout"},
 		"GRU":          {(*call).gru, 3, 6, "activations direction hidden_size layout linear_before_reset"},
 
-		"Constant":        {one((*call).constant), 0, 0, "value value_float value_floats value_int value_ints"},
+		"Constant":        {one((*call).constant), 0, 0, "value value_float value_floats value_int value_ints value_string value_strings"},
 		"ConstantOfShape": {one((*call).constantOfShape), 1, 1, "value"},
 		"Shape":           {one((*call).shape), 1, 1, "start end"},
 		"Size":            {one(func(c *call) *value { return intConstant([]int64{int64(size(c.arg(0).dims))}) }), 1, 1, ""},
@@ -120,7 +118,6 @@ func init() { // a variable initialiser would form a cycle with the functions in
 	for _, name := range []string{"Sum", "Mean", "Max", "Min"} {
 		operators[name] = operator{one((*call).combineAll), 1, maxInputs, ""}
 	}
-	operators["Mod"] = operator{one((*call).modulo), 2, 2, "fmod"}
 	for name, attributes := range unaryOperators {
 		operators[name] = operator{one((*call).activate), 1, 1, attributes}
 	}
@@ -131,4 +128,6 @@ func init() { // a variable initialiser would form a cycle with the functions in
 	for name, plain := range microsoft {
 		operators["com.microsoft:"+name] = operator{one((*call).quantizedForm), 5, maxInputs, "channels_last " + operators[plain].attributes}
 	}
+	addArithmeticForms()
+	addRearrangingForms()
 }

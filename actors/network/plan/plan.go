@@ -2,18 +2,21 @@
 // memory for samples of one fixed size. The C program in package kernel executes plans. Translating
 // a node into steps is called lowering.
 //
-// A plan computes the results that the operator definitions specify, within float32 accuracy, and
-// the same file and sizes always give the same bytes. An unsupported operator, attribute or type is
+// A plan computes the results that the operator definitions specify, within the accuracy of their
+// types, and the same file and sizes always give the same bytes. An unsupported operator, attribute or type is
 // rejected with an error that names it and its node.
 //
-// All shapes must be known at planning time. Integers that are computed from the inputs are stored
-// as float32, which is exact up to 2^24.
+// There are two kinds of steps. The float32 steps are fast, and need shapes that are known at
+// planning time. General steps compute every other type exactly, and accept shapes that depend on
+// the sample. The file route.go chooses between them.
 package plan
 
 import (
 	"encoding/binary"
 	"fmt"
 	"math"
+
+	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
 // Error describes why a network cannot be planned.
@@ -40,10 +43,13 @@ type Plan struct {
 	Work            int64 // estimated number of elements that the steps read or write, per sample
 	Bytes           []byte
 	MemoryBytes     int64 // memory that the program needs, including the plan
+	// Nodes describes the nodes that can fail on a sample. The program reports an index in this list;
+	// see kernel.Failure.
+	Nodes []string
 }
 
 // Magic is the first word of every plan. It must change if the meaning of the steps changes.
-const Magic = 0x314e4853 // SHN1
+const Magic = 0x324e4853 // SHN2
 
 const (
 	headWords = 8
@@ -75,7 +81,8 @@ func (b *section) encode() *Plan {
 	words = align(words)
 	work := b.allocateBuffers()
 	b.weightsAt, b.workAt = words, words+b.weights.size()
-	total := b.workAt + work + slack
+	heap := b.workAt + work
+	total := heap + b.heapSize() + slack
 	if int64(total)*4 > math.MaxInt32 {
 		fail("one sample needs %d MiB of memory, but the limit is 2 GiB", int64(total)>>18)
 	}
@@ -85,10 +92,10 @@ func (b *section) encode() *Plan {
 			out = binary.LittleEndian.AppendUint32(out, uint32(int32(x)))
 		}
 	}
-	put(Magic, words, b.workAt, total, len(b.inputs), len(b.outputs), len(b.steps), 0)
+	put(Magic, words, b.workAt, total, len(b.inputs), len(b.outputs), len(b.steps), heap)
 	for i, list := range [][]port{b.inputs, b.outputs} {
 		for _, v := range list {
-			put(b.address(v.operand()), size(v.dims)|int(boolToInt(v.pixels))<<31)
+			put(b.address(v.operand()), size(v.dims)*v.encoding.words()|int(boolToInt(v.isVariable()))<<30|int(boolToInt(v.pixels))<<31)
 			to := &p.Inputs
 			if i == 1 {
 				to = &p.Outputs
@@ -97,6 +104,9 @@ func (b *section) encode() *Plan {
 		}
 	}
 	for _, s := range b.steps {
+		if s.code == stepGeneral {
+			s.args[1] = word(p.addNode(s.node))
+		}
 		put(int(s.code), len(s.args))
 		for _, a := range s.args {
 			put(b.address(a))
@@ -111,6 +121,18 @@ func (b *section) encode() *Plan {
 	out = out[:4*b.workAt]
 	p.Bytes, p.MemoryBytes = out, int64(total)*4
 	return p
+}
+
+// addNode returns the index of a step's node in p.Nodes.
+func (p *Plan) addNode(n *onnx.Node) int {
+	text := "the conversion of an input or output"
+	if n != nil {
+		text = n.Describe()
+	}
+	if len(p.Nodes) == 0 || p.Nodes[len(p.Nodes)-1] != text {
+		p.Nodes = append(p.Nodes, text)
+	}
+	return len(p.Nodes) - 1
 }
 
 func align(n int) int { return (n + 15) &^ 15 }

@@ -57,6 +57,8 @@ func (e Encoding) Bytes() int {
 	return 8
 }
 
+func (e Encoding) words() int { return e.Bytes() / 4 }
+
 // Bytes returns the size of the port's data in one sample. For a variable output, it returns
 // MaxBytes.
 func (p Port) Bytes() int {

@@ -134,14 +134,6 @@ func (b *builder) dequantized(x, scale, zero *value) *value {
 	return b.combined(binaryCodes["Mul"], x, scale)
 }
 
-// number returns the element of a constant at the given offset, without rounding it to float32.
-func (v *value) number(at int) float64 {
-	if v.floats != nil {
-		return float64(v.floats[at])
-	}
-	return float64(v.ints[at])
-}
-
 // dynamicQuantizeLinear lowers DynamicQuantizeLinear, which derives the scale and zero point from
 // the range of its input.
 func (c *call) dynamicQuantizeLinear() []*value {

@@ -53,11 +53,6 @@ func (c *call) reduction() *value {
 	if slices.Sort(axes); len(slices.Compact(slices.Clone(axes))) < len(axes) {
 		fail("axes %v contain duplicates", axes)
 	}
-	if x.constant() {
-		if v := reduceConstant(c.node.Op, x, axes); v != nil {
-			return dropAxes(v, axes, keep)
-		}
-	}
 	var top *value
 	switch c.node.Op {
 	case "ReduceL1":
@@ -85,7 +80,7 @@ func (c *call) reduction() *value {
 // reduceConstant reduces an integer constant over all its axes at planning time, as networks do to
 // compute shapes. It returns nil if it cannot.
 func reduceConstant(op string, x *value, axes []int) *value {
-	if x.ints == nil || len(axes) != x.rank() || size(x.dims) == 0 {
+	if x.ints == nil || x.kind == onnx.Uint64 || len(axes) != x.rank() || size(x.dims) == 0 {
 		return nil
 	}
 	var combine func(a, b int64) int64
@@ -106,7 +101,7 @@ func reduceConstant(op string, x *value, axes []int) *value {
 	for _, v := range all[1:] {
 		n = combine(n, v)
 	}
-	return intConstant([]int64{n}, slices.Repeat([]int{1}, x.rank())...)
+	return intConstant([]int64{wrap(n, x.kind)}, slices.Repeat([]int{1}, x.rank())...).as(x.kind)
 }
 
 // dropAxes removes the reduced axes, which now have size 1, unless keep is set.

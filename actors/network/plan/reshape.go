@@ -24,13 +24,7 @@ func (b *builder) reshaped(v *value, dims []int) *value {
 		return v.view(dims, strides, 0)
 	}
 	if v.constant() && !v.isContiguous(inOrder(v.rank())) {
-		w := &value{kind: v.kind}
-		if v.floats != nil {
-			w.floats = v.allFloats()
-		} else {
-			w.ints = v.allInts()
-		}
-		return w.view(dims, rowMajor(dims), 0)
+		return convertConstant(v, v.kind).view(dims, rowMajor(dims), 0)
 	}
 	if !v.constant() {
 		v = b.arranged(v, inOrder(v.rank()))

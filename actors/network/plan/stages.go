@@ -19,11 +19,7 @@ type Network struct {
 
 // Prepare plans a network like MakeForPixels, for splitting into stages.
 func Prepare(m *onnx.Model, sizes map[string][]int, pixels *Pixels) (*Network, error) {
-	return catchError(func() *Network {
-		n := &Network{b: build(m, sizes, pixels, false)}
-		n.measure()
-		return n
-	})
+	return Options{Sizes: sizes, Pixels: pixels, float32Ports: true}.Prepare(m)
 }
 
 // block returns the index of the weight block that contains offset n.
@@ -35,6 +31,9 @@ func (w weights) block(n int) int {
 	return i
 }
 
+// impossibleCut is the cut size of a variable value, which cannot be passed to another stage.
+const impossibleCut = 1 << 42
+
 func (n *Network) measure() {
 	steps := n.b.steps
 	n.cutSize, n.weightsBefore = make([]int64, len(steps)+1), make([]int64, len(steps)+1)
@@ -42,9 +41,13 @@ func (n *Network) measure() {
 		// The buffer must be passed on at every stage boundary between its first and last use. See
 		// liveRanges for the numbering.
 		if from, to := x.first-1, x.last-1; from < to {
-			n.cutSize[min(from, len(steps))] += int64(x.size)
+			size := int64(x.size)
+			if x.heap > 0 {
+				size = impossibleCut
+			}
+			n.cutSize[min(from, len(steps))] += size
 			if to <= len(steps) {
-				n.cutSize[to] -= int64(x.size)
+				n.cutSize[to] -= size
 			}
 		}
 	}
@@ -79,6 +82,9 @@ func (n *Network) cuts(stages int) []int {
 		want := total * int64(i) / int64(stages)
 		best, bestWidth, bestDistance := 0, int64(math.MaxInt64), int64(math.MaxInt64)
 		for k := out[i-1] + 1; k <= steps-(stages-i); k++ {
+			if n.cutSize[k] >= impossibleCut || n.b.steps[k].guarded {
+				continue
+			}
 			off := max(n.weightsBefore[k]-want, want-n.weightsBefore[k])
 			width := n.cutSize[k]
 			// This cut is too far from an even split. The nearest such cut is used only if there is
@@ -89,6 +95,9 @@ func (n *Network) cuts(stages int) []int {
 			if width < bestWidth || width == bestWidth && off < bestDistance {
 				best, bestWidth, bestDistance = k, width, off
 			}
+		}
+		if best == 0 {
+			fail("cannot split the network into %d stages, because branches and shapes that depend on the sample must stay in one stage", stages)
 		}
 		out = append(out, best)
 	}

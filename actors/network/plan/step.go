@@ -19,7 +19,7 @@ const (
 	stepPool
 	stepResample
 	stepSelect
-	stepGather
+	stepGeneral
 	stepIntegerProduct
 )
 
@@ -90,6 +90,8 @@ type step struct {
 	act      int              // index in args of the activation's five words, or 0 if the step cannot have one
 	weights  *foldableWeights // the step's own weights, if it is a convolution or a product with a constant matrix
 	foldInto *foldableWeights // weights into which a following constant operation can be folded; usually the step's own
+	guarded  bool             // an earlier step may skip this one, so no stage may start here
+	scratch  int              // words of the heap that a general step may use while it runs
 
 	operations, work int64      // totals of all earlier steps
 	node             *onnx.Node // node that the step belongs to, or nil for input preprocessing
@@ -201,7 +203,7 @@ func (b *builder) operand(v *value) arg {
 	return a
 }
 
-func (p port) operand() arg { return arg{n: p.offset, in: p.in} }
+func (p port) operand() arg { return arg{n: p.offset * p.encoding.words(), in: p.in} }
 
 // allocateBuffers assigns each buffer an offset in the working memory and returns the size of that
 // memory. Buffers whose live ranges do not overlap may share space.

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"math"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
@@ -12,6 +13,7 @@ type buffer struct {
 	first, last int // live range; see liveRanges
 	at          int // offset assigned by allocateBuffers
 	producer    *step
+	heap        int  // if not 0, the buffer describes a variable value of at most about this many words
 	shared      bool // the current contents may have other readers, so nothing may be fused into the producer
 }
 
@@ -25,13 +27,41 @@ type value struct {
 	offset  int
 	in      *buffer
 	floats  []float32 // data of a floating-point constant
-	ints    []int64   // data of an integer or boolean constant
+	ints    []int64   // data of an integer, boolean or string constant
+	doubles []float64 // data of a float64 constant
+	// encoding is the form of the elements in the buffer. It is either EncodingOf(kind) or Float32.
+	// Offsets and strides count elements, not words.
+	encoding       Encoding
+	keys           []string // see Port.Keys
+	unknownStrings bool     // the value may contain UnknownString
 	// wide marks integers that may exceed 2^24 and so were rounded when they were stored as
 	// float32. Only the operators in acceptsWideInts may read them.
 	wide bool
 }
 
 func (v *value) constant() bool { return v.in == nil }
+
+// isComputed reports whether v is present and not constant.
+func (v *value) isComputed() bool { return v != nil && v.in != nil }
+
+// isVariable reports whether v is present and has a shape that depends on the sample. Such a value
+// has no dims or strides, and only general steps can read it.
+func (v *value) isVariable() bool { return v.isComputed() && v.in.heap > 0 }
+
+// largestSize returns the number of elements of v, or an estimate of the most if v is variable.
+func (v *value) largestSize() int {
+	if v.isVariable() {
+		return v.in.heap / v.encoding.words()
+	}
+	return size(v.dims)
+}
+
+// as returns v with another type, without converting its elements.
+func (v *value) as(kind onnx.Type) *value {
+	w := *v
+	w.kind = kind
+	return &w
+}
 
 func (v *value) rank() int { return len(v.dims) }
 
@@ -175,7 +205,14 @@ func floatConstant(v []float32, dims ...int) *value {
 }
 
 func intConstant(v []int64, dims ...int) *value {
+	if v == nil {
+		v = []int64{}
+	}
 	return &value{kind: onnx.Int64, dims: dims, strides: rowMajor(dims), ints: v}
+}
+
+func doubleConstant(v []float64, dims ...int) *value {
+	return &value{kind: onnx.Float64, dims: dims, strides: rowMajor(dims), doubles: v}
 }
 
 func scalar(f float32) *value { return floatConstant([]float32{f}) }
@@ -187,9 +224,14 @@ func (v *value) allFloats() []float32 {
 	}
 	out := make([]float32, size(v.dims))
 	v.walk(func(i, at int) {
-		if v.floats != nil {
+		switch {
+		case v.floats != nil:
 			out[i] = v.floats[at]
-		} else {
+		case v.doubles != nil:
+			out[i] = float32(v.doubles[at])
+		case v.kind == onnx.Uint64:
+			out[i] = float32(uint64(v.ints[at]))
+		default:
 			out[i] = float32(v.ints[at])
 		}
 	})
@@ -200,11 +242,48 @@ func (v *value) allFloats() []float32 {
 func (v *value) allInts() []int64 {
 	out := make([]int64, size(v.dims))
 	v.walk(func(i, at int) {
-		if v.floats != nil {
-			out[i] = int64(v.floats[at])
-		} else {
+		if v.ints != nil {
 			out[i] = v.ints[at]
+		} else {
+			out[i] = truncate(v.number(at), onnx.Int64)
 		}
+	})
+	return out
+}
+
+// allDoubles returns a constant's elements in row-major order.
+func (v *value) allDoubles() []float64 {
+	out := make([]float64, size(v.dims))
+	v.walk(func(i, at int) { out[i] = v.number(at) })
+	return out
+}
+
+// number returns the element of a constant at the given offset, without rounding it to float32.
+func (v *value) number(at int) float64 {
+	switch {
+	case v.floats != nil:
+		return float64(v.floats[at])
+	case v.doubles != nil:
+		return v.doubles[at]
+	case v.kind == onnx.Uint64:
+		return float64(uint64(v.ints[at]))
+	}
+	return float64(v.ints[at])
+}
+
+// encoded returns a constant's elements in row-major order and in the encoding of its type, as
+// words for the plan's weights.
+func (v *value) encoded() []float32 {
+	if EncodingOf(v.kind) == Float32 {
+		return v.allFloats()
+	}
+	out := make([]float32, 2*size(v.dims))
+	v.walk(func(i, at int) {
+		n := math.Float64bits(v.number(at))
+		if v.ints != nil {
+			n = uint64(v.ints[at])
+		}
+		out[2*i], out[2*i+1] = math.Float32frombits(uint32(n)), math.Float32frombits(uint32(n>>32))
 	})
 	return out
 }

@@ -223,14 +223,3 @@ static KERNEL void resample(const Resample *o) {
     }
   }
 }
-
-typedef struct { u32 x, which, y, n, row, m; } Gather; // selects rows by indices computed at run time
-static KERNEL void gather(const Gather *o) {
-  const f32 *x = from(o->x, times(o->n, o->row)), *which = from(o->which, o->m);
-  f32 *y = into(o->y, times(o->m, o->row));
-  for (u32 i = 0; i < o->m; i++, y += o->row) {
-    f32 k = which[i] < 0 ? which[i] + o->n : which[i];
-    if (!(k >= 0 && k < o->n)) __builtin_trap(); // the sample refers to a row that does not exist
-    __builtin_memcpy(y, x + (u64)(u32)k * o->row, o->row * 4);
-  }
-}

@@ -1,17 +1,19 @@
 // This program executes the plan of a neural network (see actors/network/plan) for every sample on
 // standard input, and writes the results to standard output. A sample is the concatenation of all
-// inputs as little-endian float32, and outputs have the same format. A plan that accesses memory
-// outside its bounds traps.
-#include "memory.h"
+// inputs, and a result that of all outputs, as plan.Port describes. A plan without inputs runs once.
+#include "tensor.h"
 #include "functions.h"
 #include "products.h"
 #include "elements.h"
 
-typedef struct { u32 at, size; } Port; // the PIXELS bit in size marks an input of bytes
-enum { PIXELS = 1u << 31 };
+// The size of a port is in words. The PIXELS bit in it marks an input of bytes, and the VARIABLE bit
+// an output that is described by the Tensor at its address.
+typedef struct { u32 at, size; } Port;
+enum { PIXELS = 1u << 31, VARIABLE = 1u << 30 };
 
 #define STEP(code, type, f) case code: if (words != sizeof(type) / 4) __builtin_trap(); f((const type *)args); break;
-static void step(u32 code, u32 words, const u32 *args) {
+// step returns the number of following steps to skip.
+static u32 step(u32 code, u32 words, const u32 *args) {
   switch (code) {
   STEP(1, Convolve, convolve)
   STEP(2, Multiply, multiply)
@@ -22,10 +24,11 @@ static void step(u32 code, u32 words, const u32 *args) {
   STEP(7, Pool, pool)
   STEP(8, Resample, resample)
   STEP(9, Select, select)
-  STEP(10, Gather, gather)
+  case 10: return general((const Call *)args);
   STEP(11, Whole, convolve_whole)
   default: __builtin_trap();
   }
+  return 0;
 }
 
 // read_input reads one input of a sample. Bytes are read into the end of the input's buffer and
@@ -40,37 +43,41 @@ static int read_input(const Port *in) {
   return 1;
 }
 
-// take copies bytes from the program's only data segment.
+static void write_output(const Port *out) {
+  if (!(out->size & VARIABLE)) return write_all(1, NUMBERS + out->at, out->size * 4);
+  const Tensor *t = (const Tensor *)(NUMBERS + out->at);
+  write_all(1, &t->rank, 4 + 4 * t->rank);
+  write_all(1, element(t, 0), elements(t) * width(t));
+}
+
+// take copies bytes from the first data segment, which kernel.Program adds.
 static void take(void *to, u32 at, u32 size) {
   __asm__ volatile("local.get %0\nlocal.get %1\nlocal.get %2\nmemory.init 0, 0" : : "r"(to), "r"(at), "r"(size) : "memory");
 }
-// read_plan loads the plan from the data segment, or from a file that all jobs share. The segment
-// is passive and is copied here because wasmtime is slower to instantiate a module with initialised
-// memory.
+// read_plan loads the plan from the data segment. If the segment's magic word is FROM_FILE or
+// FROM_STDIN, the plan is in a file that all jobs share, or precedes the samples. The segment is
+// passive and is copied here because wasmtime is slower to instantiate a module with much
+// initialised memory.
+enum { FROM_FILE, FROM_STDIN };
 static void read_plan(void) {
   Head h;
-  i32 file = 0;
   take(&h, 0, sizeof h);
-  if (!h.magic) {
-    // "data/plan"; a string literal would need a data segment, and the program must have none of
-    // its own
-    volatile u64 path[2];
-    path[0] = 0x616c702f61746164, path[1] = 'n';
-    if (path_open(3, 0, (const char *)path, 9, 0, 2, 0, 0, &file) || !read_all(file, &h, sizeof h)) __builtin_trap();
-  }
+  i32 file = 0, embedded = h.magic > FROM_STDIN;
+  if (h.magic == FROM_FILE && path_open(3, 0, "data/plan", 9, 0, 2, 0, 0, &file)) __builtin_trap();
+  if (!embedded && !read_all(file, &h, sizeof h)) __builtin_trap();
   if (h.work < sizeof h / 4 || h.work > ((__builtin_wasm_memory_size(0) << 16) - PLAN) / 4) __builtin_trap();
   *(Head *)PLAN = h;
-  if (!file) take((Head *)PLAN + 1, sizeof h, h.work * 4 - sizeof h);
+  if (embedded) take((Head *)PLAN + 1, sizeof h, h.work * 4 - sizeof h);
   else if (!read_all(file, (Head *)PLAN + 1, h.work * 4 - sizeof h)) __builtin_trap();
 }
 
 static void check_plan(void) {
   const Head *h = HEAD;
   u64 room = ((u64)__builtin_wasm_memory_size(0) << 16) - PLAN;
-  if (h->magic != MAGIC || h->words > h->work || h->work > h->total || (u64)h->total * 4 > room || !h->inputs) __builtin_trap();
+  if (h->magic != MAGIC || h->words > h->work || h->work > h->total || (u64)h->total * 4 > room || h->heap < h->work || h->heap + SLACK > h->total) __builtin_trap();
   if (sizeof *h / 4 + 2ull * ((u64)h->inputs + h->outputs) > h->words) __builtin_trap();
   const Port *p = (const Port *)(h + 1);
-  for (u32 i = 0; i < h->inputs + h->outputs; i++) into(p[i].at, p[i].size & ~PIXELS);
+  for (u32 i = 0; i < h->inputs + h->outputs; i++) into(p[i].at, p[i].size & ~(PIXELS | VARIABLE));
   const u32 *s = (const u32 *)(p + h->inputs + h->outputs), *end = (const u32 *)PLAN + h->words;
   for (u32 i = 0; i < h->steps; i++, s += 2 + s[1]) if (end - s < 2 || s[1] > (u32)(end - s) - 2) __builtin_trap();
 }
@@ -80,13 +87,14 @@ __attribute__((export_name("_start"))) void start(void) {
   check_plan();
   const Head *h = HEAD;
   const Port *in = (const Port *)(h + 1), *out = in + h->inputs;
-  for (;;) {
+  for (u32 sample = 0; h->inputs || !sample; sample++) {
+    begin_sample(sample);
     for (u32 i = 0; i < h->inputs; i++) if (!read_input(in + i)) {
       if (i) __builtin_trap(); // truncated sample
       return;
     }
     const u32 *s = (const u32 *)(out + h->outputs);
-    for (u32 i = 0; i < h->steps; i++, s += 2 + s[1]) step(s[0], s[1], s + 2);
-    for (u32 i = 0; i < h->outputs; i++) write_all(NUMBERS + out[i].at, out[i].size * 4);
+    for (u32 i = 0, skip = 0; i < h->steps; i++, s += 2 + s[1]) skip = skip ? skip - 1 : step(s[0], s[1], s + 2);
+    for (u32 i = 0; i < h->outputs; i++) write_output(out + i);
   }
 }

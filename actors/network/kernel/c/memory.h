@@ -1,9 +1,13 @@
 // The memory layout of a plan, and the WASI calls for reading samples and writing results.
+#pragma once
+
 typedef unsigned char u8;
 typedef unsigned int u32;
 typedef int i32;
 typedef unsigned long long u64;
+typedef long long i64;
 typedef float f32;
+typedef double f64;
 typedef f32 v4 __attribute__((vector_size(16)));
 typedef i32 m4 __attribute__((vector_size(16)));
 typedef f32 loose __attribute__((vector_size(16), aligned(4)));
@@ -15,11 +19,11 @@ typedef f32 loose __attribute__((vector_size(16), aligned(4)));
 #define KERNEL __attribute__((noinline))
 #define ONCE _Pragma("clang loop unroll(disable)")
 
-enum { PLAN = 4 << 20, MAGIC = 0x314e4853, SLACK = 16 }; // PLAN is the address of the plan; planAt in kernel.go
+enum { PLAN = 4 << 20, MAGIC = 0x324e4853, SLACK = 16 }; // PLAN is the address of the plan; planAt in kernel.go
 
 // Addresses in a plan are in 32-bit words from its start. The header is followed by the steps, the
-// weights and the working memory.
-typedef struct { u32 magic, words, work, total, inputs, outputs, steps, unused; } Head;
+// weights, the working memory, and the heap for tensors whose shape depends on the sample.
+typedef struct { u32 magic, words, work, total, inputs, outputs, steps, heap; } Head;
 #define HEAD ((const Head *)PLAN)
 #define NUMBERS ((f32 *)PLAN)
 
@@ -41,9 +45,10 @@ typedef struct { void *at; u32 size; } Bytes;
 WASI("fd_read") i32 fd_read(i32 file, const Bytes *list, u32 n, u32 *done);
 WASI("path_open") i32 path_open(i32 folder, u32 links, const char *path, u32 n, u32 make, u64 rights, u64 inherit, u32 flags, i32 *file);
 WASI("fd_write") i32 fd_write(i32 file, const Bytes *list, u32 n, u32 *done);
+WASI("proc_exit") _Noreturn void proc_exit(i32 status);
 
 // read_all reads exactly size bytes. It returns false at the end of the input.
-static int read_all(i32 file, void *to, u32 size) {
+static inline int read_all(i32 file, void *to, u32 size) {
   u32 have = 0, n;
   while (have < size) {
     Bytes b = {(u8 *)to + have, size - have};
@@ -54,9 +59,9 @@ static int read_all(i32 file, void *to, u32 size) {
   if (have && have < size) __builtin_trap(); // truncated sample
   return have == size;
 }
-static void write_all(const f32 *from, u32 size) {
+static inline void write_all(i32 file, const void *from, u32 size) {
   for (u32 done = 0, n; done < size; done += n) {
     Bytes b = {(u8 *)from + done, size - done};
-    if (fd_write(1, &b, 1, &n) || !n) __builtin_trap();
+    if (fd_write(file, &b, 1, &n) || !n) __builtin_trap();
   }
 }

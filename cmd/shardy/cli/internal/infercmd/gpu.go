@@ -32,7 +32,8 @@ func (n *Network) listing() (*plan.Listing, error) {
 	if n.planErr != nil {
 		return nil, n.planErr
 	}
-	return plan.List(n.model, n.sizes, n.pixels)
+	defer n.local.Close()
+	return n.planOptions().List(n.model)
 }
 
 func compileKernel(l *plan.Listing, samples int) (k gpuKernel, err error) {

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/localplan"
 )
 
 // A Network is an ONNX model with its execution plan, or with the reason why it could not be
@@ -28,6 +29,7 @@ type Network struct {
 	sizes           map[string][]int // input shapes from --size
 	pixels          *plan.Pixels     // pixel normalisation; nil unless the input is images
 	requestedStages int              // 0 means as many as necessary
+	local           localplan.Runner // evaluates the constant parts of the network
 	jobMemory       uint64           // memory available to a job, in bytes
 }
 

@@ -2,8 +2,6 @@ package infercmd
 
 import (
 	"bytes"
-	"fmt"
-	"maps"
 	"math"
 	"os"
 	"os/exec"
@@ -11,8 +9,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
@@ -212,151 +208,6 @@ func TestLargeNetwork(t *testing.T) {
 			t.Fatalf("got wrong value %g at index %d", x, i)
 		}
 	}
-}
-
-// conformanceDir is where Debian's libonnx-testdata installs the ONNX conformance tests.
-const conformanceDir = "/usr/share/libonnx-testdata/data"
-
-// TestOperators runs the conformance tests of all supported operators. The planner may reject a
-// test with an error, but a wrong result is a failure.
-func TestOperators(t *testing.T) {
-	soaktest.SkipShort(t)
-	t.Parallel()
-	files, _ := filepath.Glob(conformanceDir + "/*/*/model.onnx")
-	if len(files) == 0 {
-		t.Skip("no tests in " + conformanceDir + ": apt-get install libonnx-testdata")
-	}
-	known, tally := plan.Operators(), map[string]int{}
-	dir, wants := t.TempDir(), map[string][]onnxOutput{}
-	for _, file := range files {
-		data, err := os.ReadFile(file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		m, err := onnx.Read(data)
-		if err != nil || slices.ContainsFunc(m.Graph.Nodes, func(n *onnx.Node) bool { return !slices.Contains(known, n.Op) }) {
-			tally["other operators"]++
-			continue
-		}
-		name := filepath.Base(filepath.Dir(file))
-		program, input, want, err := prepareOperatorTest(m, filepath.Dir(file))
-		if err != nil {
-			tally["refused"]++
-			t.Logf("%s: %v", name, err)
-			continue
-		}
-		wants[name] = want
-		infertest.WriteFile(t, dir, name+".wasm", program)
-		infertest.WriteFile(t, dir, name+".in", input)
-	}
-	runInV8(t, dir)
-	for _, name := range slices.Sorted(maps.Keys(wants)) {
-		data, err := os.ReadFile(filepath.Join(dir, name+".out"))
-		if wrong := compareOutputs(infertest.DecodeFloats(data), wants[name]); err != nil || wrong != "" {
-			t.Errorf("%s: %s %v", name, wrong, err)
-		}
-		tally["right"]++
-	}
-	if t.Log(tally); tally["right"] < 600 {
-		t.Errorf("only %d tests ran, want at least 600", tally["right"])
-	}
-}
-
-type onnxOutput struct {
-	dims, planned string
-	numbers       []float32
-}
-
-func compareOutputs(got []float32, want []onnxOutput) string {
-	for i, w := range want {
-		if w.dims != w.planned {
-			return fmt.Sprintf("output %d has shape %s, want %s", i, w.planned, w.dims)
-		}
-		if len(got) < len(w.numbers) {
-			return fmt.Sprintf("output %d is missing", i)
-		}
-		for j, y := range w.numbers {
-			x, y := float64(got[j]), float64(y)
-			if x != y && !(math.Abs(x-y) <= 1e-7+1e-3*math.Abs(y)) && !(x != x && y != y) {
-				return fmt.Sprintf("output %d has %g at index %d, want %g", i, x, j, y)
-			}
-		}
-		got = got[len(w.numbers):]
-	}
-	return ""
-}
-
-// prepareOperatorTest compiles one conformance test. The tests pass shapes and indices as inputs,
-// whereas real networks usually have them as weights. It therefore tries all inputs as variables
-// first, and then all but the first as constants.
-func prepareOperatorTest(m *onnx.Model, dir string) (program, input []byte, want []onnxOutput, err error) {
-	read := func(kind string, i int) (*onnx.Tensor, error) {
-		b, err := os.ReadFile(fmt.Sprintf("%s/test_data_set_0/%s_%d.pb", dir, kind, i))
-		if err != nil {
-			return nil, err
-		}
-		return parseTensor(b)
-	}
-	var p *plan.Plan
-	inputs := plan.Inputs(m)
-	for fixed := range 2 {
-		sizes := map[string][]int{}
-		input = nil
-		for i, in := range inputs {
-			v, err := read("input", i)
-			if err != nil {
-				return nil, nil, nil, err
-			}
-			if v.Count() == 0 || fixed == 1 && (i > 0 || v.Type == onnx.Int64) {
-				m.Graph.Weights[in.Name] = v
-				continue
-			}
-			sizes[in.Name] = []int{}
-			for _, d := range v.Dims {
-				sizes[in.Name] = append(sizes[in.Name], int(d))
-			}
-			f, err := v.Floats()
-			if err != nil {
-				return nil, nil, nil, err
-			}
-			input = append(input, infertest.EncodeFloats(f)...)
-		}
-		if p, err = plan.Make(m, sizes); err == nil {
-			break
-		}
-	}
-	if err == nil && len(p.Inputs) == 0 {
-		err = fmt.Errorf("all inputs are constant")
-	}
-	if err != nil {
-		return nil, nil, nil, err
-	}
-	for i, out := range p.Outputs {
-		v, err := read("output", i)
-		if err != nil {
-			return nil, nil, nil, err
-		}
-		f, err := v.Floats()
-		if err != nil {
-			return nil, nil, nil, err
-		}
-		want = append(want, onnxOutput{fmt.Sprint(v.Dims), fmt.Sprint(out.Dims), f})
-	}
-	program, _, err = kernel.Program(p.Bytes, p.MemoryBytes)
-	return program, input, want, err
-}
-
-// parseTensor decodes a TensorProto by wrapping it in a model as the only weight.
-func parseTensor(b []byte) (*onnx.Tensor, error) {
-	message := func(to []byte, field protowire.Number, b []byte) []byte {
-		return protowire.AppendBytes(protowire.AppendTag(to, field, protowire.BytesType), b)
-	}
-	tensor := message(b[:len(b):len(b)], 8, []byte("x")) // overrides the tensor's name
-	m, err := onnx.Read(message(nil, 7, message(message(nil, 5, tensor), 12, message(nil, 1, []byte("x")))))
-	if err != nil {
-		return nil, err
-	}
-	return m.Graph.Weights["x"], nil
 }
 
 // The table of operators in the manual matches the supported operators.

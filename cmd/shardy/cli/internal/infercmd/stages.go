@@ -31,7 +31,8 @@ type stage struct {
 // not fit in a job's memory. On failure it sets n.planErr.
 func (n *Network) makePlan(pixels *plan.Pixels) {
 	n.plan, n.stages, n.pixels = nil, nil, pixels
-	whole, err := plan.Prepare(n.model, n.sizes, pixels)
+	defer n.local.Close()
+	whole, err := n.planOptions().Prepare(n.model)
 	if n.planErr = err; err != nil {
 		return
 	}
@@ -56,6 +57,11 @@ func (n *Network) makePlan(pixels *plan.Pixels) {
 		}
 	}
 	n.planErr = first
+}
+
+// planOptions returns the options for planning the network. Close n.local after planning.
+func (n *Network) planOptions() plan.Options {
+	return plan.Options{Sizes: n.sizes, Pixels: n.pixels, Evaluate: n.local.Evaluate}
 }
 
 // A memoryError reports that a stage does not fit in a job's memory.

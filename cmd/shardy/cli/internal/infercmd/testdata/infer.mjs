@@ -23,6 +23,9 @@ function run(program, input) {
     },
   };
   wasi_snapshot_preview1.path_open = () => 44; // there are no files
+  wasi_snapshot_preview1.proc_exit = (status) => {
+    throw new Error(`exit status ${status}`);
+  };
   const { exports } = new WebAssembly.Instance(new WebAssembly.Module(program), { wasi_snapshot_preview1 });
   memory = exports.memory;
   exports._start();
