@@ -2,9 +2,9 @@
 // error that names the problem. A model takes little more memory than its file, because weights are
 // not decoded until they are requested.
 //
-// The package reads only the parts that inference needs. Training information, functions and sparse
-// weights are rejected with a specific error instead of being skipped. Operators are not validated
-// here; package plan does that.
+// The package reads only the parts that inference needs. Training information and sparse weights
+// are rejected with a specific error instead of being skipped. Functions are inlined and nodes are
+// sorted. Operators are not validated here; package plan does that.
 package onnx
 
 import (
@@ -20,6 +20,9 @@ const (
 	maxAxes  = 16
 	maxDepth = 8 // nesting depth of subgraphs
 	maxItems = 1 << 20
+	// maxElements limits the integers and strings in all lists. A tree ensemble has about ten for
+	// each node of a tree.
+	maxElements = 1 << 26
 )
 
 // Error describes why a file was rejected.
@@ -32,12 +35,13 @@ func fail(format string, args ...any) { panic(&Error{fmt.Sprintf(format, args...
 // Model is the content of an ONNX file.
 type Model struct {
 	Producer string
-	Opset    int64 // version of the standard operator set
+	Opset    int64            // version of the standard operator set; 0 if the file does not import it
+	Opsets   map[string]int64 // version of each imported domain; the standard one is ""
 	Graph    *Graph
 	Metadata map[string]string
 }
 
-// Graph is a neural network. Its nodes are expected to be in topological order.
+// Graph is a neural network. [Read] returns its nodes in topological order.
 type Graph struct {
 	Name            string
 	Nodes           []*Node
@@ -51,6 +55,9 @@ type Value struct {
 	Type Type
 	Dims []Dim
 	Any  bool // the file does not specify the rank
+	// Map marks a sequence of maps, as ZipMap produces. Type is then the type of the maps' values,
+	// and Any is set.
+	Map bool
 }
 
 // Dim is the size of an axis, which is either a number or a symbolic name.
@@ -74,14 +81,22 @@ type Node struct {
 	Name, Op, Domain string
 	Inputs, Outputs  []string // an empty name is an omitted optional input or output
 	Attributes       map[string]*Attribute
+
+	overload string // selects one of several functions with the same name
+}
+
+// Operator returns the name of the node's operator, preceded by its domain and a colon unless it is
+// a standard one.
+func (n *Node) Operator() string {
+	if n.Domain != "" {
+		return n.Domain + ":" + n.Op
+	}
+	return n.Op
 }
 
 // Describe returns a description of the node for error messages.
 func (n *Node) Describe() string {
-	op := n.Op
-	if n.Domain != "" {
-		op = n.Domain + ":" + op
-	}
+	op := n.Operator()
 	switch {
 	case n.Name != "":
 		return fmt.Sprintf("node %q (%s)", n.Name, op)
@@ -117,6 +132,8 @@ type Attribute struct {
 	Floats []float32
 	Ints   []int64
 	Texts  []string
+
+	reference string // in a function, the attribute of the call that supplies the value
 }
 
 // Type is the element type of a tensor, numbered as in the ONNX format.
@@ -156,18 +173,8 @@ func (t Type) Whole() bool { return t != Float32 && t != Float64 && t != Float16
 // subgraphs. Tensors of type int64, bool and string are not counted, because they hold shapes and
 // indices.
 func (g *Graph) Parameters() (n int64) {
-	for _, w := range g.Weights {
-		n += w.trainedCount()
-	}
-	for _, node := range g.Nodes {
-		for _, a := range node.Attributes {
-			if a.Tensor != nil {
-				n += a.Tensor.trainedCount()
-			}
-			if a.Graph != nil {
-				n += a.Graph.Parameters()
-			}
-		}
+	for _, t := range g.Tensors() {
+		n += t.trainedCount()
 	}
 	return n
 }

@@ -102,7 +102,9 @@ func TestExternalWeights(t *testing.T) {
 // FuzzRead checks that Read returns a model or an *Error for any input, and that decoding the
 // model's weights does not panic.
 func FuzzRead(f *testing.F) {
-	f.Add(small.Bytes())
+	for _, g := range []onnxtest.Graph{small, unsorted, withFunctions, classifier} {
+		f.Add(g.Bytes())
+	}
 	f.Add([]byte("\x3a\x0c\x2a\x0a\x08\x01\x10\x0b\x22\x04\x00\x00\x00\x00"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		m, err := onnx.Read(b)
@@ -112,10 +114,15 @@ func FuzzRead(f *testing.F) {
 			}
 			return
 		}
-		for _, w := range m.Graph.Weights {
+		if kept := m.Graph.WithOutputs(m.Graph.Outputs); len(kept.Nodes) > len(m.Graph.Nodes) {
+			t.Fatal("selecting outputs added nodes")
+		}
+		for _, w := range m.Graph.Tensors() {
 			if w.Count() < 1<<20 {
 				_, _ = w.Floats()
 				_, _ = w.Ints()
+				_, _ = w.Float64s()
+				_, _ = w.Strings()
 			}
 		}
 	})

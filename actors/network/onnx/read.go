@@ -26,7 +26,8 @@ func Read(b []byte) (m *Model, err error) {
 		fail("this is %s, not an ONNX file", format)
 	}
 	r := &reader{}
-	m = &Model{Metadata: map[string]string{}}
+	m = &Model{Metadata: map[string]string{}, Opsets: map[string]int64{}}
+	functions := map[functionID]*function{}
 	r.fields(b, "the file", func(n protowire.Number, v uint64, s []byte) {
 		switch n {
 		case 2:
@@ -37,20 +38,57 @@ func Read(b []byte) (m *Model, err error) {
 			}
 			m.Graph = r.graph(s, 0)
 		case 8:
-			r.opset(m, s)
+			r.opset(m.Opsets, s)
 		case 14:
 			key, value := r.pair(s)
 			m.Metadata[key] = value
 		case 20:
 			fail("the file contains training information, which is not supported: export the network for inference")
 		case 25:
-			fail("the file defines functions, which are not supported: export the network with its functions inlined")
+			id, f := r.function(s)
+			if functions[id] != nil {
+				fail("the function %q is defined twice", id.name)
+			}
+			functions[id] = f
 		}
 	})
 	if m.Graph == nil || len(m.Graph.Outputs) == 0 {
 		fail("the file contains no network: it is damaged or is not an ONNX file")
 	}
+	if len(functions) > 0 {
+		inlineFunctions(m, functions)
+	}
+	m.Opset = m.Opsets[""]
+	for g := range m.Graph.Graphs() {
+		g.sortNodes()
+		for _, n := range g.Nodes {
+			n.resolveAttributes()
+		}
+	}
 	return m, nil
+}
+
+// resolveAttributes checks that inlining has left no reference to a function's attribute, and turns
+// the strings of a Constant node into a tensor.
+func (n *Node) resolveAttributes() {
+	for _, a := range n.Attributes {
+		if a.reference != "" {
+			fail("%s refers to an attribute of a function, but is not in a function", n.Describe())
+		}
+	}
+	if n.Operator() != "Constant" || len(n.Attributes) != 1 {
+		return
+	}
+	t := &Tensor{Type: String}
+	if a := n.Attributes["value_string"]; a != nil {
+		t.Dims, t.strings = []int64{}, []string{a.Text}
+	} else if a := n.Attributes["value_strings"]; a != nil {
+		t.Dims, t.strings = []int64{int64(len(a.Texts))}, a.Texts
+	} else {
+		return
+	}
+	t.count = int64(len(t.strings))
+	n.Attributes = map[string]*Attribute{"value": {Kind: Weight, Tensor: t}}
 }
 
 // detectOtherFormat describes b if it is a kind of file that users often mistake for an ONNX file.
@@ -78,7 +116,25 @@ func detectOtherFormat(b []byte) string {
 
 // reader counts the nodes and other items that it has parsed. Their number must be limited, because
 // a small protobuf message takes much more memory once it is decoded.
-type reader struct{ nodes, items int }
+type reader struct{ nodes, items, elements int }
+
+func (r *reader) countNode() {
+	if r.nodes++; r.nodes > maxNodes {
+		fail("the network has more than %d nodes", maxNodes)
+	}
+}
+
+func (r *reader) countElement() {
+	if r.elements++; r.elements > maxElements {
+		fail("the lists in the file have more than %d integers and strings", maxElements)
+	}
+}
+
+func checkDepth(depth int) {
+	if depth > maxDepth {
+		fail("subgraphs are nested more than %d deep", maxDepth)
+	}
+}
 
 func (r *reader) countItem() {
 	if r.items++; r.items > maxItems {
@@ -144,34 +200,34 @@ func (r *reader) pair(s []byte) (key, value string) {
 	return key, value
 }
 
-func (r *reader) opset(m *Model, s []byte) {
+func (r *reader) opset(versions map[string]int64, s []byte) {
+	r.countItem()
 	domain, version := "", int64(0)
 	r.fields(s, "the list of operator sets", func(n protowire.Number, v uint64, s []byte) {
 		switch n {
 		case 1:
-			domain = r.text(s)
+			domain = r.domain(s)
 		case 2:
 			version = int64(v)
 		}
 	})
-	if isStandardDomain(domain) {
-		m.Opset = version
-	}
+	versions[domain] = version
 }
 
-func isStandardDomain(domain string) bool { return domain == "" || domain == "ai.onnx" }
+// domain returns the name of a domain, or "" for either spelling of the standard one.
+func (r *reader) domain(s []byte) string {
+	if string(s) == "ai.onnx" {
+		return ""
+	}
+	return r.text(s)
+}
 
 func (r *reader) graph(s []byte, depth int) *Graph {
-	if depth > maxDepth {
-		fail("subgraphs are nested more than %d deep", maxDepth)
-	}
+	checkDepth(depth)
 	g := &Graph{Weights: map[string]*Tensor{}}
 	r.fields(s, "the network", func(n protowire.Number, _ uint64, s []byte) {
 		switch n {
 		case 1:
-			if r.nodes++; r.nodes > maxNodes {
-				fail("the network has more than %d nodes", maxNodes)
-			}
 			g.Nodes = append(g.Nodes, r.node(s, depth))
 		case 2:
 			g.Name = r.text(s)
@@ -193,6 +249,7 @@ func (r *reader) graph(s []byte, depth int) *Graph {
 }
 
 func (r *reader) node(s []byte, depth int) *Node {
+	r.countNode()
 	node := &Node{Attributes: map[string]*Attribute{}}
 	r.fields(s, "a node", func(n protowire.Number, _ uint64, s []byte) {
 		switch n {
@@ -213,9 +270,9 @@ func (r *reader) node(s []byte, depth int) *Node {
 			}
 			node.Attributes[name] = a
 		case 7:
-			if node.Domain = r.text(s); isStandardDomain(node.Domain) {
-				node.Domain = ""
-			}
+			node.Domain = r.domain(s)
+		case 8:
+			node.overload = r.text(s)
 		}
 	})
 	return node
@@ -245,12 +302,12 @@ func (r *reader) attribute(s []byte, depth int) (name string, a *Attribute) {
 		case 8:
 			a.Ints, seen = r.appendInts(a.Ints, v, s), Ints
 		case 9:
-			r.countItem()
+			r.countElement()
 			a.Texts, seen = append(a.Texts, r.text(s)), Texts
 		case 20:
 			a.Kind = Kind(v)
 		case 21:
-			fail("an attribute refers to an attribute of a function, which is not supported")
+			a.reference = r.text(s)
 		}
 		if a.Kind == 0 { // old files omit the attribute's type
 			a.Kind = seen
@@ -271,11 +328,10 @@ func appendFloats(to []float32, v uint64, s []byte) []float32 {
 	return to
 }
 
-// appendInts appends a single integer or a packed list of integers. Each counts towards maxItems,
-// so it is meant for short lists such as shapes and attributes.
+// appendInts appends a single integer or a packed list of integers.
 func (r *reader) appendInts(to []int64, v uint64, s []byte) []int64 {
 	if s == nil {
-		r.countItem()
+		r.countElement()
 		return append(to, int64(v))
 	}
 	for len(s) > 0 {
@@ -283,7 +339,7 @@ func (r *reader) appendInts(to []int64, v uint64, s []byte) []int64 {
 		if n < 0 {
 			fail("a list of integers is damaged or truncated")
 		}
-		r.countItem()
+		r.countElement()
 		to, s = append(to, int64(x)), s[n:]
 	}
 	return to
@@ -298,26 +354,52 @@ func (r *reader) value(s []byte) (v Value) {
 		case 1:
 			v.Name = r.text(s)
 		case 2:
-			r.fields(s, "a type", func(n protowire.Number, _ uint64, s []byte) {
-				if n != 1 {
-					return // a sequence or map; its Type stays 0, and the caller rejects it if it needs the value
-				}
-				r.fields(s, "a type", func(n protowire.Number, e uint64, s []byte) {
-					switch n {
-					case 1:
-						v.Type = Type(e)
-					case 2:
-						v.Any = false
-						r.fields(s, "a shape", func(_ protowire.Number, _ uint64, s []byte) { v.Dims = append(v.Dims, r.dim(s)) })
-					}
-				})
-			})
+			r.valueType(&v, s)
 		}
 	})
 	if len(v.Dims) > maxAxes {
 		fail("%q has %d axes, but at most %d are supported", v.Name, len(v.Dims), maxAxes)
 	}
 	return v
+}
+
+// The fields of a TypeProto, of which one is set.
+const (
+	tensorType   = 1
+	sequenceType = 4
+	mapType      = 5
+)
+
+// valueType parses a tensor type or a sequence of maps. For other types, v.Type stays 0, and the
+// caller rejects the value if it needs it.
+func (r *reader) valueType(v *Value, s []byte) {
+	const elementField, valueField = 1, 2
+	if maps := r.field(s, sequenceType, elementField, mapType); maps != nil {
+		v.Map, s = true, r.field(maps, valueField)
+	}
+	r.fields(r.field(s, tensorType), "a type", func(n protowire.Number, e uint64, s []byte) {
+		switch {
+		case n == 1:
+			v.Type = Type(e)
+		case n == 2 && !v.Map:
+			v.Any = false
+			r.fields(s, "a shape", func(_ protowire.Number, _ uint64, s []byte) { v.Dims = append(v.Dims, r.dim(s)) })
+		}
+	})
+}
+
+// field returns the nested message of a type at a path of field numbers, or nil if there is none.
+func (r *reader) field(message []byte, path ...protowire.Number) []byte {
+	for _, want := range path {
+		var found []byte
+		r.fields(message, "a type", func(n protowire.Number, _ uint64, s []byte) {
+			if n == want {
+				found = s
+			}
+		})
+		message = found
+	}
+	return message
 }
 
 func (r *reader) dim(s []byte) (d Dim) {

@@ -19,7 +19,7 @@ type Tensor struct {
 	raw     []byte // little-endian values from raw_data
 	fixed   []byte // little-endian values from float_data or double_data
 	varints []byte
-	texts   []string
+	strings []string
 	count   int64
 }
 
@@ -66,8 +66,8 @@ func (r *reader) tensor(s []byte) (name string, t *Tensor) {
 			}
 			join(&t.varints, s)
 		case 6:
-			r.countItem()
-			t.texts = append(t.texts, string(s))
+			r.countElement()
+			t.strings = append(t.strings, r.text(s))
 		case 8:
 			name = r.text(s)
 		case 9:
@@ -115,11 +115,13 @@ func parseDecimal(s string) (n int64) {
 // file.
 func (t *Tensor) check(name string) {
 	width, ok := widths[t.Type]
-	if !ok {
+	if !ok && t.Type != String {
 		return // an unsupported type is rejected only when its values are requested
 	}
 	have := int64(0)
 	switch {
+	case t.Type == String:
+		have = int64(len(t.strings))
 	case t.raw != nil:
 		if have = int64(len(t.raw)) / width; int64(len(t.raw)) != have*width {
 			have = -1
@@ -153,17 +155,22 @@ func (t *Tensor) Attach(name string, file []byte) error {
 
 // Floats returns the values as float32. Errors are of type *Error.
 func (t *Tensor) Floats() ([]float32, error) {
+	if err := t.checkNumeric(); err != nil {
+		return nil, err
+	}
 	if t.Type != Float32 {
 		out := make([]float32, t.count)
 		err := t.each(func(i int64, f float64, n int64) {
-			if out[i] = float32(f); t.Type.Whole() {
+			switch {
+			case t.Type == Uint64:
+				out[i] = float32(uint64(n))
+			case t.Type.Whole():
 				out[i] = float32(n)
+			default:
+				out[i] = float32(f)
 			}
 		})
 		return out, err
-	}
-	if t.File != "" {
-		return nil, t.missingFileError()
 	}
 	b := t.raw
 	if b == nil {
@@ -178,6 +185,9 @@ func (t *Tensor) Floats() ([]float32, error) {
 
 // Ints returns the values as int64. Floating-point values are truncated.
 func (t *Tensor) Ints() ([]int64, error) {
+	if err := t.checkNumeric(); err != nil {
+		return nil, err
+	}
 	out := make([]int64, t.count)
 	err := t.each(func(i int64, f float64, n int64) {
 		if out[i] = n; !t.Type.Whole() {
@@ -187,37 +197,51 @@ func (t *Tensor) Ints() ([]int64, error) {
 	return out, err
 }
 
-// Float64s returns the values as float64.
+// Float64s returns the values as float64, which is exact except for integers beyond 2^53.
 func (t *Tensor) Float64s() ([]float64, error) {
+	if err := t.checkNumeric(); err != nil {
+		return nil, err
+	}
 	out := make([]float64, t.count)
 	err := t.each(func(i int64, f float64, n int64) {
-		if out[i] = f; t.Type.Whole() {
+		switch {
+		case t.Type == Uint64:
+			out[i] = float64(uint64(n))
+		case t.Type.Whole():
 			out[i] = float64(n)
+		default:
+			out[i] = f
 		}
 	})
 	return out, err
 }
 
-// Strings returns the values of a tensor of type String.
+// Strings returns the values of a tensor of type String. The caller must not modify them.
 func (t *Tensor) Strings() ([]string, error) {
-	if t.Type != String || int64(len(t.texts)) != t.count {
-		return nil, &Error{"a weight does not have as many strings as its shape requires"}
-	}
-	return t.texts, nil
-}
-
-func (t *Tensor) missingFileError() error {
-	return &Error{"the external weights file " + t.File + " is missing: put it in the same directory as the model"}
-}
-
-func (t *Tensor) each(f func(i int64, x float64, n int64)) error {
-	width, ok := widths[t.Type]
 	switch {
-	case t.File != "":
-		return t.missingFileError()
-	case !ok:
+	case t.Type != String:
+		return nil, &Error{"a weight has elements of type " + t.Type.String() + ", but strings are required"}
+	case int64(len(t.strings)) != t.count:
+		return nil, &Error{"a weight has its strings in an external file, which ONNX does not allow"}
+	}
+	return t.strings, nil
+}
+
+// checkNumeric returns an error unless the tensor's values are loaded and are numbers of a supported type.
+func (t *Tensor) checkNumeric() error {
+	if t.File != "" {
+		return &Error{"the external weights file " + t.File + " is missing: put it in the same directory as the model"}
+	}
+	if widths[t.Type] == 0 {
 		return &Error{"a weight has elements of type " + t.Type.String() + ", which is not supported"}
 	}
+	return nil
+}
+
+// each calls f with every value of a tensor that has passed checkNumeric: in n if its type is
+// whole, and otherwise in x.
+func (t *Tensor) each(f func(i int64, x float64, n int64)) error {
+	width := widths[t.Type]
 	b := t.raw
 	if b == nil {
 		b = t.fixed
@@ -295,7 +319,11 @@ func Filled(kind Type, dims []int64, number float64) (*Tensor, error) {
 		for range n {
 			t.fixed = binary.LittleEndian.AppendUint32(t.fixed, math.Float32bits(float32(number)))
 		}
-	case kind.Whole() && number == math.Trunc(number) && math.Abs(number) < 1<<53:
+	case kind == Float64:
+		for range n {
+			t.fixed = binary.LittleEndian.AppendUint64(t.fixed, math.Float64bits(number))
+		}
+	case kind.Whole() && kind != String && number == math.Trunc(number) && math.Abs(number) < 1<<53:
 		for range n {
 			t.varints = protowire.AppendVarint(t.varints, uint64(int64(number)))
 		}

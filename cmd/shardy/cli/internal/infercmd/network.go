@@ -3,7 +3,6 @@ package infercmd
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -143,8 +142,7 @@ func setConstantInputs(m *onnx.Model, fixed []string, sizes map[string][]int) er
 func (n *Network) attachWeights() error {
 	file, m := n.file, n.model
 	loaded := map[string][]byte{}
-	for _, name := range slices.Sorted(maps.Keys(m.Graph.Weights)) {
-		w := m.Graph.Weights[name]
+	for name, w := range m.Graph.Tensors() {
 		if w.File == "" {
 			continue
 		}
