@@ -130,14 +130,14 @@ func TestInferImages(t *testing.T) {
 	s.expect(t, 0, "a.png,-1.24454", "infer", "colors.onnx", "--input", "photos/a.png", "--pixels", "imagenet", "--top", "0", "--timeout", "15m") // (51/255 - 0.485) / 0.229
 
 	s.write("photos/c.heic", []byte("\x00\x00\x00\x18ftypheic\x00\x00"))
-	s.expect(t, 2, "c.heic has the unsupported format HEIC or AVIF: save it as PNG or JPEG", "infer", "colors.onnx", "--input", "photos", "--pixels", "0..1")
+	s.expect(t, 2, "c.heic has the unsupported format HEIC: save it as PNG or JPEG", "infer", "colors.onnx", "--input", "photos", "--pixels", "0..1")
 	s.write("photos/c.heic", a.Bytes()[:60])
 	s.expect(t, 2, "c.heic is corrupt", "infer", "colors.onnx", "--input", "photos", "--pixels", "0..1")
 	if err := os.Remove(s.path("photos/c.heic")); err != nil {
 		t.Fatal(err)
 	}
 	s.write("photos/notes.txt", []byte("hello"))
-	s.expect(t, 2, "notes.txt is not an image: want PNG or JPEG", "infer", "colors.onnx", "--input", "photos", "--pixels", "0..1")
+	s.expect(t, 2, "notes.txt is not an image: want PNG, JPEG, WebP or TIFF", "infer", "colors.onnx", "--input", "photos", "--pixels", "0..1")
 }
 
 // TestInferText checks the decoding of a text recognition network, which outputs one class per

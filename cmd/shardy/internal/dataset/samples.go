@@ -10,6 +10,7 @@ import (
 	"strconv"
 
 	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/raster"
 )
 
 // Samples is the input of a network. The data is read on demand, chunk by chunk, so that little of
@@ -128,7 +129,7 @@ func (r *Reader) samplesOf(in *inputFile, head []byte) (*Samples, error) {
 		return readArray(r.Inputs, in)
 	case bytes.HasPrefix(head, []byte("PK\x03\x04")):
 		return readArchive(r.Inputs, in)
-	case imageFormat(head) != "":
+	case raster.Format(head) != "":
 		return r.ReadImages([]string{in.Name()}, []string{in.name})
 	}
 	return readTable(r.Inputs, in, head)

@@ -19,6 +19,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples/ocr"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/raster"
 	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
@@ -44,7 +45,7 @@ func exampleOCR(a *core.App) *cobra.Command {
 			return runOCR(ctx, a, &f)
 		}),
 	}
-	c.Flags().StringVar(&f.input, "input", "", "image of a page (PNG or JPEG), or a directory of such images")
+	c.Flags().StringVar(&f.input, "input", "", "image of a page (PNG, JPEG, WebP or TIFF), or a directory of such images")
 	core.HiddenFlag(c, &f.hidden)
 	c.Flags().StringVar(&f.output, "output", "-", "destination of the text: a file, - for stdout, or a directory (NAME/) for one file per page")
 	c.Flags().StringVar(&f.models, "models", "", "directory with the unpacked npm package "+ocr.Package+" "+ocr.Version)
@@ -185,14 +186,14 @@ func (f *ocrFlags) listPages(a *core.App) ([]*scan, error) {
 			return nil, err
 		}
 		p := &scan{name: names[i], size: size, open: func() (ocr.Page, error) {
-			img, orient, err := dataset.OpenImage(file, names[i])
+			img, err := dataset.OpenImage(file, names[i])
 			if err != nil {
 				return ocr.Page{}, err
 			}
-			if orient > 1 {
-				img = orientedImage{img, orient}
+			if img.Orientation > 1 {
+				return ocr.NewPage(orientedImage{img.Stored, img.Header}), nil
 			}
-			return ocr.NewPage(img), nil
+			return ocr.NewPage(img.Stored), nil
 		}}
 		pages = append(pages, p)
 	}
@@ -276,21 +277,13 @@ type ocrExportResult struct {
 // orientedImage is a view of an image with its Exif orientation applied.
 type orientedImage struct {
 	image.Image
-	orient int
+	header raster.Header
 }
 
-func (h orientedImage) Bounds() image.Rectangle {
-	b := h.Image.Bounds()
-	if h.orient >= 5 { // the stored image is rotated by 90 degrees
-		return image.Rect(0, 0, b.Dy(), b.Dx())
-	}
-	return image.Rect(0, 0, b.Dx(), b.Dy())
-}
+func (h orientedImage) Bounds() image.Rectangle { return image.Rectangle{Max: h.header.Size} }
 
 // At returns the colour of the stored pixel that is displayed at (x, y).
 func (h orientedImage) At(x, y int) color.Color {
-	size := h.Bounds()
-	x, y = dataset.StoredPosition(h.orient, x, y, size.Dx(), size.Dy())
-	from := h.Image.Bounds().Min
-	return h.Image.At(from.X+x, from.Y+y)
+	p := h.header.Orientation.Stored(image.Pt(x, y), h.header.Size)
+	return h.Image.At(p.X, p.Y)
 }

@@ -13,6 +13,8 @@ import (
 type inferFlags struct {
 	workcmd.RunFlags
 	dataset.ImageOptions
+	maxFailures uint32
+
 	sizes   []string
 	fixed   []string
 	format  string
@@ -30,7 +32,7 @@ func Command(a *core.App) *cobra.Command {
 		Use: "infer MODEL", Short: "Run an ONNX neural network on images or numbers, or describe it", Args: cobra.ExactArgs(1),
 		Long: "Run a neural network in ONNX format. With --input, the workers compute every sample, and the results are verified\n" +
 			"bit for bit. Without --input, describe the network and report whether it is supported.\n\n" +
-			"Samples can be images (a PNG or JPEG file, or a directory of them), NumPy arrays (.npy, .npz) or rows of a CSV file.",
+			"Samples can be images (a PNG, JPEG, WebP or TIFF file, or a directory of them), NumPy arrays (.npy, .npz) or rows of a CSV file.",
 		Example: "  shardy infer mobilenet.onnx\n" +
 			"  shardy infer mobilenet.onnx --input photos/ --pixels imagenet --classes names.txt -o labels.csv\n" +
 			"  shardy infer iris.onnx --input flowers.csv --format json",
@@ -62,6 +64,7 @@ func Command(a *core.App) *cobra.Command {
 	fl.StringVar(&f.classes, "classes", "", "file of class names, one per line")
 	fl.BoolVar(&f.text, "text", false, "decode the output as a line of text (CTC), using the letters in --classes")
 	addImageFlags(&f.ImageOptions, c)
+	fl.Uint32Var(&f.maxFailures, "max-failures", 0, "maximum number of samples that may be broken or fail, and be omitted from the output")
 	fl.IntVar(&f.stages, "stages", 0, "split the network into this many pipeline stages, each with its own weights (0: as many as are needed to fit a job's memory)")
 	fl.BoolVar(&f.gpu, "card", false, "compile a quantised network to a kernel for GPUs (graphics cards); workers without a GPU take longer to run it")
 	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the model's file name)")

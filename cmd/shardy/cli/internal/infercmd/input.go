@@ -4,20 +4,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/spf13/cobra"
-
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 )
-
-func addImageFlags(p *dataset.ImageOptions, c *cobra.Command) {
-	f := c.Flags()
-	f.StringVar(&p.Pixels, "pixels", "", "range of pixel values that the network expects: 0..1, -1..1, 0..255 or imagenet (default: from the model's metadata)")
-	f.StringVar(&p.Colors, "colors", "", "colour channel order: rgb or bgr (default: from the model's metadata, otherwise rgb)")
-	f.StringVar(&p.Fit, "fit", "crop", "how to fit an image with a different aspect ratio: crop, stretch or pad (with black)")
-	f.Float32SliceVar(&p.Mean, "mean", nil, "mean to subtract from pixel values, one for all channels or one per channel, for example 0.485,0.456,0.406")
-	f.Float32SliceVar(&p.Deviation, "std", nil, "standard deviation to divide pixel values by after subtracting --mean")
-}
 
 // readSamples opens --input, which is either a directory of images or a file whose format is
 // detected from its content.
@@ -29,11 +18,7 @@ func readSamples(a *core.App, n *Network, f *inferFlags) (*dataset.Samples, erro
 			return nil, err
 		}
 		if info.IsDir() {
-			files, names, err := ImageFiles(a, f.Input, f.Hidden)
-			if err != nil {
-				return nil, err
-			}
-			return r.ReadImages(files, names)
+			return readImageDirectory(a, r, f)
 		}
 	}
 	s, err := r.ReadFile(f.Input, a.In)

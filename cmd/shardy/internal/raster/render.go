@@ -1,0 +1,130 @@
+package raster
+
+import (
+	"image"
+	"math"
+	"slices"
+)
+
+// A Canvas describes the pixels that images are converted to.
+type Canvas struct {
+	Size       image.Point
+	Channels   int // 1 for grey, or 3 for red, green and blue
+	Fit        Fit
+	Background [3]uint8 // the colour behind transparent pixels
+}
+
+// Render returns the upright image on the canvas, row by row and with the channels last. The values are from 0 to 255.
+// They are whole numbers unless the image has 16 bits.
+func (c Canvas) Render(m *Image) []float32 {
+	o, p := m.Orientation, c.Fit.Place(m.Size, c.Size)
+	// The filter is symmetric, so the image is scaled as it is stored, and only the small result is rotated.
+	to := o.storedRect(p.To, c.Size)
+	visible := to.Intersect(image.Rectangle{Max: o.Size(c.Size)})
+	scaled := c.scale(m, o.storedRect(p.From, m.Size), to, visible)
+
+	out := slices.Repeat([]float32{c.Fit.padding()}, c.Size.X*c.Size.Y*c.Channels)
+	for i := range c.Size.X * c.Size.Y {
+		if at := o.Stored(image.Pt(i%c.Size.X, i/c.Size.X), c.Size); at.In(visible) {
+			at = at.Sub(visible.Min)
+			copy(out[i*c.Channels:][:c.Channels], scaled[(at.Y*visible.Dx()+at.X)*c.Channels:])
+		}
+	}
+	return out
+}
+
+// scale maps the rectangle from of the stored image to the rectangle to, and returns the visible part of the latter.
+// It reads one row at a time, so that its memory does not grow with the image's height.
+func (c Canvas) scale(m *Image, from, to, visible image.Rectangle) []float32 {
+	part := visible.Sub(to.Min)
+	columns, rows := filters(from.Dx(), to.Dx(), part.Min.X, part.Max.X), filters(from.Dy(), to.Dy(), part.Min.Y, part.Max.Y)
+	source, line := make([]float32, 3*from.Dx()), make([]float32, len(columns)*c.Channels)
+	out := make([]float32, len(rows)*len(line))
+	done := 0 // the number of complete output rows
+	for y := rows[0].first; y < rows[len(rows)-1].end(); y++ {
+		m.readRow(source, from.Min.X, from.Min.Y+y, c.Background)
+		if c.Channels == 1 {
+			scaleGrey(line, source, columns, m)
+		} else {
+			scaleColour(line, source, columns)
+		}
+		m.quantise(line)
+		for rows[done].end() <= y {
+			done++
+		}
+		for i := done; i < len(rows) && rows[i].first <= y; i++ {
+			weight, sums := rows[i].weights[y-rows[i].first], out[i*len(line):][:len(line)]
+			for j, v := range line {
+				sums[j] += weight * v
+			}
+		}
+	}
+	m.quantise(out)
+	return out
+}
+
+// quantise rounds values to whole levels unless the image has 16 bits. Pillow does so after each step.
+func (m *Image) quantise(values []float32) {
+	if !m.Deep {
+		for i, v := range values {
+			values[i] = round(v)
+		}
+	}
+}
+
+func scaleColour(line, rgb []float32, columns []filter) {
+	for x, f := range columns {
+		var r, g, b float32
+		for i, weight := range f.weights {
+			p := rgb[3*(f.first+i):][:3]
+			r, g, b = r+weight*p[0], g+weight*p[1], b+weight*p[2]
+		}
+		line[3*x], line[3*x+1], line[3*x+2] = r, g, b
+	}
+}
+
+// scaleGrey overwrites rgb.
+func scaleGrey(line, rgb []float32, columns []filter, m *Image) {
+	levels := rgb[:len(rgb)/3]
+	for i := range levels {
+		levels[i] = grey(rgb[3*i], rgb[3*i+1], rgb[3*i+2])
+	}
+	m.quantise(levels)
+	for x, f := range columns {
+		line[x] = 0
+		for i, weight := range f.weights {
+			line[x] += weight * levels[f.first+i]
+		}
+	}
+}
+
+// A filter has the weights of the consecutive source pixels that contribute to one output pixel.
+type filter struct {
+	first   int
+	weights []float32
+}
+
+func (f filter) end() int { return f.first + len(f.weights) }
+
+// filters returns the filters of the output pixels from first to end, for an axis that is scaled from in to out pixels.
+// Each is a triangle, which is widened when the axis shrinks in order to prevent aliasing.
+func filters(in, out, first, end int) []filter {
+	scale := float64(in) / float64(out)
+	radius := max(scale, 1)
+	all := make([]filter, 0, end-first)
+	for i := first; i < end; i++ {
+		centre := (float64(i) + 0.5) * scale
+		low, high := max(int(centre-radius+0.5), 0), min(int(centre+radius+0.5), in)
+		height := func(j int) float64 { return max(1-math.Abs(float64(j)+0.5-centre)/radius, 0) }
+		var sum float64
+		for j := low; j < high; j++ {
+			sum += height(j)
+		}
+		f := filter{low, make([]float32, high-low)}
+		for j := range f.weights {
+			f.weights[j] = float32(height(low+j) / sum)
+		}
+		all = append(all, f)
+	}
+	return all
+}
