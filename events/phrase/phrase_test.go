@@ -15,6 +15,7 @@ func TestEnumsAndCounts(t *testing.T) {
 		Name(reason.Descriptor(), reason.Number()):    "no_quorum",
 		Name(reason.Descriptor(), 99):                 "99",
 		Count(1, "delivery") + Count(0, "delivery"):   "1 delivery0 deliveries",
+		Count(2, "day"):                               "2 days",
 		Count(int64(1), "vote") + Count(22, "worker"): "1 vote22 workers",
 	} {
 		if got != want {
