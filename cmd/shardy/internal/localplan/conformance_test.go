@@ -36,10 +36,25 @@ const (
 // test, but a wrong result is a failure.
 func TestOperators(t *testing.T) {
 	soaktest.SkipShort(t)
+	t.Parallel()
 	files, _ := filepath.Glob(conformanceDir + "/*/*/model.onnx")
 	if len(files) == 0 {
 		t.Skip("no tests in " + conformanceDir + ": apt-get install libonnx-testdata")
 	}
+	right := runTests(t, files, func(map[string]string) tolerance { return tolerance{relative: 1e-3, absolute: 1e-7} })
+	for mode, want := range map[inputMode]int{allComputed: 650, firstComputed: 700, firstVariable: 500, allConstant: 700} {
+		if t.Logf("%s: %d", mode, right[mode]); right[mode] < want {
+			t.Errorf("%s: only %d tests ran, want at least %d", mode, right[mode], want)
+		}
+	}
+}
+
+// tolerance limits the error of a floating-point result. Other results must be exact.
+type tolerance struct{ relative, absolute float64 }
+
+// runTests runs tests in the layout of the conformance tests, and returns the number of right
+// results in each mode. within returns the tolerance for a model with the given metadata.
+func runTests(t *testing.T, files []string, within func(metadata map[string]string) tolerance) map[inputMode]int {
 	var r Runner
 	defer r.Close()
 	known, right := plan.Operators(), map[inputMode]int{}
@@ -59,7 +74,7 @@ func TestOperators(t *testing.T) {
 			continue // The test has sequences or optional values, or stores bfloat16 as uint16.
 		}
 		for _, mode := range []inputMode{allComputed, firstComputed, firstVariable, allConstant} {
-			err := runConformanceTest(t, &r, m, mode, inputs, outputs)
+			err := runConformanceTest(t, &r, m, mode, inputs, outputs, within(m.Metadata))
 			switch {
 			case err == nil:
 				right[mode]++
@@ -70,14 +85,10 @@ func TestOperators(t *testing.T) {
 			}
 		}
 	}
-	for mode, want := range map[inputMode]int{allComputed: 650, firstComputed: 700, firstVariable: 500, allConstant: 700} {
-		if t.Logf("%s: %d", mode, right[mode]); right[mode] < want {
-			t.Errorf("%s: only %d tests ran, want at least %d", mode, right[mode], want)
-		}
-	}
+	return right
 }
 
-func runConformanceTest(t *testing.T, r *Runner, original *onnx.Model, mode inputMode, inputs, outputs []*onnx.Tensor) error {
+func runConformanceTest(t *testing.T, r *Runner, original *onnx.Model, mode inputMode, inputs, outputs []*onnx.Tensor, within tolerance) error {
 	m, g := *original, *original.Graph
 	m.Graph, g.Weights = &g, maps.Clone(g.Weights)
 	o := plan.Options{Sizes: map[string][]int{}, Evaluate: r.Evaluate}
@@ -114,7 +125,7 @@ func runConformanceTest(t *testing.T, r *Runner, original *onnx.Model, mode inpu
 		if err != nil {
 			break
 		}
-		data, err = compareOutput(port, data, outputs[i])
+		data, err = compareOutput(port, data, outputs[i], within)
 	}
 	return err
 }
@@ -153,7 +164,7 @@ func encodeTensor(p plan.Port, v *onnx.Tensor) []byte {
 }
 
 // compareOutput compares the output at the start of data with want, and returns the rest of data.
-func compareOutput(p plan.Port, data []byte, want *onnx.Tensor) (rest []byte, err error) {
+func compareOutput(p plan.Port, data []byte, want *onnx.Tensor, within tolerance) (rest []byte, err error) {
 	dims := p.Dims
 	if p.Variable {
 		for a := range int(data[0]) {
@@ -164,25 +175,34 @@ func compareOutput(p plan.Port, data []byte, want *onnx.Tensor) (rest []byte, er
 	if fmt.Sprint(dims) != fmt.Sprint(want.Dims) || p.Type != want.Type && want.Type != onnx.Float16 {
 		return nil, fmt.Errorf("%s is %s %v, want %s %v", p.Name, p.Type, dims, want.Type, want.Dims)
 	}
-	number := func(b []byte) float64 {
-		switch p.Encoding {
-		case plan.Int64:
-			return float64(int64(binary.LittleEndian.Uint64(b)))
-		case plan.Float64:
-			return math.Float64frombits(binary.LittleEndian.Uint64(b))
-		}
-		return float64(math.Float32frombits(binary.LittleEndian.Uint32(b)))
-	}
-	expected, tolerance := encodeTensor(p, want), 1e-3
-	if p.Type.Whole() {
-		tolerance = 0
-	}
-	for at := 0; at < len(expected); at += p.Encoding.Bytes() {
-		if x, y := number(data[at:]), number(expected[at:]); x != y && !(math.Abs(x-y) <= 1e-7+tolerance*math.Abs(y)) && !(x != x && y != y) {
-			return nil, fmt.Errorf("%s has %g at index %d, want %g", p.Name, x, at/p.Encoding.Bytes(), y)
+	expected, n := encodeTensor(p, want), p.Encoding.Bytes()
+	for at := 0; at < len(expected); at += n {
+		if x, y := decodeNumber(p, data[at:]), decodeNumber(p, expected[at:]); !within.accepts(x, y) {
+			return nil, fmt.Errorf("%s has %v at index %d, want %v", p.Name, x, at/n, y)
 		}
 	}
 	return data[len(expected):], nil
+}
+
+// decodeNumber returns an element of a port as an int64 or a float64.
+func decodeNumber(p plan.Port, b []byte) any {
+	switch p.Encoding {
+	case plan.Int64:
+		return int64(binary.LittleEndian.Uint64(b))
+	case plan.Float64:
+		return math.Float64frombits(binary.LittleEndian.Uint64(b))
+	}
+	x := float64(math.Float32frombits(binary.LittleEndian.Uint32(b)))
+	if p.Type.Whole() && x == math.Trunc(x) {
+		return int64(x)
+	}
+	return x
+}
+
+func (t tolerance) accepts(got, want any) bool {
+	x, ok1 := got.(float64)
+	y, ok2 := want.(float64)
+	return got == want || ok1 && ok2 && (x != x && y != y || !math.IsInf(y, 0) && math.Abs(x-y) <= t.absolute+t.relative*math.Abs(y))
 }
 
 // readTensors reads the inputs or outputs of a test. It decodes each TensorProto by wrapping it in a
