@@ -44,11 +44,7 @@ func addArithmeticForms() {
 		generalForms[name] = generalForm{one((*call).generalCombineAll), (*call).anyNotFloat32}
 	}
 	generalForms["Sum"], generalForms["Mean"] = generalForms["Add"], generalForms["Add"]
-	// The float32 step handles the usual case, in which the exponent is a small integer constant.
-	generalForms["Pow"] = generalForm{one((*call).generalCombineAll), func(c *call) bool {
-		y := c.arg(1)
-		return c.firstNotFloat32() || y.kind != onnx.Float32 && !(y.ints != nil && size(y.dims) == 1 && y.allInts()[0]&^0xffff == 0)
-	}}
+	generalForms["Pow"] = generalForm{one((*call).generalCombineAll), func(c *call) bool { return !c.isSimplePower() }}
 	for name, attributes := range map[string]string{"Mod": "fmod", "BitShift": "direction", "BitwiseAnd": "", "BitwiseOr": "", "BitwiseXor": ""} {
 		generalOnly(name, operator{one((*call).generalCombineAll), 2, 2, attributes})
 	}
@@ -65,6 +61,12 @@ func addArithmeticForms() {
 	generalForms["Range"] = generalForm{one((*call).generalRange), func(c *call) bool {
 		return c.arg(0).isComputed() || c.computedParameter() || c.arg(0).kind == onnx.Float64
 	}}
+}
+
+// isSimplePower reports whether a Pow node is a product or a square root of float32 values.
+func (c *call) isSimplePower() bool {
+	x, y := c.arg(0), c.arg(1)
+	return x.kind == onnx.Float32 && y.constant() && size(y.dims) == 1 && slices.Contains([]float64{0.5, 1, 2, 3}, y.allDoubles()[0])
 }
 
 // requireNumbers fails if an operator is not defined for the type of v.

@@ -45,7 +45,7 @@ static f64 unary_real(u32 op, f64 x, const Call *c) {
   case COSH: return cosh(x);
   case TANH: return tanh(x);
   case ASINH: return asinh(x);
-  case ACOSH: return acosh(x);
+  case ACOSH: return x < 1 ? __builtin_nan("") : acosh(x);
   case ATANH: return atanh(x);
   case IS_NAN: return x != x;
   case IS_INF: return (parameter(c, 1) && x == -__builtin_inf()) || (parameter(c, 2) && x == __builtin_inf());
