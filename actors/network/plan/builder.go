@@ -223,7 +223,7 @@ func (b *builder) input(in onnx.Value, dims []int, asFloat32 bool) port {
 		}
 		for i, d := range in.Dims {
 			n := int(d.Size)
-			if n == 0 && i == 0 && len(in.Dims) > 1 {
+			if n == 0 && i == 0 {
 				n = 1
 			}
 			if n == 0 {
@@ -300,7 +300,7 @@ func example(in onnx.Value) string {
 	for i, d := range in.Dims {
 		switch parts[i] = fmt.Sprint(d.Size); {
 		case d.Size > 0:
-		case i == 0 && len(in.Dims) > 1:
+		case i == 0:
 			parts[i] = "1"
 		default:
 			parts[i] = "224"

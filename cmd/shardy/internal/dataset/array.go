@@ -2,291 +2,278 @@ package dataset
 
 import (
 	"archive/zip"
-	"bytes"
 	"encoding/binary"
-	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
-	"math"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// arrayMagic is the prefix of a NumPy .npy file, in format versions 1 to 3.
-const arrayMagic = "\x93NUMPY"
-
-// ArrayHeader returns the .npy header for a float32 array of the given number of samples, each of
-// shape dims, stacked along the first axis.
-func ArrayHeader(dims []int, samples int) []byte {
-	if len(dims) == 0 || dims[0] != 1 {
-		dims = append([]int{1}, dims...)
-	}
-	var shape strings.Builder
-	shape.WriteString(strconv.Itoa(samples) + ",")
-	for _, d := range dims[1:] {
-		fmt.Fprintf(&shape, " %d,", d)
-	}
-	text := fmt.Sprintf("{'descr': '<f4', 'fortran_order': False, 'shape': (%s), }", shape.String())
-	text += strings.Repeat(" ", 63-(len(text)+10)%64) + "\n" // align the data to 64 bytes
-	return append(binary.LittleEndian.AppendUint16([]byte(arrayMagic+"\x01\x00"), uint16(len(text))), text...)
+// arraySource is an .npy file, or an .npz archive that has an array named after each input.
+type arraySource struct {
+	in      *inputFile
+	archive *zip.Reader // nil for an .npy file
+	opened  map[*zip.File]*array
+	single  *array // nil for an archive
 }
 
-var (
-	arrayType         = regexp.MustCompile(`'descr': *'([<>|=]?)([a-zA-Z])(\d+)'`)
-	arrayFortranOrder = regexp.MustCompile(`'fortran_order': *True`)
-	arrayShape        = regexp.MustCompile(`'shape': *\(([\d, ]*)\)`)
-)
-
-// array is an open NumPy .npy file.
-type array struct {
-	name       string
-	src        io.ReaderAt
-	dataOffset int64 // file offset of the first element
-	dims       []int
-	count      int // number of elements
-	width      int // bytes per element
-	decode     func([]byte) float32
-	// buffered holds all elements in row-major order if the file is column-major, because a row is
-	// then scattered over the whole file. Otherwise it is nil.
-	buffered []float32
-}
-
-func openArray(name string, src io.ReaderAt, size int64) (*array, error) {
-	invalid := func(format string, args ...any) (*array, error) {
-		return nil, inputErrorf("%s: %s", name, fmt.Sprintf(format, args...))
-	}
-	start := make([]byte, min(size, 12))
-	if _, err := src.ReadAt(start, 0); err != nil {
-		return nil, err
-	}
-	if len(start) < 12 || !bytes.HasPrefix(start, []byte(arrayMagic)) {
-		return invalid("not a NumPy array")
-	}
-	length, at := int64(binary.LittleEndian.Uint16(start[8:])), int64(10)
-	if start[6] > 1 {
-		length, at = int64(binary.LittleEndian.Uint32(start[8:])), 12
-	}
-	if length > size-at {
-		return invalid("the array is truncated")
-	}
-	if length > 1<<16 {
-		return invalid("the array's elements are not plain numbers")
-	}
-	head := make([]byte, length)
-	if _, err := src.ReadAt(head, at); err != nil {
-		return nil, err
-	}
-	kind, shape := arrayType.FindStringSubmatch(string(head)), arrayShape.FindStringSubmatch(string(head))
-	if kind == nil || shape == nil {
-		return invalid("the array's elements are not plain numbers: %.100s", head)
-	}
-	a := &array{name: name, src: src, dataOffset: at + length, count: 1}
-	for d := range strings.FieldsFuncSeq(shape[1], func(r rune) bool { return r == ',' || r == ' ' }) {
-		n, err := strconv.Atoi(d)
-		if err != nil || n > 0 && a.count > maxArrayElements/n {
-			return invalid("an array of shape (%s) is too large", shape[1])
-		}
-		a.dims, a.count = append(a.dims, n), a.count*n
-	}
-	if a.decode, a.width = elementDecoder(kind[2], kind[3], kind[1] == ">"); a.decode == nil {
-		return invalid("element type %s%s is not supported: save the array as float32", kind[2], kind[3])
-	}
-	if size-a.dataOffset != int64(a.count)*int64(a.width) {
-		return invalid("an array of shape %s does not match the %d bytes of data: the file is truncated or corrupt", FormatDims(a.dims), size-a.dataOffset)
-	}
-	if arrayFortranOrder.Match(head) && len(a.dims) > 1 {
-		if a.count > maxBufferedBytes/4 {
-			return invalid("an array of this size must be saved in row-major order: use numpy.ascontiguousarray")
-		}
-		numbers, err := a.readElements(0, a.count)
-		if err != nil {
-			return nil, err
-		}
-		a.buffered = toRowMajor(a.dims, numbers)
-	}
-	return a, nil
-}
-
-// maxArrayElements limits the elements of an array, so that its size in bytes cannot overflow.
-const maxArrayElements = 1 << 50
-
-// readElements returns count elements, in row-major order, starting at index first.
-func (a *array) readElements(first, count int) ([]float32, error) {
-	if a.buffered != nil {
-		return a.buffered[first : first+count], nil
-	}
-	data := make([]byte, count*a.width)
-	if _, err := a.src.ReadAt(data, a.dataOffset+int64(first)*int64(a.width)); err != nil {
-		return nil, fmt.Errorf("%s was truncated while it was being read: %w", a.name, err)
-	}
-	out := make([]float32, count)
-	for i := range out {
-		out[i] = a.decode(data[i*a.width:])
-	}
-	return out, nil
-}
-
-// elementDecoder returns the decoder and the size in bytes of a NumPy element type, or nil if the
-// type is not supported.
-func elementDecoder(kind, width string, big bool) (read func([]byte) float32, bytes int) {
-	var order binary.ByteOrder = binary.LittleEndian
-	if big {
-		order = binary.BigEndian
-	}
-	switch kind + width {
-	case "f4":
-		return func(b []byte) float32 { return math.Float32frombits(order.Uint32(b)) }, 4
-	case "f8":
-		return func(b []byte) float32 { return float32(math.Float64frombits(order.Uint64(b))) }, 8
-	case "u1", "b1":
-		return func(b []byte) float32 { return float32(b[0]) }, 1
-	case "i1":
-		return func(b []byte) float32 { return float32(int8(b[0])) }, 1
-	case "u2":
-		return func(b []byte) float32 { return float32(order.Uint16(b)) }, 2
-	case "i2":
-		return func(b []byte) float32 { return float32(int16(order.Uint16(b))) }, 2
-	case "u4":
-		return func(b []byte) float32 { return float32(order.Uint32(b)) }, 4
-	case "i4":
-		return func(b []byte) float32 { return float32(int32(order.Uint32(b))) }, 4
-	case "u8":
-		return func(b []byte) float32 { return float32(order.Uint64(b)) }, 8
-	case "i8":
-		return func(b []byte) float32 { return float32(int64(order.Uint64(b))) }, 8
-	}
-	return nil, 0
-}
-
-// toRowMajor converts an array from column-major to row-major order.
-func toRowMajor(dims []int, from []float32) []float32 {
-	to := make([]float32, len(from))
-	index := make([]int, len(dims))
-	for i := range to {
-		at, step := 0, 1
-		for a, d := range dims {
-			at += index[a] * step
-			step *= d
-		}
-		to[i] = from[at]
-		for a := len(dims) - 1; a >= 0; a-- {
-			if index[a]++; index[a] < dims[a] {
-				break
-			}
-			index[a] = 0
-		}
-	}
-	return to
-}
-
-func readArray(ports []plan.Port, in *inputFile) (*Samples, error) {
-	if len(ports) > 1 {
-		return nil, inputErrorf("the network has %d inputs (%s): save them in one file with numpy.savez", len(ports), formatPorts(ports))
-	}
+func openSingleArray(in *inputFile) (*arraySource, error) {
 	a, err := openArray(in.name, in, in.size)
-	if err != nil {
-		return nil, err
-	}
-	return samplesOfArrays(ports, []*array{a})
+	return &arraySource{in: in, single: a}, err
 }
 
-// samplesOfArrays combines one array per network input into samples.
-func samplesOfArrays(ports []plan.Port, arrays []*array) (*Samples, error) {
-	s := &Samples{Count: -1}
-	for i, p := range ports {
-		n, err := countSamples(p, arrays[i].dims)
-		if err != nil {
-			return nil, err
-		}
-		if s.Count >= 0 && n != s.Count {
-			return nil, inputErrorf("%s has %d samples, but the previous input has %d", arrays[i].name, n, s.Count)
-		}
-		if s.Count = n; n == 0 {
-			return nil, inputErrorf("%s has no samples", arrays[i].name)
-		}
-	}
-	s.Read = func(at, count int) (all []byte, err error) {
-		parts := make([][]float32, len(ports))
-		for j, p := range ports {
-			if parts[j], err = arrays[j].readElements(at*p.Count(), count*p.Count()); err != nil {
-				return nil, err
-			}
-		}
-		for i := range count {
-			for j, p := range ports {
-				for _, x := range parts[j][i*p.Count() : (i+1)*p.Count()] {
-					all = binary.LittleEndian.AppendUint32(all, math.Float32bits(x))
-				}
-			}
-		}
-		return all, nil
-	}
-	return s, nil
-}
-
-// readArchive reads an .npz archive, as written by numpy.savez, that has one array named after each
-// network input. Compressed arrays are extracted to temporary files.
-func readArchive(ports []plan.Port, in *inputFile) (*Samples, error) {
+func openArchive(in *inputFile) (*arraySource, error) {
 	z, err := zip.NewReader(in, in.size)
 	if err != nil {
 		return nil, inputErrorf("%s: %w", in.name, err)
 	}
-	var arrays []*array
-	used := map[*zip.File]bool{}
-	for _, p := range ports {
-		at := slices.IndexFunc(z.File, func(f *zip.File) bool { return f.Name == p.Name+".npy" || len(ports) == 1 && len(z.File) == 1 })
-		if at < 0 {
-			return nil, inputErrorf("%s has no array %q: the network expects %s", in.name, p.Name, formatPorts(ports))
+	for _, f := range z.File {
+		if strings.HasPrefix(f.Name, "xl/") || f.Name == "content.xml" {
+			return nil, spreadsheetError(in.name)
 		}
-		f := z.File[at]
-		used[f] = true
-		name := in.name + ": " + f.Name
-		from, size, err := in.openZipEntry(f)
+	}
+	return &arraySource{in: in, archive: z, opened: map[*zip.File]*array{}}, nil
+}
+
+func spreadsheetError(name string) error {
+	return inputErrorf("%s is a spreadsheet (.xlsx, .xls or .ods), which is not supported: save the sheet as CSV", name)
+}
+
+// arrayFor returns the array for one of the named inputs.
+func (s *arraySource) arrayFor(input string, inputs []string) (*array, error) {
+	if s.single != nil {
+		if len(inputs) > 1 {
+			return nil, inputErrorf("the network has %d inputs (%s): save them in one file with numpy.savez", len(inputs), listNames(inputs))
+		}
+		return s.single, nil
+	}
+	var names []string
+	for _, f := range s.archive.File {
+		names = append(names, strings.TrimSuffix(f.Name, ".npy"))
+	}
+	at := slices.Index(names, input)
+	if len(inputs) == 1 && len(names) == 1 {
+		at = 0
+	}
+	if at < 0 {
+		return nil, inputErrorf("%s has no array %q: it has %s, and the network expects %s", s.in.name, input, listNames(names), listNames(inputs))
+	}
+	f := s.archive.File[at]
+	if s.opened[f] == nil {
+		name := s.in.name + ": " + strconv.Quote(names[at])
+		from, size, err := s.openEntry(f)
 		if err != nil {
 			return nil, inputErrorf("%s: %w", name, err)
 		}
-		a, err := openArray(name, from, size)
-		if err != nil {
+		if s.opened[f], err = openArray(name, from, size); err != nil {
 			return nil, err
 		}
-		arrays = append(arrays, a)
 	}
-	s, err := samplesOfArrays(ports, arrays)
-	for _, f := range z.File {
-		if err == nil && !used[f] {
-			s.Notes = append(s.Notes, fmt.Sprintf("ignoring %s in %s: the network has no such input", f.Name, in.name))
-		}
-	}
-	return s, err
+	return s.opened[f], nil
 }
 
-// openZipEntry returns a random-access reader for an entry of the archive, and the entry's size. It
-// extracts a compressed entry to a temporary file, which is removed when the archive is closed.
-func (in *inputFile) openZipEntry(f *zip.File) (io.ReaderAt, int64, error) {
+// openEntry verifies the checksum of an entry of the archive, and returns a random-access reader and
+// the entry's size. It extracts a compressed entry to a temporary file.
+func (s *arraySource) openEntry(f *zip.File) (io.ReaderAt, int64, error) {
 	if f.Method == zip.Store {
 		at, err := f.DataOffset()
-		return io.NewSectionReader(in, at, int64(f.CompressedSize64)), int64(f.CompressedSize64), err
+		if err != nil {
+			return nil, 0, err
+		}
+		part, sum := io.NewSectionReader(s.in, at, int64(min(f.CompressedSize64, uint64(s.in.size)))), crc32.NewIEEE()
+		size, err := io.Copy(sum, part)
+		if err == nil && sum.Sum32() != f.CRC32 {
+			err = zip.ErrChecksum
+		}
+		return part, size, err
 	}
 	r, err := f.Open()
 	if err != nil {
 		return nil, 0, err
 	}
 	defer r.Close()
-	part, err := spoolToTempFile(f.Name, r)
+	part, err := s.in.derive(r)
 	if err != nil {
 		return nil, 0, err
 	}
-	previous := in.cleanup
-	in.cleanup = func() error {
-		err := part.close()
-		if previous != nil {
-			err = errors.Join(err, previous())
-		}
-		return err
-	}
 	return part, part.size, nil
+}
+
+func (s *arraySource) shapes(inputs []onnx.Value, given map[string][]int) (map[string][]int, error) {
+	var names []string
+	for _, v := range inputs {
+		names = append(names, v.Name)
+	}
+	shapes := map[string][]int{}
+	for _, v := range inputs {
+		if given[v.Name] != nil || !hasOpenShape(v) {
+			continue
+		}
+		a, err := s.arrayFor(v.Name, names)
+		if err != nil {
+			return nil, err
+		}
+		if slices.Contains(a.dims, 0) {
+			return nil, inputErrorf("%s has no samples: its shape is %s", a.name, FormatDims(a.dims))
+		}
+		if shapes[v.Name] = sampleShape(v, a.dims); shapes[v.Name] == nil {
+			return nil, inputErrorf("%s: an array of shape %s does not match input %q, which has shape %s", a.name, FormatDims(a.dims), v.Name, plan.Shape(v))
+		}
+	}
+	return shapes, nil
+}
+
+// sampleShape returns the shape of one sample for input v in an array of shape dims, or nil if they
+// do not match.
+func sampleShape(v onnx.Value, dims []int) []int {
+	var shape []int
+	switch {
+	case v.Any:
+		return append([]int{1}, dims[min(1, len(dims)):]...)
+	case len(dims) == len(v.Dims):
+		shape = append([]int{max(int(v.Dims[0].Size), 1)}, dims[1:]...)
+	case len(dims) == len(v.Dims)+1:
+		shape = slices.Clone(dims[1:])
+	case len(dims) == len(v.Dims)-1:
+		shape = append([]int{1}, dims...)
+	default:
+		return nil
+	}
+	for i, d := range v.Dims {
+		if d.Size > 0 && d.Size != int64(shape[i]) {
+			return nil
+		}
+	}
+	return shape
+}
+
+func (s *arraySource) samples(r *Reader) (*Samples, error) {
+	var names []string
+	for _, p := range r.Inputs {
+		names = append(names, p.Name)
+	}
+	var inputs arrayInputs
+	count := 0
+	for i, p := range r.Inputs {
+		a, err := s.arrayFor(p.Name, names)
+		if err != nil {
+			return nil, err
+		}
+		in := arrayInput{a, newEncoder(p)}
+		n, err := in.countSamples()
+		switch {
+		case err != nil:
+			return nil, err
+		case n == 0:
+			return nil, inputErrorf("%s has no samples", a.name)
+		case i > 0 && n != count:
+			return nil, inputErrorf("%s has %d samples, but the previous input has %d", a.name, n, count)
+		}
+		if err := in.checkValues(); err != nil {
+			return nil, err
+		}
+		inputs, count = append(inputs, in), n
+	}
+	samples := &Samples{Count: count, Read: inputs.read}
+	if s.archive != nil {
+		for _, f := range s.archive.File {
+			if s.opened[f] == nil {
+				samples.Notes = append(samples.Notes, fmt.Sprintf("ignoring %q in %s: the network has no such input", f.Name, s.in.name))
+			}
+		}
+	}
+	return samples, nil
+}
+
+// An arrayInput is an array with the encoder of the input that it supplies.
+type arrayInput struct {
+	*array
+	*encoder
+}
+
+// countSamples returns the number of samples in the array, which may be a single sample, or several
+// stacked along the first axis.
+func (in arrayInput) countSamples() (int, error) {
+	dims, want := in.dims, in.port.Dims
+	switch {
+	case slices.Equal(dims, want) || slices.Equal(append([]int{1}, dims...), want):
+		return 1, nil
+	case len(dims) == len(want) && slices.Equal(dims[1:], want[1:]) && dims[0]%want[0] == 0:
+		return dims[0] / want[0], nil
+	case len(dims) == len(want)+1 && slices.Equal(dims[1:], want), len(dims) == 1 && in.port.Count() == 1:
+		return dims[0], nil
+	}
+	return 0, inputErrorf("%s: an array of shape %s does not match input %q, which has shape %s", in.name, FormatDims(dims), in.port.Name, FormatDims(want))
+}
+
+// checkValues reports a value that the input cannot hold, so that nothing is computed in vain.
+func (in arrayInput) checkValues() error {
+	switch wantStrings := in.port.Type == onnx.String; {
+	case in.isString() && !wantStrings:
+		return inputErrorf("%s holds strings, but input %q has type %s", in.name, in.port.Name, in.port.Type)
+	case !in.isString() && wantStrings:
+		return inputErrorf("%s holds numbers, but input %q takes strings: convert it with astype(str)", in.name, in.port.Name)
+	case wantStrings || in.dtype == numericDtypes[in.port.Type] && in.kind != 'b':
+		return nil
+	}
+	const block = 1 << 16
+	for at, count := 0, elementCount(in.dims); at < count; at += block {
+		if _, err := in.encode(at, min(block, count-at)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// encode returns count elements, starting at index first, in the input's encoding.
+func (in arrayInput) encode(first, count int) ([]byte, error) {
+	data, err := in.read(first, count)
+	size := in.port.Encoding.Bytes()
+	sameBytes := in.dtype == numericDtypes[in.port.Type] && in.width == size && in.order == binary.LittleEndian && (in.kind == 'f' || size == 8)
+	if err != nil || sameBytes {
+		return data, err
+	}
+	out := make([]byte, 0, count*size)
+	for i := range count {
+		if out, err = in.appendElement(out, in.encoder, data[i*in.width:][:in.width]); err != nil {
+			return nil, inputErrorf("%s: element %s: %w", in.name, formatIndex(in.dims, first+i), err)
+		}
+	}
+	return out, nil
+}
+
+// formatIndex formats the position of an element as NumPy indexes it.
+func formatIndex(dims []int, at int) string {
+	parts := make([]string, len(dims))
+	for i, d := range slices.Backward(dims) {
+		parts[i], at = strconv.Itoa(at%d), at/d
+	}
+	return "[" + strings.Join(parts, ", ") + "]"
+}
+
+type arrayInputs []arrayInput
+
+// read implements [Samples.Read].
+func (inputs arrayInputs) read(at, count int) (all []byte, err error) {
+	parts := make([][]byte, len(inputs))
+	for j, in := range inputs {
+		if parts[j], err = in.encode(at*in.port.Count(), count*in.port.Count()); err != nil {
+			return nil, err
+		}
+	}
+	if len(parts) == 1 {
+		return parts[0], nil
+	}
+	for i := range count {
+		for _, part := range parts {
+			size := len(part) / count
+			all = append(all, part[i*size:][:size]...)
+		}
+	}
+	return all, nil
 }

@@ -2,119 +2,120 @@ package dataset
 
 import (
 	"bufio"
-	"encoding/binary"
-	"encoding/csv"
-	"encoding/json"
-	"fmt"
+	"cmp"
+	"errors"
 	"io"
-	"math"
-	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// FormatDims formats a shape for messages, for example as "1x3x224x224".
-func FormatDims(dims []int) string {
-	if len(dims) == 0 {
-		return "scalar"
-	}
-	return strings.ReplaceAll(strings.Trim(fmt.Sprint(dims), "[]"), " ", "x")
-}
-
-// A ResultWriter formats the network's output for each sample as it arrives.
-type ResultWriter struct {
-	Out         io.Writer
-	Format      string
-	top         int
-	classes     []string
-	letters     []string // with --text, the letter of each class; class 0 is the CTC blank
-	ports       []plan.Port
-	samples     *Samples
-	PaddedCount int // number of results including the padding that follows the last sample
-	splitter    *SampleSplitter
-	buffered    *bufio.Writer
-	table       *csv.Writer
-}
-
 // ResultOptions configures a [ResultWriter].
 type ResultOptions struct {
-	Format      string // "csv", "json" or "npy"; if empty, the extension of FileName decides
+	Format      string // "csv", "tsv", "json", "npy" or "npz"; if empty, the extension of FileName decides
 	FileName    string // the name of the output file
 	Top         int    // the number of best classes per sample; 0 writes all numbers, and a negative value selects the default
 	ClassesFile string // a file with one class name or letter per line; may be empty unless Text is set
 	Text        bool   // decode each output as a line of text; see DecodeLine
 }
 
-// NewResultWriter returns a writer for the results of a network with the given outputs.
-func NewResultWriter(outputs []plan.Port, o ResultOptions) (*ResultWriter, error) {
-	r := &ResultWriter{Format: o.Format, top: o.Top, ports: outputs}
-	if r.Format == "" {
-		if r.Format = strings.TrimPrefix(strings.ToLower(filepath.Ext(o.FileName)), "."); r.Format != "json" && r.Format != "npy" && r.Format != "jsonl" {
-			r.Format = "csv"
-		}
-		r.Format = strings.TrimSuffix(r.Format, "l")
-	}
-	if !slices.Contains([]string{"csv", "json", "npy"}, r.Format) {
-		return nil, inputErrorf("--format %s: want csv, json or npy", r.Format)
-	}
-	if r.Format == "npy" {
-		if len(r.ports) > 1 {
-			return nil, inputErrorf("the network has %d outputs, but a NumPy file holds only one: use --format json", len(r.ports))
-		}
-		if r.top > 0 {
-			return nil, inputErrorf("--top requires the csv or json format")
-		}
+// A ResultWriter formats the network's outputs for each sample as they arrive. Its exported fields
+// must be set before the first result.
+type ResultWriter struct {
+	Out         io.Writer
+	Format      string
+	PaddedCount int // number of results including the padding that follows the last sample
+	// Skipped lists, in ascending order, the samples that have no result.
+	Skipped []int
+
+	ports   []plan.Port
+	samples *Samples
+	layout  layout // nil until Begin, unless an option selects one
+	// defaultTop is set if the user has not chosen between the best class and all scores.
+	defaultTop bool
+
+	splitter *Splitter
+	skipped  int // number of elements of Skipped that splitter has passed
+	written  int // number of results that sink has received
+	buffered *bufio.Writer
+	sink     sink
+}
+
+// A layout arranges the outputs of sample i as rows of a table or as fields of a JSON document. The
+// sink adds the sample's name to both.
+type layout interface {
+	columns() []string
+	// rows returns cells that are ready to be written: text must have passed through textCell.
+	rows(i int, outputs []Tensor) ([][]string, error)
+	fields(i int, outputs []Tensor) (map[string]any, error)
+}
+
+// A sink writes results in one file format.
+type sink interface {
+	write(i int, outputs []Tensor) error
+	finish() error
+}
+
+// NewResultWriter returns a writer for the results of a network with the given outputs. It refuses
+// a format that cannot hold them.
+func NewResultWriter(outputs []plan.Port, o ResultOptions) (r *ResultWriter, err error) {
+	r = &ResultWriter{ports: outputs, defaultTop: o.Top < 0}
+	if r.Format, err = resultFormat(o); err != nil {
+		return nil, err
 	}
 	switch {
 	case o.Text:
-		if err := r.readLetters(o.ClassesFile); err != nil {
-			return nil, err
+		r.layout, err = newLineLayout(outputs, o)
+		if r.writesArrays() {
+			err = inputErrorf("--text requires the csv or json format")
 		}
-	case o.ClassesFile != "":
-		if err := r.readClasses(o.ClassesFile); err != nil {
-			return nil, err
-		}
+	case o.Top > 0 && r.writesArrays():
+		err = inputErrorf("--top requires the csv or json format")
+	case o.Top > 0 || o.ClassesFile != "":
+		r.layout, err = newClassLayout(outputs, o)
+	default:
+		err = r.checkOutputs()
 	}
-	if r.top > 0 && !r.hasScoreVector() {
-		return nil, inputErrorf("--top requires a network that outputs one vector of scores, but this one outputs %s", formatPorts(r.ports))
+	if err != nil {
+		return nil, err
 	}
 	return r, nil
 }
 
-func formatPorts(ports []plan.Port) string {
-	var all []string
-	for _, p := range ports {
-		all = append(all, p.Name+" ["+FormatDims(p.Dims)+"]")
+// unwrittenExtensions are the extensions of common formats that a user may expect, but that this
+// package does not write.
+var unwrittenExtensions = strings.Fields("7z arrow avro bin bz2 db feather gz h5 hdf5 html jpeg jpg mat msgpack ods onnx orc " +
+	"parquet pb pdf pickle pkl png pq pt pth rds safetensors sqlite tar tgz tif tiff wav webp xls xlsx xml xz yaml yml zip zst")
+
+func resultFormat(o ResultOptions) (string, error) {
+	formats := []string{"csv", "tsv", "json", "npy", "npz"}
+	extension := strings.TrimPrefix(strings.ToLower(filepath.Ext(o.FileName)), ".")
+	switch {
+	case slices.Contains(formats, cmp.Or(o.Format, extension)):
+		return cmp.Or(o.Format, extension), nil
+	case o.Format != "":
+		return "", inputErrorf("--format %s: want csv, tsv, json, npy or npz", o.Format)
+	case extension == "jsonl" || extension == "ndjson":
+		return "json", nil
+	case slices.Contains(unwrittenExtensions, extension):
+		return "", inputErrorf("--output %s: results cannot be written as .%s: use .csv, .tsv, .jsonl, .npy or .npz, or set --format", o.FileName, extension)
 	}
-	return strings.Join(all, ", ")
+	return "csv", nil
 }
 
-// hasScoreVector reports whether the output of a sample is a single vector, as that of a classifier
-// is.
-func (r *ResultWriter) hasScoreVector() bool {
-	return len(r.ports) == 1 && r.ports[0].Count() > 1 && slices.Max(r.ports[0].Dims) == r.ports[0].Count()
-}
+func (r *ResultWriter) writesArrays() bool { return r.Format == "npy" || r.Format == "npz" }
 
-// ReadNames returns the lines of a text file, without a byte order mark or line endings.
-func ReadNames(file string) ([]string, error) {
-	data, err := os.ReadFile(file)
-	text := strings.ReplaceAll(strings.TrimPrefix(string(data), "\ufeff"), "\r\n", "\n")
-	return strings.Split(strings.TrimSuffix(text, "\n"), "\n"), err
-}
-
-func (r *ResultWriter) readClasses(file string) (err error) {
-	if r.classes, err = ReadNames(file); err != nil {
-		return err
+// checkOutputs returns an error if the format cannot hold all elements of the outputs.
+func (r *ResultWriter) checkOutputs() error {
+	for _, p := range r.ports {
+		if p.Variable && r.Format != "json" {
+			return inputErrorf("the shape of output %q depends on the sample, which the %s format cannot hold: use --format json", p.Name, r.Format)
+		}
 	}
-	if want := r.ports[0].Count(); !r.hasScoreVector() || len(r.classes) != want {
-		return inputErrorf("--classes: %s has %d names, but the network outputs %s", file, len(r.classes), formatPorts(r.ports))
-	}
-	if r.top < 0 {
-		r.top = 1
+	if r.Format == "npy" && len(r.ports) > 1 {
+		return inputErrorf("the network has %d outputs, but an .npy file holds only one: use an .npz file or --format json", len(r.ports))
 	}
 	return nil
 }
@@ -123,219 +124,79 @@ func (r *ResultWriter) readClasses(file string) (err error) {
 // those given to [NewResultWriter]. It must be called before Write.
 func (r *ResultWriter) Begin(s *Samples, ports []plan.Port) {
 	r.samples, r.ports = s, ports
-	if r.top < 0 {
-		r.top = 0
-		if s.Images != nil && r.hasScoreVector() && r.Format != "npy" {
-			r.top = 1
-		}
+	r.splitter = NewSplitter(ports, r.writeNext)
+	switch {
+	case r.layout != nil:
+	case r.defaultTop && s.Images != nil && hasScoreVector(ports):
+		r.layout = &classLayout{top: 1, names: ports[0].Keys}
+	default:
+		r.layout = outputLayout(ports)
 	}
-	r.top = min(r.top, r.ports[0].Count())
 }
 
 // Write consumes the outputs of the chunks, which must be written in order.
-func (r *ResultWriter) Write(data []byte) (int, error) {
-	if r.buffered == nil {
-		if err := r.writeHeader(); err != nil {
-			return 0, err
-		}
-		r.splitter = NewSampleSplitter(r.ports, func(i int, data []byte) error {
-			if i >= r.samples.Count {
-				if i < r.PaddedCount {
-					return nil
-				}
-				return fmt.Errorf("there are more results than samples")
-			}
-			return r.writeSample(r.samples.Name(i), data)
-		})
+func (r *ResultWriter) Write(data []byte) (int, error) { return r.splitter.Write(data) }
+
+// writeNext writes the result at the given position in the stream.
+func (r *ResultWriter) writeNext(position int, outputs []Tensor) error {
+	for r.skipped < len(r.Skipped) && r.Skipped[r.skipped] == position+r.skipped {
+		r.skipped++
 	}
-	return r.splitter.Write(data)
-}
-
-// A SampleSplitter is an io.Writer that splits a stream of network outputs into samples and passes
-// each to a callback.
-type SampleSplitter struct {
-	size    int
-	partial []byte // the start of an incomplete sample
-	next    int
-	handle  func(i int, data []byte) error
-}
-
-// NewSampleSplitter returns a splitter that calls handle with the index and the outputs of each sample.
-func NewSampleSplitter(ports []plan.Port, handle func(i int, data []byte) error) *SampleSplitter {
-	p := &SampleSplitter{handle: handle}
-	for _, out := range ports {
-		p.size += 4 * out.Count()
+	switch i := position + r.skipped; {
+	case i < r.samples.Count:
+		return r.WriteResult(i, outputs)
+	case i < r.PaddedCount:
+		return nil
 	}
-	return p
+	return errors.New("there are more results than samples")
 }
 
-func (p *SampleSplitter) Write(data []byte) (int, error) {
-	p.partial = append(p.partial, data...)
-	at := 0
-	for ; len(p.partial)-at >= p.size; at += p.size {
-		if err := p.handle(p.next, p.partial[at:at+p.size]); err != nil {
-			return 0, err
-		}
-		p.next++
-	}
-	p.partial = append(p.partial[:0], p.partial[at:]...)
-	return len(data), nil
-}
-
-// Finish returns an error unless exactly the given number of samples was written.
-func (p *SampleSplitter) Finish(samples int) error {
-	if p == nil || p.next != samples || len(p.partial) > 0 {
-		return fmt.Errorf("the number of results differs from the number of samples")
-	}
-	return nil
-}
-
-// Finish checks that all results have arrived and flushes the output.
-func (r *ResultWriter) Finish() error {
-	if err := r.splitter.Finish(max(r.samples.Count, r.PaddedCount)); err != nil {
+// WriteResult writes the outputs of sample i. It is the alternative to Write for a caller that
+// decodes the results itself, and must be called in ascending order of i.
+func (r *ResultWriter) WriteResult(i int, outputs []Tensor) error {
+	if err := r.openSink(); err != nil {
 		return err
 	}
-	if r.table != nil {
-		r.table.Flush()
-		if err := r.table.Error(); err != nil {
-			return err
-		}
-	}
-	return r.buffered.Flush()
+	r.written++
+	return r.sink.write(i, outputs)
 }
 
-func (r *ResultWriter) writeHeader() error {
+func (r *ResultWriter) openSink() (err error) {
+	if r.sink != nil {
+		return nil
+	}
 	r.buffered = bufio.NewWriterSize(r.Out, 1<<16)
 	switch r.Format {
 	case "npy":
-		_, err := r.buffered.Write(ArrayHeader(r.ports[0].Dims, r.samples.Count))
-		return err
+		r.sink, err = newNPYSink(r.buffered, r.ports[0], r.samples, r.Skipped)
+	case "npz":
+		r.sink, err = newNPZSink(r.buffered, r.ports, r.samples, r.Skipped)
 	case "json":
-		return nil
-	}
-	r.table = csv.NewWriter(r.buffered)
-	if r.letters != nil {
-		return r.table.Write([]string{"sample", "text", "score"})
-	}
-	if r.top > 0 {
-		return r.table.Write([]string{"sample", "class", "score"})
-	}
-	head := []string{"sample"}
-	for _, p := range r.ports {
-		for i := range p.Count() {
-			name := p.Name
-			if p.Count() > 1 {
-				name += "_" + strconv.Itoa(i)
-			}
-			head = append(head, name)
-		}
-	}
-	return r.table.Write(head)
-}
-
-func (r *ResultWriter) writeSample(name string, data []byte) error {
-	if r.Format == "npy" {
-		_, err := r.buffered.Write(data)
-		return err
-	}
-	numbers := DecodeFloats(data)
-	switch {
-	case r.letters != nil:
-		return r.writeText(name, numbers)
-	case r.top > 0:
-		return r.writeTopClasses(name, numbers)
-	case r.Format == "json":
-		outputs := map[string]any{}
-		for _, p := range r.ports {
-			outputs[p.Name] = nestByShape(p, p.Dims, numbers[:p.Count()])
-			numbers = numbers[p.Count():]
-		}
-		return r.writeJSON(map[string]any{"sample": name, "outputs": outputs})
-	}
-	row := []string{name}
-	for _, p := range r.ports {
-		for _, x := range numbers[:p.Count()] {
-			row = append(row, formatNumber(x))
-		}
-		numbers = numbers[p.Count():]
-	}
-	return r.table.Write(row)
-}
-
-// DecodeFloats decodes little-endian float32 values.
-func DecodeFloats(data []byte) []float32 {
-	numbers := make([]float32, len(data)/4)
-	for i := range numbers {
-		numbers[i] = math.Float32frombits(binary.LittleEndian.Uint32(data[4*i:]))
-	}
-	return numbers
-}
-
-func formatNumber(x float32) string { return strconv.FormatFloat(float64(x), 'g', -1, 32) }
-
-// writeTopClasses writes the highest scores and their classes. Ties are broken by class index.
-func (r *ResultWriter) writeTopClasses(name string, numbers []float32) error {
-	type class struct {
-		Class string `json:"class"`
-		Score any    `json:"score"`
-	}
-	order := make([]int, len(numbers))
-	for i := range order {
-		order[i] = i
-	}
-	slices.SortStableFunc(order, func(a, b int) int {
-		switch x, y := numbers[a], numbers[b]; {
-		case x > y, x == x && y != y: // NaN sorts last
-			return -1
-		case x < y, x != x && y == y:
-			return 1
-		}
-		return 0
-	})
-	var all []class
-	for _, i := range order[:r.top] {
-		c := strconv.Itoa(i)
-		if r.classes != nil {
-			c = r.classes[i]
-		}
-		all = append(all, class{c, jsonNumber(numbers[i])})
-		if r.Format == "csv" {
-			if err := r.table.Write([]string{name, c, formatNumber(numbers[i])}); err != nil {
-				return err
-			}
-		}
-	}
-	if r.Format == "json" {
-		return r.writeJSON(map[string]any{"sample": name, "classes": all})
-	}
-	return nil
-}
-
-func (r *ResultWriter) writeJSON(v any) error {
-	line, err := json.Marshal(v)
-	if err == nil {
-		_, err = r.buffered.Write(append(line, '\n'))
+		r.sink = newJSONSink(r.buffered, r.layout, r.samples)
+	default:
+		r.sink, err = newTableSink(r.buffered, r.Format, r.layout, r.samples)
 	}
 	return err
 }
 
-// jsonNumber returns x, or nil if x is NaN or infinite, which JSON cannot represent.
-func jsonNumber(x float32) any {
-	if f := float64(x); math.IsNaN(f) || math.IsInf(f, 0) {
-		return nil
+// Finish checks that all results have arrived and flushes the output.
+func (r *ResultWriter) Finish() error {
+	if len(r.splitter.partial) > 0 || r.written != r.samples.Count-len(r.Skipped) {
+		return errResultCount
 	}
-	return x
+	if err := r.openSink(); err != nil {
+		return err
+	}
+	if err := r.sink.finish(); err != nil {
+		return err
+	}
+	return r.buffered.Flush()
 }
 
-// nestByShape arranges numbers as nested slices of shape dims.
-func nestByShape(p plan.Port, dims []int, numbers []float32) any {
-	if len(dims) == 0 {
-		return jsonNumber(numbers[0])
+// Close removes the writer's temporary files. It does not close Out.
+func (r *ResultWriter) Close() error {
+	if c, ok := r.sink.(io.Closer); ok {
+		return c.Close()
 	}
-	out := make([]any, dims[0])
-	each := len(numbers) / max(dims[0], 1)
-	for i := range out {
-		out[i] = nestByShape(p, dims[1:], numbers[i*each:(i+1)*each])
-	}
-	return out
+	return nil
 }

@@ -42,7 +42,11 @@ func TestSamplesRandomAccess(t *testing.T) {
 	for name, input := range map[string][]byte{
 		"table": []byte("a,b\n" + text.String()), "array": array, "archive": archive(zip.Store), "compressed archive": archive(zip.Deflate),
 	} {
-		s, err := r.ReadFile("-", bytes.NewReader(input))
+		in, err := Open("-", bytes.NewReader(input), TableOptions{})
+		if err != nil {
+			t.Fatalf("%s: %v", name, err)
+		}
+		s, err := r.Read(in)
 		if err != nil || s.Count != rows {
 			t.Fatalf("%s: %v", name, err)
 		}
@@ -52,7 +56,7 @@ func TestSamplesRandomAccess(t *testing.T) {
 				t.Errorf("%s: Read(%d, 10) = %v, %v", name, at, infertest.DecodeFloats(got), err)
 			}
 		}
-		if err := s.Close(); err != nil {
+		if err := in.Close(); err != nil {
 			t.Error(err)
 		}
 	}
@@ -71,7 +75,7 @@ func TestColumnMajorArray(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := a.readElements(1, 4); err != nil || !slices.Equal(got, []float32{2, 3, 4, 5}) {
-		t.Errorf("readElements(1, 4) = %v, %v, want [2 3 4 5]", got, err)
+	if got, err := (arrayInput{a, newEncoder(plan.Port{})}).encode(1, 4); err != nil || !slices.Equal(DecodeFloats(got), []float32{2, 3, 4, 5}) {
+		t.Errorf("encode(1, 4) = %v, %v, want [2 3 4 5]", got, err)
 	}
 }

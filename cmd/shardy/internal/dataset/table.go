@@ -2,27 +2,27 @@ package dataset
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/csv"
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
 // table is a CSV file with an optional header. Each row holds all inputs of one sample,
 // concatenated.
 type table struct {
-	in      *inputFile
-	comma   rune
-	inputs  []plan.Port
-	columns int // number of values per row
-	index   []rowOffset
+	in       *inputFile
+	comma    rune
+	inputs   []plan.Port
+	columns  int // number of values per row
+	index    []rowOffset
+	encoders []*encoder
 }
 
 // rowOffset is an entry of a table's sparse index, which allows reading a row without parsing all
@@ -43,6 +43,7 @@ func readTable(ports []plan.Port, in *inputFile, head []byte) (*Samples, error) 
 	t := &table{in: in, inputs: ports}
 	for _, p := range ports {
 		t.columns += p.Count()
+		t.encoders = append(t.encoders, slices.Repeat([]*encoder{newEncoder(p)}, p.Count())...)
 	}
 	start := int64(0)
 	if bytes.HasPrefix(head, []byte("\ufeff")) {
@@ -104,16 +105,27 @@ func (t *table) readerAt(at int64) *csv.Reader {
 // values, and returns the extended slice. bad is the first non-empty field that is not a number. An
 // empty field is appended as 0.
 func (t *table) appendRow(to []byte, fields []string) (all []byte, bad string) {
-	for _, field := range fields {
+	for i, field := range fields {
+		e := t.encoders[min(i, len(t.encoders)-1)]
+		if e.port.Type == onnx.String {
+			to = e.appendString(to, field)
+			continue
+		}
 		text := strings.TrimSpace(field)
 		if t.comma != ',' && !strings.Contains(text, ".") {
 			text = strings.Replace(text, ",", ".", 1)
 		}
-		x, err := strconv.ParseFloat(text, 32)
+		var err error
+		if n, notInt := strconv.ParseInt(text, 10, 64); notInt == nil {
+			to, err = e.appendInt(to, n)
+		} else if x, notFloat := strconv.ParseFloat(text, 64); notFloat == nil {
+			to, err = e.appendFloat(to, x)
+		} else {
+			err = notFloat
+		}
 		if err != nil && bad == "" {
 			bad = field
 		}
-		to = binary.LittleEndian.AppendUint32(to, math.Float32bits(float32(x)))
 	}
 	return to, bad
 }
@@ -154,3 +166,22 @@ func detectDelimiter(data []byte, want int) rune {
 	}
 	return ','
 }
+
+// TableOptions says how the columns of a table are used.
+type TableOptions struct{}
+
+// CheckUnused returns an error if an option is set although the named input is not a table.
+func (TableOptions) CheckUnused(string) error { return nil }
+
+type tableSource struct {
+	in   *inputFile
+	head []byte
+}
+
+func openTable(in *inputFile, head []byte, _ TableOptions) (source, error) {
+	return tableSource{in, head}, nil
+}
+
+func (tableSource) shapes([]onnx.Value, map[string][]int) (map[string][]int, error) { return nil, nil }
+
+func (t tableSource) samples(r *Reader) (*Samples, error) { return readTable(r.Inputs, t.in, t.head) }

@@ -1,25 +1,37 @@
 package dataset
 
-import "strings"
+import (
+	"fmt"
+	"strings"
 
-// readLetters loads the alphabet of a text recognition network. Such a network outputs a vector of
+	"github.com/shardy-network/orchestrator/actors/network/plan"
+)
+
+// lineLayout is the layout that has the text which a network has recognised, and its score. The
+// outputs are the best class of each column of the image, and the score of that class.
+type lineLayout struct {
+	letters []string // of each class
+}
+
+// newLineLayout loads the alphabet of a text recognition network. Such a network outputs a vector of
 // class scores for each column of the image. Class 0 is the blank of connectionist temporal
 // classification (CTC), which means "no letter". Some networks have one more class after the
 // letters in the file, for the space character.
-func (r *ResultWriter) readLetters(file string) error {
+func newLineLayout(ports []plan.Port, o ResultOptions) (layout, error) {
+	file := o.ClassesFile
 	if file == "" {
-		return inputErrorf("--text requires --classes FILE, which lists the network's letters")
+		return nil, inputErrorf("--text requires --classes FILE, which lists the network's letters")
 	}
-	if r.Format == "npy" || r.top > 0 {
-		return inputErrorf("--text requires the csv or json format and cannot be combined with --top")
+	if o.Top > 0 {
+		return nil, inputErrorf("--text cannot be combined with --top")
 	}
 	letters, err := ReadNames(file)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	dims := r.ports[0].Dims
-	if len(r.ports) != 1 || len(dims) < 2 {
-		return inputErrorf("--text requires a network that outputs a sequence of letter scores, but this one outputs %s", formatPorts(r.ports))
+	dims := ports[0].Dims
+	if len(ports) != 1 || len(dims) < 2 {
+		return nil, inputErrorf("--text requires a network that outputs a sequence of letter scores, but this one outputs %s", formatPorts(ports))
 	}
 	switch want := dims[len(dims)-1]; want - len(letters) {
 	case 0:
@@ -28,10 +40,9 @@ func (r *ResultWriter) readLetters(file string) error {
 	case 2:
 		letters = append(append([]string{""}, letters...), " ")
 	default:
-		return inputErrorf("--classes: %s has %d letters, but the network outputs %s", file, len(letters), formatPorts(r.ports))
+		return nil, inputErrorf("--classes: %s has %d letters, but the network outputs %s", file, len(letters), formatPorts(ports))
 	}
-	r.letters, r.top = letters, 0
-	return nil
+	return lineLayout{letters}, nil
 }
 
 // DecodeLine performs greedy CTC decoding. Given the best class of each column and its score, it
@@ -52,10 +63,25 @@ func DecodeLine(classes, scores []float32, letters []string) (line string, score
 	return text.String(), float32(sum / float64(max(count, 1)))
 }
 
-func (r *ResultWriter) writeText(name string, numbers []float32) error {
-	text, score := DecodeLine(numbers[:len(numbers)/2], numbers[len(numbers)/2:], r.letters)
-	if r.Format == "json" {
-		return r.writeJSON(map[string]any{"sample": name, "text": text, "score": jsonNumber(score)})
+func (l lineLayout) decode(outputs []Tensor) (text string, score float32, err error) {
+	classes := outputs[0].Floats()
+	for _, c := range classes {
+		if !(c >= 0 && c < float32(len(l.letters))) {
+			return "", 0, fmt.Errorf("a result has class %v, but the network has %d classes", c, len(l.letters))
+		}
 	}
-	return r.table.Write([]string{name, text, formatNumber(score)})
+	text, score = DecodeLine(classes, outputs[1].Floats(), l.letters)
+	return text, score, nil
+}
+
+func (lineLayout) columns() []string { return []string{"text", "score"} }
+
+func (l lineLayout) rows(_ int, outputs []Tensor) ([][]string, error) {
+	text, score, err := l.decode(outputs)
+	return [][]string{{textCell(text), formatNumber(score)}}, err
+}
+
+func (l lineLayout) fields(_ int, outputs []Tensor) (map[string]any, error) {
+	text, score, err := l.decode(outputs)
+	return map[string]any{"text": text, "score": jsonNumber(score)}, err
 }

@@ -15,6 +15,7 @@ type inferFlags struct {
 	dataset.ImageOptions
 	maxFailures uint32
 
+	table   dataset.TableOptions
 	sizes   []string
 	fixed   []string
 	format  string
@@ -57,8 +58,8 @@ func Command(a *core.App) *cobra.Command {
 	fl.StringVar(&f.Input, "input", "", "samples: an image, a directory of images, a NumPy array or a CSV file; - for stdin")
 	core.HiddenFlag(c, &f.Hidden)
 	core.OutputFlag(c, &f.Output, "output", "o", "-", "output file, or - for stdout")
-	fl.StringVar(&f.format, "format", "", "output format: csv, json or npy (default: from the output file's extension, otherwise csv)")
-	fl.StringArrayVar(&f.sizes, "size", nil, "shape of an input with dynamic dimensions, for example 1x3x224x224 or NAME=1x3x224x224 (may be repeated)")
+	fl.StringVar(&f.format, "format", "", "output format: csv, tsv, json, npy or npz (default: from the output file's extension, otherwise csv)")
+	fl.StringArrayVar(&f.sizes, "size", nil, "shape of an input with dynamic dimensions, for example 1x3x224x224 or NAME=1x3x224x224 (may be repeated; default: from the array or table)")
 	fl.StringArrayVar(&f.fixed, "set", nil, "set an input to the same value for all samples, as NAME=NUMBER, for example a sampling rate (may be repeated)")
 	fl.IntVar(&f.top, "top", -1, "write only this many highest-scoring classes per sample; 0 writes all values; -1 means 1 for an image classifier, otherwise 0")
 	fl.StringVar(&f.classes, "classes", "", "file of class names, one per line")

@@ -1,27 +1,50 @@
 package infercmd
 
 import (
+	"errors"
+	"maps"
 	"os"
 	"path/filepath"
 
+	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 )
 
-// readSamples opens --input, which is either a directory of images or a file whose format is
-// detected from its content.
-func readSamples(a *core.App, n *Network, f *inferFlags) (*dataset.Samples, error) {
-	r := &dataset.Reader{Inputs: n.plan.Inputs, Metadata: n.model.Metadata, Images: f.ImageOptions}
+// openInput opens --input, and plans the network again if the file supplies shapes that the model
+// leaves open. It returns nil for a directory.
+func openInput(a *core.App, n *Network, f *inferFlags) (*dataset.Input, error) {
 	if f.Input != "-" {
 		info, err := os.Stat(f.Input)
 		if err != nil {
 			return nil, err
 		}
 		if info.IsDir() {
-			return readImageDirectory(a, r, f)
+			return nil, f.table.CheckUnused(f.Input)
 		}
 	}
-	s, err := r.ReadFile(f.Input, a.In)
+	in, err := dataset.Open(f.Input, a.In, f.table)
+	if err != nil {
+		return nil, err
+	}
+	shapes, err := in.Shapes(plan.Inputs(n.model), n.sizes)
+	if err != nil {
+		return nil, errors.Join(err, in.Close())
+	}
+	if len(shapes) > 0 {
+		maps.Copy(n.sizes, shapes)
+		n.makePlan(nil)
+	}
+	return in, nil
+}
+
+// readSamples returns the samples of in, or those of the directory --input if in is nil.
+func readSamples(a *core.App, n *Network, in *dataset.Input, f *inferFlags) (*dataset.Samples, error) {
+	r := &dataset.Reader{Inputs: n.plan.Inputs, Metadata: n.model.Metadata, Images: f.ImageOptions}
+	if in == nil {
+		return readImageDirectory(a, r, f)
+	}
+	s, err := r.Read(in)
 	if err != nil {
 		return nil, err
 	}

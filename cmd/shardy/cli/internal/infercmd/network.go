@@ -171,10 +171,16 @@ func (n *Network) attachWeights() error {
 	return nil
 }
 
+// lacksShape reports whether planning failed because the shape of an input is unknown.
+func (n *Network) lacksShape() bool {
+	p, ok := errors.AsType[*plan.Error](n.planErr)
+	return ok && strings.Contains(p.Detail, "--size")
+}
+
 // planError converts n.planErr to the command's error. An error that --size can fix is a usage
 // error.
 func (n *Network) planError() error {
-	if p, ok := errors.AsType[*plan.Error](n.planErr); ok && strings.Contains(p.Detail, "--size") {
+	if n.lacksShape() {
 		return core.Usagef("%w", n.planErr)
 	}
 	return core.Exitf(core.ExitRefused, "%s: %w", n.file, n.planErr)

@@ -75,6 +75,16 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 	if a.JSON && (f.Output == "-" || f.Output == "") {
 		return core.Usagef("--json requires an output file: use --output FILE")
 	}
+	if n.planErr != nil && !n.lacksShape() {
+		return n.planError()
+	}
+	in, err := openInput(a, n, f)
+	if err != nil {
+		return err
+	}
+	if in != nil {
+		defer func() { err = errors.Join(err, in.Close()) }()
+	}
 	if n.planErr != nil {
 		return n.planError()
 	}
@@ -85,11 +95,11 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 	if f.text {
 		n.ReduceToTopClass()
 	}
-	s, err := readSamples(a, n, f)
+	s, err := readSamples(a, n, in, f)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, s.Close()) }()
+	defer func() { err = errors.Join(err, s.Close(), writer.Close()) }()
 	if s.Images != nil || f.text {
 		var pixels *plan.Pixels
 		if s.Images != nil {
@@ -150,7 +160,13 @@ func ComputeNetwork(ctx context.Context, a *core.App, api *core.Client, n *Netwo
 	if done, err = workcmd.Compute(ctx, a, api, b, &f); err != nil {
 		return done, err
 	}
-	out := dataset.NewSampleSplitter(n.plan.Outputs, func(i int, data []byte) error { return handle(i, dataset.DecodeFloats(data)) })
+	out := dataset.NewSplitter(n.plan.Outputs, func(i int, outputs []dataset.Tensor) error {
+		var numbers []float32
+		for _, t := range outputs {
+			numbers = append(numbers, t.Floats()...)
+		}
+		return handle(i, numbers)
+	})
 	if _, err := workcmd.WriteOutputs(ctx, a, api, done.ID, out); err != nil {
 		return done, err
 	}
