@@ -130,4 +130,6 @@ func init() { // a variable initialiser would form a cycle with the functions in
 	}
 	addArithmeticForms()
 	addRearrangingForms()
+	addIndexingOperators()
+	addDetectionOperators()
 }

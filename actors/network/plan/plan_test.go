@@ -35,7 +35,7 @@ func TestRefusals(t *testing.T) {
 		sizes map[string][]int
 		want  string
 	}{
-		{"operator", one("TopK", "x", nil, nil, 1, 2), nil, `node "the y" (TopK): this operator is not supported`},
+		{"operator", one("Det", "x", nil, nil, 1, 2), nil, `node "the y" (Det): this operator is not supported`},
 		{"attribute", one("Relu", "x", map[string]any{"slope": 1}, nil, 1, 2), nil, `node "the y" (Relu): attribute slope is not supported`},
 		{"attribute type", one("Conv", "x w", map[string]any{"group": "two"}, kernel, 1, 2, 3, 3), nil, "attribute group has the wrong type"},
 		{"channels", one("Conv", "x w", nil, kernel, 1, 3, 3, 3), nil, "do not match an input of 3 channels"},

@@ -109,6 +109,11 @@ i64 get_integer(const Tensor *t, u32 i) {
   return is_wide(t->type) && t->type != FLOAT64 ? *(const i64 *)element(t, i) : truncated(get_real(t, i), INT64);
 }
 
+KERNEL i64 single_integer(const Tensor *t) {
+  if (elements(t) != 1) fail("an input has %d values, but must have one", elements(t));
+  return get_integer(t, 0);
+}
+
 static f64 round_to_float16(f64 x) {
   f64 size = __builtin_fabs(x);
   if (!(size < 65520)) return x * __builtin_inf();
@@ -175,6 +180,7 @@ KERNEL Walk broadcast_walk(const Tensor *x, const Tensor *y, const Tensor *z) {
 
 // Each family of operators has a range of codes; see plan/general.go.
 void arithmetic(const Call *c), rearrange(const Call *c);
+void indexing(const Call *c), detection(const Call *c);
 
 u32 general(const Call *c) {
   node = c->node, heap_high = HEAD->total - SLACK;
@@ -186,6 +192,8 @@ u32 general(const Call *c) {
   }
   case 1: arithmetic(c); break;
   case 2: rearrange(c); break;
+  case 4: indexing(c); break;
+  case 5: detection(c); break;
   default: __builtin_trap();
   }
   return 0;

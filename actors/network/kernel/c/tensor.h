@@ -50,6 +50,8 @@ f64 get_real(const Tensor *t, u32 i);
 i64 get_integer(const Tensor *t, u32 i);
 void set_real(const Tensor *t, u32 i, f64 x);
 void set_integer(const Tensor *t, u32 i, i64 x);
+// single_integer returns the only element of t, and fails if there is not exactly one.
+i64 single_integer(const Tensor *t);
 // copy_elements copies n elements between tensors of the same type.
 static inline void copy_elements(const Tensor *to, u32 i, const Tensor *from, u32 j, u32 n) {
   if (n != 1) __builtin_memmove(element(to, i), element(from, j), n * width(to));
