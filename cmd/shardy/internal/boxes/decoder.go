@@ -3,6 +3,7 @@ package boxes
 import (
 	"cmp"
 	"fmt"
+	"image"
 	"strconv"
 	"strings"
 
@@ -98,6 +99,9 @@ func (d *Decoder) String() string {
 	}
 	return text
 }
+
+// Size returns the size of the network's input image.
+func (d *Decoder) Size() image.Point { return d.network.Size }
 
 // ClassName returns the name of the class of a decoded box, or its number if it has no name.
 func (d *Decoder) ClassName(class int) (name string) {

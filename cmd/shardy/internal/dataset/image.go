@@ -37,8 +37,11 @@ func (r *Reader) ReadImages(paths, names []string) (*Samples, error) {
 	if err != nil {
 		return nil, err
 	}
-	t, err := r.newImageTarget()
+	t, err := newImageTarget(r.Inputs)
 	if err != nil {
+		return nil, err
+	}
+	if err := t.configure(r.Metadata, r.Images); err != nil {
 		return nil, err
 	}
 	if list.maxFailures > 0 {

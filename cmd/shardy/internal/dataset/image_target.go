@@ -33,11 +33,12 @@ func (n normalisation) linear(channel int) (by, shift float32) {
 	return n.span / 255 / n.deviation[channel], (n.low - n.mean[channel]) / n.deviation[channel]
 }
 
-func (r *Reader) newImageTarget() (*ImageTarget, error) {
-	if len(r.Inputs) != 1 {
-		return nil, inputErrorf("the network has %d inputs (%s), but images require a network with one input: give the others with --set", len(r.Inputs), formatPorts(r.Inputs))
+// newImageTarget returns a target with the size and layout of a network's only input.
+func newImageTarget(inputs []plan.Port) (*ImageTarget, error) {
+	if len(inputs) != 1 {
+		return nil, inputErrorf("the network has %d inputs (%s), but images require a network with one input: give the others with --set", len(inputs), formatPorts(inputs))
 	}
-	t := &ImageTarget{port: r.Inputs[0]}
+	t := &ImageTarget{port: inputs[0]}
 	dims := t.port.Dims
 	if len(dims) == 4 && dims[0] == 1 {
 		dims = dims[1:]
@@ -50,7 +51,16 @@ func (r *Reader) newImageTarget() (*ImageTarget, error) {
 	default:
 		return nil, inputErrorf("input %s has shape %s, which is not one image with 1 or 3 channels: use a NumPy array or a CSV table", t.port.Name, FormatDims(t.port.Dims))
 	}
-	return t, t.configure(r.Metadata, r.Images)
+	return t, nil
+}
+
+// ImageSize returns the width and height of a network's only input, or an error if that is not an image.
+func ImageSize(inputs []plan.Port) (image.Point, error) {
+	t, err := newImageTarget(inputs)
+	if err != nil {
+		return image.Point{}, err
+	}
+	return t.canvas.Size, nil
 }
 
 // Pixels returns the normalisation that the plan has to apply to the samples. It returns nil if images have 16

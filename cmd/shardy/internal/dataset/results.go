@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/boxes"
 )
 
 // ResultOptions configures a [ResultWriter].
@@ -19,6 +20,8 @@ type ResultOptions struct {
 	Top         int    // the number of best classes per sample; 0 writes all numbers, and a negative value selects the default
 	ClassesFile string // a file with one class name or letter per line; may be empty unless Text is set
 	Text        bool   // decode each output as a line of text; see DecodeLine
+
+	Boxes *boxes.Decoder // if set, the outputs are written as the boxes that it finds, and ClassesFile is not read
 }
 
 // A ResultWriter formats the network's outputs for each sample as they arrive. Its exported fields
@@ -66,6 +69,10 @@ func NewResultWriter(outputs []plan.Port, o ResultOptions) (r *ResultWriter, err
 		return nil, err
 	}
 	switch {
+	case o.Boxes != nil && r.writesArrays():
+		err = inputErrorf("--boxes requires the csv or json format")
+	case o.Boxes != nil:
+		r.layout = &boxLayout{decoder: o.Boxes}
 	case o.Text:
 		r.layout, err = newLineLayout(outputs, o)
 		if r.writesArrays() {
@@ -125,6 +132,9 @@ func (r *ResultWriter) checkOutputs() error {
 func (r *ResultWriter) Begin(s *Samples, ports []plan.Port) {
 	r.samples, r.ports = s, ports
 	r.splitter = NewSplitter(ports, r.writeNext)
+	if l, ok := r.layout.(*boxLayout); ok {
+		l.samples = s
+	}
 	switch {
 	case r.layout != nil:
 	case r.defaultTop && s.Images != nil && hasScoreVector(ports):

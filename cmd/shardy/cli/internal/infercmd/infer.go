@@ -13,6 +13,7 @@ import (
 type inferFlags struct {
 	workcmd.RunFlags
 	dataset.ImageOptions
+	box         boxFlags
 	maxFailures uint32
 
 	table   dataset.TableOptions
@@ -36,6 +37,7 @@ func Command(a *core.App) *cobra.Command {
 			"Samples can be images (a PNG, JPEG, WebP or TIFF file, or a directory of them), NumPy arrays (.npy, .npz) or rows of a CSV file.",
 		Example: "  shardy infer mobilenet.onnx\n" +
 			"  shardy infer mobilenet.onnx --input photos/ --pixels imagenet --classes names.txt -o labels.csv\n" +
+			"  shardy infer yolo.onnx --input photos/ --boxes -o boxes.jsonl\n" +
 			"  shardy infer iris.onnx --input flowers.csv --format json",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			if f.stages < 0 || f.stages > maxStages {
@@ -65,6 +67,7 @@ func Command(a *core.App) *cobra.Command {
 	fl.StringVar(&f.classes, "classes", "", "file of class names, one per line")
 	fl.BoolVar(&f.text, "text", false, "decode the output as a line of text (CTC), using the letters in --classes")
 	addImageFlags(&f.ImageOptions, c)
+	addBoxFlags(&f, c)
 	fl.Uint32Var(&f.maxFailures, "max-failures", 0, "maximum number of samples that may be broken or fail, and be omitted from the output")
 	fl.IntVar(&f.stages, "stages", 0, "split the network into this many pipeline stages, each with its own weights (0: as many as are needed to fit a job's memory)")
 	fl.BoolVar(&f.gpu, "card", false, "compile a quantised network to a kernel for GPUs (graphics cards); workers without a GPU take longer to run it")

@@ -85,10 +85,14 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 	if in != nil {
 		defer func() { err = errors.Join(err, in.Close()) }()
 	}
+	detector, err := prepareDetector(a, n, f)
+	if err != nil {
+		return err
+	}
 	if n.planErr != nil {
 		return n.planError()
 	}
-	writer, err := dataset.NewResultWriter(n.plan.Outputs, dataset.ResultOptions{Format: f.format, FileName: f.Output, Top: f.top, ClassesFile: f.classes, Text: f.text})
+	writer, err := dataset.NewResultWriter(n.plan.Outputs, dataset.ResultOptions{Format: f.format, FileName: f.Output, Top: f.top, ClassesFile: f.classes, Text: f.text, Boxes: detector})
 	if err != nil {
 		return err
 	}

@@ -1,0 +1,87 @@
+package dataset
+
+import (
+	"image"
+	"math"
+	"strconv"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/boxes"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/raster"
+)
+
+// boxLayout is the layout that has the objects which a detector has found in each image.
+type boxLayout struct {
+	decoder *boxes.Decoder
+	samples *Samples // set by [ResultWriter.Begin]
+}
+
+// A detection is a box in the pixels of the upright original image.
+type detection struct {
+	Class   string  `json:"class"`
+	ClassID int     `json:"class_id"`
+	Score   float32 `json:"score"`
+	X1      float64 `json:"x1"`
+	Y1      float64 `json:"y1"`
+	X2      float64 `json:"x2"`
+	Y2      float64 `json:"y2"`
+}
+
+// original returns the size of sample i and its placement on the network's input. An array has the size of that input.
+func (l *boxLayout) original(i int) (image.Point, raster.Placement) {
+	size, fit := l.decoder.Size(), raster.Stretch
+	if t := l.samples.Images; t != nil {
+		size, fit = t.files[i].header.Size, t.canvas.Fit
+	}
+	return size, fit.Place(size, l.decoder.Size())
+}
+
+func (l *boxLayout) detections(i int, outputs []Tensor) ([]detection, error) {
+	var tensors []boxes.Tensor
+	for _, t := range outputs {
+		tensors = append(tensors, boxes.Tensor{Dims: t.Dims, Values: t.Floats()})
+	}
+	found, err := l.decoder.Decode(tensors)
+	if err != nil {
+		return nil, inputErrorf("%s: %w", l.samples.Name(i), err)
+	}
+	size, placement := l.original(i)
+	corner := func(x, y float64) (float64, float64) {
+		x, y = placement.ToImage(x, y)
+		return clipCoordinate(x, size.X), clipCoordinate(y, size.Y)
+	}
+	all := make([]detection, len(found))
+	for i, b := range found {
+		d := detection{Class: l.decoder.ClassName(b.Class), ClassID: b.Class, Score: b.Score}
+		d.X1, d.Y1 = corner(b.X1, b.Y1)
+		d.X2, d.Y2 = corner(b.X2, b.Y2)
+		all[i] = d
+	}
+	return all, nil
+}
+
+// clipCoordinate limits a coordinate to an axis of the given size, and rounds it to a hundredth of a pixel.
+func clipCoordinate(x float64, size int) float64 {
+	return math.Round(100*min(max(x, 0), float64(size))) / 100
+}
+
+func (*boxLayout) columns() []string {
+	return []string{"class", "class_id", "score", "x1", "y1", "x2", "y2"}
+}
+
+func (l *boxLayout) rows(i int, outputs []Tensor) (rows [][]string, _ error) {
+	all, err := l.detections(i, outputs)
+	for _, d := range all {
+		row := []string{textCell(d.Class), strconv.Itoa(d.ClassID), formatNumber(d.Score)}
+		for _, x := range []float64{d.X1, d.Y1, d.X2, d.Y2} {
+			row = append(row, strconv.FormatFloat(x, 'f', -1, 64))
+		}
+		rows = append(rows, row)
+	}
+	return rows, err
+}
+
+func (l *boxLayout) fields(i int, outputs []Tensor) (map[string]any, error) {
+	all, err := l.detections(i, outputs)
+	size, _ := l.original(i)
+	return map[string]any{"boxes": all, "width": size.X, "height": size.Y}, err
+}
