@@ -1,8 +1,8 @@
 package infercmd
 
 import (
+	"cmp"
 	"errors"
-	"path/filepath"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
@@ -14,6 +14,7 @@ import (
 )
 
 const (
+	gpuChunkBytes  = 8 << 20   // of input or output; a GPU needs large chunks to be busy
 	gpuChunkMemory = 128 << 20 // bytes of GPU memory for the tensors of one chunk, excluding weights
 	// Weights of at least this many bytes are sent once, as shared data. Smaller weights are
 	// included in every chunk.
@@ -60,7 +61,7 @@ func (n *Network) checkGPUSupport() error {
 // gpuBatch is like [Network.batch], but compiles the network to a GPU kernel. A kernel's chunks
 // have a fixed size, so the last chunk is padded with zeros. padded is the number of samples
 // including that padding.
-func (n *Network) gpuBatch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.Batch, padded int, err error) {
+func (n *Network) gpuBatch(s *dataset.Samples, c capacity, perChunk int, f *workcmd.RunFlags) (b workcmd.Batch, padded int, err error) {
 	l, err := n.listing()
 	if err != nil {
 		return b, 0, n.gpuUnsupportedError(err)
@@ -70,10 +71,13 @@ func (n *Network) gpuBatch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.B
 		return b, 0, n.gpuUnsupportedError(err)
 	}
 	in, out := n.stages[0].sampleBytes()
-	perChunk := min(s.Count, int(chunkFuel/k.parsed.Cost()), chunkBytes/max(in, 1), chunkBytes/max(out, 1), gpuChunkMemory/max(int(k.parsed.Memory())-len(k.Weights), 1))
-	if s.MaxPerChunk > 0 {
-		perChunk = min(perChunk, s.MaxPerChunk)
+	limit := c.job
+	if perChunk == 0 {
+		perChunk = cmp.Or(s.MaxPerChunk, s.Count)
+		limit = cost{min(limit.in, c.workerInput, gpuChunkBytes), min(limit.out, gpuChunkBytes), min(limit.fuel, chunkFuel)}
 	}
+	perChunk = min(perChunk, s.Count, int(limit.fuel/k.parsed.Cost()), (int(limit.in)-min(len(k.Weights), minSharedWeightBytes))/max(in, 1),
+		int(limit.out)/max(out, 1), gpuChunkMemory/max(int(k.parsed.Memory())-len(k.Weights), 1))
 	if perChunk = max(perChunk, 1); perChunk > 1 {
 		if k, err = compileKernel(l, perChunk); err != nil {
 			return b, 0, n.gpuUnsupportedError(err)
@@ -81,12 +85,10 @@ func (n *Network) gpuBatch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.B
 	}
 	chunks := (s.Count + perChunk - 1) / perChunk
 	if chunks > workcmd.MaxChunks {
-		return b, 0, core.Usagef("%d samples would need more than 1,000,000 chunks: split the input into several runs", s.Count)
+		return b, 0, tooManyChunks(s.Count)
 	}
-	b = workcmd.Batch{Title: f.Name, File: n.file, Module: k.Text}
-	if b.Title == "" {
-		b.Title = filepath.Base(n.file)
-	}
+	b = n.newBatch(f)
+	b.Module = k.Text
 	head, size := k.Weights, k.parsed.Input()
 	if len(head) >= minSharedWeightBytes {
 		b.SharedData.InMemory = slices.Collect(slices.Chunk(head, workcmd.PartBytes))

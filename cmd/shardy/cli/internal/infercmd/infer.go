@@ -25,6 +25,8 @@ type inferFlags struct {
 	text    bool
 	stages  int
 	gpu     bool
+
+	chunkSamples int
 }
 
 // Command returns the "shardy infer" command.
@@ -42,6 +44,9 @@ func Command(a *core.App) *cobra.Command {
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			if f.stages < 0 || f.stages > maxStages {
 				return core.Usagef("--stages %d: want 1 to %d", f.stages, maxStages)
+			}
+			if f.chunkSamples < 0 {
+				return core.Usagef("--chunk-samples %d: want a positive number", f.chunkSamples)
 			}
 			if f.gpu && f.stages > 1 {
 				return core.Usagef("--card cannot be combined with --stages: a kernel contains the whole network")
@@ -70,6 +75,7 @@ func Command(a *core.App) *cobra.Command {
 	addBoxFlags(&f, c)
 	fl.Uint32Var(&f.maxFailures, "max-failures", 0, "maximum number of samples that may be broken or fail, and be omitted from the output")
 	fl.IntVar(&f.stages, "stages", 0, "split the network into this many pipeline stages, each with its own weights (0: as many as are needed to fit a job's memory)")
+	fl.IntVar(&f.chunkSamples, "chunk-samples", 0, "number of samples per chunk, as far as a job can take them (default: from the network, the input and the connected workers)")
 	fl.BoolVar(&f.gpu, "card", false, "compile a quantised network to a kernel for GPUs (graphics cards); workers without a GPU take longer to run it")
 	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the model's file name)")
 	f.AddNoReuseFlag(c)

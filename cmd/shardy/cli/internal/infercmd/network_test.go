@@ -193,7 +193,7 @@ func TestLargeNetwork(t *testing.T) {
 	if err != nil || network.planErr != nil {
 		t.Fatal(err, network.planErr)
 	}
-	works, err := network.stageWork(1, &workcmd.RunFlags{})
+	works, err := network.stageWork(network.sampleCosts()(0), defaultCapacity, &workcmd.RunFlags{})
 	if err != nil || len(works) != 1 || len(works[0].Module) > 1<<20 || len(works[0].Shared) != 2 {
 		t.Fatal(works, err)
 	}

@@ -3,7 +3,6 @@ package infercmd
 import (
 	"context"
 	"errors"
-	"path/filepath"
 
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
@@ -16,59 +15,6 @@ import (
 type inferResult struct {
 	workcmd.RunResult
 	Samples int `json:"samples"`
-}
-
-// Limits on one chunk of samples.
-const (
-	chunkFuel  = 4_000_000_000 // estimated fuel; a few seconds of work
-	chunkBytes = 8 << 20
-	// maxOutputGrowth is the number of bytes by which a chunk's output may exceed its input. A stage's
-	// memory is sized for that, and a module that an earlier release has admitted allows no more.
-	maxOutputGrowth = 4 << 20
-)
-
-// batch divides the samples into chunks. It also sets the fuel and memory limits in f, unless their
-// flags were given.
-func (n *Network) batch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.Batch, err error) {
-	perChunk, err := n.samplesPerChunk()
-	if err != nil {
-		return b, err
-	}
-	if s.MaxPerChunk > 0 {
-		perChunk = min(perChunk, s.MaxPerChunk)
-	}
-	b = workcmd.Batch{Title: f.Name, File: n.file}
-	if b.Title == "" {
-		b.Title = filepath.Base(n.file)
-	}
-	size, _ := n.stages[0].sampleBytes()
-	if (s.Count-1)/perChunk >= workcmd.MaxChunks {
-		return b, core.Usagef("%d samples would need more than 1,000,000 chunks: split the input into several runs", s.Count)
-	}
-	for at := 0; at < s.Count; at += perChunk {
-		b.Sizes, b.Names = append(b.Sizes, size*min(perChunk, s.Count-at)), append(b.Names, sampleRange(s, at, perChunk))
-	}
-	b.Load = func(i int) ([]byte, error) { return s.Read(i*perChunk, min(perChunk, s.Count-i*perChunk)) }
-	if size <= workcmd.MaxCanary {
-		if b.Canary, err = s.Read(0, 1); err != nil {
-			return b, err
-		}
-	}
-	works, err := n.stageWork(min(perChunk, s.Count), f)
-	if err != nil {
-		return b, err
-	}
-	first := works[0]
-	b.Module, b.SharedData.InMemory, f.Fuel, f.WorkFlags.Memory, b.LaterStages = first.Module, first.Shared, first.Fuel, first.Memory, works[1:]
-	return b, nil
-}
-
-// sampleRange names the chunk that has up to n samples from first on.
-func sampleRange(s *dataset.Samples, first, n int) string {
-	if last := min(first+n, s.Count) - 1; last > first {
-		return s.Name(first) + " to " + s.Name(last)
-	}
-	return s.Name(first)
 }
 
 func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err error) {
@@ -114,16 +60,20 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 		}
 	}
 	writer.Begin(s, n.plan.Outputs)
-	var b workcmd.Batch
-	if f.gpu {
-		b, writer.PaddedCount, err = n.gpuBatch(s, &f.RunFlags)
-	} else {
-		b, err = n.batch(s, &f.RunFlags)
-	}
+	api, err := a.Dial()
 	if err != nil {
 		return err
 	}
-	api, err := a.Dial()
+	c, err := readCapacity(ctx, api, &f.RunFlags)
+	if err != nil {
+		return err
+	}
+	var b workcmd.Batch
+	if f.gpu {
+		b, writer.PaddedCount, err = n.gpuBatch(s, c, f.chunkSamples, &f.RunFlags)
+	} else {
+		b, err = n.batch(s, c, f.chunkSamples, &f.RunFlags)
+	}
 	if err != nil {
 		return err
 	}
@@ -157,7 +107,11 @@ func ComputeNetwork(ctx context.Context, a *core.App, api *core.Client, n *Netwo
 	}
 	f := workcmd.RunFlags{Name: name, NoReuse: true}
 	f.Tier = 1 // tier 1 is the lowest, so any benchmarked worker qualifies
-	b, err := n.batch(s, &f)
+	c, err := readCapacity(ctx, api, &f)
+	if err != nil {
+		return done, err
+	}
+	b, err := n.batch(s, c, 0, &f)
 	if err != nil {
 		return done, err
 	}

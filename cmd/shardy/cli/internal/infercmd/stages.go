@@ -10,7 +10,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/kernel"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 )
 
 const (
@@ -18,6 +17,7 @@ const (
 	maxWeights = 1 << 30 // bytes of weights per network; planning takes several times as much memory on this machine
 
 	defaultJobMemory = 512 << 20 // a worker's default memory limit; larger networks are split into stages
+	defaultMaxOutput = 16 << 20  // a job's output limit in bytes, unless --max-output raises it
 )
 
 // A stage is a part of a network that fits in a job's memory. Most networks have only one.
@@ -86,8 +86,7 @@ func (n *Network) splitStages(whole *plan.Network, count int) error {
 		if s.program, s.memory, err = kernel.Program(p.Bytes, p.MemoryBytes); err != nil {
 			return err
 		}
-		in, _ := s.sampleBytes()
-		if needs := s.settings(in).Memory; needs > n.jobMemory {
+		if needs := s.jobMemory(s.cost()); needs > n.jobMemory {
 			return &memoryError{needs, needs - min(needs, 2*uint64(len(p.Bytes)))}
 		}
 		stages = append(stages, s)
@@ -130,66 +129,37 @@ func (s *stage) sampleBytes() (in, out int) {
 	return in, out
 }
 
-// fuel estimates the fuel for one sample. Measured networks use 80 to 100% of the estimate.
-func (s *stage) fuel() uint64 {
-	return uint64(s.plan.Operations + s.plan.Operations/4 + 30*s.plan.Work + 100_000)
+// cost returns the cost of one sample. Measured networks use 80 to 100% of the estimated fuel.
+func (s *stage) cost() cost {
+	in, out := s.sampleBytes()
+	return cost{uint64(in), uint64(out), uint64(s.plan.Operations + s.plan.Operations/4 + 30*s.plan.Work + 100_000)}
 }
 
-// samplesPerChunk returns the largest number of samples per chunk that stays within the limits of
-// every stage.
-func (n *Network) samplesPerChunk() (int, error) {
-	limit := workcmd.MaxInput
-	for _, s := range n.stages {
-		in, out := s.sampleBytes()
-		if in > workcmd.MaxInput || out > min(in+maxOutputGrowth, workcmd.MaxInput) {
-			return 0, core.Exitf(core.ExitRefused, "%s: a sample has %s of input and %s of output, but a job's input is limited to %s, and its output may be at most %s larger than its input",
-				n.file, core.FormatBytes(uint64(in)), core.FormatBytes(uint64(out)), core.FormatBytes(workcmd.MaxInput), core.FormatBytes(maxOutputGrowth))
-		}
-		limit = min(limit, int(chunkFuel/s.fuel()), chunkBytes/max(in, 1), chunkBytes/max(out, 1))
-		if out > in {
-			limit = min(limit, maxOutputGrowth/(out-in))
-		}
-		limit = min(limit, 1+int((n.jobMemory-s.settings(in).Memory)/uint64(2*max(in, 1))))
+// jobMemory returns the bytes of memory that a job of the stage needs for a chunk.
+func (s *stage) jobMemory(c cost) uint64 {
+	// The WASI host always reserves space for an output of about the chunk's size. A larger output
+	// needs spare space to grow in.
+	reserved := min(c.in+4<<20, 16<<20)
+	memory := s.memory + c.in + max(reserved, c.out+c.out/4) + 1<<20
+	if len(s.plan.Bytes) > kernel.MaxInside {
+		memory += uint64(len(s.plan.Bytes)) // the plan is in memory twice: as a file, and as the working copy
 	}
-	return max(limit, 1), nil
+	return memory
 }
 
-// settings returns the link settings of the stage's program for chunks of the given size in bytes.
-// They set the program's memory. If the encoded plan, which includes the weights, is too large to
-// embed in the program, they also declare it as a file that all chunks share.
-func (s *stage) settings(chunk int) link.Settings {
-	set := link.Settings{Memory: s.memory + uint64(chunk+min(chunk+maxOutputGrowth, workcmd.MaxInput)) + 1<<20}
-	if large := len(s.plan.Bytes); large > kernel.MaxInside {
-		set.Files = []link.File{{Name: kernel.File, Shared: uint32(large)}}
-		set.Memory += uint64(large) // the plan is in memory twice: as a file, and as the working copy
+// settings returns the link settings of the stage's program for chunks of at most the given cost,
+// which must fit in maxMemory. If the encoded plan, which includes the weights, is too large to embed
+// in the program, they declare it as a file that all chunks share.
+func (s *stage) settings(c cost, maxMemory uint64) link.Settings {
+	// The memory is part of the module. Rounding it up gives runs with different inputs the same module,
+	// which workers have already compiled, and whose verified chunks can be reused.
+	c.in, c.out = max(ceilPowerOfTwo(c.in), chunkInput), max(ceilPowerOfTwo(c.out), chunkOutput)
+	if slices.ContainsFunc(s.plan.Outputs, func(p plan.Port) bool { return p.Variable }) {
+		c.out = max(c.out, defaultMaxOutput) // The size of such an output is only an estimate.
+	}
+	set := link.Settings{Memory: min(s.jobMemory(c), maxMemory)}
+	if size := len(s.plan.Bytes); size > kernel.MaxInside {
+		set.Files = []link.File{{Name: kernel.File, Shared: uint32(size)}}
 	}
 	return set
-}
-
-// stageWork returns the module and limits of each stage, for chunks with the given number of
-// samples. Limits that were set by flags apply to every stage.
-func (n *Network) stageWork(samples int, f *workcmd.RunFlags) (all []workcmd.StageWork, err error) {
-	changed := f.Changed
-	if changed == nil {
-		changed = func(string) bool { return false }
-	}
-	for _, s := range n.stages {
-		in, _ := s.sampleBytes()
-		set := s.settings(in * samples)
-		w := workcmd.StageWork{Fuel: f.Fuel, Memory: f.WorkFlags.Memory}
-		if w.Module, err = link.Bind(s.program, set); err != nil {
-			return nil, core.Exitf(core.ExitRefused, "%s: %w", n.file, &memoryError{needs: set.Memory})
-		}
-		if len(set.Files) > 0 {
-			w.Shared = slices.Collect(slices.Chunk(s.plan.Bytes, workcmd.PartBytes))
-		}
-		if !changed("fuel") {
-			w.Fuel = 1_000_000_000 + 4*uint64(samples)*s.fuel()
-		}
-		if !changed("min-memory") && set.Memory > 64<<20 {
-			w.Memory = set.Memory
-		}
-		all = append(all, w)
-	}
-	return all, nil
 }

@@ -128,7 +128,7 @@ func (c *computation) prepare(ctx context.Context, module []byte) (*eventv1.Pipe
 	if o := c.output; !c.streaming && o != nil && !f.detach && (o.archives || o.files && len(b.LaterStages) > 0) {
 		return nil, core.Exitf(core.ExitRefused, "--output-files, and --split files with several stages, need an orchestrator that is fully upgraded")
 	}
-	warnIfNoWorkerFits(a, status, work, b.largest())
+	warnIfNoWorkerFits(a, status, work, b)
 	if work.Shared, err = Upload(ctx, a, c.api, &b.SharedData); err != nil {
 		return nil, fmt.Errorf("shared data: %w", err)
 	}

@@ -62,6 +62,9 @@ func (w *WorkFlags) AddFlags(c *cobra.Command) {
 	f.StringVar(&w.requestID, "request-id", "", "idempotency key; repeating a submission with the same key returns the original ID")
 }
 
+// MaxOutput returns the value of --max-output, or 0 if it is not set.
+func (w *WorkFlags) MaxOutput() uint64 { return w.maxOutput }
+
 func (w *WorkFlags) spec(module []byte) (*eventv1.JobSpec, error) {
 	kind, err := core.ParseEnum[eventv1.JobKind]("kind", w.kind)
 	if err != nil {

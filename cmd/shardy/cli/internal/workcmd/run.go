@@ -179,6 +179,8 @@ type Batch struct {
 	program        bool   // whether the module is the user's own WASI program
 	SharedData     Chunks // data that all chunks share
 	LaterStages    []StageWork
+	// SizeAdvice, if set, ends the warning that no worker accepts the largest chunk.
+	SizeAdvice string
 	Chunks
 }
 

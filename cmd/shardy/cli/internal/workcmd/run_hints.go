@@ -1,6 +1,7 @@
 package workcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -125,7 +126,8 @@ func startExplainingWaits(ctx context.Context, a *core.App, api *core.Client, w 
 
 // warnIfNoWorkerFits warns, before the upload, if the work would have to wait because no connected
 // worker has enough memory or accepts the largest chunk.
-func warnIfNoWorkerFits(a *core.App, status *operatorv1.GetStatusResponse, work *eventv1.JobSpec, largest int) {
+func warnIfNoWorkerFits(a *core.App, status *operatorv1.GetStatusResponse, work *eventv1.JobSpec, b *Batch) {
+	largest := b.largest()
 	memory, input := uint64(0), uint64(0)
 	for _, t := range status.Workers {
 		if t.MaxMemoryBytes == 0 {
@@ -141,8 +143,8 @@ func warnIfNoWorkerFits(a *core.App, status *operatorv1.GetStatusResponse, work 
 		a.Logf("a chunk needs %s of memory, but no connected worker has more than %s: the work will wait for a larger worker",
 			core.FormatBytes(work.MinMemoryBytes), core.FormatBytes(memory))
 	case input < uint64(largest):
-		a.Logf("a chunk is %s, but no connected worker accepts more than %s: the work will wait for a larger worker unless you use smaller chunks",
-			core.FormatBytes(uint64(largest)), core.FormatBytes(input))
+		a.Logf("a chunk is %s, but no connected worker accepts more than %s: the work will wait for a larger worker%s",
+			core.FormatBytes(uint64(largest)), core.FormatBytes(input), cmp.Or(b.SizeAdvice, " unless you use smaller chunks"))
 	}
 }
 

@@ -1,0 +1,113 @@
+package infercmd
+
+import (
+	"cmp"
+	"fmt"
+	"path/filepath"
+	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+)
+
+// A job's fuel limit is fuelMargin times the estimate for its samples, plus startFuel for loading
+// the weights.
+const (
+	fuelMargin = 4
+	startFuel  = 1_000_000_000
+)
+
+// A workload is the samples of a run, cut into chunks.
+type workload struct {
+	network  *Network
+	samples  *dataset.Samples
+	costOf   costFunc
+	chunks   []chunk
+	capacity capacity
+}
+
+// newWorkload cuts the samples into chunks. perChunk is the value of --chunk-samples.
+func (n *Network) newWorkload(s *dataset.Samples, c capacity, perChunk int) (w *workload, err error) {
+	w = &workload{network: n, samples: s, costOf: n.sampleCosts(), capacity: c}
+	limits := n.chunkLimits(c, s.Count, w.costOf, perChunk)
+	limits.samples = cmp.Or(limits.samples, s.MaxPerChunk)
+	w.chunks, err = n.cut(s.Count, w.costOf, limits)
+	return w, err
+}
+
+// batch cuts the samples into chunks and returns their pipeline; see [workload.batch].
+func (n *Network) batch(s *dataset.Samples, c capacity, perChunk int, f *workcmd.RunFlags) (workcmd.Batch, error) {
+	w, err := n.newWorkload(s, c, perChunk)
+	if err != nil {
+		return workcmd.Batch{}, err
+	}
+	return w.batch(f)
+}
+
+// batch returns the modules and chunks of the pipeline. It also sets the fuel and memory limits in
+// f, unless their flags were given.
+func (w *workload) batch(f *workcmd.RunFlags) (b workcmd.Batch, err error) {
+	n, s := w.network, w.samples
+	b = n.newBatch(f)
+	largest := make([]cost, len(n.stages))
+	for _, c := range w.chunks {
+		b.Sizes, b.Names = append(b.Sizes, int(c.costs[0].in)), append(b.Names, sampleRange(s, c.first, c.count))
+		for i, x := range c.costs {
+			largest[i] = cost{max(largest[i].in, x.in), max(largest[i].out, x.out), max(largest[i].fuel, x.fuel)}
+		}
+	}
+	b.Load = func(i int) ([]byte, error) { return s.Read(w.chunks[i].first, w.chunks[i].count) }
+	if len(w.chunks) == s.Count {
+		b.SizeAdvice = ", because a chunk cannot be smaller than one sample"
+	}
+	if first := w.chunks[0].first; w.costOf(first)[0].in <= workcmd.MaxCanary {
+		if b.Canary, err = s.Read(first, 1); err != nil {
+			return b, err
+		}
+	}
+	works, err := n.stageWork(largest, w.capacity, f)
+	if err != nil {
+		return b, err
+	}
+	first := works[0]
+	b.Module, b.SharedData.InMemory, f.Fuel, f.WorkFlags.Memory, b.LaterStages = first.Module, first.Shared, first.Fuel, first.Memory, works[1:]
+	return b, nil
+}
+
+// newBatch returns a batch without a module and without chunks.
+func (n *Network) newBatch(f *workcmd.RunFlags) workcmd.Batch {
+	return workcmd.Batch{Title: cmp.Or(f.Name, filepath.Base(n.file)), File: n.file, SizeAdvice: " unless you set a lower --chunk-samples"}
+}
+
+// sampleRange names the chunk that has up to n samples from first on.
+func sampleRange(s *dataset.Samples, first, n int) string {
+	if last := min(first+n, s.Count) - 1; last > first {
+		return fmt.Sprintf("%s to %s", s.Name(first), s.Name(last))
+	}
+	return s.Name(first)
+}
+
+// stageWork returns the module and limits of each stage, for chunks of at most the given cost in
+// that stage. Limits that were set by flags apply to every stage.
+func (n *Network) stageWork(largest []cost, c capacity, f *workcmd.RunFlags) (all []workcmd.StageWork, err error) {
+	for i, s := range n.stages {
+		set := s.settings(largest[i], n.jobMemory)
+		w := workcmd.StageWork{Fuel: f.Fuel, Memory: f.WorkFlags.Memory}
+		if w.Module, err = link.Bind(s.program, set); err != nil {
+			return nil, core.Exitf(core.ExitRefused, "%s: %w", n.file, &memoryError{needs: set.Memory})
+		}
+		if len(set.Files) > 0 {
+			w.Shared = slices.Collect(slices.Chunk(s.plan.Bytes, workcmd.PartBytes))
+		}
+		if !isSet(f, "fuel") {
+			w.Fuel = min(startFuel+fuelMargin*ceilPowerOfTwo(largest[i].fuel), c.job.fuel)
+		}
+		if !isSet(f, "min-memory") && set.Memory > 64<<20 { // Every worker has 64 MiB.
+			w.Memory = set.Memory
+		}
+		all = append(all, w)
+	}
+	return all, nil
+}

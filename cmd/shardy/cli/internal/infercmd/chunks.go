@@ -1,0 +1,170 @@
+package infercmd
+
+import (
+	"cmp"
+	"context"
+	"math/bits"
+	"slices"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// Targets for the size of a chunk. A verified chunk is reused only if a later run cuts it in the
+// same way. The targets are therefore powers of two, which stay the same when the input grows a
+// little or a few workers come and go.
+const (
+	chunkFuel     = 1 << 32 // a few seconds of work
+	slowChunkFuel = 1 << 30 // the same for workers of the lowest tier
+	minChunkFuel  = 1 << 26 // less work is not worth a job
+	chunkInput    = 1 << 20 // a worker on a slow link receives this within seconds
+	chunkOutput   = 4 << 20
+	minChunks     = 16 // a small input is cut into at least this many chunks, unless minChunkFuel prevents it
+)
+
+// A cost is the bytes of input and output and the estimated fuel of some samples in one stage.
+type cost struct{ in, out, fuel uint64 }
+
+func (c cost) plus(d cost) cost { return cost{c.in + d.in, c.out + d.out, c.fuel + d.fuel} }
+
+func (c cost) within(limit cost) bool {
+	return c.in <= limit.in && c.out <= limit.out && c.fuel <= limit.fuel
+}
+
+// A costFunc returns the cost of sample i in every stage. The caller must not modify the result.
+type costFunc func(i int) []cost
+
+// sampleCosts returns the costs of the network's samples.
+func (n *Network) sampleCosts() costFunc {
+	var costs []cost
+	for _, s := range n.stages {
+		costs = append(costs, s.cost())
+	}
+	return func(int) []cost { return costs }
+}
+
+// A chunk is a run of consecutive samples that one job computes.
+type chunk struct {
+	first, count int
+	costs        []cost // the sum over its samples, by stage
+}
+
+// A capacity describes what the deployment and its connected workers can take.
+type capacity struct {
+	job         cost   // the limits of one job
+	workerInput uint64 // the largest input in bytes that some worker of every connected tier accepts
+	workers     int    // the number of connected workers
+	slow        bool   // all of them are in the lowest tier
+}
+
+// defaultCapacity is that of a deployment with the default policy, whose workers are unknown.
+var defaultCapacity = capacity{job: cost{workcmd.MaxInput, defaultMaxOutput, 1 << 46}, workerInput: workcmd.MaxInput}
+
+// readCapacity asks the orchestrator for its limits and for the workers that may compute the work.
+func readCapacity(ctx context.Context, api *core.Client, f *workcmd.RunFlags) (capacity, error) {
+	c := defaultCapacity
+	res, err := api.GetPolicy(ctx, &operatorv1.GetPolicyRequest{})
+	if err != nil {
+		return c, err
+	}
+	status, err := api.GetStatus(ctx, &operatorv1.GetStatusRequest{})
+	if err != nil {
+		return c, err
+	}
+	lower := func(limit *uint64, to uint64) { *limit = min(*limit, cmp.Or(to, *limit)) } // 0 means unknown
+	lower(&c.job.in, res.Policy.GetMaxInputBytes())
+	lower(&c.job.out, res.Policy.GetMaxOutputBytes())
+	lower(&c.job.out, f.MaxOutput())
+	lower(&c.job.fuel, res.Policy.GetMaxFuel())
+	if isSet(f, "fuel") {
+		lower(&c.job.fuel, f.Fuel)
+	}
+	highest := uint32(0)
+	for _, t := range status.Workers {
+		if t.Connected > 0 && t.Tier >= max(f.Tier, 1) {
+			lower(&c.workerInput, t.MaxInputBytes)
+			c.workers, highest = c.workers+int(t.Connected), max(highest, t.Tier)
+		}
+	}
+	c.slow = highest == 1
+	return c, nil
+}
+
+func isSet(f *workcmd.RunFlags, flag string) bool { return f.Changed != nil && f.Changed(flag) }
+
+// chunkLimits bound a chunk. A sample that exceeds them is a chunk of its own.
+type chunkLimits struct {
+	samples int    // 0 means any number
+	stages  []cost // by stage
+}
+
+// chunkLimits returns the limits for the chunks of count samples. perChunk is the value of
+// --chunk-samples, which replaces the targets but not the limits of a job.
+func (n *Network) chunkLimits(c capacity, count int, costOf costFunc, perChunk int) chunkLimits {
+	c.job.fuel /= fuelMargin
+	if perChunk > 0 {
+		return chunkLimits{perChunk, slices.Repeat([]cost{c.job}, len(n.stages))}
+	}
+	totals := make([]uint64, len(n.stages))
+	for i := range count {
+		for stage, sample := range costOf(i) {
+			totals[stage] += sample.fuel
+		}
+	}
+	var l chunkLimits
+	for i, s := range n.stages {
+		// Every job begins by copying the weights, which should be a small part of its work.
+		least := max(minChunkFuel, ceilPowerOfTwo(4*uint64(len(s.plan.Bytes))))
+		share := floorPowerOfTwo(slices.Max(totals) / max(minChunks, ceilPowerOfTwo(uint64(2*c.workers))))
+		target := cost{chunkInput, chunkOutput, chunkFuel}
+		if i > 0 {
+			target.in = chunkOutput
+		}
+		if c.slow {
+			target.fuel = slowChunkFuel
+		}
+		l.stages = append(l.stages, cost{
+			in:   min(target.in, c.job.in, c.workerInput),
+			out:  min(target.out, c.job.out),
+			fuel: min(target.fuel, c.job.fuel, max(share, least)),
+		})
+	}
+	return l
+}
+
+func floorPowerOfTwo(n uint64) uint64 { return 1 << (bits.Len64(max(n, 1)) - 1) }
+func ceilPowerOfTwo(n uint64) uint64  { return 1 << bits.Len64(max(n, 1)-1) }
+
+// cut divides count samples into chunks that stay within the limits and within a job's memory.
+func (n *Network) cut(count int, costOf costFunc, l chunkLimits) (chunks []chunk, err error) {
+	for i := range count {
+		costs := costOf(i)
+		if len(chunks) == 0 || !n.fits(&chunks[len(chunks)-1], costs, l) {
+			if len(chunks) == workcmd.MaxChunks {
+				return nil, tooManyChunks(count)
+			}
+			chunks = append(chunks, chunk{first: i, costs: make([]cost, len(costs))})
+		}
+		last := &chunks[len(chunks)-1]
+		last.count++
+		for stage, c := range costs {
+			last.costs[stage] = last.costs[stage].plus(c)
+		}
+	}
+	return chunks, nil
+}
+
+// fits reports whether a sample with the given costs can be added to c.
+func (n *Network) fits(c *chunk, costs []cost, l chunkLimits) bool {
+	for i := range n.stages {
+		if sum := c.costs[i].plus(costs[i]); !sum.within(l.stages[i]) || n.stages[i].jobMemory(sum) > n.jobMemory {
+			return false
+		}
+	}
+	return c.count != l.samples
+}
+
+func tooManyChunks(samples int) error {
+	return core.Usagef("%d samples would need more than 1,000,000 chunks: set a higher --chunk-samples, or split the input into several runs", samples)
+}
