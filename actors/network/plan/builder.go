@@ -213,8 +213,8 @@ const maxRank = 8
 func (b *builder) input(in onnx.Value, dims []int, asFloat32 bool) port {
 	where := fmt.Sprintf("input %q", in.Name)
 	refuse := func(format string, args ...any) { panic(&Error{where, fmt.Sprintf(format, args...)}) }
-	if !supportedType(in.Type) {
-		refuse("type %s is not supported", in.Type)
+	if problem := inputProblem(in); problem != "" {
+		refuse("%s", problem)
 	}
 	if dims == nil {
 		// The CLI recognises the next two errors by the text "--size".
@@ -282,6 +282,9 @@ func (b *builder) normalizePixels(p *Pixels) {
 
 // Shape formats the shape of an input or output, for example as 1x3xheightx640.
 func Shape(v onnx.Value) string {
+	if v.Map {
+		return "a map from classes to values"
+	}
 	if v.Any {
 		return "of any shape"
 	}

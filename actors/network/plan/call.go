@@ -39,16 +39,8 @@ func (b *builder) lower(n *onnx.Node) {
 	if b.lowered++; b.lowered > maxLowered {
 		fail("the network has more than %d nodes after its loops are unrolled", maxLowered)
 	}
-	name := n.Op
-	if n.Domain != "" {
-		name = n.Domain + ":" + n.Op
-	}
-	op, ok := operators[name]
-	if !ok {
-		fail("this operator is not supported")
-	}
+	checkSupported(n)
 	c := &call{builder: b, node: n}
-	op.check(n)
 	for _, name := range n.Inputs {
 		v := b.values[name]
 		if name != "" && v == nil {
@@ -59,7 +51,7 @@ func (b *builder) lower(n *onnx.Node) {
 		}
 		c.in = append(c.in, v)
 	}
-	form := c.lowering(name)
+	form := c.lowering(n.Operator())
 	out, ok := c.evaluated(form)
 	if !ok {
 		out = form(c)

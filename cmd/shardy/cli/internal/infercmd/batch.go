@@ -26,6 +26,7 @@ type workload struct {
 	costOf   costFunc
 	chunks   []chunk
 	capacity capacity
+	omitted  []int // the samples that are not computed, in ascending order
 }
 
 // newWorkload cuts the samples into chunks. perChunk is the value of --chunk-samples.
@@ -37,15 +38,6 @@ func (n *Network) newWorkload(s *dataset.Samples, c capacity, perChunk int) (w *
 	return w, err
 }
 
-// batch cuts the samples into chunks and returns their pipeline; see [workload.batch].
-func (n *Network) batch(s *dataset.Samples, c capacity, perChunk int, f *workcmd.RunFlags) (workcmd.Batch, error) {
-	w, err := n.newWorkload(s, c, perChunk)
-	if err != nil {
-		return workcmd.Batch{}, err
-	}
-	return w.batch(f)
-}
-
 // batch returns the modules and chunks of the pipeline. It also sets the fuel and memory limits in
 // f, unless their flags were given.
 func (w *workload) batch(f *workcmd.RunFlags) (b workcmd.Batch, err error) {
@@ -53,16 +45,16 @@ func (w *workload) batch(f *workcmd.RunFlags) (b workcmd.Batch, err error) {
 	b = n.newBatch(f)
 	largest := make([]cost, len(n.stages))
 	for _, c := range w.chunks {
-		b.Sizes, b.Names = append(b.Sizes, int(c.costs[0].in)), append(b.Names, sampleRange(s, c.first, c.count))
+		b.Sizes, b.Names = append(b.Sizes, w.size(c)), append(b.Names, sampleRange(s, c.first, c.count))
 		for i, x := range c.costs {
 			largest[i] = cost{max(largest[i].in, x.in), max(largest[i].out, x.out), max(largest[i].fuel, x.fuel)}
 		}
 	}
-	b.Load = func(i int) ([]byte, error) { return s.Read(w.chunks[i].first, w.chunks[i].count) }
+	b.Load = func(i int) ([]byte, error) { return w.read(w.chunks[i]) }
 	if len(w.chunks) == s.Count {
 		b.SizeAdvice = ", because a chunk cannot be smaller than one sample"
 	}
-	if first := w.chunks[0].first; w.costOf(first)[0].in <= workcmd.MaxCanary {
+	if first := w.members(w.chunks[0])[0]; w.costOf(first)[0].in <= workcmd.MaxCanary {
 		if b.Canary, err = s.Read(first, 1); err != nil {
 			return b, err
 		}
@@ -102,7 +94,7 @@ func (n *Network) stageWork(largest []cost, c capacity, f *workcmd.RunFlags) (al
 			w.Shared = slices.Collect(slices.Chunk(s.plan.Bytes, workcmd.PartBytes))
 		}
 		if !isSet(f, "fuel") {
-			w.Fuel = min(startFuel+fuelMargin*ceilPowerOfTwo(largest[i].fuel), c.job.fuel)
+			w.Fuel = min(startFuel+fuelMargin*largest[i].fuel, c.job.fuel)
 		}
 		if !isSet(f, "min-memory") && set.Memory > 64<<20 { // Every worker has 64 MiB.
 			w.Memory = set.Memory

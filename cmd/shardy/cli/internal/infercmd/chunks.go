@@ -73,9 +73,9 @@ func readCapacity(ctx context.Context, api *core.Client, f *workcmd.RunFlags) (c
 		return c, err
 	}
 	lower := func(limit *uint64, to uint64) { *limit = min(*limit, cmp.Or(to, *limit)) } // 0 means unknown
+	c.job.out = cmp.Or(f.MaxOutput(), c.job.out)
 	lower(&c.job.in, res.Policy.GetMaxInputBytes())
 	lower(&c.job.out, res.Policy.GetMaxOutputBytes())
-	lower(&c.job.out, f.MaxOutput())
 	lower(&c.job.fuel, res.Policy.GetMaxFuel())
 	if isSet(f, "fuel") {
 		lower(&c.job.fuel, f.Fuel)
@@ -89,6 +89,18 @@ func readCapacity(ctx context.Context, api *core.Client, f *workcmd.RunFlags) (c
 	}
 	c.slow = highest == 1
 	return c, nil
+}
+
+// check returns an error if the policy of the deployment does not allow a job with one sample.
+func (c capacity) check(n *Network) error {
+	for _, s := range n.stages {
+		if one := s.cost(); one.in > c.job.in || one.out > c.job.out {
+			return core.Exitf(core.ExitRefused, "%s: a sample has %s of input and %s of output, but a job may have only %s and %s here: "+
+				"see max_input_bytes and max_output_bytes in the policy, and --max-output",
+				n.file, core.FormatBytes(one.in), core.FormatBytes(one.out), core.FormatBytes(c.job.in), core.FormatBytes(c.job.out))
+		}
+	}
+	return nil
 }
 
 func isSet(f *workcmd.RunFlags, flag string) bool { return f.Changed != nil && f.Changed(flag) }

@@ -8,10 +8,10 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
 // networkDescription is the --json output of "infer" without --input.
@@ -23,7 +23,10 @@ type networkDescription struct {
 	Operators  map[string]int    `json:"operators"`
 	Parameters int64             `json:"parameters"`
 	Computable bool              `json:"computable"`
-	Why        string            `json:"why,omitempty"` // why the network is not computable
+	Why        string            `json:"why,omitempty"` // the first obstacle
+	Obstacles  []string          `json:"obstacles,omitempty"`
+	Assumed    []string          `json:"assumed_sizes,omitempty"`
+	Unchecked  string            `json:"unchecked,omitempty"` // why the network could not be planned without its samples
 	Operations int64             `json:"operations,omitempty"`
 	Memory     uint64            `json:"memory_bytes,omitempty"` // memory of the stage that needs the most
 	Stages     int               `json:"stages,omitempty"`
@@ -37,10 +40,25 @@ type portDescription struct {
 	Shape string `json:"shape"`
 }
 
-func describeNetwork(a *core.App, n *Network) error {
+// describeNetwork prints a description of the network. It returns an error if that has obstacles.
+func describeNetwork(a *core.App, n *Network) (err error) {
+	d := n.describe()
+	if a.JSON {
+		err = a.PrintJSON(d)
+	} else {
+		err = a.PrintFields(n.descriptionFields(d)...)
+	}
+	if err != nil || d.Computable {
+		return err
+	}
+	return core.Exitf(core.ExitRefused, "%s has %s", n.file, phrase.Count(len(d.Obstacles), "obstacle"))
+}
+
+func (n *Network) describe() networkDescription {
+	found := n.assess()
 	d := networkDescription{
 		Producer: n.model.Producer, Opset: n.model.Opset, Operators: map[string]int{}, Parameters: n.model.Graph.Parameters(),
-		Computable: n.planErr == nil, Inputs: []portDescription{}, Outputs: []portDescription{},
+		Computable: len(found.obstacles) == 0, Assumed: found.assumed, Inputs: []portDescription{}, Outputs: []portDescription{},
 	}
 	for _, v := range plan.Inputs(n.model) {
 		d.Inputs = append(d.Inputs, portDescription{v.Name, v.Type.String(), plan.Shape(v)})
@@ -48,10 +66,20 @@ func describeNetwork(a *core.App, n *Network) error {
 	for _, v := range n.model.Graph.Outputs {
 		d.Outputs = append(d.Outputs, portDescription{v.Name, v.Type.String(), plan.Shape(v)})
 	}
-	countOperators(n.model.Graph, d.Operators)
-	if n.planErr != nil {
-		d.Why = n.planErr.Error()
-	} else {
+	for g := range n.model.Graph.Graphs() {
+		for _, node := range g.Nodes {
+			d.Operators[node.Op]++
+		}
+	}
+	for _, o := range found.obstacles {
+		d.Obstacles = append(d.Obstacles, o.Error())
+	}
+	if found.unchecked != nil {
+		d.Unchecked = found.unchecked.Error()
+	}
+	if !d.Computable {
+		d.Why = d.Obstacles[0]
+	} else if n.plan != nil {
 		d.Operations, d.Stages = n.plan.Operations, len(n.stages)
 		for _, s := range n.stages {
 			d.Memory = max(d.Memory, s.memory)
@@ -61,15 +89,24 @@ func describeNetwork(a *core.App, n *Network) error {
 		}
 		d.Card = d.WhyNoCard == ""
 	}
-	if a.JSON {
-		return a.PrintJSON(d)
-	}
+	return d
+}
+
+// descriptionFields returns the labels and values of the description as text.
+func (n *Network) descriptionFields(d networkDescription) []any {
 	fields := []any{"producer", d.Producer}
 	for _, p := range d.Inputs {
 		fields = append(fields, "input", fmt.Sprintf("%s: %s, %s", p.Name, p.Type, p.Shape))
 	}
+	if len(d.Assumed) > 0 {
+		fields = append(fields, "assumed", "--size "+strings.Join(d.Assumed, " --size "))
+	}
 	for i, p := range d.Outputs {
-		if n.plan != nil {
+		switch {
+		case n.plan == nil || n.model.Graph.Outputs[i].Map:
+		case n.plan.Outputs[i].Variable:
+			p.Shape += " (depends on the sample)"
+		default:
 			p.Shape = dataset.FormatDims(n.plan.Outputs[i].Dims)
 		}
 		fields = append(fields, "output", fmt.Sprintf("%s: %s, %s", p.Name, p.Type, p.Shape))
@@ -81,8 +118,14 @@ func describeNetwork(a *core.App, n *Network) error {
 		ops[i] = fmt.Sprintf("%d %s", d.Operators[op], op)
 	}
 	fields = append(fields, "operators", strings.Join(ops, ", "), "parameters", formatCount(d.Parameters))
-	if n.planErr != nil {
-		return a.PrintFields(append(fields, "unsupported", d.Why)...)
+	for _, o := range d.Obstacles {
+		fields = append(fields, "cannot be computed", o)
+	}
+	if d.Unchecked != "" {
+		fields = append(fields, "not checked", "the rest needs the shapes of the samples, from --input or --size: "+d.Unchecked)
+	}
+	if !d.Computable || n.plan == nil {
+		return fields
 	}
 	fields = append(fields, "per sample", fmt.Sprintf("%s operations, %s of memory", formatCount(d.Operations), core.FormatBytes(d.Memory)))
 	if len(n.stages) > 1 {
@@ -93,20 +136,7 @@ func describeNetwork(a *core.App, n *Network) error {
 	} else {
 		fields = append(fields, "gpu", "not supported: "+d.WhyNoCard)
 	}
-	return a.PrintFields(fields...)
-}
-
-// countOperators adds the operators of g to count, including those in subgraphs such as the
-// branches of If.
-func countOperators(g *onnx.Graph, count map[string]int) {
-	for _, n := range g.Nodes {
-		count[n.Op]++
-		for _, a := range n.Attributes {
-			if a.Graph != nil {
-				countOperators(a.Graph, count)
-			}
-		}
-	}
+	return fields
 }
 
 // formatCount formats a large number with a scale word, as in "3.49 million".

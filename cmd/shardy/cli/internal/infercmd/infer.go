@@ -13,17 +13,15 @@ import (
 type inferFlags struct {
 	workcmd.RunFlags
 	dataset.ImageOptions
-	box         boxFlags
+	box boxFlags
+	networkOptions
 	maxFailures uint32
 
 	table   dataset.TableOptions
-	sizes   []string
-	fixed   []string
 	format  string
 	top     int
 	classes string
 	text    bool
-	stages  int
 	gpu     bool
 
 	chunkSamples int
@@ -35,7 +33,7 @@ func Command(a *core.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "infer MODEL", Short: "Run an ONNX neural network on images or numbers, or describe it", Args: cobra.ExactArgs(1),
 		Long: "Run a neural network in ONNX format. With --input, the workers compute every sample, and the results are verified\n" +
-			"bit for bit. Without --input, describe the network and report whether it is supported.\n\n" +
+			"bit for bit. Without --input, describe the network and list everything that keeps it from being computed.\n\n" +
 			"Samples can be images (a PNG, JPEG, WebP or TIFF file, or a directory of them), NumPy arrays (.npy, .npz) or rows of a CSV file.",
 		Example: "  shardy infer mobilenet.onnx\n" +
 			"  shardy infer mobilenet.onnx --input photos/ --pixels imagenet --classes names.txt -o labels.csv\n" +
@@ -51,10 +49,11 @@ func Command(a *core.App) *cobra.Command {
 			if f.gpu && f.stages > 1 {
 				return core.Usagef("--card cannot be combined with --stages: a kernel contains the whole network")
 			}
-			n, err := OpenNetwork(a, args[0], f.sizes, f.fixed, f.stages)
+			n, err := openNetwork(a, args[0], f.networkOptions)
 			if err != nil {
 				return err
 			}
+			n.maxOutput = f.MaxOutput()
 			if f.Input == "" {
 				return describeNetwork(a, n)
 			}
@@ -68,6 +67,7 @@ func Command(a *core.App) *cobra.Command {
 	fl.StringVar(&f.format, "format", "", "output format: csv, tsv, json, npy or npz (default: from the output file's extension, otherwise csv)")
 	fl.StringArrayVar(&f.sizes, "size", nil, "shape of an input with dynamic dimensions, for example 1x3x224x224 or NAME=1x3x224x224 (may be repeated; default: from the array or table)")
 	fl.StringArrayVar(&f.fixed, "set", nil, "set an input to the same value for all samples, as NAME=NUMBER, for example a sampling rate (may be repeated)")
+	fl.StringSliceVar(&f.outputs, "outputs", nil, "compute only these outputs of the network, as `NAME,NAME` (default: all)")
 	fl.IntVar(&f.top, "top", -1, "write only this many highest-scoring classes per sample; 0 writes all values; -1 means 1 for an image classifier, otherwise 0")
 	fl.StringVar(&f.classes, "classes", "", "file of class names, one per line")
 	fl.BoolVar(&f.text, "text", false, "decode the output as a line of text (CTC), using the letters in --classes")

@@ -1,7 +1,6 @@
 package infercmd
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -30,16 +29,28 @@ type Network struct {
 	requestedStages int              // 0 means as many as necessary
 	local           localplan.Runner // evaluates the constant parts of the network
 	jobMemory       uint64           // memory available to a job, in bytes
+	maxOutput       uint64           // the value of --max-output
+	hasSamples      bool             // the plan is for the samples of --input
 }
 
 // OpenNetwork reads and plans a model. An unsupported model is not an error, because it can still
 // be described; an invalid file is.
 func OpenNetwork(a *core.App, file string, sizes, fixed []string, stages int) (*Network, error) {
+	return openNetwork(a, file, networkOptions{sizes: sizes, fixed: fixed, stages: stages})
+}
+
+// networkOptions holds the values of --size, --set, --outputs and --stages.
+type networkOptions struct {
+	sizes, fixed, outputs []string
+	stages                int
+}
+
+func openNetwork(a *core.App, file string, o networkOptions) (*Network, error) {
 	data, err := a.ReadInput(file, onnx.MaxBytes)
 	if err != nil {
 		return nil, err
 	}
-	n, err := NewNetwork(file, data, sizes, fixed, stages)
+	n, err := newNetwork(file, data, o)
 	if err != nil {
 		return nil, err
 	}
@@ -53,16 +64,22 @@ func OpenNetwork(a *core.App, file string, sizes, fixed []string, stages int) (*
 
 // NewNetwork is like [OpenNetwork], but takes the contents of the model file. sizes, fixed and stages are the values of
 // --size, --set and --stages.
-func NewNetwork(file string, data []byte, sizes, fixed []string, stages int) (n *Network, err error) {
-	n = &Network{file: file, bytes: len(data), requestedStages: stages, jobMemory: defaultJobMemory}
+func NewNetwork(file string, data []byte, sizes, fixed []string, stages int) (*Network, error) {
+	return newNetwork(file, data, networkOptions{sizes: sizes, fixed: fixed, stages: stages})
+}
+
+func newNetwork(file string, data []byte, o networkOptions) (n *Network, err error) {
+	n = &Network{file: file, bytes: len(data), requestedStages: o.stages, jobMemory: defaultJobMemory}
 	if n.model, err = onnx.Read(data); err != nil {
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
 	}
-	dims, err := parseSizes(n.model, sizes)
-	if err != nil {
+	if n.sizes, err = parseSizes(n.model, o.sizes); err != nil {
 		return nil, err
 	}
-	if err := setConstantInputs(n.model, fixed, dims); err != nil {
+	if err := setConstantInputs(n.model, o.fixed, n.sizes); err != nil {
+		return nil, err
+	}
+	if err := selectOutputs(n.model, o.outputs); err != nil {
 		return nil, err
 	}
 	if weights := n.model.Graph.Parameters() * 4; weights > maxWeights {
@@ -72,7 +89,6 @@ func NewNetwork(file string, data []byte, sizes, fixed []string, stages int) (n 
 	if err := n.attachWeights(); err != nil {
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
 	}
-	n.sizes = dims
 	n.makePlan(nil)
 	return n, nil
 }
@@ -88,6 +104,8 @@ func parseSizes(m *onnx.Model, sizes []string) (map[string][]int, error) {
 			name, text = s[:i], s[i+1:]
 		} else if len(inputs) == 1 {
 			name = inputs[0].Name
+		} else if len(inputs) == 0 {
+			return nil, core.Usagef("--size %s: the network has no inputs", s)
 		} else {
 			return nil, core.Usagef("--size %s: the network has %d inputs, so name one, as in --size %s=%s", s, len(inputs), inputs[0].Name, s)
 		}
@@ -137,6 +155,30 @@ func setConstantInputs(m *onnx.Model, fixed []string, sizes map[string][]int) er
 	return nil
 }
 
+// selectOutputs reduces the model to the outputs that --outputs names, in that order.
+func selectOutputs(m *onnx.Model, names []string) error {
+	if len(names) == 0 {
+		return nil
+	}
+	var all []string
+	for _, v := range m.Graph.Outputs {
+		all = append(all, v.Name)
+	}
+	var kept []onnx.Value
+	for i, name := range names {
+		at := slices.Index(all, name)
+		switch {
+		case at < 0:
+			return core.Usagef("--outputs: the network has no output %q; its outputs are %s", name, strings.Join(all, ", "))
+		case slices.Contains(names[:i], name):
+			return core.Usagef("--outputs: %q is given twice", name)
+		}
+		kept = append(kept, m.Graph.Outputs[at])
+	}
+	m.Graph = m.Graph.WithOutputs(kept)
+	return nil
+}
+
 // attachWeights loads the model's external weight files, which must be in or below the model's
 // directory.
 func (n *Network) attachWeights() error {
@@ -169,21 +211,6 @@ func (n *Network) attachWeights() error {
 		}
 	}
 	return nil
-}
-
-// lacksShape reports whether planning failed because the shape of an input is unknown.
-func (n *Network) lacksShape() bool {
-	p, ok := errors.AsType[*plan.Error](n.planErr)
-	return ok && strings.Contains(p.Detail, "--size")
-}
-
-// planError converts n.planErr to the command's error. An error that --size can fix is a usage
-// error.
-func (n *Network) planError() error {
-	if n.lacksShape() {
-		return core.Usagef("%w", n.planErr)
-	}
-	return core.Exitf(core.ExitRefused, "%s: %w", n.file, n.planErr)
 }
 
 // ReduceToTopClass extends the model so that it outputs only the best class and its score for each

@@ -50,60 +50,88 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close(), writer.Close()) }()
-	if s.Images != nil || f.text {
-		var pixels *plan.Pixels
-		if s.Images != nil {
-			pixels = s.Images.Pixels()
-		}
-		if n.makePlan(pixels); n.planErr != nil {
-			return n.planError()
-		}
+	if err := n.planForSamples(s, f); err != nil {
+		return err
 	}
 	writer.Begin(s, n.plan.Outputs)
 	api, err := a.Dial()
 	if err != nil {
 		return err
 	}
+	done, err := n.compute(ctx, a, api, s, writer, f)
+	if err != nil {
+		return err
+	}
+	if done.OutputBytes, err = writeResults(ctx, a, api, done.ID, writer, f.Output); err != nil {
+		return err
+	}
+	count := s.Count - len(writer.Skipped)
+	if a.JSON {
+		return a.PrintJSON(inferResult{done, count})
+	}
+	a.Logf("%s computed and verified", phrase.Count(count, "sample"))
+	return nil
+}
+
+// planForSamples plans the network again if the samples or the flags change it, and checks its limits.
+func (n *Network) planForSamples(s *dataset.Samples, f *inferFlags) error {
+	if s.Images != nil {
+		n.makePlan(s.Images.Pixels())
+	} else if f.text {
+		n.makePlan(nil)
+	}
+	n.hasSamples = true
+	return n.planError()
+}
+
+// compute has the workers compute the samples. It tells the writer which results to expect.
+func (n *Network) compute(ctx context.Context, a *core.App, api *core.Client, s *dataset.Samples, writer *dataset.ResultWriter, f *inferFlags) (done workcmd.RunResult, err error) {
 	c, err := readCapacity(ctx, api, &f.RunFlags)
-	if err != nil {
-		return err
+	if err == nil {
+		err = c.check(n)
 	}
-	var b workcmd.Batch
+	if err != nil {
+		return done, err
+	}
 	if f.gpu {
-		b, writer.PaddedCount, err = n.gpuBatch(s, c, f.chunkSamples, &f.RunFlags)
-	} else {
-		b, err = n.batch(s, c, f.chunkSamples, &f.RunFlags)
+		var b workcmd.Batch
+		if b, writer.PaddedCount, err = n.gpuBatch(s, c, f.chunkSamples, &f.RunFlags); err != nil {
+			return done, err
+		}
+		return workcmd.Compute(ctx, a, api, b, &f.RunFlags)
 	}
+	w, err := n.newWorkload(s, c, f.chunkSamples)
 	if err != nil {
-		return err
+		return done, err
 	}
-	done, err := workcmd.Compute(ctx, a, api, b, &f.RunFlags)
-	if err != nil {
-		return err
+	maxFailures := int(f.maxFailures)
+	if s.Images != nil {
+		maxFailures -= len(s.Images.Skipped)
 	}
-	out, err := a.OpenOutput(ctx, f.Output)
+	done, err = w.compute(ctx, a, api, f.RunFlags, maxFailures)
+	writer.Skipped = w.omitted
+	return done, err
+}
+
+// writeResults downloads the results of a pipeline to the named file, and returns their size in bytes.
+func writeResults(ctx context.Context, a *core.App, api *core.Client, id string, writer *dataset.ResultWriter, file string) (size uint64, err error) {
+	out, err := a.OpenOutput(ctx, file)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	writer.Out = out
-	if done.OutputBytes, err = workcmd.WriteOutputs(ctx, a, api, done.ID, writer); err == nil {
+	if size, err = workcmd.WriteOutputs(ctx, a, api, id, writer); err == nil {
 		err = writer.Finish()
 	}
-	if err = out.Finish(err); err != nil {
-		return err
-	}
-	if a.JSON {
-		return a.PrintJSON(inferResult{done, s.Count})
-	}
-	a.Logf("%s computed and verified", phrase.Count(s.Count, "sample"))
-	return nil
+	return size, out.Finish(err)
 }
 
 // ComputeNetwork runs n on image samples as a pipeline with the given name, and calls handle with
 // the outputs of each sample, in order.
 func ComputeNetwork(ctx context.Context, a *core.App, api *core.Client, n *Network, pixels *plan.Pixels, name string, s *dataset.Samples, handle func(i int, numbers []float32) error) (done workcmd.RunResult, err error) {
-	if n.makePlan(pixels); n.planErr != nil {
-		return done, n.planError()
+	n.makePlan(pixels)
+	if err := n.planError(); err != nil {
+		return done, err
 	}
 	f := workcmd.RunFlags{Name: name, NoReuse: true}
 	f.Tier = 1 // tier 1 is the lowest, so any benchmarked worker qualifies
@@ -111,11 +139,11 @@ func ComputeNetwork(ctx context.Context, a *core.App, api *core.Client, n *Netwo
 	if err != nil {
 		return done, err
 	}
-	b, err := n.batch(s, c, 0, &f)
+	w, err := n.newWorkload(s, c, 0)
 	if err != nil {
 		return done, err
 	}
-	if done, err = workcmd.Compute(ctx, a, api, b, &f); err != nil {
+	if done, err = w.compute(ctx, a, api, f, 0); err != nil {
 		return done, err
 	}
 	out := dataset.NewSplitter(n.plan.Outputs, func(i int, outputs []dataset.Tensor) error {

@@ -18,6 +18,7 @@ const (
 
 	defaultJobMemory = 512 << 20 // a worker's default memory limit; larger networks are split into stages
 	defaultMaxOutput = 16 << 20  // a job's output limit in bytes, unless --max-output raises it
+	workerMaxOutput  = 64 << 20  // the highest --max-output that a worker accepts by default
 )
 
 // A stage is a part of a network that fits in a job's memory. Most networks have only one.

@@ -1,6 +1,7 @@
 package workcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -134,7 +135,7 @@ func (c *computation) prepare(ctx context.Context, module []byte) (*eventv1.Pipe
 	}
 	later, err := prepareLaterStages(ctx, a, c.api, *b, f)
 	return &eventv1.PipelineSpec{
-		Name: b.Title, Tenant: f.tenant, RequestId: f.requestID, MaxFailures: f.failures, NoReuse: f.NoReuse, Pool: string(f.pool),
+		Name: b.Title, Tenant: f.tenant, RequestId: f.requestID, MaxFailures: cmp.Or(b.MaxFailures, f.failures), NoReuse: f.NoReuse, Pool: string(f.pool),
 		Stages: append([]*eventv1.StageSpec{{Name: "run", Template: work, Policy: f.stagePolicy()}}, later...),
 	}, err
 }
@@ -293,8 +294,8 @@ func watchPipeline(ctx context.Context, a *core.App, api *core.Client, id string
 // explain tells the user which chunks have failed and, after an error, what has become of the pipeline.
 func (c *computation) explain(ctx context.Context, err error) {
 	a, id := c.app, c.result.ID
-	if c.ended != nil {
-		report := failureReport{app: a, api: c.api, pipeline: c.ended, output: c.output, again: c.flags.again()}
+	if c.ended != nil && (c.batch.Explain == nil || err != nil) {
+		report := failureReport{app: a, api: c.api, pipeline: c.ended, output: c.output, again: c.flags.again(), explain: c.batch.Explain}
 		if c.output != nil && !c.batch.program {
 			report.module = c.batch.File
 		}

@@ -50,9 +50,10 @@ type failureReport struct {
 	app      *core.App
 	api      *core.Client
 	pipeline *operatorv1.Pipeline
-	output   *outputFlags // see computation.output
-	again    string       // names the command that submits the work again
-	module   string       // the file of the first stage, if "wasm run" needs no flags for it
+	output   *outputFlags                         // see computation.output
+	again    string                               // names the command that submits the work again
+	module   string                               // the file of the first stage, if "wasm run" needs no flags for it
+	explain  func(*operatorv1.FailedChunk) string // see Batch.Explain
 }
 
 // print describes the first failed chunks and, unless the pipeline has completed, the next steps.
@@ -67,10 +68,13 @@ func (r failureReport) print(ctx context.Context) {
 		}
 		failed = res.Chunks
 		for _, c := range failed {
-			text := fmt.Sprintf("%s failed: %s", describeChunk(c, p), c.Cause)
+			text, stderr := fmt.Sprintf("%s failed: %s", describeChunk(c, p), c.Cause), c.Stderr
+			if own := r.explanation(c); own != "" {
+				text, stderr = own, ""
+			}
 			a.Notes = append(a.Notes, text) // for --json
 			a.Logf("%s", text)
-			PrintStderr(a, c.Stderr)
+			PrintStderr(a, stderr)
 		}
 		if res.NextPageToken != "" {
 			a.Logf("further chunks have failed; to list them: %s", CommandLine(a, "pipeline failures %s --limit 0", p.Id))
@@ -79,6 +83,13 @@ func (r failureReport) print(ctx context.Context) {
 	if p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && !a.JSON {
 		r.printSteps(ctx, failed)
 	}
+}
+
+func (r failureReport) explanation(c *operatorv1.FailedChunk) string {
+	if r.explain == nil {
+		return ""
+	}
+	return r.explain(c)
 }
 
 // describeChunk names a chunk by its input, if that is known, and by its stage if there are several.
@@ -100,6 +111,10 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 		return c.Stage == p.Stage && c.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED
 	}); i >= 0 {
 		repeating = failed[i]
+		if r.explanation(repeating) != "" {
+			a.Logf("mend the input, or allow more failures with --max-failures, and run %s", r.again)
+			return
+		}
 		a.Logf("to download a failed chunk: %s", CommandLine(a, "dlq payload %s -o chunk.bin", repeating.Job))
 		if r.module != "" && repeating.Stage == 0 && repeating.Status != eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL {
 			a.Logf("to run it on this machine: shardy wasm run %s --input chunk.bin", shellWord(r.module))

@@ -2,6 +2,7 @@ package workcmd
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -14,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // RunFlags are the flags of "shardy run".
@@ -117,6 +119,14 @@ func (f *RunFlags) again() string {
 	return text
 }
 
+// Repeat changes the flags for a second pipeline of the same command, which reuses the chunks of the first.
+func (f *RunFlags) Repeat() {
+	if f.NoReuse = false; f.requestID != "" {
+		sum := sha256.Sum256([]byte(f.requestID)) // A suffix could make the ID too long.
+		f.requestID = "repeat-" + core.Hex(sum[:16])
+	}
+}
+
 // AddNoReuseFlag adds --no-reuse to c.
 func (f *RunFlags) AddNoReuseFlag(c *cobra.Command) {
 	c.Flags().BoolVar(&f.NoReuse, "no-reuse", false, "compute every chunk, even if an earlier run has verified the same one")
@@ -181,6 +191,10 @@ type Batch struct {
 	LaterStages    []StageWork
 	// SizeAdvice, if set, ends the warning that no worker accepts the largest chunk.
 	SizeAdvice string
+	// Explain, if set, returns the part of the input that has made a chunk fail and the cause, or "" if it
+	// cannot tell. The caller then also reports the failed chunks of a pipeline that completes.
+	Explain     func(*operatorv1.FailedChunk) string
+	MaxFailures uint32 // replaces --max-failures if it is not 0
 	Chunks
 }
 
