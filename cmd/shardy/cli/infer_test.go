@@ -71,6 +71,15 @@ func TestInferNumbers(t *testing.T) {
 	}
 	s.expect(t, 0, `"samples":2`, "infer", "line.onnx", "--input", "plain.csv", "-o", "out.npy", "--json", "--timeout", "15m")
 	s.expect(t, 0, `{"outputs":{"y":[[33,49.5]]},"sample":"2"}`, "infer", "line.onnx", "--input", "out.npy", "--format", "json", "--timeout", "15m")
+	s.write("named.csv", []byte("b,id,a,remark\n2,=A1,1,x\n,A2,1,y\n"))
+	s.expect(t, 0, "reading 1 missing value as NaN", "infer", "line.onnx", "--input", "named.csv", "--columns", "a,b", "--id-column", "id", "--timeout", "15m")
+	if want := "id,y_0,y_1\n'=A1,21,-1\nA2,NaN,NaN\n"; s.out != want {
+		t.Errorf("named.csv: got %q, want %q", s.out, want)
+	}
+	open := linearNetwork
+	open.Inputs = []onnxtest.Port{onnxtest.In("x", "batch", "features")}
+	s.write("open.onnx", open.Bytes())
+	s.expect(t, 0, "2,33,49.5\n", "infer", "open.onnx", "--input", "out.npy", "--timeout", "15m")
 
 	two := linearNetwork
 	two.Inputs = append([]onnxtest.Port{{Name: "bias", Type: 1}}, linearNetwork.Inputs...)
@@ -78,16 +87,14 @@ func TestInferNumbers(t *testing.T) {
 	s.write("two.onnx", two.Bytes())
 	s.expect(t, 0, "1,121,99\n", "infer", "two.onnx", "--input", "plain.csv", "--set", "bias=100", "--timeout", "15m")
 	s.expect(t, 2, "the network has no such input", "infer", "two.onnx", "--set", "sr=1")
-	s.expect(t, 2, "line 1 has 2 values, but the network expects 3 (bias [scalar], x [1x2])", "infer", "two.onnx", "--input", "bare.csv")
+	s.expect(t, 2, `the table has 2 columns, but the network expects 3 for "bias", "x"`, "infer", "two.onnx", "--input", "bare.csv")
 
 	s.write("long.csv", []byte("1,2\n1,2,3\n"))
 	s.write("words.csv", []byte("1,2\n1,two\n"))
-	s.write("gap.csv", []byte("1,2\n,2\n"))
 	s.write("half.npy", []byte(s.read("out.npy"))[:130])
 	for input, want := range map[string]string{
-		"long.csv": "line 2 has 3 values, but the network expects 2", "words.csv": `line 2: "two" is not a number`,
-		"gap.csv":  "line 2: value 1 is empty",
-		"half.npy": "the file is truncated", "line.onnx": "is not a CSV table, an image (PNG, JPEG) or a NumPy array", "none.csv": "no such file",
+		"long.csv": `line 2 has 3 values ("1", "2", "3"), but line 1 has 2`, "words.csv": `line 2, column 2: "two" is not a number`,
+		"half.npy": "the file is truncated", "line.onnx": "is not a CSV table, an image or a NumPy array", "none.csv": "no such file",
 	} {
 		code := 2
 		if input == "none.csv" {

@@ -66,6 +66,10 @@ func (e *encoder) refuse(problem string) error {
 	return fmt.Errorf("%s for input %q, which has type %s", problem, e.port.Name, e.port.Type)
 }
 
+func (e *encoder) notInteger() error {
+	return fmt.Errorf("is not an integer, but input %q has type %s", e.port.Name, e.port.Type)
+}
+
 func (e *encoder) outOfRange() error {
 	if e.high == 0 {
 		return e.refuse("is too large")
@@ -77,7 +81,7 @@ func (e *encoder) appendFloat(to []byte, x float64) ([]byte, error) {
 	if e.high > 0 {
 		switch {
 		case x != math.Trunc(x):
-			return to, fmt.Errorf("is not an integer, but input %q has type %s", e.port.Name, e.port.Type)
+			return to, e.notInteger()
 		case x < -(1<<63) || x >= 1<<64:
 			return to, e.outOfRange()
 		case x < 0:

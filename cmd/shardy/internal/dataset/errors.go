@@ -18,16 +18,20 @@ func inputErrorf(format string, args ...any) error {
 	return &InputError{fmt.Errorf(format, args...)}
 }
 
-// listNames formats names for a message. It quotes them, because they come from files, and shortens
-// a long list.
+// listNames formats names from a file for a message.
 func listNames(names []string) string {
+	return listOf(len(names), func(i int) string { return quote(names[i]) })
+}
+
+// listOf formats a list of n items for a message, and shortens it if it is long.
+func listOf(n int, item func(i int) string) string {
 	const shown = 12
 	var all []string
-	for _, name := range names[:min(len(names), shown)] {
-		all = append(all, quote(name))
+	for i := range min(n, shown) {
+		all = append(all, item(i))
 	}
-	if len(names) > shown {
-		return fmt.Sprintf("%s and %d more", strings.Join(all, ", "), len(names)-shown)
+	if n > shown {
+		return fmt.Sprintf("%s and %d more", strings.Join(all, ", "), n-shown)
 	}
 	return strings.Join(all, ", ")
 }

@@ -1,187 +1,195 @@
 package dataset
 
 import (
-	"bytes"
-	"encoding/csv"
-	"errors"
-	"fmt"
-	"io"
+	"cmp"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
-	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// table is a CSV file with an optional header. Each row holds all inputs of one sample,
-// concatenated.
-type table struct {
-	in       *inputFile
-	comma    rune
-	inputs   []plan.Port
-	columns  int // number of values per row
-	index    []rowOffset
-	encoders []*encoder
+// TableOptions says how a table is read. The fields hold the values of the flags --columns,
+// --id-column, --header and --decimal of "shardy infer", and are empty by default.
+type TableOptions struct {
+	Columns  []string // names, positions from 1, or ranges of positions such as "2-5"
+	IDColumn string   // a name or a position
+	Header   string   // "yes" or "no"
+	Decimal  string   // "point" or "comma"
 }
 
-// rowOffset is an entry of a table's sparse index, which allows reading a row without parsing all
-// rows before it.
-type rowOffset struct {
-	row    int
-	offset int64
+func (o TableOptions) validate() error {
+	switch {
+	case !slices.Contains([]string{"", "yes", "no"}, o.Header):
+		return inputErrorf("--header %s: want yes or no", o.Header)
+	case !slices.Contains([]decimalMark{decimalDetected, decimalPoint, decimalComma}, decimalMark(o.Decimal)):
+		return inputErrorf("--decimal %s: want point or comma", o.Decimal)
+	}
+	return nil
 }
-
-const indexIntervalBytes = 64 << 10 // minimum distance between index entries
-
-// readTable checks every row against the network's inputs and builds a sparse index of the rows. It
-// does not keep their values.
-func readTable(ports []plan.Port, in *inputFile, head []byte) (*Samples, error) {
-	if bytes.ContainsRune(head[:min(len(head), 1000)], 0) {
-		return nil, inputErrorf("%s is not a CSV table, an image (PNG, JPEG) or a NumPy array", in.name)
-	}
-	t := &table{in: in, inputs: ports}
-	for _, p := range ports {
-		t.columns += p.Count()
-		t.encoders = append(t.encoders, slices.Repeat([]*encoder{newEncoder(p)}, p.Count())...)
-	}
-	start := int64(0)
-	if bytes.HasPrefix(head, []byte("\ufeff")) {
-		start = 3
-	}
-	t.comma = detectDelimiter(head[start:], t.columns)
-	count := 0
-	var notes []string
-	r := t.readerAt(start)
-	for row := 1; ; row++ {
-		at := start + r.InputOffset()
-		fields, err := r.Read()
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		if err != nil {
-			return nil, inputErrorf("%s: %w", in.name, err)
-		}
-		line, _ := r.FieldPos(0)
-		_, bad := t.appendRow(nil, fields)
-		if bad != "" && row == 1 {
-			if slices.ContainsFunc(fields, t.isNumber) {
-				notes = append(notes, fmt.Sprintf("skipping line %d of %s as a header, because %q is not a number", line, in.name, bad))
-			}
-			continue // skip the header
-		}
-		if len(fields) != t.columns {
-			return nil, inputErrorf("%s: line %d has %d values, but the network expects %d (%s)", in.name, line, len(fields), t.columns, formatPorts(ports))
-		}
-		if bad != "" {
-			return nil, inputErrorf("%s: line %d: %q is not a number", in.name, line, bad)
-		}
-		if i := slices.Index(fields, ""); i >= 0 {
-			return nil, inputErrorf("%s: line %d: value %d is empty; fill it in or remove the row", in.name, line, i+1)
-		}
-		if len(t.index) == 0 || at-t.index[len(t.index)-1].offset >= indexIntervalBytes {
-			t.index = append(t.index, rowOffset{count, at})
-		}
-		count++
-	}
-	if count == 0 {
-		return nil, inputErrorf("%s has no rows of numbers", in.name)
-	}
-	return &Samples{Count: count, Read: t.read, Notes: notes}, nil
-}
-
-func (t *table) isNumber(field string) bool {
-	_, bad := t.appendRow(nil, []string{field})
-	return field != "" && bad == ""
-}
-
-func (t *table) readerAt(at int64) *csv.Reader {
-	r := csv.NewReader(io.NewSectionReader(t.in, at, t.in.size-at))
-	r.Comma, r.FieldsPerRecord, r.TrimLeadingSpace, r.ReuseRecord = t.comma, -1, true, true
-	return r
-}
-
-// appendRow parses the fields as numbers, appends them to the given slice as little-endian float32
-// values, and returns the extended slice. bad is the first non-empty field that is not a number. An
-// empty field is appended as 0.
-func (t *table) appendRow(to []byte, fields []string) (all []byte, bad string) {
-	for i, field := range fields {
-		e := t.encoders[min(i, len(t.encoders)-1)]
-		if e.port.Type == onnx.String {
-			to = e.appendString(to, field)
-			continue
-		}
-		text := strings.TrimSpace(field)
-		if t.comma != ',' && !strings.Contains(text, ".") {
-			text = strings.Replace(text, ",", ".", 1)
-		}
-		var err error
-		if n, notInt := strconv.ParseInt(text, 10, 64); notInt == nil {
-			to, err = e.appendInt(to, n)
-		} else if x, notFloat := strconv.ParseFloat(text, 64); notFloat == nil {
-			to, err = e.appendFloat(to, x)
-		} else {
-			err = notFloat
-		}
-		if err != nil && bad == "" {
-			bad = field
-		}
-	}
-	return to, bad
-}
-
-func (t *table) read(at, count int) ([]byte, error) {
-	i, found := slices.BinarySearchFunc(t.index, at, func(m rowOffset, at int) int { return m.row - at })
-	if !found {
-		i--
-	}
-	r := t.readerAt(t.index[i].offset)
-	all := make([]byte, 0, 4*t.columns*count)
-	for row := t.index[i].row; row < at+count; row++ {
-		fields, err := r.Read()
-		if err != nil {
-			return nil, inputErrorf("%s changed while it was being read: %w", t.in.name, err)
-		}
-		if row < at {
-			continue
-		}
-		var bad string
-		if all, bad = t.appendRow(all, fields); bad != "" || len(fields) != t.columns {
-			return nil, inputErrorf("%s changed while it was being read", t.in.name)
-		}
-	}
-	return all, nil
-}
-
-// detectDelimiter returns the first of comma, semicolon and tab that splits one of the first two
-// lines into want fields. The default is a comma.
-func detectDelimiter(data []byte, want int) rune {
-	lines := bytes.SplitN(data, []byte("\n"), 3)
-	for _, c := range ",;\t" {
-		for _, line := range lines[:min(len(lines), 2)] {
-			if bytes.Count(line, []byte(string(c)))+1 == want && want > 1 {
-				return c
-			}
-		}
-	}
-	return ','
-}
-
-// TableOptions says how the columns of a table are used.
-type TableOptions struct{}
 
 // CheckUnused returns an error if an option is set although the named input is not a table.
-func (TableOptions) CheckUnused(string) error { return nil }
+func (o TableOptions) CheckUnused(name string) error {
+	if len(o.Columns) > 0 || o.IDColumn != "" || o.Header != "" || o.Decimal != "" {
+		return inputErrorf("--columns, --id-column, --header and --decimal apply only to a table, which %s is not", name)
+	}
+	return nil
+}
 
+// namesColumns reports whether an option refers to a column by name, which implies a header.
+func (o TableOptions) namesColumns() bool {
+	isName := func(s string) bool { return !positionRange.MatchString(s) }
+	return o.IDColumn != "" && isName(o.IDColumn) || slices.ContainsFunc(o.Columns, isName)
+}
+
+// tableSource is a text file with one sample per row.
 type tableSource struct {
-	in   *inputFile
-	head []byte
+	in        *inputFile // in UTF-8
+	options   TableOptions
+	delimiter rune
+	sample    []record // the first records
+	notes     []string
 }
 
-func openTable(in *inputFile, head []byte, _ TableOptions) (source, error) {
-	return tableSource{in, head}, nil
+func openTable(original *inputFile, head []byte, o TableOptions) (source, error) {
+	if err := o.validate(); err != nil {
+		return nil, err
+	}
+	in, note, err := toUTF8(original, head)
+	if err != nil {
+		return nil, err
+	}
+	if head, err = in.head(); err != nil {
+		return nil, err
+	}
+	t := &tableSource{in: in, options: o}
+	if note != "" {
+		t.notes = []string{note}
+	}
+	var start position
+	t.delimiter, start = detectDelimiter(in, head)
+	t.sample, err = newRecordReader(in, t.delimiter, start).sample()
+	return t, err
 }
 
-func (tableSource) shapes([]onnx.Value, map[string][]int) (map[string][]int, error) { return nil, nil }
+// A tableForm describes where the samples of a table and the values of each input are.
+type tableForm struct {
+	tableTop
+	columns *columnSet
+	assignment
+}
 
-func (t tableSource) samples(r *Reader) (*Samples, error) { return readTable(r.Inputs, t.in, t.head) }
+func (t *tableSource) form(inputs []tableInput) (f tableForm, err error) {
+	if f.tableTop, err = t.findTop(inputs); err != nil {
+		return f, err
+	}
+	if f.header != nil {
+		f.columns = newColumnSet(f.header.cells)
+	} else {
+		f.columns = &columnSet{width: t.widthWithoutHeader(f.samples, inputs)}
+	}
+	if err := f.checkWidth(&f.samples[0]); err != nil {
+		return f, inputErrorf("%s: %w", t.in.name, err)
+	}
+	if f.assignment, err = f.columns.assign(inputs, t.options); err != nil {
+		return f, inputErrorf("%s: %w", t.in.name, err)
+	}
+	return f, nil
+}
+
+// widthWithoutHeader returns the number of columns. Empty cells at the end of all rows are missing
+// values if the network needs them, and otherwise trailing delimiters.
+func (t *tableSource) widthWithoutHeader(samples []record, inputs []tableInput) int {
+	needed := 0
+	for _, in := range inputs {
+		needed += in.width
+	}
+	if t.options.IDColumn != "" {
+		needed++
+	}
+	width := len(samples[0].cells)
+	if len(t.options.Columns) > 0 {
+		return width
+	}
+	for _, r := range samples {
+		needed = max(needed, filledWidth(r.cells))
+	}
+	return max(min(width, needed), 1)
+}
+
+func (t *tableSource) shapes(inputs []onnx.Value, given map[string][]int) (map[string][]int, error) {
+	shapes := map[string][]int{}
+	var needs []tableInput
+	for _, v := range inputs {
+		dims := given[v.Name]
+		if dims == nil {
+			dims = rowShape(v)
+			if open := slices.Index(dims, 0); open >= 0 && slices.Contains(dims[open+1:], 0) {
+				return nil, nil // one width cannot determine two axes
+			}
+			if hasOpenShape(v) {
+				shapes[v.Name] = dims
+			}
+		}
+		needs = append(needs, tableInput{v.Name, elementCount(dims)})
+	}
+	if !slices.ContainsFunc(needs, func(in tableInput) bool { return in.width == 0 }) {
+		return shapes, nil
+	}
+	f, err := t.form(needs)
+	if err != nil {
+		return nil, err
+	}
+	for i, v := range inputs {
+		dims := shapes[v.Name]
+		if open := slices.Index(dims, 0); open >= 0 {
+			dims[open] = 1
+			width, step := len(f.inputs[i]), elementCount(dims)
+			if dims[open] = width / step; width%step != 0 {
+				return nil, inputErrorf("%s has %d columns for input %q, which needs a multiple of %d: see --columns", t.in.name, width, v.Name, step)
+			}
+		}
+	}
+	return shapes, nil
+}
+
+// rowShape returns the shape of an input with a dynamic batch size set to 1, and any other dynamic
+// axis to 0.
+func rowShape(v onnx.Value) (dims []int) {
+	if v.Any {
+		return []int{1, 0}
+	}
+	for _, d := range v.Dims {
+		dims = append(dims, int(d.Size))
+	}
+	if len(dims) > 0 {
+		dims[0] = max(dims[0], 1)
+	}
+	return dims
+}
+
+func (t *tableSource) samples(r *Reader) (*Samples, error) {
+	var needs []tableInput
+	for _, p := range r.Inputs {
+		needs = append(needs, tableInput{p.Name, p.Count()})
+	}
+	f, err := t.form(needs)
+	if err != nil {
+		return nil, err
+	}
+	rows := &tableRows{tableForm: f, in: t.in, delimiter: t.delimiter}
+	for _, p := range r.Inputs {
+		rows.encoders = append(rows.encoders, newCellEncoder(p, decimalMark(t.options.Decimal)))
+	}
+	scan := tableScan{tableRows: rows}
+	if err := scan.run(); err != nil {
+		return nil, err
+	}
+	s := &Samples{Count: rows.count, Read: rows.read, origin: rows.origin}
+	s.Notes = slices.Concat(t.notes, f.tableTop.notes(t.in.name), f.assignment.notes, scan.notes())
+	if f.id >= 0 {
+		if f.header != nil {
+			s.idColumn = f.columns.names[f.id]
+		}
+		s.idColumn = cmp.Or(s.idColumn, "sample")
+	}
+	return s, nil
+}

@@ -71,6 +71,7 @@ func Command(a *core.App) *cobra.Command {
 	fl.IntVar(&f.top, "top", -1, "write only this many highest-scoring classes per sample; 0 writes all values; -1 means 1 for an image classifier, otherwise 0")
 	fl.StringVar(&f.classes, "classes", "", "file of class names, one per line")
 	fl.BoolVar(&f.text, "text", false, "decode the output as a line of text (CTC), using the letters in --classes")
+	addTableFlags(&f.table, c)
 	addImageFlags(&f.ImageOptions, c)
 	addBoxFlags(&f, c)
 	fl.Uint32Var(&f.maxFailures, "max-failures", 0, "maximum number of samples that may be broken or fail, and be omitted from the output")

@@ -1,0 +1,125 @@
+package dataset
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/actors/network/onnx"
+	"github.com/shardy-network/orchestrator/events/phrase"
+)
+
+// A tableScan reads a table once, before anything is computed. It checks every row and builds the
+// index, and does not keep the values.
+type tableScan struct {
+	*tableRows
+	allInputs               bool // every column supplies an input
+	decimals                decimalEvidence
+	missing, unknown, empty tally // missing numbers, strings that the network lacks, and empty rows
+	last                    record
+	buffer                  []byte
+}
+
+// A tally counts cells or rows of one kind, and remembers the first.
+type tally struct {
+	count, column int
+	first         sighting
+}
+
+func (t *tally) add(r *record, column int) {
+	if t.count++; t.count == 1 {
+		t.column, t.first = column, sighting{r.line, r.cells[column]}
+	}
+}
+
+func (s *tableScan) run() error {
+	s.allInputs = s.columns.except(slices.Concat(s.inputs...)...) == nil
+	records := newRecordReader(s.in, s.delimiter, s.samples[0].start)
+	for {
+		r, err := records.read()
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return err
+		}
+		if err := s.add(&r); err != nil {
+			return inputErrorf("%s: %w", s.in.name, err)
+		}
+	}
+	if err := errors.Join(s.decimals.check(s.delimiter), s.checkTotals()); err != nil {
+		return inputErrorf("%s: %w", s.in.name, err)
+	}
+	return nil
+}
+
+func (s *tableScan) add(r *record) (err error) {
+	if r.isEmpty() {
+		s.empty.add(r, 0)
+		return nil
+	}
+	if s.empty.count > 0 && s.allInputs {
+		// Spreadsheets write such rows as spacing, and pandas for a sample without values.
+		return fmt.Errorf("line %d has only delimiters, and may be a sample of missing values: write NA there or remove the line", s.empty.first.line)
+	}
+	if s.columns.width == 1 && r.followsBlankLine() && (s.count > 0 || s.header != nil) {
+		return fmt.Errorf("line %d is blank, which in a table of one column may be a missing value: write NA there or remove the line", r.start.lines+1)
+	}
+	if s.buffer, err = s.appendSample(s.buffer[:0], r); err != nil {
+		return err
+	}
+	s.observe(r)
+	if len(s.index) == 0 || r.start.offset-s.index[len(s.index)-1].at.offset >= indexIntervalBytes {
+		s.index = append(s.index, indexEntry{s.count, r.start})
+	}
+	s.count++
+	s.last = record{cells: append(s.last.cells[:0], r.cells...), line: r.line}
+	return nil
+}
+
+// observe records the cells of a valid sample that deserve a note or decide the decimal mark.
+func (s *tableScan) observe(r *record) {
+	for i, e := range s.encoders {
+		for _, column := range s.inputs[i] {
+			switch text := strings.TrimSpace(r.cells[column]); {
+			case e.port.Type == onnx.String:
+				if _, known := e.lookUp(r.cells[column]); !known {
+					s.unknown.add(r, column)
+				}
+			case isMissing(text):
+				s.missing.add(r, column)
+			case e.mark == decimalDetected:
+				s.decimals.add(text, r.line)
+			}
+		}
+	}
+}
+
+var totalsLabel = regexp.MustCompile(`(?i)^\s*((grand )?totals?|sum):?\s*$`)
+
+// checkTotals refuses a last row that a spreadsheet has labelled as the sum of the others.
+func (s *tableScan) checkTotals() error {
+	label := s.last.cells[0]
+	if s.count > 1 && totalsLabel.MatchString(label) && !slices.Contains(slices.Concat(s.inputs...), 0) {
+		return fmt.Errorf("line %d begins with %s, so it may hold totals and not a sample: remove the row, or rename it", s.last.line, quote(label))
+	}
+	return nil
+}
+
+func (s *tableScan) notes() (notes []string) {
+	if t := s.missing; t.count > 0 {
+		notes = append(notes, fmt.Sprintf("reading %s as NaN; the first is on line %d, column %s",
+			phrase.Count(t.count, "missing value"), t.first.line, s.columns.label(t.column)))
+	}
+	if t := s.unknown; t.count > 0 {
+		notes = append(notes, fmt.Sprintf("the network does not know the text in %s; the first is %s, column %s",
+			phrase.Count(t.count, "cell"), t.first, s.columns.label(t.column)))
+	}
+	if t := s.empty; t.count > 0 {
+		notes = append(notes, fmt.Sprintf("skipping %s without any value; the first is line %d", phrase.Count(t.count, "row"), t.first.line))
+	}
+	return notes
+}
