@@ -70,6 +70,8 @@ var importers = map[string][]string{
 	"github.com/spf13/cobra":            {"cmd"},
 	"github.com/aws":                    {"events/blobs"},
 	"filippo.io/age":                    {"cmd/shardy/internal/backup"},
+	"github.com/sugarme":                {"cmd/shardy/internal/tokenize"},
+	"github.com/dlclark/regexp2":        {"cmd/shardy/internal/tokenize"},
 	"gocloud.dev":                       {"events/blobs"},
 	"github.com/consensys/gnark-crypto": {"actors/proof"},
 	"net":                               {"gateway", "proto", "cmd", "mesh", "projections/dashboard", "projections/metrics", "projections/transparency", "events/kurrent", "events/esdbserver", "events/blobs/s3test"},

@@ -1,0 +1,203 @@
+// Package tokenize converts text to token IDs as a Hugging Face tokenizer.json file specifies.
+//
+// The IDs are those of the reference implementation, Hugging Face's tokenizers library, with which
+// the tests compare every supported component. Any other component or option is refused by name.
+//
+// The WordPiece model, the SentencePiece character map and the byte alphabet come from
+// github.com/sugarme/tokenizer. The comment on each component that is implemented here says how
+// that library's version differs from the reference.
+package tokenize
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"unicode/utf8"
+)
+
+// A Tokenizer converts texts to token IDs. It is safe for concurrent use.
+type Tokenizer struct {
+	// MaxTokens is the length to which the file truncates texts, including special tokens. It is 0
+	// if the file does not truncate.
+	MaxTokens int
+	// Padding is nil if the file does not specify padding.
+	Padding *Padding
+
+	rawTokens, normalizedTokens addedTokens // matched before and after normalisation
+	normalize                   normalizer
+	split                       preTokenizer
+	model                       model
+	template                    template
+	truncateLeft                bool
+}
+
+// Padding describes how a tokenizer file pads short texts.
+type Padding struct {
+	ID        int32  `json:"pad_id"`
+	Direction string `json:"direction"` // "Left" or "Right"
+}
+
+// file is the content of tokenizer.json, without the decoder.
+type file struct {
+	Truncation *struct {
+		MaxLength int `json:"max_length"`
+		Direction string
+		Strategy  string
+	}
+	Padding       *Padding
+	AddedTokens   []addedToken `json:"added_tokens"`
+	Normalizer    json.RawMessage
+	PreTokenizer  json.RawMessage `json:"pre_tokenizer"`
+	Model         json.RawMessage
+	PostProcessor json.RawMessage `json:"post_processor"`
+}
+
+// Parse reads the content of a tokenizer.json file. Its error lists every component that is not
+// supported.
+func Parse(data []byte) (*Tokenizer, error) {
+	const advice = "use the tokenizer.json that save_pretrained writes"
+	var f file
+	if err := json.Unmarshal(bytes.TrimPrefix(data, []byte("\ufeff")), &f); err != nil {
+		return nil, fmt.Errorf("not a Hugging Face tokenizer (%w): %s", err, advice)
+	}
+	if isNull(f.Model) {
+		return nil, errors.New("not a Hugging Face tokenizer, because it has no model: " + advice)
+	}
+	t := &Tokenizer{Padding: f.Padding}
+	var errs [5]error
+	t.normalize, errs[0] = parseNormalizer(f.Normalizer)
+	t.split, errs[1] = parsePreTokenizer(f.PreTokenizer, isNull(f.Normalizer))
+	t.model, errs[2] = parseModel(f.Model)
+	t.template, errs[3] = parseTemplate(f.PostProcessor)
+	if c := f.Truncation; c != nil {
+		t.MaxTokens, t.truncateLeft = c.MaxLength, c.Direction == "Left"
+		if c.Strategy == "OnlySecond" || c.MaxLength < 1 {
+			errs[4] = fmt.Errorf("truncation to %d tokens with the strategy %q is not supported", c.MaxLength, c.Strategy)
+		}
+	}
+	if err := errors.Join(errs[:]...); err != nil {
+		return nil, err
+	}
+	if err := t.addTokens(f.AddedTokens); err != nil {
+		return nil, err
+	}
+	return t, nil
+}
+
+// SpecialTokens returns the number of tokens, such as [CLS], that are added to every text.
+func (t *Tokenizer) SpecialTokens() int { return len(t.template.before) + len(t.template.after) }
+
+// Encode returns the token IDs of a text, including the special tokens. If limit is positive, it
+// truncates the text so that there are at most that many, and reports whether it did. Such a limit
+// must exceed [Tokenizer.SpecialTokens].
+func (t *Tokenizer) Encode(text string, limit int) (ids []int32, truncated bool, err error) {
+	if !utf8.ValidString(text) {
+		return nil, false, errors.New("the text is not valid UTF-8")
+	}
+	words, err := t.words(text)
+	if err != nil {
+		return nil, false, err
+	}
+	keep := limit - t.SpecialTokens()
+	for _, w := range words {
+		if limit > 0 && len(ids) > keep && !t.truncateLeft {
+			break
+		}
+		if w.added {
+			ids = append(ids, w.id)
+		} else if ids, err = t.model.appendTokens(ids, w.text); err != nil {
+			return nil, false, err
+		}
+	}
+	switch truncated = limit > 0 && len(ids) > keep; {
+	case truncated && t.truncateLeft:
+		ids = ids[len(ids)-keep:]
+	case truncated:
+		ids = ids[:keep]
+	}
+	return slices.Concat(t.template.before, ids, t.template.after), truncated, nil
+}
+
+// TypeIDs returns the token type IDs of a text for which Encode has returned n tokens.
+func (t *Tokenizer) TypeIDs(n int) []int32 {
+	p := t.template
+	return slices.Concat(p.beforeTypes, slices.Repeat([]int32{p.textType}, n-t.SpecialTokens()), p.afterTypes)
+}
+
+// A piece is a part of a text: either an added token or text that is not empty.
+type piece struct {
+	text  string
+	added bool
+	id    int32 // valid if added is set
+}
+
+// words divides a text into added tokens and the normalised words that the model receives.
+func (t *Tokenizer) words(text string) (words []piece, err error) {
+	var pieces []piece
+	for _, p := range t.rawTokens.split(text) {
+		if p.added {
+			pieces = append(pieces, p)
+			continue
+		}
+		normalized, err := t.normalize(p.text)
+		if err != nil {
+			return nil, err
+		}
+		pieces = append(pieces, t.normalizedTokens.split(normalized)...)
+	}
+	for i, p := range pieces {
+		if p.added {
+			words = append(words, p)
+			continue
+		}
+		parts, err := t.split(p.text, i == 0)
+		if err != nil {
+			return nil, err
+		}
+		for _, part := range parts {
+			words = append(words, piece{text: part})
+		}
+	}
+	return words, nil
+}
+
+func isNull(raw json.RawMessage) bool { return len(raw) == 0 || string(raw) == "null" }
+
+// A component is the JSON object of one step of a tokenizer.
+type component struct {
+	role string // such as "normalizer"
+	Type string
+	raw  json.RawMessage
+}
+
+// typed is embedded in the options of every component, so that "type" is a known field.
+type typed struct{ Type string }
+
+func readComponent(role string, raw json.RawMessage) (component, error) {
+	c := component{role: role, raw: raw}
+	if err := json.Unmarshal(raw, &c); err != nil {
+		return c, fmt.Errorf("the %s is malformed: %w", role, err)
+	}
+	return c, nil
+}
+
+// options decodes the component into a struct. An unknown option is an error, because it may
+// change the tokens.
+func (c component) options(into any) error {
+	d := json.NewDecoder(bytes.NewReader(c.raw))
+	d.DisallowUnknownFields()
+	if err := d.Decode(into); err != nil {
+		return c.errorf("has an unsupported option: %w", err)
+	}
+	return nil
+}
+
+func (c component) errorf(format string, args ...any) error {
+	return fmt.Errorf("the %s %q %w", c.role, c.Type, fmt.Errorf(format, args...))
+}
+
+func (c component) unsupported() error {
+	return c.errorf("is not supported: tokenise the texts elsewhere and pass them as an .npz file")
+}
