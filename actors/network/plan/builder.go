@@ -93,7 +93,7 @@ func build(m *onnx.Model, o Options) *builder {
 		opset: m.Opset, integerSums: o.integerSums, evaluate: o.Evaluate,
 		placed: map[*float32]weightBlock{}, values: map[string]*value{}, strings: &stringTable{numbers: map[string]int64{}},
 	}
-	b.constants(m.Graph)
+	b.cachedConstants(m.Graph, o.decoded)
 	for name := range o.Sizes {
 		if !slices.ContainsFunc(m.Graph.Inputs, func(v onnx.Value) bool { return v.Name == name }) {
 			fail("the network has no input %q; its inputs are %s", name, names(Inputs(m)))

@@ -17,6 +17,8 @@ type Options struct {
 
 	float32Ports bool // encode all ports as float32, for Make, MakeForPixels, Prepare and List
 	integerSums  bool // always sum quantised values as integers; see List
+	// decoded, if not nil, keeps the decoded weights for the next variant of the network.
+	decoded map[string]value
 }
 
 // Prepare plans a network. Errors are of type *Error.

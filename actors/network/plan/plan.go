@@ -15,6 +15,7 @@ import (
 	"encoding/binary"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
@@ -46,14 +47,18 @@ type Plan struct {
 	// Nodes describes the nodes that can fail on a sample. The program reports an index in this list;
 	// see kernel.Failure.
 	Nodes []string
+	// Variants describes, without Bytes, each input size of a plan from [Options.PrepareVariants].
+	// The ports and the work of the plan itself are then those of its last variant.
+	Variants []*Plan
 }
 
 // Magic is the first word of every plan. It must change if the meaning of the steps changes.
 const Magic = 0x324e4853 // SHN2
 
 const (
-	headWords = 8
-	slack     = 16 // elements of padding at the end, because vector loads read past the last element
+	headWords    = 8
+	variantWords = 4  // the size of an entry in the table of variants
+	slack        = 16 // elements of padding at the end, because vector loads read past the last element
 )
 
 // section is the part of a network that is encoded as one plan: all its steps, or those of one
@@ -70,57 +75,96 @@ type section struct {
 	weightsAt, workAt int
 }
 
-// encode returns the plan in the layout that kernel.c reads: a header, the locations of the inputs
-// and outputs, the steps, and the weights.
-func (b *section) encode() *Plan {
-	p := &Plan{Steps: len(b.steps), Operations: b.operations, Work: b.work}
-	words := headWords + 2*(len(b.inputs)+len(b.outputs))
-	for _, s := range b.steps {
-		words += 2 + len(s.args)
+// encode returns the plan that has the section as its only variant.
+func (b *section) encode() *Plan { return encode([]*section{b}, b.weights, numbering{}) }
+
+// encode returns a plan in the layout that kernel.c reads: a header, a table of the variants, the
+// ports and steps of each variant, and the weights. The variants share the working memory.
+func encode(variants []*section, all weights, numbered numbering) *Plan {
+	table := headWords + variantWords*len(variants)
+	words, work, heap := table, 0, 0
+	for _, b := range variants {
+		words, work, heap = words+b.words(), max(work, b.allocateBuffers()), max(heap, b.heapSize())
 	}
 	words = align(words)
-	work := b.allocateBuffers()
-	b.weightsAt, b.workAt = words, words+b.weights.size()
-	heap := b.workAt + work
-	total := heap + b.heapSize() + slack
+	workAt := words + all.size()
+	total := workAt + work + heap + slack
 	if int64(total)*4 > math.MaxInt32 {
 		fail("one sample needs %d MiB of memory, but the limit is 2 GiB", int64(total)>>18)
 	}
-	out := make([]byte, 0, 4*b.workAt)
-	put := func(v ...int) {
-		for _, x := range v {
-			out = binary.LittleEndian.AppendUint32(out, uint32(int32(x)))
+	p := &Plan{Bytes: make([]byte, 0, 4*workAt), MemoryBytes: int64(total) * 4}
+	p.put(Magic, words, workAt, total, len(variants), int(boolToInt(numbered.samples)), int(boolToInt(numbered.results)), workAt+work)
+	at := table
+	for _, b := range variants {
+		p.put(at, len(b.inputs), len(b.outputs), len(b.steps))
+		at += b.words()
+	}
+	for _, b := range variants {
+		b.weightsAt, b.workAt = words, workAt
+		p.putSection(b)
+		v := b.describe(numbered)
+		p.Inputs, p.Outputs, p.Steps, p.Operations, p.Work = v.Inputs, v.Outputs, v.Steps, v.Operations, v.Work
+		if numbered.samples {
+			p.Variants = append(p.Variants, v)
 		}
 	}
-	put(Magic, words, b.workAt, total, len(b.inputs), len(b.outputs), len(b.steps), heap)
-	for i, list := range [][]port{b.inputs, b.outputs} {
-		for _, v := range list {
-			put(b.address(v.operand()), size(v.dims)*v.encoding.words()|int(boolToInt(v.isVariable()))<<30|int(boolToInt(v.pixels))<<31)
-			to := &p.Inputs
-			if i == 1 {
-				to = &p.Outputs
-			}
-			*to = append(*to, v.describe())
-		}
-	}
-	for _, s := range b.steps {
-		if s.code == stepGeneral {
-			s.args[1] = word(p.addNode(s.node))
-		}
-		put(int(s.code), len(s.args))
-		for _, a := range s.args {
-			put(b.address(a))
-		}
-	}
-	for _, w := range b.weights {
+	out := p.Bytes
+	for _, w := range all {
 		out = out[:4*(words+w.at)] // the alignment gaps are zero
 		for _, x := range w.numbers {
 			out = binary.LittleEndian.AppendUint32(out, math.Float32bits(x))
 		}
 	}
-	out = out[:4*b.workAt]
-	p.Bytes, p.MemoryBytes = out, int64(total)*4
+	p.Bytes = out[:4*workAt]
 	return p
+}
+
+// words returns the size of the section's encoded ports and steps.
+func (b *section) words() int {
+	n := 2 * (len(b.inputs) + len(b.outputs))
+	for _, s := range b.steps {
+		n += 2 + len(s.args)
+	}
+	return n
+}
+
+func (p *Plan) put(words ...int) {
+	for _, x := range words {
+		p.Bytes = binary.LittleEndian.AppendUint32(p.Bytes, uint32(int32(x)))
+	}
+}
+
+// putSection appends the locations of the section's ports, and its steps.
+func (p *Plan) putSection(b *section) {
+	for _, v := range slices.Concat(b.inputs, b.outputs) {
+		p.put(b.address(v.operand()), size(v.dims)*v.encoding.words()|int(boolToInt(v.isVariable()))<<30|int(boolToInt(v.pixels))<<31)
+	}
+	for _, s := range b.steps {
+		if s.code == stepGeneral {
+			s.args[1] = word(p.addNode(s.node))
+		}
+		p.put(int(s.code), len(s.args))
+		for _, a := range s.args {
+			p.put(b.address(a))
+		}
+	}
+}
+
+// describe returns a plan without bytes that has the section's ports and work.
+func (b *section) describe(numbered numbering) *Plan {
+	ports := func(list []port, numbered bool) (all []Port) {
+		if numbered {
+			all = append(all, Port{Name: VariantPort, Type: onnx.Float32, Dims: []int{1}})
+		}
+		for _, v := range list {
+			all = append(all, v.describe())
+		}
+		return all
+	}
+	return &Plan{
+		Inputs: ports(b.inputs, numbered.samples), Outputs: ports(b.outputs, numbered.results),
+		Steps: len(b.steps), Operations: b.operations, Work: b.work,
+	}
 }
 
 // addNode returns the index of a step's node in p.Nodes.

@@ -12,7 +12,10 @@ import (
 // Network is a planned network that can be split into stages. Each stage is a plan whose input is
 // the output of the previous stage. Together they compute the same bits as a single plan.
 type Network struct {
-	b             *builder
+	b *builder
+	// variants has one network for each input size if this one is from [Options.PrepareVariants]. The
+	// other fields are then those of the last variant.
+	variants      []*Network
 	cutSize       []int64 // for each step, the number of elements passed between stages if a stage starts at that step
 	weightsBefore []int64 // for each step, the number of weights that earlier steps use, plus the number of those steps
 }
@@ -82,7 +85,7 @@ func (n *Network) cuts(stages int) []int {
 		want := total * int64(i) / int64(stages)
 		best, bestWidth, bestDistance := 0, int64(math.MaxInt64), int64(math.MaxInt64)
 		for k := out[i-1] + 1; k <= steps-(stages-i); k++ {
-			if n.cutSize[k] >= impossibleCut || n.b.steps[k].guarded {
+			if !n.canCut(k) {
 				continue
 			}
 			off := max(n.weightsBefore[k]-want, want-n.weightsBefore[k])
@@ -104,23 +107,43 @@ func (n *Network) cuts(stages int) []int {
 	return append(out, steps)
 }
 
+func (n *Network) canCut(step int) bool {
+	return n.cutSize[step] < impossibleCut && !n.b.steps[step].guarded
+}
+
 // Stages splits the network into the given number of stages and returns their plans.
 func (n *Network) Stages(stages int) ([]*Plan, error) {
 	return catchError(func() (plans []*Plan) {
+		if n.variants != nil {
+			return n.variantStages(stages)
+		}
 		if stages == 1 {
 			return []*Plan{n.b.wholeSection().encode()}
 		}
-		at, inputs := n.cuts(stages), n.b.inputs
-		for i := range stages {
-			outputs := n.b.outputs
-			if i < stages-1 {
-				outputs = n.liveAcross(at[i+1])
-			}
-			plans = append(plans, n.stage(at[i], at[i+1], inputs, outputs).encode())
-			inputs = outputs
+		for _, s := range n.sections(n.cuts(stages)) {
+			var used weightSet
+			used.add(s)
+			plans = append(plans, encode([]*section{s}, used.weights, numbering{}))
 		}
 		return plans
 	})
+}
+
+// sections returns the parts of the network between the given cuts. Each has all weights.
+func (n *Network) sections(cuts []int) (all []*section) {
+	inputs := n.b.inputs
+	for i, to := range cuts[1:] {
+		s := n.b.wholeSection()
+		s.inputs, s.steps = inputs, s.steps[cuts[i]:to]
+		if to < len(n.b.steps) {
+			s.outputs, s.operations, s.work = n.liveAcross(to), n.b.steps[to].operations, n.b.steps[to].work
+		}
+		if i > 0 {
+			s.operations, s.work = s.operations-s.steps[0].operations, s.work-s.steps[0].work
+		}
+		all, inputs = append(all, s), s.outputs
+	}
+	return all
 }
 
 // liveAcross returns a port for each buffer that is written before the given step and read by it or
@@ -134,34 +157,43 @@ func (n *Network) liveAcross(step int) (all []port) {
 	return all
 }
 
-// stage returns a section with the steps in [from, to) and only the weights that they use.
-func (n *Network) stage(from, to int, inputs, outputs []port) *section {
-	p := &section{inputs: inputs, outputs: outputs, steps: n.b.steps[from:to], operations: n.b.operations, work: n.b.work}
-	if to < len(n.b.steps) {
-		p.operations, p.work = n.b.steps[to].operations, n.b.steps[to].work
+// A weightSet collects the weights that the sections of one plan use.
+type weightSet struct {
+	weights weights
+	offsets map[blockID]int
+}
+
+// A blockID identifies the memory of a weight block.
+type blockID struct {
+	first *float32
+	size  int
+}
+
+func (w weightBlock) id() blockID { return blockID{&w.numbers[0], len(w.numbers)} }
+
+// add adds the weights that the section's steps use, and relocates the section to them.
+func (set *weightSet) add(s *section) {
+	if len(s.weights) == 0 {
+		return
 	}
-	p.operations, p.work = p.operations-n.b.steps[from].operations, p.work-n.b.steps[from].work
-	offsets := map[int]int{}
-	p.relocate = func(at int) int {
-		if len(n.b.weights) == 0 {
-			return 0
-		}
-		i := n.b.weights.block(at)
-		return offsets[i] + at - n.b.weights[i].at
+	if set.offsets == nil {
+		set.offsets = map[blockID]int{}
 	}
-	for _, s := range p.steps {
-		for _, a := range s.args {
-			if !a.weight || len(n.b.weights) == 0 {
+	for _, step := range s.steps {
+		for _, a := range step.args {
+			if !a.weight {
 				continue
 			}
-			i := n.b.weights.block(a.n)
-			if _, ok := offsets[i]; ok {
-				continue
+			w := s.weights[s.weights.block(a.n)]
+			if _, ok := set.offsets[w.id()]; !ok {
+				set.offsets[w.id()] = set.weights.add(w.numbers)
 			}
-			offsets[i] = p.weights.add(n.b.weights[i].numbers)
 		}
 	}
-	return p
+	s.relocate = func(at int) int {
+		w := s.weights[s.weights.block(at)]
+		return set.offsets[w.id()] + at - w.at
+	}
 }
 
 // WeightBytes returns the size of the network's weights in bytes.

@@ -71,30 +71,48 @@ static void read_plan(void) {
   else if (!read_all(file, (Head *)PLAN + 1, h.work * 4 - sizeof h)) __builtin_trap();
 }
 
+// A variant computes samples of one size. Its input ports, output ports and steps start at "at".
+typedef struct { u32 at, inputs, outputs, steps; } Variant;
+#define VARIANTS ((const Variant *)(HEAD + 1))
+
+static void check_variant(const Variant *v) {
+  if (v->at + 2ull * ((u64)v->inputs + v->outputs) > HEAD->words) __builtin_trap();
+  const Port *p = (const Port *)(NUMBERS + v->at);
+  for (u32 i = 0; i < v->inputs + v->outputs; i++) into(p[i].at, p[i].size & ~(PIXELS | VARIABLE));
+  const u32 *s = (const u32 *)(p + v->inputs + v->outputs), *end = (const u32 *)PLAN + HEAD->words;
+  for (u32 i = 0; i < v->steps; i++, s += 2 + s[1]) if (end - s < 2 || s[1] > (u32)(end - s) - 2) __builtin_trap();
+}
+
 static void check_plan(void) {
   const Head *h = HEAD;
   u64 room = ((u64)__builtin_wasm_memory_size(0) << 16) - PLAN;
   if (h->magic != MAGIC || h->words > h->work || h->work > h->total || (u64)h->total * 4 > room || h->heap < h->work || h->heap + SLACK > h->total) __builtin_trap();
-  if (sizeof *h / 4 + 2ull * ((u64)h->inputs + h->outputs) > h->words) __builtin_trap();
-  const Port *p = (const Port *)(h + 1);
-  for (u32 i = 0; i < h->inputs + h->outputs; i++) into(p[i].at, p[i].size & ~(PIXELS | VARIABLE));
-  const u32 *s = (const u32 *)(p + h->inputs + h->outputs), *end = (const u32 *)PLAN + h->words;
-  for (u32 i = 0; i < h->steps; i++, s += 2 + s[1]) if (end - s < 2 || s[1] > (u32)(end - s) - 2) __builtin_trap();
+  if (!h->variants || sizeof *h + (u64)h->variants * sizeof(Variant) > 4ull * h->words) __builtin_trap();
+  for (u32 i = 0; i < h->variants; i++) check_variant(VARIANTS + i);
+}
+
+// compute_sample reads a sample and writes its result. It returns false at the end of the input.
+static int compute_sample(void) {
+  f32 number = 0;
+  if (HEAD->numbered_samples && !read_all(0, &number, 4)) return 0;
+  if (!(number >= 0 && number < HEAD->variants)) __builtin_trap();
+  const Variant *v = VARIANTS + (u32)number;
+  const Port *in = (const Port *)(NUMBERS + v->at), *out = in + v->inputs;
+  for (u32 i = 0; i < v->inputs; i++) if (!read_input(in + i)) {
+    if (i || HEAD->numbered_samples) __builtin_trap(); // truncated sample
+    return 0;
+  }
+  const u32 *s = (const u32 *)(out + v->outputs);
+  for (u32 i = 0, skip = 0; i < v->steps; i++, s += 2 + s[1]) skip = skip ? skip - 1 : step(s[0], s[1], s + 2);
+  if (HEAD->numbered_results) write_all(1, &number, 4);
+  for (u32 i = 0; i < v->outputs; i++) write_output(out + i);
+  return v->inputs || HEAD->numbered_samples;
 }
 
 __attribute__((export_name("_start"))) void start(void) {
   read_plan();
   check_plan();
-  const Head *h = HEAD;
-  const Port *in = (const Port *)(h + 1), *out = in + h->inputs;
-  for (u32 sample = 0; h->inputs || !sample; sample++) {
-    begin_sample(sample);
-    for (u32 i = 0; i < h->inputs; i++) if (!read_input(in + i)) {
-      if (i) __builtin_trap(); // truncated sample
-      return;
-    }
-    const u32 *s = (const u32 *)(out + h->outputs);
-    for (u32 i = 0, skip = 0; i < h->steps; i++, s += 2 + s[1]) skip = skip ? skip - 1 : step(s[0], s[1], s + 2);
-    for (u32 i = 0; i < h->outputs; i++) write_output(out + i);
-  }
+  u32 sample = 0;
+  do begin_sample(sample++);
+  while (compute_sample());
 }

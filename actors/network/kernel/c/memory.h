@@ -21,9 +21,10 @@ typedef f32 loose __attribute__((vector_size(16), aligned(4)));
 
 enum { PLAN = 4 << 20, MAGIC = 0x324e4853, SLACK = 16 }; // PLAN is the address of the plan; planAt in kernel.go
 
-// Addresses in a plan are in 32-bit words from its start. The header is followed by the steps, the
-// weights, the working memory, and the heap for tensors whose shape depends on the sample.
-typedef struct { u32 magic, words, work, total, inputs, outputs, steps, heap; } Head;
+// Addresses in a plan are in 32-bit words from its start. The header is followed by the table of
+// variants, their ports and steps, the weights, the working memory, and the heap for tensors whose
+// shape depends on the sample. A numbered sample or result starts with the number of its variant.
+typedef struct { u32 magic, words, work, total, variants, numbered_samples, numbered_results, heap; } Head;
 #define HEAD ((const Head *)PLAN)
 #define NUMBERS ((f32 *)PLAN)
 
