@@ -185,7 +185,7 @@ func (c *call) generalReduction() *value {
 		}
 		out = result{kind: kind, dims: dropAxes(&value{dims: kept, strides: kept}, reduced, keep != 0).dims}
 	}
-	c.addGeneralWork(x.largestSize())
+	c.addGeneralWork(3 * x.largestSize())
 	return c.general(opReduce, out, []*value{x, axes}, slices.Index(generalReductions, op), keep, int(boolToInt(c.int("select_last_index", 0) != 0)))
 }
 

@@ -268,5 +268,6 @@ func (c *call) power(x, y *value) *value {
 			return c.activated(x, activation{code: actSqrt})
 		}
 	}
+	c.addGeneralWork(5 * size(broadcast(x.dims, y.dims))) // A general power costs as much as 25 additions.
 	return c.binary("Pow", x, y)
 }

@@ -23,8 +23,10 @@ const (
 	omittedRank  = -1
 	variableRank = -2
 
-	// generalCost is the work of one element in a general step, relative to a float32 step.
+	// These are the work of a general step relative to a float32 step: for an operation in an inner
+	// loop, and for an element of a result, which includes finding and converting its operands.
 	generalCost = 4
+	resultCost  = 3 * generalCost
 )
 
 // result describes an output of a general step.
@@ -68,7 +70,7 @@ func (b *builder) generalAll(op generalOp, results []result, in []*value, parame
 	for _, r := range results {
 		v := b.newResult(r, largest)
 		out, args = append(out, v), append(args, b.tensor(v)...)
-		b.work += generalCost * int64(v.largestSize())
+		b.work += resultCost * int64(v.largestSize())
 	}
 	for _, p := range parameters {
 		args = append(args, word(max(min(p, math.MaxInt32), math.MinInt32)))
