@@ -22,7 +22,8 @@ const (
 // A workload is the samples of a run, cut into chunks.
 type workload struct {
 	network  *Network
-	samples  *dataset.Samples
+	samples  *dataset.Samples // as the stages take them
+	given    *dataset.Samples // as the user gave them; they differ from samples if the network has a fixed batch
 	costOf   costFunc
 	chunks   []chunk
 	capacity capacity
@@ -31,7 +32,8 @@ type workload struct {
 
 // newWorkload cuts the samples into chunks. perChunk is the value of --chunk-samples.
 func (n *Network) newWorkload(s *dataset.Samples, c capacity, perChunk int) (w *workload, err error) {
-	w = &workload{network: n, samples: s, costOf: n.sampleCosts(), capacity: c}
+	w = &workload{network: n, samples: n.stageSamples(s), given: s, costOf: n.sampleCosts(), capacity: c}
+	s = w.samples
 	limits := n.chunkLimits(c, s.Count, w.costOf, perChunk)
 	limits.samples = cmp.Or(limits.samples, s.MaxPerChunk)
 	w.chunks, err = n.cut(s.Count, w.costOf, limits)
@@ -45,7 +47,7 @@ func (w *workload) batch(f *workcmd.RunFlags) (b workcmd.Batch, err error) {
 	b = n.newBatch(f)
 	largest := make([]cost, len(n.stages))
 	for _, c := range w.chunks {
-		b.Sizes, b.Names = append(b.Sizes, w.size(c)), append(b.Names, sampleRange(s, c.first, c.count))
+		b.Sizes, b.Names = append(b.Sizes, w.size(c)), append(b.Names, w.name(c))
 		for i, x := range c.costs {
 			largest[i] = cost{max(largest[i].in, x.in), max(largest[i].out, x.out), max(largest[i].fuel, x.fuel)}
 		}
@@ -66,6 +68,13 @@ func (w *workload) batch(f *workcmd.RunFlags) (b workcmd.Batch, err error) {
 	first := works[0]
 	b.Module, b.SharedData.InMemory, f.Fuel, f.WorkFlags.Memory, b.LaterStages = first.Module, first.Shared, first.Fuel, first.Memory, works[1:]
 	return b, nil
+}
+
+func (w *workload) name(c chunk) string {
+	if w.network.batchSize > 0 {
+		return w.network.nameBatches(w.given, c.first, c.count)
+	}
+	return sampleRange(w.samples, c.first, c.count)
 }
 
 // newBatch returns a batch without a module and without chunks.

@@ -65,7 +65,11 @@ func (w *workload) describeFailure(sample, stage int, f kernel.Failure) string {
 	if nodes := w.network.stages[stage].plan.Nodes; f.Node < len(nodes) {
 		where = nodes[f.Node]
 	}
-	return fmt.Sprintf("%s fails in %s: %s", w.samples.Describe(sample), where, f.Message)
+	subject := w.samples.Describe(sample)
+	if w.network.batchSize > 0 {
+		subject = "the batch with the samples " + w.network.nameBatches(w.given, sample, 1)
+	}
+	return fmt.Sprintf("%s fails in %s: %s", subject, where, f.Message)
 }
 
 // omitBadSamples removes the bad samples of a pipeline's failed chunks from the workload. It finds

@@ -2,6 +2,7 @@ package infercmd
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"os"
 	"path/filepath"
@@ -38,13 +39,20 @@ func openInput(a *core.App, n *Network, f *inferFlags) (*dataset.Input, error) {
 	return in, nil
 }
 
+func (n *Network) sampleReader(f *inferFlags) *dataset.Reader {
+	return &dataset.Reader{Inputs: n.plan.Inputs, Metadata: n.model.Metadata, Images: f.ImageOptions}
+}
+
 // readSamples returns the samples of in, or those of the directory --input if in is nil.
 func readSamples(a *core.App, n *Network, in *dataset.Input, f *inferFlags) (*dataset.Samples, error) {
-	r := &dataset.Reader{Inputs: n.plan.Inputs, Metadata: n.model.Metadata, Images: f.ImageOptions}
+	r := n.sampleReader(f)
 	if in == nil {
 		return readImageDirectory(a, r, f)
 	}
 	s, err := r.Read(in)
+	if err != nil && n.wholeBatchErr != nil && err.Error() != n.wholeBatchErr.Error() {
+		err = errors.Join(err, fmt.Errorf("nor does the input consist of whole batches of %d: %w", n.batchSize, n.wholeBatchErr))
+	}
 	if err != nil {
 		return nil, err
 	}

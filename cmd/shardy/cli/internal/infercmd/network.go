@@ -30,7 +30,11 @@ type Network struct {
 	local           localplan.Runner // evaluates the constant parts of the network
 	jobMemory       uint64           // memory available to a job, in bytes
 	maxOutput       uint64           // the value of --max-output
-	hasSamples      bool             // the plan is for the samples of --input
+	// batchSize, if not 0, is the number of samples that the stages compute at once. The ports of plan
+	// are those of one sample all the same.
+	batchSize     int
+	wholeBatchErr error // why the input does not consist of whole batches
+	hasSamples    bool  // the plan is for the samples of --input
 }
 
 // OpenNetwork reads and plans a model. An unsupported model is not an error, because it can still

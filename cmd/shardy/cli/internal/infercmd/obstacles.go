@@ -94,7 +94,7 @@ func (n *Network) mayTakeImages(inputs []plan.Port) bool {
 // --size fixes.
 func (n *Network) knownPorts() (inputs, outputs []plan.Port) {
 	if n.plan != nil {
-		return n.plan.Inputs, n.plan.Outputs
+		return n.stages[0].plan.Inputs, n.stages[len(n.stages)-1].plan.Outputs
 	}
 	return declaredPorts(plan.Inputs(n.model), n.sizes), declaredPorts(n.model.Graph.Outputs, nil)
 }

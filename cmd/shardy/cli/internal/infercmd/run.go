@@ -3,6 +3,7 @@ package infercmd
 import (
 	"context"
 	"errors"
+	"io"
 
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
@@ -30,6 +31,9 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 	}
 	if in != nil {
 		defer func() { err = errors.Join(err, in.Close()) }()
+	}
+	if err := n.chooseBatching(in, f); err != nil {
+		return err
 	}
 	detector, err := prepareDetector(a, n, f)
 	if err != nil {
@@ -62,7 +66,7 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 	if err != nil {
 		return err
 	}
-	if done.OutputBytes, err = writeResults(ctx, a, api, done.ID, writer, f.Output); err != nil {
+	if done.OutputBytes, err = writeResults(ctx, a, api, done.ID, n.stageResults(writer, s.Count), writer, f.Output); err != nil {
 		return err
 	}
 	count := s.Count - len(writer.Skipped)
@@ -95,7 +99,7 @@ func (n *Network) compute(ctx context.Context, a *core.App, api *core.Client, s 
 	}
 	if f.gpu {
 		var b workcmd.Batch
-		if b, writer.PaddedCount, err = n.gpuBatch(s, c, f.chunkSamples, &f.RunFlags); err != nil {
+		if b, writer.PaddedCount, err = n.gpuBatch(n.stageSamples(s), c, f.chunkSamples, &f.RunFlags); err != nil {
 			return done, err
 		}
 		return workcmd.Compute(ctx, a, api, b, &f.RunFlags)
@@ -108,19 +112,23 @@ func (n *Network) compute(ctx context.Context, a *core.App, api *core.Client, s 
 	if s.Images != nil {
 		maxFailures -= len(s.Images.Skipped)
 	}
+	if n.batchSize > 0 {
+		maxFailures = 0 // Omitting a batch would also omit its good samples.
+	}
 	done, err = w.compute(ctx, a, api, f.RunFlags, maxFailures)
 	writer.Skipped = w.omitted
 	return done, err
 }
 
-// writeResults downloads the results of a pipeline to the named file, and returns their size in bytes.
-func writeResults(ctx context.Context, a *core.App, api *core.Client, id string, writer *dataset.ResultWriter, file string) (size uint64, err error) {
+// writeResults downloads the output of a pipeline through to and writer into the named file, and
+// returns its size in bytes.
+func writeResults(ctx context.Context, a *core.App, api *core.Client, id string, to io.Writer, writer *dataset.ResultWriter, file string) (size uint64, err error) {
 	out, err := a.OpenOutput(ctx, file)
 	if err != nil {
 		return 0, err
 	}
 	writer.Out = out
-	if size, err = workcmd.WriteOutputs(ctx, a, api, id, writer); err == nil {
+	if size, err = workcmd.WriteOutputs(ctx, a, api, id, to); err == nil {
 		err = writer.Finish()
 	}
 	return size, out.Finish(err)

@@ -93,6 +93,11 @@ func (n *Network) splitStages(whole *plan.Network, count int) error {
 		stages = append(stages, s)
 		all.Steps, all.Operations, all.Work = all.Steps+p.Steps, all.Operations+p.Operations, all.Work+p.Work
 	}
+	if n.batchSize > 0 {
+		if err := unbatch(all, n.batchSize); err != nil {
+			return err
+		}
+	}
 	n.plan, n.stages = all, stages
 	return nil
 }
