@@ -2,5 +2,12 @@
 # Builds kernel.wasm; needs clang-19, lld-19 and wasi-libc.
 set -e
 cd "$(dirname "$0")"
-clang-19 --target=wasm32 -std=gnu17 -O3 -mllvm -disable-lsr -Wall -Wextra -ffreestanding -nostdlib -mbulk-memory -msimd128 -ffp-contract=off -fwrapv -fno-strict-aliasing -fno-builtin-memcpy \
-	-Wl,--no-entry,--strip-all,--stack-first,-z,stack-size=65536,--initial-memory=4194304,--max-memory=4194304 -o "${1:-kernel.wasm}" c/*.S c/*.c /usr/lib/wasm32-wasi/libc.a
+compile="clang-19 --target=wasm32 -std=gnu17 -O3 -mllvm -disable-lsr -Wall -Wextra -ffreestanding -nostdlib -mbulk-memory -msimd128
+	-ffp-contract=off -fno-strict-aliasing -fno-builtin-memcpy"
+object=$(mktemp)
+trap 'rm -f "$object"' EXIT
+# The general steps need -fwrapv. It would slow down the float32 steps in kernel.c, because it keeps
+# constant offsets from being folded into loads and stores.
+$compile -c -o "$object" c/kernel.c
+$compile -fwrapv -Wl,--no-entry,--strip-all,--stack-first,-z,stack-size=65536,--initial-memory=4194304,--max-memory=4194304 \
+	-o "${1:-kernel.wasm}" c/*.S "$object" $(ls c/*.c | grep -v c/kernel.c) /usr/lib/wasm32-wasi/libc.a

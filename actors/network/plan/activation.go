@@ -11,12 +11,14 @@ var unaryOperators = map[string]string{
 	"Relu": "", "LeakyRelu": "alpha", "Elu": "alpha", "Selu": "alpha gamma", "Celu": "alpha", "ThresholdedRelu": "alpha",
 	"HardSwish": "", "HardSigmoid": "alpha beta", "Sigmoid": "", "Tanh": "", "Softplus": "", "Softsign": "", "Erf": "",
 	"Gelu": "approximate", "Mish": "", "Exp": "", "Log": "", "Sqrt": "", "Abs": "", "Neg": "", "Reciprocal": "", "Floor": "", "Ceil": "",
-	"Round": "", "Sign": "", "Sin": "", "Cos": "", "Not": "", "IsNaN": "", swish: "",
+	"Round": "", "Sign": "", "Sin": "", "Cos": "", "Not": "", "IsNaN": "", swish: "", dividedSwish: "",
 }
 
-// swish is the internal operator for x * Sigmoid(x), which networks express as two nodes. No ONNX
-// operator has this name.
-const swish = "x*Sigmoid(x)"
+// These internal operators stand for patterns of several nodes. No ONNX operator has their names.
+const (
+	swish        = "x*Sigmoid(x)"
+	dividedSwish = "x*Clip(x+3, 0, 6)/6" // rounds differently from HardSwish
+)
 
 func (c *call) activate() *value {
 	x, a := c.arg(0), activation{}
@@ -33,7 +35,7 @@ func (c *call) activate() *value {
 		a = activation{actElu, c.float("alpha", 1), 1}
 	case "Selu":
 		gamma := c.float("gamma", 1.0507010)
-		return c.scaled(c.activated(x, activation{actElu, c.float("alpha", 1.6732632), 1}), gamma, 0)
+		return c.scaled(c.activated(x, activation{actElu, c.float("alpha", 1.6732632), 1}), gamma, noShift)
 	case "Celu":
 		alpha := c.float("alpha", 1)
 		a = activation{actElu, alpha, 1 / alpha}
@@ -43,6 +45,8 @@ func (c *call) activate() *value {
 		a = activation{actHardSigmoid, c.float("alpha", 0.2), c.float("beta", 0.5)}
 	case "HardSwish":
 		do(actHardSwish)
+	case dividedSwish:
+		do(actDividedSwish)
 	case "Sigmoid":
 		do(actSigmoid)
 	case swish:
@@ -112,15 +116,15 @@ func (b *builder) markShared(v *value) *value {
 }
 
 func (c *call) gelu(x *value) *value {
-	half := c.scaled(x, 0.5, 0)
+	half := c.scaled(x, 0.5, noShift)
 	if how := c.text("approximate", "none"); how == "tanh" {
 		cube := c.binary("Mul", c.combined(binaryCodes["Mul"], x, x), x)
-		inner := c.binary("Add", x, c.scaled(cube, 0.044715, 0))
-		t := c.activated(c.markShared(c.scaled(inner, float32(math.Sqrt(2/math.Pi)), 0)), activation{code: actTanh})
+		inner := c.binary("Add", x, c.scaled(cube, 0.044715, noShift))
+		t := c.activated(c.markShared(c.scaled(inner, float32(math.Sqrt(2/math.Pi)), noShift)), activation{code: actTanh})
 		return c.binary("Mul", half, c.scaled(t, 1, 1))
 	} else if how != "none" {
 		fail("approximation %q is not supported", how)
 	}
-	e := c.activated(c.scaled(x, float32(math.Sqrt(0.5)), 0), activation{code: actErf})
+	e := c.activated(c.scaled(x, float32(math.Sqrt(0.5)), noShift), activation{code: actErf})
 	return c.binary("Mul", half, c.scaled(e, 1, 1))
 }

@@ -157,7 +157,7 @@ func (b *builder) convolve(x, w *value, groups int, win window) *value {
 	x = b.arranged(x, channelsLast(4))
 	y := b.newValue(onnx.Float32, []int{x.dims[0], out, win.out[0], win.out[1]}, channelsLast(4))
 	numbers := w.allFloats()
-	f := &foldableWeights{at: 1}
+	f := &foldableWeights{at: 1, convolution: true, largest: largestMagnitude(numbers)}
 	f.scale, f.bias = identityScale(out)
 	weight := func(o, tap, c int) float64 { return float64(numbers[(o*each+c)*taps+tap]) * f.scale[o] }
 	depthwise := groups == in && out == in && in > 1 && fitsBand(win)
@@ -187,7 +187,7 @@ func (b *builder) convolve(x, w *value, groups int, win window) *value {
 }
 
 // fitsBand reports whether the image rows that a depthwise convolution needs at once fit in its
-// scratch buffer. See convolve_deep in c/products.h of package kernel.
+// scratch buffer. See convolve_deep in c/depthwise.h of package kernel.
 func fitsBand(w window) bool {
 	wide := ((w.out[1]+3)&^3-1)*w.stride[1] + (w.kernel[1]-1)*w.dilation[1] + 1
 	return wide*((w.kernel[0]-1)*w.dilation[0]+1)*panel <= bandSize

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"math"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
@@ -148,7 +149,8 @@ func (b *builder) binary(op string, x, y *value) *value {
 	return out
 }
 
-// asScaleAndShift expresses an operation with a scalar constant y as x*by + shift, if possible.
+// asScaleAndShift expresses an operation with a scalar constant y as x*by + shift, if that gives the
+// same bits.
 func asScaleAndShift(op string, y *value) (by, shift float32, ok bool) {
 	if !y.constant() || size(y.dims) != 1 {
 		return 0, 0, false
@@ -159,21 +161,20 @@ func asScaleAndShift(op string, y *value) (by, shift float32, ok bool) {
 	case "Sub":
 		return 1, -k, true
 	case "Mul":
-		return k, 0, true
-	case "Div":
-		return 1 / k, 0, k != 0
+		return k, noShift, true
+	case "Div": // Only a power of two has an exact reciprocal.
+		fraction, exponent := math.Frexp(float64(k))
+		return 1 / k, noShift, math.Abs(fraction) == 0.5 && exponent > -126
 	}
 	return 0, 0, false
 }
 
 // scaled computes v*by + shift for every element, fusing it into the preceding step if possible.
 func (b *builder) scaled(v *value, by, shift float32) *value {
-	s := fusableStep(v)
-	if s == nil {
+	if s := fusableStep(v); s == nil || !s.addScaling(by, shift) {
 		v = b.combined(combineFirst, v, v)
-		s = v.in.producer
+		v.in.producer.addScaling(by, shift)
 	}
-	s.addScaling(by, shift)
 	return v
 }
 
@@ -202,17 +203,34 @@ func foldIntoWeights(op string, x, k *value) bool {
 		}
 		each[i] = float64(all[at])
 	}
+	if !f.canFold(op, each) {
+		return false
+	}
 	for i, v := range each {
-		switch op {
-		case "Add":
+		if op == "Add" {
 			f.bias[i] += v
-		case "Sub":
-			f.bias[i] -= v
-		case "Mul":
+		} else {
 			f.scale[i], f.bias[i] = float64(f.scale[i]*v), float64(f.bias[i]*v)
-		case "Div":
-			f.scale[i], f.bias[i] = f.scale[i]/v, f.bias[i]/v
-		default:
+		}
+	}
+	return true
+}
+
+// canFold reports whether an operation with one constant per channel may be folded into f. The first
+// bias does not change the result, because it is added after all terms. Further biases and factors
+// change the rounding, so as in onnxruntime, they are folded only into a convolution. Even there, a
+// bias must not be so much larger than the weights that it may be cancelling a large input.
+func (f *foldableWeights) canFold(op string, each []float64) bool {
+	if op == "Add" && !slices.ContainsFunc(f.bias, func(b float64) bool { return b != 0 }) {
+		return true
+	}
+	if op != "Add" && op != "Mul" || !f.convolution {
+		return false
+	}
+	const maxBiasRatio = 1 << 10
+	for i, v := range each {
+		weight := f.largest * math.Abs(f.scale[i])
+		if !(math.Abs(v)*max(weight, math.Abs(f.bias[i])) < math.MaxFloat32) || weight > 0 && math.Abs(f.bias[i]) > maxBiasRatio*weight {
 			return false
 		}
 	}
@@ -239,7 +257,7 @@ func (c *call) combineAll() *value {
 		x = c.binary(op, x, c.arg(i))
 	}
 	if c.node.Op == "Mean" {
-		x = c.binary("Mul", x, scalar(1/float32(len(c.in))))
+		x = c.binary("Div", x, scalar(float32(len(c.in))))
 	}
 	return x
 }
@@ -264,8 +282,6 @@ func (c *call) power(x, y *value) *value {
 			return c.combined(binaryCodes["Mul"], x, x)
 		case 3:
 			return c.combined(binaryCodes["Mul"], c.combined(binaryCodes["Mul"], x, x), x)
-		case 0.5:
-			return c.activated(x, activation{code: actSqrt})
 		}
 	}
 	c.addGeneralWork(5 * size(broadcast(x.dims, y.dims))) // A general power costs as much as 25 additions.

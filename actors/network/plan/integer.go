@@ -132,8 +132,11 @@ func (b *builder) emitIntegerProduct(x, y *value, q *integerProduct, shape []arg
 		zero = scalar(0)
 	}
 	s.args = append(s.args, b.operand(zero.asFloats()))
+	// The program converts the input to pairs of 16-bit channels in a scratch buffer.
+	in, groups := shape[3].n, shape[15].n
+	pairs := arg{in: &buffer{size: size(x.dims) / in * groups * ((in/groups + 1) / 2)}}
 	if q.to == nil {
-		s.args = append(s.args, word(0), word(0), word(0), word(0), word(0))
+		s.args = append(s.args, word(0), word(0), word(0), word(0), word(0), pairs)
 		y.wide = q.maxSum() > maxExactInt
 		return
 	}
@@ -144,7 +147,7 @@ func (b *builder) emitIntegerProduct(x, y *value, q *integerProduct, shape []arg
 	for o, by := range q.to.by {
 		wide[o/each*padded(each)+o%each] = by
 	}
-	s.args = append(s.args, word(1), b.constantAt(wide), bits(q.to.zero), bits(least), bits(least+span))
+	s.args = append(s.args, word(1), b.constantAt(wide), bits(q.to.zero), bits(least), bits(least+span), pairs)
 	s.act = 0 // nothing can be fused after the rounding
 	y.kind = q.to.kind
 }

@@ -46,16 +46,17 @@ const (
 // Activation codes, which select the function that a step applies to each element before storing
 // it.
 const (
-	Clip        = actClip
-	HardSwish   = actHardSwish
-	HardSigmoid = actHardSigmoid
-	Absolute    = actAbs
-	Negate      = actNegate
-	Leaky       = actLeaky
-	Reciprocal  = actReciprocal
-	Round       = actRound
-	Bytes       = actBytes
-	Scaled      = actScaled // a flag: the function's result is then scaled and shifted
+	Clip         = actClip
+	HardSwish    = actHardSwish
+	DividedSwish = actDividedSwish
+	HardSigmoid  = actHardSigmoid
+	Absolute     = actAbs
+	Negate       = actNegate
+	Leaky        = actLeaky
+	Reciprocal   = actReciprocal
+	Round        = actRound
+	Bytes        = actBytes
+	Scaled       = actScaled // a flag: the function's result is then scaled and shifted
 )
 
 // List plans a network like MakeForPixels, and the listing computes the same results. Sums of

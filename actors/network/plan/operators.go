@@ -40,7 +40,7 @@ const maxInputs = 10_000 // for variadic operators
 func Operators() []string {
 	var all []string
 	for name := range operators {
-		if name != swish {
+		if name != swish && name != dividedSwish {
 			all = append(all, name)
 		}
 	}

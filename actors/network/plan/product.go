@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"math"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
@@ -57,6 +58,15 @@ func (b *builder) pack() {
 
 func identityScale(n int) (scale, bias []float64) {
 	return slices.Repeat([]float64{1}, n), make([]float64, n)
+}
+
+// largestMagnitude returns the largest absolute value in v, or NaN if v contains one.
+func largestMagnitude(v []float32) float64 {
+	var largest uint32
+	for _, x := range v {
+		largest = max(largest, math.Float32bits(x)&^(1<<31))
+	}
+	return float64(math.Float32frombits(largest))
 }
 
 // maxTerms limits the number of terms in the sum for one output element.

@@ -129,7 +129,7 @@ func (b *builder) dequantized(x, scale, zero *value) *value {
 	x = b.combined(binaryCodes["Sub"], x, zero)
 	x.kind = onnx.Float32
 	if scale.constant() && size(scale.dims) == 1 {
-		return b.scaled(x, scale.allFloats()[0], 0)
+		return b.scaled(x, scale.allFloats()[0], noShift)
 	}
 	return b.combined(binaryCodes["Mul"], x, scale)
 }

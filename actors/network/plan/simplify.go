@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"math"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
@@ -47,8 +46,8 @@ func (s *simplifier) soleProducer(name, op string) *onnx.Node {
 	return nil
 }
 
-// isConstant reports whether name is a scalar constant that is approximately want.
-func (s *simplifier) isConstant(name string, want float64) bool {
+// isConstant reports whether name is a scalar constant that equals want.
+func (s *simplifier) isConstant(name string, want float32) bool {
 	t := s.weights[name]
 	if n := s.producers[name]; t == nil && n != nil && n.Op == "Constant" && n.Attributes["value"] != nil {
 		t = n.Attributes["value"].Tensor
@@ -57,7 +56,7 @@ func (s *simplifier) isConstant(name string, want float64) bool {
 		return false
 	}
 	v, err := t.Floats()
-	return err == nil && math.Abs(float64(v[0])-want) < 1e-6
+	return err == nil && v[0] == want
 }
 
 // swish matches x * Sigmoid(x).
@@ -87,7 +86,7 @@ func (s *simplifier) swish(n *onnx.Node) (op, from string) {
 
 // hardSwish matches x * Clip(x + 3, 0, 6) / 6.
 func (s *simplifier) hardSwish(n *onnx.Node) (op, from string) {
-	if n.Domain != "" || len(n.Inputs) != 2 || !(n.Op == "Div" && s.isConstant(n.Inputs[1], 6) || n.Op == "Mul" && s.isConstant(n.Inputs[1], 1.0/6)) {
+	if n.Domain != "" || len(n.Inputs) != 2 || n.Op != "Div" || !s.isConstant(n.Inputs[1], 6) {
 		return "", ""
 	}
 	m := s.soleProducer(n.Inputs[0], "Mul")
@@ -101,7 +100,7 @@ func (s *simplifier) hardSwish(n *onnx.Node) (op, from string) {
 		}
 		if add := s.soleProducer(clip.Inputs[0], "Add"); add != nil && len(add.Inputs) == 2 && add.Inputs[0] == m.Inputs[1-i] && s.isConstant(add.Inputs[1], 3) {
 			s.removed[m], s.removed[clip], s.removed[add] = true, true, true
-			return "HardSwish", add.Inputs[0]
+			return dividedSwish, add.Inputs[0]
 		}
 	}
 	return "", ""
@@ -111,5 +110,5 @@ func (s *simplifier) bound(n *onnx.Node, name string, input int, want float32) b
 	if a := n.Attributes[name]; a != nil {
 		return a.Float == want
 	}
-	return input < len(n.Inputs) && s.isConstant(n.Inputs[input], float64(want))
+	return input < len(n.Inputs) && s.isConstant(n.Inputs[input], want)
 }

@@ -81,6 +81,7 @@ const (
 	actTrunc
 	actBytes
 	actWords
+	actDividedSwish
 )
 
 // step is one operation of a plan, such as a convolution or a copy.
@@ -105,21 +106,31 @@ type foldableWeights struct {
 	pack        func(scale, bias []float64) (weights, biases []float32)
 	at          int // index in args of the weight address, which the bias address follows
 
+	convolution bool    // false for a matrix product, into which only one bias is folded
+	largest     float64 // the largest magnitude among a convolution's weights, before scaling
+
 	weights, biases []float32 // the result of pack
 }
 
 func (s *step) hasActivation() bool { return s.act > 0 && s.args[s.act].n != actNone }
 
-// addScaling makes the step multiply each result by a factor and add a shift, after any earlier
-// scaling.
-func (s *step) addScaling(by, shift float32) {
+// noShift is the only number whose addition changes no float32. Adding +0 would change -0.
+var noShift = float32(math.Copysign(0, -1))
+
+// addScaling makes the step multiply each result by a factor and then add a shift. It reports false
+// if the step already has a scaling with which that cannot be combined exactly.
+func (s *step) addScaling(by, shift float32) bool {
 	a := s.args[s.act:]
-	if a[0].n&actScaled != 0 {
-		old, moved := math.Float32frombits(uint32(int32(a[3].n))), math.Float32frombits(uint32(int32(a[4].n)))
-		by, shift = old*by, float32(moved*by)+shift
+	switch {
+	case a[0].n&actScaled == 0:
+		a[0].n |= actScaled
+		a[3], a[4] = bits(by), bits(shift)
+	case by == 1 && a[4] == bits(noShift):
+		a[4] = bits(shift)
+	default:
+		return false
 	}
-	a[0].n |= actScaled
-	a[3], a[4] = bits(by), bits(shift)
+	return true
 }
 
 func (s *step) activate(a activation) {

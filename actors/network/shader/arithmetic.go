@@ -97,6 +97,13 @@ var routines = []routine{
 	{"most", `fn most(a: u32, b: u32) -> u32 {
   return select(a, b, less(a, b));
 }`},
+	// minimum and maximum return NaN if either argument is NaN.
+	{"minimum", `fn minimum(a: u32, b: u32) -> u32 {
+  return select(least(a, b), b, (b & 0x7fffffff) > 0x7f800000);
+}`},
+	{"maximum", `fn maximum(a: u32, b: u32) -> u32 {
+  return select(most(a, b), b, (b & 0x7fffffff) > 0x7f800000);
+}`},
 	// whole rounds to the nearest integer, and returns 0 for NaN. It saturates at a magnitude of
 	// 2^23, which is harmless because callers clamp to a smaller range.
 	{"whole", `fn whole(a: u32) -> i32 {

@@ -57,9 +57,13 @@ func combined(op int, x, y float32) float32 {
 		return float32(x * y)
 	case opDivide:
 		return float32(x / y)
-	case opMin:
-		return pseudoMin(x, y)
-	case opMax:
+	case opMin, opMax:
+		if y != y {
+			return y
+		}
+		if op == opMin {
+			return pseudoMin(x, y)
+		}
 		return pseudoMax(x, y)
 	}
 	return x
@@ -70,7 +74,9 @@ func (a activation) apply(x float32) float32 {
 	case plan.Clip:
 		x = pseudoMin(pseudoMax(x, a.a), a.b)
 	case plan.HardSwish:
-		x = float32(float32(x*pseudoMin(pseudoMax(float32(x+3), 0), 6)) * sixth)
+		x = float32(x * pseudoMin(pseudoMax(float32(float32(x*sixth)+0.5), 0), 1))
+	case plan.DividedSwish:
+		x = float32(float32(x*pseudoMin(pseudoMax(float32(x+3), 0), 6)) / 6)
 	case plan.HardSigmoid:
 		x = pseudoMin(pseudoMax(float32(float32(x*a.a)+a.b), 0), 1)
 	case plan.Absolute:
@@ -98,7 +104,7 @@ const sixth = float32(1 / 6.)
 
 // combinedText returns the WGSL for a binary operation on float32 bits.
 func combinedText(op int, x, y string) string {
-	name := map[int]string{opAdd: "sum", opTimes: "product", opDivide: "quotient", opMin: "least", opMax: "most"}[op]
+	name := map[int]string{opAdd: "sum", opTimes: "product", opDivide: "quotient", opMin: "minimum", opMax: "maximum"}[op]
 	switch {
 	case op == opSubtract:
 		return "sum(" + x + ", " + negateText(y) + ")"
@@ -143,7 +149,7 @@ func (a activation) supported() (inGo, inShader bool) {
 		return true, true
 	case plan.Bytes:
 		return true, a.code&plan.Scaled == 0
-	case plan.HardSwish, plan.HardSigmoid, plan.Leaky:
+	case plan.HardSwish, plan.DividedSwish, plan.HardSigmoid, plan.Leaky:
 		return true, false
 	}
 	return false, false

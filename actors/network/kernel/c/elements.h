@@ -31,8 +31,9 @@ static KERNEL void copy(const Copy *o) {
   WALK(o->n) {
     const f32 *x = NUMBERS + o->x + AT(o->xs);
     f32 *y = NUMBERS + o->y + AT(o->ys);
-    if (xs == 1 && ys == 1) __builtin_memcpy(y, x, n * 4);
-    else ONCE for (u32 i = 0; i < n; i++, x += xs, y += ys) *y = *x;
+    if (xs != 1 || ys != 1) ONCE for (u32 i = n; i; i--, x += xs, y += ys) *(u32 *)y = *(const u32 *)x;
+    else if (n > 256) __builtin_memcpy(y, x, n * 4); // a call into the engine, which is slow to start
+    else MAP(y, n, x += step, LOAD(x + k))
   }
 }
 
@@ -44,8 +45,8 @@ static __attribute__((noinline)) v4 combined(u32 op, v4 x, v4 z) {
   case SUBTRACT: return x - z;
   case TIMES: return x * z;
   case DIVIDE: return x / z;
-  case LEAST: return least(x, z);
-  case MOST: return most(x, z);
+  case LEAST: return choose(z == z, least(x, z), z);
+  case MOST: return choose(z == z, most(x, z), z);
   case POWER: return power(x, z);
   case SLOPE: return choose(x < 0.f, x * z, x);
   case EQUAL: return choose(x == z, one, zero);
@@ -69,24 +70,37 @@ static inline v4 some(const f32 *x, i32 stride, u32 i, u32 n) {
   return v;
 }
 
+// combine_row computes n consecutive results. The common operations and strides have loops of their
+// own.
+static KERNEL void combine_row(u32 op, f32 *y, const f32 *x, i32 xs, const f32 *z, i32 zs, u32 n) {
+  if (xs == 1 && op == FIRST) MAP(y, n, x += step, LOAD(x + k))
+  else if (xs == 1 && (u32)zs <= 1 && op <= DIVIDE) {
+    v4 same = EVERY(*z);
+#define ARITHMETIC(code, sign) case code: \
+    if (zs) MAP(y, n, (x += step, z += step), LOAD(x + k) sign LOAD(z + k)) \
+    else MAP(y, n, x += step, LOAD(x + k) sign same) \
+    break;
+    switch (op) { ARITHMETIC(ADD, +) ARITHMETIC(SUBTRACT, -) ARITHMETIC(TIMES, *) ARITHMETIC(DIVIDE, /) }
+  } else ONCE for (u32 i = 0; i < n; i += 4) store(y + i, combined(op, some(x, xs, i, n), some(z, zs, i, n)), n - i);
+}
+
 typedef struct { u32 op, x, z, y, n[AXES]; i32 xs[AXES], zs[AXES]; Activation f; } Combine;
 static KERNEL void combine(const Combine *o) {
+  enum { RUN = 1024 }; // the activation is applied to about this many results at once, while they are in the cache
   check_walk(o->x, o->n, o->xs, 0), check_walk(o->z, o->n, o->zs, 0);
   u64 total = 1;
   for (int i = 0; i < AXES; i++) total = times(total, o->n[i]);
-  f32 *y = into(o->y, total);
-  u32 n = o->n[5], quick = o->f.code <= CLIP && o->op <= TIMES && o->xs[5] == 1 && (u32)o->zs[5] <= 1;
-  v4 low = EVERY(o->f.code ? o->f.a : -__builtin_inff()), high = EVERY(o->f.code ? o->f.b : __builtin_inff());
+  f32 *y = into(o->y, total), *activated = y;
+  i32 xs = o->xs[5], zs = o->zs[5];
   WALK(o->n) {
     const f32 *x = NUMBERS + o->x + AT(o->xs), *z = NUMBERS + o->z + AT(o->zs);
-    u32 i = 0;
-    if (quick) {
-#define QUICK(op) ONCE for (; i + 4 <= n; i += 4) STORE(y + i, least(most(LOAD(x + i) op (o->zs[5] ? LOAD(z + i) : EVERY(*z)), low), high));
-      if (o->op == ADD) QUICK(+) else if (o->op == TIMES) QUICK(*) else QUICK(-)
+    for (u32 left = o->n[5], n; left; left -= n, x += xs * (i32)n, z += zs * (i32)n) {
+      n = fewer(left, RUN);
+      combine_row(o->op, y, x, xs, z, zs, n);
+      if ((y += n) - activated >= RUN) activate_all(activated, y - activated, &o->f), activated = y;
     }
-    ONCE for (; i < n; i += 4) store(y + i, finish(combined(o->op, some(x, o->xs[5], i, n), some(z, o->zs[5], i, n)), &o->f), n - i);
-    y += n;
   }
+  activate_all(activated, y - activated, &o->f);
 }
 
 typedef struct { u32 which, x, z, y, n[AXES]; i32 ws[AXES], xs[AXES], zs[AXES]; } Select;
@@ -101,26 +115,51 @@ static KERNEL void select(const Select *o) {
   }
 }
 
-typedef struct { u32 x, y, outer, n, inner, logs; } Softmax; // sums in four lanes, which are added at the end
+// softmax_row computes the softmax of n consecutive elements. It sums in four lanes, which are added
+// at the end.
+static KERNEL void softmax_row(f32 *y, const f32 *x, u32 n, u32 logs) {
+  u32 full = (n - 1) & ~3u;
+  v4 top = choose((m4){0, 1, 2, 3} < (i32)(n - full), LOAD(x + full), EVERY(-__builtin_inff())), last = top, sum = EVERY(0.f);
+  ONCE for (u32 k = 0; k < full; k += 4) top = most(top, LOAD(x + k));
+  top = most(top, __builtin_shufflevector(top, top, 2, 3, 0, 1));
+  top = most(top, __builtin_shufflevector(top, top, 1, 0, 3, 2));
+  ONCE for (u32 k = 0; k < n; k += 4) {
+    v4 v = exponential((k < full ? LOAD(x + k) : last) - top);
+    sum += v;
+    if (!logs) store(y + k, v, n - k);
+  }
+  v4 whole = EVERY((sum[0] + sum[1]) + (sum[2] + sum[3])), by = logs ? logarithm(whole) : 1.f / whole;
+  if (logs) MAP_ONCE(y, n, x += step, LOAD(x) - top - by)
+  else MAP(y, n, , LOAD(y + k) * by)
+}
+
+// softmax_columns computes the softmax of up to four adjacent columns of n rows that are s elements
+// apart.
+static KERNEL void softmax_columns(f32 *y, const f32 *x, u32 n, u32 s, u32 columns, u32 logs) {
+  v4 top = LOAD(x), sum = EVERY(0.f);
+  ONCE for (u32 k = 1; k < n; k++) top = most(top, LOAD(x + k * s));
+  ONCE for (u32 k = 0; k < n;) { // in runs, as in reduce
+    v4 run = EVERY(0.f);
+    ONCE for (u32 end = fewer(k + 64, n); k < end; k++) {
+      v4 v = exponential(LOAD(x + k * s) - top);
+      run += v;
+      store(y + k * s, v, columns);
+    }
+    sum += run;
+  }
+  v4 by = logs ? logarithm(sum) : 1.f / sum;
+  ONCE for (u32 k = 0; k < n; k++) store(y + k * s, logs ? LOAD(x + k * s) - top - by : LOAD(y + k * s) * by, columns);
+}
+
+typedef struct { u32 x, y, outer, n, inner, logs; } Softmax;
 static KERNEL void softmax(const Softmax *o) {
   u64 total = times(times(o->outer, o->n), o->inner);
-  const f32 *all = from(o->x, total);
-  f32 *to = into(o->y, total);
+  const f32 *x = from(o->x, total);
+  f32 *y = into(o->y, total);
   u32 n = o->n, s = o->inner;
-  if (total) for (u32 i = 0; i < o->outer; i++) for (u32 j = 0; j < s; j++) {
-    const f32 *x = all + (u64)i * n * s + j;
-    f32 *y = to + (u64)i * n * s + j, top = x[0];
-    for (u32 k = 1; k < n; k++) if (x[k * s] > top) top = x[k * s];
-    v4 sum = EVERY(0.f);
-    for (u32 k = 0; k < n; k += 4) {
-      v4 v = exponential(some(x, s, k, n) - top);
-      for (u32 l = 0; l < 4; l++) if (k + l >= n) v[l] = 0;
-      sum += v;
-      if (!o->logs) for (u32 l = 0; l < 4 && k + l < n; l++) y[(k + l) * s] = v[l];
-    }
-    f32 whole = (sum[0] + sum[1]) + (sum[2] + sum[3]), down = o->logs ? top + logarithm(EVERY(whole))[0] : 1 / whole;
-    if (o->logs) for (u32 k = 0; k < n; k++) y[k * s] = x[k * s] - down;
-    else for (u32 k = 0; k < n; k++) y[k * s] *= down;
+  if (total) for (u32 i = 0; i < o->outer; i++, x += n * s, y += n * s) {
+    if (s == 1) softmax_row(y, x, n, o->logs);
+    else for (u32 j = 0; j < s; j += 4) softmax_columns(y + j, x + j, n, s, s - j, o->logs);
   }
 }
 
@@ -128,6 +167,21 @@ enum { SUM, MEAN, LARGEST, SMALLEST, PRODUCT, WHERE_LARGEST, WHERE_SMALLEST, LAS
 static inline v4 taken(u32 op, v4 a, v4 v) {
   return op == LARGEST ? most(a, v) : op == SMALLEST ? least(a, v) : op == PRODUCT ? a * v : a + v;
 }
+
+// take_vectors combines n > 0 vectors that are s elements apart, in order.
+static KERNEL v4 take_vectors(u32 op, const f32 *x, u32 n, u32 s) {
+  v4 all = LOAD(x);
+#define TAKE(op) { \
+    ONCE for (; n > 4; n -= 4) FULLY for (int k = 0; k < 4; k++) all = taken(op, all, LOAD(x += s)); \
+    ONCE while (--n) all = taken(op, all, LOAD(x += s)); \
+    return all; \
+  }
+  if (op == LARGEST) TAKE(LARGEST)
+  if (op == SMALLEST) TAKE(SMALLEST)
+  if (op == PRODUCT) TAKE(PRODUCT)
+  TAKE(SUM)
+}
+
 typedef struct { u32 op, x, y, outer, n, inner; Activation f; } Reduce;
 
 static v4 place(u32 op, const f32 *x, u32 n, u32 step) { // returns the index of the maximum or minimum
@@ -158,10 +212,8 @@ static KERNEL void reduce(const Reduce *o) {
       u32 k = 4;
       all = LOAD(p);
       while (k + 4 <= n) {
-        v4 run = LOAD(p + k);
-        u32 end = adds && n - k > 256 ? k + 256 : n;
-        for (k += 4; k + 4 <= end; k += 4) run = taken(op, run, LOAD(p + k));
-        all = taken(op, all, run);
+        u32 run = adds ? fewer((n - k) / 4, 64) : (n - k) / 4;
+        all = taken(op, all, take_vectors(op, p + k, run, 4)), k += 4 * run;
       }
       for (; k < n; k++) {
         v4 one = taken(op, all, EVERY(p[k]));
@@ -170,11 +222,9 @@ static KERNEL void reduce(const Reduce *o) {
       v4 half = taken(op, all, (v4){all[2], all[3], 0, 0});
       all = taken(op, half, EVERY(half[1]));
     } else {
-      for (u32 k = 0; k < n;) {
-        v4 run = LOAD(p + (u64)k * s);
-        u32 end = adds && n - k > 64 ? k + 64 : n, first = !k;
-        for (k++; k < end; k++) run = taken(op, run, LOAD(p + (u64)k * s));
-        all = first ? run : taken(op, all, run);
+      for (u32 k = 0, run = adds ? 64 : n; k < n; k += run) {
+        v4 part = take_vectors(op, p + k * s, fewer(n - k, run), s);
+        all = k ? taken(op, all, part) : part;
       }
     }
     if (op == MEAN) all /= (f32)n;
@@ -182,26 +232,34 @@ static KERNEL void reduce(const Reduce *o) {
   }
 }
 
+// pool_tap adds n channels of one pixel to y, or takes the maxima.
+static KERNEL void pool_tap(f32 *y, const f32 *x, u32 n, u32 mean) {
+  if (mean) MAP(y, n, x += step, LOAD(y + k) + LOAD(x + k))
+  else MAP(y, n, x += step, most(LOAD(y + k), LOAD(x + k)))
+}
+
 typedef struct { u32 x, y, n, h, w, in, kh, kw, sh, sw, top, left, dh, dw, oh, ow, mean, padded; Activation f; } Pool;
 static KERNEL void pool(const Pool *o) {
   const f32 *x = from(o->x, times(times(times(o->n, o->h), o->w), o->in));
   f32 *y = into(o->y, times(times(times(o->n, o->oh), o->ow), o->in));
   f32 whole = times(o->kh, o->kw);
-  for (u32 i = 0; i < o->n; i++) for (u32 oy = 0; oy < o->oh; oy++) for (u32 ox = 0; ox < o->ow; ox++, y += o->in) for (u32 c = 0; c < o->in; c += 4) {
-    v4 a = EVERY(o->mean ? 0.f : -__builtin_inff());
-    u32 count = 0;
-    for (u32 ky = 0; ky < o->kh; ky++) {
-      u32 iy = oy * o->sh + ky * o->dh - o->top;
-      if (iy < o->h) for (u32 kx = 0; kx < o->kw; kx++) {
-        u32 ix = ox * o->sw + kx * o->dw - o->left;
-        if (ix >= o->w) continue;
-        v4 v = LOAD(x + ((u64)(i * o->h + iy) * o->w + ix) * o->in + c);
-        a = o->mean ? a + v : most(a, v);
-        count++;
+  v4 none = EVERY(o->mean ? 0.f : -__builtin_inff());
+  for (u32 i = 0; i < o->n; i++) for (u32 oy = 0; oy < o->oh; oy++) {
+    f32 *line = y, *end = y;
+    MAP(end, o->ow * o->in, , none)
+    for (u32 ox = 0; ox < o->ow; ox++, y += o->in) {
+      u32 count = 0;
+      for (u32 ky = 0; ky < o->kh; ky++) {
+        u32 iy = oy * o->sh + ky * o->dh - o->top;
+        if (iy < o->h) for (u32 kx = 0; kx < o->kw; kx++) {
+          u32 ix = ox * o->sw + kx * o->dw - o->left;
+          if (ix < o->w) pool_tap(y, x + ((i * o->h + iy) * o->w + ix) * o->in, o->in, o->mean), count++;
+        }
       }
+      f32 divisor = o->padded ? whole : (f32)count;
+      if (o->mean) combine_row(DIVIDE, y, y, 1, &divisor, 0, o->in);
     }
-    if (o->mean) a /= o->padded ? whole : (f32)count;
-    store(y + c, finish(a, &o->f), o->in - c);
+    activate_all(line, y - line, &o->f);
   }
 }
 

@@ -8,8 +8,8 @@ static inline v4 absolute(v4 x) { return __builtin_wasm_abs_f32x4(x); }
 static inline v4 root(v4 x) { return __builtin_wasm_sqrt_f32x4(x); }
 
 // e^x = 2^k e^r with |r| <= ln 2 / 2. Adding 3 * 2^22 rounds k to an integer.
-static v4 exponential(v4 x) {
-  v4 y = most(least(x, EVERY(88.72f)), EVERY(-87.3f));
+static INLINE v4 exponential(v4 x) {
+  v4 y = most(least(x, EVERY(89.f)), EVERY(-104.f));
   v4 t = y * 1.44269504f + 12582912.f, k = t - 12582912.f;
   v4 r = y - k * 0.693359375f + k * 2.12194440e-4f; // ln 2 is split in two so that the first part times k is exact
   v4 p = r * (1 / 5040.f) + 1 / 720.f;
@@ -19,11 +19,10 @@ static v4 exponential(v4 x) {
   p = p * r + 0.5f;
   p = p * r + 1.f;
   p = p * r + 1.f;
-  m4 e = ((m4)t << 23) - (1 << 23); // scale in two steps, because 2^128 is not a float32
-  v4 y2 = (v4)((m4)p + e) * 2.f;
-  y2 = choose(x < -103.97f, EVERY(0.f), y2);
-  y2 = choose(x > 88.722839f, EVERY(__builtin_inff()), y2);
-  return choose(x == x, y2, x);
+  // 2^k may not be a float32, so it is applied in two halves. A result that would underflow is
+  // multiplied by zero instead, because CPUs take long to underflow and masks make that common.
+  m4 both = (m4)t - 0x4b400000 + 254, half = both >> 1;
+  return p * (v4)(half << 23) * (v4)((both - half) << 23 & (y > -104.f));
 }
 
 // x = 2^k m with m close to 1, and ln m = 2 artanh((m - 1) / (m + 1)).
@@ -44,20 +43,20 @@ static v4 logarithm(v4 x) {
   return choose(((x == x) & (x < __builtin_inff())) | (x < 0.f), l, x);
 }
 
-static v4 sigmoid(v4 x) { return 1.f / (1.f + exponential(-x)); }
+static INLINE v4 sigmoid(v4 x) { return 1.f / (1.f + exponential(-x)); }
 
-static v4 tangent(v4 x) { // hyperbolic tangent
+static INLINE v4 tangent(v4 x) { // hyperbolic tangent
   v4 a = absolute(x), q = x * x;
   v4 p = q * (62 / 2835.f) - 17 / 315.f;
   p = p * q + 2 / 15.f;
   p = p * q - 1 / 3.f;
   v4 t = 1.f - 2.f / (exponential(2.f * a) + 1.f);
-  return choose(a < 0.25f, x + x * q * p, choose(x < 0.f, -t, t));
+  return choose(a < 0.25f, x * (1.f + q * p), choose(x < 0.f, -t, t));
 }
 
 // The error function uses a series for small arguments, and otherwise formula 7.1.26 of Abramowitz
 // and Stegun, whose error is at most 1.5e-7.
-static v4 error_function(v4 x) {
+static INLINE v4 error_function(v4 x) {
   v4 a = absolute(x), q = x * x;
   v4 p = q * (-1 / 1320.f) + 1 / 216.f;
   p = p * q - 1 / 42.f;
@@ -73,49 +72,44 @@ static v4 error_function(v4 x) {
   return choose(a < 0.5f, x * p * 1.12837917f, choose(x < 0.f, -y, y));
 }
 
-// sine returns sin(x + quarter * pi / 2). It loses precision when |x| exceeds a few thousand.
+f32 sinf(f32), cosf(f32), powf(f32, f32); // from the C library
+
+// sine returns sin(x + quarter * pi / 2) for a quarter of 0 or 1. Its reduction of the argument
+// loses digits if x is large or the result is near zero, so the C library computes those lanes.
 static v4 sine(v4 x, i32 quarter) {
   v4 t = x * 0.636619772f + 12582912.f, k = t - 12582912.f;
   v4 r = x - k * 1.5703125f - k * 4.83751297e-4f - k * 7.54978995e-8f; // pi / 2 is split in three
   m4 n = (m4)t + quarter;
   v4 q = r * r;
-  v4 s = q * (-1 / 5040.f) + 1 / 120.f;
-  s = r + r * q * (s * q - 1 / 6.f);
+  v4 s = q * (1 / 362880.f) - 1 / 5040.f;
+  s = r * (1.f + q * ((s * q + 1 / 120.f) * q - 1 / 6.f));
   v4 c = q * (1 / 40320.f) - 1 / 720.f;
   c = 1.f - q * 0.5f + q * q * (c * q + 1 / 24.f);
   v4 y = choose((n & 1) != 0, c, s);
-  return choose((n & 2) != 0, -y, y);
+  y = choose((n & 2) != 0, -y, y);
+  m4 precise = (absolute(x) < 8192.f) & (absolute(y) >= absolute(k) * 1e-6f);
+  if (__builtin_wasm_all_true_i32x4(precise)) return y;
+  for (int i = 0; i < 4; i++) if (!precise[i]) y[i] = quarter ? cosf(x[i]) : sinf(x[i]);
+  return y;
 }
 
-// power returns x^y. It returns NaN for a negative base unless the exponent is an integer.
-static v4 power(v4 x, v4 y) {
-  v4 whole = __builtin_wasm_nearest_f32x4(y), size = absolute(x);
-  v4 p = exponential(y * logarithm(size));
-  v4 square = EVERY(1.f), base = size; // small integer exponents use repeated squaring
-  m4 n = __builtin_convertvector(choose(absolute(y) <= 16.f, absolute(y), EVERY(0.f)), m4);
-  for (int i = 0; i < 5; i++, n >>= 1, base *= base) square = choose((n & 1) != 0, square * base, square);
-  m4 simple = (whole == y) & (absolute(y) <= 16.f);
-  p = choose(simple, choose(y < 0.f, 1.f / square, square), p);
-  v4 half = whole * 0.5f;
-  m4 odd = (whole == y) & (__builtin_wasm_nearest_f32x4(half) != half);
-  p = choose((x < 0.f) & odd, -p, p);
-  return choose((x < 0.f) & (whole != y), EVERY(__builtin_nanf("")), p);
-}
+static v4 power(v4 x, v4 y) { return (v4){powf(x[0], y[0]), powf(x[1], y[1]), powf(x[2], y[2]), powf(x[3], y[3])}; }
 
 // The activation functions that a step can apply to each element before storing it. The codes match
 // plan/step.go.
 enum {
   NONE, CLIP, HARD_SWISH, HARD_SIGMOID, SIGMOID, SWISH, SQRT, EXP, TANH, ABS, NEGATE, LEAKY, RECIPROCAL, FLOOR, CEIL, ROUND, LOG, ERF, ELU,
-  SIGN, SOFTPLUS, THRESHOLD, NOT, SIN, COS, IS_NAN, TRUNC, BYTES, WORDS, SCALED = 256
+  SIGN, SOFTPLUS, THRESHOLD, NOT, SIN, COS, IS_NAN, TRUNC, BYTES, WORDS, DIVIDED_SWISH, SCALED = 256
 };
 typedef struct { u32 code; f32 a, b, scale, shift; } Activation; // with SCALED, the result is then scaled and shifted
 
-static inline __attribute__((always_inline)) v4 function(v4 x, u32 code, const Activation *f) {
+static INLINE v4 function(v4 x, u32 code, const Activation *f) {
   v4 zero = EVERY(0.f), one = EVERY(1.f);
   switch (code) {
   case NONE: return x;
   case CLIP: return least(most(x, EVERY(f->a)), EVERY(f->b));
-  case HARD_SWISH: return x * least(most(x + 3.f, zero), EVERY(6.f)) * (1 / 6.f);
+  case HARD_SWISH: return x * least(most(x * (1 / 6.f) + 0.5f, zero), one);
+  case DIVIDED_SWISH: return x * least(most(x + 3.f, zero), EVERY(6.f)) / 6.f;
   case HARD_SIGMOID: return least(most(x * f->a + f->b, zero), one);
   case SIGMOID: return sigmoid(x);
   case SWISH: return x * sigmoid(x);
@@ -133,7 +127,7 @@ static inline __attribute__((always_inline)) v4 function(v4 x, u32 code, const A
   case LOG: return logarithm(x);
   case ERF: return error_function(x);
   case ELU: return choose(x < 0.f, (exponential(x * f->b) - 1.f) * f->a, x);
-  case SIGN: return choose(x > 0.f, one, choose(x < 0.f, -one, x));
+  case SIGN: return choose(x > 0.f, one, choose(x < 0.f, -one, absolute(x)));
   case SOFTPLUS: return most(x, zero) + logarithm(1.f + exponential(-absolute(x)));
   case THRESHOLD: return choose(x > f->a, x, zero);
   case NOT: return choose(x == 0.f, one, zero);
@@ -145,37 +139,61 @@ static inline __attribute__((always_inline)) v4 function(v4 x, u32 code, const A
   }
   __builtin_trap();
 }
-static inline void store(f32 *to, v4 v, u32 n) { // stores the first n lanes
+
+// store stores the first n lanes. It keeps their bits, so they may be integers.
+static inline void store(f32 *to, v4 v, u32 n) {
   if (n >= 4) {
     STORE(to, v);
     return;
   }
-  if (n > 0) to[0] = v[0];
-  if (n > 1) to[1] = v[1];
-  if (n > 2) to[2] = v[2];
+  FULLY for (u32 i = 0; i < 3; i++) if (n > i) ((i32 *)to)[i] = ((m4)v)[i];
 }
+
+// These statements store n elements at y and advance y. The expression gives the vector at the
+// offset k, and advance moves its pointers by step elements. MAP is unrolled, with the highest
+// offset first so that wazero needs only one bounds check per pointer.
+#define MAP_ONCE(y, n, advance, expression) \
+  ONCE for (i32 left = (n), k = 0, step = 4; left > 0; left -= step, y += step) { store(y + k, expression, left); advance; }
+#define MAP(y, n, advance, expression) { \
+    u32 rest = (n); \
+    ONCE for (u32 step = 16; rest >= step; rest -= step, y += step) { \
+      FULLY for (int k = 12; k >= 0; k -= 4) STORE(y + k, expression); \
+      advance; \
+    } \
+    MAP_ONCE(y, rest, advance, expression) \
+  }
+
 static KERNEL v4 activate(v4 x, const Activation *f) {
   x = function(x, f->code & (SCALED - 1), f);
   return f->code & SCALED ? x * f->scale + f->shift : x;
 }
-// activate_all applies an activation to n consecutive elements. The common functions are inlined to
-// avoid a call per vector.
-#define EACH(function) ONCE for (; i + 16 <= n; i += 16) FULLY for (int k = 12; k >= 0; k -= 4) { \
-    v4 v = LOAD(x + i + k); \
-    STORE(x + i + k, function); \
+
+// The common functions have loops of their own, which avoids a call per vector.
+#define ACTIVATE(loop, code) \
+  static KERNEL void activate_##code(f32 *x, u32 n, const Activation *given) { \
+    const Activation f = *given; \
+    loop(x, n, , function(LOAD(x + k), code, &f)) \
   }
-#define FREQUENT(code) \
-  case code: EACH(function(v, code, f)) break; \
-  case code | SCALED: EACH(function(v, code, f) * scale + shift) break;
-static KERNEL void activate_all(f32 *x, u64 n, const Activation *f) {
-  u64 i = 0;
+#define FREQUENT(X) \
+  X(MAP, CLIP) X(MAP, HARD_SWISH) X(MAP, DIVIDED_SWISH) X(MAP, LEAKY) X(MAP, ROUND) X(MAP, BYTES) \
+  X(MAP_ONCE, HARD_SIGMOID) X(MAP_ONCE, SIGMOID) X(MAP_ONCE, SWISH) X(MAP_ONCE, TANH) X(MAP_ONCE, ERF)
+FREQUENT(ACTIVATE)
+
+// activate_all applies an activation to n consecutive elements.
+static KERNEL void activate_all(f32 *x, u32 n, const Activation *f) {
+  switch (f->code & (SCALED - 1)) {
+  case NONE: break;
+#define CASE(loop, code) case code: activate_##code(x, n, f); break;
+  FREQUENT(CASE)
+#undef CASE
+  default:
+    MAP_ONCE(x, n, , activate(LOAD(x), f))
+    return;
+  }
   v4 scale = EVERY(f->scale), shift = EVERY(f->shift);
-  switch (f->code) {
-  case NONE: return;
-  FREQUENT(CLIP) FREQUENT(HARD_SWISH) FREQUENT(HARD_SIGMOID) FREQUENT(SIGMOID) FREQUENT(SWISH)
-  }
-  for (; i < n; i += 4) store(x + i, activate(LOAD(x + i), f), n - i);
+  if (f->code & SCALED) MAP(x, n, , LOAD(x + k) * scale + shift)
 }
+
 static inline v4 finish(v4 x, const Activation *f) { // like activate, with the common cases inlined
   if (f->code == NONE) return x;
   if (f->code == CLIP) return least(most(x, EVERY(f->a)), EVERY(f->b));

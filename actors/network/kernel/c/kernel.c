@@ -4,6 +4,8 @@
 #include "tensor.h"
 #include "functions.h"
 #include "products.h"
+#include "depthwise.h"
+#include "convolve.h"
 #include "elements.h"
 
 // The size of a port is in words. The PIXELS bit in it marks an input of bytes, and the VARIABLE bit

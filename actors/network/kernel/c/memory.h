@@ -17,6 +17,7 @@ typedef f32 loose __attribute__((vector_size(16), aligned(4)));
 #define EVERY(x) ({ f32 every_ = (x); (v4){every_, every_, every_, every_}; })
 #define FULLY _Pragma("clang loop unroll(full)")
 #define KERNEL __attribute__((noinline))
+#define INLINE inline __attribute__((always_inline))
 #define ONCE _Pragma("clang loop unroll(disable)")
 
 enum { PLAN = 4 << 20, MAGIC = 0x324e4853, SLACK = 16 }; // PLAN is the address of the plan; planAt in kernel.go
@@ -27,6 +28,10 @@ enum { PLAN = 4 << 20, MAGIC = 0x324e4853, SLACK = 16 }; // PLAN is the address 
 typedef struct { u32 magic, words, work, total, variants, numbered_samples, numbered_results, heap; } Head;
 #define HEAD ((const Head *)PLAN)
 #define NUMBERS ((f32 *)PLAN)
+
+static inline u32 fewer(u32 a, u32 b) { return a < b ? a : b; }
+static inline u32 divide_up(u32 n, u32 unit) { return (n + unit - 1) / unit; }
+static inline u32 round_up(u32 n, u32 unit) { return divide_up(n, unit) * unit; }
 
 static inline u64 times(u64 a, u64 b) { // traps on sizes that cannot fit in memory
   if (b && a > (1ull << 32) / b) __builtin_trap();

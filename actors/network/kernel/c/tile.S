@@ -1,26 +1,54 @@
-// void sum_terms(const v4 *x, const f32 *w, u32 terms, const f32 *bias, f32 *to, u32 stride)
+// void sum_floats(const Tiles *t), sum_integers(const Tiles *t)
 //
-// sum_terms is the innermost loop of a product. It computes the sums for four pixels and a panel of eight channels; stride is in
-// bytes. It is written in assembly because the C compiler groups the multiplications of several terms, which makes engines run out
-// of registers. With the best C version, a network takes a quarter longer in Chromium and an eighth longer in wazero.
-#define X 0
-#define WEIGHTS 1
-#define TERMS 2
-#define BIAS 3
-#define TO 4
-#define STRIDE 5
-#define A0 6
-#define A1 7
-#define B0 8
-#define B1 9
-#define C0 10
-#define C1 11
-#define D0 12
-#define D1 13
-#define W0 14
-#define W1 15
-#define PIXEL 16
+// These are the innermost loops of a product; products.h describes Tiles. They are written in
+// assembly because the order of their instructions decides whether the eight sums stay in registers:
+//
+//   - wasmtime delays arithmetic until its result is needed, but does not delay loads. In an
+//     unrolled loop it would load the operands of all terms first, and spill them. A branch after
+//     each term needs the sums, and so prevents that, although it is never taken.
+//   - wazero checks the bounds of a load unless it has checked a higher offset from the same
+//     pointer, so each iteration starts by reading its last bytes.
+//   - wazero spills pointers inside the loop if many are live, so the fields of Tiles are read
+//     where they are needed.
+
+// The offsets of the fields of Tiles.
+#define PACKED 0
+#define WEIGHTS 4
+#define TERMS 8
+#define GAP 12
+#define WIDTH 16
+#define RESUME 20
+#define BIAS 24
+#define ROW_A 28
+#define ROW_B 32
+#define ROW_C 36
+#define ROW_D 40
+
+// The local variables.
+#define TILES 0
+#define COLUMN 1 // in bytes
+#define X 2
+#define W 3
+#define LEFT 4
+#define NEVER 5
+#define TO 6
+#define A0 7
+#define A1 8
+#define B0 9
+#define B1 10
+#define C0 11
+#define C1 12
+#define D0 13
+#define D1 14
+#define W0 15
+#define W1 16
+#define INPUT 17
 	.altmacro
+
+	.macro	field	at
+	local.get	TILES
+	i32.load	\at
+	.endm
 
 	.macro	load	from, at, to
 	local.get	\from
@@ -28,107 +56,160 @@
 	local.set	\to
 	.endm
 
-	.macro	pixel	at, left, right
+	.macro	touch	from, at
+	local.get	\from
+	i32.load8_u	\at
+	drop
+	.endm
+
+	.macro	advance	pointer, bytes
+	local.get	\pointer
+	i32.const	\bytes
+	i32.add
+	local.set	\pointer
+	.endm
+
+	.macro	row	times, plus, at, left, right
 	local.get	\left
 	local.get	X
 	v128.load	\at
-	local.tee	PIXEL
+	local.tee	INPUT
 	local.get	W0
-	f32x4.mul
-	f32x4.add
+	\times
+	\plus
 	local.set	\left
 	local.get	\right
-	local.get	PIXEL
+	local.get	INPUT
 	local.get	W1
-	f32x4.mul
-	f32x4.add
+	\times
+	\plus
 	local.set	\right
 	.endm
 
-	.macro	term	n
-	load	WEIGHTS, %(32*\n), W0
-	load	WEIGHTS, %(32*\n+16), W1
-	pixel	%(64*\n), A0, A1
-	pixel	%(64*\n+16), B0, B1
-	pixel	%(64*\n+32), C0, C1
-	pixel	%(64*\n+48), D0, D1
+	.macro	term	times, plus, n
+	load	W, %(32*\n), W0
+	load	W, %(32*\n+16), W1
+	row	\times, \plus, %(64*\n), A0, A1
+	row	\times, \plus, %(64*\n+16), B0, B1
+	row	\times, \plus, %(64*\n+32), C0, C1
+	row	\times, \plus, %(64*\n+48), D0, D1
 	.endm
 
-	.macro	add	to, number
-	local.get	\to
-	i32.const	\number
-	i32.add
-	local.set	\to
-	.endm
-
-	.macro	begin	at, a, b, c, d
-	local.get	BIAS
-	v128.load	\at
-	local.tee	\a
-	local.tee	\b
-	local.tee	\c
-	local.set	\d
-	.endm
-
-	.macro	end	left, right
-	local.get	TO
-	local.get	\left
-	v128.store	0
-	local.get	TO
-	local.get	\right
-	v128.store	16
-	local.get	TO
-	local.get	STRIDE
+	.macro	locate	row
+	field	\row
+	local.get	COLUMN
 	i32.add
 	local.set	TO
 	.endm
 
-	.section	.text.sum_terms,"",@
-	.globl	sum_terms
-	.type	sum_terms,@function
-sum_terms:
-	.functype	sum_terms (i32, i32, i32, i32, i32, i32) -> ()
-	.local	v128, v128, v128, v128, v128, v128, v128, v128, v128, v128, v128
-	begin	0, A0, B0, C0, D0
-	begin	16, A1, B1, C1, D1
-	block	// four terms per iteration
-	add	TERMS, -4
-	local.get	TERMS
-	i32.const	0
-	i32.lt_s
-	br_if	0
-	loop
-	load	X, 240, PIXEL	// load the last first, so that wazero can omit the bounds checks of the others
-	load	WEIGHTS, 112, W1
-	term	0
-	term	1
-	term	2
-	term	3
-	add	X, 256
-	add	WEIGHTS, 128
-	add	TERMS, -4
-	local.get	TERMS
-	i32.const	0
-	i32.ge_s
+	.macro	fetch	row, left, right
+	locate	\row
+	load	TO, 16, \right
+	load	TO, 0, \left
+	.endm
+
+	.macro	store	plus, at, sum, bias
+	local.get	TO
+	local.get	\sum
+	local.get	\bias
+	\plus
+	v128.store	\at
+	.endm
+
+	.macro	finish	plus, row, left, right
+	locate	\row
+	store	\plus, 16, \right, W1
+	store	\plus, 0, \left, W0
+	.endm
+
+	.macro	at_least	terms
+	local.get	LEFT
+	i32.const	\terms
+	i32.ge_u
+	.endm
+
+	.macro	function	name, times, plus
+	.section	.text.\name,"",@
+	.globl	\name
+	.type	\name,@function
+\name:
+	.functype	\name (i32) -> ()
+	.local	i32, i32, i32, i32, i32, i32, v128, v128, v128, v128, v128, v128, v128, v128, v128, v128, v128
+	field	TERMS
+	i32.const	31
+	i32.shr_u
+	local.set	NEVER
+	field	WEIGHTS
+	local.set	W
+	loop	// over the panels
+	touch	TILES, %(ROW_D+3)
+	field	RESUME
+	if
+	fetch	ROW_A, A0, A1
+	fetch	ROW_B, B0, B1
+	fetch	ROW_C, C0, C1
+	fetch	ROW_D, D0, D1
+	else
+	v128.const	0, 0, 0, 0
+	.irp	sum, A0, A1, B0, B1, C0, C1, D0
+	local.tee	\sum
+	.endr
+	local.set	D1
+	end_if
+	field	PACKED
+	local.set	X
+	field	TERMS
+	local.set	LEFT
+	block
+	at_least	8
+	if
+	loop	// over the terms, eight at a time
+	touch	X, 511
+	touch	W, 255
+	.irp	k, 0, 1, 2, 3, 4, 5, 6
+	term	\times, \plus, \k
+	local.get	NEVER
+	br_if	2
+	.endr
+	term	\times, \plus, 7
+	advance	X, 512
+	advance	W, 256
+	advance	LEFT, -8
+	at_least	8
 	br_if	0
 	end_loop
-	end_block
-	block	// the remaining terms
-	add	TERMS, 4
-	local.get	TERMS
-	i32.eqz
-	br_if	0
-	loop
-	term	0
-	add	X, 64
-	add	WEIGHTS, 32
-	add	TERMS, -1
-	local.get	TERMS
+	end_if
+	local.get	LEFT
+	if
+	loop	// over the remaining terms
+	touch	X, 63
+	touch	W, 31
+	term	\times, \plus, 0
+	advance	X, 64
+	advance	W, 32
+	advance	LEFT, -1
+	local.get	LEFT
 	br_if	0
 	end_loop
+	end_if
 	end_block
-	end	A0, A1
-	end	B0, B1
-	end	C0, C1
-	end	D0, D1
+	fetch	BIAS, W0, W1
+	finish	\plus, ROW_A, A0, A1
+	finish	\plus, ROW_B, B0, B1
+	finish	\plus, ROW_C, C0, C1
+	finish	\plus, ROW_D, D0, D1
+	local.get	W
+	field	GAP
+	i32.add
+	local.set	W
+	advance	COLUMN, 32
+	local.get	COLUMN
+	field	WIDTH
+	i32.lt_u
+	br_if	0
+	end_loop
 	end_function
+	.endm
+
+	function	sum_floats, f32x4.mul, f32x4.add
+	function	sum_integers, i32x4.dot_i16x8_s, i32x4.add
