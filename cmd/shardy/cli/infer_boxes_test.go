@@ -69,5 +69,6 @@ func TestInferBoxes(t *testing.T) {
 	run(2, "--box-format detr does not fit the outputs output0 [1x7x16]", "--box-format", "detr")
 	run(2, "--boxes requires the csv or json format", "-o", "boxes.npy")
 	run(2, "than --max-failures 1 allows", "--max-failures", "1")
+	s.expect(t, 0, "boxes: format yolov8, scores from 0.25", "infer", "cells.onnx", "--boxes")
 	s.expect(t, 2, "--iou requires --boxes", "infer", "cells.onnx", "--input", "photos", "--iou", "0.5")
 }

@@ -21,7 +21,7 @@ type codec struct {
 
 var codecs = map[string]codec{
 	"PNG":  {png.DecodeConfig, png.Decode, pngMetadata},
-	"JPEG": {jpeg.DecodeConfig, jpeg.Decode, jpegMetadata},
+	"JPEG": {jpeg.DecodeConfig, decodeJPEG, jpegMetadata},
 	"WebP": {webp.DecodeConfig, webp.Decode, webpMetadata},
 	"TIFF": {tiff.DecodeConfig, tiff.Decode, tiffMetadata},
 }

@@ -22,8 +22,10 @@ const (
 
 const exifPrefix = "Exif\x00\x00"
 
+// Markers of JPEG.
+const startOfScan, app1 = 0xda, 0xe1
+
 func jpegMetadata(r *io.SectionReader) (m metadata, _ error) {
-	const startOfScan, app1 = 0xda, 0xe1
 	at := int64(2)
 	for range maxSegments {
 		head := bytesAt(r, at, 4)

@@ -10,6 +10,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -103,6 +104,10 @@ func pngOfSize(t *testing.T, width, height uint32) []byte {
 func TestRefusals(t *testing.T) {
 	photo := fixture(t, "turned.jpg")
 	planar := bytes.Replace(fixture(t, "turned.tiff"), []byte("\x1c\x01\x03\x00\x01\x00\x00\x00\x01"), []byte("\x1c\x01\x03\x00\x01\x00\x00\x00\x02"), 1)
+	progressive := fixture(t, "422.jpg")
+	first := bytes.Index(progressive, []byte{0xff, startOfScan})
+	end := first + bytes.Index(progressive[first:], []byte("\xff\xc4")) // the Huffman table of the second scan
+	endless := slices.Concat(progressive[:first], bytes.Repeat(progressive[first:end], maxScans), progressive[end:])
 	for want, data := range map[string][]byte{
 		"is empty":                nil,
 		"is not an image":         []byte("BMI,age\n21.5,30\n"),
@@ -113,6 +118,7 @@ func TestRefusals(t *testing.T) {
 		"WebP file with several":  fixture(t, "frames.webp"),
 		"TIFF file with several":  fixture(t, "frames.tiff"),
 		"separate colour planes":  planar,
+		"too many scans":          endless,
 		"is corrupt":              photo[:len(photo)-40],
 		"has 20000 x 20000":       pngOfSize(t, 20000, 20000),
 		"has 1 x 100000000":       pngOfSize(t, 1, 100_000_000),

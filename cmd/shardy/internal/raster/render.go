@@ -27,7 +27,9 @@ func (c Canvas) Render(m *Image) []float32 {
 	for i := range c.Size.X * c.Size.Y {
 		if at := o.Stored(image.Pt(i%c.Size.X, i/c.Size.X), c.Size); at.In(visible) {
 			at = at.Sub(visible.Min)
-			copy(out[i*c.Channels:][:c.Channels], scaled[(at.Y*visible.Dx()+at.X)*c.Channels:])
+			for j, v := range scaled[(at.Y*visible.Dx()+at.X)*c.Channels:][:c.Channels] {
+				out[i*c.Channels+j] = float32(v)
+			}
 		}
 	}
 	return out
@@ -35,16 +37,16 @@ func (c Canvas) Render(m *Image) []float32 {
 
 // scale maps the rectangle from of the stored image to the rectangle to, and returns the visible part of the latter.
 // It reads one row at a time, so that its memory does not grow with the image's height.
-func (c Canvas) scale(m *Image, from, to, visible image.Rectangle) []float32 {
+func (c Canvas) scale(m *Image, from, to, visible image.Rectangle) []float64 {
 	part := visible.Sub(to.Min)
-	columns, rows := filters(from.Dx(), to.Dx(), part.Min.X, part.Max.X), filters(from.Dy(), to.Dy(), part.Min.Y, part.Max.Y)
-	source, line := make([]float32, 3*from.Dx()), make([]float32, len(columns)*c.Channels)
-	out := make([]float32, len(rows)*len(line))
+	columns, rows := filters(from.Dx(), to.Dx(), part.Min.X, part.Max.X, m.Deep), filters(from.Dy(), to.Dy(), part.Min.Y, part.Max.Y, m.Deep)
+	source, line := make([]float32, 3*from.Dx()), make([]float64, len(columns)*c.Channels)
+	out := make([]float64, len(rows)*len(line))
 	done := 0 // the number of complete output rows
 	for y := rows[0].first; y < rows[len(rows)-1].end(); y++ {
 		m.readRow(source, from.Min.X, from.Min.Y+y, c.Background)
 		if c.Channels == 1 {
-			scaleGrey(line, source, columns, m)
+			scaleGrey(line, source, columns, m.Deep)
 		} else {
 			scaleColour(line, source, columns)
 		}
@@ -64,36 +66,37 @@ func (c Canvas) scale(m *Image, from, to, visible image.Rectangle) []float32 {
 }
 
 // quantise rounds values to whole levels unless the image has 16 bits. Pillow does so after each step.
-func (m *Image) quantise(values []float32) {
+func (m *Image) quantise(values []float64) {
 	if !m.Deep {
 		for i, v := range values {
-			values[i] = round(v)
+			values[i] = math.Floor(v + 0.5)
 		}
 	}
 }
 
-func scaleColour(line, rgb []float32, columns []filter) {
+func scaleColour(line []float64, rgb []float32, columns []filter) {
 	for x, f := range columns {
-		var r, g, b float32
+		var r, g, b float64
 		for i, weight := range f.weights {
 			p := rgb[3*(f.first+i):][:3]
-			r, g, b = r+weight*p[0], g+weight*p[1], b+weight*p[2]
+			r, g, b = r+weight*float64(p[0]), g+weight*float64(p[1]), b+weight*float64(p[2])
 		}
 		line[3*x], line[3*x+1], line[3*x+2] = r, g, b
 	}
 }
 
 // scaleGrey overwrites rgb.
-func scaleGrey(line, rgb []float32, columns []filter, m *Image) {
+func scaleGrey(line []float64, rgb []float32, columns []filter, deep bool) {
 	levels := rgb[:len(rgb)/3]
 	for i := range levels {
-		levels[i] = grey(rgb[3*i], rgb[3*i+1], rgb[3*i+2])
+		if levels[i] = grey(rgb[3*i], rgb[3*i+1], rgb[3*i+2]); !deep {
+			levels[i] = round(levels[i])
+		}
 	}
-	m.quantise(levels)
 	for x, f := range columns {
 		line[x] = 0
 		for i, weight := range f.weights {
-			line[x] += weight * levels[f.first+i]
+			line[x] += weight * float64(levels[f.first+i])
 		}
 	}
 }
@@ -101,14 +104,14 @@ func scaleGrey(line, rgb []float32, columns []filter, m *Image) {
 // A filter has the weights of the consecutive source pixels that contribute to one output pixel.
 type filter struct {
 	first   int
-	weights []float32
+	weights []float64
 }
 
 func (f filter) end() int { return f.first + len(f.weights) }
 
 // filters returns the filters of the output pixels from first to end, for an axis that is scaled from in to out pixels.
 // Each is a triangle, which is widened when the axis shrinks in order to prevent aliasing.
-func filters(in, out, first, end int) []filter {
+func filters(in, out, first, end int, deep bool) []filter {
 	scale := float64(in) / float64(out)
 	radius := max(scale, 1)
 	all := make([]filter, 0, end-first)
@@ -120,9 +123,12 @@ func filters(in, out, first, end int) []filter {
 		for j := low; j < high; j++ {
 			sum += height(j)
 		}
-		f := filter{low, make([]float32, high-low)}
+		f := filter{low, make([]float64, high-low)}
 		for j := range f.weights {
-			f.weights[j] = float32(height(low+j) / sum)
+			if f.weights[j] = height(low+j) / sum; !deep {
+				const unit = 1 << 22 // Pillow's fixed-point weights decide how a sum near a half is rounded.
+				f.weights[j] = math.Round(f.weights[j]*unit) / unit
+			}
 		}
 		all = append(all, f)
 	}

@@ -55,6 +55,10 @@ func Command(a *core.App) *cobra.Command {
 			}
 			n.maxOutput = f.MaxOutput()
 			if f.Input == "" {
+				// The description itself reports why a network has no plan.
+				if _, err := prepareDetector(a, n, &f); err != nil && n.planErr == nil {
+					return err
+				}
 				return describeNetwork(a, n)
 			}
 			return infer(ctx, a, n, &f)

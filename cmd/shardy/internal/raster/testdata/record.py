@@ -48,7 +48,7 @@ def fitted(image: Image.Image, fit: str, width: int, height: int) -> Image.Image
     return canvas
 
 
-def record(file: str, fit: str = "stretch", size: tuple[int, int] = (12, 10), levels: int = 1, mode: str = "RGB") -> None:
+def record(file: str, fit: str = "stretch", size: tuple[int, int] = (12, 10), levels: int = 0, mode: str = "RGB") -> None:
     with Image.open(file) as stored:
         upright = ImageOps.exif_transpose(stored).convert("RGBA")
     opaque = Image.alpha_composite(Image.new("RGBA", upright.size, "white"), upright).convert(mode)
@@ -69,9 +69,9 @@ def main() -> None:
     small = noise(13, 9)
     for orientation in range(2, 9):
         small.save(f"turned{orientation}.png", exif=exif(orientation))
-        record(f"turned{orientation}.png", "letterbox", (10, 10))
-    record("turned6.png", "imagenet", (21, 21))
-    record("turned7.png", "crop", (6, 5))
+        record(f"turned{orientation}.png", "letterbox", (10, 10), levels=1)
+    record("turned6.png", "imagenet", (21, 21), levels=1)
+    record("turned7.png", "crop", (6, 5), levels=1)
 
     transparent = noise(13, 9, 4)
     lossless: list[tuple[str, Image.Image, dict[str, Any]]] = [
@@ -86,7 +86,7 @@ def main() -> None:
     ]
     for file, image, options in lossless:
         image.save(file, **options)
-        record(file)
+        record(file, levels=int("exif" in options))
     lossy: list[tuple[str, Image.Image, dict[str, Any]]] = [
         ("420.jpg", small, {"subsampling": 2}),
         ("422.jpg", small, {"subsampling": 1, "progressive": True}),
