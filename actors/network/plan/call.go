@@ -51,17 +51,16 @@ func (b *builder) lower(n *onnx.Node) {
 		}
 		c.in = append(c.in, v)
 	}
-	form := c.lowering(n.Operator())
-	out, ok := c.evaluated(form)
-	if !ok {
-		out = form(c)
-	}
+	c.checkSequenceInputs()
+	out := c.results(n.Operator())
 	unknownStrings := passesStrings(n) && slices.ContainsFunc(c.in, func(v *value) bool { return v != nil && v.unknownStrings })
-	if len(out) < len(n.Outputs) && slices.ContainsFunc(n.Outputs[len(out):], func(o string) bool { return b.uses[o] > 0 }) {
-		fail("output %d is not supported", len(out)+1)
+	for i := range n.Outputs {
+		if c.usesOutput(i) && (i >= len(out) || out[i] == nil) {
+			fail("output %d is not supported", i+1)
+		}
 	}
 	for i, v := range out {
-		if i >= len(n.Outputs) || n.Outputs[i] == "" {
+		if i >= len(n.Outputs) || n.Outputs[i] == "" || v == nil {
 			continue
 		}
 		if v.rank() > maxRank {
@@ -79,6 +78,16 @@ func (b *builder) lower(n *onnx.Node) {
 		}
 		b.values[name] = v
 	}
+}
+
+// results lowers the node as the named operator, or evaluates it if its inputs are constant. An output
+// that is not supported is missing or nil.
+func (c *call) results(name string) []*value {
+	form := c.lowering(name)
+	if out, ok := c.evaluated(form); ok {
+		return out
+	}
+	return form(c)
 }
 
 // arg returns the required input i.

@@ -89,7 +89,7 @@ func (c *call) nonMaxSuppression() *value {
 	}
 	y := c.general(opNonMaxSuppression, result{kind: onnx.Int64, variable: true, bound: max(3*selected, 1)}, c.in, c.flag("center_point_box", 0))
 	c.reserveScratch(candidateBytes*(n+perClass) + 4*selected + 8)
-	c.addGeneralWork(candidates*heapDepth(n) + min(candidates*perClass/2, maxBoxComparisons))
+	c.addGeneralWork(candidates*heapDepth(n) + min(candidates*perClass/4, maxBoxComparisons))
 	return y
 }
 

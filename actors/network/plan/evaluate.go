@@ -20,7 +20,7 @@ const MaxEvaluatedBytes = 48 << 20
 // evaluated lowers the node and returns its results as constants. It returns false if they must be
 // computed by the workers.
 func (c *call) evaluated(lower func(c *call) []*value) ([]*value, bool) {
-	if c.evaluate == nil || slices.ContainsFunc(c.in, (*value).isComputed) || hasSubgraph(c.node) {
+	if c.evaluate == nil || slices.ContainsFunc(c.in, (*value).isComputed) || slices.ContainsFunc(c.in, (*value).isSequence) || hasSubgraph(c.node) {
 		return nil, false
 	}
 	b := &builder{opset: c.opset, strings: c.strings, placed: map[*float32]weightBlock{}, uses: c.uses, node: c.node}

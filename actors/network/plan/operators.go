@@ -61,8 +61,8 @@ func init() { // a variable initialiser would form a cycle with the functions in
 		"LayerNormalization":    {one((*call).layerNorm), 2, 3, "axis epsilon stash_type"},
 		"LRN":                   {one((*call).lrn), 1, 1, "alpha beta bias size"},
 
-		"QuantizeLinear":        {one((*call).quantizeLinear), 2, 3, "axis block_size output_dtype saturate"},
-		"DequantizeLinear":      {one((*call).dequantizeLinear), 2, 3, "axis block_size"},
+		"QuantizeLinear":        {one((*call).quantizeLinear), 2, 3, "axis block_size output_dtype precision saturate"},
+		"DequantizeLinear":      {one((*call).dequantizeLinear), 2, 3, "axis block_size output_dtype"},
 		"DynamicQuantizeLinear": {(*call).dynamicQuantizeLinear, 1, 1, ""},
 		"ConvInteger":           {one((*call).convInteger), 2, 4, "auto_pad dilations group kernel_shape pads strides"},
 		"MatMulInteger":         {one((*call).matMulInteger), 2, 4, ""},
@@ -72,6 +72,8 @@ func init() { // a variable initialiser would form a cycle with the functions in
 
 		"MaxPool":           {one((*call).pool), 1, 1, "auto_pad ceil_mode dilations kernel_shape pads storage_order strides"},
 		"AveragePool":       {one((*call).pool), 1, 1, "auto_pad ceil_mode count_include_pad dilations kernel_shape pads strides"},
+		"LpPool":            {one((*call).lpPool), 1, 1, "auto_pad ceil_mode dilations kernel_shape p pads strides"},
+		"GlobalLpPool":      {one((*call).lpPool), 1, 1, "p"},
 		"GlobalAveragePool": {one((*call).globalPool), 1, 1, ""},
 		"GlobalMaxPool":     {one((*call).globalPool), 1, 1, ""},
 		"Softmax":           {one((*call).softmax), 1, 1, "axis"},
@@ -95,11 +97,11 @@ func init() { // a variable initialiser would form a cycle with the functions in
 		"Pad":          {one((*call).pad), 1, 4, "mode pads value"},
 		"DepthToSpace": {one((*call).depthToSpace), 1, 1, "blocksize mode"},
 		"SpaceToDepth": {one((*call).spaceToDepth), 1, 1, "blocksize"},
-		"Resize":       {one((*call).resize), 1, 4, "antialias coordinate_transformation_mode cubic_coeff_a exclude_outside extrapolation_value keep_aspect_ratio_policy mode nearest_mode"},
+		"Resize":       {one((*call).resize), 1, 4, "antialias axes coordinate_transformation_mode cubic_coeff_a exclude_outside extrapolation_value keep_aspect_ratio_policy mode nearest_mode"},
 		"Upsample":     {one((*call).resize), 1, 2, "mode scales"},
 		"Where":        {one((*call).where), 3, 3, ""},
-		"Cast":         {one((*call).cast), 1, 1, "to saturate"},
-		"CastLike":     {one(func(c *call) *value { return c.converted(c.arg(0), c.arg(1).kind) }), 2, 2, "saturate"},
+		"Cast":         {one((*call).cast), 1, 1, "round_mode saturate to"},
+		"CastLike":     {one(func(c *call) *value { return c.converted(c.arg(0), c.arg(1).kind) }), 2, 2, "round_mode saturate"},
 		"If":           {(*call).lowerIf, 1, 1, "then_branch else_branch"},
 		"Loop":         {(*call).loop, 2, maxInputs, "body"},
 		"Scan":         {(*call).scan, 1, maxInputs, "body num_scan_inputs"},
@@ -132,4 +134,9 @@ func init() { // a variable initialiser would form a cycle with the functions in
 	addRearrangingForms()
 	addIndexingOperators()
 	addDetectionOperators()
+	addAttentionOperators()
+	addNormalizingOperators()
+	addSequenceOperators()
+	addFusedOperators()
+	addTransformerOperators()
 }

@@ -133,13 +133,6 @@ func (c *call) qGemm() *value {
 	return c.denseQuantized(x, q)
 }
 
-// lowerAs lowers the operator op with the given inputs and this node's attributes.
-func (c *call) lowerAs(op string, in ...*value) *value {
-	n := *c.node
-	n.Op, n.Domain = op, ""
-	return operators[op].lower(&call{builder: c.builder, node: &n, in: in})[0]
-}
-
 // dequantizedInput returns input i, dequantised with the scale and zero point in the next two
 // inputs.
 func (c *call) dequantizedInput(i int) *value {
@@ -174,5 +167,5 @@ func (c *call) quantizedForm() *value {
 	if scale == nil || zero == nil {
 		fail("the scale or zero point of the result is missing")
 	}
-	return c.quantized(c.lowerAs(microsoft[op], in...), scale, zero, zero.kind)
+	return c.quantized(c.applyWith(microsoft[op], c.node.Attributes, in...)[0], scale, zero, zero.kind)
 }

@@ -47,6 +47,9 @@ func (c *call) refuseBlockQuantization() {
 
 func (c *call) quantizeLinear() *value {
 	c.refuseBlockQuantization()
+	if p := onnx.Type(c.int("precision", 0)); p != 0 && computedType(p) != onnx.Float32 {
+		fail("the precision %s is not supported", p)
+	}
 	x, scale, kind := c.arg(0).asFloats(), c.arg(1), onnx.Uint8
 	if to := c.int("output_dtype", 0); to != 0 {
 		kind = onnx.Type(to)

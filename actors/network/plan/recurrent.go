@@ -61,11 +61,7 @@ func (c *call) recurrent(gates, bias int, defaults []string) (*recurrent, []stri
 func elementAt(v *value, i int) *value { return v.view(v.dims[1:], v.strides[1:], i*v.strides[0]) }
 
 // sliceLastAxis returns a view of n elements of the last axis, starting at from.
-func sliceLastAxis(v *value, from, n int) *value {
-	dims, last := slices.Clone(v.dims), v.rank()-1
-	dims[last] = n
-	return v.view(dims, v.strides, from*v.strides[last])
-}
+func sliceLastAxis(v *value, from, n int) *value { return sliceAxis(v, v.rank()-1, from, n) }
 
 // initialState returns the initial state of a direction from the given optional input, or zeros.
 func (r *recurrent) initialState(input, direction int) *value {
@@ -122,11 +118,16 @@ func (r *recurrent) reversed(d, directions int) bool {
 	return d == 1 || directions == 1 && r.text("direction", "forward") == "reverse"
 }
 
-func (c *call) lstm() []*value {
+func (c *call) lstm() []*value { return c.lstmWith(func(v *value) *value { return v }) }
+
+// lstmWith passes the input and each hidden state through prepare before it multiplies them by the
+// weights.
+func (c *call) lstmWith(prepare func(*value) *value) []*value {
 	r, directions := c.recurrent(4, 3, []string{"Sigmoid", "Tanh", "Tanh"})
 	if c.optional(7) != nil {
 		fail("peepholes are not supported")
 	}
+	r.x = prepare(r.x)
 	n := r.hidden
 	states, cells := make([][]*value, len(directions)), []*value{}
 	for d := range directions {
@@ -138,7 +139,7 @@ func (c *call) lstm() []*value {
 			if r.reversed(d, len(directions)) {
 				t = r.length - 1 - i
 			}
-			g := c.markShared(c.combined(binaryCodes["Add"], c.markShared(c.denseWithWeights(h, []int{n, 4 * n}, weights)), elementAt(given, t)))
+			g := c.markShared(c.combined(binaryCodes["Add"], c.markShared(c.denseWithWeights(prepare(h), []int{n, 4 * n}, weights)), elementAt(given, t)))
 			gate := func(i, act int) *value { return c.activated(sliceLastAxis(g, i*n, n), activation{code: act}) }
 			kept := c.combined(binaryCodes["Mul"], gate(2, actSigmoid), cell)
 			cell = c.markShared(c.combined(binaryCodes["Add"], kept, c.combined(binaryCodes["Mul"], gate(0, actSigmoid), gate(3, actTanh))))

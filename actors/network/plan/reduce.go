@@ -198,26 +198,6 @@ func (b *builder) softmaxed(x *value, a, logs int) *value {
 	return y
 }
 
-func (c *call) pool() *value {
-	x := c.arg(0)
-	if x.rank() < 3 {
-		fail("the input has %d axes, want three to five", x.rank())
-	}
-	kernel := c.ints("kernel_shape")
-	if kernel == nil {
-		fail("attribute kernel_shape is missing")
-	}
-	padded := c.int("count_include_pad", 0)
-	if padded != 0 && c.int("ceil_mode", 0) != 0 {
-		fail("count_include_pad and ceil_mode cannot be used together")
-	}
-	if x.rank() == 5 {
-		return c.pooledDepth(x, c.spans(x.dims[2:], kernel), c.node.Op == "AveragePool", padded != 0)
-	}
-	win := c.window(x.dims[2:], kernel)
-	return fromImage(c.pooled(asImage(x), win, c.node.Op == "AveragePool", padded != 0), x.rank())
-}
-
 func (b *builder) pooled(x *value, win window, mean, padded bool) *value {
 	x = b.arranged(x, channelsLast(4))
 	y := b.newValue(x.kind, []int{x.dims[0], x.dims[1], win.out[0], win.out[1]}, channelsLast(4))

@@ -217,15 +217,16 @@ func (c *call) tile() *value {
 	if len(times) != x.rank() {
 		fail("repeats has %d values for %d axes", len(times), x.rank())
 	}
-	var dims, strides, out []int
-	for i, n := range times {
+	// One axis is repeated at a time, because a copy can iterate over only a few axes.
+	for a, n := range slices.Backward(times) {
 		if n < 0 {
 			fail("repeats %v contains a negative value", times)
 		}
-		dims, strides = append(dims, n, x.dims[i]), append(strides, 0, x.strides[i])
-		out = append(out, size([]int{n, x.dims[i]}))
+		dims := slices.Clone(x.dims)
+		dims[a] = size([]int{n, x.dims[a]})
+		x = c.reshaped(c.markShared(x.view(slices.Insert(slices.Clone(x.dims), a, n), slices.Insert(slices.Clone(x.strides), a, 0), 0)), dims)
 	}
-	return c.reshaped(c.markShared(x.view(dims, strides, 0)), out)
+	return x
 }
 
 func (c *call) depthToSpace() *value {

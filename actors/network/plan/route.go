@@ -34,11 +34,18 @@ func (c *call) lowering(name string) func(c *call) []*value {
 	case ok && (variable || form.needed == nil || form.needed(c)):
 		return form.lower
 	case variable:
-		fail("the shape of an input depends on the values in the sample, which this operator does not support")
+		requireFixedShapes(c.in...)
 	case !ok:
 		c.requireFloat32Inputs()
 	}
 	return operators[name].lower
+}
+
+// requireFixedShapes fails if one of the values, which may be nil, is variable.
+func requireFixedShapes(values ...*value) {
+	if slices.ContainsFunc(values, (*value).isVariable) {
+		fail("the shape of an input depends on the values in the sample, which this operator does not support")
+	}
 }
 
 // requireFloat32Inputs fails if the float32 steps cannot represent the node's data. Integer

@@ -33,6 +33,7 @@ type value struct {
 	// Offsets and strides count elements, not words.
 	encoding       Encoding
 	keys           []string // see Port.Keys
+	items          []*value // the tensors of a sequence; nil if the value is a tensor
 	unknownStrings bool     // the value may contain UnknownString
 	// wide marks integers that may exceed 2^24 and so were rounded when they were stored as
 	// float32. Only the operators in acceptsWideInts may read them.

@@ -8,6 +8,7 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -41,6 +42,9 @@ func TestOperators(t *testing.T) {
 	if len(files) == 0 {
 		t.Skip("no tests in " + conformanceDir + ": apt-get install libonnx-testdata")
 	}
+	// If a scaled size is not whole, these tests align the corners with that size, whereas onnxruntime
+	// and PyTorch use the size of the result. TestAgainstOnnxruntime covers the case.
+	files = slices.DeleteFunc(files, regexp.MustCompile(`resize_downsample_scales_(linear|cubic)_align_corners`).MatchString)
 	right := runTests(t, files, func(map[string]string) tolerance { return tolerance{relative: 1e-3, absolute: 1e-7} })
 	for mode, want := range map[inputMode]int{allComputed: 650, firstComputed: 700, firstVariable: 500, allConstant: 700} {
 		if t.Logf("%s: %d", mode, right[mode]); right[mode] < want {
@@ -65,7 +69,7 @@ func runTests(t *testing.T, files []string, within func(metadata map[string]stri
 			t.Fatal(err)
 		}
 		m, err := onnx.Read(data)
-		if err != nil || slices.ContainsFunc(m.Graph.Nodes, func(n *onnx.Node) bool { return !slices.Contains(known, n.Op) }) {
+		if err != nil || slices.ContainsFunc(m.Graph.Nodes, func(n *onnx.Node) bool { return !slices.Contains(known, n.Operator()) }) {
 			continue
 		}
 		inputs, err1 := readTensors(dir, "input", len(plan.Inputs(m)))

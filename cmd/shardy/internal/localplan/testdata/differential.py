@@ -5,8 +5,9 @@ metadata of each model gives the tolerance of its floating-point results.
 """
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -33,12 +34,13 @@ class Case:
     """One operator, or a chain of several, with its inputs and the tolerance of its results."""
 
     operators: str
-    inputs: list[Array]
+    inputs: Sequence[Array | None]  # None is an omitted input.
     attributes: dict[str, Any] = field(default_factory=dict)
     relative: float = 0
     absolute: float = 0
     outputs: int = 1
     opset: int = 18
+    domain: str = ""
 
 
 def extreme(kind: str, *shape: int, finite: bool = False) -> Array:
@@ -64,6 +66,20 @@ def moderate(kind: str, *shape: int) -> Array:
 
 def ints(*values: int) -> Array:
     return np.array(values, np.int64)
+
+
+def normal(*shape: int) -> Array:
+    return rng.normal(size=shape).astype(np.float32)
+
+
+def scalar(value: float, kind: str = "float32") -> Array:
+    return np.array(value, kind)
+
+
+def close(op: str, inputs: Sequence[Array | None], outputs: int = 1, opset: int = 23, **attributes: Any) -> Case:
+    """Returns a case whose results may differ by the rounding errors of short sums."""
+    domain, _, name = op.rpartition(":")
+    return Case(name, inputs, attributes, 2e-5, 2e-5, outputs, opset, domain)
 
 
 def unary_cases() -> Iterator[Case]:
@@ -161,6 +177,132 @@ def movement_cases() -> Iterator[Case]:
             yield Case("Pad", [x, ints(0, 1, 2, 1, 0, 3), extreme(kind)], {"mode": mode})
 
 
+def indexing_cases() -> Iterator[Case]:
+    for kind, reduction in product(["float32", "int64"], ["add", "mul", "max", "min"]):
+        x, how = extreme(kind, 3, 4, finite=True), {"reduction": reduction}
+        yield Case("ScatterND", [x, rng.integers(-3, 3, (5, 1)), moderate(kind, 5, 4)], how)
+        yield Case("ScatterElements", [x, rng.integers(-4, 4, (2, 6)), moderate(kind, 2, 6)], how | {"axis": -1})
+    x = normal(2, 3, 4)
+    yield Case("GatherND", [x, rng.integers(-3, 3, (2, 5, 1))], {"batch_dims": 1})
+    yield Case("GatherElements", [x, rng.integers(-2, 2, (5, 2, 3)).astype(np.int32)])
+    yield Case("Compress", [x, np.array([True, False, True])], {"axis": -1})
+    yield Case("Compress", [x, np.arange(20) % 3 == 0])
+    yield Case("NonZero", [scalar(3)])
+    yield Case("Tile", [normal(2, 3, 2, 3, 2), ints(2, 3, 2, 2, 3)])
+    for axis in [0, 1, -1]:
+        ties = rng.integers(-2, 3, (9, 30, 8)).astype(np.float32)
+        yield Case("OneHot", [rng.integers(-7, 7, (3, 4)), np.array(5), normal(2)], {"axis": axis})
+        yield Case("EyeLike", [normal(3, 5)], {"k": 2 * axis, "dtype": onnx.TensorProto.INT64})
+        yield from (Case("Hardmax", [ties], {"axis": axis}, opset=opset) for opset in [11, 13])
+        yield from (Case("TopK", [ties, ints(k)], {"axis": axis, "largest": k % 2}, outputs=2) for k in [1, 2, 7, 8])
+        yield from (Case("CumSum", [x, np.array(axis)], {"exclusive": n % 2, "reverse": n // 2}) for n in range(4))
+
+
+def detection_cases() -> Iterator[Case]:
+    for centred, overlap, most in product([0, 1], [0, 0.25, 0.5], [3, 2**63 - 1]):
+        # Whole coordinates and few distinct scores give ties, empty boxes and overlaps that equal the threshold.
+        boxes, scores = rng.integers(0, 7, (2, 60, 4)).astype(np.float32), (rng.integers(0, 8, (2, 3, 60)) / 8).astype(np.float32)
+        yield Case("NonMaxSuppression", [boxes, scores, ints(most), scalar(overlap), scalar(0.25) if most == 3 else None], {"center_point_box": centred})
+    for mode, padding, corners in product(["nearest", "linear", "cubic"], ["zeros", "border", "reflection"], [0, 1]):
+        for axes in [2] if mode == "cubic" else [2, 3]:
+            grid = (rng.integers(-48, 48, (2, *[5] * axes, axes)) / 16).astype(np.float32)
+            yield close("GridSample", [normal(2, 3, *[4, 5, 3][:axes]), grid], mode=mode, padding_mode=padding, align_corners=corners)
+
+
+def resizing_cases() -> Iterator[Case]:
+    x = normal(1, 2, 14, 9)
+    for transform in ["half_pixel", "half_pixel_symmetric", "pytorch_half_pixel", "align_corners", "asymmetric"]:
+        for mode in ["nearest", "linear", "cubic"]:
+            how: dict[str, Any] = {"mode": mode, "coordinate_transformation_mode": transform}
+            how["nearest_mode"] = rng.choice(["round_prefer_floor", "round_prefer_ceil", "floor", "ceil"]).item()
+            yield close("Resize", [x, None, np.array([1, 1, 0.6, 1.7], np.float32)], **how)
+            yield close("Resize", [x, None, None, rng.integers(2, 50, 2)], axes=[3, 2], **how)
+    for mode, outside in product(["linear", "cubic"], [0, 1]):
+        yield close("Resize", [x, None, None, ints(1, 2, 5, 13)], mode=mode, antialias=1, exclude_outside=outside)
+    for policy in ["not_larger", "not_smaller"]:
+        yield close("Resize", [x, None, None, ints(5, 6)], mode="linear", axes=[2, 3], keep_aspect_ratio_policy=policy)
+    for scales in [[1, 1, 0.6, 0.4], [1, 1, 0.3, 1.5]]:
+        yield close("Resize", [x, np.array(scales, np.float32)], opset=10)
+    for axes, padded in product([1, 2, 3], [0, 1]):
+        image = normal(1, 2, *[8, 7, 10][:axes])
+        window: dict[str, Any] = {"kernel_shape": [3] * axes, "strides": [2, 3, 2][:axes], "pads": [1] * 2 * axes, "ceil_mode": 1}
+        yield from (close("AveragePool", [image], opset=opset, count_include_pad=padded, **window) for opset in [17, 22])
+        yield close("LpPool", [image], opset=18, p=2 + padded, **window)
+    yield close("GlobalLpPool", [x], opset=18, p=3)
+
+
+def einsum_cases() -> Iterator[Case]:
+    sizes = {"a": [2], "b": [3], "c": [4], "d": [5], "B": [2], "*": [2, 3]}
+    equations = ["ab,bc", "cb,ba", "ca", "bb->b", "abc->ac", "abc->", "c,c", "a,b", "ab,ab->a", "*cd,*dc->*c", "*c,cd", "a*,d*->*da"]
+    for equation in [*equations, "abcd,aBcd->acbB", "abb,bc,cd->da", "ab,c,cd->ad", "ab,->ba"]:
+        shapes = [[n for label in term for n in sizes[label]] for term in equation.split("->")[0].split(",")]
+        yield close("Einsum", [normal(*shape) for shape in shapes], equation=equation.replace("*", "..."))
+        yield close("Einsum", [moderate("int64", *shape) for shape in shapes], equation=equation.replace("*", "..."))
+    yield close("Einsum", [normal(2, 1, 4, 5), normal(1, 3, 5, 2)], equation="...ij, ...jk->...ki")
+
+
+def attention_cases() -> Iterator[Case]:
+    visible = rng.random((2, 1, 3, 7)) < 0.7
+    visible[..., 0] = True
+    for causal, mask, softcap in product([0, 1], [None, visible, normal(3, 7)], [0.0, 2.0]):
+        inputs = [normal(2, 6, 3, 8), normal(2, 2, 3, 8), normal(2, 2, 3, 5), mask, normal(2, 2, 4, 8), normal(2, 2, 4, 5)]
+        yield close("Attention", inputs, 4, is_causal=causal, softcap=softcap, qk_matmul_output_mode=int(rng.integers(4)))
+    padded = np.tril(np.ones((4, 4), bool)) & (np.arange(4) >= 2)  # The first two queries see no key.
+    yield close("Attention", [normal(1, 4, 24), normal(1, 4, 8), normal(1, 4, 8), padded], q_num_heads=3, kv_num_heads=1, scale=0.3)
+    for interleaved, rotated in product([0, 1], [4, 8]):
+        tables = [normal(9, rotated // 2), normal(9, rotated // 2), rng.integers(0, 9, (2, 5))]
+        yield close("RotaryEmbedding", [normal(2, 3, 5, 8), *tables], interleaved=interleaved, rotary_embedding_dim=rotated)
+        yield close("RotaryEmbedding", [normal(2, 5, 24), *tables], interleaved=interleaved, rotary_embedding_dim=rotated, num_heads=3)
+
+
+def normalisation_cases() -> Iterator[Case]:
+    x = normal(2, 6, 3, 4)
+    for axis in [2, -1]:
+        yield close("RMSNormalization", [x, normal(*x.shape[axis:])], axis=axis, epsilon=0.1)
+        yield close("SimplifiedLayerNormalization", [x, normal(*x.shape[axis:])], opset=17, axis=axis)
+        yield close("LayerNormalization", [x, normal(*x.shape[axis:]), normal(*x.shape[axis:])], 3, axis=axis)
+        yield from (close("LpNormalization", [x * (np.arange(4) > 0)], opset=18, axis=axis, p=p) for p in [1, 2])
+    yield close("GroupNormalization", [x, normal(6), normal(6)], num_groups=3)
+    yield close("MeanVarianceNormalization", [x], axes=[1, 2, 3])
+    yield from (close("Swish", [x], opset=24, alpha=alpha) for alpha in [1.0, 0.5])
+    yield from (close("Shrink", [moderate(kind, 99)], bias=1.5, lambd=4.0) for kind in [*REALS, "int8", "int32"])
+
+
+def fused_cases() -> Iterator[Case]:
+    def fused(op: str, inputs: Sequence[Array | None], outputs: int = 1, **attributes: Any) -> Case:
+        return close(f"com.microsoft:{op}", inputs, outputs, **attributes)
+
+    x, vector = normal(2, 5, 8), normal(8)
+    yield from [fused("Gelu", [x]), fused("BiasGelu", [x, vector]), fused("FastGelu", [x, vector]), fused("QuickGelu", [x])]
+    yield fused("SkipLayerNormalization", [x, normal(2, 5, 8), vector, normal(8), normal(8)])
+    yield fused("SkipSimplifiedLayerNormalization", [x, normal(2, 5, 8), vector, normal(8)], epsilon=0.1)
+    for a, b, batch_a, batch_b in rng.integers(0, 2, (6, 4)).tolist():
+        yield fused("FusedMatMul", [normal(3, 3, 3, 3), normal(3, 3, 3, 3)], alpha=0.3, transA=a, transB=b, transBatchA=batch_a, transBatchB=batch_b)
+    yield fused("FusedGemm", [normal(3, 5), normal(8, 5), vector], transB=1, activation="LeakyRelu", activation_alpha=0.2)
+    convolution = [normal(1, 2, 5, 5), normal(8, 2, 3, 3), vector]
+    yield fused("FusedConv", [*convolution, normal(1, 8, 3, 3)], activation="Relu")
+    yield from (fused("FusedConv", convolution, activation=f, activation_params=[0.2, 0.7]) for f in ["Clip", "HardSigmoid"])
+
+    weights, scales = moderate("int8", 8, 24) // 2, np.abs(normal(24)) / 100  # onnxruntime may saturate larger weights.
+    quantised, zero = moderate("uint8", 2, 5, 8), scalar(40, "uint8")
+    yield fused("MatMulIntegerToFloat", [quantised, weights, scalar(0.02), scales, zero, np.zeros(24, np.int8), normal(24)])
+    yield fused("DynamicQuantizeMatMul", [x, weights, scalar(0.01), scalar(3, "int8"), normal(24)])
+    gates = [moderate("int8", 2, n, 12) // 2 for n in [8, 3]]
+    for shape in [(2,), (2, 12)]:
+        parameters = [np.abs(normal(*shape)) / 100, np.zeros(shape, np.int8)] * 2
+        yield fused("DynamicQuantizeLSTM", [normal(4, 1, 8), *gates, normal(2, 24), *[None] * 4, *parameters], 3, hidden_size=3, direction="bidirectional")
+
+    flags = (np.arange(5) < [[3], [5]]).astype(np.int32)
+    for mask in [None, np.array([3, 5], np.int32), np.array([4, 5, 0, 2], np.int32), flags, np.tril(np.ones((2, 5, 5), np.int32))]:
+        yield fused("Attention", [x, normal(8, 24) / 3, normal(24), mask, None, normal(1, 2, 5, 5)], num_heads=2)
+    yield fused("Attention", [x, normal(8, 14) / 3, normal(14)], num_heads=2, qkv_hidden_sizes=[4, 4, 6], scale=0.4)
+    yield fused("Attention", [x, normal(8, 24) / 3, normal(24), None, normal(2, 2, 2, 3, 4)], 2, num_heads=2, unidirectional=1)
+    yield fused("QAttention", [quantised, weights, normal(24), scalar(0.02), scalar(0.01), flags, zero, scalar(0, "int8")], num_heads=2)
+    yield fused("MultiHeadAttention", [normal(2, 3, 8), x, normal(2, 5, 6), normal(22), flags], num_heads=2)
+    tokens = rng.integers(0, 9, (2, 5)).astype(np.int32)
+    yield fused("EmbedLayerNormalization", [tokens, 1 - flags, normal(9, 8), normal(7, 8), normal(2, 8), vector, normal(8), flags], 3)
+
+
 def chain_cases() -> Iterator[Case]:
     """Yields chains whose results change if their constants are merged or inverted."""
     for divisor in [41, 47, 1000, 3]:
@@ -173,34 +315,37 @@ def chain_cases() -> Iterator[Case]:
         yield Case(chain, [extreme("float32", 99), *(extreme("float32", finite=True) for _ in range(3))])
 
 
+def given_inputs(case: Case) -> dict[str, Array]:
+    return {f"x{i}": np.asarray(x) for i, x in enumerate(case.inputs) if x is not None}
+
+
 def model_of(case: Case) -> onnx.ModelProto:
     """In a chain, each operator reads the previous result and the next input, while there is one."""
-    names = [f"x{i}" for i in range(len(case.inputs))]
+    names = ["" if x is None else f"x{i}" for i, x in enumerate(case.inputs)]
     operators, outputs = case.operators.split(), [f"y{i}" for i in range(case.outputs)]
     if len(operators) == 1:
-        nodes = [helper.make_node(operators[0], names, outputs, **case.attributes)]
+        nodes = [helper.make_node(operators[0], names, outputs, domain=case.domain, **case.attributes)]
     else:
         results = [names[0], *(f"t{i}" for i in range(1, len(operators))), outputs[0]]
         nodes = [helper.make_node(op, [results[i], *names[i + 1 : i + 2]], [results[i + 1]]) for i, op in enumerate(operators)]
-    inputs = [helper.make_tensor_value_info(n, helper.np_dtype_to_tensor_dtype(x.dtype), x.shape) for n, x in zip(names, case.inputs, strict=True)]
+    inputs = [helper.make_tensor_value_info(n, helper.np_dtype_to_tensor_dtype(x.dtype), x.shape) for n, x in given_inputs(case).items()]
     graph = helper.make_graph(nodes, "test", inputs, [helper.make_empty_tensor_value_info(n) for n in outputs])
-    model = helper.make_model(graph, opset_imports=[helper.make_opsetid("", case.opset)], ir_version=9)
+    model = helper.make_model(graph, opset_imports=[helper.make_opsetid("", case.opset), helper.make_opsetid("com.microsoft", 1)], ir_version=9)
     helper.set_model_props(model, {"relative": str(case.relative), "absolute": str(case.absolute)})
     return onnx.shape_inference.infer_shapes(model)
 
 
 def write(case: Case, directory: Path, options: Any) -> None:
-    case.inputs = [np.asarray(x) for x in case.inputs]
-    model = model_of(case).SerializeToString()
+    inputs, model = given_inputs(case), model_of(case).SerializeToString()
     try:
         session = onnxruntime.InferenceSession(model, options)
     except (errors.NotImplemented, errors.InvalidGraph, errors.Fail):
         return  # The operator does not exist for this type.
-    results = session.run(None, {f"x{i}": x for i, x in enumerate(case.inputs)})
+    results = session.run(None, inputs)
     data = directory / "test_data_set_0"
     data.mkdir(parents=True)
     (directory / "model.onnx").write_bytes(model)
-    for kind, arrays in [("input", case.inputs), ("output", results)]:
+    for kind, arrays in [("input", list(inputs.values())), ("output", results)]:
         for i, array in enumerate(arrays):
             (data / f"{kind}_{i}.pb").write_bytes(numpy_helper.from_array(array).SerializeToString())
 
@@ -212,8 +357,9 @@ def main() -> None:
     options.intra_op_num_threads, options.log_severity_level = 1, 4
     options.graph_optimization_level = onnxruntime.GraphOptimizationLevel.ORT_DISABLE_ALL
     groups = [unary_cases, binary_cases, cast_cases, reduction_cases, movement_cases, chain_cases]
+    groups += [indexing_cases, detection_cases, resizing_cases, einsum_cases, attention_cases, normalisation_cases, fused_cases]
     for i, case in enumerate(case for group in groups for case in group()):
-        write(case, Path(sys.argv[2], f"{case.operators.replace(' ', '-')}_{case.inputs[0].dtype}_{i}"), options)
+        write(case, Path(sys.argv[2], f"{case.operators.replace(' ', '-')}_{given_inputs(case)['x0'].dtype}_{i}"), options)
 
 
 if __name__ == "__main__":
