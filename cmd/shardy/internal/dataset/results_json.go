@@ -5,6 +5,7 @@ import (
 	"io"
 	"math"
 	"strconv"
+	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
@@ -75,14 +76,14 @@ func (t *Tensor) appendJSONElement(to []byte, i int) []byte {
 	case isInteger(t.Port.Type):
 		return append(to, t.Text(i)...)
 	}
-	x, format := t.Float(i), byte('f')
+	x, bits := t.Float(i), 8*t.Port.Encoding.Bytes()
 	switch size := math.Abs(x); {
 	case math.IsNaN(x) || math.IsInf(x, 0):
 		return append(to, "null"...)
-	case size != 0 && (size < 1e-6 || size >= 1e21):
-		format = 'e'
+	case size != 0 && (size < 1e-6 || size >= 1e21): // as in package json
+		return append(to, strings.Replace(strconv.FormatFloat(x, 'e', -1, bits), "e-0", "e-", 1)...)
 	}
-	return strconv.AppendFloat(to, x, format, -1, 8*t.Port.Encoding.Bytes())
+	return strconv.AppendFloat(to, x, 'f', -1, bits)
 }
 
 func appendJSONString(to []byte, s string) []byte {

@@ -49,7 +49,7 @@ func TestResultsAsText(t *testing.T) {
 	for file, want := range map[string]string{
 		"out": table, "out.TSV": strings.ReplaceAll(table, ",", "\t"),
 		"out.jsonl": `{"outputs":{"-t":[[0.1]],"b":[[1]],"label":[["=ä"]],"n":[[1000000]],"p":[{"z":0.25,"=a":0.75}]},"sample":"@x"}
-{"outputs":{"-t":[[-1e-09]],"b":[[0]],"label":[["z"]],"n":[[-9007199254740993]],"p":[{"z":1,"=a":null}]},"sample":"-7"}
+{"outputs":{"-t":[[-1e-9]],"b":[[0]],"label":[["z"]],"n":[[-9007199254740993]],"p":[{"z":1,"=a":null}]},"sample":"-7"}
 `,
 	} {
 		got, err := writeResults(ports, &Samples{Count: 2, names: []string{"@x", "-7"}}, ResultOptions{FileName: file}, stream)

@@ -75,7 +75,7 @@ func TestColumnMajorArray(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := (arrayInput{a, newEncoder(plan.Port{})}).encode(1, 4); err != nil || !slices.Equal(DecodeFloats(got), []float32{2, 3, 4, 5}) {
+	if got, err := (arrayInput{a, newEncoder(plan.Port{})}).encode(1, 4); err != nil || !slices.Equal(infertest.DecodeFloats(got), []float32{2, 3, 4, 5}) {
 		t.Errorf("encode(1, 4) = %v, %v, want [2 3 4 5]", got, err)
 	}
 }

@@ -184,7 +184,7 @@ func (t *tableSource) samples(r *Reader) (*Samples, error) {
 		return nil, err
 	}
 	s := &Samples{Count: rows.count, Read: rows.read, origin: rows.origin}
-	s.Notes = slices.Concat(t.notes, f.tableTop.notes(t.in.name), f.assignment.notes, scan.notes())
+	s.Notes = slices.Concat(t.notes, t.topNotes(f.tableTop), f.assignment.notes, scan.notes())
 	if f.id >= 0 {
 		if f.header != nil {
 			s.idColumn = f.columns.names[f.id]

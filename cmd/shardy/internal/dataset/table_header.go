@@ -1,6 +1,7 @@
 package dataset
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -146,14 +147,33 @@ func firstCells(records []record) (cells []string) {
 	return cells
 }
 
-// notes reports the lines above the header that were skipped.
-func (top *tableTop) notes(file string) []string {
-	if top.skipped == 0 {
-		return nil
+// isSeries reports whether a record has three or more integers at equal distances, as a header of
+// years or wavelengths has.
+func isSeries(r record) bool {
+	var numbers []int
+	for _, cell := range r.cells {
+		if n, err := strconv.Atoi(strings.TrimSpace(cell)); err == nil {
+			numbers = append(numbers, n)
+		} else if isNumber(cell) {
+			return false
+		}
 	}
-	first := top.samples[0].line
-	if top.header != nil {
-		first = top.header.line
+	for i := 2; i < len(numbers); i++ {
+		if numbers[i]-numbers[i-1] != numbers[1]-numbers[0] {
+			return false
+		}
 	}
-	return []string{fmt.Sprintf("skipping the titles or comments above line %d of %s", first, file)}
+	return len(numbers) >= 3 && numbers[1] != numbers[0]
+}
+
+// topNotes reports the lines that were skipped, and a first sample that looks like a header.
+func (t *tableSource) topNotes(top tableTop) (notes []string) {
+	first := cmp.Or(top.header, &top.samples[0])
+	if top.skipped > 0 {
+		notes = append(notes, fmt.Sprintf("skipping the titles or comments above line %d of %s", first.line, t.in.name))
+	}
+	if top.header == nil && t.options.Header == "" && len(top.samples) > 1 && isSeries(*first) && !isSeries(top.samples[1]) {
+		notes = append(notes, fmt.Sprintf("reading line %d of %s as a sample: set --header yes if its numbers name the columns", first.line, t.in.name))
+	}
+	return notes
 }

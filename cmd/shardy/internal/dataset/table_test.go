@@ -127,6 +127,7 @@ func TestTableFirstRow(t *testing.T) {
 		{file: "0,1\n3,4\n", ports: two, options: TableOptions{Header: "no"}, want: "0 1|3 4"},
 		{file: "id,0,1\nA,3,4\n", ports: two, options: TableOptions{IDColumn: "1"}, message: ambiguous},
 		{file: "id,0,1\nA,3,4\n", ports: two, options: TableOptions{IDColumn: "id"}, want: "id=A 3 4"},
+		{file: "2019,2020,2021\n3,4,7\n", ports: floatPorts(3), want: "2019 2020 2021|3 4 7", message: "set --header yes if"},
 		{file: "1,2o\n3,4\n", ports: two, message: ambiguous},
 		{file: "5%\n3\n", ports: one, message: ambiguous},
 		{file: "red\nblue\n", ports: []plan.Port{testPort("x", onnx.String, 1)}, message: ambiguous},
@@ -253,7 +254,7 @@ func TestTableOrigins(t *testing.T) {
 		if got, want := s.Describe(i), fmt.Sprintf(`sample "id%d" (line %d)`, i, 2+4*i); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
-		if data, err := s.Read(i, 1); err != nil || DecodeFloats(data)[0] != float32(i) {
+		if data, err := s.Read(i, 1); err != nil || string(data) != littleEndian(float32(i)) {
 			t.Errorf("Read(%d, 1) = %v, %v", i, data, err)
 		}
 	}

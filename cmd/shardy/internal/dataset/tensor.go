@@ -66,9 +66,6 @@ func (t *Tensor) Text(i int) string {
 	return strconv.FormatFloat(t.Float(i), 'g', -1, 8*t.Port.Encoding.Bytes())
 }
 
-// DecodeFloats decodes little-endian float32 values.
-func DecodeFloats(data []byte) []float32 { return (&Tensor{Data: data}).Floats() }
-
 // FormatDims formats a shape for messages, for example as "1x3x224x224".
 func FormatDims(dims []int) string {
 	if len(dims) == 0 {
