@@ -112,6 +112,12 @@ func resultFormat(o ResultOptions) (string, error) {
 	return "csv", nil
 }
 
+// IsJSON reports whether the options select the only format that holds outputs of varying shape.
+func (o ResultOptions) IsJSON() bool {
+	format, err := resultFormat(o)
+	return err == nil && format == "json"
+}
+
 func (r *ResultWriter) writesArrays() bool { return r.Format == "npy" || r.Format == "npz" }
 
 // checkOutputs returns an error if the format cannot hold all elements of the outputs.

@@ -22,8 +22,8 @@ type Tokenizer struct {
 	// MaxTokens is the length to which the file truncates texts, including special tokens. It is 0
 	// if the file does not truncate.
 	MaxTokens int
-	// Padding is nil if the file does not specify padding.
-	Padding *Padding
+	// PadsLeft is set if the file puts padding before the text.
+	PadsLeft bool
 
 	rawTokens, normalizedTokens addedTokens // matched before and after normalisation
 	normalize                   normalizer
@@ -31,12 +31,7 @@ type Tokenizer struct {
 	model                       model
 	template                    template
 	truncateLeft                bool
-}
-
-// Padding describes how a tokenizer file pads short texts.
-type Padding struct {
-	ID        int32  `json:"pad_id"`
-	Direction string `json:"direction"` // "Left" or "Right"
+	padID                       int32 // -1 if there is no padding token
 }
 
 // file is the content of tokenizer.json, without the decoder.
@@ -46,7 +41,10 @@ type file struct {
 		Direction string
 		Strategy  string
 	}
-	Padding       *Padding
+	Padding *struct {
+		ID        int32 `json:"pad_id"`
+		Direction string
+	}
 	AddedTokens   []addedToken `json:"added_tokens"`
 	Normalizer    json.RawMessage
 	PreTokenizer  json.RawMessage `json:"pre_tokenizer"`
@@ -65,7 +63,7 @@ func Parse(data []byte) (*Tokenizer, error) {
 	if isNull(f.Model) {
 		return nil, errors.New("not a Hugging Face tokenizer, because it has no model: " + advice)
 	}
-	t := &Tokenizer{Padding: f.Padding}
+	t := &Tokenizer{padID: f.padID(), PadsLeft: f.Padding != nil && f.Padding.Direction == "Left"}
 	var errs [5]error
 	t.normalize, errs[0] = parseNormalizer(f.Normalizer)
 	t.split, errs[1] = parsePreTokenizer(f.PreTokenizer, isNull(f.Normalizer))
@@ -85,6 +83,22 @@ func Parse(data []byte) (*Tokenizer, error) {
 	}
 	return t, nil
 }
+
+// padID returns the ID with which the file pads, or else that of a token with a usual name, or -1.
+func (f *file) padID() int32 {
+	if f.Padding != nil {
+		return f.Padding.ID
+	}
+	for _, token := range f.AddedTokens {
+		if token.Content == "[PAD]" || token.Content == "<pad>" {
+			return token.ID
+		}
+	}
+	return -1
+}
+
+// PadID returns the ID of the padding token. It returns 0 and false if there is none.
+func (t *Tokenizer) PadID() (id int32, ok bool) { return max(t.padID, 0), t.padID >= 0 }
 
 // SpecialTokens returns the number of tokens, such as [CLS], that are added to every text.
 func (t *Tokenizer) SpecialTokens() int { return len(t.template.before) + len(t.template.after) }

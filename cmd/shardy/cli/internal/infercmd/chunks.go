@@ -37,6 +37,9 @@ type costFunc func(i int) []cost
 
 // sampleCosts returns the costs of the network's samples.
 func (n *Network) sampleCosts() costFunc {
+	if n.variants != nil {
+		return n.variantCosts()
+	}
 	var costs []cost
 	for _, s := range n.stages {
 		costs = append(costs, s.cost())

@@ -13,7 +13,8 @@ import (
 type inferFlags struct {
 	workcmd.RunFlags
 	dataset.ImageOptions
-	box boxFlags
+	box    boxFlags
+	tokens tokenFlags
 	networkOptions
 	maxFailures uint32
 
@@ -31,13 +32,15 @@ type inferFlags struct {
 func Command(a *core.App) *cobra.Command {
 	f := inferFlags{top: -1}
 	c := &cobra.Command{
-		Use: "infer MODEL", Short: "Run an ONNX neural network on images or numbers, or describe it", Args: cobra.ExactArgs(1),
+		Use: "infer MODEL", Short: "Run an ONNX neural network on images, texts or numbers, or describe it", Args: cobra.ExactArgs(1),
 		Long: "Run a neural network in ONNX format. With --input, the workers compute every sample, and the results are verified\n" +
 			"bit for bit. Without --input, describe the network and list everything that keeps it from being computed.\n\n" +
-			"Samples can be images (a PNG, JPEG, WebP or TIFF file, or a directory of them), NumPy arrays (.npy, .npz) or rows of a CSV file.",
+			"Samples can be images (a PNG, JPEG, WebP or TIFF file, or a directory of them), NumPy arrays (.npy, .npz), rows of a CSV file,\n" +
+			"or texts with --tokenizer.",
 		Example: "  shardy infer mobilenet.onnx\n" +
 			"  shardy infer mobilenet.onnx --input photos/ --pixels imagenet --classes names.txt -o labels.csv\n" +
 			"  shardy infer yolo.onnx --input photos/ --boxes -o boxes.jsonl\n" +
+			"  shardy infer minilm.onnx --tokenizer tokenizer.json --input sentences.txt --pool mean -o embeddings.npy\n" +
 			"  shardy infer iris.onnx --input flowers.csv --format json",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			if f.stages < 0 || f.stages > maxStages {
@@ -48,6 +51,9 @@ func Command(a *core.App) *cobra.Command {
 			}
 			if f.gpu && f.stages > 1 {
 				return core.Usagef("--card cannot be combined with --stages: a kernel contains the whole network")
+			}
+			if err := f.checkTokenFlags(); err != nil {
+				return err
 			}
 			n, err := openNetwork(a, args[0], f.networkOptions)
 			if err != nil {
@@ -65,7 +71,7 @@ func Command(a *core.App) *cobra.Command {
 		}),
 	}
 	fl := c.Flags()
-	fl.StringVar(&f.Input, "input", "", "samples: an image, a directory of images, a NumPy array or a CSV file; - for stdin")
+	fl.StringVar(&f.Input, "input", "", "samples: an image, a directory of images, a NumPy array, a CSV file or a file of texts; - for stdin")
 	core.HiddenFlag(c, &f.Hidden)
 	core.OutputFlag(c, &f.Output, "output", "o", "-", "output file, or - for stdout")
 	fl.StringVar(&f.format, "format", "", "output format: csv, tsv, json, npy or npz (default: from the output file's extension, otherwise csv)")
@@ -78,13 +84,14 @@ func Command(a *core.App) *cobra.Command {
 	addTableFlags(&f.table, c)
 	addImageFlags(&f.ImageOptions, c)
 	addBoxFlags(&f, c)
+	addTokenFlags(&f.tokens, c)
 	fl.Uint32Var(&f.maxFailures, "max-failures", 0, "maximum number of samples that may be broken or fail, and be omitted from the output")
 	fl.IntVar(&f.stages, "stages", 0, "split the network into this many pipeline stages, each with its own weights (0: as many as are needed to fit a job's memory)")
 	fl.IntVar(&f.chunkSamples, "chunk-samples", 0, "number of samples per chunk, as far as a job can take them (default: from the network, the input and the connected workers)")
 	fl.BoolVar(&f.gpu, "card", false, "compile a quantised network to a kernel for GPUs (graphics cards); workers without a GPU take longer to run it")
 	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the model's file name)")
 	f.AddNoReuseFlag(c)
-	f.WorkFlags.AddFlags(c)
+	f.WorkFlags.AddFlagsWithPool(c, "worker-pool")
 	fuel := fl.Lookup("fuel")
 	// pflag leaves a default of "0" out of the help.
 	fuel.Usage, fuel.DefValue = "maximum fuel per chunk; one unit is about one instruction (default: calculated from the network)", "0"

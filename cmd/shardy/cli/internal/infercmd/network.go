@@ -30,6 +30,10 @@ type Network struct {
 	local           localplan.Runner // evaluates the constant parts of the network
 	jobMemory       uint64           // memory available to a job, in bytes
 	maxOutput       uint64           // the value of --max-output
+	// variants, if not nil, replaces sizes with the input shapes of each variant of the plan. variantOf
+	// returns the variant of a sample.
+	variants  []map[string][]int
+	variantOf func(sample int) int
 	// batchSize, if not 0, is the number of samples that the stages compute at once. The ports of plan
 	// are those of one sample all the same.
 	batchSize     int

@@ -25,9 +25,12 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 	if n.planErr != nil && !n.lacksShape() {
 		return n.planError()
 	}
+	if f.tokens.tokenizer != "" {
+		return inferTexts(ctx, a, n, f)
+	}
 	in, err := openInput(a, n, f)
 	if err != nil {
-		return err
+		return n.suggestTokenizer(err)
 	}
 	if in != nil {
 		defer func() { err = errors.Join(err, in.Close()) }()
@@ -51,12 +54,17 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 	}
 	s, err := readSamples(a, n, in, f)
 	if err != nil {
-		return err
+		return n.suggestTokenizer(err)
 	}
 	defer func() { err = errors.Join(err, s.Close(), writer.Close()) }()
 	if err := n.planForSamples(s, f); err != nil {
 		return err
 	}
+	return n.run(ctx, a, s, writer, f)
+}
+
+// run computes the samples and writes their results.
+func (n *Network) run(ctx context.Context, a *core.App, s *dataset.Samples, writer *dataset.ResultWriter, f *inferFlags) error {
 	writer.Begin(s, n.plan.Outputs)
 	api, err := a.Dial()
 	if err != nil {

@@ -33,7 +33,7 @@ type stage struct {
 func (n *Network) makePlan(pixels *plan.Pixels) {
 	n.plan, n.stages, n.pixels = nil, nil, pixels
 	defer n.local.Close()
-	whole, err := n.planOptions().Prepare(n.model)
+	whole, err := n.prepare()
 	if n.planErr = err; err != nil {
 		return
 	}
@@ -58,6 +58,13 @@ func (n *Network) makePlan(pixels *plan.Pixels) {
 		}
 	}
 	n.planErr = first
+}
+
+func (n *Network) prepare() (*plan.Network, error) {
+	if n.variants != nil {
+		return n.planOptions().PrepareVariants(n.model, n.variants)
+	}
+	return n.planOptions().Prepare(n.model)
 }
 
 // planOptions returns the options for planning the network. Close n.local after planning.

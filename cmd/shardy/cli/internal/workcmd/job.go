@@ -44,14 +44,18 @@ type WorkFlags struct {
 }
 
 // AddFlags adds the flags to c.
-func (w *WorkFlags) AddFlags(c *cobra.Command) {
+func (w *WorkFlags) AddFlags(c *cobra.Command) { w.AddFlagsWithPool(c, "pool") }
+
+// AddFlagsWithPool is like AddFlags for a command in which --pool has another meaning. It gives the
+// flag for the pool of workers the name poolName.
+func (w *WorkFlags) AddFlagsWithPool(c *cobra.Command, poolName string) {
 	f := c.Flags()
 	f.Uint64Var(&w.Fuel, "fuel", 1_000_000_000, "maximum fuel per chunk, for example 2e9; one unit is about one instruction")
 	f.Uint32Var(&w.Tier, "min-tier", 0, "minimum worker tier, by measured speed and memory: 1 (lowest) to 3 (default: any tier)")
 	f.Uint64Var(&w.Memory, "min-memory", 0, "minimum worker memory, in bytes")
 	f.Int32Var(&w.priority, "priority", 0, "priority among the tenant's own jobs, -100 to 100; higher runs first")
 	f.StringVar(&w.tenant, "tenant", "", "tenant that owns the work (default: the token's tenant, if it has only one)")
-	f.Var(&w.pool, "pool", poolUsage)
+	f.Var(&w.pool, poolName, poolUsage)
 	f.StringVar(&w.kind, "kind", "", "job kind: standard, or stress for one unverified, unpaid replica (requires the operator or admin role)")
 	f.Uint32Var(&w.redundancy, "redundancy", 0, "number of replicas that each job starts with; cannot be lower than in the deployment's policy")
 	f.Uint32Var(&w.maxWrong, "max-wrong-per-million", 0, "stricter allowance for this work: the average number of wrong results per million that may be accepted; the deployment's policy must have an allowance, which this cannot exceed")

@@ -1,0 +1,106 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/network/onnx"
+	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
+)
+
+const tinyTokenizer = `{
+	"normalizer": {"type": "Lowercase"}, "pre_tokenizer": {"type": "BertPreTokenizer"},
+	"post_processor": {"type": "BertProcessing", "cls": ["[CLS]", 1], "sep": ["[SEP]", 2]},
+	"model": {"type": "WordPiece", "unk_token": "[UNK]", "continuing_subword_prefix": "##", "max_input_chars_per_word": 100,
+		"vocab": {"[UNK]": 0, "[CLS]": 1, "[SEP]": 2, "cat": 3, "##s": 4, "dog": 5}}}`
+
+// tokenNetwork looks up a vector for each token, and has positions for 10 tokens. The vector for
+// padding is large, so that a result shows any use of it. The output "total" is the sum of the
+// vectors including padding, which only exact lengths get right.
+func tokenNetwork(length any, outputs ...string) []byte {
+	g := onnxtest.Graph{
+		Nodes: []onnxtest.Node{
+			{Op: "Gather", In: "words input_ids", Out: "a"},
+			{Op: "Gather", In: "position_embeddings position_ids", Out: "b"},
+			{Op: "Add", In: "a b", Out: "last_hidden_state"},
+			{Op: "ReduceSum", In: "last_hidden_state one", Out: "total"},
+		},
+		Weights: map[string]onnxtest.Tensor{
+			"words":               onnxtest.Floats([]int{6, 2}, 1000, 1000, 3, 4, 9, -4, 6, 0, 2, 8, 12, -6),
+			"position_embeddings": onnxtest.Floats([]int{10, 2}, make([]float32, 20)...),
+			"one":                 onnxtest.Ints(1),
+		},
+	}
+	for _, name := range []string{"input_ids", "attention_mask", "position_ids"} {
+		g.Inputs = append(g.Inputs, onnxtest.Typed(name, onnx.Int64, "batch", length))
+	}
+	for _, name := range outputs {
+		g.Outputs = append(g.Outputs, onnxtest.In(name))
+	}
+	return g.Bytes()
+}
+
+func newTextScript(t *testing.T) *script {
+	s := newScript(t)
+	s.write("tokenizer.json", []byte(tinyTokenizer))
+	s.write("tokens.onnx", tokenNetwork("length", "last_hidden_state"))
+	s.write("texts.txt", []byte("\ufeffCats\r\n\r\n"+strings.Repeat("dog ", 20)+"\r\ncat"))
+	return s
+}
+
+// textCommand returns the arguments of "infer", with the default tokenizer and input unless args has others.
+func textCommand(args string) []string {
+	for flag, file := range map[string]string{" --tokenizer ": "tokenizer.json", " --input ": "texts.txt"} {
+		if !strings.Contains(args, flag) {
+			args += flag + file
+		}
+	}
+	return strings.Fields("infer " + args)
+}
+
+func TestInferTexts(t *testing.T) {
+	soaktest.SkipShort(t)
+	s := newTextScript(t)
+	s.step([]string{"workers", "compute"})
+	s.write("both.onnx", tokenNetwork("length", "last_hidden_state", "total"))
+	s.write("fixed.onnx", tokenNetwork(10, "last_hidden_state"))
+	s.write("texts.csv", []byte("id,body\nx7,\"cat\ndog\"\n"))
+	const means = "sample,embedding_0,embedding_1\n1,5,2\n2,6,0\n3,10.8,-4.8\n4,6,0\n"
+	for _, c := range []struct{ args, want, note string }{
+		{"both.onnx --pool mean", means, "truncated 1 of 4 texts to 10 tokens, the limit of the network"},
+		{"tokens.onnx --pool mean --stages 2", means, "19 tokens and 15.8% padding, in 2 lengths"},
+		{"fixed.onnx --pool max", "\n1,9,8\n2,9,4\n3,12,4\n4,9,4\n", "in 1 length"},
+		{"tokens.onnx --pool cls --normalize", "\n1,0.6,0.8\n2,0.6,0.8\n", ""},
+		{"tokens.onnx --pool last --input texts.csv --columns body --id-column id", "\nx7,9,-4\n", ""},
+		{"tokens.onnx --format json", `{"last_hidden_state":[[[3,4],[9,-4]]]},"sample":"2"}`, ""},
+		{"both.onnx --max-tokens 6", "\n1,20,8\n2,12,0\n3,60,-24\n4,18,0\n", "planned for every length that occurs (4)"},
+	} {
+		s.expect(t, 0, c.note, textCommand(c.args+" --timeout 15m")...)
+		if !strings.Contains(s.out, c.want) {
+			t.Errorf("%s: got\n%swant\n%s", c.args, s.out, c.want)
+		}
+	}
+}
+
+func TestInferTextsRefusals(t *testing.T) {
+	s := newTextScript(t)
+	s.write("line.onnx", linearNetwork.Bytes())
+	s.write("latin.txt", []byte("cat\ncaf\xe9\n"))
+	s.write("other.json", []byte(strings.Replace(tinyTokenizer, `"dog": 5`, `"dog": 6`, 1)))
+	s.expect(t, 2, "set --tokenizer", "infer", "tokens.onnx", "--input", "texts.txt")
+	for _, flag := range []string{"--pool=lab", "--pool=mean", "--pool="} {
+		s.expect(t, 2, "use --worker-pool", "infer", "line.onnx", "--input", "texts.txt", flag)
+	}
+	for args, want := range map[string]string{
+		"line.onnx":                                      `but not "x"`,
+		"tokens.onnx --pool lab":                         "use --worker-pool",
+		"tokens.onnx -o out.npy":                         "combine them with --pool",
+		"tokens.onnx --pool mean --max-tokens 11":        "the network takes at most 10",
+		"tokens.onnx --pool mean --max-tokens 2":         "no text fits",
+		"tokens.onnx --pool mean --input latin.txt":      "line 2 is not valid UTF-8",
+		"tokens.onnx --pool mean --tokenizer other.json": "line 3: the text has the token 6, but the network knows only 6",
+	} {
+		s.expect(t, 2, want, textCommand(args)...)
+	}
+}

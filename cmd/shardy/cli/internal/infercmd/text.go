@@ -1,0 +1,208 @@
+package infercmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/actors/network/onnx"
+	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/textmodel"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenize"
+	"github.com/shardy-network/orchestrator/events/phrase"
+)
+
+const maxTokenizerBytes = 256 << 20
+
+// tokenFlags are the flags for samples that are texts.
+type tokenFlags struct {
+	tokenizer string
+	pooling   string
+	normalize bool
+	maxTokens int
+}
+
+func addTokenFlags(t *tokenFlags, c *cobra.Command) {
+	f := c.Flags()
+	f.StringVar(&t.tokenizer, "tokenizer", "", "the network's tokenizer.json from Hugging Face; --input then has one text per line, row or JSON document")
+	f.StringVar(&t.pooling, "pool", "", "combine the vectors of a text's tokens into one embedding: mean, cls, max or last (for a pool of workers, see --worker-pool)")
+	f.BoolVar(&t.normalize, "normalize", false, "scale each text's embedding to a length of 1")
+	f.IntVar(&t.maxTokens, "max-tokens", 0, "truncate each text to this many tokens, including special tokens (default: the limit of the tokenizer or the network)")
+}
+
+// checkTokenFlags refuses flags that need --tokenizer, or that contradict it.
+func (f *inferFlags) checkTokenFlags() error {
+	t := f.tokens
+	// In other commands, --pool restricts work to a pool of workers. Work must not be submitted
+	// without that restriction because the flag was taken for something else.
+	if f.Changed("pool") && (t.tokenizer == "" || !slices.Contains(textmodel.Poolings, textmodel.Pooling(t.pooling))) {
+		return core.Usagef("--pool %s: want mean, cls, max or last, together with --tokenizer; to restrict the work to a pool of workers, use --worker-pool", t.pooling)
+	}
+	switch {
+	case t.tokenizer == "" && (t.normalize || f.Changed("max-tokens")):
+		return core.Usagef("--normalize and --max-tokens require --tokenizer")
+	case t.tokenizer == "":
+		return nil
+	case f.Changed("max-tokens") && t.maxTokens < 1:
+		return core.Usagef("--max-tokens %d: want a positive number", t.maxTokens)
+	case f.Input == "":
+		return core.Usagef("--tokenizer requires --input, a file of texts")
+	}
+	for _, name := range []string{"size", "card", "text", "boxes", "pixels", "colors", "fit", "mean", "std"} {
+		if f.Changed(name) {
+			return core.Usagef("--%s cannot be combined with --tokenizer", name)
+		}
+	}
+	return nil
+}
+
+// suggestTokenizer adds advice to an error about the samples if the network takes tokens.
+func (n *Network) suggestTokenizer(err error) error {
+	_, badInput := errors.AsType[*dataset.InputError](err)
+	if badInput && slices.ContainsFunc(plan.Inputs(n.model), func(v onnx.Value) bool { return v.Name == "input_ids" }) {
+		return fmt.Errorf("%w; if the samples are texts, set --tokenizer to the network's tokenizer.json", err)
+	}
+	return err
+}
+
+// A textNetwork is a network whose samples are texts.
+type textNetwork struct {
+	*Network
+	text *textmodel.Model
+}
+
+// inferTexts is the counterpart of infer for --tokenizer.
+func inferTexts(ctx context.Context, a *core.App, network *Network, f *inferFlags) (err error) {
+	if info, err := os.Stat(f.Input); err == nil && info.IsDir() {
+		return core.Usagef("--input %s is a directory, but --tokenizer needs one file of texts", f.Input)
+	}
+	n, err := newTextNetwork(a, network, f.tokens)
+	if err != nil {
+		return err
+	}
+	corpus, err := dataset.OpenCorpus(f.Input, a.In, f.table)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, corpus.Close()) }()
+	options := dataset.ResultOptions{Format: f.format, FileName: f.Output, Top: f.top, ClassesFile: f.classes}
+	if err := n.chooseOutputs(a, f, options); err != nil {
+		return err
+	}
+	s, err := n.readTexts(ctx, a, corpus)
+	if err != nil {
+		return err
+	}
+	writer, err := dataset.NewResultWriter(n.plan.Outputs, options)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, writer.Close()) }()
+	return n.run(ctx, a, s, writer, f)
+}
+
+func newTextNetwork(a *core.App, n *Network, f tokenFlags) (*textNetwork, error) {
+	file := f.tokenizer
+	if info, err := os.Stat(file); err == nil && info.IsDir() {
+		file = filepath.Join(file, "tokenizer.json")
+	}
+	data, err := a.ReadInput(file, maxTokenizerBytes)
+	if err != nil {
+		return nil, err
+	}
+	tokenizer, err := tokenize.Parse(data)
+	if err != nil {
+		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
+	}
+	model, err := textmodel.New(n.model, tokenizer, f.maxTokens)
+	if err != nil {
+		return nil, core.Usagef("%s: %w", n.file, err)
+	}
+	n.hasSamples = true
+	return &textNetwork{n, model}, nil
+}
+
+// planLengths plans the network with one variant for each length.
+func (n *textNetwork) planLengths(lengths ...int) error {
+	n.model, n.variants = n.text.Network, n.text.Sizes(lengths...)
+	n.makePlan(nil)
+	return n.planError()
+}
+
+// readTexts checks all texts, plans the network for their lengths, and returns them as samples.
+func (n *textNetwork) readTexts(ctx context.Context, a *core.App, corpus *dataset.Corpus) (*dataset.Samples, error) {
+	texts, first := n.text.NewTexts(), ""
+	err := corpus.Scan(func(text string) error {
+		first = cmp.Or(first, text)
+		return cmp.Or(ctx.Err(), texts.Add(text))
+	})
+	if err != nil {
+		return nil, cmp.Or(ctx.Err(), err)
+	}
+	a.AddNotes(texts.Notes()...)
+	padding := true
+	if n.text.FixedLength == 0 {
+		if padding, err = n.ignoresPadding(ctx, first); err != nil {
+			return nil, err
+		}
+	}
+	lengths := texts.Group(padding)
+	if !padding {
+		a.AddNotes(fmt.Sprintf("padding would change the results of %s, so it is planned for every length that occurs (%d)", n.file, len(lengths)))
+	}
+	if err := n.planLengths(lengths...); err != nil {
+		return nil, fmt.Errorf("with %d tokens, which --max-tokens can lower: %w", slices.Max(lengths), err)
+	}
+	tokens, padded := texts.Tokens()
+	a.Logf("%s and %.1f%% padding, in %s", phrase.Count(int(tokens), "token"), 100*float64(padded)/float64(tokens), phrase.Count(len(lengths), "length"))
+	n.variantOf = texts.Variant
+	return corpus.Samples(func(to []byte, i int, text string) ([]byte, error) {
+		return texts.AppendSample(to, n.stages[0].plan, i, text)
+	}), nil
+}
+
+// ignoresPadding computes the start of a text on this machine, with and without padding, and reports
+// whether the results are the same.
+func (n *textNetwork) ignoresPadding(ctx context.Context, text string) (bool, error) {
+	test, err := n.text.NewPaddingTest(text)
+	if err == nil {
+		err = n.planLengths(test.Lengths()...)
+	}
+	if err != nil {
+		return false, err
+	}
+	defer n.local.Close()
+	data := test.Samples(n.stages[0].plan)
+	for _, s := range n.stages {
+		if data, err = n.local.Run(ctx, s.plan, data); err != nil {
+			return false, core.Exitf(core.ExitRefused, "%s cannot compute the first text: %w", n.file, err)
+		}
+	}
+	var results [2][]float32
+	_, err = dataset.NewSplitter(n.plan.Outputs, func(i int, outputs []dataset.Tensor) error {
+		for _, t := range outputs {
+			results[i] = append(results[i], t.Floats()...)
+		}
+		return nil
+	}).Write(data)
+	return test.Passes(results[0], results[1]), err
+}
+
+// variantCosts returns the costs of samples that each have the variant n.variantOf.
+func (n *Network) variantCosts() costFunc {
+	costs := make([][]cost, len(n.variants))
+	for _, s := range n.stages {
+		for i, p := range s.plan.Variants {
+			costs[i] = append(costs[i], (&stage{plan: p}).cost())
+		}
+	}
+	return func(i int) []cost { return costs[n.variantOf(i)] }
+}

@@ -1,0 +1,104 @@
+package infercmd
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/textmodel"
+)
+
+// outputKinds lists the names of a network's outputs by their relation to the tokens.
+type outputKinds struct {
+	perText  []string
+	perToken []string // the second axis has the tokens
+	vectors  []string // those of perToken that have one vector per token
+}
+
+// chooseOutputs extends the network so that no output has padding, and applies --pool and --normalize.
+func (n *textNetwork) chooseOutputs(a *core.App, f *inferFlags, results dataset.ResultOptions) (err error) {
+	if f.tokens.pooling != "" {
+		err = n.pool(textmodel.Pooling(f.tokens.pooling))
+	} else {
+		err = n.keepUnpooled(a, results.IsJSON() && !f.tokens.normalize, len(f.outputs) > 0)
+	}
+	if err != nil || !f.tokens.normalize {
+		return err
+	}
+	if err := n.text.Normalize(); err != nil {
+		return core.Usagef("%w", err)
+	}
+	return nil
+}
+
+func (n *textNetwork) pool(kind textmodel.Pooling) error {
+	output := n.text.TokenVectors()
+	if output == "" {
+		kinds, err := n.classifyOutputs()
+		switch {
+		case err != nil:
+			return err
+		case len(kinds.vectors) == 0:
+			return core.Usagef("--pool %s: no output of %s has a vector for each token: omit --pool", kind, n.file)
+		case len(kinds.vectors) > 1:
+			return core.Usagef("--pool %s: the outputs %s all have a vector for each token: choose one with --outputs", kind, strings.Join(kinds.vectors, ", "))
+		}
+		output = kinds.vectors[0]
+	}
+	if err := n.selectOutputs(output); err != nil {
+		return err
+	}
+	n.text.Pool(output, kind)
+	return nil
+}
+
+// keepUnpooled cuts the outputs for each token to the text's length if the results can hold them,
+// and otherwise omits them unless the user has chosen them.
+func (n *textNetwork) keepUnpooled(a *core.App, canHoldTokens, chosen bool) error {
+	kinds, err := n.classifyOutputs()
+	if err != nil || len(kinds.perToken) == 0 {
+		return err
+	}
+	if canHoldTokens {
+		n.text.CutToLength(kinds.perToken)
+		return nil
+	}
+	names := strings.Join(kinds.perToken, ", ")
+	// BERT's pooler_output is the input of a classifier, and a poor embedding.
+	if chosen || len(kinds.perText) == 0 || slices.Equal(kinds.perText, []string{"pooler_output"}) {
+		return core.Usagef("%s has values for each token in %s: combine them with --pool mean, cls, max or last, write them with --format json, or choose other --outputs", n.file, names)
+	}
+	a.AddNotes("omitting the values for each token in " + names + ": see --pool and --format json")
+	return n.selectOutputs(kinds.perText...)
+}
+
+func (n *textNetwork) selectOutputs(names ...string) error {
+	return selectOutputs(n.text.Network, names)
+}
+
+// classifyOutputs plans the network to learn the shapes of its outputs, because exporters often
+// declare an axis as dynamic although it is fixed.
+func (n *textNetwork) classifyOutputs() (kinds outputKinds, err error) {
+	lengths := n.text.TrialLengths()
+	if err := n.planLengths(lengths...); err != nil {
+		return kinds, err
+	}
+	last := n.stages[len(n.stages)-1].plan
+	for i, p := range last.Outputs {
+		short := last.Variants[0].Outputs[i].Dims
+		hasTokens := len(p.Dims) > 1 && p.Dims[0] == 1 && short[1] == lengths[0] && p.Dims[1] == slices.Max(lengths) && slices.Equal(short[2:], p.Dims[2:])
+		switch {
+		case hasTokens && len(p.Dims) == 3:
+			kinds.perToken, kinds.vectors = append(kinds.perToken, p.Name), append(kinds.vectors, p.Name)
+		// With one length, a vector that has as many elements may be an embedding.
+		case hasTokens && (len(p.Dims) > 2 || len(lengths) > 1):
+			kinds.perToken = append(kinds.perToken, p.Name)
+		case slices.Equal(short, p.Dims):
+			kinds.perText = append(kinds.perText, p.Name)
+		default:
+			return kinds, core.Usagef("output %q has the shape %s for %d tokens, from which the padding cannot be removed: choose other --outputs", p.Name, dataset.FormatDims(short), lengths[0])
+		}
+	}
+	return kinds, nil
+}

@@ -1,0 +1,50 @@
+package textmodel
+
+import (
+	"math"
+	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/network/onnx"
+	"github.com/shardy-network/orchestrator/actors/network/plan"
+)
+
+// A PaddingTest finds out whether padding changes a network's results. It does in a network without
+// an attention mask, with a convolution over the tokens, or with a head that reads the last position.
+type PaddingTest struct {
+	model *Model
+	ids   []int32
+}
+
+// NewPaddingTest returns a test that computes the first few tokens of a text.
+func (m *Model) NewPaddingTest(text string) (*PaddingTest, error) {
+	ids, _, err := m.tokenizer.Encode(text, min(m.tokenizer.SpecialTokens()+3, m.limit))
+	return &PaddingTest{m, ids}, err
+}
+
+// Lengths returns the lengths of the variants that the test needs.
+func (t *PaddingTest) Lengths() []int {
+	return []int{len(t.ids), len(t.ids) + 3}
+}
+
+// Samples returns the text without and with padding, as samples for the first stage of the plan.
+func (t *PaddingTest) Samples(p *plan.Plan) []byte {
+	return t.model.appendSample(t.model.appendSample(nil, p, 0, t.ids), p, 1, t.ids)
+}
+
+// Passes reports whether the results of the two samples differ only by rounding.
+func (t *PaddingTest) Passes(plain, padded []float32) bool {
+	tolerance := 1e-4
+	quantises := func(n *onnx.Node) bool { return n.Op == "DynamicQuantizeLinear" }
+	if t.model.has(attentionMask) && slices.ContainsFunc(t.model.Network.Graph.Nodes, quantises) {
+		tolerance = 0.05 // The padding takes part in the choice of each scale.
+	}
+	if len(plain) != len(padded) {
+		return false
+	}
+	var difference, length float64 // both squared
+	for i, x := range plain {
+		difference += math.Pow(float64(x-padded[i]), 2)
+		length += math.Pow(float64(x), 2)
+	}
+	return difference <= tolerance*tolerance*length
+}
