@@ -34,7 +34,7 @@ func decode(o Options, outputs ...namedTensor) ([]Box, error) {
 	return d.Decode(tensors)
 }
 
-// testdata/record.py has recorded the expected boxes.
+// testdata/record_boxes.py has recorded the expected boxes.
 func TestBoxesMatchTorchvisionAndTransformers(t *testing.T) {
 	data, err := os.ReadFile("testdata/reference.json")
 	if err != nil {

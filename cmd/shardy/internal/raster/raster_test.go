@@ -39,7 +39,7 @@ func mustDecode(t *testing.T, name string) *Image {
 	return m
 }
 
-// testdata/record.py has recorded the expected pixels.
+// testdata/record_pixels.py has recorded the expected pixels.
 func TestRenderMatchesPillow(t *testing.T) {
 	var cases []struct {
 		File, Pixels  string
