@@ -108,6 +108,9 @@ func (b *builder) generalBinary(op string, x, y *value) *value {
 		kind = onnx.Bool
 	}
 	out := shapedBy(kind, func() []int { return broadcast(x.dims, y.dims) }, x, y)
+	if op == "Pow" && !out.variable {
+		b.addGeneralWork(3 * size(out.dims))
+	}
 	return b.general(opBinary, out, []*value{x, y}, slices.Index(generalBinaryOperators, op))
 }
 

@@ -183,6 +183,9 @@ func (b *builder) convolve(x, w *value, groups int, win window) *value {
 		win.before[0], win.before[1], win.dilation[0], win.dilation[1], win.out[0], win.out[1], out, groups, int(boolToInt(depthwise)))...)
 	b.emit(stepConvolve, y.in, args...).withActivation().setWeights(f)
 	b.operations += 2 * int64(size(y.dims)) * int64(taps*each)
+	if !depthwise {
+		b.addPanelWork(size(y.dims)/out*groups, out/groups, taps, each)
+	}
 	return y
 }
 

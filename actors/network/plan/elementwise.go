@@ -284,6 +284,5 @@ func (c *call) power(x, y *value) *value {
 			return c.combined(binaryCodes["Mul"], c.combined(binaryCodes["Mul"], x, x), x)
 		}
 	}
-	c.addGeneralWork(5 * size(broadcast(x.dims, y.dims))) // A general power costs as much as 25 additions.
 	return c.binary("Pow", x, y)
 }

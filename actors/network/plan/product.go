@@ -10,6 +10,13 @@ import (
 // panel is the number of output channels that a convolution or matrix product computes at once.
 const panel = 8
 
+// addPanelWork accounts for the work of a product that its operations omit, and that dominates if it
+// has few columns: the unused columns of its last panel, and finding the input of each kernel tap.
+func (b *builder) addPanelWork(rows, columns, taps, termsPerTap int) {
+	const productsPerWork = 12
+	b.work += int64(rows) * int64(taps) * int64(productsPerWork+(padded(columns)-columns)*termsPerTap) / productsPerWork
+}
+
 // packPanels lays out weights and biases as the C program reads them, in sets of [panel] output
 // channels. The function w returns the weight for an output channel, a tap (a position in the
 // convolution kernel) and an input channel.
@@ -106,6 +113,7 @@ func (b *builder) denseWithWeights(x *value, shape []int, f *foldableWeights) *v
 	args := append([]arg{b.operand(x), {}, {}, {in: y.in}}, words(1, 1, rows, k, 1, 1, 1, 1, 0, 0, 1, 1, 1, rows, n, 1, 0)...)
 	b.emit(stepConvolve, y.in, args...).withActivation().setWeights(f)
 	b.operations += 2 * int64(size(dims)) * int64(k)
+	b.addPanelWork(rows, n, 1, k)
 	return y
 }
 
@@ -202,5 +210,7 @@ func (b *builder) multiply(x, y *value) *value {
 	b.emit(stepMultiply, out.in, append([]arg{b.operand(x), b.operand(y), {in: out.in}, {in: scratch}},
 		words(size(batch), m, k, n, xs, ys)...)...).withActivation()
 	b.operations += 2 * int64(size(out.dims)) * int64(k)
+	b.addPanelWork(size(batch)*m, n, 1, k)
+	b.work += int64(size(batch)) * int64(stepWork+scratch.size/4) // Each matrix y is first packed into panels.
 	return out
 }

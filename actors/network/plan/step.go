@@ -137,10 +137,13 @@ func (s *step) activate(a activation) {
 	copy(s.args[s.act:], []arg{word(a.code), bits(a.a), bits(a.b)})
 }
 
+// stepWork is the work of starting a step. It dominates in recurrent networks of small width.
+const stepWork = 40
+
 // emit appends a step. If to is not nil, the step is recorded as the producer of that buffer.
 func (b *builder) emit(code int, to *buffer, args ...arg) *step {
 	s := &step{code: code, args: args, operations: b.operations, work: b.work, node: b.node}
-	b.steps = append(b.steps, s)
+	b.steps, b.work = append(b.steps, s), b.work+stepWork
 	if len(b.steps) > maxSteps {
 		fail("the network needs more than %d steps", maxSteps)
 	}

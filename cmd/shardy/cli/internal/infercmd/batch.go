@@ -13,9 +13,9 @@ import (
 )
 
 // A job's fuel limit is fuelMargin times the estimate for its samples, plus startFuel for loading
-// the weights.
+// the weights. Steps along very short axes use up to five times their estimate.
 const (
-	fuelMargin = 4
+	fuelMargin = 8
 	startFuel  = 1_000_000_000
 )
 

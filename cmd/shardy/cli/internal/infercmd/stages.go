@@ -142,7 +142,7 @@ func (s *stage) sampleBytes() (in, out int) {
 	return in, out
 }
 
-// cost returns the cost of one sample. Measured networks use 80 to 100% of the estimated fuel.
+// cost returns the cost of one sample. TestFamilies compares the estimated fuel with the actual.
 func (s *stage) cost() cost {
 	in, out := s.sampleBytes()
 	return cost{uint64(in), uint64(out), uint64(s.plan.Operations + s.plan.Operations/4 + 30*s.plan.Work + 100_000)}
