@@ -364,6 +364,10 @@ func computeInSandbox(t *testing.T) operatortest.Answer {
 		if err == nil {
 			res, err = box.Run(t.Context(), sandbox.Task{Module: module, Input: data, FuelLimit: task.Spec.FuelLimit})
 		}
+		if err == nil && res.Status == sandbox.Trap && res.Errors != "" { // The program has reported bad input.
+			returnTrap(w, task, &eventv1.Diagnosis{Cause: res.Detail, Stderr: res.Errors})
+			return
+		}
 		if err != nil || res.Status != sandbox.OK {
 			t.Errorf("%s: %v, %v", task.Job, res.Status, err)
 			return
@@ -413,9 +417,13 @@ func putBlob(dataDir string, data []byte) error {
 
 // returnExitStatus reports a program that wrote to standard error and exited with a status.
 func returnExitStatus(w *operatortest.World, t actors.Task) {
+	returnTrap(w, t, &eventv1.Diagnosis{Cause: "exit status 3, after writing to /a failed: only /tmp is writable", Stderr: "bad record\n"})
+}
+
+func returnTrap(w *operatortest.World, t actors.Task, d *eventv1.Diagnosis) {
 	w.Host.Tell(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: &eventv1.ReturnResult{
 		Token: t.Token, Status: eventv1.ResultStatus_RESULT_STATUS_TRAP, Attestation: bytes.Repeat([]byte{1}, 64),
-		Diagnosis: &eventv1.Diagnosis{Cause: "exit status 3, after writing to /a failed: only /tmp is writable", Stderr: "bad record\n"},
+		Diagnosis: d,
 	}}}, nil)
 }
 

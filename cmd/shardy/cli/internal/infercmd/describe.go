@@ -41,7 +41,11 @@ type portDescription struct {
 }
 
 // describeNetwork prints a description of the network. It returns an error if that has obstacles.
-func describeNetwork(a *core.App, n *Network) (err error) {
+func describeNetwork(a *core.App, n *Network, f *inferFlags) (err error) {
+	// The description itself reports why a network has no plan.
+	if _, err := prepareDetector(a, n, f); err != nil && n.planErr == nil {
+		return err
+	}
 	d := n.describe()
 	if a.JSON {
 		err = a.PrintJSON(d)

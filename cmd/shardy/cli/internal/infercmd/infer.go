@@ -43,16 +43,7 @@ func Command(a *core.App) *cobra.Command {
 			"  shardy infer minilm.onnx --tokenizer tokenizer.json --input sentences.txt --pool mean -o embeddings.npy\n" +
 			"  shardy infer iris.onnx --input flowers.csv --format json",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
-			if f.stages < 0 || f.stages > maxStages {
-				return core.Usagef("--stages %d: want 1 to %d", f.stages, maxStages)
-			}
-			if f.chunkSamples < 0 {
-				return core.Usagef("--chunk-samples %d: want a positive number", f.chunkSamples)
-			}
-			if f.gpu && f.stages > 1 {
-				return core.Usagef("--card cannot be combined with --stages: a kernel contains the whole network")
-			}
-			if err := f.checkTokenFlags(); err != nil {
+			if err := f.check(); err != nil {
 				return err
 			}
 			n, err := openNetwork(a, args[0], f.networkOptions)
@@ -61,15 +52,29 @@ func Command(a *core.App) *cobra.Command {
 			}
 			n.maxOutput = f.MaxOutput()
 			if f.Input == "" {
-				// The description itself reports why a network has no plan.
-				if _, err := prepareDetector(a, n, &f); err != nil && n.planErr == nil {
-					return err
-				}
-				return describeNetwork(a, n)
+				return describeNetwork(a, n, &f)
 			}
 			return infer(ctx, a, n, &f)
 		}),
 	}
+	f.addTo(c)
+	return c
+}
+
+// check refuses flags that are invalid for any network.
+func (f *inferFlags) check() error {
+	switch {
+	case f.stages < 0 || f.stages > maxStages:
+		return core.Usagef("--stages %d: want 1 to %d", f.stages, maxStages)
+	case f.Changed("chunk-samples") && f.chunkSamples < 1:
+		return core.Usagef("--chunk-samples %d: want a positive number", f.chunkSamples)
+	case f.gpu && f.stages > 1:
+		return core.Usagef("--card cannot be combined with --stages: a kernel contains the whole network")
+	}
+	return f.checkTokenFlags()
+}
+
+func (f *inferFlags) addTo(c *cobra.Command) {
 	fl := c.Flags()
 	fl.StringVar(&f.Input, "input", "", "samples: an image, a directory of images, a NumPy array, a CSV file or a file of texts; - for stdin")
 	core.HiddenFlag(c, &f.Hidden)
@@ -83,7 +88,7 @@ func Command(a *core.App) *cobra.Command {
 	fl.BoolVar(&f.text, "text", false, "decode the output as a line of text (CTC), using the letters in --classes")
 	addTableFlags(&f.table, c)
 	addImageFlags(&f.ImageOptions, c)
-	addBoxFlags(&f, c)
+	addBoxFlags(f, c)
 	addTokenFlags(&f.tokens, c)
 	fl.Uint32Var(&f.maxFailures, "max-failures", 0, "maximum number of samples that may be broken or fail, and be omitted from the output")
 	fl.IntVar(&f.stages, "stages", 0, "split the network into this many pipeline stages, each with its own weights (0: as many as are needed to fit a job's memory)")
@@ -96,5 +101,4 @@ func Command(a *core.App) *cobra.Command {
 	// pflag leaves a default of "0" out of the help.
 	fuel.Usage, fuel.DefValue = "maximum fuel per chunk; one unit is about one instruction (default: calculated from the network)", "0"
 	f.Changed = fl.Changed
-	return c
 }

@@ -72,9 +72,9 @@ func (n *Network) sizeObstacles() (all []error) {
 	if out <= limit {
 		return all
 	}
-	remedy := "export the network with a smaller output"
+	remedy := "reduce it on the workers with --boxes, --pool or --text, or export the network with a smaller output"
 	if len(outputs) > 1 {
-		remedy = "select fewer with --outputs"
+		remedy = "select fewer outputs with --outputs"
 	}
 	if out <= workerMaxOutput {
 		remedy += fmt.Sprintf(", or set --max-output %d if the policy's max_output_bytes allows it", out)

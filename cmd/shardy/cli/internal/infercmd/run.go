@@ -3,7 +3,6 @@ package infercmd
 import (
 	"context"
 	"errors"
-	"io"
 
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
@@ -18,6 +17,9 @@ type inferResult struct {
 	Samples int `json:"samples"`
 }
 
+// infer computes the samples of --input. It reports an unsupported network before it reads the input,
+// and unsuitable flags before it checks the samples. The size limits apply to the final plan, because
+// images and some flags make a sample or its result smaller.
 func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err error) {
 	if a.JSON && (f.Output == "-" || f.Output == "") {
 		return core.Usagef("--json requires an output file: use --output FILE")
@@ -74,7 +76,7 @@ func (n *Network) run(ctx context.Context, a *core.App, s *dataset.Samples, writ
 	if err != nil {
 		return err
 	}
-	if done.OutputBytes, err = writeResults(ctx, a, api, done.ID, n.stageResults(writer, s.Count), writer, f.Output); err != nil {
+	if done.OutputBytes, err = n.download(ctx, a, api, done.ID, writer, s.Count, f.Output); err != nil {
 		return err
 	}
 	count := s.Count - len(writer.Skipped)
@@ -128,15 +130,15 @@ func (n *Network) compute(ctx context.Context, a *core.App, api *core.Client, s 
 	return done, err
 }
 
-// writeResults downloads the output of a pipeline through to and writer into the named file, and
-// returns its size in bytes.
-func writeResults(ctx context.Context, a *core.App, api *core.Client, id string, to io.Writer, writer *dataset.ResultWriter, file string) (size uint64, err error) {
+// download writes the results of a pipeline with count samples to the named file, and returns the size
+// of its output in bytes.
+func (n *Network) download(ctx context.Context, a *core.App, api *core.Client, id string, writer *dataset.ResultWriter, count int, file string) (size uint64, err error) {
 	out, err := a.OpenOutput(ctx, file)
 	if err != nil {
 		return 0, err
 	}
 	writer.Out = out
-	if size, err = workcmd.WriteOutputs(ctx, a, api, id, to); err == nil {
+	if size, err = workcmd.WriteOutputs(ctx, a, api, id, n.stageResults(writer, count)); err == nil {
 		err = writer.Finish()
 	}
 	return size, out.Finish(err)
