@@ -118,6 +118,9 @@ func build(m *onnx.Model, o Options) *builder {
 	// copies that pack makes.
 	b.values = nil
 	b.pack()
+	if o.decoded == nil { // Variants share their working memory, so they can keep nothing in it.
+		b.applyTilings()
+	}
 	return b
 }
 

@@ -181,7 +181,9 @@ func (b *builder) convolve(x, w *value, groups int, win window) *value {
 	args := []arg{b.operand(x), {}, {}, {in: y.in}}
 	args = append(args, words(x.dims[0], x.dims[2], x.dims[3], in, win.kernel[0], win.kernel[1], win.stride[0], win.stride[1],
 		win.before[0], win.before[1], win.dilation[0], win.dilation[1], win.out[0], win.out[1], out, groups, int(boolToInt(depthwise)))...)
-	b.emit(stepConvolve, y.in, args...).withActivation().setWeights(f)
+	s := b.emit(stepConvolve, y.in, args...).withActivation()
+	s.setWeights(f)
+	s.tiling = chooseTiling(x.dims[0], in, out, groups, win)
 	b.operations += 2 * int64(size(y.dims)) * int64(taps*each)
 	if !depthwise {
 		b.addPanelWork(size(y.dims)/out*groups, out/groups, taps, each)

@@ -21,6 +21,7 @@ const (
 	stepSelect
 	stepGeneral
 	stepIntegerProduct
+	stepWinograd
 )
 
 // arg is an argument of a step: an integer, or an offset in a buffer or in the weights.
@@ -91,6 +92,7 @@ type step struct {
 	act      int              // index in args of the activation's five words, or 0 if the step cannot have one
 	weights  *foldableWeights // the step's own weights, if it is a convolution or a product with a constant matrix
 	foldInto *foldableWeights // weights into which a following constant operation can be folded; usually the step's own
+	tiling   *tiling          // set if the step is a convolution for which Winograd's algorithm is faster
 	guarded  bool             // an earlier step may skip this one, so no stage may start here
 	scratch  int              // words of the heap that a general step may use while it runs
 
@@ -223,6 +225,11 @@ func (p port) operand() arg { return arg{n: p.offset * p.encoding.words(), in: p
 // memory. Buffers whose live ranges do not overlap may share space.
 func (b *section) allocateBuffers() int {
 	all := b.liveRanges()
+	for _, x := range all {
+		if x.persistent {
+			x.first, x.last = 0, math.MaxInt
+		}
+	}
 	slices.SortStableFunc(all, func(x, y *buffer) int { return cmp.Compare(y.size, x.size) })
 	paddedSize := func(x *buffer) int { return align(x.size + 8) }
 	var done []*buffer // sorted by offset

@@ -10,8 +10,9 @@ import (
 // buffer is a region of the working memory that steps write and read.
 type buffer struct {
 	size        int
-	first, last int // live range; see liveRanges
-	at          int // offset assigned by allocateBuffers
+	first, last int  // live range; see liveRanges
+	at          int  // offset assigned by allocateBuffers
+	persistent  bool // the contents are kept for the next sample, so no other buffer may share the space
 	producer    *step
 	heap        int  // if not 0, the buffer describes a variable value of at most about this many words
 	shared      bool // the current contents may have other readers, so nothing may be fused into the producer

@@ -6,6 +6,7 @@
 #include "products.h"
 #include "depthwise.h"
 #include "convolve.h"
+#include "winograd.h"
 #include "elements.h"
 
 // The size of a port is in words. The PIXELS bit in it marks an input of bytes, and the VARIABLE bit
@@ -28,6 +29,7 @@ static u32 step(u32 code, u32 words, const u32 *args) {
   STEP(9, Select, select)
   case 10: return general((const Call *)args);
   STEP(11, Whole, convolve_whole)
+  STEP(12, Winograd, convolve_winograd)
   default: __builtin_trap();
   }
   return 0;
