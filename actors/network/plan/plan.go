@@ -42,6 +42,7 @@ type Plan struct {
 	Steps           int
 	Operations      int64 // multiplications and additions in matrix products and convolutions, per sample
 	Work            int64 // estimated number of elements that the steps read or write, per sample
+	SavedOperations int64 // the part of Operations that Winograd's algorithm avoids
 	Bytes           []byte
 	MemoryBytes     int64 // memory that the program needs, including the plan
 	// Nodes describes the nodes that can fail on a sample. The program reports an index in this list;
@@ -50,6 +51,13 @@ type Plan struct {
 	// Variants describes, without Bytes, each input size of a plan from [Options.PrepareVariants].
 	// The ports and the work of the plan itself are then those of its last variant.
 	Variants []*Plan
+}
+
+// Fuel estimates the fuel for one sample. Measured networks use 60 to 90% of it. A convolution that
+// falls back from Winograd's algorithm needs up to four times its share.
+func (p *Plan) Fuel() uint64 {
+	operations := p.Operations - p.SavedOperations
+	return uint64(operations + operations/4 + 30*p.Work + 100_000)
 }
 
 // Magic is the first word of every plan. It must change if the meaning of the steps changes.
@@ -104,6 +112,7 @@ func encode(variants []*section, all weights, numbered numbering) *Plan {
 		p.putSection(b)
 		v := b.describe(numbered)
 		p.Inputs, p.Outputs, p.Steps, p.Operations, p.Work = v.Inputs, v.Outputs, v.Steps, v.Operations, v.Work
+		p.SavedOperations = v.SavedOperations
 		if numbered.samples {
 			p.Variants = append(p.Variants, v)
 		}
@@ -163,7 +172,7 @@ func (b *section) describe(numbered numbering) *Plan {
 	}
 	return &Plan{
 		Inputs: ports(b.inputs, numbered.samples), Outputs: ports(b.outputs, numbered.results),
-		Steps: len(b.steps), Operations: b.operations, Work: b.work,
+		Steps: len(b.steps), Operations: b.operations, Work: b.work, SavedOperations: b.savedOperations(),
 	}
 }
 

@@ -25,6 +25,7 @@ const (
 // A tiling divides the output of a convolution into squares for Winograd's algorithm.
 type tiling struct {
 	side, tiles int // output pixels along a side of a tile, and tiles in all images
+	pixels      int // output pixels in all images
 	in, out     int // channels
 }
 
@@ -35,9 +36,10 @@ func chooseTiling(images, in, out, groups int, win window) (best *tiling) {
 		min(in, out) < minTiledChannels || max(in, out) > maxTiledChannels || in%4 != 0 || out%4 != 0 {
 		return nil
 	}
-	fewest := 7 * images * win.out[0] * win.out[1] // The direct method needs 9 per pixel.
+	pixels := images * win.out[0] * win.out[1]
+	fewest := 7 * pixels // The direct method needs 9 per pixel.
 	for _, side := range []int{2, 4} {
-		t := &tiling{side, images * divideUp(win.out[0], side) * divideUp(win.out[1], side), in, out}
+		t := &tiling{side, images * divideUp(win.out[0], side) * divideUp(win.out[1], side), pixels, in, out}
 		// With very few tiles, reading the larger weights takes longer than the products.
 		if n := t.points() * divideUp(t.tiles, tileRows) * tileRows; n < fewest && t.tiles >= 2*tileRows {
 			best, fewest = t, n
@@ -73,8 +75,7 @@ func (b *builder) applyTilings() {
 	if len(steps) == 0 {
 		return
 	}
-	pixels := func(s *step) int { return s.tiling.tiles * s.tiling.side * s.tiling.side }
-	slices.SortStableFunc(steps, func(x, y *step) int { return cmp.Compare(pixels(y), pixels(x)) })
+	slices.SortStableFunc(steps, func(x, y *step) int { return cmp.Compare(y.tiling.pixels, x.tiling.pixels) })
 	whole := b.wholeSection()
 	// A job holds two copies of the weights.
 	free := min(maxTransformedWords, maxTiledNetworkWords-2*b.weights.size()-whole.allocateBuffers()-whole.heapSize())
@@ -85,4 +86,14 @@ func (b *builder) applyTilings() {
 			s.code, s.args = stepWinograd, append(s.args, word(t.side), word(t.batch()), arg{in: kernels}, arg{in: scratch}, word(0))
 		}
 	}
+}
+
+// savedOperations returns the multiplications and additions that the section's tilings avoid.
+func (b *section) savedOperations() (saved int64) {
+	for _, s := range b.steps {
+		if t := s.tiling; s.code == stepWinograd {
+			saved += 2 * int64(t.in*t.out) * (9*int64(t.pixels) - int64(t.points())*int64(t.tiles))
+		}
+	}
+	return saved
 }

@@ -145,7 +145,7 @@ func (s *stage) sampleBytes() (in, out int) {
 // cost returns the cost of one sample. TestFamilies compares the estimated fuel with the actual.
 func (s *stage) cost() cost {
 	in, out := s.sampleBytes()
-	return cost{uint64(in), uint64(out), uint64(s.plan.Operations + s.plan.Operations/4 + 30*s.plan.Work + 100_000)}
+	return cost{uint64(in), uint64(out), s.plan.Fuel()}
 }
 
 // jobMemory returns the bytes of memory that a job of the stage needs for a chunk.
