@@ -103,6 +103,9 @@ func (b *builder) generalBinary(op string, x, y *value) *value {
 			return v
 		}
 	}
+	if v := b.offsetSums(op, x, y); v != nil {
+		return v
+	}
 	kind := x.kind
 	if slices.Contains(booleanOperators, op) {
 		kind = onnx.Bool

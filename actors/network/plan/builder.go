@@ -132,7 +132,7 @@ func (b *builder) output(declared onnx.Value, asFloat32 bool) port {
 		fail("no node produces the output %q", name)
 	case v.isSequence():
 		fail("the output %q is a sequence of tensors, which is not supported: join them in the network", name)
-	case v.wide:
+	case v.isRounded():
 		fail("the output %q may contain integers above 2^24: cast it to float32 in the network", name)
 	case v.unknownStrings:
 		fail("the output %q may repeat a string of the sample, which is not supported", name)

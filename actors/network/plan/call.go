@@ -46,7 +46,7 @@ func (b *builder) lower(n *onnx.Node) {
 		if name != "" && v == nil {
 			fail("no node produces the input %q", name)
 		}
-		if v != nil && v.wide && !slices.Contains(acceptsWideInts, n.Op) {
+		if v != nil && v.isRounded() && !slices.Contains(acceptsWideInts, n.Op) {
 			fail("the input %q may contain integers above 2^24: cast it to float32 first", name)
 		}
 		c.in = append(c.in, v)

@@ -37,7 +37,7 @@ func (b *builder) converted(x *value, to onnx.Type) *value {
 		return convertConstant(x, to)
 	case x.encoding == Float32 && !x.isVariable() && to == onnx.Float32:
 		y := x.as(to)
-		y.wide = false
+		y.largestSum = 0
 		return y
 	case x.encoding == Float32 && !x.isVariable() && x.kind.Whole() && (to == onnx.Int64 || to == onnx.Int32 && EncodingOf(x.kind) == Float32):
 		return x.as(to)

@@ -27,7 +27,7 @@ func (b *builder) arranged(v *value, order []int) *value {
 
 func (b *builder) copied(v *value, order []int) *value {
 	out := b.newEncoded(v.kind, v.encoding, v.dims, order)
-	out.wide = v.wide
+	out.largestSum = v.largestSum
 	b.copyTo(out, v)
 	return out
 }

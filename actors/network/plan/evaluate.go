@@ -35,7 +35,7 @@ func (c *call) evaluated(lower func(c *call) []*value) ([]*value, bool) {
 		if !v.isComputed() {
 			continue
 		}
-		if v.wide {
+		if v.isRounded() {
 			return nil, false
 		}
 		b.outputs = append(b.outputs, port{value: b.generalOperand(v)})

@@ -119,7 +119,7 @@ func (b *builder) exact(v *value) *value {
 	if v.constant() || v.encoding == EncodingOf(v.kind) {
 		return v
 	}
-	if v.wide {
+	if v.isRounded() {
 		fail("an input may contain integers above 2^24: cast it to float32 first")
 	}
 	return b.general(opCast, like(v, v.kind), []*value{v.as(onnx.Float32)})

@@ -137,7 +137,7 @@ func (b *builder) emitIntegerProduct(x, y *value, q *integerProduct, shape []arg
 	pairs := arg{in: &buffer{size: size(x.dims) / in * groups * ((in/groups + 1) / 2)}}
 	if q.to == nil {
 		s.args = append(s.args, word(0), word(0), word(0), word(0), word(0), pairs)
-		y.wide = q.maxSum() > maxExactInt
+		y.largestSum = q.maxSum()
 		return
 	}
 	least, span := quantizedRange(q.to.kind)
@@ -205,8 +205,28 @@ func (b *builder) convolveInFloats(x *value, q *integerProduct, groups int, win 
 	}
 	y.in.producer.foldInto = nil // folding later operations into the weights would change the rounding
 	if y.kind = onnx.Int32; q.to == nil {
+		y.largestSum = q.maxSum()
 		return y
 	}
 	by := floatConstant(q.to.by, len(q.to.by), 1, 1)
 	return b.rounded(b.combined(binaryCodes["Mul"], y, by), scalar(q.to.zero), q.to.kind)
+}
+
+// offsetSums adds a constant to quantised sums, or subtracts it, with a float32 step, which a GPU can
+// also run. It returns nil for other operations, and if the result might not be exact.
+func (b *builder) offsetSums(op string, x, y *value) *value {
+	if op == "Add" && x.constant() {
+		x, y = y, x
+	}
+	if op != "Add" && op != "Sub" || x.largestSum == 0 || x.kind != onnx.Int32 || y.ints == nil || size(y.dims) == 0 {
+		return nil
+	}
+	offsets := y.allInts()
+	largest := x.largestSum + max(slices.Max(offsets), -slices.Min(offsets))
+	if largest > maxExactInt {
+		return nil
+	}
+	out := b.combined(binaryCodes[op], x, y)
+	out.largestSum = largest
+	return out
 }

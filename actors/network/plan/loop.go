@@ -35,7 +35,7 @@ func (c *call) iterate(g *onnx.Graph, in []*value) (out []*value) {
 	}
 	out = c.lowerSubgraph(g, "body")
 	for _, v := range out {
-		if v.wide {
+		if v.isRounded() {
 			fail("the body may return integers above 2^24")
 		}
 		c.markShared(v)

@@ -36,9 +36,9 @@ type value struct {
 	keys           []string // see Port.Keys
 	items          []*value // the tensors of a sequence; nil if the value is a tensor
 	unknownStrings bool     // the value may contain UnknownString
-	// wide marks integers that may exceed 2^24 and so were rounded when they were stored as
-	// float32. Only the operators in acceptsWideInts may read them.
-	wide bool
+	// largestSum is the largest possible magnitude of quantised sums, which are stored as float32.
+	// It is 0 for other values.
+	largestSum int64
 }
 
 func (v *value) constant() bool { return v.in == nil }
@@ -49,6 +49,10 @@ func (v *value) isComputed() bool { return v != nil && v.in != nil }
 // isVariable reports whether v is present and has a shape that depends on the sample. Such a value
 // has no dims or strides, and only general steps can read it.
 func (v *value) isVariable() bool { return v.isComputed() && v.in.heap > 0 }
+
+// isRounded reports whether v has integers that may exceed 2^24, and so were rounded when they were
+// stored as float32. Only the operators in acceptsWideInts may read them.
+func (v *value) isRounded() bool { return v.largestSum > maxExactInt }
 
 // largestSize returns the number of elements of v, or an estimate of the most if v is variable.
 func (v *value) largestSize() int {
