@@ -19,8 +19,7 @@ type Samples struct {
 
 	// origin returns the line and the id of sample i. It is nil unless the samples are lines of a file.
 	origin   func(i int) (line int, id string, err error)
-	idColumn string     // the heading of the ids; empty if the samples have none
-	input    *inputFile // the file that Close closes; may be nil
+	idColumn string // the heading of the ids; empty if the samples have none
 }
 
 // Name returns the name of sample i for messages: its id, its file name or its number.
@@ -57,12 +56,4 @@ func (s *Samples) Describe(i int) string {
 		}
 	}
 	return "sample " + name
-}
-
-// Close closes the file that the samples have opened themselves, if any. It does not close an [Input].
-func (s *Samples) Close() error {
-	if s.input == nil {
-		return nil
-	}
-	return s.input.close()
 }

@@ -61,9 +61,9 @@ func (n *Network) chooseBatching(in *dataset.Input, f *inferFlags) error {
 		return nil // The first axis has the channels or the rows of an image.
 	}
 	if in != nil {
-		whole, err := n.sampleReader(f).Read(in)
+		_, err := n.sampleReader(f).Read(in)
 		if err == nil {
-			return whole.Close()
+			return nil
 		}
 		if _, ok := errors.AsType[*dataset.InputError](err); !ok {
 			return err

@@ -58,7 +58,7 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 	if err != nil {
 		return n.suggestTokenizer(err)
 	}
-	defer func() { err = errors.Join(err, s.Close(), writer.Close()) }()
+	defer func() { err = errors.Join(err, writer.Close()) }()
 	if err := n.planForSamples(s, f); err != nil {
 		return err
 	}
