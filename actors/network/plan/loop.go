@@ -127,11 +127,17 @@ func (c *call) scan() []*value {
 		if v.isVariable() {
 			fail("the shape of a scanned input depends on the values in the sample, which is not supported")
 		}
-		if v.rank() == 0 || v.dims[0] != scanned[0].dims[0] || v.dims[0] > maxIterations {
-			fail("cannot scan inputs of shapes %v and %v: their first axes must be equal and within the limit on iterations", scanned[0].dims, v.dims)
+		if v.rank() == 0 || v.dims[0] != scanned[0].dims[0] {
+			fail("cannot scan inputs of shapes %v and %v: their first axes must be equal", scanned[0].dims, v.dims)
 		}
 	}
 	g := c.body(len(c.in))
+	if c.vectorizable(g, len(carried)) {
+		return c.scanVectorized(g, len(carried))
+	}
+	if scanned[0].dims[0] > maxIterations {
+		fail("the scan has %d iterations, but at most %d are supported", scanned[0].dims[0], maxIterations)
+	}
 	var scanOutputs [][]*value
 	for i := range scanned[0].dims[0] {
 		in := slices.Clone(carried)

@@ -132,6 +132,7 @@ func init() { // a variable initialiser would form a cycle with the functions in
 	}
 	addArithmeticForms()
 	addRearrangingForms()
+	addMachineLearningOperators()
 	addIndexingOperators()
 	addDetectionOperators()
 	addAttentionOperators()

@@ -179,7 +179,7 @@ KERNEL Walk broadcast_walk(const Tensor *x, const Tensor *y, const Tensor *z) {
 }
 
 // Each family of operators has a range of codes; see plan/general.go.
-void arithmetic(const Call *c), rearrange(const Call *c);
+void arithmetic(const Call *c), rearrange(const Call *c), machine_learning(const Call *c);
 void indexing(const Call *c), detection(const Call *c);
 
 u32 general(const Call *c) {
@@ -192,6 +192,7 @@ u32 general(const Call *c) {
   }
   case 1: arithmetic(c); break;
   case 2: rearrange(c); break;
+  case 3: machine_learning(c); break;
   case 4: indexing(c); break;
   case 5: detection(c); break;
   default: __builtin_trap();
