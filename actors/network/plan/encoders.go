@@ -110,11 +110,7 @@ func (c *call) categoryMapper() *value {
 
 func (c *call) labelEncoder() *value {
 	if classes := c.list("classes_strings"); classes != nil { // version 1
-		positions := make([]int64, classes.dims[0])
-		for i := range positions {
-			positions[i] = int64(i)
-		}
-		return c.mapCategories(classes, intConstant(positions, len(positions)))
+		return c.mapCategories(classes, positions(classes.dims[0], onnx.Int64))
 	}
 	keys := c.requiredList("keys_strings", "keys_int64s", "keys_floats", "keys_tensor")
 	return c.lookUp(c.arg(0), keys, c.requiredList("values_strings", "values_int64s", "values_floats", "values_tensor"), firstEntry)
@@ -129,7 +125,7 @@ func (c *call) oneHotEncoder() *value {
 	keys, columns := c.sortedKeys(x, categories, lastEntry)
 	r := shapedBy(onnx.Float32, func() []int { return append(slices.Clone(x.dims), n) }, x)
 	r.bound = x.largestSize() * n
-	out := c.general(opEncodeOneHot, r, []*value{x, keys, intConstant(columns, len(columns))}, n, c.int("zeros", 1))
+	out := c.general(opEncodeOneHot, r, []*value{x, keys, intConstant(columns, len(columns))}, n, c.flag("zeros", 1))
 	c.addGeneralWork(searchWork(x, keys))
 	return out
 }

@@ -38,7 +38,7 @@ func (c *call) evaluated(lower func(c *call) []*value) ([]*value, bool) {
 		if v.isRounded() {
 			return nil, false
 		}
-		b.outputs = append(b.outputs, port{value: b.generalOperand(v)})
+		b.outputs = append(b.outputs, port{value: b.generalOperand(v), strings: b.strings})
 		produced += 4 * EncodingOf(v.kind).words() * v.largestSize()
 	}
 	if len(b.outputs) == 0 {

@@ -36,8 +36,7 @@ func (c *call) normalizer() *value {
 }
 
 func (c *call) binarizer() *value {
-	x := c.arg(0)
-	requireNumbers(c.node.Op, x)
+	x := c.numbers(0)
 	return c.general(opBinarize, like(x, x.kind), []*value{x, scalar(c.float("threshold", 0))})
 }
 
@@ -70,9 +69,7 @@ func (c *call) int64Constant(name string, fallback int64) *value {
 // and the result for a vector is a matrix with one row.
 func (c *call) arrayFeatureExtractor() *value {
 	x, indices := c.arg(0), c.arg(1)
-	if x.isVariable() {
-		fail("the shape of the first input depends on the values in the sample, which this operator does not support")
-	}
+	requireFixedShapes(x)
 	if x.rank() == 1 {
 		x = c.withFirstAxis(x)
 	}
@@ -103,7 +100,7 @@ func (c *call) featureVectorizer() *value {
 		size([]int{rows, length})
 		x = c.reshaped(x, []int{rows, size(x.dims) / rows})
 		kept := min(length, x.dims[1])
-		parts = append(parts, x.view([]int{rows, kept}, x.strides, 0), scalar(0).broadcastTo([]int{rows, length - kept}))
+		parts = append(parts, sliceAxis(x, 1, 0, kept), scalar(0).broadcastTo([]int{rows, length - kept}))
 	}
 	return c.concatenate(1, parts)
 }

@@ -61,12 +61,9 @@ func addMachineLearningOperators() {
 
 // features returns input i, which must be numbers in a fixed shape with at least one axis.
 func (c *call) features(i int) *value {
-	x := c.arg(i)
-	requireNumbers(c.node.Op, x)
-	switch {
-	case x.isVariable():
-		fail("the shape of an input depends on the values in the sample, which this operator does not support")
-	case x.rank() == 0 || size(x.dims) == 0:
+	x := c.numbers(i)
+	requireFixedShapes(x)
+	if x.rank() == 0 || size(x.dims) == 0 {
 		fail("input %d has the shape %v, but must have rows of features", i+1, x.dims)
 	}
 	return x
@@ -132,8 +129,8 @@ func (c *call) requiredList(names ...string) *value {
 	return v
 }
 
-// reals is like list, for numbers of any type.
-func (c *call) reals(names ...string) []float64 {
+// realList is like list, for numbers of any type.
+func (c *call) realList(names ...string) []float64 {
 	v := c.list(names...)
 	if v == nil {
 		return nil

@@ -42,7 +42,7 @@ func (c *call) evaluateForest(f *forest, x *value, o treeOutput) []*value {
 
 func (c *call) treeClassifier() []*value {
 	x := c.featureMatrix(0, precision(c.arg(0)))
-	o := treeOutput{kind: onnx.Float32, aggregate: sumOfTrees, labels: c.classLabels("classlabels_int64s"), base: c.reals("base_values", "base_values_as_tensor")}
+	o := treeOutput{kind: onnx.Float32, aggregate: sumOfTrees, labels: c.classLabels("classlabels_int64s"), base: c.realList("base_values", "base_values_as_tensor")}
 	f := newForest(x.dims[1], o.labels.dims[0])
 	votes := c.readVotes("class")
 	c.readTrees(f, "class", votes)
@@ -64,7 +64,7 @@ func (c *call) treeRegressor() *value {
 	x := c.featureMatrix(0, precision(c.arg(0)))
 	f := newForest(x.dims[1], c.int("n_targets", 0))
 	c.readTrees(f, "target", c.readVotes("target"))
-	base := c.reals("base_values", "base_values_as_tensor")
+	base := c.realList("base_values", "base_values_as_tensor")
 	requireLength("base_values", len(base), f.targets, 0)
 	aggregate := sumOfTrees
 	if c.node.Attributes["aggregate_function"] != nil {
@@ -75,7 +75,7 @@ func (c *call) treeRegressor() *value {
 
 // readVotes reads the weights of all leaves from the attributes with the given prefix.
 func (c *call) readVotes(prefix string) []vote {
-	weights := c.reals(prefix+"_weights", prefix+"_weights_as_tensor")
+	weights := c.realList(prefix+"_weights", prefix+"_weights_as_tensor")
 	votes := make([]vote, len(weights))
 	for i, target := range c.intList(prefix+"_ids", len(weights)) {
 		votes[i] = vote{target, weights[i]}
@@ -168,7 +168,7 @@ type treeTests struct {
 }
 
 func (c *call) readTests(n int, thresholdAttributes ...string) treeTests {
-	thresholds := c.reals(thresholdAttributes...)
+	thresholds := c.realList(thresholdAttributes...)
 	requireLength(thresholdAttributes[0], len(thresholds), n)
 	return treeTests{
 		features: c.intList("nodes_featureids", n), missingIsTrue: c.intList("nodes_missing_value_tracks_true", n, 0),
@@ -205,7 +205,7 @@ func (c *call) treeEnsemble() *value {
 
 // readNumberedTrees reads the nodes of a TreeEnsemble, which are identified by their positions.
 func (c *call) readNumberedTrees(f *forest) {
-	modes, weights, members := c.requiredList("nodes_modes").allInts(), c.reals("leaf_weights"), c.reals("membership_values")
+	modes, weights, members := c.requiredList("nodes_modes").allInts(), c.realList("leaf_weights"), c.realList("membership_values")
 	n, leaves := len(modes), make([]treeNode, len(weights))
 	for i, target := range c.intList("leaf_targetids", len(weights)) {
 		leaves[i] = f.addLeaf(vote{target, weights[i]})
