@@ -34,6 +34,7 @@ func (p port) describe() Port {
 
 // builder translates the nodes of a network into steps and collects their weights.
 type builder struct {
+	mlOpset     int64 // version of the domain ai.onnx.ml
 	opset       int64
 	steps       []*step
 	weights     weights
@@ -90,7 +91,7 @@ func (b *builder) wholeSection() *section {
 
 func build(m *onnx.Model, o Options) *builder {
 	b := &builder{
-		opset: m.Opset, integerSums: o.integerSums, evaluate: o.Evaluate,
+		opset: m.Opset, mlOpset: m.Opsets["ai.onnx.ml"], integerSums: o.integerSums, evaluate: o.Evaluate,
 		placed: map[*float32]weightBlock{}, values: map[string]*value{}, strings: &stringTable{numbers: map[string]int64{}},
 	}
 	b.cachedConstants(m.Graph, o.decoded)

@@ -43,6 +43,9 @@ func (c *call) sortedKeys(x, keys *value, rule duplicateRule) (sorted *value, po
 			position[key] = int64(i)
 		}
 	}
+	if !keys.kind.Whole() && c.mlOpset < 4 { // onnxruntime matches NaN only from version 4.
+		delete(position, realKey(math.NaN()))
+	}
 	all = slices.Sorted(maps.Keys(position))
 	for _, key := range all {
 		positions = append(positions, position[key])

@@ -7,9 +7,9 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// postTransforms lists the functions that a model can apply to its scores, numbered as in
-// TreeEnsemble.
-var postTransforms = []string{"NONE", "SOFTMAX", "LOGISTIC", "SOFTMAX_ZERO", "PROBIT"}
+// postTransforms lists the functions that a model can apply to its scores, as onnxruntime numbers
+// them in TreeEnsemble. The specification has LOGISTIC and SOFTMAX the other way round.
+var postTransforms = []string{"NONE", "LOGISTIC", "SOFTMAX", "SOFTMAX_ZERO", "PROBIT"}
 
 // A binary classifier may compute only the score s of its second class. The completion specifies
 // the score of the first; see write_scores in c/ml.c.

@@ -101,7 +101,7 @@ static KERNEL void encode_one_hot(const Call *c) {
   for (u32 i = 0, all = elements(x); i < all; i++) {
     u32 at = find_key(keys, x, i);
     if (at < keys->dims[0]) set_real(y, i * n + get_integer(columns, at), 1);
-    else if (!parameter(c, 1)) fail("a value is not one of the %d categories that the model knows", n);
+    else if (!parameter(c, 1)) fail("a value is not one of the %d categories that the model knows, and the model does not ignore unknown ones", n);
   }
 }
 

@@ -4,7 +4,7 @@
 #include "tensor.h"
 
 // The order is that of postTransforms in plan/scores.go.
-enum { NO_TRANSFORM, SOFTMAX, LOGISTIC, SOFTMAX_ZERO, PROBIT };
+enum { NO_TRANSFORM, LOGISTIC, SOFTMAX, SOFTMAX_ZERO, PROBIT };
 // A binary classifier may compute only the score s of its second class. That of the first is then
 // 1 - s or -s.
 enum { ALL_SCORES, COMPLEMENT, NEGATION };

@@ -54,8 +54,15 @@ static void add_base_values(Tally *t, const Tensor *base) {
   for (u32 i = 0; i < base->dims[0]; i++) t->scores[i] = rounded(t, t->scores[i] + get_real(base, i));
 }
 
-// best_class ignores classes that have neither a vote nor a base value.
-static u32 best_class(const Tally *t, const Tensor *base) {
+// clear_unvoted discards the base values of targets without a vote. onnxruntime does so, except in
+// classifiers with more than two classes.
+static void clear_unvoted(Tally *t) {
+  ONCE for (u32 i = 0; i < t->targets; i++) if (!t->voted[i]) t->scores[i] = 0;
+}
+
+// finish_multiclass returns the best of the classes that have a vote or a base value.
+static u32 finish_multiclass(Tally *t, const Tensor *base) {
+  add_base_values(t, base);
   u32 best = t->targets;
   for (u32 i = 0; i < t->targets; i++)
     if ((t->voted[i] || i < base->dims[0]) && (best == t->targets || t->scores[i] > t->scores[best])) best = i;
@@ -69,7 +76,7 @@ static u32 finish_binary(Tally *t, const Tensor *base, u32 *completion) {
   if (base->dims[0] == 2 && t->voted[1]) t->scores[1] = rounded(t, t->scores[0] + get_real(base, 1)), t->scores[0] = -t->scores[1];
   else add_base_values(t, base);
   u32 class = t->scores[t->voted[1]] > (*completion == COMPLEMENT ? 0.5 : 0);
-  if (base->dims[0] == 2 || t->voted[1]) *completion = ALL_SCORES;
+  if (base->dims[0] == 2 || t->voted[1]) *completion = ALL_SCORES, clear_unvoted(t);
   return class;
 }
 
@@ -85,10 +92,13 @@ void tree_ensemble(const Call *c) {
   for (u32 row = 0; row < rows; row++) {
     for (u32 i = 0; i < n; i++) features[i] = get_real(x, row * n + i);
     collect_votes(c, features, t);
-    u32 completion = parameter(c, 3), class;
-    if (completion != ALL_SCORES) class = finish_binary(&t, base, &completion);
-    else add_base_values(&t, base), class = best_class(&t, base);
-    if (label) copy_elements(label, row, labels, class, 1);
+    u32 completion = parameter(c, 3);
+    if (label) {
+      copy_elements(label, row, labels, targets == 2 ? finish_binary(&t, base, &completion) : finish_multiclass(&t, base), 1);
+    } else {
+      add_base_values(&t, base);
+      if (targets > 1) clear_unvoted(&t);
+    }
     write_scores(y, row, t.scores, completion, parameter(c, 2));
   }
 }
