@@ -67,6 +67,9 @@ func New(network *onnx.Model, t *tokenize.Tokenizer, maxTokens int) (*Model, err
 	if _, known := t.PadID(); m.FixedLength > 0 && !known && !m.has(attentionMask) {
 		return nil, fmt.Errorf("the network takes exactly %d tokens and no attention_mask, but the tokenizer has no padding token: save it with padding enabled", m.FixedLength)
 	}
+	if rows := positions(network.Graph); m.has(positionIDs) && rows%256 == robertaOffset {
+		return nil, fmt.Errorf("the network has %d positions, so its position_ids may start at 0 or at %d: export it without that input", rows, robertaOffset)
+	}
 	if m.FixedLength > 0 && t.PadsLeft {
 		return nil, fmt.Errorf("the network takes exactly %d tokens and the tokenizer pads on the left, which is not supported: export the network with a dynamic length", m.FixedLength)
 	}
@@ -166,14 +169,22 @@ func tableRows(g *onnx.Graph, name string) int {
 // has no such table. It goes by the names that Hugging Face's models give the table. If it misses
 // one, a text that is too long fails on the lookup.
 func positions(g *onnx.Graph) (rows int) {
-	for name := range g.Weights {
-		if strings.Contains(name, "position_embedding") || strings.Contains(name, "wpe.weight") {
-			rows = max(rows, tableRows(g, name))
+	counted := map[string]bool{} // the values that are derived from a CumSum
+	for _, n := range g.Nodes {
+		derived := n.Op == "CumSum" || slices.ContainsFunc(n.Inputs, func(name string) bool { return counted[name] })
+		for _, name := range n.Outputs {
+			counted[name] = derived && name != ""
 		}
-	}
-	// RoBERTa and MPNet count the tokens, and start after the ID of the padding token, which is 1.
-	if rows > 2 && slices.ContainsFunc(g.Nodes, func(n *onnx.Node) bool { return n.Op == "CumSum" }) {
-		return rows - 2
+		if len(n.Inputs) == 0 || !strings.Contains(n.Inputs[0], "position_embedding") && !strings.Contains(n.Inputs[0], "wpe.weight") {
+			continue
+		}
+		if derived { // RoBERTa and MPNet count the tokens, and start after the ID of their padding token.
+			return max(tableRows(g, n.Inputs[0])-robertaOffset, 0)
+		}
+		rows = max(rows, tableRows(g, n.Inputs[0]))
 	}
 	return rows
 }
+
+// robertaOffset is the position of the first token in RoBERTa.
+const robertaOffset = 2
