@@ -48,6 +48,7 @@ type builder struct {
 	work        int64
 	integerSums bool                        // see Options
 	evaluate    func(*Plan) ([]byte, error) // see Options
+	cache       *weightCache                // see Options
 	strings     *stringTable
 	node        *onnx.Node // node that is being translated into steps
 }
@@ -91,10 +92,10 @@ func (b *builder) wholeSection() *section {
 
 func build(m *onnx.Model, o Options) *builder {
 	b := &builder{
-		opset: m.Opset, mlOpset: m.Opsets["ai.onnx.ml"], integerSums: o.integerSums, evaluate: o.Evaluate,
+		opset: m.Opset, mlOpset: m.Opsets["ai.onnx.ml"], integerSums: o.integerSums, evaluate: o.Evaluate, cache: o.cache,
 		placed: map[*float32]weightBlock{}, values: map[string]*value{}, strings: &stringTable{numbers: map[string]int64{}},
 	}
-	b.cachedConstants(m.Graph, o.decoded)
+	b.cachedConstants(m.Graph)
 	for name := range o.Sizes {
 		if !slices.ContainsFunc(m.Graph.Inputs, func(v onnx.Value) bool { return v.Name == name }) {
 			fail("the network has no input %q; its inputs are %s", name, names(Inputs(m)))
@@ -119,7 +120,7 @@ func build(m *onnx.Model, o Options) *builder {
 	// copies that pack makes.
 	b.values = nil
 	b.pack()
-	if o.decoded == nil { // Variants share their working memory, so they can keep nothing in it.
+	if o.cache == nil { // Variants share their working memory, so they can keep nothing in it.
 		b.applyTilings()
 	}
 	return b

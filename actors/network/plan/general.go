@@ -137,7 +137,7 @@ func (b *builder) tensor(v *value) []arg {
 	case v.rank() > maxRank:
 		fail("a tensor has %d axes, but at most %d are supported", v.rank(), maxRank)
 	case v.constant():
-		args[0], args[2] = b.constantAt(v.encoded()), word(v.rank())
+		args[0], args[2] = b.constantAt(derive[[]float32, int64](b.cache, "encoded", v, nil, v.encoded)), word(v.rank())
 	default:
 		args[0], args[2] = arg{n: v.offset * v.encoding.words(), in: v.in}, word(v.rank())
 	}

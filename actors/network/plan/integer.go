@@ -124,7 +124,9 @@ func (b *builder) emitIntegerProduct(x, y *value, q *integerProduct, shape []arg
 	if x.kind != onnx.Uint8 && x.kind != onnx.Int8 {
 		fail("the input has type %s, but must be quantised to 8 bits", x.kind)
 	}
-	weights, biases := q.pack(shape[15].n)
+	parameters := [][]int64{q.weightZeros, q.bias, {int64(shape[15].n)}}
+	p := derive(b.cache, "integer product", q.w, parameters, func() packedWeights { return newPacked(q.pack(shape[15].n)) })
+	weights, biases := p.weights, p.biases
 	args := append([]arg{b.operand(x), b.constantAt(weights), b.constantAt(biases), {in: y.in}}, shape...)
 	s := b.emit(stepIntegerProduct, y.in, args...).withActivation()
 	zero := q.zero
@@ -137,7 +139,7 @@ func (b *builder) emitIntegerProduct(x, y *value, q *integerProduct, shape []arg
 	pairs := arg{in: &buffer{size: size(x.dims) / in * groups * ((in/groups + 1) / 2)}}
 	if q.to == nil {
 		s.args = append(s.args, word(0), word(0), word(0), word(0), word(0), pairs)
-		y.largestSum = q.maxSum()
+		y.largestSum = derive(b.cache, "largest sum", q.w, parameters, q.maxSum)
 		return
 	}
 	least, span := quantizedRange(q.to.kind)

@@ -15,10 +15,9 @@ type Options struct {
 	// arithmetic on shapes is evaluated at planning time.
 	Evaluate func(*Plan) ([]byte, error)
 
-	float32Ports bool // encode all ports as float32, for Make, MakeForPixels, Prepare and List
-	integerSums  bool // always sum quantised values as integers; see List
-	// decoded, if not nil, keeps the decoded weights for the next variant of the network.
-	decoded map[string]value
+	float32Ports bool         // encode all ports as float32, for Make, MakeForPixels, Prepare and List
+	integerSums  bool         // always sum quantised values as integers; see List
+	cache        *weightCache // nil unless the network has variants
 }
 
 // Prepare plans a network. Errors are of type *Error.

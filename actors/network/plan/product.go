@@ -55,8 +55,9 @@ func (b *builder) pack() {
 	for _, s := range b.steps {
 		if f := s.weights; f != nil {
 			if f.weights == nil {
-				f.weights, f.biases = f.pack(f.scale, f.bias)
-				f.pack = nil // release the unpacked weights that the closure holds
+				p := derive(b.cache, "dense", f.matrix, [][]float64{f.scale, f.bias}, func() packedWeights { return newPacked(f.pack(f.scale, f.bias)) })
+				f.weights, f.biases = p.weights, p.biases
+				f.pack, f.matrix = nil, nil // release the unpacked weights that the closure holds
 			}
 			s.args[f.at], s.args[f.at+1] = b.constantAt(f.weights), b.constantAt(f.biases)
 		}
@@ -83,10 +84,11 @@ const maxTerms = 1 << 15
 func (b *builder) dense(x, w *value) *value { return b.denseWithWeights(x, w.dims, denseWeights(w)) }
 
 func denseWeights(w *value) *foldableWeights {
-	k, n, all := w.dims[0], w.dims[1], w.allFloats()
-	f := &foldableWeights{at: 1}
+	k, n := w.dims[0], w.dims[1]
+	f := &foldableWeights{at: 1, matrix: w}
 	f.scale, f.bias = identityScale(n)
 	f.pack = func(scale, bias []float64) ([]float32, []float32) {
+		all := w.allFloats()
 		return packPanels(1, n, 1, k, func(o, _, c int) float64 { return float64(all[c*n+o]) * scale[o] }, bias)
 	}
 	return f

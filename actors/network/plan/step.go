@@ -110,6 +110,8 @@ type foldableWeights struct {
 
 	convolution bool    // false for a matrix product, into which only one bias is folded
 	largest     float64 // the largest magnitude among a convolution's weights, before scaling
+	// matrix is the constant of a matrix product, on which pack depends besides its arguments.
+	matrix *value
 
 	weights, biases []float32 // the result of pack
 }

@@ -19,7 +19,7 @@ type numbering struct{ samples, results bool }
 // variants share one copy of the weights. There must be at least one, and the largest should be
 // last, because it determines the stages.
 func (o Options) PrepareVariants(m *onnx.Model, sizes []map[string][]int) (*Network, error) {
-	o.decoded = map[string]value{}
+	o.cache = newWeightCache()
 	known := blocksByContent{}
 	variants := make([]*Network, len(sizes))
 	for i := range slices.Backward(sizes) { // The largest is the most likely to fail.
@@ -36,37 +36,19 @@ func (o Options) PrepareVariants(m *onnx.Model, sizes []map[string][]int) (*Netw
 	return &n, nil
 }
 
-// cachedConstants is like constants, but uses and fills a cache unless that is nil. The numbers of
-// strings are not cached, because they belong to the builder.
-func (b *builder) cachedConstants(g *onnx.Graph, cache map[string]value) {
-	rest := onnx.Graph{Weights: map[string]*onnx.Tensor{}}
-	for name, t := range g.Weights {
-		if v, ok := cache[name]; ok {
-			b.values[name] = &v
-		} else {
-			rest.Weights[name] = t
-		}
-	}
-	b.constants(&rest)
-	for name, t := range rest.Weights {
-		if cache != nil && t.Type != onnx.String {
-			cache[name] = *b.values[name]
-		}
-	}
-}
-
-// blocksByContent holds one copy of each distinct weight block, by a hash of its bits.
+// blocksByContent holds one copy of each distinct weight block, by a hash of some of its elements.
 type blocksByContent map[uint64][][]float32
 
 // intern returns the first block that had the same bits as numbers.
 func (known blocksByContent) intern(numbers []float32) []float32 {
-	const fnvPrime = 1099511628211
+	const fnvPrime, samples = 1099511628211, 1024
 	hash := uint64(len(numbers))
-	for _, x := range numbers {
-		hash = (hash ^ uint64(math.Float32bits(x))) * fnvPrime
+	for i := 0; i < len(numbers); i += 1 + len(numbers)/samples {
+		hash = (hash ^ uint64(math.Float32bits(numbers[i]))) * fnvPrime
 	}
+	sameBits := func(x, y float32) bool { return math.Float32bits(x) == math.Float32bits(y) }
 	for _, other := range known[hash] {
-		if slices.EqualFunc(numbers, other, func(x, y float32) bool { return math.Float32bits(x) == math.Float32bits(y) }) {
+		if len(other) == len(numbers) && &other[0] == &numbers[0] || slices.EqualFunc(numbers, other, sameBits) {
 			return other
 		}
 	}
@@ -80,7 +62,7 @@ func (b *builder) shareWeights(known blocksByContent) {
 	for i, w := range b.weights {
 		b.weights[i].numbers = known.intern(w.numbers)
 	}
-	b.placed = nil
+	b.placed, b.cache = nil, nil
 	for _, s := range b.steps {
 		s.weights, s.foldInto = nil, nil
 	}

@@ -20,9 +20,20 @@ func TestVariantsShareWeightsAndEqualSeparatePlans(t *testing.T) {
 			{Op: "MatMul", In: "x u", Out: "a"},
 			{Op: "Softmax", In: "a", Out: "b"},
 			{Op: "MatMul", In: "b v", Out: "c"},
-			{Op: "MatMul", In: "c w", Out: "y"},
+			{Op: "MatMul", In: "c w", Out: "d"},
+			// One matrix is used with two biases, and a quantised one with two zero points.
+			{Op: "MatMul", In: "d w", Out: "e"},
+			{Op: "Add", In: "e bias", Out: "f"},
+			{Op: "DynamicQuantizeLinear", In: "f", Out: "g scale zero"},
+			{Op: "MatMulInteger", In: "g q zero", Out: "h"},
+			{Op: "MatMulInteger", In: "g q zero three", Out: "i"},
+			{Op: "Add", In: "h i", Out: "y"},
 		},
-		Weights: map[string]onnxtest.Tensor{},
+		Weights: map[string]onnxtest.Tensor{
+			"bias":  onnxtest.Floats([]int{width}, infertest.Sequence(width)...),
+			"q":     infertest.Quantized(int64(onnx.Int8), []int{width, 1}, slices.Repeat([]int64{1, -2, 5}, width/3)...),
+			"three": infertest.Quantized(int64(onnx.Int8), nil, 3),
+		},
 	}
 	for i, name := range []string{"u", "v", "w"} {
 		numbers[i*width*width] = float32(i) // makes the matrices differ
@@ -69,7 +80,7 @@ func TestVariantsShareWeightsAndEqualSeparatePlans(t *testing.T) {
 		if !bytes.Equal(got, want) {
 			t.Errorf("%d stages: the results differ from those of separate plans", stages)
 		}
-		if weights := 4 * len(numbers); planBytes > weights+weights/8 {
+		if weights := int(n.WeightBytes()); planBytes > weights+weights/8 {
 			t.Errorf("%d stages: the plans have %d bytes for %d bytes of weights", stages, planBytes, weights)
 		}
 	}
