@@ -105,9 +105,7 @@ def bert(lowercase: bool, accents: bool | None = None, clean: bool = True) -> Js
 
 
 def template(single: str) -> Json:
-    processor = tokenizers.processors.TemplateProcessing(
-        single=single, special_tokens=[("<s>", 1), ("</s>", 2)]
-    )
+    processor = tokenizers.processors.TemplateProcessing(single=single, special_tokens=[("<s>", 1), ("</s>", 2)])
     result: Json = json.loads(processor.__getstate__())
     return result
 
@@ -155,9 +153,7 @@ def train(model: str, normalizer: Json | None, splitter: Json | None, **o: Any) 
 def families() -> Iterator[tuple[str, Json]]:
     both = template("<s> $A </s>")
     ends: Json = {"cls": ["<s>", 1], "sep": ["</s>", 2]}
-    roberta = (
-        part("RobertaProcessing", trim_offsets=True, add_prefix_space=False) | ends
-    )
+    roberta = part("RobertaProcessing", trim_offsets=True, add_prefix_space=False) | ends
     words, nfc = part("BertPreTokenizer"), part("NFC")
     cut = {"max_length": 16, "strategy": "LongestFirst", "stride": 0}
     mapped = part("Precompiled", precompiled_charsmap=CHARACTER_MAP)
@@ -238,9 +234,7 @@ def families() -> Iterator[tuple[str, Json]]:
         "t5",
         train(
             "Unigram",
-            normalizers(
-                mapped, part("Strip", strip_left=False, strip_right=True), spaces
-            ),
+            normalizers(mapped, part("Strip", strip_left=False, strip_right=True), spaces),
             part("Metaspace", replacement="▁", add_prefix_space=True),
             post=template("$A:1 </s>:2"),
         ),
