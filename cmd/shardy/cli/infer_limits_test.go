@@ -92,7 +92,7 @@ func TestInferUnusualSamples(t *testing.T) {
 	infer(1, `(line 2) fails in node "the y" (Gather): index 7 is out of range`, words+" --chunk-samples 7")
 	infer(1, `(line 2) fails in`, words+" --chunk-samples 7 --json -o out.csv")
 	infer(1, "more samples fail than --max-failures allows: sample 7 (line 8)", words+" --max-failures 2")
-	if infer(0, "skipped: sample 3 (line 4)", words+" --max-failures 3"); s.out != "sample,y\n2,20\n4,10\n5,20\n6,30\n" {
+	if infer(0, "skipped: sample 3 (line 4)", words+" --max-failures 100"); s.out != "sample,y\n2,20\n4,10\n5,20\n6,30\n" {
 		t.Errorf("without the bad samples:\n%s", s.out)
 	}
 

@@ -105,7 +105,7 @@ func (n *Network) stageWork(largest []cost, c capacity, f *workcmd.RunFlags) (al
 		if !isSet(f, "fuel") {
 			w.Fuel = min(startFuel+fuelMargin*largest[i].fuel, c.job.fuel)
 		}
-		if !isSet(f, "min-memory") && set.Memory > 64<<20 { // Every worker has 64 MiB.
+		if !isSet(f, "min-memory") && set.Memory > minWorkerMemory {
 			w.Memory = set.Memory
 		}
 		all = append(all, w)

@@ -77,6 +77,13 @@ func TestChunksOfUnequalSamples(t *testing.T) {
 	}
 }
 
+func TestRoundedMemoryFitsSmallWorkers(t *testing.T) {
+	s := stage{plan: &plan.Plan{}, memory: 58 << 20}
+	if got := s.settings(cost{in: 8, out: 8}, defaultJobMemory).Memory; got != minWorkerMemory {
+		t.Errorf("%d bytes of memory, want %d", got, minWorkerMemory)
+	}
+}
+
 func TestModuleDoesNotDependOnInput(t *testing.T) {
 	s := oneStage().stages[0]
 	if few, many := s.settings(cost{in: 8, out: 8}, defaultJobMemory), s.settings(cost{in: chunkInput, out: chunkOutput}, defaultJobMemory); few.Memory != many.Memory {

@@ -26,7 +26,7 @@ func (w *workload) compute(ctx context.Context, a *core.App, api *core.Client, f
 		return done, err
 	}
 	var cause string // of the first failed chunk
-	b.MaxFailures = uint32(maxFailures)
+	b.MaxFailures = uint32(min(maxFailures, len(w.chunks)))
 	b.Explain = func(c *operatorv1.FailedChunk) string {
 		text := w.explain(c)
 		cause = cmp.Or(cause, text)

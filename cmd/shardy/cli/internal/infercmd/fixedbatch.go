@@ -57,7 +57,8 @@ func (n *Network) chooseBatching(in *dataset.Input, f *inferFlags) error {
 		return nil
 	}
 	size := batchAxis(n.plan)
-	if _, err := dataset.ImageSize(n.plan.Inputs); err == nil && in == nil {
+	_, notImage := dataset.ImageSize(n.plan.Inputs)
+	if notImage == nil && in == nil {
 		return nil // The first axis has the channels or the rows of an image.
 	}
 	if in != nil {
@@ -68,7 +69,9 @@ func (n *Network) chooseBatching(in *dataset.Input, f *inferFlags) error {
 		if _, ok := errors.AsType[*dataset.InputError](err); !ok {
 			return err
 		}
-		n.wholeBatchErr = err
+		if notImage == nil || err.Error() != notImage.Error() { // An image cannot be meant as a whole batch.
+			n.wholeBatchErr = err
+		}
 	}
 	n.batchSize = size
 	return unbatch(n.plan, size)

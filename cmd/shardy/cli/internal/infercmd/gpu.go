@@ -111,8 +111,7 @@ func (n *Network) gpuBatch(s *dataset.Samples, c capacity, perChunk int, f *work
 	if !f.Changed("fuel") {
 		f.Fuel = k.parsed.Cost()
 	}
-	// Every worker has 64 MiB, so less need not be requested.
-	if memory := k.parsed.Memory(); memory > 64<<20 && !f.Changed("min-memory") {
+	if memory := k.parsed.Memory(); memory > minWorkerMemory && !f.Changed("min-memory") {
 		f.WorkFlags.Memory = memory
 	}
 	return b, chunks * perChunk, nil

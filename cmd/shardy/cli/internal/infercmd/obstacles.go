@@ -72,7 +72,7 @@ func (n *Network) sizeObstacles() (all []error) {
 	if out <= limit {
 		return all
 	}
-	remedy := "reduce it on the workers with --boxes, --pool or --text, or export the network with a smaller output"
+	remedy := "reduce the output (see --boxes, --pool and --text)"
 	if len(outputs) > 1 {
 		remedy = "select fewer outputs with --outputs"
 	}

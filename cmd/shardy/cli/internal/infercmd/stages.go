@@ -18,6 +18,7 @@ const (
 
 	defaultJobMemory = 512 << 20 // a worker's default memory limit; larger networks are split into stages
 	defaultMaxOutput = 16 << 20  // a job's output limit in bytes, unless --max-output raises it
+	minWorkerMemory  = 64 << 20  // every worker has this much
 	workerMaxOutput  = 64 << 20  // the highest --max-output that a worker accepts by default
 )
 
@@ -166,7 +167,12 @@ func (s *stage) jobMemory(c cost) uint64 {
 func (s *stage) settings(c cost, maxMemory uint64) link.Settings {
 	// The memory is part of the module. Rounding it up gives runs with different inputs the same module,
 	// which workers have already compiled, and whose verified chunks can be reused.
-	c.in, c.out = max(ceilPowerOfTwo(c.in), chunkInput), max(ceilPowerOfTwo(c.out), chunkOutput)
+	// It must not exclude the smallest workers, however.
+	if s.jobMemory(c) <= minWorkerMemory {
+		maxMemory = min(maxMemory, minWorkerMemory)
+	}
+	const step = 1 << 20
+	c.in, c.out = max((c.in+step-1)/step*step, chunkInput), max((c.out+step-1)/step*step, chunkOutput)
 	if slices.ContainsFunc(s.plan.Outputs, func(p plan.Port) bool { return p.Variable }) {
 		c.out = max(c.out, defaultMaxOutput) // The size of such an output is only an estimate.
 	}
