@@ -95,6 +95,7 @@ func TestInferUnusualSamples(t *testing.T) {
 	if infer(0, "skipped: sample 3 (line 4)", words+" --max-failures 100"); s.out != "sample,y\n2,20\n4,10\n5,20\n6,30\n" {
 		t.Errorf("without the bad samples:\n%s", s.out)
 	}
+	infer(0, "4 samples computed", words+" --max-failures 3 --chunk-samples 7") // The only chunk fails.
 
 	t.Log("a fixed batch")
 	pairs := onnxtest.Graph{

@@ -247,8 +247,19 @@ func (c *computation) await(ctx context.Context) error {
 	if err == nil {
 		err = downloadErr
 	}
+	if c.toleratesFailures(err) {
+		return nil
+	}
 	c.explain(ctx, err)
 	return err
+}
+
+// toleratesFailures reports whether the pipeline has ended with failed chunks that are left to the
+// caller; see Batch.MaxFailures.
+func (c *computation) toleratesFailures(err error) bool {
+	_, ended := errors.AsType[*client.EndedError](err)
+	allFailed := ended && c.ended.GetState() == operatorv1.PipelineState_PIPELINE_STATE_FAILED
+	return (err == nil || allFailed) && c.result.Failed > 0 && c.result.Failed <= c.batch.MaxFailures
 }
 
 // noteEnd records the state that a wait for the pipeline has returned, if that is its end, and returns err.
@@ -294,7 +305,7 @@ func watchPipeline(ctx context.Context, a *core.App, api *core.Client, id string
 // explain tells the user which chunks have failed and, after an error, what has become of the pipeline.
 func (c *computation) explain(ctx context.Context, err error) {
 	a, id := c.app, c.result.ID
-	if c.ended != nil && (c.batch.Explain == nil || err != nil) {
+	if c.ended != nil {
 		report := failureReport{app: a, api: c.api, pipeline: c.ended, output: c.output, again: c.flags.again(), explain: c.batch.Explain}
 		if c.output != nil && !c.batch.program {
 			report.module = c.batch.File

@@ -192,9 +192,11 @@ type Batch struct {
 	// SizeAdvice, if set, ends the warning that no worker accepts the largest chunk.
 	SizeAdvice string
 	// Explain, if set, returns the part of the input that has made a chunk fail and the cause, or "" if it
-	// cannot tell. The caller then also reports the failed chunks of a pipeline that completes.
-	Explain     func(*operatorv1.FailedChunk) string
-	MaxFailures uint32 // replaces --max-failures if it is not 0
+	// cannot tell.
+	Explain func(*operatorv1.FailedChunk) string
+	// MaxFailures, if not 0, replaces --max-failures. The caller then deals with up to that many failed
+	// chunks: they are neither reported nor an error, even if no chunk is left.
+	MaxFailures uint32
 	Chunks
 }
 
