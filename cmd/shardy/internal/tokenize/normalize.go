@@ -12,8 +12,8 @@ import (
 	"golang.org/x/text/unicode/norm"
 )
 
-// A normalizer rewrites a text before it is divided into words. The library's normalisers leave
-// accents and some control characters in BERT's input, and panic on some text that is not ASCII.
+// A normalizer rewrites a text before it is divided into words. The library's BERT normaliser
+// has other classes of white space and control characters than the reference.
 type normalizer func(string) (string, error)
 
 func infallible(f func(string) string) normalizer {

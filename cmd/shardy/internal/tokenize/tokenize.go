@@ -4,8 +4,8 @@
 // the tests compare every supported component. Any other component or option is refused by name.
 //
 // The WordPiece model, the SentencePiece character map and the byte alphabet come from
-// github.com/sugarme/tokenizer. The comment on each component that is implemented here says how
-// that library's version differs from the reference.
+// github.com/sugarme/tokenizer. The rest is implemented here, because that library as a whole gives
+// other IDs, or panics, for at least a quarter of the test's texts in every family that was tried.
 package tokenize
 
 import (
