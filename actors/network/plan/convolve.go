@@ -132,7 +132,8 @@ func (c *call) biased(y *value) *value {
 		return y
 	}
 	if bias.rank() != 1 || bias.dims[0] != y.dims[1] {
-		fail("a bias of shape %v does not match %d channels", bias.dims, y.dims[1])
+		// Some versions of PyTorch's dynamo exporter give two convolutions of one input the same bias.
+		fail("a bias of shape %v does not match %d channels: export the network again, in PyTorch with dynamo=False", bias.dims, y.dims[1])
 	}
 	return c.binary("Add", y, perChannel(bias, y.rank()))
 }
