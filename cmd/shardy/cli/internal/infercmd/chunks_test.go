@@ -24,7 +24,7 @@ func cutFor(t *testing.T, c capacity, count int, costOf costFunc, perChunk int) 
 
 func TestChunkSizes(t *testing.T) {
 	smallInput, slow, many, littleFuel := defaultCapacity, defaultCapacity, defaultCapacity, defaultCapacity
-	smallInput.workerInput, slow.slow, many.workers, littleFuel.job.fuel = 64<<10, true, 100, 1<<29
+	smallInput.workerInput, slow.slow, many.workers, littleFuel.job.fuel = 64<<10, true, 100, fuelMargin<<27
 	row, image := cost{4 << 10, 4, 1 << 10}, cost{1 << 10, 4, 1 << 26}
 	for _, c := range []struct {
 		name                  string
