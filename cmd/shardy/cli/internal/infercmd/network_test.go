@@ -216,7 +216,7 @@ func TestManualListsOperators(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, table, _ := strings.Cut(string(manual), "## Operators")
-	table, _, _ = strings.Cut(table, "\n## ")
+	table, _, _ = strings.Cut(table, "\n#")
 	var named []string
 	for line := range strings.SplitSeq(table, "\n") {
 		if cells := strings.Split(line, "|"); len(cells) > 3 && cells[2] != " --- " && cells[2] != " operators " {
