@@ -20,6 +20,7 @@ import (
 // An imageFile is an image whose header has been read.
 type imageFile struct {
 	path, name string
+	index      int // among all files, including those that are skipped
 	header     raster.Header
 }
 
@@ -28,7 +29,7 @@ type imageFile struct {
 func (r *Reader) ReadImages(paths, names []string) (*Samples, error) {
 	list := imageList{maxFailures: r.Images.MaxFailures}
 	for i, path := range paths {
-		list.files = append(list.files, imageFile{path: path, name: names[i]})
+		list.files = append(list.files, imageFile{path: path, name: names[i], index: i})
 	}
 	err := list.filter(func(f *imageFile) (err error) {
 		f.header, err = readImage(f.path, f.name, raster.ReadHeader)

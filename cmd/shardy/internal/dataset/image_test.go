@@ -149,3 +149,23 @@ func TestBrokenImagesAreSkipped(t *testing.T) {
 		t.Errorf("all files broken: got %v", err)
 	}
 }
+
+func TestSkippedImagesKeepTheirRowsInAnArray(t *testing.T) {
+	good, bad := pngRow(t, false, color.White), []byte("cat\n")
+	s, err := readImageFiles(t, onnx.Uint8, []int{1, 1, 1, 1}, ImageOptions{MaxFailures: 3}, good[:len(good)-20], good, bad, good, good, bad)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ports, stream := floatPorts(1), littleEndian([]float32{5, 6})
+	file, err := writeResults(ports, s, ResultOptions{Format: "npy"}, stream, 1) // The second good image fails in the network.
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkReads(t, []readCase{{file: file, ports: ports, want: "NaN|5|NaN|NaN|6|NaN"}})
+
+	labels := []plan.Port{testPort("label", onnx.Int64, 1)}
+	_, err = writeResults(labels, s, ResultOptions{Format: "npy"}, littleEndian([]int64{1, 2, 3}))
+	if err == nil || !strings.Contains(err.Error(), "use an .npz file") {
+		t.Errorf("integer output: got %v", err)
+	}
+}

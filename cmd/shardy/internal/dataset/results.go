@@ -133,6 +133,14 @@ func (r *ResultWriter) checkOutputs() error {
 	return nil
 }
 
+// CheckSkipping returns an error if the format cannot show that a sample has no result.
+func (r *ResultWriter) CheckSkipping() error {
+	if r.Format == "npy" && outputDtype(r.ports[0]).kind != 'f' {
+		return inputErrorf("an .npy file of type %s cannot mark the samples that --max-failures omits: use an .npz file", r.ports[0].Type)
+	}
+	return nil
+}
+
 // Begin sets the samples whose results will be written, and the network's outputs, which replace
 // those given to [NewResultWriter]. It must be called before Write.
 func (r *ResultWriter) Begin(s *Samples, ports []plan.Port) {
@@ -181,10 +189,15 @@ func (r *ResultWriter) openSink() (err error) {
 	if r.sink != nil {
 		return nil
 	}
+	if len(r.Skipped) > 0 || r.samples.inputCount() > r.samples.Count {
+		if err := r.CheckSkipping(); err != nil {
+			return err
+		}
+	}
 	r.buffered = bufio.NewWriterSize(r.Out, 1<<16)
 	switch r.Format {
 	case "npy":
-		r.sink, err = newNPYSink(r.buffered, r.ports[0], r.samples, r.Skipped)
+		r.sink, err = newNPYSink(r.buffered, r.ports[0], r.samples)
 	case "npz":
 		r.sink, err = newNPZSink(r.buffered, r.ports, r.samples, r.Skipped)
 	case "json":

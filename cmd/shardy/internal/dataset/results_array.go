@@ -82,23 +82,21 @@ func (d dtype) appendString(to []byte, s string) []byte {
 // without a result gets a row of NaN, which keeps the others at their indices.
 type npySink struct {
 	dtype
-	out         io.Writer
-	elements    int // per sample
-	next, count int // samples
-	row         []byte
+	out      io.Writer
+	elements int // per sample
+	samples  *Samples
+	next     int // index in the input of the next row
+	row      []byte
 }
 
-func newNPYSink(w io.Writer, p plan.Port, s *Samples, skipped []int) (*npySink, error) {
-	n := &npySink{dtype: outputDtype(p), out: w, elements: p.Count(), count: s.Count}
-	if len(skipped) > 0 && n.kind != 'f' {
-		return nil, inputErrorf("an .npy file of type %s cannot mark the samples that failed: use an .npz file", p.Type)
-	}
-	_, err := w.Write(n.header(stackedDims(p.Dims, s.Count)))
+func newNPYSink(w io.Writer, p plan.Port, s *Samples) (*npySink, error) {
+	n := &npySink{dtype: outputDtype(p), out: w, elements: p.Count(), samples: s}
+	_, err := w.Write(n.header(stackedDims(p.Dims, s.inputCount())))
 	return n, err
 }
 
 func (n *npySink) write(i int, outputs []Tensor) error {
-	if err := n.fillUpTo(i); err != nil {
+	if err := n.fillUpTo(n.samples.inputIndex(i)); err != nil {
 		return err
 	}
 	n.row = n.appendTensor(n.row[:0], &outputs[0])
@@ -116,7 +114,7 @@ func (n *npySink) fillUpTo(sample int) error {
 	return nil
 }
 
-func (n *npySink) finish() error { return n.fillUpTo(n.count) }
+func (n *npySink) finish() error { return n.fillUpTo(n.samples.inputCount()) }
 
 // npzSink writes an .npz archive with one array per output. The entries of an archive follow each
 // other, so all arrays but the first are collected in temporary files.

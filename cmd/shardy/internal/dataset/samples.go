@@ -43,6 +43,22 @@ func (s *Samples) resultName(i int) (string, error) {
 	return strconv.Itoa(i + 1), nil
 }
 
+// inputIndex returns the index of sample i in the input, in which skipped images count too.
+func (s *Samples) inputIndex(i int) int {
+	if s.Images != nil {
+		return s.Images.files[i].index
+	}
+	return i
+}
+
+// inputCount returns the number of samples in the input, including skipped images.
+func (s *Samples) inputCount() int {
+	if s.Images != nil {
+		return s.Count + len(s.Images.Skipped)
+	}
+	return s.Count
+}
+
 // Describe identifies sample i so that a user can find it in the input, for example as
 // `sample "A17" (line 5)`, "sample 4 (line 5)" or "sample 4".
 func (s *Samples) Describe(i int) string {

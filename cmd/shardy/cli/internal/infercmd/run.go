@@ -68,6 +68,11 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 // run computes the samples and writes their results.
 func (n *Network) run(ctx context.Context, a *core.App, s *dataset.Samples, writer *dataset.ResultWriter, f *inferFlags) error {
 	writer.Begin(s, n.plan.Outputs)
+	if f.maxFailures > 0 {
+		if err := writer.CheckSkipping(); err != nil {
+			return err
+		}
+	}
 	api, err := a.Dial()
 	if err != nil {
 		return err
