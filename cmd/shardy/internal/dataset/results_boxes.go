@@ -45,18 +45,25 @@ func (l *boxLayout) detections(i int, outputs []Tensor) ([]detection, error) {
 		return nil, inputErrorf("%s: %w", l.samples.Name(i), err)
 	}
 	size, placement := l.original(i)
-	corner := func(x, y float64) (float64, float64) {
-		x, y = placement.ToImage(x, y)
-		return clipCoordinate(x, size.X), clipCoordinate(y, size.Y)
-	}
-	all := make([]detection, len(found))
-	for i, b := range found {
-		d := detection{Class: l.decoder.ClassName(b.Class), ClassID: b.Class, Score: b.Score}
-		d.X1, d.Y1 = corner(b.X1, b.Y1)
-		d.X2, d.Y2 = corner(b.X2, b.Y2)
-		all[i] = d
+	all := make([]detection, 0, len(found))
+	for _, b := range found {
+		if b, visible := boxInImage(b, size, placement); visible {
+			all = append(all, detection{l.decoder.ClassName(b.Class), b.Class, b.Score, b.X1, b.Y1, b.X2, b.Y2})
+		}
 	}
 	return all, nil
+}
+
+// boxInImage converts a box on the network's input to the pixels of an image, and clips it. A box
+// that lies wholly outside the image, for example in the padding, is not visible.
+func boxInImage(b boxes.Box, size image.Point, p raster.Placement) (_ boxes.Box, visible bool) {
+	corner := func(x, y float64) (float64, float64) {
+		x, y = p.ToImage(x, y)
+		return clipCoordinate(x, size.X), clipCoordinate(y, size.Y)
+	}
+	b.X1, b.Y1 = corner(b.X1, b.Y1)
+	b.X2, b.Y2 = corner(b.X2, b.Y2)
+	return b, b.X2 > 0 && b.Y2 > 0 && b.X1 < float64(size.X) && b.Y1 < float64(size.Y)
 }
 
 // clipCoordinate limits a coordinate to an axis of the given size, and rounds it to a hundredth of a pixel.
