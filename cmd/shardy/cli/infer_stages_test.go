@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
@@ -16,7 +15,7 @@ func TestInferInStages(t *testing.T) {
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
 	s.write("deep.onnx", infertest.DeepNetwork().Bytes())
-	s.write("x.npy", append(dataset.ArrayHeader([]int{1, 40}, 3), infertest.EncodeFloats(infertest.Sequence(120))...))
+	s.write("x.npy", infertest.FloatArray(infertest.Sequence(120), 40))
 	s.expect(t, 0, "stages:      3, with", "infer", "deep.onnx", "--stages", "3")
 	s.expect(t, 2, "want 1 to 16", "infer", "deep.onnx", "--stages", "17")
 	var want string

@@ -16,12 +16,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// ArrayHeader returns the .npy header for a float32 array of the given number of samples, each of
-// shape dims, stacked along the first axis.
-func ArrayHeader(dims []int, samples int) []byte {
-	return numericDtypes[onnx.Float32].header(stackedDims(dims, samples))
-}
-
 // stackedDims returns the shape of an array of samples. A sample's batch axis of size 1 is dropped.
 func stackedDims(dims []int, samples int) []int {
 	if len(dims) > 0 && dims[0] == 1 {

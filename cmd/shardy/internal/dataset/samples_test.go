@@ -25,7 +25,7 @@ func TestSamplesRandomAccess(t *testing.T) {
 		fmt.Fprintf(&text, "%d,%d.5\n", i, i)
 		numbers = append(numbers, float32(i), float32(i)+0.5)
 	}
-	array := append(ArrayHeader([]int{1, 2}, rows), infertest.EncodeFloats(numbers)...)
+	array := infertest.FloatArray(numbers, 2)
 	archive := func(method uint16) []byte {
 		var b bytes.Buffer
 		z := zip.NewWriter(&b)

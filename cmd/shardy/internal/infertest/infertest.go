@@ -2,6 +2,7 @@ package infertest
 
 import (
 	"encoding/binary"
+	"fmt"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -31,6 +32,13 @@ func EncodeFloats(v []float32) (b []byte) {
 		b = binary.LittleEndian.AppendUint32(b, math.Float32bits(x))
 	}
 	return b
+}
+
+// FloatArray returns an .npy file that has v as a matrix with the given number of columns.
+func FloatArray(v []float32, columns int) []byte {
+	header := fmt.Sprintf("{'descr': '<f4', 'fortran_order': False, 'shape': (%d, %d), }\n", len(v)/columns, columns)
+	file := binary.LittleEndian.AppendUint16([]byte("\x93NUMPY\x01\x00"), uint16(len(header)))
+	return append(append(file, header...), EncodeFloats(v)...)
 }
 
 // DecodeFloats decodes little-endian float32 values.
