@@ -140,7 +140,7 @@ static KERNEL void multiply_rows(const Product *p, u32 row, u32 column, u32 colu
 static inline u32 block_size(u32 n, u32 limit, u32 unit) { return round_up(divide_up(n, divide_up(n, limit)), unit); }
 
 static KERNEL void multiply_blocks(const Product *p) {
-  u32 depth = block_size(p->terms, DEPTH, 8), width = block_size(p->columns, fewer(CACHED / depth / PANEL * PANEL, WIDTH), PANEL);
+  u32 depth = block_size(p->terms, DEPTH, 16), width = block_size(p->columns, fewer(CACHED / depth / PANEL * PANEL, WIDTH), PANEL);
   u32 height = (u64)p->terms * p->columns <= CACHED ? ROWS : block_size(p->rows, HEIGHT, ROWS);
   for (u32 top = 0; top < p->rows; top += height)
     for (u32 column = 0; column < p->columns; column += width)

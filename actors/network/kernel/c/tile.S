@@ -69,12 +69,13 @@
 	local.set	\pointer
 	.endm
 
+	// The order of the factors saves wazero a copy in the last row, which can overwrite W0.
 	.macro	row	times, plus, at, left, right
 	local.get	\left
+	local.get	W0
 	local.get	X
 	v128.load	\at
 	local.tee	INPUT
-	local.get	W0
 	\times
 	\plus
 	local.set	\left
@@ -128,6 +129,31 @@
 	i32.ge_u
 	.endm
 
+	// This loop adds count terms at a time, for as long as that many are left.
+	.macro	add_terms	times, plus, count
+	at_least	\count
+	if
+	loop
+	touch	X, %(64*\count-1)
+	touch	W, %(32*\count-1)
+	.irp	k, 0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15
+	.ifgt	\count-\k
+	.if	\k
+	local.get	NEVER
+	br_if	2
+	.endif
+	term	\times, \plus, \k
+	.endif
+	.endr
+	advance	X, %(64*\count)
+	advance	W, %(32*\count)
+	advance	LEFT, -\count
+	at_least	\count
+	br_if	0
+	end_loop
+	end_if
+	.endm
+
 	.macro	function	name, times, plus
 	.section	.text.\name,"",@
 	.globl	\name
@@ -161,37 +187,9 @@
 	field	TERMS
 	local.set	LEFT
 	block
-	at_least	8
-	if
-	loop	// over the terms, eight at a time
-	touch	X, 511
-	touch	W, 255
-	.irp	k, 0, 1, 2, 3, 4, 5, 6
-	term	\times, \plus, \k
-	local.get	NEVER
-	br_if	2
-	.endr
-	term	\times, \plus, 7
-	advance	X, 512
-	advance	W, 256
-	advance	LEFT, -8
-	at_least	8
-	br_if	0
-	end_loop
-	end_if
-	local.get	LEFT
-	if
-	loop	// over the remaining terms
-	touch	X, 63
-	touch	W, 31
-	term	\times, \plus, 0
-	advance	X, 64
-	advance	W, 32
-	advance	LEFT, -1
-	local.get	LEFT
-	br_if	0
-	end_loop
-	end_if
+	add_terms	\times, \plus, 16
+	add_terms	\times, \plus, 4
+	add_terms	\times, \plus, 1
 	end_block
 	fetch	BIAS, W0, W1
 	finish	\plus, ROW_A, A0, A1
