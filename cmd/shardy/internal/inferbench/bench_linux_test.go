@@ -10,6 +10,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -115,7 +116,13 @@ func newJob(b *testing.B, p *plan.Plan) *job {
 		settings.Files = []link.File{{Name: kernel.File, Shared: uint32(size)}}
 		settings.Memory += uint64(size)
 		j.shared = &sandbox.Shared{Name: sha256.Sum256(p.Bytes), Size: uint64(size), Load: func(context.Context) iter.Seq2[[]byte, error] {
-			return func(yield func([]byte, error) bool) { yield(p.Bytes, nil) }
+			return func(yield func([]byte, error) bool) {
+				for part := range slices.Chunk(p.Bytes, 16<<20) {
+					if !yield(part, nil) {
+						return
+					}
+				}
+			}
 		}}
 	}
 	j.module = must(link.Prepare(must(link.Bind(program, settings))(b), false))(b).Metered
