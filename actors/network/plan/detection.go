@@ -72,9 +72,10 @@ func (c *call) float32s(i int) *value {
 	return v
 }
 
-// maxBoxComparisons limits the estimated work of NonMaxSuppression. The worst case, in which all
-// boxes of all classes pass the score threshold and none overlap, would overstate it by far.
-const maxBoxComparisons = 1 << 26
+// maxSuppressionWork limits the estimated work of NonMaxSuppression to that of keeping some 10,000
+// boxes of one class. The worst case, in which all boxes of all classes pass the score threshold and
+// none overlap, would overstate it by far.
+const maxSuppressionWork = 1 << 24
 
 func (c *call) nonMaxSuppression() *value {
 	boxes, scores := c.float32s(0), c.float32s(1)
@@ -89,7 +90,7 @@ func (c *call) nonMaxSuppression() *value {
 	}
 	y := c.general(opNonMaxSuppression, result{kind: onnx.Int64, variable: true, bound: max(3*selected, 1)}, c.in, c.flag("center_point_box", 0))
 	c.reserveScratch(candidateBytes*(n+perClass) + 4*selected + 8)
-	c.addGeneralWork(candidates*heapDepth(n) + min(candidates*perClass/4, maxBoxComparisons))
+	c.addGeneralWork(candidates + min(candidates*(heapDepth(n)+perClass/8), maxSuppressionWork))
 	return y
 }
 

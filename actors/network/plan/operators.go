@@ -128,7 +128,7 @@ func init() { // a variable initialiser would form a cycle with the functions in
 		operators[name] = operator{one((*call).reduction), 1, 2, "axes keepdims noop_with_empty_axes"}
 	}
 	for name, plain := range microsoft {
-		operators["com.microsoft:"+name] = operator{one((*call).quantizedForm), 5, maxInputs, "channels_last " + operators[plain].attributes}
+		operators["com.microsoft:"+name] = operator{one((*call).quantizedForm), 5, maxInputs, "channels_last opset " + operators[plain].attributes}
 	}
 	addArithmeticForms()
 	addRearrangingForms()

@@ -144,7 +144,7 @@ func (c *call) dequantizedInput(i int) *value {
 // dequantising the inputs, applying the float operator and quantising the result.
 var microsoft = map[string]string{
 	"QLinearAdd": "Add", "QLinearMul": "Mul", "QLinearGlobalAveragePool": "GlobalAveragePool", "QLinearAveragePool": "AveragePool",
-	"QLinearSigmoid": "Sigmoid", "QLinearLeakyRelu": "LeakyRelu", "QLinearConcat": "Concat",
+	"QLinearSigmoid": "Sigmoid", "QLinearLeakyRelu": "LeakyRelu", "QLinearConcat": "Concat", "QLinearSoftmax": "Softmax",
 }
 
 func (c *call) quantizedForm() *value {

@@ -11,10 +11,11 @@ import (
 func addTransformerOperators() {
 	const shared = "mask_filter_value num_heads scale unidirectional"
 	for name, o := range map[string]operator{
-		"Attention":               {(*call).projectedAttention, 2, 6, shared + " qkv_hidden_sizes"},
-		"QAttention":              {(*call).quantizedAttention, 5, 9, shared},
-		"MultiHeadAttention":      {(*call).multiHeadAttention, 3, 8, shared},
-		"EmbedLayerNormalization": {(*call).embedLayerNorm, 7, 9, "epsilon mask_index_type"},
+		"Attention":                {(*call).projectedAttention, 2, 6, shared + " qkv_hidden_sizes"},
+		"QAttention":               {(*call).quantizedAttention, 5, 9, shared},
+		"MultiHeadAttention":       {(*call).multiHeadAttention, 3, 8, shared},
+		"EmbedLayerNormalization":  {(*call).embedLayerNorm, 7, 9, "epsilon mask_index_type"},
+		"QEmbedLayerNormalization": {(*call).quantizedEmbedLayerNorm, 18, 18, "epsilon mask_index_type"},
 	} {
 		withFixedShapes("com.microsoft:"+name, o)
 	}
@@ -135,4 +136,16 @@ func (c *call) embedLayerNorm() []*value {
 		lengths = dropAxes(c.apply("ReduceSum", ones, shapeConstant([]int{1})), []int{1}, false)
 	}
 	return []*value{y, lengths, sum}
+}
+
+// quantizedEmbedLayerNorm has the inputs of embedLayerNorm up to the mask, then the scales of its five
+// weights, and then their zero points.
+func (c *call) quantizedEmbedLayerNorm() []*value {
+	in := slices.Clone(c.in[:8])
+	for i := 2; i < 7; i++ {
+		if in[i] != nil {
+			in[i] = c.apply("DequantizeLinear", in[i], c.arg(i+6), c.optional(i+11))
+		}
+	}
+	return (&call{builder: c.builder, node: c.node, in: in}).embedLayerNorm()
 }

@@ -289,8 +289,9 @@ def fused_cases() -> Iterator[Case]:
     yield fused("DynamicQuantizeMatMul", [x, weights, scalar(0.01), scalar(3, "int8"), normal(24)])
     gates = [moderate("int8", 2, n, 12) // 2 for n in [8, 3]]
     for shape in [(2,), (2, 12)]:
-        parameters = [np.abs(normal(*shape)) / 100, np.zeros(shape, np.int8)] * 2
-        yield fused("DynamicQuantizeLSTM", [normal(4, 1, 8), *gates, normal(2, 24), *[None] * 4, *parameters], 3, hidden_size=3, direction="bidirectional")
+        scale, zeros = np.abs(normal(*shape)) / 100, np.zeros(shape, np.int8)
+        inputs: list[Array | None] = [normal(4, 1, 8), *gates, normal(2, 24), None, None, None, None, scale, zeros, scale, zeros]
+        yield fused("DynamicQuantizeLSTM", inputs, 3, hidden_size=3, direction="bidirectional")
 
     flags = (np.arange(5) < [[3], [5]]).astype(np.int32)
     for mask in [None, np.array([3, 5], np.int32), np.array([4, 5, 0, 2], np.int32), flags, np.tril(np.ones((2, 5, 5), np.int32))]:
@@ -301,6 +302,9 @@ def fused_cases() -> Iterator[Case]:
     yield fused("MultiHeadAttention", [normal(2, 3, 8), x, normal(2, 5, 6), normal(22), flags], num_heads=2)
     tokens = rng.integers(0, 9, (2, 5)).astype(np.int32)
     yield fused("EmbedLayerNormalization", [tokens, 1 - flags, normal(9, 8), normal(7, 8), normal(2, 8), vector, normal(8), flags], 3)
+    tables = [moderate("uint8", *shape) for shape in [(9, 8), (7, 8), (2, 8), (8,), (8,)]]
+    yield fused("QEmbedLayerNormalization", [tokens, 1 - flags, *tables, flags, *(scalar(n / 100) for n in range(1, 6)), *[zero] * 5], 2)
+    yield Case("QLinearSoftmax", [quantised, scalar(0.05), zero, scalar(1 / 256), scalar(0, "uint8")], {"axis": -1, "opset": 13}, domain="com.microsoft")
 
 
 def chain_cases() -> Iterator[Case]:
