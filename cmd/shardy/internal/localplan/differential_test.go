@@ -14,8 +14,8 @@ import (
 
 var seed = flag.Int("seed", 1, "seed of the inputs in TestAgainstOnnxruntime")
 
-// TestAgainstOnnxruntime compares single operators with onnxruntime, in every type and with extreme
-// values. ONNX_PYTHON must name a Python interpreter that has the packages onnx and onnxruntime.
+// TestAgainstOnnxruntime compares operators and small graphs with onnxruntime, in every type and with
+// extreme values. ONNX_PYTHON must name a Python interpreter with the packages onnx and onnxruntime.
 func TestAgainstOnnxruntime(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()

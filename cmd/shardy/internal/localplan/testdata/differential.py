@@ -1,4 +1,4 @@
-"""Writes random tests of single operators, with the results that onnxruntime computes.
+"""Writes random tests of operators and small graphs, with the results that onnxruntime computes.
 
 Usage: differential.py SEED DIRECTORY. The tests have the layout of the ONNX conformance tests. The
 metadata of each model gives the tolerance of its floating-point results.
@@ -41,6 +41,7 @@ class Case:
     outputs: int = 1
     opset: int = 18
     domain: str = ""
+    nodes: Sequence[onnx.NodeProto] = ()  # If there are nodes, they are the graph, and operators is only its name.
 
 
 def extreme(kind: str, *shape: int, finite: bool = False) -> Array:
@@ -93,7 +94,10 @@ def unary_cases() -> Iterator[Case]:
             yield Case(op, [extreme(kind, 99)], relative=1e-3 if kind == "float16" else 2e-6, absolute=2e-38)
         for op in ["Sin", "Cos", "Tanh", "Sigmoid", "Erf", "Softplus", "Softsign", "Elu", "Selu", "LeakyRelu", "HardSigmoid", "HardSwish", "Gelu"]:
             tolerance = 1e-3 if kind == "float16" else 2e-6
-            yield Case(op, [extreme(kind, 99, finite=op in ("Softsign", "Gelu"))], relative=tolerance, absolute=tolerance, opset=20)
+            values = extreme(kind, 99, finite=op in ("Softsign", "Gelu"))
+            if op == "Erf":  # On some CPUs, onnxruntime returns 1 for NaN.
+                values[np.isnan(values)] = 0
+            yield Case(op, [values], relative=tolerance, absolute=tolerance, opset=20)
 
 
 def binary_cases() -> Iterator[Case]:
@@ -319,6 +323,71 @@ def chain_cases() -> Iterator[Case]:
         yield Case(chain, [extreme("float32", 99), *(extreme("float32", finite=True) for _ in range(3))])
 
 
+class RandomGraph:
+    """A graph of exact operators on values of mixed types. Every value has the shape 3x3x3."""
+
+    KINDS = ("float32", "float32", "float64", "int32", "int64", "int64")
+
+    def __init__(self) -> None:
+        self.nodes: list[onnx.NodeProto] = []
+        self.kinds = {f"x{i}": str(rng.choice(self.KINDS)) for i in range(2)}
+        self.inputs = [rng.uniform(-9, 9, (3, 3, 3)).astype(kind) for kind in self.kinds.values()]
+
+    def node(self, op: str, *inputs: str | Array, **attributes: Any) -> str:
+        names = [x if isinstance(x, str) else self.node("Constant", value=numpy_helper.from_array(x)) for x in inputs]
+        name = f"t{len(self.nodes)}"
+        self.nodes.append(helper.make_node(op, names, [name], **attributes))
+        return name
+
+    def cast(self, x: str, kind: str) -> str:
+        return self.node("Cast", x, to=helper.np_dtype_to_tensor_dtype(np.dtype(kind)))
+
+    def operand(self, kind: str) -> str | Array:
+        if rng.random() < 0.3:
+            return rng.uniform(-9, 9, (3, 3, 3)).astype(kind)
+        return self.cast(str(rng.choice(list(self.kinds))), kind)
+
+    def grow(self) -> None:
+        x = str(rng.choice(list(self.kinds)[-3:]))
+        kind, axis, shape = self.kinds[x], int(rng.integers(3)), ints(3, 3, 3)
+        match rng.integers(10):
+            case 0:
+                y = self.node(str(rng.choice(["Add", "Sub", "Min", "Max"])), x, self.operand(kind))
+            case 1:
+                y = self.node(str(rng.choice(["Add", "Mul", "Max"])), x, scalar(int(rng.integers(-3, 4)), kind))
+            case 2:
+                y = self.node(str(rng.choice(["Neg", "Abs", "Identity", "Relu" if kind == "float32" else "Sign"])), x)
+            case 3:
+                kind = str(rng.choice(self.KINDS))
+                y = self.cast(self.cast(x, str(rng.choice(["bool", "int16", kind]))), kind)
+            case 4:
+                kind, y = "int64", self.node("Expand", self.node("ArgMax", x, axis=axis), shape)
+            case 5:
+                y = self.node("Transpose", x, perm=rng.permutation(3).tolist())
+            case 6:
+                parts = [x, self.operand(kind)][:: rng.choice([1, -1])]
+                y = self.node("Slice", self.node("Concat", *parts, axis=axis), ints(4), ints(1), ints(axis), ints(-1))
+            case 7:
+                computed = self.node("ArgMin", self.node("ReduceMax", x, ints(0), keepdims=0), keepdims=0)
+                y = self.node("Gather", x, computed if rng.random() < 0.5 else rng.integers(-3, 3, 3), axis=axis)
+            case 8:
+                y = self.node("Where", self.node("Less", x, self.operand(kind)), self.operand(kind), x)
+            case _:
+                y = self.node("Expand", self.node("ReduceMin", x, ints(axis)), shape)
+        self.kinds[y] = kind
+
+
+def graph_cases() -> Iterator[Case]:
+    """Yields graphs in which views, casts and fused steps share their operands."""
+    for _ in range(60):
+        graph = RandomGraph()
+        for _ in range(8):
+            graph.grow()
+        results = list(graph.kinds)[:2:-3]
+        outputs = [helper.make_node("Identity", [x], [f"y{i}"]) for i, x in enumerate(results)]
+        yield Case("Graph", graph.inputs, outputs=len(outputs), nodes=graph.nodes + outputs)
+
+
 def given_inputs(case: Case) -> dict[str, Array]:
     return {f"x{i}": np.asarray(x) for i, x in enumerate(case.inputs) if x is not None}
 
@@ -327,7 +396,9 @@ def model_of(case: Case) -> onnx.ModelProto:
     """In a chain, each operator reads the previous result and the next input, while there is one."""
     names = ["" if x is None else f"x{i}" for i, x in enumerate(case.inputs)]
     operators, outputs = case.operators.split(), [f"y{i}" for i in range(case.outputs)]
-    if len(operators) == 1:
+    if case.nodes:
+        nodes = list(case.nodes)
+    elif len(operators) == 1:
         nodes = [helper.make_node(operators[0], names, outputs, domain=case.domain, **case.attributes)]
     else:
         results = [names[0], *(f"t{i}" for i in range(1, len(operators))), outputs[0]]
@@ -361,7 +432,7 @@ def main() -> None:
     options.intra_op_num_threads, options.log_severity_level = 1, 4
     options.graph_optimization_level = onnxruntime.GraphOptimizationLevel.ORT_DISABLE_ALL
     groups = [unary_cases, binary_cases, cast_cases, reduction_cases, movement_cases, chain_cases]
-    groups += [indexing_cases, detection_cases, resizing_cases, einsum_cases, attention_cases, normalisation_cases, fused_cases]
+    groups += [indexing_cases, detection_cases, resizing_cases, einsum_cases, attention_cases, normalisation_cases, fused_cases, graph_cases]
     for i, case in enumerate(case for group in groups for case in group()):
         write(case, Path(sys.argv[2], f"{case.operators.replace(' ', '-')}_{given_inputs(case)['x0'].dtype}_{i}"), options)
 
