@@ -97,6 +97,18 @@ func TestInferUnusualSamples(t *testing.T) {
 	}
 	infer(0, "4 samples computed", words+" --max-failures 3 --chunk-samples 7") // The only chunk fails.
 
+	t.Log("samples that fail in different stages")
+	s.write("chain.onnx", onnxtest.Graph{
+		Inputs: []onnxtest.Port{onnxtest.Typed("id", onnx.Int64, "batch", 1)}, Outputs: []onnxtest.Port{onnxtest.In("y")},
+		Nodes:   []onnxtest.Node{{Op: "Gather", In: "next id", Out: "at"}, {Op: "Gather", In: "w at", Out: "y"}},
+		Weights: map[string]onnxtest.Tensor{"next": onnxtest.Ints(0, 1, 5), "w": onnxtest.Floats([]int{2}, 10, 20)},
+	}.Bytes())
+	s.write("chain.csv", []byte("name,id\na,9\nb,0\nc,1\nd,0\ne,2\nf,1\n"))
+	const chain = "chain.onnx --input chain.csv --id-column name --stages 2 --chunk-samples 2 --max-failures 2"
+	if infer(0, `skipped: sample "e" (line 6) fails in node "the y"`, chain); s.out != "name,y\nb,10\nc,20\nd,10\nf,20\n" {
+		t.Errorf("without the bad samples of both stages:\n%s", s.out)
+	}
+
 	t.Log("a fixed batch")
 	pairs := onnxtest.Graph{
 		Inputs: []onnxtest.Port{onnxtest.In("a", 2, 1), onnxtest.In("b", 2, 1)}, Outputs: []onnxtest.Port{onnxtest.In("y"), onnxtest.In("z")},

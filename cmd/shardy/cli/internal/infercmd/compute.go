@@ -50,14 +50,24 @@ func (w *workload) compute(ctx context.Context, a *core.App, api *core.Client, f
 // workers' diagnosis has both.
 func (w *workload) explain(failed *operatorv1.FailedChunk) string {
 	f, ok := kernel.ParseFailure(failed.Stderr)
-	if !ok || int(failed.Chunk) >= len(w.chunks) || int(failed.Stage) >= len(w.network.stages) {
+	c, known := w.inputChunk(failed)
+	if !ok || !known || int(failed.Stage) >= len(w.network.stages) {
 		return ""
 	}
-	samples := w.members(w.chunks[failed.Chunk])
+	samples := w.members(c)
 	if f.Sample >= len(samples) {
 		return ""
 	}
 	return w.describeFailure(samples[f.Sample], int(failed.Stage), f)
+}
+
+// inputChunk returns the chunk from which a failed one derives. Its index in a later stage does not
+// tell, because the chunks that have failed earlier are missing there.
+func (w *workload) inputChunk(failed *operatorv1.FailedChunk) (c chunk, ok bool) {
+	if failed.InputChunk == nil || int(*failed.InputChunk) >= len(w.chunks) {
+		return c, false
+	}
+	return w.chunks[*failed.InputChunk], true
 }
 
 func (w *workload) describeFailure(sample, stage int, f kernel.Failure) string {
@@ -86,11 +96,12 @@ func (w *workload) omitBadSamples(ctx context.Context, a *core.App, api *core.Cl
 	defer w.network.local.Close()
 	var bad []int
 	for _, c := range failed {
-		if int(c.Chunk) >= len(w.chunks) {
-			return fmt.Errorf("pipeline %s reports chunk %d as failed, but has only %d", id, c.Chunk, len(w.chunks))
+		input, ok := w.inputChunk(c)
+		if !ok {
+			return fmt.Errorf("pipeline %s reports chunk %d of stage %d as failed, which derives from none of its input", id, c.Chunk, c.Stage+1)
 		}
 		before := len(bad)
-		err := w.findBadSamples(ctx, w.chunks[c.Chunk].first, w.chunks[c.Chunk].count, func(sample int, reason string) error {
+		err := w.findBadSamples(ctx, input.first, input.count, func(sample int, reason string) error {
 			if bad = append(bad, sample); len(bad) > maxFailures {
 				return core.Exitf(core.ExitFailed, "more samples fail than --max-failures allows: %s", reason)
 			}
@@ -102,7 +113,7 @@ func (w *workload) omitBadSamples(ctx context.Context, a *core.App, api *core.Cl
 			return err
 		}
 		if len(bad) == before {
-			return core.Exitf(core.ExitFailed, "chunk %d (%s) failed although it has no bad sample: %s", c.Chunk, c.Origin, c.Cause)
+			return core.Exitf(core.ExitFailed, "chunk %d (%s) failed although it has no bad sample: %s", c.GetInputChunk(), c.Origin, c.Cause)
 		}
 	}
 	if len(bad) == w.samples.Count {
@@ -114,11 +125,17 @@ func (w *workload) omitBadSamples(ctx context.Context, a *core.App, api *core.Cl
 }
 
 // findBadSamples computes count samples from first on, and calls found for each that fails, in order.
+// After a failure it takes few samples at a time, so that many failures do not each cost a read of all the rest.
 func (w *workload) findBadSamples(ctx context.Context, first, count int, found func(sample int, reason string) error) error {
-	for count > 0 {
-		stage, failure, err := w.firstFailure(ctx, first, count)
-		if failure == nil {
+	for end, step := first+count, count; first < end; {
+		step = min(step, end-first)
+		stage, failure, err := w.firstFailure(ctx, first, step)
+		if err != nil {
 			return err
+		}
+		if failure == nil {
+			first, step = first+step, 2*step
+			continue
 		}
 		// The samples before it have passed only this stage and the earlier ones.
 		if stage < len(w.network.stages)-1 {
@@ -129,7 +146,7 @@ func (w *workload) findBadSamples(ctx context.Context, first, count int, found f
 		if err := found(first+failure.Sample, w.describeFailure(first+failure.Sample, stage, *failure)); err != nil {
 			return err
 		}
-		first, count = first+failure.Sample+1, count-failure.Sample-1
+		first, step = first+failure.Sample+1, 2*(failure.Sample+1)
 	}
 	return nil
 }
