@@ -29,7 +29,7 @@ func runFashion(ctx context.Context, a *core.App, api *core.Client, to string) e
 	if err != nil {
 		return err
 	}
-	n, err := infercmd.NewNetwork("fashion.onnx", examples.Fashion, nil, nil, 0)
+	n, err := infercmd.NewNetwork("fashion.onnx", examples.Fashion, infercmd.NetworkOptions{})
 	if err != nil {
 		return err
 	}

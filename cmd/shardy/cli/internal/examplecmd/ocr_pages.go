@@ -87,7 +87,7 @@ func (r *ocrRun) readPages(ctx context.Context, pages []*scan) error {
 // runNetwork runs one of the three OCR networks on the images in s, and calls handle with the
 // outputs for each image.
 func (r *ocrRun) runNetwork(ctx context.Context, name, file string, size image.Point, colors *plan.Pixels, topClassOnly bool, s *dataset.Samples, handle func(i int, numbers []float32) error) error {
-	n, err := infercmd.OpenNetwork(r.App, filepath.Join(r.modelDir, file), []string{fmt.Sprintf("1x3x%dx%d", size.Y, size.X)}, nil, 0)
+	n, err := infercmd.OpenNetwork(r.App, filepath.Join(r.modelDir, file), infercmd.NetworkOptions{Sizes: []string{fmt.Sprintf("1x3x%dx%d", size.Y, size.X)}})
 	if err != nil {
 		return err
 	}

@@ -112,7 +112,7 @@ func (f *family) compute(t *testing.T, w *familyWorker) []byte {
 	}
 	app, flags := &core.App{In: bytes.NewReader(f.input), Err: t.Output()}, &inferFlags{}
 	flags.Input = "-"
-	n, err := NewNetwork("model.onnx", f.model, nil, nil, 0)
+	n, err := NewNetwork("model.onnx", f.model, NetworkOptions{})
 	must(err)
 	in, err := openInput(app, n, flags)
 	must(err)

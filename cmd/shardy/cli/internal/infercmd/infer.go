@@ -15,7 +15,7 @@ type inferFlags struct {
 	dataset.ImageOptions
 	box    boxFlags
 	tokens tokenFlags
-	networkOptions
+	NetworkOptions
 	maxFailures uint32
 
 	table   dataset.TableOptions
@@ -46,7 +46,7 @@ func Command(a *core.App) *cobra.Command {
 			if err := f.check(); err != nil {
 				return err
 			}
-			n, err := openNetwork(a, args[0], f.networkOptions)
+			n, err := OpenNetwork(a, args[0], f.NetworkOptions)
 			if err != nil {
 				return err
 			}
@@ -64,11 +64,11 @@ func Command(a *core.App) *cobra.Command {
 // check refuses flags that are invalid for any network.
 func (f *inferFlags) check() error {
 	switch {
-	case f.stages < 0 || f.stages > maxStages:
-		return core.Usagef("--stages %d: want 1 to %d", f.stages, maxStages)
+	case f.Stages < 0 || f.Stages > maxStages:
+		return core.Usagef("--stages %d: want 1 to %d", f.Stages, maxStages)
 	case f.Changed("chunk-samples") && f.chunkSamples < 1:
 		return core.Usagef("--chunk-samples %d: want a positive number", f.chunkSamples)
-	case f.gpu && f.stages > 1:
+	case f.gpu && f.Stages > 1:
 		return core.Usagef("--card cannot be combined with --stages: a kernel contains the whole network")
 	}
 	return f.checkTokenFlags()
@@ -80,9 +80,9 @@ func (f *inferFlags) addTo(c *cobra.Command) {
 	core.HiddenFlag(c, &f.Hidden)
 	core.OutputFlag(c, &f.Output, "output", "o", "-", "output file, or - for stdout")
 	fl.StringVar(&f.format, "format", "", "output format: csv, tsv, json, npy or npz (default: from the output file's extension, otherwise csv)")
-	fl.StringArrayVar(&f.sizes, "size", nil, "shape of an input with dynamic dimensions, for example 1x3x224x224 or NAME=1x3x224x224 (may be repeated; default: from the array or table)")
-	fl.StringArrayVar(&f.fixed, "set", nil, "set an input to the same value for all samples, as NAME=NUMBER, for example a sampling rate (may be repeated)")
-	fl.StringSliceVar(&f.outputs, "outputs", nil, "compute only these outputs of the network, as `NAME,NAME` (default: all)")
+	fl.StringArrayVar(&f.Sizes, "size", nil, "shape of an input with dynamic dimensions, for example 1x3x224x224 or NAME=1x3x224x224 (may be repeated; default: from the array or table)")
+	fl.StringArrayVar(&f.Fixed, "set", nil, "set an input to the same value for all samples, as NAME=NUMBER, for example a sampling rate (may be repeated)")
+	fl.StringSliceVar(&f.Outputs, "outputs", nil, "compute only these outputs of the network, as `NAME,NAME` (default: all)")
 	fl.IntVar(&f.top, "top", -1, "write only this many highest-scoring classes per sample; 0 writes all values; -1 means 1 for an image classifier, otherwise 0")
 	fl.StringVar(&f.classes, "classes", "", "file of class names, one per line")
 	fl.BoolVar(&f.text, "text", false, "decode the output as a line of text (CTC), using the letters in --classes")
@@ -91,7 +91,7 @@ func (f *inferFlags) addTo(c *cobra.Command) {
 	addBoxFlags(f, c)
 	addTokenFlags(&f.tokens, c)
 	fl.Uint32Var(&f.maxFailures, "max-failures", 0, "maximum number of samples that may be broken or fail, and be omitted from the output")
-	fl.IntVar(&f.stages, "stages", 0, "split the network into this many pipeline stages, each with its own weights (0: as many as are needed to fit a job's memory)")
+	fl.IntVar(&f.Stages, "stages", 0, "split the network into this many pipeline stages, each with its own weights (0: as many as are needed to fit a job's memory)")
 	fl.IntVar(&f.chunkSamples, "chunk-samples", 0, "number of samples per chunk, as far as a job can take them (default: from the network, the input and the connected workers)")
 	fl.BoolVar(&f.gpu, "card", false, "compile a quantised network to a kernel for GPUs (graphics cards); workers without a GPU take longer to run it")
 	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the model's file name)")

@@ -178,7 +178,7 @@ func TestKernelScaleRounding(t *testing.T) {
 // are dropped.
 func TestLastGPUChunkIsPadded(t *testing.T) {
 	t.Parallel()
-	n, err := NewNetwork("halved.onnx", infertest.HalvingNetwork.Bytes(), nil, nil, 0)
+	n, err := NewNetwork("halved.onnx", infertest.HalvingNetwork.Bytes(), NetworkOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

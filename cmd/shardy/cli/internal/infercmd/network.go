@@ -41,24 +41,20 @@ type Network struct {
 	hasSamples    bool  // the plan is for the samples of --input
 }
 
+// NetworkOptions holds the values of --size, --set, --outputs and --stages.
+type NetworkOptions struct {
+	Sizes, Fixed, Outputs []string
+	Stages                int
+}
+
 // OpenNetwork reads and plans a model. An unsupported model is not an error, because it can still
 // be described; an invalid file is.
-func OpenNetwork(a *core.App, file string, sizes, fixed []string, stages int) (*Network, error) {
-	return openNetwork(a, file, networkOptions{sizes: sizes, fixed: fixed, stages: stages})
-}
-
-// networkOptions holds the values of --size, --set, --outputs and --stages.
-type networkOptions struct {
-	sizes, fixed, outputs []string
-	stages                int
-}
-
-func openNetwork(a *core.App, file string, o networkOptions) (*Network, error) {
+func OpenNetwork(a *core.App, file string, o NetworkOptions) (*Network, error) {
 	data, err := a.ReadInput(file, onnx.MaxBytes)
 	if err != nil {
 		return nil, err
 	}
-	n, err := newNetwork(file, data, o)
+	n, err := NewNetwork(file, data, o)
 	if err != nil {
 		return nil, err
 	}
@@ -70,24 +66,19 @@ func openNetwork(a *core.App, file string, o networkOptions) (*Network, error) {
 	return n, nil
 }
 
-// NewNetwork is like [OpenNetwork], but takes the contents of the model file. sizes, fixed and stages are the values of
-// --size, --set and --stages.
-func NewNetwork(file string, data []byte, sizes, fixed []string, stages int) (*Network, error) {
-	return newNetwork(file, data, networkOptions{sizes: sizes, fixed: fixed, stages: stages})
-}
-
-func newNetwork(file string, data []byte, o networkOptions) (n *Network, err error) {
-	n = &Network{file: file, bytes: len(data), requestedStages: o.stages, jobMemory: defaultJobMemory}
+// NewNetwork is like [OpenNetwork], but takes the contents of the model file.
+func NewNetwork(file string, data []byte, o NetworkOptions) (n *Network, err error) {
+	n = &Network{file: file, bytes: len(data), requestedStages: o.Stages, jobMemory: defaultJobMemory}
 	if n.model, err = onnx.Read(data); err != nil {
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
 	}
-	if n.sizes, err = parseSizes(n.model, o.sizes); err != nil {
+	if n.sizes, err = parseSizes(n.model, o.Sizes); err != nil {
 		return nil, err
 	}
-	if err := setConstantInputs(n.model, o.fixed, n.sizes); err != nil {
+	if err := setConstantInputs(n.model, o.Fixed, n.sizes); err != nil {
 		return nil, err
 	}
-	if err := selectOutputs(n.model, o.outputs); err != nil {
+	if err := selectOutputs(n.model, o.Outputs); err != nil {
 		return nil, err
 	}
 	if weights := n.model.Graph.Parameters() * 4; weights > maxWeights {

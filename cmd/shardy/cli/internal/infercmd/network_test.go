@@ -187,7 +187,7 @@ func TestLargeNetwork(t *testing.T) {
 	}
 	file := filepath.Join(t.TempDir(), "large.onnx")
 	infertest.WriteFile(t, filepath.Dir(file), "large.onnx", g.Bytes())
-	network, err := OpenNetwork((&core.App{}), file, nil, nil, 0)
+	network, err := OpenNetwork((&core.App{}), file, NetworkOptions{})
 	if err != nil || network.planErr != nil {
 		t.Fatal(err, network.planErr)
 	}

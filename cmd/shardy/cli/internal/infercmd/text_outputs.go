@@ -21,7 +21,7 @@ func (n *textNetwork) chooseOutputs(a *core.App, f *inferFlags, results dataset.
 	if f.tokens.pooling != "" {
 		err = n.pool(textmodel.Pooling(f.tokens.pooling))
 	} else {
-		err = n.keepUnpooled(a, results.IsJSON() && !f.tokens.normalize, len(f.outputs) > 0)
+		err = n.keepUnpooled(a, results.IsJSON() && !f.tokens.normalize, len(f.Outputs) > 0)
 	}
 	if err != nil || !f.tokens.normalize {
 		return err
