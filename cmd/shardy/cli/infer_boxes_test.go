@@ -6,6 +6,7 @@ import (
 	"image/color"
 	"image/draw"
 	"image/png"
+	"strings"
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
@@ -70,5 +71,9 @@ func TestInferBoxes(t *testing.T) {
 	run(2, "--boxes requires the csv or json format", "-o", "boxes.npy")
 	run(2, "than --max-failures 1 allows", "--max-failures", "1")
 	s.expect(t, 0, "boxes: format yolov8, scores from 0.25", "infer", "cells.onnx", "--boxes")
+	if !strings.Contains(s.out, "output0: ") || strings.Contains(s.out, "ArgMax") {
+		t.Errorf("the description is not that of the file:\n%s", s.out)
+	}
+	s.expect(t, 0, "1x7x16", "infer", "cells.onnx", "--boxes", "--max-output", "400") // Only the reduced output fits.
 	s.expect(t, 2, "--iou requires --boxes", "infer", "cells.onnx", "--input", "photos", "--iou", "0.5")
 }

@@ -120,7 +120,9 @@ func TestInferUnusualSamples(t *testing.T) {
 	s.write("rows.csv", []byte("5,1\n7,2\n9,3\n"))
 	s.write("batch.csv", []byte("5,7,1,2\n"))
 	infer(0, "sample,y,z\n1,4,-5\n2,5,-7\n3,6,-9\n", "pairs.onnx --input rows.csv")
-	infer(0, "\n1,4,5,-5,-7\n", "pairs.onnx --input batch.csv")
+	if infer(0, "\n1,4,5,-5,-7\n", "pairs.onnx --input batch.csv --mean 2"); !strings.Contains(s.err, "--mean is ignored") {
+		t.Errorf("no note about --mean:\n%s", s.err)
+	}
 	infer(4, "not a batch of independent samples", "mixing.onnx --input rows.csv")
 
 	t.Log("an output that is much larger than the input")

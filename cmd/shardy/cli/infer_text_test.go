@@ -95,6 +95,8 @@ func TestInferTextsRefusals(t *testing.T) {
 	for args, want := range map[string]string{
 		"line.onnx":                                      `but not "x"`,
 		"tokens.onnx --pool lab":                         "use --worker-pool",
+		"tokens.onnx --pool mean --iou 0.5":              "--iou requires --boxes",
+		"tokens.onnx --pool mean --outputs a,b":          "name one output",
 		"tokens.onnx -o out.npy":                         "combine them with --pool",
 		"tokens.onnx --pool mean --max-tokens 11":        "the network takes at most 10",
 		"tokens.onnx --pool mean --max-tokens 2":         "no text fits",

@@ -41,12 +41,19 @@ type portDescription struct {
 }
 
 // describeNetwork prints a description of the network. It returns an error if that has obstacles.
-func describeNetwork(a *core.App, n *Network, f *inferFlags) (err error) {
+func describeNetwork(a *core.App, n *Network, f *inferFlags) error {
 	// The description itself reports why a network has no plan.
-	if _, err := prepareDetector(a, n, f); err != nil && n.planErr == nil {
+	detector, err := newDetector(a, n, f)
+	if err != nil && n.planErr == nil {
 		return err
 	}
-	d := n.describe()
+	found := n.assess()
+	if detector != nil { // The description is of the file, but the limits apply to the reduced output.
+		reduced := *n
+		reduced.reduceDetector(detector, f.gpu)
+		found = reduced.assess()
+	}
+	d := n.describe(found)
 	if a.JSON {
 		err = a.PrintJSON(d)
 	} else {
@@ -58,8 +65,7 @@ func describeNetwork(a *core.App, n *Network, f *inferFlags) (err error) {
 	return core.Exitf(core.ExitRefused, "%s has %s", n.file, phrase.Count(len(d.Obstacles), "obstacle"))
 }
 
-func (n *Network) describe() networkDescription {
-	found := n.assess()
+func (n *Network) describe(found assessment) networkDescription {
 	d := networkDescription{
 		Producer: n.model.Producer, Opset: n.model.Opset, Operators: map[string]int{}, Parameters: n.model.Graph.Parameters(),
 		Computable: len(found.obstacles) == 0, Assumed: found.assumed, Inputs: []portDescription{}, Outputs: []portDescription{},

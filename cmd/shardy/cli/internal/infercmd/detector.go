@@ -28,7 +28,8 @@ func addBoxFlags(f *inferFlags, c *cobra.Command) {
 	fl.StringVar(&f.box.Units, "box-units", "", "unit of a detector's coordinates: pixels, or fractions of the input's size (default: from --box-format)")
 }
 
-func checkBoxFlags(f *inferFlags) error {
+// checkBoxFlags refuses flags that need --boxes, or that contradict it.
+func (f *inferFlags) checkBoxFlags() error {
 	for _, name := range []string{"min-score", "iou", "box-format", "box-units"} {
 		if f.Changed(name) && !f.Boxes {
 			return core.Usagef("--%s requires --boxes", name)
@@ -42,11 +43,10 @@ func checkBoxFlags(f *inferFlags) error {
 	return nil
 }
 
-// prepareDetector returns the decoder for --boxes, or nil without that flag. It may change the network and plan it
-// again.
-func prepareDetector(a *core.App, n *Network, f *inferFlags) (d *boxes.Decoder, err error) {
-	if err := checkBoxFlags(f); err != nil || !f.Boxes {
-		return nil, err
+// newDetector returns the decoder for --boxes, or nil without that flag. It may plan the network again.
+func newDetector(a *core.App, n *Network, f *inferFlags) (d *boxes.Decoder, err error) {
+	if !f.Boxes {
+		return nil, nil
 	}
 	if err := boxes.CheckTask(n.model.Metadata); err != nil {
 		return nil, core.Usagef("%w", err)
@@ -73,12 +73,22 @@ func prepareDetector(a *core.App, n *Network, f *inferFlags) (d *boxes.Decoder, 
 		return nil, core.Usagef("%w", err)
 	}
 	a.Logf("boxes: %s", d)
-	if reduced, r := d.Reduced(); reduced != nil && !f.gpu {
-		n.reduceToBestClass(r)
-		n.makePlan(nil)
-		return reduced, nil
-	}
 	return d, nil
+}
+
+// reduceDetector plans the network with a smaller output if d allows that, and returns the decoder for the
+// resulting outputs. A kernel for GPUs cannot compute the reduction.
+func (n *Network) reduceDetector(d *boxes.Decoder, gpu bool) *boxes.Decoder {
+	if d == nil || gpu {
+		return d
+	}
+	reduced, r := d.Reduced()
+	if reduced == nil {
+		return d
+	}
+	n.reduceToBestClass(r)
+	n.makePlan(nil)
+	return reduced
 }
 
 // useTrainingSize plans a detector whose height or width is dynamic for the size in its metadata, unless --size is given.
@@ -139,7 +149,7 @@ func computingOperator(g *onnx.Graph, name string) string {
 }
 
 // reduceToBestClass extends the model as r describes. For 80 classes, this makes the workers' output 12 to 14 times
-// smaller, which also brings that of YOLOv5 within the limit for a job.
+// smaller.
 func (n *Network) reduceToBestClass(r boxes.Reduction) {
 	g := *n.model.Graph
 	g.Nodes = slices.Clone(g.Nodes)

@@ -8,6 +8,9 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
+// imageFlags has the names of the flags that addImageFlags adds.
+var imageFlags = []string{"pixels", "colors", "fit", "background", "mean", "std"}
+
 func addImageFlags(o *dataset.ImageOptions, c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&o.Pixels, "pixels", "", "range of pixel values that the network expects: 0..1, -1..1, 0..255, 0..65535 or imagenet (default: from the model's metadata)")
@@ -16,6 +19,15 @@ func addImageFlags(o *dataset.ImageOptions, c *cobra.Command) {
 	f.StringVar(&o.Background, "background", "white", "colour behind transparent pixels: white, black, R,G,B or #RRGGBB")
 	f.Float32SliceVar(&o.Mean, "mean", nil, "mean to subtract from pixel values, one for all channels or one per channel in the order of --colors, for example 0.485,0.456,0.406")
 	f.Float32SliceVar(&o.Deviation, "std", nil, "standard deviation to divide pixel values by after subtracting --mean")
+}
+
+// noteIgnoredImageFlags reports the flags for images that were given although the samples are something else.
+func noteIgnoredImageFlags(a *core.App, f *inferFlags) {
+	for _, name := range imageFlags {
+		if f.Changed(name) {
+			a.AddNotes("--" + name + " is ignored, because it applies only to images")
+		}
+	}
 }
 
 // readImageDirectory returns the images below --input, and reports the files that it has skipped.

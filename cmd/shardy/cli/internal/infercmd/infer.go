@@ -1,6 +1,7 @@
 package infercmd
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/spf13/cobra"
@@ -71,7 +72,7 @@ func (f *inferFlags) check() error {
 	case f.gpu && f.Stages > 1:
 		return core.Usagef("--card cannot be combined with --stages: a kernel contains the whole network")
 	}
-	return f.checkTokenFlags()
+	return cmp.Or(f.checkTokenFlags(), f.checkBoxFlags())
 }
 
 func (f *inferFlags) addTo(c *cobra.Command) {

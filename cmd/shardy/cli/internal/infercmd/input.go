@@ -56,6 +56,9 @@ func readSamples(a *core.App, n *Network, in *dataset.Input, f *inferFlags) (*da
 	if err != nil {
 		return nil, err
 	}
+	if s.Images == nil {
+		noteIgnoredImageFlags(a, f)
+	}
 	a.AddNotes(s.Notes...)
 	return s, nil
 }

@@ -40,10 +40,11 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 	if err := n.chooseBatching(in, f); err != nil {
 		return err
 	}
-	detector, err := prepareDetector(a, n, f)
+	detector, err := newDetector(a, n, f)
 	if err != nil {
 		return err
 	}
+	detector = n.reduceDetector(detector, f.gpu)
 	if n.planErr != nil {
 		return n.planError()
 	}

@@ -53,10 +53,12 @@ func (f *inferFlags) checkTokenFlags() error {
 		return nil
 	case f.Changed("max-tokens") && t.maxTokens < 1:
 		return core.Usagef("--max-tokens %d: want a positive number", t.maxTokens)
+	case t.pooling != "" && len(f.Outputs) > 1:
+		return core.Usagef("--pool %s writes only the embedding: name one output with --outputs, not %d", t.pooling, len(f.Outputs))
 	case f.Input == "":
 		return core.Usagef("--tokenizer requires --input, a file of texts")
 	}
-	for _, name := range []string{"size", "card", "text", "boxes", "pixels", "colors", "fit", "mean", "std"} {
+	for _, name := range append([]string{"size", "card", "text", "boxes"}, imageFlags...) {
 		if f.Changed(name) {
 			return core.Usagef("--%s cannot be combined with --tokenizer", name)
 		}
