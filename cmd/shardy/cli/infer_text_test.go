@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"strings"
 	"testing"
 
@@ -41,6 +42,20 @@ func tokenNetwork(length any, outputs ...string) []byte {
 	return g.Bytes()
 }
 
+// labelNetwork has no attention mask, and returns the larger of two sums over all tokens. Padding
+// favours class 0, which is also the class of the text "cat".
+func labelNetwork() []byte {
+	return onnxtest.Graph{
+		Inputs: []onnxtest.Port{onnxtest.Typed("input_ids", onnx.Int64, "batch", "length")}, Outputs: []onnxtest.Port{onnxtest.In("label")},
+		Nodes: []onnxtest.Node{
+			{Op: "Gather", In: "words input_ids", Out: "a"},
+			{Op: "ReduceSum", In: "a one", Out: "sums", Attributes: map[string]any{"keepdims": 0}},
+			{Op: "ArgMax", In: "sums", Out: "label", Attributes: map[string]any{"axis": 1}},
+		},
+		Weights: map[string]onnxtest.Tensor{"words": onnxtest.Floats([]int{6, 2}, 9, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 1), "one": onnxtest.Ints(1)},
+	}.Bytes()
+}
+
 func newTextScript(t *testing.T) *script {
 	s := newScript(t)
 	s.write("tokenizer.json", []byte(tinyTokenizer))
@@ -66,6 +81,8 @@ func TestInferTexts(t *testing.T) {
 	s.write("both.onnx", tokenNetwork("length", "last_hidden_state", "total"))
 	s.write("fixed.onnx", tokenNetwork(10, "last_hidden_state"))
 	s.write("texts.csv", []byte("id,body\nx7,\"cat\ndog\"\n"))
+	s.write("label.onnx", labelNetwork())
+	s.write("pets.txt", []byte("cat\ndog\n"))
 	const means = "sample,embedding_0,embedding_1\n1,5,2\n2,6,0\n3,10.8,-4.8\n4,6,0\n"
 	for _, c := range []struct{ args, want, note string }{
 		{"both.onnx --pool mean", means, "truncated 1 of 4 texts to 10 tokens, the limit of the network"},
@@ -74,6 +91,7 @@ func TestInferTexts(t *testing.T) {
 		{"tokens.onnx --pool cls --normalize", "\n1,0.6,0.8\n2,0.6,0.8\n", ""},
 		{"tokens.onnx --pool last --input texts.csv --columns body --id-column id", "\nx7,9,-4\n", ""},
 		{"tokens.onnx --format json", `{"last_hidden_state":[[[3,4],[9,-4]]]},"sample":"2"}`, ""},
+		{"label.onnx --input pets.txt", "\n1,0\n2,1\n", "planned for every length"},
 		{"both.onnx --max-tokens 6", "\n1,20,8\n2,12,0\n3,60,-24\n4,18,0\n", "planned for every length that occurs (4)"},
 	} {
 		s.expect(t, 0, c.note, textCommand(c.args+" --timeout 15m")...)
@@ -81,6 +99,13 @@ func TestInferTexts(t *testing.T) {
 			t.Errorf("%s: got\n%swant\n%s", c.args, s.out, c.want)
 		}
 	}
+
+	t.Log("a table of positions that is not recognised by its name")
+	s.write("unnamed.onnx", bytes.ReplaceAll(tokenNetwork("length", "last_hidden_state"), []byte("position_embeddings"), []byte("table_of_ten_places")))
+	const unnamed = "unnamed.onnx --pool mean --timeout 15m"
+	s.expect(t, 1, "sample 3 (line 3) fails in", textCommand(unnamed)...)
+	s.expect(t, 0, "\n1,5,2\n2,6,0\n4,6,0\n", textCommand(unnamed+" --max-failures 1")...)
+	s.expect(t, 0, means, textCommand(unnamed+" --max-tokens 10")...)
 }
 
 func TestInferTextsRefusals(t *testing.T) {

@@ -31,8 +31,13 @@ func (t *PaddingTest) Samples(p *plan.Plan) []byte {
 	return t.model.appendSample(t.model.appendSample(nil, p, 0, t.ids), p, 1, t.ids)
 }
 
-// Passes reports whether the results of the two samples differ only by rounding.
+// Passes reports whether the results of the two samples show that padding changes only the rounding.
 func (t *PaddingTest) Passes(plain, padded []float32) bool {
+	// Without a mask, the network sees the padding. A label or a saturated score can hide that in one
+	// short text, whereas the vectors of the tokens show it.
+	if m := t.model; !m.has(attentionMask) && !m.has(poolingMask) && !m.has(tokenCount) {
+		return false
+	}
 	tolerance := 1e-4
 	quantises := func(n *onnx.Node) bool { return n.Op == "DynamicQuantizeLinear" }
 	if t.model.has(attentionMask) && slices.ContainsFunc(t.model.Network.Graph.Nodes, quantises) {

@@ -158,7 +158,7 @@ func (n *textNetwork) readTexts(ctx context.Context, a *core.App, corpus *datase
 	}
 	lengths := texts.Group(padding)
 	if !padding {
-		a.AddNotes(fmt.Sprintf("padding would change the results of %s, so it is planned for every length that occurs (%d)", n.file, len(lengths)))
+		a.AddNotes(fmt.Sprintf("padding could change the results of %s, so it is planned for every length that occurs (%d)", n.file, len(lengths)))
 	}
 	if err := n.planLengths(lengths...); err != nil {
 		return nil, fmt.Errorf("with %d tokens, which --max-tokens can lower: %w", slices.Max(lengths), err)
