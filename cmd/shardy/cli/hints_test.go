@@ -43,7 +43,7 @@ func TestWaitingCommandsExplainTheDelay(t *testing.T) {
 
 	runOut, runCode := s.start(ctx, "run", s.path("echo.wasm"), "--input", s.path("a"))
 	jobOut, jobCode := s.start(ctx, "job", "submit", admitEcho(t, s), "--input", s.path("b"), "--wait")
-	hint := regexp.MustCompile(`(?m)^being computed: slot [01] is in the hands of worker`)
+	hint := regexp.MustCompile(`(?m)^being computed: slot [01] is assigned to worker`)
 	eventually(t, "both commands explain the delay", func() bool {
 		return hint.MatchString(runOut.String()) && hint.MatchString(jobOut.String())
 	})

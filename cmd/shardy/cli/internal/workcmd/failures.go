@@ -112,7 +112,7 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 	}); i >= 0 {
 		repeating = failed[i]
 		if r.explanation(repeating) != "" {
-			a.Logf("mend the input or see --max-failures, and run %s; verified chunks are reused", r.again)
+			a.Logf("correct the input or see --max-failures, and run %s; verified chunks are reused", r.again)
 			return
 		}
 		a.Logf("to download a failed chunk: %s", CommandLine(a, "dlq payload %s -o chunk.bin", repeating.Job))

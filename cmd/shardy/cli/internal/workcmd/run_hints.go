@@ -167,8 +167,9 @@ func waitLine(lines []string) string {
 		}
 	}
 	for _, l := range lines {
-		if strings.Contains(l, " is in the hands of worker ") {
-			return "being computed: " + l
+		// Released clients match this phrase, so the orchestrator keeps it.
+		if slot, worker, ok := strings.Cut(l, " is in the hands of worker "); ok {
+			return "being computed: " + slot + " is assigned to worker " + worker
 		}
 	}
 	return ""
