@@ -2,6 +2,7 @@ package dataset
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"io"
 	"path/filepath"
@@ -15,6 +16,8 @@ import (
 // A Corpus is a file of texts: one per line, one per row of a table, or one per JSON document. Its
 // texts are read on demand.
 type Corpus struct {
+	Notes []string // what was assumed about the file's format
+
 	original *inputFile
 	in       *inputFile // in UTF-8
 	idColumn string     // the heading of the ids; empty if the texts have none
@@ -74,11 +77,14 @@ func (c *Corpus) open(o TableOptions) (err error) {
 	case extension == ".jsonl" || extension == ".ndjson" || extension == ".json" || hasColumns && bytes.HasPrefix(head[c.start.offset:], []byte("{")):
 		c.openDocuments(o)
 	case extension == ".csv" || extension == ".tsv" || hasColumns:
-		return c.openTable(head, o)
+		return c.openTable(head, extension == ".tsv", o)
 	case bytes.Count(head, []byte("\r")) > 1 && !bytes.Contains(head, []byte("\n")):
 		return inputErrorf("the lines of %s end in carriage returns: save it with line feeds", c.in.name)
 	default:
 		c.readFrom = c.readLines
+		if line, _, _ := bytes.Cut(head[c.start.offset:], []byte("\n")); bytes.HasPrefix(line, []byte("{")) && json.Valid(line) {
+			c.Notes = append(c.Notes, c.in.name+" begins with a JSON object, but each whole line is read as a text: name the field of texts with --columns")
+		}
 	}
 	return nil
 }

@@ -88,17 +88,23 @@ func (c *Corpus) decodeDocument(r textRecord, field string) (textRecord, error) 
 // A textTable describes the columns of a corpus that is a table.
 type textTable struct {
 	delimiter rune
+	unquoted  bool // a quote is an ordinary character
 	columns   *columnSet
 	text, id  int // id is -1 if there is no such column
 }
 
 // openTable prepares to read one text per row. A header cannot be told from a row of texts, so the
 // options must say whether there is one.
-func (c *Corpus) openTable(head []byte, o TableOptions) error {
+func (c *Corpus) openTable(head []byte, tabs bool, o TableOptions) error {
 	t := textTable{id: -1}
 	t.delimiter, c.start = detectDelimiter(c.in, head)
-	records := newRecordReader(c.in, t.delimiter, c.start)
-	first, err := records.read()
+	if tabs {
+		t.delimiter = '\t'
+	}
+	if t.unquoted = t.delimiter == '\t' && !c.hasValidQuotes(); t.unquoted {
+		c.Notes = append(c.Notes, "the quotes in "+c.in.name+" do not enclose cells, so they are read as part of the texts")
+	}
+	first, end, err := c.readRecords(&t, c.start)()
 	switch {
 	case errors.Is(err, io.EOF):
 		return inputErrorf("%s has no texts", c.in.name)
@@ -107,11 +113,11 @@ func (c *Corpus) openTable(head []byte, o TableOptions) error {
 	case o.Header == "no":
 		t.columns = &columnSet{width: len(first.cells)}
 	case o.Header == "yes" || o.namesColumns():
-		t.columns, c.start = newColumnSet(first.cells), records.next
+		t.columns, c.start = newColumnSet(first.cells), end
 	default:
 		return inputErrorf("%s is a table whose first row is %s: name the column of texts with --columns, or set --header to yes or no", c.in.name, listNames(first.cells))
 	}
-	if len(first.cells) == 1 || t.delimiter == blanks {
+	if len(first.cells) == 1 && !tabs && !t.unquoted || t.delimiter == blanks {
 		t.delimiter = ',' // what was detected is part of the texts
 	}
 	if err := t.chooseColumns(o); err != nil {
@@ -123,7 +129,7 @@ func (c *Corpus) openTable(head []byte, o TableOptions) error {
 	if t.id >= 0 {
 		c.idColumn = cmp.Or(c.idColumn, "sample")
 	}
-	c.readFrom = func(at position) textReader { return t.readRows(c.in, at) }
+	c.readFrom = func(at position) textReader { return c.readRows(&t, at) }
 	return nil
 }
 
@@ -150,20 +156,55 @@ func (t *textTable) chooseColumns(o TableOptions) (err error) {
 	return nil
 }
 
-func (t *textTable) readRows(in *inputFile, at position) textReader {
-	records := newRecordReader(in, t.delimiter, at)
-	records.csv.TrimLeadingSpace = false // spaces can change the tokens
-	return func() (textRecord, error) {
+// hasValidQuotes reports whether a table with tabs follows the quoting rules of CSV. Many collections of
+// texts do not, because a text without tabs and line breaks needs no quotes.
+func (c *Corpus) hasValidQuotes() bool {
+	for records := newRecordReader(c.in, '\t', c.start); ; {
+		if _, err := records.read(); err != nil {
+			_, malformed := errors.AsType[*InputError](err)
+			return !malformed
+		}
+	}
+}
+
+// readRecords returns a function that reads the next record of a table, and the position after it.
+func (c *Corpus) readRecords(t *textTable, at position) func() (record, position, error) {
+	if t.unquoted {
+		next := c.readLines(at)
+		return func() (r record, end position, err error) {
+			var line textRecord
+			for err == nil && line.text == "" {
+				line, err = next()
+			}
+			r, at = record{cells: strings.Split(line.text, "\t"), line: line.line, start: at}, line.end
+			return r, at, err
+		}
+	}
+	records := newRecordReader(c.in, t.delimiter, at)
+	if t.columns != nil { // The header has been read.
+		records.csv.TrimLeadingSpace = false // Spaces can change the tokens.
+	}
+	return func() (record, position, error) {
 		r, err := records.read()
+		return r, records.next, err
+	}
+}
+
+func (c *Corpus) readRows(t *textTable, at position) textReader {
+	in, next := c.in, c.readRecords(t, at)
+	return func() (textRecord, error) {
+		r, end, err := next()
 		switch {
 		case err != nil:
 			return textRecord{}, err
+		case len(r.cells) != t.columns.width && t.unquoted:
+			return textRecord{}, inputErrorf("%s: line %d has %d cells, but the first row has %d: remove tabs and line breaks from the texts, or correct the file's quotes", in.name, r.line, len(r.cells), t.columns.width)
 		case len(r.cells) != t.columns.width:
 			return textRecord{}, inputErrorf("%s: line %d has %d cells, but the first row has %d: put a text that contains %q in quotes", in.name, r.line, len(r.cells), t.columns.width, t.delimiter)
 		case len(r.cells) == 1 && r.followsBlankLine():
 			return textRecord{}, inputErrorf(`%s: line %d is blank, which may be an empty text: write "" there or remove the line`, in.name, r.start.lines+1)
 		}
-		text := textRecord{text: r.cells[t.text], line: r.line, end: records.next}
+		text := textRecord{text: r.cells[t.text], line: r.line, end: end}
 		if t.id >= 0 {
 			text.id = strings.TrimSpace(r.cells[t.id])
 		}

@@ -32,7 +32,7 @@ func readCorpus(t testing.TB, name, content string, o TableOptions) (string, err
 		}
 		fmt.Fprintf(&all, "%s: %q; ", s.Describe(i), text)
 	}
-	return all.String(), nil
+	return all.String() + strings.Join(c.Notes, "; "), nil
 }
 
 var corpusCases = []struct {
@@ -50,6 +50,11 @@ var corpusCases = []struct {
 	{"a.csv", "id;text\n" + strings.Repeat("1;\"a\nb\"\n", 20) + "x; c\n", TableOptions{IDColumn: "id"}, `sample "x" (line 42): " c"`},
 	{"a.csv", "text\na; b\nc; d\n", TableOptions{Columns: []string{"text"}}, `sample 2 (line 3): "c; d"`},
 	{"a.tsv", "1\ta\n2\t\n", TableOptions{Columns: []string{"2"}, Header: "no"}, `"a"; sample 2 (line 2): ""`},
+	{"a.tsv", "text\na, b\n", TableOptions{Header: "yes"}, `sample 1 (line 2): "a, b"`},
+	{"a.tsv", "id\ttext\n1\t\"a\n\"\"b\"\n", TableOptions{IDColumn: "id"}, `(line 2): "a\n\"b"`},
+	{"a.tsv", "id\ttext\n1\t\"a\"\n\n" + strings.Repeat("2\t5\" tall\r\n", 20), TableOptions{IDColumn: "id"}, `(line 2): "\"a\""; sample "2" (line 4): "5\" tall"`},
+	{"a.tsv", "id\ttext\n1\t\"a\nb\"c\n", TableOptions{IDColumn: "id"}, "line 3 has 1 cells"},
+	{"a.txt", `{"text":"a"}`, TableOptions{}, "begins with a JSON object"},
 	{"a.csv", "id,text\n1,a\n", TableOptions{}, "name the column of texts with --columns"},
 	{"a.csv", "id,text\n1,a\n2,a,b\n", TableOptions{Columns: []string{"text"}}, "line 3 has 3 cells"},
 	{"a.csv", "text\na\n\nb\n", TableOptions{Header: "yes"}, "line 3 is blank"},
@@ -78,6 +83,7 @@ func FuzzCorpus(f *testing.F) {
 	f.Fuzz(func(t *testing.T, content string) {
 		_, _ = readCorpus(t, "a.txt", content, TableOptions{})
 		_, _ = readCorpus(t, "a.csv", content, TableOptions{Columns: []string{"1"}, Header: "no"})
+		_, _ = readCorpus(t, "a.tsv", content, TableOptions{Columns: []string{"1"}, Header: "yes"})
 		_, _ = readCorpus(t, "a.jsonl", content, TableOptions{})
 	})
 }

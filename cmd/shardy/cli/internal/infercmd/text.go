@@ -95,6 +95,7 @@ func inferTexts(ctx context.Context, a *core.App, network *Network, f *inferFlag
 		return err
 	}
 	defer func() { err = errors.Join(err, corpus.Close()) }()
+	a.AddNotes(corpus.Notes...)
 	options := dataset.ResultOptions{Format: f.format, FileName: f.Output, Top: f.top, ClassesFile: f.classes}
 	if err := n.chooseOutputs(a, f, options); err != nil {
 		return err
