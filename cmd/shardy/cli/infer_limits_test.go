@@ -123,6 +123,8 @@ func TestInferUnusualSamples(t *testing.T) {
 	if infer(0, "\n1,4,5,-5,-7\n", "pairs.onnx --input batch.csv --mean 2"); !strings.Contains(s.err, "--mean is ignored") {
 		t.Errorf("no note about --mean:\n%s", s.err)
 	}
+	s.write("row.csv", []byte("5,1\n"))
+	infer(0, "cannot be checked that this axis is a batch", "mixing.onnx --input row.csv")
 	infer(4, "not a batch of independent samples", "mixing.onnx --input rows.csv")
 
 	t.Log("an output that is much larger than the input")

@@ -56,6 +56,9 @@ func readSamples(a *core.App, n *Network, in *dataset.Input, f *inferFlags) (*da
 	if err != nil {
 		return nil, err
 	}
+	if s.Images == nil && s.Count == 1 && n.batchSize > 0 { // The probe then equals the only batch.
+		a.AddNotes(fmt.Sprintf("the only sample is repeated to fill a first axis of %d; with one sample, it cannot be checked that this axis is a batch", n.batchSize))
+	}
 	if s.Images == nil {
 		noteIgnoredImageFlags(a, f)
 	}
