@@ -36,11 +36,12 @@ func read(t *testing.T, g onnxtest.Graph) *onnx.Model {
 func listing(g *onnx.Graph) string {
 	var lines []string
 	for _, n := range g.Nodes {
-		line := fmt.Sprintf("%s=%s(%s)", strings.Join(n.Outputs, ","), n.Op, strings.Join(n.Inputs, ","))
+		var line strings.Builder
+		fmt.Fprintf(&line, "%s=%s(%s)", strings.Join(n.Outputs, ","), n.Op, strings.Join(n.Inputs, ","))
 		for _, sub := range n.Subgraphs() {
-			line += "{" + listing(sub) + "}"
+			line.WriteString("{" + listing(sub) + "}")
 		}
-		lines = append(lines, line)
+		lines = append(lines, line.String())
 	}
 	return strings.Join(lines, " ")
 }

@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"maps"
 	"math"
 	"slices"
 
@@ -47,7 +48,7 @@ func addRearrangingForms() {
 		}), (*call).computedParameter}
 	}
 	none := func(*call) []int { return nil }
-	for name, form := range map[string]generalForm{
+	maps.Copy(generalForms, map[string]generalForm{
 		"Reshape":   rearranged(opReshape, []string{"shape"}, func(c *call) []int { return []int{c.int("allowzero", 0)} }),
 		"Flatten":   rearranged(opFlatten, nil, func(c *call) []int { return []int{c.int("axis", 1)} }),
 		"Squeeze":   rearranged(opSqueeze, []string{"axes"}, none),
@@ -65,9 +66,7 @@ func addRearrangingForms() {
 		"ConstantOfShape": {one((*call).generalConstantOfShape), func(c *call) bool { return c.arg(0).isComputed() }},
 		"Shape":           {one((*call).generalShape), never},
 		"Size":            {one(func(c *call) *value { return c.general(opSize, result{kind: onnx.Int64}, c.in) }), never},
-	} {
-		generalForms[name] = form
-	}
+	})
 	for _, name := range []string{"Identity", "Dropout", "Cast", "CastLike", "If", "Loop", "Scan"} {
 		generalOnly(name, operators[name])
 	}
