@@ -9,7 +9,7 @@ import (
 // it is in memory at a time.
 type Samples struct {
 	Count       int
-	MaxPerChunk int      // 0 means as many as fit in a job
+	MaxPerChunk int      // replaces the usual targets for the size of a chunk, unless it is 0
 	names       []string // display names; if nil, samples are numbered from 1
 	// Read returns count samples, starting at index at, encoded as workers receive them. It is safe
 	// for concurrent use.

@@ -34,8 +34,7 @@ type workload struct {
 func (n *Network) newWorkload(s *dataset.Samples, c capacity, perChunk int) (w *workload, err error) {
 	w = &workload{network: n, samples: n.stageSamples(s), given: s, costOf: n.sampleCosts(), capacity: c}
 	s = w.samples
-	limits := n.chunkLimits(c, s.Count, w.costOf, perChunk)
-	limits.samples = cmp.Or(limits.samples, s.MaxPerChunk)
+	limits := n.chunkLimits(c, s.Count, w.costOf, cmp.Or(perChunk, s.MaxPerChunk))
 	w.chunks, err = n.cut(s.Count, w.costOf, limits)
 	return w, err
 }
