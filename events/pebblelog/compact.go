@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -45,4 +46,20 @@ func (l *Log) compactLevel0() error {
 		}
 	}
 	return nil
+}
+
+// compactRange compacts the keys from start to end. If ctx ends first, it returns at once and the
+// compaction continues. The caller MUST wait for running before it closes db.
+//
+// Pebble is not given the context. Version 2.1 panics if a compaction is cancelled after it has been
+// picked and while it waits for another one to finish.
+func compactRange(ctx context.Context, db *pebble.DB, running *sync.WaitGroup, start, end string) error {
+	done := make(chan error, 1)
+	running.Go(func() { done <- db.Compact(context.Background(), []byte(start), []byte(end), false) })
+	select {
+	case err := <-done:
+		return err
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 }

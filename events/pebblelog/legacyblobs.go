@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -44,7 +45,7 @@ func (l *Log) purgeLegacyBlobs(ctx context.Context) error {
 		err = l.flushIndex(ctx)
 	}
 	if err == nil {
-		err = l.purgeDB(ctx, l.db, l.dir, l.inheritedWALs)
+		err = l.purgeDB(ctx, l.db, &l.calls, l.dir, l.inheritedWALs)
 	}
 	if err != nil {
 		return fmt.Errorf("content may remain in the index in %s: %w", l.dir, cmp.Or(l.writeError(), err))
@@ -90,8 +91,8 @@ func (l *Log) flushIndex(ctx context.Context) error {
 }
 
 // purgeDB compacts the blob keys of a database, which drops their old values, and waits until Pebble
-// has deleted the replaced tables and the given write-ahead logs.
-func (l *Log) purgeDB(ctx context.Context, db *pebble.DB, dir string, wals []string) error {
+// has deleted the replaced tables and the given write-ahead logs. See compactRange for running.
+func (l *Log) purgeDB(ctx context.Context, db *pebble.DB, running *sync.WaitGroup, dir string, wals []string) error {
 	flushed, err := db.AsyncFlush()
 	if err != nil {
 		return err
@@ -101,7 +102,7 @@ func (l *Log) purgeDB(ctx context.Context, db *pebble.DB, dir string, wals []str
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if err := db.Compact(ctx, []byte(blobPrefix), []byte(blobsEnd), false); err != nil {
+	if err := compactRange(ctx, db, running, blobPrefix, blobsEnd); err != nil {
 		return wrapCorruption(err)
 	}
 	l.iterators.expire()
@@ -187,7 +188,9 @@ func (l *Log) dropBlobKeys(ctx context.Context, dir string) error {
 	ctx, cancel := disk.untilFailure(ctx)
 	defer cancel()
 	if err = db.DeleteRange([]byte(blobPrefix), []byte(blobsEnd), pebble.Sync); err == nil {
-		err = l.purgeDB(ctx, db, dir, wals)
+		var running sync.WaitGroup
+		err = l.purgeDB(ctx, db, &running, dir, wals)
+		running.Wait()
 	}
 	return errors.Join(cmp.Or(disk.cause(), err), db.Close(), lock.Close())
 }

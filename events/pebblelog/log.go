@@ -107,7 +107,7 @@ type Log struct {
 
 	mu     sync.RWMutex // guards closed
 	closed bool
-	calls  sync.WaitGroup // calls in progress; Add requires mu to be held and closed to be false
+	calls  sync.WaitGroup // calls in progress; Add requires a call in progress, or mu held and closed false
 
 	filesMu sync.RWMutex // locked while files are moved or replaced; read-locked while they are copied
 	seq     sequencer
