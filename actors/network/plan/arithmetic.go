@@ -43,6 +43,9 @@ func addArithmeticForms() {
 	for name := range binaryCodes {
 		generalForms[name] = generalForm{one((*call).generalCombineAll), (*call).anyNotFloat32}
 	}
+	for _, name := range []string{"Relu", "Min", "Max"} {
+		generalForms[name] = generalForm{generalForms[name].lower, func(c *call) bool { return c.anyNotFloat32() && !c.selectsAmongBytes() }}
+	}
 	generalForms["Sum"], generalForms["Mean"] = generalForms["Add"], generalForms["Add"]
 	generalForms["Pow"] = generalForm{one((*call).generalCombineAll), func(c *call) bool { return !c.isSimplePower() }}
 	for name, attributes := range map[string]string{"Mod": "fmod", "BitShift": "direction", "BitwiseAnd": "", "BitwiseOr": "", "BitwiseXor": ""} {
@@ -61,6 +64,14 @@ func addArithmeticForms() {
 	generalForms["Range"] = generalForm{one((*call).generalRange), func(c *call) bool {
 		return c.arg(0).isComputed() || c.computedParameter() || c.arg(0).kind == onnx.Float64
 	}}
+}
+
+// selectsAmongBytes reports whether a Relu, Min or Max node depends on the sample and has inputs of
+// one 8-bit type. The float32 steps compute it exactly, and unlike general steps they run on a GPU.
+func (c *call) selectsAmongBytes() bool {
+	kind := c.arg(0).kind
+	return (kind == onnx.Int8 || kind == onnx.Uint8) && slices.ContainsFunc(c.in, (*value).isComputed) &&
+		!slices.ContainsFunc(c.in, func(v *value) bool { return v == nil || v.kind != kind })
 }
 
 // isSimplePower reports whether a Pow node is a product or a square root of float32 values.

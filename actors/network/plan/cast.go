@@ -39,10 +39,25 @@ func (b *builder) converted(x *value, to onnx.Type) *value {
 		y := x.as(to)
 		y.largestSum = 0
 		return y
-	case x.encoding == Float32 && !x.isVariable() && x.kind.Whole() && (to == onnx.Int64 || to == onnx.Int32 && EncodingOf(x.kind) == Float32):
+	case x.encoding == Float32 && !x.isVariable() && widens(x.kind, to):
 		return x.as(to)
 	}
 	return b.general(opCast, like(x, to), []*value{x}).as(computedType(to))
+}
+
+// widens reports whether a cast between integer types keeps every value that float32 steps produce.
+func widens(from, to onnx.Type) bool {
+	switch to {
+	case onnx.Int64:
+		return from.Whole()
+	case onnx.Int32:
+		return from.Whole() && EncodingOf(from) == Float32
+	case onnx.Int16:
+		return from == onnx.Int8 || from == onnx.Uint8
+	case onnx.Uint16, onnx.Uint32, onnx.Uint64:
+		return from == onnx.Uint8
+	}
+	return false
 }
 
 // convertConstant gives the same results as cast in c/arithmetic.c.

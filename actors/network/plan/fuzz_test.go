@@ -24,6 +24,15 @@ func (c *chooser) of(n int) int {
 	return int(b) % n
 }
 
+// kind returns a type. Most operators need float32 data and int64 parameters, so those are frequent.
+func (c *chooser) kind() onnx.Type {
+	kinds := []onnx.Type{onnx.Float32, onnx.Int64}
+	if c.of(3) == 1 {
+		kinds = []onnx.Type{onnx.Float64, onnx.Int32, onnx.Int8, onnx.Uint8, onnx.Bool, onnx.String}
+	}
+	return kinds[c.of(len(kinds))]
+}
+
 // tensor returns a small tensor, whose shape may be invalid for its use.
 func (c *chooser) tensor() (t onnxtest.Tensor) {
 	n := 1
@@ -31,12 +40,17 @@ func (c *chooser) tensor() (t onnxtest.Tensor) {
 		t.Dims = append(t.Dims, c.of(4))
 		n *= t.Dims[len(t.Dims)-1]
 	}
-	whole := c.of(2) == 1
+	kind := c.kind()
 	for range n {
-		if v := c.of(9) - 3; whole {
-			t.Ints = append(t.Ints, int64(v))
-		} else {
+		switch v := c.of(9) - 3; kind {
+		case onnx.Float32:
 			t.Floats = append(t.Floats, float32(v)/2)
+		case onnx.Float64:
+			t.Float64s = append(t.Float64s, float64(v)/2)
+		case onnx.String:
+			t.Strings = append(t.Strings, fmt.Sprint(v))
+		default:
+			t.Type, t.Ints = int64(kind), append(t.Ints, int64(v))
 		}
 	}
 	return t
@@ -64,7 +78,7 @@ func (c *chooser) setting() any {
 // network returns a graph of two operators whose attributes and weights may be invalid.
 func (c *chooser) network() onnxtest.Graph {
 	all := Operators()
-	g := onnxtest.Graph{Outputs: []onnxtest.Port{onnxtest.In("y")}, Weights: map[string]onnxtest.Tensor{}, Opset: int64(6 + c.of(13))}
+	g := onnxtest.Graph{Outputs: []onnxtest.Port{onnxtest.In("y")}, Weights: map[string]onnxtest.Tensor{}, Opset: int64(6 + c.of(18))}
 	names := []string{"x"}
 	for _, out := range []string{"a", "y"} {
 		n := onnxtest.Node{Op: all[c.of(len(all))], In: names[c.of(len(names))], Out: out, Attributes: map[string]any{}}
@@ -91,7 +105,7 @@ func (c *chooser) network() onnxtest.Graph {
 	for range c.of(5) {
 		dims = append(dims, 1+c.of(4))
 	}
-	g.Inputs = []onnxtest.Port{onnxtest.In("x", dims...)}
+	g.Inputs = []onnxtest.Port{onnxtest.Typed("x", c.kind(), dims...)}
 	return g
 }
 

@@ -32,7 +32,7 @@ func mustCompileKernel(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels, samp
 	}
 	k, err := compileKernel(l, samples)
 	if err != nil {
-		t.Fatalf("%v\n%s", err, k.Text)
+		t.Fatal(err)
 	}
 	return k
 }
@@ -74,6 +74,47 @@ func TestKernelMatchesProgram(t *testing.T) {
 		if got := k.compute(t, box, append(in, make([]byte, k.parsed.Input()-len(k.Weights)-len(in))...)); !bytes.Equal(got, want) {
 			t.Errorf("seed %d: got %v, want %v", seed, infertest.DecodeFloats(got), infertest.DecodeFloats(want))
 		}
+	}
+}
+
+// Operators that cannot overflow are computed on quantised values by a kernel too.
+func TestKernelClampsAndWidensBytes(t *testing.T) {
+	t.Parallel()
+	box, err := sandbox.New(sandbox.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer box.Close()
+	for _, test := range []struct {
+		node onnxtest.Node
+		want []float32
+	}{
+		{onnxtest.Node{Op: "Relu", In: "q"}, []float32{0, 0, 4, 127}},
+		{onnxtest.Node{Op: "Max", In: "q three"}, []float32{3, 3, 4, 127}},
+		{onnxtest.Node{Op: "Min", In: "three q"}, []float32{-128, -2, 3, 3}},
+		{onnxtest.Node{Op: "Cast", In: "q", Attributes: infertest.Attributes{"to": int(onnx.Int16)}}, []float32{-128, -2, 4, 127}},
+	} {
+		t.Run(test.node.Op, func(t *testing.T) {
+			test.node.Out = "r"
+			g := onnxtest.Graph{
+				Inputs: infertest.Ports{onnxtest.In("x", 4)}, Outputs: infertest.Ports{onnxtest.In("y")},
+				Nodes: infertest.Nodes{
+					{Op: "QuantizeLinear", In: "x one zero", Out: "q"},
+					test.node,
+					{Op: "Cast", In: "r", Out: "y", Attributes: infertest.Attributes{"to": int(onnx.Float32)}},
+				},
+				Weights: infertest.Weights{
+					"one": onnxtest.Floats(nil, 1), "zero": infertest.Quantized(int64(onnx.Int8), nil, 0), "three": infertest.Quantized(int64(onnx.Int8), nil, 3),
+				},
+			}
+			in, want := infertest.EncodeFloats([]float32{-300, -2, 4, 300}), infertest.EncodeFloats(test.want)
+			if got := mustCompileKernel(t, g, nil, 1).compute(t, box, in); !bytes.Equal(got, want) {
+				t.Errorf("the kernel gives %v, want %v", infertest.DecodeFloats(got), test.want)
+			}
+			if got := runInSandbox(t, box, compileProgram(t, g), in); !bytes.Equal(got, want) {
+				t.Errorf("the program gives %v, want %v", infertest.DecodeFloats(got), test.want)
+			}
+		})
 	}
 }
 
