@@ -134,32 +134,26 @@ func (s *Settler) scheduleSlash(slash *ledgerv1.Deed) {
 
 // pendingPayment returns the job's payment if it is not yet in a block, or nil.
 func (s *Settler) pendingPayment(job string) *ledgerv1.Deed {
-	is := func(d *ledgerv1.Deed) bool { return d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY && d.Job == job }
-	for _, ops := range s.pendingOperations() {
-		if i := slices.IndexFunc(ops, is); i >= 0 {
-			return ops[i]
-		}
-	}
-	return nil
+	return s.findPending(func(d *ledgerv1.Deed) bool { return d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY && d.Job == job })
 }
 
 // escrowPending reports whether the job has an escrow operation that is not yet in a block.
 func (s *Settler) escrowPending(job string) bool {
-	return slices.ContainsFunc(s.pendingOperations(), func(ops []*ledgerv1.Deed) bool {
-		return slices.ContainsFunc(ops, func(d *ledgerv1.Deed) bool {
-			return d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW && d.Job == job
-		})
-	})
+	return s.findPending(func(d *ledgerv1.Deed) bool { return d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW && d.Job == job }) != nil
 }
 
-// pendingOperations returns the operations that are not yet in a block: first the queue, then each
-// in-flight transaction, newest first.
-func (s *Settler) pendingOperations() [][]*ledgerv1.Deed {
-	all := [][]*ledgerv1.Deed{s.state.Queue}
-	for _, t := range slices.Backward(s.state.Sent) {
-		all = append(all, t.Deeds)
+// findPending returns a matching operation that is not yet in a block, or nil. It searches the
+// queue, and then each in-flight transaction, newest first.
+func (s *Settler) findPending(matches func(*ledgerv1.Deed) bool) *ledgerv1.Deed {
+	if i := slices.IndexFunc(s.state.Queue, matches); i >= 0 {
+		return s.state.Queue[i]
 	}
-	return all
+	for _, t := range slices.Backward(s.state.Sent) {
+		if i := slices.IndexFunc(t.Deeds, matches); i >= 0 {
+			return t.Deeds[i]
+		}
+	}
+	return nil
 }
 
 // attestedResults returns the attested results of the given slots whose checksum satisfies fits, at
@@ -225,10 +219,13 @@ func (s *Settler) Confirm(job string, checksum [32]byte) {
 }
 
 // Anchor schedules a signed checkpoint of the event log to be recorded on the ledger by the next
-// call to Seal. It replaces any checkpoint passed since the last Seal, and ignores one larger than
-// ledger.MaxNoteBytes.
+// call to Seal. It replaces any checkpoint passed since the last Seal, and ignores one that is
+// larger than ledger.MaxNoteBytes or is already queued or in flight.
 func (s *Settler) Anchor(checkpoint []byte) {
-	if len(checkpoint) <= ledger.MaxNoteBytes {
+	pending := s.findPending(func(d *ledgerv1.Deed) bool {
+		return d.Kind == ledgerv1.DeedKind_DEED_KIND_ANCHOR && bytes.Equal(d.Checkpoint, checkpoint)
+	})
+	if pending == nil && len(checkpoint) <= ledger.MaxNoteBytes {
 		s.state.Checkpoint = checkpoint
 	}
 }

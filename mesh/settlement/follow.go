@@ -50,9 +50,29 @@ func (s *Settlement) skipPruned() error {
 // held.
 func (s *Settlement) recoverMissedReceipts() {
 	s.gap = false
-	executed := s.config.Ledger.State().Executed
-	s.settler.Unheard(executed)
-	s.inFlight = slices.DeleteFunc(s.inFlight, func(t *inFlightTx) bool { return executed(t.id) })
+	s.requeueExecuted(s.config.Ledger.State())
+}
+
+// recoverPastReceipts requeues the in-flight transactions that were executed in blocks that have
+// already been applied. The same operations produce the same transaction, so one that is built
+// after a restart can equal an earlier one. It gets no receipt of its own, and on an idle chain it
+// never expires.
+func (s *Settlement) recoverPastReceipts() {
+	state := s.config.Ledger.State()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	executed := func(t *inFlightTx) bool { return state.Executed(t.id) }
+	if state.Height() <= s.settler.Height() && slices.ContainsFunc(s.inFlight, executed) {
+		s.requeueExecuted(state)
+		s.updateQueueState()
+	}
+}
+
+// requeueExecuted requeues the operations of the in-flight transactions that state has executed.
+// The ledger rejects those that succeeded the first time. s.mu must be held.
+func (s *Settlement) requeueExecuted(state ledger.State) {
+	s.settler.Unheard(state.Executed)
+	s.inFlight = slices.DeleteFunc(s.inFlight, func(t *inFlightTx) bool { return state.Executed(t.id) })
 	s.dirty = true
 }
 

@@ -74,6 +74,7 @@ func (s *Settlement) sendLoop(ctx context.Context) {
 func (s *Settlement) sendOnce(ctx context.Context) time.Duration {
 	s.anchorIfDue()
 	s.sealIfDue()
+	s.recoverPastReceipts()
 	if s.storeDue() {
 		if err := s.store(); err != nil {
 			s.mu.Lock()
