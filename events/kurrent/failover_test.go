@@ -218,6 +218,26 @@ func TestIdleLogFollowsTheLeader(t *testing.T) {
 	}
 }
 
+// TestFailedGossipCallDoesNotDelayFailover holds so many elections that, after some of them, the
+// only follower fails the gossip call in which it would have named the new leader.
+func TestFailedGossipCallDoesNotDelayFailover(t *testing.T) {
+	const gossipInterval = 250 * time.Millisecond
+	bubbletest.Run(t, func(t *testing.T) {
+		c := kurrenttest.New(t, kurrenttest.Config{})
+		l := openIn(t, c.NewClient(), c.URI(), kurrent.Options{}).(*kurrent.Log)
+		for election := range 60 {
+			old := c.Leader()
+			loseLeader(t, c, leaderFaults["killed"])
+			elected := time.Now()
+			if time.Sleep(gossipInterval); l.LeaderChangedAt().Before(elected) {
+				t.Errorf("election %d was not noticed within %v", election, gossipInterval)
+			}
+			c.Heal(old)
+			time.Sleep(2 * time.Second) // The node rejoins.
+		}
+	})
+}
+
 // TestCallsLeaveAFrozenLeader fills the connection's buffers, so that not even a goodbye gets through.
 func TestCallsLeaveAFrozenLeader(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {

@@ -11,6 +11,8 @@ import (
 
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/gossip"
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/shared"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
@@ -18,6 +20,7 @@ import (
 
 const (
 	gossipInterval = 250 * time.Millisecond // between two questions to the same node
+	gossipAttempts = 5                      // limits the calls for one question
 	viewLifetime   = time.Second            // how long the answer of a node that falls silent counts
 	maxNodes       = 32                     // limits the addresses that are learnt from gossip
 )
@@ -133,7 +136,7 @@ func (t *leaderTracker) poll(addr string) (again bool) {
 	for {
 		r := nodeReport{asked: time.Now()}
 		ctx, cancel := context.WithTimeout(t.ctx, t.dialer.gossipTimeout)
-		info, err := gossip.NewGossipClient(cc).Read(ctx, &shared.Empty{})
+		info, err := readGossip(ctx, cc)
 		silent := ctx.Err() != nil
 		cancel()
 		r.view, r.err, r.answered = parseView(info), translateError(err, nil, ""), time.Now()
@@ -144,6 +147,17 @@ func (t *leaderTracker) poll(addr string) (again bool) {
 			return false
 		}
 	}
+}
+
+// readGossip asks a node for its gossip. A healthy follower fails some calls with the code Unknown.
+// These are repeated at once, because a new leader is not trusted without a follower's vote.
+func readGossip(ctx context.Context, cc *connection) (info *gossip.ClusterInfo, err error) {
+	for range gossipAttempts {
+		if info, err = gossip.NewGossipClient(cc).Read(ctx, &shared.Empty{}); status.Code(err) != codes.Unknown {
+			break
+		}
+	}
+	return info, err
 }
 
 // record stores a node's report and chooses the leader again. It reports whether to keep asking the
