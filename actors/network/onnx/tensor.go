@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 
+	"github.com/x448/float16"
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
@@ -290,21 +291,17 @@ func (t *Tensor) each(f func(i int64, x float64, n int64)) error {
 }
 
 // float16Value decodes an IEEE 754 half-precision number.
-func float16Value(h uint16) float64 {
-	sign, exponent, fraction := 1.0, int(h>>10&31), float64(h&1023)
-	if h>>15 != 0 {
-		sign = -1
+func float16Value(h uint16) float64 { return float64(float16.Frombits(h).Float32()) }
+
+// RoundToFloat16 returns the half-precision number nearest to x. It does not convert x to float32
+// first, because rounding twice can turn a number that is close to a tie into a tie.
+func RoundToFloat16(x float64) float64 {
+	if !(math.Abs(x) < 65520) {
+		return x * math.Inf(1)
 	}
-	switch exponent {
-	case 0:
-		return sign * math.Ldexp(fraction, -24)
-	case 31:
-		if fraction != 0 {
-			return math.NaN()
-		}
-		return math.Inf(int(sign))
-	}
-	return sign * math.Ldexp(1024+fraction, exponent-25)
+	_, exponent := math.Frexp(x)
+	unit := math.Ldexp(1, max(exponent, -13)-11) // the spacing of float16 values near x
+	return math.RoundToEven(x/unit) * unit
 }
 
 // Filled returns a tensor of the given type and shape in which every element is number.

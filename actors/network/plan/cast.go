@@ -1,8 +1,6 @@
 package plan
 
 import (
-	"math"
-
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
@@ -70,7 +68,7 @@ func convertConstant(x *value, to onnx.Type) *value {
 		y.doubles = x.allDoubles()
 	case to == onnx.Float16:
 		y.floats = make([]float32, size(x.dims))
-		x.walk(func(i, at int) { y.floats[i] = float32(roundToFloat16(x.number(at))) })
+		x.walk(func(i, at int) { y.floats[i] = float32(onnx.RoundToFloat16(x.number(at))) })
 	default:
 		y.ints = make([]int64, size(x.dims))
 		x.walk(func(i, at int) {
@@ -127,13 +125,4 @@ func truncate(x float64, kind onnx.Type) int64 {
 		return int64(uint64(x))
 	}
 	return int64(-limit)
-}
-
-func roundToFloat16(x float64) float64 {
-	if !(math.Abs(x) < 65520) {
-		return x * math.Inf(1)
-	}
-	_, exponent := math.Frexp(x)
-	unit := math.Ldexp(1, max(exponent, -13)-11) // the spacing of float16 values near x
-	return math.RoundToEven(x/unit) * unit
 }

@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"math"
 
-	"github.com/x448/float16"
-
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
@@ -94,7 +92,7 @@ func (e *encoder) appendFloat(to []byte, x float64) ([]byte, error) {
 	}
 	rounded := float32(x)
 	if e.port.Type == onnx.Float16 {
-		rounded = toFloat16(x).Float32()
+		rounded = float32(onnx.RoundToFloat16(x))
 	}
 	if math.IsInf(float64(rounded), 0) && !math.IsInf(x, 0) {
 		return to, e.outOfRange()
@@ -133,18 +131,4 @@ func (e *encoder) appendString(to []byte, s string) []byte {
 		n = plan.UnknownString
 	}
 	return binary.LittleEndian.AppendUint64(to, uint64(n))
-}
-
-// toFloat16 returns the float16 nearest to x. The intermediate float32 is rounded to odd, because
-// rounding to nearest twice can turn a number that is close to a tie into a tie.
-func toFloat16(x float64) float16.Float16 {
-	f := float32(x)
-	if bits := math.Float32bits(f); float64(f) != x && bits&1 == 0 && !math.IsNaN(x) {
-		if math.Abs(float64(f)) > math.Abs(x) {
-			f = math.Float32frombits(bits - 1)
-		} else {
-			f = math.Float32frombits(bits + 1)
-		}
-	}
-	return float16.Fromfloat32(f)
 }

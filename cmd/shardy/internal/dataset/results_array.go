@@ -12,6 +12,8 @@ import (
 	"slices"
 	"unicode/utf8"
 
+	"github.com/x448/float16"
+
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
@@ -57,7 +59,7 @@ func (d dtype) appendTensor(to []byte, t *Tensor) []byte {
 func (d dtype) appendFloat(to []byte, x float64) []byte {
 	switch d.width {
 	case 2:
-		return binary.LittleEndian.AppendUint16(to, toFloat16(x).Bits())
+		return binary.LittleEndian.AppendUint16(to, float16.Fromfloat32(float32(onnx.RoundToFloat16(x))).Bits())
 	case 4:
 		return binary.LittleEndian.AppendUint32(to, math.Float32bits(float32(x)))
 	}
