@@ -101,10 +101,10 @@ func (n *Network) stageWork(largest []cost, c capacity, f *workcmd.RunFlags) (al
 		if len(set.Files) > 0 {
 			w.Shared = slices.Collect(slices.Chunk(s.plan.Bytes, workcmd.PartBytes))
 		}
-		if !isSet(f, "fuel") {
+		if !f.Changed("fuel") {
 			w.Fuel = min(startFuel+fuelMargin*largest[i].fuel, c.job.fuel)
 		}
-		if !isSet(f, "min-memory") && set.Memory > minWorkerMemory {
+		if !f.Changed("min-memory") && set.Memory > minWorkerMemory {
 			w.Memory = set.Memory
 		}
 		all = append(all, w)

@@ -80,7 +80,7 @@ func readCapacity(ctx context.Context, api *core.Client, f *workcmd.RunFlags) (c
 	lower(&c.job.in, res.Policy.GetMaxInputBytes())
 	lower(&c.job.out, res.Policy.GetMaxOutputBytes())
 	lower(&c.job.fuel, res.Policy.GetMaxFuel())
-	if isSet(f, "fuel") {
+	if f.Changed("fuel") {
 		lower(&c.job.fuel, f.Fuel)
 	}
 	highest := uint32(0)
@@ -105,8 +105,6 @@ func (c capacity) check(n *Network) error {
 	}
 	return nil
 }
-
-func isSet(f *workcmd.RunFlags, flag string) bool { return f.Changed != nil && f.Changed(flag) }
 
 // chunkLimits bound a chunk. A sample that exceeds them is a chunk of its own.
 type chunkLimits struct {

@@ -24,7 +24,7 @@ func addImageFlags(o *dataset.ImageOptions, c *cobra.Command) {
 // noteIgnoredImageFlags reports the flags for images that were given although the samples are something else.
 func noteIgnoredImageFlags(a *core.App, f *inferFlags) {
 	for _, name := range imageFlags {
-		if isSet(&f.RunFlags, name) {
+		if f.Changed(name) {
 			a.AddNotes("--" + name + " is ignored, because it applies only to images")
 		}
 	}

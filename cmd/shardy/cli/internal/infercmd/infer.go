@@ -101,5 +101,5 @@ func (f *inferFlags) addTo(c *cobra.Command) {
 	fuel := fl.Lookup("fuel")
 	// pflag leaves a default of "0" out of the help.
 	fuel.Usage, fuel.DefValue = "maximum fuel per chunk; one unit is about one instruction (default: calculated from the network)", "0"
-	f.Changed = fl.Changed
+	f.FlagChanged = fl.Changed
 }

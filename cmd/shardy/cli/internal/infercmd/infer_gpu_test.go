@@ -224,7 +224,7 @@ func TestLastGPUChunkIsPadded(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := &dataset.Samples{Count: 5, MaxPerChunk: 2, Read: func(_, count int) ([]byte, error) { return make([]byte, 8*count), nil }}
-	b, padded, err := n.gpuBatch(s, defaultCapacity, 0, &workcmd.RunFlags{Changed: func(string) bool { return false }})
+	b, padded, err := n.gpuBatch(s, defaultCapacity, 0, &workcmd.RunFlags{})
 	if err != nil || padded != 6 || b.Count() != 3 {
 		t.Fatalf("%d chunks for %d samples, %v", b.Count(), padded, err)
 	}

@@ -34,8 +34,11 @@ type RunFlags struct {
 	stages                stageFlags
 	later                 []*localStage // the stages after the first
 	NoReuse               bool
-	Changed               func(flag string) bool // reports whether a flag was set on the command line
+	FlagChanged           func(flag string) bool // implements Changed; nil if there is no command line
 }
+
+// Changed reports whether a flag was set on the command line.
+func (f *RunFlags) Changed(flag string) bool { return f.FlagChanged != nil && f.FlagChanged(flag) }
 
 const runHelp = `Admit the module, split the input into chunks, have workers compute and verify each chunk, and write the
 outputs in order. Computing starts during the upload, and each output is written once those before it are verified.
@@ -102,7 +105,7 @@ func (f *RunFlags) command() *cobra.Command {
 	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
 	fuel.DefValue = "0" // pflag leaves a default of "0" out of the help.
 	f.ProgramFlags.AddFlags(c)
-	f.Changed = c.Flags().Changed
+	f.FlagChanged = c.Flags().Changed
 	return c
 }
 
@@ -113,7 +116,7 @@ func (f *RunFlags) again() string {
 	if f.requestID != "" {
 		text += ", with another --request-id"
 	}
-	if f.NoReuse && f.Changed != nil && f.Changed("no-reuse") {
+	if f.NoReuse && f.Changed("no-reuse") {
 		text += ", without --no-reuse"
 	}
 	return text

@@ -82,7 +82,7 @@ func (f *RunFlags) addStage(file string, feed eventv1.StageFeed) (*localStage, *
 	s.flags.WorkFlags, s.flags.Hidden = f.WorkFlags, f.Hidden
 	s.flags.maxOutput = 0
 	inherited := slices.DeleteFunc(slices.Clone(inheritedFlags), func(flag string) bool { return !f.Changed(flag) })
-	s.flags.Changed = func(flag string) bool { return c.Flags().Changed(flag) || slices.Contains(inherited, flag) }
+	s.flags.FlagChanged = func(flag string) bool { return c.Flags().Changed(flag) || slices.Contains(inherited, flag) }
 	f.later = append(f.later, s)
 	return s, c
 }
