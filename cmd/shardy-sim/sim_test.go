@@ -28,6 +28,7 @@ func simulate(t *testing.T, args ...string) scoreboard {
 // TestAllowanceBoundsWrongResults checks that the allowance holds against every attack, including
 // those that defeat votes alone.
 func TestAllowanceBoundsWrongResults(t *testing.T) {
+	soaktest.SkipRace(t)
 	soaktest.SkipShort(t)
 	const promised = 20_000
 	chosen := soaktest.Size("", "votes,allowance", "votes,allowance,allowance in turn,known workers")

@@ -49,6 +49,7 @@ var prerequisite = map[string]string{"docs/tour.md": "README.md"}
 // order in one shell, as a reader would run them from the repository root, except that the ports
 // are replaced and the binary is built only once.
 func TestDocs(t *testing.T) {
+	soaktest.SkipRace(t)
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

@@ -249,6 +249,7 @@ func FuzzParseUUID(f *testing.F) {
 }
 
 func TestPasswordHash(t *testing.T) {
+	soaktest.SkipRace(t)
 	soaktest.SkipShort(t)
 	t.Parallel()
 	s, err := HashPassword("correct horse")

@@ -29,6 +29,15 @@ func SkipShort(t testing.TB) {
 	}
 }
 
+// SkipRace skips the test under the race detector. It is for slow tests whose concurrent code is
+// covered by quicker ones, or runs in a binary that is built without the detector.
+func SkipRace(t testing.TB) {
+	t.Helper()
+	if Race {
+		t.Skip("this test is slow, and runs only without the race detector")
+	}
+}
+
 // Size returns the argument for the current level, such as a number of seeds or iterations.
 func Size[T any](short, normal, soak T) T {
 	switch {

@@ -87,6 +87,7 @@ func newHostileLedgerFixture(t testing.TB) (*fixture, *hostileLedger) {
 }
 
 func TestHostileLedgerTextIsEscaped(t *testing.T) {
+	soaktest.SkipRace(t)
 	soaktest.SkipShort(t)
 	t.Parallel()
 	s, e := newHostileLedgerFixture(t)

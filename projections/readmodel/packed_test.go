@@ -77,6 +77,7 @@ func newBusyWorld(t *testing.T) *world {
 // TestPackingDoesNotChangeResults checks that every list, count and search returns the same with
 // and without packing.
 func TestPackingDoesNotChangeResults(t *testing.T) {
+	soaktest.SkipRace(t)
 	soaktest.SkipShort(t)
 	t.Parallel()
 	w := busy(t)

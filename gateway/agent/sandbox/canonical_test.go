@@ -60,6 +60,7 @@ func TestDeferredNaNCanonicalisationChangesNothing(t *testing.T) {
 // Metering does not change a program's output. The test also shows that canonical NaNs are needed:
 // without them, the compiler and the interpreter disagree.
 func TestMeteredProgramsComputeTheSame(t *testing.T) {
+	soaktest.SkipRace(t)
 	soaktest.SkipShort(t)
 	t.Parallel()
 	s := open(t, Config{MaxModules: 2})

@@ -21,9 +21,7 @@ import (
 // goProgram compiles a directory in testdata for WASI.
 func goProgram(t testing.TB, name string) []byte {
 	t.Helper()
-	if soaktest.Race {
-		t.Skip("compiling a Go program takes the engine minutes with the race detector; this test runs without it")
-	}
+	soaktest.SkipRace(t) // The engine would take minutes to compile the program.
 	goPrograms.Lock()
 	defer goPrograms.Unlock()
 	if program, ok := goPrograms.byName[name]; ok {
