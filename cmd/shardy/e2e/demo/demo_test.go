@@ -74,9 +74,7 @@ func TestQuickDemo(t *testing.T) {
 // TestQuickDemoOnLogServer runs the quick demo with its log on a separate log server.
 func TestQuickDemoOnLogServer(t *testing.T) {
 	soaktest.Only(t)
-	if site.RaceEnabled {
-		t.Skip("too slow under the race detector; other tests cover the same code")
-	}
+	soaktest.SkipRace(t)
 	r := site.Command(t, nil, "demo", "--quick", "--json", "--log", "server", "--data-dir", filepath.Join(t.TempDir(), "demo"))
 	if r.Code != 0 {
 		t.Fatalf("exit %d\n%s%s", r.Code, r.Out, r.ErrOut)

@@ -15,9 +15,7 @@ import (
 // every job is paid for by its operator, and only the dishonest worker is slashed.
 func TestFederationDemo(t *testing.T) {
 	soaktest.Only(t)
-	if site.RaceEnabled {
-		t.Skip("too slow under the race detector; other tests cover the same code")
-	}
+	soaktest.SkipRace(t)
 	dir := filepath.Join(t.TempDir(), "demo")
 	r := site.Command(t, nil, "demo", "--orchestrators", "4", "--quick", "--json", "--data-dir", dir)
 	if r.Code != 0 {
