@@ -4,11 +4,7 @@ package link
 func (l *linker) assemble(types []uint32, bodies [][]byte, elements []byte) []byte {
 	size := l.codeBytes + len(l.raw[11]) + len(l.raw[9])*2 + 1<<16
 	out := append(make([]byte, 0, size), header...)
-	section := func(id byte, data []byte) {
-		if data != nil {
-			out = append(u32(append(out, id), uint32(len(data))), data...)
-		}
-	}
+	section := func(id byte, data []byte) { out = appendSection(out, id, data) }
 	signatures := u32(nil, uint32(len(l.types)))
 	for _, t := range l.types {
 		signatures = text(text(append(signatures, 0x60), t.params), t.results)

@@ -47,12 +47,12 @@ func appendSegment(b []byte, s segment) []byte {
 }
 
 // usesSegmentIndices reports whether an instruction refers to a data segment by its index.
-func (l *linker) usesSegmentIndices() (found bool) {
-	if _, counted := l.raw[12]; !counted { // such instructions are invalid without a data count section
+func (m *module) usesSegmentIndices() (found bool) {
+	if _, counted := m.raw[12]; !counted { // such instructions are invalid without a data count section
 		return false
 	}
-	for _, f := range l.functions {
-		l.instructions(f, func(i instruction, _ *reader) {
+	for _, f := range m.functions {
+		m.instructions(f, func(i instruction, _ *reader) {
 			found = found || i.op == misc && (i.arg == memoryInit || i.arg == dataDrop)
 		})
 	}

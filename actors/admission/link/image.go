@@ -18,7 +18,7 @@ const (
 
 	nodeMutable, nodeShared, nodeStream = 1, 2, 4
 
-	rootNode, outNode, devNode, tmpNode = 1, 6, 7, 8
+	rootNode, stdinNode, stdoutNode, stderrNode, outNode, devNode, tmpNode = 1, 2, 3, 4, 6, 7, 8
 )
 
 // node is a file or a directory that exists when the program starts.

@@ -25,11 +25,12 @@ func explainUnsupported(name string) string {
 	return fmt.Sprintf("%.40s failed: %s", name, reason)
 }
 
-// refuseImports fails on the first import that is not from WASI preview 1, and names the function
-// that calls it.
+// refuseImports fails on the first import that is neither from WASI preview 1 nor the depth query,
+// and names the function that calls it.
 func (l *linker) refuseImports() {
 	for i, im := range l.imports {
 		switch {
+		case im.isDepthQuery():
 		case im.module == "wasi" && im.name == "thread-spawn":
 			fail(wasm.ErrThreads, "%s: %s", l.describeImport(uint32(i)), feature.Threads)
 		case im.module == "gojs" || im.module == "go":

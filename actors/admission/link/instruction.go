@@ -21,20 +21,34 @@ const (
 	localSet     = 0x21
 	globalGet    = 0x23
 	globalSet    = 0x24
+	tableSet     = 0x26
+	i32Load      = 0x28
+	i32Store     = 0x36
 	i64Store     = 0x37
+	f32Store     = 0x38
+	f64Store     = 0x39
 	memorySize   = 0x3f
 	memoryGrow   = 0x40
 	i32Const     = 0x41
 	i64Const     = 0x42
+	f32Const     = 0x43
+	f64Const     = 0x44
 	i32GtU       = 0x4b
 	i32Add       = 0x6a
 	i32Sub       = 0x6b
+	i32Shl       = 0x74
 	i64Or        = 0x84
 	i64ExtendU   = 0xad
 	refFunc      = 0xd2
 	misc         = 0xfc // prefix of memoryInit, dataDrop and others
 	memoryInit   = 8
 	dataDrop     = 9
+	memoryCopy   = 10
+	memoryFill   = 11
+	tableSize    = 16
+	vector       = 0xfd // prefix of v128Store and v128Const
+	v128Store    = 11
+	v128Const    = 12
 	empty        = 0x40 // type of a block without a result
 )
 
@@ -65,20 +79,20 @@ func (r *reader) instruction() instruction {
 		r.u32()
 	case op == 0x1c:
 		r.readBytes(r.u32())
-	case op == br, op == 0x0d, op >= localGet && op <= 0x26:
+	case op == br, op == 0x0d, op >= localGet && op <= tableSet:
 		i.arg = r.u32()
-	case op >= 0x28 && op <= 0x3e:
+	case op >= i32Load && op <= 0x3e:
 		r.u32()
 		r.u32()
 	case op == memorySize, op == memoryGrow, op == 0xd0:
 		r.byte()
-	case op == 0x43:
+	case op == f32Const:
 		r.readBytes(4)
-	case op == 0x44:
+	case op == f64Const:
 		r.readBytes(8)
 	case op == misc:
 		i.arg = r.misc()
-	case op == 0xfd:
+	case op == vector:
 		r.vector()
 	case op == 0xfe:
 		fail(wasm.ErrThreads, "the program uses an atomic instruction: %s", feature.Threads)

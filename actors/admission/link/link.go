@@ -4,6 +4,8 @@
 // shardy_run. The result has no imports and exports the job interface. It is then linted, metered
 // and test-run like any other module.
 //
+// [Initialiser] and [Snapshot] move a program's start-up out of its tasks.
+//
 // The package does not type-check, and it copies the parts that it does not need to change. Time
 // and memory are linear in the size of the program. Programs compiled by Go get special handling
 // that relies on that compiler's calling convention.
@@ -195,7 +197,7 @@ func (l *linker) buildImage() {
 	l.texts = l.image.add(texts[0].data) - uint32(texts[0].at)
 	l.notes = map[string]uint32{}
 	for _, i := range l.imports {
-		if _, implemented := l.host.exports[i.name]; implemented || l.notes[i.name] != 0 {
+		if _, implemented := l.host.exports[i.name]; implemented || i.isDepthQuery() || l.notes[i.name] != 0 {
 			continue
 		}
 		if len(l.notes) == maxUnsupported {
@@ -232,6 +234,9 @@ func (l *linker) resolveImport(i importedFunction) uint32 {
 	if ok {
 		fail(ErrImport, "import %s does not have the signature that WASI preview 1 defines", i.name)
 	}
+	if i.isDepthQuery() && l.types[i.signature] != (signature{"", "\x7f"}) {
+		fail(ErrImport, "import %s must have no parameters and return an i32", i.name)
+	}
 	l.stubs = append(l.stubs, i)
 	return l.defined(len(l.host.functions) + len(l.stubs) - 1)
 }
@@ -247,9 +252,12 @@ func (l *linker) hostExport(name string) uint32 {
 	return l.defined(int(l.host.exports[name].index) - len(l.host.imports))
 }
 
-// stub returns the body of a function that records why an import is unsupported, and fails with
-// ENOSYS.
+// stub returns the body of an import that the WASI host does not implement. Except for the depth
+// query, it records why the import is unsupported, and fails with ENOSYS.
 func (l *linker) stub(i importedFunction) []byte {
+	if i.isDepthQuery() {
+		return l.depthQuery()
+	}
 	const enosys = 52
 	code := signed([]byte{0, i32Const}, int64(int32(l.imageAddress()+l.notes[i.name])))
 	code = u32(append(code, call), l.hostExport("note"))
@@ -262,17 +270,11 @@ func (l *linker) stub(i importedFunction) []byte {
 // appendPlaceholder appends an instruction that pushes a constant of type t. The constant is value
 // for an i32, and zero or null for other types.
 func appendPlaceholder(b []byte, t byte, value int64) []byte {
-	switch t {
-	case 0x7f:
+	if t == 0x7f {
 		return signed(append(b, i32Const), value)
-	case 0x7e:
-		return append(b, i64Const, 0)
-	case 0x7d:
-		return append(b, 0x43, 0, 0, 0, 0)
-	case 0x7c:
-		return append(b, 0x44, 0, 0, 0, 0, 0, 0, 0, 0)
-	case 0x7b:
-		return append(append(b, 0xfd, 12), make([]byte, 16)...)
+	}
+	if _, numeric := numericTypes[t]; numeric {
+		return appendConstant(b, t, make([]byte, 16))
 	}
 	return append(b, 0xd0, t)
 }

@@ -38,14 +38,23 @@ func Prepare(module []byte, reviewed bool) (f Form, err error) {
 		f.Plain, f.Metered, f.Info = k.Twin()
 		return f, nil
 	}
-	f.Plain, f.Program = module, IsProgram(module)
-	options := wasm.Options{}
-	if f.Program {
-		if module, err = Link(module, DefaultTurn); err != nil {
-			return Form{}, err
-		}
-		options = Metering
+	if !IsProgram(module) {
+		return meter(module, wasm.Options{}, reviewed)
 	}
+	if module, err = Link(module, DefaultTurn); err != nil {
+		return Form{}, err
+	}
+	return meterLinked(module, reviewed)
+}
+
+func meterLinked(linked []byte, reviewed bool) (Form, error) {
+	f, err := meter(linked, Metering, reviewed)
+	f.Plain, f.Program = f.Metered, err == nil
+	return f, err
+}
+
+func meter(module []byte, options wasm.Options, reviewed bool) (f Form, err error) {
+	f.Plain = module
 	if f.Info, err = wasm.Lint(module, options.Limits); err != nil {
 		return Form{}, err
 	}
@@ -53,9 +62,6 @@ func Prepare(module []byte, reviewed bool) (f Form, err error) {
 	options.CanonicalNaN = f.Canonical
 	if f.Metered, err = wasm.Rewrite(module, options); err != nil {
 		return Form{}, err
-	}
-	if f.Program {
-		f.Plain = f.Metered
 	}
 	return f, nil
 }

@@ -19,6 +19,17 @@ const (
 	maxCause   = 256 // the state ends with the length of the cause, in 4 bytes, and this much space for its text
 )
 
+// The offsets of the fields of struct state that a snapshot needs, and the size of struct descriptor.
+const (
+	statePages       = 36
+	stateDescriptors = stateHead + 2*stderrKeep
+	stateSeeded      = stateDescriptors + maxDescriptors*descriptorBytes
+	stateCreated     = stateSeeded + 24 // nodes.size
+
+	maxDescriptors  = 256
+	descriptorBytes = 12
+)
+
 // End describes how a program failed.
 type End struct {
 	Why    string // the reason, or empty if the program trapped and no call had been denied

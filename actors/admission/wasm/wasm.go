@@ -22,7 +22,8 @@ import (
 //   - Version 5 has a WASI host that follows POSIX more closely, and joins data segments that
 //     appear in any order.
 //   - Version 6 has a WASI host with a writable file system, accepts programs that import
-//     unsupported WASI calls, and adds the settings OKStatuses, ChunkEnv and OutputFiles.
+//     unsupported WASI calls or shardy.call_depth_left, and adds the settings OKStatuses, ChunkEnv
+//     and OutputFiles.
 const RewriterVersion = 6
 
 // FuelGlobal is the name of the exported mutable i64 that Rewrite adds. The host sets it to the

@@ -110,6 +110,8 @@ struct state {
 _Static_assert(sizeof(struct state) == 8192, "the state must have StateBytes");
 _Static_assert(__builtin_offsetof(struct state, refused) == 44 && __builtin_offsetof(struct state, head) == 64 &&
                    __builtin_offsetof(struct state, cause) == 8192 - CAUSE_MAX, "workers rely on these offsets");
+_Static_assert(__builtin_offsetof(struct state, pages) == 36 && __builtin_offsetof(struct state, seeded) == 7232 &&
+                   __builtin_offsetof(struct state, nodes.size) == 7256, "snapshot.go reads these fields");
 
 #define S ((volatile struct state *)base())
 #define IMAGE ((volatile struct image *)image())

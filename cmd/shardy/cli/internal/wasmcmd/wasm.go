@@ -21,8 +21,8 @@ import (
 
 // WasmCommand returns the "shardy wasm" command.
 func WasmCommand(a *core.App) *cobra.Command {
-	c := &cobra.Command{Use: "wasm", Short: "Validate, run and benchmark WebAssembly modules on this machine"}
-	c.AddCommand(wasmLint(a), wasmRun(a), wasmBench(a))
+	c := &cobra.Command{Use: "wasm", Short: "Validate, run, benchmark and snapshot WebAssembly modules on this machine"}
+	c.AddCommand(wasmLint(a), wasmRun(a), wasmBench(a), wasmSnapshot(a))
 	return c
 }
 
@@ -111,11 +111,16 @@ func (r *sandboxFlags) addFlags(c *cobra.Command) {
 	c.Flags().StringVar(&r.input, "input", "-", "input file, or - for stdin")
 	c.Flags().Uint64Var(&r.fuel, "fuel", 1_000_000_000_000, "maximum fuel per run; one unit is about one instruction")
 	c.Flags().Uint64Var(&r.maxOutput, "max-output", sandbox.DefaultMaxOutput, "maximum size of the output, in bytes")
-	c.Flags().DurationVar(&r.timeout, "run-timeout", time.Minute, "kill the sandbox if a run takes longer than this")
-	EngineFlag(c, &r.engine)
-	c.Flags().StringVar(&r.cacheDir, "cache-dir", "",
-		"directory for compiled code, up to 1 GiB; the value none disables the cache (default: the user's cache directory)")
+	addSandboxFlags(c, &r.engine, &r.cacheDir, &r.timeout)
 	c.Flags().BoolVar(&r.interpreter, "interpreter", false, "use the interpreter, which is about 300 times slower")
+}
+
+// addSandboxFlags adds the flags that configure a local sandbox.
+func addSandboxFlags(c *cobra.Command, engine, cacheDir *string, timeout *time.Duration) {
+	c.Flags().DurationVar(timeout, "run-timeout", time.Minute, "kill the sandbox if a run takes longer than this")
+	EngineFlag(c, engine)
+	c.Flags().StringVar(cacheDir, "cache-dir", "",
+		"directory for compiled code, up to 1 GiB; the value none disables the cache (default: the user's cache directory)")
 }
 
 // The limits of a local sandbox, in bytes.

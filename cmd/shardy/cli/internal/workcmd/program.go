@@ -38,14 +38,20 @@ type ProgramFlags struct {
 
 // AddFlags adds the flags to c. The caller adds --hidden, which may apply to its input too.
 func (p *ProgramFlags) AddFlags(c *cobra.Command) {
+	p.AddStartFlags(c)
 	f := c.Flags()
-	f.StringArrayVar(&p.args, "arg", nil, "command-line argument for a WASI program (repeatable)")
-	f.StringArrayVar(&p.env, "env", nil, "environment variable for a WASI program, as NAME=VALUE (repeatable)")
-	f.StringArrayVar(&p.data, "data", nil, "file or directory for all chunks, as NAME=PATH: a program reads it at /data/NAME, and a kernel reads a file in its buffer NAME (repeatable)")
 	f.UintSliceVar(&p.okStatuses, "ok-status", nil, "exit statuses of a WASI program that count as success besides 0, for example 1 for a program like grep")
 	f.BoolVar(&p.chunkEnv, "chunk-env", false, "give a WASI program the name of its input file in SHARDY_FILE and its chunk's number in SHARDY_CHUNK")
 	f.BoolVar(&p.outputFiles, "output-files", false, "make the files that a WASI program writes below /out its result")
 	p.AddLenientFlag(c)
+}
+
+// AddStartFlags adds only the flags that concern neither the chunk nor the result.
+func (p *ProgramFlags) AddStartFlags(c *cobra.Command) {
+	f := c.Flags()
+	f.StringArrayVar(&p.args, "arg", nil, "command-line argument for a WASI program (repeatable)")
+	f.StringArrayVar(&p.env, "env", nil, "environment variable for a WASI program, as NAME=VALUE (repeatable)")
+	f.StringArrayVar(&p.data, "data", nil, "file or directory for all chunks, as NAME=PATH: a program reads it at /data/NAME, and a kernel reads a file in its buffer NAME (repeatable)")
 	p.hidden = func() bool {
 		hidden, err := f.GetBool("hidden")
 		return hidden && err == nil

@@ -1,0 +1,74 @@
+// Package snapshot runs a program's initialiser in a local sandbox, and has the linker save the state that it leaves.
+package snapshot
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+)
+
+// maxState is the largest state in bytes that a sandbox can return.
+const maxState = 1 << 30
+
+// Result is a snapshot.
+type Result struct {
+	Program []byte // an ordinary program without settings
+	Fuel    uint64 // the fuel that the initialiser has used
+}
+
+// A Refusal is the error for a program that is itself the reason why there is no snapshot.
+type Refusal struct {
+	Err    error
+	Stderr string // the beginning and the end of the initialiser's standard error
+}
+
+func (r *Refusal) Error() string { return r.Err.Error() }
+
+func (r *Refusal) Unwrap() error { return r.Err }
+
+// Take returns the snapshot of a program whose settings are bound to it. The argument shared has the contents of its
+// shared files, or is nil. The same arguments give the same bytes with every engine. Take sets the size limits of cfg.
+func Take(ctx context.Context, cfg sandbox.Config, bound []byte, shared *sandbox.Shared) (Result, error) {
+	program, _, err := link.Unbind(bound)
+	if err != nil {
+		return Result{}, &Refusal{Err: err}
+	}
+	job, err := link.Initialiser(bound)
+	if err != nil {
+		return Result{}, &Refusal{Err: err}
+	}
+	res, err := run(ctx, cfg, job, shared)
+	switch {
+	case errors.Is(err, sandbox.ErrCompile):
+		return Result{}, &Refusal{Err: err}
+	case err != nil:
+		return Result{}, err
+	case res.Status != sandbox.OK:
+		return Result{}, &Refusal{fmt.Errorf("the initialiser ended with %s: %s", res.Status, res.Detail), res.Errors}
+	}
+	if program, err = link.Snapshot(program, res.Output); err != nil {
+		return Result{}, &Refusal{err, res.Errors}
+	}
+	return Result{program, res.FuelUsed}, nil
+}
+
+func run(ctx context.Context, cfg sandbox.Config, job link.Form, shared *sandbox.Shared) (sandbox.Result, error) {
+	memory := uint64(job.Info.MemoryPages) << 16
+	cfg.MaxModuleMemory, cfg.MaxPayload = memory, min(memory, maxState)
+	box, err := sandbox.New(cfg)
+	if err != nil {
+		return sandbox.Result{}, err
+	}
+	defer box.Close()
+	name := sha256.Sum256(job.Metered)
+	if err := box.Load(ctx, name, job.Metered); err != nil {
+		return sandbox.Result{}, err
+	}
+	return box.Run(ctx, sandbox.Task{
+		Module: name, Shared: shared, Input: []byte(link.InitialiserInput), FuelLimit: sandbox.MaxFuel, MaxOutput: cfg.MaxPayload, KeepErrors: true,
+	})
+}
