@@ -1,0 +1,158 @@
+#!/usr/bin/env bash
+# build.sh [DIR] builds the Python runtime and installs it in DIR: python.wasm, lib.zip and runtime.json. It does nothing if DIR
+# was built from the same inputs. The default DIR is the one in which shardy looks for the runtime.
+#
+#   DEBIAN_MIRROR  the Debian mirror that has the files of sources.txt; the default is the one that apt uses
+#   BUILD_PYTHON   a native CPython 3.13.5; by default it is installed with micromamba
+#   JOBS           the number of parallel compilations; the default is the number of CPUs
+#
+# Downloads and compiled objects are kept in shardy/python-build in the user's cache directory, which may be deleted.
+set -euo pipefail
+shopt -s inherit_errexit
+export LC_ALL=C SOURCE_DATE_EPOCH=0
+
+readonly version=3.13.5
+here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+user_cache=${XDG_CACHE_HOME:-$HOME/.cache}
+cache=$(realpath -m "$user_cache/shardy/python-build")
+target=$(realpath -m "${1:-${SHARDY_RUNTIMES:-$user_cache/shardy/runtimes}/python}")
+
+say() { echo "python-runtime: $*" >&2; }
+fail() {
+	say "$@"
+	exit 1
+}
+
+check_tools() {
+	local missing=() pair
+	for pair in clang-19:clang-19 wasm-ld-19:lld-19 llvm-ar-19:llvm-19 make:make patch:patch curl:curl xz:xz-utils dpkg-deb:dpkg flock:util-linux; do
+		command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
+	done
+	if ! command -v clang-19 >/dev/null || [[ ! -f $(clang-19 --target=wasm32-wasi -print-libgcc-file-name) ]]; then
+		missing+=(libclang-rt-19-dev-wasm32)
+	fi
+	((${#missing[@]} == 0)) || fail "build tools are missing; install them with: sudo apt-get install ${missing[*]}"
+}
+
+# hash_inputs FILE... prints a hash of the compiler's version and of the files, whose names are relative to this script.
+hash_inputs() (
+	cd "$here"
+	{
+		clang-19 --version | sed -n 1p
+		sha256sum "$@"
+	} | sha256sum | cut -c1-32
+)
+
+# The target is deleted when it is replaced, so it must not be a directory with other content.
+check_target() {
+	[[ ! -e $target || -f $target/inputs.hash || (-d $target && -z $(ls -A "$target")) ]] ||
+		fail "$target exists and is not a runtime that this script built; name a new or empty directory"
+}
+
+debian_mirror() {
+	local mirror=${DEBIAN_MIRROR:-}
+	if [[ -z $mirror ]] && command -v apt-get >/dev/null; then
+		# shellcheck disable=SC2016 # apt expands the field.
+		mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n '/^http/{p;q}')
+	fi
+	[[ -n $mirror ]] || fail "apt knows no Debian mirror; run apt-get update, or set DEBIAN_MIRROR to the URL of a mirror"
+	echo "${mirror%/}"
+}
+
+has_hash() { [[ -f $1 && $(sha256sum <"$1") == "$2  -" ]]; }
+
+download_sources() {
+	local hash path file url
+	mkdir -p "$cache/archives"
+	while read -r hash path; do
+		file=$cache/archives/${path##*/}
+		has_hash "$file" "$hash" && continue
+		url=$(debian_mirror)/${path//+/%2b}
+		say "downloading ${path##*/}"
+		curl --fail --silent --show-error --location --retry 3 --output "$file" "$url" ||
+			fail "cannot download $url; set DEBIAN_MIRROR to a mirror or an archive that has Debian 13"
+		has_hash "$file" "$hash" || fail "$url does not have the SHA-256 hash $hash; set DEBIAN_MIRROR to another mirror"
+	done <"$here/sources.txt"
+}
+
+# The native Python compiles the bytecode, and another patch level would produce different bytes.
+find_build_python() {
+	local python=${BUILD_PYTHON:-$cache/python-$version/bin/python3} found
+	if [[ -z ${BUILD_PYTHON:-} && ! -x $python ]]; then
+		command -v micromamba >/dev/null || fail "the build needs a native Python $version; set BUILD_PYTHON to one, or install micromamba"
+		say "installing Python $version with micromamba"
+		micromamba create --yes --quiet --prefix "$cache/python-$version" --override-channels --channel conda-forge "python=$version" >&2
+	fi
+	found=$("$python" -c 'import platform; print(platform.python_version())') || fail "cannot run $python; set BUILD_PYTHON to a Python $version"
+	[[ $found == "$version" ]] || fail "$python is Python $found; set BUILD_PYTHON to a Python $version"
+	"$python" -c 'import sys; print(sys.executable)'
+}
+
+compile_interpreter() {
+	[[ -f $objects/complete ]] && return
+	download_sources
+	rm -rf "$cache"/objects-*
+	mkdir "$objects"
+	say "compiling CPython $version, which takes a few minutes"
+	# The user's CFLAGS and similar variables would change the result.
+	if ! (cd "$objects" && env -i PATH="$PATH" LC_ALL=C SOURCE_DATE_EPOCH=0 BUILD_PYTHON="$python" JOBS="${JOBS:-$(nproc)}" \
+		"$here/compile.sh" "$cache/archives" >compile.log 2>&1); then
+		tail -n 30 "$objects/compile.log" >&2
+		fail "the compilation failed; see $objects/compile.log"
+	fi
+	touch "$objects/complete"
+}
+
+# The stack comes first in memory, which call-depth.patch relies on. clang would run wasm-opt after an optimising link if it is
+# installed, so the link is a separate command without -O.
+link_program() (
+	cd "$objects"
+	local cc=(clang-19 --target=wasm32-wasi --sysroot=sysroot/usr) file
+	rm -rf driver
+	mkdir driver
+	for file in "$here"/driver/*.c; do
+		"${cc[@]}" -O2 -DNDEBUG -Wall -Werror -Isource/Include -Isource/Include/internal -Ipython -c "$file" -o "driver/$(basename "$file" .c).o"
+	done
+	"${cc[@]}" -nostartfiles driver/*.o lib/*.a -ldl -lwasi-emulated-{signal,getpid,process-clocks} \
+		-Wl,-z,stack-size=2097152,--stack-first,--strip-debug,--wrap=open,--wrap=stat -o "$1/python.wasm"
+)
+
+# Two directories cannot be renamed over each other, so they are exchanged where the kernel and the file system allow it.
+install_runtime() {
+	[[ -e $target ]] || { mv -T "$staging" "$target" && return; }
+	"$python" -I -c '
+import ctypes, os, sys
+AT_FDCWD, RENAME_EXCHANGE = -100, 2
+new, old = map(os.fsencode, sys.argv[1:])
+sys.exit(ctypes.CDLL(None).renameat2(AT_FDCWD, new, AT_FDCWD, old, RENAME_EXCHANGE))' "$staging" "$target" && return
+	mv -T "$target" "$staging.old"
+	mv -T "$staging" "$target"
+}
+
+is_current() { [[ -f $target/inputs.hash && $(<"$target/inputs.hash") == "$inputs" && -f $target/python.wasm && -f $target/lib.zip && -f $target/runtime.json ]]; }
+
+[[ $# -le 1 && ${1:-} != -* ]] || fail "usage: build.sh [DIR]"
+check_tools
+compile_inputs=(sources.txt compile.sh call-depth.patch)
+inputs=$(cd "$here" && hash_inputs "${compile_inputs[@]}" build.sh package_runtime.py driver/* shardy_runner/*.py)
+if is_current; then
+	say "$target is up to date"
+	exit
+fi
+check_target
+
+mkdir -p "$cache" "$(dirname "$target")"
+exec {lock}>"$cache/lock"
+flock "$lock"
+python=$(find_build_python)
+objects=$cache/objects-$(hash_inputs "${compile_inputs[@]}")
+compile_interpreter
+
+staging=$(mktemp -d "$(dirname "$target")/.python-runtime.XXXXXX")
+trap 'rm -rf "$staging" "$staging.old"' EXIT
+chmod 755 "$staging"
+link_program "$staging"
+PYTHONHASHSEED=0 "$python" -B -s "$here/package_runtime.py" "$objects" "$staging"
+echo "$inputs" >"$staging/inputs.hash"
+install_runtime
+say "installed $target"

@@ -1,0 +1,55 @@
+"""The three entry points that the C driver calls."""
+
+import functools
+import gc
+import importlib
+import random
+import site
+import sys
+
+import _shardy
+
+from . import bytecode, memoise, protocol, script
+
+# Every task pays for the modules that it imports beyond these, and a little for the size of the snapshot.
+PRELOADED = """
+    argparse array ast atexit base64 binascii bisect cmath collections collections.abc contextlib copy csv dataclasses datetime
+    decimal encodings.ascii encodings.latin_1 encodings.utf_8_sig enum fileinput fractions functools hashlib heapq importlib.util
+    inspect itertools json linecache math operator pathlib random re statistics string struct tempfile textwrap time tokenize
+    traceback types typing unicodedata warnings zlib
+""".split()
+
+
+def initialise() -> None:
+    """Do all that does not depend on the input. The snapshot is taken afterwards."""
+    for name in PRELOADED:
+        importlib.import_module(name)
+    site.setquit()
+    site.sethelper()
+    vars(functools)["_lru_cache_wrapper"] = memoise.lru_cache_wrapper
+    gc.collect()
+    gc.freeze()  # Collections in a task then skip the objects of the snapshot.
+
+
+def reseed() -> None:
+    """Seed the random generators of the snapshot from the task's input."""
+    random.seed()
+    vars(sys.modules["tempfile"])["_name_sequence"] = None  # tempfile makes a new generator when it needs one.
+
+
+def run() -> int:
+    """Run the job on standard input, and return the exit status."""
+    _shardy.reserve_memory()
+    try:
+        job, chunk_offset = protocol.read_job()
+        if isinstance(job, protocol.ScriptJob):
+            return script.run(job, chunk_offset)
+        bytecode.compile_files(chunk_offset)
+        return 0
+    except protocol.MalformedInput as error:
+        print(f"python: malformed input: {error}. Submit the job with `shardy run SCRIPT.py` or the Python client.", file=sys.stderr, flush=True)
+        return 2
+    except MemoryError:
+        _shardy.release_memory()
+        print(f"MemoryError\n{script.MEMORY_HINT}", file=sys.stderr, flush=True)
+        return 1
