@@ -16,10 +16,11 @@ from pathlib import Path
 # These modules cannot be imported in a job, or are of no use there. The tests import all the others.
 OMITTED = frozenset(
     """
-    __hello__ __phello__ _aix_support _android_support _apple_support _ios_support _osx_support _pyrepl antigravity ctypes curses
+    __hello__ __phello__ _aix_support _android_support _apple_support _ios_support _osx_support antigravity ctypes curses
     ensurepip idlelib pty pydoc_data site-packages sqlite3 ssl test tkinter tty turtle turtledemo venv webbrowser
     """.split()
 )
+FROZEN = {"_frozen_importlib", "_frozen_importlib_external"}  # These have neither a file nor an entry in config.c.
 RUNNER = "shardy_runner"
 UNCHECKED_HASH = (1).to_bytes(4, "little")  # the flags of PEP 552
 
@@ -72,7 +73,7 @@ def main(objects: Path, out: Path) -> None:
     library = read_sources(objects / "source/Lib", "**/*.py")
     runner = read_sources(Path(__file__).parent, f"{RUNNER}/*.py")
     write_library(library | runner | read_configuration(objects), out / "lib.zip")
-    write_manifest(set(map(top_level_name, library)) | builtin_modules(objects), out / "runtime.json")
+    write_manifest(set(map(top_level_name, library)) | builtin_modules(objects) | FROZEN, out / "runtime.json")
 
 
 if __name__ == "__main__":

@@ -1,0 +1,279 @@
+"""Tests of the Python runtime. SHARDY names the shardy binary, and PYTHON_RUNTIME the directory that build.sh has installed."""
+
+import bz2
+import gzip
+import json
+import lzma
+import os
+import random
+import subprocess
+import tempfile
+import textwrap
+import unittest
+from pathlib import Path
+from typing import Any, NamedTuple
+
+SHARDY = os.environ.get("SHARDY", "shardy")
+RUNTIME = Path(os.environ.get("PYTHON_RUNTIME", ""))
+SETTINGS = ["--data", f"lib.zip={RUNTIME / 'lib.zip'}", "--memory", "128"]
+
+scratch = tempfile.TemporaryDirectory()
+SNAPSHOT = Path(scratch.name, "snapshot.wasm")
+
+
+class Result(NamedTuple):
+    ok: bool
+    stdout: bytes
+    stderr: str  # the job's standard error, and the command's report with the exit status
+
+
+def setUpModule() -> None:
+    if not (RUNTIME / "runtime.json").is_file():
+        raise RuntimeError(f"PYTHON_RUNTIME is {str(RUNTIME)!r}, which has no runtime.json; set it to the directory that build.sh has installed")
+    subprocess.run([SHARDY, "wasm", "snapshot", RUNTIME / "python.wasm", *SETTINGS, "-o", SNAPSHOT], check=True)
+
+
+def tearDownModule() -> None:
+    scratch.cleanup()
+
+
+def record(kind: bytes, name: bytes, data: bytes) -> bytes:
+    return kind + len(name).to_bytes(4, "little") + name + len(data).to_bytes(4, "little") + data
+
+
+def file(name: str, text: str) -> bytes:
+    return record(b"F", name.encode(), textwrap.dedent(text).encode())
+
+
+def job(**fields: Any) -> bytes:
+    return record(b"J", b"", json.dumps({"mode": "script", "main": "main.py"} | fields).encode())
+
+
+def run(data: bytes, program: Path = SNAPSHOT) -> Result:
+    path = Path(scratch.name, "input")
+    path.write_bytes(data)
+    done = subprocess.run([SHARDY, "wasm", "run", program, *SETTINGS, "--fuel", "1e12", "--input", path], capture_output=True)
+    return Result(done.returncode == 0, done.stdout, done.stderr.decode(errors="replace"))
+
+
+def run_script(source: str, chunk: bytes = b"", files: bytes = b"", **fields: Any) -> Result:
+    return run(file("main.py", source) + files + job(**fields) + chunk)
+
+
+class RuntimeTest(unittest.TestCase):
+    def output(self, result: Result) -> bytes:
+        self.assertTrue(result.ok, result.stderr)
+        return result.stdout
+
+    def assert_exit(self, result: Result, status: int, *messages: str) -> None:
+        self.assertRegex(result.stderr, rf"exit status {status}\b")
+        for message in messages:
+            self.assertIn(message, result.stderr)
+
+
+class ScriptTest(RuntimeTest):
+    def test_arguments_and_environment(self) -> None:
+        source = "import os, sys; print(__name__, __file__, sys.argv, os.environ['A'], os.environ['B'], sys.stdin.read())"
+        result = run_script(source, b"B=" + b"x" * 9000 + b"\0B=2=3\0\0" + "größe".encode(), args=["-v", "é"], env=["A=1", "B=1"], chunk_env=True)
+        self.assertEqual(self.output(result).decode(), "__main__ /tmp/site/main.py ['main.py', '-v', 'é'] 1 2=3 größe\n")
+
+    def test_stdin_is_exactly_the_chunk(self) -> None:
+        source = """
+            import fileinput, os, sys
+            chunk = sys.stdin.read()
+            sys.stdin.seek(0)
+            assert "".join(fileinput.input()) == open("/dev/stdin").read() == chunk
+            assert sys.stdin.fileno() == 0 and os.fstat(0).st_size == len(chunk) and os.pread(0, 5, 0) == b"line\\n"
+            sys.stdout.write(chunk)
+        """
+        chunk = b"line\n" * 30_000
+        self.assertEqual(self.output(run_script(source, chunk)), chunk)
+
+    def test_files_form_packages(self) -> None:
+        files = file("pkg/__init__.py", "value = 'old and longer'") + file("pkg/__init__.py", "value = 'new'") + file("pkg/data/é.txt", "data")
+        files += file("pkg-1.5.dist-info/METADATA", "Name: pkg\nVersion: 1.5\n") + file("statistics.py", "mean = 'own'")
+        source = """
+            import importlib.metadata, importlib.resources, pkg, statistics
+            print(pkg.value, (importlib.resources.files(pkg) / "data/é.txt").read_text(), importlib.metadata.version("pkg"), statistics.mean)
+        """
+        self.assertEqual(self.output(run_script(source, files=files)), b"new data 1.5 own\n")
+
+    def test_exit_runs_handlers_and_finalisers_and_flushes_files(self) -> None:
+        source = """
+            import atexit, gzip, sys
+            out = gzip.open(open(1, "wb", closefd=False), "wt")
+            class Last:
+                def __del__(self):
+                    out.write("finaliser")
+            last = Last()
+            atexit.register(out.write, "handler ")
+            out.write("body ")
+            sys.exit()
+        """
+        self.assertEqual(gzip.decompress(self.output(run_script(source))), b"body handler finaliser")
+
+    def test_replaced_stdout_is_flushed(self) -> None:
+        source = "import io, sys; print('a'); sys.stdout = io.TextIOWrapper(sys.stdout.detach(), 'latin-1'); print('é')"
+        self.assertEqual(self.output(run_script(source)), b"a\n\xe9\n")
+
+    def test_exit_statuses(self) -> None:
+        self.assertEqual(self.output(run_script("print('kept'); exit(3)", ok_statuses=[3])), b"kept\n")
+        self.assert_exit(run_script("exit(4)", ok_statuses=[3]), 4)
+        self.assert_exit(run_script("exit('the reason')"), 1, "the reason")
+
+    def test_uncaught_exception_fails_with_the_scripts_frames(self) -> None:
+        result = run_script("import functools\n@functools.cache\ndef f(): return 1 / 0\nf()", ok_statuses=[1])
+        self.assert_exit(result, 1, 'File "/tmp/site/main.py", line 3, in f', "def f(): return 1 / 0", "ZeroDivisionError")
+        self.assertEqual(result.stderr.count('File "'), 2, result.stderr)
+
+    def test_errors_name_their_remedy(self) -> None:
+        self.assert_exit(run_script("import yaml.parser"), 1, "ModuleNotFoundError", "--package yaml")
+        self.assert_exit(run_script("kept = None\nwhile True: kept = [kept, bytes(300)]"), 1, "line 2", "MemoryError", "--memory")
+
+    def test_runs_without_a_snapshot(self) -> None:
+        self.assertEqual(self.output(run(file("main.py", "print(input())") + job() + b"hello", RUNTIME / "python.wasm")), b"hello\n")
+
+
+class CompileTest(RuntimeTest):
+    def test_bytecode_is_used_instead_of_the_source(self) -> None:
+        sources = file("main.py", "import p.m; print(p.m.f.__code__.co_filename)") + file("p/m.py", "def f(): pass")
+        compiled = self.output(run(job(mode="compile") + sources + file("broken.py", "def (") + file("notes.txt", "x = 1")))
+        self.assertIn(b"p/__pycache__/m.cpython-313.pyc", compiled)
+        self.assertEqual(compiled.count(b"__pycache__/"), 2)
+        self.assertEqual(self.output(run_script("raise KeyError", files=file("p/m.py", "raise KeyError") + compiled)), b"/tmp/site/p/m.py\n")
+
+    def test_syntax_error_is_reported_without_the_runners_frames(self) -> None:
+        result = run_script("def (")
+        self.assert_exit(result, 1, "SyntaxError")
+        self.assertEqual(result.stderr.count('File "'), 1, result.stderr)
+
+
+class MalformedInputTest(RuntimeTest):
+    def test_cause_is_named(self) -> None:
+        main = file("main.py", "")
+        cases = [
+            (main, "without a job record"),
+            (b"plain text", "a kind other than F and J"),
+            (main + job()[:-1], "byte 16 is truncated"),
+            (file("../escape.py", "") + main + job(), "'../escape.py'"),
+            (record(b"F", b"\xff", b"") + main + job(), "not UTF-8"),
+            (main + file("main.py/below", "") + job(), "'main.py/below' cannot be created"),
+            (main + record(b"J", b"", b"[" * 5000), "not JSON"),
+            (main + job(main="other.py"), "'other.py'"),
+            (main + job(args=[1]), "args is not a list of str"),
+            (main + job(env=["A"]), "'A' is not NAME=VALUE"),
+            (main + job(chunk_env=True) + b"A=1\0", "one more zero byte"),
+            (job(mode="compile") + job(), "is not a file"),
+        ]
+        for data, cause in cases:
+            with self.subTest(cause):
+                self.assert_exit(run(data), 2, "malformed input", cause)
+
+    def test_mutated_input_never_fails_without_a_message(self) -> None:
+        valid = file("main.py", "") + file("a/b.py", "") + job(env=["A=B"], chunk_env=True) + b"C=D\0\0"
+        for seed in range(12):
+            draw = random.Random(seed)
+            data, at = bytearray(valid), draw.randrange(len(valid))
+            data[at : at + draw.randrange(3)] = draw.choice([b"", b"\0", b"/", b"\xff\xff", draw.randbytes(1)])
+            with self.subTest(seed=seed, data=bytes(data)):
+                if not (result := run(bytes(data))).ok:
+                    self.assert_exit(result, 2, "malformed input")
+
+
+class LibraryTest(RuntimeTest):
+    def test_manifest_lists_exactly_the_modules_that_import(self) -> None:
+        provides = json.loads((RUNTIME / "runtime.json").read_text())["provides"]
+        source = """
+            import contextlib, importlib, io, json, sys
+            found = []
+            for name in sorted({*json.load(sys.stdin), *sys.stdlib_module_names}):
+                with contextlib.suppress(ImportError), contextlib.redirect_stdout(io.StringIO()):
+                    importlib.import_module(name)
+                    found.append(name)
+            print(json.dumps(found))
+        """
+        self.assertEqual(json.loads(self.output(run_script(source, json.dumps(provides).encode()))), provides)
+
+    def test_compression_and_temporary_files(self) -> None:
+        source = """
+            import bz2, gzip, lzma, sys, tempfile
+            with tempfile.TemporaryDirectory() as directory, tempfile.NamedTemporaryFile(dir=directory) as f:
+                f.write(gzip.decompress(bz2.decompress(lzma.decompress(sys.stdin.buffer.read()))).upper())
+                f.seek(0)
+                sys.stdout.buffer.write(lzma.compress(bz2.compress(gzip.compress(f.read())), preset=3))
+        """
+        packed = self.output(run_script(source, lzma.compress(bz2.compress(gzip.compress(b"text " * 1000)))))
+        self.assertEqual(gzip.decompress(bz2.decompress(lzma.decompress(packed))), b"TEXT " * 1000)
+
+    def test_random_numbers_depend_on_the_chunk(self) -> None:
+        source = "import os, random, tempfile; print(hash('a'), random.random(), random.Random().random(), tempfile.mkdtemp(), os.urandom(8).hex())"
+        first, again, other = (self.output(run_script(source, chunk)).split() for chunk in (b"1", b"1", b"2"))
+        self.assertEqual(first, again)
+        self.assertEqual([a == b for a, b in zip(first, other, strict=True)], [True, False, False, False, False])
+
+    def test_lru_cache_behaves_like_cpythons(self) -> None:
+        source = """
+            import _functools, functools, itertools, random
+            assert functools._lru_cache_wrapper is not _functools._lru_cache_wrapper
+            for size, typed in itertools.product((None, 0, 1, 5), (False, True)):
+                ours = functools.lru_cache(size, typed)(lambda *a, **k: repr((a, k)))
+                theirs = _functools._lru_cache_wrapper(ours.__wrapped__, size, typed, functools._CacheInfo)
+                for step in range(500):
+                    args = random.choices((1, 1.0, True, "a", (1,)), k=random.randrange(3))
+                    kwargs = random.choice(({}, {}, {"x": 1}, {"x": 1.0}))
+                    assert (ours(*args, **kwargs), ours.cache_info()) == (theirs(*args, **kwargs), theirs.cache_info()), (size, typed, step)
+                    if step == 250:
+                        ours.cache_clear(), theirs.cache_clear()
+        """
+        self.output(run_script(source))
+
+
+class RecursionTest(RuntimeTest):
+    def test_deep_recursion_raises_recursion_error(self) -> None:
+        depths = json.loads(self.output(run_script((Path(__file__).parent / "testdata/recursion_cases.py").read_text())))
+        least = {"plain": 980, "cache": 980, "lru_cache": 980, "json.loads": 500, "compile brackets": 45}
+        self.assertEqual({name: depth for name, depth in depths.items() if depth < least.get(name, 90)}, {})
+
+    def test_memoised_recursion_follows_the_recursion_limit(self) -> None:
+        source = """
+            import functools, sys
+            sys.setrecursionlimit(50_100)
+            count = functools.cache(lambda n: n and count(n - 1) + 1)
+            print(count(50_000))
+        """
+        self.assertEqual(self.output(run_script(source)), b"50000\n")
+
+    def test_uncaught_recursion_error_has_a_traceback(self) -> None:
+        self.assert_exit(run_script("def f(x): sorted([x], key=f)\nf(0)"), 1, "Previous line repeated", "RecursionError")
+
+    def test_deeply_nested_objects_are_freed(self) -> None:
+        source = """
+            import collections, functools, itertools
+            freed = 0
+            class Node:
+                def __init__(self, inner):
+                    self.inner = inner
+                def __del__(self):
+                    global freed
+                    freed += 1
+            def suspended(inner):
+                yield inner
+            wrappers = [Node, lambda x: [x], lambda x: (x,), lambda x: {0: x}, lambda x: lambda: x, lambda x: collections.deque([x]),
+                        suspended, slice, itertools.repeat, KeyError, lambda x: functools.partial(print, x)]
+            def free_all():
+                for wrap in wrappers:
+                    value = Node(None)
+                    for _ in range(10_000):
+                        value = wrap(value)
+                    del value
+            def free_near_the_limit(levels):
+                return sorted([levels - 1], key=free_near_the_limit) if levels else free_all()
+            free_all()
+            free_near_the_limit(90)
+            print(freed == 2 * (10_000 + len(wrappers)))
+        """
+        self.assertEqual(self.output(run_script(source)), b"True\n")
+
+
+if __name__ == "__main__":
+    unittest.main()
