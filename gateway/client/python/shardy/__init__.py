@@ -1,0 +1,81 @@
+"""Runs Python functions and WebAssembly programs on untrusted workers, and returns verified results.
+
+Executor runs functions, and Client runs programs. The package guarantees that:
+
+- A submission takes effect at most once, and one that names a pool never runs unrestricted.
+- A result is decoded as data. It is never unpickled or evaluated, and nothing that it names is imported.
+- Every output is checked against its hash, and control characters in messages from other parties are escaped.
+
+The client trusts the orchestrator's verdicts, and does not check their evidence.
+"""
+
+from concurrent.futures import as_completed, wait
+
+from ._client import Client, Program
+from ._errors import (
+    APIError,
+    ConfigError,
+    ConflictError,
+    CorrectedError,
+    DataError,
+    Error,
+    FailedPreconditionError,
+    Failure,
+    InvalidArgumentError,
+    JobFailedError,
+    NotFoundError,
+    PermissionDeniedError,
+    PipelineError,
+    ResourceExhaustedError,
+    TransferError,
+    UnauthenticatedError,
+    UnavailableError,
+    UnknownOutcomeError,
+)
+from ._executor import Executor
+from ._future import Future
+from ._inputs import Chunk, split_bytes, split_lines
+from ._options import Options
+from ._outcomes import RemoteError
+from ._pipeline import Pipeline, Progress
+from ._results import Result
+
+__all__ = [
+    "APIError",
+    "Chunk",
+    "Client",
+    "ConfigError",
+    "ConflictError",
+    "CorrectedError",
+    "DataError",
+    "Error",
+    "Executor",
+    "FailedPreconditionError",
+    "Failure",
+    "Future",
+    "InvalidArgumentError",
+    "JobFailedError",
+    "NotFoundError",
+    "Options",
+    "PermissionDeniedError",
+    "Pipeline",
+    "PipelineError",
+    "Program",
+    "Progress",
+    "RemoteError",
+    "ResourceExhaustedError",
+    "Result",
+    "TransferError",
+    "UnauthenticatedError",
+    "UnavailableError",
+    "UnknownOutcomeError",
+    "as_completed",
+    "split_bytes",
+    "split_lines",
+    "wait",
+]
+
+# Tracebacks show the public names of the exceptions.
+for _value in list(globals().values()):
+    if isinstance(_value, type) and issubclass(_value, Error):
+        _value.__module__ = __name__

@@ -1,0 +1,137 @@
+"""Captures classes that a job cannot import, and the state of instances."""
+
+import abc
+import dataclasses
+import enum
+import sys
+import types
+import typing
+from typing import TYPE_CHECKING, Any
+
+from ._codec import EncodeError
+
+if TYPE_CHECKING:
+    from ._capture import Capture
+
+_HEAP_TYPE = 1 << 9
+_IMMUTABLE_TYPE = 1 << 8
+
+# The interpreter, abc, typing and dataclasses derive these attributes, or the job has no use for them.
+_DERIVED = frozenset(
+    """__module__ __qualname__ __doc__ __dict__ __weakref__ __slots__ __annotations__ __annotate__ __annotate_func__ __annotations_cache__
+    __firstlineno__ __static_attributes__ __classdictcell__ __slotnames__ __abstractmethods__ _abc_impl __orig_bases__ __parameters__
+    __type_params__ _is_protocol _is_runtime_protocol __protocol_attrs__ __non_callable_proto_members__ __subclasshook__
+    __dataclass_fields__ __dataclass_params__""".split()
+)
+_GENERATING_MODULES = ("dataclasses", "collections", "typing", "enum")
+_GENERATED_METHODS = frozenset("__new__ __init__ __repr__ __eq__ __hash__ __lt__ __le__ __gt__ __ge__ __setattr__ __delattr__".split())
+_METACLASSES: tuple[object, ...] = (type, abc.ABCMeta, type(typing.Protocol))
+
+
+def capture(into: "Capture", cls: type) -> int:
+    """Add the steps for a class, and return the index of the one that creates it."""
+    if typing.is_typeddict(cls):
+        return into.step("value", dict)
+    if isinstance(cls, enum.EnumMeta):
+        return _capture_enum(into, cls)
+    attributes = {name: value for name, value in vars(cls).items() if name not in _DERIVED and not _is_generated(cls, name, value)}
+    if cls.__bases__ == (tuple,) and hasattr(cls, "_field_defaults"):
+        fields: tuple[str, ...] = vars(cls)["_fields"]
+        step = into.step("namedtuple", cls.__name__, fields, tuple(cls._field_defaults.values()), makes=cls)
+        attributes = {name: value for name, value in attributes.items() if name not in (*fields, "_fields", "_field_defaults", "__new__")}
+    else:
+        step = _create(into, cls)
+    if "__dataclass_fields__" in vars(cls):
+        _capture_dataclass(into, cls, attributes)
+    else:
+        _set_attributes(into, cls, attributes)
+    return step
+
+
+def _create(into: "Capture", cls: type) -> int:
+    if not _is_python_class(cls):
+        raise EncodeError("it has native code and cannot be imported by its name")
+    if type(cls) not in _METACLASSES:
+        raise EncodeError(f"it has the metaclass {type(cls).__qualname__}; define it at the top level of a module that the job can import")
+    generic: tuple[object, ...] = (typing.Generic, typing.Protocol)
+    bases = tuple(base for base in cls.__bases__ if base not in generic)
+    body: dict[str, object] = {"__qualname__": cls.__qualname__}
+    if "__slots__" in vars(cls) and "__dataclass_fields__" not in vars(cls):
+        body["__slots__"] = vars(cls)["__slots__"]
+    return into.step("class", cls.__name__, bases, type if type(cls) is type else abc.ABCMeta, body, bases != cls.__bases__, makes=cls)
+
+
+def _is_generated(cls: type, name: str, value: Any) -> bool:
+    """Report whether an attribute was made for the class by the interpreter or by one of the generating modules."""
+    if isinstance(value, types.MemberDescriptorType | types.GetSetDescriptorType):
+        return True
+    function = value.__func__ if isinstance(value, classmethod | staticmethod) else value
+    if not isinstance(function, types.FunctionType):
+        return False
+    filename = getattr(getattr(function, "__wrapped__", function), "__code__", function.__code__).co_filename
+    if filename == "<string>":
+        return name in _GENERATED_METHODS and ("__dataclass_fields__" in vars(cls) or "_fields" in vars(cls))
+    return any(filename == getattr(sys.modules.get(module), "__file__", None) for module in _GENERATING_MODULES)
+
+
+def _set_attributes(into: "Capture", cls: type, attributes: dict[str, Any]) -> None:
+    def assign(name: str) -> None:
+        with into.within(f"the attribute {cls.__qualname__}.{name}"):
+            into.step("set", cls, {name: attributes[name]})
+
+    for name, value in attributes.items():
+        if name == "__init_subclass__":  # It has already run for the subclasses, and its effects travel as values.
+            into.later(lambda: assign("__init_subclass__"), last=True)
+        elif value is None or isinstance(value, types.FunctionType | classmethod | staticmethod | property):
+            assign(name)
+        else:  # The value may be an instance, which needs the complete class.
+            into.later(lambda name=name: assign(name))  # type: ignore[misc]
+
+
+def _capture_dataclass(into: "Capture", cls: Any, attributes: dict[str, Any]) -> None:
+    inherited = {id(field) for base in cls.__mro__[1:] for field in vars(base).get("__dataclass_fields__", {}).values()}
+    fields = []
+    for name, field in cls.__dataclass_fields__.items():
+        if id(field) not in inherited and field._field_type.name != "_FIELD_CLASSVAR":
+            options = {key: getattr(field, key) for key in ("default", "default_factory", "init", "repr", "hash", "compare", "kw_only")}
+            fields.append((name, field._field_type.name == "_FIELD_INITVAR", {k: v for k, v in options.items() if v is not dataclasses.MISSING}))
+            attributes.pop(name, None)
+    _set_attributes(into, cls, attributes)
+    parameters = {name: getattr(cls.__dataclass_params__, name) for name in ("init", "repr", "eq", "order", "unsafe_hash", "frozen")}
+    into.step("dataclass", cls, parameters, fields)
+
+
+def _capture_enum(into: "Capture", cls: Any) -> int:
+    if "__new_member__" in vars(cls):
+        raise EncodeError("it is an enum with its own __new__; define it at the top level of a module that the job can import")
+    step = into.step("enum", cls.__name__, cls.__bases__, [(name, member._value_) for name, member in cls.__members__.items()], makes=cls)
+    kinds = (types.FunctionType, classmethod, staticmethod, property)
+    methods = {
+        name: value for name, value in vars(cls).items() if isinstance(value, kinds) and not _is_generated(cls, name, value) and name not in cls.__members__
+    }
+    _set_attributes(into, cls, {name: value for name, value in methods.items() if name not in ("__init__", "_generate_next_value_")})
+    for member in cls:
+        if state := {name: value for name, value in vars(member).items() if not name.endswith("_")}:
+            into.step("set", member, state)
+    return step
+
+
+def _is_python_class(cls: type) -> bool:
+    return bool(cls.__flags__ & _HEAP_TYPE) and not cls.__flags__ & _IMMUTABLE_TYPE and not isinstance(vars(cls).get("__new__"), types.BuiltinFunctionType)
+
+
+def state_of(value: object) -> dict[str, Any] | None:
+    """Return the attributes of an instance, or None if they may not be its whole state."""
+    classes = [cls for cls in type(value).__mro__[:-1] if cls.__module__ not in ("abc", "typing", "collections.abc")]
+    # The attributes of the standard library's classes differ between versions.
+    if type(value).__module__ == "typing" or any(not _is_python_class(cls) or _is_standard(cls.__module__) for cls in classes):
+        return None
+    state = dict(getattr(value, "__dict__", {}))
+    for cls in classes:
+        state.update((name, getattr(value, name)) for name, slot in vars(cls).items() if isinstance(slot, types.MemberDescriptorType) and hasattr(value, name))
+    state.pop("__orig_class__", None)
+    return state
+
+
+def _is_standard(module: str) -> bool:
+    return module.partition(".")[0] in sys.stdlib_module_names and module != "argparse"

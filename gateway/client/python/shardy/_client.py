@@ -1,0 +1,145 @@
+"""The client for WebAssembly programs."""
+
+import hashlib
+import os
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from . import _content, _settings, _submit
+from ._channel import Channel, Kind
+from ._errors import APIError
+from ._inputs import Input, Parts, chunks_of, variables
+from ._options import Options, pipeline_spec
+from ._pipeline import Pipeline, Progress
+from ._stop import Stop
+from ._text import escape
+from ._wire import BlobRef, Message, from_base64, to_base64
+
+MIN_MODULE_LOOKUP = 256 << 10  # Sending a smaller module takes less time than a further round trip.
+MAX_EMBEDDED_BYTES = 1 << 20  # A larger data file is shared data, which workers download once.
+
+
+@dataclass(frozen=True)
+class Program:
+    """An admitted program or module. name is the hexadecimal hash by which jobs refer to it."""
+
+    name: str
+    chunk_env: bool = False
+    _shared: tuple[BlobRef, ...] = field(default=(), repr=False)
+
+
+class Client:
+    """Runs WebAssembly programs on an orchestrator's workers. It connects on its first call, and is safe for concurrent use.
+
+    address is a URL, or the URLs of a cluster's members. Settings that are not given come from SHARDY_ADDRESS, SHARDY_TOKEN,
+    SHARDY_CONTEXT and the CLI's saved contexts. ca is a PEM file that replaces the system's certificates.
+    """
+
+    def __init__(
+        self, address: str | Sequence[str] | None = None, *, token: str | None = None, context: str | None = None, ca: str | os.PathLike[str] | None = None
+    ) -> None:
+        self._channel = Channel(_settings.resolve(address, token, context, os.environ), ca)
+
+    def __enter__(self) -> "Client":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    def close(self) -> None:
+        """Close the idle connections. Pipelines keep running."""
+        self._channel.close()
+
+    @property
+    def address(self) -> str:
+        """The address that the next call tries first."""
+        return self._channel.address
+
+    def admit(
+        self,
+        module: bytes | str | os.PathLike[str],
+        *,
+        args: Sequence[str] = (),
+        env: Mapping[str, str] | None = None,
+        data: Mapping[str, bytes | os.PathLike[str]] | None = None,
+        memory_bytes: int = 0,
+        ok_statuses: Sequence[int] = (),
+        chunk_env: bool = False,
+        output_files: bool = False,
+    ) -> Program:
+        """Admit a program or a module, given as bytes or as a path. The other arguments are a program's settings."""
+        if isinstance(args, str):
+            raise TypeError(f"args is the string {args!r}: pass a list of arguments")
+        code = module if isinstance(module, bytes) else Path(module).read_bytes()
+        files, shared = self._store_data(data or {})
+        settings = {
+            "args": list(args),
+            "env": variables(env or {}),
+            "data": files,
+            "memoryBytes": memory_bytes,
+            "okStatuses": list(ok_statuses),
+            "chunkEnv": chunk_env,
+            "outputFiles": output_files,
+        }
+        admitted = self._admit(code, {"program": settings} if any(settings.values()) else {})
+        return Program(from_base64(admitted["module"]["name"]).hex(), chunk_env, tuple(shared))
+
+    def submit(self, program: Program, input: Input, options: Options | None = None, *, max_failures: int = 0, request_id: str = "") -> Pipeline:
+        """Start a pipeline with one job for each chunk. A background thread reads and uploads the input after its first part.
+
+        A submission with the request_id of an earlier one continues that pipeline, and needs the same chunks.
+        """
+        parts = Parts(chunks_of(input, program.chunk_env))
+        if not parts.more:
+            raise ValueError("the input has no chunks: pass at least one")
+        first = parts.take_part()
+        template = {"module": to_base64(bytes.fromhex(program.name)), "shared": [ref.message() for ref in program._shared]}
+        spec = pipeline_spec(options or Options(), template)
+        spec.update(requestId=request_id, moreChunks=parts.more, maxFailures=max_failures if parts.more else min(max_failures, len(first)))
+        response = _submit.submit(self._channel, spec, first, Stop())
+        pipeline = Pipeline(self._channel, escape(response["id"]), owned=not request_id)
+        if spec["moreChunks"]:
+            _submit.skip_known(parts, response.get("parts", [])[1:])
+            pipeline._start_upload(parts)
+            if len(response.get("parts", [])) > 1:
+                pipeline.finish_upload()  # Only the last call shows whether the earlier input had the same length.
+        return pipeline
+
+    def run(self, program: Program, input: Input, options: Options | None = None, *, progress: Callable[[Progress], object] | None = None) -> bytes:
+        """Compute all chunks, and return their outputs joined in order. Any exception cancels the pipeline."""
+        with self.submit(program, input, options) as pipeline:
+            if progress:
+                pipeline.wait(progress)
+            return pipeline.read()
+
+    def pipeline(self, id: str) -> Pipeline:
+        """Attach to an existing pipeline. An interruption does not cancel it."""
+        pipeline = Pipeline(self._channel, id, owned=False)
+        pipeline.status()
+        return pipeline
+
+    def _store_data(self, data: Mapping[str, bytes | os.PathLike[str]]) -> tuple[list[Message], list[BlobRef]]:
+        files: list[Message] = []
+        shared: list[BlobRef] = []
+        for name, source in data.items():
+            if isinstance(source, str):
+                raise TypeError(f"data[{name!r}] is a str, which is ambiguous: pass bytes or a pathlib.Path")
+            content = source if isinstance(source, bytes) else Path(source).read_bytes()
+            if len(content) <= MAX_EMBEDDED_BYTES:
+                files.append({"name": name, "content": to_base64(content)})
+            else:
+                files.append({"name": name, "sharedBytes": len(content)})
+                shared += _content.store(self._channel, _content.pieces(content), Stop())
+        return files, shared
+
+    def _admit(self, code: bytes, request: Message) -> Message:
+        if len(self._channel._endpoints) > 1:
+            self._channel.call("SystemService/GetStatus", {})  # Unlike an admission, this soon leaves a member that does not respond.
+        if len(code) >= MIN_MODULE_LOOKUP:
+            try:
+                return self._channel.call("ModuleService/AdmitModule", {**request, "sha256": to_base64(hashlib.sha256(code).digest())}, Kind.ADMISSION)
+            except APIError as error:
+                if error.reason != "MODULE_UNKNOWN":
+                    raise
+        return self._channel.call("ModuleService/AdmitModule", {**request, "module": to_base64(code)}, Kind.ADMISSION)

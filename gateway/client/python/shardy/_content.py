@@ -1,0 +1,79 @@
+"""Uploads and downloads content."""
+
+import contextlib
+from collections.abc import Sequence
+
+from ._channel import Channel, Kind
+from ._errors import DataError
+from ._inputs import MAX_CHUNK_BYTES, Chunk
+from ._stop import Stop
+from ._wire import BlobRef, Message, from_base64, to_base64
+
+MAX_INLINE_CHUNK = 16 << 10  # A larger chunk is looked up, and uploaded only if the orchestrator lacks it.
+MAX_INLINE_BYTES = 768 << 10
+PUT_BYTES = 4 << 20
+MAX_BLOBS_PER_CALL = 4096
+
+
+def pieces(data: bytes) -> list[bytes]:
+    """Divide shared data into blobs."""
+    return [data[at : at + MAX_CHUNK_BYTES] for at in range(0, len(data), MAX_CHUNK_BYTES)]
+
+
+def store(channel: Channel, blobs: Sequence[bytes], stop: Stop) -> list[BlobRef]:
+    """Upload the blobs that the orchestrator lacks, and return the references of all."""
+    refs = [BlobRef.of(blob) for blob in blobs]
+    distinct = list(dict(zip(refs, blobs, strict=True)).items())
+    for at in range(0, len(distinct), MAX_BLOBS_PER_CALL):
+        asked = distinct[at : at + MAX_BLOBS_PER_CALL]
+        response = channel.call("ContentService/FindBlobs", {"sha256": [to_base64(ref.sha256) for ref, _ in asked]}, Kind.UPLOAD, stop)
+        _put(channel, [blob for (_, blob), found in zip(asked, response["found"], strict=True) if not found], stop)
+    return refs
+
+
+def _put(channel: Channel, blobs: list[bytes], stop: Stop) -> None:
+    groups: list[list[bytes]] = []
+    size = 0
+    for blob in blobs:
+        if not groups or size + len(blob) > PUT_BYTES:
+            groups.append([])
+            size = 0
+        groups[-1].append(blob)
+        size += len(blob)
+    for group in groups:
+        channel.call("ContentService/PutBlobs", {"data": [to_base64(blob) for blob in group]}, Kind.UPLOAD, stop)
+
+
+def chunk_inputs(channel: Channel, chunks: Sequence[Chunk], stop: Stop) -> list[Message]:
+    """Return a ChunkInput for each chunk. Small ones carry their content, and the others are stored first."""
+    inputs: list[Message] = [{"origin": chunk.origin} for chunk in chunks]
+    stored, inline_bytes = [], 0
+    for index, chunk in enumerate(chunks):
+        if len(chunk.data) <= MAX_INLINE_CHUNK and inline_bytes < MAX_INLINE_BYTES:
+            inputs[index]["data"] = to_base64(chunk.data)
+            inline_bytes += len(chunk.data)
+        else:
+            stored.append(index)
+    for index, ref in zip(stored, store(channel, [chunks[index].data for index in stored], stop), strict=True):
+        inputs[index]["ref"] = ref.message()
+    return inputs
+
+
+def download(channel: Channel, job: str, ref: BlobRef, stop: Stop) -> bytes:
+    """Return a job's output, which must match ref."""
+    data = bytearray()
+    with contextlib.closing(channel.stream("JobService/DownloadResult", lambda: {"id": job}, stop)) as messages:
+        for message in messages:
+            if message is None:
+                data.clear()
+                continue
+            data += from_base64(message.get("data", ""))
+            if len(data) > ref.size:
+                break
+    return checked(bytes(data), job, ref)
+
+
+def checked(data: bytes, job: str, ref: BlobRef) -> bytes:
+    if BlobRef.of(data) != ref:
+        raise DataError(f"the output of job {job} does not match its hash {ref.sha256.hex()}: it was corrected or damaged, so read the results again")
+    return data

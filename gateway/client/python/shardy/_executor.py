@@ -1,0 +1,184 @@
+"""Runs Python functions as verified jobs."""
+
+import collections
+import concurrent.futures
+import itertools
+import os
+import threading
+import time
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from types import TracebackType
+from typing import Any, ParamSpec, TypeVar
+
+from ._batching import MAX_SIZE
+from ._calls import Function, Preparer, Setup
+from ._client import Client
+from ._future import Future
+from ._options import Options
+from ._packages import read_packages
+from ._pipeline import CANCEL_TIMEOUT
+from ._runtime import Runtime
+from ._scheduler import Scheduler
+
+P = ParamSpec("P")
+T = TypeVar("T")
+
+ITEM_BITS = 32  # An ordinal is the number of the submit or map, followed by the item's index in so many bits.
+SLICE_BYTES = 32 << 20
+
+
+class Executor(concurrent.futures.Executor):
+    """Runs functions on a deployment's workers, in batches whose results are verified.
+
+    client defaults to Client(). packages lists pure-Python packages for the jobs, each as an installed name, a directory or a
+    wheel. memory_bytes is the memory of a job. seed selects the random numbers of all calls, and None selects new ones in every run.
+    """
+
+    def __init__(
+        self,
+        client: Client | None = None,
+        *,
+        packages: Sequence[str | os.PathLike[str]] = (),
+        options: Options | None = None,
+        memory_bytes: int = 0,
+        seed: int | None = 0,
+    ) -> None:
+        if client is not None and not isinstance(client, Client):
+            raise TypeError(f"the first argument is {client!r}: pass a shardy.Client; the deployment determines the number of workers")
+        if isinstance(packages, str | os.PathLike):
+            raise TypeError(f"packages is {packages!r}: pass a list")
+        if seed is not None and (type(seed) is not int or seed < 0):
+            raise ValueError(f"seed is {seed!r}: want None or an integer that is not negative")
+        self._client, self._owns_client = client or Client(), client is None
+        channel = self._client._channel
+        runtime = Runtime(channel, options or Options(), memory_bytes)
+        files = read_packages(packages, runtime.provides)
+        self._scheduler = Scheduler(channel, runtime, options or Options(), files, int.from_bytes(os.urandom(16), "little") if seed is None else seed)
+        self._submissions = itertools.count()
+        self._lock = threading.RLock()
+        self._preparer = Preparer(runtime.provides, files)  # guarded by _lock
+        self._last_setup: Setup | None = None  # guarded by _lock
+
+    def __enter__(self) -> "Executor":
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
+        """Wait for all calls, or cancel them if the block has raised an exception."""
+        self._shutdown(wait=True, cancel=error is not None)
+        if error is None:
+            self._check_corrections()
+
+    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        """Schedule fn(*args, **kwargs). Raise TransferError if the function or an argument cannot be sent."""
+        with self._lock:
+            function = Function(self._preparer, fn)
+            future: Future[T] = Future(args, kwargs, function.argument(args, kwargs), next(self._submissions) << ITEM_BITS)
+        self._queue(function, [future])
+        return future
+
+    def submit_all(self, fn: Callable[..., T], *iterables: Iterable[Any]) -> list[Future[T]]:
+        """Schedule the calls of map(fn, *iterables), and return their futures. The function is captured only once."""
+        futures: list[Future[T]] = []
+        try:
+            for part in self._slices(fn, iterables, MAX_SIZE):
+                futures += part
+        except BaseException:
+            _cancel(futures)
+            raise
+        return futures
+
+    def map(
+        self, fn: Callable[..., T], *iterables: Iterable[Any], timeout: float | None = None, chunksize: int = 1, buffersize: int | None = None
+    ) -> Generator[T, None, None]:
+        """Yield the results of fn for the items in order. Closing the iterator, or an exception from it, cancels the other calls.
+
+        All items are read at once unless buffersize limits the calls whose results have not been yielded. chunksize has no effect,
+        because the executor chooses the size of batches.
+        """
+        deadline = None if timeout is None else time.monotonic() + timeout
+        if buffersize is None:
+            return self._results(collections.deque(self.submit_all(fn, *iterables)), iter(()), 0, deadline)
+        if buffersize < 1:
+            raise ValueError(f"buffersize is {buffersize}: want None or at least 1")
+        step = min(-(-buffersize // 2), MAX_SIZE)
+        slices = self._slices(fn, iterables, step)
+        return self._results(collections.deque(next(slices, ())), slices, buffersize - step, deadline)
+
+    def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
+        """Refuse further calls. cancel_futures cancels all that are not done. Raise CorrectedError if a delivered result was wrong."""
+        self._shutdown(wait, cancel_futures)
+        self._check_corrections()
+
+    def _shutdown(self, wait: bool, cancel: bool) -> None:
+        self._scheduler.close()
+        if cancel:
+            self._scheduler.cancel_all()
+        if not wait:
+            return
+        try:
+            self._scheduler.join(2 * CANCEL_TIMEOUT if cancel else None)
+        except KeyboardInterrupt:
+            self._scheduler.cancel_all()
+            raise
+        if self._owns_client:
+            self._client.close()
+
+    def _check_corrections(self) -> None:
+        if error := self._scheduler.correction:
+            raise error
+
+    def _slices(self, fn: Callable[..., T], iterables: Sequence[Iterable[Any]], size: int) -> Iterator[list[Future[T]]]:
+        """Queue the calls in slices, so that workers start while later items are read, and yield the futures of each."""
+        if not iterables:
+            raise TypeError("map needs at least one iterable")
+        with self._lock:
+            function = Function(self._preparer, fn)
+        futures: list[Future[T]] = []
+        held = 0
+        for ordinal, args in enumerate(zip(*iterables, strict=False), next(self._submissions) << ITEM_BITS):
+            with self._lock:
+                argument = function.argument(args, {})
+            futures.append(Future(args, {}, argument, ordinal))
+            held += len(argument) if type(argument) is bytes else 0
+            if len(futures) == size or held >= SLICE_BYTES or function.is_full():
+                self._queue(function, futures)
+                if function.is_full():
+                    with self._lock:
+                        function = Function(self._preparer, fn)
+                yield futures
+                futures, held = [], 0
+        if futures:
+            self._queue(function, futures)
+            yield futures
+
+    def _queue(self, function: Function, futures: list[Future[Any]]) -> None:
+        with self._lock:
+            setup, last = function.setup(), self._last_setup
+            # Equal setups and equal code become one object, so that a loop of submit keeps one copy of a large value.
+            if last and setup.code == last.code:
+                setup = Setup(last.code, setup.steps, setup.function, setup.classes)
+            self._last_setup = setup = last if last and setup == last else setup
+        for future in futures:
+            future._setup = setup
+        self._scheduler.add(setup.code, futures)
+
+    def _results(
+        self, futures: collections.deque[Future[T]], slices: Iterator[list[Future[T]]], refill_at: int, deadline: float | None
+    ) -> Generator[T, None, None]:
+        try:
+            while True:
+                while len(futures) <= refill_at and (more := next(slices, None)):
+                    futures += more
+                if not futures:
+                    break
+                value = futures[0].result(None if deadline is None else deadline - time.monotonic())
+                futures.popleft()
+                self._check_corrections()
+                yield value
+        finally:
+            _cancel(futures)
+
+
+def _cancel(futures: Iterable[Future[Any]]) -> None:
+    for future in futures:
+        future.cancel()

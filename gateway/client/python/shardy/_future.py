@@ -1,0 +1,49 @@
+"""The future of one call."""
+
+import concurrent.futures
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from ._calls import Setup
+
+T = TypeVar("T")
+
+
+class Future(concurrent.futures.Future[T]):
+    """The result of a call. It can be cancelled until it is done, so running() is always false."""
+
+    job: str | None = None  # the job that decided the outcome, for "shardy audit bundle"
+    corrected = False  # The outcome was found to be wrong after it was delivered.
+
+    def __init__(self, item: tuple[Any, ...], keywords: dict[str, Any], argument: int | float | bytes, ordinal: int) -> None:
+        super().__init__()
+        self.item = item  # the positional arguments of the call
+        self.keywords = keywords
+        self._argument = argument
+        self._ordinal = ordinal  # It identifies the call within its executor, and seeds its random numbers.
+        self._setup: Setup | None = None
+        self._on_cancel: Callable[[], None] | None = None  # set while the call is in a wave
+
+    def cancel(self) -> bool:
+        """Cancel the call unless it is done. Its pipeline is cancelled once none of its calls remain."""
+        if not super().cancel():
+            return False
+        with self._condition:
+            first = self._state == "CANCELLED"
+            if first:
+                self.set_running_or_notify_cancel()  # This wakes wait and as_completed.
+            on_cancel = self._on_cancel
+        if first and on_cancel:
+            on_cancel()
+        return True
+
+    def _settle(self, job: str | None, value: Any, error: BaseException | None) -> None:
+        """Deliver the outcome, unless the call was cancelled."""
+        self.job, self._argument = job, 0
+        try:
+            if error is None:
+                self.set_result(value)
+            else:
+                self.set_exception(error)
+        except concurrent.futures.InvalidStateError:
+            pass

@@ -1,0 +1,168 @@
+"""Splits inputs into chunks, and groups chunks into the parts that are sent in one call."""
+
+import contextlib
+import io
+import os
+import unicodedata
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import IO
+
+MAX_CHUNK_BYTES = 16 << 20
+MAX_ORIGIN_BYTES = 512
+DEFAULT_LINES_BYTES = 512 << 10
+
+MIN_PART_CHUNKS = 16
+MAX_PART_CHUNKS = 4096
+PART_BYTES = 4 << 20
+
+Source = bytes | str | os.PathLike[str] | IO[bytes] | io.BufferedIOBase
+
+
+@dataclass(frozen=True)
+class Chunk:
+    """The input of one job. origin names it in results and failures. env needs a program with chunk_env."""
+
+    data: bytes
+    origin: str = ""
+    env: Mapping[str, str] = field(default_factory=dict)
+
+
+Input = bytes | os.PathLike[str] | Iterable[bytes | str | os.PathLike[str] | Chunk]
+
+
+def split_lines(source: Source, *, lines: int | None = None, size: int | None = None) -> Iterator[Chunk]:
+    """Split bytes, a path or a binary file into chunks of so many lines, or of whole lines up to size bytes (512 KiB by default)."""
+    if lines is not None and size is not None:
+        raise ValueError("lines and size are both given: pass one of them")
+    if lines is not None and lines < 1:
+        raise ValueError(f"lines is {lines}: want at least 1")
+    _check_size(DEFAULT_LINES_BYTES if size is None else size)
+    return _split_lines(source, lines, None if lines else size or DEFAULT_LINES_BYTES)
+
+
+def split_bytes(source: Source, size: int) -> Iterator[Chunk]:
+    """Split bytes, a path or a binary file into chunks of size bytes. The last one may be shorter."""
+    _check_size(size)
+    return _split_bytes(source, size)
+
+
+def _check_size(size: int) -> None:
+    if not 1 <= size <= MAX_CHUNK_BYTES:
+        raise ValueError(f"size is {size}: want 1 to {MAX_CHUNK_BYTES} bytes")
+
+
+def _split_lines(source: Source, lines: int | None, size: int | None) -> Iterator[Chunk]:
+    with _open(source) as (file, name):
+        held, first, count = bytearray(), 1, 0
+
+        def chunk() -> Chunk:
+            span = f"line {first}" if count == 1 else f"lines {first}-{first + count - 1}"
+            return Chunk(bytes(held), f"{name} {span}".lstrip())
+
+        while line := file.readline(MAX_CHUNK_BYTES + 1):
+            if count and size and len(held) + len(line) > size:
+                yield chunk()
+                held, first, count = bytearray(), first + count, 0
+            held += line
+            count += 1
+            if len(held) > MAX_CHUNK_BYTES:
+                raise ValueError(f"{chunk().origin}: a chunk has at most {MAX_CHUNK_BYTES} bytes; use fewer lines, or split_bytes")
+            if count == lines:
+                yield chunk()
+                held, first, count = bytearray(), first + count, 0
+        if count:
+            yield chunk()
+
+
+def _split_bytes(source: Source, size: int) -> Iterator[Chunk]:
+    with _open(source) as (file, name):
+        offset = 0
+        while data := file.read(size):
+            while len(data) < size and (more := file.read(size - len(data))):  # A pipe may return less.
+                data += more
+            yield Chunk(data, f"{name} bytes {offset}-{offset + len(data) - 1}".lstrip())
+            offset += len(data)
+
+
+@contextlib.contextmanager
+def _open(source: Source) -> Iterator[tuple[IO[bytes] | io.BufferedIOBase, str]]:
+    if isinstance(source, bytes):
+        yield io.BytesIO(source), ""
+    elif isinstance(source, str | os.PathLike):
+        with open(source, "rb") as file:
+            yield file, os.path.basename(source)
+    elif isinstance(source, io.TextIOBase):
+        raise TypeError('the input is a text file: open it with the mode "rb"')
+    else:
+        name = getattr(source, "name", "")
+        yield source, os.path.basename(name) if isinstance(name, str) else ""
+
+
+def chunks_of(given: Input, chunk_env: bool) -> Iterator[Chunk]:
+    """Yield the chunks of an input as the orchestrator receives them."""
+    if isinstance(given, str | io.IOBase):
+        raise TypeError(f"the input is a {type(given).__name__}, which is ambiguous: pass bytes, a pathlib.Path, split_lines(...) or split_bytes(...)")
+    for index, item in enumerate([given] if isinstance(given, bytes | bytearray | os.PathLike) else given):
+        chunk = _as_chunk(item, index)
+        if chunk.env and not chunk_env:
+            raise ValueError(f"chunk {index} has variables, but the program does not read them: admit it with chunk_env=True")
+        data = "".join(f"{v}\0" for v in variables(chunk.env)).encode() + b"\0" + chunk.data if chunk_env else chunk.data
+        if len(data) > MAX_CHUNK_BYTES:
+            raise ValueError(f"{chunk.origin or f'chunk {index}'} exceeds {MAX_CHUNK_BYTES} bytes: split it with split_lines or split_bytes")
+        yield Chunk(data, _clean_origin(chunk.origin))
+
+
+def variables(env: Mapping[str, str]) -> list[str]:
+    for name, value in env.items():
+        if not name or "=" in name or "\0" in name + value:
+            raise ValueError(f"the variable {name!r} is invalid: want a name without '=', and no zero bytes")
+    return [f"{name}={value}" for name, value in env.items()]
+
+
+def _as_chunk(item: object, index: int) -> Chunk:
+    if isinstance(item, Chunk):
+        return item
+    if isinstance(item, bytes | bytearray | memoryview):
+        return Chunk(bytes(item))
+    if isinstance(item, str):
+        return Chunk(item.encode())
+    if isinstance(item, os.PathLike):
+        with open(item, "rb") as file:
+            return Chunk(file.read(MAX_CHUNK_BYTES + 1), os.fsdecode(item))
+    raise TypeError(f"chunk {index} is of type {type(item).__name__}: want bytes, str, a pathlib.Path or a Chunk")
+
+
+def _clean_origin(origin: str) -> str:
+    """Return an origin that the API accepts. The end of a long one is kept, because it has the file's name or the lines."""
+    data = "".join("\ufffd" if unicodedata.category(c) in ("Cc", "Cs") else c for c in origin).encode()
+    return data.decode() if len(data) <= MAX_ORIGIN_BYTES else "..." + data[3 - MAX_ORIGIN_BYTES :].decode(errors="ignore")
+
+
+class Parts:
+    """Groups chunks into parts. The division depends only on their sizes, so a repeated run has the same first part."""
+
+    def __init__(self, chunks: Iterator[Chunk]) -> None:
+        self._chunks = chunks
+        self._next = next(chunks, None)
+        self.taken = 0
+
+    @property
+    def more(self) -> bool:
+        return self._next is not None
+
+    def take_chunk(self) -> Chunk:
+        chunk, self._next = self._next, next(self._chunks, None)
+        assert chunk is not None
+        self.taken += 1
+        return chunk
+
+    def take_part(self) -> list[Chunk]:
+        """Return the next part. Parts start small, so that workers start early, and grow, because their number is limited."""
+        limit = min(max(MIN_PART_CHUNKS, self.taken // 2), MAX_PART_CHUNKS)
+        part: list[Chunk] = []
+        size = 0
+        while self.more and len(part) < limit and size < PART_BYTES:
+            part.append(self.take_chunk())
+            size += len(part[-1].data)
+        return part

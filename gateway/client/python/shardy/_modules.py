@@ -1,0 +1,127 @@
+"""Decides how each module reaches a job: in the runtime, in a listed package, or as one of the user's own files."""
+
+import importlib.machinery
+import importlib.util
+import os
+import sys
+from collections.abc import Collection
+from pathlib import Path
+
+from ._codec import EncodeError
+from ._packages import Files
+from ._source import Import, imports_of, parse
+
+# A stamp identifies the version of a file or a directory: its path, its time of modification and its size.
+Stamp = tuple[str, int, int]
+
+
+class Modules:
+    """Finds the user's files that a module needs, without importing anything."""
+
+    def __init__(self, provided: Collection[str], packages: Files) -> None:
+        self._provided = frozenset(provided)
+        self._packaged = {name.partition("/")[0].removesuffix(".py") for name in packages}
+        self._parsed: dict[str, tuple[Stamp, bytes, list[Import]]] = {}  # by path
+        self._closures: dict[tuple[str, bool], tuple[list[Stamp], Files]] = {}
+
+    def is_importable(self, name: str) -> bool:
+        """Report whether the definitions in a loaded module travel by name. Those of scripts and notebooks travel as source."""
+        return name not in ("__main__", "__mp_main__") and getattr(sys.modules.get(name), "__spec__", None) is not None
+
+    def files_for(self, name: str, required: bool) -> Files:
+        """Return the user's files that importing the module needs. If the import is required and would fail, raise EncodeError."""
+        cached = self._closures.get((name, required))
+        if cached is None or any(_stamp(stamp[0]) != stamp for stamp in cached[0]):
+            cached = [], {}
+            self._visit(name, required, set(), *cached)
+            self._closures[name, required] = cached
+        return cached[1]
+
+    def _visit(self, name: str, required: bool, seen: set[tuple[str, bool]], stamps: list[Stamp], files: Files) -> None:
+        top, parent = name.partition(".")[0], name.rpartition(".")[0]
+        if top == "shardy" or top in self._packaged or (name, required) in seen:
+            return
+        seen.add((name, required))
+        spec = _find_spec(top)
+        if top in self._provided and not (spec and _is_local(spec)):
+            return
+        if problem := _problem(top, spec) or _problem(name, spec := _find_spec(name)):
+            if required:
+                raise EncodeError(problem)
+            return
+        if parent:
+            self._visit(parent, required, seen, stamps, files)
+        if spec is None or spec.origin is None:  # A namespace package exists through the files in it.
+            return
+        is_package = spec.submodule_search_locations is not None
+        stamp, data, imports = self._read(name, spec.origin)
+        stamps.append(stamp)
+        files[name.replace(".", "/") + ("/__init__.py" if is_package else ".py")] = data
+        for found in imports:
+            try:
+                module = importlib.util.resolve_name(found.module, name if is_package else parent)
+                self._visit(module, required and found.required, seen, stamps, files)
+            except (EncodeError, ImportError) as error:
+                raise EncodeError(f"the module {name} imports {found.module}: {error}") from None
+            for member in found.names:
+                self._visit(f"{module}.{member}", required and found.required and _find_spec(f"{module}.{member}") is not None, seen, stamps, files)
+
+    def _read(self, name: str, path: str) -> tuple[Stamp, bytes, list[Import]]:
+        stamp = _stamp(path)
+        if path not in self._parsed or self._parsed[path][0] != stamp:
+            try:
+                data = Path(path).read_bytes()
+                self._parsed[path] = stamp, data, list(imports_of(parse(data).body))
+            except (OSError, SyntaxError, ValueError) as error:
+                raise EncodeError(f"cannot read the module {name} from {path}: {error}") from None
+        return self._parsed[path]
+
+
+def _stamp(path: str) -> Stamp:
+    try:
+        status = os.stat(path)
+    except OSError:
+        return path, 0, -1
+    return path, status.st_mtime_ns, status.st_size
+
+
+def _find_spec(name: str) -> importlib.machinery.ModuleSpec | None:
+    spec: importlib.machinery.ModuleSpec | None = getattr(sys.modules.get(name), "__spec__", None)
+    if spec is not None:
+        return spec
+    parent = name.rpartition(".")[0]
+    try:
+        if not parent:
+            return importlib.util.find_spec(name)
+        outer = _find_spec(parent)  # importlib.util.find_spec would import the parent.
+        paths = outer.submodule_search_locations if outer else None
+        return importlib.machinery.PathFinder.find_spec(name, list(paths)) if paths else None
+    except (ImportError, ValueError, KeyError):
+        return None
+
+
+def _locations(spec: importlib.machinery.ModuleSpec) -> list[str]:
+    return [spec.origin] if spec.has_location and spec.origin else list(spec.submodule_search_locations or ())
+
+
+def _is_installed(spec: importlib.machinery.ModuleSpec) -> bool:
+    return any({"site-packages", "dist-packages"} & set(Path(path).parts) for path in _locations(spec))
+
+
+def _is_local(spec: importlib.machinery.ModuleSpec) -> bool:
+    """Report whether a module is the user's own, and not installed or part of the standard library."""
+    library = os.path.dirname(os.__file__) + os.sep
+    return spec.has_location and str(spec.origin).endswith(".py") and not str(spec.origin).startswith(library) and not _is_installed(spec)
+
+
+def _problem(name: str, spec: importlib.machinery.ModuleSpec | None) -> str:
+    """Say why a module that the runtime lacks cannot travel by itself, or return ""."""
+    if name in sys.stdlib_module_names and not (spec and _is_local(spec)):
+        return f"the module {name} is a part of the standard library that the job's interpreter lacks"
+    if spec is None:
+        return f"the module {name} was not found; install it and list it in packages="
+    if spec.origin is not None and not spec.origin.endswith(".py"):
+        return f"the module {name} has native code or no source ({spec.origin}), so a job cannot run it"
+    if _is_installed(spec):
+        return f"the module {name} is installed here but not in the job; if it is pure Python, pass packages=[{name!r}]"
+    return ""

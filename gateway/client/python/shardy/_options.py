@@ -1,0 +1,53 @@
+"""The options of a submission."""
+
+from dataclasses import dataclass
+
+from ._wire import Message
+
+
+@dataclass(frozen=True, kw_only=True)
+class Options:
+    """The owner, limits and verification of work. A zero or an empty string selects the deployment's value."""
+
+    name: str = ""
+    tenant: str = ""
+    pool: str = ""  # Only members of this pool receive the work.
+    priority: int = 0
+    fuel: int | float = 0  # for each chunk; a whole number, which may be written as 1e12
+    max_output_bytes: int = 0  # for each chunk
+    min_tier: int = 0
+    reuse: bool = True  # A chunk takes the tenant's earlier verdict for the same computation.
+    redundancy: int = 0
+    margin: int = 0
+    max_replicas: int = 0
+    max_wrong_per_million: int = 0
+    value: int = 0
+    in_turn: bool = False
+
+    def __post_init__(self) -> None:
+        whole_fuel(self.fuel)
+
+
+def whole_fuel(fuel: int | float) -> int:
+    if not 0 <= fuel < 1 << 64 or fuel != int(fuel):
+        raise ValueError(f"fuel is {fuel}: want a whole number that is not negative")
+    return int(fuel)
+
+
+def pipeline_spec(options: Options, template: Message) -> Message:
+    """Return the PipelineSpec of one stage with the given JobSpec."""
+    job = {**template, "priority": options.priority, "minTier": options.min_tier}
+    if options.fuel:
+        job["fuelLimit"] = str(whole_fuel(options.fuel))
+    if options.max_output_bytes:
+        job["output"] = {"maxBytes": options.max_output_bytes}
+    policy = {
+        "redundancy": options.redundancy,
+        "margin": options.margin,
+        "maxReplicas": options.max_replicas,
+        "maxWrongPerMillion": options.max_wrong_per_million,
+        "value": options.value,
+        "inTurn": options.in_turn,
+    }
+    stage = {"template": job, "policy": policy}
+    return {"name": options.name, "tenant": options.tenant, "pool": options.pool, "noReuse": not options.reuse, "stages": [stage]}

@@ -1,0 +1,217 @@
+"""A handle for a pipeline on the orchestrator."""
+
+import atexit
+import contextlib
+import itertools
+import threading
+from collections.abc import Callable, Generator, Iterator
+from dataclasses import dataclass
+from types import TracebackType
+
+from . import _submit
+from ._channel import Channel, Kind, log
+from ._errors import APIError, Error, Failure, PipelineError
+from ._inputs import Parts
+from ._options import whole_fuel
+from ._order import Reorderer
+from ._results import Result, job_failure, list_failures, watch
+from ._stop import Stop, Stopped
+from ._text import escape
+from ._wire import BlobRef, Message, enum_name
+
+CANCEL_TIMEOUT = 3.0
+REPORTED_FAILURES = 20
+
+
+@dataclass(frozen=True)
+class Progress:
+    """The state of a pipeline. The counts of chunks refer to its current stage."""
+
+    state: str  # "running", "completed", "failed" or "cancelled"
+    chunks: int
+    settled: int
+    failed: int
+    reused: int
+    more_chunks: bool  # The input is not complete yet.
+    resumable: bool
+    detail: str
+
+
+def _progress(pipeline: Message) -> Progress:
+    return Progress(
+        state=enum_name(pipeline.get("state"), "PIPELINE_STATE_"),
+        chunks=pipeline.get("chunks", 0),
+        settled=pipeline.get("settled", 0),
+        failed=pipeline.get("failed", 0),
+        reused=pipeline.get("reused", 0),
+        more_chunks=pipeline.get("moreChunks", False),
+        resumable=pipeline.get("resumable", False),
+        detail=escape(pipeline.get("detail", "")),
+    )
+
+
+def abandon(channel: Channel, pipeline: str, reason: str) -> None:
+    """Try briefly to cancel a pipeline whose results nobody will read."""
+    try:
+        _submit.cancel(channel, pipeline, reason, Stop(CANCEL_TIMEOUT))
+    except (Error, TimeoutError) as error:
+        log.warning('pipeline %s may still be running; cancel it with "shardy pipeline cancel": %s', pipeline, error)
+
+
+class Pipeline:
+    """A submitted pipeline. As a context manager, it cancels the pipeline if the block raises an exception."""
+
+    def __init__(self, channel: Channel, id: str, *, owned: bool) -> None:
+        self.id = id
+        self._channel = channel
+        self._owned = owned  # Nobody else would continue the pipeline, so an interruption cancels it.
+        self._upload: threading.Thread | None = None
+        self._upload_stop = Stop()
+        self._lock = threading.Lock()
+        self._upload_error: BaseException | None = None  # guarded by _lock
+        self._readers: set[Stop] = set()  # the calls to interrupt if the upload fails; guarded by _lock
+
+    def __repr__(self) -> str:
+        return f"<Pipeline {self.id}>"
+
+    def __enter__(self) -> "Pipeline":
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
+        if error is None:
+            self.finish_upload()
+        elif not isinstance(error, PipelineError):
+            self._abandon(f"the client stopped with {type(error).__name__}")
+
+    def status(self) -> Progress:
+        """Return the current state."""
+        return _progress(self._channel.call("PipelineService/GetPipeline", {"id": self.id})["pipeline"])
+
+    def wait(self, progress: Callable[[Progress], object] | None = None, timeout: float | None = None) -> Progress:
+        """Wait for the end, and pass each new state to progress. Raise PipelineError unless the pipeline completes."""
+        last = None
+        with self._reading(timeout) as stop:
+            with contextlib.closing(self._channel.stream("PipelineService/WatchPipeline", lambda: {"id": self.id}, stop)) as messages:
+                for message in filter(None, messages):
+                    if (state := _progress(message["pipeline"])) != last and progress:
+                        progress(state)
+                    last = state
+            return self._require_completed(last or self._status(stop), stop)
+
+    def results(self, *, ordered: bool = False, timeout: float | None = None) -> Generator[Result, None, None]:
+        """Yield the results as they complete, or in the order of the chunks. Raise PipelineError unless the pipeline completes.
+
+        Chunks that failed within max_failures are yielded once the pipeline has completed. Without ordered, a later result for a
+        chunk replaces an earlier one. With it, the correction of a result that was already yielded raises CorrectedError.
+        """
+        with self._reading(timeout) as stop:
+            # The history of a pipeline that has ended is read in full, so that no result is yielded that a later one replaces.
+            running = self._status(stop).state == "running"
+            held = Reorderer(ordered)
+            with contextlib.closing(watch(self._channel, self.id, stop)) as results:
+                for result in results:
+                    held.add(result)
+                    if running:
+                        yield from held.ready(result.chunk)
+            final = self._status(stop)
+            for result in held.rest(final.state == "completed"):
+                if not result.ok:
+                    result.failure = job_failure(self._channel, result, stop)
+                yield result
+            self._require_completed(final, stop)
+
+    def read(self, timeout: float | None = None) -> bytes:
+        """Wait for the end, and return the outputs in order. A failed chunk raises an error, also within max_failures."""
+        self.wait(timeout=timeout)
+        return b"".join(result.data for result in self.results(ordered=True))
+
+    def failures(self) -> Iterator[Failure]:
+        """Yield the chunks that have failed so far."""
+        return list_failures(self._channel, self.id, Stop())
+
+    def cancel(self, reason: str = "cancelled by the Python client") -> bool:
+        """Cancel the pipeline, which keeps its verified outputs. Return False if it had already completed or failed."""
+        self._upload_stop.set()
+        return _submit.cancel(self._channel, self.id, reason, Stop())
+
+    def resume(self, *, fuel: int | float = 0, memory_bytes: int = 0, max_output_bytes: int = 0, max_failures: int | None = None) -> None:
+        """Continue a pipeline that has failed or was cancelled, optionally with other limits."""
+        limits = {"fuelLimit": str(whole_fuel(fuel)), "memoryBytes": memory_bytes, "maxOutputBytes": max_output_bytes, "maxFailures": max_failures}
+        self._channel.call("PipelineOutcomeService/ResumePipeline", {"id": self.id, **limits}, Kind.COMMAND)
+
+    def finish_upload(self) -> None:
+        """Wait until the orchestrator has the whole input, and raise the error that prevented that."""
+        with self._reading(None):
+            if self._upload:
+                self._upload.join()
+
+    def _output_refs(self, stop: Stop) -> list[BlobRef]:
+        """Wait until the pipeline has completed, and return the references of its outputs in order."""
+        latest = {result.chunk: result._ref for result in watch(self._channel, self.id, stop)}
+        self._require_completed(self._status(stop), stop)
+        return [ref for _, ref in sorted(latest.items()) if ref]
+
+    def _status(self, stop: Stop) -> Progress:
+        return _progress(self._channel.call("PipelineService/GetPipeline", {"id": self.id}, stop=stop, patient=True)["pipeline"])
+
+    def _require_completed(self, state: Progress, stop: Stop) -> Progress:
+        if state.state == "completed":
+            return state
+        failures = itertools.islice(list_failures(self._channel, self.id, stop, REPORTED_FAILURES), REPORTED_FAILURES)
+        raise PipelineError(self.id, state.state, state.detail, list(failures))
+
+    @contextlib.contextmanager
+    def _reading(self, timeout: float | None) -> Iterator[Stop]:
+        """Run a block that waits for the pipeline. An error of the upload ends it, and takes precedence over its own."""
+        stop = Stop(timeout)
+        with self._lock:
+            self._readers.add(stop)
+            if self._upload_error:
+                stop.set()
+        try:
+            yield stop
+        except KeyboardInterrupt:
+            if self._owned:
+                self._abandon("the client was interrupted")
+            raise
+        except (Stopped, PipelineError):
+            if not self._upload_error:
+                raise
+        finally:
+            with self._lock:
+                self._readers.discard(stop)
+        if self._upload_error:
+            raise self._upload_error
+
+    def _abandon(self, reason: str) -> None:
+        self._upload_stop.set()
+        abandon(self._channel, self.id, reason)
+
+    def _start_upload(self, parts: Parts) -> None:
+        self._upload = threading.Thread(target=self._run_upload, args=(parts,), name="shardy-upload", daemon=True)
+        atexit.register(self._finish_at_exit)
+        self._upload.start()
+
+    def _finish_at_exit(self) -> None:
+        if not self._upload_stop.is_set() and not self._upload_error:
+            self.finish_upload()
+
+    def _run_upload(self, parts: Parts) -> None:
+        try:
+            _submit.add_rest(self._channel, self.id, parts, self._upload_stop)
+        except Stopped:
+            pass
+        except BaseException as error:
+            if not (isinstance(error, APIError) and error.reason == "PIPELINE_ENDED"):  # Readers report why it has ended.
+                self._fail_upload(error)
+        finally:
+            atexit.unregister(self._finish_at_exit)
+
+    def _fail_upload(self, error: BaseException) -> None:
+        with self._lock:
+            self._upload_error = error
+        if self._owned:
+            abandon(self._channel, self.id, "the client could not complete the input")
+        with self._lock:
+            for reader in self._readers:
+                reader.set()

@@ -1,0 +1,141 @@
+"""Finds the Python runtime, and makes the job template for a function's code."""
+
+import json
+import threading
+import time
+from collections.abc import Sequence
+from dataclasses import replace
+from importlib import resources
+
+from . import _content, _submit
+from ._calls import Code
+from ._channel import Channel, Kind
+from ._codec import encode
+from ._errors import APIError, FailedPreconditionError, TransferError
+from ._inputs import MAX_CHUNK_BYTES, Chunk
+from ._job import CODE_FILE
+from ._options import Options, pipeline_spec
+from ._packages import Files
+from ._pipeline import Pipeline, abandon
+from ._stop import Stop
+from ._wire import BlobRef, Message
+
+PROTOCOL = 1
+PREPARING_POLL = 0.2
+PREPARING_TIMEOUT = 300.0
+COMPILE_CHUNK_BYTES = 1 << 20
+MAX_COMPILE_CHUNKS = 16  # Each adds two shared blobs.
+MAX_SHARED = 64
+MAX_COMPILED = 64  # sets of files whose references are remembered
+FREE_FILE_BYTES = 16 << 20  # Files up to this size fit into the runtime's memory.
+MAIN = "shardy_job.py"
+
+
+def record(kind: bytes, name: str, data: bytes) -> bytes:
+    encoded = name.encode()
+    return b"".join((kind, len(encoded).to_bytes(4, "little"), encoded, len(data).to_bytes(4, "little"), data))
+
+
+def _support_files() -> Files:
+    package = resources.files("shardy")
+    files = {f"shardy/{name}": package.joinpath(name).read_bytes() for name in ("_codec.py", "_job.py", "_rebuild.py")}
+    return {**files, "shardy/__init__.py": package.joinpath("_job_init.py").read_bytes(), MAIN: b"from shardy._job import main\nmain()\n"}
+
+
+def _source_chunks(files: Files) -> list[bytes]:
+    """Return the records of the Python files, in groups that are compiled by one job each."""
+    records = [record(b"F", name, data) for name, data in sorted(files.items()) if name.endswith(".py")]
+    limit = max(COMPILE_CHUNK_BYTES, sum(map(len, records)) // MAX_COMPILE_CHUNKS)
+    chunks: list[bytearray] = []
+    for one in records:
+        if not chunks or len(chunks[-1]) >= limit:
+            chunks.append(bytearray())
+        chunks[-1] += one
+    if any(len(chunk) > MAX_CHUNK_BYTES for chunk in chunks):
+        raise TransferError(f"the Python files are too large to compile ({sum(map(len, records)) >> 20} MiB): pass fewer or smaller packages")
+    return list(map(bytes, chunks))
+
+
+class Runtime:
+    """The interpreter of a deployment. It is safe for concurrent use."""
+
+    def __init__(self, channel: Channel, options: Options, memory_bytes: int) -> None:
+        self._channel = channel
+        self._options = options
+        self._memory_bytes = memory_bytes
+        runtime, self._template = self._resolve(0, Stop())
+        self.provides = frozenset(runtime.get("provides", ()))
+        self.fuel_limit = int(options.fuel or self._template["fuelLimit"])
+        self._base_memory = int(runtime["memoryBytes"])
+        self._support = _support_files()
+        self._lock = threading.Lock()  # It is held during a compilation, so that concurrent waves do not repeat it.
+        self._stored: dict[tuple[tuple[str, bytes], ...], list[BlobRef]] = {}  # guarded by _lock
+
+    def template(self, code: Code, packages: Files, seed: int, stop: Stop) -> Message:
+        """Upload and compile all that the code needs, and return the JobSpec for its batches."""
+        sources = [(source.text, source.nesting) for source in code.sources]
+        content = encode((sources, list(code.large_steps), list(code.imports), seed if code.uses_random else None))
+        last = record(b"F", CODE_FILE, content) + record(b"J", "", json.dumps({"mode": "script", "main": MAIN}).encode())
+        shared = [ref for files in (self._support, packages, dict(code.files)) for ref in self._store(files, stop)]
+        shared += _content.store(self._channel, _content.pieces(last), stop)
+        memory = self._memory_bytes or self._memory_for(sum(ref.size for ref in shared), len(content))
+        template = self._template if memory == self._base_memory else self._resolve(memory, stop)[1]
+        template = _with_shared(template, shared)
+        if len(template["shared"]) > MAX_SHARED:
+            raise TransferError(f"{code.name} and its packages need {len(template['shared'])} blobs, and the limit is {MAX_SHARED}: send less data")
+        return template
+
+    def _memory_for(self, file_bytes: int, value_bytes: int) -> int:
+        """Return a power of two, because each size of memory is a module that every worker compiles."""
+        if file_bytes <= FREE_FILE_BYTES:
+            return self._base_memory
+        return 1 << (self._base_memory + 2 * file_bytes + 2 * value_bytes - 1).bit_length()
+
+    def _store(self, files: Files, stop: Stop) -> list[BlobRef]:
+        """Return the shared blobs with the files and their bytecode."""
+        key = tuple(files.items())
+        with self._lock:
+            if key not in self._stored:
+                chunks = _source_chunks(files)
+                others = b"".join(record(b"F", name, data) for name, data in sorted(files.items()) if not name.endswith(".py"))
+                refs = _content.store(self._channel, chunks + _content.pieces(others), stop) + self._compile(chunks, stop)
+                if len(self._stored) >= MAX_COMPILED:
+                    self._stored.clear()
+                self._stored[key] = refs
+            return self._stored[key]
+
+    def _compile(self, chunks: list[bytes], stop: Stop) -> list[BlobRef]:
+        """Have the job's own interpreter compile the files. The client passes the bytecode on without reading it."""
+        if not chunks:
+            return []
+        job = _content.store(self._channel, [record(b"J", "", b'{"mode": "compile"}')], stop)
+        options = replace(self._options, name="compile Python files", fuel=0, max_output_bytes=0)
+        spec = pipeline_spec(options, _with_shared(self._template, job))
+        pipeline = _submit.submit(self._channel, spec, [Chunk(chunk) for chunk in chunks], Stop(), patient=True)["id"]
+        try:
+            return Pipeline(self._channel, pipeline, owned=True)._output_refs(stop)
+        finally:
+            if stop.is_set():
+                abandon(self._channel, pipeline, "the calls were cancelled")
+
+    def _resolve(self, memory_bytes: int, stop: Stop) -> tuple[Message, Message]:
+        request: Message = {"name": "python", "tenant": self._options.tenant}
+        if memory_bytes:
+            request["program"] = {"memoryBytes": memory_bytes}
+        deadline = time.monotonic() + PREPARING_TIMEOUT
+        while True:
+            try:
+                response = self._channel.call("RuntimeService/ResolveRuntime", request, Kind.ADMISSION if memory_bytes else Kind.READ, stop)
+                break
+            except APIError as error:
+                if error.reason != "RUNTIME_PREPARING" or time.monotonic() > deadline:
+                    raise
+            stop.sleep(PREPARING_POLL)
+        if (protocol := response["runtime"].get("protocol", 0)) != PROTOCOL:
+            message = f"the Python runtime has protocol {protocol!r}, and this client needs {PROTOCOL}: install the client of the orchestrator's release"
+            raise FailedPreconditionError(message, "failed_precondition", "RUNTIME_PROTOCOL")
+        return response["runtime"], response["template"]
+
+
+def _with_shared(template: Message, refs: Sequence[BlobRef]) -> Message:
+    return {**template, "shared": [*template.get("shared", ()), *(ref.message() for ref in refs if ref.size)]}

@@ -1,0 +1,243 @@
+"""Groups an executor's calls into batches and waves, and runs each wave in a thread."""
+
+import atexit
+import collections
+import contextlib
+import threading
+import time
+from typing import Any
+
+from ._batching import Sample, Sizer
+from ._calls import Code
+from ._channel import Channel, log
+from ._errors import CorrectedError, Error
+from ._future import Future
+from ._options import Options, pipeline_spec
+from ._packages import Files
+from ._pipeline import CANCEL_TIMEOUT
+from ._runtime import Runtime
+from ._stop import Stop
+from ._wave import Batch, Wave
+from ._wire import Message
+
+MAX_WAVES = 64  # Each has a stream, and a token may have 256.
+MAX_WAITING_CALLS = 1 << 17
+MAX_WAITING_BYTES = 256 << 20
+MAX_LANES = 64  # Idle lanes beyond this number are forgotten.
+BATCH_BYTES = 512 << 10
+WAVE_BYTES = 32 << 20
+WAVE_BATCHES = 1024
+WAVE_CALLS = 1 << 17
+LINGER = 0.002  # seconds for which a loop of submit can fill a wave
+STALL = 0.5  # seconds after which a lane stops waiting for its samples
+BATCHES_PER_WORKER = 8
+
+
+def _size(call: Future[Any]) -> int:
+    return len(call._argument) if type(call._argument) is bytes else 8
+
+
+class Lane:
+    """The calls that have the same code. The scheduler's lock guards all fields but the template."""
+
+    def __init__(self, scheduler: "Scheduler", code: Code, fuel_limit: int) -> None:
+        self.code = code
+        self.sizer = Sizer(fuel_limit)
+        self.waiting: collections.deque[Future[Any]] = collections.deque()
+        self.retries: collections.deque[Batch] = collections.deque()
+        self.waves: set[Wave] = set()
+        self.position = 0  # the number of calls that have left waiting
+        self.last_sent = 0.0
+        self.probed = False  # The empty batch has been sent.
+        self.template_lock = threading.Lock()
+        self.template: Message | None = None  # guarded by template_lock
+        self._scheduler = scheduler
+
+    def is_idle(self) -> bool:
+        return not (self.waiting or self.retries or self.waves)
+
+    def take_batches(self) -> list[Batch]:
+        """Remove the batches of the next wave from the waiting calls."""
+        batches: list[Batch] = []
+        size = calls = 0
+        while self.waiting and len(batches) < min(self.sizer.allowed(), WAVE_BATCHES) and size < WAVE_BYTES and calls < WAVE_CALLS:
+            batch, batch_bytes = self._take_batch()
+            if batch:
+                batches.append(batch)
+                size, calls = size + batch_bytes, calls + len(batch)
+        self.sizer.sent += len(batches)
+        if batches and self.waiting and not self.probed:
+            self.probed = True
+            batches.insert(0, [])
+        return batches
+
+    def _take_batch(self) -> tuple[Batch, int]:
+        batch: Batch = []
+        size, setup = 0, None
+        for _ in range(min(self.sizer.next_size(self.position), len(self.waiting))):
+            call = self.waiting[0]
+            size += _size(call)
+            if call._setup is not setup and call._setup is not None:
+                setup = call._setup
+                size += len(setup.function) + sum(len(step) if type(step) is bytes else 9 for step in setup.steps)
+            if batch and size > BATCH_BYTES:
+                break
+            self.waiting.popleft()
+            self.position += 1
+            self._scheduler.waiting_calls -= 1
+            self._scheduler.waiting_bytes -= _size(call)
+            if not call.done():
+                batch.append(call)
+        return batch, size
+
+    def take_retries(self) -> list[Batch]:
+        return [self.retries.popleft() for _ in range(min(len(self.retries), WAVE_BATCHES))]
+
+    def measured(self, samples: list[Sample]) -> None:
+        with self._scheduler.changed:
+            self.sizer.observe(samples)
+            self._scheduler.changed.notify_all()
+
+    def retry(self, batches: list[Batch]) -> None:
+        with self._scheduler.changed:
+            self.retries += batches
+            self._scheduler.changed.notify_all()
+
+    def corrected(self, error: CorrectedError) -> None:
+        log.warning("%s", error)
+        self._scheduler.correction = self._scheduler.correction or error
+
+
+class Scheduler:
+    """Its dispatcher thread runs only while there are calls. Futures are never settled under its lock, because they run callbacks."""
+
+    def __init__(self, channel: Channel, runtime: Runtime, options: Options, packages: Files, seed: int) -> None:
+        self._channel = channel
+        self._runtime = runtime
+        self._options = options
+        self._packages = packages
+        self._seed = seed
+        self._local = threading.local()
+        self.correction: CorrectedError | None = None  # the first one
+        self.changed = threading.Condition()  # It guards the fields below, and the lanes.
+        self.waiting_calls = 0
+        self.waiting_bytes = 0
+        self._lanes: dict[Code, Lane] = {}
+        self._waves = 0
+        self._dispatching = False
+        self._closed = False
+
+    def add(self, code: Code, calls: Batch) -> None:
+        """Queue calls. This blocks while too many are waiting, except in a callback, on which the others may depend."""
+        with self.changed:
+            if not self._in_callback():
+                self.changed.wait_for(lambda: self.waiting_calls < MAX_WAITING_CALLS and self.waiting_bytes < MAX_WAITING_BYTES)
+            if self._closed:
+                raise RuntimeError("cannot schedule new futures after shutdown")
+            lane = self._lane(code)
+            if not lane.waiting:
+                self.changed.notify_all()
+            lane.waiting += calls
+            self.waiting_calls += len(calls)
+            self.waiting_bytes += sum(map(_size, calls))
+            if not self._dispatching:
+                threading.Thread(target=self._dispatch, name="shardy-dispatcher", daemon=True).start()
+                self._dispatching = True
+                atexit.register(self._cancel_at_exit)
+
+    def close(self) -> None:
+        with self.changed:
+            self._closed = True
+
+    def cancel_all(self) -> None:
+        with self.changed:
+            lanes = self._lanes.values()
+            calls = [call for lane in lanes for batch in (lane.waiting, *lane.retries) for call in batch]
+            waves = [wave for lane in lanes for wave in lane.waves]
+            calls += [call for wave in waves for batch in list(wave.open.values()) for call in batch]
+        for call in calls:
+            call.cancel()
+        for wave in waves:
+            wave.stop.set()
+        with self.changed:
+            self.changed.notify_all()
+
+    def join(self, timeout: float | None = None) -> None:
+        """Wait until all calls are done and their pipelines have ended."""
+        if self._in_callback():
+            raise RuntimeError("a future's callback cannot wait for its executor: pass wait=False")
+        with self.changed:
+            self.changed.wait_for(lambda: not self._dispatching, timeout)
+
+    def _in_callback(self) -> bool:
+        return hasattr(self._local, "wave")
+
+    def _cancel_at_exit(self) -> None:
+        """Cancel the remaining calls. They have no effects, and nobody can read their results."""
+        self.cancel_all()
+        self.join(CANCEL_TIMEOUT)
+
+    def _lane(self, code: Code) -> Lane:
+        lane = self._lanes.get(code)
+        if lane is None:
+            if len(self._lanes) >= MAX_LANES and (idle := next((key for key, old in self._lanes.items() if old.is_idle()), None)):
+                del self._lanes[idle]
+            lane = self._lanes[code] = Lane(self, code, self._runtime.fuel_limit)
+        return lane
+
+    def _dispatch(self) -> None:
+        while True:
+            time.sleep(LINGER)
+            with self.changed:
+                for lane in self._lanes.values():
+                    self._start_waves(lane)
+                if all(lane.is_idle() for lane in self._lanes.values()):
+                    self._dispatching = False
+                    atexit.unregister(self._cancel_at_exit)
+                    self.changed.notify_all()
+                    return
+                self.changed.wait(STALL)
+                stalled = [lane for lane in self._lanes.values() if lane.waiting and lane.template and time.monotonic() - lane.last_sent >= STALL]
+            if stalled:
+                self._relieve(stalled)
+
+    def _relieve(self, lanes: list[Lane]) -> None:
+        capacity = 0
+        with contextlib.suppress(Error, TimeoutError):  # The waves report an outage.
+            tiers = self._channel.call("SystemService/GetStatus", {}, stop=Stop(CANCEL_TIMEOUT)).get("workers", ())
+            capacity = BATCHES_PER_WORKER * sum(tier.get("connected", 0) for tier in tiers)
+        with self.changed:
+            for lane in lanes:
+                lane.last_sent = time.monotonic()
+                lane.sizer.stalled(sum(len(wave.open) for wave in lane.waves), capacity)
+
+    def _start_waves(self, lane: Lane) -> None:
+        if not lane.waves:
+            lane.sizer.sent = 0  # A wave that has failed or was cancelled reports no samples.
+        while self._waves < MAX_WAVES:
+            retries = lane.take_retries()
+            batches = retries or lane.take_batches()
+            self.changed.notify_all()
+            if not batches:
+                return
+            shipped = self._packages.keys() | dict(lane.code.files).keys()
+            wave = Wave(self._channel, lane, batches, shipped, self._runtime.fuel_limit, sampled=not retries)
+            lane.waves.add(wave)
+            lane.last_sent = time.monotonic()
+            self._waves += 1
+            threading.Thread(target=self._run, args=(lane, wave), name="shardy-wave", daemon=True).start()
+
+    def _run(self, lane: Lane, wave: Wave) -> None:
+        self._local.wave = wave
+        try:
+            with lane.template_lock:
+                lane.template = template = lane.template or self._runtime.template(lane.code, self._packages, self._seed, wave.stop)
+            wave.run(pipeline_spec(self._options, template) | {"name": self._options.name or lane.code.name[-60:]})
+        except BaseException as error:
+            wave.fail(error)
+        finally:
+            wave.release()
+            with self.changed:
+                lane.waves.remove(wave)
+                self._waves -= 1
+                self.changed.notify_all()

@@ -1,0 +1,171 @@
+"""Finds the source of a function, and the names and modules that source refers to."""
+
+import __future__
+
+import ast
+import dis
+import functools
+import linecache
+import types
+import warnings
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from ._codec import EncodeError
+
+Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+
+
+@dataclass(frozen=True)
+class Import:
+    module: str  # It begins with dots if it is relative.
+    names: tuple[str, ...]  # those that are imported from the module, which may be submodules
+    required: bool  # The import is always executed.
+
+
+@dataclass(frozen=True)
+class Source:
+    """The source of one function. text compiles alone, with the function inside nesting other definitions that declare its free variables."""
+
+    text: str
+    nesting: int
+    filename: str
+    line_offset: int  # Line n of text is line n + line_offset of the file.
+    global_names: tuple[str, ...]
+    attribute_names: frozenset[str]
+    imports: tuple[Import, ...]
+
+
+def source_of(function: types.FunctionType) -> Source:
+    code = function.__code__
+    return _source_of(code, code.co_filename)
+
+
+# Equal code objects may come from different files, so the name is part of the key.
+@functools.lru_cache(maxsize=1024)
+def _source_of(code: types.CodeType, filename: str) -> Source:
+    try:
+        node, class_name = _find(code, "".join(lines := linecache.getlines(filename)))
+    except EncodeError:
+        linecache.checkcache(filename)  # The function may come from a newer version of the file.
+        node, class_name = _find(code, "".join(lines := linecache.getlines(filename)))
+    header = f"def _({', '.join(code.co_freevars)}):"
+    if isinstance(node, ast.Lambda):
+        body, indent = f"  ({ast.get_source_segment(''.join(lines), node)})", "  "
+    else:
+        body = "".join(lines[node.lineno - 1 : node.end_lineno]).rstrip("\n")
+        indent = body[: node.col_offset]
+    if class_name and len(indent) > 1:  # The class's name is part of private names such as self.__x.
+        headers = [f"class {class_name}:", indent[0] + header]
+    else:
+        headers = [header] if indent else []
+    codes = list(_nested_codes(code))
+    loads = (i.argval for c in codes for i in dis.get_instructions(c) if i.opname in ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS"))
+    return Source(
+        text="\n".join([*headers, body, ""]),
+        nesting=len(headers),
+        filename=filename,
+        line_offset=node.lineno - 1 - len(headers),
+        global_names=tuple(sorted(set(loads))),
+        attribute_names=frozenset(name for c in codes for name in c.co_names),
+        imports=tuple(imports_of([] if isinstance(node, ast.Lambda) else node.body)),
+    )
+
+
+def _nested_codes(code: types.CodeType) -> Iterator[types.CodeType]:
+    yield code
+    for constant in code.co_consts:
+        if isinstance(constant, types.CodeType):
+            yield from _nested_codes(constant)
+
+
+def _find(code: types.CodeType, text: str) -> tuple[Definition, str]:
+    """Return the definition that code was compiled from, and the name of the class around it."""
+    found = _definitions(text).get((code.co_name, code.co_firstlineno), [])
+    if not found:
+        raise EncodeError(f"the source of the function {code.co_name} is not in {code.co_filename}: define it in a file or a notebook cell")
+    matching = [candidate for candidate in found if _compiles_to(*candidate, code)]
+    if len(matching) > 1 and hasattr(code, "co_positions"):
+        spans = [(line, column) for line, _, column, end in code.co_positions() if line and column is not None and end]
+        matching = [c for c in matching if all(_contains(c[0], span) for span in spans)][-1:] or matching
+    if not matching:
+        raise EncodeError(f"{code.co_filename} has changed since the function {code.co_name} was defined: run or import it again")
+    if len({ast.dump(node) for node, _ in matching}) > 1:
+        raise EncodeError(f"line {code.co_firstlineno} of {code.co_filename} has several similar lambdas: put each on its own line")
+    return matching[0]
+
+
+def _contains(node: Definition, position: tuple[int, int]) -> bool:
+    return (node.lineno, node.col_offset) <= position <= (node.end_lineno or 0, node.end_col_offset or 0)
+
+
+def _compiles_to(node: Definition, class_name: str, code: types.CodeType) -> bool:
+    """Report whether the definition has the same names, constants and operations as code."""
+    if "@pytest_ar" in code.co_names:  # pytest has rewritten the function's assertions.
+        return True
+    module = ast.parse(f"class {class_name or '_'}:\n def _({', '.join(code.co_freevars)}): pass")
+    outer = module.body[0].body[0]  # type: ignore[attr-defined]
+    outer.body = [ast.copy_location(ast.Expr(node), node) if isinstance(node, ast.Lambda) else node]
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")
+        try:
+            compiled = compile(module, code.co_filename, "exec", flags=code.co_flags & __future__.annotations.compiler_flag, dont_inherit=True)
+        except SyntaxError:
+            return False
+    own = [c for c in _nested_codes(compiled) if (c.co_name, c.co_firstlineno) == (code.co_name, code.co_firstlineno)]
+    if isinstance(node, ast.Lambda) and not (node.args.defaults or any(node.args.kw_defaults)):
+        own = own[:1]  # The others are lambdas in its body.
+    return any(_summary(candidate) == _summary(code) for candidate in own)
+
+
+def _summary(code: types.CodeType) -> list[object]:
+    """Return the operations that do not depend on the surroundings of a definition."""
+    summary: list[object] = []
+    for nested in _nested_codes(code):
+        summary.append(nested.co_varnames)
+        for i in dis.get_instructions(nested):
+            if i.opcode in dis.hasconst and not isinstance(i.argval, types.CodeType) and "<locals>" not in repr(i.argval):
+                summary.append(i.argval if isinstance(i.argval, frozenset) else repr(i.argval))
+            elif i.opcode in dis.hasname or i.opcode in dis.haslocal or i.opname == "LOAD_SMALL_INT":
+                summary.append(i.argval)
+            elif i.opname.startswith(("BINARY_", "UNARY_", "INPLACE_", "COMPARE_", "IS_OP", "CONTAINS_OP")):
+                summary.append((i.opname, i.argval))
+    return summary
+
+
+@functools.lru_cache(maxsize=32)
+def _definitions(text: str) -> dict[tuple[str, int], list[tuple[Definition, str]]]:
+    """Index the definitions in a file by their name and the first line of their code."""
+    index: dict[tuple[str, int], list[tuple[Definition, str]]] = {}
+    try:
+        pending: list[tuple[ast.AST, str]] = [(parse(text), "")]
+    except (SyntaxError, ValueError):
+        return index
+    for node, class_name in pending:
+        if isinstance(node, ast.Lambda):
+            index.setdefault(("<lambda>", node.lineno), []).append((node, class_name))
+        elif isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef):
+            index.setdefault((node.name, min(n.lineno for n in (node, *node.decorator_list))), []).append((node, class_name))
+        pending += [(child, node.name if isinstance(node, ast.ClassDef) else class_name) for child in ast.iter_child_nodes(node)]
+    return index
+
+
+def parse(text: str | bytes) -> ast.Module:
+    with warnings.catch_warnings():
+        warnings.simplefilter("ignore")  # The interpreter has already shown them.
+        return ast.parse(text)
+
+
+def imports_of(statements: list[ast.stmt], required: bool = True) -> Iterator[Import]:
+    """Yield the imports in the statements, except those that only a script's main block or a type checker would execute."""
+    for node in statements:
+        if isinstance(node, ast.Import):
+            yield from (Import(alias.name, (), required) for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            yield Import("." * node.level + (node.module or ""), tuple(alias.name for alias in node.names), required)
+        elif isinstance(node, ast.If) and ast.unparse(node.test) in ("__name__ == '__main__'", "TYPE_CHECKING", "typing.TYPE_CHECKING"):
+            yield from imports_of(node.orelse, required)
+        else:
+            for child in ast.iter_child_nodes(node):
+                inner = child.body if isinstance(child, ast.ExceptHandler | ast.match_case) else [child] if isinstance(child, ast.stmt) else []
+                yield from imports_of(inner, False)

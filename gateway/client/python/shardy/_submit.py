@@ -1,0 +1,60 @@
+"""Submits a pipeline and supplies its input."""
+
+import os
+from collections.abc import Sequence
+
+from ._channel import Channel, Kind
+from ._content import chunk_inputs
+from ._errors import APIError, ConflictError, FailedPreconditionError, UnknownOutcomeError
+from ._inputs import Chunk, Parts
+from ._stop import Stop
+from ._wire import BlobRef, Message, manifest_ref
+
+
+def submit(channel: Channel, spec: Message, chunks: Sequence[Chunk], stop: Stop, *, patient: bool = False) -> Message:
+    """Submit a pipeline with its first chunks, and return the SubmitPipelineResponse. It takes effect at most once."""
+    request_id = spec.get("requestId") or os.urandom(16).hex()
+    request = {"spec": {**spec, "requestId": request_id}, "inputs": chunk_inputs(channel, chunks, stop)}
+    # A release without pools would ignore the pool and give the work to any worker. It lacks this procedure.
+    procedure = "PoolService/SubmitRestrictedPipeline" if spec["pool"] else "PipelineService/SubmitPipeline"
+    try:
+        return channel.call(procedure, request, Kind.SUBMISSION, stop, patient=patient)
+    except UnknownOutcomeError as error:
+        error.request_id = request_id
+        error.args = (f"{error}; the pipeline may have been accepted, so repeat the submission with request_id={request_id!r}",)
+        raise
+    except APIError as error:
+        if spec["pool"] and error.code == "unimplemented":
+            raise FailedPreconditionError("the orchestrator runs a release without pools: upgrade it", "failed_precondition", "NO_POOLS") from None
+        raise
+
+
+def skip_known(parts: Parts, known: Sequence[Message]) -> None:
+    """Take the chunks that an earlier submission with the same request ID has added, and check that they are the same."""
+    for part in known:
+        first, count = parts.taken, int(part["chunks"])
+        refs = [BlobRef.of(parts.take_chunk().data) for _ in range(count) if parts.more]
+        if manifest_ref(refs) != BlobRef.parse(part["manifest"]):
+            message = f"this request ID was already used with an input that differs in the chunks {first} to {first + count - 1}: use another one"
+            raise ConflictError(message, "already_exists", "REQUEST_CONFLICT")
+
+
+def add_rest(channel: Channel, pipeline: str, parts: Parts, stop: Stop) -> None:
+    """Add the remaining parts, and end the input."""
+    while True:
+        first = parts.taken
+        inputs = chunk_inputs(channel, parts.take_part(), stop)
+        channel.call("PipelineInputService/AddChunks", {"id": pipeline, "first": first, "inputs": inputs, "more": parts.more}, Kind.UPLOAD, stop)
+        if not parts.more:
+            return
+
+
+def cancel(channel: Channel, pipeline: str, reason: str, stop: Stop) -> bool:
+    """Cancel a pipeline. Return False if it had already completed or failed."""
+    try:
+        channel.call("PipelineService/CancelPipeline", {"id": pipeline, "reason": reason}, Kind.COMMAND, stop)
+    except APIError as error:
+        if error.reason != "PIPELINE_ENDED":
+            raise
+        return False
+    return True

@@ -1,0 +1,190 @@
+"""Runs the batches of one wave as a pipeline, and delivers their outcomes."""
+
+import contextlib
+import itertools
+import threading
+from collections.abc import Collection
+from typing import Any, Protocol
+
+from . import _submit
+from ._batching import SAMPLES, Sample, split
+from ._calls import call_text
+from ._channel import Channel
+from ._codec import DecodeError, encode
+from ._errors import CorrectedError, DataError, JobFailedError
+from ._future import Future
+from ._inputs import Chunk
+from ._outcomes import decode_value, remote_error, split_output
+from ._pipeline import Pipeline, abandon
+from ._results import Result, job_failure, watch
+from ._stop import Stop, Stopped
+from ._wire import Message
+
+Batch = list[Future[Any]]
+
+_NO_ERROR = object()
+
+
+class Owner(Protocol):
+    """Receives the reports of a wave, in the wave's thread."""
+
+    def measured(self, samples: list[Sample]) -> None: ...
+    def retry(self, batches: list[Batch]) -> None: ...
+    def corrected(self, error: CorrectedError) -> None: ...
+
+
+def encode_batch(batch: Batch) -> bytes:
+    groups = []
+    for setup, members in itertools.groupby(batch, lambda call: call._setup):
+        assert setup is not None
+        calls = list(members)
+        groups.append((list(setup.steps), setup.function, [call._ordinal for call in calls], [call._argument for call in calls]))
+    return encode(groups)
+
+
+class Wave:
+    """A pipeline with one chunk for each batch. One thread runs it, and any thread may cancel its calls."""
+
+    def __init__(self, channel: Channel, owner: Owner, batches: list[Batch], shipped: Collection[str], fuel_limit: int, sampled: bool) -> None:
+        self.stop = Stop()
+        self.open = dict(enumerate(batches))  # the batches without an outcome, by chunk
+        self._channel = channel
+        self._owner = owner
+        self._batches = batches
+        self._shipped = shipped
+        self._fuel_limit = fuel_limit
+        self._unmeasured = set(range(min(len(batches), SAMPLES + (not batches[0])))) if sampled else set()
+        self._samples: list[Sample] = []
+        self._lock = threading.Lock()
+        self._remaining = list(itertools.chain.from_iterable(batches))  # It includes every call that is not done; guarded by _lock.
+        for call in self._remaining:
+            call._on_cancel = self._stop_if_unwanted
+
+    def _stop_if_unwanted(self) -> None:
+        with self._lock:
+            while self._remaining and self._remaining[-1].done():
+                self._remaining.pop()
+            if not self._remaining:
+                self.stop.set()
+
+    def run(self, spec: Message) -> None:
+        self._stop_if_unwanted()
+        self.stop.check()
+        chunks = [Chunk(encode_batch(batch)) for batch in self._batches]
+        # The submission is not interrupted, because only its response tells which pipeline to cancel.
+        pipeline = _submit.submit(self._channel, {**spec, "maxFailures": len(chunks)}, chunks, Stop(), patient=True)["id"]
+        try:
+            with contextlib.closing(watch(self._channel, pipeline, self.stop)) as results:
+                for result in results:
+                    self._receive(result)
+                    if any(self.open.values()):
+                        self._stop_if_unwanted()
+        except BaseException:
+            if self.open:
+                abandon(self._channel, pipeline, "the calls were cancelled")
+            raise
+        if self.open:
+            handle = Pipeline(self._channel, pipeline, owned=True)
+            handle._require_completed(handle._status(self.stop), self.stop)
+            raise DataError(f"pipeline {pipeline} has completed without a result for chunk {min(self.open)}")
+
+    def fail(self, error: BaseException) -> None:
+        """End the calls that have no outcome."""
+        for call in itertools.chain.from_iterable(self.open.values()):
+            if isinstance(error, Stopped):
+                call.cancel()
+            else:
+                call._settle(None, None, error)
+
+    def release(self) -> None:
+        """Remove the references from the calls to the wave, so that a future does not keep the others in memory."""
+        for call in itertools.chain.from_iterable(self._batches):
+            if call._on_cancel == self._stop_if_unwanted:
+                call._on_cancel = None
+
+    def _receive(self, result: Result) -> None:
+        if result.chunk not in self.open:
+            self._report_correction(result)
+            return
+        batch = self.open[result.chunk]
+        if result.chunk in self._unmeasured:
+            self._measure(result, len(batch))
+        if result.ok:
+            self._deliver(batch, result)
+        elif batch:
+            self._fail_or_split(batch, result)
+        del self.open[result.chunk]
+
+    def _measure(self, result: Result, calls: int) -> None:
+        if result._ref:
+            job = self._channel.call("JobService/GetJob", {"id": result.job}, stop=self.stop, patient=True)["job"]
+            self._samples.append(Sample(calls, int(job.get("verdict", {}).get("fuel", self._fuel_limit)), result._ref.size))
+        elif calls:
+            self._samples.append(Sample(calls, self._fuel_limit, 0))
+        self._unmeasured.remove(result.chunk)
+        if not self._unmeasured:
+            self._owner.measured(self._samples)
+
+    def _deliver(self, batch: Batch, result: Result) -> None:
+        try:
+            values, errors = split_output(result._read(self.stop), len(batch))
+        except DecodeError as error:
+            if len(batch) > 1:
+                self._split(batch)
+            elif batch:
+                batch[0]._settle(result.job, None, _unreadable(batch[0], result.job, error))
+            return
+        again = []
+        for position, (call, value) in enumerate(zip(batch, values, strict=True)):
+            if type(value) is not bytes and position not in errors:
+                call._settle(result.job, value, None)
+                continue
+            value, raised = self._decode(call, result.job, value, errors.get(position, _NO_ERROR))
+            if isinstance(raised, MemoryError) and len(batch) > 1:  # The other calls may have taken the memory.
+                again.append([call])
+            else:
+                call._settle(result.job, value, raised)
+        if again:
+            self._owner.retry(again)
+
+    def _decode(self, call: Future[Any], job: str, value: Any, description: object) -> tuple[Any, Exception | None]:
+        assert call._setup is not None
+        try:
+            if description is _NO_ERROR:
+                return decode_value(value, call._setup, self._shipped), None
+            error = remote_error(description, _text(call), job, call._setup.code.sources)
+        except Exception as malformed:  # The __hash__ or __eq__ of the user's class may raise anything.
+            return None, _unreadable(call, job, malformed)
+        error.item, error.keywords = call.item, call.keywords
+        return None, error
+
+    def _fail_or_split(self, batch: Batch, result: Result) -> None:
+        failure = job_failure(self._channel, result, self.stop)
+        if failure.status and len(batch) > 1:
+            self._split(batch)
+            return
+        remedy = "; divide the work into smaller calls" if failure.status == "out_of_fuel" else ""
+        details = "".join(f"\n  | {line}" for line in failure.stderr.splitlines())
+        for call in batch:
+            call._settle(result.job, None, JobFailedError(f"{_text(call)} failed in job {result.job}: {failure.cause}{remedy}{details}", failure))
+
+    def _split(self, batch: Batch) -> None:
+        self._owner.retry([batch[part.start : part.stop] for part in split(len(batch))])
+
+    def _report_correction(self, result: Result) -> None:
+        delivered = [call for call in self._batches[result.chunk] if call.job == result.job and not call.cancelled()]
+        if delivered and result.corrected:
+            for call in delivered:
+                call.corrected = True
+            message = f"job {result.job} was found to be wrong after it had decided {len(delivered)} calls, beginning with {_text(delivered[0])}"
+            self._owner.corrected(CorrectedError(message + ": discard their results, and submit them again"))
+
+
+def _text(call: Future[Any]) -> str:
+    assert call._setup is not None
+    return call_text(call._setup.code.name, call.item, call.keywords)
+
+
+def _unreadable(call: Future[Any], job: str, error: Exception) -> DataError:
+    detail = error if isinstance(error, DecodeError) else type(error).__name__
+    return DataError(f"cannot read the result of {_text(call)} from job {job}: {detail}")

@@ -1,0 +1,69 @@
+"""Tests the codec and the decoding of hostile results."""
+
+import random
+import sys
+import unittest
+
+from shardy._calls import Code, Setup
+from shardy._codec import DecodeError, EncodeError, decode, encode
+from shardy._outcomes import _CATCHABLE, decode_value, remote_error, split_output
+
+from . import values
+
+
+class CodecTest(unittest.TestCase):
+    def test_round_trip(self) -> None:
+        for seed in range(2000):
+            value = values.generate(random.Random(seed))
+            self.assertEqual(values.canonical(decode(encode(value))), values.canonical(value), f"seed {seed}")
+
+    def test_mutated_input_raises_only_decode_error(self) -> None:
+        for seed in range(10_000):
+            rng = random.Random(seed)
+            data = bytearray(encode(values.generate(rng)))
+            for _ in range(rng.randint(1, 3)):
+                at = rng.randrange(len(data) + 1)
+                data[at : at + rng.randrange(3)] = rng.choice([rng.randbytes(rng.randrange(3)), bytes([rng.choice(b"ifubINTltdszQDcx")])])
+            try:
+                decode(bytes(data))
+            except DecodeError:
+                pass
+            except Exception as error:
+                self.fail(f"seed {seed}: {error!r}")
+
+    def test_expensive_input_is_refused(self) -> None:
+        hostile = {
+            "nested": b"l\1\0\0\0" * 10_000 + b"N",
+            "exceeds the rest": b"l\xff\xff\xff\xff",
+            "an integer has more": b"I\0\0\x10\0" + bytes(1 << 20),
+            "wrong type": b"c" + encode(("bytearray", 1 << 40)),
+            "too large": b"c" + encode(("Fraction", 3**100_000, 7)),
+            "same hash": b"s" + encode(tuple(n * sys.hash_info.modulus for n in range(1000)))[1:],
+        }
+        for message, data in hostile.items():
+            with self.subTest(message), self.assertRaisesRegex(DecodeError, message):
+                decode(data)
+
+    def test_cycle_is_refused(self) -> None:
+        cycle: list[object] = []
+        cycle.append(cycle)
+        with self.assertRaisesRegex(EncodeError, "contains itself"):
+            encode(cycle)
+
+    def test_wrong_number_of_results_is_refused(self) -> None:
+        data = encode(([1, 2], {}))
+        with self.assertRaisesRegex(DecodeError, "2 results for 3 calls"):
+            split_output(data + len(data).to_bytes(4, "little"), 3)
+
+    def test_result_cannot_name_a_class_that_was_not_sent(self) -> None:
+        setup = Setup(Code("f", (), (), (), (), False), (), b"", {})
+        for name in (("shardy._inputs", "Chunk"), ("this", "s"), 0):
+            with self.subTest(name), self.assertRaises(DecodeError):
+                decode_value(b"x" + encode((name, {})), setup, ())
+        self.assertNotIn("this", sys.modules)
+
+    def test_exceptions_come_from_the_allow_list(self) -> None:
+        for name, kind in _CATCHABLE.items():
+            error = remote_error((name, [name], "a\x1b", encode((1,)), ""), "f()", "job", ())
+            self.assertEqual((isinstance(error, kind), str(error), error.args), (True, "a\\x1b", (1,)))
+        self.assertNotIsInstance(remote_error(("SystemExit", ["SystemExit"], "", encode(()), ""), "f()", "job", ()), SystemExit)
