@@ -180,7 +180,8 @@ class Pipeline:
         finally:
             with self._lock:
                 self._readers.discard(stop)
-        if self._upload_error:
+        if self._upload and self._upload_error:
+            self._upload.join()  # The thread may still be cancelling the pipeline.
             raise self._upload_error
 
     def _abandon(self, reason: str) -> None:
