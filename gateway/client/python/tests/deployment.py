@@ -121,9 +121,9 @@ class Deployment:
 
 @functools.cache
 def with_liar() -> Deployment:
-    """Return the shared deployment that has no runtime, two honest workers and one that lies."""
-    deployment = Deployment("dev", "--workers", "2", "--liars", "1")
-    deployment.wait_for_workers(3)
+    """Return the shared deployment that has no runtime, one worker that lies, and the three honest ones that outvote it."""
+    deployment = Deployment("dev", "--workers", "3", "--liars", "1")
+    deployment.wait_for_workers(4)
     return deployment
 
 
