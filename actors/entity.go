@@ -157,4 +157,8 @@ const (
 	DeploymentType = "deployment"
 	TokenType      = "token"
 	ReloadType     = "reload"
+	RuntimeType    = "runtime"
 )
+
+// RuntimesAddress is the address of the entity that holds all runtimes.
+var RuntimesAddress = Address{Room: RuntimeType, ID: "all"}

@@ -51,6 +51,8 @@ var facts = []Fact{
 	&eventv1.DeploymentIdentified{}, &eventv1.BackupStarted{}, &eventv1.BackupCompleted{}, &eventv1.DeploymentRestored{},
 
 	&eventv1.TokenCreated{}, &eventv1.TokenRevoked{}, &eventv1.ConfigReloaded{},
+
+	&eventv1.RuntimeAdded{},
 }
 
 var factTypes = func() map[string]protoreflect.MessageType {

@@ -110,7 +110,7 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 		}
 	case *eventv1.Command_ResumePipeline, *eventv1.Command_ReuseVerdict, *eventv1.Command_ChangeTenant, *eventv1.Command_RequestDeletion,
 		*eventv1.Command_CreateToken, *eventv1.Command_RevokeToken, *eventv1.Command_RecordReload,
-		*eventv1.Command_StartBackup, *eventv1.Command_CompleteBackup:
+		*eventv1.Command_StartBackup, *eventv1.Command_CompleteBackup, *eventv1.Command_AddRuntime:
 		req.reply(nil, ErrUpgrading)
 		return false
 	case *eventv1.Command_RecordWork:

@@ -13,7 +13,7 @@ import (
 )
 
 // An old member would keep accepting a revoked token, and would leave these streams out of its Merkle tree.
-func TestTokensAndReloadsWaitForTheUpgrade(t *testing.T) {
+func TestTokensReloadsAndRuntimesWaitForTheUpgrade(t *testing.T) {
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {
 		u := newUpgradingCluster(t, 2)
@@ -26,6 +26,9 @@ func TestTokensAndReloadsWaitForTheUpgrade(t *testing.T) {
 			}{
 				{token.Address, story.Command(0, &eventv1.CreateToken{Name: "ci", Role: "viewer", TokenSha256: make([]byte, 32)})},
 				{token.Address, story.Command(0, &eventv1.RevokeToken{Name: "ci", FileAdmins: 1})},
+				{actors.RuntimesAddress, story.Command(0, &eventv1.AddRuntime{Runtime: &eventv1.Runtime{
+					Name: "python", Version: "3", Protocol: 1, FuelLimit: 1, Module: make([]byte, 32),
+				}})},
 				{reloads, story.Command(0, &eventv1.RecordReload{Reload: &eventv1.ConfigReloaded{Node: "a", File: "tokens", AtUs: 1}})},
 			} {
 				if _, err := u.members[0].host.Do(t.Context(), c.to, c.cmd); !errors.Is(err, want) {

@@ -29,6 +29,8 @@ func Owns(stream string) bool {
 		return isNumber(id)
 	case actors.PolicyType:
 		return id == policy.ID
+	case actors.RuntimeType:
+		return id == actors.RuntimesAddress.ID
 	case actors.ClusterType:
 		return id == cluster.ID
 	case actors.DeploymentType:

@@ -17,7 +17,7 @@ func TestOwnsAcceptsOnlyGeneratedNames(t *testing.T) {
 		actors.JobAddress(id).Stream(), actors.SlotAddress(id, 0).Stream(), actors.SlotAddress(id, 1<<32-1).Stream(),
 		actors.PipelineAddress(id).Stream(), actors.WorkerAddress(bytes.Repeat([]byte{0xab}, 32)).Stream(),
 		"module-" + hash, "content-" + hash, "tenant-" + hash, "policy-default", "shard-0", "shard-255", "cluster-members", "allowance-node-1",
-		"deletion-" + id, "deployment-identity", "deployment-origin", "token-" + hash, "reload-" + hash, "pool-" + hash,
+		"deletion-" + id, "deployment-identity", "deployment-origin", "token-" + hash, "reload-" + hash, "pool-" + hash, "runtime-all",
 	} {
 		kind, _, ok := rooms.ByStream(stream)
 		if !ok || !rooms.Owns(stream) {

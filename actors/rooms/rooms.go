@@ -20,6 +20,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/pool"
+	"github.com/shardy-network/orchestrator/actors/runtimes"
 	"github.com/shardy-network/orchestrator/actors/shard"
 	"github.com/shardy-network/orchestrator/actors/tenant"
 	"github.com/shardy-network/orchestrator/actors/token"
@@ -33,7 +34,7 @@ func All() []actors.Kind {
 		&job.EntityType, &assignment.EntityType, &worker.EntityType, &pipeline.EntityType, &module.EntityType, &policy.EntityType, &shard.EntityType, &cluster.EntityType,
 		&allowance.EntityType, &content.EntityType, &deployment.EntityType, &tenant.EntityType,
 		&token.EntityType, &reload.EntityType,
-		&pool.EntityType,
+		&pool.EntityType, &runtimes.EntityType,
 	}
 }
 

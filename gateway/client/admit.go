@@ -26,7 +26,7 @@ func (c *Client) Admit(ctx context.Context, req *operatorv1.AdmitModuleRequest) 
 	if !send {
 		lookup := &operatorv1.AdmitModuleRequest{Sha256: sum[:], Program: req.Program, Reviewed: req.Reviewed}
 		if req.Program != nil { // With new settings, the lookup is a first admission.
-			lookup.Canary = req.Canary
+			lookup.Canary, lookup.Shared = req.Canary, req.Shared
 		}
 		res, err = c.AdmitModule(ctx, lookup)
 		// An earlier release ignores the hash and refuses the empty module.

@@ -93,6 +93,7 @@ type Client struct {
 	op.MeshServiceClient
 	op.ClusterServiceClient
 	op.TokenServiceClient
+	op.RuntimeServiceClient
 
 	addresses addressList
 	notify    func(message string)
@@ -140,6 +141,7 @@ func New(cfg Config) (*Client, error) {
 	c.MeshServiceClient = op.NewMeshServiceClient(h, at, opts)
 	c.ClusterServiceClient = op.NewClusterServiceClient(h, at, opts)
 	c.TokenServiceClient = op.NewTokenServiceClient(h, at, opts)
+	c.RuntimeServiceClient = op.NewRuntimeServiceClient(h, at, opts)
 	return c, nil
 }
 

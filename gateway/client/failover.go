@@ -227,7 +227,8 @@ func isIdempotent(req connect.AnyRequest) bool {
 	}
 	switch req.Any().(type) {
 	case *operatorv1.PutBlobRequest, *operatorv1.AdmitModuleRequest, *operatorv1.EditDeadLetterRequest, *operatorv1.SubmitTransactionRequest,
-		*operatorv1.DrainNodeRequest, *operatorv1.AddChunksRequest, *operatorv1.FindBlobsRequest, *operatorv1.PutBlobsRequest:
+		*operatorv1.DrainNodeRequest, *operatorv1.AddChunksRequest, *operatorv1.FindBlobsRequest, *operatorv1.PutBlobsRequest,
+		*operatorv1.AddRuntimeRequest, *operatorv1.ResolveRuntimeRequest:
 		return true
 	case *operatorv1.BeginBackupRequest, *operatorv1.FinishBackupRequest: // A repeat only adds a record.
 		return true
@@ -252,6 +253,8 @@ func isUpload(req connect.AnyRequest) bool {
 		return true
 	case *operatorv1.SubmitPipelineRequest:
 		return len(m.Inputs) > 0
+	case *operatorv1.ResolveRuntimeRequest: // A variant may carry files, and takes long to admit.
+		return m.Program != nil
 	}
 	return false
 }

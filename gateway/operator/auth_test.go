@@ -39,6 +39,7 @@ var allowed = map[string]string{
 	"WatchResults": "roa", "ListFailedChunks": "roae", "ResumePipeline": "roa",
 	"DeleteContent": "roa", "GetDeletion": "roae", "ListDeletions": "roae",
 	"PutBlob": "roa", "AdmitModule": "roa", "ListModules": "roae", "FindBlobs": "roa", "PutBlobs": "roa",
+	"AddRuntime": "ro", "ListRuntimes": "roae", "ResolveRuntime": "roa",
 	"CreatePool": "ro", "ChangePool": "ro", "ListPools": "roae", "GetPool": "roae", "IssueInvitation": "ro", "RevokeInvitation": "ro",
 	"RemoveWorker": "ro", "RequireInvitation": "r", "SubmitRestrictedJobs": "roa", "SubmitRestrictedPipeline": "roa",
 	"ListWorkers": "roe", "GetWorker": "roe", "DrainWorker": "ro", "BanWorker": "ro", "ReinstateWorker": "ro",
@@ -113,7 +114,7 @@ func TestEveryProcedureEnforcesItsRoles(t *testing.T) {
 		operatorv1.File_shardy_operator_v1_pool_proto,
 		operatorv1.File_shardy_operator_v1_backup_proto,
 		operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
-		operatorv1.File_shardy_operator_v1_token_proto,
+		operatorv1.File_shardy_operator_v1_token_proto, operatorv1.File_shardy_operator_v1_runtime_proto,
 	} {
 		all := file.Services()
 		for i := range all.Len() {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/pool"
+	"github.com/shardy-network/orchestrator/actors/runtimes"
 )
 
 // repeatedLimits is the maximum number of elements of each repeated field in a request. The limits
@@ -44,6 +45,10 @@ var repeatedLimits = map[protoreflect.FullName]int{
 	"shardy.operator.v1.FindBlobsRequest.sha256":      MaxInputs,
 	"shardy.operator.v1.CreateTokenRequest.tenants":   maxTokenTenants,
 	"shardy.operator.v1.PutBlobsRequest.data":         MaxInputs,
+	"shardy.operator.v1.AdmitModuleRequest.shared":    maxParts,
+	"shardy.operator.v1.ResolveRuntimeRequest.shared": maxParts,
+	"shardy.event.v1.Runtime.shared":                  maxParts,
+	"shardy.event.v1.Runtime.provides":                runtimes.MaxProvides,
 	"shardy.operator.v1.Program.args":                 link.MaxArguments,
 	"shardy.operator.v1.Program.env":                  link.MaxArguments,
 	"shardy.operator.v1.Program.data":                 link.MaxDataEntries,

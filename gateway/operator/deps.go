@@ -56,6 +56,14 @@ type ModuleTrial interface {
 	Trial(ctx context.Context, original, rewritten, canary []byte) (TrialResult, error)
 }
 
+// A SharedTrial is a [ModuleTrial] that can place shared data before the input. With any other, the
+// trial runs without that data.
+type SharedTrial interface {
+	// TrialWithShared is like Trial. Each call of shared yields the parts of the data, size bytes in all. A
+	// part is valid only until the next one is requested.
+	TrialWithShared(ctx context.Context, original, rewritten, canary []byte, size uint64, shared func(context.Context) iter.Seq2[[]byte, error]) (TrialResult, error)
+}
+
 // TrialResult is the result of a successful trial.
 type TrialResult struct {
 	Fuel uint64 // fuel used on the test input
@@ -86,6 +94,8 @@ type Deps struct {
 	Catalogue    Catalogue
 	Trial        ModuleTrial
 
+	// Runtimes registers runtimes on demand. Optional: without it, there are only those of AddRuntime.
+	Runtimes RuntimeProvider
 	// Tenants looks up the settings of tenants. Optional: without it, the API uses a directory of its own.
 	Tenants *tenants.Directory
 	// Deleter deletes content. Blobs must then be the store of its gate. Optional: without it,

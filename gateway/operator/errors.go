@@ -19,6 +19,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/pool"
+	"github.com/shardy-network/orchestrator/actors/runtimes"
 	"github.com/shardy-network/orchestrator/actors/tenant"
 	"github.com/shardy-network/orchestrator/actors/token"
 	"github.com/shardy-network/orchestrator/actors/worker"
@@ -205,6 +206,10 @@ var mappings = []mapping{
 	{tenants.ErrBehind, connect.CodeUnavailable, "USAGE_BUILDING"},
 	{errNoUsage, connect.CodeUnimplemented, "NO_USAGE"},
 	{module.ErrInvalid, connect.CodeInvalidArgument, "MODULE_INVALID"},
+	{runtimes.ErrInvalid, connect.CodeInvalidArgument, "RUNTIME_INVALID"},
+	{errRuntime, connect.CodeNotFound, "RUNTIME_UNKNOWN"},
+	{ErrRuntimePreparing, connect.CodeUnavailable, "RUNTIME_PREPARING"},
+	{ErrRuntimeUnusable, connect.CodeFailedPrecondition, "RUNTIME_UNUSABLE"},
 	{worker.ErrInvalid, connect.CodeInvalidArgument, "WORKER_INVALID"},
 	{worker.ErrNotRegistered, connect.CodeNotFound, "NOT_FOUND"},
 	{worker.ErrBanned, connect.CodeFailedPrecondition, "WORKER_BANNED"},

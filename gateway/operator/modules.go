@@ -90,8 +90,11 @@ func (a *API) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleReques
 	case req.Reviewed && !callerOf(ctx).hasRole(byAdmin):
 		return nil, errRole
 	}
+	err := a.checkTrialData(ctx, req.Shared)
+	if err != nil {
+		return nil, err
+	}
 	var admitted *eventv1.ModuleAdmitted
-	var err error
 	switch {
 	case req.Program != nil:
 		admitted, err = a.admitProgram(ctx, req)
@@ -255,7 +258,7 @@ func (a *API) tryModule(ctx context.Context, req *operatorv1.AdmitModuleRequest)
 	if err != nil {
 		return nil, err
 	}
-	trial, err := a.deps.Trial.Trial(ctx, form.Plain, form.Metered, req.Canary)
+	trial, err := a.runTrial(ctx, form, req)
 	if err != nil {
 		return nil, err
 	}

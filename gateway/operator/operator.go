@@ -79,7 +79,7 @@ var schemaFiles = []protoreflect.FileDescriptor{
 	operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
 	operatorv1.File_shardy_operator_v1_backup_proto,
 	operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
-	operatorv1.File_shardy_operator_v1_token_proto,
+	operatorv1.File_shardy_operator_v1_token_proto, operatorv1.File_shardy_operator_v1_runtime_proto,
 }
 
 // services lists the names of all services, and streaming is the set of procedures that stream
@@ -205,8 +205,10 @@ func (a *API) routes() http.Handler {
 	mux.Handle(op.NewPipelineInputServiceHandler(a, opts...))
 	// The limit leaves space for a module of MaxModuleBytes in JSON, where Base64 makes it a third
 	// larger.
-	mux.Handle(op.NewModuleServiceHandler(a, append(opts, connect.WithReadMaxBytes(max(a.cfg.MaxRequestBytes, MaxModuleBytes/2*3)))...))
+	moduleSized := connect.WithReadMaxBytes(max(a.cfg.MaxRequestBytes, MaxModuleBytes/2*3))
+	mux.Handle(op.NewModuleServiceHandler(a, append(opts, moduleSized)...))
 	mux.Handle(op.NewContentServiceHandler(a, opts...))
+	mux.Handle(op.NewRuntimeServiceHandler(a, append(opts, moduleSized)...))
 	mux.Handle(op.NewTenantServiceHandler(a, opts...))
 	mux.Handle(op.NewWorkerServiceHandler(a, opts...))
 	mux.Handle(op.NewPoolServiceHandler(a, opts...))

@@ -65,7 +65,7 @@ func (a *API) changeTemplate(ctx context.Context, c *caller, old *eventv1.JobSpe
 		return nil, err
 	}
 	if req.MemoryBytes > 0 {
-		admitted, err := a.withMemory(ctx, work.Tenant, work.Module, req.MemoryBytes)
+		admitted, err := a.withMemory(ctx, work, req.MemoryBytes)
 		if err != nil {
 			return nil, err
 		}

@@ -49,6 +49,10 @@ var procedures = map[string]roles{
 	op.ModuleServiceAdmitModuleProcedure: submitters,
 	op.ModuleServiceListModulesProcedure: everyone,
 
+	op.RuntimeServiceAddRuntimeProcedure:     staff,
+	op.RuntimeServiceListRuntimesProcedure:   everyone,
+	op.RuntimeServiceResolveRuntimeProcedure: submitters,
+
 	op.ContentServiceFindBlobsProcedure: submitters,
 	op.ContentServicePutBlobsProcedure:  submitters,
 

@@ -38,7 +38,7 @@ func (a *API) admitProgram(ctx context.Context, req *operatorv1.AdmitModuleReque
 	if err != nil {
 		return nil, invalidField("program", err.Error())
 	}
-	admitted, err := a.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Canary: req.Canary, Reviewed: req.Reviewed})
+	admitted, err := a.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Canary: req.Canary, Shared: req.Shared, Reviewed: req.Reviewed})
 	if err != nil {
 		return nil, err
 	}
@@ -96,16 +96,24 @@ func (a *API) readProgram(ctx context.Context, ref *eventv1.BlobRef) ([]byte, er
 	return program.Bytes(), err
 }
 
-// withMemory admits a program that the tenant may use again, with another memory setting in bytes. The caller may use
-// the result in the tenant's work. The result's MemoryBytes is what its jobs need as min_memory_bytes (see workerMemory).
-func (a *API) withMemory(ctx context.Context, tenant string, module []byte, memory uint64) (*eventv1.ModuleAdmitted, error) {
+// withMemory admits the program of some work again, with another memory setting in bytes. The result's MemoryBytes is what
+// its jobs need as min_memory_bytes (see workerMemory).
+func (a *API) withMemory(ctx context.Context, work *eventv1.JobSpec, memory uint64) (*eventv1.ModuleAdmitted, error) {
+	return a.withSettings(ctx, work.Tenant, work.Module, work.Shared, "memory_bytes", func(s *link.Settings) { s.Memory = memory })
+}
+
+// withSettings admits a program that the tenant may use again, with the settings that change leaves. The caller may use
+// the result in the tenant's work. shared is for the trial run, and an error names field as its cause.
+func (a *API) withSettings(ctx context.Context, tenant string, module []byte, shared []*eventv1.BlobRef, field string,
+	change func(*link.Settings),
+) (*eventv1.ModuleAdmitted, error) {
 	if err := a.checkModule(ctx, tenant, module); err != nil {
 		return nil, err
 	}
 	old := a.modules.find(module)
 	source := old.GetSource()
 	if source == nil {
-		return nil, invalidField("memory_bytes", "cannot be changed, because the module is not a WASI program or was admitted by an earlier release: "+
+		return nil, invalidField(field, "cannot be changed, because the module is not a WASI program or was admitted by an earlier release: "+
 			"admit it with more memory and submit the work again")
 	}
 	bound, err := a.readProgram(ctx, source)
@@ -116,13 +124,13 @@ func (a *API) withMemory(ctx context.Context, tenant string, module []byte, memo
 	if err != nil {
 		return nil, moduleRefusal(err)
 	}
-	settings.Memory = memory
+	change(&settings)
 	if bound, err = link.Bind(program, settings); err != nil {
-		return nil, invalidField("memory_bytes", err.Error())
+		return nil, invalidField(field, err.Error())
 	}
 	// The code is the same, so an admin's review still holds, and NaNs keep the bits that they had in earlier chunks.
 	reviewed := !old.CanonicalNan && old.Class != eventv1.ModuleClass_MODULE_CLASS_INTEGER
-	admitted, err := a.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Reviewed: reviewed})
+	admitted, err := a.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Shared: shared, Reviewed: reviewed})
 	// Only the tenant gains the new module, even if an operator asks for it.
 	if err == nil && a.auth.localAdmin == nil {
 		err = a.owners.Claim(ctx, tenant, [32]byte(admitted.Name), admitted.Size)

@@ -12,5 +12,5 @@ func (a *API) WithMemory(ctx context.Context, token, tenant string, module []byt
 	if err != nil {
 		return nil, err
 	}
-	return a.withMemory(context.WithValue(ctx, callerKey{}, c), tenant, module, memory)
+	return a.withMemory(context.WithValue(ctx, callerKey{}, c), &eventv1.JobSpec{Tenant: tenant, Module: module}, memory)
 }

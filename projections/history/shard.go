@@ -46,7 +46,7 @@ func (c *Checker) checkOwner(entityType, id string, r *events.Record) {
 		}
 		return
 	case actors.JobType, actors.AssignmentType, actors.WorkerType, actors.PipelineType, actors.ModuleType, actors.PolicyType,
-		actors.ContentType, actors.TenantType, actors.DeletionType, actors.TokenType, actors.ReloadType, actors.PoolType:
+		actors.ContentType, actors.TenantType, actors.DeletionType, actors.TokenType, actors.ReloadType, actors.PoolType, actors.RuntimeType:
 	default:
 		c.shards.fenced = c.shards.fenced || r.Type == "MemberJoined"
 		return

@@ -62,6 +62,8 @@ type Config struct {
 	// Sandbox configures the child processes that validate modules, prepare challenges and run the
 	// referee.
 	Sandbox sandbox.Config
+	// Runtimes, if not nil, registers runtimes when a client first asks for them.
+	Runtimes operator.RuntimeProvider
 	// LogURL selects a remote event log. It is the connection string of EventStoreDB, KurrentDB or
 	// another process's log server. DataDir is still required for the keys and the blobs. By
 	// default the log is embedded in DataDir.

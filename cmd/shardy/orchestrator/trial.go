@@ -2,8 +2,10 @@ package orchestrator
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"iter"
 
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
@@ -12,6 +14,8 @@ import (
 // trial compiles and runs modules as part of their validation. It has its own sandbox process, so
 // that a module that takes very long to compile cannot delay the referee.
 type trial struct{ box *sandbox.Sandbox }
+
+var _ operator.SharedTrial = trial{}
 
 // refusals maps the sandbox errors that are the module's fault to reason codes. All other errors
 // indicate a problem with this machine.
@@ -32,7 +36,19 @@ var refusals = []struct {
 // Trial compiles a module and runs it on canary, a sample input. It returns an
 // *operator.ModuleRefusal if the module is at fault for a failure.
 func (t trial) Trial(ctx context.Context, original, rewritten, canary []byte) (operator.TrialResult, error) {
-	found, err := t.box.Trial(ctx, original, rewritten, canary, sandbox.CanaryFuel)
+	return trialResult(t.box.Trial(ctx, original, rewritten, canary, sandbox.CanaryFuel))
+}
+
+// TrialWithShared implements operator.SharedTrial.
+func (t trial) TrialWithShared(ctx context.Context, original, rewritten, canary []byte, size uint64,
+	parts func(context.Context) iter.Seq2[[]byte, error],
+) (operator.TrialResult, error) {
+	shared := &sandbox.Shared{Size: size, Load: parts}
+	rand.Read(shared.Name[:]) // The sandbox must not take the data for that of an earlier trial.
+	return trialResult(t.box.TrialWithShared(ctx, original, rewritten, shared, canary, sandbox.CanaryFuel))
+}
+
+func trialResult(found sandbox.Canary, err error) (operator.TrialResult, error) {
 	if err == nil {
 		return operator.TrialResult{Fuel: found.Result.FuelUsed}, nil
 	}

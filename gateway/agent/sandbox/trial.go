@@ -27,6 +27,11 @@ type Canary struct {
 // ErrCompile, ErrABI, ErrUnmetered and ErrDiverged indicate a defect of the module. Other errors
 // are failures of the child.
 func (s *Sandbox) Trial(ctx context.Context, original, rewritten, input []byte, fuel uint64) (Canary, error) {
+	return s.TrialWithShared(ctx, original, rewritten, nil, input, fuel)
+}
+
+// TrialWithShared is like [Sandbox.Trial] for a module whose tasks have shared data, which may be nil.
+func (s *Sandbox) TrialWithShared(ctx context.Context, original, rewritten []byte, shared *Shared, input []byte, fuel uint64) (Canary, error) {
 	begin := time.Now()
 	first, name := sha256.Sum256(original), sha256.Sum256(rewritten)
 	known := s.Loaded(first)
@@ -40,7 +45,7 @@ func (s *Sandbox) Trial(ctx context.Context, original, rewritten, input []byte, 
 		return Canary{}, fmt.Errorf("rewritten: %w", err)
 	}
 	canary := Canary{Compile: time.Since(begin)}
-	task := Task{Module: name, Input: input, FuelLimit: fuel}
+	task := Task{Module: name, Shared: shared, Input: input, FuelLimit: fuel}
 	var err error
 	if canary.Result, err = s.Run(ctx, task); err != nil {
 		return Canary{}, fmt.Errorf("compiler: %w", err)

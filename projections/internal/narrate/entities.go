@@ -128,6 +128,9 @@ func deploymentFact(f events.Fact) Sentence {
 		return sentence("module %s admitted as %s: %s, %s of memory", ShortHex(f.Original), ShortHex(f.Name), phrase.Of(f.Class), Size(f.MemoryBytes))
 	case *eventv1.ModuleRefused:
 		return sentence("module %s refused: %s%s", ShortHex(f.Original), f.Code, colon(f.Detail))
+	case *eventv1.RuntimeAdded:
+		r := f.Runtime
+		return sentence("%s as module %s", Action("runtime "+r.GetName()+" "+r.GetVersion()+" added", r.GetAddedBy(), ""), ShortHex(r.GetModule()))
 	case *eventv1.ContentClaimed:
 		return sentence("uploaded for %s", f.Owner)
 	case *eventv1.PolicyChanged:

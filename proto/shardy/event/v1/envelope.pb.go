@@ -104,6 +104,7 @@ type Command struct {
 	//	*Command_CreateToken
 	//	*Command_RevokeToken
 	//	*Command_RecordReload
+	//	*Command_AddRuntime
 	Kind          isCommand_Kind `protobuf_oneof:"kind"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -837,6 +838,15 @@ func (x *Command) GetRecordReload() *RecordReload {
 	return nil
 }
 
+func (x *Command) GetAddRuntime() *AddRuntime {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_AddRuntime); ok {
+			return x.AddRuntime
+		}
+	}
+	return nil
+}
+
 type isCommand_Kind interface {
 	isCommand_Kind()
 }
@@ -1145,6 +1155,10 @@ type Command_RecordReload struct {
 	RecordReload *RecordReload `protobuf:"bytes,132,opt,name=record_reload,json=recordReload,proto3,oneof"`
 }
 
+type Command_AddRuntime struct {
+	AddRuntime *AddRuntime `protobuf:"bytes,160,opt,name=add_runtime,json=addRuntime,proto3,oneof"`
+}
+
 func (*Command_SubmitJob) isCommand_Kind() {}
 
 func (*Command_RecordReplica) isCommand_Kind() {}
@@ -1297,6 +1311,8 @@ func (*Command_RevokeToken) isCommand_Kind() {}
 
 func (*Command_RecordReload) isCommand_Kind() {}
 
+func (*Command_AddRuntime) isCommand_Kind() {}
+
 // Envelope is the metadata of every record.
 //
 // The last two bytes of a command id are zero. A record's event id is the id of the command that
@@ -1406,7 +1422,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\x84*\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xc5*\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1505,7 +1521,9 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\x12restore_deployment\x18\x7f \x01(\v2\".shardy.event.v1.RestoreDeploymentH\x00R\x11restoreDeployment\x12B\n" +
 	"\fcreate_token\x18\x82\x01 \x01(\v2\x1c.shardy.event.v1.CreateTokenH\x00R\vcreateToken\x12B\n" +
 	"\frevoke_token\x18\x83\x01 \x01(\v2\x1c.shardy.event.v1.RevokeTokenH\x00R\vrevokeToken\x12E\n" +
-	"\rrecord_reload\x18\x84\x01 \x01(\v2\x1d.shardy.event.v1.RecordReloadH\x00R\frecordReloadB\x06\n" +
+	"\rrecord_reload\x18\x84\x01 \x01(\v2\x1d.shardy.event.v1.RecordReloadH\x00R\frecordReload\x12?\n" +
+	"\vadd_runtime\x18\xa0\x01 \x01(\v2\x1b.shardy.event.v1.AddRuntimeH\x00R\n" +
+	"addRuntimeB\x06\n" +
 	"\x04kind\"\xe4\x01\n" +
 	"\bEnvelope\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12\x14\n" +
@@ -1609,6 +1627,7 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*CreateToken)(nil),        // 75: shardy.event.v1.CreateToken
 	(*RevokeToken)(nil),        // 76: shardy.event.v1.RevokeToken
 	(*RecordReload)(nil),       // 77: shardy.event.v1.RecordReload
+	(*AddRuntime)(nil),         // 78: shardy.event.v1.AddRuntime
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1687,12 +1706,13 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	75, // 73: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
 	76, // 74: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
 	77, // 75: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
-	0,  // 76: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	77, // [77:77] is the sub-list for method output_type
-	77, // [77:77] is the sub-list for method input_type
-	77, // [77:77] is the sub-list for extension type_name
-	77, // [77:77] is the sub-list for extension extendee
-	0,  // [0:77] is the sub-list for field type_name
+	78, // 76: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
+	0,  // 77: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	78, // [78:78] is the sub-list for method output_type
+	78, // [78:78] is the sub-list for method input_type
+	78, // [78:78] is the sub-list for extension type_name
+	78, // [78:78] is the sub-list for extension extendee
+	0,  // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1711,6 +1731,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 	file_shardy_event_v1_pipeline_proto_init()
 	file_shardy_event_v1_pool_proto_init()
 	file_shardy_event_v1_reload_proto_init()
+	file_shardy_event_v1_runtime_proto_init()
 	file_shardy_event_v1_tenant_proto_init()
 	file_shardy_event_v1_token_proto_init()
 	file_shardy_event_v1_worker_proto_init()
@@ -1791,6 +1812,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_CreateToken)(nil),
 		(*Command_RevokeToken)(nil),
 		(*Command_RecordReload)(nil),
+		(*Command_AddRuntime)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

@@ -2772,7 +2772,10 @@ type AdmitModuleRequest struct {
 	Program  *Program `protobuf:"bytes,4,opt,name=program,proto3" json:"program,omitempty"` // The settings of a WASI program. They become part of the module.
 	// Set instead of module to look up an earlier admission: the SHA-256 of the bytes that were sent
 	// then. If the caller has admitted no such module, the call fails with MODULE_UNKNOWN.
-	Sha256        []byte `protobuf:"bytes,5,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	Sha256 []byte `protobuf:"bytes,5,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	// The shared data for the trial run, as in JobSpec.shared. Without it, the trial of a program that has
+	// shared files ends before the program starts.
+	Shared        []*v1.BlobRef `protobuf:"bytes,6,rep,name=shared,proto3" json:"shared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2838,6 +2841,13 @@ func (x *AdmitModuleRequest) GetProgram() *Program {
 func (x *AdmitModuleRequest) GetSha256() []byte {
 	if x != nil {
 		return x.Sha256
+	}
+	return nil
+}
+
+func (x *AdmitModuleRequest) GetShared() []*v1.BlobRef {
+	if x != nil {
+		return x.Shared
 	}
 	return nil
 }
@@ -6727,13 +6737,14 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\"=\n" +
 	"\x0fPutBlobResponse\x12*\n" +
-	"\x03ref\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\x03ref\"\xaf\x01\n" +
+	"\x03ref\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\x03ref\"\xe1\x01\n" +
 	"\x12AdmitModuleRequest\x12\x16\n" +
 	"\x06module\x18\x01 \x01(\fR\x06module\x12\x16\n" +
 	"\x06canary\x18\x02 \x01(\fR\x06canary\x12\x1a\n" +
 	"\breviewed\x18\x03 \x01(\bR\breviewed\x125\n" +
 	"\aprogram\x18\x04 \x01(\v2\x1b.shardy.operator.v1.ProgramR\aprogram\x12\x16\n" +
-	"\x06sha256\x18\x05 \x01(\fR\x06sha256\"\xe5\x01\n" +
+	"\x06sha256\x18\x05 \x01(\fR\x06sha256\x120\n" +
+	"\x06shared\x18\x06 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06shared\"\xe5\x01\n" +
 	"\aProgram\x12\x12\n" +
 	"\x04args\x18\x01 \x03(\tR\x04args\x12\x10\n" +
 	"\x03env\x18\x02 \x03(\tR\x03env\x120\n" +
@@ -7259,124 +7270,125 @@ var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
 	27,  // 41: shardy.operator.v1.WatchPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
 	108, // 42: shardy.operator.v1.PutBlobResponse.ref:type_name -> shardy.event.v1.BlobRef
 	42,  // 43: shardy.operator.v1.AdmitModuleRequest.program:type_name -> shardy.operator.v1.Program
-	43,  // 44: shardy.operator.v1.Program.data:type_name -> shardy.operator.v1.DataFile
-	110, // 45: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
-	110, // 46: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
-	111, // 47: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
-	112, // 48: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
-	113, // 49: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
-	47,  // 50: shardy.operator.v1.ListWorkersResponse.workers:type_name -> shardy.operator.v1.Worker
-	50,  // 51: shardy.operator.v1.ListWorkersResponse.counts:type_name -> shardy.operator.v1.WorkerCount
-	47,  // 52: shardy.operator.v1.GetWorkerResponse.worker:type_name -> shardy.operator.v1.Worker
-	105, // 53: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
-	104, // 54: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
-	105, // 55: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
-	104, // 56: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
-	60,  // 57: shardy.operator.v1.ListDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	59,  // 58: shardy.operator.v1.ListDeadLettersResponse.dead_letters:type_name -> shardy.operator.v1.DeadLetter
-	63,  // 59: shardy.operator.v1.ListDeadLettersResponse.counts:type_name -> shardy.operator.v1.DeadLetterCount
-	105, // 60: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
-	59,  // 61: shardy.operator.v1.DescribeDeadLetterResponse.dead_letter:type_name -> shardy.operator.v1.DeadLetter
-	7,   // 62: shardy.operator.v1.DescribeDeadLetterResponse.job:type_name -> shardy.operator.v1.Job
-	81,  // 63: shardy.operator.v1.DescribeDeadLetterResponse.attempts:type_name -> shardy.operator.v1.Attempt
-	66,  // 64: shardy.operator.v1.DescribeDeadLetterResponse.rounds:type_name -> shardy.operator.v1.DeadLetterRound
-	67,  // 65: shardy.operator.v1.DescribeDeadLetterResponse.payloads:type_name -> shardy.operator.v1.DeadLetterPayload
-	100, // 66: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
-	108, // 67: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
-	70,  // 68: shardy.operator.v1.RequeueDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
-	60,  // 69: shardy.operator.v1.RequeueDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	75,  // 70: shardy.operator.v1.RequeueDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
-	70,  // 71: shardy.operator.v1.DiscardDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
-	60,  // 72: shardy.operator.v1.DiscardDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	75,  // 73: shardy.operator.v1.DiscardDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
-	59,  // 74: shardy.operator.v1.DeadLetterOutcome.dead_letter:type_name -> shardy.operator.v1.DeadLetter
-	114, // 75: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
-	108, // 76: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
-	76,  // 77: shardy.operator.v1.DeadLetterEdit.labels:type_name -> shardy.operator.v1.LabelList
-	115, // 78: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
-	2,   // 79: shardy.operator.v1.DeadLetterEdit.overrides:type_name -> shardy.operator.v1.PolicyOverrides
-	77,  // 80: shardy.operator.v1.EditDeadLetterRequest.edit:type_name -> shardy.operator.v1.DeadLetterEdit
-	97,  // 81: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
-	98,  // 82: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
-	80,  // 83: shardy.operator.v1.EditDeadLetterResponse.changes:type_name -> shardy.operator.v1.FieldChange
-	116, // 84: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
-	83,  // 85: shardy.operator.v1.ReadEventsResponse.events:type_name -> shardy.operator.v1.Event
-	87,  // 86: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
-	88,  // 87: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
-	117, // 88: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
-	117, // 89: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
-	118, // 90: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
-	4,   // 91: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
-	9,   // 92: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
-	11,  // 93: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
-	15,  // 94: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
-	18,  // 95: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
-	20,  // 96: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
-	22,  // 97: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
-	24,  // 98: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
-	28,  // 99: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
-	30,  // 100: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
-	33,  // 101: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
-	35,  // 102: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
-	37,  // 103: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
-	39,  // 104: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
-	41,  // 105: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
-	45,  // 106: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
-	48,  // 107: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
-	51,  // 108: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
-	53,  // 109: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
-	55,  // 110: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
-	57,  // 111: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
-	61,  // 112: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
-	64,  // 113: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
-	68,  // 114: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
-	71,  // 115: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
-	73,  // 116: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
-	78,  // 117: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
-	82,  // 118: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
-	93,  // 119: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
-	95,  // 120: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
-	85,  // 121: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
-	89,  // 122: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
-	91,  // 123: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
-	5,   // 124: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
-	10,  // 125: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
-	13,  // 126: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
-	17,  // 127: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
-	19,  // 128: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
-	21,  // 129: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
-	23,  // 130: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
-	26,  // 131: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
-	29,  // 132: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
-	31,  // 133: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
-	34,  // 134: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
-	36,  // 135: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
-	38,  // 136: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
-	40,  // 137: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
-	44,  // 138: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
-	46,  // 139: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
-	49,  // 140: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
-	52,  // 141: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
-	54,  // 142: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
-	56,  // 143: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
-	58,  // 144: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
-	62,  // 145: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
-	65,  // 146: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
-	69,  // 147: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
-	72,  // 148: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
-	74,  // 149: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
-	79,  // 150: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
-	84,  // 151: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
-	94,  // 152: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
-	96,  // 153: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
-	86,  // 154: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
-	90,  // 155: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
-	92,  // 156: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
-	124, // [124:157] is the sub-list for method output_type
-	91,  // [91:124] is the sub-list for method input_type
-	91,  // [91:91] is the sub-list for extension type_name
-	91,  // [91:91] is the sub-list for extension extendee
-	0,   // [0:91] is the sub-list for field type_name
+	108, // 44: shardy.operator.v1.AdmitModuleRequest.shared:type_name -> shardy.event.v1.BlobRef
+	43,  // 45: shardy.operator.v1.Program.data:type_name -> shardy.operator.v1.DataFile
+	110, // 46: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
+	110, // 47: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
+	111, // 48: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
+	112, // 49: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
+	113, // 50: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
+	47,  // 51: shardy.operator.v1.ListWorkersResponse.workers:type_name -> shardy.operator.v1.Worker
+	50,  // 52: shardy.operator.v1.ListWorkersResponse.counts:type_name -> shardy.operator.v1.WorkerCount
+	47,  // 53: shardy.operator.v1.GetWorkerResponse.worker:type_name -> shardy.operator.v1.Worker
+	105, // 54: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
+	104, // 55: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
+	105, // 56: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
+	104, // 57: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
+	60,  // 58: shardy.operator.v1.ListDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	59,  // 59: shardy.operator.v1.ListDeadLettersResponse.dead_letters:type_name -> shardy.operator.v1.DeadLetter
+	63,  // 60: shardy.operator.v1.ListDeadLettersResponse.counts:type_name -> shardy.operator.v1.DeadLetterCount
+	105, // 61: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
+	59,  // 62: shardy.operator.v1.DescribeDeadLetterResponse.dead_letter:type_name -> shardy.operator.v1.DeadLetter
+	7,   // 63: shardy.operator.v1.DescribeDeadLetterResponse.job:type_name -> shardy.operator.v1.Job
+	81,  // 64: shardy.operator.v1.DescribeDeadLetterResponse.attempts:type_name -> shardy.operator.v1.Attempt
+	66,  // 65: shardy.operator.v1.DescribeDeadLetterResponse.rounds:type_name -> shardy.operator.v1.DeadLetterRound
+	67,  // 66: shardy.operator.v1.DescribeDeadLetterResponse.payloads:type_name -> shardy.operator.v1.DeadLetterPayload
+	100, // 67: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
+	108, // 68: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
+	70,  // 69: shardy.operator.v1.RequeueDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
+	60,  // 70: shardy.operator.v1.RequeueDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	75,  // 71: shardy.operator.v1.RequeueDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
+	70,  // 72: shardy.operator.v1.DiscardDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
+	60,  // 73: shardy.operator.v1.DiscardDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	75,  // 74: shardy.operator.v1.DiscardDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
+	59,  // 75: shardy.operator.v1.DeadLetterOutcome.dead_letter:type_name -> shardy.operator.v1.DeadLetter
+	114, // 76: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
+	108, // 77: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
+	76,  // 78: shardy.operator.v1.DeadLetterEdit.labels:type_name -> shardy.operator.v1.LabelList
+	115, // 79: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
+	2,   // 80: shardy.operator.v1.DeadLetterEdit.overrides:type_name -> shardy.operator.v1.PolicyOverrides
+	77,  // 81: shardy.operator.v1.EditDeadLetterRequest.edit:type_name -> shardy.operator.v1.DeadLetterEdit
+	97,  // 82: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
+	98,  // 83: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
+	80,  // 84: shardy.operator.v1.EditDeadLetterResponse.changes:type_name -> shardy.operator.v1.FieldChange
+	116, // 85: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
+	83,  // 86: shardy.operator.v1.ReadEventsResponse.events:type_name -> shardy.operator.v1.Event
+	87,  // 87: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
+	88,  // 88: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
+	117, // 89: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
+	117, // 90: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
+	118, // 91: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
+	4,   // 92: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
+	9,   // 93: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
+	11,  // 94: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
+	15,  // 95: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
+	18,  // 96: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
+	20,  // 97: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
+	22,  // 98: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
+	24,  // 99: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
+	28,  // 100: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
+	30,  // 101: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
+	33,  // 102: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
+	35,  // 103: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
+	37,  // 104: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
+	39,  // 105: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
+	41,  // 106: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
+	45,  // 107: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
+	48,  // 108: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
+	51,  // 109: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
+	53,  // 110: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
+	55,  // 111: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
+	57,  // 112: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
+	61,  // 113: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
+	64,  // 114: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
+	68,  // 115: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
+	71,  // 116: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
+	73,  // 117: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
+	78,  // 118: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
+	82,  // 119: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
+	93,  // 120: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
+	95,  // 121: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
+	85,  // 122: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
+	89,  // 123: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
+	91,  // 124: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
+	5,   // 125: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
+	10,  // 126: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
+	13,  // 127: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
+	17,  // 128: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
+	19,  // 129: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
+	21,  // 130: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
+	23,  // 131: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
+	26,  // 132: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
+	29,  // 133: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
+	31,  // 134: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
+	34,  // 135: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
+	36,  // 136: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
+	38,  // 137: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
+	40,  // 138: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
+	44,  // 139: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
+	46,  // 140: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
+	49,  // 141: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
+	52,  // 142: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
+	54,  // 143: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
+	56,  // 144: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
+	58,  // 145: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
+	62,  // 146: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
+	65,  // 147: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
+	69,  // 148: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
+	72,  // 149: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
+	74,  // 150: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
+	79,  // 151: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
+	84,  // 152: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
+	94,  // 153: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
+	96,  // 154: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
+	86,  // 155: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
+	90,  // 156: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
+	92,  // 157: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
+	125, // [125:158] is the sub-list for method output_type
+	92,  // [92:125] is the sub-list for method input_type
+	92,  // [92:92] is the sub-list for extension type_name
+	92,  // [92:92] is the sub-list for extension extendee
+	0,   // [0:92] is the sub-list for field type_name
 }
 
 func init() { file_shardy_operator_v1_operator_proto_init() }

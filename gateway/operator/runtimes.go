@@ -1,0 +1,158 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/runtimes"
+	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// These are the errors of a [RuntimeProvider] that is still registering a runtime, or has failed to.
+var (
+	ErrRuntimePreparing = errors.New("the orchestrator is preparing the runtime; try again in a moment")
+	ErrRuntimeUnusable  = errors.New("the orchestrator cannot register the runtime that it has found")
+)
+
+var errRuntime = errors.New("the deployment has no such runtime")
+
+// providerName is the caller that adds the runtimes of a RuntimeProvider.
+const providerName = "shardy dev"
+
+// A RuntimeProvider registers runtimes when they are first needed.
+type RuntimeProvider interface {
+	// Provide is called before a runtime is looked up, unless a token's holder has added one of that name.
+	// It may call api with ctx, which has an admin's rights and lasts as long as api. It MUST NOT wait for
+	// that, but return ErrRuntimePreparing instead. It returns nil if it has no such runtime.
+	Provide(ctx context.Context, api *API, name string) error
+}
+
+// AddRuntime registers an admitted program as a runtime, and lets every tenant use its content.
+func (a *API) AddRuntime(ctx context.Context, req *operatorv1.AddRuntimeRequest) (*operatorv1.AddRuntimeResponse, error) {
+	if err := runtimes.Check(req.Runtime); err != nil {
+		return nil, err
+	}
+	r := proto.CloneOf(req.Runtime)
+	if err := a.checkModule(ctx, DefaultTenant, r.Module); err != nil {
+		return nil, err
+	}
+	module := a.modules.find(r.Module)
+	if module.Source == nil {
+		return nil, invalidField("runtime.module", "must be a WASI program that this release has admitted")
+	}
+	if err := a.checkShared(ctx, DefaultTenant, r.Shared); err != nil {
+		return nil, err
+	}
+	// The claims also keep the content when work that has used it is deleted.
+	for _, ref := range append(moduleContent(module), r.Shared...) {
+		if err := a.owners.Claim(ctx, ownership.Everyone, [32]byte(ref.Sha256), ref.Size); err != nil {
+			return nil, err
+		}
+	}
+	r.MemoryBytes, r.AddedBy = module.MemoryBytes, callerOf(ctx).name
+	_, err := a.deps.Orchestrator.Do(ctx, actors.RuntimesAddress, &eventv1.Command{Kind: &eventv1.Command_AddRuntime{AddRuntime: &eventv1.AddRuntime{Runtime: r}}})
+	if err != nil {
+		return nil, err
+	}
+	return &operatorv1.AddRuntimeResponse{Runtime: r}, nil
+}
+
+// ListRuntimes lists the runtimes.
+func (a *API) ListRuntimes(ctx context.Context, _ *operatorv1.ListRuntimesRequest) (*operatorv1.ListRuntimesResponse, error) {
+	s, err := a.readRuntimes(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &operatorv1.ListRuntimesResponse{Runtimes: s.Runtimes}, nil
+}
+
+func (a *API) readRuntimes(ctx context.Context) (runtimes.State, error) {
+	s, err := foldEntity(ctx, a, actors.RuntimesAddress, &runtimes.EntityType)
+	if errors.Is(err, errNotFound) {
+		return runtimes.State{}, nil
+	}
+	return s, err
+}
+
+// ResolveRuntime returns the template for jobs that use a runtime, or a variant of it.
+func (a *API) ResolveRuntime(ctx context.Context, req *operatorv1.ResolveRuntimeRequest) (*operatorv1.ResolveRuntimeResponse, error) {
+	p := req.Program
+	if len(p.GetArgs())+len(p.GetEnv())+len(p.GetOkStatuses()) > 0 || p.GetChunkEnv() {
+		return nil, invalidField("program", "may have only memory_bytes, data and output_files; a job sends the other settings with its code")
+	}
+	if err := a.checkTrialData(ctx, req.Shared); err != nil {
+		return nil, err
+	}
+	r, err := a.findRuntime(ctx, req.Name)
+	if err != nil {
+		return nil, err
+	}
+	current, err := a.policies.current(ctx, a.deps.Log)
+	if err != nil {
+		return nil, err
+	}
+	module := &eventv1.ModuleAdmitted{Name: r.Module, MemoryBytes: r.MemoryBytes}
+	if proto.Size(p) > 0 {
+		if module, err = a.runtimeVariant(ctx, r, req); err != nil {
+			return nil, err
+		}
+	}
+	return &operatorv1.ResolveRuntimeResponse{Runtime: r, Template: &eventv1.JobSpec{
+		Module: module.Name, Shared: slices.Concat(r.Shared, req.Shared),
+		FuelLimit: min(r.FuelLimit, current.policy.GetMaxFuel()), MinMemoryBytes: workerMemory(module),
+	}}, nil
+}
+
+// findRuntime returns the runtime with a name, after the provider has had the chance to register it.
+func (a *API) findRuntime(ctx context.Context, name string) (*eventv1.Runtime, error) {
+	s, err := a.readRuntimes(ctx)
+	if r := s.Find(name); err == nil && a.deps.Runtimes != nil && (r == nil || r.AddedBy == providerName) {
+		admin := withCaller(a.ctx, a.auth.newCaller(Token{Name: providerName, Role: Admin}))
+		if err = a.deps.Runtimes.Provide(admin, a, name); err == nil {
+			s, err = a.readRuntimes(ctx)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if r := s.Find(name); r != nil {
+		return r, nil
+	}
+	remedy := "its operator can register one with `shardy runtime add DIRECTORY`"
+	if name == "python" {
+		remedy = "build it with `cmd/python-runtime/build.sh` in Shardy's repository, and then register it with `shardy runtime add`, " +
+			"which needs an operator's token; `shardy dev` finds it by itself"
+	}
+	return nil, fmt.Errorf("%.80q: %w: %s", name, errRuntime, remedy)
+}
+
+// runtimeVariant admits the runtime's program with the request's settings in addition to its own.
+func (a *API) runtimeVariant(ctx context.Context, r *eventv1.Runtime, req *operatorv1.ResolveRuntimeRequest) (*eventv1.ModuleAdmitted, error) {
+	tenant, err := callerOf(ctx).resolveTenant(req.Tenant)
+	if err != nil {
+		return nil, err
+	}
+	added, err := settingsOf(req.Program)
+	if err != nil {
+		return nil, err
+	}
+	const mebibyte = 1 << 20
+	size := uint64(mebibyte - 1)
+	for _, f := range added.Files {
+		size += uint64(len(f.Data)) + uint64(f.Shared)
+	}
+	return a.withSettings(ctx, tenant, r.Module, slices.Concat(r.Shared, req.Shared), "program", func(s *link.Settings) {
+		s.Memory = cmp.Or(added.Memory, r.MemoryBytes+size/mebibyte*mebibyte)
+		s.Files = slices.Concat(s.Files, added.Files)
+		s.OutputFiles = added.OutputFiles
+	})
+}
