@@ -12,6 +12,8 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/cachedir"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/runtimedir"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/gateway/browser"
@@ -57,6 +59,10 @@ func (f *serveFlags) dev(ctx context.Context, cfg orchestrator.Config, workers, 
 	// The workers use the same cache directory as the orchestrator, so they reuse the code that it
 	// compiled during module validation.
 	cfg.Sandbox.CacheDir = filepath.Join(dir, "modules")
+	runtimes := &runtimedir.Provider{Sandbox: cfg.Sandbox, Logger: cfg.Logger}
+	runtimes.Sandbox.CacheDir = cachedir.Resolve("", "compiled") // as in "shardy runtime add"
+	cfg.Runtimes = runtimes
+	defer runtimes.Wait()
 	o, err := f.start(ctx, cfg)
 	if err != nil {
 		return err

@@ -33,6 +33,7 @@ var wantOutput = map[string][]string{
 		"the most frequent word: the ", " reused, ", "\naardvark ", "2026/broken.png (chunk 1) failed: exit status 1", "| cannot decode the image",
 		"\nthumbnails/2025/first.png thumbnails/2026/second.png\n", "out of fuel at the limit of 10000000", "1000 walks match",
 	},
+	"docs/python.md":          {`{"user": "ada"}` + "\n" + `{"user": "grace"}`, "42.2 km", "the longest sequence has 261 steps"},
 	"docs/tenants.md":         {"0 B of 20.0 GiB", "1000 (default)", "tenant,from,to,"},
 	"docs/tour.md":            {"664,579 primes", "connected", "sound: no faults found", "verdict:   clean", "matches"},
 	"docs/worker-protocol.md": {"admitted: tier", "2 agree, 0 contradicted"},
@@ -109,6 +110,11 @@ func snippets(t *testing.T, root, page string) (blocks []string) {
 func runPage(t *testing.T, root, bin, page string, blocks []string) {
 	script := new(strings.Builder)
 	script.WriteString("set -euo pipefail -m\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n")
+	runtime := os.Getenv("PYTHON_RUNTIME") // the directory that cmd/python-runtime/build.sh has written
+	if page == "docs/python.md" && runtime == "" {
+		reportMissing(t, "the Python runtime in PYTHON_RUNTIME")
+		t.Skip("the snippets need it")
+	}
 	for _, b := range blocks {
 		if strings.Contains(b, "build.sh") && !installed("clang-19", "wasm-ld-19") {
 			reportMissing(t, "clang-19 and lld-19")
@@ -129,7 +135,7 @@ func runPage(t *testing.T, root, bin, page string, blocks []string) {
 		}
 	}
 	dir := t.TempDir()
-	for _, name := range []string{"cmd", "docs"} {
+	for _, name := range []string{"cmd", "docs", "gateway"} {
 		if err := os.Symlink(filepath.Join(root, name), filepath.Join(dir, name)); err != nil {
 			t.Fatal(err)
 		}
@@ -147,6 +153,7 @@ func runPage(t *testing.T, root, bin, page string, blocks []string) {
 	run := exec.CommandContext(ctx, "bash", "-c", ports.Replace(script.String()))
 	run.Dir = dir
 	run.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"), "XDG_CONFIG_HOME="+dir, "SHARDY_CONTEXT=",
+		"SHARDY_RUNTIMES="+filepath.Dir(runtime), "PYTHONDONTWRITEBYTECODE=1",
 		"SHARDY_LISTEN=127.0.0.1:"+api, "SHARDY_ADDRESS=http://127.0.0.1:"+api)
 	run.WaitDelay = 10 * time.Second
 	out, err := run.CombinedOutput()

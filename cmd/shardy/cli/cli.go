@@ -61,7 +61,7 @@ func newRoot(in io.Reader, out, errOut io.Writer, env func(string) string, extra
 		}
 	}
 	add(groupWork, workcmd.RunCommand(a), infercmd.Command(a), examplecmd.Command(a), workcmd.JobCommand(a),
-		workcmd.PipelineCommand(a), workcmd.ModuleCommand(a), wasmcmd.WasmCommand(a), wasmcmd.GPUCommand(a))
+		workcmd.PipelineCommand(a), workcmd.ModuleCommand(a), workcmd.RuntimeCommand(a), wasmcmd.WasmCommand(a), wasmcmd.GPUCommand(a))
 	add(groupOperate, admincmd.WorkerCommand(a, ledgercmd.WorkerCommands(a)...), workcmd.DLQCommand(a),
 		admincmd.PolicyCommand(a), admincmd.StatusCommand(a), admincmd.ClusterCommand(a))
 	add(groupOperate, admincmd.TokenCommand(a), admincmd.TenantCommand(a, workcmd.TenantDeleteCommand(a)), admincmd.UsageCommand(a))

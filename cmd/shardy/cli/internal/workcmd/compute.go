@@ -53,19 +53,12 @@ func (c *computation) run(ctx context.Context) error {
 	if err := c.flags.pool.check(ctx, c.api); err != nil {
 		return err
 	}
-	admitted, err := c.api.Admit(ctx, &operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary})
+	work, err := c.firstTemplate(ctx)
 	if err != nil {
 		return err
 	}
-	c.result = RunResult{Module: core.Hex(admitted.Name), Output: c.flags.Output, Notes: a.Notes}
-	if err := CheckRewriter(b.File, b.Module, admitted.Rewriter); err != nil {
-		return err
-	}
-	if b.program && admitted.Rewriter < wasm.RewriterVersion {
-		a.Logf("%s was admitted by an earlier release and keeps the WASI host of that release. An upgraded orchestrator admits it "+
-			"again if it changes, for example with --env REVISION=2", b.File)
-	}
-	spec, err := c.prepare(ctx, admitted.Name)
+	c.result = RunResult{Module: core.Hex(work.Module), Output: c.flags.Output, Notes: a.Notes}
+	spec, err := c.prepare(ctx, work)
 	if err != nil {
 		return err
 	}
@@ -114,13 +107,26 @@ func (c *computation) runToDir(ctx context.Context) error {
 	return errors.Join(err, w.removeStale(ctx, c.ended))
 }
 
-// prepare uploads everything but the chunks, and returns the pipeline's spec.
-func (c *computation) prepare(ctx context.Context, module []byte) (*eventv1.PipelineSpec, error) {
-	a, b, f := c.app, &c.batch, c.flags
-	work, err := f.spec(module)
-	if err != nil {
-		return nil, err
+// firstTemplate uploads the code and the shared data of the first stage, and returns the template for its jobs.
+func (c *computation) firstTemplate(ctx context.Context) (*eventv1.JobSpec, error) {
+	a, b := c.app, &c.batch
+	switch {
+	case b.work != nil:
+		return b.work, nil
+	case b.script != nil:
+		return b.script.template(ctx, a, c.api, c.flags.NoReuse)
 	}
+	work, admitted, err := admitWork(ctx, a, c.api, b.File, &operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary}, &b.SharedData, &c.flags.WorkFlags)
+	if err == nil && b.program && admitted.Rewriter < wasm.RewriterVersion {
+		a.Logf("%s was admitted by an earlier release and keeps the WASI host of that release. An upgraded orchestrator admits it "+
+			"again if it changes, for example with --env REVISION=2", b.File)
+	}
+	return work, err
+}
+
+// prepare uploads all that the later stages need, and returns the spec of a pipeline whose first stage does work.
+func (c *computation) prepare(ctx context.Context, work *eventv1.JobSpec) (*eventv1.PipelineSpec, error) {
+	a, b, f := c.app, &c.batch, c.flags
 	status, err := c.api.GetStatus(ctx, &operatorv1.GetStatusRequest{})
 	if err != nil {
 		return nil, err
@@ -130,9 +136,6 @@ func (c *computation) prepare(ctx context.Context, module []byte) (*eventv1.Pipe
 		return nil, core.Exitf(core.ExitRefused, "--output-files, and --split files with several stages, need an orchestrator that is fully upgraded")
 	}
 	warnIfNoWorkerFits(a, status, work, b)
-	if work.Shared, err = Upload(ctx, a, c.api, &b.SharedData); err != nil {
-		return nil, fmt.Errorf("shared data: %w", err)
-	}
 	later, err := prepareLaterStages(ctx, a, c.api, *b, f)
 	return &eventv1.PipelineSpec{
 		Name: b.Title, Tenant: f.tenant, RequestId: f.requestID, MaxFailures: cmp.Or(b.MaxFailures, f.failures), NoReuse: f.NoReuse, Pool: string(f.pool),

@@ -3,6 +3,7 @@ package workcmd
 import (
 	"bytes"
 	"fmt"
+	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 	"github.com/shardy-network/orchestrator/gateway/written"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -207,7 +209,7 @@ func appendSettings(settings []setting, keys *pflag.FlagSet, member *written.Val
 		}
 		if name, path, ok := strings.Cut(text, "="); ok && flag.Name == "data" {
 			text = name + "=" + resolve(dir, path)
-		} else if slices.Contains(pathKeys, flag.Name) {
+		} else if slices.Contains(pathKeys, flag.Name) || flag.Name == "package" && isPackagePath(dir, text) {
 			text = resolve(dir, text)
 		}
 		if err := flag.Value.Set(text); err != nil {
@@ -216,6 +218,12 @@ func appendSettings(settings []setting, keys *pflag.FlagSet, member *written.Val
 		settings = append(settings, setting{flag.Name, text})
 	}
 	return settings, nil
+}
+
+// isPackagePath reports whether the value of the key "package" is a path, as opposed to the name of an installed package.
+func isPackagePath(dir, value string) bool {
+	_, err := os.Stat(resolve(dir, value))
+	return err == nil || !pythonjob.IsName(value)
 }
 
 var zeroFraction = regexp.MustCompile(`\.0+$`)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 )
 
 // The commands that compile a source file, the second argument, to a program, the first.
@@ -29,7 +30,7 @@ var languages = map[string]struct{ name, build string }{
 	".wat": {"WebAssembly text", "wat2wasm -o %s %s"},
 }
 
-var scriptExtensions = map[string]bool{".py": true, ".js": true, ".mjs": true, ".rb": true, ".lua": true, ".pl": true, ".php": true, ".sh": true}
+var scriptExtensions = map[string]bool{".js": true, ".mjs": true, ".rb": true, ".lua": true, ".pl": true, ".php": true, ".sh": true}
 
 // nativeFormat returns the name of an executable's format, or "" for any other file.
 func nativeFormat(b []byte) string {
@@ -67,6 +68,9 @@ func refuseUncompiled(file string, content []byte) error {
 		out := shellWord(stem + ".wasm")
 		return core.Exitf(core.ExitRefused, "%s is %s source code: build it with `%s`, and pass %s instead",
 			file, l.name, fmt.Sprintf(l.build, out, shellWord(file)), out)
+	}
+	if pythonjob.IsScript(file, content) {
+		return core.Exitf(core.ExitRefused, "%s is a Python script, which needs a deployment's runtime: use `shardy run %s`", file, shellWord(file))
 	}
 	if bytes.HasPrefix(content, []byte("#!")) || scriptExtensions[extension] {
 		name := filepath.Base(file)

@@ -15,6 +15,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -32,6 +34,7 @@ type RunFlags struct {
 	detach                bool
 	headerOnce            bool
 	stages                stageFlags
+	packages              []string
 	later                 []*localStage // the stages after the first
 	NoReuse               bool
 	FlagChanged           func(flag string) bool // implements Changed; nil if there is no command line
@@ -45,7 +48,8 @@ outputs in order. Computing starts during the upload, and each output is written
 Progress is printed to stderr.
 
 An ordinary program built for WASI (GOOS=wasip1 GOARCH=wasm go build) reads its chunk from standard input and
-writes its result to standard output. For a WGSL kernel, the size of its buffers determines the chunk size.
+writes its result to standard output. So does a Python script, which needs the deployment's Python runtime (see
+shardy runtime). For a WGSL kernel, the size of its buffers determines the chunk size.
 
 With --split lines or csv, input that is compressed with gzip, zstd or bzip2 is decompressed.
 
@@ -80,8 +84,9 @@ func RunCommand(a *core.App) *cobra.Command {
 // command returns "shardy run" with flags that set f, and without an action.
 func (f *RunFlags) command() *cobra.Command {
 	c := &cobra.Command{
-		Use: "run MODULE", Short: "Run a program, module or GPU kernel over an input split into chunks", Long: runHelp, Args: cobra.ExactArgs(1),
+		Use: "run MODULE", Short: "Run a program, Python script, module or GPU kernel over an input split into chunks", Long: runHelp, Args: cobra.ExactArgs(1),
 		Example: "  shardy run count.wasm --input corpus.txt --split lines --arg -v\n" +
+			"  shardy run clean.py --input events.jsonl --split lines --package dateutil -o clean.jsonl\n" +
 			"  shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin\n" +
 			"  shardy run map.wasm --then filter.wasm --reduce sum.wasm --input corpus.gz --split lines\n" +
 			"  shardy run pipeline.json --output counts.txt",
@@ -102,11 +107,18 @@ func (f *RunFlags) command() *cobra.Command {
 	f.AddNoReuseFlag(c)
 	f.WorkFlags.AddFlags(c)
 	fuel := c.Flags().Lookup("fuel")
-	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
+	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program, the runtime's limit for a script, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
 	fuel.DefValue = "0" // pflag leaves a default of "0" out of the help.
-	f.ProgramFlags.AddFlags(c)
+	f.addProgramFlags(c)
 	f.FlagChanged = c.Flags().Changed
 	return c
+}
+
+// addProgramFlags adds the flags that configure a program or a script.
+func (f *RunFlags) addProgramFlags(c *cobra.Command) {
+	f.ProgramFlags.AddFlags(c)
+	c.Flags().StringArrayVar(&f.packages, "package", nil,
+		"pure-Python package for a script: the name of an installed one, a directory, a .py file or a wheel (repeatable)")
 }
 
 // again describes the command that would do the same work for a changed input or limit, without repeating
@@ -189,9 +201,12 @@ type Batch struct {
 	Title          string
 	File           string // path of the module
 	Module, Canary []byte
-	program        bool   // whether the module is the user's own WASI program
+	program        bool   // whether the module is the user's own WASI program or script
 	SharedData     Chunks // data that all chunks share
-	LaterStages    []StageWork
+	// At most one of script and work is set. It then replaces Module, Canary and SharedData.
+	script      *script
+	work        *eventv1.JobSpec // a template whose module is admitted and whose shared data is stored
+	LaterStages []StageWork
 	// SizeAdvice, if set, ends the warning that no worker accepts the largest chunk.
 	SizeAdvice string
 	// Explain, if set, returns the part of the input that has made a chunk fail and the cause, or "" if it
@@ -307,10 +322,15 @@ func readBatch(a *core.App, file string, module []byte, f *RunFlags) (b Batch, e
 		b.Title = filepath.Base(file)
 	}
 	var chunk int
-	if b.Module, chunk, err = f.configure(a, file, module); err != nil {
+	if pythonjob.IsScript(file, module) {
+		b.script, err = readScript(a, file, module, f)
+	} else {
+		b.Module, chunk, err = f.configure(a, file, module)
+	}
+	if err != nil {
 		return b, err
 	}
-	b.SharedData, b.program = f.SharedData, link.IsProgram(b.Module)
+	b.SharedData, b.program = f.SharedData, b.script != nil || link.IsProgram(b.Module)
 	for _, s := range f.later {
 		w, err := s.read(a)
 		if err != nil {
@@ -346,6 +366,9 @@ func (b *Batch) readCanary(a *core.App, f *RunFlags) ([]byte, error) {
 // configure returns the module with a program's settings, and gives the flags that are not set the
 // defaults for this module. chunk is the size in bytes that a kernel requires, and otherwise 0.
 func (f *RunFlags) configure(a *core.App, file string, module []byte) (bound []byte, chunk int, err error) {
+	if len(f.packages) > 0 {
+		return nil, 0, core.Usagef("--package applies only to Python scripts, but %s is not one", file)
+	}
 	if kernel.Is(module) {
 		if chunk, err = applyKernelDefaults(a, file, module, f); err != nil {
 			return nil, 0, err

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -37,6 +38,7 @@ type localStage struct {
 	feed       eventv1.StageFeed
 	chunkBytes uint64 // see StageSpec.chunk_bytes
 	flags      *RunFlags
+	script     *script // set by read, if the file is one
 }
 
 // stageFlags are the flags that add stages.
@@ -90,7 +92,7 @@ func (f *RunFlags) addStage(file string, feed eventv1.StageFeed) (*localStage, *
 // stageCommand returns a command whose flags are those that one stage can set in f.
 func (f *RunFlags) stageCommand() *cobra.Command {
 	c, work := new(cobra.Command), new(cobra.Command)
-	f.ProgramFlags.AddFlags(c)
+	f.addProgramFlags(c)
 	f.WorkFlags.AddFlags(work)
 	for _, name := range append([]string{"max-output"}, inheritedFlags...) {
 		if c.Flags().Lookup(name) == nil {
@@ -115,6 +117,10 @@ func (s *localStage) read(a *core.App) (w StageWork, err error) {
 	if w.Module, err = a.ReadInput(s.file, MaxModule); err != nil {
 		return w, err
 	}
+	if pythonjob.IsScript(s.file, w.Module) {
+		s.script, err = readScript(a, s.file, w.Module, s.flags)
+		return StageWork{local: s}, err
+	}
 	var chunk int
 	if w.Module, chunk, err = s.flags.configure(a, s.file, w.Module); err != nil {
 		return w, err
@@ -137,21 +143,34 @@ func prepareLaterStages(ctx context.Context, a *core.App, api *core.Client, b Ba
 			stage.Name, stage.Feed, stage.ChunkBytes = strings.ToValidUTF8(name[:min(len(name), maxStageName)], ""), s.feed, s.chunkBytes
 			flags, shared = s.flags.WorkFlags, &s.flags.SharedData
 		}
-		admitted, err := api.Admit(ctx, &operatorv1.AdmitModuleRequest{Module: w.Module})
+		if w.local != nil && w.local.script != nil {
+			stage.Template, err = w.local.script.template(ctx, a, api, f.NoReuse)
+		} else {
+			flags.Fuel, flags.Memory = w.Fuel, w.Memory
+			stage.Template, _, err = admitWork(ctx, a, api, stage.Name, &operatorv1.AdmitModuleRequest{Module: w.Module}, shared, &flags)
+		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", stage.Name, err)
-		}
-		if err := CheckRewriter(stage.Name, w.Module, admitted.Rewriter); err != nil {
-			return nil, err
-		}
-		flags.Fuel, flags.Memory = w.Fuel, w.Memory
-		if stage.Template, err = flags.spec(admitted.Name); err != nil {
-			return nil, err
-		}
-		if stage.Template.Shared, err = Upload(ctx, a, api, shared); err != nil {
-			return nil, fmt.Errorf("shared data of %s: %w", stage.Name, err)
 		}
 		all = append(all, stage)
 	}
 	return all, nil
+}
+
+// admitWork uploads a module's shared data, admits the module with a trial on that data, and returns the
+// template for its jobs. file names the module in errors.
+func admitWork(ctx context.Context, a *core.App, api *core.Client, file string, req *operatorv1.AdmitModuleRequest, shared *Chunks, flags *WorkFlags,
+) (work *eventv1.JobSpec, admitted *eventv1.ModuleAdmitted, err error) {
+	if work, err = flags.spec(nil); err != nil {
+		return nil, nil, err
+	}
+	if work.Shared, err = Upload(ctx, a, api, shared); err != nil {
+		return nil, nil, fmt.Errorf("shared data: %w", err)
+	}
+	req.Shared = work.Shared
+	if admitted, err = api.Admit(ctx, req); err != nil {
+		return nil, nil, err
+	}
+	work.Module = admitted.Name
+	return work, admitted, CheckRewriter(file, req.Module, admitted.Rewriter)
 }

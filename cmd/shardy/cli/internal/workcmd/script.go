@@ -1,0 +1,200 @@
+package workcmd
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"math/bits"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/gateway/client"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// runtimePoll is the pause between two requests for a runtime that is being prepared.
+const runtimePoll = 200 * time.Millisecond
+
+// A script is a Python script that a stage runs with the deployment's runtime.
+type script struct {
+	pythonjob.Script
+	flags *RunFlags
+	// variant holds the settings that the runtime's own module cannot provide. It is empty for most scripts.
+	variant *operatorv1.Program
+}
+
+// readScript returns the script in a file, with the settings of f.
+func readScript(a *core.App, file string, source []byte, f *RunFlags) (*script, error) {
+	set, err := f.settings()
+	if err != nil {
+		return nil, err
+	}
+	if f.canary != "" {
+		return nil, core.Usagef("--canary does not apply to a script, because its runtime is already admitted")
+	}
+	name := filepath.Base(file)
+	if file == "-" {
+		name = "script.py"
+	}
+	for _, text := range slices.Concat([]string{name}, set.Args, set.Env) {
+		if !utf8.ValidString(text) {
+			return nil, core.Usagef("%q is not UTF-8, as a script's name, arguments and variables must be", text)
+		}
+	}
+	if len(f.data) > 0 {
+		if set.Files, err = readDataFiles(a, &f.ProgramFlags, 0); err != nil {
+			return nil, err
+		}
+	}
+	s := &script{flags: f, variant: &operatorv1.Program{MemoryBytes: set.Memory, OutputFiles: set.OutputFiles}}
+	s.Script = pythonjob.Script{
+		File: pythonjob.File{Name: name, Data: source}, Args: set.Args, Env: set.Env, OKStatuses: set.OKStatuses, ChunkEnv: set.ChunkEnv,
+	}
+	for _, d := range set.Files {
+		s.variant.Data = append(s.variant.Data, &operatorv1.DataFile{Name: d.Name, Content: d.Data, SharedBytes: d.Shared})
+	}
+	return s, nil
+}
+
+// template uploads the script with its packages and data, and returns the template for its jobs. With noReuse, the
+// packages are compiled even if they have been before.
+func (s *script) template(ctx context.Context, a *core.App, api *core.Client, noReuse bool) (*eventv1.JobSpec, error) {
+	f := s.flags
+	request := &operatorv1.ResolveRuntimeRequest{Name: pythonjob.Runtime, Tenant: f.tenant}
+	runtime, err := resolveRuntime(ctx, a, api, request)
+	if err != nil {
+		return nil, err
+	}
+	packages, err := s.compilePackages(ctx, a, api, runtime, noReuse)
+	if err != nil {
+		return nil, err
+	}
+	if request.Shared, err = Upload(ctx, a, api, &f.SharedData); err != nil {
+		return nil, fmt.Errorf("shared data: %w", err)
+	}
+	request.Program = s.variant
+	s.variant.MemoryBytes = cmp.Or(s.variant.MemoryBytes, s.memory(runtime.Runtime, len(packages)))
+	if proto.Size(request.Program) > 0 {
+		if runtime, err = resolveRuntime(ctx, a, api, request); err != nil {
+			return nil, err
+		}
+	}
+	work, err := f.spec(runtime.Template.GetModule())
+	if err != nil {
+		return nil, err
+	}
+	if !f.Changed("fuel") {
+		work.FuelLimit = runtime.Template.GetFuelLimit()
+	}
+	if !f.Changed("min-memory") {
+		work.MinMemoryBytes = runtime.Template.GetMinMemoryBytes()
+	}
+	// The script has its own blob, so that a change to it leaves those of the packages as they are.
+	blobs := slices.AppendSeq(slices.Collect(slices.Chunk(packages, PartBytes)), slices.Chunk(s.Encode(), PartBytes))
+	code, err := Upload(ctx, a, api, &Chunks{InMemory: blobs})
+	work.Shared = slices.Concat(runtime.Template.GetShared(), code)
+	return work, err
+}
+
+// memory returns the memory in bytes for a script whose packages have the given size, or 0 if the default is enough.
+// A job holds the packages twice: as shared data and as files. Powers of two keep the number of modules small.
+func (s *script) memory(runtime *eventv1.Runtime, packages int) uint64 {
+	if uint64(packages) <= runtime.GetMemoryBytes()/8 {
+		return 0
+	}
+	need := runtime.GetMemoryBytes() + 2*uint64(packages)
+	for _, d := range s.variant.Data {
+		need += uint64(len(d.Content)) + uint64(d.SharedBytes)
+	}
+	return 1 << bits.Len64(need-1)
+}
+
+// resolveRuntime asks for the Python runtime, and waits while the orchestrator is preparing it.
+func resolveRuntime(ctx context.Context, a *core.App, api *core.Client, req *operatorv1.ResolveRuntimeRequest) (*operatorv1.ResolveRuntimeResponse, error) {
+	for first := true; ; first = false {
+		res, err := api.ResolveRuntime(ctx, req)
+		switch {
+		case core.Reason(err) == "RUNTIME_PREPARING":
+		case err != nil:
+			return nil, explainNoRuntimes(err)
+		case res.Runtime.GetProtocol() != pythonjob.Protocol:
+			return nil, core.Exitf(core.ExitRefused, "the deployment's Python runtime has protocol %d, but this client needs %d: use the same release for both",
+				res.Runtime.GetProtocol(), pythonjob.Protocol)
+		default:
+			return res, nil
+		}
+		if first {
+			a.Logf("the orchestrator is preparing the Python runtime, which may take a minute")
+		}
+		if err := ctxtime.Sleep(ctx, runtimePoll); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// compilePackages returns the records of the script's packages, followed by those of their bytecode. A pipeline of
+// the runtime compiles them, under the same pool and rules as the script's own jobs.
+func (s *script) compilePackages(ctx context.Context, a *core.App, api *core.Client, runtime *operatorv1.ResolveRuntimeResponse, noReuse bool) ([]byte, error) {
+	files, err := s.readPackages(ctx, a, runtime.Runtime)
+	if err != nil {
+		return nil, err
+	}
+	records, sources := bytes.NewBuffer(pythonjob.Encode(files)), pythonjob.SourceChunks(files)
+	if len(sources) == 0 {
+		return records.Bytes(), nil
+	}
+	f := &RunFlags{WorkFlags: s.flags.WorkFlags, NoReuse: noReuse}
+	f.Fuel, f.WorkFlags.Memory, f.maxOutput, f.requestID = runtime.Template.GetFuelLimit(), runtime.Template.GetMinMemoryBytes(), 0, ""
+	work, err := f.spec(runtime.Template.GetModule())
+	if err != nil {
+		return nil, err
+	}
+	job, err := Upload(ctx, a, api, &Chunks{InMemory: [][]byte{pythonjob.CompileJob()}})
+	if err != nil {
+		return nil, err
+	}
+	work.Shared = slices.Concat(runtime.Template.GetShared(), job)
+	a.Logf("compiling the packages of %s", s.Name)
+	c := &computation{app: a, api: api, flags: f, batch: Batch{Title: "packages of " + s.Name, work: work, Chunks: Chunks{InMemory: sources}}}
+	if err := c.run(ctx); err != nil {
+		return nil, fmt.Errorf("compile the packages: %w", err)
+	}
+	_, err = api.WriteOutput(ctx, c.result.ID, records, client.OutputOptions{})
+	return records.Bytes(), err
+}
+
+// readPackages returns the files of the --package flags.
+func (s *script) readPackages(ctx context.Context, a *core.App, runtime *eventv1.Runtime) ([]pythonjob.File, error) {
+	var site pythonjob.Site
+	for _, arg := range s.flags.packages {
+		if _, err := os.Stat(arg); err != nil && slices.Contains(runtime.GetProvides(), arg) {
+			a.AddNotes(fmt.Sprintf("--package %s is not needed: the script gets the runtime's own %[1]s", arg))
+			continue
+		}
+		if err := site.Add(ctx, arg); err != nil {
+			return nil, core.Exitf(core.ExitRefused, "--package %s: %w", arg, err)
+		}
+	}
+	files := site.Files()
+	for _, f := range files {
+		top, _, _ := strings.Cut(strings.TrimSuffix(f.Name, ".py"), "/")
+		switch {
+		case f.Name == s.Name && !bytes.Equal(f.Data, s.Data):
+			return nil, core.Usagef("a package has a module with the script's name, %s: rename the script", s.Name)
+		case slices.Contains(runtime.GetProvides(), top):
+			return nil, core.Usagef("--package: the runtime has its own module %s, which a package cannot replace: rename or omit it", top)
+		}
+	}
+	return files, nil
+}

@@ -1,0 +1,176 @@
+package pythonjob
+
+import (
+	"archive/zip"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// These are the limits of all packages of a job together, and of one source file, which must fit into a chunk.
+const (
+	maxPackageBytes = 128 << 20
+	maxPackageFiles = 50_000
+	maxSourceBytes  = 8 << 20
+)
+
+// nativeFile matches the names of shared libraries.
+var nativeFile = regexp.MustCompile(`(?i)\.(so(\.\d+)*|pyd|dylib|dll)$`)
+
+// A Site is the set of files that a job can import. The zero value is empty.
+type Site struct {
+	files map[string][]byte
+	size  int64
+}
+
+// Files returns the files, sorted by name.
+func (s *Site) Files() (files []File) {
+	for _, name := range slices.Sorted(maps.Keys(s.files)) {
+		files = append(files, File{name, s.files[name]})
+	}
+	return files
+}
+
+// Add adds a package. The argument is the path of a module, a package's directory, a directory that pip has
+// installed into, or a wheel. Anything else is the name of a package that the local Python has; see [Locate].
+// Add omits bytecode and hidden files, and refuses native code.
+func (s *Site) Add(ctx context.Context, arg string) error {
+	paths := []string{arg}
+	if _, err := os.Stat(arg); errors.Is(err, fs.ErrNotExist) && IsName(arg) {
+		if paths, err = Locate(ctx, arg); err != nil {
+			return err
+		}
+	}
+	for _, p := range paths {
+		if err := s.addPath(p); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Site) addPath(p string) error {
+	info, err := os.Stat(p)
+	if err != nil {
+		return err
+	}
+	absolute, err := filepath.Abs(p) // The path "." has a name too.
+	if err != nil {
+		return err
+	}
+	name := filepath.Base(absolute)
+	switch {
+	case info.IsDir():
+		return s.addDirectory(os.DirFS(p), name)
+	case strings.HasSuffix(name, ".whl"):
+		return s.addWheel(p)
+	case strings.HasSuffix(name, ".py"), nativeFile.MatchString(name):
+		return s.addFile(os.DirFS(filepath.Dir(absolute)), name, name)
+	}
+	return fmt.Errorf("%s is neither a directory, a .py file nor a wheel; `pip wheel` builds a wheel from a source archive", p)
+}
+
+func (s *Site) addDirectory(dir fs.FS, name string) error {
+	has := func(pattern string) bool {
+		matches, _ := fs.Glob(dir, pattern) // The patterns are well-formed.
+		return len(matches) > 0
+	}
+	switch regular := has("__init__.py"); {
+	case strings.HasSuffix(name, ".dist-info"), strings.HasSuffix(name, ".egg-info"):
+	case !regular && has("*.dist-info"):
+		return s.addTree(dir, func(file string) string { return file })
+	case !regular && (has("pyproject.toml") || has("setup.py")):
+		return errors.New("the directory is a project: name the package's own directory in it, or its wheel")
+	case strings.ContainsAny(name, " -."):
+		return fmt.Errorf("a directory named %q cannot be imported: rename it, or name the modules in it", name)
+	}
+	return s.addTree(dir, func(file string) string { return name + "/" + file })
+}
+
+// wheelData matches the directories of a wheel whose content is installed beside its packages.
+var wheelData = regexp.MustCompile(`^[^/]+\.data/(purelib|platlib)/`)
+
+func (s *Site) addWheel(p string) error {
+	wheel, err := zip.OpenReader(p)
+	if err != nil {
+		return fmt.Errorf("%s is not a wheel: %w", p, err)
+	}
+	defer wheel.Close()
+	return s.addTree(wheel, func(file string) string { return wheelData.ReplaceAllString(file, "") })
+}
+
+// addTree adds the files of a tree, each under the name that rename returns.
+func (s *Site) addTree(tree fs.FS, rename func(file string) string) error {
+	found := false
+	err := fs.WalkDir(tree, ".", func(file string, d fs.DirEntry, err error) error {
+		omitted := file != "." && err == nil && (d.Name()[0] == '.' || d.Name() == "__pycache__")
+		switch {
+		case err != nil:
+			return err
+		case omitted && d.IsDir():
+			return fs.SkipDir
+		case omitted || d.IsDir():
+			return nil
+		}
+		found = true
+		return s.addFile(tree, file, rename(file))
+	})
+	if err == nil && !found {
+		return errors.New("it has no files")
+	}
+	return err
+}
+
+func (s *Site) addFile(tree fs.FS, file, name string) error {
+	info, err := fs.Stat(tree, file)
+	switch {
+	case err != nil:
+		return err
+	case nativeFile.MatchString(name):
+		return fmt.Errorf("%s is native code, but a job can import only pure Python and the runtime's own modules", name)
+	case !info.Mode().IsRegular():
+		return fmt.Errorf("%s is neither a file nor a link to one", name)
+	case !utf8.ValidString(name):
+		return fmt.Errorf("the name %q is not UTF-8", name)
+	case path.Ext(name) == ".py" && info.Size() > maxSourceBytes:
+		return fmt.Errorf("%s has %d bytes, but a source file may have %d", name, info.Size(), maxSourceBytes)
+	}
+	data, err := readAtMost(tree, file, maxPackageBytes+1)
+	if err != nil {
+		return err
+	}
+	if old, ok := s.files[name]; ok {
+		if !bytes.Equal(old, data) {
+			return fmt.Errorf("another package has a different %s", name)
+		}
+		return nil
+	}
+	if s.size += int64(len(data)); s.size > maxPackageBytes || len(s.files) == maxPackageFiles {
+		return fmt.Errorf("the packages exceed %d MiB or %d files in total: pass large data with --data", maxPackageBytes>>20, maxPackageFiles)
+	}
+	if s.files == nil {
+		s.files = map[string][]byte{}
+	}
+	s.files[name] = data
+	return nil
+}
+
+func readAtMost(tree fs.FS, file string, limit int64) ([]byte, error) {
+	f, err := tree.Open(file)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	return io.ReadAll(io.LimitReader(f, limit))
+}

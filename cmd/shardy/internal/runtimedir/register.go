@@ -1,0 +1,77 @@
+package runtimedir
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"iter"
+	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/snapshot"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// blobBytes is the size of the largest blob that an orchestrator accepts.
+const blobBytes = 16 << 20
+
+// API is the part of the orchestrator's API that registers a runtime. Each call may be repeated.
+type API interface {
+	PutBlob(context.Context, *operatorv1.PutBlobRequest) (*operatorv1.PutBlobResponse, error)
+	AdmitModule(context.Context, *operatorv1.AdmitModuleRequest) (*operatorv1.AdmitModuleResponse, error)
+	AddRuntime(context.Context, *operatorv1.AddRuntimeRequest) (*operatorv1.AddRuntimeResponse, error)
+}
+
+// Register uploads, admits and adds the runtime. If its program has an initialiser, that runs first, in a local
+// sandbox, and the orchestrator receives the snapshot. The same directory always gives the same module.
+func (b *Built) Register(ctx context.Context, api API, box sandbox.Config) (*eventv1.Runtime, error) {
+	module, err := b.module(ctx, box)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", b.Program, err)
+	}
+	r := &eventv1.Runtime{Name: b.Name, Version: b.Version, Protocol: b.Protocol, FuelLimit: b.Fuel, Provides: b.Provides}
+	for part := range slices.Chunk(b.shared, blobBytes) {
+		res, err := api.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: part})
+		if err != nil {
+			return nil, err
+		}
+		r.Shared = append(r.Shared, res.Ref)
+	}
+	admit := &operatorv1.AdmitModuleRequest{Module: module, Shared: r.Shared}
+	if b.Name == pythonjob.Runtime {
+		admit.Canary = pythonjob.Canary()
+	}
+	admitted, err := api.AdmitModule(ctx, admit)
+	if err != nil {
+		return nil, err
+	}
+	r.Module = admitted.Module.GetName()
+	res, err := api.AddRuntime(ctx, &operatorv1.AddRuntimeRequest{Runtime: r})
+	return res.GetRuntime(), err
+}
+
+// module returns the program to admit, with its settings.
+func (b *Built) module(ctx context.Context, box sandbox.Config) ([]byte, error) {
+	bound, err := link.Bind(b.program, b.settings)
+	if err != nil || !link.HasInitialiser(bound) {
+		return bound, err
+	}
+	shared := &sandbox.Shared{Name: sha256.Sum256(b.shared), Size: uint64(len(b.shared))}
+	shared.Load = func(context.Context) iter.Seq2[[]byte, error] {
+		return func(yield func([]byte, error) bool) {
+			for part := range slices.Chunk(b.shared, blobBytes) {
+				if !yield(part, nil) {
+					return
+				}
+			}
+		}
+	}
+	taken, err := snapshot.Take(ctx, box, bound, shared)
+	if err != nil {
+		return nil, err
+	}
+	return link.Bind(taken.Program, b.settings)
+}

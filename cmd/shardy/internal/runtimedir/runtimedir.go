@@ -1,0 +1,112 @@
+// Package runtimedir reads the directory of a built runtime, and registers it with an orchestrator.
+// cmd/python-runtime/build.sh writes such a directory, and docs/python.md describes it.
+package runtimedir
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/job"
+)
+
+// ManifestFile is the name of the file that describes a runtime's directory.
+const ManifestFile = "runtime.json"
+
+// ErrNotBuilt is returned for a directory that has no runtime.
+var ErrNotBuilt = errors.New("no runtime has been built there")
+
+// Default returns the directory in which the runtime of a name is built by default. It is below $SHARDY_RUNTIMES, or else
+// below shardy/runtimes in $XDG_CACHE_HOME or ~/.cache, on every system.
+func Default(name string) (string, error) {
+	if dir := os.Getenv("SHARDY_RUNTIMES"); dir != "" {
+		return filepath.Join(dir, name), nil
+	}
+	cache := os.Getenv("XDG_CACHE_HOME")
+	if cache == "" {
+		home, err := os.UserHomeDir()
+		if err != nil {
+			return "", fmt.Errorf("%w: set SHARDY_RUNTIMES", err)
+		}
+		cache = filepath.Join(home, ".cache")
+	}
+	return filepath.Join(cache, "shardy", "runtimes", name), nil
+}
+
+// manifest is the content of ManifestFile.
+type manifest struct {
+	Name      string   `json:"name"`
+	Version   string   `json:"version"`
+	Protocol  uint32   `json:"protocol"`
+	Program   string   `json:"program"` // a file in the directory
+	Data      []string `json:"data"`    // files in the directory, which the program finds below /data
+	MemoryMiB uint32   `json:"memory_mib"`
+	Fuel      uint64   `json:"fuel"`
+	Provides  []string `json:"provides"`
+}
+
+func parseManifest(data []byte) (m manifest, err error) {
+	d := json.NewDecoder(bytes.NewReader(data))
+	d.DisallowUnknownFields()
+	if err := d.Decode(&m); err != nil {
+		return m, err
+	}
+	if d.More() {
+		return m, errors.New("more text follows the object")
+	}
+	for _, name := range append([]string{m.Program}, m.Data...) {
+		if !fs.ValidPath(name) || name == "." {
+			return m, fmt.Errorf("%q: want the name of a file in this directory", name)
+		}
+	}
+	return m, nil
+}
+
+// A Built runtime is the content of a runtime's directory.
+type Built struct {
+	manifest
+	program  []byte
+	settings link.Settings
+	shared   []byte // the contents of the data files, in order
+}
+
+// Read reads the runtime in a directory.
+func Read(dir string) (*Built, error) {
+	file := filepath.Join(dir, ManifestFile)
+	text, err := os.ReadFile(file)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s: %w", dir, ErrNotBuilt)
+	} else if err != nil {
+		return nil, err
+	}
+	b := new(Built)
+	if b.manifest, err = parseManifest(text); err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	if b.program, err = readFile(dir, b.Program, link.MaxProgram); err != nil {
+		return nil, err
+	}
+	b.settings.Memory = uint64(b.MemoryMiB) << 20
+	for _, name := range b.Data {
+		data, err := readFile(dir, name, int64(job.MaxSharedBytes)-int64(len(b.shared)))
+		if err != nil {
+			return nil, err
+		}
+		b.shared = append(b.shared, data...)
+		b.settings.Files = append(b.settings.Files, link.File{Name: name, Shared: uint32(len(data))})
+	}
+	return b, nil
+}
+
+func readFile(dir, name string, limit int64) ([]byte, error) {
+	file := filepath.Join(dir, filepath.FromSlash(name))
+	if info, err := os.Stat(file); err == nil && (!info.Mode().IsRegular() || info.Size() > limit) {
+		return nil, fmt.Errorf("%s is not a regular file of at most %d bytes", file, limit)
+	}
+	return os.ReadFile(file)
+}
