@@ -2,7 +2,8 @@
 // together, and its tests enforce the repository's architecture.
 //
 // There are three binaries: shardy, the product; shardy-bench, a load generator; and shardy-sim,
-// which simulates attacks on the verification logic in virtual time.
+// which simulates attacks on the verification logic in virtual time. The directory python-runtime
+// builds the interpreter for Python jobs, and has no Go code.
 //
 // The main packages below shardy are:
 //
