@@ -111,7 +111,7 @@ type Config struct {
 func DefaultProtected() []string {
 	return []string{
 		"job-", "assignment-", "worker-", "pipeline-", "module-", "policy-", "shard-", "cluster-", "allowance-", "content-", "deployment-",
-		"deletion-", "tenant-", "token-", "reload-", "pool-",
+		"deletion-", "tenant-", "token-", "reload-", "pool-", "runtime-",
 	}
 }
 
