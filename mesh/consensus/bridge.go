@@ -26,6 +26,7 @@ import (
 var (
 	errProposal         = errors.New("invalid proposal")
 	errSignature        = errors.New("invalid signature")
+	errOutdated         = errors.New("the validator set has changed")
 	errAlreadyCommitted = errors.New("transaction is already committed")
 )
 
@@ -35,7 +36,10 @@ func (in *instance) AssembleProposal(metadata []byte, txs [][]byte) bft.Proposal
 	e := in.engine
 	e.chain.Lock()
 	defer e.chain.Unlock()
-	m := e.members()
+	if in.outdated() {
+		return bft.Proposal{Metadata: metadata} // VerifyProposal refuses it before it is sent.
+	}
+	m := in.members
 	at := Place{Height: md.GetLatestSequence(), Proposer: m.keys[m.leader(md.GetViewId())], ValidatorsVersion: m.set.Version}
 	// SmartBFT's pool may still hold transactions that are already committed, because their block
 	// was fetched from a peer or a slow peer forwarded them late.
@@ -63,9 +67,11 @@ func (in *instance) VerifyProposal(p bft.Proposal) ([]bft.RequestInfo, error) {
 	e := in.engine
 	e.chain.Lock()
 	defer e.chain.Unlock()
-	m := e.members()
+	m := in.members
 	md := metadataOf(p.Metadata)
 	switch {
+	case in.outdated():
+		return nil, errOutdated
 	case md == nil || len(p.Metadata) > light.MaxMetadataBytes || len(md.BlackList) > 0 || len(md.PrevCommitSignatureDigest) > 0:
 		return nil, fmt.Errorf("%w: invalid metadata", errProposal)
 	case md.LatestSequence != e.height.Load()+1:
@@ -138,6 +144,9 @@ func (in *instance) Deliver(p bft.Proposal, signatures []bft.Signature) bft.Reco
 	e := in.engine
 	e.chain.Lock()
 	defer e.chain.Unlock()
+	if in.outdated() {
+		return bft.Reconfig{}
+	}
 	md := metadataOf(p.Metadata)
 	b, err := in.decodeBatch(p.Payload)
 	if md == nil || err != nil {
@@ -146,7 +155,7 @@ func (in *instance) Deliver(p bft.Proposal, signatures []bft.Signature) bft.Reco
 	}
 	if md.LatestSequence > e.height.Load() {
 		block := &ledgerv1.Block{Header: p.Header, Transactions: b.txs}
-		if err := e.commit(block, b.ids, certificateOf(p, md, signatures, e.members())); err != nil {
+		if err := e.commit(block, b.ids, certificateOf(p, md, signatures, in.members)); err != nil {
 			e.failPermanently(err)
 			runtime.Goexit()
 		}
@@ -158,7 +167,7 @@ func (in *instance) Deliver(p bft.Proposal, signatures []bft.Signature) bft.Reco
 			_ = in.core.Pool.RemoveRequest(info) // The transaction may not be in the pool.
 		}
 	}
-	return bft.Reconfig{InLatestDecision: in.syncValidators(), CurrentNodes: e.members().nodes, CurrentConfig: in.config}
+	return bft.Reconfig{}
 }
 
 // certificateOf builds the certificate that proves a block final. The signatures are sorted by node
@@ -207,12 +216,10 @@ func (in *instance) Sync() bft.SyncResponse {
 	e := in.engine
 	in.ingress.pausing(math.MaxInt32)
 	e.pull(in.ctx)
-	in.ingress.pausing(int(in.config.CollectTimeout/e.cfg.Tick) + 2)
+	in.ingress.pausing(int(in.core.Config.CollectTimeout/e.cfg.Tick) + 2)
 	e.chain.Lock()
 	defer e.chain.Unlock()
-	r := bft.SyncResponse{Reconfig: bft.ReconfigSync{
-		InReplicatedDecisions: in.syncValidators(), CurrentNodes: e.members().nodes, CurrentConfig: in.config,
-	}}
+	var r bft.SyncResponse
 	if h := e.height.Load(); h > 0 {
 		d, err := e.decision(h)
 		if err != nil {
@@ -285,7 +292,7 @@ func (in *instance) SignProposal(p bft.Proposal, _ []byte) *bft.Signature {
 
 // VerifyConsenterSig verifies a validator's vote for a block.
 func (in *instance) VerifyConsenterSig(s bft.Signature, p bft.Proposal) ([]byte, error) {
-	vote, m := voteOf(p), in.engine.members()
+	vote, m := voteOf(p), in.members
 	key, known := m.keys[s.ID]
 	if !known || vote == nil || !in.matchesHeader(p) || !bytes.Equal(s.Msg, encodeVoteInfo(vote)) || !seal.VerifyVote(in.engine.cfg.Chain, vote, key[:], s.Value) {
 		return nil, errSignature
@@ -334,7 +341,7 @@ func (in *instance) Sign(raw []byte) []byte {
 
 // VerifySignature verifies a validator's signature of its ViewData.
 func (in *instance) VerifySignature(s bft.Signature) error {
-	key, known := in.engine.members().keys[s.ID]
+	key, known := in.members.keys[s.ID]
 	if !known || !seal.Verify(key[:], viewDataText(in.engine.cfg.Chain, s.Msg), s.Value) {
 		return errSignature
 	}
@@ -342,7 +349,7 @@ func (in *instance) VerifySignature(s bft.Signature) error {
 }
 
 // VerificationSequence returns the version of the validator set.
-func (in *instance) VerificationSequence() uint64 { return in.engine.members().set.Version }
+func (in *instance) VerificationSequence() uint64 { return in.members.set.Version }
 
 // AuxiliaryData is used only for leader rotation, which is disabled.
 func (in *instance) AuxiliaryData([]byte) []byte { return nil }
@@ -351,7 +358,7 @@ func (in *instance) AuxiliaryData([]byte) []byte { return nil }
 func (in *instance) MembershipChange() bool { return false }
 
 // Nodes returns the node IDs of the validators.
-func (in *instance) Nodes() []uint64 { return in.engine.members().nodes }
+func (in *instance) Nodes() []uint64 { return in.members.nodes }
 
 // The first byte of a frame between validators gives its kind.
 const (
@@ -362,7 +369,7 @@ const (
 // SendConsensus sends a protocol message to one validator. For a broadcast, SmartBFT calls it once
 // per peer with the same message, so the encoding is cached.
 func (in *instance) SendConsensus(node uint64, m *message) {
-	if in.stopped.Load() {
+	if in.stopped.Load() || in.outdated() {
 		return
 	}
 	last := in.lastSent.Load()
@@ -393,7 +400,7 @@ func (in *instance) SendTransaction(node uint64, tx []byte) {
 }
 
 func (in *instance) send(node uint64, frame []byte) {
-	if key, ok := in.engine.members().keys[node]; ok && !in.engine.cfg.Transport.Send(key, frame) {
+	if key, ok := in.members.keys[node]; ok && !in.engine.cfg.Transport.Send(key, frame) {
 		in.engine.dropped.Add(1)
 	}
 }

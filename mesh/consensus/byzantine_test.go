@@ -299,7 +299,7 @@ func TestWrongPayloadInViewChange(t *testing.T) {
 			v := viewDataOf(vd)
 			v.LastDecision.Payload = encodePayload(toyTxs(666, 2))
 			vd.RawViewData = marshal(v)
-			vd.Signature = (&instance{engine: faulty.engine}).Sign(vd.RawViewData)
+			vd.Signature = (&instance{engine: faulty.engine, members: faulty.engine.members()}).Sign(vd.RawViewData)
 		}
 		return unchanged(m)
 	})
@@ -476,7 +476,7 @@ func TestDecisionOfBlock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	in := &instance{engine: nodes[1].engine}
+	in := &instance{engine: nodes[1].engine, members: nodes[1].engine.members()}
 	for _, s := range d.Signatures {
 		if _, err := in.VerifyConsenterSig(s, d.Proposal); err != nil {
 			t.Errorf("signature of %d: %v", s.ID, err)

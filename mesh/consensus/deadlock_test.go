@@ -1,9 +1,14 @@
 package consensus
 
 import (
+	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/hyperledger-labs/SmartBFT/smartbftprotos"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -63,5 +68,71 @@ func TestSlowDisk(t *testing.T) {
 	}
 	if s := n.engine.Status(); s.Restarts != 0 {
 		t.Fatalf("status %+v", s)
+	}
+}
+
+// stalledProposer makes the first Propose of a network wait until release is closed, and then fail.
+type stalledProposer struct {
+	Application
+	stalled *atomic.Bool
+	release <-chan struct{}
+}
+
+func (s stalledProposer) Propose(at Place, txs [][]byte, now time.Time) ([]byte, error) {
+	if s.stalled.CompareAndSwap(false, true) {
+		<-s.release
+		return nil, errors.New("injected failure")
+	}
+	return s.Application.Propose(at, txs, now)
+}
+
+// TestInstanceStopsAfterAViewChangeWithoutItsController checks that a validator recovers if the
+// others have changed the view while the library's controller did not respond.
+func TestInstanceStopsAfterAViewChangeWithoutItsController(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	var stalled atomic.Bool
+	blocked, release := context.WithCancel(t.Context())
+	defer release()
+	net := newNetwork(t, 4, func(c *Config) {
+		c.Heartbeat = 2 * time.Second
+		c.Application = stalledProposer{c.Application, &stalled, blocked.Done()}
+	})
+	nodes := net.startAll()
+	leader := net.leader()
+	net.submit(nodes, toyTx(0))
+	net.awaitTxs(without(nodes, leader), toyTxs(0, 1))
+	release()
+	net.awaitTxs(nodes, toyTxs(0, 1))
+	net.awaitRole(leader, Validator)
+}
+
+// TestOutdatedInstanceIsReplaced checks that a change of the validator set replaces the instance,
+// and that the old one can neither vote for a later block nor commit it.
+func TestOutdatedInstanceIsReplaced(t *testing.T) {
+	t.Parallel()
+	net := newNetwork(t, 1, nil)
+	nodes := net.startAll()
+	n := nodes[0]
+	old := n.engine.running.Load()
+	net.submit(nodes, validatorsTx(testSet(2, 0)))
+	net.await("a new instance", func() bool { in := n.engine.running.Load(); return in != nil && in != old })
+	net.submit(nodes, toyTx(0))
+	net.awaitTxs(nodes, toyTxs(0, 1))
+
+	height := n.engine.Height()
+	metadata, err := proto.Marshal(&smartbftprotos.ViewMetadata{LatestSequence: height + 1})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if p := old.AssembleProposal(metadata, toyTxs(1, 1)); p.Header != nil {
+		t.Error("the old instance has built a block")
+	}
+	next := n.engine.running.Load().AssembleProposal(metadata, toyTxs(1, 1))
+	if _, err := old.VerifyProposal(next); !errors.Is(err, errOutdated) {
+		t.Errorf("the old instance verified the next block: %v", err)
+	}
+	if old.Deliver(next, nil); n.engine.Height() != height {
+		t.Error("the old instance has committed the next block")
 	}
 }

@@ -24,8 +24,9 @@
 //     delay on followers.
 //   - votes.go defines the votes in commit messages, which are signed with seal.SignVote, and
 //     reports two conflicting votes as evidence.
-//   - supervise.go catches up before starting the library, restarts it when it lags or fails, and
-//     runs as an observer when the node may not vote.
+//   - supervise.go catches up before starting the library, restarts it when it lags or fails or
+//     when the validator set changes, and runs as an observer when the node may not vote.
+//   - deadlock.go detects a deadlock of the library, and stops the library in that state.
 //
 // A deliberate panic of the library ends only the calling goroutine and the current instance of the
 // library, not the process. A new instance starts from the vote log. After several failures without

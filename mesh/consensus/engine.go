@@ -226,8 +226,7 @@ func (e *Engine) Status() Status {
 		s.Role, s.Err = Failed, *err
 	}
 	if in := e.running.Load(); in != nil && in.ready.Load() {
-		m := e.members()
-		s.Leader = m.keys[m.leader(in.view.Load())]
+		s.Leader = in.members.keys[in.members.leader(in.view.Load())]
 	}
 	return s
 }
@@ -270,7 +269,7 @@ func (e *Engine) receive(from Key, frame []byte) error {
 		return err
 	}
 	in := e.running.Load()
-	if in == nil || !in.ready.Load() || !e.members().has(from) || from == e.self {
+	if in == nil || !in.ready.Load() || !in.members.has(from) || from == e.self {
 		return nil
 	}
 	if in.limits.wait(in.ctx, from, len(frame)) != nil {
@@ -330,6 +329,7 @@ func (e *Engine) commit(block *ledgerv1.Block, ids []txID, c *ledgerv1.Certifica
 	e.detector.observeCertificate(c, version, c.Height)
 	if e.members().set.Version != version {
 		e.updatePeers()
+		e.wakeSupervisor()
 	}
 	return nil
 }

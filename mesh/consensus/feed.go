@@ -14,7 +14,7 @@ func (c Config) feedEvery() time.Duration { return max(c.Heartbeat/8, 2*c.BatchI
 
 // isLeader reports whether this validator leads the last view that it knows to have started.
 func (in *instance) isLeader() bool {
-	return in.engine.members().leader(in.view.Load()) == in.node
+	return in.members.leader(in.view.Load()) == in.node
 }
 
 // viewStarted records that a view has started. SmartBFT calls it, so it must not call back into

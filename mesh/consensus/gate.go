@@ -52,8 +52,6 @@ type admitted struct {
 //
 //   - A ViewData or NewView is held until quorum-1 peers have requested that view.
 //   - Messages of a view that is about to start are held until it has started.
-//   - Messages above a block that changes the validator set are held until SmartBFT has restarted
-//     its view.
 //   - While SmartBFT synchronises, messages above the last committed block are held until it has
 //     restarted its view. At other times, messages beyond heightWindow are held briefly. Otherwise
 //     a lagging validator would stay behind the others, block after block.
@@ -73,7 +71,6 @@ type gate struct {
 	view     uint64 // view that SmartBFT is running
 	next     uint64 // view whose NewView was admitted but that has not started; 0 if none
 	nextAt   int    // tick at which next was set
-	changing uint64 // height of the block after which the validator set changes; 0 if none
 	pausing  bool   // whether SmartBFT is synchronising
 	pauseEnd int    // tick at which the pause ends at the latest
 
@@ -97,25 +94,13 @@ type heldMessage struct {
 }
 
 func newGate(self uint64, m *members, expire int, tip func() uint64, signed func(*smartbftprotos.SignedViewData) bool) *gate {
-	g := &gate{self: self, tip: tip, validSignature: signed, maxHoldTicks: expire, peers: map[uint64]*gatePeer{}}
-	g.setMembers(m)
-	return g
-}
-
-// setMembers switches to another validator set and forgets the validators that have left.
-func (g *gate) setMembers(m *members) {
-	g.members = m
-	for node := range g.peers {
-		if m.keys[node] == (Key{}) {
-			delete(g.peers, node)
-		}
-	}
+	g := &gate{self: self, members: m, tip: tip, validSignature: signed, maxHoldTicks: expire, peers: map[uint64]*gatePeer{}}
 	for _, node := range m.nodes {
-		if node != g.self && g.peers[node] == nil {
+		if node != self {
 			g.peers[node] = new(gatePeer)
 		}
 	}
-	g.held = slices.DeleteFunc(g.held, func(h heldMessage) bool { return g.peers[h.from] == nil })
+	return g
 }
 
 // Admit processes a message from a peer and returns the messages to deliver to SmartBFT now.
@@ -169,21 +154,14 @@ func (g *gate) Committed() []admitted {
 	return g.release()
 }
 
-// ViewStarted records that SmartBFT has started a view, after a view change or a change of the
-// validator set. It returns the messages that this releases.
+// ViewStarted records that SmartBFT has started a view, and returns the messages that this
+// releases.
 func (g *gate) ViewStarted(view uint64) []admitted {
-	g.view, g.changing, g.pausing = view, 0, false
+	g.view, g.pausing = view, false
 	if g.next <= view {
 		g.next = 0
 	}
 	return g.release()
-}
-
-// Changing records that the block at the given height changes the validator set to m. Messages
-// about later blocks are held until SmartBFT has restarted its view.
-func (g *gate) Changing(height uint64, m *members) {
-	g.changing = height
-	g.setMembers(m)
 }
 
 // Tick advances time and returns the messages that have been held too long. SmartBFT cannot use
@@ -238,7 +216,7 @@ func (g *gate) tooEarly(m *message) (forNextView, beyondWindow bool) {
 	if !ok {
 		return false, false
 	}
-	if g.next > 0 && view == g.next || g.changing > 0 && height > g.changing {
+	if g.next > 0 && view == g.next {
 		return true, false
 	}
 	if m.GetHeartBeat() != nil || view < g.view {

@@ -256,31 +256,6 @@ func TestForgedMessages(t *testing.T) {
 	}
 }
 
-// TestValidatorChangeHoldsMessages checks that messages above a block that changes the validator
-// set are held until the view restarts, including those from new validators. Messages from removed
-// validators are dropped.
-func TestValidatorChangeHoldsMessages(t *testing.T) {
-	s, tip := newGateTester(t, 3)
-	*tip = 9
-	next, err := newMembers(testSet(2, 0, 1, 2, 3, 4))
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.g.Changing(10, next)
-	s.from(0, s.name("commit", commitOf(s.nodes[0], 0, 10)), "commit")
-	s.from(0, s.name("prepare", prepare(0, 11)))
-	five := nodeOf(testID(4))
-	s.expect(s.g.Admit(five, s.name("from the fifth", prepare(0, 11)), 1))
-	*tip = 10
-	s.expect(s.g.ViewStarted(0), "prepare", "from the fifth")
-	before, err := newMembers(testSet(3, 0, 1, 2, 3))
-	if err != nil {
-		t.Fatal(err)
-	}
-	s.g.Changing(11, before)
-	s.expect(s.g.Admit(five, prepare(0, 12), 1))
-}
-
 // TestMessagesBeyondWindowWait checks that a message beyond heightWindow is held until the earlier
 // blocks are committed. If none is committed for a while, it is delivered so that the library
 // notices that it is behind.
@@ -344,8 +319,7 @@ func heartbeat(view, seq uint64) *message {
 // TestGateIsBounded floods a gate that is holding messages, and checks its memory limits.
 func TestGateIsBounded(t *testing.T) {
 	s, _ := newGateTester(t, 3)
-	next := s.g.members
-	s.g.Changing(10, next)
+	s.g.Pausing(1)
 	for i := range uint64(10000) {
 		s.g.Admit(s.nodes[2], prepare(0, 11+i), 1000)
 		s.g.Admit(s.nodes[2], viewChange(i+1), 100)

@@ -85,18 +85,12 @@ func (in *ingress) receive(from uint64, m *message, size int) {
 	in.put(in.gate.Admit(from, m, size))
 }
 
-// viewStarted, changing, pausing, committed and tick forward events to the gate and queue the
-// messages that it releases.
+// viewStarted, pausing, committed and tick forward events to the gate and queue the messages that
+// it releases.
 func (in *ingress) viewStarted(view uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.put(in.gate.ViewStarted(view))
-}
-
-func (in *ingress) changing(height uint64, m *members) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	in.gate.Changing(height, m)
 }
 
 func (in *ingress) pausing(ticks int) {

@@ -15,11 +15,11 @@ import (
 )
 
 // instance is one run of SmartBFT, from start to stop. An engine has at most one, and replaces it
-// when it fails or falls behind.
+// when it fails, falls behind or is outdated.
 type instance struct {
 	engine       *Engine
 	node         uint64
-	config       bft.Configuration
+	members      *members // the validator set for which the instance was started
 	core         *consensus.Consensus
 	votes        *wal.WriteAheadLogFile
 	ingress      *ingress
@@ -30,7 +30,6 @@ type instance struct {
 	ticks        [3]*time.Ticker
 	lastProposed bft.Proposal                 // last proposal built here; guarded by engine.chain
 	lastMatched  atomic.Pointer[bft.Proposal] // last proposal found to match its header
-	setVersion   uint64                       // validator set version known to SmartBFT; guarded by engine.chain
 	restored     uint64                       // height of the proposal restored from the vote log; 0 if none
 	clockDone    chan struct{}                // closed when tickGate has returned
 	feedDone     chan struct{}                // closed when feedLoop has returned
@@ -41,26 +40,24 @@ type instance struct {
 	lastSent  atomic.Pointer[encodedMessage]
 	lastBatch atomic.Pointer[batch]
 	offered   atomic.Pointer[offeredTx]
-	view      atomic.Uint64 // last view started; SmartBFT cannot be queried while it reconfigures
+	view      atomic.Uint64 // last view started
 	ready     atomic.Bool   // whether SmartBFT accepts messages
 	stopped   atomic.Bool
-	evicted   atomic.Bool
 	failure   atomic.Pointer[error]
 }
 
 // startInstance opens the vote log and starts SmartBFT at the last committed block.
 func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 	in := &instance{
-		engine: e, node: nodeOf(e.self), config: e.cfg.smartBFTConfig(nodeOf(e.self)), clockDone: make(chan struct{}),
-		feedDone: make(chan struct{}), viewChanged: make(chan struct{}, 1),
+		engine: e, node: nodeOf(e.self), clockDone: make(chan struct{}), feedDone: make(chan struct{}), viewChanged: make(chan struct{}, 1),
 	}
 	log := &libraryLog{log: e.log, fail: in.fail, viewStarted: in.viewStarted, setDeciding: in.setDeciding}
 
 	e.chain.Lock()
-	height, m := e.height.Load(), e.members()
-	in.setVersion = m.set.Version
+	height := e.height.Load()
+	in.members = e.members()
 	e.chain.Unlock()
-	gate := newGate(in.node, m, int(2*e.cfg.Heartbeat/e.cfg.Tick), e.height.Load, func(s *smartbftprotos.SignedViewData) bool {
+	gate := newGate(in.node, in.members, int(2*e.cfg.Heartbeat/e.cfg.Tick), e.height.Load, func(s *smartbftprotos.SignedViewData) bool {
 		return in.VerifySignature(bft.Signature{ID: s.GetSigner(), Msg: s.GetRawViewData(), Value: s.GetSignature()}) == nil
 	})
 	in.ingress = newIngress(gate, func(from uint64, m *message) { in.core.HandleMessage(from, m) })
@@ -75,8 +72,8 @@ func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 	}
 	in.restoreSent(entries)
 	in.core = &consensus.Consensus{
-		Config: in.config, Application: in, Assembler: in, WAL: votes, WALInitialContent: entries, Comm: in, Signer: in,
-		Verifier: in, MembershipNotifier: in, RequestInspector: in, Synchronizer: in, Logger: log,
+		Config: e.cfg.smartBFTConfig(in.node), Application: in, Assembler: in, WAL: votes, WALInitialContent: entries, Comm: in,
+		Signer: in, Verifier: in, MembershipNotifier: in, RequestInspector: in, Synchronizer: in, Logger: log,
 		Metadata: new(smartbftprotos.ViewMetadata),
 	}
 	if height > 0 {
@@ -144,10 +141,6 @@ func (in *instance) tickGate() {
 	}
 }
 
-// errStuck reports that SmartBFT did not stop in time. Its goroutines leak, but they can neither
-// send nor vote.
-var errStuck = errors.New("smartbft did not stop in time")
-
 // stop stops SmartBFT. After it returns, the instance no longer writes to the vote log or delivers
 // messages.
 func (in *instance) stop() error {
@@ -163,14 +156,7 @@ func (in *instance) stop() error {
 		<-in.clockDone
 		<-in.feedDone
 	}()
-	timeout := time.NewTimer(max(10*time.Second, 4*in.engine.cfg.Heartbeat))
-	defer timeout.Stop()
-	var err error
-	select {
-	case <-stopped:
-	case <-timeout.C:
-		err = errStuck
-	}
+	err := awaitStop(in.core, stopped, max(10*time.Second, 4*in.engine.cfg.Heartbeat))
 	for _, t := range in.ticks {
 		t.Stop()
 	}
@@ -186,18 +172,11 @@ func (in *instance) fail(err error) {
 	in.failure.CompareAndSwap(nil, &err)
 }
 
-// syncValidators applies a change of the validator set to the instance, and reports whether there
-// was one since the last call. The caller must hold engine.chain.
-func (in *instance) syncValidators() bool {
-	m := in.engine.members()
-	if m.set.Version == in.setVersion {
-		return false
-	}
-	in.setVersion = m.set.Version
-	in.ingress.changing(in.engine.height.Load(), m)
-	if !m.has(in.engine.self) {
-		in.evicted.Store(true)
-		in.engine.wakeSupervisor()
-	}
-	return true
-}
+// outdated reports whether the validator set has changed since the instance started. An outdated
+// instance counts votes by the old quorum, so it must not propose, vote or commit. The supervisor
+// replaces it.
+//
+// SmartBFT is never told of the change. It would reconfigure itself under an exclusive lock, while
+// waiting for goroutines that may be blocked by that lock or by a view change. Submit and the
+// supervisor need the same lock, and would then be blocked too.
+func (in *instance) outdated() bool { return in.members != in.engine.members() }

@@ -102,7 +102,7 @@ func (in *instance) restoreSent(entries [][]byte) {
 			continue
 		}
 		in.restored = p.GetPrePrepare().GetSeq()
-		if in.engine.members().leader(p.GetPrePrepare().GetView()) == in.node {
+		if in.members.leader(p.GetPrePrepare().GetView()) == in.node {
 			in.recordSent(&message{Content: &smartbftprotos.Message_PrePrepare{PrePrepare: p.GetPrePrepare()}})
 		}
 		in.recordSent(&message{Content: &smartbftprotos.Message_Prepare{Prepare: p.GetPrepare()}})
@@ -118,7 +118,7 @@ func (in *instance) recordSent(m *message) {
 // retransmit sends the stored messages to all other validators if they are due.
 func (in *instance) retransmit() {
 	in.sent.retransmit(in.engine.height.Load(), func(frame []byte) {
-		for _, node := range in.engine.members().nodes {
+		for _, node := range in.members.nodes {
 			if node != in.node {
 				in.send(node, frame)
 			}

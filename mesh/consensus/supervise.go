@@ -62,8 +62,8 @@ const (
 	freshFor           = 3 // heartbeats for which an instance counts as new
 )
 
-// reconcile stops an instance that has failed or left the validator set, and tries to start one if
-// none is running.
+// reconcile stops an instance that has failed or is outdated, and tries to start one if none is
+// running.
 func (s *supervisor) reconcile(ctx context.Context) {
 	if s.e.failure.Load() != nil {
 		s.stop()
@@ -75,8 +75,8 @@ func (s *supervisor) reconcile(ctx context.Context) {
 		case err != nil:
 			s.stop()
 			s.recordFailure(*err)
-		case s.in.evicted.Load():
-			s.e.log.Info("this node is no longer a validator")
+		case s.in.outdated():
+			s.e.log.Info("the validator set has changed", "validator", s.e.members().has(s.e.self))
 			s.stop()
 		}
 	}
