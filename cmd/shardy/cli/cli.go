@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"os"
 	"os/signal"
@@ -115,6 +116,7 @@ const (
 func Main(extra ...*cobra.Command) int {
 	if len(os.Args) == 2 && os.Args[1] == sandbox.Argument {
 		if err := sandbox.Child(os.Stdin, os.Stdout); err != nil {
+			fmt.Fprintln(os.Stderr, err) // The parent reports the first line.
 			return core.ExitFailed
 		}
 		return core.ExitOK

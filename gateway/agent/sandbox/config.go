@@ -59,6 +59,7 @@ type Config struct {
 	// RunTimeout limits a task that has no timeout of its own. Default 60 s.
 	RunTimeout time.Duration
 	// Nice is the child's nice value, from 0 to 19. Default 10; a negative value selects 0.
+	// The child keeps a higher value that it has inherited.
 	Nice int
 	// CacheDir is a directory in which compiled code is kept for later child processes. Its
 	// contents are executed as native code, so it must not be writable by other users. Only the

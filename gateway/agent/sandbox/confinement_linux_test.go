@@ -37,6 +37,15 @@ func skipWithoutConfinement(t *testing.T) {
 	}
 }
 
+// Without a privilege, a child that tried to raise its priority would fail to start.
+func TestChildNeverRaisesItsPriority(t *testing.T) {
+	s := open(t, Config{Command: []string{"nice", "-n", "19", os.Args[0], Argument}})
+	checkUsable(t, s)
+	if priority, err := unix.Getpriority(unix.PRIO_PROCESS, s.child.cmd.Process.Pid); err != nil || 20-priority != 19 {
+		t.Errorf("the child's nice value is %d (%v), want 19", 20-priority, err)
+	}
+}
+
 func TestChildIsConfinedOnEveryThread(t *testing.T) {
 	skipWithoutConfinement(t)
 	t.Setenv("SHARDY_TOKEN", "secret")

@@ -67,7 +67,7 @@ func limitResources(cfg childConfig) error {
 }
 
 // renice lowers the priority of every thread. On Linux the priority belongs to a thread, not to the
-// process, and new threads inherit it.
+// process, and new threads inherit it. A thread whose priority is already lower keeps it, because raising it needs a privilege.
 func renice(nice int) error {
 	threads, err := os.ReadDir("/proc/self/task")
 	if err != nil {
@@ -78,7 +78,11 @@ func renice(nice int) error {
 		if err != nil {
 			continue
 		}
-		if err := unix.Setpriority(unix.PRIO_PROCESS, id, nice); err != nil {
+		priority, err := unix.Getpriority(unix.PRIO_PROCESS, id) // The system call returns 20 minus the nice value.
+		if err == nil && 20-priority < nice {
+			err = unix.Setpriority(unix.PRIO_PROCESS, id, nice)
+		}
+		if err != nil && !errors.Is(err, unix.ESRCH) {
 			return fmt.Errorf("lower priority: %w", err)
 		}
 	}

@@ -98,7 +98,13 @@ func startWithDiskLimit(s *site.Site, script string, namespace bool) (*exec.Cmd,
 		}
 		s.Fatal(err)
 	}
-	s.Cleanup(func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) })
+	s.Cleanup(func() {
+		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL)
+		_ = cmd.Wait() // It ends the writes to stderr.
+		if s.Failed() {
+			s.Logf("the orchestrator with the disk limit printed:\n%s", site.Tail(stderr.String(), 4000))
+		}
+	})
 	for end := time.Now().Add(site.Timeout(20 * time.Second)); ; time.Sleep(10 * time.Millisecond) {
 		if data, err := os.ReadFile(address); err == nil && bytes.HasSuffix(data, []byte("\n")) {
 			s.Connect(strings.TrimSpace(string(data)))
