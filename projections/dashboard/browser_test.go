@@ -133,13 +133,13 @@ func evaluate[T any](b *tab, script string) T {
 	return v
 }
 
-// await polls until script evaluates to true. It tolerates navigation.
+// await polls until script evaluates to true in a page that has been parsed completely. It tolerates navigation.
 func (b *tab) await(script string) {
 	b.t.Helper()
 	var err error
 	for deadline := time.Now().Add(testTimeout); time.Now().Before(deadline); time.Sleep(20 * time.Millisecond) {
 		var ok bool
-		if ok, err = chromedp.Run(b.ctx, chromedp.Evaluate[bool](script)); err == nil && ok {
+		if ok, err = chromedp.Run(b.ctx, chromedp.Evaluate[bool](`document.readyState !== "loading" && (`+script+`)`)); err == nil && ok {
 			return
 		}
 	}
