@@ -11,12 +11,10 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/snapshot"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/operator"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
-
-// blobBytes is the size of the largest blob that an orchestrator accepts.
-const blobBytes = 16 << 20
 
 // API is the part of the orchestrator's API that registers a runtime. Each call may be repeated.
 type API interface {
@@ -33,7 +31,7 @@ func (b *Built) Register(ctx context.Context, api API, box sandbox.Config) (*eve
 		return nil, fmt.Errorf("%s: %w", b.Program, err)
 	}
 	r := &eventv1.Runtime{Name: b.Name, Version: b.Version, Protocol: b.Protocol, FuelLimit: b.Fuel, Provides: b.Provides}
-	for part := range slices.Chunk(b.shared, blobBytes) {
+	for part := range slices.Chunk(b.shared, operator.MaxBlobBytes) {
 		res, err := api.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: part})
 		if err != nil {
 			return nil, err
@@ -62,7 +60,7 @@ func (b *Built) module(ctx context.Context, box sandbox.Config) ([]byte, error) 
 	shared := &sandbox.Shared{Name: sha256.Sum256(b.shared), Size: uint64(len(b.shared))}
 	shared.Load = func(context.Context) iter.Seq2[[]byte, error] {
 		return func(yield func([]byte, error) bool) {
-			for part := range slices.Chunk(b.shared, blobBytes) {
+			for part := range slices.Chunk(b.shared, operator.MaxBlobBytes) {
 				if !yield(part, nil) {
 					return
 				}
