@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# build.sh [DIR] builds the Python runtime and installs it in DIR: python.wasm, lib.zip and runtime.json. It does nothing if DIR
-# was built from the same inputs. The default DIR is the one in which shardy looks for the runtime.
+# build.sh [--no-numpy] [DIR] builds the Python runtime and installs it in DIR: python.wasm, lib.zip and runtime.json. It does
+# nothing if DIR was built from the same inputs. The default DIR is the one in which shardy looks for the runtime. The exit status
+# is 3 if a source package cannot be downloaded.
 #
-#   DEBIAN_MIRROR  the Debian mirror that has the files of sources.txt; the default is the one that apt uses
+#   DEBIAN_MIRROR  the Debian mirror that has the source packages; the default is the one that apt uses
 #   BUILD_PYTHON   a native CPython 3.13.5; by default it is installed with micromamba
 #   JOBS           the number of parallel compilations; the default is the number of CPUs
 #
@@ -11,7 +12,12 @@ set -euo pipefail
 shopt -s inherit_errexit
 export LC_ALL=C SOURCE_DATE_EPOCH=0
 
-readonly version=3.13.5
+readonly version=3.13.5 cxx_libraries=/usr/lib/llvm-19/lib/wasm32-wasi
+with_numpy=true
+if [[ ${1:-} == --no-numpy ]]; then
+	with_numpy=false
+	shift
+fi
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 user_cache=${XDG_CACHE_HOME:-$HOME/.cache}
 cache=$(realpath -m "$user_cache/shardy/python-build")
@@ -30,6 +36,11 @@ check_tools() {
 	done
 	if ! command -v clang-19 >/dev/null || [[ ! -f $(clang-19 --target=wasm32-wasi -print-libgcc-file-name) ]]; then
 		missing+=(libclang-rt-19-dev-wasm32)
+	fi
+	if $with_numpy; then
+		command -v ninja >/dev/null || missing+=(ninja-build)
+		[[ -f $cxx_libraries/libc++.a ]] || missing+=(libc++-19-dev-wasm32)
+		[[ -f $cxx_libraries/libc++abi.a ]] || missing+=(libc++abi-19-dev-wasm32)
 	fi
 	((${#missing[@]} == 0)) || fail "build tools are missing; install them with: sudo apt-get install ${missing[*]}"
 }
@@ -61,6 +72,7 @@ debian_mirror() {
 
 has_hash() { [[ -f $1 && $(sha256sum <"$1") == "$2  -" ]]; }
 
+# download_sources LIST downloads the files that LIST names.
 download_sources() {
 	local hash path file url
 	mkdir -p "$cache/archives"
@@ -69,10 +81,12 @@ download_sources() {
 		has_hash "$file" "$hash" && continue
 		url=$(debian_mirror)/${path//+/%2b}
 		say "downloading ${path##*/}"
-		curl --fail --silent --show-error --location --retry 3 --output "$file" "$url" ||
-			fail "cannot download $url; set DEBIAN_MIRROR to a mirror or an archive that has Debian 13"
+		if ! curl --fail --silent --show-error --location --retry 3 --output "$file" "$url"; then
+			say "cannot download $url; set DEBIAN_MIRROR to a mirror or an archive that has Debian 13"
+			exit 3
+		fi
 		has_hash "$file" "$hash" || fail "$url does not have the SHA-256 hash $hash; set DEBIAN_MIRROR to another mirror"
-	done <"$here/sources.txt"
+	done <"$here/$1"
 }
 
 # The native Python compiles the bytecode, and another patch level would produce different bytes.
@@ -88,32 +102,40 @@ find_build_python() {
 	"$python" -c 'import sys; print(sys.executable)'
 }
 
-compile_interpreter() {
-	[[ -f $objects/complete ]] && return
-	download_sources
-	rm -rf "$cache"/objects-*
-	mkdir "$objects"
-	say "compiling CPython $version, which takes a few minutes"
+# compile NAME DIRECTORY SOURCES SCRIPT [ARGUMENT...] runs the script in the directory, unless it has completed there before. The
+# directory's name ends with the hash of its inputs, and it replaces those with other hashes.
+compile() {
+	local name=$1 directory=$2 sources=$3 script=$4
+	shift 4
+	[[ -f $directory/complete ]] && return
+	download_sources "$sources"
+	rm -rf "${directory%-*}"-*
+	mkdir "$directory"
+	say "compiling $name, which takes a few minutes"
 	# The user's CFLAGS and similar variables would change the result.
-	if ! (cd "$objects" && env -i PATH="$PATH" LC_ALL=C SOURCE_DATE_EPOCH=0 BUILD_PYTHON="$python" JOBS="${JOBS:-$(nproc)}" \
-		"$here/compile.sh" "$cache/archives" >compile.log 2>&1); then
-		tail -n 30 "$objects/compile.log" >&2
-		fail "the compilation failed; see $objects/compile.log"
+	if ! (cd "$directory" && env -i PATH="$PATH" LC_ALL=C SOURCE_DATE_EPOCH=0 BUILD_PYTHON="$python" JOBS="${JOBS:-$(nproc)}" \
+		"$here/$script" "$cache/archives" "$@" >"$directory.log" 2>&1); then
+		tail -n 30 "$directory.log" >&2
+		fail "the compilation failed; see $directory.log"
 	fi
-	touch "$objects/complete"
+	touch "$directory/complete"
 }
 
 # The stack comes first in memory, which call-depth.patch relies on. clang would run wasm-opt after an optimising link if it is
 # installed, so the link is a separate command without -O.
 link_program() (
 	cd "$objects"
-	local cc=(clang-19 --target=wasm32-wasi --sysroot=sysroot/usr) file
+	local cc=(clang-19 --target=wasm32-wasi --sysroot=sysroot/usr) defines=() libraries=() file
+	if $with_numpy; then
+		defines=(-DWITH_NUMPY)
+		libraries=("$numpy/libnumpy.a" "-L$cxx_libraries" -lc++ -lc++abi -lc-printscan-long-double)
+	fi
 	rm -rf driver
 	mkdir driver
 	for file in "$here"/driver/*.c; do
-		"${cc[@]}" -O2 -DNDEBUG -Wall -Werror -Isource/Include -Isource/Include/internal -Ipython -c "$file" -o "driver/$(basename "$file" .c).o"
+		"${cc[@]}" -O2 -DNDEBUG "${defines[@]}" -Wall -Werror -Isource/Include -Isource/Include/internal -Ipython -c "$file" -o "driver/$(basename "$file" .c).o"
 	done
-	"${cc[@]}" -nostartfiles driver/*.o lib/*.a -ldl -lwasi-emulated-{signal,getpid,process-clocks} \
+	"${cc[@]}" -nostartfiles driver/*.o "${libraries[@]}" lib/*.a -ldl -lwasi-emulated-{signal,getpid,process-clocks} \
 		-Wl,-z,stack-size=2097152,--stack-first,--strip-debug,--wrap=open,--wrap=stat -o "$1/python.wasm"
 )
 
@@ -131,10 +153,14 @@ sys.exit(ctypes.CDLL(None).renameat2(AT_FDCWD, new, AT_FDCWD, old, RENAME_EXCHAN
 
 is_current() { [[ -f $target/inputs.hash && $(<"$target/inputs.hash") == "$inputs" && -f $target/python.wasm && -f $target/lib.zip && -f $target/runtime.json ]]; }
 
-[[ $# -le 1 && ${1:-} != -* ]] || fail "usage: build.sh [DIR]"
+[[ $# -le 1 && ${1:-} != -* ]] || fail "usage: build.sh [--no-numpy] [DIR]"
 check_tools
 compile_inputs=(sources.txt compile.sh call-depth.patch)
-inputs=$(cd "$here" && hash_inputs "${compile_inputs[@]}" build.sh package_runtime.py driver/* shardy_runner/*.py)
+numpy_inputs=()
+if $with_numpy; then
+	numpy_inputs=(numpy-sources.txt compile-numpy.sh numpy-integers.patch)
+fi
+inputs=$(cd "$here" && hash_inputs "${compile_inputs[@]}" "${numpy_inputs[@]}" build.sh package_runtime.py driver/* shardy_runner/*.py)
 if is_current; then
 	say "$target is up to date"
 	exit
@@ -146,13 +172,19 @@ exec {lock}>"$cache/lock"
 flock "$lock"
 python=$(find_build_python)
 objects=$cache/objects-$(hash_inputs "${compile_inputs[@]}")
-compile_interpreter
+compile "CPython $version" "$objects" sources.txt compile.sh
+site=()
+if $with_numpy; then
+	numpy=$cache/numpy-$(hash_inputs "${compile_inputs[@]}" "${numpy_inputs[@]}")
+	compile NumPy "$numpy" numpy-sources.txt compile-numpy.sh "$objects"
+	site=("$numpy/site")
+fi
 
 staging=$(mktemp -d "$(dirname "$target")/.python-runtime.XXXXXX")
 trap 'rm -rf "$staging" "$staging.old"' EXIT
 chmod 755 "$staging"
 link_program "$staging"
-PYTHONHASHSEED=0 "$python" -B -s "$here/package_runtime.py" "$objects" "$staging"
+PYTHONHASHSEED=0 "$python" -B -s "$here/package_runtime.py" "$objects" "$staging" "${site[@]}"
 echo "$inputs" >"$staging/inputs.hash"
 install_runtime
 say "installed $target"

@@ -1,6 +1,7 @@
-"""package_runtime.py OBJECTS OUT writes lib.zip and runtime.json to the directory OUT.
+"""package_runtime.py OBJECTS OUT [SITE] writes lib.zip and runtime.json to the directory OUT.
 
-OBJECTS is the directory of compile.sh. This script must run on the same version of Python as the jobs, since it compiles bytecode.
+OBJECTS is the directory of compile.sh, and SITE has packages to add to the library. This script must run on the same version of
+Python as the jobs, since it compiles bytecode.
 """
 
 import importlib.util
@@ -69,8 +70,10 @@ def write_manifest(modules: set[str], out: Path) -> None:
     out.write_text(json.dumps(manifest, indent=1) + "\n")
 
 
-def main(objects: Path, out: Path) -> None:
+def main(objects: Path, out: Path, site: Path | None = None) -> None:
     library = read_sources(objects / "source/Lib", "**/*.py")
+    if site:
+        library |= read_sources(site, "**/*.py")
     runner = read_sources(Path(__file__).parent, f"{RUNNER}/*.py")
     write_library(library | runner | read_configuration(objects), out / "lib.zip")
     write_manifest(set(map(top_level_name, library)) | builtin_modules(objects) | FROZEN, out / "runtime.json")

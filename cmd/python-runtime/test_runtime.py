@@ -7,6 +7,7 @@ import lzma
 import os
 import random
 import subprocess
+import sys
 import tempfile
 import textwrap
 import unittest
@@ -226,6 +227,33 @@ class LibraryTest(RuntimeTest):
                         ours.cache_clear(), theirs.cache_clear()
         """
         self.output(run_script(source))
+
+
+class NumPyTest(RuntimeTest):
+    def setUp(self) -> None:
+        if "numpy" not in json.loads((RUNTIME / "runtime.json").read_text())["provides"]:
+            self.skipTest("the runtime was built with --no-numpy")
+
+    def test_results_equal_those_of_native_numpy(self) -> None:
+        source = Path(__file__).parent / "testdata/numpy_cases.py"
+        native = subprocess.run([sys.executable, source], stdout=subprocess.PIPE, text=True, check=True).stdout.splitlines()
+        self.assertGreater(len(native), 40)
+        self.assertEqual(self.output(run_script(source.read_text())).decode().splitlines(), native)
+
+    def test_random_numbers_depend_on_the_chunk(self) -> None:
+        source = "import numpy as np; print(np.random.random(), np.random.default_rng().random())"
+        first, again, other = (self.output(run_script(source, chunk)).split() for chunk in (b"1", b"1", b"2"))
+        self.assertEqual(first, again)
+        self.assertFalse(set(first) & set(other))
+
+    def test_public_modules_import(self) -> None:
+        names = "char dtypes exceptions fft lib.recfunctions lib.stride_tricks linalg ma matlib polynomial random rec strings testing typing"
+        self.output(run_script("\n".join(f"import numpy.{name}" for name in names.split())))
+
+    def test_errors_name_their_cause(self) -> None:
+        self.assert_exit(run_script("import numpy as np; np.ones(10**8)"), 1, "Unable to allocate 763. MiB", "--memory")
+        self.assert_exit(run_script("import numpy as np; np.fft.fft(np.ones(1_500_007, complex))"), 1, "Fourier transform", "--memory")
+        self.assert_exit(run_script("import numpy as np; np.repeat([1], np.array([2**32 + 1]))"), 1, "TypeError: Cannot cast")
 
 
 class RecursionTest(RuntimeTest):

@@ -2,7 +2,8 @@
 
 import functools
 import gc
-import importlib
+import importlib.util
+import os
 import random
 import site
 import sys
@@ -18,12 +19,16 @@ PRELOADED = """
     inspect itertools json linecache math operator pathlib random re statistics string struct tempfile textwrap time tokenize
     traceback types typing unicodedata warnings zlib
 """.split()
+PRELOADED_NUMPY = ["numpy", "numpy.fft", "numpy.random"]
 
 
 def initialise() -> None:
     """Do all that does not depend on the input. The snapshot is taken afterwards."""
     for name in PRELOADED:
         importlib.import_module(name)
+    if importlib.util.find_spec("numpy"):
+        for name in PRELOADED_NUMPY:
+            importlib.import_module(name)
     site.setquit()
     site.sethelper()
     vars(functools)["_lru_cache_wrapper"] = memoise.lru_cache_wrapper
@@ -34,6 +39,8 @@ def initialise() -> None:
 def reseed() -> None:
     """Seed the random generators of the snapshot from the task's input."""
     random.seed()
+    if generator := sys.modules.get("numpy.random"):
+        generator.seed(list(os.urandom(32)))
     vars(sys.modules["tempfile"])["_name_sequence"] = None  # tempfile makes a new generator when it needs one.
 
 

@@ -1,0 +1,75 @@
+"""Prints the type and the value of NumPy expressions. A job must print the same as a native Python on a 64-bit machine."""
+
+import io
+from typing import Any
+
+import numpy as np
+
+INTEGERS = """
+np.arange(100_000).sum()
+np.array([100_000]) ** 2
+np.array([2**31 - 1]) + 1
+np.full(40, 2, np.uint8).prod()
+np.full(3, 2**30, np.int32).cumsum()
+np.array([True, True]).sum()
+np.array([True]) + 2**40
+np.zeros(1, int) + np.zeros(1, "int") + np.int_(2**40)
+np.multiply(100_000, 100_000)
+np.where([True, False], 1, 2**40)
+np.dot([100_000, 1], [100_000, 1])
+np.einsum("i,i", np.arange(3000), np.arange(3000))
+np.array([1.5, 3e10]).astype(int)
+np.linspace(0, 1e10, 3, dtype=int)
+"""
+
+INDEXES = """
+np.take(SERIES, np.array([2, 0]))
+SERIES[np.array([1, 1], np.uint32)]
+np.repeat([1, 2], np.array([2, 1]))
+np.bincount(np.array([1, 1, 3])).tolist()
+np.choose(np.array([1, 0]), [[1, 2], [3, 4]])
+np.add.reduceat(np.arange(8), np.array([0, 4]))
+np.partition(SERIES, np.array([3]))[3]
+np.delete(np.insert(np.arange(5), np.array([1]), 9), np.array([0]))
+np.take_along_axis(MATRIX, np.argsort(MATRIX), 1)
+np.unravel_index(np.array([7]), (3, 4))[1].tolist()
+np.histogram(SERIES, 4)[0].tolist()
+np.unique([3, 1, 3], return_counts=True)[1].tolist()
+"""
+
+FLOATS = """
+MATRIX @ MATRIX.T
+np.linalg.solve(MATRIX, [1, 2, 3])
+np.linalg.svd(MATRIX)[1]
+np.linalg.eigvalsh(MATRIX + MATRIX.T)
+np.polyfit(np.arange(8), SERIES, 2)
+np.abs(np.fft.rfft(SERIES))
+np.percentile(SERIES, [10, 50]) + np.std(SERIES)
+np.exp(SERIES) * np.sin(SERIES)
+SERIES.astype(np.float16).astype(float)
+np.ma.masked_less(SERIES, 0).mean()
+np.loadtxt(io.StringIO("1,2.5;3,4".replace(";", chr(10))), delimiter=",")
+np.strings.find(["one", "two"], "o").tolist()
+np.array(["2024-02-28"], "datetime64[D]") + 2
+"""
+
+RANDOM = """
+np.random.default_rng(1).integers(0, 10**12, 3)
+np.random.default_rng(1).poisson(4, 3)
+np.random.default_rng(1).permutation(6)
+np.random.RandomState(1).randint(0, 100, 3)
+np.random.RandomState(1).randint(0, 10**12, 3)
+np.random.RandomState(1).choice(10, 3, replace=False, p=[0.1] * 10)
+np.random.RandomState(1).binomial(10, 0.5, 3).tolist()
+np.random.RandomState(1).normal(size=3)
+"""
+
+
+def describe(value: Any) -> str:
+    array = np.asarray(value)
+    return f"{array.dtype} {(array.round(9) if array.dtype.kind == 'f' else array).tolist()}"
+
+
+names = {"io": io, "np": np, "SERIES": np.random.default_rng(7).normal(size=8), "MATRIX": np.random.default_rng(8).random((3, 3))}
+for expression in filter(None, (INTEGERS + INDEXES + FLOATS + RANDOM).splitlines()):
+    print(expression, "=", describe(eval(expression, names)))
