@@ -23,8 +23,9 @@ func IsName(text string) bool {
 }
 
 // Locate asks the first Python on the PATH for the files and directories of an installed package. The name is
-// that of an import or of a distribution. The package is not imported, and its dependencies are not included.
-func Locate(ctx context.Context, name string) (paths []string, err error) {
+// that of an import or of a distribution. The package is not imported. Its requirements are included, except those
+// that have an environment marker or are among the provided modules.
+func Locate(ctx context.Context, name string, provided []string) (paths []string, err error) {
 	python, err := exec.LookPath("python3")
 	if err != nil {
 		if python, err = exec.LookPath("python"); err != nil {
@@ -32,7 +33,7 @@ func Locate(ctx context.Context, name string) (paths []string, err error) {
 		}
 	}
 	var stderr bytes.Buffer
-	cmd := exec.CommandContext(ctx, python, "-c", locateScript, name)
+	cmd := exec.CommandContext(ctx, python, append([]string{"-c", locateScript, name}, provided...)...)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err == nil {

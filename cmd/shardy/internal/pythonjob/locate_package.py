@@ -1,9 +1,13 @@
-"""Prints the paths of the package that sys.argv[1] names, and of its metadata, as a JSON list."""
+"""Prints the paths of the package that sys.argv[1] names, of its requirements and of their metadata, as a JSON list.
+
+The other arguments are the modules that the runtime provides.
+"""
 
 import importlib.metadata
 import importlib.util
 import json
 import os
+import re
 import sys
 
 
@@ -29,9 +33,24 @@ def distribution_paths(name: str) -> "list[str]":
     return paths + [path for module in sorted(modules) for path in module_paths(module)]
 
 
+def requirements(name: str) -> "list[str]":
+    """Return the names of the requirements that have no environment marker."""
+    try:
+        return [re.split(r"[^\w.-]", text)[0] for text in importlib.metadata.requires(name) or [] if ";" not in text]
+    except importlib.metadata.PackageNotFoundError:
+        return []
+
+
 def main() -> None:
-    name = sys.argv[1]
-    print(json.dumps(sorted({os.path.abspath(path) for path in module_paths(name) + distribution_paths(name)})))
+    names, provided = sys.argv[1:2], sys.argv[2:]
+    paths: set[str] = set()
+    for name in names:
+        found = module_paths(name) + distribution_paths(name)
+        if not found and name != names[0]:
+            sys.exit(f"{names[0]} requires {name}, which is not installed")
+        paths.update(map(os.path.abspath, found))
+        names += [required for required in dict.fromkeys(requirements(name)) if required not in names + provided]
+    print(json.dumps(sorted(paths)))
 
 
 if __name__ == "__main__":

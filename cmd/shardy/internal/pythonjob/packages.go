@@ -30,6 +30,8 @@ var nativeFile = regexp.MustCompile(`(?i)\.(so(\.\d+)*|pyd|dylib|dll)$`)
 
 // A Site is the set of files that a job can import. The zero value is empty.
 type Site struct {
+	Provided []string // the runtime's modules, which satisfy the requirements of packages
+
 	files map[string][]byte
 	size  int64
 }
@@ -48,7 +50,7 @@ func (s *Site) Files() (files []File) {
 func (s *Site) Add(ctx context.Context, arg string) error {
 	paths := []string{arg}
 	if _, err := os.Stat(arg); errors.Is(err, fs.ErrNotExist) && IsName(arg) {
-		if paths, err = Locate(ctx, arg); err != nil {
+		if paths, err = Locate(ctx, arg, s.Provided); err != nil {
 			return err
 		}
 	}

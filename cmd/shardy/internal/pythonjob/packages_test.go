@@ -39,6 +39,10 @@ func enterProject(t *testing.T) {
 		fast/__init__.py fast/_c.cpython-313-x86_64-linux-gnu.so  site/dates/__init__.py`)
 	files["site/python_dates-2.dist-info/METADATA"] = &fstest.MapFile{Data: []byte("Name: python-dates\n")}
 	files["site/python_dates-2.dist-info/RECORD"] = &fstest.MapFile{Data: []byte("dates/__init__.py,,\npython_dates-2.dist-info/RECORD,,\n../bin/dates,,\n")}
+	for name, requirements := range map[string]string{"report": "python-dates>=2\nRequires-Dist: numpy\nRequires-Dist: pytest; extra == 'test'", "needy": "absent"} {
+		files["site/"+name+".py"] = &fstest.MapFile{}
+		files["site/"+name+"-1.dist-info/METADATA"] = &fstest.MapFile{Data: []byte("Name: " + name + "\nRequires-Dist: " + requirements + "\n")}
+	}
 	files["pure.whl"] = &fstest.MapFile{Data: wheel(t, "p/__init__.py p-1.dist-info/METADATA p-1.data/purelib/q.py")}
 	files["native.whl"] = &fstest.MapFile{Data: wheel(t, "n/__init__.py n/core.pyd")}
 	dir := t.TempDir()
@@ -51,7 +55,7 @@ func enterProject(t *testing.T) {
 
 // add returns the names of the files that the packages have, or the error.
 func add(t *testing.T, packages string) string {
-	var site pythonjob.Site
+	site := pythonjob.Site{Provided: []string{"numpy"}}
 	for p := range strings.FieldsSeq(packages) {
 		if err := site.Add(t.Context(), p); err != nil {
 			return err.Error()
@@ -105,6 +109,7 @@ func TestInstalledPackagesAreFoundByName(t *testing.T) {
 	for name, want := range map[string]string{
 		"dates":        "dates/__init__.py",
 		"python-dates": "dates/__init__.py python_dates-2.dist-info/METADATA python_dates-2.dist-info/RECORD",
+		"report":       "dates/__init__.py python_dates-2.dist-info/METADATA python_dates-2.dist-info/RECORD report.py",
 	} {
 		if got := add(t, name); got != want {
 			t.Errorf("%s: got %q, want %q", name, got, want)
@@ -112,6 +117,9 @@ func TestInstalledPackagesAreFoundByName(t *testing.T) {
 	}
 	if got := add(t, "not_installed"); !strings.Contains(got, "has no such package") {
 		t.Errorf("got %q for a package that is not installed", got)
+	}
+	if got := add(t, "needy"); !strings.Contains(got, "needy requires absent, which is not installed") {
+		t.Errorf("got %q for a package whose requirement is not installed", got)
 	}
 }
 

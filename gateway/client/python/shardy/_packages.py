@@ -10,9 +10,11 @@ from pathlib import Path
 
 from ._errors import TransferError
 
-MAX_BYTES = 256 << 20
+# The limits and the rules are those of "shardy run --package".
+MAX_BYTES = 128 << 20
+MAX_FILES = 50_000
 
-_NATIVE = re.compile(r"\.(so(\.\d+)*|pyd|dll|dylib)$")
+_NATIVE = re.compile(r"\.(so(\.\d+)*|pyd|dll|dylib)$", re.IGNORECASE)
 
 Files = dict[str, bytes]
 
@@ -27,13 +29,15 @@ def read_packages(packages: Iterable[str | os.PathLike[str]], provided: Collecti
             empty = False
             if _NATIVE.search(name):
                 raise TransferError(f"the package {package} has native code ({name}), which a job cannot run: use a pure-Python package")
+            if (top := name.partition("/")[0].removesuffix(".py")) in provided:
+                raise TransferError(f"the package {package} has a module {top}, which would replace the runtime's: rename or omit it")
             if name.startswith("shardy/"):
                 continue  # Every job has its own version of this package.
             size += 0 if name in files else len(data)
             if files.setdefault(name, data) != data:
                 raise TransferError(f"the package {package} and an earlier one have different files {name}: pass only one of them")
-            if size > MAX_BYTES:
-                raise TransferError(f"the packages exceed {MAX_BYTES >> 20} MiB at {package}: pass fewer or smaller ones")
+            if size > MAX_BYTES or len(files) > MAX_FILES:
+                raise TransferError(f"the packages exceed {MAX_BYTES >> 20} MiB or {MAX_FILES} files at {package}: pass fewer or smaller ones")
         if empty and package not in provided:
             raise TransferError(f"the package {package} has no files: pass a directory with Python files")
     return files
@@ -53,23 +57,33 @@ def _read(package: str | os.PathLike[str], provided: Collection[str]) -> Iterato
 
 
 def _read_path(path: Path) -> Iterator[tuple[str, bytes]]:
-    """Read a module, a package's directory, or a directory of modules such as pip install --target makes."""
+    """Read a module, a package's directory, or a directory that pip has installed into."""
+    regular = (path / "__init__.py").is_file()
     if not path.is_dir():
-        yield path.name, path.read_bytes()
+        data = path.read_bytes()
+        if path.suffix != ".py" and not _NATIVE.search(path.name):
+            raise TransferError(f"{path} is neither a directory, a .py file nor a wheel; `pip wheel` builds a wheel from a source archive")
+        yield path.name, data
+    elif not regular and any(path.glob("*.dist-info")):
+        yield from _read_tree(path, "")
+    elif not regular and any((path / name).exists() for name in ("pyproject.toml", "setup.py")):
+        raise TransferError(f"{path} is a project: name the package's own directory in it, or its wheel")
+    elif re.search("[ .-]", path.name):
+        raise TransferError(f"a directory named {path.name!r} cannot be imported: rename it, or name the modules in it")
     else:
-        yield from _read_tree(path, path.name + "/" if (path / "__init__.py").is_file() else "")
+        yield from _read_tree(path, path.name + "/")
 
 
 def _read_tree(directory: Path, prefix: str) -> Iterator[tuple[str, bytes]]:
     for entry in sorted(directory.iterdir()):
         if entry.name.startswith(".") or entry.name == "__pycache__" or entry.suffix == ".pyc":
             continue
-        if entry.is_dir():
+        if entry.is_dir() and not entry.is_symlink():
             yield from _read_tree(entry, f"{prefix}{entry.name}/")
         elif entry.is_file():
             yield prefix + entry.name, entry.read_bytes()
         else:
-            raise TransferError(f"{entry} is neither a file nor a directory: remove it from the package")
+            raise TransferError(f"{entry} is neither a file, a link to one, nor a directory: remove it from the package")
 
 
 def _read_wheel(path: Path) -> Iterator[tuple[str, bytes]]:

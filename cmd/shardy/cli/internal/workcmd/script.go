@@ -176,7 +176,7 @@ func (s *script) compilePackages(ctx context.Context, a *core.App, api *core.Cli
 
 // readPackages returns the files of the --package flags.
 func (s *script) readPackages(ctx context.Context, a *core.App, runtime *eventv1.Runtime) ([]pythonjob.File, error) {
-	var site pythonjob.Site
+	site := pythonjob.Site{Provided: runtime.GetProvides()}
 	for _, arg := range s.flags.packages {
 		if _, err := os.Stat(arg); err != nil && slices.Contains(runtime.GetProvides(), arg) {
 			a.AddNotes(fmt.Sprintf("--package %s is not needed: the script gets the runtime's own %[1]s", arg))
