@@ -1,7 +1,6 @@
 """Turns calls into the data that jobs receive. It needs no connection."""
 
 import functools
-import re
 import reprlib
 import sys
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -20,8 +19,6 @@ MAX_SMALL_STEPS = 64 << 10
 MAX_ARGUMENT_STEPS = 256
 MAX_ARGUMENT_BYTES = 15 << 20
 
-_RANDOM = re.compile(rb"random|statistics|numpy")
-
 
 @dataclass(frozen=True)
 class Code:
@@ -31,8 +28,7 @@ class Code:
     sources: tuple[Source, ...]
     large_steps: tuple[bytes, ...]
     files: tuple[tuple[str, bytes], ...]  # the user's own modules
-    imports: tuple[str, ...]  # the modules that the job needs in order to decode values
-    uses_random: bool
+    generators: frozenset[str]  # the modules whose random numbers are seeded before each call
 
 
 @dataclass(frozen=True)
@@ -51,7 +47,7 @@ class Preparer:
     def __init__(self, provided: Collection[str], packages: Files) -> None:
         self.modules = Modules(provided, packages)
         self.has_numpy = "numpy" in provided
-        self.packages_use_random = any(_RANDOM.search(data) for name, data in packages.items() if name.endswith(".py"))
+        self.package_generators = frozenset[str]().union(*(_generators(data) for name, data in packages.items() if name.endswith(".py")))
 
 
 class Function:
@@ -60,10 +56,9 @@ class Function:
     def __init__(self, preparer: Preparer, function: Callable[..., object]) -> None:
         self._preparer = preparer
         self._files: Files = {}
-        self._uses_random = preparer.packages_use_random
+        self._generators = preparer.package_generators
         self._capture = Capture(self._require, preparer.modules.is_importable)
         self._setup: Setup | None = None
-        self._has_arrays = False
         self.name = _name(function)
         if not callable(function):
             raise TypeError(f"{reprlib.repr(function)} is not callable: pass a function")
@@ -101,22 +96,18 @@ class Function:
             except EncodeError as error:
                 raise TransferError(f"{self.name} cannot run in a job: {error}") from None
             steps, large = _divide(capture.steps)
-            imports = ("numpy",) if self._has_arrays else ()
-            code = Code(self.name, tuple(capture.sources), large, tuple(sorted(self._files.items())), imports, self._uses_random)
+            code = Code(self.name, tuple(capture.sources), large, tuple(sorted(self._files.items())), self._generators)
             self._setup = Setup(code, steps, self._function, dict(capture.classes))
         return self._setup
 
     def _require(self, module: str, required: bool) -> None:
         files = self._preparer.modules.files_for(module, required)
-        self._uses_random = self._uses_random or bool(_RANDOM.search(module.encode())) or any(map(_mentions_random, files.values()))
+        self._generators = self._generators.union(_generators(module.encode()), *map(_generators, files.values()))
         self._files.update(files)
 
     def _check_arrays(self, encodings: Sequence[bytes]) -> None:
-        if "numpy" in sys.modules and any(_ARRAY in data for data in encodings):
-            if not self._preparer.has_numpy:
-                raise EncodeError("the job's interpreter lacks numpy, which a NumPy array or scalar needs; convert it with tolist()")
-            if not self._has_arrays:
-                self._has_arrays, self._setup = True, None
+        if not self._preparer.has_numpy and "numpy" in sys.modules and any(_ARRAY in data for data in encodings):
+            raise EncodeError("the job's interpreter lacks numpy, which a NumPy array or scalar needs; convert it with tolist()")
 
 
 # Every encoding of a NumPy value begins with these bytes.
@@ -124,8 +115,11 @@ _ARRAY = b"ct\x05\0\0\0" + encode("ndarray")
 
 
 @functools.lru_cache(maxsize=1024)
-def _mentions_random(source: bytes) -> bool:
-    return _RANDOM.search(source) is not None
+def _generators(source: bytes) -> frozenset[str]:
+    """Return the generators that a module's source or name may use. Seeding one takes longer than a trivial call."""
+    if b"numpy" in source:
+        return frozenset({"random", "numpy.random"})
+    return frozenset({"random"} if b"random" in source or b"statistics" in source else ())
 
 
 def _divide(steps: Sequence[bytes]) -> tuple[tuple[bytes | int, ...], tuple[bytes, ...]]:

@@ -92,6 +92,8 @@ class Capture:
             return (getattr, (type(value), value._name_), {}) if value._name_ in type(value).__members__ else (type(value), (value._value_,), {})
         if isinstance(value, _METHODS + _DESCRIPTORS):
             return self._method(value)
+        if (step := self._numpy_function(value)) is not None:
+            return step
         return _recipe(value) or self._instance(value, copy)
 
     def _module(self, module: types.ModuleType) -> int:
@@ -127,6 +129,13 @@ class Capture:
         if isinstance(value, types.FunctionType):
             return self._function(value)
         return self.step("cache", value.__wrapped__, value.cache_parameters(), makes=value)
+
+    def _numpy_function(self, value: object) -> int | None:
+        """Add a step for a function of NumPy. Most are instances of its own types, and older ufuncs name no module."""
+        module = getattr(value, "__module__", "numpy") if callable(value) else None
+        if not isinstance(module, str) or module.partition(".")[0] != "numpy":
+            return None
+        return self._by_name(value, module, getattr(value, "__name__", None))
 
     def _method(self, method: Any) -> Any:
         owner = getattr(method, "__objclass__", None) if isinstance(method, _DESCRIPTORS) else method.__self__
@@ -225,7 +234,7 @@ class _Call:
 
 
 def _recipe(value: Any) -> Any:
-    """Return the function, the arguments, the state and any keywords with which the job makes an object of the standard library, or None."""
+    """Return the function, the arguments, the state and any keywords with which the job makes an object of a library, or None."""
     kind = type(value)
     if kind is _Call:
         return value.recipe
@@ -249,6 +258,8 @@ def _recipe(value: Any) -> Any:
         return kind, (value.func,), {}
     if kind is pathlib.PurePosixPath or kind is pathlib.PureWindowsPath:
         return kind, (str(value),), {}
+    if (numpy := sys.modules.get("numpy")) and isinstance(value, numpy.dtype) and value.kind != "V":
+        return numpy.dtype, (value.str,), {}
     if value is Ellipsis or value is NotImplemented:
         return kind, (), {}
     return None

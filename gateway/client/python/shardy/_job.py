@@ -7,6 +7,7 @@ errors maps the positions of failed calls to descriptions.
 """
 
 import builtins
+import functools
 import os
 import random
 import sys
@@ -23,23 +24,22 @@ MAX_TEXT = 16 << 10
 
 def main() -> None:
     with open(os.path.join(os.path.dirname(os.path.dirname(__file__)), CODE_FILE), "rb") as file:
-        sources, large_steps, imports, seed = decode(file.read())
+        sources, large_steps, generators, seed = decode(file.read())
     groups = decode(sys.stdin.buffer.read())
     output, sys.stdout = sys.stdout, sys.stderr
     builder = Builder(sources, large_steps)
+    reseed = functools.partial(_seed, seed, "numpy.random" in generators) if generators else None
     values: list[Any] = []
     errors: dict[int, Any] = {}
     for steps, function, ordinals, arguments in groups:
         try:
-            for name in imports:
-                builder.step_import(name)
             builder.build(steps)
             target = decode(function, builder.resolve)
         except BaseException as error:
             errors.update(dict.fromkeys(range(len(values), len(values) + len(arguments)), _describe(error)))
             values += [0] * len(arguments)
         else:
-            _run(builder, target, seed, zip(ordinals, arguments, strict=True), values, errors)
+            _run(builder, target, reseed, zip(ordinals, arguments, strict=True), values, errors)
     data = encode((values, errors))
     output.flush()
     output.buffer.write(data)
@@ -47,11 +47,11 @@ def main() -> None:
     output.buffer.flush()
 
 
-def _run(builder: Builder, function: Callable[..., Any], seed: int | None, calls: Any, values: list[Any], errors: dict[int, Any]) -> None:
+def _run(builder: Builder, function: Callable[..., Any], reseed: Callable[[int], None] | None, calls: Any, values: list[Any], errors: dict[int, Any]) -> None:
     for ordinal, argument in calls:
         try:
-            if seed is not None:
-                _seed(seed, ordinal)
+            if reseed:
+                reseed(ordinal)
             if type(argument) is bytes:
                 args, kwargs = decode(argument, builder.resolve)
                 value = function(*args, **kwargs)
@@ -65,9 +65,9 @@ def _run(builder: Builder, function: Callable[..., Any], seed: int | None, calls
         values.append(value)
 
 
-def _seed(seed: int, ordinal: int) -> None:
+def _seed(seed: int, numpy: bool, ordinal: int) -> None:
     random.seed(seed << 128 | ordinal)
-    if generator := sys.modules.get("numpy.random"):
+    if numpy and (generator := sys.modules.get("numpy.random")):
         generator.seed([random.getrandbits(32) for _ in range(4)])
 
 

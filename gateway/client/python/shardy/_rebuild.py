@@ -4,6 +4,7 @@ The client sends a list of steps. Each is a tuple whose first element names a me
 later steps and the arguments of calls refer to it by the step's index.
 """
 
+import builtins
 import dataclasses
 import enum
 import functools
@@ -70,7 +71,7 @@ class Builder:
         return value
 
     def step_namespace(self) -> dict[str, Any]:
-        return {"__name__": MODULE}
+        return {"__name__": MODULE, "__builtins__": builtins}  # C code imports modules through its caller's __builtins__.
 
     def step_cell(self) -> types.CellType:
         return types.CellType()

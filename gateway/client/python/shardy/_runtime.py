@@ -74,7 +74,7 @@ class Runtime:
     def template(self, code: Code, packages: Files, seed: int, stop: Stop) -> Message:
         """Upload and compile all that the code needs, and return the JobSpec for its batches."""
         sources = [(source.text, source.nesting) for source in code.sources]
-        content = encode((sources, list(code.large_steps), list(code.imports), seed if code.uses_random else None))
+        content = encode((sources, list(code.large_steps), sorted(code.generators), seed if code.generators else 0))
         last = record(b"F", CODE_FILE, content) + record(b"J", "", json.dumps({"mode": "script", "main": MAIN}).encode())
         shared = [ref for files in (self._support, packages, dict(code.files)) for ref in self._store(files, stop)]
         shared += _content.store(self._channel, _content.pieces(last), stop)

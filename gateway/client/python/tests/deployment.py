@@ -2,6 +2,7 @@
 
 import atexit
 import functools
+import importlib.util
 import json
 import os
 import shutil
@@ -52,6 +53,15 @@ def _required_path(variable: str, meaning: str) -> str:
 
 def binary() -> str:
     return _required_path("SHARDY", "the path of the shardy binary")
+
+
+def _runtime() -> str:
+    return _required_path("PYTHON_RUNTIME", "the directory of the built Python runtime")
+
+
+def require_numpy() -> None:
+    if not importlib.util.find_spec("numpy") or "numpy" not in json.loads(Path(_runtime(), "runtime.json").read_text())["provides"]:
+        raise unittest.SkipTest("this Python or the runtime lacks NumPy")
 
 
 class Deployment:
@@ -130,5 +140,4 @@ def with_liar() -> Deployment:
 @functools.cache
 def with_runtime() -> Deployment:
     """Return the shared deployment that has the Python runtime and two workers."""
-    runtime = _required_path("PYTHON_RUNTIME", "the directory of the built Python runtime")
-    return Deployment("dev", "--workers", "2", env={"SHARDY_RUNTIMES": os.path.dirname(runtime)})
+    return Deployment("dev", "--workers", "2", env={"SHARDY_RUNTIMES": os.path.dirname(_runtime())})

@@ -56,7 +56,7 @@ class CodecTest(unittest.TestCase):
             split_output(data + len(data).to_bytes(4, "little"), 3)
 
     def test_result_cannot_name_a_class_that_was_not_sent(self) -> None:
-        setup = Setup(Code("f", (), (), (), (), False), (), b"", {})
+        setup = Setup(Code("f", (), (), (), frozenset()), (), b"", {})
         for name in (("shardy._inputs", "Chunk"), ("this", "s"), 0):
             with self.subTest(name), self.assertRaises(DecodeError):
                 decode_value(b"x" + encode((name, {})), setup, ())

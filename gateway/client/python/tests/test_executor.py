@@ -1,6 +1,9 @@
 """Tests the executor against a real orchestrator with the Python runtime."""
 
+import abc
 import concurrent.futures
+import datetime
+import enum
 import functools
 import itertools
 import os
@@ -12,8 +15,9 @@ import textwrap
 import threading
 import unittest
 import zipfile
+from collections.abc import Callable
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 import shardy
 
@@ -67,6 +71,53 @@ class ExecutorTest(unittest.TestCase):
         self.assertEqual(self.pool.submit(samples.measure, 2).result(), samples.Length(4, samples.Unit.METRE))
         with self.assertRaisesRegex(RuntimeError, "shardy.Executor cannot be used inside a job"):
             self.pool.submit(samples.start_executor).result()
+
+    def test_local_classes_and_decorators_travel_as_source(self) -> None:
+        class Colour(enum.Flag):
+            RED = enum.auto()
+            BLUE = enum.auto()
+
+        class Point(NamedTuple):
+            x: int
+            colour: Colour = Colour.RED
+
+        class Shape(abc.ABC):
+            __slots__ = ("size",)
+
+            def __init__(self, size: int) -> None:
+                self.size = size
+
+            @abc.abstractmethod
+            def area(self) -> int: ...
+
+        class Square(Shape):
+            def __init__(self, side: int) -> None:
+                super().__init__(side + 1)
+
+            def area(self) -> int:
+                return self.size**2
+
+        def doubled(function: Callable[[int], int]) -> Callable[[int], int]:
+            return functools.wraps(function)(lambda n: 2 * function(n))
+
+        @functools.cache
+        def fibonacci(n: int) -> int:
+            return n if n < 2 else fibonacci(n - 1) + fibonacci(n - 2)
+
+        @doubled
+        def area(n: int) -> int:
+            return Square(fibonacci(n)).area()
+
+        def locate(n: int) -> Point:
+            return Point(area(n), Colour.RED | Colour.BLUE)
+
+        results = list(self.pool.map(locate, [3, 80]))
+        self.assertEqual(results, [locate(3), locate(80)])
+        self.assertEqual({(type(point), type(point.colour)) for point in results}, {(Point, Colour)})
+
+    def test_library_functions_can_import_modules(self) -> None:
+        parsed = self.pool.submit(lambda text: datetime.datetime.strptime(text, "%d %b %Y"), "29 Feb 2024").result()
+        self.assertEqual(parsed, datetime.datetime(2024, 2, 29))
 
     def test_exception_has_its_traceback_item_and_job(self) -> None:
         def look_up(key: str, *, table: dict[str, int]) -> int:
@@ -271,6 +322,8 @@ class ExecutorTest(unittest.TestCase):
         self.assertGreaterEqual(len(examples), 3)
         for source, output in examples:
             with self.subTest(source=source):
+                if "numpy" in source:
+                    deployment.require_numpy()
                 directory = self.files(example=source)
                 (directory / "filter.wasm").write_bytes(program.echo())
                 (directory / "access.log").write_text("GET /\n" * 2500)
