@@ -333,3 +333,18 @@ func TestTrial(t *testing.T) {
 	_, err = s.Trial(t.Context(), original, original, nil, CanaryFuel)
 	wantError(t, err, ErrUnmetered)
 }
+
+func TestTrialOfLargeModuleLeavesNoCodeInTheChild(t *testing.T) {
+	t.Parallel()
+	s := open(t, Config{})
+	large := append(append(metered(t, echo), 0), sized(make([]byte, maxSmallTrial))...) // a custom section without a name
+	if canary, err := s.Trial(t.Context(), echo.build(), large, []byte("tweet"), CanaryFuel); err != nil || string(canary.Result.Output) != "tweet" {
+		t.Fatalf("%v %+v", err, canary)
+	}
+	if s.child != nil {
+		t.Errorf("the sandbox's child holds %d modules", len(s.child.loaded))
+	}
+	if res, err := s.Run(t.Context(), Task{Module: wasm.Name(large), Input: []byte("again"), FuelLimit: CanaryFuel}); err != nil || string(res.Output) != "again" {
+		t.Errorf("after the trial: %v %+v", err, res)
+	}
+}

@@ -127,9 +127,14 @@ func New(cfg Config) (*Sandbox, error) {
 	if err != nil {
 		return nil, err
 	}
+	return newSandbox(cfg), nil
+}
+
+// newSandbox returns a sandbox with a configuration whose defaults are set.
+func newSandbox(cfg Config) *Sandbox {
 	s := &Sandbox{cfg: cfg, token: make(chan struct{}, 1), modules: newModuleSet(cfg.MaxModules)}
 	s.token <- struct{}{}
-	return s, nil
+	return s
 }
 
 // Load compiles a module in the child and keeps it for later tasks. Beyond Config.MaxModules, the

@@ -11,6 +11,11 @@ import (
 // CanaryFuel is a fuel limit for [Sandbox.Trial]. The interpreter uses it up in about a second.
 const CanaryFuel = 20_000_000
 
+// maxSmallTrial is the size in bytes of the largest module whose trial uses the sandbox's own child. The compiler and the
+// interpreter together need about 40 times a module's size, so a few larger ones would exhaust the child's memory, and
+// the module that came last would be blamed.
+const maxSmallTrial = mebibyte
+
 // Canary is the outcome of a module's trial run.
 type Canary struct {
 	Result  Result        // the same with the compiler and the interpreter
@@ -32,6 +37,25 @@ func (s *Sandbox) Trial(ctx context.Context, original, rewritten, input []byte, 
 
 // TrialWithShared is like [Sandbox.Trial] for a module whose tasks have shared data, which may be nil.
 func (s *Sandbox) TrialWithShared(ctx context.Context, original, rewritten []byte, shared *Shared, input []byte, fuel uint64) (Canary, error) {
+	if len(rewritten) <= maxSmallTrial {
+		return s.trial(ctx, original, rewritten, shared, input, fuel)
+	}
+	ctx, done, err := s.acquire(ctx)
+	if err != nil {
+		return Canary{}, err
+	}
+	defer done()
+	own := newSandbox(s.cfg)
+	defer own.Close()
+	canary, err := own.trial(ctx, original, rewritten, shared, input, fuel)
+	if name := sha256.Sum256(rewritten); own.Loaded(name) {
+		s.modules.evictFor(name, len(rewritten))
+		s.modules.put(name, rewritten)
+	}
+	return canary, err
+}
+
+func (s *Sandbox) trial(ctx context.Context, original, rewritten []byte, shared *Shared, input []byte, fuel uint64) (Canary, error) {
 	begin := time.Now()
 	first, name := sha256.Sum256(original), sha256.Sum256(rewritten)
 	known := s.Loaded(first)
