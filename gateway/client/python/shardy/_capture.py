@@ -11,6 +11,7 @@ import enum
 import functools
 import importlib.util
 import io
+import logging
 import operator
 import pathlib
 import re
@@ -242,6 +243,8 @@ def _recipe(value: Any) -> Any:
         return kind, (value.func, *value.args), {}, value.keywords
     if kind is re.Pattern:
         return re.compile, (value.pattern, value.flags), {}
+    if isinstance(value, logging.Logger):
+        return logging.getLogger, (value.name,), {}
     if kind is slice:
         return slice, (value.start, value.stop, value.step), {}
     if kind is collections.defaultdict:

@@ -135,14 +135,15 @@ def _member(cls: Any, state: Any) -> Any:
 
 
 def _shipped_class(name: Any, shipped: Collection[str]) -> type:
-    """Find a class in a module that was sent to the job and is already loaded here."""
+    """Find a class in a module that was sent to the job, or a named tuple of NumPy. The module must already be loaded here."""
     if type(name) is not tuple or tuple(map(type, name)) != (str, str):
         raise DecodeError("the result has a malformed class name")
     module, path = name
     file = module.replace(".", "/")
-    found: Any = sys.modules.get(module) if f"{file}.py" in shipped or f"{file}/__init__.py" in shipped else None
+    sent = f"{file}.py" in shipped or f"{file}/__init__.py" in shipped
+    found: Any = sys.modules.get(module) if sent or module.startswith("numpy.") else None
     for part in path.split("."):
         found = vars(found).get(part) if isinstance(found, type | types.ModuleType) else None
-    if not isinstance(found, type) or found.__module__ != module:
+    if not isinstance(found, type) or found.__module__ != module or not (sent or issubclass(found, tuple)):
         raise DecodeError(f"the result has an object of the class {escape(f'{module}.{path}'[:200])}, which is not in a module that was both imported and sent")
     return found

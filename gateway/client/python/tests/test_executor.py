@@ -6,6 +6,7 @@ import datetime
 import enum
 import functools
 import itertools
+import logging
 import os
 import random
 import re
@@ -181,7 +182,10 @@ class ExecutorTest(unittest.TestCase):
         deployment.wait_for(lambda: seen.append(jobs()) or seen[-1] in seen[:-1], "a run that reuses all verdicts")  # type: ignore[func-returns-value]
 
     def test_print_does_not_spoil_results(self) -> None:
+        log = logging.getLogger("noisy")
+
         def noisy(n: int) -> int:
+            log.warning("message")
             print("text")
             os.write(1, b"bytes")
             print("buffered", file=sys.__stdout__)

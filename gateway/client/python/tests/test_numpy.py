@@ -35,6 +35,7 @@ class NumPyTest(unittest.TestCase):
 
         self.assertEqual(repr(list(self.pool.map(work, [1, 4]))), repr([work(1), work(4)]))
         self.assertEqual(self.pool.submit(np.linalg.norm, weights).result(), 5)
+        self.assertEqual(self.pool.submit(np.linalg.svd, np.diag(weights)).result().S.tolist(), [4, 3])
         self.assertEqual(self.pool.submit(np.add.reduce, weights).result(), 7)
 
     def test_random_numbers_do_not_depend_on_the_batches(self) -> None:
