@@ -72,7 +72,7 @@ func envName(flag string) string {
 
 // otherVariables matches SHARDY_ variables that are not server settings: those of the client
 // commands, those of tests, and those that Kubernetes sets for a service named shardy.
-var otherVariables = regexp.MustCompile(`^SHARDY_(ADDRESS|TOKEN|CONTEXT|CONFIG|INVITATION|TEST_.*|SERVICE_.*|PORT|PORT_.*)$`)
+var otherVariables = regexp.MustCompile(`^SHARDY_(ADDRESS|TOKEN|CONTEXT|CONFIG|INVITATION|RUNTIMES|TEST_.*|SERVICE_.*|PORT|PORT_.*)$`)
 
 // unknownVariables returns the SHARDY_ variables in environ that match no setting, such as misspelt
 // ones.

@@ -148,7 +148,7 @@ func TestUnknownVariables(t *testing.T) {
 		t.Fatal(err)
 	}
 	got := unknownVariables(all, []string{
-		"SHARDY_MAX_STREAMS=1", "SHARDY_MAXSTREAMS=1", "SHARDY_TOKEN=x", "SHARDY_TEST_EVENTSTORE=x", "SHARDY_PORT_7420_TCP=tcp://10.0.0.1:7420", "PATH=/bin", "\ufeffSHARDY_NODE=a",
+		"SHARDY_MAX_STREAMS=1", "SHARDY_MAXSTREAMS=1", "SHARDY_TOKEN=x", "SHARDY_RUNTIMES=/opt", "SHARDY_TEST_EVENTSTORE=x", "SHARDY_PORT_7420_TCP=tcp://10.0.0.1:7420", "PATH=/bin", "\ufeffSHARDY_NODE=a",
 	})
 	if want := []string{"SHARDY_MAXSTREAMS", "\ufeffSHARDY_NODE"}; !slices.Equal(got, want) {
 		t.Errorf("%q, want %q", got, want)
