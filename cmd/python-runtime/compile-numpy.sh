@@ -82,6 +82,7 @@ copy_python_files() {
 		xargs cp --parents -t ../site)
 	install -D -m 644 -t site/numpy/_core/tests source/numpy/_core/tests/_natype.py # numpy.testing imports it.
 	touch site/numpy/_core/tests/__init__.py
+	sed -i 's/"f2py", //' site/numpy/__init__.py # "from numpy import *" would import it.
 	sed -E -e '/"(commands|path)":/d' -e '/"build": \{/,/\},/d' build/numpy/__config__.py >site/numpy/__config__.py
 }
 

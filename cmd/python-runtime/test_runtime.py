@@ -248,7 +248,7 @@ class NumPyTest(RuntimeTest):
 
     def test_public_modules_import(self) -> None:
         names = "char dtypes exceptions fft lib.recfunctions lib.stride_tricks linalg ma matlib polynomial random rec strings testing typing"
-        self.output(run_script("\n".join(f"import numpy.{name}" for name in names.split())))
+        self.output(run_script("from numpy import *\n" + "\n".join(f"import numpy.{name}" for name in names.split())))
 
     def test_errors_name_their_cause(self) -> None:
         self.assert_exit(run_script("import numpy as np; np.ones(10**8)"), 1, "Unable to allocate 763. MiB", "--memory")
