@@ -102,7 +102,7 @@ class Function:
 
     def _require(self, module: str, required: bool) -> None:
         files = self._preparer.modules.files_for(module, required)
-        self._generators = self._generators.union(_generators(module.encode()), *map(_generators, files.values()))
+        self._generators = self._generators.union(_generators(module.encode()), *map(_cached_generators, files.values()))
         self._files.update(files)
 
     def _check_arrays(self, encodings: Sequence[bytes]) -> None:
@@ -114,12 +114,15 @@ class Function:
 _ARRAY = b"ct\x05\0\0\0" + encode("ndarray")
 
 
-@functools.lru_cache(maxsize=1024)
 def _generators(source: bytes) -> frozenset[str]:
     """Return the generators that a module's source or name may use. Seeding one takes longer than a trivial call."""
     if b"numpy" in source:
         return frozenset({"random", "numpy.random"})
     return frozenset({"random"} if b"random" in source or b"statistics" in source else ())
+
+
+# The user's modules are examined at every submission. Packages are examined once, and the cache would keep their sources alive.
+_cached_generators = functools.lru_cache(maxsize=1024)(_generators)
 
 
 def _divide(steps: Sequence[bytes]) -> tuple[tuple[bytes | int, ...], tuple[bytes, ...]]:

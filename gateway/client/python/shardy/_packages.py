@@ -60,10 +60,9 @@ def _read_path(path: Path) -> Iterator[tuple[str, bytes]]:
     """Read a module, a package's directory, or a directory that pip has installed into."""
     regular = (path / "__init__.py").is_file()
     if not path.is_dir():
-        data = path.read_bytes()
-        if path.suffix != ".py" and not _NATIVE.search(path.name):
+        if path.exists() and path.suffix != ".py" and not _NATIVE.search(path.name):
             raise TransferError(f"{path} is neither a directory, a .py file nor a wheel; `pip wheel` builds a wheel from a source archive")
-        yield path.name, data
+        yield path.name, path.read_bytes()
     elif not regular and any(path.glob("*.dist-info")):
         yield from _read_tree(path, "")
     elif not regular and any((path / name).exists() for name in ("pyproject.toml", "setup.py")):
