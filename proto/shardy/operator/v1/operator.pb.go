@@ -6249,9 +6249,14 @@ func (x *GetPolicyResponse) GetPolicy() *v1.Policy {
 }
 
 type ChangePolicyRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Policy        *v1.Policy             `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
-	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Policy *v1.Policy             `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
+	Reason string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The fields of the policy that the sender has set, even if to zero. A client of an earlier release drops
+	// retention_ms, admission.quarantine and the wait_for_stragglers of each kind of job, so a zero resets one
+	// of these only if it is named here, as in "retention_ms,standard.wait_for_stragglers". In a JSON request,
+	// the default is the fields that the policy's object contains.
+	StatedFields  string `protobuf:"bytes,3,opt,name=stated_fields,json=statedFields,proto3" json:"stated_fields,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6296,6 +6301,13 @@ func (x *ChangePolicyRequest) GetPolicy() *v1.Policy {
 func (x *ChangePolicyRequest) GetReason() string {
 	if x != nil {
 		return x.Reason
+	}
+	return ""
+}
+
+func (x *ChangePolicyRequest) GetStatedFields() string {
+	if x != nil {
+		return x.StatedFields
 	}
 	return ""
 }
@@ -7015,10 +7027,11 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\x04R\x05value\"\x12\n" +
 	"\x10GetPolicyRequest\"D\n" +
 	"\x11GetPolicyResponse\x12/\n" +
-	"\x06policy\x18\x01 \x01(\v2\x17.shardy.event.v1.PolicyR\x06policy\"^\n" +
+	"\x06policy\x18\x01 \x01(\v2\x17.shardy.event.v1.PolicyR\x06policy\"\x83\x01\n" +
 	"\x13ChangePolicyRequest\x12/\n" +
 	"\x06policy\x18\x01 \x01(\v2\x17.shardy.event.v1.PolicyR\x06policy\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x12#\n" +
+	"\rstated_fields\x18\x03 \x01(\tR\fstatedFields\"\x16\n" +
 	"\x14ChangePolicyResponse\"'\n" +
 	"\x15ExplainVerdictRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"\\\n" +
