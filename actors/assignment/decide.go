@@ -214,6 +214,12 @@ func (s State) strip(c *eventv1.StripSlot) (actors.Decision, error) {
 	if len(c.Detail) > MaxDetail || !utf8.ValidString(c.Detail) {
 		return actors.Decision{}, malformed("detail: want at most %d bytes of UTF-8", MaxDetail)
 	}
+	if c.Reason == eventv1.StripReason_STRIP_REASON_CONTENT_LOST { // Every other worker would lack the content too.
+		return actors.Decision{Facts: []events.Fact{
+			&eventv1.AssignmentStripped{Attempt: s.Attempt, Reason: c.Reason, Detail: c.Detail},
+			&eventv1.AssignmentDeadLettered{Reason: eventv1.SlotFailure_SLOT_FAILURE_CONTENT_LOST, Attempts: s.Attempt},
+		}}, nil
+	}
 	return s.loseAttempt(nil, c.Reason, c.Detail), nil
 }
 

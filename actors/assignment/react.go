@@ -81,7 +81,7 @@ func (s *State) lostAttemptEffects(reason eventv1.StripReason) []actors.Effect {
 func needsRecall(reason eventv1.StripReason) bool {
 	switch reason {
 	case eventv1.StripReason_STRIP_REASON_RESULT_REJECTED, eventv1.StripReason_STRIP_REASON_WORKER_FAILED,
-		eventv1.StripReason_STRIP_REASON_UNDELIVERED:
+		eventv1.StripReason_STRIP_REASON_UNDELIVERED, eventv1.StripReason_STRIP_REASON_CONTENT_LOST:
 		return false
 	}
 	return true

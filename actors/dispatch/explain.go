@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -139,7 +140,7 @@ type obstacles struct {
 // explainWait describes why a job is waiting.
 func (m *Matcher) explainWait(j *job) string {
 	if j.flow.isSuspended() {
-		return m.shares.suspended[j.terms.tenant]
+		return cmp.Or(m.shares.paused, m.shares.suspended[j.terms.tenant])
 	}
 	n, b := requirementOf(j), j.exclusions()
 	applySoft := true // whether workers that lost a slot of the job remain excluded

@@ -2,7 +2,7 @@
 //
 //   - No two slots of a job go to the same worker, owner or network.
 //   - No worker holds more slots than it has credits.
-//   - A slot does not wait while an eligible worker is idle, unless its tenant is suspended.
+//   - A slot does not wait while an eligible worker is idle, unless its tenant is suspended or the matcher is paused.
 //   - The same calls in the same order produce the same placements, and each placement contains the
 //     data that an auditor needs to reproduce the draw.
 //

@@ -39,6 +39,7 @@ type shares struct {
 	weights       map[string]uint32 // only of the tenants that have their own
 	defaultWeight uint32
 	suspended     map[string]string // the reasons
+	paused        string            // the reason why no slot is placed, or empty
 
 	calmUs      int64      // the latest time at which no slot was waiting; use before it harmed nobody
 	activations uint64     // the source of account.activation
@@ -138,8 +139,20 @@ func (m *Matcher) Suspend(name, reason string) {
 	}
 }
 
+// Pause stops placing the slots of all jobs, even of those that have had a worker, or continues if reason is empty.
+// [Matcher.Explain] shows the reason.
+func (m *Matcher) Pause(reason string) {
+	m.shares.paused = reason
+	for _, q := range m.order {
+		q.wake(func(*flow) bool { return true }) // It skips the flows that are still suspended.
+	}
+}
+
 // isSuspended reports whether the flow's jobs must not be placed. Jobs that have had a worker exclude it.
-func (f *flow) isSuspended() bool { return f.lane.account.suspended && f.key.exclusions == "" }
+func (f *flow) isSuspended() bool {
+	a := f.lane.account
+	return a.shares.paused != "" || a.suspended && f.key.exclusions == ""
+}
 
 // account returns the account of a tenant, creating it if necessary.
 func (s *shares) account(name string, nowUs int64) *account {

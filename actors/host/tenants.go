@@ -23,6 +23,11 @@ func (h *Host) SuspendTenant(name, reason string) {
 	h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) { m.Suspend(name, reason) }))
 }
 
+// PauseDispatch calls [dispatch.Matcher.Pause]. It does not block.
+func (h *Host) PauseDispatch(reason string) {
+	h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) { m.Pause(reason) }))
+}
+
 // checkWaitEvery is the interval at which a pipeline that waits for its tenant's quota checks that it still has to.
 const checkWaitEvery = 250 * time.Millisecond
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -115,4 +116,26 @@ func TestOutvotedOutputIsErasedButNotCounted(t *testing.T) {
 	running := jobDeletion("ann", "job")
 	running.Number = 1
 	x.wantErased(running, "in", "out", "a long and wrong output")
+}
+
+func TestUploadGoesWithItsPipeline(t *testing.T) {
+	x := newFixture(t)
+	upload := func(data string) {
+		claimed := &eventv1.ContentClaimed{Owner: "ann", Size: uint64(len(data)), Pipeline: idOf("p")}
+		x.write(fmt.Sprintf("content-%x", refOf(data).Sha256), claimed)
+	}
+	x.write("pipeline-"+idOf("p"), &eventv1.PipelineSubmitted{Spec: &eventv1.PipelineSpec{Tenant: "ann"}})
+	upload("never added")
+	upload("used elsewhere")
+	x.claim("ann", "unrelated")
+	x.verified("other", "ann", "used elsewhere", "output")
+	request := jobDeletion("ann", "p")
+	request.Scope = eventv1.DeletionScope_DELETION_SCOPE_PIPELINE
+	x.wantErased(request, "never added")
+
+	request.Number = 1
+	x.write(deletion.Address(1).Stream(), request)
+	x.write("pipeline-"+idOf("p"), &eventv1.ContentDeleted{})
+	upload("late")
+	x.wantErased(request, "never added", "late")
 }

@@ -245,7 +245,12 @@ func (s *state) applyClaim(id string, fact events.Fact, used []blobID, atUs int6
 		if _, ok := s.claims[key]; ok {
 			return
 		}
-		s.claims[key] = claim{atUs, s.epoch}
+		epoch := s.epoch
+		if p := s.pipelineIDs[f.Pipeline]; p != 0 {
+			epoch = s.pipelines[p].epoch // Every deletion that covers the pipeline also covers its uploads.
+			s.holdUpload(&s.pipelines[p], key.blob)
+		}
+		s.claims[key] = claim{atUs, epoch}
 		s.ref(key.blob)
 		for _, t := range s.owners[key.owner].tenants {
 			s.count(holding{t, key.blob}, func(c *counts) { c.claims++ })
@@ -263,6 +268,16 @@ func (s *state) applyClaim(id string, fact events.Fact, used []blobID, atUs int6
 			s.count(holding{t, key.blob}, func(c *counts) { c.claims-- })
 		}
 	}
+}
+
+// holdUpload makes a pipeline hold a blob that was uploaded for its input. If the pipeline was deleted during the
+// upload, the blob counts as released by it, so that the running or the next deletion takes the claim.
+func (s *state) holdUpload(p *pipeline, b blobID) {
+	if p.deleted {
+		s.released[holding{p.tenant, b}] = true
+		return
+	}
+	s.hold(&p.work, b)
 }
 
 // applyModule applies an admission, which uses the module and then its source, if it has one.

@@ -77,7 +77,7 @@ func outcomeOf(r eventv1.StripReason) Outcome {
 		return OutcomeDrained
 	case eventv1.StripReason_STRIP_REASON_NOT_RESUMED:
 		return OutcomeNotResumed
-	case eventv1.StripReason_STRIP_REASON_UNDELIVERED:
+	case eventv1.StripReason_STRIP_REASON_UNDELIVERED, eventv1.StripReason_STRIP_REASON_CONTENT_LOST:
 		return OutcomeUndelivered
 	case eventv1.StripReason_STRIP_REASON_TAKEN_BACK:
 		return OutcomeCancelled // The worker did not fail.

@@ -43,7 +43,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	case slices.Contains(s.Owners, c.Owner):
 		return actors.Decision{}, nil
 	}
-	return actors.Decision{Facts: []events.Fact{&eventv1.ContentClaimed{Owner: c.Owner, Size: c.Size}}}, nil
+	claimed := &eventv1.ContentClaimed{Owner: c.Owner, Size: c.Size, Pipeline: c.Pipeline}
+	return actors.Decision{Facts: []events.Fact{claimed}}, nil
 }
 
 // Evolve adds the owner of a claim to the state, or removes it.

@@ -43,6 +43,7 @@ var stripReasons = map[eventv1.StripReason]string{
 	eventv1.StripReason_STRIP_REASON_NOT_RESUMED:       "the worker did not resume the task after the orchestrator restarted",
 	eventv1.StripReason_STRIP_REASON_UNDELIVERED:       "the task did not reach the worker",
 	eventv1.StripReason_STRIP_REASON_TAKEN_BACK:        "the worker was slow and had not started the task",
+	eventv1.StripReason_STRIP_REASON_CONTENT_LOST:      "the blob store has lost content that the task needs",
 }
 
 // Revoked describes an attempt that was taken from its worker. If counts is false, the text adds

@@ -38,6 +38,8 @@ const (
 	StripReason_STRIP_REASON_NOT_RESUMED StripReason = 9
 	StripReason_STRIP_REASON_UNDELIVERED StripReason = 10 // The task did not reach the worker. The attempt does not count.
 	StripReason_STRIP_REASON_TAKEN_BACK  StripReason = 11 // The task was queued at a slow worker and had not started. The attempt does not count.
+	// Content that the task needs is damaged or missing in the blob store. The slot fails, and the worker is not blamed.
+	StripReason_STRIP_REASON_CONTENT_LOST StripReason = 12
 )
 
 // Enum value maps for StripReason.
@@ -55,6 +57,7 @@ var (
 		9:  "STRIP_REASON_NOT_RESUMED",
 		10: "STRIP_REASON_UNDELIVERED",
 		11: "STRIP_REASON_TAKEN_BACK",
+		12: "STRIP_REASON_CONTENT_LOST",
 	}
 	StripReason_value = map[string]int32{
 		"STRIP_REASON_UNSPECIFIED":       0,
@@ -69,6 +72,7 @@ var (
 		"STRIP_REASON_NOT_RESUMED":       9,
 		"STRIP_REASON_UNDELIVERED":       10,
 		"STRIP_REASON_TAKEN_BACK":        11,
+		"STRIP_REASON_CONTENT_LOST":      12,
 	}
 )
 
@@ -1682,7 +1686,7 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\vAbandonSlot\x124\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1c.shardy.event.v1.SlotFailureR\x06reason\"\n" +
 	"\n" +
-	"\bOpenSlot*\xf7\x02\n" +
+	"\bOpenSlot*\x96\x03\n" +
 	"\vStripReason\x12\x1c\n" +
 	"\x18STRIP_REASON_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18STRIP_REASON_ACK_TIMEOUT\x10\x01\x12\"\n" +
@@ -1696,7 +1700,8 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\x18STRIP_REASON_NOT_RESUMED\x10\t\x12\x1c\n" +
 	"\x18STRIP_REASON_UNDELIVERED\x10\n" +
 	"\x12\x1b\n" +
-	"\x17STRIP_REASON_TAKEN_BACK\x10\v*\x9f\x02\n" +
+	"\x17STRIP_REASON_TAKEN_BACK\x10\v\x12\x1d\n" +
+	"\x19STRIP_REASON_CONTENT_LOST\x10\f*\x9f\x02\n" +
 	"\fRejectReason\x12\x1d\n" +
 	"\x19REJECT_REASON_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14REJECT_REASON_LENGTH\x10\x01\x12\x17\n" +

@@ -27,7 +27,8 @@ type ContentClaimed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The tenants of the caller's token, sorted and joined with commas; "*" for a module that every tenant may use.
 	Owner         string `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
-	Size          uint64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"` // In bytes. 0 if it is unknown.
+	Size          uint64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`        // In bytes. 0 if it is unknown.
+	Pipeline      string `protobuf:"bytes,3,opt,name=pipeline,proto3" json:"pipeline,omitempty"` // The pipeline for whose input the content was uploaded, if any. It holds the content.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -76,10 +77,18 @@ func (x *ContentClaimed) GetSize() uint64 {
 	return 0
 }
 
+func (x *ContentClaimed) GetPipeline() string {
+	if x != nil {
+		return x.Pipeline
+	}
+	return ""
+}
+
 type ClaimContent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Owner         string                 `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"` // See ContentClaimed.owner.
 	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	Pipeline      string                 `protobuf:"bytes,3,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -126,6 +135,13 @@ func (x *ClaimContent) GetSize() uint64 {
 		return x.Size
 	}
 	return 0
+}
+
+func (x *ClaimContent) GetPipeline() string {
+	if x != nil {
+		return x.Pipeline
+	}
+	return ""
 }
 
 // ClaimReleased records that a deletion has ended an owner's claim.
@@ -237,13 +253,15 @@ var File_shardy_event_v1_content_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_content_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardy/event/v1/content.proto\x12\x0fshardy.event.v1\":\n" +
+	"\x1dshardy/event/v1/content.proto\x12\x0fshardy.event.v1\"V\n" +
 	"\x0eContentClaimed\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"8\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x1a\n" +
+	"\bpipeline\x18\x03 \x01(\tR\bpipeline\"T\n" +
 	"\fClaimContent\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x12\n" +
-	"\x04size\x18\x02 \x01(\x04R\x04size\"A\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x1a\n" +
+	"\bpipeline\x18\x03 \x01(\tR\bpipeline\"A\n" +
 	"\rClaimReleased\x12\x14\n" +
 	"\x05owner\x18\x01 \x01(\tR\x05owner\x12\x1a\n" +
 	"\bdeletion\x18\x02 \x01(\tR\bdeletion\"@\n" +

@@ -417,6 +417,7 @@ const (
 	SlotFailure_SLOT_FAILURE_ATTEMPTS_EXHAUSTED SlotFailure = 1
 	SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER SlotFailure = 2 // The slot timed out waiting, because no connected worker is eligible for it.
 	SlotFailure_SLOT_FAILURE_SUPERSEDED         SlotFailure = 3 // Of a slot and its spares only one votes, and it is another one.
+	SlotFailure_SLOT_FAILURE_CONTENT_LOST       SlotFailure = 4 // Content that the job needs is damaged or missing in the blob store.
 )
 
 // Enum value maps for SlotFailure.
@@ -426,12 +427,14 @@ var (
 		1: "SLOT_FAILURE_ATTEMPTS_EXHAUSTED",
 		2: "SLOT_FAILURE_NO_ELIGIBLE_WORKER",
 		3: "SLOT_FAILURE_SUPERSEDED",
+		4: "SLOT_FAILURE_CONTENT_LOST",
 	}
 	SlotFailure_value = map[string]int32{
 		"SLOT_FAILURE_UNSPECIFIED":        0,
 		"SLOT_FAILURE_ATTEMPTS_EXHAUSTED": 1,
 		"SLOT_FAILURE_NO_ELIGIBLE_WORKER": 2,
 		"SLOT_FAILURE_SUPERSEDED":         3,
+		"SLOT_FAILURE_CONTENT_LOST":       4,
 	}
 )
 
@@ -3892,12 +3895,13 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\aBacking\x12\x17\n" +
 	"\x13BACKING_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rBACKING_KNOWN\x10\x01\x12\x14\n" +
-	"\x10BACKING_DISPUTED\x10\x02*\x92\x01\n" +
+	"\x10BACKING_DISPUTED\x10\x02*\xb1\x01\n" +
 	"\vSlotFailure\x12\x1c\n" +
 	"\x18SLOT_FAILURE_UNSPECIFIED\x10\x00\x12#\n" +
 	"\x1fSLOT_FAILURE_ATTEMPTS_EXHAUSTED\x10\x01\x12#\n" +
 	"\x1fSLOT_FAILURE_NO_ELIGIBLE_WORKER\x10\x02\x12\x1b\n" +
-	"\x17SLOT_FAILURE_SUPERSEDED\x10\x03*\xe2\x01\n" +
+	"\x17SLOT_FAILURE_SUPERSEDED\x10\x03\x12\x1d\n" +
+	"\x19SLOT_FAILURE_CONTENT_LOST\x10\x04*\xe2\x01\n" +
 	"\x0eRefereeOutcome\x12\x1f\n" +
 	"\x1bREFEREE_OUTCOME_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17REFEREE_OUTCOME_DECIDED\x10\x01\x12\x1d\n" +

@@ -112,7 +112,8 @@ func (x *FindBlobsResponse) GetFound() []bool {
 
 type PutBlobsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Data          [][]byte               `protobuf:"bytes,1,rep,name=data,proto3" json:"data,omitempty"` // At most 4,096 blobs, of at most 16 MiB each.
+	Data          [][]byte               `protobuf:"bytes,1,rep,name=data,proto3" json:"data,omitempty"`         // At most 4,096 blobs, of at most 16 MiB each.
+	Pipeline      string                 `protobuf:"bytes,2,opt,name=pipeline,proto3" json:"pipeline,omitempty"` // See PutBlobRequest.pipeline.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -152,6 +153,13 @@ func (x *PutBlobsRequest) GetData() [][]byte {
 		return x.Data
 	}
 	return nil
+}
+
+func (x *PutBlobsRequest) GetPipeline() string {
+	if x != nil {
+		return x.Pipeline
+	}
+	return ""
 }
 
 type PutBlobsResponse struct {
@@ -206,9 +214,10 @@ const file_shardy_operator_v1_content_proto_rawDesc = "" +
 	"\x10FindBlobsRequest\x12\x16\n" +
 	"\x06sha256\x18\x01 \x03(\fR\x06sha256\")\n" +
 	"\x11FindBlobsResponse\x12\x14\n" +
-	"\x05found\x18\x01 \x03(\bR\x05found\"%\n" +
+	"\x05found\x18\x01 \x03(\bR\x05found\"A\n" +
 	"\x0fPutBlobsRequest\x12\x12\n" +
-	"\x04data\x18\x01 \x03(\fR\x04data\"@\n" +
+	"\x04data\x18\x01 \x03(\fR\x04data\x12\x1a\n" +
+	"\bpipeline\x18\x02 \x01(\tR\bpipeline\"@\n" +
 	"\x10PutBlobsResponse\x12,\n" +
 	"\x04refs\x18\x01 \x03(\v2\x18.shardy.event.v1.BlobRefR\x04refs2\xcb\x01\n" +
 	"\x0eContentService\x12]\n" +

@@ -2669,7 +2669,10 @@ type PutBlobRequest struct {
 	Data  []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
 	// Set instead of data to check that a blob is already stored (for a client, that the client
 	// uploaded it). If it is not, the call fails with BLOB_UNKNOWN.
-	Sha256        []byte `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	Sha256 []byte `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	// The pipeline to which AddChunks will add the data, if any. Its deletion then erases the data even if that
+	// call is never made.
+	Pipeline      string `protobuf:"bytes,3,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2716,6 +2719,13 @@ func (x *PutBlobRequest) GetSha256() []byte {
 		return x.Sha256
 	}
 	return nil
+}
+
+func (x *PutBlobRequest) GetPipeline() string {
+	if x != nil {
+		return x.Pipeline
+	}
+	return ""
 }
 
 type PutBlobResponse struct {
@@ -5877,7 +5887,9 @@ type GetStatusResponse struct {
 	CheckpointError string `protobuf:"bytes,32,opt,name=checkpoint_error,json=checkpointError,proto3" json:"checkpoint_error,omitempty"`
 	// When and by whom the deployment was last restored from a backup, and what was lost. It is empty if the
 	// deployment was never restored.
-	Restored      string `protobuf:"bytes,125,opt,name=restored,proto3" json:"restored,omitempty"`
+	Restored string `protobuf:"bytes,125,opt,name=restored,proto3" json:"restored,omitempty"`
+	// The reason why the process refuses uploads and new work for lack of disk space. It is empty while there is space.
+	DiskFull      string `protobuf:"bytes,140,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6034,6 +6046,13 @@ func (x *GetStatusResponse) GetCheckpointError() string {
 func (x *GetStatusResponse) GetRestored() string {
 	if x != nil {
 		return x.Restored
+	}
+	return ""
+}
+
+func (x *GetStatusResponse) GetDiskFull() string {
+	if x != nil {
+		return x.DiskFull
 	}
 	return ""
 }
@@ -6744,10 +6763,11 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x0e\n" +
 	"\x02at\x18\x03 \x01(\x04R\x02at\x12 \n" +
 	"\vcorrections\x18\x04 \x01(\rR\vcorrections\x12 \n" +
-	"\vresumptions\x18\x05 \x01(\rR\vresumptions\"<\n" +
+	"\vresumptions\x18\x05 \x01(\rR\vresumptions\"X\n" +
 	"\x0ePutBlobRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x16\n" +
-	"\x06sha256\x18\x02 \x01(\fR\x06sha256\"=\n" +
+	"\x06sha256\x18\x02 \x01(\fR\x06sha256\x12\x1a\n" +
+	"\bpipeline\x18\x03 \x01(\tR\bpipeline\"=\n" +
 	"\x0fPutBlobResponse\x12*\n" +
 	"\x03ref\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\x03ref\"\xe1\x01\n" +
 	"\x12AdmitModuleRequest\x12\x16\n" +
@@ -6990,7 +7010,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x12ReadEventsResponse\x121\n" +
 	"\x06events\x18\x01 \x03(\v2\x19.shardy.operator.v1.EventR\x06events\x12\x12\n" +
 	"\x04live\x18\x02 \x01(\bR\x04live\"\x12\n" +
-	"\x10GetStatusRequest\"\xed\x04\n" +
+	"\x10GetStatusRequest\"\x8b\x05\n" +
 	"\x11GetStatusResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +
@@ -7015,7 +7035,8 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\vlag_seconds\x18\x1f \x01(\x01R\n" +
 	"lagSeconds\x12)\n" +
 	"\x10checkpoint_error\x18  \x01(\tR\x0fcheckpointError\x12\x1a\n" +
-	"\brestored\x18} \x01(\tR\brestored\"\xa3\x01\n" +
+	"\brestored\x18} \x01(\tR\brestored\x12\x1c\n" +
+	"\tdisk_full\x18\x8c\x01 \x01(\tR\bdiskFull\"\xa3\x01\n" +
 	"\tTierCount\x12\x12\n" +
 	"\x04tier\x18\x01 \x01(\rR\x04tier\x12\x1c\n" +
 	"\tconnected\x18\x02 \x01(\rR\tconnected\x12\x12\n" +
