@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
@@ -74,11 +75,29 @@ func (a *API) orDeleted(ctx context.Context, at actors.Address, err error) error
 	if !errors.Is(err, events.ErrCorrupt) && !errors.Is(err, blobs.ErrNotFound) {
 		return err
 	}
-	var deleted *eventv1.ContentDeleted
-	// Only a discard can follow the deletion. If this read fails, the download's own error stands.
-	_ = a.readFacts(ctx, at.Stream(), events.Span{Back: true, Limit: 2}, func(f events.Fact, _ events.Record) bool {
+	deleted, _ := a.readDeleted(ctx, at) // If this read fails, the download's own error stands.
+	return cmp.Or(actors.Deleted(deleted), err)
+}
+
+// readDeleted returns the deletion of a job or a pipeline, or nil if it still has its content.
+func (a *API) readDeleted(ctx context.Context, at actors.Address) (deleted *eventv1.ContentDeleted, err error) {
+	// Only a discard can follow the deletion.
+	err = a.readFacts(ctx, at.Stream(), events.Span{Back: true, Limit: 2}, func(f events.Fact, _ events.Record) bool {
 		deleted, _ = f.(*eventv1.ContentDeleted)
 		return deleted == nil
 	})
-	return cmp.Or(actors.Deleted(deleted), err)
+	return deleted, err
+}
+
+// checkOutputHeld returns actors.ErrDeleted if a job was deleted, unless a pipeline that reuses its
+// verdict still holds the output. That pipeline has the same tenant, and its results name this job.
+func (a *API) checkOutputHeld(ctx context.Context, v *jobView) error {
+	if v.job.Deleted != nil && v.job.Verdict != nil {
+		for _, id := range slices.Backward(v.reusedBy) {
+			if deleted, err := a.readDeleted(ctx, actors.PipelineAddress(id)); deleted == nil {
+				return err
+			}
+		}
+	}
+	return actors.Deleted(v.job.Deleted)
 }

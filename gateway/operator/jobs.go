@@ -270,7 +270,7 @@ func (a *API) DownloadResult(ctx context.Context, req *operatorv1.DownloadResult
 	if err != nil {
 		return err
 	}
-	if err := actors.Deleted(v.job.Deleted); err != nil {
+	if err := a.checkOutputHeld(ctx, v); err != nil {
 		return err
 	}
 	if v.job.State != operatorv1.JobState_JOB_STATE_VERIFIED {

@@ -24,6 +24,7 @@ type jobView struct {
 	awaitingReferee bool // the referee was asked to decide the job and has not answered
 	spares          []*eventv1.SpareOpened
 	rounds          []*operatorv1.DeadLetterRound
+	reusedBy        []string // the pipelines that have reused the verdict
 }
 
 func (v *jobView) apply(f events.Fact, atUs int64) {
@@ -64,6 +65,8 @@ func (v *jobView) apply(f events.Fact, atUs int64) {
 	case *eventv1.JobDiscarded:
 		j.State, j.ReplacedBy = operatorv1.JobState_JOB_STATE_DISCARDED, f.ReplacedBy
 		j.EndedBy, j.EndedReason = f.By, f.Reason
+	case *eventv1.VerdictReused:
+		v.reusedBy = append(v.reusedBy, f.Pipeline)
 	case *eventv1.ContentDeleted:
 		j.Deleted = f
 		for _, r := range j.Replicas {
