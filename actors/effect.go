@@ -190,6 +190,14 @@ type SettleChunk struct {
 	Job      *eventv1.SettledJob
 }
 
+// DeliverCorrection reports a corrected outcome to the pipelines that took the wrong one. When all
+// of them have handled it, the host sends ConfirmCorrection to the job.
+type DeliverCorrection struct {
+	Job     string
+	Round   uint32
+	Reports []SettleChunk
+}
+
 // CountWork adds to a worker's reliability record. The host coalesces these effects into RecordWork
 // commands.
 type CountWork struct {
@@ -210,22 +218,23 @@ type Redo struct {
 	TimedOut bool   // the task was lost to a timeout
 }
 
-func (Tell) effect()         {}
-func (Arm) effect()          {}
-func (Disarm) effect()       {}
-func (Seek) effect()         {}
-func (Hold) effect()         {}
-func (Release) effect()      {}
-func (Forget) effect()       {}
-func (Withdraw) effect()     {}
-func (Deliver) effect()      {}
-func (Recall) effect()       {}
-func (Referee) effect()      {}
-func (SubmitChunks) effect() {}
-func (CancelChunks) effect() {}
-func (GatherStage) effect()  {}
-func (SettleChunk) effect()  {}
-func (CountWork) effect()    {}
+func (Tell) effect()              {}
+func (Arm) effect()               {}
+func (Disarm) effect()            {}
+func (Seek) effect()              {}
+func (Hold) effect()              {}
+func (Release) effect()           {}
+func (Forget) effect()            {}
+func (Withdraw) effect()          {}
+func (Deliver) effect()           {}
+func (Recall) effect()            {}
+func (Referee) effect()           {}
+func (SubmitChunks) effect()      {}
+func (CancelChunks) effect()      {}
+func (GatherStage) effect()       {}
+func (SettleChunk) effect()       {}
+func (DeliverCorrection) effect() {}
+func (CountWork) effect()         {}
 
 // SlotID returns the ID of the assignment entity for a slot of a job.
 func SlotID(job string, slot uint32) string {

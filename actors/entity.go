@@ -24,7 +24,10 @@ import (
 // also adds spare replicas and the quarantine of workers. Each needs a command or a field that older
 // versions lack. It also changes the worker's decisions on chunk sizes and slow tasks, for which
 // that entity keeps the old function.
-const Rules = 4
+//
+// In version 5, a job records the delivery of a correction to its pipelines, and a pipeline handles
+// late reports differently. A module that was refused for lack of time or memory can be tried again.
+const Rules = 5
 
 // ErrUnknownFact is returned by Evolve for a fact that the entity type does not know, such as one
 // in a stream written by newer code.

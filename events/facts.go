@@ -20,7 +20,7 @@ var facts = []Fact{
 	&eventv1.JobSubmitted{}, &eventv1.ReplicaReturned{}, &eventv1.ReplicaFailed{}, &eventv1.ConsensusMismatch{},
 	&eventv1.WaveOpened{}, &eventv1.RefereeRequested{}, &eventv1.RefereeDecided{}, &eventv1.TaskVerified{},
 	&eventv1.JobDeadLettered{}, &eventv1.JobRequeued{}, &eventv1.JobDiscarded{}, &eventv1.JobCancelled{},
-	&eventv1.SpareOpened{}, &eventv1.VerdictReused{},
+	&eventv1.SpareOpened{}, &eventv1.VerdictReused{}, &eventv1.CorrectionDelivered{},
 
 	&eventv1.AssignmentDispatched{}, &eventv1.TaskAcked{}, &eventv1.DeadlineExtended{}, &eventv1.AckTimedOut{}, &eventv1.ExecutionTimedOut{},
 	&eventv1.AssignmentStripped{}, &eventv1.ResultReturned{}, &eventv1.ResultRejected{},

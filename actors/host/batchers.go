@@ -1,11 +1,13 @@
 package host
 
 import (
+	"errors"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/pipeline"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -19,13 +21,15 @@ const (
 // A settlementBatcher combines the outcomes of jobs into one SettleJobs command per pipeline stage.
 // It is unrelated to payments on the ledger. Pending outcomes are lost in a crash. That is safe
 // because a reloaded pipeline submits the chunks without an outcome again, and their jobs then
-// report their verdicts again.
+// report their verdicts again. Corrections need more; see correctionSender.
 //
 // On a remote log, a pipeline takes one round trip for each command, and every member sends to it.
 // Batches therefore grow while one is unanswered, instead of queueing up behind it.
 type settlementBatcher struct {
 	tell     func(actors.Address, *eventv1.Command, func(any, error))
 	interval time.Duration
+	// failed is called when a pipeline has not handled a batch.
+	failed func(pipeline string, outcomes int, err error)
 
 	mu         sync.Mutex
 	pending    map[stageKey][]*eventv1.SettledJob
@@ -40,7 +44,21 @@ type stageKey struct {
 }
 
 func newSettlementBatcher(h *Host, every time.Duration) *settlementBatcher {
-	return &settlementBatcher{tell: h.Tell, interval: every, pending: map[stageKey][]*eventv1.SettledJob{}, unanswered: map[stageKey]int{}}
+	return &settlementBatcher{
+		tell: h.Tell, failed: h.recoverOutcomes, interval: every,
+		pending: map[stageKey][]*eventv1.SettledJob{}, unanswered: map[stageKey]int{},
+	}
+}
+
+// recoverOutcomes reloads a pipeline that has missed some outcomes, so that it asks for them again.
+func (h *Host) recoverOutcomes(id string, outcomes int, err error) {
+	if h.ctx.Err() != nil || errors.Is(err, ErrStopped) {
+		return
+	}
+	h.cfg.Logger.Error("pipeline did not record the outcomes of its jobs", "pipeline", id, "outcomes", outcomes, "error", err)
+	if !errors.Is(err, pipeline.ErrNotFound) {
+		h.afterFailure(func() { h.reopenOne(actors.PipelineAddress(id), kindReload, func() {}) })
+	}
 }
 
 func (s *settlementBatcher) add(x actors.SettleChunk) {
@@ -102,7 +120,10 @@ func (s *settlementBatcher) send(key stageKey, jobs []*eventv1.SettledJob) {
 	}
 	slices.SortStableFunc(jobs, func(a, b *eventv1.SettledJob) int { return int(a.Chunk) - int(b.Chunk) })
 	cmd := &eventv1.Command{Kind: &eventv1.Command_SettleJobs{SettleJobs: &eventv1.SettleJobs{Stage: key.stage, Jobs: jobs}}}
-	s.tell(actors.PipelineAddress(key.pipeline), cmd, func(any, error) {
+	s.tell(actors.PipelineAddress(key.pipeline), cmd, func(_ any, err error) {
+		if err != nil {
+			s.failed(key.pipeline, len(jobs), err)
+		}
 		s.mu.Lock()
 		if s.unanswered[key]--; s.unanswered[key] == 0 {
 			delete(s.unanswered, key)

@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/job"
 	pipelines "github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
@@ -166,58 +165,6 @@ func (c *chunkRunner) submitJobs(x actors.SubmitChunks, ids []string, specs []*e
 
 func ownJobID(x actors.SubmitChunks, chunk uint32) string {
 	return pipelines.ResumedJobID(x.Pipeline, x.Spec.PrefixedJobs, x.Resumption, x.Stage, chunk)
-}
-
-// reuseVerdicts asks earlier jobs to supply their verdicts for the chunks, and returns the specs of
-// the chunks that must be computed.
-func (c *chunkRunner) reuseVerdicts(x actors.SubmitChunks, specs []*eventv1.JobSpec) (rest []*eventv1.JobSpec) {
-	h := c.host
-	if !x.Reuse || h.cfg.FindVerdicts == nil {
-		return specs
-	}
-	keys := make([]job.ReuseKey, len(specs))
-	for i, spec := range specs {
-		keys[i] = job.ReuseKeyOf(spec)
-	}
-	// Only a pipeline's first chunks wait for the index. The verdicts of earlier pipelines are in it afterwards.
-	found, err := h.cfg.FindVerdicts(h.ctx, keys, x.Stage == 0 && specs[0].Chunk == 0)
-	if err != nil {
-		h.cfg.Logger.Debug("cannot look up earlier verdicts", "pipeline", x.Pipeline, "error", err)
-		return specs
-	}
-	var asked []int
-	for i, id := range found {
-		if id != "" {
-			asked = append(asked, i)
-		}
-	}
-	if x.MayExist {
-		asked = c.withoutOwnJob(x, specs, asked)
-	}
-	refusals, _ := c.commandJobs(len(asked), func(n int) (string, *eventv1.Command) { // The caller notices a shutdown.
-		reuse := &eventv1.ReuseVerdict{Spec: specs[asked[n]], Policy: x.Work.Policy}
-		return found[asked[n]], &eventv1.Command{Kind: &eventv1.Command_ReuseVerdict{ReuseVerdict: reuse}}
-	})
-	for n, refusal := range refusals {
-		if refusal == nil {
-			specs[asked[n]] = nil
-		}
-	}
-	return slices.DeleteFunc(specs, func(spec *eventv1.JobSpec) bool { return spec == nil })
-}
-
-// withoutOwnJob returns those of the indexes into specs whose job was never submitted. A job that exists
-// must settle its chunk itself, or nothing would cancel it.
-func (c *chunkRunner) withoutOwnJob(x actors.SubmitChunks, specs []*eventv1.JobSpec, indexes []int) (absent []int) {
-	refusals, _ := c.commandJobs(len(indexes), func(n int) (string, *eventv1.Command) { // The caller notices a shutdown.
-		return ownJobID(x, specs[indexes[n]].Chunk), &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}}
-	})
-	for n, refusal := range refusals {
-		if errors.Is(refusal, job.ErrNotFound) {
-			absent = append(absent, indexes[n])
-		}
-	}
-	return absent
 }
 
 // cancel cancels the jobs for a range of a pipeline's chunks.

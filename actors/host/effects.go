@@ -64,7 +64,7 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 			if h.mode.clustered() { // The tracker must not learn of it before the attempt's delivery.
 				external = append(external, effect)
 			}
-		case actors.SettleChunk, actors.CountWork:
+		case actors.SettleChunk, actors.DeliverCorrection, actors.CountWork:
 			if e.ticket == nil {
 				h.addToBatch(effect, e.job)
 			} else { // Their receivers are outside the chain.
@@ -82,6 +82,8 @@ func (h *Host) addToBatch(effect actors.Effect, job *jobContext) {
 	switch x := effect.(type) {
 	case actors.SettleChunk:
 		h.settlements.add(x)
+	case actors.DeliverCorrection:
+		h.corrections.deliver(x)
 	case actors.CountWork:
 		if x.FuelPerMs > 0 && h.health.timingsUnreliable() {
 			x.FuelPerMs = 0
@@ -111,7 +113,7 @@ func (h *Host) runExternalEffects(effects []actors.Effect, job *jobContext) {
 			}
 		case actors.Release:
 			h.member.tasks.Release(x)
-		case actors.SettleChunk, actors.CountWork:
+		case actors.SettleChunk, actors.DeliverCorrection, actors.CountWork:
 			h.addToBatch(effect, job)
 		case actors.Referee:
 			h.checks.Referees.Request(x)

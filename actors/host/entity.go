@@ -233,11 +233,12 @@ func (e *entityActor) repeatEffects() {
 // parent and child would load each other for ever. It therefore repeats its cancellations only when
 // it is reopened explicitly. A job whose verdict is reused, or whose content is deleted, repeats
 // nothing, because its report would load its own pipeline again for every batch of such commands.
+// Neither does a job whose correction is confirmed, because the pipelines have just handled its report.
 func (e *entityActor) repeatEffectsFor(req *request) {
 	switch {
 	case !e.entity.Done() || reopens(req.cmd):
 		e.repeatEffects()
-	case req.cmd.GetReuseVerdict() == nil && req.cmd.GetDeleteContent() == nil:
+	case req.cmd.GetReuseVerdict() == nil && req.cmd.GetDeleteContent() == nil && req.cmd.GetConfirmCorrection() == nil:
 		e.repeatEffectsExcept(cancels)
 	}
 }
@@ -395,6 +396,9 @@ func (e *entityActor) decide(req *request, source stateSource) (*actors.Decision
 		var leave func()
 		if refusal == nil && len(d.Facts) > 0 {
 			leave, refusal = e.passGate(d.Facts)
+			if unavailable(refusal) { // The gate could not read the log, which says nothing about the command.
+				return nil, refusal
+			}
 		}
 		if refusal != nil && source == stateInMemory && req.kind.failsFast() && e.parent.host.mode.clustered() {
 			if err := e.refresh(); err != nil {

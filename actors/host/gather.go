@@ -43,10 +43,9 @@ func (c *chunkRunner) gather(x actors.GatherStage) error {
 	}
 	start := &eventv1.StartStage{Stage: x.Stage}
 	partChunks := gatheredPartChunks
-	if c.host.upgrading() { // The previous release knows only one manifest for each stage.
+	if c.host.Rules() < 4 { // Older members know only one manifest for each stage.
 		partChunks = pipelines.MaxChunks
 	}
-	// The first manifest is written even if it is empty, so that the pipeline records why it fails.
 	first := chunks[:min(len(chunks), partChunks)]
 	part, err := c.putManifest(first)
 	if err != nil {
@@ -71,8 +70,8 @@ func (c *chunkRunner) putManifest(chunks []*eventv1.BlobRef) (*eventv1.ChunkPart
 	return &eventv1.ChunkPart{Manifest: ref, Chunks: uint32(len(chunks))}, err
 }
 
-// recut concatenates the outputs and cuts the result into chunks of size bytes. If size is 0, the
-// result is one chunk.
+// recut concatenates the outputs and cuts the result into chunks of size bytes. If size is 0, or all
+// outputs are empty, the result is one chunk.
 func (c *chunkRunner) recut(outputs []*eventv1.BlobRef, size uint64) ([]*eventv1.BlobRef, error) {
 	var joined []byte
 	for _, ref := range outputs {
@@ -92,7 +91,7 @@ func (c *chunkRunner) recut(outputs []*eventv1.BlobRef, size uint64) ([]*eventv1
 		return nil, fmt.Errorf("the joined outputs make %d or more chunks; use a larger chunk size", maxGatherCuts)
 	}
 	var chunks []*eventv1.BlobRef
-	for len(joined) > 0 {
+	for len(joined) > 0 || len(chunks) == 0 {
 		n := min(size, uint64(len(joined)))
 		ref, err := c.put(joined[:n])
 		if err != nil {

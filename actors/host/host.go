@@ -90,6 +90,11 @@ type Config struct {
 	// missing one only costs time. If FindVerdicts is nil, no verdict is reused.
 	FindVerdicts func(ctx context.Context, keys []job.ReuseKey, current bool) ([]string, error)
 
+	// Distrusted, if set, reports whether a worker is banned, or was caught with a wrong result after the given log
+	// position. A verdict that depends on such a worker is not reused. Distrusted must not block, and is as current as
+	// the preceding answer of FindVerdicts.
+	Distrusted func(worker []byte, since events.Position) bool
+
 	// AdmitChunks, if set, waits until the tenant may open some of a pipeline's jobs, and returns how many, counted from
 	// the first. The host calls release when it has submitted them. AdmitChunks MUST fail only when ctx ends.
 	AdmitChunks func(ctx context.Context, tenant string, jobs []string) (n int, release func(), err error)
@@ -187,6 +192,7 @@ type Host struct {
 	runMailbox  func(crew.Job) // schedules the mailboxes of entities and of the host's own actors
 	dispatch    *actor.PID
 	settlements *settlementBatcher
+	corrections *correctionSender
 	workCounts  *workCountBatcher
 	checks      *checks.Checks
 	chunks      *chunkRunner
@@ -246,6 +252,7 @@ func New(cfg Config) (*Host, error) {
 	h.postCommits.init(h)
 	h.health = newHealth(h)
 	h.settlements = newSettlementBatcher(h, cfg.FlushEvery)
+	h.corrections = &correctionSender{host: h, inFlight: map[correctionKey]*correctionDelivery{}}
 	h.workCounts = newWorkCountBatcher(h, cfg.CountEvery)
 	h.checks = newChecks(h)
 	h.chunks = newChunkRunner(h)
@@ -290,6 +297,7 @@ func (h *Host) beginReconnectGrace() {
 type Open struct {
 	Jobs      []string
 	Pipelines []string
+	Corrected []string        // the jobs with a correction that their pipelines may not have received
 	Since     events.Position // the position at which the oldest of the jobs began; 0 if unknown
 }
 
@@ -422,7 +430,7 @@ func (h *Host) route(req *request) {
 		req.reply(nil, errOutage)
 		return
 	}
-	if h.upgrading() && !h.restrictToOldRules(req) {
+	if !h.restrictToOldRules(req) {
 		return
 	}
 	h.shardOf(req.to).route(req)

@@ -266,7 +266,7 @@ func (m *member) syncContent() error {
 }
 
 func (m *member) transmit(t forward.Transmission) {
-	if m.host.upgrading() && concernsPools(t.Order.GetCommand()) {
+	if m.host.Rules() < 4 && concernsPools(t.Order.GetCommand()) {
 		return // An old member has joined since the request was routed. The outbox sends it again later.
 	}
 	m.host.system.Root.RequestWithCustomSender(actor.NewPID(t.Owner, shardName(t.Shard)), t.Order, m.orders)
@@ -319,7 +319,7 @@ func (m *member) MemberLeft() {
 		}
 	}
 	if open, err := m.openWork(owned); err == nil {
-		m.host.startReopening(m.host.ctx, Open{Pipelines: open.Pipelines})
+		m.host.startReopening(m.host.ctx, Open{Pipelines: open.Pipelines, Corrected: open.Corrected})
 	}
 }
 
@@ -342,7 +342,11 @@ func (m *member) openWork(shards []int) (Open, error) {
 		}
 		return kept
 	}
-	return Open{Jobs: filter(all.Jobs, actors.JobAddress), Pipelines: filter(all.Pipelines, actors.PipelineAddress)}, nil
+	return Open{
+		Jobs:      filter(all.Jobs, actors.JobAddress),
+		Pipelines: filter(all.Pipelines, actors.PipelineAddress),
+		Corrected: filter(all.Corrected, actors.JobAddress),
+	}, nil
 }
 
 // placedShard implements placement.Shard.

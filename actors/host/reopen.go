@@ -10,7 +10,7 @@ import (
 // startReopening runs reopen in the background. The jobs and pipelines are counted in
 // Stats.Recovering before it returns.
 func (h *Host) startReopening(ctx context.Context, open Open) {
-	h.counters.recovering.Add(int64(len(open.Jobs) + len(open.Pipelines)))
+	h.counters.recovering.Add(int64(len(open.Corrected) + len(open.Jobs) + len(open.Pipelines)))
 	h.wg.Go(func() { h.reopen(ctx, open) })
 }
 
@@ -34,6 +34,20 @@ func (h *Host) reopen(ctx context.Context, open Open) {
 			h.counters.recovering.Add(-1)
 			<-limit
 		}, true
+	}
+	// Corrections are sent first, or a pipeline could complete with an output that is known to be wrong.
+	for _, id := range open.Corrected {
+		done, ok := acquire()
+		if !ok {
+			return
+		}
+		sent := make(chan struct{})
+		h.reopenOne(actors.JobAddress(id), kindReload, func() { close(sent) })
+		select {
+		case <-sent:
+		case <-h.ctx.Done():
+		}
+		done()
 	}
 	if len(open.Jobs) > 0 {
 		h.claimShardsOf(open.Jobs)

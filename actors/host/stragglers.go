@@ -37,7 +37,7 @@ func (h *Host) runStragglerTimer() {
 // It returns the jobs for which the matcher lacks run times.
 func (d *dispatcher) bypassStragglers() (unmeasured []string) {
 	h := d.host
-	if h.workersExcused() || h.upgrading() { // The matcher reports each task only once.
+	if h.workersExcused() || h.Rules() < 4 { // The matcher reports each task only once.
 		return nil
 	}
 	var elsewhere func(dispatch.Slot) bool

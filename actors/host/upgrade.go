@@ -20,6 +20,9 @@ import (
 // ErrUpgrading is returned for a command that some members of the cluster would misunderstand.
 var ErrUpgrading = hosterr.ErrUpgrading
 
+// oldestMemberRules is the rules version of the oldest release that can be a member of a cluster.
+const oldestMemberRules = 3
+
 // departureGrace is how long the rules of a member stay in force after it has left. It still reads the log and answers
 // calls while it hands over its work.
 const departureGrace = 10 * time.Second
@@ -63,20 +66,36 @@ func (h *Host) Rules() uint32 {
 	if !h.mode.clustered() {
 		return actors.Rules
 	}
-	return cmp.Or(h.member.rules.version.Load(), actors.Rules-1)
+	return cmp.Or(h.member.rules.version.Load(), oldestMemberRules)
 }
 
-func (h *Host) upgrading() bool { return h.Rules() < actors.Rules }
-
-// restrictToOldRules removes from a command the fields that rules version 3 lacks. If the command cannot be sent at all,
-// it answers the request and reports false.
-//
-// The other additions of version 4 need no case, because they only follow from what is stopped here or from decisions under
-// that version: AddChunks from more_chunks, superseded slots from OpenSpare, and so on.
+// restrictToOldRules removes from a command the fields that the rules in force lack. If the command cannot be sent at
+// all, it answers the request and reports false.
 func (h *Host) restrictToOldRules(req *request) (send bool) {
 	if req.kind == kindPeerInternal || req.kind == kindPeerExternal {
 		return true // The sender has done this, unless it already knows that the upgrade is over.
 	}
+	rules := h.Rules()
+	if rules < 5 && !restrictToRules4(req) {
+		return false
+	}
+	return rules >= 4 || h.restrictToRules3(req)
+}
+
+// restrictToRules4 stops the additions of rules version 5.
+func restrictToRules4(req *request) (send bool) {
+	if req.cmd.GetConfirmCorrection() != nil {
+		req.reply(nil, ErrUpgrading)
+		return false
+	}
+	return true
+}
+
+// restrictToRules3 stops the additions of rules version 4.
+//
+// The other additions of version 4 need no case, because they only follow from what is stopped here or from decisions under
+// that version: AddChunks from more_chunks, superseded slots from OpenSpare, and so on.
+func (h *Host) restrictToRules3(req *request) (send bool) {
 	if concernsPools(req.cmd) {
 		req.reply(nil, ErrUpgrading)
 		return false

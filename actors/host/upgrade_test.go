@@ -82,6 +82,10 @@ func (f *fixture) mustDo(to actors.Address, cmd *eventv1.Command) any {
 }
 
 func (f *fixture) submitPipeline(name string, chunks int, more bool) error {
+	return f.submitPipelineUnder(policyForTest(), name, chunks, more)
+}
+
+func (f *fixture) submitPipelineUnder(rules *eventv1.JobPolicy, name string, chunks int, more bool) error {
 	_, cmd := submission(0)
 	template, manifest := cmd.GetSubmitJob().Spec, make([]*eventv1.BlobRef, chunks)
 	for i := range manifest {
@@ -95,7 +99,7 @@ func (f *fixture) submitPipeline(name string, chunks int, more bool) error {
 	_, err = f.host.Do(f.t.Context(), actors.PipelineAddress(events.DeriveEntityID([]byte(name))), &eventv1.Command{
 		Kind: &eventv1.Command_SubmitPipeline{SubmitPipeline: &eventv1.SubmitPipeline{Spec: &eventv1.PipelineSpec{
 			Manifest: part.Manifest, Chunks: part.Chunks, MoreChunks: more, PrefixedJobs: true,
-			Stages: []*eventv1.StageSpec{{Template: template, Policy: policyForTest()}},
+			Stages: []*eventv1.StageSpec{{Template: template, Policy: rules}},
 		}}},
 	})
 	return err

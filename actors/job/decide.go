@@ -11,8 +11,23 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Decide returns the facts, effects and reply for a command under rules version 1.
+// Decide returns the facts, effects and reply for a command under the current rules.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
+	if c := cmd.GetConfirmCorrection(); c != nil {
+		return s.confirmCorrection(c)
+	}
+	if cmd.GetDeleteContent() != nil && s.owesCorrection() {
+		return actors.Decision{}, actors.ErrOpen
+	}
+	d, err := decideV1(s, cmd)
+	if cmd.GetRecordReferee() != nil {
+		s.requireDelivery(d.Facts)
+	}
+	return d, err
+}
+
+// decideV1 decides under rules versions 1 to 4, which do not record the delivery of corrections.
+func decideV1(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	if s.Deleted != nil && needsContent(cmd) {
 		return actors.Decision{}, actors.Deleted(s.Deleted)
 	}

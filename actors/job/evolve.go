@@ -56,11 +56,17 @@ func Evolve(s State, fact events.Fact) (State, error) {
 			s.Again = false // The review is not retried, so the verdict is still unchecked.
 		}
 		s.Refereeing, s.outvoted, s.refereeDiagnosis = false, false, f.Diagnosis
+		s.confirmed = f.Confirms && f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED
 		if f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED {
 			s.Refuted = f.RefutedSlots
 		}
 	case *eventv1.TaskVerified:
 		s.Phase, s.DecidedUs, s.Verdict, s.misled = Verified, f.AtUs, f, len(s.Reuses)
+		if f.AwaitsDelivery {
+			s.addCorrection()
+		}
+	case *eventv1.CorrectionDelivered:
+		s.undelivered = nil
 	case *eventv1.VerdictReused:
 		if s.Phase != Verified || len(s.Reuses) >= MaxReuses {
 			return s, fmt.Errorf("job %s: a verdict is reused that it lacks, or too often: %w", s.ID, ErrInvalid)
@@ -68,6 +74,9 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		s.Reuses = append(slices.Clip(s.Reuses), f)
 	case *eventv1.JobDeadLettered:
 		s.Phase, s.DecidedUs, s.DeadLetter, s.Verdict, s.misled = DeadLettered, f.AtUs, f, nil, len(s.Reuses)
+		if f.AwaitsDelivery {
+			s.addCorrection()
+		}
 	case *eventv1.JobRequeued:
 		s.Phase, s.DecidedUs, s.DeadLetter, s.Reuses, s.misled = Open, 0, nil, nil, 0
 		return s.openRound(f.Round, f.FirstSlot, f.Slots)
@@ -78,6 +87,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		s.Refereeing = false
 	case *eventv1.ContentDeleted:
 		s.Deleted, s.Refereeing = f, false
+		s.undelivered = nil
 	default:
 		return s, fmt.Errorf("job %s: %w: %s", s.ID, actors.ErrUnknownFact, events.TypeOf(fact))
 	}
@@ -90,7 +100,7 @@ func isJobFact(fact events.Fact) bool {
 	case *eventv1.ReplicaReturned, *eventv1.ReplicaFailed, *eventv1.ConsensusMismatch, *eventv1.WaveOpened,
 		*eventv1.RefereeRequested, *eventv1.RefereeDecided, *eventv1.TaskVerified, *eventv1.JobDeadLettered,
 		*eventv1.JobRequeued, *eventv1.JobDiscarded, *eventv1.JobCancelled, *eventv1.SpareOpened, *eventv1.VerdictReused,
-		*eventv1.ContentDeleted, *eventv1.JobRestricted:
+		*eventv1.ContentDeleted, *eventv1.JobRestricted, *eventv1.CorrectionDelivered:
 		return true
 	}
 	return false
@@ -111,6 +121,7 @@ func (s State) openRound(round, first, slots uint32) (State, error) {
 	s.Round, s.Wave, s.First, s.WaveFirst, s.Pending = round, 1, first, first, slots
 	s.Slots, s.Spares, s.refereeDiagnosis = make([]Slot, slots), nil, nil
 	s.Asked, s.Again, s.Refuted, s.Whole, s.Spots = 0, false, nil, false, nil
+	s.confirmed = false
 	return s, nil
 }
 

@@ -119,6 +119,8 @@ type State struct {
 	Whole   bool // a partial run was not enough, so the referee computes or has computed the whole chunk
 	// outvoted is set while a review is pending only because the votes contradicted a worker.
 	outvoted bool
+	// confirmed is set if the referee has computed the whole chunk in this round, and agreed with the votes.
+	confirmed bool
 	// refereeDiagnosis is the diagnosis of the referee's latest run in this round, if any.
 	refereeDiagnosis *eventv1.Diagnosis
 
@@ -135,6 +137,9 @@ type State struct {
 
 	Reuses []*eventv1.VerdictReused // the chunks of pipelines that have taken the round's verdict
 	misled int                      // the number of Reuses that took a verdict which has been corrected since
+
+	// undelivered holds the corrections that the pipelines have not confirmed, or is nil. It outlasts a requeue.
+	undelivered *actors.DeliverCorrection
 }
 
 // SubmitReply is the reply to SubmitJob. Existing is true if the job had been submitted before.
@@ -147,7 +152,7 @@ type SubmitReply struct {
 var EntityType = actors.EntityType[State]{
 	Name:     actors.JobType,
 	Zero:     func(id string) State { return State{ID: id} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
+	Versions: map[uint32]actors.DecideFunc[State]{1: decideV1, 5: Decide},
 	Evolve:   Evolve,
 	React:    React,
 	Done:     Done,

@@ -228,49 +228,6 @@ func fuelRate(r *quorum.Result, input uint64) uint64 {
 	return r.Fuel / uint64(r.RunMs)
 }
 
-// settleChunk appends the effect that reports the job's outcome to its pipeline, if it has one. A
-// cancelled job is reported as unverified, with no dead-letter reason. A corrected outcome also goes
-// to the pipelines that have reused the verdict.
-func (s *State) settleChunk(effects []actors.Effect) []actors.Effect {
-	effects = s.correctReuses(effects)
-	if s.Spec.Pipeline == "" {
-		return effects
-	}
-	end := s.settledJob()
-	switch {
-	case s.Phase == Verified:
-		end.Verified, end.Output, end.Corrected = true, s.Verdict.Output, s.Verdict.Corrects
-	case s.DeadLetter != nil:
-		end.Reason, end.Corrected = s.DeadLetter.Reason, s.DeadLetter.Corrects
-	}
-	return append(effects, actors.SettleChunk{Pipeline: s.Spec.Pipeline, Stage: s.Spec.Stage, Job: end})
-}
-
-// reopenChunk appends the effect that makes the job's pipeline wait for this job, if the pipeline
-// would not expect it. That is so for a job that replaces a dead letter, and for a dead letter that
-// was requeued.
-func (s *State) reopenChunk(effects []actors.Effect) []actors.Effect {
-	if s.Spec.Pipeline == "" || s.Round == 1 && s.Spec.Replaces == "" {
-		return effects
-	}
-	open := s.settledJob()
-	open.Open = true
-	return append(effects, actors.SettleChunk{Pipeline: s.Spec.Pipeline, Stage: s.Spec.Stage, Job: open})
-}
-
-// settledJob returns the part of a report to the pipeline that identifies the job's chunk. It
-// identifies the job too, unless that is the chunk's first job in its first round.
-func (s *State) settledJob() *eventv1.SettledJob {
-	c := &eventv1.SettledJob{Chunk: s.Spec.Chunk}
-	if s.Round > 1 {
-		c.Round = s.Round
-	}
-	if s.Spec.Replaces != "" || s.Spec.Resumption > 0 {
-		c.Job, c.Replaces, c.ReplacedRound = s.ID, s.Spec.Replaces, s.Spec.ReplacedRound
-	}
-	return c
-}
-
 func slotRange(first, n uint32) []uint32 {
 	slots := make([]uint32, n)
 	for i := range slots {

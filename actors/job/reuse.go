@@ -11,6 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/allowance"
+	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -110,7 +111,7 @@ func atLeastAsStrict(had, want *eventv1.JobPolicy) bool {
 }
 
 // settleReuse returns the effect that reports the job's outcome to a pipeline that reuses it.
-func (s *State) settleReuse(r *eventv1.VerdictReused, corrected bool) actors.Effect {
+func (s *State) settleReuse(r *eventv1.VerdictReused, corrected bool) actors.SettleChunk {
 	end := &eventv1.SettledJob{Chunk: r.Chunk, Reused: s.ID, Corrected: corrected, Reason: s.DeadLetter.GetReason()}
 	if s.Round > 1 {
 		end.Round = s.Round
@@ -121,11 +122,21 @@ func (s *State) settleReuse(r *eventv1.VerdictReused, corrected bool) actors.Eff
 	return actors.SettleChunk{Pipeline: r.Pipeline, Stage: r.Stage, Job: end}
 }
 
-// correctReuses appends the effects that report a corrected outcome to the pipelines that have
-// reused the wrong verdict.
-func (s *State) correctReuses(effects []actors.Effect) []actors.Effect {
-	for _, r := range s.Reuses[:s.misled] {
-		effects = append(effects, s.settleReuse(r, true))
+// StandsWithout reports whether the job has a verdict that does not depend on the given workers:
+// the referee has computed it, or the other results have the margin that the job's policy requires.
+func (s *State) StandsWithout(distrusted func(worker []byte) bool) bool {
+	if s.Phase != Verified {
+		return false
 	}
-	return effects
+	if s.recomputed() || s.confirmed || !slices.ContainsFunc(s.workers(s.Verdict.Agreeing), distrusted) {
+		return true
+	}
+	results, failed := s.results(nil)
+	results = slices.DeleteFunc(results, func(r quorum.Result) bool {
+		// A dissenting vote still counts, because dissenting is what made its worker distrusted.
+		return slices.Contains(s.Refuted, r.Slot) || slices.Contains(s.Verdict.Agreeing, r.Slot) && distrusted(r.Worker)
+	})
+	votes := quorum.Decide(results, failed, quorum.Rule{Margin: s.Policy.GetMargin()})
+	winner := votes.Winner()
+	return winner != nil && slices.Equal(winner.Checksum[:], s.Verdict.Checksum)
 }

@@ -1,6 +1,8 @@
 package job_test
 
 import (
+	"bytes"
+	"slices"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -22,7 +24,7 @@ func reuseFor(s *story.Story, chunk uint32) *eventv1.ReuseVerdict {
 	return c
 }
 
-func reuseReport(output string, corrected bool) actors.Effect {
+func reuseReport(output string, corrected bool) actors.SettleChunk {
 	return actors.SettleChunk{Pipeline: laterPipeline, Job: &eventv1.SettledJob{
 		Chunk: 7, Reused: id, Verified: true, Output: blob(output), Corrected: corrected,
 	}}
@@ -36,7 +38,12 @@ func TestCorrectionReachesPipelineThatReusedVerdict(t *testing.T) {
 
 	s.When(&eventv1.ReviewJob{Lie: dishonestJob})
 	s.When(reuseFor(s, 8)).Refuses(job.ErrNotReusable)
-	s.When(referee("right")).Reloaded(actors.Forget{Job: id}, reuseReport("right", true))
+	delivery := actors.DeliverCorrection{Job: id, Round: 1, Reports: []actors.SettleChunk{reuseReport("right", true)}}
+	s.When(referee("right")).Reloaded(actors.Forget{Job: id}, delivery)
+	s.When(&eventv1.DeleteContent{Deleted: &eventv1.ContentDeleted{}}).Refuses(actors.ErrOpen)
+	s.When(&eventv1.ConfirmCorrection{Round: 2}).Nothing()
+	s.When(&eventv1.ConfirmCorrection{Round: 1}).Then(&eventv1.CorrectionDelivered{})
+	s.When(&eventv1.ConfirmCorrection{Round: 1}).Nothing().Reloaded(actors.Forget{Job: id}, reuseReport("right", true))
 
 	// A chunk that takes the right verdict is never told of a correction.
 	s.When(reuseFor(s, 9)).ThenTypes("VerdictReused").Reloaded(actors.Forget{Job: id}, reuseReport("right", true))
@@ -92,4 +99,44 @@ func TestReuseNeedsAVerdictAndIsBounded(t *testing.T) {
 	}
 	s.When(reuseFor(s, job.MaxReuses)).Refuses(job.ErrNotReusable)
 	s.When(reuseFor(s, 7)).Then().Effects(reuseReport("x", false))
+}
+
+func TestUndeliveredCorrectionOutlastsARequeue(t *testing.T) {
+	s := verifiedUnchecked(t)
+	s.When(reuseFor(s, 7)).When(&eventv1.ReviewJob{Lie: dishonestJob})
+	trap := &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: eventv1.ResultStatus_RESULT_STATUS_TRAP}
+	s.When(trap).ThenTypes("RefereeDecided", "JobDeadLettered")
+	s.When(&eventv1.RequeueJob{By: "ada", Reason: "retry"}).ThenTypes("JobRequeued")
+	effects := job.React(s.State().(job.State), nil)
+	if !slices.ContainsFunc(effects, func(e actors.Effect) bool {
+		d, ok := e.(actors.DeliverCorrection)
+		return ok && d.Reports[0].Pipeline == laterPipeline
+	}) {
+		t.Errorf("the reloaded job does not repeat its correction: %v", effects)
+	}
+}
+
+func TestVerdictStandsWithoutDistrustedWorkers(t *testing.T) {
+	agreeing := func(v *eventv1.TaskVerified) uint32 { return v.Agreeing[0] }
+	dissenting := func(v *eventv1.TaskVerified) uint32 { return v.Contradicted[0] }
+	reviewed := func(output string) *story.Story {
+		return verifiedUnchecked(t).When(&eventv1.ReviewJob{Lie: dishonestJob}).When(referee(output))
+	}
+	for name, tc := range map[string]struct {
+		job        *story.Story
+		distrusted func(*eventv1.TaskVerified) (slot uint32)
+		stands     bool
+	}{
+		"one of two votes":         {job: verifiedUnchecked(t), distrusted: agreeing},
+		"one of three against one": {job: outvoted(t), distrusted: agreeing},
+		"the dissenter":            {job: outvoted(t), distrusted: dissenting, stands: true},
+		"confirmed by the referee": {job: reviewed("x"), distrusted: agreeing, stands: true},
+		"corrected by the referee": {job: reviewed("right"), distrusted: dissenting, stands: true},
+	} {
+		s := tc.job.State().(job.State)
+		worker := s.Slots[tc.distrusted(s.Verdict)].Result.Worker
+		if got := s.StandsWithout(func(w []byte) bool { return bytes.Equal(w, worker) }); got != tc.stands {
+			t.Errorf("%s: the verdict stands: %v", name, got)
+		}
+	}
 }

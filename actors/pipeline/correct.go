@@ -47,6 +47,24 @@ func (s *State) withoutKnownCorrections(c *eventv1.SettleJobs) *eventv1.SettleJo
 	})}
 }
 
+// withoutWithdrawn returns the reports without the verdicts that their jobs have withdrawn. When a
+// job moves to another member, its correction can overtake the report of the wrong verdict, which
+// would then fill the hole that the correction has left.
+func (s *State) withoutWithdrawn(c *eventv1.SettleJobs) *eventv1.SettleJobs {
+	if len(s.corrections) == 0 {
+		return c
+	}
+	withdrawn := func(j *eventv1.SettledJob) bool {
+		if !j.GetVerified() || j.Corrected {
+			return false
+		}
+		withdrawal := correctionOf(c.Stage, max(j.Round, 1), j)
+		withdrawal.output = ""
+		return s.corrections[withdrawal]
+	}
+	return &eventv1.SettleJobs{Stage: c.Stage, Jobs: slices.DeleteFunc(slices.Clone(c.Jobs), withdrawn)}
+}
+
 // applyLateCorrection handles outcomes that are found to be wrong after their stage has ended. The
 // result of a completed pipeline can still be corrected. An earlier stage cannot, because the next
 // stage has consumed the wrong output, so the pipeline fails. The result ok is false if there is

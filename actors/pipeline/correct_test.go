@@ -46,3 +46,10 @@ func TestCorrectionOfConsumedOutputFailsPipeline(t *testing.T) {
 	}
 	s.When(settle(0, corrected(0, 78))).Nothing()
 }
+
+func TestWithdrawnVerdictThatArrivesLateIsIgnored(t *testing.T) {
+	p := resumable(2, stage(each))
+	p.MaxFailures = 1
+	s := submitted(t, p).When(settle(0, asCorrection(dead(0)))).ThenTypes("JobsSettled")
+	s.When(settle(0, verified(0))).Nothing()
+}

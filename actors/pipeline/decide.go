@@ -11,9 +11,25 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Decide handles a command under any version of the rules. The Detail texts of PipelineFailed are recorded
+// Decide handles a command under the current rules. The Detail texts of PipelineFailed are recorded
 // in the log and compared on replay, so they must not change.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
+	reports := cmd.GetSettleJobs()
+	if reports == nil || s.Phase == Absent || s.Deleted != nil {
+		return decideV1(s, cmd)
+	}
+	d, err := s.settle(s.withoutWithdrawn(reports))
+	// A decision with facts has only the effects that follow from them, so the jobs to cancel are recorded too.
+	if len(d.Facts) > 0 && !s.acceptsOpenJobs(reports.Stage) {
+		if late := s.openJobs(reports); len(late) > 0 {
+			d.Facts = slices.Insert(d.Facts, 0, events.Fact(&eventv1.ChunksReopened{Stage: reports.Stage, Unneeded: late}))
+		}
+	}
+	return d, err
+}
+
+// decideV1 handles a command under rules versions 1 to 4.
+func decideV1(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	if s.Deleted != nil {
 		return s.decideDeleted(cmd)
 	}

@@ -132,7 +132,7 @@ type SubmitReply struct {
 var EntityType = actors.EntityType[State]{
 	Name:     actors.PipelineType,
 	Zero:     func(id string) State { return State{ID: id} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
+	Versions: map[uint32]actors.DecideFunc[State]{1: decideV1, 5: Decide},
 	Evolve:   Evolve,
 	React:    React,
 	Done:     Done,

@@ -135,12 +135,26 @@ func (s *State) cancelLateJobs(c *eventv1.SettleJobs) []actors.Effect {
 		reason = "the pipeline has ended"
 	}
 	var effects []actors.Effect
-	for _, j := range c.Jobs {
-		if j.Open {
-			effects = append(effects, cancel(s.jobOf(claimOf(j), c.Stage, j.Chunk), reason))
-		}
+	for _, job := range s.openJobs(c) {
+		effects = append(effects, cancel(job, reason))
 	}
 	return effects
+}
+
+// openJobs returns the IDs of the jobs that report that they were requeued or edited.
+func (s *State) openJobs(c *eventv1.SettleJobs) []string {
+	var jobs []string
+	for _, j := range c.Jobs {
+		if j.Open {
+			jobs = append(jobs, s.jobOf(claimOf(j), c.Stage, j.Chunk))
+		}
+	}
+	return jobs
+}
+
+// acceptsOpenJobs reports whether a requeued or edited job can still fill a hole in the stage.
+func (s *State) acceptsOpenJobs(stage uint32) bool {
+	return stage == s.Stage && (s.Phase == Running || s.Phase == Failed && s.CheckResumable() == nil)
 }
 
 // claimedJobs returns the IDs of the requeued and edited jobs that are responsible for a chunk without

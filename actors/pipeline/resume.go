@@ -81,7 +81,7 @@ func (s State) resumeWith(facts []events.Fact, resumed *eventv1.PipelineResumed)
 // is requeued or edited.
 func (s State) settleStopped(c *eventv1.SettleJobs) (d actors.Decision, err error) {
 	reopened := &eventv1.ChunksReopened{}
-	if s.Phase == Failed && s.CheckResumable() == nil {
+	if s.acceptsOpenJobs(c.Stage) {
 		reopened = s.transferClaims(c.Jobs)
 		d.Effects = cancelSuperseded(reopened.Unneeded)
 	} else {

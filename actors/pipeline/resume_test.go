@@ -189,3 +189,15 @@ func (g *simulation) checkKept(kept map[uint32]*eventv1.BlobRef) {
 		kept[chunk] = output
 	}
 }
+
+func TestEndedPipelineCancelsARequeuedJobThatArrivesWithAnOutcome(t *testing.T) {
+	p := resumable(2, stage(each))
+	p.MaxFailures = 1
+	cancel := cancelled(pipeline.ChunkJobID(id, true, 0, 1), supersededReason)
+
+	s := submitted(t, p).When(settle(0, dead(1))).When(&eventv1.CancelPipeline{})
+	s.When(settle(0, verified(0), open(1, 2))).Effects(cancel)
+
+	s = submitted(t, p).When(settle(0, verified(0), dead(1))).ThenTypes("JobsSettled", "StageCompleted", "PipelineCompleted")
+	s.When(settle(0, corrected(0, 7), open(1, 2))).Effects(cancel)
+}

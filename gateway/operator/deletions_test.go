@@ -169,13 +169,7 @@ func submitEchoPipeline(t *testing.T, w *operatortest.World, chunks ...string) s
 }
 
 func TestReusedOutputStaysAndIsNotReusedAgain(t *testing.T) {
-	w := operatortest.Start(t, configWithTokens())
-	w.ReuseVerdicts()
-	w.Do(func(w *operatortest.World, task actors.Task) {
-		if _, err := w.Blobs.Put(t.Context(), []byte("output")); err == nil {
-			w.Return(task, eventv1.ResultStatus_RESULT_STATUS_OK, refOf("output"))
-		}
-	})
+	w := startReturning(t, "output")
 	alice := dial(w, "alice")
 	run := func(reused uint32) string {
 		id := submitEchoPipeline(t, w, "chunk")

@@ -278,3 +278,13 @@ func reuseFindings(t *testing.T, w *operatortest.World) (found []audit.Divergenc
 	}
 	return found
 }
+
+func TestEmptyOutputsFeedTheNextStage(t *testing.T) {
+	w := startReturning(t, "")
+	for _, feed := range []eventv1.StageFeed{eventv1.StageFeed_STAGE_FEED_GATHER, eventv1.StageFeed_STAGE_FEED_REDUCE} {
+		p := submitTexts(t, w, &eventv1.PipelineSpec{}, "a b", feed)
+		if got := awaitPipelineEnd(t, p.alice, p.id); got.State != completedPipeline || got.Chunks != 1 {
+			t.Errorf("%v: the pipeline is %v", feed, got)
+		}
+	}
+}

@@ -3,7 +3,6 @@ package operator
 import (
 	"context"
 
-	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -22,7 +21,7 @@ func (a *API) GetStatus(ctx context.Context, _ *operatorv1.GetStatusRequest) (*o
 		return nil, err
 	}
 	res.Head = uint64(head)
-	if a.deps.Rules == nil || a.deps.Rules() == actors.Rules {
+	if a.deps.Rules == nil || a.deps.Rules() >= 4 {
 		res.MaxPipelineChunks = pipeline.MaxStageChunks
 	}
 	return res, nil

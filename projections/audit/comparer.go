@@ -71,7 +71,7 @@ func (t *policyComparer) process(_ context.Context, r *events.Record) error {
 func followsVerdict(r *events.Record) bool {
 	f, err := events.Decode(*r)
 	switch f.(type) {
-	case *eventv1.VerdictReused, *eventv1.ContentDeleted:
+	case *eventv1.VerdictReused, *eventv1.CorrectionDelivered, *eventv1.ContentDeleted:
 		return true
 	}
 	again, _ := f.(interface{ GetAgain() bool })

@@ -406,6 +406,8 @@ func commandOrigin(c *eventv1.Command) string {
 		return attributed(k.CancelPipeline.GetBy(), "cancelled the pipeline")
 	case *eventv1.Command_ResumePipeline:
 		return attributed(k.ResumePipeline.GetBy(), "resumed the pipeline")
+	case *eventv1.Command_ConfirmCorrection:
+		return "the pipelines handled the correction"
 	case *eventv1.Command_ReuseVerdict:
 		return "a pipeline asked for the verdict, because one of its chunks is the same computation"
 	case *eventv1.Command_AdmitModule, *eventv1.Command_RefuseModule:

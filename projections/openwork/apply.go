@@ -12,6 +12,9 @@ import (
 func (w *Work) apply(r *events.Record, fact events.Fact) {
 	if id, ok := entity(r.Stream, "job-"); ok {
 		w.applyJob(id, r, fact)
+		w.applyCorrection(id, r, fact)
+	} else if id, ok := entity(r.Stream, "worker-"); ok {
+		w.applyWorker(id, r, fact)
 	} else if id, ok := entity(r.Stream, "pipeline-"); ok {
 		w.applyPipeline(id, r, fact)
 	} else if f, ok := fact.(*eventv1.ModuleAdmitted); ok {
@@ -54,6 +57,30 @@ func (w *Work) applyJob(id string, r *events.Record, fact events.Fact) {
 	case *eventv1.TaskVerified, *eventv1.JobDeadLettered, *eventv1.JobDiscarded, *eventv1.JobCancelled, *eventv1.ContentDeleted:
 		w.jobs.remove(id)
 		w.chunks.remove(id)
+	}
+}
+
+func (w *Work) applyCorrection(id string, r *events.Record, fact events.Fact) {
+	switch f := fact.(type) {
+	case interface{ GetAwaitsDelivery() bool }:
+		if f.GetAwaitsDelivery() {
+			w.corrected.add(strings.Clone(id), uint64(r.Pos), struct{}{})
+		}
+	case *eventv1.CorrectionDelivered, *eventv1.ContentDeleted:
+		w.corrected.remove(id)
+	}
+}
+
+func (w *Work) applyWorker(id string, r *events.Record, fact events.Fact) {
+	switch f := fact.(type) {
+	case *eventv1.WorkerBanned:
+		w.banned.add(strings.Clone(id), uint64(r.Pos), struct{}{})
+	case *eventv1.WorkerReinstated:
+		w.banned.remove(id)
+	case *eventv1.ReliabilityChanged:
+		if f.Delta.GetContradicted() > 0 || f.Delta.GetRefuted() > 0 {
+			w.caught.add(strings.Clone(id), uint64(r.Pos), struct{}{})
+		}
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"hash/crc32"
 	"io"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -30,17 +31,20 @@ import (
 //
 // Entries of one kind are sorted by position. The kinds are s (the last event's stream), j and p
 // (the ID of an open job or pipeline), c (the IDs of an open job and its pipeline, separated by a
-// space), m (a ModuleAdmitted fact), o (the name of a pool) and u (the SHA-256 of a module that a
-// job without a pool has used).
+// space), m (a ModuleAdmitted fact), o (the name of a pool), u (the SHA-256 of a module that a
+// job without a pool has used), r (the ID of a job with an undelivered correction), and b and w
+// (the ID of a worker that is banned or was caught).
 const (
-	checkpointMagic = "shardyw3"
-	previousMagic   = "shardyw2" // lacks the kinds o and u, so only its anchor is of use
+	checkpointMagic = "shardyw4"
 	headLen         = len(checkpointMagic) + 8 + 8 + 16
 	sumLen          = 4
 
 	maxCheckpoint = 2 << 30 // maximum file size in bytes
 	maxEntry      = 4 << 20 // maximum entry size in bytes; larger than any append
 )
+
+// previousMagics mark the formats that lack some kinds of entry, so that only their anchor is of use.
+var previousMagics = []string{"shardyw2", "shardyw3"}
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
@@ -61,7 +65,7 @@ type snapshot struct {
 	pipelines []entryOf[struct{}]
 	modules   []entryOf[*eventv1.ModuleAdmitted]
 
-	pools, unrestricted []entryOf[struct{}]
+	pools, unrestricted, corrected, banned, caught []entryOf[struct{}]
 }
 
 type entryOf[T any] struct {
@@ -84,6 +88,7 @@ func (w *Work) snapshot() *snapshot {
 	return &snapshot{
 		anchor: w.anchor, jobs: rowsOf(&w.jobs), chunks: rowsOf(&w.chunks), pipelines: rowsOf(&w.pipelines), modules: rowsOf(&w.modules),
 		pools: rowsOf(&w.pools), unrestricted: rowsOf(&w.unrestricted),
+		corrected: rowsOf(&w.corrected), banned: rowsOf(&w.banned), caught: rowsOf(&w.caught),
 	}
 }
 
@@ -166,6 +171,15 @@ func (s *snapshot) encode() ([]byte, error) {
 	for _, e := range s.unrestricted {
 		b = appendEntry(b, 'u', e.at, []byte(e.id))
 	}
+	for _, e := range s.corrected {
+		b = appendEntry(b, 'r', e.at, []byte(e.id))
+	}
+	for _, e := range s.banned {
+		b = appendEntry(b, 'b', e.at, []byte(e.id))
+	}
+	for _, e := range s.caught {
+		b = appendEntry(b, 'w', e.at, []byte(e.id))
+	}
 	b = append(b, 0)
 	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), nil
 }
@@ -233,7 +247,8 @@ func (a anchor) check(ctx context.Context, log projections.StreamReader) error {
 
 // decode loads a checkpoint into an empty projection.
 func (w *Work) decode(data []byte) error {
-	if len(data) < headLen+1+sumLen || !bytes.HasPrefix(data, []byte(checkpointMagic)) && !bytes.HasPrefix(data, []byte(previousMagic)) {
+	magic := string(data[:min(len(data), len(checkpointMagic))])
+	if len(data) < headLen+1+sumLen || magic != checkpointMagic && !slices.Contains(previousMagics, magic) {
 		return fmt.Errorf("%w: unknown format or version", ErrCheckpoint)
 	}
 	body, sum := data[:len(data)-sumLen], binary.BigEndian.Uint32(data[len(data)-sumLen:])
@@ -274,7 +289,7 @@ func (w *Work) decode(data []byte) error {
 	if r.Len() > 0 {
 		return fmt.Errorf("%w: data after the end marker", ErrCheckpoint)
 	}
-	if bytes.HasPrefix(data, []byte(previousMagic)) {
+	if magic != checkpointMagic {
 		return errPrevious
 	}
 	return nil
@@ -303,6 +318,12 @@ func (w *Work) decodeEntry(kind byte, at uint64, b []byte) error {
 		return addUnique(&w.pools, string(b), at, struct{}{})
 	case 'u':
 		return addUnique(&w.unrestricted, string(b), at, struct{}{})
+	case 'r':
+		return addUnique(&w.corrected, string(b), at, struct{}{})
+	case 'b':
+		return addUnique(&w.banned, string(b), at, struct{}{})
+	case 'w':
+		return addUnique(&w.caught, string(b), at, struct{}{})
 	case 'm':
 		m := new(eventv1.ModuleAdmitted)
 		if err := proto.Unmarshal(b, m); err != nil {

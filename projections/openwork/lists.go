@@ -1,6 +1,7 @@
 package openwork
 
 import (
+	"encoding/hex"
 	"errors"
 	"strconv"
 
@@ -61,6 +62,23 @@ func (w *Work) PipelinesToReopen() []string {
 		return true
 	})
 	return ids
+}
+
+// CorrectedJobs returns the IDs of the jobs with a correction that their pipelines may not have received.
+func (w *Work) CorrectedJobs() []string {
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	return w.corrected.ids()
+}
+
+// Distrusted reports whether a worker is banned, or whether the votes, a ringer or the referee have
+// contradicted it after the given log position.
+func (w *Work) Distrusted(worker []byte, since events.Position) bool {
+	id := hex.EncodeToString(worker)
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	_, banned := w.banned.get(id)
+	return banned || w.caught.rows[id].at > uint64(since)
 }
 
 // Counts holds the numbers of open jobs, open pipelines and admitted modules.

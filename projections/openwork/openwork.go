@@ -1,5 +1,6 @@
 // Package openwork tracks the state that an orchestrator needs at startup: the open jobs, the open
-// pipelines, the admitted modules and the names of the pools.
+// pipelines, the undelivered corrections, the admitted modules, the names of the pools, and the
+// workers that were banned or caught.
 //
 // A checkpoint file makes startup fast, because the whole log need not be read. A checkpoint that
 // is corrupt, has an old format or belongs to another log is ignored. Finished work is not kept;
@@ -56,6 +57,9 @@ type Work struct {
 	modules      table[*eventv1.ModuleAdmitted] // rows are replaced, never modified
 	pools        table[struct{}]                // by name
 	unrestricted table[struct{}]                // by SHA-256, the modules that a job without a pool has used
+	corrected    table[struct{}]                // the jobs with an undelivered correction
+	banned       table[struct{}]                // by worker ID
+	caught       table[struct{}]                // by worker ID, at the position of its latest wrong result
 	dirty        bool                           // changed since the last checkpoint
 	saved        time.Time
 	saving       bool
@@ -107,20 +111,23 @@ func (w *Work) clear() {
 	w.jobs, w.pipelines, w.modules = newTable[struct{}](), newTable[struct{}](), newTable[*eventv1.ModuleAdmitted]()
 	w.chunks = newTable[string]()
 	w.pools, w.unrestricted = newTable[struct{}](), newTable[struct{}]()
+	w.corrected = newTable[struct{}]()
+	w.banned = newTable[struct{}]()
+	w.caught = newTable[struct{}]()
 	w.saved = time.Now()
 }
 
 // Name returns "open-work".
 func (w *Work) Name() string { return "open-work" }
 
-// Batch limits the projection to about four batches per second. Only startup needs it to be
-// current, and startup waits for it explicitly.
+// Batch limits the projection to about four batches per second. A caller that needs it to be
+// current waits for it explicitly.
 func (w *Work) Batch() projections.Batch {
 	return projections.Batch{MinCoalesce: 250 * time.Millisecond}
 }
 
 // Filter matches the facts that open, close or describe jobs, pipelines, workers and modules. Facts
-// that change none of the tracked sets, such as those of workers, only advance the checkpoint's
+// that change none of the tracked sets, such as most of those of workers, only advance the checkpoint's
 // anchor.
 func (w *Work) Filter() events.Filter {
 	return events.Filter{Types: []string{
@@ -128,7 +135,7 @@ func (w *Work) Filter() events.Filter {
 		"Pipeline", "StageStarted", "JobsSettled", "ChunksReopened",
 		"Worker", "ProfileReported", "ChallengePassed", "ChallengeFailed", "AdmissionRejected", "TierChanged", "ReliabilityChanged",
 		"TrustChanged", "QuarantineEnded", "BenchmarkRequested", "ModuleAdmitted",
-		"PoolCreated",
+		"PoolCreated", "CorrectionDelivered",
 	}}
 }
 

@@ -111,7 +111,7 @@ func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
 		return
 	}
 	switch fact.(type) {
-	case *eventv1.VerdictReused, *eventv1.ContentDeleted, *eventv1.JobRestricted:
+	case *eventv1.VerdictReused, *eventv1.CorrectionDelivered, *eventv1.ContentDeleted, *eventv1.JobRestricted:
 		return // The fact changes no row, so the job need not be read back.
 	}
 	j := b.job(id)

@@ -198,7 +198,8 @@ func (d *Deleter) announce(ctx context.Context, number uint64, round uint32, lis
 	}
 }
 
-// deleteWork makes a job or a pipeline give up its content. If it has been opened again, the next plan considers that.
+// deleteWork makes a job or a pipeline give up its content. That fails if it has been opened again, which the
+// next plan considers, or if a job must first deliver a correction.
 func (d *Deleter) deleteWork(ctx context.Context, s *deletion.State, at actors.Address, cancel bool) error {
 	if cancel {
 		const reason = "its content is being deleted"
@@ -212,7 +213,7 @@ func (d *Deleter) deleteWork(ctx context.Context, s *deletion.State, at actors.A
 		}
 	}
 	_, err := d.cfg.Host.Do(ctx, at, &eventv1.Command{Kind: &eventv1.Command_DeleteContent{DeleteContent: &eventv1.DeleteContent{Deleted: s.Mark()}}})
-	if err != nil && !errors.Is(err, actors.ErrOpen) {
+	if err != nil {
 		return fmt.Errorf("delete %s: %w", at.Stream(), err)
 	}
 	return nil

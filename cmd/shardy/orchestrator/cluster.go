@@ -233,7 +233,7 @@ func (o *Orchestrator) openWorkAt(ctx context.Context, at events.Position) (host
 	if err := o.runner.WaitFor(ctx, o.open.Name(), at); err != nil {
 		return host.Open{}, err
 	}
-	return host.Open{Jobs: o.open.OpenJobs(), Pipelines: o.open.PipelinesToReopen()}, nil
+	return host.Open{Jobs: o.open.OpenJobs(), Pipelines: o.open.PipelinesToReopen(), Corrected: o.open.CorrectedJobs()}, nil
 }
 
 // handOver leaves the cluster and waits until the other members can take over this process's

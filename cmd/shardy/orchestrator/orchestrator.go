@@ -263,7 +263,8 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		Paid:           o.node != nil || o.cluster != nil, // in a cluster, another member may run the ledger node
 	}
 	if o.model != nil {
-		cfg.FindVerdicts = readmodel.NewVerdictIndex(o.model, o.runner).FindVerdicts
+		cfg.FindVerdicts = verdictFinder{o: o, index: readmodel.NewVerdictIndex(o.model, o.runner)}.find
+		cfg.Distrusted = o.open.Distrusted
 	}
 	if o.cluster != nil {
 		cfg.Cluster = &host.Cluster{
@@ -480,7 +481,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	}
 	open := host.Open{}
 	if o.cluster == nil {
-		open = host.Open{Jobs: o.open.OpenJobs(), Pipelines: o.open.PipelinesToReopen(), Since: o.open.Since()}
+		open = host.Open{Jobs: o.open.OpenJobs(), Pipelines: o.open.PipelinesToReopen(), Corrected: o.open.CorrectedJobs(), Since: o.open.Since()}
 	}
 	o.host.Start(work, open)
 	err := o.join(ctx)

@@ -65,6 +65,8 @@ func jobFact(f events.Fact) Sentence {
 			s = append(s, text("; replaced by job "), job(f.ReplacedBy))
 		}
 		return s
+	case *eventv1.CorrectionDelivered:
+		return sentence("the correction has reached every pipeline that took the wrong verdict")
 	case *eventv1.VerdictReused:
 		return Sentence{text("the verdict was reused for chunk %d of stage %d of pipeline ", f.Chunk, f.Stage), pipeline(f.Pipeline)}
 	case *eventv1.JobCancelled:

@@ -106,7 +106,7 @@ func (t Transmission) mayAddContent() bool {
 		spec := k.SubmitJob.GetSpec()
 		return spec.GetPipeline() == "" || spec.GetReplaces() != ""
 	case *eventv1.Command_AckTask, *eventv1.Command_ExtendDeadline, *eventv1.Command_StripSlot, *eventv1.Command_CancelJob,
-		*eventv1.Command_SettleJobs, *eventv1.Command_ReuseVerdict,
+		*eventv1.Command_SettleJobs, *eventv1.Command_ReuseVerdict, *eventv1.Command_ConfirmCorrection,
 		*eventv1.Command_RecordWork, *eventv1.Command_ConnectWorker, *eventv1.Command_DisconnectWorker:
 		return false
 	}

@@ -163,6 +163,18 @@ func TestAllWorkersCollude(t *testing.T) {
 	s.CheckLog()
 }
 
+func TestVerdictsOfBannedWorkersAreNotReused(t *testing.T) {
+	s := site.Open(t, withoutQuarantine())
+	colluders := s.StartWorkers(2, "--dishonest", "collude")
+	run := s.NewMarkedRun(site.Rand(t))
+	s.MustRun(run.Args()...)
+	for _, w := range colluders {
+		s.MustRun("worker", "ban", w.Key, "--reason", "wrong results", "--yes")
+	}
+	s.AwaitAdmitted(s.StartWorker("honest-1", s.Addr), s.StartWorker("honest-2", s.Addr))
+	s.RunMarked(run)
+}
+
 // TestRefereeWorker checks that a worker named by --referee runs the referee's checks and no other
 // tasks. When it is unavailable, the orchestrator runs the checks itself.
 func TestRefereeWorker(t *testing.T) {

@@ -59,6 +59,9 @@ func (s *Site) RunMarked(r *MarkedRun) {
 	}
 }
 
+// Args returns the arguments of the run's command.
+func (r *MarkedRun) Args() []string { return r.args }
+
 // FindMarkers returns the number of the run's markers that some file below the directories has, and those files.
 func (s *Site) FindMarkers(r *MarkedRun, dirs ...string) (found int, files []string) {
 	s.Helper()

@@ -40,6 +40,7 @@ type Command struct {
 	//	*Command_ReviewJob
 	//	*Command_OpenSpare
 	//	*Command_ReuseVerdict
+	//	*Command_ConfirmCorrection
 	//	*Command_DispatchSlot
 	//	*Command_AckTask
 	//	*Command_ReturnResult
@@ -257,6 +258,15 @@ func (x *Command) GetReuseVerdict() *ReuseVerdict {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_ReuseVerdict); ok {
 			return x.ReuseVerdict
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetConfirmCorrection() *ConfirmCorrection {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ConfirmCorrection); ok {
+			return x.ConfirmCorrection
 		}
 	}
 	return nil
@@ -899,6 +909,10 @@ type Command_ReuseVerdict struct {
 	ReuseVerdict *ReuseVerdict `protobuf:"bytes,21,opt,name=reuse_verdict,json=reuseVerdict,proto3,oneof"`
 }
 
+type Command_ConfirmCorrection struct {
+	ConfirmCorrection *ConfirmCorrection `protobuf:"bytes,22,opt,name=confirm_correction,json=confirmCorrection,proto3,oneof"`
+}
+
 type Command_DispatchSlot struct {
 	DispatchSlot *DispatchSlot `protobuf:"bytes,30,opt,name=dispatch_slot,json=dispatchSlot,proto3,oneof"`
 }
@@ -1183,6 +1197,8 @@ func (*Command_OpenSpare) isCommand_Kind() {}
 
 func (*Command_ReuseVerdict) isCommand_Kind() {}
 
+func (*Command_ConfirmCorrection) isCommand_Kind() {}
+
 func (*Command_DispatchSlot) isCommand_Kind() {}
 
 func (*Command_AckTask) isCommand_Kind() {}
@@ -1422,7 +1438,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\xc5*\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\x9a+\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1445,7 +1461,8 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"review_job\x18\x13 \x01(\v2\x1a.shardy.event.v1.ReviewJobH\x00R\treviewJob\x12;\n" +
 	"\n" +
 	"open_spare\x18\x14 \x01(\v2\x1a.shardy.event.v1.OpenSpareH\x00R\topenSpare\x12D\n" +
-	"\rreuse_verdict\x18\x15 \x01(\v2\x1d.shardy.event.v1.ReuseVerdictH\x00R\freuseVerdict\x12D\n" +
+	"\rreuse_verdict\x18\x15 \x01(\v2\x1d.shardy.event.v1.ReuseVerdictH\x00R\freuseVerdict\x12S\n" +
+	"\x12confirm_correction\x18\x16 \x01(\v2\".shardy.event.v1.ConfirmCorrectionH\x00R\x11confirmCorrection\x12D\n" +
 	"\rdispatch_slot\x18\x1e \x01(\v2\x1d.shardy.event.v1.DispatchSlotH\x00R\fdispatchSlot\x125\n" +
 	"\back_task\x18\x1f \x01(\v2\x18.shardy.event.v1.AckTaskH\x00R\aackTask\x12D\n" +
 	"\rreturn_result\x18  \x01(\v2\x1d.shardy.event.v1.ReturnResultH\x00R\freturnResult\x12;\n" +
@@ -1563,71 +1580,72 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*ReviewJob)(nil),          // 11: shardy.event.v1.ReviewJob
 	(*OpenSpare)(nil),          // 12: shardy.event.v1.OpenSpare
 	(*ReuseVerdict)(nil),       // 13: shardy.event.v1.ReuseVerdict
-	(*DispatchSlot)(nil),       // 14: shardy.event.v1.DispatchSlot
-	(*AckTask)(nil),            // 15: shardy.event.v1.AckTask
-	(*ReturnResult)(nil),       // 16: shardy.event.v1.ReturnResult
-	(*ExpireAck)(nil),          // 17: shardy.event.v1.ExpireAck
-	(*ExpireExecution)(nil),    // 18: shardy.event.v1.ExpireExecution
-	(*StripSlot)(nil),          // 19: shardy.event.v1.StripSlot
-	(*CancelSlot)(nil),         // 20: shardy.event.v1.CancelSlot
-	(*OpenSlot)(nil),           // 21: shardy.event.v1.OpenSlot
-	(*AbandonSlot)(nil),        // 22: shardy.event.v1.AbandonSlot
-	(*TakeBackSlot)(nil),       // 23: shardy.event.v1.TakeBackSlot
-	(*ExtendDeadline)(nil),     // 24: shardy.event.v1.ExtendDeadline
-	(*ConnectWorker)(nil),      // 25: shardy.event.v1.ConnectWorker
-	(*ReportProfile)(nil),      // 26: shardy.event.v1.ReportProfile
-	(*RecordChallenge)(nil),    // 27: shardy.event.v1.RecordChallenge
-	(*AdmitWorker)(nil),        // 28: shardy.event.v1.AdmitWorker
-	(*DisconnectWorker)(nil),   // 29: shardy.event.v1.DisconnectWorker
-	(*RecordWork)(nil),         // 30: shardy.event.v1.RecordWork
-	(*DrainWorker)(nil),        // 31: shardy.event.v1.DrainWorker
-	(*BanWorker)(nil),          // 32: shardy.event.v1.BanWorker
-	(*ReinstateWorker)(nil),    // 33: shardy.event.v1.ReinstateWorker
-	(*CheckStanding)(nil),      // 34: shardy.event.v1.CheckStanding
-	(*SubmitPipeline)(nil),     // 35: shardy.event.v1.SubmitPipeline
-	(*SettleJobs)(nil),         // 36: shardy.event.v1.SettleJobs
-	(*StartStage)(nil),         // 37: shardy.event.v1.StartStage
-	(*FailPipeline)(nil),       // 38: shardy.event.v1.FailPipeline
-	(*CancelPipeline)(nil),     // 39: shardy.event.v1.CancelPipeline
-	(*ReopenPipeline)(nil),     // 40: shardy.event.v1.ReopenPipeline
-	(*AddChunks)(nil),          // 41: shardy.event.v1.AddChunks
-	(*ExpireInput)(nil),        // 42: shardy.event.v1.ExpireInput
-	(*ChangeWindow)(nil),       // 43: shardy.event.v1.ChangeWindow
-	(*ResumePipeline)(nil),     // 44: shardy.event.v1.ResumePipeline
-	(*RequestDeletion)(nil),    // 45: shardy.event.v1.RequestDeletion
-	(*StartDeletion)(nil),      // 46: shardy.event.v1.StartDeletion
-	(*AnnounceErasure)(nil),    // 47: shardy.event.v1.AnnounceErasure
-	(*AcknowledgeErasure)(nil), // 48: shardy.event.v1.AcknowledgeErasure
-	(*DecideErasure)(nil),      // 49: shardy.event.v1.DecideErasure
-	(*CompleteErasure)(nil),    // 50: shardy.event.v1.CompleteErasure
-	(*FinishDeletion)(nil),     // 51: shardy.event.v1.FinishDeletion
-	(*DeleteContent)(nil),      // 52: shardy.event.v1.DeleteContent
-	(*ReleaseClaim)(nil),       // 53: shardy.event.v1.ReleaseClaim
-	(*CreatePool)(nil),         // 54: shardy.event.v1.CreatePool
-	(*ChangePool)(nil),         // 55: shardy.event.v1.ChangePool
-	(*IssueInvitation)(nil),    // 56: shardy.event.v1.IssueInvitation
-	(*RevokeInvitation)(nil),   // 57: shardy.event.v1.RevokeInvitation
-	(*EnrolWorker)(nil),        // 58: shardy.event.v1.EnrolWorker
-	(*RemoveWorker)(nil),       // 59: shardy.event.v1.RemoveWorker
-	(*RequireInvitation)(nil),  // 60: shardy.event.v1.RequireInvitation
-	(*AdmitModule)(nil),        // 61: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),       // 62: shardy.event.v1.RefuseModule
-	(*ChangePolicy)(nil),       // 63: shardy.event.v1.ChangePolicy
-	(*ChangeTenant)(nil),       // 64: shardy.event.v1.ChangeTenant
-	(*TakeShard)(nil),          // 65: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),       // 66: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),       // 67: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),          // 68: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),      // 69: shardy.event.v1.NoteAllowance
-	(*IdentifyDeployment)(nil), // 70: shardy.event.v1.IdentifyDeployment
-	(*ClaimContent)(nil),       // 71: shardy.event.v1.ClaimContent
-	(*StartBackup)(nil),        // 72: shardy.event.v1.StartBackup
-	(*CompleteBackup)(nil),     // 73: shardy.event.v1.CompleteBackup
-	(*RestoreDeployment)(nil),  // 74: shardy.event.v1.RestoreDeployment
-	(*CreateToken)(nil),        // 75: shardy.event.v1.CreateToken
-	(*RevokeToken)(nil),        // 76: shardy.event.v1.RevokeToken
-	(*RecordReload)(nil),       // 77: shardy.event.v1.RecordReload
-	(*AddRuntime)(nil),         // 78: shardy.event.v1.AddRuntime
+	(*ConfirmCorrection)(nil),  // 14: shardy.event.v1.ConfirmCorrection
+	(*DispatchSlot)(nil),       // 15: shardy.event.v1.DispatchSlot
+	(*AckTask)(nil),            // 16: shardy.event.v1.AckTask
+	(*ReturnResult)(nil),       // 17: shardy.event.v1.ReturnResult
+	(*ExpireAck)(nil),          // 18: shardy.event.v1.ExpireAck
+	(*ExpireExecution)(nil),    // 19: shardy.event.v1.ExpireExecution
+	(*StripSlot)(nil),          // 20: shardy.event.v1.StripSlot
+	(*CancelSlot)(nil),         // 21: shardy.event.v1.CancelSlot
+	(*OpenSlot)(nil),           // 22: shardy.event.v1.OpenSlot
+	(*AbandonSlot)(nil),        // 23: shardy.event.v1.AbandonSlot
+	(*TakeBackSlot)(nil),       // 24: shardy.event.v1.TakeBackSlot
+	(*ExtendDeadline)(nil),     // 25: shardy.event.v1.ExtendDeadline
+	(*ConnectWorker)(nil),      // 26: shardy.event.v1.ConnectWorker
+	(*ReportProfile)(nil),      // 27: shardy.event.v1.ReportProfile
+	(*RecordChallenge)(nil),    // 28: shardy.event.v1.RecordChallenge
+	(*AdmitWorker)(nil),        // 29: shardy.event.v1.AdmitWorker
+	(*DisconnectWorker)(nil),   // 30: shardy.event.v1.DisconnectWorker
+	(*RecordWork)(nil),         // 31: shardy.event.v1.RecordWork
+	(*DrainWorker)(nil),        // 32: shardy.event.v1.DrainWorker
+	(*BanWorker)(nil),          // 33: shardy.event.v1.BanWorker
+	(*ReinstateWorker)(nil),    // 34: shardy.event.v1.ReinstateWorker
+	(*CheckStanding)(nil),      // 35: shardy.event.v1.CheckStanding
+	(*SubmitPipeline)(nil),     // 36: shardy.event.v1.SubmitPipeline
+	(*SettleJobs)(nil),         // 37: shardy.event.v1.SettleJobs
+	(*StartStage)(nil),         // 38: shardy.event.v1.StartStage
+	(*FailPipeline)(nil),       // 39: shardy.event.v1.FailPipeline
+	(*CancelPipeline)(nil),     // 40: shardy.event.v1.CancelPipeline
+	(*ReopenPipeline)(nil),     // 41: shardy.event.v1.ReopenPipeline
+	(*AddChunks)(nil),          // 42: shardy.event.v1.AddChunks
+	(*ExpireInput)(nil),        // 43: shardy.event.v1.ExpireInput
+	(*ChangeWindow)(nil),       // 44: shardy.event.v1.ChangeWindow
+	(*ResumePipeline)(nil),     // 45: shardy.event.v1.ResumePipeline
+	(*RequestDeletion)(nil),    // 46: shardy.event.v1.RequestDeletion
+	(*StartDeletion)(nil),      // 47: shardy.event.v1.StartDeletion
+	(*AnnounceErasure)(nil),    // 48: shardy.event.v1.AnnounceErasure
+	(*AcknowledgeErasure)(nil), // 49: shardy.event.v1.AcknowledgeErasure
+	(*DecideErasure)(nil),      // 50: shardy.event.v1.DecideErasure
+	(*CompleteErasure)(nil),    // 51: shardy.event.v1.CompleteErasure
+	(*FinishDeletion)(nil),     // 52: shardy.event.v1.FinishDeletion
+	(*DeleteContent)(nil),      // 53: shardy.event.v1.DeleteContent
+	(*ReleaseClaim)(nil),       // 54: shardy.event.v1.ReleaseClaim
+	(*CreatePool)(nil),         // 55: shardy.event.v1.CreatePool
+	(*ChangePool)(nil),         // 56: shardy.event.v1.ChangePool
+	(*IssueInvitation)(nil),    // 57: shardy.event.v1.IssueInvitation
+	(*RevokeInvitation)(nil),   // 58: shardy.event.v1.RevokeInvitation
+	(*EnrolWorker)(nil),        // 59: shardy.event.v1.EnrolWorker
+	(*RemoveWorker)(nil),       // 60: shardy.event.v1.RemoveWorker
+	(*RequireInvitation)(nil),  // 61: shardy.event.v1.RequireInvitation
+	(*AdmitModule)(nil),        // 62: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),       // 63: shardy.event.v1.RefuseModule
+	(*ChangePolicy)(nil),       // 64: shardy.event.v1.ChangePolicy
+	(*ChangeTenant)(nil),       // 65: shardy.event.v1.ChangeTenant
+	(*TakeShard)(nil),          // 66: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 67: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 68: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 69: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 70: shardy.event.v1.NoteAllowance
+	(*IdentifyDeployment)(nil), // 71: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 72: shardy.event.v1.ClaimContent
+	(*StartBackup)(nil),        // 73: shardy.event.v1.StartBackup
+	(*CompleteBackup)(nil),     // 74: shardy.event.v1.CompleteBackup
+	(*RestoreDeployment)(nil),  // 75: shardy.event.v1.RestoreDeployment
+	(*CreateToken)(nil),        // 76: shardy.event.v1.CreateToken
+	(*RevokeToken)(nil),        // 77: shardy.event.v1.RevokeToken
+	(*RecordReload)(nil),       // 78: shardy.event.v1.RecordReload
+	(*AddRuntime)(nil),         // 79: shardy.event.v1.AddRuntime
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1642,77 +1660,78 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	11, // 9: shardy.event.v1.Command.review_job:type_name -> shardy.event.v1.ReviewJob
 	12, // 10: shardy.event.v1.Command.open_spare:type_name -> shardy.event.v1.OpenSpare
 	13, // 11: shardy.event.v1.Command.reuse_verdict:type_name -> shardy.event.v1.ReuseVerdict
-	14, // 12: shardy.event.v1.Command.dispatch_slot:type_name -> shardy.event.v1.DispatchSlot
-	15, // 13: shardy.event.v1.Command.ack_task:type_name -> shardy.event.v1.AckTask
-	16, // 14: shardy.event.v1.Command.return_result:type_name -> shardy.event.v1.ReturnResult
-	17, // 15: shardy.event.v1.Command.expire_ack:type_name -> shardy.event.v1.ExpireAck
-	18, // 16: shardy.event.v1.Command.expire_execution:type_name -> shardy.event.v1.ExpireExecution
-	19, // 17: shardy.event.v1.Command.strip_slot:type_name -> shardy.event.v1.StripSlot
-	20, // 18: shardy.event.v1.Command.cancel_slot:type_name -> shardy.event.v1.CancelSlot
-	21, // 19: shardy.event.v1.Command.open_slot:type_name -> shardy.event.v1.OpenSlot
-	22, // 20: shardy.event.v1.Command.abandon_slot:type_name -> shardy.event.v1.AbandonSlot
-	23, // 21: shardy.event.v1.Command.take_back_slot:type_name -> shardy.event.v1.TakeBackSlot
-	24, // 22: shardy.event.v1.Command.extend_deadline:type_name -> shardy.event.v1.ExtendDeadline
-	25, // 23: shardy.event.v1.Command.connect_worker:type_name -> shardy.event.v1.ConnectWorker
-	26, // 24: shardy.event.v1.Command.report_profile:type_name -> shardy.event.v1.ReportProfile
-	27, // 25: shardy.event.v1.Command.record_challenge:type_name -> shardy.event.v1.RecordChallenge
-	28, // 26: shardy.event.v1.Command.admit_worker:type_name -> shardy.event.v1.AdmitWorker
-	29, // 27: shardy.event.v1.Command.disconnect_worker:type_name -> shardy.event.v1.DisconnectWorker
-	30, // 28: shardy.event.v1.Command.record_work:type_name -> shardy.event.v1.RecordWork
-	31, // 29: shardy.event.v1.Command.drain_worker:type_name -> shardy.event.v1.DrainWorker
-	32, // 30: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
-	33, // 31: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
-	34, // 32: shardy.event.v1.Command.check_standing:type_name -> shardy.event.v1.CheckStanding
-	35, // 33: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
-	36, // 34: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
-	37, // 35: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
-	38, // 36: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
-	39, // 37: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
-	40, // 38: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
-	41, // 39: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
-	42, // 40: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
-	43, // 41: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
-	44, // 42: shardy.event.v1.Command.resume_pipeline:type_name -> shardy.event.v1.ResumePipeline
-	45, // 43: shardy.event.v1.Command.request_deletion:type_name -> shardy.event.v1.RequestDeletion
-	46, // 44: shardy.event.v1.Command.start_deletion:type_name -> shardy.event.v1.StartDeletion
-	47, // 45: shardy.event.v1.Command.announce_erasure:type_name -> shardy.event.v1.AnnounceErasure
-	48, // 46: shardy.event.v1.Command.acknowledge_erasure:type_name -> shardy.event.v1.AcknowledgeErasure
-	49, // 47: shardy.event.v1.Command.decide_erasure:type_name -> shardy.event.v1.DecideErasure
-	50, // 48: shardy.event.v1.Command.complete_erasure:type_name -> shardy.event.v1.CompleteErasure
-	51, // 49: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
-	52, // 50: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
-	53, // 51: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
-	54, // 52: shardy.event.v1.Command.create_pool:type_name -> shardy.event.v1.CreatePool
-	55, // 53: shardy.event.v1.Command.change_pool:type_name -> shardy.event.v1.ChangePool
-	56, // 54: shardy.event.v1.Command.issue_invitation:type_name -> shardy.event.v1.IssueInvitation
-	57, // 55: shardy.event.v1.Command.revoke_invitation:type_name -> shardy.event.v1.RevokeInvitation
-	58, // 56: shardy.event.v1.Command.enrol_worker:type_name -> shardy.event.v1.EnrolWorker
-	59, // 57: shardy.event.v1.Command.remove_worker:type_name -> shardy.event.v1.RemoveWorker
-	60, // 58: shardy.event.v1.Command.require_invitation:type_name -> shardy.event.v1.RequireInvitation
-	61, // 59: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
-	62, // 60: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
-	63, // 61: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
-	64, // 62: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
-	65, // 63: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
-	66, // 64: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
-	67, // 65: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
-	68, // 66: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
-	69, // 67: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	70, // 68: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
-	71, // 69: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	72, // 70: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
-	73, // 71: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
-	74, // 72: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
-	75, // 73: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
-	76, // 74: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
-	77, // 75: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
-	78, // 76: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
-	0,  // 77: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	78, // [78:78] is the sub-list for method output_type
-	78, // [78:78] is the sub-list for method input_type
-	78, // [78:78] is the sub-list for extension type_name
-	78, // [78:78] is the sub-list for extension extendee
-	0,  // [0:78] is the sub-list for field type_name
+	14, // 12: shardy.event.v1.Command.confirm_correction:type_name -> shardy.event.v1.ConfirmCorrection
+	15, // 13: shardy.event.v1.Command.dispatch_slot:type_name -> shardy.event.v1.DispatchSlot
+	16, // 14: shardy.event.v1.Command.ack_task:type_name -> shardy.event.v1.AckTask
+	17, // 15: shardy.event.v1.Command.return_result:type_name -> shardy.event.v1.ReturnResult
+	18, // 16: shardy.event.v1.Command.expire_ack:type_name -> shardy.event.v1.ExpireAck
+	19, // 17: shardy.event.v1.Command.expire_execution:type_name -> shardy.event.v1.ExpireExecution
+	20, // 18: shardy.event.v1.Command.strip_slot:type_name -> shardy.event.v1.StripSlot
+	21, // 19: shardy.event.v1.Command.cancel_slot:type_name -> shardy.event.v1.CancelSlot
+	22, // 20: shardy.event.v1.Command.open_slot:type_name -> shardy.event.v1.OpenSlot
+	23, // 21: shardy.event.v1.Command.abandon_slot:type_name -> shardy.event.v1.AbandonSlot
+	24, // 22: shardy.event.v1.Command.take_back_slot:type_name -> shardy.event.v1.TakeBackSlot
+	25, // 23: shardy.event.v1.Command.extend_deadline:type_name -> shardy.event.v1.ExtendDeadline
+	26, // 24: shardy.event.v1.Command.connect_worker:type_name -> shardy.event.v1.ConnectWorker
+	27, // 25: shardy.event.v1.Command.report_profile:type_name -> shardy.event.v1.ReportProfile
+	28, // 26: shardy.event.v1.Command.record_challenge:type_name -> shardy.event.v1.RecordChallenge
+	29, // 27: shardy.event.v1.Command.admit_worker:type_name -> shardy.event.v1.AdmitWorker
+	30, // 28: shardy.event.v1.Command.disconnect_worker:type_name -> shardy.event.v1.DisconnectWorker
+	31, // 29: shardy.event.v1.Command.record_work:type_name -> shardy.event.v1.RecordWork
+	32, // 30: shardy.event.v1.Command.drain_worker:type_name -> shardy.event.v1.DrainWorker
+	33, // 31: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
+	34, // 32: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
+	35, // 33: shardy.event.v1.Command.check_standing:type_name -> shardy.event.v1.CheckStanding
+	36, // 34: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
+	37, // 35: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
+	38, // 36: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
+	39, // 37: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
+	40, // 38: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
+	41, // 39: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
+	42, // 40: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
+	43, // 41: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
+	44, // 42: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
+	45, // 43: shardy.event.v1.Command.resume_pipeline:type_name -> shardy.event.v1.ResumePipeline
+	46, // 44: shardy.event.v1.Command.request_deletion:type_name -> shardy.event.v1.RequestDeletion
+	47, // 45: shardy.event.v1.Command.start_deletion:type_name -> shardy.event.v1.StartDeletion
+	48, // 46: shardy.event.v1.Command.announce_erasure:type_name -> shardy.event.v1.AnnounceErasure
+	49, // 47: shardy.event.v1.Command.acknowledge_erasure:type_name -> shardy.event.v1.AcknowledgeErasure
+	50, // 48: shardy.event.v1.Command.decide_erasure:type_name -> shardy.event.v1.DecideErasure
+	51, // 49: shardy.event.v1.Command.complete_erasure:type_name -> shardy.event.v1.CompleteErasure
+	52, // 50: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
+	53, // 51: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
+	54, // 52: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
+	55, // 53: shardy.event.v1.Command.create_pool:type_name -> shardy.event.v1.CreatePool
+	56, // 54: shardy.event.v1.Command.change_pool:type_name -> shardy.event.v1.ChangePool
+	57, // 55: shardy.event.v1.Command.issue_invitation:type_name -> shardy.event.v1.IssueInvitation
+	58, // 56: shardy.event.v1.Command.revoke_invitation:type_name -> shardy.event.v1.RevokeInvitation
+	59, // 57: shardy.event.v1.Command.enrol_worker:type_name -> shardy.event.v1.EnrolWorker
+	60, // 58: shardy.event.v1.Command.remove_worker:type_name -> shardy.event.v1.RemoveWorker
+	61, // 59: shardy.event.v1.Command.require_invitation:type_name -> shardy.event.v1.RequireInvitation
+	62, // 60: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
+	63, // 61: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
+	64, // 62: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
+	65, // 63: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
+	66, // 64: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
+	67, // 65: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
+	68, // 66: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
+	69, // 67: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
+	70, // 68: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
+	71, // 69: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	72, // 70: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	73, // 71: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
+	74, // 72: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
+	75, // 73: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
+	76, // 74: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
+	77, // 75: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
+	78, // 76: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
+	79, // 77: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
+	0,  // 78: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	79, // [79:79] is the sub-list for method output_type
+	79, // [79:79] is the sub-list for method input_type
+	79, // [79:79] is the sub-list for extension type_name
+	79, // [79:79] is the sub-list for extension extendee
+	0,  // [0:79] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1748,6 +1767,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_ReviewJob)(nil),
 		(*Command_OpenSpare)(nil),
 		(*Command_ReuseVerdict)(nil),
+		(*Command_ConfirmCorrection)(nil),
 		(*Command_DispatchSlot)(nil),
 		(*Command_AckTask)(nil),
 		(*Command_ReturnResult)(nil),

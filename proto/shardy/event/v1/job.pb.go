@@ -2305,7 +2305,8 @@ type TaskVerified struct {
 	// How many of a million verdicts with the same backing the referee checks. 0 means none.
 	CheckedPerMillion uint32  `protobuf:"varint,8,opt,name=checked_per_million,json=checkedPerMillion,proto3" json:"checked_per_million,omitempty"`
 	Backing           Backing `protobuf:"varint,9,opt,name=backing,proto3,enum=shardy.event.v1.Backing" json:"backing,omitempty"`
-	Corrects          bool    `protobuf:"varint,10,opt,name=corrects,proto3" json:"corrects,omitempty"` // This verdict replaces an earlier, wrong verdict of the same round.
+	Corrects          bool    `protobuf:"varint,10,opt,name=corrects,proto3" json:"corrects,omitempty"`                                   // This verdict replaces an earlier, wrong verdict of the same round.
+	AwaitsDelivery    bool    `protobuf:"varint,11,opt,name=awaits_delivery,json=awaitsDelivery,proto3" json:"awaits_delivery,omitempty"` // The correction concerns pipelines, and CorrectionDelivered will follow.
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2410,19 +2411,27 @@ func (x *TaskVerified) GetCorrects() bool {
 	return false
 }
 
+func (x *TaskVerified) GetAwaitsDelivery() bool {
+	if x != nil {
+		return x.AwaitsDelivery
+	}
+	return false
+}
+
 // JobDeadLettered records that a round of a job ended without a verified result.
 type JobDeadLettered struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reason        DeadLetterReason       `protobuf:"varint,1,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"`
-	Detail        string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
-	Agreeing      []uint32               `protobuf:"varint,3,rep,packed,name=agreeing,proto3" json:"agreeing,omitempty"`                        // For JOB_FAILED, the slots that agree on the failure.
-	Contradicted  []uint32               `protobuf:"varint,4,rep,packed,name=contradicted,proto3" json:"contradicted,omitempty"`                // Slots whose results differ from the decided one.
-	Status        ResultStatus           `protobuf:"varint,5,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"` // For JOB_FAILED, the agreed status.
-	AtUs          int64                  `protobuf:"varint,6,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
-	Misfit        OutputMisfit           `protobuf:"varint,7,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // For JOB_FAILED with status OK, the output violation of the agreed output.
-	Corrects      bool                   `protobuf:"varint,8,opt,name=corrects,proto3" json:"corrects,omitempty"`                               // This outcome replaces an earlier, wrong verdict of the same round.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Reason         DeadLetterReason       `protobuf:"varint,1,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"`
+	Detail         string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	Agreeing       []uint32               `protobuf:"varint,3,rep,packed,name=agreeing,proto3" json:"agreeing,omitempty"`                        // For JOB_FAILED, the slots that agree on the failure.
+	Contradicted   []uint32               `protobuf:"varint,4,rep,packed,name=contradicted,proto3" json:"contradicted,omitempty"`                // Slots whose results differ from the decided one.
+	Status         ResultStatus           `protobuf:"varint,5,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"` // For JOB_FAILED, the agreed status.
+	AtUs           int64                  `protobuf:"varint,6,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
+	Misfit         OutputMisfit           `protobuf:"varint,7,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`     // For JOB_FAILED with status OK, the output violation of the agreed output.
+	Corrects       bool                   `protobuf:"varint,8,opt,name=corrects,proto3" json:"corrects,omitempty"`                                   // This outcome replaces an earlier, wrong verdict of the same round.
+	AwaitsDelivery bool                   `protobuf:"varint,9,opt,name=awaits_delivery,json=awaitsDelivery,proto3" json:"awaits_delivery,omitempty"` // See TaskVerified.awaits_delivery.
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *JobDeadLettered) Reset() {
@@ -2507,6 +2516,13 @@ func (x *JobDeadLettered) GetMisfit() OutputMisfit {
 func (x *JobDeadLettered) GetCorrects() bool {
 	if x != nil {
 		return x.Corrects
+	}
+	return false
+}
+
+func (x *JobDeadLettered) GetAwaitsDelivery() bool {
+	if x != nil {
+		return x.AwaitsDelivery
 	}
 	return false
 }
@@ -2787,6 +2803,44 @@ func (x *VerdictReused) GetChunk() uint32 {
 	return 0
 }
 
+// CorrectionDelivered records that every pipeline which took a wrong verdict of this job has
+// handled its correction. Until then, the job is loaded after every restart to report it again.
+type CorrectionDelivered struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CorrectionDelivered) Reset() {
+	*x = CorrectionDelivered{}
+	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CorrectionDelivered) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CorrectionDelivered) ProtoMessage() {}
+
+func (x *CorrectionDelivered) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CorrectionDelivered.ProtoReflect.Descriptor instead.
+func (*CorrectionDelivered) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{25}
+}
+
 type SubmitJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Spec          *JobSpec               `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
@@ -2798,7 +2852,7 @@ type SubmitJob struct {
 
 func (x *SubmitJob) Reset() {
 	*x = SubmitJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2810,7 +2864,7 @@ func (x *SubmitJob) String() string {
 func (*SubmitJob) ProtoMessage() {}
 
 func (x *SubmitJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2823,7 +2877,7 @@ func (x *SubmitJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJob.ProtoReflect.Descriptor instead.
 func (*SubmitJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SubmitJob) GetSpec() *JobSpec {
@@ -2866,7 +2920,7 @@ type RecordReplica struct {
 
 func (x *RecordReplica) Reset() {
 	*x = RecordReplica{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2878,7 +2932,7 @@ func (x *RecordReplica) String() string {
 func (*RecordReplica) ProtoMessage() {}
 
 func (x *RecordReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2891,7 +2945,7 @@ func (x *RecordReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordReplica.ProtoReflect.Descriptor instead.
 func (*RecordReplica) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RecordReplica) GetSlot() uint32 {
@@ -2982,7 +3036,7 @@ type RecordFailure struct {
 
 func (x *RecordFailure) Reset() {
 	*x = RecordFailure{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2994,7 +3048,7 @@ func (x *RecordFailure) String() string {
 func (*RecordFailure) ProtoMessage() {}
 
 func (x *RecordFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3007,7 +3061,7 @@ func (x *RecordFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordFailure.ProtoReflect.Descriptor instead.
 func (*RecordFailure) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RecordFailure) GetSlot() uint32 {
@@ -3051,7 +3105,7 @@ type RecordReferee struct {
 
 func (x *RecordReferee) Reset() {
 	*x = RecordReferee{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3063,7 +3117,7 @@ func (x *RecordReferee) String() string {
 func (*RecordReferee) ProtoMessage() {}
 
 func (x *RecordReferee) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3076,7 +3130,7 @@ func (x *RecordReferee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordReferee.ProtoReflect.Descriptor instead.
 func (*RecordReferee) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RecordReferee) GetOutcome() RefereeOutcome {
@@ -3159,7 +3213,7 @@ type CancelJob struct {
 
 func (x *CancelJob) Reset() {
 	*x = CancelJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3171,7 +3225,7 @@ func (x *CancelJob) String() string {
 func (*CancelJob) ProtoMessage() {}
 
 func (x *CancelJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3184,7 +3238,7 @@ func (x *CancelJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJob.ProtoReflect.Descriptor instead.
 func (*CancelJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CancelJob) GetBy() string {
@@ -3212,7 +3266,7 @@ type RequeueJob struct {
 
 func (x *RequeueJob) Reset() {
 	*x = RequeueJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3224,7 +3278,7 @@ func (x *RequeueJob) String() string {
 func (*RequeueJob) ProtoMessage() {}
 
 func (x *RequeueJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3237,7 +3291,7 @@ func (x *RequeueJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequeueJob.ProtoReflect.Descriptor instead.
 func (*RequeueJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RequeueJob) GetBy() string {
@@ -3273,7 +3327,7 @@ type DiscardJob struct {
 
 func (x *DiscardJob) Reset() {
 	*x = DiscardJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[31]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3285,7 +3339,7 @@ func (x *DiscardJob) String() string {
 func (*DiscardJob) ProtoMessage() {}
 
 func (x *DiscardJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[31]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3298,7 +3352,7 @@ func (x *DiscardJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardJob.ProtoReflect.Descriptor instead.
 func (*DiscardJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DiscardJob) GetBy() string {
@@ -3340,7 +3394,7 @@ type ReseekSlot struct {
 
 func (x *ReseekSlot) Reset() {
 	*x = ReseekSlot{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[32]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3352,7 +3406,7 @@ func (x *ReseekSlot) String() string {
 func (*ReseekSlot) ProtoMessage() {}
 
 func (x *ReseekSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[32]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3365,7 +3419,7 @@ func (x *ReseekSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReseekSlot.ProtoReflect.Descriptor instead.
 func (*ReseekSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReseekSlot) GetSlot() uint32 {
@@ -3393,7 +3447,7 @@ type OpenSpare struct {
 
 func (x *OpenSpare) Reset() {
 	*x = OpenSpare{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[33]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3405,7 +3459,7 @@ func (x *OpenSpare) String() string {
 func (*OpenSpare) ProtoMessage() {}
 
 func (x *OpenSpare) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[33]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3418,7 +3472,7 @@ func (x *OpenSpare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSpare.ProtoReflect.Descriptor instead.
 func (*OpenSpare) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *OpenSpare) GetLateSlot() uint32 {
@@ -3445,7 +3499,7 @@ type ReopenJob struct {
 
 func (x *ReopenJob) Reset() {
 	*x = ReopenJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[34]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3457,7 +3511,7 @@ func (x *ReopenJob) String() string {
 func (*ReopenJob) ProtoMessage() {}
 
 func (x *ReopenJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[34]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3470,7 +3524,7 @@ func (x *ReopenJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenJob.ProtoReflect.Descriptor instead.
 func (*ReopenJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{34}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 // ReviewJob asks the referee to recheck a verdict, either because an agreeing worker was caught
@@ -3490,7 +3544,7 @@ type ReviewJob struct {
 
 func (x *ReviewJob) Reset() {
 	*x = ReviewJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[35]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3502,7 +3556,7 @@ func (x *ReviewJob) String() string {
 func (*ReviewJob) ProtoMessage() {}
 
 func (x *ReviewJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[35]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3515,7 +3569,7 @@ func (x *ReviewJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewJob.ProtoReflect.Descriptor instead.
 func (*ReviewJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{35}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReviewJob) GetLie() string {
@@ -3550,7 +3604,7 @@ type ReuseVerdict struct {
 
 func (x *ReuseVerdict) Reset() {
 	*x = ReuseVerdict{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[36]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3562,7 +3616,7 @@ func (x *ReuseVerdict) String() string {
 func (*ReuseVerdict) ProtoMessage() {}
 
 func (x *ReuseVerdict) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[36]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3575,7 +3629,7 @@ func (x *ReuseVerdict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReuseVerdict.ProtoReflect.Descriptor instead.
 func (*ReuseVerdict) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{36}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *ReuseVerdict) GetSpec() *JobSpec {
@@ -3590,6 +3644,51 @@ func (x *ReuseVerdict) GetPolicy() *JobPolicy {
 		return x.Policy
 	}
 	return nil
+}
+
+// ConfirmCorrection tells a job that the pipelines have handled its corrections.
+type ConfirmCorrection struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Round         uint32                 `protobuf:"varint,1,opt,name=round,proto3" json:"round,omitempty"` // The round of the latest correction that they have handled.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConfirmCorrection) Reset() {
+	*x = ConfirmCorrection{}
+	mi := &file_shardy_event_v1_job_proto_msgTypes[38]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConfirmCorrection) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConfirmCorrection) ProtoMessage() {}
+
+func (x *ConfirmCorrection) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_job_proto_msgTypes[38]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConfirmCorrection.ProtoReflect.Descriptor instead.
+func (*ConfirmCorrection) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{38}
+}
+
+func (x *ConfirmCorrection) GetRound() uint32 {
+	if x != nil {
+		return x.Round
+	}
+	return 0
 }
 
 var File_shardy_event_v1_job_proto protoreflect.FileDescriptor
@@ -3747,7 +3846,7 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\rrefuted_slots\x18\n" +
 	" \x03(\rR\frefutedSlots\x12\x1a\n" +
 	"\bevidence\x18\v \x03(\tR\bevidence\x128\n" +
-	"\tdiagnosis\x18\f \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\"\xfa\x02\n" +
+	"\tdiagnosis\x18\f \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\"\xa3\x03\n" +
 	"\fTaskVerified\x12\x1a\n" +
 	"\bchecksum\x18\x01 \x01(\fR\bchecksum\x120\n" +
 	"\x06output\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\x06output\x12\x12\n" +
@@ -3759,7 +3858,8 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x13checked_per_million\x18\b \x01(\rR\x11checkedPerMillion\x122\n" +
 	"\abacking\x18\t \x01(\x0e2\x18.shardy.event.v1.BackingR\abacking\x12\x1a\n" +
 	"\bcorrects\x18\n" +
-	" \x01(\bR\bcorrects\"\xc3\x02\n" +
+	" \x01(\bR\bcorrects\x12'\n" +
+	"\x0fawaits_delivery\x18\v \x01(\bR\x0eawaitsDelivery\"\xec\x02\n" +
 	"\x0fJobDeadLettered\x129\n" +
 	"\x06reason\x18\x01 \x01(\x0e2!.shardy.event.v1.DeadLetterReasonR\x06reason\x12\x16\n" +
 	"\x06detail\x18\x02 \x01(\tR\x06detail\x12\x1a\n" +
@@ -3768,7 +3868,8 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x06status\x18\x05 \x01(\x0e2\x1d.shardy.event.v1.ResultStatusR\x06status\x12\x13\n" +
 	"\x05at_us\x18\x06 \x01(\x03R\x04atUs\x125\n" +
 	"\x06misfit\x18\a \x01(\x0e2\x1d.shardy.event.v1.OutputMisfitR\x06misfit\x12\x1a\n" +
-	"\bcorrects\x18\b \x01(\bR\bcorrects\"\x95\x01\n" +
+	"\bcorrects\x18\b \x01(\bR\bcorrects\x12'\n" +
+	"\x0fawaits_delivery\x18\t \x01(\bR\x0eawaitsDelivery\"\x95\x01\n" +
 	"\vJobRequeued\x12\x14\n" +
 	"\x05round\x18\x01 \x01(\rR\x05round\x12\x1d\n" +
 	"\n" +
@@ -3790,7 +3891,8 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\rVerdictReused\x12\x1a\n" +
 	"\bpipeline\x18\x01 \x01(\tR\bpipeline\x12\x14\n" +
 	"\x05stage\x18\x02 \x01(\rR\x05stage\x12\x14\n" +
-	"\x05chunk\x18\x03 \x01(\rR\x05chunk\"\x8c\x01\n" +
+	"\x05chunk\x18\x03 \x01(\rR\x05chunk\"\x15\n" +
+	"\x13CorrectionDelivered\"\x8c\x01\n" +
 	"\tSubmitJob\x12,\n" +
 	"\x04spec\x18\x01 \x01(\v2\x18.shardy.event.v1.JobSpecR\x04spec\x122\n" +
 	"\x06policy\x18\x02 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\x12\x1d\n" +
@@ -3854,7 +3956,9 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\boutvoted\x18\x03 \x01(\bR\boutvoted\"p\n" +
 	"\fReuseVerdict\x12,\n" +
 	"\x04spec\x18\x01 \x01(\v2\x18.shardy.event.v1.JobSpecR\x04spec\x122\n" +
-	"\x06policy\x18\x02 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy*{\n" +
+	"\x06policy\x18\x02 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\")\n" +
+	"\x11ConfirmCorrection\x12\x14\n" +
+	"\x05round\x18\x01 \x01(\rR\x05round*{\n" +
 	"\aJobKind\x12\x18\n" +
 	"\x14JOB_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11JOB_KIND_STANDARD\x10\x01\x12\x13\n" +
@@ -3937,56 +4041,58 @@ func file_shardy_event_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_shardy_event_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
+var file_shardy_event_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_shardy_event_v1_job_proto_goTypes = []any{
-	(JobKind)(0),              // 0: shardy.event.v1.JobKind
-	(ResultStatus)(0),         // 1: shardy.event.v1.ResultStatus
-	(ElementType)(0),          // 2: shardy.event.v1.ElementType
-	(OutputMisfit)(0),         // 3: shardy.event.v1.OutputMisfit
-	(ProofSystem)(0),          // 4: shardy.event.v1.ProofSystem
-	(RefereeMode)(0),          // 5: shardy.event.v1.RefereeMode
-	(Backing)(0),              // 6: shardy.event.v1.Backing
-	(SlotFailure)(0),          // 7: shardy.event.v1.SlotFailure
-	(RefereeOutcome)(0),       // 8: shardy.event.v1.RefereeOutcome
-	(VerdictBasis)(0),         // 9: shardy.event.v1.VerdictBasis
-	(DeadLetterReason)(0),     // 10: shardy.event.v1.DeadLetterReason
-	(*BlobRef)(nil),           // 11: shardy.event.v1.BlobRef
-	(*OutputSpec)(nil),        // 12: shardy.event.v1.OutputSpec
-	(*ProofSpec)(nil),         // 13: shardy.event.v1.ProofSpec
-	(*Label)(nil),             // 14: shardy.event.v1.Label
-	(*Diagnosis)(nil),         // 15: shardy.event.v1.Diagnosis
-	(*Party)(nil),             // 16: shardy.event.v1.Party
-	(*JobSpec)(nil),           // 17: shardy.event.v1.JobSpec
-	(*JobPolicy)(nil),         // 18: shardy.event.v1.JobPolicy
-	(*Draw)(nil),              // 19: shardy.event.v1.Draw
-	(*JobSubmitted)(nil),      // 20: shardy.event.v1.JobSubmitted
-	(*ReplicaReturned)(nil),   // 21: shardy.event.v1.ReplicaReturned
-	(*ReplicaFailed)(nil),     // 22: shardy.event.v1.ReplicaFailed
-	(*Vote)(nil),              // 23: shardy.event.v1.Vote
-	(*ConsensusMismatch)(nil), // 24: shardy.event.v1.ConsensusMismatch
-	(*WaveOpened)(nil),        // 25: shardy.event.v1.WaveOpened
-	(*SpareOpened)(nil),       // 26: shardy.event.v1.SpareOpened
-	(*Lateness)(nil),          // 27: shardy.event.v1.Lateness
-	(*RefereeRequested)(nil),  // 28: shardy.event.v1.RefereeRequested
-	(*RefereeDecided)(nil),    // 29: shardy.event.v1.RefereeDecided
-	(*TaskVerified)(nil),      // 30: shardy.event.v1.TaskVerified
-	(*JobDeadLettered)(nil),   // 31: shardy.event.v1.JobDeadLettered
-	(*JobRequeued)(nil),       // 32: shardy.event.v1.JobRequeued
-	(*JobDiscarded)(nil),      // 33: shardy.event.v1.JobDiscarded
-	(*JobCancelled)(nil),      // 34: shardy.event.v1.JobCancelled
-	(*VerdictReused)(nil),     // 35: shardy.event.v1.VerdictReused
-	(*SubmitJob)(nil),         // 36: shardy.event.v1.SubmitJob
-	(*RecordReplica)(nil),     // 37: shardy.event.v1.RecordReplica
-	(*RecordFailure)(nil),     // 38: shardy.event.v1.RecordFailure
-	(*RecordReferee)(nil),     // 39: shardy.event.v1.RecordReferee
-	(*CancelJob)(nil),         // 40: shardy.event.v1.CancelJob
-	(*RequeueJob)(nil),        // 41: shardy.event.v1.RequeueJob
-	(*DiscardJob)(nil),        // 42: shardy.event.v1.DiscardJob
-	(*ReseekSlot)(nil),        // 43: shardy.event.v1.ReseekSlot
-	(*OpenSpare)(nil),         // 44: shardy.event.v1.OpenSpare
-	(*ReopenJob)(nil),         // 45: shardy.event.v1.ReopenJob
-	(*ReviewJob)(nil),         // 46: shardy.event.v1.ReviewJob
-	(*ReuseVerdict)(nil),      // 47: shardy.event.v1.ReuseVerdict
+	(JobKind)(0),                // 0: shardy.event.v1.JobKind
+	(ResultStatus)(0),           // 1: shardy.event.v1.ResultStatus
+	(ElementType)(0),            // 2: shardy.event.v1.ElementType
+	(OutputMisfit)(0),           // 3: shardy.event.v1.OutputMisfit
+	(ProofSystem)(0),            // 4: shardy.event.v1.ProofSystem
+	(RefereeMode)(0),            // 5: shardy.event.v1.RefereeMode
+	(Backing)(0),                // 6: shardy.event.v1.Backing
+	(SlotFailure)(0),            // 7: shardy.event.v1.SlotFailure
+	(RefereeOutcome)(0),         // 8: shardy.event.v1.RefereeOutcome
+	(VerdictBasis)(0),           // 9: shardy.event.v1.VerdictBasis
+	(DeadLetterReason)(0),       // 10: shardy.event.v1.DeadLetterReason
+	(*BlobRef)(nil),             // 11: shardy.event.v1.BlobRef
+	(*OutputSpec)(nil),          // 12: shardy.event.v1.OutputSpec
+	(*ProofSpec)(nil),           // 13: shardy.event.v1.ProofSpec
+	(*Label)(nil),               // 14: shardy.event.v1.Label
+	(*Diagnosis)(nil),           // 15: shardy.event.v1.Diagnosis
+	(*Party)(nil),               // 16: shardy.event.v1.Party
+	(*JobSpec)(nil),             // 17: shardy.event.v1.JobSpec
+	(*JobPolicy)(nil),           // 18: shardy.event.v1.JobPolicy
+	(*Draw)(nil),                // 19: shardy.event.v1.Draw
+	(*JobSubmitted)(nil),        // 20: shardy.event.v1.JobSubmitted
+	(*ReplicaReturned)(nil),     // 21: shardy.event.v1.ReplicaReturned
+	(*ReplicaFailed)(nil),       // 22: shardy.event.v1.ReplicaFailed
+	(*Vote)(nil),                // 23: shardy.event.v1.Vote
+	(*ConsensusMismatch)(nil),   // 24: shardy.event.v1.ConsensusMismatch
+	(*WaveOpened)(nil),          // 25: shardy.event.v1.WaveOpened
+	(*SpareOpened)(nil),         // 26: shardy.event.v1.SpareOpened
+	(*Lateness)(nil),            // 27: shardy.event.v1.Lateness
+	(*RefereeRequested)(nil),    // 28: shardy.event.v1.RefereeRequested
+	(*RefereeDecided)(nil),      // 29: shardy.event.v1.RefereeDecided
+	(*TaskVerified)(nil),        // 30: shardy.event.v1.TaskVerified
+	(*JobDeadLettered)(nil),     // 31: shardy.event.v1.JobDeadLettered
+	(*JobRequeued)(nil),         // 32: shardy.event.v1.JobRequeued
+	(*JobDiscarded)(nil),        // 33: shardy.event.v1.JobDiscarded
+	(*JobCancelled)(nil),        // 34: shardy.event.v1.JobCancelled
+	(*VerdictReused)(nil),       // 35: shardy.event.v1.VerdictReused
+	(*CorrectionDelivered)(nil), // 36: shardy.event.v1.CorrectionDelivered
+	(*SubmitJob)(nil),           // 37: shardy.event.v1.SubmitJob
+	(*RecordReplica)(nil),       // 38: shardy.event.v1.RecordReplica
+	(*RecordFailure)(nil),       // 39: shardy.event.v1.RecordFailure
+	(*RecordReferee)(nil),       // 40: shardy.event.v1.RecordReferee
+	(*CancelJob)(nil),           // 41: shardy.event.v1.CancelJob
+	(*RequeueJob)(nil),          // 42: shardy.event.v1.RequeueJob
+	(*DiscardJob)(nil),          // 43: shardy.event.v1.DiscardJob
+	(*ReseekSlot)(nil),          // 44: shardy.event.v1.ReseekSlot
+	(*OpenSpare)(nil),           // 45: shardy.event.v1.OpenSpare
+	(*ReopenJob)(nil),           // 46: shardy.event.v1.ReopenJob
+	(*ReviewJob)(nil),           // 47: shardy.event.v1.ReviewJob
+	(*ReuseVerdict)(nil),        // 48: shardy.event.v1.ReuseVerdict
+	(*ConfirmCorrection)(nil),   // 49: shardy.event.v1.ConfirmCorrection
 }
 var file_shardy_event_v1_job_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.OutputSpec.dtype:type_name -> shardy.event.v1.ElementType
@@ -4060,7 +4166,7 @@ func file_shardy_event_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_job_proto_rawDesc), len(file_shardy_event_v1_job_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   37,
+			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

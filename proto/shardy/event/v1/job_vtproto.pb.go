@@ -944,6 +944,16 @@ func (m *TaskVerified) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.AwaitsDelivery {
+		i--
+		if m.AwaitsDelivery {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x58
+	}
 	if m.Corrects {
 		i--
 		if m.Corrects {
@@ -1621,6 +1631,9 @@ func (m *TaskVerified) SizeVT() (n int) {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Backing))
 	}
 	if m.Corrects {
+		n += 2
+	}
+	if m.AwaitsDelivery {
 		n += 2
 	}
 	n += len(m.unknownFields)

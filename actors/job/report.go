@@ -1,0 +1,124 @@
+package job
+
+import (
+	"slices"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// This file has the job's reports to pipelines. A crash can lose any of them. A pipeline asks again
+// for an outcome that it lacks, but it cannot know that it lacks a correction. The job therefore
+// repeats a correction until it has recorded CorrectionDelivered.
+
+// settleChunk appends the effects that report the job's outcome to its pipeline, if it has one. A
+// corrected outcome also goes to the pipelines that have reused the wrong verdict.
+func (s *State) settleChunk(effects []actors.Effect) []actors.Effect {
+	effects = s.deliverCorrection(effects)
+	if s.undelivered != nil && s.undelivered.Round == s.Round {
+		return effects // The correction is the outcome.
+	}
+	var buf [1]actors.SettleChunk
+	for _, report := range s.outcomeReports(buf[:0]) {
+		effects = append(effects, report)
+	}
+	return effects
+}
+
+// outcomeReports appends the reports of the current round's outcome. A cancelled job is reported as
+// unverified, with no dead-letter reason.
+func (s *State) outcomeReports(reports []actors.SettleChunk) []actors.SettleChunk {
+	for _, r := range s.Reuses[:s.misled] {
+		reports = append(reports, s.settleReuse(r, true))
+	}
+	if s.Spec.Pipeline == "" {
+		return reports
+	}
+	end := s.settledJob()
+	switch {
+	case s.Phase == Verified:
+		end.Verified = true
+		end.Output = s.Verdict.Output
+		end.Corrected = s.Verdict.Corrects
+	case s.DeadLetter != nil:
+		end.Reason = s.DeadLetter.Reason
+		end.Corrected = s.DeadLetter.Corrects
+	}
+	return append(reports, actors.SettleChunk{Pipeline: s.Spec.Pipeline, Stage: s.Spec.Stage, Job: end})
+}
+
+// reopenChunk appends the effect that makes the job's pipeline wait for this job, if the pipeline
+// would not expect it. That is so for a job that replaces a dead letter, and for a dead letter that
+// was requeued.
+func (s *State) reopenChunk(effects []actors.Effect) []actors.Effect {
+	effects = s.deliverCorrection(effects)
+	if s.Spec.Pipeline == "" || s.Round == 1 && s.Spec.Replaces == "" {
+		return effects
+	}
+	open := s.settledJob()
+	open.Open = true
+	return append(effects, actors.SettleChunk{Pipeline: s.Spec.Pipeline, Stage: s.Spec.Stage, Job: open})
+}
+
+// settledJob returns the part of a report to the pipeline that identifies the job's chunk. It
+// identifies the job too, unless that is the chunk's first job in its first round.
+func (s *State) settledJob() *eventv1.SettledJob {
+	c := &eventv1.SettledJob{Chunk: s.Spec.Chunk}
+	if s.Round > 1 {
+		c.Round = s.Round
+	}
+	if s.Spec.Replaces != "" || s.Spec.Resumption > 0 {
+		c.Job, c.Replaces, c.ReplacedRound = s.ID, s.Spec.Replaces, s.Spec.ReplacedRound
+	}
+	return c
+}
+
+// requireDelivery marks a correction among the facts of a new decision if it concerns a pipeline.
+func (s *State) requireDelivery(facts []events.Fact) {
+	if s.Spec.GetPipeline() == "" && len(s.Reuses) == 0 {
+		return
+	}
+	for _, fact := range facts {
+		switch f := fact.(type) {
+		case *eventv1.TaskVerified:
+			f.AwaitsDelivery = f.Corrects
+		case *eventv1.JobDeadLettered:
+			f.AwaitsDelivery = f.Corrects
+		}
+	}
+}
+
+// addCorrection adds the current outcome to the undelivered corrections.
+func (s *State) addCorrection() {
+	var earlier []actors.SettleChunk
+	if s.undelivered != nil {
+		earlier = slices.Clip(s.undelivered.Reports)
+	}
+	s.undelivered = &actors.DeliverCorrection{Job: s.ID, Round: s.Round, Reports: s.outcomeReports(earlier)}
+}
+
+func (s *State) deliverCorrection(effects []actors.Effect) []actors.Effect {
+	if s.undelivered == nil {
+		return effects
+	}
+	return append(effects, *s.undelivered)
+}
+
+// confirmCorrection ignores a repeated confirmation, and one that predates the latest correction.
+func (s *State) confirmCorrection(c *eventv1.ConfirmCorrection) (actors.Decision, error) {
+	switch {
+	case s.Phase == Absent:
+		return actors.Decision{}, ErrNotFound
+	case s.undelivered == nil || s.undelivered.Round != c.Round:
+		return actors.Decision{}, nil
+	}
+	return actors.Decision{Facts: []events.Fact{&eventv1.CorrectionDelivered{}}}, nil
+}
+
+// owesCorrection reports whether a pipeline may still hold an output of the job that is known to be
+// wrong. Deleting the job's content would end its stream, and the pipeline would keep that output.
+func (s *State) owesCorrection() bool {
+	refuted := s.Phase == Verified && s.Refereeing && len(s.Refuted) > 0
+	return s.undelivered != nil || refuted && len(s.Reuses) > 0
+}
