@@ -8,18 +8,15 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestGeneratedCodeIsFresh regenerates the code in a temporary copy and compares it with the
 // committed code.
 func TestGeneratedCodeIsFresh(t *testing.T) {
 	buf, err := exec.LookPath("buf")
-	if err != nil {
-		if os.Getenv("CI") != "" {
-			t.Fatal("buf is missing; CI must install it")
-		}
-		t.Skip("buf is not installed")
-	}
+	soaktest.NeedExtra(t, err)
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(".")); err != nil {
 		t.Fatal(err)

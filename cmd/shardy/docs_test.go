@@ -40,7 +40,7 @@ var wantOutput = map[string][]string{
 }
 
 // slowPages start several servers and compute a full example, so their snippets run only in soak
-// runs, which include CI.
+// runs.
 var slowPages = map[string]bool{"docs/cluster.md": true, "docs/ledger.md": true, "docs/pools.md": true}
 
 // prerequisite maps a page to another page whose snippets must run first, in the same shell.
@@ -54,12 +54,7 @@ func TestDocs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
 	}
-	for _, program := range []string{"bash", "python3", "curl"} {
-		if !installed(program) {
-			reportMissing(t, program)
-			t.Skip("the snippets need it")
-		}
-	}
+	soaktest.Need(t, soaktest.Programs("bash", "python3", "curl"))
 	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
@@ -111,22 +106,18 @@ func runPage(t *testing.T, root, bin, page string, blocks []string) {
 	script := new(strings.Builder)
 	script.WriteString("set -euo pipefail -m\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n")
 	runtime := os.Getenv("PYTHON_RUNTIME") // the directory that cmd/python-runtime/build.sh has written
-	if page == "docs/python.md" && runtime == "" {
-		reportMissing(t, "the Python runtime in PYTHON_RUNTIME")
-		t.Skip("the snippets need it")
+	if page == "docs/python.md" {
+		soaktest.NeedExtra(t, soaktest.Variable("PYTHON_RUNTIME"))
 	}
 	for _, b := range blocks {
-		if strings.Contains(b, "build.sh") && !installed("clang-19", "wasm-ld-19") {
-			reportMissing(t, "clang-19 and lld-19")
-			t.Skip("the snippets need them")
+		if strings.Contains(b, "build.sh") {
+			soaktest.Need(t, soaktest.Programs("clang-19", "wasm-ld-19"))
 		}
-		if strings.Contains(b, "secrets.sh") && !installed("openssl") {
-			reportMissing(t, "openssl")
-			t.Skip("the snippets need it")
+		if strings.Contains(b, "secrets.sh") {
+			soaktest.Need(t, soaktest.Programs("openssl"))
 		}
-		if strings.Contains(b, "npm install") && (os.Getenv("CI") == "" || !installed("node", "npm")) {
-			reportMissing(t, "node and the npm registry")
-			t.Skip("the snippets need them")
+		if strings.Contains(b, "npm install") {
+			soaktest.NeedDownloads(t)
 		}
 		for line := range strings.Lines(b) {
 			if line != "go install ./cmd/shardy\n" {
@@ -168,25 +159,6 @@ func runPage(t *testing.T, root, bin, page string, blocks []string) {
 			t.Errorf("the output of the snippets does not contain %q:\n%s", want, out)
 		}
 	}
-}
-
-func installed(programs ...string) bool {
-	for _, p := range programs {
-		if _, err := exec.LookPath(p); err != nil {
-			return false
-		}
-	}
-	return true
-}
-
-// reportMissing reports a program that is not installed. It fails the test in CI, where everything
-// must be installed, and only logs elsewhere.
-func reportMissing(t *testing.T, what string) {
-	t.Helper()
-	if os.Getenv("CI") != "" {
-		t.Fatalf("not installed: %s", what)
-	}
-	t.Logf("not installed: %s", what)
 }
 
 func freePort(t *testing.T) string {

@@ -11,15 +11,14 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestSecretsSuitEventStoreDB runs secrets.sh, and checks the files that kurrentdb.yaml gives each
 // node against the conditions without which EventStoreDB 24.10.14 does not form a cluster.
 func TestSecretsSuitEventStoreDB(t *testing.T) {
-	if !installed("openssl") {
-		reportMissing(t, "openssl")
-		t.Skip("secrets.sh needs it")
-	}
+	soaktest.Need(t, soaktest.Programs("openssl"))
 	t.Parallel()
 	docs, err := filepath.Abs(filepath.Join("..", "..", "docs", "cluster"))
 	if err != nil {

@@ -12,22 +12,15 @@ import (
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
-// nodeClientsDir returns a directory with the official Node clients. It is SHARDY_NODE_CLIENTS or,
-// in CI, a fresh installation.
+// nodeClientsDir returns a directory with the official Node clients. It is SHARDY_NODE_CLIENTS or
+// a fresh installation.
 func nodeClientsDir(t *testing.T) string {
 	t.Helper()
-	if _, err := exec.LookPath("node"); err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatal("node is missing; CI must install it")
-		}
-		t.Skip("node is not installed")
-	}
+	soaktest.Need(t, soaktest.Programs("node"))
 	if dir := os.Getenv("SHARDY_NODE_CLIENTS"); dir != "" {
 		return dir
 	}
-	if os.Getenv("CI") != "true" {
-		t.Skip("set SHARDY_NODE_CLIENTS to a directory with the node_modules of testdata/node")
-	}
+	soaktest.NeedDownloads(t)
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(filepath.Join("testdata", "node"))); err != nil {
 		t.Fatal(err)

@@ -2,7 +2,9 @@
 //
 //   - go test -short runs the quick tests with few iterations.
 //   - go test runs every kind of test at a moderate size.
-//   - SOAK_TESTS=1 go test adds the long runs and uses the full sizes. CI sets this variable.
+//   - SOAK_TESTS=1 go test adds the long runs and uses the full sizes.
+//
+// It also decides what happens to a test whose tools are missing; see [Need].
 package soaktest
 
 import (

@@ -118,10 +118,7 @@ int main(void) {
 func TestDiagnosisOfRealProgram(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	_, noLibc := os.Stat("/usr/include/wasm32-wasi/stdio.h")
-	if _, err := exec.LookPath("clang-19"); err != nil || noLibc != nil {
-		t.Skip("no C toolchain for WASI (Debian: clang-19 lld-19 wasi-libc libclang-rt-19-dev-wasm32)")
-	}
+	soaktest.Need(t, soaktest.WASICompiler())
 	file := filepath.Join(t.TempDir(), "program.wasm")
 	clang := exec.CommandContext(t.Context(), "clang-19", "--target=wasm32-wasi", "--sysroot=/usr", "-O2", "-o", file, "-xc", "-")
 	clang.Stdin = strings.NewReader(failingProgram)

@@ -25,11 +25,7 @@ func TestModuleMatchesItsLock(t *testing.T) {
 		t.Errorf("module hash is %s, but challenge.lock has %s", got, want)
 	}
 	soaktest.SkipShort(t)
-	for _, tool := range []string{"clang-19", "wasm-ld-19"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("cannot rebuild the module: %s is not installed", tool)
-		}
-	}
+	soaktest.Need(t, soaktest.Programs("clang-19", "wasm-ld-19"))
 	out := filepath.Join(t.TempDir(), "out.wasm")
 	if text, err := exec.CommandContext(t.Context(), "./build.sh", out).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, text)

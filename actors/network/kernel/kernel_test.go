@@ -35,14 +35,7 @@ func TestProgram(t *testing.T) {
 
 func TestProgramIsBuiltFromItsSources(t *testing.T) {
 	soaktest.SkipShort(t)
-	for _, tool := range []string{"clang-19", "wasm-ld-19"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("%s is not installed", tool)
-		}
-	}
-	if _, err := os.Stat("/usr/lib/wasm32-wasi/libc.a"); err != nil {
-		t.Skip("wasi-libc is not installed")
-	}
+	soaktest.Need(t, soaktest.WASICompiler())
 	out := filepath.Join(t.TempDir(), "out.wasm")
 	if text, err := exec.CommandContext(t.Context(), "./build.sh", out).CombinedOutput(); err != nil || len(text) > 0 {
 		t.Fatalf("%v: %s", err, text)

@@ -41,10 +41,8 @@ func TestOCRModelsUnavailableOrWrong(t *testing.T) {
 func TestOCRReadsPage(t *testing.T) {
 	soaktest.SkipRace(t)
 	soaktest.SkipShort(t)
+	soaktest.NeedExtra(t, soaktest.Variable("OCR_PACKAGE"))
 	file := os.Getenv("OCR_PACKAGE")
-	if file == "" && os.Getenv("CI") == "" {
-		t.Skip("OCR_PACKAGE is not set")
-	}
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
 	fakeNPM(t, s, "cp '"+file+"' .")

@@ -13,10 +13,8 @@ import (
 // TestGPUThroughLibrary runs a kernel and the benchmark on a GPU through a WebGPU library.
 func TestGPUThroughLibrary(t *testing.T) {
 	soaktest.SkipShort(t)
+	soaktest.NeedExtra(t, soaktest.Variable("WEBGPU_LIBRARY"))
 	library := os.Getenv("WEBGPU_LIBRARY")
-	if library == "" {
-		t.Skip("WEBGPU_LIBRARY is not set to a library that implements webgpu.h")
-	}
 	var out, stderr bytes.Buffer
 	const primes = "../../../actors/admission/kernel/testdata/primes.wgsl"
 	code := run(t.Context(), []string{"gpu", "run", primes, "--gpu", library, "--check"}, bytes.NewReader(make([]byte, 4)), &out, &stderr, os.Getenv)

@@ -31,11 +31,7 @@ var buildArgs = map[string][]string{
 // missing.
 func build(t *testing.T, source string, extraArgs []string) []byte {
 	t.Helper()
-	for _, tool := range []string{"clang-19", "wasm-ld-19"} {
-		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("not built: %s is missing (Debian: clang-19 lld-19)", tool)
-		}
-	}
+	soaktest.Need(t, soaktest.Programs("clang-19", "wasm-ld-19"))
 	out := filepath.Join(t.TempDir(), "out.wasm")
 	args := append([]string{extraArgs[0], source, out}, extraArgs[1:]...)
 	if text, err := exec.CommandContext(t.Context(), "./build.sh", args...).CombinedOutput(); err != nil {

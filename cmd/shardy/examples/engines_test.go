@@ -45,9 +45,7 @@ func TestEnginesAgree(t *testing.T) {
 func checkInV8(t *testing.T, code, chunk []byte, fuel uint64, r sandbox.Result) {
 	t.Helper()
 	node, err := exec.LookPath("node")
-	if err != nil {
-		t.Skip("not compared: node is missing")
-	}
+	soaktest.Need(t, err)
 	modulePath, chunkPath := filepath.Join(t.TempDir(), "module"), filepath.Join(t.TempDir(), "chunk")
 	for path, b := range map[string][]byte{modulePath: code, chunkPath: chunk} {
 		if err := os.WriteFile(path, b, 0o600); err != nil {

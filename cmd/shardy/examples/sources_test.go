@@ -35,8 +35,8 @@ func TestSourcesProduceExpectedOutput(t *testing.T) {
 				}
 			}
 			program, err := s.Compile(t.Context(), dir)
-			if errors.Is(err, ErrCompiler) && s.Needs != "Go" && os.Getenv("CI") == "" {
-				t.Skip(err)
+			if errors.Is(err, ErrCompiler) && s.Needs != "Go" {
+				soaktest.NeedExtra(t, err)
 			}
 			if err != nil {
 				t.Fatal(err)

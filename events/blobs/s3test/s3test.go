@@ -15,6 +15,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 const (
@@ -42,20 +44,16 @@ type Server struct {
 }
 
 // Start runs the program weed from PATH until the test ends. If that program is missing, it skips the
-// test, or fails it if CI is "true".
+// test, or fails it as soaktest.NeedExtra does.
 //
 // It replaces the AWS variables of this process for good, so that the SDK here and in child processes
 // uses the server's credentials, and reads neither a configuration file nor a metadata service.
 func Start(t testing.TB) *Server {
 	t.Helper()
 	program, err := exec.LookPath("weed")
-	if err != nil && os.Getenv("CI") != "true" {
-		t.Skip("this test needs SeaweedFS; put its program weed on PATH")
-	}
+	soaktest.NeedExtra(t, err)
 	s := &Server{program: program, dir: t.TempDir()}
-	if err == nil {
-		s.ports, err = freePorts()
-	}
+	s.ports, err = freePorts()
 	if err := errors.Join(err, isolateSDK(), os.WriteFile(filepath.Join(s.dir, "s3.json"), []byte(identities), 0o600)); err != nil {
 		t.Fatal(err)
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/events/leaktest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -32,10 +33,8 @@ func TestMain(m *testing.M) {
 // libraryPath returns the WebGPU library to test with, or skips the test.
 func libraryPath(t *testing.T) string {
 	t.Helper()
+	soaktest.NeedExtra(t, soaktest.Variable("WEBGPU_LIBRARY"))
 	path := os.Getenv("WEBGPU_LIBRARY")
-	if path == "" {
-		t.Skip("set WEBGPU_LIBRARY to the path of wgpu-native to run this test")
-	}
 	return path
 }
 

@@ -16,6 +16,7 @@ import (
 	"unsafe"
 
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestLayouts compares sizes and offsets with those that a C compiler gives for webgpu.h of
@@ -74,9 +75,7 @@ func TestUnusableLibraryIsExplained(t *testing.T) {
 // Other libraries and versions are refused, because their structures may differ.
 func TestOtherLibraries(t *testing.T) {
 	compiler, err := exec.LookPath("cc")
-	if err != nil {
-		t.Skip("no C compiler")
-	}
+	soaktest.Need(t, err)
 	for text, want := range map[string]string{
 		"void wgpuCreateInstance(void) {}": "is not wgpu-native",
 		"void wgpuCreateInstance(void) {}\nunsigned wgpuGetVersion(void) { return 29 << 24; }\n": "is wgpu-native 29.0: only version 27 is supported",

@@ -39,9 +39,7 @@ func TestDeferredNaNCanonicalisationChangesNothing(t *testing.T) {
 		want[name] = fmt.Sprintf("%x %d", sha256.Sum256(r.Output), r.FuelUsed)
 	}
 	node, err := exec.LookPath("node")
-	if err != nil {
-		t.Skip("not compared with V8: node is missing")
-	}
+	soaktest.Need(t, err)
 	out, err := exec.CommandContext(t.Context(), node, "testdata/rundir.mjs", dir).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)

@@ -44,15 +44,7 @@ var goPrograms = struct {
 // missing.
 func cProgram(t *testing.T, name string) []byte {
 	t.Helper()
-	_, err := os.Stat("/usr/include/wasm32-wasi/stdio.h")
-	for _, tool := range []string{"clang-19", "wasm-ld-19"} {
-		if _, missing := exec.LookPath(tool); missing != nil {
-			err = missing
-		}
-	}
-	if err != nil {
-		t.Skipf("no C toolchain for WASI (Debian: clang-19 lld-19 wasi-libc libclang-rt-19-dev-wasm32): %v", err)
-	}
+	soaktest.Need(t, soaktest.WASICompiler())
 	out := filepath.Join(t.TempDir(), "program.wasm")
 	return compiled(t, exec.CommandContext(t.Context(), "clang-19", "--target=wasm32-wasi", "--sysroot=/usr", "-O2", "-o", out, "testdata/"+name), out)
 }

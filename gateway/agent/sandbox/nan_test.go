@@ -71,9 +71,7 @@ func TestNaNsAreCanonical(t *testing.T) {
 func agreesWithV8(t *testing.T, code []byte, want Result) {
 	t.Helper()
 	node, err := exec.LookPath("node")
-	if err != nil {
-		t.Skip("not compared with V8: node is missing")
-	}
+	soaktest.Need(t, err)
 	module, chunk := filepath.Join(t.TempDir(), "module.wasm"), filepath.Join(t.TempDir(), "chunk.bin")
 	for path, b := range map[string][]byte{module: code, chunk: nil} {
 		if err := os.WriteFile(path, b, 0o600); err != nil {

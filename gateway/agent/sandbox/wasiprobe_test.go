@@ -21,6 +21,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // A probe is a WASI command that makes a fixed list of calls and records each call's results in its memory. This file builds
@@ -310,9 +311,7 @@ func underWazeroWith(t *testing.T, probe []byte, mount func(dir, guestPath strin
 func underNode(t *testing.T, probe []byte) (r probeRun) {
 	t.Helper()
 	node, err := exec.LookPath("node")
-	if err != nil {
-		t.Skip("not compared with Node's WASI host: node is missing")
-	}
+	soaktest.Need(t, err)
 	root, stdin := probeRoot(t)
 	module, memory := filepath.Join(t.TempDir(), "probe.wasm"), filepath.Join(t.TempDir(), "memory")
 	if err := os.WriteFile(module, probe, 0o600); err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/chromedp/cdproto/browser"
 	"github.com/chromedp/chromedp"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/headless"
 )
 
@@ -24,16 +25,11 @@ var SoftwareGPU = []chromedp.ExecAllocatorOption{
 	chromedp.Flag("enable-unsafe-webgpu", true), chromedp.Flag("use-webgpu-adapter", "swiftshader"),
 }
 
-// Need returns the path of Chromium. If there is none, it skips the test, or fails it in CI.
+// Need returns the path of Chromium. If there is none, it ends the test as soaktest.NeedExtra does.
 func Need(t testing.TB) string {
 	t.Helper()
 	path, err := headless.Find()
-	if err != nil {
-		if os.Getenv("CI") == "true" {
-			t.Fatalf("the page tests need Chromium: %v", err)
-		}
-		t.Skip(err)
-	}
+	soaktest.NeedExtra(t, err)
 	return path
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // A project is a deployment and the current directory, which holds the user's files.
@@ -58,10 +59,8 @@ func TestWithoutARuntimeTheErrorsGiveTheCommandsToRun(t *testing.T) {
 
 // The parts share one deployment, because every process takes seconds to compile the interpreter.
 func TestScriptsRunAsVerifiedJobs(t *testing.T) {
+	soaktest.NeedExtra(t, soaktest.Variable("PYTHON_RUNTIME"))
 	runtime := os.Getenv("PYTHON_RUNTIME")
-	if runtime == "" {
-		t.Skip("PYTHON_RUNTIME is not set")
-	}
 	p := open(t)
 	p.expect(0, "runtime add "+runtime)
 	p.Stop()

@@ -10,16 +10,15 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // TestWorkerWithGPU checks that a worker that computes a kernel on a GPU, through a WebGPU library,
 // agrees with a worker that uses its CPU.
 func TestWorkerWithGPU(t *testing.T) {
+	soaktest.NeedExtra(t, soaktest.Variable("WEBGPU_LIBRARY"))
 	library := os.Getenv("WEBGPU_LIBRARY")
-	if library == "" {
-		t.Skip("set WEBGPU_LIBRARY to a library that implements webgpu.h")
-	}
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(1)
 	gpuWorker := s.StartWorker("gpu-worker", s.Addr, "--gpu", library)

@@ -43,9 +43,7 @@ type proxied struct {
 // TestBehindNginx runs the configuration files of docs/deploy.
 func TestBehindNginx(t *testing.T) {
 	soaktest.SkipShort(t)
-	if _, err := exec.LookPath("nginx"); err != nil && os.Getenv("CI") == "" {
-		t.Skip("nginx is not installed")
-	}
+	soaktest.NeedExtra(t, soaktest.Programs("nginx"))
 	p := startProxied(t)
 	p.AwaitAdmitted(p.StartWorker("a", p.url), p.StartWorker("b", p.url))
 

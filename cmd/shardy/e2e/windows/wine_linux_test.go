@@ -17,18 +17,6 @@ const module = "github.com/shardy-network/orchestrator/"
 
 func TestMain(m *testing.M) { site.Main(m) }
 
-// requirePrograms skips the test if a program is missing, except in CI.
-func requirePrograms(t *testing.T, names ...string) {
-	t.Helper()
-	for _, name := range names {
-		if _, err := exec.LookPath(name); err != nil && os.Getenv("CI") == "true" {
-			t.Fatalf("CI must install it: %v", err)
-		} else if err != nil {
-			t.Skip(err)
-		}
-	}
-}
-
 // mustRun runs a program with additional environment variables, and returns its output.
 func mustRun(t *testing.T, env []string, name string, args ...string) string {
 	t.Helper()
@@ -55,7 +43,7 @@ func startWine(t *testing.T) {
 	if runtime.GOARCH != "amd64" {
 		t.Skip("the binary for Windows is built for amd64")
 	}
-	requirePrograms(t, "wine", "wineserver")
+	soaktest.NeedExtra(t, soaktest.Programs("wine", "wineserver"))
 	prefix := t.TempDir()
 	t.Setenv("WINEPREFIX", prefix)
 	t.Setenv("WINEDEBUG", "-all")
@@ -77,7 +65,7 @@ func startWine(t *testing.T) {
 
 // buildPRNG builds testdata/prng.c.
 func buildPRNG(t *testing.T, dll string) {
-	requirePrograms(t, "clang-19", "lld-link-19")
+	soaktest.NeedExtra(t, soaktest.Programs("clang-19", "lld-link-19"))
 	base := filepath.Join(t.TempDir(), "prng")
 	if err := os.WriteFile(base+".def", []byte("LIBRARY advapi32.dll\nEXPORTS\nSystemFunction036\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // writeResults writes a stream of results one byte at a time, and returns the file.
@@ -140,10 +141,8 @@ func TestArchiveOfResults(t *testing.T) {
 	checkReads(t, []readCase{{file: file, ports: ports, want: "1 0.25 0.75 1000000 0.1 1 1.5 -3|0 1 NaN -9007199254740993 -1e-09 0 1.5 -3"}})
 
 	t.Run("numpy", func(t *testing.T) {
+		soaktest.NeedExtra(t, soaktest.Variable("ONNX_PYTHON"))
 		python, path := os.Getenv("ONNX_PYTHON"), filepath.Join(dir, "out.npz")
-		if python == "" {
-			t.Skip("ONNX_PYTHON is not set")
-		}
 		if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
 			t.Fatal(err)
 		}

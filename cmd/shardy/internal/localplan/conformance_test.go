@@ -38,9 +38,11 @@ const (
 func TestOperators(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
+	_, missing := os.Stat(conformanceDir) // Debian has it in libonnx-testdata.
+	soaktest.NeedExtra(t, missing)
 	files, _ := filepath.Glob(conformanceDir + "/*/*/model.onnx")
 	if len(files) == 0 {
-		t.Skip("no tests in " + conformanceDir + ": apt-get install libonnx-testdata")
+		t.Fatal("no tests in " + conformanceDir)
 	}
 	// If a scaled size is not whole, these tests align the corners with that size, whereas onnxruntime
 	// and PyTorch use the size of the result. TestAgainstOnnxruntime covers the case.

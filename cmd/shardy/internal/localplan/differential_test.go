@@ -19,10 +19,8 @@ var seed = flag.Int("seed", 1, "seed of the inputs in TestAgainstOnnxruntime")
 func TestAgainstOnnxruntime(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
+	soaktest.NeedExtra(t, soaktest.Variable("ONNX_PYTHON"))
 	python := os.Getenv("ONNX_PYTHON")
-	if python == "" {
-		t.Skip("ONNX_PYTHON is not set")
-	}
 	dir := t.TempDir()
 	if out, err := exec.CommandContext(t.Context(), python, "testdata/differential.py", fmt.Sprint(*seed), dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)

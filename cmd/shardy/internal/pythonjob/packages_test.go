@@ -5,13 +5,13 @@ import (
 	"bytes"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 	"testing/fstest"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // tree returns files whose contents are their names.
@@ -102,9 +102,7 @@ func TestUnusablePackagesAreRefusedWithTheCause(t *testing.T) {
 }
 
 func TestInstalledPackagesAreFoundByName(t *testing.T) {
-	if _, err := exec.LookPath("python3"); err != nil {
-		t.Skip("python3 is not installed")
-	}
+	soaktest.Need(t, soaktest.Programs("python3"))
 	enterProject(t)
 	for name, want := range map[string]string{
 		"dates":        "dates/__init__.py",

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/snapshot"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -26,12 +27,7 @@ var reactor = []string{"-DREACTOR", "-mexec-model=reactor"}
 // compile builds testdata/table.c, or skips the test if the toolchain is missing.
 func compile(t *testing.T, flags ...string) []byte {
 	t.Helper()
-	_, noLibc := os.Stat("/usr/include/wasm32-wasi/stdio.h")
-	_, noCompiler := exec.LookPath("clang-19")
-	_, noLinker := exec.LookPath("wasm-ld-19")
-	if err := errors.Join(noLibc, noCompiler, noLinker); err != nil {
-		t.Skipf("no C toolchain for WASI (Debian: clang-19 lld-19 wasi-libc libclang-rt-19-dev-wasm32): %v", err)
-	}
+	soaktest.Need(t, soaktest.WASICompiler())
 	out := filepath.Join(t.TempDir(), "table.wasm")
 	args := append([]string{"--target=wasm32-wasi", "--sysroot=/usr", "-O1", "-o", out, "testdata/table.c"}, flags...)
 	if text, err := exec.CommandContext(t.Context(), "clang-19", args...).CombinedOutput(); err != nil {

@@ -25,9 +25,7 @@ import (
 func runInV8(t *testing.T, dir string) {
 	t.Helper()
 	node, err := exec.LookPath("node")
-	if err != nil {
-		t.Skip("node is not installed")
-	}
+	soaktest.Need(t, err)
 	if out, err := exec.CommandContext(t.Context(), node, "testdata/infer.mjs", dir).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

@@ -1,0 +1,36 @@
+# shellcheck shell=bash
+# This file divides the Go packages among the suites. Each list ends with a default, so no package is left out.
+
+# packages_of SUITE prints the packages that the suite tests at their full size, with all the tools that they need.
+packages_of() {
+  local package owner
+  go list -f '{{.Dir}}' ./... | while read -r package; do
+    package=${package#"$PWD"/}
+    case $package in
+    gateway/browser* | projections/dashboard | cmd/shardy/e2e/tab) owner=browser ;;
+    cmd | cmd/shardy/e2e/single) owner=deploy ;;
+    cmd/shardy) owner=manual ;;
+    actors/network/* | gateway/agent/gpu | cmd/shardy/cli | cmd/shardy/internal/localplan | cmd/shardy/internal/dataset) owner=models ;;
+    cmd/shardy/e2e/windows) owner=platforms ;;
+    cmd/shardy/e2e/python) owner=python ;;
+    mesh* | actors/ledger* | cmd/shardy/e2e/federation) owner=ledger ;;
+    *) owner=soak ;;
+    esac
+    [ "$owner" != "$1" ] || echo "./$package"
+  done
+}
+
+# race_packages_of SUITE prints the suite's share of the packages whose code or tests use goroutines, channels or locks.
+race_packages_of() {
+  local package owner concurrency='^\s*go \w.*[({)]$|\.Go\(|AfterFunc\(|\bchan\b|"sync(/atomic)?"$'
+  git grep -lP "$concurrency" -- '*.go' ':!*/testdata/*' ':!*.pb.go' | xargs dirname | sort -u | while read -r package; do
+    case $package in
+    actors/crew | actors/host* | gateway | gateway/operator* | projections | projections/openwork | projections/x/*) owner=race ;;
+    events | events/blobs | events/fanout | events/kurrent | events/memlog | events/pebblelog | events/x/*) owner=race ;;
+    cmd/shardy/e2e/single) owner=race-rest ;;
+    cmd | cmd/shardy/e2e/*) owner=none ;; # The tests of cmd only read the source.
+    *) owner=race-rest ;;
+    esac
+    [ "$owner" != "$1" ] || echo "./$package"
+  done
+}
