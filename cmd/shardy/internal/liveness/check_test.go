@@ -95,6 +95,7 @@ func (s *simulation) leftovers(p *process, connections map[string]int) (problems
 	expect("free credits", stats.Dispatch.FreeCredits, credits)
 	expect("tasks of absent workers", gw.Waiting, 0)
 	expect("connections", gw.Connections, gw.Sessions)
+	expect("undelivered corrections", len(p.open.CorrectedJobs()), 0)
 	expect("panics", int(stats.Panics), 0)
 	if p.member != nil {
 		list, _ := p.member.List()
@@ -154,11 +155,14 @@ func (s *simulation) checkHistory() {
 			}
 		case *eventv1.TaskVerified:
 			in, _ := s.blobs.get(inputs[r.Stream])
+			if colluded(in) && !f.Corrects {
+				continue
+			}
 			if want := sha256.Sum256(reversed(in)); !bytes.Equal(f.Output.GetSha256(), want[:]) {
 				s.t.Errorf("%s was verified with a wrong output", r.Stream)
 			}
 		case *eventv1.PipelineFailed:
-			if !strings.Contains(f.Detail, "dead-lettered") {
+			if !strings.Contains(f.Detail, "dead-lettered") && !(f.Tainted && s.colluding.Load()) {
 				s.t.Errorf("%s failed: %s", r.Stream, f.Detail)
 			}
 		}

@@ -69,6 +69,9 @@ func (r *runner) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 		return agent.Result{}, errors.New("the sandbox hung")
 	}
 	result, err := compute(ctx, t.Input)
+	if colluded(t.Input) {
+		return agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: fuel, Output: forgedOutput}, err
+	}
 	if len(result.Output) > 0 && r.lies.Swap(false) {
 		result.Output = binary.BigEndian.AppendUint64(nil, t.Token) // The token makes every wrong result different.
 	}

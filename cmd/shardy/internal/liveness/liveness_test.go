@@ -87,9 +87,10 @@ type simulation struct {
 	blobs      blobStore
 	challenges challenges
 
-	logCalls atomic.Int64
-	accepted sync.Map   // the acknowledged submissions, keyed by actors.Address
-	listMu   sync.Mutex // guards the list of each process
+	logCalls  atomic.Int64
+	colluding atomic.Bool // set once correctVerdict has begun
+	accepted  sync.Map    // the acknowledged submissions, keyed by actors.Address
+	listMu    sync.Mutex  // guards the list of each process
 }
 
 func simulate(t *testing.T, seed uint64, shape topology) {
@@ -112,6 +113,7 @@ func simulate(t *testing.T, seed uint64, shape topology) {
 	s.note("the faults have ended")
 	s.awaitIdle(recoveryTime)
 	s.checkHistory()
+	s.checkCorrections()
 	s.checkElections()
 }
 

@@ -137,7 +137,7 @@ func (p *process) run(ctx context.Context) error {
 	defer p.closeHost()
 	defer p.gateway.Close()
 	if p.member == nil {
-		p.host.Start(work, host.Open{Jobs: p.open.OpenJobs(), Pipelines: p.open.PipelinesToReopen(), Since: p.open.Since()})
+		p.host.Start(work, host.Open{Jobs: p.open.OpenJobs(), Pipelines: p.open.PipelinesToReopen(), Corrected: p.open.CorrectedJobs(), Since: p.open.Since()})
 	} else {
 		p.host.Start(work, host.Open{})
 		if err := p.member.Join(ctx); err != nil {
@@ -188,6 +188,7 @@ func (p *process) build(head events.Position) (err error) {
 		Log: p.log, Rooms: rooms.Of, Courier: p, Blobs: blobs, Referee: referee{&s.blobs}, Node: p.node.name, Logger: p.logger,
 		Policy: func() *eventv1.Policy { return s.policy }, RingerKey: []byte("the key of ringers"), EntityMailbox: mailbox,
 		WorkingIdleAfter: time.Minute,
+		Distrusted:       p.open.Distrusted,
 		FindVerdicts: func(ctx context.Context, keys []job.ReuseKey, _ bool) ([]string, error) {
 			return operatortest.FindVerdicts(ctx, s.storedLog(), keys)
 		},
@@ -229,7 +230,7 @@ func (p *process) cluster(head events.Position) *host.Cluster {
 		System: p.sim.network.Join(p.address, p.logger), Door: p, From: head, Heard: p.member.Hear, Broke: p.member.Broke,
 		Open: func(ctx context.Context, at events.Position) (host.Open, error) {
 			err := p.runner.WaitFor(ctx, p.open.Name(), at)
-			return host.Open{Jobs: p.open.OpenJobs(), Pipelines: p.open.PipelinesToReopen()}, err
+			return host.Open{Jobs: p.open.OpenJobs(), Pipelines: p.open.PipelinesToReopen(), Corrected: p.open.CorrectedJobs()}, err
 		},
 		Held: func(worker []byte) uint32 {
 			_, held, _ := p.gateway.Live(worker)

@@ -22,6 +22,7 @@ import (
 // in its own goroutine.
 var workloads = []func(*simulation, *rand.Rand){
 	(*simulation).submitJobs, (*simulation).submitJobs, (*simulation).submitPipeline, (*simulation).submitPipeline, (*simulation).burst,
+	(*simulation).correctVerdict,
 }
 
 func (s *simulation) template() *eventv1.JobSpec {
@@ -83,13 +84,7 @@ func (s *simulation) submitPipeline(random *rand.Rand) {
 		parts = append(parts, &eventv1.ChunkPart{Manifest: s.blobs.put(data), Chunks: uint32(len(refs))})
 	}
 	spec := &eventv1.PipelineSpec{Manifest: parts[0].Manifest, Chunks: parts[0].Chunks, MoreChunks: len(parts) > 1, PrefixedJobs: true}
-	for i := range 1 + random.IntN(2) {
-		stage := &eventv1.StageSpec{Template: s.template(), Policy: s.policy.Standard}
-		if i > 0 {
-			stage.Feed = eventv1.StageFeed_STAGE_FEED_EACH
-		}
-		spec.Stages = append(spec.Stages, stage)
-	}
+	spec.Stages = s.stages(random)
 	to := actors.PipelineAddress(newID(random))
 	s.submit(random, to, &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{SubmitPipeline: &eventv1.SubmitPipeline{Spec: spec}}})
 	for i, part := range parts[1:] {
@@ -118,6 +113,18 @@ func (s *simulation) submitPipeline(random *rand.Rand) {
 			SubmitPipeline: &eventv1.SubmitPipeline{Spec: again},
 		}})
 	}
+}
+
+// stages returns one or two stages.
+func (s *simulation) stages(random *rand.Rand) (stages []*eventv1.StageSpec) {
+	for i := range 1 + random.IntN(2) {
+		stage := &eventv1.StageSpec{Template: s.template(), Policy: s.policy.Standard}
+		if i > 0 {
+			stage.Feed = eventv1.StageFeed_STAGE_FEED_EACH
+		}
+		stages = append(stages, stage)
+	}
+	return stages
 }
 
 // burst keeps a job's mailbox full with repeats of its submission, some of them invalid, while the job is computed.
