@@ -21,6 +21,8 @@ const (
 	// collectAfter is the size of Go heap above which a child runs the garbage collector between
 	// two requests.
 	collectAfter = 32 * mebibyte
+	// transferSeconds is the CPU time that a child may use to receive or send one frame.
+	transferSeconds = 60
 	// watchInterval is how often a busy child checks that its input is still open.
 	watchInterval = time.Second
 )
@@ -119,6 +121,13 @@ func (s *childServer) serve() error {
 		s.running.Store(false)
 		if err != nil {
 			return err
+		}
+		// A compilation may have left almost nothing of its CPU time, and shared data can have many parts. The
+		// limit of a run has enough to spare for the next frame.
+		if kind != frameRun {
+			if err := limitCPU(transferSeconds); err != nil {
+				return err
+			}
 		}
 		if kind != frameOffer && kind != frameFetch { // These create no garbage.
 			collectIfNeeded(cap(s.shared))

@@ -58,6 +58,7 @@ func (s *Sandbox) compile(ctx context.Context, name [32]byte, module []byte) err
 func (s *Sandbox) compileSeparately(ctx context.Context, name [32]byte, module []byte) error {
 	separate := &Sandbox{cfg: s.cfg}
 	defer separate.stopChild()
+	defer func() { s.used.Add(separate.used.Load()) }()
 	if err := separate.ensureChild(ctx); err != nil {
 		return err
 	}
@@ -66,7 +67,7 @@ func (s *Sandbox) compileSeparately(ctx context.Context, name [32]byte, module [
 
 // sendModule loads a module, and reports whether the child has a new cache entry for it.
 func (s *Sandbox) sendModule(ctx context.Context, name [32]byte, module []byte) (compiled bool, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, compileWallFactor*s.cfg.compileLimit(module), ErrTimeout)
+	ctx, cancel := s.child.withCPULimit(ctx, compileBackstop*s.cfg.compileLimit(module))
 	defer cancel()
 	reply, err := s.exchange(ctx, frameLoad, name[:], module)
 	switch {
@@ -94,7 +95,7 @@ func (s *Sandbox) offerEntry(ctx context.Context, entry string) (offered bool, e
 	if err != nil || info.Size() > maxEntry {
 		return true, nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.StartTimeout, ErrTimeout)
+	ctx, cancel := s.withLimit(ctx, s.cfg.StartTimeout)
 	defer cancel()
 	size, part := binary.LittleEndian.AppendUint64(nil, uint64(info.Size())), make([]byte, min(info.Size(), entryPart))
 	for {
@@ -117,7 +118,7 @@ func (s *Sandbox) storeEntry(ctx context.Context, entry string) error {
 	}
 	defer os.Remove(f.Name())
 	defer f.Close()
-	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.StartTimeout, ErrTimeout)
+	ctx, cancel := s.withLimit(ctx, s.cfg.StartTimeout)
 	defer cancel()
 	for size := int64(0); size <= min(s.cfg.CacheBytes, maxEntry); {
 		part, err := s.exchange(ctx, frameFetch)

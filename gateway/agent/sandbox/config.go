@@ -22,8 +22,9 @@ const (
 	// compiled code, frames, the Go heap, and about 72 MiB that each thread reserves, but never
 	// uses, in a program linked with libc.
 	engineReserve = 1024 * mebibyte
-	// compileWallFactor is the ratio of a compilation's wall-clock limit to its CPU time limit.
-	compileWallFactor = 6
+	// compileBackstop is the multiple of a compilation's limit after which the parent ends it. On Linux
+	// the child ends it earlier.
+	compileBackstop = 6
 )
 
 // Config configures a sandbox. The zero value selects the defaults.
@@ -50,14 +51,18 @@ type Config struct {
 	// StartTimeout limits the start of a child process. Default 1 min, because the machine may be
 	// busy.
 	StartTimeout time.Duration
-	// CompileTimeout limits the CPU time of one compilation, rounded up to whole seconds. This is
-	// enforced on Linux only. The wall-clock limit is six times as long, so that a busy machine
-	// does not refuse valid modules. A module gets the same time again for every full 2 MiB of its
+	// CompileTimeout limits the CPU time of one compilation, rounded up to whole seconds. Systems
+	// other than Linux allow six times as much elapsed time instead, because the machine may be
+	// busy. A module gets the same time again for every full 2 MiB of its
 	// size, up to six times the limit in total. Default 10 s with Wazero, and 20 s with other
 	// engines, which compile more slowly.
 	CompileTimeout time.Duration
 	// RunTimeout limits a task that has no timeout of its own. Default 60 s.
 	RunTimeout time.Duration
+	// CPUTime makes StartTimeout, RunTimeout and Task.Timeout count the child's CPU time instead of
+	// elapsed time, so that a busy machine only delays a result. A child that uses none for ten
+	// minutes still times out. This has an effect on Linux only.
+	CPUTime bool
 	// Nice is the child's nice value, from 0 to 19. Default 10; a negative value selects 0.
 	// The child keeps a higher value that it has inherited.
 	Nice int

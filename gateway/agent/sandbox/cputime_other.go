@@ -2,6 +2,12 @@
 
 package sandbox
 
+import "time"
+
 // Only Linux limits the CPU time of a request. Elsewhere, the parent's timeouts end it.
 
 func limitCPU(uint64) error { return nil }
+
+const hasCPUClock = false
+
+func processCPUTime(int) time.Duration { return 0 }

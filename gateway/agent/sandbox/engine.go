@@ -383,12 +383,12 @@ func (j *job) trapped(err error, r runRequest) (Result, error) {
 	return j.withProgramErrors(j.result(Trap, r, string(t))), nil
 }
 
-// panicError converts an engine's panic to an error. It wraps ErrMemory if the text indicates a
+// engineError converts an engine's error or panic. The result wraps ErrMemory if the text indicates a
 // lack of memory, and kind otherwise.
-func panicError(p any, kind error) error {
-	text := fmt.Sprint(p)
+func engineError(cause any, kind error) error {
+	text := fmt.Sprint(cause)
 	if mentionsMemory(text) {
 		kind = ErrMemory
 	}
-	return fmt.Errorf("%w: %.256s", kind, text)
+	return fmt.Errorf("%w: %.1024s", kind, text)
 }

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 
@@ -136,4 +137,20 @@ func limitCPU(seconds uint64) error {
 		return fmt.Errorf("set CPU time limit: %w", err)
 	}
 	return nil
+}
+
+// hasCPUClock reports whether this system tells a process the CPU time of a running child. Some emulations of
+// Linux do not.
+var hasCPUClock = unix.ClockGettime(cpuClock(os.Getpid()), new(unix.Timespec)) == nil
+
+// cpuClock returns the ID of a process's CPU clock, as clock_getcpuclockid(3) does.
+func cpuClock(pid int) int32 { return int32(^pid<<3 | 2) }
+
+// processCPUTime returns the CPU time of a process, or 0 if it does not exist.
+func processCPUTime(pid int) time.Duration {
+	var used unix.Timespec
+	if unix.ClockGettime(cpuClock(pid), &used) != nil {
+		return 0
+	}
+	return time.Duration(used.Nano())
 }

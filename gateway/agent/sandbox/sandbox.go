@@ -17,6 +17,7 @@ import (
 	"iter"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -115,6 +116,7 @@ type Sandbox struct {
 	child *child
 
 	modules *moduleSet
+	used    atomic.Int64 // in nanoseconds; see TimeUsed
 
 	mu     sync.Mutex
 	closed bool
@@ -187,7 +189,7 @@ func (s *Sandbox) Run(ctx context.Context, t Task) (Result, error) {
 	if err := s.sendShared(ctx, t.Shared); err != nil {
 		return Result{}, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, t.Timeout, ErrTimeout)
+	ctx, cancel := s.withLimit(ctx, t.Timeout)
 	defer cancel()
 	reply, err := s.exchange(ctx, frameRun, t.header(), t.Input)
 	if err != nil {
@@ -354,7 +356,7 @@ func (s *Sandbox) ensureChild(ctx context.Context) error {
 		return err
 	}
 	s.child = c
-	begin, cancel := context.WithTimeoutCause(ctx, s.cfg.StartTimeout, ErrTimeout)
+	begin, cancel := s.withLimit(ctx, s.cfg.StartTimeout)
 	defer cancel()
 	response, err := s.exchange(begin, frameConfig, s.cfg.encode())
 	if err != nil {
@@ -367,6 +369,7 @@ func (s *Sandbox) ensureChild(ctx context.Context) error {
 // exchange sends a request and returns the payload of the response. It stops the child after any
 // error other than a refusal (see isRefusal). The caller holds s.token.
 func (s *Sandbox) exchange(ctx context.Context, kind byte, parts ...[]byte) ([]byte, error) {
+	defer s.startMeter()()
 	reply, err := s.child.roundTrip(ctx, kind, parts...)
 	if err != nil && !isRefusal(err) {
 		s.stopChild()

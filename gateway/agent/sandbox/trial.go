@@ -29,8 +29,8 @@ type Canary struct {
 // only after rewriting. A run that traps or runs out of fuel is not an error; the caller inspects
 // Result.
 //
-// ErrCompile, ErrABI, ErrUnmetered and ErrDiverged indicate a defect of the module. Other errors
-// are failures of the child.
+// ErrCompile, ErrABI, ErrUnmetered and ErrDiverged indicate a defect of the module, unless the error
+// also matches ErrTimeout or ErrStart. Other errors are failures of the child.
 func (s *Sandbox) Trial(ctx context.Context, original, rewritten, input []byte, fuel uint64) (Canary, error) {
 	return s.TrialWithShared(ctx, original, rewritten, nil, input, fuel)
 }
@@ -48,6 +48,7 @@ func (s *Sandbox) TrialWithShared(ctx context.Context, original, rewritten []byt
 	own := newSandbox(s.cfg)
 	defer own.Close()
 	canary, err := own.trial(ctx, original, rewritten, shared, input, fuel)
+	s.used.Add(own.used.Load())
 	if name := sha256.Sum256(rewritten); own.Loaded(name) {
 		s.modules.evictFor(name, len(rewritten))
 		s.modules.put(name, rewritten)

@@ -7,8 +7,6 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-
-	"github.com/bytecodealliance/wasmtime-go/v44"
 )
 
 // Wasmtime is the name of the faster engine. It is included in builds with -tags wasmtime, which
@@ -46,7 +44,7 @@ func (c *wasmtimeCompiler) close() { c.engine.Close() }
 func (c *wasmtimeCompiler) compile(module []byte) (code, error) {
 	m, err := c.cachedOrCompiled(module)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrCompile, err)
+		return nil, engineError(err, ErrCompile)
 	}
 	for _, e := range m.Exports() {
 		if t := e.Type().MemoryType(); t != nil && t.Minimum() > uint64(c.maxPages) {
@@ -87,7 +85,7 @@ func (c *wasmtimeCode) instantiate() (instance, error) {
 	i, err := wasmtime.NewInstance(store, c.module, nil)
 	if err != nil {
 		store.Close()
-		return nil, panicError(err, ErrABI)
+		return nil, engineError(err, ErrABI)
 	}
 	return &wasmtimeInstance{store: store, instance: i}, nil
 }

@@ -63,7 +63,7 @@ func (c *wazeroCompiler) close() {
 func (c *wazeroCompiler) compile(module []byte) (m code, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = panicError(p, ErrCompile)
+			err = engineError(p, ErrCompile)
 		}
 	}()
 	ctx := context.Background()
@@ -72,7 +72,7 @@ func (c *wazeroCompiler) compile(module []byte) (m code, err error) {
 	}
 	compiled, err := c.runtime.CompileModule(ctx, module)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrCompile, err)
+		return nil, engineError(err, ErrCompile)
 	}
 	return &wazeroCode{c.runtime, compiled}, nil
 }
@@ -87,13 +87,13 @@ func (c *wazeroCode) close() { _ = c.compiled.Close(context.Background()) }
 func (c *wazeroCode) instantiate() (i instance, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = panicError(p, ErrMemory) // wazero panics if the allocator returns no memory
+			err = engineError(p, ErrMemory) // wazero panics if the allocator returns no memory
 		}
 	}()
 	ctx := experimental.WithMemoryAllocator(context.Background(), sharedAllocator)
 	m, err := c.runtime.InstantiateModule(ctx, c.compiled, wazero.NewModuleConfig().WithName("").WithStartFunctions())
 	if err != nil {
-		return nil, fmt.Errorf("%w: instantiate: %w", ErrABI, err)
+		return nil, engineError("instantiate: "+err.Error(), ErrABI)
 	}
 	return wazeroInstance{m}, nil
 }
@@ -129,7 +129,7 @@ func (i wazeroInstance) function(name, params, results string) func(args ...uint
 	return func(args ...uint64) (ret uint64, err error) {
 		defer func() {
 			if p := recover(); p != nil {
-				err = panicError(p, ErrCrashed)
+				err = engineError(p, ErrCrashed)
 			}
 		}()
 		returned, err := f.Call(context.Background(), args...)

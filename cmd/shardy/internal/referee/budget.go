@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
 // cpuBudget is a token bucket of CPU time that holds at most perMinute and refills at that rate,
@@ -59,4 +60,10 @@ func (b *cpuBudget) spend(d time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.left -= d
+}
+
+// meter returns a function that spends the time that box has used since this call.
+func (b *cpuBudget) meter(box *sandbox.Sandbox) (charge func()) {
+	before := box.TimeUsed()
+	return func() { b.spend(box.TimeUsed() - before) }
 }

@@ -2,10 +2,12 @@ package referee
 
 import (
 	"context"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -106,5 +108,40 @@ func TestLongRunWaitsForItsBudget(t *testing.T) {
 	}
 	if got := r.RunShort(t.Context(), chunk(7), false); got.GetFuel() != 7 {
 		t.Errorf("a short dispute while the long ones are in debt: %v", got)
+	}
+}
+
+func TestDisputeWaitsForItsBudget(t *testing.T) {
+	r, chunk := newEndless(t)
+	r.budget.spend(time.Hour)
+	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+	defer cancel()
+	if got := r.RunShort(ctx, chunk(7), false); ctx.Err() == nil {
+		t.Errorf("with an hour of debt, got %v without waiting", got)
+	}
+}
+
+// fullStore refuses its first writes.
+type fullStore struct {
+	host.Blobs
+	refusals int
+}
+
+func (s *fullStore) Put(ctx context.Context, data []byte) (*eventv1.BlobRef, error) {
+	if s.refusals > 0 {
+		s.refusals--
+		return nil, syscall.ENOSPC
+	}
+	return s.Blobs.Put(ctx, data)
+}
+
+func TestPassingFailureOfTheMachineIsNoRuling(t *testing.T) {
+	r, chunk := newEndless(t)
+	r.blobs = &fullStore{Blobs: r.blobs, refusals: 2}
+	if got := r.RunShort(t.Context(), chunk(7), false); got != nil {
+		t.Errorf("RunShort: %v, want nil", got)
+	}
+	if got := r.RunLong(t.Context(), chunk(7)); got.GetFuel() != 7 {
+		t.Errorf("RunLong: %v", got)
 	}
 }

@@ -1,7 +1,6 @@
 package referee
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -20,6 +19,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -104,13 +104,18 @@ func (r *Referee) Concurrency() int {
 // because the referee has generated it and is waiting for a worker to run it.
 func (r *Referee) IsPublic(module [32]byte) bool { return r.public.has(module) }
 
-// budgetTimeout is how long a dispute waits for the sandbox's CPU budget to refill. The budget is
-// charged in elapsed time, so on a busy machine every run consumes more of it and waits are longer.
-const budgetTimeout = time.Minute
-
-// shortRun is the time after which a chunk counts as long. The default budget repays a run of this
-// length within budgetTimeout, so such a run never makes the next dispute a dead letter.
-const shortRun = 10 * time.Second
+const (
+	// budgetTimeout is how long a caller with a deadline of its own waits for the CPU budget to refill.
+	budgetTimeout = time.Minute
+	// untilRefilled is how long a dispute waits for it. With a limit, a slow machine would turn disputes into dead
+	// letters. Only a budget of zero ends the wait.
+	untilRefilled = never - 1
+	// shortRun is the sandbox's time after which a chunk counts as long.
+	shortRun = 10 * time.Second
+	// maxRetryPause ends the repetitions of a long run whose sandbox keeps failing. The pauses between them double
+	// from one second.
+	maxRetryPause = 32 * time.Second
+)
 
 // Run computes a whole chunk, on a trusted worker if one is connected and in the local sandbox
 // otherwise. It returns the result or the reason why there is none; a failure of the sandbox itself
@@ -119,37 +124,55 @@ const shortRun = 10 * time.Second
 //
 // A run in the sandbox fails after a minute.
 func (r *Referee) Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee {
-	return cmp.Or(r.runWithin(ctx, spec, check, time.Minute), newRuling(spec, sandbox.Result{}, sandbox.ErrTimeout))
+	ruling, _ := r.runWithin(ctx, spec, check, budgetTimeout, time.Minute)
+	return ruling
 }
 
-// RunShort is like [Referee.Run], but returns nil if the chunk takes longer than shortRun in the sandbox.
+// RunShort is like [Referee.Run], but returns nil if the chunk takes longer than shortRun in the sandbox, or if
+// this machine cannot run it at the moment.
 func (r *Referee) RunShort(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee {
-	return r.runWithin(ctx, spec, check, r.shortRun)
+	ruling, final := r.runWithin(ctx, spec, check, untilRefilled, r.shortRun)
+	if !final {
+		return nil
+	}
+	return ruling
 }
 
-// runWithin returns nil if the run in the sandbox exceeds limit.
-func (r *Referee) runWithin(ctx context.Context, spec *eventv1.JobSpec, check bool, limit time.Duration) *eventv1.RecordReferee {
+// runWithin waits up to wait for the budget, and gives the sandbox up to limit. final is false if the ruling
+// is a failure that more time may avoid.
+func (r *Referee) runWithin(ctx context.Context, spec *eventv1.JobSpec, check bool, wait, limit time.Duration,
+) (ruling *eventv1.RecordReferee, final bool) {
 	if ruling := r.jobs.runOnTrustedWorker(ctx, spec); ruling != nil {
-		return ruling
+		return ruling, true
 	}
 	r.sandboxMu.Lock()
 	defer r.sandboxMu.Unlock()
-	timeout, reserve := budgetTimeout, time.Duration(0)
+	var reserve time.Duration
 	if check {
-		timeout, reserve = 0, r.budget.perMinute/4
+		wait = 0
+		reserve = r.budget.perMinute / 4
 	}
-	if !r.budget.await(ctx, timeout, reserve) {
-		return budgetExhausted()
+	if !r.budget.await(ctx, wait, reserve) {
+		return budgetExhausted(), true
 	}
-	begin := time.Now()
+	before := r.box.TimeUsed()
 	res, err := r.runInSandbox(ctx, r.box, spec, limit)
-	if errors.Is(err, sandbox.ErrTimeout) && !errors.Is(err, sandbox.ErrCompile) && !errors.Is(err, sandbox.ErrStart) {
-		r.longBudget.spend(time.Since(begin)) // Long chunks must not use up the budget of short ones.
-		return nil
+	final = !errors.Is(err, sandbox.ErrTimeout) && !mayPass(err)
+	budget := r.budget
+	if !final {
+		budget = r.longBudget // Long chunks must not use up the budget of short ones.
 	}
-	r.budget.spend(time.Since(begin))
-	return newRuling(spec, res, err)
+	budget.spend(r.box.TimeUsed() - before)
+	return newRuling(spec, res, err), final
 }
+
+// mayPass reports whether a run has failed for a lack of resources on this machine.
+func mayPass(err error) bool {
+	return errors.Is(err, sandbox.ErrStart) || errors.Is(err, sandbox.ErrMemory) || errors.Is(err, sandbox.ErrKilled) ||
+		errors.Is(err, sandbox.ErrCompile) && errors.Is(err, sandbox.ErrTimeout) || errors.Is(err, errStoreOutput)
+}
+
+var errStoreOutput = errors.New("store output")
 
 // RunLong computes a chunk for which [Referee.RunShort] returned nil. It waits until the earlier long runs
 // are paid for, and may then take as long as a worker may. Calls MUST NOT overlap.
@@ -157,14 +180,16 @@ func (r *Referee) RunLong(ctx context.Context, spec *eventv1.JobSpec) *eventv1.R
 	if ruling := r.jobs.runOnTrustedWorker(ctx, spec); ruling != nil {
 		return ruling
 	}
-	if !r.longBudget.await(ctx, never-1, 0) {
-		return budgetExhausted()
-	}
 	timeout := max(time.Minute, time.Duration(r.jobs.policy().GetStandard().GetMaxExecutionTimeoutMs())*time.Millisecond)
-	begin := time.Now()
-	res, err := r.runInSandbox(ctx, r.longBox, spec, timeout)
-	r.longBudget.spend(time.Since(begin))
-	return newRuling(spec, res, err)
+	for pause := time.Second; r.longBudget.await(ctx, untilRefilled, 0); pause *= 2 {
+		charge := r.longBudget.meter(r.longBox)
+		res, err := r.runInSandbox(ctx, r.longBox, spec, timeout)
+		charge()
+		if !mayPass(err) || pause > maxRetryPause || ctxtime.Sleep(ctx, pause) != nil {
+			return newRuling(spec, res, err)
+		}
+	}
+	return budgetExhausted()
 }
 
 // newRuling converts the outcome of a run in a sandbox.
@@ -223,7 +248,7 @@ func (r *Referee) runInSandbox(ctx context.Context, box *sandbox.Sandbox, spec *
 		return sandbox.Result{}, err
 	}
 	if _, err := r.blobs.Put(ctx, res.Output); err != nil {
-		return sandbox.Result{}, fmt.Errorf("store output: %w", err)
+		return sandbox.Result{}, fmt.Errorf("%w: %w", errStoreOutput, err)
 	}
 	return res, nil
 }

@@ -3,7 +3,6 @@ package referee
 import (
 	"context"
 	"fmt"
-	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
@@ -39,11 +38,10 @@ func (r *Referee) Refute(ctx context.Context, spec *eventv1.JobSpec, candidates 
 	}
 	r.sandboxMu.Lock()
 	defer r.sandboxMu.Unlock()
-	if !r.budget.await(ctx, budgetTimeout, 0) {
+	if !r.budget.await(ctx, untilRefilled, 0) {
 		return budgetExhausted()
 	}
-	begin := time.Now()
-	defer func() { r.budget.spend(time.Since(begin)) }()
+	defer r.budget.meter(r.box)()
 	slots, groups, err := dispute.Refute(ctx, k, candidates, partRunner{r, spec})
 	if err != nil || len(slots) == 0 {
 		return nil

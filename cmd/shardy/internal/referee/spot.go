@@ -2,7 +2,6 @@ package referee
 
 import (
 	"context"
-	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
@@ -54,9 +53,8 @@ func (r *Referee) Spot(ctx context.Context, spec *eventv1.JobSpec, accepted acto
 	if !r.budget.await(ctx, 0, r.budget.perMinute/4) {
 		return budgetExhausted()
 	}
-	begin := time.Now()
+	defer r.budget.meter(r.box)()
 	groups, right, err := dispute.Spot(ctx, k, accepted, seed, partRunner{r, spec})
-	r.budget.spend(time.Since(begin))
 	switch {
 	case err != nil:
 		return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: err.Error()}

@@ -85,8 +85,7 @@ func (c traceRunner) Step(ctx context.Context, module []byte, fuel uint64, state
 	if !c.r.budget.await(ctx, budgetTimeout, 0) {
 		return nil, errBudgetExhausted
 	}
-	begin := time.Now()
-	defer func() { c.r.budget.spend(time.Since(begin)) }()
+	defer c.r.budget.meter(c.r.box)()
 	return c.run(ctx, module, fuel, state)
 }
 

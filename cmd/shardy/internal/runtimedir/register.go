@@ -67,6 +67,7 @@ func (b *Built) module(ctx context.Context, box sandbox.Config) ([]byte, error) 
 			}
 		}
 	}
+	box.CPUTime = true
 	taken, err := snapshot.Take(ctx, box, bound, shared)
 	if err != nil {
 		return nil, err

@@ -43,7 +43,7 @@ func Take(ctx context.Context, cfg sandbox.Config, bound []byte, shared *sandbox
 	}
 	res, err := run(ctx, cfg, job, shared)
 	switch {
-	case errors.Is(err, sandbox.ErrCompile):
+	case errors.Is(err, sandbox.ErrCompile) && !errors.Is(err, sandbox.ErrTimeout):
 		return Result{}, &Refusal{Err: err}
 	case err != nil:
 		return Result{}, err
