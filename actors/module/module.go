@@ -6,7 +6,7 @@
 // version is final, and later commands for that version receive it as their reply, whatever they
 // contain. A newer rewriter may validate the original again. A form that was accepted earlier
 // remains valid, because jobs refer to modules by the hash of the rewritten bytes. A module whose
-// bytes were deleted can be admitted again.
+// bytes were deleted can be admitted again. An [Inconclusive] refusal is not a verdict.
 package module
 
 import (
@@ -45,7 +45,7 @@ type State struct {
 var EntityType = actors.EntityType[State]{
 	Name:     actors.ModuleType,
 	Zero:     func(id string) State { return State{ID: id} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
+	Versions: map[uint32]actors.DecideFunc[State]{1: Decide, 5: decideV5},
 	Evolve:   Evolve,
 }
 

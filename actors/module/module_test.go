@@ -88,3 +88,18 @@ func TestMalformedCommandsAreRefused(t *testing.T) {
 	}
 	story.Of(t, &module.EntityType, id).When(&eventv1.OpenSlot{}).Refuses(actors.ErrUnknownCommand)
 }
+
+func TestInconclusiveRefusalIsNotAVerdict(t *testing.T) {
+	for code, detail := range map[string]string{
+		"timeout": "original: sandbox: child did not start: sandbox: time limit exceeded",
+		"memory":  "rewritten: load: sandbox: out of memory: fatal error",
+		"compile": "original: load: sandbox: module does not compile: cannot allocate memory",
+	} {
+		old := &eventv1.ModuleRefused{Original: original, Code: code, Detail: detail, Rewriter: 1}
+		again := &eventv1.RefuseModule{Original: original, Code: code, Detail: detail, Rewriter: 1}
+		story.Of(t, &module.EntityType, id).When(again).Nothing()
+		story.Of(t, &module.EntityType, id).Given(old).When(admit(1, 6)).Then(admitted(1, 6))
+		story.Of(t, &module.EntityType, id).Given(old).When(refuse(1, "abi")).Then(refused(1, "abi"))
+	}
+	story.Of(t, &module.EntityType, id).Given(refused(1, "memory")).When(admit(1, 6)).Nothing()
+}

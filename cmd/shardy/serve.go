@@ -24,6 +24,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/written"
+	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 )
 
 // serveFlags are the flags shared by serve and dev.
@@ -151,6 +152,7 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 		if cfg.Policy, err = cli.ParsePolicy(data); err != nil {
 			return cfg, cli.Usage(fmt.Errorf("policy %s: %w", f.policyFile, err))
 		}
+		cfg.PolicyFields = policyfields.Stated(data)
 	}
 	if f.tokenFile != "" {
 		if cfg.Tokens, err = readTokens(f.tokenFile); err != nil {

@@ -13,6 +13,8 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
+
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // errWire reports a message that is not valid protobuf wire format.
@@ -83,7 +85,13 @@ func (jsonCodec) Unmarshal(data []byte, message any) error {
 	if err := checkJSON(data, m.ProtoReflect().Descriptor()); err != nil {
 		return embedRefusal(m, err)
 	}
-	return protojson.Unmarshal(data, m)
+	if err := protojson.Unmarshal(data, m); err != nil {
+		return err
+	}
+	if req, ok := m.(*operatorv1.ChangePolicyRequest); ok {
+		return noteStatedFields(req, data)
+	}
+	return nil
 }
 
 func asMessage(v any) (proto.Message, error) {

@@ -109,6 +109,8 @@ type Deps struct {
 	Counts Counts
 	// Status returns the process's version, node name, key and counters. Optional.
 	Status func(ctx context.Context) (*operatorv1.GetStatusResponse, error)
+	// Restore identifies the log's last restore from a backup. It is empty if there was none.
+	Restore string
 	// Rules returns the rules version that is in force, which is lower than actors.Rules while a
 	// cluster is being upgraded. Optional.
 	Rules func() uint32

@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/module"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
@@ -101,7 +102,7 @@ func (a *API) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleReques
 	case len(req.Sha256) > 0:
 		admitted, err = a.findModule(ctx, [32]byte(req.Sha256))
 	default:
-		admitted, err = a.admit(ctx, req)
+		admitted, err = a.admitForCaller(ctx, req)
 	}
 	if err != nil {
 		return nil, err
@@ -145,37 +146,53 @@ func (a *API) findModule(ctx context.Context, original [32]byte) (*eventv1.Modul
 		return nil, cmp.Or(err, errModule)
 	}
 	a.modules.add(known)
-	return known, nil
+	return callerOf(ctx).viewModule(known, 0), nil
 }
 
-// admit lints, rewrites and test-runs the request's module, and records the outcome. Failures that are
-// not the module's fault are not recorded.
-func (a *API) admit(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, error) {
-	select {
-	case a.trials <- struct{}{}:
-		defer func() { <-a.trials }()
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
-	}
+// admit returns the record of the request's module. If there is none, it lints, rewrites and test-runs the module,
+// records the outcome, and also returns the trial's result. Failures that are not the module's fault are not recorded.
+func (a *API) admit(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, *TrialResult, error) {
 	at := moduleAddress(sha256.Sum256(req.Module))
-	known, err := a.knownModule(ctx, at)
-	stands := false
-	if known != nil {
-		stands, err = a.admissionStands(ctx, known)
+	// Trials can take minutes on a busy machine, and a known module does not wait for them.
+	known, stands, err := a.standingModule(ctx, at)
+	if stands || err != nil {
+		return known, nil, err
 	}
-	if !stands && err == nil {
-		known, err = a.validateModule(ctx, at, req, known != nil)
-	}
+	release, err := a.acquireTrial(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	a.modules.add(known)
-	return known, nil
+	defer release()
+	known, stands, err = a.standingModule(ctx, at)
+	if stands || err != nil {
+		return known, nil, err
+	}
+	cmd, err := a.validateModule(ctx, req, known != nil)
+	if err != nil {
+		return nil, nil, err
+	}
+	trial := &TrialResult{Fuel: cmd.GetAdmitModule().GetCanaryFuel()}
+	known, err = a.recordVerdict(ctx, at, cmd)
+	return known, trial, err
+}
+
+// standingModule is like knownModule, and also reports whether the module can be used without a new admission.
+func (a *API) standingModule(ctx context.Context, at actors.Address) (*eventv1.ModuleAdmitted, bool, error) {
+	known, err := a.knownModule(ctx, at)
+	if known == nil {
+		return nil, false, err
+	}
+	stands, err := a.admissionStands(ctx, known)
+	if stands {
+		a.modules.add(known)
+	}
+	return known, stands, err
 }
 
 // knownModule returns the recorded outcome of a module's validation, with a refusal as an error, or
 // nil, nil if there is none. An admitted module keeps its name (the hash of its rewritten form)
-// until it is deleted. A refusal applies only until wasm.RewriterVersion increases.
+// until it is deleted. A refusal applies only until wasm.RewriterVersion increases, and never if it
+// is inconclusive.
 func (a *API) knownModule(ctx context.Context, at actors.Address) (admitted *eventv1.ModuleAdmitted, err error) {
 	var verdict events.Fact
 	err = a.readFacts(ctx, at.Stream(), events.Span{Back: true, Limit: 1}, func(f events.Fact, _ events.Record) bool {
@@ -188,7 +205,8 @@ func (a *API) knownModule(ctx context.Context, at actors.Address) (admitted *eve
 	if err != nil {
 		return nil, err
 	}
-	if v, ok := verdict.(*eventv1.ModuleRefused); ok && v.Rewriter < wasm.RewriterVersion {
+	v, refused := verdict.(*eventv1.ModuleRefused)
+	if refused && (v.Rewriter < wasm.RewriterVersion || module.Inconclusive(v.Code, v.Detail)) {
 		return nil, nil
 	}
 	return moduleVerdict(verdict)
@@ -207,8 +225,9 @@ func moduleVerdict(v any) (*eventv1.ModuleAdmitted, error) {
 	}
 }
 
-// validateModule validates a module and records the verdict. again says that it was admitted before, and then deleted.
-func (a *API) validateModule(ctx context.Context, at actors.Address, req *operatorv1.AdmitModuleRequest, again bool) (*eventv1.ModuleAdmitted, error) {
+// validateModule validates a module and returns the command that records the verdict. again says that it was
+// admitted before, and then deleted.
+func (a *API) validateModule(ctx context.Context, req *operatorv1.AdmitModuleRequest, again bool) (*eventv1.Command, error) {
 	sum := sha256.Sum256(req.Module)
 	cmd := &eventv1.Command{}
 	admit, err := a.tryModule(ctx, req)
@@ -222,11 +241,24 @@ func (a *API) validateModule(ctx context.Context, at actors.Address, req *operat
 		admit.Original, admit.Again = sum[:], again
 		cmd.Kind = &eventv1.Command_AdmitModule{AdmitModule: admit}
 	}
+	return cmd, nil
+}
+
+// recordVerdict sends a verdict to the module's entity, and returns the verdict that is then in force.
+func (a *API) recordVerdict(ctx context.Context, at actors.Address, cmd *eventv1.Command) (*eventv1.ModuleAdmitted, error) {
+	admits := cmd.GetAdmitModule() != nil
 	verdict, err := a.deps.Orchestrator.Do(ctx, at, cmd)
 	if err != nil {
 		return nil, err
 	}
-	return moduleVerdict(verdict)
+	if v, ok := verdict.(*eventv1.ModuleRefused); ok && admits && module.Inconclusive(v.Code, v.Detail) {
+		return nil, fmt.Errorf("replace the module's earlier refusal (%s): %w", v.Code, host.ErrUpgrading)
+	}
+	admitted, err := moduleVerdict(verdict)
+	if err == nil {
+		a.modules.add(admitted)
+	}
+	return admitted, err
 }
 
 var moduleClasses = map[wasm.Class]eventv1.ModuleClass{
@@ -320,6 +352,9 @@ func (a *API) ListModules(ctx context.Context, req *operatorv1.ListModulesReques
 	rows, next, err := a.visibleModules(ctx, page)
 	if err != nil {
 		return nil, err
+	}
+	for i, m := range rows {
+		rows[i] = callerOf(ctx).viewModule(m, 0)
 	}
 	return &operatorv1.ListModulesResponse{Modules: rows, NextPageToken: cursor.token(next)}, nil
 }

@@ -40,8 +40,9 @@ import (
 // API is the HTTP handler for all services. Serve it with NewServer. Close it before shutting the
 // server down, so that open streams end with an error.
 type API struct {
-	cfg  Config
-	deps Deps
+	cfg     Config
+	deps    Deps
+	history string // see historyHeader
 
 	auth        *authenticator
 	tokens      *tokenFollower
@@ -135,6 +136,7 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 		failures: newLRU[string, *sharedView](maxSharedViews),
 	}
 	a.owners = ownership.New(deps.Log, deps.Orchestrator, a.manifestChunks)
+	a.history = historyID(deps.Restore)
 	a.storedModules = newLRU[[32]byte, uint64](maxStoredModules)
 	if d := deps.Deleter; d != nil {
 		a.owners.Follow(d.Generation, d.Holdings())
@@ -176,7 +178,10 @@ func Paths() []string {
 }
 
 // ServeHTTP serves the Connect services, the blobs and the health checks.
-func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) { a.handler.ServeHTTP(w, r) }
+func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set(historyHeader, a.history)
+	a.handler.ServeHTTP(w, r)
+}
 
 // Close ends every stream with CodeUnavailable. It does not wait for the handlers to return; the
 // server's shutdown does that. Close is idempotent.
@@ -188,7 +193,7 @@ func (a *API) Close() {
 func (a *API) routes() http.Handler {
 	opts := []connect.HandlerOption{
 		strictDecoding,
-		connect.WithRequestGate(a.auth.gate),
+		connect.WithRequestGate(a.gate),
 		connect.WithReadMaxBytes(a.cfg.MaxRequestBytes),
 		connect.WithCompressMinBytes(1024),
 		fastGzip,

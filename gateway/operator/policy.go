@@ -3,8 +3,10 @@ package operator
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -13,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -118,14 +121,49 @@ func (a *API) ChangePolicy(ctx context.Context, req *operatorv1.ChangePolicyRequ
 	if err := checkReason(req.Reason, true); err != nil {
 		return nil, err
 	}
-	_, err := a.deps.Orchestrator.Do(ctx, policyAddress, &eventv1.Command{Kind: &eventv1.Command_ChangePolicy{
-		ChangePolicy: &eventv1.ChangePolicy{Policy: req.Policy, By: callerOf(ctx).name, Reason: req.Reason},
+	next, err := a.keepUnstated(ctx, req)
+	if err != nil {
+		return nil, err
+	}
+	_, err = a.deps.Orchestrator.Do(ctx, policyAddress, &eventv1.Command{Kind: &eventv1.Command_ChangePolicy{
+		ChangePolicy: &eventv1.ChangePolicy{Policy: next, By: callerOf(ctx).name, Reason: req.Reason},
 	}})
 	if err != nil {
 		return nil, err
 	}
 	a.policies.invalidate()
 	return &operatorv1.ChangePolicyResponse{}, nil
+}
+
+// noteStatedFields completes a request from its JSON form, which shows whether a zero was sent.
+func noteStatedFields(req *operatorv1.ChangePolicyRequest, text []byte) error {
+	var body struct{ Policy json.RawMessage }
+	if err := json.Unmarshal(text, &body); err != nil {
+		return err
+	}
+	req.StatedFields = cmp.Or(req.StatedFields, policyfields.Stated(body.Policy))
+	return nil
+}
+
+// keepUnstated returns the request's policy, with the current values of the fields that its sender may not know.
+func (a *API) keepUnstated(ctx context.Context, req *operatorv1.ChangePolicyRequest) (*eventv1.Policy, error) {
+	if err := a.policies.load(ctx, a.deps.Log); err != nil { // Another member may just have changed the policy.
+		return nil, notExecuted{err}
+	}
+	current := a.policies.latest.Load()
+	next, kept := policyfields.Keep(req.Policy, current.policy, req.StatedFields)
+	if req.StatedFields != "" || len(kept) == 0 {
+		return next, nil
+	}
+	// Some earlier clients know these fields but cannot state them. If the request changes nothing else, its purpose
+	// may be to end the deletion of content, and it must not appear to succeed.
+	change := &eventv1.Command{Kind: &eventv1.Command_ChangePolicy{ChangePolicy: &eventv1.ChangePolicy{Policy: next}}}
+	d, err := policy.Decide(policy.State{Policy: current.policy, Version: current.version}, change)
+	if err == nil && len(d.Facts) == 0 {
+		return nil, invalidField("stated_fields", "is empty, so the policy keeps its "+strings.Join(kept, " and ")+
+			", and nothing has changed: to reset a field, name it here, or use the CLI of the orchestrator's release")
+	}
+	return next, err
 }
 
 // resolve returns the policy for one job: the deployment's policy for its kind, with the client's

@@ -38,7 +38,7 @@ func (a *API) admitProgram(ctx context.Context, req *operatorv1.AdmitModuleReque
 	if err != nil {
 		return nil, invalidField("program", err.Error())
 	}
-	admitted, err := a.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Canary: req.Canary, Shared: req.Shared, Reviewed: req.Reviewed})
+	admitted, err := a.admitForCaller(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Canary: req.Canary, Shared: req.Shared, Reviewed: req.Reviewed})
 	if err != nil {
 		return nil, err
 	}
@@ -129,11 +129,15 @@ func (a *API) withSettings(ctx context.Context, tenant string, module []byte, sh
 		return nil, invalidField(field, err.Error())
 	}
 	// The code is the same, so an admin's review still holds, and NaNs keep the bits that they had in earlier chunks.
-	reviewed := !old.CanonicalNan && old.Class != eventv1.ModuleClass_MODULE_CLASS_INTEGER
-	admitted, err := a.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Shared: shared, Reviewed: reviewed})
+	admitted, _, err := a.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Shared: shared, Reviewed: wasReviewed(old)})
 	// Only the tenant gains the new module, even if an operator asks for it.
 	if err == nil && a.auth.localAdmin == nil {
 		err = a.owners.Claim(ctx, tenant, [32]byte(admitted.Name), admitted.Size)
 	}
 	return admitted, err
+}
+
+// wasReviewed reports whether an admin has admitted a module without the canonicalisation of its NaNs.
+func wasReviewed(m *eventv1.ModuleAdmitted) bool {
+	return !m.CanonicalNan && m.Class != eventv1.ModuleClass_MODULE_CLASS_INTEGER
 }

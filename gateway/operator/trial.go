@@ -12,6 +12,20 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
+// ErrTrialInconclusive is wrapped by the error of a [ModuleTrial] that its machine could not finish.
+var ErrTrialInconclusive = errors.New("the orchestrator could not finish the module's trial run, and has recorded " +
+	"no verdict; try again, or use a smaller module if this persists")
+
+// acquireTrial waits until the caller may validate a module.
+func (a *API) acquireTrial(ctx context.Context) (release func(), err error) {
+	select {
+	case a.trials <- struct{}{}:
+		return func() { <-a.trials }, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
 // checkTrialData refuses shared data for a trial that is too large, or that the caller has not uploaded.
 func (a *API) checkTrialData(ctx context.Context, shared []*eventv1.BlobRef) error {
 	if err := a.checkShared(ctx, callerOf(ctx).owner, shared); err != nil {

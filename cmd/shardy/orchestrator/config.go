@@ -44,6 +44,8 @@ type Config struct {
 	Node string
 	// Policy, if set and different from the deployment's current policy, replaces it at startup.
 	Policy *eventv1.Policy
+	// PolicyFields lists the fields that Policy states, as ChangePolicyRequest.stated_fields does. The default is all.
+	PolicyFields string
 	// RequireInvitation sets the policy's require_invitation at startup. False leaves it as it is.
 	RequireInvitation bool
 	// Tokens are the bearer tokens that the API accepts.

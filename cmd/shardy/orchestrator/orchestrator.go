@@ -191,16 +191,17 @@ func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 	return nil
 }
 
-// challengeNice is the nice value of the sandbox that prepares challenges. It gives that sandbox a
-// higher priority than the others, because on a busy machine new workers would otherwise wait
-// minutes for their benchmark.
-const challengeNice = 3
+// admissionNice is the nice value of the sandboxes that prepare benchmarks and try modules. They have a
+// higher priority than the referee's, because on a busy machine new workers and clients would otherwise
+// wait for minutes.
+const admissionNice = 3
 
 // sandbox creates a sandbox that lives as long as the orchestrator. Its memory limit for modules is
 // the largest of memory (in bytes) and the limits configured for sandboxes and the API. nice
 // applies unless the configuration sets a nice value; 0 selects the sandbox's default.
 func (o *Orchestrator) sandbox(memory uint64, nice int) (*sandbox.Sandbox, error) {
 	cfg := o.cfg.Sandbox
+	cfg.CPUTime = true
 	if cfg.Nice == 0 {
 		cfg.Nice = nice
 	}
@@ -296,7 +297,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 const clusterPing = 1500 * time.Millisecond
 
 func (o *Orchestrator) buildGateway(context.Context) error {
-	box, err := o.sandbox(challenge.MaxMemory, challengeNice)
+	box, err := o.sandbox(challenge.MaxMemory, admissionNice)
 	if err != nil {
 		return err
 	}
@@ -330,7 +331,7 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 }
 
 func (o *Orchestrator) buildAPI(ctx context.Context) error {
-	box, err := o.sandbox(0, 0)
+	box, err := o.sandbox(0, admissionNice)
 	if err != nil {
 		return err
 	}
@@ -345,6 +346,9 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		},
 	}
 	deps.Backups = o.backupAPI
+	if r := o.backups.restored; r != nil {
+		deps.Restore = r.Origin
+	}
 	if !o.lean() {
 		deps.Prover = o.prover()
 	}
@@ -489,7 +493,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 		err = o.gate.Join(ctx)
 	}
 	if err == nil {
-		if err = applyPolicy(ctx, o.host, o.cfg.Policy, o.policy.Load()); err != nil {
+		if err = applyPolicy(ctx, o.host, o.configuredPolicy(), o.policy.Load()); err != nil {
 			err = fmt.Errorf("policy: %w", err)
 		}
 	}

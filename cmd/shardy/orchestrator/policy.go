@@ -1,6 +1,7 @@
 package orchestrator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -45,6 +47,12 @@ func (o *Orchestrator) observePolicy(to actors.Address, facts []events.Fact) {
 			o.policy.Store(changed.Policy)
 		}
 	}
+}
+
+// configuredPolicy returns the policy that the configuration asks for, or nil.
+func (o *Orchestrator) configuredPolicy() *eventv1.Policy {
+	p, _ := policyfields.Keep(o.cfg.Policy, o.policy.Load(), cmp.Or(o.cfg.PolicyFields, policyfields.Added))
+	return p
 }
 
 // A commander sends a command to an entity, and returns when its facts are durable.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
@@ -17,26 +18,28 @@ type trial struct{ box *sandbox.Sandbox }
 
 var _ operator.SharedTrial = trial{}
 
-// refusals maps the sandbox errors that are the module's fault to reason codes. All other errors
-// indicate a problem with this machine.
+// machineErrors are the sandbox errors that depend on this machine or its configuration. They take precedence over
+// refusals, because the timeout of a compilation also matches sandbox.ErrCompile.
+var machineErrors = []error{
+	sandbox.ErrStart, sandbox.ErrTimeout, sandbox.ErrMemory, sandbox.ErrKilled, sandbox.ErrCrashed, sandbox.ErrTooLarge,
+}
+
+// refusals maps the sandbox errors that are the module's fault to reason codes.
 var refusals = []struct {
 	err  error
 	code string
 }{
-	{sandbox.ErrTimeout, "timeout"}, // must precede ErrCompile: a compilation timeout matches both
 	{sandbox.ErrCompile, "compile"},
 	{sandbox.ErrABI, "abi"},
 	{sandbox.ErrUnmetered, "unmetered"},
 	{sandbox.ErrDiverged, "diverged"},
-	{sandbox.ErrMemory, "memory"},
 	{sandbox.ErrStackOverflow, "stack_overflow"},
-	{sandbox.ErrTooLarge, "too_large"},
 }
 
 // Trial compiles a module and runs it on canary, a sample input. It returns an
 // *operator.ModuleRefusal if the module is at fault for a failure.
 func (t trial) Trial(ctx context.Context, original, rewritten, canary []byte) (operator.TrialResult, error) {
-	return trialResult(t.box.Trial(ctx, original, rewritten, canary, sandbox.CanaryFuel))
+	return t.run(ctx, original, rewritten, nil, canary)
 }
 
 // TrialWithShared implements operator.SharedTrial.
@@ -45,12 +48,25 @@ func (t trial) TrialWithShared(ctx context.Context, original, rewritten, canary 
 ) (operator.TrialResult, error) {
 	shared := &sandbox.Shared{Size: size, Load: parts}
 	rand.Read(shared.Name[:]) // The sandbox must not take the data for that of an earlier trial.
-	return trialResult(t.box.TrialWithShared(ctx, original, rewritten, shared, canary, sandbox.CanaryFuel))
+	return t.run(ctx, original, rewritten, shared, canary)
+}
+
+func (t trial) run(ctx context.Context, original, rewritten []byte, shared *sandbox.Shared, canary []byte,
+) (operator.TrialResult, error) {
+	found, err := t.box.TrialWithShared(ctx, original, rewritten, shared, canary, sandbox.CanaryFuel)
+	if errors.Is(err, sandbox.ErrMemory) || errors.Is(err, sandbox.ErrKilled) {
+		// The modules of earlier trials may have taken the memory. The failed child has been replaced.
+		found, err = t.box.TrialWithShared(ctx, original, rewritten, shared, canary, sandbox.CanaryFuel)
+	}
+	return trialResult(found, err)
 }
 
 func trialResult(found sandbox.Canary, err error) (operator.TrialResult, error) {
 	if err == nil {
 		return operator.TrialResult{Fuel: found.Result.FuelUsed}, nil
+	}
+	if slices.ContainsFunc(machineErrors, func(e error) bool { return errors.Is(err, e) }) {
+		return operator.TrialResult{}, fmt.Errorf("%w: %w", operator.ErrTrialInconclusive, err)
 	}
 	for _, r := range refusals {
 		if errors.Is(err, r.err) {

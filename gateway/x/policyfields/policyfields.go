@@ -1,0 +1,74 @@
+// Package policyfields keeps a change of policy from resetting the fields that its author does not know.
+//
+// A change replaces the whole policy. A client or a file of an earlier release lacks the fields that were added
+// since, and a decoded message does not distinguish them from zeros. A change therefore comes with the list of its
+// stated fields: paths such as admission.quarantine, separated by commas.
+package policyfields
+
+import (
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protoreflect"
+
+	"github.com/shardy-network/orchestrator/gateway/written"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// Added lists the fields that keep their value unless a change states them. Every new field of the policy MUST be
+// added. The policy entity itself does the same for require_invitation.
+const Added = "retention_ms,admission.quarantine," +
+	"standard.wait_for_stragglers,stress.wait_for_stragglers,lite_test.wait_for_stragglers"
+
+// Stated lists the fields that the JSON form of a policy contains, even as zero or null. The list is empty if the
+// text is not a JSON object.
+func Stated(text []byte) string {
+	var object map[string]any
+	if written.JSON(text, &object) != nil {
+		return ""
+	}
+	return strings.Join(paths(object, new(eventv1.Policy).ProtoReflect().Descriptor(), ""), ",")
+}
+
+func paths(object map[string]any, m protoreflect.MessageDescriptor, prefix string) (all []string) {
+	for i := range m.Fields().Len() {
+		f := m.Fields().Get(i)
+		value, ok := object[f.TextName()]
+		if !ok {
+			value, ok = object[f.JSONName()]
+		}
+		if ok {
+			all = append(all, prefix+f.TextName())
+		}
+		if inner, ok := value.(map[string]any); ok && f.Message() != nil {
+			all = append(all, paths(inner, f.Message(), prefix+f.TextName()+".")...)
+		}
+	}
+	return all
+}
+
+// Keep returns a copy of next in which each of the [Added] fields that is zero and not stated has its value from
+// current. It also returns the paths of the fields that this has changed.
+func Keep(next, current *eventv1.Policy, stated string) (merged *eventv1.Policy, kept []string) {
+	merged = proto.CloneOf(next)
+	stated = "," + strings.ReplaceAll(stated, " ", "") + ","
+	for path := range strings.SplitSeq(Added, ",") {
+		to, f := find(merged.ProtoReflect(), path)
+		from, _ := find(current.ProtoReflect(), path)
+		if to.IsValid() && !to.Has(f) && from.Has(f) && !strings.Contains(stated, ","+path+",") {
+			to.Set(f, from.Get(f))
+			kept = append(kept, path)
+		}
+	}
+	return merged, kept
+}
+
+// find returns the field at a path, and the message that has it. That message is invalid if it is not set.
+func find(m protoreflect.Message, path string) (protoreflect.Message, protoreflect.FieldDescriptor) {
+	name, rest, nested := strings.Cut(path, ".")
+	f := m.Descriptor().Fields().ByTextName(name)
+	if nested {
+		return find(m.Get(f).Message(), rest)
+	}
+	return m, f
+}
