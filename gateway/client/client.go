@@ -16,6 +16,9 @@
 //     minutes. A download continues where it stopped, and writes every byte once and in order.
 //   - An input of any length is read once, and at most about 32 MiB of it are in memory. Chunks that
 //     the orchestrator reports as stored are not sent again.
+//   - An upload, a submission or a stream fails with the reason RESTORED if the deployment is restored from a
+//     backup while it lasts. So does a later wait for a pipeline whose input the client has sent in parts, until
+//     that is submitted again.
 //   - An error from the orchestrator has a Connect code (connect.CodeOf) and a [Reason].
 //
 // It has these limits:
@@ -53,9 +56,12 @@ type Config struct {
 	// Interceptors wrap each call, including its failover.
 	Interceptors []connect.Interceptor
 	// Notify receives a message for the user when a call is retried because the event log is unavailable,
-	// when a connection has been down for two seconds, and when either outage has ended. It may be called
-	// from any goroutine. The message may contain text from the server.
+	// when a connection has been down for two seconds, when either outage has ended, and after a restore. It
+	// may be called from any goroutine. The message may contain text from the server.
 	Notify func(message string)
+	// StopAtRestore makes every call fail with the reason RESTORED once the deployment has been restored from a
+	// backup. It suits a client whose calls all belong to one task. By default, new operations succeed.
+	StopAtRestore bool
 }
 
 // Validate returns an error if the configuration has no address or an invalid one.
@@ -96,6 +102,7 @@ type Client struct {
 	op.RuntimeServiceClient
 
 	addresses addressList
+	histories *histories
 	notify    func(message string)
 	answered  atomic.Bool  // an orchestrator has responded to this client
 	served    atomic.Bool  // it has done more than to confirm that a stream is open
@@ -119,7 +126,10 @@ func New(cfg Config) (*Client, error) {
 	if cfg.Transport == nil {
 		transport.next = defaultTransport
 	}
-	h, at := routingClient{&http.Client{Transport: transport}, &c.addresses}, c.addresses.all[0]
+	c.histories = newHistories(cfg.StopAtRestore, c.notify)
+	calls := &http.Client{Transport: historyTransport{histories: c.histories, next: transport}}
+	h := routingClient{Client: calls, addresses: &c.addresses}
+	at := c.addresses.all[0]
 	opts := connect.WithInterceptors(append(slices.Clip(cfg.Interceptors),
 		connect.UnaryInterceptorFunc(failover{c, transport}.intercept), retryLedgerReads)...)
 	c.PoolServiceClient = op.NewPoolServiceClient(h, at, connect.WithInterceptors(explainNoPools), opts)

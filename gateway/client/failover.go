@@ -109,6 +109,9 @@ func (f failover) wrap(next connect.UnaryFunc, observe failureObserver) connect.
 			if len(f.addresses.all) > 1 && isUpload(req) {
 				call = f.whileResponsive(at, next)
 			}
+			if !last && isAdmission(req) {
+				call = f.ifResponsive(at, call)
+			}
 			res, err := callAddress(ctx, at, !last && expectsQuickResponse(req), call, req)
 			if err == nil {
 				f.answered.Store(true)
@@ -176,6 +179,18 @@ func (f failover) whileResponsive(index int, next connect.UnaryFunc) connect.Una
 		}()
 		res, err := next(ctx, req)
 		return res, watchdog.end(err)
+	}
+}
+
+// ifResponsive wraps a call so that it is made only if the address answers a health check within [failoverTimeout].
+func (f failover) ifResponsive(index int, next connect.UnaryFunc) connect.UnaryFunc {
+	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
+		check, cancel := context.WithTimeout(ctx, failoverTimeout)
+		defer cancel()
+		if !f.responds(check, index) && check.Err() != nil && ctx.Err() == nil {
+			return nil, connect.NewError(connect.CodeUnavailable, errFailoverTimeout)
+		}
+		return next(ctx, req)
 	}
 }
 
@@ -253,7 +268,16 @@ func isUpload(req connect.AnyRequest) bool {
 		return true
 	case *operatorv1.SubmitPipelineRequest:
 		return len(m.Inputs) > 0
-	case *operatorv1.ResolveRuntimeRequest: // A variant may carry files, and takes long to admit.
+	}
+	return isAdmission(req)
+}
+
+// isAdmission reports whether a call may carry a module and wait for its trial, which takes any time on a busy machine.
+func isAdmission(req connect.AnyRequest) bool {
+	switch m := req.Any().(type) {
+	case *operatorv1.AdmitModuleRequest:
+		return true
+	case *operatorv1.ResolveRuntimeRequest:
 		return m.Program != nil
 	}
 	return false

@@ -108,3 +108,21 @@ func TestSlowUploadStaysAtItsMember(t *testing.T) {
 		}
 	})
 }
+
+func TestAdmissionLeavesAFrozenMemberButNotASlowOne(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		api := dialHandler(t, func(w http.ResponseWriter, r *http.Request) {
+			if r.Host == "anna.invalid" {
+				<-t.Context().Done()
+			} else if r.Method == http.MethodPost {
+				_ = ctxtime.Sleep(t.Context(), time.Hour)
+			}
+			w.Header().Set("Content-Type", "application/proto")
+		}, "http://anna.invalid", "http://bert.invalid", "http://down.invalid")
+		begin := time.Now()
+		_, err := api.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{})
+		if took := time.Since(begin); err != nil || took != time.Hour+failoverTimeout {
+			t.Errorf("after %s: %v", took, err)
+		}
+	})
+}

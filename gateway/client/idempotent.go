@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -78,6 +79,11 @@ func (f failover) intercept(next connect.UnaryFunc) connect.UnaryFunc {
 			return f.submitJobs(ctx, req, next)
 		case *connect.Request[operatorv1.SubmitPipelineRequest]:
 			return f.submitPipeline(ctx, req, next)
+		case *connect.Request[operatorv1.ChangePolicyRequest]:
+			if req.Msg != nil && req.Msg.StatedFields == "" { // The caller's message type has every field.
+				req.Msg = proto.CloneOf(req.Msg)
+				req.Msg.StatedFields = policyfields.Added
+			}
 		}
 		return call(ctx, req)
 	}

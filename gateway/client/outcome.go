@@ -27,6 +27,7 @@ func (e *EndedError) Error() string {
 // Wait waits for a pipeline to end and returns its last state. The error is an [*EndedError] if the
 // pipeline did not complete. If update is not nil, it receives each new state, and its error ends the wait.
 func (c *Client) Wait(ctx context.Context, id string, update func(*operatorv1.Pipeline) error) (last *operatorv1.Pipeline, err error) {
+	ctx = c.histories.beginWait(ctx, id)
 	for res, err := range Stream(ctx, c, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchPipelineResponse], error) {
 		return c.WatchPipeline(ctx, &operatorv1.WatchPipelineRequest{Id: id})
 	}) {
@@ -65,6 +66,9 @@ type OutputOptions struct {
 // size. If an output that it has written is later found to be wrong, it fails with the reason
 // OUTPUT_CORRECTED, and the caller must discard what was written and start again.
 func (c *Client) WriteOutput(ctx context.Context, id string, to io.Writer, o OutputOptions) (uint64, error) {
+	if o.Follow {
+		ctx = c.histories.beginWait(ctx, id)
+	}
 	counter := &countingWriter{Writer: to}
 	var corrections, resumptions uint32
 	return Download(ctx, c, counter, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
@@ -101,6 +105,7 @@ func (c *countingWriter) Write(data []byte) (int, error) {
 // one. DownloadResult returns the output of a result's job.
 func (c *Client) Results(ctx context.Context, id string) iter.Seq2[*operatorv1.ChunkResult, error] {
 	return func(yield func(*operatorv1.ChunkResult, error) bool) {
+		ctx := c.histories.beginWait(ctx, id)
 		var cursor uint64
 		open := func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchResultsResponse], error) {
 			return c.WatchResults(ctx, &operatorv1.WatchResultsRequest{Id: id, Cursor: cursor})
@@ -127,6 +132,7 @@ const failedChunksPerPage = 500
 // chunk, or an error as the last element.
 func (c *Client) FailedChunks(ctx context.Context, id string) iter.Seq2[*operatorv1.FailedChunk, error] {
 	return func(yield func(*operatorv1.FailedChunk, error) bool) {
+		ctx := c.histories.begin(ctx)
 		for token := ""; ; {
 			res, err := c.ListFailedChunks(ctx, &operatorv1.ListFailedChunksRequest{Id: id, PageSize: failedChunksPerPage, PageToken: token})
 			if err != nil {

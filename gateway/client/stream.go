@@ -105,6 +105,7 @@ func (s *resumedStream[T]) endOutage() {
 func (s *resumedStream[T]) receive(ctx context.Context, do func(*T) bool) error {
 	c := s.client
 	defer s.outage.abandon(c)
+	ctx = c.histories.begin(ctx)
 	for {
 		at := c.addresses.current()
 		err := s.receiveOnce(ctx, do)

@@ -35,6 +35,7 @@ func Spec(modules ...*eventv1.ModuleAdmitted) *eventv1.PipelineSpec {
 // has no request ID, Run tries to cancel the pipeline, because nobody could complete it. Otherwise the
 // pipeline continues on the orchestrator.
 func (c *Client) Run(ctx context.Context, spec *eventv1.PipelineSpec, chunks iter.Seq[Chunk], out io.Writer) (id string, err error) {
+	ctx = c.histories.begin(ctx)
 	s, err := c.Submit(ctx, spec, chunks, nil)
 	if err != nil {
 		return "", err
@@ -75,10 +76,11 @@ type Submission struct {
 	Chunks uint32
 	Bytes  uint64
 
-	client *Client
-	feed   *feed                // nil once Finish has been called, or if it has nothing to do
-	known  []*eventv1.ChunkPart // the parts after the first that an earlier submission has added
-	err    error                // the result of Finish
+	client  *Client
+	history *history             // set if there is a feed
+	feed    *feed                // nil once Finish has been called, or if it has nothing to do
+	known   []*eventv1.ChunkPart // the parts after the first that an earlier submission has added
+	err     error                // the result of Finish
 }
 
 // Submit submits a pipeline with the first of the chunks, so that workers can start on them. The caller
@@ -90,6 +92,7 @@ func (c *Client) Submit(ctx context.Context, spec *eventv1.PipelineSpec, chunks 
 	if spec == nil {
 		return nil, errors.New("the pipeline has no spec")
 	}
+	ctx = c.histories.begin(ctx)
 	status, err := c.GetStatus(ctx, &operatorv1.GetStatusRequest{})
 	if err != nil {
 		return nil, err
@@ -126,7 +129,9 @@ func (c *Client) submitFirstPart(ctx context.Context, req *operatorv1.SubmitPipe
 		return &Submission{ID: res.Id, CanFollow: true, Chunks: f.chunks, Bytes: f.bytes, client: c}, nil
 	}
 	known := res.Parts[min(1, len(res.Parts)):]
-	return &Submission{ID: res.Id, CanFollow: len(known) == 0, client: c, feed: f, known: known}, nil
+	h := c.histories.of(ctx)
+	c.histories.addFed(res.Id, h)
+	return &Submission{ID: res.Id, CanFollow: len(known) == 0, client: c, history: h, feed: f, known: known}, nil
 }
 
 // submitWhole submits to an orchestrator that cannot add chunks to a running pipeline.
@@ -152,7 +157,8 @@ func (c *Client) submitWhole(ctx context.Context, req *operatorv1.SubmitPipeline
 // may still be running, because a call that waits for its next chunk cannot be interrupted.
 func (s *Submission) Finish(ctx context.Context) error {
 	if f := s.feed; f != nil {
-		s.feed, s.err = nil, f.addRest(ctx, s.ID, s.known)
+		s.feed = nil
+		s.err = f.addRest(s.client.histories.with(ctx, s.history), s.ID, s.known)
 		if s.err == nil {
 			s.Chunks, s.Bytes = f.chunks, f.bytes
 		}
@@ -167,6 +173,7 @@ func (s *Submission) Complete() bool { return s.feed == nil && s.err == nil }
 func (s *Submission) Abandon(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer cancel()
+	ctx = s.client.histories.with(ctx, new(history)) // A restored pipeline lacks its input too.
 	_, err := s.client.CancelPipeline(ctx, &operatorv1.CancelPipelineRequest{Id: s.ID, Reason: "the client could not complete the input"})
 	return err
 }

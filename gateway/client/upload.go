@@ -46,7 +46,7 @@ type Progress func(bytes uint64, skipped bool)
 // Upload stores the chunks as blobs, for example as the shared data of a job, and returns their
 // references in order. progress may be nil.
 func (c *Client) Upload(ctx context.Context, chunks iter.Seq[Chunk], progress Progress) ([]*eventv1.BlobRef, error) {
-	group := newUploader(c, progress).begin(ctx)
+	group := newUploader(c, progress).begin(c.histories.begin(ctx))
 	var inputs []*operatorv1.ChunkInput
 	for chunk := range chunks {
 		in, err := group.add(chunk, false)
@@ -204,7 +204,7 @@ func (u *uploader) lookUp(ctx context.Context, batch []*item) error {
 		res, err = u.client.FindBlobs(ctx, req)
 		return err
 	})
-	if err != nil && (ctx.Err() != nil || isConnectionError(err)) {
+	if err != nil && (ctx.Err() != nil || isConnectionError(err) || Reason(err) == reasonRestored) {
 		return err
 	}
 	u.mu.Lock()
