@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -34,7 +35,7 @@ func StatusCommand(a *core.App) *cobra.Command {
 			pairs := []any{
 				"node", s.Node, "version", s.Version, "key", core.Hex(s.ServerKey), "started", core.FormatTime(s.StartedUs),
 				"log", fmt.Sprintf("position %d, read model %s", s.Head, core.FormatLag(s.Lag > 0, s.LagSeconds)),
-				"jobs", fmt.Sprintf("%d open, %d slots waiting, %d in flight, %d dead letters", s.OpenJobs, s.WaitingSlots, s.InFlight, s.DeadLetters),
+				"jobs", jobsText(s),
 				"not signing", s.CheckpointError, "restored", s.Restored,
 			}
 			for _, t := range s.Workers {
@@ -49,6 +50,12 @@ func StatusCommand(a *core.App) *cobra.Command {
 			return a.PrintFields(pairs...)
 		}),
 	}
+}
+
+// jobsText describes the open work. A client receives no counters, and no numbers of slots or tasks.
+func jobsText(s *operatorv1.GetStatusResponse) string {
+	slots := textIf(len(s.Counters) > 0, fmt.Sprintf("%d slots waiting, %d in flight, ", s.WaitingSlots, s.InFlight))
+	return fmt.Sprintf("%d open, %s%d dead letters", s.OpenJobs, slots, s.DeadLetters)
 }
 
 func textIf(cond bool, text string) string {
@@ -99,7 +106,8 @@ func policySet(a *core.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "set FILE", Short: "Replace the policy for new jobs; existing jobs keep theirs", Args: cobra.ExactArgs(1),
 		Long: "Replace the policy for new jobs. Existing jobs keep the policy that they were submitted with. FILE must contain a\n" + "complete policy, as printed by \"shardy policy show\". A missing rule is an error; it is not treated as switched off.\n" +
-			"A retention period (retention_ms) also deletes the content of work that has already ended.",
+			"A retention period (retention_ms) also deletes the content of work that has already ended. A file\n" +
+			"without that field leaves the period as it is, and 0 ends it.",
 		Example: "  shardy policy set policy.json --reason 'more replicas' --yes",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			if reason == "" {
@@ -129,7 +137,9 @@ func policySet(a *core.App) *cobra.Command {
 			if err := a.Confirm("%s", question); err != nil {
 				return err
 			}
-			_, err = api.ChangePolicy(ctx, &operatorv1.ChangePolicyRequest{Policy: p, Reason: reason})
+			_, err = api.ChangePolicy(ctx, &operatorv1.ChangePolicyRequest{
+				Policy: p, Reason: reason, StatedFields: policyfields.Stated(data),
+			})
 			return workcmd.ReportDone(a, err, "policy", "changed")
 		}),
 	}

@@ -43,6 +43,7 @@ func auditCheck(a *core.App) *cobra.Command {
 					return err
 				}
 				defer box.Close()
+				defer a.Waiting("the module to compile and run")()
 				opts.Runner = sandboxRunner{box, limit}
 			}
 			r, err := audit.Check(ctx, file, opts)

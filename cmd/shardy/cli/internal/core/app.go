@@ -24,6 +24,7 @@ type App struct {
 	Notes []string // messages about input that was skipped or changed
 
 	logMu sync.Mutex // serialises the lines that LogLine writes
+	waits waits      // guarded by logMu
 }
 
 // RunE adapts do to cobra's RunE and applies --timeout to its context. It returns an error without
@@ -44,6 +45,9 @@ func (a *App) RunE(do func(ctx context.Context, args []string) error) func(*cobr
 		}
 		if err := a.checkFiles(c); err != nil {
 			return err
+		}
+		if subject, ok := localWork[c.CommandPath()]; ok {
+			defer a.Waiting(subject)()
 		}
 		err := ExplainRepeat(do(ctx, args), repeatWithFlag(c))
 		if end, ok := ctx.Deadline(); err == nil || ctx.Err() != nil || ok && !time.Now().Before(end) {

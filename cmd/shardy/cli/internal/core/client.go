@@ -26,7 +26,13 @@ func (a *App) Dial() (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return dial(client.Config{Addresses: all, Token: r.Token.Value, Notify: func(message string) { a.Logf("%s", message) }}), nil
+	return dial(client.Config{
+		Addresses:     all,
+		Token:         r.Token.Value,
+		Notify:        func(message string) { a.Logf("%s", message) },
+		Interceptors:  []connect.Interceptor{callWaits{app: a}},
+		StopAtRestore: true,
+	}), nil
 }
 
 // DialAt returns a client that fails over between the given addresses and does not report outages.
@@ -37,12 +43,12 @@ func DialAt(token string, all ...string) *Client {
 
 func dial(cfg client.Config) *Client {
 	api := new(Client)
-	cfg.Interceptors = []connect.Interceptor{connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connect.UnaryFunc {
+	cfg.Interceptors = append(cfg.Interceptors, connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connect.UnaryFunc {
 		return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 			res, err := next(ctx, req)
 			return res, addHint(api.Address(), len(cfg.Addresses) == 1, req.Spec().Procedure, err)
 		}
-	})}
+	}))
 	var err error
 	if api.Client, err = client.New(cfg); err != nil {
 		panic(err) // CleanAddress accepts only valid addresses.

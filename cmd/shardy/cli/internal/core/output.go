@@ -202,6 +202,8 @@ func (a *App) Confirm(format string, args ...any) error {
 	if !IsTerminal(a.In) || !IsTerminal(a.Err) {
 		return Usagef("%s? use --yes to confirm", question)
 	}
+	a.logMu.Lock() // The notice of a wait would erase the question.
+	defer a.logMu.Unlock()
 	fmt.Fprintf(a.Err, "%s? [y/N] ", OneLine(question))
 	line, err := bufio.NewReader(a.In).ReadString('\n')
 	if err != nil && line == "" {
@@ -228,6 +230,7 @@ func (a *App) ReadInput(name string, limit int64) ([]byte, error) {
 		defer f.Close()
 		r = f
 	}
+	defer a.Waiting(fmt.Sprintf("the end of the input %q", name))()
 	data, err := io.ReadAll(io.LimitReader(r, limit+1))
 	if err == nil && int64(len(data)) > limit {
 		err = Usagef("%s exceeds the size limit of %s", name, FormatBytes(uint64(limit)))

@@ -2,7 +2,6 @@ package core
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -203,17 +202,19 @@ func OpenFile(ctx context.Context, name string) (*Output, error) {
 	if to.old != nil {
 		mode = to.old.Mode().Perm()
 	}
-	f, err := os.OpenFile(DirOf(to.Name)+string(filepath.Separator)+".shardy-"+rand.Text(), os.O_CREATE|os.O_EXCL|os.O_WRONLY, mode)
+	f, err := createTemp(to.Name, mode)
 	if err != nil {
 		return nil, err
 	}
 	if to.old != nil {
-		copyOwner(f, to.old)
+		copyOwner(f.File, to.old)
 		if err := f.Chmod(mode); err != nil {
+			defer f.unlock()
 			return nil, errors.Join(err, f.Close(), os.Remove(f.Name()))
 		}
 	}
-	return &Output{Writer: f, Atomic: true, end: func(err error) error {
+	return &Output{Writer: f.File, Atomic: true, end: func(err error) error {
+		defer f.unlock()
 		if cerr := f.Close(); err == nil {
 			err = cerr
 		}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 	"unicode"
 	"unicode/utf16"
 	"unicode/utf8"
@@ -93,5 +94,11 @@ func (a *App) Logf(format string, args ...any) {
 func (a *App) LogLine(text string) {
 	a.logMu.Lock()
 	defer a.logMu.Unlock()
+	a.writeLine(text)
+}
+
+// writeLine is LogLine for a caller that holds a.logMu.
+func (a *App) writeLine(text string) {
+	a.waits.loggedAt = time.Now()
 	fmt.Fprintln(a.Err, OneLine(redact.Text(text)))
 }

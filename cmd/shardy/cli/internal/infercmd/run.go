@@ -30,6 +30,8 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 	if f.tokens.tokenizer != "" {
 		return inferTexts(ctx, a, n, f)
 	}
+	prepared := a.Waiting("the samples to be read and the network to be planned")
+	defer prepared()
 	in, err := openInput(a, n, f)
 	if err != nil {
 		return n.suggestTokenizer(err)
@@ -63,6 +65,7 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 	if err := n.planForSamples(s, f); err != nil {
 		return err
 	}
+	prepared()
 	return n.run(ctx, a, s, writer, f)
 }
 

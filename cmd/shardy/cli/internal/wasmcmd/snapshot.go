@@ -42,6 +42,7 @@ func wasmSnapshot(a *core.App) *cobra.Command {
 				return err
 			}
 			box := sandbox.Config{Engine: engine, RunTimeout: timeout, CacheDir: cachedir.Resolve(cacheDir, "compiled")}
+			defer a.Waiting("the program to compile and run its initialiser")()
 			taken, err := snapshot.Take(ctx, box, module, workcmd.SharedData(&program.SharedData))
 			if refusal, ok := errors.AsType[*snapshot.Refusal](err); ok {
 				workcmd.PrintStderr(a, refusal.Stderr)

@@ -155,6 +155,7 @@ func openSandbox(ctx context.Context, a *core.App, r *sandboxFlags) (*sandbox.Sa
 		return nil, sandbox.Task{}, core.Usage(err)
 	}
 	name := sha256.Sum256(rewritten)
+	defer a.Waiting("the module to compile")()
 	if err := box.Load(ctx, name, rewritten); err != nil {
 		box.Close()
 		return nil, sandbox.Task{}, core.Exitf(core.ExitRefused, "%s: %w", r.file, err)

@@ -71,11 +71,15 @@ func (c *computation) run(ctx context.Context) error {
 		a.Logf("pipeline %s: computing while the input is read", c.result.ID)
 	}
 	if c.flags.detach {
+		done := a.Waiting("the rest of the input")
 		err = c.finishInput(ctx)
+		done()
 	} else {
 		err = c.await(ctx)
 	}
-	if err != nil && !c.input.Complete() {
+	if core.Reason(err) == reasonRestored {
+		reportRestored(a, c.result.ID)
+	} else if err != nil && !c.input.Complete() {
 		c.abandonInput(ctx, err)
 	}
 	return err
@@ -95,9 +99,20 @@ func (c *computation) runToDir(ctx context.Context) error {
 		return w.download(ctx, s.id)
 	}
 	err := c.run(ctx)
-	if c.ended == nil || !c.streaming {
+	if c.input == nil || !c.streaming {
 		return err
 	}
+	if c.ended != nil {
+		err = c.finishDir(ctx, w, err)
+	}
+	if err != nil {
+		return w.withLeftovers(err)
+	}
+	return nil
+}
+
+// finishDir brings the directory up to date with a pipeline that has ended. err is the result of the run.
+func (c *computation) finishDir(ctx context.Context, w *dirWriter, err error) error {
 	if c.ended.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
 		_, rest := w.download(ctx, c.result.ID)
 		err = errors.Join(err, unlessReason(rest, "UNENDED"))
@@ -150,6 +165,7 @@ func (c *computation) submit(ctx context.Context, spec *eventv1.PipelineSpec) (e
 	if !c.streaming && chunks.Count() > pipeline.MaxChunks {
 		return core.Usagef("the input has %d chunks, but this orchestrator's release accepts 100,000: set a larger --chunk-size", chunks.Count())
 	}
+	defer c.app.Waiting("the first chunks of the input")()
 	c.upload = chunks.newProgress(c.app)
 	defer c.upload.finish()
 	if c.input, err = c.api.Submit(ctx, spec, c.withChunkEnv(chunks.forClient()), c.upload.add); err != nil {
@@ -233,14 +249,20 @@ func (c *computation) await(ctx context.Context) error {
 		group.Go(func() error {
 			c.result.OutputBytes, downloadErr = c.download(groupCtx, source)
 			err := unlessReason(downloadErr, "UNENDED")
-			if err != nil && !readerHasLeft(err) {
+			if err != nil && !readerHasLeft(err) && core.Reason(err) != reasonRestored {
 				awaitInput(groupCtx, inputDone, func() { bar.note(fmt.Sprintf("the download failed, but the upload continues: %s", err)) })
 			}
 			return err
 		})
 	}
-	group.Go(func() error { return c.noteEnd(watchPipeline(groupCtx, a, c.api, id, bar)) })
+	var downloaded func()
+	group.Go(func() error {
+		err := c.noteEnd(watchPipeline(groupCtx, a, c.api, id, bar))
+		downloaded = a.Waiting("the download of the output")
+		return err
+	})
 	err := group.Wait()
+	defer downloaded()
 	if err == nil && c.download != nil && !source.follow {
 		c.result.OutputBytes, downloadErr = c.download(ctx, source)
 	}
@@ -295,13 +317,7 @@ func awaitInput(ctx context.Context, inputDone <-chan struct{}, notify func()) {
 // explains long waits.
 func watchPipeline(ctx context.Context, a *core.App, api *core.Client, id string, bar *progress) (*operatorv1.Pipeline, error) {
 	defer bar.finish()
-	defer startExplainingWaits(ctx, a, api, waitTarget{
-		idle: bar.idle, note: bar.note, job: func(ctx context.Context) string { return findOpenJob(ctx, api, id) },
-		quota: func(ctx context.Context) string {
-			res, _ := api.GetPipeline(ctx, &operatorv1.GetPipelineRequest{Id: id}) // The watch reports errors.
-			return res.GetPipeline().GetDetail()
-		},
-	})()
+	defer startExplainingWaits(ctx, a, api, pipelineTarget(api, id, bar.idle, bar.note))()
 	return api.Wait(ctx, id, bar.update)
 }
 
@@ -317,7 +333,7 @@ func (c *computation) explain(ctx context.Context, err error) {
 		c.result.Notes = a.Notes
 	}
 	switch {
-	case err == nil || a.JSON:
+	case err == nil || a.JSON || core.Reason(err) == reasonRestored:
 	case c.ended.GetState() == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && c.output != nil:
 		elsewhere := *c.output
 		elsewhere.to = ""

@@ -89,6 +89,7 @@ func deleteCommand(a *core.App, t deleteTarget) *cobra.Command {
 
 // awaitDeletion prints a deletion when it has finished. It waits through an outage, as the deletion does.
 func awaitDeletion(ctx context.Context, a *core.App, api *core.Client, d *operatorv1.Deletion) error {
+	defer a.Waiting("deletion " + d.Id + " to finish")()
 	for pause := 20 * time.Millisecond; d.State != operatorv1.DeletionState_DELETION_STATE_FINISHED; pause = min(2*pause, time.Second) {
 		res, err := api.GetDeletion(ctx, &operatorv1.GetDeletionRequest{Id: d.Id})
 		switch {

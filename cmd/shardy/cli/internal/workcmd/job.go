@@ -304,6 +304,8 @@ func watchJobs(ctx context.Context, a *core.App, api *core.Client, ids []string)
 			idle: func() time.Duration { return time.Since(begin) }, job: func(context.Context) string { return ids[0] },
 			note: func(line string) { a.Logf("%s", line) },
 		})()
+	} else {
+		defer a.Waiting("the jobs to end")()
 	}
 	pending, unverified := map[string]bool{}, 0 // The value is true once the job has been printed as open.
 	for _, id := range ids {

@@ -29,6 +29,7 @@ type outputSource struct {
 
 // WriteOutputs writes the outputs of a completed pipeline in chunk order and returns their total size.
 func WriteOutputs(ctx context.Context, a *core.App, api *core.Client, id string, to io.Writer) (uint64, error) {
+	defer a.Waiting("the download of the output")()
 	return outputSource{app: a, api: api, id: id}.stream(ctx, to, nil)
 }
 

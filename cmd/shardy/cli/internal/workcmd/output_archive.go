@@ -34,19 +34,15 @@ func markOutputDir(dir string) error {
 // replaceWithArchive unpacks a tar archive beside dir, and moves the result to dir after removeOld
 // has made room for it.
 func replaceWithArchive(dir string, archive []byte, removeOld func() error) error {
-	temp, err := os.MkdirTemp(filepath.Dir(dir), ".shardy-*")
-	if err != nil {
-		return err
-	}
-	defer os.RemoveAll(temp)
-	unpacked := filepath.Join(temp, "files") // Unlike temp, it has the usual permissions.
-	if err := unpack(unpacked, archive); err != nil {
-		return fmt.Errorf("%s: %w", dir, err)
-	}
-	if err := removeOld(); err != nil {
-		return err
-	}
-	return os.Rename(unpacked, dir)
+	return core.WithTempPath(dir, func(unpacked string) error {
+		if err := unpack(unpacked, archive); err != nil {
+			return fmt.Errorf("%s: %w", dir, err)
+		}
+		if err := removeOld(); err != nil {
+			return err
+		}
+		return os.Rename(unpacked, dir)
+	})
 }
 
 // unpack creates dir with the files and directories of a tar archive. A program can return any

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"strconv"
 
 	"connectrpc.com/connect"
 
@@ -196,15 +195,10 @@ func (w *dirWriter) removeStale(ctx context.Context, p *operatorv1.Pipeline) err
 }
 
 func (w *dirWriter) removeOtherNumbers() error {
-	current := make(map[string]bool, len(w.written))
-	for _, output := range w.written {
-		current[output.name] = true
-	}
-	entries, err := os.ReadDir(w.dir)
-	for i := 0; i < len(entries) && err == nil; i++ {
-		name := entries[i].Name()
-		if n, parseErr := strconv.ParseUint(name, 10, 32); parseErr == nil && fmt.Sprint(n) == name && entries[i].IsDir() && !current[name] {
-			err = w.remove(name)
+	names, err := w.leftovers()
+	for _, name := range names {
+		if err := w.remove(name); err != nil {
+			return err
 		}
 	}
 	return err

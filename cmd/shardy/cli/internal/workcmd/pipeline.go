@@ -82,7 +82,10 @@ func pipelineWatch(a *core.App) *cobra.Command {
 		Use: "watch PIPELINE", Short: "Follow a pipeline until it ends", Args: cobra.ExactArgs(1),
 		Example: "  shardy pipeline watch 01k9x2 --timeout 10m",
 		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
+			advanced, stop := explainPipelineWaits(ctx, a, api, id)
+			defer stop()
 			_, err := api.Wait(ctx, id, func(p *operatorv1.Pipeline) error {
+				advanced()
 				if a.JSON {
 					return a.PrintMessage(p)
 				}

@@ -109,6 +109,11 @@ func pipelineOutput(a *core.App) *cobra.Command {
 			if err := output.check(); err != nil {
 				return err
 			}
+			if follow {
+				_, stop := explainPipelineWaits(ctx, a, api, id)
+				defer stop()
+			}
+			defer a.Waiting("the rest of the pipeline's output")()
 			err := output.write(ctx, outputSource{app: a, api: api, id: id, follow: follow, partial: partial})
 			if partial && err == nil || !partial && core.Reason(err) == "UNENDED" {
 				explainIncomplete(ctx, a, api, id, partial)

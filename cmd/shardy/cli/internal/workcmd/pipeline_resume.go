@@ -70,7 +70,9 @@ func awaitResumed(ctx context.Context, s outputSource, output outputFlags) (*ope
 	a := s.app
 	p, err := watchPipeline(ctx, a, s.api, s.id, newProgress(a))
 	if _, ended := errors.AsType[*client.EndedError](err); err != nil && !ended {
-		reportStillRunning(a, s.id)
+		if core.Reason(err) != reasonRestored {
+			reportStillRunning(a, s.id)
+		}
 		return nil, err
 	}
 	failureReport{app: a, api: s.api, pipeline: p, output: &output, again: "the original shardy run again"}.print(ctx)

@@ -317,6 +317,7 @@ func checkOutputSpace(name string, isDir bool) error {
 }
 
 func readBatch(a *core.App, file string, module []byte, f *RunFlags) (b Batch, err error) {
+	defer a.Waiting("the input to be read")()
 	b.File, b.Title = file, f.Name
 	if b.Title == "" {
 		b.Title = filepath.Base(file)

@@ -7,10 +7,12 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -37,24 +39,47 @@ type waitTarget struct {
 	idle func() time.Duration         // returns the time since the last progress
 	job  func(context.Context) string // returns the ID of an open job, or "" if there is none
 	note func(line string)
-	// quota, if set, returns why a pipeline without an open job waits, or "".
-	quota func(context.Context) string
+	// withoutJob, if set, returns why a pipeline without an open job waits, or "".
+	withoutJob func(context.Context) string
 }
 
-// explainWaits prints why the work is making no progress, until ctx ends. It first checks after
-// [hintDelay] and then at doubling intervals. It does not print the same explanation twice in a
-// row.
+// pipelineTarget returns the waitTarget for a pipeline.
+func pipelineTarget(api *core.Client, id string, idle func() time.Duration, note func(string)) waitTarget {
+	return waitTarget{
+		idle: idle,
+		note: note,
+		job:  func(ctx context.Context) string { return findOpenJob(ctx, api, id) },
+		withoutJob: func(ctx context.Context) string {
+			res, _ := api.GetPipeline(ctx, &operatorv1.GetPipelineRequest{Id: id}) // The watch reports errors.
+			switch p := res.GetPipeline(); {
+			case p.GetState() != operatorv1.PipelineState_PIPELINE_STATE_RUNNING:
+				return ""
+			case p.Detail == "" && p.MoreChunks && p.Settled == p.Chunks:
+				return "waiting for more input: the pipeline has finished the chunks that it has received"
+			default:
+				return cmp.Or(p.Detail, "waiting for the orchestrator to continue the pipeline")
+			}
+		},
+	}
+}
+
+// explainPipelineWaits explains the waits of a command that follows a pipeline without a progress line. The command
+// calls advanced when it has shown progress itself.
+func explainPipelineWaits(ctx context.Context, a *core.App, api *core.Client, id string) (advanced, stop func()) {
+	var last atomic.Pointer[time.Time]
+	advanced = func() { last.Store(new(time.Now())) }
+	advanced()
+	idle := func() time.Duration { return time.Since(*last.Load()) }
+	return advanced, startExplainingWaits(ctx, a, api, pipelineTarget(api, id, idle, a.LogLine))
+}
+
+// explainWaits prints why the work is making no progress, until ctx ends. It first checks after [hintDelay], and then
+// at intervals that double up to [core.WaitNoticeInterval]. It repeats an explanation only after that interval.
 func explainWaits(ctx context.Context, a *core.App, api *core.Client, w waitTarget) {
-	tick := time.NewTicker(hintDelay / 4)
-	defer tick.Stop()
 	var previous []string
+	var printedAt time.Time
 	threshold := hintDelay
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
+	for ctxtime.Sleep(ctx, hintDelay/4) == nil {
 		idle := w.idle()
 		if idle < hintDelay {
 			threshold = hintDelay
@@ -62,33 +87,31 @@ func explainWaits(ctx context.Context, a *core.App, api *core.Client, w waitTarg
 		if idle < threshold {
 			continue
 		}
-		threshold *= 2
-		id := w.job(ctx)
-		if id == "" {
-			if w.quota != nil {
-				if why := []string{w.quota(ctx)}; why[0] != "" && !slices.Equal(why, previous) {
-					previous = why
-					w.note(why[0])
-				}
-			}
-			continue
-		}
-		explanation, err := api.ExplainJob(ctx, &operatorv1.ExplainJobRequest{Id: id})
-		if err != nil {
-			continue // The command's watch stream reports connection problems.
-		}
-		lines := []string{waitLine(explanation.Lines)}
-		if strings.HasSuffix(lines[0], "worker is connected") { // This matches both "no worker" and "no tier N worker".
-			lines = append(lines, "  "+workerHint(ctx, a, api))
-		}
-		if lines[0] == "" || slices.Equal(lines, previous) {
+		threshold = idle + min(idle, core.WaitNoticeInterval)
+		lines := w.explain(ctx, a, api)
+		if lines[0] == "" || slices.Equal(lines, previous) && time.Since(printedAt) < core.WaitNoticeInterval {
 			continue
 		}
 		previous = lines
+		printedAt = time.Now()
 		for _, l := range lines {
 			w.note(l)
 		}
 	}
+}
+
+// explain returns the reason for the wait, which is "" if it is unknown, and then any advice.
+func (w waitTarget) explain(ctx context.Context, a *core.App, api *core.Client) []string {
+	id := w.job(ctx)
+	if id == "" && w.withoutJob != nil {
+		return []string{w.withoutJob(ctx)}
+	}
+	res, _ := api.ExplainJob(ctx, &operatorv1.ExplainJobRequest{Id: id}) // The command's watch reports errors.
+	lines := []string{waitLine(res.GetLines())}
+	if strings.HasSuffix(lines[0], "worker is connected") { // This matches both "no worker" and "no tier N worker".
+		lines = append(lines, "  "+workerHint(ctx, a, api))
+	}
+	return lines
 }
 
 // workerHint returns a message about the workers that are being benchmarked or, if there are none,
@@ -172,7 +195,21 @@ func waitLine(lines []string) string {
 			return "being computed: " + slot + " is assigned to worker " + worker
 		}
 	}
+	for _, l := range lines {
+		if state, ok := strings.CutPrefix(l, "open: "); ok {
+			return "waiting for a job: " + state
+		}
+	}
 	return ""
+}
+
+// reasonRestored is the orchestrator's reason for refusing the calls of a command that began before a restore.
+const reasonRestored = "RESTORED"
+
+// reportRestored tells the user how to continue after a restore has ended the wait for a pipeline.
+func reportRestored(a *core.App, id string) {
+	a.Logf("the backup may lack pipeline %s or a part of its input: repeat the command, which reuses the verified chunks", id)
+	a.Logf("  unless it has a --request-id, first run:  %s", CommandLine(a, "pipeline cancel %s", id))
 }
 
 // reportStillRunning tells a user who stopped waiting that the pipeline continues, and how to

@@ -44,6 +44,7 @@ func runtimeAdd(a *core.App) *cobra.Command {
 				return explainNoRuntimes(err)
 			}
 			a.Logf("compiling and testing the interpreter, which may take a minute")
+			defer a.Waiting("this machine to compile and initialise the interpreter")()
 			r, err := built.Register(ctx, api, sandbox.Config{CacheDir: cachedir.Resolve("", "compiled")})
 			if refusal, ok := errors.AsType[*snapshot.Refusal](err); ok {
 				PrintStderr(a, refusal.Stderr)

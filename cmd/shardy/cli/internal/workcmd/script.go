@@ -122,6 +122,7 @@ func (s *script) memory(runtime *eventv1.Runtime, packages int) uint64 {
 
 // resolveRuntime asks for the Python runtime, and waits while the orchestrator is preparing it.
 func resolveRuntime(ctx context.Context, a *core.App, api *core.Client, req *operatorv1.ResolveRuntimeRequest) (*operatorv1.ResolveRuntimeResponse, error) {
+	defer a.Waiting("the orchestrator to prepare the Python runtime")()
 	for first := true; ; first = false {
 		res, err := api.ResolveRuntime(ctx, req)
 		switch {
