@@ -152,7 +152,11 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 		if cfg.Policy, err = cli.ParsePolicy(data); err != nil {
 			return cfg, cli.Usage(fmt.Errorf("policy %s: %w", f.policyFile, err))
 		}
-		cfg.PolicyFields = policyfields.Stated(data)
+		var fields map[string]any
+		if err := written.JSON(data, &fields); err != nil {
+			return cfg, err
+		}
+		cfg.PolicyFields = policyfields.Stated(fields)
 	}
 	if f.tokenFile != "" {
 		if cfg.Tokens, err = readTokens(f.tokenFile); err != nil {

@@ -137,7 +137,7 @@ func (a *API) ChangePolicy(ctx context.Context, req *operatorv1.ChangePolicyRequ
 
 // noteStatedFields completes a request from its JSON form, which shows whether a zero was sent.
 func noteStatedFields(req *operatorv1.ChangePolicyRequest, text []byte) error {
-	var body struct{ Policy json.RawMessage }
+	var body struct{ Policy map[string]any }
 	if err := json.Unmarshal(text, &body); err != nil {
 		return err
 	}

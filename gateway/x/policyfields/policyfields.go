@@ -11,7 +11,6 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/shardy-network/orchestrator/gateway/written"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -20,13 +19,8 @@ import (
 const Added = "retention_ms,admission.quarantine," +
 	"standard.wait_for_stragglers,stress.wait_for_stragglers,lite_test.wait_for_stragglers"
 
-// Stated lists the fields that the JSON form of a policy contains, even as zero or null. The list is empty if the
-// text is not a JSON object.
-func Stated(text []byte) string {
-	var object map[string]any
-	if written.JSON(text, &object) != nil {
-		return ""
-	}
+// Stated lists the fields that the decoded JSON form of a policy contains, even as zero or null.
+func Stated(object map[string]any) string {
 	return strings.Join(paths(object, new(eventv1.Policy).ProtoReflect().Descriptor(), ""), ",")
 }
 

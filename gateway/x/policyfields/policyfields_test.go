@@ -1,6 +1,7 @@
 package policyfields
 
 import (
+	"encoding/json"
 	"slices"
 	"strings"
 	"testing"
@@ -35,8 +36,12 @@ func TestNewFieldsAreListed(t *testing.T) {
 func FuzzStated(f *testing.F) {
 	f.Add([]byte(`{"retentionMs": 0, "admission": {"quarantine": null}, "max_fuel": {}}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
+		var object map[string]any
+		if json.Unmarshal(text, &object) != nil {
+			return
+		}
 		next := &eventv1.Policy{RetentionMs: 1}
-		if got, _ := Keep(next, &eventv1.Policy{RetentionMs: 2}, Stated(text)); !proto.Equal(got, next) {
+		if got, _ := Keep(next, &eventv1.Policy{RetentionMs: 2}, Stated(object)); !proto.Equal(got, next) {
 			t.Errorf("a value that was set became %v", got)
 		}
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/gateway/written"
 	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -121,6 +122,10 @@ func policySet(a *core.App) *cobra.Command {
 			if err != nil {
 				return core.Usagef("%s: %w", args[0], err)
 			}
+			var fields map[string]any
+			if err := written.JSON(data, &fields); err != nil {
+				return err
+			}
 			api, err := a.Dial()
 			if err != nil {
 				return err
@@ -138,7 +143,7 @@ func policySet(a *core.App) *cobra.Command {
 				return err
 			}
 			_, err = api.ChangePolicy(ctx, &operatorv1.ChangePolicyRequest{
-				Policy: p, Reason: reason, StatedFields: policyfields.Stated(data),
+				Policy: p, Reason: reason, StatedFields: policyfields.Stated(fields),
 			})
 			return workcmd.ReportDone(a, err, "policy", "changed")
 		}),
