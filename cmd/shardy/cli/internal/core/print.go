@@ -102,3 +102,10 @@ func (a *App) writeLine(text string) {
 	a.waits.loggedAt = time.Now()
 	fmt.Fprintln(a.Err, OneLine(redact.Text(text)))
 }
+
+// eraseProgress erases a progress line from the terminal. Its next update draws it again.
+func (a *App) eraseProgress() {
+	if IsTerminal(a.Err) {
+		fmt.Fprint(a.Err, "\r\x1b[K")
+	}
+}

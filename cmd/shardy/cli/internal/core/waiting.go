@@ -80,9 +80,7 @@ func (a *App) noticeWait() {
 	}
 	a.waits.noticed = w.subject
 	a.waits.noticeAt = now
-	if IsTerminal(a.Err) {
-		fmt.Fprint(a.Err, "\r\x1b[K") // This erases a progress line, which its next update draws again.
-	}
+	a.eraseProgress()
 	a.writeLine(fmt.Sprintf("waiting for %s (%s)", w.subject, now.Sub(w.since).Round(time.Second)))
 }
 
