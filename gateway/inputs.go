@@ -102,8 +102,8 @@ func (g *Gateway) readBlob(sum [32]byte) ([]byte, error) {
 		}
 		pause := 50 * time.Millisecond << attempt
 		if errors.Is(err, events.ErrNotFound) {
-			// The blob is unlikely to appear soon. Wait longer, so that the task does not fail and
-			// get reassigned in a tight loop.
+			// A missing blob fails the task, and a shared store may take time to show one that another
+			// member has just written.
 			pause = time.Second
 		}
 		if ctxtime.Sleep(g.ctx, pause) != nil {

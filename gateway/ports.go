@@ -51,6 +51,12 @@ type hashedBlobs interface {
 	PutBlob(ctx context.Context, content events.Blob) (*eventv1.BlobRef, error)
 }
 
+// sizedBlobs is an optional extension of Blobs that looks a blob up without reading it.
+type sizedBlobs interface {
+	// Size MUST return events.ErrNotFound for a blob that is missing or known to be damaged.
+	Size(ctx context.Context, sum [32]byte) (int64, error)
+}
+
 // packedBlobs is an optional extension of Blobs for a store that writes small blobs in batches.
 type packedBlobs interface {
 	// Packs reports whether the store does so now. A Put of a small blob then takes milliseconds.

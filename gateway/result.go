@@ -163,10 +163,7 @@ func (p *pendingResult) Run() {
 		if err == nil {
 			break
 		}
-		if errors.Is(err, errUnverifiable) {
-			g.log.Error("proof cannot be checked", "job", p.task.Job, "slot", p.task.Slot, "error", err)
-			p.session.endRecording(p.task.Token)
-			g.strip(p.task.Task, eventv1.StripReason_STRIP_REASON_UNDELIVERED, clip(err.Error()))
+		if p.giveBack(err) {
 			return
 		}
 		if !p.waitBeforeRetry(attempt) {
@@ -191,6 +188,31 @@ func (p *pendingResult) Run() {
 	p.command = &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: r}}
 	p.output = nil // The output is stored, and its buffer is about to be released.
 	p.submit()
+}
+
+// giveBack drops the result and returns the task to its slot, if err is a failure of stage that will not pass soon.
+// Retries would outlast the task's deadline, for which the worker would be blamed.
+func (p *pendingResult) giveBack(err error) bool {
+	g := p.session.gw
+	switch {
+	case errors.Is(err, errUnverifiable):
+		g.log.Error("proof cannot be checked", "job", p.task.Job, "slot", p.task.Slot, "error", err)
+		p.session.endRecording(p.task.Token)
+		g.strip(p.task.Task, eventv1.StripReason_STRIP_REASON_UNDELIVERED, clip(err.Error()))
+	case isLost(err):
+		p.replyStale()
+		g.stripLost(p.task.Task, "the input or the verification key")
+	default:
+		return false
+	}
+	return true
+}
+
+// replyStale tells the worker to drop the result.
+func (p *pendingResult) replyStale() {
+	p.detach().replyNotRecorded(&workerv1.TaskSettled{
+		Tokens: []uint64{p.task.Token}, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_STALE, AtUs: time.Now().UnixMicro(),
+	})
 }
 
 // stage verifies any additional proof, and stores the output and the proof. An error is never the

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"fmt"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -76,11 +77,18 @@ func (s *session) undeliverable(t actors.Task, why eventv1.StripReason, detail s
 // fetchAndAssign reads a task's input and sends the task. It retries until shortly before the
 // slot's acknowledgement deadline. If it gave up early, the slot would be reassigned and fail again
 // at once, and a blob store outage of a minute would use up all deliveries that the job is allowed.
+// An input that is damaged or missing fails the slot instead.
 func (s *session) fetchAndAssign(t actors.Task, sum [32]byte) {
 	for end := time.UnixMicro(t.AckDeadlineUs).Add(-giveBackMargin); ; {
 		input, err := s.gw.readBlob(sum)
 		if err == nil {
 			s.assign(t, input)
+			return
+		}
+		if isLost(err) {
+			if _, held := s.deleteTask(t.Token); held {
+				s.gw.stripLost(t, fmt.Sprintf("the input %x", sum))
+			}
 			return
 		}
 		if time.Now().After(end) || s.gw.ctx.Err() != nil || !s.hasTask(t.Token) {
@@ -222,11 +230,12 @@ func (s *session) handleTaskFailed(m *workerv1.TaskFailed) {
 }
 
 func (s *session) stripFailedTask(t actors.Task, detail string) {
-	why := eventv1.StripReason_STRIP_REASON_WORKER_FAILED
 	s.mu.Lock()
-	if s.status.draining || s.status.leaving {
-		why = eventv1.StripReason_STRIP_REASON_DRAINED
-	}
+	leaving := s.status.draining || s.status.leaving
 	s.mu.Unlock()
-	s.gw.strip(t, why, clip(detail))
+	if leaving {
+		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_DRAINED, clip(detail))
+		return
+	}
+	s.gw.stripFailed(t, clip(detail))
 }

@@ -84,6 +84,12 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 
 // restrictToRules4 stops the additions of rules version 5.
 func restrictToRules4(req *request) (send bool) {
+	if strip := req.cmd.GetStripSlot(); strip.GetReason() == eventv1.StripReason_STRIP_REASON_CONTENT_LOST {
+		strip.Reason = eventv1.StripReason_STRIP_REASON_UNDELIVERED
+	}
+	if claim := req.cmd.GetClaimContent(); claim != nil {
+		claim.Pipeline = ""
+	}
 	if req.cmd.GetConfirmCorrection() != nil {
 		req.reply(nil, ErrUpgrading)
 		return false

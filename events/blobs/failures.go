@@ -2,6 +2,7 @@ package blobs
 
 import (
 	"errors"
+	"io"
 	"sync/atomic"
 )
 
@@ -43,4 +44,15 @@ func (s *Store) Dir() string {
 		return ""
 	}
 	return s.dir.root
+}
+
+// A countedReader counts the failures of its reads.
+type countedReader struct {
+	io.ReadCloser
+	failures *failureCounts
+}
+
+func (r countedReader) Read(p []byte) (int, error) {
+	n, err := r.ReadCloser.Read(p)
+	return n, r.failures.read(err)
 }

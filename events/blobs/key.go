@@ -3,8 +3,6 @@ package blobs
 import (
 	"encoding/hex"
 	"fmt"
-	"hash"
-	"io"
 	"net/url"
 	"path/filepath"
 	"strings"
@@ -63,24 +61,3 @@ func localPath(at string) (path string, local bool, err error) {
 	}
 	return filepath.FromSlash(u.Path), true, nil
 }
-
-// A verifyingReader hashes the data read through it and returns ErrCorrupt instead of io.EOF on a
-// mismatch.
-type verifyingReader struct {
-	r    io.ReadCloser
-	hash hash.Hash
-	sum  [32]byte
-
-	failures *failureCounts
-}
-
-func (v *verifyingReader) Read(p []byte) (int, error) {
-	n, err := v.r.Read(p)
-	v.hash.Write(p[:n])
-	if err == io.EOF && [32]byte(v.hash.Sum(nil)) != v.sum {
-		return n, v.failures.read(fmt.Errorf("%w: %x", ErrCorrupt, v.sum))
-	}
-	return n, err
-}
-
-func (v *verifyingReader) Close() error { return v.r.Close() }

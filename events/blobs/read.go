@@ -8,66 +8,58 @@ import (
 	"fmt"
 	"io"
 
-	"gocloud.dev/blob"
-
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// find returns the verified content of a small blob from the log or a pack. Otherwise it calls inBucket, which
-// returns nil if the blob is an object of its own, and then reports false.
-func (s *Store) find(ctx context.Context, sum [32]byte, inBucket func() error) (data []byte, small bool, err error) {
+// find returns the verified content of a small blob from the log or a pack. Otherwise it returns the result of
+// inBucket, which looks for an object of the blob's own.
+func (s *Store) find(ctx context.Context, sum [32]byte, inBucket func() ([]byte, error)) (_ []byte, err error) {
 	defer func() { s.failures.read(err) }()
 	data, logErr := s.staged(ctx, sum)
 	if !mayBeInBucket(logErr) {
-		return data, logErr == nil, logErr
+		return data, logErr
 	}
 	// A large blob must stay readable while the log, which the index may need, is unavailable.
 	if data, err = s.packed(ctx, sum); err == nil {
-		return data, true, nil
+		return data, nil
 	}
-	if err := inBucket(); !errors.Is(err, ErrNotFound) {
-		return nil, false, err
+	data, objectErr := inBucket()
+	damaged := errors.Is(objectErr, ErrCorrupt)
+	if !damaged && !errors.Is(objectErr, ErrNotFound) {
+		return data, objectErr
 	}
 	if s.index != nil { // Another process may have written the pack.
 		if err = s.index.catchUp(ctx); err == nil {
 			data, err = s.packed(ctx, sum)
 		}
 	}
-	if errors.Is(err, ErrNotFound) {
-		err = logErr // A denied request does not show that the blob is missing.
+	switch {
+	case !errors.Is(err, ErrNotFound):
+		return data, err
+	case damaged:
+		return nil, objectErr
 	}
-	return data, err == nil, err
+	return nil, logErr // A denied request does not show that the blob is missing.
 }
 
 // Get returns the verified content of a blob, or ErrTooLarge if it exceeds limit bytes.
 func (s *Store) Get(ctx context.Context, sum [32]byte, limit int64) ([]byte, error) {
-	var r *blob.Reader
-	data, small, err := s.find(ctx, sum, func() (err error) {
-		r, err = s.fromBucket(ctx, sum)
-		return err
+	tooLarge := func(size int64) error { return fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, size, limit) }
+	data, err := s.find(ctx, sum, func() ([]byte, error) {
+		r, err := s.openObject(ctx, sum)
+		if err != nil {
+			return nil, err
+		}
+		if r.left > limit {
+			r.Close()
+			return nil, tooLarge(r.left)
+		}
+		return r.readAll()
 	})
-	if err != nil {
-		return nil, err
+	if size := int64(len(data)); err == nil && size > limit {
+		return nil, tooLarge(size)
 	}
-	size := int64(len(data))
-	if !small {
-		defer r.Close()
-		size = r.Size()
-	}
-	if size > limit {
-		return nil, fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, size, limit)
-	}
-	if small {
-		return data, nil
-	}
-	data = make([]byte, size)
-	if _, err := io.ReadFull(r, data); err != nil {
-		return nil, s.failures.read(fmt.Errorf("get blob %x: %w", sum, unavailable(ctx, err)))
-	}
-	if sha256.Sum256(data) != sum {
-		return nil, s.failures.read(fmt.Errorf("%w: %x", ErrCorrupt, sum))
-	}
-	return data, nil
+	return data, err
 }
 
 // staged returns a verified blob from the log.
@@ -95,18 +87,6 @@ func mayBeInBucket(err error) bool {
 	return errors.Is(err, ErrNotFound) || errors.Is(err, events.ErrDenied)
 }
 
-func (s *Store) fromBucket(ctx context.Context, sum [32]byte) (*blob.Reader, error) {
-	r, err := s.bucket.NewReader(ctx, Key(sum), nil)
-	if err != nil {
-		return nil, s.readFailure(ctx, sum, err)
-	}
-	if size := r.Size(); size < 0 || size > s.max {
-		r.Close()
-		return nil, fmt.Errorf("%w: %x has the invalid size of %d bytes", ErrCorrupt, sum, size)
-	}
-	return r, nil
-}
-
 // readFailure classifies a failed read of the bucket. It returns ErrNotFound only if the blob is
 // missing and the file set by RequireMarker, if any, shows that the right bucket is mounted.
 func (s *Store) readFailure(ctx context.Context, sum [32]byte, err error) error {
@@ -120,40 +100,49 @@ func (s *Store) readFailure(ctx context.Context, sum [32]byte, err error) error 
 }
 
 // Open returns a reader for a blob's content, and its size. If the content does not match the hash,
-// Read returns ErrCorrupt instead of io.EOF. The data is therefore unverified until Read has
-// returned io.EOF.
+// either Open returns ErrCorrupt, or Read does so instead of returning the last bytes. The data is
+// therefore unverified until all of it has been read.
 func (s *Store) Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, error) {
-	var r *blob.Reader
-	data, small, err := s.find(ctx, sum, func() (err error) {
-		r, err = s.fromBucket(ctx, sum)
-		return err
+	var large *objectReader
+	data, err := s.find(ctx, sum, func() ([]byte, error) {
+		r, err := s.openObject(ctx, sum)
+		if err != nil {
+			return nil, err
+		}
+		if s.Packs() && r.left <= events.MaxStagedBytes { // If it is damaged, a pack may have an intact copy.
+			return r.readAll()
+		}
+		large = r
+		return nil, nil
 	})
 	switch {
 	case err != nil:
 		return nil, 0, err
-	case small:
+	case large == nil:
 		return io.NopCloser(bytes.NewReader(data)), int64(len(data)), nil
 	}
-	return &verifyingReader{r: r, hash: sha256.New(), sum: sum, failures: &s.failures}, r.Size(), nil
+	return countedReader{ReadCloser: large, failures: &s.failures}, large.left, nil
 }
 
-// Size returns a blob's length in bytes, without reading a large blob.
-func (s *Store) Size(ctx context.Context, sum [32]byte) (size int64, err error) {
-	data, small, err := s.find(ctx, sum, func() error {
+// Size returns a blob's length in bytes, usually without reading a large blob. For a blob that any process has
+// found to be damaged, the error matches both ErrNotFound and ErrCorrupt.
+func (s *Store) Size(ctx context.Context, sum [32]byte) (int64, error) {
+	var objectSize int64
+	data, err := s.find(ctx, sum, func() ([]byte, error) {
 		a, err := s.bucket.Attributes(ctx, Key(sum))
 		if err != nil {
-			return s.readFailure(ctx, sum, err)
+			return nil, s.readFailure(ctx, sum, err)
 		}
-		size = a.Size
-		return nil
+		if err := s.verifyIfMarked(ctx, sum); err != nil {
+			return nil, err
+		}
+		objectSize = a.Size
+		return nil, nil
 	})
-	if small {
-		size = int64(len(data))
-	}
-	return size, err
+	return max(objectSize, int64(len(data))), absentIfDamaged(err)
 }
 
-// Has reports whether a blob exists, without reading a large blob.
+// Has reports whether a blob exists and is not known to be damaged. It reads as little as Size.
 func (s *Store) Has(ctx context.Context, sum [32]byte) (bool, error) {
 	_, err := s.Size(ctx, sum)
 	if errors.Is(err, ErrNotFound) {

@@ -16,9 +16,14 @@ import (
 const objectStoreSlack = 10 * time.Minute
 
 // Renew resets a blob's age as Put does, so that a sweep keeps it until an event refers to it. It
-// returns the blob's size, or ErrNotFound. It does not renew a blob that is staged in the log,
+// returns the blob's size, or fails as Size does. It does not renew a blob that is staged in the log,
 // because the log is swept only while it accepts no appends.
 func (s *Store) Renew(ctx context.Context, sum [32]byte) (int64, error) {
+	size, err := s.renew(ctx, sum)
+	return size, absentIfDamaged(err)
+}
+
+func (s *Store) renew(ctx context.Context, sum [32]byte) (int64, error) {
 	data, err := s.staged(ctx, sum)
 	if !mayBeInBucket(err) {
 		return int64(len(data)), err
@@ -43,13 +48,14 @@ func (s *Store) Renew(ctx context.Context, sum [32]byte) (int64, error) {
 // write the blob.
 func (s *Store) touch(ctx context.Context, sum [32]byte) (size int64, ok bool) {
 	if s.dir != nil {
-		return s.dir.touch(Key(sum))
+		size, ok = s.dir.touch(Key(sum))
+		return size, ok && s.verifyIfMarked(ctx, sum) == nil
 	}
 	a, err := s.bucket.Attributes(ctx, Key(sum))
 	if err != nil {
 		return 0, false
 	}
-	return a.Size, s.isYoung(a.ModTime)
+	return a.Size, s.isYoung(a.ModTime) && s.verifyIfMarked(ctx, sum) == nil
 }
 
 // touchPacked resets the age of a pack, and thus of all its blobs. It reports false unless the pack has the blob and

@@ -6,6 +6,7 @@
 //
 // A blob in the bucket is durable when Put returns. A blob in the log becomes durable with the next
 // append, and that append fails if the blob cannot be made durable. Every read verifies the hash.
+// Once a read has found a blob damaged, it counts as absent, and the next Put replaces it.
 // The store has no access control and does not track which blobs are in use; the callers of Sweep
 // and Erase supply that information.
 package blobs
@@ -265,7 +266,7 @@ func (s *Store) Packs() bool {
 // renewInBucket resets the age of a small blob that is known to be in the bucket. If it reports false, the caller
 // must store the blob. Unless search is set, it considers only recently used blobs.
 func (s *Store) renewInBucket(ctx context.Context, content events.Blob, search bool) bool {
-	if s.touchWritten(ctx, content.Sum(), len(content.Data())) {
+	if s.touchWritten(ctx, content.Sum(), content.Data()) {
 		return true
 	}
 	if id, ok := s.inPacks.Get(content.Sum()); ok {
@@ -278,13 +279,14 @@ func (s *Store) renewInBucket(ctx context.Context, content events.Blob, search b
 	return err == nil && len(ids) > 0 && s.touchPacked(ctx, ids[0], content.Sum())
 }
 
-// touchWritten is like touch, for a blob that this process has recently written under its own key.
-func (s *Store) touchWritten(ctx context.Context, sum [32]byte, want int) bool {
+// touchWritten is like touch, for a blob that this process has recently written under its own key. A file
+// is probably still in the page cache then, so it is compared with the content.
+func (s *Store) touchWritten(ctx context.Context, sum [32]byte, data []byte) bool {
 	if !s.written.Contains(sum) {
 		return false
 	}
 	size, ok := s.touch(ctx, sum)
-	return ok && size == int64(want)
+	return ok && size == int64(len(data)) && (s.dir == nil || s.dir.beginsWith(Key(sum), data))
 }
 
 // upload writes a blob to the bucket. If this process wrote the blob recently and it still exists,
@@ -293,7 +295,7 @@ func (s *Store) upload(ctx context.Context, sum [32]byte, data []byte) error {
 	stripe := &s.stripes[sum[0]]
 	stripe.Lock()
 	defer stripe.Unlock()
-	if s.touchWritten(ctx, sum, len(data)) {
+	if s.touchWritten(ctx, sum, data) {
 		return nil
 	}
 	if err := s.writeChecked(ctx, Key(sum), data); err != nil {

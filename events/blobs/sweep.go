@@ -7,6 +7,7 @@ import (
 	"io"
 	"iter"
 	"math"
+	"strings"
 	"time"
 
 	"gocloud.dev/blob"
@@ -182,7 +183,14 @@ func (s *Store) sweepPart(ctx context.Context, prefix string, w *sweep) error {
 }
 
 func (s *Store) sweepObject(ctx context.Context, obj *blob.ListObject, w *sweep) error {
-	sum, err := ParseKey(obj.Key)
+	key, isMark := strings.CutSuffix(obj.Key, damageSuffix)
+	sum, err := ParseKey(key)
+	if err == nil && isMark {
+		if w.keep(sum) {
+			return nil
+		}
+		return s.removeLeftover(ctx, obj.Key, w)
+	}
 	if err != nil {
 		if s.dir == nil || !isTemporary(obj.Key, ".tmp") {
 			return nil // The store did not create this object.
@@ -206,7 +214,7 @@ func (s *Store) sweepObject(ctx context.Context, obj *blob.ListObject, w *sweep)
 	return nil
 }
 
-// removeLeftover removes the temporary file of an interrupted upload.
+// removeLeftover removes the temporary file of an interrupted upload, or the damage mark of an unused blob.
 func (s *Store) removeLeftover(ctx context.Context, key string, w *sweep) error {
 	if !w.dry {
 		if err := ignoreNotFound(s.bucket.Delete(ctx, key)); err != nil {

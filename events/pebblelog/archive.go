@@ -143,7 +143,7 @@ func (l *Log) fillArchive(ctx context.Context, dir string, ends []address) error
 		if err != nil {
 			return err
 		}
-		err = seg.scan(firstGroup(n), end.offset, func(frame) error { return l.stopError(ctx) })
+		err = seg.scan(firstGroup(n), end.offset, func(f frame) error { return cmp.Or(f.checkIntact(), l.stopError(ctx)) })
 		if err := errors.Join(err, seg.file.Close()); err != nil {
 			return err
 		}

@@ -118,7 +118,7 @@ func (l *Log) sealIfHolding(ctx context.Context, erased map[[32]byte]bool) (seal
 		return 0, nil
 	}
 	err = l.segments.scan(firstGroup(end.segment), end, func(f frame) error {
-		holds = holds || f.kind == frameBlob && erased[f.blobSum()]
+		holds = holds || f.kind == frameDamagedBlob || f.kind == frameBlob && erased[f.blobSum()]
 		return l.stopError(ctx)
 	})
 	if err == nil && !holds && end.segment == l.inherited {

@@ -45,6 +45,10 @@ const (
 	frameCommit
 )
 
+// frameDamagedBlob is the kind that a scan gives to a frameBlob that fails its checksum. It is never stored, and the
+// frame has no body, because even the hash in it may be wrong.
+const frameDamagedBlob = 0
+
 const (
 	beginSize      = frameHeader + 4 + tipSize
 	commitSize     = frameHeader + 4 + 8
@@ -139,6 +143,41 @@ func parseFrame(b []byte, salt uint32, at address) (frame, error) {
 		return frame{}, at.damaged("has a frame of unknown kind or invalid length")
 	}
 	return f, nil
+}
+
+// isDamagedBlob reports whether b, which parseFrame has refused, is exactly one frameBlob. The log can do without such
+// a frame, but not without any other, so the damage must not have changed the frame's kind or made it cover others.
+func isDamagedBlob(b []byte, salt uint32, at address) bool {
+	const least = frameHeader + blobHeaderSize
+	most := least + s2.MaxEncodedLen(events.MaxStagedBytes)
+	if len(b) < least || len(b) > most || len(b) != frameSize(b) || b[offKind] != frameBlob {
+		return false
+	}
+	other := slices.Clone(b)
+	for kind := byte(frameBegin); kind <= frameCommit; kind++ {
+		other[offKind] = kind
+		if startsWithFrame(other, salt, at) {
+			return false
+		}
+	}
+	for i := frameHeader; i < len(b); i++ {
+		if startsWithFrame(b[i:], salt, at.plus(i)) {
+			return false
+		}
+	}
+	return true
+}
+
+func startsWithFrame(b []byte, salt uint32, at address) bool {
+	return len(b) >= frameHeader && len(b) >= frameSize(b) && le.Uint32(b) == frameSum(b[:frameSize(b)], salt, at.offset)
+}
+
+// checkIntact returns an error for a frameDamagedBlob.
+func (f frame) checkIntact() error {
+	if f.kind == frameDamagedBlob {
+		return f.damaged("does not match its checksum")
+	}
+	return nil
 }
 
 // appendCompressed appends data to b as an S2-compressed block.

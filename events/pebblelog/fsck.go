@@ -270,7 +270,7 @@ func (c *checker) blobs() error {
 func (c *checker) frames() (err error) {
 	s := c.log.segments
 	for to := c.log.tip(); to.end.segment > 0 && err == nil; to, err = s.tipAfter(to.end.segment - 1) {
-		if err := s.scan(firstGroup(to.end.segment), to.end, func(frame) error { return nil }); err != nil {
+		if err := s.scan(firstGroup(to.end.segment), to.end, frame.checkIntact); err != nil {
 			return err
 		}
 	}

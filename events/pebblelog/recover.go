@@ -95,9 +95,17 @@ func (s *segments) lastCompleteGroupEnd(from address, sync bool) (end address, e
 		return end, errors.Join(err, from.damaged("ends before its last event"))
 	}
 	end = from
+	// A group with a damaged blob may be a torn write. It is complete only if another group follows it.
+	groupStart, damaged := from, false
 	broken := seg.scan(from, math.MaxUint32, func(f frame) error {
+		damaged = damaged || f.kind == frameDamagedBlob
 		if f.kind == frameCommit {
-			end = f.plus(int(f.size))
+			end = groupStart
+			groupStart = f.plus(int(f.size))
+			if !damaged {
+				end = groupStart
+			}
+			damaged = false
 		}
 		return nil
 	})

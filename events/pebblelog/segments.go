@@ -195,7 +195,8 @@ func (seg *segment) frame(at address, buf []byte) (frame, error) {
 }
 
 // scan calls the function each for every frame from the address at up to the offset end, and stops
-// at the first error. A frame's body is valid only during that call.
+// at the first error. A frame's body is valid only during that call. A damaged blob is not an error,
+// but a frameDamagedBlob.
 func (seg *segment) scan(at address, end uint32, each func(frame) error) error {
 	in := bufio.NewReaderSize(seg.readerAt(at), 256<<10)
 	var buf []byte
@@ -214,7 +215,10 @@ func (seg *segment) scan(at address, end uint32, each func(frame) error) error {
 		}
 		f, err := parseFrame(buf[:n], seg.salt, at)
 		if err != nil {
-			return err
+			if uint32(n) >= end-at.offset || !isDamagedBlob(buf[:n], seg.salt, at) { // A group ends with its commit.
+				return err
+			}
+			f = frame{extent: extent{address: at, size: uint32(n)}, kind: frameDamagedBlob}
 		}
 		if err := each(f); err != nil {
 			return err

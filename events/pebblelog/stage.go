@@ -23,6 +23,7 @@ type blob struct {
 	// relative to pending.frames.
 	pending *group
 	inline  []byte // the content, for formats 1 and 2, which stored it in Pebble
+	damaged bool   // whether a read of the frame has failed its checks; kept only in memory
 }
 
 func (b *blob) removed() bool { return b.size == 0 && b.inline == nil }
@@ -78,7 +79,7 @@ func (l *Log) Stage(ctx context.Context, content events.Blob) error {
 	defer l.unlockAndWake()
 	seq := &l.seq
 	switch b := seq.active.blobs.byKey[sum]; {
-	case b != nil && !b.removed():
+	case b != nil && !b.removed() && !b.damaged:
 		b.micros = now
 	case stored.size > 0 && epoch == seq.blobEpoch:
 		stored.micros = now
@@ -104,7 +105,7 @@ func (l *Log) findIntactBlob(ctx context.Context, sum [32]byte) (b blob, epoch u
 	l.seq.mu.Unlock()
 	b, err := l.findBlob(sum)
 	if err == nil {
-		_, err = l.readBlob(&b)
+		_, err = l.readOrFlagBlob(&b)
 	}
 	if err != nil { // Stage then writes a new copy, which repairs the blob.
 		return blob{}, 0
@@ -123,7 +124,7 @@ func (l *Log) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		data, err := l.readBlob(&b)
+		data, err := l.readOrFlagBlob(&b)
 		if !errors.Is(err, events.ErrCorrupt) || b.extent == tried {
 			return data, err
 		}
@@ -161,6 +162,21 @@ func (l *Log) indexedBlob(sum [32]byte) (blob, error) {
 func (f frame) blobSum() [32]byte { return [32]byte(f.body[8:]) }
 
 func (f frame) content() ([]byte, error) { return f.decompress(frameBlob, blobHeaderSize) }
+
+// readOrFlagBlob is like readBlob. Stage trusts the entries of the active generation without reading them, so it
+// flags such an entry if its copy is damaged.
+func (l *Log) readOrFlagBlob(b *blob) ([]byte, error) {
+	data, err := l.readBlob(b)
+	if !errors.Is(err, events.ErrCorrupt) {
+		return data, err
+	}
+	l.seq.mu.Lock()
+	defer l.seq.mu.Unlock()
+	if entry := l.seq.active.blobs.byKey[b.sum]; entry != nil && entry.extent == b.extent {
+		entry.damaged = true
+	}
+	return nil, err
+}
 
 // readBlob reads a blob's content and verifies it against its SHA-256.
 func (l *Log) readBlob(b *blob) (data []byte, err error) {

@@ -22,7 +22,7 @@ const summaryDir = "summaries"
 //
 // Its file consists of the segment's stamp, one byte for torn, the prefixes, and a CRC-32C.
 type summary struct {
-	torn     bool     // whether an unacknowledged write, which may hold any blob, follows the last group
+	torn     bool     // whether it has an unacknowledged write or a damaged blob, which may hold any content
 	prefixes []uint64 // the first 8 bytes of each hash
 }
 
@@ -95,9 +95,10 @@ func (l *Log) summaryOf(ctx context.Context, n uint32) (summary, error) {
 		if f.kind == frameBlob {
 			s.add(f.blobSum())
 		}
+		s.torn = s.torn || f.kind == frameDamagedBlob
 		return l.stopError(ctx)
 	})
-	if err == nil {
+	if err == nil && !s.torn {
 		s.torn, err = l.segments.isTorn(after.end)
 	}
 	if err == nil {

@@ -126,8 +126,8 @@ func (l *Log) Reclaim(ctx context.Context) error {
 	return nil
 }
 
-// reclaim erases from a complete segment any torn write, and the unused copies of the blobs for which
-// selected returns true. It returns the summary of what remains. filesMu must be held.
+// reclaim erases from a complete segment any torn write or damaged blob, and the unused copies of the blobs for
+// which selected returns true. It returns the summary of what remains. filesMu must be held.
 func (l *Log) reclaim(ctx context.Context, n uint32, selected func(sum [32]byte) bool) (left summary, err error) {
 	after, err := l.segments.tipAfter(n)
 	if err != nil {
@@ -139,7 +139,8 @@ func (l *Log) reclaim(ctx context.Context, n uint32, selected func(sum [32]byte)
 	}
 	var holes []extent
 	err = l.segments.scan(firstGroup(n), after.end, func(f frame) error {
-		unused := f.kind == frameErased
+		changed = changed || f.kind == frameDamagedBlob
+		unused := f.kind == frameErased || f.kind == frameDamagedBlob
 		if f.kind == frameBlob && selected(f.blobSum()) {
 			b, err := l.findBlob(f.blobSum())
 			if err != nil {

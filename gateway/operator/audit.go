@@ -128,7 +128,7 @@ func (b bundleContents) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 		return nil, fmt.Errorf("%w: %w", events.ErrNotFound, err)
 	}
 	if err != nil {
-		return nil, err
+		return nil, openError(sum[:], err)
 	}
 	defer content.Close()
 	if size > blobs.DefaultMaxBytes {
@@ -137,7 +137,7 @@ func (b bundleContents) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 	}
 	data, err := io.ReadAll(io.LimitReader(content, size+1))
 	if err != nil {
-		return nil, fmt.Errorf("%w: content %x: %w", events.ErrUnavailable, sum, err)
+		return nil, readError(sum[:], err)
 	}
 	return data, nil
 }

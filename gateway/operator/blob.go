@@ -30,7 +30,11 @@ func (a *API) checkContent(ctx context.Context, tenant, field string, ref *event
 		return fmt.Errorf("%s: %w", field, err)
 	}
 	size, err := a.renew(ctx, [32]byte(ref.Sha256))
-	if errors.Is(err, blobs.ErrNotFound) {
+	if err == nil && uint64(size) != ref.Size { // The stored copy may be the wrong one, which only a read shows.
+		stored := &eventv1.BlobRef{Sha256: ref.Sha256, Size: uint64(size)}
+		err = a.sendContent(ctx, stored, func([]byte) error { return nil })
+	}
+	if isLost(err) {
 		return fmt.Errorf("%s: %w", field, errBlob)
 	}
 	if err != nil {
@@ -107,7 +111,7 @@ func (a *API) findBlob(ctx context.Context, name []byte) (*eventv1.BlobRef, erro
 	if err == nil && size <= events.MaxStagedBytes {
 		err = a.putAgain(ctx, [32]byte(name))
 	}
-	if errors.Is(err, blobs.ErrNotFound) {
+	if isLost(err) {
 		return nil, errBlob
 	}
 	if err != nil {
@@ -124,11 +128,8 @@ func (a *API) sendContent(ctx context.Context, ref *eventv1.BlobRef, send func(p
 		return fmt.Errorf("%w: an event has no valid content hash", events.ErrMalformed)
 	}
 	content, _, err := a.deps.Blobs.Open(ctx, [32]byte(ref.Sha256))
-	if errors.Is(err, blobs.ErrNotFound) {
-		return fmt.Errorf("%w: content %x is missing", events.ErrCorrupt, ref.Sha256)
-	}
 	if err != nil {
-		return err
+		return openError(ref.Sha256, err)
 	}
 	defer content.Close()
 	buf := make([]byte, min(partBytes, ref.Size))
@@ -139,11 +140,8 @@ func (a *API) sendContent(ctx context.Context, ref *eventv1.BlobRef, send func(p
 		if err == nil && left == 0 {
 			err = readEnd(content)
 		}
-		if errors.Is(err, blobs.ErrCorrupt) {
-			return err
-		}
 		if err != nil {
-			return fmt.Errorf("%w: content %x: %v", events.ErrUnavailable, ref.Sha256, err) // Wrapping would expose io.EOF.
+			return readError(ref.Sha256, err)
 		}
 		if err := send(part); err != nil || left == 0 {
 			return err
@@ -204,6 +202,10 @@ func (a *API) serveBlob(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	content, size, err := a.deps.Blobs.Open(r.Context(), sum)
+	if errors.Is(err, blobs.ErrCorrupt) {
+		http.Error(w, "the content is damaged in the blob store; upload it again", http.StatusInternalServerError)
+		return
+	}
 	if errors.Is(err, blobs.ErrNotFound) {
 		http.Error(w, "no such content", http.StatusNotFound)
 		return

@@ -32,12 +32,9 @@ func (a *API) moduleStored(ctx context.Context, name []byte) (bool, error) {
 	return a.lookUpInStore(ctx, name)
 }
 
-// lookUpInStore is like moduleStored, but looks in the store even if nothing was ever deleted, because a restore can lack content too.
+// lookUpInStore is like moduleStored, but always looks in the store, because content can also be lost or damaged.
 func (a *API) lookUpInStore(ctx context.Context, name []byte) (bool, error) {
 	generation := a.generation()
-	if checked, ok := a.storedModules.Get([32]byte(name)); ok && checked == generation {
-		return true, nil
-	}
 	_, err := a.renew(ctx, [32]byte(name))
 	if errors.Is(err, blobs.ErrNotFound) {
 		return false, nil
@@ -72,7 +69,7 @@ func (a *API) moduleErased(ctx context.Context, name []byte) bool {
 // orDeleted returns the error of a download, or actors.ErrDeleted if the job or the pipeline was
 // deleted while it was being read.
 func (a *API) orDeleted(ctx context.Context, at actors.Address, err error) error {
-	if !errors.Is(err, events.ErrCorrupt) && !errors.Is(err, blobs.ErrNotFound) {
+	if !errors.Is(err, events.ErrCorrupt) && !isLost(err) {
 		return err
 	}
 	deleted, _ := a.readDeleted(ctx, at) // If this read fails, the download's own error stands.

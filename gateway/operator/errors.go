@@ -240,6 +240,9 @@ var mappings = []mapping{
 // classify returns the Connect code and the reason for an error. An error that it does not
 // recognise is internal.
 func classify(err error) (connect.Code, string) {
+	if _, ok := errors.AsType[*lostContentError](err); ok { // Its cause may match ErrNotFound.
+		return connect.CodeDataLoss, "CORRUPT"
+	}
 	for i := range mappings {
 		if errors.Is(err, mappings[i].err) {
 			return mappings[i].code, mappings[i].reason
@@ -302,7 +305,9 @@ func toConnect(err error) error {
 	}
 	if code == connect.CodeInternal || code == connect.CodeDataLoss {
 		slog.Error("operator request failed", "reason", reason, "error", err)
-		err = errors.New("internal error: see the server's log for the cause")
+		if _, lost := errors.AsType[*lostContentError](err); !lost {
+			err = errors.New("internal error: see the server's log for the cause")
+		}
 	}
 	fast, _ := errors.AsType[*rateLimitError](err)
 	out := connect.NewError(code, err)

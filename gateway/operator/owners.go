@@ -6,7 +6,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -88,7 +87,7 @@ func (a *API) visibleModules(ctx context.Context, page readmodel.Page) ([]*event
 func (a *API) manifestChunks(ctx context.Context, ref *eventv1.BlobRef) ([]*eventv1.BlobRef, error) {
 	manifest, err := a.readManifest(ctx, ref)
 	_, malformed := errors.AsType[*fieldError](err)
-	if malformed || errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) {
+	if malformed || isLost(err) {
 		return nil, nil
 	}
 	return manifest.GetChunks(), err

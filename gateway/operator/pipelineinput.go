@@ -11,7 +11,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
-	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/manifest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -220,12 +219,12 @@ func (a *API) checkManifest(ctx context.Context, spec *eventv1.PipelineSpec, lim
 func (a *API) readManifest(ctx context.Context, ref *eventv1.BlobRef) (*eventv1.ChunkManifest, error) {
 	content, _, err := a.deps.Blobs.Open(ctx, [32]byte(ref.Sha256))
 	if err != nil {
-		return nil, fmt.Errorf("manifest: %w", err)
+		return nil, fmt.Errorf("manifest: %w", openError(ref.Sha256, err))
 	}
 	defer content.Close()
 	data, err := io.ReadAll(io.LimitReader(content, maxManifestBytes))
 	if err != nil {
-		return nil, fmt.Errorf("manifest: %w: %w", events.ErrUnavailable, err)
+		return nil, fmt.Errorf("manifest: %w", readError(ref.Sha256, err))
 	}
 	if err := countWire(data, manifestType); err != nil {
 		return nil, fmt.Errorf("manifest: %w", err)

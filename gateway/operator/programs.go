@@ -84,7 +84,11 @@ func (a *API) readUpload(ctx context.Context, sum []byte) ([]byte, error) {
 	if ref.Size > MaxModuleBytes {
 		return nil, invalidField("sha256", "names content of more than 32 MiB")
 	}
-	return a.readProgram(ctx, ref)
+	program, err := a.readProgram(ctx, ref)
+	if isLost(err) {
+		return nil, errModule // The client then sends the program.
+	}
+	return program, err
 }
 
 func (a *API) readProgram(ctx context.Context, ref *eventv1.BlobRef) ([]byte, error) {

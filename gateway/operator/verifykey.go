@@ -7,7 +7,6 @@ import (
 	"io"
 
 	"github.com/shardy-network/orchestrator/actors/proof"
-	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -49,13 +48,13 @@ func (a *API) checkVerificationKey(ctx context.Context, tenant string, p *eventv
 	}
 	content, _, err := a.deps.Blobs.Open(ctx, [32]byte(ref.Sha256))
 	if err != nil {
-		return fmt.Errorf("%s: %w", field, err)
+		return fmt.Errorf("%s: %w", field, openError(ref.Sha256, err))
 	}
 	defer content.Close()
 	// Read to the end of the blob, because the store verifies the hash only there.
 	key, err := io.ReadAll(io.LimitReader(content, MaxKeyBytes+1))
 	if err != nil {
-		return fmt.Errorf("%s: %w: %w", field, events.ErrUnavailable, err)
+		return fmt.Errorf("%s: %w", field, readError(ref.Sha256, err))
 	}
 	if err := (proof.Groth16{}).CheckKey(key); err != nil {
 		return fmt.Errorf("%w: %w", errKey, err)

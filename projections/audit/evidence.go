@@ -10,13 +10,14 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// evidenceTypes lists the fact types that verifyEvidence reads.
+// evidenceTypes lists the fact types that verifyFact checks.
 var evidenceTypes = []string{
 	events.TypeOf(&eventv1.JobSubmitted{}), events.TypeOf(&eventv1.AssignmentDispatched{}),
 	events.TypeOf(&eventv1.ResultReturned{}), events.TypeOf(&eventv1.ResultRejected{}),
@@ -30,12 +31,17 @@ var evidenceTypes = []string{
 func verifyEvidence(ctx context.Context, log Log, opts Options, found *findings) (Evidence, error) {
 	begun := time.Now()
 	verifiers := make([]*evidenceVerifier, opts.Workers)
+	checked := newCheckedBlobs()
 	for i := range verifiers {
 		verifiers[i] = newEvidenceVerifier(log, opts)
+		verifiers[i].checked = checked
 		verifiers[i].pools = map[string]*poolHistory{}
 	}
 	var order findings // discarded; the first pass has reported records that are out of order
-	if err := processInParallel(ctx, opts.audited(log, nil), events.Filter{Types: evidenceTypes}, verifiers, &order); err != nil {
+	types := slices.Concat(evidenceTypes, deletion.UsingTypes())
+	slices.Sort(types)
+	filter := events.Filter{Types: slices.Compact(types)}
+	if err := processInParallel(ctx, opts.audited(log, nil), filter, verifiers, &order); err != nil {
 		return Evidence{}, err
 	}
 	var sum Evidence
@@ -51,18 +57,20 @@ func verifyEvidence(ctx context.Context, log Log, opts Options, found *findings)
 		sum.Deleted += x.sum.Deleted
 		found.merge(x.found)
 	}
+	found.merge(checked.findings())
 	sum.Seconds = time.Since(begun).Seconds()
 	return sum, nil
 }
 
 // evidenceVerifier verifies the evidence of the jobs in one partition.
 type evidenceVerifier struct {
-	log    Streams
-	blobs  Blobs
-	erased projections.Erasures
-	jobs   *cache[*jobEvidence]
-	found  findings
-	sum    Evidence
+	log     Streams
+	blobs   Blobs
+	checked *checkedBlobs
+	erased  projections.Erasures
+	jobs    *cache[*jobEvidence]
+	found   findings
+	sum     Evidence
 	// allowMissingBlobs is set if a missing blob is not a fault, as in a bundle.
 	allowMissingBlobs bool
 	draws             *drawKeys // nil if draws cannot be recomputed
@@ -88,6 +96,7 @@ type lastAttempt struct {
 
 func newEvidenceVerifier(log Streams, opts Options) *evidenceVerifier {
 	x := &evidenceVerifier{log: log, blobs: opts.Blobs, erased: opts.erased, draws: opts.draws, found: findings{max: opts.MaxFound}}
+	x.checked = newCheckedBlobs()
 	never := func(*jobEvidence) bool { return false }
 	x.jobs = newCache(max(1, opts.MaxOpen/opts.Workers), never, func(string, *jobEvidence) {})
 	return x
@@ -100,6 +109,13 @@ func (x *evidenceVerifier) process(ctx context.Context, r *events.Record) error 
 	if err != nil {
 		return nil // the first pass of the audit has reported the malformed record
 	}
+	if err := x.verifyFact(ctx, r, f); err != nil {
+		return err
+	}
+	return x.verifyUsedContent(ctx, r, f)
+}
+
+func (x *evidenceVerifier) verifyFact(ctx context.Context, r *events.Record, f events.Fact) error {
 	if settled, ok := f.(*eventv1.JobsSettled); ok {
 		return x.verifyReuses(ctx, r, settled)
 	}
@@ -358,29 +374,4 @@ func checksum(status eventv1.ResultStatus, fuel uint64, out *eventv1.BlobRef) (s
 		return sum, false
 	}
 	return proof.Checksum(status, fuel, digest), true
-}
-
-// verifyBlob checks that a blob exists and matches its hash and size.
-func (x *evidenceVerifier) verifyBlob(ctx context.Context, r *events.Record, what string, ref *eventv1.BlobRef) error {
-	var sum [32]byte
-	if x.blobs == nil || !copyHash(&sum, ref.GetSha256()) {
-		return nil
-	}
-	if x.erased[sum] != nil {
-		x.sum.Deleted++
-		return nil
-	}
-	x.sum.Blobs++
-	data, err := x.blobs.Get(ctx, sum)
-	switch {
-	case errors.Is(err, events.ErrNotFound) && x.allowMissingBlobs:
-		x.sum.Blobs--
-	case errors.Is(err, events.ErrNotFound):
-		x.found.add(r, Blob, "%s %x is missing", what, sum)
-	case err != nil:
-		return fmt.Errorf("read %s %x: %w", what, sum, err)
-	case sha256.Sum256(data) != sum || uint64(len(data)) != ref.GetSize():
-		x.found.add(r, Blob, "%s %x does not match its hash or size", what, sum)
-	}
-	return nil
 }

@@ -29,8 +29,8 @@ func (x *evidenceVerifier) verifyOutputSpec(ctx context.Context, r *events.Recor
 		return nil
 	}
 	data, err := x.blobs.Get(ctx, sum)
-	if errors.Is(err, events.ErrNotFound) {
-		return nil // missing blobs are not reported by this check
+	if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrCorruptBlob) {
+		return nil // verifyUsedContent reports it.
 	}
 	if err != nil {
 		return fmt.Errorf("read output %x: %w", sum, err)

@@ -3,7 +3,6 @@ package audit
 import (
 	"context"
 	"errors"
-	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/events"
@@ -53,7 +52,7 @@ func (x *evidenceVerifier) verifyProof(ctx context.Context, r *events.Record, e 
 			return nil
 		}
 		if err != nil {
-			return fmt.Errorf("read %s %x: %w", part.what, sum, err)
+			return x.reportLost(r, part.what, sum, err)
 		}
 		*part.to = data
 	}

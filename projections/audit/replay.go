@@ -16,7 +16,8 @@ import (
 )
 
 // Blobs reads content by its SHA-256. Get MUST return an error that matches events.ErrNotFound for
-// unknown content. It need not verify the content that it returns.
+// unknown content. It need not verify the content that it returns; if it does, the error for a
+// mismatch MUST match events.ErrCorruptBlob.
 type Blobs interface {
 	Get(ctx context.Context, sum [32]byte) ([]byte, error)
 }
@@ -50,7 +51,7 @@ type Options struct {
 	// MaxOpen is the maximum number of streams kept in memory. An evicted stream is read again at
 	// its next record. The default is 200,000.
 	MaxOpen int
-	// MaxFound is the maximum number of divergences to list. The default is 20.
+	// MaxFound is the maximum number of divergences to list, apart from damaged or missing blobs. The default is 20.
 	MaxFound int
 
 	draws       *drawKeys            // collected by the first pass for the second
@@ -95,7 +96,8 @@ func Replay(ctx context.Context, log Log, opts Options) (Report, error) {
 			return Report{}, err
 		}
 	}
-	report.Divergences, report.Found = found.count, found.kept
+	report.Divergences = found.count
+	report.Found = found.listed()
 	if report.Found == nil {
 		report.Found = []Divergence{}
 	}

@@ -88,7 +88,7 @@ type Report struct {
 	History       history.Counts `json:"history"`
 	Seconds       float64        `json:"seconds"` // duration of the command replay, without the verification of evidence
 	EventsPerS    float64        `json:"events_per_s"`
-	Found         []Divergence   `json:"found"` // the first MaxFound divergences, in log order
+	Found         []Divergence   `json:"found"` // the first MaxFound divergences and all lost content, in log order
 
 	Foreign   projections.Foreign   `json:"foreign"`   // skipped, and not included in Streams and Events
 	Retention projections.Retention `json:"retention"` // warnings, which are not divergences
@@ -110,6 +110,7 @@ type findings struct {
 	count uint64
 	max   int
 	kept  []Divergence
+	lost  []Divergence // one for each damaged or missing blob; max does not apply
 }
 
 func (f *findings) add(r *events.Record, kind Kind, format string, args ...any) {
@@ -124,7 +125,16 @@ func (f *findings) add(r *events.Record, kind Kind, format string, args ...any) 
 // merge adds the findings of other and keeps the earliest divergences of both.
 func (f *findings) merge(other findings) {
 	f.count += other.count
+	f.lost = append(f.lost, other.lost...)
 	f.kept = append(f.kept, other.kept...)
 	slices.SortStableFunc(f.kept, func(a, b Divergence) int { return cmp.Compare(a.Position, b.Position) })
 	f.kept = f.kept[:min(len(f.kept), f.max)]
+}
+
+// listed returns the kept divergences and the lost blobs, in log order.
+func (f *findings) listed() []Divergence {
+	slices.SortFunc(f.lost, func(a, b Divergence) int { return cmp.Compare(a.Detail, b.Detail) })
+	all := slices.Concat(f.kept, f.lost)
+	slices.SortStableFunc(all, func(a, b Divergence) int { return cmp.Compare(a.Position, b.Position) })
+	return all
 }

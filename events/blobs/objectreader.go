@@ -1,0 +1,69 @@
+package blobs
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"hash"
+	"io"
+
+	"gocloud.dev/blob"
+)
+
+// An objectReader reads a blob that is an object of its own. It verifies the hash before it returns the last bytes,
+// so that no consumer ever has all of a damaged blob.
+type objectReader struct {
+	store  *Store
+	ctx    context.Context // of the call that opened the object
+	object *blob.Reader
+	sum    [32]byte
+	hash   hash.Hash
+	left   int64 // bytes that have not been read
+	err    error // the result of all further reads, once it is set
+}
+
+func (s *Store) openObject(ctx context.Context, sum [32]byte) (*objectReader, error) {
+	object, err := s.bucket.NewReader(ctx, Key(sum), nil)
+	if err != nil {
+		return nil, s.readFailure(ctx, sum, err)
+	}
+	size := object.Size()
+	if size < 0 || size > s.max {
+		object.Close()
+		return nil, fmt.Errorf("%w has the invalid size of %d bytes", s.markDamaged(ctx, sum), size)
+	}
+	return &objectReader{store: s, ctx: ctx, object: object, sum: sum, hash: sha256.New(), left: size}, nil
+}
+
+func (r *objectReader) Read(p []byte) (int, error) {
+	if r.err != nil {
+		return 0, r.err
+	}
+	n, err := io.ReadFull(r.object, p[:min(int64(len(p)), r.left)])
+	r.hash.Write(p[:n])
+	r.left -= int64(n)
+	switch {
+	case err != nil:
+		r.err = fmt.Errorf("get blob %x: %w", r.sum, unavailable(r.ctx, err))
+	case r.left > 0:
+		return n, nil
+	case [32]byte(r.hash.Sum(nil)) != r.sum:
+		r.err = r.store.markDamaged(r.ctx, r.sum)
+	default:
+		r.err = io.EOF
+		return n, nil
+	}
+	return 0, r.err
+}
+
+// readAll returns the verified content, and closes the reader.
+func (r *objectReader) readAll() ([]byte, error) {
+	defer r.Close()
+	data := make([]byte, r.left)
+	if _, err := r.Read(data); err != nil { // Read fills its buffer.
+		return nil, err
+	}
+	return data, nil
+}
+
+func (r *objectReader) Close() error { return r.object.Close() }
