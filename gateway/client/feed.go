@@ -153,6 +153,7 @@ func (f *feed) addRest(ctx context.Context, id string, known []*eventv1.ChunkPar
 	ctx, cancel := context.WithCancel(ctx)
 	defer f.uploader.close()
 	defer cancel()
+	f.uploader.pipeline = id
 	parts := make(chan part, parallelUploads)
 	go f.produce(ctx, known, parts)
 	for {

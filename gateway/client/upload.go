@@ -70,6 +70,7 @@ func (c *Client) Upload(ctx context.Context, chunks iter.Seq[Chunk], progress Pr
 type uploader struct {
 	client   *Client
 	progress Progress
+	pipeline string              // for whose input the chunks are, once it exists; it is set while no upload runs
 	memory   *semaphore.Weighted // each batch in flight holds a share of maxUploadMemory
 	senders  *semaphore.Weighted // each chunk that is being sent holds one of parallelUploads
 
@@ -247,7 +248,7 @@ func (u *uploader) send(ctx context.Context, it *item) error {
 	known := u.probe(ctx, it.sum)
 	if !known {
 		err := u.retry(ctx, func(ctx context.Context) error {
-			_, err := u.client.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: it.data})
+			_, err := u.client.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: it.data, Pipeline: u.pipeline})
 			return err
 		})
 		if err != nil {

@@ -90,7 +90,7 @@ func (a *API) PutBlob(ctx context.Context, req *operatorv1.PutBlobRequest) (*ope
 		ref, err := a.findBlob(ctx, req.Sha256)
 		return &operatorv1.PutBlobResponse{Ref: ref}, err
 	}
-	refs, err := a.putBlobs(ctx, req.Data)
+	refs, err := a.putBlobs(ctx, req.Pipeline, req.Data)
 	return &operatorv1.PutBlobResponse{Ref: refs[0]}, err
 }
 

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -71,21 +72,27 @@ func (a *API) PutBlobs(ctx context.Context, req *operatorv1.PutBlobsRequest) (*o
 			return nil, invalidField(fmt.Sprintf("data[%d]", i), "must be at most 16 MiB")
 		}
 	}
-	refs, err := a.putBlobs(ctx, req.Data...)
+	refs, err := a.putBlobs(ctx, req.Pipeline, req.Data...)
 	if err != nil {
 		return nil, err
 	}
 	return &operatorv1.PutBlobsResponse{Refs: refs}, nil
 }
 
-// putBlobs stores the caller's uploads durably, and records that a client owns them.
-func (a *API) putBlobs(ctx context.Context, data ...[]byte) ([]*eventv1.BlobRef, error) {
+// putBlobs stores the caller's uploads durably, and records their owner. pipeline may be empty.
+func (a *API) putBlobs(ctx context.Context, pipeline string, data ...[]byte) ([]*eventv1.BlobRef, error) {
 	refs := make([]*eventv1.BlobRef, len(data))
+	u, err := a.beginUpload(ctx, pipeline)
+	if err != nil {
+		return refs, err
+	}
 	release, err := a.admitUpload(ctx, nil, data...)
 	defer release()
 	if err != nil {
 		return refs, err
 	}
+	ctx, cancel := uninterrupted(ctx)
+	defer cancel()
 	if err := packTogether(ctx, a, data, func(d []byte) []byte { return d }); err != nil {
 		return refs, err
 	}
@@ -94,13 +101,11 @@ func (a *API) putBlobs(ctx context.Context, data ...[]byte) ([]*eventv1.BlobRef,
 		return err
 	})
 	staged := slices.ContainsFunc(data, func(d []byte) bool { return len(d) <= events.MaxStagedBytes })
-	if err == nil && staged && a.deps.SyncStaged != nil {
-		err = a.deps.SyncStaged(ctx)
+	if staged && a.deps.SyncStaged != nil {
+		if err := a.deps.SyncStaged(ctx); err != nil {
+			return refs, err
+		}
 	}
-	if c := callerOf(ctx); err == nil && c.role == Client {
-		err = eachBlob(ctx, len(refs), func(ctx context.Context, i int) error {
-			return a.owners.Claim(ctx, c.owner, [32]byte(refs[i].Sha256), refs[i].Size)
-		})
-	}
-	return refs, err
+	claimErr := a.claimUpload(ctx, u, refs) // After a failure, some of the blobs may be stored.
+	return refs, cmp.Or(err, claimErr)
 }

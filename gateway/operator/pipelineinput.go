@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/manifest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -24,27 +26,46 @@ func (a *API) AddChunks(ctx context.Context, req *operatorv1.AddChunksRequest) (
 	if len(req.Inputs) == 0 && req.More {
 		return nil, invalidField("inputs", "must not be empty if more is set")
 	}
-	tenant, err := a.pipelineTenant(ctx, callerOf(ctx), req.Id)
+	if err := events.CheckEntityID(req.Id); err != nil { // beginUpload would accept an empty one.
+		return nil, err
+	}
+	u, err := a.beginUpload(ctx, req.Id)
 	if err != nil {
 		return nil, err
 	}
-	add := &eventv1.AddChunks{First: req.First, More: req.More}
-	if len(req.Inputs) > 0 {
-		current, err := a.policies.current(ctx, a.deps.Log)
-		if err != nil {
-			return nil, err
-		}
-		release, err := a.admitInputs(ctx, tenant, req.Inputs)
-		defer release()
-		if err != nil {
-			return nil, err
-		}
-		if add.Part, err = a.storeInputs(ctx, tenant, req.Inputs, current.policy.GetMaxInputBytes()); err != nil {
-			return nil, err
-		}
+	if len(req.Inputs) == 0 {
+		return &operatorv1.AddChunksResponse{}, a.addPart(ctx, req, nil)
 	}
-	_, err = a.deps.Orchestrator.Do(ctx, actors.PipelineAddress(req.Id), &eventv1.Command{Kind: &eventv1.Command_AddChunks{AddChunks: add}})
+	current, err := a.policies.current(ctx, a.deps.Log)
+	if err != nil {
+		return nil, err
+	}
+	release, err := a.admitInputs(ctx, u.tenant, req.Inputs)
+	defer release()
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := uninterrupted(ctx)
+	defer cancel()
+	part, err := a.storeInputs(ctx, u.tenant, req.Inputs, current.policy.GetMaxInputBytes())
+	if err != nil {
+		return nil, err
+	}
+	err = a.addPart(ctx, req, part)
+	if errors.Is(err, pipeline.ErrEnded) || errors.Is(err, actors.ErrDeleted) { // No fact refers to what was stored.
+		stored := []*eventv1.BlobRef{part.Manifest}
+		for _, in := range req.Inputs {
+			stored = appendData(stored, in.Data)
+		}
+		err = cmp.Or(a.claimUpload(ctx, u, stored), err)
+	}
 	return &operatorv1.AddChunksResponse{}, err
+}
+
+func (a *API) addPart(ctx context.Context, req *operatorv1.AddChunksRequest, part *eventv1.ChunkPart) error {
+	add := &eventv1.Command_AddChunks{AddChunks: &eventv1.AddChunks{First: req.First, More: req.More, Part: part}}
+	_, err := a.deps.Orchestrator.Do(ctx, actors.PipelineAddress(req.Id), &eventv1.Command{Kind: add})
+	return err
 }
 
 // prepareManifest sets the spec's manifest from whichever form of the input the request has, and

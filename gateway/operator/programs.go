@@ -47,7 +47,7 @@ func (a *API) admitProgram(ctx context.Context, req *operatorv1.AdmitModuleReque
 			"change them so that it is admitted again, for example by adding REVISION=2 to program.env")
 	}
 	if len(req.Module) > 0 { // The caller can then name the program by its hash, with any settings.
-		_, err = a.putBlobs(ctx, program)
+		_, err = a.putBlobs(ctx, "", program)
 	}
 	return admitted, err
 }

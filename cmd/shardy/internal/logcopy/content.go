@@ -93,7 +93,7 @@ func (c *copier) inParallel(ctx context.Context, n int, do func(context.Context,
 }
 
 // eachContent passes each blob that can be found only through the source log to do, once. Those are
-// the blobs in the log itself, and those in packs. It holds the hashes of all of them in memory.
+// the blobs in the log itself, and those in packs, unless they are deleted. It holds their hashes in memory.
 func (c *copier) eachContent(ctx context.Context, phase Phase, do func([]events.Blob) error) (err error) {
 	store, err := c.openStore(ctx, c.Source)
 	if err != nil {
@@ -114,7 +114,7 @@ func (c *copier) eachContent(ctx context.Context, phase Phase, do func([]events.
 	}
 	for _, all := range []iter.Seq2[events.Blob, error]{c.staged(ctx, store), c.packed(ctx, store)} {
 		for b, err := range all {
-			if err == nil && !seen.Has(b.Sum()) {
+			if err == nil && !seen.Has(b.Sum()) && c.erased[b.Sum()] == nil {
 				seen[b.Sum()] = struct{}{}
 				if batch = append(batch, b); len(batch) == contentBatch {
 					err = flush()

@@ -33,3 +33,30 @@ func TestCopyAcceptsDeletedManifest(t *testing.T) {
 	must(t, err)
 	x.checkMoved(from, to)
 }
+
+func TestMoveBackErasesWhatWasDeletedMeanwhile(t *testing.T) {
+	for _, kinds := range [][2]string{{"local", "plain"}, {"local", "server"}, {"server", "local"}} {
+		old, current := newSide(kinds[0], new(fault)), newSide(kinds[1], new(fault))
+		x := newFixture(t, old)
+		_, err := x.copy(old, current)
+		must(t, err)
+		sum := events.NewBlob(x.content[0]).Sum()
+		x.content = x.content[1:]
+		_, err = old.Log.(events.Stager).Staged(t.Context(), sum)
+		must(t, err)
+		drafts, err := events.Encode(events.Origin{ID: events.NewCommandID(sum[:])}, []events.Fact{
+			&eventv1.DeletionRequested{Number: 1},
+			&eventv1.ErasureAnnounced{Sha256: [][]byte{sum[:]}, Last: true},
+			&eventv1.ErasureDecided{},
+		})
+		must(t, err)
+		_, err = current.Log.Append(t.Context(), deletion.Address(1).Stream(), events.Any, drafts...)
+		must(t, err)
+		_, err = x.copy(current, old)
+		must(t, err)
+		x.checkMoved(current, old)
+		if _, err := old.Log.(events.Stager).Staged(t.Context(), sum); !errors.Is(err, events.ErrNotFound) {
+			t.Errorf("%v: a read of the deleted content returns %v", kinds, err)
+		}
+	}
+}

@@ -7,12 +7,12 @@
 //
 //  1. It checks that the target is a prefix of the source, and marks it as unfinished. An
 //     orchestrator refuses such a log, but may still use the source.
-//  2. It copies the small content, and then the events.
+//  2. It erases deleted content from the target, and copies the other small content and then the events.
 //  3. It reads both logs again and compares them, and gives the target the source's checkpoint origin.
 //  4. It marks the source as left, and then the target as finished. An orchestrator refuses both
 //     logs between these two writes.
 //
-// Nothing is ever removed from either log. Large content stays in the bucket, which both logs share.
+// No event is ever removed from either log. Large content stays in the bucket, which both logs share.
 package logcopy
 
 import (
@@ -23,6 +23,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 )
 
@@ -93,6 +94,7 @@ type copier struct {
 	from, to deployment.Move // the last moves of the source and the target
 	history  string          // see deployment.Move
 	foreign  map[string]*foreignStream
+	erased   projections.Erasures
 	result   Result
 }
 
@@ -121,6 +123,12 @@ func (c *copier) run(ctx context.Context) error {
 		if err := c.mark(ctx, c.Target, &c.to, deployment.NewMoveID(), deployment.Arriving, c.Source); err != nil {
 			return err
 		}
+	}
+	if err := c.readErasures(ctx); err != nil {
+		return err
+	}
+	if err := c.eraseInTarget(ctx); err != nil {
+		return fmt.Errorf("apply the deletions to %s: %w", c.Target.Name, err)
 	}
 	if err := c.copyContent(ctx); err != nil {
 		return fmt.Errorf("%s: %w", CopyingContent, err)

@@ -41,6 +41,7 @@ type serverLog struct {
 	events.Log
 	events.Stager
 	events.Atomic
+	events.Eraser
 }
 
 func (l serverLog) AppendChains(ctx context.Context, appends []events.Chained) ([]events.Outcome, error) {
@@ -106,7 +107,7 @@ func newSide(kind string, f *fault) Side {
 	case "plain":
 		return Side{Log: plainLog{log}, Name: kind, Remote: true}
 	case "server":
-		return Side{Log: serverLog{log, log, log}, Name: kind, Remote: true}
+		return Side{Log: serverLog{log, log, log, log}, Name: kind, Remote: true}
 	}
 	return Side{Log: log, Name: kind}
 }

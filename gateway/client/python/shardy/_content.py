@@ -4,7 +4,7 @@ import contextlib
 from collections.abc import Sequence
 
 from ._channel import Channel, Kind
-from ._errors import DataError
+from ._errors import DataError, InvalidArgumentError
 from ._inputs import MAX_CHUNK_BYTES, Chunk
 from ._stop import Stop
 from ._wire import BlobRef, Message, from_base64, to_base64
@@ -20,18 +20,18 @@ def pieces(data: bytes) -> list[bytes]:
     return [data[at : at + MAX_CHUNK_BYTES] for at in range(0, len(data), MAX_CHUNK_BYTES)]
 
 
-def store(channel: Channel, blobs: Sequence[bytes], stop: Stop) -> list[BlobRef]:
-    """Upload the blobs that the orchestrator lacks, and return the references of all."""
+def store(channel: Channel, blobs: Sequence[bytes], stop: Stop, pipeline: str = "") -> list[BlobRef]:
+    """Upload the blobs that the orchestrator lacks, and return the references of all. A pipeline's uploads are deleted with it."""
     refs = [BlobRef.of(blob) for blob in blobs]
     distinct = list(dict(zip(refs, blobs, strict=True)).items())
     for at in range(0, len(distinct), MAX_BLOBS_PER_CALL):
         asked = distinct[at : at + MAX_BLOBS_PER_CALL]
         response = channel.call("ContentService/FindBlobs", {"sha256": [to_base64(ref.sha256) for ref, _ in asked]}, Kind.UPLOAD, stop)
-        _put(channel, [blob for (_, blob), found in zip(asked, response["found"], strict=True) if not found], stop)
+        _put(channel, [blob for (_, blob), found in zip(asked, response["found"], strict=True) if not found], stop, pipeline)
     return refs
 
 
-def _put(channel: Channel, blobs: list[bytes], stop: Stop) -> None:
+def _put(channel: Channel, blobs: list[bytes], stop: Stop, pipeline: str) -> None:
     groups: list[list[bytes]] = []
     size = 0
     for blob in blobs:
@@ -41,10 +41,15 @@ def _put(channel: Channel, blobs: list[bytes], stop: Stop) -> None:
         groups[-1].append(blob)
         size += len(blob)
     for group in groups:
-        channel.call("ContentService/PutBlobs", {"data": [to_base64(blob) for blob in group]}, Kind.UPLOAD, stop)
+        data = [to_base64(blob) for blob in group]
+        if pipeline:
+            with contextlib.suppress(InvalidArgumentError):  # An earlier release of the orchestrator refuses the field.
+                channel.call("ContentService/PutBlobs", {"data": data, "pipeline": pipeline}, Kind.UPLOAD, stop)
+                continue
+        channel.call("ContentService/PutBlobs", {"data": data}, Kind.UPLOAD, stop)
 
 
-def chunk_inputs(channel: Channel, chunks: Sequence[Chunk], stop: Stop) -> list[Message]:
+def chunk_inputs(channel: Channel, chunks: Sequence[Chunk], stop: Stop, pipeline: str = "") -> list[Message]:
     """Return a ChunkInput for each chunk. Small ones carry their content, and the others are stored first."""
     inputs: list[Message] = [{"origin": chunk.origin} for chunk in chunks]
     stored, inline_bytes = [], 0
@@ -54,7 +59,7 @@ def chunk_inputs(channel: Channel, chunks: Sequence[Chunk], stop: Stop) -> list[
             inline_bytes += len(chunk.data)
         else:
             stored.append(index)
-    for index, ref in zip(stored, store(channel, [chunks[index].data for index in stored], stop), strict=True):
+    for index, ref in zip(stored, store(channel, [chunks[index].data for index in stored], stop, pipeline), strict=True):
         inputs[index]["ref"] = ref.message()
     return inputs
 

@@ -43,7 +43,7 @@ def add_rest(channel: Channel, pipeline: str, parts: Parts, stop: Stop) -> None:
     """Add the remaining parts, and end the input."""
     while True:
         first = parts.taken
-        inputs = chunk_inputs(channel, parts.take_part(), stop)
+        inputs = chunk_inputs(channel, parts.take_part(), stop, pipeline)
         channel.call("PipelineInputService/AddChunks", {"id": pipeline, "first": first, "inputs": inputs, "more": parts.more}, Kind.UPLOAD, stop)
         if not parts.more:
             return

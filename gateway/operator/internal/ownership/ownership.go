@@ -96,9 +96,14 @@ func address(sum [32]byte) actors.Address {
 
 // Claim durably records that the owner has sent the content's bytes. A size of 0 means that it is unknown.
 func (r *Registry) Claim(ctx context.Context, owner string, sum [32]byte, size uint64) error {
+	return r.ClaimFor(ctx, "", owner, sum, size)
+}
+
+// ClaimFor is like Claim. Unless pipeline is empty, a new claim ends with the deletion of that pipeline.
+func (r *Registry) ClaimFor(ctx context.Context, pipeline, owner string, sum [32]byte, size uint64) error {
 	generation := r.generation()
 	_, err := r.host.Do(ctx, address(sum), &eventv1.Command{Kind: &eventv1.Command_ClaimContent{
-		ClaimContent: &eventv1.ClaimContent{Owner: owner, Size: size},
+		ClaimContent: &eventv1.ClaimContent{Owner: owner, Size: size, Pipeline: pipeline},
 	}})
 	// During a rolling upgrade, the shard may be on an older member that does not support claims.
 	// The claim is then valid only in this process, until a job refers to the content.
