@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/x/diskspace"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -199,6 +200,9 @@ func (p *pendingResult) giveBack(err error) bool {
 		g.log.Error("proof cannot be checked", "job", p.task.Job, "slot", p.task.Slot, "error", err)
 		p.session.endRecording(p.task.Token)
 		g.strip(p.task.Task, eventv1.StripReason_STRIP_REASON_UNDELIVERED, clip(err.Error()))
+	case errors.Is(err, diskspace.ErrFull): // The dispatcher holds the slot back until there is space.
+		p.replyStale()
+		g.strip(p.task.Task, eventv1.StripReason_STRIP_REASON_UNDELIVERED, diskspace.ErrFull.Error())
 	case isLost(err):
 		p.replyStale()
 		g.stripLost(p.task.Task, "the input or the verification key")

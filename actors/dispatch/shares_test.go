@@ -248,3 +248,18 @@ func TestSuspendedTenantOnlyFinishesStartedJobs(t *testing.T) {
 	m.Suspend("ada", "")
 	expect(t, m, "new/0>w2")
 }
+
+func TestPauseAlsoHoldsStartedJobs(t *testing.T) {
+	m := dispatch.New(dispatch.Config{})
+	m.Ready(worker("w1"))
+	m.Seek(seek("started", 0, 1))
+	expect(t, m, "started/0>w1")
+	m.Pause("no space")
+	m.Ready(worker("w2"))
+	expect(t, m, "")
+	if lines := strings.Join(m.Explain("started"), "\n"); !strings.Contains(lines, "no space") {
+		t.Errorf("the job is explained as %q", lines)
+	}
+	m.Pause("")
+	expect(t, m, "started/1>w2")
+}

@@ -96,6 +96,11 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations: {summary: "Less than 5% of a disk is free."}
+      - alert: ShardyDiskFull
+        expr: shardy_disk_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "Uploads and new work are refused for lack of disk space."}
       - alert: ShardyAPIErrors
         expr: |
           sum by (job) (rate(shardy_api_requests_total{code=~"internal|unknown|unavailable|data_loss"}[5m]))

@@ -196,6 +196,15 @@ tests:
       - expr: count by (job) (ALERTS{alertname="ShardyDiskAlmostFull", alertstate="firing"})
         eval_time: 10m
         exp_samples: [{labels: '{job="shardy-bad"}', value: 1}]
+  - name: ShardyDiskFull
+    interval: 1m
+    input_series:
+      - {series: 'shardy_disk_full{job="shardy-bad", instance="a"}', values: '1x10'}
+      - {series: 'shardy_disk_full{job="shardy-good", instance="a"}', values: '0x10'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="ShardyDiskFull", alertstate="firing"})
+        eval_time: 10m
+        exp_samples: [{labels: '{job="shardy-bad"}', value: 1}]
   - name: ShardyAPIErrors
     interval: 1m
     input_series:

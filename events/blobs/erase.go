@@ -33,7 +33,8 @@ func (s *Store) Erase(ctx context.Context, sums [][32]byte) error {
 		return nil
 	}
 	defer s.dropCached(sums)
-	if err := errors.Join(s.eraseStaged(ctx, sums), s.eraseInBucket(ctx, sums)); err != nil {
+	// The bucket comes first, because the log needs free space to replace its segments.
+	if err := errors.Join(s.eraseInBucket(ctx, sums), s.eraseStaged(ctx, sums)); err != nil {
 		return fmt.Errorf("erase content: %w", err)
 	}
 	return nil

@@ -40,6 +40,12 @@ func isTemporary(key, suffix string) bool {
 	return err == nil
 }
 
+// DirOf returns the directory of the store that [Open] would open at an address, or "" if it is not a directory.
+func DirOf(at string) string {
+	path, _, _ := localPath(at) // Open reports an invalid address.
+	return path
+}
+
 // localPath reports whether a store's address refers to a local directory, and returns its path if
 // so.
 func localPath(at string) (path string, local bool, err error) {

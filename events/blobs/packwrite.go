@@ -187,7 +187,7 @@ func (s *Store) writeBatch(ctx context.Context, blobs []packedBlob) error {
 	}
 	id, data := newPackID(), encodePack(blobs)
 	pack := newLoadedPack(blobs, int64(len(data)), time.Now(), s.epoch.Load())
-	if err := s.writeChecked(ctx, id.key(), data); err != nil {
+	if err := s.writeContent(ctx, id.key(), data); err != nil {
 		return fmt.Errorf("put blob: %w", err)
 	}
 	s.packs.Add(id, pack)

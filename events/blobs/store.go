@@ -75,6 +75,8 @@ type Options struct {
 	Readers Readers
 	// MaxBytes is the size limit of one blob. The default is DefaultMaxBytes.
 	MaxBytes int64
+	// Space, if it is not nil, admits the writes of content to the log and to a directory.
+	Space Space
 }
 
 // Readers describes the processes that share a bucket.
@@ -88,6 +90,7 @@ type Store struct {
 	bucket *blob.Bucket
 	dir    *localDir // nil unless the bucket is a local directory
 	stager events.Stager
+	space  Space
 	max    int64
 	slack  time.Duration // objectStoreSlack, or 0 for a directory or memory
 
@@ -132,7 +135,7 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{max: opts.MaxBytes, written: written, readers: opts.Readers}
+	s := &Store{max: opts.MaxBytes, written: written, readers: opts.Readers, space: opts.Space}
 	if s.packs, err = lru.New[packID, *loadedPack](cachedPacks); err != nil {
 		return nil, err
 	}
@@ -205,7 +208,8 @@ func (s *Store) put(ctx context.Context, content events.Blob, urgent bool) (Ref,
 	switch {
 	case err != nil:
 	case s.stager != nil && len(data) <= events.MaxStagedBytes:
-		if err = s.stager.Stage(ctx, content); err != nil {
+		err = s.withSpace(len(data), func() error { return s.stager.Stage(ctx, content) })
+		if err != nil {
 			err = fmt.Errorf("put blob: %w", err)
 		}
 	case !s.Packs() || len(data) > events.MaxStagedBytes:
@@ -298,7 +302,7 @@ func (s *Store) upload(ctx context.Context, sum [32]byte, data []byte) error {
 	if s.touchWritten(ctx, sum, data) {
 		return nil
 	}
-	if err := s.writeChecked(ctx, Key(sum), data); err != nil {
+	if err := s.writeContent(ctx, Key(sum), data); err != nil {
 		return fmt.Errorf("put blob: %w", err)
 	}
 	s.written.Add(sum, struct{}{})

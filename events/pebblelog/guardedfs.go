@@ -89,7 +89,7 @@ func (d *guardedFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 		return discardFile{}, nil
 	}
 	f, err := d.FS.Create(name, c)
-	return d.journal(f, err)
+	return d.journal(name, f, err)
 }
 
 func (d *guardedFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs.File, error) {
@@ -103,15 +103,15 @@ func (d *guardedFS) ReuseForWrite(from, to string, c vfs.DiskWriteCategory) (vfs
 		return discardFile{}, nil
 	}
 	f, err := d.FS.ReuseForWrite(from, to, c)
-	return d.journal(f, err)
+	return d.journal(to, f, err)
 }
 
-func (d *guardedFS) journal(f vfs.File, err error) (vfs.File, error) {
+func (d *guardedFS) journal(name string, f vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		d.fail(err)
 		return discardFile{}, nil
 	}
-	return &journalFile{File: f, d: d}, nil
+	return &journalFile{File: f, d: d, name: name}, nil
 }
 
 func (d *guardedFS) OpenDir(name string) (vfs.File, error) {
@@ -154,7 +154,8 @@ func (d *guardedFS) RemoveAll(name string) error {
 // It reports write errors to the guardedFS and hides them from Pebble.
 type journalFile struct {
 	vfs.File
-	d *guardedFS
+	name string
+	d    *guardedFS
 }
 
 // guard runs write unless the disk has already failed, and fails the disk if write returns an
@@ -189,7 +190,7 @@ func (f *journalFile) SyncTo(n int64) (full bool, err error) {
 }
 
 func (f *journalFile) Preallocate(off, n int64) error {
-	if f.d.hasFailed() {
+	if f.d.hasFailed() || lacksSpace(f.d.FS, f.name, preallocateFrom) {
 		return nil
 	}
 	// Pebble tolerates a failed preallocation. If space is short, the write itself fails.

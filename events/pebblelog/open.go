@@ -24,7 +24,7 @@ func Open(dir string, opts Options) (*Log, error) {
 		return nil, err
 	}
 	l.inherited, l.inheritedWALs = l.seq.tip.end.segment, wals
-	l.writer = segmentWriter{segments: l.segments, limit: uint32(l.opts.segmentBytes), tip: l.seq.tip}
+	l.writer = segmentWriter{segments: l.segments, limit: l.segmentLimit(), tip: l.seq.tip}
 	l.writer.fs, l.healthChecks = vfs.WithDiskHealthChecks(l.opts.fs, stuckWrite, nil, l.disk.reportStuckWrite)
 	l.seq.filter.streams, l.seq.filter.baseBudget = l.indexed.streams, l.opts.missesBeforeBloom
 	l.seq.filter.missBudget = l.seq.filter.maxMissBudget()

@@ -164,6 +164,9 @@ func (l *Log) reclaim(ctx context.Context, n uint32, selected func(sum [32]byte)
 		return left, err
 	}
 	name := l.segments.target(n)
+	if err := checkSpaceForCopy(l.opts.fs, name, after.end, holes); err != nil {
+		return left, err
+	}
 	if err := l.segments.copy(name+tempSuffix, after.end, holes); err != nil {
 		return left, errors.Join(err, l.segments.removeCopy(n))
 	}

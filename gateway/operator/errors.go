@@ -25,6 +25,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/x/diskspace"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	"github.com/shardy-network/orchestrator/projections/tenants"
@@ -140,6 +141,7 @@ var mappings = []mapping{
 	{ErrLists, connect.CodeUnavailable, "LISTS_BUILDING"},
 	{ErrNoFullNode, connect.CodeUnavailable, "NO_FULL_NODE"},
 
+	{diskspace.ErrFull, connect.CodeFailedPrecondition, "DISK_FULL"}, // Clients would retry ResourceExhausted.
 	{events.ErrBadID, connect.CodeInvalidArgument, "BAD_ID"},
 	{events.ErrConflict, connect.CodeAborted, "CONFLICT"},
 	{events.ErrNotFound, connect.CodeNotFound, "NOT_FOUND"},

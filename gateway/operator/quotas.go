@@ -69,6 +69,9 @@ func (a *API) admitPipeline(ctx context.Context, req *operatorv1.SubmitPipelineR
 // admitInputs checks the chunks that are added to a pipeline. Only stored bytes apply: a refusal for another quota would
 // end a pipeline that can wait instead.
 func (a *API) admitInputs(ctx context.Context, tenant string, inputs []*operatorv1.ChunkInput) (release func(), err error) {
+	if err := a.deps.Quotas.CheckDisk(); err != nil {
+		return func() {}, err
+	}
 	return a.deps.Quotas.Begin().Admit(ctx, tenants.Demand{Tenant: tenant, Content: func() ([]*eventv1.BlobRef, error) {
 		return inputContent(inputs), nil
 	}})
@@ -77,6 +80,9 @@ func (a *API) admitInputs(ctx context.Context, tenant string, inputs []*operator
 // admitUpload checks content that counts for each tenant of the caller's token. The uploads of admins and operators
 // belong to no tenant until work refers to them.
 func (a *API) admitUpload(ctx context.Context, refs []*eventv1.BlobRef, data ...[]byte) (release func(), err error) {
+	if err := a.deps.Quotas.CheckDisk(); err != nil && len(data) > 0 {
+		return func() {}, err
+	}
 	var releases []func()
 	release = func() {
 		for _, r := range releases {

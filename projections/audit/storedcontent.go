@@ -23,7 +23,7 @@ const (
 	maxIntactBlobs = 1 << 18
 )
 
-// checkedBlobs holds what the verifiers of one pass have learnt about the stored content. It is safe for concurrent use.
+// checkedBlobs holds what the verifiers of one pass have learnt about the content. It is safe for concurrent use.
 type checkedBlobs struct {
 	mu     sync.Mutex
 	intact map[[32]byte]uint64     // the sizes

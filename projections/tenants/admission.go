@@ -46,6 +46,9 @@ func (a *Admission) Admit(ctx context.Context, d Demand) (release func(), err er
 	if q == nil {
 		return noRelease, nil
 	}
+	if err := q.checkDiskFor(ctx, d); err != nil {
+		return noRelease, err
+	}
 	s, err := q.Settings.Lookup(ctx, d.Tenant)
 	if err != nil || s.MaxStoredBytes == 0 && s.MaxOpenJobs == 0 && s.MaxFuelPerDay == 0 {
 		return noRelease, err
@@ -69,6 +72,26 @@ func (a *Admission) Admit(ctx context.Context, d Demand) (release func(), err er
 }
 
 func noRelease() {}
+
+// CheckDisk returns the error of DiskFull. Admit applies it to new work, but cannot tell whether a demand's content
+// comes with the request, so an upload must call it too. q may be nil.
+func (q *Quotas) CheckDisk() error {
+	if q == nil || q.DiskFull == nil {
+		return nil
+	}
+	return q.DiskFull()
+}
+
+func (q *Quotas) checkDiskFor(ctx context.Context, d Demand) error {
+	full := q.CheckDisk()
+	if full == nil || !d.Work {
+		return nil
+	}
+	if repeated, err := q.exists(ctx, d.Repeats); repeated || err != nil {
+		return err
+	}
+	return full
+}
 
 func (a *Admission) measure(ctx context.Context, d Demand, s tenant.Settings) (err error) {
 	once := func(quota Quota, measure func(context.Context, string) error) error {

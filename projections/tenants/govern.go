@@ -142,6 +142,9 @@ func (s Status) Waiting(storedBytes uint64) string {
 // WhyChunksWait describes the quota that holds back the tenant's pipelines. It is only advice, so it returns "" both if
 // there is none and if that cannot be determined.
 func (q *Quotas) WhyChunksWait(ctx context.Context, name string) string {
+	if err := q.CheckDisk(); err != nil {
+		return "further chunks wait, because " + err.Error()
+	}
 	s, stored := q.Usage.Status(name), uint64(0)
 	if s.Settings.MaxStoredBytes > 0 {
 		stored, _ = q.Storage.StoredBytes(ctx, name)

@@ -52,6 +52,8 @@ type Quotas struct {
 	Log      Log
 	Runner   Runner
 	Storage  Storage
+	// DiskFull, if it is not nil, returns an error while no tenant may upload content or start work.
+	DiskFull func() error
 
 	mu        sync.Mutex // guards the fields below, and those of each gate
 	gates     map[string]*gate

@@ -31,6 +31,9 @@ type Config struct {
 	// BlobURL is the URL of the bucket for large blobs. The default is the subdirectory blobs of
 	// DataDir.
 	BlobURL string
+	// DiskReserve is the free space in bytes below which uploads and new work are refused. The default is 512 MiB or a
+	// quarter of the disk, whichever is less. A negative value disables the reserve.
+	DiskReserve int64
 	// Listen is the address of the API and the worker gateway. The default is 127.0.0.1:7420. It
 	// must be a loopback address if there are no Tokens.
 	Listen string

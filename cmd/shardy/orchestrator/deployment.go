@@ -13,7 +13,7 @@ import (
 
 // blobOptions returns the options of the blob store. The log must already be open.
 func (o *Orchestrator) blobOptions() blobs.Options {
-	opts := blobs.Options{Log: o.log, Readers: bucketReaders{o}}
+	opts := blobs.Options{Log: o.log, Readers: bucketReaders{o}, Space: o.disk}
 	if o.cfg.DataDir != "" {
 		opts.IndexDir = filepath.Join(o.cfg.DataDir, "pack-index")
 	}

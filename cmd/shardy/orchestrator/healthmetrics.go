@@ -9,7 +9,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
-	"github.com/shardy-network/orchestrator/events/pebblelog"
 	"github.com/shardy-network/orchestrator/projections/metrics"
 )
 
@@ -87,8 +86,8 @@ func (o *Orchestrator) clusterMetrics(stats host.Stats) []metrics.Figure {
 }
 
 // storeMetrics returns the metrics of the disks and the blob store, and the readiness that depends on them.
-func (o *Orchestrator) storeMetrics(ctx context.Context, stats host.Stats) []metrics.Figure {
-	all := append(o.diskMetrics(ctx, "data", o.cfg.DataDir), o.diskMetrics(ctx, "blobs", o.blobs.Dir())...)
+func (o *Orchestrator) storeMetrics(stats host.Stats) []metrics.Figure {
+	all := o.diskMetrics()
 	check, failures := o.monitor.Err(), o.blobs.Failures()
 	all = append(all,
 		gauge("ready", "1 while /readyz succeeds.", boolValue(check == nil && o.hostReady(stats) == nil)),
@@ -100,27 +99,4 @@ func (o *Orchestrator) storeMetrics(ctx context.Context, stats host.Stats) []met
 		})
 	}
 	return all
-}
-
-// diskMetrics returns the space on the file system of dir, or nothing if that is unknown.
-func (o *Orchestrator) diskMetrics(ctx context.Context, name, dir string) []metrics.Figure {
-	if dir == "" {
-		return nil
-	}
-	// The call can hang on a network file system. It then occupies one goroutine, however often it is repeated.
-	result := o.diskChecks.DoChan(name, func() (any, error) {
-		free, size, err := pebblelog.DiskSpace(dir)
-		return []metrics.Figure{
-			{Name: "disk_free_bytes", Help: "Free space on the file system of the data directory, and of the blob store if that is a directory.", Label: "directory", Of: name, Value: float64(free)},
-			{Name: "disk_size_bytes", Help: "Size of the same file systems.", Label: "directory", Of: name, Value: float64(size)},
-		}, err
-	})
-	select {
-	case r := <-result:
-		if r.Err == nil {
-			return r.Val.([]metrics.Figure)
-		}
-	case <-ctx.Done():
-	}
-	return nil
 }

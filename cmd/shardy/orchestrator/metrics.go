@@ -55,7 +55,7 @@ func (o *Orchestrator) processMetrics(ctx context.Context) []metrics.Figure {
 		})
 	}
 	// The stores come last, because one that hangs uses up the time of the scrape.
-	return slices.Concat(all, o.clusterMetrics(stats), o.meshMetrics(), o.accessMetrics(), o.workMetrics(ctx), o.tenantMetrics(ctx), o.storeMetrics(ctx, stats))
+	return slices.Concat(all, o.clusterMetrics(stats), o.meshMetrics(), o.accessMetrics(), o.workMetrics(ctx), o.tenantMetrics(ctx), o.storeMetrics(stats))
 }
 
 func gauge(name, help string, v float64) metrics.Figure {

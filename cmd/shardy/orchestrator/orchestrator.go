@@ -15,8 +15,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/singleflight"
-
 	"github.com/shardy-network/orchestrator/actors/admission/challenge"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
@@ -32,6 +30,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/kurrent"
+	"github.com/shardy-network/orchestrator/events/x/diskspace"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
@@ -64,6 +63,7 @@ type Orchestrator struct {
 	member     *membership.Membership // nil unless the log is remote
 	cluster    *clusterNode           // nil outside a cluster
 	logServer  *logserver.Server      // nil unless the log is served
+	disk       *diskspace.Guard
 	blobs      *blobs.Store
 	gate       *deleter.Gate // content is written through its store
 	holdings   *holdings.Index
@@ -100,8 +100,6 @@ type Orchestrator struct {
 	draining atomic.Bool
 	listener net.Listener
 	server   *http.Server
-
-	diskChecks singleflight.Group // see diskMetrics
 
 	closers []func() error // run in reverse order by release
 }
@@ -148,6 +146,7 @@ func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 			return fmt.Errorf("data directory: %w", err)
 		}
 	}
+	o.watchDisks()
 	if o.cfg.Cluster != nil {
 		if err := o.cfg.Cluster.Secrets.Install(o.cfg.DataDir); err != nil {
 			return err
@@ -487,6 +486,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	if o.cluster == nil {
 		open = host.Open{Jobs: o.open.OpenJobs(), Pipelines: o.open.PipelinesToReopen(), Corrected: o.open.CorrectedJobs(), Since: o.open.Since()}
 	}
+	o.disk.Notify(o.pauseIfFull)
 	o.host.Start(work, open)
 	err := o.join(ctx)
 	if err == nil {

@@ -52,6 +52,9 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 	if at := o.open.Position(); head > at {
 		res.Lag = uint64(head - at)
 	}
+	if err := o.disk.Err(); err != nil {
+		res.DiskFull = err.Error()
+	}
 	if o.tree != nil {
 		if err := o.tree.Err(); err != nil {
 			res.CheckpointError = strings.ToValidUTF8(err.Error(), "?") // It can contain a path.
@@ -121,7 +124,7 @@ func (o *Orchestrator) ready(ctx context.Context) error {
 	return o.hostReady(stats)
 }
 
-// hostReady is the part of ready that concerns the actor host.
+// hostReady is the part of ready that concerns the actor host, and the disk space that it needs.
 func (o *Orchestrator) hostReady(stats host.Stats) error {
 	switch {
 	case o.logUnavailable(stats):
@@ -131,5 +134,5 @@ func (o *Orchestrator) hostReady(stats host.Stats) error {
 	case o.cluster != nil && (o.draining.Load() || !o.member.Has()):
 		return ErrOutside
 	}
-	return nil
+	return o.disk.Err()
 }

@@ -22,7 +22,7 @@ func (o *Orchestrator) openUsage(ctx context.Context, _ events.Position) (projec
 		return nil, fmt.Errorf("usage: %w", err)
 	}
 	o.onClose(usage.Save)
-	o.quotas = &tenants.Quotas{Settings: o.tenants, Usage: usage, Log: o.log, Storage: o.holdings}
+	o.quotas = &tenants.Quotas{Settings: o.tenants, Usage: usage, Log: o.log, Storage: o.holdings, DiskFull: o.disk.Err}
 	return usage, nil
 }
 

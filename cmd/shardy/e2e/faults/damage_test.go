@@ -65,7 +65,10 @@ func TestLostContentFailsWorkUntilItIsSentAgain(t *testing.T) {
 			return err == nil
 		})
 		harm()
-		workers = []*site.Worker{s.StartWorker(fmt.Sprint("a", i), s.Addr), s.StartWorker(fmt.Sprint("b", i), s.Addr)}
+		workers = nil
+		for _, name := range []string{"a", "b"} {
+			workers = append(workers, s.StartWorker(fmt.Sprint(name, i), s.Addr, "--cache-dir", "none"))
+		}
 		s.AwaitListed("is damaged or missing in the blob store", "pipeline", "failures", id)
 		runAgain("--no-reuse")
 	}

@@ -37,7 +37,7 @@ var diskLimits = []struct {
 		exit $code`, true},
 }
 
-// TestFullDiskStopsOrchestratorCleanly submits work until the disk is full. The orchestrator must
+// TestFullDiskStopsOrchestratorCleanly submits work until a disk without a reserve is full. The orchestrator must
 // report the cause and exit with an error, leaving the log intact. After a restart with enough
 // space, it must finish every job that it had accepted.
 func TestFullDiskStopsOrchestratorCleanly(t *testing.T) {
@@ -45,7 +45,7 @@ func TestFullDiskStopsOrchestratorCleanly(t *testing.T) {
 	t.Parallel()
 	for _, c := range diskLimits {
 		t.Run(c.name, func(t *testing.T) {
-			s := site.New(t, site.QuickPolicy())
+			s := site.New(t, site.QuickPolicy(), "--disk-reserve=-1")
 			s.Must(os.MkdirAll(s.Dir, 0o700))
 			s.Must(os.MkdirAll(s.Dir+".small", 0o700))
 			cmd, stderr := startWithDiskLimit(s, c.script, c.namespace)

@@ -1,0 +1,68 @@
+package faults
+
+import (
+	"bytes"
+	"crypto/rand"
+	"fmt"
+	"net/http"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
+)
+
+func TestDeletionFreesFullDisk(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	s := site.New(t, site.QuickPolicy())
+	s.Must(os.MkdirAll(s.Dir, 0o700))
+	startWithDiskLimit(s, `mount -t tmpfs -o size=64m shardy "$KEEP" || exit 77; exec "$@"`, true)
+	timeout := "--timeout=" + site.Timeout(time.Minute).String()
+	submit := func(size, chunk int) (site.Result, []byte) {
+		var input []byte
+		for len(input) < size {
+			input = append(input, strings.ToLower(rand.Text())...)
+		}
+		file := s.WriteFile("input", input)
+		return s.Shardy("run", echoProgram, timeout, "--input", file, "--chunk-size", fmt.Sprint(chunk), "--detach"), input
+	}
+	accept := func(size, chunk int) (id string, input []byte) {
+		r, input := submit(size, chunk)
+		if r.Code != 0 {
+			t.Fatalf("exit %d: %s", r.Code, r.ErrOut)
+		}
+		return strings.TrimSpace(r.Out), input
+	}
+	ready := func() bool {
+		res, err := http.Get(s.URL() + "/readyz")
+		s.Must(err)
+		s.Must(res.Body.Close())
+		return res.StatusCode == http.StatusOK
+	}
+	old, _ := accept(22<<20, 60_000) // These chunks are in the log, so their erasure needs space.
+	s.MustRun("pipeline", "cancel", "--yes", old)
+	waiting, input := accept(16<<20, 1<<20) // Its outputs do not fit.
+	s.StartWorker("a", s.Addr)
+	s.StartWorker("b", s.Addr)
+	s.Poll("the outputs have filled the disk", func() bool { return !ready() })
+
+	const cause = "disk is full"
+	if r, _ := submit(100, 100); r.Code != 4 || !strings.Contains(r.ErrOut, cause) {
+		t.Errorf("new work: exit %d: %s", r.Code, r.ErrOut)
+	}
+	s.AwaitListed(cause, "status")
+	s.AwaitListed(cause, "pipeline", "describe", waiting)
+	if s.Metrics(s.Addr)["shardy_disk_full"] != 1 {
+		t.Error("the metric does not report the full disk")
+	}
+
+	s.MustRun("pipeline", "delete", old, "--yes", timeout)
+	s.AwaitPipeline(waiting)
+	if !bytes.Equal(s.PipelineOutput(waiting), bytes.ToUpper(input)) || !ready() {
+		t.Errorf("the output is wrong, or the process is not ready (ready: %t)", ready())
+	}
+	accept(100, 100)
+}
