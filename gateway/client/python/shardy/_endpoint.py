@@ -3,6 +3,7 @@
 import contextlib
 import http.client
 import json
+import os
 import socket
 import ssl
 import struct
@@ -11,6 +12,7 @@ from collections.abc import Generator, Iterator
 from urllib.parse import urlsplit
 
 from ._errors import APIError, api_error
+from ._process import PerProcess
 from ._stop import Stop
 from ._text import escape
 from ._wire import Message, parse_error, parse_json
@@ -38,6 +40,35 @@ NO_RESPONSE = "NO_RESPONSE"
 HTTP_STATUS = "HTTP_STATUS"
 
 
+class _IdleConnections:
+    """The connections that one process can use again. It is safe for concurrent use."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._connections: list[http.client.HTTPConnection] = []  # guarded by _lock
+
+    def take(self) -> http.client.HTTPConnection | None:
+        with self._lock:
+            while self._connections:
+                connection = self._connections.pop()
+                if _is_open(connection.sock):
+                    return connection
+                connection.close()
+        return None
+
+    def keep(self, connection: http.client.HTTPConnection) -> bool:
+        with self._lock:
+            if len(self._connections) >= MAX_IDLE_CONNECTIONS:
+                return False
+            self._connections.append(connection)
+            return True
+
+    def close(self) -> None:
+        with self._lock:
+            while self._connections:
+                self._connections.pop().close()
+
+
 class Endpoint:
     """One orchestrator. It is safe for concurrent use."""
 
@@ -48,14 +79,10 @@ class Endpoint:
         self._headers = {"Connect-Protocol-Version": "1", "User-Agent": "shardy-python"}
         if token:
             self._headers["Authorization"] = "Bearer " + token
-        self._lock = threading.Lock()
-        self._idle: list[http.client.HTTPConnection] = []  # guarded by _lock
+        self._idle = PerProcess(_IdleConnections)
 
     def close(self) -> None:
-        with self._lock:
-            idle, self._idle = self._idle, []
-        for connection in idle:
-            connection.close()
+        self._idle.get().close()
 
     def unary(self, procedure: str, request: Message, timeout: float, stop: Stop, idempotent: bool) -> Message:
         with self._exchange(procedure, "application/json", json.dumps(request).encode(), timeout, stop, idempotent) as (response, _):
@@ -67,6 +94,7 @@ class Endpoint:
     def stream(self, procedure: str, request: Message, timeout: float, stop: Stop) -> Generator[Message, None, None]:
         """Yield the messages of a streaming call. timeout applies until the response begins."""
         body = json.dumps(request).encode()
+        pid = os.getpid()
         with self._exchange(procedure, "application/connect+json", _ENVELOPE.pack(0, len(body)) + body, timeout, stop, True) as (response, sock):
             while True:
                 if not response.isclosed():
@@ -76,6 +104,8 @@ class Endpoint:
                 if flags & END_OF_STREAM:
                     break
                 yield message
+                if os.getpid() != pid:  # The caller continues on a new connection, as after any other loss.
+                    raise ConnectionError("the stream belongs to the parent process")
             response.read(1)  # This consumes the end of the body, so that the connection can be reused.
         if "error" in message:
             raise parse_error(message["error"]) or self._refusal(200)
@@ -86,7 +116,7 @@ class Endpoint:
     ) -> Iterator[tuple[http.client.HTTPResponse, socket.socket]]:
         stop.check()
         # A lost idle connection would leave the outcome of a call unknown, so calls that cannot be repeated get a new one.
-        connection = (self._take_idle() if reuse else None) or self._connect(stop)
+        connection = (self._idle.get().take() if reuse else None) or self._connect(stop)
         sock, response, complete = connection.sock, None, False
         try:
             with stop.watching(sock):
@@ -105,7 +135,7 @@ class Endpoint:
         finally:
             if response is not None:
                 response.close()
-            if not (complete and self._keep(connection)):
+            if not (complete and self._idle.get().keep(connection)):
                 connection.close()
 
     def _send(self, connection: http.client.HTTPConnection, procedure: str, content_type: str, body: bytes) -> http.client.HTTPResponse:
@@ -133,22 +163,6 @@ class Endpoint:
             message = f"cannot reach an orchestrator at {self.address}: {escape(str(error))}; {remedy}"
             raise api_error(message, "unavailable", UNREACHABLE, _NOT_EXECUTED) from None
         return connection
-
-    def _take_idle(self) -> http.client.HTTPConnection | None:
-        with self._lock:
-            while self._idle:
-                connection = self._idle.pop()
-                if _is_open(connection.sock):
-                    return connection
-                connection.close()
-        return None
-
-    def _keep(self, connection: http.client.HTTPConnection) -> bool:
-        with self._lock:
-            if len(self._idle) >= MAX_IDLE_CONNECTIONS:
-                return False
-            self._idle.append(connection)
-            return True
 
     def _parse(self, body: bytes) -> Message:
         message = parse_json(body)

@@ -2,10 +2,19 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from typing import Any
 
 
 class Error(Exception):
     """The base class of the package's exceptions."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        # By default, pickle would pass args to the constructor, whose parameters differ in some subclasses.
+        return _new_error, (type(self),), {**vars(self), "args": self.args}
+
+
+def _new_error(kind: type[Error]) -> Error:
+    return kind.__new__(kind)
 
 
 class ConfigError(Error):

@@ -17,6 +17,7 @@ from ._future import Future
 from ._options import Options
 from ._packages import read_packages
 from ._pipeline import CANCEL_TIMEOUT
+from ._process import PerProcess
 from ._runtime import Runtime
 from ._scheduler import Scheduler
 
@@ -53,10 +54,10 @@ class Executor(concurrent.futures.Executor):
         channel = self._client._channel
         runtime = Runtime(channel, options or Options(), memory_bytes)
         files = read_packages(packages, runtime.provides)
-        self._scheduler = Scheduler(channel, runtime, options or Options(), files, int.from_bytes(os.urandom(16), "little") if seed is None else seed)
+        self._scheduler = PerProcess(lambda: Scheduler(channel, runtime, options or Options(), files, seed))
         self._submissions = itertools.count()
-        self._lock = threading.RLock()
-        self._preparer = Preparer(runtime.provides, files)  # guarded by _lock
+        self._lock = PerProcess(threading.RLock)
+        self._preparer = PerProcess(lambda: Preparer(runtime.provides, files))  # guarded by _lock
         self._last_setup: Setup | None = None  # guarded by _lock
 
     def __enter__(self) -> "Executor":
@@ -70,8 +71,8 @@ class Executor(concurrent.futures.Executor):
 
     def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         """Schedule fn(*args, **kwargs). Raise TransferError if the function or an argument cannot be sent."""
-        with self._lock:
-            function = Function(self._preparer, fn)
+        with self._lock.get():
+            function = Function(self._preparer.get(), fn)
             future: Future[T] = Future(args, kwargs, function.argument(args, kwargs), next(self._submissions) << ITEM_BITS)
         self._queue(function, [future])
         return future
@@ -110,41 +111,41 @@ class Executor(concurrent.futures.Executor):
         self._check_corrections()
 
     def _shutdown(self, wait: bool, cancel: bool) -> None:
-        self._scheduler.close()
+        self._scheduler.get().close()
         if cancel:
-            self._scheduler.cancel_all()
+            self._scheduler.get().cancel_all()
         if not wait:
             return
         try:
-            self._scheduler.join(2 * CANCEL_TIMEOUT if cancel else None)
+            self._scheduler.get().join(2 * CANCEL_TIMEOUT if cancel else None)
         except KeyboardInterrupt:
-            self._scheduler.cancel_all()
+            self._scheduler.get().cancel_all()
             raise
         if self._owns_client:
             self._client.close()
 
     def _check_corrections(self) -> None:
-        if error := self._scheduler.correction:
+        if error := self._scheduler.get().correction:
             raise error
 
     def _slices(self, fn: Callable[..., T], iterables: Sequence[Iterable[Any]], size: int) -> Iterator[list[Future[T]]]:
         """Queue the calls in slices, so that workers start while later items are read, and yield the futures of each."""
         if not iterables:
             raise TypeError("map needs at least one iterable")
-        with self._lock:
-            function = Function(self._preparer, fn)
+        with self._lock.get():
+            function = Function(self._preparer.get(), fn)
         futures: list[Future[T]] = []
         held = 0
         for ordinal, args in enumerate(zip(*iterables, strict=False), next(self._submissions) << ITEM_BITS):
-            with self._lock:
+            with self._lock.get():
                 argument = function.argument(args, {})
             futures.append(Future(args, {}, argument, ordinal))
             held += len(argument) if type(argument) is bytes else 0
             if len(futures) == size or held >= SLICE_BYTES or function.is_full():
                 self._queue(function, futures)
                 if function.is_full():
-                    with self._lock:
-                        function = Function(self._preparer, fn)
+                    with self._lock.get():
+                        function = Function(self._preparer.get(), fn)
                 yield futures
                 futures, held = [], 0
         if futures:
@@ -152,7 +153,7 @@ class Executor(concurrent.futures.Executor):
             yield futures
 
     def _queue(self, function: Function, futures: list[Future[Any]]) -> None:
-        with self._lock:
+        with self._lock.get():
             setup, last = function.setup(), self._last_setup
             # Equal setups and equal code become one object, so that a loop of submit keeps one copy of a large value.
             if last and setup.code == last.code:
@@ -160,7 +161,7 @@ class Executor(concurrent.futures.Executor):
             self._last_setup = setup = last if last and setup == last else setup
         for future in futures:
             future._setup = setup
-        self._scheduler.add(setup.code, futures)
+        self._scheduler.get().add(setup.code, futures)
 
     def _results(
         self, futures: collections.deque[Future[T]], slices: Iterator[list[Future[T]]], refill_at: int, deadline: float | None

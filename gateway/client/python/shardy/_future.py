@@ -1,6 +1,7 @@
 """The future of one call."""
 
 import concurrent.futures
+import os
 from collections.abc import Callable
 from typing import Any, TypeVar
 
@@ -23,10 +24,24 @@ class Future(concurrent.futures.Future[T]):
         self._ordinal = ordinal  # It identifies the call within its executor, and seeds its random numbers.
         self._setup: Setup | None = None
         self._on_cancel: Callable[[], None] | None = None  # set while the call is in a wave
+        self._pid = os.getpid()
+
+    def result(self, timeout: float | None = None) -> T:
+        self._require_reachable()
+        return super().result(timeout)
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        self._require_reachable()
+        return super().exception(timeout)
+
+    def _require_reachable(self) -> None:
+        """Refuse to wait in the child of a fork, which lacks the thread that would deliver the outcome."""
+        if self._state == "PENDING" and os.getpid() != self._pid:
+            raise RuntimeError(f"process {self._pid} submitted this call before a fork: wait for its result there")
 
     def cancel(self) -> bool:
         """Cancel the call unless it is done. Its pipeline is cancelled once none of its calls remain."""
-        if not super().cancel():
+        if os.getpid() != self._pid or not super().cancel():
             return False
         with self._condition:
             first = self._state == "CANCELLED"

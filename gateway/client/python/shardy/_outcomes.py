@@ -50,7 +50,20 @@ class RemoteTraceback(Exception):
 
 @functools.cache
 def _error_class(base: str) -> type[RemoteError]:
-    return type(base, (_CATCHABLE[base], RemoteError), {"__module__": "shardy.remote", "__str__": RemoteError.__str__}) if base else RemoteError
+    if not base:
+        return RemoteError
+
+    def reduce(error: RemoteError) -> tuple[Any, ...]:
+        """Name the base, because pickle cannot import a class that is made on demand."""
+        return _new_remote_error, (base,), {**vars(error), "args": error.args}
+
+    body = {"__module__": "shardy.remote", "__str__": RemoteError.__str__, "__reduce__": reduce}
+    return type(base, (_CATCHABLE[base], RemoteError), body)
+
+
+def _new_remote_error(base: str) -> RemoteError:
+    kind = _error_class(base)
+    return kind.__new__(kind)
 
 
 def split_output(output: bytes, calls: int) -> tuple[list[Any], dict[int, Any]]:
@@ -76,7 +89,7 @@ def remote_error(description: Any, call: str, job: str, sources: Sequence[Source
     if type(args := decode(encoded_args)) is not tuple:
         raise DecodeError("the output has an exception with malformed arguments")
     base = next((base for base in bases if type(base) is str and base in _CATCHABLE), "")
-    error = (kind := _error_class(base)).__new__(kind)
+    error = _new_remote_error(base)
     error.args, error.job, error.type_name = args, job, escape(name)
     error._message = escape_lines(message) if name == base else f"{error.type_name}: {escape_lines(message)}"
     error.traceback = escape_lines(_locate(text, sources))

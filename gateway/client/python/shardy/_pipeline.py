@@ -3,6 +3,7 @@
 import atexit
 import contextlib
 import itertools
+import os
 import threading
 from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass
@@ -14,6 +15,7 @@ from ._errors import APIError, Error, Failure, PipelineError
 from ._inputs import Parts
 from ._options import whole_fuel
 from ._order import Reorderer
+from ._process import PerProcess
 from ._results import Result, job_failure, list_failures, watch
 from ._stop import Stop, Stopped
 from ._text import escape
@@ -64,10 +66,11 @@ class Pipeline:
     def __init__(self, channel: Channel, id: str, *, owned: bool) -> None:
         self.id = id
         self._channel = channel
+        self._pid = os.getpid()
         self._owned = owned  # Nobody else would continue the pipeline, so an interruption cancels it.
         self._upload: threading.Thread | None = None
         self._upload_stop = Stop()
-        self._lock = threading.Lock()
+        self._lock = PerProcess(threading.Lock)
         self._upload_error: BaseException | None = None  # guarded by _lock
         self._readers: set[Stop] = set()  # the calls to interrupt if the upload fails; guarded by _lock
 
@@ -78,6 +81,8 @@ class Pipeline:
         return self
 
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None) -> None:
+        if self._is_inherited():
+            return
         if error is None:
             self.finish_upload()
         elif not isinstance(error, PipelineError):
@@ -131,7 +136,8 @@ class Pipeline:
 
     def cancel(self, reason: str = "cancelled by the Python client") -> bool:
         """Cancel the pipeline, which keeps its verified outputs. Return False if it had already completed or failed."""
-        self._upload_stop.set()
+        if not self._is_inherited():
+            self._upload_stop.set()
         return _submit.cancel(self._channel, self.id, reason, Stop())
 
     def resume(self, *, fuel: int | float = 0, memory_bytes: int = 0, max_output_bytes: int = 0, max_failures: int | None = None) -> None:
@@ -141,9 +147,15 @@ class Pipeline:
 
     def finish_upload(self) -> None:
         """Wait until the orchestrator has the whole input, and raise the error that prevented that."""
+        if self._upload and self._is_inherited():
+            raise RuntimeError(f"process {self._pid} uploads the input of {self.id}: call finish_upload there")
         with self._reading(None):
             if self._upload:
                 self._upload.join()
+
+    def _is_inherited(self) -> bool:
+        """Report whether the handle came through a fork. The parent still uploads the input and reads the results."""
+        return os.getpid() != self._pid
 
     def _output_refs(self, stop: Stop) -> list[BlobRef]:
         """Wait until the pipeline has completed, and return the references of its outputs in order."""
@@ -164,21 +176,21 @@ class Pipeline:
     def _reading(self, timeout: float | None) -> Iterator[Stop]:
         """Run a block that waits for the pipeline. An error of the upload ends it, and takes precedence over its own."""
         stop = Stop(timeout)
-        with self._lock:
+        with self._lock.get():
             self._readers.add(stop)
             if self._upload_error:
                 stop.set()
         try:
             yield stop
         except KeyboardInterrupt:
-            if self._owned:
+            if self._owned and not self._is_inherited():
                 self._abandon("the client was interrupted")
             raise
         except (Stopped, PipelineError):
             if not self._upload_error:
                 raise
         finally:
-            with self._lock:
+            with self._lock.get():
                 self._readers.discard(stop)
         if self._upload and self._upload_error:
             self._upload.join()  # The thread may still be cancelling the pipeline.
@@ -194,7 +206,7 @@ class Pipeline:
         self._upload.start()
 
     def _finish_at_exit(self) -> None:
-        if not self._upload_stop.is_set() and not self._upload_error:
+        if not (self._is_inherited() or self._upload_stop.is_set() or self._upload_error):
             self.finish_upload()
 
     def _run_upload(self, parts: Parts) -> None:
@@ -209,10 +221,10 @@ class Pipeline:
             atexit.unregister(self._finish_at_exit)
 
     def _fail_upload(self, error: BaseException) -> None:
-        with self._lock:
+        with self._lock.get():
             self._upload_error = error
         if self._owned:
             abandon(self._channel, self.id, "the client could not complete the input")
-        with self._lock:
+        with self._lock.get():
             for reader in self._readers:
                 reader.set()

@@ -17,6 +17,7 @@ from ._job import CODE_FILE
 from ._options import Options, pipeline_spec
 from ._packages import Files
 from ._pipeline import Pipeline, abandon
+from ._process import PerProcess
 from ._stop import Stop
 from ._wire import BlobRef, Message
 
@@ -68,7 +69,8 @@ class Runtime:
         self.fuel_limit = int(options.fuel or self._template["fuelLimit"])
         self._base_memory = int(runtime["memoryBytes"])
         self._support = _support_files()
-        self._lock = threading.Lock()  # It is held during a compilation, so that concurrent waves do not repeat it.
+        # The lock is held during a compilation, so that concurrent waves do not repeat it.
+        self._lock = PerProcess(threading.Lock)
         self._stored: dict[tuple[tuple[str, bytes], ...], list[BlobRef]] = {}  # guarded by _lock
 
     def template(self, code: Code, packages: Files, seed: int, stop: Stop) -> Message:
@@ -94,7 +96,7 @@ class Runtime:
     def _store(self, files: Files, stop: Stop) -> list[BlobRef]:
         """Return the shared blobs with the files and their bytecode."""
         key = tuple(files.items())
-        with self._lock:
+        with self._lock.get():
             if key not in self._stored:
                 chunks = _source_chunks(files)
                 others = b"".join(record(b"F", name, data) for name, data in sorted(files.items()) if not name.endswith(".py"))

@@ -3,6 +3,7 @@
 import atexit
 import collections
 import contextlib
+import os
 import threading
 import time
 from typing import Any
@@ -111,12 +112,13 @@ class Lane:
 class Scheduler:
     """Its dispatcher thread runs only while there are calls. Futures are never settled under its lock, because they run callbacks."""
 
-    def __init__(self, channel: Channel, runtime: Runtime, options: Options, packages: Files, seed: int) -> None:
+    def __init__(self, channel: Channel, runtime: Runtime, options: Options, packages: Files, seed: int | None) -> None:
         self._channel = channel
         self._runtime = runtime
         self._options = options
         self._packages = packages
-        self._seed = seed
+        self._seed = int.from_bytes(os.urandom(16), "little") if seed is None else seed
+        self._pid = os.getpid()
         self._local = threading.local()
         self.correction: CorrectedError | None = None  # the first one
         self.changed = threading.Condition()  # It guards the fields below, and the lanes.
@@ -174,6 +176,8 @@ class Scheduler:
 
     def _cancel_at_exit(self) -> None:
         """Cancel the remaining calls. They have no effects, and nobody can read their results."""
+        if os.getpid() != self._pid:  # The child of a fork inherits the handler, but the calls are its parent's.
+            return
         self.cancel_all()
         self.join(CANCEL_TIMEOUT)
 

@@ -59,15 +59,16 @@ def _source_of(code: types.CodeType, filename: str) -> Source:
         headers = [f"class {class_name}:", indent[0] + header]
     else:
         headers = [header] if indent else []
-    codes = list(_nested_codes(code))
-    loads = (i.argval for c in codes for i in dis.get_instructions(c) if i.opname in ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS"))
+    nesting = len(headers)
+    if headers and _uses_own_name_as_global(code, class_name):
+        headers.append(f"{indent}global {code.co_name}")
     return Source(
         text="\n".join([*headers, body, ""]),
-        nesting=len(headers),
+        nesting=nesting,
         filename=filename,
         line_offset=node.lineno - 1 - len(headers),
-        global_names=tuple(sorted(set(loads))),
-        attribute_names=frozenset(name for c in codes for name in c.co_names),
+        global_names=tuple(sorted(_global_names(code))),
+        attribute_names=frozenset(name for c in _nested_codes(code) for name in c.co_names),
         imports=tuple(imports_of([] if isinstance(node, ast.Lambda) else node.body)),
     )
 
@@ -77,6 +78,22 @@ def _nested_codes(code: types.CodeType) -> Iterator[types.CodeType]:
     for constant in code.co_consts:
         if isinstance(constant, types.CodeType):
             yield from _nested_codes(constant)
+
+
+def _global_names(code: types.CodeType) -> set[str]:
+    loads = ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS")
+    return {i.argval for nested in _nested_codes(code) for i in dis.get_instructions(nested) if i.opname in loads}
+
+
+def _uses_own_name_as_global(code: types.CodeType, class_name: str) -> bool:
+    """Report whether a function reads a global of its own name, as a recursive one or a method max that calls max does.
+
+    When its definition is compiled inside a wrapper, that name is the wrapper's variable unless it is declared global.
+    """
+    name = code.co_name
+    if class_name.strip("_") and name.startswith("__") and not name.endswith("__"):
+        name = f"_{class_name.lstrip('_')}{name}"
+    return name not in code.co_freevars and name in _global_names(code)
 
 
 def _find(code: types.CodeType, text: str) -> tuple[Definition, str]:
@@ -106,6 +123,8 @@ def _compiles_to(node: Definition, class_name: str, code: types.CodeType) -> boo
     module = ast.parse(f"class {class_name or '_'}:\n def _({', '.join(code.co_freevars)}): pass")
     outer = module.body[0].body[0]  # type: ignore[attr-defined]
     outer.body = [ast.copy_location(ast.Expr(node), node) if isinstance(node, ast.Lambda) else node]
+    if _uses_own_name_as_global(code, class_name):
+        outer.body.insert(0, ast.copy_location(ast.Global([code.co_name]), node))
     with warnings.catch_warnings():
         warnings.simplefilter("ignore")
         try:

@@ -289,6 +289,29 @@ class ExecutorTest(unittest.TestCase):
         )
         self.assertEqual(self.site.run_python("main.py", cwd=directory), "started\n[Score(value=1), Score(value=4)]\nTrue\n")
 
+    def test_recursive_functions_of_a_script(self) -> None:
+        directory = self.files(
+            main="""
+            import functools, shardy
+            def fib(n):
+                return n if n < 2 else fib(n - 1) + fib(n - 2)
+            def even(n):
+                return n == 0 or odd(n - 1)
+            def odd(n):
+                return n != 0 and even(n - 1)
+            class Numbers:
+                def sum(self, n):
+                    return sum(range(n))
+            if __name__ == "__main__":
+                @functools.cache
+                def ways(n):
+                    return 1 + sum(ways(k) for k in range(n))
+                with shardy.Executor() as pool:
+                    print(pool.submit(lambda n: (fib(n), even(n), Numbers().sum(n), ways(n)), 10).result())
+            """
+        )
+        self.assertEqual(self.site.run_python("main.py", cwd=directory), "(55, True, 45, 1024)\n")
+
     def test_notebook_cells(self) -> None:
         """The cells run in IPython if it is installed, and otherwise as IPython runs them, with their source only in linecache."""
         directory = self.files(
