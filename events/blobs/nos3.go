@@ -2,7 +2,11 @@
 
 package blobs
 
-import "gocloud.dev/blob"
+import (
+	"net/url"
+
+	"gocloud.dev/blob"
+)
 
 // Without the S3 driver, these functions of s3.go have nothing to do.
 
@@ -14,4 +18,6 @@ func isWriteConflict(error) bool { return false }
 
 func isMissingBucket(error) bool { return false }
 
-func withDriverDefaults(at string) string { return at }
+func isRefusedCondition(error) bool { return false }
+
+func addDriverDefaults(*url.URL) {}

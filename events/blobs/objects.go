@@ -141,15 +141,33 @@ func (o *Objects) Delete(ctx context.Context, name string) error {
 // files of interrupted writes.
 func (o *Objects) List(ctx context.Context, prefix string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
+		for entry, err := range o.Entries(ctx, prefix) {
+			if !yield(entry.Name, err) {
+				return
+			}
+		}
+	}
+}
+
+// An Entry describes an object in a listing.
+type Entry struct {
+	Name     string
+	Size     int64     // in bytes
+	Modified time.Time // by the clock of the file system or the server
+}
+
+// Entries is like List, but also yields the attributes of the objects.
+func (o *Objects) Entries(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
+	return func(yield func(Entry, error) bool) {
 		for list := o.store.bucket.List(&blob.ListOptions{Prefix: prefix}); ; {
 			obj, err := list.Next(ctx)
 			switch {
 			case errors.Is(err, io.EOF):
 				return
 			case err != nil:
-				yield("", objectError(ctx, "list "+prefix, err))
+				yield(Entry{}, objectError(ctx, "list "+prefix, err))
 				return
-			case obj.Key != createLock && !yield(obj.Key, nil):
+			case obj.Key != createLock && !yield(Entry{Name: obj.Key, Size: obj.Size, Modified: obj.ModTime}, nil):
 				return
 			}
 		}

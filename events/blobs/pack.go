@@ -11,7 +11,7 @@ import (
 )
 
 // A pack is one object in the bucket that holds several small blobs. It keeps its name when blobs are
-// removed from it, and never gains one, so its size identifies its version. It consists of:
+// removed from it, and never gains one, so its size identifies its set of blobs. It consists of:
 //
 //	packMagic
 //	the number of blobs, 4 bytes

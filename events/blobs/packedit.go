@@ -62,11 +62,15 @@ func (s *Store) tryEditPack(ctx context.Context, id packID, change packChange) (
 	if !write {
 		return false, nil
 	}
+	condition, err := s.condition(ctx, f.version)
+	if err != nil {
+		return false, err
+	}
 	defer s.packs.Remove(id)
 	if claim != nil {
 		err = claim.commit(encodePack(kept))
 	} else {
-		err = s.write(ctx, id.key(), bytes.NewReader(encodePack(kept)), f.version)
+		err = s.write(ctx, id.key(), bytes.NewReader(encodePack(kept)), condition)
 	}
 	// A removal cannot be conditional. It is safe once the pack is empty, because a pack never gains a blob.
 	if err == nil && len(kept) == 0 {

@@ -2,6 +2,7 @@ package blobs
 
 import (
 	"context"
+	"slices"
 	"time"
 )
 
@@ -81,10 +82,18 @@ func (s *Store) isYoung(written time.Time) bool { return time.Since(written) < s
 
 // rewritePack renews a pack in an object store by writing it again under its key, unless it is young. Concurrent calls
 // share one write.
+//
+// An ETag is usually a hash of the content, so a concurrent sweep would not notice a write of the same bytes. The
+// renewal therefore changes the order of the blobs. A pack with a single blob cannot be renewed, and stays old.
 func (s *Store) rewritePack(ctx context.Context, id packID) error {
 	_, err, _ := s.renewals.Do(string(id[:]), func() (any, error) {
 		defer s.packs.Remove(id)
-		return s.editPack(ctx, id, func(f packFile) ([]packedBlob, bool) { return f.blobs, !s.isYoung(f.written) })
+		return s.editPack(ctx, id, func(f packFile) ([]packedBlob, bool) {
+			if len(f.blobs) < 2 || s.isYoung(f.written) {
+				return nil, false
+			}
+			return slices.Concat(f.blobs[1:], f.blobs[:1]), true
+		})
 	})
 	return err
 }

@@ -4,7 +4,9 @@ package blobs
 
 import (
 	"errors"
+	"net/http"
 	"net/url"
+	"os"
 
 	"github.com/aws/aws-sdk-go-v2/feature/s3/transfermanager"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -42,14 +44,33 @@ func hasS3Code(err error, code string) bool {
 	return errors.As(err, &refusal) && refusal.ErrorCode() == code
 }
 
-// withDriverDefaults completes the URL of a bucket. By default the SDK would print a warning for every response without
-// a checksum, although the store compares all content with its hash.
-func withDriverDefaults(at string) string {
-	const validation = "response_checksum_validation"
-	u, err := url.Parse(at)
-	if err != nil || u.Scheme != "s3" || u.Query().Has(validation) {
-		return at
+// isRefusedCondition reports whether the condition of an upload was false, or was not understood.
+func isRefusedCondition(err error) bool {
+	var response interface{ HTTPStatusCode() int }
+	if !errors.As(err, &response) {
+		return false
 	}
-	u.RawQuery = validation + "=when_required&" + u.RawQuery
-	return u.String()
+	status := response.HTTPStatusCode()
+	return status == http.StatusPreconditionFailed || status == http.StatusNotImplemented ||
+		hasS3Code(err, "InvalidArgument")
+}
+
+// addDriverDefaults switches the SDK's optional checksums off, since the store compares all content with its hash. The
+// SDK would print a warning for every response without one. Over HTTPS it would also send each upload with a trailer,
+// which many servers other than Amazon's refuse.
+func addDriverDefaults(u *url.URL) {
+	if u.Scheme != "s3" {
+		return
+	}
+	query := u.Query()
+	settings := []string{"response_checksum_validation"}
+	otherServer := query.Has("endpoint") || os.Getenv("AWS_ENDPOINT_URL") != "" || os.Getenv("AWS_ENDPOINT_URL_S3") != ""
+	if otherServer && os.Getenv("AWS_REQUEST_CHECKSUM_CALCULATION") == "" {
+		settings = append(settings, "request_checksum_calculation")
+	}
+	for _, name := range settings {
+		if !query.Has(name) {
+			u.RawQuery = name + "=when_required&" + u.RawQuery
+		}
+	}
 }

@@ -31,6 +31,7 @@ func TestS3(t *testing.T) {
 	}{
 		{"multipart upload", testMultipartUpload},
 		{"renewal and sweep", testRenewalAndSweep},
+		{"conditional writes", testConditionalWrites},
 		{"markers", testMarkers},
 		{"wrong configuration", testWrongConfiguration},
 		{"outage", testOutage},
@@ -67,6 +68,10 @@ func testRenewalAndSweep(t *testing.T, server *s3test.Server) {
 	}
 	wantStored(t, sweeper, []events.Blob{renewed[0], shrunk[0], large[0]})
 	wantErased(t, sweeper, []events.Blob{shrunk[1], shrunk[2], large[1]})
+}
+
+func testConditionalWrites(t *testing.T, server *s3test.Server) {
+	must(t, openPacking(t, server.Bucket(t), Options{Log: plainLog{memlog.New()}}).CheckPacks(t.Context()))
 }
 
 func testMarkers(t *testing.T, server *s3test.Server) {

@@ -18,7 +18,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -115,6 +114,7 @@ type Store struct {
 	loads     singleflight.Group           // reads of packs, by ID and epoch
 	renewals  singleflight.Group           // calls of rewritePack, by ID
 	logFailed atomic.Bool                  // whether the log has failed to record a pack, and has not answered since
+	ifMatch   atomic.Int32                 // an ifMatchSupport
 	// rewriting are locks, indexed by packID.stripe. One is held while a pack is read and written again.
 	rewriting [256]sync.Mutex
 }
@@ -163,12 +163,11 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 	case at == "mem://":
 		s.bucket = memblob.OpenBucket(nil)
 	default:
-		scheme, _, _ := strings.Cut(at, "://")
-		if !blob.DefaultURLMux().ValidBucketScheme(scheme) {
-			return nil, fmt.Errorf("%w: this binary has no driver for %s://; use a directory, or build with `go build -tags s3` for S3", ErrConfig, scheme)
-		}
 		s.slack = objectStoreSlack
-		s.bucket, err = blob.OpenBucket(ctx, withDriverDefaults(at))
+		s.bucket, err = openObjectStore(ctx, at)
+		if err != nil {
+			return nil, err
+		}
 	}
 	if err != nil {
 		return nil, fmt.Errorf("blob store: %w", err)
@@ -264,6 +263,9 @@ func (s *Store) check(content events.Blob) error {
 
 // Packs reports whether the store writes small blobs in packs.
 func (s *Store) Packs() bool {
+	if ifMatchSupport(s.ifMatch.Load()).isBroken() {
+		return false
+	}
 	return s.index != nil && s.stager == nil && (s.readers == nil || s.readers.CanReadPacks())
 }
 

@@ -171,6 +171,9 @@ func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 	if err := o.bindStores(ctx); err != nil {
 		return err
 	}
+	if err := o.blobs.CheckPacks(ctx); err != nil {
+		o.cfg.Logger.Warn("the blob store has failed the test of conditional writes, which packs need", "error", err)
+	}
 	if o.cfg.LogURL != "" && o.cfg.Cluster == nil {
 		o.member = membership.New(membership.Config{Log: o.log, Node: o.cfg.Node, Logger: o.cfg.Logger})
 		if err := o.member.Join(ctx); err != nil {

@@ -54,7 +54,7 @@ func Start(t testing.TB) *Server {
 	soaktest.NeedExtra(t, err)
 	s := &Server{program: program, dir: t.TempDir()}
 	s.ports, err = freePorts()
-	if err := errors.Join(err, isolateSDK(), os.WriteFile(filepath.Join(s.dir, "s3.json"), []byte(identities), 0o600)); err != nil {
+	if err := errors.Join(err, IsolateSDK(), os.WriteFile(filepath.Join(s.dir, "s3.json"), []byte(identities), 0o600)); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(s.Stop)
@@ -62,7 +62,8 @@ func Start(t testing.TB) *Server {
 	return s
 }
 
-var isolateSDK = sync.OnceValue(func() (err error) {
+// IsolateSDK replaces the AWS variables as Start does, for a test that has its own server.
+var IsolateSDK = sync.OnceValue(func() (err error) {
 	for _, variable := range os.Environ() {
 		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
 			err = errors.Join(err, os.Unsetenv(name))
