@@ -116,7 +116,6 @@ func Dial(ctx context.Context, url, subprotocol string, opt Options) (*Conn, err
 	d := websocket.Dialer{
 		ReadBufferSize: readBuffer, WriteBufferSize: dialWriteBuffer, WriteBufferPool: &dialBuffers,
 		Subprotocols: []string{subprotocol},
-		Proxy:        http.ProxyFromEnvironment,
 		NetDialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			raw, err := opt.Dial(ctx, network, address)
 			if err != nil {
@@ -126,6 +125,7 @@ func Dial(ctx context.Context, url, subprotocol string, opt Options) (*Conn, err
 			return c.buffered, nil
 		},
 	}
+	useProxy(&d, http.ProxyFromEnvironment)
 	ws, resp, err := d.DialContext(ctx, url, nil)
 	if err != nil {
 		if c.buffered != nil {
