@@ -123,6 +123,11 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations: {summary: "No backup has succeeded in the last two days."}
+      - alert: ShardyBackupFailing
+        expr: max by (job) (shardy_backup_unfinished_runs) > 1 # One run may be in progress.
+        for: 30m
+        labels: {severity: warning}
+        annotations: {summary: "Backups fail, and the destination may be damaged."}
       - alert: ShardyDeletionStuck
         expr: max by (job) (shardy_deletion_running) == 1
         for: 2h

@@ -243,6 +243,15 @@ tests:
       - expr: count by (job) (ALERTS{alertname="ShardyBackupOld", alertstate="firing"})
         eval_time: 70m
         exp_samples: [{labels: '{job="shardy-bad"}', value: 1}]
+  - name: ShardyBackupFailing
+    interval: 1m
+    input_series:
+      - {series: 'shardy_backup_unfinished_runs{job="shardy-bad", instance="a"}', values: '2x40'}
+      - {series: 'shardy_backup_unfinished_runs{job="shardy-good", instance="a"}', values: '1x40'}
+    promql_expr_test:
+      - expr: count by (job) (ALERTS{alertname="ShardyBackupFailing", alertstate="firing"})
+        eval_time: 40m
+        exp_samples: [{labels: '{job="shardy-bad"}', value: 1}]
   - name: ShardyDeletionStuck
     interval: 1m
     input_series:

@@ -47,6 +47,7 @@ type backups struct {
 	restored    *transparency.Restore // the log's last restore, or nil; it cannot change while the log is served
 	schedule    *backup.Schedule      // nil without BackupConfig.To
 	lastSuccess atomic.Int64          // in microseconds, as the latest scrape that could read the log has found it
+	unfinished  atomic.Int64          // the runs since then, from the same scrape
 }
 
 // openBackups reads the log's last restore, and prepares the orchestrator's own backups.
@@ -84,6 +85,17 @@ func (o *Orchestrator) backupMetric(ctx context.Context, logUnavailable bool) me
 	}
 	return gauge("backup_last_success_timestamp_seconds", "Unix time at which the latest backup was completed, or 0 if there is none.",
 		float64(o.backups.lastSuccess.Load())/1e6)
+}
+
+// unfinishedBackupsMetric is like backupMetric, for the number of later runs.
+func (o *Orchestrator) unfinishedBackupsMetric(ctx context.Context, logUnavailable bool) metrics.Figure {
+	if !logUnavailable {
+		if n, err := backup.Unfinished(ctx, o.log); err == nil {
+			o.backups.unfinished.Store(n)
+		}
+	}
+	return gauge("backup_unfinished_runs", "Backups that were started since the latest complete one, up to 100.",
+		float64(o.backups.unfinished.Load()))
 }
 
 // backupAPI implements BackupService for one caller.

@@ -39,6 +39,7 @@ func (o *Orchestrator) processMetrics(ctx context.Context) []metrics.Figure {
 		counter("stale_messages", "Acknowledgements and results ignored because they arrived too late.", float64(gw.Stale)),
 	}
 	all = append(all, o.backupMetric(ctx, o.logUnavailable(stats)))
+	all = append(all, o.unfinishedBackupsMetric(ctx, o.logUnavailable(stats)))
 	if o.tree != nil {
 		all = append(all, gauge("log_tree_stopped", "1 if the log's Merkle tree has stopped growing and signing, because the log contradicts a signed checkpoint or the tree's directory is damaged.", boolValue(o.tree.Err() != nil)))
 	}

@@ -58,6 +58,7 @@ func TestBackupUnderLoadAndRestore(t *testing.T) {
 		t.Errorf("the last backup is %+v, want removed content and none missing", last)
 	}
 	awaitPage(s, "/metrics", "shardy_backup_last_success_timestamp_seconds 1.")
+	awaitPage(s, "/metrics", "shardy_backup_unfinished_runs 0")
 	s.Stop() // It signs the record of the backup, which the backup lacks.
 	old := filepath.Join(t.TempDir(), "old")
 	s.Must(os.Rename(s.Dir, old))
@@ -66,6 +67,7 @@ func TestBackupUnderLoadAndRestore(t *testing.T) {
 	s.RunJSON(4, "restore", to, "--data-dir", s.Dir)
 	s.RunJSON(4, "restore", to, "--data-dir", old, "--passphrase-file", passphrase)
 	s.MustRun("restore", to, "--data-dir", s.Dir, "--passphrase-file", passphrase, "--checkpoint", old, "--reason", "the disk has failed")
+	s.MustRun("audit", "verify", "--data-dir", s.Dir)
 	s.Flags = append(s.Flags, "--backup-to", to, "--backup-every", "0", "--backup-passphrase-file", passphrase)
 	s.Start()
 	s.StartWorkers(2)
@@ -74,6 +76,7 @@ func TestBackupUnderLoadAndRestore(t *testing.T) {
 	if examples.Digest(s.Assemble(program, s.PipelineOutput(pipeline))) != s.Reference(program, true) {
 		t.Error("the pipeline's output is wrong")
 	}
+	awaitPage(s, "/metrics", "shardy_backup_unfinished_runs 1") // A backup has its own start, but not its end.
 	awaitPage(s, "/checkpoint", "/restore-")
 	if out := s.MustRun("status").Out; !strings.Contains(out, "lost event") || strings.Contains(out, "not signing") {
 		t.Errorf("status does not show the restore, or a problem:\n%s", out)
@@ -96,6 +99,8 @@ func TestBackupUnderLoadAndRestore(t *testing.T) {
 	if r.Code != 1 || !strings.Contains(r.Out, "which were lost in the restore at") || strings.Contains(r.Out, "DOES NOT MATCH") {
 		t.Errorf("audit verify with a lost checkpoint: exit %d\n%s", r.Code, r.Out)
 	}
+	s.Must(os.RemoveAll(filepath.Join(s.Dir, "tree")))
+	s.RunJSON(3, "audit", "verify", "--data-dir", s.Dir) // The restore's checkpoint no longer covers the log.
 }
 
 // TestRestoredSoleValidatorDoesNotStartItsChainAgain checks that a restore leads neither to other blocks for

@@ -195,19 +195,26 @@ func (a *archive) readManifest(ctx context.Context, number int64) (*manifest, er
 	return m, nil
 }
 
+// readObject returns the verified bytes of an object.
+func (a *archive) readObject(ctx context.Context, o object) ([]byte, error) {
+	data, err := a.readFile(ctx, o.Name, min(o.Size, maxObjectBytes))
+	if err == nil && digest(data) != o.SHA256 {
+		return nil, damaged(o.Name, "it does not match its SHA-256")
+	}
+	return data, err
+}
+
 // readItems returns the verified items of an object.
 func (a *archive) readItems(ctx context.Context, o object) (items [][]byte, _ error) {
 	if o == (object{}) {
 		return nil, nil
 	}
-	data, err := a.readFile(ctx, o.Name, min(o.Size, maxObjectBytes))
+	data, err := a.readObject(ctx, o)
 	if err != nil {
 		return nil, err
 	}
-	if digest(data) != o.SHA256 {
-		return nil, damaged(o.Name, "it does not match its SHA-256")
-	}
-	if data, err = decompressor().DecodeAll(data, nil); err == nil {
+	data, err = decompressor().DecodeAll(data, nil)
+	if err == nil {
 		items, err = parseItems(data)
 	}
 	if err != nil {

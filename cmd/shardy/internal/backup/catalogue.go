@@ -30,15 +30,11 @@ func (c *catalogue) noteReplaced(m *manifest) {
 // parallelReads is the number of manifests that are read at once. It hides the latency of an object store.
 const parallelReads = 16
 
+// readCatalogue reads the manifests with the numbers up to last. If it fails, the catalogue has those before the one
+// that could not be read.
 func (a *archive) readCatalogue(ctx context.Context, last int64) (catalogue, error) {
-	return a.readManifests(ctx, 1, last)
-}
-
-// readManifests reads the manifests with the numbers from first to last. If it fails, the catalogue has those
-// before the one that could not be read.
-func (a *archive) readManifests(ctx context.Context, first, last int64) (catalogue, error) {
 	c := catalogue{replaced: map[string]bool{}}
-	for ; first <= last; first += parallelReads {
+	for first := int64(1); first <= last; first += parallelReads {
 		var read [parallelReads]*manifest
 		var errs [parallelReads]error
 		var reading sync.WaitGroup
@@ -58,7 +54,7 @@ func (a *archive) readManifests(ctx context.Context, first, last int64) (catalog
 	return c, nil
 }
 
-// readAll reads all manifests, like readManifests. It continues after a damaged one, because a later one may have
+// readAll reads all manifests, like readCatalogue. It continues after a damaged one, because a later one may have
 // replaced the packs of an earlier backup.
 func (a *archive) readAll(ctx context.Context) (catalogue, error) {
 	numbers, err := a.numbers(ctx)

@@ -139,10 +139,10 @@ func (r *run) retryMissing(ctx context.Context) error {
 	return r.fetch(ctx, wanted)
 }
 
-// purge replaces the packs that have deleted blobs, and returns the number of those blobs. The replacement
-// takes effect with the next commit.
-func (r *run) purge(ctx context.Context) (removed int64, _ error) {
-	if len(r.erased) == 0 {
+// replacePacks replaces the packs that are damaged or have deleted blobs, and returns the number of those blobs. The
+// replacement takes effect with the next commit.
+func (r *run) replacePacks(ctx context.Context) (removed int64, _ error) {
+	if len(r.erased) == 0 && len(r.damage) == 0 {
 		return 0, nil
 	}
 	if err := r.commit(ctx); err != nil { // The run's own packs may have such blobs.
@@ -164,7 +164,7 @@ func (r *run) purge(ctx context.Context) (removed int64, _ error) {
 			}
 			for i, pack := range g.Packs {
 				kept := slices.DeleteFunc(index[i], r.isErased)
-				if c.replaced[pack.Name] || len(kept) == len(index[i]) {
+				if c.replaced[pack.Name] || len(kept) == len(index[i]) && r.damage[pack.Name] == nil {
 					continue
 				}
 				removed, r.next.Replaces = removed+int64(len(index[i])-len(kept)), append(r.next.Replaces, pack.Name)

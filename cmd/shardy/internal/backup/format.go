@@ -59,6 +59,9 @@ type completion struct {
 	NewEvents  int64  `json:"new_events"`
 	Bytes      int64  `json:"bytes"` // written since the previous backup
 	Missing    int64  `json:"missing"`
+	// Earlier releases ignore these two fields, and do not write them.
+	Checked checkMark `json:"checked,omitzero"`
+	Keys    string    `json:"keys,omitempty"` // the SHA-256 of the file with the encrypted keys
 }
 
 type bookmark struct {
@@ -112,7 +115,10 @@ func manifestName(number int64) string { return fmt.Sprintf("%s%010d", manifestD
 
 func dataPrefix(number int64) string { return fmt.Sprintf("%s%010d/", dataDir, number) }
 
-var objectName = regexp.MustCompile(`^data/\d{10}/[A-Z2-7]{26}\.[a-z]+$`)
+var (
+	objectName = regexp.MustCompile(`^data/\d{10}/[A-Z2-7]{26}\.[a-z]+$`)
+	inDataDir  = regexp.MustCompile(`^data/\d{10}/.`) // also matches temporary files
+)
 
 // These are the limits on what is read. A pack may consist of one blob of the largest size.
 const (

@@ -70,3 +70,14 @@ func LastCompleted(ctx context.Context, log events.Log, destination string) (*ev
 	}
 	return nil, nil
 }
+
+// Unfinished counts the runs that have started since the latest recorded backup, up to maxRecorded.
+func Unfinished(ctx context.Context, log events.Log) (n int64, _ error) {
+	for fact, err := range newestFirst(ctx, log, actors.BackupsAddress) {
+		if _, started := fact.(*eventv1.BackupStarted); !started || n == maxRecorded {
+			return n, err
+		}
+		n++
+	}
+	return n, nil
+}

@@ -73,9 +73,11 @@ type Report struct {
 	Signed int64 `json:"signed"`
 	// KeysChecked is false for encrypted keys without their passphrase. The checkpoint's signature is then not
 	// checked either.
-	KeysChecked bool     `json:"keys_checked"`
-	Damaged     int64    `json:"damaged"`
-	Damage      []string `json:"damage"` // describes the first of the damaged files
+	KeysChecked bool `json:"keys_checked"`
+	// KeysUnchanged is set if such keys match the hash that the backup has of their file.
+	KeysUnchanged bool     `json:"keys_unchanged"`
+	Damaged       int64    `json:"damaged"`
+	Damage        []string `json:"damage"` // describes the first of the damaged files
 }
 
 // count adds err to the report if it describes damage, and otherwise returns it.
@@ -139,8 +141,12 @@ func (a *archive) noBackup(number int64) error {
 func (a *archive) verifyKeys(ctx context.Context, m *manifest, passphrase string, r *Report) (checkpoint.Head, error) {
 	signed := []byte(m.Complete.Checkpoint)
 	head, _ := checkpoint.Read(signed) // There may be none.
-	if encrypted, err := a.encrypted(ctx); err != nil || encrypted && passphrase == "" {
+	encrypted, err := a.encrypted(ctx)
+	if err != nil {
 		return head, err
+	}
+	if encrypted && passphrase == "" {
+		return head, a.verifySealedKeys(ctx, m, r)
 	}
 	k, err := a.readKeys(ctx, passphrase)
 	if err != nil {
@@ -151,6 +157,19 @@ func (a *archive) verifyKeys(ctx context.Context, m *manifest, passphrase string
 	}
 	r.KeysChecked = true
 	return head, nil
+}
+
+// verifySealedKeys compares the encrypted keys with the backup's hash of them, if it has one.
+func (a *archive) verifySealedKeys(ctx context.Context, m *manifest, r *Report) error {
+	sealed, err := a.readFile(ctx, encryptedKeysFile, maxKeysBytes)
+	if err != nil || m.Complete.Keys == "" {
+		return err
+	}
+	if digest(sealed) != m.Complete.Keys {
+		return damaged(encryptedKeysFile, "it has changed since the latest backup; give its passphrase to check it")
+	}
+	r.KeysUnchanged = true
+	return nil
 }
 
 func (a *archive) verifyEvents(ctx context.Context, c catalogue, latest *manifest, head checkpoint.Head, r *Report) error {

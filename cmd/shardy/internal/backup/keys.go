@@ -16,8 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-// A destination has one of these files. Every backup writes it again, so that no copy remains under an
-// earlier passphrase or without one.
+// A destination has one of these files.
 const (
 	plainKeysFile     = "keys"
 	encryptedKeysFile = "keys.age"
@@ -81,27 +80,48 @@ func (a *archive) needsPassphrase() error {
 	return refuse("the keys in %s are encrypted. Give the file with their passphrase", a.name)
 }
 
-func (a *archive) writeKeys(ctx context.Context, k keys, passphrase string) error {
+// writeKeys makes sure that the destination has the keys under the given passphrase, and under no other. It returns the
+// SHA-256 of the encrypted file, or "", and whether that has replaced one that the passphrase did not open.
+func (a *archive) writeKeys(ctx context.Context, k keys, passphrase string) (sum string, replaced bool, _ error) {
+	plain := encodeDocument(k)
 	if passphrase == "" {
-		return a.Write(ctx, plainKeysFile, encodeDocument(k))
+		return "", false, a.Write(ctx, plainKeysFile, plain)
 	}
+	sealed, err := a.Read(ctx, encryptedKeysFile, maxKeysBytes)
+	exists := err == nil
+	if !exists && !errors.Is(err, blobs.ErrNotFound) {
+		return "", false, err
+	}
+	if opened, err := a.decrypt(sealed, passphrase); err == nil && bytes.Equal(opened, plain) {
+		return digest(sealed), false, a.removePlainKeys(ctx)
+	}
+	sealed, err = encrypt(plain, passphrase)
+	if err != nil {
+		return "", false, err
+	}
+	if err := a.Write(ctx, encryptedKeysFile, sealed); err != nil {
+		return "", false, err
+	}
+	return digest(sealed), exists, a.removePlainKeys(ctx)
+}
+
+func encrypt(plain []byte, passphrase string) ([]byte, error) {
 	recipient, err := age.NewScryptRecipient(passphrase)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	recipient.SetWorkFactor(scryptWork)
 	var sealed bytes.Buffer
 	w, err := age.Encrypt(&sealed, recipient)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	_, err = w.Write(encodeDocument(k))
-	if err = errors.Join(err, w.Close()); err != nil {
-		return err
-	}
-	if err := a.Write(ctx, encryptedKeysFile, sealed.Bytes()); err != nil {
-		return err
-	}
+	_, err = w.Write(plain)
+	err = errors.Join(err, w.Close())
+	return sealed.Bytes(), err
+}
+
+func (a *archive) removePlainKeys(ctx context.Context) error {
 	for name, err := range a.List(ctx, "."+plainKeysFile+"-") { // Interrupted writes have left them.
 		if err == nil {
 			err = a.Delete(ctx, name)

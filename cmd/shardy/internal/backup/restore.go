@@ -63,6 +63,7 @@ type restorer struct {
 	keys      keys
 	progress  progress
 	skipped   map[string]bool // the damaged packs
+	localDirs []string        // the data directory, and the blob store if that is a directory
 	result    Restored
 }
 
@@ -74,7 +75,7 @@ type restorer struct {
 //  4. It removes the marks in the opposite order.
 func Restore(ctx context.Context, cfg RestoreConfig) (_ Restored, err error) {
 	cfg.Copy.Bucket = cmp.Or(cfg.Copy.Bucket, deployment.BlobDir(cfg.Copy.Dir))
-	r := &restorer{RestoreConfig: cfg, skipped: map[string]bool{}}
+	r := &restorer{RestoreConfig: cfg, skipped: map[string]bool{}, localDirs: []string{cfg.Copy.Dir}}
 	if r.archive, err = openArchive(ctx, cfg.Source); err != nil {
 		return Restored{}, err
 	}
@@ -91,6 +92,11 @@ func Restore(ctx context.Context, cfg RestoreConfig) (_ Restored, err error) {
 	}
 	if err := r.fillTarget(ctx); err != nil {
 		return Restored{}, err
+	}
+	for _, dir := range r.localDirs {
+		if err := handOver(dir, cfg.Copy.Dir); err != nil {
+			return Restored{}, fmt.Errorf("give %s to the owner of the data directory: %w", dir, err)
+		}
 	}
 	if err := os.Remove(filepath.Join(cfg.Copy.Dir, deployment.RestoreFile)); err != nil {
 		return Restored{}, err
@@ -167,6 +173,9 @@ func (r *restorer) fillTarget(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
+	if dir := store.Dir(); dir != "" {
+		r.localDirs = append(r.localDirs, dir)
+	}
 	history, err := r.catalogue.history(r.backup)
 	if err != nil {
 		return err

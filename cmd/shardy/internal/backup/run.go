@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 
 	lru "github.com/hashicorp/golang-lru/v2/simplelru"
@@ -31,6 +30,9 @@ type Config struct {
 	Source      Source
 	Destination string // a directory, or the URL of a bucket
 	Passphrase  string // encrypts the keys; optional
+	ReadAll     bool   // makes the run read every object that it builds on
+	// Checking is called before each of the objects that the run reads to check them. It is optional.
+	Checking func(done, total int)
 	// Progress is called after each page of records with the number of events in the destination. It is optional.
 	Progress func(events int64)
 
@@ -47,6 +49,10 @@ type Result struct {
 	// the first of all missing blobs.
 	NewlyMissing  int64    `json:"newly_missing"`
 	MissingHashes []string `json:"missing_hashes"`
+	// Repaired counts the missing or damaged objects that this run has written again.
+	Repaired int64 `json:"repaired"`
+	// KeysReplaced is set if the destination had encrypted keys that the passphrase did not open.
+	KeysReplaced bool `json:"keys_replaced"`
 }
 
 // errResponse is returned for a response that breaks the rules of the API.
@@ -62,6 +68,8 @@ type run struct {
 	recent     *lru.LRU[[32]byte, struct{}]         // some of the blobs that the destination has
 	checkpoint checkpoint.Head                      // the orchestrator's latest, or zero
 	matched    bool                                 // the events have reproduced checkpoint
+	damage     map[string]error                     // describes the damaged objects that the run has found, by their names
+	checked    checkMark                            // the value of completion.Checked
 	// behind is set when a blob turns out to be absent, because a later record may explain that.
 	behind bool
 }
@@ -70,7 +78,7 @@ type run struct {
 func Run(ctx context.Context, cfg Config) (_ Result, err error) {
 	a, err := createArchive(ctx, cfg.Destination)
 	if err != nil {
-		return Result{}, err
+		return Result{}, beyondRepair(err)
 	}
 	defer func() { err = errors.Join(err, a.Close()) }()
 	if encrypted, err := a.encrypted(ctx); err != nil || encrypted && cfg.Passphrase == "" {
@@ -88,12 +96,16 @@ func Run(ctx context.Context, cfg Config) (_ Result, err error) {
 	}
 	r := &run{Config: cfg, writer: writer{archive: a, limits: cmp.Or(cfg.limits, defaultLimits)}}
 	r.checkpoint, _ = checkpoint.Open(begun.Checkpoint, keys(begun.Keys).public()) // There may be none.
-	if err := r.resume(ctx); err != nil {
-		return Result{}, err
+	c, history, err := r.resume(ctx)
+	if err != nil {
+		return Result{}, beyondRepair(err)
+	}
+	if err := r.prepare(ctx, c, history); err != nil {
+		return Result{}, r.giveUp(ctx, err)
 	}
 	res, err := r.complete(ctx, begun)
 	if err != nil {
-		return res, r.giveWay(ctx, err)
+		return res, r.giveUp(ctx, err)
 	}
 	_, err = cfg.Source.FinishBackup(ctx, &operatorv1.FinishBackupRequest{Backup: &eventv1.BackupCompleted{
 		Destination: a.name, Number: uint64(res.Number), Events: uint64(res.Events), NewEvents: uint64(res.NewEvents),
@@ -105,125 +117,15 @@ func Run(ctx context.Context, cfg Config) (_ Result, err error) {
 	return res, nil
 }
 
-// giveWay checks whether a run has failed because another one has taken its number, and then removes the objects
-// that it has written in vain.
-func (r *run) giveWay(ctx context.Context, cause error) error {
+// giveUp removes the objects that a failed run has written in vain. It returns the cause of the failure, unless another
+// run has taken this one's number.
+func (r *run) giveUp(ctx context.Context, cause error) error {
+	r.discard(ctx)
 	m, err := r.archive.readManifest(ctx, r.next.Number)
 	if err != nil || m.Time.Equal(r.next.Time) {
-		return cause
+		return beyondRepair(cause)
 	}
 	return errors.Join(r.archive.concurrentRun(), r.archive.tidy(ctx, m))
-}
-
-// resume reads the state of the destination.
-func (r *run) resume(ctx context.Context) error {
-	last, err := r.archive.lastNumber(ctx)
-	if err != nil {
-		return err
-	}
-	c, err := r.archive.readManifests(ctx, max(1, last-r.writer.limits.recentCommit+1), last)
-	if err != nil {
-		return err
-	}
-	if last > 0 { // The previous run may have ended before it had done this.
-		if err := r.archive.tidy(ctx, c.manifests[len(c.manifests)-1]); err != nil {
-			return err
-		}
-	}
-	newest := c
-	for c.backup(0) == nil && last > 0 && c.manifests[0].Number > 1 {
-		end := c.manifests[0].Number - 1
-		older, err := r.archive.readManifests(ctx, max(1, end-r.writer.limits.recentCommit+1), end)
-		if err != nil {
-			return err
-		}
-		c.manifests = append(older.manifests, c.manifests...)
-	}
-	r.previous = cmp.Or(c.backup(0), new(manifest))
-	unfinished := c.manifests[slices.Index(c.manifests, r.previous)+1:]
-	for _, m := range unfinished {
-		r.written += m.bytes()
-	}
-	if err := r.continueAfter(ctx, unfinished, last+1); err != nil {
-		return err
-	}
-	newest.noteReplaced(r.next)
-	return r.loadRecent(ctx, newest)
-}
-
-// continueAfter continues after the manifests of interrupted runs. If the orchestrator lacks their events, as
-// after a restore of the previous backup, it continues after that backup, and discards their content,
-// which no deletion would ever reach.
-func (r *run) continueAfter(ctx context.Context, unfinished []*manifest, number int64) error {
-	for i := len(unfinished) - 1; i > 0; i-- { // An earlier run may have done the same.
-		if unfinished[i].First < unfinished[i-1].Tree.Size {
-			unfinished = unfinished[i:]
-			break
-		}
-	}
-	var void []string
-	if n := len(unfinished); n > 0 {
-		seen := unfinished[n-1].Pending
-		if seen == nil {
-			seen = unfinished[n-1].Last
-		}
-		page, err := r.Source.ReadBackupRecords(ctx, recordsAfter(seen))
-		if err != nil {
-			return err
-		}
-		if page.Diverged {
-			for _, m := range unfinished {
-				for _, pack := range m.packs() {
-					void = append(void, pack.Name)
-				}
-			}
-			unfinished = nil
-		}
-	}
-	r.absences = newAbsences()
-	for _, m := range append([]*manifest{r.previous}, unfinished...) {
-		items, err := r.archive.readItems(ctx, m.Journal)
-		if err != nil {
-			return err
-		}
-		if err := r.replay(items); err != nil {
-			return damaged(m.Journal.Name, err)
-		}
-		if m == r.previous {
-			r.knownGone = maps.Clone(r.missing)
-		}
-		r.continueFrom(m, number)
-	}
-	r.next.Replaces = void
-	return nil
-}
-
-// loadRecent remembers the blobs that the newest manifests have added.
-func (r *run) loadRecent(ctx context.Context, c catalogue) (err error) {
-	var sums [][32]byte
-	for _, m := range slices.Backward(c.manifests) {
-		for _, g := range m.Content {
-			if len(sums) >= r.writer.limits.recentBlobs {
-				break
-			}
-			index, err := r.archive.readIndex(ctx, g)
-			if err != nil {
-				return err
-			}
-			for i, pack := range g.Packs {
-				if !c.replaced[pack.Name] {
-					sums = append(sums, index[i]...)
-				}
-			}
-		}
-	}
-	if r.recent, err = lru.NewLRU[[32]byte, struct{}](r.writer.limits.recentBlobs, nil); err != nil {
-		return err
-	}
-	for _, sum := range slices.Backward(sums) {
-		r.recent.Add(sum, struct{}{})
-	}
-	return nil
 }
 
 // complete copies what the destination lacks, and commits the backup.
@@ -239,14 +141,21 @@ func (r *run) complete(ctx context.Context, begun *operatorv1.BeginBackupRespons
 			}
 		}
 	}
-	if res.Removed, err = r.purge(ctx); err != nil {
+	res.Removed, err = r.replacePacks(ctx)
+	if err != nil {
 		return res, err
 	}
-	if err := r.archive.writeKeys(ctx, begun.Keys, r.Passphrase); err != nil {
+	res.Repaired = int64(len(r.damage))
+	sealed, replaced, err := r.archive.writeKeys(ctx, begun.Keys, r.Passphrase)
+	if err != nil {
 		return res, err
 	}
+	res.KeysReplaced = replaced
 	m := r.next
-	m.Complete = &completion{Cluster: begun.Cluster, NewEvents: m.Tree.Size - r.previous.Tree.Size, Missing: int64(len(r.missing))}
+	m.Complete = &completion{
+		Cluster: begun.Cluster, NewEvents: m.Tree.Size - r.previous.Tree.Size, Missing: int64(len(r.missing)),
+		Checked: r.checked, Keys: sealed,
+	}
 	if r.matched {
 		m.Complete.Checkpoint = string(begun.Checkpoint)
 	} else if previous := r.previous.Complete; previous != nil {
@@ -279,17 +188,11 @@ func recordsAfter(last []bookmark) *operatorv1.ReadBackupRecordsRequest {
 // copyToHead copies at least the records that the log has now, with their content.
 func (r *run) copyToHead(ctx context.Context) error {
 	for head := uint64(0); ; {
-		page, err := r.Source.ReadBackupRecords(ctx, recordsAfter(r.next.Last))
-		switch {
-		case err != nil:
+		page, records, err := r.readPage(ctx, r.next.Last)
+		if err != nil || len(records) == 0 {
 			return err
-		case page.Diverged:
-			return refuse("the orchestrator's log lacks events that %s holds, so its history has diverged, for example through the restore "+
-				"of an older backup. Use a new destination", r.archive.name)
-		case len(page.Leaves) == 0:
-			return nil
 		}
-		if err := r.copyPage(ctx, page); err != nil {
+		if err := r.copyPage(ctx, page, records); err != nil {
 			return err
 		}
 		if r.Progress != nil {
@@ -301,15 +204,33 @@ func (r *run) copyToHead(ctx context.Context) error {
 	}
 }
 
-func (r *run) copyPage(ctx context.Context, page *operatorv1.ReadBackupRecordsResponse) error {
-	first, records := r.next.Tree.Size, make([]events.Record, len(page.Leaves))
+// readPage returns the page that follows the given records, and its parsed leaves.
+func (r *run) readPage(
+	ctx context.Context, after []bookmark,
+) (*operatorv1.ReadBackupRecordsResponse, []events.Record, error) {
+	page, err := r.Source.ReadBackupRecords(ctx, recordsAfter(after))
+	if err != nil {
+		return nil, nil, err
+	}
+	if page.Diverged {
+		return nil, nil, refuse("the orchestrator's log lacks events that %s holds, so its history has diverged, "+
+			"for example through the restore of an older backup. Use a new destination", r.archive.name)
+	}
+	records := make([]events.Record, len(page.Leaves))
+	for i, leaf := range page.Leaves {
+		records[i], err = transparency.ParseLeaf(leaf)
+		if err != nil {
+			return nil, nil, fmt.Errorf("%w: %w", errResponse, err)
+		}
+	}
+	return page, records, nil
+}
+
+func (r *run) copyPage(ctx context.Context, page *operatorv1.ReadBackupRecordsResponse, records []events.Record) error {
+	first := r.next.Tree.Size
 	tree := r.next.Tree.Clone()
 	var wanted wants
 	for i, leaf := range page.Leaves {
-		var err error
-		if records[i], err = transparency.ParseLeaf(leaf); err != nil {
-			return fmt.Errorf("%w: %w", errResponse, err)
-		}
 		refs, err := projections.ContentOf(records[i])
 		if errors.Is(err, projections.ErrForeign) {
 			return refuse("revision %d of %s was %v. Make the backup with the orchestrator's release", records[i].Rev, records[i].Stream, err)

@@ -124,6 +124,13 @@ func (s *Schedule) backUp(ctx context.Context, by string) {
 	case res.Missing > 0:
 		s.cfg.Logger.Error("the backup lacks content that is missing from the blob store", "blobs", res.Missing, "sha256", res.MissingHashes)
 	}
+	if res.Repaired > 0 {
+		s.cfg.Logger.Warn("the backup has repaired missing or damaged files", "destination", s.Name(), "files", res.Repaired)
+	}
+	if res.KeysReplaced {
+		s.cfg.Logger.Warn("the passphrase did not open the destination's keys, so they were replaced; "+
+			"all its backups now need this passphrase", "destination", s.Name())
+	}
 	s.lastError.Store(nil)
 	s.cfg.Logger.Info("backup completed", "destination", s.Name(), "number", res.Number, "events", res.Events, "bytes", res.Bytes)
 }

@@ -14,9 +14,13 @@ type limits struct {
 	commitBytes  int64 // a manifest is written when it has this much content
 	recentBlobs  int   // the hashes that are remembered, so that their blobs are not stored again
 	recentCommit int64 // the manifests from which those hashes are read
+	checkBytes   int64 // a run reads this much of the objects that have not changed
 }
 
-var defaultLimits = limits{objectBytes: 16 << 20, groupBlobs: 1 << 17, commitBytes: 256 << 20, recentBlobs: 1 << 19, recentCommit: 256}
+var defaultLimits = limits{
+	objectBytes: 16 << 20, groupBlobs: 1 << 17, commitBytes: 256 << 20, recentBlobs: 1 << 19, recentCommit: 256,
+	checkBytes: 256 << 20,
+}
 
 // A writer collects the objects of the next manifest.
 type writer struct {
@@ -104,4 +108,22 @@ func (w *writer) commit(ctx context.Context) (err error) {
 	}
 	w.continueFrom(m, m.Number+1)
 	return w.archive.tidy(ctx, m)
+}
+
+// discardTimeout limits how long a run that has failed or was cancelled spends on removing its objects.
+const discardTimeout = 10 * time.Second
+
+// discard frees the space of the next manifest's objects, unless that manifest may have been written. The next run
+// removes any that remain.
+func (w *writer) discard(ctx context.Context) {
+	if !w.next.Time.IsZero() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), discardTimeout)
+	defer cancel()
+	for _, o := range append(w.next.objects(), w.packs...) {
+		if w.archive.Delete(ctx, o.Name) != nil {
+			return
+		}
+	}
 }

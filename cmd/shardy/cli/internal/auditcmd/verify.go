@@ -148,12 +148,31 @@ func verifyLog(ctx context.Context, from treeFlags, outside []string) (r transpa
 	defer func() { err = errors.Join(err, log.Close()) }()
 	dir := from.treeDir()
 	if dir == "" && len(outside) == 0 {
-		return r, core.Exitf(core.ExitNotFound, "nothing to compare with: no Merkle tree found for this log; give --tiles or --checkpoint")
+		return verifyRestored(ctx, log, opts)
 	}
 	if opts.Key == nil {
 		return r, core.Usagef("the orchestrator's public key is unknown: give --key")
 	}
 	r, err = transparency.Verify(ctx, log, dir, opts)
+	return r, treeError(err)
+}
+
+// verifyRestored verifies a log that has not been served since its restore. Such a log has no tree yet, but its last
+// event has a signed checkpoint of all the others. For any other log, a missing tree leaves events unchecked.
+func verifyRestored(ctx context.Context, log events.Log, opts transparency.VerifyOptions) (transparency.Report, error) {
+	noTree := core.Exitf(core.ExitNotFound,
+		"nothing to compare with: no Merkle tree found for this log; give --tiles or --checkpoint")
+	restores, _, err := transparency.Restores(ctx, log, opts.Key)
+	if err != nil {
+		return transparency.Report{}, treeError(err)
+	}
+	if len(restores) == 0 || opts.Key == nil {
+		return transparency.Report{}, noTree
+	}
+	r, err := transparency.Verify(ctx, log, "", opts)
+	if err == nil && r.Clean() && r.Events > restores[len(restores)-1].Kept+1 {
+		return transparency.Report{}, noTree
+	}
 	return r, treeError(err)
 }
 

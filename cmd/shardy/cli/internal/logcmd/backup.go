@@ -21,17 +21,19 @@ import (
 // BackupCommand returns "shardy backup".
 func BackupCommand(a *core.App) *cobra.Command {
 	var passphraseFile string
+	var readAll bool
 	c := &cobra.Command{
 		Use: "backup DEST", Short: "Back up a running deployment to a directory or a bucket", Args: cobra.ExactArgs(1),
 		Long: "Copy the events, the content and the secret keys of a running orchestrator or cluster to DEST, which is a directory or\n" +
 			"the URL of a bucket, as for serve --blob-url. This needs an admin's token. A run copies only what DEST lacks, and removes\n" +
-			"deleted content from it. After an interruption, the previous backup stays valid and the next run continues.",
+			"deleted content from it. After an interruption, the previous backup stays valid and the next run continues.\n\n" +
+			"A run checks the files that it builds on, and repairs those that are missing or damaged. It fails if it cannot.",
 		Example: "  shardy backup /mnt/backups/shardy --passphrase-file passphrase\n  shardy backup 's3://backups?region=eu-west-1&prefix=shardy/'",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			if _, err := os.Stat(args[0]); err != nil && !strings.ContainsAny(args[0], `/\`) {
 				return core.Usagef("%q is neither a subcommand (list, verify, now) nor an existing directory; write ./%s to create that directory", args[0], args[0])
 			}
-			res, err := runBackup(ctx, a, args[0], passphraseFile)
+			res, err := runBackup(ctx, a, args[0], passphraseFile, readAll)
 			if err != nil {
 				return backupError(err)
 			}
@@ -39,6 +41,8 @@ func BackupCommand(a *core.App) *cobra.Command {
 		}),
 	}
 	passphraseFlag(c, &passphraseFile, "file with a passphrase that encrypts the keys in the backup")
+	c.Flags().BoolVar(&readAll, "read-all", false,
+		"read every file of the earlier backups, not only those that have changed and a part of the others")
 	c.AddCommand(backupList(a), backupVerify(a), backupNow(a))
 	return c
 }
@@ -62,7 +66,7 @@ func backupError(err error) error {
 	return copyError(err)
 }
 
-func runBackup(ctx context.Context, a *core.App, destination, passphraseFile string) (backup.Result, error) {
+func runBackup(ctx context.Context, a *core.App, destination, passphraseFile string, readAll bool) (backup.Result, error) {
 	passphrase, err := backup.ReadPassphrase(passphraseFile)
 	if err != nil {
 		return backup.Result{}, err
@@ -72,12 +76,17 @@ func runBackup(ctx context.Context, a *core.App, destination, passphraseFile str
 		return backup.Result{}, err
 	}
 	printed := time.Now()
-	return backup.Run(ctx, backup.Config{Source: api, Destination: destination, Passphrase: passphrase, Progress: func(events int64) {
+	report := func(format string, args ...any) {
 		if time.Since(printed) >= progressInterval {
-			a.Logf("copied the log up to event %d", events)
+			a.Logf(format, args...)
 			printed = time.Now()
 		}
-	}})
+	}
+	return backup.Run(ctx, backup.Config{
+		Source: api, Destination: destination, Passphrase: passphrase, ReadAll: readAll,
+		Checking: func(done, total int) { report("checked %d of %d files of earlier backups", done, total) },
+		Progress: func(events int64) { report("copied the log up to event %d", events) },
+	})
 }
 
 // missingText describes blobs that a backup lacks. It is empty if there are none.
@@ -95,6 +104,14 @@ func printBackup(a *core.App, res backup.Result) (err error) {
 	}
 	if res.Removed > 0 {
 		removed = phrase.Count(res.Removed, "deleted blob")
+	}
+	if res.Repaired > 0 {
+		a.LogLine("warning: repaired " + phrase.Count(res.Repaired, "missing or damaged file") +
+			"; make sure that nothing expires or changes the destination's files")
+	}
+	if res.KeysReplaced {
+		a.LogLine("warning: the destination's keys had another passphrase or were damaged, and were replaced. All its " +
+			"backups now need this passphrase. If that is a mistake, make another backup with the earlier one")
 	}
 	if a.JSON {
 		err = a.PrintJSON(res)
@@ -198,10 +215,11 @@ func backupVerify(a *core.App) *cobra.Command {
 			if err := printVerified(a, r); err != nil || r.Damaged == 0 {
 				return err
 			}
-			return core.Exitf(core.ExitFailed, "the backup has %s. Make a backup in a new destination", phrase.Count(r.Damaged, "damaged file"))
+			return core.Exitf(core.ExitFailed, "the backup has %s. Repair it with `shardy backup DEST --read-all`, "+
+				"or use a new destination", phrase.Count(r.Damaged, "damaged file"))
 		}),
 	}
-	passphraseFlag(c, &passphraseFile, "file with the passphrase of the keys; without it, encrypted keys are not checked")
+	passphraseFlag(c, &passphraseFile, "file with the passphrase of the keys; without it, encrypted keys are only compared with their hash")
 	return c
 }
 
@@ -209,12 +227,16 @@ func printVerified(a *core.App, r backup.Report) error {
 	if a.JSON {
 		return a.PrintJSON(r)
 	}
-	verdict, keys := "intact", "not checked"
+	verdict, keys := "intact", "checked"
+	switch {
+	case r.KeysUnchanged:
+		keys = "unchanged, but not decrypted; give --passphrase-file to test the passphrase"
+	case !r.KeysChecked:
+		verdict = "incomplete: only the events and the content are verified; give --passphrase-file"
+		keys = "not checked"
+	}
 	if r.Damaged > 0 {
 		verdict = "DAMAGED"
-	}
-	if r.KeysChecked {
-		keys = "checked"
 	}
 	err := a.PrintFields("verdict", verdict, "backup", fmt.Sprintf("%d, of %s", r.Number, core.FormatTime(r.Time.UnixMicro())), "deployment", r.Deployment,
 		"events", fmt.Sprintf("%d, signed up to %d", r.Events, r.Signed),

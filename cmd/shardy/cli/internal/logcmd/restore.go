@@ -114,6 +114,9 @@ func printRestored(a *core.App, res backup.Restored) error {
 	if res.ClusterFile != "" {
 		next = "give each member a copy of " + res.ClusterFile + " as --cluster, and each other member an empty data directory"
 	}
+	if os.Geteuid() == 0 {
+		next += "; if the orchestrator's user does not own the data directory, run chown -R first"
+	}
 	if res.SkippedPacks > 0 {
 		skipped = phrase.Count(res.SkippedPacks, "damaged pack") + "; `shardy audit replay` names the content that is missing"
 	}
