@@ -128,7 +128,8 @@ func TestEveryWayInRespectsQuotas(t *testing.T) {
 			} {
 				if !strings.Contains(" "+c.refused+" ", " "+way+" ") {
 					wantRefusal(t, way, strings.TrimSpace(got), "")
-				} else if !strings.HasPrefix(got, reason+" ") || !strings.Contains(got, c.text) || !strings.Contains(got, "shardy tenant set alice --max-") {
+				} else if !strings.HasPrefix(got, reason+" ") || !strings.Contains(got, c.text) || !strings.Contains(got, "shardy tenant set alice --max-") ||
+					!strings.Contains(got, " --reason ") {
 					t.Errorf("%s: got %q", way, got)
 				}
 			}

@@ -33,6 +33,7 @@ func (e *QuotaError) Error() string {
 	case FuelPerDay:
 		use, remedy, flag = fmt.Sprintf("%d of %d fuel is used today", e.Used, e.Limit), "wait until 00:00 UTC", "fuel-per-day"
 	}
-	return fmt.Sprintf("tenant %s has reached its quota max_%s: %s; %s, or have an admin raise the quota (shardy tenant set %[1]s --max-%[5]s)",
+	return fmt.Sprintf("tenant %s has reached its quota max_%s: %s; %s, or have an admin raise the quota "+
+		"(shardy tenant set %[1]s --max-%[5]s N --reason TEXT)",
 		e.Tenant, e.Quota, use, remedy, flag)
 }

@@ -57,6 +57,25 @@ func TestBehindNginx(t *testing.T) {
 	if log := strings.Join(p.Group.LastLines("orchestrator", 10000), "\n"); strings.Contains(log, "X-Forwarded-For") {
 		t.Errorf("the orchestrator cannot use the proxy's header:\n%s", log)
 	}
+	p.checkTicketsAreNotLogged()
+}
+
+// checkTicketsAreNotLogged stops the orchestrator, so that nginx has errors to log.
+func (p *proxied) checkTicketsAreNotLogged() {
+	p.Stop()
+	p.get(p.anonymous, "/blob/00?ticket=hunter2")
+	p.get(p.anonymous, "/healthz?harmless")
+	names, err := filepath.Glob(filepath.Join(p.LogDir, "*.log"))
+	p.Must(err)
+	var logs []byte
+	for _, name := range names {
+		data, err := os.ReadFile(name)
+		p.Must(err)
+		logs = append(logs, data...)
+	}
+	if bytes.Contains(logs, []byte("hunter2")) || !bytes.Contains(logs, []byte("?harmless")) {
+		p.Errorf("the logs have the ticket, or lack the other request's error:\n%s", logs)
+	}
 }
 
 func startProxied(t *testing.T) *proxied {

@@ -15,6 +15,9 @@ func Resolve(value, name string) string {
 		return ""
 	}
 	if value != "" {
+		if abs, err := filepath.Abs(value); err == nil { // The sandbox refuses a relative path.
+			return abs
+		}
 		return value
 	}
 	base, err := os.UserCacheDir()

@@ -12,10 +12,12 @@ func TestResolve(t *testing.T) {
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
+	t.Chdir(base)
 	for _, c := range []struct{ base, value, want string }{
 		{base, "", filepath.Join(base, "shardy", "code")},
 		{base, "none", ""},
 		{base, "/given", "/given"},
+		{base, "relative", filepath.Join(base, "relative")},
 		{file, "", ""},
 	} {
 		t.Setenv("XDG_CACHE_HOME", c.base)
