@@ -1,6 +1,6 @@
-"""package_runtime.py OBJECTS OUT [SITE] writes lib.zip and runtime.json to the directory OUT.
+"""package_runtime.py OBJECTS OUT [SITE] writes lib.zip, runtime.json and NOTICES.txt to the directory OUT.
 
-OBJECTS is the directory of compile.sh, and SITE has packages to add to the library. This script must run on the same version of
+OBJECTS is the directory of compile.sh, and SITE is site/ of compile-numpy.sh. This script must run on the same version of
 Python as the jobs, since it compiles bytecode.
 """
 
@@ -24,6 +24,18 @@ OMITTED = frozenset(
 FROZEN = {"_frozen_importlib", "_frozen_importlib_external"}  # These have neither a file nor an entry in config.c.
 RUNNER = "shardy_runner"
 UNCHECKED_HASH = (1).to_bytes(4, "little")  # the flags of PEP 552
+
+# The licence files below OBJECTS. LLVM's libraries need none, because their licence exempts compiled programs.
+LICENCES = {
+    "CPython, modified for Shardy by call-depth.patch": "source/LICENSE",
+    "Software that CPython incorporates": "source/Doc/license.rst",
+    "Expat": "source/Modules/expat/COPYING",
+    "zlib": "zlib/LICENSE",
+    "bzip2": "bzip2/LICENSE",
+    "liblzma": "xz/COPYING.0BSD",
+    "wasi-libc": "sysroot/usr/share/doc/wasi-libc/copyright",
+}
+HACL_SOURCE = "source/Modules/_hacl/Hacl_Hash_SHA2.c"  # This library has its licence only in each file's first comment.
 
 
 def top_level_name(path: str) -> str:
@@ -70,6 +82,18 @@ def write_manifest(modules: set[str], out: Path) -> None:
     out.write_text(json.dumps(manifest, indent=1) + "\n")
 
 
+def write_notices(objects: Path, numpy: Path | None, out: Path) -> None:
+    """Collect the licences of everything in the runtime. numpy is the directory with the source of NumPy."""
+    texts = {"Shardy": (Path(__file__).resolve().parents[2] / "LICENSE").read_bytes()}
+    texts |= {name: (objects / path).read_bytes() for name, path in LICENCES.items()}
+    texts["HACL*"] = (objects / HACL_SOURCE).read_bytes().partition(b"*/")[0]
+    if numpy:
+        bundled = sorted([*numpy.glob("LICENSES*"), *numpy.glob("numpy/**/*LICENSE*")])
+        for file in [numpy / "LICENSE.txt", *filter(Path.is_file, bundled)]:
+            texts[f"NumPy: {file.relative_to(numpy)}"] = file.read_bytes()
+    out.write_bytes(b"\n".join(f"==== {name}\n\n".encode() + text for name, text in texts.items()))
+
+
 def main(objects: Path, out: Path, site: Path | None = None) -> None:
     library = read_sources(objects / "source/Lib", "**/*.py")
     if site:
@@ -77,6 +101,7 @@ def main(objects: Path, out: Path, site: Path | None = None) -> None:
     runner = read_sources(Path(__file__).parent, f"{RUNNER}/*.py")
     write_library(library | runner | read_configuration(objects), out / "lib.zip")
     write_manifest(set(map(top_level_name, library)) | builtin_modules(objects) | FROZEN, out / "runtime.json")
+    write_notices(objects, site.parent / "source" if site else None, out / "NOTICES.txt")
 
 
 if __name__ == "__main__":

@@ -182,6 +182,13 @@ class MalformedInputTest(RuntimeTest):
 
 
 class LibraryTest(RuntimeTest):
+    def test_notices_cover_the_libraries(self) -> None:
+        notices = (RUNTIME / "NOTICES.txt").read_bytes()
+        for holder in (b"Python Software Foundation", b"Mark Adler", b"Seward", b"Rich Felker", b"HACL* Contributors"):
+            self.assertTrue(holder in notices, holder)
+        provides = json.loads((RUNTIME / "runtime.json").read_text())["provides"]
+        self.assertEqual(b"NumPy Developers" in notices, "numpy" in provides)
+
     def test_manifest_lists_exactly_the_modules_that_import(self) -> None:
         provides = json.loads((RUNTIME / "runtime.json").read_text())["provides"]
         source = """
