@@ -56,3 +56,20 @@ func TestPausesOnBatteryAndDataSaving(t *testing.T) {
 	tab.Do(chromedp.Click("#go"))
 	tab.Await(`document.getElementById("state-name").textContent === "Off"`)
 }
+
+func TestWarnsIfTheBrowserHidesItsConditions(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	tab := browsertest.Open(t, browsertest.Start(t), serve(t, nil).URL+Path, pageTimeout)
+	const visible = `["battery", "data", "battery-unknown", "data-unknown"]
+		.filter((id) => document.getElementById(id)?.checkVisibility()).join()`
+	tab.Await(visible + ` === "battery,data"`)
+	hide := page.AddScriptToEvaluateOnNewDocumentParams{
+		Source: `delete Navigator.prototype.getBattery; delete Navigator.prototype.connection;`,
+	}
+	if _, err := chromedp.Call(tab.Context, page.AddScriptToEvaluateOnNewDocument, hide); err != nil {
+		t.Fatal(err)
+	}
+	tab.Do(chromedp.Reload())
+	tab.Await(visible + ` === "battery-unknown,data-unknown"`)
+}

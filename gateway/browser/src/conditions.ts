@@ -55,6 +55,11 @@ export class Conditions {
     addEventListener("online", () => onChange(true));
   }
 
+  /** known says which conditions the browser reveals. The worker cannot pause for the others. */
+  get known(): { battery: boolean; data: boolean } {
+    return { battery: this.battery !== undefined, data: browser.connection?.saveData !== undefined };
+  }
+
   pauseReason(settings: Settings): string | undefined {
     if (!settings.battery && this.battery?.charging === false) return "This device is on battery power.";
     if (!settings.data && browser.connection?.saveData) return "This browser is in data-saving mode.";

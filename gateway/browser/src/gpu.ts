@@ -1,6 +1,7 @@
 // Runs a kernel on the GPU. A kernel's module, called its twin, computes the same result on a CPU,
 // and carries the shader and the GPU plan in a custom section (docs/kernels.md). Only module
 // validation writes that section, and the module's hash covers it.
+import { measureDelay, nextSpeed, submissionOps, timeSubmission } from "./gpupace";
 import { type Run, run } from "./module";
 import { type Result, Status } from "./protocol";
 import type { Bytes } from "./wire";
@@ -35,13 +36,6 @@ export function suitsGPU(module: WebAssembly.Module): boolean {
   const { passes, cost }: Plan = JSON.parse(text);
   return passes.reduce((sum, p) => sum + invocationSlowdown * p.cost / (p.groups[0] * p.groups[1] * p.groups[2] * p.size), 0) < cost;
 }
-
-// Operating systems reset a GPU that is busy for two seconds, and the display freezes while it is
-// busy. Work is therefore split into submissions of about this duration. A plan's cost is an upper
-// bound and early workgroups may be cheaper than later ones, so the measured speed can be too high;
-// maxSubmissionOps limits the effect.
-const submissionTarget = 50; // ms
-const maxSubmissionOps = 1e10; // even a slow GPU does this many operations within a second
 
 /**
  * nextBoxSize returns the size of the next box of workgroups that starts at (x, y, z) and contains
@@ -81,7 +75,7 @@ class Device {
   lostReason = "";
   private readonly kernels = new Map<string, Promise<Kernel>>(); // least recently used first
 
-  constructor(private readonly device: GPUDevice) {
+  constructor(private readonly device: GPUDevice, private readonly delay: number) {
     void device.lost.then((l) => this.lostReason = l.message || l.reason || "no reason given");
   }
 
@@ -153,7 +147,7 @@ class Device {
     const group = device.createBindGroup({ layout: kernel.bindings, entries });
     for (const { entry, groups, cost } of plan.passes) {
       const costPerGroup = cost / (groups[0] * groups[1] * groups[2]);
-      for (const { at, size } of splitWorkgroups(groups, () => Math.min(kernel.speed * submissionTarget, maxSubmissionOps) / costPerGroup)) {
+      for (const { at, size } of splitWorkgroups(groups, () => submissionOps(kernel.speed, this.delay) / costPerGroup)) {
         queue.writeBuffer(kernel.offsetBuffer, 0, new Uint32Array([...at, 0]));
         const encoder = device.createCommandEncoder(), pass = encoder.beginComputePass();
         pass.setPipeline(kernel.passes.get(entry)!);
@@ -161,12 +155,9 @@ class Device {
         pass.setBindGroup(1, kernel.offsetGroup);
         pass.dispatchWorkgroups(...size);
         pass.end();
-        const begin = performance.now();
-        queue.submit([encoder.finish()]);
-        await queue.onSubmittedWorkDone();
+        const elapsed = await timeSubmission(queue, encoder);
         if (this.lostReason) throw new Error(this.lostReason);
-        const speed = costPerGroup * size[0] * size[1] * size[2] / Math.max(performance.now() - begin, 0.1);
-        kernel.speed = Math.min(speed, 4 * kernel.speed);
+        kernel.speed = nextSpeed(kernel.speed, costPerGroup * size[0] * size[1] * size[2], elapsed, this.delay);
       }
     }
     const { bytes } = plan.buffers.at(-1)!, copy = buffer(bytes, GPUBufferUsage.MAP_READ | GPUBufferUsage.COPY_DST);
@@ -183,7 +174,8 @@ let currentDevice: Promise<Device> | undefined;
 async function openDevice(): Promise<Device> {
   const adapter = await navigator.gpu?.requestAdapter({ powerPreference: "high-performance" });
   if (!adapter) throw new Error("no GPU is available in this browser");
-  return new Device(await adapter.requestDevice());
+  const device = await adapter.requestDevice();
+  return new Device(device, await measureDelay(device));
 }
 
 /**

@@ -182,6 +182,10 @@ class Page {
   }
 
   private render(): void {
+    for (const [name, known] of Object.entries(this.conditions.known)) {
+      element(name).parentElement!.hidden = !known;
+      element(`${name}-unknown`).hidden = known;
+    }
     const { counts } = this.taskTable, held = [...this.taskTable.tasks.values()];
     this.renderStatus(held.length);
     setText("go", this.wanted ? "Stop" : "Start");
