@@ -35,8 +35,9 @@ func TestLostContentFailsWorkUntilItIsSentAgain(t *testing.T) {
 		"run", echoProgram, timeout, "--input", s.WriteFile("input", input), "--data", "title=" + s.WriteFile("title", title),
 		"--data", "padding=" + s.WriteFile("padding", input), // It is linked in, which makes the module a file in the store.
 	}
+	var completed struct{ ID string }
 	runAgain := func(flags ...string) {
-		s.MustRun(slices.Concat(run, flags, []string{"--output", output})...)
+		s.MustRun(slices.Concat(run, flags, []string{"--output", output, "--json"})...).JSON(t, &completed)
 		if got, err := os.ReadFile(output); err != nil || !bytes.Equal(got, want) {
 			t.Fatalf("the output has %d bytes, want %d: %v", len(got), len(want), err)
 		}
@@ -75,10 +76,12 @@ func TestLostContentFailsWorkUntilItIsSentAgain(t *testing.T) {
 
 	sum := events.NewBlob(want).Sum()
 	spoil(sum[:])
-	if r := s.Shardy(run...); r.Code == 0 || !strings.Contains(r.ErrOut, fmt.Sprintf("%x is damaged", sum)) {
-		t.Errorf("a run that reuses a damaged output exits with %d:\n%s", r.Code, r.ErrOut)
+	download := []string{"pipeline", "output", completed.ID}
+	if r := s.Shardy(download...); r.Code == 0 || !strings.Contains(r.ErrOut, fmt.Sprintf("%x is damaged", sum)) {
+		t.Errorf("the download of a damaged output exits with %d:\n%s", r.Code, r.ErrOut)
 	}
 	runAgain()
+	s.MustRun(download...)
 	s.Stop()
 	s.CheckLog()
 	checkNoWorkerFailed(s)
