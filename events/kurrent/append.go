@@ -20,7 +20,7 @@ const maxRev = math.MaxInt64
 
 // Append adds events to one stream. If the server reports a conflict, Append reads the stream at
 // the expected revision. If the events are already there, the call is a retry and returns the
-// result of the first attempt.
+// result of the first attempt. A conflict is returned only when reads show the revision that it names.
 func (l *Log) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
 	if err := events.CheckAppend(stream, evs); err != nil {
 		return events.Appended{}, err
@@ -54,15 +54,17 @@ func (l *Log) append(ctx context.Context, stream string, want events.Expect, evs
 		// servers also report for a soft-deleted stream that an append may recreate.
 		err = l.readConflict(ctx, stream, want)
 	}
-	var conflict *events.Conflict
-	if errors.As(err, &conflict) {
-		if first, ok, findErr := l.findEarlierAppend(ctx, conflict, evs); findErr != nil {
-			return events.Appended{}, findErr
-		} else if ok {
-			return first, nil
-		}
+	conflict, ok := errors.AsType[*events.Conflict](err)
+	if !ok {
+		return got, err
 	}
-	return got, err
+	if err := l.awaitReadable(ctx, conflict); err != nil {
+		return events.Appended{}, err
+	}
+	if first, found, err := l.findEarlierAppend(ctx, conflict, evs); found || err != nil {
+		return first, err
+	}
+	return events.Appended{}, conflict
 }
 
 // locate reads the position of an event whose append response did not include one.
@@ -172,58 +174,6 @@ func proposed(d *events.Draft) *streams.AppendReq_ProposedMessage {
 	}
 }
 
-// readConflict reads the current state of a stream and returns the conflict for an expectation that
-// is known to have failed.
-func (l *Log) readConflict(ctx context.Context, stream string, want events.Expect) error {
-	c := &events.Conflict{Stream: stream, Want: want, Got: events.Absent}
-	last, _, err := l.readPage(ctx, &query{stream: stream, back: true, fromEnd: true, limit: 1})
-	switch {
-	case errors.Is(err, events.ErrNotFound):
-	case err != nil:
-		return err
-	case len(last) > 0:
-		c.Got = events.At(last[0].Rev)
-	}
-	return c
-}
-
-// findEarlierAppend checks whether the events are already in the stream at the revisions that their
-// expectation implies, and if so returns their location.
-func (l *Log) findEarlierAppend(ctx context.Context, c *events.Conflict, evs []events.Draft) (events.Appended, bool, error) {
-	q := &query{stream: c.Stream, limit: len(evs)}
-	last, exists := c.Got.Rev()
-	rev, at := c.Want.Rev()
-	if !exists || at && rev >= last || !at && c.Want != events.Absent {
-		return events.Appended{}, false, nil
-	}
-	if at {
-		q.rev = rev + 1
-	}
-	found := 0
-	var first events.Appended
-	for found < len(evs) {
-		rs, more, err := l.readPage(ctx, q)
-		if errors.Is(err, events.ErrNotFound) {
-			return events.Appended{}, false, nil
-		}
-		if err != nil {
-			return events.Appended{}, false, err
-		}
-		for i := range rs {
-			if found == len(evs) || rs[i].ID != evs[found].ID {
-				return events.Appended{}, false, nil
-			}
-			found++
-			first = events.Appended{Rev: rs[i].Rev, Pos: rs[i].Pos}
-		}
-		if found < len(evs) && (!more || len(rs) == 0) {
-			return events.Appended{}, false, nil
-		}
-		q.rev, q.limit = first.Rev+1, len(evs)-found
-	}
-	return first, true, nil
-}
-
 // Delete hides the events of a stream.
 func (l *Log) Delete(ctx context.Context, stream string, want events.Expect) error {
 	if err := events.CheckStream(stream); err != nil {
@@ -267,10 +217,14 @@ func (l *Log) delete(ctx context.Context, stream string, want events.Expect) err
 		return l.readConflict(ctx, stream, want)
 	}
 	var wrong *wrongVersionError
-	if errors.As(err, &wrong) {
-		return &events.Conflict{Stream: stream, Want: want, Got: wrong.got}
+	if !errors.As(err, &wrong) {
+		return err
 	}
-	return err
+	conflict := &events.Conflict{Stream: stream, Want: want, Got: wrong.got}
+	if err := l.awaitReadable(ctx, conflict); err != nil {
+		return err
+	}
+	return conflict
 }
 
 func deleteRequest(stream string, want events.Expect) *streams.DeleteReq {

@@ -66,11 +66,12 @@ type Cluster struct {
 	ctx  context.Context // cancelled at the end of the test
 	work sync.WaitGroup
 
-	mu      sync.Mutex    // guards the following fields, and the state of the nodes and clients
-	changed chan struct{} // closed and replaced by every change
-	random  *rand.Rand
-	lag     time.Duration
-	latency time.Duration
+	mu         sync.Mutex    // guards the following fields, and the state of the nodes and clients
+	changed    chan struct{} // closed and replaced by every change
+	random     *rand.Rand
+	lag        time.Duration
+	latency    time.Duration
+	indexDelay time.Duration
 	election
 }
 
@@ -144,6 +145,17 @@ func (c *Cluster) SetLag(d time.Duration) { c.change(func() { c.lag = d }) }
 // SetLatency sets the time between writing an append and acknowledging it. A fault within that time
 // loses the acknowledgement. The default is 1 ms.
 func (c *Cluster) SetLatency(d time.Duration) { c.change(func() { c.latency = d }) }
+
+// SetIndexDelay sets how long an event that the leader has written takes to become readable there. The default is 0.
+// Its append is acknowledged only then, but conflicts name its revision at once. A repetition of the append within
+// that time is a conflict too, as on a real node whose writer no longer remembers the IDs of the events.
+func (c *Cluster) SetIndexDelay(d time.Duration) { c.change(func() { c.indexDelay = d }) }
+
+func (c *Cluster) currentIndexDelay() time.Duration {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.indexDelay
+}
 
 // change calls do with c.mu held, and wakes the goroutines in await.
 func (c *Cluster) change(do func()) {

@@ -165,10 +165,10 @@ func (n *node) replicated() func(*events.Record) bool {
 		horizon := n.horizon
 		return func(r *events.Record) bool { return r.Pos <= horizon }
 	}
-	if _, leader := n.role(); leader == n.id {
-		return everything()
+	newest := time.Now().Add(-n.c.indexDelay)
+	if _, leader := n.role(); leader != n.id {
+		newest = newest.Add(-n.c.lag)
 	}
-	newest := time.Now().Add(-n.c.lag)
 	return func(r *events.Record) bool { return !r.Time.After(newest) }
 }
 

@@ -40,7 +40,7 @@ func (s streamsService) Read(q *streams.ReadReq, ss streams.Streams_ReadServer) 
 		return status.Error(codes.Unknown, "Unexpected ReadAllResult: InvalidPosition")
 	}
 	source, subscription := n.replica, q.GetOptions().GetSubscription() != nil
-	if subscription || leader == n.id && commits {
+	if subscription || leader == n.id && commits && c.currentIndexDelay() == 0 {
 		source = c.backend
 	}
 	from, err := streams.NewStreamsClient(source).Read(ctx, q)
@@ -73,8 +73,9 @@ func (n *node) awaitReplication(ctx context.Context, resp *streams.ReadResp) err
 	c := n.c
 	var lag time.Duration
 	err := c.await(ctx, func() bool {
-		if lag = c.lag; n.id == c.leader {
-			lag = 0
+		lag = c.indexDelay
+		if n.id != c.leader {
+			lag += c.lag
 		}
 		return n.inContact() && c.leader != none
 	})

@@ -19,6 +19,7 @@ import (
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/shared"
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/streams"
 
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
@@ -102,10 +103,32 @@ func (b *batchCall) append(parts []*streams.BatchAppendReq) error {
 	case !commits:
 		go b.respond(commitTimeout, refusal(id, codes.DeadlineExceeded, "Timeout", &shared.Timeout{}))
 	default:
+		if conflict := b.conflictWithUnindexed(parts[0].GetOptions()); conflict != nil {
+			go b.respond(0, refusal(id, codes.AlreadyExists, "Wrong Expected Version", conflict))
+			return nil
+		}
 		for _, p := range parts {
 			if err := b.backend.Send(p); err != nil {
 				return err
 			}
+		}
+	}
+	return nil
+}
+
+// conflictWithUnindexed returns nil unless an append's expectation fails because of an event that cannot be read yet.
+func (b *batchCall) conflictWithUnindexed(o *streams.BatchAppendReq_Options) *shared.WrongExpectedVersion {
+	delay := b.n.c.currentIndexDelay()
+	if delay == 0 {
+		return nil
+	}
+	stream := string(o.GetStreamIdentifier().GetStreamName())
+	_, hasRevision := o.GetExpectedStreamPosition().(*streams.BatchAppendReq_Options_StreamPosition)
+	for last, err := range b.n.c.Log().Read(b.ctx, stream, events.Span{Back: true, Limit: 1}) {
+		fails := o.GetNoStream() != nil || hasRevision && o.GetStreamPosition() < last.Rev
+		if err == nil && fails && time.Since(last.Time) < delay {
+			current := &shared.WrongExpectedVersion_CurrentStreamRevision{CurrentStreamRevision: last.Rev}
+			return &shared.WrongExpectedVersion{CurrentStreamRevisionOption: current}
 		}
 	}
 	return nil
@@ -126,7 +149,7 @@ func (b *batchCall) forwardResponses() error {
 func (b *batchCall) acknowledge(resp *streams.BatchAppendResp) {
 	c := b.n.c
 	c.mu.Lock()
-	latency := c.latency
+	latency := c.latency + c.indexDelay
 	c.mu.Unlock()
 	if ctxtime.Sleep(b.ctx, latency) != nil {
 		return
@@ -205,5 +228,6 @@ func write[A any](ctx context.Context, n *node, do func(streams.StreamsClient, g
 	var trailer metadata.MD
 	resp, err := do(streams.NewStreamsClient(n.c.backend), grpc.Trailer(&trailer))
 	_ = grpc.SetTrailer(ctx, trailer) // This fails only if the call has ended.
+	_ = ctxtime.Sleep(ctx, n.c.currentIndexDelay())
 	return resp, err
 }

@@ -139,6 +139,7 @@ func newSimulation(t *testing.T, shape topology, random *rand.Rand) *simulation 
 	}
 	if shape == eventStoreCluster {
 		s.eventStore = &eventStore{Cluster: kurrenttest.New(t, kurrenttest.Config{Seed: random.Uint64()}), onlyElections: random.IntN(2) == 0}
+		s.eventStore.SetIndexDelay(between(random, 0, 5*time.Millisecond))
 		pick(random, s.nodes).leaderDelay = between(random, 0, maxLeaderDelay)
 	}
 	for i := range 4 + random.IntN(2) {
