@@ -41,10 +41,12 @@ const (
 // tombstoned is the number of hidden revisions that marks a permanently deleted stream.
 const tombstoned = math.MaxUint64
 
-const format = "shardy event log 3"
+// Format 4 has the layout of format 3. Its number keeps out the releases that do not check whether they know the
+// rules and facts of a log.
+const format = "shardy event log 4"
 
 var (
-	olderFormats = []string{"shardy event log 1", "shardy event log 2"}
+	olderFormats = []string{"shardy event log 1", "shardy event log 2", "shardy event log 3"}
 
 	keyFormat   = []byte("m/format")
 	keyIndexed  = []byte("m/indexed")

@@ -77,7 +77,7 @@ func TestFormat1IsReadAndUpgraded(t *testing.T) {
 		t.Errorf("Append = %+v, %v; want revision 4 at position 8", got, err)
 	}
 	must(t, l.Close())
-	check("shardy event log 3", 3, 4)
+	check("shardy event log 4", 3, 4)
 	if rep, err := Fsck(dir); err != nil || rep != (Report{Events: 8, Streams: 3, Blobs: 2, Head: 8, Unsealed: 2}) {
 		t.Errorf("Fsck = %+v, %v", rep, err)
 	}
