@@ -54,7 +54,7 @@ var importers = map[string][]string{
 	"github.com/EventStore":             {"events/kurrent", "events/esdbserver"}, // esdbserver uses it only in tests
 	"google.golang.org/grpc":            {"events/kurrent", "events/esdbserver", "proto"},
 	"github.com/gorilla/websocket":      {"gateway/socket"},
-	"github.com/cockroachdb/pebble":     {"events/pebblelog", "events/blobs"},
+	"github.com/cockroachdb/pebble":     {"events/pebblelog", "events/x/saved", "events/internal/guardedfs"},
 	"modernc.org/sqlite":                {"projections/readmodel"},
 	"golang.org/x/mod":                  {"projections/transparency", "projections/audit", "actors/ledger", "actors/checkpoint"},
 	"github.com/prometheus":             {"projections/metrics"},

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/x/saved"
 )
 
 // plainLog hides the optional interfaces of a log, as EventStoreDB has none of them.
@@ -198,6 +200,23 @@ func TestIndexIsKeptOnlyForItsOwnLog(t *testing.T) {
 	restored := plainLog{memlog.New()}
 	must(t, openPacking(t, dir, Options{Log: restored, IndexDir: index}).PutAll(t.Context(), all))
 	wantStored(t, openPacking(t, dir, Options{Log: restored}), all)
+}
+
+func TestDamagedIndexStillNamesEveryPack(t *testing.T) {
+	s := openPacking(t, t.TempDir(), Options{Log: plainLog{memlog.New()}})
+	blob := packedBlob{sum: [32]byte{1}}
+	for _, id := range []packID{{1}, {2}} {
+		must(t, s.index.add(t.Context(), id, []packedBlob{blob}))
+	}
+	must(t, s.index.table.Update(t.Context(), func(tx *saved.Tx) error {
+		if tx.Position > 0 {
+			tx.Fail(errors.New("damaged"))
+		}
+		return nil
+	}))
+	if ids, err := s.index.packsOf(t.Context(), blob.sum, 10); !slices.Equal(ids, []packID{{2}, {1}}) || err != nil {
+		t.Errorf("packsOf = %v, %v", ids, err)
+	}
 }
 
 func TestSweepAndDeleteEraseBlobsFromPacks(t *testing.T) {

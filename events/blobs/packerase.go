@@ -71,7 +71,7 @@ func (s *Store) suspectPacks(ctx context.Context, listed []packID, erased sumSet
 		if err := s.index.catchUp(ctx); err != nil {
 			return nil, err
 		}
-		if listed, err = s.index.unknown(listed); err != nil {
+		if listed, err = s.index.unknown(ctx, listed); err != nil {
 			return nil, err
 		}
 	}

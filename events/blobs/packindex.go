@@ -2,19 +2,14 @@ package blobs
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
+	"log/slog"
 	"slices"
-	"sync"
 	"sync/atomic"
-	"time"
-
-	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/saved"
 )
 
 // packEvent is the type of the events in events.PackStream. It begins with "$" because they are not facts: projections,
@@ -24,63 +19,62 @@ const packEvent = "$ShardyPack1"
 // A packIndex finds the packs that were written with a blob. It is a projection of events.PackStream, and is rebuilt if it is
 // lost or belongs to another log. It does not learn of removals, so a pack that it names may lack the blob.
 type packIndex struct {
-	log events.Log
-	dir string // empty for an index in memory
+	log   events.Log
+	table *saved.Table
 
 	reads    atomic.Uint64 // the number of times that catchUp has begun to read the stream
-	verified atomic.Bool   // whether the stored index has been compared with the log
-	updating chan struct{} // holds a token while the index is changed; guards next and lastRead
-	next     uint64        // the first revision that is not indexed
+	reached  atomic.Uint64 // the revisions below it have been indexed; the table lacks them only after damage
+	updating chan struct{} // holds a token while the stream is read, which lookups do not wait for; guards lastRead
 	lastRead uint64        // the value of reads for the last read that reached the end
-
-	mu     sync.RWMutex // held for writing to set the fields below, and for reading to use db
-	db     *pebble.DB   // nil while the log has no pack; its keys are cursorKey, a packID, and a hash followed by a packID
-	closed bool
 }
 
-// cursorKey holds the events.Bookmark of the last event that is indexed.
-var cursorKey = []byte("cursor")
+// These are the prefixes of the keys of a packIndex. Its rows have no values.
+const (
+	packRows = "p" // followed by a packID
+	blobRows = "b" // followed by a hash and an inverted packID
+)
 
 func newPackIndex(log events.Log, dir string) *packIndex {
-	return &packIndex{log: log, dir: dir, updating: make(chan struct{}, 1)}
+	table := saved.NewTable(saved.Config{Path: dir, Format: "packs 1", Log: log, Logger: slog.Default()})
+	return &packIndex{log: log, table: table, updating: make(chan struct{}, 1)}
+}
+
+// inverted returns the ID with all bits flipped, so that the newest pack sorts first.
+func (id packID) inverted() packID {
+	for i := range id {
+		id[i] = ^id[i]
+	}
+	return id
 }
 
 // packsOf returns up to limit packs that were written with a blob, newest first. It may miss the packs that other
 // processes have written since the last catchUp.
 func (x *packIndex) packsOf(ctx context.Context, sum [32]byte, limit int) (ids []packID, err error) {
-	if !x.verified.Load() {
-		if err := x.update(ctx, func() error { return nil }); err != nil {
-			return nil, err
+	err = x.withTable(ctx, func(tx *saved.Tx) error {
+		ids = nil
+		for key := range tx.Scan(blobRows + string(sum[:])) {
+			var id packID
+			copy(id[:], key)
+			ids = append(ids, id.inverted())
+			if len(ids) == limit {
+				break
+			}
 		}
-	}
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	if x.db == nil {
-		return nil, nil
-	}
-	it, err := x.db.NewIter(&pebble.IterOptions{LowerBound: sum[:], UpperBound: append(sum[:], 0xff)}) // No ID begins with 0xff.
-	if err != nil {
-		return nil, x.failure(err)
-	}
-	for ok := it.Last(); ok && len(ids) < limit; ok = it.Prev() {
-		ids = append(ids, packID(it.Key()[len(sum):]))
-	}
-	return ids, x.failure(it.Close())
+		return nil
+	})
+	return ids, err
 }
 
-// unknown returns those of the given packs that are not indexed. It reuses their slice.
-func (x *packIndex) unknown(ids []packID) ([]packID, error) {
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	if x.db == nil {
-		return ids, nil
-	}
-	it, err := x.db.NewIter(nil)
-	if err != nil {
-		return nil, x.failure(err)
-	}
-	ids = slices.DeleteFunc(ids, func(id packID) bool { return it.SeekGE(id[:]) && string(it.Key()) == string(id[:]) })
-	return ids, x.failure(it.Close())
+// unknown returns those of the given packs that are not indexed.
+func (x *packIndex) unknown(ctx context.Context, ids []packID) (unknown []packID, err error) {
+	err = x.withTable(ctx, func(tx *saved.Tx) error {
+		unknown = slices.DeleteFunc(slices.Clone(ids), func(id packID) bool {
+			_, indexed := tx.Get(packRows + string(id[:]))
+			return indexed
+		})
+		return nil
+	})
+	return unknown, err
 }
 
 // add announces a pack that is durable in the bucket, and indexes it.
@@ -93,190 +87,106 @@ func (x *packIndex) add(ctx context.Context, id packID, blobs []packedBlob) erro
 	if err != nil {
 		return err
 	}
-	return x.update(ctx, func() error {
-		switch {
-		case at.Rev < x.next:
+	var indexed bool
+	err = x.withTable(ctx, func(tx *saved.Tx) error {
+		indexed = at.Rev <= nextRevision(tx)
+		if !indexed { // Another process has announced a pack in between.
 			return nil
-		case at.Rev == x.next:
-			return x.apply(events.Record{Draft: d, Stream: events.PackStream, Rev: at.Rev})
 		}
-		return x.readStream(ctx)
+		return indexPack(tx, &events.Record{Draft: d, Stream: events.PackStream, Rev: at.Rev, Pos: at.Pos})
 	})
+	if indexed || err != nil {
+		return err
+	}
+	return x.catchUp(ctx)
 }
 
 // catchUp indexes all packs that were announced before the call. Concurrent calls share a read of the log.
 func (x *packIndex) catchUp(ctx context.Context) error {
 	before := x.reads.Load()
-	return x.update(ctx, func() error {
-		if x.lastRead > before {
-			return nil
-		}
-		return x.readStream(ctx)
-	})
-}
-
-func (x *packIndex) readStream(ctx context.Context) error {
-	read := x.reads.Add(1)
-	for r, err := range x.log.Read(ctx, events.PackStream, events.Span{From: x.next}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
-		if err == nil {
-			err = x.apply(r)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	x.lastRead = read
-	return nil
-}
-
-// update calls change with the token of x.updating, after the stored index has been verified.
-func (x *packIndex) update(ctx context.Context, change func() error) error {
 	select {
 	case x.updating <- struct{}{}:
 		defer func() { <-x.updating }()
 	case <-ctx.Done():
 		return unavailable(ctx, ctx.Err())
 	}
-	if !x.verified.Load() {
-		if err := x.resume(ctx); err != nil {
-			return err
-		}
-		x.verified.Store(true)
-	}
-	return change()
-}
-
-// resume continues the stored index if the log has its last event, and otherwise deletes it.
-func (x *packIndex) resume(ctx context.Context) error {
-	if _, err := os.Stat(x.dir); err != nil {
+	if x.lastRead > before {
 		return nil
 	}
-	if last, err := x.readCursor(); err == nil {
-		found, err := last.In(ctx, x.log.Read)
-		if found {
-			x.next = last.Rev + 1
-		}
-		if found || err != nil {
-			return err
-		}
+	if err := x.withTable(ctx, func(*saved.Tx) error { return nil }); err != nil { // The first use sets x.reached.
+		return err
 	}
-	return x.failure(errors.Join(x.closeDB(false), os.RemoveAll(x.dir)))
+	read := x.reads.Add(1)
+	err := x.readStream(ctx, x.reached.Load(), func(r *events.Record) error {
+		return x.withTable(ctx, func(tx *saved.Tx) error { return indexPack(tx, r) })
+	})
+	if err == nil {
+		x.lastRead = read
+	}
+	return err
 }
 
-func (x *packIndex) readCursor() (last events.Bookmark, err error) {
-	err = x.withDB(func(db *pebble.DB) error {
-		value, closer, err := db.Get(cursorKey)
+func (x *packIndex) readStream(ctx context.Context, from uint64, apply func(*events.Record) error) error {
+	for r, err := range x.log.Read(ctx, events.PackStream, events.Span{From: from}) {
+		if errors.Is(err, events.ErrNotFound) {
+			break
+		}
+		if err == nil {
+			err = apply(&r)
+		}
 		if err != nil {
 			return err
 		}
-		defer closer.Close()
-		return json.Unmarshal(value, &last)
-	})
-	return last, err
+	}
+	return nil
 }
 
-func (x *packIndex) apply(r events.Record) error {
-	const idBytes = len(packID{})
-	switch {
-	case r.Rev != x.next:
-		return fmt.Errorf("%w: the stream %s lacks revision %d, so it must have been truncated", events.ErrCorrupt, events.PackStream, x.next)
-	case r.Type != packEvent || len(r.Data)%32 != idBytes:
-		return fmt.Errorf("%w: revision %d of the stream %s does not describe a pack", events.ErrCorrupt, r.Rev, events.PackStream)
-	}
-	cursor, err := json.Marshal(r.Bookmark(r.Stream, r.Rev))
-	if err != nil {
-		return err
-	}
-	err = x.withDB(func(db *pebble.DB) error {
-		batch, key := db.NewBatch(), append(make([]byte, 32), r.Data[:idBytes]...)
-		defer batch.Close()
-		for sum := range slices.Chunk(r.Data[idBytes:], 32) {
-			copy(key, sum)
-			if err := batch.Set(key, nil, nil); err != nil {
+// withTable calls use with the table. An erasure relies on finding every pack that an earlier catchUp has indexed,
+// so a table that was emptied after damage is filled again first.
+func (x *packIndex) withTable(ctx context.Context, use func(*saved.Tx) error) error {
+	err := x.table.Update(ctx, func(tx *saved.Tx) error {
+		if next := nextRevision(tx); next < x.reached.Load() {
+			if err := x.readStream(ctx, next, func(r *events.Record) error { return indexPack(tx, r) }); err != nil {
 				return err
 			}
 		}
-		return errors.Join(batch.Set(r.Data[:idBytes], nil, nil), batch.Set(cursorKey, cursor, nil), batch.Commit(pebble.NoSync))
+		err := use(tx)
+		x.reached.Store(nextRevision(tx))
+		return err
 	})
-	if err == nil {
-		x.next++
+	if errors.Is(err, saved.ErrFailed) {
+		return unavailable(ctx, err)
 	}
-	return x.failure(err)
+	return err
 }
 
-// withDB opens the database unless it is open, and calls do. The caller holds the token of x.updating.
-func (x *packIndex) withDB(do func(*pebble.DB) error) (err error) {
-	x.mu.Lock()
-	if x.closed {
-		err = events.ErrClosed
-	} else if x.db == nil {
-		// Without a write-ahead log, a crash loses the latest changes together with their cursor.
-		o := &pebble.Options{DisableWAL: true, Logger: quietLogger{}, EventListener: &pebble.EventListener{DataCorruption: func(pebble.DataCorruptionInfo) {}}}
-		if x.dir == "" {
-			o.FS = vfs.NewMem()
-		}
-		x.db, err = pebble.Open(x.dir, o)
+// nextRevision returns the first revision that is not indexed.
+func nextRevision(tx *saved.Tx) uint64 {
+	if last := tx.Anchor(); last.Stream != "" {
+		return last.Rev + 1
 	}
-	x.mu.Unlock()
-	if err != nil {
-		return err
+	return 0
+}
+
+func indexPack(tx *saved.Tx, r *events.Record) error {
+	const idBytes = len(packID{})
+	switch next := nextRevision(tx); {
+	case r.Rev < next:
+		return nil
+	case r.Rev > next:
+		return fmt.Errorf("%w: the stream %s lacks revision %d, so it must have been truncated",
+			events.ErrCorrupt, events.PackStream, next)
+	case r.Type != packEvent || len(r.Data)%32 != idBytes:
+		return fmt.Errorf("%w: revision %d of the stream %s does not describe a pack",
+			events.ErrCorrupt, r.Rev, events.PackStream)
 	}
-	x.mu.RLock()
-	defer x.mu.RUnlock()
-	if x.db == nil {
-		return events.ErrClosed
+	tx.Set(packRows+string(r.Data[:idBytes]), "")
+	inverted := packID(r.Data).inverted()
+	for sum := range slices.Chunk(r.Data[idBytes:], 32) {
+		tx.Set(blobRows+string(sum)+string(inverted[:]), "")
 	}
-	return do(x.db)
+	return tx.Applied(r)
 }
 
 // close saves and closes the index.
-func (x *packIndex) close() (err error) {
-	x.mu.RLock()
-	if x.db != nil && x.dir != "" {
-		var flushed <-chan struct{}
-		if flushed, err = x.db.AsyncFlush(); err == nil {
-			select {
-			case <-flushed:
-			case <-time.After(flushTimeout): // Pebble retries for ever on a full disk.
-			}
-		}
-	}
-	x.mu.RUnlock()
-	return errors.Join(err, x.closeDB(true))
-}
-
-const flushTimeout = 2 * time.Second
-
-// closeDB closes the database. If final is set, it cannot be opened again.
-func (x *packIndex) closeDB(final bool) error {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	db := x.db
-	x.db, x.closed = nil, x.closed || final
-	if db == nil {
-		return nil
-	}
-	return db.Close()
-}
-
-// failure describes an error of the database.
-func (x *packIndex) failure(err error) error {
-	if err == nil {
-		return nil
-	}
-	return fmt.Errorf("%w: its index of packs, which is rebuilt if it is deleted from the data directory, has failed: %v", ErrUnavailable, err)
-}
-
-// quietLogger discards Pebble's messages. Errors also reach the calls that they affect.
-type quietLogger struct{}
-
-func (quietLogger) Infof(string, ...any)  {}
-func (quietLogger) Errorf(string, ...any) {}
-
-// Fatalf must not return, because Pebble cannot continue.
-func (quietLogger) Fatalf(format string, args ...any) {
-	panic("index of packs: " + fmt.Sprintf(format, args...))
-}
+func (x *packIndex) close() error { return x.table.Close() }

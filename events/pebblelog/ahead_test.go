@@ -136,7 +136,7 @@ func TestCallbacksFailWhileCommitterIsStuck(t *testing.T) {
 	if own, other := l.StreamSynced(soon, "s1"), l.StreamSynced(t.Context(), "other"); own == nil || other != nil {
 		t.Errorf("StreamSynced = %v for a pending stream and %v for another; want an error and nil", own, other)
 	}
-	l.disk.fail(errDisk)
+	l.disk.Fail(errDisk)
 	for range 2 {
 		if err := <-synced; !errors.Is(err, events.ErrUnavailable) || !errors.Is(err, errDisk) {
 			t.Errorf("got %v, want ErrUnavailable with the disk error", err)

@@ -189,7 +189,7 @@ func (l *Log) await(ctx context.Context, o *outcome) (err error) {
 	case <-o.done:
 	case <-ctx.Done():
 		err = ctx.Err()
-	case <-l.disk.failed: // The committer may be stuck in a write.
+	case <-l.disk.Failed(): // The committer may be stuck in a write.
 		err = l.unavailable()
 	}
 	select {

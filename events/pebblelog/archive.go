@@ -68,7 +68,7 @@ func (l *Log) archive(ctx context.Context, before time.Time, minEvents uint64) (
 	defer l.calls.Done()
 	l.filesMu.Lock()
 	defer l.filesMu.Unlock()
-	if l.disk.hasFailed() {
+	if l.disk.HasFailed() {
 		return 0, l.unavailable()
 	}
 	err := l.archiveLegacyRecords(ctx, before, minEvents)

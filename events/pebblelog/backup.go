@@ -19,7 +19,7 @@ func (l *Log) Backup(ctx context.Context, dir string) error {
 		return err
 	}
 	defer l.calls.Done()
-	if l.disk.hasFailed() {
+	if l.disk.HasFailed() {
 		return l.unavailable()
 	}
 	l.filesMu.RLock()

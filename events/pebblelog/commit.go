@@ -15,14 +15,14 @@ func (l *Log) commitLoop() {
 	// Write the remaining index changes to Pebble, so that the next Open has nothing to replay.
 	l.flushGeneration(l.seq.active, l.writer.tip)
 	if err := l.writer.close(); err != nil {
-		l.disk.fail(err)
+		l.disk.Fail(err)
 	}
 }
 
 // commitGroup writes and syncs a group of writes, makes it visible to readers, and then notifies
 // its callers, in that order. It reports whether the group is durable.
 func (l *Log) commitGroup(g *group) bool {
-	if (g.bytes() > 0 || g.roll) && !l.disk.hasFailed() {
+	if (g.bytes() > 0 || g.roll) && !l.disk.HasFailed() {
 		began := time.Now()
 		err := l.upgrade()
 		if err == nil {
@@ -31,13 +31,13 @@ func (l *Log) commitGroup(g *group) bool {
 		now := time.Now()
 		l.disk.slow.observeCommit(now.Sub(began), now)
 		if err != nil {
-			l.disk.fail(err)
+			l.disk.Fail(err)
 		}
 	}
 	seq := &l.seq
 	seq.mu.Lock()
 	var failure error
-	if l.disk.hasFailed() {
+	if l.disk.HasFailed() {
 		failure = l.unavailable()
 	} else {
 		l.publish(g)
@@ -84,7 +84,7 @@ func (l *Log) publish(g *group) {
 // AppendAhead callbacks with the error, because the committer may be stuck in a write.
 func (l *Log) failPendingCallbacks() {
 	select {
-	case <-l.disk.failed:
+	case <-l.disk.Failed():
 	case <-l.committerDone:
 		return
 	}

@@ -106,11 +106,11 @@ func (l *Log) rotateGenerations() *generation {
 		seq.mu.Unlock()
 		select {
 		case <-seq.previous.indexed:
-		case <-l.disk.failed:
+		case <-l.disk.Failed():
 		}
 		seq.mu.Lock()
 	}
-	if l.disk.hasFailed() { // The previous generation may not be in Pebble, and reads still need it.
+	if l.disk.HasFailed() { // The previous generation may not be in Pebble, and reads still need it.
 		return nil
 	}
 	seq.active, seq.previous = seq.previous, seq.active
@@ -130,11 +130,11 @@ func (seq *sequencer) dropGeneration(g *generation) {
 // log after the generation's last group, which must be durable. Calls never overlap.
 func (l *Log) flushGeneration(g *generation, to tip) {
 	defer close(g.indexed)
-	if l.disk.hasFailed() || g.bytes == 0 {
+	if l.disk.HasFailed() || g.bytes == 0 {
 		return
 	}
 	if err := l.writeIndex(g, to); err != nil {
-		l.disk.fail(wrapCorruption(err))
+		l.disk.Fail(wrapCorruption(err))
 	}
 }
 

@@ -195,7 +195,7 @@ func (l *Log) archiveLegacyRecords(ctx context.Context, before time.Time, minEve
 	if err == nil {
 		err = b.Commit(pebble.Sync)
 	}
-	return cmp.Or(wrapCorruption(err), l.disk.cause())
+	return cmp.Or(wrapCorruption(err), l.disk.Cause())
 }
 
 // lastBefore returns the last position in [first, last] that was appended before the given time, or

@@ -14,6 +14,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/shardy-network/orchestrator/events/internal/guardedfs"
 )
 
 // purgedFile, in summaryDir, exists once no Pebble file of the log or its archives holds a blob's content.
@@ -107,7 +109,9 @@ func (l *Log) purgeDB(ctx context.Context, db *pebble.DB, running *sync.WaitGrou
 	}
 	l.iterators.expire()
 	old, err := l.opts.fs.List(dir)
-	old = slices.DeleteFunc(old, func(name string) bool { return !strings.HasSuffix(name, tableSuffix) && !slices.Contains(wals, name) })
+	old = slices.DeleteFunc(old, func(name string) bool {
+		return !strings.HasSuffix(name, guardedfs.TableSuffix) && !slices.Contains(wals, name)
+	})
 	for deadline := time.Now().Add(obsoleteTimeout); err == nil; time.Sleep(obsoletePoll) {
 		if old, err = l.obsolete(db, dir, old); err == nil && len(old) == 0 {
 			return cmp.Or(syncDir(l.opts.fs, dir), l.writeError())
@@ -137,7 +141,7 @@ func (l *Log) obsolete(db *pebble.DB, dir string, names []string) ([]string, err
 		unused[name] = true
 	}
 	for _, table := range slices.Concat(levels...) {
-		delete(unused, table.BackingSSTNum.String()+tableSuffix)
+		delete(unused, table.BackingSSTNum.String()+guardedfs.TableSuffix)
 	}
 	return slices.DeleteFunc(names, func(name string) bool { return !unused[name] }), err
 }
@@ -146,7 +150,7 @@ func (l *Log) obsolete(db *pebble.DB, dir string, names []string) ([]string, err
 // opens a database, but deletes them.
 func listWALs(fs vfs.FS, dir string) []string {
 	names, _ := fs.List(dir) // Opening the database reports the same error, or creates the directory.
-	return slices.DeleteFunc(names, func(name string) bool { return !isWAL(name) })
+	return slices.DeleteFunc(names, func(name string) bool { return !guardedfs.IsWAL(name) })
 }
 
 // purgeLegacyArchives removes the blobs that archives of legacy records have. Such an archive is a
@@ -192,7 +196,7 @@ func (l *Log) dropBlobKeys(ctx context.Context, dir string) error {
 		err = l.purgeDB(ctx, db, &running, dir, wals)
 		running.Wait()
 	}
-	return errors.Join(cmp.Or(disk.cause(), err), db.Close(), lock.Close())
+	return errors.Join(cmp.Or(disk.Cause(), err), db.Close(), lock.Close())
 }
 
 // untilFailure returns a context that is also cancelled when the disk fails, after which Pebble would
@@ -201,7 +205,7 @@ func (d *guardedFS) untilFailure(ctx context.Context) (context.Context, context.
 	ctx, cancel := context.WithCancel(ctx)
 	go func() {
 		select {
-		case <-d.failed:
+		case <-d.Failed():
 			cancel()
 		case <-ctx.Done():
 		}

@@ -174,10 +174,10 @@ func (l *Log) Head(ctx context.Context) (events.Position, error) {
 
 // Failed returns a channel that is closed when a failure stops the log from accepting appends.
 // Cause then returns the failure.
-func (l *Log) Failed() <-chan struct{} { return l.disk.failed }
+func (l *Log) Failed() <-chan struct{} { return l.disk.Failed() }
 
 // Cause returns the failure that stopped the log from accepting appends, or nil.
-func (l *Log) Cause() error { return l.disk.cause() }
+func (l *Log) Cause() error { return l.disk.Cause() }
 
 // Close interrupts the calls in progress with ErrClosed and waits for them and for the pending
 // commits. It must not be called from inside a read loop.
@@ -201,11 +201,11 @@ func (l *Log) Close() error {
 		l.calls.Wait()
 		closed <- errors.Join(l.healthChecks.Close(), l.closeFiles())
 	}()
-	if l.disk.cause() == nil {
+	if l.disk.Cause() == nil {
 		select {
 		case err := <-closed:
 			return errors.Join(wrapCorruption(err), l.lock.Close())
-		case <-l.disk.failed:
+		case <-l.disk.Failed():
 		}
 	}
 	timeout := time.NewTimer(closeTimeout)
@@ -220,7 +220,7 @@ func (l *Log) Close() error {
 
 // unavailable returns the error that appends receive after the log has failed.
 func (l *Log) unavailable() error {
-	return fmt.Errorf("%w: %w", events.ErrUnavailable, l.disk.cause())
+	return fmt.Errorf("%w: %w", events.ErrUnavailable, l.disk.Cause())
 }
 
 // wrapCorruption wraps Pebble's corruption errors in events.ErrCorrupt and returns other errors

@@ -110,13 +110,11 @@ func openDB(dir string, opts Options, d *guardedFS, readOnly bool) (*pebble.DB, 
 	po.Lock = lock
 	po.ReadOnly = readOnly
 	po.ErrorIfNotExists = readOnly
-	d.opening.Store(true)
-	db, err := pebble.Open(dir, po)
-	d.opening.Store(false)
+	db, err := d.OpenDB(dir, po)
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("event log: %w", wrapCorruption(err)), lock.Close())
 	}
-	if err := d.cause(); err != nil && !readOnly { // A write failed, and guardedFS hid the error from Pebble.
+	if err := d.Cause(); err != nil && !readOnly { // A write failed, and guardedFS hid the error from Pebble.
 		return nil, nil, errors.Join(fmt.Errorf("%w: %w", events.ErrUnavailable, err), db.Close(), lock.Close())
 	}
 	return db, lock, nil
@@ -151,7 +149,7 @@ func (l *Log) upgrade() error {
 	if err := l.db.Set(keyFormat, []byte(format), pebble.Sync); err != nil {
 		return fmt.Errorf("event log: %w", err)
 	}
-	return l.disk.cause()
+	return l.disk.Cause()
 }
 
 // get returns a copy of the key's value, or nil if the key does not exist.

@@ -42,7 +42,7 @@ func (l *Log) Read(ctx context.Context, stream string, span events.Span) iter.Se
 	return readSeq(ctx, l, func(emit func(events.Record) error) error {
 		h, err := l.durableHead(stream)
 		// A deletion must be durable before a reader observes it.
-		if err == nil && h.hiddenChanged && !l.disk.hasFailed() {
+		if err == nil && h.hiddenChanged && !l.disk.HasFailed() {
 			err = l.Synced(ctx)
 		}
 		switch {

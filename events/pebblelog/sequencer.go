@@ -82,7 +82,7 @@ func (l *Log) lockForWrite(ctx context.Context) error {
 		case <-space:
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-l.disk.failed:
+		case <-l.disk.Failed():
 		case <-l.done:
 		}
 	}
@@ -93,7 +93,7 @@ func (l *Log) writeError() error {
 	if l.isClosed() {
 		return events.ErrClosed
 	}
-	if l.disk.hasFailed() {
+	if l.disk.HasFailed() {
 		return l.unavailable()
 	}
 	return nil
