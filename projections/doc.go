@@ -22,7 +22,7 @@
 // These subpackages read on demand:
 //
 //   - audit replays decisions, narrates histories, builds bundles and evaluates other policies.
-//   - holdings tells which work and which tenant holds which content.
+//   - holdings tells which work and which tenant holds which content. The runner can also advance it.
 //   - history checks the invariants that every run must satisfy.
 //   - dashboard serves the web dashboard. It belongs to a higher layer.
 package projections

@@ -135,12 +135,9 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 		tenants: newTenantCache(), validKeys: newLRU[[32]byte, uint64](maxValidKeys),
 		failures: newLRU[string, *sharedView](maxSharedViews),
 	}
-	a.owners = ownership.New(deps.Log, deps.Orchestrator, a.manifestChunks)
+	a.owners = ownership.New(deps.Log, deps.Orchestrator, holdingsOf(deps), a.generation)
 	a.history = historyID(deps.Restore)
 	a.storedModules = newLRU[[32]byte, uint64](maxStoredModules)
-	if d := deps.Deleter; d != nil {
-		a.owners.Follow(d.Generation, d.Holdings())
-	}
 	a.ctx, a.end = context.WithCancelCause(context.Background())
 	a.tokens, a.requests = newTokenFollower(a.ctx, deps.Log, a.auth), newRequestCounts()
 	if deps.Cluster != nil {

@@ -3,10 +3,13 @@ package operator
 import (
 	"cmp"
 	"context"
-	"errors"
+	"fmt"
+	"io"
 	"slices"
 
+	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
+	"github.com/shardy-network/orchestrator/projections/holdings"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -82,13 +85,37 @@ func (a *API) visibleModules(ctx context.Context, page readmodel.Page) ([]*event
 	return readmodel.FilterPage(ctx, page, a.deps.Catalogue.Modules, func(m *eventv1.ModuleAdmitted) bool { return owns(m.Name) })
 }
 
-// manifestChunks returns the chunks of a recorded manifest. A lost or damaged manifest is treated
-// as empty, because an error would prevent all tenants from using their other content.
-func (a *API) manifestChunks(ctx context.Context, ref *eventv1.BlobRef) ([]*eventv1.BlobRef, error) {
-	manifest, err := a.readManifest(ctx, ref)
-	_, malformed := errors.AsType[*fieldError](err)
-	if malformed || isLost(err) {
-		return nil, nil
+// holdingsOf returns the deleter's index, or one in memory if there is no deleter.
+func holdingsOf(deps Deps) *holdings.Index {
+	if deps.Deleter != nil {
+		return deps.Deleter.Holdings()
 	}
-	return manifest.GetChunks(), err
+	return holdings.New(deps.Log, indexedBlobs{Blobs: deps.Blobs})
+}
+
+// indexedBlobs implements holdings.Blobs.
+type indexedBlobs struct{ Blobs }
+
+func (b indexedBlobs) Get(ctx context.Context, sum [32]byte, limit int64) ([]byte, error) {
+	content, size, err := b.Open(ctx, sum)
+	if err != nil {
+		return nil, err
+	}
+	defer content.Close()
+	if size > limit {
+		return nil, fmt.Errorf("%w: %d bytes, but the limit is %d", blobs.ErrTooLarge, size, limit)
+	}
+	data, err := io.ReadAll(content)
+	if err != nil { // The bytes may not match their hash.
+		return nil, err
+	}
+	return data, nil
+}
+
+func (b indexedBlobs) Size(ctx context.Context, sum [32]byte) (int64, error) {
+	content, size, err := b.Open(ctx, sum)
+	if err != nil {
+		return 0, err
+	}
+	return size, content.Close()
 }

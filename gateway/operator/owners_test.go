@@ -156,6 +156,7 @@ func TestOwnershipIsReadFromTheLog(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	second := operatortest.StartWith(t, configWithTokens(), func(d *operator.Deps) {
 		d.Orchestrator, d.Log, d.Blobs, d.Catalogue = w.Host, w.Log, w.Blobs, operatortest.Catalogue{Log: w.Log}
+		d.Deleter = nil // It reads the log that was just replaced.
 	})
 	module, alice, root := w.Module(t), dial(w, "alice"), dial(w, "root")
 	try := func(token, data string) string {

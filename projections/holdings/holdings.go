@@ -1,5 +1,6 @@
 // Package holdings keeps an index, derived from the log, of the work and the tenants that hold each
-// blob. It yields the stored bytes of a tenant, and the content that a deletion must erase.
+// blob. It yields the stored bytes of a tenant, the content that it may name, and the content that a
+// deletion must erase.
 //
 //   - A job holds its module, shared data, verification key and input, and every output and proof
 //     that a worker or the referee returned for it. Of these results, only a verdict's output counts
@@ -9,9 +10,8 @@
 //   - An upload is held by its claim, which counts for each tenant of the token that sent it.
 //   - A module holds its source. A claim on the source lasts as long as one on the module would.
 //
-// The index is kept in memory and has no pointer per blob. It is built when it is first asked, so a
-// deployment that uses neither deletion nor quotas does not pay for it. It takes about 400 bytes for
-// a job with its own input and output, until that job is deleted.
+// The index is a table of package saved, so a restart reads only the latest events, and a question only the rows
+// that it needs. It advances when it is asked, so a deployment that never asks does not pay for it.
 package holdings
 
 import (
@@ -19,12 +19,14 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
-	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/saved"
 	"github.com/shardy-network/orchestrator/projections"
+	"github.com/shardy-network/orchestrator/projections/x/catchup"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -41,134 +43,131 @@ type Blobs interface {
 	Size(ctx context.Context, sum [32]byte) (int64, error)
 }
 
-var indexed = events.Filter{Types: append(
+var indexed = saved.WithAnchors(append(
 	deletion.UsingTypes(),
 	"TaskVerified", "JobDeadLettered", "JobCancelled", "JobRequeued", "VerdictReused", "Pipeline",
 	"ContentDeleted", "ClaimReleased", "Deletion", "Erasure",
-)}
+)...)
 
 // An Index is safe for concurrent use. Each answer reflects everything that was in the log when it
 // was asked for.
 type Index struct {
 	log   Log
 	store Blobs
+	table *saved.Table
 
-	lock     chan struct{} // a mutex that can be waited for with a context; guards the fields below
-	position events.Position
-	state    *state
+	progress catchup.Progress // guarded by the table
 }
 
-// New returns an index. It does not read the log.
-func New(log Log, store Blobs) *Index {
-	return &Index{log: log, store: store, lock: make(chan struct{}, 1), state: newState()}
+// New returns an index that is kept in memory. It does not read the log, and need not be closed.
+func New(log Log, store Blobs) *Index { return NewSaved("", log, store, slog.Default()) }
+
+// NewSaved returns an index that is saved in a directory, or kept in memory if dir is empty. A directory that is
+// damaged or does not match the log is rebuilt, which is reported to the logger.
+func NewSaved(dir string, log Log, store Blobs, logger *slog.Logger) *Index {
+	table := saved.NewTable(saved.Config{Path: dir, Format: format, Log: log, Logger: logger})
+	return &Index{log: log, store: store, table: table, progress: catchup.Progress{Logger: logger, For: "holdings"}}
 }
 
-// StoredBytes returns the total size of the distinct content that a tenant holds.
-func (x *Index) StoredBytes(ctx context.Context, tenant string) (bytes uint64, err error) {
-	err = x.read(ctx, func(s *state) { bytes = s.storedBytes[s.tenantIDs[tenant]] })
-	return bytes, err
-}
-
-// User returns one of the tenants whose undeleted work holds a blob, or "".
-func (x *Index) User(ctx context.Context, sum [32]byte, tenants []string) (user string, err error) {
-	err = x.read(ctx, func(s *state) {
-		for _, tenant := range tenants {
-			if s.held[holding{s.tenantIDs[tenant], s.blobIDs[sum]}].work > 0 {
-				user = tenant
-			}
-		}
-	})
-	return user, err
-}
-
-// Spared returns the indexes of those of the announced blobs that are in use again, and the total
-// size of the others.
-func (x *Index) Spared(ctx context.Context, announced [][32]byte) (spared []uint32, erasedBytes uint64, err error) {
-	err = x.read(ctx, func(s *state) {
-		for i, sum := range announced {
-			if b := s.blobIDs[sum]; s.unheld[b] {
-				erasedBytes += uint64(s.blobs[b].size)
-			} else {
-				spared = append(spared, uint32(i))
-			}
-		}
-	})
-	return spared, erasedBytes, err
-}
+// Close saves the index. Later questions fail with events.ErrClosed.
+func (x *Index) Close() error { return x.table.Close() }
 
 // read applies the log up to its end, and then calls answer. If it fails or ctx is cancelled, the
-// next call continues where this one stopped.
-func (x *Index) read(ctx context.Context, answer func(*state)) error {
+// next call continues where this one stopped. answer is called again if it has met a damaged row.
+func (x *Index) read(ctx context.Context, answer func(state)) error {
 	head, err := x.log.Head(ctx)
 	if err != nil {
 		return err
 	}
-	select {
-	case x.lock <- struct{}{}:
-		defer func() { <-x.lock }()
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-	if x.position < head {
-		for r, err := range projections.OwnRecords(x.log.ReadAll(ctx, x.position, indexed)) {
-			if err != nil {
-				return err
-			}
-			if err := x.apply(ctx, r); err != nil {
-				return fmt.Errorf("index the content of %s: %w", r.Stream, err)
-			}
-			x.position = r.Pos
-		}
-		x.position = max(x.position, head)
-	}
-	answer(x.state)
-	return nil
+	return x.readAt(ctx, head, answer)
 }
 
-// apply reads all that it needs from the store before it changes any holding, so it can be repeated
-// after an error.
-func (x *Index) apply(ctx context.Context, r events.Record) error {
-	fact, err := events.Decode(r)
-	if errors.Is(err, events.ErrUnknownType) { // The filter matches prefixes of type names.
+func (x *Index) readAt(ctx context.Context, head events.Position, answer func(state)) error {
+	return x.table.Update(ctx, func(tx *saved.Tx) error {
+		err := x.catchUp(ctx, tx, head)
+		if err == nil {
+			answer(state{Rows: &tx.Rows})
+		}
+		return err
+	})
+}
+
+// view is like read, for an answer that can take long. Other questions do not wait for it.
+func (x *Index) view(ctx context.Context, answer func(state)) error {
+	head, err := x.log.Head(ctx)
+	if err != nil {
+		return err
+	}
+	catchUp := func(tx *saved.Tx) error { return x.catchUp(ctx, tx, head) }
+	return x.table.View(ctx, catchUp, func(rows *saved.Rows) { answer(state{Rows: rows}) })
+}
+
+// catchUp applies the log at least up to head.
+func (x *Index) catchUp(ctx context.Context, tx *saved.Tx, head events.Position) error {
+	if tx.Position >= head {
 		return nil
 	}
-	if err != nil {
-		return err
-	}
-	refs, err := projections.UsedContent(ctx, x.store, r.Stream, fact)
-	if err != nil {
-		return err
-	}
-	if f, ok := fact.(*eventv1.JobSubmitted); ok && len(refs) == 0 && x.state.lacksManifest(f.Spec.GetPipeline()) && len(f.Spec.GetInput().GetSha256()) == sha256.Size {
-		refs = append(refs, f.Spec.Input)
-	}
-	used := make([]blobID, len(refs))
-	for i, ref := range refs {
-		if used[i], err = x.blobID(ctx, ref); err != nil {
+	for r, err := range projections.OwnRecords(x.log.ReadAll(ctx, tx.Position, indexed)) {
+		if err == nil {
+			x.progress.Count(&r, head)
+			err = x.apply(ctx, tx, &r)
+		}
+		if err != nil {
 			return err
 		}
 	}
-	if err := x.state.applyDeletion(r.Stream, fact); err != nil {
-		return err
-	}
-	entityType, id, _ := strings.Cut(r.Stream, "-")
-	x.state.apply(entityType, id, fact, used, r.Time.UnixMicro())
+	x.progress.Done()
+	tx.Position = max(tx.Position, head)
 	return nil
 }
 
-func (x *Index) blobID(ctx context.Context, ref *eventv1.BlobRef) (blobID, error) {
-	s, sum, size := x.state, [32]byte(ref.Sha256), ref.Size
-	if b, ok := s.blobIDs[sum]; ok {
-		return b, nil
+// apply reads all that it needs from the store before it changes any row, so it can be repeated after an error.
+func (x *Index) apply(ctx context.Context, tx *saved.Tx, r *events.Record) error {
+	if r.Pos <= tx.Position {
+		return nil
 	}
-	if size == 0 && sum != emptySum {
-		stored, err := x.store.Size(ctx, sum)
-		if err != nil && !errors.Is(err, events.ErrNotFound) {
-			return 0, err
+	fact, err := projections.Fact(r)
+	if errors.Is(err, events.ErrUnknownType) { // The filter matches prefixes of type names.
+		return nil
+	}
+	s := state{Rows: &tx.Rows}
+	var used []use
+	if err == nil {
+		used, err = x.uses(ctx, s, r.Stream, fact)
+	}
+	if err == nil {
+		err = s.apply(r.Stream, fact, used, r.Time.UnixMicro())
+	}
+	if err != nil {
+		return fmt.Errorf("index the content of %s: %w", r.Stream, err)
+	}
+	return tx.Applied(r)
+}
+
+// uses returns the blobs that a fact begins to use.
+func (x *Index) uses(ctx context.Context, s state, stream string, fact events.Fact) ([]use, error) {
+	refs, err := projections.UsedContent(ctx, x.store, stream, fact)
+	if err != nil {
+		return nil, err
+	}
+	if f, ok := fact.(*eventv1.JobSubmitted); ok && len(refs) == 0 {
+		// Without its manifest, the chunks of a pipeline are known only from its jobs.
+		if p, _ := s.pipeline(f.Spec.GetPipeline()); p.damaged && len(f.Spec.GetInput().GetSha256()) == sha256.Size {
+			refs = append(refs, f.Spec.Input)
 		}
-		size = uint64(stored)
 	}
-	s.blobIDs[sum] = blobID(len(s.blobs))
-	s.blobs = append(s.blobs, blob{size: uint32(min(size, math.MaxUint32))})
-	return s.blobIDs[sum], nil
+	used := make([]use, len(refs))
+	for i, ref := range refs {
+		u := use{sum: string(ref.Sha256), size: ref.Size}
+		if u.size == 0 && u.sum != emptySum && !s.load(blobRows+u.sum, new(blob)) {
+			stored, err := x.store.Size(ctx, array(u.sum))
+			if err != nil && !errors.Is(err, events.ErrNotFound) && !errors.Is(err, events.ErrCorruptBlob) {
+				return nil, err
+			}
+			u.size = uint64(stored)
+		}
+		u.size = min(u.size, math.MaxUint32) // A size may be a client's claim, and sums of sizes must not overflow.
+		used[i] = u
+	}
+	return used, nil
 }

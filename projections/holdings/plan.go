@@ -1,7 +1,9 @@
 package holdings
 
 import (
+	"cmp"
 	"context"
+	"crypto/sha256"
 	"maps"
 	"slices"
 
@@ -33,255 +35,339 @@ type Claim struct {
 
 // Plan returns the plan for the running deletion or, if the request has no number, for a new one.
 func (x *Index) Plan(ctx context.Context, r *eventv1.DeletionRequested) (plan Plan, err error) {
-	err = x.read(ctx, func(s *state) {
-		p := planner{
-			state: s, request: r, tenant: s.tenantIDs[r.Tenant], plan: Plan{Totals: new(eventv1.DeletionTotals)},
-			touched: map[holding]counts{}, dropped: map[blobID]uint32{},
-		}
+	err = x.view(ctx, func(s state) {
+		p := planner{state: s, request: r, plan: Plan{Totals: new(eventv1.DeletionTotals)}, effects: map[string]*effect{}}
 		if r.Number != 0 {
 			p.resume()
 		}
 		p.selectWork()
 		p.selectCopies()
-		p.resolve(p.selectClaims())
+		p.selectClaims()
+		p.listErasures()
 		p.total()
 		plan = p.plan
 	})
 	return plan, err
 }
 
-// Oldest returns, for each tenant, the earliest time at which its work ended or an upload that it
-// does not use was made, in microseconds since the Unix epoch.
-func (x *Index) Oldest(ctx context.Context) (map[string]int64, error) {
-	byName := map[string]int64{}
-	err := x.read(ctx, func(s *state) {
-		oldest := make([]int64, len(s.storedBytes))
-		note := func(t tenantID, atUs int64) {
-			if atUs != 0 && (oldest[t] == 0 || atUs < oldest[t]) {
-				oldest[t] = atUs
-			}
-		}
-		for _, p := range s.pipelines {
-			if !p.deleted {
-				note(p.tenant, p.endedUs)
-			}
-		}
-		for _, j := range s.jobs {
-			if j.pipeline == 0 {
-				note(j.tenant, j.endedUs)
-			}
-		}
-		unchanged := planner{state: s}
-		for key, c := range s.claims {
-			if !unchanged.used(key) {
-				for _, t := range s.owners[key.owner].tenants {
-					note(t, c.atUs)
-				}
-			}
-		}
-		for name, t := range s.tenantIDs {
-			if oldest[t] != 0 {
-				byName[name] = oldest[t]
-			}
-		}
-	})
-	return byName, err
-}
-
-// A planner works out the effect of a deletion without changing the state.
+// A planner works out the effect of a deletion without changing the state. It reads only the rows of what is
+// deleted, except that the deletion of a whole tenant scans all work and blobs.
 type planner struct {
-	*state
+	state
 	request *eventv1.DeletionRequested
-	tenant  tenantID
 	plan    Plan
-
-	touched map[holding]counts // the references that the plan removes; zero if the deletion has removed them already
-	dropped map[blobID]uint32  // the same, by blob
+	effects map[string]*effect // by sum
 }
 
-// resume adds what the running deletion has done already.
+// An effect is what the plan does to a blob.
+type effect struct {
+	blob     *blob  // its row; nil until it is needed
+	refs     uint64 // the references that the plan removes; 0 if the deletion has removed them already
+	holdings []reduction
+}
+
+// A reduction counts the references that the plan removes from a tenant's holding.
+type reduction struct {
+	tenant       string
+	work, claims uint64
+	size         uint64 // of the blob, if the deletion has released it already
+}
+
+func (p *planner) effectOn(sum string) *effect {
+	if p.effects[sum] == nil {
+		p.effects[sum] = new(effect)
+	}
+	return p.effects[sum]
+}
+
+// reductionOf returns nil unless the deletion touches this holding.
+func (p *planner) reductionOf(tenant, sum string) *reduction {
+	if e := p.effects[sum]; e != nil {
+		for i := range e.holdings {
+			if e.holdings[i].tenant == tenant {
+				return &e.holdings[i]
+			}
+		}
+	}
+	return nil
+}
+
+func (p *planner) touch(tenant, sum string) *reduction {
+	if r := p.reductionOf(tenant, sum); r != nil {
+		return r
+	}
+	e := p.effectOn(sum)
+	e.holdings = append(e.holdings, reduction{tenant: tenant})
+	return &e.holdings[len(e.holdings)-1]
+}
+
+// affected yields the blobs that the plan affects so far, with their rows. It sorts them, because rows are read
+// much faster in the order of their keys.
+func (p *planner) affected(yield func(string, *effect) bool) {
+	for _, sum := range slices.Sorted(maps.Keys(p.effects)) {
+		e := p.effects[sum]
+		if e.blob == nil {
+			e.blob = new(p.blob(sum))
+		}
+		if !yield(sum, e) {
+			return
+		}
+	}
+}
+
+// resume adds what the running deletion has done already, and the jobs of the pipelines that it has deleted.
 func (p *planner) resume() {
-	for h := range p.released {
-		p.touched[h], p.dropped[h.blob] = counts{}, 0
+	for key, value := range p.Scan(releasedRows) {
+		var size amount
+		p.Fail(decode(value, &size))
+		sum, tenant := p.cut(key, sha256.Size)
+		p.touch(tenant, sum).size = size.bytes
 	}
-	for b := range p.unheld {
-		p.dropped[b] = 0
+	for sum := range p.Scan(unheldRows) {
+		p.effectOn(sum)
 	}
-	p.plan.Totals.Jobs, p.plan.Totals.Pipelines = p.deletedJobs, p.deletedPipelines
+	done := p.progress()
+	p.plan.Totals.Jobs = done.jobs
+	p.plan.Totals.Pipelines = done.pipelines
+	for id := range p.Scan(leftoverRows) {
+		p.dropJobsOf(id)
+	}
 }
 
 // predates reports whether something of this epoch existed when the deletion was requested.
-func (p *planner) predates(epoch uint32) bool {
-	return p.request.Number == 0 || uint64(epoch) < p.request.Number
-}
-
-// selects reports whether work is to be deleted. named says that the request has its ID.
-func (p *planner) selects(w *work, named bool) bool {
-	covered, ofTenant := named, p.tenant != 0 && w.tenant == p.tenant
-	switch p.request.Scope {
-	case eventv1.DeletionScope_DELETION_SCOPE_TENANT:
-		covered = ofTenant && p.predates(w.epoch)
-	case eventv1.DeletionScope_DELETION_SCOPE_RETENTION:
-		covered = ofTenant && w.endedUs != 0 && w.endedUs < p.request.BeforeUs
-	}
-	if covered && w.endedUs == 0 && !p.request.Cancel {
-		p.plan.Totals.Open++
-		return false
-	}
-	return covered
+func (p *planner) predates(epoch uint64) bool {
+	return p.request.Number == 0 || epoch < p.request.Number
 }
 
 func (p *planner) selectWork() {
-	scope := p.request.Scope
-	gone := make([]bool, len(p.pipelines))
-	for i := 1; i < len(p.pipelines); i++ {
-		switch w := &p.pipelines[i]; {
-		case w.deleted:
-			gone[i] = p.request.Number != 0
-		case p.selects(&w.work, scope == eventv1.DeletionScope_DELETION_SCOPE_PIPELINE && w.id == p.request.Work):
-			gone[i] = true
-			p.plan.Pipelines = append(p.plan.Pipelines, p.drop(w.id, &w.work))
-			p.plan.Totals.Pipelines++
-		}
-	}
-	for key, j := range p.jobs {
-		named := scope == eventv1.DeletionScope_DELETION_SCOPE_JOB && string(key[:]) == p.request.Work
-		if j.tenant != 0 && (gone[j.pipeline] || j.pipeline == 0 && p.selects(&j.work, named)) {
-			p.plan.Jobs = append(p.plan.Jobs, p.drop(string(key[:]), &j.work))
-			for _, b := range p.unverified[key] {
-				p.dropped[b]++
+	switch r := p.request; r.Scope {
+	case eventv1.DeletionScope_DELETION_SCOPE_JOB:
+		p.selectJob(r.Work)
+	case eventv1.DeletionScope_DELETION_SCOPE_PIPELINE:
+		p.selectPipeline(r.Work)
+	case eventv1.DeletionScope_DELETION_SCOPE_RETENTION:
+		for _, key := range p.before(endedRows, r.Tenant, r.BeforeUs) {
+			if prefix, id := p.cut(key, len(jobRows)); prefix == jobRows {
+				p.selectJob(id)
+			} else {
+				p.selectPipeline(id)
 			}
-			p.plan.Totals.Jobs++
+		}
+	case eventv1.DeletionScope_DELETION_SCOPE_TENANT:
+		p.selectWorkOfTenant()
+	}
+}
+
+func (p *planner) selectWorkOfTenant() {
+	covers := func(w work) bool { return w.tenant != "" && w.tenant == p.request.Tenant && p.predates(w.epoch) }
+	for id, value := range p.Scan(pipelineRows) {
+		var w pipeline
+		p.Fail(decode(value, &w))
+		if covers(w.work) {
+			p.selectPipeline(id)
 		}
 	}
+	for id, value := range p.Scan(jobRows) {
+		var j job
+		p.Fail(decode(value, &j))
+		if covers(j.work) && j.pipeline == "" {
+			p.selectJob(id)
+		}
+	}
+}
+
+func (p *planner) staysOpen(w work) bool { return w.endedUs == 0 && !p.request.Cancel }
+
+func (p *planner) selectJob(id string) {
+	switch j, _ := p.job(id); {
+	case j.tenant == "" || j.pipeline != "":
+	case p.staysOpen(j.work):
+		p.plan.Totals.Open++
+	default:
+		p.dropJob(id, j)
+	}
+}
+
+func (p *planner) selectPipeline(id string) {
+	switch w, found := p.pipeline(id); {
+	case !found || w.deleted:
+	case p.staysOpen(w.work):
+		p.plan.Totals.Open++
+	default:
+		p.plan.Pipelines = append(p.plan.Pipelines, Work{ID: id, Open: w.endedUs == 0})
+		p.plan.Totals.Pipelines++
+		for _, sum := range p.Scan(pipelineBlobRows + id) {
+			p.drop(w.tenant, sum)
+		}
+		p.dropJobsOf(id)
+	}
+}
+
+func (p *planner) dropJobsOf(pipeline string) {
+	for id := range p.Scan(pipelineJobRows + pipeline) {
+		if j, _ := p.job(id); j.tenant != "" {
+			p.dropJob(id, j)
+		}
+	}
+}
+
+func (p *planner) dropJob(id string, j job) {
+	p.plan.Jobs = append(p.plan.Jobs, Work{ID: id, Open: j.endedUs == 0})
+	if j.tenant != "" {
+		p.plan.Totals.Jobs++
+	}
+	for _, sum := range j.blobs {
+		p.drop(j.tenant, sum)
+	}
+	for _, sum := range j.unverified {
+		p.effectOn(sum).refs++
+	}
+}
+
+func (p *planner) drop(tenant, sum string) {
+	p.touch(tenant, sum).work++
+	p.effectOn(sum).refs++
 }
 
 // selectCopies adds the ringers and checks that hold content of the deleted work which no remaining
 // work of a tenant holds. They do not record their original. Sharing content with deleted work is not
 // enough, or a worker could cancel its own test by submitting and deleting a job with the same input.
 func (p *planner) selectCopies() {
-	abandoned := map[blobID]bool{}
-	for h := range p.touched {
-		if h.tenant == p.tenant && h.blob != p.blobIDs[emptySum] {
-			abandoned[h.blob] = true
+	var copies []string
+	for sum, e := range p.affected {
+		if e.blob.copies > 0 && sum != emptySum && p.reductionOf(p.request.Tenant, sum) != nil && e.abandons() {
+			copies = append(copies, p.keys(blobRows+sum+copyInfix)...)
 		}
 	}
-	if len(abandoned) == 0 {
-		return
-	}
-	for h := range p.held {
-		if abandoned[h.blob] && p.staysInUse(h) {
-			delete(abandoned, h.blob)
-		}
-	}
-	for key, j := range p.jobs {
-		if j.tenant == 0 && slices.ContainsFunc(j.blobs, func(b blobID) bool { return abandoned[b] }) {
-			p.plan.Jobs = append(p.plan.Jobs, p.drop(string(key[:]), &j.work))
-		}
+	slices.Sort(copies)
+	for _, id := range slices.Compact(copies) {
+		j, _ := p.job(id)
+		p.dropJob(id, j)
 	}
 }
 
-func (p *planner) drop(id string, w *work) Work {
-	for _, b := range w.blobs {
-		c := p.touched[holding{w.tenant, b}]
-		c.work++
-		p.touched[holding{w.tenant, b}] = c
-		p.dropped[b]++
+// abandons reports whether no work of a tenant holds the blob afterwards.
+func (e *effect) abandons() bool {
+	var removed uint64
+	for _, r := range e.holdings {
+		if r.tenant != "" {
+			removed += r.work
+		}
 	}
-	return Work{ID: id, Open: w.endedUs == 0}
+	return removed == e.blob.work
 }
 
 // staysInUse reports whether work that stays has this holding.
-func (p *planner) staysInUse(h holding) bool { return p.held[h].work > p.touched[h].work }
-
-// used reports whether work that stays, of one of a claim's tenants, holds its blob or the module
-// whose source that is.
-func (p *planner) used(key claimKey) bool {
-	return slices.ContainsFunc(p.owners[key.owner].tenants, func(t tenantID) bool {
-		return p.staysInUse(holding{t, key.blob}) || p.staysInUse(holding{t, p.modules[key.blob]})
-	})
+func (p *planner) staysInUse(tenant, sum string) bool {
+	work := p.holding(tenant, sum).work
+	if r := p.reductionOf(tenant, sum); r != nil {
+		return work > r.work
+	}
+	return work > 0
 }
 
-// selectClaims returns the tenant's uploads that only the deleted work used, or that the scope covers.
-func (p *planner) selectClaims() (selected []claimKey) {
-	for key, c := range p.claims {
-		tenants := p.owners[key.owner].tenants
-		if !slices.Contains(tenants, p.tenant) || !p.predates(c.epoch) {
-			continue
+// claimCandidates returns the blobs on which the tenant may have a claim that is to be released.
+func (p *planner) claimCandidates() (sums []string) {
+	for sum, e := range p.affected {
+		if e.blob.refs > e.refs {
+			sums = append(sums, sum)
 		}
-		_, touched := p.touched[holding{p.tenant, key.blob}]
-		_, moduleTouched := p.touched[holding{p.tenant, p.modules[key.blob]}]
-		expired := p.request.Scope == eventv1.DeletionScope_DELETION_SCOPE_RETENTION && c.atUs < p.request.BeforeUs
-		// The upload of a token with several tenants may be meant for one of the others.
-		covered := p.request.Scope == eventv1.DeletionScope_DELETION_SCOPE_TENANT && len(tenants) == 1
-		if covered || (touched || moduleTouched || expired) && !p.used(key) {
-			selected = append(selected, key)
+		sums = append(sums, e.blob.sources...)
+	}
+	switch r := p.request; r.Scope {
+	case eventv1.DeletionScope_DELETION_SCOPE_RETENTION:
+		for _, key := range p.before(unusedRows, r.Tenant, r.BeforeUs) {
+			sum, _ := p.cut(key, sha256.Size)
+			sums = append(sums, sum)
+		}
+	case eventv1.DeletionScope_DELETION_SCOPE_TENANT:
+		for key := range p.Scan(blobRows) {
+			if sum, rest := p.cut(key, sha256.Size); rest == holdingInfix+r.Tenant {
+				sums = append(sums, sum)
+			}
 		}
 	}
-	for _, key := range selected {
-		p.dropped[key.blob]++
-		n := p.touched[holding{p.tenant, key.blob}]
-		n.claims++
-		p.touched[holding{p.tenant, key.blob}] = n
-	}
-	return selected
+	slices.Sort(sums)
+	return slices.Compact(sums)
 }
 
-func (p *planner) erases(b blobID) bool {
-	n, ok := p.dropped[b]
-	return ok && n == p.blobs[b].refs && (n > 0 || p.unheld[b]) && b != p.blobIDs[emptySum]
+// selectClaims adds the tenant's uploads that only the deleted work used, or that the scope covers.
+func (p *planner) selectClaims() {
+	tenant := p.request.Tenant
+	for _, sum := range p.claimCandidates() {
+		for _, c := range p.holding(tenant, sum).claims {
+			if p.releases(sum, c) {
+				p.plan.Claims = append(p.plan.Claims, Claim{Owner: c.owner, Sum: array(sum)})
+			}
+		}
+	}
+	for _, c := range p.plan.Claims {
+		p.touch(tenant, string(c.Sum[:])).claims++
+		p.effectOn(string(c.Sum[:])).refs++
+	}
 }
 
-// resolve lists the claims and the blobs by hash. The index has no table from IDs to hashes, so it
-// looks at every blob.
-func (p *planner) resolve(claims []claimKey) {
-	if len(p.dropped) == 0 {
-		return
+func (p *planner) releases(sum string, c claim) bool {
+	if c.owner == everyone || !p.predates(c.epoch) {
+		return false
 	}
-	sums := make(map[blobID][32]byte, len(p.dropped))
+	r := p.request
+	module := p.blob(sum).module
+	touched := p.reductionOf(r.Tenant, sum) != nil || p.reductionOf(r.Tenant, module) != nil
+	expired := r.Scope == eventv1.DeletionScope_DELETION_SCOPE_RETENTION && c.atUs < r.BeforeUs
+	// The upload of a token with several tenants may be meant for one of the others.
+	covered := r.Scope == eventv1.DeletionScope_DELETION_SCOPE_TENANT && c.owner == r.Tenant
+	return covered || (touched || expired) && !c.used(sum, module, p.staysInUse)
+}
+
+func (e *effect) erases(sum string) bool {
+	return e.refs == e.blob.refs && (e.refs > 0 || e.blob.unheld) && sum != emptySum
+}
+
+func (p *planner) listErasures() {
 	var manifests [][32]byte
-	for sum, b := range p.blobIDs {
-		if _, ok := p.dropped[b]; !ok {
+	var sources []string
+	for sum, e := range p.affected {
+		if !e.erases(sum) {
 			continue
 		}
-		switch sums[b] = sum; {
-		case !p.erases(b):
-		case p.blobs[b].manifest:
-			manifests = append(manifests, sum)
-		default:
-			p.plan.Erase = append(p.plan.Erase, sum)
+		sources = append(sources, e.blob.sources...)
+		if e.blob.manifest {
+			manifests = append(manifests, array(sum))
+		} else {
+			p.plan.Erase = append(p.plan.Erase, array(sum))
 		}
 	}
 	p.plan.Erase = append(p.plan.Erase, manifests...)
-	for _, key := range claims {
-		p.plan.Claims = append(p.plan.Claims, Claim{p.owners[key.owner].name, sums[key.blob]})
+	for _, source := range sources { // A later round erases a module's source, so it counts only for the totals.
+		p.effectOn(source).refs++
 	}
 }
 
 func (p *planner) total() {
-	for _, b := range slices.Collect(maps.Keys(p.dropped)) {
-		if p.erases(b) { // A later round erases a module's source.
-			for _, source := range p.sources[b] {
-				p.dropped[source]++
-			}
-		}
-	}
 	t := p.plan.Totals
-	for b := range p.dropped {
-		if p.erases(b) {
-			t.ErasedBlobs, t.ErasedBytes = t.ErasedBlobs+1, t.ErasedBytes+uint64(p.blobs[b].size)
+	for sum, e := range p.affected {
+		if e.erases(sum) {
+			t.ErasedBlobs++
+			t.ErasedBytes += e.blob.size
 		}
-	}
-	for h, removed := range p.touched {
-		size := uint64(p.blobs[h.blob].size)
-		if h.tenant != p.tenant || size == 0 {
+		removed := p.reductionOf(p.request.Tenant, sum)
+		if removed == nil || removed.size == 0 && e.blob.size == 0 {
 			continue
 		}
-		if p.held[h] == removed {
-			t.ReleasedBlobs, t.ReleasedBytes = t.ReleasedBlobs+1, t.ReleasedBytes+size
+		size := cmp.Or(removed.size, e.blob.size)
+		kept := e.blob.refs > e.refs
+		if kept {
+			t.KeptBlobs++
+			t.KeptBytes += size
 		}
-		if p.blobs[h.blob].refs > p.dropped[h.blob] {
-			t.KeptBlobs, t.KeptBytes = t.KeptBlobs+1, t.KeptBytes+size
+		if !kept || removed.empties(p.holding(removed.tenant, sum)) {
+			t.ReleasedBlobs++
+			t.ReleasedBytes += size
 		}
 	}
+}
+
+func (r *reduction) empties(h holding) bool {
+	return h.work == r.work && uint64(len(h.claims)) == r.claims
 }

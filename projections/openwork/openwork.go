@@ -9,7 +9,6 @@ package openwork
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -19,13 +18,15 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/saved"
 	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // Options configures the projection. The zero value suits most uses.
 type Options struct {
-	// SaveEvery is the minimum interval between checkpoints. The default is 30 seconds.
+	// SaveEvery is the minimum interval between checkpoints. By default it is 30 seconds, or
+	// less while many events arrive.
 	SaveEvery time.Duration
 	// Logger receives warnings about checkpoints that cannot be read or written. The default is
 	// slog.Default().
@@ -33,9 +34,6 @@ type Options struct {
 }
 
 func (o Options) withDefaults() Options {
-	if o.SaveEvery <= 0 {
-		o.SaveEvery = 30 * time.Second
-	}
 	if o.Logger == nil {
 		o.Logger = slog.Default()
 	}
@@ -45,12 +43,11 @@ func (o Options) withDefaults() Options {
 // Work is the projection of open jobs, open pipelines and admitted modules. It is held in memory,
 // at about 100 bytes per job, and saved to a checkpoint file.
 type Work struct {
-	opts Options
-	path string // checkpoint file; empty if there is none
+	file *saved.Snapshot
 
 	mu           sync.RWMutex // guards the fields below
 	at           events.Position
-	anchor       anchor
+	anchor       saved.Anchor
 	jobs         table[struct{}]
 	chunks       table[string] // pipeline ID by job ID, for open jobs of pipelines
 	pipelines    table[struct{}]
@@ -60,19 +57,6 @@ type Work struct {
 	corrected    table[struct{}]                // the jobs with an undelivered correction
 	banned       table[struct{}]                // by worker ID
 	caught       table[struct{}]                // by worker ID, at the position of its latest wrong result
-	dirty        bool                           // changed since the last checkpoint
-	saved        time.Time
-	saving       bool
-
-	saves sync.WaitGroup
-}
-
-// anchor identifies the last applied event, so that a checkpoint can be matched with its log.
-type anchor struct {
-	stream string
-	rev    uint64
-	pos    events.Position
-	id     events.ID
 }
 
 var (
@@ -84,7 +68,10 @@ var (
 // belongs to another log, the projection starts empty and is rebuilt from the log. An empty path
 // disables checkpoints.
 func Open(ctx context.Context, path string, log projections.StreamReader, opts Options) (*Work, error) {
-	w := &Work{opts: opts.withDefaults(), path: path}
+	opts = opts.withDefaults()
+	w := new(Work)
+	cfg := saved.Config{Path: path, Format: checkpointFormat, Log: log, Logger: opts.Logger}
+	w.file = saved.NewSnapshot(cfg, opts.SaveEvery, w.encode)
 	w.clear()
 	if path == "" {
 		return w, nil
@@ -92,29 +79,28 @@ func Open(ctx context.Context, path string, log projections.StreamReader, opts O
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return nil, fmt.Errorf("open work: %w", err)
 	}
-	err := w.load(ctx, log)
-	if err != nil && ctx.Err() != nil {
-		return nil, ctx.Err()
-	}
+	anchor, err := w.file.Load(ctx, w.decode)
 	if err != nil {
-		w.clear()
-		if !errors.Is(err, os.ErrNotExist) {
-			w.opts.Logger.Warn("cannot use the open-work checkpoint; reading the whole log", "error", err)
-		}
+		return nil, err
 	}
+	if anchor.Pos == 0 {
+		w.clear()
+	}
+	w.anchor = anchor
+	w.at = anchor.Pos
 	return w, nil
 }
 
 // clear empties the projection. The caller must hold w.mu or have exclusive access to w.
 func (w *Work) clear() {
-	w.at, w.anchor, w.dirty = 0, anchor{}, false
+	w.at = 0
+	w.anchor = saved.Anchor{}
 	w.jobs, w.pipelines, w.modules = newTable[struct{}](), newTable[struct{}](), newTable[*eventv1.ModuleAdmitted]()
 	w.chunks = newTable[string]()
 	w.pools, w.unrestricted = newTable[struct{}](), newTable[struct{}]()
 	w.corrected = newTable[struct{}]()
 	w.banned = newTable[struct{}]()
 	w.caught = newTable[struct{}]()
-	w.saved = time.Now()
 }
 
 // Name returns "open-work".
@@ -130,13 +116,13 @@ func (w *Work) Batch() projections.Batch {
 // that change none of the tracked sets, such as most of those of workers, only advance the checkpoint's
 // anchor.
 func (w *Work) Filter() events.Filter {
-	return events.Filter{Types: []string{
+	return saved.WithAnchors(
 		"JobSubmitted", "TaskVerified", "JobDeadLettered", "JobRequeued", "JobDiscarded", "JobCancelled", "Referee", "ContentDeleted",
 		"Pipeline", "StageStarted", "JobsSettled", "ChunksReopened",
 		"Worker", "ProfileReported", "ChallengePassed", "ChallengeFailed", "AdmissionRejected", "TierChanged", "ReliabilityChanged",
 		"TrustChanged", "QuarantineEnded", "BenchmarkRequested", "ModuleAdmitted",
 		"PoolCreated", "CorrectionDelivered",
-	}}
+	)
 }
 
 // Position returns the log position up to which events have been applied.
@@ -161,35 +147,26 @@ func (w *Work) Apply(_ context.Context, batch []events.Record, upTo events.Posit
 		}
 	}
 	if n := len(batch); n > 0 {
-		last := &batch[n-1]
-		w.anchor = anchor{last.Stream, last.Rev, last.Pos, last.ID}
-		w.dirty = true
+		w.anchor = saved.AnchorOf(&batch[n-1])
 	}
 	w.at = upTo
-	w.saveIfDue()
+	w.file.Changed(len(batch))
 	return nil
 }
 
 // Reset empties the projection and deletes its checkpoint.
 func (w *Work) Reset(context.Context) error {
-	w.saves.Wait()
 	w.mu.Lock()
-	defer w.mu.Unlock()
 	w.clear()
-	if w.path == "" {
-		return nil
-	}
-	if err := os.Remove(w.path); err != nil && !errors.Is(err, os.ErrNotExist) {
+	w.mu.Unlock()
+	if err := w.file.Remove(); err != nil {
 		return fmt.Errorf("open work: %w", err)
 	}
 	return nil
 }
 
 // Close writes a final checkpoint. The runner must have stopped.
-func (w *Work) Close() error {
-	w.saves.Wait()
-	return w.Save()
-}
+func (w *Work) Close() error { return w.Save() }
 
 // entity returns the entity ID of a stream that has the given prefix.
 func entity(stream, prefix string) (string, bool) { return strings.CutPrefix(stream, prefix) }

@@ -12,9 +12,11 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -286,12 +288,15 @@ func TestInvalidCheckpointsAreIgnored(t *testing.T) {
 	}
 }
 
-func TestApplyWritesCheckpoints(t *testing.T) {
+func TestApplyWritesCheckpoints(t *testing.T) { bubbletest.Run(t, testApplyWritesCheckpoints) }
+
+func testApplyWritesCheckpoints(t *testing.T) {
 	l, path := memlog.New(), filepath.Join(t.TempDir(), "open-work")
 	w := openWork(t, path, l, Options{SaveEvery: time.Nanosecond})
 	write(t, l, "job-1", submitted("", ""))
 	catchUp(t, w, l)
-	w.saves.Wait()
+	time.Sleep(time.Nanosecond)
+	synctest.Wait()
 	if got := openWork(t, path, l, Options{}); got.Counts().OpenJobs != 1 {
 		t.Errorf("%+v", got.Counts())
 	}
@@ -315,23 +320,42 @@ func TestDamagedFactsStopTheProjection(t *testing.T) {
 	}
 }
 
+var earlierCheckpoint = "shardyw2" + string(make([]byte, 16)) + "0123456789abcdef" + "s\x00\x05job-1\x00"
+
+func withChecksum(data string) []byte {
+	return binary.BigEndian.AppendUint32([]byte(data), crc32.Checksum([]byte(data), crc32.MakeTable(crc32.Castagnoli)))
+}
+
+func TestCheckpointOfEarlierReleaseNamesItsLog(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "open-work")
+	if err := os.WriteFile(path, withChecksum(earlierCheckpoint), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for id, want := range map[string]bool{"0123456789abcdef": false, "fedcba9876543210": true} {
+		l := memlog.New()
+		d := events.Draft{ID: events.ID([]byte(id)), Type: "A"}
+		if _, err := l.Append(t.Context(), "job-1", events.Absent, d); err != nil {
+			t.Fatal(err)
+		}
+		if other, err := OfOtherLog(t.Context(), path, l); other != want || err != nil {
+			t.Errorf("with the event %s, OfOtherLog = %t, %v", id, other, err)
+		}
+	}
+}
+
 func FuzzCheckpoint(f *testing.F) {
 	l := memlog.New()
-	path := filepath.Join(f.TempDir(), "open-work")
-	w := openWork(f, path, l, Options{})
+	w := openWork(f, "", l, Options{})
 	writeRandomHistory(f, l, rand.New(rand.NewPCG(5, 6)), 60)
 	catchUp(f, w, l)
-	if err := w.Save(); err != nil {
-		f.Fatal(err)
-	}
-	good, err := os.ReadFile(path)
+	_, good, err := w.encode()
 	if err != nil {
 		f.Fatal(err)
 	}
-	f.Add(good[:len(good)-sumLen])
-	f.Add([]byte(checkpointMagic))
+	f.Add(good)
+	f.Add([]byte(earlierCheckpoint))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		data = binary.BigEndian.AppendUint32(data, crc32.Checksum(data, castagnoli)) // get past the checksum
+		lastEventOfEarlierFormat(withChecksum(string(data)))
 		w := openWork(t, "", memlog.New(), Options{})
 		if err := w.decode(data); err != nil {
 			if !errors.Is(err, ErrCheckpoint) {
@@ -339,7 +363,7 @@ func FuzzCheckpoint(f *testing.F) {
 			}
 			return
 		}
-		encoded, err := w.snapshot().encode()
+		_, encoded, err := w.encode()
 		if err != nil {
 			t.Skip(err) // a string field is not valid UTF-8
 		}

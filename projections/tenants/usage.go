@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/tenant"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/saved"
 	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -89,21 +90,18 @@ type failedRun struct {
 // Days are taken from the times in the facts, so every member computes the same figures.
 type Usage struct {
 	log       projections.StreamReader
-	path      string // of the checkpoint; empty if there is none
-	logger    *slog.Logger
+	file      *saved.Snapshot
 	pipelines *lru.Cache[string, string] // the tenants of pipelines that reuse verdicts
 	applied   chan struct{}              // signalled after each batch that has records
 
 	mu       sync.Mutex // guards the fields below
 	at       events.Position
-	anchor   anchor
+	anchor   saved.Anchor
 	accounts map[string]*account
 	jobs     map[string]openJob                // by ID; only those that have a tenant
 	settings map[string]*eventv1.TenantChanged // the latest change, by tenant
 	// reservedJobs holds, by tenant, the jobs that this process has admitted and that are not in jobs yet.
 	reservedJobs map[string]*reservations
-	savedAt      time.Time
-	saved        anchor // of the latest checkpoint
 }
 
 var (
@@ -114,21 +112,25 @@ var (
 // OpenUsage loads the projection from the checkpoint at path. If that is missing, damaged or belongs to another log, the
 // projection is rebuilt from the log. An empty path disables checkpoints.
 func OpenUsage(ctx context.Context, path string, log projections.StreamReader, logger *slog.Logger) (*Usage, error) {
-	u := &Usage{log: log, path: path, logger: logger, applied: make(chan struct{}, 1), reservedJobs: map[string]*reservations{}}
+	u := &Usage{log: log, applied: make(chan struct{}, 1), reservedJobs: map[string]*reservations{}}
 	u.pipelines, _ = lru.New[string, string](1024) // New fails only for a size below one.
 	u.clear()
-	if err := u.load(ctx); err != nil {
-		if ctx.Err() != nil {
-			return nil, context.Cause(ctx)
-		}
-		u.clear()
-		logger.Warn("cannot use the checkpoint of the tenants' usage; reading the whole log", "error", err)
+	u.file = saved.NewSnapshot(saved.Config{Path: path, Format: checkpointFormat, Log: log, Logger: logger}, 0, u.encode)
+	anchor, err := u.file.Load(ctx, u.decode)
+	if err != nil {
+		return nil, err
 	}
+	if anchor.Pos == 0 {
+		u.clear()
+	}
+	u.anchor = anchor
+	u.at = anchor.Pos
 	return u, nil
 }
 
 func (u *Usage) clear() {
-	u.at, u.anchor, u.savedAt = 0, anchor{}, time.Now()
+	u.at = 0
+	u.anchor = saved.Anchor{}
 	u.accounts, u.jobs, u.settings = map[string]*account{}, map[string]openJob{}, map[string]*eventv1.TenantChanged{}
 }
 
@@ -142,10 +144,10 @@ func (u *Usage) Batch() projections.Batch {
 
 // Filter matches the facts that open and end jobs, report fuel or change settings.
 func (u *Usage) Filter() events.Filter {
-	return events.Filter{Types: []string{
+	return saved.WithAnchors(
 		"JobSubmitted", "JobRequeued", "ReplicaReturned", "RefereeDecided", "TaskVerified", "JobDeadLettered", "JobCancelled",
 		"VerdictReused", "TenantChanged",
-	}}
+	)
 }
 
 // Position returns the log position up to which events have been applied.
@@ -177,10 +179,11 @@ func (u *Usage) Apply(ctx context.Context, batch []events.Record, upTo events.Po
 	for i, fact := range facts {
 		r := &batch[i]
 		u.apply(strings.TrimPrefix(r.Stream, actors.JobType+"-"), fact, reopened[i])
-		u.anchor = anchor{r.Stream, r.Rev, r.Pos, r.ID}
+	}
+	if len(batch) > 0 {
+		u.anchor = saved.AnchorOf(&batch[len(batch)-1])
 	}
 	u.at = upTo
-	due := time.Since(u.savedAt) >= saveEvery
 	u.mu.Unlock()
 	if len(batch) > 0 {
 		select {
@@ -188,11 +191,7 @@ func (u *Usage) Apply(ctx context.Context, batch []events.Record, upTo events.Po
 		default:
 		}
 	}
-	if due {
-		if err := u.Save(); err != nil {
-			u.logger.Warn("cannot write the checkpoint of the tenants' usage", "error", err)
-		}
-	}
+	u.file.Changed(len(batch))
 	return nil
 }
 

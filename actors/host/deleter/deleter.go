@@ -54,6 +54,14 @@ type Deleter struct {
 	cfg    Config
 	gate   *Gate
 	erased round // the latest round whose bytes this process has removed; owned by Execute
+
+	unannounced backlog // owned by Execute
+}
+
+// A backlog holds the blobs of a deletion's latest plan that have not been in a round yet.
+type backlog struct {
+	deletion uint64
+	sums     [][32]byte
 }
 
 // A round identifies a round of erasure.

@@ -77,6 +77,8 @@ func (d *Deleter) step(ctx context.Context, number uint64, s *deletion.State) er
 		return d.decide(ctx, number, s)
 	case s.Phase == deletion.Erasing:
 		return d.erase(ctx, number, s)
+	case d.unannounced.deletion == number && len(d.unannounced.sums) > 0:
+		return d.announceNext(ctx, number, s, d.unannounced.sums)
 	}
 	// Each part of a plan assumes that the earlier parts succeed, so only the first one is carried out.
 	switch plan, err := d.cfg.Holdings.Plan(ctx, s.Request); {
@@ -89,10 +91,22 @@ func (d *Deleter) step(ctx context.Context, number uint64, s *deletion.State) er
 	case len(plan.Claims) > 0:
 		return each(ctx, plan.Claims, func(c holdings.Claim) error { return d.release(ctx, s, c) })
 	case len(plan.Erase) > 0:
-		return d.announce(ctx, number, s.Round+1, 0, plan.Erase[:min(len(plan.Erase), deletion.MaxRound)])
+		return d.announceNext(ctx, number, s, plan.Erase)
 	default:
 		return d.command(ctx, number, &eventv1.Command{Kind: &eventv1.Command_FinishDeletion{FinishDeletion: &eventv1.FinishDeletion{Node: node, Totals: plan.Totals}}})
 	}
+}
+
+// announceNext begins a round with the first of the blobs. It keeps the others for the following rounds, because a
+// new plan for each round would take quadratic time. A blob that is used again meanwhile is spared by its round.
+func (d *Deleter) announceNext(ctx context.Context, number uint64, s *deletion.State, sums [][32]byte) error {
+	n := min(len(sums), deletion.MaxRound)
+	d.unannounced = backlog{}
+	err := d.announce(ctx, number, s.Round+1, 0, sums[:n])
+	if err == nil && n < len(sums) {
+		d.unannounced = backlog{deletion: number, sums: sums[n:]}
+	}
+	return err
 }
 
 // checkTakeover returns errWaiting unless this member may replace the given one, which may be none.

@@ -5,8 +5,7 @@
 //
 //   - It uploaded the bytes. That is a ContentClaimed fact in the content's own stream, and costs one read to find.
 //   - One of its jobs or pipelines named or produced the content. Nothing extra is written for this, so it is free for
-//     inline input and also covers logs that hold no claims. Finding it takes an index of the log, which is built in
-//     memory when it is first needed.
+//     inline input and also covers logs that hold no claims. Package holdings finds it.
 //
 // A deletion ends both: it releases claims, and deleted work no longer counts.
 package ownership
@@ -41,8 +40,6 @@ func Owner(tenants []string) string {
 // Log is the part of the event log that a Registry reads.
 type Log interface {
 	Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error]
-	ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error]
-	Head(ctx context.Context) (events.Position, error)
 }
 
 // Host runs commands. Do MUST return only after the command's facts are durable.
@@ -50,25 +47,15 @@ type Host interface {
 	Do(ctx context.Context, to actors.Address, cmd *eventv1.Command) (reply any, err error)
 }
 
-// ChunksFunc returns the chunks that a manifest lists.
-type ChunksFunc func(ctx context.Context, manifest *eventv1.BlobRef) ([]*eventv1.BlobRef, error)
-
 // Registry records and looks up owners. It is safe for concurrent use. Only a deletion ends ownership, so
 // positive answers are cached until the next one.
 type Registry struct {
 	log    Log
 	host   Host
 	recent *lru.Cache[holding, uint64] // the generation in which each holding was known to be true
-	index  *index
 
 	generation func() uint64
-	holdings   *holdings.Index // consulted only for tenants that have had a deletion
-}
-
-// Follow makes the registry respect deletions, and must precede all other calls. generation MUST
-// return 0 until the first deletion, and another number whenever one has made progress.
-func (r *Registry) Follow(generation func() uint64, index *holdings.Index) {
-	r.generation, r.holdings = generation, index
+	holdings   *holdings.Index
 }
 
 // holding records that an owner has some content.
@@ -77,17 +64,14 @@ type holding struct {
 	sum   [32]byte
 }
 
-// New returns a registry. It does not read the log until the first lookup.
-func New(log Log, host Host, chunks ChunksFunc) *Registry {
-	return &Registry{log: log, host: host, recent: newCache[holding, uint64](), index: newIndex(log, chunks), generation: func() uint64 { return 0 }}
-}
-
-// cacheSize is the number of entries in each of the package's caches.
+// cacheSize is the number of answers that a Registry caches.
 const cacheSize = 1 << 16
 
-func newCache[K comparable, V any]() *lru.Cache[K, V] {
-	cache, _ := lru.New[K, V](cacheSize) // New fails only for a size below one.
-	return cache
+// New returns a registry. It does not read the log until the first lookup. generation MUST return another number
+// whenever a deletion has made progress.
+func New(log Log, host Host, index *holdings.Index, generation func() uint64) *Registry {
+	recent, _ := lru.New[holding, uint64](cacheSize) // New fails only for a size below one.
+	return &Registry{log: log, host: host, recent: recent, holdings: index, generation: generation}
 }
 
 func address(sum [32]byte) actors.Address {
@@ -162,23 +146,8 @@ func (r *Registry) Owns(ctx context.Context, sum [32]byte, owners ...string) (bo
 			return true, nil
 		}
 	}
-	if generation == 0 && r.index.has(sum, owners) {
-		return true, nil
-	}
 	if claimed, err := r.claimedByAny(ctx, sum, owners); claimed || err != nil {
 		return claimed, err
-	}
-	if err := r.index.catchUp(ctx); err != nil {
-		return false, err
-	}
-	if has := r.index.has(sum, owners); !has || generation == 0 {
-		return has, nil
-	}
-	for _, owner := range r.index.withoutDeletions(owners) {
-		if r.index.has(sum, []string{owner}) {
-			r.recent.Add(holding{owner, sum}, generation)
-			return true, nil
-		}
 	}
 	owner, err := r.holdings.User(ctx, sum, owners)
 	if owner != "" {
@@ -187,17 +156,15 @@ func (r *Registry) Owns(ctx context.Context, sum [32]byte, owners ...string) (bo
 	return owner != "", err
 }
 
-// OwnedBy returns a predicate for checking many hashes. It gives the same results as Owns, from
-// memory unless content was deleted.
+// OwnedBy returns a predicate for checking many hashes. It gives the same results as Owns, without a read of the log
+// for each.
 func (r *Registry) OwnedBy(ctx context.Context, owners ...string) (func(sum [32]byte) bool, error) {
-	if err := r.index.catchUp(ctx); err != nil {
+	owned, err := r.holdings.OwnedBy(ctx, owners...)
+	if err != nil {
 		return nil, err
 	}
 	return func(sum [32]byte) bool {
-		if has := r.index.has(sum, owners); !has || r.generation() == 0 {
-			return has
-		}
-		owns, _ := r.Owns(ctx, sum, owners...) // An error hides the content.
-		return owns
+		owns, err := owned(sum)
+		return owns && err == nil // An error hides the content.
 	}, nil
 }

@@ -1,7 +1,6 @@
 package ownership
 
 import (
-	"context"
 	"crypto/sha256"
 	"testing"
 
@@ -13,18 +12,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// watchedLog notes that an index of holdings was asked.
-type watchedLog struct {
-	*memlog.Log
-	asked bool
-}
-
-func (l *watchedLog) Head(ctx context.Context) (events.Position, error) {
-	l.asked = true
-	return l.Log.Head(ctx)
-}
-
-func TestHoldingsAreAskedOnlyForTenantsWithDeletion(t *testing.T) {
+func TestDeletionEndsOnlyItsTenantsOwnership(t *testing.T) {
 	log := memlog.New()
 	defer log.Close()
 	write := func(at actors.Address, facts ...events.Fact) {
@@ -44,12 +32,13 @@ func TestHoldingsAreAskedOnlyForTenantsWithDeletion(t *testing.T) {
 	write(actors.JobAddress(events.DeriveEntityID([]byte("a"))), submitted("ann"), &eventv1.ContentDeleted{})
 	write(actors.JobAddress(events.DeriveEntityID([]byte("b"))), submitted("bob"))
 
-	r, watched := New(log, nil, nil), &watchedLog{Log: log}
-	r.Follow(func() uint64 { return 1 }, holdings.New(watched, nil))
-	if owns, err := r.Owns(t.Context(), sum, "bob", Everyone); !owns || err != nil || watched.asked {
-		t.Errorf("bob owns it: %t, %v; the holdings were asked: %t", owns, err, watched.asked)
-	}
-	if owns, err := r.Owns(t.Context(), sum, "ann", Everyone); owns || err != nil {
-		t.Errorf("ann owns it: %t, %v", owns, err)
+	r := New(log, nil, holdings.New(log, nil), func() uint64 { return 1 })
+	for tenant, want := range map[string]bool{"ann": false, "bob": true} {
+		if owns, err := r.Owns(t.Context(), sum, tenant, Everyone); owns != want || err != nil {
+			t.Errorf("%s owns it: %t, %v", tenant, owns, err)
+		}
+		if owned, err := r.OwnedBy(t.Context(), tenant); err != nil || owned(sum) != want {
+			t.Errorf("the predicate for %s does not return %t: %v", tenant, want, err)
+		}
 	}
 }

@@ -1,0 +1,118 @@
+package holdings
+
+import (
+	"context"
+	"math"
+	"slices"
+)
+
+// StoredBytes returns the total size of the distinct content that a tenant holds.
+func (x *Index) StoredBytes(ctx context.Context, tenant string) (bytes uint64, err error) {
+	err = x.read(ctx, func(s state) { bytes = s.storedBytes(tenant) })
+	return bytes, err
+}
+
+// AllStoredBytes returns the stored bytes of each tenant that has any.
+func (x *Index) AllStoredBytes(ctx context.Context) (map[string]uint64, error) {
+	stored := map[string]uint64{}
+	err := x.read(ctx, func(s state) {
+		clear(stored)
+		for tenant := range s.Scan(tenantRows) {
+			if bytes := s.storedBytes(tenant); bytes > 0 {
+				stored[tenant] = bytes
+			}
+		}
+	})
+	return stored, err
+}
+
+// Holds reports for each blob whether it counts towards the tenant's stored bytes.
+func (x *Index) Holds(ctx context.Context, tenant string, sums [][32]byte) (held []bool, err error) {
+	err = x.read(ctx, func(s state) {
+		held = make([]bool, len(sums))
+		for i, sum := range sums {
+			held[i] = tenant != everyone && s.holding(tenant, string(sum[:])).exists()
+		}
+	})
+	return held, err
+}
+
+// Knows reports whether a tenant has ever had work or uploads.
+func (x *Index) Knows(ctx context.Context, tenant string) (known bool, err error) {
+	err = x.read(ctx, func(s state) { _, known = s.Get(tenantRows + tenant) })
+	return known, err
+}
+
+// User returns one of the tenants whose undeleted work holds a blob, or "".
+func (x *Index) User(ctx context.Context, sum [32]byte, tenants []string) (user string, err error) {
+	err = x.read(ctx, func(s state) {
+		user = ""
+		for _, tenant := range tenants {
+			if s.holding(tenant, string(sum[:])).work > 0 {
+				user = tenant
+			}
+		}
+	})
+	return user, err
+}
+
+// OwnedBy returns a function that reports whether one of the owners has a claim on a blob, or undeleted work that
+// holds it. Its answers reflect everything that was in the log when OwnedBy was called, and need no further read.
+func (x *Index) OwnedBy(ctx context.Context, owners ...string) (func(sum [32]byte) (bool, error), error) {
+	head, err := x.log.Head(ctx)
+	if err != nil {
+		return nil, err
+	}
+	owned := func(sum [32]byte) (owns bool, err error) {
+		err = x.readAt(ctx, head, func(s state) {
+			owns = slices.ContainsFunc(owners, func(owner string) bool {
+				_, claimed := s.claim(owner, string(sum[:]))
+				return claimed || s.holding(owner, string(sum[:])).work > 0
+			})
+		})
+		return owns, err
+	}
+	return owned, x.readAt(ctx, head, func(state) {})
+}
+
+// Spared returns the indexes of those of the announced blobs that are in use again, and the total
+// size of the others.
+func (x *Index) Spared(ctx context.Context, announced [][32]byte) (spared []uint32, erasedBytes uint64, err error) {
+	err = x.view(ctx, func(s state) {
+		spared = nil
+		erasedBytes = 0
+		for i, sum := range announced {
+			if b := s.blob(string(sum[:])); b.unheld {
+				erasedBytes += b.size
+			} else {
+				spared = append(spared, uint32(i))
+			}
+		}
+	})
+	return spared, erasedBytes, err
+}
+
+// Oldest returns, for each tenant, the earliest time at which its work ended or an upload that it
+// does not use was made, in microseconds since the Unix epoch.
+func (x *Index) Oldest(ctx context.Context) (map[string]int64, error) {
+	oldest := map[string]int64{}
+	err := x.view(ctx, func(s state) {
+		clear(oldest)
+		for tenant := range s.Scan(tenantRows) {
+			if atUs := min(s.earliest(endedRows, tenant), s.earliest(unusedRows, tenant)); atUs != never {
+				oldest[tenant] = atUs
+			}
+		}
+	})
+	return oldest, err
+}
+
+const never = math.MaxInt64
+
+// earliest returns the time of the first of a tenant's endedRows or unusedRows, or never.
+func (s state) earliest(prefix, tenant string) int64 {
+	for atUs := range s.before(prefix, tenant, never) {
+		return atUs
+	}
+	return never
+}

@@ -1,0 +1,271 @@
+package holdings
+
+import (
+	"crypto/sha256"
+	"encoding/binary"
+	"iter"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/events/x/saved"
+)
+
+// format MUST change whenever the same facts would lead to other rows.
+const format = "holdings 1"
+
+// Each key begins with one of these prefixes. The comments give the rest of the key, and the value. A sum is the 32
+// bytes of a SHA-256, which this package keeps in a string, and times and numbers take 8 bytes, big-endian.
+const (
+	blobRows     = "b" // sum: blob; sum, holdingInfix, tenant: holding; sum, copyInfix, job: nothing
+	jobRows      = "j" // job: job
+	pipelineRows = "p" // pipeline: pipeline
+	tenantRows   = "t" // tenant: its stored bytes
+
+	pipelineBlobRows = "q" // pipeline, number: the sum of a blob that it holds
+	pipelineJobRows  = "k" // pipeline, job: nothing
+	reuserRows       = "r" // job, pipeline that has reused its verdict: nothing
+	leftoverRows     = "l" // deleted pipeline that still has jobs: nothing
+
+	// These rows are in the order in which they expire.
+	endedRows  = "e" // tenant, 0, time, key of an ended pipeline or of an ended job without one: nothing
+	unusedRows = "u" // tenant, 0, time, sum and owner of a claim that no work uses: nothing
+
+	progressKey   = "d" // progress
+	announcedRows = "a" // stream of a deletion: the sums of its current round
+	releasedRows  = "x" // sum, tenant whose holding the running deletion has reduced: the blob's size
+	unheldRows    = "n" // sum of a blob that is unheld: nothing
+
+	holdingInfix = "h"
+	copyInfix    = "c"
+)
+
+// everyone is the owner of the modules that an operator admitted for all tenants. Its claims are never released.
+const everyone = "*"
+
+// emptySum is the hash of the blob without bytes, which is never erased.
+var emptySum = string(sha256.New().Sum(nil))
+
+type blob struct {
+	size     uint64
+	refs     uint64 // the number of references by work, claims and modules
+	work     uint64 // of these, the number by which the work of tenants holds it
+	copies   uint64 // of these, the number by jobs without a tenant
+	manifest bool
+	unheld   bool     // It has lost its last reference, and is not erased yet.
+	sources  []string // if it is a module
+	module   string   // if it is a source
+}
+
+func (b *blob) fields(c *codec) {
+	c.number(&b.size)
+	c.number(&b.refs)
+	c.number(&b.work)
+	c.number(&b.copies)
+	c.flag(&b.manifest)
+	c.flag(&b.unheld)
+	list(c, &b.sources, (*codec).text)
+	c.text(&b.module)
+}
+
+// A holding consists of a tenant's references to a blob. A claim is in the holding of each tenant of its owner.
+type holding struct {
+	work   uint64
+	claims []claim
+}
+
+func (h *holding) fields(c *codec) {
+	c.number(&h.work)
+	list(c, &h.claims, func(c *codec, item *claim) {
+		c.text(&item.owner)
+		c.time(&item.atUs)
+		c.number(&item.epoch)
+	})
+}
+
+func (h holding) exists() bool { return h.work > 0 || len(h.claims) > 0 }
+
+func (h holding) claimOf(owner string) (claim, bool) {
+	for _, c := range h.claims {
+		if c.owner == owner {
+			return c, true
+		}
+	}
+	return claim{}, false
+}
+
+type claim struct {
+	owner string
+	atUs  int64
+	epoch uint64
+}
+
+func tenantsOf(owner string) []string { return strings.Split(owner, ",") }
+
+// work is a job or a pipeline. Ringers and the referee's checks have no tenant.
+type work struct {
+	tenant  string
+	endedUs int64  // 0 while it is open
+	epoch   uint64 // the number of deletions that were requested before it was submitted
+}
+
+func (w *work) fields(c *codec) {
+	c.text(&w.tenant)
+	c.time(&w.endedUs)
+	c.number(&w.epoch)
+}
+
+type job struct {
+	work
+	pipeline   string
+	blobs      []string
+	unverified []string // the results of a tenant's job that are not the output of a verdict
+	verdict    string
+	reused     bool
+}
+
+func (j *job) fields(c *codec) {
+	j.work.fields(c)
+	c.text(&j.pipeline)
+	list(c, &j.blobs, (*codec).text)
+	list(c, &j.unverified, (*codec).text)
+	c.text(&j.verdict)
+	c.flag(&j.reused)
+}
+
+type pipeline struct {
+	work
+	blobs, jobs uint64 // the numbers of its pipelineBlobRows and pipelineJobRows
+	deleted     bool   // The row stays, because the pipeline's jobs are deleted after it.
+	damaged     bool   // One of its manifests is missing or corrupt.
+}
+
+func (p *pipeline) fields(c *codec) {
+	p.work.fields(c)
+	c.number(&p.blobs)
+	c.number(&p.jobs)
+	c.flag(&p.deleted)
+	c.flag(&p.damaged)
+}
+
+// progress describes the deletions.
+type progress struct {
+	epoch           uint64 // the number of deletions that have been requested
+	jobs, pipelines uint64 // the numbers that the running deletion has deleted
+}
+
+func (p *progress) fields(c *codec) {
+	c.number(&p.epoch)
+	c.number(&p.jobs)
+	c.number(&p.pipelines)
+}
+
+type amount struct{ bytes uint64 }
+
+func (a *amount) fields(c *codec) { c.number(&a.bytes) }
+
+// state is the index as of one position of the log. A missing row reads as its zero value.
+type state struct{ *saved.Rows }
+
+func (s state) load(key string, r row) (found bool) {
+	value, found := s.Get(key)
+	if found {
+		s.Fail(decode(value, r))
+	}
+	return found
+}
+
+func (s state) store(key string, r row) { s.Set(key, encode(r)) }
+
+// mark creates or deletes a row without a value.
+func (s state) mark(key string, exists bool) {
+	if exists {
+		s.Set(key, "")
+	} else {
+		s.Delete(key)
+	}
+}
+
+func (s state) deleteAll(prefix string) {
+	for _, rest := range s.keys(prefix) {
+		s.Delete(prefix + rest)
+	}
+}
+
+// keys returns the keys that begin with prefix, without it. Unlike a scan, it lets the caller change rows.
+func (s state) keys(prefix string) (keys []string) {
+	for key := range s.Scan(prefix) {
+		keys = append(keys, key)
+	}
+	return keys
+}
+
+func (s state) blob(sum string) (b blob) {
+	s.load(blobRows+sum, &b)
+	return b
+}
+
+func holdingKey(tenant, sum string) string { return blobRows + sum + holdingInfix + tenant }
+
+func (s state) holding(tenant, sum string) (h holding) {
+	s.load(holdingKey(tenant, sum), &h)
+	return h
+}
+
+func (s state) claim(owner, sum string) (claim, bool) {
+	return s.holding(tenantsOf(owner)[0], sum).claimOf(owner)
+}
+
+func (s state) job(id string) (j job, found bool) {
+	found = s.load(jobRows+id, &j)
+	return j, found
+}
+
+func (s state) pipeline(id string) (p pipeline, found bool) {
+	found = id != "" && s.load(pipelineRows+id, &p)
+	return p, found
+}
+
+func (s state) progress() (p progress) {
+	s.load(progressKey, &p)
+	return p
+}
+
+func (s state) storedBytes(tenant string) uint64 {
+	var stored amount
+	s.load(tenantRows+tenant, &stored)
+	return stored.bytes
+}
+
+func bigEndian(n uint64) string { return string(binary.BigEndian.AppendUint64(nil, n)) }
+
+// timeKey returns a key of endedRows or unusedRows.
+func timeKey(prefix, tenant string, atUs int64, rest string) string {
+	return prefix + tenant + "\x00" + bigEndian(uint64(atUs)) + rest
+}
+
+// before yields the time and the rest of the key of a tenant's endedRows or unusedRows, from the oldest to the last
+// one before a time.
+func (s state) before(prefix, tenant string, limitUs int64) iter.Seq2[int64, string] {
+	return func(yield func(int64, string) bool) {
+		for key := range s.Scan(prefix + tenant + "\x00") {
+			at, rest := s.cut(key, 8)
+			atUs := int64(binary.BigEndian.Uint64([]byte(at)))
+			if atUs >= limitUs || !yield(atUs, rest) {
+				return
+			}
+		}
+	}
+}
+
+// cut divides a key after n bytes.
+func (s state) cut(key string, n int) (first, rest string) {
+	if len(key) < n {
+		s.Fail(errMalformed)
+		return string(make([]byte, n)), ""
+	}
+	return key[:n], key[n:]
+}
+
+func array(sum string) (a [32]byte) {
+	copy(a[:], sum)
+	return a
+}

@@ -1,0 +1,58 @@
+package openwork
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"hash/crc32"
+	"os"
+
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/saved"
+	"github.com/shardy-network/orchestrator/projections"
+)
+
+// OfOtherLog reports whether the checkpoint file at path refers to an event that log does not
+// contain. It returns false if the file is missing or corrupt.
+func OfOtherLog(ctx context.Context, path string, log projections.StreamReader) (bool, error) {
+	anchor, err := saved.ReadAnchor(path)
+	last := anchor.Bookmark
+	if err != nil {
+		data, _ := os.ReadFile(path) // A file that cannot be read names no event.
+		last = lastEventOfEarlierFormat(data)
+	}
+	if last.Stream == "" {
+		return false, nil
+	}
+	for r, err := range log.Read(ctx, last.Stream, events.Span{From: last.Rev, Limit: 1}) {
+		if errors.Is(err, events.ErrNotFound) {
+			break
+		}
+		return err == nil && r.ID != last.ID, err
+	}
+	return true, nil
+}
+
+// lastEventOfEarlierFormat returns the last event of a checkpoint of an earlier release, without its checksum, or the
+// zero value. Such a file ends with its CRC-32C, and begins as follows, with big-endian numbers:
+//
+//	offset 0   "shardyw" and a digit
+//	offset 8   the event's revision and position, 8 bytes each
+//	offset 24  its ID
+//	offset 40  's' and 0
+//	offset 42  the length of its stream's name (uvarint), and the name
+func lastEventOfEarlierFormat(data []byte) events.Bookmark {
+	end := len(data) - crc32.Size
+	if end < 42 || !bytes.HasPrefix(data, []byte("shardyw")) ||
+		crc32.Checksum(data[:end], crc32.MakeTable(crc32.Castagnoli)) != binary.BigEndian.Uint32(data[end:]) {
+		return events.Bookmark{}
+	}
+	rest := data[42:end]
+	length, n := binary.Uvarint(rest)
+	if n <= 0 || length > uint64(len(rest)-n) {
+		return events.Bookmark{}
+	}
+	stream := string(rest[n:][:length])
+	return events.Bookmark{Stream: stream, Rev: binary.BigEndian.Uint64(data[8:]), ID: events.ID(data[24:])}
+}

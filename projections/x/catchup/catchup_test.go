@@ -1,0 +1,77 @@
+package catchup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
+)
+
+// A recorder notes the positions that it receives.
+type recorder struct {
+	at   events.Position
+	seen []events.Position
+	err  error
+}
+
+func (r *recorder) Filter() events.Filter     { return events.Filter{} }
+func (r *recorder) Position() events.Position { return r.at }
+
+func (r *recorder) Apply(_ context.Context, batch []events.Record, upTo events.Position) error {
+	if err := r.err; err != nil {
+		r.err = nil
+		return err
+	}
+	for _, record := range batch {
+		r.seen = append(r.seen, record.Pos)
+	}
+	r.at = upTo
+	return nil
+}
+
+// A flakyLog takes a second for each record, and fails after two of them. Position 4 is foreign.
+type flakyLog struct{}
+
+func (flakyLog) ReadAll(_ context.Context, after events.Position, _ events.Filter) iter.Seq2[events.Record, error] {
+	return func(yield func(events.Record, error) bool) {
+		for pos := after + 1; pos <= after+2; pos++ {
+			time.Sleep(time.Second)
+			r := events.Record{Stream: "shard-1", Pos: pos}
+			if pos == 4 {
+				r.Stream = "orders"
+			}
+			if !yield(r, nil) {
+				return
+			}
+		}
+		yield(events.Record{}, events.ErrUnavailable)
+	}
+}
+
+func TestReadLeavesNoGapAndReportsProgress(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		needed := &recorder{at: 1}
+		ahead := &recorder{at: 5}
+		behind := &recorder{}
+		failing := &recorder{at: 1, err: errors.New("disk full")}
+		var out strings.Builder
+		logger := slog.New(slog.NewTextHandler(&out, nil))
+		if err := Read(t.Context(), flakyLog{}, 7, logger, needed, ahead, behind, failing); err != nil {
+			t.Fatal(err)
+		}
+		got := fmt.Sprint(needed.seen, ahead.seen, behind.seen, failing.seen)
+		if want := "[2 3 5 6 7] [6 7] [] []"; got != want {
+			t.Errorf("the projections received %s, want %s", got, want)
+		}
+		if !strings.Contains(out.String(), "events=3 position=4 end=7") {
+			t.Errorf("the progress is missing:\n%s", &out)
+		}
+	})
+}
