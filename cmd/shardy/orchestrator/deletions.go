@@ -7,6 +7,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
 	"github.com/shardy-network/orchestrator/actors/tenant"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/projections/holdings"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -14,7 +15,9 @@ import (
 
 // openGate reads the recent deletions, before anything can store content.
 func (o *Orchestrator) openGate(ctx context.Context) (err error) {
-	o.holdings = holdings.New(o.history(), o.blobs)
+	dir := o.inDataDir(deployment.HoldingsDir)
+	o.holdings = holdings.NewSaved(dir, o.sinceBeginning(o.history()), o.blobs, o.cfg.Logger)
+	o.onClose(o.holdings.Close)
 	o.gate, err = deleter.OpenGate(ctx, o.log, o.blobs, o.forgetErased)
 	return err
 }

@@ -47,10 +47,20 @@ func (o *Orchestrator) bindStores(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
+	// A member of a cluster keeps to the rules of the others, so it may return to their release. The log shows when
+	// that has ended.
+	if o.cfg.Cluster == nil {
+		if err := deployment.RecordFormat(o.cfg.DataDir); err != nil {
+			return fmt.Errorf("data directory: %w", err)
+		}
+	}
+	o.beginning, err = deployment.Beginning(ctx, o.log)
+	if err != nil {
+		return fmt.Errorf("event log: %w", err)
+	}
 	work, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { o.monitor.Run(work) })
-	running.Go(func() { o.stores().WatchRetention(work, o.cfg.Logger) })
 	o.onClose(func() error {
 		stop()
 		running.Wait()

@@ -53,6 +53,11 @@ func (o *Orchestrator) followMove(ctx context.Context) (err error) {
 // history returns the log for the readers that use the times of events.
 func (o *Orchestrator) history() events.Log { return deployment.OriginalTimes(o.log, o.move) }
 
+// sinceBeginning returns a view of a log without the events that are older than the deployment.
+func (o *Orchestrator) sinceBeginning(log events.Log) events.Log {
+	return deployment.Since(log, o.beginning)
+}
+
 // logFailed returns a channel that is closed when the embedded log fails permanently, for example
 // on a full or broken disk, after which nothing can be made durable. It returns nil for other logs;
 // the orchestrator waits for a remote log to come back.

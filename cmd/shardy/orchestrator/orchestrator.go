@@ -60,6 +60,7 @@ type Orchestrator struct {
 	guard      *kurrent.Guard // nil unless the log is remote
 	monitor    *deployment.Monitor
 	move       deployment.Move        // the log's last move
+	beginning  events.Position        // precedes all events of the deployment
 	member     *membership.Membership // nil unless the log is remote
 	cluster    *clusterNode           // nil outside a cluster
 	logServer  *logserver.Server      // nil unless the log is served
@@ -140,6 +141,9 @@ func (o *Orchestrator) release() error {
 func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 	if o.cfg.DataDir != "" {
 		if err := deployment.RefuseBackup(o.cfg.DataDir); err != nil {
+			return err
+		}
+		if err := deployment.RefuseNewerDir(o.cfg.DataDir); err != nil {
 			return err
 		}
 		if err := os.MkdirAll(o.cfg.DataDir, 0o700); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
@@ -15,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	"github.com/shardy-network/orchestrator/projections/traces"
 	"github.com/shardy-network/orchestrator/projections/transparency"
+	"github.com/shardy-network/orchestrator/projections/x/catchup"
 )
 
 // buildProjections opens and starts the projections. It waits for the projection of open jobs and
@@ -40,20 +42,61 @@ func (o *Orchestrator) buildProjections(ctx context.Context) error {
 			all = append(all, p)
 		}
 	}
-	if o.runner, err = projections.NewRunner(o.history(), projections.Options{Logger: o.cfg.Logger, OwnStreams: true}, all...); err != nil {
+	log := o.sinceBeginning(o.history())
+	retention, err := deployment.OpenRetentionWatch(ctx, o.cfg.DataDir, log, o.cfg.Logger)
+	if err != nil {
+		return fmt.Errorf("event log: %w", err)
+	}
+	o.onClose(func() error {
+		retention.Close()
+		return nil
+	})
+	holdings, err := o.holdings.Projection(ctx)
+	if err != nil {
+		return fmt.Errorf("holdings: %w", err)
+	}
+	// Quotas and retention ask the holdings regularly, which keeps them current. The requests of clients may not
+	// need them for weeks, and must not wait for the events of those weeks then.
+	if len(o.cfg.Tokens) > 0 {
+		all = append(all, holdings)
+	}
+	if err := catchup.Read(ctx, log, head, o.cfg.Logger, o.open, o.sharingFirstRead(retention, holdings)...); err != nil {
+		return fmt.Errorf("read the log: %w", err)
+	}
+	return o.startProjections(log, all, retention)
+}
+
+// sharingFirstRead returns the projections that receive the events which startup reads for the open work. A local
+// log is cheap to read again, so startup does not wait for them there.
+func (o *Orchestrator) sharingFirstRead(retention, holdings catchup.Projection) []catchup.Projection {
+	if o.cfg.LogURL == "" {
+		return nil
+	}
+	sharing := []catchup.Projection{retention, holdings, o.quotas.Usage}
+	if !o.lean() {
+		sharing = append(sharing, o.model, o.tree)
+	}
+	return sharing
+}
+
+func (o *Orchestrator) startProjections(
+	log events.Log, all []projections.Projection, retention *deployment.RetentionWatch,
+) (err error) {
+	o.runner, err = projections.NewRunner(log, projections.Options{Logger: o.cfg.Logger, OwnStreams: true}, all...)
+	if err != nil {
 		return err
 	}
 	o.quotas.Runner = o.runner
 	work, stop := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- o.runner.Run(work) }()
+	var running sync.WaitGroup
+	var failure error
+	running.Go(func() { failure = o.runner.Run(work) })
+	running.Go(func() { retention.Run(work) })
 	o.onClose(func() error {
 		stop()
-		return <-ended
+		running.Wait()
+		return failure
 	})
-	if err := o.runner.WaitFor(ctx, o.open.Name(), head); err != nil {
-		return fmt.Errorf("read the log: %w", err)
-	}
 	return nil
 }
 
@@ -91,7 +134,8 @@ func (o *Orchestrator) openTree(ctx context.Context, _ events.Position) (_ proje
 	if err != nil {
 		return nil, fmt.Errorf("log tree: %w", err)
 	}
-	o.tree, err = transparency.Open(ctx, o.inDataDir("tree"), o.log, o.key, transparency.Options{Logger: o.cfg.Logger, OwnStreams: true})
+	opts := transparency.Options{Logger: o.cfg.Logger, OwnStreams: true}
+	o.tree, err = transparency.Open(ctx, o.inDataDir("tree"), o.sinceBeginning(o.log), o.key, opts)
 	if err != nil {
 		return nil, fmt.Errorf("log tree: %w", err)
 	}

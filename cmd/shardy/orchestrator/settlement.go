@@ -28,7 +28,8 @@ func (o *Orchestrator) openSettlement(ctx context.Context, _ events.Position) (p
 		return nil, nil
 	}
 	s, err := settlement.Open(ctx, settlement.Config{
-		Key: o.key, Ledger: settlement.On(o.node.Chain(), o.node), Log: o.log, File: o.meshDir("settlement"),
+		Key: o.key, Ledger: settlement.On(o.node.Chain(), o.node),
+		Log: o.sinceBeginning(o.log), File: o.meshDir("settlement"),
 		Prices: c.Prices, Ahead: c.Ahead, Referee: o.recompute, Checkpoint: o.latestCheckpoint, Hold: o.checkAnchor,
 		AnchorEvery: c.AnchorEvery, Share: c.Share, Logger: o.cfg.Logger, LogCopied: o.move.State == deployment.Arrived,
 	})

@@ -114,6 +114,9 @@ func (s Stores) check(ctx context.Context) (observation, error) {
 // reports whether the log has an identity. A log from an earlier release has none, and Verify then
 // cannot detect most mismatches.
 func (s Stores) Verify(ctx context.Context) (identified bool, err error) {
+	if err := s.refuseNewer(ctx); err != nil {
+		return false, err
+	}
 	o, err := s.check(ctx)
 	return !o.log.isZero(), err
 }
@@ -122,6 +125,9 @@ func (s Stores) Verify(ctx context.Context) (identified bool, err error) {
 // Monitor for them. From then on, the bucket reports itself as unavailable whenever its identity
 // file is missing or different, as when its disk is unmounted.
 func (s Stores) Bind(ctx context.Context, logger *slog.Logger) (*Monitor, error) {
+	if err := s.refuseNewer(ctx); err != nil {
+		return nil, err
+	}
 	o, err := s.check(ctx)
 	if err == nil && s.Dir == "" {
 		return s.bindInMemory(ctx, logger)
@@ -215,6 +221,9 @@ type Adopted struct {
 // Adopt makes the directory and the bucket accept the log as it is now, after a deliberate restore or move. It refuses an
 // empty log and the stores of another deployment. It discards their copies of the latest published checkpoint.
 func (s Stores) Adopt(ctx context.Context) (Adopted, error) {
+	if err := s.refuseNewer(ctx); err != nil {
+		return Adopted{}, err
+	}
 	o, err := s.observe(ctx)
 	if err != nil {
 		return Adopted{}, err

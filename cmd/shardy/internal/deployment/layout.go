@@ -17,6 +17,9 @@ const OpenWorkFile = "openwork"
 // UsageFile is the name of the file in a data directory in which package tenants saves the usage.
 const UsageFile = "usage"
 
+// HoldingsDir is the name of the directory in a data directory in which package holdings saves its index.
+const HoldingsDir = "holdings"
+
 // LogDir returns the directory of the embedded log within a data directory.
 func LogDir(dataDir string) string { return filepath.Join(dataDir, "log") }
 

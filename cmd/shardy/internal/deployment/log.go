@@ -9,13 +9,19 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/cluster"
+	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-var identityAddress = actors.Address{Room: actors.DeploymentType, ID: "identity"}
+var (
+	identityAddress = actors.Address{Room: actors.DeploymentType, ID: "identity"}
+	membersAddress  = actors.Address{Room: actors.ClusterType, ID: cluster.ID}
+	policyAddress   = actors.Address{Room: actors.PolicyType, ID: policy.ID}
+)
 
 // NewGuard returns a guard that detects when a remote log is replaced by an empty, different or
 // older one. The guard remembers only events of entity streams, because those are never deleted.

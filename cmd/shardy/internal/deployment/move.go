@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -155,7 +156,7 @@ const ReadModelFile = "readmodel.db"
 // moveFile holds the ID of the move after which the projections in a data directory were built.
 const moveFile = "deployment-move"
 
-// FollowMove deletes the read model and the checkpoint of open work from a data directory that has
+// FollowMove deletes the read model and the saved indexes from a data directory that has
 // not been used since the move m, because they hold positions of the previous log. Their own checks
 // compare only one position, which can be the same in both logs by chance.
 func FollowMove(dir string, m Move) error {
@@ -166,10 +167,11 @@ func FollowMove(dir string, m Move) error {
 	if seen, err := os.ReadFile(name); string(seen) == m.ID || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	indexes := []string{OpenWorkFile, UsageFile, HoldingsDir, retentionFile}
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
-		if e.Name() == OpenWorkFile || e.Name() == UsageFile || strings.HasPrefix(e.Name(), ReadModelFile) {
-			err = errors.Join(err, os.Remove(filepath.Join(dir, e.Name())))
+		if slices.Contains(indexes, e.Name()) || strings.HasPrefix(e.Name(), ReadModelFile) {
+			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
 		}
 	}
 	if err = errors.Join(err, durable.SyncDir(dir)); err != nil {

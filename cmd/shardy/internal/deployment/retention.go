@@ -5,52 +5,110 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
-	"os"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
-	"github.com/shardy-network/orchestrator/events/durable"
+	"github.com/shardy-network/orchestrator/events/x/saved"
 	"github.com/shardy-network/orchestrator/projections"
 )
 
 const (
 	// retentionFile holds a retentionState in the data directory, so that a start does not have to
 	// read the whole log. It can be deleted at any time.
-	retentionFile = "retention.json"
-	// retentionInterval is how often that file is written, and the period for warningsPerInterval.
+	retentionFile      = "retention"
+	retentionSaveDelay = 5 * time.Second
+	// retentionInterval is the period for warningsPerInterval.
 	retentionInterval   = time.Minute
 	warningsPerInterval = 10
 	retentionRetry      = 5 * time.Second // the delay after a failure to read the log
 	retentionMessage    = "the database may remove Shardy's events"
 )
 
+// A retentionState is saved with the log's identity as its anchor, because a scavenge may remove the events that it
+// reflects. Adopt removes the file, which covers a log that has lost its end.
 type retentionState struct {
-	// Identity is the position of the log's identity event. It differs in a copy of the log, in which
-	// Position has no meaning.
-	Identity events.Position `json:"identity"`
 	Position events.Position `json:"position"`
 	projections.Retention
 }
 
-// A retentionWatch follows the stream metadata in a log. It is used by one goroutine.
-type retentionWatch struct {
-	stores Stores
-	logger *slog.Logger
+// A RetentionWatch warns of stream metadata and deletions that let the database remove Shardy's events. It is used by
+// one goroutine at a time.
+type RetentionWatch struct {
+	log      events.Log
+	logger   *slog.Logger
+	identity saved.Anchor
+	snapshot *saved.Snapshot
 
-	state  retentionState
-	loaded bool
-	live   bool      // the limits that existed at startup have been reported
-	since  time.Time // the start of the current interval
-	set    int       // the number of limits set in that interval
+	mu    sync.Mutex // held to change state, and by the snapshot to read it
+	state retentionState
+
+	live  bool      // the limits that existed at startup have been reported
+	since time.Time // the start of the current interval
+	set   int       // the number of limits set in that interval
 }
 
-// WatchRetention warns of stream metadata and deletions that let the database remove Shardy's
-// events. It reports those that are in force when it starts, and then each new one, until ctx ends.
-func (s Stores) WatchRetention(ctx context.Context, logger *slog.Logger) {
-	w := retentionWatch{stores: s, logger: logger, since: time.Now()}
-	defer w.save()
+// OpenRetentionWatch loads the state that is saved in a data directory, which may be empty.
+func OpenRetentionWatch(ctx context.Context, dir string, log events.Log, logger *slog.Logger) (*RetentionWatch, error) {
+	w := &RetentionWatch{log: log, logger: logger, since: time.Now()}
+	head, err := log.Head(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for r, err := range log.Read(ctx, identityAddress.Stream(), events.Span{Limit: 1}) {
+		if err == nil {
+			w.identity = saved.AnchorOf(&r)
+		} else if !errors.Is(err, events.ErrNotFound) {
+			return nil, err
+		}
+	}
+	// Nothing waits for this state, so its loss needs no warning.
+	cfg := saved.Config{Format: "retention 1", Log: log, Logger: slog.New(slog.DiscardHandler)}
+	if dir != "" {
+		cfg.Path = filepath.Join(dir, retentionFile)
+	}
+	w.snapshot = saved.NewSnapshot(cfg, retentionSaveDelay, w.encode)
+	anchor, err := w.snapshot.Load(ctx, func(data []byte) error { return json.Unmarshal(data, &w.state) })
+	if anchor.Pos == 0 || w.state.Position > head {
+		w.state = retentionState{}
+	}
+	return w, err
+}
+
+func (w *RetentionWatch) encode() (saved.Anchor, []byte, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	data, err := json.Marshal(w.state)
+	return w.identity, data, err
+}
+
+// Close saves the state. Run must have returned.
+func (w *RetentionWatch) Close() {
+	_ = w.snapshot.Save() // After a failure, the next start only has more of the log to read.
+}
+
+// Filter matches stream metadata and deletions.
+func (w *RetentionWatch) Filter() events.Filter { return projections.RetentionFilter() }
+
+// ReadsForeign returns true, because the metadata of Shardy's streams is in streams of the database.
+func (w *RetentionWatch) ReadsForeign() bool { return true }
+
+// Position returns the position up to which the log has been read.
+func (w *RetentionWatch) Position() events.Position { return w.state.Position }
+
+// Apply takes events that were read for other purposes too. It must not be called after Run.
+func (w *RetentionWatch) Apply(_ context.Context, batch []events.Record, upTo events.Position) error {
+	for i := range batch {
+		w.step(events.Tick{Event: &batch[i], Pos: batch[i].Pos})
+	}
+	w.step(events.Tick{Pos: upTo})
+	return nil
+}
+
+// Run reports the limits that are in force, and then each new one, until ctx ends.
+func (w *RetentionWatch) Run(ctx context.Context) {
 	for {
 		// Other components report a log that is unavailable.
 		if err := w.follow(ctx); errors.Is(err, events.ErrClosed) || ctxtime.Sleep(ctx, retentionRetry) != nil {
@@ -59,47 +117,12 @@ func (s Stores) WatchRetention(ctx context.Context, logger *slog.Logger) {
 	}
 }
 
-// load reads the saved state, and discards it unless it belongs to this copy of the log.
-func (w *retentionWatch) load(ctx context.Context) error {
-	head, err := w.stores.Log.Head(ctx)
-	if err != nil {
-		return err
-	}
-	for r, err := range w.stores.Log.Read(ctx, identityAddress.Stream(), events.Span{Limit: 1}) {
-		if err != nil && !errors.Is(err, events.ErrNotFound) {
-			return err
-		}
-		w.state.Identity = r.Pos
-	}
-	if w.loaded = true; w.stores.Dir == "" {
-		return nil
-	}
-	var saved retentionState
-	data, err := os.ReadFile(filepath.Join(w.stores.Dir, retentionFile))
-	if err == nil && json.Unmarshal(data, &saved) == nil && saved.Identity == w.state.Identity && saved.Position <= head {
-		w.state = saved
-	}
-	return nil
-}
-
-func (w *retentionWatch) save() {
-	if w.stores.Dir == "" || !w.loaded {
-		return
-	}
-	data, _ := json.Marshal(w.state) // cannot fail
-	// After a failure, the next start only has more of the log to read.
-	_ = durable.Replace(filepath.Join(w.stores.Dir, retentionFile), data)
-}
-
-func (w *retentionWatch) follow(ctx context.Context) error {
-	if !w.loaded {
-		if err := w.load(ctx); err != nil {
-			return err
-		}
-	}
-	for tick, err := range w.stores.Log.Tail(ctx, w.state.Position, projections.RetentionFilter()) {
+func (w *RetentionWatch) follow(ctx context.Context) error {
+	for tick, err := range w.log.Tail(ctx, w.Position(), w.Filter()) {
 		if errors.Is(err, events.ErrInvalid) { // The saved position is not one of this log.
-			w.state = retentionState{Identity: w.state.Identity}
+			w.mu.Lock()
+			w.state = retentionState{}
+			w.mu.Unlock()
 		}
 		if err != nil {
 			return err
@@ -109,12 +132,11 @@ func (w *retentionWatch) follow(ctx context.Context) error {
 	return nil
 }
 
-func (w *retentionWatch) step(tick events.Tick) {
+func (w *RetentionWatch) step(tick events.Tick) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
 	w.state.Position = tick.Pos
-	if time.Since(w.since) >= retentionInterval {
-		w.since, w.set = time.Now(), 0
-		w.save()
-	}
+	w.snapshot.Changed(1)
 	if tick.Event != nil {
 		if l, set := w.state.Observe(tick.Event); set && w.live {
 			w.warn(l)
@@ -128,7 +150,11 @@ func (w *retentionWatch) step(tick events.Tick) {
 	}
 }
 
-func (w *retentionWatch) warn(l projections.Limit) {
+func (w *RetentionWatch) warn(l projections.Limit) {
+	if time.Since(w.since) >= retentionInterval {
+		w.since = time.Now()
+		w.set = 0
+	}
 	switch w.set++; {
 	case w.set <= warningsPerInterval:
 		w.logger.Warn(retentionMessage, "reason", l.String())

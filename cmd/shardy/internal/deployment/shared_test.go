@@ -71,7 +71,10 @@ func TestRetentionWarnings(t *testing.T) {
 		watch := func(meanwhile func()) string {
 			var out strings.Builder
 			ctx, stop := context.WithCancel(t.Context())
-			go s.WatchRetention(ctx, slog.New(slog.NewTextHandler(&out, nil)))
+			w, err := OpenRetentionWatch(ctx, s.Dir, s.Log, slog.New(slog.NewTextHandler(&out, nil)))
+			must(t, err)
+			defer w.Close()
+			go w.Run(ctx)
 			synctest.Wait()
 			meanwhile()
 			synctest.Wait()
