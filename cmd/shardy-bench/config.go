@@ -60,7 +60,9 @@ type config struct {
 	shared string
 }
 
-var modes = []string{"sat", "open", "idle", "restart", "reassign", "replay", "takeover", "growth", "fleet", "table"}
+var modes = []string{
+	"sat", "open", "idle", "restart", "reassign", "replay", "takeover", "growth", "startup", "fleet", "table",
+}
 
 var errFlag = errors.New("invalid flag")
 

@@ -34,6 +34,8 @@ type deployment struct {
 	client  *client
 	meter   *meter
 
+	prefilled uint64 // the number of jobs that prefill has run, each with its own payload
+
 	log    *child // the log server; nil with a single node
 	logURL string
 	nodes  []*node
@@ -71,6 +73,9 @@ func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 		return nil, errors.Join(err, d.close())
 	}
 	d.client = newClient(d.addr)
+	if cfg.mode == "startup" {
+		d.client.withToken(adminSecret)
+	}
 	d.client.requestIDs = cfg.requestIDs
 	for _, n := range d.nodes[min(1, len(d.nodes)):] {
 		d.client.others = append(d.client.others, newClient(n.addr))
@@ -92,7 +97,7 @@ func (d *deployment) startServer(ctx context.Context) error {
 		return d.startNodes(ctx)
 	}
 	var err error
-	d.server, err = spawn(roleServer, filepath.Join(d.dir, "server.log"), "-role", roleServer,
+	d.server, err = spawn(roleServer, filepath.Join(d.dir, "server.log"), "-role", roleServer, "-mode", d.cfg.mode,
 		"-addr", d.addr, "-dir", d.data(), "-attest="+strconv.FormatBool(d.cfg.attest), "-allowance="+strconv.FormatBool(d.cfg.allowance),
 		"-ringers="+strconv.FormatBool(d.cfg.ringers), "-mesh", strconv.Itoa(d.cfg.mesh), "-share", strconv.FormatFloat(d.cfg.share, 'f', -1, 64))
 	if err != nil {

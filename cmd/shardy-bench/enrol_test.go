@@ -88,6 +88,7 @@ func TestRun(t *testing.T) {
 		{"-mode", "sat", "-window", "64", "-mesh", "1", "-share", "1"},
 		{"-mode", "idle", "-n", "40", "-procs", "2"},
 		{"-mode", "restart", "-open", "200"},
+		{"-mode", "startup", "-past", "20"},
 	} {
 		t.Run(args[1], func(t *testing.T) {
 			t.Parallel()
@@ -148,6 +149,7 @@ func missing(mode string, f metrics) (names []string) {
 		"replay":   {"events", "commands", "events_per_s"},
 		"idle":     {"rss_bytes_per_conn_after_gc", "connects_per_s"},
 		"reassign": {"slots_lost", "slots_reassigned", "p50_ms"},
+		"startup":  {"killed_s", "stopped_rss_mib"},
 		"restart":  {"dispatching_s", "drained_per_s"},
 	}
 	for _, name := range positive[mode] {

@@ -46,6 +46,8 @@ type submitter interface {
 
 // load generates jobs and records when each was due and when it was verified.
 type load struct {
+	firstPayload uint64 // the number of the payload of job 0
+
 	base uint64 // number of the first job; it differs between runs, and so do the payloads
 	to   submitter
 
@@ -91,7 +93,7 @@ func (l *load) submitOne(ctx context.Context, scheduled time.Time, wait bool) {
 	l.jobs = append(l.jobs, j)
 	l.mu.Unlock()
 	payload := make([]byte, payloadSize)
-	fillPayload(j.id, payload)
+	fillPayload(l.firstPayload+j.id, payload)
 	l.submitted.Add(1)
 	if err := l.to.submit(ctx, j, payload); err != nil {
 		l.fail(err)

@@ -88,6 +88,8 @@ func measure(ctx context.Context, cfg config) (metrics, error) {
 		return measureRestart(ctx, cfg)
 	case "reassign":
 		return measureReassign(ctx, cfg)
+	case "startup":
+		return measureStartup(ctx, cfg)
 	case "growth":
 		return measureGrowth(ctx, cfg)
 	case "takeover":

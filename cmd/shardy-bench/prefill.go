@@ -22,6 +22,8 @@ func (d *deployment) prefill(ctx context.Context, jobs int) error {
 		part, end := context.WithCancel(ctx)
 		l, err := d.client.streamed(part)
 		if err == nil {
+			l.firstPayload = d.prefilled
+			d.prefilled += uint64(n)
 			err = l.submitMany(part, n, d.cfg.window, true)
 		}
 		if end(); err != nil {

@@ -47,6 +47,9 @@ func serve(ctx context.Context, cfg config) error {
 		return err
 	}
 	serverCfg := orchestrator.Config{DataDir: cfg.dir, Listen: cfg.addr, Policy: benchPolicy(cfg), Version: "shardy-bench", Mesh: mesh}
+	if cfg.mode == "startup" {
+		serverCfg.Tokens = benchTokens()
+	}
 	if cfg.node != "" {
 		if err := configureMember(&serverCfg, cfg); err != nil {
 			return err
