@@ -4,7 +4,6 @@ package blobs
 
 import (
 	"errors"
-	"net/http"
 	"net/url"
 	"os"
 
@@ -50,9 +49,9 @@ func isRefusedCondition(err error) bool {
 	if !errors.As(err, &response) {
 		return false
 	}
+	const preconditionFailed, notImplemented = 412, 501
 	status := response.HTTPStatusCode()
-	return status == http.StatusPreconditionFailed || status == http.StatusNotImplemented ||
-		hasS3Code(err, "InvalidArgument")
+	return status == preconditionFailed || status == notImplemented || hasS3Code(err, "InvalidArgument")
 }
 
 // addDriverDefaults switches the SDK's optional checksums off, since the store compares all content with its hash. The
