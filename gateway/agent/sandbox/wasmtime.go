@@ -7,6 +7,8 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+
+	"github.com/bytecodealliance/wasmtime-go/v44"
 )
 
 // Wasmtime is the name of the faster engine. It is included in builds with -tags wasmtime, which
