@@ -97,8 +97,9 @@ class Client:
         template = {"module": to_base64(bytes.fromhex(program.name)), "shared": [ref.message() for ref in program._shared]}
         spec = pipeline_spec(options or Options(), template)
         spec.update(requestId=request_id, moreChunks=parts.more, maxFailures=max_failures if parts.more else min(max_failures, len(first)))
-        response = _submit.submit(self._channel, spec, first, Stop())
-        pipeline = Pipeline(self._channel, escape(response["id"]), owned=not request_id)
+        channel = self._channel.operation()
+        response = _submit.submit(channel, spec, first, Stop())
+        pipeline = Pipeline(channel, escape(response["id"]), owned=not request_id)
         if spec["moreChunks"]:
             _submit.skip_known(parts, response.get("parts", [])[1:])
             pipeline._start_upload(parts)
@@ -115,7 +116,7 @@ class Client:
 
     def pipeline(self, id: str) -> Pipeline:
         """Attach to an existing pipeline. An interruption does not cancel it."""
-        pipeline = Pipeline(self._channel, id, owned=False)
+        pipeline = Pipeline(self._channel.operation(), id, owned=False)
         pipeline.status()
         return pipeline
 

@@ -9,6 +9,7 @@ import ssl
 import struct
 import threading
 from collections.abc import Generator, Iterator
+from dataclasses import dataclass
 from urllib.parse import urlsplit
 
 from ._errors import APIError, api_error
@@ -23,6 +24,7 @@ MAX_IDLE_CONNECTIONS = 16
 MAX_MESSAGE_BYTES = 64 << 20
 SEND_BYTES = 64 << 10  # The timeout applies to each piece of this size, so an upload may take any time.
 END_OF_STREAM = 2
+HISTORY_HEADER = "Shardy-History"
 
 _ENVELOPE = struct.Struct(">BI")
 _NOT_EXECUTED = {"executed": "false"}
@@ -38,6 +40,13 @@ _REMEDIES = {
 UNREACHABLE = "UNREACHABLE"
 NO_RESPONSE = "NO_RESPONSE"
 HTTP_STATUS = "HTTP_STATUS"
+
+
+@dataclass
+class History:
+    """Ties together calls that depend on each other. After a restore, they fail with the reason RESTORED."""
+
+    id: str = ""  # the value of HISTORY_HEADER in the first response to any of them
 
 
 class _IdleConnections:
@@ -84,18 +93,20 @@ class Endpoint:
     def close(self) -> None:
         self._idle.get().close()
 
-    def unary(self, procedure: str, request: Message, timeout: float, stop: Stop, idempotent: bool) -> Message:
-        with self._exchange(procedure, "application/json", json.dumps(request).encode(), timeout, stop, idempotent) as (response, _):
+    def unary(self, procedure: str, request: Message, timeout: float, stop: Stop, idempotent: bool, history: History) -> Message:
+        body = json.dumps(request).encode()
+        with self._exchange(procedure, "application/json", body, timeout, stop, idempotent, history) as (response, _):
             body = response.read(MAX_MESSAGE_BYTES)
             if response.length or response.read(1):
                 raise ConnectionError("the response is incomplete or too large")
             return self._parse(body)
 
-    def stream(self, procedure: str, request: Message, timeout: float, stop: Stop) -> Generator[Message, None, None]:
+    def stream(self, procedure: str, request: Message, timeout: float, stop: Stop, history: History) -> Generator[Message, None, None]:
         """Yield the messages of a streaming call. timeout applies until the response begins."""
         body = json.dumps(request).encode()
         pid = os.getpid()
-        with self._exchange(procedure, "application/connect+json", _ENVELOPE.pack(0, len(body)) + body, timeout, stop, True) as (response, sock):
+        body = _ENVELOPE.pack(0, len(body)) + body
+        with self._exchange(procedure, "application/connect+json", body, timeout, stop, True, history) as (response, sock):
             while True:
                 if not response.isclosed():
                     sock.settimeout(stop.limit(STREAM_IDLE_TIMEOUT))
@@ -112,7 +123,7 @@ class Endpoint:
 
     @contextlib.contextmanager
     def _exchange(
-        self, procedure: str, content_type: str, body: bytes, timeout: float, stop: Stop, reuse: bool
+        self, procedure: str, content_type: str, body: bytes, timeout: float, stop: Stop, reuse: bool, history: History
     ) -> Iterator[tuple[http.client.HTTPResponse, socket.socket]]:
         stop.check()
         # A lost idle connection would leave the outcome of a call unknown, so calls that cannot be repeated get a new one.
@@ -121,7 +132,8 @@ class Endpoint:
         try:
             with stop.watching(sock):
                 sock.settimeout(stop.limit(timeout))
-                response = self._send(connection, procedure, content_type, body)
+                response = self._send(connection, procedure, content_type, body, history)
+                history.id = history.id or response.getheader(HISTORY_HEADER, "")
                 if response.status != 200 or not response.getheader("Content-Type", "").startswith(content_type):
                     raise parse_error(parse_json(response.read(SEND_BYTES))) or self._refusal(response.status)
                 yield response, sock
@@ -138,8 +150,10 @@ class Endpoint:
             if not (complete and self._idle.get().keep(connection)):
                 connection.close()
 
-    def _send(self, connection: http.client.HTTPConnection, procedure: str, content_type: str, body: bytes) -> http.client.HTTPResponse:
+    def _send(self, connection: http.client.HTTPConnection, procedure: str, content_type: str, body: bytes, history: History) -> http.client.HTTPResponse:
         headers = {**self._headers, "Content-Type": content_type, "Content-Length": str(len(body))}
+        if history.id:
+            headers[HISTORY_HEADER] = history.id
         pieces = (body[at : at + SEND_BYTES] for at in range(0, len(body), SEND_BYTES))
         # A server may refuse a request, and close the connection, before it has read the body.
         with contextlib.suppress(ConnectionError, ssl.SSLEOFError):

@@ -11,7 +11,8 @@ from types import TracebackType
 
 from . import _submit
 from ._channel import Channel, Kind, log
-from ._errors import APIError, Error, Failure, PipelineError
+from ._errors import APIError, Error, Failure, NotFoundError, PipelineError
+from ._explain import pipeline_wait
 from ._inputs import Parts
 from ._options import whole_fuel
 from ._order import Reorderer
@@ -56,6 +57,8 @@ def abandon(channel: Channel, pipeline: str, reason: str) -> None:
     """Try briefly to cancel a pipeline whose results nobody will read."""
     try:
         _submit.cancel(channel, pipeline, reason, Stop(CANCEL_TIMEOUT))
+    except NotFoundError:
+        pass  # A restore has lost the pipeline.
     except (Error, TimeoutError) as error:
         log.warning('pipeline %s may still be running; cancel it with "shardy pipeline cancel": %s', pipeline, error)
 
@@ -96,7 +99,9 @@ class Pipeline:
         """Wait for the end, and pass each new state to progress. Raise PipelineError unless the pipeline completes."""
         last = None
         with self._reading(timeout) as stop:
-            with contextlib.closing(self._channel.stream("PipelineService/WatchPipeline", lambda: {"id": self.id}, stop)) as messages:
+            wait = pipeline_wait(self._channel, self.id)
+            messages = self._channel.stream("PipelineService/WatchPipeline", lambda: {"id": self.id}, stop, wait)
+            with contextlib.closing(messages):
                 for message in filter(None, messages):
                     if (state := _progress(message["pipeline"])) != last and progress:
                         progress(state)

@@ -6,6 +6,7 @@ from collections.abc import Generator, Iterator
 from ._channel import Channel
 from ._content import checked, download
 from ._errors import Failure, JobFailedError
+from ._explain import pipeline_wait
 from ._stop import Stop
 from ._text import escape, escape_lines
 from ._wire import BlobRef, Message, enum_name, from_base64
@@ -57,7 +58,9 @@ def watch(channel: Channel, pipeline: str, stop: Stop) -> Generator[Result, None
     """Yield each outcome once, in the order of completion, until the pipeline has ended. A later one for a chunk replaces an earlier one."""
     cursor = 0
     latest: dict[int, int] = {}  # for each chunk, a digest of its outcome; a new connection may repeat some
-    with contextlib.closing(channel.stream("PipelineOutcomeService/WatchResults", lambda: {"id": pipeline, "cursor": cursor}, stop)) as messages:
+    wait = pipeline_wait(channel, pipeline)
+    messages = channel.stream("PipelineOutcomeService/WatchResults", lambda: {"id": pipeline, "cursor": cursor}, stop, wait)
+    with contextlib.closing(messages):
         for message in filter(None, messages):
             for fields in message.get("results", ()):
                 result = Result(channel, fields)

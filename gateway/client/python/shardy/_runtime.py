@@ -2,7 +2,6 @@
 
 import json
 import threading
-import time
 from collections.abc import Sequence
 from dataclasses import replace
 from importlib import resources
@@ -19,11 +18,11 @@ from ._packages import Files
 from ._pipeline import Pipeline, abandon
 from ._process import PerProcess
 from ._stop import Stop
+from ._waiting import Wait
 from ._wire import BlobRef, Message
 
 PROTOCOL = 1
 PREPARING_POLL = 0.2
-PREPARING_TIMEOUT = 300.0
 COMPILE_CHUNK_BYTES = 1 << 20
 MAX_COMPILE_CHUNKS = 16  # Each adds two shared blobs.
 MAX_SHARED = 64
@@ -87,6 +86,13 @@ class Runtime:
             raise TransferError(f"{code.name} and its packages need {len(template['shared'])} blobs, and the limit is {MAX_SHARED}: send less data")
         return template
 
+    def refresh(self, stop: Stop) -> None:
+        """Forget what was uploaded and admitted, because the orchestrator may no longer have it."""
+        with self._lock.get():
+            self._stored.clear()
+            runtime, self._template = self._resolve(0, stop)
+            self._base_memory = int(runtime["memoryBytes"])
+
     def _memory_for(self, file_bytes: int, value_bytes: int) -> int:
         """Return a power of two, because each size of memory is a module that every worker compiles."""
         if file_bytes <= FREE_FILE_BYTES:
@@ -113,9 +119,10 @@ class Runtime:
         job = _content.store(self._channel, [record(b"J", "", b'{"mode": "compile"}')], stop)
         options = replace(self._options, name="compile Python files", fuel=0, max_output_bytes=0)
         spec = pipeline_spec(options, _with_shared(self._template, job))
-        pipeline = _submit.submit(self._channel, spec, [Chunk(chunk) for chunk in chunks], Stop(), patient=True)["id"]
+        channel = self._channel.operation()
+        pipeline = _submit.submit(channel, spec, [Chunk(chunk) for chunk in chunks], Stop(), patient=True)["id"]
         try:
-            return Pipeline(self._channel, pipeline, owned=True)._output_refs(stop)
+            return Pipeline(channel, pipeline, owned=True)._output_refs(stop)
         finally:
             if stop.is_set():
                 abandon(self._channel, pipeline, "the calls were cancelled")
@@ -124,15 +131,16 @@ class Runtime:
         request: Message = {"name": "python", "tenant": self._options.tenant}
         if memory_bytes:
             request["program"] = {"memoryBytes": memory_bytes}
-        deadline = time.monotonic() + PREPARING_TIMEOUT
-        while True:
-            try:
-                response = self._channel.call("RuntimeService/ResolveRuntime", request, Kind.ADMISSION if memory_bytes else Kind.READ, stop)
-                break
-            except APIError as error:
-                if error.reason != "RUNTIME_PREPARING" or time.monotonic() > deadline:
-                    raise
-            stop.sleep(PREPARING_POLL)
+        kind = Kind.ADMISSION if memory_bytes else Kind.READ
+        with Wait("the orchestrator to prepare the Python runtime"):
+            while True:
+                try:
+                    response = self._channel.call("RuntimeService/ResolveRuntime", request, kind, stop)
+                    break
+                except APIError as error:
+                    if error.reason != "RUNTIME_PREPARING":
+                        raise
+                stop.sleep(PREPARING_POLL)
         if (protocol := response["runtime"].get("protocol", 0)) != PROTOCOL:
             message = f"the Python runtime has protocol {protocol!r}, and this client needs {PROTOCOL}: install the client of the orchestrator's release"
             raise FailedPreconditionError(message, "failed_precondition", "RUNTIME_PROTOCOL")

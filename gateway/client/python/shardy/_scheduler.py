@@ -11,7 +11,7 @@ from typing import Any
 from ._batching import Sample, Sizer
 from ._calls import Code
 from ._channel import Channel, log
-from ._errors import CorrectedError, Error
+from ._errors import APIError, CorrectedError, Error
 from ._future import Future
 from ._options import Options, pipeline_spec
 from ._packages import Files
@@ -32,6 +32,9 @@ WAVE_CALLS = 1 << 17
 LINGER = 0.002  # seconds for which a loop of submit can fill a wave
 STALL = 0.5  # seconds after which a lane stops waiting for its samples
 BATCHES_PER_WORKER = 8
+MAX_RECOVERIES = 2
+# These reasons say that a restore or a deletion has removed something that the executor remembers.
+LOST = frozenset({"RESTORED", "BLOB_UNKNOWN", "MODULE_UNKNOWN"})
 
 
 def _size(call: Future[Any]) -> int:
@@ -234,9 +237,7 @@ class Scheduler:
     def _run(self, lane: Lane, wave: Wave) -> None:
         self._local.wave = wave
         try:
-            with lane.template_lock:
-                lane.template = template = lane.template or self._runtime.template(lane.code, self._packages, self._seed, wave.stop)
-            wave.run(pipeline_spec(self._options, template) | {"name": self._options.name or lane.code.name[-60:]})
+            self._compute(lane, wave)
         except BaseException as error:
             wave.fail(error)
         finally:
@@ -245,3 +246,21 @@ class Scheduler:
                 lane.waves.remove(wave)
                 self._waves -= 1
                 self.changed.notify_all()
+
+    def _compute(self, lane: Lane, wave: Wave) -> None:
+        """Run a wave. Calls have no effects, so it is repeated if the orchestrator has lost the wave or its code."""
+        template = None
+        for attempt in range(MAX_RECOVERIES + 1):
+            try:
+                with lane.template_lock:
+                    if attempt and lane.template is template:  # Otherwise another wave has replaced it.
+                        lane.template = None
+                        self._runtime.refresh(wave.stop)
+                    template = lane.template or self._runtime.template(lane.code, self._packages, self._seed, wave.stop)
+                    lane.template = template
+                wave.run(pipeline_spec(self._options, template) | {"name": self._options.name or lane.code.name[-60:]})
+                return
+            except APIError as error:
+                if error.reason not in LOST or attempt == MAX_RECOVERIES:
+                    raise
+                log.warning("submitting the open calls of %s again: %s", lane.code.name, error)

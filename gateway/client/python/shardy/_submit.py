@@ -51,6 +51,7 @@ def add_rest(channel: Channel, pipeline: str, parts: Parts, stop: Stop) -> None:
 
 def cancel(channel: Channel, pipeline: str, reason: str, stop: Stop) -> bool:
     """Cancel a pipeline. Return False if it had already completed or failed."""
+    channel = channel.operation()  # A pipeline can also be cancelled after a restore.
     try:
         channel.call("PipelineService/CancelPipeline", {"id": pipeline, "reason": reason}, Kind.COMMAND, stop)
     except APIError as error:

@@ -51,6 +51,7 @@ class Wave:
         self._channel = channel
         self._owner = owner
         self._batches = batches
+        self._chunks: list[Chunk] = []
         self._shipped = shipped
         self._fuel_limit = fuel_limit
         self._unmeasured = set(range(min(len(batches), SAMPLES + (not batches[0])))) if sampled else set()
@@ -68,9 +69,11 @@ class Wave:
                 self.stop.set()
 
     def run(self, spec: Message) -> None:
+        """Compute the batches. After an error it may be called again, and then delivers those that are still open."""
+        self._channel = self._channel.operation()
         self._stop_if_unwanted()
         self.stop.check()
-        chunks = [Chunk(encode_batch(batch)) for batch in self._batches]
+        chunks = self._chunks = self._chunks or [Chunk(encode_batch(batch)) for batch in self._batches]
         # The submission is not interrupted, because only its response tells which pipeline to cancel.
         pipeline = _submit.submit(self._channel, {**spec, "maxFailures": len(chunks)}, chunks, Stop(), patient=True)["id"]
         try:

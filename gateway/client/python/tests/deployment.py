@@ -124,7 +124,8 @@ class Deployment:
             output, errors = process.communicate(timeout=TIMEOUT)
         finally:
             process.kill()
-        if process.returncode or errors:
+        # A slow machine causes notices of waits. Any other line is a fault.
+        if process.returncode or any(not line.startswith("waiting for ") for line in errors.splitlines()):
             raise AssertionError(f"python {' '.join(args)} exited with {process.returncode}:\n{output}{errors}")
         return output
 
