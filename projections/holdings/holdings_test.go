@@ -4,11 +4,13 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
-	"runtime"
+	"log/slog"
+	"path/filepath"
 	"slices"
 	"testing"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/cputime"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -98,22 +100,22 @@ func TestPipelineHoldsReusedOutputAndItsCorrection(t *testing.T) {
 	}
 }
 
-// BenchmarkIndex reports the time and the memory for a job with its own input and output.
+// BenchmarkIndex reports the CPU time to add a job with its own input and output, and to remove it.
 func BenchmarkIndex(b *testing.B) {
 	x := newFixture(b)
+	x.Index = NewSaved(filepath.Join(b.TempDir(), "holdings"), x.log, emptyStore{}, slog.New(slog.DiscardHandler))
+	defer x.Close()
+	measure := func(unit string) {
+		before := cputime.Used()
+		x.wantStored(map[string]uint64{"nobody": 0})
+		b.ReportMetric(float64((cputime.Used()-before).Microseconds())/float64(b.N), unit)
+	}
 	for i := range b.N {
 		x.verified(fmt.Sprint(i), "ann", fmt.Sprint("in", i), fmt.Sprint("out", i), fmt.Sprint("out", i))
 	}
-	heap := func() float64 {
-		var m runtime.MemStats
-		runtime.GC()
-		runtime.ReadMemStats(&m)
-		return float64(m.HeapAlloc)
+	measure("cpu-µs/added")
+	for i := range b.N {
+		x.write("job-"+idOf(fmt.Sprint(i)), &eventv1.ContentDeleted{})
 	}
-	before := heap()
-	b.ResetTimer()
-	x.wantStored(map[string]uint64{"nobody": 0})
-	b.StopTimer()
-	b.ReportMetric((heap()-before)/float64(b.N), "heap-B/job")
-	runtime.KeepAlive(x)
+	measure("cpu-µs/removed")
 }
