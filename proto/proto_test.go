@@ -8,15 +8,18 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestGeneratedCodeIsFresh regenerates the code in a temporary copy and compares it with the
 // committed code.
 func TestGeneratedCodeIsFresh(t *testing.T) {
 	buf, err := exec.LookPath("buf")
-	soaktest.NeedExtra(t, err)
+	if err != nil {
+		if os.Getenv("TEST_TOOLS") == "all" { // This layer may not import package soaktest.
+			t.Fatal("TEST_TOOLS is all, but buf is not installed")
+		}
+		t.Skip("buf is not installed")
+	}
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS(".")); err != nil {
 		t.Fatal(err)
