@@ -22,6 +22,7 @@ func TestS3(t *testing.T) {
 		"put and get": TestPutAndGet, "limits": TestLimits, "sweep": TestSweep, "concurrent puts": TestConcurrentPutsOfSameBlob,
 		"erase": TestErase, "paused process": TestAPausedProcessCannotRestoreErasedBlobs,
 		"concurrent erasures": TestConcurrentErasuresOfOnePackAreAllFinal, "forget": TestForgetAfterAnotherProcessHasErased,
+		"damage": TestDamagedBlobIsAbsentForEveryProcessUntilItIsPutAgain,
 	} {
 		t.Run(name, test)
 	}
