@@ -25,8 +25,8 @@ import (
 // versions lack. It also changes the worker's decisions on chunk sizes and slow tasks, for which
 // that entity keeps the old function.
 //
-// In version 5, a job records the delivery of a correction to its pipelines, and a pipeline handles
-// late reports differently. A module that was refused for lack of time or memory can be tried again.
+// Version 5 adds the recorded delivery of corrections, slots that fail for lost content, and claims for a pipeline.
+// A pipeline handles late reports differently, and a module that was refused for lack of resources is tried again.
 const Rules = 5
 
 // ErrUnknownFact is returned by Evolve for a fact that the entity type does not know, such as one
