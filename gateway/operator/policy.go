@@ -109,7 +109,7 @@ func (c *policyCache) load(ctx context.Context, log Log) error {
 // GetPolicy returns the current policy.
 func (a *API) GetPolicy(ctx context.Context, _ *operatorv1.GetPolicyRequest) (*operatorv1.GetPolicyResponse, error) {
 	current, err := a.policies.current(ctx, a.deps.Log)
-	return &operatorv1.GetPolicyResponse{Policy: current.policy}, err
+	return &operatorv1.GetPolicyResponse{Policy: policyfields.Mark(current.policy)}, err
 }
 
 // ChangePolicy replaces the policy. Jobs that were already submitted keep the policy that they were
@@ -151,8 +151,9 @@ func (a *API) keepUnstated(ctx context.Context, req *operatorv1.ChangePolicyRequ
 		return nil, notExecuted{err}
 	}
 	current := a.policies.latest.Load()
-	next, kept := policyfields.Keep(req.Policy, current.policy, req.StatedFields)
-	if req.StatedFields != "" || len(kept) == 0 {
+	stated := cmp.Or(req.StatedFields, policyfields.Implied(req.Policy))
+	next, kept := policyfields.Keep(req.Policy, current.policy, stated)
+	if stated != "" || len(kept) == 0 {
 		return next, nil
 	}
 	// Some earlier clients know these fields but cannot state them. If the request changes nothing else, its purpose

@@ -54,4 +54,15 @@ func TestPolicyKeepsFieldsThatAChangeDoesNotState(t *testing.T) {
 	res, err := operatortest.Client("root").Post(url, "application/json", strings.NewReader(body))
 	check(err, "2000 0 false false")
 	res.Body.Close()
+
+	// A client that knows the fields, but cannot state them, edits the policy that it has read.
+	earlier.RetentionMs = 86400000
+	check(change(earlier, ""), "2000 86400000 false false")
+	read, err := root.GetPolicy(t.Context(), &operatorv1.GetPolicyRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	read.Policy.RetentionMs = 0
+	read.Policy.MaxFuel = 3000
+	check(change(read.Policy, ""), "3000 0 false false")
 }

@@ -16,7 +16,9 @@ import (
 
 // Added lists the fields that keep their value unless a change states them. Every new field of the policy MUST be
 // added. The policy entity itself does the same for require_invitation.
-const Added = "retention_ms,admission.quarantine," +
+const Added = addedInRules4
+
+const addedInRules4 = "retention_ms,admission.quarantine," +
 	"standard.wait_for_stragglers,stress.wait_for_stragglers,lite_test.wait_for_stragglers"
 
 // Stated lists the fields that the decoded JSON form of a policy contains, even as zero or null.
@@ -54,7 +56,35 @@ func Keep(next, current *eventv1.Policy, stated string) (merged *eventv1.Policy,
 			kept = append(kept, path)
 		}
 	}
+	if q := merged.GetAdmission().GetQuarantine(); q != nil && proto.Size(q) == 0 && current.GetAdmission().GetQuarantine() == nil {
+		merged.Admission.Quarantine = nil // The mark is not a change.
+	}
 	return merged, kept
+}
+
+// Mark returns a policy for a client to edit. If it has one of the [Added] fields, the result has an
+// admission.quarantine, which means the defaults if it is empty. That mark returns from a client that knows those
+// fields, even from one that cannot state them, and is lost in any other.
+func Mark(p *eventv1.Policy) *eventv1.Policy {
+	if p.GetAdmission() == nil || p.Admission.Quarantine != nil {
+		return p
+	}
+	for path := range strings.SplitSeq(Added, ",") {
+		if m, f := find(p.ProtoReflect(), path); m.Has(f) {
+			p = proto.CloneOf(p)
+			p.Admission.Quarantine = new(eventv1.QuarantinePolicy)
+			break
+		}
+	}
+	return p
+}
+
+// Implied returns the fields that the sender of a policy must know, judging by the mark of [Mark].
+func Implied(p *eventv1.Policy) string {
+	if p.GetAdmission().GetQuarantine() == nil {
+		return ""
+	}
+	return addedInRules4
 }
 
 // find returns the field at a path, and the message that has it. That message is invalid if it is not set.
