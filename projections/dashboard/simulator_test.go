@@ -185,6 +185,10 @@ func (w *simulator) execute(to actors.Address, cmd *eventv1.Command) error {
 			w.referee = append(w.referee, x)
 		case actors.SubmitChunks:
 			w.submitChunks(x)
+		case actors.DeliverCorrection:
+			for _, report := range x.Reports {
+				w.queue = append(w.queue, queuedEffect{effect: report, id: e.id})
+			}
 		case actors.SettleChunk:
 			s := w.settled[x.Pipeline]
 			if s == nil {
