@@ -26,7 +26,7 @@ race_packages_of() {
   git grep -lP "$concurrency" -- '*.go' ':!*/testdata/*' ':!*.pb.go' | xargs dirname | sort -u | while read -r package; do
     case $package in
     actors/crew | actors/host* | gateway | gateway/operator* | projections | projections/openwork | projections/x/*) owner=race ;;
-    events | events/blobs | events/fanout | events/kurrent | events/memlog | events/pebblelog | events/x/*) owner=race ;;
+    events | events/blobs | events/fanout | events/memlog | events/pebblelog | events/x/*) owner=race ;;
     cmd/shardy/e2e/single) owner=race-rest ;;
     cmd | cmd/shardy/e2e/*) owner=none ;; # The tests of cmd only read the source.
     *) owner=race-rest ;;
