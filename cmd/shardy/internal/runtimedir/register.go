@@ -68,6 +68,9 @@ func (b *Built) module(ctx context.Context, box sandbox.Config) ([]byte, error) 
 		}
 	}
 	box.CPUTime = true
+	if box.Nice == 0 {
+		box.Nice = -1 // A user waits for this run, which would get a tenth of a share of a busy CPU by default.
+	}
 	taken, err := snapshot.Take(ctx, box, bound, shared)
 	if err != nil {
 		return nil, err
