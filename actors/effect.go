@@ -125,6 +125,8 @@ type Referee struct {
 	// Spots is the seed that selects the parts of the only candidate to recompute in a spot check.
 	// If it is nil, the whole result is recomputed.
 	Spots []byte
+	// Brief is set if the votes stand unless the referee answers within a few seconds.
+	Brief bool
 }
 
 // A Candidate is one of the distinct results of a job.
@@ -180,6 +182,33 @@ type GatherStage struct {
 	ChunkBytes uint64 // see StageSpec.chunk_bytes
 	Recut      bool
 	Reduce     bool
+	Rewinds    uint32 // see StartStage.rewinds
+}
+
+// RecomputeChunks submits new jobs for chunks whose results came from workers that were caught.
+type RecomputeChunks struct {
+	Pipeline   string
+	Spec       *eventv1.PipelineSpec
+	Stage      uint32
+	Work       *eventv1.StageSpec
+	Resumption uint32
+	Jobs       []Recomputation
+}
+
+// A Recomputation is one of the jobs of RecomputeChunks.
+type Recomputation struct {
+	Job      string
+	Original string // the job whose computation it repeats
+	Chunk    uint32
+	Number   uint32 // see JobSpec.recomputation
+	Barred   []*eventv1.Party
+}
+
+// CancelJobs is like CancelChunks for the jobs of RecomputeChunks.
+type CancelJobs struct {
+	Pipeline string
+	Jobs     []string
+	Reason   string
 }
 
 // SettleChunk reports a job's outcome to its pipeline. The host coalesces these effects into
@@ -232,6 +261,8 @@ func (Referee) effect()           {}
 func (SubmitChunks) effect()      {}
 func (CancelChunks) effect()      {}
 func (GatherStage) effect()       {}
+func (RecomputeChunks) effect()   {}
+func (CancelJobs) effect()        {}
 func (SettleChunk) effect()       {}
 func (DeliverCorrection) effect() {}
 func (CountWork) effect()         {}

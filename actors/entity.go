@@ -27,7 +27,9 @@ import (
 //
 // Version 5 adds the recorded delivery of corrections, slots that fail for lost content, and claims for a pipeline.
 // A pipeline handles late reports differently, and a module that was refused for lack of resources is tried again.
-const Rules = 5
+//
+// Version 6 adds the referee's sample of a pipeline. The referee's findings name the workers that it has caught.
+const Rules = 6
 
 // ErrUnknownFact is returned by Evolve for a fact that the entity type does not know, such as one
 // in a stream written by newer code.

@@ -34,7 +34,9 @@ var facts = []Fact{
 
 	&eventv1.PipelineSubmitted{}, &eventv1.StageStarted{}, &eventv1.JobsSettled{}, &eventv1.ChunksReopened{}, &eventv1.StageCompleted{},
 	&eventv1.PipelineCompleted{}, &eventv1.PipelineFailed{}, &eventv1.PipelineCancelled{}, &eventv1.ChunksAdded{}, &eventv1.WindowChanged{},
-	&eventv1.PipelineResumed{},
+	&eventv1.PipelineResumed{}, &eventv1.PipelineRewound{},
+	&eventv1.SampleDrawn{}, &eventv1.ChunksChecked{}, &eventv1.SampleClosed{},
+	&eventv1.WorkersDistrusted{}, &eventv1.RecomputationStarted{}, &eventv1.RecomputationEnded{},
 
 	&eventv1.ModuleAdmitted{}, &eventv1.ModuleRefused{}, &eventv1.PolicyChanged{}, &eventv1.TenantChanged{}, &eventv1.ShardTaken{},
 

@@ -16,7 +16,7 @@ import (
 
 // Added lists the fields that keep their value unless a change states them. Every new field of the policy MUST be
 // added. The policy entity itself does the same for require_invitation.
-const Added = addedInRules4
+const Added = addedInRules4 + ",forbid_single_replica"
 
 const addedInRules4 = "retention_ms,admission.quarantine," +
 	"standard.wait_for_stragglers,stress.wait_for_stragglers,lite_test.wait_for_stragglers"

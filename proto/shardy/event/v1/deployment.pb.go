@@ -462,9 +462,10 @@ type Policy struct {
 	Allowance          *AllowancePolicy `protobuf:"bytes,13,opt,name=allowance,proto3" json:"allowance,omitempty"` // Applies to jobs that have a max_wrong_per_million.
 	// Refuses workers that are not members of a pool. A change that leaves it unset keeps its value, so
 	// that a policy which was written without this field does not open the deployment.
-	RequireInvitation *bool `protobuf:"varint,20,opt,name=require_invitation,json=requireInvitation,proto3,oneof" json:"require_invitation,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	RequireInvitation   *bool `protobuf:"varint,20,opt,name=require_invitation,json=requireInvitation,proto3,oneof" json:"require_invitation,omitempty"`
+	ForbidSingleReplica bool  `protobuf:"varint,26,opt,name=forbid_single_replica,json=forbidSingleReplica,proto3" json:"forbid_single_replica,omitempty"` // Even a pipeline with a bound must have the redundancy and margin of its kind.
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Policy) Reset() {
@@ -598,6 +599,13 @@ func (x *Policy) GetAllowance() *AllowancePolicy {
 func (x *Policy) GetRequireInvitation() bool {
 	if x != nil && x.RequireInvitation != nil {
 		return *x.RequireInvitation
+	}
+	return false
+}
+
+func (x *Policy) GetForbidSingleReplica() bool {
+	if x != nil {
+		return x.ForbidSingleReplica
 	}
 	return false
 }
@@ -1003,7 +1011,7 @@ const file_shardy_event_v1_deployment_proto_rawDesc = "" +
 	"\boriginal\x18\x01 \x01(\fR\boriginal\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x1a\n" +
-	"\brewriter\x18\x04 \x01(\rR\brewriter\"\xf8\x05\n" +
+	"\brewriter\x18\x04 \x01(\rR\brewriter\"\xac\x06\n" +
 	"\x06Policy\x126\n" +
 	"\bstandard\x18\x01 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\bstandard\x122\n" +
 	"\x06stress\x18\x02 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06stress\x127\n" +
@@ -1020,7 +1028,8 @@ const file_shardy_event_v1_deployment_proto_rawDesc = "" +
 	"\x0etier1_standard\x18\v \x01(\bR\rtier1Standard\x121\n" +
 	"\x15no_worker_patience_ms\x18\f \x01(\rR\x12noWorkerPatienceMs\x12>\n" +
 	"\tallowance\x18\r \x01(\v2 .shardy.event.v1.AllowancePolicyR\tallowance\x122\n" +
-	"\x12require_invitation\x18\x14 \x01(\bH\x00R\x11requireInvitation\x88\x01\x01B\x15\n" +
+	"\x12require_invitation\x18\x14 \x01(\bH\x00R\x11requireInvitation\x88\x01\x01\x122\n" +
+	"\x15forbid_single_replica\x18\x1a \x01(\bR\x13forbidSingleReplicaB\x15\n" +
 	"\x13_require_invitation\"\\\n" +
 	"\x0fAllowancePolicy\x12\x12\n" +
 	"\x04span\x18\x01 \x01(\x04R\x04span\x12\x18\n" +

@@ -72,6 +72,11 @@ type Command struct {
 	//	*Command_ExpireInput
 	//	*Command_ChangeWindow
 	//	*Command_ResumePipeline
+	//	*Command_DrawSample
+	//	*Command_RecordChecks
+	//	*Command_DistrustWorkers
+	//	*Command_RecomputeChunks
+	//	*Command_CloseSample
 	//	*Command_RequestDeletion
 	//	*Command_StartDeletion
 	//	*Command_AnnounceErasure
@@ -546,6 +551,51 @@ func (x *Command) GetResumePipeline() *ResumePipeline {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_ResumePipeline); ok {
 			return x.ResumePipeline
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDrawSample() *DrawSample {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_DrawSample); ok {
+			return x.DrawSample
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecordChecks() *RecordChecks {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecordChecks); ok {
+			return x.RecordChecks
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetDistrustWorkers() *DistrustWorkers {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_DistrustWorkers); ok {
+			return x.DistrustWorkers
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetRecomputeChunks() *RecomputeChunks {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_RecomputeChunks); ok {
+			return x.RecomputeChunks
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetCloseSample() *CloseSample {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_CloseSample); ok {
+			return x.CloseSample
 		}
 	}
 	return nil
@@ -1037,6 +1087,26 @@ type Command_ResumePipeline struct {
 	ResumePipeline *ResumePipeline `protobuf:"bytes,79,opt,name=resume_pipeline,json=resumePipeline,proto3,oneof"`
 }
 
+type Command_DrawSample struct {
+	DrawSample *DrawSample `protobuf:"bytes,80,opt,name=draw_sample,json=drawSample,proto3,oneof"`
+}
+
+type Command_RecordChecks struct {
+	RecordChecks *RecordChecks `protobuf:"bytes,81,opt,name=record_checks,json=recordChecks,proto3,oneof"`
+}
+
+type Command_DistrustWorkers struct {
+	DistrustWorkers *DistrustWorkers `protobuf:"bytes,82,opt,name=distrust_workers,json=distrustWorkers,proto3,oneof"`
+}
+
+type Command_RecomputeChunks struct {
+	RecomputeChunks *RecomputeChunks `protobuf:"bytes,83,opt,name=recompute_chunks,json=recomputeChunks,proto3,oneof"`
+}
+
+type Command_CloseSample struct {
+	CloseSample *CloseSample `protobuf:"bytes,84,opt,name=close_sample,json=closeSample,proto3,oneof"`
+}
+
 type Command_RequestDeletion struct {
 	RequestDeletion *RequestDeletion `protobuf:"bytes,115,opt,name=request_deletion,json=requestDeletion,proto3,oneof"`
 }
@@ -1261,6 +1331,16 @@ func (*Command_ChangeWindow) isCommand_Kind() {}
 
 func (*Command_ResumePipeline) isCommand_Kind() {}
 
+func (*Command_DrawSample) isCommand_Kind() {}
+
+func (*Command_RecordChecks) isCommand_Kind() {}
+
+func (*Command_DistrustWorkers) isCommand_Kind() {}
+
+func (*Command_RecomputeChunks) isCommand_Kind() {}
+
+func (*Command_CloseSample) isCommand_Kind() {}
+
 func (*Command_RequestDeletion) isCommand_Kind() {}
 
 func (*Command_StartDeletion) isCommand_Kind() {}
@@ -1438,7 +1518,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\x9a+\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1cshardy/event/v1/backup.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1ashardy/event/v1/pool.proto\x1a\x1cshardy/event/v1/reload.proto\x1a\x1dshardy/event/v1/runtime.proto\x1a\x1cshardy/event/v1/sample.proto\x1a\x1cshardy/event/v1/tenant.proto\x1a\x1bshardy/event/v1/token.proto\x1a\x1cshardy/event/v1/worker.proto\"\x81.\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1501,7 +1581,13 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"add_chunks\x18L \x01(\v2\x1a.shardy.event.v1.AddChunksH\x00R\taddChunks\x12A\n" +
 	"\fexpire_input\x18M \x01(\v2\x1c.shardy.event.v1.ExpireInputH\x00R\vexpireInput\x12D\n" +
 	"\rchange_window\x18N \x01(\v2\x1d.shardy.event.v1.ChangeWindowH\x00R\fchangeWindow\x12J\n" +
-	"\x0fresume_pipeline\x18O \x01(\v2\x1f.shardy.event.v1.ResumePipelineH\x00R\x0eresumePipeline\x12M\n" +
+	"\x0fresume_pipeline\x18O \x01(\v2\x1f.shardy.event.v1.ResumePipelineH\x00R\x0eresumePipeline\x12>\n" +
+	"\vdraw_sample\x18P \x01(\v2\x1b.shardy.event.v1.DrawSampleH\x00R\n" +
+	"drawSample\x12D\n" +
+	"\rrecord_checks\x18Q \x01(\v2\x1d.shardy.event.v1.RecordChecksH\x00R\frecordChecks\x12M\n" +
+	"\x10distrust_workers\x18R \x01(\v2 .shardy.event.v1.DistrustWorkersH\x00R\x0fdistrustWorkers\x12M\n" +
+	"\x10recompute_chunks\x18S \x01(\v2 .shardy.event.v1.RecomputeChunksH\x00R\x0frecomputeChunks\x12A\n" +
+	"\fclose_sample\x18T \x01(\v2\x1c.shardy.event.v1.CloseSampleH\x00R\vcloseSample\x12M\n" +
 	"\x10request_deletion\x18s \x01(\v2 .shardy.event.v1.RequestDeletionH\x00R\x0frequestDeletion\x12G\n" +
 	"\x0estart_deletion\x18t \x01(\v2\x1e.shardy.event.v1.StartDeletionH\x00R\rstartDeletion\x12M\n" +
 	"\x10announce_erasure\x18u \x01(\v2 .shardy.event.v1.AnnounceErasureH\x00R\x0fannounceErasure\x12V\n" +
@@ -1612,40 +1698,45 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*ExpireInput)(nil),        // 43: shardy.event.v1.ExpireInput
 	(*ChangeWindow)(nil),       // 44: shardy.event.v1.ChangeWindow
 	(*ResumePipeline)(nil),     // 45: shardy.event.v1.ResumePipeline
-	(*RequestDeletion)(nil),    // 46: shardy.event.v1.RequestDeletion
-	(*StartDeletion)(nil),      // 47: shardy.event.v1.StartDeletion
-	(*AnnounceErasure)(nil),    // 48: shardy.event.v1.AnnounceErasure
-	(*AcknowledgeErasure)(nil), // 49: shardy.event.v1.AcknowledgeErasure
-	(*DecideErasure)(nil),      // 50: shardy.event.v1.DecideErasure
-	(*CompleteErasure)(nil),    // 51: shardy.event.v1.CompleteErasure
-	(*FinishDeletion)(nil),     // 52: shardy.event.v1.FinishDeletion
-	(*DeleteContent)(nil),      // 53: shardy.event.v1.DeleteContent
-	(*ReleaseClaim)(nil),       // 54: shardy.event.v1.ReleaseClaim
-	(*CreatePool)(nil),         // 55: shardy.event.v1.CreatePool
-	(*ChangePool)(nil),         // 56: shardy.event.v1.ChangePool
-	(*IssueInvitation)(nil),    // 57: shardy.event.v1.IssueInvitation
-	(*RevokeInvitation)(nil),   // 58: shardy.event.v1.RevokeInvitation
-	(*EnrolWorker)(nil),        // 59: shardy.event.v1.EnrolWorker
-	(*RemoveWorker)(nil),       // 60: shardy.event.v1.RemoveWorker
-	(*RequireInvitation)(nil),  // 61: shardy.event.v1.RequireInvitation
-	(*AdmitModule)(nil),        // 62: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),       // 63: shardy.event.v1.RefuseModule
-	(*ChangePolicy)(nil),       // 64: shardy.event.v1.ChangePolicy
-	(*ChangeTenant)(nil),       // 65: shardy.event.v1.ChangeTenant
-	(*TakeShard)(nil),          // 66: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),       // 67: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),       // 68: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),          // 69: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),      // 70: shardy.event.v1.NoteAllowance
-	(*IdentifyDeployment)(nil), // 71: shardy.event.v1.IdentifyDeployment
-	(*ClaimContent)(nil),       // 72: shardy.event.v1.ClaimContent
-	(*StartBackup)(nil),        // 73: shardy.event.v1.StartBackup
-	(*CompleteBackup)(nil),     // 74: shardy.event.v1.CompleteBackup
-	(*RestoreDeployment)(nil),  // 75: shardy.event.v1.RestoreDeployment
-	(*CreateToken)(nil),        // 76: shardy.event.v1.CreateToken
-	(*RevokeToken)(nil),        // 77: shardy.event.v1.RevokeToken
-	(*RecordReload)(nil),       // 78: shardy.event.v1.RecordReload
-	(*AddRuntime)(nil),         // 79: shardy.event.v1.AddRuntime
+	(*DrawSample)(nil),         // 46: shardy.event.v1.DrawSample
+	(*RecordChecks)(nil),       // 47: shardy.event.v1.RecordChecks
+	(*DistrustWorkers)(nil),    // 48: shardy.event.v1.DistrustWorkers
+	(*RecomputeChunks)(nil),    // 49: shardy.event.v1.RecomputeChunks
+	(*CloseSample)(nil),        // 50: shardy.event.v1.CloseSample
+	(*RequestDeletion)(nil),    // 51: shardy.event.v1.RequestDeletion
+	(*StartDeletion)(nil),      // 52: shardy.event.v1.StartDeletion
+	(*AnnounceErasure)(nil),    // 53: shardy.event.v1.AnnounceErasure
+	(*AcknowledgeErasure)(nil), // 54: shardy.event.v1.AcknowledgeErasure
+	(*DecideErasure)(nil),      // 55: shardy.event.v1.DecideErasure
+	(*CompleteErasure)(nil),    // 56: shardy.event.v1.CompleteErasure
+	(*FinishDeletion)(nil),     // 57: shardy.event.v1.FinishDeletion
+	(*DeleteContent)(nil),      // 58: shardy.event.v1.DeleteContent
+	(*ReleaseClaim)(nil),       // 59: shardy.event.v1.ReleaseClaim
+	(*CreatePool)(nil),         // 60: shardy.event.v1.CreatePool
+	(*ChangePool)(nil),         // 61: shardy.event.v1.ChangePool
+	(*IssueInvitation)(nil),    // 62: shardy.event.v1.IssueInvitation
+	(*RevokeInvitation)(nil),   // 63: shardy.event.v1.RevokeInvitation
+	(*EnrolWorker)(nil),        // 64: shardy.event.v1.EnrolWorker
+	(*RemoveWorker)(nil),       // 65: shardy.event.v1.RemoveWorker
+	(*RequireInvitation)(nil),  // 66: shardy.event.v1.RequireInvitation
+	(*AdmitModule)(nil),        // 67: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),       // 68: shardy.event.v1.RefuseModule
+	(*ChangePolicy)(nil),       // 69: shardy.event.v1.ChangePolicy
+	(*ChangeTenant)(nil),       // 70: shardy.event.v1.ChangeTenant
+	(*TakeShard)(nil),          // 71: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 72: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 73: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 74: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 75: shardy.event.v1.NoteAllowance
+	(*IdentifyDeployment)(nil), // 76: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 77: shardy.event.v1.ClaimContent
+	(*StartBackup)(nil),        // 78: shardy.event.v1.StartBackup
+	(*CompleteBackup)(nil),     // 79: shardy.event.v1.CompleteBackup
+	(*RestoreDeployment)(nil),  // 80: shardy.event.v1.RestoreDeployment
+	(*CreateToken)(nil),        // 81: shardy.event.v1.CreateToken
+	(*RevokeToken)(nil),        // 82: shardy.event.v1.RevokeToken
+	(*RecordReload)(nil),       // 83: shardy.event.v1.RecordReload
+	(*AddRuntime)(nil),         // 84: shardy.event.v1.AddRuntime
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1692,46 +1783,51 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	43, // 41: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
 	44, // 42: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
 	45, // 43: shardy.event.v1.Command.resume_pipeline:type_name -> shardy.event.v1.ResumePipeline
-	46, // 44: shardy.event.v1.Command.request_deletion:type_name -> shardy.event.v1.RequestDeletion
-	47, // 45: shardy.event.v1.Command.start_deletion:type_name -> shardy.event.v1.StartDeletion
-	48, // 46: shardy.event.v1.Command.announce_erasure:type_name -> shardy.event.v1.AnnounceErasure
-	49, // 47: shardy.event.v1.Command.acknowledge_erasure:type_name -> shardy.event.v1.AcknowledgeErasure
-	50, // 48: shardy.event.v1.Command.decide_erasure:type_name -> shardy.event.v1.DecideErasure
-	51, // 49: shardy.event.v1.Command.complete_erasure:type_name -> shardy.event.v1.CompleteErasure
-	52, // 50: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
-	53, // 51: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
-	54, // 52: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
-	55, // 53: shardy.event.v1.Command.create_pool:type_name -> shardy.event.v1.CreatePool
-	56, // 54: shardy.event.v1.Command.change_pool:type_name -> shardy.event.v1.ChangePool
-	57, // 55: shardy.event.v1.Command.issue_invitation:type_name -> shardy.event.v1.IssueInvitation
-	58, // 56: shardy.event.v1.Command.revoke_invitation:type_name -> shardy.event.v1.RevokeInvitation
-	59, // 57: shardy.event.v1.Command.enrol_worker:type_name -> shardy.event.v1.EnrolWorker
-	60, // 58: shardy.event.v1.Command.remove_worker:type_name -> shardy.event.v1.RemoveWorker
-	61, // 59: shardy.event.v1.Command.require_invitation:type_name -> shardy.event.v1.RequireInvitation
-	62, // 60: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
-	63, // 61: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
-	64, // 62: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
-	65, // 63: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
-	66, // 64: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
-	67, // 65: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
-	68, // 66: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
-	69, // 67: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
-	70, // 68: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	71, // 69: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
-	72, // 70: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	73, // 71: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
-	74, // 72: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
-	75, // 73: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
-	76, // 74: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
-	77, // 75: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
-	78, // 76: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
-	79, // 77: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
-	0,  // 78: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	79, // [79:79] is the sub-list for method output_type
-	79, // [79:79] is the sub-list for method input_type
-	79, // [79:79] is the sub-list for extension type_name
-	79, // [79:79] is the sub-list for extension extendee
-	0,  // [0:79] is the sub-list for field type_name
+	46, // 44: shardy.event.v1.Command.draw_sample:type_name -> shardy.event.v1.DrawSample
+	47, // 45: shardy.event.v1.Command.record_checks:type_name -> shardy.event.v1.RecordChecks
+	48, // 46: shardy.event.v1.Command.distrust_workers:type_name -> shardy.event.v1.DistrustWorkers
+	49, // 47: shardy.event.v1.Command.recompute_chunks:type_name -> shardy.event.v1.RecomputeChunks
+	50, // 48: shardy.event.v1.Command.close_sample:type_name -> shardy.event.v1.CloseSample
+	51, // 49: shardy.event.v1.Command.request_deletion:type_name -> shardy.event.v1.RequestDeletion
+	52, // 50: shardy.event.v1.Command.start_deletion:type_name -> shardy.event.v1.StartDeletion
+	53, // 51: shardy.event.v1.Command.announce_erasure:type_name -> shardy.event.v1.AnnounceErasure
+	54, // 52: shardy.event.v1.Command.acknowledge_erasure:type_name -> shardy.event.v1.AcknowledgeErasure
+	55, // 53: shardy.event.v1.Command.decide_erasure:type_name -> shardy.event.v1.DecideErasure
+	56, // 54: shardy.event.v1.Command.complete_erasure:type_name -> shardy.event.v1.CompleteErasure
+	57, // 55: shardy.event.v1.Command.finish_deletion:type_name -> shardy.event.v1.FinishDeletion
+	58, // 56: shardy.event.v1.Command.delete_content:type_name -> shardy.event.v1.DeleteContent
+	59, // 57: shardy.event.v1.Command.release_claim:type_name -> shardy.event.v1.ReleaseClaim
+	60, // 58: shardy.event.v1.Command.create_pool:type_name -> shardy.event.v1.CreatePool
+	61, // 59: shardy.event.v1.Command.change_pool:type_name -> shardy.event.v1.ChangePool
+	62, // 60: shardy.event.v1.Command.issue_invitation:type_name -> shardy.event.v1.IssueInvitation
+	63, // 61: shardy.event.v1.Command.revoke_invitation:type_name -> shardy.event.v1.RevokeInvitation
+	64, // 62: shardy.event.v1.Command.enrol_worker:type_name -> shardy.event.v1.EnrolWorker
+	65, // 63: shardy.event.v1.Command.remove_worker:type_name -> shardy.event.v1.RemoveWorker
+	66, // 64: shardy.event.v1.Command.require_invitation:type_name -> shardy.event.v1.RequireInvitation
+	67, // 65: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
+	68, // 66: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
+	69, // 67: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
+	70, // 68: shardy.event.v1.Command.change_tenant:type_name -> shardy.event.v1.ChangeTenant
+	71, // 69: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
+	72, // 70: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
+	73, // 71: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
+	74, // 72: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
+	75, // 73: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
+	76, // 74: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	77, // 75: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	78, // 76: shardy.event.v1.Command.start_backup:type_name -> shardy.event.v1.StartBackup
+	79, // 77: shardy.event.v1.Command.complete_backup:type_name -> shardy.event.v1.CompleteBackup
+	80, // 78: shardy.event.v1.Command.restore_deployment:type_name -> shardy.event.v1.RestoreDeployment
+	81, // 79: shardy.event.v1.Command.create_token:type_name -> shardy.event.v1.CreateToken
+	82, // 80: shardy.event.v1.Command.revoke_token:type_name -> shardy.event.v1.RevokeToken
+	83, // 81: shardy.event.v1.Command.record_reload:type_name -> shardy.event.v1.RecordReload
+	84, // 82: shardy.event.v1.Command.add_runtime:type_name -> shardy.event.v1.AddRuntime
+	0,  // 83: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	84, // [84:84] is the sub-list for method output_type
+	84, // [84:84] is the sub-list for method input_type
+	84, // [84:84] is the sub-list for extension type_name
+	84, // [84:84] is the sub-list for extension extendee
+	0,  // [0:84] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1751,6 +1847,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 	file_shardy_event_v1_pool_proto_init()
 	file_shardy_event_v1_reload_proto_init()
 	file_shardy_event_v1_runtime_proto_init()
+	file_shardy_event_v1_sample_proto_init()
 	file_shardy_event_v1_tenant_proto_init()
 	file_shardy_event_v1_token_proto_init()
 	file_shardy_event_v1_worker_proto_init()
@@ -1799,6 +1896,11 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_ExpireInput)(nil),
 		(*Command_ChangeWindow)(nil),
 		(*Command_ResumePipeline)(nil),
+		(*Command_DrawSample)(nil),
+		(*Command_RecordChecks)(nil),
+		(*Command_DistrustWorkers)(nil),
+		(*Command_RecomputeChunks)(nil),
+		(*Command_CloseSample)(nil),
 		(*Command_RequestDeletion)(nil),
 		(*Command_StartDeletion)(nil),
 		(*Command_AnnounceErasure)(nil),

@@ -309,6 +309,56 @@ func (ProofSystem) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{4}
 }
 
+// Sampling says whether the referee checks a sample of a job's pipeline.
+type Sampling int32
+
+const (
+	Sampling_SAMPLING_UNSPECIFIED Sampling = 0 // It does not.
+	Sampling_SAMPLING_TIMED       Sampling = 1 // It checks as many chunks as it has time for.
+	Sampling_SAMPLING_BOUNDED     Sampling = 2 // It checks until the pipeline's bound is established.
+)
+
+// Enum value maps for Sampling.
+var (
+	Sampling_name = map[int32]string{
+		0: "SAMPLING_UNSPECIFIED",
+		1: "SAMPLING_TIMED",
+		2: "SAMPLING_BOUNDED",
+	}
+	Sampling_value = map[string]int32{
+		"SAMPLING_UNSPECIFIED": 0,
+		"SAMPLING_TIMED":       1,
+		"SAMPLING_BOUNDED":     2,
+	}
+)
+
+func (x Sampling) Enum() *Sampling {
+	p := new(Sampling)
+	*p = x
+	return p
+}
+
+func (x Sampling) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (Sampling) Descriptor() protoreflect.EnumDescriptor {
+	return file_shardy_event_v1_job_proto_enumTypes[5].Descriptor()
+}
+
+func (Sampling) Type() protoreflect.EnumType {
+	return &file_shardy_event_v1_job_proto_enumTypes[5]
+}
+
+func (x Sampling) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use Sampling.Descriptor instead.
+func (Sampling) EnumDescriptor() ([]byte, []int) {
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{5}
+}
+
 // RefereeMode determines whether the referee recomputes a job that the votes do not decide.
 type RefereeMode int32
 
@@ -343,11 +393,11 @@ func (x RefereeMode) String() string {
 }
 
 func (RefereeMode) Descriptor() protoreflect.EnumDescriptor {
-	return file_shardy_event_v1_job_proto_enumTypes[5].Descriptor()
+	return file_shardy_event_v1_job_proto_enumTypes[6].Descriptor()
 }
 
 func (RefereeMode) Type() protoreflect.EnumType {
-	return &file_shardy_event_v1_job_proto_enumTypes[5]
+	return &file_shardy_event_v1_job_proto_enumTypes[6]
 }
 
 func (x RefereeMode) Number() protoreflect.EnumNumber {
@@ -356,7 +406,7 @@ func (x RefereeMode) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RefereeMode.Descriptor instead.
 func (RefereeMode) EnumDescriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{5}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{6}
 }
 
 // Backing classifies the workers that support a verdict. Each class has its own allowance account.
@@ -394,11 +444,11 @@ func (x Backing) String() string {
 }
 
 func (Backing) Descriptor() protoreflect.EnumDescriptor {
-	return file_shardy_event_v1_job_proto_enumTypes[6].Descriptor()
+	return file_shardy_event_v1_job_proto_enumTypes[7].Descriptor()
 }
 
 func (Backing) Type() protoreflect.EnumType {
-	return &file_shardy_event_v1_job_proto_enumTypes[6]
+	return &file_shardy_event_v1_job_proto_enumTypes[7]
 }
 
 func (x Backing) Number() protoreflect.EnumNumber {
@@ -407,7 +457,7 @@ func (x Backing) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use Backing.Descriptor instead.
 func (Backing) EnumDescriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{6}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{7}
 }
 
 type SlotFailure int32
@@ -449,11 +499,11 @@ func (x SlotFailure) String() string {
 }
 
 func (SlotFailure) Descriptor() protoreflect.EnumDescriptor {
-	return file_shardy_event_v1_job_proto_enumTypes[7].Descriptor()
+	return file_shardy_event_v1_job_proto_enumTypes[8].Descriptor()
 }
 
 func (SlotFailure) Type() protoreflect.EnumType {
-	return &file_shardy_event_v1_job_proto_enumTypes[7]
+	return &file_shardy_event_v1_job_proto_enumTypes[8]
 }
 
 func (x SlotFailure) Number() protoreflect.EnumNumber {
@@ -462,7 +512,7 @@ func (x SlotFailure) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use SlotFailure.Descriptor instead.
 func (SlotFailure) EnumDescriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{7}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{8}
 }
 
 type RefereeOutcome int32
@@ -513,11 +563,11 @@ func (x RefereeOutcome) String() string {
 }
 
 func (RefereeOutcome) Descriptor() protoreflect.EnumDescriptor {
-	return file_shardy_event_v1_job_proto_enumTypes[8].Descriptor()
+	return file_shardy_event_v1_job_proto_enumTypes[9].Descriptor()
 }
 
 func (RefereeOutcome) Type() protoreflect.EnumType {
-	return &file_shardy_event_v1_job_proto_enumTypes[8]
+	return &file_shardy_event_v1_job_proto_enumTypes[9]
 }
 
 func (x RefereeOutcome) Number() protoreflect.EnumNumber {
@@ -526,7 +576,7 @@ func (x RefereeOutcome) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use RefereeOutcome.Descriptor instead.
 func (RefereeOutcome) EnumDescriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{8}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{9}
 }
 
 type VerdictBasis int32
@@ -535,7 +585,7 @@ const (
 	VerdictBasis_VERDICT_BASIS_UNSPECIFIED  VerdictBasis = 0
 	VerdictBasis_VERDICT_BASIS_QUORUM       VerdictBasis = 1
 	VerdictBasis_VERDICT_BASIS_REFEREE      VerdictBasis = 2
-	VerdictBasis_VERDICT_BASIS_SINGLE       VerdictBasis = 3 // A stress job has one replica, so nothing was compared.
+	VerdictBasis_VERDICT_BASIS_SINGLE       VerdictBasis = 3 // The job has one replica, so nothing was compared.
 	VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER VerdictBasis = 4 // A ringer matched its known answer.
 	VerdictBasis_VERDICT_BASIS_KNOWN_WORKER VerdictBasis = 5 // A single replica decided, because its worker had passed ten checks in a row.
 )
@@ -571,11 +621,11 @@ func (x VerdictBasis) String() string {
 }
 
 func (VerdictBasis) Descriptor() protoreflect.EnumDescriptor {
-	return file_shardy_event_v1_job_proto_enumTypes[9].Descriptor()
+	return file_shardy_event_v1_job_proto_enumTypes[10].Descriptor()
 }
 
 func (VerdictBasis) Type() protoreflect.EnumType {
-	return &file_shardy_event_v1_job_proto_enumTypes[9]
+	return &file_shardy_event_v1_job_proto_enumTypes[10]
 }
 
 func (x VerdictBasis) Number() protoreflect.EnumNumber {
@@ -584,7 +634,7 @@ func (x VerdictBasis) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use VerdictBasis.Descriptor instead.
 func (VerdictBasis) EnumDescriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{9}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{10}
 }
 
 type DeadLetterReason int32
@@ -627,11 +677,11 @@ func (x DeadLetterReason) String() string {
 }
 
 func (DeadLetterReason) Descriptor() protoreflect.EnumDescriptor {
-	return file_shardy_event_v1_job_proto_enumTypes[10].Descriptor()
+	return file_shardy_event_v1_job_proto_enumTypes[11].Descriptor()
 }
 
 func (DeadLetterReason) Type() protoreflect.EnumType {
-	return &file_shardy_event_v1_job_proto_enumTypes[10]
+	return &file_shardy_event_v1_job_proto_enumTypes[11]
 }
 
 func (x DeadLetterReason) Number() protoreflect.EnumNumber {
@@ -640,7 +690,7 @@ func (x DeadLetterReason) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use DeadLetterReason.Descriptor instead.
 func (DeadLetterReason) EnumDescriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{10}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{11}
 }
 
 // BlobRef identifies content by its SHA-256.
@@ -997,7 +1047,7 @@ type JobSpec struct {
 	Proof          *ProofSpec             `protobuf:"bytes,14,opt,name=proof,proto3" json:"proof,omitempty"`
 	KnownChecksum  []byte                 `protobuf:"bytes,15,opt,name=known_checksum,json=knownChecksum,proto3" json:"known_checksum,omitempty"` // For a ringer only, the checksum of the known answer.
 	RequestId      string                 `protobuf:"bytes,16,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`             // The client's idempotency key.
-	// For a ringer only, the workers that computed the original job and must not receive it again.
+	// For a ringer or a recomputation only, the workers that must not receive the job.
 	Barred        []*Party `protobuf:"bytes,17,rep,name=barred,proto3" json:"barred,omitempty"`
 	Replaces      string   `protobuf:"bytes,18,opt,name=replaces,proto3" json:"replaces,omitempty"`                                 // For an edited job, the id of the dead letter that it replaces.
 	ReplacedRound uint32   `protobuf:"varint,19,opt,name=replaced_round,json=replacedRound,proto3" json:"replaced_round,omitempty"` // The round in which that dead letter ended.
@@ -1006,9 +1056,13 @@ type JobSpec struct {
 	Shared []*BlobRef `protobuf:"bytes,20,rep,name=shared,proto3" json:"shared,omitempty"`
 	// For JOB_KIND_CHECK only, the key of the worker that must run the job. If empty, a worker that
 	// the operator named as referee runs it.
-	Only          []byte `protobuf:"bytes,21,opt,name=only,proto3" json:"only,omitempty"`
-	Resumption    uint32 `protobuf:"varint,22,opt,name=resumption,proto3" json:"resumption,omitempty"` // The number of times that the job's pipeline had been resumed when it submitted the job.
-	Pool          string `protobuf:"bytes,30,opt,name=pool,proto3" json:"pool,omitempty"`              // If set, only members of this pool receive the job.
+	Only       []byte   `protobuf:"bytes,21,opt,name=only,proto3" json:"only,omitempty"`
+	Resumption uint32   `protobuf:"varint,22,opt,name=resumption,proto3" json:"resumption,omitempty"`                           // The number of times that the job's pipeline had been resumed when it submitted the job.
+	Pool       string   `protobuf:"bytes,30,opt,name=pool,proto3" json:"pool,omitempty"`                                        // If set, only members of this pool receive the job.
+	Sampling   Sampling `protobuf:"varint,23,opt,name=sampling,proto3,enum=shardy.event.v1.Sampling" json:"sampling,omitempty"` // The orchestrator sets this.
+	// The job computes its chunk again, because a worker was caught, and is the nth to do so. The
+	// orchestrator sets this.
+	Recomputation uint32 `protobuf:"varint,24,opt,name=recomputation,proto3" json:"recomputation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1202,6 +1256,20 @@ func (x *JobSpec) GetPool() string {
 		return x.Pool
 	}
 	return ""
+}
+
+func (x *JobSpec) GetSampling() Sampling {
+	if x != nil {
+		return x.Sampling
+	}
+	return Sampling_SAMPLING_UNSPECIFIED
+}
+
+func (x *JobSpec) GetRecomputation() uint32 {
+	if x != nil {
+		return x.Recomputation
+	}
+	return 0
 }
 
 // JobPolicy is the deployment's policy as resolved for one job. The job stores it, so a later
@@ -2058,8 +2126,11 @@ type RefereeRequested struct {
 	Whole bool  `protobuf:"varint,7,opt,name=whole,proto3" json:"whole,omitempty"` // The referee must run the whole chunk, because its partial check did not decide the job.
 	// If set, this is a spot check of an existing verdict. Only the parts of the chunk that this seed
 	// selects are run.
-	Spots         []byte `protobuf:"bytes,8,opt,name=spots,proto3" json:"spots,omitempty"`
-	Outvoted      bool   `protobuf:"varint,9,opt,name=outvoted,proto3" json:"outvoted,omitempty"` // See ReviewJob.outvoted. The request is dropped if the referee has no CPU budget.
+	Spots    []byte `protobuf:"bytes,8,opt,name=spots,proto3" json:"spots,omitempty"`
+	Outvoted bool   `protobuf:"varint,9,opt,name=outvoted,proto3" json:"outvoted,omitempty"` // See ReviewJob.outvoted. The request is dropped if the referee has no CPU budget.
+	Sample   string `protobuf:"bytes,10,opt,name=sample,proto3" json:"sample,omitempty"`     // See ReviewJob.sample.
+	// The votes say that the module fails. They stand if the referee cannot compute the chunk soon.
+	Failure       bool `protobuf:"varint,11,opt,name=failure,proto3" json:"failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2157,6 +2228,20 @@ func (x *RefereeRequested) GetOutvoted() bool {
 	return false
 }
 
+func (x *RefereeRequested) GetSample() string {
+	if x != nil {
+		return x.Sample
+	}
+	return ""
+}
+
+func (x *RefereeRequested) GetFailure() bool {
+	if x != nil {
+		return x.Failure
+	}
+	return false
+}
+
 type RefereeDecided struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Outcome  RefereeOutcome         `protobuf:"varint,1,opt,name=outcome,proto3,enum=shardy.event.v1.RefereeOutcome" json:"outcome,omitempty"`
@@ -2174,6 +2259,7 @@ type RefereeDecided struct {
 	// intermediate state.
 	Evidence      []string   `protobuf:"bytes,11,rep,name=evidence,proto3" json:"evidence,omitempty"`
 	Diagnosis     *Diagnosis `protobuf:"bytes,12,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"` // Set only for a status other than OK.
+	Caught        [][]byte   `protobuf:"bytes,13,rep,name=caught,proto3" json:"caught,omitempty"`       // The keys of the workers whose results this shows to be wrong. Unset before rules version 6.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2288,6 +2374,13 @@ func (x *RefereeDecided) GetEvidence() []string {
 func (x *RefereeDecided) GetDiagnosis() *Diagnosis {
 	if x != nil {
 		return x.Diagnosis
+	}
+	return nil
+}
+
+func (x *RefereeDecided) GetCaught() [][]byte {
+	if x != nil {
+		return x.Caught
 	}
 	return nil
 }
@@ -2748,6 +2841,8 @@ type VerdictReused struct {
 	Pipeline      string                 `protobuf:"bytes,1,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
 	Stage         uint32                 `protobuf:"varint,2,opt,name=stage,proto3" json:"stage,omitempty"`
 	Chunk         uint32                 `protobuf:"varint,3,opt,name=chunk,proto3" json:"chunk,omitempty"`
+	Sampled       bool                   `protobuf:"varint,4,opt,name=sampled,proto3" json:"sampled,omitempty"`       // The pipeline has a sample.
+	Resumption    uint32                 `protobuf:"varint,5,opt,name=resumption,proto3" json:"resumption,omitempty"` // If so, the number of times that it had been resumed.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2799,6 +2894,20 @@ func (x *VerdictReused) GetStage() uint32 {
 func (x *VerdictReused) GetChunk() uint32 {
 	if x != nil {
 		return x.Chunk
+	}
+	return 0
+}
+
+func (x *VerdictReused) GetSampled() bool {
+	if x != nil {
+		return x.Sampled
+	}
+	return false
+}
+
+func (x *VerdictReused) GetResumption() uint32 {
+	if x != nil {
+		return x.Resumption
 	}
 	return 0
 }
@@ -3537,7 +3646,9 @@ type ReviewJob struct {
 	// exist while the job was computed.
 	Spots []byte `protobuf:"bytes,2,opt,name=spots,proto3" json:"spots,omitempty"`
 	// Set instead of lie and spots to check a verdict in which the votes contradicted a worker.
-	Outvoted      bool `protobuf:"varint,3,opt,name=outvoted,proto3" json:"outvoted,omitempty"`
+	Outvoted      bool           `protobuf:"varint,3,opt,name=outvoted,proto3" json:"outvoted,omitempty"`
+	Sample        string         `protobuf:"bytes,4,opt,name=sample,proto3" json:"sample,omitempty"` // Set instead of the above: the pipeline for which the referee has computed the chunk.
+	Ruling        *RecordReferee `protobuf:"bytes,5,opt,name=ruling,proto3" json:"ruling,omitempty"` // With sample, the referee's result.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3591,6 +3702,20 @@ func (x *ReviewJob) GetOutvoted() bool {
 		return x.Outvoted
 	}
 	return false
+}
+
+func (x *ReviewJob) GetSample() string {
+	if x != nil {
+		return x.Sample
+	}
+	return ""
+}
+
+func (x *ReviewJob) GetRuling() *RecordReferee {
+	if x != nil {
+		return x.Ruling
+	}
+	return nil
 }
 
 // ReuseVerdict asks a verified job to supply its output for a chunk of a pipeline.
@@ -3716,7 +3841,7 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x06stderr\x18\x02 \x01(\tR\x06stderr\"5\n" +
 	"\x05Party\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\tR\x05group\"\xa9\x06\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\x86\a\n" +
 	"\aJobSpec\x12\x16\n" +
 	"\x06module\x18\x01 \x01(\fR\x06module\x12.\n" +
 	"\x05input\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\x05input\x12\x1d\n" +
@@ -3745,7 +3870,9 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"resumption\x18\x16 \x01(\rR\n" +
 	"resumption\x12\x12\n" +
-	"\x04pool\x18\x1e \x01(\tR\x04pool\"\xa3\x05\n" +
+	"\x04pool\x18\x1e \x01(\tR\x04pool\x125\n" +
+	"\bsampling\x18\x17 \x01(\x0e2\x19.shardy.event.v1.SamplingR\bsampling\x12$\n" +
+	"\rrecomputation\x18\x18 \x01(\rR\rrecomputation\"\xa3\x05\n" +
 	"\tJobPolicy\x12\x1e\n" +
 	"\n" +
 	"redundancy\x18\x01 \x01(\rR\n" +
@@ -3822,7 +3949,7 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"elapsed_ms\x18\x02 \x01(\rR\telapsedMs\x12\x19\n" +
 	"\busual_ms\x18\x03 \x01(\rR\ausualMs\x12\x16\n" +
-	"\x06groups\x18\x04 \x01(\rR\x06groups\"\x8d\x02\n" +
+	"\x06groups\x18\x04 \x01(\rR\x06groups\"\xbf\x02\n" +
 	"\x10RefereeRequested\x12\x10\n" +
 	"\x03why\x18\x01 \x01(\tR\x03why\x12\x14\n" +
 	"\x05drawn\x18\x02 \x01(\bR\x05drawn\x12\x14\n" +
@@ -3832,7 +3959,10 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x04draw\x18\x06 \x01(\v2\x15.shardy.event.v1.DrawR\x04draw\x12\x14\n" +
 	"\x05whole\x18\a \x01(\bR\x05whole\x12\x14\n" +
 	"\x05spots\x18\b \x01(\fR\x05spots\x12\x1a\n" +
-	"\boutvoted\x18\t \x01(\bR\boutvoted\"\xde\x03\n" +
+	"\boutvoted\x18\t \x01(\bR\boutvoted\x12\x16\n" +
+	"\x06sample\x18\n" +
+	" \x01(\tR\x06sample\x12\x18\n" +
+	"\afailure\x18\v \x01(\bR\afailure\"\xf6\x03\n" +
 	"\x0eRefereeDecided\x129\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x1f.shardy.event.v1.RefereeOutcomeR\aoutcome\x125\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x1d.shardy.event.v1.ResultStatusR\x06status\x120\n" +
@@ -3846,7 +3976,8 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\rrefuted_slots\x18\n" +
 	" \x03(\rR\frefutedSlots\x12\x1a\n" +
 	"\bevidence\x18\v \x03(\tR\bevidence\x128\n" +
-	"\tdiagnosis\x18\f \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\"\xa3\x03\n" +
+	"\tdiagnosis\x18\f \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\x12\x16\n" +
+	"\x06caught\x18\r \x03(\fR\x06caught\"\xa3\x03\n" +
 	"\fTaskVerified\x12\x1a\n" +
 	"\bchecksum\x18\x01 \x01(\fR\bchecksum\x120\n" +
 	"\x06output\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\x06output\x12\x12\n" +
@@ -3887,11 +4018,15 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\fJobCancelled\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x13\n" +
-	"\x05at_us\x18\x03 \x01(\x03R\x04atUs\"W\n" +
+	"\x05at_us\x18\x03 \x01(\x03R\x04atUs\"\x91\x01\n" +
 	"\rVerdictReused\x12\x1a\n" +
 	"\bpipeline\x18\x01 \x01(\tR\bpipeline\x12\x14\n" +
 	"\x05stage\x18\x02 \x01(\rR\x05stage\x12\x14\n" +
-	"\x05chunk\x18\x03 \x01(\rR\x05chunk\"\x15\n" +
+	"\x05chunk\x18\x03 \x01(\rR\x05chunk\x12\x18\n" +
+	"\asampled\x18\x04 \x01(\bR\asampled\x12\x1e\n" +
+	"\n" +
+	"resumption\x18\x05 \x01(\rR\n" +
+	"resumption\"\x15\n" +
 	"\x13CorrectionDelivered\"\x8c\x01\n" +
 	"\tSubmitJob\x12,\n" +
 	"\x04spec\x18\x01 \x01(\v2\x18.shardy.event.v1.JobSpecR\x04spec\x122\n" +
@@ -3949,11 +4084,13 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\tOpenSpare\x12\x1b\n" +
 	"\tlate_slot\x18\x01 \x01(\rR\blateSlot\x125\n" +
 	"\blateness\x18\x02 \x01(\v2\x19.shardy.event.v1.LatenessR\blateness\"\v\n" +
-	"\tReopenJob\"O\n" +
+	"\tReopenJob\"\x9f\x01\n" +
 	"\tReviewJob\x12\x10\n" +
 	"\x03lie\x18\x01 \x01(\tR\x03lie\x12\x14\n" +
 	"\x05spots\x18\x02 \x01(\fR\x05spots\x12\x1a\n" +
-	"\boutvoted\x18\x03 \x01(\bR\boutvoted\"p\n" +
+	"\boutvoted\x18\x03 \x01(\bR\boutvoted\x12\x16\n" +
+	"\x06sample\x18\x04 \x01(\tR\x06sample\x126\n" +
+	"\x06ruling\x18\x05 \x01(\v2\x1e.shardy.event.v1.RecordRefereeR\x06ruling\"p\n" +
 	"\fReuseVerdict\x12,\n" +
 	"\x04spec\x18\x01 \x01(\v2\x18.shardy.event.v1.JobSpecR\x04spec\x122\n" +
 	"\x06policy\x18\x02 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\")\n" +
@@ -3991,7 +4128,11 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\vProofSystem\x12\x1c\n" +
 	"\x18PROOF_SYSTEM_UNSPECIFIED\x10\x00\x12\x1d\n" +
 	"\x19PROOF_SYSTEM_FREIVALDS_I8\x10\x01\x12\x1e\n" +
-	"\x1aPROOF_SYSTEM_GROTH16_BN254\x10\x02*b\n" +
+	"\x1aPROOF_SYSTEM_GROTH16_BN254\x10\x02*N\n" +
+	"\bSampling\x12\x18\n" +
+	"\x14SAMPLING_UNSPECIFIED\x10\x00\x12\x12\n" +
+	"\x0eSAMPLING_TIMED\x10\x01\x12\x14\n" +
+	"\x10SAMPLING_BOUNDED\x10\x02*b\n" +
 	"\vRefereeMode\x12\x1c\n" +
 	"\x18REFEREE_MODE_UNSPECIFIED\x10\x00\x12\x16\n" +
 	"\x12REFEREE_MODE_NEVER\x10\x01\x12\x1d\n" +
@@ -4040,7 +4181,7 @@ func file_shardy_event_v1_job_proto_rawDescGZIP() []byte {
 	return file_shardy_event_v1_job_proto_rawDescData
 }
 
-var file_shardy_event_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
+var file_shardy_event_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 12)
 var file_shardy_event_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 39)
 var file_shardy_event_v1_job_proto_goTypes = []any{
 	(JobKind)(0),                // 0: shardy.event.v1.JobKind
@@ -4048,111 +4189,114 @@ var file_shardy_event_v1_job_proto_goTypes = []any{
 	(ElementType)(0),            // 2: shardy.event.v1.ElementType
 	(OutputMisfit)(0),           // 3: shardy.event.v1.OutputMisfit
 	(ProofSystem)(0),            // 4: shardy.event.v1.ProofSystem
-	(RefereeMode)(0),            // 5: shardy.event.v1.RefereeMode
-	(Backing)(0),                // 6: shardy.event.v1.Backing
-	(SlotFailure)(0),            // 7: shardy.event.v1.SlotFailure
-	(RefereeOutcome)(0),         // 8: shardy.event.v1.RefereeOutcome
-	(VerdictBasis)(0),           // 9: shardy.event.v1.VerdictBasis
-	(DeadLetterReason)(0),       // 10: shardy.event.v1.DeadLetterReason
-	(*BlobRef)(nil),             // 11: shardy.event.v1.BlobRef
-	(*OutputSpec)(nil),          // 12: shardy.event.v1.OutputSpec
-	(*ProofSpec)(nil),           // 13: shardy.event.v1.ProofSpec
-	(*Label)(nil),               // 14: shardy.event.v1.Label
-	(*Diagnosis)(nil),           // 15: shardy.event.v1.Diagnosis
-	(*Party)(nil),               // 16: shardy.event.v1.Party
-	(*JobSpec)(nil),             // 17: shardy.event.v1.JobSpec
-	(*JobPolicy)(nil),           // 18: shardy.event.v1.JobPolicy
-	(*Draw)(nil),                // 19: shardy.event.v1.Draw
-	(*JobSubmitted)(nil),        // 20: shardy.event.v1.JobSubmitted
-	(*ReplicaReturned)(nil),     // 21: shardy.event.v1.ReplicaReturned
-	(*ReplicaFailed)(nil),       // 22: shardy.event.v1.ReplicaFailed
-	(*Vote)(nil),                // 23: shardy.event.v1.Vote
-	(*ConsensusMismatch)(nil),   // 24: shardy.event.v1.ConsensusMismatch
-	(*WaveOpened)(nil),          // 25: shardy.event.v1.WaveOpened
-	(*SpareOpened)(nil),         // 26: shardy.event.v1.SpareOpened
-	(*Lateness)(nil),            // 27: shardy.event.v1.Lateness
-	(*RefereeRequested)(nil),    // 28: shardy.event.v1.RefereeRequested
-	(*RefereeDecided)(nil),      // 29: shardy.event.v1.RefereeDecided
-	(*TaskVerified)(nil),        // 30: shardy.event.v1.TaskVerified
-	(*JobDeadLettered)(nil),     // 31: shardy.event.v1.JobDeadLettered
-	(*JobRequeued)(nil),         // 32: shardy.event.v1.JobRequeued
-	(*JobDiscarded)(nil),        // 33: shardy.event.v1.JobDiscarded
-	(*JobCancelled)(nil),        // 34: shardy.event.v1.JobCancelled
-	(*VerdictReused)(nil),       // 35: shardy.event.v1.VerdictReused
-	(*CorrectionDelivered)(nil), // 36: shardy.event.v1.CorrectionDelivered
-	(*SubmitJob)(nil),           // 37: shardy.event.v1.SubmitJob
-	(*RecordReplica)(nil),       // 38: shardy.event.v1.RecordReplica
-	(*RecordFailure)(nil),       // 39: shardy.event.v1.RecordFailure
-	(*RecordReferee)(nil),       // 40: shardy.event.v1.RecordReferee
-	(*CancelJob)(nil),           // 41: shardy.event.v1.CancelJob
-	(*RequeueJob)(nil),          // 42: shardy.event.v1.RequeueJob
-	(*DiscardJob)(nil),          // 43: shardy.event.v1.DiscardJob
-	(*ReseekSlot)(nil),          // 44: shardy.event.v1.ReseekSlot
-	(*OpenSpare)(nil),           // 45: shardy.event.v1.OpenSpare
-	(*ReopenJob)(nil),           // 46: shardy.event.v1.ReopenJob
-	(*ReviewJob)(nil),           // 47: shardy.event.v1.ReviewJob
-	(*ReuseVerdict)(nil),        // 48: shardy.event.v1.ReuseVerdict
-	(*ConfirmCorrection)(nil),   // 49: shardy.event.v1.ConfirmCorrection
+	(Sampling)(0),               // 5: shardy.event.v1.Sampling
+	(RefereeMode)(0),            // 6: shardy.event.v1.RefereeMode
+	(Backing)(0),                // 7: shardy.event.v1.Backing
+	(SlotFailure)(0),            // 8: shardy.event.v1.SlotFailure
+	(RefereeOutcome)(0),         // 9: shardy.event.v1.RefereeOutcome
+	(VerdictBasis)(0),           // 10: shardy.event.v1.VerdictBasis
+	(DeadLetterReason)(0),       // 11: shardy.event.v1.DeadLetterReason
+	(*BlobRef)(nil),             // 12: shardy.event.v1.BlobRef
+	(*OutputSpec)(nil),          // 13: shardy.event.v1.OutputSpec
+	(*ProofSpec)(nil),           // 14: shardy.event.v1.ProofSpec
+	(*Label)(nil),               // 15: shardy.event.v1.Label
+	(*Diagnosis)(nil),           // 16: shardy.event.v1.Diagnosis
+	(*Party)(nil),               // 17: shardy.event.v1.Party
+	(*JobSpec)(nil),             // 18: shardy.event.v1.JobSpec
+	(*JobPolicy)(nil),           // 19: shardy.event.v1.JobPolicy
+	(*Draw)(nil),                // 20: shardy.event.v1.Draw
+	(*JobSubmitted)(nil),        // 21: shardy.event.v1.JobSubmitted
+	(*ReplicaReturned)(nil),     // 22: shardy.event.v1.ReplicaReturned
+	(*ReplicaFailed)(nil),       // 23: shardy.event.v1.ReplicaFailed
+	(*Vote)(nil),                // 24: shardy.event.v1.Vote
+	(*ConsensusMismatch)(nil),   // 25: shardy.event.v1.ConsensusMismatch
+	(*WaveOpened)(nil),          // 26: shardy.event.v1.WaveOpened
+	(*SpareOpened)(nil),         // 27: shardy.event.v1.SpareOpened
+	(*Lateness)(nil),            // 28: shardy.event.v1.Lateness
+	(*RefereeRequested)(nil),    // 29: shardy.event.v1.RefereeRequested
+	(*RefereeDecided)(nil),      // 30: shardy.event.v1.RefereeDecided
+	(*TaskVerified)(nil),        // 31: shardy.event.v1.TaskVerified
+	(*JobDeadLettered)(nil),     // 32: shardy.event.v1.JobDeadLettered
+	(*JobRequeued)(nil),         // 33: shardy.event.v1.JobRequeued
+	(*JobDiscarded)(nil),        // 34: shardy.event.v1.JobDiscarded
+	(*JobCancelled)(nil),        // 35: shardy.event.v1.JobCancelled
+	(*VerdictReused)(nil),       // 36: shardy.event.v1.VerdictReused
+	(*CorrectionDelivered)(nil), // 37: shardy.event.v1.CorrectionDelivered
+	(*SubmitJob)(nil),           // 38: shardy.event.v1.SubmitJob
+	(*RecordReplica)(nil),       // 39: shardy.event.v1.RecordReplica
+	(*RecordFailure)(nil),       // 40: shardy.event.v1.RecordFailure
+	(*RecordReferee)(nil),       // 41: shardy.event.v1.RecordReferee
+	(*CancelJob)(nil),           // 42: shardy.event.v1.CancelJob
+	(*RequeueJob)(nil),          // 43: shardy.event.v1.RequeueJob
+	(*DiscardJob)(nil),          // 44: shardy.event.v1.DiscardJob
+	(*ReseekSlot)(nil),          // 45: shardy.event.v1.ReseekSlot
+	(*OpenSpare)(nil),           // 46: shardy.event.v1.OpenSpare
+	(*ReopenJob)(nil),           // 47: shardy.event.v1.ReopenJob
+	(*ReviewJob)(nil),           // 48: shardy.event.v1.ReviewJob
+	(*ReuseVerdict)(nil),        // 49: shardy.event.v1.ReuseVerdict
+	(*ConfirmCorrection)(nil),   // 50: shardy.event.v1.ConfirmCorrection
 }
 var file_shardy_event_v1_job_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.OutputSpec.dtype:type_name -> shardy.event.v1.ElementType
 	4,  // 1: shardy.event.v1.ProofSpec.system:type_name -> shardy.event.v1.ProofSystem
-	11, // 2: shardy.event.v1.ProofSpec.verification_key:type_name -> shardy.event.v1.BlobRef
-	11, // 3: shardy.event.v1.JobSpec.input:type_name -> shardy.event.v1.BlobRef
+	12, // 2: shardy.event.v1.ProofSpec.verification_key:type_name -> shardy.event.v1.BlobRef
+	12, // 3: shardy.event.v1.JobSpec.input:type_name -> shardy.event.v1.BlobRef
 	0,  // 4: shardy.event.v1.JobSpec.kind:type_name -> shardy.event.v1.JobKind
-	12, // 5: shardy.event.v1.JobSpec.output:type_name -> shardy.event.v1.OutputSpec
-	14, // 6: shardy.event.v1.JobSpec.labels:type_name -> shardy.event.v1.Label
-	13, // 7: shardy.event.v1.JobSpec.proof:type_name -> shardy.event.v1.ProofSpec
-	16, // 8: shardy.event.v1.JobSpec.barred:type_name -> shardy.event.v1.Party
-	11, // 9: shardy.event.v1.JobSpec.shared:type_name -> shardy.event.v1.BlobRef
-	5,  // 10: shardy.event.v1.JobPolicy.referee:type_name -> shardy.event.v1.RefereeMode
-	6,  // 11: shardy.event.v1.Draw.backing:type_name -> shardy.event.v1.Backing
-	17, // 12: shardy.event.v1.JobSubmitted.spec:type_name -> shardy.event.v1.JobSpec
-	18, // 13: shardy.event.v1.JobSubmitted.policy:type_name -> shardy.event.v1.JobPolicy
-	1,  // 14: shardy.event.v1.ReplicaReturned.status:type_name -> shardy.event.v1.ResultStatus
-	11, // 15: shardy.event.v1.ReplicaReturned.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 16: shardy.event.v1.ReplicaReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
-	15, // 17: shardy.event.v1.ReplicaReturned.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	7,  // 18: shardy.event.v1.ReplicaFailed.reason:type_name -> shardy.event.v1.SlotFailure
-	1,  // 19: shardy.event.v1.Vote.status:type_name -> shardy.event.v1.ResultStatus
-	3,  // 20: shardy.event.v1.Vote.misfit:type_name -> shardy.event.v1.OutputMisfit
-	23, // 21: shardy.event.v1.ConsensusMismatch.votes:type_name -> shardy.event.v1.Vote
-	27, // 22: shardy.event.v1.SpareOpened.lateness:type_name -> shardy.event.v1.Lateness
-	6,  // 23: shardy.event.v1.RefereeRequested.backing:type_name -> shardy.event.v1.Backing
-	19, // 24: shardy.event.v1.RefereeRequested.draw:type_name -> shardy.event.v1.Draw
-	8,  // 25: shardy.event.v1.RefereeDecided.outcome:type_name -> shardy.event.v1.RefereeOutcome
-	1,  // 26: shardy.event.v1.RefereeDecided.status:type_name -> shardy.event.v1.ResultStatus
-	11, // 27: shardy.event.v1.RefereeDecided.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 28: shardy.event.v1.RefereeDecided.misfit:type_name -> shardy.event.v1.OutputMisfit
-	15, // 29: shardy.event.v1.RefereeDecided.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	11, // 30: shardy.event.v1.TaskVerified.output:type_name -> shardy.event.v1.BlobRef
-	9,  // 31: shardy.event.v1.TaskVerified.basis:type_name -> shardy.event.v1.VerdictBasis
-	6,  // 32: shardy.event.v1.TaskVerified.backing:type_name -> shardy.event.v1.Backing
-	10, // 33: shardy.event.v1.JobDeadLettered.reason:type_name -> shardy.event.v1.DeadLetterReason
-	1,  // 34: shardy.event.v1.JobDeadLettered.status:type_name -> shardy.event.v1.ResultStatus
-	3,  // 35: shardy.event.v1.JobDeadLettered.misfit:type_name -> shardy.event.v1.OutputMisfit
-	17, // 36: shardy.event.v1.SubmitJob.spec:type_name -> shardy.event.v1.JobSpec
-	18, // 37: shardy.event.v1.SubmitJob.policy:type_name -> shardy.event.v1.JobPolicy
-	1,  // 38: shardy.event.v1.RecordReplica.status:type_name -> shardy.event.v1.ResultStatus
-	11, // 39: shardy.event.v1.RecordReplica.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 40: shardy.event.v1.RecordReplica.misfit:type_name -> shardy.event.v1.OutputMisfit
-	19, // 41: shardy.event.v1.RecordReplica.draw:type_name -> shardy.event.v1.Draw
-	15, // 42: shardy.event.v1.RecordReplica.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	7,  // 43: shardy.event.v1.RecordFailure.reason:type_name -> shardy.event.v1.SlotFailure
-	19, // 44: shardy.event.v1.RecordFailure.draw:type_name -> shardy.event.v1.Draw
-	8,  // 45: shardy.event.v1.RecordReferee.outcome:type_name -> shardy.event.v1.RefereeOutcome
-	1,  // 46: shardy.event.v1.RecordReferee.status:type_name -> shardy.event.v1.ResultStatus
-	11, // 47: shardy.event.v1.RecordReferee.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 48: shardy.event.v1.RecordReferee.misfit:type_name -> shardy.event.v1.OutputMisfit
-	15, // 49: shardy.event.v1.RecordReferee.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	27, // 50: shardy.event.v1.OpenSpare.lateness:type_name -> shardy.event.v1.Lateness
-	17, // 51: shardy.event.v1.ReuseVerdict.spec:type_name -> shardy.event.v1.JobSpec
-	18, // 52: shardy.event.v1.ReuseVerdict.policy:type_name -> shardy.event.v1.JobPolicy
-	53, // [53:53] is the sub-list for method output_type
-	53, // [53:53] is the sub-list for method input_type
-	53, // [53:53] is the sub-list for extension type_name
-	53, // [53:53] is the sub-list for extension extendee
-	0,  // [0:53] is the sub-list for field type_name
+	13, // 5: shardy.event.v1.JobSpec.output:type_name -> shardy.event.v1.OutputSpec
+	15, // 6: shardy.event.v1.JobSpec.labels:type_name -> shardy.event.v1.Label
+	14, // 7: shardy.event.v1.JobSpec.proof:type_name -> shardy.event.v1.ProofSpec
+	17, // 8: shardy.event.v1.JobSpec.barred:type_name -> shardy.event.v1.Party
+	12, // 9: shardy.event.v1.JobSpec.shared:type_name -> shardy.event.v1.BlobRef
+	5,  // 10: shardy.event.v1.JobSpec.sampling:type_name -> shardy.event.v1.Sampling
+	6,  // 11: shardy.event.v1.JobPolicy.referee:type_name -> shardy.event.v1.RefereeMode
+	7,  // 12: shardy.event.v1.Draw.backing:type_name -> shardy.event.v1.Backing
+	18, // 13: shardy.event.v1.JobSubmitted.spec:type_name -> shardy.event.v1.JobSpec
+	19, // 14: shardy.event.v1.JobSubmitted.policy:type_name -> shardy.event.v1.JobPolicy
+	1,  // 15: shardy.event.v1.ReplicaReturned.status:type_name -> shardy.event.v1.ResultStatus
+	12, // 16: shardy.event.v1.ReplicaReturned.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 17: shardy.event.v1.ReplicaReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
+	16, // 18: shardy.event.v1.ReplicaReturned.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	8,  // 19: shardy.event.v1.ReplicaFailed.reason:type_name -> shardy.event.v1.SlotFailure
+	1,  // 20: shardy.event.v1.Vote.status:type_name -> shardy.event.v1.ResultStatus
+	3,  // 21: shardy.event.v1.Vote.misfit:type_name -> shardy.event.v1.OutputMisfit
+	24, // 22: shardy.event.v1.ConsensusMismatch.votes:type_name -> shardy.event.v1.Vote
+	28, // 23: shardy.event.v1.SpareOpened.lateness:type_name -> shardy.event.v1.Lateness
+	7,  // 24: shardy.event.v1.RefereeRequested.backing:type_name -> shardy.event.v1.Backing
+	20, // 25: shardy.event.v1.RefereeRequested.draw:type_name -> shardy.event.v1.Draw
+	9,  // 26: shardy.event.v1.RefereeDecided.outcome:type_name -> shardy.event.v1.RefereeOutcome
+	1,  // 27: shardy.event.v1.RefereeDecided.status:type_name -> shardy.event.v1.ResultStatus
+	12, // 28: shardy.event.v1.RefereeDecided.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 29: shardy.event.v1.RefereeDecided.misfit:type_name -> shardy.event.v1.OutputMisfit
+	16, // 30: shardy.event.v1.RefereeDecided.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	12, // 31: shardy.event.v1.TaskVerified.output:type_name -> shardy.event.v1.BlobRef
+	10, // 32: shardy.event.v1.TaskVerified.basis:type_name -> shardy.event.v1.VerdictBasis
+	7,  // 33: shardy.event.v1.TaskVerified.backing:type_name -> shardy.event.v1.Backing
+	11, // 34: shardy.event.v1.JobDeadLettered.reason:type_name -> shardy.event.v1.DeadLetterReason
+	1,  // 35: shardy.event.v1.JobDeadLettered.status:type_name -> shardy.event.v1.ResultStatus
+	3,  // 36: shardy.event.v1.JobDeadLettered.misfit:type_name -> shardy.event.v1.OutputMisfit
+	18, // 37: shardy.event.v1.SubmitJob.spec:type_name -> shardy.event.v1.JobSpec
+	19, // 38: shardy.event.v1.SubmitJob.policy:type_name -> shardy.event.v1.JobPolicy
+	1,  // 39: shardy.event.v1.RecordReplica.status:type_name -> shardy.event.v1.ResultStatus
+	12, // 40: shardy.event.v1.RecordReplica.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 41: shardy.event.v1.RecordReplica.misfit:type_name -> shardy.event.v1.OutputMisfit
+	20, // 42: shardy.event.v1.RecordReplica.draw:type_name -> shardy.event.v1.Draw
+	16, // 43: shardy.event.v1.RecordReplica.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	8,  // 44: shardy.event.v1.RecordFailure.reason:type_name -> shardy.event.v1.SlotFailure
+	20, // 45: shardy.event.v1.RecordFailure.draw:type_name -> shardy.event.v1.Draw
+	9,  // 46: shardy.event.v1.RecordReferee.outcome:type_name -> shardy.event.v1.RefereeOutcome
+	1,  // 47: shardy.event.v1.RecordReferee.status:type_name -> shardy.event.v1.ResultStatus
+	12, // 48: shardy.event.v1.RecordReferee.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 49: shardy.event.v1.RecordReferee.misfit:type_name -> shardy.event.v1.OutputMisfit
+	16, // 50: shardy.event.v1.RecordReferee.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	28, // 51: shardy.event.v1.OpenSpare.lateness:type_name -> shardy.event.v1.Lateness
+	41, // 52: shardy.event.v1.ReviewJob.ruling:type_name -> shardy.event.v1.RecordReferee
+	18, // 53: shardy.event.v1.ReuseVerdict.spec:type_name -> shardy.event.v1.JobSpec
+	19, // 54: shardy.event.v1.ReuseVerdict.policy:type_name -> shardy.event.v1.JobPolicy
+	55, // [55:55] is the sub-list for method output_type
+	55, // [55:55] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_job_proto_init() }
@@ -4165,7 +4309,7 @@ func file_shardy_event_v1_job_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_job_proto_rawDesc), len(file_shardy_event_v1_job_proto_rawDesc)),
-			NumEnums:      11,
+			NumEnums:      12,
 			NumMessages:   39,
 			NumExtensions: 0,
 			NumServices:   0,

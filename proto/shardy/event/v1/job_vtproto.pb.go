@@ -362,6 +362,20 @@ func (m *JobSpec) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xf2
 	}
+	if m.Recomputation != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Recomputation))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xc0
+	}
+	if m.Sampling != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Sampling))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xb8
+	}
 	if m.Resumption != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Resumption))
 		i--
@@ -1418,6 +1432,12 @@ func (m *JobSpec) SizeVT() (n int) {
 	}
 	if m.Resumption != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.Resumption))
+	}
+	if m.Sampling != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.Sampling))
+	}
+	if m.Recomputation != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.Recomputation))
 	}
 	l = len(m.Pool)
 	if l > 0 {

@@ -153,18 +153,21 @@ func (x *StageSpec) GetPolicy() *JobPolicy {
 }
 
 type PipelineSpec struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Tenant        string                 `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	Stages        []*StageSpec           `protobuf:"bytes,3,rep,name=stages,proto3" json:"stages,omitempty"`
-	Manifest      *BlobRef               `protobuf:"bytes,4,opt,name=manifest,proto3" json:"manifest,omitempty"`                              // Refers to a ChunkManifest with the inputs of the first stage.
-	Chunks        uint32                 `protobuf:"varint,5,opt,name=chunks,proto3" json:"chunks,omitempty"`                                 // Number of chunks in the manifest.
-	RequestId     string                 `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`           // The client's idempotency key.
-	MaxFailures   uint32                 `protobuf:"varint,7,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"`    // Number of dead-lettered jobs that the pipeline tolerates. One more makes it fail.
-	MoreChunks    bool                   `protobuf:"varint,8,opt,name=more_chunks,json=moreChunks,proto3" json:"more_chunks,omitempty"`       // The manifest is only the beginning of the input. AddChunks supplies the rest.
-	PrefixedJobs  bool                   `protobuf:"varint,9,opt,name=prefixed_jobs,json=prefixedJobs,proto3" json:"prefixed_jobs,omitempty"` // The IDs of the pipeline's jobs have a common prefix. The orchestrator sets this.
-	NoReuse       bool                   `protobuf:"varint,10,opt,name=no_reuse,json=noReuse,proto3" json:"no_reuse,omitempty"`               // Every chunk is computed, even if the tenant has an earlier verdict for it.
-	Pool          string                 `protobuf:"bytes,20,opt,name=pool,proto3" json:"pool,omitempty"`                                     // If set, only members of this pool receive the jobs of any stage.
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Tenant       string                 `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Stages       []*StageSpec           `protobuf:"bytes,3,rep,name=stages,proto3" json:"stages,omitempty"`
+	Manifest     *BlobRef               `protobuf:"bytes,4,opt,name=manifest,proto3" json:"manifest,omitempty"`                              // Refers to a ChunkManifest with the inputs of the first stage.
+	Chunks       uint32                 `protobuf:"varint,5,opt,name=chunks,proto3" json:"chunks,omitempty"`                                 // Number of chunks in the manifest.
+	RequestId    string                 `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`           // The client's idempotency key.
+	MaxFailures  uint32                 `protobuf:"varint,7,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"`    // Number of dead-lettered jobs that the pipeline tolerates. One more makes it fail.
+	MoreChunks   bool                   `protobuf:"varint,8,opt,name=more_chunks,json=moreChunks,proto3" json:"more_chunks,omitempty"`       // The manifest is only the beginning of the input. AddChunks supplies the rest.
+	PrefixedJobs bool                   `protobuf:"varint,9,opt,name=prefixed_jobs,json=prefixedJobs,proto3" json:"prefixed_jobs,omitempty"` // The IDs of the pipeline's jobs have a common prefix. The orchestrator sets this.
+	NoReuse      bool                   `protobuf:"varint,10,opt,name=no_reuse,json=noReuse,proto3" json:"no_reuse,omitempty"`               // Every chunk is computed, even if the tenant has an earlier verdict for it.
+	Pool         string                 `protobuf:"bytes,20,opt,name=pool,proto3" json:"pool,omitempty"`                                     // If set, only members of this pool receive the jobs of any stage.
+	// If set, the referee checks a sample of each stage. The orchestrator sets this. To request a
+	// bound, set max_wrong_per_million in a stage's policy.
+	Sample        *SampleSpec `protobuf:"bytes,11,opt,name=sample,proto3" json:"sample,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -276,6 +279,59 @@ func (x *PipelineSpec) GetPool() string {
 	return ""
 }
 
+func (x *PipelineSpec) GetSample() *SampleSpec {
+	if x != nil {
+		return x.Sample
+	}
+	return nil
+}
+
+type SampleSpec struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The pipeline completes only when its samples have established this bound on the share of wrong
+	// chunks. With 0, it waits for the referee only briefly.
+	MaxWrongPerMillion uint32 `protobuf:"varint,1,opt,name=max_wrong_per_million,json=maxWrongPerMillion,proto3" json:"max_wrong_per_million,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
+}
+
+func (x *SampleSpec) Reset() {
+	*x = SampleSpec{}
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SampleSpec) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SampleSpec) ProtoMessage() {}
+
+func (x *SampleSpec) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SampleSpec.ProtoReflect.Descriptor instead.
+func (*SampleSpec) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *SampleSpec) GetMaxWrongPerMillion() uint32 {
+	if x != nil {
+		return x.MaxWrongPerMillion
+	}
+	return 0
+}
+
 // ChunkManifest lists consecutive inputs of a stage. It is stored as a blob.
 type ChunkManifest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -287,7 +343,7 @@ type ChunkManifest struct {
 
 func (x *ChunkManifest) Reset() {
 	*x = ChunkManifest{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[2]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -299,7 +355,7 @@ func (x *ChunkManifest) String() string {
 func (*ChunkManifest) ProtoMessage() {}
 
 func (x *ChunkManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[2]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -312,7 +368,7 @@ func (x *ChunkManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkManifest.ProtoReflect.Descriptor instead.
 func (*ChunkManifest) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{2}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *ChunkManifest) GetChunks() []*BlobRef {
@@ -340,7 +396,7 @@ type ChunkPart struct {
 
 func (x *ChunkPart) Reset() {
 	*x = ChunkPart{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[3]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -352,7 +408,7 @@ func (x *ChunkPart) String() string {
 func (*ChunkPart) ProtoMessage() {}
 
 func (x *ChunkPart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[3]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -365,7 +421,7 @@ func (x *ChunkPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunkPart.ProtoReflect.Descriptor instead.
 func (*ChunkPart) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{3}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ChunkPart) GetManifest() *BlobRef {
@@ -397,18 +453,24 @@ type SettledJob struct {
 	// Set in a fact of such a pipeline if the job reported the outcome as a correction, whether or not
 	// it replaces one: the job's round. The pipeline ignores repetitions of that report.
 	CorrectedInRound uint32 `protobuf:"varint,12,opt,name=corrected_in_round,json=correctedInRound,proto3" json:"corrected_in_round,omitempty"`
+	// These fields are set only if the pipeline has a sample.
+	Voters        []byte `protobuf:"bytes,13,opt,name=voters,proto3" json:"voters,omitempty"`                // The first 8 bytes of the key of each worker that returned this outcome.
+	Dissenters    []byte `protobuf:"bytes,14,opt,name=dissenters,proto3" json:"dissenters,omitempty"`        // The same for the workers that were outvoted.
+	Checked       bool   `protobuf:"varint,15,opt,name=checked,proto3" json:"checked,omitempty"`             // The referee has computed the outcome, so it depends on no worker.
+	Recomputation uint32 `protobuf:"varint,16,opt,name=recomputation,proto3" json:"recomputation,omitempty"` // See JobSpec.recomputation.
 	// The remaining fields appear only in commands, and only if they differ from their defaults.
 	Round         uint32 `protobuf:"varint,6,opt,name=round,proto3" json:"round,omitempty"`                                      // The job's round. 0 means 1.
 	Replaces      string `protobuf:"bytes,7,opt,name=replaces,proto3" json:"replaces,omitempty"`                                 // For an edited job, the id of the job that it replaces.
 	ReplacedRound uint32 `protobuf:"varint,8,opt,name=replaced_round,json=replacedRound,proto3" json:"replaced_round,omitempty"` // The round in which the replaced job ended.
 	Open          bool   `protobuf:"varint,9,opt,name=open,proto3" json:"open,omitempty"`                                        // The job was requeued or is a replacement, so the pipeline must wait for it.
+	Resumption    uint32 `protobuf:"varint,17,opt,name=resumption,proto3" json:"resumption,omitempty"`                           // See VerdictReused.resumption.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SettledJob) Reset() {
 	*x = SettledJob{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[4]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -420,7 +482,7 @@ func (x *SettledJob) String() string {
 func (*SettledJob) ProtoMessage() {}
 
 func (x *SettledJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[4]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -433,7 +495,7 @@ func (x *SettledJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledJob.ProtoReflect.Descriptor instead.
 func (*SettledJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{4}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *SettledJob) GetChunk() uint32 {
@@ -492,6 +554,34 @@ func (x *SettledJob) GetCorrectedInRound() uint32 {
 	return 0
 }
 
+func (x *SettledJob) GetVoters() []byte {
+	if x != nil {
+		return x.Voters
+	}
+	return nil
+}
+
+func (x *SettledJob) GetDissenters() []byte {
+	if x != nil {
+		return x.Dissenters
+	}
+	return nil
+}
+
+func (x *SettledJob) GetChecked() bool {
+	if x != nil {
+		return x.Checked
+	}
+	return false
+}
+
+func (x *SettledJob) GetRecomputation() uint32 {
+	if x != nil {
+		return x.Recomputation
+	}
+	return 0
+}
+
 func (x *SettledJob) GetRound() uint32 {
 	if x != nil {
 		return x.Round
@@ -520,6 +610,13 @@ func (x *SettledJob) GetOpen() bool {
 	return false
 }
 
+func (x *SettledJob) GetResumption() uint32 {
+	if x != nil {
+		return x.Resumption
+	}
+	return 0
+}
+
 // ReopenedChunk is a chunk that waits for a requeued or edited job.
 type ReopenedChunk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -533,7 +630,7 @@ type ReopenedChunk struct {
 
 func (x *ReopenedChunk) Reset() {
 	*x = ReopenedChunk{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -545,7 +642,7 @@ func (x *ReopenedChunk) String() string {
 func (*ReopenedChunk) ProtoMessage() {}
 
 func (x *ReopenedChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -558,7 +655,7 @@ func (x *ReopenedChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenedChunk.ProtoReflect.Descriptor instead.
 func (*ReopenedChunk) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{5}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ReopenedChunk) GetChunk() uint32 {
@@ -598,7 +695,7 @@ type PipelineSubmitted struct {
 
 func (x *PipelineSubmitted) Reset() {
 	*x = PipelineSubmitted{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -610,7 +707,7 @@ func (x *PipelineSubmitted) String() string {
 func (*PipelineSubmitted) ProtoMessage() {}
 
 func (x *PipelineSubmitted) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -623,7 +720,7 @@ func (x *PipelineSubmitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineSubmitted.ProtoReflect.Descriptor instead.
 func (*PipelineSubmitted) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{6}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *PipelineSubmitted) GetSpec() *PipelineSpec {
@@ -648,7 +745,7 @@ type StageStarted struct {
 
 func (x *StageStarted) Reset() {
 	*x = StageStarted{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -660,7 +757,7 @@ func (x *StageStarted) String() string {
 func (*StageStarted) ProtoMessage() {}
 
 func (x *StageStarted) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -673,7 +770,7 @@ func (x *StageStarted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageStarted.ProtoReflect.Descriptor instead.
 func (*StageStarted) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{7}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *StageStarted) GetStage() uint32 {
@@ -723,7 +820,7 @@ type ChunksAdded struct {
 
 func (x *ChunksAdded) Reset() {
 	*x = ChunksAdded{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -735,7 +832,7 @@ func (x *ChunksAdded) String() string {
 func (*ChunksAdded) ProtoMessage() {}
 
 func (x *ChunksAdded) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -748,7 +845,7 @@ func (x *ChunksAdded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunksAdded.ProtoReflect.Descriptor instead.
 func (*ChunksAdded) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{8}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ChunksAdded) GetStage() uint32 {
@@ -782,7 +879,7 @@ type WindowChanged struct {
 
 func (x *WindowChanged) Reset() {
 	*x = WindowChanged{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -794,7 +891,7 @@ func (x *WindowChanged) String() string {
 func (*WindowChanged) ProtoMessage() {}
 
 func (x *WindowChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -807,7 +904,7 @@ func (x *WindowChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WindowChanged.ProtoReflect.Descriptor instead.
 func (*WindowChanged) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{9}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *WindowChanged) GetWindow() uint32 {
@@ -828,7 +925,7 @@ type JobsSettled struct {
 
 func (x *JobsSettled) Reset() {
 	*x = JobsSettled{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -840,7 +937,7 @@ func (x *JobsSettled) String() string {
 func (*JobsSettled) ProtoMessage() {}
 
 func (x *JobsSettled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -853,7 +950,7 @@ func (x *JobsSettled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsSettled.ProtoReflect.Descriptor instead.
 func (*JobsSettled) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{10}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *JobsSettled) GetStage() uint32 {
@@ -882,7 +979,7 @@ type ChunksReopened struct {
 
 func (x *ChunksReopened) Reset() {
 	*x = ChunksReopened{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +991,7 @@ func (x *ChunksReopened) String() string {
 func (*ChunksReopened) ProtoMessage() {}
 
 func (x *ChunksReopened) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +1004,7 @@ func (x *ChunksReopened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunksReopened.ProtoReflect.Descriptor instead.
 func (*ChunksReopened) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{11}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ChunksReopened) GetStage() uint32 {
@@ -940,7 +1037,7 @@ type StageCompleted struct {
 
 func (x *StageCompleted) Reset() {
 	*x = StageCompleted{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -952,7 +1049,7 @@ func (x *StageCompleted) String() string {
 func (*StageCompleted) ProtoMessage() {}
 
 func (x *StageCompleted) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -965,7 +1062,7 @@ func (x *StageCompleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageCompleted.ProtoReflect.Descriptor instead.
 func (*StageCompleted) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{12}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *StageCompleted) GetStage() uint32 {
@@ -984,7 +1081,7 @@ type PipelineCompleted struct {
 
 func (x *PipelineCompleted) Reset() {
 	*x = PipelineCompleted{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -996,7 +1093,7 @@ func (x *PipelineCompleted) String() string {
 func (*PipelineCompleted) ProtoMessage() {}
 
 func (x *PipelineCompleted) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1009,7 +1106,7 @@ func (x *PipelineCompleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineCompleted.ProtoReflect.Descriptor instead.
 func (*PipelineCompleted) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{13}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PipelineCompleted) GetOutputBytes() uint64 {
@@ -1029,7 +1126,7 @@ type PipelineFailed struct {
 
 func (x *PipelineFailed) Reset() {
 	*x = PipelineFailed{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1041,7 +1138,7 @@ func (x *PipelineFailed) String() string {
 func (*PipelineFailed) ProtoMessage() {}
 
 func (x *PipelineFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1054,7 +1151,7 @@ func (x *PipelineFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineFailed.ProtoReflect.Descriptor instead.
 func (*PipelineFailed) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{14}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PipelineFailed) GetDetail() string {
@@ -1081,7 +1178,7 @@ type PipelineCancelled struct {
 
 func (x *PipelineCancelled) Reset() {
 	*x = PipelineCancelled{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1093,7 +1190,7 @@ func (x *PipelineCancelled) String() string {
 func (*PipelineCancelled) ProtoMessage() {}
 
 func (x *PipelineCancelled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1106,7 +1203,7 @@ func (x *PipelineCancelled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineCancelled.ProtoReflect.Descriptor instead.
 func (*PipelineCancelled) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{15}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *PipelineCancelled) GetBy() string {
@@ -1137,7 +1234,7 @@ type PipelineResumed struct {
 
 func (x *PipelineResumed) Reset() {
 	*x = PipelineResumed{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1149,7 +1246,7 @@ func (x *PipelineResumed) String() string {
 func (*PipelineResumed) ProtoMessage() {}
 
 func (x *PipelineResumed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1162,7 +1259,7 @@ func (x *PipelineResumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineResumed.ProtoReflect.Descriptor instead.
 func (*PipelineResumed) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{16}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *PipelineResumed) GetBy() string {
@@ -1202,7 +1299,7 @@ type SubmitPipeline struct {
 
 func (x *SubmitPipeline) Reset() {
 	*x = SubmitPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1214,7 +1311,7 @@ func (x *SubmitPipeline) String() string {
 func (*SubmitPipeline) ProtoMessage() {}
 
 func (x *SubmitPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1227,7 +1324,7 @@ func (x *SubmitPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitPipeline.ProtoReflect.Descriptor instead.
 func (*SubmitPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{17}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SubmitPipeline) GetSpec() *PipelineSpec {
@@ -1247,7 +1344,7 @@ type SettleJobs struct {
 
 func (x *SettleJobs) Reset() {
 	*x = SettleJobs{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1259,7 +1356,7 @@ func (x *SettleJobs) String() string {
 func (*SettleJobs) ProtoMessage() {}
 
 func (x *SettleJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1272,7 +1369,7 @@ func (x *SettleJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleJobs.ProtoReflect.Descriptor instead.
 func (*SettleJobs) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{18}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SettleJobs) GetStage() uint32 {
@@ -1294,14 +1391,15 @@ type StartStage struct {
 	Stage         uint32                 `protobuf:"varint,1,opt,name=stage,proto3" json:"stage,omitempty"`
 	Manifest      *BlobRef               `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"`
 	Chunks        uint32                 `protobuf:"varint,3,opt,name=chunks,proto3" json:"chunks,omitempty"`
-	Further       []*ChunkPart           `protobuf:"bytes,4,rep,name=further,proto3" json:"further,omitempty"` // The parts of the input that follow the manifest.
+	Further       []*ChunkPart           `protobuf:"bytes,4,rep,name=further,proto3" json:"further,omitempty"`  // The parts of the input that follow the manifest.
+	Rewinds       uint32                 `protobuf:"varint,5,opt,name=rewinds,proto3" json:"rewinds,omitempty"` // The number of times that the pipeline had been rewound when the input was gathered.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StartStage) Reset() {
 	*x = StartStage{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1313,7 +1411,7 @@ func (x *StartStage) String() string {
 func (*StartStage) ProtoMessage() {}
 
 func (x *StartStage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1326,7 +1424,7 @@ func (x *StartStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartStage.ProtoReflect.Descriptor instead.
 func (*StartStage) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{19}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *StartStage) GetStage() uint32 {
@@ -1357,6 +1455,13 @@ func (x *StartStage) GetFurther() []*ChunkPart {
 	return nil
 }
 
+func (x *StartStage) GetRewinds() uint32 {
+	if x != nil {
+		return x.Rewinds
+	}
+	return 0
+}
+
 // AddChunks extends the input of the first stage.
 type AddChunks struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1369,7 +1474,7 @@ type AddChunks struct {
 
 func (x *AddChunks) Reset() {
 	*x = AddChunks{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1381,7 +1486,7 @@ func (x *AddChunks) String() string {
 func (*AddChunks) ProtoMessage() {}
 
 func (x *AddChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1394,7 +1499,7 @@ func (x *AddChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddChunks.ProtoReflect.Descriptor instead.
 func (*AddChunks) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{20}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *AddChunks) GetFirst() uint32 {
@@ -1427,7 +1532,7 @@ type ExpireInput struct {
 
 func (x *ExpireInput) Reset() {
 	*x = ExpireInput{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1439,7 +1544,7 @@ func (x *ExpireInput) String() string {
 func (*ExpireInput) ProtoMessage() {}
 
 func (x *ExpireInput) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1452,7 +1557,7 @@ func (x *ExpireInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireInput.ProtoReflect.Descriptor instead.
 func (*ExpireInput) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{21}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{22}
 }
 
 type ChangeWindow struct {
@@ -1464,7 +1569,7 @@ type ChangeWindow struct {
 
 func (x *ChangeWindow) Reset() {
 	*x = ChangeWindow{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1476,7 +1581,7 @@ func (x *ChangeWindow) String() string {
 func (*ChangeWindow) ProtoMessage() {}
 
 func (x *ChangeWindow) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1489,7 +1594,7 @@ func (x *ChangeWindow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeWindow.ProtoReflect.Descriptor instead.
 func (*ChangeWindow) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{22}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ChangeWindow) GetWindow() uint32 {
@@ -1508,7 +1613,7 @@ type FailPipeline struct {
 
 func (x *FailPipeline) Reset() {
 	*x = FailPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1520,7 +1625,7 @@ func (x *FailPipeline) String() string {
 func (*FailPipeline) ProtoMessage() {}
 
 func (x *FailPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1533,7 +1638,7 @@ func (x *FailPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailPipeline.ProtoReflect.Descriptor instead.
 func (*FailPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{23}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FailPipeline) GetDetail() string {
@@ -1553,7 +1658,7 @@ type CancelPipeline struct {
 
 func (x *CancelPipeline) Reset() {
 	*x = CancelPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1565,7 +1670,7 @@ func (x *CancelPipeline) String() string {
 func (*CancelPipeline) ProtoMessage() {}
 
 func (x *CancelPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1578,7 +1683,7 @@ func (x *CancelPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelPipeline.ProtoReflect.Descriptor instead.
 func (*CancelPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{24}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CancelPipeline) GetBy() string {
@@ -1608,7 +1713,7 @@ type ResumePipeline struct {
 
 func (x *ResumePipeline) Reset() {
 	*x = ResumePipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1620,7 +1725,7 @@ func (x *ResumePipeline) String() string {
 func (*ResumePipeline) ProtoMessage() {}
 
 func (x *ResumePipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1633,7 +1738,7 @@ func (x *ResumePipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumePipeline.ProtoReflect.Descriptor instead.
 func (*ResumePipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{25}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ResumePipeline) GetBy() string {
@@ -1673,7 +1778,7 @@ type ReopenPipeline struct {
 
 func (x *ReopenPipeline) Reset() {
 	*x = ReopenPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1685,7 +1790,7 @@ func (x *ReopenPipeline) String() string {
 func (*ReopenPipeline) ProtoMessage() {}
 
 func (x *ReopenPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1698,7 +1803,7 @@ func (x *ReopenPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenPipeline.ProtoReflect.Descriptor instead.
 func (*ReopenPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{26}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{27}
 }
 
 var File_shardy_event_v1_pipeline_proto protoreflect.FileDescriptor
@@ -1712,7 +1817,7 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\x04feed\x18\x03 \x01(\x0e2\x1a.shardy.event.v1.StageFeedR\x04feed\x12\x1f\n" +
 	"\vchunk_bytes\x18\x04 \x01(\x04R\n" +
 	"chunkBytes\x122\n" +
-	"\x06policy\x18\x05 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\"\xf3\x02\n" +
+	"\x06policy\x18\x05 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\"\xa8\x03\n" +
 	"\fPipelineSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x122\n" +
@@ -1727,13 +1832,17 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\rprefixed_jobs\x18\t \x01(\bR\fprefixedJobs\x12\x19\n" +
 	"\bno_reuse\x18\n" +
 	" \x01(\bR\anoReuse\x12\x12\n" +
-	"\x04pool\x18\x14 \x01(\tR\x04pool\"[\n" +
+	"\x04pool\x18\x14 \x01(\tR\x04pool\x123\n" +
+	"\x06sample\x18\v \x01(\v2\x1b.shardy.event.v1.SampleSpecR\x06sample\"?\n" +
+	"\n" +
+	"SampleSpec\x121\n" +
+	"\x15max_wrong_per_million\x18\x01 \x01(\rR\x12maxWrongPerMillion\"[\n" +
 	"\rChunkManifest\x120\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06chunks\x12\x18\n" +
 	"\aorigins\x18\x02 \x03(\tR\aorigins\"Y\n" +
 	"\tChunkPart\x124\n" +
 	"\bmanifest\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\bmanifest\x12\x16\n" +
-	"\x06chunks\x18\x02 \x01(\rR\x06chunks\"\x8e\x03\n" +
+	"\x06chunks\x18\x02 \x01(\rR\x06chunks\"\xa6\x04\n" +
 	"\n" +
 	"SettledJob\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\rR\x05chunk\x12\x1a\n" +
@@ -1744,11 +1853,20 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	" \x01(\bR\tcorrected\x12\x16\n" +
 	"\x06reused\x18\v \x01(\tR\x06reused\x12\x10\n" +
 	"\x03job\x18\x05 \x01(\tR\x03job\x12,\n" +
-	"\x12corrected_in_round\x18\f \x01(\rR\x10correctedInRound\x12\x14\n" +
+	"\x12corrected_in_round\x18\f \x01(\rR\x10correctedInRound\x12\x16\n" +
+	"\x06voters\x18\r \x01(\fR\x06voters\x12\x1e\n" +
+	"\n" +
+	"dissenters\x18\x0e \x01(\fR\n" +
+	"dissenters\x12\x18\n" +
+	"\achecked\x18\x0f \x01(\bR\achecked\x12$\n" +
+	"\rrecomputation\x18\x10 \x01(\rR\rrecomputation\x12\x14\n" +
 	"\x05round\x18\x06 \x01(\rR\x05round\x12\x1a\n" +
 	"\breplaces\x18\a \x01(\tR\breplaces\x12%\n" +
 	"\x0ereplaced_round\x18\b \x01(\rR\rreplacedRound\x12\x12\n" +
-	"\x04open\x18\t \x01(\bR\x04open\"a\n" +
+	"\x04open\x18\t \x01(\bR\x04open\x12\x1e\n" +
+	"\n" +
+	"resumption\x18\x11 \x01(\rR\n" +
+	"resumption\"a\n" +
 	"\rReopenedChunk\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\rR\x05chunk\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\tR\x03job\x12\x14\n" +
@@ -1795,13 +1913,14 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\n" +
 	"SettleJobs\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x12/\n" +
-	"\x04jobs\x18\x02 \x03(\v2\x1b.shardy.event.v1.SettledJobR\x04jobs\"\xa6\x01\n" +
+	"\x04jobs\x18\x02 \x03(\v2\x1b.shardy.event.v1.SettledJobR\x04jobs\"\xc0\x01\n" +
 	"\n" +
 	"StartStage\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x124\n" +
 	"\bmanifest\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\bmanifest\x12\x16\n" +
 	"\x06chunks\x18\x03 \x01(\rR\x06chunks\x124\n" +
-	"\afurther\x18\x04 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\afurther\"e\n" +
+	"\afurther\x18\x04 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\afurther\x12\x18\n" +
+	"\arewinds\x18\x05 \x01(\rR\arewinds\"e\n" +
 	"\tAddChunks\x12\x14\n" +
 	"\x05first\x18\x01 \x01(\rR\x05first\x12.\n" +
 	"\x04part\x18\x02 \x01(\v2\x1a.shardy.event.v1.ChunkPartR\x04part\x12\x12\n" +
@@ -1839,68 +1958,70 @@ func file_shardy_event_v1_pipeline_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_pipeline_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardy_event_v1_pipeline_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_shardy_event_v1_pipeline_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
 var file_shardy_event_v1_pipeline_proto_goTypes = []any{
 	(StageFeed)(0),            // 0: shardy.event.v1.StageFeed
 	(*StageSpec)(nil),         // 1: shardy.event.v1.StageSpec
 	(*PipelineSpec)(nil),      // 2: shardy.event.v1.PipelineSpec
-	(*ChunkManifest)(nil),     // 3: shardy.event.v1.ChunkManifest
-	(*ChunkPart)(nil),         // 4: shardy.event.v1.ChunkPart
-	(*SettledJob)(nil),        // 5: shardy.event.v1.SettledJob
-	(*ReopenedChunk)(nil),     // 6: shardy.event.v1.ReopenedChunk
-	(*PipelineSubmitted)(nil), // 7: shardy.event.v1.PipelineSubmitted
-	(*StageStarted)(nil),      // 8: shardy.event.v1.StageStarted
-	(*ChunksAdded)(nil),       // 9: shardy.event.v1.ChunksAdded
-	(*WindowChanged)(nil),     // 10: shardy.event.v1.WindowChanged
-	(*JobsSettled)(nil),       // 11: shardy.event.v1.JobsSettled
-	(*ChunksReopened)(nil),    // 12: shardy.event.v1.ChunksReopened
-	(*StageCompleted)(nil),    // 13: shardy.event.v1.StageCompleted
-	(*PipelineCompleted)(nil), // 14: shardy.event.v1.PipelineCompleted
-	(*PipelineFailed)(nil),    // 15: shardy.event.v1.PipelineFailed
-	(*PipelineCancelled)(nil), // 16: shardy.event.v1.PipelineCancelled
-	(*PipelineResumed)(nil),   // 17: shardy.event.v1.PipelineResumed
-	(*SubmitPipeline)(nil),    // 18: shardy.event.v1.SubmitPipeline
-	(*SettleJobs)(nil),        // 19: shardy.event.v1.SettleJobs
-	(*StartStage)(nil),        // 20: shardy.event.v1.StartStage
-	(*AddChunks)(nil),         // 21: shardy.event.v1.AddChunks
-	(*ExpireInput)(nil),       // 22: shardy.event.v1.ExpireInput
-	(*ChangeWindow)(nil),      // 23: shardy.event.v1.ChangeWindow
-	(*FailPipeline)(nil),      // 24: shardy.event.v1.FailPipeline
-	(*CancelPipeline)(nil),    // 25: shardy.event.v1.CancelPipeline
-	(*ResumePipeline)(nil),    // 26: shardy.event.v1.ResumePipeline
-	(*ReopenPipeline)(nil),    // 27: shardy.event.v1.ReopenPipeline
-	(*JobSpec)(nil),           // 28: shardy.event.v1.JobSpec
-	(*JobPolicy)(nil),         // 29: shardy.event.v1.JobPolicy
-	(*BlobRef)(nil),           // 30: shardy.event.v1.BlobRef
-	(DeadLetterReason)(0),     // 31: shardy.event.v1.DeadLetterReason
+	(*SampleSpec)(nil),        // 3: shardy.event.v1.SampleSpec
+	(*ChunkManifest)(nil),     // 4: shardy.event.v1.ChunkManifest
+	(*ChunkPart)(nil),         // 5: shardy.event.v1.ChunkPart
+	(*SettledJob)(nil),        // 6: shardy.event.v1.SettledJob
+	(*ReopenedChunk)(nil),     // 7: shardy.event.v1.ReopenedChunk
+	(*PipelineSubmitted)(nil), // 8: shardy.event.v1.PipelineSubmitted
+	(*StageStarted)(nil),      // 9: shardy.event.v1.StageStarted
+	(*ChunksAdded)(nil),       // 10: shardy.event.v1.ChunksAdded
+	(*WindowChanged)(nil),     // 11: shardy.event.v1.WindowChanged
+	(*JobsSettled)(nil),       // 12: shardy.event.v1.JobsSettled
+	(*ChunksReopened)(nil),    // 13: shardy.event.v1.ChunksReopened
+	(*StageCompleted)(nil),    // 14: shardy.event.v1.StageCompleted
+	(*PipelineCompleted)(nil), // 15: shardy.event.v1.PipelineCompleted
+	(*PipelineFailed)(nil),    // 16: shardy.event.v1.PipelineFailed
+	(*PipelineCancelled)(nil), // 17: shardy.event.v1.PipelineCancelled
+	(*PipelineResumed)(nil),   // 18: shardy.event.v1.PipelineResumed
+	(*SubmitPipeline)(nil),    // 19: shardy.event.v1.SubmitPipeline
+	(*SettleJobs)(nil),        // 20: shardy.event.v1.SettleJobs
+	(*StartStage)(nil),        // 21: shardy.event.v1.StartStage
+	(*AddChunks)(nil),         // 22: shardy.event.v1.AddChunks
+	(*ExpireInput)(nil),       // 23: shardy.event.v1.ExpireInput
+	(*ChangeWindow)(nil),      // 24: shardy.event.v1.ChangeWindow
+	(*FailPipeline)(nil),      // 25: shardy.event.v1.FailPipeline
+	(*CancelPipeline)(nil),    // 26: shardy.event.v1.CancelPipeline
+	(*ResumePipeline)(nil),    // 27: shardy.event.v1.ResumePipeline
+	(*ReopenPipeline)(nil),    // 28: shardy.event.v1.ReopenPipeline
+	(*JobSpec)(nil),           // 29: shardy.event.v1.JobSpec
+	(*JobPolicy)(nil),         // 30: shardy.event.v1.JobPolicy
+	(*BlobRef)(nil),           // 31: shardy.event.v1.BlobRef
+	(DeadLetterReason)(0),     // 32: shardy.event.v1.DeadLetterReason
 }
 var file_shardy_event_v1_pipeline_proto_depIdxs = []int32{
-	28, // 0: shardy.event.v1.StageSpec.template:type_name -> shardy.event.v1.JobSpec
+	29, // 0: shardy.event.v1.StageSpec.template:type_name -> shardy.event.v1.JobSpec
 	0,  // 1: shardy.event.v1.StageSpec.feed:type_name -> shardy.event.v1.StageFeed
-	29, // 2: shardy.event.v1.StageSpec.policy:type_name -> shardy.event.v1.JobPolicy
+	30, // 2: shardy.event.v1.StageSpec.policy:type_name -> shardy.event.v1.JobPolicy
 	1,  // 3: shardy.event.v1.PipelineSpec.stages:type_name -> shardy.event.v1.StageSpec
-	30, // 4: shardy.event.v1.PipelineSpec.manifest:type_name -> shardy.event.v1.BlobRef
-	30, // 5: shardy.event.v1.ChunkManifest.chunks:type_name -> shardy.event.v1.BlobRef
-	30, // 6: shardy.event.v1.ChunkPart.manifest:type_name -> shardy.event.v1.BlobRef
-	30, // 7: shardy.event.v1.SettledJob.output:type_name -> shardy.event.v1.BlobRef
-	31, // 8: shardy.event.v1.SettledJob.reason:type_name -> shardy.event.v1.DeadLetterReason
-	2,  // 9: shardy.event.v1.PipelineSubmitted.spec:type_name -> shardy.event.v1.PipelineSpec
-	30, // 10: shardy.event.v1.StageStarted.manifest:type_name -> shardy.event.v1.BlobRef
-	4,  // 11: shardy.event.v1.ChunksAdded.part:type_name -> shardy.event.v1.ChunkPart
-	5,  // 12: shardy.event.v1.JobsSettled.jobs:type_name -> shardy.event.v1.SettledJob
-	6,  // 13: shardy.event.v1.ChunksReopened.chunks:type_name -> shardy.event.v1.ReopenedChunk
-	28, // 14: shardy.event.v1.PipelineResumed.template:type_name -> shardy.event.v1.JobSpec
-	2,  // 15: shardy.event.v1.SubmitPipeline.spec:type_name -> shardy.event.v1.PipelineSpec
-	5,  // 16: shardy.event.v1.SettleJobs.jobs:type_name -> shardy.event.v1.SettledJob
-	30, // 17: shardy.event.v1.StartStage.manifest:type_name -> shardy.event.v1.BlobRef
-	4,  // 18: shardy.event.v1.StartStage.further:type_name -> shardy.event.v1.ChunkPart
-	4,  // 19: shardy.event.v1.AddChunks.part:type_name -> shardy.event.v1.ChunkPart
-	28, // 20: shardy.event.v1.ResumePipeline.template:type_name -> shardy.event.v1.JobSpec
-	21, // [21:21] is the sub-list for method output_type
-	21, // [21:21] is the sub-list for method input_type
-	21, // [21:21] is the sub-list for extension type_name
-	21, // [21:21] is the sub-list for extension extendee
-	0,  // [0:21] is the sub-list for field type_name
+	31, // 4: shardy.event.v1.PipelineSpec.manifest:type_name -> shardy.event.v1.BlobRef
+	3,  // 5: shardy.event.v1.PipelineSpec.sample:type_name -> shardy.event.v1.SampleSpec
+	31, // 6: shardy.event.v1.ChunkManifest.chunks:type_name -> shardy.event.v1.BlobRef
+	31, // 7: shardy.event.v1.ChunkPart.manifest:type_name -> shardy.event.v1.BlobRef
+	31, // 8: shardy.event.v1.SettledJob.output:type_name -> shardy.event.v1.BlobRef
+	32, // 9: shardy.event.v1.SettledJob.reason:type_name -> shardy.event.v1.DeadLetterReason
+	2,  // 10: shardy.event.v1.PipelineSubmitted.spec:type_name -> shardy.event.v1.PipelineSpec
+	31, // 11: shardy.event.v1.StageStarted.manifest:type_name -> shardy.event.v1.BlobRef
+	5,  // 12: shardy.event.v1.ChunksAdded.part:type_name -> shardy.event.v1.ChunkPart
+	6,  // 13: shardy.event.v1.JobsSettled.jobs:type_name -> shardy.event.v1.SettledJob
+	7,  // 14: shardy.event.v1.ChunksReopened.chunks:type_name -> shardy.event.v1.ReopenedChunk
+	29, // 15: shardy.event.v1.PipelineResumed.template:type_name -> shardy.event.v1.JobSpec
+	2,  // 16: shardy.event.v1.SubmitPipeline.spec:type_name -> shardy.event.v1.PipelineSpec
+	6,  // 17: shardy.event.v1.SettleJobs.jobs:type_name -> shardy.event.v1.SettledJob
+	31, // 18: shardy.event.v1.StartStage.manifest:type_name -> shardy.event.v1.BlobRef
+	5,  // 19: shardy.event.v1.StartStage.further:type_name -> shardy.event.v1.ChunkPart
+	5,  // 20: shardy.event.v1.AddChunks.part:type_name -> shardy.event.v1.ChunkPart
+	29, // 21: shardy.event.v1.ResumePipeline.template:type_name -> shardy.event.v1.JobSpec
+	22, // [22:22] is the sub-list for method output_type
+	22, // [22:22] is the sub-list for method input_type
+	22, // [22:22] is the sub-list for extension type_name
+	22, // [22:22] is the sub-list for extension extendee
+	0,  // [0:22] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_pipeline_proto_init() }
@@ -1915,7 +2036,7 @@ func file_shardy_event_v1_pipeline_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_pipeline_proto_rawDesc), len(file_shardy_event_v1_pipeline_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   27,
+			NumMessages:   28,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

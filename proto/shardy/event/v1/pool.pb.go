@@ -24,9 +24,10 @@ const (
 // PoolSettings are the properties of a pool that an operator chooses.
 type PoolSettings struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Independent   bool                   `protobuf:"varint,1,opt,name=independent,proto3" json:"independent,omitempty"` // Members behind one address count as different identity groups.
-	Exclusive     bool                   `protobuf:"varint,2,opt,name=exclusive,proto3" json:"exclusive,omitempty"`     // Members run only the pool's jobs.
-	Tenants       []string               `protobuf:"bytes,3,rep,name=tenants,proto3" json:"tenants,omitempty"`          // The tenants that may use the pool, sorted. If empty, all may.
+	Independent   bool                   `protobuf:"varint,1,opt,name=independent,proto3" json:"independent,omitempty"`           // Members behind one address count as different identity groups.
+	Exclusive     bool                   `protobuf:"varint,2,opt,name=exclusive,proto3" json:"exclusive,omitempty"`               // Members run only the pool's jobs.
+	Tenants       []string               `protobuf:"bytes,3,rep,name=tenants,proto3" json:"tenants,omitempty"`                    // The tenants that may use the pool, sorted. If empty, all may.
+	NoSample      bool                   `protobuf:"varint,4,opt,name=no_sample,json=noSample,proto3" json:"no_sample,omitempty"` // The referee samples only those of the pool's pipelines that request a bound. It requires independent.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -80,6 +81,13 @@ func (x *PoolSettings) GetTenants() []string {
 		return x.Tenants
 	}
 	return nil
+}
+
+func (x *PoolSettings) GetNoSample() bool {
+	if x != nil {
+		return x.NoSample
+	}
+	return false
 }
 
 type PoolCreated struct {
@@ -1099,11 +1107,12 @@ var File_shardy_event_v1_pool_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_pool_proto_rawDesc = "" +
 	"\n" +
-	"\x1ashardy/event/v1/pool.proto\x12\x0fshardy.event.v1\"h\n" +
+	"\x1ashardy/event/v1/pool.proto\x12\x0fshardy.event.v1\"\x85\x01\n" +
 	"\fPoolSettings\x12 \n" +
 	"\vindependent\x18\x01 \x01(\bR\vindependent\x12\x1c\n" +
 	"\texclusive\x18\x02 \x01(\bR\texclusive\x12\x18\n" +
-	"\atenants\x18\x03 \x03(\tR\atenants\"\x81\x01\n" +
+	"\atenants\x18\x03 \x03(\tR\atenants\x12\x1b\n" +
+	"\tno_sample\x18\x04 \x01(\bR\bnoSample\"\x81\x01\n" +
 	"\vPoolCreated\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x129\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1d.shardy.event.v1.PoolSettingsR\bsettings\x12\x0e\n" +

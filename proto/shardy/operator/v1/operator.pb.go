@@ -1826,26 +1826,34 @@ func (x *SubmitPipelineResponse) GetParts() []*v1.ChunkPart {
 }
 
 type Pipeline struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	State         PipelineState          `protobuf:"varint,2,opt,name=state,proto3,enum=shardy.operator.v1.PipelineState" json:"state,omitempty"`
-	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	Tenant        string                 `protobuf:"bytes,4,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	Stage         uint32                 `protobuf:"varint,5,opt,name=stage,proto3" json:"stage,omitempty"`     // Index of the current stage.
-	Stages        uint32                 `protobuf:"varint,6,opt,name=stages,proto3" json:"stages,omitempty"`   // Number of stages.
-	Settled       uint32                 `protobuf:"varint,7,opt,name=settled,proto3" json:"settled,omitempty"` // Number of finished jobs in the current stage.
-	Chunks        uint32                 `protobuf:"varint,8,opt,name=chunks,proto3" json:"chunks,omitempty"`   // Number of chunks in the current stage.
-	Failed        uint32                 `protobuf:"varint,9,opt,name=failed,proto3" json:"failed,omitempty"`   // Number of chunks that have no output because their job failed.
-	SubmittedUs   int64                  `protobuf:"varint,10,opt,name=submitted_us,json=submittedUs,proto3" json:"submitted_us,omitempty"`
-	EndedUs       int64                  `protobuf:"varint,11,opt,name=ended_us,json=endedUs,proto3" json:"ended_us,omitempty"`
-	Detail        string                 `protobuf:"bytes,12,opt,name=detail,proto3" json:"detail,omitempty"`
-	OutputBytes   uint64                 `protobuf:"varint,13,opt,name=output_bytes,json=outputBytes,proto3" json:"output_bytes,omitempty"`
-	Deleted       *v1.ContentDeleted     `protobuf:"bytes,25,opt,name=deleted,proto3" json:"deleted,omitempty"`                          // Set if the content was deleted. ListPipelines does not set this.
-	MoreChunks    bool                   `protobuf:"varint,14,opt,name=more_chunks,json=moreChunks,proto3" json:"more_chunks,omitempty"` // The input is not complete yet. ListPipelines does not set this.
-	Reused        uint32                 `protobuf:"varint,15,opt,name=reused,proto3" json:"reused,omitempty"`                           // Number of chunks, in all stages, that took an earlier verdict instead of being computed.
-	Resumptions   uint32                 `protobuf:"varint,16,opt,name=resumptions,proto3" json:"resumptions,omitempty"`                 // Number of times that the pipeline was resumed. ListPipelines does not set this.
-	Resumable     bool                   `protobuf:"varint,17,opt,name=resumable,proto3" json:"resumable,omitempty"`                     // ResumePipeline would accept the pipeline. ListPipelines does not set this.
-	Pool          string                 `protobuf:"bytes,30,opt,name=pool,proto3" json:"pool,omitempty"`                                // The pool to which the pipeline is restricted, if any. ListPipelines does not set this.
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	State       PipelineState          `protobuf:"varint,2,opt,name=state,proto3,enum=shardy.operator.v1.PipelineState" json:"state,omitempty"`
+	Name        string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
+	Tenant      string                 `protobuf:"bytes,4,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Stage       uint32                 `protobuf:"varint,5,opt,name=stage,proto3" json:"stage,omitempty"`     // Index of the current stage.
+	Stages      uint32                 `protobuf:"varint,6,opt,name=stages,proto3" json:"stages,omitempty"`   // Number of stages.
+	Settled     uint32                 `protobuf:"varint,7,opt,name=settled,proto3" json:"settled,omitempty"` // Number of finished jobs in the current stage.
+	Chunks      uint32                 `protobuf:"varint,8,opt,name=chunks,proto3" json:"chunks,omitempty"`   // Number of chunks in the current stage.
+	Failed      uint32                 `protobuf:"varint,9,opt,name=failed,proto3" json:"failed,omitempty"`   // Number of chunks that have no output because their job failed.
+	SubmittedUs int64                  `protobuf:"varint,10,opt,name=submitted_us,json=submittedUs,proto3" json:"submitted_us,omitempty"`
+	EndedUs     int64                  `protobuf:"varint,11,opt,name=ended_us,json=endedUs,proto3" json:"ended_us,omitempty"`
+	Detail      string                 `protobuf:"bytes,12,opt,name=detail,proto3" json:"detail,omitempty"`
+	OutputBytes uint64                 `protobuf:"varint,13,opt,name=output_bytes,json=outputBytes,proto3" json:"output_bytes,omitempty"`
+	Deleted     *v1.ContentDeleted     `protobuf:"bytes,25,opt,name=deleted,proto3" json:"deleted,omitempty"`                          // Set if the content was deleted. ListPipelines does not set this.
+	MoreChunks  bool                   `protobuf:"varint,14,opt,name=more_chunks,json=moreChunks,proto3" json:"more_chunks,omitempty"` // The input is not complete yet. ListPipelines does not set this.
+	Reused      uint32                 `protobuf:"varint,15,opt,name=reused,proto3" json:"reused,omitempty"`                           // Number of chunks, in all stages, that took an earlier verdict instead of being computed.
+	Resumptions uint32                 `protobuf:"varint,16,opt,name=resumptions,proto3" json:"resumptions,omitempty"`                 // Number of times that the pipeline was resumed. ListPipelines does not set this.
+	Resumable   bool                   `protobuf:"varint,17,opt,name=resumable,proto3" json:"resumable,omitempty"`                     // ResumePipeline would accept the pipeline. ListPipelines does not set this.
+	Pool        string                 `protobuf:"bytes,30,opt,name=pool,proto3" json:"pool,omitempty"`                                // The pool to which the pipeline is restricted, if any. ListPipelines does not set this.
+	// How well the pipeline was checked. Until it has completed, the counts show the progress and no bound is claimed.
+	Sample                      *v1.SampleReport `protobuf:"bytes,31,opt,name=sample,proto3" json:"sample,omitempty"`
+	Statement                   string           `protobuf:"bytes,32,opt,name=statement,proto3" json:"statement,omitempty"`                                                                               // The same in words. It is set when the pipeline has ended.
+	RequestedMaxWrongPerMillion uint32           `protobuf:"varint,33,opt,name=requested_max_wrong_per_million,json=requestedMaxWrongPerMillion,proto3" json:"requested_max_wrong_per_million,omitempty"` // See SampleSpec. ListPipelines does not set this.
+	Estimate                    string           `protobuf:"bytes,34,opt,name=estimate,proto3" json:"estimate,omitempty"`                                                                                 // Roughly what that bound costs, in words. ListPipelines does not set this.
+	// The number of times that the pipeline has returned to an earlier stage with a wrong output. The
+	// results of its later stages were then discarded. ListPipelines does not set this.
+	Rewinds       uint32 `protobuf:"varint,35,opt,name=rewinds,proto3" json:"rewinds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2011,6 +2019,41 @@ func (x *Pipeline) GetPool() string {
 		return x.Pool
 	}
 	return ""
+}
+
+func (x *Pipeline) GetSample() *v1.SampleReport {
+	if x != nil {
+		return x.Sample
+	}
+	return nil
+}
+
+func (x *Pipeline) GetStatement() string {
+	if x != nil {
+		return x.Statement
+	}
+	return ""
+}
+
+func (x *Pipeline) GetRequestedMaxWrongPerMillion() uint32 {
+	if x != nil {
+		return x.RequestedMaxWrongPerMillion
+	}
+	return 0
+}
+
+func (x *Pipeline) GetEstimate() string {
+	if x != nil {
+		return x.Estimate
+	}
+	return ""
+}
+
+func (x *Pipeline) GetRewinds() uint32 {
+	if x != nil {
+		return x.Rewinds
+	}
+	return 0
 }
 
 type GetPipelineRequest struct {
@@ -6563,7 +6606,7 @@ var File_shardy_operator_v1_operator_proto protoreflect.FileDescriptor
 
 const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\n" +
-	"!shardy/operator/v1/operator.proto\x12\x12shardy.operator.v1\x1a\x1bshardy/audit/v1/story.proto\x1a shardy/event/v1/assignment.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xd0\x02\n" +
+	"!shardy/operator/v1/operator.proto\x12\x12shardy.operator.v1\x1a\x1bshardy/audit/v1/story.proto\x1a shardy/event/v1/assignment.proto\x1a\x1eshardy/event/v1/deletion.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/sample.proto\x1a\x1cshardy/event/v1/worker.proto\"\xd0\x02\n" +
 	"\x0fPolicyOverrides\x12\x1e\n" +
 	"\n" +
 	"redundancy\x18\x01 \x01(\rR\n" +
@@ -6698,7 +6741,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x06origin\x18\x03 \x01(\tR\x06origin\"Z\n" +
 	"\x16SubmitPipelineResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
-	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\xb8\x04\n" +
+	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\x89\x06\n" +
 	"\bPipeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x127\n" +
 	"\x05state\x18\x02 \x01(\x0e2!.shardy.operator.v1.PipelineStateR\x05state\x12\x12\n" +
@@ -6720,7 +6763,12 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x06reused\x18\x0f \x01(\rR\x06reused\x12 \n" +
 	"\vresumptions\x18\x10 \x01(\rR\vresumptions\x12\x1c\n" +
 	"\tresumable\x18\x11 \x01(\bR\tresumable\x12\x12\n" +
-	"\x04pool\x18\x1e \x01(\tR\x04pool\"$\n" +
+	"\x04pool\x18\x1e \x01(\tR\x04pool\x125\n" +
+	"\x06sample\x18\x1f \x01(\v2\x1d.shardy.event.v1.SampleReportR\x06sample\x12\x1c\n" +
+	"\tstatement\x18  \x01(\tR\tstatement\x12D\n" +
+	"\x1frequested_max_wrong_per_million\x18! \x01(\rR\x1brequestedMaxWrongPerMillion\x12\x1a\n" +
+	"\bestimate\x18\" \x01(\tR\bestimate\x12\x18\n" +
+	"\arewinds\x18# \x01(\rR\arewinds\"$\n" +
 	"\x12GetPipelineRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"O\n" +
 	"\x13GetPipelineResponse\x128\n" +
@@ -7249,15 +7297,16 @@ var file_shardy_operator_v1_operator_proto_goTypes = []any{
 	(*v1.PipelineSpec)(nil),            // 107: shardy.event.v1.PipelineSpec
 	(*v1.BlobRef)(nil),                 // 108: shardy.event.v1.BlobRef
 	(*v1.ChunkPart)(nil),               // 109: shardy.event.v1.ChunkPart
-	(*v1.ModuleAdmitted)(nil),          // 110: shardy.event.v1.ModuleAdmitted
-	(*v1.Profile)(nil),                 // 111: shardy.event.v1.Profile
-	(*v1.Proven)(nil),                  // 112: shardy.event.v1.Proven
-	(*v1.Tally)(nil),                   // 113: shardy.event.v1.Tally
-	(*v1.Label)(nil),                   // 114: shardy.event.v1.Label
-	(*v1.OutputSpec)(nil),              // 115: shardy.event.v1.OutputSpec
-	(v1.RejectReason)(0),               // 116: shardy.event.v1.RejectReason
-	(*v1.Policy)(nil),                  // 117: shardy.event.v1.Policy
-	(*v11.Story)(nil),                  // 118: shardy.audit.v1.Story
+	(*v1.SampleReport)(nil),            // 110: shardy.event.v1.SampleReport
+	(*v1.ModuleAdmitted)(nil),          // 111: shardy.event.v1.ModuleAdmitted
+	(*v1.Profile)(nil),                 // 112: shardy.event.v1.Profile
+	(*v1.Proven)(nil),                  // 113: shardy.event.v1.Proven
+	(*v1.Tally)(nil),                   // 114: shardy.event.v1.Tally
+	(*v1.Label)(nil),                   // 115: shardy.event.v1.Label
+	(*v1.OutputSpec)(nil),              // 116: shardy.event.v1.OutputSpec
+	(v1.RejectReason)(0),               // 117: shardy.event.v1.RejectReason
+	(*v1.Policy)(nil),                  // 118: shardy.event.v1.Policy
+	(*v11.Story)(nil),                  // 119: shardy.audit.v1.Story
 }
 var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
 	97,  // 0: shardy.operator.v1.NewJob.spec:type_name -> shardy.event.v1.JobSpec
@@ -7295,134 +7344,135 @@ var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
 	109, // 32: shardy.operator.v1.SubmitPipelineResponse.parts:type_name -> shardy.event.v1.ChunkPart
 	1,   // 33: shardy.operator.v1.Pipeline.state:type_name -> shardy.operator.v1.PipelineState
 	102, // 34: shardy.operator.v1.Pipeline.deleted:type_name -> shardy.event.v1.ContentDeleted
-	27,  // 35: shardy.operator.v1.GetPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
-	1,   // 36: shardy.operator.v1.ListPipelinesRequest.state:type_name -> shardy.operator.v1.PipelineState
-	1,   // 37: shardy.operator.v1.ListPipelinesRequest.states:type_name -> shardy.operator.v1.PipelineState
-	27,  // 38: shardy.operator.v1.ListPipelinesResponse.pipelines:type_name -> shardy.operator.v1.Pipeline
-	32,  // 39: shardy.operator.v1.ListPipelinesResponse.counts:type_name -> shardy.operator.v1.PipelineCount
-	1,   // 40: shardy.operator.v1.PipelineCount.state:type_name -> shardy.operator.v1.PipelineState
-	27,  // 41: shardy.operator.v1.WatchPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
-	108, // 42: shardy.operator.v1.PutBlobResponse.ref:type_name -> shardy.event.v1.BlobRef
-	42,  // 43: shardy.operator.v1.AdmitModuleRequest.program:type_name -> shardy.operator.v1.Program
-	108, // 44: shardy.operator.v1.AdmitModuleRequest.shared:type_name -> shardy.event.v1.BlobRef
-	43,  // 45: shardy.operator.v1.Program.data:type_name -> shardy.operator.v1.DataFile
-	110, // 46: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
-	110, // 47: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
-	111, // 48: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
-	112, // 49: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
-	113, // 50: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
-	47,  // 51: shardy.operator.v1.ListWorkersResponse.workers:type_name -> shardy.operator.v1.Worker
-	50,  // 52: shardy.operator.v1.ListWorkersResponse.counts:type_name -> shardy.operator.v1.WorkerCount
-	47,  // 53: shardy.operator.v1.GetWorkerResponse.worker:type_name -> shardy.operator.v1.Worker
-	105, // 54: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
-	104, // 55: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
-	105, // 56: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
-	104, // 57: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
-	60,  // 58: shardy.operator.v1.ListDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	59,  // 59: shardy.operator.v1.ListDeadLettersResponse.dead_letters:type_name -> shardy.operator.v1.DeadLetter
-	63,  // 60: shardy.operator.v1.ListDeadLettersResponse.counts:type_name -> shardy.operator.v1.DeadLetterCount
-	105, // 61: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
-	59,  // 62: shardy.operator.v1.DescribeDeadLetterResponse.dead_letter:type_name -> shardy.operator.v1.DeadLetter
-	7,   // 63: shardy.operator.v1.DescribeDeadLetterResponse.job:type_name -> shardy.operator.v1.Job
-	81,  // 64: shardy.operator.v1.DescribeDeadLetterResponse.attempts:type_name -> shardy.operator.v1.Attempt
-	66,  // 65: shardy.operator.v1.DescribeDeadLetterResponse.rounds:type_name -> shardy.operator.v1.DeadLetterRound
-	67,  // 66: shardy.operator.v1.DescribeDeadLetterResponse.payloads:type_name -> shardy.operator.v1.DeadLetterPayload
-	100, // 67: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
-	108, // 68: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
-	70,  // 69: shardy.operator.v1.RequeueDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
-	60,  // 70: shardy.operator.v1.RequeueDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	75,  // 71: shardy.operator.v1.RequeueDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
-	70,  // 72: shardy.operator.v1.DiscardDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
-	60,  // 73: shardy.operator.v1.DiscardDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	75,  // 74: shardy.operator.v1.DiscardDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
-	59,  // 75: shardy.operator.v1.DeadLetterOutcome.dead_letter:type_name -> shardy.operator.v1.DeadLetter
-	114, // 76: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
-	108, // 77: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
-	76,  // 78: shardy.operator.v1.DeadLetterEdit.labels:type_name -> shardy.operator.v1.LabelList
-	115, // 79: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
-	2,   // 80: shardy.operator.v1.DeadLetterEdit.overrides:type_name -> shardy.operator.v1.PolicyOverrides
-	77,  // 81: shardy.operator.v1.EditDeadLetterRequest.edit:type_name -> shardy.operator.v1.DeadLetterEdit
-	97,  // 82: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
-	98,  // 83: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
-	80,  // 84: shardy.operator.v1.EditDeadLetterResponse.changes:type_name -> shardy.operator.v1.FieldChange
-	116, // 85: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
-	83,  // 86: shardy.operator.v1.ReadEventsResponse.events:type_name -> shardy.operator.v1.Event
-	87,  // 87: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
-	88,  // 88: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
-	117, // 89: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
-	117, // 90: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
-	118, // 91: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
-	4,   // 92: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
-	9,   // 93: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
-	11,  // 94: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
-	15,  // 95: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
-	18,  // 96: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
-	20,  // 97: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
-	22,  // 98: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
-	24,  // 99: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
-	28,  // 100: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
-	30,  // 101: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
-	33,  // 102: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
-	35,  // 103: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
-	37,  // 104: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
-	39,  // 105: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
-	41,  // 106: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
-	45,  // 107: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
-	48,  // 108: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
-	51,  // 109: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
-	53,  // 110: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
-	55,  // 111: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
-	57,  // 112: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
-	61,  // 113: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
-	64,  // 114: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
-	68,  // 115: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
-	71,  // 116: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
-	73,  // 117: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
-	78,  // 118: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
-	82,  // 119: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
-	93,  // 120: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
-	95,  // 121: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
-	85,  // 122: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
-	89,  // 123: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
-	91,  // 124: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
-	5,   // 125: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
-	10,  // 126: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
-	13,  // 127: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
-	17,  // 128: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
-	19,  // 129: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
-	21,  // 130: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
-	23,  // 131: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
-	26,  // 132: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
-	29,  // 133: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
-	31,  // 134: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
-	34,  // 135: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
-	36,  // 136: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
-	38,  // 137: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
-	40,  // 138: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
-	44,  // 139: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
-	46,  // 140: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
-	49,  // 141: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
-	52,  // 142: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
-	54,  // 143: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
-	56,  // 144: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
-	58,  // 145: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
-	62,  // 146: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
-	65,  // 147: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
-	69,  // 148: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
-	72,  // 149: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
-	74,  // 150: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
-	79,  // 151: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
-	84,  // 152: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
-	94,  // 153: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
-	96,  // 154: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
-	86,  // 155: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
-	90,  // 156: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
-	92,  // 157: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
-	125, // [125:158] is the sub-list for method output_type
-	92,  // [92:125] is the sub-list for method input_type
-	92,  // [92:92] is the sub-list for extension type_name
-	92,  // [92:92] is the sub-list for extension extendee
-	0,   // [0:92] is the sub-list for field type_name
+	110, // 35: shardy.operator.v1.Pipeline.sample:type_name -> shardy.event.v1.SampleReport
+	27,  // 36: shardy.operator.v1.GetPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
+	1,   // 37: shardy.operator.v1.ListPipelinesRequest.state:type_name -> shardy.operator.v1.PipelineState
+	1,   // 38: shardy.operator.v1.ListPipelinesRequest.states:type_name -> shardy.operator.v1.PipelineState
+	27,  // 39: shardy.operator.v1.ListPipelinesResponse.pipelines:type_name -> shardy.operator.v1.Pipeline
+	32,  // 40: shardy.operator.v1.ListPipelinesResponse.counts:type_name -> shardy.operator.v1.PipelineCount
+	1,   // 41: shardy.operator.v1.PipelineCount.state:type_name -> shardy.operator.v1.PipelineState
+	27,  // 42: shardy.operator.v1.WatchPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
+	108, // 43: shardy.operator.v1.PutBlobResponse.ref:type_name -> shardy.event.v1.BlobRef
+	42,  // 44: shardy.operator.v1.AdmitModuleRequest.program:type_name -> shardy.operator.v1.Program
+	108, // 45: shardy.operator.v1.AdmitModuleRequest.shared:type_name -> shardy.event.v1.BlobRef
+	43,  // 46: shardy.operator.v1.Program.data:type_name -> shardy.operator.v1.DataFile
+	111, // 47: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
+	111, // 48: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
+	112, // 49: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
+	113, // 50: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
+	114, // 51: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
+	47,  // 52: shardy.operator.v1.ListWorkersResponse.workers:type_name -> shardy.operator.v1.Worker
+	50,  // 53: shardy.operator.v1.ListWorkersResponse.counts:type_name -> shardy.operator.v1.WorkerCount
+	47,  // 54: shardy.operator.v1.GetWorkerResponse.worker:type_name -> shardy.operator.v1.Worker
+	105, // 55: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
+	104, // 56: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
+	105, // 57: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
+	104, // 58: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
+	60,  // 59: shardy.operator.v1.ListDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	59,  // 60: shardy.operator.v1.ListDeadLettersResponse.dead_letters:type_name -> shardy.operator.v1.DeadLetter
+	63,  // 61: shardy.operator.v1.ListDeadLettersResponse.counts:type_name -> shardy.operator.v1.DeadLetterCount
+	105, // 62: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
+	59,  // 63: shardy.operator.v1.DescribeDeadLetterResponse.dead_letter:type_name -> shardy.operator.v1.DeadLetter
+	7,   // 64: shardy.operator.v1.DescribeDeadLetterResponse.job:type_name -> shardy.operator.v1.Job
+	81,  // 65: shardy.operator.v1.DescribeDeadLetterResponse.attempts:type_name -> shardy.operator.v1.Attempt
+	66,  // 66: shardy.operator.v1.DescribeDeadLetterResponse.rounds:type_name -> shardy.operator.v1.DeadLetterRound
+	67,  // 67: shardy.operator.v1.DescribeDeadLetterResponse.payloads:type_name -> shardy.operator.v1.DeadLetterPayload
+	100, // 68: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
+	108, // 69: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
+	70,  // 70: shardy.operator.v1.RequeueDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
+	60,  // 71: shardy.operator.v1.RequeueDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	75,  // 72: shardy.operator.v1.RequeueDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
+	70,  // 73: shardy.operator.v1.DiscardDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
+	60,  // 74: shardy.operator.v1.DiscardDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	75,  // 75: shardy.operator.v1.DiscardDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
+	59,  // 76: shardy.operator.v1.DeadLetterOutcome.dead_letter:type_name -> shardy.operator.v1.DeadLetter
+	115, // 77: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
+	108, // 78: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
+	76,  // 79: shardy.operator.v1.DeadLetterEdit.labels:type_name -> shardy.operator.v1.LabelList
+	116, // 80: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
+	2,   // 81: shardy.operator.v1.DeadLetterEdit.overrides:type_name -> shardy.operator.v1.PolicyOverrides
+	77,  // 82: shardy.operator.v1.EditDeadLetterRequest.edit:type_name -> shardy.operator.v1.DeadLetterEdit
+	97,  // 83: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
+	98,  // 84: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
+	80,  // 85: shardy.operator.v1.EditDeadLetterResponse.changes:type_name -> shardy.operator.v1.FieldChange
+	117, // 86: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
+	83,  // 87: shardy.operator.v1.ReadEventsResponse.events:type_name -> shardy.operator.v1.Event
+	87,  // 88: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
+	88,  // 89: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
+	118, // 90: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
+	118, // 91: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
+	119, // 92: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
+	4,   // 93: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
+	9,   // 94: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
+	11,  // 95: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
+	15,  // 96: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
+	18,  // 97: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
+	20,  // 98: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
+	22,  // 99: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
+	24,  // 100: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
+	28,  // 101: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
+	30,  // 102: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
+	33,  // 103: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
+	35,  // 104: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
+	37,  // 105: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
+	39,  // 106: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
+	41,  // 107: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
+	45,  // 108: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
+	48,  // 109: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
+	51,  // 110: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
+	53,  // 111: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
+	55,  // 112: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
+	57,  // 113: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
+	61,  // 114: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
+	64,  // 115: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
+	68,  // 116: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
+	71,  // 117: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
+	73,  // 118: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
+	78,  // 119: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
+	82,  // 120: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
+	93,  // 121: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
+	95,  // 122: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
+	85,  // 123: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
+	89,  // 124: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
+	91,  // 125: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
+	5,   // 126: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
+	10,  // 127: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
+	13,  // 128: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
+	17,  // 129: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
+	19,  // 130: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
+	21,  // 131: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
+	23,  // 132: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
+	26,  // 133: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
+	29,  // 134: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
+	31,  // 135: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
+	34,  // 136: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
+	36,  // 137: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
+	38,  // 138: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
+	40,  // 139: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
+	44,  // 140: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
+	46,  // 141: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
+	49,  // 142: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
+	52,  // 143: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
+	54,  // 144: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
+	56,  // 145: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
+	58,  // 146: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
+	62,  // 147: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
+	65,  // 148: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
+	69,  // 149: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
+	72,  // 150: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
+	74,  // 151: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
+	79,  // 152: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
+	84,  // 153: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
+	94,  // 154: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
+	96,  // 155: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
+	86,  // 156: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
+	90,  // 157: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
+	92,  // 158: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
+	126, // [126:159] is the sub-list for method output_type
+	93,  // [93:126] is the sub-list for method input_type
+	93,  // [93:93] is the sub-list for extension type_name
+	93,  // [93:93] is the sub-list for extension extendee
+	0,   // [0:93] is the sub-list for field type_name
 }
 
 func init() { file_shardy_operator_v1_operator_proto_init() }

@@ -1,0 +1,30 @@
+// Package sample implements the referee's checks of a pipeline. [Run] is the part of a pipeline's
+// state that says which workers each result depends on. [Planner] chooses what the referee checks,
+// what other workers compute again, and when a stage may complete. Neither has a clock or a random
+// source of its own.
+//
+// # The bound
+//
+// A draw puts the N chunks of a stage in a random order, by a secret key. The sample is the longest
+// beginning of that order which the referee has computed. A chunk that takes long therefore ends the
+// sample, and cannot be left out of it. A draw becomes void as soon as the referee finds a wrong
+// result or one of the pipeline's workers is caught. A stage can complete only with a draw that is
+// not void.
+//
+// While a draw is valid, nothing that is sent to workers depends on its key. Consider the execution
+// in which the referee confirms every result. It equals the real one until the draw becomes void, and
+// in it the final set of W wrong chunks is independent of the order. The first n chunks miss that set
+// with the probability P(W, n) = C(N-W, n) / C(N, n).
+//
+// After n checks, the statement is that fewer than B(n) chunks are wrong, where B(n) is the least W
+// with P(W, n) <= risk. Let m be the least n with P(W, n) <= risk for the true W. The statement is
+// false only if n >= m, and then the first m chunks have all missed the set. That is a single event,
+// whose probability is at most risk, however n was chosen. Workers may thus influence when the
+// sampling stops.
+//
+// The first draw of a pipeline has a risk of 4.5%, and draw d after it 0.5% / (d (d-1)). The sum over
+// all draws of all stages is less than 5%.
+//
+// The argument assumes that the referee computes correctly, and that workers can read neither the
+// key nor the log, which shows the checks that have been made.
+package sample

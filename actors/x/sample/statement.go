@@ -1,0 +1,66 @@
+package sample
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// Statement puts the report of a completed pipeline into words, on one line. A pipeline without a
+// sample has a nil report.
+func Statement(r *eventv1.SampleReport) string {
+	text := describeChecks(r)
+	if r.GetCaughtWorkers() > 0 || r.GetWrong() > 0 {
+		text += fmt.Sprintf("; earlier, caught %s, recomputed %s and replaced %s",
+			count(r.CaughtWorkers, "worker"), count(r.Recomputed, "chunk"), count(r.Wrong, "result"))
+	}
+	return text
+}
+
+func describeChecks(r *eventv1.SampleReport) string {
+	if r.GetSampled() == 0 || r.Sampled == r.Chunks || len(r.Stages) < 2 {
+		return describeSample(r.GetChunks(), r.GetSampled(), r.GetMaxWrongPerMillion())
+	}
+	var parts []string
+	for i, s := range r.Stages {
+		parts = append(parts, fmt.Sprintf("stage %d of %d: %s", i+1, len(r.Stages), describeSample(s.Chunks, s.Sampled, s.MaxWrongPerMillion)))
+	}
+	return strings.Join(parts, "; ") + "; a wrong chunk affects every output that derives from it"
+}
+
+func describeSample(chunks, sampled, perMillion uint32) string {
+	checked := fmt.Sprintf("checked %s of %s", grouped(sampled), count(chunks, "chunk"))
+	switch sampled {
+	case 0:
+		return "checked no chunk at random: the result rests on votes alone"
+	case chunks:
+		return checked + ", 0 wrong: the referee has confirmed them all"
+	}
+	return fmt.Sprintf("%s at random, 0 wrong: fewer than %s are wrong, with %d%% confidence", checked, percent(perMillion), ConfidencePercent)
+}
+
+// percent rounds up to two significant digits, so that a statement never claims more than its report.
+func percent(perMillion uint32) string {
+	n, unit := uint64(perMillion), uint64(1)
+	for n > 100*unit {
+		unit *= 10
+	}
+	n = (n + unit - 1) / unit * unit
+	return strconv.FormatFloat(float64(n)/10_000, 'f', -1, 64) + "%"
+}
+
+func count(n uint32, noun string) string {
+	if n != 1 {
+		noun += "s"
+	}
+	return grouped(n) + " " + noun
+}
+
+func grouped(n uint32) string {
+	if n < 1000 {
+		return fmt.Sprint(n)
+	}
+	return fmt.Sprintf("%s,%03d", grouped(n/1000), n%1000)
+}
