@@ -44,6 +44,39 @@ func Resolve(p *eventv1.Policy, kind eventv1.JobKind, o *operatorv1.PolicyOverri
 	if o == nil {
 		return deployed, nil
 	}
+	return override(deployed, o)
+}
+
+// ResolveStage is like [Resolve] for a stage of a pipeline. bounded says whether the pipeline has a
+// bound on its wrong chunks, which the referee's sample establishes whatever the votes are. The stage
+// then needs no allowance, and may have a single replica unless the deployment forbids that.
+func ResolveStage(p *eventv1.Policy, kind eventv1.JobKind, o *operatorv1.PolicyOverrides, bounded bool) (*eventv1.JobPolicy, error) {
+	deployed, err := Resolve(p, kind, nil)
+	if err != nil || o == nil {
+		return deployed, err
+	}
+	if bounded {
+		o = proto.CloneOf(o)
+		o.MaxWrongPerMillion = min(o.MaxWrongPerMillion, deployed.MaxWrongPerMillion)
+	}
+	switch {
+	case o.Redundancy != 1:
+	case bounded && !p.ForbidSingleReplica:
+		deployed = proto.CloneOf(deployed)
+		deployed.Redundancy = 1
+		deployed.Margin = 1
+	case deployed.Redundancy > 1:
+		remedy := "a single replica requires a bound: set max_wrong_per_million (--max-wrong-per-million)"
+		if p.ForbidSingleReplica {
+			remedy = "its policy has forbid_single_replica"
+		}
+		return nil, invalid("redundancy 1: the deployment allows %d to %d; %s", deployed.Redundancy, deployed.MaxReplicas, remedy)
+	}
+	return override(deployed, o)
+}
+
+// override returns a copy of a valid policy with the overrides applied.
+func override(deployed *eventv1.JobPolicy, o *operatorv1.PolicyOverrides) (*eventv1.JobPolicy, error) {
 	job := proto.CloneOf(deployed)
 	overrides := [...]struct {
 		name      string

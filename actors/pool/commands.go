@@ -21,7 +21,11 @@ func CheckName(name string) error {
 }
 
 // newSettings returns settings in their recorded form, in which the tenants are sorted and distinct.
-func newSettings(independent, exclusive bool, tenants []string) (*eventv1.PoolSettings, error) {
+func newSettings(s *eventv1.PoolSettings) (*eventv1.PoolSettings, error) {
+	if s.GetNoSample() && !s.GetIndependent() {
+		return nil, malformed("no_sample requires independent, because only the sample detects members that collude")
+	}
+	tenants := s.GetTenants()
 	if len(tenants) > MaxTenants {
 		return nil, malformed("tenants: want at most %d, got %d", MaxTenants, len(tenants))
 	}
@@ -30,7 +34,10 @@ func newSettings(independent, exclusive bool, tenants []string) (*eventv1.PoolSe
 			return nil, malformed("tenants: a name must have 1 to %d bytes of UTF-8", MaxName)
 		}
 	}
-	return &eventv1.PoolSettings{Independent: independent, Exclusive: exclusive, Tenants: slices.Compact(slices.Sorted(slices.Values(tenants)))}, nil
+	return &eventv1.PoolSettings{
+		Independent: s.GetIndependent(), Exclusive: s.GetExclusive(), NoSample: s.GetNoSample(),
+		Tenants: slices.Compact(slices.Sorted(slices.Values(tenants))),
+	}, nil
 }
 
 func checkTexts(texts ...string) error {

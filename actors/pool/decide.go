@@ -25,6 +25,19 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	return actors.Decision{Facts: []events.Fact{fact}}, nil
 }
 
+// decideWithoutSample is Decide before rules version 6. Those releases record no_sample in a command as an unknown
+// field, and ignore it.
+func decideWithoutSample(s State, cmd *eventv1.Command) (actors.Decision, error) {
+	cmd = proto.CloneOf(cmd)
+	if settings := cmd.GetCreatePool().GetSettings(); settings != nil {
+		settings.NoSample = false
+	}
+	if change := cmd.GetChangePool(); change != nil {
+		change.NoSample = new(false)
+	}
+	return Decide(s, cmd)
+}
+
 func (s *State) decide(cmd *eventv1.Command) (events.Fact, error) {
 	if cmd.AtUs < 0 || cmd.AtUs > math.MaxInt64/2 {
 		return nil, malformed("at_us %d is out of range", cmd.AtUs)
@@ -47,7 +60,7 @@ func (s *State) decide(cmd *eventv1.Command) (events.Fact, error) {
 }
 
 func (s *State) create(c *eventv1.CreatePool, atUs int64) (events.Fact, error) {
-	settings, err := newSettings(c.GetSettings().GetIndependent(), c.GetSettings().GetExclusive(), c.GetSettings().GetTenants())
+	settings, err := newSettings(c.GetSettings())
 	switch err = cmp.Or(err, CheckName(c.GetName()), checkTexts(c.GetBy())); {
 	case err != nil:
 		return nil, err
@@ -65,11 +78,16 @@ func (s *State) change(c *eventv1.ChangePool, atUs int64) (events.Fact, error) {
 	if s.Name == "" || c == nil {
 		return nil, ErrNotFound
 	}
-	independent, exclusive, tenants := s.Settings.GetIndependent(), s.Settings.GetExclusive(), s.Settings.GetTenants()
-	if c.Tenants != nil {
-		tenants = c.Tenants.Names
+	next := &eventv1.PoolSettings{
+		Independent: *cmp.Or(c.Independent, new(s.Settings.GetIndependent())),
+		Exclusive:   *cmp.Or(c.Exclusive, new(s.Settings.GetExclusive())),
+		NoSample:    *cmp.Or(c.NoSample, new(s.Settings.GetNoSample())),
+		Tenants:     s.Settings.GetTenants(),
 	}
-	settings, err := newSettings(*cmp.Or(c.Independent, &independent), *cmp.Or(c.Exclusive, &exclusive), tenants)
+	if c.Tenants != nil {
+		next.Tenants = c.Tenants.Names
+	}
+	settings, err := newSettings(next)
 	if err = cmp.Or(err, checkTexts(c.By, c.Reason)); err != nil || proto.Equal(settings, s.Settings) {
 		return nil, err
 	}

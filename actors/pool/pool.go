@@ -77,7 +77,7 @@ type Member struct {
 var EntityType = actors.EntityType[State]{
 	Name:     actors.PoolType,
 	Zero:     func(id string) State { return State{ID: id} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
+	Versions: map[uint32]actors.DecideFunc[State]{1: decideWithoutSample, 6: Decide},
 	Evolve:   Evolve,
 }
 

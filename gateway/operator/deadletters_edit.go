@@ -108,6 +108,9 @@ func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *oper
 	e := &editedJob{old: v, spec: applyEdit(v.job.Spec, edit), policy: v.job.Policy}
 	standalone := proto.CloneOf(e.spec)
 	standalone.Pipeline, standalone.Stage, standalone.Chunk, standalone.Resumption = "", 0, 0, 0
+	standalone.Sampling = 0
+	standalone.Recomputation = 0
+	standalone.Barred = nil
 	if err := c.checkSpec(standalone, current.policy); err != nil {
 		return nil, err
 	}
@@ -118,7 +121,7 @@ func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *oper
 		return nil, err
 	}
 	if edit.GetOverrides() != nil {
-		if e.policy, err = current.resolve(v.job.Spec.Kind, edit.Overrides); err != nil {
+		if e.policy, err = current.resolveEdit(v.job.Spec, edit.Overrides); err != nil {
 			return nil, err
 		}
 	}
@@ -132,6 +135,15 @@ func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *oper
 	e.spec.RequestId = "" // The request id identifies the old job.
 	e.id, err = editID(v, e.spec, edit.GetOverrides())
 	return e, err
+}
+
+// resolveEdit returns the policy for the job that replaces a dead letter. A chunk of a pipeline with a bound may keep
+// its single replica, but an edit cannot change the bound.
+func (s versionedPolicy) resolveEdit(old *eventv1.JobSpec, overrides *operatorv1.PolicyOverrides) (*eventv1.JobPolicy, error) {
+	if old.Sampling == eventv1.Sampling_SAMPLING_BOUNDED && overrides.MaxWrongPerMillion == 0 {
+		return s.resolveStage(old.Kind, overrides, true)
+	}
+	return s.resolve(old.Kind, overrides)
 }
 
 // applyEdit returns a copy of the spec with the fields that are set in the edit replaced.

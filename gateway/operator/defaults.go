@@ -64,19 +64,23 @@ func (a *API) repeatJobFuel(ctx context.Context, spec *eventv1.JobSpec) error {
 	return err
 }
 
-// repeatStageFuel is like repeatJobFuel for the stages of a pipeline.
-func (a *API) repeatStageFuel(ctx context.Context, spec *eventv1.PipelineSpec) error {
+// earlierSpec returns the spec of the pipeline that has the same request ID, or nil.
+func (a *API) earlierSpec(ctx context.Context, spec *eventv1.PipelineSpec) (*eventv1.PipelineSpec, error) {
 	if spec.RequestId == "" {
-		return nil
+		return nil, nil
 	}
 	id := a.idFor("pipeline", spec.Tenant, spec.RequestId, actors.PipelineAddress)
 	earlier, err := firstFact[*eventv1.PipelineSubmitted](ctx, a, actors.PipelineAddress(id))
-	for i, stage := range earlier.GetSpec().GetStages() {
+	return earlier.GetSpec(), err
+}
+
+// repeatStageFuel is like repeatJobFuel for the stages of a pipeline. earlier may be nil.
+func repeatStageFuel(spec, earlier *eventv1.PipelineSpec) {
+	for i, stage := range earlier.GetStages() {
 		if i < len(spec.Stages) && spec.Stages[i].GetTemplate() != nil && spec.Stages[i].Template.FuelLimit == 0 {
 			spec.Stages[i].Template.FuelLimit = stage.GetTemplate().GetFuelLimit()
 		}
 	}
-	return err
 }
 
 // firstFact returns the first fact of an entity, or nil if it has none of that type.

@@ -114,6 +114,8 @@ type Deps struct {
 	// Rules returns the rules version that is in force, which is lower than actors.Rules while a
 	// cluster is being upgraded. Optional.
 	Rules func() uint32
+	// Referees is the number of trusted workers that may compute for the referee. Optional.
+	Referees int
 	// Prover proves that the records in an audit bundle (the evidence file for one verdict) are
 	// covered by a signed checkpoint of the log. Optional: without it, bundles state that they have
 	// no checkpoint.

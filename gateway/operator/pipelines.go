@@ -10,7 +10,7 @@ import (
 )
 
 // SubmitPipeline validates all stages, stores the manifest and submits the pipeline. A stage's
-// policy in the request is treated as a set of overrides, with the same bounds as a job's.
+// policy in the request is treated as a set of overrides.
 func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (*operatorv1.SubmitPipelineResponse, error) {
 	c, spec := callerOf(ctx), req.Spec
 	if spec == nil {
@@ -37,13 +37,8 @@ func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipeline
 	if err := a.resolvePipelinePool(ctx, spec); err != nil {
 		return nil, err
 	}
-	if err := a.repeatStageFuel(ctx, spec); err != nil {
+	if err := a.prepareStages(ctx, c, current, spec); err != nil {
 		return nil, err
-	}
-	for i, stage := range spec.Stages {
-		if err := a.prepareStage(ctx, c, current, tenant, stage); err != nil {
-			return nil, fmt.Errorf("stage %d: %w", i, err)
-		}
 	}
 	release, err := a.admitPipeline(ctx, req)
 	defer release()
@@ -71,8 +66,32 @@ func (a *API) submitPipeline(ctx context.Context, id string, spec *eventv1.Pipel
 	return err
 }
 
+// prepareStages validates the stages, resolves their policies and sets the pipeline's sample.
+func (a *API) prepareStages(ctx context.Context, c *caller, current versionedPolicy, spec *eventv1.PipelineSpec) error {
+	earlier, err := a.earlierSpec(ctx, spec)
+	if err != nil {
+		return err
+	}
+	repeatStageFuel(spec, earlier)
+	bound, err := requestedBound(spec)
+	if err != nil {
+		return err
+	}
+	for i, stage := range spec.Stages {
+		if err := a.prepareStage(ctx, c, current, spec.Tenant, stage, bound > 0); err != nil {
+			return fmt.Errorf("stage %d: %w", i, err)
+		}
+	}
+	if earlier != nil {
+		spec.Sample, err = repeatSample(earlier, bound)
+	} else {
+		spec.Sample, err = a.chooseSample(spec, current.policy, bound)
+	}
+	return err
+}
+
 // prepareStage validates a stage's template and resolves its policy.
-func (a *API) prepareStage(ctx context.Context, c *caller, current versionedPolicy, tenant string, stage *eventv1.StageSpec) error {
+func (a *API) prepareStage(ctx context.Context, c *caller, current versionedPolicy, tenant string, stage *eventv1.StageSpec, bounded bool) error {
 	work := stage.GetTemplate()
 	switch {
 	case work == nil:
@@ -103,7 +122,7 @@ func (a *API) prepareStage(ctx context.Context, c *caller, current versionedPoli
 	if err := a.checkShared(ctx, tenant, work.Shared); err != nil {
 		return err
 	}
-	policy, err := current.resolve(work.Kind, overridesOf(stage.Policy))
+	policy, err := current.resolveStage(work.Kind, overridesOf(stage.Policy), bounded)
 	stage.Policy = policy
 	return err
 }

@@ -179,8 +179,26 @@ func (s versionedPolicy) resolve(kind eventv1.JobKind, overrides *operatorv1.Pol
 	if err != nil {
 		return nil, err
 	}
-	p.Version, p.OutputLimit = s.version, cmp.Or(p.OutputLimit, s.policy.GetMaxOutputBytes())
-	return p, nil
+	return s.complete(p), nil
+}
+
+// resolveStage is like resolve for the jobs of a pipeline. See [policy.ResolveStage].
+func (s versionedPolicy) resolveStage(kind eventv1.JobKind, overrides *operatorv1.PolicyOverrides, bounded bool) (*eventv1.JobPolicy, error) {
+	if overrides == nil {
+		return s.resolve(kind, nil)
+	}
+	p, err := policy.ResolveStage(s.policy, kind, overrides, bounded)
+	if err != nil {
+		return nil, err
+	}
+	return s.complete(p), nil
+}
+
+// complete sets the fields of a job's policy that follow from the deployment's, and returns it.
+func (s versionedPolicy) complete(p *eventv1.JobPolicy) *eventv1.JobPolicy {
+	p.Version = s.version
+	p.OutputLimit = cmp.Or(p.OutputLimit, s.policy.GetMaxOutputBytes())
+	return p
 }
 
 // newVersionedPolicy resolves the policies for jobs without overrides in advance. A kind whose

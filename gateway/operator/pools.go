@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/pool"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -22,7 +23,7 @@ var errNoPools = errors.New("this orchestrator runs without pools")
 
 // CreatePool creates a pool without members.
 func (a *API) CreatePool(ctx context.Context, req *operatorv1.CreatePoolRequest) (*operatorv1.CreatePoolResponse, error) {
-	if err := checkTenants(req.Settings.GetTenants()); err != nil {
+	if err := cmp.Or(checkTenants(req.Settings.GetTenants()), a.checkNoSample(req.Settings.GetNoSample())); err != nil {
 		return nil, err
 	}
 	p, err := a.commandPool(ctx, req.Name, &eventv1.Command{Kind: &eventv1.Command_CreatePool{
@@ -33,13 +34,22 @@ func (a *API) CreatePool(ctx context.Context, req *operatorv1.CreatePoolRequest)
 
 // ChangePool changes the settings that the request sets.
 func (a *API) ChangePool(ctx context.Context, req *operatorv1.ChangePoolRequest) (*operatorv1.ChangePoolResponse, error) {
-	if err := cmp.Or(checkTenants(req.Tenants.GetNames()), checkReason(req.Reason, false)); err != nil {
+	if err := cmp.Or(checkTenants(req.Tenants.GetNames()), checkReason(req.Reason, false), a.checkNoSample(req.GetNoSample())); err != nil {
 		return nil, err
 	}
 	p, err := a.commandPool(ctx, req.Name, &eventv1.Command{Kind: &eventv1.Command_ChangePool{ChangePool: &eventv1.ChangePool{
-		Independent: req.Independent, Exclusive: req.Exclusive, Tenants: req.Tenants, By: callerOf(ctx).name, Reason: req.Reason,
+		Independent: req.Independent, Exclusive: req.Exclusive, NoSample: req.NoSample, Tenants: req.Tenants,
+		By: callerOf(ctx).name, Reason: req.Reason,
 	}}})
 	return &operatorv1.ChangePoolResponse{Pool: p}, err
+}
+
+// checkNoSample refuses the setting no_sample while the rules in force would ignore it.
+func (a *API) checkNoSample(set bool) error {
+	if set && a.deps.Rules != nil && a.deps.Rules() < 6 {
+		return fmt.Errorf("no_sample: %w", host.ErrUpgrading)
+	}
+	return nil
 }
 
 func checkTenants(names []string) error {
@@ -192,7 +202,7 @@ func (c *caller) visiblePool(s *pool.State) *operatorv1.Pool {
 		return nil
 	}
 	p := describePool(s)
-	p.Settings = &eventv1.PoolSettings{Independent: s.Settings.GetIndependent(), Exclusive: s.Settings.GetExclusive()}
+	p.Settings = &eventv1.PoolSettings{Independent: s.Settings.GetIndependent(), Exclusive: s.Settings.GetExclusive(), NoSample: s.Settings.GetNoSample()}
 	return p
 }
 

@@ -120,9 +120,8 @@ func (a *API) resolvePipelinePool(ctx context.Context, spec *eventv1.PipelineSpe
 		}
 	}
 	spec.Pool, err = a.resolveRepeatablePool(ctx, spec.Tenant, spec.Pool, spec.RequestId, func() (string, bool, error) {
-		id := a.idFor("pipeline", spec.Tenant, spec.RequestId, actors.PipelineAddress)
-		f, err := firstFact[*eventv1.PipelineSubmitted](ctx, a, actors.PipelineAddress(id))
-		return f.GetSpec().GetPool(), f != nil, err
+		earlier, err := a.earlierSpec(ctx, spec)
+		return earlier.GetPool(), earlier != nil, err
 	})
 	if err != nil {
 		return err

@@ -345,7 +345,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		Orchestrator: o.host, Log: o.history(), Blobs: o.gate.Store(), Deleter: o.deleter, Catalogue: catalogue{o}, Counts: catalogue{o},
 		Trial: trial{box}, Public: o.isPublicModule, Ticket: o.gateway.Honours, Status: o.status, Ready: o.ready,
 		Address: o.gateway.AddressOf, Expect: o.gateway.Expect, Rules: o.host.Rules, Tenants: o.tenants, Quotas: o.quotas,
-		Pools: o.pools, PublicModule: o.servesModule, Runtimes: o.cfg.Runtimes,
+		Pools: o.pools, PublicModule: o.servesModule, Runtimes: o.cfg.Runtimes, Referees: len(o.cfg.Door.Referees),
 		Live: func(key []byte) (operator.Live, bool) {
 			credits, held, ok := o.gateway.Live(key)
 			return operator.Live{Credits: credits, InFlight: held}, ok

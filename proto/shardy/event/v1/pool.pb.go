@@ -723,6 +723,7 @@ type ChangePool struct {
 	Tenants       *PoolTenants           `protobuf:"bytes,3,opt,name=tenants,proto3" json:"tenants,omitempty"`
 	By            string                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	NoSample      *bool                  `protobuf:"varint,6,opt,name=no_sample,json=noSample,proto3,oneof" json:"no_sample,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -790,6 +791,13 @@ func (x *ChangePool) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *ChangePool) GetNoSample() bool {
+	if x != nil && x.NoSample != nil {
+		return *x.NoSample
+	}
+	return false
 }
 
 // IssueInvitation records an invitation. See PoolInvitationIssued for the fields.
@@ -1158,17 +1166,20 @@ const file_shardy_event_v1_pool_proto_rawDesc = "" +
 	"\bsettings\x18\x02 \x01(\v2\x1d.shardy.event.v1.PoolSettingsR\bsettings\x12\x0e\n" +
 	"\x02by\x18\x03 \x01(\tR\x02by\"#\n" +
 	"\vPoolTenants\x12\x14\n" +
-	"\x05names\x18\x01 \x03(\tR\x05names\"\xd4\x01\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\"\x84\x02\n" +
 	"\n" +
 	"ChangePool\x12%\n" +
 	"\vindependent\x18\x01 \x01(\bH\x00R\vindependent\x88\x01\x01\x12!\n" +
 	"\texclusive\x18\x02 \x01(\bH\x01R\texclusive\x88\x01\x01\x126\n" +
 	"\atenants\x18\x03 \x01(\v2\x1c.shardy.event.v1.PoolTenantsR\atenants\x12\x0e\n" +
 	"\x02by\x18\x04 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reasonB\x0e\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\x12 \n" +
+	"\tno_sample\x18\x06 \x01(\bH\x02R\bnoSample\x88\x01\x01B\x0e\n" +
 	"\f_independentB\f\n" +
 	"\n" +
-	"_exclusive\"\x81\x01\n" +
+	"_exclusiveB\f\n" +
+	"\n" +
+	"_no_sample\"\x81\x01\n" +
 	"\x0fIssueInvitation\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x17\n" +
 	"\avalid_s\x18\x02 \x01(\x04R\x06validS\x12\x19\n" +

@@ -2540,7 +2540,8 @@ type DownloadOutputRequest struct {
 	From  uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // The byte offset at which to start. Use it to resume a download.
 	// Send the output while the pipeline runs, instead of requiring that it has completed. The call
 	// fails with UNENDED if the pipeline fails or is cancelled, and with OUTPUT_CORRECTED
-	// if an output that was already sent turns out to be wrong.
+	// if an output that was already sent turns out to be wrong. If further corrections are likely, it
+	// sends nothing more, and fails once the pipeline has ended or has run out of input.
 	Follow      bool   `protobuf:"varint,3,opt,name=follow,proto3" json:"follow,omitempty"`
 	Corrections uint32 `protobuf:"varint,4,opt,name=corrections,proto3" json:"corrections,omitempty"` // With follow and from: the value in the last response that had data.
 	Join        bool   `protobuf:"varint,5,opt,name=join,proto3" json:"join,omitempty"`               // A response may hold the outputs of several chunks. Its chunk is the first of them.

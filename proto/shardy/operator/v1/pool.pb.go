@@ -362,6 +362,7 @@ type ChangePoolRequest struct {
 	Exclusive     *bool                  `protobuf:"varint,3,opt,name=exclusive,proto3,oneof" json:"exclusive,omitempty"`
 	Tenants       *v1.PoolTenants        `protobuf:"bytes,4,opt,name=tenants,proto3" json:"tenants,omitempty"`
 	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
+	NoSample      *bool                  `protobuf:"varint,6,opt,name=no_sample,json=noSample,proto3,oneof" json:"no_sample,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -429,6 +430,13 @@ func (x *ChangePoolRequest) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *ChangePoolRequest) GetNoSample() bool {
+	if x != nil && x.NoSample != nil {
+		return *x.NoSample
+	}
+	return false
 }
 
 type ChangePoolResponse struct {
@@ -1101,16 +1109,19 @@ const file_shardy_operator_v1_pool_proto_rawDesc = "" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x129\n" +
 	"\bsettings\x18\x02 \x01(\v2\x1d.shardy.event.v1.PoolSettingsR\bsettings\"B\n" +
 	"\x12CreatePoolResponse\x12,\n" +
-	"\x04pool\x18\x01 \x01(\v2\x18.shardy.operator.v1.PoolR\x04pool\"\xdf\x01\n" +
+	"\x04pool\x18\x01 \x01(\v2\x18.shardy.operator.v1.PoolR\x04pool\"\x8f\x02\n" +
 	"\x11ChangePoolRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12%\n" +
 	"\vindependent\x18\x02 \x01(\bH\x00R\vindependent\x88\x01\x01\x12!\n" +
 	"\texclusive\x18\x03 \x01(\bH\x01R\texclusive\x88\x01\x01\x126\n" +
 	"\atenants\x18\x04 \x01(\v2\x1c.shardy.event.v1.PoolTenantsR\atenants\x12\x16\n" +
-	"\x06reason\x18\x05 \x01(\tR\x06reasonB\x0e\n" +
+	"\x06reason\x18\x05 \x01(\tR\x06reason\x12 \n" +
+	"\tno_sample\x18\x06 \x01(\bH\x02R\bnoSample\x88\x01\x01B\x0e\n" +
 	"\f_independentB\f\n" +
 	"\n" +
-	"_exclusive\"B\n" +
+	"_exclusiveB\f\n" +
+	"\n" +
+	"_no_sample\"B\n" +
 	"\x12ChangePoolResponse\x12,\n" +
 	"\x04pool\x18\x01 \x01(\v2\x18.shardy.operator.v1.PoolR\x04pool\"\x12\n" +
 	"\x10ListPoolsRequest\"r\n" +

@@ -49,6 +49,8 @@ const (
 type PipelineOutcomeServiceClient interface {
 	// WatchResults sends the outcome of each chunk of the last stage as soon as it is known, in the
 	// order of completion, until the pipeline has ended. A later result for a chunk replaces an earlier one.
+	// The call fails with OUTPUT_CORRECTED if the pipeline returns to an earlier stage after results were
+	// sent. Discard them all, and call again without a cursor.
 	WatchResults(context.Context, *v1.WatchResultsRequest) (*connect.ServerStreamForClient[v1.WatchResultsResponse], error)
 	// ListFailedChunks lists the chunks that have no output because their job failed, by stage and chunk.
 	ListFailedChunks(context.Context, *v1.ListFailedChunksRequest) (*v1.ListFailedChunksResponse, error)
@@ -125,6 +127,8 @@ func (c *pipelineOutcomeServiceClient) ResumePipeline(ctx context.Context, req *
 type PipelineOutcomeServiceHandler interface {
 	// WatchResults sends the outcome of each chunk of the last stage as soon as it is known, in the
 	// order of completion, until the pipeline has ended. A later result for a chunk replaces an earlier one.
+	// The call fails with OUTPUT_CORRECTED if the pipeline returns to an earlier stage after results were
+	// sent. Discard them all, and call again without a cursor.
 	WatchResults(context.Context, *v1.WatchResultsRequest, *connect.ServerStream[v1.WatchResultsResponse]) error
 	// ListFailedChunks lists the chunks that have no output because their job failed, by stage and chunk.
 	ListFailedChunks(context.Context, *v1.ListFailedChunksRequest) (*v1.ListFailedChunksResponse, error)
