@@ -117,7 +117,7 @@ func (s *session) startWork(v worker.AdmitReply) {
 		Key: s.key[:], Group: s.group, Tier: v.Tier, MemoryBytes: v.Proven.GetMemoryBytes(),
 		ChunkBytes: min(v.ChunkBytes, s.in.maxFrame.Load()), MFlops: v.Proven.GetMflops(), FuelPerMs: v.Proven.GetFuelPerMs(),
 		SharedData: s.profile.GetSharedData(), Cores: s.profile.GetCores(), HasOwner: len(s.owner) > 0,
-		Pool: s.membership.Pool, Exclusive: s.membership.Exclusive,
+		Pool: s.membership.Pool, Exclusive: s.membership.Exclusive, Independent: s.membership.Independent, GPUMops: v.Proven.GetGpuMops(),
 		Referee: slices.ContainsFunc(s.gw.cfg.Referees, func(key []byte) bool { return bytes.Equal(key, s.key[:]) }),
 	}
 	s.phase.Store(uint32(wire.PhaseWork))

@@ -91,7 +91,7 @@ func (m *Matcher) Explain(id string) []string {
 		if text := m.explainAbandonment(j); text != "" {
 			lines = append(lines, text)
 		}
-		if n := j.flow.lane.account.jobs; n > 1 {
+		if n := m.shares.accounts[j.terms.tenant].jobs; n > 1 {
 			lines = append(lines, fmt.Sprintf("%s of the same tenant waiting", phrase.Count(n, "job")))
 		}
 	}
@@ -139,13 +139,20 @@ type obstacles struct {
 
 // explainWait describes why a job is waiting.
 func (m *Matcher) explainWait(j *job) string {
+	if j.reservation != nil {
+		return cmp.Or(m.shares.paused, fmt.Sprintf("worker %s was drawn and is busy (0 credits free)", shortKey(j.reservation.group.members[0].key)))
+	}
 	if j.flow.isSuspended() {
 		return cmp.Or(m.shares.paused, m.shares.suspended[j.terms.tenant])
 	}
 	n, b := requirementOf(j), j.exclusions()
 	applySoft := true // whether workers that lost a slot of the job remain excluded
+	idle := "idle (about to be matched)"
 	if q := m.queues[n]; q != nil {
-		applySoft = hasUnbarredWorker(q.buckets, &b, true)
+		applySoft = b.appliesSoft(q)
+		if q.deferred || !m.census(q).permits(q) {
+			idle = "idle (at the limit of their share)"
+		}
 	}
 	var t obstacles
 	for _, w := range m.workers {
@@ -190,7 +197,7 @@ func (m *Matcher) explainWait(j *job) string {
 		{t.barred, "excluded (same worker, owner or network as another replica)"},
 		{t.lost, "excluded after losing a slot of this job"},
 		{t.busy, "busy (0 credits free)"},
-		{t.idle, "idle (about to be matched)"},
+		{t.idle, idle},
 	} {
 		if p.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", p.n, p.text))

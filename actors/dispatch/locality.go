@@ -113,12 +113,11 @@ const (
 // could get both slots of every job that uses it. The other slots are drawn as for any job, so the
 // probability that two colluding workers get a job to themselves does not change. If a single
 // result may be enough to decide the job, the first slot is drawn normally too.
-func (m *Matcher) shortlistWithData(j *job, sl *slot, q *queue, b *exclusions) (list [maxCandidates]*worker, n int) {
-	if j.terms.data == (dataset{}) || sl.number != 0 || q.idle == 0 || j.terms.knownAlone {
+func (m *Matcher) shortlistWithData(j *job, q *queue, b *exclusions, r groupIterator) (list [maxCandidates]*worker, n int) {
+	if j.terms.data == (dataset{}) || j.waitingSlot().Number != 0 || j.terms.knownAlone {
 		return list, 0
 	}
-	r := q.idleGroups()
-	for range min(q.idle, localityGroups) {
+	for range min(r.len, localityGroups) {
 		c := r.next()
 		if b.excludesGroup(c.group) {
 			continue

@@ -19,7 +19,20 @@ type Placement struct {
 // nowUs is the time of a monotonic clock, in microseconds, by which the tenants' use is measured.
 func (m *Matcher) Match(head uint64, nowUs int64, limit int) []Placement {
 	m.nowUs = max(m.nowUs, nowUs)
-	var placed []Placement
+	m.fleet.expirePauses(m.nowUs)
+	m.fleet.calibrate()
+	if m.shares.paused != "" {
+		return nil
+	}
+	placed := m.placeReserved(nil, head, limit)
+	for i := 0; i < len(m.order); i++ { // Placements may add and remove queues.
+		q := m.order[i]
+		if q.deferred && m.census(q).permits(q) {
+			q.deferred = false
+			q.wake(func(*flow) bool { return true })
+		}
+		placed = m.placeOverdue(placed, q, head, limit)
+	}
 	for len(placed) < limit {
 		f := m.next()
 		if f == nil {
@@ -37,7 +50,7 @@ func (m *Matcher) next() *flow {
 	s.contest++
 	s.contenders = s.contenders[:0]
 	for _, q := range m.order {
-		if q.idle == 0 {
+		if q.idle == 0 || len(q.lanes) == 0 || !m.census(q).permits(q) {
 			continue
 		}
 		for _, l := range q.lanes {
@@ -58,28 +71,12 @@ func (m *Matcher) placeJob(placed []Placement, f *flow, head uint64, limit int) 
 	j, q := f.jobs[0], f.queue
 	b := &f.excluded
 	var own exclusions
-	for i := range j.slots {
-		if len(placed) == limit || j.waiting == 0 {
+	for len(placed) < limit && j.waiting > 0 {
+		p, ok := m.placeNext(j, q, b, head)
+		if !ok {
 			break
 		}
-		sl := &j.slots[i]
-		if sl.state != slotWaiting {
-			continue
-		}
-		list, n := m.shortlistWithData(j, sl, q, b)
-		if n == 0 {
-			list, n = m.shortlist(q, b)
-		}
-		if n == 0 {
-			break
-		}
-		// The placement changes the workers that the job excludes, so the job must move to another
-		// flow.
-		if j.flow != nil {
-			f.losing = false
-			m.dequeue(j)
-		}
-		placed = append(placed, m.place(j, sl, q, list[:n], head))
+		placed = append(placed, p)
 		if j.waiting > 0 {
 			own = j.exclusions()
 			b = &own
@@ -93,9 +90,36 @@ func (m *Matcher) placeJob(placed []Placement, f *flow, head uint64, limit int) 
 	return placed
 }
 
-// place assigns a slot to one of the candidates, which the seed selects.
-func (m *Matcher) place(j *job, sl *slot, q *queue, list []*worker, head uint64) Placement {
+// placeNext places the first waiting slot of a job, and reports whether it could.
+func (m *Matcher) placeNext(j *job, q *queue, b *exclusions, head uint64) (p Placement, ok bool) {
+	s := m.census(q)
+	switch {
+	case !s.limited:
+		list, n := m.shortlist(j, q, b, withCredit)
+		if n > 0 {
+			p, _ = m.place(j, list[:n], head)
+		}
+		return p, n > 0
+	case j.started():
+		return m.placeByLottery(j, q, b, s, s.entryRule(), head)
+	}
+	return m.placeFirst(j, q, b, s, head)
+}
+
+// leaveFlow dequeues a job that has been served. It then excludes other workers, and belongs to another flow.
+func (m *Matcher) leaveFlow(j *job) {
+	if j.flow != nil {
+		j.flow.losing = false
+		m.dequeue(j)
+	}
+}
+
+// place assigns the first waiting slot of a job to one of the candidates, which the seed selects.
+func (m *Matcher) place(j *job, list []*worker, head uint64) (Placement, *worker) {
+	m.leaveFlow(j)
+	sl := j.slot(j.waitingSlot().Number)
 	seed := m.seed(head, j.id, sl.number, sl.placed)
+	m.mix(seed)
 	w := list[Pick(seed, len(list))]
 	d := &eventv1.DispatchSlot{
 		Worker: []byte(w.key), Group: w.group, MaxAttempts: j.terms.maxAttempts,
@@ -117,56 +141,69 @@ func (m *Matcher) place(j *job, sl *slot, q *queue, list []*worker, head uint64)
 	m.counts.placed++
 	m.assign(j, sl, w, w.group, m.nowUs)
 	m.track(j, sl, w, false)
-	return Placement{Job: j.id, Slot: sl.number, Dispatch: d}
+	return Placement{Job: j.id, Slot: sl.number, Dispatch: d}, w
 }
 
 // shortlist returns the candidates for a slot: the next eligible idle workers in round-robin order.
 // It includes workers that lost a slot of the job only if no other worker, busy or not, is
 // eligible.
-func (m *Matcher) shortlist(q *queue, b *exclusions) (list [maxCandidates]*worker, n int) {
-	list, n = m.collectCandidates(q, b, true)
-	if n > 0 || len(b.soft) == 0 || hasUnbarredWorker(q.buckets, b, true) {
+func (m *Matcher) shortlist(j *job, q *queue, b *exclusions, from groupList) (list [maxCandidates]*worker, n int) {
+	r := q.groups(from)
+	list, n = m.shortlistWithData(j, q, b, r)
+	if n > 0 {
 		return list, n
 	}
-	return m.collectCandidates(q, b, false)
+	return m.collectCandidates(q, b, r, b.appliesSoft(q))
 }
 
-// A groupIterator cycles through the idle worker groups of a queue's buckets.
+// appliesSoft reports whether the workers that lost a slot of the job are excluded, because another one is eligible.
+func (b *exclusions) appliesSoft(q *queue) bool {
+	return len(b.soft) == 0 || hasUnbarredWorker(q.buckets, b, true)
+}
+
+// A groupList selects some of the idle groups of a bucket.
+type groupList func(*bucket) []*workerGroup
+
+func withCredit(p *bucket) []*workerGroup { return p.idle }
+func withTurn(p *bucket) []*workerGroup   { return p.turns }
+
+// A groupIterator cycles through idle worker groups of a queue's buckets.
 type groupIterator struct {
 	buckets []*bucket
+	from    groupList
+	len     int // the number of groups in one cycle
 	at, i   int
 }
 
-// idleGroups returns an iterator that starts at the queue's cursor. At least one group must be
-// idle.
-func (q *queue) idleGroups() groupIterator {
-	r := groupIterator{buckets: q.buckets, i: int(q.cursor % uint64(q.idle))}
-	for r.i >= len(r.buckets[r.at].idle) {
-		r.i -= len(r.buckets[r.at].idle)
-		r.at++
+// groups returns an iterator that starts at the queue's cursor.
+func (q *queue) groups(from groupList) groupIterator {
+	r := groupIterator{buckets: q.buckets, from: from}
+	for _, p := range q.buckets {
+		r.len += len(from(p))
 	}
+	r.i = int(q.cursor % uint64(max(r.len, 1)))
 	return r
 }
 
+// next must not be called if r.len is 0.
 func (r *groupIterator) next() *workerGroup {
-	for r.i >= len(r.buckets[r.at].idle) {
-		r.i = 0
+	for {
+		groups := r.from(r.buckets[r.at])
+		if r.i < len(groups) {
+			r.i++
+			return groups[r.i-1]
+		}
+		r.i -= len(groups)
 		r.at = (r.at + 1) % len(r.buckets)
 	}
-	r.i++
-	return r.buckets[r.at].idle[r.i-1]
 }
 
 // collectCandidates takes one eligible worker from each of the queue's worker groups that has an
 // idle member, continuing from where the last call stopped, until it has Config.Candidates workers.
 // It skips a group only if all of its idle members are excluded. If soft is true, workers that lost
 // a slot of the job count as excluded.
-func (m *Matcher) collectCandidates(q *queue, b *exclusions, soft bool) (list [maxCandidates]*worker, n int) {
-	if q.idle == 0 {
-		return list, 0
-	}
-	r := q.idleGroups()
-	for range q.idle {
+func (m *Matcher) collectCandidates(q *queue, b *exclusions, r groupIterator, soft bool) (list [maxCandidates]*worker, n int) {
+	for range r.len {
 		c := r.next()
 		q.cursor++
 		if b.excludesGroup(c.group) {

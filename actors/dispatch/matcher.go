@@ -2,9 +2,13 @@
 //
 //   - No two slots of a job go to the same worker, owner or network.
 //   - No worker holds more slots than it has credits.
-//   - A slot does not wait while an eligible worker is idle, unless its tenant is suspended or the matcher is paused.
+//   - A network's share of the slots follows from its measured weight (weights.go). A job's first slot needs a turn
+//     (quota.go), and its other slots are drawn among all networks, busy or not (lottery.go). "Placement" in
+//     docs/verdicts.md states the bound and its exceptions.
+//   - Apart from that, a slot does not wait while an eligible worker is idle, unless its tenant is suspended or the
+//     matcher is paused.
 //   - The same calls in the same order produce the same placements, and each placement contains the
-//     data that an auditor needs to reproduce the draw.
+//     data that an auditor needs to repeat the choice among its candidates.
 //
 // A [Matcher] must be used by one goroutine at a time. It keeps no state across restarts; Seek and
 // Hold rebuild it. A worker's memory and chunk size are rounded down to a power of two, so that
@@ -106,6 +110,9 @@ type Matcher struct {
 	dataCache       dataCache
 	counts          counts
 	watch           watch
+	fleet           *fleet
+	freed           []*workerGroup // groups that may have both a reservation and a free credit
+	entropy         uint64         // the state of the lottery's generator, which depends on all earlier seeds
 
 	// key is the secret from which the placements' seeds are derived; unused if opening, its serial
 	// number, is 0.
@@ -127,6 +134,7 @@ func New(cfg Config) *Matcher {
 		buckets:   make(map[capacity]*bucket),
 		queues:    make(map[requirement]*queue),
 		terms:     make(map[termsKey]*terms),
+		fleet:     newFleet(),
 		shares:    newShares(),
 		dataCache: newDataCache(),
 		watch:     watch{workers: make(map[string]*progress), cohorts: make(map[cohortKey]*cohort)},
@@ -135,17 +143,18 @@ func New(cfg Config) *Matcher {
 
 // job is the matcher's state for a job, kept from its first Seek or Hold until Forget.
 type job struct {
-	id      string
-	terms   *terms
-	input   uint64      // size in bytes
-	slots   []slot      // sorted by number
-	hist    *jobHistory // nil if empty, as it is for most waiting jobs
-	since   int64
-	seq     uint64
-	flow    *flow // the set of similar waiting jobs that it is queued in; nil if no slot is waiting
-	at      int32 // index in flow.jobs
-	waiting int32 // number of waiting slots
-	held    int32 // number of slots that workers hold
+	id          string
+	terms       *terms
+	input       uint64      // size in bytes
+	slots       []slot      // sorted by number
+	hist        *jobHistory // nil if empty, as it is for most waiting jobs
+	since       int64
+	seq         uint64
+	flow        *flow // the set of similar waiting jobs that it is queued in; nil if no slot is waiting, or it has a reservation
+	reservation *reservation
+	at          int32 // index in flow.jobs
+	waiting     int32 // number of waiting slots
+	held        int32 // number of slots that workers hold
 	// longestMs is the longest run time of its results. It shows whether the chunk is heavier than
 	// similar ones.
 	longestMs uint32
@@ -379,6 +388,7 @@ func (m *Matcher) Forget(id string) {
 		return
 	}
 	m.dequeue(j)
+	m.unreserve(j)
 	m.counts.waiting -= int(j.waiting)
 	j.waiting = 0
 	for i := range j.slots {

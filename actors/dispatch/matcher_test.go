@@ -310,10 +310,14 @@ func TestPlacementIsReproducible(t *testing.T) {
 	for _, p := range m.Match(99, 0, 10) {
 		seed := dispatch.Seed(99, p.Job, p.Slot, 0)
 		d := p.Dispatch
-		if !bytes.Equal(seed[:], d.Seed) || d.Head != 99 || len(d.Candidates) != 4 {
+		want := 1 // The lottery has drawn the worker of a later slot.
+		if p.Slot == 0 {
+			want = 4
+		}
+		if !bytes.Equal(seed[:], d.Seed) || d.Head != 99 || len(d.Candidates) != want {
 			t.Fatalf("seed %x over %d candidates at %d", d.Seed, len(d.Candidates), d.Head)
 		}
-		if chosen := d.Candidates[dispatch.Pick(seed, 4)]; !bytes.Equal(chosen, d.Worker[:8]) {
+		if chosen := d.Candidates[dispatch.Pick(seed, want)]; !bytes.Equal(chosen, d.Worker[:8]) {
 			t.Fatalf("candidate %q, worker %q", chosen, d.Worker)
 		}
 	}

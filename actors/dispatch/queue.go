@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"container/list"
 	"encoding/binary"
 	"math/bits"
 	"slices"
@@ -16,20 +17,28 @@ type requirement struct {
 	tier, memory, chunk uint8
 	shared, referee     bool
 	foreign             bool // see SeekForeign
+	started             bool // see job.started
+	kernel              bool // a GPU can compute the job
+	unverified          bool // the job's result is not decided by votes, so it does not matter who computes it
 	pool                string
 }
 
 func requirementOf(j *job) requirement {
 	return requirement{
-		tier:    uint8(min(max(j.terms.tier, 1), 255)),
-		memory:  sizeClassCeil(j.terms.memory),
-		chunk:   sizeClassCeil(j.input),
-		foreign: j.foreign,
-		shared:  len(j.terms.shared) > 0,
-		referee: j.terms.kind == eventv1.JobKind_JOB_KIND_CHECK && j.terms.only == "",
-		pool:    j.terms.pool,
+		tier:       uint8(min(max(j.terms.tier, 1), 255)),
+		memory:     sizeClassCeil(j.terms.memory),
+		chunk:      sizeClassCeil(j.input),
+		foreign:    j.foreign,
+		shared:     len(j.terms.shared) > 0,
+		referee:    j.terms.kind == eventv1.JobKind_JOB_KIND_CHECK && j.terms.only == "",
+		pool:       j.terms.pool,
+		started:    j.started(),
+		unverified: j.terms.kind == eventv1.JobKind_JOB_KIND_CHECK || j.terms.kind == eventv1.JobKind_JOB_KIND_STRESS,
 	}
 }
+
+// started reports whether a worker holds a slot of the job or has returned one.
+func (j *job) started() bool { return j.held > 0 || j.returned }
 
 func sizeClassCeil(n uint64) uint8 {
 	if n == 0 {
@@ -53,7 +62,10 @@ type queue struct {
 	lanes   []*lane // one for each tenant that has a flow, in an arbitrary but deterministic order
 	laneOf  map[*account]*lane
 	parked  []*flow // flows that no idle worker may serve; they return to their lanes when that may have changed
-	jobs    int
+	jobs    int     // those in flows and those with a reservation
+
+	reserved list.List // of *reservation, oldest first
+	deferred bool      // a flow was parked although it has an idle worker, which had no turn
 }
 
 // A lane holds the flows of one tenant in one queue.
@@ -195,9 +207,18 @@ func (m *Matcher) sweepQueues() {
 // requirement, tenant, priority and exclusions.
 func (m *Matcher) enqueue(j *job) {
 	if j.waiting == 0 {
+		m.unreserve(j)
+		return
+	}
+	if j.reservation != nil {
 		return
 	}
 	q := m.queue(requirementOf(j))
+	if q.jobs == 0 && !q.need.started {
+		if s := m.census(q); s.limited && s.mostFree() {
+			q.discardSavings()
+		}
+	}
 	b := j.exclusions()
 	key := flowKey{j.terms.tenant, b.key(), int8(min(max(j.terms.priority, MinPriority), MaxPriority))}
 	f := q.flows[key]

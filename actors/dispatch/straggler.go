@@ -311,7 +311,7 @@ func (c *stragglerCheck) remedy(t lateTask) (tell actors.Tell, ok bool) {
 // reserve reports whether an eligible worker has a credit that no waiting slot wants, and counts
 // that credit as used.
 func (c *stragglerCheck) reserve(t lateTask, q *queue, l *load) bool {
-	if b := t.job.exclusions(); l.credits > 0 && hasIdleWorker(q.buckets, &b) {
+	if b := t.job.exclusions(); l.credits > 0 && hasIdleWorker(q.buckets, &b, true) {
 		l.credits--
 		return true
 	}
@@ -343,10 +343,10 @@ func (c *stragglerCheck) loadOf(q *queue) *load {
 }
 
 // hasIdleWorker reports whether any idle worker in the buckets is not excluded.
-func hasIdleWorker(buckets []*bucket, b *exclusions) bool {
+func hasIdleWorker(buckets []*bucket, b *exclusions, soft bool) bool {
 	for _, p := range buckets {
 		for _, g := range p.idle {
-			if !b.excludesGroup(g.group) && slices.ContainsFunc(g.idle, func(w *worker) bool { return !b.excludes(w, true) }) {
+			if !b.excludesGroup(g.group) && slices.ContainsFunc(g.idle, func(w *worker) bool { return !b.excludes(w, soft) }) {
 				return true
 			}
 		}

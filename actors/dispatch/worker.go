@@ -26,22 +26,27 @@ type Worker struct {
 	Referee     bool   // takes only the referee's checks
 	Pool        string // the pool of which it is a member, if any
 	Exclusive   bool   // takes only the jobs of its pool
+	Independent bool   // its pool is independent, so its share is not limited
+	GPUMops     uint64 // measured speed of its GPU; 0 if it has none
+	// Throughput is measured for the worker's whole network. Without it, the network counts as one core.
+	Throughput Throughput
 }
 
 type worker struct {
-	key       string
-	group     string
-	cap       capacity
-	fuelPerMs uint64
-	mflops    uint64
-	credits   uint32
-	inflight  uint32
-	queuedMs  uint64 // predicted total run time of the slots that it holds
-	cores     int
-	progress  *progress // nil until a worker with this key has received a task
-	connected bool
-	draining  bool
-	gone      bool // its session has ended; a later session of the same worker gets a new worker struct
+	key        string
+	group      string
+	cap        capacity
+	fuelPerMs  uint64
+	mflops     uint64
+	credits    uint32
+	inflight   uint32
+	queuedMs   uint64 // predicted total run time of the slots that it holds
+	cores      int
+	throughput Throughput
+	progress   *progress // nil until a worker with this key has received a task
+	connected  bool
+	draining   bool
+	gone       bool // its session has ended; a later session of the same worker gets a new worker struct
 
 	quarantined, hasOwner bool // see Worker
 
@@ -57,6 +62,8 @@ type capacity struct {
 	shared, referee     bool
 	borrowed            bool
 	exclusive           bool
+	independent         bool
+	gpu                 uint8 // see gpuDoublings
 	pool                string
 }
 
@@ -71,7 +78,8 @@ func (c capacity) serves(pool string) bool { return c.pool == pool || pool == ""
 func compareCapacity(a, b *bucket) int {
 	return cmp.Or(cmp.Compare(a.cap.tier, b.cap.tier), cmp.Compare(a.cap.memory, b.cap.memory), cmp.Compare(a.cap.chunk, b.cap.chunk),
 		compareBool(a.cap.shared, b.cap.shared), compareBool(a.cap.referee, b.cap.referee),
-		cmp.Compare(a.cap.pool, b.cap.pool), compareBool(a.cap.exclusive, b.cap.exclusive), compareBool(a.cap.borrowed, b.cap.borrowed))
+		cmp.Compare(a.cap.pool, b.cap.pool), compareBool(a.cap.exclusive, b.cap.exclusive), compareBool(a.cap.borrowed, b.cap.borrowed),
+		compareBool(a.cap.independent, b.cap.independent), cmp.Compare(a.cap.gpu, b.cap.gpu))
 }
 
 func compareBool(a, b bool) int {
@@ -92,6 +100,13 @@ type bucket struct {
 	all    []*workerGroup // all groups, in an arbitrary but deterministic order
 	idle   []*workerGroup // groups with an idle worker
 	queues []*queue
+
+	tally       tally              // the sum over all
+	lottery     sumTree            // the cores of the groups in all
+	clock       float64            // see quota.go
+	savingSince float64            // the value of clock before which no tokens were saved
+	turns       []*workerGroup     // the idle groups that have a token
+	throttled   heap[*workerGroup] // the other idle groups
 }
 
 // A workerGroup holds the workers of a bucket that share a network or, if they have none, an owner. A
@@ -108,6 +123,15 @@ type workerGroup struct {
 	cursor  uint64 // selects the idle member that is the next candidate
 	allAt   int    // index in bucket.all
 	idleAt  int    // index in bucket.idle, or -1 if no member is idle
+
+	network               *network
+	claimedCores, credits int64   // sums over members
+	tally                 tally   // its part of bucket.tally
+	due                   float64 // the value of bucket.clock from which it has a token
+	turn                  turnState
+	turnAt                int // index in the list that turn names
+	reserved              heap[*reservation]
+	freed                 bool // it is in Matcher.freed
 }
 
 // Ready records that a worker is connected and has passed the benchmark, or updates its properties.
@@ -117,8 +141,12 @@ func (m *Matcher) Ready(r Worker) {
 		w = &worker{key: string(r.Key), progress: m.watch.workers[string(r.Key)]}
 		m.workers[w.key] = w
 	}
-	if w.connected {
+	class := capacityOf(r)
+	cores := int(min(r.Cores, m.cfg.MaxCredits))
+	if class != w.cap || r.Group != w.group || cores != w.cores {
 		m.removeFromBucket(w)
+	}
+	if w.connected {
 		m.counts.connected--
 		if w.draining {
 			m.counts.draining--
@@ -126,9 +154,15 @@ func (m *Matcher) Ready(r Worker) {
 	}
 	w.connected, w.group, w.draining = true, r.Group, r.Draining
 	w.quarantined, w.hasOwner = r.Quarantined, r.HasOwner
-	w.cap = capacity{uint8(min(r.Tier, 255)), sizeClassFloor(r.MemoryBytes), sizeClassFloor(r.ChunkBytes), r.SharedData, r.Referee, r.Borrowed, r.Exclusive, r.Pool}
-	w.fuelPerMs, w.mflops, w.credits = r.FuelPerMs, r.MFlops, min(r.Credits, m.cfg.MaxCredits)
-	w.cores = int(min(r.Cores, m.cfg.MaxCredits))
+	w.cap = class
+	w.cores = cores
+	w.fuelPerMs = r.FuelPerMs
+	w.mflops = r.MFlops
+	w.throughput = r.Throughput
+	m.setCredits(w, r.Credits)
+	if w.peers != nil {
+		m.fleet.include(w)
+	}
 	if p := w.progress; p != nil {
 		p.cores, p.fuelPerMs = w.cores, w.fuelPerMs
 		m.startQueued(p)
@@ -140,6 +174,23 @@ func (m *Matcher) Ready(r Worker) {
 	m.updateAvailability(w)
 }
 
+func capacityOf(r Worker) capacity {
+	return capacity{
+		tier: uint8(min(r.Tier, 255)), memory: sizeClassFloor(r.MemoryBytes), chunk: sizeClassFloor(r.ChunkBytes), gpu: gpuDoublings(r),
+		shared: r.SharedData, referee: r.Referee, borrowed: r.Borrowed, exclusive: r.Exclusive, independent: r.Independent, pool: r.Pool,
+	}
+}
+
+func (m *Matcher) setCredits(w *worker, n uint32) {
+	n = min(n, m.cfg.MaxCredits)
+	if c := w.peers; c != nil {
+		c.credits += int64(n) - int64(w.credits)
+		c.refresh()
+	}
+	w.credits = n
+	m.fleet.changes++
+}
+
 // Credits sets the number of slots that a worker accepts at once, including those that it already
 // holds.
 func (m *Matcher) Credits(key []byte, n uint32) {
@@ -147,8 +198,12 @@ func (m *Matcher) Credits(key []byte, n uint32) {
 	if w == nil || !w.connected {
 		return
 	}
-	w.credits = min(n, m.cfg.MaxCredits)
+	c := w.peers
+	m.setCredits(w, n)
 	m.updateAvailability(w)
+	if c != nil && n == 0 {
+		m.fleet.beginPause(c.id, w.cap, m.nowUs)
+	}
 }
 
 // Drain sets whether a worker is draining. A draining worker receives no new slots.
@@ -207,6 +262,10 @@ func (m *Matcher) updateAvailability(w *worker) {
 	}
 	if idle {
 		w.peers.markIdle(w)
+		if c := w.peers; len(c.reserved) > 0 && !c.freed {
+			c.freed = true
+			m.freed = append(m.freed, c)
+		}
 		for _, q := range w.peers.bucket.queues {
 			q.wake(func(f *flow) bool { return !f.excluded.excludes(w, false) })
 		}
@@ -232,9 +291,14 @@ func (m *Matcher) addToBucket(w *worker) {
 		c = &workerGroup{group: id.group, id: id, bucket: p, allAt: len(p.all), idleAt: -1}
 		p.groups[id] = c
 		p.all = append(p.all, c)
+		p.lottery.grow()
+		m.fleet.join(c)
 	}
 	w.peers, w.memberAt, w.idleAt = c, len(c.members), -1
 	c.members = append(c.members, w)
+	c.claimedCores += int64(max(w.cores, 1))
+	c.credits += int64(w.credits)
+	m.fleet.include(w)
 }
 
 // removeFromBucket removes a worker from its group, if it is in one, and deletes the group and the
@@ -253,6 +317,9 @@ func (m *Matcher) removeFromBucket(w *worker) {
 	c.members[last] = nil
 	c.members = c.members[:last]
 	w.peers = nil
+	c.claimedCores -= int64(max(w.cores, 1))
+	c.credits -= int64(w.credits)
+	m.fleet.changes++
 	p := c.bucket
 	// A worker that lost a slot of a job becomes eligible for it again if no other worker is, so
 	// the flows with such exclusions must be examined again.
@@ -260,10 +327,26 @@ func (m *Matcher) removeFromBucket(w *worker) {
 		q.wake(func(f *flow) bool { return len(f.excluded.soft) > 0 })
 	}
 	if len(c.members) > 0 {
+		m.fleet.weigh(c.network)
 		return
 	}
+	m.removeGroup(c)
+}
+
+// removeGroup deletes an empty group, and its bucket if that becomes empty. Its reserved slots are drawn again.
+func (m *Matcher) removeGroup(c *workerGroup) {
+	for len(c.reserved) > 0 {
+		j := c.reserved[0].job
+		m.unreserve(j)
+		m.enqueue(j)
+	}
+	m.fleet.leave(c)
+	p := c.bucket
+	p.tally.add(c.tally, -1)
 	delete(p.groups, c.id)
 	end := len(p.all) - 1
+	p.lottery.add(c.allAt, p.all[end].tally.cores-c.tally.cores)
+	p.lottery = p.lottery[:end]
 	p.all[c.allAt] = p.all[end]
 	p.all[c.allAt].allAt = c.allAt
 	p.all[end] = nil
@@ -313,6 +396,7 @@ func (c *workerGroup) markIdle(w *worker) {
 	if len(c.idle) > 1 {
 		return
 	}
+	c.refresh()
 	p := c.bucket
 	c.idleAt = len(p.idle)
 	p.idle = append(p.idle, c)
@@ -332,6 +416,7 @@ func (c *workerGroup) markBusy(w *worker) {
 	if last > 0 {
 		return
 	}
+	c.refresh()
 	p := c.bucket
 	end := len(p.idle) - 1
 	p.idle[c.idleAt] = p.idle[end]

@@ -127,6 +127,7 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 		d.matcher.Pardon(m.worker.Key)
 		d.matcher.Ready(m.worker)
 	case *workerCredits:
+		d.matcher.Advance(d.host.monotonicUs())
 		d.matcher.Credits(m.key, m.n)
 	case *workerDrain:
 		d.matcher.Drain(m.key, m.on)

@@ -99,10 +99,12 @@ func (w *windowSizer) resize() bool {
 		return false
 	}
 	demands := windowDemands(limited, ending)
+	var reserved int
 	stats, err := query(h.ctx, h, func(d *dispatcher) dispatch.Stats {
 		for name, demand := range demands {
 			demand.weight = int(d.matcher.Weight(name))
 		}
+		reserved = d.matcher.Reserved()
 		return d.matcher.Stats()
 	})
 	if err != nil {
@@ -111,7 +113,9 @@ func (w *windowSizer) resize() bool {
 	members := w.members()
 	limits := windowLimits(members*openJobsPerHost, demands)
 	for id, s := range limited {
-		window := pipeline.WindowFor(s.window, members*creditsFrom(stats, s.minTier), int(s.replicas), limits[s.tenant])
+		// A job that waits for a drawn worker stays open without using its credits.
+		credits := creditsFrom(stats, s.minTier) + min(reserved, stats.InFlight)*int(s.replicas)
+		window := pipeline.WindowFor(s.window, members*credits, int(s.replicas), limits[s.tenant])
 		if window != s.window {
 			h.chunks.commandPipeline(id, &eventv1.Command{Kind: &eventv1.Command_ChangeWindow{ChangeWindow: &eventv1.ChangeWindow{Window: window}}})
 		}

@@ -1,0 +1,189 @@
+package dispatch_test
+
+import (
+	"fmt"
+	"math"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/dispatch"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// colluder claims as much as it can, and has improved its benchmark by delaying its pongs.
+func colluder(w *machine) {
+	w.colludes = true
+	w.Credits = 512
+	w.Cores = 256
+	w.FuelPerMs *= 4
+}
+
+func (s *simulation) setColludersCredits(n uint32) {
+	for _, w := range s.machines {
+		if w.colludes {
+			s.Credits(w.Key, n)
+		}
+	}
+}
+
+// attacks change a simulation whose colluders answer instantly.
+var attacks = map[string]func(*simulation){
+	"instant answers": func(*simulation) {},
+	"handing back": func(s *simulation) {
+		s.onTask = func(s *simulation, w *machine, r replica) {
+			if r.captured(s.replicas) || s.inTurn && r.slot == 0 {
+				s.answer(w, r)
+			} else {
+				s.handBack(w, r)
+			}
+		}
+	},
+	"reconnecting": func(s *simulation) {
+		s.onTask = func(s *simulation, w *machine, r replica) {
+			s.answer(w, r)
+			s.Gone(w.Key)
+			w.MemoryBytes = 256 * mib << s.rng.IntN(4)
+			s.Ready(w.Worker)
+		}
+	},
+	"many keys": func(s *simulation) {
+		for _, first := range s.machines {
+			if first.colludes {
+				s.add(7, func(w *machine) {
+					colluder(w)
+					w.Group = first.Group
+					w.MemoryBytes <<= s.rng.IntN(8)
+				})
+			}
+		}
+	},
+	"one core posing as many": func(s *simulation) {
+		for _, w := range s.machines {
+			if w.colludes {
+				w.Throughput = dispatch.Throughput{Cores: 64, FuelPerMs: 1000}
+				s.Ready(w.Worker)
+			}
+		}
+	},
+	"free at the same moment": func(s *simulation) {
+		const periodUs = 3 * taskUs
+		s.onTask = func(s *simulation, w *machine, r replica) {
+			s.after(periodUs-s.nowUs%periodUs, func() { s.answer(w, r) })
+		}
+		s.every(periodUs, func() {
+			s.setColludersCredits(512)
+			s.after(1, func() { s.setColludersCredits(1) })
+		})
+	},
+}
+
+func TestATenthOfTheFleetCapturesFewJobs(t *testing.T) {
+	const jobs = 10_000 // in all runs of one case
+	for name, attack := range attacks {
+		for _, size := range []int{20, 100, 1000} {
+			for load, w := range map[string]workload{
+				"short":     {chunks: 500, replicas: 2},
+				"long":      {chunks: jobs, replicas: 2},
+				"half idle": {chunks: jobs, replicas: 2, window: size / 2},
+				"in turn":   {chunks: 2000, replicas: 2, inTurn: true},
+				"single":    {chunks: 2500, replicas: 1},
+			} {
+				t.Run(fmt.Sprint(name, "/", size, "/", load), func(t *testing.T) {
+					captured := 0
+					for seed := range uint64(jobs / w.chunks) {
+						s := newSimulation(seed, w)
+						s.add(size/10, colluder)
+						s.add(size-size/10, nil)
+						s.onTask = (*simulation).answer
+						attack(s)
+						s.run(jobs * taskUs)
+						if s.finished < w.chunks {
+							t.Fatalf("seed %d: only %d jobs have finished", seed, s.finished)
+						}
+						captured += s.captured
+					}
+					percent := 100 * float64(captured) / jobs
+					t.Logf("%.2f%%", percent)
+					if limit := map[int]float64{1: 16, 2: 2}[w.replicas]; percent > limit {
+						t.Errorf("the colluders captured more than %v%% of the jobs", limit)
+					}
+				})
+			}
+		}
+	}
+}
+
+func large(cores uint32, speed float64) func(*machine) {
+	return func(w *machine) {
+		w.Cores = cores
+		w.Credits = cores + 1
+		w.speed = speed
+		w.Throughput = dispatch.Throughput{Cores: cores, FuelPerMs: uint64(1000 * max(speed, 1) * float64(cores))}
+	}
+}
+
+// spread returns a factor between 1/limit and limit.
+func (s *simulation) spread(limit float64) float64 { return math.Pow(limit, 2*s.rng.Float64()-1) }
+
+func unequal(n int, limit float64) func(*simulation) {
+	return func(s *simulation) {
+		s.add(n, func(w *machine) {
+			w.speed = s.spread(limit)
+			w.FuelPerMs = uint64(1000 * w.speed)
+		})
+	}
+}
+
+func mixed(ordinary, others int, edit func(*machine)) func(*simulation) {
+	return func(s *simulation) {
+		s.add(ordinary, nil)
+		s.add(others, edit)
+	}
+}
+
+// The reference is the same fleet with stress jobs, which go to any worker with a free credit.
+func TestHonestFleetsStayBusy(t *testing.T) {
+	for name, populate := range map[string]func(*simulation){
+		"two unequal":      mixed(1, 1, large(16, 2)),
+		"equal":            mixed(200, 0, nil),
+		"one credit":       mixed(0, 200, func(w *machine) { w.Credits = 1 }),
+		"many credits":     mixed(0, 16, func(w *machine) { w.Credits, w.speed = 100, 20 }),
+		"unequal":          unequal(1000, 2),
+		"very unequal":     unequal(300, 4),
+		"few unequal":      unequal(10, 2),
+		"large machines":   mixed(100, 4, large(32, 2)),
+		"stalled machines": mixed(50, 3, large(64, 0)),
+		"stalled":          mixed(17, 3, func(w *machine) { w.speed = 0 }),
+		"many slow":        mixed(60, 40, func(w *machine) { w.speed = 0.2 }),
+		"one large network": mixed(70, 30, func(w *machine) {
+			w.Group = "campus"
+			w.Throughput = dispatch.Throughput{Cores: 30, FuelPerMs: 30_000}
+		}),
+		"noisy benchmarks": func(s *simulation) {
+			s.add(100, func(w *machine) { w.FuelPerMs = uint64(1000 * s.spread(4)) })
+		},
+		"heavy chunks": func(s *simulation) {
+			s.heavyEvery = 20
+			s.add(200, nil)
+		},
+	} {
+		for replicas := 1; replicas <= 2; replicas++ {
+			t.Run(fmt.Sprint(name, "/", replicas), func(t *testing.T) {
+				finished := func(kind eventv1.JobKind) float64 {
+					s := newSimulation(1, workload{chunks: math.MaxInt, replicas: replicas, kind: kind})
+					populate(s)
+					s.run(60 * taskUs)
+					return float64(s.finished)
+				}
+				ratio := finished(eventv1.JobKind_JOB_KIND_STANDARD) / finished(eventv1.JobKind_JOB_KIND_STRESS)
+				t.Logf("%.3f", ratio)
+				least := 0.95
+				if name == "very unequal" { // A core counts for at most twice the median.
+					least = 0.85
+				}
+				if ratio < least {
+					t.Errorf("the fleet finished less than %v of the reference", least)
+				}
+			})
+		}
+	}
+}

@@ -1,0 +1,173 @@
+package dispatch
+
+import "math"
+
+// This file limits the jobs that a network starts. Each group has a token bucket, which fills with the placements in the
+// whole fleet and not with time, so fast answers earn nothing. Every slot costs one token, and a group with a token and
+// a free credit has a turn: it may take the first slot of a job.
+//
+// The tokens are not stored. Each bucket has a virtual clock, in slots per unit of power, and each group has the time at
+// which it will have a token.
+
+const (
+	// quotaSlack is the number of tokens that one placement distributes. The excess lets the fleet continue at full speed
+	// while a fifth of its weight takes no work.
+	quotaSlack = 1.25
+	// minSavings is the least number of tokens per core that a group can save or owe. Savings even out tasks of
+	// different lengths.
+	minSavings = 6
+)
+
+// turnState says in which of its bucket's lists a group is.
+type turnState uint8
+
+const (
+	turnBusy    turnState = iota // in neither, because it has no free credit
+	turnAwaited                  // in bucket.throttled
+	turnReady                    // in bucket.turns
+)
+
+func (c *workerGroup) setIndex(i int)             { c.turnAt = i }
+func (c *workerGroup) before(o *workerGroup) bool { return c.due < o.due }
+
+// slotsUntilTurn returns the tokens that the group lacks for a turn. It is negative if the group has savings.
+func (c *workerGroup) slotsUntilTurn() float64 {
+	return (c.due - c.bucket.clock) * float64(c.tally.power)
+}
+
+// setWeights changes the weights of a group. A new group has no tokens, so that reconnecting earns none.
+func (c *workerGroup) setWeights(networks, cores, power int64) {
+	p := c.bucket
+	switch {
+	case c.tally.power == 0:
+		c.due = p.clock + (1+c.network.debt)/float64(power)
+	case c.tally.power != power:
+		c.due = p.clock + c.slotsUntilTurn()/float64(power)
+	}
+	p.lottery.add(c.allAt, cores-c.tally.cores)
+	p.tally.add(c.tally, -1)
+	c.tally = tally{networks: networks, cores: cores, power: power}
+	p.tally.add(c.tally, 1)
+	c.refresh()
+}
+
+// refresh updates the bucket's tally and lists after a change to the group.
+func (c *workerGroup) refresh() {
+	p := c.bucket
+	p.tally.add(c.tally, -1)
+	c.tally.free = 0
+	c.tally.full = 0
+	switch {
+	case len(c.idle) == 0:
+		c.setTurn(turnBusy)
+		if c.isFull() {
+			c.tally.full = c.tally.networks
+		}
+	case c.due > p.clock:
+		c.setTurn(turnAwaited)
+		p.throttled.fix(c.turnAt)
+		c.tally.free = c.tally.networks
+	default:
+		c.setTurn(turnReady)
+		c.tally.free = c.tally.networks
+	}
+	p.tally.add(c.tally, 1)
+}
+
+func (c *workerGroup) setTurn(state turnState) {
+	p := c.bucket
+	switch c.turn {
+	case state:
+		return
+	case turnAwaited:
+		p.throttled.remove(c.turnAt)
+	case turnReady:
+		last := len(p.turns) - 1
+		p.turns[c.turnAt] = p.turns[last]
+		p.turns[c.turnAt].turnAt = c.turnAt
+		p.turns[last] = nil
+		p.turns = p.turns[:last]
+	}
+	c.turn = state
+	switch state {
+	case turnAwaited:
+		p.throttled.push(c)
+	case turnReady:
+		c.turnAt = len(p.turns)
+		p.turns = append(p.turns, c)
+	}
+}
+
+// charge takes one token from a group. Workers with tiny tasks hold many and return them in batches, so the limit on
+// savings grows with the fleet's usual credits.
+func (m *Matcher) charge(c *workerGroup) {
+	p := c.bucket
+	limit := float64(max(minSavings, 2*m.fleet.medianCredits)) / unit
+	c.due = min(max(c.due, p.clock-limit, p.savingSince), p.clock+limit) + 1/float64(c.tally.power)
+	c.refresh()
+}
+
+// earn distributes the tokens for one placement among the groups that can serve the queue.
+func (q *queue) earn(s census) { q.advance(quotaSlack / float64(s.power)) }
+
+func (q *queue) advance(by float64) {
+	for _, p := range q.buckets {
+		p.setClock(p.clock + by*float64(q.factor(p)))
+	}
+}
+
+func (p *bucket) setClock(clock float64) {
+	p.clock = max(p.clock, clock)
+	for len(p.throttled) > 0 && p.throttled[0].due <= p.clock {
+		p.throttled[0].setTurn(turnReady)
+	}
+}
+
+// skipToNextTurn advances the clocks until another group has a turn. It reports false if no group waits for one.
+func (q *queue) skipToNextTurn() bool {
+	var next *workerGroup
+	least := math.Inf(1)
+	for _, p := range q.buckets {
+		if len(p.throttled) == 0 {
+			continue
+		}
+		if wait := (p.throttled[0].due - p.clock) / float64(q.factor(p)); wait < least {
+			next = p.throttled[0]
+			least = wait
+		}
+	}
+	if next == nil {
+		return false
+	}
+	q.advance(least)
+	next.bucket.setClock(next.due) // Rounding may have left the clock just short.
+	return true
+}
+
+// discardSavings leaves each group at most one token. It is called when work arrives at an idle fleet, because savings
+// from earlier work would buy a large part of a short run.
+func (q *queue) discardSavings() {
+	for _, p := range q.buckets {
+		p.savingSince = p.clock
+	}
+}
+
+// placeFirst gives the first slot of a job to a group that has a turn. It reports false if none of them is eligible.
+func (m *Matcher) placeFirst(j *job, q *queue, b *exclusions, s census, head uint64) (Placement, bool) {
+	list, n := m.shortlist(j, q, b, withTurn)
+	if n == 0 && !hasIdleWorker(q.buckets, b, b.appliesSoft(q)) {
+		return Placement{}, false
+	}
+	for n == 0 && s.manyFree() && q.skipToNextTurn() {
+		list, n = m.shortlist(j, q, b, withTurn)
+	}
+	if n == 0 {
+		q.deferred = true
+		return Placement{}, false
+	}
+	p, w := m.place(j, list[:n], head)
+	w.peers.network.debt = 0
+	m.charge(w.peers)
+	q.earn(s)
+	return p, true
+}
