@@ -37,7 +37,9 @@ from ._future import Future
 from ._inputs import Chunk, split_bytes, split_lines
 from ._options import Options
 from ._outcomes import RemoteError
-from ._pipeline import Pipeline, Progress
+from ._pipeline import Pipeline
+from ._progress import Progress
+from ._report import Report
 from ._results import Result
 
 __all__ = [
@@ -63,6 +65,7 @@ __all__ = [
     "Program",
     "Progress",
     "RemoteError",
+    "Report",
     "ResourceExhaustedError",
     "Result",
     "TransferError",

@@ -11,7 +11,8 @@ from ._channel import Channel, Kind
 from ._errors import APIError
 from ._inputs import Input, Parts, chunks_of, variables
 from ._options import Options, pipeline_spec
-from ._pipeline import Pipeline, Progress
+from ._pipeline import Pipeline
+from ._progress import Progress
 from ._stop import Stop
 from ._text import escape
 from ._wire import BlobRef, Message, from_base64, to_base64

@@ -91,7 +91,11 @@ class DataError(Error):
 
 
 class CorrectedError(Error):
-    """A result that was already delivered has been found to be wrong."""
+    """A result that was already delivered has been found to be wrong. chunks lists the known ones, each with its pipeline's ID."""
+
+    def __init__(self, *args: object, chunks: Sequence[tuple[str, int]] = ()) -> None:
+        super().__init__(*args)
+        self.chunks = list(chunks)
 
 
 class TransferError(Error):

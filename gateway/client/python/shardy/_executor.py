@@ -14,10 +14,12 @@ from ._batching import MAX_SIZE
 from ._calls import Function, Preparer, Setup
 from ._client import Client
 from ._future import Future
+from ._hold import HOLD_SECONDS, check_hold
 from ._options import Options
 from ._packages import read_packages
 from ._pipeline import CANCEL_TIMEOUT
 from ._process import PerProcess
+from ._report import Report
 from ._runtime import Runtime
 from ._scheduler import Scheduler
 
@@ -33,6 +35,8 @@ class Executor(concurrent.futures.Executor):
 
     client defaults to Client(). packages lists pure-Python packages for the jobs, each as an installed name, a directory or a
     wheel. memory_bytes is the memory of a job. seed selects the random numbers of all calls, and None selects new ones in every run.
+    Outcomes wait for the referee's checks. hold limits that wait, in seconds, while their pipeline is still computing and has
+    neither a bound nor a caught worker.
     """
 
     def __init__(
@@ -43,7 +47,9 @@ class Executor(concurrent.futures.Executor):
         options: Options | None = None,
         memory_bytes: int = 0,
         seed: int | None = 0,
+        hold: float = HOLD_SECONDS,
     ) -> None:
+        check_hold(hold)
         if client is not None and not isinstance(client, Client):
             raise TypeError(f"the first argument is {client!r}: pass a shardy.Client; the deployment determines the number of workers")
         if isinstance(packages, str | os.PathLike):
@@ -54,7 +60,8 @@ class Executor(concurrent.futures.Executor):
         channel = self._client._channel
         runtime = Runtime(channel, options or Options(), memory_bytes)
         files = read_packages(packages, runtime.provides)
-        self._scheduler = PerProcess(lambda: Scheduler(channel, runtime, options or Options(), files, seed))
+        self._scheduler = PerProcess(lambda: Scheduler(channel, runtime, options or Options(), files, seed, hold))
+        self._totals = runtime.totals
         self._submissions = itertools.count()
         self._lock = PerProcess(threading.RLock)
         self._preparer = PerProcess(lambda: Preparer(runtime.provides, files))  # guarded by _lock
@@ -68,6 +75,16 @@ class Executor(concurrent.futures.Executor):
         self._shutdown(wait=True, cancel=error is not None)
         if error is None:
             self._check_corrections()
+
+    @property
+    def report(self) -> Report:
+        """The sums over all pipelines so far. The bound is the weakest, and caught_workers the largest number, of any one pipeline."""
+        return self._totals.report()
+
+    @property
+    def statement(self) -> str:
+        """The report in words. Its chunks are batches of calls."""
+        return self._totals.statement()
 
     def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         """Schedule fn(*args, **kwargs). Raise TransferError if the function or an argument cannot be sent."""
@@ -125,8 +142,8 @@ class Executor(concurrent.futures.Executor):
             self._client.close()
 
     def _check_corrections(self) -> None:
-        if error := self._scheduler.get().correction:
-            raise error
+        if self._scheduler.get().corrections:
+            raise self._scheduler.get().correction()
 
     def _slices(self, fn: Callable[..., T], iterables: Sequence[Iterable[Any]], size: int) -> Iterator[list[Future[T]]]:
         """Queue the calls in slices, so that workers start while later items are read, and yield the futures of each."""
@@ -166,6 +183,7 @@ class Executor(concurrent.futures.Executor):
     def _results(
         self, futures: collections.deque[Future[T]], slices: Iterator[list[Future[T]]], refill_at: int, deadline: float | None
     ) -> Generator[T, None, None]:
+        checks: set[threading.Event] = set()  # one for each pipeline that may still correct a yielded value
         try:
             while True:
                 while len(futures) <= refill_at and (more := next(slices, None)):
@@ -173,9 +191,15 @@ class Executor(concurrent.futures.Executor):
                 if not futures:
                     break
                 value = futures[0].result(None if deadline is None else deadline - time.monotonic())
-                futures.popleft()
+                ended = futures.popleft()._checks_ended
+                if ended and ended not in checks:
+                    checks = {other for other in checks if not other.is_set()} | {ended}
                 self._check_corrections()
                 yield value
+            for ended in checks:
+                if not ended.wait(None if deadline is None else deadline - time.monotonic()):
+                    raise concurrent.futures.TimeoutError("the referee is still checking the results")
+            self._check_corrections()
         finally:
             _cancel(futures)
 

@@ -20,6 +20,8 @@ def _cause(channel: Channel, pipeline: str) -> str:
     if jobs:
         return _job_cause(channel.call("JobService/ExplainJob", {"id": jobs[0]["id"]}, stop=stop).get("lines", []))
     state = channel.call("PipelineService/GetPipeline", {"id": pipeline}, stop=stop)["pipeline"]
+    if "sample" in state and state.get("settled") == state.get("chunks") and not state.get("moreChunks"):
+        return f"the referee is checking a sample, and has computed {state['sample'].get('checked', 0)} chunks"
     return str(state.get("detail") or ("it needs more input" if state.get("moreChunks") else "it has no open job"))
 
 

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import os
+import threading
 from collections.abc import Callable
 from typing import Any, TypeVar
 
@@ -14,7 +15,9 @@ class Future(concurrent.futures.Future[T]):
     """The result of a call. It can be cancelled until it is done, so running() is always false."""
 
     job: str | None = None  # the job that decided the outcome, for "shardy audit bundle"
-    corrected = False  # The outcome was found to be wrong after it was delivered.
+    corrected = False  # The outcome was replaced after the call was done.
+    _seen = False  # The outcome has been read; guarded by _condition.
+    _checks_ended: threading.Event | None = None  # set only if the outcome was delivered before its pipeline ended
 
     def __init__(self, item: tuple[Any, ...], keywords: dict[str, Any], argument: int | float | bytes, ordinal: int) -> None:
         super().__init__()
@@ -27,12 +30,15 @@ class Future(concurrent.futures.Future[T]):
         self._pid = os.getpid()
 
     def result(self, timeout: float | None = None) -> T:
-        self._require_reachable()
-        return super().result(timeout)
+        self.exception(timeout)
+        return super().result()
 
     def exception(self, timeout: float | None = None) -> BaseException | None:
         self._require_reachable()
-        return super().exception(timeout)
+        with self._condition:
+            error = super().exception(timeout)
+            self._seen = True
+            return error
 
     def _require_reachable(self) -> None:
         """Refuse to wait in the child of a fork, which lacks the thread that would deliver the outcome."""
@@ -62,3 +68,12 @@ class Future(concurrent.futures.Future[T]):
                 self.set_exception(error)
         except concurrent.futures.InvalidStateError:
             pass
+
+    def _correct(self, job: str, value: Any, error: BaseException | None) -> bool:
+        """Replace the outcome of a call that is done, and report whether an earlier one has been read."""
+        with self._condition:
+            self.job = job
+            self.corrected = True
+            self._result = value
+            self._exception = error
+            return self._seen

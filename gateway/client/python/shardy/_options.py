@@ -17,10 +17,10 @@ class Options:
     max_output_bytes: int = 0  # for each chunk
     min_tier: int = 0
     reuse: bool = True  # A chunk takes the tenant's earlier verdict for the same computation.
-    redundancy: int = 0
+    redundancy: int = 0  # 1 requires max_wrong_per_million.
     margin: int = 0
     max_replicas: int = 0
-    max_wrong_per_million: int = 0
+    max_wrong_per_million: int = 0  # A pipeline completes only when the referee's sample has established this bound.
     value: int = 0
     in_turn: bool = False
 

@@ -6,51 +6,24 @@ import itertools
 import os
 import threading
 from collections.abc import Callable, Generator, Iterator
-from dataclasses import dataclass
 from types import TracebackType
 
 from . import _submit
 from ._channel import Channel, Kind, log
 from ._errors import APIError, Error, Failure, NotFoundError, PipelineError
 from ._explain import pipeline_wait
+from ._hold import HOLD_SECONDS, Hold, check_hold
 from ._inputs import Parts
 from ._options import whole_fuel
 from ._order import Reorderer
 from ._process import PerProcess
+from ._progress import Progress, parse_progress, read_progress
 from ._results import Result, job_failure, list_failures, watch
 from ._stop import Stop, Stopped
-from ._text import escape
-from ._wire import BlobRef, Message, enum_name
+from ._wire import BlobRef
 
 CANCEL_TIMEOUT = 3.0
 REPORTED_FAILURES = 20
-
-
-@dataclass(frozen=True)
-class Progress:
-    """The state of a pipeline. The counts of chunks refer to its current stage."""
-
-    state: str  # "running", "completed", "failed" or "cancelled"
-    chunks: int
-    settled: int
-    failed: int
-    reused: int
-    more_chunks: bool  # The input is not complete yet.
-    resumable: bool
-    detail: str
-
-
-def _progress(pipeline: Message) -> Progress:
-    return Progress(
-        state=enum_name(pipeline.get("state"), "PIPELINE_STATE_"),
-        chunks=pipeline.get("chunks", 0),
-        settled=pipeline.get("settled", 0),
-        failed=pipeline.get("failed", 0),
-        reused=pipeline.get("reused", 0),
-        more_chunks=pipeline.get("moreChunks", False),
-        resumable=pipeline.get("resumable", False),
-        detail=escape(pipeline.get("detail", "")),
-    )
 
 
 def abandon(channel: Channel, pipeline: str, reason: str) -> None:
@@ -93,7 +66,7 @@ class Pipeline:
 
     def status(self) -> Progress:
         """Return the current state."""
-        return _progress(self._channel.call("PipelineService/GetPipeline", {"id": self.id})["pipeline"])
+        return parse_progress(self._channel.call("PipelineService/GetPipeline", {"id": self.id})["pipeline"])
 
     def wait(self, progress: Callable[[Progress], object] | None = None, timeout: float | None = None) -> Progress:
         """Wait for the end, and pass each new state to progress. Raise PipelineError unless the pipeline completes."""
@@ -103,32 +76,28 @@ class Pipeline:
             messages = self._channel.stream("PipelineService/WatchPipeline", lambda: {"id": self.id}, stop, wait)
             with contextlib.closing(messages):
                 for message in filter(None, messages):
-                    if (state := _progress(message["pipeline"])) != last and progress:
+                    if (state := parse_progress(message["pipeline"])) != last and progress:
                         progress(state)
                     last = state
             return self._require_completed(last or self._status(stop), stop)
 
-    def results(self, *, ordered: bool = False, timeout: float | None = None) -> Generator[Result, None, None]:
+    def results(self, *, ordered: bool = False, timeout: float | None = None, hold: float = HOLD_SECONDS) -> Generator[Result, None, None]:
         """Yield the results as they complete, or in the order of the chunks. Raise PipelineError unless the pipeline completes.
 
         Chunks that failed within max_failures are yielded once the pipeline has completed. Without ordered, a later result for a
-        chunk replaces an earlier one. With it, the correction of a result that was already yielded raises CorrectedError.
+        chunk replaces an earlier one. With it, results wait for the referee's checks, for hold seconds if the pipeline is still
+        computing by then and has neither a bound nor a caught worker. The correction of a yielded result raises CorrectedError.
         """
+        check_hold(hold)
         with self._reading(timeout) as stop:
-            # The history of a pipeline that has ended is read in full, so that no result is yielded that a later one replaces.
-            running = self._status(stop).state == "running"
-            held = Reorderer(ordered)
-            with contextlib.closing(watch(self._channel, self.id, stop)) as results:
-                for result in results:
-                    held.add(result)
-                    if running:
-                        yield from held.ready(result.chunk)
-            final = self._status(stop)
+            held = Reorderer(self.id, ordered)
+            final = yield from (self._in_order(held, hold, stop) if ordered else self._as_completed(held, stop))
             for result in held.rest(final.state == "completed"):
                 if not result.ok:
                     result.failure = job_failure(self._channel, result, stop)
                 yield result
             self._require_completed(final, stop)
+            log.info("pipeline %s: %s", self.id, final.statement)
 
     def read(self, timeout: float | None = None) -> bytes:
         """Wait for the end, and return the outputs in order. A failed chunk raises an error, also within max_failures."""
@@ -158,18 +127,36 @@ class Pipeline:
             if self._upload:
                 self._upload.join()
 
+    def _as_completed(self, held: Reorderer, stop: Stop) -> Generator[Result, None, Progress]:
+        # The history of a pipeline that has ended is read in full, so that no result is yielded that a later one replaces.
+        running = self._status(stop).state == "running"
+        with contextlib.closing(watch(self._channel, self.id, stop)) as results:
+            for result in results:
+                held.add(result)
+                if running:
+                    yield from held.ready(result.chunk)
+        return self._status(stop)
+
+    def _in_order(self, held: Reorderer, seconds: float, stop: Stop) -> Generator[Result, None, Progress]:
+        hold = Hold(self._channel, self.id, seconds, stop)
+        with contextlib.closing(hold.early()) as early:
+            for result in itertools.chain(early, hold.rest()):
+                held.add(result)
+                yield from held.ready(result.chunk)
+        return hold.status
+
     def _is_inherited(self) -> bool:
         """Report whether the handle came through a fork. The parent still uploads the input and reads the results."""
         return os.getpid() != self._pid
 
-    def _output_refs(self, stop: Stop) -> list[BlobRef]:
-        """Wait until the pipeline has completed, and return the references of its outputs in order."""
+    def _output_refs(self, stop: Stop) -> tuple[list[BlobRef], Progress]:
+        """Wait until the pipeline has completed, and return the references of its outputs in order, and its state."""
         latest = {result.chunk: result._ref for result in watch(self._channel, self.id, stop)}
-        self._require_completed(self._status(stop), stop)
-        return [ref for _, ref in sorted(latest.items()) if ref]
+        final = self._require_completed(self._status(stop), stop)
+        return [ref for _, ref in sorted(latest.items()) if ref], final
 
     def _status(self, stop: Stop) -> Progress:
-        return _progress(self._channel.call("PipelineService/GetPipeline", {"id": self.id}, stop=stop, patient=True)["pipeline"])
+        return read_progress(self._channel, self.id, stop)
 
     def _require_completed(self, state: Progress, stop: Stop) -> Progress:
         if state.state == "completed":

@@ -5,7 +5,7 @@ from collections.abc import Generator, Iterator
 
 from ._channel import Channel
 from ._content import checked, download
-from ._errors import Failure, JobFailedError
+from ._errors import APIError, CorrectedError, Failure, JobFailedError
 from ._explain import pipeline_wait
 from ._stop import Stop
 from ._text import escape, escape_lines
@@ -60,7 +60,7 @@ def watch(channel: Channel, pipeline: str, stop: Stop) -> Generator[Result, None
     latest: dict[int, int] = {}  # for each chunk, a digest of its outcome; a new connection may repeat some
     wait = pipeline_wait(channel, pipeline)
     messages = channel.stream("PipelineOutcomeService/WatchResults", lambda: {"id": pipeline, "cursor": cursor}, stop, wait)
-    with contextlib.closing(messages):
+    with contextlib.closing(messages), _reporting_rewind(pipeline):
         for message in filter(None, messages):
             for fields in message.get("results", ()):
                 result = Result(channel, fields)
@@ -69,6 +69,16 @@ def watch(channel: Channel, pipeline: str, stop: Stop) -> Generator[Result, None
                     latest[result.chunk] = digest
                     yield result
             cursor = max(cursor, int(message.get("cursor", 0)))
+
+
+@contextlib.contextmanager
+def _reporting_rewind(pipeline: str) -> Iterator[None]:
+    try:
+        yield
+    except APIError as error:
+        if error.reason != "OUTPUT_CORRECTED":
+            raise
+        raise CorrectedError(f"an earlier stage of pipeline {pipeline} had a wrong output: discard all results, and read them again after wait()") from None
 
 
 def list_failures(channel: Channel, pipeline: str, stop: Stop, page_size: int = FAILURES_PER_PAGE) -> Iterator[Failure]:

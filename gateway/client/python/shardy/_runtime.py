@@ -17,6 +17,7 @@ from ._options import Options, pipeline_spec
 from ._packages import Files
 from ._pipeline import Pipeline, abandon
 from ._process import PerProcess
+from ._report import Totals
 from ._stop import Stop
 from ._waiting import Wait
 from ._wire import BlobRef, Message
@@ -67,6 +68,7 @@ class Runtime:
         self.provides = frozenset(runtime.get("provides", ()))
         self.fuel_limit = int(options.fuel or self._template["fuelLimit"])
         self._base_memory = int(runtime["memoryBytes"])
+        self.totals = Totals()  # of all pipelines that run this interpreter
         self._support = _support_files()
         # The lock is held during a compilation, so that concurrent waves do not repeat it.
         self._lock = PerProcess(threading.Lock)
@@ -122,7 +124,10 @@ class Runtime:
         channel = self._channel.operation()
         pipeline = _submit.submit(channel, spec, [Chunk(chunk) for chunk in chunks], Stop(), patient=True)["id"]
         try:
-            return Pipeline(channel, pipeline, owned=True)._output_refs(stop)
+            refs, final = Pipeline(channel, pipeline, owned=True)._output_refs(stop)
+            self.totals.submitted(len(chunks))  # Wrong bytecode would affect every call.
+            self.totals.ended(len(chunks), final.report)
+            return refs
         finally:
             if stop.is_set():
                 abandon(self._channel, pipeline, "the calls were cancelled")

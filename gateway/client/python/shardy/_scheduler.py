@@ -33,6 +33,7 @@ LINGER = 0.002  # seconds for which a loop of submit can fill a wave
 STALL = 0.5  # seconds after which a lane stops waiting for its samples
 BATCHES_PER_WORKER = 8
 MAX_RECOVERIES = 2
+NAMED_CORRECTIONS = 10
 # These reasons say that a restore or a deletion has removed something that the executor remembers.
 LOST = frozenset({"RESTORED", "BLOB_UNKNOWN", "MODULE_UNKNOWN"})
 
@@ -107,24 +108,28 @@ class Lane:
             self.retries += batches
             self._scheduler.changed.notify_all()
 
-    def corrected(self, error: CorrectedError) -> None:
-        log.warning("%s", error)
-        self._scheduler.correction = self._scheduler.correction or error
+    def corrected(self, pipeline: str, chunk: int, call: str) -> None:
+        with self._scheduler.changed:
+            first = not self._scheduler.corrections
+            self._scheduler.corrections.setdefault((pipeline, chunk), call)
+        if first:
+            log.warning("%s", self._scheduler.correction())
 
 
 class Scheduler:
     """Its dispatcher thread runs only while there are calls. Futures are never settled under its lock, because they run callbacks."""
 
-    def __init__(self, channel: Channel, runtime: Runtime, options: Options, packages: Files, seed: int | None) -> None:
+    def __init__(self, channel: Channel, runtime: Runtime, options: Options, packages: Files, seed: int | None, hold: float) -> None:
         self._channel = channel
         self._runtime = runtime
         self._options = options
         self._packages = packages
         self._seed = int.from_bytes(os.urandom(16), "little") if seed is None else seed
+        self._hold = hold
         self._pid = os.getpid()
         self._local = threading.local()
-        self.correction: CorrectedError | None = None  # the first one
         self.changed = threading.Condition()  # It guards the fields below, and the lanes.
+        self.corrections: dict[tuple[str, int], str] = {}  # by pipeline and chunk, the first call whose wrong outcome was read
         self.waiting_calls = 0
         self.waiting_bytes = 0
         self._lanes: dict[Code, Lane] = {}
@@ -149,6 +154,16 @@ class Scheduler:
                 threading.Thread(target=self._dispatch, name="shardy-dispatcher", daemon=True).start()
                 self._dispatching = True
                 atexit.register(self._cancel_at_exit)
+
+    def correction(self) -> CorrectedError:
+        """Return the error that names the corrections."""
+        with self.changed:
+            chunks = list(self.corrections)
+            names = [f"{self.corrections[pipeline, chunk]} in chunk {chunk} of pipeline {pipeline}" for pipeline, chunk in chunks[:NAMED_CORRECTIONS]]
+        if len(chunks) > len(names):
+            names.append(f"and {len(chunks) - len(names)} more")
+        message = f"results were read before their batches were found to be wrong: {', '.join(names)}"
+        return CorrectedError(message + "; read the futures again, or repeat the calls with Executor(hold=math.inf)", chunks=chunks)
 
     def close(self) -> None:
         with self.changed:
@@ -216,7 +231,7 @@ class Scheduler:
         with self.changed:
             for lane in lanes:
                 lane.last_sent = time.monotonic()
-                lane.sizer.stalled(sum(len(wave.open) for wave in lane.waves), capacity)
+                lane.sizer.stalled(sum(wave.computing() for wave in lane.waves), capacity)
 
     def _start_waves(self, lane: Lane) -> None:
         if not lane.waves:
@@ -258,7 +273,7 @@ class Scheduler:
                         self._runtime.refresh(wave.stop)
                     template = lane.template or self._runtime.template(lane.code, self._packages, self._seed, wave.stop)
                     lane.template = template
-                wave.run(pipeline_spec(self._options, template) | {"name": self._options.name or lane.code.name[-60:]})
+                wave.run(pipeline_spec(self._options, template) | {"name": self._options.name or lane.code.name[-60:]}, self._hold, self._runtime.totals)
                 return
             except APIError as error:
                 if error.reason not in LOST or attempt == MAX_RECOVERIES:

@@ -1,13 +1,16 @@
 """Submits a pipeline and supplies its input."""
 
+import functools
 import os
 from collections.abc import Sequence
 
-from ._channel import Channel, Kind
+from ._channel import Channel, Kind, log
 from ._content import chunk_inputs
 from ._errors import APIError, ConflictError, FailedPreconditionError, UnknownOutcomeError
 from ._inputs import Chunk, Parts
+from ._progress import read_progress
 from ._stop import Stop
+from ._text import escape
 from ._wire import BlobRef, Message, manifest_ref
 
 
@@ -18,7 +21,7 @@ def submit(channel: Channel, spec: Message, chunks: Sequence[Chunk], stop: Stop,
     # A release without pools would ignore the pool and give the work to any worker. It lacks this procedure.
     procedure = "PoolService/SubmitRestrictedPipeline" if spec["pool"] else "PipelineService/SubmitPipeline"
     try:
-        return channel.call(procedure, request, Kind.SUBMISSION, stop, patient=patient)
+        response = channel.call(procedure, request, Kind.SUBMISSION, stop, patient=patient)
     except UnknownOutcomeError as error:
         error.request_id = request_id
         error.args = (f"{error}; the pipeline may have been accepted, so repeat the submission with request_id={request_id!r}",)
@@ -27,6 +30,27 @@ def submit(channel: Channel, spec: Message, chunks: Sequence[Chunk], stop: Stop,
         if spec["pool"] and error.code == "unimplemented":
             raise FailedPreconditionError("the orchestrator runs a release without pools: upgrade it", "failed_precondition", "NO_POOLS") from None
         raise
+    if bound := spec["stages"][0]["policy"]["maxWrongPerMillion"]:
+        _report_bound(channel, response["id"], bound, stop)
+    return response
+
+
+def _report_bound(channel: Channel, pipeline: str, bound: int, stop: Stop) -> None:
+    """Log the cost of a bound. A release without samples refuses a bound unless it has an allowance, which promises less."""
+    try:
+        status = read_progress(channel, pipeline, stop)
+    except APIError as error:  # The caller must still learn the pipeline's ID.
+        log.warning("cannot confirm the bound of pipeline %s: %s", escape(pipeline), error)
+        return
+    if status.max_wrong_per_million:
+        log.info("pipeline %s: %s", escape(pipeline), status.estimate)
+    else:
+        _warn_once_of_allowance(channel.address, bound)
+
+
+@functools.lru_cache(maxsize=64)
+def _warn_once_of_allowance(address: str, bound: int) -> None:
+    log.warning("%s applies max_wrong_per_million=%d only through its allowance, as a mean over many runs: upgrade it for a bound on each run", address, bound)
 
 
 def skip_known(parts: Parts, known: Sequence[Message]) -> None:

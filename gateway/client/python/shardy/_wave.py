@@ -3,7 +3,7 @@
 import contextlib
 import itertools
 import threading
-from collections.abc import Collection
+from collections.abc import Collection, Iterator
 from typing import Any, Protocol
 
 from . import _submit
@@ -11,16 +11,19 @@ from ._batching import SAMPLES, Sample, split
 from ._calls import call_text
 from ._channel import Channel
 from ._codec import DecodeError, encode
-from ._errors import CorrectedError, DataError, JobFailedError
+from ._errors import DataError, JobFailedError
 from ._future import Future
+from ._hold import Hold
 from ._inputs import Chunk
 from ._outcomes import decode_value, remote_error, split_output
 from ._pipeline import Pipeline, abandon
-from ._results import Result, job_failure, watch
+from ._report import Totals
+from ._results import Result, job_failure
 from ._stop import Stop, Stopped
-from ._wire import Message
+from ._wire import BlobRef, Message
 
 Batch = list[Future[Any]]
+Outcome = tuple[Future[Any], Any, Exception | None]
 
 _NO_ERROR = object()
 
@@ -30,7 +33,7 @@ class Owner(Protocol):
 
     def measured(self, samples: list[Sample]) -> None: ...
     def retry(self, batches: list[Batch]) -> None: ...
-    def corrected(self, error: CorrectedError) -> None: ...
+    def corrected(self, pipeline: str, chunk: int, call: str) -> None: ...
 
 
 def encode_batch(batch: Batch) -> bytes:
@@ -52,6 +55,9 @@ class Wave:
         self._owner = owner
         self._batches = batches
         self._chunks: list[Chunk] = []
+        self._arrived: set[int] = set()
+        self._delivered: dict[int, tuple[str, BlobRef | None]] = {}  # the job and the output of each chunk that is not open
+        self._ended = threading.Event()
         self._shipped = shipped
         self._fuel_limit = fuel_limit
         self._unmeasured = set(range(min(len(batches), SAMPLES + (not batches[0])))) if sampled else set()
@@ -68,7 +74,7 @@ class Wave:
             if not self._remaining:
                 self.stop.set()
 
-    def run(self, spec: Message) -> None:
+    def run(self, spec: Message, hold_seconds: float, totals: Totals) -> None:
         """Compute the batches. After an error it may be called again, and then delivers those that are still open."""
         self._channel = self._channel.operation()
         self._stop_if_unwanted()
@@ -76,19 +82,25 @@ class Wave:
         chunks = self._chunks = self._chunks or [Chunk(encode_batch(batch)) for batch in self._batches]
         # The submission is not interrupted, because only its response tells which pipeline to cancel.
         pipeline = _submit.submit(self._channel, {**spec, "maxFailures": len(chunks)}, chunks, Stop(), patient=True)["id"]
+        totals.submitted(len(chunks))
         try:
-            with contextlib.closing(watch(self._channel, pipeline, self.stop)) as results:
+            hold = Hold(self._channel, pipeline, hold_seconds, self.stop)
+            with contextlib.closing(hold.early(self._note_arrival)) as results:
                 for result in results:
-                    self._receive(result)
-                    if any(self.open.values()):
-                        self._stop_if_unwanted()
+                    self._receive_early(pipeline, result)
+            report = hold.status.report
+            totals.ended(len(chunks), report)
+            # A pipeline that was cancelled may still have the outputs of a caught worker.
+            suspect = hold.status.state != "completed" and report and report.caught_workers
+            for result in hold.rest():
+                if not (suspect and result.ok):
+                    self._receive(pipeline, result)
         except BaseException:
             if self.open:
                 abandon(self._channel, pipeline, "the calls were cancelled")
             raise
         if self.open:
-            handle = Pipeline(self._channel, pipeline, owned=True)
-            handle._require_completed(handle._status(self.stop), self.stop)
+            Pipeline(self._channel, pipeline, owned=True)._require_completed(hold.status, self.stop)
             raise DataError(f"pipeline {pipeline} has completed without a result for chunk {min(self.open)}")
 
     def fail(self, error: BaseException) -> None:
@@ -101,22 +113,49 @@ class Wave:
 
     def release(self) -> None:
         """Remove the references from the calls to the wave, so that a future does not keep the others in memory."""
+        self._ended.set()
         for call in itertools.chain.from_iterable(self._batches):
             if call._on_cancel == self._stop_if_unwanted:
                 call._on_cancel = None
 
-    def _receive(self, result: Result) -> None:
+    def computing(self) -> int:
+        """Return the number of batches for which no outcome has arrived."""
+        return len(self._batches) - len(self._arrived)
+
+    def _note_arrival(self, result: Result) -> None:
+        self._arrived.add(result.chunk)
+        if result.chunk in self._unmeasured:
+            self._measure(result, len(self._batches[result.chunk]))
+
+    def _receive_early(self, pipeline: str, result: Result) -> None:
+        for call in self.open.get(result.chunk, ()):
+            call._checks_ended = self._ended
+        self._receive(pipeline, result)
+        if any(self.open.values()):
+            self._stop_if_unwanted()
+
+    def _receive(self, pipeline: str, result: Result) -> None:
         if result.chunk not in self.open:
-            self._report_correction(result)
+            self._correct(pipeline, result)
             return
         batch = self.open[result.chunk]
-        if result.chunk in self._unmeasured:
-            self._measure(result, len(batch))
-        if result.ok:
-            self._deliver(batch, result)
-        elif batch:
-            self._fail_or_split(batch, result)
+        for call, value, error in self._outcomes(batch, result, retry=len(batch) > 1):
+            call._settle(result.job, value, error)
+        self._delivered[result.chunk] = (result.job, result._ref)
         del self.open[result.chunk]
+
+    def _correct(self, pipeline: str, result: Result) -> None:
+        """Replace the outcomes that an earlier result of the chunk has decided. Calls that were retried have their own."""
+        job, ref = self._delivered[result.chunk]
+        if ref == result._ref:
+            return
+        seen = []
+        for call, value, error in self._outcomes(self._batches[result.chunk], result, retry=False):
+            if call.job == job and not call.cancelled() and call._correct(result.job, value, error):
+                seen.append(call)
+        self._delivered[result.chunk] = (result.job, result._ref)
+        if seen:
+            self._owner.corrected(pipeline, result.chunk, _text(seen[0]))
 
     def _measure(self, result: Result, calls: int) -> None:
         if result._ref:
@@ -128,25 +167,30 @@ class Wave:
         if not self._unmeasured:
             self._owner.measured(self._samples)
 
-    def _deliver(self, batch: Batch, result: Result) -> None:
+    def _outcomes(self, batch: Batch, result: Result, retry: bool) -> Iterator[Outcome]:
+        """Yield the outcomes of a batch. With retry, calls that may have failed because of others are sent again instead."""
+        if not result.ok:
+            yield from self._failures(batch, result, retry)
+            return
         try:
             values, errors = split_output(result._read(self.stop), len(batch))
         except DecodeError as error:
-            if len(batch) > 1:
+            if retry:
                 self._split(batch)
-            elif batch:
-                batch[0]._settle(result.job, None, _unreadable(batch[0], result.job, error))
+                return
+            for call in batch:
+                yield call, None, _unreadable(call, result.job, error)
             return
         again = []
         for position, (call, value) in enumerate(zip(batch, values, strict=True)):
             if type(value) is not bytes and position not in errors:
-                call._settle(result.job, value, None)
+                yield call, value, None
                 continue
             value, raised = self._decode(call, result.job, value, errors.get(position, _NO_ERROR))
-            if isinstance(raised, MemoryError) and len(batch) > 1:  # The other calls may have taken the memory.
+            if isinstance(raised, MemoryError) and retry:  # The other calls may have taken the memory.
                 again.append([call])
             else:
-                call._settle(result.job, value, raised)
+                yield call, value, raised
         if again:
             self._owner.retry(again)
 
@@ -161,26 +205,18 @@ class Wave:
         error.item, error.keywords = call.item, call.keywords
         return None, error
 
-    def _fail_or_split(self, batch: Batch, result: Result) -> None:
+    def _failures(self, batch: Batch, result: Result, retry: bool) -> Iterator[Outcome]:
         failure = job_failure(self._channel, result, self.stop)
-        if failure.status and len(batch) > 1:
+        if failure.status and retry:
             self._split(batch)
             return
         remedy = "; divide the work into smaller calls" if failure.status == "out_of_fuel" else ""
         details = "".join(f"\n  | {line}" for line in failure.stderr.splitlines())
         for call in batch:
-            call._settle(result.job, None, JobFailedError(f"{_text(call)} failed in job {result.job}: {failure.cause}{remedy}{details}", failure))
+            yield call, None, JobFailedError(f"{_text(call)} failed in job {result.job}: {failure.cause}{remedy}{details}", failure)
 
     def _split(self, batch: Batch) -> None:
         self._owner.retry([batch[part.start : part.stop] for part in split(len(batch))])
-
-    def _report_correction(self, result: Result) -> None:
-        delivered = [call for call in self._batches[result.chunk] if call.job == result.job and not call.cancelled()]
-        if delivered and result.corrected:
-            for call in delivered:
-                call.corrected = True
-            message = f"job {result.job} was found to be wrong after it had decided {len(delivered)} calls, beginning with {_text(delivered[0])}"
-            self._owner.corrected(CorrectedError(message + ": discard their results, and submit them again"))
 
 
 def _text(call: Future[Any]) -> str:

@@ -183,6 +183,24 @@ class ProgramTest(unittest.TestCase):
 
 
 class OwnOrchestratorTest(unittest.TestCase):
+    def test_colluders_do_not_change_the_outputs(self) -> None:
+        inputs = [b"chunk %d" % n for n in range(200)]
+        site = deployment.Deployment("dev", "--workers", "4", "--colluders", "2")
+        self.addCleanup(site.stop)
+        site.wait_for_workers(6)
+        client = site.client()
+        pipeline = client.submit(client.admit(echo()), inputs, shardy.Options(max_wrong_per_million=1000, redundancy=1))
+        self.assertTrue(pipeline.status().estimate)
+        outputs = [result.data for result in pipeline.results(ordered=True)]
+        prefix = outputs[0].removesuffix(inputs[0])
+        self.assertEqual(outputs, [prefix + chunk for chunk in inputs])
+        self.assertEqual(pipeline.read(), b"".join(outputs))
+        status = pipeline.status()
+        assert status.report
+        self.assertEqual((status.max_wrong_per_million, status.report.max_wrong_per_million), (1000, 0))
+        self.assertGreater(status.report.wrong, 0)
+        self.assertIn("checked 200 of 200 chunks", status.statement)
+
     def test_tokens_tls_and_contexts(self) -> None:
         files = deployment.directory()
         if not shutil.which("openssl"):

@@ -74,12 +74,12 @@ class ResultTest(unittest.TestCase):
             result(0, b"forged", hashed=b"honest")
 
     def test_ordered_reader_gets_a_correction_or_an_error(self) -> None:
-        held = Reorderer(ordered=True)
+        held = Reorderer("P", ordered=True)
         self.assertEqual(self.deliver(held, 1, b"wrong") + self.deliver(held, 1, b"right"), [])
         self.assertEqual(self.deliver(held, 0, b"first"), [b"first", b"right"])
         with self.assertRaisesRegex(shardy.CorrectedError, "chunk 0"):
             self.deliver(held, 0, b"corrected")
 
     def test_unordered_reader_gets_the_chunk_again(self) -> None:
-        held = Reorderer(ordered=False)
+        held = Reorderer("P", ordered=False)
         self.assertEqual(self.deliver(held, 1, b"wrong") + self.deliver(held, 1, b"right"), [b"wrong", b"right"])

@@ -1,0 +1,95 @@
+"""Says how well work was checked."""
+
+import threading
+from dataclasses import dataclass, replace
+
+from ._process import PerProcess
+from ._wire import Message
+
+UNBOUNDED = 1_000_000
+VOTES_ALONE = "checked no chunk at random: the result rests on votes alone"
+
+
+@dataclass(frozen=True)
+class Report:
+    """The referee's checks of a pipeline. It claims no bound until the pipeline has completed."""
+
+    chunks: int = 0  # those with an output
+    checked: int = 0  # those that the referee has computed, for any reason
+    sampled: int = 0  # those in the random sample on which the bound rests
+    wrong: int = 0  # results that were replaced
+    recomputed: int = 0  # times that a chunk was given to other workers, because one of its workers was caught
+    caught_workers: int = 0
+    max_wrong_per_million: int = UNBOUNDED  # 0 if the referee has computed every chunk
+    confidence_percent: int = 0
+
+
+def parse_report(message: Message, completed: bool) -> Report:
+    return Report(
+        chunks=message.get("chunks", 0),
+        checked=message.get("checked", 0),
+        sampled=message.get("sampled", 0),
+        wrong=message.get("wrong", 0),
+        recomputed=message.get("recomputed", 0),
+        caught_workers=message.get("caughtWorkers", 0),
+        max_wrong_per_million=message.get("maxWrongPerMillion", 0) if completed and message.get("sampled") else UNBOUNDED,
+        confidence_percent=message.get("confidencePercent", 0),
+    )
+
+
+class Totals:
+    """Combines the reports of an executor's pipelines. It is safe for concurrent use.
+
+    Each bound holds with its own confidence, so the totals claim only the weakest one, and claim it for each pipeline.
+    """
+
+    def __init__(self) -> None:
+        self._lock = PerProcess(threading.Lock)  # It guards the fields below.
+        self._pipelines = 0
+        self._unbounded = 0  # pipelines that have not completed, or have no sampled chunk
+        self._sum = Report(max_wrong_per_million=0, confidence_percent=100)
+
+    def submitted(self, chunks: int) -> None:
+        with self._lock.get():
+            self._pipelines += 1
+            self._unbounded += 1
+            self._sum = replace(self._sum, chunks=self._sum.chunks + chunks)
+
+    def ended(self, chunks: int, report: Report | None) -> None:
+        """Add the report of a pipeline that was submitted with so many chunks."""
+        if report is None:
+            return
+        with self._lock.get():
+            old = self._sum
+            self._unbounded -= report.max_wrong_per_million < UNBOUNDED
+            self._sum = Report(
+                chunks=old.chunks - chunks + report.chunks,
+                checked=old.checked + report.checked,
+                sampled=old.sampled + report.sampled,
+                wrong=old.wrong + report.wrong,
+                recomputed=old.recomputed + report.recomputed,
+                caught_workers=max(old.caught_workers, report.caught_workers),
+                max_wrong_per_million=max(old.max_wrong_per_million, report.max_wrong_per_million),
+                confidence_percent=min(old.confidence_percent, report.confidence_percent),
+            )
+
+    def report(self) -> Report:
+        with self._lock.get():
+            if self._unbounded or not self._pipelines:
+                return replace(self._sum, max_wrong_per_million=UNBOUNDED, confidence_percent=0)
+            return self._sum
+
+    def statement(self) -> str:
+        with self._lock.get():
+            total = self._sum
+            checked = f"checked {total.sampled:,} of {total.chunks:,} chunks"
+            if not total.sampled:
+                text = VOTES_ALONE
+            elif self._unbounded:
+                text = f"{checked} at random: the results of {self._unbounded:,} of {self._pipelines:,} pipelines rest on votes alone"
+            elif total.max_wrong_per_million:
+                bound = f"fewer than {total.max_wrong_per_million / 10_000:g}% are wrong"
+                text = f"{checked} at random, 0 wrong: in each pipeline, {bound}, with {total.confidence_percent}% confidence for that pipeline"
+            else:
+                text = f"{checked}, 0 wrong: the referee has confirmed them all"
+        return f"{text}; earlier, replaced {total.wrong:,} of the results" if total.wrong else text
