@@ -15,7 +15,7 @@ import (
 func UsingTypes() []string {
 	return []string{
 		"JobSubmitted", "ResultReturned", "RefereeDecided", "PipelineSubmitted", "PipelineResumed", "StageStarted", "ChunksAdded",
-		"ModuleAdmitted", "ContentClaimed",
+		"JobsSettled", "ModuleAdmitted", "ContentClaimed",
 	}
 }
 
@@ -45,6 +45,13 @@ func Uses(stream string, fact events.Fact) (blobs []*eventv1.BlobRef, manifest *
 		manifest = f.Manifest
 	case *eventv1.ChunksAdded:
 		manifest = f.Part.GetManifest()
+	case *eventv1.JobsSettled:
+		// A job that is deleted or a dead letter does not record the referee's output, so only its pipeline has that.
+		for _, j := range f.Jobs {
+			if j.GetCorrected() && j.GetChecked() {
+				blobs = append(blobs, j.Output)
+			}
+		}
 	case *eventv1.ModuleAdmitted:
 		blobs = []*eventv1.BlobRef{{Sha256: f.Name, Size: f.Size}, f.Source}
 	case *eventv1.ContentClaimed:

@@ -63,6 +63,8 @@ func commandHasSecret(c *eventv1.Command) bool {
 		return len(k.ReuseVerdict.GetSpec().GetKnownChecksum()) > 0
 	case *eventv1.Command_ResumePipeline:
 		return len(k.ResumePipeline.GetTemplate().GetKnownChecksum()) > 0
+	case *eventv1.Command_ReviewJob:
+		return k.ReviewJob.GetRuling() != nil
 	case *eventv1.Command_RecordReplica, *eventv1.Command_RecordReferee, *eventv1.Command_ReturnResult:
 		return true
 	}
@@ -74,7 +76,7 @@ func commandHasSecret(c *eventv1.Command) bool {
 // content, so they stay hidden from callers who may not read content even after the job is decided.
 // Either argument may be nil, and both MUST be private copies.
 func CutStderr(f events.Fact, c *eventv1.Command) (cut bool) {
-	for _, m := range []any{f, c.GetReturnResult(), c.GetRecordReplica(), c.GetRecordReferee()} {
+	for _, m := range []any{f, c.GetReturnResult(), c.GetRecordReplica(), c.GetRecordReferee(), c.GetReviewJob().GetRuling()} {
 		m, ok := m.(interface{ GetDiagnosis() *eventv1.Diagnosis })
 		if !ok {
 			continue
@@ -135,6 +137,10 @@ func Cut(f events.Fact, c *eventv1.Command) {
 	case *eventv1.Command_RecordReferee:
 		if k.RecordReferee != nil {
 			k.RecordReferee.Output = nil
+		}
+	case *eventv1.Command_ReviewJob:
+		if ruling := k.ReviewJob.GetRuling(); ruling != nil {
+			ruling.Output = nil
 		}
 	case *eventv1.Command_ReturnResult:
 		if k.ReturnResult != nil {

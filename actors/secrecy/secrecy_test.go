@@ -128,6 +128,7 @@ func TestCommandWithoutBodyDoesNotPanic(t *testing.T) {
 		{Kind: &eventv1.Command_SubmitJob{}},
 		{Kind: &eventv1.Command_RecordReplica{}},
 		{Kind: &eventv1.Command_RecordReferee{}},
+		{Kind: &eventv1.Command_ReviewJob{}},
 		{Kind: &eventv1.Command_ReturnResult{}},
 	} {
 		Holds(nil, c)

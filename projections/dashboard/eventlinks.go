@@ -190,6 +190,10 @@ func submitsChunk(cause, effect decodedRecord) bool {
 	if !ok || s.GetSpec().GetPipeline() == "" || cause.Stream != actors.PipelineAddress(s.Spec.Pipeline).Stream() {
 		return false
 	}
+	if s.Spec.Recomputation > 0 {
+		f, ok := cause.Fact.(*eventv1.RecomputationStarted)
+		return ok && f.Stage == s.Spec.Stage && slices.Contains(f.Chunks, s.Spec.Chunk)
+	}
 	switch f := cause.Fact.(type) {
 	case *eventv1.PipelineResumed:
 		return s.Spec.Resumption > 0
@@ -201,9 +205,15 @@ func submitsChunk(cause, effect decodedRecord) bool {
 	return false
 }
 
+// chunkOutcomes is a fact with the outcomes of jobs: JobsSettled or RecomputationEnded.
+type chunkOutcomes interface {
+	GetStage() uint32
+	GetJobs() []*eventv1.SettledJob
+}
+
 // settlesChunk reports whether effect is a pipeline's record of the job outcome in cause.
 func settlesChunk(cause, effect decodedRecord) bool {
-	settled, ok := effect.Fact.(*eventv1.JobsSettled)
+	settled, ok := effect.Fact.(chunkOutcomes)
 	if !ok {
 		return false
 	}
@@ -212,14 +222,14 @@ func settlesChunk(cause, effect decodedRecord) bool {
 		return false
 	}
 	job, _ := idOfStream(cause.Stream, actors.JobType)
-	return slices.ContainsFunc(settled.Jobs, func(j *eventv1.SettledJob) bool {
+	return slices.ContainsFunc(settled.GetJobs(), func(j *eventv1.SettledJob) bool {
 		if f, ok := cause.Fact.(*eventv1.VerdictReused); ok {
-			return j.GetReused() == job && f.Pipeline == pipeline && f.Stage == settled.Stage && f.Chunk == j.GetChunk()
+			return j.GetReused() == job && f.Pipeline == pipeline && f.Stage == settled.GetStage() && f.Chunk == j.GetChunk()
 		}
 		if j.GetReused() != "" {
 			return j.Corrected && j.Reused == job && events.Corrects(cause.Fact)
 		}
-		return endsJob(cause.Fact) && slices.Contains(settledJobs(pipeline, settled.Stage, j), job)
+		return endsJob(cause.Fact) && slices.Contains(settledJobs(pipeline, settled.GetStage(), j), job)
 	})
 }
 
@@ -321,9 +331,9 @@ func jobsOf(pipeline string, f events.Fact) []string {
 		for i := range min(f.Chunks, maxRelatedJobs) {
 			add(f.Stage, i)
 		}
-	case *eventv1.JobsSettled:
-		for _, j := range f.Jobs[:min(len(f.Jobs), maxRelatedJobs)] {
-			jobs = append(jobs, settledJobs(pipeline, f.Stage, j)...)
+	case chunkOutcomes:
+		for _, j := range f.GetJobs()[:min(len(f.GetJobs()), maxRelatedJobs)] {
+			jobs = append(jobs, settledJobs(pipeline, f.GetStage(), j)...)
 		}
 	}
 	return jobs
@@ -398,6 +408,14 @@ func commandOrigin(c *eventv1.Command) string {
 		return "a client submitted the pipeline"
 	case *eventv1.Command_SettleJobs:
 		return "jobs of the pipeline finished"
+	case *eventv1.Command_DrawSample:
+		return "the stage needed a new random sample"
+	case *eventv1.Command_RecordChecks:
+		return "the referee computed chunks of the pipeline"
+	case *eventv1.Command_DistrustWorkers, *eventv1.Command_RecomputeChunks:
+		return "workers of the pipeline were caught or banned"
+	case *eventv1.Command_CloseSample:
+		return "the sample was large enough, or its time was over"
 	case *eventv1.Command_StartStage:
 		return "the outputs of the previous stage were gathered"
 	case *eventv1.Command_FailPipeline:

@@ -25,6 +25,7 @@ type jobView struct {
 	Delete            *form
 	Deleted           string // when and by whom the content was deleted
 	Ballot            ballot
+	Checks            []richText
 	Timeline          timeline
 	Attempts          table
 	WaitReasons       []string
@@ -96,6 +97,10 @@ func (pg *jobPages) show(ctx context.Context, q *pageRequest) (any, error) {
 		if j.Pipeline == "" && j.Tenant != "" {
 			v.Delete = deleteForm("job", j.ID, v.Cancel != nil)
 		}
+	}
+	v.Checks, err = pg.checkNotes(ctx, j)
+	if err != nil {
+		return nil, err
 	}
 	v.History, err = pg.log.jobHistory(ctx, q, j)
 	return v, err

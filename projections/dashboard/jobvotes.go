@@ -155,7 +155,7 @@ func verdictSummary(j *readmodel.Job, staff bool) (richText, tone) {
 	}
 	switch {
 	case j.Refereeing:
-		return richText{textf("The referee is computing the chunk, because the results were inconclusive or the job was selected for a spot check.")}, toneMismatch
+		return richText{textf("The referee is computing the chunk, because the results were inconclusive or the job was selected for a check.")}, toneMismatch
 	case len(j.Votes) > 1:
 		return richText{textf("The results differ: one result must lead the next by %d. %s.", j.Policy.GetMargin(), openSlots(j))}, toneMismatch
 	case len(j.Votes) == 1:
@@ -185,6 +185,9 @@ func verdictBasis(j *readmodel.Job) string {
 		}
 		return fmt.Sprintf("Verified by the referee, which computed %s itself: %s", computed, narrate.Agreement(len(v.Agreeing), len(v.Contradicted)))
 	case eventv1.VerdictBasis_VERDICT_BASIS_SINGLE:
+		if j.Spec.GetSampling() == eventv1.Sampling_SAMPLING_BOUNDED {
+			return "Accepted from one worker; the pipeline completes only when the referee's sample has established its bound"
+		}
 		return "Accepted from one worker, because results of stress jobs are not compared"
 	case eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER:
 		return fmt.Sprintf("Accepted from one worker whose results the referee has often confirmed; the referee checks %s such results", allowance.Often(v.CheckedPerMillion))

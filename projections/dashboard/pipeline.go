@@ -26,6 +26,7 @@ type pipelineView struct {
 	State             badge
 	Summary           string
 	Properties        []property
+	Checks            checksPanel
 	Cancel            *form
 	Delete            *form
 	Deleted           string // when and by whom the content was deleted
@@ -102,7 +103,7 @@ func (pg *pipelinePages) show(ctx context.Context, q *pageRequest) (any, error) 
 	}
 	v := &pipelineView{
 		ID: p.ID, Name: pipelineName(&p.PipelineRow), State: pipelineBadge(&p.PipelineRow), Summary: pipelineSummary(p),
-		Properties: pipelineProperties(p, q.Now), Jobs: withQuery(linkJobs(), "pipeline", p.ID),
+		Properties: pipelineProperties(p, q.Now), Jobs: withQuery(linkJobs(), "pipeline", p.ID), Checks: newChecksPanel(p, q.Viewer),
 	}
 	if q.Viewer.Staff() {
 		v.Stream = linkStream(actors.PipelineAddress(p.ID).Stream())

@@ -190,6 +190,9 @@ func timeRemaining(p *readmodel.PipelineRow, now time.Time) string {
 	if p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
 		return ""
 	}
+	if awaitsChecks(p) {
+		return "waiting for the checks"
+	}
 	ran := now.Sub(p.StageStarted)
 	if p.Settled == 0 || p.Chunks == 0 || p.StageStarted.IsZero() || ran <= 0 {
 		return "no estimate until a chunk is done"

@@ -60,7 +60,7 @@ func factTone(f events.Fact) tone {
 		return toneVerified
 	case *eventv1.JobDeadLettered, *eventv1.ResultRejected, *eventv1.AssignmentDeadLettered,
 		*eventv1.ChallengeFailed, *eventv1.AdmissionRejected, *eventv1.WorkerBanned, *eventv1.WorkerQuarantined,
-		*eventv1.PipelineFailed, *eventv1.ModuleRefused:
+		*eventv1.PipelineFailed, *eventv1.ModuleRefused, *eventv1.WorkersDistrusted:
 		return toneDead
 	case *eventv1.ReplicaFailed:
 		if f.Reason == eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED {
@@ -68,8 +68,13 @@ func factTone(f events.Fact) tone {
 		}
 		return toneDead
 	case *eventv1.SpareOpened, *eventv1.ConsensusMismatch, *eventv1.AckTimedOut, *eventv1.ExecutionTimedOut, *eventv1.AssignmentStripped,
-		*eventv1.RefereeRequested, *eventv1.JobRequeued, *eventv1.WorkerDrained, *eventv1.JobCancelled, *eventv1.PipelineCancelled:
+		*eventv1.JobRequeued, *eventv1.WorkerDrained, *eventv1.JobCancelled, *eventv1.PipelineCancelled,
+		*eventv1.RecomputationStarted, *eventv1.PipelineRewound:
 		return toneMismatch
+	case *eventv1.RefereeRequested:
+		if f.Sample == "" {
+			return toneMismatch
+		}
 	case *eventv1.ReliabilityChanged:
 		if readmodel.Caught(f.GetDelta()) {
 			return toneDead

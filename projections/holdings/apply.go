@@ -193,6 +193,10 @@ func (s state) applyPipeline(id string, fact events.Fact, used []use, atUs int64
 		p.work = s.newWork(submission.Spec.GetTenant())
 	}
 	for _, u := range used {
+		if p.deleted { // A correction has arrived after the deletion.
+			s.changeBlob(u, (*blob).noteUnheld)
+			continue
+		}
 		s.holdForPipeline(id, &p, u)
 	}
 	switch fact.(type) {

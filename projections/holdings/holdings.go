@@ -6,7 +6,8 @@
 //     that a worker or the referee returned for it. Of these results, only a verdict's output counts
 //     for the tenant, so that a dishonest worker cannot use up its quota.
 //   - A pipeline holds the same for its stages, its manifests with their chunks, and the outputs that
-//     it has reused. Its jobs hold only their results, and their inputs if a manifest cannot be read.
+//     it has reused or that the referee has corrected. Its jobs hold only their results, and their inputs
+//     if a manifest cannot be read. Recomputations and discarded stages are held like all others.
 //   - An upload is held by its claim, which counts for each tenant of the token that sent it.
 //   - A module holds its source. A claim on the source lasts as long as one on the module would.
 //

@@ -139,3 +139,24 @@ func TestUploadGoesWithItsPipeline(t *testing.T) {
 	upload("late")
 	x.wantErased(request, "never added", "late")
 }
+
+func TestPipelineIsErasedWithRecomputationsAndDiscardedStages(t *testing.T) {
+	x := newFixture(t)
+	stream := "pipeline-" + idOf("p")
+	compute := func(output string, stage, recomputation uint32) {
+		spec := &eventv1.JobSpec{Tenant: "ann", Pipeline: idOf("p"), Stage: stage, Recomputation: recomputation}
+		x.write("job-"+idOf(output), &eventv1.JobSubmitted{Spec: spec})
+		x.write("assignment-"+idOf(output)+"-0", &eventv1.ResultReturned{Output: refOf(output)})
+		x.write("job-"+idOf(output), &eventv1.TaskVerified{Output: refOf(output)})
+	}
+	x.write(stream, &eventv1.PipelineSubmitted{Spec: &eventv1.PipelineSpec{Tenant: "ann"}})
+	compute("wrong", 0, 0)
+	x.write(stream, &eventv1.StageStarted{Stage: 1, Manifest: refOf("old manifest")})
+	compute("discarded", 1, 0)
+	compute("recomputed", 0, 1)
+	x.write(stream, &eventv1.PipelineRewound{}, &eventv1.StageStarted{Stage: 1, Manifest: refOf("new manifest")})
+	x.write("job-"+idOf("wrong"), &eventv1.RefereeDecided{Again: true, Output: refOf("checked")})
+	x.write(stream, &eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{{Verified: true, Corrected: true, Checked: true, Output: refOf("filled hole")}}})
+	request := &eventv1.DeletionRequested{Scope: eventv1.DeletionScope_DELETION_SCOPE_PIPELINE, Tenant: "ann", Work: idOf("p"), Cancel: true}
+	x.wantErased(request, "wrong", "discarded", "recomputed", "checked", "filled hole", "old manifest", "new manifest")
+}

@@ -13,7 +13,7 @@ import (
 var decodedTypes = map[string]bool{
 	"JobSubmitted": true, "TaskVerified": true, "JobDeadLettered": true, "RefereeDecided": true, "ResultReturned": true,
 	"ResultRejected": true, "AssignmentStripped": true, "WorkerAdmitted": true, "AdmissionRejected": true,
-	"ChallengePassed": true, "ChallengeFailed": true,
+	"ChallengePassed": true, "ChallengeFailed": true, "RefereeRequested": true, "RecomputationStarted": true, "JobsSettled": true,
 }
 
 // count updates the series for one record. The fact is nil unless its type is in decodedTypes.
@@ -61,8 +61,28 @@ func (m *Metrics) count(r *events.Record, fact events.Fact) {
 		s.challenges.WithLabelValues(label(f.GetKind().String(), "CHALLENGE_KIND_"), "passed").Inc()
 	case *eventv1.ChallengeFailed:
 		s.challenges.WithLabelValues(label(f.GetKind().String(), "CHALLENGE_KIND_"), "failed").Inc()
+	case *eventv1.RefereeRequested, *eventv1.RecomputationStarted, *eventv1.JobsSettled:
+		s.countSample(f)
 	default:
 		m.countType(r)
+	}
+}
+
+// countSample counts the checks of pipelines and their consequences.
+func (s *series) countSample(fact events.Fact) {
+	switch f := fact.(type) {
+	case *eventv1.RefereeRequested:
+		if f.GetSample() != "" {
+			s.checks.Inc()
+		}
+	case *eventv1.RecomputationStarted:
+		s.recomputed.Add(float64(len(f.GetChunks())))
+	case *eventv1.JobsSettled:
+		for _, j := range f.GetJobs() {
+			if j.GetCorrected() {
+				s.replaced.Inc()
+			}
+		}
 	}
 }
 
@@ -89,7 +109,7 @@ func (m *Metrics) countType(r *events.Record) {
 		s.quarantined.Inc()
 	case "WorkerBanned":
 		s.banned.Inc()
-	case "PipelineSubmitted", "PipelineCompleted", "PipelineFailed", "PipelineCancelled", "PipelineResumed":
+	case "PipelineSubmitted", "PipelineCompleted", "PipelineFailed", "PipelineCancelled", "PipelineResumed", "PipelineRewound":
 		s.pipelines.WithLabelValues(strings.ToLower(r.Type[len("Pipeline"):])).Inc()
 	}
 }

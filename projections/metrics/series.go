@@ -20,6 +20,9 @@ type series struct {
 	refuted     prometheus.Counter
 	corrected   prometheus.Counter
 	reused      prometheus.Counter
+	checks      prometheus.Counter
+	recomputed  prometheus.Counter
+	replaced    prometheus.Counter
 	waves       prometheus.Counter
 	spares      prometheus.Counter
 	referees    *prometheus.CounterVec // by outcome
@@ -85,6 +88,9 @@ func newSeries() *series {
 		refuted:     counter("votes_refuted_total", "Jobs in which a check by the referee found that the workers had agreed on a wrong result."),
 		corrected:   counter("verdicts_corrected_total", "Verdicts that were found to be wrong after they had taken effect."),
 		reused:      counter("chunks_reused_total", "Chunks of pipelines that took an earlier verdict instead of being computed."),
+		checks:      counter("sample_checks_total", "Jobs that the referee has computed for the sample of a pipeline."),
+		recomputed:  counter("chunks_recomputed_total", "Times that a chunk was given to other workers, because one of its workers was caught."),
+		replaced:    counter("chunks_corrected_total", "Accepted outcomes of chunks that a check or a recomputation has replaced by different ones."),
 		waves:       counter("waves_opened_total", "Waves opened after the first wave of a round."),
 		spares:      counter("spares_opened_total", "Spare replicas opened for tasks that ran far longer than similar ones."),
 		referees:    vector("referee_runs_total", "Referee runs by outcome. The referee recomputes jobs that are disputed or randomly selected for a check.", "outcome"),
@@ -99,7 +105,7 @@ func newSeries() *series {
 		challenges:  vector("challenges_total", "Benchmark challenges of workers, by kind and outcome.", "kind", "outcome"),
 		banned:      counter("workers_banned_total", "Workers that were banned."),
 		quarantined: counter("workers_quarantined_total", "Times that a worker was quarantined for wrong results or failed tasks."),
-		pipelines:   vector("pipelines_total", "Pipelines that were submitted, completed, failed, cancelled or resumed.", "event"),
+		pipelines:   vector("pipelines_total", "Pipelines that were submitted, completed, failed, cancelled, resumed or rewound to an earlier stage.", "event"),
 		latency:     histogram("job_duration_seconds", "Time from submission to verification in seconds, for jobs submitted since the process started."),
 		run:         histogram("run_duration_seconds", "Time from a worker's acknowledgement of a task to its result, in seconds."),
 	}
@@ -109,7 +115,7 @@ func (s *series) all() []prometheus.Collector {
 	return []prometheus.Collector{
 		s.events, s.submitted, s.decided, s.deadLetters, s.requeued, s.mismatches, s.refuted, s.corrected, s.reused, s.waves, s.spares, s.referees, s.replicas, s.fuel,
 		s.attempts, s.returned, s.rejected, s.stripped, s.admitted, s.refused, s.challenges, s.banned, s.quarantined, s.pipelines,
-		s.latency, s.run,
+		s.checks, s.recomputed, s.replaced, s.latency, s.run,
 	}
 }
 

@@ -1,6 +1,7 @@
 package readmodel
 
 import (
+	"cmp"
 	"context"
 
 	"google.golang.org/protobuf/proto"
@@ -11,9 +12,9 @@ import (
 )
 
 const (
-	putChunkJob     = `INSERT OR REPLACE INTO chunk_jobs (pipeline, stage, chunk, job, reused, output, size) VALUES (?, ?, ?, ?, ?, ?, ?)`
-	correctChunkJob = `UPDATE chunk_jobs SET output = ?, size = ? WHERE pipeline = ? AND stage = ? AND chunk = ? AND reused`
-	loadChunkJobs   = `SELECT c.chunk, c.job, c.reused, c.output, c.size FROM pipelines p CROSS JOIN chunk_jobs c ON c.pipeline = p.seq
+	putChunkJob = `INSERT INTO chunk_jobs (pipeline, stage, chunk, job, reused, corrected, output, size) VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8)
+		ON CONFLICT DO UPDATE SET job = iif(?4 = '', job, ?4), reused = iif(?4 = '', reused, ?5), corrected = ?6, output = ?7, size = ?8`
+	loadChunkJobs = `SELECT c.chunk, c.job, c.reused, c.output, c.size, c.corrected FROM pipelines p CROSS JOIN chunk_jobs c ON c.pipeline = p.seq
 		WHERE p.id = ? AND c.stage = ? AND c.chunk >= ? AND c.chunk < ?`
 	jobOfChunk  = `SELECT seq, state, body FROM jobs WHERE id = ?`
 	discardFact = `SELECT data FROM turns WHERE job = ? AND type = 'JobDiscarded' ORDER BY seq DESC LIMIT 1`
@@ -23,18 +24,15 @@ const (
 type chunkJob struct {
 	pipeline     int64
 	stage, chunk uint32
-	job          string // empty if the change only corrects the output of a reused verdict
+	job          string // empty if the chunk keeps its job
 	reused       bool
-	output       *eventv1.BlobRef // set only for a reused verdict
+	corrected    bool
+	output       *eventv1.BlobRef // set only if reused or corrected
 }
 
-func (b *batch) writeChunkJobs(ctx context.Context) (err error) {
+func (b *batch) writeChunkJobs(ctx context.Context) error {
 	for _, c := range b.chunkJobs {
-		if c.job == "" {
-			err = b.s.w.run(ctx, correctChunkJob, c.output.GetSha256(), c.output.GetSize(), c.pipeline, c.stage, c.chunk)
-		} else {
-			err = b.s.w.run(ctx, putChunkJob, c.pipeline, c.stage, c.chunk, c.job, c.reused, c.output.GetSha256(), c.output.GetSize())
-		}
+		err := b.s.w.run(ctx, putChunkJob, c.pipeline, c.stage, c.chunk, c.job, c.reused, c.corrected, c.output.GetSha256(), c.output.GetSize())
 		if err != nil {
 			return err
 		}
@@ -46,10 +44,11 @@ func (b *batch) writeChunkJobs(ctx context.Context) (err error) {
 func (c *conn) readChunkJobs(ctx context.Context, pipeline string, stage, from uint32, rows []Chunk) error {
 	return c.each(ctx, loadChunkJobs, []any{pipeline, stage, from, int64(from) + int64(len(rows))}, func(r row) error {
 		x := &rows[r.u32(0)-from]
-		x.Job, x.Reused = r.text(1), r.int(2) != 0
+		x.Job = cmp.Or(r.text(1), x.Job)
+		x.Reused = r.int(2) != 0
 		if sum := r.blob(3); len(sum) > 0 {
 			x.State, x.Output = verified, &eventv1.BlobRef{Sha256: sum, Size: uint64(r.int(4))}
-		} else if x.Reused { // The verdict was withdrawn.
+		} else if x.Reused || r.int(5) != 0 { // The verdict was withdrawn.
 			x.State = dead
 		}
 		return nil
@@ -68,14 +67,15 @@ func (m *Model) Chunks(ctx context.Context, pipeline string, stage, from uint32,
 	}
 	end := min(uint64(from)+uint64(min(max(limit, 0), MaxPage)), uint64(p.Progress[stage].Chunks))
 	for n := uint64(from); n < end; n++ {
-		rows = append(rows, Chunk{Chunk: uint32(n), Job: pipelineactor.ChunkJobID(pipeline, p.Spec.PrefixedJobs, stage, uint32(n))})
+		job := pipelineactor.ResumedJobID(pipeline, p.Spec.PrefixedJobs, p.Progress[stage].Resumption, stage, uint32(n))
+		rows = append(rows, Chunk{Chunk: uint32(n), Job: job})
 	}
 	err = m.read(ctx, func(c *conn) error {
 		if err := c.readChunkJobs(ctx, pipeline, stage, from, rows); err != nil {
 			return err
 		}
 		for i := range rows {
-			if rows[i].Reused {
+			if rows[i].State != operatorv1.JobState_JOB_STATE_UNSPECIFIED {
 				continue
 			}
 			if err := rows[i].read(ctx, c); err != nil {

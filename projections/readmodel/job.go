@@ -110,9 +110,8 @@ func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
 		}
 		return
 	}
-	switch fact.(type) {
-	case *eventv1.VerdictReused, *eventv1.CorrectionDelivered, *eventv1.ContentDeleted, *eventv1.JobRestricted:
-		return // The fact changes no row, so the job need not be read back.
+	if !changesJob(fact) {
+		return
 	}
 	j := b.job(id)
 	if j == nil {
@@ -177,6 +176,20 @@ func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
 	b.touch(j)
 }
 
+// changesJob reports whether a fact can change a job's rows. For the others, the job is not read back
+// and stays packed. That matters for the checks of a sample, which may reach every job.
+func changesJob(fact events.Fact) bool {
+	switch f := fact.(type) {
+	case *eventv1.VerdictReused, *eventv1.CorrectionDelivered, *eventv1.ContentDeleted, *eventv1.JobRestricted:
+		return false
+	case *eventv1.RefereeRequested:
+		return f.Sample == ""
+	case *eventv1.RefereeDecided:
+		return !f.Again || !f.Confirms
+	}
+	return true
+}
+
 // markStored records that the database has the job's current indexed columns.
 func (j *job) markStored() {
 	j.storedState, j.storedReason = j.state, j.reason
@@ -220,9 +233,10 @@ func (b *batch) submitted(id string, f *eventv1.JobSubmitted) {
 	if j.kind == eventv1.JobKind_JOB_KIND_STANDARD && j.pipeline != "" {
 		j.reuseHash = reuseHash(jobactor.ReuseKeyOf(spec))
 	}
-	// An edited copy is found through the job that it replaces.
-	if spec.GetResumption() > 0 && spec.GetReplaces() == "" {
-		if p := b.pipeline(j.pipeline); p != nil {
+	// An edited copy is found through the job that it replaces. A recomputation becomes the
+	// job of its chunk only when the pipeline has taken its outcome.
+	if spec.GetResumption() > 0 && spec.GetReplaces() == "" && spec.GetRecomputation() == 0 {
+		if p := b.pipeline(j.pipeline); p != nil && spec.GetResumption() >= p.resumptions {
 			b.chunkJobs = append(b.chunkJobs, chunkJob{pipeline: p.seq, stage: j.stage, chunk: j.chunk, job: id})
 		}
 	}

@@ -2,6 +2,8 @@ package readmodel
 
 import (
 	"context"
+	"crypto/ed25519"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -13,7 +15,7 @@ import (
 const (
 	pipelineColumns = `p.seq, p.id, p.position, p.state, p.name, p.tenant, p.stage, p.stages, p.submitted, p.ended, p.detail, p.by_whom,
 		p.output_bytes, coalesce(s.chunks, 0), coalesce(s.settled, 0), (SELECT coalesce(sum(failed), 0) FROM stages WHERE pipeline = p.seq), coalesce(s.failed, 0), coalesce(s.started, 0),
-		(SELECT coalesce(sum(reused), 0) FROM stages WHERE pipeline = p.seq), p.resumptions, p.more_chunks, p.tainted`
+		(SELECT coalesce(sum(reused), 0) FROM stages WHERE pipeline = p.seq), p.resumptions, p.more_chunks, p.tainted, p.report`
 	pipelineFrom = ` FROM pipelines p LEFT JOIN stages s ON s.pipeline = p.seq AND s.stage = p.stage `
 	pipelineRest = ` AND submitted >= ?4 AND submitted < ?5 AND seq < ?1 AND seq >= ?2 ORDER BY seq DESC LIMIT ?3`
 
@@ -21,7 +23,7 @@ const (
 	walkPipelinesState  = `SELECT seq FROM pipelines INDEXED BY pipelines_state WHERE state = ?6` + pipelineRest
 	walkPipelinesTenant = `SELECT seq FROM pipelines INDEXED BY pipelines_tenant WHERE tenant = ?7 AND state = ?6` + pipelineRest
 	fetchPipeline       = `SELECT ` + pipelineColumns + pipelineFrom + `WHERE p.seq = ?`
-	pipelineByID        = `SELECT ` + pipelineColumns + `, p.begun` + pipelineFrom + `WHERE p.id = ?`
+	pipelineByID        = `SELECT ` + pipelineColumns + `, p.begun, p.caught` + pipelineFrom + `WHERE p.id = ?`
 )
 
 var pipelineStates = []operatorv1.PipelineState{
@@ -35,6 +37,7 @@ func (r row) pipeline() PipelineRow {
 		Stage: r.u32(6), Stages: r.u32(7), Submitted: timeOf(r.int(8)), Ended: timeOf(r.int(9)), Detail: r.text(10), By: r.text(11),
 		OutputBytes: uint64(r.int(12)), Chunks: r.u32(13), Settled: r.u32(14), Failed: r.u32(15), StageFailed: r.u32(16), StageStarted: timeOf(r.int(17)),
 		Reused: r.u32(18), Resumptions: r.u32(19), MoreChunks: r.int(20) != 0, Tainted: r.int(21) != 0,
+		Sample: shownReport(r.blob(22), operatorv1.PipelineState(r.int(3))),
 	}
 }
 
@@ -145,8 +148,9 @@ func (m *Model) Pipeline(ctx context.Context, id string) (*Pipeline, error) {
 		var seq int64
 		found, err := c.one(ctx, pipelineByID, []any{id}, func(r row) {
 			seq, p.PipelineRow = r.int(0), r.pipeline()
+			p.Caught = slices.Collect(slices.Chunk(r.blob(24), ed25519.PublicKeySize))
 			var f eventv1.PipelineSubmitted
-			if proto.Unmarshal(r.blob(22), &f) == nil && f.GetSpec() != nil {
+			if proto.Unmarshal(r.blob(23), &f) == nil && f.GetSpec() != nil {
 				p.Spec = f.GetSpec()
 			}
 		})
@@ -178,6 +182,7 @@ func (m *Model) Pipeline(ctx context.Context, id string) (*Pipeline, error) {
 
 // stage returns the progress in a row of loadStages.
 func (r row) stage() (s Stage) {
+	s.Resumption = r.u32(10)
 	s.Reused, s.Repeats = r.u32(8), r.int(9) != 0
 	s.Chunks, s.Settled, s.Failed = r.u32(1), r.u32(2), r.u32(3)
 	s.Started, s.Completed = timeOf(r.int(4)), timeOf(r.int(5))

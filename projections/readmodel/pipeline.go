@@ -1,10 +1,12 @@
 package readmodel
 
 import (
+	"cmp"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -28,15 +30,20 @@ type pipeline struct {
 	moreChunks, tainted bool   // see PipelineRow
 	submitFact          []byte // encoded PipelineSubmitted; cleared once the row is stored
 
+	report *eventv1.SampleReport // nil if the pipeline has no sample
+	caught []byte                // the concatenated keys of the first maxCaught distrusted workers
+
 	progress []stage // the stages that have started, in order
 
 	stored, touched bool
 	storedState     operatorv1.PipelineState // state in the database
+	discardFrom     uint32                   // If not 0, the stored rows of this stage and the later ones are obsolete.
 }
 
 type stage struct {
 	stage, chunks, settled, failed uint32
 	reused                         uint32
+	resumption                     uint32 // the pipeline's number of resumptions when the stage started
 	repeats                        bool
 	started, completed             int64
 	manifest                       []byte
@@ -91,7 +98,7 @@ func (b *batch) foldPipeline(id string, fact events.Fact) {
 			}
 			holes := map[uint32]bool{}
 			*s = stage{
-				stage: f.GetStage(), chunks: f.GetChunks(), started: b.at, touched: true, holes: holes,
+				stage: f.GetStage(), chunks: f.GetChunks(), started: b.at, touched: true, holes: holes, resumption: p.resumptions,
 				manifest: f.GetManifest().GetSha256(), size: f.GetManifest().GetSize(), repeats: f.GetRepeats(),
 			}
 		}
@@ -118,9 +125,15 @@ func (b *batch) foldPipeline(id string, fact events.Fact) {
 		p.end(operatorv1.PipelineState_PIPELINE_STATE_CANCELLED, b.at, f.GetReason(), f.GetBy())
 	case *eventv1.PipelineResumed:
 		b.resumed(p, f)
+	case *eventv1.PipelineRewound:
+		b.rewound(p, f)
+	case *eventv1.RecomputationEnded:
+		b.recomputed(p, f)
+	case *eventv1.ChunksChecked, *eventv1.WorkersDistrusted, *eventv1.RecomputationStarted, *eventv1.SampleClosed:
 	default:
 		return
 	}
+	p.updateReport(fact)
 	b.touchPipeline(p)
 }
 
@@ -128,7 +141,8 @@ func (b *batch) foldPipeline(id string, fact events.Fact) {
 // resumed, and it is corrected when one of its outputs turns out to be wrong.
 func followsEnd(p *pipeline, fact events.Fact) bool {
 	switch fact.(type) {
-	case *eventv1.JobsSettled, *eventv1.ChunksReopened, *eventv1.PipelineFailed, *eventv1.PipelineResumed:
+	case *eventv1.JobsSettled, *eventv1.ChunksReopened, *eventv1.PipelineFailed, *eventv1.PipelineResumed,
+		*eventv1.PipelineRewound, *eventv1.RecomputationEnded, *eventv1.ChunksChecked, *eventv1.WorkersDistrusted:
 		return true
 	case *eventv1.PipelineCompleted:
 		return p.state == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED
@@ -196,6 +210,9 @@ func (b *batch) beginPipeline(id string, f *eventv1.PipelineSubmitted) {
 		seq: b.ordinal, position: int64(b.rec.Pos), id: id, name: clipDetail(spec.GetName()), tenant: spec.GetTenant(),
 		state: running, stages: uint32(len(spec.GetStages())), submitted: b.at, submitFact: b.data(),
 	}
+	if spec.GetSample() != nil {
+		p.report = &eventv1.SampleReport{MaxWrongPerMillion: sample.Unbounded}
+	}
 	b.s.pipelines.put(id, p)
 	b.touchPipeline(p)
 }
@@ -244,7 +261,7 @@ func (b *batch) settled(p *pipeline, f *eventv1.JobsSettled) {
 	s.touched = true
 	for _, j := range f.GetJobs() {
 		hole := holes[j.GetChunk()]
-		b.noteReuse(p, s, j)
+		b.noteOutcome(p, s, j, hole)
 		switch {
 		case hole && j.GetVerified():
 			b.removeHole(p, s, j.GetChunk())
@@ -264,18 +281,19 @@ func (b *batch) settled(p *pipeline, f *eventv1.JobsSettled) {
 	}
 }
 
-// noteReuse records that a chunk took an earlier verdict, or that such a verdict was corrected.
-func (b *batch) noteReuse(p *pipeline, s *stage, j *eventv1.SettledJob) {
-	c := chunkJob{pipeline: p.seq, stage: s.stage, chunk: j.GetChunk(), output: j.GetOutput()}
-	switch {
-	case j.GetCorrected():
-	case j.GetReused() != "":
-		c.job, c.reused = j.GetReused(), true
-		s.reused++
-	default:
-		return
+// noteOutcome stores an outcome that cannot be read from the chunk's first job, because it is reused
+// or replaces an earlier one. That job may keep its wrong verdict.
+func (b *batch) noteOutcome(p *pipeline, s *stage, j *eventv1.SettledJob, wasHole bool) {
+	c := chunkJob{
+		pipeline: p.seq, stage: s.stage, chunk: j.GetChunk(), job: cmp.Or(j.GetReused(), j.GetJob()), output: j.GetOutput(),
+		reused: j.GetReused() != "", corrected: j.GetCorrected() || wasHole && j.GetVerified() && p.report != nil,
 	}
-	b.chunkJobs = append(b.chunkJobs, c)
+	if c.reused && !j.GetCorrected() {
+		s.reused++
+	}
+	if c.reused || c.corrected {
+		b.chunkJobs = append(b.chunkJobs, c)
+	}
 }
 
 func (b *batch) removeHole(p *pipeline, s *stage, chunk uint32) {

@@ -13,8 +13,8 @@ const (
 	loadAttempt     = `SELECT seq, worker, outcome, body FROM attempts WHERE job = ? AND slot = ? AND attempt = ?`
 	loadLastAttempt = `SELECT max(attempt) FROM attempts WHERE job = ? AND slot = ?`
 	loadPipeline    = `SELECT seq, position, state, name, tenant, stage, stages, submitted, ended, detail, by_whom, output_bytes,
-		resumptions, more_chunks, tainted FROM pipelines WHERE id = ?`
-	loadStages       = `SELECT stage, chunks, settled, failed, started, completed, manifest, size, reused, repeats FROM stages WHERE pipeline = ? ORDER BY stage`
+		resumptions, more_chunks, tainted, report, caught FROM pipelines WHERE id = ?`
+	loadStages       = `SELECT stage, chunks, settled, failed, started, completed, manifest, size, reused, repeats, resumption FROM stages WHERE pipeline = ? ORDER BY stage`
 	loadPipelineFact = `SELECT begun FROM pipelines WHERE seq = ?`
 	loadHoles        = `SELECT chunk FROM holes WHERE pipeline = ? AND stage = ?`
 	loadWorker       = `SELECT seq, position, tier, state, flags, owner, party, node, session, claim, proven, record, chunk_bytes, rejection,
@@ -55,6 +55,7 @@ func (s *store) readPipeline(ctx context.Context, id string) (p *pipeline, err e
 			id: id, seq: r.int(0), position: r.int(1), state: operatorv1.PipelineState(r.int(2)), name: r.text(3), tenant: r.text(4),
 			stage: r.u32(5), stages: r.u32(6), submitted: r.int(7), ended: r.int(8), detail: r.text(9), by: r.text(10),
 			outputBytes: uint64(r.int(11)), resumptions: r.u32(12), moreChunks: r.int(13) != 0, tainted: r.int(14) != 0, stored: true,
+			report: readMessage[eventv1.SampleReport](r.blob(15)), caught: r.blob(16),
 		}
 		p.storedState = p.state
 	})
@@ -64,7 +65,7 @@ func (s *store) readPipeline(ctx context.Context, id string) (p *pipeline, err e
 	err = s.w.each(ctx, loadStages, []any{p.seq}, func(r row) error {
 		p.progress = append(p.progress, stage{
 			stage: r.u32(0), chunks: r.u32(1), settled: r.u32(2), failed: r.u32(3), started: r.int(4), completed: r.int(5),
-			manifest: r.blob(6), size: uint64(r.int(7)), reused: r.u32(8), repeats: r.int(9) != 0,
+			manifest: r.blob(6), size: uint64(r.int(7)), reused: r.u32(8), repeats: r.int(9) != 0, resumption: r.u32(10),
 		})
 		return nil
 	})

@@ -16,8 +16,12 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// toVersion5 removes what schema version 6 added.
-const toVersion5 = `DROP TABLE reusable; DROP TABLE chunk_jobs;
+// toVersion6 removes what schema version 7 added.
+const toVersion6 = `ALTER TABLE pipelines DROP COLUMN report; ALTER TABLE pipelines DROP COLUMN caught;
+	ALTER TABLE stages DROP COLUMN resumption; ALTER TABLE chunk_jobs DROP COLUMN corrected; PRAGMA user_version = 6;`
+
+// toVersion5 also removes what schema version 6 added.
+const toVersion5 = toVersion6 + `DROP TABLE reusable; DROP TABLE chunk_jobs;
 	ALTER TABLE pipelines DROP COLUMN resumptions; ALTER TABLE pipelines DROP COLUMN more_chunks; ALTER TABLE pipelines DROP COLUMN tainted;
 	ALTER TABLE stages DROP COLUMN repeats; ALTER TABLE stages DROP COLUMN reused; PRAGMA user_version = 5;`
 
@@ -94,15 +98,19 @@ func TestVerdictsArePrunedWithJobs(t *testing.T) {
 	})
 }
 
-func TestUpgradeFromVersion5(t *testing.T) {
+func TestUpgradeFromVersion5(t *testing.T) { testUpgrade(t, toVersion5) }
+func TestUpgradeFromVersion6(t *testing.T) { testUpgrade(t, toVersion6) }
+
+func testUpgrade(t *testing.T, downgrade string) {
 	t.Parallel()
 	w := newWorld(nil)
 	w.write("pipeline-p", &eventv1.PipelineSubmitted{Spec: &eventv1.PipelineSpec{Stages: []*eventv1.StageSpec{{}}}})
 	w.write("pipeline-p", &eventv1.StageStarted{Chunks: 2})
 	w.records[1].Rev = 1
 	path := filled(t, w)
-	sql(t, path, toVersion5)
+	sql(t, path, downgrade)
 	w.writeVerified("a", chunkSpec("x"))
+	w.write("pipeline-p", &eventv1.StageCompleted{})
 	m := openFor(t, w.records, path, quiet)
 	if m.Position() != w.records[1].Pos {
 		t.Fatalf("the database was not upgraded in place: position %d", m.Position())

@@ -53,7 +53,7 @@ type Job struct {
 	// Spec.Replaces refers back to this job.
 	ReplacedBy string
 	Refereeing bool                    // whether a request to the referee is pending
-	Referee    *eventv1.RefereeDecided // the referee's decision in the current round, or nil
+	Referee    *eventv1.RefereeDecided // the referee's decision in the current round, or nil; one that only confirms a verdict is omitted
 
 	Votes       []Vote       // votes of the current round, by descending Groups and then by checksum
 	Waves       []Wave       // waves of all rounds, in order
@@ -157,6 +157,9 @@ type PipelineRow struct {
 	By           string // user who cancelled the pipeline
 	OutputBytes  uint64
 	Position     events.Position // log position of the pipeline's first record
+	// Sample is nil if the pipeline has no sample. Unless the pipeline has completed, it shows the
+	// progress of the checks and claims no bound.
+	Sample *eventv1.SampleReport
 }
 
 // Pipeline is a pipeline with its stages.
@@ -164,6 +167,7 @@ type Pipeline struct {
 	PipelineRow
 	Spec     *eventv1.PipelineSpec // with the changes that resumptions made
 	Progress []Stage               // one element per stage of Spec, and per further level of a reduction
+	Caught   [][]byte              // keys of the first 100 workers that the pipeline distrusts
 }
 
 // CheckResumable returns nil if the pipeline can be resumed once it has failed or was cancelled, and
@@ -190,6 +194,8 @@ type Stage struct {
 	Reused    uint32 // number of settled chunks that took an earlier verdict
 	Started   time.Time
 	Completed time.Time
+	// Resumption is the number of times that the pipeline had been resumed or rewound when the stage started.
+	Resumption uint32
 }
 
 // Chunk is one chunk of a stage.

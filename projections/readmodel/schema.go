@@ -2,7 +2,7 @@ package readmodel
 
 // version identifies the schema and the encoding of its contents. It is stored in the file. A file
 // with another version is upgraded or rebuilt.
-const version = 6
+const version = 7
 
 // application is the SQLite application ID that marks the file as a read model ("shrd" in ASCII).
 const application = 0x73687264
@@ -29,8 +29,8 @@ const application = 0x73687264
 //	turns            the less common facts of a job, verbatim; see jobFact
 //	holes            chunks whose job is dead-lettered
 //	reusable         index of the verified jobs of pipelines by their reuse key; see reuse.go
-//	chunk_jobs       chunks whose job is not the first that the pipeline would submit: after a resumption
-//	                 or a requeue, or because the chunk reuses a verdict, whose output is then stored too
+//	chunk_jobs       chunks whose job is not the first that the pipeline would submit: after a resumption,
+//	                 a requeue or a recomputation; also reused and corrected chunks, with their outputs
 //	begun            the encoded JobSubmitted or PipelineSubmitted fact, without a ringer's expected checksum
 //	verdict_seq      ordinal of the record with the job's verdict
 //	dead_seq         ordinal of the record that dead-lettered the job
@@ -41,7 +41,13 @@ const application = 0x73687264
 //	workers_caught   index of the workers that have returned a wrong result
 //	counters.what    the counter family; see counters.go
 const (
-	schema      = schemaRows + schemaShelf + schemaReuse
+	schema       = schemaRows + schemaShelf + schemaReuse + schemaSample
+	schemaSample = `
+ALTER TABLE pipelines ADD COLUMN report BLOB;
+ALTER TABLE pipelines ADD COLUMN caught BLOB;
+ALTER TABLE stages ADD COLUMN resumption INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE chunk_jobs ADD COLUMN corrected INTEGER NOT NULL DEFAULT 0;
+`
 	schemaReuse = `
 CREATE TABLE reusable (hash INTEGER PRIMARY KEY, job INTEGER NOT NULL);
 CREATE TABLE chunk_jobs (

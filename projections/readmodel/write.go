@@ -17,11 +17,11 @@ const (
 	updateAttempt  = `UPDATE attempts SET outcome = ?, body = ? WHERE job = ? AND slot = ? AND attempt = ?`
 
 	insertPipeline = `INSERT INTO pipelines (seq, id, position, state, name, tenant, stage, stages, submitted, ended, detail, by_whom,
-		output_bytes, resumptions, more_chunks, tainted, begun) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
+		output_bytes, resumptions, more_chunks, tainted, report, caught, begun) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
 	updatePipeline = `UPDATE pipelines SET state = ?, stage = ?, stages = ?, ended = ?, detail = ?, by_whom = ?, output_bytes = ?,
-		resumptions = ?, more_chunks = ?, tainted = ?, begun = coalesce(nullif(?, x''), begun) WHERE seq = ?`
-	putStage = `INSERT OR REPLACE INTO stages (pipeline, stage, chunks, settled, failed, started, completed, manifest, size, reused, repeats)
-		VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
+		resumptions = ?, more_chunks = ?, tainted = ?, report = ?, caught = ?, begun = coalesce(nullif(?, x''), begun) WHERE seq = ?`
+	putStage = `INSERT OR REPLACE INTO stages (pipeline, stage, chunks, settled, failed, started, completed, manifest, size, reused, repeats, resumption)
+		VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
 	insertHole = `INSERT OR IGNORE INTO holes (pipeline, stage, chunk) VALUES (?, ?, ?)`
 	deleteHole = `DELETE FROM holes WHERE pipeline = ? AND stage = ? AND chunk = ?`
 
@@ -46,8 +46,8 @@ const keptRefusals = 10_000
 // write writes the batch's changes within the open transaction.
 func (b *batch) write(ctx context.Context) error {
 	for _, part := range []func(context.Context) error{
-		b.indexVerdicts, b.writeJobs, b.writeAttempts, b.writePipelines, b.writeChunkJobs, b.writeWorkers, b.writeSessions, b.writeModules,
-		b.prune, b.unindexVerdicts, b.writeMarks, b.writeSeries, b.writeLatencies,
+		b.indexVerdicts, b.writeJobs, b.writeAttempts, b.deleteDiscardedStages, b.writePipelines, b.writeChunkJobs,
+		b.writeWorkers, b.writeSessions, b.writeModules, b.prune, b.unindexVerdicts, b.writeMarks, b.writeSeries, b.writeLatencies,
 	} {
 		if err := part(ctx); err != nil {
 			return err
@@ -145,10 +145,10 @@ func (b *batch) writePipelines(ctx context.Context) (err error) {
 	for _, p := range b.pipelines {
 		if p.stored {
 			err = w.run(ctx, updatePipeline, int64(p.state), p.stage, p.stages, p.ended, p.detail, p.by, p.outputBytes,
-				p.resumptions, p.moreChunks, p.tainted, p.submitFact, p.seq)
+				p.resumptions, p.moreChunks, p.tainted, message(p.report), p.caught, p.submitFact, p.seq)
 		} else {
 			err = w.run(ctx, insertPipeline, p.seq, p.id, p.position, int64(p.state), p.name, p.tenant, p.stage, p.stages, p.submitted,
-				p.ended, p.detail, p.by, p.outputBytes, p.resumptions, p.moreChunks, p.tainted, p.submitFact)
+				p.ended, p.detail, p.by, p.outputBytes, p.resumptions, p.moreChunks, p.tainted, message(p.report), p.caught, p.submitFact)
 		}
 		if err != nil {
 			return err
@@ -181,7 +181,7 @@ func (b *batch) writeStages(ctx context.Context, p *pipeline) error {
 			continue
 		}
 		err := b.s.w.run(ctx, putStage, p.seq, s.stage, s.chunks, s.settled, s.failed, s.started, s.completed, s.manifest, s.size,
-			s.reused, s.repeats)
+			s.reused, s.repeats, s.resumption)
 		if err != nil {
 			return err
 		}

@@ -254,6 +254,10 @@ func (u *Usage) apply(id string, fact events.Fact, ended endedJob) {
 	case *eventv1.TenantChanged:
 		u.settings[f.Tenant] = f
 	case *eventv1.JobSubmitted:
+		if f.Spec.GetRecomputation() > 0 { // The tenant was charged for the chunk's first job.
+			u.reservedJobs[f.Spec.Tenant].remove(id)
+			return
+		}
 		u.open(id, f.Spec.GetTenant(), f.Spec.GetInput().GetSize(), f.AtUs)
 	case *eventv1.JobRequeued:
 		u.open(id, ended.tenant, ended.input, ended.atUs)

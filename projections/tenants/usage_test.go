@@ -67,6 +67,8 @@ func TestUsageSurvivesRestartsAndDamage(t *testing.T) {
 	evening, morning := tenants.Day(1).Time().Add(-time.Microsecond), tenants.Day(1).Time()
 	log.set("acme", &eventv1.TenantSettings{Weight: new(uint32(3))})
 	log.write("job-ringer", submitted("", evening), replica(0, ok, 5), &eventv1.TaskVerified{Fuel: 5})
+	log.write("job-recomputation", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Tenant: "acme", Recomputation: 1}},
+		replica(0, ok, 5), &eventv1.TaskVerified{Fuel: 5})
 	log.write("job-good", submitted("acme", evening), replica(0, ok, 5), replica(1, ok, 900))
 	log.write("job-bad", submitted("acme", evening), replica(0, trap, 800), replica(1, trap, 7))
 	q := openQuotas(t, log, path)

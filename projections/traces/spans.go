@@ -13,6 +13,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -26,12 +27,15 @@ type job struct {
 	parent   string // the name of the pipeline's span
 	waves    int
 	attempts map[string]attempt // open attempts, by the slot suffix of the stream name
+
+	recomputation uint32 // see JobSpec.recomputation
 }
 
 // pipeline is an open pipeline that is being traced. Each resumption has a span of its own.
 type pipeline struct {
-	begin time.Time
-	span  string
+	begin  time.Time
+	span   string
+	report *eventv1.SampleReport // of the latest stage that has closed its sample
 }
 
 // attempt is a dispatched attempt that has not ended.
@@ -94,7 +98,7 @@ func (t *Traces) beginJob(id string, at time.Time, spec *eventv1.JobSpec) {
 	}
 	t.jobs[strings.Clone(id)] = &job{
 		begin: at, kind: enumName(spec.GetKind(), "JOB_KIND_"), tenant: spec.GetTenant(), pipeline: spec.GetPipeline(),
-		parent: parent, waves: 1, attempts: make(map[string]attempt),
+		parent: parent, waves: 1, attempts: make(map[string]attempt), recomputation: spec.GetRecomputation(),
 	}
 }
 
@@ -108,6 +112,9 @@ func (t *Traces) endJob(id string, j *job, at time.Time, state string, more ...a
 	parent := trace.SpanContext{}
 	if j.pipeline != "" {
 		parent = spanContext(j.trace(id), j.parent)
+	}
+	if j.recomputation > 0 {
+		more = append(more, attribute.Int64("shardy.recomputation", int64(j.recomputation)))
 	}
 	more = append(more, attribute.String("shardy.job", id), attribute.String("shardy.kind", j.kind),
 		attribute.String("shardy.tenant", j.tenant), attribute.String("shardy.state", state), attribute.Int("shardy.waves", j.waves))
@@ -157,12 +164,18 @@ func (t *Traces) sendAttempt(id string, j *job, slot string, a attempt, at time.
 
 func (t *Traces) applyPipelineFact(id string, r *events.Record, fact events.Fact) {
 	state := ""
-	switch fact.(type) {
+	switch f := fact.(type) {
+	case *eventv1.SampleClosed:
+		if p, ok := t.pipelines[id]; ok {
+			p.report = f.GetReport()
+			t.pipelines[strings.Clone(id)] = p
+		}
+		return
 	case *eventv1.PipelineSubmitted:
-		t.beginPipeline(id, pipeline{r.Time, "pipeline-" + id})
+		t.beginPipeline(id, pipeline{begin: r.Time, span: "pipeline-" + id})
 		return
 	case *eventv1.PipelineResumed:
-		t.beginPipeline(id, pipeline{r.Time, fmt.Sprintf("pipeline-%s/%d", id, r.Rev)})
+		t.beginPipeline(id, pipeline{begin: r.Time, span: fmt.Sprintf("pipeline-%s/%d", id, r.Rev)})
 		return
 	case *eventv1.PipelineCompleted:
 		state = "completed"
@@ -178,8 +191,11 @@ func (t *Traces) applyPipelineFact(id string, r *events.Record, fact events.Fact
 		return
 	}
 	delete(t.pipelines, id)
-	t.send(trace.SpanContext{}, TraceID(id), p.span, "pipeline", p.begin, r.Time, state == "failed", state,
-		[]attribute.KeyValue{attribute.String("shardy.pipeline", id), attribute.String("shardy.state", state)})
+	attrs := []attribute.KeyValue{attribute.String("shardy.pipeline", id), attribute.String("shardy.state", state)}
+	if state == "completed" && p.report != nil {
+		attrs = append(attrs, attribute.String("shardy.statement", sample.Statement(p.report)))
+	}
+	t.send(trace.SpanContext{}, TraceID(id), p.span, "pipeline", p.begin, r.Time, state == "failed", state, attrs)
 }
 
 func (t *Traces) beginPipeline(id string, p pipeline) {

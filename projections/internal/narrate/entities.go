@@ -83,20 +83,7 @@ func pipelineFact(f events.Fact) Sentence {
 	case *eventv1.WindowChanged:
 		return sentence("up to %s may be open", phrase.Count(int(f.Window), "job"))
 	case *eventv1.JobsSettled:
-		verified, reused := 0, 0
-		for _, j := range f.Jobs {
-			if j.GetVerified() {
-				verified++
-				if j.Reused != "" {
-					reused++
-				}
-			}
-		}
-		s := sentence("stage %d: %s verified", f.Stage, phrase.Count(verified, "chunk"))
-		if reused > 0 {
-			s = append(s, text(" (%d reused)", reused))
-		}
-		return append(s, text(", %d failed", len(f.Jobs)-verified))
+		return settled(f)
 	case *eventv1.ChunksReopened:
 		return sentence("stage %d is waiting again for %s", f.Stage, phrase.Count(len(f.Chunks), "chunk"))
 	case *eventv1.StageCompleted:
@@ -118,6 +105,30 @@ func pipelineFact(f events.Fact) Sentence {
 		return s
 	}
 	return nil
+}
+
+func settled(f *eventv1.JobsSettled) Sentence {
+	var verified, reused, corrected int
+	for _, j := range f.Jobs {
+		if j.GetCorrected() {
+			corrected++
+		}
+		if j.GetVerified() {
+			verified++
+			if j.Reused != "" {
+				reused++
+			}
+		}
+	}
+	s := sentence("stage %d: %s verified", f.Stage, phrase.Count(verified, "chunk"))
+	if reused > 0 {
+		s = append(s, text(" (%d reused)", reused))
+	}
+	s = append(s, text(", %d failed", len(f.Jobs)-verified))
+	if corrected > 0 {
+		s = append(s, text("; %s replaced", phrase.Count(corrected, "earlier outcome")))
+	}
+	return s
 }
 
 // deploymentFact describes a fact about modules, content, policy or the cluster. It returns nil for

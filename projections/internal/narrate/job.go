@@ -24,6 +24,9 @@ func jobFact(f events.Fact) Sentence {
 		if p := f.GetSpec().GetPipeline(); p != "" {
 			s = append(s, text("; chunk %d of stage %d of pipeline ", f.Spec.Chunk, f.Spec.Stage), pipeline(p))
 		}
+		if f.GetSpec().GetRecomputation() > 0 {
+			s = append(s, text("; a recomputation, because a worker of the chunk was caught"))
+		}
 		if f.GetSpec().GetReplaces() != "" {
 			s = append(s, text("; replaces job "), job(f.Spec.Replaces))
 		}
@@ -39,6 +42,9 @@ func jobFact(f events.Fact) Sentence {
 	case *eventv1.SpareOpened:
 		return sentence("%s", SpareOpened(f))
 	case *eventv1.RefereeRequested:
+		if f.Sample != "" {
+			return Sentence{text("selected for a check by pipeline "), pipeline(f.Sample)}
+		}
 		return sentence("%s", RefereeRequested(f.Why))
 	case *eventv1.RefereeDecided:
 		s := sentence("%s", Referee(f.Outcome, f.Detail, f.RefutedSlots))
@@ -47,6 +53,10 @@ func jobFact(f events.Fact) Sentence {
 			if f.Refutes {
 				s = append(s, text("; the workers had agreed on a wrong result"))
 			}
+		}
+		if len(f.Caught) > 0 {
+			s = append(s, text("; caught "))
+			s = append(s, workers(f.Caught)...)
 		}
 		return s
 	case *eventv1.TaskVerified:

@@ -43,7 +43,7 @@ func (s Sentence) String() string {
 // Fact describes f. Optional fields that the caller has redacted, such as an output, are not
 // mentioned. A fact of a type that has no description is returned as JSON.
 func Fact(f events.Fact) Sentence {
-	for _, describe := range []func(events.Fact) Sentence{jobFact, slotFact, workerFact, pipelineFact, deletionFact, poolFact, deploymentFact, accessFact, backupFact} {
+	for _, describe := range []func(events.Fact) Sentence{jobFact, slotFact, workerFact, pipelineFact, sampleFact, deletionFact, poolFact, deploymentFact, accessFact, backupFact} {
 		if s := describe(f); s != nil {
 			return s
 		}

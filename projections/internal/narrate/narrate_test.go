@@ -56,6 +56,15 @@ func TestFact(t *testing.T) {
 			&eventv1.JobsSettled{Stage: 1, Jobs: []*eventv1.SettledJob{{Verified: true}, {Verified: true, Reused: "j"}, {}}},
 			"stage 1: 2 chunks verified (1 reused), 1 failed",
 		},
+		{
+			&eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{{Verified: true}, {Corrected: true}}},
+			"stage 0: 1 chunk verified, 1 failed; 1 earlier outcome replaced",
+		},
+		{&eventv1.RefereeRequested{Again: true, Sample: "p"}, "selected for a check by pipeline p"},
+		{
+			&eventv1.WorkersDistrusted{Workers: [][]byte{{1}, {2}, {3}, {4}, {5}, {6}, {7}}},
+			"no longer trusts the results of 7 workers: 01, 02, 03, 04, 05 and 2 more",
+		},
 		{&eventv1.PipelineResumed{By: "ann", Retries: true}, "resumed by ann; the failed chunks are retried"},
 		{&eventv1.WaveOpened{Wave: 2, FirstSlot: 2, Slots: 2, Why: "results differ"}, "wave 2 opened slots 2 to 3 (results differ)"},
 	} {

@@ -39,5 +39,9 @@ func poolFact(f events.Fact) Sentence {
 }
 
 func poolSettings(s *eventv1.PoolSettings) string {
-	return fmt.Sprintf("independent %t, exclusive %t, for %s", s.GetIndependent(), s.GetExclusive(), cmp.Or(strings.Join(s.GetTenants(), ", "), "all tenants"))
+	settings := fmt.Sprintf("independent %t, exclusive %t, for %s", s.GetIndependent(), s.GetExclusive(), cmp.Or(strings.Join(s.GetTenants(), ", "), "all tenants"))
+	if s.GetNoSample() {
+		settings += ", sampled only on request"
+	}
+	return settings
 }
