@@ -19,6 +19,7 @@ import (
 var Types = []string{
 	"JobSubmitted", "TaskVerified", "JobDeadLettered", "JobRequeued", "JobDiscarded", "JobCancelled",
 	"AssignmentDispatched", "ResultReturned",
+	"PipelineSubmitted", "PipelineResumed", "WorkersDistrusted", "PipelineCompleted", "PipelineFailed", "PipelineCancelled",
 }
 
 // Hear applies a fact that the event log holds at position at in the given stream, and queues the
@@ -30,6 +31,10 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 	s.state.Position = uint64(at)
 	if id, ok := strings.CutPrefix(stream, actors.JobType+"-"); ok {
 		s.applyJobFact(id, fact)
+		return
+	}
+	if id, ok := strings.CutPrefix(stream, actors.PipelineType+"-"); ok {
+		s.applyPipelineFact(id, fact)
 		return
 	}
 	if id, ok := strings.CutPrefix(stream, actors.AssignmentType+"-"); ok {
@@ -81,9 +86,16 @@ func (s *Settler) onSubmitted(id string, f *eventv1.JobSubmitted) {
 	if !pays || spec.GetPool() != "" || s.jobs[id] != nil || len(spec.GetModule()) != sha256.Size || !ok {
 		return
 	}
-	j := &ledgerv1.PendingJob{Id: id, Round: 1, Module: spec.Module, Input: input[:], Escrowed: s.config.Ahead}
+	j := &ledgerv1.PendingJob{Id: id, Round: 1, Module: spec.Module, Input: input[:]}
 	s.jobs[id] = j
+	if spec.Sampling == eventv1.Sampling_SAMPLING_BOUNDED {
+		// The job gets no escrow ahead. The escrows of a long pipeline would accumulate until they had
+		// locked the whole balance, and no other job could be paid.
+		j.Pipeline = spec.Pipeline
+		return
+	}
 	if s.config.Ahead {
+		j.Escrowed = true
 		replicas := max(f.GetPolicy().GetMaxReplicas(), f.GetPolicy().GetRedundancy(), 1)
 		j.EscrowedReplicas = replicas
 		s.queue(&ledgerv1.Deed{

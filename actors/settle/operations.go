@@ -32,22 +32,23 @@ func (s *Settler) escrowAmount(price uint64, replicas int) uint64 {
 // onVerdict queues the operations for a verdict: a payment to the agreeing workers and possibly a
 // slash of the contradicted ones.
 func (s *Settler) onVerdict(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
-	if f.Basis != eventv1.VerdictBasis_VERDICT_BASIS_QUORUM && f.Basis != eventv1.VerdictBasis_VERDICT_BASIS_REFEREE {
-		s.markUnpaid(j)
-		return
-	}
 	d := &ledgerv1.Decision{
 		Job: j.Id, Module: j.Module, Input: j.Input, Checksum: f.Checksum, Basis: f.Basis,
 		Referee: f.Basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, FirstSlot: j.FirstSlot,
 	}
 	d.Agreeing = attestedResults(j, f.Agreeing, func(sum [32]byte) bool { return bytes.Equal(sum[:], f.Checksum) })
-	if len(d.Agreeing) == 0 || !d.Referee && len(d.Agreeing) < 2 {
+	if len(d.Agreeing) == 0 || j.Pipeline == "" && !payable(d) {
 		s.markUnpaid(j)
 		return
 	}
 	slash := slashFor(j, f, d)
 	d.Agreeing = withOutrankedResults(j, f, d.Agreeing)
 	pay := &ledgerv1.Deed{Kind: ledgerv1.DeedKind_DEED_KIND_PAY, Job: j.Id, Round: j.Round, Decision: d, Price: s.config.Prices.Price(f.Fuel)}
+	if j.Pipeline != "" {
+		pay.Then = slash
+		s.hold(j.Pipeline, pay)
+		return
+	}
 	if !j.Escrowed {
 		pay.Escrow = s.escrowAmount(pay.Price, len(d.Agreeing))
 	}
@@ -55,6 +56,11 @@ func (s *Settler) onVerdict(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
 	if slash != nil {
 		s.scheduleSlash(slash)
 	}
+}
+
+// payable reports whether the ledger accepts the basis of a decision that has agreeing results.
+func payable(d *ledgerv1.Decision) bool {
+	return d.Referee || d.Basis == eventv1.VerdictBasis_VERDICT_BASIS_QUORUM && len(d.Agreeing) >= 2
 }
 
 // withOutrankedResults returns the agreeing results, followed by the equal results that had no vote
@@ -77,22 +83,34 @@ func withOutrankedResults(j *ledgerv1.PendingJob, f *eventv1.TaskVerified, agree
 	return all
 }
 
-// onCorrection cancels the payment and slash for a verdict that was later corrected, if they are
-// not yet in a transaction. Operations that were already sent are not reversed, because the ledger
-// has no evidence that the paid workers were wrong.
+// onCorrection cancels the payment and slash for a verdict that was later corrected. A transaction
+// in flight may still be executed. It is not reversed, because the ledger has no evidence that the
+// paid workers were wrong, but it is neither rebuilt nor followed by its slash.
 func (s *Settler) onCorrection(job string) {
 	of := func(d *ledgerv1.Deed) bool {
 		return d.Job == job && (d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY || d.Kind == ledgerv1.DeedKind_DEED_KIND_SLASH)
 	}
+	s.noteCorrection(job)
 	s.state.Doubts = slices.DeleteFunc(s.state.Doubts, of)
+	for _, t := range s.state.Sent {
+		if i := slices.IndexFunc(t.Deeds, of); i >= 0 {
+			t.Deeds[i].Withdrawn = true
+			t.Deeds[i].Then = nil
+		}
+	}
 	i := slices.IndexFunc(s.state.Queue, of)
 	if i < 0 {
 		return
 	}
 	d := s.state.Queue[i]
 	s.state.Queue = slices.DeleteFunc(s.state.Queue, of)
+	s.markWithdrawn(d)
+}
+
+// markWithdrawn accounts for an operation that is dropped because its verdict was corrected.
+func (s *Settler) markWithdrawn(d *ledgerv1.Deed) {
 	if d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY {
-		s.markUnpaid(&ledgerv1.PendingJob{Id: job, Round: d.Round, Escrowed: d.Escrow == 0})
+		s.markUnpaid(&ledgerv1.PendingJob{Id: d.Job, Round: d.Round, Escrowed: d.Escrow == 0})
 	}
 }
 
@@ -109,10 +127,15 @@ func slashFor(j *ledgerv1.PendingJob, f *eventv1.TaskVerified, paid *ledgerv1.De
 	d.Contradicted = slices.DeleteFunc(d.Contradicted, func(r *ledgerv1.Result) bool {
 		return slices.ContainsFunc(d.Agreeing, func(a *ledgerv1.Result) bool { return bytes.Equal(a.Worker, r.Worker) })
 	})
-	if len(d.Contradicted) == 0 || len(d.Agreeing)-largestGroup(d.Contradicted) < 2 {
-		return nil // The ledger requires a margin of two workers.
+	if !slashable(d) {
+		return nil
 	}
 	return &ledgerv1.Deed{Kind: ledgerv1.DeedKind_DEED_KIND_SLASH, Job: j.Id, Round: j.Round, Decision: d}
+}
+
+// slashable reports whether a decision contradicts workers by the margin of two that the ledger requires.
+func slashable(d *ledgerv1.Decision) bool {
+	return len(d.Contradicted) > 0 && len(d.Agreeing)-largestGroup(d.Contradicted) >= 2
 }
 
 // scheduleSlash queues a slash to be sent after the job's payment, or holds it until the referee

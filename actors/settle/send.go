@@ -169,6 +169,10 @@ func (s *Settler) requeueSent(which func(*ledgerv1.SentDeeds) bool) {
 // ended or been refunded in the meantime, because no later operation would release that escrow.
 func (s *Settler) requeue(ops []*ledgerv1.Deed) {
 	ops = slices.DeleteFunc(ops, func(d *ledgerv1.Deed) bool {
+		if d.Withdrawn {
+			s.markWithdrawn(d)
+			return true
+		}
 		d.Tries++
 		j := s.jobs[d.Job]
 		return d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW && (j == nil || !j.Escrowed)

@@ -11,6 +11,7 @@
 // The caller MUST follow this order:
 //
 //   - To send, call Seal, store the result of Encode, and only then sign and submit.
+//   - Call Release before Seal, and Spill regularly, if any pipeline has a bound.
 //   - Pass every block to Committed in order.
 //   - After a restart, call Decode, resume the log after Position, and resubmit the transactions
 //     that Sent returns.
@@ -114,6 +115,8 @@ type Settler struct {
 	config Config
 	jobs   map[string]*ledgerv1.PendingJob
 	state  *ledgerv1.SettlerState // everything except the open jobs
+
+	pipelines map[string]*ledgerv1.HeldPipeline // an index of state.Pipelines
 }
 
 // New returns an empty Settler, positioned at the start of the log.
@@ -124,7 +127,12 @@ func New(c Config) (*Settler, error) {
 	if c.Life == 0 {
 		c.Life = 100
 	}
-	return &Settler{config: c, jobs: map[string]*ledgerv1.PendingJob{}, state: new(ledgerv1.SettlerState)}, nil
+	return &Settler{
+		config:    c,
+		jobs:      map[string]*ledgerv1.PendingJob{},
+		state:     new(ledgerv1.SettlerState),
+		pipelines: map[string]*ledgerv1.HeldPipeline{},
+	}, nil
 }
 
 // Decode restores a Settler from a checkpoint made by Encode.
@@ -143,6 +151,9 @@ func Decode(c Config, checkpoint []byte) (*Settler, error) {
 		s.jobs[j.Id] = j
 	}
 	s.state.Jobs = nil
+	for _, p := range s.state.Pipelines {
+		s.pipelines[p.Id] = p
+	}
 	return s, nil
 }
 
@@ -160,6 +171,12 @@ func validState(state *ledgerv1.SettlerState) bool {
 	ops := slices.Concat(state.Queue, state.Doubts)
 	for _, t := range state.Sent {
 		ops = append(ops, t.Deeds...)
+	}
+	for _, p := range state.Pipelines {
+		if !validPipeline(p) {
+			return false
+		}
+		ops = append(ops, p.Payments...)
 	}
 	for _, d := range ops {
 		if !validOperation(d) || d.Then != nil && (!validOperation(d.Then) || d.Then.Then != nil) {

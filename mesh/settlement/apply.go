@@ -3,10 +3,12 @@ package settlement
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/mesh/chain"
@@ -47,6 +49,9 @@ func (s *Settlement) Apply(ctx context.Context, batch []events.Record, upTo even
 		return err
 	}
 	if err := s.updateHorizon(ctx, batch); err != nil {
+		return err
+	}
+	if err := s.spillHeld(); err != nil {
 		return err
 	}
 	if err := s.applyBatch(batch, upTo); err != nil {
@@ -98,7 +103,9 @@ func (s *Settlement) applyRecord(r *events.Record, fact events.Fact) {
 	case s.inHistory && !r.Time.Before(s.header.created):
 		s.inHistory = false // All further records are newer than the state file.
 	}
-	if r.Time.Before(s.config.Since) || s.inHistory && r.Time.Before(s.horizon.time) {
+	old := r.Time.Before(s.config.Since) || s.inHistory && r.Time.Before(s.horizon.time)
+	// A pipeline's facts are never too old, because they determine who is paid for its later jobs.
+	if old && !strings.HasPrefix(r.Stream, actors.PipelineType+"-") {
 		s.header.skipped++
 		s.settler.Skip(r.Pos)
 		return

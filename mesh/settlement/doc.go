@@ -19,6 +19,10 @@
 //	after a submit                the same transaction is submitted again, which has no effect
 //	after its block               the block is replayed, starting from the height in the file
 //
+// The payments of a pipeline with a bound are held until it ends. Most of them are in immutable pages
+// in the directory Config.File + ".held". A page is durable before the state file refers to it, and
+// is removed after the file has ceased to. Open removes the pages that a crash has left behind.
+//
 // Open returns ErrDamaged for a corrupt file and ErrForeign for a file that belongs to another
 // chain, key or log; it never replaces either with empty state. It returns ErrForgotten for a file
 // older than the ledger's settlement records (evidence_blocks), because the file may be a copy from

@@ -73,6 +73,7 @@ func (s *Settlement) sendLoop(ctx context.Context) {
 // only then signs and submits them. It returns how long to sleep.
 func (s *Settlement) sendOnce(ctx context.Context) time.Duration {
 	s.anchorIfDue()
+	s.releaseHeld()
 	s.sealIfDue()
 	s.recoverPastReceipts()
 	if s.storeDue() {
@@ -305,6 +306,12 @@ func (s *Settlement) sleepFor() time.Duration {
 	_, waiting, sent := s.settler.Open()
 	if waiting > 0 && sent < settle.MaxSent {
 		at(s.sealTime())
+	}
+	if s.settler.Releasable() {
+		if s.pageErr == nil {
+			return minSleep
+		}
+		at(now.Add(blockedSleep))
 	}
 	if s.dirty {
 		at(s.stored.at.Add(s.config.SaveEvery))

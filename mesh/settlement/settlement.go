@@ -26,6 +26,7 @@ type Settlement struct {
 	config        Config
 	settlerConfig settle.Config
 	storage       storage
+	pages         pageDir
 	pace          *pacer
 	now           func() time.Time
 	blocks        Blocks
@@ -54,6 +55,8 @@ type Settlement struct {
 	lag          time.Duration // age of the last record when it was processed
 	lastErr      error         // last submit or write error; cleared by a successful submit
 	failed       error         // the error that ended Run
+	pageErr      error         // why the last attempt to release held payments failed
+	usedPages    [][32]byte    // pages that are removed once the state file no longer refers to them
 	resubmits    uint64
 	lastLogged   map[string]time.Time // last log time per topic, for rate limiting
 }
@@ -85,6 +88,7 @@ func open(ctx context.Context, c Config, store storage, now func() time.Time, sp
 	}
 	s := &Settlement{
 		config: c, settlerConfig: rules, storage: store, now: now,
+		pages:      pageDir(c.File + ".held"),
 		pace:       newPacer(c.Share*float64(runtime.GOMAXPROCS(0)), now, spent),
 		wakeSender: make(chan struct{}, 1), wakeReferee: make(chan struct{}, 1), hasCapacity: make(chan struct{}),
 		lastLogged: map[string]time.Time{},
@@ -102,6 +106,9 @@ func open(ctx context.Context, c Config, store storage, now func() time.Time, sp
 		if err := s.resume(ctx, b); err != nil {
 			return nil, err
 		}
+	}
+	if err := s.pages.removeExcept(s.settler.Pages()); err != nil {
+		return nil, fmt.Errorf("settlement: %w", err)
 	}
 	s.blocks = c.Ledger.Follow(s.settler.Height() + 1)
 	signal(s.wakeSender)
@@ -251,6 +258,7 @@ func (s *Settlement) store() error {
 	}
 	sealed := len(s.inFlight)
 	inFile := append([]*inFlightTx(nil), s.inFlight[:sealed]...)
+	usedPages := len(s.usedPages)
 	s.dirty = false
 	s.mu.Unlock()
 	if err == nil {
@@ -267,6 +275,7 @@ func (s *Settlement) store() error {
 	for _, t := range inFile {
 		t.stored = true
 	}
+	s.removeUsedPages(usedPages)
 	s.stored = storeStats{at: s.now(), took: s.now().Sub(begin), bytes: len(file)}
 	return nil
 }

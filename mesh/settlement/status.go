@@ -1,6 +1,7 @@
 package settlement
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/settle"
@@ -33,6 +34,9 @@ type Status struct {
 	Unpaid  uint64 // verified jobs that could not be paid, such as those without enough attestations
 	Passed  uint64 // records skipped as older than the ledger's settlement records or Config.Since
 
+	Held      int    // payments for pipelines with a bound that are not yet queued
+	Forfeited uint64 // results in such pipelines that were not paid because their workers were distrusted
+
 	Open    int // undecided jobs
 	Waiting int // queued operations that are not yet in a transaction
 	Sent    int // transactions that are not yet in a block
@@ -49,7 +53,7 @@ type Status struct {
 	Stored    time.Time     // when the state file was last written
 	Bytes     int           // size of the state file
 	Worked    time.Duration // CPU time used since Open
-	Err       error         // last submit or write error; cleared by a successful submit
+	Err       error         // last error of a submit, a write or a read of held payments; cleared by a success
 	Failed    error         // the error that ended Run, or nil
 	Resubmits uint64        // resubmissions since Open
 }
@@ -63,9 +67,10 @@ func (s *Settlement) Status() Status {
 		Position: s.settler.Position(), Height: s.settler.Height(), Lag: s.lag, Passed: s.header.skipped, Stale: s.stale,
 		Doubts: len(s.settler.Doubts(settle.MaxDoubts)), LastRefusal: s.refusal, Poor: s.shortfall,
 		Anchored: state.Anchor(s.settlerConfig.Sender).GetSize(), Unanchored: s.anchor.err,
-		Stored: s.stored.at, Bytes: s.stored.bytes, Worked: s.pace.total(), Err: s.lastErr, Failed: s.failed, Resubmits: s.resubmits,
+		Stored: s.stored.at, Bytes: s.stored.bytes, Worked: s.pace.total(), Err: cmp.Or(s.lastErr, s.pageErr), Failed: s.failed, Resubmits: s.resubmits,
 	}
 	out.Paid, out.Refused, out.Unpaid = s.settler.Counts()
+	out.Held, out.Forfeited = s.settler.Held()
 	out.Open, out.Waiting, out.Sent = s.settler.Open()
 	if h := state.Height(); h > out.Height {
 		out.Behind = h - out.Height

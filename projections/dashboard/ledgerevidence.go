@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/x/payflag"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -114,15 +115,23 @@ func (t actionDescriber) decisionProperties(d *ledgerv1.Decision) []property {
 	if d.GetReferee() {
 		word = textCell("yes").withDetail("the sender computed the job itself")
 	}
+	basis := phrase.Of(d.GetBasis())
+	if payflag.Sampled.In(d) {
+		basis = "sample"
+		word = textCell("not stated").withDetail("the sender accepts the result as part of a sampled pipeline")
+	}
 	props := []property{
 		{"Decided checksum", hexCell(d.GetChecksum(), "")},
-		{"Basis", textCell(phrase.Of(d.GetBasis()))},
+		{"Basis", textCell(basis)},
 		{"Confirmed by the referee", word},
 		{"Margin", textCell(strconv.Itoa(margin(d))).withDetail(fmt.Sprintf("%d agree, %d contradicted", len(d.GetAgreeing()), len(d.GetContradicted())))},
 		{"Module", t.moduleCell(d.GetModule())},
 		{"Input", hexCell(d.GetInput(), "")},
 	}
-	if n := d.GetPolicyVersion(); n > 0 {
+	if payflag.Forfeit.In(d) {
+		props = append(props, property{"Forfeit", textCell("yes").withDetail("the sender omits workers that it has caught or banned")})
+	}
+	if n := payflag.PolicyVersion(d); n > 0 {
 		props = append(props, property{"Policy", textCell("version " + formatCount(n))})
 	}
 	if n := d.GetLogSize(); n > 0 {

@@ -36,5 +36,5 @@ func (lr *ledgerReader) settlementProperty(ctx context.Context, j *readmodel.Job
 	if j.Verdict == nil {
 		return nil
 	}
-	return &property{"Ledger", linkCell("not settled", of).withDetail("the settlement is pending, was rejected, or has been pruned from the ledger")}
+	return &property{"Ledger", linkCell("not settled", of).withDetail("the settlement is pending, was rejected or forfeited, or has been pruned from the ledger")}
 }

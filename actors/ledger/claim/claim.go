@@ -10,8 +10,9 @@
 // There are three limits. A claim proves nothing if the receipt and the settlement are signed by
 // different keys, as happens when an operator runs several processes with a key each. Results from
 // before a requeue do not count, and the orchestrator itself states where the requeue happened
-// (Decision.first_slot); a false statement can be detected in its log, but not here. A quorum of
-// validators, including former validators, can certify a fabricated block.
+// (Decision.first_slot), and whether workers have forfeited their pay; a false statement can be
+// detected in its log, but not here. A quorum of validators, including former validators, can
+// certify a fabricated block.
 package claim
 
 import (
@@ -20,6 +21,7 @@ import (
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/actors/x/payflag"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -56,9 +58,12 @@ const (
 	// Crowded means that the settlement already pays the maximum number of workers,
 	// ledger.MaxResults.
 	Crowded
+	// Forfeited means that, according to the orchestrator, the worker was caught or banned during the
+	// job's pipeline, and gets no pay for it.
+	Forfeited
 )
 
-var fateNames = [...]string{"paid", "left out", "contradicted", "unattested", "of an earlier round", "crowded out"}
+var fateNames = [...]string{"paid", "left out", "contradicted", "unattested", "of an earlier round", "crowded out", "forfeited"}
 
 // String returns the outcome in words.
 func (f Fate) String() string {
@@ -89,6 +94,8 @@ func Judge(worker []byte, r *workerv1.RecordedResult, d *ledgerv1.Decision) Fate
 		return EarlierRound
 	case len(d.GetAgreeing()) >= ledger.MaxResults:
 		return Crowded
+	case payflag.Forfeit.In(d):
+		return Forfeited
 	}
 	return LeftOut
 }

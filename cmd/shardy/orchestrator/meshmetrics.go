@@ -50,11 +50,13 @@ func (o *Orchestrator) settlementMetrics() []metrics.Figure {
 		gauge("settlement_waiting", "Payments and slashes that are not in a transaction yet.", float64(s.Waiting)),
 		gauge("settlement_sent", "Settlement transactions that were sent but are not in a block yet.", float64(s.Sent)),
 		gauge("settlement_doubts", "Slashes waiting for the referee's confirmation.", float64(s.Doubts)),
+		gauge("settlement_held", "Payments that are held for pipelines with a bound.", float64(s.Held)),
 		gauge("settlement_poor", "1 while the orchestrator's balance is too low for the next payment.", boolValue(s.Poor != nil)),
 		gauge("settlement_stale", "1 while settlement, started with empty state, waits for a new block before it processes older events.", boolValue(s.Stale)),
 		gauge("settlement_failed", "1 if settlement has stopped permanently.", boolValue(s.Failed != nil)),
 		gauge("settlement_anchored_events", "Number of log events covered by the latest checkpoint anchored on the ledger.", float64(s.Anchored)),
 		counter("settlement_paid", "Jobs paid.", float64(s.Paid)),
+		counter("settlement_forfeited", "Results in pipelines with a bound that were not paid because their workers were caught or banned.", float64(s.Forfeited)),
 		counter("settlement_refused", "Payments and slashes that the ledger rejected permanently.", float64(s.Refused)),
 		counter("settlement_unpaid", "Verified jobs left unpaid because they had too few attested results.", float64(s.Unpaid)),
 	}

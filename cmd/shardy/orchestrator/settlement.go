@@ -131,7 +131,7 @@ func (o *Orchestrator) settlementStatus() *operatorv1.SettlementStatus {
 	s := o.settlement.Status()
 	out := &operatorv1.SettlementStatus{
 		Position: uint64(s.Position), LogHead: uint64(max(o.knownHead(), s.Position)), Paid: s.Paid, Refused: s.Refused, Unpaid: s.Unpaid,
-		Open: count(s.Open), Waiting: count(s.Waiting), Sent: count(s.Sent), Doubts: count(s.Doubts),
+		Open: count(s.Open), Waiting: count(s.Waiting), Sent: count(s.Sent), Doubts: count(s.Doubts), Held: count(s.Held), Forfeited: s.Forfeited,
 		Passed: s.Passed, Anchored: s.Anchored, Trouble: settlementTrouble(s), LagSeconds: o.lag(o.settlement.Name()).Seconds(),
 	}
 	if s.Unanchored != nil {

@@ -34,7 +34,7 @@ type ReceiptRow struct {
 
 // A ReceiptResult is the outcome of a recorded result according to the ledger.
 type ReceiptResult struct {
-	Verdict string `json:"verdict"` // paid, cheated, contradicted, slashed, unattested, earlier_round, crowded, open or unknown
+	Verdict string `json:"verdict"` // paid, cheated, contradicted, slashed, unattested, earlier_round, crowded, forfeited, open or unknown
 	// Proven reports whether the outcome was verified against the genesis, that is, whether a
 	// quorum of validators signed the data from which it follows.
 	Proven      bool   `json:"proven"`

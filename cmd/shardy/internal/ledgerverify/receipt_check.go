@@ -30,7 +30,7 @@ const (
 
 var verdicts = map[claim.Fate]string{
 	claim.Paid: "paid", claim.LeftOut: VerdictCheated, claim.Contradicted: "contradicted", claim.Unattested: "unattested",
-	claim.EarlierRound: "earlier_round", claim.Crowded: "crowded",
+	claim.EarlierRound: "earlier_round", claim.Crowded: "crowded", claim.Forfeited: "forfeited",
 }
 
 // jobKey identifies a job in the ledger. It includes the orchestrator, because two orchestrators

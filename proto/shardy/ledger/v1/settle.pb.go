@@ -97,6 +97,9 @@ type SettlerState struct {
 	Paid          uint64                 `protobuf:"varint,8,opt,name=paid,proto3" json:"paid,omitempty"`            // Number of jobs paid.
 	Refused       uint64                 `protobuf:"varint,9,opt,name=refused,proto3" json:"refused,omitempty"`      // Number of operations that the ledger refused.
 	Unpaid        uint64                 `protobuf:"varint,10,opt,name=unpaid,proto3" json:"unpaid,omitempty"`       // Number of verified jobs that could not be paid, for example for lack of attestations.
+	Pipelines     []*HeldPipeline        `protobuf:"bytes,11,rep,name=pipelines,proto3" json:"pipelines,omitempty"`  // In the order in which they may release payments.
+	Corrected     []string               `protobuf:"bytes,12,rep,name=corrected,proto3" json:"corrected,omitempty"`  // Jobs whose verdicts were corrected while payments were held, oldest first.
+	Forfeited     uint64                 `protobuf:"varint,13,opt,name=forfeited,proto3" json:"forfeited,omitempty"` // Number of results that were not paid because their workers were distrusted.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -201,6 +204,149 @@ func (x *SettlerState) GetUnpaid() uint64 {
 	return 0
 }
 
+func (x *SettlerState) GetPipelines() []*HeldPipeline {
+	if x != nil {
+		return x.Pipelines
+	}
+	return nil
+}
+
+func (x *SettlerState) GetCorrected() []string {
+	if x != nil {
+		return x.Corrected
+	}
+	return nil
+}
+
+func (x *SettlerState) GetForfeited() uint64 {
+	if x != nil {
+		return x.Forfeited
+	}
+	return 0
+}
+
+// HeldPipeline is a pipeline with a bound, whose payments are held until it ends.
+type HeldPipeline struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Ended         bool                   `protobuf:"varint,2,opt,name=ended,proto3" json:"ended,omitempty"`
+	Distrusted    [][]byte               `protobuf:"bytes,3,rep,name=distrusted,proto3" json:"distrusted,omitempty"` // The keys of the workers that forfeit their pay, sorted.
+	Pages         [][]byte               `protobuf:"bytes,4,rep,name=pages,proto3" json:"pages,omitempty"`           // The SHA-256 of each PaymentPage with held payments, oldest first.
+	Payments      []*Deed                `protobuf:"bytes,5,rep,name=payments,proto3" json:"payments,omitempty"`     // Held payments that are not in a page.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *HeldPipeline) Reset() {
+	*x = HeldPipeline{}
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *HeldPipeline) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*HeldPipeline) ProtoMessage() {}
+
+func (x *HeldPipeline) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use HeldPipeline.ProtoReflect.Descriptor instead.
+func (*HeldPipeline) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *HeldPipeline) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *HeldPipeline) GetEnded() bool {
+	if x != nil {
+		return x.Ended
+	}
+	return false
+}
+
+func (x *HeldPipeline) GetDistrusted() [][]byte {
+	if x != nil {
+		return x.Distrusted
+	}
+	return nil
+}
+
+func (x *HeldPipeline) GetPages() [][]byte {
+	if x != nil {
+		return x.Pages
+	}
+	return nil
+}
+
+func (x *HeldPipeline) GetPayments() []*Deed {
+	if x != nil {
+		return x.Payments
+	}
+	return nil
+}
+
+// PaymentPage is a fixed number of held payments, stored outside the SettlerState.
+type PaymentPage struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Payments      []*Deed                `protobuf:"bytes,1,rep,name=payments,proto3" json:"payments,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PaymentPage) Reset() {
+	*x = PaymentPage{}
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PaymentPage) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PaymentPage) ProtoMessage() {}
+
+func (x *PaymentPage) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PaymentPage.ProtoReflect.Descriptor instead.
+func (*PaymentPage) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *PaymentPage) GetPayments() []*Deed {
+	if x != nil {
+		return x.Payments
+	}
+	return nil
+}
+
 // PendingJob is a job that is undecided, or is a dead letter that has not been discarded.
 type PendingJob struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
@@ -212,13 +358,14 @@ type PendingJob struct {
 	Escrowed         bool                   `protobuf:"varint,6,opt,name=escrowed,proto3" json:"escrowed,omitempty"`                                         // An escrow for the job has been requested.
 	FirstSlot        uint32                 `protobuf:"varint,7,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"`                      // The first slot of the round.
 	EscrowedReplicas uint32                 `protobuf:"varint,8,opt,name=escrowed_replicas,json=escrowedReplicas,proto3" json:"escrowed_replicas,omitempty"` // The number of workers that the escrow is certain to cover.
+	Pipeline         string                 `protobuf:"bytes,9,opt,name=pipeline,proto3" json:"pipeline,omitempty"`                                          // Set if the job's pipeline has a bound.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PendingJob) Reset() {
 	*x = PendingJob{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -230,7 +377,7 @@ func (x *PendingJob) String() string {
 func (*PendingJob) ProtoMessage() {}
 
 func (x *PendingJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[1]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -243,7 +390,7 @@ func (x *PendingJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingJob.ProtoReflect.Descriptor instead.
 func (*PendingJob) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{1}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PendingJob) GetId() string {
@@ -302,6 +449,13 @@ func (x *PendingJob) GetEscrowedReplicas() uint32 {
 	return 0
 }
 
+func (x *PendingJob) GetPipeline() string {
+	if x != nil {
+		return x.Pipeline
+	}
+	return ""
+}
+
 type PendingSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
@@ -312,7 +466,7 @@ type PendingSlot struct {
 
 func (x *PendingSlot) Reset() {
 	*x = PendingSlot{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -324,7 +478,7 @@ func (x *PendingSlot) String() string {
 func (*PendingSlot) ProtoMessage() {}
 
 func (x *PendingSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[2]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -337,7 +491,7 @@ func (x *PendingSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PendingSlot.ProtoReflect.Descriptor instead.
 func (*PendingSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{2}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *PendingSlot) GetAttempt() uint32 {
@@ -368,13 +522,15 @@ type Deed struct {
 	Tries         uint32                 `protobuf:"varint,9,opt,name=tries,proto3" json:"tries,omitempty"`                                         // Number of earlier attempts to execute the operation.
 	NotBefore     uint64                 `protobuf:"varint,10,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`               // The earliest block height at which the operation is sent again.
 	Then          *Deed                  `protobuf:"bytes,11,opt,name=then,proto3" json:"then,omitempty"`                                           // For PAY, a slash that the ledger accepts only after the payment.
+	Released      bool                   `protobuf:"varint,12,opt,name=released,proto3" json:"released,omitempty"`                                  // The payment was held until its pipeline ended.
+	Withdrawn     bool                   `protobuf:"varint,13,opt,name=withdrawn,proto3" json:"withdrawn,omitempty"`                                // The verdict was corrected while the operation was in flight, so it is not sent again.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Deed) Reset() {
 	*x = Deed{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[3]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -386,7 +542,7 @@ func (x *Deed) String() string {
 func (*Deed) ProtoMessage() {}
 
 func (x *Deed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[3]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -399,7 +555,7 @@ func (x *Deed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deed.ProtoReflect.Descriptor instead.
 func (*Deed) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{3}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Deed) GetKind() DeedKind {
@@ -479,6 +635,20 @@ func (x *Deed) GetThen() *Deed {
 	return nil
 }
 
+func (x *Deed) GetReleased() bool {
+	if x != nil {
+		return x.Released
+	}
+	return false
+}
+
+func (x *Deed) GetWithdrawn() bool {
+	if x != nil {
+		return x.Withdrawn
+	}
+	return false
+}
+
 // SentDeeds is a transaction in flight and the operations that it contains.
 type SentDeeds struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -491,7 +661,7 @@ type SentDeeds struct {
 
 func (x *SentDeeds) Reset() {
 	*x = SentDeeds{}
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -503,7 +673,7 @@ func (x *SentDeeds) String() string {
 func (*SentDeeds) ProtoMessage() {}
 
 func (x *SentDeeds) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[4]
+	mi := &file_shardy_ledger_v1_settle_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -516,7 +686,7 @@ func (x *SentDeeds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SentDeeds.ProtoReflect.Descriptor instead.
 func (*SentDeeds) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{4}
+	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *SentDeeds) GetBody() []byte {
@@ -544,7 +714,7 @@ var File_shardy_ledger_v1_settle_proto protoreflect.FileDescriptor
 
 const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\n" +
-	"\x1dshardy/ledger/v1/settle.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\x1a\"shardy/ledger/v1/transaction.proto\"\xe9\x02\n" +
+	"\x1dshardy/ledger/v1/settle.proto\x12\x10shardy.ledger.v1\x1a\x19shardy/event/v1/job.proto\x1a\"shardy/ledger/v1/transaction.proto\"\xe3\x03\n" +
 	"\fSettlerState\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x16\n" +
 	"\x06height\x18\x02 \x01(\x04R\x06height\x120\n" +
@@ -558,7 +728,20 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\x04paid\x18\b \x01(\x04R\x04paid\x12\x18\n" +
 	"\arefused\x18\t \x01(\x04R\arefused\x12\x16\n" +
 	"\x06unpaid\x18\n" +
-	" \x01(\x04R\x06unpaid\"\xfd\x01\n" +
+	" \x01(\x04R\x06unpaid\x12<\n" +
+	"\tpipelines\x18\v \x03(\v2\x1e.shardy.ledger.v1.HeldPipelineR\tpipelines\x12\x1c\n" +
+	"\tcorrected\x18\f \x03(\tR\tcorrected\x12\x1c\n" +
+	"\tforfeited\x18\r \x01(\x04R\tforfeited\"\x9e\x01\n" +
+	"\fHeldPipeline\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
+	"\x05ended\x18\x02 \x01(\bR\x05ended\x12\x1e\n" +
+	"\n" +
+	"distrusted\x18\x03 \x03(\fR\n" +
+	"distrusted\x12\x14\n" +
+	"\x05pages\x18\x04 \x03(\fR\x05pages\x122\n" +
+	"\bpayments\x18\x05 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\"A\n" +
+	"\vPaymentPage\x122\n" +
+	"\bpayments\x18\x01 \x03(\v2\x16.shardy.ledger.v1.DeedR\bpayments\"\x99\x02\n" +
 	"\n" +
 	"PendingJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -569,10 +752,11 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\bescrowed\x18\x06 \x01(\bR\bescrowed\x12\x1d\n" +
 	"\n" +
 	"first_slot\x18\a \x01(\rR\tfirstSlot\x12+\n" +
-	"\x11escrowed_replicas\x18\b \x01(\rR\x10escrowedReplicas\"Y\n" +
+	"\x11escrowed_replicas\x18\b \x01(\rR\x10escrowedReplicas\x12\x1a\n" +
+	"\bpipeline\x18\t \x01(\tR\bpipeline\"Y\n" +
 	"\vPendingSlot\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x120\n" +
-	"\x06result\x18\x02 \x01(\v2\x18.shardy.ledger.v1.ResultR\x06result\"\x80\x03\n" +
+	"\x06result\x18\x02 \x01(\v2\x18.shardy.ledger.v1.ResultR\x06result\"\xba\x03\n" +
 	"\x04Deed\x12.\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1a.shardy.ledger.v1.DeedKindR\x04kind\x12\x10\n" +
 	"\x03job\x18\x02 \x01(\tR\x03job\x12\x14\n" +
@@ -588,7 +772,9 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\n" +
 	"not_before\x18\n" +
 	" \x01(\x04R\tnotBefore\x12*\n" +
-	"\x04then\x18\v \x01(\v2\x16.shardy.ledger.v1.DeedR\x04then\"n\n" +
+	"\x04then\x18\v \x01(\v2\x16.shardy.ledger.v1.DeedR\x04then\x12\x1a\n" +
+	"\breleased\x18\f \x01(\bR\breleased\x12\x1c\n" +
+	"\twithdrawn\x18\r \x01(\bR\twithdrawn\"n\n" +
 	"\tSentDeeds\x12\x12\n" +
 	"\x04body\x18\x01 \x01(\fR\x04body\x12\x1f\n" +
 	"\vvalid_until\x18\x02 \x01(\x04R\n" +
@@ -615,35 +801,40 @@ func file_shardy_ledger_v1_settle_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_ledger_v1_settle_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardy_ledger_v1_settle_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_shardy_ledger_v1_settle_proto_msgTypes = make([]protoimpl.MessageInfo, 7)
 var file_shardy_ledger_v1_settle_proto_goTypes = []any{
 	(DeedKind)(0),            // 0: shardy.ledger.v1.DeedKind
 	(*SettlerState)(nil),     // 1: shardy.ledger.v1.SettlerState
-	(*PendingJob)(nil),       // 2: shardy.ledger.v1.PendingJob
-	(*PendingSlot)(nil),      // 3: shardy.ledger.v1.PendingSlot
-	(*Deed)(nil),             // 4: shardy.ledger.v1.Deed
-	(*SentDeeds)(nil),        // 5: shardy.ledger.v1.SentDeeds
-	(*Result)(nil),           // 6: shardy.ledger.v1.Result
-	(*Decision)(nil),         // 7: shardy.ledger.v1.Decision
-	(v1.DeadLetterReason)(0), // 8: shardy.event.v1.DeadLetterReason
+	(*HeldPipeline)(nil),     // 2: shardy.ledger.v1.HeldPipeline
+	(*PaymentPage)(nil),      // 3: shardy.ledger.v1.PaymentPage
+	(*PendingJob)(nil),       // 4: shardy.ledger.v1.PendingJob
+	(*PendingSlot)(nil),      // 5: shardy.ledger.v1.PendingSlot
+	(*Deed)(nil),             // 6: shardy.ledger.v1.Deed
+	(*SentDeeds)(nil),        // 7: shardy.ledger.v1.SentDeeds
+	(*Result)(nil),           // 8: shardy.ledger.v1.Result
+	(*Decision)(nil),         // 9: shardy.ledger.v1.Decision
+	(v1.DeadLetterReason)(0), // 10: shardy.event.v1.DeadLetterReason
 }
 var file_shardy_ledger_v1_settle_proto_depIdxs = []int32{
-	2,  // 0: shardy.ledger.v1.SettlerState.jobs:type_name -> shardy.ledger.v1.PendingJob
-	4,  // 1: shardy.ledger.v1.SettlerState.queue:type_name -> shardy.ledger.v1.Deed
-	5,  // 2: shardy.ledger.v1.SettlerState.sent:type_name -> shardy.ledger.v1.SentDeeds
-	4,  // 3: shardy.ledger.v1.SettlerState.doubts:type_name -> shardy.ledger.v1.Deed
-	3,  // 4: shardy.ledger.v1.PendingJob.slots:type_name -> shardy.ledger.v1.PendingSlot
-	6,  // 5: shardy.ledger.v1.PendingSlot.result:type_name -> shardy.ledger.v1.Result
-	0,  // 6: shardy.ledger.v1.Deed.kind:type_name -> shardy.ledger.v1.DeedKind
-	7,  // 7: shardy.ledger.v1.Deed.decision:type_name -> shardy.ledger.v1.Decision
-	8,  // 8: shardy.ledger.v1.Deed.reason:type_name -> shardy.event.v1.DeadLetterReason
-	4,  // 9: shardy.ledger.v1.Deed.then:type_name -> shardy.ledger.v1.Deed
-	4,  // 10: shardy.ledger.v1.SentDeeds.deeds:type_name -> shardy.ledger.v1.Deed
-	11, // [11:11] is the sub-list for method output_type
-	11, // [11:11] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	4,  // 0: shardy.ledger.v1.SettlerState.jobs:type_name -> shardy.ledger.v1.PendingJob
+	6,  // 1: shardy.ledger.v1.SettlerState.queue:type_name -> shardy.ledger.v1.Deed
+	7,  // 2: shardy.ledger.v1.SettlerState.sent:type_name -> shardy.ledger.v1.SentDeeds
+	6,  // 3: shardy.ledger.v1.SettlerState.doubts:type_name -> shardy.ledger.v1.Deed
+	2,  // 4: shardy.ledger.v1.SettlerState.pipelines:type_name -> shardy.ledger.v1.HeldPipeline
+	6,  // 5: shardy.ledger.v1.HeldPipeline.payments:type_name -> shardy.ledger.v1.Deed
+	6,  // 6: shardy.ledger.v1.PaymentPage.payments:type_name -> shardy.ledger.v1.Deed
+	5,  // 7: shardy.ledger.v1.PendingJob.slots:type_name -> shardy.ledger.v1.PendingSlot
+	8,  // 8: shardy.ledger.v1.PendingSlot.result:type_name -> shardy.ledger.v1.Result
+	0,  // 9: shardy.ledger.v1.Deed.kind:type_name -> shardy.ledger.v1.DeedKind
+	9,  // 10: shardy.ledger.v1.Deed.decision:type_name -> shardy.ledger.v1.Decision
+	10, // 11: shardy.ledger.v1.Deed.reason:type_name -> shardy.event.v1.DeadLetterReason
+	6,  // 12: shardy.ledger.v1.Deed.then:type_name -> shardy.ledger.v1.Deed
+	6,  // 13: shardy.ledger.v1.SentDeeds.deeds:type_name -> shardy.ledger.v1.Deed
+	14, // [14:14] is the sub-list for method output_type
+	14, // [14:14] is the sub-list for method input_type
+	14, // [14:14] is the sub-list for extension type_name
+	14, // [14:14] is the sub-list for extension extendee
+	0,  // [0:14] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_settle_proto_init() }
@@ -658,7 +849,7 @@ func file_shardy_ledger_v1_settle_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_ledger_v1_settle_proto_rawDesc), len(file_shardy_ledger_v1_settle_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   5,
+			NumMessages:   7,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -733,19 +733,25 @@ func (x *Result) GetAttestation() []byte {
 
 // Decision is an orchestrator's verdict on a job, with the signed results on which it is based.
 type Decision struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Module        []byte                 `protobuf:"bytes,2,opt,name=module,proto3" json:"module,omitempty"`     // SHA-256 of the module.
-	Input         []byte                 `protobuf:"bytes,3,opt,name=input,proto3" json:"input,omitempty"`       // SHA-256 of the input.
-	Checksum      []byte                 `protobuf:"bytes,4,opt,name=checksum,proto3" json:"checksum,omitempty"` // Checksum of the accepted result (see Checksum in the Go package actors/proof).
-	Basis         v1.VerdictBasis        `protobuf:"varint,5,opt,name=basis,proto3,enum=shardy.event.v1.VerdictBasis" json:"basis,omitempty"`
-	Agreeing      []*Result              `protobuf:"bytes,6,rep,name=agreeing,proto3" json:"agreeing,omitempty"`                                 // Results that match the verdict.
-	Contradicted  []*Result              `protobuf:"bytes,7,rep,name=contradicted,proto3" json:"contradicted,omitempty"`                         // Results that differ from the verdict.
-	PolicyVersion uint64                 `protobuf:"varint,8,opt,name=policy_version,json=policyVersion,proto3" json:"policy_version,omitempty"` // See shardy.event.v1.JobPolicy.version.
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Job          string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
+	Module       []byte                 `protobuf:"bytes,2,opt,name=module,proto3" json:"module,omitempty"`     // SHA-256 of the module.
+	Input        []byte                 `protobuf:"bytes,3,opt,name=input,proto3" json:"input,omitempty"`       // SHA-256 of the input.
+	Checksum     []byte                 `protobuf:"bytes,4,opt,name=checksum,proto3" json:"checksum,omitempty"` // Checksum of the accepted result (see Checksum in the Go package actors/proof).
+	Basis        v1.VerdictBasis        `protobuf:"varint,5,opt,name=basis,proto3,enum=shardy.event.v1.VerdictBasis" json:"basis,omitempty"`
+	Agreeing     []*Result              `protobuf:"bytes,6,rep,name=agreeing,proto3" json:"agreeing,omitempty"`         // Results that match the verdict.
+	Contradicted []*Result              `protobuf:"bytes,7,rep,name=contradicted,proto3" json:"contradicted,omitempty"` // Results that differ from the verdict.
+	// Bits 0 to 61 are a shardy.event.v1.JobPolicy.version, or 0. The other two are statements of the
+	// sender about a Settlement, which validators ignore. Bit 63: the job belongs to a sampled
+	// pipeline, and the sender accepts the result without claiming that it computed this job. Bit 62:
+	// agreeing omits workers that forfeit their pay.
+	PolicyVersion uint64 `protobuf:"varint,8,opt,name=policy_version,json=policyVersion,proto3" json:"policy_version,omitempty"`
 	// Size of a checkpoint of the orchestrator's log that includes the verdict, or 0 if there is none
 	// yet.
 	LogSize uint64 `protobuf:"varint,9,opt,name=log_size,json=logSize,proto3" json:"log_size,omitempty"`
-	Referee bool   `protobuf:"varint,10,opt,name=referee,proto3" json:"referee,omitempty"` // The sender computed the job itself and obtained this checksum.
+	// The checksum rests on the sender's authority. Unless bit 63 of policy_version is set, the sender
+	// computed the job itself.
+	Referee bool `protobuf:"varint,10,opt,name=referee,proto3" json:"referee,omitempty"`
 	// The first slot of the decided round. Results of earlier slots predate a requeue and do not
 	// count as votes.
 	FirstSlot     uint32 `protobuf:"varint,11,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"`

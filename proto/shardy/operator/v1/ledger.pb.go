@@ -316,6 +316,8 @@ type SettlementStatus struct {
 	// The age of the oldest event that settlement has yet to process, or 0 if it has caught up. The difference
 	// between log_head and position is not a number of events: on EventStoreDB, positions are byte offsets.
 	LagSeconds    float64 `protobuf:"fixed64,15,opt,name=lag_seconds,json=lagSeconds,proto3" json:"lag_seconds,omitempty"`
+	Held          uint64  `protobuf:"varint,16,opt,name=held,proto3" json:"held,omitempty"`           // Payments for pipelines with a bound that are not yet counted as waiting.
+	Forfeited     uint64  `protobuf:"varint,17,opt,name=forfeited,proto3" json:"forfeited,omitempty"` // Results in such pipelines that were not paid, because their workers were caught or banned.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -451,6 +453,20 @@ func (x *SettlementStatus) GetUnanchored() string {
 func (x *SettlementStatus) GetLagSeconds() float64 {
 	if x != nil {
 		return x.LagSeconds
+	}
+	return 0
+}
+
+func (x *SettlementStatus) GetHeld() uint64 {
+	if x != nil {
+		return x.Held
+	}
+	return 0
+}
+
+func (x *SettlementStatus) GetForfeited() uint64 {
+	if x != nil {
+		return x.Forfeited
 	}
 	return 0
 }
@@ -2135,7 +2151,7 @@ const file_shardy_operator_v1_ledger_proto_rawDesc = "" +
 	"\apending\x18\x03 \x01(\x04R\apending\x12\x1a\n" +
 	"\brestarts\x18\x04 \x01(\x04R\brestarts\x12\x18\n" +
 	"\afailure\x18\x05 \x01(\tR\afailure\x12\x10\n" +
-	"\x03key\x18\x06 \x01(\fR\x03key\"\x9b\x03\n" +
+	"\x03key\x18\x06 \x01(\fR\x03key\"\xcd\x03\n" +
 	"\x10SettlementStatus\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x19\n" +
 	"\blog_head\x18\x02 \x01(\x04R\alogHead\x12\x12\n" +
@@ -2155,7 +2171,9 @@ const file_shardy_operator_v1_ledger_proto_rawDesc = "" +
 	"unanchored\x18\x0e \x01(\tR\n" +
 	"unanchored\x12\x1f\n" +
 	"\vlag_seconds\x18\x0f \x01(\x01R\n" +
-	"lagSeconds\"\x13\n" +
+	"lagSeconds\x12\x12\n" +
+	"\x04held\x18\x10 \x01(\x04R\x04held\x12\x1c\n" +
+	"\tforfeited\x18\x11 \x01(\x04R\tforfeited\"\x13\n" +
 	"\x11GetGenesisRequest\".\n" +
 	"\x12GetGenesisResponse\x12\x18\n" +
 	"\agenesis\x18\x01 \x01(\fR\agenesis\"\xd6\x02\n" +

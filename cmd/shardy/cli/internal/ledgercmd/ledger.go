@@ -67,6 +67,9 @@ func statusFields(s *operatorv1.GetLedgerResponse) []any {
 		pairs = append(pairs,
 			"settlement", fmt.Sprintf("%s, %d jobs paid, %d unpaid, %d refused", core.FormatLag(t.Position < t.LogHead, t.LagSeconds), t.Paid, t.Unpaid, t.Refused),
 			"to settle", fmt.Sprintf("%d open, %d waiting, %d sent, %d awaiting the referee", t.Open, t.Waiting, t.Sent, t.Doubts), "last refusal", t.LastRefusal, "payments blocked", t.Trouble, "not anchored", t.Unanchored)
+		if t.Held > 0 || t.Forfeited > 0 {
+			pairs = append(pairs, "runs with a bound", fmt.Sprintf("%d payments held, %d results forfeited", t.Held, t.Forfeited))
+		}
 	}
 	return pairs
 }
