@@ -125,8 +125,9 @@ type Referee struct {
 	// Spots is the seed that selects the parts of the only candidate to recompute in a spot check.
 	// If it is nil, the whole result is recomputed.
 	Spots []byte
-	// Brief is set if the votes stand unless the referee answers within a few seconds.
-	Brief bool
+	// Failure is set if the votes say that the module fails. If Brief is set too, they stand unless
+	// the referee answers within a few seconds.
+	Failure, Brief bool
 }
 
 // A Candidate is one of the distinct results of a job.
@@ -187,12 +188,11 @@ type GatherStage struct {
 
 // RecomputeChunks submits new jobs for chunks whose results came from workers that were caught.
 type RecomputeChunks struct {
-	Pipeline   string
-	Spec       *eventv1.PipelineSpec
-	Stage      uint32
-	Work       *eventv1.StageSpec
-	Resumption uint32
-	Jobs       []Recomputation
+	Pipeline string
+	Spec     *eventv1.PipelineSpec
+	Stage    uint32
+	Work     *eventv1.StageSpec
+	Jobs     []Recomputation
 }
 
 // A Recomputation is one of the jobs of RecomputeChunks.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	pipelines "github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -56,6 +57,10 @@ func pipelineOf(x actors.Effect) string {
 		return x.Pipeline
 	case actors.GatherStage:
 		return x.Pipeline
+	case actors.RecomputeChunks:
+		return x.Pipeline
+	case actors.CancelJobs:
+		return x.Pipeline
 	}
 	return ""
 }
@@ -93,7 +98,13 @@ func (c *chunkRunner) runEffect(x actors.Effect) (err error) {
 		case actors.SubmitChunks:
 			err = c.submit(x)
 		case actors.CancelChunks:
-			c.cancel(x)
+			c.cancel(int(x.To-x.From), x.Reason, func(i int) string {
+				return pipelines.ResumedJobID(x.Pipeline, x.Prefixed, x.Resumption, x.Stage, x.From+uint32(i))
+			})
+		case actors.RecomputeChunks:
+			err = c.recompute(x)
+		case actors.CancelJobs:
+			c.cancel(len(x.Jobs), x.Reason, func(i int) string { return x.Jobs[i] })
 		case actors.GatherStage:
 			err = c.gather(x)
 		}
@@ -124,6 +135,7 @@ func (c *chunkRunner) submit(x actors.SubmitChunks) error {
 		for i, input := range inputs {
 			spec := proto.CloneOf(x.Work.Template)
 			spec.Input, spec.Pipeline, spec.Stage, spec.Chunk, spec.Tenant = input, x.Pipeline, x.Stage, next, x.Spec.Tenant
+			spec.Sampling = sample.Mode(x.Spec)
 			specs[i], spec.Resumption, next = spec, x.Resumption, next+1
 		}
 		if wanted, err := c.submitAdmitted(x, c.reuseVerdicts(x, specs)); !wanted || err != nil {
@@ -144,16 +156,16 @@ func (c *chunkRunner) submitAdmitted(x actors.SubmitChunks, specs []*eventv1.Job
 		if n == 0 {
 			return false, nil
 		}
-		err = c.submitJobs(x, ids[:n], specs[:n])
+		err = c.submitJobs(x.Work.Policy, ids[:n], specs[:n])
 		release()
 		ids, specs = ids[n:], specs[n:]
 	}
 	return true, err
 }
 
-func (c *chunkRunner) submitJobs(x actors.SubmitChunks, ids []string, specs []*eventv1.JobSpec) error {
+func (c *chunkRunner) submitJobs(policy *eventv1.JobPolicy, ids []string, specs []*eventv1.JobSpec) error {
 	refusals, err := c.commandJobs(len(specs), func(i int) (string, *eventv1.Command) {
-		return ids[i], &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: specs[i], Policy: x.Work.Policy}}}
+		return ids[i], &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: specs[i], Policy: policy}}}
 	})
 	for i, refusal := range refusals {
 		if refusal != nil {
@@ -167,12 +179,11 @@ func ownJobID(x actors.SubmitChunks, chunk uint32) string {
 	return pipelines.ResumedJobID(x.Pipeline, x.Spec.PrefixedJobs, x.Resumption, x.Stage, chunk)
 }
 
-// cancel cancels the jobs for a range of a pipeline's chunks.
-func (c *chunkRunner) cancel(x actors.CancelChunks) {
+// cancel cancels n jobs of a pipeline.
+func (c *chunkRunner) cancel(n int, reason string, job func(i int) string) {
 	// Refusals are dropped, because a job that is decided, or was never submitted, refuses the command.
-	_, _ = c.commandJobs(int(x.To-x.From), func(i int) (string, *eventv1.Command) {
-		return pipelines.ResumedJobID(x.Pipeline, x.Prefixed, x.Resumption, x.Stage, x.From+uint32(i)),
-			&eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "pipeline", Reason: x.Reason}}}
+	_, _ = c.commandJobs(n, func(i int) (string, *eventv1.Command) {
+		return job(i), &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "pipeline", Reason: reason}}}
 	})
 }
 

@@ -23,6 +23,7 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 	}
 	if s, ok := e.entity.Look().(*pipeline.State); ok {
 		h.windows.observe(s)
+		h.checks.Samples.Observe(s)
 	}
 	external = effects[:0]
 	for i, effect := range effects {
@@ -117,7 +118,7 @@ func (h *Host) runExternalEffects(effects []actors.Effect, job *jobContext) {
 			h.addToBatch(effect, job)
 		case actors.Referee:
 			h.checks.Referees.Request(x)
-		case actors.SubmitChunks, actors.CancelChunks, actors.GatherStage:
+		case actors.SubmitChunks, actors.CancelChunks, actors.GatherStage, actors.RecomputeChunks, actors.CancelJobs:
 			h.chunks.add(x)
 		}
 	}
@@ -153,7 +154,7 @@ func (h *Host) deliver(x actors.Deliver, job *jobContext) {
 // cancels reports whether an effect cancels a child of its entity: a job of a pipeline, or a slot of a job.
 func cancels(effect actors.Effect) bool {
 	switch x := effect.(type) {
-	case actors.CancelChunks:
+	case actors.CancelChunks, actors.CancelJobs:
 		return true
 	case actors.Tell:
 		return x.Command.GetCancelJob() != nil || x.Command.GetCancelSlot() != nil

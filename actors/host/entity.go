@@ -231,13 +231,14 @@ func (e *entityActor) repeatEffects() {
 // A finished entity leaves memory after every request, and reports its outcome to its parent (slot
 // to job, job to pipeline) whenever it is loaded. If it also cancelled its children at every load,
 // parent and child would load each other for ever. It therefore repeats its cancellations only when
-// it is reopened explicitly. A job whose verdict is reused, or whose content is deleted, repeats
+// it is reopened explicitly. A job whose verdict is reused or sampled, or whose content is deleted, repeats
 // nothing, because its report would load its own pipeline again for every batch of such commands.
 // Neither does a job whose correction is confirmed, because the pipelines have just handled its report.
 func (e *entityActor) repeatEffectsFor(req *request) {
 	switch {
 	case !e.entity.Done() || reopens(req.cmd):
 		e.repeatEffects()
+	case req.cmd.GetReviewJob().GetSample() != "":
 	case req.cmd.GetReuseVerdict() == nil && req.cmd.GetDeleteContent() == nil && req.cmd.GetConfirmCorrection() == nil:
 		e.repeatEffectsExcept(cancels)
 	}

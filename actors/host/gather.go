@@ -41,7 +41,7 @@ func (c *chunkRunner) gather(x actors.GatherStage) error {
 	if err != nil {
 		return fmt.Errorf("gather for stage %d: %w", x.Stage, err)
 	}
-	start := &eventv1.StartStage{Stage: x.Stage}
+	start := &eventv1.StartStage{Stage: x.Stage, Rewinds: x.Rewinds}
 	partChunks := gatheredPartChunks
 	if c.host.Rules() < 4 { // Older members know only one manifest for each stage.
 		partChunks = pipelines.MaxChunks

@@ -95,6 +95,11 @@ type Config struct {
 	// the preceding answer of FindVerdicts.
 	Distrusted func(worker []byte, since events.Position) bool
 
+	// Caught, if set, lists the workers that were banned, or caught by the referee, in the log after one position and up
+	// to the returned one. If current is set, that is at least the log's head at the time of the call. Without Caught,
+	// a pipeline distrusts only the workers that its own sample catches.
+	Caught func(ctx context.Context, after events.Position, current bool) (workers [][]byte, until events.Position, err error)
+
 	// AdmitChunks, if set, waits until the tenant may open some of a pipeline's jobs, and returns how many, counted from
 	// the first. The host calls release when it has submitted them. AdmitChunks MUST fail only when ctx ends.
 	AdmitChunks func(ctx context.Context, tenant string, jobs []string) (n int, release func(), err error)

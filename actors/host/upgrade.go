@@ -76,10 +76,32 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 		return true // The sender has done this, unless it already knows that the upgrade is over.
 	}
 	rules := h.Rules()
+	if rules < 6 && !restrictToRules5(req) {
+		return false
+	}
 	if rules < 5 && !restrictToRules4(req) {
 		return false
 	}
 	return rules >= 4 || h.restrictToRules3(req)
+}
+
+// restrictToRules5 stops the additions of rules version 6, which all follow from a pipeline's sample.
+func restrictToRules5(req *request) (send bool) {
+	spec := req.cmd.GetSubmitPipeline().GetSpec()
+	if spec.GetSample() == nil {
+		return true
+	}
+	// Under the old rules, a requested bound is the allowance of the jobs, if the policy has one.
+	bound := spec.Sample.MaxWrongPerMillion
+	lacksAllowance := func(s *eventv1.StageSpec) bool {
+		return s.GetPolicy().GetMaxWrongPerMillion() == 0 || s.Policy.Margin < 2
+	}
+	if bound > 0 && slices.ContainsFunc(spec.Stages, lacksAllowance) {
+		req.reply(nil, fmt.Errorf("a pipeline with max_wrong_per_million: %w", ErrUpgrading))
+		return false
+	}
+	spec.Sample = nil
+	return true
 }
 
 // restrictToRules4 stops the additions of rules version 5.

@@ -114,7 +114,7 @@ func (s *State) Book(b *allowance.Book, facts []events.Fact) (found bool) {
 			}
 		case *eventv1.JobDeadLettered:
 			if !f.Corrects && f.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED {
-				b.Earn(of, value, s.Backing)
+				b.Earn(of, value, s.referee.request.GetBacking())
 			}
 		}
 	}

@@ -149,6 +149,8 @@ func checkNames(s *eventv1.JobSpec) error {
 		return invalidField("replaces", "is required if replaced_round is set")
 	case s.Pipeline == "" && (s.Stage != 0 || s.Chunk != 0):
 		return invalidField("pipeline", "is required if stage or chunk is set")
+	case s.Pipeline == "" && (s.Sampling != 0 || s.Recomputation != 0):
+		return invalidField("pipeline", "is required if sampling or recomputation is set")
 	case len(s.Labels) > MaxLabels:
 		return invalidField("labels", "must have at most %d entries, got %d", MaxLabels, len(s.Labels))
 	}
@@ -178,6 +180,9 @@ func checkKind(s *eventv1.JobSpec) error {
 	}
 	if len(s.KnownChecksum) != 0 {
 		return invalidField("known_checksum", "is allowed only in a job of kind lite_test")
+	}
+	if s.Recomputation > 0 {
+		return checkBarred(s.Barred)
 	}
 	if len(s.Barred) != 0 {
 		return invalidField("barred", "is allowed only in a job of kind lite_test")

@@ -13,6 +13,17 @@ import (
 
 // Decide returns the facts, effects and reply for a command under the current rules.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
+	d, err := decideV5(s, cmd)
+	for _, fact := range d.Facts {
+		if f, ok := fact.(*eventv1.RefereeDecided); ok {
+			f.Caught = s.workers(s.refutedBy(f))
+		}
+	}
+	return d, err
+}
+
+// decideV5 decides under rules version 5, in which the referee's findings name no workers.
+func decideV5(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	if c := cmd.GetConfirmCorrection(); c != nil {
 		return s.confirmCorrection(c)
 	}
@@ -20,7 +31,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		return actors.Decision{}, actors.ErrOpen
 	}
 	d, err := decideV1(s, cmd)
-	if cmd.GetRecordReferee() != nil {
+	if cmd.GetRecordReferee() != nil || cmd.GetReviewJob() != nil {
 		s.requireDelivery(d.Facts)
 	}
 	return d, err
@@ -57,7 +68,7 @@ func decideV1(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	case *eventv1.Command_ReopenJob:
 		return s.reopenDecision(), nil
 	case *eventv1.Command_ReviewJob:
-		return s.review(k.ReviewJob)
+		return s.review(k.ReviewJob, cmd.AtUs)
 	case *eventv1.Command_ReuseVerdict:
 		return s.reuse(k.ReuseVerdict)
 	case *eventv1.Command_DeleteContent:
@@ -101,7 +112,9 @@ func firstWave(p *eventv1.JobPolicy) uint32 {
 // resubmit handles a repeated submission. It does not compare policies, because the deployment's
 // policy may have changed since and the job keeps its original one.
 func (s State) resubmit(c *eventv1.SubmitJob) (actors.Decision, error) {
-	if !proto.Equal(withOutputLimit(c.Spec, s.Policy), s.Spec) {
+	// The ID of a recomputation determines its work, but further workers may have been barred since.
+	recomputes := s.Spec.Recomputation > 0 && s.Spec.Replaces == "" && c.Spec.GetRecomputation() == s.Spec.Recomputation
+	if !recomputes && !proto.Equal(withOutputLimit(c.Spec, s.Policy), s.Spec) {
 		return actors.Decision{}, ErrRequestConflict
 	}
 	d := actors.Decision{Reply: SubmitReply{ID: s.ID, Existing: true}}
@@ -240,7 +253,7 @@ func (s *State) checkDeadLetter(round uint32) error {
 // decided job reports its outcome to its pipeline again, because the pipeline may have missed it.
 func (s *State) reopenDecision() actors.Decision {
 	switch {
-	case s.Refereeing && (s.Drawn || s.Phase > Open):
+	case s.Refereeing && s.purpose() != forDispute:
 		return actors.Decision{Effects: []actors.Effect{s.askReferee()}}
 	case s.Phase > Open:
 		return actors.Decision{Effects: s.settleChunk(nil)}

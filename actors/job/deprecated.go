@@ -13,3 +13,16 @@ var Room = actors.Room[State](EntityType)
 //
 // Deprecated: Use [Sampler].
 type Dice = Sampler
+
+// setReferee sets the referee's state, and its copies in the deprecated fields.
+func (s *State) setReferee(r refereeState) {
+	s.referee = r
+	s.Drawn = r.request.GetDrawn()
+	s.Price = r.request.GetPrice()
+	s.Backing = r.request.GetBacking()
+	s.DrawnBy = r.request.GetDraw()
+	s.Asked = r.asked
+	s.Again = r.reviewed
+	s.Spots = r.request.GetSpots()
+	s.Whole = r.request.GetWhole()
+}

@@ -12,8 +12,8 @@ func (s State) Diagnosis() *eventv1.Diagnosis {
 	if s.DeadLetter == nil {
 		return nil
 	}
-	if s.refereeDiagnosis != nil {
-		return s.refereeDiagnosis
+	if s.referee.diagnosis != nil {
+		return s.referee.diagnosis
 	}
 	results, _ := s.results(nil)
 	return quorum.AgreedDiagnosis(results, s.DeadLetter.Agreeing)

@@ -57,32 +57,26 @@ func (s *State) drawCheck(v *quorum.Verdict, draw *eventv1.Draw) (request events
 // and the new balance. Without this, checks that wait for the referee would keep the balance low
 // and so cause ever more checks.
 func (s *State) recordSpared(c *eventv1.RecordReferee, atUs int64) (actors.Decision, error) {
-	if !s.Drawn || s.DrawnBy == nil || s.Phase != Open {
+	if s.purpose() != forDraw || s.referee.request.Draw == nil {
 		return actors.Decision{}, malformed("referee outcome: only a check that was selected by a draw can be spared")
 	}
-	draw := proto.CloneOf(s.DrawnBy)
+	draw := proto.CloneOf(s.referee.request.GetDraw())
 	draw.Balance = c.Balance
 	return actors.Decision{Facts: s.conclude([]events.Fact{&eventv1.RefereeDecided{Outcome: c.Outcome}}, draw, atUs)}, nil
-}
-
-func (s *State) askReferee() actors.Referee {
-	ask := actors.Referee{Job: s.ID, Spec: s.Spec, Candidates: s.Candidates(), Again: s.Phase > Open, Spots: s.Spots}
-	if s.Drawn {
-		ask.Check = &actors.Check{Policy: s.Policy, Price: s.Price, Backing: s.Backing, Draw: s.DrawnBy}
-	}
-	return ask
 }
 
 // retryCheck returns the decision that retries a check that did not run or failed. ok is false if
 // the check is not retried.
 func (s *State) retryCheck(c *eventv1.RecordReferee, atUs int64) (d actors.Decision, ok bool) {
+	r := s.referee.request
+	required := r.Drawn || r.Failure && s.Spec.Sampling == eventv1.Sampling_SAMPLING_BOUNDED
 	switch {
-	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
+	case required && c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
 		return retryRefereeLater(atUs), true
-	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED && s.Asked < maxChecks:
+	case r.Drawn && c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED && s.referee.asked < maxChecks:
 		return actors.Decision{Facts: []events.Fact{
 			&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail},
-			&eventv1.RefereeRequested{Why: "the check failed", Drawn: true, Price: s.Price, Backing: s.Backing, Draw: s.DrawnBy},
+			&eventv1.RefereeRequested{Why: "the check failed", Drawn: true, Price: r.Price, Backing: r.Backing, Draw: r.Draw},
 		}}, true
 	}
 	return actors.Decision{}, false
@@ -96,9 +90,9 @@ func retryRefereeLater(atUs int64) actors.Decision {
 }
 
 // checkOutcome reports whether the referee's result confirms or refutes the result that leads the
-// vote. Both are false unless the run was a randomly selected check that produced a result.
+// vote. Both are false if the votes did not decide, or the run produced no result.
 func (s *State) checkOutcome(c *eventv1.RecordReferee) (confirms, refutes bool) {
-	if !s.Drawn || c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
+	if s.purpose() == forDispute || c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 		return false, false
 	}
 	v := s.Tally()

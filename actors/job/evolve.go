@@ -45,21 +45,9 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.SpareOpened:
 		return s.withSpare(f)
 	case *eventv1.RefereeRequested:
-		if f.Again && (!s.Again || s.outvoted) {
-			s.Again, s.Asked = true, 0
-		}
-		s.Refereeing, s.Drawn, s.Price, s.Backing, s.DrawnBy = true, f.Drawn, f.Price, f.Backing, f.Draw
-		s.Whole, s.Spots, s.outvoted = f.Whole, f.Spots, f.Outvoted
-		s.Asked++
+		s.applyRequest(f)
 	case *eventv1.RefereeDecided:
-		if s.outvoted && f.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
-			s.Again = false // The review is not retried, so the verdict is still unchecked.
-		}
-		s.Refereeing, s.outvoted, s.refereeDiagnosis = false, false, f.Diagnosis
-		s.confirmed = f.Confirms && f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED
-		if f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED {
-			s.Refuted = f.RefutedSlots
-		}
+		s.applyFinding(f)
 	case *eventv1.TaskVerified:
 		s.Phase, s.DecidedUs, s.Verdict, s.misled = Verified, f.AtUs, f, len(s.Reuses)
 		if f.AwaitsDelivery {
@@ -119,9 +107,10 @@ func (s State) openRound(round, first, slots uint32) (State, error) {
 		return s, fmt.Errorf("job %s: round of %d slots from %d: %w", s.ID, slots, first, ErrInvalid)
 	}
 	s.Round, s.Wave, s.First, s.WaveFirst, s.Pending = round, 1, first, first, slots
-	s.Slots, s.Spares, s.refereeDiagnosis = make([]Slot, slots), nil, nil
-	s.Asked, s.Again, s.Refuted, s.Whole, s.Spots = 0, false, nil, false, nil
-	s.confirmed = false
+	s.Slots = make([]Slot, slots)
+	s.Spares = nil
+	s.Refuted = nil
+	s.setReferee(refereeState{})
 	return s, nil
 }
 

@@ -103,26 +103,21 @@ type State struct {
 	Pending   uint32  // number of open slots in the wave
 	Spares    []Spare // the spares among Slots, in ascending order
 
-	Refereeing bool            // a request to the referee is outstanding
-	Drawn      bool            // the request is a randomly drawn check of a result that the votes had decided
-	Price      int64           // the amount that the allowance account loses if the check finds a wrong result
-	Backing    eventv1.Backing // the account that pays for the check
-	DrawnBy    *eventv1.Draw   // the draw that selected the check, or nil if there was none
-	Asked      uint32          // number of requests to the referee in this round, or in the review if Again is set
-	Again      bool            // the referee is reviewing the round's verdict, or has reviewed it
-	// Spots is the seed that selects the parts of the chunk for a spot check, or nil if there is no
-	// spot check.
-	Spots []byte
+	Refereeing bool // a request to the referee is outstanding
 	// Refuted lists the round's slots whose results differ from a part of the chunk that the
 	// referee computed.
 	Refuted []uint32
-	Whole   bool // a partial run was not enough, so the referee computes or has computed the whole chunk
-	// outvoted is set while a review is pending only because the votes contradicted a worker.
-	outvoted bool
-	// confirmed is set if the referee has computed the whole chunk in this round, and agreed with the votes.
-	confirmed bool
-	// refereeDiagnosis is the diagnosis of the referee's latest run in this round, if any.
-	refereeDiagnosis *eventv1.Diagnosis
+	referee refereeState
+
+	// No decision reads these copies of the referee's state.
+	Drawn   bool            // Deprecated: Use the fact RefereeRequested.
+	Price   int64           // Deprecated: Use the fact RefereeRequested.
+	Backing eventv1.Backing // Deprecated: Use the fact RefereeRequested.
+	DrawnBy *eventv1.Draw   // Deprecated: Use the fact RefereeRequested.
+	Asked   uint32          // Deprecated: Use the fact RefereeRequested.
+	Again   bool            // Deprecated: Use the fact RefereeRequested.
+	Spots   []byte          // Deprecated: Use the fact RefereeRequested.
+	Whole   bool            // Deprecated: Use the fact RefereeRequested.
 
 	SubmittedUs int64
 	DecidedUs   int64 // time of the last terminal fact; 0 while the job is open
@@ -152,7 +147,7 @@ type SubmitReply struct {
 var EntityType = actors.EntityType[State]{
 	Name:     actors.JobType,
 	Zero:     func(id string) State { return State{ID: id} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: decideV1, 5: Decide},
+	Versions: map[uint32]actors.DecideFunc[State]{1: decideV1, 5: decideV5, 6: Decide},
 	Evolve:   Evolve,
 	React:    React,
 	Done:     Done,

@@ -43,7 +43,9 @@ func React(s State, facts []events.Fact) []actors.Effect {
 		case *eventv1.JobRequeued:
 			effects = s.reopenChunk(append(effects, s.seek(slotRange(f.FirstSlot, f.Slots), nil)))
 		case *eventv1.RefereeRequested:
-			effects = append(effects, s.askReferee())
+			if f.Sample == "" { // Otherwise the finding follows at once.
+				effects = append(effects, s.askReferee())
+			}
 		case *eventv1.RefereeDecided:
 			effects = s.countRefuted(effects, f)
 		case *eventv1.TaskVerified:
@@ -173,18 +175,20 @@ func deadLetterBasis(f *eventv1.JobDeadLettered, compared bool) eventv1.VerdictB
 }
 
 // countWork appends the effects that add a decided job to its workers' records. A single result
-// that was not compared with anything proves nothing and is not counted.
+// that was not compared with anything proves nothing and is not counted, unless a sample with a
+// bound covers it. A fleet that computes only such jobs would otherwise stay on trial.
 func (s *State) countWork(
 	effects []actors.Effect, agreeing, contradicted []uint32, basis eventv1.VerdictBasis,
 ) []actors.Effect {
-	if basis == eventv1.VerdictBasis_VERDICT_BASIS_SINGLE || basis == eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER {
+	bounded := s.Spec.Sampling == eventv1.Sampling_SAMPLING_BOUNDED
+	if basis == eventv1.VerdictBasis_VERDICT_BASIS_SINGLE && !bounded || basis == eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER {
 		return effects
 	}
 	ringer := basis == eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER
 	for _, n := range agreeing {
 		if slot := s.slot(n); slot != nil {
 			e := agreedWork(&slot.Result, s.Spec.GetInput().GetSize(), ringer)
-			if basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE && (s.Whole || len(s.Refuted) == 0) {
+			if basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE && (s.referee.request.GetWhole() || len(s.Refuted) == 0) {
 				e.Delta.ChecksPassed = 1
 			}
 			effects = append(effects, e)

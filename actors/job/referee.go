@@ -21,7 +21,7 @@ func (s State) recordReferee(c *eventv1.RecordReferee, atUs int64) (actors.Decis
 		return actors.Decision{}, err
 	}
 	switch {
-	case len(s.Spots) > 0:
+	case s.purpose() == forSpots:
 		return s.recordSpotCheck(c)
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT:
 		return actors.Decision{}, malformed("referee outcome: no spot check was requested")
@@ -33,20 +33,20 @@ func (s State) recordReferee(c *eventv1.RecordReferee, atUs int64) (actors.Decis
 	if s.Phase != Open {
 		return s.recordReview(c, atUs), nil
 	}
-	if s.Drawn {
-		if d, ok := s.retryCheck(c, atUs); ok {
-			return d, nil
-		}
+	if d, ok := s.retryCheck(c, atUs); ok {
+		return d, nil
 	}
 	confirms, refutes := s.checkOutcome(c)
 	facts := []events.Fact{&eventv1.RefereeDecided{
 		Outcome: c.Outcome, Status: c.Status, Output: c.Output, Fuel: c.Fuel, Detail: c.Detail, Misfit: c.Misfit, Confirms: confirms, Refutes: refutes,
 		Diagnosis: c.Diagnosis,
 	}}
-	switch c.Outcome {
-	case eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
+	switch {
+	case s.purpose() == forFailure && !refutes:
+		facts = append(facts, s.votedFailure(new(s.Tally()), atUs))
+	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
 		facts = append(facts, s.refereeVerdict(c, atUs))
-	case eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
+	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
 		facts = append(facts, s.undecidedByReferee("the referee had no budget", atUs))
 	default:
 		facts = append(facts, s.undecidedByReferee("the referee's run failed", atUs))
@@ -68,7 +68,7 @@ func (s *State) refereeVerdict(c *eventv1.RecordReferee, atUs int64) events.Fact
 	w.Slots, contradicted = s.partitionSlots(w.Checksum)
 	if c.Status == eventv1.ResultStatus_RESULT_STATUS_OK && c.Misfit == 0 {
 		fact := verified(&w, contradicted, eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, atUs)
-		fact.Backing = s.Backing
+		fact.Backing = s.referee.request.GetBacking()
 		return fact
 	}
 	return s.agreedFailure(&w, "the referee computed", contradicted, atUs)

@@ -18,10 +18,11 @@ import (
 // allowance, which relies on the referee's own result, whereas the result that survives a partial
 // run is backed only by votes. It is also so for a dispute that a partial run did not settle.
 func (s State) Candidates() []actors.Candidate {
-	if len(s.Spots) > 0 {
+	r := s.referee.request
+	if len(r.GetSpots()) > 0 {
 		return s.acceptedCandidate()
 	}
-	if s.Phase != Open || s.Drawn || s.Whole || s.Policy.GetMaxWrongPerMillion() > 0 {
+	if s.Phase != Open || r.GetDrawn() || r.GetFailure() || r.GetWhole() || s.Policy.GetMaxWrongPerMillion() > 0 {
 		return nil
 	}
 	v := s.Tally()

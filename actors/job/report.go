@@ -45,6 +45,9 @@ func (s *State) outcomeReports(reports []actors.SettleChunk) []actors.SettleChun
 		end.Reason = s.DeadLetter.Reason
 		end.Corrected = s.DeadLetter.Corrects
 	}
+	if s.sampled() {
+		s.addVoters(end)
+	}
 	return append(reports, actors.SettleChunk{Pipeline: s.Spec.Pipeline, Stage: s.Spec.Stage, Job: end})
 }
 
@@ -64,11 +67,11 @@ func (s *State) reopenChunk(effects []actors.Effect) []actors.Effect {
 // settledJob returns the part of a report to the pipeline that identifies the job's chunk. It
 // identifies the job too, unless that is the chunk's first job in its first round.
 func (s *State) settledJob() *eventv1.SettledJob {
-	c := &eventv1.SettledJob{Chunk: s.Spec.Chunk}
+	c := &eventv1.SettledJob{Chunk: s.Spec.Chunk, Recomputation: s.Spec.Recomputation}
 	if s.Round > 1 {
 		c.Round = s.Round
 	}
-	if s.Spec.Replaces != "" || s.Spec.Resumption > 0 {
+	if s.Spec.Replaces != "" || s.Spec.Resumption > 0 || s.Spec.Recomputation > 0 {
 		c.Job, c.Replaces, c.ReplacedRound = s.ID, s.Spec.Replaces, s.Spec.ReplacedRound
 	}
 	return c

@@ -49,6 +49,10 @@ func (s State) reuse(c *eventv1.ReuseVerdict) (actors.Decision, error) {
 		return actors.Decision{}, fmt.Errorf("%w: %s", ErrNotReusable, why)
 	}
 	fact := &eventv1.VerdictReused{Pipeline: c.Spec.Pipeline, Stage: c.Spec.Stage, Chunk: c.Spec.Chunk}
+	if c.Spec.Sampling != eventv1.Sampling_SAMPLING_UNSPECIFIED {
+		fact.Sampled = true
+		fact.Resumption = c.Spec.Resumption
+	}
 	switch i := slices.IndexFunc(s.Reuses, func(r *eventv1.VerdictReused) bool { return proto.Equal(r, fact) }); {
 	case i >= 0:
 		return actors.Decision{Effects: []actors.Effect{s.settleReuse(fact, i < s.misled)}}, nil
@@ -86,7 +90,7 @@ func (s *State) whyNotReusable(spec *eventv1.JobSpec, p *eventv1.JobPolicy) stri
 // recomputed reports whether the verdict is the referee's own result. After a partial run, the result
 // that was not refuted still rests on votes.
 func (s *State) recomputed() bool {
-	return s.Verdict.Basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE && (len(s.Refuted) == 0 || s.Whole)
+	return s.Verdict.Basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE && (len(s.Refuted) == 0 || s.referee.request.GetWhole())
 }
 
 func sameComputation(a, b *eventv1.JobSpec) bool {
@@ -119,6 +123,10 @@ func (s *State) settleReuse(r *eventv1.VerdictReused, corrected bool) actors.Set
 	if s.Phase == Verified {
 		end.Verified, end.Output = true, s.Verdict.Output
 	}
+	if r.Sampled {
+		end.Resumption = r.Resumption
+		s.addVoters(end)
+	}
 	return actors.SettleChunk{Pipeline: r.Pipeline, Stage: r.Stage, Job: end}
 }
 
@@ -128,7 +136,7 @@ func (s *State) StandsWithout(distrusted func(worker []byte) bool) bool {
 	if s.Phase != Verified {
 		return false
 	}
-	if s.recomputed() || s.confirmed || !slices.ContainsFunc(s.workers(s.Verdict.Agreeing), distrusted) {
+	if s.Checked() || !slices.ContainsFunc(s.workers(s.Verdict.Agreeing), distrusted) {
 		return true
 	}
 	results, failed := s.results(nil)

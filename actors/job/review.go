@@ -33,22 +33,28 @@ func (s *State) Caught(facts []events.Fact) (workers [][]byte) {
 	return workers
 }
 
-// review asks the referee to recompute a verdict that was decided by votes, because a worker that
-// agreed to it returned a wrong result in the job c.Lie. It applies only to jobs with an allowance,
-// and a verdict is reviewed at most once. A command with a seed in c.Spots requests a spot check
-// instead, and one with c.Outvoted the check of a contradiction.
-func (s State) review(c *eventv1.ReviewJob) (actors.Decision, error) {
-	if c.Outvoted {
+// review begins every check of an accepted result. A whole run ends in recordReview.
+func (s State) review(c *eventv1.ReviewJob, atUs int64) (actors.Decision, error) {
+	switch {
+	case c.Sample != "":
+		return s.reviewWithRuling(c, atUs)
+	case c.Outvoted:
 		return s.reviewContradiction(c)
-	}
-	if len(c.Spots) > 0 {
+	case len(c.Spots) > 0:
 		return s.spotCheck(c)
 	}
+	return s.lookBack(c)
+}
+
+// lookBack asks the referee to recompute a verdict that was decided by votes, because a worker that
+// agreed to it returned a wrong result in the job c.Lie. It applies only to jobs with an allowance,
+// and a verdict is reviewed at most once.
+func (s State) lookBack(c *eventv1.ReviewJob) (actors.Decision, error) {
 	if events.CheckEntityID(c.Lie) != nil {
 		return actors.Decision{}, malformed("lie: must be the id of a job")
 	}
 	// The pending review of a contradiction may be dropped, so this request replaces it.
-	reviewed := s.Again && !s.outvoted
+	reviewed := s.referee.reviewed && s.purpose() != forOutvoted
 	if s.Phase != Verified || reviewed || s.Policy.GetMaxWrongPerMillion() == 0 || s.Policy.Referee == eventv1.RefereeMode_REFEREE_MODE_NEVER {
 		return actors.Decision{}, nil
 	}
@@ -78,18 +84,23 @@ func (s State) reviewContradiction(c *eventv1.ReviewJob) (actors.Decision, error
 // hasUncheckedContradiction reports whether the verdict contradicts a worker by votes alone, and the
 // referee may still check it.
 func (s *State) hasUncheckedContradiction() bool {
-	return s.Phase == Verified && !s.Again && len(s.Verdict.Contradicted) > 0 &&
+	return s.Phase == Verified && !s.referee.reviewed && len(s.Verdict.Contradicted) > 0 &&
 		s.Verdict.Basis == eventv1.VerdictBasis_VERDICT_BASIS_QUORUM && s.Policy.Referee != eventv1.RefereeMode_REFEREE_MODE_NEVER
 }
 
-// countRefuted appends the effects that record the results which the referee has just found wrong.
-func (s *State) countRefuted(effects []actors.Effect, f *eventv1.RefereeDecided) []actors.Effect {
+// refutedBy returns the slots whose results a finding is the first to show to be wrong.
+func (s *State) refutedBy(f *eventv1.RefereeDecided) []uint32 {
 	wrong := f.RefutedSlots
 	if f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 		_, wrong = s.partitionSlots(quorum.Checksum(f.Status, f.Fuel, f.Output))
 		wrong = slices.DeleteFunc(wrong, func(n uint32) bool { return slices.Contains(s.Refuted, n) }) // A partial run counted these.
 	}
-	for _, n := range wrong {
+	return wrong
+}
+
+// countRefuted appends the effects that record the results which the referee has just found wrong.
+func (s *State) countRefuted(effects []actors.Effect, f *eventv1.RefereeDecided) []actors.Effect {
+	for _, n := range s.refutedBy(f) {
 		if slot := s.slot(n); slot != nil {
 			effects = append(effects, actors.CountWork{Worker: slot.Result.Worker, Delta: &eventv1.Tally{Refuted: 1}})
 		}
@@ -101,7 +112,7 @@ func (s *State) countRefuted(effects []actors.Effect, f *eventv1.RefereeDecided)
 // result replaces the verdict.
 func (s State) recordReview(c *eventv1.RecordReferee, atUs int64) actors.Decision {
 	switch {
-	case s.outvoted && c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
+	case s.purpose() == forOutvoted && c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
 		// Retries would let dishonest workers build up a backlog for the referee.
 		return actors.Decision{Facts: []events.Fact{&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail, Again: true}}}
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
@@ -109,8 +120,8 @@ func (s State) recordReview(c *eventv1.RecordReferee, atUs int64) actors.Decisio
 	case c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
 		facts := []events.Fact{&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail, Again: true}}
 		switch {
-		case s.Asked < maxChecks:
-			facts = append(facts, &eventv1.RefereeRequested{Why: "the run failed", Again: true, Whole: s.Whole})
+		case s.referee.asked < maxChecks:
+			facts = append(facts, &eventv1.RefereeRequested{Why: "the run failed", Again: true, Whole: s.referee.request.GetWhole()})
 		case len(s.Refuted) > 0:
 			facts = append(facts, s.withdrawVerdict(atUs))
 		}

@@ -78,12 +78,20 @@ func (s *State) verdictOrCheck(v *quorum.Verdict, basis eventv1.VerdictBasis, dr
 	switch {
 	case check != nil:
 		return check
+	case v.Outcome == quorum.Failed && s.checksFailures():
+		return &eventv1.RefereeRequested{Why: "the votes say that the module fails", Failure: true}
 	case v.Outcome == quorum.Failed:
-		return s.agreedFailure(w, agreeingText(w.Slots), v.Contradicted(), atUs)
+		return s.votedFailure(v, atUs)
 	}
 	fact := verified(w, v.Contradicted(), basis, atUs)
 	fact.CheckedPerMillion, fact.Backing = often, draw.GetBacking()
 	return fact
+}
+
+// votedFailure returns the dead letter for votes which have decided that the module fails.
+func (s *State) votedFailure(v *quorum.Verdict, atUs int64) events.Fact {
+	w := &v.Votes[0]
+	return s.agreedFailure(w, agreeingText(w.Slots), v.Contradicted(), atUs)
 }
 
 // waveLost reports whether no slot of the wave returned a result.

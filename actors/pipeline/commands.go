@@ -3,11 +3,13 @@ package pipeline
 import (
 	"crypto/sha256"
 	"fmt"
+	"slices"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -38,6 +40,10 @@ func Check(p *eventv1.PipelineSpec) error {
 		return malformed("manifest: want a SHA-256 of %d bytes", sha256.Size)
 	case p.Chunks == 0 || p.Chunks > MaxChunks:
 		return malformed("chunks %d: want 1 to %d", p.Chunks, MaxChunks)
+	case p.Sample != nil && !p.PrefixedJobs:
+		return malformed("sample: requires prefixed_jobs")
+	case p.Sample.GetMaxWrongPerMillion() > sample.Unbounded:
+		return malformed("max_wrong_per_million %d: want at most %d", p.Sample.MaxWrongPerMillion, sample.Unbounded)
 	case len(p.Stages) == 0 || len(p.Stages) > MaxStages:
 		return malformed("%d stages: want 1 to %d", len(p.Stages), MaxStages)
 	}
@@ -83,10 +89,21 @@ func sameRequest(a, b *eventv1.PipelineSpec) bool {
 	return proto.Equal(asRequested(a), asRequested(b))
 }
 
+// meetsBound reports whether a pipeline has the bound that a repeated request asks for. A pipeline
+// from before rules version 6 has recorded it as the allowance of its jobs.
+func meetsBound(p *eventv1.PipelineSpec, want uint32) bool {
+	meets := func(bound uint32) bool { return want == 0 || bound > 0 && bound <= want }
+	if p.Sample != nil {
+		return meets(p.Sample.MaxWrongPerMillion)
+	}
+	return slices.ContainsFunc(p.Stages, func(s *eventv1.StageSpec) bool { return meets(s.GetPolicy().GetMaxWrongPerMillion()) })
+}
+
 func asRequested(p *eventv1.PipelineSpec) *eventv1.PipelineSpec {
 	c := proto.Clone(p).(*eventv1.PipelineSpec)
 	if c != nil {
 		c.PrefixedJobs = false
+		c.Sample = nil
 	}
 	for _, s := range c.GetStages() {
 		if s != nil {

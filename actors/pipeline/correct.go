@@ -75,10 +75,7 @@ func (s State) applyLateCorrection(c *eventv1.SettleJobs) (d actors.Decision, ok
 		return d, false, nil
 	}
 	if s.Phase != Completed || c.Stage != s.Stage {
-		return decideFact(&eventv1.PipelineFailed{Tainted: s.underRules4(), Detail: fmt.Sprintf(
-			"chunk %d of stage %d had a wrong output, which was found when it had been used: submit the pipeline again",
-			c.Jobs[wrong].Chunk, c.Stage,
-		)}), true, nil
+		return decideFact(s.consumedWrongOutput(c.Stage, c.Jobs[wrong].Chunk)), true, nil
 	}
 	fact := &eventv1.JobsSettled{Stage: s.Stage, Jobs: s.newOutcomes(c.Jobs)}
 	if len(fact.Jobs) == 0 {
@@ -89,4 +86,10 @@ func (s State) applyLateCorrection(c *eventv1.SettleJobs) (d actors.Decision, ok
 		return d, false, err
 	}
 	return actors.Decision{Facts: append([]events.Fact{fact}, after.conclude(false)...)}, true, nil
+}
+
+func (s *State) consumedWrongOutput(stage, chunk uint32) events.Fact {
+	return &eventv1.PipelineFailed{Tainted: s.underRules4(), Detail: fmt.Sprintf(
+		"chunk %d of stage %d had a wrong output, which was found when it had been used: submit the pipeline again", chunk, stage,
+	)}
 }

@@ -15,9 +15,14 @@ import (
 // in the log and compared on replay, so they must not change.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	reports := cmd.GetSettleJobs()
-	if reports == nil || s.Phase == Absent || s.Deleted != nil {
+	if reports == nil || s.Phase == Absent || s.Deleted != nil || s.sampled() {
 		return decideV1(s, cmd)
 	}
+	return s.settleReports(reports)
+}
+
+// settleReports is settle with the additions of rules version 5.
+func (s State) settleReports(reports *eventv1.SettleJobs) (actors.Decision, error) {
 	d, err := s.settle(s.withoutWithdrawn(reports))
 	// A decision with facts has only the effects that follow from them, so the jobs to cancel are recorded too.
 	if len(d.Facts) > 0 && !s.acceptsOpenJobs(reports.Stage) {
@@ -28,7 +33,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	return d, err
 }
 
-// decideV1 handles a command under rules versions 1 to 4.
+// decideV1 handles a command under rules versions 1 to 4. It also handles all commands of a
+// pipeline with a sample, which no earlier version than 6 can have accepted.
 func decideV1(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	if s.Deleted != nil {
 		return s.decideDeleted(cmd)
@@ -41,7 +47,13 @@ func decideV1(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	}
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_SettleJobs:
+		if s.sampled() {
+			return s.settleSampled(k.SettleJobs)
+		}
 		return s.settle(k.SettleJobs)
+	case *eventv1.Command_DrawSample, *eventv1.Command_RecordChecks, *eventv1.Command_DistrustWorkers,
+		*eventv1.Command_RecomputeChunks, *eventv1.Command_CloseSample:
+		return s.decideSample(cmd)
 	case *eventv1.Command_AddChunks:
 		return s.addChunks(k.AddChunks, cmd.AtUs)
 	case *eventv1.Command_ExpireInput:
@@ -67,7 +79,7 @@ func decideV1(s State, cmd *eventv1.Command) (actors.Decision, error) {
 
 func (s State) submit(c *eventv1.SubmitPipeline, atUs int64) (actors.Decision, error) {
 	if s.Phase != Absent {
-		if !sameRequest(c.Spec, s.Spec) {
+		if !sameRequest(c.Spec, s.Spec) || !meetsBound(s.Spec, c.Spec.GetSample().GetMaxWrongPerMillion()) {
 			return actors.Decision{}, ErrRequestConflict
 		}
 		return actors.Decision{Reply: SubmitReply{ID: s.ID, Existing: true}}, nil
@@ -147,6 +159,11 @@ func (s *State) newOutcomes(jobs []*eventv1.SettledJob) []*eventv1.SettledJob {
 				outcome.CorrectedInRound = max(j.Round, 1)
 			}
 		}
+		if s.sampled() {
+			outcome.Voters = j.Voters
+			outcome.Dissenters = j.Dissenters
+			outcome.Checked = j.Checked
+		}
 		if j.Verified {
 			outcome.Verified, outcome.Output, outcome.Reason = true, j.Output, 0
 		}
@@ -178,11 +195,14 @@ func (s *State) alreadyRecorded(j *eventv1.SettledJob) bool {
 	return !j.Verified || had != nil
 }
 
+// complete reports whether every chunk of the stage has an outcome.
+func (s *State) complete() bool { return s.Settled >= s.Chunks && s.InputDeadlineUs == 0 }
+
 // conclude returns the facts that end the stage or the pipeline, if the job outcomes recorded so
 // far call for any. newFailure says that the latest outcomes include a failure. Without one, a
 // pipeline that was resumed with too many holes computes the rest of its stage before it fails again.
 func (s *State) conclude(newFailure bool) []events.Fact {
-	complete := s.Settled >= s.Chunks && s.InputDeadlineUs == 0
+	complete := s.complete()
 	switch {
 	case !complete && !newFailure:
 		return nil
@@ -198,6 +218,9 @@ func (s *State) conclude(newFailure bool) []events.Fact {
 	if s.Results.verified() == 0 {
 		return []events.Fact{&eventv1.PipelineFailed{Detail: fmt.Sprintf("no chunk of stage %d was verified", s.Stage)}}
 	}
+	if s.sampled() && !s.checks.Closed() {
+		return nil
+	}
 	facts := []events.Fact{&eventv1.StageCompleted{Stage: s.Stage}}
 	if s.nextWork() == nil {
 		facts = append(facts, &eventv1.PipelineCompleted{OutputBytes: s.Results.bytes})
@@ -210,7 +233,7 @@ func (s State) start(c *eventv1.StartStage) (actors.Decision, error) {
 	if s.Phase >= Completed {
 		return actors.Decision{}, ErrEnded
 	}
-	if s.Phase == Running && c.Stage == s.Stage {
+	if s.Phase == Running && c.Stage == s.Stage || c.Rewinds != s.rewind.count {
 		return actors.Decision{}, nil
 	}
 	work := s.nextWork()

@@ -13,9 +13,15 @@ import (
 func Evolve(s State, fact events.Fact) (State, error) {
 	switch f := fact.(type) {
 	case *eventv1.PipelineSubmitted:
+		if s.sampled() {
+			return s, fmt.Errorf("pipeline %s: %w: submitted twice", s.ID, events.ErrMalformed)
+		}
 		s.Spec, s.Window, s.MaxFailures = f.Spec, Window, f.Spec.GetMaxFailures()
 	case *eventv1.PipelineRestricted: // It only repeats the spec's pool.
 	case *eventv1.StageStarted:
+		if err := s.startChecks(f.Stage); err != nil {
+			return s, err
+		}
 		s.selectWork(f)
 		s.Phase, s.Stage, s.Manifest, s.InputDeadlineUs = Running, f.Stage, f.Manifest, f.InputDeadlineUs
 		s.Results, s.Reopened, s.Settled = Results{}, nil, 0
@@ -43,10 +49,24 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		s.Phase, s.By, s.Detail = Cancelled, f.By, f.Reason
 	case *eventv1.ContentDeleted:
 		s.Deleted = f
+	case *eventv1.SampleDrawn, *eventv1.ChunksChecked, *eventv1.WorkersDistrusted, *eventv1.RecomputationStarted,
+		*eventv1.RecomputationEnded, *eventv1.SampleClosed, *eventv1.PipelineRewound:
+		return s.applySample(f)
 	default:
 		return s, fmt.Errorf("pipeline %s: %w: %s", s.ID, actors.ErrUnknownFact, events.TypeOf(fact))
 	}
 	return s, nil
+}
+
+// with returns the state after the facts.
+func (s State) with(facts []events.Fact) (_ State, err error) {
+	for _, fact := range facts {
+		s, err = Evolve(s, fact)
+		if err != nil {
+			break
+		}
+	}
+	return s, err
 }
 
 // selectWork sets the spec of a stage that starts.
@@ -71,6 +91,7 @@ func (s State) applySettled(f *eventv1.JobsSettled) (State, error) {
 	}
 	s.corrections = s.withCorrections(f)
 	s.setResults(s.Results.with(f.Jobs, s.Resumptions))
+	s.settleChecks(f.Jobs)
 	s.fillWindow()
 	return s, nil
 }
@@ -95,6 +116,14 @@ func (s State) applyReopened(f *eventv1.ChunksReopened) (State, error) {
 		chunks = append(chunks, c.Chunk)
 	}
 	s.Reopened = s.withClaims(f.Chunks)
-	s.setResults(s.Results.without(chunks))
+	s.unsettle(chunks)
 	return s, nil
+}
+
+// unsettle removes the outcomes of chunks.
+func (s *State) unsettle(chunks []uint32) {
+	s.setResults(s.Results.without(chunks))
+	if s.checks.Stages() > 0 {
+		s.checks.Unsettle(s.Stage, chunks)
+	}
 }

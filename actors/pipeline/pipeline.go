@@ -24,12 +24,17 @@
 //
 // A pipeline that has failed or was cancelled keeps the outputs of its stage, and can be resumed. The
 // chunks without an outcome then get new jobs, because their old ones were cancelled.
+//
+// If the spec has a sample, a stage completes only when the referee's checks of it have ended, and no
+// outcome of any stage depends on a worker that was caught; see package sample. If an output of a
+// completed stage changes, the pipeline is rewound to that stage, and runs the later ones again.
 package pipeline
 
 import (
 	"errors"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/sample"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -111,6 +116,10 @@ type State struct {
 	retried   []string // the dead letters whose chunks the latest resumption retries
 
 	corrections map[correction]bool // those that were applied in any stage; copied on write
+
+	// These fields are zero unless the pipeline has a sample.
+	checks sample.Run
+	rewind rewindState
 
 	Failures    uint32 // dead-lettered jobs of all stages
 	OutputBytes uint64 // total output size, once completed

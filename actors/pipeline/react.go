@@ -20,15 +20,27 @@ func React(s State, facts []events.Fact) []actors.Effect {
 		return s.pendingEffects()
 	}
 	var effects []actors.Effect
-	latest := s.Latest
-	switch f := facts[0].(type) {
-	case *eventv1.ChunksReopened:
-		effects = cancelSuperseded(f.Unneeded)
-	case *eventv1.StageStarted: // Each of the stage's parts may have added to the submitted chunks.
-		latest.From = 0
-	}
 	if _, added := facts[0].(*eventv1.ChunksAdded); added || s.InputDeadlineUs != 0 {
 		effects = append(effects, s.inputTimer())
+	}
+	latest := s.Latest
+	for _, fact := range facts {
+		switch f := fact.(type) {
+		case *eventv1.ChunksReopened:
+			effects = append(effects, cancelSuperseded(f.Unneeded)...)
+		case *eventv1.StageStarted: // Each of the stage's parts may have added to the submitted chunks.
+			latest.From = 0
+		case *eventv1.ChunksChecked:
+			effects = append(effects, s.cancelJobs(f.Unneeded, "the referee has computed the chunk")...)
+		case *eventv1.RecomputationStarted:
+			effects = append(effects, s.submitRecomputations(f.Stage, f.Chunks))
+		case *eventv1.PipelineRewound:
+			effects = append(effects, s.rewind.cancels...)
+		case *eventv1.PipelineFailed, *eventv1.PipelineCancelled:
+			if s.stopped() { // A later fact of the same decision may have resumed it.
+				effects = append(effects, s.cancelOpenJobs()...)
+			}
+		}
 	}
 	for _, fact := range facts {
 		if f, ok := fact.(*eventv1.PipelineResumed); ok {
@@ -40,8 +52,6 @@ func React(s State, facts []events.Fact) []actors.Effect {
 		effects = s.submitChunks(effects, latest, false)
 	case *eventv1.StageCompleted:
 		effects = append(effects, s.gather())
-	case *eventv1.PipelineFailed, *eventv1.PipelineCancelled:
-		effects = append(effects, s.cancelOpenJobs()...)
 	}
 	return effects
 }
@@ -57,7 +67,7 @@ func (s *State) pendingEffects() []actors.Effect {
 		for _, r := range ranges {
 			effects = s.submitChunks(effects, r, true)
 		}
-		return append(effects, s.reopenClaimedJobs()...)
+		return slices.Concat(effects, s.reopenClaimedJobs(), s.pendingRecomputations())
 	case Gathering:
 		return []actors.Effect{s.gather()}
 	case Failed, Cancelled:
@@ -85,7 +95,7 @@ func (s *State) submitChunks(effects []actors.Effect, r Range, repeated bool) []
 func (s *State) reuses() bool { return s.underRules4() && !s.Spec.GetNoReuse() }
 
 func (s *State) gather() actors.Effect {
-	g := actors.GatherStage{Pipeline: s.ID, Stage: s.Stage + 1, Outputs: s.Outputs()}
+	g := actors.GatherStage{Pipeline: s.ID, Stage: s.Stage + 1, Outputs: s.Outputs(), Rewinds: s.rewind.count}
 	switch next := s.nextWork(); next.GetFeed() {
 	case eventv1.StageFeed_STAGE_FEED_GATHER:
 		g.Recut, g.ChunkBytes = true, next.ChunkBytes
@@ -102,6 +112,10 @@ func (s *State) cancelOpenJobs() []actors.Effect {
 	if s.Phase == Cancelled {
 		reason = "the pipeline was cancelled"
 	}
+	return append(s.cancelStageJobs(reason), s.cancelRecomputations(0, reason)...)
+}
+
+func (s *State) cancelStageJobs(reason string) []actors.Effect {
 	var effects []actors.Effect
 	for _, r := range s.unclaimed() {
 		effects = append(effects, actors.CancelChunks{

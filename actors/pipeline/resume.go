@@ -133,13 +133,14 @@ func (s State) applyResumed(f *eventv1.PipelineResumed) State {
 			}
 			delete(claims, chunk)
 		}
-		s.setResults(s.Results.without(failed))
+		s.unsettle(failed)
 	}
 	if f.Template != nil {
 		s.Work = withTemplate(s.Work, f.Template)
 	}
 	s.Phase, s.Detail, s.By, s.Reopened, s.MaxFailures = Running, "", "", claims, f.MaxFailures
 	s.Resumptions++
+	s.resumeChecks()
 	s.fillWindow()
 	return s
 }

@@ -54,6 +54,11 @@ func (w *Work) applyJob(id string, r *events.Record, fact events.Fact) {
 		if f.Again {
 			w.jobs.remove(id)
 		}
+		for _, key := range f.Caught {
+			if worker := hex.EncodeToString(key); w.refuted.rows[worker].at != uint64(r.Pos) {
+				w.refuted.add(worker, uint64(r.Pos), struct{}{})
+			}
+		}
 	case *eventv1.TaskVerified, *eventv1.JobDeadLettered, *eventv1.JobDiscarded, *eventv1.JobCancelled, *eventv1.ContentDeleted:
 		w.jobs.remove(id)
 		w.chunks.remove(id)

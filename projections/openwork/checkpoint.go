@@ -38,6 +38,7 @@ func (w *Work) sets() map[byte]*table[struct{}] {
 		'r': &w.corrected,
 		'b': &w.banned,
 		'w': &w.caught,
+		'f': &w.refuted,
 	}
 }
 
@@ -100,8 +101,8 @@ func (w *Work) decode(body []byte) error {
 		if _, err := r.Seek(int64(n), io.SeekCurrent); err != nil {
 			return fmt.Errorf("%w: %w", ErrCheckpoint, err)
 		}
-		// One fact can reopen several chunks, so their entries may share a position.
-		if at != 0 && (at < last[kind] || at == last[kind] && kind != 'c') {
+		// One fact can reopen several chunks or refute several workers, so their entries may share a position.
+		if at != 0 && (at < last[kind] || at == last[kind] && kind != 'c' && kind != 'f') {
 			return fmt.Errorf("%w: entries out of order", ErrCheckpoint)
 		}
 		last[kind] = at

@@ -78,7 +78,25 @@ func (w *Work) Distrusted(worker []byte, since events.Position) bool {
 	w.mu.RLock()
 	defer w.mu.RUnlock()
 	_, banned := w.banned.get(id)
-	return banned || w.caught.rows[id].at > uint64(since)
+	return banned || max(w.caught.rows[id].at, w.refuted.rows[id].at) > uint64(since)
+}
+
+// Caught lists the workers that were banned, or caught by the referee, after a log position and up to the returned one.
+func (w *Work) Caught(after events.Position) (workers [][]byte, until events.Position) {
+	add := func(id string, at uint64, _ struct{}) bool {
+		if at <= uint64(after) {
+			return false
+		}
+		if key, err := hex.DecodeString(id); err == nil {
+			workers = append(workers, key)
+		}
+		return true
+	}
+	w.mu.RLock()
+	defer w.mu.RUnlock()
+	w.banned.newest(0, add)
+	w.refuted.newest(0, add)
+	return workers, w.at
 }
 
 // Counts holds the numbers of open jobs, open pipelines and admitted modules.

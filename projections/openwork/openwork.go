@@ -57,6 +57,7 @@ type Work struct {
 	corrected    table[struct{}]                // the jobs with an undelivered correction
 	banned       table[struct{}]                // by worker ID
 	caught       table[struct{}]                // by worker ID, at the position of its latest wrong result
+	refuted      table[struct{}]                // the same for the results that the referee has found wrong
 }
 
 var (
@@ -101,6 +102,7 @@ func (w *Work) clear() {
 	w.corrected = newTable[struct{}]()
 	w.banned = newTable[struct{}]()
 	w.caught = newTable[struct{}]()
+	w.refuted = newTable[struct{}]()
 }
 
 // Name returns "open-work".

@@ -12,7 +12,7 @@ type table[T any] struct {
 
 type row[T any] struct {
 	v  T      // placed first, because Go pads a struct that ends in a zero-size field, and T is often struct{}
-	at uint64 // log position; increasing, and unique except in Work.chunks
+	at uint64 // log position; increasing, and unique except in Work.chunks and Work.refuted
 }
 
 type orderEntry struct {

@@ -263,6 +263,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		Policy: o.policy.Load, RingerKey: ringerKey, Node: o.cfg.Node, Logger: o.cfg.Logger,
 		ReconnectGrace: time.Duration(p.ReconnectGraceMs) * time.Millisecond,
 		Agreed:         o.agreedJobs,
+		Caught:         o.caughtWorkers,
 		Written:        o.runner.Written,
 		Gate:           o.gate,
 		AdmitChunks:    o.quotas.AdmitChunks,

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
@@ -17,13 +18,29 @@ type verdictFinder struct {
 // that is missed can cause a wrong output. The wait for the bans therefore has no time limit.
 func (f verdictFinder) find(ctx context.Context, keys []job.ReuseKey, current bool) ([]string, error) {
 	if current {
-		head, err := f.o.log.Head(ctx)
-		if err != nil {
-			return nil, err
-		}
-		if err := f.o.runner.WaitFor(ctx, f.o.open.Name(), head); err != nil {
+		if err := f.o.awaitOpenWork(ctx); err != nil {
 			return nil, err
 		}
 	}
 	return f.index.FindVerdicts(ctx, keys, current)
+}
+
+// caughtWorkers implements host.Config.Caught.
+func (o *Orchestrator) caughtWorkers(ctx context.Context, after events.Position, current bool) ([][]byte, events.Position, error) {
+	if current {
+		if err := o.awaitOpenWork(ctx); err != nil {
+			return nil, 0, err
+		}
+	}
+	workers, until := o.open.Caught(after)
+	return workers, until, nil
+}
+
+// awaitOpenWork waits until the projection of open work has reached the log's present head.
+func (o *Orchestrator) awaitOpenWork(ctx context.Context) error {
+	head, err := o.log.Head(ctx)
+	if err != nil {
+		return err
+	}
+	return o.runner.WaitFor(ctx, o.open.Name(), head)
 }

@@ -1,6 +1,7 @@
 // Package checks runs the host's defences against wrong results that a quorum has not caught, and queues all work for
 // the referee.
 //
+//   - Samples has the referee check a sample of each pipeline, and has the results of caught workers computed again.
 //   - Allowances keeps the accounts that bound the accepted wrong results, and randomly selects the verdicts that
 //     the referee checks.
 //   - Ringers issues verified jobs again to test other workers, and requests spot checks, in which the referee
@@ -11,7 +12,7 @@
 // A review is the referee's check of a verdict that was already accepted. When the referee finds a wrong result, the
 // package requests reviews of the latest verdicts that the same worker agreed to.
 //
-// The decisions are made by the pure packages allowance, ringer and job. This package supplies the keys, clocks, queues
+// The decisions are made by the pure packages sample, allowance, ringer and job. This package supplies the keys, clocks, queues
 // and goroutines. Its methods are safe for concurrent use, and those without a context do not block.
 package checks
 
@@ -36,6 +37,8 @@ type Host interface {
 	Perform(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error)
 	// Inspect reads an entity's state from the log.
 	Inspect(ctx context.Context, to actors.Address) (state any, rev uint64, err error)
+	// Near reports whether this process owns an entity.
+	Near(to actors.Address) bool
 	// OwnedShards returns how many shards this process owns, and how many there are.
 	OwnedShards() (owned, total int)
 	// UseKey makes the dispatcher seed its placements with a new secret key, whose serial number is
@@ -57,6 +60,7 @@ type Config struct {
 	RefereeRuns  int
 	RingerKey    []byte
 	Agreed       func(ctx context.Context, worker []byte, most int) ([]string, error)
+	Caught       func(ctx context.Context, after events.Position, current bool) ([][]byte, events.Position, error)
 	Paid         bool
 	Blobs        Blobs
 
@@ -77,6 +81,7 @@ type blobSizer interface {
 
 // Checks holds the checks of one host.
 type Checks struct {
+	Samples    *Samples
 	Allowances *Allowances
 	Referees   *Referees
 	Ringers    *Ringers
@@ -90,6 +95,7 @@ func New(cfg Config, host Host) *Checks {
 	c := &Checks{Failures: newFailures(&cfg), lookBack: newLookBack(&cfg, host)}
 	c.Allowances = newAllowances(&cfg, host, c.lookBack)
 	c.Referees = newReferees(&cfg, host, c.Allowances)
+	c.Samples = newSamples(&cfg, host, c.Referees)
 	c.Ringers = newRingers(&cfg, host, c.Referees)
 	return c
 }
@@ -97,7 +103,9 @@ func New(cfg Config, host Host) *Checks {
 // Run does the background work. It returns when ctx is done and all its goroutines have ended.
 func (c *Checks) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, run := range []func(context.Context){c.Allowances.run, c.Allowances.standings.run, c.Referees.run, c.Ringers.run, c.Failures.run, c.lookBack.run} {
+	for _, run := range []func(context.Context){
+		c.Samples.run, c.Allowances.run, c.Allowances.standings.run, c.Referees.run, c.Ringers.run, c.Failures.run, c.lookBack.run,
+	} {
 		wg.Go(func() { run(ctx) })
 	}
 	wg.Wait()

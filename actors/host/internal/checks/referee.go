@@ -14,7 +14,7 @@ import (
 )
 
 // Referees queues the requests for the referee and runs them: disputes first, then random checks,
-// then reviews of accepted verdicts. A request that finds its queue full gets the outcome
+// then reviews of accepted verdicts and the samples of pipelines. A request that finds its queue full gets the outcome
 // NO_BUDGET. A disputed job then becomes a dead letter, which is better than waiting for ever, and
 // a random check is requested again.
 //
@@ -29,18 +29,30 @@ type Referees struct {
 	short, long refereeQueues
 	deciding    atomic.Int32  // the short runs in progress, each of which may move to the long queues
 	refuting    chan struct{} // a semaphore for the concurrent calls of Refute
+
+	longSample atomic.Pointer[context.CancelFunc] // stops the latest long run for a sample
 }
 
 type refereeQueues struct {
-	disputes chan actors.Referee
-	checks   chan actors.Referee
-	reviews  chan actors.Referee // requests to review an accepted verdict
+	disputes chan request
+	checks   chan request
+	reviews  chan request // requests to review an accepted verdict
+	samples  chan request // unbuffered; the samplers wait here
 }
+
+// A request is a job's request, or a run for a sample.
+type request struct {
+	actors.Referee
+	deadline time.Time             // applies if Brief is set
+	run      func(context.Context) // set instead of the other fields for a sample
+}
+
+func (q refereeQueues) waiting() int { return len(q.disputes) + len(q.checks) + len(q.reviews) }
 
 func newRefereeQueues(disputes int) refereeQueues {
 	return refereeQueues{
-		disputes: make(chan actors.Referee, disputes), checks: make(chan actors.Referee, checkQueueSize),
-		reviews: make(chan actors.Referee, checkQueueSize),
+		disputes: make(chan request, disputes), checks: make(chan request, checkQueueSize),
+		reviews: make(chan request, checkQueueSize), samples: make(chan request),
 	}
 }
 
@@ -49,6 +61,8 @@ const (
 	maxConcurrentRefutes = 8
 	// cancelPoll is the interval at which a long run, or its wait for the budget, looks whether its job was cancelled.
 	cancelPoll = 10 * time.Second
+	// briefWait is how long a job waits for the referee before its votes decide that its module fails.
+	briefWait = 5 * time.Second
 )
 
 // Referee mirrors host.Referee, which documents its method.
@@ -88,15 +102,15 @@ func (r *Referees) Request(x actors.Referee) {
 		r.record(x.Job, &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET, Detail: "this orchestrator has no referee"})
 		return
 	}
-	r.enqueue(r.short, x)
+	r.enqueue(r.short, request{Referee: x, deadline: time.Now().Add(briefWait)})
 }
 
-func (r *Referees) enqueue(q refereeQueues, x actors.Referee) {
+func (r *Referees) enqueue(q refereeQueues, x request) {
 	queue := q.disputes
 	switch {
 	case x.Again:
 		queue = q.reviews
-	case x.Check != nil:
+	case x.Check != nil || x.Failure:
 		queue = q.checks
 	}
 	select {
@@ -124,13 +138,17 @@ func (r *Referees) run(ctx context.Context) {
 }
 
 // work passes the requests that are still wanted to handle, until ctx is done.
-func (r *Referees) work(ctx context.Context, q refereeQueues, handle func(context.Context, actors.Referee)) {
+func (r *Referees) work(ctx context.Context, q refereeQueues, handle func(context.Context, request)) {
 	for ctx.Err() == nil {
 		x, ok := q.next(ctx)
 		if !ok {
 			return
 		}
-		if balance, wanted := r.allowances.stillWanted(&x); !wanted {
+		if x.run != nil {
+			x.run(ctx)
+			continue
+		}
+		if balance, wanted := r.allowances.stillWanted(&x.Referee); !wanted {
 			r.record(x.Job, &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_SPARED, Balance: balance})
 			continue
 		}
@@ -138,22 +156,25 @@ func (r *Referees) work(ctx context.Context, q refereeQueues, handle func(contex
 	}
 }
 
-func (r *Referees) runShort(ctx context.Context, x actors.Referee) {
+func (r *Referees) runShort(ctx context.Context, x request) {
 	if _, long := r.cfg.Referee.(LongRunner); (long || x.Again) && r.cancelled(ctx, x.Job) || r.refute(ctx, x) {
 		return
 	}
 	r.deciding.Add(1)
 	defer r.deciding.Add(-1)
-	switch verdict := r.decide(ctx, &x); {
+	switch verdict := r.decideInTime(ctx, x); {
 	case ctx.Err() != nil: // The job repeats the request when it is reopened.
 	case verdict == nil:
 		r.enqueue(r.long, x)
+		if stop := r.longSample.Load(); stop != nil {
+			(*stop)()
+		}
 	default:
 		r.recordRun(x, verdict)
 	}
 }
 
-func (r *Referees) runLong(ctx context.Context, x actors.Referee) {
+func (r *Referees) runLong(ctx context.Context, x request) {
 	if r.cancelled(ctx, x.Job) {
 		return
 	}
@@ -181,7 +202,7 @@ func (r *Referees) cancelled(ctx context.Context, id string) bool {
 // goroutine, because Refute may wait for workers. If the part decides nothing, the request is
 // queued again for a run of the whole chunk. refute returns false if the request or the referee
 // does not allow a partial run, or if too many are in progress.
-func (r *Referees) refute(ctx context.Context, x actors.Referee) bool {
+func (r *Referees) refute(ctx context.Context, x request) bool {
 	refuter, ok := r.cfg.Referee.(Refuter)
 	if !ok || len(x.Candidates) < 2 {
 		return false
@@ -210,6 +231,22 @@ func (r *Referees) refute(ctx context.Context, x actors.Referee) bool {
 	return true
 }
 
+// decideInTime is decide with the deadline of a brief request.
+func (r *Referees) decideInTime(ctx context.Context, x request) *eventv1.RecordReferee {
+	if !x.Brief {
+		return r.decide(ctx, &x.Referee)
+	}
+	ctx, cancel := context.WithDeadline(ctx, x.deadline)
+	defer cancel()
+	if ctx.Err() == nil {
+		ruling := r.decide(ctx, &x.Referee)
+		if ruling != nil && ctx.Err() == nil {
+			return ruling
+		}
+	}
+	return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET, Detail: "the referee could not compute the chunk in time"}
+}
+
 // decide returns nil if the chunk needs a long run.
 func (r *Referees) decide(ctx context.Context, x *actors.Referee) *eventv1.RecordReferee {
 	if len(x.Spots) > 0 {
@@ -219,15 +256,15 @@ func (r *Referees) decide(ctx context.Context, x *actors.Referee) *eventv1.Recor
 		}
 		return spotter.Spot(ctx, x.Spec, x.Candidates[0], x.Spots)
 	}
-	check := x.Check != nil || x.Again
+	check := x.Check != nil || x.Again || x.Failure
 	if runner, ok := r.cfg.Referee.(LongRunner); ok {
 		return runner.RunShort(ctx, x.Spec, check)
 	}
 	return r.cfg.Referee.Run(ctx, x.Spec, check)
 }
 
-func (q refereeQueues) next(ctx context.Context) (x actors.Referee, ok bool) {
-	for _, queue := range []chan actors.Referee{q.disputes, q.checks} {
+func (q refereeQueues) next(ctx context.Context) (x request, ok bool) {
+	for _, queue := range []chan request{q.disputes, q.checks} {
 		select {
 		case x = <-queue:
 			return x, true
@@ -238,6 +275,8 @@ func (q refereeQueues) next(ctx context.Context) (x actors.Referee, ok bool) {
 	case x = <-q.disputes:
 		return x, true
 	case x = <-q.checks:
+		return x, true
+	case x = <-q.samples:
 		return x, true
 	case x = <-q.reviews:
 		return x, true
@@ -251,7 +290,7 @@ func (r *Referees) record(job string, verdict *eventv1.RecordReferee) {
 }
 
 // recordRun records the result of a run. If a deletion of the same bytes has erased its output, the run is repeated.
-func (r *Referees) recordRun(x actors.Referee, verdict *eventv1.RecordReferee) {
+func (r *Referees) recordRun(x request, verdict *eventv1.RecordReferee) {
 	r.host.Tell(actors.JobAddress(x.Job), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: verdict}}, func(_ any, err error) {
 		if errors.Is(err, actors.ErrErasing) {
 			r.enqueue(r.short, x)

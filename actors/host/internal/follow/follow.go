@@ -18,7 +18,8 @@ import (
 var observedTypes = []string{
 	"TaskVerified", "JobDeadLettered", "JobCancelled", "JobDiscarded", "JobRequeued",
 	"Deletion", "Erasure",
-	"Pipeline", "Stage", "JobsSettled", "Chunks", "PolicyChanged", "Module",
+	"Pipeline", "Stage", "JobsSettled", "Chunks", "Sample", "Recomputation", "WorkersDistrusted",
+	"PolicyChanged", "Module",
 	"WorkerBanned", "WorkerDrained", "WorkerReinstated", "TierChanged",
 	"TrustChanged", "WorkerQuarantined", "QuarantineEnded", "BenchmarkRequested",
 	"TokenCreated", "TokenRevoked",

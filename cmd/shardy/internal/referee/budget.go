@@ -15,6 +15,9 @@ import (
 // repaid.
 type cpuBudget struct {
 	perMinute time.Duration
+	// rest is the budget of samples, which also pays for all that this one pays for. Samples thus get
+	// only the time that is left, and their debts delay no other run. It is nil in that budget itself.
+	rest *cpuBudget
 
 	mu   sync.Mutex
 	left time.Duration // guarded by mu
@@ -24,7 +27,13 @@ type cpuBudget struct {
 const never = time.Duration(math.MaxInt64)
 
 func newCPUBudget(perMinute time.Duration) *cpuBudget {
-	return &cpuBudget{perMinute: perMinute, left: perMinute}
+	return &cpuBudget{perMinute: perMinute, left: perMinute, rest: &cpuBudget{perMinute: perMinute, left: perMinute}}
+}
+
+// reserveFor returns the part of the budget that a sample must leave, given its recent use. It grows
+// with that use, so a refilling budget goes first to the sample that has had the least.
+func (b *cpuBudget) reserveFor(used time.Duration) time.Duration {
+	return time.Duration(float64(b.perMinute) * float64(used) / float64(used+b.perMinute+1))
 }
 
 // delay returns how long it will take until more than reserve is available. For a bucket that never
@@ -60,6 +69,10 @@ func (b *cpuBudget) spend(d time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.left -= d
+	if b.rest != nil {
+		b.rest.delay(time.Now(), 0) // A later refill for the time before this run would cancel the charge.
+		b.rest.spend(d)
+	}
 }
 
 // meter returns a function that spends the time that box has used since this call.

@@ -180,16 +180,20 @@ func (r *Referee) RunLong(ctx context.Context, spec *eventv1.JobSpec) *eventv1.R
 	if ruling := r.jobs.runOnTrustedWorker(ctx, spec); ruling != nil {
 		return ruling
 	}
-	timeout := max(time.Minute, time.Duration(r.jobs.policy().GetStandard().GetMaxExecutionTimeoutMs())*time.Millisecond)
 	for pause := time.Second; r.longBudget.await(ctx, untilRefilled, 0); pause *= 2 {
 		charge := r.longBudget.meter(r.longBox)
-		res, err := r.runInSandbox(ctx, r.longBox, spec, timeout)
+		res, err := r.runInSandbox(ctx, r.longBox, spec, r.longRun())
 		charge()
 		if !mayPass(err) || pause > maxRetryPause || ctxtime.Sleep(ctx, pause) != nil {
 			return newRuling(spec, res, err)
 		}
 	}
 	return budgetExhausted()
+}
+
+// longRun returns the time limit of a long run.
+func (r *Referee) longRun() time.Duration {
+	return max(time.Minute, time.Duration(r.jobs.policy().GetStandard().GetMaxExecutionTimeoutMs())*time.Millisecond)
 }
 
 // newRuling converts the outcome of a run in a sandbox.
@@ -223,34 +227,48 @@ func budgetExhausted() *eventv1.RecordReferee {
 // runInSandbox computes the chunk locally and stores its output, so that the output of the verdict
 // can be downloaded.
 func (r *Referee) runInSandbox(ctx context.Context, box *sandbox.Sandbox, spec *eventv1.JobSpec, timeout time.Duration) (sandbox.Result, error) {
+	if err := r.loadModule(ctx, box, spec); err != nil {
+		return sandbox.Result{}, err
+	}
+	res, err := r.compute(ctx, box, spec, timeout)
+	if err != nil {
+		return sandbox.Result{}, err
+	}
+	return res, r.store(ctx, res)
+}
+
+func (r *Referee) loadModule(ctx context.Context, box *sandbox.Sandbox, spec *eventv1.JobSpec) error {
 	if _, ok := proof.InputOf(spec); !ok || len(spec.GetModule()) != 32 {
-		return sandbox.Result{}, errors.New("job names no module or input")
+		return errors.New("job names no module or input")
 	}
 	name := [32]byte(spec.Module)
-	if !box.Loaded(name) {
-		module, err := r.blobs.Get(ctx, name)
-		if err != nil {
-			return sandbox.Result{}, fmt.Errorf("module: %w", err)
-		}
-		if err := box.Load(ctx, name, module); err != nil {
-			return sandbox.Result{}, err
-		}
+	if box.Loaded(name) {
+		return nil
 	}
+	module, err := r.blobs.Get(ctx, name)
+	if err != nil {
+		return fmt.Errorf("module: %w", err)
+	}
+	return box.Load(ctx, name, module)
+}
+
+// compute runs a chunk whose module is loaded.
+func (r *Referee) compute(ctx context.Context, box *sandbox.Sandbox, spec *eventv1.JobSpec, timeout time.Duration) (sandbox.Result, error) {
 	input, err := r.blobs.Get(ctx, [32]byte(spec.Input.Sha256))
 	if err != nil {
 		return sandbox.Result{}, fmt.Errorf("input: %w", err)
 	}
-	res, err := box.Run(ctx, sandbox.Task{
-		Module: name, Shared: r.sharedData(spec.Shared), Input: input, FuelLimit: spec.FuelLimit, MaxOutput: spec.GetOutput().GetMaxBytes(),
-		Timeout: timeout,
+	return box.Run(ctx, sandbox.Task{
+		Module: [32]byte(spec.Module), Shared: r.sharedData(spec.Shared), Input: input, FuelLimit: spec.FuelLimit,
+		MaxOutput: spec.GetOutput().GetMaxBytes(), Timeout: timeout,
 	})
-	if err != nil {
-		return sandbox.Result{}, err
-	}
+}
+
+func (r *Referee) store(ctx context.Context, res sandbox.Result) error {
 	if _, err := r.blobs.Put(ctx, res.Output); err != nil {
-		return sandbox.Result{}, fmt.Errorf("%w: %w", errStoreOutput, err)
+		return fmt.Errorf("%w: %w", errStoreOutput, err)
 	}
-	return res, nil
+	return nil
 }
 
 // sharedData describes a job's shared data to the sandbox. It returns nil if the job has none.

@@ -1,0 +1,210 @@
+package checks
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"math"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/admission"
+	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+const (
+	// samplerTick is the interval at which a sampler looks for catches and expired waits.
+	samplerTick = 200 * time.Millisecond
+	// maxSamplerPause is the pause after a failure, and the longest one for the referee's budget.
+	maxSamplerPause = 2 * time.Second
+	// maxRecording is the number of a pipeline's checks that may wait for their jobs' appends.
+	maxRecording = 32
+	// usageHalfLife is the time after which the CPU time that a sample has used counts half.
+	usageHalfLife = time.Minute
+)
+
+// A sampler is the shell around the sample.Planner of one pipeline. One goroutine owns its fields.
+type sampler struct {
+	samples  *Samples
+	pipeline actors.Address
+	planner  *sample.Planner
+	began    time.Time
+	views    <-chan sample.View
+
+	// Each check has a goroutine, which sends to computed and then, if it has a result, to recorded.
+	computed, recorded   chan runningCheck
+	computing, recording int
+
+	caughtAfter events.Position // the catches up to this position are known; 0 before the first look
+	checksAt    time.Duration   // no check starts before this time
+	commandsAt  time.Duration   // the same for commands
+	long        bool            // see sample.Request
+	used        time.Duration   // see sample.Request; as of usedAt
+	usedAt      time.Duration
+}
+
+func newSampler(s *Samples, id string, view sample.View, views <-chan sample.View) *sampler {
+	cfg := sample.Config{
+		Pipeline:     id,
+		Secret:       s.cfg.RingerKey,
+		Referees:     s.referees.machines(),
+		WrongResults: int(admission.QuarantineRules(s.cfg.Policy().GetAdmission().GetQuarantine()).WrongResults),
+	}
+	if len(cfg.Secret) == 0 {
+		cfg.Secret = []byte(rand.Text())
+	}
+	return &sampler{
+		samples:  s,
+		pipeline: actors.PipelineAddress(id),
+		planner:  sample.NewPlanner(cfg, view),
+		began:    time.Now(),
+		views:    views,
+		computed: make(chan runningCheck),
+		recorded: make(chan runningCheck),
+	}
+}
+
+func (s *sampler) now() time.Duration { return time.Since(s.began) }
+
+func (s *sampler) run(ctx context.Context) {
+	tick := time.NewTicker(samplerTick)
+	defer tick.Stop()
+	for ctx.Err() == nil {
+		s.sendCommands(ctx)
+		s.startChecks(ctx)
+		select {
+		case view := <-s.views:
+			s.planner.Observe(view, s.now())
+		case c := <-s.computed:
+			s.afterRun(c)
+		case c := <-s.recorded:
+			s.afterRecord(c)
+		case <-tick.C:
+			s.samples.removeIfMoved(s.pipeline.ID)
+			_ = s.learnCatches(ctx, false) // The next tick tries again, and a stage cannot complete without it.
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (s *sampler) observeLatest() {
+	select {
+	case view := <-s.views:
+		s.planner.Observe(view, s.now())
+	default:
+	}
+}
+
+var errNotClosed = errors.New("the pipeline has not closed the sample")
+
+// sendCommands sends the planner's commands until it has none.
+func (s *sampler) sendCommands(ctx context.Context) {
+	for ctx.Err() == nil && s.now() >= s.commandsAt {
+		cmd, err := s.nextCommand(ctx)
+		if cmd == nil && err == nil {
+			return
+		}
+		if err == nil {
+			_, err = s.samples.host.Perform(ctx, s.pipeline, cmd)
+		}
+		s.samples.removeIfMoved(s.pipeline.ID)
+		s.observeLatest()
+		if err == nil && cmd.GetCloseSample() != nil && s.planner.Waits(cmd.GetCloseSample().Stage) {
+			err = errNotClosed
+		}
+		if err != nil && ctx.Err() == nil {
+			s.samples.cfg.Logger.Debug("cannot advance a pipeline's sample; trying again", "pipeline", s.pipeline.ID, "error", err)
+			s.planner.Reset(s.now())
+			s.commandsAt = s.now() + samplerTick
+		}
+	}
+}
+
+// nextCommand returns the planner's next command. It closes a sample only when all that the referee
+// has found so far, for any pipeline, has been taken into account.
+func (s *sampler) nextCommand(ctx context.Context) (*eventv1.Command, error) {
+	cmd := s.planner.Command(s.now())
+	if cmd.GetCloseSample() == nil {
+		return cmd, nil
+	}
+	if s.recording > 0 {
+		return nil, nil
+	}
+	if err := s.learnCatches(ctx, true); err != nil {
+		return nil, err
+	}
+	s.observeLatest()
+	return s.planner.Command(s.now()), nil
+}
+
+// learnCatches passes on the workers that were caught since the pipeline was submitted.
+func (s *sampler) learnCatches(ctx context.Context, current bool) error {
+	cfg := s.samples.cfg
+	if cfg.Caught == nil {
+		return nil
+	}
+	if s.caughtAfter == 0 {
+		for r, err := range cfg.Log.Read(ctx, s.pipeline.Stream(), events.Span{Limit: 1}) {
+			if err != nil {
+				return err
+			}
+			s.caughtAfter = r.Pos
+		}
+	}
+	workers, until, err := cfg.Caught(ctx, s.caughtAfter, current)
+	if err != nil {
+		return err
+	}
+	s.caughtAfter = max(s.caughtAfter, until)
+	s.planner.Catch(workers)
+	return nil
+}
+
+// startChecks starts no more checks than the referee can run at once. Further ones could overtake
+// each other, and the sample counts only up to the first chunk that is missing.
+func (s *sampler) startChecks(ctx context.Context) {
+	for s.computing < s.samples.cfg.RefereeRuns && s.recording < maxRecording && s.now() >= s.checksAt {
+		check, ok := s.planner.Next(s.now())
+		if !ok {
+			return
+		}
+		s.computing++
+		c := runningCheck{Check: check, request: sample.Request{Long: s.long, Used: s.recentUse()}}
+		s.samples.wg.Go(func() { s.runCheck(ctx, c) })
+	}
+}
+
+func (s *sampler) recentUse() time.Duration {
+	return time.Duration(float64(s.used) * math.Exp2(-float64(s.now()-s.usedAt)/float64(usageHalfLife)))
+}
+
+func (s *sampler) afterRun(c runningCheck) {
+	s.computing--
+	s.long = c.answer.Long
+	s.used = s.recentUse() + c.answer.Used
+	s.usedAt = s.now()
+	switch {
+	case c.hasResult():
+		s.recording++
+	case c.answer.Ruling == nil:
+		s.planner.Postpone(c.Check)
+		s.checksAt = s.now() + min(c.answer.Wait, maxSamplerPause)
+	default:
+		s.samples.cfg.Logger.Warn("the referee cannot check a chunk", "job", c.Jobs[0], "reason", c.answer.Ruling.Detail)
+		s.planner.Fail(c.Check, c.answer.Ruling.Detail)
+		s.checksAt = s.now() + maxSamplerPause
+	}
+}
+
+func (s *sampler) afterRecord(c runningCheck) {
+	s.recording--
+	s.planner.Catch(c.caught)
+	if c.err != nil {
+		s.planner.Postpone(c.Check)
+		s.checksAt = s.now() + samplerTick
+		return
+	}
+	s.planner.Done(c.Check, c.output(), s.now())
+}

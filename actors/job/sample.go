@@ -1,0 +1,57 @@
+package job
+
+import (
+	"slices"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// This file has a job's part in the sample of its pipeline; see package sample.
+
+func (s *State) sampled() bool { return s.Spec.GetSampling() != eventv1.Sampling_SAMPLING_UNSPECIFIED }
+
+// Checked reports whether the referee has computed the job's outcome, which then depends on no worker.
+func (s *State) Checked() bool {
+	return s.referee.confirmed || s.Phase == Verified && s.recomputed()
+}
+
+// reviewWithRuling records a check for a pipeline's sample. The referee has already computed the
+// chunk, so the request and the finding are one decision. They replace any outstanding review.
+func (s State) reviewWithRuling(c *eventv1.ReviewJob, atUs int64) (actors.Decision, error) {
+	switch {
+	case events.CheckEntityID(c.Sample) != nil || c.Lie != "" || len(c.Spots) > 0 || c.Outvoted:
+		return actors.Decision{}, malformed("sample: must be the id of a pipeline, and cannot be combined with lie, spots or outvoted")
+	case c.Ruling.GetOutcome() != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
+		return actors.Decision{}, malformed("ruling: must be the result of a whole run")
+	case s.Phase != Verified || s.Checked():
+		return actors.Decision{}, nil
+	}
+	request := &eventv1.RefereeRequested{Why: "it is in the sample of a pipeline", Again: true, Sample: c.Sample, Whole: len(s.Refuted) > 0}
+	s.applyRequest(request)
+	d, err := s.recordReferee(c.Ruling, atUs)
+	if err != nil {
+		return actors.Decision{}, err
+	}
+	d.Facts = slices.Insert(d.Facts, 0, events.Fact(request))
+	return d, nil
+}
+
+// checksFailures reports whether the referee is asked before the votes make the job a dead letter.
+// One dead letter fails a pipeline, so colluders could otherwise end it before its sample finds them.
+func (s *State) checksFailures() bool {
+	return s.sampled() && s.Policy.Referee != eventv1.RefereeMode_REFEREE_MODE_NEVER
+}
+
+// addVoters completes a report with the workers on which the outcome depends.
+func (s *State) addVoters(report *eventv1.SettledJob) {
+	agreeing, outvoted := s.Verdict.GetAgreeing(), s.Verdict.GetContradicted()
+	if s.DeadLetter != nil {
+		agreeing, outvoted = s.DeadLetter.Agreeing, s.DeadLetter.Contradicted
+	}
+	report.Checked = s.Checked()
+	report.Voters = sample.Voters(s.workers(agreeing))
+	report.Dissenters = sample.Voters(s.workers(outvoted))
+}

@@ -1,0 +1,201 @@
+package pipeline
+
+import (
+	"cmp"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// A revision collects the news about settled chunks of one stage, in a pipeline with a sample: the
+// referee's findings, and the outcomes of recomputations.
+type revision struct {
+	s     *State
+	stage uint32
+	// By chunk. A finding takes precedence over a recomputation.
+	findings   map[uint32]*eventv1.SettledJob
+	recomputed map[uint32]*eventv1.SettledJob
+	chunks     []uint32 // the keys of both maps
+}
+
+func (s *State) newRevision(stage uint32) *revision {
+	return &revision{s: s, stage: stage, findings: map[uint32]*eventv1.SettledJob{}, recomputed: map[uint32]*eventv1.SettledJob{}}
+}
+
+// settleSampled handles the reports of jobs. Those about chunks without an outcome take the same path as in other pipelines.
+func (s State) settleSampled(c *eventv1.SettleJobs) (actors.Decision, error) {
+	for _, j := range c.Jobs {
+		if err := checkSettled(j); err != nil {
+			return actors.Decision{}, err
+		}
+	}
+	r := s.newRevision(c.Stage)
+	rest := &eventv1.SettleJobs{Stage: c.Stage}
+	for _, j := range s.withoutKnownCorrections(c).Jobs {
+		if !r.takeReport(j) {
+			rest.Jobs = append(rest.Jobs, j)
+		}
+	}
+	facts, after, err := r.decide()
+	if err != nil {
+		return actors.Decision{}, err
+	}
+	d, err := after.settleReports(rest)
+	if err != nil || len(facts) == 0 {
+		return d, err
+	}
+	// A decision with facts has only the effects that follow from them, so the jobs to cancel are recorded too.
+	if len(d.Effects) > 0 {
+		unneeded := &eventv1.ChunksReopened{Stage: c.Stage}
+		for _, cancellation := range d.Effects {
+			unneeded.Unneeded = append(unneeded.Unneeded, cancellation.(actors.Tell).To.ID)
+		}
+		facts = slices.Insert(facts, 0, events.Fact(unneeded))
+	}
+	return actors.Decision{Facts: append(facts, d.Facts...)}, nil
+}
+
+// takeReport adds a job's report to the revision, or drops it as stale. It returns false if it does neither.
+func (r *revision) takeReport(j *eventv1.SettledJob) bool {
+	s := r.s
+	c := s.checks.Chunk(r.stage, j.Chunk)
+	switch {
+	case j.Open:
+		return false
+	case j.Job != "" && j.Job == c.History().Next:
+		if !s.stopped() && !r.recomputed[j.Chunk].GetCorrected() {
+			r.recomputed[j.Chunk] = j
+			r.chunks = append(r.chunks, j.Chunk)
+		}
+		return true
+	case !c.Settled:
+		return r.stage != s.Stage || j.Reused != "" && j.Resumption < s.rewind.resumptions
+	}
+	claim := s.atStage(r.stage).claim(j.Chunk)
+	if j.Reused == "" && !c.Verified && s.acceptsOpenJobs(r.stage) && s.isSuccessor(claim, j) {
+		return false // The chunk's dead letter was requeued or edited.
+	}
+	earlierRound := j.Reused == "" && j.Job == claim.Job && claimOf(j).Round < claim.Round
+	if j.Corrected && !earlierRound {
+		r.addFinding(s.jobID(r.stage, j.Chunk, cmp.Or(j.Reused, j.Job)), j)
+	}
+	return true
+}
+
+// addFinding adds the referee's outcome of a job, unless the chunk no longer needs it or has another computation.
+func (r *revision) addFinding(job string, outcome *eventv1.SettledJob) {
+	n := outcome.Chunk
+	c := r.s.checks.Chunk(r.stage, n)
+	h := c.History()
+	own := job == r.s.jobID(r.stage, n, c.Job)
+	previous := h.Replaced && outcome.Checked && job == r.s.jobID(r.stage, n, h.Previous)
+	if c.Settled && !c.Checked && (own || previous) && !r.s.Tainted {
+		r.findings[n] = outcome
+		r.chunks = append(r.chunks, n)
+	}
+}
+
+// decide returns the revision's facts, and the state after them.
+func (r *revision) decide() (facts []events.Fact, after State, err error) {
+	s := r.s
+	facts, changed := r.compare()
+	concludes := false
+	switch {
+	case len(changed.Jobs) == 0:
+	case r.stage == s.Stage && s.Phase != Gathering:
+		facts = append(facts, changed)
+		concludes = !s.stopped()
+	case s.Phase < Completed && s.Resumptions < MaxResumptions:
+		facts = append(facts, s.rewindFact(r.stage), changed)
+		concludes = true
+	default:
+		facts = append(facts, s.consumedWrongOutput(r.stage, changed.Jobs[0].Chunk))
+	}
+	after, err = s.with(facts)
+	if err != nil || !concludes {
+		return facts, after, err
+	}
+	end := after.conclude(anyFailed(changed.Jobs))
+	after, err = after.with(end)
+	return append(facts, end...), after, err
+}
+
+// compare returns the facts for the outcomes that stay, and the outcomes that change.
+func (r *revision) compare() (facts []events.Fact, changed *eventv1.JobsSettled) {
+	changed = &eventv1.JobsSettled{Stage: r.stage}
+	checked := &eventv1.ChunksChecked{Stage: r.stage}
+	ended := &eventv1.RecomputationEnded{Stage: r.stage}
+	slices.Sort(r.chunks)
+	for _, n := range slices.Compact(r.chunks) {
+		outcome := r.outcome(n)
+		finding := r.findings[n] != nil
+		if open := r.s.checks.Chunk(r.stage, n).History().Next; finding && open != "" {
+			checked.Unneeded = append(checked.Unneeded, open)
+		}
+		switch {
+		case !finding && !outcome.Verified && outcome.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED:
+			ended.Undecided = append(ended.Undecided, n)
+		case !proto.Equal(outcome.Output, r.s.atStage(r.stage).Results.Output(n)):
+			outcome.Corrected = true
+			changed.Jobs = append(changed.Jobs, outcome)
+		case finding:
+			checked.Chunks = append(checked.Chunks, n)
+		default:
+			ended.Jobs = append(ended.Jobs, outcome)
+		}
+	}
+	if len(checked.Chunks)+len(checked.Unneeded) > 0 {
+		facts = append(facts, checked)
+	}
+	if len(ended.Jobs)+len(ended.Undecided) > 0 {
+		facts = append(facts, ended)
+	}
+	return facts, changed
+}
+
+// outcome returns a chunk's new outcome in the form that a fact has.
+func (r *revision) outcome(n uint32) *eventv1.SettledJob {
+	j := cmp.Or(r.findings[n], r.recomputed[n])
+	outcome := &eventv1.SettledJob{Chunk: n, Verified: j.Verified, Voters: j.Voters, Dissenters: j.Dissenters, Checked: j.Checked}
+	if j.Verified {
+		outcome.Output = j.Output
+	} else {
+		outcome.Reason = j.Reason
+	}
+	if j.Corrected && !j.Verified { // The repetition of this report must not undo a retry of the chunk.
+		outcome.CorrectedInRound = max(j.Round, 1)
+	}
+	c := r.s.checks.Chunk(r.stage, n)
+	switch {
+	case r.findings[n] == nil:
+		outcome.Job = j.Job
+		outcome.Recomputation = c.History().Recomputations
+	case r.s.atStage(r.stage).Results.reused(n) && !c.History().Replaced:
+		outcome.Reused = c.Job
+	default:
+		outcome.Job = c.Job
+	}
+	return outcome
+}
+
+// settleChecks records outcomes for the sample. A recomputation that has left a hole gets the claim
+// to its chunk, so that a user can requeue or edit it.
+func (s *State) settleChecks(jobs []*eventv1.SettledJob) {
+	if s.checks.Stages() == 0 {
+		return
+	}
+	s.checks.Settle(s.Stage, jobs)
+	var claims []*eventv1.ReopenedChunk
+	for _, j := range jobs {
+		if !j.GetVerified() && s.checks.Chunk(s.Stage, j.GetChunk()).History().Replaced {
+			claims = append(claims, &eventv1.ReopenedChunk{Chunk: j.GetChunk(), Job: j.GetJob(), Round: 1})
+		}
+	}
+	if len(claims) > 0 {
+		s.Reopened = s.withClaims(claims)
+	}
+}

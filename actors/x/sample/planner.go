@@ -1,0 +1,183 @@
+package sample
+
+import (
+	"slices"
+	"time"
+
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// A View is a running pipeline as its [Planner] sees it.
+type View struct {
+	Run         Run
+	Bound       uint32 // the requested max_wrong_per_million, or 0
+	Chunks      uint32 // of the current stage, so far
+	MoreChunks  bool   // the client is still adding chunks
+	Complete    bool   // every chunk of the stage has an outcome
+	LaterStages uint32 // the least number of stages that follow
+	Window      uint32 // the limit on open recomputations
+	Resumptions uint32
+	// JobID returns the ID of a job that a [Chunk] names.
+	JobID func(stage, chunk uint32, job string) string
+}
+
+// Config configures a [Planner].
+type Config struct {
+	Pipeline string
+	Secret   []byte // the keys of the draws derive from it
+	// Referees is the number of machines that compute for the referee. With 0, nothing is checked.
+	Referees int
+	// WrongResults is the number of refuted results that lead to a quarantine.
+	WrongResults int
+}
+
+// A Planner drives the checks of one pipeline. Its user shows it each new state, runs the checks that
+// [Planner.Next] returns, and sends the pipeline each [Planner.Command]. It holds nothing that must
+// survive a crash, and the pipeline validates its commands. Times count from its creation.
+type Planner struct {
+	cfg    Config
+	view   View
+	caught map[voter][]byte // the keys of all workers that were caught since the pipeline began
+
+	suspects suspects
+	order    *order // nil unless the current stage has a draw whose key is known
+	drawnAt  uint32 // the number of outputs at that draw
+	size     sizeCache
+	turn     bool // the draw, and not a suspect, has the next check
+
+	busy     map[ref]bool // the chunks that Next has returned, until their results are in a command
+	finished []finishedCheck
+	failures map[ref]int
+	failed   string // why the pipeline must fail
+
+	waiting    bool          // the stage waits only for the referee
+	waitBegan  time.Duration // valid if waiting is set
+	waited     time.Duration // the earlier waits
+	progressed time.Duration // when a worker's result last arrived, or a recomputation began
+}
+
+type finishedCheck struct {
+	stage  uint32
+	result *eventv1.ChunkCheck
+	due    time.Duration
+}
+
+// NewPlanner returns a planner for a pipeline with the given state.
+func NewPlanner(cfg Config, v View) *Planner {
+	p := &Planner{cfg: cfg, view: v, caught: map[voter][]byte{}, busy: map[ref]bool{}}
+	p.Reset(0)
+	return p
+}
+
+// Reset rebuilds the planner's queues. Call it when a command may have been lost.
+func (p *Planner) Reset(now time.Duration) {
+	v := p.view
+	p.view.Run = Run{}
+	p.suspects = newSuspects()
+	p.order = nil
+	p.failures = map[ref]int{}
+	p.failed = ""
+	p.Observe(v, now)
+}
+
+// Observe follows the pipeline to a later state.
+func (p *Planner) Observe(v View, now time.Duration) {
+	old := p.view
+	p.view = v
+	if v.Resumptions != old.Resumptions {
+		p.Reset(now)
+		return
+	}
+	r := &p.view.Run
+	if p.order != nil && p.order.draw != r.current().draw.GetDraw() {
+		p.order = nil
+	}
+	for i := range r.Stages() {
+		p.noteChanges(&old.Run, i, now)
+	}
+	p.suspects.noteDistrust(r)
+	if p.order == nil {
+		p.endWait(now)
+		p.followDraw()
+	}
+	switch ready := v.Complete && !r.Closed() && len(p.suspects.distrusted) == 0; {
+	case !ready:
+		p.endWait(now)
+	case !p.waiting:
+		p.waiting = true
+		p.waitBegan = now
+	}
+}
+
+// followDraw sets the order, unless there is no draw, or another process has made it with its own secret.
+func (p *Planner) followDraw() {
+	s := p.view.Run.current()
+	key := KeyOf(p.cfg.Secret, p.cfg.Pipeline, s.draw.GetDraw())
+	if p.view.Run.IsKey(key[:]) {
+		p.order = newOrder(key, s)
+		p.drawnAt = s.verified
+	}
+}
+
+func (p *Planner) endWait(now time.Duration) {
+	if p.waiting {
+		p.waited += now - p.waitBegan
+		p.waiting = false
+	}
+}
+
+// noteChanges indexes the chunks of a stage that differ from those of an earlier state.
+func (p *Planner) noteChanges(old *Run, stage uint32, now time.Duration) {
+	var before []*page
+	if stage < old.Stages() {
+		before = old.stages[stage].pages
+	}
+	for i, chunks := range p.view.Run.stages[stage].pages {
+		if chunks == nil || i < len(before) && before[i] == chunks {
+			continue
+		}
+		for j, c := range chunks {
+			at := ref{stage: stage, chunk: uint32(i*pageSize + j)}
+			was := old.Chunk(stage, at.chunk)
+			if was == c {
+				continue
+			}
+			if !c.Checked {
+				p.progressed = now
+			}
+			if p.order != nil && was.Verified != c.Verified {
+				p.order.ranks = nil
+			}
+			p.suspects.noteVotes(at, was, c, p.caught)
+			p.enqueue(at)
+		}
+	}
+}
+
+// enqueue puts a chunk in the queues that its state calls for.
+func (p *Planner) enqueue(at ref) {
+	p.suspects.noteTrust(&p.view.Run, at)
+	if p.order != nil && at.stage == p.stage() {
+		p.order.add(at.chunk, p.chunk(at))
+	}
+}
+
+// Catch reports workers that were banned or that the referee has caught, in any job.
+func (p *Planner) Catch(workers [][]byte) {
+	for _, key := range workers {
+		v := voterOf(key)
+		if _, known := p.caught[v]; known {
+			continue
+		}
+		p.caught[v] = slices.Clone(key)
+		if w := p.suspects.workers[v]; w != nil && len(w.chunks) > 0 && !p.view.Run.distrusts(v) {
+			p.suspects.pending = append(p.suspects.pending, p.caught[v])
+		}
+	}
+}
+
+// Waits reports whether a stage waits only for its sample to be closed.
+func (p *Planner) Waits(stage uint32) bool { return p.waiting && stage == p.stage() }
+
+func (p *Planner) stage() uint32      { return p.view.Run.Stages() - 1 }
+func (p *Planner) chunk(at ref) Chunk { return p.view.Run.Chunk(at.stage, at.chunk) }

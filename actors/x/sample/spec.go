@@ -1,0 +1,38 @@
+package sample
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// Mode returns the value of sampling for the jobs of a pipeline.
+func Mode(p *eventv1.PipelineSpec) eventv1.Sampling {
+	switch {
+	case p.GetSample() == nil:
+		return eventv1.Sampling_SAMPLING_UNSPECIFIED
+	case p.Sample.MaxWrongPerMillion == 0:
+		return eventv1.Sampling_SAMPLING_TIMED
+	}
+	return eventv1.Sampling_SAMPLING_BOUNDED
+}
+
+// RecomputationSpec returns the spec of a job that repeats the computation of an original job. That
+// may be an edited job, or one of another pipeline whose verdict was reused.
+func RecomputationSpec(x actors.RecomputeChunks, r actors.Recomputation, original *eventv1.JobSpec) *eventv1.JobSpec {
+	spec := proto.CloneOf(original)
+	spec.Pipeline = x.Pipeline
+	spec.Stage = x.Stage
+	spec.Chunk = r.Chunk
+	spec.Priority = x.Work.GetTemplate().GetPriority()
+	spec.Labels = x.Work.GetTemplate().GetLabels()
+	spec.Sampling = Mode(x.Spec)
+	spec.Recomputation = r.Number
+	spec.Barred = r.Barred
+	spec.Resumption = 0
+	spec.RequestId = ""
+	spec.Replaces = ""
+	spec.ReplacedRound = 0
+	return spec
+}

@@ -1,0 +1,64 @@
+package referee
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+)
+
+// checkOverhead is charged for the orchestrator's own work on a check, which exceeds that of a tiny chunk.
+const checkOverhead = time.Millisecond
+
+// Machines returns the number of machines that compute for the referee, including this one if it has a budget.
+func (r *Referee) Machines() int {
+	if r.budget.perMinute > 0 {
+		return len(r.jobs.trusted) + 1
+	}
+	return len(r.jobs.trusted)
+}
+
+// RunSample computes a chunk for a pipeline's sample, with the CPU time that other runs leave. It does
+// not wait for the budget. It stops when wanted ends, but first finishes compiling the module, unless
+// ctx ends too. Otherwise a large module would never be ready for pipelines that are short.
+func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sample.Answer {
+	if ruling := r.jobs.runOnTrustedWorker(wanted, q.Spec); ruling != nil {
+		return sample.Answer{Ruling: ruling}
+	}
+	box, budget := r.longBox, r.longBudget.rest
+	limit := r.longRun()
+	if !q.Long {
+		box, budget = r.box, r.budget.rest
+		limit = r.shortRun
+		r.sandboxMu.Lock()
+		defer r.sandboxMu.Unlock()
+	}
+	if wait := budget.delay(time.Now(), budget.reserveFor(q.Used)); wait > 0 || wanted.Err() != nil {
+		return sample.Answer{Wait: wait, Long: q.Long}
+	}
+
+	before := box.TimeUsed()
+	var res sandbox.Result
+	err := r.loadModule(ctx, box, q.Spec)
+	if err == nil {
+		res, err = r.compute(wanted, box, q.Spec, limit)
+	}
+	a := sample.Answer{Used: box.TimeUsed() - before + checkOverhead}
+	if !q.Long && errors.Is(err, sandbox.ErrTimeout) {
+		r.longBudget.rest.spend(a.Used)
+		a.Long = true
+		return a
+	}
+	budget.spend(a.Used)
+	a.Long = q.Long && (err != nil || a.Used >= r.shortRun)
+	if wanted.Err() != nil {
+		return a
+	}
+	a.Ruling = newRuling(q.Spec, res, err)
+	if err == nil && string(a.Ruling.Output.Sha256) != string(q.Accepted.GetSha256()) {
+		a.Ruling = newRuling(q.Spec, res, r.store(ctx, res))
+	}
+	return a
+}
