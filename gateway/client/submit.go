@@ -31,6 +31,10 @@ func Spec(modules ...*eventv1.ModuleAdmitted) *eventv1.PipelineSpec {
 // downloading overlap. It returns the pipeline's ID, also with an error if the pipeline was submitted.
 // The error is an [*EndedError] if the pipeline has failed or was cancelled.
 //
+// If an output is corrected after it was written, a [*bytes.Buffer] or a regular file other than standard
+// output is written again. With any other writer, Run fails as [Client.WriteOutput] does. [Client.Wait]
+// returns the statement of how well the output was checked.
+//
 // After an error, out may have received a part of the output. If the input was not complete and the spec
 // has no request ID, Run tries to cancel the pipeline, because nobody could complete it. Otherwise the
 // pipeline continues on the orchestrator.
@@ -43,15 +47,12 @@ func (c *Client) Run(ctx context.Context, spec *eventv1.PipelineSpec, chunks ite
 	group, groupCtx := errgroup.WithContext(ctx)
 	group.Go(func() error { return s.Finish(groupCtx) })
 	if s.CanFollow {
-		group.Go(func() error {
-			_, err := c.WriteOutput(groupCtx, s.ID, out, OutputOptions{Follow: true})
-			return err
-		})
+		group.Go(func() error { return c.writeCorrected(groupCtx, s.ID, out, OutputOptions{Follow: true}) })
 	}
 	err = group.Wait()
 	if err == nil && !s.CanFollow {
 		if _, err = c.Wait(ctx, s.ID, nil); err == nil {
-			_, err = c.WriteOutput(ctx, s.ID, out, OutputOptions{})
+			err = c.writeCorrected(ctx, s.ID, out, OutputOptions{})
 		}
 	}
 	if reason := Reason(err); reason == "UNENDED" || reason == "PIPELINE_ENDED" {

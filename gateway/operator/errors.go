@@ -52,6 +52,7 @@ var (
 	errModule       = errors.New("the module is not admitted for this tenant: admit it first")
 	errBlob         = errors.New("the content is not in the store for this tenant: upload it first")
 	errClosing      = errors.New("the server is shutting down")
+	errDiscarded    = fmt.Errorf("%w: all chunks, because an earlier stage had a wrong output", errCorrected)
 	errStageOver    = errors.New("the pipeline's stage has ended")
 	errChunk        = errors.New("the pipeline no longer needs this job for its chunk")
 	errRinger       = errors.New("a ringer cannot be edited, because its known answer is valid only for the original job")

@@ -5,6 +5,7 @@ import (
 	"context"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
@@ -17,6 +18,9 @@ const resultsBytes = 1 << 20
 
 // WatchResults sends the outcomes of the last stage's chunks in the order in which the pipeline has
 // recorded them. The cursor is the revision of the pipeline's stream at which to continue.
+//
+// A stage that is discarded may start again with other chunks, so its results cannot be replaced one by
+// one. The call fails if the client has any of them.
 func (a *API) WatchResults(ctx context.Context, req *operatorv1.WatchResultsRequest, out *connect.ServerStream[operatorv1.WatchResultsResponse]) error {
 	changed, end := a.hub.watchPipeline(req.Id)
 	defer end()
@@ -32,12 +36,21 @@ func (a *API) WatchResults(ctx context.Context, req *operatorv1.WatchResultsRequ
 	}
 	v := newPipelineView(req.Id)
 	origins := newOriginReader(a, v)
+	cursor := req.Cursor
 	for {
-		batches, more, err := a.readResults(ctx, v, req.Cursor)
+		batches, more, err := a.readResults(ctx, v, current, req.Cursor)
 		if err != nil {
 			return err
 		}
+		discarded := max(v.discarded.rev, current.discarded.rev)
+		if cursor > 0 && cursor <= discarded {
+			return errDiscarded
+		}
 		for _, b := range batches {
+			if b.rev < discarded || len(b.results) == 0 {
+				continue
+			}
+			cursor = b.rev + 1
 			if err := a.sendResults(ctx, b, origins, out); err != nil {
 				return a.orDeleted(ctx, actors.PipelineAddress(req.Id), err)
 			}
@@ -63,8 +76,9 @@ type resultBatch struct {
 }
 
 // readResults applies some further facts to the view, and returns the results in those from revision
-// from on. more is true if the stream may have still more facts.
-func (a *API) readResults(ctx context.Context, v *pipelineView, from uint64) (batches []resultBatch, more bool, err error) {
+// from on. It omits the outputs that the later view current knows to be wrong. more is true if the stream
+// may have still more facts.
+func (a *API) readResults(ctx context.Context, v, current *pipelineView, from uint64) (batches []resultBatch, more bool, err error) {
 	span := events.Span{From: v.next, Limit: outputFacts}
 	err = a.readFacts(ctx, actors.PipelineAddress(v.p.Id).Stream(), span, func(f events.Fact, r events.Record) bool {
 		v.apply(f, r.Time.UnixMicro())
@@ -72,6 +86,10 @@ func (a *API) readResults(ctx context.Context, v *pipelineView, from uint64) (ba
 		if settled, ok := f.(*eventv1.JobsSettled); ok && r.Rev >= from && v.inLastStage() {
 			b := resultBatch{rev: r.Rev}
 			for _, j := range settled.Jobs {
+				latest, changed := current.irregular[j.Chunk]
+				if changed && j.Verified && r.Rev < current.next && !proto.Equal(latest, j.Output) {
+					continue
+				}
 				b.results = append(b.results, &operatorv1.ChunkResult{
 					Chunk: j.Chunk, Output: j.Output, Job: v.jobOf(j), Reused: j.Reused != "", Corrected: j.Corrected,
 				})
@@ -97,7 +115,8 @@ func (a *API) sendResults(ctx context.Context, b resultBatch, origins *originRea
 		if r.InputChunk, r.Origin, err = origins.of(ctx, origins.view.p.Stage, r.Chunk); err != nil {
 			return err
 		}
-		if r.Output != nil && r.Output.Size <= partBytes {
+		// A job that was deleted or is a dead letter cannot supply the output with which the referee has corrected it.
+		if r.Output != nil && (r.Output.Size <= partBytes || r.Corrected && r.Output.Size <= MaxBlobBytes) {
 			err := a.sendContent(ctx, r.Output, func(part []byte) error {
 				r.Data = append(r.Data, part...)
 				return nil

@@ -43,7 +43,8 @@ func (a *API) ResumePipeline(ctx context.Context, req *operatorv1.ResumePipeline
 	if err != nil {
 		return nil, err
 	}
-	return &operatorv1.ResumePipelineResponse{Pipeline: v.p}, nil
+	p, err := a.describePipeline(ctx, v)
+	return &operatorv1.ResumePipelineResponse{Pipeline: p}, err
 }
 
 // changeTemplate returns a stage's template with the request's limits, or nil if it sets none.

@@ -145,7 +145,8 @@ func (a *API) GetPipeline(ctx context.Context, req *operatorv1.GetPipelineReques
 	if err != nil {
 		return nil, err
 	}
-	return &operatorv1.GetPipelineResponse{Pipeline: a.withWaiting(ctx, v.p)}, nil
+	p, err := a.describePipeline(ctx, v)
+	return &operatorv1.GetPipelineResponse{Pipeline: p}, err
 }
 
 // CancelPipeline cancels a pipeline and its open jobs.

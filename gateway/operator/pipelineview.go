@@ -18,36 +18,59 @@ import (
 
 // pipelineView is a pipeline's state, folded from the facts read so far.
 type pipelineView struct {
-	p      *operatorv1.Pipeline
-	next   uint64                // next revision to read
-	spec   *eventv1.PipelineSpec // nil until the submission has been read
-	input  []*eventv1.ChunkPart  // the parts of the first stage
-	failed []map[uint32]string   // for each stage so far, the jobs of its failed chunks
-	sorted map[uint32][]uint32   // by stage, the results of sortedHoles that are still valid
-	// irregular holds the present output, or nil, of each chunk of the current stage that has failed, or was reopened or
-	// corrected. The view keeps no other outputs, so that its size does not grow with the pipeline.
-	irregular map[uint32]*eventv1.BlobRef
+	p         *operatorv1.Pipeline
+	next      uint64                // next revision to read
+	spec      *eventv1.PipelineSpec // nil until the submission has been read
+	input     []*eventv1.ChunkPart  // the parts of the first stage
+	failed    []map[uint32]string   // for each stage so far, the jobs of its failed chunks
+	sorted    map[uint32][]uint32   // by stage, the results of sortedHoles that are still valid
+	stageView                       // the current stage
+	earlier   []stageView           // the stages before it, to which the pipeline may return
 	// corrected lists, in the order of the changes, the chunks from which a download that has passed them would be wrong:
-	// those corrected in the last stage, and those whose output changed while the pipeline was stopped.
+	// those corrected in the last stage, and those whose output changed while the pipeline was stopped. If the last stage
+	// is discarded, chunk 0 stands for all of it.
 	corrected []uint32
-	// the job responsible for each chunk of the current stage that was reopened
-	claims  map[uint32]pipeline.Claim
-	idle    bool // a stage has completed and the next one has not started
-	tainted bool // see PipelineFailed.tainted
+	discarded discard // the latest one
+	sample    sampleView
+	idle      bool // a stage has completed and the next one has not started
+	tainted   bool // see PipelineFailed.tainted
+}
+
+// A stageView is the part of a pipelineView that concerns one stage.
+type stageView struct {
+	firstRev uint64 // Earlier facts with the stage's number belong to a stage that was discarded.
+	// irregular holds the present output, or nil, of each chunk that has failed, or was reopened or corrected. The view
+	// keeps no other outputs, so that its size does not grow with the pipeline.
+	irregular map[uint32]*eventv1.BlobRef
+	claims    map[uint32]pipeline.Claim // the job responsible for each chunk that was reopened
+	reused    uint32                    // the number of chunks that took an earlier verdict
+}
+
+func newStageView(firstRev uint64) stageView {
+	return stageView{firstRev: firstRev, irregular: map[uint32]*eventv1.BlobRef{}, claims: map[uint32]pipeline.Claim{}}
+}
+
+// A discard is a return from the last stage to an earlier one. It is zero if there was none.
+type discard struct {
+	rev         uint64
+	corrections int // the length of pipelineView.corrected afterwards
 }
 
 func newPipelineView(id string) *pipelineView {
-	return &pipelineView{
-		p: &operatorv1.Pipeline{Id: id}, sorted: map[uint32][]uint32{},
-		irregular: map[uint32]*eventv1.BlobRef{}, claims: map[uint32]pipeline.Claim{},
-	}
+	return &pipelineView{p: &operatorv1.Pipeline{Id: id}, sorted: map[uint32][]uint32{}, stageView: newStageView(0)}
 }
 
 // snapshot returns a copy of the pipeline that later facts do not modify.
-func (v *pipelineView) snapshot() *operatorv1.Pipeline { return proto.CloneOf(v.p) }
+func (v *pipelineView) snapshot() *operatorv1.Pipeline {
+	p := proto.CloneOf(v.p)
+	v.sample.describe(p)
+	return p
+}
 
+// apply folds the fact at revision v.next.
 func (v *pipelineView) apply(f events.Fact, atUs int64) {
 	p := v.p
+	defer v.sample.apply(f, v)
 	end := func(state operatorv1.PipelineState, detail string) {
 		p.State, p.EndedUs, p.Detail = state, atUs, detail
 		p.Resumable = v.checkResumable() == nil
@@ -82,6 +105,8 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 		}
 	case *eventv1.PipelineResumed:
 		v.resume(f)
+	case *eventv1.PipelineRewound:
+		v.rewind(f)
 	case *eventv1.StageCompleted:
 		v.idle = true
 	case *eventv1.PipelineCompleted:
@@ -113,6 +138,7 @@ func (v *pipelineView) settle(j *eventv1.SettledJob) {
 	}
 	if j.Reused != "" && !j.Corrected {
 		v.p.Reused++
+		v.reused++
 	}
 	if !j.Verified {
 		v.p.Failed++
@@ -191,6 +217,10 @@ func (v *pipelineView) currentJob(chunk uint32) string {
 
 func (v *pipelineView) inLastStage() bool { return v.p.Stage+1 == v.p.Stages }
 
+func (v *pipelineView) running() bool {
+	return v.p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING
+}
+
 // stopped reports whether the pipeline has failed or was cancelled.
 func (v *pipelineView) stopped() bool {
 	return v.p.State == operatorv1.PipelineState_PIPELINE_STATE_FAILED || v.p.State == operatorv1.PipelineState_PIPELINE_STATE_CANCELLED
@@ -218,9 +248,35 @@ func (v *pipelineView) checkResumable() error {
 
 // startStage resets the progress for a new stage.
 func (v *pipelineView) startStage(stage uint32) {
+	if stage > v.p.Stage {
+		v.earlier = append(v.earlier, v.stageView)
+	}
+	v.stageView = newStageView(v.next)
 	v.p.Stage, v.p.Settled, v.idle = stage, 0, false
-	clear(v.irregular)
-	clear(v.claims)
+}
+
+// rewind returns to a stage that had completed, and forgets the later ones.
+func (v *pipelineView) rewind(f *eventv1.PipelineRewound) {
+	p := v.p
+	if v.inLastStage() && f.Stage < p.Stage {
+		v.corrected = append(v.corrected, 0)
+		v.discarded = discard{rev: v.next, corrections: len(v.corrected)}
+	}
+	for last := len(v.earlier) - 1; last >= int(f.Stage); last-- {
+		p.Reused -= v.reused
+		v.stageView = v.earlier[last]
+		v.earlier = v.earlier[:last]
+	}
+	v.failed = v.failed[:min(len(v.failed), int(f.Stage)+1)]
+	clear(v.sorted)
+	v.idle = false
+	p.Stage = f.Stage
+	p.Stages = f.Stages
+	p.Chunks = f.Chunks
+	p.Settled = f.Chunks
+	p.Failed = f.Failures
+	p.Resumptions++
+	p.Rewinds++
 }
 
 // foldPipeline applies the facts that were appended since the last call.

@@ -109,7 +109,7 @@ func (c *caller) checkSpec(spec *eventv1.JobSpec, p *eventv1.Policy) error {
 	case spec.Sampling != 0 || spec.Recomputation != 0:
 		return invalidField("sampling", "must not be set: the orchestrator sets sampling and recomputation")
 	case len(spec.Barred) > 0 && spec.Kind != eventv1.JobKind_JOB_KIND_LITE_TEST:
-		return invalidField("barred", "must be empty unless the kind is lite_test")
+		return invalidField("barred", "is allowed only in a job of kind lite_test")
 	}
 	if err := c.checkKind(spec); err != nil {
 		return err

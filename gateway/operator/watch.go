@@ -195,7 +195,11 @@ func (a *API) WatchPipeline(ctx context.Context, req *operatorv1.WatchPipelineRe
 		if err := a.foldPipeline(ctx, c, v); err != nil {
 			return err
 		}
-		if err := out.Send(&operatorv1.WatchPipelineResponse{Pipeline: a.withWaiting(ctx, v.snapshot())}); err != nil {
+		p, err := a.describePipeline(ctx, v)
+		if err != nil {
+			return err
+		}
+		if err := out.Send(&operatorv1.WatchPipelineResponse{Pipeline: p}); err != nil {
 			return err
 		}
 		if v.p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {

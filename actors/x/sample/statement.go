@@ -19,6 +19,16 @@ func Statement(r *eventv1.SampleReport) string {
 	return text
 }
 
+// Unfinished is like [Statement] for a pipeline that has failed or was cancelled.
+func Unfinished(r *eventv1.SampleReport) string {
+	text := "the pipeline did not complete, so no bound holds: its partial output rests on votes alone"
+	if r.GetCaughtWorkers() > 0 || r.GetWrong() > 0 {
+		text += fmt.Sprintf("; caught %s and replaced %s, and other results of dishonest workers may remain in it",
+			count(r.CaughtWorkers, "worker"), count(r.Wrong, "result"))
+	}
+	return text
+}
+
 func describeChecks(r *eventv1.SampleReport) string {
 	if r.GetSampled() == 0 || r.Sampled == r.Chunks || len(r.Stages) < 2 {
 		return describeSample(r.GetChunks(), r.GetSampled(), r.GetMaxWrongPerMillion())

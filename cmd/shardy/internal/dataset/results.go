@@ -158,6 +158,17 @@ func (r *ResultWriter) Begin(s *Samples, ports []plan.Port) {
 	}
 }
 
+// Reset forgets the results since Begin, and writes the following ones to out.
+func (r *ResultWriter) Reset(out io.Writer) error {
+	err := r.Close()
+	r.Out = out
+	r.sink = nil
+	r.skipped = 0
+	r.written = 0
+	r.splitter = NewSplitter(r.ports, r.writeNext)
+	return err
+}
+
 // Write consumes the outputs of the chunks, which must be written in order.
 func (r *ResultWriter) Write(data []byte) (int, error) { return r.splitter.Write(data) }
 

@@ -43,6 +43,7 @@ func addPoolFlags(c *cobra.Command, s *eventv1.PoolSettings) {
 	f := c.Flags()
 	f.BoolVar(&s.Independent, "independent", false, "let members behind one address check each other's results; implies --exclusive")
 	f.BoolVar(&s.Exclusive, "exclusive", false, "give the members only the pool's jobs")
+	f.BoolVar(&s.NoSample, "no-sample", false, "let the referee sample only those of the pool's pipelines that request a bound; requires --independent")
 	f.StringSliceVar(&s.Tenants, "tenants", nil, "comma-separated tenants that may use the pool; an empty list allows all")
 }
 
@@ -55,7 +56,7 @@ func poolCreate(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return printPool(a, res.Pool)
+			return printChangedPool(a, res.Pool, settings)
 		}),
 	}
 	addPoolFlags(c, settings)
@@ -76,21 +77,32 @@ func poolSet(a *core.App) *cobra.Command {
 		if c.Flags().Changed("exclusive") {
 			req.Exclusive = &settings.Exclusive
 		}
+		if c.Flags().Changed("no-sample") {
+			req.NoSample = &settings.NoSample
+		}
 		if c.Flags().Changed("tenants") {
 			req.Tenants = &eventv1.PoolTenants{Names: settings.Tenants}
 		}
-		if req.Independent == nil && req.Exclusive == nil && req.Tenants == nil {
-			return core.Usagef("set at least one of --independent, --exclusive and --tenants")
+		if req.Independent == nil && req.Exclusive == nil && req.NoSample == nil && req.Tenants == nil {
+			return core.Usagef("set at least one of --independent, --exclusive, --no-sample and --tenants")
 		}
 		res, err := api.ChangePool(ctx, req)
 		if err != nil {
 			return err
 		}
-		return printPool(a, res.Pool)
+		return printChangedPool(a, res.Pool, settings)
 	})
 	addPoolFlags(c, settings)
 	c.Flags().StringVar(&req.Reason, "reason", "", "reason to record in the event log")
 	return c
+}
+
+// printChangedPool is like printPool, but fails if the orchestrator has ignored a requested setting.
+func printChangedPool(a *core.App, p *operatorv1.Pool, requested *eventv1.PoolSettings) error {
+	if requested.NoSample && !p.GetSettings().GetNoSample() {
+		return core.Exitf(core.ExitRefused, "pool %s has the other settings, but --no-sample needs an orchestrator that is fully upgraded", p.GetName())
+	}
+	return printPool(a, p)
 }
 
 func printPool(a *core.App, p *operatorv1.Pool) error {
@@ -99,6 +111,7 @@ func printPool(a *core.App, p *operatorv1.Pool) error {
 	}
 	s := p.GetSettings()
 	return a.PrintFields("pool", p.GetName(), "independent", s.GetIndependent(), "exclusive", pool.IsExclusive(s),
+		"sample", textIf(s.GetNoSample(), "only with a bound"),
 		"tenants", strings.Join(s.GetTenants(), ", "), "members", p.GetMembers(), "created", core.FormatTime(p.GetCreatedUs()))
 }
 

@@ -135,6 +135,8 @@ type jsonError struct {
 	Exit   int    `json:"exit"`
 	Code   string `json:"code,omitempty"`   // Connect code, for example not_found
 	Reason string `json:"reason,omitempty"` // typed reason from the API or the ledger, for example JOB_DECIDED
+	// Statement says how well the partial output of a failed or cancelled pipeline was checked.
+	Statement string `json:"statement,omitempty"`
 }
 
 // A reasoner is an error that supplies the reason field of a [jsonError].
@@ -162,6 +164,9 @@ func (a *App) ReportError(err error) int {
 	}
 	if e, ok := errors.AsType[reasoner](err); ok {
 		f.Reason = e.FailureReason()
+	}
+	if e, ok := errors.AsType[*client.EndedError](err); ok {
+		f.Statement = e.Pipeline.GetStatement()
 	}
 	if !a.JSON {
 		if f.Error == message {

@@ -1,7 +1,6 @@
 package examplecmd
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"os"
@@ -43,7 +42,7 @@ type example struct {
 	name, about string
 	chunks      func() (few, full int, err error)
 	// run is nil for an example that has its own subcommand of "example run".
-	run    func(ctx context.Context, api *core.Client, full bool, to string) error
+	run    func(ctx context.Context, api *core.Client, f workcmd.RunFlags, full bool, to string) error
 	export func(ctx context.Context, dir string, full bool) error
 }
 
@@ -57,8 +56,8 @@ func allExamples(a *core.App) []example {
 			chunks: func() (few, full int, err error) {
 				return len(examples.New(name, true).OutputSizes()), len(examples.New(name, false).OutputSizes()), nil
 			},
-			run: func(ctx context.Context, api *core.Client, full bool, to string) error {
-				return runExample(ctx, a, api, examples.New(name, !full), full, to)
+			run: func(ctx context.Context, api *core.Client, f workcmd.RunFlags, full bool, to string) error {
+				return runExample(ctx, a, api, f, examples.New(name, !full), full, to)
 			},
 			export: func(ctx context.Context, dir string, full bool) error {
 				return exportProgram(ctx, a, examples.New(name, !full), dir)
@@ -80,8 +79,8 @@ func allExamples(a *core.App) []example {
 				}
 				return chunks.Count(), chunks.Count(), nil
 			},
-			run: func(ctx context.Context, api *core.Client, _ bool, to string) error {
-				return runSource(ctx, a, api, s, to)
+			run: func(ctx context.Context, api *core.Client, f workcmd.RunFlags, _ bool, to string) error {
+				return runSource(ctx, a, api, f, s, to)
 			},
 			export: func(_ context.Context, dir string, _ bool) error { return exportSource(a, s, dir) },
 		})
@@ -89,8 +88,8 @@ func allExamples(a *core.App) []example {
 	return append(list, example{
 		name: "fashion", about: "the same as cnn8, with the network in an ONNX file",
 		chunks: func() (few, full int, err error) { return fashionChunks, fashionChunks, nil },
-		run: func(ctx context.Context, api *core.Client, _ bool, to string) error {
-			return runFashion(ctx, a, api, to)
+		run: func(ctx context.Context, api *core.Client, f workcmd.RunFlags, _ bool, to string) error {
+			return runFashion(ctx, a, api, f, to)
 		},
 		export: func(ctx context.Context, dir string, full bool) error { return exportFashion(ctx, a, dir, full) },
 	}, example{
@@ -157,11 +156,13 @@ type runResult struct {
 	Right   bool   `json:"right"` // whether the output matches the expected output
 	Chunks  int    `json:"chunks"`
 	Output  string `json:"output,omitempty"`
+	workcmd.Checks
 }
 
 func exampleRun(a *core.App) *cobra.Command {
 	var full bool
 	var to string
+	var bound workcmd.BoundFlags
 	c := &cobra.Command{
 		Use: "run NAME", Short: "Run an example on the workers and print its verified answer", Args: cobra.ExactArgs(1),
 		Long: "Submit an example to the orchestrator, wait for the workers to compute it, and compare the verified output with the\n" +
@@ -176,33 +177,41 @@ func exampleRun(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return e.run(ctx, api, full, to)
+			return e.run(ctx, api, runFlags(e.name, bound), full, to)
 		}),
 	}
 	core.OutputFlag(c, &to, "output", "o", "", "write the output to this file, or - for stdout (a PNG image for raytrace, raw bytes otherwise)")
 	c.Flags().BoolVar(&full, "full", false, "use the full-size input, which is about ten times the work")
+	bound.AddFlags(c)
 	c.AddCommand(exampleOCR(a))
 	return c
 }
 
-func runExample(ctx context.Context, a *core.App, api *core.Client, p examples.Program, full bool, to string) error {
-	name, chunks := p.Module(), p.Chunks()
+// runFlags returns the flags for the pipeline of the named example.
+func runFlags(name string, bound workcmd.BoundFlags) workcmd.RunFlags {
 	f := workcmd.RunFlags{Name: "example " + name, NoReuse: true}
-	f.Fuel, f.Tier = p.Fuel(), 1 // tier 1 is the lowest, so any benchmarked worker qualifies
+	f.Tier = 1 // This is the lowest tier, so any benchmarked worker qualifies.
+	f.BoundFlags = bound
+	return f
+}
+
+func runExample(ctx context.Context, a *core.App, api *core.Client, f workcmd.RunFlags, p examples.Program, full bool, to string) error {
+	name, chunks := p.Module(), p.Chunks()
+	f.Fuel = p.Fuel()
 	b := workcmd.Batch{Title: f.Name, File: examples.File(name), Module: examples.Module(name), Canary: chunks[0][:min(len(chunks[0]), workcmd.MaxCanary)], Chunks: workcmd.Chunks{InMemory: chunks}}
 	done, err := workcmd.Compute(ctx, a, api, b, &f)
 	if err != nil {
 		return err
 	}
-	var joined bytes.Buffer
-	if _, err := workcmd.WriteOutputs(ctx, a, api, done.ID, &joined); err != nil {
-		return err
-	}
-	result, err := assemble(p, joined.Bytes())
+	joined, err := workcmd.ReadOutputs(ctx, a, api, done.ID)
 	if err != nil {
 		return err
 	}
-	return showExample(ctx, a, runResult{ID: done.ID, Example: name, Chunks: len(chunks), Output: to}, p, result, full)
+	result, err := assemble(p, joined)
+	if err != nil {
+		return err
+	}
+	return showExample(ctx, a, runResult{ID: done.ID, Example: name, Chunks: len(chunks), Output: to, Checks: done.Checks}, p, result, full)
 }
 
 // showExample prints an example's answer, writes its output if requested, and compares it with the

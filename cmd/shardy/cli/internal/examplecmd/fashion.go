@@ -24,7 +24,7 @@ const fashionChunks = 10
 
 // runFashion classifies the images of the cnn8 example with the equivalent ONNX network, as the
 // infer command would, and checks that the scores equal the expected output of cnn8.
-func runFashion(ctx context.Context, a *core.App, api *core.Client, to string) error {
+func runFashion(ctx context.Context, a *core.App, api *core.Client, f workcmd.RunFlags, to string) error {
 	images, err := examples.Photographs()
 	if err != nil {
 		return err
@@ -41,7 +41,7 @@ func runFashion(ctx context.Context, a *core.App, api *core.Client, to string) e
 	}}
 	var scores []byte
 	identity := &plan.Pixels{Axis: 1, By: []float32{1}, Shift: []float32{0}}
-	done, err := infercmd.ComputeNetwork(ctx, a, api, n, identity, "example fashion", s, func(_ int, numbers []float32) error {
+	done, err := infercmd.ComputeNetwork(ctx, a, api, n, identity, f, s, func(_ int, numbers []float32) error {
 		for _, x := range numbers {
 			scores = binary.LittleEndian.AppendUint32(scores, uint32(int32(x)))
 		}
@@ -50,7 +50,7 @@ func runFashion(ctx context.Context, a *core.App, api *core.Client, to string) e
 	if err != nil {
 		return err
 	}
-	return showExample(ctx, a, runResult{ID: done.ID, Example: "fashion", Chunks: done.Chunks, Output: to}, examples.NewCNN(false), scores, true)
+	return showExample(ctx, a, runResult{ID: done.ID, Example: "fashion", Chunks: done.Chunks, Output: to, Checks: done.Checks}, examples.NewCNN(false), scores, true)
 }
 
 // ExportedNetwork is the --json output of "example export fashion".

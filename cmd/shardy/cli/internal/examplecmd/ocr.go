@@ -30,6 +30,7 @@ const samplePageChunks = 9
 type ocrFlags struct {
 	input, output, models string
 	hidden                bool
+	bound                 workcmd.BoundFlags
 }
 
 func exampleOCR(a *core.App) *cobra.Command {
@@ -46,6 +47,7 @@ func exampleOCR(a *core.App) *cobra.Command {
 		}),
 	}
 	c.Flags().StringVar(&f.input, "input", "", "image of a page (PNG, JPEG, WebP or TIFF), or a directory of such images")
+	f.bound.AddFlags(c)
 	core.HiddenFlag(c, &f.hidden)
 	c.Flags().StringVar(&f.output, "output", "-", "destination of the text: a file, - for stdout, or a directory (NAME/) for one file per page")
 	c.Flags().StringVar(&f.models, "models", "", "directory with the unpacked npm package "+ocr.Package+" "+ocr.Version)
@@ -69,12 +71,13 @@ type lineResult struct {
 
 // ocrResult is the --json output of "example run ocr".
 type ocrResult struct {
-	Example   string       `json:"example"`
-	Pipelines []string     `json:"pipelines"`
-	Right     *bool        `json:"right,omitempty"` // only for the built-in sample page
-	Pages     []pageResult `json:"pages"`
-	Output    string       `json:"output,omitempty"`
-	Notes     []string     `json:"notes,omitempty"`
+	Example   string           `json:"example"`
+	Pipelines []string         `json:"pipelines"`
+	Checks    []workcmd.Checks `json:"checks"`          // for each pipeline
+	Right     *bool            `json:"right,omitempty"` // only for the built-in sample page
+	Pages     []pageResult     `json:"pages"`
+	Output    string           `json:"output,omitempty"`
+	Notes     []string         `json:"notes,omitempty"`
 }
 
 func runOCR(ctx context.Context, a *core.App, f *ocrFlags) error {
@@ -85,7 +88,7 @@ func runOCR(ctx context.Context, a *core.App, f *ocrFlags) error {
 	if err := f.checkOutput(a, pages); err != nil {
 		return err
 	}
-	r := ocrRun{App: a}
+	r := ocrRun{App: a, bound: f.bound}
 	if r.modelDir, err = ocrModels(ctx, a, f.models); err != nil {
 		return err
 	}
@@ -103,7 +106,7 @@ func runOCR(ctx context.Context, a *core.App, f *ocrFlags) error {
 		}
 	}
 	texts, lines := make([]string, len(pages)), 0
-	done := ocrResult{Example: "ocr", Pipelines: r.pipelines, Notes: a.Notes}
+	done := ocrResult{Example: "ocr", Pipelines: r.pipelines, Checks: r.checks, Notes: a.Notes}
 	for i, p := range pages {
 		texts[i] = p.text()
 		lines += len(p.lines)

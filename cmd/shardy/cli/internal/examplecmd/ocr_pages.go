@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/infercmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples/ocr"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 )
@@ -53,7 +54,9 @@ type ocrRun struct {
 	api       *core.Client
 	modelDir  string
 	letters   []string
+	bound     workcmd.BoundFlags
 	pipelines []string
+	checks    []workcmd.Checks // for each pipeline
 }
 
 // readPages detects and recognises all lines of the given pages.
@@ -94,11 +97,12 @@ func (r *ocrRun) runNetwork(ctx context.Context, name, file string, size image.P
 	if topClassOnly {
 		n.ReduceToTopClass()
 	}
-	done, err := infercmd.ComputeNetwork(ctx, r.App, r.api, n, colors, "example ocr: "+name, s, handle)
+	done, err := infercmd.ComputeNetwork(ctx, r.App, r.api, n, colors, runFlags("ocr: "+name, r.bound), s, handle)
 	if err != nil {
 		return err
 	}
 	r.pipelines = append(r.pipelines, done.ID)
+	r.checks = append(r.checks, done.Checks)
 	return nil
 }
 

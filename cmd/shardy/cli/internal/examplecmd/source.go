@@ -14,7 +14,7 @@ import (
 )
 
 // runSource builds an example with a locally installed compiler and runs it on the workers.
-func runSource(ctx context.Context, a *core.App, api *core.Client, s examples.Source, to string) error {
+func runSource(ctx context.Context, a *core.App, api *core.Client, f workcmd.RunFlags, s examples.Source, to string) error {
 	dir, err := os.MkdirTemp("", "shardy-example-")
 	if err != nil {
 		return err
@@ -29,8 +29,7 @@ func runSource(ctx context.Context, a *core.App, api *core.Client, s examples.So
 		return core.Exitf(core.ExitFailed, "%w", err)
 	}
 	input, output := s.InOut()
-	f := workcmd.RunFlags{Name: "example " + s.Name, NoReuse: true}
-	f.Fuel, f.Tier = workcmd.ProgramFuel, 1
+	f.Fuel = workcmd.ProgramFuel
 	b := workcmd.Batch{Title: f.Name, File: s.Name + ".wasm", Module: module}
 	if b.Chunks, err = splitSourceInput(s, files[input]); err != nil {
 		return err
@@ -42,20 +41,20 @@ func runSource(ctx context.Context, a *core.App, api *core.Client, s examples.So
 	if err != nil {
 		return err
 	}
-	var result bytes.Buffer
-	if _, err := workcmd.WriteOutputs(ctx, a, api, done.ID, &result); err != nil {
+	result, err := workcmd.ReadOutputs(ctx, a, api, done.ID)
+	if err != nil {
 		return err
 	}
-	right := bytes.Equal(result.Bytes(), files[output])
+	right := bytes.Equal(result, files[output])
 	if to != "" {
-		if err := a.WriteOutput(ctx, to, result.Bytes()); err != nil {
+		if err := a.WriteOutput(ctx, to, result); err != nil {
 			return err
 		}
 	}
-	lines := bytes.Count(result.Bytes(), []byte("\n"))
-	answer, _, _ := strings.Cut(result.String(), "\n")
+	lines := bytes.Count(result, []byte("\n"))
+	answer, _, _ := strings.Cut(string(result), "\n")
 	if a.JSON && to != "-" {
-		err = a.PrintJSON(runResult{done.ID, s.Name, answer, right, b.Count(), to})
+		err = a.PrintJSON(runResult{ID: done.ID, Example: s.Name, Answer: answer, Right: right, Chunks: b.Count(), Output: to, Checks: done.Checks})
 	} else if to != "-" {
 		err = a.PrintLine("%s", answer)
 		if to == "" {

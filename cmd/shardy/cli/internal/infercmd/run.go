@@ -3,6 +3,7 @@ package infercmd
 import (
 	"context"
 	"errors"
+	"io"
 
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
@@ -142,26 +143,24 @@ func (n *Network) compute(ctx context.Context, a *core.App, api *core.Client, s 
 // download writes the results of a pipeline with count samples to the named file, and returns the size
 // of its output in bytes.
 func (n *Network) download(ctx context.Context, a *core.App, api *core.Client, id string, writer *dataset.ResultWriter, count int, file string) (size uint64, err error) {
-	out, err := a.OpenOutput(ctx, file)
-	if err != nil {
-		return 0, err
-	}
-	writer.Out = out
-	if size, err = workcmd.WriteOutputs(ctx, a, api, id, n.stageResults(writer, count)); err == nil {
-		err = writer.Finish()
-	}
-	return size, out.Finish(err)
+	return workcmd.ConvertOutputs(ctx, a, api, id, file, func(out io.Writer, download func(io.Writer) error) error {
+		if err := writer.Reset(out); err != nil {
+			return err
+		}
+		if err := download(n.stageResults(writer, count)); err != nil {
+			return err
+		}
+		return writer.Finish()
+	})
 }
 
-// ComputeNetwork runs n on image samples as a pipeline with the given name, and calls handle with
+// ComputeNetwork runs n on image samples as a pipeline with the given flags, and calls handle with
 // the outputs of each sample, in order.
-func ComputeNetwork(ctx context.Context, a *core.App, api *core.Client, n *Network, pixels *plan.Pixels, name string, s *dataset.Samples, handle func(i int, numbers []float32) error) (done workcmd.RunResult, err error) {
+func ComputeNetwork(ctx context.Context, a *core.App, api *core.Client, n *Network, pixels *plan.Pixels, f workcmd.RunFlags, s *dataset.Samples, handle func(i int, numbers []float32) error) (done workcmd.RunResult, err error) {
 	n.makePlan(pixels)
 	if err := n.planError(); err != nil {
 		return done, err
 	}
-	f := workcmd.RunFlags{Name: name, NoReuse: true}
-	f.Tier = 1 // tier 1 is the lowest, so any benchmarked worker qualifies
 	c, err := readCapacity(ctx, api, &f)
 	if err != nil {
 		return done, err
@@ -180,7 +179,11 @@ func ComputeNetwork(ctx context.Context, a *core.App, api *core.Client, n *Netwo
 		}
 		return handle(i, numbers)
 	})
-	if _, err := workcmd.WriteOutputs(ctx, a, api, done.ID, out); err != nil {
+	outputs, err := workcmd.ReadOutputs(ctx, a, api, done.ID)
+	if err != nil {
+		return done, err
+	}
+	if _, err := out.Write(outputs); err != nil {
 		return done, err
 	}
 	return done, out.Finish(s.Count)

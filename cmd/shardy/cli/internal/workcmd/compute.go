@@ -70,6 +70,8 @@ func (c *computation) run(ctx context.Context) error {
 	} else {
 		a.Logf("pipeline %s: computing while the input is read", c.result.ID)
 	}
+	c.result.Estimate = announceBound(ctx, a, c.api, c.result.ID, spec)
+	c.result.Notes = a.Notes
 	if c.flags.detach {
 		done := a.Waiting("the rest of the input")
 		err = c.finishInput(ctx)
@@ -114,6 +116,9 @@ func (c *computation) runToDir(ctx context.Context) error {
 // finishDir brings the directory up to date with a pipeline that has ended. err is the result of the run.
 func (c *computation) finishDir(ctx context.Context, w *dirWriter, err error) error {
 	if c.ended.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
+		if c.ended.Rewinds > 0 { // The first download may have been stopped before it learnt of that.
+			err = errors.Join(err, w.removeWritten())
+		}
 		_, rest := w.download(ctx, c.result.ID)
 		err = errors.Join(err, unlessReason(rest, "UNENDED"))
 	} else if err != nil {
@@ -230,6 +235,7 @@ func (c *computation) await(ctx context.Context) error {
 	a, id := c.app, c.result.ID
 	bar := newProgress(a)
 	bar.chunks = uint32(c.batch.Count())
+	bar.estimate = c.result.Estimate
 	// The output of an earlier run must wait until its input has been compared with this one. A terminal
 	// shows the progress instead, and gets the output at the end.
 	terminal := (c.flags.Output == "-" || c.flags.Output == "") && core.IsTerminal(a.Out)
@@ -272,6 +278,10 @@ func (c *computation) await(ctx context.Context) error {
 	if err == nil {
 		err = downloadErr
 	}
+	if c.ended == nil && core.Reason(err) == reasonCorrected { // The download may have seen the end before the watch.
+		c.ended = endedPipeline(ctx, c.api, id)
+	}
+	defer printStatement(a, c.ended)
 	if c.toleratesFailures(err) {
 		return nil
 	}
@@ -291,6 +301,7 @@ func (c *computation) toleratesFailures(err error) bool {
 func (c *computation) noteEnd(p *operatorv1.Pipeline, err error) error {
 	if _, stopped := errors.AsType[*client.EndedError](err); stopped || err == nil {
 		c.ended, c.result.Failed, c.result.Reused = p, p.Failed, p.Reused
+		c.result.Checks = checksOf(p)
 	}
 	return err
 }
@@ -334,6 +345,7 @@ func (c *computation) explain(ctx context.Context, err error) {
 	}
 	switch {
 	case err == nil || a.JSON || core.Reason(err) == reasonRestored:
+	case c.ended != nil && core.Reason(err) == reasonCorrected: // The error has the remedy.
 	case c.ended.GetState() == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && c.output != nil:
 		elsewhere := *c.output
 		elsewhere.to = ""

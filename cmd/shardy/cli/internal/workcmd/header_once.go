@@ -77,14 +77,14 @@ func (w *headerWriter) endHeader() error {
 	case got == nil:
 		return nil
 	case !w.inBody && bytes.HasSuffix(got, []byte("\n")):
-		return core.Exitf(core.ExitFailed, "--header-once: the header of chunk %d (%.60q) has a quote that is never closed: "+
-			"make the program write CSV, or omit --header-once", w.chunk, text)
+		return contentError{core.Exitf(core.ExitFailed, "--header-once: the header of chunk %d (%.60q) has a quote that is never closed: "+
+			"make the program write CSV, or omit --header-once", w.chunk, text)}
 	case w.header == nil:
 		w.header, w.headerChunk = got, w.chunk
 		return w.pass(got)
 	case !bytes.Equal(text, want):
-		return core.Exitf(core.ExitFailed, "--header-once: the output of chunk %d begins with %.200q, but that of chunk %d with %.200q: "+
-			"make the program write the same header for every chunk, or omit --header-once", w.chunk, text, w.headerChunk, want)
+		return contentError{core.Exitf(core.ExitFailed, "--header-once: the output of chunk %d begins with %.200q, but that of chunk %d with %.200q: "+
+			"make the program write the same header for every chunk, or omit --header-once", w.chunk, text, w.headerChunk, want)}
 	case w.inLine: // Without a line end, the last record of an earlier output would merge with the next one.
 		return w.pass(got[len(text):])
 	}

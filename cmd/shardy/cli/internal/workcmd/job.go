@@ -27,20 +27,19 @@ func JobCommand(a *core.App) *cobra.Command {
 
 // WorkFlags are the flags that set the resources, scheduling and verification of submitted jobs.
 type WorkFlags struct {
-	Fuel       uint64
-	Tier       uint32
-	Memory     uint64
-	priority   int32
-	tenant     string
-	pool       poolFlag
-	kind       string
-	redundancy uint32
-	maxWrong   uint32
-	value      uint32
-	inTurn     bool
-	maxOutput  uint64
-	labels     []string
-	requestID  string
+	BoundFlags
+	Fuel      uint64
+	Tier      uint32
+	Memory    uint64
+	priority  int32
+	tenant    string
+	pool      poolFlag
+	kind      string
+	value     uint32
+	inTurn    bool
+	maxOutput uint64
+	labels    []string
+	requestID string
 }
 
 // AddFlags adds the flags to c.
@@ -57,8 +56,7 @@ func (w *WorkFlags) AddFlagsWithPool(c *cobra.Command, poolName string) {
 	f.StringVar(&w.tenant, "tenant", "", "tenant that owns the work (default: the token's tenant, if it has only one)")
 	f.Var(&w.pool, poolName, poolUsage)
 	f.StringVar(&w.kind, "kind", "", "job kind: standard, or stress for one unverified, unpaid replica (requires the operator or admin role)")
-	f.Uint32Var(&w.redundancy, "redundancy", 0, "number of replicas that each job starts with; cannot be lower than in the deployment's policy")
-	f.Uint32Var(&w.maxWrong, "max-wrong-per-million", 0, "stricter allowance for this work: the average number of wrong results per million that may be accepted; the deployment's policy must have an allowance, which this cannot exceed")
+	w.BoundFlags.AddFlags(c)
 	f.Uint32Var(&w.value, "value", 0, "weight of each job in the allowance for wrong results, 1 to 1000: one wrong result counts as this many; a higher value causes more checks")
 	f.BoolVar(&w.inTurn, "in-turn", false, "assign each replica only after the previous result has arrived; slower, but makes collusion harder")
 	f.Uint64Var(&w.maxOutput, "max-output", 0, "maximum size of each output, in bytes (0 for the deployment's limit)")

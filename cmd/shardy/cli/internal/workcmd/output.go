@@ -1,8 +1,10 @@
 package workcmd
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"runtime"
@@ -27,10 +29,43 @@ type outputSource struct {
 	headerOnce bool // toFile writes the first record of only the first output
 }
 
-// WriteOutputs writes the outputs of a completed pipeline in chunk order and returns their total size.
-func WriteOutputs(ctx context.Context, a *core.App, api *core.Client, id string, to io.Writer) (uint64, error) {
+// A contentError says that a chunk's output is malformed. While its pipeline runs, it may be a wrong one that is
+// yet to be corrected.
+type contentError struct{ error }
+
+func (e contentError) Unwrap() error { return e.error }
+
+// ReadOutputs returns the outputs of a completed pipeline in chunk order.
+func ReadOutputs(ctx context.Context, a *core.App, api *core.Client, id string) ([]byte, error) {
 	defer a.Waiting("the download of the output")()
-	return outputSource{app: a, api: api, id: id}.stream(ctx, to, nil)
+	for {
+		var all bytes.Buffer
+		_, err := api.WriteOutput(ctx, id, &all, client.OutputOptions{})
+		if core.Reason(err) != reasonCorrected {
+			return all.Bytes(), err
+		}
+	}
+}
+
+// A Converter writes the outputs of a pipeline to out in another format. It gets them, in chunk order, by calling
+// download. It is called again with an empty out if they are corrected meanwhile.
+type Converter func(out io.Writer, download func(to io.Writer) error) error
+
+// ConvertOutputs writes the converted outputs of a completed pipeline to the named file, or to stdout for "-". It
+// returns their size before the conversion.
+func ConvertOutputs(ctx context.Context, a *core.App, api *core.Client, id, name string, convert Converter) (size uint64, err error) {
+	defer a.Waiting("the download of the output")()
+	s := outputSource{app: a, api: api, id: id}
+	_, err = s.writeFile(ctx, name, func(out io.Writer) error {
+		return convert(out, func(to io.Writer) (err error) {
+			size, err = s.stream(ctx, to, nil)
+			return err
+		})
+	})
+	if core.Reason(err) == reasonCorrected {
+		err = fmt.Errorf("%w; discard the output, and repeat the command with -o FILE", err)
+	}
+	return size, err
 }
 
 // stream writes the outputs in chunk order and returns their total size. If onChunk is not nil, each
@@ -49,22 +84,62 @@ func readerHasLeft(err error) bool {
 	return ok && errors.Is(e, syscall.EPIPE)
 }
 
-// toFile writes the output to the named file, or to stdout for "-", and returns its size. If an
-// output is corrected after it was written, a regular file is written again. Data in a pipe cannot be
-// taken back, so the error is returned.
+// toFile writes the output to the named file, or to stdout for "-", and returns its size.
 func (s outputSource) toFile(ctx context.Context, name string) (size uint64, err error) {
-	for {
+	suppressed, err := s.writeFile(ctx, name, func(out io.Writer) (err error) {
+		size, err = s.writeTo(ctx, out)
+		return err
+	})
+	arguments := outputFlags{headerOnce: s.headerOnce}.arguments()
+	if s.partial {
+		arguments += " --partial"
+	}
+	if suppressed {
+		s.app.Logf("  to download it:  %s", CommandLine(s.app, "pipeline output %s%s", s.id, arguments))
+	}
+	if core.Reason(err) == reasonCorrected {
+		err = fmt.Errorf("%w; discard the output, and get the right one with: %s", err, CommandLine(s.app, "pipeline output %s --follow%s", s.id, arguments))
+	}
+	return size, err
+}
+
+// writeFile calls write with the named output, and reports whether a terminal has suppressed it. If an output is
+// corrected after it was written, a regular file is written again once the pipeline has ended. Data in a pipe cannot
+// be taken back, so the error is returned.
+func (s outputSource) writeFile(ctx context.Context, name string, write func(io.Writer) error) (suppressed bool, err error) {
+	for running := s.follow; ; running = false {
 		out, err := s.app.OpenOutput(ctx, name)
 		if err != nil {
-			return 0, err
+			return false, err
 		}
-		size, err = s.writeTo(ctx, out)
-		if err = out.Finish(err); out.Atomic && core.Reason(err) == reasonCorrected {
-			continue
+		err = out.Finish(write(out))
+		terminal, isTerminal := out.Writer.(*core.TerminalWriter)
+		_, malformed := errors.AsType[contentError](err)
+		again := core.Reason(err) == reasonCorrected || malformed && running
+		if !again || !out.Atomic && !isTerminal {
+			return isTerminal && terminal.Suppressed, err
 		}
-		if terminal, ok := out.Writer.(*core.TerminalWriter); ok && terminal.Suppressed {
-			s.app.Logf("  to download it:  %s", CommandLine(s.app, "pipeline output %s -o FILE", s.id))
+		if malformed {
+			noteMalformed(s.app, err)
 		}
-		return size, err
+		if running {
+			if err := awaitEnd(ctx, s.api, s.id); err != nil {
+				return false, err
+			}
+		}
 	}
+}
+
+// noteMalformed reports a contentError at once, so that the user need not wait if the program is at fault.
+func noteMalformed(a *core.App, err error) {
+	a.Logf("unless the output is corrected before the pipeline ends, the command will fail: %s", err)
+}
+
+// awaitEnd waits until a pipeline has ended in any way.
+func awaitEnd(ctx context.Context, api *core.Client, id string) error {
+	_, err := api.Wait(ctx, id, nil)
+	if _, ended := errors.AsType[*client.EndedError](err); ended {
+		return nil
+	}
+	return err
 }

@@ -36,7 +36,7 @@ func markOutputDir(dir string) error {
 func replaceWithArchive(dir string, archive []byte, removeOld func() error) error {
 	return core.WithTempPath(dir, func(unpacked string) error {
 		if err := unpack(unpacked, archive); err != nil {
-			return fmt.Errorf("%s: %w", dir, err)
+			return contentError{fmt.Errorf("%s: %w", dir, err)}
 		}
 		if err := removeOld(); err != nil {
 			return err

@@ -2,13 +2,17 @@ package workcmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"connectrpc.com/connect"
 
@@ -30,6 +34,8 @@ type dirWriter struct {
 	archives bool
 
 	written map[uint32]writtenOutput // by chunk
+	// unusable holds, by chunk, why its latest result could not be written. A correction may still replace it.
+	unusable map[uint32]error
 }
 
 type writtenOutput struct {
@@ -38,27 +44,21 @@ type writtenOutput struct {
 }
 
 // download writes the outputs as they are verified, until the pipeline has ended, and returns their
-// total size. A later call writes only the outputs that are new. If the pipeline turns out to have used a
-// wrong result, all outputs that were written are deleted.
+// total size. A later call writes only the outputs that are new. If an earlier stage turns out to have had a
+// wrong result, all outputs that were written are deleted, and any new ones are written at the end.
 func (w *dirWriter) download(ctx context.Context, id string) (size uint64, err error) {
-	if w.written == nil {
-		w.written = map[uint32]writtenOutput{}
-	}
-	for r, err := range w.api.Results(ctx, id) {
-		if err == nil {
-			err = w.apply(ctx, r)
-		}
-		if core.Reason(err) == "UNENDED" {
-			for chunk, output := range w.written {
-				delete(w.written, chunk)
-				if err := w.remove(output.name); err != nil {
-					return 0, err
-				}
-			}
-		}
-		if err != nil {
+	err = w.applyAll(ctx, id)
+	for core.Reason(err) == reasonCorrected {
+		if err := awaitEnd(ctx, w.api, id); err != nil {
 			return 0, err
 		}
+		err = w.applyAll(ctx, id)
+	}
+	if err != nil {
+		return 0, err
+	}
+	if len(w.unusable) > 0 {
+		return 0, w.unusable[slices.Min(slices.Collect(maps.Keys(w.unusable)))]
 	}
 	for _, output := range w.written {
 		size += output.size
@@ -66,9 +66,42 @@ func (w *dirWriter) download(ctx context.Context, id string) (size uint64, err e
 	return size, nil
 }
 
+// applyAll applies the results of one watch.
+func (w *dirWriter) applyAll(ctx context.Context, id string) error {
+	if w.written == nil {
+		w.written = map[uint32]writtenOutput{}
+	}
+	w.unusable = map[uint32]error{}
+	for r, err := range w.api.Results(ctx, id) {
+		if err == nil {
+			err = w.apply(ctx, r)
+		}
+		if reason := core.Reason(err); reason == "UNENDED" || reason == reasonCorrected {
+			return cmp.Or(w.removeWritten(), err)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// removeWritten deletes all outputs that were written.
+func (w *dirWriter) removeWritten() error {
+	for chunk, output := range w.written {
+		delete(w.written, chunk)
+		if err := w.remove(output.name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // apply writes a result, or deletes the output that it withdraws.
 func (w *dirWriter) apply(ctx context.Context, r *operatorv1.ChunkResult) error {
-	if _, written := w.written[r.Chunk]; written && !r.Corrected || !written && r.Output == nil {
+	delete(w.unusable, r.Chunk)
+	_, written := w.written[r.Chunk]
+	if written && !r.Corrected || !written && r.Output == nil {
 		return nil
 	}
 	name, err := w.name(r.InputChunk, r.Origin, r.Chunk)
@@ -78,7 +111,18 @@ func (w *dirWriter) apply(ctx context.Context, r *operatorv1.ChunkResult) error 
 	if delete(w.written, r.Chunk); r.Output == nil {
 		return w.remove(name)
 	}
-	if err := w.writeResult(ctx, name, r); err != nil {
+	err = w.writeResult(ctx, name, r)
+	if _, malformed := errors.AsType[contentError](err); malformed {
+		if len(w.unusable) == 0 {
+			noteMalformed(w.app, err)
+		}
+		w.unusable[r.Chunk] = err
+		if written {
+			return w.remove(name)
+		}
+		return nil
+	}
+	if err != nil {
 		return err
 	}
 	w.written[r.Chunk] = writtenOutput{name, r.Output.Size}
@@ -93,11 +137,11 @@ func (w *dirWriter) writeResult(ctx context.Context, name string, r *operatorv1.
 	_, err := client.Download(ctx, w.api.Client, &data, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadResultResponse], error) {
 		return w.api.DownloadResult(ctx, &operatorv1.DownloadResultRequest{Id: r.Job})
 	}, (*operatorv1.DownloadResultResponse).GetData)
-	if core.Reason(err) == "UNDECIDED" { // The verdict was withdrawn, which a later result reports.
-		return nil
-	}
-	if err != nil {
+	if unlessReason(err, "UNDECIDED") != nil {
 		return fmt.Errorf("%s: %w", name, err)
+	}
+	if sum := sha256.Sum256(data.Bytes()); !bytes.Equal(sum[:], r.Output.Sha256) {
+		return contentError{fmt.Errorf("%s: the verdict of job %s has changed: download the output again", name, r.Job)}
 	}
 	return w.write(ctx, name, data.Bytes())
 }

@@ -72,9 +72,17 @@ func pipelineDescribe(a *core.App) *cobra.Command {
 			}
 			return a.PrintFields("pipeline", p.Id, "name", p.Name, "state", core.EnumName(p.State), "note", deletedText(p.Deleted), "tenant", p.Tenant, "pool", p.Pool,
 				"stage", fmt.Sprintf("%d of %d", p.Stage+1, p.Stages), "chunks", fmt.Sprintf("%d of %s settled, %d failed", p.Settled, chunkTotal(p), p.Failed),
-				"reused", phrase.Count(int(p.Reused), "chunk"), "submitted", core.FormatTime(p.SubmittedUs), "ended", core.FormatTime(p.EndedUs), "output", core.FormatBytes(p.OutputBytes), "detail", p.Detail)
+				"reused", phrase.Count(int(p.Reused), "chunk"), "submitted", core.FormatTime(p.SubmittedUs), "ended", core.FormatTime(p.EndedUs), "output", core.FormatBytes(p.OutputBytes), "detail", p.Detail,
+				"bound", boundText(p), "estimate", p.Estimate, "statement", statementOf(p))
 		}),
 	}
+}
+
+func boundText(p *operatorv1.Pipeline) string {
+	if p.RequestedMaxWrongPerMillion == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%d wrong chunks per million requested", p.RequestedMaxWrongPerMillion)
 }
 
 func pipelineWatch(a *core.App) *cobra.Command {
@@ -84,13 +92,21 @@ func pipelineWatch(a *core.App) *cobra.Command {
 		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
 			advanced, stop := explainPipelineWaits(ctx, a, api, id)
 			defer stop()
-			_, err := api.Wait(ctx, id, func(p *operatorv1.Pipeline) error {
-				advanced()
+			previous := ""
+			last, err := api.Wait(ctx, id, func(p *operatorv1.Pipeline) error {
 				if a.JSON {
 					return a.PrintMessage(p)
 				}
-				return a.PrintLine("%s  stage %d/%d  chunk %d/%s  %d failed", core.EnumName(p.State), p.Stage+1, p.Stages, p.Settled, chunkTotal(p), p.Failed)
+				line := fmt.Sprintf("%s  stage %d/%d  chunk %d/%s  %d failed%s",
+					core.EnumName(p.State), p.Stage+1, p.Stages, p.Settled, chunkTotal(p), p.Failed, refereeProgress(p))
+				if line == previous {
+					return nil
+				}
+				previous = line
+				advanced()
+				return a.PrintLine("%s", line)
 			})
+			printStatement(a, last)
 			return err
 		}),
 	}

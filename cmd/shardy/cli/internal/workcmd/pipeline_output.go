@@ -118,7 +118,15 @@ func pipelineOutput(a *core.App) *cobra.Command {
 			if partial && err == nil || !partial && core.Reason(err) == "UNENDED" {
 				explainIncomplete(ctx, a, api, id, partial)
 			}
-			return err
+			if err != nil {
+				return err
+			}
+			p := endedPipeline(ctx, api, id)
+			if p != nil && a.JSON && output.to != "-" && output.to != "" {
+				return a.PrintJSON(checksOf(p))
+			}
+			printStatement(a, p)
+			return nil
 		}),
 	}
 	output.addFlags(c, "-", "file to write, - for stdout")

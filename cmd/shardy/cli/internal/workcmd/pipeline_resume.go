@@ -75,6 +75,7 @@ func awaitResumed(ctx context.Context, s outputSource, output outputFlags) (*ope
 		}
 		return nil, err
 	}
+	defer printStatement(a, p)
 	failureReport{app: a, api: s.api, pipeline: p, output: &output, again: "the original shardy run again"}.print(ctx)
 	switch {
 	case err != nil && output.toDir() && p.Stage+1 == p.Stages:

@@ -1,6 +1,7 @@
 package workcmd
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -17,6 +18,7 @@ import (
 
 func pipelineSubmit(a *core.App) *cobra.Command {
 	var pool poolFlag
+	var bound BoundFlags
 	cmd := &cobra.Command{
 		Use: "submit FILE", Short: "Submit a pipeline that is defined in a JSON file", Args: cobra.ExactArgs(1),
 		Long: "Submit a pipeline and print its ID. FILE is either a pipeline file that names local programs and input, which is\n" +
@@ -32,7 +34,7 @@ func pipelineSubmit(a *core.App) *cobra.Command {
 				return core.Usagef("%s: %w", args[0], err)
 			}
 			if fields["spec"].Value != nil || fields["stages"].Value == nil && fields["input"].Value == nil {
-				return submitRequest(ctx, a, args[0], data, pool)
+				return submitRequest(ctx, a, args[0], data, pool, bound)
 			}
 			f := new(RunFlags)
 			c := f.command()
@@ -45,17 +47,20 @@ func pipelineSubmit(a *core.App) *cobra.Command {
 			if err := pool.addTo((*string)(&f.pool), args[0]); err != nil {
 				return err
 			}
+			f.redundancy = cmp.Or(bound.redundancy, f.redundancy)
+			f.maxWrong = cmp.Or(bound.maxWrong, f.maxWrong)
 			return core.ExplainRepeat(run(ctx, a, file, module, f), func(id string) string {
-				return fmt.Sprintf("to repeat it safely, run `shardy run %s --detach --request-id %s%s`", args[0], id, pool.argument())
+				return fmt.Sprintf("to repeat it safely, run `shardy run %s --detach --request-id %s%s`", args[0], id, pool.argument()+bound.arguments())
 			})
 		}),
 	}
 	cmd.Flags().Var(&pool, "pool", poolUsage)
+	bound.AddFlags(cmd)
 	return cmd
 }
 
 // submitRequest submits a SubmitPipelineRequest in JSON form.
-func submitRequest(ctx context.Context, a *core.App, file string, data []byte, pool poolFlag) error {
+func submitRequest(ctx context.Context, a *core.App, file string, data []byte, pool poolFlag, bound BoundFlags) error {
 	req := new(operatorv1.SubmitPipelineRequest)
 	if err := written.Message(data, req); err != nil {
 		return core.Usagef("%s: %w", file, err)
@@ -65,6 +70,7 @@ func submitRequest(ctx context.Context, a *core.App, file string, data []byte, p
 			return err
 		}
 	}
+	bound.applyTo(req.Spec)
 	for _, hash := range requestHashes(req) {
 		if err := refuseHex(file, hash); err != nil {
 			return err
@@ -80,6 +86,7 @@ func submitRequest(ctx context.Context, a *core.App, file string, data []byte, p
 			return fmt.Sprintf("to repeat it safely, set spec.request_id to %q in %s", id, file)
 		})
 	}
+	announceBound(ctx, a, api, res.Id, req.Spec)
 	if a.JSON {
 		return a.PrintMessage(res)
 	}

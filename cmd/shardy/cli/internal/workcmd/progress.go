@@ -22,6 +22,7 @@ type progress struct {
 
 	// mu guards the fields below, because explainWaits calls idle and note from its own goroutine.
 	mu         sync.Mutex
+	estimate   string // the cost of the pipeline's bound, as it was last printed
 	last       *operatorv1.Pipeline
 	first      *operatorv1.Pipeline // first update of the current stage, the baseline of the time estimate
 	firstAt    time.Time            // arrival time of the update stored in first
@@ -40,6 +41,14 @@ func (p *progress) update(s *operatorv1.Pipeline) error {
 	defer p.mu.Unlock()
 	if s.Stage != p.last.GetStage() || s.Settled != p.last.GetSettled() {
 		p.advancedAt = time.Now()
+	}
+	if s.Rewinds > p.last.GetRewinds() && p.last != nil {
+		p.noteLocked("an earlier stage had a wrong output, so the stages after it are computed again")
+		p.first = nil
+	}
+	if s.Estimate != "" && s.Estimate != p.estimate {
+		p.estimate = s.Estimate
+		p.noteLocked(s.Estimate)
 	}
 	if s.MoreChunks && p.chunks > 0 {
 		s = proto.CloneOf(s)
@@ -72,9 +81,9 @@ func (p *progress) text() string {
 	if s.Chunks > 0 {
 		full = int(uint64(s.Settled) * width / uint64(s.Chunks))
 	}
-	estimate := ""
+	estimate := refereeProgress(s)
 	if s.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING && s.Settled > p.first.Settled && !s.MoreChunks {
-		estimate = estimateText(time.Since(p.firstAt), uint64(s.Settled-p.first.Settled), uint64(s.Chunks-min(s.Settled, s.Chunks)))
+		estimate += estimateText(time.Since(p.firstAt), uint64(s.Settled-p.first.Settled), uint64(s.Chunks-min(s.Settled, s.Chunks)))
 	}
 	reused := ""
 	if s.Reused > 0 {
@@ -122,6 +131,10 @@ func (p *progress) idle() time.Duration {
 func (p *progress) note(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	p.noteLocked(text)
+}
+
+func (p *progress) noteLocked(text string) {
 	if p.lineOpen {
 		fmt.Fprint(p.app.Err, "\r\x1b[K")
 	}

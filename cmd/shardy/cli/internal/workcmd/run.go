@@ -191,8 +191,10 @@ type RunResult struct {
 	InputBytes  int      `json:"input_bytes"`
 	OutputBytes uint64   `json:"output_bytes"`
 	Output      string   `json:"output"`
-	Reused      uint32   `json:"reused"`          // chunks of all stages that took an earlier verdict
-	Notes       []string `json:"notes,omitempty"` // messages about input that was skipped, changed or has failed
+	Reused      uint32   `json:"reused"`             // chunks of all stages that took an earlier verdict
+	Notes       []string `json:"notes,omitempty"`    // messages about input that was skipped, changed or has failed
+	Estimate    string   `json:"estimate,omitempty"` // the cost of --max-wrong-per-million, in words
+	Checks
 }
 
 // A Batch is a module together with the chunks to run it on. Canary is the input on which the

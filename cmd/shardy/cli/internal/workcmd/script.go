@@ -18,7 +18,6 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
-	"github.com/shardy-network/orchestrator/gateway/client"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -89,6 +88,9 @@ func (s *script) template(ctx context.Context, a *core.App, api *core.Client, no
 		if runtime, err = resolveRuntime(ctx, a, api, request); err != nil {
 			return nil, err
 		}
+	}
+	if f.maxWrong > 0 { // Every chunk of the script's run depends on this code, so the referee must check all of it.
+		f.maxWrong = 1
 	}
 	work, err := f.spec(runtime.Template.GetModule())
 	if err != nil {
@@ -171,8 +173,8 @@ func (s *script) compilePackages(ctx context.Context, a *core.App, api *core.Cli
 	if err := c.run(ctx); err != nil {
 		return nil, fmt.Errorf("compile the packages: %w", err)
 	}
-	_, err = api.WriteOutput(ctx, c.result.ID, records, client.OutputOptions{})
-	return records.Bytes(), err
+	compiled, err := ReadOutputs(ctx, a, api, c.result.ID)
+	return append(records.Bytes(), compiled...), err
 }
 
 // readPackages returns the files of the --package flags.
