@@ -359,6 +359,9 @@ func (pg *pipelinePages) downloadOutput(w http.ResponseWriter, r *http.Request, 
 	for from := uint32(0); from < last.Chunks; from += readmodel.MaxPage {
 		chunks, err := pg.model.Chunks(r.Context(), p.ID, last.Stage, from, readmodel.MaxPage)
 		for _, c := range chunks {
+			if err == nil && c.State == operatorv1.JobState_JOB_STATE_UNSPECIFIED {
+				err = fmt.Errorf("%w: the read model no longer has the job of chunk %d", errNotFound, c.Chunk)
+			}
 			if err == nil && c.Output != nil {
 				err = pg.content.copyBlob(w, r, c.Output)
 				begun = true

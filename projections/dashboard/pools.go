@@ -143,6 +143,7 @@ func (pg *poolPages) show(ctx context.Context, q *pageRequest) (any, error) {
 			{"Members", countCell(res.Pool.GetMembers())},
 			{"Independent", settingCell(s.GetIndependent())},
 			{"Exclusive", settingCell(pool.IsExclusive(s))},
+			{"Sampled by default", settingCell(!s.GetNoSample())},
 			{"Tenants", poolTenantsCell(s)},
 		},
 	}
@@ -196,6 +197,7 @@ func (v *poolView) addMembers(list []*operatorv1.PoolMember, viewer Viewer) {
 func postedPoolSettings(q *pageRequest) *eventv1.PoolSettings {
 	return &eventv1.PoolSettings{
 		Independent: q.Form.Has("independent"), Exclusive: q.Form.Has("exclusive"), Tenants: strings.Fields(strings.ReplaceAll(q.Form.Get("tenants"), ",", " ")),
+		NoSample: q.Form.Has("no_sample"),
 	}
 }
 
@@ -210,7 +212,7 @@ func (pg *poolPages) create(ctx context.Context, q *pageRequest) (done, to strin
 func (pg *poolPages) change(ctx context.Context, q *pageRequest) (done, to string, err error) {
 	s := postedPoolSettings(q)
 	req := &operatorv1.ChangePoolRequest{
-		Name: q.Path["name"], Independent: &s.Independent, Exclusive: &s.Exclusive, Tenants: &eventv1.PoolTenants{Names: s.Tenants},
+		Name: q.Path["name"], Independent: &s.Independent, Exclusive: &s.Exclusive, NoSample: &s.NoSample, Tenants: &eventv1.PoolTenants{Names: s.Tenants},
 	}
 	if req.Reason, err = q.reason(); err == nil {
 		err = pg.pools.Change(ctx, q.Viewer.Name, req)

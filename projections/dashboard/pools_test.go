@@ -84,8 +84,8 @@ func TestPoolPagesAndForms(t *testing.T) {
 		want       proto.Message // nil if the form is refused
 	}{
 		{"/pools", "name rack exclusive on tenants a,b", &operatorv1.CreatePoolRequest{Name: "rack", Settings: &eventv1.PoolSettings{Exclusive: true, Tenants: []string{"a", "b"}}}},
-		{"/pools/office/set", "independent on reason why", &operatorv1.ChangePoolRequest{
-			Name: "office", Independent: new(true), Exclusive: new(false), Tenants: &eventv1.PoolTenants{}, Reason: "why",
+		{"/pools/office/set", "independent on no_sample on reason why", &operatorv1.ChangePoolRequest{
+			Name: "office", Independent: new(true), Exclusive: new(false), NoSample: new(true), Tenants: &eventv1.PoolTenants{}, Reason: "why",
 		}},
 		{"/pools/office", "hours 2 uses 3", &operatorv1.IssueInvitationRequest{Pool: "office", ValidS: 7200, MaxUses: 3}},
 		{"/pools/office", "hours 2 uses -3", nil},

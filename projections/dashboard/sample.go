@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -39,14 +38,12 @@ func newChecksPanel(p *readmodel.Pipeline, v Viewer) checksPanel {
 
 func checksStatement(p *readmodel.Pipeline) string {
 	switch {
-	case p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
-		return titleCase(sample.Statement(p.Sample)) + "."
+	case p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING:
+		return titleCase(p.Statement()) + "."
 	case p.Sample == nil:
 		return "This pipeline has no sample, so its result rests on votes alone."
-	case p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING:
-		return "The referee is checking a secret sample. Outputs may still be replaced until the pipeline has completed."
 	}
-	return "The pipeline has not completed, so no bound on its wrong chunks is established."
+	return "The referee is checking a secret sample. Outputs may still be replaced until the pipeline has completed."
 }
 
 func caughtWorkers(p *readmodel.Pipeline, v Viewer) (s richText) {

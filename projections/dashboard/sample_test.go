@@ -1,6 +1,7 @@
 package dashboard
 
 import (
+	"net/http"
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -46,4 +47,16 @@ func TestJobPageExplainsCheckOfFailure(t *testing.T) {
 	s.expectText(linkJob(at.ID), "agreed that the module fails")
 	s.sim.appendFacts(t, at, &eventv1.RefereeDecided{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET})
 	s.expectText(linkJob(at.ID), "so the votes stand")
+}
+
+func TestDownloadDoesNotOmitPrunedJobs(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t, nil)
+	at := actors.PipelineAddress(events.DeriveEntityID([]byte("pruned")))
+	s.sim.appendFacts(t, at, &eventv1.PipelineSubmitted{Spec: &eventv1.PipelineSpec{Stages: []*eventv1.StageSpec{{}}}}, &eventv1.StageStarted{Chunks: 1},
+		&eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{{Verified: true}}}, &eventv1.PipelineCompleted{})
+	s.expectText(linkPipeline(at.ID), "rests on votes alone")
+	if got := s.get(linkPipeline(at.ID) + "/output").status; got != http.StatusNotFound {
+		t.Errorf("the download has the status %d", got)
+	}
 }

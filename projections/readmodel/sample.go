@@ -68,6 +68,9 @@ func (p *pipeline) countOutcomes(jobs []*eventv1.SettledJob) {
 			r.Wrong++
 		}
 	}
+	if p.state == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
+		return // The bound refers to the chunks that the closed sample had.
+	}
 	r.Chunks = 0
 	for i := range p.progress {
 		r.Chunks += p.progress[i].settled - p.progress[i].failed
@@ -87,6 +90,17 @@ func shownReport(data []byte, state operatorv1.PipelineState) *eventv1.SampleRep
 		Chunks: r.GetChunks(), Checked: min(r.GetChecked(), r.GetChunks()), Wrong: r.GetWrong(), Recomputed: r.GetRecomputed(),
 		CaughtWorkers: r.GetCaughtWorkers(), MaxWrongPerMillion: sample.Unbounded,
 	}
+}
+
+// Statement says in words how well the pipeline was checked. It is empty until the pipeline has ended.
+func (p *PipelineRow) Statement() string {
+	switch p.State {
+	case running:
+		return ""
+	case operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
+		return sample.Statement(p.Sample)
+	}
+	return sample.Unfinished(p.Sample)
 }
 
 // recomputed links chunks to the jobs on which their unchanged outcomes now rest.

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -35,13 +36,14 @@ func exampleRecords(t testing.TB) []events.Record {
 		fact   events.Fact
 	}{
 		{0, "pipeline-p", &eventv1.PipelineSubmitted{}},
-		{10, "job-a", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Kind: eventv1.JobKind_JOB_KIND_STANDARD, Tenant: "lab", Pipeline: "p"}}},
+		{10, "job-a", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Kind: eventv1.JobKind_JOB_KIND_STANDARD, Tenant: "lab", Pipeline: "p", Recomputation: 2}}},
 		{20, "assignment-a-0", &eventv1.AssignmentDispatched{Attempt: 1, Worker: worker}},
 		{120, "assignment-a-0", &eventv1.AssignmentStripped{Attempt: 1, Reason: eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED}},
 		{130, "assignment-a-0", &eventv1.AssignmentDispatched{Attempt: 2, Worker: worker}},
 		{140, "assignment-a-1", &eventv1.AssignmentDispatched{Attempt: 1, Worker: worker}},
 		{230, "assignment-a-0", &eventv1.ResultReturned{Attempt: 2, Status: eventv1.ResultStatus_RESULT_STATUS_OK}},
 		{250, "job-a", &eventv1.TaskVerified{Basis: eventv1.VerdictBasis_VERDICT_BASIS_SINGLE, Agreeing: []uint32{0}}},
+		{260, "pipeline-p", &eventv1.SampleClosed{Report: &eventv1.SampleReport{Chunks: 1, Sampled: 1}}},
 		{260, "pipeline-p", &eventv1.PipelineCompleted{}},
 	}
 	var out []events.Record
@@ -113,6 +115,18 @@ func TestJobBecomesATrace(t *testing.T) {
 	}
 	if len(spans) != 5 {
 		t.Errorf("%d spans, want 5: %v", len(spans), got)
+	}
+}
+
+func TestSpansDescribeTheChecks(t *testing.T) {
+	got := map[string]string{}
+	for _, s := range spansOf(t, Config{}, exampleRecords(t)) {
+		for _, a := range s.Attributes {
+			got[s.Name+" "+string(a.Key)] = fmt.Sprint(a.Value.AsInterface())
+		}
+	}
+	if got["job shardy.recomputation"] != "2" || !strings.HasPrefix(got["pipeline shardy.statement"], "checked 1 of 1 chunk") {
+		t.Errorf("attributes: %v", got)
 	}
 }
 

@@ -95,6 +95,7 @@ func (c catalogue) Pipelines(ctx context.Context, q readmodel.PipelineQuery) ([]
 		return &operatorv1.Pipeline{
 			Id: p.ID, State: p.State, Name: p.Name, Tenant: p.Tenant, Stage: p.Stage, Stages: p.Stages, Settled: p.Settled, Chunks: p.Chunks,
 			Failed: p.Failed, Reused: p.Reused, SubmittedUs: micros(p.Submitted), EndedUs: micros(p.Ended), Detail: p.Detail, OutputBytes: p.OutputBytes,
+			Sample: p.Sample, Statement: p.Statement(),
 		}
 	})
 }
