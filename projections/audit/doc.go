@@ -4,6 +4,7 @@
 //     compares the result with the recorded facts. It also verifies the evidence that the decisions
 //     took on trust, such as signatures.
 //   - [Explain] and [Tell] describe how one job reached its verdict.
+//   - [ExplainPipeline] states how well one pipeline was checked, and verifies that statement.
 //   - [Case.WriteBundle] writes a job's records and proofs to a file, a bundle, which [Check]
 //     verifies offline.
 //   - [WhatIf] decides recorded results again under other policies.

@@ -55,6 +55,7 @@ type Options struct {
 	MaxFound int
 
 	draws       *drawKeys            // collected by the first pass for the second
+	sampled     *sampledPipelines    // the same
 	erased      projections.Erasures // the content that may be absent
 	everyStream bool                 // the caller has set Rooms, so no stream is foreign
 }
@@ -87,12 +88,16 @@ func Replay(ctx context.Context, log Log, opts Options) (Report, error) {
 	opts = opts.withDefaults()
 	found := findings{max: opts.MaxFound}
 	opts.draws = newDrawKeys()
+	opts.sampled = new(sampledPipelines)
 	report, err := replay(ctx, log, opts, &found)
 	if err != nil {
 		return Report{}, err
 	}
 	if !opts.SkipEvidence {
 		if report.Evidence, err = verifyEvidenceOfKept(ctx, log, opts, &found); err != nil {
+			return Report{}, err
+		}
+		if err := verifySamples(ctx, log, opts, &report, &found); err != nil {
 			return Report{}, err
 		}
 	}
@@ -125,6 +130,7 @@ func replay(ctx context.Context, log Log, opts Options, found *findings) (Report
 	}}
 	all := observedLog{opts.audited(log, &survey), func(r *events.Record) {
 		opts.draws.observe(r)
+		opts.sampled.observe(r)
 		for _, f := range past.Take(r) {
 			whole.add(r, Kind(f.Rule), "%s", f.Detail)
 		}

@@ -35,6 +35,7 @@ const (
 	Draw        Kind = "draw"        // a random number does not derive from the revealed key
 	Replica     Kind = "replica"     // a job counted a result that its slot did not return
 	Reuse       Kind = "reuse"       // a pipeline took a verdict that the job did not supply
+	Sample      Kind = "sample"      // a pipeline claims a check, an output or voters that the job lacks
 	Blob        Kind = "blob"        // content is missing or does not match its hash
 	Signature   Kind = "signature"   // a checkpoint is not signed by the key
 	Inclusion   Kind = "inclusion"   // a record is not in the signed log
@@ -73,6 +74,8 @@ type Evidence struct {
 	Blobs        uint64  `json:"blobs"`        // blobs hashed
 	Deleted      uint64  `json:"deleted"`      // references to content that was deleted, and could not be hashed
 	Seconds      float64 `json:"seconds"`
+
+	Samples SampleEvidence `json:"samples,omitzero"`
 }
 
 // Report is the result of an audit. Its JSON form is a documented contract.
@@ -89,6 +92,9 @@ type Report struct {
 	Seconds       float64        `json:"seconds"` // duration of the command replay, without the verification of evidence
 	EventsPerS    float64        `json:"events_per_s"`
 	Found         []Divergence   `json:"found"` // the first MaxFound divergences and all lost content, in log order
+
+	// Statements are those of the last 20 pipelines that have a sample. They are omitted with SkipEvidence.
+	Statements []PipelineStatement `json:"statements,omitempty"`
 
 	Foreign   projections.Foreign   `json:"foreign"`   // skipped, and not included in Streams and Events
 	Retention projections.Retention `json:"retention"` // warnings, which are not divergences

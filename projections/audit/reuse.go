@@ -22,7 +22,8 @@ func (x *evidenceVerifier) verifyReuses(ctx context.Context, r *events.Record, f
 			x.found.add(r, Reuse, "chunk %d reuses the verdict of an invalid job ID", j.Chunk)
 			continue
 		}
-		granted, verified := false, !j.Verified
+		// A deleted job does not record the referee's correction; see sampleVerifier.verifyCheck.
+		granted, verified := false, !j.Verified || j.Checked && j.Corrected
 		for fact, err := range x.readFacts(ctx, jobPrefix+j.Reused, 0) {
 			if err != nil {
 				return err

@@ -134,7 +134,7 @@ func contentRole(stream string, f events.Fact, ref *eventv1.BlobRef) string {
 		return "module"
 	case *eventv1.ContentClaimed:
 		return "upload"
-	case *eventv1.ResultReturned, *eventv1.RefereeDecided:
+	case *eventv1.ResultReturned, *eventv1.RefereeDecided, *eventv1.JobsSettled:
 		return "output"
 	case *eventv1.StageStarted, *eventv1.ChunksAdded:
 		if _, manifest := deletion.Uses(stream, f); manifest == ref {

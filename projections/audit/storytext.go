@@ -75,6 +75,9 @@ func (t *storyWriter) writeSubmission() {
 	if spec.Pipeline != "" {
 		t.line("It is chunk %d of stage %d of pipeline %s.", spec.Chunk, spec.Stage, spec.Pipeline)
 	}
+	if spec.Recomputation > 0 {
+		t.line("It is recomputation %d of that chunk, because a worker that had computed it was caught or banned.", spec.Recomputation)
+	}
 	if spec.Replaces != "" {
 		t.line("It is an edited copy of dead letter %s, which ended in round %d.", spec.Replaces, spec.ReplacedRound)
 	}

@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 
@@ -38,6 +39,9 @@ func (t *storyWriter) writeVerdict(r *auditv1.Round) {
 	if rule := ruleText(r); rule != "" {
 		t.line("Rule: %s", rule)
 	}
+	if v.Basis != eventv1.VerdictBasis_VERDICT_BASIS_REFEREE && len(v.Checksum) > 0 && bytes.Equal(r.Referee.GetChecksum(), v.Checksum) {
+		t.line("The referee has since confirmed this result.")
+	}
 	attempts := returnedAttempts(r)
 	for _, n := range v.Agreeing {
 		t.line("  Slot %d agreed: %s.", n, workerText(attempts[n].GetWorker(), attempts[n].GetGroup()))
@@ -45,7 +49,7 @@ func (t *storyWriter) writeVerdict(r *auditv1.Round) {
 	for _, n := range v.Contradicted {
 		t.line("  Slot %d is CONTRADICTED: %s %s.", n, workerText(attempts[n].GetWorker(), attempts[n].GetGroup()), signedText(attempts[n]))
 	}
-	if follows := consequenceText(v); follows != "" {
+	if follows := consequenceText(v, t.s.GetSpec()); follows != "" {
 		t.line("Consequence: %s", follows)
 	}
 }
@@ -76,13 +80,16 @@ func ruleText(r *auditv1.Round) string {
 			return "a spot check found part of the accepted result wrong, so the orchestrator's own run decides."
 		}
 		if v.Corrects != nil {
-			return "a worker that had agreed was caught returning a wrong result in another job, so the orchestrator's own run decides."
+			return "a later check found the accepted result wrong, so the orchestrator's own run decides."
 		}
 		if r.Referee.GetOutcome() == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED {
 			return "no value had the required lead. The orchestrator ran part of the chunk and excluded the results that differ there; the remaining value then had the lead."
 		}
 		if r.Referee.GetDrawn() {
 			return "the votes had decided, but the verdict was randomly selected for a check, so the orchestrator's own run decides."
+		}
+		if len(last.GetVotes()) > 0 && last.Lead >= last.Margin {
+			return "the votes said that the module fails, which is checked before it is accepted, so the orchestrator's own run decides."
 		}
 		return "no value had the required lead, so the orchestrator's own run decides."
 	case eventv1.VerdictBasis_VERDICT_BASIS_SINGLE:
@@ -134,9 +141,10 @@ func signedText(a *auditv1.Attempt) string {
 	return verb + " " + resultText(a.GetResult())
 }
 
-func consequenceText(v *auditv1.Verdict) string {
+func consequenceText(v *auditv1.Verdict, spec *eventv1.JobSpec) string {
+	bounded := spec.GetSampling() == eventv1.Sampling_SAMPLING_BOUNDED
 	switch {
-	case v.Basis == eventv1.VerdictBasis_VERDICT_BASIS_SINGLE || v.Basis == eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER:
+	case v.Basis == eventv1.VerdictBasis_VERDICT_BASIS_SINGLE && !bounded || v.Basis == eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER:
 		return "the worker's record is unchanged, because the result was not compared with any other."
 	case len(v.Agreeing) == 0 && len(v.Contradicted) == 0:
 		return ""

@@ -30,8 +30,9 @@ import (
 type World struct {
 	Log      *memlog.Log
 	Workers  []ed25519.PrivateKey
-	Tasks    []actors.Task    // delivered and not yet answered
-	Referees []actors.Referee // requested and not yet answered
+	Tasks    []actors.Task        // delivered and not yet answered
+	Referees []actors.Referee     // requested and not yet answered
+	Reports  []actors.SettleChunk // sent by jobs, and not yet passed to their pipelines
 	Blobs    map[[32]byte][]byte
 	Draw     func(s *job.State) *eventv1.Draw // supplies draws for jobs with an allowance
 
@@ -118,6 +119,8 @@ func (w *World) Do(to actors.Address, cmd *eventv1.Command) {
 			}
 		case actors.Deliver:
 			w.Tasks = append(w.Tasks, e.Task)
+		case actors.SettleChunk:
+			w.Reports = append(w.Reports, e)
 		case actors.Referee:
 			w.Referees = append(w.Referees, e)
 		}

@@ -84,11 +84,17 @@ func showReport(a *core.App, r audit.Report) error {
 		"speed", fmt.Sprintf("%.0f events/s, %.2f s", r.EventsPerS, r.Seconds),
 		"evidence", fmt.Sprintf("%d signatures, %d unsigned results, %d checksums, %d placements, %d blobs%s",
 			e.Attestations, e.Unattested, e.Checksums, e.Placements, e.Blobs, drawsText(e.Draws)),
+		"samples", samplesText(e.Samples),
 		"deleted", deletedText(e.Deleted),
 		"history", fmt.Sprintf("%d jobs accepted: %d ended, %d dead letters, %d open; %d shards taken over, %d late writes",
 			h.Jobs, h.Ended, h.Dead, h.Open, h.Takeovers, h.LateWrites))
 	if err == nil {
 		err = a.PrintLines(retentionLines(r.Retention)...)
+	}
+	for _, s := range r.Statements {
+		if err == nil {
+			err = a.PrintLine("pipeline %s states: %s", s.Pipeline, s.Statement)
+		}
 	}
 	for _, d := range r.Found {
 		if err == nil {
@@ -96,6 +102,14 @@ func showReport(a *core.App, r audit.Report) error {
 		}
 	}
 	return err
+}
+
+// samplesText describes the evidence for the pipelines' statements, or returns "" if none has a sample.
+func samplesText(e audit.SampleEvidence) string {
+	if e.Pipelines == 0 {
+		return ""
+	}
+	return phrase.Count(int(e.Pipelines), "pipeline") + ": " + e.String()
 }
 
 // deletedText describes the references to deleted content, or returns "" for zero.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -16,13 +17,19 @@ import (
 func auditExplain(a *core.App) *cobra.Command {
 	var from logcmd.Flags
 	c := &cobra.Command{
-		Use: "explain JOB", Short: "Explain how a job's verdict was reached", Args: cobra.ExactArgs(1),
+		Use: "explain JOB|PIPELINE", Short: "Explain a job's verdict, or how well a pipeline was checked", Args: cobra.ExactArgs(1),
 		Long: "Explain how a job's verdict was reached: its submitter, the worker and outcome of each attempt, the votes, the rule\n" +
 			"that decided, and any contradicted workers. The explanation also states what was verified and what is not proven.\n\n" +
+			"For a pipeline, give its statement. With the log, also repeat its draws and compare its claims with its jobs.\n\n" +
 			"With --data-dir or --log, the log is read directly. Otherwise the explanation is requested from the orchestrator.",
 		Example: "  shardy audit explain 01k9x2\n  shardy audit explain 01k9x2 --data-dir /var/lib/shardy --json",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			story, err := explain(ctx, a, from, args[0])
+			if isUnknownID(err) {
+				if other := showPipeline(ctx, a, from, args[0]); !isUnknownID(other) {
+					return other
+				}
+			}
 			if err != nil {
 				return err
 			}
@@ -39,6 +46,10 @@ func auditExplain(a *core.App) *cobra.Command {
 	}
 	from.AddFlags(c)
 	return c
+}
+
+func isUnknownID(err error) bool {
+	return errors.Is(err, events.ErrNotFound) || core.ExitCode(err) == core.ExitNotFound
 }
 
 // explain returns the history of a job, from the log that the flags select or else from the

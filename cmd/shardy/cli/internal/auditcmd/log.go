@@ -92,15 +92,20 @@ func (b auditBlobs) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 
 // jobID expands a prefix of a job ID by searching the names of the log's streams.
 func (h *auditLog) jobID(ctx context.Context, text string) (string, error) {
-	return core.CompleteID("job", text, core.IsEntityID, func(string) ([]string, string, error) {
+	return h.completeID(ctx, actors.JobType, &eventv1.JobSubmitted{}, text)
+}
+
+// completeID expands a prefix of the ID of an entity whose stream begins with a fact like first.
+func (h *auditLog) completeID(ctx context.Context, entityType string, first events.Fact, text string) (string, error) {
+	return core.CompleteID(entityType, text, core.IsEntityID, func(string) ([]string, string, error) {
 		var ids []string
-		prefix := actors.JobAddress(strings.ToLower(strings.TrimSpace(text))).Stream()
-		submissions := events.Filter{Streams: []string{prefix}, Types: []string{events.TypeOf(&eventv1.JobSubmitted{})}}
+		prefix := actors.Address{Room: entityType, ID: strings.ToLower(strings.TrimSpace(text))}.Stream()
+		submissions := events.Filter{Streams: []string{prefix}, Types: []string{events.TypeOf(first)}}
 		for r, err := range projections.OwnRecords(h.ReadAll(ctx, 0, submissions)) {
 			if err != nil {
 				return nil, "", err
 			}
-			if ids = append(ids, strings.TrimPrefix(r.Stream, actors.JobType+"-")); len(ids) > 2 {
+			if ids = append(ids, strings.TrimPrefix(r.Stream, entityType+"-")); len(ids) > 2 {
 				break
 			}
 		}

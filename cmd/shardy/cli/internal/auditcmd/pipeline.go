@@ -1,0 +1,71 @@
+package auditcmd
+
+import (
+	"cmp"
+	"context"
+	"errors"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
+	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/projections/audit"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// showPipeline is "audit explain" for a pipeline.
+func showPipeline(ctx context.Context, a *core.App, from logcmd.Flags, text string) error {
+	story, err := explainPipeline(ctx, a, from, text)
+	if err != nil {
+		return err
+	}
+	switch {
+	case a.JSON:
+		err = a.PrintJSON(story)
+	case from.IsSet():
+		err = a.PrintLines(story.Lines()...)
+	default:
+		err = a.PrintLines(append(story.Lines(), "It comes from the orchestrator. To verify it, give --data-dir or --log.")...)
+	}
+	if err == nil && from.IsSet() && !story.Verified {
+		err = core.Exitf(core.ExitFailed, "the pipeline's records have %d faults, and %d commands are undecidable", story.Faults, story.Undecidable)
+	}
+	return err
+}
+
+func explainPipeline(ctx context.Context, a *core.App, from logcmd.Flags, text string) (story *audit.PipelineStory, err error) {
+	if !from.IsSet() {
+		return fetchStatement(ctx, a, text)
+	}
+	log, err := openForAudit(ctx, &from)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, log.Close()) }()
+	id, err := log.completeID(ctx, actors.PipelineType, &eventv1.PipelineSubmitted{}, text)
+	if err != nil {
+		return nil, err
+	}
+	return audit.ExplainPipeline(ctx, log, id)
+}
+
+// fetchStatement returns a story that has only the orchestrator's statement.
+func fetchStatement(ctx context.Context, a *core.App, text string) (*audit.PipelineStory, error) {
+	api, err := a.Dial()
+	if err != nil {
+		return nil, err
+	}
+	id, err := api.ResolvePipeline(ctx, text)
+	if err != nil {
+		return nil, err
+	}
+	res, err := api.GetPipeline(ctx, &operatorv1.GetPipelineRequest{Id: id})
+	if err != nil {
+		return nil, err
+	}
+	p := res.GetPipeline()
+	s := audit.StatementOf(id, phrase.Of(p.GetState()), p.GetSample())
+	s.Statement = cmp.Or(p.GetStatement(), s.Statement)
+	return &audit.PipelineStory{PipelineStatement: s, Draws: []audit.SampleDraw{}, Found: []audit.Divergence{}}, nil
+}
