@@ -92,7 +92,7 @@ func TestACheckIsSpared(t *testing.T) {
 
 // The referee finds a wrong result although both replicas agree.
 func TestCheckRefutesAgreeingReplicas(t *testing.T) {
-	decided := &eventv1.RefereeDecided{Outcome: 1, Status: 1, Output: blob("right"), Fuel: 5, Refutes: true}
+	decided := &eventv1.RefereeDecided{Outcome: 1, Status: 1, Output: blob("right"), Fuel: 5, Refutes: true, Caught: [][]byte{key(1), key(2)}}
 	jobWithAllowance(t).
 		When(closingReplica(1, "x", 5)).ThenTypes("ReplicaReturned", "RefereeRequested").
 		When(referee("right")).Then(decided, &eventv1.TaskVerified{

@@ -57,7 +57,7 @@ func TestPartialRunSettlesDispute(t *testing.T) {
 	story.Of(t, &job.EntityType, id).Given(fourResults()...).
 		When(refutes(1, 3)).
 		Then(
-			&eventv1.RefereeDecided{Outcome: refuted, RefutedSlots: []uint32{1, 3}, Detail: "1 workgroup of 9"},
+			&eventv1.RefereeDecided{Outcome: refuted, RefutedSlots: []uint32{1, 3}, Detail: "1 workgroup of 9", Caught: [][]byte{key(2), key(4)}},
 			&eventv1.TaskVerified{
 				Checksum: checksum("x"), Output: blob("x"), Fuel: 5, Agreeing: []uint32{0, 2}, Contradicted: []uint32{1, 3},
 				Basis: eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, AtUs: story.Start,
@@ -82,7 +82,7 @@ func TestInconclusivePartialRunRequestsFullRun(t *testing.T) {
 		return story.Of(t, &job.EntityType, id).Given(disputed()...).
 			Reloaded(disputeEffect(candidate("x", 0), candidate("y", 1))).
 			When(refutes(1)).
-			Then(&eventv1.RefereeDecided{Outcome: refuted, RefutedSlots: []uint32{1}, Detail: "1 workgroup of 9"}, whole).
+			Then(&eventv1.RefereeDecided{Outcome: refuted, RefutedSlots: []uint32{1}, Detail: "1 workgroup of 9", Caught: [][]byte{key(2)}}, whole).
 			Effects(refutedWork(2), actors.Referee{Job: id, Spec: spec()}).
 			IsDone(false).
 			Reloaded(actors.Referee{Job: id, Spec: spec()}).

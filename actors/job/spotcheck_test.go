@@ -48,7 +48,7 @@ func TestSpotCheckRefutesVerdict(t *testing.T) {
 	s := verifiedByVotes(t).
 		When(drawn).ThenTypes("RefereeRequested").
 		When(refutes(0, 1)).Then(
-		&eventv1.RefereeDecided{Outcome: refuted, RefutedSlots: []uint32{0, 1}, Detail: "1 workgroup of 9", Refutes: true, Again: true},
+		&eventv1.RefereeDecided{Outcome: refuted, RefutedSlots: []uint32{0, 1}, Detail: "1 workgroup of 9", Refutes: true, Again: true, Caught: [][]byte{key(1), key(2)}},
 		&eventv1.RefereeRequested{Why: "a part of the accepted result is wrong", Again: true, Whole: true},
 	).Effects(refutedWork(1), refutedWork(2), fullCheckEffect).
 		Reloaded(actors.Forget{Job: id}, fullCheckEffect).

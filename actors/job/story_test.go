@@ -271,7 +271,7 @@ func TestReferee(t *testing.T) {
 		When(&eventv1.RecordReferee{Outcome: decided, Status: 1}).Refuses(job.ErrInvalid).
 		When(&eventv1.RecordReferee{Outcome: decided, Status: 1, Output: blob("z"), Fuel: 5}).
 		Then(
-			&eventv1.RefereeDecided{Outcome: decided, Status: 1, Output: blob("z"), Fuel: 5},
+			&eventv1.RefereeDecided{Outcome: decided, Status: 1, Output: blob("z"), Fuel: 5, Caught: [][]byte{key(1), key(2)}},
 			&eventv1.TaskVerified{
 				Checksum: checksum("z"), Output: blob("z"), Fuel: 5, Contradicted: []uint32{0, 1},
 				Basis: eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, AtUs: story.Start,

@@ -75,6 +75,7 @@ func (s *simulation) submitWithChunk(random *rand.Rand, first *eventv1.BlobRef) 
 		panic(err)
 	}
 	spec := &eventv1.PipelineSpec{Manifest: s.blobs.put(data), Chunks: 3, PrefixedJobs: true, Stages: s.stages(random)}
+	spec.Sample = pick(random, []*eventv1.SampleSpec{nil, {}})
 	id := newID(random)
 	s.submit(random, actors.PipelineAddress(id), &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{
 		SubmitPipeline: &eventv1.SubmitPipeline{Spec: spec},

@@ -189,6 +189,7 @@ func (p *process) build(head events.Position) (err error) {
 		Policy: func() *eventv1.Policy { return s.policy }, RingerKey: []byte("the key of ringers"), EntityMailbox: mailbox,
 		WorkingIdleAfter: time.Minute,
 		Distrusted:       p.open.Distrusted,
+		Caught:           p.caught,
 		FindVerdicts: func(ctx context.Context, keys []job.ReuseKey, _ bool) ([]string, error) {
 			return operatortest.FindVerdicts(ctx, s.storedLog(), keys)
 		},
@@ -285,4 +286,19 @@ func (p *process) Restore(t actors.Task) bool { return p.gateway.Restore(t) }
 
 func (p *process) Yield(worker, session []byte, held []uint64) []actors.Task {
 	return p.gateway.Yield(worker, session, held)
+}
+
+// caught implements host.Config.Caught.
+func (p *process) caught(ctx context.Context, after events.Position, current bool) ([][]byte, events.Position, error) {
+	if current {
+		head, err := p.log.Head(ctx)
+		if err != nil {
+			return nil, 0, err
+		}
+		if err := p.runner.WaitFor(ctx, p.open.Name(), head); err != nil {
+			return nil, 0, err
+		}
+	}
+	workers, until := p.open.Caught(after)
+	return workers, until, nil
 }

@@ -85,6 +85,7 @@ func (s *simulation) submitPipeline(random *rand.Rand) {
 	}
 	spec := &eventv1.PipelineSpec{Manifest: parts[0].Manifest, Chunks: parts[0].Chunks, MoreChunks: len(parts) > 1, PrefixedJobs: true}
 	spec.Stages = s.stages(random)
+	spec.Sample = pick(random, []*eventv1.SampleSpec{nil, {}, {}, {MaxWrongPerMillion: 1000}})
 	to := actors.PipelineAddress(newID(random))
 	s.submit(random, to, &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{SubmitPipeline: &eventv1.SubmitPipeline{Spec: spec}}})
 	for i, part := range parts[1:] {
@@ -164,9 +165,11 @@ func (s *simulation) call(random *rand.Rand, to actors.Address, cmd *eventv1.Com
 		}
 		ctx, cancel := context.WithTimeout(p.alive, 3*time.Second)
 		_, err = p.host.Do(ctx, to, proto.CloneOf(cmd))
-		timedOut := ctx.Err() != nil
+		retry := ctx.Err() != nil
 		cancel()
-		if !timedOut && !errors.Is(err, host.ErrBusy) && !errors.Is(err, host.ErrStopped) && !errors.Is(err, events.ErrUnavailable) {
+		// A member refuses a bound until it knows the other members.
+		retry = retry || cmd.GetSubmitPipeline() != nil && errors.Is(err, host.ErrUpgrading)
+		if !retry && !errors.Is(err, host.ErrBusy) && !errors.Is(err, host.ErrStopped) && !errors.Is(err, events.ErrUnavailable) {
 			return err
 		}
 	}

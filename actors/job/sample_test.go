@@ -1,0 +1,50 @@
+package job_test
+
+import (
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/story"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+func sampleCheck(output string) *eventv1.ReviewJob {
+	return &eventv1.ReviewJob{Sample: id, Ruling: referee(output)}
+}
+
+func TestSampleCheckIsOneDecision(t *testing.T) {
+	verifiedByVotes(t).
+		When(&eventv1.ReviewJob{Sample: id}).Refuses(job.ErrInvalid).
+		When(sampleCheck("x")).ThenTypes("RefereeRequested", "RefereeDecided").Effects().IsDone(true).
+		When(sampleCheck("x")).Nothing()
+}
+
+func TestSampleCheckReplacesAPendingSpotCheck(t *testing.T) {
+	verifiedByVotes(t).When(drawn).
+		When(sampleCheck("right")).ThenTypes("RefereeRequested", "RefereeDecided", "TaskVerified").IsDone(true).
+		When(refutes(0, 1)).Refuses(job.ErrDecided)
+}
+
+func TestRefereeChecksAnAgreedFailure(t *testing.T) {
+	const timed, bounded = eventv1.Sampling_SAMPLING_TIMED, eventv1.Sampling_SAMPLING_BOUNDED
+	trapped := func(mode eventv1.Sampling) *story.Story {
+		f := submitted()
+		f.Spec.Pipeline = id
+		f.Spec.Sampling = mode
+		return story.Of(t, &job.EntityType, id).Given(f).When(diagnosedReplica(0, "", "")).
+			When(diagnosedReplica(1, "", "")).ThenTypes("ReplicaReturned", "RefereeRequested").
+			Effects(actors.Referee{Job: id, Spec: f.Spec, Failure: true, Brief: mode == timed})
+	}
+	busy := &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET}
+	trap := &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: eventv1.ResultStatus_RESULT_STATUS_TRAP, Fuel: 5}
+
+	trapped(timed).When(referee("x")).ThenTypes("RefereeDecided", "TaskVerified")
+	trapped(bounded).When(busy).ThenTypes().IsDone(false)
+	for _, ruling := range []*eventv1.RecordReferee{busy, trap} {
+		s := trapped(timed).When(ruling).State().(job.State)
+		if s.DeadLetter.GetReason() != eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED || s.Checked() != (ruling == trap) {
+			t.Errorf("after %v: %v, checked: %t", ruling, s.DeadLetter, s.Checked())
+		}
+	}
+}
