@@ -54,7 +54,7 @@ func (o *operator) awaitSettlement() {
 			if head == 0 {
 				head = now.LogHead
 			}
-			if now.Position >= head && now.Open+now.Waiting+now.Sent+now.Doubts == 0 {
+			if now.Position >= head && now.Open+now.Held+now.Waiting+now.Sent+now.Doubts == 0 {
 				break
 			}
 		}
