@@ -18,6 +18,8 @@ func demoCommand() *cobra.Command {
 		Long: "Start an orchestrator and workers as separate processes, render an image, and classify 2,000 images with a neural\n" +
 			"network. Two workers compute each chunk. The demo kills one worker, detects the dishonest ones, and compares every\n" +
 			"output with a reference. It exits with status 0 only if every output is correct.\n\n" +
+			"Before that, two colluders agree on wrong counts of primes. The referee's sample catches them, and the other workers\n" +
+			"compute their chunks again.\n\n" +
 			"With --processes 3, the orchestrator runs as three processes that share one log. One is killed during the run and\n" +
 			"another is paused for five seconds; the others take over.\n\n" +
 			"With --orchestrators 4, there are four operators who do not trust each other, each with its own orchestrator, workers\n" +
@@ -33,7 +35,7 @@ func demoCommand() *cobra.Command {
 			if cfg.JSON, err = cmd.Flags().GetBool("json"); err != nil {
 				return err
 			}
-			for _, name := range []string{"workers", "liars", "droppers", "processes"} {
+			for _, name := range []string{"workers", "liars", "colluders", "droppers", "processes"} {
 				if cfg.Orchestrators != 1 && cmd.Flags().Changed(name) {
 					return cli.Usage(fmt.Errorf("--%s cannot be combined with --orchestrators: the demo then chooses its own workers", name))
 				}
@@ -59,6 +61,7 @@ func demoCommand() *cobra.Command {
 	flags.IntVar(&cfg.Processes, "processes", 1, "number of orchestrator processes: 1, or 3 to 7 as a cluster in which one is killed and one is paused")
 	flags.IntVar(&cfg.Workers, "workers", 4, "number of honest workers")
 	flags.IntVar(&cfg.Liars, "liars", 1, "number of workers that sign wrong results")
+	flags.IntVar(&cfg.Colluders, "colluders", 2, "number of workers that sign the same wrong results: 2, or 0 to skip their pipeline")
 	flags.IntVar(&cfg.Droppers, "droppers", 1, "number of workers that drop their connection during a task")
 	flags.BoolVar(&cfg.Quick, "quick", false, "use smaller workloads and no browser tab; takes about ten seconds, and up to 30 on two busy cores")
 	return cmd

@@ -19,6 +19,7 @@ import (
 type client struct {
 	address   string
 	pipelines operatorv1connect.PipelineServiceClient
+	inputs    operatorv1connect.PipelineInputServiceClient
 	modules   operatorv1connect.ModuleServiceClient
 	events    operatorv1connect.EventServiceClient
 	workers   operatorv1connect.WorkerServiceClient
@@ -30,6 +31,7 @@ func newClient(address string) *client {
 	return &client{
 		address:   address,
 		pipelines: operatorv1connect.NewPipelineServiceClient(http.DefaultClient, address),
+		inputs:    operatorv1connect.NewPipelineInputServiceClient(http.DefaultClient, address),
 		modules:   operatorv1connect.NewModuleServiceClient(http.DefaultClient, address),
 		events:    operatorv1connect.NewEventServiceClient(http.DefaultClient, address),
 		workers:   operatorv1connect.NewWorkerServiceClient(http.DefaultClient, address),
@@ -58,7 +60,7 @@ func (d *session) submit(ctx context.Context, p *workload) error {
 	res, err := d.client.pipelines.SubmitPipeline(ctx, &operatorv1.SubmitPipelineRequest{
 		Chunks: refs,
 		Spec: &eventv1.PipelineSpec{
-			Name: p.title, NoReuse: true,
+			Name: p.title, NoReuse: true, MoreChunks: p.openInput,
 			Stages: []*eventv1.StageSpec{{
 				Name: p.program.Module(),
 				Template: &eventv1.JobSpec{

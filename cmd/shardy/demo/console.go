@@ -111,12 +111,16 @@ func (d *session) report() error {
 		fmt.Fprintf(&b, "%d outputs DIFFER from the reference.\n", wrong)
 	}
 	fmt.Fprintf(&b, "Neural network: %.2f %% of the images classified correctly.\nRendered image: %s\n\n", 100*s.Accuracy, s.Picture)
+	if c := s.Collusion; c != nil {
+		fmt.Fprintf(&b, "Colluders (%s) agreed on wrong counts of primes, which the votes accepted. The referee's sample caught them:\n%s.\n",
+			strings.Join(d.names(colluder), ", "), c.Statement)
+	}
 	if n := len(d.names(liar)); n > 0 {
 		fmt.Fprintf(&b, "Dishonest workers (%s) signed %d wrong results. These caused %d checksum mismatches, so the jobs ran on more workers\nuntil one result led by two votes. The verdicts contradicted %d dishonest and %d honest results.\n",
 			strings.Join(d.names(liar), ", "), s.LiarsContradicted, s.Mismatches, s.LiarsContradicted, s.HonestContradicted)
 	}
 	if s.Referee > 0 {
-		fmt.Fprintf(&b, "The referee decided %d jobs.\n", s.Referee)
+		fmt.Fprintf(&b, "The referee decided or corrected %d jobs.\n", s.Referee)
 	}
 	fmt.Fprintf(&b, "%d tasks were interrupted and reassigned (dropped connections, %s killed during a task, %d acknowledgement timeouts).\n",
 		s.Reassigned, s.Killed, s.AckTimeouts)

@@ -2,9 +2,9 @@
 // separate processes.
 //
 // [Run] renders an image and evaluates a neural network on workers that return wrong results,
-// disconnect and crash. [RunFederation] runs several operators that share a ledger, compares their
-// blocks and verifies their balances. Both compare every output with a reference and return an
-// error unless all are correct.
+// disconnect and crash, after it has counted primes on workers that collude. [RunFederation] runs
+// several operators that share a ledger, compares their blocks and verifies their balances. Both
+// compare every output with a reference and return an error unless all are correct.
 //
 // The demo has no privileged access to the running orchestrator. It is an ordinary client of the
 // operator API.
@@ -27,6 +27,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/gateway/agent"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // ErrFlags reports an invalid configuration. ErrWrong reports an output or balance that failed
@@ -40,11 +41,12 @@ var (
 type Config struct {
 	// DataDir must not contain an event log. If it is empty, a new temporary directory is used. The
 	// directory is kept afterwards.
-	DataDir  string
-	Workers  int   // number of honest workers
-	Liars    int   // number of workers that sign wrong results
-	Droppers int   // number of workers that disconnect during a task
-	Log      Store // location of the event log; the default is Embedded
+	DataDir   string
+	Workers   int   // number of honest workers
+	Liars     int   // number of workers that sign wrong results
+	Droppers  int   // number of workers that disconnect during a task
+	Colluders int   // number of workers that sign the same wrong results in an additional pipeline
+	Log       Store // location of the event log; the default is Embedded
 	// Processes is the number of orchestrator processes, by default 1. Several processes form a
 	// cluster and require a log server.
 	Processes int
@@ -59,7 +61,7 @@ type Config struct {
 	Binary string
 }
 
-// MaxWorkers is the largest number of worker processes in a demo.
+// MaxWorkers is the largest number of worker processes in a demo, apart from the colluders.
 const MaxWorkers = 32
 
 // Validate rejects configurations with which the demo cannot succeed. The demo kills one honest
@@ -73,6 +75,8 @@ func (c Config) Validate() error {
 		return fmt.Errorf("%w: --log %q: must be %s, %s or %s", ErrFlags, c.Log, Embedded, Memory, Server)
 	case c.Workers < 0 || c.Liars < 0 || c.Droppers < 0:
 		return fmt.Errorf("%w: the number of workers cannot be negative", ErrFlags)
+	case c.Colluders != 0 && c.Colluders != 2:
+		return fmt.Errorf("%w: --colluders %d: must be 0, or 2 for both replicas of a job; shardy dev accepts other numbers", ErrFlags, c.Colluders)
 	case c.Workers < 3:
 		return fmt.Errorf("%w: --workers %d: must be at least 3, because the demo kills one honest worker and a verdict needs two", ErrFlags, c.Workers)
 	case c.Liars > 0 && c.Workers < 4:
@@ -91,25 +95,26 @@ func (c Config) Validate() error {
 
 // Summary is the result of a demo. `shardy demo --json` prints it as its last line.
 type Summary struct {
-	Jobs               int     `json:"jobs"`
-	Verified           int     `json:"verified"`
-	DeadLettered       int     `json:"dead_lettered"`
-	WrongResults       int     `json:"wrong_results"` // verified outputs that differ from the reference
-	Mismatches         int     `json:"mismatches"`
-	Reassigned         int     `json:"reassigned"`
-	AckTimeouts        int     `json:"ack_timeouts"`
-	HonestContradicted int     `json:"honest_contradicted"`
-	LiarsContradicted  int     `json:"liars_contradicted"`
-	Referee            int     `json:"referee"` // verdicts decided by the referee
-	Accuracy           float64 `json:"accuracy"`
-	Picture            string  `json:"picture"` // path of the rendered image
-	Events             int     `json:"events"`
-	Replayed           int     `json:"replayed_commands"`
-	Divergences        int     `json:"divergences"`
-	Seconds            float64 `json:"seconds"`
-	DataDir            string  `json:"data_dir"`
-	Killed             string  `json:"killed"` // name of the worker that was killed during a task
-	*ClusterSummary            // nil with a single process
+	Jobs               int        `json:"jobs"`
+	Verified           int        `json:"verified"`
+	DeadLettered       int        `json:"dead_lettered"`
+	WrongResults       int        `json:"wrong_results"` // verified outputs that differ from the reference
+	Mismatches         int        `json:"mismatches"`
+	Reassigned         int        `json:"reassigned"`
+	AckTimeouts        int        `json:"ack_timeouts"`
+	HonestContradicted int        `json:"honest_contradicted"`
+	LiarsContradicted  int        `json:"liars_contradicted"`
+	Referee            int        `json:"referee"` // verdicts decided by the referee
+	Accuracy           float64    `json:"accuracy"`
+	Picture            string     `json:"picture"` // path of the rendered image
+	Events             int        `json:"events"`
+	Replayed           int        `json:"replayed_commands"`
+	Divergences        int        `json:"divergences"`
+	Seconds            float64    `json:"seconds"`
+	DataDir            string     `json:"data_dir"`
+	Killed             string     `json:"killed"`              // name of the worker that was killed during a task
+	Collusion          *Collusion `json:"collusion,omitempty"` // nil without colluders
+	*ClusterSummary               // nil with a single process
 }
 
 // session is the state of a running demo.
@@ -139,16 +144,20 @@ type worker struct {
 type kind string
 
 const (
-	honest  kind = "honest"
-	liar    kind = "liar"
-	dropper kind = "dropper"
+	honest   kind = "honest"
+	liar     kind = "liar"
+	colluder kind = "colluder"
+	dropper  kind = "dropper"
 )
 
 // workload is one pipeline of the demo and its results.
 type workload struct {
 	title     string
 	program   examples.Program
+	quick     bool // the program has its smaller size, even in a full demo
+	openInput bool // the pipeline is submitted as if more chunks followed
 	pipeline  string
+	completed *operatorv1.Pipeline
 	chunks    int
 	output    []byte
 	assembled []byte
@@ -214,12 +223,21 @@ func (d *session) run(ctx context.Context) error {
 	if err := d.startServer(ctx); err != nil {
 		return err
 	}
+	attacked, err := d.startCollusion(ctx)
+	if err != nil {
+		return err
+	}
 	if err := d.startWorkers(); err != nil {
 		return err
 	}
 	defer d.openTab(ctx)()
 	if err := d.awaitWorkers(ctx); err != nil {
 		return err
+	}
+	for _, p := range attacked {
+		if err := d.finishCollusion(ctx, p); err != nil {
+			return err
+		}
 	}
 	workloads := []*workload{
 		{title: "image", program: examples.NewPicture(d.cfg.Quick)},
@@ -238,6 +256,11 @@ func (d *session) run(ctx context.Context) error {
 			return err
 		}
 	}
+	return d.verify(ctx, append(attacked, workloads...))
+}
+
+// verify checks the outputs of the completed workloads, and then the log.
+func (d *session) verify(ctx context.Context, workloads []*workload) error {
 	for _, p := range workloads {
 		if err := d.collect(ctx, p); err != nil {
 			return fmt.Errorf("collect the %s: %w", p.title, err)
@@ -297,31 +320,41 @@ func (d *session) startProcess(ctx context.Context, name string, flags ...string
 }
 
 func (d *session) startWorkers() error {
-	for i, w := range d.planWorkers() {
-		key, err := agent.LoadKey(d.keyFile(w.name)) // Create the key here, so that the demo can map keys to workers.
-		if err != nil {
+	planned := d.planWorkers()
+	for _, w := range planned {
+		if err := d.startWorker(w); err != nil {
 			return err
 		}
-		w.key = hex.EncodeToString(key.Public().(ed25519.PublicKey))
-		args := []string{
-			"worker", "--server", d.gatewayAddress(i), "--key-file", d.keyFile(w.name), "--sandboxes", "1",
-			// Claiming little speed and memory keeps the benchmarks short. That suffices, because
-			// the jobs accept the lowest tier, and all workers share this machine.
-			"--mflops", "400", "--memory", "64", "--nice", "0",
-		}
-		switch w.kind {
-		case liar:
-			args = append(args, "--dishonest", "lie")
-		case dropper:
-			args = append(args, "--dishonest", "drop")
-		}
-		if w.proc, err = d.group.Start(w.name, args...); err != nil {
-			return err
-		}
-		d.workers = append(d.workers, w)
 	}
 	d.console.printf("started %d workers for %s: %d honest, %d returning wrong results, %d disconnecting during tasks",
-		len(d.workers), d.node, d.cfg.Workers, d.cfg.Liars, d.cfg.Droppers)
+		len(planned), d.node, d.cfg.Workers, d.cfg.Liars, d.cfg.Droppers)
+	return nil
+}
+
+func (d *session) startWorker(w *worker) error {
+	key, err := agent.LoadKey(d.keyFile(w.name)) // Create the key here, so that the demo can map keys to workers.
+	if err != nil {
+		return err
+	}
+	w.key = hex.EncodeToString(key.Public().(ed25519.PublicKey))
+	args := []string{
+		"worker", "--server", d.gatewayAddress(len(d.workers)), "--key-file", d.keyFile(w.name), "--sandboxes", "1",
+		// Claiming little speed and memory keeps the benchmarks short. That suffices, because
+		// the jobs accept the lowest tier, and all workers share this machine.
+		"--mflops", "400", "--memory", "64", "--nice", "0",
+	}
+	switch w.kind {
+	case liar:
+		args = append(args, "--dishonest", "lie")
+	case colluder:
+		args = append(args, "--dishonest", "collude")
+	case dropper:
+		args = append(args, "--dishonest", "drop")
+	}
+	if w.proc, err = d.group.Start(w.name, args...); err != nil {
+		return err
+	}
+	d.workers = append(d.workers, w)
 	return nil
 }
 

@@ -38,7 +38,7 @@ func (d *session) compare(ctx context.Context, workloads []*workload) error {
 				d.sum.WrongResults++
 			}
 		}
-		committed, err := examples.Reference(p.program.Module(), d.cfg.Quick)
+		committed, err := examples.Reference(p.program.Module(), d.cfg.Quick || p.quick)
 		if err != nil {
 			return err
 		}
@@ -102,7 +102,7 @@ func (d *session) countEvents(ctx context.Context) error {
 	if err := stream.Err(); err != nil {
 		return fmt.Errorf("read the log: %w", err)
 	}
-	d.sum.Verified, d.sum.DeadLettered, d.sum.Mismatches = c.verified, c.deadLettered, c.mismatches
+	d.sum.Verified, d.sum.DeadLettered, d.sum.Mismatches = len(c.verified), c.deadLettered, c.mismatches
 	d.sum.Reassigned, d.sum.AckTimeouts, d.sum.Referee = c.stripped, c.ackTimeouts, c.referee
 	d.sum.HonestContradicted, d.sum.LiarsContradicted = c.contradicted[honest], c.contradicted[liar]
 	return nil
@@ -112,10 +112,10 @@ func (d *session) countEvents(ctx context.Context) error {
 // the demo's pipelines, and not those of ringers, the jobs with which the orchestrator tests its
 // workers.
 type eventCounts struct {
-	own          map[string]bool              // streams of the pipelines' jobs
+	own          map[string]chunkID           // by the streams of the pipelines' jobs
 	kinds        map[string]kind              // by hexadecimal worker key
 	replicas     map[string]map[uint32]string // worker key by job stream and slot
-	verified     int
+	verified     map[chunkID]bool             // a chunk has several verdicts if it is corrected or recomputed
 	deadLettered int
 	mismatches   int
 	stripped     int
@@ -124,8 +124,19 @@ type eventCounts struct {
 	contradicted map[kind]int
 }
 
+type chunkID struct {
+	pipeline string
+	index    uint32
+}
+
 func newEventCounts(workers []*worker) *eventCounts {
-	c := &eventCounts{own: map[string]bool{}, kinds: map[string]kind{}, replicas: map[string]map[uint32]string{}, contradicted: map[kind]int{}}
+	c := &eventCounts{
+		own:          map[string]chunkID{},
+		kinds:        map[string]kind{},
+		replicas:     map[string]map[uint32]string{},
+		verified:     map[chunkID]bool{},
+		contradicted: map[kind]int{},
+	}
 	for _, w := range workers {
 		c.kinds[w.key] = w.kind
 	}
@@ -141,9 +152,10 @@ func (c *eventCounts) add(e *operatorv1.Event) error {
 		return fmt.Errorf("%s/%d: %w", e.Stream, e.Revision, err)
 	}
 	if f, ok := f.(*eventv1.JobSubmitted); ok && f.Spec.GetPipeline() != "" && f.Spec.GetKind() == eventv1.JobKind_JOB_KIND_STANDARD {
-		c.own[e.Stream] = true
+		c.own[e.Stream] = chunkID{pipeline: f.Spec.Pipeline, index: f.Spec.Chunk}
 	}
-	if strings.HasPrefix(e.Stream, "job-") && !c.own[e.Stream] {
+	chunk, own := c.own[e.Stream]
+	if strings.HasPrefix(e.Stream, "job-") && !own {
 		return nil
 	}
 	switch f := f.(type) {
@@ -153,7 +165,7 @@ func (c *eventCounts) add(e *operatorv1.Event) error {
 		}
 		c.replicas[e.Stream][f.Slot] = hex.EncodeToString(f.Worker)
 	case *eventv1.TaskVerified:
-		c.verified++
+		c.verified[chunk] = true
 		c.blame(e.Stream, f.Contradicted)
 		if f.Basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE {
 			c.referee++

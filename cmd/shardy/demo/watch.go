@@ -97,6 +97,8 @@ func (d *session) follow(ctx context.Context, p *workload, each func(settled uin
 		switch now.State {
 		case operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
 			d.console.progress(p.title, p.chunks, p.chunks)
+			d.console.printf("%s: %s", p.title, now.Statement)
+			p.completed = now
 			return nil
 		case operatorv1.PipelineState_PIPELINE_STATE_FAILED, operatorv1.PipelineState_PIPELINE_STATE_CANCELLED:
 			return fmt.Errorf("%w: the %s ended as %s: %s", ErrWrong, p.title, now.State, now.Detail)

@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/cmd/shardy/demo"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
@@ -54,6 +55,11 @@ func TestQuickDemo(t *testing.T) {
 		if n, ok := sum[name].(float64); !ok || !good(n) {
 			t.Errorf("summary field %s has the unexpected value %v", name, sum[name])
 		}
+	}
+	var typed demo.Summary
+	r.JSON(t, &typed)
+	if c := typed.Collusion; c == nil || c.Caught != 2 || c.Recomputed == 0 || c.Replaced == 0 || !strings.Contains(c.Statement, "caught 2 workers") {
+		t.Errorf("the colluders were not caught, or their chunks not recomputed: %+v", c)
 	}
 	imageData, err := os.ReadFile(fmt.Sprint(sum["picture"]))
 	if err != nil {
@@ -107,7 +113,7 @@ func TestDemoRejectsInvalidFlags(t *testing.T) {
 	soaktest.SkipShort(t)
 	for _, args := range []string{
 		"--workers 2", "--workers 3 --liars 1", "--liars 5", "--workers -1", "--liars -1", "--droppers -1", "--workers 40",
-		"--workers many", "--no-such-flag", "surprise",
+		"--colluders 1", "--colluders -2", "--workers many", "--no-such-flag", "surprise",
 	} {
 		dir := filepath.Join(t.TempDir(), "demo")
 		r := site.Command(t, nil, append([]string{"demo", "--data-dir", dir}, strings.Fields(args)...)...)
