@@ -1,7 +1,6 @@
 package dispatch
 
 import (
-	"container/list"
 	"encoding/binary"
 	"slices"
 )
@@ -24,15 +23,21 @@ type reservation struct {
 	group   *workerGroup
 	queue   *queue
 	account *account
-	sinceUs int64
-	at      int           // index in group.reserved
-	element *list.Element // in queue.reserved
+	// dueUs is when it becomes overdue. Reservations are served in this order, so those of tenants with short tasks
+	// overtake those with long ones. Shares and priorities have decided which jobs were started.
+	dueUs   int64
+	groupAt int // index in group.reserved
+	queueAt int // index in queue.reserved
 }
 
-func (r *reservation) setIndex(i int) { r.at = i }
+func (r *reservation) setIndex(i int)             { r.groupAt = i }
+func (r *reservation) before(o *reservation) bool { return r.dueUs < o.dueUs }
 
-// before orders the reservations of a group by age. Priorities have decided which jobs were started.
-func (r *reservation) before(o *reservation) bool { return r.sinceUs < o.sinceUs }
+// A queuedReservation is a reservation as an element of queue.reserved.
+type queuedReservation struct{ *reservation }
+
+func (r queuedReservation) setIndex(i int)                  { r.queueAt = i }
+func (r queuedReservation) before(o queuedReservation) bool { return r.dueUs < o.dueUs }
 
 func (c *workerGroup) isFull() bool { return int64(len(c.reserved)) >= max(minReservations, c.credits) }
 
@@ -144,8 +149,9 @@ func (m *Matcher) placeByLottery(j *job, q *queue, b *exclusions, s census, rule
 func (m *Matcher) reserve(j *job, c *workerGroup) {
 	m.leaveFlow(j)
 	q := m.queue(requirementOf(j))
-	r := &reservation{job: j, group: c, queue: q, account: m.shares.account(j.terms.tenant, m.nowUs), sinceUs: m.nowUs}
-	r.element = q.reserved.PushBack(r)
+	r := &reservation{job: j, group: c, queue: q, account: m.shares.account(j.terms.tenant, m.nowUs)}
+	r.dueUs = m.nowUs + max(minReservationUs, 2*r.account.meanUs)
+	q.reserved.push(queuedReservation{r})
 	r.account.jobs++
 	q.jobs++
 	j.reservation = r
@@ -160,10 +166,10 @@ func (m *Matcher) unreserve(j *job) {
 		return
 	}
 	j.reservation = nil
-	r.queue.reserved.Remove(r.element)
+	r.queue.reserved.remove(r.queueAt)
 	r.queue.jobs--
 	r.account.jobs--
-	r.group.reserved.remove(r.at)
+	r.group.reserved.remove(r.groupAt)
 	r.group.refresh()
 }
 
@@ -192,15 +198,14 @@ func (m *Matcher) placeReserved(placed []Placement, head uint64, limit int) []Pl
 
 // placeOverdue draws again, among the free groups, for the queue's reserved slots that should wait no longer.
 func (m *Matcher) placeOverdue(placed []Placement, q *queue, head uint64, limit int) []Placement {
-	for q.reserved.Len() > 0 && len(placed) < limit {
-		r := q.reserved.Front().Value.(*reservation)
+	for len(q.reserved) > 0 && len(placed) < limit {
+		r := q.reserved[0]
 		s := m.census(q)
-		overdue := m.nowUs-r.sinceUs >= max(minReservationUs, 2*r.account.meanUs)
-		if s.limited && !s.mostFree() && !(overdue && s.manyFree()) {
+		if s.limited && !s.mostFree() && (m.nowUs < r.dueUs || !s.manyFree()) {
 			break
 		}
 		m.unreserve(r.job)
-		if s.limited {
+		if s.limited && q.idle > 0 {
 			b := r.job.exclusions()
 			if p, ok := m.placeByLottery(r.job, q, &b, s, enterIfFree, head); ok {
 				placed = append(placed, p)
@@ -211,10 +216,16 @@ func (m *Matcher) placeOverdue(placed []Placement, q *queue, head uint64, limit 
 	return placed
 }
 
+// Awaited reports whether a slot has been drawn for a worker's network and waits for it.
+func (m *Matcher) Awaited(key []byte) bool {
+	w := m.workers[string(key)]
+	return w != nil && w.peers != nil && len(w.peers.reserved) > 0
+}
+
 // Reserved returns the number of jobs that wait for a drawn worker.
 func (m *Matcher) Reserved() (jobs int) {
 	for _, q := range m.order {
-		jobs += q.reserved.Len()
+		jobs += len(q.reserved)
 	}
 	return jobs
 }

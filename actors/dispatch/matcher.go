@@ -111,8 +111,11 @@ type Matcher struct {
 	counts          counts
 	watch           watch
 	fleet           *fleet
-	freed           []*workerGroup // groups that may have both a reservation and a free credit
-	entropy         uint64         // the state of the lottery's generator, which depends on all earlier seeds
+	freed           []*workerGroup  // groups that may have both a reservation and a free credit
+	entropy         uint64          // the state of the lottery's generator, which depends on all earlier seeds
+	kernels         map[string]bool // by module; see Classify
+	peers           int             // see SetClassesElsewhere
+	elsewhere       []Class
 
 	// key is the secret from which the placements' seeds are derived; unused if opening, its serial
 	// number, is 0.
@@ -135,6 +138,7 @@ func New(cfg Config) *Matcher {
 		queues:    make(map[requirement]*queue),
 		terms:     make(map[termsKey]*terms),
 		fleet:     newFleet(),
+		kernels:   make(map[string]bool),
 		shares:    newShares(),
 		dataCache: newDataCache(),
 		watch:     watch{workers: make(map[string]*progress), cohorts: make(map[cohortKey]*cohort)},

@@ -19,6 +19,7 @@ import (
 type model struct {
 	workers map[string]*modelWorker
 	jobs    map[string]*modelJob
+	limited bool // the fleet has quotas and a lottery, so a slot may wait beside an idle worker
 }
 
 type modelWorker struct {
@@ -225,7 +226,7 @@ func (m *model) check(t *rapid.T, p dispatch.Placement) {
 		t.Fatalf("%s/%d was placed with %s, which is not eligible", p.Job, p.Slot, w.Key)
 	}
 	for id, o := range m.jobs {
-		if m.placeable(o) && mustPrecede(o, j) {
+		if !m.limited && m.placeable(o) && mustPrecede(o, j) {
 			t.Fatalf("%s was served before %s", p.Job, id)
 		}
 	}
@@ -406,7 +407,7 @@ func (s *system) match(t *rapid.T, limit int) {
 		}
 		s.model.check(t, p)
 	}
-	if len(placed) == limit {
+	if len(placed) == limit || s.model.limited {
 		return
 	}
 	for id, j := range s.model.jobs {
@@ -508,5 +509,41 @@ func TestNoTenantStarves(t *testing.T) {
 				t.Fatalf("served %v", served)
 			}
 		}
+	})
+}
+
+// With quotas and the lottery a slot may wait beside an idle worker, but not once all tasks have ended.
+func TestLargeFleetPlacesEverySlotWithAnEligibleWorker(t *testing.T) {
+	rapid.Check(t, func(t *rapid.T) {
+		cfg := dispatch.Config{MaxCredits: 3}
+		s := &system{a: dispatch.New(cfg), b: dispatch.New(cfg), model: newModel()}
+		s.model.limited = true
+		for i := range rapid.IntRange(5, 7).Draw(t, "permanent workers") {
+			w := worker(fmt.Sprint("p", i))
+			w.Credits = 1
+			w.SharedData = true
+			s.both(func(m *dispatch.Matcher) { m.Ready(w) })
+			s.model.workers[string(w.Key)] = &modelWorker{Worker: w, connected: true}
+		}
+		actions := s.actions()
+		actions[""] = s.checkStats
+		actions["explain"] = func(t *rapid.T) { s.a.Explain(rapid.SampledFrom(ids).Draw(t, "job")) }
+		t.Repeat(actions)
+		s.both(func(m *dispatch.Matcher) { m.Advance(60_000_000) })
+		for range 3*len(ids) + 1 {
+			for _, id := range ids {
+				for slot := range uint32(3) {
+					if j := s.model.jobs[id]; j != nil && j.held[slot] != nil {
+						h := j.held[slot].Holder
+						s.both(func(m *dispatch.Matcher) { m.Release(actors.Release{Job: id, Holder: h, Returned: true}) })
+						s.model.release(id, h, true)
+					}
+				}
+			}
+			s.match(t, 1000)
+		}
+		s.model.limited = false
+		s.match(t, 1000)
+		s.checkStats(t)
 	})
 }

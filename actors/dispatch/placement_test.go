@@ -177,13 +177,77 @@ func TestHonestFleetsStayBusy(t *testing.T) {
 				ratio := finished(eventv1.JobKind_JOB_KIND_STANDARD) / finished(eventv1.JobKind_JOB_KIND_STRESS)
 				t.Logf("%.3f", ratio)
 				least := 0.95
-				if name == "very unequal" { // A core counts for at most twice the median.
+				switch name {
+				case "very unequal": // A core counts for at most twice the median.
 					least = 0.85
+				case "stalled machines": // Nothing times out here, so the other replicas of their jobs are wasted.
+					least = 0.9
 				}
 				if ratio < least {
 					t.Errorf("the fleet finished less than %v of the reference", least)
 				}
 			})
 		}
+	}
+}
+
+// finishedIn returns the jobs of one replica that a fleet finishes in 20 mean task times.
+func finishedIn(populate func(*simulation)) int {
+	s := newSimulation(1, workload{chunks: math.MaxInt, replicas: 1})
+	populate(s)
+	s.run(20 * taskUs)
+	return s.finished
+}
+
+// Twenty ordinary workers finish 400 jobs, and one that is 32 times as fast could finish 640.
+func TestSpeedCountsOnlyIfMeasuredOrTrusted(t *testing.T) {
+	withGPU := func(kernel bool) func(*simulation) {
+		return func(s *simulation) {
+			mixed(20, 1, func(w *machine) { w.speed, w.GPUMops = 32, 64_000 })(s)
+			s.after(1, func() { s.Classify(s.Unclassified(), kernel) })
+		}
+	}
+	for name, c := range map[string]struct {
+		populate func(*simulation)
+		counts   bool
+	}{
+		"claimed cores":        {mixed(20, 1, func(w *machine) { w.Cores, w.Credits = 32, 64 }), false},
+		"proven cores":         {mixed(20, 1, large(32, 1)), true},
+		"GPU for a kernel":     {withGPU(true), true},
+		"GPU for other module": {withGPU(false), false},
+		"independent pool":     {mixed(20, 1, func(w *machine) { w.speed, w.Independent = 32, true }), true},
+	} {
+		if n := finishedIn(c.populate); c.counts && n < 950 || !c.counts && n > 450 {
+			t.Errorf("%s: %d jobs have finished", name, n)
+		}
+	}
+}
+
+func TestBeingMeasuredFirstIsNoAdvantage(t *testing.T) {
+	s := newSimulation(1, workload{chunks: 5000, replicas: 2})
+	s.onTask = (*simulation).answer
+	s.add(18, func(w *machine) { w.Cores, w.Credits = 8, 9 })
+	s.add(2, func(w *machine) {
+		large(8, 1)(w)
+		colluder(w)
+	})
+	s.run(math.MaxInt64)
+	if s.captured > 100 {
+		t.Errorf("the colluders captured %d of 5000 jobs", s.captured)
+	}
+}
+
+func TestFewWorkersWaitBrieflyForAPausedFleet(t *testing.T) {
+	s := newSimulation(1, workload{})
+	s.add(20, nil)
+	for _, w := range s.machines[2:] {
+		s.Credits(w.Key, 0)
+	}
+	s.Seek(seek("j", 0, 1))
+	if placed := s.Match(0, 4_999_999, 9); len(placed) != 0 {
+		t.Fatalf("placed %s during the pause", formatPlacements(placed))
+	}
+	if placed := s.Match(0, 5_000_000, 9); len(placed) != 2 {
+		t.Fatalf("placed %q after the pause, want both slots", formatPlacements(placed))
 	}
 }

@@ -1,7 +1,6 @@
 package dispatch
 
 import (
-	"container/list"
 	"encoding/binary"
 	"math/bits"
 	"slices"
@@ -33,6 +32,7 @@ func requirementOf(j *job) requirement {
 		referee:    j.terms.kind == eventv1.JobKind_JOB_KIND_CHECK && j.terms.only == "",
 		pool:       j.terms.pool,
 		started:    j.started(),
+		kernel:     j.terms.kernel,
 		unverified: j.terms.kind == eventv1.JobKind_JOB_KIND_CHECK || j.terms.kind == eventv1.JobKind_JOB_KIND_STRESS,
 	}
 }
@@ -64,8 +64,9 @@ type queue struct {
 	parked  []*flow // flows that no idle worker may serve; they return to their lanes when that may have changed
 	jobs    int     // those in flows and those with a reservation
 
-	reserved list.List // of *reservation, oldest first
-	deferred bool      // a flow was parked although it has an idle worker, which had no turn
+	elsewhere int64 // the networks at other cluster members that meet the requirement, in multiples of 1/unit
+	reserved  heap[queuedReservation]
+	deferred  bool // a flow was parked although it has an idle worker, which had no turn
 }
 
 // A lane holds the flows of one tenant in one queue.
@@ -186,6 +187,7 @@ func (m *Matcher) queue(n requirement) *queue {
 	m.queues[n] = q
 	m.order = append(m.order, q)
 	m.linkQueue(q)
+	m.countElsewhere(q)
 	return q
 }
 

@@ -107,6 +107,12 @@ func (m *Matcher) charge(c *workerGroup) {
 	c.refresh()
 }
 
+// grantTurn adds a token unless the group has one. A loan comes with a token, because it has cost a turn at its lender.
+func (c *workerGroup) grantTurn() {
+	c.due = min(c.due, max(c.due-1/float64(c.tally.power), c.bucket.clock))
+	c.refresh()
+}
+
 // earn distributes the tokens for one placement among the groups that can serve the queue.
 func (q *queue) earn(s census) { q.advance(quotaSlack / float64(s.power)) }
 

@@ -12,6 +12,7 @@ type terms struct {
 	termsKey
 	shared []*eventv1.BlobRef // the blobs of the job's shared data, whose hash is termsKey.data
 	cohort *cohort            // caches watch.cohortOf
+	kernel bool               // see Matcher.Classify
 }
 
 // termsKey is the comparable part of terms.
@@ -60,6 +61,7 @@ func (m *Matcher) termsOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *terms {
 		t = &terms{termsKey: c, shared: spec.GetShared()}
 		m.terms[c] = t
 	}
+	t.kernel = t.kernel || m.kernels[c.module]
 	return t
 }
 

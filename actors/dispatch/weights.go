@@ -14,13 +14,11 @@ const (
 	unit = 1 << 10
 	// maxSpeedup is the most that a core counts for, as a multiple of the median core.
 	maxSpeedup = 2
-	// gpuMopsPerCore is the measured speed at which a GPU counts as one core.
-	gpuMopsPerCore = 2000
-	// maxGPUDoublings limits the factor by which a GPU multiplies the weight of its worker.
-	maxGPUDoublings = 12
 	// pauseGraceUs is how long a network still counts as a part of the fleet after its credits have fallen to zero. New
 	// workers reach the limit of their trials together, and the first two to continue must not get all waiting jobs.
 	pauseGraceUs = 5_000_000
+	// measurementChanges is the number of changes for which a new Throughput counts. They are rare and matter more.
+	measurementChanges = 64
 	// maxDebtors is the number of absent networks whose debts are remembered.
 	maxDebtors = 64 << 10
 )
@@ -29,6 +27,12 @@ const (
 type Throughput struct {
 	Cores     uint32 // the number of challenges that ran in parallel
 	FuelPerMs uint64 // their total speed
+	Partial   bool   // the workers also had tasks, so they may have more cores
+}
+
+// Exceeds reports whether t proves more than o.
+func (t Throughput) Exceeds(o Throughput) bool {
+	return t.Cores > o.Cores || t.Cores == o.Cores && t.FuelPerMs > o.FuelPerMs
 }
 
 // A network holds the available workers that share an address prefix or, if they have none, an owner. A worker with
@@ -72,6 +76,9 @@ type fleet struct {
 	// from the median to the 80th percentile, which a small minority cannot move.
 	medianSpeed, highSpeed uint64
 	medianCredits          uint64 // per core
+	// medianCores is the median over the networks whose cores are known. A claim up to it needs no proof, so that the
+	// networks that are measured first have no advantage.
+	medianCores float64
 
 	pauses      list.List // of pause, oldest first
 	pauseOf     map[identity]*list.Element
@@ -132,22 +139,38 @@ func (f *fleet) leave(c *workerGroup) {
 func (f *fleet) include(w *worker) {
 	n := w.peers.network
 	n.fuelPerMs = max(n.fuelPerMs, w.fuelPerMs)
-	if w.throughput.FuelPerMs > n.throughput.FuelPerMs {
+	if w.throughput.Exceeds(n.throughput) {
 		n.throughput = w.throughput
+		if !w.cap.borrowed {
+			f.changes += measurementChanges
+		}
 	}
 	f.weigh(n)
 }
 
+func (n *network) claimedCores() (cores int64) {
+	for _, c := range n.groups {
+		cores += c.claimedCores
+	}
+	return cores
+}
+
+func (f *fleet) speed(n *network) float64 {
+	return float64(min(max(n.fuelPerMs, f.medianSpeed), f.highSpeed))
+}
+
+// provenCores converts a network's throughput to cores. The number of parallel challenges alone proves nothing, because
+// one core can pose as many slow ones. It limits the effect of noise: with one or two, speed adds nothing.
+func (f *fleet) provenCores(n *network) float64 {
+	parallel := min(int64(n.throughput.Cores), n.claimedCores())
+	return max(min(float64(n.throughput.FuelPerMs)/f.speed(n), float64((parallel-1)*maxSpeedup)), 1)
+}
+
 // weigh computes the weights of a network, and divides them between its groups.
 func (f *fleet) weigh(n *network) {
-	var claimed int64
-	for _, c := range n.groups {
-		claimed += c.claimedCores
-	}
-	speed := float64(min(max(n.fuelPerMs, f.medianSpeed), f.highSpeed))
-	// The number of cores alone proves nothing, because one core can pose as many slow ones.
-	parallel := min(int64(n.throughput.Cores), claimed)
-	cores := max(min(float64(n.throughput.FuelPerMs)/speed, float64(1+(parallel-1)*maxSpeedup)), 1)
+	claimed := n.claimedCores()
+	speed := f.speed(n)
+	cores := max(f.provenCores(n), min(float64(claimed), f.medianCores))
 	for _, c := range n.groups {
 		part := unit * float64(c.claimedCores) / float64(claimed)
 		c.setWeights(max(int64(part), 1), max(int64(part*cores), 1), max(int64(part*cores*speed/float64(f.medianSpeed)), 1))
@@ -170,16 +193,26 @@ func (f *fleet) calibrate() {
 	slices.Sort(credits)
 	last := len(f.all) - 1
 	f.medianCredits = credits[last/2]
-	median := speeds[last/2]
-	high := max(min(speeds[last*4/5], median*maxSpeedup), median)
-	if median == f.medianSpeed && high == f.highSpeed {
-		return
-	}
-	f.medianSpeed = median
-	f.highSpeed = high
+	f.medianSpeed = speeds[last/2]
+	f.highSpeed = max(min(speeds[last*4/5], f.medianSpeed*maxSpeedup), f.medianSpeed)
+	f.medianCores = f.findMedianCores()
 	for _, n := range f.all {
 		f.weigh(n)
 	}
+}
+
+func (f *fleet) findMedianCores() float64 {
+	var known []float64
+	for _, n := range f.all {
+		if n.claimedCores() == 1 || n.throughput.Cores > 0 && !n.throughput.Partial {
+			known = append(known, f.provenCores(n))
+		}
+	}
+	if len(known) == 0 {
+		return 1
+	}
+	slices.Sort(known)
+	return known[(len(known)-1)/2]
 }
 
 // beginPause keeps counting a network that has just lost its last available worker.
@@ -207,64 +240,4 @@ func (f *fleet) expirePauses(nowUs int64) {
 	for e := f.pauses.Front(); e != nil && e.Value.(pause).untilUs <= nowUs; e = f.pauses.Front() {
 		f.endPause(e.Value.(pause).id)
 	}
-}
-
-// gpuDoublings returns the binary logarithm of the factor by which a worker's GPU is faster than all of its cores.
-func gpuDoublings(w Worker) uint8 {
-	return min(sizeClassFloor(w.GPUMops/gpuMopsPerCore/uint64(max(w.Cores, 1))/2), maxGPUDoublings)
-}
-
-// factor returns the multiplier of a bucket's weights for the queue's jobs.
-func (q *queue) factor(p *bucket) int64 {
-	if q.need.kernel {
-		return 1 << p.cap.gpu
-	}
-	return 1
-}
-
-// minNetworks is the size of the smallest fleet with quotas and a lottery. In a smaller one, two accomplices are a third
-// of the networks, for which these rules give no protection.
-const minNetworks = 7
-
-// A census describes the networks that can serve a queue.
-type census struct {
-	tally
-	absent  int64 // the part of tally.networks that is in no bucket
-	turns   int   // the number of groups that have a turn
-	limited bool  // quotas and the lottery apply
-}
-
-func (m *Matcher) census(q *queue) (s census) {
-	if q.need.unverified {
-		return census{}
-	}
-	for _, p := range q.buckets {
-		if p.cap.independent {
-			return census{}
-		}
-		t := p.tally
-		t.cores *= q.factor(p)
-		t.power *= q.factor(p)
-		s.add(t, 1)
-		s.turns += len(p.turns)
-	}
-	for c, n := range m.fleet.pausedByCap {
-		if c.meets(q.need) {
-			s.absent += n * unit
-		}
-	}
-	s.networks += s.absent
-	s.limited = s.networks > (minNetworks-1)*unit
-	return s
-}
-
-// manyFree reports whether so many networks have a free credit that they need not wait for the others.
-func (s census) manyFree() bool { return 3*s.free >= s.networks }
-
-// mostFree reports whether the networks with a free credit are a fair sample of all.
-func (s census) mostFree() bool { return 5*s.free >= 4*s.networks }
-
-// permits reports whether a slot of the queue may be placed now.
-func (s census) permits(q *queue) bool {
-	return !s.limited || 2*s.absent <= s.networks && (q.need.started || s.turns > 0 || s.manyFree())
 }

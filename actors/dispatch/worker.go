@@ -32,21 +32,30 @@ type Worker struct {
 	Throughput Throughput
 }
 
+// claimedCores returns the upper limit on the worker's cores. A loan states no claim.
+func (w Worker) claimedCores() int64 {
+	if w.Borrowed {
+		return int64(max(w.Throughput.Cores, 1))
+	}
+	return int64(max(w.Cores, 1))
+}
+
 type worker struct {
-	key        string
-	group      string
-	cap        capacity
-	fuelPerMs  uint64
-	mflops     uint64
-	credits    uint32
-	inflight   uint32
-	queuedMs   uint64 // predicted total run time of the slots that it holds
-	cores      int
-	throughput Throughput
-	progress   *progress // nil until a worker with this key has received a task
-	connected  bool
-	draining   bool
-	gone       bool // its session has ended; a later session of the same worker gets a new worker struct
+	key          string
+	group        string
+	cap          capacity
+	fuelPerMs    uint64
+	mflops       uint64
+	credits      uint32
+	inflight     uint32
+	queuedMs     uint64 // predicted total run time of the slots that it holds
+	cores        int
+	claimedCores int64 // at least 1
+	throughput   Throughput
+	progress     *progress // nil until a worker with this key has received a task
+	connected    bool
+	draining     bool
+	gone         bool // its session has ended; a later session of the same worker gets a new worker struct
 
 	quarantined, hasOwner bool // see Worker
 
@@ -143,7 +152,8 @@ func (m *Matcher) Ready(r Worker) {
 	}
 	class := capacityOf(r)
 	cores := int(min(r.Cores, m.cfg.MaxCredits))
-	if class != w.cap || r.Group != w.group || cores != w.cores {
+	claimed := r.claimedCores()
+	if class != w.cap || r.Group != w.group || claimed != w.claimedCores {
 		m.removeFromBucket(w)
 	}
 	if w.connected {
@@ -156,6 +166,7 @@ func (m *Matcher) Ready(r Worker) {
 	w.quarantined, w.hasOwner = r.Quarantined, r.HasOwner
 	w.cap = class
 	w.cores = cores
+	w.claimedCores = claimed
 	w.fuelPerMs = r.FuelPerMs
 	w.mflops = r.MFlops
 	w.throughput = r.Throughput
@@ -172,6 +183,9 @@ func (m *Matcher) Ready(r Worker) {
 		m.counts.draining++
 	}
 	m.updateAvailability(w)
+	if r.Borrowed && w.peers != nil {
+		w.peers.grantTurn()
+	}
 }
 
 func capacityOf(r Worker) capacity {
@@ -296,7 +310,7 @@ func (m *Matcher) addToBucket(w *worker) {
 	}
 	w.peers, w.memberAt, w.idleAt = c, len(c.members), -1
 	c.members = append(c.members, w)
-	c.claimedCores += int64(max(w.cores, 1))
+	c.claimedCores += w.claimedCores
 	c.credits += int64(w.credits)
 	m.fleet.include(w)
 }
@@ -317,7 +331,7 @@ func (m *Matcher) removeFromBucket(w *worker) {
 	c.members[last] = nil
 	c.members = c.members[:last]
 	w.peers = nil
-	c.claimedCores -= int64(max(w.cores, 1))
+	c.claimedCores -= w.claimedCores
 	c.credits -= int64(w.credits)
 	m.fleet.changes++
 	p := c.bucket

@@ -220,11 +220,12 @@ type Host struct {
 	observers atomic.Pointer[[]*observer] // copy-on-write; writers hold observeMu
 	observeMu sync.Mutex
 
-	health    *health
-	fenced    chan struct{} // closed when another process has taken over
-	fenceOnce sync.Once
-	head      atomic.Uint64 // the highest log position that this host has appended
-	started   time.Time
+	health      *health
+	fenced      chan struct{} // closed when another process has taken over
+	fenceOnce   sync.Once
+	head        atomic.Uint64 // the highest log position that this host has appended
+	usesWeights atomic.Bool   // see UsesWeights
+	started     time.Time
 	// Deadlines restored from the log do not expire before graceEnd. It is nil if no job was restored.
 	graceEnd atomic.Pointer[time.Time]
 	wall     func() time.Time // the wall clock, which tests replace

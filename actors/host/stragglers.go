@@ -25,6 +25,7 @@ func (h *Host) runStragglerTimer() {
 		if err != nil {
 			return
 		}
+		h.updateWeights()
 		for _, id := range unmeasured {
 			results := h.neighbourResults(id)
 			h.toDispatcher(&dispatchQuery{func(d *dispatcher) { d.matcher.Measured(id, results) }})

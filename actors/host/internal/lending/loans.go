@@ -87,13 +87,14 @@ type loan struct {
 // it, by the ID of that job.
 type announcement struct {
 	barred  map[string][]actors.Holder
+	classes []*clusterv1.WorkerClass // the member's workers
 	expires time.Time
 }
 
 // The intervals and limits of lending. TickInterval is the interval at which Tick must be called.
 const (
 	TickInterval     = 50 * time.Millisecond
-	announceInterval = 500 * time.Millisecond // between announcements, while slots wait or loans are held
+	announceInterval = 500 * time.Millisecond // between announcements, while the member has waiting slots, loans or workers
 	// leaseTime is how long a loan, an announcement of waiting slots, or a report of an eligible
 	// worker stays valid without renewal.
 	leaseTime = 3 * time.Second
@@ -122,6 +123,7 @@ func (l *Loans) Tick(now time.Time) {
 	l.returnOverdue(now)
 	l.expire(now)
 	l.orphans.release()
+	l.updateClasses()
 	l.announce(now)
 }
 
@@ -141,7 +143,7 @@ func (l *Loans) announce(now time.Time) {
 		since[w.Slot] = at
 	}
 	satisfied := len(wants) == 0 && len(l.wanted) > 0
-	due := len(wants)+len(l.borrowed) > 0 && now.Sub(l.announcedAt) >= announceInterval
+	due := len(wants)+len(l.borrowed)+len(l.local) > 0 && now.Sub(l.announcedAt) >= announceInterval
 	if !hasNew && !satisfied && !due {
 		return
 	}
@@ -158,8 +160,9 @@ func (l *Loans) announce(now time.Time) {
 	for _, b := range l.borrowed {
 		held[b.lender] = append(held[b.lender], b.loans...)
 	}
+	classes := l.localClasses()
 	for _, p := range l.peers {
-		l.host.Send(p, &clusterv1.Borrow{Wants: announced, Loans: held[p]})
+		l.host.Send(p, &clusterv1.Borrow{Wants: announced, Loans: held[p], Classes: classes})
 	}
 }
 
@@ -257,11 +260,8 @@ func (l *Loans) HandleLend(from string, m *clusterv1.Lend) {
 			l.host.SetLender(x.Worker, from)
 		}
 		b.loans = append(b.loans, x.Id)
-		b.worker = dispatch.Worker{
-			Key: x.Worker, Group: x.Group, Tier: x.Tier, MemoryBytes: x.MemoryBytes, ChunkBytes: x.ChunkBytes, MFlops: x.Mflops,
-			FuelPerMs: x.FuelPerMs, Credits: uint32(len(b.loans)), SharedData: x.SharedData, Referee: x.Referee,
-			Pool: x.Pool, Exclusive: x.Exclusive, Borrowed: true,
-		}
+		b.worker = workerOf(x)
+		b.worker.Credits = uint32(len(b.loans))
 		l.matcher.Ready(b.worker)
 	}
 }
@@ -330,7 +330,7 @@ func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 			l.matcher.Forget(name)
 		}
 	}
-	l.announced[from] = &announcement{barred, expires}
+	l.announced[from] = &announcement{barred: barred, classes: m.Classes, expires: expires}
 	if len(answer.May)+len(answer.Ended)+len(answer.ServedPools) > 0 {
 		l.host.Send(from, answer)
 	}
@@ -359,10 +359,7 @@ func (l *Loans) Lend(p dispatch.Placement) {
 	l.matcher.Drop(p.Job)
 	l.matcher.Hold(actors.Hold{Job: name, Spec: charged, Holder: actors.Holder{Worker: w.Key, Group: w.Group}})
 	l.lent[l.lastLoanID] = &loan{borrower: to, worker: w.Key, job: name, expires: time.Now().Add(leaseTime)}
-	l.host.Send(to, &clusterv1.Lend{Loans: []*clusterv1.Loan{{
-		Id: l.lastLoanID, Worker: w.Key, Group: w.Group, Tier: w.Tier, MemoryBytes: w.MemoryBytes, ChunkBytes: w.ChunkBytes, Mflops: w.MFlops,
-		FuelPerMs: w.FuelPerMs, SharedData: w.SharedData, Referee: w.Referee, Pool: w.Pool, Exclusive: w.Exclusive,
-	}}})
+	l.host.Send(to, &clusterv1.Lend{Loans: []*clusterv1.Loan{loanOf(l.lastLoanID, w)}})
 }
 
 // HandleGiveBack ends the loans that a borrower has returned.
@@ -399,13 +396,14 @@ func (l *Loans) returnAll(worker []byte) {
 }
 
 // AttemptEnded must be called when an attempt has freed a credit of its worker. If the worker is
-// borrowed, it returns a loan that is overdue, which a backlog would otherwise never leave idle.
+// borrowed, it returns a loan that is overdue, which a backlog would otherwise never leave idle. It
+// keeps the loan while a slot that was drawn for the worker waits.
 //
 // It also returns a loan if the attempt had no result. The worker may have disconnected from its
 // lender. If the loan were kept, the slot could be dispatched to that worker again and again, and
 // use up its attempts within milliseconds.
 func (l *Loans) AttemptEnded(r actors.Release) {
-	if b := l.borrowed[string(r.Holder.Worker)]; b != nil && (!r.Returned || b.overdue > 0) {
+	if b := l.borrowed[string(r.Holder.Worker)]; b != nil && (!r.Returned || b.overdue > 0 && !l.matcher.Awaited(r.Holder.Worker)) {
 		l.returnOne(r.Holder.Worker)
 	}
 }

@@ -1468,6 +1468,7 @@ type Borrow struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Wants         []*Want                `protobuf:"bytes,1,rep,name=wants,proto3" json:"wants,omitempty"`
 	Loans         []uint64               `protobuf:"varint,2,rep,packed,name=loans,proto3" json:"loans,omitempty"` // Loans from the receiver that the sender still holds. Listing a loan renews it.
+	Classes       []*WorkerClass         `protobuf:"bytes,3,rep,name=classes,proto3" json:"classes,omitempty"`     // The sender's own workers.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1516,6 +1517,66 @@ func (x *Borrow) GetLoans() []uint64 {
 	return nil
 }
 
+func (x *Borrow) GetClasses() []*WorkerClass {
+	if x != nil {
+		return x.Classes
+	}
+	return nil
+}
+
+// WorkerClass counts the networks whose workers can take the same jobs.
+type WorkerClass struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Worker        *Loan                  `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`       // Has only the fields that decide which jobs these are.
+	Networks      float64                `protobuf:"fixed64,2,opt,name=networks,proto3" json:"networks,omitempty"` // A network with workers in several classes counts partly for each.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkerClass) Reset() {
+	*x = WorkerClass{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkerClass) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkerClass) ProtoMessage() {}
+
+func (x *WorkerClass) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkerClass.ProtoReflect.Descriptor instead.
+func (*WorkerClass) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{18}
+}
+
+func (x *WorkerClass) GetWorker() *Loan {
+	if x != nil {
+		return x.Worker
+	}
+	return nil
+}
+
+func (x *WorkerClass) GetNetworks() float64 {
+	if x != nil {
+		return x.Networks
+	}
+	return 0
+}
+
 // Want is a slot that none of the borrowing member's own workers can take at present.
 type Want struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1530,7 +1591,7 @@ type Want struct {
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1542,7 +1603,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1555,7 +1616,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Want) GetJob() string {
@@ -1604,7 +1665,7 @@ type Party struct {
 
 func (x *Party) Reset() {
 	*x = Party{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1616,7 +1677,7 @@ func (x *Party) String() string {
 func (*Party) ProtoMessage() {}
 
 func (x *Party) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1629,7 +1690,7 @@ func (x *Party) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Party.ProtoReflect.Descriptor instead.
 func (*Party) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Party) GetWorker() []byte {
@@ -1662,7 +1723,7 @@ type Lend struct {
 
 func (x *Lend) Reset() {
 	*x = Lend{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1674,7 +1735,7 @@ func (x *Lend) String() string {
 func (*Lend) ProtoMessage() {}
 
 func (x *Lend) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1687,7 +1748,7 @@ func (x *Lend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lend.ProtoReflect.Descriptor instead.
 func (*Lend) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Lend) GetLoans() []*Loan {
@@ -1727,26 +1788,30 @@ func (x *Lend) GetServedPools() []string {
 
 // Loan is the right to assign one task to a worker of another member. It describes that worker.
 type Loan struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`        // Assigned by the lender.
-	Worker        []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
-	Group         string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`   // The worker's identity group (its owner and address prefix).
-	Tier          uint32                 `protobuf:"varint,4,opt,name=tier,proto3" json:"tier,omitempty"`
-	MemoryBytes   uint64                 `protobuf:"varint,5,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	ChunkBytes    uint64                 `protobuf:"varint,6,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"` // The largest input that the worker accepts.
-	Mflops        uint64                 `protobuf:"varint,7,opt,name=mflops,proto3" json:"mflops,omitempty"`                           // Measured speed in millions of floating-point operations per second.
-	FuelPerMs     uint64                 `protobuf:"varint,8,opt,name=fuel_per_ms,json=fuelPerMs,proto3" json:"fuel_per_ms,omitempty"`
-	SharedData    bool                   `protobuf:"varint,9,opt,name=shared_data,json=sharedData,proto3" json:"shared_data,omitempty"` // The worker accepts jobs with shared data.
-	Referee       bool                   `protobuf:"varint,10,opt,name=referee,proto3" json:"referee,omitempty"`                        // The operator trusts the worker to run jobs for the referee.
-	Pool          string                 `protobuf:"bytes,20,opt,name=pool,proto3" json:"pool,omitempty"`                               // The pool of which the worker is a member, if any.
-	Exclusive     bool                   `protobuf:"varint,21,opt,name=exclusive,proto3" json:"exclusive,omitempty"`                    // The worker takes only the jobs of its pool.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Id               uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`        // Assigned by the lender.
+	Worker           []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
+	Group            string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`   // The worker's identity group (its owner and address prefix).
+	Tier             uint32                 `protobuf:"varint,4,opt,name=tier,proto3" json:"tier,omitempty"`
+	MemoryBytes      uint64                 `protobuf:"varint,5,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	ChunkBytes       uint64                 `protobuf:"varint,6,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"` // The largest input that the worker accepts.
+	Mflops           uint64                 `protobuf:"varint,7,opt,name=mflops,proto3" json:"mflops,omitempty"`                           // Measured speed in millions of floating-point operations per second.
+	FuelPerMs        uint64                 `protobuf:"varint,8,opt,name=fuel_per_ms,json=fuelPerMs,proto3" json:"fuel_per_ms,omitempty"`
+	SharedData       bool                   `protobuf:"varint,9,opt,name=shared_data,json=sharedData,proto3" json:"shared_data,omitempty"`                        // The worker accepts jobs with shared data.
+	Referee          bool                   `protobuf:"varint,10,opt,name=referee,proto3" json:"referee,omitempty"`                                               // The operator trusts the worker to run jobs for the referee.
+	Pool             string                 `protobuf:"bytes,20,opt,name=pool,proto3" json:"pool,omitempty"`                                                      // The pool of which the worker is a member, if any.
+	Exclusive        bool                   `protobuf:"varint,21,opt,name=exclusive,proto3" json:"exclusive,omitempty"`                                           // The worker takes only the jobs of its pool.
+	Independent      bool                   `protobuf:"varint,22,opt,name=independent,proto3" json:"independent,omitempty"`                                       // The worker's pool is independent.
+	GpuMops          uint64                 `protobuf:"varint,23,opt,name=gpu_mops,json=gpuMops,proto3" json:"gpu_mops,omitempty"`                                // Measured speed of its GPU in millions of operations per second.
+	NetworkCores     uint32                 `protobuf:"varint,24,opt,name=network_cores,json=networkCores,proto3" json:"network_cores,omitempty"`                 // The number of challenges that the worker's network has computed in parallel.
+	NetworkFuelPerMs uint64                 `protobuf:"varint,25,opt,name=network_fuel_per_ms,json=networkFuelPerMs,proto3" json:"network_fuel_per_ms,omitempty"` // Their total speed.
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Loan) Reset() {
 	*x = Loan{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1758,7 +1823,7 @@ func (x *Loan) String() string {
 func (*Loan) ProtoMessage() {}
 
 func (x *Loan) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1771,7 +1836,7 @@ func (x *Loan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loan.ProtoReflect.Descriptor instead.
 func (*Loan) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Loan) GetId() uint64 {
@@ -1858,6 +1923,34 @@ func (x *Loan) GetExclusive() bool {
 	return false
 }
 
+func (x *Loan) GetIndependent() bool {
+	if x != nil {
+		return x.Independent
+	}
+	return false
+}
+
+func (x *Loan) GetGpuMops() uint64 {
+	if x != nil {
+		return x.GpuMops
+	}
+	return 0
+}
+
+func (x *Loan) GetNetworkCores() uint32 {
+	if x != nil {
+		return x.NetworkCores
+	}
+	return 0
+}
+
+func (x *Loan) GetNetworkFuelPerMs() uint64 {
+	if x != nil {
+		return x.NetworkFuelPerMs
+	}
+	return 0
+}
+
 // GiveBack returns loans to their lender.
 type GiveBack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1868,7 +1961,7 @@ type GiveBack struct {
 
 func (x *GiveBack) Reset() {
 	*x = GiveBack{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1880,7 +1973,7 @@ func (x *GiveBack) String() string {
 func (*GiveBack) ProtoMessage() {}
 
 func (x *GiveBack) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1893,7 +1986,7 @@ func (x *GiveBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveBack.ProtoReflect.Descriptor instead.
 func (*GiveBack) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *GiveBack) GetLoans() []uint64 {
@@ -1923,7 +2016,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1935,7 +2028,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1948,7 +2041,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Task) GetJob() string {
@@ -2038,7 +2131,7 @@ type Deliver struct {
 
 func (x *Deliver) Reset() {
 	*x = Deliver{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2050,7 +2143,7 @@ func (x *Deliver) String() string {
 func (*Deliver) ProtoMessage() {}
 
 func (x *Deliver) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2063,7 +2156,7 @@ func (x *Deliver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deliver.ProtoReflect.Descriptor instead.
 func (*Deliver) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Deliver) GetTask() *Task {
@@ -2085,7 +2178,7 @@ type Recall struct {
 
 func (x *Recall) Reset() {
 	*x = Recall{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2097,7 +2190,7 @@ func (x *Recall) String() string {
 func (*Recall) ProtoMessage() {}
 
 func (x *Recall) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2110,7 +2203,7 @@ func (x *Recall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recall.ProtoReflect.Descriptor instead.
 func (*Recall) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Recall) GetWorker() []byte {
@@ -2145,7 +2238,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2157,7 +2250,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2170,7 +2263,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Restore) GetTasks() []*Task {
@@ -2192,7 +2285,7 @@ type Restored struct {
 
 func (x *Restored) Reset() {
 	*x = Restored{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2204,7 +2297,7 @@ func (x *Restored) String() string {
 func (*Restored) ProtoMessage() {}
 
 func (x *Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2217,7 +2310,7 @@ func (x *Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restored.ProtoReflect.Descriptor instead.
 func (*Restored) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Restored) GetTokens() []uint64 {
@@ -2247,7 +2340,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2259,7 +2352,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2272,7 +2365,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Resume) GetWorker() []byte {
@@ -2308,7 +2401,7 @@ type Resumed struct {
 
 func (x *Resumed) Reset() {
 	*x = Resumed{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2320,7 +2413,7 @@ func (x *Resumed) String() string {
 func (*Resumed) ProtoMessage() {}
 
 func (x *Resumed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2333,7 +2426,7 @@ func (x *Resumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resumed.ProtoReflect.Descriptor instead.
 func (*Resumed) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Resumed) GetWorker() []byte {
@@ -2461,10 +2554,14 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x05lines\x18\x02 \x03(\tR\x05lines\"\b\n" +
 	"\x06Retire\"\"\n" +
 	"\bReleased\x12\x16\n" +
-	"\x06shards\x18\x01 \x03(\rR\x06shards\"M\n" +
+	"\x06shards\x18\x01 \x03(\rR\x06shards\"\x87\x01\n" +
 	"\x06Borrow\x12-\n" +
 	"\x05wants\x18\x01 \x03(\v2\x17.shardy.cluster.v1.WantR\x05wants\x12\x14\n" +
-	"\x05loans\x18\x02 \x03(\x04R\x05loans\"\xa7\x01\n" +
+	"\x05loans\x18\x02 \x03(\x04R\x05loans\x128\n" +
+	"\aclasses\x18\x03 \x03(\v2\x1e.shardy.cluster.v1.WorkerClassR\aclasses\"Z\n" +
+	"\vWorkerClass\x12/\n" +
+	"\x06worker\x18\x01 \x01(\v2\x17.shardy.cluster.v1.LoanR\x06worker\x12\x1a\n" +
+	"\bnetworks\x18\x02 \x01(\x01R\bnetworks\"\xa7\x01\n" +
 	"\x04Want\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\rR\x04slot\x12,\n" +
@@ -2479,7 +2576,7 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x03may\x18\x02 \x03(\tR\x03may\x12\x12\n" +
 	"\x04gone\x18\x03 \x03(\fR\x04gone\x12\x14\n" +
 	"\x05ended\x18\x04 \x03(\x04R\x05ended\x12!\n" +
-	"\fserved_pools\x18\x05 \x03(\tR\vservedPools\"\xc1\x02\n" +
+	"\fserved_pools\x18\x05 \x03(\tR\vservedPools\"\xd2\x03\n" +
 	"\x04Loan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\fR\x06worker\x12\x14\n" +
@@ -2495,7 +2592,11 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\areferee\x18\n" +
 	" \x01(\bR\areferee\x12\x12\n" +
 	"\x04pool\x18\x14 \x01(\tR\x04pool\x12\x1c\n" +
-	"\texclusive\x18\x15 \x01(\bR\texclusive\" \n" +
+	"\texclusive\x18\x15 \x01(\bR\texclusive\x12 \n" +
+	"\vindependent\x18\x16 \x01(\bR\vindependent\x12\x19\n" +
+	"\bgpu_mops\x18\x17 \x01(\x04R\agpuMops\x12#\n" +
+	"\rnetwork_cores\x18\x18 \x01(\rR\fnetworkCores\x12-\n" +
+	"\x13network_fuel_per_ms\x18\x19 \x01(\x04R\x10networkFuelPerMs\" \n" +
 	"\bGiveBack\x12\x14\n" +
 	"\x05loans\x18\x01 \x03(\x04R\x05loans\"\xdc\x02\n" +
 	"\x04Task\x12\x10\n" +
@@ -2543,7 +2644,7 @@ func file_shardy_cluster_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_shardy_cluster_v1_cluster_proto_rawDescData
 }
 
-var file_shardy_cluster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
+var file_shardy_cluster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
 var file_shardy_cluster_v1_cluster_proto_goTypes = []any{
 	(*Parcel)(nil),               // 0: shardy.cluster.v1.Parcel
 	(*Watch)(nil),                // 1: shardy.cluster.v1.Watch
@@ -2563,29 +2664,30 @@ var file_shardy_cluster_v1_cluster_proto_goTypes = []any{
 	(*Retire)(nil),               // 15: shardy.cluster.v1.Retire
 	(*Released)(nil),             // 16: shardy.cluster.v1.Released
 	(*Borrow)(nil),               // 17: shardy.cluster.v1.Borrow
-	(*Want)(nil),                 // 18: shardy.cluster.v1.Want
-	(*Party)(nil),                // 19: shardy.cluster.v1.Party
-	(*Lend)(nil),                 // 20: shardy.cluster.v1.Lend
-	(*Loan)(nil),                 // 21: shardy.cluster.v1.Loan
-	(*GiveBack)(nil),             // 22: shardy.cluster.v1.GiveBack
-	(*Task)(nil),                 // 23: shardy.cluster.v1.Task
-	(*Deliver)(nil),              // 24: shardy.cluster.v1.Deliver
-	(*Recall)(nil),               // 25: shardy.cluster.v1.Recall
-	(*Restore)(nil),              // 26: shardy.cluster.v1.Restore
-	(*Restored)(nil),             // 27: shardy.cluster.v1.Restored
-	(*Resume)(nil),               // 28: shardy.cluster.v1.Resume
-	(*Resumed)(nil),              // 29: shardy.cluster.v1.Resumed
-	(*v1.MemberId)(nil),          // 30: shardy.event.v1.MemberId
-	(*v1.Command)(nil),           // 31: shardy.event.v1.Command
-	(*v1.ModuleAdmitted)(nil),    // 32: shardy.event.v1.ModuleAdmitted
-	(*v1.ModuleRefused)(nil),     // 33: shardy.event.v1.ModuleRefused
-	(*v1.Profile)(nil),           // 34: shardy.event.v1.Profile
-	(*v1.Proven)(nil),            // 35: shardy.event.v1.Proven
-	(v1.RejectionReason)(0),      // 36: shardy.event.v1.RejectionReason
-	(*v1.WorkerQuarantined)(nil), // 37: shardy.event.v1.WorkerQuarantined
-	(v1.RejectReason)(0),         // 38: shardy.event.v1.RejectReason
-	(*v1.JobSpec)(nil),           // 39: shardy.event.v1.JobSpec
-	(*v1.JobPolicy)(nil),         // 40: shardy.event.v1.JobPolicy
+	(*WorkerClass)(nil),          // 18: shardy.cluster.v1.WorkerClass
+	(*Want)(nil),                 // 19: shardy.cluster.v1.Want
+	(*Party)(nil),                // 20: shardy.cluster.v1.Party
+	(*Lend)(nil),                 // 21: shardy.cluster.v1.Lend
+	(*Loan)(nil),                 // 22: shardy.cluster.v1.Loan
+	(*GiveBack)(nil),             // 23: shardy.cluster.v1.GiveBack
+	(*Task)(nil),                 // 24: shardy.cluster.v1.Task
+	(*Deliver)(nil),              // 25: shardy.cluster.v1.Deliver
+	(*Recall)(nil),               // 26: shardy.cluster.v1.Recall
+	(*Restore)(nil),              // 27: shardy.cluster.v1.Restore
+	(*Restored)(nil),             // 28: shardy.cluster.v1.Restored
+	(*Resume)(nil),               // 29: shardy.cluster.v1.Resume
+	(*Resumed)(nil),              // 30: shardy.cluster.v1.Resumed
+	(*v1.MemberId)(nil),          // 31: shardy.event.v1.MemberId
+	(*v1.Command)(nil),           // 32: shardy.event.v1.Command
+	(*v1.ModuleAdmitted)(nil),    // 33: shardy.event.v1.ModuleAdmitted
+	(*v1.ModuleRefused)(nil),     // 34: shardy.event.v1.ModuleRefused
+	(*v1.Profile)(nil),           // 35: shardy.event.v1.Profile
+	(*v1.Proven)(nil),            // 36: shardy.event.v1.Proven
+	(v1.RejectionReason)(0),      // 37: shardy.event.v1.RejectionReason
+	(*v1.WorkerQuarantined)(nil), // 38: shardy.event.v1.WorkerQuarantined
+	(v1.RejectReason)(0),         // 39: shardy.event.v1.RejectReason
+	(*v1.JobSpec)(nil),           // 40: shardy.event.v1.JobSpec
+	(*v1.JobPolicy)(nil),         // 41: shardy.event.v1.JobPolicy
 }
 var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	1,  // 0: shardy.cluster.v1.Parcel.watch:type_name -> shardy.cluster.v1.Watch
@@ -2596,48 +2698,50 @@ var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	6,  // 5: shardy.cluster.v1.Parcel.answer:type_name -> shardy.cluster.v1.Answer
 	16, // 6: shardy.cluster.v1.Parcel.released:type_name -> shardy.cluster.v1.Released
 	17, // 7: shardy.cluster.v1.Parcel.borrow:type_name -> shardy.cluster.v1.Borrow
-	20, // 8: shardy.cluster.v1.Parcel.lend:type_name -> shardy.cluster.v1.Lend
-	22, // 9: shardy.cluster.v1.Parcel.give_back:type_name -> shardy.cluster.v1.GiveBack
-	24, // 10: shardy.cluster.v1.Parcel.deliver:type_name -> shardy.cluster.v1.Deliver
-	25, // 11: shardy.cluster.v1.Parcel.recall:type_name -> shardy.cluster.v1.Recall
-	26, // 12: shardy.cluster.v1.Parcel.restore:type_name -> shardy.cluster.v1.Restore
-	27, // 13: shardy.cluster.v1.Parcel.restored:type_name -> shardy.cluster.v1.Restored
-	28, // 14: shardy.cluster.v1.Parcel.resume:type_name -> shardy.cluster.v1.Resume
-	29, // 15: shardy.cluster.v1.Parcel.resumed:type_name -> shardy.cluster.v1.Resumed
+	21, // 8: shardy.cluster.v1.Parcel.lend:type_name -> shardy.cluster.v1.Lend
+	23, // 9: shardy.cluster.v1.Parcel.give_back:type_name -> shardy.cluster.v1.GiveBack
+	25, // 10: shardy.cluster.v1.Parcel.deliver:type_name -> shardy.cluster.v1.Deliver
+	26, // 11: shardy.cluster.v1.Parcel.recall:type_name -> shardy.cluster.v1.Recall
+	27, // 12: shardy.cluster.v1.Parcel.restore:type_name -> shardy.cluster.v1.Restore
+	28, // 13: shardy.cluster.v1.Parcel.restored:type_name -> shardy.cluster.v1.Restored
+	29, // 14: shardy.cluster.v1.Parcel.resume:type_name -> shardy.cluster.v1.Resume
+	30, // 15: shardy.cluster.v1.Parcel.resumed:type_name -> shardy.cluster.v1.Resumed
 	15, // 16: shardy.cluster.v1.Parcel.retire:type_name -> shardy.cluster.v1.Retire
 	13, // 17: shardy.cluster.v1.Parcel.explain:type_name -> shardy.cluster.v1.Explain
 	14, // 18: shardy.cluster.v1.Parcel.explained:type_name -> shardy.cluster.v1.Explained
-	30, // 19: shardy.cluster.v1.Beat.who:type_name -> shardy.event.v1.MemberId
-	31, // 20: shardy.cluster.v1.Order.command:type_name -> shardy.event.v1.Command
+	31, // 19: shardy.cluster.v1.Beat.who:type_name -> shardy.event.v1.MemberId
+	32, // 20: shardy.cluster.v1.Order.command:type_name -> shardy.event.v1.Command
 	7,  // 21: shardy.cluster.v1.Answer.refusal:type_name -> shardy.cluster.v1.Refusal
 	8,  // 22: shardy.cluster.v1.Answer.job:type_name -> shardy.cluster.v1.Submitted
 	8,  // 23: shardy.cluster.v1.Answer.pipeline:type_name -> shardy.cluster.v1.Submitted
 	9,  // 24: shardy.cluster.v1.Answer.connected:type_name -> shardy.cluster.v1.Connected
 	10, // 25: shardy.cluster.v1.Answer.admission:type_name -> shardy.cluster.v1.Admission
 	12, // 26: shardy.cluster.v1.Answer.returned:type_name -> shardy.cluster.v1.Returned
-	32, // 27: shardy.cluster.v1.Answer.module_admitted:type_name -> shardy.event.v1.ModuleAdmitted
-	33, // 28: shardy.cluster.v1.Answer.module_refused:type_name -> shardy.event.v1.ModuleRefused
+	33, // 27: shardy.cluster.v1.Answer.module_admitted:type_name -> shardy.event.v1.ModuleAdmitted
+	34, // 28: shardy.cluster.v1.Answer.module_refused:type_name -> shardy.event.v1.ModuleRefused
 	11, // 29: shardy.cluster.v1.Answer.standing:type_name -> shardy.cluster.v1.Standing
-	34, // 30: shardy.cluster.v1.Connected.profile:type_name -> shardy.event.v1.Profile
-	35, // 31: shardy.cluster.v1.Connected.proven:type_name -> shardy.event.v1.Proven
-	35, // 32: shardy.cluster.v1.Admission.proven:type_name -> shardy.event.v1.Proven
-	36, // 33: shardy.cluster.v1.Admission.rejection:type_name -> shardy.event.v1.RejectionReason
-	37, // 34: shardy.cluster.v1.Standing.quarantine:type_name -> shardy.event.v1.WorkerQuarantined
-	38, // 35: shardy.cluster.v1.Returned.reject:type_name -> shardy.event.v1.RejectReason
-	18, // 36: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
-	39, // 37: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
-	19, // 38: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
-	21, // 39: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
-	39, // 40: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
-	40, // 41: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
-	23, // 42: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
-	23, // 43: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
-	23, // 44: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	35, // 30: shardy.cluster.v1.Connected.profile:type_name -> shardy.event.v1.Profile
+	36, // 31: shardy.cluster.v1.Connected.proven:type_name -> shardy.event.v1.Proven
+	36, // 32: shardy.cluster.v1.Admission.proven:type_name -> shardy.event.v1.Proven
+	37, // 33: shardy.cluster.v1.Admission.rejection:type_name -> shardy.event.v1.RejectionReason
+	38, // 34: shardy.cluster.v1.Standing.quarantine:type_name -> shardy.event.v1.WorkerQuarantined
+	39, // 35: shardy.cluster.v1.Returned.reject:type_name -> shardy.event.v1.RejectReason
+	19, // 36: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
+	18, // 37: shardy.cluster.v1.Borrow.classes:type_name -> shardy.cluster.v1.WorkerClass
+	22, // 38: shardy.cluster.v1.WorkerClass.worker:type_name -> shardy.cluster.v1.Loan
+	40, // 39: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
+	20, // 40: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
+	22, // 41: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
+	40, // 42: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
+	41, // 43: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
+	24, // 44: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
+	24, // 45: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
+	24, // 46: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_shardy_cluster_v1_cluster_proto_init() }
@@ -2682,7 +2786,7 @@ func file_shardy_cluster_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_cluster_v1_cluster_proto_rawDesc), len(file_shardy_cluster_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   30,
+			NumMessages:   31,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

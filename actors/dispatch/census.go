@@ -1,0 +1,113 @@
+package dispatch
+
+import (
+	"maps"
+	"slices"
+)
+
+// minNetworks is the size of the smallest fleet with quotas and a lottery. In a smaller one, two accomplices are a third
+// of the networks, for which these rules give no protection.
+const minNetworks = 7
+
+// A census describes the networks that can serve a queue. Its counts are in multiples of 1/unit, except for turns.
+type census struct {
+	tally
+	paused  int64 // the part of tally.networks that has no credits for the moment
+	cluster int64 // the networks at all members of the cluster
+	turns   int   // the number of groups that have a turn
+	limited bool  // quotas and the lottery apply
+}
+
+func (m *Matcher) census(q *queue) (s census) {
+	if q.need.unverified {
+		return census{}
+	}
+	for _, p := range q.buckets {
+		if p.cap.independent {
+			return census{}
+		}
+		t := p.tally
+		t.cores *= q.factor(p)
+		t.power *= q.factor(p)
+		s.add(t, 1)
+		s.turns += len(p.turns)
+		if !p.cap.borrowed {
+			s.cluster += t.networks
+		}
+	}
+	for c, n := range m.fleet.pausedByCap {
+		if c.meets(q.need) {
+			s.paused += n * unit
+		}
+	}
+	s.networks += s.paused
+	s.cluster = max(s.cluster+s.paused+q.elsewhere, s.networks)
+	s.limited = s.cluster > (minNetworks-1)*unit
+	// Every member owns an equal part of the jobs. Workers must not get all of it by choosing a member that has few
+	// others, so the missing networks count as busy ones, for which loans stand in.
+	if missing := s.cluster/int64(1+m.peers) - s.networks; missing > 0 && !q.need.foreign {
+		s.networks += missing
+		s.power += missing
+	}
+	return s
+}
+
+// manyFree reports whether so many networks have a free credit that they need not wait for the others. A tenth of a
+// cluster's networks can be a third of those at one member, so a member requires up to three fifths of its own.
+func (s census) manyFree() bool {
+	return 3*s.free >= s.networks && 5*s.free >= min(s.cluster, 3*s.networks)
+}
+
+// mostFree reports whether the networks with a free credit are a fair sample of all.
+func (s census) mostFree() bool { return 5*s.free >= 4*s.networks }
+
+// permits reports whether a slot of the queue may be placed now.
+func (s census) permits(q *queue) bool {
+	return !s.limited || 2*s.paused <= s.networks && (q.need.started || s.turns > 0 || s.manyFree())
+}
+
+// UsesWeights reports whether the fleet is large enough for Worker.Throughput to matter.
+func (m *Matcher) UsesWeights() bool {
+	n := len(m.fleet.all)
+	for _, c := range m.elsewhere {
+		n += int(c.Networks)
+	}
+	return n >= minNetworks
+}
+
+// A Class counts the networks whose workers can take the same jobs.
+type Class struct {
+	Worker   Worker // has only the fields that decide which jobs these are
+	Networks float64
+}
+
+// Classes describes this matcher's own workers that are subject to quotas.
+func (m *Matcher) Classes() (classes []Class) {
+	for _, p := range slices.SortedFunc(maps.Values(m.buckets), compareCapacity) {
+		if c := p.cap; !c.borrowed && !c.independent && !c.referee {
+			classes = append(classes, Class{Networks: float64(p.tally.networks) / unit, Worker: Worker{
+				Tier: uint32(c.tier), MemoryBytes: maxSizeOf(c.memory), ChunkBytes: maxSizeOf(c.chunk), SharedData: c.shared,
+				Pool: c.pool, Exclusive: c.exclusive,
+			}})
+		}
+	}
+	return classes
+}
+
+// SetClassesElsewhere records the number of other members in the cluster, and their results of [Matcher.Classes].
+func (m *Matcher) SetClassesElsewhere(peers int, classes []Class) {
+	m.peers = peers
+	m.elsewhere = classes
+	for _, q := range m.order {
+		m.countElsewhere(q)
+	}
+}
+
+func (m *Matcher) countElsewhere(q *queue) {
+	q.elsewhere = 0
+	for _, c := range m.elsewhere {
+		if capacityOf(c.Worker).meets(q.need) {
+			q.elsewhere += int64(c.Networks * unit)
+		}
+	}
+}
