@@ -26,6 +26,7 @@ type benchmarker struct {
 	out    messageSender
 
 	pending  atomic.Pointer[pendingChallenge] // the most recent challenge
+	batch    atomic.Pointer[challengeBatch]   // nil unless parallel challenges are running
 	progress benchmarkProgress
 }
 
@@ -280,6 +281,9 @@ func (b *benchmarker) sendChallenge(c *workerv1.BenchmarkChallenge, limit time.D
 
 // handleAnswer accepts an answer to the current challenge. It ignores late and repeated answers.
 func (b *benchmarker) handleAnswer(a *workerv1.BenchmarkAnswer) {
+	if batch := b.batch.Load(); batch != nil {
+		batch.handleAnswer(a)
+	}
 	if q := b.pending.Load(); q != nil && bytes.Equal(a.GetNonce(), q.nonce) {
 		select {
 		case q.answer <- a:

@@ -61,6 +61,7 @@ type Gateway struct {
 	budget          *budget
 	taskAcks        *ackDelayer
 	benchmarkSlots  *benchmarkSlots
+	networks        *networkTable
 	rechecking      chan struct{} // a semaphore that limits how many workers are paused for a recheck
 	verifySlots     chan struct{} // semaphore for signature checks during handshakes
 	executing       atomic.Int64  // calls of execute in progress
@@ -110,6 +111,7 @@ func New(cfg Config, deps Deps) (*Gateway, error) {
 		poller:         socket.NewLobby(),
 	}
 	g.smallBlobQueue = g.pool.Queue(runtime.GOMAXPROCS(0) / 2)
+	g.networks = newNetworkTable(g)
 	g.taskAcks = newAckDelayer(g.recordTaskAck)
 	g.ctx, g.cancel = context.WithCancel(context.Background())
 	g.renewSharedDeadline()

@@ -36,6 +36,12 @@ type transferObserver interface {
 	WorkerTransferred(key []byte, bytesPerSecond uint64, moving bool)
 }
 
+// weightUser is an optional extension of Orchestrator.
+type weightUser interface {
+	// UsesWeights reports whether the throughput of networks should be measured. It MUST NOT block.
+	UsesWeights() bool
+}
+
 // Blobs is the gateway's interface to the blob store.
 type Blobs interface {
 	// Put stores a blob. It MUST make the blob durable no later than any event that is appended

@@ -127,7 +127,16 @@ func (s *session) startWork(v worker.AdmitReply) {
 	}}})
 	var draining bool
 	var reason string
-	if !s.updateStatus(func(w *workStatus) { w.admit(d); draining, reason = w.draining, w.drainReason() }) {
+	live := s.updateStatus(func(w *workStatus) {
+		if !d.Referee && !d.Independent {
+			s.weighed = true
+			d.Throughput = s.gw.networks.join(s)
+		}
+		w.admit(d)
+		draining = w.draining
+		reason = w.drainReason()
+	})
+	if !live {
 		return
 	}
 	s.sendUnsentTasks()

@@ -40,6 +40,7 @@ type session struct {
 	mu       sync.Mutex
 	ended    bool // once set, no tasks, replies or receipts are added
 	welcomed bool // Welcome has been sent; tasks, replies and receipts must not precede it
+	weighed  bool // the session is in Gateway.networks
 	status   workStatus
 	tasks    taskTable
 	sends    sendQueue
@@ -272,6 +273,9 @@ func (s *session) markEnded(grace time.Duration) (tasks map[uint64]*task, awaite
 	s.orphans.discardAll(s.gw.budget)
 	s.receipts.stopTimer()
 	s.rechecks.stop()
+	if s.weighed {
+		s.gw.networks.leave(s)
+	}
 	s.status.trial.set(false)
 	if s.standingTimer != nil {
 		s.standingTimer.Stop()

@@ -1,0 +1,166 @@
+package gateway
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
+	"golang.org/x/time/rate"
+
+	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/actors/quorum"
+)
+
+const (
+	// measurementsPerSecond limits the orchestrator's CPU time for measuring networks to about a quarter of a core.
+	measurementsPerSecond = 3
+	// maxAbsentNetworks is the number of networks without a session whose measurements are kept, and absentNetworkTTL the
+	// age up to which they are used.
+	maxAbsentNetworks = 64 << 10
+	absentNetworkTTL  = 24 * time.Hour
+	// maxShortfalls is how often the delay between the measurements of a network quadruples.
+	maxShortfalls = 6
+)
+
+// networkTable schedules the measurements of throughput.go, and keeps their results in memory. Its networks are those of
+// the dispatcher: an address prefix, or else an owner, or else a single worker.
+type networkTable struct {
+	gw     *Gateway
+	budget *rate.Limiter
+
+	mu      sync.Mutex // guards the following fields and all networks; may be acquired with a session's mu held
+	present map[string]*network
+	absent  *simplelru.LRU[string, *network]
+}
+
+type network struct {
+	sessions   map[*session]struct{}
+	claimed    uint64 // the total cores in the profiles of sessions
+	best       dispatch.Throughput
+	measuredAt time.Time
+	tested     uint64      // the claimed cores that took part in the latest measurement
+	shortfalls int         // measurements in a row after which another was needed
+	timer      *time.Timer // set while a measurement is scheduled or running
+}
+
+// short reports whether at most half of the claimed cores are proven. More is not required, because cores that share a
+// CPU slow each other down.
+func (n *network) short() bool { return 2*uint64(n.best.Cores) <= n.claimed }
+
+func (n *network) needsMeasurement() bool {
+	return n.claimed > 1 && (n.short() || n.claimed > n.tested*5/4)
+}
+
+func newNetworkTable(g *Gateway) *networkTable {
+	absent, _ := simplelru.NewLRU[string, *network](maxAbsentNetworks, nil) // fails only for a size below 1
+	return &networkTable{
+		gw: g, budget: rate.NewLimiter(measurementsPerSecond, g.cfg.Benchmark.Parallel), present: map[string]*network{}, absent: absent,
+	}
+}
+
+func (w *workerIdentity) networkName() string {
+	return cmp.Or(quorum.PrimaryPart(w.group), string(w.key[:]))
+}
+
+func (w *workerIdentity) claimedCores() uint64 { return uint64(max(w.profile.GetCores(), 1)) }
+
+// join adds an admitted worker to its network, unless it has joined before, and returns the network's throughput.
+func (t *networkTable) join(s *session) dispatch.Throughput {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	name := s.networkName()
+	n := t.present[name]
+	if n == nil {
+		n, _ = t.absent.Peek(name)
+		t.absent.Remove(name)
+		if n == nil || time.Since(n.measuredAt) > absentNetworkTTL {
+			n = &network{sessions: map[*session]struct{}{}}
+		}
+		t.present[name] = n
+	}
+	if _, joined := n.sessions[s]; !joined {
+		n.sessions[s] = struct{}{}
+		n.claimed += s.claimedCores()
+		t.scheduleLocked(n, 0)
+	}
+	return n.best
+}
+
+// leave removes a worker from its network. It must have joined.
+func (t *networkTable) leave(s *session) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	name := s.networkName()
+	n := t.present[name]
+	delete(n.sessions, s)
+	n.claimed -= s.claimedCores()
+	if len(n.sessions) > 0 {
+		return
+	}
+	if n.timer != nil && n.timer.Stop() {
+		n.timer = nil
+	}
+	delete(t.present, name)
+	if !n.measuredAt.IsZero() {
+		t.absent.Add(name, n)
+	}
+}
+
+// scheduleLocked arranges a measurement if one is needed. The growing delay bounds the cost of an exaggerated claim.
+func (t *networkTable) scheduleLocked(n *network, least time.Duration) {
+	if n.timer == nil && n.needsMeasurement() {
+		due := n.measuredAt.Add(t.gw.cfg.Benchmark.Look << (2 * max(n.shortfalls-1, 0)))
+		n.timer = time.AfterFunc(max(time.Until(due), least), func() { t.gw.trySpawn(func() { t.measure(n) }) })
+	}
+}
+
+// measure measures a network if the dispatcher needs that and the budget allows it, and schedules the next attempt.
+func (t *networkTable) measure(n *network) {
+	sessions := t.begin(n)
+	var result dispatch.Throughput
+	if len(sessions) > 0 {
+		result = t.gw.measureThroughput(sessions)
+	}
+	t.mu.Lock()
+	if len(sessions) > 0 {
+		n.record(result, totalCores(sessions))
+	}
+	n.timer = nil
+	t.scheduleLocked(n, time.Second+time.Duration(len(t.present))*time.Millisecond)
+	t.mu.Unlock()
+	for _, s := range sessions {
+		if !s.hasEnded() {
+			t.gw.spawn(func() { s.readmit(nil) }) // This passes the result to the dispatcher.
+		}
+	}
+}
+
+// begin returns the sessions to measure now, for which the caller becomes the benchmark goroutine.
+func (t *networkTable) begin(n *network) []*session {
+	if o, ok := t.gw.deps.Orchestrator.(weightUser); !ok || !o.UsesWeights() || !t.budget.Allow() {
+		return nil
+	}
+	t.mu.Lock()
+	sessions := slices.Collect(maps.Keys(n.sessions))
+	t.mu.Unlock()
+	return slices.DeleteFunc(sessions, func(s *session) bool {
+		begun := false
+		s.updateStatus(func(w *workStatus) { begun = !w.draining && !w.unresponsive && w.beginBenchmark() })
+		return !begun
+	})
+}
+
+func (n *network) record(result dispatch.Throughput, tested uint64) {
+	if result.Exceeds(n.best) {
+		n.best = result
+	}
+	n.measuredAt = time.Now()
+	n.tested = tested
+	n.shortfalls = min(n.shortfalls+1, maxShortfalls+1)
+	if !n.needsMeasurement() {
+		n.shortfalls = 0
+	}
+}
