@@ -98,3 +98,22 @@ func TestRecomputationThatFailsCanBeRequeued(t *testing.T) {
 		When(settle(0, from(job, inRound(2, verified(4))))).ThenTypes("JobsSettled").
 		When(&eventv1.CloseSample{}).ThenTypes("SampleClosed", "StageCompleted", "PipelineCompleted")
 }
+
+// The discarded stage had another input, so its late reports must not settle the stage when it runs again.
+func TestRewindIgnoresTheDiscardedStage(t *testing.T) {
+	p := resumable(1, stage(each), stage(each))
+	p.Sample = new(eventv1.SampleSpec)
+	start := func(rewinds uint32) *eventv1.StartStage {
+		return &eventv1.StartStage{Stage: 1, Manifest: ref(rewinds), Chunks: 1, Rewinds: rewinds}
+	}
+	current := reusing(verified(0))
+	current.Resumption = 1
+	submitted(t, p).When(settle(0, verified(0))).When(&eventv1.CloseSample{}).When(start(0)).
+		When(settle(0, corrected(0, 7))).ThenTypes("PipelineRewound", "JobsSettled").
+		Effects(actors.CancelChunks{Pipeline: id, Stage: 1, To: 1, Prefixed: true, Reason: "an earlier stage of the pipeline had a wrong output"}).
+		When(&eventv1.CloseSample{}).ThenTypes("SampleClosed", "StageCompleted").
+		When(start(0)).Nothing().
+		When(start(1)).ThenTypes("StageStarted").
+		When(settle(1, verified(0), reusing(verified(0)))).Nothing().
+		When(settle(1, current)).ThenTypes("JobsSettled")
+}

@@ -17,6 +17,10 @@ const (
 	sizePerSecond = 50
 	// growthAfterCatch multiplies that limit once one of the pipeline's workers has been caught.
 	growthAfterCatch = 4
+	// If the referee has to wait for a CPU, it may be taking time from workers on the same machine. After
+	// freeCPU it then checks only one chunk in busyDivisor, which adds a twentieth to the work of two replicas.
+	freeCPU     = 2 * time.Second
+	busyDivisor = 10
 
 	// recomputePatience is the time without progress after which the referee computes distrusted
 	// chunks itself, because no other workers may be left.
@@ -68,6 +72,12 @@ func (p *Planner) Done(c Check, output *eventv1.BlobRef, now time.Duration) {
 	}
 	result := &eventv1.ChunkCheck{Chunk: c.Chunk, Job: c.Jobs[0], Output: output}
 	p.finished = append(p.finished, finishedCheck{stage: c.Stage, result: result, due: now + recordDelay})
+}
+
+// Spend reports what a run has cost on the orchestrator's machine.
+func (p *Planner) Spend(a Answer) {
+	p.cpuUsed += a.Used
+	p.cpuWait += a.Delayed
 }
 
 // Postpone returns a check that has not run.
@@ -178,8 +188,11 @@ func (p *Planner) lastRank(now time.Duration) uint64 {
 
 func (p *Planner) timedSize(now time.Duration) uint32 {
 	size := (baseSize + sizePerSecond*uint64(p.runTime(now)/time.Second)) * uint64(p.cfg.Referees)
-	if len(p.view.Run.distrusted) > 0 {
+	switch busy := p.cpuWait > p.cpuUsed/4; {
+	case len(p.view.Run.distrusted) > 0:
 		size *= growthAfterCatch
+	case busy && p.cpuUsed > freeCPU && !p.waiting && p.cfg.Referees == 1:
+		size = min(size, uint64(p.view.Chunks/busyDivisor+1))
 	}
 	return uint32(min(size, uint64(p.view.Chunks)))
 }

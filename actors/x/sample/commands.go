@@ -10,8 +10,9 @@ import (
 // This file has the planner's commands for its pipeline.
 
 const (
-	// A pipeline without a bound waits for the referee for a tenth of its run time, or for minWait.
-	minWait = 2 * time.Second
+	// A pipeline without a bound waits for the referee for a twentieth of its run time, or for minWait.
+	minWait     = 2 * time.Second
+	waitDivisor = 20
 	// maxRecomputations is how often workers compute a chunk again before it is left to the referee.
 	maxRecomputations = 3
 	// maxBatch limits the chunks or workers in one command.
@@ -71,9 +72,12 @@ func (p *Planner) outOfTime(now time.Duration) bool {
 	if !p.waiting || p.view.Bound > 0 {
 		return false
 	}
-	limit := max(minWait, p.runTime(now)/10)
-	if len(p.view.Run.distrusted) == 0 { // After a catch, each draw gets the whole time.
+	limit := max(minWait, p.runTime(now)/waitDivisor)
+	switch r := &p.view.Run; {
+	case len(r.distrusted) == 0:
 		limit -= p.waited
+	case !r.current().void: // After a catch, each draw has a time of its own, and a valid one gets more.
+		limit *= 2
 	}
 	if p.view.LaterStages > 0 {
 		limit /= 2

@@ -50,6 +50,8 @@ type Planner struct {
 	failures map[ref]int
 	failed   string // why the pipeline must fail
 
+	cpuUsed, cpuWait time.Duration // the sums of Answer.Used and Answer.Delayed
+
 	waiting    bool          // the stage waits only for the referee
 	waitBegan  time.Duration // valid if waiting is set
 	waited     time.Duration // the earlier waits

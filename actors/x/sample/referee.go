@@ -19,8 +19,9 @@ type Request struct {
 
 // An Answer is the referee's reply to a [Request].
 type Answer struct {
-	Ruling *eventv1.RecordReferee // nil if the request must be repeated
-	Wait   time.Duration          // without a ruling, the time until the budget allows that
-	Long   bool                   // the value for the next request
-	Used   time.Duration          // the CPU time of this run
+	Ruling  *eventv1.RecordReferee // nil if the request must be repeated
+	Wait    time.Duration          // without a ruling, the time until the budget allows that
+	Long    bool                   // the value for the next request
+	Used    time.Duration          // the CPU time of this run
+	Delayed time.Duration          // the further time that the run took
 }

@@ -42,10 +42,12 @@ func describeChecks(r *eventv1.SampleReport) string {
 
 func describeSample(chunks, sampled, perMillion uint32) string {
 	checked := fmt.Sprintf("checked %s of %s", grouped(sampled), count(chunks, "chunk"))
-	switch sampled {
-	case 0:
+	switch {
+	case sampled == 0:
 		return "checked no chunk at random: the result rests on votes alone"
-	case chunks:
+	case perMillion > Unbounded/100*99:
+		return checked + " at random, 0 wrong, which is too few for a bound: the result rests on votes alone"
+	case sampled == chunks:
 		return checked + ", 0 wrong: the referee has confirmed them all"
 	}
 	return fmt.Sprintf("%s at random, 0 wrong: fewer than %s are wrong, with %d%% confidence", checked, percent(perMillion), ConfidencePercent)

@@ -185,6 +185,7 @@ func (s *sampler) afterRun(c runningCheck) {
 	s.long = c.answer.Long
 	s.used = s.recentUse() + c.answer.Used
 	s.usedAt = s.now()
+	s.planner.Spend(c.answer)
 	switch {
 	case c.hasResult():
 		s.recording++

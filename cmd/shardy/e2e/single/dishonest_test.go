@@ -164,7 +164,9 @@ func TestAllWorkersCollude(t *testing.T) {
 }
 
 func TestVerdictsOfBannedWorkersAreNotReused(t *testing.T) {
-	s := site.Open(t, withoutQuarantine())
+	p := withoutQuarantine()
+	p.RefereeCpuMsPerMinute = 0 // The sample would correct the verdicts.
+	s := site.Open(t, p)
 	colluders := s.StartWorkers(2, "--dishonest", "collude")
 	run := s.NewMarkedRun(site.Rand(t))
 	s.MustRun(run.Args()...)

@@ -22,7 +22,7 @@ type MarkedRun struct {
 }
 
 // NewMarkedRun prepares a run with small chunks, which are staged or packed, and a large one.
-func (s *Site) NewMarkedRun(rng *rand.Rand) *MarkedRun {
+func (s *Site) NewMarkedRun(rng *rand.Rand, flags ...string) *MarkedRun {
 	s.Helper()
 	r := &MarkedRun{output: filepath.Join(s.TempDir(), "output")}
 	marked := func(size int) []byte {
@@ -45,6 +45,7 @@ func (s *Site) NewMarkedRun(rng *rand.Rand) *MarkedRun {
 		"run", s.WriteFile("echo.wasm", program), "--input", s.WriteFile("input", input), "--split", "lines", "--chunk-size", "1",
 		"--data", "title=" + s.WriteFile("title", title), "--output", r.output, "--json", "--timeout", Timeout(time.Minute).String(),
 	}
+	r.args = append(r.args, flags...)
 	return r
 }
 

@@ -39,6 +39,7 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 		return sample.Answer{Wait: wait, Long: q.Long}
 	}
 
+	began := time.Now()
 	before := box.TimeUsed()
 	var res sandbox.Result
 	err := r.loadModule(ctx, box, q.Spec)
@@ -46,6 +47,7 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 		res, err = r.compute(wanted, box, q.Spec, limit)
 	}
 	a := sample.Answer{Used: box.TimeUsed() - before + checkOverhead}
+	a.Delayed = max(time.Since(began)-a.Used, 0)
 	if !q.Long && errors.Is(err, sandbox.ErrTimeout) {
 		r.longBudget.rest.spend(a.Used)
 		a.Long = true
