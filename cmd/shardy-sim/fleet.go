@@ -1,18 +1,14 @@
 package main
 
 import (
-	"container/heap"
 	"crypto/sha256"
 	"fmt"
-	"math/rand/v2"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
-	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -26,21 +22,13 @@ const (
 	fleetLimit  = 3600_000_000
 )
 
-// A fleet runs one pipeline stage on simulated workers, with the real job and slot entities, their
-// timers, and the real matcher. It is used by one goroutine.
+// A fleet runs the jobs of one scene of -stragglers. Votes alone decide them, and nobody is quarantined.
 type fleet struct {
+	*host
 	scene
-	rng      *rand.Rand
-	match    *dispatch.Matcher
-	entities map[actors.Address]actors.Entity
-	timers   map[actors.Address]uint64 // generation of each entity's timer
-	workers  map[string]*fleetWorker
-	jobs     map[string]*fleetJob
-	open     int
-	nowUs    int64
-	queue    eventQueue
-	sequence uint64
-	err      error
+	workers map[string]*fleetWorker
+	jobs    map[string]*fleetJob
+	open    int
 	fleetStats
 }
 
@@ -72,11 +60,8 @@ type fleetJob struct {
 }
 
 func newFleet(s scene, seed uint64) *fleet {
-	f := &fleet{
-		scene: s, rng: rand.New(rand.NewPCG(seed, 2)), match: dispatch.New(dispatch.Config{}),
-		entities: map[actors.Address]actors.Entity{}, timers: map[actors.Address]uint64{},
-		workers: map[string]*fleetWorker{}, jobs: map[string]*fleetJob{},
-	}
+	f := &fleet{scene: s, workers: map[string]*fleetWorker{}, jobs: map[string]*fleetJob{}}
+	f.host = newHost(f, seed)
 	colluders := int(s.share*fleetWorkers + 0.5)
 	for _, i := range f.rng.Perm(fleetWorkers + s.stalled) {
 		key := sha256.Sum256(fmt.Append(nil, i))
@@ -101,75 +86,18 @@ func (f *fleet) run() (fleetStats, error) {
 		f.open++
 		f.tell(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: rules}}})
 	}
-	f.checkStragglers()
+	f.watchStragglers()
 	for f.open > 0 && f.err == nil {
-		next := heap.Pop(&f.queue).(event)
-		if f.nowUs = next.atUs; f.nowUs > fleetLimit {
+		if f.nowUs > fleetLimit {
 			return f.fleetStats, fmt.Errorf("simulation stalled with %d of %d jobs undecided", f.open, f.chunks)
 		}
-		f.match.Advance(f.nowUs)
-		next.do()
-		for _, p := range f.match.Match(f.rng.Uint64(), f.nowUs, 1<<20) {
-			f.place(p)
-		}
+		f.step()
 	}
 	f.runs, f.fleetStats.jobs, f.us = 1, int64(f.chunks), f.nowUs
 	return f.fleetStats, f.err
 }
 
-func (f *fleet) schedule(us int64, do func()) {
-	f.sequence++
-	heap.Push(&f.queue, event{f.nowUs + us, f.sequence, do})
-}
-
-func (f *fleet) checkStragglers() {
-	for _, t := range f.match.Stragglers(f.nowUs, nil) {
-		f.tell(t.To, t.Command)
-	}
-	f.schedule(dispatch.StragglerInterval.Microseconds(), f.checkStragglers)
-}
-
-// place dispatches a slot, and frees the worker's credit if the slot has been cancelled meanwhile.
-func (f *fleet) place(p dispatch.Placement) {
-	if !f.execute(actors.SlotAddress(p.Job, p.Slot), &eventv1.Command{Kind: &eventv1.Command_DispatchSlot{DispatchSlot: p.Dispatch}}) {
-		f.match.Release(actors.Release{Job: p.Job, Holder: actors.Holder{Slot: p.Slot, Worker: p.Dispatch.Worker}})
-	}
-}
-
-func (f *fleet) tell(to actors.Address, cmd *eventv1.Command) {
-	f.schedule(0, func() { f.execute(to, cmd) })
-}
-
-// execute stands in for the actor runtime. It reports whether the entity accepted the command.
-func (f *fleet) execute(to actors.Address, cmd *eventv1.Command) bool {
-	e := f.entities[to]
-	if e == nil {
-		if e = job.EntityType.Open(to.ID); to.Room == actors.AssignmentType {
-			e = assignment.EntityType.Open(to.ID)
-		}
-		f.entities[to] = e
-	}
-	cmd.AtUs = f.nowUs + 1
-	d, err := e.Decide(actors.Rules, cmd)
-	if err != nil {
-		return false
-	}
-	for _, fact := range d.Facts {
-		if err := e.Evolve(fact); err != nil {
-			f.err = err
-		}
-		f.count(fact)
-	}
-	if len(d.Facts) > 0 {
-		d.Effects = e.React(d.Facts)
-	}
-	for _, effect := range d.Effects {
-		f.perform(to, effect)
-	}
-	return true
-}
-
-func (f *fleet) count(fact events.Fact) {
+func (f *fleet) observe(_ actors.Address, fact events.Fact) {
 	switch x := fact.(type) {
 	case *eventv1.SpareOpened:
 		f.spares++
@@ -187,48 +115,24 @@ func (f *fleet) count(fact events.Fact) {
 	}
 }
 
-func (f *fleet) perform(from actors.Address, effect actors.Effect) {
+func (f *fleet) perform(effect actors.Effect) {
 	switch e := effect.(type) {
-	case actors.Tell:
-		f.tell(e.To, e.Command)
-	case actors.Arm:
-		f.timers[from]++
-		generation := f.timers[from]
-		f.schedule(e.AtUs-f.nowUs, func() {
-			if f.timers[from] == generation {
-				f.execute(from, e.Command)
-			}
-		})
-	case actors.Disarm:
-		f.timers[from]++
-	case actors.Seek:
-		f.match.Seek(e)
-	case actors.Release:
-		f.match.Release(e)
-	case actors.Withdraw:
-		f.match.Withdraw(e)
-	case actors.Forget:
-		f.match.Forget(e.Job)
 	case actors.Deliver:
 		if !e.Restored {
-			f.deliver(from, e.Task)
+			f.deliver(e.Task)
 		}
 	case actors.Recall:
 		f.recall(f.workers[string(e.Worker)], e.Token)
 	case actors.Referee:
-		f.schedule(f.jobs[e.Job].costUs, func() {
-			f.execute(from, &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: &eventv1.RecordReferee{
-				Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: right, Fuel: 1,
-			}}})
-		})
+		f.schedule(f.jobs[e.Job].costUs, func() { _ = f.execute(actors.JobAddress(e.Job), recordReferee(rightRuling)) })
 	}
 }
 
-func (f *fleet) deliver(slot actors.Address, task actors.Task) {
+func (f *fleet) deliver(task actors.Task) {
 	w, g := f.workers[string(task.Worker)], f.jobs[task.Job]
 	t := &fleetTask{Task: task, worker: w}
 	w.tasks, g.tasks = append(w.tasks, t), append(g.tasks, t)
-	f.tell(slot, &eventv1.Command{Kind: &eventv1.Command_AckTask{AckTask: &eventv1.AckTask{Token: task.Token}}})
+	f.acknowledge(&task)
 	if len(w.tasks) == 1 {
 		f.start(t)
 	}
@@ -282,9 +186,7 @@ func (f *fleet) answer(t *fleetTask, output *eventv1.BlobRef) {
 		return
 	}
 	f.end(t)
-	f.execute(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: &eventv1.ReturnResult{
-		Token: t.Token, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: output, Fuel: 1,
-	}}})
+	f.returnResult(&t.Task, eventv1.ResultStatus_RESULT_STATUS_OK, output)
 }
 
 func (f *fleet) recall(w *fleetWorker, token uint64) {

@@ -5,6 +5,9 @@
 // It does not model the network or the event log. Keys and addresses are free for an attacker. With
 // -ledger, each key has the same stake as a worker in the demo. With -stragglers, it also runs the
 // slots and their timeouts, and the attackers choose when they answer.
+//
+// With -runs, it simulates whole pipelines under the default policy. That adds the real code for
+// pipelines, samples and quarantines, and a referee of limited speed.
 package main
 
 import (
@@ -18,6 +21,9 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
+
+	"github.com/shardy-network/orchestrator/cmd/internal/collusion"
 )
 
 func main() { os.Exit(command(os.Args[1:], os.Stdout, os.Stderr)) }
@@ -32,6 +38,7 @@ type config struct {
 	json, ledger         bool
 	svg                  string
 	stragglers           bool
+	runs                 []runSetup // the rows of -runs
 	parallel             int
 }
 
@@ -63,14 +70,17 @@ func parse(args []string, errs io.Writer) (config, error) {
 	f.IntVar(&c.seeds, "seeds", 1, "number of runs per row; the table shows their mean")
 	f.Uint64Var(&c.seed, "seed", 1, "random seed of the first run")
 	f.StringVar(&shares, "share", "0,0.2,1", "comma-separated fractions of the workers that attack (at most 20 values)")
-	f.UintVar(&maxWrong, "max-wrong-per-million", 10_000, "the allowance's bound on wrong results per million jobs, applied over one run")
+	f.UintVar(&maxWrong, "max-wrong-per-million", 10_000, "the allowance's bound on wrong results per million jobs, applied over one run; with -runs, the bound that pipelines request, only if the flag is given")
 	f.StringVar(&chosenRules, "rules", "", "comma-separated rules to compare (default all): "+names(rules))
-	f.StringVar(&chosenAttacks, "attacks", "", "comma-separated attacks to simulate (default all): "+names(attacks))
+	f.StringVar(&chosenAttacks, "attacks", "", "comma-separated attacks to simulate (default all): "+names(attacks)+"; with -runs: "+collusion.Names())
 	f.BoolVar(&c.ledger, "ledger", false, "settle payments and slashes on a ledger with the demo's prices and stakes (ten times slower)")
 	f.BoolVar(&c.stragglers, "stragglers", false, "compare runs with and without the rule for stragglers, on 100 workers; uses -jobs, -share and -seed")
 	f.BoolVar(&c.json, "json", false, "print the rows as JSON")
 	f.StringVar(&c.svg, "svg", "", "write a chart of accepted wrong results by share of attackers to this SVG file")
 	f.IntVar(&c.parallel, "parallel", runtime.GOMAXPROCS(0), "number of concurrent runs")
+	runs := f.Bool("runs", false, "simulate whole pipelines of -jobs chunks, with their samples, under the default policy")
+	var setup runSetup
+	setup.flags(f)
 	if err := f.Parse(args); err != nil {
 		return c, err
 	}
@@ -87,26 +97,59 @@ func parse(args []string, errs io.Writer) (config, error) {
 	slices.Sort(c.shares)
 	c.shares = slices.Compact(c.shares)
 	c.maxWrong = uint32(min(maxWrong, 1_000_001))
-	switch {
-	case c.jobs < 1 || c.jobs > 1_000_000_000:
-		return c, fmt.Errorf("%w: -jobs: want 1 to a billion", errFlag)
-	case c.workers < 3 || c.workers > 1_000_000:
-		return c, fmt.Errorf("%w: -workers: want 3 to a million", errFlag)
-	case c.seeds < 1 || c.seeds > 1000 || len(c.shares) > 20:
-		return c, fmt.Errorf("%w: -seeds and -share: want at most 1,000 and 20", errFlag)
-	case c.stragglers && (c.ledger || c.svg != ""):
-		return c, fmt.Errorf("%w: -stragglers cannot be combined with -ledger or -svg", errFlag)
-	case c.parallel < 1 || c.parallel > 1024:
-		return c, fmt.Errorf("%w: -parallel: want 1 to 1,024", errFlag)
-	case c.maxWrong < 1 || c.maxWrong > 1_000_000:
-		return c, fmt.Errorf("%w: -max-wrong-per-million: want 1 to a million", errFlag)
+	given := map[string]bool{}
+	f.Visit(func(set *flag.Flag) { given[set.Name] = true })
+	err := errors.Join(c.validate(), checkMode(*runs, given))
+	if err != nil {
+		return c, err
 	}
-	var err error
+	if *runs {
+		setup.chunks = c.jobs
+		setup.workers = c.workers
+		if given["max-wrong-per-million"] {
+			setup.bound = c.maxWrong
+		}
+		c.runs, err = setup.combine(c.shares, chosenAttacks)
+		return c, err
+	}
 	if c.rules, err = choose(rules, chosenRules); err != nil {
 		return c, err
 	}
 	c.attacks, err = choose(attacks, chosenAttacks)
 	return c, err
+}
+
+func (c *config) validate() error {
+	switch {
+	case c.jobs < 1 || c.jobs > 1_000_000_000:
+		return fmt.Errorf("%w: -jobs: want 1 to a billion", errFlag)
+	case c.workers < 3 || c.workers > 1_000_000:
+		return fmt.Errorf("%w: -workers: want 3 to a million", errFlag)
+	case c.seeds < 1 || c.seeds > 1000 || len(c.shares) > 20:
+		return fmt.Errorf("%w: -seeds and -share: want at most 1,000 and 20", errFlag)
+	case c.stragglers && (c.ledger || c.svg != ""):
+		return fmt.Errorf("%w: -stragglers cannot be combined with -ledger or -svg", errFlag)
+	case c.parallel < 1 || c.parallel > 1024:
+		return fmt.Errorf("%w: -parallel: want 1 to 1,024", errFlag)
+	case c.maxWrong < 1 || c.maxWrong > 1_000_000:
+		return fmt.Errorf("%w: -max-wrong-per-million: want 1 to a million", errFlag)
+	}
+	return nil
+}
+
+// checkMode refuses the flags that would have no effect with or without -runs.
+func checkMode(runs bool, given map[string]bool) error {
+	for _, name := range runFlags {
+		if given[name] && !runs {
+			return fmt.Errorf("%w: -%s requires -runs", errFlag, name)
+		}
+	}
+	for _, name := range []string{"rules", "ledger", "stragglers", "svg"} {
+		if given[name] && runs {
+			return fmt.Errorf("%w: -runs cannot be combined with -%s", errFlag, name)
+		}
+	}
+	return nil
 }
 
 // named is a rule or an attack, which flags select by name.
@@ -136,6 +179,9 @@ func choose[T named](all []T, text string) ([]string, error) {
 }
 
 func run(c config, out io.Writer) error {
+	if len(c.runs) > 0 {
+		return runPipelines(c, out)
+	}
 	if c.stragglers {
 		return runStragglers(c, out)
 	}
@@ -151,11 +197,29 @@ func run(c config, out io.Writer) error {
 		}
 	}
 	if c.json {
-		e := json.NewEncoder(out)
-		e.SetIndent("", "  ")
-		return e.Encode(board)
+		return printJSON(out, board)
 	}
 	return board.print(out, c.ledger)
+}
+
+func printJSON(out io.Writer, v any) error {
+	e := json.NewEncoder(out)
+	e.SetIndent("", "  ")
+	return e.Encode(v)
+}
+
+// inParallel calls do for 0 to n-1, with at most limit calls at a time, and waits for them.
+func inParallel(n, limit int, do func(i int)) {
+	var running sync.WaitGroup
+	slots := make(chan struct{}, limit)
+	for i := range n {
+		slots <- struct{}{}
+		running.Go(func() {
+			defer func() { <-slots }()
+			do(i)
+		})
+	}
+	running.Wait()
 }
 
 // checkWritable creates the file if necessary, so that an unwritable path is reported before the

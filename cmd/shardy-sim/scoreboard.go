@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"sync"
+	"sync/atomic"
 	"text/tabwriter"
 	"time"
 )
@@ -52,20 +52,9 @@ func runAll(c config) scoreboard {
 		}
 	}
 	begun := time.Now()
-	var all sync.WaitGroup
-	slots := make(chan struct{}, c.parallel)
-	var mu sync.Mutex
-	for i := range board.Rows {
-		slots <- struct{}{}
-		all.Go(func() {
-			defer func() { <-slots }()
-			jobs := board.Rows[i].run(c)
-			mu.Lock()
-			defer mu.Unlock()
-			board.TotalJobs += jobs
-		})
-	}
-	all.Wait()
+	var jobs atomic.Int64
+	inParallel(len(board.Rows), c.parallel, func(i int) { jobs.Add(board.Rows[i].run(c)) })
+	board.TotalJobs = jobs.Load()
 	board.Seconds = time.Since(begun).Seconds()
 	board.cpus = min(c.parallel, len(board.Rows))
 	board.JobsPerS = float64(board.TotalJobs) / board.Seconds / float64(board.cpus)

@@ -71,6 +71,8 @@ func TestFlags(t *testing.T) {
 		"-share 1.5": "numbers from 0 to 1", "-share x": "numbers from 0 to 1", "-share NaN": "numbers from 0 to 1", "-jobs 0": "-jobs",
 		"-workers 2": "-workers", "-rules no": "not one of: votes", "-attacks no": "not one of: always", "more": "unexpected argument",
 		"-max-wrong-per-million 2000000": "want 1 to a million", "-svg /nowhere/x.svg": "no such file",
+		"-credits 4": "requires -runs", "-runs -ledger": "cannot be combined", "-runs -redundancy 1": "1 with -max-wrong-per-million",
+		"-runs -speed NaN": "-speed", "-runs -attacks pairs": "not one of: silent", "-runs -jobs 100001": "at most 100000",
 	} {
 		var out, errs bytes.Buffer
 		if code := command(strings.Fields(args), &out, &errs); code != 1 || !strings.Contains(errs.String(), want) || out.Len() > 0 {

@@ -1,11 +1,9 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"sync"
 	"text/tabwriter"
 )
 
@@ -106,23 +104,12 @@ func scenes(shares []float64) []scene {
 func runStragglers(c config, out io.Writer) error {
 	all := scenes(c.shares)
 	rows, errs := make([]stragglerRow, len(all)), make([]error, len(all))
-	var running sync.WaitGroup
-	slots := make(chan struct{}, c.parallel)
-	for i, s := range all {
-		slots <- struct{}{}
-		running.Go(func() {
-			defer func() { <-slots }()
-			rows[i], errs[i] = s.run(c.jobs, c.seed)
-		})
-	}
-	running.Wait()
+	inParallel(len(all), c.parallel, func(i int) { rows[i], errs[i] = all[i].run(c.jobs, c.seed) })
 	if err := errors.Join(errs...); err != nil {
 		return err
 	}
 	if c.json {
-		e := json.NewEncoder(out)
-		e.SetIndent("", "  ")
-		return e.Encode(rows)
+		return printJSON(out, rows)
 	}
 	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	_, _ = fmt.Fprintln(t, "workload\tcolluders\ttiming\tstalled\trule\twrong in 10^6\tseconds\tspares in 1,000\ttaken back\thonest unpaid\t")

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"container/heap"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/binary"
@@ -66,10 +65,8 @@ type world struct {
 	ringers  *ringer.Key
 	ledger   *simLedger // nil without -ledger
 
-	nowUs     int64
-	queue     eventQueue
+	clock
 	submitted int
-	sequence  uint64 // counter for unique wrong results and for the order of events
 	err       error
 	Stats
 }
@@ -136,9 +133,7 @@ func (w *world) run() (Stats, error) {
 	}
 	w.dispatchSlots()
 	for len(w.queue) > 0 && w.err == nil {
-		next := heap.Pop(&w.queue).(event)
-		w.nowUs = next.atUs
-		next.do()
+		w.next()()
 		w.dispatchSlots()
 		if w.ledger != nil && w.nowUs >= w.ledger.nextUs && w.err == nil {
 			w.settle(w.ledger.block)
@@ -231,11 +226,7 @@ func (w *world) perform(g *simJob, e actors.Effect) {
 		if e.Check != nil {
 			w.accounts.Hold(e.Job, nameOf(g), e.Check.Price, e.Check.Backing)
 		}
-		w.schedule(taskUs, func() {
-			w.execute(g, &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: &eventv1.RecordReferee{
-				Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: right, Fuel: 1,
-			}}})
-		})
+		w.schedule(taskUs, func() { w.execute(g, recordReferee(rightRuling)) })
 	}
 }
 
@@ -353,33 +344,4 @@ var (
 func blob(text string) *eventv1.BlobRef {
 	sum := sha256.Sum256([]byte(text))
 	return &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(text))}
-}
-
-// event is an action scheduled in virtual time. Events with the same time run in the order in which
-// they were scheduled.
-type event struct {
-	atUs int64
-	n    uint64
-	do   func()
-}
-
-type eventQueue []event
-
-func (w *world) schedule(us int64, do func()) {
-	w.sequence++
-	heap.Push(&w.queue, event{w.nowUs + us, w.sequence, do})
-}
-
-func (a eventQueue) Len() int { return len(a) }
-func (a eventQueue) Less(i, j int) bool {
-	return a[i].atUs < a[j].atUs || a[i].atUs == a[j].atUs && a[i].n < a[j].n
-}
-func (a eventQueue) Swap(i, j int) { a[i], a[j] = a[j], a[i] }
-func (a *eventQueue) Push(x any)   { *a = append(*a, x.(event)) }
-func (a *eventQueue) Pop() any {
-	last := len(*a) - 1
-	x := (*a)[last]
-	(*a)[last] = event{}
-	*a = (*a)[:last]
-	return x
 }
