@@ -13,14 +13,15 @@ from ._channel import Channel
 from ._errors import CorrectedError
 from ._order import HeldResults
 from ._progress import Progress, read_progress
-from ._results import Result, watch
+from ._results import Result, ResultReader, result_messages
 from ._stop import Stop, Stopped
+from ._wire import Message
 
 HOLD_SECONDS = 3.0
 TICK_SECONDS = 0.1
 STATUS_SECONDS = 0.5  # the least time between two requests for the status
 STATUS_SHARE = 0.05  # The status of a large pipeline is costly, so requests take at most this share of the time.
-MAX_QUEUED = 64
+MAX_QUEUED = 4  # messages, of about 1 MiB at most
 
 
 def check_hold(seconds: float) -> None:
@@ -106,42 +107,56 @@ class Hold:
 
 
 def _watch_with_ticks(channel: Channel, pipeline: str, stop: Stop) -> Generator[Result | None, None, None]:
-    """Like watch, but also yield None while no result arrives. A thread reads the stream, because a read cannot be continued after a timeout."""
-    items: queue.Queue[Result | BaseException | None] = queue.Queue(MAX_QUEUED)  # None ends the stream.
-    closed = Stop()
-    pid = os.getpid()
-
-    def put(item: Result | BaseException | None) -> None:
-        while True:
-            closed.check()
-            with contextlib.suppress(queue.Full):
-                return items.put(item, timeout=TICK_SECONDS)
-
-    def read() -> None:
-        with contextlib.suppress(Stopped), contextlib.closing(watch(channel, pipeline, closed)) as results:
-            try:
-                for result in results:
-                    put(result)
-                put(None)
-            except BaseException as error:
-                put(error)
-
-    threading.Thread(target=read, name="shardy-results", daemon=True).start()
+    """Like watch, but also yield None while no result arrives."""
+    reader = ResultReader(channel)
+    receiver = _Receiver(channel, pipeline, 0)
     try:
-        while os.getpid() == pid:
-            stop.check()
-            try:
-                item = items.get(timeout=stop.limit(TICK_SECONDS))
-            except queue.Empty:
-                yield None
-                continue
-            if item is None:
-                return
-            if isinstance(item, BaseException):
-                raise item
-            yield item
-        raise RuntimeError(f"process {pid} began to read these results before a fork: call results again")
+        while (message := receiver.get(stop)) is not None:
+            yield from reader.read(message)
+            yield None
+            if receiver.pid != os.getpid():  # The child of a fork lacks the thread.
+                receiver = _Receiver(channel, pipeline, reader.cursor)
     finally:
+        receiver.close()
+
+
+class _Receiver:
+    """Reads a pipeline's messages in a thread, because a read from a socket cannot be continued after a timeout."""
+
+    def __init__(self, channel: Channel, pipeline: str, cursor: int) -> None:
+        self.pid = os.getpid()
+        self._items: queue.Queue[Message | BaseException | None] = queue.Queue(MAX_QUEUED)
+        self._closed = Stop()
+        messages = result_messages(channel, pipeline, cursor, self._closed)
+        threading.Thread(target=self._run, args=(messages,), name="shardy-results", daemon=True).start()
+
+    def get(self, stop: Stop) -> Message | None:
+        """Return the next message, an empty one after TICK_SECONDS, or None at the end."""
+        stop.check()
+        try:
+            item = self._items.get(timeout=stop.limit(TICK_SECONDS))
+        except queue.Empty:
+            return {}
+        if isinstance(item, BaseException):
+            raise item
+        return item
+
+    def close(self) -> None:
         # The child of a fork shares the socket with its parent. At exit, the thread may have been stopped while it held a lock.
-        if os.getpid() == pid and not sys.is_finalizing():
-            closed.set()
+        if not sys.is_finalizing() and os.getpid() == self.pid:
+            self._closed.set()
+
+    def _run(self, messages: Generator[Message, None, None]) -> None:
+        with contextlib.suppress(Stopped), contextlib.closing(messages):
+            try:
+                for message in messages:
+                    self._put(message)
+                self._put(None)
+            except BaseException as error:
+                self._put(error)
+
+    def _put(self, item: Message | BaseException | None) -> None:
+        while True:
+            self._closed.check()
+            with contextlib.suppress(queue.Full):
+                return self._items.put(item, timeout=TICK_SECONDS)

@@ -54,31 +54,46 @@ class Result:
         return f"<Result of chunk {self.chunk}, job {self.job}: {f'{self._ref.size} bytes' if self._ref else 'failed'}>"
 
 
-def watch(channel: Channel, pipeline: str, stop: Stop) -> Generator[Result, None, None]:
-    """Yield each outcome once, in the order of completion, until the pipeline has ended. A later one for a chunk replaces an earlier one."""
-    cursor = 0
-    latest: dict[int, int] = {}  # for each chunk, a digest of its outcome; a new connection may repeat some
+class ResultReader:
+    """Turns the messages of a pipeline's results into outcomes, each of which it yields once."""
+
+    def __init__(self, channel: Channel) -> None:
+        self._channel = channel
+        self._latest: dict[int, int] = {}  # for each chunk, a digest of its outcome; a new connection may repeat some
+        self.cursor = 0  # after the messages that were read in full
+
+    def read(self, message: Message) -> Iterator[Result]:
+        for fields in message.get("results", ()):
+            result = Result(self._channel, fields)
+            digest = hash((result.job, result._ref))
+            if self._latest.get(result.chunk) != digest:
+                self._latest[result.chunk] = digest
+                yield result
+        self.cursor = max(self.cursor, int(message.get("cursor", 0)))
+
+
+def result_messages(channel: Channel, pipeline: str, cursor: int, stop: Stop) -> Generator[Message, None, None]:
+    """Yield the messages from a cursor on, until the pipeline has ended."""
     wait = pipeline_wait(channel, pipeline)
     messages = channel.stream("PipelineOutcomeService/WatchResults", lambda: {"id": pipeline, "cursor": cursor}, stop, wait)
-    with contextlib.closing(messages), _reporting_rewind(pipeline):
-        for message in filter(None, messages):
-            for fields in message.get("results", ()):
-                result = Result(channel, fields)
-                digest = hash((result.job, result._ref))
-                if latest.get(result.chunk) != digest:
-                    latest[result.chunk] = digest
-                    yield result
-            cursor = max(cursor, int(message.get("cursor", 0)))
-
-
-@contextlib.contextmanager
-def _reporting_rewind(pipeline: str) -> Iterator[None]:
     try:
-        yield
+        for message in filter(None, messages):
+            yield message
+            cursor = max(cursor, int(message.get("cursor", 0)))
     except APIError as error:
         if error.reason != "OUTPUT_CORRECTED":
             raise
         raise CorrectedError(f"an earlier stage of pipeline {pipeline} had a wrong output: discard all results, and read them again after wait()") from None
+    finally:
+        messages.close()
+
+
+def watch(channel: Channel, pipeline: str, stop: Stop) -> Generator[Result, None, None]:
+    """Yield each outcome once, in the order of completion, until the pipeline has ended. A later one for a chunk replaces an earlier one."""
+    reader = ResultReader(channel)
+    with contextlib.closing(result_messages(channel, pipeline, 0, stop)) as messages:
+        for message in messages:
+            yield from reader.read(message)
 
 
 def list_failures(channel: Channel, pipeline: str, stop: Stop, page_size: int = FAILURES_PER_PAGE) -> Iterator[Failure]:
