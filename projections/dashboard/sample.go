@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -26,7 +25,7 @@ func newChecksPanel(p *readmodel.Pipeline, v Viewer) checksPanel {
 		return c
 	}
 	c.Properties = []property{
-		{"Computed by the referee", countCell(r.Checked).withDetail("of " + phrase.Count(int(r.Chunks), "chunk") + " with an output")},
+		{"Computed by the referee", countCell(r.Checked).withDetail("of " + formatCount(r.Chunks) + " with an output")},
 		{"Recomputed by other workers", countCell(r.Recomputed)},
 		{"Results replaced", countCell(r.Wrong)},
 	}
