@@ -162,12 +162,18 @@ func (p *Planner) screening(v voter) (chosen ref, ok bool) {
 
 // nextDrawn returns the first chunk of the sample that needs a check.
 func (p *Planner) nextDrawn(now time.Duration) (ref, bool) {
-	if p.order == nil {
+	if p.order == nil || p.skipsVoidSample() {
 		return ref{}, false
 	}
 	stage := p.stage()
 	chunk, ok := p.order.first(p.lastRank(now), func(n uint32) bool { return p.mayCheck(ref{stage: stage, chunk: n}) })
 	return ref{stage: stage, chunk: chunk}, ok
+}
+
+// skipsVoidSample reports whether a stage with a bound gives up its void draw without checking the rest
+// of the sample. It does so once, at its end, because the checks of suspects may find every liar.
+func (p *Planner) skipsVoidSample() bool {
+	return p.view.Bound > 0 && p.view.Complete && p.view.Run.current().void && !p.drawnAtEnd
 }
 
 // lastRank returns the highest rank in the sample that the planner aims for.

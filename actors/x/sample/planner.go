@@ -39,11 +39,12 @@ type Planner struct {
 	view   View
 	caught map[voter][]byte // the keys of all workers that were caught since the pipeline began
 
-	suspects suspects
-	order    *order // nil unless the current stage has a draw whose key is known
-	drawnAt  uint32 // the number of outputs at that draw
-	size     sizeCache
-	turn     bool // the draw, and not a suspect, has the next check
+	suspects   suspects
+	order      *order // nil unless the current stage has a draw whose key is known
+	drawnAt    uint32 // the number of outputs at that draw
+	drawnAtEnd bool   // every chunk had an outcome by then
+	size       sizeCache
+	turn       bool // the draw, and not a suspect, has the next check
 
 	busy     map[ref]bool // the chunks that Next has returned, until their results are in a command
 	finished []finishedCheck
@@ -118,6 +119,7 @@ func (p *Planner) followDraw() {
 	if p.view.Run.IsKey(key[:]) {
 		p.order = newOrder(key, s)
 		p.drawnAt = s.verified
+		p.drawnAtEnd = p.view.Complete
 	}
 }
 
