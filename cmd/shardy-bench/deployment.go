@@ -47,6 +47,7 @@ type roster struct {
 	processes, each int
 	owned           bool
 	fuelPerMs       []uint64 // the benchmarked speed of each worker; nil if speeds do not matter
+	spareKeys       []int    // for each worker with a speed, the number of its further keys
 }
 
 // deploy records the run's workers in the log as already benchmarked, starts the server, connects a
@@ -64,6 +65,9 @@ func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 	workers := enrolledWorkers(d.run, r.processes, r.each, r.owned)
 	for i, speed := range r.fuelPerMs {
 		workers[i].fuelPerMs = speed
+		for n := range r.spareKeys[i] {
+			workers = append(workers, enrolledWorker{key: public(keyOf(d.run, n+1, i)), fuelPerMs: speed})
+		}
 	}
 	err = enrol(ctx, d.data(), workers)
 	if err == nil {

@@ -10,6 +10,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/cmd/internal/collusion"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -27,6 +30,10 @@ type fleetConfig struct {
 	seed    uint64
 	limit   time.Duration
 
+	redundancy int
+	bound      uint
+	attack     attackConfig
+
 	omitStalled bool // the stalled workers do not connect; set for the baseline of -compare stalled
 }
 
@@ -42,6 +49,9 @@ func (c *fleetConfig) flags(f *flag.FlagSet) {
 	f.Float64Var(&c.stalled, "stalled", 0, "fraction of the workers that accept tasks and never finish one (mode fleet)")
 	f.Uint64Var(&c.seed, "seed", 1, "seed for the workers' properties and departures (mode fleet)")
 	f.DurationVar(&c.limit, "limit", 10*time.Minute, "time after which an unfinished pipeline is reported as such (mode fleet)")
+	f.IntVar(&c.redundancy, "redundancy", replicas, "number of replicas: 2, or 1 with -max-wrong-per-million (mode fleet)")
+	f.UintVar(&c.bound, "max-wrong-per-million", 0, "bound on wrong chunks that the pipeline requests; 0 requests none (mode fleet)")
+	c.attack.flags(f)
 }
 
 func (c *fleetConfig) validate() error {
@@ -53,15 +63,18 @@ func (c *fleetConfig) validate() error {
 		"mbits":   c.mbits >= 0.01,
 		"spread":  c.spread >= 1 && c.spread <= 100,
 		"churn":   c.churn >= 0 && c.churn <= 60,
-		"liars":   c.liars >= 0 && c.liars <= 0.5,
+		"liars":   c.liars >= 0 && c.liars+c.stalled <= 1,
 		"stalled": c.stalled >= 0 && c.stalled <= 0.5,
 		"limit":   c.limit > 0,
+
+		"redundancy":            c.redundancy == replicas || c.redundancy == 1 && c.bound > 0,
+		"max-wrong-per-million": c.bound <= sample.Unbounded,
 	} {
 		if !ok {
 			return fmt.Errorf("%w: -%s", errFlag, name)
 		}
 	}
-	return nil
+	return c.validateAttack()
 }
 
 // replicas is the number of results that a job needs under the default policy.
@@ -76,7 +89,8 @@ func (c fleetConfig) workload(all []traits, d time.Duration) workload {
 			speed += float64(t.fuelPerMs) / medianFuelPerMs
 		}
 	}
-	return workload{chunks: max(int(speed*d.Seconds()/c.task.Seconds()/replicas), 1), size: c.chunk, task: c.task}
+	chunks := max(int(speed*d.Seconds()/c.task.Seconds())/c.redundancy, 1)
+	return workload{chunks: chunks, size: c.chunk, task: c.task, redundancy: c.redundancy, bound: uint32(c.bound)}
 }
 
 // measureFleet feeds a fleet of simulated workers from one pipeline.
@@ -85,6 +99,7 @@ func measureFleet(ctx context.Context, cfg config) (f metrics, err error) {
 	r := roster{processes: 1, each: len(all)}
 	for _, t := range all {
 		r.fuelPerMs = append(r.fuelPerMs, t.fuelPerMs)
+		r.spareKeys = append(r.spareKeys, cfg.fleet.attack.spareKeys(t))
 	}
 	if cfg.fleet.omitStalled {
 		all = slices.DeleteFunc(all, func(t traits) bool { return t.behaviour == stalled })
@@ -97,7 +112,8 @@ func measureFleet(ctx context.Context, cfg config) (f metrics, err error) {
 	defer func() { err = errors.Join(err, d.close()) }()
 	ctx, cancel := context.WithCancel(ctx)
 	begun, cpu := time.Now(), d.meter.usage()[serverGroup].cpu
-	workers, err := startFleet(ctx, cfg.fleet, d.run, all, d.addrs())
+	work := cfg.fleet.workload(all, cfg.dur)
+	workers, err := startFleet(ctx, cfg.fleet, d.run, work, all, d.addrs())
 	defer workers.running.Wait()
 	defer cancel()
 	if err != nil {
@@ -108,7 +124,7 @@ func measureFleet(ctx context.Context, cfg config) (f metrics, err error) {
 		"connect_s":                 round(time.Since(begun).Seconds(), 1),
 		"server_cpu_us_per_connect": round((d.meter.usage()[serverGroup].cpu-cpu)*1e6/float64(len(all)), 0),
 	}
-	return f, d.feedFleet(ctx, workers, cfg.fleet.workload(all, cfg.dur), f)
+	return f, d.feedFleet(ctx, workers, work, f)
 }
 
 // addrs returns the address of every orchestrator.
@@ -137,7 +153,7 @@ func (d *deployment) feedFleet(ctx context.Context, workers *fleet, w workload, 
 	running, stop := context.WithTimeout(ctx, d.cfg.fleet.limit)
 	defer stop()
 	shares := make(chan metrics, 1)
-	go func() { shares <- workers.watchBusy(running, replicas*w.chunks, d.cfg.dur/10) }()
+	go func() { shares <- workers.watchBusy(running, w.redundancy*w.chunks, d.cfg.dur/10) }()
 	id, err := api.submit(running)
 	if err != nil {
 		return err
@@ -161,14 +177,29 @@ func (d *deployment) feedFleet(ctx context.Context, workers *fleet, w workload, 
 	f["chunks"], f["verified"], f["finished"] = w.chunks, jobs, finished
 	f["upload_s"], f["run_s"] = round(uploaded.Seconds(), 1), round(seconds, 1)
 	f["chunks_per_s"] = round(float64(jobs)/seconds, 1)
-	f["extra_replicas"] = max(workers.finished.Load()-int64(replicas*jobs), 0)
+	f["extra_replicas"] = max(workers.finished.Load()-int64(w.redundancy*jobs), 0)
 	f["departures"], f["benchmark_requests"] = workers.left.Load(), workers.benchmarks.Load()
 	f.fleetCosts(before, after, jobs)
 	f["peak_rss_mib"] = d.meter.memory("status", "VmHWM:")
-	if finished {
-		f["wrong_accepted"], err = api.countWrong(ctx, id)
+	if !finished {
+		return nil
 	}
+	wrong, err := api.countWrong(ctx, id)
+	f.fleetChecks(workers, p.GetSample(), wrong)
 	return err
+}
+
+// fleetChecks adds how well a completed pipeline was checked, and what the liars have achieved.
+func (f metrics) fleetChecks(workers *fleet, r *eventv1.SampleReport, wrong int) {
+	f["wrong_accepted"] = wrong
+	f["statement"] = sample.Statement(r)
+	f["worse_than_stated"] = collusion.Refutes(r, wrong)
+	f["sampled"] = r.GetSampled()
+	f["caught_workers"] = r.GetCaughtWorkers()
+	f["computations_per_chunk"] = round(ratio(float64(workers.finished.Load())+float64(r.GetChecked()), float64(r.GetChunks())), 3)
+	f["held_share"] = round(ratio(float64(workers.liars.party.HeldJobs()), float64(r.GetChunks()+r.GetRecomputed())), 4)
+	f["lies"] = workers.liars.lies.Load()
+	f["new_keys"] = workers.liars.newKeys.Load()
 }
 
 // watchBusy returns the shares of their time that the workers spend on tasks until ctx ends: in

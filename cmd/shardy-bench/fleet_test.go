@@ -39,12 +39,30 @@ func TestFleetRunsOnePipeline(t *testing.T) {
 	}
 }
 
-func TestFleetCountsWrongResultsOfColluders(t *testing.T) {
+func TestFleetWithstandsColluders(t *testing.T) {
 	soaktest.SkipShort(t)
-	t.Parallel()
-	f := runBench(t, strings.Fields("-mode fleet -workers 40 -task 200ms -rtt 0s -dur 1s -liars 0.5 -churn 0"))
-	if wrong := f.number("wrong_accepted"); wrong == 0 || wrong == f.number("chunks") {
-		t.Errorf("%v of %v chunks are wrong, want some but not all", wrong, f["chunks"])
+	for _, attack := range []string{"together", "one lie"} {
+		t.Run(attack, func(t *testing.T) {
+			t.Parallel()
+			// With this bound, the referee checks every chunk, however slow the machine is.
+			const flags = "-mode fleet -workers 20 -task 100ms -rtt 0s -dur 1s -liars 0.5 -churn 0 -keys 3 -max-wrong-per-million 1 -attack"
+			f := runBench(t, append(strings.Fields(flags), attack))
+			if f.number("held_share") == 0 || f.number("lies") == 0 || (f.number("new_keys") > 0) != (attack == "one lie") {
+				t.Errorf("the liars did not follow their strategy: %v", f)
+			}
+			if f["wrong_accepted"] != 0.0 || f["worse_than_stated"] != false || f["sampled"] != f["chunks"] || f.number("caught_workers") == 0 {
+				t.Errorf("the liars were not caught: %v", f)
+			}
+		})
+	}
+}
+
+func TestWrongChunksAreCounted(t *testing.T) {
+	w := workload{chunks: 3, task: time.Second}
+	output := make([]byte, w.chunks*headSize)
+	w.fill(1, output[headSize:2*headSize])
+	if got := w.wrongChunks(output); got != 2 {
+		t.Errorf("counted %d wrong chunks, want 2", got)
 	}
 }
 
@@ -54,6 +72,9 @@ func TestFleetOutlivesDepartures(t *testing.T) {
 	f := runBench(t, strings.Fields("-mode fleet -workers 40 -task 200ms -rtt 10ms -dur 1s -churn 6"))
 	if f["finished"] != true || f.number("departures") == 0 || f["wrong_accepted"] != 0.0 {
 		t.Errorf("finished %v after %v departures, with %v wrong chunks", f["finished"], f["departures"], f["wrong_accepted"])
+	}
+	if f["caught_workers"] != 0.0 {
+		t.Errorf("honest workers were caught: %v", f["statement"])
 	}
 }
 
@@ -126,7 +147,10 @@ func TestPopulationFollowsFlags(t *testing.T) {
 }
 
 func TestFleetFlagsAreChecked(t *testing.T) {
-	for _, bad := range []string{"-workers 1", "-task 0s", "-chunk 8", "-spread 0.5", "-liars NaN", "-mbits 0", "-compare stalled", "-compare mesh"} {
+	for _, bad := range []string{
+		"-workers 1", "-task 0s", "-chunk 8", "-spread 0.5", "-liars NaN", "-mbits 0", "-compare stalled", "-compare mesh",
+		"-attack always", "-redundancy 1", "-credits 0", "-speed NaN", "-keys 0", "-liars 0.8 -stalled 0.3",
+	} {
 		if _, err := parse(strings.Fields("-mode fleet "+bad), t.Output()); !errors.Is(err, errFlag) {
 			t.Errorf("%s: %v", bad, err)
 		}

@@ -53,6 +53,9 @@ type workload struct {
 	chunks int
 	size   int           // of each chunk, in bytes
 	task   time.Duration // the time that the median worker needs for a chunk
+
+	redundancy int
+	bound      uint32 // the requested wrong chunks per million, or 0
 }
 
 // fill writes the first len(p) bytes of a chunk, at least headSize, to p.
@@ -101,9 +104,10 @@ func (w workload) part(first int) (inputs []*operatorv1.ChunkInput, more bool) {
 
 // submit submits the pipeline and uploads its chunks while it runs. It returns the pipeline's ID.
 func (c *pipelineClient) submit(ctx context.Context) (string, error) {
+	stage := &eventv1.StageSpec{Template: c.template, Policy: &eventv1.JobPolicy{Redundancy: uint32(c.redundancy), MaxWrongPerMillion: c.bound}}
 	inputs, more := c.part(0)
 	res, err := c.pipelines.SubmitPipeline(ctx, &operatorv1.SubmitPipelineRequest{Inputs: inputs, Spec: &eventv1.PipelineSpec{
-		Name: "fleet", Stages: []*eventv1.StageSpec{{Template: c.template}}, MoreChunks: more, NoReuse: true,
+		Name: "fleet", Stages: []*eventv1.StageSpec{stage}, MoreChunks: more, NoReuse: true,
 	}})
 	if err != nil {
 		return "", fmt.Errorf("submit the pipeline: %w", err)
@@ -154,12 +158,16 @@ func (c *pipelineClient) countWrong(ctx context.Context, id string) (wrong int, 
 	if len(output) != c.chunks*headSize {
 		return 0, fmt.Errorf("the output has %d bytes, want %d", len(output), c.chunks*headSize)
 	}
+	return c.wrongChunks(output), nil
+}
+
+func (w workload) wrongChunks(output []byte) (wrong int) {
 	want := make([]byte, headSize)
-	for i := range c.chunks {
-		c.fill(i, want)
+	for i := range w.chunks {
+		w.fill(i, want)
 		if !bytes.Equal(output[i*headSize:][:headSize], want) {
 			wrong++
 		}
 	}
-	return wrong, nil
+	return wrong
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math"
@@ -20,7 +21,7 @@ type behaviour int
 
 const (
 	honest  behaviour = iota
-	lying             // returns wrong results, which agree with those of other liars
+	lying             // colludes with the other liars; see attackConfig
 	stalled           // stays connected and acknowledges tasks, but never finishes one
 )
 
@@ -61,6 +62,7 @@ type fleet struct {
 	cfg     fleetConfig
 	run     string
 	web     *http.Client // downloads the module for all workers
+	liars   *liars
 	workers []*simWorker
 	running sync.WaitGroup
 
@@ -69,6 +71,7 @@ type fleet struct {
 
 	traffic       traffic
 	present, busy gauge // the workers that are not stalled, and those among them that run a task
+	begun         atomic.Int64
 	finished      atomic.Int64
 	left          atomic.Int64
 	benchmarks    atomic.Int64 // challenges that workers received and could not answer
@@ -80,10 +83,11 @@ const maxConnecting = 500
 
 // startFleet starts the workers, which are spread over the given servers, and waits until all are
 // admitted. They stop when ctx ends; the caller must wait for fleet.running, also after an error.
-func startFleet(ctx context.Context, cfg fleetConfig, run string, all []traits, servers []string) (*fleet, error) {
+func startFleet(ctx context.Context, cfg fleetConfig, run string, work workload, all []traits, servers []string) (*fleet, error) {
 	f := &fleet{
 		cfg: cfg, run: run, admitted: make(chan struct{}, len(all)), churning: make(chan struct{}),
-		web: &http.Client{Transport: &http.Transport{MaxConnsPerHost: 64, MaxIdleConnsPerHost: 64}},
+		liars: newLiars(cfg.attack, work),
+		web:   &http.Client{Transport: &http.Transport{MaxConnsPerHost: 64, MaxIdleConnsPerHost: 64}},
 	}
 	failed := make(chan error, len(all))
 	stuck := time.NewTimer(readyTimeout)
@@ -123,6 +127,8 @@ type simWorker struct {
 	server string
 	first  sync.Once // reports the first admission
 
+	keysUsed int // the keys that it has given up; owned by the goroutine of live
+
 	mu          sync.Mutex
 	agent       *agent.Agent // the latest one; guarded by mu
 	takenBefore uint64       // tasks that earlier agents received; guarded by mu
@@ -136,7 +142,13 @@ func (w *simWorker) live(ctx context.Context) error {
 	for {
 		// The cap keeps the duration from overflowing if the churn is zero.
 		minutes := min(r.ExpFloat64()/f.cfg.churn, 1e6)
-		if err := w.stay(ctx, time.Duration(minutes*float64(time.Minute))); err != nil {
+		err := w.stay(ctx, time.Duration(minutes*float64(time.Minute)))
+		if errors.Is(err, errRetired) {
+			w.keysUsed++
+			f.liars.newKeys.Add(1)
+			continue
+		}
+		if err != nil {
 			return err
 		}
 		f.left.Add(1)
@@ -154,8 +166,8 @@ func (w *simWorker) stay(ctx context.Context, d time.Duration) error {
 	defer disconnect()
 	profile := claim()
 	profile.Cores = 1 // The server infers from this which of the worker's tasks are running.
-	a, err := agent.New(agent.Config{
-		Server: "http://" + w.server, Key: keyOf(f.run, 0, w.index), Profile: profile, Runner: w, Runners: 1,
+	cfg := agent.Config{
+		Server: "http://" + w.server, Key: keyOf(f.run, w.keysUsed, w.index), Profile: profile, Runner: w, Runners: 1,
 		OnSession: func(uint32) { w.first.Do(func() { f.admitted <- struct{}{} }) },
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, network, address)
@@ -166,7 +178,12 @@ func (w *simWorker) stay(ctx context.Context, d time.Duration) error {
 			return &linkConn{Conn: conn, link: w.link, count: &f.traffic}, nil
 		},
 		HTTP: f.web, Log: slog.New(slog.DiscardHandler),
-	})
+	}
+	working := connected
+	if w.behaviour == lying {
+		working = w.corrupt(connected, &cfg)
+	}
+	a, err := agent.New(cfg)
 	if err != nil {
 		return err
 	}
@@ -188,8 +205,11 @@ func (w *simWorker) stay(ctx context.Context, d time.Duration) error {
 		case <-connected.Done():
 		}
 	})
-	if err := a.Run(connected); err != nil {
+	if err := a.Run(working); err != nil {
 		return err
+	}
+	if cause := context.Cause(working); errors.Is(cause, errRetired) {
+		return cause
 	}
 	return context.Cause(ctx)
 }
@@ -208,17 +228,19 @@ func (w *simWorker) Run(ctx context.Context, t agent.Task) (agent.Result, error)
 		<-ctx.Done()
 		return agent.Result{}, context.Cause(ctx)
 	}
+	f.begun.Add(1)
 	f.busy.add(1)
 	defer f.busy.add(-1)
 	r := countdownResult(t.Input)
-	if err := ctxtime.Sleep(ctx, time.Duration(r.Fuel)*time.Millisecond/time.Duration(w.fuelPerMs)); err != nil {
+	if err := ctxtime.Sleep(ctx, w.duration(r)); err != nil {
 		return agent.Result{}, err
-	}
-	if w.behaviour == lying {
-		r.Output[0]++
 	}
 	f.finished.Add(1)
 	return r, nil
+}
+
+func (w *simWorker) duration(r agent.Result) time.Duration {
+	return time.Duration(r.Fuel) * time.Millisecond / time.Duration(w.fuelPerMs)
 }
 
 // gauge integrates a count over time. It is safe for concurrent use.

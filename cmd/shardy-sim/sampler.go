@@ -21,7 +21,7 @@ const (
 // maxCommands is the number of consecutive commands after which the planner is assumed to repeat itself.
 const maxCommands = 1000
 
-// A sampler connects the real planner to the pipeline and the referee.
+// A sampler connects the real planner to the pipeline and the referee. The referee has a CPU of its own, so it reports no delays.
 type sampler struct {
 	host    *host
 	referee *referee
