@@ -147,3 +147,13 @@ func FuzzParseInvitation(f *testing.F) {
 		}
 	})
 }
+
+func TestEarlierRulesIgnoreNoSample(t *testing.T) {
+	create := story.Command(0, &eventv1.CreatePool{Name: "office", Settings: &eventv1.PoolSettings{Independent: true, NoSample: true}})
+	for _, rules := range []uint32{5, 6} {
+		d, err := pool.EntityType.Open(pool.ID("office")).Decide(rules, create)
+		if err != nil || d.Facts[0].(*eventv1.PoolCreated).Settings.NoSample != (rules == 6) {
+			t.Errorf("rules version %d: %v, %v", rules, d.Facts, err)
+		}
+	}
+}

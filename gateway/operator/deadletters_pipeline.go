@@ -70,7 +70,12 @@ func (b *pipelineCache) checkChunkOpen(ctx context.Context, v *jobView, successo
 	if p.irregular[spec.Chunk] != nil {
 		return fmt.Errorf("%w: chunk %d already has an output", errChunk, spec.Chunk)
 	}
-	if job := p.currentJob(spec.Chunk); job != v.job.Id && job != successor && (p.p.Resumptions > 0 || p.claims[spec.Chunk].Job != "") {
+	job := p.currentJob(spec.Chunk)
+	superseded := job != v.job.Id && job != successor
+	if superseded && spec.Recomputation > 0 {
+		return fmt.Errorf("%w: this recomputation has not changed the outcome of chunk %d; see job %s", errChunk, spec.Chunk, job)
+	}
+	if superseded && (p.p.Resumptions > 0 || p.claims[spec.Chunk].Job != "") {
 		return fmt.Errorf("%w: job %s now computes chunk %d", errChunk, job, spec.Chunk)
 	}
 	if p.stopped() {

@@ -82,11 +82,11 @@ func (a *API) prepareStages(ctx context.Context, c *caller, current versionedPol
 			return fmt.Errorf("stage %d: %w", i, err)
 		}
 	}
-	if earlier != nil {
-		spec.Sample, err = repeatSample(earlier, bound)
-	} else {
-		spec.Sample, err = a.chooseSample(spec, current.policy, bound)
+	if earlier != nil { // The policy may have changed since then. The pipeline checks that it has the bound.
+		spec.Sample = &eventv1.SampleSpec{MaxWrongPerMillion: bound}
+		return nil
 	}
+	spec.Sample, err = a.chooseSample(spec, current.policy, bound)
 	return err
 }
 

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/pool"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -42,17 +41,4 @@ func (a *API) chooseSample(spec *eventv1.PipelineSpec, p *eventv1.Policy, bound 
 			"an operator can raise the policy's referee_cpu_ms_per_minute, or name trusted workers with serve --referee")
 	}
 	return &eventv1.SampleSpec{MaxWrongPerMillion: bound}, nil
-}
-
-// repeatSample returns the sample for a repeated request. The policy, the pool or the release may have changed since the
-// first one, and the request must still match. It must not appear to get a stricter bound than the pipeline has.
-func repeatSample(earlier *eventv1.PipelineSpec, bound uint32) (*eventv1.SampleSpec, error) {
-	has := earlier.Sample.GetMaxWrongPerMillion()
-	if earlier.Sample == nil {
-		has = sample.LeastBound(earlier) // An earlier release has taken the bound as an allowance.
-	}
-	if bound > 0 && (has == 0 || has > bound) {
-		return nil, fmt.Errorf("%w: that pipeline does not have the bound of %d per million", pipeline.ErrRequestConflict, bound)
-	}
-	return earlier.Sample, nil
 }

@@ -140,6 +140,9 @@ func (v *pipelineView) settle(j *eventv1.SettledJob) {
 		v.p.Reused++
 		v.reused++
 	}
+	if !j.Verified && j.Corrected && j.Job != "" && v.spec.GetSample() != nil { // The job may be a recomputation.
+		v.claims[j.Chunk] = pipeline.Claim{Job: j.Job}
+	}
 	if !j.Verified {
 		v.p.Failed++
 		v.holes()[j.Chunk] = v.jobOf(j)

@@ -67,6 +67,10 @@ func (s *sampleView) apply(f events.Fact, v *pipelineView) {
 	case *eventv1.PipelineRewound:
 		s.stages = s.stages[:min(len(s.stages), int(f.Stage)+1)]
 		s.lied = true
+	case *eventv1.PipelineResumed: // The recomputations were cancelled when the pipeline stopped.
+		for _, c := range s.stages {
+			clear(c.recomputing)
+		}
 	case *eventv1.SampleClosed:
 		s.closed = f.Report
 	}

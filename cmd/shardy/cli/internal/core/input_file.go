@@ -48,6 +48,7 @@ func ParsePolicy(data []byte) (*eventv1.Policy, error) {
 	}
 	missing, err := written.Missing(data, p.ProtoReflect().Descriptor(), "version", "no_worker_patience_ms", "output_limit",
 		"max_wrong_per_million", "value", "in_turn", "known_alone", "wait_for_stragglers", "allowance", "span", "caution", "look_back", "gpu_mops",
+		"forbid_single_replica",
 		"retention_ms", "require_invitation", "quarantine", "disabled", "wrong_results", "failed_tasks", "first_s", "longest_s")
 	if err != nil {
 		return nil, err
