@@ -253,9 +253,9 @@ func TestSecondPipelineComputesOnlyNewChunks(t *testing.T) {
 	if found := reuseFindings(t, w); len(found) > 0 {
 		t.Errorf("the audit reports %v", found)
 	}
-	p = submitTexts(t, w, &eventv1.PipelineSpec{MoreChunks: true}, "a")
-	p.awaitState(operatorv1.PipelineState_PIPELINE_STATE_RUNNING, 1)
-	forged := &eventv1.SettledJob{Verified: true, Corrected: true, Output: &eventv1.BlobRef{Sha256: make([]byte, 32)}, Reused: events.DeriveEntityID(nil)}
+	w.Do(operatortest.Hold) // A chunk that has an outcome ignores the report of another job.
+	p = submitTexts(t, w, &eventv1.PipelineSpec{MoreChunks: true}, "open")
+	forged := &eventv1.SettledJob{Verified: true, Output: &eventv1.BlobRef{Sha256: make([]byte, 32)}, Reused: events.DeriveEntityID(nil)}
 	cmd := &eventv1.Command{Kind: &eventv1.Command_SettleJobs{SettleJobs: &eventv1.SettleJobs{Jobs: []*eventv1.SettledJob{forged}}}}
 	if _, err := w.Host.Do(t.Context(), actors.PipelineAddress(p.id), cmd); err != nil {
 		t.Fatal(err)

@@ -142,7 +142,7 @@ func TestFailedRecomputationCanBeRequeuedOrEdited(t *testing.T) {
 		if edit {
 			_, err = p.alice.EditDeadLetter(t.Context(), &operatorv1.EditDeadLetterRequest{Id: job, Reason: "more", Edit: &operatorv1.DeadLetterEdit{FuelLimit: new(uint64(2000))}})
 		} else {
-			_, err = p.alice.RequeueDeadLetters(t.Context(), &operatorv1.RequeueDeadLettersRequest{Ids: []string{job}, Reason: "again"})
+			_, err = p.alice.RequeueDeadLetters(t.Context(), &operatorv1.RequeueDeadLettersRequest{Which: requeueIDs(job), Reason: "again"})
 		}
 		if err != nil {
 			t.Fatal(err)
