@@ -38,7 +38,7 @@ func (a *API) chooseSample(spec *eventv1.PipelineSpec, p *eventv1.Policy, bound 
 			"it needs the kind standard, and a policy whose referee mode is not never", unchecked))
 	case bound > 0 && p.RefereeCpuMsPerMinute == 0 && a.deps.Referees == 0:
 		return nil, invalidField(boundField, "cannot be established, because the referee has no CPU budget: "+
-			"an operator can raise the policy's referee_cpu_ms_per_minute, or name trusted workers with serve --referee")
+			"an operator can raise the policy's referee_cpu_ms_per_minute and restart, or name trusted workers with serve --referee")
 	}
 	return &eventv1.SampleSpec{MaxWrongPerMillion: bound}, nil
 }

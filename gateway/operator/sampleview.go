@@ -164,10 +164,7 @@ func (v *pipelineView) estimate() sample.Cost {
 // describePipeline returns a pipeline as clients see it, with the cost of its bound and the reason why it waits.
 func (a *API) describePipeline(ctx context.Context, v *pipelineView) (*operatorv1.Pipeline, error) {
 	p := a.withWaiting(ctx, v.snapshot())
-	if !v.running() {
-		return p, nil
-	}
-	if p.Sample != nil && p.Settled == p.Chunks && !p.MoreChunks && !v.idle && p.Detail == "" {
+	if v.running() && p.Sample != nil && p.Settled == p.Chunks && !p.MoreChunks && !v.idle && p.Detail == "" {
 		p.Detail = "waiting for the referee to check a sample"
 		if v.sample.recomputing() {
 			p.Detail = "waiting for the chunks of caught workers to be computed again"
