@@ -132,9 +132,13 @@ func TestFailedRecomputationCanBeRequeuedOrEdited(t *testing.T) {
 		p := submitStreamed(t, w, 1, "a")
 		p.awaitState(operatorv1.PipelineState_PIPELINE_STATE_RUNNING, 1)
 		w.Do(operatortest.Trap)
-		distrust := &eventv1.Command_DistrustWorkers{DistrustWorkers: &eventv1.DistrustWorkers{Workers: [][]byte{(<-first).Worker}}}
-		if _, err := w.Host.Do(t.Context(), actors.PipelineAddress(p.id), &eventv1.Command{Kind: distrust}); err != nil {
-			t.Fatal(err)
+		for _, cmd := range []*eventv1.Command{ // The world has no referee to catch the worker.
+			{Kind: &eventv1.Command_DistrustWorkers{DistrustWorkers: &eventv1.DistrustWorkers{Workers: [][]byte{(<-first).Worker}}}},
+			{Kind: &eventv1.Command_RecomputeChunks{RecomputeChunks: &eventv1.RecomputeChunks{Chunks: []uint32{0}}}},
+		} {
+			if _, err := w.Host.Do(t.Context(), actors.PipelineAddress(p.id), cmd); err != nil {
+				t.Fatal(err)
+			}
 		}
 		job := p.awaitFailedJob()
 		w.Do(operatortest.Echo)
