@@ -27,6 +27,9 @@ const (
 	knownChallenges    = 8 // in each round
 	// singleCoreFactor is the size of the challenge that times one core, in small challenges.
 	singleCoreFactor = 8
+	// singleCoreRepeats is how often that challenge is repeated after a round. If the machine were busy during every
+	// repetition but not during the round, one core would appear as several.
+	singleCoreRepeats = 4
 	// The first round is sized for firstRoundCores, and each further one for roundGrowth times as many, so that a claim
 	// alone causes few messages.
 	firstRoundCores = 4
@@ -123,9 +126,10 @@ func (g *Gateway) measureThroughput(sessions []*session) (best dispatch.Throughp
 			g.log.Debug("cannot measure the cores of the worker's network", "worker", sessions[0].shortKey(), "error", err)
 			break
 		}
-		// If the machine was busy only at first, one core would otherwise appear as several.
-		_, again := timeSingleCores(ctx, sessions, model)
-		single = min(single, again)
+		for range singleCoreRepeats {
+			_, again := timeSingleCores(ctx, sessions, model)
+			single = min(single, again)
+		}
 		result := dispatch.Throughput{
 			Cores:     uint32(min(max(uint64(float64(single)/float64(each)+coreRounding), 1), claimed)),
 			FuelPerMs: model.Fuel * uint64(time.Millisecond) / uint64(each),
