@@ -6,11 +6,11 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -149,7 +149,7 @@ func TestColludersCaptureFewJobsInACluster(t *testing.T) {
 		{honest: [3]int{0, 9, 9}, colluders: [3]int{2, 0, 0}}:    15,
 	} {
 		for _, task := range taskTimes {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
 				c := newSimCluster(l, task).run(1500, eventv1.JobKind_JOB_KIND_STANDARD)
 				percent := 100 * float64(c.captured) / float64(c.finished)
 				t.Logf("%v, tasks of %v: %.2f%%", l, task, percent)
@@ -165,7 +165,7 @@ func TestColludersCaptureFewJobsInACluster(t *testing.T) {
 func TestHonestClusterStaysBusy(t *testing.T) {
 	for _, honest := range [][3]int{{3, 3, 2}, {30, 0, 0}, {40, 15, 5}} {
 		for _, task := range taskTimes {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
 				steps := func(kind eventv1.JobKind) float64 {
 					return float64(newSimCluster(layout{honest: honest}, task).run(20*(honest[0]+honest[1]+honest[2]), kind).now)
 				}
