@@ -132,7 +132,7 @@ func TestLoansKeepWorkersBusy(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 			begin := time.Now()
-			for range credits {
+			for range 3 * credits { // Some jobs wait for a drawn worker, and the others must suffice to fill the fleet.
 				submit()
 			}
 			<-done
