@@ -13,7 +13,8 @@
 //
 // Mode fleet instead feeds thousands of simulated workers from one pipeline, under the default
 // policy. They run in the client's process, sleep instead of computing, and differ in speed,
-// round-trip time and bandwidth. Some may leave, lie or stall. See docs/figures.md.
+// round-trip time and bandwidth. Some may leave, lie or stall, and -attack gives the liars one of the
+// strategies of shardy-sim. See docs/figures.md.
 //
 // The -compare flag compares a run with the "ceiling", an external baseline benchmark that accepts
 // the same load flags and prints the same JSON fields.
