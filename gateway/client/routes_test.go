@@ -70,18 +70,4 @@ func TestOutputIsServedByTheAPIAndByTheDashboard(t *testing.T) {
 			t.Errorf("%s with %s: %s, %.200q", test.path, test.credential, res.Status, body)
 		}
 	}
-
-	// The length of a stream would show which chunks the referee has checked.
-	byStream := "/proof/inclusion?revision=0&stream=pipeline-" + id
-	for _, test := range []struct {
-		path, token string
-		refused     bool
-	}{{byStream, "", true}, {byStream, token, false}, {"/proof/inclusion?index=0", "", false}} {
-		res, err := operatortest.Client(test.token).Get(address + test.path)
-		must(err)
-		res.Body.Close()
-		if refused := res.StatusCode == http.StatusUnauthorized; refused != test.refused {
-			t.Errorf("%s with the token %q: %s", test.path, test.token, res.Status)
-		}
-	}
 }

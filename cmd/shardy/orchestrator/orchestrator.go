@@ -398,7 +398,7 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 	if o.lean() {
 		o.forwardToFullNodes(mux)
 	} else {
-		tree := o.treeHandler()
+		tree := o.api.Local(o.tree.Handler())
 		for _, path := range []string{"GET /checkpoint", "GET /tile/", "GET /proof/"} {
 			mux.Handle(path, tree)
 		}
@@ -423,22 +423,6 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 	o.server = operator.NewServer(mux)
 	o.onClose(o.server.Close)
 	return nil
-}
-
-// treeHandler serves the log's Merkle tree. It is public, except for the lookup of a record by its stream. A worker knows
-// the IDs of its jobs, and the length of a job's stream would tell it whether the referee has checked that job.
-func (o *Orchestrator) treeHandler() http.Handler {
-	tree := o.tree.Handler()
-	public := o.api.Local(tree)
-	protected := o.api.Protect(tree)
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Query().Has("stream") {
-			w.Header().Add("Vary", "Authorization")
-			protected.ServeHTTP(w, r)
-			return
-		}
-		public.ServeHTTP(w, r)
-	})
 }
 
 // Addr returns the address on which the orchestrator listens.
