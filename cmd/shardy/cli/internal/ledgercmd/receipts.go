@@ -34,8 +34,8 @@ func workerReceipts(a *core.App) *cobra.Command {
 			"    cheated       this result was accepted, but the payment omitted this worker\n" +
 			"    contradicted  the job was settled with a different result\n" +
 			"    slashed       contradicted, and the worker was penalised\n" +
-			"    forfeited     the payment states that it omits workers that were caught or banned during the run\n" +
-			"    open          the job is not settled; a run with a bound is settled when it ends\n\n" +
+			"    forfeited     the payment omits workers that were caught or banned\n" +
+			"    open          the job is not settled yet\n\n" +
 			"--export writes a proof that the worker was cheated. Anyone who has the genesis can check it offline with --verify.",
 		Example: "  shardy worker receipts\n  shardy worker receipts --check --genesis lab.genesis\n" +
 			"  shardy worker receipts --export cheated.claim --job 01jd2h7k3m5n7p9r1t3v5x7z9b\n" +
