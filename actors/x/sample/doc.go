@@ -26,5 +26,7 @@
 // all draws of all stages is less than 5%.
 //
 // The argument assumes that the referee computes correctly, and that workers can read neither the
-// key nor the log, which shows the checks that have been made.
+// key nor the log, which shows the checks that have been made. It neglects two indirect signals:
+// checks delay the referee's other rulings, and one that confirms a chunk can lead to the quarantine
+// of a worker that was outvoted there.
 package sample
