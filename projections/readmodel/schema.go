@@ -44,7 +44,7 @@ const (
 	schema       = schemaRows + schemaShelf + schemaReuse + schemaSample
 	schemaSample = `
 ALTER TABLE pipelines ADD COLUMN report BLOB;
-ALTER TABLE pipelines ADD COLUMN caught BLOB;
+ALTER TABLE pipelines ADD COLUMN caught BLOB NOT NULL DEFAULT x'';
 ALTER TABLE stages ADD COLUMN resumption INTEGER NOT NULL DEFAULT 0;
 ALTER TABLE chunk_jobs ADD COLUMN corrected INTEGER NOT NULL DEFAULT 0;
 `
