@@ -114,7 +114,7 @@ const (
 // probability that two colluding workers get a job to themselves does not change. If a single
 // result may be enough to decide the job, the first slot is drawn normally too.
 func (m *Matcher) shortlistWithData(j *job, q *queue, b *exclusions, r groupIterator) (list [maxCandidates]*worker, n int) {
-	if j.terms.data == (dataset{}) || j.waitingSlot().Number != 0 || j.terms.knownAlone {
+	if j.terms.data == (dataset{}) || j.waitingSlot().number != 0 || j.terms.knownAlone {
 		return list, 0
 	}
 	for range min(r.len, localityGroups) {

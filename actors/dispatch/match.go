@@ -117,7 +117,7 @@ func (m *Matcher) leaveFlow(j *job) {
 // place assigns the first waiting slot of a job to one of the candidates, which the seed selects.
 func (m *Matcher) place(j *job, list []*worker, head uint64) (Placement, *worker) {
 	m.leaveFlow(j)
-	sl := j.slot(j.waitingSlot().Number)
+	sl := j.waitingSlot()
 	seed := m.seed(head, j.id, sl.number, sl.placed)
 	m.mix(seed)
 	w := list[Pick(seed, len(list))]

@@ -280,11 +280,7 @@ func (q *queue) lane(a *account) *lane {
 }
 
 func (q *queue) removeLane(l *lane) {
-	last := len(q.lanes) - 1
-	q.lanes[l.at] = q.lanes[last]
-	q.lanes[l.at].at = l.at
-	q.lanes[last] = nil
-	q.lanes = q.lanes[:last]
+	q.lanes = swapRemove(q.lanes, l.at, func(l *lane) *int { return &l.at })
 	delete(q.laneOf, l.account)
 }
 
@@ -298,11 +294,7 @@ func (q *queue) park(f *flow) {
 
 // unpark removes a flow from the parked list. It does not add the flow to the ready heap.
 func (q *queue) unpark(f *flow) {
-	last := len(q.parked) - 1
-	q.parked[f.at] = q.parked[last]
-	q.parked[f.at].at = f.at
-	q.parked[last] = nil
-	q.parked = q.parked[:last]
+	q.parked = swapRemove(q.parked, f.at, func(f *flow) *int { return &f.at })
 	f.parked = false
 }
 

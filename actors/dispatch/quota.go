@@ -82,11 +82,7 @@ func (c *workerGroup) setTurn(state turnState) {
 	case turnAwaited:
 		p.throttled.remove(c.turnAt)
 	case turnReady:
-		last := len(p.turns) - 1
-		p.turns[c.turnAt] = p.turns[last]
-		p.turns[c.turnAt].turnAt = c.turnAt
-		p.turns[last] = nil
-		p.turns = p.turns[:last]
+		p.turns = swapRemove(p.turns, c.turnAt, func(c *workerGroup) *int { return &c.turnAt })
 	}
 	c.turn = state
 	switch state {

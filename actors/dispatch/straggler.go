@@ -160,7 +160,8 @@ func (c *stragglerCheck) endRests(resting []*progress) {
 			if f.isSuspended() || hasUnbarredWorker(q.buckets, &f.excluded, false) {
 				continue
 			}
-			if unserved = append(unserved, f); !c.elsewhere(f.jobs[0].waitingSlot()) {
+			unserved = append(unserved, f)
+			if j := f.jobs[0]; !c.elsewhere(Slot{Job: j.id, Number: j.waitingSlot().number}) {
 				stranded = append(stranded, f)
 			}
 		}
@@ -184,8 +185,8 @@ func (c *stragglerCheck) endRests(resting []*progress) {
 }
 
 // waitingSlot returns the first waiting slot of a job that has one.
-func (j *job) waitingSlot() Slot {
-	return Slot{j.id, j.slots[slices.IndexFunc(j.slots, func(s slot) bool { return s.state == slotWaiting })].number}
+func (j *job) waitingSlot() *slot {
+	return &j.slots[slices.IndexFunc(j.slots, func(s slot) bool { return s.state == slotWaiting })]
 }
 
 // appendLate appends the late tasks of a worker.
@@ -346,7 +347,7 @@ func (c *stragglerCheck) loadOf(q *queue) *load {
 func hasIdleWorker(buckets []*bucket, b *exclusions, soft bool) bool {
 	for _, p := range buckets {
 		for _, g := range p.idle {
-			if !b.excludesGroup(g.group) && slices.ContainsFunc(g.idle, func(w *worker) bool { return !b.excludes(w, soft) }) {
+			if g.eligible(b, soft) {
 				return true
 			}
 		}

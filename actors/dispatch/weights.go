@@ -128,11 +128,7 @@ func (f *fleet) leave(c *workerGroup) {
 		f.debts.Add(n.id, n.debt)
 	}
 	delete(f.networks, n.id)
-	last := len(f.all) - 1
-	f.all[n.at] = f.all[last]
-	f.all[n.at].at = n.at
-	f.all[last] = nil
-	f.all = f.all[:last]
+	f.all = swapRemove(f.all, n.at, func(n *network) *int { return &n.at })
 }
 
 // include applies the measurements of an available worker to its network.

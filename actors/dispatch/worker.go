@@ -325,11 +325,7 @@ func (m *Matcher) removeFromBucket(w *worker) {
 	if w.idleAt >= 0 {
 		c.markBusy(w)
 	}
-	last := len(c.members) - 1
-	c.members[w.memberAt] = c.members[last]
-	c.members[w.memberAt].memberAt = w.memberAt
-	c.members[last] = nil
-	c.members = c.members[:last]
+	c.members = swapRemove(c.members, w.memberAt, func(w *worker) *int { return &w.memberAt })
 	w.peers = nil
 	c.claimedCores -= w.claimedCores
 	c.credits -= int64(w.credits)
@@ -361,10 +357,7 @@ func (m *Matcher) removeGroup(c *workerGroup) {
 	end := len(p.all) - 1
 	p.lottery.add(c.allAt, p.all[end].tally.cores-c.tally.cores)
 	p.lottery = p.lottery[:end]
-	p.all[c.allAt] = p.all[end]
-	p.all[c.allAt].allAt = c.allAt
-	p.all[end] = nil
-	p.all = p.all[:end]
+	p.all = swapRemove(p.all, c.allAt, func(c *workerGroup) *int { return &c.allAt })
 	if len(p.all) == 0 {
 		m.removeBucket(p)
 	}
@@ -421,22 +414,14 @@ func (c *workerGroup) markIdle(w *worker) {
 
 // markBusy removes a member from the group's idle list.
 func (c *workerGroup) markBusy(w *worker) {
-	last := len(c.idle) - 1
-	c.idle[w.idleAt] = c.idle[last]
-	c.idle[w.idleAt].idleAt = w.idleAt
-	c.idle[last] = nil
-	c.idle = c.idle[:last]
+	c.idle = swapRemove(c.idle, w.idleAt, func(w *worker) *int { return &w.idleAt })
 	w.idleAt = -1
-	if last > 0 {
+	if len(c.idle) > 0 {
 		return
 	}
 	c.refresh()
 	p := c.bucket
-	end := len(p.idle) - 1
-	p.idle[c.idleAt] = p.idle[end]
-	p.idle[c.idleAt].idleAt = c.idleAt
-	p.idle[end] = nil
-	p.idle = p.idle[:end]
+	p.idle = swapRemove(p.idle, c.idleAt, func(c *workerGroup) *int { return &c.idleAt })
 	c.idleAt = -1
 	for _, q := range p.queues {
 		q.idle--
