@@ -238,10 +238,14 @@ func (e *entityActor) repeatEffectsFor(req *request) {
 	switch {
 	case !e.entity.Done() || reopens(req.cmd):
 		e.repeatEffects()
-	case req.cmd.GetReviewJob().GetSample() != "":
-	case req.cmd.GetReuseVerdict() == nil && req.cmd.GetDeleteContent() == nil && req.cmd.GetConfirmCorrection() == nil:
+	case !repeatsNothing(req.cmd):
 		e.repeatEffectsExcept(cancels)
 	}
+}
+
+// repeatsNothing reports whether a finished job that is loaded for the command repeats no effects.
+func repeatsNothing(c *eventv1.Command) bool {
+	return c.GetReuseVerdict() != nil || c.GetReviewJob().GetSample() != "" || c.GetDeleteContent() != nil || c.GetConfirmCorrection() != nil
 }
 
 func (e *entityActor) repeatEffectsExcept(skip func(actors.Effect) bool) {

@@ -3,7 +3,6 @@ package pipeline
 import (
 	"crypto/sha256"
 	"fmt"
-	"slices"
 	"unicode/utf8"
 
 	"google.golang.org/protobuf/proto"
@@ -92,11 +91,11 @@ func sameRequest(a, b *eventv1.PipelineSpec) bool {
 // meetsBound reports whether a pipeline has the bound that a repeated request asks for. A pipeline
 // from before rules version 6 has recorded it as the allowance of its jobs.
 func meetsBound(p *eventv1.PipelineSpec, want uint32) bool {
-	meets := func(bound uint32) bool { return want == 0 || bound > 0 && bound <= want }
-	if p.Sample != nil {
-		return meets(p.Sample.MaxWrongPerMillion)
+	bound := p.Sample.GetMaxWrongPerMillion()
+	if p.Sample == nil {
+		bound = sample.LeastBound(p)
 	}
-	return slices.ContainsFunc(p.Stages, func(s *eventv1.StageSpec) bool { return meets(s.GetPolicy().GetMaxWrongPerMillion()) })
+	return want == 0 || bound > 0 && bound <= want
 }
 
 func asRequested(p *eventv1.PipelineSpec) *eventv1.PipelineSpec {

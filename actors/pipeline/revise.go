@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
@@ -19,7 +20,6 @@ type revision struct {
 	// By chunk. A finding takes precedence over a recomputation.
 	findings   map[uint32]*eventv1.SettledJob
 	recomputed map[uint32]*eventv1.SettledJob
-	chunks     []uint32 // the keys of both maps
 }
 
 func (s *State) newRevision(stage uint32) *revision {
@@ -69,7 +69,6 @@ func (r *revision) takeReport(j *eventv1.SettledJob) bool {
 	case j.Job != "" && j.Job == c.History().Next:
 		if !s.stopped() && !r.recomputed[j.Chunk].GetCorrected() {
 			r.recomputed[j.Chunk] = j
-			r.chunks = append(r.chunks, j.Chunk)
 		}
 		return true
 	case !c.Settled:
@@ -95,7 +94,6 @@ func (r *revision) addFinding(job string, outcome *eventv1.SettledJob) {
 	previous := h.Replaced && outcome.Checked && job == r.s.jobID(r.stage, n, h.Previous)
 	if c.Settled && !c.Checked && (own || previous) && !r.s.Tainted {
 		r.findings[n] = outcome
-		r.chunks = append(r.chunks, n)
 	}
 }
 
@@ -129,8 +127,7 @@ func (r *revision) compare() (facts []events.Fact, changed *eventv1.JobsSettled)
 	changed = &eventv1.JobsSettled{Stage: r.stage}
 	checked := &eventv1.ChunksChecked{Stage: r.stage}
 	ended := &eventv1.RecomputationEnded{Stage: r.stage}
-	slices.Sort(r.chunks)
-	for _, n := range slices.Compact(r.chunks) {
+	for _, n := range r.chunks() {
 		outcome := r.outcome(n)
 		finding := r.findings[n] != nil
 		if open := r.s.checks.Chunk(r.stage, n).History().Next; finding && open != "" {
@@ -155,6 +152,14 @@ func (r *revision) compare() (facts []events.Fact, changed *eventv1.JobsSettled)
 		facts = append(facts, ended)
 	}
 	return facts, changed
+}
+
+// chunks returns the chunks that have a finding or a recomputation, in ascending order.
+func (r *revision) chunks() []uint32 {
+	chunks := slices.Collect(maps.Keys(r.findings))
+	chunks = slices.AppendSeq(chunks, maps.Keys(r.recomputed))
+	slices.Sort(chunks)
+	return slices.Compact(chunks)
 }
 
 // outcome returns a chunk's new outcome in the form that a fact has.

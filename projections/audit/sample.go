@@ -125,7 +125,12 @@ func (v *sampleVerifier) process(ctx context.Context, r *events.Record) error {
 		return v.settle(ctx, r, f.Stage, f.Jobs)
 	case *eventv1.ChunksChecked:
 		for _, n := range f.Chunks {
-			if err := v.verifyCheck(ctx, r, n, v.stages[f.Stage][n]); err != nil {
+			c := v.stages[f.Stage][n]
+			job, err := v.readJob(ctx, c.job, r.Pos)
+			if err != nil {
+				return err
+			}
+			if err := v.verifyCheck(ctx, r, n, c, job); err != nil {
 				return err
 			}
 		}
@@ -172,7 +177,7 @@ func (v *sampleVerifier) verifyOutcome(ctx context.Context, r *events.Record, st
 		return nil
 	}
 	if j.Checked {
-		return v.verifyCheck(ctx, r, j.Chunk, c)
+		return v.verifyCheck(ctx, r, j.Chunk, c, job)
 	}
 	v.x.sum.Samples.Outcomes++
 	if !slices.Contains(job.verdicts, votedOutcome{output: c.output, voters: string(j.Voters)}) {
@@ -182,23 +187,19 @@ func (v *sampleVerifier) verifyOutcome(ctx context.Context, r *events.Record, st
 }
 
 // verifyCheck checks that the referee has computed a chunk, and got the outcome that the pipeline has.
-func (v *sampleVerifier) verifyCheck(ctx context.Context, r *events.Record, chunk uint32, c chunkClaim) error {
-	var rulings []string
-	excused := false
-	for _, id := range []string{c.job, c.previous} {
-		job, err := v.readJob(ctx, id, r.Pos)
-		if err != nil {
-			return err
-		}
-		rulings = append(rulings, job.rulings...)
-		excused = excused || job.recordsNoChecks
+// job holds the results of c.job.
+func (v *sampleVerifier) verifyCheck(ctx context.Context, r *events.Record, chunk uint32, c chunkClaim, job *jobOutcomes) error {
+	previous, err := v.readJob(ctx, c.previous, r.Pos)
+	if err != nil {
+		return err
 	}
+	rulings := slices.Concat(job.rulings, previous.rulings)
 	switch {
 	case slices.Contains(rulings, c.output):
 		v.x.sum.Samples.Checks++
 	case len(rulings) > 0:
 		v.x.found.add(r, Sample, "chunk %d counts as checked, but the referee got another outcome in job %s", chunk, c.job)
-	case excused:
+	case job.recordsNoChecks || previous.recordsNoChecks:
 		v.x.sum.Samples.Unrecorded++
 	default:
 		v.x.found.add(r, Sample, "chunk %d counts as checked, but job %s has no result of the referee", chunk, c.job)

@@ -30,11 +30,7 @@ func (o *Orchestrator) buildPools(ctx context.Context) error {
 		running.Wait()
 		return nil
 	})
-	head, err := o.log.Head(ctx)
-	if err != nil {
-		return err
-	}
-	if err := o.runner.WaitFor(ctx, o.open.Name(), head); err != nil {
+	if err := o.awaitOpenWork(ctx); err != nil {
 		return fmt.Errorf("read the log: %w", err)
 	}
 	return o.pools.Load(ctx, o.open.Pools()...)

@@ -60,7 +60,9 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 	}
 	a.Ruling = newRuling(q.Spec, res, err)
 	if err == nil && string(a.Ruling.Output.Sha256) != string(q.Accepted.GetSha256()) {
-		a.Ruling = newRuling(q.Spec, res, r.store(ctx, res))
+		if err := r.store(ctx, res); err != nil {
+			a.Ruling = newRuling(q.Spec, res, err)
+		}
 	}
 	return a
 }
