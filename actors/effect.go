@@ -125,8 +125,8 @@ type Referee struct {
 	// Spots is the seed that selects the parts of the only candidate to recompute in a spot check.
 	// If it is nil, the whole result is recomputed.
 	Spots []byte
-	// Failure is set if the votes say that the module fails. If Brief is set too, they stand unless
-	// the referee answers within a few seconds.
+	// Failure is set if the votes say that the module fails. If Brief is set too, and the referee has
+	// confirmed another failure in the job's pipeline, they stand unless it answers within a few seconds.
 	Failure, Brief bool
 }
 

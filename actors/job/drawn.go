@@ -69,11 +69,11 @@ func (s *State) recordSpared(c *eventv1.RecordReferee, atUs int64) (actors.Decis
 // the check is not retried.
 func (s *State) retryCheck(c *eventv1.RecordReferee, atUs int64) (d actors.Decision, ok bool) {
 	r := s.referee.request
-	required := r.Drawn || r.Failure && s.Spec.Sampling == eventv1.Sampling_SAMPLING_BOUNDED
+	required := r.GetDrawn() || r.GetFailure() && s.Spec.Sampling == eventv1.Sampling_SAMPLING_BOUNDED
 	switch {
 	case required && c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
 		return retryRefereeLater(atUs), true
-	case r.Drawn && c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED && s.referee.asked < maxChecks:
+	case r.GetDrawn() && c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED && s.referee.asked < maxChecks:
 		return actors.Decision{Facts: []events.Fact{
 			&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail},
 			&eventv1.RefereeRequested{Why: "the check failed", Drawn: true, Price: r.Price, Backing: r.Backing, Draw: r.Draw},

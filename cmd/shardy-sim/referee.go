@@ -11,7 +11,6 @@ import (
 const (
 	maxDisputes     = 256
 	maxChecks       = 4096
-	briefWaitUs     = 5_000_000
 	checkOverheadUs = 1000
 )
 
@@ -82,17 +81,16 @@ func (r *referee) request(x actors.Referee) {
 		r.host.tell(actors.JobAddress(x.Job), recordReferee(noBudget))
 		return
 	}
-	askedUs := r.host.nowUs
-	*queue = append(*queue, func() { r.decide(x, askedUs) })
+	*queue = append(*queue, func() { r.decide(x) })
 	r.serve()
 }
 
-// decide lets a dispute wait for the budget. Other requests must leave a quarter of it.
-func (r *referee) decide(x actors.Referee, askedUs int64) {
+// decide lets disputes and voted failures wait for the budget, since the simulated module never fails.
+// Reviews must leave a quarter of it.
+func (r *referee) decide(x actors.Referee) {
 	h := r.host
 	to := actors.JobAddress(x.Job)
-	late := x.Brief && h.nowUs+r.taskUs > askedUs+briefWaitUs
-	if late || (x.Again || x.Failure) && r.budget.waitUs(h.nowUs, r.budget.perMinute/4) > 0 {
+	if x.Again && r.budget.waitUs(h.nowUs, r.budget.perMinute/4) > 0 {
 		h.tell(to, recordReferee(noBudget))
 		return
 	}

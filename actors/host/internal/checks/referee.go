@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
@@ -31,6 +33,8 @@ type Referees struct {
 	refuting    chan struct{} // a semaphore for the concurrent calls of Refute
 
 	longSample atomic.Pointer[context.CancelFunc] // stops the latest long run for a sample
+
+	failing *lru.Cache[string, struct{}] // the pipelines in which the referee has seen the module fail
 }
 
 type refereeQueues struct {
@@ -43,7 +47,7 @@ type refereeQueues struct {
 // A request is a job's request, or a run for a sample.
 type request struct {
 	actors.Referee
-	deadline time.Time             // applies if Brief is set
+	deadline time.Time             // applies while isBrief holds
 	run      func(context.Context) // set instead of the other fields for a sample
 }
 
@@ -61,8 +65,10 @@ const (
 	maxConcurrentRefutes = 8
 	// cancelPoll is the interval at which a long run, or its wait for the budget, looks whether its job was cancelled.
 	cancelPoll = 10 * time.Second
-	// briefWait is how long a job waits for the referee before its votes decide that its module fails.
+	// briefWait is how long a brief request waits for the referee.
 	briefWait = 5 * time.Second
+	// maxFailingPipelines limits Referees.failing. Forgetting a pipeline costs one more full run.
+	maxFailingPipelines = 1024
 )
 
 // Referee mirrors host.Referee, which documents its method.
@@ -88,8 +94,9 @@ type Spotter interface {
 }
 
 func newReferees(cfg *Config, host Host, allowances *Allowances) *Referees {
+	failing, _ := lru.New[string, struct{}](maxFailingPipelines) // It fails only for a size below 1.
 	return &Referees{
-		cfg: cfg, host: host, allowances: allowances,
+		cfg: cfg, host: host, allowances: allowances, failing: failing,
 		short: newRefereeQueues(cfg.RefereeQueue), long: newRefereeQueues(cfg.RefereeQueue),
 		refuting: make(chan struct{}, maxConcurrentRefutes),
 	}
@@ -178,6 +185,10 @@ func (r *Referees) runLong(ctx context.Context, x request) {
 	if r.cancelled(ctx, x.Job) {
 		return
 	}
+	if r.isBrief(&x.Referee) {
+		r.record(x.Job, notInTime())
+		return
+	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	r.wg.Go(func() {
@@ -231,9 +242,24 @@ func (r *Referees) refute(ctx context.Context, x request) bool {
 	return true
 }
 
+// isBrief reports whether the votes for a failure stand unless the referee refutes them within briefWait.
+// Colluders could end any pipeline of long chunks if that always held, and a module that fails on
+// thousands of chunks would occupy the referee for days if it never did. It therefore holds once the
+// referee has itself seen a chunk of the pipeline fail.
+func (r *Referees) isBrief(x *actors.Referee) bool {
+	return x.Brief && r.failing.Contains(x.Spec.GetPipeline())
+}
+
+func notInTime() *eventv1.RecordReferee {
+	return &eventv1.RecordReferee{
+		Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET,
+		Detail:  "the referee could not compute the chunk in time",
+	}
+}
+
 // decideInTime is decide with the deadline of a brief request.
 func (r *Referees) decideInTime(ctx context.Context, x request) *eventv1.RecordReferee {
-	if !x.Brief {
+	if !r.isBrief(&x.Referee) {
 		return r.decide(ctx, &x.Referee)
 	}
 	ctx, cancel := context.WithDeadline(ctx, x.deadline)
@@ -244,7 +270,7 @@ func (r *Referees) decideInTime(ctx context.Context, x request) *eventv1.RecordR
 			return ruling
 		}
 	}
-	return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET, Detail: "the referee could not compute the chunk in time"}
+	return notInTime()
 }
 
 // decide returns nil if the chunk needs a long run.
@@ -256,7 +282,7 @@ func (r *Referees) decide(ctx context.Context, x *actors.Referee) *eventv1.Recor
 		}
 		return spotter.Spot(ctx, x.Spec, x.Candidates[0], x.Spots)
 	}
-	check := x.Check != nil || x.Again || x.Failure
+	check := x.Check != nil || x.Again || x.Failure && r.failing.Contains(x.Spec.GetPipeline())
 	if runner, ok := r.cfg.Referee.(LongRunner); ok {
 		return runner.RunShort(ctx, x.Spec, check)
 	}
@@ -291,6 +317,10 @@ func (r *Referees) record(job string, verdict *eventv1.RecordReferee) {
 
 // recordRun records the result of a run. If a deletion of the same bytes has erased its output, the run is repeated.
 func (r *Referees) recordRun(x request, verdict *eventv1.RecordReferee) {
+	fails := verdict.Status != eventv1.ResultStatus_RESULT_STATUS_OK || verdict.Misfit != 0
+	if x.Failure && fails && verdict.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET {
+		r.failing.Add(x.Spec.GetPipeline(), struct{}{})
+	}
 	r.host.Tell(actors.JobAddress(x.Job), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: verdict}}, func(_ any, err error) {
 		if errors.Is(err, actors.ErrErasing) {
 			r.enqueue(r.short, x)

@@ -17,7 +17,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// timedReferee takes ten minutes for the jobs of the tenant "long", and no time for others.
+// timedReferee takes ten minutes for the jobs of the tenant "long", and no time for others. The module
+// of the pipeline "broken" traps.
 type timedReferee struct{ Referee }
 
 func (timedReferee) RunShort(_ context.Context, spec *eventv1.JobSpec, _ bool) *eventv1.RecordReferee {
@@ -27,9 +28,13 @@ func (timedReferee) RunShort(_ context.Context, spec *eventv1.JobSpec, _ bool) *
 	return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED}
 }
 
-func (timedReferee) RunLong(ctx context.Context, _ *eventv1.JobSpec) *eventv1.RecordReferee {
+func (timedReferee) RunLong(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee {
 	_ = ctxtime.Sleep(ctx, 10*time.Minute) // The caller drops the ruling of an interrupted run.
-	return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED}
+	status := eventv1.ResultStatus_RESULT_STATUS_OK
+	if spec.Pipeline == "broken" {
+		status = eventv1.ResultStatus_RESULT_STATUS_TRAP
+	}
+	return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: status}
 }
 
 // rulingRecorder is a Host that records the referee's answers with their times.
@@ -107,6 +112,25 @@ func TestCancellationEndsALongRun(t *testing.T) {
 		defer h.mu.Unlock()
 		if want := []string{"next DECIDED 11m0s"}; !slices.Equal(h.rulings, want) {
 			t.Errorf("got %q, want %q", h.rulings, want)
+		}
+	})
+}
+
+func TestVotedFailuresWaitForTheRefereeUntilItConfirmsOne(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		h := &rulingRecorder{begin: time.Now()}
+		r := New(Config{Referee: timedReferee{}, RefereeQueue: 2, RefereeRuns: 1, Policy: func() *eventv1.Policy { return nil }}, h).Referees
+		go r.run(t.Context())
+		for _, pipeline := range []string{"good", "broken", "broken", "good"} {
+			r.Request(actors.Referee{Job: pipeline, Spec: &eventv1.JobSpec{Tenant: "long", Pipeline: pipeline}, Failure: true, Brief: true})
+			synctest.Wait()
+		}
+		time.Sleep(time.Hour)
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		want := []string{"good DECIDED 10m0s", "broken DECIDED 20m0s", "broken NO_BUDGET 20m0s", "good DECIDED 30m0s"}
+		if !slices.Equal(h.rulings, want) {
+			t.Errorf("got  %q\nwant %q", h.rulings, want)
 		}
 	})
 }
