@@ -250,7 +250,9 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 	}
 	ref := referee.New(referee.Config{
 		Sandbox: box, LongSandbox: longBox, Blobs: content, Policy: o.policy.Load, Logger: o.cfg.Logger,
-		CPUPerMinute:   time.Duration(min(p.RefereeCpuMsPerMinute, 1<<40)) * time.Millisecond,
+		CPUPerMinute: func() time.Duration {
+			return time.Duration(min(o.policy.Load().RefereeCpuMsPerMinute, 1<<40)) * time.Millisecond
+		},
 		TrustedWorkers: o.cfg.Door.Referees,
 		Connected:      func(worker []byte, pool string) bool { return o.gateway.Serves(worker, pool) },
 	})
@@ -398,7 +400,7 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 	if o.lean() {
 		o.forwardToFullNodes(mux)
 	} else {
-		tree := o.api.Local(o.tree.Handler())
+		tree := o.api.Local(withholdChecks(o.tree.Handler(), o.log, o.mayBeRunning))
 		for _, path := range []string{"GET /checkpoint", "GET /tile/", "GET /proof/"} {
 			mux.Handle(path, tree)
 		}

@@ -14,26 +14,27 @@ import (
 // measured by the monotonic clock. A run may overdraw it; the next run then waits until the debt is
 // repaid.
 type cpuBudget struct {
-	perMinute time.Duration
+	perMinute func() time.Duration // follows the policy
 	// rest is the budget of samples, which also pays for all that this one pays for. Samples thus get
 	// only the time that is left, and their debts delay no other run. It is nil in that budget itself.
 	rest *cpuBudget
 
 	mu   sync.Mutex
-	left time.Duration // guarded by mu
-	at   time.Time     // when left was last updated; guarded by mu
+	used time.Duration // the time that the bucket lacks; guarded by mu
+	at   time.Time     // when used was last updated; guarded by mu
 }
 
 const never = time.Duration(math.MaxInt64)
 
-func newCPUBudget(perMinute time.Duration) *cpuBudget {
-	return &cpuBudget{perMinute: perMinute, left: perMinute, rest: &cpuBudget{perMinute: perMinute, left: perMinute}}
+func newCPUBudget(perMinute func() time.Duration) *cpuBudget {
+	return &cpuBudget{perMinute: perMinute, rest: &cpuBudget{perMinute: perMinute}}
 }
 
 // reserveFor returns the part of the budget that a sample must leave, given its recent use. It grows
 // with that use, so a refilling budget goes first to the sample that has had the least.
 func (b *cpuBudget) reserveFor(used time.Duration) time.Duration {
-	return time.Duration(float64(b.perMinute) * float64(used) / float64(used+b.perMinute+1))
+	size := b.perMinute()
+	return time.Duration(float64(size) * float64(used) / float64(used+size+1))
 }
 
 // delay returns how long it will take until more than reserve is available. For a bucket that never
@@ -41,17 +42,20 @@ func (b *cpuBudget) reserveFor(used time.Duration) time.Duration {
 func (b *cpuBudget) delay(now time.Time, reserve time.Duration) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	size := b.perMinute()
 	if !b.at.IsZero() {
-		b.left = min(b.perMinute, b.left+time.Duration(float64(b.perMinute)*min(now.Sub(b.at).Minutes(), 1e6)))
+		refill := float64(size) * now.Sub(b.at).Minutes()
+		b.used -= time.Duration(min(refill, float64(b.used)))
 	}
 	b.at = now
+	left := size - b.used
 	switch {
-	case b.left > reserve:
+	case left > reserve:
 		return 0
-	case b.perMinute <= 0:
+	case size <= 0:
 		return never
 	}
-	return time.Duration(min(float64(time.Millisecond+reserve-b.left)/float64(b.perMinute)*float64(time.Minute), 1e18))
+	return time.Duration(min(float64(time.Millisecond+reserve-left)/float64(size)*float64(time.Minute), 1e18))
 }
 
 // await waits until more than reserve is available or ctx ends. It returns false immediately if the
@@ -68,7 +72,7 @@ func (b *cpuBudget) await(ctx context.Context, timeout, reserve time.Duration) b
 func (b *cpuBudget) spend(d time.Duration) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.left -= d
+	b.used += d
 	if b.rest != nil {
 		b.rest.delay(time.Now(), 0) // A later refill for the time before this run would cancel the charge.
 		b.rest.spend(d)

@@ -40,7 +40,7 @@ func newEndless(t *testing.T) (*Referee, func(fuel uint64) *eventv1.JobSpec) {
 	}
 	blobs := memoryStore{}
 	name, input := blobs.mustPut(module).Sha256, blobs.mustPut([]byte{1})
-	r := New(Config{Sandbox: newSandbox(t), LongSandbox: newSandbox(t), Blobs: blobs, CPUPerMinute: time.Minute, Policy: policy.Default})
+	r := New(Config{Sandbox: newSandbox(t), LongSandbox: newSandbox(t), Blobs: blobs, CPUPerMinute: constant(time.Minute), Policy: policy.Default})
 	return r, func(fuel uint64) *eventv1.JobSpec {
 		return &eventv1.JobSpec{Module: name, Input: input, FuelLimit: fuel}
 	}
@@ -54,14 +54,14 @@ func TestLongChunkIsDecidedOnItsOwnBudget(t *testing.T) {
 			t.Errorf("RunShort with check=%t: %v, want nil", check, got)
 		}
 	}
-	if r.longBudget.left == time.Minute {
+	if r.longBudget.used == 0 {
 		t.Error("the abandoned runs were not charged")
 	}
 	if got := r.RunLong(t.Context(), chunk(1e8)); got.GetFuel() != 1e8 {
 		t.Errorf("RunLong: %v", got)
 	}
-	if r.budget.left != time.Minute {
-		t.Errorf("long chunks have left %v for the short ones", r.budget.left)
+	if r.budget.used != 0 {
+		t.Errorf("long chunks have used %v of the budget for short ones", r.budget.used)
 	}
 }
 

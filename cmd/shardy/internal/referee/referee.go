@@ -32,8 +32,8 @@ type Config struct {
 	LongSandbox *sandbox.Sandbox
 	// Blobs holds modules, inputs and outputs.
 	Blobs host.Blobs
-	// CPUPerMinute is how long each of the two sandboxes may run per minute, on average.
-	CPUPerMinute time.Duration
+	// CPUPerMinute returns how long each of the two sandboxes may run per minute, on average.
+	CPUPerMinute func() time.Duration
 	// TrustedWorkers are the public keys of the operator's own workers, which compute whole chunks
 	// for the referee.
 	TrustedWorkers [][]byte
@@ -150,7 +150,7 @@ func (r *Referee) runWithin(ctx context.Context, spec *eventv1.JobSpec, check bo
 	var reserve time.Duration
 	if check {
 		wait = 0
-		reserve = r.budget.perMinute / 4
+		reserve = r.budget.perMinute() / 4
 	}
 	if !r.budget.await(ctx, wait, reserve) {
 		return budgetExhausted(), true

@@ -18,7 +18,7 @@ func TestRefereeDiagnosesFailure(t *testing.T) {
 	}
 	_, module, _ := k.Twin()
 	blobs := memoryStore{}
-	r := New(Config{Sandbox: newSandbox(t), Blobs: blobs, CPUPerMinute: time.Minute, Policy: policy.Default})
+	r := New(Config{Sandbox: newSandbox(t), Blobs: blobs, CPUPerMinute: constant(time.Minute), Policy: policy.Default})
 	spec := &eventv1.JobSpec{Module: blobs.mustPut(module).Sha256, Input: blobs.mustPut(make([]byte, 4*65536)), FuelLimit: 7}
 	if got := r.Run(t.Context(), spec, false); got.GetDiagnosis().GetCause() != "fuel limit 7 used up" {
 		t.Errorf("got %v", got)

@@ -64,7 +64,7 @@ func TestRefereeRefutes(t *testing.T) {
 	}
 	defer box.Close()
 	blobs := memoryStore{}
-	r := New(Config{Sandbox: box, Blobs: blobs, CPUPerMinute: time.Minute})
+	r := New(Config{Sandbox: box, Blobs: blobs, CPUPerMinute: constant(time.Minute)})
 	job := func(turns int) (*eventv1.JobSpec, []actors.Candidate) {
 		k, err := kernel.Parse(fmt.Appendf(nil, doubled, turns))
 		if err != nil {
@@ -92,7 +92,7 @@ func TestRefereeRefutes(t *testing.T) {
 			t.Errorf("got %v", got)
 		}
 	}
-	if left := r.budget.left; left == time.Minute {
+	if r.budget.used == 0 {
 		t.Error("no CPU time was charged to the budget")
 	}
 
@@ -108,7 +108,7 @@ func TestRefereeRefutes(t *testing.T) {
 		}
 		blobs[[32]byte(missing)] = data
 	}
-	r.budget = newCPUBudget(0)
+	r.budget = newCPUBudget(constant(0))
 	if r.budget.spend(1); r.Refute(t.Context(), spec, candidates).GetOutcome() != eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET {
 		t.Error("Refute ran although the budget is exhausted")
 	}

@@ -14,7 +14,7 @@ const checkOverhead = time.Millisecond
 
 // Machines returns the number of machines that compute for the referee, including this one if it has a budget.
 func (r *Referee) Machines() int {
-	if r.budget.perMinute > 0 {
+	if r.budget.perMinute() > 0 {
 		return len(r.jobs.trusted) + 1
 	}
 	return len(r.jobs.trusted)

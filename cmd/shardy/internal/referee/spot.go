@@ -50,7 +50,7 @@ func (r *Referee) Spot(ctx context.Context, spec *eventv1.JobSpec, accepted acto
 	}
 	r.sandboxMu.Lock()
 	defer r.sandboxMu.Unlock()
-	if !r.budget.await(ctx, 0, r.budget.perMinute/4) {
+	if !r.budget.await(ctx, 0, r.budget.perMinute()/4) {
 		return budgetExhausted()
 	}
 	defer r.budget.meter(r.box)()

@@ -21,7 +21,7 @@ func TestRefereeSpots(t *testing.T) {
 	}
 	defer box.Close()
 	blobs := memoryStore{}
-	r := New(Config{Sandbox: box, Blobs: blobs, CPUPerMinute: time.Minute})
+	r := New(Config{Sandbox: box, Blobs: blobs, CPUPerMinute: constant(time.Minute)})
 	k, err := kernel.Parse(fmt.Appendf(nil, doubled, 2))
 	if err != nil {
 		t.Fatal(err)

@@ -1,0 +1,60 @@
+package orchestrator
+
+import (
+	"context"
+	"crypto/ed25519"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/projections/transparency"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+func TestProofsDoNotShowTheChecksOfARunningPipeline(t *testing.T) {
+	log := memlog.New()
+	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+	tree, err := transparency.Open(t.Context(), t.TempDir(), log, key, transparency.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer tree.Close()
+	var records byte
+	record := func(fact events.Fact) {
+		records++
+		data, err := proto.Marshal(fact)
+		if err == nil {
+			_, err = log.Append(t.Context(), "job-a", events.Any, events.Draft{ID: [16]byte{records}, Type: events.TypeOf(fact), Data: data})
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	answers := func(h http.Handler) (all string) {
+		for rev := range 4 {
+			w := httptest.NewRecorder()
+			h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, fmt.Sprint("/proof/inclusion?stream=job-a&revision=", rev), nil))
+			all += fmt.Sprintln(w.Code, w.Header(), w.Body)
+		}
+		return all
+	}
+	running := "p"
+	public := withholdChecks(tree.Handler(), log, func(_ context.Context, id string) bool { return id == running })
+
+	record(&eventv1.TaskVerified{})
+	unchecked := answers(public)
+	record(&eventv1.RefereeRequested{Again: true, Sample: "p"})
+	record(&eventv1.RefereeDecided{Again: true, Confirms: true})
+	if got := answers(public); got != unchecked {
+		t.Errorf("before the check:\n%safter it:\n%s", unchecked, got)
+	}
+	running = ""
+	if got := answers(public); got == unchecked || got != answers(tree.Handler()) {
+		t.Errorf("the check is still withheld after the pipeline has ended:\n%s", got)
+	}
+}
