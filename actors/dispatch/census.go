@@ -44,8 +44,9 @@ func (m *Matcher) census(q *queue) (s census) {
 	s.cluster = max(s.cluster+s.paused+q.elsewhere, s.networks)
 	s.limited = s.cluster > (minNetworks-1)*unit
 	// Every member owns an equal part of the jobs. Workers must not get all of it by choosing a member that has few
-	// others, so the missing networks count as busy ones, for which loans stand in.
-	if missing := s.cluster/int64(1+m.peers) - s.networks; missing > 0 && !q.need.foreign {
+	// others, so the missing networks count as busy ones, for which loans stand in. This also applies to the slots of
+	// other members, because a loan comes with a token. The member with the most networks misses none, and can always lend.
+	if missing := s.cluster/int64(1+m.peers) - s.networks; missing > 0 {
 		s.networks += missing
 		s.power += missing
 	}

@@ -37,8 +37,11 @@ func requirementOf(j *job) requirement {
 	}
 }
 
-// started reports whether a worker holds a slot of the job or has returned one.
-func (j *job) started() bool { return j.held > 0 || j.returned }
+// started reports whether a worker holds a slot of the job or has returned one. For a slot of another member, only
+// its barred workers show this. It must not need a token, because those may exclude all workers that can earn one.
+func (j *job) started() bool {
+	return j.held > 0 || j.returned || j.foreign && len(j.history().used) > 0
+}
 
 func sizeClassCeil(n uint64) uint8 {
 	if n == 0 {

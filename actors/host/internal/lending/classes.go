@@ -43,7 +43,7 @@ func workerOf(x *clusterv1.Loan) dispatch.Worker {
 	return dispatch.Worker{
 		Key: x.GetWorker(), Group: x.GetGroup(), Tier: x.GetTier(), MemoryBytes: x.GetMemoryBytes(), ChunkBytes: x.GetChunkBytes(),
 		MFlops: x.GetMflops(), FuelPerMs: x.GetFuelPerMs(), SharedData: x.GetSharedData(), Referee: x.GetReferee(),
-		Pool: x.GetPool(), Exclusive: x.GetExclusive(), Independent: x.GetIndependent(), GPUMops: x.GetGpuMops(), Borrowed: true,
+		Pool: x.GetPool(), Exclusive: x.GetExclusive(), Independent: x.GetIndependent(), GPUMops: x.GetGpuMops(),
 		Throughput: dispatch.Throughput{Cores: x.GetNetworkCores(), FuelPerMs: x.GetNetworkFuelPerMs()},
 	}
 }

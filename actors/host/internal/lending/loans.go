@@ -261,6 +261,7 @@ func (l *Loans) HandleLend(from string, m *clusterv1.Lend) {
 		}
 		b.loans = append(b.loans, x.Id)
 		b.worker = workerOf(x)
+		b.worker.Borrowed = true
 		b.worker.Credits = uint32(len(b.loans))
 		l.matcher.Ready(b.worker)
 	}

@@ -38,6 +38,24 @@ func TestAnnouncedSlotFollowsItsBarredWorkers(t *testing.T) {
 	}
 }
 
+// The other member's workers may all share an owner with the first worker of a job.
+func TestMemberWithFewWorkersNeedsATokenOnlyForAFirstSlot(t *testing.T) {
+	matcher := dispatch.New(dispatch.Config{})
+	loans := New(silentHost{}, matcher, 1, nil)
+	loans.SetMembers([]string{"peer"})
+	matcher.Ready(dispatch.Worker{Key: []byte("local"), Tier: 1, Credits: 512})
+	for want, barred := range [][]*clusterv1.Party{nil, {{Worker: []byte("first")}}} {
+		loans.HandleBorrow("peer", &clusterv1.Borrow{
+			Wants:   []*clusterv1.Want{{Job: "job", Spec: &eventv1.JobSpec{}, Barred: barred}},
+			Classes: []*clusterv1.WorkerClass{{Worker: &clusterv1.Loan{Tier: 1}, Networks: 20}},
+		})
+		loans.Tick(time.Now())
+		if got := len(matcher.Match(0, 0, 1)); got != want {
+			t.Errorf("with %d barred workers, %d slots were placed, want %d", len(barred), got, want)
+		}
+	}
+}
+
 func TestOnlyMembersAreBorrowedForAPool(t *testing.T) {
 	matcher := dispatch.New(dispatch.Config{})
 	loans := New(silentHost{}, matcher, 1, nil)

@@ -142,11 +142,13 @@ var taskTimes = []time.Duration{150 * time.Millisecond, 3 * time.Second}
 // its own and its borrowed workers, so colluders capture more if they gather at one member.
 func TestColludersCaptureFewJobsInACluster(t *testing.T) {
 	for l, limit := range map[layout]float64{
-		{honest: [3]int{6, 6, 6}, colluders: [3]int{1, 1, 0}}:    2,
-		{honest: [3]int{30, 30, 30}, colluders: [3]int{4, 3, 3}}: 3,
-		{honest: [3]int{90, 0, 0}, colluders: [3]int{10, 0, 0}}:  5,
-		{honest: [3]int{6, 6, 6}, colluders: [3]int{2, 0, 0}}:    5,
-		{honest: [3]int{0, 9, 9}, colluders: [3]int{2, 0, 0}}:    15,
+		{honest: [3]int{6, 6, 6}, colluders: [3]int{1, 1, 0}}:     1,
+		{honest: [3]int{30, 30, 30}, colluders: [3]int{4, 3, 3}}:  2.5,
+		{honest: [3]int{90, 0, 0}, colluders: [3]int{10, 0, 0}}:   4,
+		{honest: [3]int{6, 6, 6}, colluders: [3]int{2, 0, 0}}:     3.5,
+		{honest: [3]int{0, 9, 9}, colluders: [3]int{2, 0, 0}}:     2,
+		{honest: [3]int{0, 45, 45}, colluders: [3]int{10, 0, 0}}:  4,
+		{honest: [3]int{24, 33, 33}, colluders: [3]int{10, 0, 0}}: 7,
 	} {
 		for _, task := range taskTimes {
 			bubbletest.Run(t, func(t *testing.T) {
