@@ -237,6 +237,38 @@ func TestBeingMeasuredFirstIsNoAdvantage(t *testing.T) {
 	}
 }
 
+// The large machine needs ten times the usual time for a task. Only tasks that count as queued are taken back.
+func TestImplausibleCoresDoNotHideAQueue(t *testing.T) {
+	for name, c := range map[string]struct {
+		others int
+		edit   func(*machine)
+		queued bool
+	}{
+		"claimed":     {others: 20, edit: func(w *machine) { w.Throughput = dispatch.Throughput{} }, queued: true},
+		"proven":      {others: 20, edit: func(*machine) {}},
+		"threads":     {others: 20, edit: func(w *machine) { w.Throughput.Cores = 8 }},
+		"pool member": {others: 20, edit: func(w *machine) { w.Throughput, w.Pool = dispatch.Throughput{}, "office" }},
+		"small fleet": {others: 5, edit: func(w *machine) { w.Throughput = dispatch.Throughput{} }},
+	} {
+		s := newSimulation(1, workload{chunks: 10 * c.others, replicas: 1})
+		mixed(c.others, 1, func(w *machine) {
+			large(16, 0.1)(w)
+			w.Credits = 16
+			c.edit(w)
+		})(s)
+		takenBack := false
+		s.every(dispatch.StragglerInterval.Microseconds(), func() {
+			for _, tell := range s.Stragglers(s.nowUs, nil) {
+				takenBack = takenBack || tell.Command.GetTakeBackSlot() != nil
+			}
+		})
+		s.run(math.MaxInt64)
+		if takenBack != c.queued {
+			t.Errorf("%s: tasks taken back: %v, want %v", name, takenBack, c.queued)
+		}
+	}
+}
+
 func TestFewWorkersWaitBrieflyForAPausedFleet(t *testing.T) {
 	s := newSimulation(1, workload{})
 	s.add(20, nil)

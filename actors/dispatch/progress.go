@@ -14,7 +14,7 @@ import (
 // because a cluster member sees a borrowed worker only for the duration of a loan.
 type progress struct {
 	key             string
-	cores           int // 0 if unknown, in which case every task counts as running
+	cores           int // see plausibleCores; 0 if unknown, in which case every task counts as running
 	fuelPerMs       uint64
 	running, queued taskList
 	resultUs        int64 // when it last returned a result
@@ -116,10 +116,12 @@ func (m *Matcher) track(j *job, sl *slot, w *worker, restored bool) {
 		return
 	}
 	if w.progress == nil {
-		w.progress = &progress{key: w.key, cores: w.cores, fuelPerMs: w.fuelPerMs}
+		w.progress = &progress{key: w.key, fuelPerMs: w.fuelPerMs}
 		m.watch.workers[w.key] = w.progress
 	}
 	p, t := w.progress, &sl.task
+	p.cores = m.fleet.plausibleCores(w)
+	m.startQueued(p)
 	*t = task{job: j, slot: sl.number, progress: p, usage: &sl.usage, sinceUs: m.nowUs, restored: restored, bytes: j.input}
 	if j.terms.bypass {
 		t.cohort = m.watch.cohortOf(j.terms)

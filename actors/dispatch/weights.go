@@ -14,6 +14,8 @@ const (
 	unit = 1 << 10
 	// maxSpeedup is the most that a core counts for, as a multiple of the median core.
 	maxSpeedup = 2
+	// threadsPerCore allows for hardware threads, which run tasks at once but add little to the measured cores.
+	threadsPerCore = 2
 	// pauseGraceUs is how long a network still counts as a part of the fleet after its credits have fallen to zero. New
 	// workers reach the limit of their trials together, and the first two to continue must not get all waiting jobs.
 	pauseGraceUs = 5_000_000
@@ -76,6 +78,7 @@ type fleet struct {
 	// from the median to the 80th percentile, which a small minority cannot move.
 	medianSpeed, highSpeed uint64
 	medianCredits          uint64 // per core
+	medianClaim            int64  // of cores
 	// medianCores is the median over the networks whose cores are known. A claim up to it needs no proof, so that the
 	// networks that are measured first have no advantage.
 	medianCores float64
@@ -162,6 +165,20 @@ func (f *fleet) provenCores(n *network) float64 {
 	return max(min(float64(n.throughput.FuelPerMs)/f.speed(n), float64((parallel-1)*maxSpeedup)), 1)
 }
 
+// plausibleCores returns the number of a worker's tasks that count as running. If any claim were believed, the time in
+// a slow worker's queue would count as its run time, and its tasks would never be late. Small fleets are not measured,
+// and the members of a pool were chosen by an operator, so their claims stand.
+func (f *fleet) plausibleCores(w *worker) int {
+	if len(f.all) < minNetworks || f.medianClaim == 0 || w.cap.pool != "" {
+		return w.cores
+	}
+	measured := w.throughput
+	if w.peers != nil {
+		measured = w.peers.network.throughput
+	}
+	return int(min(int64(w.cores), threadsPerCore*max(int64(measured.Cores), f.medianClaim)))
+}
+
 // weigh computes the weights of a network, and divides them between its groups.
 func (f *fleet) weigh(n *network) {
 	claimed := n.claimedCores()
@@ -181,13 +198,17 @@ func (f *fleet) calibrate() {
 	f.changes = 0
 	speeds := make([]uint64, len(f.all))
 	credits := make([]uint64, len(f.all))
+	claims := make([]int64, len(f.all))
 	for i, n := range f.all {
+		claims[i] = n.claimedCores()
 		speeds[i] = max(n.fuelPerMs, 1)
 		credits[i] = uint64(n.groups[0].credits / n.groups[0].claimedCores)
 	}
 	slices.Sort(speeds)
 	slices.Sort(credits)
+	slices.Sort(claims)
 	last := len(f.all) - 1
+	f.medianClaim = claims[last/2]
 	f.medianCredits = credits[last/2]
 	f.medianSpeed = speeds[last/2]
 	f.highSpeed = max(min(speeds[last*4/5], f.medianSpeed*maxSpeedup), f.medianSpeed)

@@ -175,7 +175,8 @@ func (m *Matcher) Ready(r Worker) {
 		m.fleet.include(w)
 	}
 	if p := w.progress; p != nil {
-		p.cores, p.fuelPerMs = w.cores, w.fuelPerMs
+		p.cores = m.fleet.plausibleCores(w)
+		p.fuelPerMs = w.fuelPerMs
 		m.startQueued(p)
 	}
 	m.counts.connected++

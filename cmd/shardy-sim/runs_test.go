@@ -42,6 +42,15 @@ func TestCreditsAndSpeedBuyNoPairs(t *testing.T) {
 	}
 }
 
+func TestSlowWorkersWithLargeClaimsHardlyDelayARun(t *testing.T) {
+	skipIfBrief(t)
+	const flags = "-jobs 500 -workers 20 -task 150ms -share 0.1 -speed 0.2 -credits "
+	modest := simulateRuns(t, flags+"2", "silent")[0]
+	if r := simulateRuns(t, flags+"512", "silent")[0]; r.Completed != 1 || r.Seconds > 1.3*modest.Seconds {
+		t.Errorf("with 2 credits: %+v\nwith 512: %+v", modest, r)
+	}
+}
+
 // With one replica and no honest worker, the attackers place exactly the lies that they aim for.
 func TestFewRunsAreWorseThanTheirStatement(t *testing.T) {
 	skipIfBrief(t)
