@@ -168,8 +168,15 @@ func TestHonestClusterStaysBusy(t *testing.T) {
 	for _, honest := range [][3]int{{3, 3, 2}, {30, 0, 0}, {40, 15, 5}} {
 		for _, task := range taskTimes {
 			bubbletest.Run(t, func(t *testing.T) {
-				steps := func(kind eventv1.JobKind) float64 {
-					return float64(newSimCluster(layout{honest: honest}, task).run(20*(honest[0]+honest[1]+honest[2]), kind).now)
+				runs := 1
+				if task < time.Second { // Short runs vary by a tenth, because Loans visits maps in a random order.
+					runs = 4
+				}
+				steps := func(kind eventv1.JobKind) (sum float64) {
+					for range runs {
+						sum += float64(newSimCluster(layout{honest: honest}, task).run(20*(honest[0]+honest[1]+honest[2]), kind).now)
+					}
+					return sum
 				}
 				ratio := steps(eventv1.JobKind_JOB_KIND_STRESS) / steps(eventv1.JobKind_JOB_KIND_STANDARD)
 				t.Logf("%v, tasks of %v: %.3f", honest, task, ratio)
