@@ -13,8 +13,10 @@ const (
 	// A sample without a bound has at most baseSize chunks for each of the referee's machines, and
 	// sizePerSecond more for each second of the run. The referee's budget is usually the tighter limit.
 	// This one keeps the records of the checks from slowing down a run of tiny chunks.
-	baseSize      = 600
+	baseSize      = 350
 	sizePerSecond = 50
+	// wholeSize is the number of chunks up to which a stage may be checked completely in any case.
+	wholeSize = 600
 	// growthAfterCatch multiplies that limit once one of the pipeline's workers has been caught.
 	growthAfterCatch = 4
 	// If the referee has to wait for a CPU, it may be taking time from workers on the same machine. After
@@ -183,7 +185,7 @@ func (p *Planner) lastRank(now time.Duration) uint64 {
 	switch {
 	case v.MoreChunks:
 		// The sample of a longer stage is a smaller share of it, so many early checks would be wasted.
-		return expectedRank(v.Chunks, baseSize/6+v.Chunks/100)
+		return expectedRank(v.Chunks, wholeSize/6+v.Chunks/100)
 	case v.Bound == 0:
 		return expectedRank(v.Chunks, p.timedSize(now))
 	case !p.waiting:
@@ -194,6 +196,9 @@ func (p *Planner) lastRank(now time.Duration) uint64 {
 
 func (p *Planner) timedSize(now time.Duration) uint32 {
 	size := (baseSize + sizePerSecond*uint64(p.runTime(now)/time.Second)) * uint64(p.cfg.Referees)
+	if p.view.Chunks <= wholeSize {
+		size = wholeSize
+	}
 	switch busy := p.cpuWait > p.cpuUsed/4; {
 	case len(p.view.Run.distrusted) > 0:
 		size *= growthAfterCatch
