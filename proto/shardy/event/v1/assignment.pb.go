@@ -40,6 +40,7 @@ const (
 	StripReason_STRIP_REASON_TAKEN_BACK  StripReason = 11 // The task was queued at a slow worker and had not started. The attempt does not count.
 	// Content that the task needs is damaged or missing in the blob store. The slot fails, and the worker is not blamed.
 	StripReason_STRIP_REASON_CONTENT_LOST StripReason = 12
+	StripReason_STRIP_REASON_LATE_RESULT  StripReason = 13 // An earlier attempt has returned a result after all. The attempt does not count.
 )
 
 // Enum value maps for StripReason.
@@ -58,6 +59,7 @@ var (
 		10: "STRIP_REASON_UNDELIVERED",
 		11: "STRIP_REASON_TAKEN_BACK",
 		12: "STRIP_REASON_CONTENT_LOST",
+		13: "STRIP_REASON_LATE_RESULT",
 	}
 	StripReason_value = map[string]int32{
 		"STRIP_REASON_UNSPECIFIED":       0,
@@ -73,6 +75,7 @@ var (
 		"STRIP_REASON_UNDELIVERED":       10,
 		"STRIP_REASON_TAKEN_BACK":        11,
 		"STRIP_REASON_CONTENT_LOST":      12,
+		"STRIP_REASON_LATE_RESULT":       13,
 	}
 )
 
@@ -186,10 +189,12 @@ type AssignmentDispatched struct {
 	MaxAttempts        uint32                 `protobuf:"varint,7,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"` // Maximum number of attempts for the slot.
 	// The first 8 bytes of the key of each worker on the shortlist, in the order in which they were
 	// when the seed selected one.
-	Candidates    [][]byte `protobuf:"bytes,8,rep,name=candidates,proto3" json:"candidates,omitempty"`
-	Seed          []byte   `protobuf:"bytes,9,opt,name=seed,proto3" json:"seed,omitempty"`         // H(log head, job, slot, attempt), 16 bytes.
-	Head          uint64   `protobuf:"varint,10,opt,name=head,proto3" json:"head,omitempty"`       // The log position from which the seed was derived.
-	Opening       uint32   `protobuf:"varint,11,opt,name=opening,proto3" json:"opening,omitempty"` // Number of the node's draw key (see DrawsOpened) that produced the seed. 0 if no key was used.
+	Candidates [][]byte `protobuf:"bytes,8,rep,name=candidates,proto3" json:"candidates,omitempty"`
+	Seed       []byte   `protobuf:"bytes,9,opt,name=seed,proto3" json:"seed,omitempty"`         // H(log head, job, slot, attempt), 16 bytes.
+	Head       uint64   `protobuf:"varint,10,opt,name=head,proto3" json:"head,omitempty"`       // The log position from which the seed was derived.
+	Opening    uint32   `protobuf:"varint,11,opt,name=opening,proto3" json:"opening,omitempty"` // Number of the node's draw key (see DrawsOpened) that produced the seed. 0 if no key was used.
+	// If not 0, this attempt only takes the late result of that earlier attempt, whose worker, token and placement it repeats.
+	Resumes       uint32 `protobuf:"varint,12,opt,name=resumes,proto3" json:"resumes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -297,6 +302,13 @@ func (x *AssignmentDispatched) GetHead() uint64 {
 func (x *AssignmentDispatched) GetOpening() uint32 {
 	if x != nil {
 		return x.Opening
+	}
+	return 0
+}
+
+func (x *AssignmentDispatched) GetResumes() uint32 {
+	if x != nil {
+		return x.Resumes
 	}
 	return 0
 }
@@ -495,6 +507,67 @@ func (x *ExecutionTimedOut) GetAttempt() uint32 {
 	return 0
 }
 
+// Departure describes a task at the moment at which its worker left, as the gateway measured it.
+type Departure struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Started       bool                   `protobuf:"varint,1,opt,name=started,proto3" json:"started,omitempty"`                            // The task was among the worker's oldest ones, one for each core.
+	ElapsedMs     uint32                 `protobuf:"varint,2,opt,name=elapsed_ms,json=elapsedMs,proto3" json:"elapsed_ms,omitempty"`       // The time since it started or, if it had not, since it was sent.
+	ConnectedMs   uint32                 `protobuf:"varint,3,opt,name=connected_ms,json=connectedMs,proto3" json:"connected_ms,omitempty"` // The length of the worker's session.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Departure) Reset() {
+	*x = Departure{}
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Departure) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Departure) ProtoMessage() {}
+
+func (x *Departure) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Departure.ProtoReflect.Descriptor instead.
+func (*Departure) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Departure) GetStarted() bool {
+	if x != nil {
+		return x.Started
+	}
+	return false
+}
+
+func (x *Departure) GetElapsedMs() uint32 {
+	if x != nil {
+		return x.ElapsedMs
+	}
+	return 0
+}
+
+func (x *Departure) GetConnectedMs() uint32 {
+	if x != nil {
+		return x.ConnectedMs
+	}
+	return 0
+}
+
 // AssignmentStripped records that an attempt was revoked from its worker.
 type AssignmentStripped struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -502,13 +575,14 @@ type AssignmentStripped struct {
 	Reason        StripReason            `protobuf:"varint,2,opt,name=reason,proto3,enum=shardy.event.v1.StripReason" json:"reason,omitempty"`
 	Counts        bool                   `protobuf:"varint,3,opt,name=counts,proto3" json:"counts,omitempty"` // The attempt counts towards the slot's max_attempts.
 	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
+	Departure     *Departure             `protobuf:"bytes,5,opt,name=departure,proto3" json:"departure,omitempty"` // Set if the worker has left.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AssignmentStripped) Reset() {
 	*x = AssignmentStripped{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -520,7 +594,7 @@ func (x *AssignmentStripped) String() string {
 func (*AssignmentStripped) ProtoMessage() {}
 
 func (x *AssignmentStripped) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -533,7 +607,7 @@ func (x *AssignmentStripped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignmentStripped.ProtoReflect.Descriptor instead.
 func (*AssignmentStripped) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{5}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *AssignmentStripped) GetAttempt() uint32 {
@@ -564,6 +638,13 @@ func (x *AssignmentStripped) GetDetail() string {
 	return ""
 }
 
+func (x *AssignmentStripped) GetDeparture() *Departure {
+	if x != nil {
+		return x.Departure
+	}
+	return nil
+}
+
 type ResultReturned struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Attempt     uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
@@ -587,7 +668,7 @@ type ResultReturned struct {
 
 func (x *ResultReturned) Reset() {
 	*x = ResultReturned{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -599,7 +680,7 @@ func (x *ResultReturned) String() string {
 func (*ResultReturned) ProtoMessage() {}
 
 func (x *ResultReturned) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -612,7 +693,7 @@ func (x *ResultReturned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultReturned.ProtoReflect.Descriptor instead.
 func (*ResultReturned) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{6}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ResultReturned) GetAttempt() uint32 {
@@ -700,7 +781,7 @@ type ResultRejected struct {
 
 func (x *ResultRejected) Reset() {
 	*x = ResultRejected{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -712,7 +793,7 @@ func (x *ResultRejected) String() string {
 func (*ResultRejected) ProtoMessage() {}
 
 func (x *ResultRejected) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -725,7 +806,7 @@ func (x *ResultRejected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultRejected.ProtoReflect.Descriptor instead.
 func (*ResultRejected) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{7}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ResultRejected) GetAttempt() uint32 {
@@ -787,7 +868,7 @@ type AssignmentDeadLettered struct {
 
 func (x *AssignmentDeadLettered) Reset() {
 	*x = AssignmentDeadLettered{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -799,7 +880,7 @@ func (x *AssignmentDeadLettered) String() string {
 func (*AssignmentDeadLettered) ProtoMessage() {}
 
 func (x *AssignmentDeadLettered) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -812,7 +893,7 @@ func (x *AssignmentDeadLettered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignmentDeadLettered.ProtoReflect.Descriptor instead.
 func (*AssignmentDeadLettered) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{8}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AssignmentDeadLettered) GetReason() SlotFailure {
@@ -839,7 +920,7 @@ type AssignmentCancelled struct {
 
 func (x *AssignmentCancelled) Reset() {
 	*x = AssignmentCancelled{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -851,7 +932,7 @@ func (x *AssignmentCancelled) String() string {
 func (*AssignmentCancelled) ProtoMessage() {}
 
 func (x *AssignmentCancelled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -864,7 +945,7 @@ func (x *AssignmentCancelled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignmentCancelled.ProtoReflect.Descriptor instead.
 func (*AssignmentCancelled) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{9}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *AssignmentCancelled) GetReason() string {
@@ -899,7 +980,7 @@ type DispatchSlot struct {
 
 func (x *DispatchSlot) Reset() {
 	*x = DispatchSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -911,7 +992,7 @@ func (x *DispatchSlot) String() string {
 func (*DispatchSlot) ProtoMessage() {}
 
 func (x *DispatchSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -924,7 +1005,7 @@ func (x *DispatchSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DispatchSlot.ProtoReflect.Descriptor instead.
 func (*DispatchSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{10}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *DispatchSlot) GetWorker() []byte {
@@ -999,7 +1080,7 @@ type AckTask struct {
 
 func (x *AckTask) Reset() {
 	*x = AckTask{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1011,7 +1092,7 @@ func (x *AckTask) String() string {
 func (*AckTask) ProtoMessage() {}
 
 func (x *AckTask) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1024,7 +1105,7 @@ func (x *AckTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckTask.ProtoReflect.Descriptor instead.
 func (*AckTask) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{11}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AckTask) GetToken() uint64 {
@@ -1045,7 +1126,7 @@ type ExtendDeadline struct {
 
 func (x *ExtendDeadline) Reset() {
 	*x = ExtendDeadline{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1057,7 +1138,7 @@ func (x *ExtendDeadline) String() string {
 func (*ExtendDeadline) ProtoMessage() {}
 
 func (x *ExtendDeadline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1070,7 +1151,7 @@ func (x *ExtendDeadline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExtendDeadline.ProtoReflect.Descriptor instead.
 func (*ExtendDeadline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{12}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ExtendDeadline) GetToken() uint64 {
@@ -1106,15 +1187,17 @@ type ReturnResult struct {
 	Misfit     OutputMisfit `protobuf:"varint,11,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // How the output violates the job's OutputSpec, if it does.
 	// Time since the worker acknowledged the task, if the acknowledgement was not recorded
 	// separately. Otherwise 0.
-	SinceAckMs    uint32     `protobuf:"varint,12,opt,name=since_ack_ms,json=sinceAckMs,proto3" json:"since_ack_ms,omitempty"`
-	Diagnosis     *Diagnosis `protobuf:"bytes,20,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
+	SinceAckMs uint32     `protobuf:"varint,12,opt,name=since_ack_ms,json=sinceAckMs,proto3" json:"since_ack_ms,omitempty"`
+	Diagnosis  *Diagnosis `protobuf:"bytes,20,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
+	// The attempt has been revoked, and the dispatcher has confirmed that its worker is independent of the job's others.
+	Late          bool `protobuf:"varint,21,opt,name=late,proto3" json:"late,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReturnResult) Reset() {
 	*x = ReturnResult{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1126,7 +1209,7 @@ func (x *ReturnResult) String() string {
 func (*ReturnResult) ProtoMessage() {}
 
 func (x *ReturnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1139,7 +1222,7 @@ func (x *ReturnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnResult.ProtoReflect.Descriptor instead.
 func (*ReturnResult) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{13}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ReturnResult) GetToken() uint64 {
@@ -1233,6 +1316,13 @@ func (x *ReturnResult) GetDiagnosis() *Diagnosis {
 	return nil
 }
 
+func (x *ReturnResult) GetLate() bool {
+	if x != nil {
+		return x.Late
+	}
+	return false
+}
+
 // ExpireAck reports that the deadline for acknowledging an attempt has passed.
 type ExpireAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1243,7 +1333,7 @@ type ExpireAck struct {
 
 func (x *ExpireAck) Reset() {
 	*x = ExpireAck{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1255,7 +1345,7 @@ func (x *ExpireAck) String() string {
 func (*ExpireAck) ProtoMessage() {}
 
 func (x *ExpireAck) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1268,7 +1358,7 @@ func (x *ExpireAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireAck.ProtoReflect.Descriptor instead.
 func (*ExpireAck) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{14}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ExpireAck) GetAttempt() uint32 {
@@ -1288,7 +1378,7 @@ type ExpireExecution struct {
 
 func (x *ExpireExecution) Reset() {
 	*x = ExpireExecution{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1300,7 +1390,7 @@ func (x *ExpireExecution) String() string {
 func (*ExpireExecution) ProtoMessage() {}
 
 func (x *ExpireExecution) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1313,7 +1403,7 @@ func (x *ExpireExecution) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireExecution.ProtoReflect.Descriptor instead.
 func (*ExpireExecution) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{15}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ExpireExecution) GetAttempt() uint32 {
@@ -1329,13 +1419,14 @@ type StripSlot struct {
 	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.
 	Reason        StripReason            `protobuf:"varint,2,opt,name=reason,proto3,enum=shardy.event.v1.StripReason" json:"reason,omitempty"`
 	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	Departure     *Departure             `protobuf:"bytes,4,opt,name=departure,proto3" json:"departure,omitempty"` // Set if the worker has left. The reason is then SOCKET_DROPPED or DRAINED.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StripSlot) Reset() {
 	*x = StripSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1347,7 +1438,7 @@ func (x *StripSlot) String() string {
 func (*StripSlot) ProtoMessage() {}
 
 func (x *StripSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1360,7 +1451,7 @@ func (x *StripSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StripSlot.ProtoReflect.Descriptor instead.
 func (*StripSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{16}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *StripSlot) GetToken() uint64 {
@@ -1384,6 +1475,13 @@ func (x *StripSlot) GetDetail() string {
 	return ""
 }
 
+func (x *StripSlot) GetDeparture() *Departure {
+	if x != nil {
+		return x.Departure
+	}
+	return nil
+}
+
 // TakeBackSlot revokes the current attempt from a slow worker that has not started it.
 type TakeBackSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1394,7 +1492,7 @@ type TakeBackSlot struct {
 
 func (x *TakeBackSlot) Reset() {
 	*x = TakeBackSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1406,7 +1504,7 @@ func (x *TakeBackSlot) String() string {
 func (*TakeBackSlot) ProtoMessage() {}
 
 func (x *TakeBackSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1419,7 +1517,7 @@ func (x *TakeBackSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeBackSlot.ProtoReflect.Descriptor instead.
 func (*TakeBackSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{17}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TakeBackSlot) GetLateness() *Lateness {
@@ -1441,7 +1539,7 @@ type CancelSlot struct {
 
 func (x *CancelSlot) Reset() {
 	*x = CancelSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1453,7 +1551,7 @@ func (x *CancelSlot) String() string {
 func (*CancelSlot) ProtoMessage() {}
 
 func (x *CancelSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1466,7 +1564,7 @@ func (x *CancelSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelSlot.ProtoReflect.Descriptor instead.
 func (*CancelSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{18}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *CancelSlot) GetReason() string {
@@ -1493,7 +1591,7 @@ type AbandonSlot struct {
 
 func (x *AbandonSlot) Reset() {
 	*x = AbandonSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1505,7 +1603,7 @@ func (x *AbandonSlot) String() string {
 func (*AbandonSlot) ProtoMessage() {}
 
 func (x *AbandonSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1518,7 +1616,7 @@ func (x *AbandonSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbandonSlot.ProtoReflect.Descriptor instead.
 func (*AbandonSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{19}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AbandonSlot) GetReason() SlotFailure {
@@ -1538,7 +1636,7 @@ type OpenSlot struct {
 
 func (x *OpenSlot) Reset() {
 	*x = OpenSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1550,7 +1648,7 @@ func (x *OpenSlot) String() string {
 func (*OpenSlot) ProtoMessage() {}
 
 func (x *OpenSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1563,14 +1661,14 @@ func (x *OpenSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSlot.ProtoReflect.Descriptor instead.
 func (*OpenSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{20}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{21}
 }
 
 var File_shardy_event_v1_assignment_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\n" +
-	" shardy/event/v1/assignment.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\"\xd3\x02\n" +
+	" shardy/event/v1/assignment.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\"\xed\x02\n" +
 	"\x14AssignmentDispatched\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\fR\x06worker\x12\x14\n" +
@@ -1585,7 +1683,8 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\x04seed\x18\t \x01(\fR\x04seed\x12\x12\n" +
 	"\x04head\x18\n" +
 	" \x01(\x04R\x04head\x12\x18\n" +
-	"\aopening\x18\v \x01(\rR\aopening\"Y\n" +
+	"\aopening\x18\v \x01(\rR\aopening\x12\x18\n" +
+	"\aresumes\x18\f \x01(\rR\aresumes\"Y\n" +
 	"\tTaskAcked\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x122\n" +
 	"\x15execution_deadline_us\x18\x02 \x01(\x03R\x13executionDeadlineUs\"M\n" +
@@ -1596,12 +1695,18 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\vAckTimedOut\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\"-\n" +
 	"\x11ExecutionTimedOut\x12\x18\n" +
-	"\aattempt\x18\x01 \x01(\rR\aattempt\"\x94\x01\n" +
+	"\aattempt\x18\x01 \x01(\rR\aattempt\"g\n" +
+	"\tDeparture\x12\x18\n" +
+	"\astarted\x18\x01 \x01(\bR\astarted\x12\x1d\n" +
+	"\n" +
+	"elapsed_ms\x18\x02 \x01(\rR\telapsedMs\x12!\n" +
+	"\fconnected_ms\x18\x03 \x01(\rR\vconnectedMs\"\xce\x01\n" +
 	"\x12AssignmentStripped\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x124\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x1c.shardy.event.v1.StripReasonR\x06reason\x12\x16\n" +
 	"\x06counts\x18\x03 \x01(\bR\x06counts\x12\x16\n" +
-	"\x06detail\x18\x04 \x01(\tR\x06detail\"\x86\x03\n" +
+	"\x06detail\x18\x04 \x01(\tR\x06detail\x128\n" +
+	"\tdeparture\x18\x05 \x01(\v2\x1a.shardy.event.v1.DepartureR\tdeparture\"\x86\x03\n" +
 	"\x0eResultReturned\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x125\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x1d.shardy.event.v1.ResultStatusR\x06status\x120\n" +
@@ -1648,7 +1753,7 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\x0eExtendDeadline\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\"\xfb\x03\n" +
+	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\"\x8f\x04\n" +
 	"\fReturnResult\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x125\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x1d.shardy.event.v1.ResultStatusR\x06status\x120\n" +
@@ -1666,15 +1771,17 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\x06misfit\x18\v \x01(\x0e2\x1d.shardy.event.v1.OutputMisfitR\x06misfit\x12 \n" +
 	"\fsince_ack_ms\x18\f \x01(\rR\n" +
 	"sinceAckMs\x128\n" +
-	"\tdiagnosis\x18\x14 \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\"%\n" +
+	"\tdiagnosis\x18\x14 \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\x12\x12\n" +
+	"\x04late\x18\x15 \x01(\bR\x04late\"%\n" +
 	"\tExpireAck\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\"+\n" +
 	"\x0fExpireExecution\x12\x18\n" +
-	"\aattempt\x18\x01 \x01(\rR\aattempt\"o\n" +
+	"\aattempt\x18\x01 \x01(\rR\aattempt\"\xa9\x01\n" +
 	"\tStripSlot\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x124\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x1c.shardy.event.v1.StripReasonR\x06reason\x12\x16\n" +
-	"\x06detail\x18\x03 \x01(\tR\x06detail\"E\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\x128\n" +
+	"\tdeparture\x18\x04 \x01(\v2\x1a.shardy.event.v1.DepartureR\tdeparture\"E\n" +
 	"\fTakeBackSlot\x125\n" +
 	"\blateness\x18\x01 \x01(\v2\x19.shardy.event.v1.LatenessR\blateness\"D\n" +
 	"\n" +
@@ -1686,7 +1793,7 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\vAbandonSlot\x124\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1c.shardy.event.v1.SlotFailureR\x06reason\"\n" +
 	"\n" +
-	"\bOpenSlot*\x96\x03\n" +
+	"\bOpenSlot*\xb4\x03\n" +
 	"\vStripReason\x12\x1c\n" +
 	"\x18STRIP_REASON_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18STRIP_REASON_ACK_TIMEOUT\x10\x01\x12\"\n" +
@@ -1701,7 +1808,8 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\x18STRIP_REASON_UNDELIVERED\x10\n" +
 	"\x12\x1b\n" +
 	"\x17STRIP_REASON_TAKEN_BACK\x10\v\x12\x1d\n" +
-	"\x19STRIP_REASON_CONTENT_LOST\x10\f*\x9f\x02\n" +
+	"\x19STRIP_REASON_CONTENT_LOST\x10\f\x12\x1c\n" +
+	"\x18STRIP_REASON_LATE_RESULT\x10\r*\x9f\x02\n" +
 	"\fRejectReason\x12\x1d\n" +
 	"\x19REJECT_REASON_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14REJECT_REASON_LENGTH\x10\x01\x12\x17\n" +
@@ -1727,7 +1835,7 @@ func file_shardy_event_v1_assignment_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_assignment_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardy_event_v1_assignment_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
+var file_shardy_event_v1_assignment_proto_msgTypes = make([]protoimpl.MessageInfo, 22)
 var file_shardy_event_v1_assignment_proto_goTypes = []any{
 	(StripReason)(0),               // 0: shardy.event.v1.StripReason
 	(RejectReason)(0),              // 1: shardy.event.v1.RejectReason
@@ -1736,52 +1844,55 @@ var file_shardy_event_v1_assignment_proto_goTypes = []any{
 	(*DeadlineExtended)(nil),       // 4: shardy.event.v1.DeadlineExtended
 	(*AckTimedOut)(nil),            // 5: shardy.event.v1.AckTimedOut
 	(*ExecutionTimedOut)(nil),      // 6: shardy.event.v1.ExecutionTimedOut
-	(*AssignmentStripped)(nil),     // 7: shardy.event.v1.AssignmentStripped
-	(*ResultReturned)(nil),         // 8: shardy.event.v1.ResultReturned
-	(*ResultRejected)(nil),         // 9: shardy.event.v1.ResultRejected
-	(*AssignmentDeadLettered)(nil), // 10: shardy.event.v1.AssignmentDeadLettered
-	(*AssignmentCancelled)(nil),    // 11: shardy.event.v1.AssignmentCancelled
-	(*DispatchSlot)(nil),           // 12: shardy.event.v1.DispatchSlot
-	(*AckTask)(nil),                // 13: shardy.event.v1.AckTask
-	(*ExtendDeadline)(nil),         // 14: shardy.event.v1.ExtendDeadline
-	(*ReturnResult)(nil),           // 15: shardy.event.v1.ReturnResult
-	(*ExpireAck)(nil),              // 16: shardy.event.v1.ExpireAck
-	(*ExpireExecution)(nil),        // 17: shardy.event.v1.ExpireExecution
-	(*StripSlot)(nil),              // 18: shardy.event.v1.StripSlot
-	(*TakeBackSlot)(nil),           // 19: shardy.event.v1.TakeBackSlot
-	(*CancelSlot)(nil),             // 20: shardy.event.v1.CancelSlot
-	(*AbandonSlot)(nil),            // 21: shardy.event.v1.AbandonSlot
-	(*OpenSlot)(nil),               // 22: shardy.event.v1.OpenSlot
-	(ResultStatus)(0),              // 23: shardy.event.v1.ResultStatus
-	(*BlobRef)(nil),                // 24: shardy.event.v1.BlobRef
-	(OutputMisfit)(0),              // 25: shardy.event.v1.OutputMisfit
-	(*Diagnosis)(nil),              // 26: shardy.event.v1.Diagnosis
-	(SlotFailure)(0),               // 27: shardy.event.v1.SlotFailure
-	(*Lateness)(nil),               // 28: shardy.event.v1.Lateness
+	(*Departure)(nil),              // 7: shardy.event.v1.Departure
+	(*AssignmentStripped)(nil),     // 8: shardy.event.v1.AssignmentStripped
+	(*ResultReturned)(nil),         // 9: shardy.event.v1.ResultReturned
+	(*ResultRejected)(nil),         // 10: shardy.event.v1.ResultRejected
+	(*AssignmentDeadLettered)(nil), // 11: shardy.event.v1.AssignmentDeadLettered
+	(*AssignmentCancelled)(nil),    // 12: shardy.event.v1.AssignmentCancelled
+	(*DispatchSlot)(nil),           // 13: shardy.event.v1.DispatchSlot
+	(*AckTask)(nil),                // 14: shardy.event.v1.AckTask
+	(*ExtendDeadline)(nil),         // 15: shardy.event.v1.ExtendDeadline
+	(*ReturnResult)(nil),           // 16: shardy.event.v1.ReturnResult
+	(*ExpireAck)(nil),              // 17: shardy.event.v1.ExpireAck
+	(*ExpireExecution)(nil),        // 18: shardy.event.v1.ExpireExecution
+	(*StripSlot)(nil),              // 19: shardy.event.v1.StripSlot
+	(*TakeBackSlot)(nil),           // 20: shardy.event.v1.TakeBackSlot
+	(*CancelSlot)(nil),             // 21: shardy.event.v1.CancelSlot
+	(*AbandonSlot)(nil),            // 22: shardy.event.v1.AbandonSlot
+	(*OpenSlot)(nil),               // 23: shardy.event.v1.OpenSlot
+	(ResultStatus)(0),              // 24: shardy.event.v1.ResultStatus
+	(*BlobRef)(nil),                // 25: shardy.event.v1.BlobRef
+	(OutputMisfit)(0),              // 26: shardy.event.v1.OutputMisfit
+	(*Diagnosis)(nil),              // 27: shardy.event.v1.Diagnosis
+	(SlotFailure)(0),               // 28: shardy.event.v1.SlotFailure
+	(*Lateness)(nil),               // 29: shardy.event.v1.Lateness
 }
 var file_shardy_event_v1_assignment_proto_depIdxs = []int32{
 	0,  // 0: shardy.event.v1.AssignmentStripped.reason:type_name -> shardy.event.v1.StripReason
-	23, // 1: shardy.event.v1.ResultReturned.status:type_name -> shardy.event.v1.ResultStatus
-	24, // 2: shardy.event.v1.ResultReturned.output:type_name -> shardy.event.v1.BlobRef
-	25, // 3: shardy.event.v1.ResultReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
-	26, // 4: shardy.event.v1.ResultReturned.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	1,  // 5: shardy.event.v1.ResultRejected.reason:type_name -> shardy.event.v1.RejectReason
-	23, // 6: shardy.event.v1.ResultRejected.status:type_name -> shardy.event.v1.ResultStatus
-	24, // 7: shardy.event.v1.ResultRejected.output:type_name -> shardy.event.v1.BlobRef
-	27, // 8: shardy.event.v1.AssignmentDeadLettered.reason:type_name -> shardy.event.v1.SlotFailure
-	23, // 9: shardy.event.v1.ReturnResult.status:type_name -> shardy.event.v1.ResultStatus
-	24, // 10: shardy.event.v1.ReturnResult.output:type_name -> shardy.event.v1.BlobRef
-	1,  // 11: shardy.event.v1.ReturnResult.reject:type_name -> shardy.event.v1.RejectReason
-	25, // 12: shardy.event.v1.ReturnResult.misfit:type_name -> shardy.event.v1.OutputMisfit
-	26, // 13: shardy.event.v1.ReturnResult.diagnosis:type_name -> shardy.event.v1.Diagnosis
-	0,  // 14: shardy.event.v1.StripSlot.reason:type_name -> shardy.event.v1.StripReason
-	28, // 15: shardy.event.v1.TakeBackSlot.lateness:type_name -> shardy.event.v1.Lateness
-	27, // 16: shardy.event.v1.AbandonSlot.reason:type_name -> shardy.event.v1.SlotFailure
-	17, // [17:17] is the sub-list for method output_type
-	17, // [17:17] is the sub-list for method input_type
-	17, // [17:17] is the sub-list for extension type_name
-	17, // [17:17] is the sub-list for extension extendee
-	0,  // [0:17] is the sub-list for field type_name
+	7,  // 1: shardy.event.v1.AssignmentStripped.departure:type_name -> shardy.event.v1.Departure
+	24, // 2: shardy.event.v1.ResultReturned.status:type_name -> shardy.event.v1.ResultStatus
+	25, // 3: shardy.event.v1.ResultReturned.output:type_name -> shardy.event.v1.BlobRef
+	26, // 4: shardy.event.v1.ResultReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
+	27, // 5: shardy.event.v1.ResultReturned.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	1,  // 6: shardy.event.v1.ResultRejected.reason:type_name -> shardy.event.v1.RejectReason
+	24, // 7: shardy.event.v1.ResultRejected.status:type_name -> shardy.event.v1.ResultStatus
+	25, // 8: shardy.event.v1.ResultRejected.output:type_name -> shardy.event.v1.BlobRef
+	28, // 9: shardy.event.v1.AssignmentDeadLettered.reason:type_name -> shardy.event.v1.SlotFailure
+	24, // 10: shardy.event.v1.ReturnResult.status:type_name -> shardy.event.v1.ResultStatus
+	25, // 11: shardy.event.v1.ReturnResult.output:type_name -> shardy.event.v1.BlobRef
+	1,  // 12: shardy.event.v1.ReturnResult.reject:type_name -> shardy.event.v1.RejectReason
+	26, // 13: shardy.event.v1.ReturnResult.misfit:type_name -> shardy.event.v1.OutputMisfit
+	27, // 14: shardy.event.v1.ReturnResult.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	0,  // 15: shardy.event.v1.StripSlot.reason:type_name -> shardy.event.v1.StripReason
+	7,  // 16: shardy.event.v1.StripSlot.departure:type_name -> shardy.event.v1.Departure
+	29, // 17: shardy.event.v1.TakeBackSlot.lateness:type_name -> shardy.event.v1.Lateness
+	28, // 18: shardy.event.v1.AbandonSlot.reason:type_name -> shardy.event.v1.SlotFailure
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_assignment_proto_init() }
@@ -1796,7 +1907,7 @@ func file_shardy_event_v1_assignment_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_assignment_proto_rawDesc), len(file_shardy_event_v1_assignment_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   21,
+			NumMessages:   22,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

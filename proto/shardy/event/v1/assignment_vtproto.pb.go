@@ -46,6 +46,11 @@ func (m *AssignmentDispatched) MarshalToSizedBufferVT(dAtA []byte) (int, error) 
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Resumes != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Resumes))
+		i--
+		dAtA[i] = 0x60
+	}
 	if m.Opening != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Opening))
 		i--
@@ -331,6 +336,18 @@ func (m *ReturnResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Late {
+		i--
+		if m.Late {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa8
+	}
 	if m.Diagnosis != nil {
 		size, err := m.Diagnosis.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -463,6 +480,9 @@ func (m *AssignmentDispatched) SizeVT() (n int) {
 	}
 	if m.Opening != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Opening))
+	}
+	if m.Resumes != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.Resumes))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -606,6 +626,9 @@ func (m *ReturnResult) SizeVT() (n int) {
 	if m.Diagnosis != nil {
 		l = m.Diagnosis.SizeVT()
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.Late {
+		n += 3
 	}
 	n += len(m.unknownFields)
 	return n
