@@ -83,20 +83,18 @@ func (d *disconnectedWorkers) awaitedTasks(now time.Time) int {
 	return n
 }
 
-// deleteTask removes one task and reports whether it was present.
-func (d *disconnectedWorkers) deleteTask(worker []byte, token uint64) bool {
+// deleteTask removes and returns one task. It returns nil if there is none.
+func (d *disconnectedWorkers) deleteTask(worker []byte, token uint64) *task {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	x := d.m[[32]byte(worker)]
 	if x == nil {
-		return false
+		return nil
 	}
+	t := x.tasks[token]
 	delete(x.reported, token)
-	if x.tasks[token] == nil {
-		return false
-	}
 	delete(x.tasks, token)
-	return true
+	return t
 }
 
 // removeTasks removes and returns the selected tasks of all workers.
@@ -195,7 +193,7 @@ func (g *Gateway) reconnectTimedOut(worker [32]byte) {
 		return
 	}
 	for _, t := range x.tasks {
-		g.strip(t.Task, x.reason, "the worker did not reconnect in time")
+		g.stripAbsent(t, x.reason, "the worker did not reconnect in time")
 	}
 	g.sessions.ifAbsent(worker, func() { g.deps.Orchestrator.WorkerGone(worker[:]) })
 }

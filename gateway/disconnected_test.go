@@ -126,6 +126,7 @@ type flakyWorker struct {
 	jobs  int
 
 	returned, lost int // numbers of slots
+	late           int // the slots that are in both numbers
 }
 
 func newFlakyWorker(t *testing.T, seed uint64) *flakyWorker {
@@ -163,7 +164,7 @@ func (f *flakyWorker) run(steps int) {
 	if got := countFacts[*eventv1.AssignmentStripped](f.rig.host); got != f.lost {
 		f.Errorf("%d attempts lost, want %d", got, f.lost)
 	}
-	if f.returned+f.lost != f.jobs || f.rig.gw.Stats().Waiting != 0 {
+	if f.returned+f.lost-f.late != f.jobs || f.rig.gw.Stats().Waiting != 0 {
 		f.Errorf("%d jobs, %d returned, %d lost; %+v", f.jobs, f.returned, f.lost, f.rig.gw.Stats())
 	}
 }
@@ -226,10 +227,11 @@ func (f *flakyWorker) reconnect() {
 		resumed := slices.Contains(resume, token)
 		switch {
 		case m == late:
-			if resumed {
-				f.Fatalf("%s was resumed after its deadline", m.GetJob())
+			if !resumed {
+				f.Fatalf("%s was not resumed, although its slot is open", m.GetJob())
 			}
-			delete(f.held, token)
+			f.finish(m)
+			f.late++
 			f.lost++
 		case m == sent: // The result may or may not have arrived, so send it again.
 			f.w.sendResult(f.w.result(m, []byte("x")), []byte("x"))

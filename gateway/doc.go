@@ -11,7 +11,7 @@
 //   - A result is acknowledged only after it is durable in the log.
 //   - When a connection ends, its tasks are stripped (taken from the worker, so that their slots
 //     can be assigned again), either at once or after a grace period in which the worker may
-//     reconnect.
+//     reconnect. If it returns later with their results, those still reach the slots that are open.
 //   - Every recorded result appears in a signed receipt within seconds, unless its worker stays
 //     disconnected.
 //   - A deadline is extended while its task waits for a transfer that keeps a minimum rate.

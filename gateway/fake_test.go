@@ -109,6 +109,10 @@ func (h *fakeHost) Do(_ context.Context, to actors.Address, cmd *eventv1.Command
 	h.mu.Lock()
 	e := h.entity(to)
 	d, err := e.Decide(actors.Rules, cmd)
+	if _, late := errors.AsType[*assignment.LateError](err); late { // These jobs have no other slots.
+		cmd.GetReturnResult().Late = true
+		d, err = e.Decide(actors.Rules, cmd)
+	}
 	if err != nil {
 		h.mu.Unlock()
 		return nil, err

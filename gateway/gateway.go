@@ -53,6 +53,7 @@ type Gateway struct {
 
 	sessions        sessionTable
 	disconnected    disconnectedWorkers
+	lapsed          lapsedTasks
 	offlineReceipts offlineReceipts
 	partials        partialResults
 	downloads       downloadTable
@@ -100,6 +101,7 @@ func New(cfg Config, deps Deps) (*Gateway, error) {
 		proxyWarning: rate.Sometimes{Interval: proxyWarningInterval},
 		cfg:          cfg, deps: deps, log: deps.Log,
 		publicKey:      cfg.Key.Public().(ed25519.PublicKey),
+		lapsed:         newLapsedTasks(),
 		inputs:         newInputCache(cfg.InputCache),
 		limiter:        newConnLimiter(cfg),
 		budget:         newBudget(cfg.MaxBytesInFlight),
@@ -200,7 +202,7 @@ func (g *Gateway) Deliver(t actors.Task, restored bool) {
 	}
 	if restored && g.sessions.get(t.Worker) == nil {
 		g.awaitReconnect([32]byte(t.Worker), g.cfg.ReconnectGrace, eventv1.StripReason_STRIP_REASON_NOT_RESUMED, &task{Task: t, acked: t.Acked})
-		if g.sessions.get(t.Worker) == nil || !g.disconnected.deleteTask(t.Worker, t.Token) {
+		if g.sessions.get(t.Worker) == nil || g.disconnected.deleteTask(t.Worker, t.Token) == nil {
 			return
 		}
 	}
@@ -217,10 +219,18 @@ func (g *Gateway) Recall(worker []byte, token uint64, reason string) {
 	if len(worker) != ed25519.PublicKeySize {
 		return
 	}
+	lapses := assignment.AcceptsLateResult(reason)
+	if !lapses {
+		g.lapsed.take([32]byte(worker), token)
+	}
 	for {
 		s := g.sessions.get(worker)
-		here := s != nil && s.recall(token, reason)
-		if g.disconnected.deleteTask(worker, token) || here || g.sessions.get(worker) == s {
+		here := s != nil && s.recall(token, reason, lapses)
+		t := g.disconnected.deleteTask(worker, token)
+		if t != nil && lapses {
+			g.lapsed.add(t.Task)
+		}
+		if t != nil || here || g.sessions.get(worker) == s {
 			return
 		} // Otherwise the worker connected between the two lookups of its session, so try again.
 	}
@@ -278,10 +288,12 @@ func (g *Gateway) shutdown() {
 // strip sends StripSlot, which takes the task from its worker so that the slot can be assigned
 // again.
 func (g *Gateway) strip(t actors.Task, why eventv1.StripReason, detail string) {
+	g.sendStrip(t, &eventv1.StripSlot{Token: t.Token, Reason: why, Detail: detail})
+}
+
+func (g *Gateway) sendStrip(t actors.Task, c *eventv1.StripSlot) {
 	g.count.stripped.Add(1)
-	g.sendCommand(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_StripSlot{
-		StripSlot: &eventv1.StripSlot{Token: t.Token, Reason: why, Detail: detail},
-	}}, 0)
+	g.sendCommand(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_StripSlot{StripSlot: c}}, 0)
 }
 
 // sendCommand sends a command without waiting for the reply. It retries while the entity is busy or

@@ -209,6 +209,8 @@ func (s *session) recordProfile() error {
 	s.phase.Store(uint32(wire.PhaseTest))
 	s.mu.Lock()
 	s.status.benchmarking = true
+	s.tasks.cores = max(int(s.profile.GetCores()), 1)
+	s.tasks.startQueued()
 	s.mu.Unlock()
 	s.gw.spawn(func() {
 		s.checkStanding()

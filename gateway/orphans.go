@@ -169,7 +169,7 @@ func (s *session) matchKnownTask(t actors.Task) bool {
 	s.mu.Unlock()
 	switch {
 	case x != nil && x.failed != nil:
-		s.stripFailedTask(t, x.failed.GetDetail())
+		s.stripFailedTask(t, x.failed.GetDetail(), nil)
 	case x != nil && x.resultDropped:
 		s.sendTask(t)
 	// The member that received the acknowledgement may have died before recording it.

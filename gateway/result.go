@@ -52,6 +52,9 @@ func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv
 		return nil
 	}
 	t, outcome := s.startRecording(m.GetToken())
+	if outcome == workerv1.TaskOutcome_TASK_OUTCOME_STALE {
+		t = s.startLateRecording(m.GetToken())
+	}
 	if t == nil {
 		releaseBuffer(buf)
 		s.gw.count.stale.Add(1)

@@ -25,6 +25,9 @@ func (s *session) register(p *workerv1.Proof) {
 			s.resumeTask(t, waiting.reason)
 		}
 	}
+	for _, t := range s.gw.lapsed.take(s.key, p.GetHeld()...) {
+		s.resumeTask(&task{Task: t, acked: true}, eventv1.StripReason_STRIP_REASON_NOT_RESUMED)
+	}
 }
 
 // resumeTask takes over a task from an earlier session if the worker still holds it. A task that
@@ -37,7 +40,7 @@ func (s *session) resumeTask(t *task, why eventv1.StripReason) {
 		return
 	}
 	if lost := s.tryResumeTask(t, why); lost != keepTasks {
-		s.gw.strip(t.Task, lost, "the worker reconnected without the task")
+		s.gw.stripEnded(t, lost, "the worker reconnected without the task")
 	}
 }
 

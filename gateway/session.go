@@ -24,8 +24,9 @@ import (
 // except through a narrow callback. One goroutine at a time reads from the connection. Methods that
 // do not handle incoming messages may be called from any goroutine.
 type session struct {
-	gw   *Gateway
-	conn *socket.Conn
+	gw    *Gateway
+	conn  *socket.Conn
+	began time.Time
 	workerIdentity
 
 	phase atomic.Uint32 // the current wire.Phase
@@ -74,7 +75,7 @@ func (w *workerIdentity) shortKey() string { return phrase.ShortHex(w.key[:], 4)
 
 // newSession returns a session without a connection. The caller must call attach before start.
 func newSession(g *Gateway, ip netip.Addr, browser bool) *session {
-	return &session{gw: g, workerIdentity: workerIdentity{ip: ip, browser: browser}}
+	return &session{gw: g, began: time.Now(), workerIdentity: workerIdentity{ip: ip, browser: browser}}
 }
 
 // attach gives the session its upgraded connection.
@@ -247,7 +248,7 @@ func (s *session) unregister(reason eventv1.StripReason, why string, grace time.
 		// Take the tasks away even if a new session has just replaced s, because that session found
 		// s ended and took none of them over.
 		for _, t := range tasks {
-			s.gw.strip(t.Task, reason, why)
+			s.gw.stripAbsent(t, reason, why)
 		}
 	}
 	if in { // Otherwise s was never registered, or a newer session now represents the worker.
@@ -270,6 +271,9 @@ func (s *session) markEnded(grace time.Duration) (tasks map[uint64]*task, awaite
 	}
 	s.ended = true
 	tasks = s.tasks.takeInFlight()
+	for _, t := range tasks {
+		t.departure = s.departure(t)
+	}
 	s.orphans.discardAll(s.gw.budget)
 	s.receipts.stopTimer()
 	s.rechecks.stop()

@@ -140,8 +140,9 @@ func (s *session) assign(t actors.Task, input []byte) {
 }
 
 // recall tells the worker to drop a task that is no longer needed. It reports false if the session
-// has ended, in which case the task may have moved to Gateway.disconnected.
-func (s *session) recall(token uint64, reason string) (here bool) {
+// has ended, in which case the task may have moved to Gateway.disconnected. If lapses is set, a result
+// that the worker sends before it learns of this may still count.
+func (s *session) recall(token uint64, reason string, lapses bool) (here bool) {
 	s.mu.Lock()
 	if s.ended {
 		s.mu.Unlock()
@@ -154,6 +155,9 @@ func (s *session) recall(token uint64, reason string) (here bool) {
 	orphaned := s.orphans.discard(token, s.gw.budget)
 	if t := s.tasks.get(token); t != nil {
 		s.watch.recalls.add(token, s.outputLimit(t.Task), time.Now())
+		if lapses {
+			s.gw.lapsed.add(t.Task)
+		}
 	} else if orphaned && !s.watch.orphanClaimed(token, s.gw.cfg.MaxFrameTier3) {
 		s.watch.recalls.add(token, s.gw.cfg.MaxFrameTier3, time.Now())
 	}
@@ -226,16 +230,22 @@ func (s *session) handleTaskFailed(m *workerv1.TaskFailed) {
 		s.gw.count.stale.Add(1)
 		return
 	}
-	s.stripFailedTask(t.Task, m.GetDetail())
+	s.stripFailedTask(t.Task, m.GetDetail(), s.departure(t))
 }
 
-func (s *session) stripFailedTask(t actors.Task, detail string) {
+// stripFailedTask gives a task back. ifLeaving describes it in case the worker is leaving, and may be nil.
+func (s *session) stripFailedTask(t actors.Task, detail string, ifLeaving *eventv1.Departure) {
 	s.mu.Lock()
 	leaving := s.status.draining || s.status.leaving
 	s.mu.Unlock()
-	if leaving {
-		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_DRAINED, clip(detail))
+	if !leaving {
+		s.gw.stripFailed(t, clip(detail))
 		return
 	}
-	s.gw.stripFailed(t, clip(detail))
+	s.gw.sendStrip(t, &eventv1.StripSlot{
+		Token:     t.Token,
+		Reason:    eventv1.StripReason_STRIP_REASON_DRAINED,
+		Detail:    clip(detail),
+		Departure: ifLeaving,
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -18,6 +19,10 @@ type task struct {
 	ackNumber   uint64        // orders the tasks that have the same ackedAt
 	unsent      bool          // the task was lost when a connection broke, and has to be sent again
 	uploadAtAck time.Duration // the session's total upload time when the task was acknowledged
+
+	started   bool               // see taskTable.startQueued
+	since     time.Time          // when it started or, until then, when it was first added to a table
+	departure *eventv1.Departure // set when its session ends
 }
 
 // updated returns a new task that combines t's delivery state with the latest version of the
@@ -46,6 +51,10 @@ type taskTable struct {
 	recording map[uint64]*task
 	acks      uint64 // the number of acknowledgements so far
 
+	cores   int      // the number of tasks that the worker claims to run at once
+	running int      // the tasks in flight that have started
+	queued  []uint64 // the tokens of the others, oldest first; may include tasks that have been removed
+
 	// These two fields are only used during the handshake, until Welcome is sent.
 	reported map[uint64]bool // tokens that the worker reported as held
 	recalled []uint64        // tokens that were recalled in the meantime
@@ -60,9 +69,37 @@ func (tt *taskTable) add(t *task) {
 	if tt.inFlight == nil {
 		tt.inFlight = make(map[uint64]*task)
 	}
+	if t.since.IsZero() {
+		t.since = time.Now()
+	}
+	switch old := tt.inFlight[t.Token]; {
+	case old != nil:
+		t.started = old.started
+	case t.started:
+		tt.running++
+	default:
+		tt.queued = append(tt.queued, t.Token)
+	}
 	tt.inFlight[t.Token] = t
+	tt.startQueued()
 	if !tt.active.Load() {
 		tt.active.Store(true)
+	}
+}
+
+// startQueued marks tasks as started. Workers do not report that, so their oldest tasks count as
+// running, one for each core. Tasks that arrive before the worker's profile stay as they were.
+func (tt *taskTable) startQueued() {
+	for len(tt.queued) > 0 && tt.running < tt.cores {
+		if t := tt.inFlight[tt.queued[0]]; t != nil && !t.started {
+			t.started = true
+			t.since = time.Now()
+			tt.running++
+		}
+		tt.queued = tt.queued[1:]
+	}
+	if len(tt.queued) > 2*len(tt.inFlight) {
+		tt.queued = slices.DeleteFunc(tt.queued, func(token uint64) bool { return tt.inFlight[token] == nil })
 	}
 }
 
@@ -73,6 +110,10 @@ func (tt *taskTable) get(token uint64) *task { return tt.inFlight[token] }
 func (tt *taskTable) remove(token uint64) (*task, bool) {
 	t, ok := tt.inFlight[token]
 	delete(tt.inFlight, token)
+	if ok && t.started {
+		tt.running--
+	}
+	tt.startQueued()
 	return t, ok
 }
 
@@ -127,6 +168,7 @@ func (tt *taskTable) endRecording(token uint64) { delete(tt.recording, token) }
 func (tt *taskTable) deactivateIfEmpty() {
 	if tt.len() == 0 {
 		tt.inFlight, tt.recording = nil, nil
+		tt.queued = nil
 		tt.active.Store(false)
 	}
 }

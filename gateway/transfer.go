@@ -88,7 +88,7 @@ func (g *Gateway) Yield(worker, session []byte, held []uint64) []actors.Task {
 		transferred = g.appendTransferable(transferred, waiting.tasks, has, waiting.reason)
 		g.sessions.ifAbsent(key, func() { g.deps.Orchestrator.WorkerGone(worker) })
 	}
-	return transferred
+	return append(transferred, g.lapsed.take(key, held...)...)
 }
 
 func (s *session) yield(has map[uint64]bool) (transferred []actors.Task) {
@@ -118,7 +118,7 @@ func (s *session) yield(has map[uint64]bool) (transferred []actors.Task) {
 func (g *Gateway) appendTransferable(transferred []actors.Task, tasks map[uint64]*task, has map[uint64]bool, why eventv1.StripReason) []actors.Task {
 	for token, t := range tasks {
 		if t.acked && !has[token] {
-			g.strip(t.Task, why, "the worker moved to another gateway without the task")
+			g.stripEnded(t, why, "the worker moved to another gateway without the task")
 			continue
 		}
 		transferred = append(transferred, t.forTransfer())

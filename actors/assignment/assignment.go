@@ -1,6 +1,7 @@
 // Package assignment implements the state machine of one replica slot. A slot is assigned to one
 // worker at a time. Each assignment is an attempt with its own fencing token, and only commands
-// with the current token are accepted.
+// with the current token are accepted. The exception is the signed result of a worker that could not
+// be reached for a while; see [LateError].
 //
 // The package does not choose workers, which the dispatcher does. Nor does it evaluate results: the
 // gateway validates them and the job compares them. A command that is late, is a duplicate or has
@@ -36,7 +37,7 @@ const (
 	MaxProofSeed  = 64
 	MaxExcluded   = 32 // workers that a slot remembers as excluded
 	// MaxFreeAttempts is the number of lost attempts that may be exempt from the attempt limit.
-	// Later ones count whatever their reason.
+	// Later ones count unless they are departures, which have their own limits.
 	MaxFreeAttempts = 64
 	// MaxTakeBacks is how often a slot may be taken back before the dispatcher stops doing so.
 	MaxTakeBacks = 3
@@ -87,15 +88,20 @@ type State struct {
 
 	MaxAttempts uint32 // attempt limit given in the last dispatch
 	Counted     uint32 // lost attempts that count towards MaxAttempts
-	Free        uint32 // lost attempts that do not count
+	Free        uint32 // lost attempts that do not count, other than departures
 	TakenBack   uint32 // those of the free attempts that were taken back from a slow worker
-	// Excluded lists the workers that lost an attempt which counted towards MaxAttempts, oldest
-	// first. The dispatcher prefers other workers.
+	// Excluded lists the workers that left, or lost an attempt which counted towards MaxAttempts,
+	// oldest first. The dispatcher prefers other workers.
 	Excluded   [][]byte
 	Failure    eventv1.SlotFailure // the reason, if dead-lettered
 	Recalled   bool                // whether a worker held the slot when it was cancelled
 	Superseded bool                // whether it was cancelled while its job stayed open
 	suspect    suspect
+	departures departures
+
+	current   *eventv1.AssignmentDispatched   // the latest attempt
+	lapsed    []*eventv1.AssignmentDispatched // oldest first; see late.go
+	overtaken *eventv1.AssignmentDispatched   // the attempt that a late result has ended, if any
 
 	Result *eventv1.ResultReturned // set in phase Returned
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 	"unicode/utf8"
@@ -143,7 +144,10 @@ func (s *State) checkToken(token uint64) error {
 }
 
 func (s State) returnResult(c *eventv1.ReturnResult, atUs int64) (actors.Decision, error) {
-	if err := s.checkToken(c.Token); err != nil {
+	switch err := s.checkToken(c.Token); {
+	case errors.Is(err, ErrStaleToken):
+		return s.returnLate(c)
+	case err != nil:
 		return actors.Decision{}, err
 	}
 	if err := checkReturn(c); err != nil {
@@ -157,12 +161,16 @@ func (s State) returnResult(c *eventv1.ReturnResult, atUs int64) (actors.Decisio
 		d.Reply = ReturnReply{Reject: c.Reject}
 		return d, nil
 	}
-	d := decideFact(&eventv1.ResultReturned{
-		Attempt: s.Attempt, Status: c.Status, Output: c.Output, Fuel: c.Fuel, Attestation: c.Attestation,
-		Proof: c.Proof, ProofSeed: c.ProofSeed, Misfit: c.Misfit, RunMs: s.runMs(c, atUs), Diagnosis: c.Diagnosis,
-	})
+	d := decideFact(returned(c, s.Attempt, s.runMs(c, atUs)))
 	d.Reply = ReturnReply{Accepted: true}
 	return d, nil
+}
+
+func returned(c *eventv1.ReturnResult, attempt, runMs uint32) *eventv1.ResultReturned {
+	return &eventv1.ResultReturned{
+		Attempt: attempt, Status: c.Status, Output: c.Output, Fuel: c.Fuel, Attestation: c.Attestation,
+		Proof: c.Proof, ProofSeed: c.ProofSeed, Misfit: c.Misfit, RunMs: runMs, Diagnosis: c.Diagnosis,
+	}
 }
 
 // runMs returns the time from the attempt's acknowledgement to its result, excluding the transfer
@@ -205,7 +213,8 @@ func (s State) strip(c *eventv1.StripSlot) (actors.Decision, error) {
 	}
 	switch c.Reason {
 	case eventv1.StripReason_STRIP_REASON_UNSPECIFIED, eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT,
-		eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT, eventv1.StripReason_STRIP_REASON_RESULT_REJECTED:
+		eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT, eventv1.StripReason_STRIP_REASON_RESULT_REJECTED,
+		eventv1.StripReason_STRIP_REASON_LATE_RESULT:
 		return actors.Decision{}, malformed("strip reason %v can only be set by the slot itself", c.Reason)
 	}
 	if eventv1.StripReason_name[int32(c.Reason)] == "" {
@@ -213,6 +222,9 @@ func (s State) strip(c *eventv1.StripSlot) (actors.Decision, error) {
 	}
 	if len(c.Detail) > MaxDetail || !utf8.ValidString(c.Detail) {
 		return actors.Decision{}, malformed("detail: want at most %d bytes of UTF-8", MaxDetail)
+	}
+	if c.Departure != nil {
+		return s.depart(c)
 	}
 	if c.Reason == eventv1.StripReason_STRIP_REASON_CONTENT_LOST { // Every other worker would lack the content too.
 		return actors.Decision{Facts: []events.Fact{

@@ -17,6 +17,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		s.Phase, s.Attempt, s.Worker, s.Group, s.Token = Dispatched, f.Attempt, f.Worker, f.Group, f.Token
 		s.AckDeadlineUs, s.ExecutionDeadlineUs, s.ExtendedUs = f.AckDeadlineUs, 0, 0
 		s.ExecutionTimeoutMs, s.MaxAttempts = f.ExecutionTimeoutMs, f.MaxAttempts
+		s.current = f
 	case *eventv1.TaskAcked:
 		s.Phase, s.ExecutionDeadlineUs, s.ExtendedUs = Running, f.ExecutionDeadlineUs, 0
 	case *eventv1.DeadlineExtended:
@@ -30,17 +31,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		// These facts only record why the attempt was lost. The AssignmentStripped that follows
 		// changes the state.
 	case *eventv1.AssignmentStripped:
-		s.Phase = Waiting
-		if f.Counts {
-			s.suspect = s.suspectOf(f)
-			s.Counted++
-			s.excludeLastWorker()
-		} else {
-			s.Free++
-		}
-		if f.Reason == eventv1.StripReason_STRIP_REASON_TAKEN_BACK {
-			s.TakenBack++
-		}
+		s.applyStripped(f)
 	case *eventv1.ResultReturned:
 		s.Phase, s.Result = Returned, f
 	case *eventv1.AssignmentDeadLettered:
@@ -52,6 +43,26 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		return s, fmt.Errorf("slot %s-%d: %w: %s", s.Job, s.Slot, actors.ErrUnknownFact, events.TypeOf(fact))
 	}
 	return s, nil
+}
+
+func (s *State) applyStripped(f *eventv1.AssignmentStripped) {
+	s.Phase = Waiting
+	s.noteRevoked(f.Reason)
+	if f.Departure != nil {
+		s.departures = s.departures.add(f.Reason, f.Departure)
+		s.excludeLastWorker()
+	}
+	switch {
+	case f.Counts:
+		s.suspect = s.suspectOf(f)
+		s.Counted++
+		s.excludeLastWorker()
+	case f.Departure == nil:
+		s.Free++
+	}
+	if f.Reason == eventv1.StripReason_STRIP_REASON_TAKEN_BACK {
+		s.TakenBack++
+	}
 }
 
 // excludeLastWorker adds the worker of the last attempt to Excluded. It copies the slice, because

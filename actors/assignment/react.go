@@ -15,12 +15,22 @@ func React(s State, facts []events.Fact) []actors.Effect {
 	if len(facts) == 0 {
 		return s.pendingEffects()
 	}
+	if Done(s) {
+		return s.recallLapsed(s.effectsOf(facts))
+	}
+	return s.effectsOf(facts)
+}
+
+func (s *State) effectsOf(facts []events.Fact) []actors.Effect {
 	switch f := facts[len(facts)-1].(type) {
 	case *eventv1.AssignmentDispatched:
 		return []actors.Effect{actors.Deliver{Task: s.task()}, s.armDeadline()}
 	case *eventv1.TaskAcked, *eventv1.DeadlineExtended:
 		return []actors.Effect{s.armDeadline()}
 	case *eventv1.ResultReturned:
+		if s.current.GetResumes() > 0 {
+			return append(s.lateEffects(), s.notifyJob())
+		}
 		return s.countRedone([]actors.Effect{actors.Disarm{}, s.release(), s.notifyJob()})
 	case *eventv1.AssignmentStripped:
 		return s.lostAttemptEffects(f.Reason)

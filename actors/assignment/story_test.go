@@ -344,7 +344,8 @@ func TestAbandonWaitingSlot(t *testing.T) {
 		When(dispatch(1)).Refuses(assignment.ErrClosed)
 	story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1), stripped(1, dropped, true)).
 		When(&eventv1.AbandonSlot{Reason: noEligibleWorker}).Then(&eventv1.AssignmentDeadLettered{Reason: noEligibleWorker, Attempts: 1}).
-		Effects(gone). // The last holder was released when its attempt was lost.
+		// The last holder was released when its attempt was lost, but may still be computing.
+		Effects(gone, actors.Recall{Worker: key(1), Token: token(1), Reason: "the result is no longer needed"}).
 		Reloaded(actors.Release{Job: job, Holder: holder(1)}, gone)
 }
 

@@ -140,6 +140,8 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 	case matcherUpdate:
 		d.matcher.Advance(d.host.monotonicUs())
 		m(d.matcher)
+	case *lateResult:
+		d.handleLateResult(m)
 	case *dispatchFailed:
 		d.handleFailure(m)
 	case *abandonCheck:

@@ -454,7 +454,7 @@ func (e *entityActor) replyWithoutFacts(req *request, d actors.Decision, refusal
 		return err
 	}
 	if refusal != nil {
-		req.reply(nil, refusal)
+		e.parent.host.refuse(req, refusal)
 		return nil
 	}
 	e.repeatAll(req.id, d.Effects)

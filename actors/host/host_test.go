@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
@@ -232,13 +233,14 @@ func TestSilentWorkers(t *testing.T) {
 		if s.Phase != job.DeadLettered || s.DeadLetter.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED {
 			t.Errorf("job is %v: %v", s.Phase, s.DeadLetter)
 		}
+		synctest.Wait()
 		f.mu.Lock()
 		holders := map[string]int{}
 		for _, d := range f.delivered {
 			holders[string(d.Worker)]++
 		}
-		if len(f.delivered) != 10 || len(holders) != 10 || len(f.recalled) != 10 {
-			t.Errorf("%d deliveries to %d workers, %d recalled; want 10, 10, 10", len(f.delivered), len(holders), len(f.recalled))
+		if len(f.delivered) != 10 || len(holders) != 10 || len(f.recalled) != 20 { // once at the timeout, and once when the slot closes
+			t.Errorf("%d deliveries to %d workers, %d recalled; want 10, 10, 20", len(f.delivered), len(holders), len(f.recalled))
 		}
 		f.mu.Unlock()
 		f.close()

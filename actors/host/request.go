@@ -40,8 +40,8 @@ const (
 	// kindTimer is an expired deadline. It is postponed by an outage. It is dropped if the shard has moved, because the
 	// new owner arms its own deadlines.
 	kindTimer
-	// kindDispatch assigns a slot to a worker that this process's dispatcher has chosen. It fails with ErrMoved if the
-	// shard has moved, because no other member could honour the choice.
+	// kindDispatch assigns a slot to a worker that this process's dispatcher has chosen or approved. It fails with
+	// ErrMoved if the shard has moved, because no other member could honour the choice.
 	kindDispatch
 	// kindJobContext asks a job for its *jobContext on behalf of the dispatcher, without a decision. It fails like
 	// kindDispatch.

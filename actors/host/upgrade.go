@@ -85,8 +85,12 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 	return rules >= 4 || h.restrictToRules3(req)
 }
 
-// restrictToRules5 stops the additions of rules version 6, which all follow from a pipeline's sample.
+// restrictToRules5 stops the additions of rules version 6, which follow from a departure or a pipeline's sample.
+// Host.refuse stops late results.
 func restrictToRules5(req *request) (send bool) {
+	if strip := req.cmd.GetStripSlot(); strip.GetDeparture() != nil {
+		strip.Departure = nil
+	}
 	spec := req.cmd.GetSubmitPipeline().GetSpec()
 	if spec.GetSample() == nil {
 		return true

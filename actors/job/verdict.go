@@ -34,10 +34,7 @@ func (s State) Tally() quorum.Verdict {
 // wave or a request to the referee.
 func (s State) conclude(facts []events.Fact, draw *eventv1.Draw, atUs int64) []events.Fact {
 	if s.waveLost() && !(s.lacksEligibleWorker() && s.hasResult()) {
-		return append(facts, &eventv1.JobDeadLettered{
-			Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED,
-			Detail: s.whyWaveLost(), AtUs: atUs,
-		})
+		return append(facts, s.afterLostWave(atUs))
 	}
 	if s.kind() == eventv1.JobKind_JOB_KIND_LITE_TEST {
 		return append(facts, s.ringerVerdict(atUs))
@@ -92,22 +89,6 @@ func (s *State) verdictOrCheck(v *quorum.Verdict, basis eventv1.VerdictBasis, dr
 func (s *State) votedFailure(v *quorum.Verdict, atUs int64) events.Fact {
 	w := &v.Votes[0]
 	return s.agreedFailure(w, agreeingText(w.Slots), v.Contradicted(), atUs)
-}
-
-// waveLost reports whether no slot of the wave returned a result.
-func (s *State) waveLost() bool {
-	return !slices.ContainsFunc(s.Slots[s.WaveFirst-s.First:], func(slot Slot) bool { return slot.Phase == SlotReturned })
-}
-
-// whyWaveLost returns the detail of the dead letter for a lost wave. The wording is recorded and must not change.
-func (s *State) whyWaveLost() string {
-	for _, slot := range s.Slots[s.WaveFirst-s.First:] {
-		if slot.Failure == eventv1.SlotFailure_SLOT_FAILURE_CONTENT_LOST {
-			return "the job's input, module or shared data is damaged or missing in the blob store; " +
-				"submit the work again, which uploads it"
-		}
-	}
-	return fmt.Sprintf("wave %d lost all its slots", s.Wave)
 }
 
 // lacksEligibleWorker reports whether a slot of the wave was abandoned because no worker was

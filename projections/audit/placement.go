@@ -12,6 +12,9 @@ import (
 
 // verifyPlacement verifies the dispatcher's choice of a worker.
 func (x *evidenceVerifier) verifyPlacement(r *events.Record, job string, slot uint32, f *eventv1.AssignmentDispatched) {
+	if f.GetResumes() > 0 {
+		return // The replay has shown that it repeats an earlier placement, which another node may have made.
+	}
 	x.sum.Placements++
 	if wrong := placementFault(job, slot, f, x.draws.keyOf(r, f.GetOpening())); wrong != "" {
 		x.found.add(r, Placement, "%s", wrong)

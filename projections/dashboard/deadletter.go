@@ -86,7 +86,7 @@ func deadLetterAdvice(j *readmodel.Job) string {
 	switch j.Reason {
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED:
 		return "Workers were assigned the job but did not return a result. Requeue it once they have recovered. If it is too large for them, edit its tier or memory. " +
-			"If its content is damaged or missing, upload that again first."
+			"If they left before they had finished, use smaller chunks. If its content is damaged or missing, upload that again first."
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM:
 		return "The workers disagreed and the referee did not decide. Review each worker's result before you requeue the job."
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED:

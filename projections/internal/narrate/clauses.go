@@ -44,6 +44,7 @@ var stripReasons = map[eventv1.StripReason]string{
 	eventv1.StripReason_STRIP_REASON_UNDELIVERED:       "the task did not reach the worker",
 	eventv1.StripReason_STRIP_REASON_TAKEN_BACK:        "the worker was slow and had not started the task",
 	eventv1.StripReason_STRIP_REASON_CONTENT_LOST:      "the blob store has lost content that the task needs",
+	eventv1.StripReason_STRIP_REASON_LATE_RESULT:       "an earlier attempt returned a result after all",
 }
 
 // Revoked describes an attempt that was taken from its worker. If counts is false, the text adds
@@ -72,6 +73,10 @@ func Abandoned(reason eventv1.SlotFailure) string {
 		return "abandoned: it reached the attempt limit"
 	case eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER:
 		return "abandoned: no connected worker was eligible"
+	case eventv1.SlotFailure_SLOT_FAILURE_WORKERS_CRASHED:
+		return "abandoned: the task seems to crash its workers"
+	case eventv1.SlotFailure_SLOT_FAILURE_WORKERS_LEFT:
+		return "abandoned: no worker stayed connected long enough"
 	case eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED:
 		return "superseded: of a slot and its spares only one votes"
 	}

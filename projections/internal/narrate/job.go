@@ -89,10 +89,7 @@ func jobFact(f events.Fact) Sentence {
 func slotFact(f events.Fact) Sentence {
 	switch f := f.(type) {
 	case *eventv1.AssignmentDispatched:
-		return Sentence{
-			text("attempt %d of %d was assigned to worker ", f.Attempt, f.MaxAttempts), worker(f.Worker),
-			text(", chosen from %s", phrase.Count(len(f.Candidates), "candidate")),
-		}
+		return dispatched(f)
 	case *eventv1.TaskAcked:
 		return sentence("attempt %d was acknowledged", f.Attempt)
 	case *eventv1.DeadlineExtended:
@@ -147,4 +144,15 @@ func slotRange(first, n uint32) string {
 		return Slots([]uint32{first})
 	}
 	return fmt.Sprintf("slots %d to %d", first, uint64(first)+uint64(n)-1)
+}
+
+func dispatched(f *eventv1.AssignmentDispatched) Sentence {
+	if f.Resumes > 0 {
+		return Sentence{text("attempt %d takes the late result of attempt %d from worker ", f.Attempt, f.Resumes), worker(f.Worker)}
+	}
+	start := text("attempt %d of %d was assigned to worker ", f.Attempt, f.MaxAttempts)
+	if f.Attempt > f.MaxAttempts { // Some of the earlier attempts did not count.
+		start = text("attempt %d was assigned to worker ", f.Attempt)
+	}
+	return Sentence{start, worker(f.Worker), text(", chosen from %s", phrase.Count(len(f.Candidates), "candidate"))}
 }

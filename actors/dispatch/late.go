@@ -1,0 +1,51 @@
+package dispatch
+
+import (
+	"slices"
+
+	"github.com/shardy-network/orchestrator/actors"
+)
+
+// BeginLateResult reports whether a worker that has lost a slot may still return its result, because
+// it is independent of the workers of the job's other slots. If so, those slots exclude it from now on,
+// and the caller MUST call [Matcher.EndLateResult].
+func (m *Matcher) BeginLateResult(id string, h actors.Holder) bool {
+	j := m.jobs[id]
+	if j == nil || !j.hasSpec { // Without a Seek, the workers that have returned results are unknown.
+		return false
+	}
+	others := job{terms: j.terms, hist: j.hist}
+	others.slots = slices.DeleteFunc(slices.Clone(j.slots), func(s slot) bool { return s.number == h.Slot })
+	late := identity{key: string(h.Worker), group: h.Group}
+	if b := others.exclusions(); b.excludesGroup(late.group) || b.excludesKey(late.key, false) {
+		return false
+	}
+	m.dequeue(j)
+	j.mutableHistory().used = append(j.history().used, late)
+	m.enqueue(j)
+	return true
+}
+
+// EndLateResult records whether the slot has accepted the result.
+func (m *Matcher) EndLateResult(id string, h actors.Holder, accepted bool) {
+	j := m.jobs[id]
+	if j == nil || j.hist == nil {
+		return
+	}
+	late := identity{key: string(h.Worker), group: h.Group}
+	at := slices.Index(j.hist.used, late)
+	if at < 0 { // The job has been decided and requeued since.
+		return
+	}
+	m.dequeue(j)
+	if accepted {
+		j.returned = true
+		j.slot(h.Slot).done = true
+	} else {
+		j.hist.used = slices.Delete(j.hist.used, at, at+1)
+	}
+	m.enqueue(j)
+	if accepted { // A request for the slot may have crossed its result.
+		m.Withdraw(actors.Withdraw{Job: id, Slot: h.Slot})
+	}
+}
