@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -71,6 +72,44 @@ func (p *benchmarkProgress) plan(claim *eventv1.Profile, policy *eventv1.Admissi
 	}
 }
 
+// maxFirstFlop limits the size of a worker's first compute challenge, whatever speed it claims.
+const maxFirstFlop = 1 << 28
+
+// next moves the most urgent of the remaining challenges to the front, and returns it. A worker that
+// has the speed of the first tier proves that tier's memory before anything else.
+func (p *benchmarkProgress) next(claim *eventv1.Profile, first *eventv1.TierFloor) admission.Challenge {
+	sure := admission.Sure(claim, p.proven)
+	i := slices.IndexFunc(p.steps, isMemoryChallenge)
+	if i > 0 && sure.Mflops >= max(first.Mflops, 1) && sure.MemoryBytes < max(first.MemoryBytes, 1) {
+		p.steps[0], p.steps[i] = p.steps[i], p.steps[0]
+	}
+	step := p.steps[0]
+	switch {
+	case !isMemoryChallenge(step) && sure.Mflops == 0:
+		step.Size = min(step.Size, maxFirstFlop)
+	case isMemoryChallenge(step) && sure.Mflops > 0:
+		// A machine that is slower than it claims, or is busy, needs longer to fill its memory too.
+		step.DeadlineMs = max(step.DeadlineMs, admission.MemoryDeadlineMs(step.Size, sure.Mflops))
+	}
+	return step
+}
+
+func isMemoryChallenge(c admission.Challenge) bool {
+	return c.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY
+}
+
+// incomplete reports whether challenges were postponed, or the claimed memory or GPU is still to be tested.
+func (p *benchmarkProgress) incomplete(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) bool {
+	untested := slices.ContainsFunc(admission.Plan(claim, policy), func(c admission.Challenge) bool {
+		return isMemoryChallenge(c) && !admission.Covers(p.proven, claim, c)
+	})
+	return untested || len(p.steps) > 0 || p.needsGPUTest(claim)
+}
+
+func (p *benchmarkProgress) needsGPUTest(claim *eventv1.Profile) bool {
+	return !p.gpuMeasured && admission.GPUUnproven(claim, p.proven)
+}
+
 // record applies the outcome of the first remaining challenge. It reports whether the next
 // challenge may follow at once.
 func (p *benchmarkProgress) record(r *eventv1.RecordChallenge) bool {
@@ -118,22 +157,9 @@ func (p *benchmarkProgress) predictRejection(claim *eventv1.Profile, policy *eve
 	return &rejection{reason: r.Reason, detail: r.Detail}
 }
 
-// run waits until the worker's host may be benchmarked (see benchmarkSlots), and then runs the
-// remaining challenges.
-func (b *benchmarker) run(policy *eventv1.AdmissionPolicy) error {
-	ctx, cancel := context.WithTimeout(b.gw.ctx, b.gw.cfg.Benchmark.Wait)
-	defer cancel()
-	done, err := b.gw.benchmarkSlots.acquire(ctx, hostPrefix(b.worker.ip))
-	if err != nil {
-		return &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CAPACITY, detail: "too many workers are waiting to be benchmarked"}
-	}
-	defer done()
-	return b.runChallenges(ctx, policy)
-}
-
-// runChallenges sends challenges until none remain or one fails, and records each outcome. The
-// caller must have acquired a slot from benchmarkSlots.
-func (b *benchmarker) runChallenges(ctx context.Context, policy *eventv1.AdmissionPolicy) error {
+// run sends challenges until none remain or one fails, and records each outcome. Once the worker's
+// results suffice for the first tier, it continues only while more reports true.
+func (b *benchmarker) run(policy *eventv1.AdmissionPolicy, more func() bool) error {
 	b.gw.count.benchmarked.Add(1)
 	p := &b.progress
 	if len(p.steps) == 0 {
@@ -141,16 +167,15 @@ func (b *benchmarker) runChallenges(ctx context.Context, policy *eventv1.Admissi
 	}
 	prepared := make(map[[32]byte]bool)
 	for len(p.steps) > 0 {
-		step := p.steps[0]
+		step := p.next(b.worker.profile, policy.Tiers[0])
 		if admission.Covers(p.proven, b.worker.profile, step) {
 			p.steps = p.steps[1:]
 			continue
 		}
-		if step.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY && p.proven.GetMflops() > 0 {
-			// A machine that is slower than it claims, or is busy, needs longer to fill its memory too.
-			step.DeadlineMs = max(step.DeadlineMs, admission.MemoryDeadlineMs(step.Size, p.proven.Mflops))
+		if p.predictRejection(b.worker.profile, policy) == nil && !more() {
+			return nil
 		}
-		c, err := b.takeChallenge(ctx, step)
+		c, err := b.takeChallenge(step)
 		if err != nil {
 			return err
 		}
@@ -189,12 +214,24 @@ func (b *benchmarker) runChallenges(ctx context.Context, policy *eventv1.Admissi
 	return nil
 }
 
-func (b *benchmarker) takeChallenge(ctx context.Context, step admission.Challenge) (Challenge, error) {
+// takeChallenge waits for a new challenge, unless the worker leaves first.
+func (b *benchmarker) takeChallenge(step admission.Challenge) (Challenge, error) {
+	ctx, cancel := context.WithTimeout(b.gw.ctx, b.gw.cfg.Benchmark.Wait)
+	defer cancel()
+	go func() {
+		select {
+		case <-b.conn.Closed():
+			cancel()
+		case <-ctx.Done():
+		}
+	}()
 	c, err := b.gw.deps.Challenges.Take(ctx, step.Kind, step.Size)
 	switch {
 	case err == nil:
 		return c, nil
-	case ctx.Err() != nil && b.gw.ctx.Err() == nil:
+	case errors.Is(ctx.Err(), context.Canceled):
+		return c, errSessionEnded
+	case ctx.Err() != nil:
 		return c, &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CAPACITY, detail: "the orchestrator could not generate a challenge in time"}
 	}
 	return c, fmt.Errorf("get a challenge: %w", err)

@@ -4,6 +4,7 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
+	"iter"
 	"net/netip"
 	"time"
 )
@@ -117,28 +118,42 @@ type BenchmarkConfig struct {
 	// limited to three quarters of the measurement, because a worker could delay its pongs on
 	// purpose. Default 400 ms.
 	MaxRTT time.Duration
-	// Parallel is the number of worker machines that are benchmarked at once. Most of that time is
-	// spent waiting for the worker, so the number does not depend on this machine. Default 16.
+	// Parallel is the number of benchmarks beyond the first tier that may start at once. Further
+	// ones start at a fixed rate. Default 16.
 	Parallel int
-	// Wait limits how long a worker waits for a benchmark slot and for challenges to be generated.
-	// Default 2 min.
+	// Wait limits how long a worker waits for a challenge to be generated. Default 2 min.
 	Wait time.Duration
 	// Tests is the number of benchmarks that a worker may fail, possibly because it was busy,
-	// before it is told to reconnect later. An admitted worker that measures below its claims is
-	// also benchmarked again this many times, and then after pauses that double from an hour.
-	// Default 8.
+	// before it loses its tier or is told to reconnect later. A worker without a tier is also
+	// tested during pauses of more than 8 s. Default 8.
 	Tests int
 	// Pause is the delay before the first retry of a benchmark. It doubles up to MaxPause. The
 	// defaults are 2 s and 1 min.
 	Pause, MaxPause time.Duration
 	// Look is the delay before an admitted worker that measured below its claims is benchmarked
-	// again. It doubles with each repetition. Default 15 s.
+	// again. It doubles with each repetition. Default 2 s.
 	Look time.Duration
 }
 
 // retryDelay returns the delay after the given number of failed benchmarks.
 func (b BenchmarkConfig) retryDelay(tests int) time.Duration {
 	return min(b.Pause<<min(tests-1, 16), b.MaxPause)
+}
+
+// maxAdmissionPause is the longest time for which a worker without a tier waits for its next test.
+const maxAdmissionPause = 8 * time.Second
+
+// admissionPauses returns the delays between the tests of a worker without a tier.
+func (b BenchmarkConfig) admissionPauses() iter.Seq[time.Duration] {
+	return func(yield func(time.Duration) bool) {
+		for tests := 1; tests < b.Tests; tests++ {
+			for left := b.retryDelay(tests); left > 0; left -= maxAdmissionPause {
+				if !yield(min(left, maxAdmissionPause)) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // Validate returns an error for the first value that is out of range.
@@ -225,7 +240,7 @@ func (b BenchmarkConfig) withDefaults() (BenchmarkConfig, error) {
 	setDefault(&b.Tests, 8)
 	setDefault(&b.Pause, 2*time.Second)
 	setDefault(&b.MaxPause, max(time.Minute, b.Pause))
-	setDefault(&b.Look, 15*time.Second)
+	setDefault(&b.Look, 2*time.Second)
 	switch {
 	case b.PrepareTimeout < 0 || b.MaxRTT < 0 || b.Wait < 0:
 		return b, fmt.Errorf("%w: Benchmark.PrepareTimeout, MaxRTT and Wait must not be negative", ErrConfig)

@@ -61,9 +61,8 @@ type Gateway struct {
 	limiter         *connLimiter
 	budget          *budget
 	taskAcks        *ackDelayer
-	benchmarkSlots  *benchmarkSlots
 	networks        *networkTable
-	rechecking      chan struct{} // a semaphore that limits how many workers are paused for a recheck
+	fullBenchmarks  *rate.Limiter // see fullBenchmarksPerSecond
 	verifySlots     chan struct{} // semaphore for signature checks during handshakes
 	executing       atomic.Int64  // calls of execute in progress
 	draining        atomic.Bool
@@ -105,8 +104,7 @@ func New(cfg Config, deps Deps) (*Gateway, error) {
 		inputs:         newInputCache(cfg.InputCache),
 		limiter:        newConnLimiter(cfg),
 		budget:         newBudget(cfg.MaxBytesInFlight),
-		benchmarkSlots: newBenchmarkSlots(cfg.Benchmark.Parallel),
-		rechecking:     make(chan struct{}, cfg.Benchmark.Parallel),
+		fullBenchmarks: rate.NewLimiter(fullBenchmarksPerSecond, cfg.Benchmark.Parallel),
 		verifySlots:    make(chan struct{}, 4),
 		pool:           crew.New(512),
 		poolReads:      rate.NewLimiter(poolReadsPerSecond, poolReadsPerSecond),

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/admission/challenge"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -14,15 +13,11 @@ import (
 // gpuTimeout is the time limit for one matrix multiplication. A slower GPU is treated as absent.
 const gpuTimeout = 30 * time.Second
 
-// measureGPU benchmarks the GPU that the worker claims, at most once per session. It times
+// measureGPU benchmarks the GPU that the worker claims. It times
 // multiplications of growing matrices and records the fastest. The outcome does not affect
 // admission: a worker that answers wrongly, or never in time, is treated as having no GPU, without
-// penalty. It does not acquire a slot from benchmarkSlots, because the cost to this machine is
-// negligible.
+// penalty.
 func (b *benchmarker) measureGPU() error {
-	if b.progress.gpuMeasured || !admission.GPUUnproven(b.worker.profile, b.progress.proven) {
-		return nil
-	}
 	b.progress.gpuMeasured = true
 	var best *eventv1.RecordChallenge
 	for side := challenge.NextSide(0, 0); side > 0; {

@@ -2,14 +2,12 @@ package gateway
 
 import (
 	"bytes"
-	"context"
 	"crypto/ed25519"
 	"errors"
 	"log/slog"
 	"net/http/httptest"
 	"net/netip"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -162,66 +160,6 @@ func TestConnLimiterCountsByHost(t *testing.T) {
 	if len(g.hosts) != 0 {
 		t.Fatalf("%d hosts remain, want 0", len(g.hosts))
 	}
-}
-
-// At most one worker per host is benchmarked at a time, and never more hosts than there are slots.
-// TestSilentWorkersDoNotHoldUpBenchmarks checks that, by default, a few machines that never answer
-// their challenges leave slots for others, however few cores the orchestrator has.
-func TestSilentWorkersDoNotHoldUpBenchmarks(t *testing.T) {
-	t.Parallel()
-	cfg, err := BenchmarkConfig{}.withDefaults()
-	if err != nil {
-		t.Fatal(err)
-	}
-	slots := newBenchmarkSlots(cfg.Parallel)
-	for i := range byte(10) {
-		if _, ok := slots.tryAcquire(hostPrefix(netip.AddrFrom4([4]byte{192, 0, 2, i}))); !ok {
-			t.Fatalf("%d machines occupy all slots", i)
-		}
-	}
-}
-
-func TestBenchmarkSlots(t *testing.T) {
-	t.Parallel()
-	slots := newBenchmarkSlots(2)
-	hosts := []netip.Prefix{netip.MustParsePrefix("1.0.0.0/32"), netip.MustParsePrefix("2.0.0.0/32"), netip.MustParsePrefix("3.0.0.0/32")}
-	var mu sync.Mutex
-	var all sync.WaitGroup
-	running := map[netip.Prefix]int{}
-	total := 0
-	for i := range 60 {
-		all.Go(func() {
-			h := hosts[i%3]
-			done, err := slots.acquire(t.Context(), h)
-			if err != nil {
-				t.Error(err)
-				return
-			}
-			mu.Lock()
-			running[h]++
-			total++
-			if running[h] > 1 || total > 2 {
-				t.Errorf("%d benchmarks run on one host and %d in total", running[h], total)
-			}
-			mu.Unlock()
-			mu.Lock()
-			running[h]--
-			total--
-			mu.Unlock()
-			done()
-		})
-	}
-	all.Wait()
-	if len(slots.hosts) != 0 {
-		t.Fatalf("%d hosts remain, want 0", len(slots.hosts))
-	}
-	done, _ := slots.acquire(t.Context(), hosts[0])
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := slots.acquire(ctx, hosts[0]); !errors.Is(err, context.Canceled) {
-		t.Fatalf("got %v", err)
-	}
-	done()
 }
 
 func TestInputCacheStaysWithinItsBounds(t *testing.T) {

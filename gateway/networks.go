@@ -15,14 +15,15 @@ import (
 )
 
 const (
-	// measurementsPerSecond limits the orchestrator's CPU time for measuring networks to about a quarter of a core.
-	measurementsPerSecond = 3
+	// measurementsPerSecond limits the orchestrator's CPU time for measuring networks to about a tenth of a core.
+	measurementsPerSecond = 10
 	// maxAbsentNetworks is the number of networks without a session whose measurements are kept, and absentNetworkTTL the
 	// age up to which they are used.
 	maxAbsentNetworks = 64 << 10
 	absentNetworkTTL  = 24 * time.Hour
-	// maxShortfalls is how often the delay between the measurements of a network quadruples.
-	maxShortfalls = 6
+	// measurementPause is the first delay between the measurements of a network, and maxShortfalls how often it quadruples.
+	measurementPause = 15 * time.Second
+	maxShortfalls    = 6
 )
 
 // networkTable schedules the measurements of throughput.go, and keeps their results in memory. Its networks are those of
@@ -112,7 +113,7 @@ func (t *networkTable) leave(s *session) {
 // scheduleLocked arranges a measurement if one is needed. The growing delay bounds the cost of an exaggerated claim.
 func (t *networkTable) scheduleLocked(n *network, least time.Duration) {
 	if n.timer == nil && n.needsMeasurement() {
-		due := n.measuredAt.Add(t.gw.cfg.Benchmark.Look << (2 * max(n.shortfalls-1, 0)))
+		due := n.measuredAt.Add(measurementPause << (2 * max(n.shortfalls-1, 0)))
 		n.timer = time.AfterFunc(max(time.Until(due), least), func() { t.gw.trySpawn(func() { t.measure(n) }) })
 	}
 }

@@ -84,7 +84,7 @@ type Challenge struct {
 	Work      uint64 // floating-point operations, bytes filled, or GPU operations, depending on the kind
 }
 
-// Challenges is a pool of prepared challenges.
+// Challenges is a source of challenges.
 type Challenges interface {
 	// Take returns a challenge of the given kind and size, as specified by admission.Plan. For a
 	// GPU challenge, size is the side length of the matrices, from challenge.NextSide. Take MUST

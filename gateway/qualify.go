@@ -2,10 +2,12 @@ package gateway
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/admission"
@@ -37,36 +39,58 @@ func (s *session) qualify(proven bool) {
 			return
 		}
 	}
+	s.closeIfFailed(s.benchmarkAndAdmit())
+}
+
+// benchmarkAndAdmit tests a worker without a tier until it passes or has no tests left, and then requests its admission.
+func (s *session) benchmarkAndAdmit() error {
+	cfg := s.gw.cfg.Benchmark
 	begin := time.Now()
-	for tests := 1; ; tests++ {
-		cfg := s.gw.cfg.Benchmark
-		policy := s.gw.deps.Admission()
-		err := s.bench.run(policy)
-		failure := err
-		if err == nil {
-			failure = s.bench.progress.predictRejection(s.profile, policy)
+	tests := 1
+	err := s.bench.runFirst()
+	for pause := range cfg.admissionPauses() {
+		failure := cmp.Or(err, s.bench.progress.predictRejection(s.profile, s.gw.deps.Admission()))
+		if !s.bench.isRetryable(failure) {
+			break
 		}
-		if s.bench.isRetryable(failure) && tests < cfg.Tests {
-			if s.bench.waitBeforeRetry(failure, cfg.retryDelay(tests)) != nil {
-				return
-			}
-			continue
+		if err := s.bench.waitBeforeRetry(failure, pause); err != nil {
+			return err
 		}
-		if err == nil && failure == nil {
-			err = s.bench.measureGPU()
-		}
-		if err == nil {
-			err = s.admit(policy)
-		}
-		var rejected *rejection
-		if s.bench.isRetryable(err) && errors.As(err, &rejected) {
-			rejected.retry = cfg.MaxPause
-			rejected.detail = fmt.Sprintf("%s; tested %d times in %s: this machine is busy or slower than it claims",
-				rejected.detail, tests, time.Since(begin).Round(time.Second))
-		}
-		s.closeIfFailed(err)
-		return
+		tests++
+		err = s.bench.runFirst()
 	}
+	if err == nil {
+		err = s.admit(s.gw.deps.Admission())
+	}
+	var rejected *rejection
+	if s.bench.isRetryable(err) && errors.As(err, &rejected) {
+		rejected.retry = cfg.MaxPause
+		rejected.detail = fmt.Sprintf("%s; tested %d times in %s: this machine is busy or slower than it claims",
+			rejected.detail, tests, time.Since(begin).Round(time.Second))
+	}
+	return err
+}
+
+// firstBenchmarkTime is the time after which a worker without a tier receives only the challenges for the first one.
+const firstBenchmarkTime = time.Second
+
+// runFirst tests the worker for the first tier. A worker is easiest to measure before it has tasks, so one that passes
+// quickly continues with the other challenges if the budget allows it. A recheck sends those that remain.
+func (b *benchmarker) runFirst() error {
+	policy := b.gw.deps.Admission()
+	begin := time.Now()
+	allowed := sync.OnceValue(b.gw.fullBenchmarks.Allow)
+	more := func() bool { return time.Since(begin) < firstBenchmarkTime && allowed() }
+	err := b.run(policy, more)
+	switch {
+	case b.progress.predictRejection(b.worker.profile, policy) != nil:
+		return err
+	case b.isRetryable(err): // The first tier does not need the challenge that failed.
+		return nil
+	case err == nil && b.progress.needsGPUTest(b.worker.profile) && more():
+		return b.measureGPU()
+	}
+	return err
 }
 
 // closeIfFailed ends the session if err, the outcome of benchmarking or admitting the worker, is a
@@ -102,7 +126,7 @@ func (s *session) admit(policy *eventv1.AdmissionPolicy) error {
 		return &rejection{reason: verdict.Rejection.Reason, detail: clip(verdict.Rejection.Detail)}
 	}
 	s.bench.progress.admitted = true
-	short := admission.Short(s.profile, verdict.Proven, policy) || admission.GPUUnproven(s.profile, verdict.Proven) && !s.bench.progress.gpuMeasured
+	short := admission.Short(s.profile, verdict.Proven, policy) || s.bench.progress.incomplete(s.profile, policy)
 	s.setRechecksWanted(short)
 	s.startWork(verdict) // This ends the benchmark, so another one may begin.
 	s.scheduleRecheck()
@@ -159,14 +183,16 @@ func (s *session) setFrameLimit(tier uint32) {
 // benchmark. It waits for at most half of Benchmark.Wait. It reports false if the session has
 // ended.
 func (s *session) waitUntilIdle() bool {
-	limit := time.NewTimer(s.gw.cfg.Benchmark.Wait / 2)
-	defer limit.Stop()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for s.taskCount() > 0 {
+	return s.waitForTasks(0, time.After(s.gw.cfg.Benchmark.Wait/2))
+}
+
+// waitForTasks waits until the worker has at most n tasks, or until limit, which may be nil, delivers. It reports false
+// if the session has ended. The polls slow down, because thousands of sessions may be waiting.
+func (s *session) waitForTasks(n int, limit <-chan time.Time) bool {
+	for poll := 10 * time.Millisecond; s.taskCount() > n; poll = min(2*poll, 250*time.Millisecond) {
 		select {
-		case <-tick.C:
-		case <-limit.C:
+		case <-time.After(poll):
+		case <-limit:
 			return true
 		case <-s.conn.Closed():
 			return false
@@ -179,13 +205,7 @@ func (s *session) waitUntilIdle() bool {
 
 // finishTasks pauses the worker until its next admission, and waits until it has no tasks. Their
 // deadlines limit the wait. It reports false if the session has ended.
-func (s *session) finishTasks() bool {
-	for {
-		if err := s.pauseUntilIdle(); !errors.Is(err, errStillBusy) {
-			return err == nil
-		}
-	}
-}
+func (s *session) finishTasks() bool { return s.pause() && s.waitForTasks(0, nil) }
 
 // requalify stops dispatching to a worker whose admission was revoked, lets it finish its tasks,
 // and benchmarks it again. Only a cluster member with rules older than version 4 revokes admissions.

@@ -1,8 +1,8 @@
 package gateway
 
 import (
-	"context"
 	"errors"
+	"math/rand/v2"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/admission"
@@ -10,11 +10,11 @@ import (
 )
 
 // An admitted worker is benchmarked again for two reasons, and keeps its tier and its tasks in both
-// cases. A recheck may raise the tier of a worker that measured below its claims. A remeasurement may
+// cases. A recheck may raise the tier of a worker that has not proven its claims. A remeasurement may
 // lower the tier of one whose tasks are slow.
 //
 // A challenge waits for a sandbox behind the worker's tasks, and that wait is part of the measured
-// time. A slow answer therefore means something only if the worker was paused and had no tasks.
+// time. A slow answer therefore means something only if the worker was paused and had a free core.
 
 // errStillBusy ends a repeated benchmark of a worker whose tasks take too long to wait for.
 var errStillBusy = errors.New("gateway: the worker is still busy with its tasks")
@@ -22,7 +22,7 @@ var errStillBusy = errors.New("gateway: the worker is still busy with its tasks"
 // pauseUntilIdle stops dispatching to the worker until unpause or its next admission, and waits for
 // a limited time until it has no tasks.
 func (s *session) pauseUntilIdle() error {
-	if !s.updateStatus(func(w *workStatus) { w.paused = true }) || !s.waitUntilIdle() {
+	if !s.pause() || !s.waitUntilIdle() {
 		return errSessionEnded
 	}
 	if s.taskCount() > 0 {
@@ -30,6 +30,9 @@ func (s *session) pauseUntilIdle() error {
 	}
 	return nil
 }
+
+// pause stops dispatching to the worker. It reports false if the session has ended.
+func (s *session) pause() bool { return s.updateStatus(func(w *workStatus) { w.paused = true }) }
 
 func (s *session) unpause() { s.updateStatus(func(w *workStatus) { w.paused = false }) }
 
@@ -40,21 +43,22 @@ type recheckSchedule struct {
 	timer  *time.Timer // starts the next recheck; nil until first needed
 }
 
-// lateRecheckDelay is the shortest time between rechecks after the first BenchmarkConfig.Tests.
-const lateRecheckDelay = time.Hour
+const (
+	// fullBenchmarksPerSecond limits the orchestrator's CPU time for challenges beyond the first tier to about a fifth of
+	// a core.
+	fullBenchmarksPerSecond = 25
+	// maxRecheckDoublings is how often the delay between rechecks doubles.
+	maxRecheckDoublings = 15
+	// gpuDrainTime limits the wait for the tasks that may be using a GPU that is to be measured.
+	gpuDrainTime = 5 * time.Second
+)
 
-// maxLateDoublings is how often that time doubles. Each recheck costs the orchestrator about a second
-// of CPU time, and any number of workers may exaggerate their claims for good.
-const maxLateDoublings = 5
-
-// schedule arranges for f to be called. The delay doubles with each recheck.
+// schedule arranges for f to be called. The delay doubles with each recheck. Its random part separates workers that
+// share a machine, and would slow each other down again.
 func (r *recheckSchedule) schedule(cfg BenchmarkConfig, f func()) {
 	r.stop()
-	delay := cfg.Look << min(r.count, 16)
-	if late := r.count - cfg.Tests; late >= 0 {
-		delay = max(lateRecheckDelay, cfg.Look) << min(late, maxLateDoublings)
-	}
-	r.timer = time.AfterFunc(delay, f)
+	delay := cfg.Look << min(r.count, maxRecheckDoublings)
+	r.timer = time.AfterFunc(delay-rand.N(delay/2+1), f)
 }
 
 func (r *recheckSchedule) stop() {
@@ -85,40 +89,31 @@ func (s *session) setRechecksWanted(wanted bool) {
 	}
 }
 
-// recheck benchmarks an admitted worker again if a benchmark slot is free, and is rescheduled
-// otherwise. The worker keeps its earlier results unless it answers wrongly.
+// recheck benchmarks an admitted worker again if the budget allows it, and is rescheduled otherwise.
+// The worker keeps its earlier results unless it answers wrongly.
 func (s *session) recheck() {
-	select {
-	case s.gw.rechecking <- struct{}{}:
-		defer func() { <-s.gw.rechecking }()
-	default: // After a restart, the timers of a whole fleet fire together.
+	if !s.beginRecheck() {
 		s.scheduleRecheck()
 		return
 	}
-	done, free := s.gw.benchmarkSlots.tryAcquire(hostPrefix(s.ip))
-	if free {
-		done() // Other workers may use the slot while this one finishes its tasks.
-	}
-	if !free || !s.beginRecheck() {
-		s.scheduleRecheck()
+	// All of the worker's cores are busy during this wait, so it needs no limit besides the tasks' deadlines.
+	if !s.pause() || !s.waitForTasks(int(s.claimedCores())-1, nil) {
 		return
 	}
-	err := s.pauseUntilIdle()
-	if err == nil {
-		err = s.bench.run(s.gw.deps.Admission())
-	}
-	if err == nil {
-		err = s.bench.measureGPU()
+	b := &s.bench
+	err := b.run(s.gw.deps.Admission(), func() bool { return true })
+	if err == nil && b.progress.needsGPUTest(s.profile) && s.waitForTasks(0, time.After(gpuDrainTime)) {
+		err = b.measureGPU()
 	}
 	s.readmit(err)
 }
 
-// beginRecheck reports whether the worker is admitted below its claims, is not being benchmarked, and
-// has no orphaned tasks, which pauseUntilIdle would not wait for. If so, the caller becomes the
-// benchmark goroutine.
+// beginRecheck reports whether a recheck is wanted and within the budget, and the worker is not being benchmarked and
+// has no orphaned tasks, which recheck would not wait for. If so, the caller becomes the benchmark goroutine.
 func (s *session) beginRecheck() (begun bool) {
 	s.updateStatus(func(w *workStatus) {
-		if begun = s.rechecks.wanted && s.orphans.len() == 0 && w.beginBenchmark(); begun {
+		begun = s.rechecks.wanted && s.orphans.len() == 0 && !w.benchmarking && s.gw.fullBenchmarks.Allow() && w.beginBenchmark()
+		if begun {
 			s.rechecks.count++
 		}
 	})
@@ -195,16 +190,9 @@ func (s *session) replaceSpeed(tier uint32, policy *eventv1.AdmissionPolicy) err
 	return b.recordChallenge(best, policy)
 }
 
-// timeOneChallenge waits for a benchmark slot, and then prepares and times a challenge.
+// timeOneChallenge prepares and times a challenge.
 func (b *benchmarker) timeOneChallenge(step admission.Challenge) (*eventv1.RecordChallenge, error) {
-	ctx, cancel := context.WithTimeout(b.gw.ctx, b.gw.cfg.Benchmark.Wait)
-	defer cancel()
-	done, err := b.gw.benchmarkSlots.acquire(ctx, hostPrefix(b.worker.ip))
-	if err != nil {
-		return nil, err
-	}
-	defer done()
-	c, err := b.takeChallenge(ctx, step)
+	c, err := b.takeChallenge(step)
 	if err != nil {
 		return nil, err
 	}

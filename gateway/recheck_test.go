@@ -90,6 +90,7 @@ func TestDistanceDoesNotLowerTheTier(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		r := newPipeRig(t, nil)
 		a := (&link{delay: 150 * time.Millisecond}).startAgent(t, r, func(c *agent.Config) { c.Runner = new(slowBenchmarkRunner) })
+		time.Sleep(10 * time.Second) // The memory of tier 2 is tested after the admission.
 		if w := r.host.waitReady(t, a.PublicKey()); w.Tier != 2 || w.MFlops > 2100 {
 			t.Errorf("tier %d with %d MFLOPS", w.Tier, w.MFlops)
 		}
@@ -172,7 +173,9 @@ func TestBacklogDoesNotPreventARecheck(t *testing.T) {
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) { fastRetries(c, d); c.Benchmark.Look = time.Second })
-		w := r.introduce(t, honestProfile())
+		profile := honestProfile()
+		profile.Cores = 1
+		w := r.introduce(t, profile)
 		first := w.answerChallenges(func(q *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 			time.Sleep(500 * time.Millisecond)
 			return rightAnswer(q)
@@ -187,29 +190,17 @@ func TestBacklogDoesNotPreventARecheck(t *testing.T) {
 	})
 }
 
-func TestRechecksPauseFewWorkersAtOnce(t *testing.T) {
+func TestRecheckNeedsOnlyOneFreeCore(t *testing.T) {
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {
-		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
-			fastRetries(c, d)
-			c.Benchmark.Look, c.Benchmark.Parallel = 15*time.Second, 1
-		})
-		var workers []*scriptedWorker
-		for _, job := range []string{"first", "second"} {
-			w := r.introduce(t, honestProfile())
-			w.answerChallenges(func(q *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
-				time.Sleep(500 * time.Millisecond)
-				return rightAnswer(q)
-			})
-			w.offer(8)
-			r.host.waitReady(t, w.public())
-			m, _ := w.assign(job, r.spec(t, []byte(job)))
-			w.ack(m)
-			workers = append(workers, w)
+		r := newPipeRig(t, nil)
+		w := r.joinBelowClaim(t, 0)
+		r.host.waitReady(t, w.public())
+		w.holdTask()
+		w.expectTier(2)
+		if n := countFacts[*eventv1.AssignmentStripped](r.host); n > 0 {
+			t.Errorf("the worker lost %d tasks", n)
 		}
-		time.Sleep(16 * time.Second)
-		workers[0].expectCredits(0)
-		workers[1].expectCredits(8)
 	})
 }
 
@@ -267,13 +258,18 @@ func TestRechecksContinueWithGrowingPauses(t *testing.T) {
 			c.PingInterval = time.Hour // A scripted worker answers pings only while it reads.
 		})
 		r.dialer = new(link).dialer(t, r)
-		w := r.joinBelowClaim(t, 8)
-		time.Sleep(time.Hour - time.Second)
-		w.expectCredits(8)
-		w.measureInTier1()
-		time.Sleep(2*time.Hour - time.Second)
+		w := r.joinBelowClaim(t, 0)
+		begin := time.Now()
+		for range 12 {
+			w.measureInTier1()
+		}
+		last := time.Now()
+		time.Sleep(20 * time.Second) // The next pause is between a half and the whole of 4,096 times 10 ms.
 		w.expectCredits(8)
 		w.expectTier(2)
+		if pause := time.Since(last); pause > 42*time.Second {
+			t.Errorf("the pause was %s, after rechecks for %s", pause, last.Sub(begin))
+		}
 	})
 }
 

@@ -3,6 +3,7 @@ package gateway
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/challenge"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/actors/x/puzzle"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -22,7 +24,7 @@ import (
 // network that skips half of the work therefore passes about one round in 256.
 
 const (
-	smallChallengeFlop = 1 << 25 // about 8 ms on an ordinary core
+	smallChallengeFlop = puzzle.PartFlop // about 8 ms on an ordinary core
 	challengesPerCore  = 32
 	knownChallenges    = 8 // in each round
 	// singleCoreFactor is the size of the challenge that times one core, in small challenges.
@@ -98,7 +100,7 @@ func (b *benchmarker) runBatch(ctx context.Context, challenges []Challenge, begi
 func uncheckedChallenge(model Challenge, factor uint32) Challenge {
 	nonce := randomBytes(challenge.NonceSize)
 	q := challenge.Question{Kind: challenge.Compute, Nonce: [challenge.NonceSize]byte(nonce), Size: factor * (smallChallengeFlop / challenge.FlopPerRound)}
-	return Challenge{Nonce: nonce, Module: model.Module, Input: q.Input(), FuelLimit: q.Fuel()}
+	return Challenge{Nonce: nonce, Module: model.Module, Input: puzzle.Decoy(q, binary.LittleEndian.Uint64(randomBytes(8))), FuelLimit: q.Fuel()}
 }
 
 func totalCores(sessions []*session) (cores uint64) {

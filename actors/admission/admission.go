@@ -35,7 +35,7 @@ const MaxTiers = 8
 
 // MemoryBelief is the factor by which a worker's memory claim may exceed its proven memory once it
 // has passed a challenge of [MaxMemoryChallenge] bytes. Larger claims are not tested in full
-// because a memory challenge costs the orchestrator as much as it costs the worker.
+// because that would occupy the worker and its memory for too long.
 const MemoryBelief = 2
 
 // ErrPolicy is returned for an admission policy that has no tiers, has too many, or whose tiers are

@@ -6,8 +6,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Challenge sizes. The orchestrator must do the same work once to check an answer, so there are
-// only a few, bounded sizes, and the answers are computed in advance.
+// Challenge sizes. There are only a few, because each size of memory needs its own module.
 const (
 	ComputeRounds = 3 // only the best round counts
 
@@ -48,9 +47,7 @@ type Challenge struct {
 //
 // A slow answer to a compute challenge does not fail but only proves a lower speed, so its deadline
 // allows for the slowest machine that could be admitted. The deadline of a memory challenge follows
-// from the claimed speed. As in Argon2d, a worker that stores only half of the blocks and
-// recomputes the others takes at least twice as long, and one that stores a third takes 12 times as
-// long.
+// from the claimed speed.
 func Plan(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) []Challenge {
 	if CheckProfile(claim) != nil || CheckPolicy(policy) != nil {
 		return nil

@@ -244,7 +244,7 @@ func (f *workerFlags) keepReceipts(cfg *agent.Config, log *slog.Logger) (closeSt
 	return closeStore, nil
 }
 
-// measureSpeed runs the same compute challenge as the orchestrator's benchmark, so that the claimed
+// measureSpeed runs the same matrix products as the orchestrator's benchmark, so that the claimed
 // speed matches the one that the orchestrator will measure.
 func measureSpeed(ctx context.Context, r agent.Runner) (mflops uint64, err error) {
 	q, err := challenge.NewCompute(1<<28, [challenge.NonceSize]byte{})

@@ -43,7 +43,7 @@ func startOrchestrator(tokens ...operator.Token) string {
 	rules := policy.Default()
 	rules.Admission.Tiers[0].Mflops = 1 // The workers must pass the benchmark on a busy machine.
 	o, err := orchestrator.New(background, orchestrator.Config{
-		Listen: "127.0.0.1:0", Tokens: tokens, Policy: rules, Logger: quiet, NoBrowsers: true, Challenges: 1,
+		Listen: "127.0.0.1:0", Tokens: tokens, Policy: rules, Logger: quiet, NoBrowsers: true,
 	})
 	if err != nil {
 		log.Fatal(err)

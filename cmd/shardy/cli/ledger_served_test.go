@@ -14,7 +14,7 @@ import (
 func serveMesh(t *testing.T, genesis []byte, dir string) string {
 	t.Helper()
 	o, err := orchestrator.New(t.Context(), orchestrator.Config{
-		DataDir: dir, Listen: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler), DrainTimeout: time.Millisecond, Challenges: 1,
+		DataDir: dir, Listen: "127.0.0.1:0", Logger: slog.New(slog.DiscardHandler), DrainTimeout: time.Millisecond,
 		Mesh: &orchestrator.MeshConfig{Genesis: genesis, Listen: []string{"/ip4/127.0.0.1/tcp/0"}, Observe: true},
 	})
 	if err != nil {

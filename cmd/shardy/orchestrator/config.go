@@ -64,8 +64,7 @@ type Config struct {
 	Door gateway.Config
 	// NoBrowsers disables the page that turns a browser tab into a worker.
 	NoBrowsers bool
-	// Sandbox configures the child processes that validate modules, prepare challenges and run the
-	// referee.
+	// Sandbox configures the child processes that validate modules and run the referee.
 	Sandbox sandbox.Config
 	// Runtimes, if not nil, registers runtimes when a client first asks for them.
 	Runtimes operator.RuntimeProvider
@@ -94,8 +93,9 @@ type Config struct {
 	Traces traces.Config
 	// DrainTimeout limits how long shutdown waits for workers. The default is 5 seconds.
 	DrainTimeout time.Duration
-	// Challenges is the number of benchmark challenges of each kind and size that are kept ready
-	// for new workers. The default is 16.
+	// Challenges has no effect.
+	//
+	// Deprecated: Benchmark challenges are created on demand.
 	Challenges int
 	// Logger defaults to slog.Default.
 	Logger *slog.Logger
@@ -121,9 +121,6 @@ func (c Config) withDefaults() Config {
 	}
 	if c.DrainTimeout == 0 {
 		c.DrainTimeout = 5 * time.Second
-	}
-	if c.Challenges == 0 {
-		c.Challenges = 16
 	}
 	if c.Logger == nil {
 		c.Logger = slog.Default()
@@ -157,8 +154,6 @@ func (c Config) Validate() error {
 		return fmt.Errorf("%w: invitations are required, but the policy sets require_invitation to false", ErrConfig)
 	case c.DrainTimeout < 0:
 		return fmt.Errorf("%w: negative drain timeout", ErrConfig)
-	case c.Challenges < 0 || c.Challenges > 1024:
-		return fmt.Errorf("%w: %d challenges, want 0 to 1,024", ErrConfig, c.Challenges)
 	}
 	if c.Cluster != nil {
 		if err := c.Cluster.validate(given); err != nil {

@@ -15,7 +15,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/admission/challenge"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
 	"github.com/shardy-network/orchestrator/actors/host/membership"
@@ -197,21 +196,20 @@ func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 	return nil
 }
 
-// admissionNice is the nice value of the sandboxes that prepare benchmarks and try modules. They have a
-// higher priority than the referee's, because on a busy machine new workers and clients would otherwise
-// wait for minutes.
+// admissionNice is the nice value of the sandbox that tries modules. It has a higher priority than the
+// referee's, because on a busy machine clients would otherwise wait for minutes.
 const admissionNice = 3
 
 // sandbox creates a sandbox that lives as long as the orchestrator. Its memory limit for modules is
-// the largest of memory (in bytes) and the limits configured for sandboxes and the API. nice
+// the larger of the limits configured for sandboxes and the API. nice
 // applies unless the configuration sets a nice value; 0 selects the sandbox's default.
-func (o *Orchestrator) sandbox(memory uint64, nice int) (*sandbox.Sandbox, error) {
+func (o *Orchestrator) sandbox(nice int) (*sandbox.Sandbox, error) {
 	cfg := o.cfg.Sandbox
 	cfg.CPUTime = true
 	if cfg.Nice == 0 {
 		cfg.Nice = nice
 	}
-	cfg.MaxModuleMemory = max(cfg.MaxModuleMemory, memory, o.cfg.API.MaxModuleMemory)
+	cfg.MaxModuleMemory = max(cfg.MaxModuleMemory, o.cfg.API.MaxModuleMemory)
 	box, err := sandbox.New(cfg)
 	if err != nil {
 		return nil, err
@@ -231,11 +229,11 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 	if err := o.loadPolicy(ctx); err != nil {
 		return err
 	}
-	box, err := o.sandbox(0, 0)
+	box, err := o.sandbox(0)
 	if err != nil {
 		return err
 	}
-	longBox, err := o.sandbox(0, 0)
+	longBox, err := o.sandbox(0)
 	if err != nil {
 		return err
 	}
@@ -306,15 +304,11 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 const clusterPing = 1500 * time.Millisecond
 
 func (o *Orchestrator) buildGateway(context.Context) error {
-	box, err := o.sandbox(challenge.MaxMemory, admissionNice)
+	groupKey, err := identity.Secret(o.cfg.DataDir, "group.key") // hides workers' IP addresses in facts, and the answers to challenges
 	if err != nil {
 		return err
 	}
-	groupKey, err := identity.Secret(o.cfg.DataDir, "group.key") // key for hashing workers' IP addresses in facts
-	if err != nil {
-		return err
-	}
-	o.challenges = newChallenges(box, blobStore{o.gate.Store()}, o.cfg.Challenges, o.cfg.Logger)
+	o.challenges = newChallenges(groupKey, blobStore{o.gate.Store()})
 	cfg := o.cfg.Door
 	cfg.Key, cfg.GroupKey, cfg.Node = o.key, groupKey, o.cfg.Node
 	cfg.ReconnectGrace = time.Duration(o.policy.Load().ReconnectGraceMs) * time.Millisecond
@@ -340,7 +334,7 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 }
 
 func (o *Orchestrator) buildAPI(ctx context.Context) error {
-	box, err := o.sandbox(0, admissionNice)
+	box, err := o.sandbox(admissionNice)
 	if err != nil {
 		return err
 	}
@@ -484,7 +478,6 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	defer stop()
 	var working sync.WaitGroup
 	working.Go(func() { collector.Pace(work, collector.OrchestratorFloor) })
-	working.Go(func() { o.challenges.refill(work) })
 	working.Go(func() { o.quotas.Govern(work, o.host) })
 	if o.node != nil {
 		working.Go(func() { o.countCapacity(work) })
