@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -10,6 +11,8 @@ import (
 	"slices"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/cmd/internal/collusion"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -18,21 +21,24 @@ import (
 
 // fleetConfig holds the flags of mode fleet.
 type fleetConfig struct {
-	workers int
-	task    time.Duration
-	chunk   int
-	rtt     time.Duration
-	mbits   float64
-	spread  float64
-	churn   float64
-	liars   float64
-	stalled float64
-	seed    uint64
-	limit   time.Duration
+	workers  int
+	task     time.Duration
+	longTask time.Duration
+	chunks   int
+	chunk    int
+	rtt      time.Duration
+	mbits    float64
+	spread   float64
+	churn    float64
+	liars    float64
+	stalled  float64
+	seed     uint64
+	limit    time.Duration
 
 	redundancy int
 	bound      uint
 	attack     attackConfig
+	crowd      crowdConfig
 
 	omitStalled bool // the stalled workers do not connect; set for the baseline of -compare stalled
 }
@@ -51,7 +57,10 @@ func (c *fleetConfig) flags(f *flag.FlagSet) {
 	f.DurationVar(&c.limit, "limit", 10*time.Minute, "time after which an unfinished pipeline is reported as such (mode fleet)")
 	f.IntVar(&c.redundancy, "redundancy", replicas, "number of replicas: 2, or 1 with -max-wrong-per-million (mode fleet)")
 	f.UintVar(&c.bound, "max-wrong-per-million", 0, "bound on wrong chunks that the pipeline requests; 0 requests none (mode fleet)")
+	f.DurationVar(&c.longTask, "long-task", 0, "duration of the tasks of a second pipeline, which has half of the work; 0 runs none (mode fleet)")
+	f.IntVar(&c.chunks, "chunks", 0, "number of chunks; 0 derives it from -dur (mode fleet, without -long-task)")
 	c.attack.flags(f)
+	c.crowd.flags(f)
 }
 
 func (c *fleetConfig) validate() error {
@@ -67,6 +76,8 @@ func (c *fleetConfig) validate() error {
 		"stalled": c.stalled >= 0 && c.stalled <= 0.5,
 		"limit":   c.limit > 0,
 
+		"long-task":             c.longTask == 0 || c.longTask > c.task && c.longTask <= time.Hour && c.liars == 0,
+		"chunks":                c.chunks == 0 || c.chunks > 0 && c.longTask == 0,
 		"redundancy":            c.redundancy == replicas || c.redundancy == 1 && c.bound > 0,
 		"max-wrong-per-million": c.bound <= sample.Unbounded,
 	} {
@@ -74,7 +85,14 @@ func (c *fleetConfig) validate() error {
 			return fmt.Errorf("%w: -%s", errFlag, name)
 		}
 	}
-	return c.validateAttack()
+	return cmp.Or(c.validateAttack(), c.crowd.validate())
+}
+
+func (c *fleetConfig) fuelScale() uint64 {
+	if c.crowd.benchmarked() {
+		return benchmarkedFuelScale
+	}
+	return 1
 }
 
 // replicas is the number of results that a job needs under the default policy.
@@ -90,16 +108,35 @@ func (c fleetConfig) workload(all []traits, d time.Duration) workload {
 		}
 	}
 	chunks := max(int(speed*d.Seconds()/c.task.Seconds())/c.redundancy, 1)
-	return workload{chunks: chunks, size: c.chunk, task: c.task, redundancy: c.redundancy, bound: uint32(c.bound)}
+	w := workload{
+		chunks: cmp.Or(c.chunks, chunks), size: c.chunk, task: c.task, redundancy: c.redundancy, bound: uint32(c.bound), fuelScale: c.fuelScale(),
+	}
+	if len(c.crowd.stays) > 0 { // The run continues, so that all dead letters are counted.
+		w.maxFailures = uint32(w.chunks - 1)
+	}
+	return w
 }
 
-// measureFleet feeds a fleet of simulated workers from one pipeline.
+// workloads returns the pipelines that run together.
+func (c fleetConfig) workloads(all []traits, d time.Duration) []workload {
+	if c.longTask == 0 {
+		return []workload{c.workload(all, d)}
+	}
+	long := c
+	long.task = c.longTask
+	return []workload{c.workload(all, d/2), long.workload(all, d/2)}
+}
+
+// measureFleet feeds a fleet of simulated workers from one or two pipelines.
 func measureFleet(ctx context.Context, cfg config) (f metrics, err error) {
 	all := cfg.fleet.population()
 	r := roster{processes: 1, each: len(all)}
 	for _, t := range all {
 		r.fuelPerMs = append(r.fuelPerMs, t.fuelPerMs)
 		r.spareKeys = append(r.spareKeys, cfg.fleet.attack.spareKeys(t))
+	}
+	if cfg.fleet.crowd.benchmarked() {
+		r = roster{}
 	}
 	if cfg.fleet.omitStalled {
 		all = slices.DeleteFunc(all, func(t traits) bool { return t.behaviour == stalled })
@@ -110,10 +147,15 @@ func measureFleet(ctx context.Context, cfg config) (f metrics, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, d.close()) }()
+	key, err := d.puzzleKey()
+	if err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithCancel(ctx)
 	begun, cpu := time.Now(), d.meter.usage()[serverGroup].cpu
-	work := cfg.fleet.workload(all, cfg.dur)
-	workers, err := startFleet(ctx, cfg.fleet, d.run, work, all, d.addrs())
+	work := cfg.fleet.workloads(all, cfg.dur)
+	workers := newFleet(cfg.fleet, d.run, work[0], key)
+	err = workers.start(ctx, all, d.addrs())
 	defer workers.running.Wait()
 	defer cancel()
 	if err != nil {
@@ -121,8 +163,10 @@ func measureFleet(ctx context.Context, cfg config) (f metrics, err error) {
 	}
 	f = metrics{
 		"peer": "shardy", "variant": cfg.label(), "mode": cfg.mode, "workers": len(all), "task_s": cfg.fleet.task.Seconds(),
-		"connect_s":                 round(time.Since(begun).Seconds(), 1),
-		"server_cpu_us_per_connect": round((d.meter.usage()[serverGroup].cpu-cpu)*1e6/float64(len(all)), 0),
+	}
+	if cfg.fleet.crowd.arrive == 0 {
+		f["connect_s"] = round(time.Since(begun).Seconds(), 1)
+		f["server_cpu_us_per_connect"] = round((d.meter.usage()[serverGroup].cpu-cpu)*1e6/float64(len(all)), 0)
 	}
 	return f, d.feedFleet(ctx, workers, work, f)
 }
@@ -136,11 +180,17 @@ func (d *deployment) addrs() []string {
 	return addrs
 }
 
-// feedFleet runs the pipeline, and adds the measurements to f. They include the upload.
-func (d *deployment) feedFleet(ctx context.Context, workers *fleet, w workload, f metrics) error {
-	api, err := newPipelineClient(ctx, d.client, d.addr, w)
-	if err != nil {
-		return err
+// feedFleet runs the pipelines, and adds the measurements to f. They include the upload.
+func (d *deployment) feedFleet(ctx context.Context, workers *fleet, work []workload, f metrics) error {
+	var pipelines []*pipelineClient
+	chunks := 0
+	for _, w := range work {
+		p, err := newPipelineClient(ctx, d.client, d.addr, w)
+		if err != nil {
+			return err
+		}
+		pipelines = append(pipelines, p)
+		chunks += w.chunks
 	}
 	if err := d.startProfile(ctx); err != nil {
 		return err
@@ -153,15 +203,10 @@ func (d *deployment) feedFleet(ctx context.Context, workers *fleet, w workload, 
 	running, stop := context.WithTimeout(ctx, d.cfg.fleet.limit)
 	defer stop()
 	shares := make(chan metrics, 1)
-	go func() { shares <- workers.watchBusy(running, w.redundancy*w.chunks, d.cfg.dur/10) }()
-	id, err := api.submit(running)
-	if err != nil {
-		return err
-	}
-	uploaded := time.Since(before.at)
-	p, err := api.await(running, id)
+	go func() { shares <- workers.watchBusy(running, d.cfg.fleet.redundancy*chunks, d.cfg.dur/10) }()
+	err = workers.runPipelines(running, pipelines)
 	seconds, finished := time.Since(before.at).Seconds(), err == nil
-	if !finished && seconds < d.cfg.fleet.limit.Seconds() {
+	if !finished && seconds < d.cfg.fleet.limit.Seconds() && !errors.Is(err, errAllLeft) {
 		return err
 	}
 	stop()
@@ -173,25 +218,69 @@ func (d *deployment) feedFleet(ctx context.Context, workers *fleet, w workload, 
 	if err != nil {
 		return err
 	}
-	jobs := int(p.GetSettled())
-	f["chunks"], f["verified"], f["finished"] = w.chunks, jobs, finished
-	f["upload_s"], f["run_s"] = round(uploaded.Seconds(), 1), round(seconds, 1)
+	jobs := f.fleetOutcomes(workers, pipelines)
+	f["chunks"], f["verified"], f["finished"] = chunks, jobs, finished
+	f["upload_s"], f["run_s"] = round(pipelines[0].uploaded.Sub(before.at).Seconds(), 1), round(seconds, 1)
 	f["chunks_per_s"] = round(float64(jobs)/seconds, 1)
-	f["extra_replicas"] = max(workers.finished.Load()-int64(w.redundancy*jobs), 0)
+	f["extra_replicas"] = max(workers.finished.Load()-int64(d.cfg.fleet.redundancy*jobs), 0)
 	f["departures"], f["benchmark_requests"] = workers.left.Load(), workers.benchmarks.Load()
 	f.fleetCosts(before, after, jobs)
 	f["peak_rss_mib"] = d.meter.memory("status", "VmHWM:")
-	if !finished {
+	if !finished || jobs < chunks {
 		return nil
 	}
-	wrong, err := api.countWrong(ctx, id)
-	f.fleetChecks(workers, p.GetSample(), wrong)
-	return err
+	wrong := 0
+	for _, p := range pipelines {
+		n, err := p.countWrong(ctx, p.id)
+		if err != nil {
+			return err
+		}
+		wrong += n
+	}
+	f["wrong_accepted"] = wrong
+	if len(pipelines) == 1 {
+		f.fleetChecks(workers, pipelines[0].last.GetSample(), wrong)
+	}
+	return nil
+}
+
+// runPipelines runs the pipelines until all have completed, one has failed, or no worker is left.
+func (f *fleet) runPipelines(ctx context.Context, pipelines []*pipelineClient) error {
+	ctx, stop := context.WithCancelCause(ctx)
+	defer stop(nil)
+	f.running.Go(func() { stop(f.awaitDepartures()) })
+	group, running := errgroup.WithContext(ctx)
+	for _, p := range pipelines {
+		group.Go(func() error { return p.run(running) })
+	}
+	if err := group.Wait(); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	return nil
+}
+
+// fleetOutcomes adds what became of the workers and their work, and returns the number of verified chunks. All work
+// beyond the replicas of those chunks counts as wasted, including ringers.
+func (f metrics) fleetOutcomes(workers *fleet, pipelines []*pipelineClient) (verified int) {
+	var dead uint32
+	var useful float64
+	for _, p := range pipelines {
+		n := int(p.last.GetSettled()) - int(p.last.GetFailed())
+		verified += n
+		dead += p.last.GetFailed()
+		useful += float64(n*p.redundancy) * float64(p.chunkFuel())
+	}
+	interrupted := float64(workers.interruptedFuel.Load())
+	total := interrupted + float64(workers.finishedFuel.Load())
+	f["dead_letters"] = dead
+	f["wasted_work"] = round(ratio(total-useful, total), 3)
+	f["interrupted_work"] = round(ratio(interrupted, total), 3)
+	workers.visits.report(f)
+	return verified
 }
 
 // fleetChecks adds how well a completed pipeline was checked, and what the liars have achieved.
 func (f metrics) fleetChecks(workers *fleet, r *eventv1.SampleReport, wrong int) {
-	f["wrong_accepted"] = wrong
 	f["statement"] = sample.Statement(r)
 	f["worse_than_stated"] = collusion.Refutes(r, wrong)
 	f["sampled"] = r.GetSampled()

@@ -78,18 +78,34 @@ func TestFleetOutlivesDepartures(t *testing.T) {
 	}
 }
 
+func TestArrivingWorkersAreBenchmarkedAndRunBothPipelines(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	f := runBench(t, strings.Fields("-mode fleet -workers 20 -task 100ms -long-task 300ms -rtt 10ms -dur 1s -arrive 200ms -stay 1h,1s"))
+	if f["finished"] != true || f["wrong_accepted"] != 0.0 || f["dead_letters"] != 0.0 || f.number("arrivals") <= 20 {
+		t.Errorf("the pipelines did not complete, or no worker was replaced: %v", f)
+	}
+	if f.number("benchmark_requests") == 0 || f.number("returned_result_share") == 0 || f.number("first_task_p50_s") == 0 {
+		t.Errorf("no worker was benchmarked and then worked: %v", f)
+	}
+}
+
 // TestCountdownResultMatchesModule checks that the referee confirms an honest worker's result.
 func TestCountdownResultMatchesModule(t *testing.T) {
-	box, name := loadInSandbox(t, countdown)
-	for _, w := range []workload{{size: headSize, task: time.Millisecond}, {size: maxChunkSize, task: 10 * time.Second}} {
+	for _, w := range []workload{
+		{size: headSize, task: time.Millisecond, fuelScale: 1},
+		{size: maxChunkSize, task: 10 * time.Second, fuelScale: 1},
+		{size: headSize, task: 10 * time.Second, fuelScale: benchmarkedFuelScale},
+	} {
+		box, name := loadInSandbox(t, string(scaledCountdown(w.fuelScale)))
 		input := make([]byte, w.size)
 		w.fill(7, input)
-		got := countdownResult(input)
+		got := countdownResult(input, w.fuelScale)
 		want, err := box.Run(t.Context(), sandbox.Task{Module: name, Input: input, FuelLimit: fuelHeadroom * got.Fuel})
 		if err != nil || want.Status != sandbox.OK || got.Fuel != want.FuelUsed || !bytes.Equal(got.Output, want.Output) {
 			t.Errorf("%+v: the worker returns %+v; the module returned %+v, %v", w, got, want, err)
 		}
-		if ms := int64(got.Fuel / medianFuelPerMs); ms != w.task.Milliseconds() {
+		if ms := int64(math.Round(float64(got.Fuel/w.fuelScale) / medianFuelPerMs)); ms != w.task.Milliseconds() {
 			t.Errorf("a task of %s takes the median worker %d ms", w.task, ms)
 		}
 	}
@@ -150,6 +166,7 @@ func TestFleetFlagsAreChecked(t *testing.T) {
 	for _, bad := range []string{
 		"-workers 1", "-task 0s", "-chunk 8", "-spread 0.5", "-liars NaN", "-mbits 0", "-compare stalled", "-compare mesh",
 		"-attack always", "-redundancy 1", "-credits 0", "-speed NaN", "-keys 0", "-liars 0.8 -stalled 0.3",
+		"-arrive -1s", "-exponential", "-replace=false", "-long-task 1s", "-chunks -1", "-chunks 5 -long-task 1m",
 	} {
 		if _, err := parse(strings.Fields("-mode fleet "+bad), t.Output()); !errors.Is(err, errFlag) {
 			t.Errorf("%s: %v", bad, err)

@@ -150,12 +150,13 @@ func (l *liar) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 	}
 	all := l.fleet.liars
 	task := collusion.Task{Job: t.Job, Slot: t.Slot, Key: string(l.key)}
-	r := countdownResult(t.Input)
+	r := countdownResult(t.Input, l.fleet.cfg.fuelScale())
 	if err := l.compute(ctx, task, l.duration(r)); err != nil {
 		all.party.Lose(task)
 		return agent.Result{}, err
 	}
 	l.fleet.finished.Add(1)
+	l.fleet.finishedFuel.Add(r.Fuel)
 	if !all.party.Answer(task) {
 		return r, nil
 	}

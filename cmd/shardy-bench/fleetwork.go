@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/shardy-network/orchestrator/gateway/agent"
@@ -40,22 +41,48 @@ const (
 	fuelHeadroom = 10
 )
 
-// countdownResult returns the result of the module countdown for an input.
-func countdownResult(input []byte) agent.Result {
+// benchmarkedFuelScale multiplies the fuel of tasks and the speed of workers if the server benchmarks them, because it
+// would refuse a worker with medianFuelPerMs.
+const benchmarkedFuelScale = 6000
+
+// scaledCountdown returns the module countdown with scale times the fuel per iteration. The added instructions are
+// no-ops, which cost the referee no time.
+func scaledCountdown(scale uint64) []byte {
+	const (
+		alloc = "\x02\x05\x00\x41\x80\x08\x0b" // the number of functions, and the first one
+		loop  = "\x03\x40"
+	)
+	sized := func(s string) string { return string(binary.AppendUvarint(nil, uint64(len(s)))) + s }
+	sections, run, _ := strings.Cut(countdown, "\x29"+alloc+"\x21")
+	run = strings.Replace(run, loop, loop+strings.Repeat("\x01", int(scale-1)*iterationFuel), 1)
+	return []byte(sections + sized(alloc+sized(run)))
+}
+
+// countdownResult returns the result of scaledCountdown for an input.
+func countdownResult(input []byte, scale uint64) agent.Result {
 	iterations := uint64(max(int32(binary.LittleEndian.Uint32(input)), 1))
 	return agent.Result{
-		Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: countdownFuel + iterations*iterationFuel, Output: bytes.Clone(input[:headSize]),
+		Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: countdownFuel + iterations*iterationFuel*scale, Output: bytes.Clone(input[:headSize]),
 	}
 }
 
-// workload describes the pipeline of mode fleet.
+// workload describes a pipeline of mode fleet.
 type workload struct {
 	chunks int
 	size   int           // of each chunk, in bytes
 	task   time.Duration // the time that the median worker needs for a chunk
 
-	redundancy int
-	bound      uint32 // the requested wrong chunks per million, or 0
+	redundancy  int
+	bound       uint32 // the requested wrong chunks per million, or 0
+	fuelScale   uint64
+	maxFailures uint32
+}
+
+// chunkFuel returns the fuel that one chunk uses.
+func (w workload) chunkFuel() uint64 {
+	first := make([]byte, headSize)
+	w.fill(0, first)
+	return countdownResult(first, w.fuelScale).Fuel
 }
 
 // fill writes the first len(p) bytes of a chunk, at least headSize, to p.
@@ -70,21 +97,24 @@ type pipelineClient struct {
 	pipelines operatorv1connect.PipelineServiceClient
 	inputs    operatorv1connect.PipelineInputServiceClient
 	template  *eventv1.JobSpec
+
+	// These fields are set by run.
+	id       string
+	uploaded time.Time
+	last     *operatorv1.Pipeline // the latest state
 }
 
 // newPipelineClient returns a client for a workload, whose module it submits for validation.
 func newPipelineClient(ctx context.Context, c *client, addr string, w workload) (*pipelineClient, error) {
-	admitted, err := c.modules.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: []byte(countdown), Canary: make([]byte, headSize)})
+	admitted, err := c.modules.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: scaledCountdown(w.fuelScale), Canary: make([]byte, headSize)})
 	if err != nil {
 		return nil, fmt.Errorf("validate module: %w", err)
 	}
-	first := make([]byte, headSize)
-	w.fill(0, first)
 	return &pipelineClient{
 		workload:  w,
 		pipelines: operatorv1connect.NewPipelineServiceClient(c.web, "http://"+addr, noCompression),
 		inputs:    operatorv1connect.NewPipelineInputServiceClient(c.web, "http://"+addr, noCompression),
-		template:  &eventv1.JobSpec{Module: admitted.GetModule().GetName(), FuelLimit: fuelHeadroom * countdownResult(first).Fuel},
+		template:  &eventv1.JobSpec{Module: admitted.GetModule().GetName(), FuelLimit: fuelHeadroom * w.chunkFuel()},
 	}, nil
 }
 
@@ -107,7 +137,7 @@ func (c *pipelineClient) submit(ctx context.Context) (string, error) {
 	stage := &eventv1.StageSpec{Template: c.template, Policy: &eventv1.JobPolicy{Redundancy: uint32(c.redundancy), MaxWrongPerMillion: c.bound}}
 	inputs, more := c.part(0)
 	res, err := c.pipelines.SubmitPipeline(ctx, &operatorv1.SubmitPipelineRequest{Inputs: inputs, Spec: &eventv1.PipelineSpec{
-		Name: "fleet", Stages: []*eventv1.StageSpec{stage}, MoreChunks: more, NoReuse: true,
+		Name: "fleet", Stages: []*eventv1.StageSpec{stage}, MoreChunks: more, NoReuse: true, MaxFailures: c.maxFailures,
 	}})
 	if err != nil {
 		return "", fmt.Errorf("submit the pipeline: %w", err)
@@ -119,6 +149,17 @@ func (c *pipelineClient) submit(ctx context.Context) (string, error) {
 		}
 	}
 	return res.GetId(), nil
+}
+
+// run submits the pipeline, and waits until it has ended.
+func (c *pipelineClient) run(ctx context.Context) (err error) {
+	c.id, err = c.submit(ctx)
+	c.uploaded = time.Now()
+	if err != nil {
+		return err
+	}
+	c.last, err = c.await(ctx, c.id)
+	return err
 }
 
 // await waits until the pipeline has ended. It returns the pipeline's latest state, also with an

@@ -59,62 +59,91 @@ const awayTime = 10 * time.Second
 // fleet runs simulated workers in this process. Each is a real agent with its own key and
 // connection, which runs one task at a time and sleeps instead of computing.
 type fleet struct {
-	cfg     fleetConfig
-	run     string
-	web     *http.Client // downloads the module for all workers
-	liars   *liars
-	workers []*simWorker
-	running sync.WaitGroup
+	cfg       fleetConfig
+	run       string
+	web       *http.Client // downloads the module for all workers
+	liars     *liars
+	puzzleKey []byte
+	workers   []*simWorker
+	running   sync.WaitGroup
 
 	admitted chan struct{} // receives one value for each worker's first admission
-	churning chan struct{} // closed when workers may start to leave
+	churning chan struct{} // closed when workers may start to arrive late and to leave
+	stopped  chan error    // receives the outcome of each worker's live
 
 	traffic       traffic
 	present, busy gauge // the workers that are not stalled, and those among them that run a task
 	begun         atomic.Int64
 	finished      atomic.Int64
 	left          atomic.Int64
-	benchmarks    atomic.Int64 // challenges that workers received and could not answer
+	benchmarks    atomic.Int64 // challenges that workers received
+	visits        visitCounts
+
+	finishedFuel, interruptedFuel atomic.Uint64 // the work in tasks that were finished, and in the others
 }
 
 // maxConnecting is the number of workers that connect at once. With more, the server would refuse
 // some, and the run would wait for their backoff.
 const maxConnecting = 500
 
-// startFleet starts the workers, which are spread over the given servers, and waits until all are
-// admitted. They stop when ctx ends; the caller must wait for fleet.running, also after an error.
-func startFleet(ctx context.Context, cfg fleetConfig, run string, work workload, all []traits, servers []string) (*fleet, error) {
-	f := &fleet{
-		cfg: cfg, run: run, admitted: make(chan struct{}, len(all)), churning: make(chan struct{}),
-		liars: newLiars(cfg.attack, work),
-		web:   &http.Client{Transport: &http.Transport{MaxConnsPerHost: 64, MaxIdleConnsPerHost: 64}},
+func newFleet(cfg fleetConfig, run string, work workload, puzzleKey []byte) *fleet {
+	return &fleet{
+		cfg: cfg, run: run, puzzleKey: puzzleKey, liars: newLiars(cfg.attack, work),
+		admitted: make(chan struct{}, cfg.workers), churning: make(chan struct{}), stopped: make(chan error, cfg.workers),
+		web: &http.Client{Transport: &http.Transport{MaxConnsPerHost: 64, MaxIdleConnsPerHost: 64}},
 	}
-	failed := make(chan error, len(all))
+}
+
+// start starts the workers, which are spread over the given servers. Unless they arrive late, it waits until all are
+// admitted. They stop when ctx ends; the caller must wait for fleet.running, also after an error.
+func (f *fleet) start(ctx context.Context, all []traits, servers []string) error {
+	startUpTo := func(n int) {
+		for i := len(f.workers); i < min(n, len(all)); i++ {
+			w := &simWorker{traits: all[i], fleet: f, server: servers[i%len(servers)]}
+			f.workers = append(f.workers, w)
+			f.running.Go(func() { f.stopped <- w.live(ctx) })
+		}
+	}
+	if f.cfg.crowd.arrive > 0 {
+		startUpTo(len(all))
+		return nil
+	}
 	stuck := time.NewTimer(readyTimeout)
 	defer stuck.Stop()
 	for n := range all {
-		for i := len(f.workers); i < min(n+maxConnecting, len(all)); i++ {
-			w := &simWorker{traits: all[i], fleet: f, server: servers[i%len(servers)]}
-			f.workers = append(f.workers, w)
-			f.running.Go(func() { failed <- w.live(ctx) })
-		}
+		startUpTo(n + maxConnecting)
 		select {
 		case <-f.admitted:
 			stuck.Reset(readyTimeout)
-		case err := <-failed:
-			return f, fmt.Errorf("a worker stopped: %w", err)
+		case err := <-f.stopped:
+			return fmt.Errorf("a worker stopped: %w", err)
 		case <-stuck.C:
-			return f, fmt.Errorf("timed out with %d of %d workers admitted; each needs one open file here and one in the server (ulimit -n)", n, len(all))
+			return fmt.Errorf("timed out with %d of %d workers admitted; each needs one open file here and one in the server (ulimit -n)", n, len(all))
 		}
 	}
-	return f, nil
+	return nil
+}
+
+var errAllLeft = errors.New("all workers have left")
+
+// awaitDepartures returns errAllLeft when all workers have left for good, or the error of one that has failed. Liars may
+// be refused for good, which is no failure.
+func (f *fleet) awaitDepartures() error {
+	for range f.workers {
+		if err := <-f.stopped; err != nil && f.cfg.liars == 0 {
+			return fmt.Errorf("a worker stopped: %w", err)
+		}
+	}
+	return errAllLeft
 }
 
 // received returns the number of tasks that have reached a worker.
 func (f *fleet) received() (n int) {
 	for _, w := range f.workers {
 		w.mu.Lock()
-		n += int(w.takenBefore + w.agent.Stats().Taken)
+		if w.agent != nil {
+			n += int(w.takenBefore + w.agent.Stats().Taken)
+		}
 		w.mu.Unlock()
 	}
 	return n
@@ -135,14 +164,19 @@ type simWorker struct {
 }
 
 // live runs the worker until ctx ends or its agent fails. While the fleet is churning, the worker
-// leaves at random times, and returns after awayTime without its tasks.
+// leaves at random times, and returns after awayTime without its tasks. With -stay, a worker with
+// a new key replaces it at once, or none does.
 func (w *simWorker) live(ctx context.Context) error {
 	f := w.fleet
 	r := rand.New(rand.NewPCG(f.cfg.seed, uint64(w.index)))
+	crowd := f.cfg.crowd
+	if crowd.arrive > 0 {
+		if err := f.sleepWhileChurning(ctx, time.Duration(r.Int64N(int64(crowd.arrive)))); err != nil {
+			return err
+		}
+	}
 	for {
-		// The cap keeps the duration from overflowing if the churn is zero.
-		minutes := min(r.ExpFloat64()/f.cfg.churn, 1e6)
-		err := w.stay(ctx, time.Duration(minutes*float64(time.Minute)))
+		err := w.stay(ctx, f.cfg.connectionTime(r, w.index))
 		if errors.Is(err, errRetired) {
 			w.keysUsed++
 			f.liars.newKeys.Add(1)
@@ -152,9 +186,26 @@ func (w *simWorker) live(ctx context.Context) error {
 			return err
 		}
 		f.left.Add(1)
+		if !crowd.replace {
+			return nil
+		}
+		if len(crowd.stays) > 0 {
+			w.keysUsed++
+			continue
+		}
 		if err := ctxtime.Sleep(ctx, awayTime); err != nil {
 			return err
 		}
+	}
+}
+
+// sleepWhileChurning waits until the fleet is churning, and then for d.
+func (f *fleet) sleepWhileChurning(ctx context.Context, d time.Duration) error {
+	select {
+	case <-f.churning:
+		return ctxtime.Sleep(ctx, d)
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
 }
 
@@ -168,7 +219,6 @@ func (w *simWorker) stay(ctx context.Context, d time.Duration) error {
 	profile.Cores = 1 // The server infers from this which of the worker's tasks are running.
 	cfg := agent.Config{
 		Server: "http://" + w.server, Key: keyOf(f.run, w.keysUsed, w.index), Profile: profile, Runner: w, Runners: 1,
-		OnSession: func(uint32) { w.first.Do(func() { f.admitted <- struct{}{} }) },
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, network, address)
 			if err != nil {
@@ -182,6 +232,12 @@ func (w *simWorker) stay(ctx context.Context, d time.Duration) error {
 	working := connected
 	if w.behaviour == lying {
 		working = w.corrupt(connected, &cfg)
+	}
+	v := f.visits.begin(cfg.Runner)
+	cfg.Runner = v
+	cfg.OnSession = func(tier uint32) {
+		v.admit(tier)
+		w.first.Do(func() { f.admitted <- struct{}{} })
 	}
 	a, err := agent.New(cfg)
 	if err != nil {
@@ -198,12 +254,8 @@ func (w *simWorker) stay(ctx context.Context, d time.Duration) error {
 		defer f.present.add(-1)
 	}
 	f.running.Go(func() {
-		select {
-		case <-f.churning:
-			_ = ctxtime.Sleep(connected, d)
-			disconnect()
-		case <-connected.Done():
-		}
+		_ = f.sleepWhileChurning(connected, d)
+		disconnect()
 	})
 	if err := a.Run(working); err != nil {
 		return err
@@ -221,8 +273,7 @@ func (w *simWorker) Load(context.Context, [32]byte, []byte) error { return nil }
 func (w *simWorker) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 	f := w.fleet
 	if t.Job == "" {
-		f.benchmarks.Add(1)
-		return agent.Result{}, errChallenge
+		return w.solve(ctx, t.Input)
 	}
 	if w.behaviour == stalled {
 		<-ctx.Done()
@@ -231,16 +282,19 @@ func (w *simWorker) Run(ctx context.Context, t agent.Task) (agent.Result, error)
 	f.begun.Add(1)
 	f.busy.add(1)
 	defer f.busy.add(-1)
-	r := countdownResult(t.Input)
+	r := countdownResult(t.Input, f.cfg.fuelScale())
+	begun := time.Now()
 	if err := ctxtime.Sleep(ctx, w.duration(r)); err != nil {
+		f.interruptedFuel.Add(uint64(time.Since(begun).Milliseconds()) * w.fuelPerMs * f.cfg.fuelScale())
 		return agent.Result{}, err
 	}
 	f.finished.Add(1)
+	f.finishedFuel.Add(r.Fuel)
 	return r, nil
 }
 
 func (w *simWorker) duration(r agent.Result) time.Duration {
-	return time.Duration(r.Fuel) * time.Millisecond / time.Duration(w.fuelPerMs)
+	return time.Duration(r.Fuel/w.fleet.cfg.fuelScale()) * time.Millisecond / time.Duration(w.fuelPerMs)
 }
 
 // gauge integrates a count over time. It is safe for concurrent use.
