@@ -7,6 +7,8 @@ import (
 	"iter"
 	"net/netip"
 	"time"
+
+	"github.com/shardy-network/orchestrator/gateway/x/mirror"
 )
 
 const mebibyte = 1 << 20
@@ -31,6 +33,9 @@ type Config struct {
 	// Origins lists the web origins ("https://host"), besides the gateway's own, whose pages may
 	// connect as workers.
 	Origins []string
+	// Mirrors lists up to 4 base URLs, without a final slash, from which workers download the modules
+	// and shared data of work outside pools.
+	Mirrors []string
 
 	// Referees lists the public keys of workers that receive the referee's checks and no other
 	// tasks.
@@ -203,6 +208,9 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 func (c Config) check() error {
+	if err := mirror.Check(c.Mirrors); err != nil {
+		return fmt.Errorf("%w: %w", ErrConfig, err)
+	}
 	for _, v := range []struct {
 		bad     bool
 		message string

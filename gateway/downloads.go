@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"net/http"
 	"net/netip"
 	"path"
@@ -8,159 +9,167 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/gateway/x/download"
 )
 
-const (
-	// downloadInterval is the time between two checks of the downloads. Each visits all sessions.
-	downloadInterval = time.Second
-	// downloadStep is the number of bytes after which a download's progress is recorded.
-	downloadStep = 32 << 10
-)
+// downloadInterval is the time between two checks of the downloads. Each visits all sessions.
+const downloadInterval = time.Second
 
-// WatchDownloads wraps the handler of /blob/{sha256}. While the download of a large module makes
-// progress, the gateway extends the deadlines of the workers that wait for it. A request does not
-// name its worker, so it counts for all workers at its address that hold a task with that module.
+// WatchDownloads wraps the handler of /blob/{sha256}. It queues large downloads while the link is full,
+// and extends the deadlines of the workers whose downloads wait or make progress. A request does not
+// name its worker, so it counts for all workers at its address that hold a task with that content.
 func (g *Gateway) WatchDownloads(blobs http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if sum, ok := parseKey(path.Base(r.URL.Path)); ok {
-			d := &download{ResponseWriter: w, gw: g, address: g.AddressOf(r), sum: [32]byte(sum), began: time.Now()}
-			defer g.downloads.remove(d)
+			d := &blobResponse{ResponseWriter: w, ctx: r.Context(), gw: g, address: g.AddressOf(r), sum: [32]byte(sum)}
+			defer d.end()
 			w = d
 		}
 		blobs.ServeHTTP(w, r)
 	})
 }
 
-// download is the response to a request for a blob.
-type download struct {
+// blobResponse is the response to a request for a blob.
+type blobResponse struct {
 	http.ResponseWriter
+	ctx     context.Context // of the request
 	gw      *Gateway
 	address netip.Prefix
 	sum     [32]byte
-	began   time.Time
+
+	// The first write of a large body sets entry and size, which is in bytes.
+	entry   *download.Entry
+	size    uint64
+	granted int // bytes that may be written without waiting
 }
 
 // Unwrap lets an http.ResponseController reach the connection.
-func (d *download) Unwrap() http.ResponseWriter { return d.ResponseWriter }
+func (d *blobResponse) Unwrap() http.ResponseWriter { return d.ResponseWriter }
 
-func (d *download) Write(p []byte) (written int, err error) {
+// Await implements download.Pacer.
+func (d *blobResponse) Await(want int) (n int, err error) {
+	if !d.join() {
+		return want, nil
+	}
+	if d.granted == 0 {
+		d.granted, err = d.entry.Next(d.ctx, want)
+	}
+	return min(d.granted, want), err
+}
+
+// join reports whether the body is large, and adds it to the queue on the first call.
+func (d *blobResponse) join() bool {
+	if d.entry != nil {
+		return true
+	}
 	size, err := strconv.ParseUint(d.Header().Get("Content-Length"), 10, 32)
-	if err != nil || transferTime(size) <= extension { // A small blob arrives within the next attempt at the latest.
+	if err != nil || transferTime(size) <= extension {
+		return false
+	}
+	download.LimitBuffer(d.ctx)
+	d.size = size
+	d.entry = d.gw.downloads.queue.Join(d.address)
+	if d.gw.downloads.add(d, time.Now()) {
+		time.AfterFunc(downloadInterval, d.gw.checkDownloads)
+	}
+	return true
+}
+
+func (d *blobResponse) Write(p []byte) (int, error) {
+	if !d.join() {
 		return d.ResponseWriter.Write(p)
 	}
-	for written < len(p) && err == nil {
-		var n int
-		n, err = d.ResponseWriter.Write(p[written:min(len(p), written+downloadStep)])
-		written += n
-		if d.gw.downloads.advance(d, size, uint64(n), time.Now()) {
-			time.AfterFunc(downloadInterval, d.gw.checkDownloads)
-		}
+	return download.WriteSteps(d, p, d.writeStep)
+}
+
+// writeStep writes bytes that the queue has granted.
+func (d *blobResponse) writeStep(p []byte) (int, error) {
+	n, err := d.ResponseWriter.Write(p)
+	d.granted -= n
+	if n <= download.TrickleBytes {
+		_ = http.NewResponseController(d.ResponseWriter).Flush() // A failed flush makes the next write fail.
 	}
-	return written, err
+	d.gw.downloads.advance(d, uint64(n), time.Now())
+	return n, err
+}
+
+func (d *blobResponse) end() {
+	if d.entry != nil {
+		d.gw.downloads.remove(d)
+		d.entry.Leave()
+	}
 }
 
 // downloadTable holds the large downloads that are being served.
 type downloadTable struct {
+	queue download.Queue
+
 	mu      sync.Mutex
-	active  map[*download]downloadProgress // guarded by mu
-	watched bool                           // a call of checkDownloads is scheduled; guarded by mu
+	active  map[*blobResponse]*pace // guarded by mu
+	watched bool                    // a call of checkDownloads is scheduled; guarded by mu
 }
 
-type downloadProgress struct {
-	pace
-	size uint64 // of the response's body, in bytes
-}
-
-// blobSizes maps the hashes of blobs to the sizes of their downloads, in bytes.
-type blobSizes map[[32]byte]uint64
-
-// advance counts n bytes of a download, and reports whether the caller must schedule checkDownloads.
-func (t *downloadTable) advance(d *download, size, n uint64, now time.Time) (schedule bool) {
+// add reports whether the caller must schedule checkDownloads.
+func (t *downloadTable) add(d *blobResponse, now time.Time) (schedule bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.active == nil {
-		t.active = make(map[*download]downloadProgress)
+		t.active = make(map[*blobResponse]*pace)
 	}
-	p, ok := t.active[d]
-	if !ok {
-		p = downloadProgress{pace{d.began}, size}
-	}
-	p.advance(n, now)
-	t.active[d] = p
-	schedule, t.watched = !t.watched, true
+	t.active[d] = &pace{due: now}
+	schedule = !t.watched
+	t.watched = true
 	return schedule
 }
 
-func (t *downloadTable) remove(d *download) {
+func (t *downloadTable) advance(d *blobResponse, n uint64, now time.Time) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.active[d].advance(n, now)
+}
+
+func (t *downloadTable) remove(d *blobResponse) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	delete(t.active, d)
 }
 
-// moving returns the downloads that make progress, by address, and reports whether the caller must
-// schedule checkDownloads.
-func (t *downloadTable) moving(now time.Time) (_ map[netip.Prefix]blobSizes, schedule bool) {
+// delays returns the downloads that wait or make progress, by address, and reports whether the caller
+// must schedule checkDownloads.
+func (t *downloadTable) delays(now time.Time) (_ map[netip.Prefix]blobDelays, schedule bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	byAddress := make(map[netip.Prefix]blobSizes)
+	byAddress := make(map[netip.Prefix]blobDelays)
 	for d, p := range t.active {
+		queued := d.entry.Waiting()
+		if queued {
+			p.start(now.Add(maxLead))
+		}
 		if p.lag(now) >= 0 {
 			continue
 		}
 		if byAddress[d.address] == nil {
-			byAddress[d.address] = blobSizes{}
+			byAddress[d.address] = blobDelays{}
 		}
-		byAddress[d.address][d.sum] = max(byAddress[d.address][d.sum], p.size)
+		blobs := byAddress[d.address]
+		blobs[d.sum] = blobs[d.sum].merge(downloadDelay{size: d.size, queued: queued})
 	}
 	t.watched = len(t.active) > 0
 	return byAddress, t.watched
 }
 
-// checkDownloads extends the deadlines that module downloads delay.
+// checkDownloads extends the deadlines that downloads from this process delay.
 func (g *Gateway) checkDownloads() {
 	now := time.Now()
-	moving, schedule := g.downloads.moving(now)
-	if len(moving) > 0 {
+	delays, schedule := g.downloads.delays(now)
+	if len(delays) > 0 {
 		g.sessions.each(func(s *session) {
-			if blobs := moving[hostPrefix(s.ip)]; blobs != nil {
-				g.extendDeadlines(s.delayedByDownloads(blobs, now))
+			if blobs := delays[hostPrefix(s.ip)]; blobs != nil {
+				s.allowForDownloads(blobs, now)
 			}
 		})
 	}
 	if schedule {
 		time.AfterFunc(downloadInterval, g.checkDownloads)
 	}
-}
-
-// delayedByDownloads returns the acknowledged tasks whose deadlines are near, and notes their new
-// deadlines, if the module of any task is among the blobs. Tasks with other modules count too,
-// because they may be queued behind that task.
-func (s *session) delayedByDownloads(blobs blobSizes, now time.Time) (delayed []actors.Task) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	var size uint64
-	for _, t := range s.tasks.inFlight {
-		if module := t.Spec.GetModule(); len(module) == 32 {
-			size = max(size, blobs[[32]byte(module)])
-		}
-	}
-	if s.ended || size == 0 {
-		return nil
-	}
-	for _, t := range s.tasks.inFlight {
-		if !t.acked || now.Before(t.extendAt) {
-			continue
-		}
-		// Without this limit, a worker could keep its tasks by downloading the module repeatedly.
-		if t.downloadSize == 0 {
-			t.downloadStart = now
-		}
-		t.downloadSize = max(t.downloadSize, size)
-		if now.Sub(t.downloadStart) < transferTime(t.downloadSize) {
-			t.setDeadline(now.Add(extension), now)
-			delayed = append(delayed, t.Task)
-		}
-	}
-	return delayed
 }

@@ -61,6 +61,7 @@ type transferWatch struct {
 	token, size uint64
 	expected    bool
 	recalls     recentRecalls
+	reports     downloadReports
 }
 
 // taskProgress is the state of a task that the transferWatch needs.
@@ -71,10 +72,7 @@ type taskProgress struct {
 	inputEnd uint64    // socket.Delivery.Sent after the input
 	// lastUpload is the number of the session's last upload that can delay the task; 0 until one has.
 	lastUpload uint64
-	// downloadStart is when a module download first delayed the task, and downloadSize is the size of
-	// the largest that has, in bytes. Both are zero until one has.
-	downloadStart time.Time
-	downloadSize  uint64
+	download   downloadTime
 }
 
 func (p *taskProgress) setDeadline(deadline, now time.Time) {
@@ -136,7 +134,9 @@ func (s *session) checkTransfers() {
 	delayed, active := s.delayedTasksLocked(now)
 	late := s.removeWaitingLocked(func(t *task) bool { return t.deadline.Sub(now) < giveBackMargin })
 	s.mu.Unlock()
-	s.gw.extendDeadlines(delayed)
+	for _, t := range delayed {
+		s.gw.extendDeadline(t, extension)
+	}
 	for _, t := range late {
 		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "earlier inputs for the worker have stalled")
 	}
@@ -145,13 +145,11 @@ func (s *session) checkTransfers() {
 	}
 }
 
-// extendDeadlines asks the tasks' slots to move their deadlines to extension from now.
-func (g *Gateway) extendDeadlines(tasks []actors.Task) {
-	for _, t := range tasks {
-		g.sendCommand(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ExtendDeadline{
-			ExtendDeadline: &eventv1.ExtendDeadline{Token: t.Token, TimeoutMs: uint32(extension.Milliseconds())},
-		}}, 0)
-	}
+// extendDeadline asks a task's slot to move its deadline to timeout from now.
+func (g *Gateway) extendDeadline(t actors.Task, timeout time.Duration) {
+	g.sendCommand(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ExtendDeadline{
+		ExtendDeadline: &eventv1.ExtendDeadline{Token: t.Token, TimeoutMs: uint32(timeout.Milliseconds())},
+	}}, 0)
 }
 
 // reportTransfersLocked tells the dispatcher of a new link rate or of a transfer that makes progress.

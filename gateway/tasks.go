@@ -121,6 +121,7 @@ func (s *session) assign(t actors.Task, input []byte) {
 		AckTimeoutMs: uint32(min(ack, 1<<31)), ExecutionTimeoutMs: t.ExecutionTimeoutMs, Proof: spec.GetProof(),
 		Shared: s.gw.sharedData(spec), InputOffset: offset, ModuleTicket: s.moduleTicket(spec),
 	}}}
+	s.offerMirrors(m.GetTaskAssign(), spec)
 	buf := getBuffer(metaBuffer)
 	defer releaseBuffer(buf)
 	b, err := wire.AppendFromOrchestrator(buf.b[:0], &m)
@@ -207,6 +208,10 @@ func (s *session) handleAck(tokens []uint64) {
 }
 
 func (s *session) handleProgress(m *workerv1.TaskProgress) {
+	if m.GetDownloading() {
+		s.handleDownloadReport(m.GetToken())
+		return
+	}
 	if s.gw.deps.Progress == nil {
 		return
 	}

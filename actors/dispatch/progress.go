@@ -21,7 +21,7 @@ type progress struct {
 
 	runningBytes uint64 // total size of the inputs of the running tasks
 	linkRate     uint64 // measured throughput to the worker in bytes per second; 0 if unknown
-	transferUs   int64  // when an unfinished transfer last made progress
+	transferUs   int64  // when an unfinished transfer last made progress, or until when it is assumed to
 
 	// behind is set while the worker is not expected to start another task soon. The next result
 	// clears it, as does the end of the last task.
@@ -194,7 +194,7 @@ func (t *task) elapsedMs(nowUs int64) uint64 { return uint64(nowUs-t.sinceUs) / 
 // transfer has made progress for as long as the task's limit.
 func (t *task) stalled(nowUs int64) bool {
 	p := t.progress
-	return t.lateMs > 0 && p.resultUs <= t.sinceUs && uint64(nowUs-p.transferUs)/1000 >= t.lateMs
+	return t.lateMs > 0 && p.resultUs <= t.sinceUs && uint64(max(nowUs-p.transferUs, 0))/1000 >= t.lateMs
 }
 
 // progressChanged updates the availability of p's worker, if it is connected.
@@ -226,6 +226,13 @@ func (m *Matcher) Transferred(key []byte, bytesPerSecond uint64, moving bool) {
 	}
 	p.linkRate = bytesPerSecond
 	if moving {
-		p.transferUs = m.nowUs
+		p.transferUs = max(p.transferUs, m.nowUs)
+	}
+}
+
+// Downloading assumes that a worker's transfer makes progress for the given time. Call Advance first.
+func (m *Matcher) Downloading(key []byte, forUs int64) {
+	if p := m.watch.workers[string(key)]; p != nil {
+		p.transferUs = max(p.transferUs, m.nowUs+forUs)
 	}
 }

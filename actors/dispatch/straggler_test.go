@@ -212,6 +212,17 @@ func TestTransferInProgressIsNoStall(t *testing.T) {
 	}
 }
 
+func TestAnnouncedDownloadIsNoStall(t *testing.T) {
+	for lostMs, wantHeld := range map[int64]int{10_000: 2, 20_000: 0} {
+		s := stalledStage(t, nil)
+		s.Downloading([]byte("c"), 15_000_000)
+		s.expectLate(3000, "spare c, take back c")
+		s.end(lostMs, "cc", false)
+		s.submit(6)
+		s.expectHeld("c", wantHeld)
+	}
+}
+
 func TestFewResultsInLargeFleetMakeNoWorkerLate(t *testing.T) {
 	s := newStage(t, "abcdefghijklmnopqrst")
 	s.submit(3)

@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/assignment"
+	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
@@ -51,6 +53,7 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 				earliest = h.startGraceEnd()
 			}
 			e.parent.deadlines.arm(e, x, earliest)
+			e.reportDownload()
 		case actors.Disarm:
 			e.parent.deadlines.disarm(e)
 		case actors.Seek, actors.Withdraw, actors.Forget:
@@ -76,6 +79,20 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 		}
 	}
 	return external
+}
+
+// reportDownload tells the dispatcher if the entity is a slot whose worker is downloading. A gateway reports
+// transfers only to its own member. Other members can tell from the deadline, which a download keeps more
+// than the task's time limit away.
+func (e *entityActor) reportDownload() {
+	h := e.parent.host
+	s, ok := e.entity.Look().(*assignment.State)
+	if !ok || !h.mode.clustered() || s.Phase != assignment.Running || s.ExtendedUs == 0 {
+		return
+	}
+	worker := s.Worker
+	forUs := s.ExecutionDeadlineUs - time.Now().UnixMicro() - int64(s.ExecutionTimeoutMs)*1000
+	h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) { m.Downloading(worker, forUs) }))
 }
 
 // addToBatch starts an effect whose receiver gets many of them in one command.

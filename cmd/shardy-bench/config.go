@@ -44,6 +44,7 @@ type config struct {
 	nodes      int
 	ringers    bool
 	fleet      fleetConfig
+	content    contentConfig
 	apart      bool
 	lean       int
 
@@ -61,7 +62,7 @@ type config struct {
 }
 
 var modes = []string{
-	"sat", "open", "idle", "restart", "reassign", "replay", "takeover", "growth", "startup", "fleet", "table",
+	"sat", "open", "idle", "restart", "reassign", "replay", "takeover", "growth", "startup", "fleet", "content", "table",
 }
 
 var errFlag = errors.New("invalid flag")
@@ -100,6 +101,7 @@ func (c *config) flags(out io.Writer) *flag.FlagSet {
 	f.IntVar(&c.lean, "lean", 0, "number of a cluster's nodes that keep no read model, as with serve --lean")
 	f.BoolVar(&c.apart, "apart", false, "connect each worker process to only one node, so that every job needs a worker of another node")
 	c.fleet.flags(f)
+	c.content.flags(f)
 
 	f.BoolVar(&c.ringers, "ringers", false, "internal; set for child processes")
 	f.StringVar(&c.role, "role", "", "internal; set for child processes")
@@ -153,6 +155,9 @@ func (c *config) validate() error {
 			c.compare == "stalled" && (c.mode != "fleet" || c.fleet.stalled == 0) ||
 			c.compare == "cluster" && (c.nodes > 1 || c.mesh > 0 || c.past > 0 || c.serverDir != "") ||
 			c.mode == "table" && (c.compare == "" || features[c.compare] != nil),
+		"shared-mb": c.content.megabytes < 1 || c.content.megabytes > 250,
+		"uplink":    c.content.uplink < 0,
+		"workers":   c.mode == "content" && c.role == "" && c.fleet.workers > 500, // Each holds 16 MiB.
 	} {
 		if bad {
 			return fmt.Errorf("%w: -%s", errFlag, name)

@@ -101,7 +101,7 @@ func (d *deployment) startServer(ctx context.Context) error {
 		return d.startNodes(ctx)
 	}
 	var err error
-	d.server, err = spawn(roleServer, filepath.Join(d.dir, "server.log"), "-role", roleServer, "-mode", d.cfg.mode,
+	d.server, err = spawn(roleServer, filepath.Join(d.dir, "server.log"), "-role", roleServer, "-mode", d.cfg.mode, "-mirror", d.cfg.content.mirror,
 		"-addr", d.addr, "-dir", d.data(), "-attest="+strconv.FormatBool(d.cfg.attest), "-allowance="+strconv.FormatBool(d.cfg.allowance),
 		"-ringers="+strconv.FormatBool(d.cfg.ringers), "-mesh", strconv.Itoa(d.cfg.mesh), "-share", strconv.FormatFloat(d.cfg.share, 'f', -1, 64))
 	if err != nil {

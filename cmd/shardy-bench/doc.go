@@ -16,6 +16,8 @@
 // round-trip time and bandwidth. Some may leave, lie or stall, and -attack gives the liars one of the
 // strategies of shardy-sim. See docs/figures.md.
 //
+// Mode content counts the bytes that the server sends until up to 500 workers have the same shared data.
+//
 // The -compare flag compares a run with the "ceiling", an external baseline benchmark that accepts
 // the same load flags and prints the same JSON fields.
 package main

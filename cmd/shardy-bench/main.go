@@ -96,6 +96,8 @@ func measure(ctx context.Context, cfg config) (metrics, error) {
 		return measureTakeover(ctx, cfg)
 	case "fleet":
 		return measureFleet(ctx, cfg)
+	case "content":
+		return measureContent(ctx, cfg)
 	case "replay":
 		return measureReplay(ctx, cfg)
 	default:

@@ -50,6 +50,7 @@ func serve(ctx context.Context, cfg config) error {
 	if cfg.mode == "startup" {
 		serverCfg.Tokens = benchTokens()
 	}
+	serverCfg.Door.Mirrors = strings.Fields(cfg.content.mirror)
 	if cfg.node != "" {
 		if err := configureMember(&serverCfg, cfg); err != nil {
 			return err

@@ -12,6 +12,7 @@ import (
 	"net/netip"
 	"os"
 	"runtime/debug"
+	"strings"
 	"time"
 
 	"github.com/lmittmann/tint"
@@ -24,6 +25,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/written"
+	"github.com/shardy-network/orchestrator/gateway/x/mirror"
 	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 )
 
@@ -33,7 +35,7 @@ type serveFlags struct {
 	policyFile, tokenFile           string
 	tlsCert, tlsKey, addressFile    string
 	trustedProxies, workerOrigins   []string
-	referees                        []string
+	referees, mirrors               []string
 	secureCookies, browsers         bool
 	requireInvitation               bool
 	requireConfinement              bool
@@ -74,6 +76,7 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 	flags.BoolVar(&f.browsers, "browser-workers", true, "serve /join, the page that turns a browser tab into a worker")
 	flags.BoolVar(&f.requireInvitation, "require-invitation", false, "refuse workers that are not members of a pool; this is recorded in the policy, and lasts until shardy policy require-invitation off")
 	flags.StringSliceVar(&f.workerOrigins, "worker-origin", nil, "additional web origin whose pages may connect as workers, for example https://pages.example")
+	flags.StringSliceVar(&f.mirrors, "mirror", nil, "URL of a CDN, caching proxy or public bucket from which workers download the modules and shared data of work outside pools; deletions do not reach it")
 	flags.StringSliceVar(&f.referees, "referee", nil, "public key (hex) of a worker that you operate; the orchestrator uses it to recompute chunks when it settles a dispute or checks a result, and it runs no other jobs")
 	flags.IntVar(&f.maxConnections, "max-connections", 20_000, "maximum number of connected workers")
 	flags.IntVar(&f.handshakesPerIP, "handshakes-per-ip", 10, "maximum number of worker handshakes per second from each IP address")
@@ -220,6 +223,12 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 		}
 	}
 	cfg.Door.Origins, cfg.RequireInvitation = f.workerOrigins, f.requireInvitation
+	for _, text := range f.mirrors {
+		cfg.Door.Mirrors = append(cfg.Door.Mirrors, strings.TrimSuffix(text, "/"))
+	}
+	if err := mirror.Check(cfg.Door.Mirrors); err != nil {
+		return cfg, cli.Usage(fmt.Errorf("--mirror: %w", err))
+	}
 	for _, text := range f.referees {
 		key, err := hex.DecodeString(text)
 		if err != nil || len(key) != ed25519.PublicKeySize {

@@ -38,6 +38,7 @@ type workerFlags struct {
 	servers                         []string
 	keyFile, ownerKeyFile, cacheDir string
 	invitation, invitationFile      string
+	privateMirrors                  bool
 	sandboxes, prefetch             int
 	memoryMiB, mflops               uint64
 	maxChunkMiB                     uint64
@@ -57,6 +58,7 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 		"URL of the orchestrator; further URLs of the same operator (comma-separated or repeated) are used for failover")
 	flags.StringVar(&f.keyFile, "key-file", cli.WorkerKeyFile(), "file with the worker's private key; created if it does not exist")
 	flags.StringVar(&f.ownerKeyFile, "owner-key-file", "", "file with the private key of this worker's owner; workers with the same owner never check each other's results")
+	flags.BoolVar(&f.privateMirrors, "private-mirrors", false, "also download from mirrors at private addresses; this lets the operator direct requests into your network")
 	flags.StringVar(&f.invitation, "invitation", "", "invitation to a pool (prefer --invitation-file or env "+invitationVariable+", because other users can see command lines)")
 	flags.StringVar(&f.invitationFile, "invitation-file", "", "file with an invitation to a pool")
 	flags.IntVar(&f.sandboxes, "sandboxes", runtime.GOMAXPROCS(0), "number of tasks to run concurrently, each in its own process")
@@ -154,7 +156,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		Server: f.servers[0], Servers: f.servers[1:], KeyFile: f.keyFile, Runner: pool, Runners: f.sandboxes, Prefetch: f.prefetch,
 		MaxAllocation: f.memoryMiB * mebibyte, Profile: &eventv1.Profile{Mflops: f.mflops, MaxChunkBytes: f.maxChunkMiB * mebibyte}, Measure: measureSpeed,
 		CacheDir: f.cacheDir, DiskBytes: disk, DrainTimeout: f.drain, Version: "shardy/" + version(), Log: log,
-		Invitation: f.invitation,
+		Invitation: f.invitation, PrivateMirrors: f.privateMirrors,
 	}
 	if f.ownerKeyFile != "" {
 		if cfg.OwnerKey, err = agent.LoadKey(f.ownerKeyFile); err != nil {

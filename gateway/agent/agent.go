@@ -82,6 +82,7 @@ func New(cfg Config) (*Agent, error) {
 	a.public = a.key.Public().(ed25519.PublicKey)
 	a.gateways = a.blobs.gateways
 	a.tasks = newTaskTable(a)
+	a.blobs.onDownload = a.tasks.reportDownload
 	return a, nil
 }
 
@@ -110,6 +111,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		runners.Go(func() { a.tasks.runLoop(runCtx) })
 	}
 	defer a.writers.Close()
+	defer a.blobs.mirrors.CloseIdleConnections()
 	defer a.blobs.stopLoads()
 	defer runners.Wait()
 	defer a.tasks.close()

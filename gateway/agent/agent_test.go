@@ -163,7 +163,7 @@ func TestModulesAreFetchedOnceAndChecked(t *testing.T) {
 	defer client.CloseIdleConnections()
 	other := []byte("another")
 	answer.Store(&other)
-	if err := newBlobStore(cfg).load(t.Context(), name, ""); !errors.Is(err, ErrBlob) {
+	if err := newBlobStore(cfg).load(t.Context(), blobRef{name: name}); !errors.Is(err, ErrBlob) {
 		t.Fatalf("loading a module with the wrong hash: got %v, want ErrBlob", err)
 	}
 	answer.Store(&module)
@@ -172,7 +172,7 @@ func TestModulesAreFetchedOnceAndChecked(t *testing.T) {
 	var all sync.WaitGroup
 	for range 20 {
 		all.Go(func() {
-			if err := l.load(t.Context(), name, ""); err != nil {
+			if err := l.load(t.Context(), blobRef{name: name}); err != nil {
 				t.Error(err)
 			}
 		})
@@ -181,13 +181,13 @@ func TestModulesAreFetchedOnceAndChecked(t *testing.T) {
 	if asked.Load() != 1 || runner.loads.Load() != 1 {
 		t.Fatalf("%d downloads and %d loads, want 1 of each", asked.Load(), runner.loads.Load())
 	}
-	if err := newBlobStore(cfg).load(t.Context(), name, ""); err != nil || asked.Load() != 1 {
+	if err := newBlobStore(cfg).load(t.Context(), blobRef{name: name}); err != nil || asked.Load() != 1 {
 		t.Fatalf("loading from the disk cache: %v, %d downloads, want 1", err, asked.Load())
 	}
 	if err := os.WriteFile(newBlobStore(cfg).path(name), []byte("rotten"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := newBlobStore(cfg).load(t.Context(), name, ""); err != nil || asked.Load() != 2 {
+	if err := newBlobStore(cfg).load(t.Context(), blobRef{name: name}); err != nil || asked.Load() != 2 {
 		t.Fatalf("loading with a corrupt disk cache: %v, %d downloads, want 2", err, asked.Load())
 	}
 }

@@ -5,12 +5,14 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"net/http"
 	"os"
 	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/x/mirror"
 )
 
 // ErrBlob means that a downloaded blob does not have the SHA-256 under which it was requested, or
@@ -22,6 +24,10 @@ var ErrBlob = errors.New("agent: downloaded blob does not match its SHA-256")
 type blobStore struct {
 	cfg      Config
 	gateways *gatewayList
+	mirrors  transport
+	ranking  mirror.Ranking
+	// onDownload is called when a request for a blob starts, and at every reportInterval during it.
+	onDownload func(name [32]byte)
 
 	unfinished unfinishedDownload
 	loaders    sync.WaitGroup // goroutines that load modules
@@ -42,13 +48,26 @@ type blobLock struct {
 	callers int           // holder and waiters; guarded by blobStore.mu
 }
 
-func newBlobStore(cfg Config) *blobStore {
-	return &blobStore{cfg: cfg, gateways: newGatewayList(cfg), cached: make(map[[32]byte][]byte), loads: make(map[[32]byte]*moduleLoad), locks: make(map[[32]byte]*blobLock)}
+// transport sends requests without following redirects.
+type transport interface {
+	http.RoundTripper
+	CloseIdleConnections()
 }
 
-// get returns a blob from memory, from disk or from an orchestrator. The ticket authorises the
-// download of shared data, or of a module for a member of a pool.
-func (l *blobStore) get(ctx context.Context, name [32]byte, ticket string) ([]byte, error) {
+func newBlobStore(cfg Config) *blobStore {
+	guard := mirror.NewGuard(cfg.Server, cfg.PrivateMirrors)
+	if cfg.HTTP == nil {
+		cfg.HTTP = &http.Client{Transport: guard.Redirects(http.DefaultTransport)}
+	}
+	return &blobStore{
+		cfg: cfg, gateways: newGatewayList(cfg), mirrors: guard, onDownload: func([32]byte) {},
+		cached: make(map[[32]byte][]byte), loads: make(map[[32]byte]*moduleLoad), locks: make(map[[32]byte]*blobLock),
+	}
+}
+
+// get returns a blob from memory, from disk or from the network.
+func (l *blobStore) get(ctx context.Context, ref blobRef) ([]byte, error) {
+	name := ref.name
 	if data, ok := l.inMemory(name); ok {
 		return data, nil
 	}
@@ -62,14 +81,14 @@ func (l *blobStore) get(ctx context.Context, name [32]byte, ticket string) ([]by
 	}
 	data, err := l.readFromDisk(name)
 	if err != nil {
-		if data, err = l.fetch(ctx, name, ticket); err != nil {
+		if data, err = l.fetch(ctx, ref); err != nil {
 			return nil, err
 		}
 		l.writeToDisk(name, data)
 	}
 	// Most blobs with a ticket are shared data, which is large and of which each sandbox has a copy.
 	// They are cached in memory only if there is no disk cache.
-	if ticket == "" || l.cfg.CacheDir == "" {
+	if ref.ticket == "" || l.cfg.CacheDir == "" {
 		l.addToMemory(name, data)
 	}
 	return data, nil

@@ -36,6 +36,9 @@ type Config struct {
 	// OnlyNamed restricts the worker to Server and Servers. Advertised gateway addresses are
 	// ignored.
 	OnlyNamed bool
+	// PrivateMirrors lets the orchestrator name mirrors on the worker's own network. By default a mirror
+	// needs https and a public address, or else the IP address that Server states.
+	PrivateMirrors bool
 	// Key is the worker's identity. If it is nil, the key is read from KeyFile, which is created if
 	// necessary (see [LoadKey]).
 	Key     ed25519.PrivateKey
@@ -106,7 +109,8 @@ type Config struct {
 	OnReceipt func(Receipt)
 	// OnSession, if set, is called each time the orchestrator admits the worker.
 	OnSession func(tier uint32)
-	// HTTP downloads blobs. Default: a client with a timeout of 60 s.
+	// HTTP downloads blobs from orchestrators, but never from mirrors. The default client follows a
+	// redirect to another host only if a mirror could have that address.
 	HTTP *http.Client
 	// Dial, if set, opens the network connection of a session. Default: TCP.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
@@ -162,9 +166,6 @@ func (c Config) withDefaults() (Config, error) {
 	setDefault(&c.MaxBackoff, max(30*time.Second, c.MinBackoff))
 	setDefault(&c.HandshakeTimeout, 15*time.Second)
 	setDefault(&c.DrainTimeout, time.Minute)
-	if c.HTTP == nil {
-		c.HTTP = &http.Client{Timeout: time.Minute}
-	}
 	if c.Log == nil {
 		c.Log = slog.Default()
 	}

@@ -73,7 +73,7 @@ func TestInterruptedDownloadResumes(t *testing.T) {
 	defer server.Close()
 	sum, dir := sha256.Sum256(b.data), filepath.Join(t.TempDir(), "cache")
 	for range 2 {
-		got, err := newTestBlobStore(t, server, dir).get(t.Context(), sum, "a ticket")
+		got, err := newTestBlobStore(t, server, dir).get(t.Context(), blobRef{name: sum, ticket: "a ticket"})
 		if err != nil || !bytes.Equal(got, b.data) {
 			t.Fatalf("%d bytes, %v", len(got), err)
 		}
@@ -98,10 +98,10 @@ func TestCancelledDownloadResumes(t *testing.T) {
 	}))
 	defer server.Close()
 	l, sum := newTestBlobStore(t, server, ""), sha256.Sum256(b.data)
-	if _, err := l.get(ctx, sum, "a ticket"); err == nil {
+	if _, err := l.get(ctx, blobRef{name: sum, ticket: "a ticket"}); err == nil {
 		t.Fatal("the cancelled download succeeded")
 	}
-	got, err := l.get(t.Context(), sum, "a ticket")
+	got, err := l.get(t.Context(), blobRef{name: sum, ticket: "a ticket"})
 	server.Close()
 	if err != nil || !bytes.Equal(got, b.data) || b.sent != len(b.data) {
 		t.Errorf("got %d bytes after %d were sent: %v", len(got), b.sent, err)
@@ -113,7 +113,7 @@ func TestDownloadWithoutProgressFails(t *testing.T) {
 	b := &flakyBlobServer{data: make([]byte, 1000), after: 300, ignoreRange: true}
 	server := httptest.NewServer(b)
 	defer server.Close()
-	if _, err := newTestBlobStore(t, server, "").get(t.Context(), sha256.Sum256(b.data), "a ticket"); err == nil {
+	if _, err := newTestBlobStore(t, server, "").get(t.Context(), blobRef{name: sha256.Sum256(b.data), ticket: "a ticket"}); err == nil {
 		t.Error("the download succeeded although the server never sent the whole blob")
 	}
 	server.Close()
@@ -131,7 +131,7 @@ func TestSharedDataIsFetchedOnce(t *testing.T) {
 	var all sync.WaitGroup
 	for range 8 {
 		all.Go(func() {
-			x := l.shared([]*workerv1.SharedData{{Sha256: sum[:], Size: 7, Ticket: "a ticket"}})
+			x := l.shared([]*workerv1.SharedData{{Sha256: sum[:], Size: 7, Ticket: "a ticket"}}, nil)
 			var got []byte
 			for part, err := range x.Load(t.Context()) {
 				if err != nil {
@@ -165,8 +165,8 @@ func TestDownloadResumesAfterAnErrorStatus(t *testing.T) {
 			b.ServeHTTP(w, r)
 		}))
 		l, sum := newTestBlobStore(t, server, ""), sha256.Sum256(b.data)
-		_, first := l.get(t.Context(), sum, "a ticket")
-		got, err := l.get(t.Context(), sum, "a ticket")
+		_, first := l.get(t.Context(), blobRef{name: sum, ticket: "a ticket"})
+		got, err := l.get(t.Context(), blobRef{name: sum, ticket: "a ticket"})
 		server.Close()
 		if first == nil || err != nil || !bytes.Equal(got, b.data) || b.sent != len(b.data)+repeated {
 			t.Errorf("status %d: got %d bytes after %d were sent: %v, then %v", status, len(got), b.sent, first, err)

@@ -21,12 +21,13 @@ type moduleLoad struct {
 //
 // The end of ctx ends only the caller's wait. A task that waits for a slow load is soon recalled, so
 // a load that ended with its task might never finish.
-func (l *blobStore) load(ctx context.Context, name [32]byte, ticket string) error {
+func (l *blobStore) load(ctx context.Context, ref blobRef) error {
+	name := ref.name
 	l.mu.Lock()
 	m := l.loads[name]
 	switch {
 	case m == nil:
-		m = l.startLoadLocked(ctx, name, ticket)
+		m = l.startLoadLocked(ctx, ref)
 	case m.finished:
 		l.mu.Unlock()
 		return nil
@@ -43,13 +44,14 @@ func (l *blobStore) load(ctx context.Context, name [32]byte, ticket string) erro
 }
 
 // startLoadLocked starts a load in the background. The caller holds mu.
-func (l *blobStore) startLoadLocked(ctx context.Context, name [32]byte, ticket string) *moduleLoad {
+func (l *blobStore) startLoadLocked(ctx context.Context, ref blobRef) *moduleLoad {
+	name := ref.name
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	m := &moduleLoad{cancel: cancel, ready: make(chan struct{})}
 	l.loads[name] = m
 	l.loaders.Go(func() {
 		defer cancel()
-		module, err := l.get(ctx, name, ticket)
+		module, err := l.get(ctx, ref)
 		if err == nil {
 			err = l.cfg.Runner.Load(ctx, name, module)
 		}

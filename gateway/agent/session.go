@@ -237,7 +237,7 @@ func (s *session) runBenchmark(ctx context.Context, c *workerv1.BenchmarkChallen
 		s.gpuBenchmarked.Store(true)
 		run = s.agent.gpuRunner.runBenchmark
 	}
-	if err := s.agent.blobs.load(ctx, module, ""); err != nil {
+	if err := s.agent.blobs.load(ctx, blobRef{name: module}); err != nil {
 		a.Failure = failureText(err)
 	} else if onGPU || !c.GetPrepare() {
 		r, err := run(ctx, t)

@@ -11,7 +11,7 @@ import (
 
 // shared describes the data that is placed before a task's input, or returns nil if there is none.
 // The data is downloaded only when a sandbox needs it.
-func (l *blobStore) shared(list []*workerv1.SharedData) *sandbox.Shared {
+func (l *blobStore) shared(list []*workerv1.SharedData, mirrors []string) *sandbox.Shared {
 	if len(list) == 0 {
 		return nil
 	}
@@ -22,7 +22,9 @@ func (l *blobStore) shared(list []*workerv1.SharedData) *sandbox.Shared {
 	x.Load = func(ctx context.Context) iter.Seq2[[]byte, error] {
 		return func(yield func([]byte, error) bool) {
 			for _, b := range list {
-				part, err := l.get(ctx, [32]byte(b.GetSha256()), b.GetTicket())
+				part, err := l.get(ctx, blobRef{
+					name: [32]byte(b.GetSha256()), size: b.GetSize(), ticket: b.GetTicket(), mirrors: mirrors, mirrorTicket: b.GetMirrorTicket(),
+				})
 				if !yield(part, err) || err != nil {
 					return
 				}

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -143,9 +144,10 @@ func (tt *taskTable) run(ctx context.Context, it *heldTask) (_ Result, began tim
 		Timeout: time.Duration(m.GetExecutionTimeoutMs()) * time.Millisecond,
 	}
 	blobs := tt.agent.blobs
-	t.Shared = blobs.shared(m.GetShared())
+	t.Shared = blobs.shared(m.GetShared(), m.GetMirrors())
+	module := blobRef{name: t.Module, ticket: m.GetModuleTicket(), mirrors: m.GetMirrors(), mirrorTicket: m.GetModuleMirrorTicket()}
 	for retried := false; ; retried = true {
-		if err := blobs.load(ctx, t.Module, m.GetModuleTicket()); err != nil {
+		if err := blobs.load(ctx, module); err != nil {
 			return Result{}, began, err
 		}
 		began = time.Now()
@@ -158,6 +160,23 @@ func (tt *taskTable) run(ctx context.Context, it *heldTask) (_ Result, began tim
 			tt.agent.cfg.Dishonesty(t, &r)
 		}
 		return r, began, err
+	}
+}
+
+// reportDownload tells the orchestrator that a task waits for the named blob, if one does.
+func (tt *taskTable) reportDownload(name [32]byte) {
+	tt.mu.Lock()
+	defer tt.mu.Unlock()
+	if tt.session == nil {
+		return
+	}
+	for token, it := range tt.byToken {
+		m := it.assign
+		if it.result == nil && ([32]byte(m.GetModule()) == name || slices.Contains(sharedHashes(m.GetShared()), name)) {
+			progress := &workerv1.TaskProgress{Token: token, Downloading: true}
+			tt.session.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskProgress{TaskProgress: progress}})
+			return
+		}
 	}
 }
 

@@ -14,6 +14,8 @@ import (
 	"path"
 	"strings"
 	"sync"
+
+	"github.com/shardy-network/orchestrator/gateway/x/mirror"
 )
 
 // ErrUnknown means that the orchestrator has no record of a worker, or does not keep records.
@@ -28,12 +30,14 @@ type Record struct {
 	Lost         uint64 `json:"lost"`
 }
 
-// Config configures the page. Every field is required.
+// Config configures the page. Every field except Mirrors is required.
 type Config struct {
 	// Style is the dashboard's style sheet, and Mark is its logo in SVG format.
 	Style, Mark []byte
 	// Record looks up a worker by its public key. It returns ErrUnknown if there is no such worker.
 	Record func(ctx context.Context, key []byte) (Record, error)
+	// Mirrors lists the base URLs of the mirrors from which the page may download.
+	Mirrors []string
 }
 
 // ErrConfig is wrapped by the errors that New returns.
@@ -64,6 +68,7 @@ const RecordPath = Path + "/record"
 // Page is the http.Handler for Path and the paths below it.
 type Page struct {
 	cfg        Config
+	policy     string // pagePolicy with the mirrors
 	mux        *http.ServeMux
 	html       *template.Template
 	addSamples func()          // adds the GPU self-test samples on the first request; they are slow to generate
@@ -89,6 +94,15 @@ const (
 	threadPolicy = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'"
 )
 
+// policyWith returns a pagePolicy that also permits downloads from the mirrors.
+func policyWith(mirrors []string) string {
+	sources := []string{"connect-src 'self'"}
+	for _, base := range mirrors {
+		sources = append(sources, base+mirror.Path)
+	}
+	return strings.Replace(pagePolicy, sources[0], strings.Join(sources, " "), 1)
+}
+
 const maxLookups = 16
 
 // New returns the handler for the page.
@@ -96,7 +110,10 @@ func New(cfg Config) (*Page, error) {
 	if len(cfg.Style) == 0 || len(cfg.Mark) == 0 || cfg.Record == nil {
 		return nil, fmt.Errorf("%w: Style, Mark and Record are required", ErrConfig)
 	}
-	p := &Page{cfg: cfg, mux: http.NewServeMux(), files: map[string]file{}, lookups: make(chan struct{}, maxLookups)}
+	if err := mirror.Check(cfg.Mirrors); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+	}
+	p := &Page{cfg: cfg, policy: policyWith(cfg.Mirrors), mux: http.NewServeMux(), files: map[string]file{}, lookups: make(chan struct{}, maxLookups)}
 	const script, style = "text/javascript; charset=utf-8", "text/css; charset=utf-8"
 	p.urls = urls{
 		Mark: p.add("mark.svg", "image/svg+xml", pagePolicy, cfg.Mark), Style: p.add("style.css", style, pagePolicy, cfg.Style),
@@ -135,7 +152,7 @@ func compress(data []byte) []byte {
 func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.addSamples()
 	h := w.Header()
-	h.Set("Content-Security-Policy", pagePolicy)
+	h.Set("Content-Security-Policy", p.policy)
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Referrer-Policy", "same-origin")
 	h.Set("X-Frame-Options", "DENY")

@@ -258,7 +258,7 @@ func TestBlobDownloadNeedsAuthorization(t *testing.T) {
 		}
 	}
 	res := get("root", name, "")
-	if res.ContentLength != 7 || res.Header.Get("Etag") != `"`+name+`"` || !strings.Contains(res.Header.Get("Cache-Control"), "private, max-age=31536000, immutable") {
+	if res.ContentLength != 7 || res.Header.Get("Etag") != `"`+name+`"` || !strings.Contains(res.Header.Get("Cache-Control"), "private, no-store") {
 		t.Errorf("headers %v", res.Header)
 	}
 	if got := get("root", name, res.Header.Get("Etag")).StatusCode; got != http.StatusNotModified {

@@ -3,13 +3,8 @@ package operator
 import (
 	"cmp"
 	"context"
-	"encoding/hex"
-	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"strconv"
-	"strings"
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
@@ -159,109 +154,4 @@ func readEnd(content io.Reader) error {
 		return fmt.Errorf("%w: it is %d bytes longer than the log says", blobs.ErrCorrupt, extra)
 	}
 	return err
-}
-
-// mayFetch authorises a download of a blob by its hash. Modules are public unless pools protect them.
-// Those modules and a job's shared data require the ticket that a worker receives with its task, and
-// everything else is restricted to admins and operators. Clients use DownloadResult for the results
-// of their jobs instead.
-func (a *API) mayFetch(sum [32]byte, r *http.Request) (public bool, status int, err error) {
-	if t := r.URL.Query().Get("ticket"); t != "" && a.deps.Ticket != nil && a.deps.Ticket(sum, t) {
-		return false, 0, nil
-	}
-	module := a.modules.admitted(sum[:])
-	if module && (a.deps.PublicModule == nil || a.deps.PublicModule(r.Context(), sum)) || a.deps.Public != nil && a.deps.Public(sum) {
-		return true, 0, nil
-	}
-	c, status, err := a.auth.identifyHTTP(r)
-	if err != nil {
-		return false, status, err
-	}
-	if !c.hasRole(staff) && (!module || !a.mayReadModule(r.Context(), c, sum)) {
-		return false, http.StatusForbidden, errRole
-	}
-	if c.limit != nil && !c.limit.Allow() {
-		return false, http.StatusTooManyRequests, errRate
-	}
-	return false, 0, nil
-}
-
-func (a *API) serveBlob(w http.ResponseWriter, r *http.Request) {
-	name, err := hex.DecodeString(r.PathValue("sha256"))
-	if err != nil || len(name) != 32 {
-		http.Error(w, "the blob name must be a SHA-256 hash in hexadecimal", http.StatusBadRequest)
-		return
-	}
-	sum := [32]byte(name)
-	public, status, err := a.mayFetch(sum, r)
-	if err != nil {
-		if status == http.StatusUnauthorized {
-			w.Header().Set("WWW-Authenticate", "Bearer")
-		}
-		http.Error(w, err.Error(), status)
-		return
-	}
-	content, size, err := a.deps.Blobs.Open(r.Context(), sum)
-	if errors.Is(err, blobs.ErrCorrupt) {
-		http.Error(w, "the content is damaged in the blob store; upload it again", http.StatusInternalServerError)
-		return
-	}
-	if errors.Is(err, blobs.ErrNotFound) {
-		http.Error(w, "no such content", http.StatusNotFound)
-		return
-	}
-	if err != nil {
-		_ = toConnect(err) // logs the error if it is internal
-		http.Error(w, "the blob store is unavailable", http.StatusServiceUnavailable)
-		return
-	}
-	defer content.Close()
-	etag := `"` + hex.EncodeToString(name) + `"`
-	h := w.Header()
-	h.Set("ETag", etag)
-	h.Set("Cache-Control", cacheControl(public))
-	h.Set("Content-Type", "application/octet-stream")
-	h.Set("X-Content-Type-Options", "nosniff")
-	h.Set("Content-Security-Policy", "sandbox; default-src 'none'")
-	if r.Header.Get("If-None-Match") == etag {
-		w.WriteHeader(http.StatusNotModified)
-		return
-	}
-	h.Set("Accept-Ranges", "bytes")
-	from, part := parseResumeRange(r.Header.Get("Range"), size)
-	h.Set("Content-Length", strconv.FormatInt(size-from, 10))
-	if part {
-		h.Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", from, size-1, size))
-		w.WriteHeader(http.StatusPartialContent)
-	}
-	if r.Method == http.MethodHead {
-		return
-	}
-	// A truncated or corrupt download must not look complete, so a short or failed copy aborts the
-	// connection.
-	if n, err := io.CopyN(io.Discard, content, from); err != nil || n != from {
-		panic(http.ErrAbortHandler)
-	}
-	if n, err := io.Copy(w, content); err != nil || n != size-from {
-		panic(http.ErrAbortHandler)
-	}
-}
-
-// parseResumeRange parses a Range header of the form "bytes=N-", which resumes an interrupted
-// download. For any other range it returns false, and the whole blob is served.
-func parseResumeRange(header string, size int64) (from int64, part bool) {
-	text, ok := strings.CutPrefix(header, "bytes=")
-	text, open := strings.CutSuffix(text, "-")
-	from, err := strconv.ParseInt(text, 10, 64)
-	if !ok || !open || err != nil || from < 0 || from >= size {
-		return 0, false
-	}
-	return from, true
-}
-
-func cacheControl(public bool) string {
-	if public {
-		return "public, max-age=31536000, immutable"
-	}
-	return "private, max-age=31536000, immutable"
 }

@@ -134,6 +134,8 @@ type Deps struct {
 	// Ticket reports whether a ticket authorises a download of the blob. Workers receive tickets
 	// with their tasks. Optional.
 	Ticket func(sum [32]byte, ticket string) bool
+	// MirrorTicket is like Ticket, for downloads by mirrors, which may cache the blob. Optional.
+	MirrorTicket func(sum [32]byte, ticket string) bool
 	// Ledger is the ledger that is shared with other orchestrators. Optional: without it,
 	// LedgerService returns CodeUnimplemented.
 	Ledger Ledger

@@ -38,11 +38,12 @@ func (c *counter) acquireN(n int64) bool {
 func (c *counter) releaseN(n int64) { c.n.Add(-n) }
 
 // limitConcurrency limits the number of concurrent requests and the time for reading a body and for
-// each write. Streams have a separate limit, so that they cannot starve unary calls. Requests for
+// each write. Streams and blobs have separate limits, so that they cannot starve unary calls. Requests for
 // public procedures go to the anonymous handler, which has its own limits, so that they cannot use
 // up the capacity for callers with tokens.
 func limitConcurrency(cfg Config, anonymous, next http.Handler) http.Handler {
 	unary, streams := newCounter(cfg.MaxRequests), newCounter(cfg.MaxStreams)
+	downloads := newCounter(maxDownloads)
 	refusal := connect.NewErrorWriter()
 	anonymous, next = withIOTimeouts(cfg, anonymous), withIOTimeouts(cfg, next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -53,6 +54,8 @@ func limitConcurrency(cfg Config, anonymous, next http.Handler) http.Handler {
 			return
 		case streaming[r.URL.Path] || isOutputPath(r.URL.Path):
 			slots, full = streams, errStreams
+		case isBlobPath(r.URL.Path):
+			slots = downloads
 		}
 		if !slots.acquire() {
 			refuseEarly(refusal, w, r, full)

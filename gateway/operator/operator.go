@@ -31,6 +31,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
+	"github.com/shardy-network/orchestrator/gateway/operator/internal/gzipcache"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -61,6 +62,7 @@ type API struct {
 	scans       semaphore // limits scans of blocks and accounts
 	checks      semaphore // limits signature checks of transactions
 	proofs      semaphore
+	compressed  *gzipcache.Cache
 
 	storedModules *lru.Cache[[32]byte, uint64] // the generation in which each was last found in the store
 
@@ -133,7 +135,7 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 		scans: make(semaphore, maxScans), checks: make(semaphore, maxChecks), proofs: make(semaphore, maxProofs),
 		hub: newHub(cfg.WatchQueue), modules: newModuleIndex(), policies: &policyCache{},
 		tenants: newTenantCache(), validKeys: newLRU[[32]byte, uint64](maxValidKeys),
-		failures: newLRU[string, *sharedView](maxSharedViews),
+		failures: newLRU[string, *sharedView](maxSharedViews), compressed: gzipcache.New(compressedBytes),
 	}
 	a.owners = ownership.New(deps.Log, deps.Orchestrator, holdingsOf(deps), a.generation)
 	a.history = historyID(deps.Restore)
@@ -167,7 +169,7 @@ func (a *API) load(ctx context.Context) error {
 
 // Paths returns the patterns of all routes that the API serves, for mounting it on a larger mux.
 func Paths() []string {
-	paths := []string{"/grpc.health.v1.Health/", "GET /blob/{sha256}", outputRoute, "GET /healthz", "GET /readyz"}
+	paths := []string{"/grpc.health.v1.Health/", "GET /blob/{sha256}", mirrorRoute, outputRoute, "GET /healthz", "GET /readyz"}
 	for _, s := range services {
 		paths = append(paths, "/"+s+"/")
 	}
@@ -226,6 +228,7 @@ func (a *API) routes() http.Handler {
 	mux.Handle(op.NewLedgerServiceHandler(a, append(opts, connect.WithReadMaxBytes(maxLedgerRequestBytes))...))
 	mux.Handle(grpchealth.NewHandler(healthChecker{a}, strictDecoding, connect.WithReadMaxBytes(4096)))
 	mux.HandleFunc("GET /blob/{sha256}", a.serveBlob)
+	mux.HandleFunc(mirrorRoute, a.serveBlob)
 	mux.HandleFunc(outputRoute, a.serveOutput)
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", a.serveReady)

@@ -63,7 +63,7 @@ func (c requestCounts) label(path string) string {
 		return procedure
 	case ok:
 		return "unknown"
-	case strings.HasPrefix(path, "/blob/"):
+	case isBlobPath(path):
 		return "blob"
 	case isOutputPath(path):
 		return "output"

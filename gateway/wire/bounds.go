@@ -139,6 +139,7 @@ func checkFromOrchestrator(m *workerv1.FromOrchestrator) error {
 		b.atMost(len(k.TaskAssign.GetJob()), maxName, "job")
 		b.size(len(k.TaskAssign.GetModule()), sumSize, "module")
 		b.atMost(len(k.TaskAssign.GetModuleTicket()), maxName, "module_ticket")
+		b.atMost(len(k.TaskAssign.GetModuleMirrorTicket()), maxName, "module_mirror_ticket")
 		b.size(len(k.TaskAssign.GetInputSha256()), sumSize, "input_sha256")
 		b.check(k.TaskAssign.GetInputOffset() <= k.TaskAssign.GetInputSize(), "input_offset")
 		b.atMost(len(k.TaskAssign.GetOutput().GetShape()), maxShape, "shape")
@@ -146,6 +147,7 @@ func checkFromOrchestrator(m *workerv1.FromOrchestrator) error {
 		for _, x := range k.TaskAssign.GetShared() {
 			b.size(len(x.GetSha256()), sumSize, "shared")
 			b.atMost(len(x.GetTicket()), maxName, "ticket")
+			b.atMost(len(x.GetMirrorTicket()), maxName, "mirror_ticket")
 		}
 	case *workerv1.FromOrchestrator_TaskCancel:
 		b.atMost(len(k.TaskCancel.GetTokens()), MaxTokens, "tokens")

@@ -33,6 +33,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
+	"github.com/shardy-network/orchestrator/gateway/x/download"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/node"
 	"github.com/shardy-network/orchestrator/mesh/settlement"
@@ -340,7 +341,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 	}
 	deps := operator.Deps{
 		Orchestrator: o.host, Log: o.history(), Blobs: o.gate.Store(), Deleter: o.deleter, Catalogue: catalogue{o}, Counts: catalogue{o},
-		Trial: trial{box}, Public: o.isPublicModule, Ticket: o.gateway.Honours, Status: o.status, Ready: o.ready,
+		Trial: trial{box}, Public: o.isPublicModule, Ticket: o.gateway.Honours, MirrorTicket: o.gateway.HonoursMirror, Status: o.status, Ready: o.ready,
 		Address: o.gateway.AddressOf, Expect: o.gateway.Expect, Rules: o.host.Rules, Tenants: o.tenants, Quotas: o.quotas,
 		Pools: o.pools, PublicModule: o.servesModule, Runtimes: o.cfg.Runtimes, Referees: len(o.cfg.Door.Referees),
 		Live: func(key []byte) (operator.Live, bool) {
@@ -417,6 +418,7 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 		}
 	}
 	o.server = operator.NewServer(mux)
+	o.server.ConnContext = download.ConnContext
 	o.onClose(o.server.Close)
 	return nil
 }

@@ -11,7 +11,7 @@ export const enum BenchmarkKind { GPU = 3 }
 export const enum Refusal { ProfileInvalid = 1, Banned = 6 }
 
 /** Shared describes data that many tasks share. It is placed before each task's input. */
-export interface Shared { sha256: Bytes; size: number; ticket: string }
+export interface Shared { sha256: Bytes; size: number; ticket: string; mirrorTicket: string }
 
 /** Assign describes a task. The input follows as a separate message. */
 export interface Assign {
@@ -21,6 +21,8 @@ export interface Assign {
   slot: number;
   module: Bytes;
   moduleTicket: string; // empty unless the worker is a member of a pool
+  mirrors: string[]; // base URLs
+  moduleMirrorTicket: string;
   inputSum: Bytes;
   inputSize: number;
   fuel: bigint;
@@ -117,7 +119,8 @@ function assign(m: Message): Assign {
   return {
     kind: "assign", token: m.uint64(1), job: m.text(2), slot: m.uint32(3), module: m.bytes(5, 32), moduleTicket: m.text(16), inputSum: m.bytes(6, 32),
     inputSize: m.size(7), fuel: m.uint64(8), dtype: output.uint32(1), shape: output.repeated(2), maxOutput: output.size(4) || defaultMaxOutput,
-    timeout: m.uint32(12), shared: m.messages(14).map((s) => ({ sha256: s.bytes(1, 32), size: s.size(2), ticket: s.text(3) })),
+    timeout: m.uint32(12), shared: m.messages(14).map((s) => ({ sha256: s.bytes(1, 32), size: s.size(2), ticket: s.text(3), mirrorTicket: s.text(4) })),
+    mirrors: m.texts(17), moduleMirrorTicket: m.text(18),
   };
 }
 
@@ -144,6 +147,7 @@ export const outgoing = {
     encode([4, encode([1, nonce], [2, r.digest], [3, r.fuel], [4, r.failure], [5, r.output])]),
   credits: (n: number) => encode([5, encode([1, n])]),
   ack: (tokens: bigint[]) => encode([6, encode([1, packVarints(tokens)])]),
+  downloading: (token: bigint) => encode([7, encode([1, token], [3, 1])]),
   result: (a: Assign, r: Result, sum: Bytes, attestation: Bytes, queued = 0, offset = 0) => encode([8, encode(
     [1, a.token], [2, r.status], [3, r.fuel], [4, sum], [5, r.output.length],
     [6, r.status === Status.OK && a.dtype ? a.dtype : undefined],

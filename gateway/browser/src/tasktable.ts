@@ -90,7 +90,11 @@ export class TaskTable {
     let started = arrived;
     this.waiting.set(task, arrived);
     try {
-      const [module, shared] = await Promise.all([this.blobs.module(a.module, a.moduleTicket), this.blobs.shared(a.shared)]);
+      const options = { mirrors: a.mirrors, onProgress: this.reportDownload };
+      const [module, shared] = await Promise.all([
+        this.blobs.module(a.module, { ...options, ticket: a.moduleTicket, mirrorTicket: a.moduleMirrorTicket }),
+        this.blobs.shared(a.shared, options),
+      ]);
       if (!isCurrent()) return;
       const request = { module, shared, input, fuel: a.fuel, maxOutput: a.maxOutput };
       const runOn = async <T>(backend: { run(r: Run, timeout: number, onStart: () => void): { result: Promise<T>; stop: () => void } }) => {
@@ -130,6 +134,15 @@ export class TaskTable {
     this.report(task);
     this.onChange();
   }
+
+  /** reportDownload tells the orchestrator that a task waits for the named blob, if one does. */
+  private readonly reportDownload = (name: Bytes): void => {
+    for (const { assign: a } of this.waiting.keys()) {
+      if (!bytesEqual(a.module, name) && !a.shared.some((s) => bytesEqual(s.sha256, name))) continue;
+      this.sender?.send(outgoing.downloading(a.token));
+      return;
+    }
+  };
 
   /** report sends a task's result or failure, if it has one. Without a connection, attach does so later. */
   private report(task: Task, offset = 0): void {

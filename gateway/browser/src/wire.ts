@@ -142,11 +142,11 @@ export class Message {
   }
 
   text(field: number): string {
-    try {
-      return decoder.decode(this.bytes(field));
-    } catch {
-      throw new Malformed(`field ${field} is not valid UTF-8`);
-    }
+    return decodeText(field, this.bytes(field));
+  }
+
+  texts(field: number): string[] {
+    return this.all<Bytes>(field, isBytes).map((b) => decodeText(field, b));
   }
 
   message(field: number): Message {
@@ -155,6 +155,14 @@ export class Message {
 
   messages(field: number): Message[] {
     return this.all<Bytes>(field, isBytes).map((b) => new Message(b));
+  }
+}
+
+function decodeText(field: number, data: Bytes): string {
+  try {
+    return decoder.decode(data);
+  } catch {
+    throw new Malformed(`field ${field} is not valid UTF-8`);
   }
 }
 

@@ -18,6 +18,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -92,7 +93,7 @@ func startProxied(t *testing.T) *proxied {
 	source.StartTLS()
 	t.Cleanup(source.Close)
 	addr := site.FreeAddress(t)
-	certificate := startNginx(s, addr, source.TLS.Certificates[0])
+	certificate := startNginx(s, "nginx.conf", addr, source.TLS.Certificates[0], "127.0.0.1:7420", s.Addr)
 	p := &proxied{Site: s, url: "https://" + addr, token: created.Secret, anonymous: source.Client()}
 	t.Setenv("SSL_CERT_FILE", certificate) // The workers and commands inherit it.
 	p.env = []string{"SHARDY_ADDRESS=" + p.url, "SHARDY_TOKEN=" + p.token}
@@ -118,21 +119,23 @@ func (b bearer) RoundTrip(r *http.Request) (*http.Response, error) {
 	return b.next.RoundTrip(r)
 }
 
-// startNginx runs nginx.conf with other addresses and paths, and returns the path of the certificate.
-func startNginx(s *site.Site, addr string, pair tls.Certificate) string {
+// startNginx runs a file of docs/deploy with other addresses and paths, and returns the path of the certificate.
+// replace holds further pairs of old and new text.
+func startNginx(s *site.Site, file, addr string, pair tls.Certificate, replace ...string) string {
 	key, err := x509.MarshalPKCS8PrivateKey(pair.PrivateKey)
 	s.Must(err)
 	certificate := s.WriteFile("fullchain.pem", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: pair.Certificate[0]}))
-	server, err := os.ReadFile(deployDir + "/nginx.conf")
+	server, err := os.ReadFile(filepath.Join(deployDir, file))
 	s.Must(err)
-	const live = "/etc/letsencrypt/live/shardy.example/"
+	live := string(regexp.MustCompile(`/etc/letsencrypt/live/.*/`).Find(server))
 	config := `daemon off; master_process off; pid nginx.pid; events {}
 http {
 	client_body_temp_path temp; proxy_temp_path temp; fastcgi_temp_path temp; uwsgi_temp_path temp; scgi_temp_path temp;
 	access_log off;
 `
-	config += strings.NewReplacer("127.0.0.1:7420", s.Addr, "listen 443", "listen "+addr, "/var/log/nginx/", "access-", live+"fullchain.pem", certificate,
-		live+"privkey.pem", s.WriteFile("privkey.pem", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))).Replace(string(server)) + "}\n"
+	replace = append(replace, "listen 443", "listen "+addr, "/var/log/nginx/", "access-", live+"fullchain.pem", certificate,
+		live+"privkey.pem", s.WriteFile("privkey.pem", pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))
+	config += strings.NewReplacer(replace...).Replace(string(server)) + "}\n"
 
 	nginx := exec.CommandContext(s.Context(), "nginx", "-p", s.LogDir, "-e", filepath.Join(s.LogDir, "nginx.log"), "-c", s.WriteFile("nginx.conf", []byte(config)))
 	s.Must(nginx.Start())

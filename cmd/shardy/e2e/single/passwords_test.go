@@ -24,6 +24,7 @@ func TestPasswordsInURLsAreNotPrinted(t *testing.T) {
 		serve + "--blob-url s3://ann:hunter2/@bucket",
 		serve + "--blob-url file://ann:hunter2@HOST/blobs",
 		serve + "--traces-endpoint ftp://ann:hunter2@HOST",
+		serve + "--mirror https://ann:hunter2@HOST",
 		serve + "--worker-origin https://ann:hunter2@HOST",
 		serve + "--mesh --mesh-bootstrap ann:hunter2@HOST",
 		serve + "--print-config --mesh --mesh-bootstrap http://ann:hunter2@HOST --traces-endpoint ann:hunter2@HOST",

@@ -1473,9 +1473,13 @@ type TaskAssign struct {
 	// the size of Proof.partial_input. input_size and input_sha256 describe the whole input.
 	InputOffset uint64 `protobuf:"varint,15,opt,name=input_offset,json=inputOffset,proto3" json:"input_offset,omitempty"`
 	// Set for a member of a pool, which fetches the module from GET /blob/{sha256}?ticket={module_ticket}.
-	ModuleTicket  string `protobuf:"bytes,16,opt,name=module_ticket,json=moduleTicket,proto3" json:"module_ticket,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ModuleTicket string `protobuf:"bytes,16,opt,name=module_ticket,json=moduleTicket,proto3" json:"module_ticket,omitempty"`
+	// Base URLs of up to 4 mirrors, which may have the module and the shared data at
+	// GET {mirror}/mirror/{sha256}?ticket={mirror_ticket}. Never set for the work of a pool.
+	Mirrors            []string `protobuf:"bytes,17,rep,name=mirrors,proto3" json:"mirrors,omitempty"`
+	ModuleMirrorTicket string   `protobuf:"bytes,18,opt,name=module_mirror_ticket,json=moduleMirrorTicket,proto3" json:"module_mirror_ticket,omitempty"` // The module's mirror_ticket.
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *TaskAssign) Reset() {
@@ -1620,12 +1624,27 @@ func (x *TaskAssign) GetModuleTicket() string {
 	return ""
 }
 
+func (x *TaskAssign) GetMirrors() []string {
+	if x != nil {
+		return x.Mirrors
+	}
+	return nil
+}
+
+func (x *TaskAssign) GetModuleMirrorTicket() string {
+	if x != nil {
+		return x.ModuleMirrorTicket
+	}
+	return ""
+}
+
 // SharedData is content that many tasks have in common.
 type SharedData struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sha256        []byte                 `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"` // The content is available at GET /blob/{sha256}?ticket={ticket}.
 	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
-	Ticket        string                 `protobuf:"bytes,3,opt,name=ticket,proto3" json:"ticket,omitempty"` // Authorises the download. Valid for at least a day.
+	Ticket        string                 `protobuf:"bytes,3,opt,name=ticket,proto3" json:"ticket,omitempty"`                                 // Authorises the download. Valid for at least a day.
+	MirrorTicket  string                 `protobuf:"bytes,4,opt,name=mirror_ticket,json=mirrorTicket,proto3" json:"mirror_ticket,omitempty"` // See TaskAssign.mirrors. No other ticket may be sent to a mirror.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1681,6 +1700,13 @@ func (x *SharedData) GetTicket() string {
 	return ""
 }
 
+func (x *SharedData) GetMirrorTicket() string {
+	if x != nil {
+		return x.MirrorTicket
+	}
+	return ""
+}
+
 type TaskAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tokens        []uint64               `protobuf:"varint,1,rep,packed,name=tokens,proto3" json:"tokens,omitempty"`
@@ -1726,9 +1752,12 @@ func (x *TaskAck) GetTokens() []uint64 {
 }
 
 type TaskProgress struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`       // The attempt's fencing token.
-	Permille      uint32                 `protobuf:"varint,2,opt,name=permille,proto3" json:"permille,omitempty"` // Progress in thousandths, from 0 to 1000. It is only displayed.
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Token    uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`       // The attempt's fencing token.
+	Permille uint32                 `protobuf:"varint,2,opt,name=permille,proto3" json:"permille,omitempty"` // Progress in thousandths, from 0 to 1000. It is only displayed.
+	// The worker is downloading the task's module or shared data, and permille is ignored. Sent every
+	// second, it extends the deadlines of the worker's tasks for a limited time.
+	Downloading   bool `protobuf:"varint,3,opt,name=downloading,proto3" json:"downloading,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1775,6 +1804,13 @@ func (x *TaskProgress) GetPermille() uint32 {
 		return x.Permille
 	}
 	return 0
+}
+
+func (x *TaskProgress) GetDownloading() bool {
+	if x != nil {
+		return x.Downloading
+	}
+	return false
 }
 
 type TaskResult struct {
@@ -2508,7 +2544,7 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\areceipt\x18\x04 \x01(\fR\areceipt\x12\"\n" +
 	"\rretry_after_s\x18\x05 \x01(\rR\vretryAfterS\"#\n" +
 	"\aCredits\x12\x18\n" +
-	"\acredits\x18\x01 \x01(\rR\acredits\"\xc2\x04\n" +
+	"\acredits\x18\x01 \x01(\rR\acredits\"\x8e\x05\n" +
 	"\n" +
 	"TaskAssign\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x10\n" +
@@ -2529,17 +2565,21 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x05proof\x18\r \x01(\v2\x1a.shardy.event.v1.ProofSpecR\x05proof\x124\n" +
 	"\x06shared\x18\x0e \x03(\v2\x1c.shardy.worker.v1.SharedDataR\x06shared\x12!\n" +
 	"\finput_offset\x18\x0f \x01(\x04R\vinputOffset\x12#\n" +
-	"\rmodule_ticket\x18\x10 \x01(\tR\fmoduleTicket\"P\n" +
+	"\rmodule_ticket\x18\x10 \x01(\tR\fmoduleTicket\x12\x18\n" +
+	"\amirrors\x18\x11 \x03(\tR\amirrors\x120\n" +
+	"\x14module_mirror_ticket\x18\x12 \x01(\tR\x12moduleMirrorTicket\"u\n" +
 	"\n" +
 	"SharedData\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x04R\x04size\x12\x16\n" +
-	"\x06ticket\x18\x03 \x01(\tR\x06ticket\"!\n" +
+	"\x06ticket\x18\x03 \x01(\tR\x06ticket\x12#\n" +
+	"\rmirror_ticket\x18\x04 \x01(\tR\fmirrorTicket\"!\n" +
 	"\aTaskAck\x12\x16\n" +
-	"\x06tokens\x18\x01 \x03(\x04R\x06tokens\"@\n" +
+	"\x06tokens\x18\x01 \x03(\x04R\x06tokens\"b\n" +
 	"\fTaskProgress\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1a\n" +
-	"\bpermille\x18\x02 \x01(\rR\bpermille\"\xb1\x03\n" +
+	"\bpermille\x18\x02 \x01(\rR\bpermille\x12 \n" +
+	"\vdownloading\x18\x03 \x01(\bR\vdownloading\"\xb1\x03\n" +
 	"\n" +
 	"TaskResult\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x125\n" +

@@ -21,7 +21,7 @@ import (
 // JobCommand returns "shardy job".
 func JobCommand(a *core.App) *cobra.Command {
 	c := &cobra.Command{Use: "job", Short: "Submit and manage individual jobs"}
-	c.AddCommand(jobSubmit(a), jobList(a), jobDescribe(a), jobWatch(a), jobCancel(a), jobDelete(a), jobExplain(a), jobResult(a))
+	c.AddCommand(jobSubmit(a), jobList(a), jobDescribe(a), jobWatch(a), jobCancel(a), jobDelete(a), jobExplain(a), jobResult(a), jobMirror(a))
 	return c
 }
 

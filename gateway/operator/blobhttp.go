@@ -1,0 +1,202 @@
+package operator
+
+import (
+	"bytes"
+	"context"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/gateway/x/download"
+	"github.com/shardy-network/orchestrator/gateway/x/mirror"
+)
+
+const (
+	mirrorRoute = "GET " + mirror.Path + "{sha256}"
+
+	// maxDownloads limits the concurrent requests for blobs, most of which may be waiting for their turn.
+	maxDownloads = 1 << 15
+	// compressedBytes limits the memory for compressed blobs.
+	compressedBytes = 256 << 20
+	// compressTimeout limits the time for reading a blob that is to be compressed.
+	compressTimeout = 10 * time.Second
+)
+
+// blobAccess is the reason why a request may have a blob.
+type blobAccess int
+
+const (
+	accessByToken blobAccess = iota
+	accessByTicket
+	accessByMirrorTicket
+	accessPublic
+)
+
+func (b blobAccess) cacheControl() string {
+	switch b {
+	case accessPublic:
+		return "public, max-age=31536000, immutable"
+	case accessByMirrorTicket: // The age limits how long a mirror serves deleted content.
+		return "public, max-age=86400, immutable"
+	}
+	return "private, no-store"
+}
+
+func isBlobPath(path string) bool {
+	return strings.HasPrefix(path, "/blob/") || strings.HasPrefix(path, mirror.Path)
+}
+
+// mayFetch authorises a download of a blob by its hash. Modules are public unless pools protect them.
+// Those modules and a job's shared data require the ticket that a worker receives with its task, and
+// everything else is restricted to admins and operators. Clients use DownloadResult for the results
+// of their jobs instead.
+func (a *API) mayFetch(sum [32]byte, r *http.Request) (_ blobAccess, status int, err error) {
+	if t := r.URL.Query().Get("ticket"); t != "" && a.deps.Ticket != nil && a.deps.Ticket(sum, t) {
+		return accessByTicket, 0, nil
+	}
+	module := a.modules.admitted(sum[:])
+	if module && (a.deps.PublicModule == nil || a.deps.PublicModule(r.Context(), sum)) || a.deps.Public != nil && a.deps.Public(sum) {
+		return accessPublic, 0, nil
+	}
+	c, status, err := a.auth.identifyHTTP(r)
+	if err != nil {
+		return accessByToken, status, err
+	}
+	if !c.hasRole(staff) && (!module || !a.mayReadModule(r.Context(), c, sum)) {
+		return accessByToken, http.StatusForbidden, errRole
+	}
+	if c.limit != nil && !c.limit.Allow() {
+		return accessByToken, http.StatusTooManyRequests, errRate
+	}
+	return accessByToken, 0, nil
+}
+
+// mayMirror authorises a download by a mirror. It ignores tokens and other tickets, so that no request can
+// bring an input, an output or the content of a pool into a mirror's cache.
+func (a *API) mayMirror(sum [32]byte, r *http.Request) (_ blobAccess, status int, err error) {
+	if a.deps.MirrorTicket == nil || !a.deps.MirrorTicket(sum, r.URL.Query().Get("ticket")) {
+		return accessByMirrorTicket, http.StatusForbidden, errors.New("the request has no valid mirror ticket, or mirrors are not in use")
+	}
+	return accessByMirrorTicket, 0, nil
+}
+
+func (a *API) serveBlob(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Cache-Control", "no-store") // This applies to errors.
+	authorise := a.mayFetch
+	if r.Pattern == mirrorRoute {
+		authorise = a.mayMirror
+		w.Header().Set("Access-Control-Allow-Origin", "*")
+	}
+	name, err := hex.DecodeString(r.PathValue("sha256"))
+	if err != nil || len(name) != 32 {
+		http.Error(w, "the blob name must be a SHA-256 hash in hexadecimal", http.StatusBadRequest)
+		return
+	}
+	sum := [32]byte(name)
+	access, status, err := authorise(sum, r)
+	if err != nil {
+		if status == http.StatusUnauthorized {
+			w.Header().Set("WWW-Authenticate", "Bearer")
+		}
+		http.Error(w, err.Error(), status)
+		return
+	}
+	content, size, err := a.deps.Blobs.Open(r.Context(), sum)
+	if errors.Is(err, blobs.ErrCorrupt) {
+		http.Error(w, "the content is damaged in the blob store; upload it again", http.StatusInternalServerError)
+		return
+	}
+	if errors.Is(err, blobs.ErrNotFound) {
+		http.Error(w, "no such content", http.StatusNotFound)
+		return
+	}
+	if err != nil {
+		_ = toConnect(err) // logs the error if it is internal
+		http.Error(w, "the blob store is unavailable", http.StatusServiceUnavailable)
+		return
+	}
+	defer content.Close()
+	w.Header().Set("Cache-Control", access.cacheControl())
+	w.Header().Add("Vary", "Accept-Encoding")
+	// Only workers download the same blob many times. A range always refers to the plain content.
+	if access != accessByToken && r.Header.Get("Range") == "" && acceptsGzip(r.Header.Get("Accept-Encoding")) {
+		data, release := a.compressedBlob(sum, size)
+		defer release()
+		if data != nil {
+			w.Header().Set("Content-Encoding", "gzip")
+			writeBlob(w, r, fmt.Sprintf(`"%x-gzip"`, sum), bytes.NewReader(data), int64(len(data)))
+			return
+		}
+	}
+	writeBlob(w, r, fmt.Sprintf(`"%x"`, sum), content, size)
+}
+
+// compressedBlob returns the result of gzipcache.Cache.Get. Requests share the compression, so it does not
+// end with one of them.
+func (a *API) compressedBlob(sum [32]byte, size int64) (data []byte, release func()) {
+	ctx, cancel := context.WithTimeout(a.ctx, compressTimeout)
+	defer cancel()
+	return a.compressed.Get(sum, size, func() (io.ReadCloser, error) {
+		content, _, err := a.deps.Blobs.Open(ctx, sum)
+		return content, err
+	})
+}
+
+// acceptsGzip reports whether an Accept-Encoding header names gzip with a weight other than 0.
+func acceptsGzip(header string) bool {
+	for item := range strings.SplitSeq(strings.ReplaceAll(header, " ", ""), ",") {
+		if coding, weight, weighted := strings.Cut(item, ";q="); coding == "gzip" {
+			return !weighted || strings.Trim(weight, "0.") != ""
+		}
+	}
+	return false
+}
+
+// writeBlob answers a request with content of the given size, or with the requested range of it.
+func writeBlob(w http.ResponseWriter, r *http.Request, etag string, content io.Reader, size int64) {
+	h := w.Header()
+	h.Set("ETag", etag)
+	h.Set("Content-Type", "application/octet-stream")
+	h.Set("X-Content-Type-Options", "nosniff")
+	h.Set("Content-Security-Policy", "sandbox; default-src 'none'")
+	if r.Header.Get("If-None-Match") == etag {
+		w.WriteHeader(http.StatusNotModified)
+		return
+	}
+	h.Set("Accept-Ranges", "bytes")
+	from, part := parseResumeRange(r.Header.Get("Range"), size)
+	h.Set("Content-Length", strconv.FormatInt(size-from, 10))
+	if part {
+		h.Set("Content-Range", fmt.Sprintf("bytes %d-%d/%d", from, size-1, size))
+		w.WriteHeader(http.StatusPartialContent)
+	}
+	if r.Method == http.MethodHead {
+		return
+	}
+	// A truncated or corrupt download must not look complete, so a short or failed copy aborts the
+	// connection.
+	if n, err := io.CopyN(io.Discard, content, from); err != nil || n != from {
+		panic(http.ErrAbortHandler)
+	}
+	if n, err := io.Copy(download.Stepwise(w), content); err != nil || n != size-from {
+		panic(http.ErrAbortHandler)
+	}
+}
+
+// parseResumeRange parses a Range header of the form "bytes=N-", which resumes an interrupted
+// download. For any other range it returns false, and the whole blob is served.
+func parseResumeRange(header string, size int64) (from int64, part bool) {
+	text, ok := strings.CutPrefix(header, "bytes=")
+	text, open := strings.CutSuffix(text, "-")
+	from, err := strconv.ParseInt(text, 10, 64)
+	if !ok || !open || err != nil || from < 0 || from >= size {
+		return 0, false
+	}
+	return from, true
+}

@@ -1,0 +1,231 @@
+// Package download shares a server's link among large downloads. While the link is full, the oldest
+// downloads run at full speed and the others wait. A slow or silent reader occupies only as much of the
+// link as it uses.
+//
+// A waiting download receives a few bytes at intervals. Clients and proxies therefore need not know of
+// the queue, and do not time out. The caller limits the number of downloads.
+package download
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"net/netip"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	// TrickleBytes is the amount that a waiting download may send at once.
+	TrickleBytes    = 128
+	trickleInterval = 10 * time.Second
+	stepBytes       = 32 << 10
+
+	// tickInterval is the length of a measurement, and of the time before it in which the sockets'
+	// buffers adapt to the new turns.
+	tickInterval = time.Second
+
+	// A worker fetches shared data in parts, and resumes broken requests. Its next request therefore
+	// takes the position of one that has ended within positionTTL, for up to maxPositionBytes in total.
+	positionTTL      = 15 * time.Second
+	maxPositionBytes = 1 << 30
+)
+
+// A Queue orders downloads. The zero value is ready, and safe for concurrent use.
+type Queue struct {
+	mu       sync.Mutex // guards all fields, and those of the entries
+	entries  map[*Entry]struct{}
+	waiting  []*Entry // in order; may include entries that have left since the last tick
+	vacated  map[netip.Prefix][]position
+	arrivals uint64
+
+	limit     limit
+	free      float64 // unused turns
+	measuring bool
+	bytes     uint64 // sent since the last tick
+}
+
+type position struct {
+	arrival uint64
+	total   uint64 // bytes sent
+	running bool
+	endedAt time.Time
+}
+
+// An Entry is one download. Only Waiting may be called concurrently with its other methods.
+type Entry struct {
+	position
+	queue     *Queue
+	address   netip.Prefix
+	wake      chan struct{} // signalled when running is set
+	trickleAt time.Time     // the earliest time of the next trickle
+
+	rank     int     // the number of older downloads to the same address
+	weight   float64 // see weightOf
+	bytes    uint64  // sent since the last tick
+	measured bool    // it has been running since the last tick
+}
+
+// Join adds a download to the given address. The caller must call Leave.
+func (q *Queue) Join(address netip.Prefix) *Entry {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.entries == nil {
+		q.startLocked()
+	}
+	q.arrivals++
+	e := &Entry{position: position{arrival: q.arrivals}, queue: q, address: address, wake: make(chan struct{}, 1), weight: 1}
+	if old := q.vacated[address]; len(old) > 0 {
+		e.position = old[len(old)-1]
+		q.vacated[address] = old[:len(old)-1]
+	}
+	q.entries[e] = struct{}{}
+	if e.running && q.free > -1 { // Its turn may have been passed on, so it borrows the next one.
+		q.free -= e.weight
+		return e
+	}
+	e.running = false
+	q.waiting = append(q.waiting, e)
+	q.grantLocked()
+	return e
+}
+
+func (q *Queue) startLocked() {
+	q.entries = make(map[*Entry]struct{})
+	q.vacated = make(map[netip.Prefix][]position)
+	q.limit = limit{turns: initialTurns, raised: true}
+	q.free = initialTurns
+	q.measuring = false
+	time.AfterFunc(tickInterval, q.tick)
+}
+
+// Leave ends the download, and passes its turn on.
+func (e *Entry) Leave() {
+	q := e.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	delete(q.entries, e)
+	if e.total < maxPositionBytes {
+		e.endedAt = time.Now()
+		q.vacated[e.address] = append(q.vacated[e.address], e.position)
+	}
+	if e.running {
+		q.free += e.weight
+		q.grantLocked()
+	}
+}
+
+// Waiting reports whether the queue holds the download back.
+func (e *Entry) Waiting() bool {
+	e.queue.mu.Lock()
+	defer e.queue.mu.Unlock()
+	return !e.running
+}
+
+// Next waits until the download may send up to want bytes, and returns how many. The caller must flush
+// an amount of TrickleBytes or less.
+func (e *Entry) Next(ctx context.Context, want int) (int, error) {
+	n := min(want, stepBytes)
+	for !e.take(n) {
+		select {
+		case <-e.wake:
+		case <-time.After(time.Until(e.trickleAt)):
+			e.trickleAt = time.Now().Add(trickleInterval)
+			return min(want, TrickleBytes), nil
+		case <-ctx.Done():
+			return 0, context.Cause(ctx)
+		}
+	}
+	return n, nil
+}
+
+// take counts n bytes as sent, unless the download has to wait.
+func (e *Entry) take(n int) bool {
+	e.queue.mu.Lock()
+	defer e.queue.mu.Unlock()
+	if e.running {
+		e.total += uint64(n)
+		e.bytes += uint64(n)
+		e.queue.bytes += uint64(n)
+	}
+	return e.running
+}
+
+// grantLocked gives the free turns to the first waiting downloads.
+func (q *Queue) grantLocked() {
+	for q.free > 0 && len(q.waiting) > 0 {
+		e := q.waiting[0]
+		q.waiting = q.waiting[1:]
+		if _, present := q.entries[e]; !present {
+			continue
+		}
+		e.running = true
+		q.free -= e.weight
+		select {
+		case e.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// tick begins or ends a measurement. It repeats until the queue is empty.
+func (q *Queue) tick() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.entries) == 0 {
+		q.entries = nil
+		q.vacated = nil
+		q.waiting = nil
+		return
+	}
+	if q.measuring {
+		q.limit = q.limit.next(q.bytes, len(q.waiting) > 0)
+		q.weighLocked()
+		q.reorderLocked()
+		q.expirePositionsLocked()
+	}
+	q.measuring = !q.measuring
+	q.bytes = 0
+	for e := range q.entries {
+		e.bytes = 0
+		e.measured = e.running
+	}
+	time.AfterFunc(tickInterval, q.tick)
+}
+
+func (q *Queue) weighLocked() {
+	var fastest uint64
+	for e := range q.entries {
+		fastest = max(fastest, e.bytes)
+	}
+	for e := range q.entries {
+		if e.measured {
+			e.weight = weightOf(e.bytes, fastest)
+		}
+	}
+}
+
+// reorderLocked assigns all turns again. The first download of every address precedes the second of
+// any, so that one client cannot fill the queue.
+func (q *Queue) reorderLocked() {
+	q.waiting = slices.SortedFunc(maps.Keys(q.entries), func(a, b *Entry) int { return cmp.Compare(a.arrival, b.arrival) })
+	older := make(map[netip.Prefix]int)
+	for _, e := range q.waiting {
+		e.running = false
+		e.rank = older[e.address]
+		older[e.address]++
+	}
+	slices.SortStableFunc(q.waiting, func(a, b *Entry) int { return cmp.Compare(a.rank, b.rank) })
+	q.free = q.limit.turns
+	q.grantLocked()
+}
+
+func (q *Queue) expirePositionsLocked() {
+	for address, positions := range q.vacated {
+		q.vacated[address] = slices.DeleteFunc(positions, func(p position) bool { return time.Since(p.endedAt) > positionTTL })
+		if len(q.vacated[address]) == 0 {
+			delete(q.vacated, address)
+		}
+	}
+}

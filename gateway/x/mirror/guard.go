@@ -1,0 +1,124 @@
+package mirror
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"net/url"
+	"slices"
+	"syscall"
+	"time"
+)
+
+// ErrPrivate means that a request was not sent, because it might have reached the worker's own network.
+var ErrPrivate = errors.New("not a public https address; a worker that trusts its operator can allow it with --private-mirrors")
+
+var (
+	globalIPv6 = netip.MustParsePrefix("2000::/3")
+	// reserved lists the ranges that package netip counts as global, but that are local or can be
+	// translated to a local address.
+	reserved = []netip.Prefix{
+		netip.MustParsePrefix("0.0.0.0/8"),
+		netip.MustParsePrefix("100.64.0.0/10"),
+		netip.MustParsePrefix("192.0.0.0/24"),
+		netip.MustParsePrefix("198.18.0.0/15"),
+		netip.MustParsePrefix("240.0.0.0/4"),
+		netip.MustParsePrefix("2001::/32"),
+		netip.MustParsePrefix("2002::/16"),
+	}
+)
+
+func isPublic(ip netip.Addr) bool {
+	ip = ip.Unmap()
+	if !ip.IsGlobalUnicast() || ip.IsPrivate() || ip.Is6() && !globalIPv6.Contains(ip) {
+		return false
+	}
+	return !slices.ContainsFunc(reserved, func(p netip.Prefix) bool { return p.Contains(ip) })
+}
+
+// A Guard is an http.RoundTripper for URLs that an operator has chosen. It connects only to public
+// addresses. It also requires TLS, because a device on the worker's network can have a public address.
+type Guard struct {
+	allowPrivate bool
+	server       netip.Addr      // is exempt, because the worker's owner has named it
+	open         *http.Transport // uses the environment's proxy
+	public       *http.Transport // checks each address as it connects, so that DNS cannot change it afterwards
+}
+
+// NewGuard returns the guard of a worker whose owner has configured the given orchestrator URL. If
+// allowPrivate is set, it permits every request.
+func NewGuard(server string, allowPrivate bool) *Guard {
+	dialer := &net.Dialer{Timeout: time.Minute, Control: func(_, address string, _ syscall.RawConn) error {
+		to, err := netip.ParseAddrPort(address)
+		if err != nil || !isPublic(to.Addr()) {
+			return ErrPrivate
+		}
+		return nil
+	}}
+	g := &Guard{
+		allowPrivate: allowPrivate,
+		open:         &http.Transport{Proxy: http.ProxyFromEnvironment, TLSHandshakeTimeout: time.Minute, IdleConnTimeout: time.Minute},
+		public:       &http.Transport{DialContext: dialer.DialContext, TLSHandshakeTimeout: time.Minute, IdleConnTimeout: time.Minute},
+	}
+	if u, err := url.Parse(server); err == nil {
+		g.server = literalAddress(u.Hostname())
+	}
+	return g
+}
+
+// RoundTrip sends one request without a body. It adds no cookies and follows no redirect.
+func (g *Guard) RoundTrip(r *http.Request) (*http.Response, error) {
+	host := r.URL.Hostname()
+	if g.allowPrivate || g.server.IsValid() && g.server == literalAddress(host) {
+		return g.open.RoundTrip(r)
+	}
+	if r.URL.Scheme != "https" {
+		return nil, fmt.Errorf("%s: %w", host, ErrPrivate)
+	}
+	proxy, err := g.open.Proxy(r)
+	if err != nil {
+		return nil, err
+	}
+	if proxy == nil {
+		return g.public.RoundTrip(r)
+	}
+	// The proxy resolves the name again. If it gets a private address then, the server at that address
+	// has no certificate for the name, and receives no request.
+	ips, err := net.DefaultResolver.LookupNetIP(r.Context(), "ip", host)
+	if err != nil {
+		return nil, err
+	}
+	if slices.ContainsFunc(ips, func(ip netip.Addr) bool { return !isPublic(ip) }) {
+		return nil, fmt.Errorf("%s: %w", host, ErrPrivate)
+	}
+	return g.open.RoundTrip(r)
+}
+
+// CloseIdleConnections closes the connections that carry no request.
+func (g *Guard) CloseIdleConnections() {
+	g.open.CloseIdleConnections()
+	g.public.CloseIdleConnections()
+}
+
+// Redirects returns a transport that uses next, except for redirects to another host, which it guards.
+func (g *Guard) Redirects(next http.RoundTripper) http.RoundTripper {
+	return redirectGuard{guard: g, next: next}
+}
+
+type redirectGuard struct {
+	guard *Guard
+	next  http.RoundTripper
+}
+
+func (t redirectGuard) RoundTrip(r *http.Request) (*http.Response, error) {
+	first := r
+	for first.Response != nil {
+		first = first.Response.Request
+	}
+	if r.URL.Host != first.URL.Host || r.URL.Scheme != first.URL.Scheme {
+		return t.guard.RoundTrip(r)
+	}
+	return t.next.RoundTrip(r)
+}
