@@ -91,7 +91,7 @@ func (e *entityActor) reportDownload() {
 		return
 	}
 	worker := s.Worker
-	forUs := s.ExecutionDeadlineUs - time.Now().UnixMicro() - int64(s.ExecutionTimeoutMs)*1000
+	forUs := s.ExecutionDeadlineUs - h.wallUs() - int64(s.ExecutionTimeoutMs)*1000
 	h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) { m.Downloading(worker, forUs) }))
 }
 

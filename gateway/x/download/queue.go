@@ -201,7 +201,7 @@ func (q *Queue) weighLocked() {
 	}
 	for e := range q.entries {
 		if e.measured {
-			e.weight = weightOf(e.bytes, fastest)
+			e.weight = weightOf(e.weight, e.bytes, fastest)
 		}
 	}
 }
