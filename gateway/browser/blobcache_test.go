@@ -82,7 +82,7 @@ func TestDownloadsFallBackFromAMirror(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ name, responses, want string }{
 		{"down", `[0, "break"], [8, "close"]`, "m0 0 compiled"},
-		{"silent, and down when it is tried again", `[0, "stall"], [8, "close"], [0, "break"], [7, "close"]`, "m0 0 m1 1 compiled"},
+		{"silent, and down when it is tried again", `[0, "stall"], [8, "close"], [0, "break"], [7, "close"]`, "m0 0 m2 2 compiled"},
 		{"as slow as the orchestrator", `[8, "close"], [7, "close"], [0, "break"], [6, "close"]`, "m0 1 m2 2 compiled"},
 	} {
 		tab := openScript(t, downloadScript) // A page remembers the speed of its sources.

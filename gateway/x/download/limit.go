@@ -44,5 +44,5 @@ func (l limit) next(bytes uint64, waiting bool) limit {
 // so one that is much slower than the fastest is limited by its reader, and leaves capacity for others.
 // A weight rises only gradually, because a slow reader is the fastest while the fast ones wait.
 func weightOf(previous float64, bytes, fastest uint64) float64 {
-	return min(slowFactor*float64(bytes)/float64(max(fastest, 1)), previous+0.1, 1)
+	return min(slowFactor*float64(bytes)/float64(max(fastest, 1)), previous+0.05, 1)
 }

@@ -14,7 +14,7 @@ func TestMirrorFillsFromAnotherMember(t *testing.T) {
 	c.addNode()
 	c.start()
 	cdn.ForwardTo(c.nodes[0].addr)
-	c.AwaitAdmitted(c.StartWorker("a", c.nodes[1].addr), c.StartWorker("b", c.nodes[1].addr))
+	c.AwaitAdmitted(c.StartWorker("a", c.nodes[1].addr, "--cache-dir=none"), c.StartWorker("b", c.nodes[1].addr, "--cache-dir=none"))
 	data := site.SharedText("cluster")
 	c.RunShared("", data)
 	if len(cdn.Downloads("mirror", data)) == 0 {

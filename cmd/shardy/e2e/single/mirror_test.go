@@ -30,7 +30,7 @@ func TestNginxMirror(t *testing.T) {
 		res, err := source.Client().Get(base)
 		return err == nil && res.Body.Close() == nil
 	})
-	s.AwaitAdmitted(s.StartWorker("a", origin.URL), s.StartWorker("b", origin.URL))
+	s.AwaitAdmitted(s.StartWorker("a", origin.URL, "--cache-dir=none"), s.StartWorker("b", origin.URL, "--cache-dir=none"))
 
 	data := site.SharedText("open")
 	job := s.RunShared("", data)
@@ -72,7 +72,7 @@ func checkResumption(s *site.Site, client *http.Client, address string, data []b
 func runInPool(s *site.Site, origin *site.Proxy) string {
 	s.MustRun("pool", "create", "office")
 	for _, name := range []string{"ann", "bob"} {
-		s.AwaitAdmitted(s.StartWorker(name, origin.URL, "--invitation", s.Invite("office")))
+		s.AwaitAdmitted(s.StartWorker(name, origin.URL, "--cache-dir=none", "--invitation", s.Invite("office")))
 	}
 	data := site.SharedText("confidential")
 	job := s.RunShared("office", data)
@@ -95,13 +95,13 @@ func TestStaticMirror(t *testing.T) {
 	origin := site.NewProxy(t)
 	s := site.Open(t, site.QuickPolicy(), "--mirror", bucket.URL)
 	origin.ForwardTo(s.Addr)
-	first := s.StartWorker("a", origin.URL)
-	s.AwaitAdmitted(first, s.StartWorker("b", origin.URL))
+	first := s.StartWorker("a", origin.URL, "--cache-dir=none")
+	s.AwaitAdmitted(first, s.StartWorker("b", origin.URL, "--cache-dir=none"))
 	data := site.SharedText("static")
 	s.MustRun("job", "mirror", s.RunShared("", data).Id, "--dir", dir)
 	before := len(origin.Downloads("blob", data))
 	first.Kill()
-	s.AwaitAdmitted(s.StartWorker("c", origin.URL, "--cache-dir", t.TempDir()))
+	s.AwaitAdmitted(s.StartWorker("c", origin.URL, "--cache-dir=none"))
 	s.RunShared("", data)
 	if after := len(origin.Downloads("blob", data)); before == 0 || after != before {
 		t.Errorf("the orchestrator had %d downloads before the mirror was filled, and %d in the end", before, after)
