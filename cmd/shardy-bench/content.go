@@ -107,7 +107,7 @@ func (d *deployment) submitSharedData(ctx context.Context) error {
 		template.Shared = append(template.Shared, res.GetRef())
 	}
 	req := &operatorv1.SubmitPipelineRequest{Spec: &eventv1.PipelineSpec{Name: "content", Stages: []*eventv1.StageSpec{{Template: template}}}}
-	for i := range 30 * d.cfg.fleet.workers {
+	for i := range 4096 {
 		req.Inputs = append(req.Inputs, &operatorv1.ChunkInput{Data: []byte(strconv.Itoa(i))})
 	}
 	_, err = operatorv1connect.NewPipelineServiceClient(d.client.web, "http://"+d.addr).SubmitPipeline(ctx, req)
@@ -125,7 +125,7 @@ func (d *deployment) countEvents(ctx context.Context, name string) (n int, err e
 	return n, errors.Join(stream.Err(), stream.Close())
 }
 
-// downloader is a runner that fetches the shared data once, and then takes 2 s for each task. It has no
+// downloader is a runner that fetches the shared data once, and then takes 5 s for each task. It has no
 // cache for the parts, so its download continues when a task is cancelled.
 type downloader struct {
 	native
@@ -150,7 +150,7 @@ func (r *downloader) Run(ctx context.Context, t agent.Task) (agent.Result, error
 		r.ready <- time.Now()
 	}
 	t.Input = r.output
-	return native{hold: 2 * time.Second}.Run(ctx, t)
+	return native{hold: 5 * time.Second}.Run(ctx, t)
 }
 
 // An uplink relays connections to the server. It counts the bytes that the server sends, and shares its

@@ -26,6 +26,8 @@ const (
 	reportInterval = time.Second
 	// minMirrorBytes is the amount that a mirror's broken response must have added for it to be asked again.
 	minMirrorBytes = mebibyte
+	// minWindowBytes is the amount that a mirror must deliver in each mirror.Window once the orchestrators have failed.
+	minWindowBytes = 160 << 10
 )
 
 var (
@@ -257,6 +259,10 @@ func (d *download) watch(ctx context.Context, source string, received *atomic.In
 		}
 		if ranking.Measured(source, inWindow, time.Now()) && ranking.Best(d.sources, time.Now()) != source {
 			return errSlow
+		}
+		// A mirror could otherwise occupy the blob for ever. The next download asks the orchestrators again.
+		if len(d.gateways) == 0 && inWindow < minWindowBytes {
+			return fmt.Errorf("only %d bytes arrived in %s", inWindow, mirror.Window)
 		}
 		inWindow = 0
 	}

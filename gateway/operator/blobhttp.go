@@ -20,8 +20,6 @@ import (
 const (
 	mirrorRoute = "GET " + mirror.Path + "{sha256}"
 
-	// maxDownloads limits the concurrent requests for blobs, most of which may be waiting for their turn.
-	maxDownloads = 1 << 15
 	// compressedBytes limits the memory for compressed blobs.
 	compressedBytes = 256 << 20
 	// compressTimeout limits the time for reading a blob that is to be compressed.
@@ -107,6 +105,12 @@ func (a *API) serveBlob(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), status)
 		return
 	}
+	address := a.deps.Address(r)
+	if !a.downloads.acquire(address) {
+		http.Error(w, "too many downloads from this address; try again later", http.StatusServiceUnavailable)
+		return
+	}
+	defer a.downloads.release(address)
 	content, size, err := a.deps.Blobs.Open(r.Context(), sum)
 	if errors.Is(err, blobs.ErrCorrupt) {
 		http.Error(w, "the content is damaged in the blob store; upload it again", http.StatusInternalServerError)

@@ -78,12 +78,8 @@ func refuseEarly(refusal *connect.ErrorWriter, w http.ResponseWriter, r *http.Re
 // limitAnonymous limits the concurrent requests for public procedures, per address and in total.
 func (a *API) limitAnonymous(next http.Handler) http.Handler {
 	refusal := connect.NewErrorWriter()
-	address := a.deps.Address
-	if address == nil {
-		address = addressOf
-	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		v, err := a.anonymous.begin(address(r))
+		v, err := a.anonymous.begin(a.deps.Address(r))
 		if err != nil {
 			refuseEarly(refusal, w, r, err)
 			return

@@ -63,6 +63,7 @@ type API struct {
 	checks      semaphore // limits signature checks of transactions
 	proofs      semaphore
 	compressed  *gzipcache.Cache
+	downloads   downloadCounts
 
 	storedModules *lru.Cache[[32]byte, uint64] // the generation in which each was last found in the store
 
@@ -128,6 +129,9 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 	cfg = cfg.withDefaults()
 	if deps.Tenants == nil {
 		deps.Tenants = tenants.NewDirectory(deps.Log, deps.Cluster != nil)
+	}
+	if deps.Address == nil {
+		deps.Address = addressOf
 	}
 	a := &API{
 		cfg: cfg, deps: deps, auth: newAuthenticator(cfg), trials: make(chan struct{}, cfg.Trials), audits: make(auditSemaphore, MaxAudits),

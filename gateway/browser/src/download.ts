@@ -7,6 +7,7 @@ import type { Bytes } from "./wire";
 const maxDownloadBytes = 256 << 20; // per blob
 const maxAttempts = 5; // at the orchestrator, without progress
 const minMirrorBytes = 1 << 20; // that a mirror's broken response must have added for it to be asked again
+const minWindowBytes = 160 << 10; // that a mirror must deliver in each window once the orchestrator has failed
 const stallTimeout = 30_000; // ms without data after which a request is abandoned
 const reportInterval = 1000; // ms
 
@@ -131,6 +132,7 @@ class RequestWatch {
     if (now - this.windowStart < measureWindow) return;
     const slow = measured(this.source, this.windowBytes * measureWindow / (now - this.windowStart));
     if (slow && bestSource(this.sources) !== this.source) this.request.abort(new SlowSource());
+    if (!this.sources.has(orchestrator) && this.windowBytes < minWindowBytes) this.request.abort();
     this.windowStart = now;
     this.windowBytes = 0;
   }

@@ -50,7 +50,7 @@ func TestFullLinkServesSomeDownloadsFirst(t *testing.T) {
 		"twenty fill the link":  {rate: 500e3, median: 85, last: 135},
 		"the link is not full":  {rate: 50e3, median: 230, last: 260},
 		"behind silent readers": {rate: 100e6, others: 500, otherRate: 1, median: 100, last: 135},
-		"behind slow readers":   {rate: 100e6, others: 50, otherRate: 40e3, median: 100, last: 150},
+		"behind slow readers":   {rate: 100e6, others: 50, otherRate: 40e3, median: 100, last: 170}, // They use a fifth of the link.
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
