@@ -216,6 +216,8 @@ func (b *benchmarker) run(policy *eventv1.AdmissionPolicy, more func() bool) err
 
 // takeChallenge waits for a new challenge, unless the worker leaves first.
 func (b *benchmarker) takeChallenge(step admission.Challenge) (Challenge, error) {
+	b.gw.taking.Add(1)
+	defer b.gw.taking.Add(-1)
 	ctx, cancel := context.WithTimeout(b.gw.ctx, b.gw.cfg.Benchmark.Wait)
 	defer cancel()
 	go func() {

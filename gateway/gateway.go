@@ -64,6 +64,7 @@ type Gateway struct {
 	networks        *networkTable
 	fullBenchmarks  *rate.Limiter // see fullBenchmarksPerSecond
 	verifySlots     chan struct{} // semaphore for signature checks during handshakes
+	taking          atomic.Int64  // sessions that are waiting for a challenge to be generated
 	executing       atomic.Int64  // calls of execute in progress
 	draining        atomic.Bool
 	count           counters

@@ -141,7 +141,7 @@ func (t *networkTable) measure(n *network) {
 
 // begin returns the sessions to measure now, for which the caller becomes the benchmark goroutine.
 func (t *networkTable) begin(n *network) []*session {
-	if o, ok := t.gw.deps.Orchestrator.(weightUser); !ok || !o.UsesWeights() || !t.budget.Allow() {
+	if o, ok := t.gw.deps.Orchestrator.(weightUser); !ok || !o.UsesWeights() || t.gw.hasChallengeBacklog() || !t.budget.Allow() {
 		return nil
 	}
 	t.mu.Lock()

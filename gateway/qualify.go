@@ -79,7 +79,7 @@ const firstBenchmarkTime = time.Second
 func (b *benchmarker) runFirst() error {
 	policy := b.gw.deps.Admission()
 	begin := time.Now()
-	allowed := sync.OnceValue(b.gw.fullBenchmarks.Allow)
+	allowed := sync.OnceValue(b.gw.allowFullBenchmark)
 	more := func() bool { return time.Since(begin) < firstBenchmarkTime && allowed() }
 	err := b.run(policy, more)
 	switch {

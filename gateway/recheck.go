@@ -3,6 +3,7 @@ package gateway
 import (
 	"errors"
 	"math/rand/v2"
+	"runtime"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/admission"
@@ -52,6 +53,15 @@ const (
 	// gpuDrainTime limits the wait for the tasks that may be using a GPU that is to be measured.
 	gpuDrainTime = 5 * time.Second
 )
+
+// hasChallengeBacklog reports whether challenges are requested faster than they are generated. All that can wait then
+// does so, in favour of workers without a tier.
+func (g *Gateway) hasChallengeBacklog() bool { return g.taking.Load() > int64(runtime.GOMAXPROCS(0)) }
+
+// allowFullBenchmark reports whether a benchmark beyond the first tier may start now, and charges it to the budget.
+func (g *Gateway) allowFullBenchmark() bool {
+	return !g.hasChallengeBacklog() && g.fullBenchmarks.Allow()
+}
 
 // schedule arranges for f to be called. The delay doubles with each recheck. Its random part separates workers that
 // share a machine, and would slow each other down again.
@@ -112,7 +122,7 @@ func (s *session) recheck() {
 // has no orphaned tasks, which recheck would not wait for. If so, the caller becomes the benchmark goroutine.
 func (s *session) beginRecheck() (begun bool) {
 	s.updateStatus(func(w *workStatus) {
-		begun = s.rechecks.wanted && s.orphans.len() == 0 && !w.benchmarking && s.gw.fullBenchmarks.Allow() && w.beginBenchmark()
+		begun = s.rechecks.wanted && s.orphans.len() == 0 && !w.benchmarking && s.gw.allowFullBenchmark() && w.beginBenchmark()
 		if begun {
 			s.rechecks.count++
 		}

@@ -36,13 +36,19 @@ func fill(cells []float32, state uint64) {
 
 // A product is a matrix product whose left factor has tileRows rows for each tile.
 type product struct {
-	seed  uint64
-	right [side * side]float32
+	seed    uint64
+	columns [side][side]float32 // of the right factor
 }
 
 func newProduct(seed uint64) *product {
 	p := &product{seed: seed}
-	fill(p.right[:], seed)
+	var row [side]float32
+	for k := range uint64(side) {
+		fill(row[:], seed+k*side*golden)
+		for j, v := range row {
+			p.columns[j][k] = v
+		}
+	}
 	return p
 }
 
@@ -52,9 +58,8 @@ func (p *product) digest(tile uint32) uint64 {
 	fill(left[:], hash)
 	for j := range side {
 		var s0, s1, s2, s3 float32
-		for k := range side {
+		for k, v := range &p.columns[j] {
 			// The conversions forbid fused multiply-add, which rounds differently from WebAssembly.
-			v := p.right[k*side+j]
 			s0 += float32(left[k] * v)
 			s1 += float32(left[side+k] * v)
 			s2 += float32(left[2*side+k] * v)

@@ -8,9 +8,9 @@
 // a seventeenth on average.
 //
 // A memory puzzle fills the memory with independent blocks, in which each word depends on the earlier ones. Each of its
-// 1,024 targets is the digest of one word, and the position of a target determines the offset of the next one within its
-// block. The worker therefore searches all blocks 1,024 times, in sequence. If it keeps only a share f of the blocks, it
-// recomputes about 256 (1-f)² times as many words as the memory holds. This is the cost of that strategy, not a proven
+// 512 targets is the digest of one word, and the position of a target determines the offset of the next one within its
+// block. The worker therefore searches all blocks 512 times, in sequence. If it keeps only a share f of the blocks, it
+// recomputes about 128 (1-f)² times as many words as the memory holds. This is the cost of that strategy, not a proven
 // lower bound, and the digests are not cryptographic.
 package puzzle
 
@@ -33,7 +33,7 @@ const (
 	modeOffset     = 2 // from a challenge.Kind to the module's mode for its puzzle
 	headerBytes    = 8 + challenge.NonceSize
 	computeTargets = 16
-	memoryTargets  = 1024
+	memoryTargets  = 512
 	side           = 128
 	tileRows       = 4
 	blockWords     = 512
@@ -87,8 +87,8 @@ func Fuel(q challenge.Question) uint64 {
 const (
 	computeFuel = 291_281
 	roundFuel   = 5_852_800
-	memoryFuel  = 121_297
-	pageFuel    = 757_602
+	memoryFuel  = 60_881
+	pageFuel    = 532_322
 )
 
 // Parse returns the question of an input.

@@ -74,7 +74,7 @@ func TestMissingMemoryMultipliesTheWork(t *testing.T) {
 	if !bytes.Equal(answer, Answer(testKey, q)) {
 		t.Fatal("the search did not find the answer")
 	}
-	for kept, least := range map[uint32]uint64{0: 230, blocks / 2: 55} {
+	for kept, least := range map[uint32]uint64{0: 110, blocks / 2: 26} {
 		if fills := recomputed[kept] / uint64(blocks*blockWords); fills < least {
 			t.Errorf("with %d of %d blocks, the work is that of %d fills, want at least %d", kept, blocks, fills, least)
 		}

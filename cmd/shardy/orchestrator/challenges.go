@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"runtime"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
@@ -22,17 +23,22 @@ import (
 type challenges struct {
 	key   []byte // determines the answers; see package puzzle
 	blobs blobStore
-	cpus  *semaphore.Weighted // leaves half of the CPUs to other work during a flood of new workers
+	cpus  *semaphore.Weighted // keeps a flood of new workers from filling the scheduler's queues
 
-	// Benchmark plans use about a dozen modules, which bounds both maps.
-	metered sync.Map // the metered code of each module, by the SHA-256 of the original
-	public  sync.Map // the set of the hashes of the modules that workers may fetch
+	// Benchmark plans use only a few sizes, which bounds both maps.
+	metered sync.Map // a meteredModule for each challenge.Question without its nonce
+	public  sync.Map // the time.Time at which each module that workers may fetch was last stored, by hash
+}
+
+type meteredModule struct {
+	name [32]byte
+	code []byte
 }
 
 const pageBytes = 64 << 10 // size of a WebAssembly page
 
 func newChallenges(key []byte, blobs blobStore) *challenges {
-	return &challenges{key: key, blobs: blobs, cpus: semaphore.NewWeighted(int64(max(runtime.GOMAXPROCS(0)/2, 1)))}
+	return &challenges{key: key, blobs: blobs, cpus: semaphore.NewWeighted(int64(runtime.GOMAXPROCS(0)))}
 }
 
 // Take returns a new challenge of the given kind and size.
@@ -44,12 +50,11 @@ func (c *challenges) Take(ctx context.Context, kind eventv1.ChallengeKind, size 
 	if err != nil {
 		return gateway.Challenge{}, err
 	}
-	module, err := c.meter(q.Module())
+	module, err := c.meter(q)
 	if err != nil {
 		return gateway.Challenge{}, err
 	}
-	name := wasm.Name(module)
-	if err := c.publish(ctx, name, module); err != nil {
+	if err := c.publish(ctx, module.name, module.code); err != nil {
 		return gateway.Challenge{}, err
 	}
 	if err := c.cpus.Acquire(ctx, 1); err != nil {
@@ -57,7 +62,7 @@ func (c *challenges) Take(ctx context.Context, kind eventv1.ChallengeKind, size 
 	}
 	defer c.cpus.Release(1)
 	return gateway.Challenge{
-		Nonce: q.Nonce[:], Module: name, Input: puzzle.Input(c.key, q), Digest: sha256.Sum256(puzzle.Answer(c.key, q)),
+		Nonce: q.Nonce[:], Module: module.name, Input: puzzle.Input(c.key, q), Digest: sha256.Sum256(puzzle.Answer(c.key, q)),
 		FuelLimit: q.Fuel(), Fuel: puzzle.Fuel(q), Work: q.Work(),
 	}, nil
 }
@@ -85,24 +90,34 @@ func newQuestion(kind eventv1.ChallengeKind, size uint64) (challenge.Question, e
 	return challenge.Question{}, fmt.Errorf("%w: kind %v", errChallengeKind, kind)
 }
 
-// meter returns a module with fuel metering.
-func (c *challenges) meter(module []byte) ([]byte, error) {
-	sum := sha256.Sum256(module)
-	if known, ok := c.metered.Load(sum); ok {
-		return known.([]byte), nil
+// meter returns the question's module with fuel metering.
+func (c *challenges) meter(q challenge.Question) (meteredModule, error) {
+	clear(q.Nonce[:])
+	if known, ok := c.metered.Load(q); ok {
+		return known.(meteredModule), nil
 	}
-	metered, err := wasm.Rewrite(module, wasm.Options{Limits: wasm.Limits{MemoryPages: challenge.MaxMemory / pageBytes}})
-	if err == nil {
-		c.metered.Store(sum, metered)
+	code, err := wasm.Rewrite(q.Module(), wasm.Options{Limits: wasm.Limits{MemoryPages: challenge.MaxMemory / pageBytes}})
+	if err != nil {
+		return meteredModule{}, err
 	}
-	return metered, err
+	m := meteredModule{name: wasm.Name(code), code: code}
+	c.metered.Store(q, m)
+	return m, nil
 }
+
+// republishInterval is shorter than the pause after which a worker that could not fetch a module is tested again.
+const republishInterval = time.Second
 
 // publish makes a module available to workers that have not passed the benchmark yet. No event
 // refers to the module, so the removal of unreferenced blobs may delete it at any time. It is
-// therefore stored again for every challenge.
+// therefore stored again unless that has just been done.
 func (c *challenges) publish(ctx context.Context, name [32]byte, module []byte) error {
-	c.public.Store(name, struct{}{})
-	_, err := c.blobs.Put(ctx, module)
-	return err
+	if stored, ok := c.public.Load(name); ok && time.Since(stored.(time.Time)) < republishInterval {
+		return nil
+	}
+	if _, err := c.blobs.Put(ctx, module); err != nil {
+		return err
+	}
+	c.public.Store(name, time.Now())
+	return nil
 }

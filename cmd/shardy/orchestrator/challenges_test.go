@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"os"
 	"testing"
+	"time"
 
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
@@ -67,6 +68,7 @@ func TestAChallengeModuleIsStoredAgainAfterASweep(t *testing.T) {
 		if found, _ := bucket.Has(t.Context(), q.Module); err != nil || !found {
 			t.Fatalf("the module is stored: %v, %v", found, err)
 		}
+		c.public.Store(q.Module, time.Now().Add(-republishInterval))
 		if err := bucket.Delete(t.Context(), q.Module); err != nil {
 			t.Fatal(err)
 		}

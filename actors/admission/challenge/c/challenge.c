@@ -23,7 +23,7 @@ typedef f32 f32x4 __attribute__((vector_size(16)));
 
 enum { COMPUTE = 1, MEMORY = 2, SIDE = 128, CELLS = SIDE * SIDE, WORDS = 128, PROBES = 4096 };
 enum { FIND_TILES = 3, TILE_ROWS = 4, TILE_TARGETS = 16 };
-enum { FIND_WORDS = 4, BLOCK_WORDS = 512, WORD_TARGETS = 1024, LANES = 8 };
+enum { FIND_WORDS = 4, BLOCK_WORDS = 512, WORD_TARGETS = 512, LANES = 8 };
 
 static const u64 golden = 0x9E3779B97F4A7C15ull;
 
