@@ -33,6 +33,7 @@ const (
 type departures struct {
 	total         uint32
 	interruptions uint32 // those that had started the task
+	latest        bool   // the last revoked attempt ended with one
 
 	series uint32 // the latest unannounced departures that are all sudden or alike
 	// These are the extreme times in the series, with jitterMs and without the sudden ones; 0 if there are none.
@@ -64,6 +65,13 @@ func (d departures) add(reason eventv1.StripReason, x *eventv1.Departure) depart
 		d.longestMs = ms
 	}
 	return d
+}
+
+// OrdinaryDeparture reports whether the slot waits because its worker has left, and departures have taken it at most
+// halfway to using attempts or failing.
+func (s *State) OrdinaryDeparture() bool {
+	d := s.departures
+	return s.Phase == Waiting && d.latest && 2*d.series <= excusedSeries+1 && 2*d.interruptions < maxInterruptions && 2*d.total < maxDepartures
 }
 
 // depart ends the current attempt because its worker has left.

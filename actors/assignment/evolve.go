@@ -48,6 +48,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 func (s *State) applyStripped(f *eventv1.AssignmentStripped) {
 	s.Phase = Waiting
 	s.noteRevoked(f.Reason)
+	s.departures.latest = f.Departure != nil
 	if f.Departure != nil {
 		s.departures = s.departures.add(f.Reason, f.Departure)
 		s.excludeLastWorker()

@@ -55,7 +55,7 @@ func (m *Matcher) Abandoned(nowUs int64, timeout time.Duration) []Slot {
 		if _, known := served[n.pool]; !known && len(q.flows) > 0 {
 			served[n.pool] = m.servedElsewhere[n.pool] || m.Serves(n.pool)
 		}
-		if !served[n.pool] {
+		if !served[n.pool] || n.traits != 0 { // A job gives up a preference that no worker meets.
 			continue
 		}
 		for _, f := range q.flows {

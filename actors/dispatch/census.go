@@ -41,6 +41,11 @@ func (m *Matcher) census(q *queue) (s census) {
 		}
 	}
 	s.networks += s.paused
+	if q.need.traits != 0 { // Other members do not report traits, and a preference for few networks must not lift their limits.
+		s.cluster = s.networks
+		s.limited = m.UsesWeights()
+		return s
+	}
 	s.cluster = max(s.cluster+s.paused+q.elsewhere, s.networks)
 	s.limited = s.cluster > (minNetworks-1)*unit
 	// Every member owns an equal part of the jobs. Workers must not get all of it by choosing a member that has few

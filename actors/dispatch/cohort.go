@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"cmp"
 	"math"
 	"slices"
 
@@ -17,6 +18,9 @@ type cohort struct {
 	groups   map[identity]*groupTimes
 	placed   uint64 // number of tasks so far
 	bytes    uint64 // total size of their inputs
+	lengthMs uint64 // see estimateLength
+	measured bool   // lengthMs is more than a lower bound
+	bypass   bool   // its late tasks are moved
 	recalled bool   // Unmeasured has reported it
 	removed  bool   // no longer in Matcher.cohorts
 
@@ -30,6 +34,14 @@ type cohortKey struct {
 	stage, tier                    uint32
 	fuel, memory                   uint64
 	data                           dataset
+	bypass                         bool
+}
+
+func (t *terms) cohortKey() cohortKey {
+	return cohortKey{
+		tenant: t.tenant, pool: t.pool, module: t.module, pipeline: t.pipeline, stage: t.stage, tier: t.tier,
+		fuel: t.fuel, memory: t.memory, data: t.data, bypass: t.bypass,
+	}
 }
 
 // groupTimes holds the run times of one identity group in a cohort.
@@ -40,9 +52,10 @@ type groupTimes struct {
 	// longestMs is the longest recent run time. It decays with each result, so that a first task,
 	// which includes the compilation of the module, is forgotten in time.
 	longestMs uint64
+	meanMs    uint64 // moving average of its run times
 	fuelPerMs uint64 // benchmarked speed of the worker that finished last
 
-	runningMs    uint64 // age of its oldest running task; valid if runningCheck equals watch.check
+	runningMs    uint64 // age of its oldest running task in the check with the number runningCheck
 	runningCheck uint64
 }
 
@@ -68,17 +81,55 @@ const (
 // twoThirds returns two thirds of n, rounded up.
 func twoThirds(n int) int { return (2*n + 2) / 3 }
 
-// cohortOf returns the cohort of the jobs with these terms, creating it if necessary.
-func (x *watch) cohortOf(t *terms) *cohort {
-	if t.cohort != nil && !t.cohort.removed {
-		return t.cohort
-	}
-	key := cohortKey{t.tenant, t.pool, t.module, t.pipeline, t.stage, t.tier, t.fuel, t.memory, t.data}
-	if t.cohort = x.cohorts[key]; t.cohort == nil {
-		t.cohort = &cohort{groups: make(map[identity]*groupTimes)}
-		x.cohorts[key] = t.cohort
+// findCohort returns the cohort of the jobs with these terms, or nil if there is none.
+func (x *watch) findCohort(t *terms) *cohort {
+	if t.cohort == nil || t.cohort.removed {
+		t.cohort = x.cohorts[t.cohortKey()]
 	}
 	return t.cohort
+}
+
+// cohortOf is like findCohort, but creates the cohort if necessary.
+func (x *watch) cohortOf(t *terms) *cohort {
+	if x.findCohort(t) == nil {
+		t.cohort = &cohort{groups: make(map[identity]*groupTimes), bypass: t.bypass}
+		x.cohorts[t.cohortKey()] = t.cohort
+	}
+	return t.cohort
+}
+
+// lengthMs returns the estimated run time of the tasks with these terms, or 0 if it is unknown.
+func (x *watch) lengthMs(t *terms) uint64 {
+	if c := x.findCohort(t); c != nil {
+		return c.lengthMs
+	}
+	return 0
+}
+
+// estimateLength sets lengthMs to the median of the groups' run times. A running or lost attempt gives only a lower
+// bound, so it counts if it raises the estimate. Until a task has finished, the longest attempt is the estimate.
+func (c *cohort) estimateLength() {
+	var times, bounds []uint64
+	for _, g := range c.groups {
+		if g.finished {
+			times = append(times, g.meanMs)
+		} else {
+			bounds = append(bounds, g.runningMs)
+		}
+	}
+	c.measured = len(times) > 0
+	if !c.measured {
+		c.lengthMs = slices.Max(append(bounds, c.lengthMs))
+		return
+	}
+	slices.Sort(times)
+	finishedMs := times[len(times)/2]
+	times = append(times, slices.DeleteFunc(bounds, func(ms uint64) bool { return ms <= finishedMs })...)
+	slices.Sort(times)
+	// A new class of lengths moves all waiting jobs to another queue, so small changes are ignored.
+	if ms := times[len(times)/2]; 8*ms < 7*c.lengthMs || 8*ms > 9*c.lengthMs {
+		c.lengthMs = ms
+	}
 }
 
 // add counts a task that a worker has received, and returns the times of the worker's group.
@@ -105,6 +156,7 @@ func (c *cohort) group(holder identity) *groupTimes {
 }
 
 func (g *groupTimes) record(ms, fuelPerMs uint64) {
+	g.meanMs = (3*cmp.Or(g.meanMs, ms) + ms) / 4
 	g.finished, g.fuelPerMs = true, fuelPerMs
 	g.longestMs = max(ms, g.longestMs-(g.longestMs+longestDecay-1)/longestDecay)
 }

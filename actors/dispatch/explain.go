@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/shardy-network/orchestrator/events/phrase"
 )
@@ -21,6 +22,10 @@ type Stats struct {
 	InFlight     int    // slots held by connected workers, or by workers that may reconnect after a restart
 	Placed       uint64 // placements so far
 	Tiers        []TierStats
+	// TaskTarget is a run time for which most workers stay, and TaskTargetFuel is the work of the median core in that
+	// time. Both are 0 if few workers leave.
+	TaskTarget     time.Duration
+	TaskTargetFuel uint64
 }
 
 // TierStats summarises the available workers of one tier: those that are connected, are not
@@ -42,6 +47,8 @@ func (m *Matcher) Stats() Stats {
 		Workers: m.counts.connected, Draining: m.counts.draining, Jobs: len(m.jobs),
 		WaitingSlots: m.counts.waiting, InFlight: m.counts.inflight, Placed: m.counts.placed,
 	}
+	s.TaskTarget = m.stays.taskTarget()
+	s.TaskTargetFuel = uint64(s.TaskTarget.Milliseconds()) * m.fleet.medianSpeed
 	for _, q := range m.order {
 		s.WaitingJobs += q.jobs
 	}
@@ -106,6 +113,8 @@ func (m *Matcher) Explain(id string) []string {
 	}
 	if len(lines) == 0 {
 		lines = append(lines, "no slot is waiting: all slots were released, and the verdict is pending")
+	} else if text := m.stays.explainDepartures(m.watch.lengthMs(j.terms)); text != "" {
+		lines = append(lines, text)
 	}
 	return lines
 }
@@ -134,7 +143,7 @@ func (m *Matcher) heldFor(sl *slot) string {
 // obstacles counts the connected workers by the reason why they have not received a job's waiting
 // slot.
 type obstacles struct {
-	pool, tier, referee, other, memory, chunk, shared, quarantined, draining, paused, late, barred, lost, busy, idle int
+	pool, tier, referee, other, memory, chunk, shared, quarantined, draining, paused, late, barred, lost, unproven, unsuited, busy, idle int
 }
 
 // explainWait describes why a job is waiting.
@@ -145,7 +154,7 @@ func (m *Matcher) explainWait(j *job) string {
 	if j.flow.isSuspended() {
 		return cmp.Or(m.shares.paused, m.shares.suspended[j.terms.tenant])
 	}
-	n, b := requirementOf(j), j.exclusions()
+	n, b := j.preferring(j.traits), j.exclusions()
 	applySoft := true // whether workers that lost a slot of the job remain excluded
 	idle := "idle (about to be matched)"
 	if q := m.queues[n]; q != nil {
@@ -196,6 +205,8 @@ func (m *Matcher) explainWait(j *job) string {
 		{t.late, "held back after a task was late"},
 		{t.barred, "excluded (same worker, owner or network as another replica)"},
 		{t.lost, "excluded after losing a slot of this job"},
+		{t.unproven, "not established (several workers have lost this job)"},
+		{t.unsuited, "left to tasks of another length, by how long they are likely to stay"},
 		{t.busy, "busy (0 credits free)"},
 		{t.idle, idle},
 	} {
@@ -238,6 +249,10 @@ func (t *obstacles) add(w *worker, n requirement, b *exclusions, applySoft bool)
 		t.lost++
 	case w.progress.heldBack() || w.progress.onTrial() && w.inflight > 0:
 		t.late++
+	case w.cap.lacks&n.traits&traitEstablished != 0:
+		t.unproven++
+	case w.cap.lacks&n.traits != 0:
+		t.unsuited++
 	case w.freeCredits() == 0:
 		t.busy++
 	default:

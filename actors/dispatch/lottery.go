@@ -148,7 +148,7 @@ func (m *Matcher) placeByLottery(j *job, q *queue, b *exclusions, s census, rule
 
 func (m *Matcher) reserve(j *job, c *workerGroup) {
 	m.leaveFlow(j)
-	q := m.queue(requirementOf(j))
+	q := m.queue(j.preferring(j.traits))
 	r := &reservation{job: j, group: c, queue: q, account: m.shares.account(j.terms.tenant, m.nowUs)}
 	r.dueUs = m.nowUs + max(minReservationUs, 2*r.account.meanUs)
 	q.reserved.push(queuedReservation{r})

@@ -21,6 +21,7 @@ func (m *Matcher) Match(head uint64, nowUs int64, limit int) []Placement {
 	m.nowUs = max(m.nowUs, nowUs)
 	m.fleet.expirePauses(m.nowUs)
 	m.fleet.calibrate()
+	m.reviewStays()
 	if m.shares.paused != "" {
 		return nil
 	}
@@ -38,7 +39,9 @@ func (m *Matcher) Match(head uint64, nowUs int64, limit int) []Placement {
 		if f == nil {
 			break
 		}
-		placed = m.placeJob(placed, f, head, limit)
+		if !m.requeueIfOutdated(f) {
+			placed = m.placeJob(placed, f, head, limit)
+		}
 	}
 	return placed
 }
@@ -80,6 +83,9 @@ func (m *Matcher) placeJob(placed []Placement, f *flow, head uint64, limit int) 
 		if j.waiting > 0 {
 			own = j.exclusions()
 			b = &own
+			if m.preference(j, b) != j.traits {
+				break
+			}
 		}
 	}
 	if j.flow != nil {
@@ -139,6 +145,9 @@ func (m *Matcher) place(j *job, list []*worker, head uint64) (Placement, *worker
 	j.waiting--
 	m.counts.waiting--
 	m.counts.placed++
+	if j.traits&lengthTraits != 0 && m.UsesWeights() && !w.cap.independent {
+		m.book(j, w)
+	}
 	m.assign(j, sl, w, w.group, m.nowUs)
 	m.track(j, sl, w, false)
 	return Placement{Job: j.id, Slot: sl.number, Dispatch: d}, w

@@ -41,6 +41,9 @@
 // For the first slot of a job with shared data, the matcher prefers a worker that has the data
 // cached, if one is lightly loaded and near the front of the round-robin order.
 //
+// Long tasks wait for workers that are likely to stay, and a job that several workers have lost
+// waits for an established one (preference.go). The other workers are then not eligible.
+//
 // # Stragglers
 //
 // The matcher measures how long tasks take, and [Matcher.Stragglers] reports those that are late. A
@@ -110,6 +113,7 @@ type Matcher struct {
 	dataCache       dataCache
 	counts          counts
 	watch           watch
+	stays           stays
 	fleet           *fleet
 	freed           []*workerGroup  // groups that may have both a reservation and a free credit
 	entropy         uint64          // the state of the lottery's generator, which depends on all earlier seeds
@@ -156,12 +160,14 @@ type job struct {
 	seq         uint64
 	flow        *flow // the set of similar waiting jobs that it is queued in; nil if no slot is waiting, or it has a reservation
 	reservation *reservation
-	at          int32 // index in flow.jobs
-	waiting     int32 // number of waiting slots
-	held        int32 // number of slots that workers hold
+	traits      traits // those that its queue requires
+	at          int32  // index in flow.jobs
+	waiting     int32  // number of waiting slots
+	held        int32  // number of slots that workers hold
 	// longestMs is the longest run time of its results. It shows whether the chunk is heavier than
 	// similar ones.
 	longestMs uint32
+	anyWorker bool // it does not wait for a worker that is suited to its length; see openToAll
 	foreign   bool // see SeekForeign
 	hasSpec   bool // whether a Seek has supplied the spec
 	decided   bool // Forget was called while slots were held; the last Release deletes the job
@@ -173,6 +179,7 @@ type job struct {
 type jobHistory struct {
 	used     []identity // workers that returned a slot or must not get one
 	excluded []string   // keys of workers that lost a slot, most recent last
+	excused  []string   // see Matcher.Excuse
 	// strandedSinceUs is when the job was first found to have no eligible worker; valid if
 	// strandedSweep equals Matcher.sweep.
 	strandedSinceUs int64
@@ -266,7 +273,12 @@ func (m *Matcher) Seek(s actors.Seek) {
 		}
 	}
 	for _, key := range s.Excluded {
-		j.exclude(string(key))
+		h := j.mutableHistory()
+		h.excluded = appendRecent(h.excluded, string(key))
+	}
+	if j.endangered() {
+		m.stays.needEstablished(m.nowUs)
+		m.unreserve(j) // The drawn group may not be established.
 	}
 	j.slots = slices.Grow(j.slots, len(s.Slots))
 	for _, number := range s.Slots {
@@ -283,15 +295,13 @@ func (m *Matcher) Seek(s actors.Seek) {
 	m.enqueue(j)
 }
 
-func (j *job) exclude(key string) {
-	p := j.mutableHistory()
-	if i := slices.Index(p.excluded, key); i >= 0 {
-		p.excluded = slices.Delete(p.excluded, i, i+1)
+// appendRecent moves or adds a key to the end of a list, and keeps the last maxExcluded.
+func appendRecent(keys []string, key string) []string {
+	if i := slices.Index(keys, key); i >= 0 {
+		keys = slices.Delete(keys, i, i+1)
 	}
-	p.excluded = append(p.excluded, key)
-	if len(p.excluded) > maxExcluded {
-		p.excluded = slices.Delete(p.excluded, 0, len(p.excluded)-maxExcluded)
-	}
+	keys = append(keys, key)
+	return slices.Delete(keys, 0, max(len(keys)-maxExcluded, 0))
 }
 
 // Hold records that a worker holds a slot, whether or not the worker is connected.
@@ -334,6 +344,7 @@ func (m *Matcher) assign(j *job, sl *slot, w *worker, group string, atUs int64) 
 	j.held++
 	m.counts.inflight++
 	w.inflight++
+	w.stay.taskUs = m.nowUs
 	w.queuedMs += sl.runMs
 	m.updateAvailability(w)
 }
@@ -377,6 +388,13 @@ func (m *Matcher) Release(r actors.Release) {
 		m.dataCache.add(j.slots[i].holder.key, j.terms.data, j.terms.bytes)
 	default:
 		m.dataCache.invalidate(j.slots[i].holder.key)
+	}
+	if l := j.slots[i].lease; !l.worker.gone && (r.Returned || !j.decided) {
+		m.stays.noteRelease(l, r.Returned, m.nowUs)
+		defer m.updateTraits(l.worker)
+	}
+	if !r.Returned {
+		j.noteLoss(j.slots[i].holder.key)
 	}
 	m.unassign(j, &j.slots[i], r.Returned) // The job's exclusions do not change, because they cover released slots too.
 	if j.decided && j.held == 0 {

@@ -41,7 +41,7 @@ type task struct {
 	job        *job
 	slot       uint32
 	progress   *progress // nil if the task is not tracked
-	cohort     *cohort   // nil if the task is not compared with others
+	cohort     *cohort
 	times      *groupTimes
 	usage      *usage
 	prev, next *task
@@ -123,10 +123,8 @@ func (m *Matcher) track(j *job, sl *slot, w *worker, restored bool) {
 	p.cores = m.fleet.plausibleCores(w)
 	m.startQueued(p)
 	*t = task{job: j, slot: sl.number, progress: p, usage: &sl.usage, sinceUs: m.nowUs, restored: restored, bytes: j.input}
-	if j.terms.bypass {
-		t.cohort = m.watch.cohortOf(j.terms)
-		t.times = t.cohort.add(sl.holder, j.input)
-	}
+	t.cohort = m.watch.cohortOf(j.terms)
+	t.times = t.cohort.add(sl.holder, j.input)
 	// The order of restored tasks is unknown, so any of them may be running.
 	if restored || p.cores == 0 || p.running.len < p.cores {
 		p.start(t, m.nowUs)
@@ -149,13 +147,11 @@ func (m *Matcher) untrack(t *task, returned bool) {
 	}
 	m.startQueued(p)
 	elapsedMs := t.elapsedMs(m.nowUs)
-	if g := t.times; g != nil {
-		g.tasks--
-		g.usedUs = m.nowUs
-		if returned && !t.restored {
-			g.record(elapsedMs, p.fuelPerMs)
-			t.job.longestMs = max(t.job.longestMs, uint32(min(elapsedMs, math.MaxUint32)))
-		}
+	t.times.tasks--
+	t.times.usedUs = m.nowUs
+	if returned && !t.restored {
+		t.times.record(elapsedMs, p.fuelPerMs)
+		t.job.longestMs = max(t.job.longestMs, uint32(min(elapsedMs, math.MaxUint32)))
 	}
 	changed := p.heldBack() || p.onTrial() || t.lateMs > 0
 	switch {

@@ -20,6 +20,7 @@ type requirement struct {
 	kernel              bool // a GPU can compute the job
 	unverified          bool // the job's result is not decided by votes, so it does not matter who computes it
 	pool                string
+	traits              traits // see Matcher.preference
 }
 
 func requirementOf(j *job) requirement {
@@ -218,13 +219,14 @@ func (m *Matcher) enqueue(j *job) {
 	if j.reservation != nil {
 		return
 	}
-	q := m.queue(requirementOf(j))
+	b := j.exclusions()
+	j.traits = m.preference(j, &b)
+	q := m.queue(j.preferring(j.traits))
 	if q.jobs == 0 && !q.need.started {
 		if s := m.census(q); s.limited && s.mostFree() {
 			q.discardSavings()
 		}
 	}
-	b := j.exclusions()
 	key := flowKey{j.terms.tenant, b.key(), int8(min(max(j.terms.priority, MinPriority), MaxPriority))}
 	f := q.flows[key]
 	if f == nil {
@@ -312,4 +314,9 @@ func (q *queue) wake(test func(*flow) bool) {
 		q.unpark(f)
 		f.lane.ready.push(f)
 	}
+}
+
+// hasReadyFlow reports whether a job of the queue waits only for a free credit or a turn.
+func (q *queue) hasReadyFlow() bool {
+	return q.deferred && len(q.parked) > 0 || slices.ContainsFunc(q.lanes, func(l *lane) bool { return len(l.ready) > 0 })
 }

@@ -124,12 +124,17 @@ func (s *simulation) run(untilUs int64) {
 	for s.finished < s.chunks && s.nowUs < untilUs {
 		s.submit()
 		s.match()
-		e := s.events[len(s.events)-1]
-		s.events = s.events[:len(s.events)-1]
-		s.nowUs = e.atUs
-		s.Advance(s.nowUs)
-		e.do()
+		s.step()
 	}
+}
+
+// step runs the next event.
+func (s *simulation) step() {
+	e := s.events[len(s.events)-1]
+	s.events = s.events[:len(s.events)-1]
+	s.nowUs = e.atUs
+	s.Advance(s.nowUs)
+	e.do()
 }
 
 func (s *simulation) submit() {

@@ -123,12 +123,11 @@ func (m *Matcher) Stragglers(nowUs int64, elsewhere func(Slot) bool) []actors.Te
 func (c *stragglerCheck) survey() (suspects, resting []*progress) {
 	for key, p := range c.watch.workers {
 		for t := p.running.first; t != nil; t = t.next {
-			if g := t.times; g != nil {
-				if g.runningCheck != c.watch.check {
-					g.runningCheck, g.runningMs = c.watch.check, 0
-				}
-				g.runningMs = max(g.runningMs, t.elapsedMs(c.nowUs))
+			g := t.times
+			if g.runningCheck != c.watch.check {
+				g.runningCheck, g.runningMs = c.watch.check, 0
 			}
+			g.runningMs = max(g.runningMs, t.elapsedMs(c.nowUs))
 		}
 		if c.mayBeLate(p.running.first) || c.mayBeLate(p.queued.first) {
 			suspects = append(suspects, p)
@@ -207,7 +206,7 @@ func (c *stragglerCheck) appendLate(late []lateTask, p *progress) []lateTask {
 // judge reports whether a task is late. A running task is compared with the time expected of its
 // worker. A queued one is compared with the usual time, because any worker could take it instead.
 func (c *stragglerCheck) judge(t *task) (late lateTask, ok bool) {
-	if t.cohort == nil {
+	if !t.cohort.bypass {
 		return late, false
 	}
 	u, p := c.usualTime(t), t.progress

@@ -20,7 +20,7 @@ type Want struct {
 // Wanting returns at most limit slots that no idle worker can take. The tenants contribute one job
 // each in turn, beginning with the one that is furthest below its share. A tenant has a turn for
 // each pool, so that a pool without workers does not hide its other jobs. Call it after Match, which
-// places all other slots.
+// places all other slots. It omits those that wait for an established worker, which a borrowed one is not.
 func (m *Matcher) Wanting(limit int) []Want {
 	type source struct {
 		account *account
@@ -30,7 +30,7 @@ func (m *Matcher) Wanting(limit int) []Want {
 	flows := map[source][]*flow{}
 	add := func(list []*flow) {
 		for _, f := range list {
-			if s := (source{f.lane.account, f.queue.need.pool}); !f.isSuspended() {
+			if s := (source{f.lane.account, f.queue.need.pool}); !f.isSuspended() && f.queue.need.traits&traitEstablished == 0 {
 				if flows[s] == nil {
 					sources = append(sources, s)
 				}

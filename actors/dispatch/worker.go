@@ -53,6 +53,7 @@ type worker struct {
 	claimedCores int64 // at least 1
 	throughput   Throughput
 	progress     *progress // nil until a worker with this key has received a task
+	stay         stay
 	connected    bool
 	draining     bool
 	gone         bool // its session has ended; a later session of the same worker gets a new worker struct
@@ -74,11 +75,12 @@ type capacity struct {
 	independent         bool
 	gpu                 uint8 // see gpuDoublings
 	pool                string
+	lacks               traits
 }
 
 func (c capacity) meets(n requirement) bool {
 	return c.tier >= n.tier && c.memory >= n.memory && c.chunk >= n.chunk && (c.shared || !n.shared) && c.referee == n.referee &&
-		c.serves(n.pool) && !(c.borrowed && n.foreign)
+		c.serves(n.pool) && !(c.borrowed && n.foreign) && c.lacks&n.traits == 0
 }
 
 // serves reports whether the workers may take jobs that are restricted to the named pool, or to none.
@@ -88,7 +90,7 @@ func compareCapacity(a, b *bucket) int {
 	return cmp.Or(cmp.Compare(a.cap.tier, b.cap.tier), cmp.Compare(a.cap.memory, b.cap.memory), cmp.Compare(a.cap.chunk, b.cap.chunk),
 		compareBool(a.cap.shared, b.cap.shared), compareBool(a.cap.referee, b.cap.referee),
 		cmp.Compare(a.cap.pool, b.cap.pool), compareBool(a.cap.exclusive, b.cap.exclusive), compareBool(a.cap.borrowed, b.cap.borrowed),
-		compareBool(a.cap.independent, b.cap.independent), cmp.Compare(a.cap.gpu, b.cap.gpu))
+		compareBool(a.cap.independent, b.cap.independent), cmp.Compare(a.cap.gpu, b.cap.gpu), cmp.Compare(a.cap.lacks, b.cap.lacks))
 }
 
 func compareBool(a, b bool) int {
@@ -151,6 +153,7 @@ func (m *Matcher) Ready(r Worker) {
 		m.workers[w.key] = w
 	}
 	class := capacityOf(r)
+	class.lacks = w.cap.lacks
 	cores := int(min(r.Cores, m.cfg.MaxCredits))
 	claimed := r.claimedCores()
 	if class != w.cap || r.Group != w.group || claimed != w.claimedCores {
@@ -202,6 +205,7 @@ func (m *Matcher) setCredits(w *worker, n uint32) {
 		c.credits += int64(n) - int64(w.credits)
 		c.refresh()
 	}
+	m.stays.noteCredits(w, n, m.nowUs)
 	w.credits = n
 	m.fleet.changes++
 }
@@ -244,6 +248,7 @@ func (m *Matcher) Gone(key []byte) {
 		return
 	}
 	m.removeFromBucket(w)
+	m.stays.end(w, m.nowUs)
 	m.dataCache.invalidate(w.key)
 	delete(m.workers, w.key)
 	m.counts.connected--
@@ -259,6 +264,14 @@ func (w *worker) freeCredits() uint32 {
 		return 0
 	}
 	return w.credits - w.inflight
+}
+
+// updateTraits moves a worker to another bucket if its traits have changed. It must not be called during a placement.
+func (m *Matcher) updateTraits(w *worker) {
+	if w.peers != nil && w.cap.lacks != m.stays.lacks(w, m.nowUs) {
+		m.removeFromBucket(w)
+		m.updateAvailability(w)
+	}
 }
 
 // updateAvailability moves a worker into or out of its bucket and its group's idle list, according to
@@ -291,6 +304,7 @@ func (m *Matcher) updateAvailability(w *worker) {
 
 // addToBucket adds a worker to its group, creating the group and the bucket if necessary.
 func (m *Matcher) addToBucket(w *worker) {
+	w.cap.lacks = m.stays.lacks(w, m.nowUs)
 	p := m.buckets[w.cap]
 	if p == nil {
 		p = &bucket{cap: w.cap, groups: make(map[identity]*workerGroup)}

@@ -124,6 +124,7 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 		delete(d.loading, m.Job)
 		d.matcher.Forget(m.Job)
 	case *workerReady:
+		d.matcher.Advance(d.host.monotonicUs())
 		d.matcher.Pardon(m.worker.Key)
 		d.matcher.Ready(m.worker)
 	case *workerCredits:
@@ -136,6 +137,7 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 		d.matcher.Transferred(m.key, m.rate, m.moving)
 		return
 	case *workerGone:
+		d.matcher.Advance(d.host.monotonicUs())
 		d.matcher.Gone(m.key)
 	case matcherUpdate:
 		d.matcher.Advance(d.host.monotonicUs())

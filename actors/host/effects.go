@@ -65,6 +65,9 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 			h.toDispatcher(x)
 		case actors.Release:
 			h.toDispatcher(effect)
+			if s, ok := e.entity.Look().(*assignment.State); ok && s.OrdinaryDeparture() {
+				h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) { m.Excuse(x.Job, x.Holder.Worker) }))
+			}
 			if h.mode.clustered() { // The tracker must not learn of it before the attempt's delivery.
 				external = append(external, effect)
 			}

@@ -38,6 +38,7 @@ func (h *Host) runStragglerTimer() {
 // It returns the jobs for which the matcher lacks run times.
 func (d *dispatcher) bypassStragglers() (unmeasured []string) {
 	h := d.host
+	defer d.place() // A worker's pause, or a job's wait for a preferred worker, may have ended.
 	if h.workersExcused() || h.Rules() < 4 { // The matcher reports each task only once.
 		return nil
 	}
@@ -48,7 +49,6 @@ func (d *dispatcher) bypassStragglers() (unmeasured []string) {
 	for _, tell := range d.matcher.Stragglers(h.monotonicUs(), elsewhere) {
 		h.Tell(tell.To, tell.Command, nil)
 	}
-	d.place() // A worker's pause may have ended.
 	return d.matcher.Unmeasured()
 }
 

@@ -1,0 +1,246 @@
+package dispatch
+
+import (
+	"cmp"
+	"slices"
+)
+
+// This file lets jobs wait for workers with certain traits. Traits are a part of a worker's capacity and of a job's
+// requirement, so quotas and the lottery apply among the preferred workers as they do in any other class.
+
+// traits is a set. Each bit in lengthTraits stands for being suited to one class of task lengths.
+type traits uint64
+
+const (
+	// traitEstablished marks a worker that has been connected for relatively long and returns results.
+	traitEstablished traits = 1
+	// traitLeftOver marks a worker that the longest waiting tasks pass over. The later slots of short jobs are drawn among
+	// those. Otherwise they would wait behind long tasks until their pipelines had no other open job.
+	traitLeftOver traits = 2
+	lengthTraits         = ^(traitEstablished | traitLeftOver)
+
+	bandsPerLength = 2
+	// shortClasses is the number of classes by which a short task is below a long one: a factor of four.
+	shortClasses = 4
+	// maxSuspectLosses is the number of workers that may lose a job without an excuse before it waits for an established one.
+	maxSuspectLosses = 4
+	// maxNarrowing is the largest factor by which a task's length reduces the networks and the cores that are eligible.
+	maxNarrowing = 4
+	// idleFraction is the inverse of the part of a long task for which an unsuited worker waits for other work.
+	idleFraction = 32
+)
+
+// lengthTrait returns the trait for a task length, and the typical length of its class. The shortest tasks have none.
+func lengthTrait(ms uint64) (trait traits, lengthUs float64) {
+	class := bandOf(1000*float64(ms)) / bandsPerLength
+	return 1 << class & lengthTraits, bandStartUs[class*bandsPerLength+bandsPerLength/2]
+}
+
+// Excuse records that a worker has lost its slot of a job by an ordinary departure, which has not brought the slot close
+// to failing. Call it after Release. Otherwise heavy churn would leave all jobs to the few established workers.
+func (m *Matcher) Excuse(id string, worker []byte) {
+	if j := m.jobs[id]; j != nil && !j.decided {
+		h := j.mutableHistory()
+		h.excused = appendRecent(h.excused, string(worker))
+	}
+}
+
+// noteLoss records that a worker has released a slot without a result.
+func (j *job) noteLoss(worker string) {
+	j.anyWorker = false
+	if j.hist != nil {
+		j.hist.excused = slices.DeleteFunc(j.hist.excused, func(key string) bool { return key == worker })
+	}
+}
+
+// endangered reports whether so many workers have lost the job that they may be attacking it. This holds before a
+// slot's last attempt at the latest.
+func (j *job) endangered() bool {
+	h := j.history()
+	var losses uint32
+	for _, key := range h.excluded {
+		if !slices.Contains(h.excused, key) {
+			losses++
+		}
+	}
+	return losses >= maxSuspectLosses || losses > 0 && losses+1 >= cmp.Or(j.terms.maxAttempts, maxSuspectLosses+1)
+}
+
+// preferring returns the job's requirement with the given traits.
+func (j *job) preferring(t traits) requirement {
+	n := requirementOf(j)
+	n.traits = t
+	return n
+}
+
+// preference returns the traits for which a job should wait. Some worker that has them, busy or not, is eligible for it.
+func (m *Matcher) preference(j *job, b *exclusions) traits {
+	if m.stays.inUse == 0 {
+		return 0
+	}
+	length, _ := lengthTrait(m.watch.lengthMs(j.terms))
+	length &= m.stays.inUse
+	if length != 0 && !m.leavesEnough(j, length) {
+		length = 0
+	}
+	served := func(t traits) bool { return hasUnbarredWorker(m.queue(j.preferring(t)).buckets, b, true) }
+	switch {
+	case m.stays.inUse&traitEstablished != 0 && j.endangered() && served(length|traitEstablished):
+		m.stays.establishUntilUs = m.nowUs + keepEstablishedUs
+		return length | traitEstablished
+	case j.started() && m.isShort(j) && m.leavesEnough(j, length|traitLeftOver) && served(length|traitLeftOver):
+		return length | traitLeftOver
+	case length != 0 && !j.anyWorker && served(length):
+		return length
+	}
+	return 0
+}
+
+// isShort reports whether a job is known to be much shorter than others that wait for suited workers.
+func (m *Matcher) isShort(j *job) bool {
+	c := m.watch.findCohort(j.terms)
+	if c == nil || !c.measured || m.stays.longest == 0 {
+		return false
+	}
+	length, _ := lengthTrait(c.lengthMs)
+	return length<<shortClasses <= m.stays.longest
+}
+
+// longestAwaited returns the trait of the longest tasks that wait for suited workers, or 0.
+func (m *Matcher) longestAwaited() (longest traits) {
+	for _, q := range m.order {
+		if len(q.reserved) > 0 || q.hasReadyFlow() {
+			longest = max(longest, q.need.traits&lengthTraits&m.stays.inUse)
+		}
+	}
+	return longest
+}
+
+// book records that a worker has received a task because it is suited. A worker that receives clearly more than its
+// weight can compute counts as unsuited for a while. Quotas alone would not limit liars, who are always free and may be
+// a third of the suited networks.
+func (m *Matcher) book(j *job, w *worker) {
+	c := w.peers
+	power := float64(c.tally.power) / unit * float64(w.claimedCores) / float64(c.claimedCores)
+	if j.terms.kernel {
+		power *= float64(int(1) << w.cap.gpu)
+	}
+	lengthUs := 1000 * int64(m.watch.lengthMs(j.terms))
+	earliestUs := m.nowUs - lengthUs*int64(m.fleet.medianCredits+2)
+	w.stay.bookedUs = max(w.stay.bookedUs, earliestUs) + int64(float64(lengthUs)/quotaSlack/power)
+}
+
+// leavesEnough reports whether enough of a job's eligible workers have a trait. Traits are relative to the whole fleet,
+// so they may be rare in one tier or pool.
+func (m *Matcher) leavesEnough(j *job, t traits) bool {
+	all := m.census(m.queue(requirementOf(j)))
+	preferred := m.census(m.queue(j.preferring(t)))
+	return maxNarrowing*preferred.networks >= all.networks && maxNarrowing*preferred.cores >= all.cores
+}
+
+// needEstablished has the workers classified before the next placement, unless they are already.
+func (s *stays) needEstablished(nowUs int64) {
+	s.establishUntilUs = nowUs + keepEstablishedUs
+	if s.inUse&traitEstablished == 0 {
+		s.nextUs = 0
+	}
+}
+
+// requeueIfOutdated moves the oldest job of a flow to another queue if its preference has changed, and reports whether it did.
+func (m *Matcher) requeueIfOutdated(f *flow) bool {
+	j := f.jobs[0]
+	if m.preference(j, &f.excluded) == j.traits {
+		return false
+	}
+	m.dequeue(j)
+	m.enqueue(j)
+	return true
+}
+
+// reviewPreferences ends the waits for workers that are no longer there, and finds work for those that are passed over.
+func (m *Matcher) reviewPreferences() {
+	for _, q := range slices.Clone(m.order) {
+		m.redrawShortJobs(q)
+		if q.need.traits == 0 {
+			continue
+		}
+		flows := slices.Clone(q.parked)
+		for _, l := range q.lanes {
+			flows = append(flows, l.ready...)
+		}
+		for _, f := range flows {
+			for moved := true; moved && len(f.jobs) > 0; {
+				moved = m.requeueIfOutdated(f)
+			}
+		}
+		if q.need.traits&^lengthTraits == 0 {
+			m.openToAll(q, slices.DeleteFunc(flows, func(f *flow) bool { return len(f.jobs) == 0 || f.isSuspended() }))
+		}
+	}
+}
+
+// redrawShortJobs ends the reservations that short jobs have made at workers for which long ones now wait.
+func (m *Matcher) redrawShortJobs(q *queue) {
+	for _, r := range slices.Clone(q.reserved) {
+		if r.group.bucket.cap.lacks&traitLeftOver == 0 || !m.isShort(r.job) {
+			continue
+		}
+		if b := r.job.exclusions(); m.preference(r.job, &b)&traitLeftOver != 0 {
+			m.unreserve(r.job)
+			m.enqueue(r.job)
+		}
+	}
+}
+
+// unusedCredits counts the credits of the workers that a job passes over although they have nothing else to do.
+func (m *Matcher) unusedCredits(j *job) (credits int) {
+	idleSinceUs := m.nowUs - 1000*int64(m.watch.lengthMs(j.terms))/idleFraction
+	passedOver := slices.DeleteFunc(slices.Clone(m.queue(requirementOf(j)).buckets), func(p *bucket) bool {
+		return p.cap.lacks&j.traits == 0 || m.shorterJobWaits(p.cap, j.traits)
+	})
+	for w := range membersOf(passedOver) {
+		if w.progress.hasFreeCore() && w.stay.taskUs <= idleSinceUs {
+			credits += min(int(w.freeCredits()), m.fleet.plausibleCores(w)+1)
+		}
+	}
+	return credits
+}
+
+// shorterJobWaits reports whether workers of a capacity could take a waiting job that prefers none, or has a lower length.
+func (m *Matcher) shorterJobWaits(c capacity, length traits) bool {
+	c.lacks &^= lengthTraits
+	return slices.ContainsFunc(m.order, func(q *queue) bool {
+		t := q.need.traits
+		return t < length && c.meets(q.need) && (q.hasReadyFlow() || t&traitLeftOver != 0 && len(q.reserved) > 0)
+	})
+}
+
+// openToAll ends the preference of as many of a queue's jobs as the other workers need. It takes recent jobs, from each
+// of the flows in turn and then from the reservations, so that the oldest get suited workers.
+func (m *Matcher) openToAll(q *queue, flows []*flow) {
+	next := func() *job {
+		switch {
+		case len(flows) > 0:
+			f := flows[0]
+			flows = flows[1:]
+			if len(f.jobs) > 1 {
+				flows = append(flows, f)
+			}
+			return f.jobs[len(f.jobs)-1]
+		case len(q.reserved) > 0:
+			return q.reserved[len(q.reserved)-1].job
+		}
+		return nil
+	}
+	j := next()
+	if j == nil {
+		return
+	}
+	for credits := m.unusedCredits(j); credits > 0 && j != nil; j = next() {
+		credits -= int(j.waiting)
+		m.dequeue(j)
+		m.unreserve(j)
+		j.anyWorker = true
+		m.enqueue(j)
+	}
+}
