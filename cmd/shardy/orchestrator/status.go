@@ -60,6 +60,9 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 			res.CheckpointError = strings.ToValidUTF8(err.Error(), "?") // It can contain a path.
 		}
 	}
+	if d := stats.Dispatch; d.TaskTarget > 0 {
+		res.TaskTarget = &operatorv1.TaskTarget{Seconds: uint32(d.TaskTarget / time.Second), Fuel: d.TaskTargetFuel}
+	}
 	for _, t := range stats.Dispatch.Tiers {
 		x := &operatorv1.TierCount{Tier: t.Tier, Connected: uint32(t.Workers), Idle: uint32(t.Idle)}
 		if o.cluster == nil {

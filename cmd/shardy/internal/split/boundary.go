@@ -131,7 +131,7 @@ func hashWords(a, b uint64) uint64 {
 // within the radius of the following chunk, so no record is ranked twice.
 func (s *Scanner) cutByContent() (record, error) {
 	c := &s.search
-	if s.opts.Size == 0 && s.offset/growthChunks >= int64(max(c.limit, usualLimit)) {
+	if s.opts.Size == 0 && s.offset/growthChunks >= int64(max(c.limit, usualLimit>>s.opts.Halvings)) {
 		c.limit = min(2*c.limit, s.room())
 		c.radius = c.limit / radiiPerChunk
 	}

@@ -37,6 +37,8 @@ type Options struct {
 	// Size is the size in bytes that a chunk with its header exceeds only if it has a single record.
 	// Chunks average almost half of it. If it is 0, it is chosen from Length.
 	Size int
+	// Halvings is the number of times that an automatic size is halved.
+	Halvings uint8
 	// Length is the size of the input in bytes. It may be 0 if the input exceeds both 12 MiB and Size,
 	// because it then has no effect.
 	Length  int64
@@ -96,7 +98,7 @@ func (s *Scanner) newSearch() search {
 		length = int64(len(s.buf))
 	}
 	if s.opts.Size == 0 {
-		limit = automaticLimit(length, s.buf, &s.dialect)
+		limit = max(automaticLimit(length, s.buf, &s.dialect)>>s.opts.Halvings, 1)
 	}
 	limit = max(min(limit, s.room()), 0)
 	if length > 0 && length <= int64(limit) {

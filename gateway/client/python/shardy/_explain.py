@@ -27,9 +27,10 @@ def _cause(channel: Channel, pipeline: str) -> str:
 
 def _job_cause(lines: list[str]) -> str:
     """Select the cause from the lines of ExplainJob, as the CLI does."""
-    for line in lines:
-        if line.startswith(("waiting for ", "the event log is away")):
-            return line
+    for beginning in ("the event log is away", "workers leave too early", "waiting for "):
+        for line in lines:
+            if line.startswith(beginning):
+                return line
     if any(" is in the hands of worker " in line for line in lines):
         return "workers are computing it; a worker first downloads and compiles a module that is new to it"
     return next((line.removeprefix("open: ") for line in lines if line.startswith("open: ")), "a job has just ended")

@@ -5933,7 +5933,8 @@ type GetStatusResponse struct {
 	// deployment was never restored.
 	Restored string `protobuf:"bytes,125,opt,name=restored,proto3" json:"restored,omitempty"`
 	// The reason why the process refuses uploads and new work for lack of disk space. It is empty while there is space.
-	DiskFull      string `protobuf:"bytes,140,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	DiskFull      string      `protobuf:"bytes,140,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	TaskTarget    *TaskTarget `protobuf:"bytes,150,opt,name=task_target,json=taskTarget,proto3" json:"task_target,omitempty"` // It is absent if few workers leave, and in earlier releases.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6101,6 +6102,66 @@ func (x *GetStatusResponse) GetDiskFull() string {
 	return ""
 }
 
+func (x *GetStatusResponse) GetTaskTarget() *TaskTarget {
+	if x != nil {
+		return x.TaskTarget
+	}
+	return nil
+}
+
+// TaskTarget is the size of a task for which four fifths of this process's workers are expected to stay.
+type TaskTarget struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Seconds       uint32                 `protobuf:"varint,1,opt,name=seconds,proto3" json:"seconds,omitempty"` // A power of two from 1 to 512.
+	Fuel          uint64                 `protobuf:"varint,2,opt,name=fuel,proto3" json:"fuel,omitempty"`       // The work of the median core in that time.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TaskTarget) Reset() {
+	*x = TaskTarget{}
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TaskTarget) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TaskTarget) ProtoMessage() {}
+
+func (x *TaskTarget) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TaskTarget.ProtoReflect.Descriptor instead.
+func (*TaskTarget) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *TaskTarget) GetSeconds() uint32 {
+	if x != nil {
+		return x.Seconds
+	}
+	return 0
+}
+
+func (x *TaskTarget) GetFuel() uint64 {
+	if x != nil {
+		return x.Fuel
+	}
+	return 0
+}
+
 type TierCount struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Tier      uint32                 `protobuf:"varint,1,opt,name=tier,proto3" json:"tier,omitempty"`
@@ -6116,7 +6177,7 @@ type TierCount struct {
 
 func (x *TierCount) Reset() {
 	*x = TierCount{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6128,7 +6189,7 @@ func (x *TierCount) String() string {
 func (*TierCount) ProtoMessage() {}
 
 func (x *TierCount) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6141,7 +6202,7 @@ func (x *TierCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierCount.ProtoReflect.Descriptor instead.
 func (*TierCount) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{85}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *TierCount) GetTier() uint32 {
@@ -6189,7 +6250,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6201,7 +6262,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6214,7 +6275,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{86}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *Counter) GetName() string {
@@ -6239,7 +6300,7 @@ type GetPolicyRequest struct {
 
 func (x *GetPolicyRequest) Reset() {
 	*x = GetPolicyRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6251,7 +6312,7 @@ func (x *GetPolicyRequest) String() string {
 func (*GetPolicyRequest) ProtoMessage() {}
 
 func (x *GetPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6264,7 +6325,7 @@ func (x *GetPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPolicyRequest.ProtoReflect.Descriptor instead.
 func (*GetPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{87}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{88}
 }
 
 type GetPolicyResponse struct {
@@ -6276,7 +6337,7 @@ type GetPolicyResponse struct {
 
 func (x *GetPolicyResponse) Reset() {
 	*x = GetPolicyResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6288,7 +6349,7 @@ func (x *GetPolicyResponse) String() string {
 func (*GetPolicyResponse) ProtoMessage() {}
 
 func (x *GetPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6301,7 +6362,7 @@ func (x *GetPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPolicyResponse.ProtoReflect.Descriptor instead.
 func (*GetPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{88}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *GetPolicyResponse) GetPolicy() *v1.Policy {
@@ -6326,7 +6387,7 @@ type ChangePolicyRequest struct {
 
 func (x *ChangePolicyRequest) Reset() {
 	*x = ChangePolicyRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6338,7 +6399,7 @@ func (x *ChangePolicyRequest) String() string {
 func (*ChangePolicyRequest) ProtoMessage() {}
 
 func (x *ChangePolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6351,7 +6412,7 @@ func (x *ChangePolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePolicyRequest.ProtoReflect.Descriptor instead.
 func (*ChangePolicyRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{89}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ChangePolicyRequest) GetPolicy() *v1.Policy {
@@ -6383,7 +6444,7 @@ type ChangePolicyResponse struct {
 
 func (x *ChangePolicyResponse) Reset() {
 	*x = ChangePolicyResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6395,7 +6456,7 @@ func (x *ChangePolicyResponse) String() string {
 func (*ChangePolicyResponse) ProtoMessage() {}
 
 func (x *ChangePolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6408,7 +6469,7 @@ func (x *ChangePolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePolicyResponse.ProtoReflect.Descriptor instead.
 func (*ChangePolicyResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{90}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{91}
 }
 
 type ExplainVerdictRequest struct {
@@ -6420,7 +6481,7 @@ type ExplainVerdictRequest struct {
 
 func (x *ExplainVerdictRequest) Reset() {
 	*x = ExplainVerdictRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6432,7 +6493,7 @@ func (x *ExplainVerdictRequest) String() string {
 func (*ExplainVerdictRequest) ProtoMessage() {}
 
 func (x *ExplainVerdictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6445,7 +6506,7 @@ func (x *ExplainVerdictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainVerdictRequest.ProtoReflect.Descriptor instead.
 func (*ExplainVerdictRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{91}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ExplainVerdictRequest) GetId() string {
@@ -6465,7 +6526,7 @@ type ExplainVerdictResponse struct {
 
 func (x *ExplainVerdictResponse) Reset() {
 	*x = ExplainVerdictResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6477,7 +6538,7 @@ func (x *ExplainVerdictResponse) String() string {
 func (*ExplainVerdictResponse) ProtoMessage() {}
 
 func (x *ExplainVerdictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6490,7 +6551,7 @@ func (x *ExplainVerdictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainVerdictResponse.ProtoReflect.Descriptor instead.
 func (*ExplainVerdictResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{92}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ExplainVerdictResponse) GetStory() *v11.Story {
@@ -6517,7 +6578,7 @@ type GetBundleRequest struct {
 
 func (x *GetBundleRequest) Reset() {
 	*x = GetBundleRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6529,7 +6590,7 @@ func (x *GetBundleRequest) String() string {
 func (*GetBundleRequest) ProtoMessage() {}
 
 func (x *GetBundleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6542,7 +6603,7 @@ func (x *GetBundleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBundleRequest.ProtoReflect.Descriptor instead.
 func (*GetBundleRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{93}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *GetBundleRequest) GetId() string {
@@ -6568,7 +6629,7 @@ type GetBundleResponse struct {
 
 func (x *GetBundleResponse) Reset() {
 	*x = GetBundleResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6580,7 +6641,7 @@ func (x *GetBundleResponse) String() string {
 func (*GetBundleResponse) ProtoMessage() {}
 
 func (x *GetBundleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6593,7 +6654,7 @@ func (x *GetBundleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBundleResponse.ProtoReflect.Descriptor instead.
 func (*GetBundleResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{94}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *GetBundleResponse) GetData() []byte {
@@ -7059,7 +7120,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x12ReadEventsResponse\x121\n" +
 	"\x06events\x18\x01 \x03(\v2\x19.shardy.operator.v1.EventR\x06events\x12\x12\n" +
 	"\x04live\x18\x02 \x01(\bR\x04live\"\x12\n" +
-	"\x10GetStatusRequest\"\x8b\x05\n" +
+	"\x10GetStatusRequest\"\xcd\x05\n" +
 	"\x11GetStatusResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +
@@ -7085,7 +7146,13 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"lagSeconds\x12)\n" +
 	"\x10checkpoint_error\x18  \x01(\tR\x0fcheckpointError\x12\x1a\n" +
 	"\brestored\x18} \x01(\tR\brestored\x12\x1c\n" +
-	"\tdisk_full\x18\x8c\x01 \x01(\tR\bdiskFull\"\xa3\x01\n" +
+	"\tdisk_full\x18\x8c\x01 \x01(\tR\bdiskFull\x12@\n" +
+	"\vtask_target\x18\x96\x01 \x01(\v2\x1e.shardy.operator.v1.TaskTargetR\n" +
+	"taskTarget\":\n" +
+	"\n" +
+	"TaskTarget\x12\x18\n" +
+	"\aseconds\x18\x01 \x01(\rR\aseconds\x12\x12\n" +
+	"\x04fuel\x18\x02 \x01(\x04R\x04fuel\"\xa3\x01\n" +
 	"\tTierCount\x12\x12\n" +
 	"\x04tier\x18\x01 \x01(\rR\x04tier\x12\x1c\n" +
 	"\tconnected\x18\x02 \x01(\rR\tconnected\x12\x12\n" +
@@ -7186,7 +7253,7 @@ func file_shardy_operator_v1_operator_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_operator_v1_operator_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardy_operator_v1_operator_proto_msgTypes = make([]protoimpl.MessageInfo, 95)
+var file_shardy_operator_v1_operator_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
 var file_shardy_operator_v1_operator_proto_goTypes = []any{
 	(JobState)(0),                      // 0: shardy.operator.v1.JobState
 	(PipelineState)(0),                 // 1: shardy.operator.v1.PipelineState
@@ -7275,77 +7342,78 @@ var file_shardy_operator_v1_operator_proto_goTypes = []any{
 	(*ReadEventsResponse)(nil),         // 84: shardy.operator.v1.ReadEventsResponse
 	(*GetStatusRequest)(nil),           // 85: shardy.operator.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),          // 86: shardy.operator.v1.GetStatusResponse
-	(*TierCount)(nil),                  // 87: shardy.operator.v1.TierCount
-	(*Counter)(nil),                    // 88: shardy.operator.v1.Counter
-	(*GetPolicyRequest)(nil),           // 89: shardy.operator.v1.GetPolicyRequest
-	(*GetPolicyResponse)(nil),          // 90: shardy.operator.v1.GetPolicyResponse
-	(*ChangePolicyRequest)(nil),        // 91: shardy.operator.v1.ChangePolicyRequest
-	(*ChangePolicyResponse)(nil),       // 92: shardy.operator.v1.ChangePolicyResponse
-	(*ExplainVerdictRequest)(nil),      // 93: shardy.operator.v1.ExplainVerdictRequest
-	(*ExplainVerdictResponse)(nil),     // 94: shardy.operator.v1.ExplainVerdictResponse
-	(*GetBundleRequest)(nil),           // 95: shardy.operator.v1.GetBundleRequest
-	(*GetBundleResponse)(nil),          // 96: shardy.operator.v1.GetBundleResponse
-	(*v1.JobSpec)(nil),                 // 97: shardy.event.v1.JobSpec
-	(*v1.JobPolicy)(nil),               // 98: shardy.event.v1.JobPolicy
-	(*v1.TaskVerified)(nil),            // 99: shardy.event.v1.TaskVerified
-	(*v1.JobDeadLettered)(nil),         // 100: shardy.event.v1.JobDeadLettered
-	(*v1.ReplicaReturned)(nil),         // 101: shardy.event.v1.ReplicaReturned
-	(*v1.ContentDeleted)(nil),          // 102: shardy.event.v1.ContentDeleted
-	(*v1.Diagnosis)(nil),               // 103: shardy.event.v1.Diagnosis
-	(v1.JobKind)(0),                    // 104: shardy.event.v1.JobKind
-	(v1.DeadLetterReason)(0),           // 105: shardy.event.v1.DeadLetterReason
-	(v1.VerdictBasis)(0),               // 106: shardy.event.v1.VerdictBasis
-	(*v1.PipelineSpec)(nil),            // 107: shardy.event.v1.PipelineSpec
-	(*v1.BlobRef)(nil),                 // 108: shardy.event.v1.BlobRef
-	(*v1.ChunkPart)(nil),               // 109: shardy.event.v1.ChunkPart
-	(*v1.SampleReport)(nil),            // 110: shardy.event.v1.SampleReport
-	(*v1.ModuleAdmitted)(nil),          // 111: shardy.event.v1.ModuleAdmitted
-	(*v1.Profile)(nil),                 // 112: shardy.event.v1.Profile
-	(*v1.Proven)(nil),                  // 113: shardy.event.v1.Proven
-	(*v1.Tally)(nil),                   // 114: shardy.event.v1.Tally
-	(*v1.Label)(nil),                   // 115: shardy.event.v1.Label
-	(*v1.OutputSpec)(nil),              // 116: shardy.event.v1.OutputSpec
-	(v1.RejectReason)(0),               // 117: shardy.event.v1.RejectReason
-	(*v1.Policy)(nil),                  // 118: shardy.event.v1.Policy
-	(*v11.Story)(nil),                  // 119: shardy.audit.v1.Story
+	(*TaskTarget)(nil),                 // 87: shardy.operator.v1.TaskTarget
+	(*TierCount)(nil),                  // 88: shardy.operator.v1.TierCount
+	(*Counter)(nil),                    // 89: shardy.operator.v1.Counter
+	(*GetPolicyRequest)(nil),           // 90: shardy.operator.v1.GetPolicyRequest
+	(*GetPolicyResponse)(nil),          // 91: shardy.operator.v1.GetPolicyResponse
+	(*ChangePolicyRequest)(nil),        // 92: shardy.operator.v1.ChangePolicyRequest
+	(*ChangePolicyResponse)(nil),       // 93: shardy.operator.v1.ChangePolicyResponse
+	(*ExplainVerdictRequest)(nil),      // 94: shardy.operator.v1.ExplainVerdictRequest
+	(*ExplainVerdictResponse)(nil),     // 95: shardy.operator.v1.ExplainVerdictResponse
+	(*GetBundleRequest)(nil),           // 96: shardy.operator.v1.GetBundleRequest
+	(*GetBundleResponse)(nil),          // 97: shardy.operator.v1.GetBundleResponse
+	(*v1.JobSpec)(nil),                 // 98: shardy.event.v1.JobSpec
+	(*v1.JobPolicy)(nil),               // 99: shardy.event.v1.JobPolicy
+	(*v1.TaskVerified)(nil),            // 100: shardy.event.v1.TaskVerified
+	(*v1.JobDeadLettered)(nil),         // 101: shardy.event.v1.JobDeadLettered
+	(*v1.ReplicaReturned)(nil),         // 102: shardy.event.v1.ReplicaReturned
+	(*v1.ContentDeleted)(nil),          // 103: shardy.event.v1.ContentDeleted
+	(*v1.Diagnosis)(nil),               // 104: shardy.event.v1.Diagnosis
+	(v1.JobKind)(0),                    // 105: shardy.event.v1.JobKind
+	(v1.DeadLetterReason)(0),           // 106: shardy.event.v1.DeadLetterReason
+	(v1.VerdictBasis)(0),               // 107: shardy.event.v1.VerdictBasis
+	(*v1.PipelineSpec)(nil),            // 108: shardy.event.v1.PipelineSpec
+	(*v1.BlobRef)(nil),                 // 109: shardy.event.v1.BlobRef
+	(*v1.ChunkPart)(nil),               // 110: shardy.event.v1.ChunkPart
+	(*v1.SampleReport)(nil),            // 111: shardy.event.v1.SampleReport
+	(*v1.ModuleAdmitted)(nil),          // 112: shardy.event.v1.ModuleAdmitted
+	(*v1.Profile)(nil),                 // 113: shardy.event.v1.Profile
+	(*v1.Proven)(nil),                  // 114: shardy.event.v1.Proven
+	(*v1.Tally)(nil),                   // 115: shardy.event.v1.Tally
+	(*v1.Label)(nil),                   // 116: shardy.event.v1.Label
+	(*v1.OutputSpec)(nil),              // 117: shardy.event.v1.OutputSpec
+	(v1.RejectReason)(0),               // 118: shardy.event.v1.RejectReason
+	(*v1.Policy)(nil),                  // 119: shardy.event.v1.Policy
+	(*v11.Story)(nil),                  // 120: shardy.audit.v1.Story
 }
 var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
-	97,  // 0: shardy.operator.v1.NewJob.spec:type_name -> shardy.event.v1.JobSpec
+	98,  // 0: shardy.operator.v1.NewJob.spec:type_name -> shardy.event.v1.JobSpec
 	2,   // 1: shardy.operator.v1.NewJob.overrides:type_name -> shardy.operator.v1.PolicyOverrides
 	3,   // 2: shardy.operator.v1.SubmitJobsRequest.jobs:type_name -> shardy.operator.v1.NewJob
 	6,   // 3: shardy.operator.v1.SubmitJobsResponse.jobs:type_name -> shardy.operator.v1.SubmittedJob
 	0,   // 4: shardy.operator.v1.Job.state:type_name -> shardy.operator.v1.JobState
-	97,  // 5: shardy.operator.v1.Job.spec:type_name -> shardy.event.v1.JobSpec
-	98,  // 6: shardy.operator.v1.Job.policy:type_name -> shardy.event.v1.JobPolicy
-	99,  // 7: shardy.operator.v1.Job.verdict:type_name -> shardy.event.v1.TaskVerified
-	100, // 8: shardy.operator.v1.Job.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
-	101, // 9: shardy.operator.v1.Job.replicas:type_name -> shardy.event.v1.ReplicaReturned
+	98,  // 5: shardy.operator.v1.Job.spec:type_name -> shardy.event.v1.JobSpec
+	99,  // 6: shardy.operator.v1.Job.policy:type_name -> shardy.event.v1.JobPolicy
+	100, // 7: shardy.operator.v1.Job.verdict:type_name -> shardy.event.v1.TaskVerified
+	101, // 8: shardy.operator.v1.Job.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
+	102, // 9: shardy.operator.v1.Job.replicas:type_name -> shardy.event.v1.ReplicaReturned
 	8,   // 10: shardy.operator.v1.Job.slots:type_name -> shardy.operator.v1.Slot
-	102, // 11: shardy.operator.v1.Job.deleted:type_name -> shardy.event.v1.ContentDeleted
-	103, // 12: shardy.operator.v1.Job.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	103, // 11: shardy.operator.v1.Job.deleted:type_name -> shardy.event.v1.ContentDeleted
+	104, // 12: shardy.operator.v1.Job.diagnosis:type_name -> shardy.event.v1.Diagnosis
 	7,   // 13: shardy.operator.v1.GetJobResponse.job:type_name -> shardy.operator.v1.Job
 	0,   // 14: shardy.operator.v1.ListJobsRequest.state:type_name -> shardy.operator.v1.JobState
-	104, // 15: shardy.operator.v1.ListJobsRequest.kind:type_name -> shardy.event.v1.JobKind
+	105, // 15: shardy.operator.v1.ListJobsRequest.kind:type_name -> shardy.event.v1.JobKind
 	0,   // 16: shardy.operator.v1.ListJobsRequest.states:type_name -> shardy.operator.v1.JobState
 	0,   // 17: shardy.operator.v1.JobRow.state:type_name -> shardy.operator.v1.JobState
-	104, // 18: shardy.operator.v1.JobRow.kind:type_name -> shardy.event.v1.JobKind
-	105, // 19: shardy.operator.v1.JobRow.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
-	106, // 20: shardy.operator.v1.JobRow.basis:type_name -> shardy.event.v1.VerdictBasis
+	105, // 18: shardy.operator.v1.JobRow.kind:type_name -> shardy.event.v1.JobKind
+	106, // 19: shardy.operator.v1.JobRow.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
+	107, // 20: shardy.operator.v1.JobRow.basis:type_name -> shardy.event.v1.VerdictBasis
 	12,  // 21: shardy.operator.v1.ListJobsResponse.jobs:type_name -> shardy.operator.v1.JobRow
 	14,  // 22: shardy.operator.v1.ListJobsResponse.counts:type_name -> shardy.operator.v1.JobCount
 	0,   // 23: shardy.operator.v1.JobCount.state:type_name -> shardy.operator.v1.JobState
 	0,   // 24: shardy.operator.v1.JobUpdate.state:type_name -> shardy.operator.v1.JobState
-	99,  // 25: shardy.operator.v1.JobUpdate.verdict:type_name -> shardy.event.v1.TaskVerified
-	100, // 26: shardy.operator.v1.JobUpdate.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
+	100, // 25: shardy.operator.v1.JobUpdate.verdict:type_name -> shardy.event.v1.TaskVerified
+	101, // 26: shardy.operator.v1.JobUpdate.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
 	16,  // 27: shardy.operator.v1.WatchJobsResponse.updates:type_name -> shardy.operator.v1.JobUpdate
-	107, // 28: shardy.operator.v1.SubmitPipelineRequest.spec:type_name -> shardy.event.v1.PipelineSpec
-	108, // 29: shardy.operator.v1.SubmitPipelineRequest.chunks:type_name -> shardy.event.v1.BlobRef
+	108, // 28: shardy.operator.v1.SubmitPipelineRequest.spec:type_name -> shardy.event.v1.PipelineSpec
+	109, // 29: shardy.operator.v1.SubmitPipelineRequest.chunks:type_name -> shardy.event.v1.BlobRef
 	25,  // 30: shardy.operator.v1.SubmitPipelineRequest.inputs:type_name -> shardy.operator.v1.ChunkInput
-	108, // 31: shardy.operator.v1.ChunkInput.ref:type_name -> shardy.event.v1.BlobRef
-	109, // 32: shardy.operator.v1.SubmitPipelineResponse.parts:type_name -> shardy.event.v1.ChunkPart
+	109, // 31: shardy.operator.v1.ChunkInput.ref:type_name -> shardy.event.v1.BlobRef
+	110, // 32: shardy.operator.v1.SubmitPipelineResponse.parts:type_name -> shardy.event.v1.ChunkPart
 	1,   // 33: shardy.operator.v1.Pipeline.state:type_name -> shardy.operator.v1.PipelineState
-	102, // 34: shardy.operator.v1.Pipeline.deleted:type_name -> shardy.event.v1.ContentDeleted
-	110, // 35: shardy.operator.v1.Pipeline.sample:type_name -> shardy.event.v1.SampleReport
+	103, // 34: shardy.operator.v1.Pipeline.deleted:type_name -> shardy.event.v1.ContentDeleted
+	111, // 35: shardy.operator.v1.Pipeline.sample:type_name -> shardy.event.v1.SampleReport
 	27,  // 36: shardy.operator.v1.GetPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
 	1,   // 37: shardy.operator.v1.ListPipelinesRequest.state:type_name -> shardy.operator.v1.PipelineState
 	1,   // 38: shardy.operator.v1.ListPipelinesRequest.states:type_name -> shardy.operator.v1.PipelineState
@@ -7353,33 +7421,33 @@ var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
 	32,  // 40: shardy.operator.v1.ListPipelinesResponse.counts:type_name -> shardy.operator.v1.PipelineCount
 	1,   // 41: shardy.operator.v1.PipelineCount.state:type_name -> shardy.operator.v1.PipelineState
 	27,  // 42: shardy.operator.v1.WatchPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
-	108, // 43: shardy.operator.v1.PutBlobResponse.ref:type_name -> shardy.event.v1.BlobRef
+	109, // 43: shardy.operator.v1.PutBlobResponse.ref:type_name -> shardy.event.v1.BlobRef
 	42,  // 44: shardy.operator.v1.AdmitModuleRequest.program:type_name -> shardy.operator.v1.Program
-	108, // 45: shardy.operator.v1.AdmitModuleRequest.shared:type_name -> shardy.event.v1.BlobRef
+	109, // 45: shardy.operator.v1.AdmitModuleRequest.shared:type_name -> shardy.event.v1.BlobRef
 	43,  // 46: shardy.operator.v1.Program.data:type_name -> shardy.operator.v1.DataFile
-	111, // 47: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
-	111, // 48: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
-	112, // 49: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
-	113, // 50: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
-	114, // 51: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
+	112, // 47: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
+	112, // 48: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
+	113, // 49: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
+	114, // 50: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
+	115, // 51: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
 	47,  // 52: shardy.operator.v1.ListWorkersResponse.workers:type_name -> shardy.operator.v1.Worker
 	50,  // 53: shardy.operator.v1.ListWorkersResponse.counts:type_name -> shardy.operator.v1.WorkerCount
 	47,  // 54: shardy.operator.v1.GetWorkerResponse.worker:type_name -> shardy.operator.v1.Worker
-	105, // 55: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
-	104, // 56: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
-	105, // 57: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
-	104, // 58: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
+	106, // 55: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
+	105, // 56: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
+	106, // 57: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
+	105, // 58: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
 	60,  // 59: shardy.operator.v1.ListDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
 	59,  // 60: shardy.operator.v1.ListDeadLettersResponse.dead_letters:type_name -> shardy.operator.v1.DeadLetter
 	63,  // 61: shardy.operator.v1.ListDeadLettersResponse.counts:type_name -> shardy.operator.v1.DeadLetterCount
-	105, // 62: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
+	106, // 62: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
 	59,  // 63: shardy.operator.v1.DescribeDeadLetterResponse.dead_letter:type_name -> shardy.operator.v1.DeadLetter
 	7,   // 64: shardy.operator.v1.DescribeDeadLetterResponse.job:type_name -> shardy.operator.v1.Job
 	81,  // 65: shardy.operator.v1.DescribeDeadLetterResponse.attempts:type_name -> shardy.operator.v1.Attempt
 	66,  // 66: shardy.operator.v1.DescribeDeadLetterResponse.rounds:type_name -> shardy.operator.v1.DeadLetterRound
 	67,  // 67: shardy.operator.v1.DescribeDeadLetterResponse.payloads:type_name -> shardy.operator.v1.DeadLetterPayload
-	100, // 68: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
-	108, // 69: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
+	101, // 68: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
+	109, // 69: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
 	70,  // 70: shardy.operator.v1.RequeueDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
 	60,  // 71: shardy.operator.v1.RequeueDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
 	75,  // 72: shardy.operator.v1.RequeueDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
@@ -7387,93 +7455,94 @@ var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
 	60,  // 74: shardy.operator.v1.DiscardDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
 	75,  // 75: shardy.operator.v1.DiscardDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
 	59,  // 76: shardy.operator.v1.DeadLetterOutcome.dead_letter:type_name -> shardy.operator.v1.DeadLetter
-	115, // 77: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
-	108, // 78: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
+	116, // 77: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
+	109, // 78: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
 	76,  // 79: shardy.operator.v1.DeadLetterEdit.labels:type_name -> shardy.operator.v1.LabelList
-	116, // 80: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
+	117, // 80: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
 	2,   // 81: shardy.operator.v1.DeadLetterEdit.overrides:type_name -> shardy.operator.v1.PolicyOverrides
 	77,  // 82: shardy.operator.v1.EditDeadLetterRequest.edit:type_name -> shardy.operator.v1.DeadLetterEdit
-	97,  // 83: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
-	98,  // 84: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
+	98,  // 83: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
+	99,  // 84: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
 	80,  // 85: shardy.operator.v1.EditDeadLetterResponse.changes:type_name -> shardy.operator.v1.FieldChange
-	117, // 86: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
+	118, // 86: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
 	83,  // 87: shardy.operator.v1.ReadEventsResponse.events:type_name -> shardy.operator.v1.Event
-	87,  // 88: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
-	88,  // 89: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
-	118, // 90: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
-	118, // 91: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
-	119, // 92: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
-	4,   // 93: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
-	9,   // 94: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
-	11,  // 95: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
-	15,  // 96: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
-	18,  // 97: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
-	20,  // 98: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
-	22,  // 99: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
-	24,  // 100: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
-	28,  // 101: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
-	30,  // 102: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
-	33,  // 103: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
-	35,  // 104: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
-	37,  // 105: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
-	39,  // 106: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
-	41,  // 107: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
-	45,  // 108: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
-	48,  // 109: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
-	51,  // 110: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
-	53,  // 111: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
-	55,  // 112: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
-	57,  // 113: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
-	61,  // 114: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
-	64,  // 115: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
-	68,  // 116: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
-	71,  // 117: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
-	73,  // 118: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
-	78,  // 119: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
-	82,  // 120: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
-	93,  // 121: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
-	95,  // 122: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
-	85,  // 123: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
-	89,  // 124: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
-	91,  // 125: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
-	5,   // 126: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
-	10,  // 127: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
-	13,  // 128: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
-	17,  // 129: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
-	19,  // 130: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
-	21,  // 131: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
-	23,  // 132: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
-	26,  // 133: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
-	29,  // 134: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
-	31,  // 135: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
-	34,  // 136: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
-	36,  // 137: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
-	38,  // 138: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
-	40,  // 139: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
-	44,  // 140: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
-	46,  // 141: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
-	49,  // 142: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
-	52,  // 143: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
-	54,  // 144: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
-	56,  // 145: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
-	58,  // 146: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
-	62,  // 147: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
-	65,  // 148: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
-	69,  // 149: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
-	72,  // 150: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
-	74,  // 151: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
-	79,  // 152: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
-	84,  // 153: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
-	94,  // 154: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
-	96,  // 155: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
-	86,  // 156: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
-	90,  // 157: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
-	92,  // 158: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
-	126, // [126:159] is the sub-list for method output_type
-	93,  // [93:126] is the sub-list for method input_type
-	93,  // [93:93] is the sub-list for extension type_name
-	93,  // [93:93] is the sub-list for extension extendee
-	0,   // [0:93] is the sub-list for field type_name
+	88,  // 88: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
+	89,  // 89: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
+	87,  // 90: shardy.operator.v1.GetStatusResponse.task_target:type_name -> shardy.operator.v1.TaskTarget
+	119, // 91: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
+	119, // 92: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
+	120, // 93: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
+	4,   // 94: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
+	9,   // 95: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
+	11,  // 96: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
+	15,  // 97: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
+	18,  // 98: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
+	20,  // 99: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
+	22,  // 100: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
+	24,  // 101: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
+	28,  // 102: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
+	30,  // 103: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
+	33,  // 104: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
+	35,  // 105: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
+	37,  // 106: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
+	39,  // 107: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
+	41,  // 108: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
+	45,  // 109: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
+	48,  // 110: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
+	51,  // 111: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
+	53,  // 112: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
+	55,  // 113: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
+	57,  // 114: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
+	61,  // 115: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
+	64,  // 116: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
+	68,  // 117: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
+	71,  // 118: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
+	73,  // 119: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
+	78,  // 120: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
+	82,  // 121: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
+	94,  // 122: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
+	96,  // 123: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
+	85,  // 124: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
+	90,  // 125: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
+	92,  // 126: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
+	5,   // 127: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
+	10,  // 128: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
+	13,  // 129: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
+	17,  // 130: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
+	19,  // 131: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
+	21,  // 132: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
+	23,  // 133: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
+	26,  // 134: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
+	29,  // 135: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
+	31,  // 136: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
+	34,  // 137: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
+	36,  // 138: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
+	38,  // 139: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
+	40,  // 140: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
+	44,  // 141: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
+	46,  // 142: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
+	49,  // 143: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
+	52,  // 144: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
+	54,  // 145: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
+	56,  // 146: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
+	58,  // 147: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
+	62,  // 148: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
+	65,  // 149: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
+	69,  // 150: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
+	72,  // 151: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
+	74,  // 152: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
+	79,  // 153: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
+	84,  // 154: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
+	95,  // 155: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
+	97,  // 156: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
+	86,  // 157: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
+	91,  // 158: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
+	93,  // 159: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
+	127, // [127:160] is the sub-list for method output_type
+	94,  // [94:127] is the sub-list for method input_type
+	94,  // [94:94] is the sub-list for extension type_name
+	94,  // [94:94] is the sub-list for extension extendee
+	0,   // [0:94] is the sub-list for field type_name
 }
 
 func init() { file_shardy_operator_v1_operator_proto_init() }
@@ -7498,7 +7567,7 @@ func file_shardy_operator_v1_operator_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_operator_v1_operator_proto_rawDesc), len(file_shardy_operator_v1_operator_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   95,
+			NumMessages:   96,
 			NumExtensions: 0,
 			NumServices:   8,
 		},

@@ -3,11 +3,13 @@ package infercmd
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"math/bits"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -59,6 +61,8 @@ type capacity struct {
 	workerInput uint64 // the largest input in bytes that some worker of every connected tier accepts
 	workers     int    // the number of connected workers
 	slow        bool   // all of them are in the lowest tier
+	halvings    uint8  // see workcmd.Sizing
+	status      *operatorv1.GetStatusResponse
 }
 
 // defaultCapacity is that of a deployment with the default policy, whose workers are unknown.
@@ -91,7 +95,31 @@ func readCapacity(ctx context.Context, api *core.Client, f *workcmd.RunFlags) (c
 		}
 	}
 	c.slow = highest == 1
+	c.status = status
 	return c, nil
+}
+
+// targetFuel returns the fuel at which a chunk aims.
+func (c capacity) targetFuel() uint64 {
+	if c.slow {
+		return slowChunkFuel >> c.halvings
+	}
+	return chunkFuel >> c.halvings
+}
+
+// fitToFleet reduces the target for workers that leave early. If an earlier run had the same network and samples, it
+// restores that run's view of the fleet instead, which gives the same chunks.
+func (c *capacity) fitToFleet(a *core.App, n *Network, s *dataset.Samples, f *workcmd.RunFlags) error {
+	first, err := n.stageSamples(s).Read(0, 1)
+	if err != nil {
+		return err
+	}
+	present := workcmd.Sizing{Halvings: workcmd.Halvings(c.status, c.targetFuel()), Workers: c.workers, Slow: c.slow}
+	kept := f.KeepSizing(a, c.status, present, "--chunk-samples", n.stages[0].plan.Bytes, first, fmt.Append(nil, bits.Len(uint(s.Count))))
+	c.halvings = kept.Halvings
+	c.workers = kept.Workers
+	c.slow = kept.Slow
+	return nil
 }
 
 // check returns an error if the policy of the deployment does not allow a job with one sample.
@@ -130,12 +158,9 @@ func (n *Network) chunkLimits(c capacity, count int, costOf costFunc, perChunk i
 		// Every job begins by copying the weights, which should be a small part of its work.
 		least := max(minChunkFuel, ceilPowerOfTwo(4*uint64(len(s.plan.Bytes))))
 		share := floorPowerOfTwo(slices.Max(totals) / max(minChunks, ceilPowerOfTwo(uint64(2*c.workers))))
-		target := cost{chunkInput, chunkOutput, chunkFuel}
+		target := cost{chunkInput, chunkOutput, c.targetFuel()}
 		if i > 0 {
 			target.in = chunkOutput
-		}
-		if c.slow {
-			target.fuel = slowChunkFuel
 		}
 		l.stages = append(l.stages, cost{
 			in:   min(target.in, c.job.in, c.workerInput),

@@ -25,6 +25,8 @@ func cutFor(t *testing.T, c capacity, count int, costOf costFunc, perChunk int) 
 func TestChunkSizes(t *testing.T) {
 	smallInput, slow, many, littleFuel := defaultCapacity, defaultCapacity, defaultCapacity, defaultCapacity
 	smallInput.workerInput, slow.slow, many.workers, littleFuel.job.fuel = 64<<10, true, 100, fuelMargin<<27
+	brief := defaultCapacity
+	brief.halvings = 3
 	row, image := cost{4 << 10, 4, 1 << 10}, cost{1 << 10, 4, 1 << 26}
 	for _, c := range []struct {
 		name                  string
@@ -39,6 +41,7 @@ func TestChunkSizes(t *testing.T) {
 		{"a sample above the targets", defaultCapacity, cost{4, 6 << 20, 1}, 10, 0, 1},
 		{"fuel", defaultCapacity, image, 10_000, 0, 64},
 		{"slow workers", slow, image, 10_000, 0, 16},
+		{"workers that leave early", brief, image, 10_000, 0, 8},
 		{"a low fuel limit", littleFuel, image, 10_000, 0, 2},
 		{"a small input is shared", defaultCapacity, image, 100, 0, 4},
 		{"a slightly larger one is cut in the same way", defaultCapacity, image, 120, 0, 4},

@@ -124,6 +124,11 @@ func (n *Network) compute(ctx context.Context, a *core.App, api *core.Client, s 
 		}
 		return workcmd.Compute(ctx, a, api, b, &f.RunFlags)
 	}
+	if f.chunkSamples == 0 && s.MaxPerChunk == 0 {
+		if err := c.fitToFleet(a, n, s, &f.RunFlags); err != nil {
+			return done, err
+		}
+	}
 	w, err := n.newWorkload(s, c, f.chunkSamples)
 	if err != nil {
 		return done, err

@@ -250,7 +250,7 @@ func run(ctx context.Context, a *core.App, file string, module []byte, f *RunFla
 	if err != nil {
 		return err
 	}
-	b, err := readBatch(a, file, module, f)
+	b, err := readBatch(ctx, a, api, file, module, f)
 	if err != nil {
 		return err
 	}
@@ -318,7 +318,7 @@ func checkOutputSpace(name string, isDir bool) error {
 	return errors.Join(err, f.Close(), os.Remove(f.Name()))
 }
 
-func readBatch(a *core.App, file string, module []byte, f *RunFlags) (b Batch, err error) {
+func readBatch(ctx context.Context, a *core.App, api *core.Client, file string, module []byte, f *RunFlags) (b Batch, err error) {
 	defer a.Waiting("the input to be read")()
 	b.File, b.Title = file, f.Name
 	if b.Title == "" {
@@ -341,7 +341,8 @@ func readBatch(a *core.App, file string, module []byte, f *RunFlags) (b Batch, e
 		}
 		b.LaterStages = append(b.LaterStages, w)
 	}
-	if b.Chunks, err = splitInput(a, f); err != nil {
+	halvings := func(in Input) (uint8, error) { return b.textHalvings(ctx, a, api, f, in) }
+	if b.Chunks, err = splitInput(a, f, halvings); err != nil {
 		return b, err
 	}
 	if chunk > 0 {

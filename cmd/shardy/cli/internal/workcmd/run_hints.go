@@ -185,7 +185,12 @@ func findOpenJob(ctx context.Context, c *core.Client, pipeline string) string {
 // response.
 func waitLine(lines []string) string {
 	for _, l := range lines {
-		if strings.HasPrefix(l, "waiting for ") || strings.HasPrefix(l, "the event log is away") {
+		if strings.HasPrefix(l, "the event log is away") || strings.HasPrefix(l, "workers leave too early") {
+			return l
+		}
+	}
+	for _, l := range lines {
+		if strings.HasPrefix(l, "waiting for ") {
 			return l
 		}
 	}

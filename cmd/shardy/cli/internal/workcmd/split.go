@@ -196,8 +196,8 @@ func (f *RunFlags) parseSplit() (mode string, size uint64, records int, err erro
 	return mode, 0, int(min(n, MaxInput+1)), nil // No chunk can hold more records.
 }
 
-// splitInput splits the input into chunks as the flags specify.
-func splitInput(a *core.App, f *RunFlags) (p Chunks, err error) {
+// splitInput splits the input into chunks as the flags specify. It calls halvings if the size is automatic.
+func splitInput(a *core.App, f *RunFlags, halvings func(Input) (uint8, error)) (p Chunks, err error) {
 	mode, size, records, err := f.parseSplit()
 	if err != nil {
 		return p, err
@@ -212,6 +212,9 @@ func splitInput(a *core.App, f *RunFlags) (p Chunks, err error) {
 	in, err := openInput(a, f.Input)
 	if err == nil && mode != "" {
 		in, err = in.decompressed()
+	}
+	if err == nil && mode != "" && size == 0 && records == 0 {
+		text.Halvings, err = halvings(in)
 	}
 	switch {
 	case err != nil:

@@ -21,7 +21,7 @@ import (
 // splitWith returns the origins and the contents of the chunks of an input.
 func splitWith(t *testing.T, f RunFlags, stdin string) (origins, chunks []string) {
 	t.Helper()
-	p, err := splitInput(&core.App{In: strings.NewReader(stdin)}, &f)
+	p, err := splitInput(&core.App{In: strings.NewReader(stdin)}, &f, func(Input) (uint8, error) { return 0, nil })
 	if err != nil {
 		t.Fatal(err)
 	}
