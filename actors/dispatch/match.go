@@ -145,7 +145,7 @@ func (m *Matcher) place(j *job, list []*worker, head uint64) (Placement, *worker
 	j.waiting--
 	m.counts.waiting--
 	m.counts.placed++
-	if j.traits&lengthTraits != 0 && m.UsesWeights() && !w.cap.independent {
+	if j.traits&(lengthTraits|traitWithinShare) != 0 && m.UsesWeights() && !w.cap.independent {
 		m.book(j, w)
 	}
 	m.assign(j, sl, w, w.group, m.nowUs)

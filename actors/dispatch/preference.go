@@ -17,7 +17,9 @@ const (
 	// traitLeftOver marks a worker that the longest waiting tasks pass over. The later slots of short jobs are drawn among
 	// those. Otherwise they would wait behind long tasks until their pipelines had no other open job.
 	traitLeftOver traits = 2
-	lengthTraits         = ^(traitEstablished | traitLeftOver)
+	// traitWithinShare marks a worker that has not had too many long tasks; see Matcher.book.
+	traitWithinShare traits = 4
+	lengthTraits            = ^(traitEstablished | traitLeftOver | traitWithinShare)
 
 	bandsPerLength = 2
 	// shortClasses is the number of classes by which a short task is below a long one: a factor of four.
@@ -78,8 +80,8 @@ func (m *Matcher) preference(j *job, b *exclusions) traits {
 	if m.stays.inUse == 0 {
 		return 0
 	}
-	length, _ := lengthTrait(m.watch.lengthMs(j.terms))
-	length &= m.stays.inUse
+	own, _ := lengthTrait(m.watch.lengthMs(j.terms))
+	length := own & m.stays.inUse
 	if length != 0 && !m.leavesEnough(j, length) {
 		length = 0
 	}
@@ -92,6 +94,8 @@ func (m *Matcher) preference(j *job, b *exclusions) traits {
 		return length | traitLeftOver
 	case length != 0 && !j.anyWorker && served(length):
 		return length
+	case m.stays.inUse&own != 0 && m.leavesEnough(j, traitWithinShare) && served(traitWithinShare):
+		return traitWithinShare
 	}
 	return 0
 }
@@ -116,8 +120,8 @@ func (m *Matcher) longestAwaited() (longest traits) {
 	return longest
 }
 
-// book records that a worker has received a task because it is suited. A worker that receives clearly more than its
-// weight can compute counts as unsuited for a while. Quotas alone would not limit liars, who are always free and may be
+// book records that a worker has received a task whose length matters. A worker that receives clearly more than its
+// weight can compute gets no such task for a while. Quotas alone would not limit liars, who are always free and may be
 // a third of the suited networks.
 func (m *Matcher) book(j *job, w *worker) {
 	c := w.peers
@@ -199,7 +203,7 @@ func (m *Matcher) unusedCredits(j *job) (credits int) {
 		return p.cap.lacks&j.traits == 0 || m.shorterJobWaits(p.cap, j.traits)
 	})
 	for w := range membersOf(passedOver) {
-		if w.progress.hasFreeCore() && w.stay.taskUs <= idleSinceUs {
+		if w.progress.hasFreeCore() && w.stay.taskUs <= idleSinceUs && w.stay.bookedUs <= m.nowUs {
 			credits += min(int(w.freeCredits()), m.fleet.plausibleCores(w)+1)
 		}
 	}

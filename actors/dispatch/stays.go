@@ -115,7 +115,7 @@ func (s *stays) lacks(w *worker, nowUs int64) traits {
 		lacking |= traitEstablished
 	}
 	if w.stay.bookedUs > nowUs {
-		lacking |= lengthTraits
+		lacking |= lengthTraits | traitWithinShare
 	}
 	return lacking & s.inUse
 }
@@ -200,7 +200,7 @@ func (s *stays) classifyLengths(cohorts map[cohortKey]*cohort) (visited int) {
 		done |= trait
 		for _, band := range unsuitedBands(&s.table, &s.ages, lengthUs) {
 			s.lacking[band] |= trait
-			s.inUse |= trait
+			s.inUse |= trait | traitWithinShare
 		}
 	}
 	return visited

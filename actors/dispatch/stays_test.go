@@ -301,10 +301,11 @@ func TestColludersGainLittleByStaying(t *testing.T) {
 		honest []population
 		limit  float64
 	}{
+		"none stay":   {honest: volunteers(90, habit{stayUs: longUs / 2, exponential: true}), limit: 15},
 		"stable":      {honest: volunteers(90, habit{}), limit: 2},
-		"fixed":       {honest: halfStay(90, habit{}), limit: 18},
-		"exponential": {honest: halfStay(90, habit{exponential: true}), limit: 14},
-		"equal stays": {honest: volunteers(90, habit{stayUs: 3 * longUs}), limit: 10},
+		"fixed":       {honest: halfStay(90, habit{}), limit: 8},
+		"exponential": {honest: halfStay(90, habit{exponential: true}), limit: 8},
+		"equal stays": {honest: volunteers(90, habit{stayUs: 3 * longUs}), limit: 8},
 	} {
 		for _, lengths := range [][]int64{{longUs}, {longUs, shortUs}} {
 			percent := func(blind bool) float64 {

@@ -27,6 +27,7 @@ func TestChunksFollowTheFleetUnlessTheyCanBeReused(t *testing.T) {
 		t.Setenv(name, t.TempDir())
 	}
 	s := newScript(t)
+	s.world.ReuseVerdicts()
 	var text []byte
 	for i := range 300 {
 		text = fmt.Appendln(text, "line", i)
