@@ -109,6 +109,7 @@ func (l *blobStore) fetch(ctx context.Context, ref blobRef) ([]byte, error) {
 			d.part.mirrors = append(d.part.mirrors, source)
 		}
 		if err == nil {
+			l.ranking.Delivered(source)
 			return d.part.data, nil
 		}
 		if errors.Is(err, ErrBlob) {
@@ -240,17 +241,24 @@ func (d *download) watch(ctx context.Context, source string, received *atomic.In
 	tick := time.NewTicker(reportInterval)
 	defer tick.Stop()
 	ranking := &d.store.ranking
-	var silence time.Duration
+	fill := ranking.FillTime(source, d.ref.size)
+	var elapsed, silence time.Duration
 	var inWindow int64
-	for elapsed := reportInterval; silence < stallTimeout; elapsed += reportInterval {
+	for silence < stallTimeout {
 		d.store.onDownload(d.ref.name)
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
 			return nil
 		}
+		n := received.Swap(0)
+		if n == 0 && elapsed == 0 && fill > 0 {
+			fill -= reportInterval
+			continue
+		}
+		elapsed += reportInterval
 		silence += reportInterval
-		if n := received.Swap(0); n > 0 {
+		if n > 0 {
 			inWindow += n
 			silence = 0
 		}
@@ -264,7 +272,7 @@ func (d *download) watch(ctx context.Context, source string, received *atomic.In
 		if len(d.gateways) == 0 && inWindow < minWindowBytes {
 			return fmt.Errorf("only %d bytes arrived in %s", inWindow, mirror.Window)
 		}
-		inWindow = 0
+		inWindow = max(inWindow-mirror.SlowBytes, 0) // A fast start makes up for a short pause.
 	}
 	return errStalled
 }

@@ -25,9 +25,10 @@ import (
 // A fakeSource serves a blob in virtual time.
 type fakeSource struct {
 	data    []byte
-	status  int // instead of the data
-	rate    int // in bytes per second; 0 means no limit
-	breakAt int // the offset at which the connection breaks; 0 if it does not
+	status  int           // instead of the data
+	rate    int           // in bytes per second; 0 means no limit
+	breakAt int           // the offset at which the connection breaks; 0 if it does not
+	fill    time.Duration // the time before the first byte
 
 	sent    int
 	queries string
@@ -37,6 +38,9 @@ func (*fakeSource) CloseIdleConnections() {}
 
 func (s *fakeSource) RoundTrip(r *http.Request) (*http.Response, error) {
 	s.queries += r.URL.RawQuery
+	if err := ctxtime.Sleep(r.Context(), s.fill); err != nil {
+		return nil, err
+	}
 	body := &fakeBody{source: s, ctx: r.Context()}
 	status := http.StatusOK
 	if _, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-", &body.at); err == nil {
@@ -78,6 +82,7 @@ func TestDownloadFallsBackFromAMirror(t *testing.T) {
 		want       int // bytes from the orchestrator, to within one read
 	}{
 		"good":               {mirror: fakeSource{data: data}},
+		"filling its cache":  {mirror: fakeSource{data: data, fill: 15 * time.Second}},
 		"empty":              {mirror: fakeSource{status: http.StatusNotFound}, want: size},
 		"redirecting":        {mirror: fakeSource{status: http.StatusFound}, want: size},
 		"wrong":              {mirror: fakeSource{data: make([]byte, size)}, want: size},

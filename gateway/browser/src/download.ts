@@ -1,7 +1,7 @@
 // Downloads a blob from a mirror or from the orchestrator, and verifies it. The browser asks for gzip
 // and decodes it, unless a request has a range, so all offsets and limits refer to the plain content.
 import { bytesEqual, hex, sha256 } from "./signed";
-import { bestSource, markWrong, measured, measureWindow, orchestrator } from "./sources";
+import { bestSource, fillTime, markDelivered, markWrong, measured, measureWindow, orchestrator, slowBytes } from "./sources";
 import type { Bytes } from "./wire";
 
 const maxDownloadBytes = 256 << 20; // per blob
@@ -43,11 +43,12 @@ export async function download(name: Bytes, options: DownloadOptions): Promise<B
   let failure: unknown;
   for (let attempt = 0; sources.size;) {
     const source = bestSource(sources), before = d.size;
-    const watch = new RequestWatch(source, sources, () => options.onProgress?.(name));
+    const watch = new RequestWatch(source, sources, options.size ?? 0, () => options.onProgress?.(name));
     try {
       await fetchRest(d, source, options, watch).finally(() => watch.stop());
       const data = new Uint8Array(await new Blob(d.parts).arrayBuffer());
       if (!bytesEqual(await sha256(data), name)) throw new WrongContent("the downloaded data does not match its SHA-256");
+      markDelivered(source);
       return data;
     } catch (e) {
       if (source === orchestrator) failure = e;
@@ -103,17 +104,21 @@ class RequestWatch {
   readonly request = new AbortController();
   private timer?: number;
   private checkedAt = performance.now();
-  private dataAt = this.checkedAt;
-  private windowStart = this.checkedAt;
+  // Until the first data arrives, these two are the end of the source's fillTime.
+  private dataAt: number;
+  private windowStart: number;
   private windowBytes = 0;
 
-  constructor(private readonly source: string, private readonly sources: Set<string>, private readonly report: () => void) {
+  constructor(private readonly source: string, private readonly sources: Set<string>, size: number, private readonly report: () => void) {
+    this.windowStart = this.checkedAt + fillTime(source, size);
+    this.dataAt = this.windowStart;
     this.check();
   }
 
   received(bytes: number): void {
     this.windowBytes += bytes;
     this.dataAt = performance.now();
+    this.windowStart = Math.min(this.windowStart, this.dataAt);
     if (this.dataAt - this.checkedAt > reportInterval) this.check(); // the timers of a hidden tab can be a minute late
   }
 
@@ -134,6 +139,6 @@ class RequestWatch {
     if (slow && bestSource(this.sources) !== this.source) this.request.abort(new SlowSource());
     if (!this.sources.has(orchestrator) && this.windowBytes < minWindowBytes) this.request.abort();
     this.windowStart = now;
-    this.windowBytes = 0;
+    this.windowBytes = Math.max(this.windowBytes - slowBytes, 0); // a fast start makes up for a short pause
   }
 }

@@ -3,8 +3,8 @@
 
 export const orchestrator = ""; // every other source is the URL of a mirror
 export const measureWindow = 10_000; // ms
+export const slowBytes = 2_500_000; // per window
 
-const slowBytes = 2_500_000; // per window
 const minRetry = 15_000, maxRetry = 600_000; // ms
 
 // The page can reach only the mirrors in its Content-Security-Policy, which bounds this map.
@@ -31,6 +31,18 @@ export function measured(source: string, bytes: number): boolean {
   ratings.set(source, source === orchestrator ? { score: bytes / 2, at, valid: maxRetry } : { score: bytes, at, valid });
   return true;
 }
+
+/** fillTime returns the ms for which a source may send nothing of a blob before its first window begins. */
+export function fillTime(source: string, size: number): number {
+  return source === orchestrator || hasFailed(source) ? 0 : Math.floor(size / slowBytes) * measureWindow;
+}
+
+/** markDelivered records that a source has completed a blob, and so is no longer silent or wrong. */
+export function markDelivered(source: string): void {
+  if (hasFailed(source)) ratings.delete(source);
+}
+
+const hasFailed = (source: string): boolean => (ratings.get(source)?.score ?? Infinity) <= 0;
 
 /** markWrong records that a mirror has contributed to content with the wrong size or hash. */
 export function markWrong(source: string): void {

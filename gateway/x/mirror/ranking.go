@@ -13,8 +13,9 @@ const (
 	// Window is the time over which a worker measures a source.
 	Window = 10 * time.Second
 
-	// slowBytes is the amount per Window below which a source is slow. It equals 2 Mbit/s.
-	slowBytes = 2_500_000
+	// SlowBytes is the amount per Window below which a source is slow. It equals 2 Mbit/s.
+	SlowBytes = 2_500_000
+
 	// A slow mirror may only have been filling its cache, so it is tried again after minRetry. That
 	// time doubles up to maxRetry.
 	minRetry, maxRetry = 15 * time.Second, 10 * time.Minute
@@ -61,7 +62,7 @@ func (r *Ranking) Measured(source string, bytes int64, now time.Time) (slow bool
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
-	case bytes >= slowBytes:
+	case bytes >= SlowBytes:
 		delete(r.ratings, source)
 		return false
 	case source == Orchestrator: // Its link is scarce, so it has to be twice as fast as a mirror.
@@ -71,6 +72,27 @@ func (r *Ranking) Measured(source string, bytes int64, now time.Time) (slow bool
 		r.setLocked(source, rating{score: bytes, at: now, valid: valid})
 	}
 	return true
+}
+
+// FillTime returns how long a source may send nothing of a blob before its first Window begins. A cache
+// answers only once it has the whole blob. If its waiting workers all turned to the orchestrator, they would
+// delay it further. A mirror gets no such time if it was silent when it was last used.
+func (r *Ranking) FillTime(source string, size uint64) time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if last, rated := r.ratings[source]; source == Orchestrator || rated && last.score <= 0 {
+		return 0
+	}
+	return time.Duration(size/SlowBytes) * Window
+}
+
+// Delivered records that a source has completed a blob, and so is no longer silent or wrong.
+func (r *Ranking) Delivered(source string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.ratings[source].score <= 0 {
+		delete(r.ratings, source)
+	}
 }
 
 // Wrong records that a mirror has contributed to content with the wrong size or hash.
