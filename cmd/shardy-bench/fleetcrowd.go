@@ -106,8 +106,8 @@ func (w *simWorker) solve(ctx context.Context, input []byte) (agent.Result, erro
 type visitCounts struct {
 	arrived, admitted, promoted, productive atomic.Int64
 
-	mu         sync.Mutex
-	firstTasks []float64 // the seconds that each worker waited for its first task; guarded by mu
+	mu                     sync.Mutex
+	admissions, firstTasks []float64 // the seconds from each arrival to these events; guarded by mu
 }
 
 func (c *visitCounts) report(f metrics) {
@@ -118,9 +118,11 @@ func (c *visitCounts) report(f metrics) {
 	f["returned_result_share"] = share(&c.productive)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	slices.Sort(c.firstTasks)
-	f["first_task_p50_s"] = round(percentile(c.firstTasks, 0.5), 2)
-	f["first_task_p99_s"] = round(percentile(c.firstTasks, 0.99), 2)
+	for name, seconds := range map[string][]float64{"admission": c.admissions, "first_task": c.firstTasks} {
+		slices.Sort(seconds)
+		f[name+"_p50_s"] = round(percentile(seconds, 0.5), 2)
+		f[name+"_p99_s"] = round(percentile(seconds, 0.99), 2)
+	}
 }
 
 // A visit wraps the runner of a worker from its arrival to its departure, and updates the counts.
@@ -137,8 +139,17 @@ func (c *visitCounts) begin(r agent.Runner) *visit {
 	return &visit{Runner: r, counts: c, arrival: time.Now()}
 }
 
+func (v *visit) recordWait(seconds *[]float64) {
+	v.counts.mu.Lock()
+	defer v.counts.mu.Unlock()
+	*seconds = append(*seconds, time.Since(v.arrival).Seconds())
+}
+
 func (v *visit) admit(tier uint32) {
-	v.admitted.Do(func() { v.counts.admitted.Add(1) })
+	v.admitted.Do(func() {
+		v.counts.admitted.Add(1)
+		v.recordWait(&v.counts.admissions)
+	})
 	if tier > 1 {
 		v.promoted.Do(func() { v.counts.promoted.Add(1) })
 	}
@@ -148,11 +159,7 @@ func (v *visit) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 	if t.Job == "" {
 		return v.Runner.Run(ctx, t)
 	}
-	v.started.Do(func() {
-		v.counts.mu.Lock()
-		defer v.counts.mu.Unlock()
-		v.counts.firstTasks = append(v.counts.firstTasks, time.Since(v.arrival).Seconds())
-	})
+	v.started.Do(func() { v.recordWait(&v.counts.firstTasks) })
 	r, err := v.Runner.Run(ctx, t)
 	if err == nil {
 		v.productive.Do(func() { v.counts.productive.Add(1) })
