@@ -47,6 +47,21 @@ func TestWorkerBeyondTheBudgetStartsInTheFirstTier(t *testing.T) {
 	})
 }
 
+func TestRecheckInALargeFleetWaitsForTheFirstTask(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newPipeRig(t, func(_ *gateway.Config, d *gateway.Deps) { d.Orchestrator = weighingHost{d.Orchestrator.(*fakeHost)} })
+		profile := honestProfile()
+		profile.Cores = 1
+		w := r.introduce(t, profile)
+		w.measureInTier1()
+		w.offer(8)
+		time.Sleep(9 * time.Second)
+		w.expectCredits(8)
+		w.expectTier(2)
+	})
+}
+
 // blockedChallenges never has a challenge, and closes the channel when its caller gives up.
 type blockedChallenges chan struct{}
 

@@ -139,9 +139,14 @@ func (t *networkTable) measure(n *network) {
 	}
 }
 
+func (g *Gateway) usesWeights() bool {
+	o, ok := g.deps.Orchestrator.(weightUser)
+	return ok && o.UsesWeights()
+}
+
 // begin returns the sessions to measure now, for which the caller becomes the benchmark goroutine.
 func (t *networkTable) begin(n *network) []*session {
-	if o, ok := t.gw.deps.Orchestrator.(weightUser); !ok || !o.UsesWeights() || t.gw.hasChallengeBacklog() || !t.budget.Allow() {
+	if !t.gw.usesWeights() || t.gw.hasChallengeBacklog() || !t.budget.Allow() {
 		return nil
 	}
 	t.mu.Lock()

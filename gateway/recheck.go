@@ -40,6 +40,7 @@ func (s *session) unpause() { s.updateStatus(func(w *workStatus) { w.paused = fa
 // recheckSchedule times the rechecks of a worker. The session's mu guards all fields.
 type recheckSchedule struct {
 	wanted bool        // the worker was below its claims at its last admission
+	since  time.Time   // the first admission in this session
 	count  int         // rechecks that have started since the worker last reached its claims
 	timer  *time.Timer // starts the next recheck; nil until first needed
 }
@@ -50,6 +51,8 @@ const (
 	fullBenchmarksPerSecond = 25
 	// maxRecheckDoublings is how often the delay between rechecks doubles.
 	maxRecheckDoublings = 15
+	// firstTaskTime limits how long a recheck waits for the first task of a worker.
+	firstTaskTime = 10 * time.Second
 	// gpuDrainTime limits the wait for the tasks that may be using a GPU that is to be measured.
 	gpuDrainTime = 5 * time.Second
 )
@@ -93,7 +96,11 @@ func (s *session) scheduleRecheck() {
 func (s *session) setRechecksWanted(wanted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.rechecks.wanted = wanted; !wanted {
+	if s.rechecks.since.IsZero() {
+		s.rechecks.since = time.Now()
+	}
+	s.rechecks.wanted = wanted
+	if !wanted {
 		s.rechecks.stop()
 		s.rechecks.count = 0
 	}
@@ -102,7 +109,7 @@ func (s *session) setRechecksWanted(wanted bool) {
 // recheck benchmarks an admitted worker again if the budget allows it, and is rescheduled otherwise.
 // The worker keeps its earlier results unless it answers wrongly.
 func (s *session) recheck() {
-	if !s.beginRecheck() {
+	if s.awaitsFirstTask() || !s.beginRecheck() {
 		s.scheduleRecheck()
 		return
 	}
@@ -116,6 +123,15 @@ func (s *session) recheck() {
 		err = b.measureGPU()
 	}
 	s.readmit(err)
+}
+
+// awaitsFirstTask reports whether the worker has just joined a large fleet, and has no task. It is then earning its
+// first placement token, and a pause would make it start again.
+func (s *session) awaitsFirstTask() bool {
+	s.mu.Lock()
+	since := s.rechecks.since
+	s.mu.Unlock()
+	return s.gw.usesWeights() && time.Since(since) < firstTaskTime && s.taskCount() == 0
 }
 
 // beginRecheck reports whether a recheck is wanted and within the budget, and the worker is not being benchmarked and

@@ -16,8 +16,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// admissionTimeout is how long the benchmarks of all workers may take in total. They run one after
-// another, possibly on a busy machine.
+// admissionTimeout is how long the benchmarks of all workers may take in total. They may run on a
+// busy machine.
 const admissionTimeout = 5 * time.Minute
 
 // awaitWorkers waits until every worker is admitted. Jobs that finished before the dishonest
