@@ -130,8 +130,13 @@ func (m *Matcher) book(j *job, w *worker) {
 		power *= float64(int(1) << w.cap.gpu)
 	}
 	lengthUs := 1000 * int64(m.watch.lengthMs(j.terms))
-	earliestUs := m.nowUs - lengthUs*int64(m.fleet.medianCredits+2)
-	w.stay.bookedUs = max(w.stay.bookedUs, earliestUs) + int64(float64(lengthUs)/quotaSlack/power)
+	s := &w.stay
+	if s.bookedUs <= m.nowUs {
+		s.bookedUs = m.nowUs
+		s.aheadUs = 0
+	}
+	s.bookedUs += int64(float64(lengthUs) / quotaSlack / power)
+	s.aheadUs = max(s.aheadUs, lengthUs*int64(m.fleet.medianCredits+2))
 }
 
 // leavesEnough reports whether enough of a job's eligible workers have a trait. Traits are relative to the whole fleet,
@@ -203,7 +208,7 @@ func (m *Matcher) unusedCredits(j *job) (credits int) {
 		return p.cap.lacks&j.traits == 0 || m.shorterJobWaits(p.cap, j.traits)
 	})
 	for w := range membersOf(passedOver) {
-		if w.progress.hasFreeCore() && w.stay.taskUs <= idleSinceUs && w.stay.bookedUs <= m.nowUs {
+		if w.progress.hasFreeCore() && w.stay.taskUs <= idleSinceUs && w.cap.lacks&traitWithinShare == 0 {
 			credits += min(int(w.freeCredits()), m.fleet.plausibleCores(w)+1)
 		}
 	}

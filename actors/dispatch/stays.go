@@ -45,10 +45,13 @@ type stay struct {
 	countedUs int64 // the time up to which the life table includes it
 	// pausedUs is when its credits last fell to zero, as they do while the gateway waits for it to reconnect.
 	pausedUs int64
-	bookedUs int64 // it is unsuited to long tasks until then; see Matcher.book
+	bookedUs int64 // when its weight would have computed its long tasks; see Matcher.book
+	aheadUs  int64 // how far bookedUs may be in the future
 	taskUs   int64 // when it last received or returned a task
 	proven   bool  // it has returned a result, and lost no task since except as a straggler
 }
+
+func (s *stay) overbooked(nowUs int64) bool { return s.bookedUs-s.aheadUs > nowUs }
 
 // stays is the matcher's knowledge of how long workers stay.
 type stays struct {
@@ -62,6 +65,8 @@ type stays struct {
 	lacking    [ageBands]traits // by the age of a worker
 	longest    traits           // see Matcher.longestAwaited
 	needsProof bool             // a worker without stay.proven is not established
+	// fewOverbooked is false if a third of the fleet is overbooked. The estimate of a length is then too high.
+	fewOverbooked bool
 }
 
 // noteCredits must be called before a worker's credits change.
@@ -70,7 +75,7 @@ func (s *stays) noteCredits(w *worker, credits uint32, nowUs int64) {
 	case credits == 0 && w.credits > 0:
 		w.stay.pausedUs = nowUs
 	case credits > 0 && !w.stay.active && !w.cap.borrowed && !w.cap.referee:
-		w.stay = stay{active: true, sinceUs: nowUs, countedUs: nowUs, taskUs: nowUs, bookedUs: math.MinInt64}
+		w.stay = stay{active: true, sinceUs: nowUs, countedUs: nowUs, taskUs: nowUs}
 	}
 }
 
@@ -114,7 +119,7 @@ func (s *stays) lacks(w *worker, nowUs int64) traits {
 	if s.needsProof && !w.stay.proven {
 		lacking |= traitEstablished
 	}
-	if w.stay.bookedUs > nowUs {
+	if s.fewOverbooked && w.stay.overbooked(nowUs) {
 		lacking |= lengthTraits | traitWithinShare
 	}
 	return lacking & s.inUse
@@ -134,11 +139,12 @@ func (m *Matcher) reviewStays() {
 	}
 	workers := slices.Collect(membersOf(slices.SortedFunc(maps.Values(m.buckets), compareCapacity)))
 	proven, untested := s.survey(workers, m.nowUs)
+	before := s.inUse
 	s.inUse = 0
 	clear(s.lacking[:])
 	visited := len(workers)
 	if !s.table.stable() {
-		visited += s.classifyLengths(m.watch.cohorts)
+		visited += s.classifyLengths(m.watch.cohorts, before)
 	}
 	s.classifyLeftOver(m.longestAwaited())
 	if m.nowUs < s.establishUntilUs {
@@ -170,6 +176,7 @@ func membersOf(buckets []*bucket) iter.Seq[*worker] {
 // that hold a task. The members of a network share its weight, so further keys add none.
 func (s *stays) survey(workers []*worker, nowUs int64) (proven, untested ageHistogram) {
 	clear(s.ages[:])
+	var overbooked int64
 	for _, w := range workers {
 		if !w.stay.active {
 			continue
@@ -177,18 +184,23 @@ func (s *stays) survey(workers []*worker, nowUs int64) (proven, untested ageHist
 		band := s.count(w, nowUs)
 		weight := w.peers.tally.cores / int64(len(w.peers.members))
 		s.ages[band] += weight
+		if w.stay.overbooked(nowUs) {
+			overbooked += weight
+		}
 		if w.stay.proven {
 			proven[band] += weight
 		} else if w.inflight > 0 {
 			untested[band] += weight
 		}
 	}
+	s.fewOverbooked = 3*overbooked < s.ages.weightFrom(0)
 	s.table.update(0)
 	return proven, untested
 }
 
 // classifyLengths finds the ages that are unsuited to the tasks of each cohort. It returns the run times that it visited.
-func (s *stays) classifyLengths(cohorts map[cohortKey]*cohort) (visited int) {
+// A trait comes into use when some worker lacks it. It then remains, because each change moves the waiting jobs.
+func (s *stays) classifyLengths(cohorts map[cohortKey]*cohort, usedBefore traits) (visited int) {
 	var done traits
 	for _, c := range cohorts {
 		visited += len(c.groups)
@@ -200,14 +212,15 @@ func (s *stays) classifyLengths(cohorts map[cohortKey]*cohort) (visited int) {
 		done |= trait
 		for _, band := range unsuitedBands(&s.table, &s.ages, lengthUs) {
 			s.lacking[band] |= trait
-			s.inUse |= trait | traitWithinShare
+			if s.ages[band] > 0 || usedBefore&trait != 0 {
+				s.inUse |= trait | traitWithinShare
+			}
 		}
 	}
 	return visited
 }
 
-// unsuitedBands returns the ages at which workers are clearly less likely than others to finish a task, or nil if no
-// worker has such an age.
+// unsuitedBands returns the ages at which workers are clearly less likely than others to finish a task.
 func unsuitedBands(t *lifeTable, ages *ageHistogram, lengthUs float64) []int {
 	var chance [ageBands]float64
 	var allResults float64
@@ -226,11 +239,7 @@ func unsuitedBands(t *lifeTable, ages *ageHistogram, lengthUs float64) []int {
 		results += chance[bands[0]] * float64(ages[bands[0]])
 		bands = bands[1:]
 	}
-	bands = slices.DeleteFunc(bands, func(band int) bool { return chance[band]*weight >= similarChance*results })
-	if !slices.ContainsFunc(bands, func(band int) bool { return ages[band] > 0 }) {
-		return nil
-	}
-	return bands
+	return slices.DeleteFunc(bands, func(band int) bool { return chance[band]*weight >= similarChance*results })
 }
 
 // classifyLeftOver gives traitLeftOver to the ages that are unsuited to the longest tasks.

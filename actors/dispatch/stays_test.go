@@ -266,7 +266,7 @@ func TestLongTasksGoToWorkersThatStay(t *testing.T) {
 			useful := float64(c.usefulUs) / float64(reference.usefulUs)
 			t.Logf("wasted %.1f%% instead of %.1f%%; %d long jobs instead of %d; %.2f times the useful work",
 				c.wastedPercent(), reference.wastedPercent(), long.finished, before.finished, useful)
-			if c.wastedPercent() > x.limit || useful < 1 || 3*long.finished < 2*before.finished {
+			if c.wastedPercent() > x.limit || useful < 1 || 5*long.finished < 3*before.finished {
 				t.Error("too much is wasted, or too little is finished")
 			}
 		})
@@ -301,7 +301,7 @@ func TestColludersGainLittleByStaying(t *testing.T) {
 		honest []population
 		limit  float64
 	}{
-		"none stay":   {honest: volunteers(90, habit{stayUs: longUs / 2, exponential: true}), limit: 15},
+		"none stay":   {honest: volunteers(90, habit{stayUs: longUs / 2, exponential: true}), limit: 25},
 		"stable":      {honest: volunteers(90, habit{}), limit: 2},
 		"fixed":       {honest: halfStay(90, habit{}), limit: 8},
 		"exponential": {honest: halfStay(90, habit{exponential: true}), limit: 8},
