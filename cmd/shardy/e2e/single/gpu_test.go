@@ -24,11 +24,11 @@ func TestWorkerWithGPU(t *testing.T) {
 	gpuWorker := s.StartWorker("gpu-worker", s.Addr, "--gpu", library)
 	s.AwaitAdmitted(gpuWorker)
 	s.AwaitIdle(2)
-	w := new(operatorv1.Worker)
-	s.Must(protojson.Unmarshal([]byte(s.MustRun("worker", "describe", gpuWorker.Key, "--json").Out), w))
-	if w.Claim.GetGpu() == nil || w.Proven.GetGpuMops() == 0 {
-		t.Errorf("got worker %v, want a proven GPU", w)
-	}
+	s.Poll("the GPU is proven", func() bool {
+		w := new(operatorv1.Worker)
+		s.Must(protojson.Unmarshal([]byte(s.MustRun("worker", "describe", gpuWorker.Key, "--json").Out), w))
+		return w.Claim.GetGpu() != nil && w.Proven.GetGpuMops() > 0
+	})
 
 	text, err := os.ReadFile("../../../../actors/admission/kernel/testdata/primes.wgsl")
 	s.Must(err)

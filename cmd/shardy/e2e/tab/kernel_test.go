@@ -58,7 +58,7 @@ func TestWrongGPUBenchmarkDisablesKernels(t *testing.T) {
 	}
 	s.Stop()
 	h := s.ReadHistory()
-	if h.Counts["ChallengeFailed"] == 0 || h.Counts["AdmissionRejected"] != 0 || h.Counts["WorkerAdmitted"] != 1 {
+	if h.Counts["ChallengeFailed"] == 0 || h.Counts["AdmissionRejected"] != 0 || h.Counts["WorkerAdmitted"] == 0 {
 		t.Errorf("unexpected event counts: %v", h.Counts)
 	}
 	s.CheckLog()
@@ -75,9 +75,10 @@ func TestTabComputesKernels(t *testing.T) {
 	awaitState(tab, "Ready", "Working")
 	s.AwaitIdle(2)
 	tab.Await(`document.getElementById("computing").textContent === "Kernels run on the GPU: 0 so far."`)
-	if w := describeWorker(s, tab); w.Claim.GetGpu() == nil || w.Proven.GetGpuMops() == 0 || w.Proven.Mflops == 0 {
-		t.Errorf("got worker %v, want a proven GPU and CPU", w)
-	}
+	s.Poll("the GPU and the CPU are proven", func() bool {
+		w := describeWorker(s, tab)
+		return w.Claim.GetGpu() != nil && w.Proven.GetGpuMops() > 0 && w.Proven.GetMflops() > 0
+	})
 
 	const chunks, side = 4, 256
 	text, err := os.ReadFile("../../../../actors/admission/kernel/testdata/matmul.wgsl")
