@@ -32,7 +32,9 @@ func (v *workerView) apply(f events.Fact, atUs int64) {
 	case *eventv1.ChallengePassed:
 		w.Proven = f.Proven
 	case *eventv1.ChallengeFailed:
-		v.last = "challenge failed: " + enumName(f.Reason.String(), "REJECTION_REASON_")
+		if f.Kind != eventv1.ChallengeKind_CHALLENGE_KIND_GPU { // The worker can run without a GPU.
+			v.last = "challenge failed: " + enumName(f.Reason.String(), "REJECTION_REASON_")
+		}
 	case *eventv1.WorkerAdmitted:
 		w.Tier, w.Proven, v.rejected, v.last = f.Tier, f.Proven, false, ""
 	case *eventv1.AdmissionRejected:
