@@ -22,9 +22,10 @@ const (
 	trickleInterval = 10 * time.Second
 	stepBytes       = 32 << 10
 
-	// tickInterval is the length of a measurement, and of the time before it in which the sockets'
-	// buffers adapt to the new turns.
+	// After the turns have changed, the sockets' buffers adapt for one tickInterval. A measurement then
+	// lasts until the average download has sent sampleBytes, or for maxTicks.
 	tickInterval = time.Second
+	maxTicks     = 4
 
 	// A worker fetches shared data in parts, and resumes broken requests. Its next request therefore
 	// takes the position of one that has ended within positionTTL, for up to maxPositionBytes in total.
@@ -36,14 +37,15 @@ const (
 type Queue struct {
 	mu       sync.Mutex // guards all fields, and those of the entries
 	entries  map[*Entry]struct{}
-	waiting  []*Entry // in order; may include entries that have left since the last tick
+	waiting  []*Entry // in order; may include entries that have left
 	vacated  map[netip.Prefix][]position
 	arrivals uint64
 
-	limit     limit
-	free      float64 // unused turns
-	measuring bool
-	bytes     uint64 // sent since the last tick
+	limit   limit
+	free    float64 // unused turns
+	ticks   uint64  // since the turns were last assigned
+	sampled uint64  // the number of measured downloads
+	bytes   uint64  // sent in this measurement
 }
 
 type position struct {
@@ -63,8 +65,8 @@ type Entry struct {
 
 	rank     int     // the number of older downloads to the same address
 	weight   float64 // see weightOf
-	bytes    uint64  // sent since the last tick
-	measured bool    // it has been running since the last tick
+	bytes    uint64  // sent in this measurement
+	measured bool    // it has been running throughout this measurement
 }
 
 // Join adds a download to the given address. The caller must call Leave.
@@ -96,7 +98,7 @@ func (q *Queue) startLocked() {
 	q.vacated = make(map[netip.Prefix][]position)
 	q.limit = limit{turns: initialTurns, raised: true}
 	q.free = initialTurns
-	q.measuring = false
+	q.ticks = 0
 	time.AfterFunc(tickInterval, q.tick)
 }
 
@@ -179,19 +181,31 @@ func (q *Queue) tick() {
 		q.waiting = nil
 		return
 	}
-	if q.measuring {
-		q.limit = q.limit.next(q.bytes, len(q.waiting) > 0)
-		q.weighLocked()
-		q.reorderLocked()
-		q.expirePositionsLocked()
+	time.AfterFunc(tickInterval, q.tick)
+	if q.ticks == 0 {
+		q.beginMeasurementLocked()
 	}
-	q.measuring = !q.measuring
+	if q.ticks == 0 || q.ticks < maxTicks && q.bytes > 0 && q.bytes < q.sampled*sampleBytes {
+		q.ticks++
+		return
+	}
+	q.limit = q.limit.next(q.bytes/q.ticks, max(q.free, 0), len(q.waiting) > 0)
+	q.weighLocked()
+	q.reorderLocked()
+	q.expirePositionsLocked()
+	q.ticks = 0
+}
+
+func (q *Queue) beginMeasurementLocked() {
 	q.bytes = 0
+	q.sampled = 0
 	for e := range q.entries {
 		e.bytes = 0
 		e.measured = e.running
+		if e.measured {
+			q.sampled++
+		}
 	}
-	time.AfterFunc(tickInterval, q.tick)
 }
 
 func (q *Queue) weighLocked() {

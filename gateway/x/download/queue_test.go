@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
@@ -50,10 +51,10 @@ func TestFullLinkServesSomeDownloadsFirst(t *testing.T) {
 		"twenty fill the link":  {rate: 500e3, median: 85, last: 135},
 		"the link is not full":  {rate: 50e3, median: 230, last: 260},
 		"behind silent readers": {rate: 100e6, others: 500, otherRate: 1, median: 100, last: 135},
-		"behind slow readers":   {rate: 100e6, others: 50, otherRate: 40e3, median: 100, last: 170}, // They use a fifth of the link.
+		"behind slow readers":   {rate: 100e6, others: 50, otherRate: 40e3, median: 125, last: 200}, // Equal shares would take 125 s.
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
 				l := &link{busy: make(chan struct{}, 1)}
 				for i := range c.others {
 					go l.fetch(t.Context(), 1000+i, 1e9, c.otherRate)
@@ -85,7 +86,7 @@ func TestFullLinkServesSomeDownloadsFirst(t *testing.T) {
 }
 
 func TestOneAddressCannotFillTheQueue(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		l := &link{busy: make(chan struct{}, 1)}
 		for range 200 {
 			go l.fetch(t.Context(), 1, 10e6, 100e6)

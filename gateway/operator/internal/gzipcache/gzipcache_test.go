@@ -9,9 +9,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/x/download"
 )
 
@@ -73,7 +73,7 @@ func TestEachTrickleCanBeDecoded(t *testing.T) {
 }
 
 func TestFullCacheWaitsForIdleEntries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
 		c := &countingCache{Cache: New(int64(len(text)) + entryBytes)}
 		_, release := c.Get(sha256.Sum256(text), int64(len(text)), func() (io.ReadCloser, error) { return nil, io.ErrClosedPipe })
 		release()
