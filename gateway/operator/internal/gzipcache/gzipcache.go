@@ -35,6 +35,7 @@ type Cache struct {
 }
 
 type entry struct {
+	size int64     // of the blob, in bytes
 	once sync.Once // sets data and err
 	data []byte
 	err  error
@@ -76,7 +77,7 @@ func (c *Cache) acquire(sum [32]byte, size int64) *entry {
 		if size < minBytes || size > maxBytes || size+entryBytes > c.free {
 			return nil
 		}
-		e = &entry{charged: size + entryBytes}
+		e = &entry{size: size, charged: size + entryBytes}
 		e.idle = time.AfterFunc(idleTimeout, func() {
 			c.mu.Lock()
 			defer c.mu.Unlock()
@@ -84,6 +85,9 @@ func (c *Cache) acquire(sum [32]byte, size int64) *entry {
 		})
 		c.entries[sum] = e
 		c.free -= e.charged
+	}
+	if e.size != size { // The stored blob is damaged, which the store learns only if the caller reads it.
+		return nil
 	}
 	e.users++
 	return e
