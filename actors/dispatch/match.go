@@ -22,6 +22,7 @@ func (m *Matcher) Match(head uint64, nowUs int64, limit int) []Placement {
 	m.fleet.expirePauses(m.nowUs)
 	m.fleet.calibrate()
 	m.reviewStays()
+	m.fleet.grantFirstTokens(m.nowUs)
 	if m.shares.paused != "" {
 		return nil
 	}

@@ -16,6 +16,8 @@ const (
 	// minSavings is the least number of tokens per core that a group can save or owe. Savings even out tasks of
 	// different lengths.
 	minSavings = 6
+	// firstTokenUs is the longest time for which a new network waits for its first token.
+	firstTokenUs = 1_000_000
 )
 
 // turnState says in which of its bucket's lists a group is.
@@ -98,6 +100,7 @@ func (c *workerGroup) setTurn(state turnState) {
 // savings grows with the fleet's usual credits.
 func (m *Matcher) charge(c *workerGroup) {
 	p := c.bucket
+	c.network.served = true
 	limit := float64(max(minSavings, 2*m.fleet.medianCredits)) / unit
 	c.due = min(max(c.due, p.clock-limit, p.savingSince), p.clock+limit) + 1/float64(c.tally.power)
 	c.refresh()
@@ -107,6 +110,25 @@ func (m *Matcher) charge(c *workerGroup) {
 func (c *workerGroup) grantTurn() {
 	c.due = min(c.due, max(c.due-1/float64(c.tally.power), c.bucket.clock))
 	c.refresh()
+}
+
+// A newcomer is a network that has connected for the first time.
+type newcomer struct {
+	id    identity
+	dueUs int64
+}
+
+// grantFirstTokens gives a token to each newcomer that is still without a slot. Earning one takes most of a task's
+// length, which may be longer than a volunteer waits. Reconnecting and new keys in the same network earn no second one.
+func (f *fleet) grantFirstTokens(nowUs int64) {
+	for len(f.newcomers) > 0 && f.newcomers[0].dueUs <= nowUs {
+		if n := f.networks[f.newcomers[0].id]; n != nil && !n.served {
+			c := n.groups[0]
+			c.due = min(c.due, c.bucket.clock)
+			c.refresh()
+		}
+		f.newcomers = f.newcomers[1:]
+	}
 }
 
 // earn distributes the tokens for one placement among the groups that can serve the queue.

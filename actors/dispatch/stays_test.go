@@ -303,7 +303,7 @@ func TestColludersGainLittleByStaying(t *testing.T) {
 	}{
 		"none stay":   {honest: volunteers(90, habit{stayUs: longUs / 2, exponential: true}), limit: 25},
 		"stable":      {honest: volunteers(90, habit{}), limit: 2},
-		"fixed":       {honest: halfStay(90, habit{}), limit: 8},
+		"fixed":       {honest: halfStay(90, habit{}), limit: 10}, // Other seeds give 6.6 to 9.3.
 		"exponential": {honest: halfStay(90, habit{exponential: true}), limit: 8},
 		"equal stays": {honest: volunteers(90, habit{stayUs: 3 * longUs}), limit: 8},
 	} {

@@ -21,7 +21,7 @@ const (
 	pauseGraceUs = 5_000_000
 	// measurementChanges is the number of changes for which a new Throughput counts. They are rare and matter more.
 	measurementChanges = 64
-	// maxDebtors is the number of absent networks whose debts are remembered.
+	// maxDebtors is the number of absent networks that are remembered, with their debts.
 	maxDebtors = 64 << 10
 )
 
@@ -46,8 +46,9 @@ type network struct {
 	throughput Throughput
 	// debt is the number of slots by which a removed group had exceeded its quota. New groups inherit it until one of
 	// the network's groups has a turn again.
-	debt float64
-	at   int // index in fleet.all
+	debt   float64
+	served bool // it has received a slot
+	at     int  // index in fleet.all
 }
 
 // A tally holds sums over worker groups, in multiples of 1/unit.
@@ -69,9 +70,10 @@ func (t *tally) add(o tally, sign int64) {
 
 // fleet holds the networks, and the typical values with which each of them is compared.
 type fleet struct {
-	networks map[identity]*network
-	all      []*network // in an arbitrary but deterministic order
-	debts    *simplelru.LRU[identity, float64]
+	networks  map[identity]*network
+	all       []*network // in an arbitrary but deterministic order
+	debts     *simplelru.LRU[identity, float64]
+	newcomers []newcomer // oldest first; at most maxDebtors
 
 	changes int // to workers, since the following values were computed
 	// A benchmark is noisy, and a worker can improve it by delaying its pongs. Speeds are therefore clamped to the range
@@ -104,12 +106,15 @@ func newFleet() *fleet {
 }
 
 // join adds a new group to its network.
-func (f *fleet) join(c *workerGroup) {
+func (f *fleet) join(c *workerGroup, nowUs int64) {
 	n := f.networks[c.id]
 	if n == nil {
 		n = &network{id: c.id, at: len(f.all)}
 		n.debt, _ = f.debts.Peek(c.id)
-		f.debts.Remove(c.id)
+		known := f.debts.Remove(c.id)
+		if !known && !c.bucket.cap.borrowed && len(f.newcomers) < maxDebtors {
+			f.newcomers = append(f.newcomers, newcomer{id: c.id, dueUs: nowUs + firstTokenUs})
+		}
 		f.endPause(c.id)
 		f.networks[c.id] = n
 		f.all = append(f.all, n)
@@ -127,9 +132,7 @@ func (f *fleet) leave(c *workerGroup) {
 		f.weigh(n)
 		return
 	}
-	if n.debt > 0 {
-		f.debts.Add(n.id, n.debt)
-	}
+	f.debts.Add(n.id, n.debt)
 	delete(f.networks, n.id)
 	f.all = swapRemove(f.all, n.at, func(n *network) *int { return &n.at })
 }

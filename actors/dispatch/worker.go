@@ -321,7 +321,7 @@ func (m *Matcher) addToBucket(w *worker) {
 		p.groups[id] = c
 		p.all = append(p.all, c)
 		p.lottery.grow()
-		m.fleet.join(c)
+		m.fleet.join(c, m.nowUs)
 	}
 	w.peers, w.memberAt, w.idleAt = c, len(c.members), -1
 	c.members = append(c.members, w)
