@@ -38,7 +38,7 @@ func (h *Host) runStragglerTimer() {
 // It returns the jobs for which the matcher lacks run times.
 func (d *dispatcher) bypassStragglers() (unmeasured []string) {
 	h := d.host
-	defer d.place() // A worker's pause, or a job's wait for a preferred worker, may have ended.
+	defer d.place()                          // A worker's pause, or a job's wait for a preferred worker, may have ended.
 	if h.workersExcused() || h.Rules() < 4 { // The matcher reports each task only once.
 		return nil
 	}
