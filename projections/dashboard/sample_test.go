@@ -25,6 +25,7 @@ func TestPagesExplainTheChecks(t *testing.T) {
 	s.sim.appendFacts(t, at, &eventv1.PipelineSubmitted{Spec: spec}, &eventv1.StageStarted{Chunks: 1})
 	compute(chunkJob(id, 0, 0), "wrong", 0)
 	s.sim.appendFacts(t, at, &eventv1.WorkersDistrusted{Workers: [][]byte{s.sim.key(0)}})
+	s.waitForModel()
 	s.expectPage(linkPipeline(id), "may still be replaced", "waiting for the checks", "Requested bound", linkWorker(s.sim.key(0)))
 
 	compute(recomputed, "right", 1)
