@@ -15,7 +15,7 @@ import (
 // On the embedded log, effects between entities run as soon as the log has accepted the facts,
 // before it has synced them. This is safe because the log is ordered: a crash can lose only a
 // suffix of it. Effects that leave the process, such as the delivery of a task, wait until the
-// facts are durable. See "Durability" in docs/architecture.md.
+// facts are durable. See "Durability" in docs/explanation/architecture.md.
 type Effect interface{ effect() }
 
 // Tell sends a command to an entity. The host sets the command's time.

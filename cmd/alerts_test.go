@@ -21,7 +21,7 @@ var selector = regexp.MustCompile(`\b(shardy_[a-z_]+)(?:\{([^}]*)\})?`)
 
 func TestAlertsAndPanelsUseExistingMetrics(t *testing.T) {
 	all, label := definedMetrics(t), regexp.MustCompile(`([a-z]+)=`)
-	for _, file := range []string{"alerts.yml", "alerts_test.yml", "grafana.json", "../monitoring.md"} {
+	for _, file := range []string{"alerts.yml", "alerts_test.yml", "grafana.json", "../how-to/monitoring.md"} {
 		for _, use := range selector.FindAllStringSubmatch(readFile(t, filepath.Join(deployDir, file)), -1) {
 			m, ok := all[strings.TrimSuffix(use[1], "_bucket")]
 			if !ok {
@@ -38,7 +38,7 @@ func TestAlertsAndPanelsUseExistingMetrics(t *testing.T) {
 }
 
 func TestEveryAlertHasATestAndARemedy(t *testing.T) {
-	tests, manual := readFile(t, deployDir+"/alerts_test.yml"), readFile(t, "../docs/monitoring.md")
+	tests, manual := readFile(t, deployDir+"/alerts_test.yml"), readFile(t, "../docs/how-to/monitoring.md")
 	alerts := regexp.MustCompile(`- alert: (\w+)`).FindAllStringSubmatch(readFile(t, deployDir+"/alerts.yml"), -1)
 	if len(alerts) == 0 {
 		t.Fatal("alerts.yml has no alerts")

@@ -19,7 +19,7 @@ var (
 	linked  = regexp.MustCompile(`\]\(([^)\s]+)\)|src="([^"]+)"`)
 	dropped = regexp.MustCompile("[^a-z0-9 _-]")
 	// manualReference matches a reference to a page of the manual in source code.
-	manualReference = regexp.MustCompile(`\bdocs/[a-z-]+\.(?:md|mjs)(?:#[a-z0-9-]+)?`)
+	manualReference = regexp.MustCompile(`\bdocs/[a-z/-]+\.(?:md|mjs)(?:#[a-z0-9-]+)?`)
 )
 
 // anchors returns the anchor names that GitHub generates for the headings of a page.
@@ -55,24 +55,27 @@ func checkLink(dir, link string) string {
 	return ""
 }
 
-// TestLinks checks that the README links to every page of the manual, that all relative links in
+// TestLinks checks that the index links to every page of the manual, that all relative links in
 // the manual resolve, and that source code refers only to pages that exist.
 func TestLinks(t *testing.T) {
 	soaktest.SkipShort(t)
-	pages, err := filepath.Glob("../docs/*.md")
+	pages, err := filepath.Glob("../docs/*/*.md")
 	if err != nil || len(pages) < 10 {
 		t.Fatalf("found %d pages: %v", len(pages), err)
 	}
-	readme, err := os.ReadFile("../README.md")
+	pages = append(pages, "../docs/figures.md", "../docs/development.md")
+	index, err := os.ReadFile("../docs/README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, p := range pages {
-		if !bytes.Contains(readme, []byte("](docs/"+filepath.Base(p)+")")) {
-			t.Errorf("the README does not link to %s", p)
+		link := strings.TrimPrefix(filepath.ToSlash(p), "../docs/")
+		if !bytes.Contains(index, []byte("]("+link+")")) {
+			t.Errorf("the index does not link to %s", p)
 		}
 	}
-	for _, p := range append(pages, "../README.md", "../cmd/shardy/JSON.md", "../cmd/shardy/examples/template/README.md") {
+	others := []string{"../README.md", "../docs/README.md", "../cmd/shardy/JSON.md", "../cmd/shardy/examples/template/README.md"}
+	for _, p := range append(pages, others...) {
 		text, err := os.ReadFile(p)
 		if err != nil {
 			t.Fatal(err)
@@ -96,7 +99,7 @@ func TestLinks(t *testing.T) {
 		if d.IsDir() && (d.Name() == "testdata" || strings.HasPrefix(d.Name(), ".") && d.Name() != "..") {
 			return filepath.SkipDir
 		}
-		if ext := path.Ext(p); ext != ".go" && ext != ".proto" && ext != ".mjs" {
+		if ext := path.Ext(p); ext != ".go" && ext != ".proto" && ext != ".mjs" && ext != ".ts" && ext != ".yml" {
 			return nil
 		}
 		text, err := os.ReadFile(p)

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "regenerate docs/metrics.md")
+var rewrite = flag.Bool("rewrite", false, "regenerate docs/reference/metrics.md")
 
 // metricPackages are the packages that define metrics.
 var metricPackages = []string{"projections/metrics", "cmd/shardy/orchestrator"}
@@ -88,11 +88,11 @@ func definedMetrics(t *testing.T) map[string]metric {
 }
 
 func TestMetricsReferenceIsCurrent(t *testing.T) {
-	const page = "../docs/metrics.md"
+	const page = "../docs/reference/metrics.md"
 	var want strings.Builder
 	want.WriteString("# Metrics\n\n" +
 		"`go test ./cmd -run TestMetricsReference -rewrite` generates this page from the code.\n" +
-		"[Monitoring](monitoring.md) explains how to scrape the metrics and how to combine those of a cluster. The standard\n" +
+		"[Monitoring](../how-to/monitoring.md) explains how to scrape the metrics and how to combine those of a cluster. The standard\n" +
 		"`go_` and `process_` metrics are served too.\n\n" +
 		"| metric | type | labels | meaning |\n| --- | --- | --- | --- |\n")
 	all := definedMetrics(t)

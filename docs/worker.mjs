@@ -1,5 +1,5 @@
 // A complete worker for Node: npm install ws && node worker.mjs http://127.0.0.1:7420 worker.pem
-// docs/worker-protocol.md explains every step. The field numbers come from
+// docs/reference/worker-protocol.md explains every step. The field numbers come from
 // proto/shardy/worker/v1/worker.proto.
 import { createHash, createPrivateKey, createPublicKey, generateKeyPairSync, sign } from "node:crypto";
 import { existsSync, readFileSync, writeFileSync } from "node:fs";

@@ -4,7 +4,7 @@
 //   - No worker holds more slots than it has credits.
 //   - A network's share of the slots follows from its measured weight (weights.go). A job's first slot needs a turn
 //     (quota.go), and its other slots are drawn among all networks, busy or not (lottery.go). The page
-//     docs/placement.md states the bound and its exceptions.
+//     docs/explanation/placement.md states the bound and its exceptions.
 //   - Apart from that, a slot does not wait while an eligible worker is idle, unless its tenant is suspended or the
 //     matcher is paused.
 //   - The same calls in the same order produce the same placements, and each placement contains the

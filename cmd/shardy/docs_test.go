@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"io/fs"
 	"net"
 	"os"
 	"os/exec"
@@ -19,32 +20,32 @@ var runnable = regexp.MustCompile("(?s)<!-- run -->\n```sh\n(.*?)```")
 
 // wantOutput lists, for each page, strings that its snippets print when they succeed.
 var wantOutput = map[string][]string{
-	"docs/api.md":        {"serverKey", "found blueberry\nfound cranberry"},
-	"docs/backup.md":     {"restored:", "verdict:   clean"},
-	"docs/pools.md":      {"664,579 primes", "office"},
-	"docs/cluster.md":    {"664,579 primes", "late writes:"},
-	"docs/event-log.md":  {"both logs match", "ModuleAdmitted: 1", "verdict:   clean"},
-	"docs/deletion.md":   {"1 pipeline, 1 job", "the content was deleted at ", "exit code 4"},
-	"docs/ledger.md":     {"against genesis", "verdict:       good"},
-	"docs/kernels.md":    {"cost:", "       6542", "     163712"},
-	"docs/modules.md":    {"784 bytes"},
-	"docs/operations.md": {"ci: revoked"},
-	"docs/pipelines.md": {
+	"docs/reference/api.md":           {"serverKey", "found blueberry\nfound cranberry"},
+	"docs/how-to/backup.md":           {"restored:", "verdict:   clean"},
+	"docs/how-to/pools.md":            {"664,579 primes", "office"},
+	"docs/how-to/cluster.md":          {"664,579 primes", "late writes:"},
+	"docs/how-to/event-log.md":        {"both logs match", "ModuleAdmitted: 1", "verdict:   clean"},
+	"docs/how-to/deletion.md":         {"1 pipeline, 1 job", "the content was deleted at ", "exit code 4"},
+	"docs/how-to/ledger.md":           {"against genesis", "verdict:       good"},
+	"docs/reference/kernels.md":       {"cost:", "       6542", "     163712"},
+	"docs/reference/modules.md":       {"784 bytes"},
+	"docs/reference/configuration.md": {"ci: revoked"},
+	"docs/reference/pipelines.md": {
 		"the most frequent word: the ", " reused, ", "\naardvark ", "2026/broken.png (chunk 1) failed: exit status 1", "| cannot decode the image",
 		"\nthumbnails/2025/first.png thumbnails/2026/second.png\n", "out of fuel at the limit of 10000000", "1000 walks match",
 	},
-	"docs/python.md":          {`{"user": "ada"}` + "\n" + `{"user": "grace"}`, "42.2 km", "the longest sequence has 261 steps"},
-	"docs/tenants.md":         {"0 B of 20.0 GiB", "1000 (default)", "tenant,from,to,"},
-	"docs/tour.md":            {"664,579 primes", "connected", "sound: no faults found", "verdict:   clean", "matches"},
-	"docs/worker-protocol.md": {"admitted: tier", "2 agree, 0 contradicted"},
+	"docs/reference/python.md":          {`{"user": "ada"}` + "\n" + `{"user": "grace"}`, "42.2 km", "the longest sequence has 261 steps"},
+	"docs/how-to/tenants.md":            {"0 B of 20.0 GiB", "1000 (default)", "tenant,from,to,"},
+	"docs/tutorials/program.md":         {"664,579 primes", "connected", "sound: no faults found", "verdict:   clean", "matches"},
+	"docs/reference/worker-protocol.md": {"admitted: tier", "2 agree, 0 contradicted"},
 }
 
 // slowPages start several servers and compute a full example, so their snippets run only in soak
 // runs.
-var slowPages = map[string]bool{"docs/cluster.md": true, "docs/ledger.md": true, "docs/pools.md": true}
+var slowPages = map[string]bool{"docs/how-to/cluster.md": true, "docs/how-to/ledger.md": true, "docs/how-to/pools.md": true}
 
 // prerequisite maps a page to another page whose snippets must run first, in the same shell.
-var prerequisite = map[string]string{"docs/tour.md": "README.md"}
+var prerequisite = map[string]string{"docs/tutorials/program.md": "README.md"}
 
 // TestDocs runs the shell snippets of the README and the manual. The snippets of a page run in
 // order in one shell, as a reader would run them from the repository root, except that the ports
@@ -63,13 +64,12 @@ func TestDocs(t *testing.T) {
 	if _, err := site.Build(bin); err != nil {
 		t.Fatal(err)
 	}
-	files, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
+	pages, err := fs.Glob(os.DirFS(root), "docs/*/*.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	ran := 0
-	for _, file := range files {
-		page := "docs/" + filepath.Base(file)
+	for _, page := range pages {
 		blocks := snippets(t, root, page)
 		if len(blocks) == 0 {
 			continue
@@ -106,7 +106,7 @@ func runPage(t *testing.T, root, bin, page string, blocks []string) {
 	script := new(strings.Builder)
 	script.WriteString("set -euo pipefail -m\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n")
 	runtime := os.Getenv("PYTHON_RUNTIME") // the directory that cmd/python-runtime/build.sh has written
-	if page == "docs/python.md" {
+	if page == "docs/reference/python.md" {
 		soaktest.NeedExtra(t, soaktest.Variable("PYTHON_RUNTIME"))
 	}
 	for _, b := range blocks {

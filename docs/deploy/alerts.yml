@@ -1,4 +1,4 @@
-# Alert rules for Shardy. docs/monitoring.md gives the remedy for each, and alerts_test.yml tests them.
+# Alert rules for Shardy. docs/how-to/monitoring.md gives the remedy for each, and alerts_test.yml tests them.
 groups:
   - name: shardy
     rules:

@@ -1,6 +1,6 @@
 // Package client is a Go client for the API of a Shardy orchestrator. [Client.Admit] and [Client.Run]
 // take a WebAssembly program and its inputs to verified outputs. A [Client] also has a method for
-// each call of the API, which docs/api.md describes.
+// each call of the API, which docs/reference/api.md describes.
 //
 // The package guarantees that:
 //

@@ -1,4 +1,4 @@
-// Describes a failed run as docs/worker-protocol.md#diagnose-a-failure specifies. The layout of the
+// Describes a failed run as docs/reference/worker-protocol.md#diagnose-a-failure specifies. The layout of the
 // WASI host's state is that of link.ReadEnd, and the clipping is that of quorum.NewDiagnosis.
 import type { Diagnosis } from "./protocol";
 

@@ -1,5 +1,5 @@
 // Runs a kernel on the GPU. A kernel's module, called its twin, computes the same result on a CPU,
-// and carries the shader and the GPU plan in a custom section (docs/kernels.md). Only module
+// and carries the shader and the GPU plan in a custom section (docs/reference/kernels.md). Only module
 // validation writes that section, and the module's hash covers it.
 import { measureDelay, nextSpeed, submissionOps, timeSubmission } from "./gpupace";
 import { type Run, run } from "./module";

@@ -1,4 +1,4 @@
-// Runs a module as described in docs/worker-protocol.md#run-a-module. Every engine gives the same
+// Runs a module as described in docs/reference/worker-protocol.md#run-a-module. Every engine gives the same
 // status, output and fuel.
 import { diagnose, readEnd, stateBytes, trapCause } from "./diagnosis";
 import { type Result, Status } from "./protocol";

@@ -1,4 +1,4 @@
-// The messages of docs/worker-protocol.md. The field numbers come from
+// The messages of docs/reference/worker-protocol.md. The field numbers come from
 // proto/shardy/worker/v1/worker.proto.
 import { type Bytes, encode, join, Message, varint } from "./wire";
 

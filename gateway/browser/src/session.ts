@@ -1,4 +1,4 @@
-// One connection to the orchestrator, as described in docs/worker-protocol.md. The browser answers
+// One connection to the orchestrator, as described in docs/reference/worker-protocol.md. The browser answers
 // pings itself, so this code never sees them.
 import type { GPUBackend } from "./gpubackend";
 import type { ThreadPool } from "./threadpool";

@@ -1,4 +1,4 @@
-// The byte strings that are signed in the worker protocol. See docs/worker-protocol.md#signatures.
+// The byte strings that are signed in the worker protocol. See docs/reference/worker-protocol.md#signatures.
 import type { Assign, Result } from "./protocol";
 import { type Bytes, join, utf8 } from "./wire";
 

@@ -32,7 +32,7 @@ import (
 
 const deployDir = "../../../../docs/deploy"
 
-// A proxied is a deployment as docs/deploy.md sets it up: an orchestrator with tokens behind nginx.
+// A proxied is a deployment as docs/how-to/deploy.md sets it up: an orchestrator with tokens behind nginx.
 type proxied struct {
 	*site.Site
 	url, token string
@@ -204,7 +204,7 @@ func (p *proxied) checkDashboard() {
 	}
 }
 
-// checkRoutesWithoutToken checks the table of open routes in docs/deploy.md.
+// checkRoutesWithoutToken checks the table of open routes in docs/how-to/deploy.md.
 func (p *proxied) checkRoutesWithoutToken() {
 	p.Poll("a checkpoint is signed", func() bool {
 		status, _ := p.get(p.anonymous, "/checkpoint")

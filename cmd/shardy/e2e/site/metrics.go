@@ -13,7 +13,7 @@ import (
 // checks that the reference in the manual describes each of Shardy's metrics.
 func (s *Site) Metrics(addr string) map[string]float64 {
 	s.Helper()
-	reference, err := os.ReadFile("../../../../docs/metrics.md")
+	reference, err := os.ReadFile("../../../../docs/reference/metrics.md")
 	s.Must(err)
 	res, err := http.Get("http://" + addr + "/metrics")
 	s.Must(err)
@@ -28,7 +28,7 @@ func (s *Site) Metrics(addr string) map[string]float64 {
 		switch fields := strings.Fields(line); {
 		case strings.HasPrefix(line, "# TYPE shardy_"):
 			if !strings.Contains(string(reference), fmt.Sprintf("| `%s` | %s |", fields[2], fields[3])) {
-				s.Fatalf("docs/metrics.md lacks the %s %s", fields[3], fields[2])
+				s.Fatalf("docs/reference/metrics.md lacks the %s %s", fields[3], fields[2])
 			}
 		case strings.HasPrefix(line, "shardy_"):
 			values[fields[0]], err = strconv.ParseFloat(fields[len(fields)-1], 64)

@@ -1,5 +1,5 @@
 // Package backup copies a running deployment to a directory or a bucket, and restores it from there.
-// docs/backup.md describes the format.
+// docs/how-to/backup.md describes the format.
 //
 // A destination is a sequence of numbered manifests. Each adds objects with events and content to those of
 // its predecessors, and the last manifest of a run marks a complete backup. These rules keep a destination

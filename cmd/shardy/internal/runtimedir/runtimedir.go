@@ -1,5 +1,5 @@
 // Package runtimedir reads the directory of a built runtime, and registers it with an orchestrator.
-// cmd/python-runtime/build.sh writes such a directory, and docs/python.md describes it.
+// cmd/python-runtime/build.sh writes such a directory, and docs/reference/python.md describes it.
 package runtimedir
 
 import (

@@ -27,7 +27,7 @@ type Runtime struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`                                   // For example, python.
 	Version       string                 `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`                             // The version of the language.
-	Protocol      uint32                 `protobuf:"varint,3,opt,name=protocol,proto3" json:"protocol,omitempty"`                          // The version of the format in which the program expects the code. See docs/python.md.
+	Protocol      uint32                 `protobuf:"varint,3,opt,name=protocol,proto3" json:"protocol,omitempty"`                          // The version of the format in which the program expects the code. See docs/reference/python.md.
 	Module        []byte                 `protobuf:"bytes,4,opt,name=module,proto3" json:"module,omitempty"`                               // The name of the admitted program.
 	Shared        []*BlobRef             `protobuf:"bytes,5,rep,name=shared,proto3" json:"shared,omitempty"`                               // The contents of the program's shared files.
 	FuelLimit     uint64                 `protobuf:"varint,6,opt,name=fuel_limit,json=fuelLimit,proto3" json:"fuel_limit,omitempty"`       // The default for its jobs. The policy's max_fuel caps it.

@@ -2906,7 +2906,7 @@ func (x *AdmitModuleRequest) GetShared() []*v1.BlobRef {
 	return nil
 }
 
-// Program holds the settings with which a WASI program starts. See docs/modules.md.
+// Program holds the settings with which a WASI program starts. See docs/reference/modules.md.
 type Program struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Args        []string               `protobuf:"bytes,1,rep,name=args,proto3" json:"args,omitempty"` // The arguments after the program's name.

@@ -1822,7 +1822,7 @@ type TaskResult struct {
 	OutputSize   uint64                 `protobuf:"varint,5,opt,name=output_size,json=outputSize,proto3" json:"output_size,omitempty"` // Size in bytes of the payload that follows.
 	Dtype        v1.ElementType         `protobuf:"varint,6,opt,name=dtype,proto3,enum=shardy.event.v1.ElementType" json:"dtype,omitempty"`
 	Shape        []uint64               `protobuf:"varint,7,rep,packed,name=shape,proto3" json:"shape,omitempty"`
-	Attestation  []byte                 `protobuf:"bytes,8,opt,name=attestation,proto3" json:"attestation,omitempty"`             // The worker's signature of the result. See docs/verdicts.md#attestation.
+	Attestation  []byte                 `protobuf:"bytes,8,opt,name=attestation,proto3" json:"attestation,omitempty"`             // The worker's signature of the result. See docs/explanation/verdicts.md#attestation.
 	Proof        []byte                 `protobuf:"bytes,9,opt,name=proof,proto3" json:"proof,omitempty"`                         // The proof that TaskAssign.proof requires, at most 64 KiB.
 	QueuedMs     uint32                 `protobuf:"varint,10,opt,name=queued_ms,json=queuedMs,proto3" json:"queued_ms,omitempty"` // How long the task waited for earlier tasks. This time does not count as run time.
 	// The payload omits this many bytes at its start. It is 0 or, for at most one result of a session,

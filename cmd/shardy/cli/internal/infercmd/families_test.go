@@ -255,7 +255,7 @@ func (o recordedOutput) flatten(value any) (elements []any, err error) {
 }
 
 func TestManualListsFamilies(t *testing.T) {
-	manual, err := os.ReadFile("../../../../../docs/networks.md")
+	manual, err := os.ReadFile("../../../../../docs/reference/networks.md")
 	if err != nil {
 		t.Fatal(err)
 	}

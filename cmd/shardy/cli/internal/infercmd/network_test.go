@@ -209,7 +209,7 @@ func TestLargeNetwork(t *testing.T) {
 // The table of operators in the manual matches the supported operators.
 func TestManualListsOperators(t *testing.T) {
 	t.Parallel()
-	manual, err := os.ReadFile("../../../../../docs/network-operators.md")
+	manual, err := os.ReadFile("../../../../../docs/reference/network-operators.md")
 	if err != nil {
 		t.Fatal(err)
 	}
