@@ -2,7 +2,6 @@ package orchestrator
 
 import (
 	"context"
-	"crypto/ed25519"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -12,9 +11,9 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/backup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/projections/metrics"
-	"github.com/shardy-network/orchestrator/projections/transparency"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -42,60 +41,44 @@ func (c BackupConfig) validate(dataDir string) error {
 	return nil
 }
 
-// backups is the orchestrator's state for backups and restores.
+// backups is the orchestrator's state for backups.
 type backups struct {
-	restored    *transparency.Restore // the log's last restore, or nil; it cannot change while the log is served
-	schedule    *backup.Schedule      // nil without BackupConfig.To
-	lastSuccess atomic.Int64          // in microseconds, as the latest scrape that could read the log has found it
-	unfinished  atomic.Int64          // the runs since then, from the same scrape
+	schedule    *backup.Schedule // nil without BackupConfig.To
+	lastSuccess atomic.Int64     // in microseconds, as the latest scrape that could read the log has found it
+	unfinished  atomic.Int64     // the runs since then, from the same scrape
 }
 
-// openBackups reads the log's last restore, and prepares the orchestrator's own backups.
-func (o *Orchestrator) openBackups(ctx context.Context) error {
-	all, _, err := transparency.Restores(ctx, o.log, o.key.Public().(ed25519.PublicKey))
-	if err != nil {
-		return err
-	}
-	if len(all) > 0 {
-		o.backups.restored = &all[len(all)-1]
-	}
+// openBackups prepares the orchestrator's own backups.
+func (o *Orchestrator) openBackups(ctx context.Context) (err error) {
 	if c := o.cfg.Backup; c.To != "" {
 		o.backups.schedule, err = backup.NewSchedule(ctx, backup.ScheduleConfig{
-			Destination: c.To, Passphrase: c.Passphrase, Every: c.Every, Log: o.log, Ready: o.ready, Logger: o.cfg.Logger,
+			Destination: c.To, Passphrase: c.Passphrase, Every: c.Every, Log: o.storage.log, Ready: o.ready, Logger: o.cfg.Logger,
 			Source: func(by string) backup.Source { return o.backupAPI(by) },
 		})
 	}
 	return err
 }
 
-// restoredText describes the log's last restore, or is empty.
-func (o *Orchestrator) restoredText() string {
-	if o.backups.restored == nil {
-		return ""
-	}
-	return o.backups.restored.String()
-}
-
-// backupMetric returns the time of the latest recorded backup. It keeps its value while the log is unavailable.
-func (o *Orchestrator) backupMetric(ctx context.Context, logUnavailable bool) metrics.Figure {
+// lastSuccessMetric returns the time of the latest recorded backup. It keeps its value while the log is unavailable.
+func (b *backups) lastSuccessMetric(ctx context.Context, log events.Log, logUnavailable bool) metrics.Figure {
 	if !logUnavailable {
-		if last, err := backup.LastCompleted(ctx, o.log, ""); err == nil {
-			o.backups.lastSuccess.Store(last.GetAtUs())
+		if last, err := backup.LastCompleted(ctx, log, ""); err == nil {
+			b.lastSuccess.Store(last.GetAtUs())
 		}
 	}
 	return gauge("backup_last_success_timestamp_seconds", "Unix time at which the latest backup was completed, or 0 if there is none.",
-		float64(o.backups.lastSuccess.Load())/1e6)
+		float64(b.lastSuccess.Load())/1e6)
 }
 
-// unfinishedBackupsMetric is like backupMetric, for the number of later runs.
-func (o *Orchestrator) unfinishedBackupsMetric(ctx context.Context, logUnavailable bool) metrics.Figure {
+// unfinishedMetric is like lastSuccessMetric, for the number of later runs.
+func (b *backups) unfinishedMetric(ctx context.Context, log events.Log, logUnavailable bool) metrics.Figure {
 	if !logUnavailable {
-		if n, err := backup.Unfinished(ctx, o.log); err == nil {
-			o.backups.unfinished.Store(n)
+		if n, err := backup.Unfinished(ctx, log); err == nil {
+			b.unfinished.Store(n)
 		}
 	}
 	return gauge("backup_unfinished_runs", "Backups that were started since the latest complete one, up to 100.",
-		float64(o.backups.unfinished.Load()))
+		float64(b.unfinished.Load()))
 }
 
 // backupAPI implements BackupService for one caller.
@@ -106,7 +89,7 @@ type backupAPI struct {
 }
 
 func (o *Orchestrator) backupAPI(by string) op.BackupServiceHandler {
-	return backupAPI{backup.Reader{Log: o.log, Blobs: o.blobs}, o, by}
+	return backupAPI{backup.Reader{Log: o.storage.log, Blobs: o.storage.blobs}, o, by}
 }
 
 // recordedName removes the credentials from a destination that a caller has named.
@@ -123,16 +106,16 @@ func (b backupAPI) BeginBackup(ctx context.Context, req *operatorv1.BeginBackupR
 		return nil, operator.ErrNoDataDir
 	}
 	res := &operatorv1.BeginBackupResponse{Keys: map[string][]byte{}, Cluster: o.cluster != nil}
-	if res.Deployment, err = deployment.Identity(ctx, o.log); err != nil {
+	if res.Deployment, err = deployment.Identity(ctx, o.storage.log); err != nil {
 		return nil, err
 	}
-	res.Keys[identity.ServerKey] = o.key.Seed()
+	res.Keys[identity.ServerKey] = o.storage.key.Seed()
 	for _, name := range []string{identity.GroupKey, identity.RingerKey} {
 		if res.Keys[name], err = identity.Secret(o.cfg.DataDir, name); err != nil {
 			return nil, err
 		}
 	}
-	if res.Checkpoint, err = o.checkpointForBackup(ctx); err != nil {
+	if res.Checkpoint, err = o.views.checkpointForBackup(ctx); err != nil {
 		return nil, err
 	}
 	_, err = o.host.Do(ctx, actors.BackupsAddress, &eventv1.Command{Kind: &eventv1.Command_StartBackup{
@@ -145,18 +128,18 @@ func (b backupAPI) BeginBackup(ctx context.Context, req *operatorv1.BeginBackupR
 }
 
 // checkpointForBackup returns the latest signed checkpoint, or nil. A lean member takes it from the bucket.
-func (o *Orchestrator) checkpointForBackup(ctx context.Context) ([]byte, error) {
-	if o.lean() {
-		all, err := o.stores().Published(ctx)
+func (v *views) checkpointForBackup(ctx context.Context) ([]byte, error) {
+	if v.cfg.lean() {
+		all, err := v.storage.stores().Published(ctx)
 		if len(all) == 0 {
 			return nil, err
 		}
 		return all[len(all)-1], err
 	}
-	if o.tree.Err() != nil {
+	if v.tree.Err() != nil {
 		return nil, nil // The log may contradict it, and is still worth a backup.
 	}
-	signed, _ := o.tree.Latest() // nil before the first checkpoint
+	signed, _ := v.tree.Latest() // nil before the first checkpoint
 	return signed, nil
 }
 
@@ -171,7 +154,7 @@ func (b backupAPI) FinishBackup(ctx context.Context, req *operatorv1.FinishBacku
 }
 
 func (b backupAPI) ListBackups(ctx context.Context, _ *operatorv1.ListBackupsRequest) (*operatorv1.ListBackupsResponse, error) {
-	res, err := backup.Recorded(ctx, b.o.log)
+	res, err := backup.Recorded(ctx, b.o.storage.log)
 	if s := b.o.backups.schedule; err == nil && s != nil {
 		res.Destination, res.Error = s.Name(), s.LastError()
 	}

@@ -20,18 +20,18 @@ const listTimeout = 2 * time.Second
 // catalogue answers the API's list and count queries from the read model. Admitted modules are
 // needed at startup, so they come instead from the projection that startup waits for (package
 // openwork).
-type catalogue struct{ o *Orchestrator }
+type catalogue struct{ views *views }
 
 // awaitProjection waits for a projection to reach the log's current head. Reaching listTimeout is
 // not an error.
 func (c catalogue) awaitProjection(ctx context.Context, projection string) error {
-	head, err := c.o.log.Head(ctx)
+	head, err := c.views.storage.log.Head(ctx)
 	if err != nil {
 		return err
 	}
 	deadline, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	if err := c.o.runner.WaitFor(deadline, projection, head); err != nil && (ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded)) {
+	if err := c.views.runner.WaitFor(deadline, projection, head); err != nil && (ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded)) {
 		return err
 	}
 	return nil
@@ -41,13 +41,13 @@ func (c catalogue) awaitProjection(ctx context.Context, projection string) error
 // the process has no read model, or if the model is new and has not yet processed the events that
 // the log held when it was created.
 func (c catalogue) ready(ctx context.Context) error {
-	if c.o.lean() {
+	if c.views.cfg.lean() {
 		return operator.ErrNoFullNode
 	}
-	if err := c.awaitProjection(ctx, c.o.model.Name()); err != nil {
+	if err := c.awaitProjection(ctx, c.views.model.Name()); err != nil {
 		return err
 	}
-	if c.o.model.Partial() {
+	if c.views.model.Partial() {
 		return operator.ErrLists
 	}
 	return nil
@@ -75,7 +75,7 @@ func (c catalogue) Jobs(ctx context.Context, q readmodel.JobQuery) ([]*operatorv
 	if err := c.ready(ctx); err != nil {
 		return nil, "", err
 	}
-	rows, next, err := c.o.model.Jobs(ctx, q)
+	rows, next, err := c.views.model.Jobs(ctx, q)
 	return convertRows(rows, next, err, func(j readmodel.JobRow) *operatorv1.JobRow {
 		return &operatorv1.JobRow{
 			Id: j.ID, State: j.State, Kind: j.Kind, Tenant: j.Tenant, Pipeline: j.Pipeline, SubmittedUs: micros(j.Submitted), DecidedUs: micros(j.Decided),
@@ -90,7 +90,7 @@ func (c catalogue) Pipelines(ctx context.Context, q readmodel.PipelineQuery) ([]
 	if err := c.ready(ctx); err != nil {
 		return nil, "", err
 	}
-	rows, next, err := c.o.model.Pipelines(ctx, q)
+	rows, next, err := c.views.model.Pipelines(ctx, q)
 	return convertRows(rows, next, err, func(p readmodel.PipelineRow) *operatorv1.Pipeline {
 		return &operatorv1.Pipeline{
 			Id: p.ID, State: p.State, Name: p.Name, Tenant: p.Tenant, Stage: p.Stage, Stages: p.Stages, Settled: p.Settled, Chunks: p.Chunks,
@@ -105,7 +105,7 @@ func (c catalogue) DeadLetters(ctx context.Context, q readmodel.DeadLetterQuery)
 	if err := c.ready(ctx); err != nil {
 		return nil, "", err
 	}
-	rows, next, err := c.o.model.DeadLetters(ctx, q)
+	rows, next, err := c.views.model.DeadLetters(ctx, q)
 	return convertRows(rows, next, err, func(d readmodel.DeadLetter) *operatorv1.DeadLetter {
 		return &operatorv1.DeadLetter{
 			Id: d.Job, Reason: d.Reason, Detail: d.Detail, Tenant: d.Tenant, Pipeline: d.Pipeline, AtUs: micros(d.At), Round: d.Round,
@@ -119,7 +119,7 @@ func (c catalogue) Workers(ctx context.Context, q readmodel.WorkerQuery) ([]*ope
 	if err := c.ready(ctx); err != nil {
 		return nil, "", err
 	}
-	rows, next, err := c.o.model.Workers(ctx, q)
+	rows, next, err := c.views.model.Workers(ctx, q)
 	return convertRows(rows, next, err, func(w readmodel.Worker) *operatorv1.Worker {
 		return &operatorv1.Worker{
 			Key: w.Key, State: string(w.State), Tier: w.Tier, Claim: w.Claim, Proven: w.Proven, Group: w.Group, Record: w.Record,
@@ -130,10 +130,10 @@ func (c catalogue) Workers(ctx context.Context, q readmodel.WorkerQuery) ([]*ope
 
 // Modules lists the admitted modules.
 func (c catalogue) Modules(ctx context.Context, p readmodel.Page) ([]*eventv1.ModuleAdmitted, string, error) {
-	if err := c.awaitProjection(ctx, c.o.open.Name()); err != nil {
+	if err := c.awaitProjection(ctx, c.views.open.Name()); err != nil {
 		return nil, "", err
 	}
-	rows, next, err := c.o.open.ListModules(p.After, p.Limit)
+	rows, next, err := c.views.open.ListModules(p.After, p.Limit)
 	if errors.Is(err, openwork.ErrPage) {
 		err = readmodel.ErrPage
 	}
@@ -142,7 +142,7 @@ func (c catalogue) Modules(ctx context.Context, p readmodel.Page) ([]*eventv1.Mo
 
 // CountJobs counts jobs by state.
 func (c catalogue) CountJobs(ctx context.Context, q readmodel.JobQuery) (counts []*operatorv1.JobCount, err error) {
-	found, err := c.o.model.CountJobs(ctx, q)
+	found, err := c.views.model.CountJobs(ctx, q)
 	for s := range int32(len(operatorv1.JobState_name)) {
 		if n := found[operatorv1.JobState(s)]; n > 0 {
 			counts = append(counts, &operatorv1.JobCount{State: operatorv1.JobState(s), Count: uint64(n)})
@@ -153,7 +153,7 @@ func (c catalogue) CountJobs(ctx context.Context, q readmodel.JobQuery) (counts 
 
 // CountPipelines counts pipelines by state.
 func (c catalogue) CountPipelines(ctx context.Context, q readmodel.PipelineQuery) (counts []*operatorv1.PipelineCount, err error) {
-	found, err := c.o.model.CountPipelines(ctx, q)
+	found, err := c.views.model.CountPipelines(ctx, q)
 	for s := range int32(len(operatorv1.PipelineState_name)) {
 		if n := found[operatorv1.PipelineState(s)]; n > 0 {
 			counts = append(counts, &operatorv1.PipelineCount{State: operatorv1.PipelineState(s), Count: uint64(n)})
@@ -164,7 +164,7 @@ func (c catalogue) CountPipelines(ctx context.Context, q readmodel.PipelineQuery
 
 // CountDeadLetters counts dead letters by reason.
 func (c catalogue) CountDeadLetters(ctx context.Context, q readmodel.DeadLetterQuery) (counts []*operatorv1.DeadLetterCount, err error) {
-	found, err := c.o.model.CountDeadLetters(ctx, q)
+	found, err := c.views.model.CountDeadLetters(ctx, q)
 	for r := range int32(len(eventv1.DeadLetterReason_name)) {
 		if n := found[eventv1.DeadLetterReason(r)]; n > 0 {
 			counts = append(counts, &operatorv1.DeadLetterCount{Reason: eventv1.DeadLetterReason(r), Count: uint64(n)})
@@ -175,7 +175,7 @@ func (c catalogue) CountDeadLetters(ctx context.Context, q readmodel.DeadLetterQ
 
 // CountWorkers counts workers by tier and state.
 func (c catalogue) CountWorkers(ctx context.Context, q readmodel.WorkerQuery) (counts []*operatorv1.WorkerCount, err error) {
-	found, err := c.o.model.CountWorkers(ctx, q)
+	found, err := c.views.model.CountWorkers(ctx, q)
 	for _, n := range found {
 		counts = append(counts, &operatorv1.WorkerCount{Tier: n.Tier, State: string(n.State), Count: uint64(n.N)})
 	}
@@ -184,11 +184,11 @@ func (c catalogue) CountWorkers(ctx context.Context, q readmodel.WorkerQuery) (c
 
 // agreedJobs lists the most recent jobs for which the worker returned a result that was not
 // contradicted.
-func (o *Orchestrator) agreedJobs(ctx context.Context, worker []byte, limit int) ([]string, error) {
-	if o.model == nil {
+func (v *views) agreedJobs(ctx context.Context, worker []byte, limit int) ([]string, error) {
+	if v.model == nil {
 		return nil, nil
 	}
-	rows, _, err := o.model.Attempts(ctx, readmodel.AttemptQuery{
+	rows, _, err := v.model.Attempts(ctx, readmodel.AttemptQuery{
 		Page: readmodel.Page{Limit: limit}, Worker: worker, Outcomes: []readmodel.Outcome{readmodel.OutcomeReturned},
 	})
 	var jobs []string

@@ -36,10 +36,15 @@ var (
 
 // clusterNode is the additional state of an orchestrator that is a member of a cluster.
 type clusterNode struct {
+	cfg     *Config
+	storage *storage
+	member  *membership.Membership
+	host    *host.Host // nil until it is built, which precedes joining
+
 	transport    *transport.Transport
 	apiTransport *http.Transport       // for forwarding requests to other members' APIs
 	joined       *eventv1.MemberJoined // this process's entry in the member list; join adds the API's URL
-	retire       chan struct{}         // signalled when an operator drains this process
+	retiring     chan struct{}         // signalled when an operator drains this process
 	lost         chan struct{}         // signalled when a member is gone, possibly leaving worker sessions open
 
 	mu        sync.Mutex
@@ -61,22 +66,29 @@ func (o *Orchestrator) openCluster(ctx context.Context) error {
 	if c.Announce != "" {
 		announce = []string{toMultiaddr(c.Announce)}
 	}
-	p := &clusterNode{apiTransport: newAPITransport(), retire: make(chan struct{}, 1), lost: make(chan struct{}, 1)}
+	p := &clusterNode{
+		cfg:          &o.cfg,
+		storage:      &o.storage,
+		apiTransport: newAPITransport(),
+		retiring:     make(chan struct{}, 1),
+		lost:         make(chan struct{}, 1),
+	}
 	p.transport, err = transport.Open(transport.Config{
 		System: host.NewSystem(o.cfg.Logger), Network: c.Secrets.Network, Listen: []string{listen}, Announce: announce, Logger: o.cfg.Logger,
 	})
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
-	o.onClose(p.transport.Close)
-	o.onClose(func() error { p.apiTransport.CloseIdleConnections(); return nil })
+	o.closers.add(p.transport.Close)
+	o.closers.add(func() error { p.apiTransport.CloseIdleConnections(); return nil })
 	p.joined = &eventv1.MemberJoined{PeerId: p.transport.ID(), Addresses: p.transport.Addresses(), Ledger: o.cfg.Mesh != nil, Lean: c.Lean}
 	o.cluster = p
 	o.member = membership.New(membership.Config{
-		Log: o.log, Node: o.cfg.Node, Logger: o.cfg.Logger, Cluster: &membership.Cluster{
-			Seat: p.joined, Say: o.sendHeartbeat, Workers: func() uint32 { return uint32(o.gateway.Stats().Sessions) }, Changed: o.onMembershipChange,
+		Log: o.storage.log, Node: o.cfg.Node, Logger: o.cfg.Logger, Cluster: &membership.Cluster{
+			Seat: p.joined, Say: o.cluster.sendHeartbeat, Workers: func() uint32 { return uint32(o.gateway.Stats().Sessions) }, Changed: o.cluster.onMembershipChange,
 		},
 	})
+	p.member = o.member
 	state, err := o.member.Read(ctx)
 	if err != nil {
 		return fmt.Errorf("read cluster members: %w", err)
@@ -88,7 +100,7 @@ func (o *Orchestrator) openCluster(ctx context.Context) error {
 			return err
 		}
 	}
-	return o.checkProbe(ctx, state)
+	return o.cluster.checkProbe(ctx, state)
 }
 
 // listenMultiaddr resolves host:port to a multiaddr that can be listened on.
@@ -131,8 +143,8 @@ func checkSingleLedgerNode(s cluster.State, node string) error {
 
 // probe returns a marker blob that is derived from the cluster's network key. Older releases, which
 // record no deployment identity, store this blob in the bucket that their cluster uses.
-func (o *Orchestrator) probe() []byte {
-	sum := sha256.Sum256(append([]byte("shardy cluster probe\x00"), o.cfg.Cluster.Secrets.Network[:]...))
+func (p *clusterNode) probe() []byte {
+	sum := sha256.Sum256(append([]byte("shardy cluster probe\x00"), p.cfg.Cluster.Secrets.Network[:]...))
 	data := make([]byte, events.MaxStagedBytes+1)
 	for i := range data {
 		data[i] = sum[i%len(sum)]
@@ -144,15 +156,15 @@ func (o *Orchestrator) probe() []byte {
 // is being upgraded from a release without deployment identities. The first upgraded member writes
 // the new identity to its bucket, so that bucket must be the right one. Until the log has an
 // identity, the marker blob from probe is the only way to recognise it.
-func (o *Orchestrator) checkProbe(ctx context.Context, s cluster.State) error {
-	other := slices.IndexFunc(s.Members, func(m cluster.Member) bool { return m.Seat.GetPeerId() != "" && m.Node != o.cfg.Node })
+func (p *clusterNode) checkProbe(ctx context.Context, s cluster.State) error {
+	other := slices.IndexFunc(s.Members, func(m cluster.Member) bool { return m.Seat.GetPeerId() != "" && m.Node != p.cfg.Node })
 	if other < 0 {
 		return nil
 	}
-	if identified, err := deployment.Identified(ctx, o.log); identified || err != nil {
+	if identified, err := deployment.Identified(ctx, p.storage.log); identified || err != nil {
 		return err
 	}
-	found, err := o.blobs.Has(ctx, sha256.Sum256(o.probe()))
+	found, err := p.storage.blobs.Has(ctx, sha256.Sum256(p.probe()))
 	if err == nil && !found {
 		err = fmt.Errorf("%w: use the same --blob-url as node %q; if it already is the same, run `shardy log adopt`", ErrBlobsApart, s.Members[other].Node)
 	}
@@ -168,8 +180,8 @@ func (o *Orchestrator) join(ctx context.Context) error {
 	if err := o.member.Join(ctx); err != nil {
 		return err
 	}
-	o.onClose(o.member.Close)
-	if err := deployment.RefuseMoved(ctx, o.log); err != nil { // See followMove.
+	o.closers.add(o.member.Close)
+	if err := deployment.RefuseMoved(ctx, o.storage.log); err != nil { // See followMove.
 		return err
 	}
 	// Check again, because two processes may have joined at the same time.
@@ -179,23 +191,22 @@ func (o *Orchestrator) join(ctx context.Context) error {
 	return nil
 }
 
-func (o *Orchestrator) sendHeartbeat(address string, multiaddrs []string, b *clusterv1.Beat) {
-	if err := o.cluster.transport.Know(address, multiaddrs); err != nil {
-		o.cfg.Logger.Warn("cannot reach a cluster member", "address", address, "error", err)
+func (p *clusterNode) sendHeartbeat(address string, multiaddrs []string, b *clusterv1.Beat) {
+	if err := p.transport.Know(address, multiaddrs); err != nil {
+		p.cfg.Logger.Warn("cannot reach a cluster member", "address", address, "error", err)
 		return
 	}
-	o.host.Say(address, b)
+	p.host.Say(address, b)
 }
 
 // onMembershipChange records a new member list and makes the actor host acquire and hand over
 // shards accordingly.
-func (o *Orchestrator) onMembershipChange(s cluster.State, me cluster.Run) {
-	p := o.cluster
+func (p *clusterNode) onMembershipChange(s cluster.State, me cluster.Run) {
 	p.mu.Lock()
 	before := p.state
 	p.state = s
 	p.mu.Unlock()
-	if o.host == nil {
+	if p.host == nil {
 		return
 	}
 	if slices.ContainsFunc(before.Members, func(m cluster.Member) bool { return !s.Has(m.Run) }) {
@@ -209,10 +220,10 @@ func (o *Orchestrator) onMembershipChange(s cluster.State, me cluster.Run) {
 			continue
 		}
 		if err := p.transport.Know(m.Seat.GetPeerId(), m.Seat.GetAddresses()); err != nil {
-			o.cfg.Logger.Warn("cannot reach a cluster member", "node", m.Node, "error", err)
+			p.cfg.Logger.Warn("cannot reach a cluster member", "node", m.Node, "error", err)
 		}
 	}
-	change := member.Change{Before: before, Now: s, Me: me, Peers: o.member.Peers()}
+	change := member.Change{Before: before, Now: s, Me: me, Peers: p.member.Peers()}
 	now := time.Now()
 	p.mu.Lock()
 	for i := range host.DefaultShards {
@@ -222,32 +233,32 @@ func (o *Orchestrator) onMembershipChange(s cluster.State, me cluster.Run) {
 		}
 	}
 	p.mu.Unlock()
-	o.host.Place(change.View(host.DefaultShards))
+	p.host.Place(change.View(host.DefaultShards))
 }
 
 // peerGatewayURLs lists the URLs at which the other members accept workers.
-func (o *Orchestrator) peerGatewayURLs() []string { return member.GatewayURLs(o.member.List()) }
+func (p *clusterNode) peerGatewayURLs() []string { return member.GatewayURLs(p.member.List()) }
 
 // openWorkAt lists the open jobs and pipelines as of the given log position or a later one.
-func (o *Orchestrator) openWorkAt(ctx context.Context, at events.Position) (host.Open, error) {
-	if err := o.runner.WaitFor(ctx, o.open.Name(), at); err != nil {
+func (v *views) openWorkAt(ctx context.Context, at events.Position) (host.Open, error) {
+	if err := v.runner.WaitFor(ctx, v.open.Name(), at); err != nil {
 		return host.Open{}, err
 	}
-	return host.Open{Jobs: o.open.OpenJobs(), Pipelines: o.open.PipelinesToReopen(), Corrected: o.open.CorrectedJobs()}, nil
+	return host.Open{Jobs: v.open.OpenJobs(), Pipelines: v.open.PipelinesToReopen(), Corrected: v.open.CorrectedJobs()}, nil
 }
 
 // handOver leaves the cluster and waits until the other members can take over this process's
-// shards. It does nothing if there are no other members.
-func (o *Orchestrator) handOver(ctx context.Context) {
-	if o.cluster == nil {
+// shards. It does nothing if p is nil or there are no other members.
+func (p *clusterNode) handOver(ctx context.Context) {
+	if p == nil {
 		return
 	}
-	if s, me := o.member.List(); len(s.Members) == 0 || len(s.Members) == 1 && s.Has(me) {
+	if s, me := p.member.List(); len(s.Members) == 0 || len(s.Members) == 1 && s.Has(me) {
 		return
 	}
-	o.member.Leave()
-	if err := o.host.HandedOver(ctx); err != nil {
-		o.cfg.Logger.Warn("shards were not handed over in time; other members will take them over", "error", err)
+	p.member.Leave()
+	if err := p.host.HandedOver(ctx); err != nil {
+		p.cfg.Logger.Warn("shards were not handed over in time; other members will take them over", "error", err)
 	}
 }
 
@@ -286,4 +297,13 @@ func (s retryingStore) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 			return data, err
 		}
 	}
+}
+
+// retired returns a channel that is signalled when an operator drains this process. It returns nil
+// outside a cluster.
+func (p *clusterNode) retired() <-chan struct{} {
+	if p == nil {
+		return nil
+	}
+	return p.retiring
 }

@@ -148,7 +148,7 @@ func (c clusterAPI) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequ
 	}
 	if m.Run == me {
 		res.Workers = uint32(o.gateway.Stats().Sessions)
-		o.retire()
+		o.cluster.retire()
 	} else {
 		o.host.Retire(m.Seat.GetPeerId())
 	}
@@ -169,9 +169,9 @@ func (c clusterAPI) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequ
 }
 
 // retire asks Run to take this process out of the cluster. It does not block.
-func (o *Orchestrator) retire() {
+func (p *clusterNode) retire() {
 	select {
-	case o.cluster.retire <- struct{}{}:
+	case p.retiring <- struct{}{}:
 	default:
 	}
 }

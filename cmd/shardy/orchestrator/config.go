@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"path/filepath"
 	"regexp"
 	"time"
 
@@ -189,3 +190,15 @@ func (c Config) api() operator.Config {
 
 // LogDir returns the directory of the event log within a data directory.
 func LogDir(dataDir string) string { return deployment.LogDir(dataDir) }
+
+// lean reports whether this process keeps no read model or Merkle tree, and so relies on other
+// members for lists, the dashboard and proofs.
+func (c Config) lean() bool { return c.Cluster != nil && c.Cluster.Lean }
+
+// inDataDir returns the path of a file in the data directory, or "" if everything is in memory.
+func (c Config) inDataDir(name string) string {
+	if c.DataDir == "" {
+		return ""
+	}
+	return filepath.Join(c.DataDir, name)
+}

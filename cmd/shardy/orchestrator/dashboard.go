@@ -20,11 +20,11 @@ import (
 
 // buildDashboard creates the dashboard and connects it to the other components.
 func (o *Orchestrator) buildDashboard(context.Context) (err error) {
-	if o.lean() {
+	if o.cfg.lean() {
 		return nil
 	}
 	deps := dashboard.Deps{
-		Model: o.model, Runner: o.runner, Log: o.history(), Blobs: o.blobs,
+		Model: o.views.model, Runner: o.views.runner, Log: o.storage.history(), Blobs: o.storage.blobs,
 		Actions: actions{o.api}, Figures: o.dashboardStats, Explain: o.host.Explain, Diagnostics: o.diagnostics,
 		Live: func(key []byte) (dashboard.LiveWorker, bool) {
 			credits, held, ok := o.gateway.Live(key)
@@ -33,7 +33,7 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 		Address:       func(r *http.Request) string { return o.gateway.AddressOf(r).String() },
 		Pools:         dashboardPools{actions{o.api}, o.pools},
 		TenantModules: o.api.TenantModules,
-		Tenants:       tenantPages{actions{o.api}, o.quotas},
+		Tenants:       tenantPages{actions{o.api}, o.views.quotas},
 		FailedChunks:  o.api.ListFailedChunksForDashboard,
 		ModuleNames:   exampleNames(), Secure: o.cfg.SecureCookies, Version: o.cfg.Version, Node: o.cfg.Node, Logger: o.cfg.Logger,
 	}
@@ -45,8 +45,8 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 	if o.cluster != nil {
 		deps.LoginKey = o.cfg.Cluster.Secrets.Login[:]
 	}
-	if o.node != nil {
-		shown := dashboardLedger{o.api, o.node.Chain()}
+	if o.ledger.node != nil {
+		shown := dashboardLedger{o.api, o.ledger.node.Chain()}
 		deps.Ledger, deps.Mesh = shown, shown
 	}
 	if o.cluster != nil {
@@ -59,7 +59,7 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 	if o.dashboard, err = dashboard.New(deps); err != nil {
 		return err
 	}
-	o.onClose(o.dashboard.Close)
+	o.closers.add(o.dashboard.Close)
 	return nil
 }
 

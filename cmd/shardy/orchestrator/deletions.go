@@ -15,10 +15,10 @@ import (
 
 // openGate reads the recent deletions, before anything can store content.
 func (o *Orchestrator) openGate(ctx context.Context) (err error) {
-	dir := o.inDataDir(deployment.HoldingsDir)
-	o.holdings = holdings.NewSaved(dir, o.sinceBeginning(o.history()), o.blobs, o.cfg.Logger)
-	o.onClose(o.holdings.Close)
-	o.gate, err = deleter.OpenGate(ctx, o.log, o.blobs, o.forgetErased)
+	dir := o.cfg.inDataDir(deployment.HoldingsDir)
+	o.views.holdings = holdings.NewSaved(dir, o.storage.sinceBeginning(o.storage.history()), o.storage.blobs, o.cfg.Logger)
+	o.closers.add(o.views.holdings.Close)
+	o.gate, err = deleter.OpenGate(ctx, o.storage.log, o.storage.blobs, o.forgetErased)
 	return err
 }
 
@@ -36,10 +36,10 @@ func (o *Orchestrator) forgetErased(sums [][32]byte) {
 
 func (o *Orchestrator) buildDeleter() {
 	o.deleter = deleter.New(deleter.Config{
-		Host: o.host, Gate: o.gate, Holdings: o.holdings, Node: o.cfg.Node, Clustered: o.cluster != nil, Logger: o.cfg.Logger,
+		Host: o.host, Gate: o.gate, Holdings: o.views.holdings, Node: o.cfg.Node, Clustered: o.cluster != nil, Logger: o.cfg.Logger,
 		Retention: func() time.Duration { return time.Duration(o.policy.Load().GetRetentionMs()) * time.Millisecond },
 		TenantPeriods: func() (periods []time.Duration) {
-			for _, s := range append(o.quotas.Usage.All(), o.quotas.Usage.Status(tenant.Defaults)) {
+			for _, s := range append(o.views.quotas.Usage.All(), o.views.quotas.Usage.Status(tenant.Defaults)) {
 				periods = append(periods, s.Settings.Retention)
 			}
 			return periods

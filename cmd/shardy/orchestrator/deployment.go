@@ -5,17 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
-	"sync"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events/blobs"
 )
 
 // blobOptions returns the options of the blob store. The log must already be open.
-func (o *Orchestrator) blobOptions() blobs.Options {
-	opts := blobs.Options{Log: o.log, Readers: bucketReaders{o}, Space: o.disk}
-	if o.cfg.DataDir != "" {
-		opts.IndexDir = filepath.Join(o.cfg.DataDir, "pack-index")
+func (s *storage) blobOptions(readers bucketReaders) blobs.Options {
+	opts := blobs.Options{Log: s.log, Readers: readers, Space: s.disk}
+	if s.cfg.DataDir != "" {
+		opts.IndexDir = filepath.Join(s.cfg.DataDir, "pack-index")
 	}
 	return opts
 }
@@ -27,21 +26,21 @@ func (r bucketReaders) CanReadPacks() bool { return r.o.hosting.Load() && r.o.ho
 
 // stores returns the deployment's stores: the log, the data directory and the bucket. They must
 // already be open.
-func (o *Orchestrator) stores() deployment.Stores {
-	s := deployment.Stores{Log: o.log, Guard: o.guard, Dir: o.cfg.DataDir}
-	if o.cfg.BlobURL != memoryBlobs {
-		s.Bucket = o.blobs
+func (s *storage) stores() deployment.Stores {
+	all := deployment.Stores{Log: s.log, Guard: s.guard, Dir: s.cfg.DataDir}
+	if s.cfg.BlobURL != memoryBlobs {
+		all.Bucket = s.blobs
 	}
-	s.SelfContained = o.cfg.LogURL == "" && o.cfg.BlobURL == deployment.BlobDir(o.cfg.DataDir)
-	return s
+	all.SelfContained = s.cfg.LogURL == "" && s.cfg.BlobURL == deployment.BlobDir(s.cfg.DataDir)
+	return all
 }
 
-// bindStores verifies that the log, the data directory and the bucket belong to the same
+// bind verifies that the log, the data directory and the bucket belong to the same
 // deployment, and starts monitoring them. It must run before this process appends anything else to
 // the log.
-func (o *Orchestrator) bindStores(ctx context.Context) (err error) {
-	o.monitor, err = o.stores().Bind(ctx, o.cfg.Logger)
-	if o.cfg.Cluster != nil && errors.Is(err, deployment.ErrBucket) {
+func (s *storage) bind(ctx context.Context) (err error) {
+	s.monitor, err = s.stores().Bind(ctx, s.cfg.Logger)
+	if s.cfg.Cluster != nil && errors.Is(err, deployment.ErrBucket) {
 		return fmt.Errorf("%w: %w", ErrBlobsApart, err)
 	}
 	if err != nil {
@@ -49,22 +48,15 @@ func (o *Orchestrator) bindStores(ctx context.Context) (err error) {
 	}
 	// A member of a cluster keeps to the rules of the others, so it may return to their release. The log shows when
 	// that has ended.
-	if o.cfg.Cluster == nil {
-		if err := deployment.RecordFormat(o.cfg.DataDir); err != nil {
+	if s.cfg.Cluster == nil {
+		if err := deployment.RecordFormat(s.cfg.DataDir); err != nil {
 			return fmt.Errorf("data directory: %w", err)
 		}
 	}
-	o.beginning, err = deployment.Beginning(ctx, o.log)
+	s.beginning, err = deployment.Beginning(ctx, s.log)
 	if err != nil {
 		return fmt.Errorf("event log: %w", err)
 	}
-	work, stop := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { o.monitor.Run(work) })
-	o.onClose(func() error {
-		stop()
-		running.Wait()
-		return nil
-	})
+	s.closers.run(s.monitor.Run)
 	return nil
 }

@@ -46,22 +46,22 @@ func (o *Orchestrator) diagnostics(ctx context.Context) ([]dashboard.Section, er
 	for _, s := range o.cfg.Settings {
 		config.Rows = append(config.Rows, dashboard.SectionRow{Name: s.Name, Value: s.Value, Origin: s.Source})
 	}
-	return []dashboard.Section{o.treeSection(), shardSection(o.host.Shards()), counters, config}, nil
+	return []dashboard.Section{o.views.treeSection(), shardSection(o.host.Shards()), counters, config}, nil
 }
 
 // treeSection describes how much of the log is covered by signed checkpoints.
-func (o *Orchestrator) treeSection() dashboard.Section {
+func (v *views) treeSection() dashboard.Section {
 	s := dashboard.Section{Title: "Log tree", Note: "Merkle tree over the event log. Fetch a checkpoint with GET /checkpoint and store it elsewhere."}
 	state := "signing"
-	if err := o.tree.Err(); err != nil {
+	if err := v.tree.Err(); err != nil {
 		state = err.Error()
 	}
 	s.Rows = append(s.Rows, dashboard.SectionRow{Name: "State", Value: state})
-	if text := o.restoredText(); text != "" {
+	if text := v.storage.restoredText(); text != "" {
 		s.Rows = append(s.Rows, dashboard.SectionRow{Name: "Restored", Value: text})
 	}
-	if note, err := o.tree.Latest(); err == nil {
-		if c, err := transparency.OpenCheckpoint(note, o.key.Public().(ed25519.PublicKey)); err == nil {
+	if note, err := v.tree.Latest(); err == nil {
+		if c, err := transparency.OpenCheckpoint(note, v.storage.key.Public().(ed25519.PublicKey)); err == nil {
 			s.Rows = append(s.Rows, dashboard.SectionRow{Name: "Origin", Value: c.Origin},
 				dashboard.SectionRow{Name: "Signed records", Value: strconv.FormatInt(c.Size, 10)},
 				dashboard.SectionRow{Name: "Root", Value: c.Root.String()})

@@ -1,9 +1,6 @@
 package orchestrator
 
 import (
-	"context"
-	"sync"
-
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	"github.com/shardy-network/orchestrator/events/x/diskspace"
@@ -11,23 +8,16 @@ import (
 )
 
 // watchDisks starts to keep the reserve. It must run before the process writes to its data directory.
-func (o *Orchestrator) watchDisks() {
-	cfg := diskspace.Config{Reserve: o.cfg.DiskReserve, Measure: pebblelog.DiskSpace, Logger: o.cfg.Logger}
-	if o.cfg.DataDir != "" {
-		cfg.Disks = append(cfg.Disks, diskspace.Disk{Name: "data", Dir: o.cfg.DataDir})
+func (s *storage) watchDisks() {
+	cfg := diskspace.Config{Reserve: s.cfg.DiskReserve, Measure: pebblelog.DiskSpace, Logger: s.cfg.Logger}
+	if s.cfg.DataDir != "" {
+		cfg.Disks = append(cfg.Disks, diskspace.Disk{Name: "data", Dir: s.cfg.DataDir})
 	}
-	if dir := blobs.DirOf(o.cfg.BlobURL); dir != "" {
+	if dir := blobs.DirOf(s.cfg.BlobURL); dir != "" {
 		cfg.Disks = append(cfg.Disks, diskspace.Disk{Name: "blobs", Dir: dir})
 	}
-	o.disk = diskspace.New(cfg)
-	work, stop := context.WithCancel(context.Background())
-	var running sync.WaitGroup
-	running.Go(func() { o.disk.Run(work) })
-	o.onClose(func() error {
-		stop()
-		running.Wait()
-		return nil
-	})
+	s.disk = diskspace.New(cfg)
+	s.closers.run(s.disk.Run)
 }
 
 // pauseIfFull keeps workers from computing outputs that cannot be stored.
@@ -40,10 +30,10 @@ func (o *Orchestrator) pauseIfFull(full error) {
 }
 
 // diskMetrics returns the state of the disks. It omits the space of one that cannot be measured.
-func (o *Orchestrator) diskMetrics() []metrics.Figure {
-	full := boolValue(o.disk.Err() != nil)
+func (s *storage) diskMetrics() []metrics.Figure {
+	full := boolValue(s.disk.Err() != nil)
 	all := []metrics.Figure{gauge("disk_full", "1 while uploads and new work are refused for lack of disk space.", full)}
-	for _, d := range o.disk.Disks() {
+	for _, d := range s.disk.Disks() {
 		if d.Size == 0 {
 			continue
 		}

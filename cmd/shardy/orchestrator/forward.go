@@ -30,20 +30,16 @@ var (
 	fullNodePages = []string{"GET /checkpoint", "GET /tile/", "GET /proof/", "/"}
 )
 
-// lean reports whether this process keeps no read model or Merkle tree, and so relies on other
-// members for lists, the dashboard and proofs.
-func (o *Orchestrator) lean() bool { return o.cfg.Cluster != nil && o.cfg.Cluster.Lean }
-
 // forwardToFullNodes registers handlers that forward requests for lists, the dashboard and proofs
 // to a member that keeps the read model and the Merkle tree.
-func (o *Orchestrator) forwardToFullNodes(mux *http.ServeMux) {
-	calls := o.forward(o.api, o.fullNodeURL)
+func (p *clusterNode) forwardToFullNodes(mux *http.ServeMux, api http.Handler) {
+	calls := p.forward(api, p.fullNodeURL)
 	for _, path := range fullNodeCalls {
 		mux.Handle(path, calls)
 	}
-	pages := o.forward(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	pages := p.forward(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, operator.ErrNoFullNode.Error(), http.StatusServiceUnavailable)
-	}), o.fullNodeURL)
+	}), p.fullNodeURL)
 	for _, path := range fullNodePages {
 		mux.Handle(path, pages)
 	}
@@ -55,12 +51,12 @@ func (o *Orchestrator) services() func(path string) http.Handler {
 	if o.cluster == nil {
 		return func(string) http.Handler { return o.api }
 	}
-	ledger, fullNode := o.forward(o.api, o.ledgerURL), o.forward(o.api, o.fullNodeURL)
+	ledger, fullNode := o.cluster.forward(o.api, o.cluster.ledgerURL), o.cluster.forward(o.api, o.cluster.fullNodeURL)
 	return func(path string) http.Handler {
 		switch {
-		case o.node == nil && slices.Contains(ledgerServices, path):
+		case o.ledger.node == nil && slices.Contains(ledgerServices, path):
 			return ledger
-		case o.lean() && slices.Contains(fullNodeServices, path):
+		case o.cfg.lean() && slices.Contains(fullNodeServices, path):
 			return fullNode
 		}
 		return o.api
@@ -70,7 +66,7 @@ func (o *Orchestrator) services() func(path string) http.Handler {
 // forward returns a handler that proxies requests to the member whose URL the function to returns.
 // If that URL is nil, or the request was already forwarded, the handler own serves it locally. The
 // caller's token is passed along for the other member to check.
-func (o *Orchestrator) forward(own http.Handler, to func() *url.URL) http.Handler {
+func (p *clusterNode) forward(own http.Handler, to func() *url.URL) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		at := to()
 		if at == nil || r.Header.Get(forwardedHeader) != "" {
@@ -78,14 +74,14 @@ func (o *Orchestrator) forward(own http.Handler, to func() *url.URL) http.Handle
 			return
 		}
 		(&httputil.ReverseProxy{
-			Transport: o.cluster.apiTransport, FlushInterval: -1,
-			Rewrite: func(p *httputil.ProxyRequest) {
-				p.SetURL(at)
-				p.Out.Host = p.In.Host // the dashboard accepts forms only from its own host
-				p.Out.Header.Set(forwardedHeader, o.cfg.Node)
+			Transport: p.apiTransport, FlushInterval: -1,
+			Rewrite: func(req *httputil.ProxyRequest) {
+				req.SetURL(at)
+				req.Out.Host = req.In.Host // the dashboard accepts forms only from its own host
+				req.Out.Header.Set(forwardedHeader, p.cfg.Node)
 			},
 			ErrorHandler: func(w http.ResponseWriter, _ *http.Request, err error) {
-				o.cfg.Logger.Warn("cannot forward a request to a cluster member", "url", at.String(), "error", err)
+				p.cfg.Logger.Warn("cannot forward a request to a cluster member", "url", at.String(), "error", err)
 				http.Error(w, "the cluster member that serves this request is unavailable", http.StatusServiceUnavailable)
 			},
 		}).ServeHTTP(w, r)
@@ -101,21 +97,21 @@ func newAPITransport() *http.Transport {
 }
 
 // ledgerURL returns the API URL of the member that runs the ledger node, or nil if there is none.
-func (o *Orchestrator) ledgerURL() *url.URL {
-	return o.pickPeer(func(m *eventv1.MemberJoined) bool { return m.GetLedger() })
+func (p *clusterNode) ledgerURL() *url.URL {
+	return p.pickPeer(func(m *eventv1.MemberJoined) bool { return m.GetLedger() })
 }
 
 // fullNodeURL returns the API URL of another member that keeps the read model and the Merkle tree,
 // or nil if there is none.
-func (o *Orchestrator) fullNodeURL() *url.URL {
-	return o.pickPeer(func(m *eventv1.MemberJoined) bool { return !m.GetLean() })
+func (p *clusterNode) fullNodeURL() *url.URL {
+	return p.pickPeer(func(m *eventv1.MemberJoined) bool { return !m.GetLean() })
 }
 
 // pickPeer returns the API URL of another member, chosen at random among those that match and are
 // responsive. It returns nil if there is none.
-func (o *Orchestrator) pickPeer(match func(*eventv1.MemberJoined) bool) *url.URL {
-	s, me := o.member.List()
-	peers := o.member.Peers()
+func (p *clusterNode) pickPeer(match func(*eventv1.MemberJoined) bool) *url.URL {
+	s, me := p.member.List()
+	peers := p.member.Peers()
 	var found []*url.URL
 	for _, m := range s.Members {
 		if m.Run == me || !match(m.Seat) || !peers[m.Node].Heard {

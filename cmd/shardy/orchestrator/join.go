@@ -13,24 +13,24 @@ import (
 // serveJoinPage registers the page that turns a browser tab into a worker.
 func (o *Orchestrator) serveJoinPage(mux *http.ServeMux) error {
 	style, mark := dashboard.Look()
-	page, err := browser.New(browser.Config{Style: style, Mark: mark, Record: o.recordOf, Mirrors: o.cfg.Door.Mirrors})
+	page, err := browser.New(browser.Config{Style: style, Mark: mark, Record: o.views.recordOf, Mirrors: o.cfg.Door.Mirrors})
 	if err != nil {
 		return err
 	}
 	mux.Handle("GET "+browser.Path, page)
 	mux.Handle("GET "+browser.Path+"/", page)
-	if o.lean() {
-		mux.Handle("GET "+browser.RecordPath, o.forward(page, o.fullNodeURL))
+	if o.cfg.lean() {
+		mux.Handle("GET "+browser.RecordPath, o.cluster.forward(page, o.cluster.fullNodeURL))
 	}
 	return nil
 }
 
 // recordOf returns the part of a worker's track record that the worker itself may see.
-func (o *Orchestrator) recordOf(ctx context.Context, key []byte) (browser.Record, error) {
-	if o.lean() {
+func (v *views) recordOf(ctx context.Context, key []byte) (browser.Record, error) {
+	if v.cfg.lean() {
 		return browser.Record{}, browser.ErrUnknown
 	}
-	w, err := o.model.Worker(ctx, key)
+	w, err := v.model.Worker(ctx, key)
 	if errors.Is(err, readmodel.ErrNotFound) {
 		return browser.Record{}, errors.Join(browser.ErrUnknown, err)
 	}

@@ -13,24 +13,24 @@ import (
 
 // openLog opens the configured event log: a remote one, the one in the data directory, or an
 // in-memory one.
-func (o *Orchestrator) openLog(ctx context.Context) (events.Log, error) {
+func (s *storage) openLog(ctx context.Context) (events.Log, error) {
 	switch {
-	case o.cfg.LogURL != "":
-		o.guard = deployment.NewGuard()
-		log, err := kurrent.Open(ctx, o.cfg.LogURL, kurrent.Options{Logger: o.cfg.Logger, Guard: o.guard})
+	case s.cfg.LogURL != "":
+		s.guard = deployment.NewGuard()
+		log, err := kurrent.Open(ctx, s.cfg.LogURL, kurrent.Options{Logger: s.cfg.Logger, Guard: s.guard})
 		if err != nil {
 			return nil, fmt.Errorf("event log: %w", err)
 		}
 		return log, nil
-	case o.cfg.DataDir == "":
+	case s.cfg.DataDir == "":
 		return memlog.New(), nil
 	}
-	if err := deployment.RefuseNewLog(o.cfg.DataDir); err != nil {
+	if err := deployment.RefuseNewLog(s.cfg.DataDir); err != nil {
 		return nil, err
 	}
-	opts := o.cfg.Log
-	opts.Logger = o.cfg.Logger
-	log, err := pebblelog.Open(LogDir(o.cfg.DataDir), opts)
+	opts := s.cfg.Log
+	opts.Logger = s.cfg.Logger
+	log, err := pebblelog.Open(LogDir(s.cfg.DataDir), opts)
 	if err != nil {
 		return nil, fmt.Errorf("event log: %w", err)
 	}
@@ -40,44 +40,44 @@ func (o *Orchestrator) openLog(ctx context.Context) (events.Log, error) {
 // followMove prepares the data directory for a log into which the deployment has moved. It must run
 // after the process has joined the members: a move that ends meanwhile then either sees this process
 // or is seen by it.
-func (o *Orchestrator) followMove(ctx context.Context) (err error) {
-	if o.move, err = deployment.LastMove(ctx, o.log); err != nil {
+func (s *storage) followMove(ctx context.Context) (err error) {
+	if s.move, err = deployment.LastMove(ctx, s.log); err != nil {
 		return fmt.Errorf("event log: %w", err)
 	}
-	if err := o.move.Refusal(); err != nil {
+	if err := s.move.Refusal(); err != nil {
 		return err
 	}
-	return deployment.FollowMove(o.cfg.DataDir, o.move)
+	return deployment.FollowMove(s.cfg.DataDir, s.move)
 }
 
 // history returns the log for the readers that use the times of events.
-func (o *Orchestrator) history() events.Log { return deployment.OriginalTimes(o.log, o.move) }
+func (s *storage) history() events.Log { return deployment.OriginalTimes(s.log, s.move) }
 
 // sinceBeginning returns a view of a log without the events that are older than the deployment.
-func (o *Orchestrator) sinceBeginning(log events.Log) events.Log {
-	return deployment.Since(log, o.beginning)
+func (s *storage) sinceBeginning(log events.Log) events.Log {
+	return deployment.Since(log, s.beginning)
 }
 
 // logFailed returns a channel that is closed when the embedded log fails permanently, for example
 // on a full or broken disk, after which nothing can be made durable. It returns nil for other logs;
 // the orchestrator waits for a remote log to come back.
-func (o *Orchestrator) logFailed() <-chan struct{} {
-	if l, ok := o.log.(*pebblelog.Log); ok {
+func (s *storage) logFailed() <-chan struct{} {
+	if l, ok := s.log.(*pebblelog.Log); ok {
 		return l.Failed()
 	}
 	return nil
 }
 
-func (o *Orchestrator) logFailure() error {
-	if l, ok := o.log.(*pebblelog.Log); ok {
+func (s *storage) logFailure() error {
+	if l, ok := s.log.(*pebblelog.Log); ok {
 		return fmt.Errorf("event log stopped: %w", l.Cause())
 	}
 	return nil
 }
 
 // slowCommits returns how often the embedded log's disk has delayed appends.
-func (o *Orchestrator) slowCommits() uint64 {
-	if l, ok := o.log.(*pebblelog.Log); ok {
+func (s *storage) slowCommits() uint64 {
+	if l, ok := s.log.(*pebblelog.Log); ok {
 		return l.SlowCommits()
 	}
 	return 0

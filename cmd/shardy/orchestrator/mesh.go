@@ -7,15 +7,17 @@ import (
 	"net/http"
 	"path/filepath"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/settle"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/referee"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	"github.com/shardy-network/orchestrator/mesh/node"
+	"github.com/shardy-network/orchestrator/mesh/settlement"
 )
 
 // MeshConfig configures how an orchestrator connects to other orchestrators and the prices that it
@@ -55,38 +57,51 @@ type MeshConfig struct {
 	Share float64
 }
 
-// meshDir returns a path within the mesh's part of the data directory.
-func (o *Orchestrator) meshDir(parts ...string) string {
-	return filepath.Join(append([]string{o.cfg.DataDir, "mesh"}, parts...)...)
+// sharedLedger is the process's part in a shared ledger: its node in the mesh, and the settlement of
+// its jobs. Its fields, except the atomic ones, are set during New and are read-only afterwards.
+type sharedLedger struct {
+	cfg     *Config
+	closers *closers
+	storage *storage
+	views   *views
+
+	node         *node.Node             // nil without a mesh
+	attestations *attestationCache      // nil without a mesh
+	settlement   *settlement.Settlement // nil if settlement is disabled
+	capacity     atomic.Pointer[mesh.Capacity]
+	// Settlement starts before the actor host is built, and referee is nil until then.
+	referee atomic.Pointer[referee.Referee]
 }
 
-// openMesh opens the ledger and joins the mesh, if one is configured.
-func (o *Orchestrator) openMesh(ctx context.Context) (err error) {
-	c := o.cfg.Mesh
+// meshDir returns a path within the mesh's part of the data directory.
+func (l *sharedLedger) meshDir(parts ...string) string {
+	return filepath.Join(append([]string{l.cfg.DataDir, "mesh"}, parts...)...)
+}
+
+// open opens the ledger and joins the mesh, if one is configured.
+func (l *sharedLedger) open(ctx context.Context) (err error) {
+	c := l.cfg.Mesh
 	if c == nil {
 		return nil
 	}
-	o.attestations = newAttestationCache()
+	l.attestations = newAttestationCache()
 	addresses, urls := splitBootstrap(c.Bootstrap)
-	o.node, err = node.Open(ctx, node.Config{
-		Key: o.key, Genesis: c.Genesis, Dir: o.meshDir(),
+	l.node, err = node.Open(ctx, node.Config{
+		Key: l.storage.key, Genesis: c.Genesis, Dir: l.meshDir(),
 		Mesh: mesh.Config{
-			Node: o.cfg.Node, Version: o.cfg.Version, Listen: c.Listen, Announce: c.Announce, Bootstrap: addresses,
-			MDNS: c.MDNS, Private: c.Private, Logger: o.cfg.Logger, Ports: mesh.Ports{Capacity: o.lastCapacity},
+			Node: l.cfg.Node, Version: l.cfg.Version, Listen: c.Listen, Announce: c.Announce, Bootstrap: addresses,
+			MDNS: c.MDNS, Private: c.Private, Logger: l.cfg.Logger, Ports: mesh.Ports{Capacity: l.lastCapacity},
 		},
-		Attested: o.attestations.Verify, Meet: 500 * time.Millisecond, Heartbeat: c.Heartbeat, FreshLog: c.FreshLog, Restored: o.backups.restored != nil, Trusted: c.Trusted,
-		SnapshotBlocks: c.SnapshotBlocks, KeepBlocks: c.KeepBlocks, SegmentBytes: c.SegmentBytes, Logger: o.cfg.Logger,
+		Attested: l.attestations.Verify, Meet: 500 * time.Millisecond, Heartbeat: c.Heartbeat, FreshLog: c.FreshLog, Restored: l.storage.restored != nil, Trusted: c.Trusted,
+		SnapshotBlocks: c.SnapshotBlocks, KeepBlocks: c.KeepBlocks, SegmentBytes: c.SegmentBytes, Logger: l.cfg.Logger,
 	})
 	if err != nil {
 		return fmt.Errorf("mesh: %w", err)
 	}
-	o.onClose(o.node.Close)
-	asking, stop := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
+	l.closers.add(l.node.Close)
 	for _, url := range urls {
-		wg.Go(func() { o.bootstrap(asking, url) })
+		l.closers.run(func(ctx context.Context) { l.bootstrap(ctx, url) })
 	}
-	o.onClose(func() error { stop(); wg.Wait(); return nil })
 	return nil
 }
 
@@ -104,15 +119,15 @@ func splitBootstrap(all []string) (addresses, urls []string) {
 
 // bootstrap asks another orchestrator's API for mesh addresses, retrying until a connection
 // succeeds. After that, the mesh remembers its peers by itself.
-func (o *Orchestrator) bootstrap(ctx context.Context, url string) {
+func (l *sharedLedger) bootstrap(ctx context.Context, url string) {
 	client := &http.Client{Timeout: 10 * time.Second}
 	for wait := 250 * time.Millisecond; ; wait = min(2*wait, 30*time.Second) {
-		err := o.connectVia(ctx, client, url)
+		err := l.connectVia(ctx, client, url)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
 		if wait > time.Second {
-			o.cfg.Logger.Warn("cannot connect to any peer through this bootstrap address yet", "bootstrap", url, "error", err)
+			l.cfg.Logger.Warn("cannot connect to any peer through this bootstrap address yet", "bootstrap", url, "error", err)
 		}
 		if ctxtime.Sleep(ctx, wait) != nil {
 			return
@@ -122,15 +137,15 @@ func (o *Orchestrator) bootstrap(ctx context.Context, url string) {
 
 // connectVia fetches mesh addresses from another orchestrator's API and connects to the first
 // reachable one.
-func (o *Orchestrator) connectVia(ctx context.Context, client *http.Client, url string) error {
-	addresses, err := mesh.AskBootstrap(ctx, client, url, o.node.Chain().ID())
+func (l *sharedLedger) connectVia(ctx context.Context, client *http.Client, url string) error {
+	addresses, err := mesh.AskBootstrap(ctx, client, url, l.node.Chain().ID())
 	if err != nil {
 		return err
 	}
 	err = mesh.ErrBootstrap
 	for _, a := range addresses {
 		dial, cancel := context.WithTimeout(ctx, 10*time.Second)
-		cerr := o.node.Mesh().Connect(dial, a)
+		cerr := l.node.Mesh().Connect(dial, a)
 		cancel()
 		if cerr == nil {
 			return nil
@@ -145,10 +160,10 @@ const capacityInterval = 2 * time.Second
 
 // countCapacity refreshes the advertised worker capacity until ctx ends. The value is cached
 // because the mesh's callback must not block.
-func (o *Orchestrator) countCapacity(ctx context.Context) {
+func (l *sharedLedger) countCapacity(ctx context.Context, h *host.Host) {
 	for tick := time.NewTicker(capacityInterval); ; {
-		if stats, err := o.host.Stats(ctx); err == nil {
-			o.capacity.Store(new(capacityOf(stats)))
+		if stats, err := h.Stats(ctx); err == nil {
+			l.capacity.Store(new(capacityOf(stats)))
 		}
 		select {
 		case <-ctx.Done():
@@ -160,8 +175,8 @@ func (o *Orchestrator) countCapacity(ctx context.Context) {
 }
 
 // lastCapacity returns the capacity most recently stored by countCapacity.
-func (o *Orchestrator) lastCapacity() mesh.Capacity {
-	if c := o.capacity.Load(); c != nil {
+func (l *sharedLedger) lastCapacity() mesh.Capacity {
+	if c := l.capacity.Load(); c != nil {
 		return *c
 	}
 	return mesh.Capacity{}
@@ -177,17 +192,26 @@ func capacityOf(stats host.Stats) mesh.Capacity {
 	return c
 }
 
-// ledgerAPI returns the adapter through which the API accesses the ledger.
-func (o *Orchestrator) ledgerAPI() (ledgerAPI, error) {
-	first, err := o.node.Chain().At(0)
+// api returns the adapter through which the API accesses the ledger.
+func (l *sharedLedger) api() (ledgerAPI, error) {
+	first, err := l.node.Chain().At(0)
 	if err != nil {
 		return ledgerAPI{}, fmt.Errorf("genesis: %w", err)
 	}
-	l := ledgerAPI{
-		chain: o.node.Chain(), first: first.Hash, node: o.node, key: o.node.Key(), genesis: o.meshDir("chain", "genesis"),
+	api := ledgerAPI{
+		chain: l.node.Chain(), first: first.Hash, node: l.node, key: l.node.Key(), genesis: l.meshDir("chain", "genesis"),
 	}
-	if o.settlement != nil {
-		l.settled = o.settlementStatus
+	if l.settlement != nil {
+		api.settled = l.settlementStatus
 	}
-	return l, nil
+	return api, nil
+}
+
+// failed returns a channel that delivers the reason why this orchestrator can no longer
+// follow the ledger. It returns nil without a mesh.
+func (l *sharedLedger) failed() <-chan error {
+	if l.node == nil {
+		return nil
+	}
+	return l.node.Failed()
 }

@@ -7,11 +7,12 @@ import (
 )
 
 // meshMetrics returns the metrics of the ledger and the mesh.
-func (o *Orchestrator) meshMetrics() []metrics.Figure {
-	if o.node == nil {
+func (l *sharedLedger) meshMetrics() []metrics.Figure {
+	if l.node == nil {
 		return nil
 	}
-	n, m := o.node.Status(), o.node.Mesh().Status()
+	n := l.node.Status()
+	m := l.node.Mesh().Status()
 	all := []metrics.Figure{
 		gauge("ledger_height", "Height of the last block.", float64(n.Height)),
 		gauge("ledger_height_heard", "Height of the highest block known to exist.", float64(n.Heard)),
@@ -36,15 +37,15 @@ func (o *Orchestrator) meshMetrics() []metrics.Figure {
 			metrics.Figure{Name: "mesh_messages_in_total", Help: "Gossip messages accepted.", Counter: true, Label: "topic", Of: t.Name, Value: float64(t.In)},
 			metrics.Figure{Name: "mesh_messages_rejected_total", Help: "Gossip messages rejected as provably invalid.", Counter: true, Label: "topic", Of: t.Name, Value: float64(t.Rejected)})
 	}
-	return append(all, o.settlementMetrics()...)
+	return append(all, l.settlementMetrics()...)
 }
 
 // settlementMetrics returns the metrics of settlement.
-func (o *Orchestrator) settlementMetrics() []metrics.Figure {
-	if o.settlement == nil {
+func (l *sharedLedger) settlementMetrics() []metrics.Figure {
+	if l.settlement == nil {
 		return nil
 	}
-	s := o.settlement.Status()
+	s := l.settlement.Status()
 	return []metrics.Figure{
 		gauge("settlement_lag_seconds", "Age of the most recent event at the time settlement processed it.", s.Lag.Seconds()),
 		gauge("settlement_waiting", "Payments and slashes that are not in a transaction yet.", float64(s.Waiting)),

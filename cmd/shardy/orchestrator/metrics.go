@@ -28,7 +28,7 @@ func (o *Orchestrator) processMetrics(ctx context.Context) []metrics.Figure {
 		gauge("log_away", "1 while the event log is unavailable.", boolValue(o.logUnavailable(stats))),
 		counter("log_outages", "Times the event log became unavailable.", float64(stats.Outages)),
 		counter("standstills", "Times this process was paused for more than a second, because it was stopped, suspended or overloaded.", float64(stats.Pauses)),
-		counter("log_slow_commits", "Times the embedded event log waited longer than a second for its disk.", float64(o.slowCommits())),
+		counter("log_slow_commits", "Times the embedded event log waited longer than a second for its disk.", float64(o.storage.slowCommits())),
 		counter("events_appended", "Events appended by this process.", float64(stats.Events)),
 		counter("append_conflicts", "Appends that the log rejected because the stream had changed.", float64(stats.Conflicts)),
 		counter("entity_failures", "Entities that failed and were restarted.", float64(stats.Panics)),
@@ -38,10 +38,10 @@ func (o *Orchestrator) processMetrics(ctx context.Context) []metrics.Figure {
 		counter("handshakes_refused", "Worker connections that were refused.", float64(gw.Refused)),
 		counter("stale_messages", "Acknowledgements and results ignored because they arrived too late.", float64(gw.Stale)),
 	}
-	all = append(all, o.backupMetric(ctx, o.logUnavailable(stats)))
-	all = append(all, o.unfinishedBackupsMetric(ctx, o.logUnavailable(stats)))
-	if o.tree != nil {
-		all = append(all, gauge("log_tree_stopped", "1 if the log's Merkle tree has stopped growing and signing, because the log contradicts a signed checkpoint or the tree's directory is damaged.", boolValue(o.tree.Err() != nil)))
+	all = append(all, o.backups.lastSuccessMetric(ctx, o.storage.log, o.logUnavailable(stats)))
+	all = append(all, o.backups.unfinishedMetric(ctx, o.storage.log, o.logUnavailable(stats)))
+	if o.views.tree != nil {
+		all = append(all, gauge("log_tree_stopped", "1 if the log's Merkle tree has stopped growing and signing, because the log contradicts a signed checkpoint or the tree's directory is damaged.", boolValue(o.views.tree.Err() != nil)))
 	}
 	for _, t := range stats.Dispatch.Tiers {
 		tier := strconv.Itoa(int(t.Tier))
@@ -56,7 +56,7 @@ func (o *Orchestrator) processMetrics(ctx context.Context) []metrics.Figure {
 		})
 	}
 	// The stores come last, because one that hangs uses up the time of the scrape.
-	return slices.Concat(all, o.clusterMetrics(stats), o.meshMetrics(), o.accessMetrics(), o.workMetrics(ctx), o.tenantMetrics(ctx), o.storeMetrics(stats))
+	return slices.Concat(all, o.cluster.metrics(stats), o.ledger.meshMetrics(), o.accessMetrics(), o.workMetrics(ctx), o.views.tenantMetrics(ctx), o.storeMetrics(stats))
 }
 
 func gauge(name, help string, v float64) metrics.Figure {

@@ -3,13 +3,11 @@ package orchestrator
 import (
 	"cmp"
 	"context"
-	"crypto/ed25519"
 	"crypto/tls"
 	"errors"
 	"fmt"
 	"net"
 	"net/http"
-	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,32 +18,20 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/referee"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/reload"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/blobs"
-	"github.com/shardy-network/orchestrator/events/kurrent"
-	"github.com/shardy-network/orchestrator/events/x/diskspace"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/x/download"
 	"github.com/shardy-network/orchestrator/mesh"
-	"github.com/shardy-network/orchestrator/mesh/node"
-	"github.com/shardy-network/orchestrator/mesh/settlement"
-	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
-	"github.com/shardy-network/orchestrator/projections/holdings"
 	"github.com/shardy-network/orchestrator/projections/metrics"
-	"github.com/shardy-network/orchestrator/projections/openwork"
 	"github.com/shardy-network/orchestrator/projections/pools"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
-	"github.com/shardy-network/orchestrator/projections/tenants"
-	"github.com/shardy-network/orchestrator/projections/transparency"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -53,29 +39,22 @@ import (
 // order of their creation.
 type Orchestrator struct {
 	cfg     Config
-	key     ed25519.PrivateKey
 	started time.Time
 
-	log        events.Log
-	guard      *kurrent.Guard // nil unless the log is remote
-	monitor    *deployment.Monitor
-	move       deployment.Move        // the log's last move
-	beginning  events.Position        // precedes all events of the deployment
+	storage  storage
+	views    views
+	policy   currentPolicy
+	ledger   sharedLedger
+	reloader reloader
+	backups  backups
+	cluster  *clusterNode // nil outside a cluster
+
 	member     *membership.Membership // nil unless the log is remote
-	cluster    *clusterNode           // nil outside a cluster
 	logServer  *logserver.Server      // nil unless the log is served
-	disk       *diskspace.Guard
-	blobs      *blobs.Store
-	gate       *deleter.Gate // content is written through its store
-	holdings   *holdings.Index
+	gate       *deleter.Gate          // content is written through its store
 	deleter    *deleter.Deleter
 	sandboxes  []*sandbox.Sandbox
-	runner     *projections.Runner
-	open       *openwork.Work
-	model      *readmodel.Model
-	tenants    *tenants.Directory
-	quotas     *tenants.Quotas
-	tree       *transparency.Tree
+	referee    *referee.Referee
 	metrics    *metrics.Metrics
 	host       *host.Host
 	pools      *pools.Directory
@@ -83,26 +62,13 @@ type Orchestrator struct {
 	api        *operator.API
 	dashboard  *dashboard.Dashboard
 	challenges *challenges
-	backups    backups
-
-	node         *node.Node             // nil without a mesh
-	settlement   *settlement.Settlement // nil if settlement is disabled
-	attestations *attestationCache      // nil without a mesh
-	capacity     atomic.Pointer[mesh.Capacity]
-	referee      atomic.Pointer[referee.Referee] // set once the host is built
-
-	policy atomic.Pointer[eventv1.Policy]
-
-	watcher     *reload.Watcher
-	unrecorded  chan *eventv1.ConfigReloaded    // reloads that wait to be recorded
-	certificate atomic.Pointer[tls.Certificate] // nil without TLS
 
 	hosting  atomic.Bool // whether host has been set
 	draining atomic.Bool
 	listener net.Listener
 	server   *http.Server
 
-	closers []func() error // run in reverse order by release
+	closers closers
 }
 
 // New opens the data directory and builds all components. No requests are served until Run is
@@ -112,13 +78,21 @@ func New(ctx context.Context, cfg Config) (o *Orchestrator, err error) {
 		return nil, err
 	}
 	o = &Orchestrator{cfg: cfg.withDefaults(), started: time.Now()}
+	o.storage = storage{cfg: &o.cfg, closers: &o.closers}
+	o.views = views{cfg: &o.cfg, closers: &o.closers, storage: &o.storage}
+	o.reloader = reloader{cfg: &o.cfg}
+	o.ledger = sharedLedger{cfg: &o.cfg, closers: &o.closers, storage: &o.storage, views: &o.views}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, o.release())
+			err = errors.Join(err, o.closers.closeAll())
 			o = nil
 		}
 	}()
-	for _, build := range []func(context.Context) error{o.openStores, o.openGate, o.openBackups, o.openMesh, o.buildProjections, o.buildHost, o.buildPools, o.buildGateway, o.buildAPI, o.buildDashboard, o.watchFiles, o.listen} {
+	steps := []func(context.Context) error{
+		o.openStores, o.openGate, o.storage.readRestore, o.openBackups, o.ledger.open, o.buildProjections, o.buildHost,
+		o.buildPools, o.buildGateway, o.buildAPI, o.buildDashboard, o.watchFiles, o.listen,
+	}
+	for _, build := range steps {
 		if err := build(ctx); err != nil {
 			return o, err
 		}
@@ -126,73 +100,36 @@ func New(ctx context.Context, cfg Config) (o *Orchestrator, err error) {
 	return o, nil
 }
 
-func (o *Orchestrator) onClose(f func() error) { o.closers = append(o.closers, f) }
-
-// release closes everything that was opened, in reverse order.
-func (o *Orchestrator) release() error {
-	var err error
-	for i := len(o.closers) - 1; i >= 0; i-- {
-		err = errors.Join(err, o.closers[i]())
-	}
-	o.closers = nil
-	return err
-}
-
 func (o *Orchestrator) openStores(ctx context.Context) (err error) {
-	if o.cfg.DataDir != "" {
-		if err := deployment.RefuseBackup(o.cfg.DataDir); err != nil {
-			return err
-		}
-		if err := deployment.RefuseNewerDir(o.cfg.DataDir); err != nil {
-			return err
-		}
-		if err := os.MkdirAll(o.cfg.DataDir, 0o700); err != nil {
-			return fmt.Errorf("data directory: %w", err)
-		}
-	}
-	o.watchDisks()
-	if o.cfg.Cluster != nil {
-		if err := o.cfg.Cluster.Secrets.Install(o.cfg.DataDir); err != nil {
-			return err
-		}
-	}
-	if o.key, err = identity.Server(o.cfg.DataDir); err != nil {
+	if err := o.storage.open(ctx, bucketReaders{o}); err != nil {
 		return err
 	}
-	if o.log, err = o.openLog(ctx); err != nil {
-		return err
-	}
-	o.onClose(o.log.Close)
-	if o.blobs, err = blobs.Open(ctx, o.cfg.BlobURL, o.blobOptions()); err != nil {
-		return err
-	}
-	o.onClose(o.blobs.Close)
 	if o.cfg.Cluster != nil {
 		if err := o.openCluster(ctx); err != nil {
 			return err
 		}
 	}
-	if err := o.bindStores(ctx); err != nil {
+	if err := o.storage.bind(ctx); err != nil {
 		return err
 	}
-	if err := o.blobs.CheckPacks(ctx); err != nil {
+	if err := o.storage.blobs.CheckPacks(ctx); err != nil {
 		o.cfg.Logger.Warn("the blob store has failed the test of conditional writes, which packs need", "error", err)
 	}
 	if o.cfg.LogURL != "" && o.cfg.Cluster == nil {
-		o.member = membership.New(membership.Config{Log: o.log, Node: o.cfg.Node, Logger: o.cfg.Logger})
+		o.member = membership.New(membership.Config{Log: o.storage.log, Node: o.cfg.Node, Logger: o.cfg.Logger})
 		if err := o.member.Join(ctx); err != nil {
 			return err
 		}
-		o.onClose(o.member.Close)
+		o.closers.add(o.member.Close)
 	}
-	if err := o.followMove(ctx); err != nil {
+	if err := o.storage.followMove(ctx); err != nil {
 		return err
 	}
 	if o.cfg.LogListen != "" {
-		if o.logServer, err = logserver.Start(ctx, o.log, o.cfg.LogListen, o.cfg.LogServer); err != nil {
+		if o.logServer, err = logserver.Start(ctx, o.storage.log, o.cfg.LogListen, o.cfg.LogServer); err != nil {
 			return err
 		}
-		o.onClose(o.logServer.Close)
+		o.closers.add(o.logServer.Close)
 	}
 	return nil
 }
@@ -215,7 +152,7 @@ func (o *Orchestrator) sandbox(nice int) (*sandbox.Sandbox, error) {
 	if err != nil {
 		return nil, err
 	}
-	o.onClose(box.Close)
+	o.closers.add(box.Close)
 	o.sandboxes = append(o.sandboxes, box)
 	return box, nil
 }
@@ -223,11 +160,11 @@ func (o *Orchestrator) sandbox(nice int) (*sandbox.Sandbox, error) {
 func (o *Orchestrator) buildHost(ctx context.Context) error {
 	// Read the log's head before loading any state, so that the host's observers receive all later
 	// events.
-	begin, err := o.log.Head(ctx)
+	begin, err := o.storage.log.Head(ctx)
 	if err != nil {
 		return err
 	}
-	if err := o.loadPolicy(ctx); err != nil {
+	if err := o.policy.read(ctx, o.storage.log); err != nil {
 		return err
 	}
 	box, err := o.sandbox(0)
@@ -257,45 +194,49 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 	})
 	var fence events.Atomic
 	if o.member != nil {
-		fence, _ = o.log.(events.Atomic)
+		fence, _ = o.storage.log.(events.Atomic)
 	}
 	cfg := host.Config{
-		Log: o.log, Rooms: rooms.Of, Courier: courier{o}, Blobs: content, Referee: ref, Fence: fence,
+		Log: o.storage.log, Rooms: rooms.Of, Courier: courier{o}, Blobs: content, Referee: ref, Fence: fence,
 		Policy: o.policy.Load, RingerKey: ringerKey, Node: o.cfg.Node, Logger: o.cfg.Logger,
 		ReconnectGrace: time.Duration(p.ReconnectGraceMs) * time.Millisecond,
-		Agreed:         o.agreedJobs,
-		Caught:         o.caughtWorkers,
-		Written:        o.runner.Written,
+		Agreed:         o.views.agreedJobs,
+		Caught:         o.views.caughtWorkers,
+		Written:        o.views.runner.Written,
 		Gate:           o.gate,
-		AdmitChunks:    o.quotas.AdmitChunks,
+		AdmitChunks:    o.views.quotas.AdmitChunks,
 		RefereeRuns:    ref.Concurrency(),
-		Paid:           o.node != nil || o.cluster != nil, // in a cluster, another member may run the ledger node
+		Paid:           o.ledger.node != nil || o.cluster != nil, // in a cluster, another member may run the ledger node
 	}
-	if o.model != nil {
-		cfg.FindVerdicts = verdictFinder{o: o, index: readmodel.NewVerdictIndex(o.model, o.runner)}.find
-		cfg.Distrusted = o.open.Distrusted
+	if o.views.model != nil {
+		cfg.FindVerdicts = verdictFinder{views: &o.views, index: readmodel.NewVerdictIndex(o.views.model, o.views.runner)}.find
+		cfg.Distrusted = o.views.open.Distrusted
 	}
 	if o.cluster != nil {
 		cfg.Cluster = &host.Cluster{
-			System: o.cluster.transport.System(), Open: o.openWorkAt, Door: clusterGateway{o}, Held: clusterGateway{o}.held, From: begin,
-			Heard: o.member.Hear, Broke: o.member.Broke, Retire: o.retire,
+			System: o.cluster.transport.System(), Open: o.views.openWorkAt, Door: clusterGateway{o}, Held: clusterGateway{o}.held, From: begin,
+			Heard: o.member.Hear, Broke: o.member.Broke, Retire: o.cluster.retire,
 			IsMember: func(pool string, worker []byte) bool { return o.pools.Has(pool, worker) },
 		}
 	}
 	if o.host, err = host.New(cfg); err != nil {
 		return err
 	}
-	o.onClose(func() error {
+	o.closers.add(func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()
 		return o.host.Close(ctx)
 	})
+	if o.cluster != nil {
+		o.cluster.host = o.host
+	}
 	o.buildDeleter()
 	o.hosting.Store(true)
 	ref.Attach(o.host)
-	o.referee.Store(ref)
-	stopObserving := o.host.Observe(o.observePolicy)
-	o.onClose(func() error { stopObserving(); return nil })
+	o.referee = ref
+	o.ledger.referee.Store(ref)
+	stopObserving := o.host.Observe(o.policy.observe)
+	o.closers.add(func() error { stopObserving(); return nil })
 	return nil
 }
 
@@ -311,25 +252,25 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 	}
 	o.challenges = newChallenges(groupKey, blobStore{o.gate.Store()})
 	cfg := o.cfg.Door
-	cfg.Key, cfg.GroupKey, cfg.Node = o.key, groupKey, o.cfg.Node
+	cfg.Key, cfg.GroupKey, cfg.Node = o.storage.key, groupKey, o.cfg.Node
 	cfg.ReconnectGrace = time.Duration(o.policy.Load().ReconnectGraceMs) * time.Millisecond
 	deps := gateway.Deps{
 		Orchestrator: o.host, Blobs: blobStore{o.gate.Store()}, Challenges: o.challenges,
 		Admission: func() *eventv1.AdmissionPolicy { return o.policy.Load().Admission }, Log: o.cfg.Logger,
-		Paused: o.host.Paused, Attested: new(keyring).Verify, Pools: o.pools, RequireInvitation: o.requiresInvitation,
+		Paused: o.host.Paused, Attested: new(keyring).Verify, Pools: o.pools, RequireInvitation: o.policy.requiresInvitation,
 	}
-	if o.attestations != nil {
-		deps.Attested = o.attestations.Verify
+	if o.ledger.attestations != nil {
+		deps.Attested = o.ledger.attestations.Verify
 	}
 	if o.cluster != nil {
-		deps.Elsewhere, deps.Doors = o.host.Elsewhere, o.peerGatewayURLs
+		deps.Elsewhere, deps.Doors = o.host.Elsewhere, o.cluster.peerGatewayURLs
 		every := cmp.Or(cfg.PingInterval, 20*time.Second)
 		cfg.PingInterval, cfg.Silence = min(every, clusterPing), cmp.Or(cfg.Silence, every*5/2)
 	}
 	if o.gateway, err = gateway.New(cfg, deps); err != nil {
 		return err
 	}
-	o.onClose(o.gateway.Close)
+	o.closers.add(o.gateway.Close)
 	o.host.Observe(o.enforceInvitations)
 	return nil
 }
@@ -340,9 +281,9 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		return err
 	}
 	deps := operator.Deps{
-		Orchestrator: o.host, Log: o.history(), Blobs: o.gate.Store(), Deleter: o.deleter, Catalogue: catalogue{o}, Counts: catalogue{o},
+		Orchestrator: o.host, Log: o.storage.history(), Blobs: o.gate.Store(), Deleter: o.deleter, Catalogue: catalogue{views: &o.views}, Counts: catalogue{views: &o.views},
 		Trial: trial{box}, Public: o.isPublicModule, Ticket: o.gateway.Honours, MirrorTicket: o.gateway.HonoursMirror, Status: o.status, Ready: o.ready,
-		Address: o.gateway.AddressOf, Expect: o.gateway.Expect, Rules: o.host.Rules, Tenants: o.tenants, Quotas: o.quotas,
+		Address: o.gateway.AddressOf, Expect: o.gateway.Expect, Rules: o.host.Rules, Tenants: o.views.tenants, Quotas: o.views.quotas,
 		Pools: o.pools, PublicModule: o.servesModule, Runtimes: o.cfg.Runtimes, Referees: len(o.cfg.Door.Referees),
 		Live: func(key []byte) (operator.Live, bool) {
 			credits, held, ok := o.gateway.Live(key)
@@ -350,29 +291,29 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		},
 	}
 	deps.Backups = o.backupAPI
-	if r := o.backups.restored; r != nil {
+	if r := o.storage.restored; r != nil {
 		deps.Restore = r.Origin
 	}
-	if !o.lean() {
-		deps.Prover = o.prover()
+	if !o.cfg.lean() {
+		deps.Prover = o.views.prover()
 	}
-	if o.node != nil {
-		l, err := o.ledgerAPI()
+	if o.ledger.node != nil {
+		l, err := o.ledger.api()
 		if err != nil {
 			return err
 		}
-		deps.Ledger, deps.Mesh = l, meshAPI(o.node.Mesh())
+		deps.Ledger, deps.Mesh = l, meshAPI(o.ledger.node.Mesh())
 	}
 	if o.cluster != nil {
 		deps.Cluster = clusterAPI{o}
-		if log, ok := o.log.(events.Atomic); ok {
+		if log, ok := o.storage.log.(events.Atomic); ok {
 			deps.SyncStaged = func(ctx context.Context) error { return events.SyncStaged(ctx, log) }
 		}
 	}
 	if o.api, err = operator.New(ctx, o.cfg.api(), deps); err != nil {
 		return err
 	}
-	o.onClose(func() error { o.api.Close(); return nil })
+	o.closers.add(func() error { o.api.Close(); return nil })
 	return nil
 }
 
@@ -380,8 +321,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 // never went through module validation. This holds for the modules of benchmark challenges and for
 // those that the referee generates.
 func (o *Orchestrator) isPublicModule(sum [32]byte) bool {
-	r := o.referee.Load()
-	return o.challenges.isPublic(sum) || r != nil && r.IsPublic(sum) && !o.requiresInvitation()
+	return o.challenges.isPublic(sum) || o.referee.IsPublic(sum) && !o.policy.requiresInvitation()
 }
 
 // listen binds the listen address, so that Addr is known before Run, and sets up the HTTP routes.
@@ -392,10 +332,10 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 	mux := http.NewServeMux()
 	mux.Handle("GET /ws/worker", o.gateway)
 	mux.Handle("GET /metrics", o.api.Protect(o.metrics))
-	if o.lean() {
-		o.forwardToFullNodes(mux)
+	if o.cfg.lean() {
+		o.cluster.forwardToFullNodes(mux, o.api)
 	} else {
-		tree := o.api.Local(withholdChecks(o.tree.Handler(), o.log, o.mayBeRunning))
+		tree := o.api.Local(withholdChecks(o.views.tree.Handler(), o.storage.log, o.views.mayBeRunning))
 		for _, path := range []string{"GET /checkpoint", "GET /tile/", "GET /proof/"} {
 			mux.Handle(path, tree)
 		}
@@ -409,8 +349,8 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 			mux.Handle(path, handler)
 		}
 	}
-	if o.node != nil {
-		mux.Handle("GET "+mesh.BootstrapPath, o.api.Local(o.node.Mesh().BootstrapHandler()))
+	if o.ledger.node != nil {
+		mux.Handle("GET "+mesh.BootstrapPath, o.api.Local(o.ledger.node.Mesh().BootstrapHandler()))
 	}
 	if !o.cfg.NoBrowsers {
 		if err := o.serveJoinPage(mux); err != nil {
@@ -419,7 +359,7 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 	}
 	o.server = operator.NewServer(mux)
 	o.server.ConnContext = download.ConnContext
-	o.onClose(o.server.Close)
+	o.closers.add(o.server.Close)
 	return nil
 }
 
@@ -443,15 +383,6 @@ func (o *Orchestrator) logServerEnded() <-chan error {
 	return o.logServer.Ended()
 }
 
-// ledgerFailed returns a channel that delivers the reason why this orchestrator can no longer
-// follow the ledger. It returns nil without a mesh.
-func (o *Orchestrator) ledgerFailed() <-chan error {
-	if o.node == nil {
-		return nil
-	}
-	return o.node.Failed()
-}
-
 // membershipEnded returns a channel that is closed when this process can no longer be a member. It
 // returns nil unless the log is remote.
 func (o *Orchestrator) membershipEnded() <-chan struct{} {
@@ -461,17 +392,8 @@ func (o *Orchestrator) membershipEnded() <-chan struct{} {
 	return o.member.Ended()
 }
 
-// retired returns a channel that is signalled when an operator drains this process. It returns nil
-// outside a cluster.
-func (o *Orchestrator) retired() <-chan struct{} {
-	if o.cluster == nil {
-		return nil
-	}
-	return o.cluster.retire
-}
-
 // Close releases the resources of an orchestrator on which Run was never called.
-func (o *Orchestrator) Close() error { return o.release() }
+func (o *Orchestrator) Close() error { return o.closers.closeAll() }
 
 // Run serves until ctx ends or a component such as the log fails. It drains workers if ctx ended,
 // and then closes everything. Run must be called at most once.
@@ -480,18 +402,22 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	defer stop()
 	var working sync.WaitGroup
 	working.Go(func() { collector.Pace(work, collector.OrchestratorFloor) })
-	working.Go(func() { o.quotas.Govern(work, o.host) })
-	if o.node != nil {
-		working.Go(func() { o.countCapacity(work) })
+	working.Go(func() { o.views.quotas.Govern(work, o.host) })
+	if o.ledger.node != nil {
+		working.Go(func() { o.ledger.countCapacity(work, o.host) })
 	}
-	if !o.lean() {
-		working.Go(func() { o.endStaleSessions(work) })
+	if !o.cfg.lean() {
+		stale := staleSessions{
+			cfg: &o.cfg, started: o.started, policy: &o.policy, model: o.views.model,
+			host: o.host, gateway: o.gateway, cluster: o.cluster,
+		}
+		working.Go(func() { stale.run(work) })
 	}
 	open := host.Open{}
 	if o.cluster == nil {
-		open = host.Open{Jobs: o.open.OpenJobs(), Pipelines: o.open.PipelinesToReopen(), Corrected: o.open.CorrectedJobs(), Since: o.open.Since()}
+		open = host.Open{Jobs: o.views.open.OpenJobs(), Pipelines: o.views.open.PipelinesToReopen(), Corrected: o.views.open.CorrectedJobs(), Since: o.views.open.Since()}
 	}
-	o.disk.Notify(o.pauseIfFull)
+	o.storage.disk.Notify(o.pauseIfFull)
 	o.host.Start(work, open)
 	err := o.join(ctx)
 	if err == nil {
@@ -511,14 +437,14 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 		if ctx.Err() != nil && errors.Is(err, context.Canceled) {
 			err = nil // being stopped during startup is not a failure
 		}
-		return errors.Join(err, o.release())
+		return errors.Join(err, o.closers.closeAll())
 	}
 	if o.cluster != nil {
 		working.Go(func() { member.Steer(work, o.member, o.gateway, o.cfg.Logger) })
 	}
-	o.watcher.LoadAll() // The files may have changed during a long startup.
-	working.Go(func() { o.watcher.Run(work, o.cfg.Reload) })
-	working.Go(func() { o.recordReloads(work) })
+	o.reloader.watcher.LoadAll() // The files may have changed during a long startup.
+	working.Go(func() { o.reloader.watcher.Run(work, o.cfg.Reload) })
+	working.Go(func() { o.reloader.record(work, o.host) })
 	stopDeleting := o.startDeleter(work, &working)
 	if s := o.backups.schedule; s != nil {
 		working.Go(func() { s.Run(work) })
@@ -529,16 +455,16 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 
 	for serving := true; serving; {
 		select {
-		case <-o.retired():
+		case <-o.cluster.retired():
 			stopDeleting()
 			o.leaveCluster()
 			continue
 		case <-ctx.Done():
-		case <-o.logFailed():
-			err = o.logFailure()
+		case <-o.storage.logFailed():
+			err = o.storage.logFailure()
 		case err = <-served:
 		case err = <-o.logServerEnded():
-		case err = <-o.ledgerFailed():
+		case err = <-o.ledger.failed():
 		case <-o.membershipEnded():
 			err = o.member.Cause()
 		case <-o.host.Fenced():
@@ -552,7 +478,7 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	}
 	stop()
 	working.Wait()
-	return errors.Join(err, o.release())
+	return errors.Join(err, o.closers.closeAll())
 }
 
 func (o *Orchestrator) serve() error {
@@ -576,7 +502,7 @@ func (o *Orchestrator) drain() {
 	ctx, cancel := context.WithTimeout(context.Background(), o.cfg.DrainTimeout)
 	defer cancel()
 	o.draining.Store(true)
-	o.handOver(ctx)
+	o.cluster.handOver(ctx)
 	o.api.Close()
 	if o.dashboard != nil {
 		if err := o.dashboard.Close(); err != nil {
@@ -603,7 +529,7 @@ func (o *Orchestrator) leaveCluster() {
 	ctx, cancel := context.WithTimeout(context.Background(), o.cfg.DrainTimeout)
 	defer cancel()
 	o.draining.Store(true)
-	o.handOver(ctx)
+	o.cluster.handOver(ctx)
 	o.drainGateway(ctx)
 	o.cfg.Logger.Info("left the cluster; restart this process to rejoin")
 }

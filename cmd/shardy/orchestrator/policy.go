@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -19,10 +20,20 @@ import (
 
 var policyAddress = actors.Address{Room: actors.PolicyType, ID: policy.ID}
 
-// loadPolicy loads the current policy from the log, or the built-in policy if the log has none.
-func (o *Orchestrator) loadPolicy(ctx context.Context) error {
-	o.policy.Store(policy.Default())
-	for r, err := range o.log.Read(ctx, policyAddress.Stream(), events.Span{Back: true, Limit: 1}) {
+// currentPolicy holds the policy that is in force. It is safe for concurrent use.
+type currentPolicy struct {
+	policy atomic.Pointer[eventv1.Policy]
+}
+
+// Load returns the policy, which the caller must not modify.
+func (p *currentPolicy) Load() *eventv1.Policy { return p.policy.Load() }
+
+func (p *currentPolicy) requiresInvitation() bool { return p.Load().GetRequireInvitation() }
+
+// read loads the current policy from the log, or the built-in policy if the log has none.
+func (p *currentPolicy) read(ctx context.Context, log events.Log) error {
+	p.policy.Store(policy.Default())
+	for r, err := range log.Read(ctx, policyAddress.Stream(), events.Span{Back: true, Limit: 1}) {
 		if errors.Is(err, events.ErrNotFound) {
 			return nil
 		}
@@ -33,18 +44,18 @@ func (o *Orchestrator) loadPolicy(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("policy: %w", err)
 		}
-		o.observePolicy(policyAddress, []events.Fact{f})
+		p.observe(policyAddress, []events.Fact{f})
 	}
 	return nil
 }
 
-func (o *Orchestrator) observePolicy(to actors.Address, facts []events.Fact) {
+func (p *currentPolicy) observe(to actors.Address, facts []events.Fact) {
 	if to != policyAddress {
 		return
 	}
 	for _, f := range facts {
 		if changed, ok := f.(*eventv1.PolicyChanged); ok {
-			o.policy.Store(changed.Policy)
+			p.policy.Store(changed.Policy)
 		}
 	}
 }

@@ -19,29 +19,27 @@ import (
 // buildPools loads the pools and keeps them up to date. The host must exist, so that its observers receive every fact
 // after those that are loaded here.
 func (o *Orchestrator) buildPools(ctx context.Context) error {
-	o.pools = pools.New(o.log)
+	o.pools = pools.New(o.storage.log)
 	stopObserving := o.host.Observe(o.pools.Observe)
 	work, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { o.pools.Run(work, o.cfg.Logger) })
-	o.onClose(func() error {
+	o.closers.add(func() error {
 		stopObserving()
 		stop()
 		running.Wait()
 		return nil
 	})
-	if err := o.awaitOpenWork(ctx); err != nil {
+	if err := o.views.awaitOpenWork(ctx); err != nil {
 		return fmt.Errorf("read the log: %w", err)
 	}
-	return o.pools.Load(ctx, o.open.Pools()...)
+	return o.pools.Load(ctx, o.views.open.Pools()...)
 }
 
-func (o *Orchestrator) requiresInvitation() bool { return o.policy.Load().GetRequireInvitation() }
-
 // enforceInvitations disconnects the uninvited workers when the policy begins to refuse them. It must observe after
-// observePolicy.
+// currentPolicy.observe.
 func (o *Orchestrator) enforceInvitations(to actors.Address, _ []events.Fact) {
-	if to == policyAddress && o.requiresInvitation() {
+	if to == policyAddress && o.policy.requiresInvitation() {
 		o.gateway.ReviewMemberships()
 	}
 }
@@ -49,7 +47,7 @@ func (o *Orchestrator) enforceInvitations(to actors.Address, _ []events.Fact) {
 // applyRequireInvitation records Config.RequireInvitation in the policy, and returns once this process enforces it. It
 // waits while the log is unavailable.
 func (o *Orchestrator) applyRequireInvitation(ctx context.Context) error {
-	for o.cfg.RequireInvitation && !o.requiresInvitation() {
+	for o.cfg.RequireInvitation && !o.policy.requiresInvitation() {
 		_, err := o.host.Do(ctx, policyAddress, &eventv1.Command{Kind: &eventv1.Command_RequireInvitation{
 			RequireInvitation: &eventv1.RequireInvitation{Required: true, By: "configuration", Reason: "configured at startup"},
 		}})
@@ -67,12 +65,12 @@ func (o *Orchestrator) applyRequireInvitation(ctx context.Context) error {
 // is public once it can be sent to them. Without pools that holds for every module.
 func (o *Orchestrator) servesModule(ctx context.Context, sum [32]byte) bool {
 	switch {
-	case o.requiresInvitation():
+	case o.policy.requiresInvitation():
 		return false
-	case o.pools.Empty() || o.open.UsedWithoutPool(sum):
+	case o.pools.Empty() || o.views.open.UsedWithoutPool(sum):
 		return true
 	}
-	return catalogue{o}.awaitProjection(ctx, o.open.Name()) == nil && o.open.UsedWithoutPool(sum)
+	return catalogue{views: &o.views}.awaitProjection(ctx, o.views.open.Name()) == nil && o.views.open.UsedWithoutPool(sum)
 }
 
 // dashboardPools implements dashboard.Pools by calling the API on behalf of the logged-in user.

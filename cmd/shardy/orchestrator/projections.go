@@ -3,13 +3,13 @@ package orchestrator
 import (
 	"context"
 	"fmt"
-	"path/filepath"
 	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections"
+	"github.com/shardy-network/orchestrator/projections/holdings"
 	"github.com/shardy-network/orchestrator/projections/metrics"
 	"github.com/shardy-network/orchestrator/projections/openwork"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
@@ -19,19 +19,35 @@ import (
 	"github.com/shardy-network/orchestrator/projections/x/catchup"
 )
 
+// views holds the projections of the log that the process queries, and the runner that keeps them
+// current. Its fields are set during New and are read-only afterwards.
+type views struct {
+	cfg     *Config
+	closers *closers
+	storage *storage
+
+	runner   *projections.Runner
+	open     *openwork.Work
+	holdings *holdings.Index
+	tenants  *tenants.Directory
+	quotas   *tenants.Quotas
+	model    *readmodel.Model   // nil on a lean member
+	tree     *transparency.Tree // nil on a lean member
+}
+
 // buildProjections opens and starts the projections. It waits for the projection of open jobs and
 // pipelines (package openwork), which startup needs, to reach the log's current head. The other
 // projections catch up in the background.
 func (o *Orchestrator) buildProjections(ctx context.Context) error {
-	head, err := o.log.Head(ctx)
+	head, err := o.storage.log.Head(ctx)
 	if err != nil {
 		return err
 	}
-	o.tenants = tenants.NewDirectory(o.history(), o.cluster != nil)
+	o.views.tenants = tenants.NewDirectory(o.storage.history(), o.cluster != nil)
 	var all []projections.Projection
-	opens := []func(context.Context, events.Position) (projections.Projection, error){o.openWork, o.openUsage, o.openMetrics, o.openTraces}
-	if !o.lean() {
-		opens = append(opens, o.openModel, o.openTree, o.openSettlement)
+	opens := []func(context.Context, events.Position) (projections.Projection, error){o.views.openWork, o.views.openUsage, o.openMetrics, o.openTraces}
+	if !o.cfg.lean() {
+		opens = append(opens, o.views.openModel, o.views.openTree, o.ledger.openSettlement)
 	}
 	for _, open := range opens {
 		p, err := open(ctx, head)
@@ -42,16 +58,16 @@ func (o *Orchestrator) buildProjections(ctx context.Context) error {
 			all = append(all, p)
 		}
 	}
-	log := o.sinceBeginning(o.history())
+	log := o.storage.sinceBeginning(o.storage.history())
 	retention, err := deployment.OpenRetentionWatch(ctx, o.cfg.DataDir, log, o.cfg.Logger)
 	if err != nil {
 		return fmt.Errorf("event log: %w", err)
 	}
-	o.onClose(func() error {
+	o.closers.add(func() error {
 		retention.Close()
 		return nil
 	})
-	holdings, err := o.holdings.Projection(ctx)
+	holdings, err := o.views.holdings.Projection(ctx)
 	if err != nil {
 		return fmt.Errorf("holdings: %w", err)
 	}
@@ -60,39 +76,39 @@ func (o *Orchestrator) buildProjections(ctx context.Context) error {
 	if len(o.cfg.Tokens) > 0 {
 		all = append(all, holdings)
 	}
-	if err := catchup.Read(ctx, log, head, o.cfg.Logger, o.open, o.sharingFirstRead(retention, holdings)...); err != nil {
+	if err := catchup.Read(ctx, log, head, o.cfg.Logger, o.views.open, o.views.sharingFirstRead(retention, holdings)...); err != nil {
 		return fmt.Errorf("read the log: %w", err)
 	}
-	return o.startProjections(log, all, retention)
+	return o.views.start(log, all, retention)
 }
 
 // sharingFirstRead returns the projections that receive the events which startup reads for the open work. A local
 // log is cheap to read again, so startup does not wait for them there.
-func (o *Orchestrator) sharingFirstRead(retention, holdings catchup.Projection) []catchup.Projection {
-	if o.cfg.LogURL == "" {
+func (v *views) sharingFirstRead(retention, holdings catchup.Projection) []catchup.Projection {
+	if v.cfg.LogURL == "" {
 		return nil
 	}
-	sharing := []catchup.Projection{retention, holdings, o.quotas.Usage}
-	if !o.lean() {
-		sharing = append(sharing, o.model, o.tree)
+	sharing := []catchup.Projection{retention, holdings, v.quotas.Usage}
+	if !v.cfg.lean() {
+		sharing = append(sharing, v.model, v.tree)
 	}
 	return sharing
 }
 
-func (o *Orchestrator) startProjections(
+func (v *views) start(
 	log events.Log, all []projections.Projection, retention *deployment.RetentionWatch,
 ) (err error) {
-	o.runner, err = projections.NewRunner(log, projections.Options{Logger: o.cfg.Logger, OwnStreams: true}, all...)
+	v.runner, err = projections.NewRunner(log, projections.Options{Logger: v.cfg.Logger, OwnStreams: true}, all...)
 	if err != nil {
 		return err
 	}
-	o.quotas.Runner = o.runner
+	v.quotas.Runner = v.runner
 	work, stop := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	var failure error
-	running.Go(func() { failure = o.runner.Run(work) })
+	running.Go(func() { failure = v.runner.Run(work) })
 	running.Go(func() { retention.Run(work) })
-	o.onClose(func() error {
+	v.closers.add(func() error {
 		stop()
 		running.Wait()
 		return failure
@@ -100,66 +116,58 @@ func (o *Orchestrator) startProjections(
 	return nil
 }
 
-// inDataDir returns the path of a file in the data directory, or "" if everything is in memory.
-func (o *Orchestrator) inDataDir(name string) string {
-	if o.cfg.DataDir == "" {
-		return ""
-	}
-	return filepath.Join(o.cfg.DataDir, name)
-}
-
-func (o *Orchestrator) openWork(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
-	o.open, err = openwork.Open(ctx, o.inDataDir(deployment.OpenWorkFile), o.log, openwork.Options{Logger: o.cfg.Logger})
+func (v *views) openWork(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
+	v.open, err = openwork.Open(ctx, v.cfg.inDataDir(deployment.OpenWorkFile), v.storage.log, openwork.Options{Logger: v.cfg.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("open work: %w", err)
 	}
-	o.onClose(o.open.Close)
-	return o.open, nil
+	v.closers.add(v.open.Close)
+	return v.open, nil
 }
 
 // openModel opens the read model, which backs lists and the dashboard. A model that belongs to
 // another log is rebuilt.
-func (o *Orchestrator) openModel(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
-	o.model, err = readmodel.Open(ctx, o.inDataDir(deployment.ReadModelFile), o.history(), readmodel.Options{Logger: o.cfg.Logger})
+func (v *views) openModel(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
+	v.model, err = readmodel.Open(ctx, v.cfg.inDataDir(deployment.ReadModelFile), v.storage.history(), readmodel.Options{Logger: v.cfg.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("read model: %w", err)
 	}
-	o.onClose(o.model.Close)
-	return o.model, nil
+	v.closers.add(v.model.Close)
+	return v.model, nil
 }
 
 // openTree opens the Merkle tree that makes tampering with the log evident.
-func (o *Orchestrator) openTree(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
-	published, err := o.stores().Published(ctx)
+func (v *views) openTree(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
+	published, err := v.storage.stores().Published(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("log tree: %w", err)
 	}
-	opts := transparency.Options{Logger: o.cfg.Logger, OwnStreams: true}
-	o.tree, err = transparency.Open(ctx, o.inDataDir("tree"), o.sinceBeginning(o.log), o.key, opts)
+	opts := transparency.Options{Logger: v.cfg.Logger, OwnStreams: true}
+	v.tree, err = transparency.Open(ctx, v.cfg.inDataDir("tree"), v.storage.sinceBeginning(v.storage.log), v.storage.key, opts)
 	if err != nil {
 		return nil, fmt.Errorf("log tree: %w", err)
 	}
-	o.onClose(o.tree.Close)
+	v.closers.add(v.tree.Close)
 	for _, signed := range published {
-		if err := o.tree.HoldPublished(ctx, signed); err != nil {
+		if err := v.tree.HoldPublished(ctx, signed); err != nil {
 			return nil, fmt.Errorf("log tree: %w", err)
 		}
 	}
-	o.monitor.RecordCheckpoints(func() []byte {
+	v.storage.monitor.RecordCheckpoints(func() []byte {
 		// A stopped tree still serves its last checkpoint, which `log adopt` may have discarded.
-		if o.tree.Err() != nil {
+		if v.tree.Err() != nil {
 			return nil
 		}
-		signed, _ := o.tree.Latest() // nil before the first checkpoint
+		signed, _ := v.tree.Latest() // nil before the first checkpoint
 		return signed
 	})
-	return o.tree, nil
+	return v.tree, nil
 }
 
 // openMetrics creates the metrics projection, which counts the events after the log position head.
 func (o *Orchestrator) openMetrics(_ context.Context, head events.Position) (projections.Projection, error) {
 	o.metrics = metrics.New(head, metrics.Sources{
-		Projections: func() []projections.Status { return o.runner.Status() },
+		Projections: func() []projections.Status { return o.views.runner.Status() },
 		Figures:     o.processMetrics,
 	})
 	return o.metrics, nil
@@ -177,7 +185,7 @@ func (o *Orchestrator) openTraces(ctx context.Context, head events.Position) (pr
 	if err != nil {
 		return nil, err
 	}
-	o.onClose(func() error {
+	o.closers.add(func() error {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
 		if err := t.Close(ctx); err != nil {

@@ -71,10 +71,10 @@ func TestStartReadsOnlyWhatItLacks(t *testing.T) {
 		must(err)
 		head, err := log.Head(ctx)
 		must(err)
-		for _, projection := range o.runner.Status() {
-			must(o.runner.WaitFor(ctx, projection.Name, head))
+		for _, projection := range o.views.runner.Status() {
+			must(o.views.runner.WaitFor(ctx, projection.Name, head))
 		}
-		stored, err := o.holdings.StoredBytes(ctx, "ann")
+		stored, err := o.views.holdings.StoredBytes(ctx, "ann")
 		must(errors.Join(err, o.Close()))
 		if read := log.records.Load(); read > maxRecords || stored != wantStored {
 			t.Errorf("%s read %d records, want at most %d; it finds %d of %d bytes",

@@ -48,6 +48,6 @@ func sampledBy(ctx context.Context, log events.Log, stream string, rev uint64) s
 }
 
 // mayBeRunning reports false if a pipeline is known to have ended.
-func (o *Orchestrator) mayBeRunning(ctx context.Context, pipeline string) bool {
-	return o.awaitOpenWork(ctx) != nil || slices.Contains(o.open.OpenPipelines(), pipeline)
+func (v *views) mayBeRunning(ctx context.Context, pipeline string) bool {
+	return v.awaitOpenWork(ctx) != nil || slices.Contains(v.open.OpenPipelines(), pipeline)
 }

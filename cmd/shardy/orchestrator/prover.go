@@ -16,13 +16,13 @@ import (
 const treeTimeout = 10 * time.Second
 
 // prover returns the prover that links the records of audit bundles to the log's Merkle tree.
-func (o *Orchestrator) prover() audit.Prover {
+func (v *views) prover() audit.Prover {
 	return audit.TreeProver{
-		Tree: o.tree, Key: o.key.Public().(ed25519.PublicKey),
+		Tree: v.tree, Key: v.storage.key.Public().(ed25519.PublicKey),
 		Await: func(ctx context.Context, pos events.Position) error {
 			ctx, cancel := context.WithTimeout(ctx, treeTimeout)
 			defer cancel()
-			if err := o.runner.WaitFor(ctx, o.tree.Name(), pos); err != nil {
+			if err := v.runner.WaitFor(ctx, v.tree.Name(), pos); err != nil {
 				return fmt.Errorf("%w: %w", operator.ErrTreeBehind, err)
 			}
 			return nil

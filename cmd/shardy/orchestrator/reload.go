@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"encoding/hex"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -22,6 +23,39 @@ import (
 // maxUnrecorded is the number of reloads that may wait for the log, or for the end of a cluster's upgrade.
 const maxUnrecorded = 64
 
+// A reloader applies changes of the configured files, and records them in the log.
+type reloader struct {
+	cfg         *Config
+	watcher     *reload.Watcher
+	unrecorded  chan *eventv1.ConfigReloaded    // reloads that wait to be recorded
+	certificate atomic.Pointer[tls.Certificate] // nil without TLS
+}
+
+// readCertificate reads the API's certificate, and returns the source that reloads it.
+func (l *reloader) readCertificate() (reload.Source, error) {
+	pair, err := written.KeyPair(l.cfg.TLSCert, l.cfg.TLSKey)
+	if err != nil {
+		return reload.Source{}, err
+	}
+	l.certificate.Store(&pair)
+	return reload.Certificate("certificate", l.cfg.TLSCert, l.cfg.TLSKey, pair, func(next tls.Certificate) error {
+		l.certificate.Store(&next)
+		return nil
+	}), nil
+}
+
+// watch creates the watcher for the sources.
+func (l *reloader) watch(sources []reload.Source) {
+	l.unrecorded = make(chan *eventv1.ConfigReloaded, maxUnrecorded)
+	l.watcher = reload.New(l.cfg.Logger, func(r *eventv1.ConfigReloaded) {
+		select {
+		case l.unrecorded <- r:
+		default:
+			l.cfg.Logger.Warn("a reload is in force but will not be recorded, because too many wait for the event log", "file", r.File)
+		}
+	}, sources...)
+}
+
 // watchFiles reads the certificate, and prepares the reloading of all files.
 func (o *Orchestrator) watchFiles(context.Context) error {
 	var sources []reload.Source
@@ -29,46 +63,35 @@ func (o *Orchestrator) watchFiles(context.Context) error {
 		sources = append(sources, tokenfile.Source(o.cfg.TokenFile, o.cfg.Tokens, o.api.SetTokens))
 	}
 	if o.cfg.TLSCert != "" {
-		pair, err := written.KeyPair(o.cfg.TLSCert, o.cfg.TLSKey)
+		source, err := o.reloader.readCertificate()
 		if err != nil {
 			return err
 		}
-		o.certificate.Store(&pair)
-		sources = append(sources, reload.Certificate("certificate", o.cfg.TLSCert, o.cfg.TLSKey, pair, func(next tls.Certificate) error {
-			o.certificate.Store(&next)
-			return nil
-		}))
+		sources = append(sources, source)
 	}
 	if o.logServer != nil {
 		sources = append(sources, o.logServer.Sources(o.cfg.LogServerFiles)...)
 	}
-	o.unrecorded = make(chan *eventv1.ConfigReloaded, maxUnrecorded)
-	o.watcher = reload.New(o.cfg.Logger, func(r *eventv1.ConfigReloaded) {
-		select {
-		case o.unrecorded <- r:
-		default:
-			o.cfg.Logger.Warn("a reload is in force but will not be recorded, because too many wait for the event log", "file", r.File)
-		}
-	}, sources...)
+	o.reloader.watch(sources)
 	return nil
 }
 
 // Certificate returns the certificate that new connections receive, or nil without TLS.
-func (o *Orchestrator) Certificate() *tls.Certificate { return o.certificate.Load() }
+func (o *Orchestrator) Certificate() *tls.Certificate { return o.reloader.certificate.Load() }
 
-// recordReloads records reloads until ctx ends. They take effect without the log, because a new
+// record records reloads until ctx ends. They take effect without the log, because a new
 // certificate may be what makes it reachable again.
-func (o *Orchestrator) recordReloads(ctx context.Context) {
-	id := sha256.Sum256([]byte(o.cfg.Node))
+func (l *reloader) record(ctx context.Context, c commander) {
+	id := sha256.Sum256([]byte(l.cfg.Node))
 	to := actors.Address{Room: actors.ReloadType, ID: hex.EncodeToString(id[:])}
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case r := <-o.unrecorded:
-			r.Node = o.cfg.Node
-			if err := recordReload(ctx, o.host, to, r); err != nil {
-				o.cfg.Logger.Warn("a reload is in force but was not recorded", "file", r.File, "error", err)
+		case r := <-l.unrecorded:
+			r.Node = l.cfg.Node
+			if err := recordReload(ctx, c, to, r); err != nil {
+				l.cfg.Logger.Warn("a reload is in force but was not recorded", "file", r.File, "error", err)
 			}
 		}
 	}
@@ -104,7 +127,7 @@ func (o *Orchestrator) accessMetrics() (all []metrics.Figure) {
 			expiry("log", at)
 		}
 	}
-	for _, s := range o.watcher.Statuses() {
+	for _, s := range o.reloader.watcher.Statuses() {
 		all = append(all, metrics.Figure{
 			Name: "config_reload_failed", Help: "1 while the last attempt to reload the file has failed, so that its previous content is in force.",
 			Label: "file", Of: s.Name, Value: boolValue(s.Failed),

@@ -10,7 +10,7 @@ import (
 
 // A verdictFinder proposes verdicts for reuse.
 type verdictFinder struct {
-	o     *Orchestrator
+	views *views
 	index *readmodel.VerdictIndex
 }
 
@@ -18,7 +18,7 @@ type verdictFinder struct {
 // that is missed can cause a wrong output. The wait for the bans therefore has no time limit.
 func (f verdictFinder) find(ctx context.Context, keys []job.ReuseKey, current bool) ([]string, error) {
 	if current {
-		if err := f.o.awaitOpenWork(ctx); err != nil {
+		if err := f.views.awaitOpenWork(ctx); err != nil {
 			return nil, err
 		}
 	}
@@ -26,21 +26,21 @@ func (f verdictFinder) find(ctx context.Context, keys []job.ReuseKey, current bo
 }
 
 // caughtWorkers implements host.Config.Caught.
-func (o *Orchestrator) caughtWorkers(ctx context.Context, after events.Position, current bool) ([][]byte, events.Position, error) {
+func (v *views) caughtWorkers(ctx context.Context, after events.Position, current bool) ([][]byte, events.Position, error) {
 	if current {
-		if err := o.awaitOpenWork(ctx); err != nil {
+		if err := v.awaitOpenWork(ctx); err != nil {
 			return nil, 0, err
 		}
 	}
-	workers, until := o.open.Caught(after)
+	workers, until := v.open.Caught(after)
 	return workers, until, nil
 }
 
 // awaitOpenWork waits until the projection of open work has reached the log's present head.
-func (o *Orchestrator) awaitOpenWork(ctx context.Context) error {
-	head, err := o.log.Head(ctx)
+func (v *views) awaitOpenWork(ctx context.Context) error {
+	head, err := v.storage.log.Head(ctx)
 	if err != nil {
 		return err
 	}
-	return o.runner.WaitFor(ctx, o.open.Name(), head)
+	return v.runner.WaitFor(ctx, v.open.Name(), head)
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/ed25519"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -22,48 +21,42 @@ import (
 
 // openSettlement starts the projection that turns verdicts into payments and slashes, if settlement
 // is enabled.
-func (o *Orchestrator) openSettlement(ctx context.Context, _ events.Position) (projections.Projection, error) {
-	c := o.cfg.Mesh
+func (l *sharedLedger) openSettlement(ctx context.Context, _ events.Position) (projections.Projection, error) {
+	c := l.cfg.Mesh
 	if c == nil || c.Observe {
 		return nil, nil
 	}
 	s, err := settlement.Open(ctx, settlement.Config{
-		Key: o.key, Ledger: settlement.On(o.node.Chain(), o.node),
-		Log: o.sinceBeginning(o.log), File: o.meshDir("settlement"),
-		Prices: c.Prices, Ahead: c.Ahead, Referee: o.recompute, Checkpoint: o.latestCheckpoint, Hold: o.checkAnchor,
-		AnchorEvery: c.AnchorEvery, Share: c.Share, Logger: o.cfg.Logger, LogCopied: o.move.State == deployment.Arrived,
+		Key: l.storage.key, Ledger: settlement.On(l.node.Chain(), l.node),
+		Log: l.storage.sinceBeginning(l.storage.log), File: l.meshDir("settlement"),
+		Prices: c.Prices, Ahead: c.Ahead, Referee: l.recompute, Checkpoint: l.latestCheckpoint, Hold: l.checkAnchor,
+		AnchorEvery: c.AnchorEvery, Share: c.Share, Logger: l.cfg.Logger, LogCopied: l.storage.move.State == deployment.Arrived,
 	})
 	if err != nil {
 		return nil, err
 	}
-	o.settlement = s
-	work, stop := context.WithCancel(context.Background())
-	var working sync.WaitGroup
-	working.Go(func() {
+	l.settlement = s
+	l.closers.add(s.Close)
+	l.closers.run(func(work context.Context) {
 		if err := s.Run(work); err != nil {
-			o.cfg.Logger.Error("settlement has stopped; jobs are not affected", "error", err)
+			l.cfg.Logger.Error("settlement has stopped; jobs are not affected", "error", err)
 		}
-	})
-	o.onClose(func() error {
-		stop()
-		working.Wait()
-		return s.Close()
 	})
 	return s, nil
 }
 
 // checkAnchor returns an error unless the log's Merkle tree had the given root at the given size.
 // Settlement calls it with the checkpoint that is recorded (anchored) on the ledger.
-func (o *Orchestrator) checkAnchor(size uint64, root [32]byte) error {
+func (l *sharedLedger) checkAnchor(size uint64, root [32]byte) error {
 	if size > transparency.MaxSize {
 		return transparency.ErrAhead
 	}
-	if a := o.node.Chain().State().Anchor(o.key.Public().(ed25519.PublicKey)); a != nil && a.Origin != o.tree.Origin() {
+	if a := l.node.Chain().State().Anchor(l.storage.key.Public().(ed25519.PublicKey)); a != nil && a.Origin != l.views.tree.Origin() {
 		return nil // The anchor is of another tree. Settlement reports the different origins.
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), checkAnchorTimeout)
 	defer cancel()
-	return o.tree.Hold(ctx, int64(size), root)
+	return l.views.tree.Hold(ctx, int64(size), root)
 }
 
 // checkAnchorTimeout limits how long checkAnchor may take. The check can be slow if parts of the
@@ -73,11 +66,11 @@ const checkAnchorTimeout = time.Minute
 // latestCheckpoint returns the log's latest signed checkpoint, or nil if none has been signed. It
 // also returns nil while the ledger node is catching up with the chain, because a missing block may
 // record an earlier checkpoint that contradicts this one.
-func (o *Orchestrator) latestCheckpoint() ([]byte, error) {
-	if s := o.node.Status(); s.Sync.Phase == node.Asking || s.Sync.Phase == node.Behind && s.Heard > s.Height {
+func (l *sharedLedger) latestCheckpoint() ([]byte, error) {
+	if s := l.node.Status(); s.Sync.Phase == node.Asking || s.Sync.Phase == node.Behind && s.Heard > s.Height {
 		return nil, nil
 	}
-	signed, err := o.tree.Latest()
+	signed, err := l.views.tree.Latest()
 	if errors.Is(err, transparency.ErrNone) {
 		return nil, nil
 	}
@@ -89,12 +82,12 @@ var errNotComputed = errors.New("not computed")
 
 // recompute has the referee compute a job again and returns the checksum of the result. Settlement
 // needs this confirmation before it slashes a worker.
-func (o *Orchestrator) recompute(ctx context.Context, job string) (sum [32]byte, err error) {
-	r := o.referee.Load()
+func (l *sharedLedger) recompute(ctx context.Context, job string) (sum [32]byte, err error) {
+	r := l.referee.Load()
 	if r == nil {
 		return sum, settlement.ErrBudget // The referee does not exist until the actor host is built.
 	}
-	spec, err := o.specOf(ctx, job)
+	spec, err := l.storage.specOf(ctx, job)
 	if err != nil {
 		return sum, err
 	}
@@ -109,9 +102,9 @@ func (o *Orchestrator) recompute(ctx context.Context, job string) (sum [32]byte,
 }
 
 // specOf reads a job's spec from the first event of its stream.
-func (o *Orchestrator) specOf(ctx context.Context, job string) (*eventv1.JobSpec, error) {
+func (s *storage) specOf(ctx context.Context, job string) (*eventv1.JobSpec, error) {
 	stream := actors.Address{Room: actors.JobType, ID: job}.Stream()
-	for r, err := range o.log.Read(ctx, stream, events.Span{Limit: 1}) {
+	for r, err := range s.log.Read(ctx, stream, events.Span{Limit: 1}) {
 		if err != nil {
 			return nil, err
 		}
@@ -127,12 +120,12 @@ func (o *Orchestrator) specOf(ctx context.Context, job string) (*eventv1.JobSpec
 }
 
 // settlementStatus reports the progress of settlement for the API.
-func (o *Orchestrator) settlementStatus() *operatorv1.SettlementStatus {
-	s := o.settlement.Status()
+func (l *sharedLedger) settlementStatus() *operatorv1.SettlementStatus {
+	s := l.settlement.Status()
 	out := &operatorv1.SettlementStatus{
-		Position: uint64(s.Position), LogHead: uint64(max(o.knownHead(), s.Position)), Paid: s.Paid, Refused: s.Refused, Unpaid: s.Unpaid,
+		Position: uint64(s.Position), LogHead: uint64(max(l.views.knownHead(), s.Position)), Paid: s.Paid, Refused: s.Refused, Unpaid: s.Unpaid,
 		Open: count(s.Open), Waiting: count(s.Waiting), Sent: count(s.Sent), Doubts: count(s.Doubts), Held: count(s.Held), Forfeited: s.Forfeited,
-		Passed: s.Passed, Anchored: s.Anchored, Trouble: settlementTrouble(s), LagSeconds: o.lag(o.settlement.Name()).Seconds(),
+		Passed: s.Passed, Anchored: s.Anchored, Trouble: settlementTrouble(s), LagSeconds: l.views.lag(l.settlement.Name()).Seconds(),
 	}
 	if s.Unanchored != nil {
 		out.Unanchored = s.Unanchored.Error()
@@ -161,8 +154,8 @@ func settlementTrouble(s settlement.Status) string {
 
 // knownHead returns the highest log position that any projection has seen. It does not query the
 // log.
-func (o *Orchestrator) knownHead() (head events.Position) {
-	for _, s := range o.runner.Status() {
+func (v *views) knownHead() (head events.Position) {
+	for _, s := range v.runner.Status() {
 		head = max(head, s.Head, s.Position)
 	}
 	return head

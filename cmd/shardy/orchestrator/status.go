@@ -26,7 +26,7 @@ var ErrOutside = errors.New("this process is not currently a member of its clust
 
 // status returns the part of the API's status response that comes from this process's state.
 func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusResponse, error) {
-	head, err := o.log.Head(ctx)
+	head, err := o.storage.log.Head(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -34,29 +34,29 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 	if err != nil {
 		return nil, err
 	}
-	counts, gw := o.open.Counts(), o.gateway.Stats()
-	if o.lean() {
+	counts, gw := o.views.open.Counts(), o.gateway.Stats()
+	if o.cfg.lean() {
 		return nil, operator.ErrNoFullNode
 	}
-	letters, err := o.openDeadLetters(ctx)
+	letters, err := o.views.openDeadLetters(ctx)
 	if err != nil {
 		return nil, err
 	}
 	res := &operatorv1.GetStatusResponse{
-		Version: o.cfg.Version, Node: o.cfg.Node, ServerKey: o.key.Public().(ed25519.PublicKey), Head: uint64(head),
+		Version: o.cfg.Version, Node: o.cfg.Node, ServerKey: o.storage.key.Public().(ed25519.PublicKey), Head: uint64(head),
 		OpenJobs: uint64(counts.OpenJobs), DeadLetters: uint64(letters),
 		WaitingSlots: uint64(stats.Dispatch.WaitingSlots), InFlight: uint64(stats.Dispatch.InFlight),
 		StartedUs: o.started.UnixMicro(), Recovering: stats.Recovering > 0, Draining: o.draining.Load(),
-		LagSeconds: o.lag(o.open.Name(), o.model.Name()).Seconds(), Restored: o.restoredText(),
+		LagSeconds: o.views.lag(o.views.open.Name(), o.views.model.Name()).Seconds(), Restored: o.storage.restoredText(),
 	}
-	if at := o.open.Position(); head > at {
+	if at := o.views.open.Position(); head > at {
 		res.Lag = uint64(head - at)
 	}
-	if err := o.disk.Err(); err != nil {
+	if err := o.storage.disk.Err(); err != nil {
 		res.DiskFull = err.Error()
 	}
-	if o.tree != nil {
-		if err := o.tree.Err(); err != nil {
+	if o.views.tree != nil {
+		if err := o.views.tree.Err(); err != nil {
 			res.CheckpointError = strings.ToValidUTF8(err.Error(), "?") // It can contain a path.
 		}
 	}
@@ -74,7 +74,7 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 		{Name: "entities", Value: uint64(stats.Entities)},
 		{Name: "deadlines", Value: uint64(stats.Deadlines)},
 		{Name: "events_appended", Value: uint64(stats.Events)},
-		{Name: "log_slow_commits", Value: o.slowCommits()},
+		{Name: "log_slow_commits", Value: o.storage.slowCommits()},
 		{Name: "late_writes_refused", Value: uint64(stats.Fenced)},
 		{Name: "conflicts", Value: uint64(stats.Conflicts)},
 		{Name: "entity_failures", Value: uint64(stats.Panics)},
@@ -99,8 +99,8 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 }
 
 // lag returns the largest lag of the named projections.
-func (o *Orchestrator) lag(names ...string) (lag time.Duration) {
-	for _, s := range o.runner.Status() {
+func (v *views) lag(names ...string) (lag time.Duration) {
+	for _, s := range v.runner.Status() {
 		if slices.Contains(names, s.Name) {
 			lag = max(lag, s.Lag)
 		}
@@ -117,7 +117,7 @@ func (o *Orchestrator) logUnavailable(stats host.Stats) bool {
 
 // ready returns nil if the process can serve requests, and the reason otherwise.
 func (o *Orchestrator) ready(ctx context.Context) error {
-	if err := o.monitor.Err(); err != nil {
+	if err := o.storage.monitor.Err(); err != nil {
 		return err
 	}
 	stats, err := o.host.Stats(ctx)
@@ -137,5 +137,5 @@ func (o *Orchestrator) hostReady(stats host.Stats) error {
 	case o.cluster != nil && (o.draining.Load() || !o.member.Has()):
 		return ErrOutside
 	}
-	return o.disk.Err()
+	return o.storage.disk.Err()
 }

@@ -16,13 +16,13 @@ import (
 )
 
 // openUsage opens the projection of the tenants' usage, and prepares the quotas except for their runner.
-func (o *Orchestrator) openUsage(ctx context.Context, _ events.Position) (projections.Projection, error) {
-	usage, err := tenants.OpenUsage(ctx, o.inDataDir(deployment.UsageFile), o.log, o.cfg.Logger)
+func (v *views) openUsage(ctx context.Context, _ events.Position) (projections.Projection, error) {
+	usage, err := tenants.OpenUsage(ctx, v.cfg.inDataDir(deployment.UsageFile), v.storage.log, v.cfg.Logger)
 	if err != nil {
 		return nil, fmt.Errorf("usage: %w", err)
 	}
-	o.onClose(usage.Save)
-	o.quotas = &tenants.Quotas{Settings: o.tenants, Usage: usage, Log: o.log, Storage: o.holdings, DiskFull: o.disk.Err}
+	v.closers.add(usage.Save)
+	v.quotas = &tenants.Quotas{Settings: v.tenants, Usage: usage, Log: v.storage.log, Storage: v.holdings, DiskFull: v.storage.disk.Err}
 	return usage, nil
 }
 
@@ -57,8 +57,8 @@ const maxMeteredTenants = 200
 
 // tenantMetrics returns the metrics of the tenants that have a quota and then of those with the most jobs, up to
 // maxMeteredTenants. Stored bytes are reported only with their quota, because measuring them builds an index of the log.
-func (o *Orchestrator) tenantMetrics(ctx context.Context) []metrics.Figure {
-	all, refusals := o.quotas.Usage.All(), o.quotas.Refusals()
+func (v *views) tenantMetrics(ctx context.Context) []metrics.Figure {
+	all, refusals := v.quotas.Usage.All(), v.quotas.Refusals()
 	rank := func(s tenants.Status) int {
 		return int(min(s.Settings.MaxStoredBytes|s.Settings.MaxOpenJobs|s.Settings.MaxFuelPerDay, 1))
 	}
@@ -68,12 +68,12 @@ func (o *Orchestrator) tenantMetrics(ctx context.Context) []metrics.Figure {
 	metered := all[:min(len(all), maxMeteredTenants)]
 	figures := []metrics.Figure{
 		gauge("tenants_omitted", "Tenants that have no metrics of their own, because there are more than 200.", float64(len(all)-len(metered))),
-		gauge("tenants_suspended", "Tenants whose open jobs do not start, because of their quota of fuel or stored bytes.", float64(o.quotas.Suspended())),
+		gauge("tenants_suspended", "Tenants whose open jobs do not start, because of their quota of fuel or stored bytes.", float64(v.quotas.Suspended())),
 	}
 	for _, s := range metered {
 		own := tenantFigures(s, refusals[s.Name])
 		if s.Settings.MaxStoredBytes > 0 {
-			if stored, err := o.quotas.Storage.StoredBytes(ctx, s.Name); err == nil {
+			if stored, err := v.quotas.Storage.StoredBytes(ctx, s.Name); err == nil {
 				own = append(own, metrics.Figure{
 					Name: "tenant_stored_bytes", Help: "Size of the distinct content that a tenant holds, if it has a quota for that.", Label: "tenant", Value: float64(stored),
 				})
