@@ -24,10 +24,11 @@ import (
 	"math"
 
 	"github.com/shardy-network/orchestrator/actors/deletion"
+	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/events/x/saved"
 	"github.com/shardy-network/orchestrator/projections"
-	"github.com/shardy-network/orchestrator/projections/x/catchup"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -57,7 +58,7 @@ type Index struct {
 	store Blobs
 	table *saved.Table
 
-	progress catchup.Progress // guarded by the table
+	scanner logread.Scanner // guarded by the table
 }
 
 // New returns an index that is kept in memory. It does not read the log, and need not be closed.
@@ -67,7 +68,8 @@ func New(log Log, store Blobs) *Index { return NewSaved("", log, store, slog.Def
 // damaged or does not match the log is rebuilt, which is reported to the logger.
 func NewSaved(dir string, log Log, store Blobs, logger *slog.Logger) *Index {
 	table := saved.NewTable(saved.Config{Path: dir, Format: format, Log: log, Logger: logger})
-	return &Index{log: log, store: store, table: table, progress: catchup.Progress{Logger: logger, For: "holdings"}}
+	scanner := logread.Scanner{Log: log, Owns: rooms.Owns, Logger: logger, For: "holdings"}
+	return &Index{log: log, store: store, table: table, scanner: scanner}
 }
 
 // Close saves the index. Later questions fail with events.ErrClosed.
@@ -105,19 +107,10 @@ func (x *Index) view(ctx context.Context, answer func(state)) error {
 
 // catchUp applies the log at least up to head.
 func (x *Index) catchUp(ctx context.Context, tx *saved.Tx, head events.Position) error {
-	if tx.Position >= head {
-		return nil
+	apply := func(r events.Record) error { return x.apply(ctx, tx, &r) }
+	if err := x.scanner.Scan(ctx, tx.Position, head, indexed, apply); err != nil {
+		return err
 	}
-	for r, err := range projections.OwnRecords(x.log.ReadAll(ctx, tx.Position, indexed)) {
-		if err == nil {
-			x.progress.Count(&r, head)
-			err = x.apply(ctx, tx, &r)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	x.progress.Done()
 	tx.Position = max(tx.Position, head)
 	return nil
 }

@@ -6,8 +6,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/holdings"
 	"github.com/shardy-network/orchestrator/projections/metrics"
@@ -16,7 +18,6 @@ import (
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	"github.com/shardy-network/orchestrator/projections/traces"
 	"github.com/shardy-network/orchestrator/projections/transparency"
-	"github.com/shardy-network/orchestrator/projections/x/catchup"
 )
 
 // views holds the projections of the log that the process queries, and the runner that keeps them
@@ -76,7 +77,8 @@ func (o *Orchestrator) buildProjections(ctx context.Context) error {
 	if len(o.cfg.Tokens) > 0 {
 		all = append(all, holdings)
 	}
-	if err := catchup.Read(ctx, log, head, o.cfg.Logger, o.views.open, o.views.sharingFirstRead(retention, holdings)...); err != nil {
+	scanner := logread.Scanner{Log: log, Owns: rooms.Owns, Logger: o.cfg.Logger, For: "startup"}
+	if err := scanner.CatchUp(ctx, head, o.views.open, o.views.sharingFirstRead(retention, holdings)...); err != nil {
 		return fmt.Errorf("read the log: %w", err)
 	}
 	return o.views.start(log, all, retention)
@@ -84,11 +86,11 @@ func (o *Orchestrator) buildProjections(ctx context.Context) error {
 
 // sharingFirstRead returns the projections that receive the events which startup reads for the open work. A local
 // log is cheap to read again, so startup does not wait for them there.
-func (v *views) sharingFirstRead(retention, holdings catchup.Projection) []catchup.Projection {
+func (v *views) sharingFirstRead(retention, holdings logread.Projection) []logread.Projection {
 	if v.cfg.LogURL == "" {
 		return nil
 	}
-	sharing := []catchup.Projection{retention, holdings, v.quotas.Usage}
+	sharing := []logread.Projection{retention, holdings, v.quotas.Usage}
 	if !v.cfg.lean() {
 		sharing = append(sharing, v.model, v.tree)
 	}

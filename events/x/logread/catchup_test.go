@@ -1,4 +1,4 @@
-package catchup
+package logread
 
 import (
 	"context"
@@ -55,7 +55,57 @@ func (flakyLog) ReadAll(_ context.Context, after events.Position, _ events.Filte
 	}
 }
 
-func TestReadLeavesNoGapAndReportsProgress(t *testing.T) {
+func (l flakyLog) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
+	return func(yield func(events.Tick, error) bool) {
+		for r, err := range l.ReadAll(ctx, after, f) {
+			if !yield(events.Tick{Event: &r, Pos: r.Pos}, err) {
+				return
+			}
+		}
+	}
+}
+
+func owns(stream string) bool { return stream != "orders" }
+
+func TestScanSkipsForeignStreamsAndReturnsAnOutage(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		s := Scanner{Log: flakyLog{}, Owns: owns, Logger: slog.New(slog.DiscardHandler)}
+		var seen []events.Position
+		err := s.Scan(t.Context(), 3, 9, events.Filter{}, func(r events.Record) error {
+			seen = append(seen, r.Pos)
+			return nil
+		})
+		if fmt.Sprint(seen) != "[5]" || !errors.Is(err, events.ErrUnavailable) {
+			t.Errorf("the scan applied %v and returned %v, want [5] and the outage", seen, err)
+		}
+	})
+}
+
+func TestFollowerContinuesAfterFailures(t *testing.T) {
+	for want, resume := range map[string]func(error) (events.Position, bool){
+		"[3 4 5 6 7]": nil,
+		"[3 4 1 2 1]": func(error) (events.Position, bool) { return 0, true },
+		"[3 4]":       func(error) (events.Position, bool) { return 0, false },
+	} {
+		bubbletest.Run(t, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			var seen []events.Position
+			handle := func(tick events.Tick) {
+				seen = append(seen, tick.Pos)
+				if len(seen) == 5 {
+					cancel()
+				}
+			}
+			Follower{Log: flakyLog{}, Pause: time.Second, Handle: handle, Resume: resume}.Run(ctx, 2)
+			if got := fmt.Sprint(seen); got != want {
+				t.Errorf("the follower handled %s, want %s", got, want)
+			}
+		})
+	}
+}
+
+func TestCatchUpLeavesNoGapAndReportsProgress(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		needed := &recorder{at: 1}
 		ahead := &recorder{at: 5}
@@ -63,7 +113,8 @@ func TestReadLeavesNoGapAndReportsProgress(t *testing.T) {
 		failing := &recorder{at: 1, err: errors.New("disk full")}
 		var out strings.Builder
 		logger := slog.New(slog.NewTextHandler(&out, nil))
-		if err := Read(t.Context(), flakyLog{}, 7, logger, needed, ahead, behind, failing); err != nil {
+		s := Scanner{Log: flakyLog{}, Owns: owns, Logger: logger}
+		if err := s.CatchUp(t.Context(), 7, needed, ahead, behind, failing); err != nil {
 			t.Fatal(err)
 		}
 		got := fmt.Sprint(needed.seen, ahead.seen, behind.seen, failing.seen)
