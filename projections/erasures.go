@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -28,20 +29,16 @@ type Erasures map[[32]byte]*eventv1.ContentDeleted
 //
 // It costs one read in a log without deletions, and otherwise a scan from the first deletion on.
 func ReadErasures(ctx context.Context, log Reader, blobs BlobReader) (Erasures, error) {
-	for first, err := range log.Read(ctx, deletion.Address(1).Stream(), events.Span{Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
-		erased := Erasures{}
-		if err == nil {
-			err = erased.scan(ctx, log, blobs, first)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("find deleted content: %w", err)
-		}
-		return erased, nil
+	first, found, err := logread.Optional(log, deletion.Address(1).Stream()).First(ctx)
+	var erased Erasures
+	if found {
+		erased = Erasures{}
+		err = erased.scan(ctx, log, blobs, first)
 	}
-	return nil, nil
+	if err != nil {
+		return nil, fmt.Errorf("find deleted content: %w", err)
+	}
+	return erased, nil
 }
 
 func (e Erasures) scan(ctx context.Context, log Reader, blobs BlobReader, first events.Record) error {

@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/fanout"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // These constants limit the records that a feed retains for subscriptions that have not read them
@@ -20,11 +21,8 @@ const (
 	feedBytes   = 16 << 20
 )
 
-var (
-	// errEvicted means that the feed no longer holds the next record of a subscription.
-	errEvicted   = errors.New("projection fell too far behind the shared feed")
-	errTailEnded = errors.New("log tail ended without an error")
-)
+// errEvicted means that the feed no longer holds the next record of a subscription.
+var errEvicted = errors.New("projection fell too far behind the shared feed")
 
 // feed reads the log once for all projections that are near its end, so that each record is read
 // and decoded only once. A projection that has not caught up yet, or that falls so far behind that
@@ -100,22 +98,13 @@ func (f *feed) loop(ctx context.Context) {
 
 // follow publishes the log's records until an error occurs.
 func (f *feed) follow(ctx context.Context, after events.Position) error {
-	for tick, err := range f.log.Tail(ctx, after, events.Filter{}) {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if err != nil {
-			return err
-		}
+	return logread.Tail(ctx, f.log, after, events.Filter{}, func(tick events.Tick) error {
 		if r := tick.Event; r != nil {
 			r.Shared = f.facts.factOf(r)
 		}
 		f.put(tick)
-	}
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	return errTailEnded
+		return nil
+	})
 }
 
 // abort cancels the feed's call of Log.Tail with err. The next subscription starts a new call.

@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // projectionRun is the state of one running projection.
@@ -119,23 +120,15 @@ func (r *projectionRun) startTail(ctx context.Context, stop context.CancelCauseF
 	at := r.p.Position()
 	b = newBuffer(r.opts.MaxBatch, r.opts.MaxBatchBytes, at)
 	wg.Go(func() {
-		for tick, err := range r.log.Tail(ctx, at, r.p.Filter()) {
+		err := logread.Tail(ctx, r.log, at, r.p.Filter(), func(tick events.Tick) error {
 			if tick.Event != nil && r.opts.OwnStreams && !rooms.Owns(tick.Event.Stream) {
 				tick.Event = nil
 			}
-			if err == nil {
-				err = b.put(ctx, tick)
-			}
-			if ctx.Err() != nil {
-				return
-			}
-			if err != nil {
-				stop(err)
-				return
-			}
-		}
+			return b.put(ctx, tick)
+		})
+		// The tail is also ended when the projection switches to the shared feed, which is not a failure.
 		if ctx.Err() == nil {
-			stop(errTailEnded)
+			stop(err)
 		}
 	})
 	return b, end

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/kurrent"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -84,14 +85,13 @@ func (d *deployment) tail(ctx context.Context, handle func(events.Record, time.T
 	}
 	go func() {
 		defer log.Close()
-		for tick, err := range log.Tail(ctx, head, events.Filter{Streams: []string{actors.JobType + "-", actors.AssignmentType + "-"}}) {
-			if err != nil {
-				return
-			}
+		filter := events.Filter{Streams: []string{actors.JobType + "-", actors.AssignmentType + "-"}}
+		_ = logread.Tail(ctx, log, head, filter, func(tick events.Tick) error { // A tail always ends with an error.
 			if tick.Event != nil {
 				handle(*tick.Event, time.Now())
 			}
-		}
+			return nil
+		})
 	}()
 	return nil
 }

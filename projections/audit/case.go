@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -38,17 +39,15 @@ func Collect(ctx context.Context, log Streams, job string) (*Case, error) {
 	var all []events.Record
 	var runs []slotRun
 	slots := 0
-	for r, err := range log.Read(ctx, actors.JobAddress(job).Stream(), events.Span{}) {
+	for e, err := range logread.Required(log, actors.JobAddress(job).Stream()).Entries(ctx, events.Span{}) {
 		if err != nil {
 			return nil, fmt.Errorf("job %s: %w", job, err)
 		}
-		if f, err := events.Decode(r); err == nil {
-			if run := openedSlots(f); run.count > 0 {
-				runs = append(runs, run)
-				slots += int(run.count)
-			}
+		if run := openedSlots(e.Fact); run.count > 0 {
+			runs = append(runs, run)
+			slots += int(run.count)
 		}
-		if all = append(all, r); len(all) > MaxCaseRecords || slots > MaxCaseSlots {
+		if all = append(all, e.Record); len(all) > MaxCaseRecords || slots > MaxCaseSlots {
 			return nil, fmt.Errorf("job %s: %w", job, ErrTooLarge)
 		}
 	}
@@ -120,10 +119,7 @@ func openedSlots(f events.Fact) slotRun {
 // collectSlot appends a slot's records to all. A slot that is waiting for its first worker has
 // none.
 func collectSlot(ctx context.Context, log Streams, job string, slot uint32, all []events.Record) ([]events.Record, error) {
-	for r, err := range log.Read(ctx, actors.SlotAddress(job, slot).Stream(), events.Span{}) {
-		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-			return all, nil
-		}
+	for r, err := range logread.Deletable(log, actors.SlotAddress(job, slot).Stream()).Records(ctx, events.Span{}) {
 		if err != nil {
 			return nil, fmt.Errorf("slot %d of job %s: %w", slot, job, err)
 		}

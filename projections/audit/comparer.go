@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -95,10 +96,7 @@ func (t *policyComparer) finish(ctx context.Context) error {
 	}
 	for _, id := range slices.Sorted(maps.Keys(t.evicted)) {
 		l := newJobHistory(id)
-		for r, err := range t.log.Read(ctx, actors.JobAddress(id).Stream(), events.Span{}) {
-			if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-				break
-			}
+		for r, err := range logread.Deletable(t.log, actors.JobAddress(id).Stream()).Records(ctx, events.Span{}) {
 			if err != nil {
 				return fmt.Errorf("read job %s again: %w", id, err)
 			}

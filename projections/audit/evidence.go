@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -183,19 +183,12 @@ func (x *evidenceVerifier) loadAttempt(ctx context.Context, e *jobEvidence, job 
 // record that cannot be decoded.
 func (x *evidenceVerifier) readFacts(ctx context.Context, name string, limit uint64) func(func(events.Fact, error) bool) {
 	return func(yield func(events.Fact, error) bool) {
-		for r, err := range x.log.Read(ctx, name, events.Span{Limit: int(limit)}) {
-			if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-				return
-			}
+		for e, err := range logread.Deletable(x.log, name).Entries(ctx, events.Span{Limit: int(limit)}) {
 			if err != nil {
 				yield(nil, fmt.Errorf("read %s: %w", name, err))
 				return
 			}
-			f, err := events.Decode(r)
-			if err != nil {
-				return
-			}
-			if !yield(f, nil) {
+			if e.Fact == nil || !yield(e.Fact, nil) {
 				return
 			}
 		}

@@ -2,12 +2,12 @@ package audit
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/pool"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -63,16 +63,12 @@ func (h *poolHistory) covers(worker []byte, at events.Position, atUs int64) bool
 // read adds the rest of the pool's stream.
 func (h *poolHistory) read(ctx context.Context, log Streams, name string) error {
 	stream := pool.Address(name).Stream()
-	for r, err := range log.Read(ctx, stream, events.Span{From: h.next}) {
-		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-			break
-		}
+	for r, err := range logread.Deletable(log, stream).Entries(ctx, events.Span{From: h.next}) {
 		if err != nil {
 			return fmt.Errorf("read %s: %w", stream, err)
 		}
 		h.next = r.Rev + 1
-		fact, _ := events.Decode(r) // The first pass has reported a malformed one.
-		switch f := fact.(type) {
+		switch f := r.Fact.(type) { // The first pass has reported a malformed record.
 		case *eventv1.PoolWorkerEnrolled:
 			endMemberships(h.byWorker[string(f.Worker)], r.Pos, f.AtUs)
 			m := &membership{from: r.Pos}

@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -77,7 +78,7 @@ func ExplainPipeline(ctx context.Context, log Streams, id string) (*PipelineStor
 	replayer := newReplayer(log, opts)
 	x := newEvidenceVerifier(log, opts)
 	v := newSampleVerifier(x, id)
-	for r, err := range log.Read(ctx, actors.PipelineAddress(id).Stream(), events.Span{}) {
+	for r, err := range logread.Required(log, actors.PipelineAddress(id).Stream()).Records(ctx, events.Span{}) {
 		if err == nil {
 			err = errors.Join(replayer.process(ctx, &r), x.process(ctx, &r), v.process(ctx, &r))
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -135,15 +136,11 @@ func (j *replayer) openStream(ctx context.Context, r *events.Record) (*streamSta
 // reload rebuilds the state of a closed stream from its records.
 func (j *replayer) reload(ctx context.Context, name string, s *streamState) error {
 	var n uint64
-	for r, err := range j.log.Read(ctx, name, events.Span{Limit: int(s.next)}) {
-		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-			break
-		}
+	for e, err := range logread.Deletable(j.log, name).Entries(ctx, events.Span{Limit: int(s.next)}) {
 		if err != nil {
 			return fmt.Errorf("read %s again: %w", name, err)
 		}
-		f, err := events.Decode(r)
-		if err != nil || evolve(s.entity, f) != nil {
+		if e.Fact == nil || evolve(s.entity, e.Fact) != nil {
 			break
 		}
 		n++

@@ -3,7 +3,6 @@ package audit
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -46,10 +46,7 @@ func verifySamples(ctx context.Context, log Streams, opts Options, report *Repor
 	x := newEvidenceVerifier(log, opts)
 	for i, id := range opts.sampled.ids {
 		v := newSampleVerifier(x, id)
-		for r, err := range log.Read(ctx, actors.PipelineAddress(id).Stream(), events.Span{}) {
-			if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-				break
-			}
+		for r, err := range logread.Deletable(log, actors.PipelineAddress(id).Stream()).Records(ctx, events.Span{}) {
 			if err == nil {
 				err = v.process(ctx, &r)
 			}
@@ -225,15 +222,15 @@ func (v *sampleVerifier) readJob(ctx context.Context, id string, upTo events.Pos
 	if events.CheckEntityID(id) != nil {
 		return job, nil
 	}
-	for r, err := range v.x.log.Read(ctx, jobPrefix+id, events.Span{Limit: MaxCaseRecords}) {
-		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) || r.Pos > upTo {
-			break
-		}
+	for e, err := range logread.Deletable(v.x.log, jobPrefix+id).Entries(ctx, events.Span{Limit: MaxCaseRecords}) {
 		if err != nil {
 			return nil, fmt.Errorf("read job %s: %w", id, err)
 		}
-		if fact, err := events.Decode(r); err == nil {
-			job.apply(fact)
+		if e.Pos > upTo {
+			break
+		}
+		if e.Fact != nil {
+			job.apply(e.Fact)
 		}
 	}
 	return job, nil

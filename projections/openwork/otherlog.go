@@ -4,11 +4,11 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
-	"errors"
 	"hash/crc32"
 	"os"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/events/x/saved"
 	"github.com/shardy-network/orchestrator/projections"
 )
@@ -25,13 +25,11 @@ func OfOtherLog(ctx context.Context, path string, log projections.StreamReader) 
 	if last.Stream == "" {
 		return false, nil
 	}
-	for r, err := range log.Read(ctx, last.Stream, events.Span{From: last.Rev, Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
-		return err == nil && r.ID != last.ID, err
+	r, found, err := logread.Optional(log, last.Stream).At(ctx, last.Rev)
+	if err != nil {
+		return false, err
 	}
-	return true, nil
+	return !found || r.ID != last.ID, nil
 }
 
 // lastEventOfEarlierFormat returns the last event of a checkpoint of an earlier release, without its checksum, or the

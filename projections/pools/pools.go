@@ -21,6 +21,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pool"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -131,21 +132,14 @@ func (d *Directory) read(ctx context.Context, id string) (err error) {
 		}
 	}()
 	stream := actors.Address{Room: actors.PoolType, ID: id}.Stream()
-	for r, err := range d.log.Read(ctx, stream, events.Span{From: from}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
-		var fact events.Fact
+	for e, err := range logread.Optional(d.log, stream).Facts(ctx, events.Span{From: from}) {
 		if err == nil {
-			fact, err = events.Decode(r)
-		}
-		if err == nil {
-			err = d.apply(id, r.Rev, fact)
+			err = d.apply(id, e.Rev, e.Fact)
 		}
 		if err != nil {
 			return fmt.Errorf("read %s: %w", stream, err)
 		}
-		switch fact.(type) {
+		switch e.Fact.(type) {
 		case *eventv1.PoolChanged, *eventv1.PoolInvitationRevoked, *eventv1.PoolWorkerRemoved:
 			changed = true
 		}

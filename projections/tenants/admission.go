@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/shardy-network/orchestrator/actors/tenant"
-	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -198,11 +198,5 @@ func (q *Quotas) exists(ctx context.Context, stream string) (bool, error) {
 	if stream == "" {
 		return false, nil
 	}
-	for _, err := range q.Log.Read(ctx, stream, events.Span{Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
-		return err == nil, err
-	}
-	return false, nil
+	return logread.Optional(q.Log, stream).Exists(ctx)
 }

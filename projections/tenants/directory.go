@@ -3,7 +3,6 @@ package tenants
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/tenant"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -85,24 +85,15 @@ func (d *Directory) Latest(ctx context.Context, name string) (*eventv1.TenantCha
 }
 
 func (d *Directory) read(ctx context.Context, name string) (*eventv1.TenantChanged, error) {
-	for r, err := range d.log.Read(ctx, tenant.Address(name).Stream(), events.Span{Back: true, Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
-		if err != nil {
-			return nil, err
-		}
-		fact, err := events.Decode(r)
-		if err != nil {
-			return nil, err
-		}
-		changed, ok := fact.(*eventv1.TenantChanged)
-		if !ok {
-			return nil, fmt.Errorf("%w: %s in the stream of a tenant", events.ErrMalformed, r.Type)
-		}
-		return changed, nil
+	last, err := logread.Optional(d.log, tenant.Address(name).Stream()).LastFact(ctx)
+	if last.Fact == nil {
+		return nil, err
 	}
-	return nil, nil
+	changed, ok := last.Fact.(*eventv1.TenantChanged)
+	if !ok {
+		return nil, fmt.Errorf("%w: %s in the stream of a tenant", events.ErrMalformed, last.Type)
+	}
+	return changed, nil
 }
 
 // Invalidate discards the cached settings of a tenant. It MUST be called for each change that this process writes,

@@ -2,7 +2,6 @@ package tenants
 
 import (
 	"context"
-	"errors"
 	"log/slog"
 	"maps"
 	"math"
@@ -16,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/tenant"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/events/x/saved"
 	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -235,18 +235,9 @@ func (u *Usage) lookUp(ctx context.Context, batch []events.Record, facts []event
 
 // readSpec returns the spec of the job with the given stream, or nil if there is no such job.
 func readSpec(ctx context.Context, log projections.StreamReader, stream string) (*eventv1.JobSpec, error) {
-	for r, err := range log.Read(ctx, stream, events.Span{Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-			break
-		}
-		if err != nil {
-			return nil, err
-		}
-		fact, err := events.Decode(r)
-		submitted, _ := fact.(*eventv1.JobSubmitted)
-		return submitted.GetSpec(), err
-	}
-	return nil, nil
+	first, err := logread.Deletable(log, stream).FirstFact(ctx)
+	submitted, _ := first.Fact.(*eventv1.JobSubmitted)
+	return submitted.GetSpec(), err
 }
 
 func (u *Usage) apply(id string, fact events.Fact, ended endedJob) {

@@ -3,7 +3,6 @@ package transparency
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -11,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -107,10 +107,8 @@ func byEarlierRelease(r *events.Record) bool {
 
 // readOrigin returns a watch for the start of the log that knows the events of originStream.
 func readOrigin(ctx context.Context, log Log) (w originWatch, _ error) {
-	for r, err := range log.Read(ctx, originStream, events.Span{}) {
+	for r, err := range logread.Optional(log, originStream).Records(ctx, events.Span{}) {
 		switch {
-		case errors.Is(err, events.ErrNotFound):
-			return w, nil
 		case err != nil:
 			return w, fmt.Errorf("read %s: %w", originStream, err)
 		case r.Type == typeOriginChanged:

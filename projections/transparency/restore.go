@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -78,15 +79,12 @@ func (r Restore) when() string { return fmt.Sprintf("at %s by %s", r.At.Format(t
 // server has not signed, because otherwise whoever can write to the log could make the tree start again.
 // If server is nil, signatures are not checked.
 func Restores(ctx context.Context, log Log, server ed25519.PublicKey) (all []Restore, unsigned int, _ error) {
-	for r, err := range log.Read(ctx, actors.RestoresAddress.Stream(), events.Span{}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
+	for e, err := range logread.Optional(log, actors.RestoresAddress.Stream()).Entries(ctx, events.Span{}) {
 		if err != nil {
 			return nil, 0, fmt.Errorf("read the restores of the log: %w", err)
 		}
-		fact, _ := events.Decode(r) // A malformed record counts as unsigned.
-		if f, ok := fact.(*eventv1.DeploymentRestored); ok {
+		// A malformed record has no fact, and counts as unsigned.
+		if f, ok := e.Fact.(*eventv1.DeploymentRestored); ok {
 			if restore, err := OpenRestore(f, server); err == nil {
 				all = append(all, restore)
 				continue

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/mod/sumdb/tlog"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // Latest returns the latest published checkpoint as a signed note, or ErrNone.
@@ -188,18 +189,16 @@ func (t *Tree) find(ctx context.Context, stream string, rev uint64) (events.Reco
 	if err := events.CheckStream(stream); err != nil {
 		return events.Record{}, err
 	}
-	for r, err := range t.log.Read(ctx, stream, events.Span{From: rev, Limit: 1}) {
-		if err != nil {
-			return events.Record{}, err
-		}
-		if r.Rev == rev && r.Pos == 0 {
-			return t.findInAll(ctx, stream, rev)
-		}
-		if r.Rev == rev {
-			return r, nil
-		}
+	r, found, err := logread.Required(t.log, stream).At(ctx, rev)
+	switch {
+	case err != nil:
+		return events.Record{}, err
+	case !found:
+		return events.Record{}, fmt.Errorf("%w: %s revision %d", ErrNotLeaf, stream, rev)
+	case r.Pos == 0:
+		return t.findInAll(ctx, stream, rev)
 	}
-	return events.Record{}, fmt.Errorf("%w: %s revision %d", ErrNotLeaf, stream, rev)
+	return r, nil
 }
 
 // findInAll finds a record by reading the whole log. Old EventStoreDB servers report positions only

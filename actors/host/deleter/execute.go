@@ -17,7 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
-	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections/holdings"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -142,18 +142,9 @@ func (d *Deleter) members(ctx context.Context) ([]string, error) {
 	if !d.cfg.Clustered {
 		return names, nil
 	}
-	var s cluster.State
-	for r, err := range d.gate.log.Read(ctx, cluster.Address.Stream(), events.Span{}) {
-		var fact events.Fact
-		if err == nil {
-			fact, err = events.Decode(r)
-		}
-		if err == nil {
-			s, err = cluster.Evolve(s, fact)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("list the members: %w", err)
-		}
+	s, err := logread.Fold(ctx, logread.Required(d.gate.log, cluster.Address.Stream()), cluster.State{}, cluster.Evolve)
+	if err != nil {
+		return nil, fmt.Errorf("list the members: %w", err)
 	}
 	for _, m := range s.Members {
 		names = append(names, m.Node)
@@ -175,9 +166,9 @@ func (d *Deleter) checkAcknowledged(ctx context.Context, s *deletion.State) erro
 		err = errors.Join(err, check(node))
 	}
 	for shard := 0; d.cfg.Clustered && shard < host.DefaultShards && err == nil; shard++ {
-		var fact events.Fact
-		_, fact, err = readEnd(ctx, d.gate.log, actors.Address{Room: actors.ShardType, ID: strconv.Itoa(shard)}, true)
-		if taken, ok := fact.(*eventv1.ShardTaken); ok {
+		var last logread.Entry
+		last, err = d.stream(actors.Address{Room: actors.ShardType, ID: strconv.Itoa(shard)}).LastFact(ctx)
+		if taken, ok := last.Fact.(*eventv1.ShardTaken); ok {
 			err = check(taken.Node)
 		}
 	}

@@ -2,7 +2,6 @@ package deleter
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -12,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/holdings"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -51,9 +51,9 @@ func OpenGate(ctx context.Context, log holdings.Log, store *blobs.Store, forget 
 	}
 	g.leave = g.passed.Done
 	old, err := search(0, func(number uint64) (bool, error) {
-		r, fact, err := readEnd(ctx, log, deletion.Address(number), true)
-		_, finished := fact.(*eventv1.DeletionFinished)
-		return finished && time.Since(r.Time) > erasedMemory, err
+		last, err := logread.Optional(log, deletion.Address(number).Stream()).LastFact(ctx)
+		_, finished := last.Fact.(*eventv1.DeletionFinished)
+		return finished && time.Since(last.Time) > erasedMemory, err
 	})
 	if err == nil {
 		g.generation = old
@@ -224,37 +224,26 @@ func (g *Gate) catchUp(ctx context.Context) error {
 	}
 	for number := uint64(0); number != g.number; {
 		number = g.number
-		for r, err := range g.log.Read(ctx, deletion.Address(number).Stream(), events.Span{From: g.rev}) {
-			if errors.Is(err, events.ErrNotFound) {
-				break
-			}
-			if err == nil {
-				err = g.apply(r)
-			}
-			if err != nil {
-				return err
-			}
+		stream := logread.Optional(g.log, deletion.Address(number).Stream())
+		if err := stream.CatchUp(ctx, g.rev, g.apply); err != nil {
+			return err
 		}
 	}
 	return nil
 }
 
-func (g *Gate) apply(r events.Record) error {
-	fact, err := events.Decode(r)
+func (g *Gate) apply(e logread.Entry) error {
+	next, err := deletion.Evolve(g.current, e.Fact)
 	if err != nil {
 		return err
 	}
-	next, err := deletion.Evolve(g.current, fact)
-	if err != nil {
-		return err
-	}
-	if _, completed := fact.(*eventv1.ErasureCompleted); completed {
+	if _, completed := e.Fact.(*eventv1.ErasureCompleted); completed {
 		g.store.Forget(g.current.Sums)
 		g.forget(g.current.Sums)
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	switch f := fact.(type) {
+	switch f := e.Fact.(type) {
 	case *eventv1.ErasureAnnounced:
 		for _, sum := range f.Sha256 {
 			g.announced[[32]byte(sum)] = true
@@ -265,7 +254,7 @@ func (g *Gate) apply(r events.Record) error {
 			g.erased[sum] = time.Now().Unix()
 		}
 	}
-	g.current, g.rev = next, r.Rev+1
+	g.current, g.rev = next, e.Rev+1
 	if g.generation++; next.Phase == deletion.Finished {
 		g.moveTo(g.number + 1)
 	}

@@ -2,13 +2,12 @@ package deleter
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/projections"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -16,8 +15,8 @@ import (
 func (d *Deleter) Last(ctx context.Context) (uint64, error) {
 	number, _, _ := d.gate.snapshot()
 	return search(number-1, func(number uint64) (bool, error) {
-		_, fact, err := readEnd(ctx, d.gate.log, deletion.Address(number), false)
-		return fact != nil, err
+		first, err := d.stream(deletion.Address(number)).FirstFact(ctx)
+		return first.Fact != nil, err
 	})
 }
 
@@ -25,12 +24,13 @@ func (d *Deleter) Last(ctx context.Context) (uint64, error) {
 // The phase is Absent if there is no such deletion. If it is Finished, this process has learnt of
 // all its effects.
 func (d *Deleter) Get(ctx context.Context, id string) (deletion.State, error) {
-	s, at := deletion.State{ID: id}, actors.Address{Room: actors.DeletionType, ID: id}
-	_, first, err := readEnd(ctx, d.gate.log, at, false)
-	if first == nil {
+	s := deletion.State{ID: id}
+	stream := d.stream(actors.Address{Room: actors.DeletionType, ID: id})
+	first, err := stream.FirstFact(ctx)
+	if first.Fact == nil {
 		return s, err
 	}
-	if s, err = deletion.Evolve(s, first); err != nil {
+	if s, err = deletion.Evolve(s, first.Fact); err != nil {
 		return s, err
 	}
 	if number, _, _ := d.gate.snapshot(); s.Request.GetNumber() >= number {
@@ -44,29 +44,19 @@ func (d *Deleter) Get(ctx context.Context, id string) (deletion.State, error) {
 	case s.Request.GetNumber() > number:
 		return s, nil
 	}
-	_, last, err := readEnd(ctx, d.gate.log, at, true)
+	last, err := stream.LastFact(ctx)
 	if err != nil {
 		return s, err
 	}
-	if _, ok := last.(*eventv1.DeletionFinished); !ok {
+	if _, ok := last.Fact.(*eventv1.DeletionFinished); !ok {
 		return s, fmt.Errorf("%w: deletion %s does not end with its outcome", events.ErrMalformed, id)
 	}
-	return deletion.Evolve(s, last)
+	return deletion.Evolve(s, last.Fact)
 }
 
-// readEnd returns the first or the last fact of an entity, or nil if it has none.
-func readEnd(ctx context.Context, log projections.StreamReader, at actors.Address, last bool) (events.Record, events.Fact, error) {
-	for r, err := range log.Read(ctx, at.Stream(), events.Span{Back: last, Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
-		if err != nil {
-			return r, nil, err
-		}
-		fact, err := events.Decode(r)
-		return r, fact, err
-	}
-	return events.Record{}, nil, nil
+// stream returns the stream of an entity, which need not exist.
+func (d *Deleter) stream(of actors.Address) logread.Stream {
+	return logread.Optional(d.gate.log, of.Stream())
 }
 
 // search returns the greatest number for which holds is true. It must be true up to some number

@@ -39,11 +39,11 @@ func (d *Deleter) retentionDue(t *retentionTimer) bool {
 func (d *Deleter) periodOf(ctx context.Context, name string) (time.Duration, error) {
 	var settings [2]*eventv1.TenantSettings
 	for i, name := range []string{name, tenant.Defaults} {
-		_, fact, err := readEnd(ctx, d.gate.log, tenant.Address(name), true)
+		last, err := d.stream(tenant.Address(name)).LastFact(ctx)
 		if err != nil {
 			return 0, err
 		}
-		f, _ := fact.(*eventv1.TenantChanged)
+		f, _ := last.Fact.(*eventv1.TenantChanged)
 		settings[i] = f.GetSettings()
 	}
 	return cmp.Or(tenant.Resolve(settings[0], settings[1]).Retention, d.cfg.Retention()), nil

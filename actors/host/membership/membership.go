@@ -25,6 +25,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -384,21 +385,12 @@ func (m *Membership) catchUp(ctx context.Context) error {
 	from := m.nextRev
 	m.mu.Unlock()
 	changed := false
-	for r, err := range m.cfg.Log.Read(ctx, cluster.Address.Stream(), events.Span{From: from}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
-		if err != nil {
-			return err
-		}
-		f, err := events.Decode(r)
-		if err != nil {
-			return err
-		}
-		if err := m.apply(f, r); err != nil {
-			return err
-		}
+	err := logread.Optional(m.cfg.Log, cluster.Address.Stream()).CatchUp(ctx, from, func(e logread.Entry) error {
 		changed = true
+		return m.apply(e.Fact, e.Record)
+	})
+	if err != nil {
+		return err
 	}
 	m.mu.Lock()
 	changed = changed && m.skew == 0

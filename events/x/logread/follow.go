@@ -16,8 +16,8 @@ type Tailer interface {
 	Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error]
 }
 
-// ErrTailEnded means that a log has ended a tail without giving a reason, which its contract forbids.
-var ErrTailEnded = errors.New("log tail ended without an error")
+// errTailEnded means that a log has ended a tail without giving a reason, which its contract forbids.
+var errTailEnded = errors.New("log tail ended without an error")
 
 // Tail passes the ticks after a position to handle, until the log or handle fails or ctx is done. It returns the
 // cause, which is never nil.
@@ -33,7 +33,7 @@ func Tail(ctx context.Context, log Tailer, after events.Position, f events.Filte
 			return err
 		}
 	}
-	return cmp.Or(context.Cause(ctx), ErrTailEnded)
+	return cmp.Or(context.Cause(ctx), errTailEnded)
 }
 
 // A Follower tails a log through its outages. Its functions are called on the goroutine of Run.

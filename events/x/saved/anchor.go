@@ -5,16 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"iter"
 	"log/slog"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
-
-// Log is the part of the event log with which saved state is compared.
-type Log interface {
-	Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error]
-}
 
 // Config describes one piece of saved state. All fields but Path are required.
 type Config struct {
@@ -22,7 +17,7 @@ type Config struct {
 	Path string
 	// Format MUST change whenever the same events would lead to other bytes, so that the state is derived again.
 	Format string
-	Log    Log
+	Log    logread.StreamReader
 	Logger *slog.Logger
 }
 
@@ -57,16 +52,15 @@ var (
 )
 
 // check returns errOtherLog unless the log has the anchor's event at its position.
-func (a Anchor) check(ctx context.Context, log Log) error {
-	for r, err := range log.Read(ctx, a.Stream, events.Span{From: a.Rev, Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-			break
-		}
-		if err != nil || AnchorOf(&r) == a {
-			return err
-		}
+func (a Anchor) check(ctx context.Context, log logread.StreamReader) error {
+	r, found, err := logread.Deletable(log, a.Stream).At(ctx, a.Rev)
+	if err != nil {
+		return err
 	}
-	return errOtherLog
+	if !found || AnchorOf(&r) != a {
+		return errOtherLog
+	}
+	return nil
 }
 
 // A header is saved with the state, as one line of JSON.

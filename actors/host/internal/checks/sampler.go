@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -146,12 +147,11 @@ func (s *sampler) learnCatches(ctx context.Context, current bool) error {
 		return nil
 	}
 	if s.caughtAfter == 0 {
-		for r, err := range cfg.Log.Read(ctx, s.pipeline.Stream(), events.Span{Limit: 1}) {
-			if err != nil {
-				return err
-			}
-			s.caughtAfter = r.Pos
+		submission, _, err := logread.Required(cfg.Log, s.pipeline.Stream()).First(ctx)
+		if err != nil {
+			return err
 		}
+		s.caughtAfter = submission.Pos
 	}
 	workers, until, err := cfg.Caught(ctx, s.caughtAfter, current)
 	if err != nil {

@@ -3,7 +3,6 @@ package checks
 import (
 	"context"
 	"encoding/hex"
-	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/allowance"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -115,18 +115,12 @@ func (s *standings) lookUp(ctx context.Context, key string) {
 // allowance.KnownAt checks since it was last contradicted or banned.
 func passedEnoughChecks(ctx context.Context, log events.Log, key string) (bool, error) {
 	checks := uint64(0)
-	for r, err := range log.Read(ctx, actors.WorkerAddress([]byte(key)).Stream(), events.Span{Back: true, Limit: maxRecordsRead}) {
-		if errors.Is(err, events.ErrNotFound) {
-			return false, nil
-		}
+	stream := logread.Optional(log, actors.WorkerAddress([]byte(key)).Stream())
+	for e, err := range stream.Facts(ctx, events.Span{Back: true, Limit: maxRecordsRead}) {
 		if err != nil {
 			return false, err
 		}
-		f, err := events.Decode(r)
-		if err != nil {
-			return false, err
-		}
-		switch f := f.(type) {
+		switch f := e.Fact.(type) {
 		case *eventv1.WorkerBanned:
 			return false, nil
 		case *eventv1.ReliabilityChanged:

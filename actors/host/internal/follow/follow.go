@@ -11,7 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // observedTypes are the event types, or prefixes of them, that observers need no matter which member wrote them.
@@ -51,24 +51,14 @@ func (f *Follower) Run(ctx context.Context, after events.Position) {
 	if f.Written != nil {
 		filter.Types = append(slices.Clone(observedTypes), typeJobSubmitted)
 	}
-	for ctx.Err() == nil {
-		for t, err := range f.Log.Tail(ctx, after, filter) {
-			if err != nil {
-				break
-			}
-			after = t.Pos
-			if t.Event != nil {
-				f.handle(*t.Event)
-			}
-		}
-		_ = ctxtime.Sleep(ctx, retryDelay) // The loop condition checks ctx.
-	}
+	logread.Follower{Log: f.Log, Filter: filter, Pause: retryDelay, Handle: f.handle}.Run(ctx, after)
 }
 
-func (f *Follower) handle(r events.Record) {
-	if !rooms.Owns(r.Stream) {
+func (f *Follower) handle(tick events.Tick) {
+	if tick.Event == nil || !rooms.Owns(tick.Event.Stream) {
 		return
 	}
+	r := *tick.Event
 	entityType, id, _ := strings.Cut(r.Stream, "-")
 	e, err := events.DecodeEnvelope(r)
 	if err != nil || e.Node == f.Node { // The observers have already been notified of the facts that this member wrote.

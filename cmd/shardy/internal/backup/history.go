@@ -2,11 +2,11 @@ package backup
 
 import (
 	"context"
-	"errors"
 	"iter"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -15,21 +15,8 @@ import (
 const maxRecorded = 100
 
 // newestFirst yields the facts of an entity backwards.
-func newestFirst(ctx context.Context, log events.Log, of actors.Address) iter.Seq2[events.Fact, error] {
-	return func(yield func(events.Fact, error) bool) {
-		for r, err := range log.Read(ctx, of.Stream(), events.Span{Back: true}) {
-			if errors.Is(err, events.ErrNotFound) {
-				return
-			}
-			var fact events.Fact
-			if err == nil {
-				fact, err = events.Decode(r)
-			}
-			if !yield(fact, err) || err != nil {
-				return
-			}
-		}
-	}
+func newestFirst(ctx context.Context, log events.Log, of actors.Address) iter.Seq2[logread.Entry, error] {
+	return logread.Optional(log, of.Stream()).Facts(ctx, events.Span{Back: true})
 }
 
 // Recorded returns the latest backups and restores that a log records.
@@ -37,11 +24,11 @@ func Recorded(ctx context.Context, log events.Log) (*operatorv1.ListBackupsRespo
 	res := new(operatorv1.ListBackupsResponse)
 	for _, of := range []actors.Address{actors.RestoresAddress, actors.BackupsAddress} {
 	stream:
-		for fact, err := range newestFirst(ctx, log, of) {
+		for e, err := range newestFirst(ctx, log, of) {
 			if err != nil {
 				return nil, err
 			}
-			switch f := fact.(type) {
+			switch f := e.Fact.(type) {
 			case *eventv1.BackupStarted:
 				if len(res.Backups) == 0 && len(res.Unfinished) < maxRecorded {
 					res.Unfinished = append(res.Unfinished, f)
@@ -63,8 +50,8 @@ func Recorded(ctx context.Context, log events.Log) (*operatorv1.ListBackupsRespo
 // LastCompleted returns the latest recorded backup to a destination, or to any if that is "". It returns nil if
 // there is none.
 func LastCompleted(ctx context.Context, log events.Log, destination string) (*eventv1.BackupCompleted, error) {
-	for fact, err := range newestFirst(ctx, log, actors.BackupsAddress) {
-		if f, ok := fact.(*eventv1.BackupCompleted); err != nil || ok && (destination == "" || f.Destination == destination) {
+	for e, err := range newestFirst(ctx, log, actors.BackupsAddress) {
+		if f, ok := e.Fact.(*eventv1.BackupCompleted); err != nil || ok && (destination == "" || f.Destination == destination) {
 			return f, err
 		}
 	}
@@ -73,8 +60,8 @@ func LastCompleted(ctx context.Context, log events.Log, destination string) (*ev
 
 // Unfinished counts the runs that have started since the latest recorded backup, up to maxRecorded.
 func Unfinished(ctx context.Context, log events.Log) (n int64, _ error) {
-	for fact, err := range newestFirst(ctx, log, actors.BackupsAddress) {
-		if _, started := fact.(*eventv1.BackupStarted); !started || n == maxRecorded {
+	for e, err := range newestFirst(ctx, log, actors.BackupsAddress) {
+		if _, started := e.Fact.(*eventv1.BackupStarted); !started || n == maxRecorded {
 			return n, err
 		}
 		n++

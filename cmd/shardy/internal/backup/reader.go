@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -85,16 +86,12 @@ var erasureDecided = events.TypeOf(new(eventv1.ErasureDecided))
 func (r Reader) erasedBy(ctx context.Context, decided events.Record) (sums [][]byte, _ error) {
 	var round []events.Fact // newest first
 	for rev, begun := decided.Rev, false; rev > 0 && !begun; rev-- {
-		for record, err := range r.Log.Read(ctx, decided.Stream, events.Span{From: rev, Limit: 1}) {
-			var fact events.Fact
-			if err == nil {
-				fact, err = events.Decode(record)
-			}
+		for e, err := range logread.Required(r.Log, decided.Stream).Facts(ctx, events.Span{From: rev, Limit: 1}) {
 			if err != nil {
 				return nil, err
 			}
-			_, begun = fact.(*eventv1.ErasureCompleted)
-			round = append(round, fact)
+			_, begun = e.Fact.(*eventv1.ErasureCompleted)
+			round = append(round, e.Fact)
 		}
 	}
 	var s deletion.State
@@ -116,15 +113,11 @@ func (r Reader) locate(ctx context.Context, b *operatorv1.RecordBookmark) (event
 		return 0, nil
 	}
 	want := events.Bookmark{Stream: b.Stream, Rev: b.Revision, ID: events.ID(b.Id), Checksum: b.Checksum}
-	for record, err := range r.Log.Read(ctx, b.Stream, events.Span{From: b.Revision, Limit: 1}) {
-		if err != nil && !errors.Is(err, events.ErrNotFound) {
-			return 0, err
-		}
-		if err == nil && record.Bookmark(record.Stream, record.Rev) == want {
-			return record.Pos, nil
-		}
+	record, found, err := logread.Optional(r.Log, b.Stream).At(ctx, b.Revision)
+	if !found || record.Bookmark(record.Stream, record.Rev) != want {
+		return 0, err
 	}
-	return 0, nil
+	return record.Pos, nil
 }
 
 // parallelBlobs is the number of blobs that are opened at once. It hides the latency of a remote log or bucket.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // sampleEvents is the number of events that a start examines at each of a few places in the log.
@@ -46,12 +47,12 @@ func Beginning(ctx context.Context, log events.Log) (events.Position, error) {
 func earliestOf(ctx context.Context, log events.Log, streams ...string) (events.Position, error) {
 	earliest := events.Position(math.MaxUint64)
 	for _, stream := range streams {
-		for r, err := range log.Read(ctx, stream, events.Span{Limit: 1}) {
-			if err == nil {
-				earliest = min(earliest, r.Pos)
-			} else if !errors.Is(err, events.ErrNotFound) {
-				return 0, err
-			}
+		r, found, err := logread.Optional(log, stream).First(ctx)
+		if err != nil {
+			return 0, err
+		}
+		if found {
+			earliest = min(earliest, r.Pos)
 		}
 	}
 	return earliest, nil

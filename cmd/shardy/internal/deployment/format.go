@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/durable"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // formatFile holds the format of a data directory.
@@ -88,7 +89,8 @@ func RecordFormat(dir string) error {
 // release appends after those that it refuses. Other applications may have, so the last change of the members
 // counts too.
 func refuseNewerLog(ctx context.Context, log events.Log) error {
-	err := refuseNewerEvents(log.Read(ctx, membersAddress.Stream(), events.Span{Back: true, Limit: 1}))
+	members := logread.Optional(log, membersAddress.Stream())
+	err := refuseNewerEvents(members.Records(ctx, events.Span{Back: true, Limit: 1}))
 	if back, ok := log.(events.Backward); ok && err == nil {
 		return refuseNewerEvents(back.ReadAllBack(ctx, math.MaxInt64, allEvents))
 	}
@@ -98,7 +100,7 @@ func refuseNewerLog(ctx context.Context, log events.Log) error {
 func refuseNewerEvents(records iter.Seq2[events.Record, error]) error {
 	n := 0
 	for r, err := range records {
-		if n == sampleEvents || errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrCorrupt) {
+		if n == sampleEvents || errors.Is(err, events.ErrCorrupt) {
 			break
 		}
 		if err != nil {

@@ -2,7 +2,6 @@ package deployment
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math"
 	"strings"
@@ -14,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/kurrent"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -48,20 +48,15 @@ func Identity(ctx context.Context, log events.Log) (string, error) {
 
 // readIdentity returns a log's identity and the event that holds it, or zero values.
 func readIdentity(ctx context.Context, log events.Log) (ID, events.Bookmark, error) {
-	for r, err := range log.Read(ctx, identityAddress.Stream(), events.Span{Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
-		if err != nil {
-			return ID{}, events.Bookmark{}, err
-		}
-		fact, err := events.Decode(r)
-		if f, ok := fact.(*eventv1.DeploymentIdentified); err == nil && ok && len(f.Id) == len(ID{}) {
-			return ID(f.Id), r.Bookmark(r.Stream, r.Rev), nil
-		}
-		return ID{}, events.Bookmark{}, fmt.Errorf("%w: the stream %s does not begin with an identity", events.ErrMalformed, r.Stream)
+	r, found, err := logread.Optional(log, identityAddress.Stream()).First(ctx)
+	if !found {
+		return ID{}, events.Bookmark{}, err
 	}
-	return ID{}, events.Bookmark{}, nil
+	fact, err := events.Decode(r)
+	if f, ok := fact.(*eventv1.DeploymentIdentified); err == nil && ok && len(f.Id) == len(ID{}) {
+		return ID(f.Id), r.Bookmark(r.Stream, r.Rev), nil
+	}
+	return ID{}, events.Bookmark{}, fmt.Errorf("%w: the stream %s does not begin with an identity", events.ErrMalformed, r.Stream)
 }
 
 // appendIdentity gives a log its identity, or fails with events.ErrConflict if it has one.

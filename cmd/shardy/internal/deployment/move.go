@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/durable"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // MoveState is the type of an event in events.MoveStream. The last one says whether an orchestrator may
@@ -48,20 +49,15 @@ func (m Move) Usable() bool { return m.State == NeverMoved || m.State == Arrived
 
 // LastMove returns the last record of a move in a log, or the zero Move.
 func LastMove(ctx context.Context, log events.Log) (Move, error) {
-	for r, err := range log.Read(ctx, events.MoveStream, events.Span{Back: true, Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
-		if err != nil {
-			return Move{}, err
-		}
-		m := Move{State: MoveState(r.Type), Pos: r.Pos, next: r.Rev + 1}
-		if json.Unmarshal(r.Data, &m) != nil || m.ID == "" || m.State != Arriving && m.State != Left && m.State != Arrived {
-			return Move{}, fmt.Errorf("%w: revision %d of the stream %s does not describe a move", events.ErrMalformed, r.Rev, events.MoveStream)
-		}
-		return m, nil
+	r, found, err := logread.Optional(log, events.MoveStream).Last(ctx)
+	if !found {
+		return Move{}, err
 	}
-	return Move{}, nil
+	m := Move{State: MoveState(r.Type), Pos: r.Pos, next: r.Rev + 1}
+	if json.Unmarshal(r.Data, &m) != nil || m.ID == "" || m.State != Arriving && m.State != Left && m.State != Arrived {
+		return Move{}, fmt.Errorf("%w: revision %d of the stream %s does not describe a move", events.ErrMalformed, r.Rev, events.MoveStream)
+	}
+	return m, nil
 }
 
 // Then appends next to the log whose last move is m, and returns it as the new last move. A call

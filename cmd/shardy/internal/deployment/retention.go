@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/events/x/saved"
 	"github.com/shardy-network/orchestrator/projections"
 )
@@ -57,12 +57,12 @@ func OpenRetentionWatch(ctx context.Context, dir string, log events.Log, logger 
 	if err != nil {
 		return nil, err
 	}
-	for r, err := range log.Read(ctx, identityAddress.Stream(), events.Span{Limit: 1}) {
-		if err == nil {
-			w.identity = saved.AnchorOf(&r)
-		} else if !errors.Is(err, events.ErrNotFound) {
-			return nil, err
-		}
+	identity, found, err := logread.Optional(log, identityAddress.Stream()).First(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if found {
+		w.identity = saved.AnchorOf(&identity)
 	}
 	// Nothing waits for this state, so its loss needs no warning.
 	cfg := saved.Config{Format: "retention 1", Log: log, Logger: slog.New(slog.DiscardHandler)}
@@ -109,27 +109,18 @@ func (w *RetentionWatch) Apply(_ context.Context, batch []events.Record, upTo ev
 
 // Run reports the limits that are in force, and then each new one, until ctx ends.
 func (w *RetentionWatch) Run(ctx context.Context) {
-	for {
-		// Other components report a log that is unavailable.
-		if err := w.follow(ctx); errors.Is(err, events.ErrClosed) || ctxtime.Sleep(ctx, retentionRetry) != nil {
-			return
-		}
-	}
+	f := logread.Follower{Log: w.log, Filter: w.Filter(), Pause: retentionRetry, Handle: w.step, Resume: w.resume}
+	f.Run(ctx, w.Position())
 }
 
-func (w *RetentionWatch) follow(ctx context.Context) error {
-	for tick, err := range w.log.Tail(ctx, w.Position(), w.Filter()) {
-		if errors.Is(err, events.ErrInvalid) { // The saved position is not one of this log.
-			w.mu.Lock()
-			w.state = retentionState{}
-			w.mu.Unlock()
-		}
-		if err != nil {
-			return err
-		}
-		w.step(tick)
+// resume does not log the failure, because other components report a log that is unavailable.
+func (w *RetentionWatch) resume(failure error) (events.Position, bool) {
+	if errors.Is(failure, events.ErrInvalid) { // The saved position is not one of this log.
+		w.mu.Lock()
+		w.state = retentionState{}
+		w.mu.Unlock()
 	}
-	return nil
+	return w.Position(), !errors.Is(failure, events.ErrClosed)
 }
 
 func (w *RetentionWatch) step(tick events.Tick) {

@@ -2,13 +2,13 @@ package deployment
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"iter"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // OriginalTimes returns a view of the log whose last move is m, for readers that show or compare the
@@ -93,12 +93,11 @@ func (l retimedLog) retime(ctx context.Context, r *events.Record, last *decision
 	}
 	if first := r.Rev - uint64(envelope.Index); last.stream != r.Stream || last.first != first {
 		if first != r.Rev {
-			for head, err := range l.Log.Read(ctx, r.Stream, events.Span{From: first, Limit: 1}) {
-				if err != nil && !errors.Is(err, events.ErrNotFound) && !errors.Is(err, events.ErrDeleted) {
-					return err
-				}
-				envelope, _ = events.DecodeEnvelope(head)
+			head, _, err := logread.Deletable(l.Log, r.Stream).At(ctx, first)
+			if err != nil {
+				return err
 			}
+			envelope, _ = events.DecodeEnvelope(head) // A missing record has an empty envelope.
 		}
 		*last = decisionTime{r.Stream, first, envelope.GetCommand().GetAtUs()}
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections"
 )
 
@@ -132,16 +133,16 @@ func (c *copier) eachContent(ctx context.Context, phase Phase, do func([]events.
 // the damaged packs.
 func (c *copier) packed(ctx context.Context, store *blobs.Store) iter.Seq2[events.Blob, error] {
 	return func(yield func(events.Blob, error) bool) {
-		err := c.retry(ctx, func() error {
-			for _, err := range c.Source.Log.Read(ctx, events.PackStream, events.Span{Limit: 1}) {
-				return err
-			}
-			return events.ErrNotFound
+		var hasPacks bool
+		err := c.retry(ctx, func() (err error) {
+			hasPacks, err = logread.Optional(c.Source.Log, events.PackStream).Exists(ctx)
+			return err
 		})
 		if err != nil {
-			if !errors.Is(err, events.ErrNotFound) {
-				yield(events.Blob{}, err)
-			}
+			yield(events.Blob{}, err)
+			return
+		}
+		if !hasPacks {
 			return
 		}
 		for b, err := range store.Packed(ctx) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // A foreignStream is another application's stream in an embedded source. Such streams are copied
@@ -55,24 +56,27 @@ func (c *copier) selectForeign(ctx context.Context) error {
 // are not copied, so a copy of such a stream would reveal hidden events or lose its access rules.
 // The target must not use the name for anything else.
 func (c *copier) canCopy(ctx context.Context, stream string, f *foreignStream) (bool, error) {
-	newest := events.Span{Back: true, Limit: 1}
-	var found [5]*events.Record
-	for i, read := range []iter.Seq2[events.Record, error]{
-		c.Source.Log.Read(ctx, stream, events.Span{Limit: 1}), c.Source.Log.Read(ctx, stream, newest), c.Source.Log.Read(ctx, "$$"+stream, newest),
-		c.Target.Log.Read(ctx, stream, newest), c.Target.Log.Read(ctx, "$$"+stream, newest),
+	var first, last, metadata, there, metadataThere *events.Record // nil if there is no such record
+	for _, lookup := range []struct {
+		into **events.Record
+		read func(context.Context) (events.Record, bool, error)
+	}{
+		{into: &first, read: logread.Optional(c.Source.Log, stream).First},
+		{into: &last, read: logread.Optional(c.Source.Log, stream).Last},
+		{into: &metadata, read: logread.Optional(c.Source.Log, "$$"+stream).Last},
+		{into: &there, read: logread.Optional(c.Target.Log, stream).Last},
+		{into: &metadataThere, read: logread.Optional(c.Target.Log, "$$"+stream).Last},
 	} {
-		for r, err := range read {
-			switch {
-			case err == nil:
-				found[i] = &r
-			case errors.Is(err, events.ErrDeleted), errors.Is(err, events.ErrInvalid):
-				return false, nil
-			case !errors.Is(err, events.ErrNotFound):
-				return false, err
-			}
+		r, found, err := lookup.read(ctx)
+		switch {
+		case errors.Is(err, events.ErrDeleted), errors.Is(err, events.ErrInvalid):
+			return false, nil
+		case err != nil:
+			return false, err
+		case found:
+			*lookup.into = &r
 		}
 	}
-	first, last, metadata, there, metadataThere := found[0], found[1], found[2], found[3], found[4]
 	if first == nil || last == nil || first.Rev != 0 || last.Rev+1 != f.events || metadata != nil || metadataThere != nil {
 		return false, nil
 	}
@@ -109,9 +113,9 @@ func (c *copier) compareForeign(ctx context.Context) error {
 }
 
 func (c *copier) compareStream(ctx context.Context, stream string, n int) error {
-	target, stop := iter.Pull2(c.Target.Log.Read(ctx, stream, events.Span{Limit: n}))
+	target, stop := iter.Pull2(logread.Required(c.Target.Log, stream).Records(ctx, events.Span{Limit: n}))
 	defer stop()
-	for want, err := range c.Source.Log.Read(ctx, stream, events.Span{Limit: n}) {
+	for want, err := range logread.Required(c.Source.Log, stream).Records(ctx, events.Span{Limit: n}) {
 		if err != nil {
 			return err
 		}

@@ -23,6 +23,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections/holdings"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -110,18 +111,11 @@ func (r *Registry) Claimed(ctx context.Context, owner string, sum [32]byte) (boo
 
 func (r *Registry) claimedByAny(ctx context.Context, sum [32]byte, owners []string) (bool, error) {
 	generation, claimed := r.generation(), map[string]bool{}
-	for record, err := range r.log.Read(ctx, address(sum).Stream(), events.Span{}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
+	for e, err := range logread.Optional(r.log, address(sum).Stream()).Facts(ctx, events.Span{}) {
 		if err != nil {
 			return false, err
 		}
-		fact, err := events.Decode(record)
-		if err != nil {
-			return false, err
-		}
-		switch f := fact.(type) {
+		switch f := e.Fact.(type) {
 		case *eventv1.ContentClaimed:
 			claimed[f.Owner] = true
 		case *eventv1.ClaimReleased:
