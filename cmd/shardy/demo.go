@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/demo"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 )
 
 func demoCommand() *cobra.Command {
@@ -64,5 +65,8 @@ func demoCommand() *cobra.Command {
 	flags.IntVar(&cfg.Colluders, "colluders", 2, "number of workers that sign the same wrong results: 2, or 0 to skip their pipeline")
 	flags.IntVar(&cfg.Droppers, "droppers", 1, "number of workers that drop their connection during a task")
 	flags.BoolVar(&cfg.Quick, "quick", false, "use smaller workloads and no browser tab; takes about ten seconds, and up to 30 on two busy cores")
+	flaggroup.Add(cmd, flaggroup.Common, "quick", "data-dir")
+	flaggroup.Add(cmd, "Deployment", "log", "orchestrators", "processes")
+	flaggroup.Add(cmd, "Worker", "workers", "liars", "colluders", "droppers")
 	return cmd
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/cachedir"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/runtimedir"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
@@ -44,6 +45,7 @@ func devCommand() *cobra.Command {
 	cmd.Flags().IntVar(&workers, "workers", 3, "number of honest workers")
 	cmd.Flags().IntVar(&liars, "liars", 0, "number of workers that sign wrong results")
 	cmd.Flags().IntVar(&colluders, "colluders", 0, "number of workers that all sign the same wrong results")
+	flaggroup.Add(cmd, flaggroup.Common, "workers", "liars", "colluders")
 	return cmd
 }
 

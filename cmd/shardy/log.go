@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/reload"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
@@ -143,5 +144,9 @@ func logServeCommand() *cobra.Command {
 	c.Flags().StringVar(&addressFile, "address-file", "", "write the listen address to this file when the server is ready")
 	c.Flags().StringVar(&logFormat, "log-format", "text", "format of diagnostic output: text or json")
 	c.Flags().StringVar(&logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
+	flaggroup.Add(c, flaggroup.Common, "data-dir", "listen", "users")
+	flaggroup.Add(c, "Network", "tls-cert", "tls-key", "client-ca", "advertise", "address-file")
+	flaggroup.Add(c, "Storage", "read-only", "archive-after")
+	flaggroup.Add(c, "Diagnostic", "plain", "log-format", "log-level")
 	return c
 }

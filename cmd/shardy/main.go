@@ -8,9 +8,16 @@ package main
 import (
 	"os"
 
+	"github.com/spf13/cobra"
+
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 )
 
 func main() {
-	os.Exit(cli.Main(serveCommand(), workerCommand(), devCommand(), demoCommand(), logCommand()))
+	os.Exit(cli.Main(processCommands()...))
+}
+
+// processCommands returns the commands that this package adds to those of the client.
+func processCommands() []*cobra.Command {
+	return []*cobra.Command{serveCommand(), workerCommand(), devCommand(), demoCommand(), logCommand()}
 }

@@ -20,6 +20,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenfile"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
@@ -104,6 +105,29 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
 	flags.StringVar(&f.configFile, configFlag, "", "JSON file whose fields are named like these flags; a flag overrides SHARDY_<FLAG>, which overrides the file")
 	flags.BoolVar(&f.printConfig, printFlag, false, "validate the configuration, print each setting with its source, and exit")
+	groupServeFlags(cmd)
+}
+
+func groupServeFlags(cmd *cobra.Command) {
+	flaggroup.Add(cmd, flaggroup.Common, "data-dir", "listen", "policy", "tokens", "tls-cert", "tls-key",
+		configFlag, printFlag)
+	flaggroup.Add(cmd, "Storage and Backup", "blob-url", "disk-reserve", "log", "archive-after", "backup-to",
+		"backup-every", "backup-passphrase-file")
+	flaggroup.Add(cmd, "Network", "address-file", "trusted-proxy", "secure-cookies", "mirror")
+	flaggroup.Add(cmd, "Worker", "browser-workers", "require-invitation", "worker-origin", "max-connections",
+		"handshakes-per-ip", "ping-interval", "drop-grace")
+	flaggroup.Add(cmd, "Module and Referee", "referee", "module-memory", "require-confinement")
+	flaggroup.Add(cmd, "API Limit", "request-rate", "request-burst", "max-requests", "max-request-bytes",
+		"max-streams", "max-streams-per-token", "visitor-rate")
+	flaggroup.Add(cmd, "Diagnostic", "log-format", "log-level", "traces-endpoint", "traces-ratio")
+	flaggroup.Add(cmd, "Cluster", "node", "cluster", "cluster-listen", "cluster-announce", "lean", "cluster-url")
+	flaggroup.Add(cmd, "Log Server", "log-listen", "log-users", "log-tls-cert", "log-tls-key", "log-client-ca",
+		"log-advertise", "log-read-only", "log-address-file")
+	flaggroup.Add(cmd, "Mesh", "mesh", "mesh-genesis", "mesh-listen", "mesh-announce", "mesh-bootstrap",
+		"mesh-mdns", "mesh-private", "mesh-trust", "mesh-fresh-log", "mesh-heartbeat", "mesh-snapshot-blocks",
+		"mesh-keep-blocks", "mesh-segment-bytes", "mesh-observe")
+	flaggroup.Add(cmd, "Settlement", "price-per-megafuel", "price-least", "price-most", "escrow-ahead",
+		"anchor-every", "settle-share")
 }
 
 // load fills in unset flags from the environment and the config file, and builds the configuration.

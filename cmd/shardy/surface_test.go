@@ -16,7 +16,7 @@ var surface string
 // TestReleasedCommandsAndFlagsStillExist checks that no released command or flag has been moved or
 // removed.
 func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
-	root := cli.NewRoot(serveCommand(), workerCommand(), devCommand(), demoCommand(), logCommand())
+	root := cli.NewRoot(processCommands()...)
 	lines := strings.Split(strings.TrimSpace(surface), "\n")
 	if len(lines) < 500 {
 		t.Fatalf("testdata/surface.txt has only %d lines", len(lines))

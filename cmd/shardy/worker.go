@@ -24,6 +24,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/cachedir"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/receipts"
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
@@ -77,6 +78,12 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.dishonest, "dishonest", "", "misbehave, to demonstrate verification: lie (sign wrong results), collude (sign the same wrong results as other colluders) or drop (disconnect during a task)")
 	flags.StringVar(&f.logFormat, "log-format", "text", "format of diagnostic output: text or json")
 	flags.StringVar(&f.logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
+	flaggroup.Add(cmd, flaggroup.Common, "server", "sandboxes", "memory", "gpu")
+	flaggroup.Add(cmd, "Identity", "key-file", "owner-key-file", "invitation", "invitation-file")
+	flaggroup.Add(cmd, "Task", "prefetch", "max-chunk", "mflops", "nice", "engine", "require-confinement",
+		"drain-timeout")
+	flaggroup.Add(cmd, "Download and Storage", "private-mirrors", "cache-dir", "receipts-dir", "receipts")
+	flaggroup.Add(cmd, "Diagnostic", "dishonest", "log-format", "log-level")
 }
 
 // workerCommand returns the command that runs a worker. The client's subcommands (list, describe

@@ -19,6 +19,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/wasmcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/gateway/agent/gpu"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
@@ -76,6 +77,7 @@ func newRoot(in io.Reader, out, errOut io.Writer, env func(string) string, extra
 	core.WrapUsageErrors(root)
 	core.ReadNumbers(root)
 	addCompletions(a, root)
+	flaggroup.ShowInHelp(root)
 	core.FitHelp(root, core.TerminalWidth(out))
 	return root, a
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 )
 
 type inferFlags struct {
@@ -96,8 +97,15 @@ func (f *inferFlags) addTo(c *cobra.Command) {
 	fl.IntVar(&f.chunkSamples, "chunk-samples", 0, "number of samples per chunk, as far as a job can take them (default: from the network, the input and the connected workers)")
 	fl.BoolVar(&f.gpu, "card", false, "compile a quantised network to a kernel for GPUs (graphics cards); workers without a GPU take longer to run it")
 	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the model's file name)")
+	flaggroup.Add(c, flaggroup.Common, "input", "output", "format", "top", "classes")
+	flaggroup.Add(c, "Model", "size", "set", "outputs", "stages", "chunk-samples", "card")
+	flaggroup.Add(c, "Image", "hidden", "text", "pixels", "colors", "fit", "background", "mean", "std")
+	flaggroup.Add(c, "Object Detection", "boxes", "min-score", "iou", "box-format", "box-units")
+	flaggroup.Add(c, "Text", "tokenizer", "pool", "normalize", "max-tokens")
+	flaggroup.Add(c, "Table", "columns", "id-column", "header", "decimal")
 	f.AddNoReuseFlag(c)
 	f.WorkFlags.AddFlagsWithPool(c, "worker-pool")
+	flaggroup.Add(c, "Submission", "max-failures", "name", "no-reuse")
 	fuel := fl.Lookup("fuel")
 	// pflag leaves a default of "0" out of the help.
 	fuel.Usage, fuel.DefValue = "maximum fuel per chunk; one unit is about one instruction (default: calculated from the network)", "0"

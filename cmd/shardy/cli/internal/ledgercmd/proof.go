@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -77,6 +78,8 @@ func ledgerProof(a *core.App) *cobra.Command {
 	core.OutputFlag(c, &f.to, "output", "o", "-", "output file, or - for stdout")
 	fl.StringVar(&f.check, "check", "", "verify this proof file offline; requires --genesis FILE")
 	genesisFlag(c, &f.genesis)
+	flaggroup.Add(c, flaggroup.Common, "output", "check", "genesis")
+	flaggroup.Add(c, "Subject", "validators", "supply", "params", "anchor", "settled", "escrow", "penalty")
 	return c
 }
 

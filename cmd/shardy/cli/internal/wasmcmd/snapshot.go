@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/cachedir"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/snapshot"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
@@ -68,5 +69,6 @@ func wasmSnapshot(a *core.App) *cobra.Command {
 	workcmd.AddHiddenFlag(c)
 	addSandboxFlags(c, &engine, &cacheDir, &timeout)
 	core.OutputFlag(c, &to, "output", "o", "-", "file for the new program, or - for stdout")
+	flaggroup.Add(c, flaggroup.Common, "output")
 	return c
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/cachedir"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -113,6 +114,8 @@ func (r *sandboxFlags) addFlags(c *cobra.Command) {
 	c.Flags().Uint64Var(&r.maxOutput, "max-output", sandbox.DefaultMaxOutput, "maximum size of the output, in bytes")
 	addSandboxFlags(c, &r.engine, &r.cacheDir, &r.timeout)
 	c.Flags().BoolVar(&r.interpreter, "interpreter", false, "use the interpreter, which is about 300 times slower")
+	flaggroup.Add(c, flaggroup.Common, "input", "fuel", "arg")
+	flaggroup.Add(c, "Sandbox", "max-output", "interpreter")
 }
 
 // addSandboxFlags adds the flags that configure a local sandbox.
@@ -121,6 +124,7 @@ func addSandboxFlags(c *cobra.Command, engine, cacheDir *string, timeout *time.D
 	EngineFlag(c, engine)
 	c.Flags().StringVar(cacheDir, "cache-dir", "",
 		"directory for compiled code, up to 1 GiB; the value none disables the cache (default: the user's cache directory)")
+	flaggroup.Add(c, "Sandbox", "run-timeout", "engine", "cache-dir")
 }
 
 // The limits of a local sandbox, in bytes.
@@ -209,6 +213,7 @@ func wasmRun(a *core.App) *cobra.Command {
 	}
 	r.addFlags(c)
 	core.OutputFlag(c, &outputFile, "output", "o", "-", "output file, or - for stdout")
+	flaggroup.Add(c, flaggroup.Common, "output")
 	return c
 }
 
@@ -288,6 +293,7 @@ func wasmBench(a *core.App) *cobra.Command {
 	}
 	r.addFlags(c)
 	c.Flags().IntVar(&runs, "runs", 10, "number of measured runs, after one warm-up run")
+	flaggroup.Add(c, flaggroup.Common, "runs")
 	return c
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -51,6 +52,7 @@ func (l *deadLetterFlags) addFlags(c *cobra.Command) {
 	f.StringVar(&l.module, "module", "", "filter by module")
 	f.StringVar(&l.since, "since", "", "only jobs dead-lettered at or after this time: a duration before now (90m, 7d) or a time such as 2026-01-31T18:00:00Z")
 	f.StringVar(&l.until, "until", "", "only jobs dead-lettered before this time, in the format of --since")
+	flaggroup.Add(c, "Filter", deadLetterFlagNames...)
 }
 
 // filter converts the flags to an API filter. It expands abbreviated module and pipeline IDs.
@@ -117,6 +119,7 @@ func dlqList(a *core.App) *cobra.Command {
 	}
 	p.AddFlags(c)
 	filters.addFlags(c)
+	flaggroup.Add(c, flaggroup.Common, "limit", "page-token")
 	return c
 }
 

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -105,6 +106,7 @@ func bulkCommand(a *core.App, short string, action bulkAction) *cobra.Command {
 	c.Flags().BoolVar(&all, "all", false, "select all dead letters that match the filters")
 	c.Flags().BoolVar(&req.dryRun, "dry-run", false, "show what would be done or refused, without changing anything")
 	c.Flags().Uint32Var(&req.limit, "limit", 0, "maximum number of dead letters to process with --all (0 for no limit)")
+	flaggroup.Add(c, flaggroup.Common, "reason", "all", "dry-run", "limit")
 	return c
 }
 

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -62,6 +63,9 @@ func (w *WorkFlags) AddFlagsWithPool(c *cobra.Command, poolName string) {
 	f.Uint64Var(&w.maxOutput, "max-output", 0, "maximum size of each output, in bytes (0 for the deployment's limit)")
 	f.StringArrayVar(&w.labels, "label", nil, "attach a label, as KEY=VALUE (repeatable)")
 	f.StringVar(&w.requestID, "request-id", "", "idempotency key; repeating a submission with the same key returns the original ID")
+	flaggroup.Add(c, "Resource", "fuel", "min-tier", "min-memory", "max-output")
+	flaggroup.Add(c, "Verification", "kind", "redundancy", "max-wrong-per-million", "value", "in-turn")
+	flaggroup.Add(c, "Submission", "priority", "tenant", poolName, "label", "request-id")
 }
 
 // MaxOutput returns the value of --max-output, or 0 if it is not set.
@@ -149,6 +153,7 @@ func jobSubmit(a *core.App) *cobra.Command {
 	c.Flags().StringVar(&input, "input", "-", "input file, - for stdin")
 	c.Flags().BoolVar(&wait, "wait", false, "wait for the verdict")
 	w.AddFlags(c)
+	flaggroup.Add(c, flaggroup.Common, "input", "wait", "fuel")
 	return c
 }
 

@@ -6,6 +6,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -71,6 +72,8 @@ func moduleAdmit(a *core.App) *cobra.Command {
 	c.Flags().BoolVar(&reviewed, "reviewed", false, "skip NaN canonicalisation; use it only if you have checked that NaN bits cannot affect the run, because honest workers may otherwise disagree (requires the admin role)")
 	program.AddFlags(c)
 	AddHiddenFlag(c)
+	flaggroup.Add(c, flaggroup.Common, "arg", "env", "data", "memory")
+	flaggroup.Add(c, "Admission", "canary", "reviewed")
 	return c
 }
 

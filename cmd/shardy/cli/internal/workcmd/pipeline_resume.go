@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -50,6 +51,8 @@ func pipelineResume(a *core.App) *cobra.Command {
 	c.Flags().Uint64Var(&req.MaxOutputBytes, "max-output", 0, "maximum size of a chunk's output, in bytes (default: unchanged)")
 	c.Flags().Uint32Var(&failures, "max-failures", 0, "maximum number of chunks that may fail and be omitted from the output (default: unchanged)")
 	c.Flags().BoolVar(&detach, "detach", false, "exit without waiting")
+	flaggroup.Add(c, flaggroup.Common, "fuel", "memory", "max-output", "max-failures", "detach")
+	flaggroup.Add(c, "Output", "output", "header-once", "files", "output-files")
 	return c
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -44,6 +45,7 @@ func (p *ProgramFlags) AddFlags(c *cobra.Command) {
 	f.BoolVar(&p.chunkEnv, "chunk-env", false, "give a WASI program the name of its input file in SHARDY_FILE and its chunk's number in SHARDY_CHUNK")
 	f.BoolVar(&p.outputFiles, "output-files", false, "make the files that a WASI program writes below /out its result")
 	p.AddLenientFlag(c)
+	flaggroup.Add(c, "Program", "ok-status", "chunk-env", "output-files", "lenient")
 }
 
 // AddStartFlags adds only the flags that concern neither the chunk nor the result.
@@ -57,11 +59,13 @@ func (p *ProgramFlags) AddStartFlags(c *cobra.Command) {
 		return hidden && err == nil
 	}
 	f.Uint64Var(&p.memory, "memory", 0, "memory of a WASI program, including its chunk, files and output, in MiB (default: 64, or its initial memory and files plus 32 if that is more)")
+	flaggroup.Add(c, "Program", "arg", "env", "data", "memory")
 }
 
 // AddHiddenFlag adds --hidden to a command whose input cannot be a directory.
 func AddHiddenFlag(c *cobra.Command) {
 	c.Flags().Bool("hidden", false, "in a --data directory, include files and directories whose names begin with a dot")
+	flaggroup.Add(c, "Program", "hidden")
 }
 
 // AddLenientFlag adds only the obsolete flag --lenient to c. It still reaches the module, because

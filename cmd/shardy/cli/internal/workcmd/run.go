@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -104,12 +105,17 @@ func (f *RunFlags) command() *cobra.Command {
 	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "maximum number of chunks that may fail and be omitted from the output; if more fail, the pipeline fails until it is resumed")
 	c.Flags().StringVar(&f.Name, "name", "", "name of the pipeline (default: the module's file name)")
 	c.Flags().BoolVar(&f.detach, "detach", false, "upload the input, print the pipeline's ID and exit without waiting")
+	flaggroup.Add(c, "Input and Output", "header-line", "delimiter", "no-quotes", "header-once", "hidden")
+	flaggroup.Add(c, "Stage", "then", "reduce")
+	f.addProgramFlags(c)
 	f.AddNoReuseFlag(c)
 	f.WorkFlags.AddFlags(c)
 	fuel := c.Flags().Lookup("fuel")
 	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program, the runtime's limit for a script, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
 	fuel.DefValue = "0" // pflag leaves a default of "0" out of the help.
-	f.addProgramFlags(c)
+	flaggroup.Add(c, flaggroup.Common, "input", "output", "chunk-size", "split", "arg", "detach")
+	flaggroup.Add(c, "Program", "canary", "package")
+	flaggroup.Add(c, "Submission", "max-failures", "name", "no-reuse")
 	f.FlagChanged = c.Flags().Changed
 	return c
 }

@@ -1,0 +1,118 @@
+// Package flaggroup divides the flags of a large command into titled groups for its help.
+package flaggroup
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+const (
+	// Common is the title of the flags that most users of a command need. They are listed first.
+	Common = "Common"
+	// MaxUngrouped is the largest number of flags, apart from --help, that are shown as one list.
+	MaxUngrouped = 8
+
+	// annotation is the key of a flag's title, and of a command's titles, which are separated by newlines.
+	annotation = "flag-group"
+	helpFlag   = "help"
+)
+
+// Add puts the named flags of c into the group with the given title. It panics if one is not defined.
+//
+// Groups are listed in the order of their first mention. A flag belongs to the last group that it was added to, so a
+// command can move a flag that shared code has defined.
+func Add(c *cobra.Command, title string, names ...string) {
+	for _, name := range names {
+		if err := c.Flags().SetAnnotation(name, annotation, []string{title}); err != nil {
+			panic(fmt.Sprintf("group %q of command %q: %v", title, c.Name(), err))
+		}
+	}
+	if slices.Contains(titles(c), title) {
+		return
+	}
+	if c.Annotations == nil {
+		c.Annotations = map[string]string{}
+	}
+	c.Annotations[annotation] += title + "\n"
+}
+
+// titles returns the titles of c's groups in order. The last is the empty title of the ungrouped flags.
+func titles(c *cobra.Command) []string {
+	return append([]string{Common}, strings.Split(c.Annotations[annotation], "\n")...)
+}
+
+// A Group is one list of flags in a command's help.
+type Group struct {
+	Title string // empty for the flags that are in no group
+	Flags *pflag.FlagSet
+}
+
+// Heading returns the text above the list, such as "Common Flags".
+func (g Group) Heading() string { return strings.TrimSpace(g.Title + " Flags") }
+
+// Of returns the groups of the visible flags that c does not inherit. No group is empty. A command with at most
+// [MaxUngrouped] flags has a single group without a title.
+func Of(c *cobra.Command) []Group {
+	var flags []*pflag.Flag
+	count := 0
+	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
+		if f.Hidden {
+			return
+		}
+		flags = append(flags, f)
+		if f.Name != helpFlag {
+			count++
+		}
+	})
+
+	byTitle := map[string]*pflag.FlagSet{}
+	for _, f := range flags {
+		title := ""
+		if count > MaxUngrouped {
+			title = titleOf(f)
+		}
+		if byTitle[title] == nil {
+			byTitle[title] = new(pflag.FlagSet) // The zero value keeps the order of its flags.
+		}
+		byTitle[title].AddFlag(f)
+	}
+
+	var groups []Group
+	for _, title := range titles(c) {
+		if set := byTitle[title]; set != nil {
+			groups = append(groups, Group{Title: title, Flags: set})
+		}
+	}
+	return groups
+}
+
+func titleOf(f *pflag.Flag) string {
+	if f.Name == helpFlag { // Cobra defines this flag only when the command runs, which is too late for Add.
+		return Common
+	}
+	if title := f.Annotations[annotation]; len(title) > 0 {
+		return title[0]
+	}
+	return ""
+}
+
+// Cobra keeps the functions of all templates in one map without a lock.
+func init() { cobra.AddTemplateFunc("flagGroups", usage) }
+
+// ShowInHelp makes the help of root and of its subcommands list their flags by group.
+func ShowInHelp(root *cobra.Command) {
+	const oneList = "Flags:\n{{.LocalFlags.FlagUsages"
+	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(), oneList, "{{flagGroups .", 1))
+}
+
+func usage(c *cobra.Command) string {
+	var text strings.Builder
+	for _, g := range Of(c) {
+		fmt.Fprintf(&text, "%s:\n%s\n", g.Heading(), g.Flags.FlagUsages())
+	}
+	return text.String()
+}
