@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/shardy-network/orchestrator/actors/x/declare"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -29,6 +30,7 @@ import (
 // A pipeline handles late reports differently, and a module that was refused for lack of resources is tried again.
 //
 // Version 6 adds the referee's sample of a pipeline. The referee's findings name the workers that it has caught.
+// A slot does not count a worker's ordinary departure as a failed attempt, and may accept a late result.
 const Rules = 6
 
 // ErrUnknownFact is returned by Evolve for a fact that the entity type does not know, such as one
@@ -58,7 +60,9 @@ type DecideFunc[S any] func(S, *eventv1.Command) (Decision, error)
 // An EntityType defines the behaviour of one kind of entity, whose state has type S.
 type EntityType[S any] struct {
 	Name string // prefix of its stream names
-	Zero func(id string) S
+	// Declaration describes the type's streams, facts and commands to the rest of Shardy. Other programs leave it nil.
+	Declaration *declare.Entity
+	Zero        func(id string) S
 	// Versions maps a rules version to the decision function that applies from that version on. It
 	// always contains version 1.
 	Versions map[uint32]DecideFunc[S]

@@ -14,49 +14,7 @@ import (
 // Fact is the content of an event: a protobuf message that records something that happened.
 type Fact = proto.Message
 
-// facts lists every fact type. The type of a record is the message name of its fact, without the
-// package.
-var facts = []Fact{
-	&eventv1.JobSubmitted{}, &eventv1.ReplicaReturned{}, &eventv1.ReplicaFailed{}, &eventv1.ConsensusMismatch{},
-	&eventv1.WaveOpened{}, &eventv1.RefereeRequested{}, &eventv1.RefereeDecided{}, &eventv1.TaskVerified{},
-	&eventv1.JobDeadLettered{}, &eventv1.JobRequeued{}, &eventv1.JobDiscarded{}, &eventv1.JobCancelled{},
-	&eventv1.SpareOpened{}, &eventv1.VerdictReused{}, &eventv1.CorrectionDelivered{},
-
-	&eventv1.AssignmentDispatched{}, &eventv1.TaskAcked{}, &eventv1.DeadlineExtended{}, &eventv1.AckTimedOut{}, &eventv1.ExecutionTimedOut{},
-	&eventv1.AssignmentStripped{}, &eventv1.ResultReturned{}, &eventv1.ResultRejected{},
-	&eventv1.AssignmentDeadLettered{}, &eventv1.AssignmentCancelled{},
-
-	&eventv1.WorkerRegistered{}, &eventv1.ProfileReported{}, &eventv1.ChallengePassed{}, &eventv1.ChallengeFailed{},
-	&eventv1.WorkerAdmitted{}, &eventv1.AdmissionRejected{}, &eventv1.TierChanged{}, &eventv1.WorkerConnected{},
-	&eventv1.WorkerDisconnected{}, &eventv1.ReliabilityChanged{}, &eventv1.WorkerDrained{}, &eventv1.WorkerBanned{},
-	&eventv1.WorkerReinstated{}, &eventv1.TrustChanged{}, &eventv1.WorkerQuarantined{}, &eventv1.QuarantineEnded{},
-	&eventv1.BenchmarkRequested{}, &eventv1.WorkerSnapshotTaken{},
-
-	&eventv1.PipelineSubmitted{}, &eventv1.StageStarted{}, &eventv1.JobsSettled{}, &eventv1.ChunksReopened{}, &eventv1.StageCompleted{},
-	&eventv1.PipelineCompleted{}, &eventv1.PipelineFailed{}, &eventv1.PipelineCancelled{}, &eventv1.ChunksAdded{}, &eventv1.WindowChanged{},
-	&eventv1.PipelineResumed{}, &eventv1.PipelineRewound{},
-	&eventv1.SampleDrawn{}, &eventv1.ChunksChecked{}, &eventv1.SampleClosed{},
-	&eventv1.WorkersDistrusted{}, &eventv1.RecomputationStarted{}, &eventv1.RecomputationEnded{},
-
-	&eventv1.ModuleAdmitted{}, &eventv1.ModuleRefused{}, &eventv1.PolicyChanged{}, &eventv1.TenantChanged{}, &eventv1.ShardTaken{},
-
-	&eventv1.MemberJoined{}, &eventv1.MemberDoubted{}, &eventv1.MemberConfirmed{}, &eventv1.MemberLost{}, &eventv1.MemberLeft{},
-
-	&eventv1.DrawsOpened{}, &eventv1.AllowanceNoted{},
-
-	&eventv1.DeletionRequested{}, &eventv1.DeletionStarted{}, &eventv1.ErasureAnnounced{}, &eventv1.ErasureAcknowledged{},
-	&eventv1.ErasureDecided{}, &eventv1.ErasureCompleted{}, &eventv1.DeletionFinished{}, &eventv1.ContentDeleted{}, &eventv1.ClaimReleased{},
-	&eventv1.PoolCreated{}, &eventv1.PoolChanged{}, &eventv1.PoolInvitationIssued{}, &eventv1.PoolInvitationRevoked{},
-	&eventv1.PoolWorkerEnrolled{}, &eventv1.PoolWorkerRemoved{}, &eventv1.JobRestricted{}, &eventv1.PipelineRestricted{},
-
-	&eventv1.ContentClaimed{},
-	&eventv1.DeploymentIdentified{}, &eventv1.BackupStarted{}, &eventv1.BackupCompleted{}, &eventv1.DeploymentRestored{},
-
-	&eventv1.TokenCreated{}, &eventv1.TokenRevoked{}, &eventv1.ConfigReloaded{},
-
-	&eventv1.RuntimeAdded{},
-}
-
+// factTypes holds the facts by their record type, which is the message name without the package.
 var factTypes = func() map[string]protoreflect.MessageType {
 	m := make(map[string]protoreflect.MessageType, len(facts))
 	for _, f := range facts {
@@ -81,7 +39,7 @@ func Corrects(f Fact) bool {
 	return ok && v.GetCorrects()
 }
 
-// Types returns the record types of all facts, in the order of the schema.
+// Types returns the record types of all facts, grouped by entity type.
 func Types() []string {
 	names := make([]string, len(facts))
 	for i, f := range facts {

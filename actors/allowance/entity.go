@@ -36,10 +36,11 @@ type State struct {
 
 // EntityType defines the allowance entity. There is one for each node.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.AllowanceType,
-	Zero:     func(string) State { return State{} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
-	Evolve:   Evolve,
+	Name:        actors.AllowanceType,
+	Declaration: declaration,
+	Zero:        func(string) State { return State{} },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: Decide},
+	Evolve:      Evolve,
 }
 
 // Decide handles a command under rules version 1. OpenDraws switches to a new secret key by

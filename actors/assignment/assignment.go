@@ -115,12 +115,13 @@ type ReturnReply struct {
 
 // EntityType defines the assignment entity.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.AssignmentType,
-	Zero:     zero,
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
-	Evolve:   Evolve,
-	React:    React,
-	Done:     Done,
+	Name:        actors.AssignmentType,
+	Declaration: declaration,
+	Zero:        zero,
+	Versions:    map[uint32]actors.DecideFunc[State]{1: Decide},
+	Evolve:      Evolve,
+	React:       React,
+	Done:        Done,
 }
 
 // zero returns the state of a slot that was never dispatched. If id is not a slot ID, the state has

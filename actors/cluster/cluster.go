@@ -55,10 +55,11 @@ type State struct {
 
 // EntityType defines the membership entity.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.ClusterType,
-	Zero:     func(string) State { return State{} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
-	Evolve:   Evolve,
+	Name:        actors.ClusterType,
+	Declaration: declaration,
+	Zero:        func(string) State { return State{} },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: Decide},
+	Evolve:      Evolve,
 }
 
 func (s State) index(id Run) int {

@@ -10,6 +10,7 @@ import (
 	"errors"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/catalog"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -61,11 +62,12 @@ type State struct {
 
 // EntityType defines the deletion entity. Its commands have no reply.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.DeletionType,
-	Zero:     func(id string) State { return State{ID: id} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
-	Evolve:   Evolve,
-	Done:     func(s State) bool { return s.Phase == Absent || s.Phase == Finished },
+	Name:        actors.DeletionType,
+	Declaration: catalog.Deletion,
+	Zero:        func(id string) State { return State{ID: id} },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: Decide},
+	Evolve:      Evolve,
+	Done:        func(s State) bool { return s.Phase == Absent || s.Phase == Finished },
 }
 
 // Address returns the address of the deletion with the given number.

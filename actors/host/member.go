@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/internal/lending"
 	"github.com/shardy-network/orchestrator/actors/host/internal/placement"
 	"github.com/shardy-network/orchestrator/actors/host/internal/tracking"
+	"github.com/shardy-network/orchestrator/actors/x/catalog"
 	"github.com/shardy-network/orchestrator/events"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
@@ -266,7 +267,7 @@ func (m *member) syncContent() error {
 }
 
 func (m *member) transmit(t forward.Transmission) {
-	if m.host.Rules() < 4 && concernsPools(t.Order.GetCommand()) {
+	if catalog.IgnoresPools(t.Order.GetCommand(), m.host.Rules()) {
 		return // An old member has joined since the request was routed. The outbox sends it again later.
 	}
 	m.host.system.Root.RequestWithCustomSender(actor.NewPID(t.Owner, shardName(t.Shard)), t.Order, m.orders)

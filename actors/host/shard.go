@@ -2,12 +2,12 @@ package host
 
 import (
 	"fmt"
-	"hash/fnv"
 	"runtime"
 	"strconv"
 	"sync/atomic"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/catalog"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -44,19 +44,7 @@ func (h *Host) spawnShards() {
 	}
 }
 
-// shardOf returns the shard of an entity, by a hash of its ID. A slot uses the ID of its job, so
-// that both are in the same shard.
-func (h *Host) shardOf(to actors.Address) *shard {
-	id := to.ID
-	if to.Room == actors.AssignmentType {
-		if job, _, err := actors.ParseSlotID(id); err == nil {
-			id = job
-		}
-	}
-	f := fnv.New32a()
-	f.Write([]byte(id))
-	return h.shards[f.Sum32()%uint32(len(h.shards))]
-}
+func (h *Host) shardOf(to actors.Address) *shard { return h.shards[catalog.Shard(to, len(h.shards))] }
 
 // shardOfJob returns the index of a job's shard.
 func (h *Host) shardOfJob(job string) int { return h.shardOf(actors.JobAddress(job)).index }

@@ -2,17 +2,16 @@ package host
 
 import (
 	"cmp"
-	"fmt"
-	"slices"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
-	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/worker"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	"github.com/shardy-network/orchestrator/actors/x/catalog"
+	"github.com/shardy-network/orchestrator/actors/x/declare"
 )
 
 // This file keeps the commands and facts of the current rules away from cluster members that run the previous release.
@@ -75,120 +74,18 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 	if req.kind == kindPeerInternal || req.kind == kindPeerExternal {
 		return true // The sender has done this, unless it already knows that the upgrade is over.
 	}
-	rules := h.Rules()
-	if rules < 6 && !restrictToRules5(req) {
-		return false
-	}
-	if rules < 5 && !restrictToRules4(req) {
-		return false
-	}
-	return rules >= 4 || h.restrictToRules3(req)
-}
-
-// restrictToRules5 stops the additions of rules version 6, which follow from a departure or a pipeline's sample.
-// Host.refuse stops late results.
-func restrictToRules5(req *request) (send bool) {
-	if strip := req.cmd.GetStripSlot(); strip.GetDeparture() != nil {
-		strip.Departure = nil
-	}
-	spec := req.cmd.GetSubmitPipeline().GetSpec()
-	if spec.GetSample() == nil {
+	switch err := catalog.Downgrade(req.cmd, h.Rules()); {
+	case err == nil:
 		return true
-	}
-	// Under the old rules, a requested bound is the allowance of the jobs, if the policy has one.
-	bound := spec.Sample.MaxWrongPerMillion
-	lacksAllowance := func(s *eventv1.StageSpec) bool {
-		return s.GetPolicy().GetMaxWrongPerMillion() == 0 || s.Policy.Margin < 2
-	}
-	if bound > 0 && slices.ContainsFunc(spec.Stages, lacksAllowance) {
-		req.reply(nil, fmt.Errorf("a pipeline with max_wrong_per_million: %w", ErrUpgrading))
-		return false
-	}
-	spec.Sample = nil
-	return true
-}
-
-// restrictToRules4 stops the additions of rules version 5.
-func restrictToRules4(req *request) (send bool) {
-	if strip := req.cmd.GetStripSlot(); strip.GetReason() == eventv1.StripReason_STRIP_REASON_CONTENT_LOST {
-		strip.Reason = eventv1.StripReason_STRIP_REASON_UNDELIVERED
-	}
-	if claim := req.cmd.GetClaimContent(); claim != nil {
-		claim.Pipeline = ""
-	}
-	if req.cmd.GetConfirmCorrection() != nil {
-		req.reply(nil, ErrUpgrading)
-		return false
-	}
-	return true
-}
-
-// restrictToRules3 stops the additions of rules version 4.
-//
-// The other additions of version 4 need no case, because they only follow from what is stopped here or from decisions under
-// that version: AddChunks from more_chunks, superseded slots from OpenSpare, and so on.
-func (h *Host) restrictToRules3(req *request) (send bool) {
-	if concernsPools(req.cmd) {
-		req.reply(nil, ErrUpgrading)
-		return false
-	}
-	switch k := req.cmd.Kind.(type) {
-	case *eventv1.Command_ChangeWindow, *eventv1.Command_OpenSpare, *eventv1.Command_TakeBackSlot, *eventv1.Command_ExtendDeadline:
+	case errors.Is(err, declare.ErrSkipped):
 		req.reply(nil, nil)
-		return false
-	case *eventv1.Command_StripSlot:
-		if k.StripSlot.GetReason() == eventv1.StripReason_STRIP_REASON_TAKEN_BACK {
-			req.reply(nil, nil)
-			return false
-		}
-	case *eventv1.Command_CheckStanding:
+	case req.cmd.GetCheckStanding() != nil:
 		h.pool.Go(func() { req.reply(h.readStanding(req)) })
-		return false
-	case *eventv1.Command_SubmitPipeline:
-		if spec := k.SubmitPipeline.GetSpec(); spec.GetMoreChunks() || slices.ContainsFunc(spec.GetStages(), reduces) {
-			req.reply(nil, fmt.Errorf("a pipeline with more_chunks or a reduction: %w", ErrUpgrading))
-			return false
-		} else if spec != nil {
-			spec.PrefixedJobs = false
-		}
-	case *eventv1.Command_ReturnResult:
-		if k.ReturnResult.GetDiagnosis() != nil {
-			k.ReturnResult.Diagnosis = nil
-		}
-	case *eventv1.Command_RecordReferee:
-		if k.RecordReferee.GetDiagnosis() != nil {
-			k.RecordReferee.Diagnosis = nil
-		}
-	case *eventv1.Command_ResumePipeline, *eventv1.Command_ReuseVerdict, *eventv1.Command_ChangeTenant, *eventv1.Command_RequestDeletion,
-		*eventv1.Command_CreateToken, *eventv1.Command_RevokeToken, *eventv1.Command_RecordReload,
-		*eventv1.Command_StartBackup, *eventv1.Command_CompleteBackup, *eventv1.Command_AddRuntime:
-		req.reply(nil, ErrUpgrading)
-		return false
-	case *eventv1.Command_RecordWork:
-		w := k.RecordWork
-		w.OutvotedIn, w.FailedAtUs, w.Policy = nil, 0, nil
-		if w.Delta != nil {
-			w.Delta.Refuted, w.Delta.Redone = 0, 0
-		}
-	case *eventv1.Command_ClaimContent:
-		k.ClaimContent.Size = 0
-	case *eventv1.Command_AdmitModule:
-		k.AdmitModule.Source = nil
-	case *eventv1.Command_ChangePolicy:
-		if k.ChangePolicy.GetPolicy().GetRetentionMs() != 0 {
-			req.reply(nil, ErrUpgrading)
-			return false
-		}
-		// An old member stores the new settings without checking them, and a replay would refuse invalid ones.
-		if err := policy.Validate(k.ChangePolicy.GetPolicy()); err != nil {
-			req.reply(nil, err)
-			return false
-		}
+	default:
+		req.reply(nil, err)
 	}
-	return true
+	return false
 }
-
-func reduces(s *eventv1.StageSpec) bool { return s.GetFeed() == eventv1.StageFeed_STAGE_FEED_REDUCE }
 
 // readStanding answers CheckStanding from the log, because gateways also learn of drains in this way. The worker is not on
 // trial, since the old rules would never end that.

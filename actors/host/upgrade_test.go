@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/actors/worker"
+	"github.com/shardy-network/orchestrator/actors/x/catalog"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -46,7 +47,19 @@ func newUpgradingCluster(t *testing.T, n int) *testCluster {
 	return u
 }
 
+// setRules changes the rules version that all members know. Before an upgrade, it checks that the old members could have
+// read everything that was written.
 func (u *testCluster) setRules(rules uint32) {
+	for r, err := range u.log.ReadAll(u.t.Context(), 0, events.Filter{}) {
+		fact, unknown := events.NewFact(r.Type)
+		if err := errors.Join(err, unknown); err != nil {
+			u.t.Fatal(err)
+		}
+		ignoredByOldMembers := r.Type == "ContentClaimed"
+		if u.rules > 0 && !ignoredByOldMembers && catalog.Fact(fact).Rules > u.rules {
+			u.t.Errorf("%s was written under rules version %d", r.Type, u.rules)
+		}
+	}
 	u.rules = rules
 	u.place()
 }

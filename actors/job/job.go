@@ -145,12 +145,13 @@ type SubmitReply struct {
 
 // EntityType defines the job entity for the host.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.JobType,
-	Zero:     func(id string) State { return State{ID: id} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: decideV1, 5: decideV5, 6: Decide},
-	Evolve:   Evolve,
-	React:    React,
-	Done:     Done,
+	Name:        actors.JobType,
+	Declaration: declaration,
+	Zero:        func(id string) State { return State{ID: id} },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: decideV1, 5: decideV5, 6: Decide},
+	Evolve:      Evolve,
+	React:       React,
+	Done:        Done,
 }
 
 // Done reports whether the job is decided and no review of its verdict is outstanding.

@@ -43,10 +43,11 @@ type State struct {
 // EntityType defines the module entity. The reply to each command is the current verdict: an
 // *eventv1.ModuleAdmitted or an *eventv1.ModuleRefused.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.ModuleType,
-	Zero:     func(id string) State { return State{ID: id} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide, 5: decideV5},
-	Evolve:   Evolve,
+	Name:        actors.ModuleType,
+	Declaration: declaration,
+	Zero:        func(id string) State { return State{ID: id} },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: Decide, 5: decideV5},
+	Evolve:      Evolve,
 }
 
 // Decide handles a command under rules version 1.

@@ -139,12 +139,13 @@ type SubmitReply struct {
 
 // EntityType defines the pipeline entity.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.PipelineType,
-	Zero:     func(id string) State { return State{ID: id} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: decideV1, 5: Decide},
-	Evolve:   Evolve,
-	React:    React,
-	Done:     Done,
+	Name:        actors.PipelineType,
+	Declaration: declaration,
+	Zero:        func(id string) State { return State{ID: id} },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: decideV1, 5: Decide},
+	Evolve:      Evolve,
+	React:       React,
+	Done:        Done,
 }
 
 // Done reports whether the pipeline has ended, or was never submitted.

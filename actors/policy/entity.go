@@ -35,10 +35,11 @@ func (s State) Current() *eventv1.Policy {
 
 // EntityType defines the policy entity.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.PolicyType,
-	Zero:     func(string) State { return State{} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
-	Evolve:   Evolve,
+	Name:        actors.PolicyType,
+	Declaration: declaration,
+	Zero:        func(string) State { return State{} },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: Decide},
+	Evolve:      Evolve,
 }
 
 // Decide handles a command under rules version 1. It writes the policy's new version number into

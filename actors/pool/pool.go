@@ -75,10 +75,11 @@ type Member struct {
 
 // EntityType defines the pool entity. Its commands have no replies.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.PoolType,
-	Zero:     func(id string) State { return State{ID: id} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: decideWithoutSample, 6: Decide},
-	Evolve:   Evolve,
+	Name:        actors.PoolType,
+	Declaration: declaration,
+	Zero:        func(id string) State { return State{ID: id} },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: decideWithoutSample, 6: Decide},
+	Evolve:      Evolve,
 }
 
 // ID returns the entity ID of the pool with this name, which is the name's SHA-256 in hexadecimal.

@@ -1,41 +1,20 @@
 // Package rooms is the registry of all entity types. The host and the audit use it to open entities
 // by name.
 //
-// Each entity type is documented in its own package.
+// Each entity type is documented in its own package. A new one is added to the list in actors/x/catalog.
 package rooms
 
 import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/allowance"
-	"github.com/shardy-network/orchestrator/actors/assignment"
-	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/actors/deletion"
-	"github.com/shardy-network/orchestrator/actors/internal/content"
-	"github.com/shardy-network/orchestrator/actors/internal/deployment"
-	"github.com/shardy-network/orchestrator/actors/internal/reload"
-	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/module"
-	"github.com/shardy-network/orchestrator/actors/pipeline"
-	"github.com/shardy-network/orchestrator/actors/policy"
-	"github.com/shardy-network/orchestrator/actors/pool"
-	"github.com/shardy-network/orchestrator/actors/runtimes"
-	"github.com/shardy-network/orchestrator/actors/shard"
-	"github.com/shardy-network/orchestrator/actors/tenant"
-	"github.com/shardy-network/orchestrator/actors/token"
-	"github.com/shardy-network/orchestrator/actors/worker"
+	"github.com/shardy-network/orchestrator/actors/x/catalog"
 )
 
 // All returns all entity types. The caller may modify the slice.
 func All() []actors.Kind {
-	return []actors.Kind{
-		&deletion.EntityType,
-		&job.EntityType, &assignment.EntityType, &worker.EntityType, &pipeline.EntityType, &module.EntityType, &policy.EntityType, &shard.EntityType, &cluster.EntityType,
-		&allowance.EntityType, &content.EntityType, &deployment.EntityType, &tenant.EntityType,
-		&token.EntityType, &reload.EntityType,
-		&pool.EntityType, &runtimes.EntityType,
-	}
+	return append([]actors.Kind{&deletion.EntityType}, catalog.Kinds()...)
 }
 
 var byPrefix = func() map[string]actors.Kind {
@@ -61,4 +40,11 @@ func ByStream(stream string) (kind actors.Kind, id string, ok bool) {
 	}
 	kind, ok = byPrefix[prefix]
 	return kind, id, ok
+}
+
+// Owns reports whether a stream is Shardy's own, in a database that other applications may share.
+// It accepts only names that Shardy can generate, so "job-42" and "worker-bob" are foreign.
+func Owns(stream string) bool {
+	entityType, id, _ := strings.Cut(stream, "-")
+	return catalog.Entity(entityType).ValidID(id)
 }

@@ -15,10 +15,11 @@ type State struct{ Runtimes []*eventv1.Runtime }
 
 // EntityType defines the entity. Its command has no reply.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.RuntimeType,
-	Zero:     func(string) State { return State{} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
-	Evolve:   Evolve,
+	Name:        actors.RuntimeType,
+	Declaration: declaration,
+	Zero:        func(string) State { return State{} },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: Decide},
+	Evolve:      Evolve,
 }
 
 // Find returns the runtime with a name, or nil.

@@ -1,5 +1,5 @@
 // Package secrecy defines which data of a job must stay hidden until the job is decided, and
-// redacts it from facts and commands.
+// redacts it from facts and commands. The entity types declare which of their fields hold such data.
 //
 // A redacted fact or command reveals neither a result nor the expected answer of a ringer, so the
 // second replica of a job cannot copy the first. The package does not know the reader; the API
@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/catalog"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -41,32 +42,12 @@ func JobOf(stream string) string {
 
 // Holds reports whether a fact, or the command that caused it, contains a result or a ringer's
 // answer. Either argument may be nil.
-func Holds(f events.Fact, c *eventv1.Command) bool { return factHasSecret(f) || commandHasSecret(c) }
-
-func factHasSecret(f events.Fact) bool {
-	switch f := f.(type) {
-	case *eventv1.JobSubmitted:
-		return len(f.GetSpec().GetKnownChecksum()) > 0
-	case *eventv1.PipelineResumed:
-		return len(f.GetTemplate().GetKnownChecksum()) > 0
-	case *eventv1.ReplicaReturned, *eventv1.ResultReturned, *eventv1.ResultRejected, *eventv1.RefereeDecided:
-		return true
-	}
-	return false
-}
-
-func commandHasSecret(c *eventv1.Command) bool {
-	switch k := c.GetKind().(type) {
-	case *eventv1.Command_SubmitJob:
-		return len(k.SubmitJob.GetSpec().GetKnownChecksum()) > 0
-	case *eventv1.Command_ReuseVerdict:
-		return len(k.ReuseVerdict.GetSpec().GetKnownChecksum()) > 0
-	case *eventv1.Command_ResumePipeline:
-		return len(k.ResumePipeline.GetTemplate().GetKnownChecksum()) > 0
-	case *eventv1.Command_ReviewJob:
-		return k.ReviewJob.GetRuling() != nil
-	case *eventv1.Command_RecordReplica, *eventv1.Command_RecordReferee, *eventv1.Command_ReturnResult:
-		return true
+func Holds(f events.Fact, c *eventv1.Command) bool {
+	for _, s := range catalog.Secrets(f, c) {
+		hasAnswer := s.Spec != nil && len((*s.Spec).GetKnownChecksum()) > 0
+		if s.Output != nil || s.Proof != nil || hasAnswer {
+			return true
+		}
 	}
 	return false
 }
@@ -76,17 +57,24 @@ func commandHasSecret(c *eventv1.Command) bool {
 // content, so they stay hidden from callers who may not read content even after the job is decided.
 // Either argument may be nil, and both MUST be private copies.
 func CutStderr(f events.Fact, c *eventv1.Command) (cut bool) {
-	for _, m := range []any{f, c.GetReturnResult(), c.GetRecordReplica(), c.GetRecordReferee(), c.GetReviewJob().GetRuling()} {
-		m, ok := m.(interface{ GetDiagnosis() *eventv1.Diagnosis })
-		if !ok {
-			continue
-		}
-		d := m.GetDiagnosis()
-		if cause := WithoutPath(d.GetCause()); cause != d.GetCause() || d.GetStderr() != "" {
-			d.Cause, d.Stderr, cut = cause, "", true
-		}
+	// The API's views of jobs and replicas are not facts, but may be passed as f too.
+	if view, ok := f.(interface{ GetDiagnosis() *eventv1.Diagnosis }); ok {
+		cut = cutDiagnosis(view.GetDiagnosis())
+	}
+	for _, s := range catalog.Secrets(f, c) {
+		cut = cutDiagnosis(s.Diagnosis) || cut
 	}
 	return cut
+}
+
+func cutDiagnosis(d *eventv1.Diagnosis) (cut bool) {
+	cause := WithoutPath(d.GetCause())
+	if cause == d.GetCause() && d.GetStderr() == "" {
+		return false
+	}
+	d.Cause = cause
+	d.Stderr = ""
+	return true
 }
 
 // WithoutPath returns the cause of a failure without the path that the program could not write to
@@ -103,48 +91,15 @@ func WithoutPath(cause string) string {
 // MUST be private copies that were decoded for a single client.
 func Cut(f events.Fact, c *eventv1.Command) {
 	CutStderr(f, c)
-	switch f := f.(type) {
-	case *eventv1.JobSubmitted:
-		f.Spec = WithoutAnswer(f.Spec)
-	case *eventv1.PipelineResumed:
-		f.Template = WithoutAnswer(f.Template)
-	case *eventv1.ReplicaReturned:
-		f.Output = nil
-	case *eventv1.ResultReturned:
-		f.Output, f.Proof = nil, nil
-	case *eventv1.ResultRejected:
-		f.Output = nil
-	case *eventv1.RefereeDecided:
-		f.Output = nil
-	}
-	switch k := c.GetKind().(type) {
-	case *eventv1.Command_SubmitJob:
-		if k.SubmitJob != nil {
-			k.SubmitJob.Spec = WithoutAnswer(k.SubmitJob.Spec)
+	for _, s := range catalog.Secrets(f, c) {
+		if s.Output != nil {
+			*s.Output = nil
 		}
-	case *eventv1.Command_ReuseVerdict:
-		if k.ReuseVerdict != nil {
-			k.ReuseVerdict.Spec = WithoutAnswer(k.ReuseVerdict.Spec)
+		if s.Proof != nil {
+			*s.Proof = nil
 		}
-	case *eventv1.Command_ResumePipeline:
-		if k.ResumePipeline != nil {
-			k.ResumePipeline.Template = WithoutAnswer(k.ResumePipeline.Template)
-		}
-	case *eventv1.Command_RecordReplica:
-		if k.RecordReplica != nil {
-			k.RecordReplica.Output = nil
-		}
-	case *eventv1.Command_RecordReferee:
-		if k.RecordReferee != nil {
-			k.RecordReferee.Output = nil
-		}
-	case *eventv1.Command_ReviewJob:
-		if ruling := k.ReviewJob.GetRuling(); ruling != nil {
-			ruling.Output = nil
-		}
-	case *eventv1.Command_ReturnResult:
-		if k.ReturnResult != nil {
-			k.ReturnResult.Output, k.ReturnResult.Proof = nil, nil
+		if s.Spec != nil {
+			*s.Spec = WithoutAnswer(*s.Spec)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package secrecy
 
 import (
+	"github.com/shardy-network/orchestrator/actors/x/catalog"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -10,22 +11,15 @@ import (
 // a secret that can be guessed from its hash. The envelope's digest would serve the same purpose, so it
 // is removed too. Either argument may be nil, and both MUST be private copies.
 func CutTokenHashes(f events.Fact, env *eventv1.Envelope) bool {
-	switch f := f.(type) {
-	case *eventv1.TokenCreated:
-		f.TokenSha256 = nil
-	case *eventv1.TokenRevoked:
-		f.TokenSha256 = nil
-	default:
-		return false
+	cut := false
+	for _, s := range catalog.Secrets(f, env.GetCommand()) {
+		if s.TokenHash != nil {
+			*s.TokenHash = nil
+			cut = true
+		}
 	}
-	if c := env.GetCommand().GetCreateToken(); c != nil {
-		c.TokenSha256 = nil
-	}
-	if c := env.GetCommand().GetRevokeToken(); c != nil {
-		c.FileSha256 = nil
-	}
-	if env != nil {
+	if cut && env != nil {
 		env.Digest = nil
 	}
-	return true
+	return cut
 }

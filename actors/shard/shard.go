@@ -38,10 +38,11 @@ type TakeReply struct{ Epoch uint64 }
 
 // EntityType defines the shard entity.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.ShardType,
-	Zero:     func(string) State { return State{} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
-	Evolve:   Evolve,
+	Name:        actors.ShardType,
+	Declaration: declaration,
+	Zero:        func(string) State { return State{} },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: Decide},
+	Evolve:      Evolve,
 }
 
 // Decide handles a command under rules version 1. A valid TakeShard always succeeds, even for the

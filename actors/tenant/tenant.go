@@ -42,10 +42,11 @@ type State struct {
 
 // EntityType defines the tenant entity. Its commands have no reply.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.TenantType,
-	Zero:     func(id string) State { return State{ID: id} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
-	Evolve:   Evolve,
+	Name:        actors.TenantType,
+	Declaration: declaration,
+	Zero:        func(id string) State { return State{ID: id} },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: Decide},
+	Evolve:      Evolve,
 }
 
 // Settings are the settings that are in effect for a tenant. A quota of 0 means no limit.

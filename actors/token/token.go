@@ -43,10 +43,11 @@ type State struct {
 
 // EntityType defines the token entity. Its commands have no reply.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.TokenType,
-	Zero:     func(string) State { return Zero() },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
-	Evolve:   Evolve,
+	Name:        actors.TokenType,
+	Declaration: declaration,
+	Zero:        func(string) State { return Zero() },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: Decide},
+	Evolve:      Evolve,
 }
 
 // Zero returns the state before the first fact.

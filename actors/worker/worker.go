@@ -113,12 +113,13 @@ type Standing struct {
 
 // EntityType defines the worker entity.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.WorkerType,
-	Zero:     func(id string) State { return State{ID: id} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: decideV1, 4: decideWithSnapshots},
-	Evolve:   Evolve,
-	React:    React,
-	Done:     Done,
+	Name:        actors.WorkerType,
+	Declaration: declaration,
+	Zero:        func(id string) State { return State{ID: id} },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: decideV1, 4: decideWithSnapshots},
+	Evolve:      Evolve,
+	React:       React,
+	Done:        Done,
 }
 
 // Done reports whether the worker is disconnected.

@@ -1,12 +1,12 @@
 package history
 
 import (
-	"hash/fnv"
 	"strconv"
 
 	"google.golang.org/protobuf/encoding/protowire"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/catalog"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -27,27 +27,18 @@ type owners struct {
 
 // shardOf returns the shard of an entity. A job and its slots are in the same shard.
 func shardOf(entityType, id string) int {
-	if entityType == actors.AssignmentType {
-		if job, _, err := actors.ParseSlotID(id); err == nil {
-			id = job
-		}
-	}
-	f := fnv.New32a()
-	f.Write([]byte(id))
-	return int(f.Sum32() % shardCount)
+	return catalog.Shard(actors.Address{Room: entityType, ID: id}, shardCount)
 }
 
 // checkOwner checks that r was written by the current owner of its shard.
 func (c *Checker) checkOwner(entityType, id string, r *events.Record) {
-	switch entityType {
-	case actors.ShardType:
+	if entityType == actors.ShardType {
 		if r.Type == "ShardTaken" {
 			c.recordOwner(id, r)
 		}
 		return
-	case actors.JobType, actors.AssignmentType, actors.WorkerType, actors.PipelineType, actors.ModuleType, actors.PolicyType,
-		actors.ContentType, actors.TenantType, actors.DeletionType, actors.TokenType, actors.ReloadType, actors.PoolType, actors.RuntimeType:
-	default:
+	}
+	if catalog.Entity(entityType).Unsharded {
 		c.shards.fenced = c.shards.fenced || r.Type == "MemberJoined"
 		return
 	}

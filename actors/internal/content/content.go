@@ -20,10 +20,11 @@ type State struct{ Owners []string }
 
 // EntityType defines the content entity. Its commands have no reply.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.ContentType,
-	Zero:     func(string) State { return State{} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
-	Evolve:   Evolve,
+	Name:        actors.ContentType,
+	Declaration: declaration,
+	Zero:        func(string) State { return State{} },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: Decide},
+	Evolve:      Evolve,
 }
 
 // Decide records a claim, unless the owner has one already, or releases one.

@@ -24,10 +24,11 @@ type State struct{ Identified bool }
 
 // EntityType defines the deployment entity.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.DeploymentType,
-	Zero:     func(string) State { return State{} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
-	Evolve:   Evolve,
+	Name:        actors.DeploymentType,
+	Declaration: declaration,
+	Zero:        func(string) State { return State{} },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: Decide},
+	Evolve:      Evolve,
 }
 
 // Decide accepts the first identity and refuses every later one. It records every backup and restore.

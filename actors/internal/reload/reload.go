@@ -22,10 +22,11 @@ type State struct {
 
 // EntityType defines the reload entity. Its commands have no reply.
 var EntityType = actors.EntityType[State]{
-	Name:     actors.ReloadType,
-	Zero:     func(string) State { return State{} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
-	Evolve:   Evolve,
+	Name:        actors.ReloadType,
+	Declaration: declaration,
+	Zero:        func(string) State { return State{} },
+	Versions:    map[uint32]actors.DecideFunc[State]{1: Decide},
+	Evolve:      Evolve,
 }
 
 // Decide records a reload, unless the command repeats the last one.

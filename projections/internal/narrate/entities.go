@@ -131,7 +131,7 @@ func settled(f *eventv1.JobsSettled) Sentence {
 	return s
 }
 
-// deploymentFact describes a fact about modules, content, policy or the cluster. It returns nil for
+// deploymentFact describes a fact about modules, runtimes, policy or tenants. It returns nil for
 // any other fact.
 func deploymentFact(f events.Fact) Sentence {
 	switch f := f.(type) {
@@ -142,30 +142,12 @@ func deploymentFact(f events.Fact) Sentence {
 	case *eventv1.RuntimeAdded:
 		r := f.Runtime
 		return sentence("%s as module %s", Action("runtime "+r.GetName()+" "+r.GetVersion()+" added", r.GetAddedBy(), ""), ShortHex(r.GetModule()))
-	case *eventv1.ContentClaimed:
-		return sentence("uploaded for %s", f.Owner)
 	case *eventv1.PolicyChanged:
 		return sentence("%s", Action("policy changed", f.By, f.Reason))
 	case *eventv1.TenantChanged:
 		return sentence("%s", Action("settings of tenant "+f.Tenant+" changed", f.By, f.Reason))
-	case *eventv1.ShardTaken:
-		return sentence("shard acquired by %s", f.Node)
 	case *eventv1.DeploymentIdentified:
 		return sentence("the deployment was assigned the ID %s", ShortHex(f.Id))
-	case *eventv1.DrawsOpened:
-		return sentence("a new key now selects verdicts for checks; the previous key is revealed")
-	case *eventv1.AllowanceNoted:
-		return sentence("the allowance for wrong results changed: %s", phrase.Count(len(f.Accounts), "account"))
-	case *eventv1.MemberJoined:
-		return sentence("%s joined the cluster", f.Who.GetNode())
-	case *eventv1.MemberDoubted:
-		return sentence("%s suspects that %s has failed", f.By.GetNode(), f.Who.GetNode())
-	case *eventv1.MemberConfirmed:
-		return sentence("%s responded and is no longer suspected", f.Who.GetNode())
-	case *eventv1.MemberLost:
-		return sentence("%s did not respond and was declared lost by %s", f.Who.GetNode(), f.By.GetNode())
-	case *eventv1.MemberLeft:
-		return sentence("%s left the cluster", f.Who.GetNode())
 	}
 	return nil
 }

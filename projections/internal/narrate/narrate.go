@@ -16,6 +16,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/catalog"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 )
@@ -43,6 +44,9 @@ func (s Sentence) String() string {
 // Fact describes f. Optional fields that the caller has redacted, such as an output, are not
 // mentioned. A fact of a type that has no description is returned as JSON.
 func Fact(f events.Fact) Sentence {
+	if describe := catalog.Fact(f).Describe; describe != nil {
+		return Sentence{{Text: describe(f)}}
+	}
 	for _, describe := range []func(events.Fact) Sentence{jobFact, slotFact, workerFact, pipelineFact, sampleFact, deletionFact, poolFact, deploymentFact, accessFact, backupFact} {
 		if s := describe(f); s != nil {
 			return s

@@ -7,8 +7,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/catalog"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // A Transmission is one message with a request, and its destination.
@@ -50,7 +50,8 @@ func (g *ContentGate) Pass(t Transmission) {
 		g.held = map[actors.Address]int{}
 		g.Go(g.run)
 	}
-	// An earlier transmission may be answered meanwhile, after which the command belongs to its sender again.
+	// This may be a retransmission, and the answer to the first one may arrive while it waits. The sender is then free to
+	// change the command, so the waiting request needs its own copy.
 	t.Order = proto.CloneOf(t.Order)
 	g.waiting = append(g.waiting, t)
 	g.held[t.entity()]++
@@ -98,17 +99,4 @@ func (t Transmission) entity() actors.Address {
 	return actors.Address{Room: t.Order.GetRoom(), ID: t.Order.GetId()}
 }
 
-// mayAddContent reports whether the command may be the first to refer to some content. It is true unless the opposite is
-// known, so that a new kind of command is safe.
-func (t Transmission) mayAddContent() bool {
-	switch k := t.Order.GetCommand().GetKind().(type) {
-	case *eventv1.Command_SubmitJob: // A pipeline's facts already refer to the inputs of its chunks, unless one was edited.
-		spec := k.SubmitJob.GetSpec()
-		return spec.GetPipeline() == "" || spec.GetReplaces() != ""
-	case *eventv1.Command_AckTask, *eventv1.Command_ExtendDeadline, *eventv1.Command_StripSlot, *eventv1.Command_CancelJob,
-		*eventv1.Command_SettleJobs, *eventv1.Command_ReuseVerdict, *eventv1.Command_ConfirmCorrection,
-		*eventv1.Command_RecordWork, *eventv1.Command_ConnectWorker, *eventv1.Command_DisconnectWorker:
-		return false
-	}
-	return true
-}
+func (t Transmission) mayAddContent() bool { return catalog.MayAddContent(t.Order.GetCommand()) }

@@ -1,7 +1,11 @@
 // Package hosterr defines the errors that package host shares with its internal packages.
 package hosterr
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/shardy-network/orchestrator/actors/x/declare"
+)
 
 // Package host exports and documents these errors.
 var (
@@ -9,7 +13,7 @@ var (
 	ErrStopped           = errors.New("host is stopped")
 	ErrUnknownEntityType = errors.New("unknown entity type")
 	ErrFenced            = errors.New("another process has taken over this work")
-	ErrUpgrading         = errors.New("this is not possible until all members of the cluster are upgraded")
+	ErrUpgrading         = declare.ErrUpgrading
 )
 
 // ErrMoved is the error for a request whose shard has moved to another member, if the request

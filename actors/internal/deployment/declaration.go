@@ -1,0 +1,25 @@
+package deployment
+
+import (
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/declare"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+var declaration = &declare.Entity{
+	ValidID:   declare.IsOneOf("identity", "origin", actors.BackupsAddress.ID, actors.RestoresAddress.ID),
+	Unsharded: true,
+	Facts: []declare.AnyFact{
+		declare.Fact[*eventv1.DeploymentIdentified]{Rules: 4},
+		declare.Fact[*eventv1.BackupStarted]{Rules: 4},
+		declare.Fact[*eventv1.BackupCompleted]{Rules: 4},
+		declare.Fact[*eventv1.DeploymentRestored]{Rules: 4},
+	},
+	// IdentifyDeployment and RestoreDeployment are decided before a process joins its cluster.
+	Commands: []declare.AnyCommand{
+		declare.Command[*eventv1.IdentifyDeployment]{Rules: 4, Earlier: declare.Send},
+		declare.Command[*eventv1.StartBackup]{Rules: 4},
+		declare.Command[*eventv1.CompleteBackup]{Rules: 4},
+		declare.Command[*eventv1.RestoreDeployment]{Rules: 4, Earlier: declare.Send},
+	},
+}

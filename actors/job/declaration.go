@@ -1,0 +1,137 @@
+package job
+
+import (
+	"github.com/shardy-network/orchestrator/actors/x/declare"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// A finished job reports its outcome to its pipeline whenever it is loaded. The commands with RepeatsNoEffects come in
+// large batches, or just after the pipeline has handled that report, and must not load the pipeline again each time.
+var declaration = &declare.Entity{
+	ValidID: declare.IsEntityID,
+	Facts: []declare.AnyFact{
+		declare.Fact[*eventv1.JobSubmitted]{
+			Rules: 1,
+			Secrets: func(f *eventv1.JobSubmitted) declare.Secrets {
+				return declare.Secrets{Spec: &f.Spec}
+			},
+			Content: contentOfSubmission,
+		},
+		declare.Fact[*eventv1.ReplicaReturned]{
+			Rules: 1,
+			Secrets: func(f *eventv1.ReplicaReturned) declare.Secrets {
+				return declare.Secrets{Output: &f.Output, Diagnosis: f.Diagnosis}
+			},
+		},
+		declare.Fact[*eventv1.ReplicaFailed]{Rules: 1},
+		declare.Fact[*eventv1.ConsensusMismatch]{Rules: 1},
+		declare.Fact[*eventv1.WaveOpened]{Rules: 1},
+		declare.Fact[*eventv1.RefereeRequested]{Rules: 1},
+		declare.Fact[*eventv1.RefereeDecided]{
+			Rules: 1,
+			Secrets: func(f *eventv1.RefereeDecided) declare.Secrets {
+				return declare.Secrets{Output: &f.Output, Diagnosis: f.Diagnosis}
+			},
+			Content: func(_ string, f *eventv1.RefereeDecided) declare.Content {
+				return declare.Content{Blobs: []*eventv1.BlobRef{f.Output}}
+			},
+		},
+		declare.Fact[*eventv1.TaskVerified]{Rules: 1},
+		declare.Fact[*eventv1.JobDeadLettered]{Rules: 1},
+		declare.Fact[*eventv1.JobRequeued]{Rules: 1},
+		declare.Fact[*eventv1.JobDiscarded]{Rules: 1},
+		declare.Fact[*eventv1.JobCancelled]{Rules: 1},
+		declare.Fact[*eventv1.SpareOpened]{Rules: 4},
+		declare.Fact[*eventv1.VerdictReused]{Rules: 4},
+		declare.Fact[*eventv1.CorrectionDelivered]{Rules: 5},
+		declare.Fact[*eventv1.JobRestricted]{Rules: 4},
+		// Pipelines write this fact too.
+		declare.Fact[*eventv1.ContentDeleted]{Rules: 4},
+	},
+	Commands: []declare.AnyCommand{
+		declare.Command[*eventv1.SubmitJob]{
+			Rules:         1,
+			Role:          declare.Creates,
+			UsesPools:     func(c *eventv1.SubmitJob) bool { return c.Spec.GetPool() != "" },
+			AddsNoContent: func(c *eventv1.SubmitJob) bool { return hasPipelineContent(c.Spec) },
+			Secrets: func(c *eventv1.SubmitJob) declare.Secrets {
+				return declare.Secrets{Spec: &c.Spec}
+			},
+		},
+		declare.Command[*eventv1.RecordReplica]{
+			Rules: 1,
+			Secrets: func(c *eventv1.RecordReplica) declare.Secrets {
+				return declare.Secrets{Output: &c.Output, Diagnosis: c.Diagnosis}
+			},
+		},
+		declare.Command[*eventv1.RecordFailure]{Rules: 1},
+		declare.Command[*eventv1.RecordReferee]{
+			Rules: 1,
+			Secrets: func(c *eventv1.RecordReferee) declare.Secrets {
+				return declare.Secrets{Output: &c.Output, Diagnosis: c.Diagnosis}
+			},
+			Downgrade: downgradeRecordReferee,
+		},
+		declare.Command[*eventv1.CancelJob]{
+			Rules:         1,
+			Role:          declare.Cancels,
+			AddsNoContent: declare.Always[*eventv1.CancelJob],
+		},
+		declare.Command[*eventv1.RequeueJob]{Rules: 1},
+		declare.Command[*eventv1.DiscardJob]{Rules: 1},
+		declare.Command[*eventv1.ReseekSlot]{Rules: 1},
+		declare.Command[*eventv1.ReopenJob]{Rules: 1, Role: declare.Reopens},
+		declare.Command[*eventv1.ReviewJob]{
+			Rules:            3,
+			RepeatsNoEffects: func(c *eventv1.ReviewJob) bool { return c.Sample != "" },
+			Secrets:          secretsOfReview,
+		},
+		declare.Command[*eventv1.OpenSpare]{Rules: 4, Earlier: declare.Skip},
+		declare.Command[*eventv1.ReuseVerdict]{
+			Rules:            4,
+			AddsNoContent:    declare.Always[*eventv1.ReuseVerdict],
+			RepeatsNoEffects: declare.Always[*eventv1.ReuseVerdict],
+			Secrets: func(c *eventv1.ReuseVerdict) declare.Secrets {
+				return declare.Secrets{Spec: &c.Spec}
+			},
+		},
+		// Pipelines take this command too.
+		declare.Command[*eventv1.DeleteContent]{
+			Rules:            4,
+			Earlier:          declare.Send,
+			RepeatsNoEffects: declare.Always[*eventv1.DeleteContent],
+		},
+		declare.Command[*eventv1.ConfirmCorrection]{
+			Rules:            5,
+			AddsNoContent:    declare.Always[*eventv1.ConfirmCorrection],
+			RepeatsNoEffects: declare.Always[*eventv1.ConfirmCorrection],
+		},
+	},
+}
+
+func secretsOfReview(c *eventv1.ReviewJob) declare.Secrets {
+	if c.Ruling == nil {
+		return declare.Secrets{}
+	}
+	return declare.Secrets{Output: &c.Ruling.Output, Diagnosis: c.Ruling.Diagnosis}
+}
+
+func contentOfSubmission(_ string, f *eventv1.JobSubmitted) declare.Content {
+	if hasPipelineContent(f.Spec) {
+		return declare.Content{}
+	}
+	return declare.Content{Blobs: declare.ContentOfSpec(f.Spec)}
+}
+
+// hasPipelineContent reports whether the facts of a pipeline already refer to the job's module and input. That is the
+// case for a chunk, unless an operator has edited it.
+func hasPipelineContent(spec *eventv1.JobSpec) bool {
+	return spec.GetPipeline() != "" && spec.Replaces == ""
+}
+
+func downgradeRecordReferee(c *eventv1.RecordReferee, rules uint32) error {
+	if rules < 4 && c.Diagnosis != nil {
+		c.Diagnosis = nil
+	}
+	return nil
+}

@@ -1,0 +1,30 @@
+package module
+
+import (
+	"github.com/shardy-network/orchestrator/actors/x/declare"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+var declaration = &declare.Entity{
+	ValidID: declare.IsHash,
+	Facts: []declare.AnyFact{
+		declare.Fact[*eventv1.ModuleAdmitted]{
+			Rules: 1,
+			Content: func(_ string, f *eventv1.ModuleAdmitted) declare.Content {
+				return declare.Content{Blobs: []*eventv1.BlobRef{{Sha256: f.Name, Size: f.Size}, f.Source}}
+			},
+		},
+		declare.Fact[*eventv1.ModuleRefused]{Rules: 1},
+	},
+	Commands: []declare.AnyCommand{
+		declare.Command[*eventv1.AdmitModule]{Rules: 1, Downgrade: downgradeAdmitModule},
+		declare.Command[*eventv1.RefuseModule]{Rules: 1},
+	},
+}
+
+func downgradeAdmitModule(c *eventv1.AdmitModule, rules uint32) error {
+	if rules < 4 {
+		c.Source = nil
+	}
+	return nil
+}

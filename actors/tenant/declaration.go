@@ -1,0 +1,16 @@
+package tenant
+
+import (
+	"github.com/shardy-network/orchestrator/actors/x/declare"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+var declaration = &declare.Entity{
+	ValidID: declare.IsHash,
+	Facts: []declare.AnyFact{
+		declare.Fact[*eventv1.TenantChanged]{Rules: 4},
+	},
+	Commands: []declare.AnyCommand{
+		declare.Command[*eventv1.ChangeTenant]{Rules: 4},
+	},
+}
