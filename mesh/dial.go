@@ -12,6 +12,8 @@ import (
 	"github.com/libp2p/go-libp2p/p2p/protocol/ping"
 	"github.com/multiformats/go-multiaddr"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/shardy-network/orchestrator/events/x/backoff"
 )
 
 const (
@@ -27,16 +29,16 @@ type dialState struct {
 
 	mu       sync.Mutex
 	learned  map[peer.ID][]multiaddr.Multiaddr // from presence messages, signed by the peer itself
-	backoffs map[peer.ID]backoff
+	backoffs map[peer.ID]dialRetry
 }
 
-type backoff struct {
+type dialRetry struct {
 	failures int
 	until    time.Time
 }
 
 func newDialState(boot []peer.AddrInfo) *dialState {
-	c := &dialState{bootstrap: map[peer.ID][]multiaddr.Multiaddr{}, learned: map[peer.ID][]multiaddr.Multiaddr{}, backoffs: map[peer.ID]backoff{}}
+	c := &dialState{bootstrap: map[peer.ID][]multiaddr.Multiaddr{}, learned: map[peer.ID][]multiaddr.Multiaddr{}, backoffs: map[peer.ID]dialRetry{}}
 	for _, b := range boot {
 		c.bootstrap[b.ID] = b.Addrs
 	}
@@ -85,7 +87,7 @@ func (c *dialState) recordResult(id peer.ID, err error, step, limit time.Duratio
 		clear(c.backoffs)
 	}
 	w := c.backoffs[id]
-	d := min(limit, step<<min(w.failures, 20))
+	d := backoff.Delay(step, limit, w.failures)
 	w.failures++
 	w.until = time.Now().Add(d - d/10 + rand.N(d/5+1))
 	c.backoffs[id] = w

@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"math/rand/v2"
 	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/x/backoff"
 	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
@@ -45,7 +45,7 @@ func newProjectionRun(p Projection, log Log, o Options) *projectionRun {
 
 // loop follows the log and retries after failures, until ctx is done or the log is closed.
 func (r *projectionRun) loop(ctx context.Context) error {
-	backoff := r.opts.MinBackoff
+	failures := 0 // since the projection last advanced
 	for {
 		before := r.p.Position()
 		err := r.attempt(ctx)
@@ -71,10 +71,10 @@ func (r *projectionRun) loop(ctx context.Context) error {
 		}
 		r.recordFailure(err)
 		if r.p.Position() != before {
-			backoff = r.opts.MinBackoff
+			failures = 0
 		}
-		delay := backoff/2 + rand.N(backoff/2+1)
-		backoff = min(2*backoff, r.opts.MaxBackoff)
+		delay := backoff.Jitter(backoff.Delay(r.opts.MinBackoff, r.opts.MaxBackoff, failures))
+		failures++
 		r.opts.Logger.Warn("projection failed and will be restarted", "projection", r.p.Name(), "error", err, "again_in", delay)
 		_ = ctxtime.Sleep(ctx, delay)
 	}

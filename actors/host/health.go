@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/x/backoff"
 )
 
 // health tracks outages of the log and pauses of this process.
@@ -168,9 +168,9 @@ func (hl *health) inOutage() bool { return hl.down.Load() }
 // positive, it first sleeps with exponential backoff.
 func (hl *health) awaitLog(try int) bool {
 	if try > 0 {
-		d := min(minProbe<<min(try, 10), maxRetry)
+		d := backoff.Delay(minProbe, maxRetry, try)
 		select {
-		case <-time.After(d/2 + rand.N(d/2+1)):
+		case <-time.After(backoff.Jitter(d)):
 		case <-hl.closing:
 			return false
 		}

@@ -70,7 +70,7 @@ func newParent(h *Host, first, shards int) *parent {
 	props := actor.PropsFromProducer(
 		func() actor.Actor { return (*parentActor)(p) },
 		withMailbox(h.runOnOwnGoroutine),
-		actor.WithSupervisor(backoff{parent: p, min: 50 * time.Millisecond, max: 5 * time.Second, window: time.Minute}),
+		actor.WithSupervisor(delayedRestart{parent: p, min: 50 * time.Millisecond, max: 5 * time.Second, window: time.Minute}),
 	)
 	pid, err := h.system.Root.SpawnNamed(props, shardName(first))
 	if err != nil {

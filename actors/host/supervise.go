@@ -2,32 +2,28 @@ package host
 
 import (
 	"errors"
-	"math/rand/v2"
 	"time"
 
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/backoff"
 )
 
-// backoff is the supervisor strategy for entities. It restarts a failed actor after an exponential
+// delayedRestart is the supervisor strategy for entities. It restarts a failed actor after an exponential
 // delay with a cap and jitter. It never gives up, because the entity's work is still in the log and
 // must not be dropped. If the parent is closed, it stops the actor instead.
-type backoff struct {
+type delayedRestart struct {
 	parent           *parent
 	min, max, window time.Duration
 }
 
-func (b backoff) HandleFailure(sys *actor.ActorSystem, sup actor.Supervisor, child *actor.PID, rs *actor.RestartStatistics, reason, _ any) {
+func (b delayedRestart) HandleFailure(sys *actor.ActorSystem, sup actor.Supervisor, child *actor.PID, rs *actor.RestartStatistics, reason, _ any) {
 	if rs.NumberOfFailures(b.window) == 0 {
 		rs.Reset()
 	}
 	rs.Fail()
-	delay := b.max
-	if n := rs.FailureCount(); n < 16 {
-		delay = min(b.min<<(n-1), b.max)
-	}
-	delay = delay/2 + rand.N(delay/2+1)
+	delay := backoff.Jitter(backoff.Delay(b.min, b.max, rs.FailureCount()-1))
 	sys.EventStream.Publish(&actor.SupervisorEvent{Child: child, Reason: reason, Directive: actor.RestartDirective})
 	if b.parent.isClosed() {
 		delay = 0

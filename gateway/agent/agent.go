@@ -15,6 +15,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/crew"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/x/backoff"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
@@ -222,7 +223,7 @@ const maxRetry = time.Hour
 // after an outage. If the worker was refused or its key is in use elsewhere, the limit is
 // MaxBackoff from the start. A delay that the orchestrator requested takes precedence.
 func (a *Agent) backoff(failures int, err error) time.Duration {
-	limit := min(a.cfg.MinBackoff<<min(failures, 20), a.cfg.MaxBackoff)
+	limit := backoff.Delay(a.cfg.MinBackoff, a.cfg.MaxBackoff, failures)
 	var rejected *RejectedError
 	if code, _ := wire.CodeOf(err); code == workerv1.ErrorCode_ERROR_CODE_REPLACED || errors.As(err, &rejected) {
 		limit = a.cfg.MaxBackoff
