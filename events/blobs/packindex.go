@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/events/x/saved"
 )
 
@@ -127,10 +128,7 @@ func (x *packIndex) catchUp(ctx context.Context) error {
 }
 
 func (x *packIndex) readStream(ctx context.Context, from uint64, apply func(*events.Record) error) error {
-	for r, err := range x.log.Read(ctx, events.PackStream, events.Span{From: from}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
+	for r, err := range logread.Optional(x.log, events.PackStream).Records(ctx, events.Span{From: from}) {
 		if err == nil {
 			err = apply(&r)
 		}

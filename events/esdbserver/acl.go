@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // permission is an operation on a stream. Its value is the key that the operation has in an $acl.
@@ -95,15 +95,9 @@ func (s *Server) aclAllows(ctx context.Context, principal caller, stream string,
 
 // defaultACL returns the users that have a permission on streams whose own ACL does not mention it.
 func (s *Server) defaultACL(ctx context.Context, stream string, perm permission) (list []string, ok bool, err error) {
-	var last events.Record
-	for r, err := range s.log.Read(ctx, settingsStream, events.Span{Back: true, Limit: 1}) {
-		if isMissing(err) {
-			return nil, false, nil
-		}
-		if err != nil {
-			return nil, false, err
-		}
-		last = r
+	last, found, err := logread.Deletable(s.log, settingsStream).Last(ctx)
+	if !found {
+		return nil, false, err
 	}
 	var all struct {
 		User   json.RawMessage `json:"$userStreamAcl"`

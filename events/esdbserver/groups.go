@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
@@ -43,13 +44,11 @@ func (gs *groups) load(ctx context.Context) error {
 		return nil
 	}
 	configs, want := &esdbv1.GroupConfigs{}, events.Absent
-	for r, err := range gs.s.log.Read(ctx, configStream, events.Span{Back: true, Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
-		if err != nil {
-			return err
-		}
+	r, found, err := logread.Optional(gs.s.log, configStream).Last(ctx)
+	if err != nil {
+		return err
+	}
+	if found {
 		want = events.At(r.Rev)
 		if err := proto.Unmarshal(r.Data, configs); err != nil {
 			return errors.Join(events.ErrCorrupt, err)

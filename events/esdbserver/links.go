@@ -2,22 +2,17 @@ package esdbserver
 
 import (
 	"context"
-	"errors"
 	"strconv"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
 // typeLink is the type of an event that refers to another event. Its data has the form
 // <revision>@<stream>.
 const typeLink = "$>"
-
-// isMissing reports whether err means that the stream does not exist or has been tombstoned.
-func isMissing(err error) bool {
-	return errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted)
-}
 
 // parseLink returns the target of a link event.
 func parseLink(l *events.Record) (stream string, rev uint64, ok bool) {
@@ -36,22 +31,15 @@ func (s *Server) resolve(ctx context.Context, l *events.Record) (*events.Record,
 	if !ok {
 		return nil, nil
 	}
-	for r, err := range s.log.Read(ctx, stream, events.Span{From: rev, Limit: 1}) {
-		switch {
-		case isMissing(err):
-			return nil, nil
-		case err != nil:
-			return nil, err
-		case r.Rev != rev:
-			return nil, nil
-		}
-		w, err := s.visibleRange(ctx, stream)
-		if err != nil || !w.contains(&r) {
-			return nil, err
-		}
-		return &r, nil
+	r, found, err := logread.Deletable(s.log, stream).At(ctx, rev)
+	if !found {
+		return nil, err
 	}
-	return nil, nil
+	w, err := s.visibleRange(ctx, stream)
+	if err != nil || !w.contains(&r) {
+		return nil, err
+	}
+	return &r, nil
 }
 
 // resolveFor is like resolve, but also returns nil if the caller may not read the target.

@@ -3,12 +3,12 @@ package esdbserver
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"math"
 	"strings"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // metadataPrefix, followed by the name of a stream, names its metadata stream. The last event of
@@ -99,18 +99,15 @@ func (s *Server) streamInfo(ctx context.Context, stream string) (a streamInfo, e
 	if len(stream)+len(metadataPrefix) > events.MaxStreamName {
 		return a, nil
 	}
-	for r, err := range s.log.Read(ctx, metadataPrefix+stream, events.Span{Back: true, Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-			return a, nil
-		}
-		if err != nil {
-			return a, err
-		}
-		if r.Type == typeMetadata {
-			a = parseMetadata(r.Data)
-			a.exists, a.rev, a.pos, a.data = true, r.Rev, r.Pos, r.Data
-		}
+	r, found, err := logread.Deletable(s.log, metadataPrefix+stream).Last(ctx)
+	if !found || r.Type != typeMetadata {
+		return a, err
 	}
+	a = parseMetadata(r.Data)
+	a.exists = true
+	a.rev = r.Rev
+	a.pos = r.Pos
+	a.data = r.Data
 	return a, nil
 }
 
@@ -150,14 +147,6 @@ func (s *Server) visibleRange(ctx context.Context, stream string) (w visibleRang
 
 // lastRevision returns the revision of the last event of a stream, and whether there is one.
 func (s *Server) lastRevision(ctx context.Context, stream string) (rev uint64, ok bool, err error) {
-	for r, err := range s.log.Read(ctx, stream, events.Span{Back: true, Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) {
-			return 0, false, nil
-		}
-		if err != nil {
-			return 0, false, err
-		}
-		rev, ok = r.Rev, true
-	}
-	return rev, ok, nil
+	last, ok, err := logread.Optional(s.log, stream).Last(ctx)
+	return last.Rev, ok, err
 }

@@ -2,10 +2,10 @@ package esdbserver
 
 import (
 	"context"
-	"errors"
 	"iter"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // These constants limit a page, which is all that a read or a subscription holds in memory while it
@@ -72,9 +72,6 @@ func (s *Server) pageAll(ctx context.Context, p *page, after events.Position) (e
 // reached the end. A missing stream counts as empty.
 func (s *Server) pageStream(ctx context.Context, p *page, stream string, from uint64) (atEnd bool, err error) {
 	p.reset()
-	atEnd, err = p.fill(s.log.Read(ctx, stream, events.Span{From: from, Limit: pageRecords}))
-	if errors.Is(err, events.ErrNotFound) {
-		return true, nil
-	}
+	atEnd, err = p.fill(logread.Optional(s.log, stream).Records(ctx, events.Span{From: from, Limit: pageRecords}))
 	return atEnd && len(p.records) < pageRecords, err
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // parkedState tracks the events that a group has parked, that is, set aside until a client requests
@@ -43,11 +44,12 @@ func (p *parkedState) load(ctx context.Context, s *Server, stream string) error 
 	}
 	if ok {
 		p.end = last + 1
-		for r, err := range s.log.Read(ctx, stream, events.Span{Limit: 1}) {
-			if err != nil {
-				return err
-			}
-			p.next = r.Rev
+		first, found, err := logread.Required(s.log, stream).First(ctx)
+		if err != nil {
+			return err
+		}
+		if found {
+			p.next = first.Rev
 		}
 		w, err := s.visibleRange(ctx, stream)
 		if err != nil {
@@ -166,20 +168,18 @@ type checkpoint struct {
 }
 
 func (g *group) loadCheckpoint(ctx context.Context) (uint64, error) {
-	for r, err := range g.s.log.Read(ctx, g.checkpointStream(), events.Span{Back: true, Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
-		if err != nil {
-			return 0, err
-		}
-		var c checkpoint
-		if err := json.Unmarshal(r.Data, &c); err != nil {
-			return 0, errors.Join(events.ErrCorrupt, err)
-		}
-		return c.Settled, nil
+	r, found, err := logread.Optional(g.s.log, g.checkpointStream()).Last(ctx)
+	if err != nil {
+		return 0, err
 	}
-	return g.cfg.GetStart(), nil
+	if !found {
+		return g.cfg.GetStart(), nil
+	}
+	var c checkpoint
+	if err := json.Unmarshal(r.Data, &c); err != nil {
+		return 0, errors.Join(events.ErrCorrupt, err)
+	}
+	return c.Settled, nil
 }
 
 // saveProgress writes the group's checkpoint if it is due. It likewise records, as the $tb

@@ -2,13 +2,13 @@ package esdbserver
 
 import (
 	"context"
-	"errors"
 	"math"
 	"slices"
 
 	"google.golang.org/grpc"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
@@ -277,10 +277,7 @@ func (r *reader) streamBackward(ctx context.Context, stream string, w visibleRan
 func (r *reader) readRange(ctx context.Context, p *page, stream string, low, high uint64) (begins bool, err error) {
 	p.reset()
 	begins = true
-	for e, err := range r.s.log.Read(ctx, stream, events.Span{From: low, Limit: int(high - low + 1)}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
+	for e, err := range logread.Optional(r.s.log, stream).Records(ctx, events.Span{From: low, Limit: int(high - low + 1)}) {
 		if err != nil {
 			return false, err
 		}

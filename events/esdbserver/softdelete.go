@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // Soft deletion follows these rules of EventStoreDB:
@@ -106,15 +107,8 @@ func (s *Server) firstAfter(ctx context.Context, stream string, pos events.Posit
 
 // positionOf returns the position of an event, or 0 if the log itself hides it.
 func (s *Server) positionOf(ctx context.Context, stream string, rev uint64) (events.Position, error) {
-	for r, err := range s.log.Read(ctx, stream, events.Span{From: rev, Limit: 1}) {
-		if err != nil && !errors.Is(err, events.ErrNotFound) {
-			return 0, err
-		}
-		if err == nil && r.Rev == rev {
-			return r.Pos, nil
-		}
-	}
-	return 0, nil
+	r, _, err := logread.Optional(s.log, stream).At(ctx, rev)
+	return r.Pos, err
 }
 
 // logExpectation returns the expectation with which the log must execute p.

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections"
 )
 
@@ -199,18 +200,16 @@ func (p *checkpoint) check(ctx context.Context, log projections.StreamReader) er
 	if p.stream == "" {
 		return nil
 	}
-	for r, err := range log.Read(ctx, p.stream, events.Span{From: p.rev, Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-			return fmt.Errorf("%w: %w", errOtherLog, err)
-		}
-		if err != nil {
-			return err
-		}
-		if r.Rev == p.rev && r.Pos == p.at && r.ID == p.id {
-			return nil
-		}
+	r, found, err := logread.Required(log, p.stream).At(ctx, p.rev)
+	switch {
+	case errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted):
+		return fmt.Errorf("%w: %w", errOtherLog, err)
+	case err != nil:
+		return err
+	case !found || r.Pos != p.at || r.ID != p.id:
+		return errOtherLog
 	}
-	return errOtherLog
+	return nil
 }
 
 func (s *store) dialReaders() error {

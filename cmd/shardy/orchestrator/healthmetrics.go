@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections/metrics"
 )
 
@@ -37,7 +38,8 @@ func (v *views) oldestJobAge(ctx context.Context) (age time.Duration, ok bool) {
 	if id == "" {
 		return 0, true
 	}
-	for r, err := range v.storage.history().Read(ctx, actors.JobAddress(id).Stream(), events.Span{}) {
+	stream := logread.Required(v.storage.history(), actors.JobAddress(id).Stream())
+	for r, err := range stream.Records(ctx, events.Span{}) {
 		if err == nil && r.Pos == opened {
 			return max(time.Since(r.Time), 0), true
 		}

@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -33,18 +34,12 @@ func (p *currentPolicy) requiresInvitation() bool { return p.Load().GetRequireIn
 // read loads the current policy from the log, or the built-in policy if the log has none.
 func (p *currentPolicy) read(ctx context.Context, log events.Log) error {
 	p.policy.Store(policy.Default())
-	for r, err := range log.Read(ctx, policyAddress.Stream(), events.Span{Back: true, Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) {
-			return nil
-		}
-		if err != nil {
-			return fmt.Errorf("policy: %w", err)
-		}
-		f, err := events.Decode(r)
-		if err != nil {
-			return fmt.Errorf("policy: %w", err)
-		}
-		p.observe(policyAddress, []events.Fact{f})
+	last, err := logread.Optional(log, policyAddress.Stream()).LastFact(ctx)
+	if err != nil {
+		return fmt.Errorf("policy: %w", err)
+	}
+	if last.Fact != nil {
+		p.observe(policyAddress, []events.Fact{last.Fact})
 	}
 	return nil
 }

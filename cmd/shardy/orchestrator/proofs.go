@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -35,12 +36,11 @@ func withholdChecks(tree http.Handler, log events.Log, running func(ctx context.
 
 // sampledBy returns the ID of a pipeline if the record is the request or the finding of one of its checks.
 func sampledBy(ctx context.Context, log events.Log, stream string, rev uint64) string {
-	for r, err := range log.Read(ctx, stream, events.Span{From: max(rev, 1) - 1, Limit: 2}) {
-		if err != nil || r.Rev > rev {
+	for e, err := range logread.Required(log, stream).Entries(ctx, events.Span{From: max(rev, 1) - 1, Limit: 2}) {
+		if err != nil || e.Rev > rev {
 			break // The tree reads the same record, and reports the error.
 		}
-		fact, _ := events.Decode(r) // A record that is not a fact is not a check either.
-		if request, ok := fact.(*eventv1.RefereeRequested); ok && request.Sample != "" {
+		if request, ok := e.Fact.(*eventv1.RefereeRequested); ok && request.Sample != "" {
 			return request.Sample
 		}
 	}

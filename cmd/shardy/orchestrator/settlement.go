@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/mesh/node"
 	"github.com/shardy-network/orchestrator/mesh/settlement"
 	"github.com/shardy-network/orchestrator/projections"
@@ -104,17 +105,12 @@ func (l *sharedLedger) recompute(ctx context.Context, job string) (sum [32]byte,
 // specOf reads a job's spec from the first event of its stream.
 func (s *storage) specOf(ctx context.Context, job string) (*eventv1.JobSpec, error) {
 	stream := actors.Address{Room: actors.JobType, ID: job}.Stream()
-	for r, err := range s.log.Read(ctx, stream, events.Span{Limit: 1}) {
-		if err != nil {
-			return nil, err
-		}
-		f, err := events.Decode(r)
-		if err != nil {
-			return nil, err
-		}
-		if submitted, ok := f.(*eventv1.JobSubmitted); ok {
-			return submitted.Spec, nil
-		}
+	first, err := logread.Required(s.log, stream).FirstFact(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if submitted, ok := first.Fact.(*eventv1.JobSubmitted); ok {
+		return submitted.Spec, nil
 	}
 	return nil, fmt.Errorf("%w: %s does not begin with its submission", events.ErrNotFound, stream)
 }

@@ -135,7 +135,7 @@ func (s Stream) Last(ctx context.Context) (events.Record, bool, error) {
 	return s.one(ctx, events.Span{Back: true, Limit: 1})
 }
 
-// At returns the record with a revision, and whether there is one.
+// At returns the record with a revision, or the zero Record and false.
 func (s Stream) At(ctx context.Context, rev uint64) (events.Record, bool, error) {
 	r, found, err := s.one(ctx, events.Span{From: rev, Limit: 1})
 	// If a deletion hides the revision, the log yields the next visible record instead.
