@@ -16,6 +16,7 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/gateway/x/idempotence"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -237,18 +238,8 @@ func wasNotExecuted(err error) bool {
 // submission, which always has a request ID, or repeating it has the same effect as sending
 // it once.
 func isIdempotent(req connect.AnyRequest) bool {
-	if req.Spec().IdempotencyLevel == connect.IdempotencyNoSideEffects || isSubmission(req) {
-		return true
-	}
-	switch req.Any().(type) {
-	case *operatorv1.PutBlobRequest, *operatorv1.AdmitModuleRequest, *operatorv1.EditDeadLetterRequest, *operatorv1.SubmitTransactionRequest,
-		*operatorv1.DrainNodeRequest, *operatorv1.AddChunksRequest, *operatorv1.FindBlobsRequest, *operatorv1.PutBlobsRequest,
-		*operatorv1.AddRuntimeRequest, *operatorv1.ResolveRuntimeRequest:
-		return true
-	case *operatorv1.BeginBackupRequest, *operatorv1.FinishBackupRequest: // A repeat only adds a record.
-		return true
-	}
-	return false
+	spec := req.Spec()
+	return spec.IdempotencyLevel != connect.IdempotencyUnknown || idempotence.Undeclared(spec.Procedure)
 }
 
 // expectsQuickResponse reports whether [failoverTimeout] applies to a call. That requires that the

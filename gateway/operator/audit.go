@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"time"
 
 	"connectrpc.com/connect"
@@ -14,13 +15,59 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/projections/audit"
+	"github.com/shardy-network/orchestrator/projections/transparency"
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
 // MaxAudits is the maximum number of concurrent audits of single jobs. Each audit reads a job's
 // records and verifies every signature.
 const MaxAudits = 2
+
+var auditServiceDecl = service{
+	name: op.AuditServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewAuditServiceHandler(a.auditService, opts)
+	},
+	procedures: map[string]procedure{
+		op.AuditServiceExplainVerdictProcedure: {roles: everyone},
+		op.AuditServiceGetBundleProcedure: {
+			roles:     submitters,
+			heartbeat: constantHeartbeat(&operatorv1.GetBundleResponse{}),
+		},
+	},
+	errors: []mapping{
+		{err: audit.ErrTooLarge, code: connect.CodeResourceExhausted, reason: "TOO_MANY_RECORDS"},
+		{err: ErrTreeBehind, code: connect.CodeUnavailable, reason: "NOT_SIGNED_YET"},
+		{err: transparency.ErrBeyond, code: connect.CodeUnavailable, reason: "NOT_SIGNED_YET"},
+		{err: transparency.ErrNone, code: connect.CodeUnavailable, reason: "NOT_SIGNED_YET"},
+		{err: transparency.ErrHistory, code: connect.CodeDataLoss, reason: "CORRUPT"},
+		{err: transparency.ErrProof, code: connect.CodeDataLoss, reason: "CORRUPT"},
+	},
+}
+
+// auditService explains verdicts and exports their evidence.
+type auditService struct {
+	log      Log
+	blobs    Blobs
+	status   func(ctx context.Context) (*operatorv1.GetStatusResponse, error) // may be nil
+	prover   audit.Prover                                                     // may be nil
+	entities *entityReader
+
+	audits auditSemaphore
+}
+
+func newAuditService(c *components) *auditService {
+	return &auditService{
+		log:      c.deps.Log,
+		blobs:    c.deps.Blobs,
+		status:   c.deps.Status,
+		prover:   c.deps.Prover,
+		entities: c.entities,
+		audits:   make(auditSemaphore, MaxAudits),
+	}
+}
 
 // auditSemaphore limits concurrent audits. Unlike semaphore, it waits for as long as the context
 // allows.
@@ -39,16 +86,16 @@ func (q auditSemaphore) release() { <-q }
 
 // ExplainVerdict returns a job's history as reconstructed from its records. Results are withheld
 // from callers who may not see them, or may not see them yet.
-func (a *API) ExplainVerdict(ctx context.Context, req *operatorv1.ExplainVerdictRequest) (*operatorv1.ExplainVerdictResponse, error) {
+func (svc *auditService) ExplainVerdict(ctx context.Context, req *operatorv1.ExplainVerdictRequest) (*operatorv1.ExplainVerdictResponse, error) {
 	c := callerOf(ctx)
-	if _, err := a.jobSpec(ctx, c, req.Id); err != nil {
+	if _, err := svc.entities.jobSpec(ctx, c, req.Id); err != nil {
 		return nil, err
 	}
-	if err := a.audits.acquire(ctx); err != nil {
+	if err := svc.audits.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.audits.release()
-	story, err := audit.Explain(ctx, a.deps.Log, req.Id)
+	defer svc.audits.release()
+	story, err := audit.Explain(ctx, svc.log, req.Id)
 	if err != nil {
 		return nil, err
 	}
@@ -66,26 +113,26 @@ func isFinalPhase(p auditv1.JobPhase) bool {
 
 // GetBundle streams an audit bundle, a file that proves a job's verdict. The bundle contains the
 // unredacted records, so only admins may fetch it before the job has reached a final state.
-func (a *API) GetBundle(ctx context.Context, req *operatorv1.GetBundleRequest, out *connect.ServerStream[operatorv1.GetBundleResponse]) error {
+func (svc *auditService) GetBundle(ctx context.Context, req *operatorv1.GetBundleRequest, out *connect.ServerStream[operatorv1.GetBundleResponse]) error {
 	c := callerOf(ctx)
-	v, err := a.readJob(ctx, c, req.Id)
+	v, err := svc.entities.readJob(ctx, c, req.Id)
 	if err != nil {
 		return err
 	}
 	if !c.hasRole(byAdmin) && !secrecy.Ends(v.job.State) {
 		return fmt.Errorf("%w: it is %s", errHidden, enumName(v.job.State.String(), "JOB_STATE_"))
 	}
-	if err := a.audits.acquire(ctx); err != nil {
+	if err := svc.audits.acquire(ctx); err != nil {
 		return err
 	}
-	defer a.audits.release()
-	job, err := audit.Collect(ctx, a.deps.Log, req.Id)
+	defer svc.audits.release()
+	job, err := audit.Collect(ctx, svc.log, req.Id)
 	if err != nil {
 		return err
 	}
-	opts := audit.BundleOptions{Prover: a.deps.Prover, Software: a.software(ctx), MadeUs: time.Now().UnixMicro()}
+	opts := audit.BundleOptions{Prover: svc.prover, Software: svc.software(ctx), MadeUs: time.Now().UnixMicro()}
 	if !req.NoContent {
-		opts.Content = bundleContents{a.deps.Blobs}
+		opts.Content = bundleContents{svc.blobs}
 	}
 	w := bufio.NewWriterSize(partWriter(func(p []byte) error { return out.Send(&operatorv1.GetBundleResponse{Data: p}) }), partBytes)
 	if _, err := job.WriteBundle(ctx, w, opts); err != nil {
@@ -95,9 +142,9 @@ func (a *API) GetBundle(ctx context.Context, req *operatorv1.GetBundleRequest, o
 }
 
 // software returns the program name and version to record in an audit bundle.
-func (a *API) software(ctx context.Context) string {
-	if a.deps.Status != nil {
-		if s, err := a.deps.Status(ctx); err == nil {
+func (svc *auditService) software(ctx context.Context) string {
+	if svc.status != nil {
+		if s, err := svc.status(ctx); err == nil {
 			return "shardy " + s.GetVersion()
 		}
 	}

@@ -128,7 +128,7 @@ func (g *authenticator) identifyHTTP(r *http.Request) (c *caller, status int, er
 // token.
 func (g *authenticator) gate(ctx context.Context, spec connect.Spec, _ connect.Peer, h http.Header) (context.Context, error) {
 	c, err := g.identify(ctx, h)
-	if v := anonymousRequestOf(ctx); v != nil && procedures[spec.Procedure]&byAnyone != 0 {
+	if v := anonymousRequestOf(ctx); v != nil && procedures[spec.Procedure].roles&byAnyone != 0 {
 		if err != nil || g.localAdmin != nil {
 			if err := v.client.spend(1); err != nil {
 				return nil, noteError(ctx, err)

@@ -3,18 +3,22 @@ package operator_test
 import (
 	"bytes"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
 	"net/http"
+	"os"
+	"slices"
 	"strings"
 	"testing"
 
+	"connectrpc.com/connect"
 	"google.golang.org/protobuf/reflect/protoreflect"
+	"google.golang.org/protobuf/reflect/protoregistry"
+	"google.golang.org/protobuf/types/descriptorpb"
 
-	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
-	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // configWithTokens returns a configuration with tokens for every role. Each token's secret is its
@@ -27,32 +31,6 @@ func configWithTokens() operator.Config {
 		token("root", operator.Admin), token("ops", operator.Operator), token("eye", operator.Viewer),
 		token("alice", operator.Client, "alice"), token("bob", operator.Client, "bob"),
 	}}
-}
-
-// allowed lists the roles that may call each method: r for admin, o for operator, a for client, e
-// for viewer, and * for callers without a token.
-var allowed = map[string]string{
-	"SubmitJobs": "roa", "GetJob": "roae", "ListJobs": "roae", "WatchJobs": "roae", "CancelJob": "roa",
-	"ExplainJob": "roae", "DownloadResult": "roa", "RunJobs": "roa",
-	"SubmitPipeline": "roa", "GetPipeline": "roae", "ListPipelines": "roae", "WatchPipeline": "roae",
-	"CancelPipeline": "roa", "DownloadOutput": "roa", "AddChunks": "roa",
-	"WatchResults": "roa", "ListFailedChunks": "roae", "ResumePipeline": "roa",
-	"DeleteContent": "roa", "GetDeletion": "roae", "ListDeletions": "roae",
-	"PutBlob": "roa", "AdmitModule": "roa", "ListModules": "roae", "FindBlobs": "roa", "PutBlobs": "roa",
-	"AddRuntime": "ro", "ListRuntimes": "roae", "ResolveRuntime": "roa",
-	"CreatePool": "ro", "ChangePool": "ro", "ListPools": "roae", "GetPool": "roae", "IssueInvitation": "ro", "RevokeInvitation": "ro",
-	"RemoveWorker": "ro", "RequireInvitation": "r", "SubmitRestrictedJobs": "roa", "SubmitRestrictedPipeline": "roa",
-	"ListWorkers": "roe", "GetWorker": "roe", "DrainWorker": "ro", "BanWorker": "ro", "ReinstateWorker": "ro",
-	"ListDeadLetters": "roae", "DescribeDeadLetter": "roae", "RequeueDeadLetters": "roa", "DiscardDeadLetters": "roa",
-	"EditDeadLetter": "roa", "DownloadPayload": "roa",
-	"ReadEvents": "roae", "ExplainVerdict": "roae", "GetBundle": "roa", "GetStatus": "roae", "GetPolicy": "roae", "ChangePolicy": "r",
-	"BeginBackup": "r", "ReadBackupRecords": "r", "ReadBackupContent": "r", "FinishBackup": "r", "RequestBackup": "r", "ListBackups": "roe",
-
-	"CreateToken": "r", "ListTokens": "r", "RevokeToken": "r",
-	"ChangeTenant": "r", "ListTenants": "roae", "GetTenant": "roae", "GetUsage": "roae",
-	"GetMesh": "roe", "GetCluster": "roe", "DrainNode": "ro",
-	"GetLedger": "roae*", "GetGenesis": "roae*", "GetProof": "roae*", "ListAccounts": "roae*", "GetBlock": "roae*", "GetBlocks": "roae*", "ListBlocks": "roae*",
-	"GetTransaction": "roae*", "ListTransactions": "roae*", "SubmitTransaction": "roae*", "ListValidatorChanges": "roae*",
 }
 
 // call sends an empty request as JSON and returns the Connect code, or "ok". A stream's error is in its last message.
@@ -99,60 +77,84 @@ func call(t *testing.T, url, token string, stream bool) string {
 	return strings.TrimSpace(strings.Join([]string{answer.Code, answer.Error.Code}, ""))
 }
 
-// TestEveryProcedureEnforcesItsRoles iterates over the schema, so that it cannot miss a procedure.
+var rewrite = flag.Bool("rewrite", false, "regenerate testdata/procedures.txt")
+
+// TestEveryProcedureEnforcesItsRoles calls every procedure of the schema with every role, and compares the outcomes
+// with a golden file. It does not read the declared roles, so it also finds a service that is not declared.
 func TestEveryProcedureEnforcesItsRoles(t *testing.T) {
-	soaktest.SkipShort(t)
 	w := operatortest.Start(t, configWithTokens())
-	bearers := map[string]string{"r": "root", "o": "ops", "a": "alice", "e": "eye"}
-	seen := 0
-	for _, file := range []protoreflect.FileDescriptor{
-		operatorv1.File_shardy_operator_v1_operator_proto, operatorv1.File_shardy_operator_v1_ledger_proto,
-		operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
-		operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
-		operatorv1.File_shardy_operator_v1_tenant_proto,
-		operatorv1.File_shardy_operator_v1_deletion_proto,
-		operatorv1.File_shardy_operator_v1_pool_proto,
-		operatorv1.File_shardy_operator_v1_backup_proto,
-		operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
-		operatorv1.File_shardy_operator_v1_token_proto, operatorv1.File_shardy_operator_v1_runtime_proto,
-	} {
-		all := file.Services()
-		for i := range all.Len() {
-			for j := range all.Get(i).Methods().Len() {
-				seen++
-				checkProcedureRoles(t, w, all.Get(i).Methods().Get(j), bearers)
+	var got []string
+	protoregistry.GlobalFiles.RangeFilesByPackage("shardy.operator.v1", func(file protoreflect.FileDescriptor) bool {
+		for i := range file.Services().Len() {
+			methods := file.Services().Get(i).Methods()
+			for j := range methods.Len() {
+				got = append(got, describeProcedure(t, w, methods.Get(j)))
 			}
 		}
+		return true
+	})
+	slices.Sort(got)
+
+	const golden = "testdata/procedures.txt"
+	if *rewrite && !t.Failed() {
+		if err := os.WriteFile(golden, []byte(strings.Join(got, "\n")+"\n"), 0o644); err != nil {
+			t.Fatal(err)
+		}
 	}
-	if seen != len(allowed) {
-		t.Errorf("the schema has %d procedures, the matrix %d", seen, len(allowed))
+	text, err := os.ReadFile(golden)
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := strings.Split(strings.TrimSpace(string(text)), "\n")
+	for _, line := range got {
+		if !slices.Contains(want, line) {
+			t.Errorf("%s lacks %q; if the change is intended, run this test with -rewrite", golden, line)
+		}
+	}
+	if len(got) != len(want) {
+		t.Errorf("the schema has %d procedures, but %s has %d", len(got), golden, len(want))
 	}
 }
 
-func checkProcedureRoles(t *testing.T, w *operatortest.World, m protoreflect.MethodDescriptor, bearers map[string]string) {
+// describeProcedure returns a procedure's line of the golden file, with the roles whose calls were authorised.
+func describeProcedure(t *testing.T, w *operatortest.World, m protoreflect.MethodDescriptor) string {
 	t.Helper()
-	client, ok := allowed[string(m.Name())]
-	if !ok {
-		t.Errorf("%s is not in the matrix", m.Name())
-		return
+	path := fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name())
+	callAs := func(token string) string { return call(t, w.URL+path, token, m.IsStreamingServer()) }
+	words := []string{fmt.Sprintf("%s/%s", m.Parent().Name(), m.Name())}
+
+	tokens := map[string]string{"admin": "root", "operator": "ops", "client": "alice", "viewer": "eye"}
+	for _, role := range []string{"admin", "operator", "client", "viewer"} {
+		got := callAs(tokens[role])
+		if got == "unauthenticated" || got == "internal" || strings.HasPrefix(got, "http 404") {
+			t.Errorf("%s as %s: %q", path, role, got)
+		}
+		// A client may call ReadEvents, but the empty request asks for the whole log, which it may not read.
+		if got != "permission_denied" || m.Name() == "ReadEvents" && role == "client" {
+			words = append(words, role)
+		}
 	}
-	url := fmt.Sprintf("%s/%s/%s", w.URL, m.Parent().FullName(), m.Name())
-	stream := m.IsStreamingServer()
+	if len(words) == 1 {
+		t.Errorf("no role may call %s: add it to the declaration of its service", path)
+	}
+
+	public := callAs("") != "unauthenticated"
 	for _, token := range []string{"", "wrong", "Root", "rootroot"} {
-		if got := call(t, url, token, stream); (got == "unauthenticated") == strings.Contains(client, "*") || got == "permission_denied" {
-			t.Errorf("%s with token %q: %s", m.Name(), token, got)
+		got := callAs(token)
+		if (got == "unauthenticated") == public || got == "permission_denied" {
+			t.Errorf("%s with token %q: %s", path, token, got)
 		}
 	}
-	for role, token := range bearers {
-		got := call(t, url, token, stream)
-		denied := got == "permission_denied"
-		if m.Name() == "ReadEvents" && role == "a" {
-			denied = false // A client may call it, but may not read the whole log.
-		}
-		if denied == strings.Contains(client, role) || got == "unauthenticated" || got == "internal" {
-			t.Errorf("%s as %s: %q", m.Name(), token, got)
-		}
+	if public {
+		words = append(words, "anonymous")
 	}
+
+	level := m.Options().(*descriptorpb.MethodOptions).GetIdempotencyLevel()
+	spec := connect.Spec{Procedure: path, IdempotencyLevel: connect.IdempotencyLevel(level)}
+	if !m.IsStreamingServer() && operator.IsUnrepeatable(spec) {
+		words = append(words, "(unrepeatable)")
+	}
+	return strings.Join(words, " ")
 }
 
 func TestInvalidConfigs(t *testing.T) {

@@ -5,6 +5,9 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"net/http"
+
+	"connectrpc.com/connect"
 
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -21,12 +24,44 @@ const (
 	maxBookmarks   = 8
 )
 
+var backupServiceDecl = service{
+	name: op.BackupServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewBackupServiceHandler(a.backupService, opts)
+	},
+	procedures: map[string]procedure{
+		op.BackupServiceBeginBackupProcedure:       {roles: byAdmin},
+		op.BackupServiceReadBackupRecordsProcedure: {roles: byAdmin},
+		op.BackupServiceReadBackupContentProcedure: {roles: byAdmin},
+		op.BackupServiceFinishBackupProcedure:      {roles: byAdmin},
+		op.BackupServiceRequestBackupProcedure:     {roles: byAdmin, withoutLog: true},
+		op.BackupServiceListBackupsProcedure:       {roles: readers},
+	},
+	limits: fieldLimits{
+		"shardy.operator.v1.ReadBackupRecordsRequest.after":  maxBookmarks,
+		"shardy.operator.v1.ReadBackupContentRequest.sha256": MaxInputs,
+	},
+	errors: []mapping{
+		{err: ErrNoDataDir, code: connect.CodeFailedPrecondition, reason: "NO_DATA_DIR"},
+		{err: ErrNoBackupDestination, code: connect.CodeFailedPrecondition, reason: "NO_BACKUP_DESTINATION"},
+	},
+}
+
+// backupService validates requests for backups and passes them to Deps.Backups.
+type backupService struct {
+	backups func(by string) op.BackupServiceHandler // may be nil
+}
+
+func newBackupService(c *components) *backupService {
+	return &backupService{backups: c.deps.Backups}
+}
+
 // withBackups calls a method of BackupService on behalf of the request's caller.
-func withBackups[Req, Res any](ctx context.Context, a *API, method func(op.BackupServiceHandler, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
-	if a.deps.Backups == nil {
+func withBackups[Req, Res any](ctx context.Context, svc *backupService, method func(op.BackupServiceHandler, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
+	if svc.backups == nil {
 		return nil, ErrNoDataDir
 	}
-	return method(a.deps.Backups(callerOf(ctx).name), ctx, req)
+	return method(svc.backups(callerOf(ctx).name), ctx, req)
 }
 
 func checkDestination(field, name string) error {
@@ -37,42 +72,42 @@ func checkDestination(field, name string) error {
 }
 
 // BeginBackup records the start of a backup, and returns the deployment's keys.
-func (a *API) BeginBackup(ctx context.Context, req *operatorv1.BeginBackupRequest) (*operatorv1.BeginBackupResponse, error) {
+func (svc *backupService) BeginBackup(ctx context.Context, req *operatorv1.BeginBackupRequest) (*operatorv1.BeginBackupResponse, error) {
 	if err := checkDestination("destination", req.Destination); err != nil {
 		return nil, err
 	}
-	return withBackups(ctx, a, op.BackupServiceHandler.BeginBackup, req)
+	return withBackups(ctx, svc, op.BackupServiceHandler.BeginBackup, req)
 }
 
 // ReadBackupRecords returns the next records for a backup.
-func (a *API) ReadBackupRecords(ctx context.Context, req *operatorv1.ReadBackupRecordsRequest) (*operatorv1.ReadBackupRecordsResponse, error) {
-	return withBackups(ctx, a, op.BackupServiceHandler.ReadBackupRecords, req)
+func (svc *backupService) ReadBackupRecords(ctx context.Context, req *operatorv1.ReadBackupRecordsRequest) (*operatorv1.ReadBackupRecordsResponse, error) {
+	return withBackups(ctx, svc, op.BackupServiceHandler.ReadBackupRecords, req)
 }
 
 // ReadBackupContent returns blobs for a backup.
-func (a *API) ReadBackupContent(ctx context.Context, req *operatorv1.ReadBackupContentRequest) (*operatorv1.ReadBackupContentResponse, error) {
+func (svc *backupService) ReadBackupContent(ctx context.Context, req *operatorv1.ReadBackupContentRequest) (*operatorv1.ReadBackupContentResponse, error) {
 	for i, sum := range req.Sha256 {
 		if len(sum) != sha256.Size {
 			return nil, invalidField(fmt.Sprintf("sha256[%d]", i), "must be 32 bytes long")
 		}
 	}
-	return withBackups(ctx, a, op.BackupServiceHandler.ReadBackupContent, req)
+	return withBackups(ctx, svc, op.BackupServiceHandler.ReadBackupContent, req)
 }
 
 // FinishBackup records that a backup is complete.
-func (a *API) FinishBackup(ctx context.Context, req *operatorv1.FinishBackupRequest) (*operatorv1.FinishBackupResponse, error) {
+func (svc *backupService) FinishBackup(ctx context.Context, req *operatorv1.FinishBackupRequest) (*operatorv1.FinishBackupResponse, error) {
 	if err := checkDestination("backup.destination", req.GetBackup().GetDestination()); err != nil {
 		return nil, err
 	}
-	return withBackups(ctx, a, op.BackupServiceHandler.FinishBackup, req)
+	return withBackups(ctx, svc, op.BackupServiceHandler.FinishBackup, req)
 }
 
 // ListBackups returns the latest recorded backups and restores.
-func (a *API) ListBackups(ctx context.Context, req *operatorv1.ListBackupsRequest) (*operatorv1.ListBackupsResponse, error) {
-	return withBackups(ctx, a, op.BackupServiceHandler.ListBackups, req)
+func (svc *backupService) ListBackups(ctx context.Context, req *operatorv1.ListBackupsRequest) (*operatorv1.ListBackupsResponse, error) {
+	return withBackups(ctx, svc, op.BackupServiceHandler.ListBackups, req)
 }
 
 // RequestBackup starts a backup to the orchestrator's own destination.
-func (a *API) RequestBackup(ctx context.Context, req *operatorv1.RequestBackupRequest) (*operatorv1.RequestBackupResponse, error) {
-	return withBackups(ctx, a, op.BackupServiceHandler.RequestBackup, req)
+func (svc *backupService) RequestBackup(ctx context.Context, req *operatorv1.RequestBackupRequest) (*operatorv1.RequestBackupResponse, error) {
+	return withBackups(ctx, svc, op.BackupServiceHandler.RequestBackup, req)
 }

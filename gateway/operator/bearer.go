@@ -34,7 +34,7 @@ func (a *API) Open() *Bearer {
 
 // Identify returns the bearer of the token with this secret.
 func (a *API) Identify(secret string) (*Bearer, error) {
-	c, err := a.auth.identify(a.ctx, http.Header{"Authorization": {"Bearer " + secret}})
+	c, err := a.auth.identify(a.shared.closed, http.Header{"Authorization": {"Bearer " + secret}})
 	if err != nil {
 		return nil, toConnect(err)
 	}
@@ -136,7 +136,7 @@ func (a *API) Local(next http.Handler) http.Handler {
 
 // authorize returns an error if the caller's role or rate limit does not allow the procedure.
 func (c *caller) authorize(procedure string) error {
-	if !c.hasRole(procedures[procedure]) {
+	if !c.hasRole(procedures[procedure].roles) {
 		return errRole
 	}
 	if c.limit != nil && !c.limit.Allow() {

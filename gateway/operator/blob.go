@@ -3,31 +3,56 @@ package operator
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"iter"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+
+	"github.com/shardy-network/orchestrator/actors/host/deleter"
+	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
-	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // partBytes is the maximum size of the data in one message of a download.
 const partBytes = 256 << 10
 
+// A contentStore is the blob store as callers see it: it lets a client find, and refer to, only the content of
+// its own tenants.
+type contentStore struct {
+	blobs   Blobs
+	deleter *deleter.Deleter // may be nil
+	owners  *ownership.Registry
+
+	validKeys *lru.Cache[[32]byte, uint64] // sizes of valid verification keys, by hash
+}
+
+func newContentStore(c *components) *contentStore {
+	return &contentStore{
+		blobs:     c.deps.Blobs,
+		deleter:   c.deps.Deleter,
+		owners:    c.owners,
+		validKeys: newLRU[[32]byte, uint64](maxValidKeys),
+	}
+}
+
 // checkContent returns an error if the referenced blob does not belong to the tenant, is not in the
 // store, or has a different size.
-func (a *API) checkContent(ctx context.Context, tenant, field string, ref *eventv1.BlobRef, limit uint64) error {
+func (cs *contentStore) checkContent(ctx context.Context, tenant, field string, ref *eventv1.BlobRef, limit uint64) error {
 	if err := checkRef(field, ref, limit); err != nil {
 		return err
 	}
-	if err := a.checkOwner(ctx, tenant, ref.Sha256, errBlob); err != nil {
+	if err := cs.checkOwner(ctx, tenant, ref.Sha256, errBlob); err != nil {
 		return fmt.Errorf("%s: %w", field, err)
 	}
-	size, err := a.renew(ctx, [32]byte(ref.Sha256))
+	size, err := cs.renew(ctx, [32]byte(ref.Sha256))
 	if err == nil && uint64(size) != ref.Size { // The stored copy may be the wrong one, which only a read shows.
 		stored := &eventv1.BlobRef{Sha256: ref.Sha256, Size: uint64(size)}
-		err = a.sendContent(ctx, stored, func([]byte) error { return nil })
+		err = cs.sendContent(ctx, stored, func([]byte) error { return nil })
 	}
 	if isLost(err) {
 		return fmt.Errorf("%s: %w", field, errBlob)
@@ -42,8 +67,8 @@ func (a *API) checkContent(ctx context.Context, tenant, field string, ref *event
 }
 
 // storeBlob stores data and returns a reference to it.
-func (a *API) storeBlob(ctx context.Context, data []byte) (*eventv1.BlobRef, error) {
-	ref, err := a.deps.Blobs.Put(ctx, data)
+func (cs *contentStore) storeBlob(ctx context.Context, data []byte) (*eventv1.BlobRef, error) {
+	ref, err := cs.blobs.Put(ctx, data)
 	if err != nil {
 		return nil, err
 	}
@@ -60,8 +85,8 @@ var _ packer = (*blobs.Store)(nil)
 
 // packTogether stores the small ones among the blobs of a request in one step, if the store packs them.
 // The later storeBlob for each of them then finds it stored.
-func packTogether[T any](ctx context.Context, a *API, items []T, data func(T) []byte) error {
-	store, ok := a.deps.Blobs.(packer)
+func packTogether[T any](ctx context.Context, cs *contentStore, items []T, data func(T) []byte) error {
+	store, ok := cs.blobs.(packer)
 	if !ok || !store.Packs() {
 		return nil
 	}
@@ -74,37 +99,22 @@ func packTogether[T any](ctx context.Context, a *API, items []T, data func(T) []
 	return store.PutAll(ctx, small)
 }
 
-// PutBlob stores a blob or, given only a hash, checks that the blob is already stored.
-func (a *API) PutBlob(ctx context.Context, req *operatorv1.PutBlobRequest) (*operatorv1.PutBlobResponse, error) {
-	switch {
-	case len(req.Data) > MaxBlobBytes:
-		return nil, invalidField("data", "must be at most 16 MiB")
-	case len(req.Sha256) > 0 && len(req.Data) > 0:
-		return nil, invalidField("sha256", "set either data or sha256, not both")
-	case len(req.Sha256) > 0:
-		ref, err := a.findBlob(ctx, req.Sha256)
-		return &operatorv1.PutBlobResponse{Ref: ref}, err
-	}
-	refs, err := a.putBlobs(ctx, req.Pipeline, req.Data)
-	return &operatorv1.PutBlobResponse{Ref: refs[0]}, err
-}
-
 // findBlob looks up a blob by its hash, so that the caller can skip uploading it again. A client
 // finds only blobs that were uploaded with its own set of tenants. The request names no tenant, and
 // only those blobs are certain to be usable by each of them.
-func (a *API) findBlob(ctx context.Context, name []byte) (*eventv1.BlobRef, error) {
+func (cs *contentStore) findBlob(ctx context.Context, name []byte) (*eventv1.BlobRef, error) {
 	if len(name) != 32 {
 		return nil, invalidField("sha256", "must be 32 bytes long")
 	}
 	if c := callerOf(ctx); c.role == Client {
-		claimed, err := a.owners.Claimed(ctx, c.owner, [32]byte(name))
+		claimed, err := cs.owners.Claimed(ctx, c.owner, [32]byte(name))
 		if !claimed {
 			return nil, cmp.Or(err, errBlob)
 		}
 	}
-	size, err := a.renew(ctx, [32]byte(name))
+	size, err := cs.renew(ctx, [32]byte(name))
 	if err == nil && size <= events.MaxStagedBytes {
-		err = a.putAgain(ctx, [32]byte(name))
+		err = cs.putAgain(ctx, [32]byte(name))
 	}
 	if isLost(err) {
 		return nil, errBlob
@@ -118,11 +128,11 @@ func (a *API) findBlob(ctx context.Context, name []byte) (*eventv1.BlobRef, erro
 // sendContent streams a blob in parts. The log refers to the blob, so a missing blob is reported as
 // data loss. The last part is sent only after the store has verified the hash, because a client that
 // has all of a blob can resume its download after it and would never see the error.
-func (a *API) sendContent(ctx context.Context, ref *eventv1.BlobRef, send func(part []byte) error) error {
+func (cs *contentStore) sendContent(ctx context.Context, ref *eventv1.BlobRef, send func(part []byte) error) error {
 	if len(ref.GetSha256()) != 32 {
 		return fmt.Errorf("%w: an event has no valid content hash", events.ErrMalformed)
 	}
-	content, _, err := a.deps.Blobs.Open(ctx, [32]byte(ref.Sha256))
+	content, _, err := cs.blobs.Open(ctx, [32]byte(ref.Sha256))
 	if err != nil {
 		return openError(ref.Sha256, err)
 	}
@@ -154,4 +164,66 @@ func readEnd(content io.Reader) error {
 		return fmt.Errorf("%w: it is %d bytes longer than the log says", blobs.ErrCorrupt, extra)
 	}
 	return err
+}
+
+// generation returns a number that changes whenever a deletion may have made a cache stale. It is 0
+// if nothing was ever deleted.
+func (cs *contentStore) generation() uint64 {
+	if cs.deleter == nil {
+		return 0
+	}
+	return cs.deleter.Generation()
+}
+
+// checkShared checks that the tenant's shared data is in the store. checkSpec has already checked its number and size.
+func (cs *contentStore) checkShared(ctx context.Context, tenant string, shared []*eventv1.BlobRef) error {
+	for _, b := range shared {
+		if err := cs.checkContent(ctx, tenant, "shared", b, job.MaxSharedBytes); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// mayReadModule reports whether a client may download an admitted module that is not public.
+func (cs *contentStore) mayReadModule(ctx context.Context, c *caller, sum [32]byte) bool {
+	ctx = withCaller(ctx, c)
+	for _, tenant := range c.tenants {
+		if cs.checkOwner(ctx, tenant, sum[:], errModule) == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// checkTrialData refuses shared data for a trial that is too large, or that the caller has not uploaded.
+func (cs *contentStore) checkTrialData(ctx context.Context, shared []*eventv1.BlobRef) error {
+	if err := cs.checkShared(ctx, callerOf(ctx).owner, shared); err != nil {
+		return err
+	}
+	if size := totalSize(shared); size > job.MaxSharedBytes {
+		return invalidField("shared", fmt.Sprintf("must have at most %d bytes in total, got %d", job.MaxSharedBytes, size))
+	}
+	return nil
+}
+
+// readParts yields the contents of blobs in order, in parts.
+func (cs *contentStore) readParts(ctx context.Context, refs []*eventv1.BlobRef) iter.Seq2[[]byte, error] {
+	stopped := errors.New("the reader has stopped")
+	return func(yield func([]byte, error) bool) {
+		for _, ref := range refs {
+			err := cs.sendContent(ctx, ref, func(part []byte) error {
+				if !yield(part, nil) {
+					return stopped
+				}
+				return nil
+			})
+			if err != nil {
+				if !errors.Is(err, stopped) {
+					yield(nil, err)
+				}
+				return
+			}
+		}
+	}
 }

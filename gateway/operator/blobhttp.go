@@ -8,11 +8,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/netip"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/gateway/operator/internal/gzipcache"
 	"github.com/shardy-network/orchestrator/gateway/x/download"
 	"github.com/shardy-network/orchestrator/gateway/x/mirror"
 )
@@ -25,6 +27,39 @@ const (
 	// compressTimeout limits the time for reading a blob that is to be compressed.
 	compressTimeout = 10 * time.Second
 )
+
+// A blobServer serves blobs by their hash over plain HTTP, to workers, mirrors and operators.
+type blobServer struct {
+	blobs        Blobs
+	public       func(sum [32]byte) bool                      // may be nil
+	publicModule func(ctx context.Context, sum [32]byte) bool // may be nil
+	ticket       func(sum [32]byte, ticket string) bool       // may be nil
+	mirrorTicket func(sum [32]byte, ticket string) bool       // may be nil
+	address      func(r *http.Request) netip.Prefix
+	closed       context.Context // ends when the API is closed
+	auth         *authenticator
+	content      *contentStore
+	modules      *moduleRegistry
+
+	compressed *gzipcache.Cache
+	downloads  downloadCounts
+}
+
+func newBlobServer(c *components) *blobServer {
+	return &blobServer{
+		blobs:        c.deps.Blobs,
+		public:       c.deps.Public,
+		publicModule: c.deps.PublicModule,
+		ticket:       c.deps.Ticket,
+		mirrorTicket: c.deps.MirrorTicket,
+		address:      c.deps.Address,
+		closed:       c.closed,
+		auth:         c.auth,
+		content:      c.content,
+		modules:      c.modules,
+		compressed:   gzipcache.New(compressedBytes),
+	}
+}
 
 // blobAccess is the reason why a request may have a blob.
 type blobAccess int
@@ -54,19 +89,19 @@ func isBlobPath(path string) bool {
 // Those modules and a job's shared data require the ticket that a worker receives with its task, and
 // everything else is restricted to admins and operators. Clients use DownloadResult for the results
 // of their jobs instead.
-func (a *API) mayFetch(sum [32]byte, r *http.Request) (_ blobAccess, status int, err error) {
-	if t := r.URL.Query().Get("ticket"); t != "" && a.deps.Ticket != nil && a.deps.Ticket(sum, t) {
+func (bs *blobServer) mayFetch(sum [32]byte, r *http.Request) (_ blobAccess, status int, err error) {
+	if t := r.URL.Query().Get("ticket"); t != "" && bs.ticket != nil && bs.ticket(sum, t) {
 		return accessByTicket, 0, nil
 	}
-	module := a.modules.admitted(sum[:])
-	if module && (a.deps.PublicModule == nil || a.deps.PublicModule(r.Context(), sum)) || a.deps.Public != nil && a.deps.Public(sum) {
+	module := bs.modules.admitted(sum[:])
+	if module && (bs.publicModule == nil || bs.publicModule(r.Context(), sum)) || bs.public != nil && bs.public(sum) {
 		return accessPublic, 0, nil
 	}
-	c, status, err := a.auth.identifyHTTP(r)
+	c, status, err := bs.auth.identifyHTTP(r)
 	if err != nil {
 		return accessByToken, status, err
 	}
-	if !c.hasRole(staff) && (!module || !a.mayReadModule(r.Context(), c, sum)) {
+	if !c.hasRole(staff) && (!module || !bs.content.mayReadModule(r.Context(), c, sum)) {
 		return accessByToken, http.StatusForbidden, errRole
 	}
 	if c.limit != nil && !c.limit.Allow() {
@@ -77,18 +112,18 @@ func (a *API) mayFetch(sum [32]byte, r *http.Request) (_ blobAccess, status int,
 
 // mayMirror authorises a download by a mirror. It ignores tokens and other tickets, so that no request can
 // bring an input, an output or the content of a pool into a mirror's cache.
-func (a *API) mayMirror(sum [32]byte, r *http.Request) (_ blobAccess, status int, err error) {
-	if a.deps.MirrorTicket == nil || !a.deps.MirrorTicket(sum, r.URL.Query().Get("ticket")) {
+func (bs *blobServer) mayMirror(sum [32]byte, r *http.Request) (_ blobAccess, status int, err error) {
+	if bs.mirrorTicket == nil || !bs.mirrorTicket(sum, r.URL.Query().Get("ticket")) {
 		return accessByMirrorTicket, http.StatusForbidden, errors.New("the request has no valid mirror ticket, or mirrors are not in use")
 	}
 	return accessByMirrorTicket, 0, nil
 }
 
-func (a *API) serveBlob(w http.ResponseWriter, r *http.Request) {
+func (bs *blobServer) serveBlob(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store") // This applies to errors.
-	authorise := a.mayFetch
+	authorise := bs.mayFetch
 	if r.Pattern == mirrorRoute {
-		authorise = a.mayMirror
+		authorise = bs.mayMirror
 		w.Header().Set("Access-Control-Allow-Origin", "*")
 	}
 	name, err := hex.DecodeString(r.PathValue("sha256"))
@@ -105,13 +140,13 @@ func (a *API) serveBlob(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), status)
 		return
 	}
-	address := a.deps.Address(r)
-	if !a.downloads.acquire(address) {
+	address := bs.address(r)
+	if !bs.downloads.acquire(address) {
 		http.Error(w, "too many downloads from this address; try again later", http.StatusServiceUnavailable)
 		return
 	}
-	defer a.downloads.release(address)
-	content, size, err := a.deps.Blobs.Open(r.Context(), sum)
+	defer bs.downloads.release(address)
+	content, size, err := bs.blobs.Open(r.Context(), sum)
 	if errors.Is(err, blobs.ErrCorrupt) {
 		http.Error(w, "the content is damaged in the blob store; upload it again", http.StatusInternalServerError)
 		return
@@ -130,7 +165,7 @@ func (a *API) serveBlob(w http.ResponseWriter, r *http.Request) {
 	w.Header().Add("Vary", "Accept-Encoding")
 	// Only workers download the same blob many times. A range always refers to the plain content.
 	if access != accessByToken && r.Header.Get("Range") == "" && acceptsGzip(r.Header.Get("Accept-Encoding")) {
-		data, release := a.compressedBlob(sum, size)
+		data, release := bs.compressedBlob(sum, size)
 		defer release()
 		if data != nil {
 			w.Header().Set("Content-Encoding", "gzip")
@@ -143,11 +178,11 @@ func (a *API) serveBlob(w http.ResponseWriter, r *http.Request) {
 
 // compressedBlob returns the result of gzipcache.Cache.Get. Requests share the compression, so it does not
 // end with one of them.
-func (a *API) compressedBlob(sum [32]byte, size int64) (data []byte, release func()) {
-	ctx, cancel := context.WithTimeout(a.ctx, compressTimeout)
+func (bs *blobServer) compressedBlob(sum [32]byte, size int64) (data []byte, release func()) {
+	ctx, cancel := context.WithTimeout(bs.closed, compressTimeout)
 	defer cancel()
-	return a.compressed.Get(sum, size, func() (io.ReadCloser, error) {
-		content, _, err := a.deps.Blobs.Open(ctx, sum)
+	return bs.compressed.Get(sum, size, func() (io.ReadCloser, error) {
+		content, _, err := bs.blobs.Open(ctx, sum)
 		return content, err
 	})
 }

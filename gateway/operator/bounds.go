@@ -7,56 +7,14 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
-
-	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/pool"
-	"github.com/shardy-network/orchestrator/actors/runtimes"
 )
 
 // repeatedLimits is the maximum number of elements of each repeated field in a request. The limits
 // are enforced before decoding, because an empty job takes two bytes on the wire but hundreds in
 // memory. Exceeding one fails the whole request. Some fields have a tighter limit that is checked
-// after decoding, and that fails only the affected job of a batch. A repeated field that is missing
-// here is always rejected, and a test fails.
-var repeatedLimits = map[protoreflect.FullName]int{
-	"shardy.operator.v1.SubmitJobsRequest.jobs":       MaxBatch,
-	"shardy.operator.v1.RunJobsRequest.jobs":          MaxBatch,
-	"shardy.operator.v1.WatchJobsRequest.ids":         MaxWatched,
-	"shardy.operator.v1.SubmitPipelineRequest.chunks": MaxChunks,
-	"shardy.operator.v1.SubmitPipelineRequest.inputs": MaxInputs,
-	"shardy.operator.v1.AddChunksRequest.inputs":      MaxInputs,
-	"shardy.operator.v1.DeadLetterIds.ids":            MaxLetters,
-	"shardy.operator.v1.DeadLetterFilter.reasons":     maxReasons,
-	"shardy.operator.v1.ListJobsRequest.states":       maxStates,
-	"shardy.operator.v1.ListPipelinesRequest.states":  maxStates,
-	"shardy.operator.v1.ReadEventsRequest.types":      maxTypes,
-	"shardy.operator.v1.ChangeTenantRequest.unset":    maxParts,
-	"shardy.operator.v1.LabelList.labels":             maxParts,
-	"shardy.event.v1.PoolSettings.tenants":            pool.MaxTenants,
-	"shardy.event.v1.PoolTenants.names":               pool.MaxTenants,
-	"shardy.event.v1.PipelineSpec.stages":             MaxStages,
-	"shardy.event.v1.OutputSpec.shape":                maxParts,
-	"shardy.event.v1.JobSpec.labels":                  maxParts,
-	"shardy.event.v1.JobSpec.barred":                  maxParts,
-	"shardy.event.v1.JobSpec.shared":                  maxParts,
-	"shardy.event.v1.AdmissionPolicy.tiers":           maxParts,
-	"shardy.event.v1.ChunkManifest.chunks":            MaxChunks,
-	"shardy.event.v1.ChunkManifest.origins":           MaxChunks,
-	"shardy.operator.v1.FindBlobsRequest.sha256":      MaxInputs,
-	"shardy.operator.v1.CreateTokenRequest.tenants":   maxTokenTenants,
-	"shardy.operator.v1.PutBlobsRequest.data":         MaxInputs,
-	"shardy.operator.v1.AdmitModuleRequest.shared":    maxParts,
-	"shardy.operator.v1.ResolveRuntimeRequest.shared": maxParts,
-	"shardy.event.v1.Runtime.shared":                  maxParts,
-	"shardy.event.v1.Runtime.provides":                runtimes.MaxProvides,
-	"shardy.operator.v1.Program.args":                 link.MaxArguments,
-	"shardy.operator.v1.Program.env":                  link.MaxArguments,
-	"shardy.operator.v1.Program.data":                 link.MaxDataEntries,
-	"shardy.operator.v1.Program.ok_statuses":          255,
-
-	"shardy.operator.v1.ReadBackupRecordsRequest.after":  maxBookmarks,
-	"shardy.operator.v1.ReadBackupContentRequest.sha256": MaxInputs,
-}
+// after decoding, and that fails only the affected job of a batch. A repeated field that no service
+// declares is always rejected, and a test fails.
+var repeatedLimits = mergeServices(func(s *service) fieldLimits { return s.limits })
 
 const (
 	maxStates = 16 // states in one filter
@@ -93,10 +51,8 @@ const maxCounted = 8
 // countedTypes describes, by name, the message types that occur in requests and in chunk manifests.
 var countedTypes = func() map[protoreflect.FullName]*countedMessage {
 	types := map[protoreflect.FullName]*countedMessage{}
-	for _, file := range schemaFiles {
-		for i := range file.Services().Len() {
-			eachMethod(file.Services().Get(i), func(_ string, m protoreflect.MethodDescriptor) { countType(types, m.Input()) })
-		}
+	for _, m := range methods {
+		countType(types, m.Input())
 	}
 	if d, err := protoregistry.GlobalFiles.FindDescriptorByName(manifestType); err == nil {
 		countType(types, d.(protoreflect.MessageDescriptor))

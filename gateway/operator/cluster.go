@@ -4,8 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
+
+	"connectrpc.com/connect"
 
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
 // Errors that a Cluster returns.
@@ -18,6 +22,32 @@ var (
 	// ErrNodeSilent reports that a member does not respond or is unreachable.
 	ErrNodeSilent = errors.New("the member does not respond")
 )
+
+var clusterServiceDecl = service{
+	name: op.ClusterServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewClusterServiceHandler(a.clusterService, opts)
+	},
+	procedures: map[string]procedure{
+		op.ClusterServiceGetClusterProcedure: {roles: readers},
+		op.ClusterServiceDrainNodeProcedure:  {roles: staff},
+	},
+	errors: []mapping{
+		{err: errNoCluster, code: connect.CodeUnimplemented, reason: "NO_CLUSTER"},
+		{err: ErrNoNode, code: connect.CodeNotFound, reason: "NOT_FOUND"},
+		{err: ErrLastNode, code: connect.CodeFailedPrecondition, reason: "LAST_NODE"},
+		{err: ErrNodeSilent, code: connect.CodeUnavailable, reason: "NODE_SILENT"},
+	},
+}
+
+// clusterService shows and drains the members of a cluster.
+type clusterService struct {
+	cluster Cluster // may be nil
+}
+
+func newClusterService(c *components) *clusterService {
+	return &clusterService{cluster: c.deps.Cluster}
+}
 
 // Cluster is one member's view of the processes that share a log.
 //
@@ -33,20 +63,20 @@ type Cluster interface {
 const maxNode = 32
 
 // GetCluster returns the cluster's members and how the work is divided among them.
-func (a *API) GetCluster(ctx context.Context, req *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
-	if a.deps.Cluster == nil {
+func (svc *clusterService) GetCluster(ctx context.Context, req *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
+	if svc.cluster == nil {
 		return nil, errNoCluster
 	}
-	return a.deps.Cluster.GetCluster(ctx, req)
+	return svc.cluster.GetCluster(ctx, req)
 }
 
 // DrainNode asks a member to hand over its shards and workers.
-func (a *API) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequest) (*operatorv1.DrainNodeResponse, error) {
-	if a.deps.Cluster == nil {
+func (svc *clusterService) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequest) (*operatorv1.DrainNodeResponse, error) {
+	if svc.cluster == nil {
 		return nil, errNoCluster
 	}
 	if req.Node == "" || len(req.Node) > maxNode {
 		return nil, invalidField("node", fmt.Sprintf("must be the name of a member, at most %d characters long", maxNode))
 	}
-	return a.deps.Cluster.DrainNode(ctx, req)
+	return svc.cluster.DrainNode(ctx, req)
 }

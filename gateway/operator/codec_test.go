@@ -49,10 +49,8 @@ func TestEveryRepeatedFieldHasABound(t *testing.T) {
 			}
 		}
 	}
-	for _, file := range schemaFiles {
-		for i := range file.Services().Len() {
-			eachMethod(file.Services().Get(i), func(_ string, m protoreflect.MethodDescriptor) { walk(m.Input(), nil) })
-		}
+	for _, m := range methods {
+		walk(m.Input(), nil)
 	}
 	for name, left := range unused {
 		if left {
@@ -183,8 +181,8 @@ func FuzzCheckJSON(f *testing.F) {
 }
 
 func newMessage(name protoreflect.FullName) proto.Message {
-	for _, file := range schemaFiles {
-		if d := file.Messages().ByName(name.Name()); d != nil && d.FullName() == name {
+	for _, m := range methods {
+		if d := m.ParentFile().Messages().ByName(name.Name()); d != nil && d.FullName() == name {
 			return dynamicpb.NewMessage(d)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 var ErrConfig = errors.New("operator API configuration")
 
 // Role determines which procedures the bearer of a token may call. The full table is in
-// procedures.go.
+// testdata/procedures.txt.
 type Role string
 
 // The roles that a token can have.

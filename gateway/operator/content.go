@@ -1,22 +1,49 @@
 package operator
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"slices"
+	"net/http"
 
+	"connectrpc.com/connect"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/shardy-network/orchestrator/events"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
 // parallelBlobs is the number of a request's blobs that are handled at once. It hides the latency of an object store.
 const parallelBlobs = 16
+
+var contentServiceDecl = service{
+	name: op.ContentServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewContentServiceHandler(a.contentService, opts)
+	},
+	procedures: map[string]procedure{
+		op.ContentServiceFindBlobsProcedure: {roles: submitters},
+		op.ContentServicePutBlobsProcedure:  {roles: submitters},
+	},
+	limits: fieldLimits{
+		"shardy.operator.v1.FindBlobsRequest.sha256": MaxInputs,
+		"shardy.operator.v1.PutBlobsRequest.data":    MaxInputs,
+	},
+}
+
+// contentService finds and stores blobs in batches.
+type contentService struct {
+	content *contentStore
+	uploads *uploader
+}
+
+func newContentService(c *components) *contentService {
+	return &contentService{
+		content: c.content,
+		uploads: c.uploads,
+	}
+}
 
 // eachBlob calls do concurrently for the indices below n, until one call fails.
 func eachBlob(ctx context.Context, n int, do func(ctx context.Context, i int) error) error {
@@ -35,7 +62,7 @@ func eachBlob(ctx context.Context, n int, do func(ctx context.Context, i int) er
 }
 
 // FindBlobs reports which blobs need no upload, and protects those from a sweep.
-func (a *API) FindBlobs(ctx context.Context, req *operatorv1.FindBlobsRequest) (*operatorv1.FindBlobsResponse, error) {
+func (svc *contentService) FindBlobs(ctx context.Context, req *operatorv1.FindBlobsRequest) (*operatorv1.FindBlobsResponse, error) {
 	first := make(map[[32]byte]int, len(req.Sha256)) // A repeated hash is looked up once.
 	for i, sum := range req.Sha256 {
 		if len(sum) != sha256.Size {
@@ -50,7 +77,7 @@ func (a *API) FindBlobs(ctx context.Context, req *operatorv1.FindBlobsRequest) (
 		if first[[32]byte(req.Sha256[i])] != i {
 			return nil
 		}
-		_, err := a.findBlob(ctx, req.Sha256[i])
+		_, err := svc.content.findBlob(ctx, req.Sha256[i])
 		if found[i] = err == nil; errors.Is(err, errBlob) {
 			return nil
 		}
@@ -66,46 +93,15 @@ func (a *API) FindBlobs(ctx context.Context, req *operatorv1.FindBlobsRequest) (
 }
 
 // PutBlobs stores several blobs.
-func (a *API) PutBlobs(ctx context.Context, req *operatorv1.PutBlobsRequest) (*operatorv1.PutBlobsResponse, error) {
+func (svc *contentService) PutBlobs(ctx context.Context, req *operatorv1.PutBlobsRequest) (*operatorv1.PutBlobsResponse, error) {
 	for i, data := range req.Data {
 		if len(data) > MaxBlobBytes {
 			return nil, invalidField(fmt.Sprintf("data[%d]", i), "must be at most 16 MiB")
 		}
 	}
-	refs, err := a.putBlobs(ctx, req.Pipeline, req.Data...)
+	refs, err := svc.uploads.putBlobs(ctx, req.Pipeline, req.Data...)
 	if err != nil {
 		return nil, err
 	}
 	return &operatorv1.PutBlobsResponse{Refs: refs}, nil
-}
-
-// putBlobs stores the caller's uploads durably, and records their owner. pipeline may be empty.
-func (a *API) putBlobs(ctx context.Context, pipeline string, data ...[]byte) ([]*eventv1.BlobRef, error) {
-	refs := make([]*eventv1.BlobRef, len(data))
-	u, err := a.beginUpload(ctx, pipeline)
-	if err != nil {
-		return refs, err
-	}
-	release, err := a.admitUpload(ctx, nil, data...)
-	defer release()
-	if err != nil {
-		return refs, err
-	}
-	ctx, cancel := uninterrupted(ctx)
-	defer cancel()
-	if err := packTogether(ctx, a, data, func(d []byte) []byte { return d }); err != nil {
-		return refs, err
-	}
-	err = eachBlob(ctx, len(data), func(ctx context.Context, i int) (err error) {
-		refs[i], err = a.storeBlob(ctx, data[i])
-		return err
-	})
-	staged := slices.ContainsFunc(data, func(d []byte) bool { return len(d) <= events.MaxStagedBytes })
-	if staged && a.deps.SyncStaged != nil {
-		if err := a.deps.SyncStaged(ctx); err != nil {
-			return refs, err
-		}
-	}
-	claimErr := a.claimUpload(ctx, u, refs) // After a failure, some of the blobs may be stored.
-	return refs, cmp.Or(err, claimErr)
 }

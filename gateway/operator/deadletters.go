@@ -3,15 +3,78 @@ package operator
 import (
 	"context"
 	"fmt"
+	"net/http"
 
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
+
+var deadLetterServiceDecl = service{
+	name: op.DeadLetterServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewDeadLetterServiceHandler(a.deadLetterService, opts)
+	},
+	procedures: map[string]procedure{
+		op.DeadLetterServiceListDeadLettersProcedure:    {roles: everyone},
+		op.DeadLetterServiceDescribeDeadLetterProcedure: {roles: everyone},
+		op.DeadLetterServiceDownloadPayloadProcedure: {
+			roles:     submitters,
+			heartbeat: constantHeartbeat(&operatorv1.DownloadPayloadResponse{}),
+		},
+		op.DeadLetterServiceRequeueDeadLettersProcedure: {roles: submitters},
+		op.DeadLetterServiceDiscardDeadLettersProcedure: {roles: submitters},
+		op.DeadLetterServiceEditDeadLetterProcedure:     {roles: submitters},
+	},
+	limits: fieldLimits{
+		"shardy.operator.v1.DeadLetterIds.ids":        MaxLetters,
+		"shardy.operator.v1.DeadLetterFilter.reasons": maxReasons,
+		"shardy.operator.v1.LabelList.labels":         maxParts,
+	},
+	errors: []mapping{
+		{err: errStageOver, code: connect.CodeFailedPrecondition, reason: "PIPELINE_STAGE_OVER"},
+		{err: errChunk, code: connect.CodeFailedPrecondition, reason: "PIPELINE_CHUNK_TAKEN"},
+		{err: errRinger, code: connect.CodeFailedPrecondition, reason: "RINGER"},
+		{err: errNoOutput, code: connect.CodeFailedPrecondition, reason: "NO_OUTPUT"},
+	},
+}
+
+// deadLetterService shows, requeues, edits and discards dead letters.
+type deadLetterService struct {
+	orchestrator Orchestrator
+	catalogue    Catalogue
+	quotas       *tenants.Quotas // may be nil
+	counts       Counts          // may be nil
+	hub          *hub
+	policies     *policyCache
+	entities     *entityReader
+	content      *contentStore
+	modules      *moduleRegistry
+	poolResolver *poolResolver
+	submitter    *jobSubmitter
+}
+
+func newDeadLetterService(c *components) *deadLetterService {
+	return &deadLetterService{
+		orchestrator: c.deps.Orchestrator,
+		catalogue:    c.deps.Catalogue,
+		quotas:       c.deps.Quotas,
+		counts:       c.deps.Counts,
+		hub:          c.hub,
+		policies:     c.policies,
+		entities:     c.entities,
+		content:      c.content,
+		modules:      c.modules,
+		poolResolver: c.poolResolver,
+		submitter:    c.submitter,
+	}
+}
 
 // applyToRounds updates the summary of a job's rounds with one fact.
 func applyToRounds(rounds []*operatorv1.DeadLetterRound, f events.Fact, atUs int64) []*operatorv1.DeadLetterRound {
@@ -69,16 +132,16 @@ func (v *jobView) notDeadLetterError() error {
 
 // DescribeDeadLetter returns a current or discarded dead letter with its job and the history of all
 // attempts.
-func (a *API) DescribeDeadLetter(ctx context.Context, req *operatorv1.DescribeDeadLetterRequest) (*operatorv1.DescribeDeadLetterResponse, error) {
+func (svc *deadLetterService) DescribeDeadLetter(ctx context.Context, req *operatorv1.DescribeDeadLetterRequest) (*operatorv1.DescribeDeadLetterResponse, error) {
 	c := callerOf(ctx)
-	v, err := a.readJob(ctx, c, req.Id)
+	v, err := svc.entities.readJob(ctx, c, req.Id)
 	if err != nil {
 		return nil, err
 	}
 	if !v.isDeadLetterOrDiscarded() {
 		return nil, v.notDeadLetterError()
 	}
-	slots, err := a.readSlots(ctx, req.Id, v.firstSlot, v.endSlot)
+	slots, err := svc.entities.readSlots(ctx, req.Id, v.firstSlot, v.endSlot)
 	if err != nil {
 		return nil, err
 	}
@@ -90,7 +153,7 @@ func (a *API) DescribeDeadLetter(ctx context.Context, req *operatorv1.DescribeDe
 		res.Attempts = append(res.Attempts, s.attempts...)
 	}
 	v.hideOutputs(c)
-	if err := a.addDiagnosis(ctx, c, v.job); err != nil {
+	if err := svc.entities.addDiagnosis(ctx, c, v.job); err != nil {
 		return nil, err
 	}
 	return res, nil
@@ -123,17 +186,17 @@ func (v *jobView) canReadOutputs(c *caller) bool {
 }
 
 // DownloadPayload streams the input of a dead letter, or the output of one of its slots.
-func (a *API) DownloadPayload(ctx context.Context, req *operatorv1.DownloadPayloadRequest, out *connect.ServerStream[operatorv1.DownloadPayloadResponse]) error {
-	return a.ReadPayload(ctx, req, func(part []byte) error {
+func (svc *deadLetterService) DownloadPayload(ctx context.Context, req *operatorv1.DownloadPayloadRequest, out *connect.ServerStream[operatorv1.DownloadPayloadResponse]) error {
+	return svc.ReadPayload(ctx, req, func(part []byte) error {
 		return out.Send(&operatorv1.DownloadPayloadResponse{Data: part})
 	})
 }
 
 // ReadPayload is DownloadPayload for callers in this process. It passes the content to send in
 // parts of at most 256 KiB. Empty content is sent as one empty part.
-func (a *API) ReadPayload(ctx context.Context, req *operatorv1.DownloadPayloadRequest, send func(part []byte) error) error {
+func (svc *deadLetterService) ReadPayload(ctx context.Context, req *operatorv1.DownloadPayloadRequest, send func(part []byte) error) error {
 	c := callerOf(ctx)
-	v, err := a.readJob(ctx, c, req.Id)
+	v, err := svc.entities.readJob(ctx, c, req.Id)
 	if err != nil {
 		return err
 	}
@@ -144,7 +207,7 @@ func (a *API) ReadPayload(ctx context.Context, req *operatorv1.DownloadPayloadRe
 	if err != nil {
 		return err
 	}
-	return a.orDeleted(ctx, actors.JobAddress(req.Id), a.sendContent(ctx, ref, send))
+	return svc.entities.orDeleted(ctx, actors.JobAddress(req.Id), svc.content.sendContent(ctx, ref, send))
 }
 
 func (v *jobView) payload(c *caller, slot *uint32) (*eventv1.BlobRef, error) {

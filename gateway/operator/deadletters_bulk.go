@@ -36,12 +36,12 @@ type bulkAction struct {
 
 // RequeueDeadLetters opens a new round for each selected dead letter. A pipeline's chunk is
 // requeued only if its stage has not ended. That resumes the pipeline if it has failed.
-func (a *API) RequeueDeadLetters(ctx context.Context, req *operatorv1.RequeueDeadLettersRequest) (*operatorv1.RequeueDeadLettersResponse, error) {
+func (svc *deadLetterService) RequeueDeadLetters(ctx context.Context, req *operatorv1.RequeueDeadLettersRequest) (*operatorv1.RequeueDeadLettersResponse, error) {
 	by := callerOf(ctx).name
-	pipelines := pipelineCache{api: a}
+	pipelines := pipelineCache{entities: svc.entities, hub: svc.hub}
 	which := bulkSelection{req.GetIds(), req.GetFilter(), req.Limit, req.PageToken}
-	outcomes, next, err := a.applyBulk(ctx, which, req.Reason, req.DryRun, bulkAction{
-		admission: a.deps.Quotas.Begin(),
+	outcomes, next, err := svc.applyBulk(ctx, which, req.Reason, req.DryRun, bulkAction{
+		admission: svc.quotas.Begin(),
 		check: func(ctx context.Context, v *jobView) error {
 			if err := actors.Deleted(v.job.Deleted); err != nil {
 				return err
@@ -67,10 +67,10 @@ func (a *API) RequeueDeadLetters(ctx context.Context, req *operatorv1.RequeueDea
 }
 
 // DiscardDeadLetters permanently discards each selected dead letter.
-func (a *API) DiscardDeadLetters(ctx context.Context, req *operatorv1.DiscardDeadLettersRequest) (*operatorv1.DiscardDeadLettersResponse, error) {
+func (svc *deadLetterService) DiscardDeadLetters(ctx context.Context, req *operatorv1.DiscardDeadLettersRequest) (*operatorv1.DiscardDeadLettersResponse, error) {
 	by := callerOf(ctx).name
 	which := bulkSelection{req.GetIds(), req.GetFilter(), req.Limit, req.PageToken}
-	outcomes, next, err := a.applyBulk(ctx, which, req.Reason, req.DryRun, bulkAction{
+	outcomes, next, err := svc.applyBulk(ctx, which, req.Reason, req.DryRun, bulkAction{
 		admission: new(tenants.Admission),
 		check:     func(context.Context, *jobView) error { return nil },
 		command: func(v *jobView) *eventv1.Command {
@@ -95,7 +95,7 @@ type bulkSelection struct {
 
 // resolve returns the selected ids, in the order of the request or of the list, and the token for
 // the next page.
-func (w *bulkSelection) resolve(ctx context.Context, a *API) (ids []string, next string, err error) {
+func (w *bulkSelection) resolve(ctx context.Context, catalogue Catalogue) (ids []string, next string, err error) {
 	switch {
 	case w.ids != nil:
 		ids, err = w.explicitIDs()
@@ -117,7 +117,7 @@ func (w *bulkSelection) resolve(ctx context.Context, a *API) (ids []string, next
 	orDefault(&limit, defaultBulkLimit)
 	for {
 		page.Limit = min(maxPage, limit-len(ids))
-		rows, next, err := a.deps.Catalogue.DeadLetters(ctx, f.query(page))
+		rows, next, err := catalogue.DeadLetters(ctx, f.query(page))
 		if err != nil {
 			return nil, "", err
 		}
@@ -152,7 +152,7 @@ func (w *bulkSelection) explicitIDs() ([]string, error) {
 // applyBulk applies an action to the selected dead letters with bounded concurrency. Each dead
 // letter succeeds or fails on its own. The call as a whole fails only if the request is invalid,
 // cannot be resolved or is cancelled.
-func (a *API) applyBulk(ctx context.Context, which bulkSelection, reason string, dry bool, act bulkAction) ([]*operatorv1.DeadLetterOutcome, string, error) {
+func (svc *deadLetterService) applyBulk(ctx context.Context, which bulkSelection, reason string, dry bool, act bulkAction) ([]*operatorv1.DeadLetterOutcome, string, error) {
 	if !callerOf(ctx).hasRole(submitters) {
 		// The caller is in this process and did not get its context from Act, which checks the
 		// role.
@@ -161,7 +161,7 @@ func (a *API) applyBulk(ctx context.Context, which bulkSelection, reason string,
 	if err := checkReason(reason, !dry); err != nil {
 		return nil, "", err
 	}
-	ids, next, err := which.resolve(ctx, a)
+	ids, next, err := which.resolve(ctx, svc.catalogue)
 	if err != nil {
 		return nil, "", err
 	}
@@ -171,7 +171,7 @@ func (a *API) applyBulk(ctx context.Context, which bulkSelection, reason string,
 	for i, id := range ids {
 		group.Go(func() error {
 			if ctx.Err() == nil {
-				outcomes[i] = a.applyToDeadLetter(ctx, id, dry, act)
+				outcomes[i] = svc.applyToDeadLetter(ctx, id, dry, act)
 			}
 			return context.Cause(ctx)
 		})
@@ -182,9 +182,9 @@ func (a *API) applyBulk(ctx context.Context, which bulkSelection, reason string,
 	return outcomes, next, nil
 }
 
-func (a *API) applyToDeadLetter(ctx context.Context, id string, dry bool, act bulkAction) *operatorv1.DeadLetterOutcome {
+func (svc *deadLetterService) applyToDeadLetter(ctx context.Context, id string, dry bool, act bulkAction) *operatorv1.DeadLetterOutcome {
 	out := &operatorv1.DeadLetterOutcome{Id: id}
-	v, err := a.readJob(ctx, callerOf(ctx), id)
+	v, err := svc.entities.readJob(ctx, callerOf(ctx), id)
 	switch {
 	case err != nil:
 	case !v.isDeadLetter():
@@ -198,7 +198,7 @@ func (a *API) applyToDeadLetter(ctx context.Context, id string, dry bool, act bu
 		release, err = act.admission.Admit(ctx, tenants.Demand{Tenant: v.job.Spec.Tenant, Work: true, Job: id})
 		defer release()
 		if err == nil && !dry {
-			_, err = a.doWithRetry(ctx, actors.JobAddress(id), act.command(v))
+			_, err = svc.doWithRetry(ctx, actors.JobAddress(id), act.command(v))
 		}
 	}
 	if err != nil {
@@ -210,9 +210,9 @@ func (a *API) applyToDeadLetter(ctx context.Context, id string, dry bool, act bu
 
 // doWithRetry sends a command, and retries for up to busyTimeout while the entity's mailbox is
 // full.
-func (a *API) doWithRetry(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
+func (svc *deadLetterService) doWithRetry(ctx context.Context, to actors.Address, cmd *eventv1.Command) (any, error) {
 	for end := time.Now().Add(busyTimeout); ; {
-		reply, err := a.deps.Orchestrator.Do(ctx, to, cmd)
+		reply, err := svc.orchestrator.Do(ctx, to, cmd)
 		if !errors.Is(err, host.ErrBusy) || time.Now().After(end) {
 			return reply, err
 		}

@@ -38,7 +38,7 @@ type editedJob struct {
 // interrupted or completed edit yields the same job. If another caller requeues or discards the
 // dead letter between the two steps, that action stands and the new job is cancelled. For a
 // pipeline's chunk, the pipeline decides which of the two jobs continues.
-func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetterRequest) (*operatorv1.EditDeadLetterResponse, error) {
+func (svc *deadLetterService) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetterRequest) (*operatorv1.EditDeadLetterResponse, error) {
 	c := callerOf(ctx)
 	if !c.hasRole(submitters) {
 		// The caller is in this process and did not get its context from Act, which checks the
@@ -48,7 +48,7 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 	if err := checkReason(req.Reason, !req.DryRun); err != nil {
 		return nil, err
 	}
-	v, err := a.readJob(ctx, c, req.Id)
+	v, err := svc.entities.readJob(ctx, c, req.Id)
 	if err != nil {
 		return nil, err
 	}
@@ -58,7 +58,7 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 	if err := actors.Deleted(v.job.Deleted); err != nil {
 		return nil, err
 	}
-	e, err := a.prepareEdit(ctx, c, v, req.Edit)
+	e, err := svc.prepareEdit(ctx, c, v, req.Edit)
 	if err != nil {
 		return nil, err
 	}
@@ -71,11 +71,11 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 		}
 		return nil, v.notDeadLetterError()
 	}
-	pipelines := pipelineCache{api: a}
+	pipelines := pipelineCache{entities: svc.entities, hub: svc.hub}
 	if err := pipelines.checkChunkOpen(ctx, v, e.id); err != nil {
 		return nil, err
 	}
-	release, err := a.admitEdit(ctx, e)
+	release, err := svc.admitEdit(ctx, e)
 	defer release()
 	if err != nil {
 		return nil, err
@@ -85,11 +85,11 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 	}
 	if payload := req.Edit.GetPayload(); len(payload) > 0 {
 		e.spec.Input = nil // prepareInput sets the same reference again. The size has been checked.
-		if err := a.prepareInput(ctx, e.spec, payload, uint64(len(payload))); err != nil {
+		if err := svc.submitter.prepareInput(ctx, e.spec, payload, uint64(len(payload))); err != nil {
 			return nil, err
 		}
 	}
-	if err := a.replace(ctx, e, c.name, req.Reason); err != nil {
+	if err := svc.replace(ctx, e, c.name, req.Reason); err != nil {
 		return nil, err
 	}
 	pipelines.awaitResumptions(ctx)
@@ -97,11 +97,11 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 }
 
 // prepareEdit builds the replacement job and validates it like a new submission. It stores nothing.
-func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *operatorv1.DeadLetterEdit) (*editedJob, error) {
+func (svc *deadLetterService) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *operatorv1.DeadLetterEdit) (*editedJob, error) {
 	if v.job.Spec.Kind == eventv1.JobKind_JOB_KIND_LITE_TEST {
 		return nil, errRinger
 	}
-	current, err := a.policies.current(ctx, a.deps.Log)
+	current, err := svc.policies.current(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -114,10 +114,10 @@ func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *oper
 	if err := c.checkSpec(standalone, current.policy); err != nil {
 		return nil, err
 	}
-	if err := a.checkModule(ctx, e.spec.Tenant, e.spec.Module); err != nil {
+	if err := svc.modules.checkModule(ctx, e.spec.Tenant, e.spec.Module); err != nil {
 		return nil, err
 	}
-	if err := a.prepareEditedInput(ctx, e.spec, edit, current.policy.GetMaxInputBytes()); err != nil {
+	if err := svc.prepareEditedInput(ctx, e.spec, edit, current.policy.GetMaxInputBytes()); err != nil {
 		return nil, err
 	}
 	if edit.GetOverrides() != nil {
@@ -128,7 +128,7 @@ func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *oper
 	if proto.Equal(e.spec, applyEdit(v.job.Spec, nil)) && edit.GetOverrides() == nil {
 		return nil, invalidField("edit", "changes nothing: requeue the dead letter instead")
 	}
-	if err := a.resolveEditPool(ctx, e.spec); err != nil {
+	if err := svc.poolResolver.resolveEditPool(ctx, e.spec); err != nil {
 		return nil, err
 	}
 	e.spec.Replaces, e.spec.ReplacedRound = v.job.Id, v.job.Round
@@ -181,7 +181,7 @@ func applyEdit(old *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit) *eventv1.J
 }
 
 // prepareEditedInput hashes the edit's payload, or checks that the referenced input exists.
-func (a *API) prepareEditedInput(ctx context.Context, spec *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit, limit uint64) error {
+func (svc *deadLetterService) prepareEditedInput(ctx context.Context, spec *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit, limit uint64) error {
 	payload := edit.GetPayload()
 	if len(payload) > 0 && edit.GetInput() != nil {
 		return invalidField("payload", "set either payload or input, not both")
@@ -192,9 +192,9 @@ func (a *API) prepareEditedInput(ctx context.Context, spec *eventv1.JobSpec, edi
 		}
 		sum := sha256.Sum256(payload)
 		spec.Input = &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(payload))}
-		return a.checkVerificationKey(ctx, spec.Tenant, spec.GetProof())
+		return svc.content.checkVerificationKey(ctx, spec.Tenant, spec.GetProof())
 	}
-	return a.prepareInput(ctx, spec, nil, limit)
+	return svc.submitter.prepareInput(ctx, spec, nil, limit)
 }
 
 // editID returns the id of the replacement job, which is the same for the same edit of the same
@@ -216,8 +216,8 @@ func editID(v *jobView, spec *eventv1.JobSpec, overrides *operatorv1.PolicyOverr
 
 // replace submits the new job and discards the old one. The second step runs even if the client has
 // disconnected.
-func (a *API) replace(ctx context.Context, e *editedJob, by, reason string) error {
-	reply, err := a.doWithRetry(ctx, actors.JobAddress(e.id), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{
+func (svc *deadLetterService) replace(ctx context.Context, e *editedJob, by, reason string) error {
+	reply, err := svc.doWithRetry(ctx, actors.JobAddress(e.id), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{
 		SubmitJob: &eventv1.SubmitJob{Spec: e.spec, Policy: e.policy},
 	}})
 	if err != nil {
@@ -225,14 +225,14 @@ func (a *API) replace(ctx context.Context, e *editedJob, by, reason string) erro
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), discardTimeout)
 	defer cancel()
-	_, err = a.doWithRetry(ctx, actors.JobAddress(e.old.job.Id), &eventv1.Command{Kind: &eventv1.Command_DiscardJob{
+	_, err = svc.doWithRetry(ctx, actors.JobAddress(e.old.job.Id), &eventv1.Command{Kind: &eventv1.Command_DiscardJob{
 		DiscardJob: &eventv1.DiscardJob{By: by, Reason: reason, ReplacedBy: e.id, Round: e.old.job.Round},
 	}})
 	lost := errors.Is(err, job.ErrNotDeadLettered) || errors.Is(err, job.ErrAnotherRound)
 	if was, ok := reply.(job.SubmitReply); !lost || !ok || was.Existing || e.spec.Pipeline != "" {
 		return err
 	}
-	_, cerr := a.doWithRetry(ctx, actors.JobAddress(e.id), &eventv1.Command{Kind: &eventv1.Command_CancelJob{
+	_, cerr := svc.doWithRetry(ctx, actors.JobAddress(e.id), &eventv1.Command{Kind: &eventv1.Command_CancelJob{
 		CancelJob: &eventv1.CancelJob{By: by, Reason: "the dead letter was requeued or discarded meanwhile"},
 	}})
 	if errors.Is(cerr, job.ErrDecided) || errors.Is(cerr, job.ErrDeadLettered) {

@@ -66,7 +66,7 @@ func (f *deadLetterFilter) openPage(size uint32, token string) (cursor, readmode
 }
 
 // ListDeadLetters lists dead letters, newest first.
-func (a *API) ListDeadLetters(ctx context.Context, req *operatorv1.ListDeadLettersRequest) (*operatorv1.ListDeadLettersResponse, error) {
+func (svc *deadLetterService) ListDeadLetters(ctx context.Context, req *operatorv1.ListDeadLettersRequest) (*operatorv1.ListDeadLettersResponse, error) {
 	f, err := callerOf(ctx).parseDeadLetterFilter(req.Filter)
 	if err != nil {
 		return nil, err
@@ -75,13 +75,13 @@ func (a *API) ListDeadLetters(ctx context.Context, req *operatorv1.ListDeadLette
 	if err != nil {
 		return nil, err
 	}
-	rows, next, err := a.deps.Catalogue.DeadLetters(ctx, f.query(page))
+	rows, next, err := svc.catalogue.DeadLetters(ctx, f.query(page))
 	if err != nil {
 		return nil, err
 	}
 	res := &operatorv1.ListDeadLettersResponse{DeadLetters: rows, NextPageToken: cursor.token(next)}
-	if req.Counts && a.deps.Counts != nil {
-		res.Counts, err = a.deps.Counts.CountDeadLetters(ctx, f.query(readmodel.Page{}))
+	if req.Counts && svc.counts != nil {
+		res.Counts, err = svc.counts.CountDeadLetters(ctx, f.query(readmodel.Page{}))
 	}
 	return res, err
 }

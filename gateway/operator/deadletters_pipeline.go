@@ -16,7 +16,8 @@ const maxCachedPipelines = 64
 // pipelineCache holds the pipelines that one call reads, in the state in which they were first
 // read. It is emptied when it is full.
 type pipelineCache struct {
-	api *API
+	entities *entityReader
+	hub      *hub
 
 	mu      sync.Mutex
 	entries map[string]*pipelineEntry
@@ -41,7 +42,7 @@ func (b *pipelineCache) read(ctx context.Context, id string) (*pipelineView, err
 		b.entries[id] = p
 	}
 	b.mu.Unlock()
-	p.once.Do(func() { p.view, p.err = b.api.readPipeline(ctx, &caller{role: Admin}, id) })
+	p.once.Do(func() { p.view, p.err = b.entities.readPipeline(ctx, &caller{role: Admin}, id) })
 	return p.view, p.err
 }
 
@@ -102,14 +103,14 @@ func (b *pipelineCache) awaitResumptions(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, resumeTimeout)
 	defer cancel()
 	for id, before := range b.resuming {
-		b.api.awaitResumption(ctx, id, before)
+		b.awaitResumption(ctx, id, before)
 	}
 }
 
-func (a *API) awaitResumption(ctx context.Context, id string, before uint32) {
-	changed, end := a.hub.watchPipeline(id)
+func (b *pipelineCache) awaitResumption(ctx context.Context, id string, before uint32) {
+	changed, end := b.hub.watchPipeline(id)
 	defer end()
-	for v := newPipelineView(id); a.foldPipeline(ctx, callerOf(ctx), v) == nil && v.p.Resumptions == before; {
+	for v := newPipelineView(id); b.entities.foldPipeline(ctx, callerOf(ctx), v) == nil && v.p.Resumptions == before; {
 		select {
 		case <-changed.ch:
 		case <-ctx.Done():

@@ -2,10 +2,8 @@ package operator
 
 import (
 	"context"
-	"errors"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -19,7 +17,7 @@ const (
 
 // completeSpec validates a job's spec or a stage's template, except for its content, and fills in the limits that depend
 // on its module. The spec's tenant must be resolved.
-func (a *API) completeSpec(ctx context.Context, c *caller, spec *eventv1.JobSpec, p *eventv1.Policy) error {
+func (mr *moduleRegistry) completeSpec(ctx context.Context, c *caller, spec *eventv1.JobSpec, p *eventv1.Policy) error {
 	noFuel := spec.FuelLimit == 0
 	if noFuel {
 		spec.FuelLimit = min(defaultModuleFuel, p.GetMaxFuel())
@@ -27,12 +25,12 @@ func (a *API) completeSpec(ctx context.Context, c *caller, spec *eventv1.JobSpec
 	if err := c.checkSpec(spec, p); err != nil {
 		return err
 	}
-	if err := a.checkModule(ctx, spec.Tenant, spec.Module); err != nil {
+	if err := mr.checkModule(ctx, spec.Tenant, spec.Module); err != nil {
 		return err
 	}
 	// A program that an earlier release admitted has no source. Its specs stay as they are, so that they still match those
 	// that the release has stored under a request ID.
-	m := a.modules.find(spec.Module)
+	m := mr.find(spec.Module)
 	if m.GetSource() == nil {
 		return nil
 	}
@@ -55,22 +53,22 @@ func workerMemory(m *eventv1.ModuleAdmitted) uint64 {
 
 // repeatJobFuel gives a job without a fuel limit that of the job with its request ID, if there is one. The default may
 // have changed with the policy since then, and the request must still match.
-func (a *API) repeatJobFuel(ctx context.Context, spec *eventv1.JobSpec) error {
+func (er *entityReader) repeatJobFuel(ctx context.Context, spec *eventv1.JobSpec) error {
 	if spec.FuelLimit != 0 || spec.RequestId == "" {
 		return nil
 	}
-	earlier, err := firstFact[*eventv1.JobSubmitted](ctx, a, actors.JobAddress(a.idFor("job", spec.Tenant, spec.RequestId, actors.JobAddress)))
+	earlier, err := firstFact[*eventv1.JobSubmitted](ctx, er, actors.JobAddress(repeatableID("job", spec.Tenant, spec.RequestId)))
 	spec.FuelLimit = earlier.GetSpec().GetFuelLimit()
 	return err
 }
 
 // earlierSpec returns the spec of the pipeline that has the same request ID, or nil.
-func (a *API) earlierSpec(ctx context.Context, spec *eventv1.PipelineSpec) (*eventv1.PipelineSpec, error) {
+func (er *entityReader) earlierSpec(ctx context.Context, spec *eventv1.PipelineSpec) (*eventv1.PipelineSpec, error) {
 	if spec.RequestId == "" {
 		return nil, nil
 	}
-	id := a.idFor("pipeline", spec.Tenant, spec.RequestId, actors.PipelineAddress)
-	earlier, err := firstFact[*eventv1.PipelineSubmitted](ctx, a, actors.PipelineAddress(id))
+	id := repeatableID("pipeline", spec.Tenant, spec.RequestId)
+	earlier, err := firstFact[*eventv1.PipelineSubmitted](ctx, er, actors.PipelineAddress(id))
 	return earlier.GetSpec(), err
 }
 
@@ -81,16 +79,4 @@ func repeatStageFuel(spec, earlier *eventv1.PipelineSpec) {
 			spec.Stages[i].Template.FuelLimit = stage.GetTemplate().GetFuelLimit()
 		}
 	}
-}
-
-// firstFact returns the first fact of an entity, or nil if it has none of that type.
-func firstFact[T events.Fact](ctx context.Context, a *API, at actors.Address) (first T, err error) {
-	err = a.readFacts(ctx, at.Stream(), events.Span{Limit: 1}, func(f events.Fact, _ events.Record) bool {
-		first, _ = f.(T)
-		return false
-	})
-	if errors.Is(err, errNotFound) {
-		err = nil
-	}
-	return first, err
 }

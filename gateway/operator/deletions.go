@@ -4,17 +4,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strconv"
 
+	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
+	"github.com/shardy-network/orchestrator/actors/host/deleter"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
 var errNoDeleter = errors.New("this orchestrator cannot delete content")
@@ -22,9 +26,37 @@ var errNoDeleter = errors.New("this orchestrator cannot delete content")
 // maxScannedDeletions is the number of deletions that one page of a list looks at.
 const maxScannedDeletions = 2 * maxPage
 
+var deletionServiceDecl = service{
+	name: op.DeletionServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewDeletionServiceHandler(a.deletionService, opts)
+	},
+	procedures: map[string]procedure{
+		op.DeletionServiceDeleteContentProcedure: {roles: submitters},
+		op.DeletionServiceGetDeletionProcedure:   {roles: everyone},
+		op.DeletionServiceListDeletionsProcedure: {roles: everyone},
+	},
+	errors: []mapping{
+		{err: errNoDeleter, code: connect.CodeUnimplemented, reason: "UNSUPPORTED"},
+	},
+}
+
+// deletionService requests the deletion of content and shows its progress.
+type deletionService struct {
+	deleter  *deleter.Deleter // may be nil
+	entities *entityReader
+}
+
+func newDeletionService(c *components) *deletionService {
+	return &deletionService{
+		deleter:  c.deps.Deleter,
+		entities: c.entities,
+	}
+}
+
 // DeleteContent records the deletion of a job's, a pipeline's or a tenant's content.
-func (a *API) DeleteContent(ctx context.Context, req *operatorv1.DeleteContentRequest) (*operatorv1.DeleteContentResponse, error) {
-	c, d := callerOf(ctx), a.deps.Deleter
+func (svc *deletionService) DeleteContent(ctx context.Context, req *operatorv1.DeleteContentRequest) (*operatorv1.DeleteContentResponse, error) {
+	c, d := callerOf(ctx), svc.deleter
 	switch {
 	case !c.hasRole(submitters): // The caller is in this process, and did not get its context from Act.
 		return nil, errRole
@@ -35,14 +67,14 @@ func (a *API) DeleteContent(ctx context.Context, req *operatorv1.DeleteContentRe
 		return nil, err
 	}
 	r := &eventv1.DeletionRequested{Cancel: req.Cancel, By: c.name, Reason: req.Reason}
-	earlier, err := a.resolveTarget(ctx, c, req, r)
+	earlier, err := svc.resolveTarget(ctx, c, req, r)
 	if err != nil {
 		return nil, err
 	}
 	id := earlier.GetDeletion()
 	if id == "" {
 		var totals *eventv1.DeletionTotals
-		if totals, err = a.preview(ctx, r, req.DryRun); err != nil {
+		if totals, err = svc.preview(ctx, r, req.DryRun); err != nil {
 			return nil, err
 		}
 		if req.DryRun {
@@ -52,15 +84,15 @@ func (a *API) DeleteContent(ctx context.Context, req *operatorv1.DeleteContentRe
 			return nil, err
 		}
 	}
-	res, err := a.GetDeletion(ctx, &operatorv1.GetDeletionRequest{Id: id})
+	res, err := svc.GetDeletion(ctx, &operatorv1.GetDeletionRequest{Id: id})
 	return &operatorv1.DeleteContentResponse{Deletion: res.GetDeletion()}, err
 }
 
 // resolveTarget fills in the scope, the tenant and the work of r. It returns the work's earlier deletion, if it has one.
-func (a *API) resolveTarget(ctx context.Context, c *caller, req *operatorv1.DeleteContentRequest, r *eventv1.DeletionRequested) (*eventv1.ContentDeleted, error) {
+func (svc *deletionService) resolveTarget(ctx context.Context, c *caller, req *operatorv1.DeleteContentRequest, r *eventv1.DeletionRequested) (*eventv1.ContentDeleted, error) {
 	switch t := req.Target.(type) {
 	case *operatorv1.DeleteContentRequest_Job:
-		v, err := a.readJob(ctx, c, t.Job)
+		v, err := svc.entities.readJob(ctx, c, t.Job)
 		switch {
 		case err != nil:
 			return nil, err
@@ -75,7 +107,7 @@ func (a *API) resolveTarget(ctx context.Context, c *caller, req *operatorv1.Dele
 		r.Scope, r.Tenant, r.Work = eventv1.DeletionScope_DELETION_SCOPE_JOB, v.job.Spec.Tenant, t.Job
 		return v.job.Deleted, nil
 	case *operatorv1.DeleteContentRequest_Pipeline:
-		v, err := a.readPipeline(ctx, c, t.Pipeline)
+		v, err := svc.entities.readPipeline(ctx, c, t.Pipeline)
 		if err != nil {
 			return nil, err
 		}
@@ -91,15 +123,15 @@ func (a *API) resolveTarget(ctx context.Context, c *caller, req *operatorv1.Dele
 			if r.Tenant, err = c.resolveTenant(t.Tenant); err != nil {
 				return nil, err
 			}
-			return nil, a.checkTenantKnown(ctx, r.Tenant)
+			return nil, svc.checkTenantKnown(ctx, r.Tenant)
 		}
 	}
 	return nil, invalidField("target", "set one of job, pipeline and tenant")
 }
 
 // checkTenantKnown keeps the deletion of a mistyped tenant from reporting success.
-func (a *API) checkTenantKnown(ctx context.Context, name string) error {
-	known, err := a.deps.Deleter.Holdings().Knows(ctx, name)
+func (svc *deletionService) checkTenantKnown(ctx context.Context, name string) error {
+	known, err := svc.deleter.Holdings().Knows(ctx, name)
 	if err == nil && !known {
 		return fmt.Errorf("%w: the tenant %s has never had work or uploads; \"shardy tenant list\" shows the names", errNotFound, name)
 	}
@@ -107,11 +139,11 @@ func (a *API) checkTenantKnown(ctx context.Context, name string) error {
 }
 
 // preview refuses the deletion of a tenant with open work. For a dry run it returns the totals.
-func (a *API) preview(ctx context.Context, r *eventv1.DeletionRequested, dry bool) (*eventv1.DeletionTotals, error) {
+func (svc *deletionService) preview(ctx context.Context, r *eventv1.DeletionRequested, dry bool) (*eventv1.DeletionTotals, error) {
 	if !dry && (r.Work != "" || r.Cancel) {
 		return nil, nil
 	}
-	plan, err := a.deps.Deleter.Holdings().Plan(ctx, r)
+	plan, err := svc.deleter.Holdings().Plan(ctx, r)
 	if open := plan.Totals.GetOpen(); open > 0 {
 		return nil, stillOpen(open)
 	}
@@ -127,15 +159,15 @@ func stillOpen(n uint64) error {
 }
 
 // GetDeletion returns the progress of a deletion.
-func (a *API) GetDeletion(ctx context.Context, req *operatorv1.GetDeletionRequest) (*operatorv1.GetDeletionResponse, error) {
-	if a.deps.Deleter == nil {
+func (svc *deletionService) GetDeletion(ctx context.Context, req *operatorv1.GetDeletionRequest) (*operatorv1.GetDeletionResponse, error) {
+	if svc.deleter == nil {
 		return nil, errNoDeleter
 	}
 	if err := events.CheckEntityID(req.Id); err != nil {
 		return nil, err
 	}
 	c := callerOf(ctx)
-	s, err := a.deps.Deleter.Get(ctx, req.Id)
+	s, err := svc.deleter.Get(ctx, req.Id)
 	if err != nil {
 		return nil, err
 	}
@@ -146,8 +178,8 @@ func (a *API) GetDeletion(ctx context.Context, req *operatorv1.GetDeletionReques
 }
 
 // ListDeletions lists the deletions of the caller's tenants, newest first.
-func (a *API) ListDeletions(ctx context.Context, req *operatorv1.ListDeletionsRequest) (*operatorv1.ListDeletionsResponse, error) {
-	c, d := callerOf(ctx), a.deps.Deleter
+func (svc *deletionService) ListDeletions(ctx context.Context, req *operatorv1.ListDeletionsRequest) (*operatorv1.ListDeletionsResponse, error) {
+	c, d := callerOf(ctx), svc.deleter
 	if d == nil {
 		return nil, errNoDeleter
 	}
@@ -188,12 +220,12 @@ func (a *API) ListDeletions(ctx context.Context, req *operatorv1.ListDeletionsRe
 
 // ListDeletionsForDashboard is ListDeletions with the rights of a client that has these tenants or,
 // for nil, of a viewer. It is for a caller in this process that has authenticated its user.
-func (a *API) ListDeletionsForDashboard(ctx context.Context, tenants []string, req *operatorv1.ListDeletionsRequest) (*operatorv1.ListDeletionsResponse, error) {
+func (svc *deletionService) ListDeletionsForDashboard(ctx context.Context, tenants []string, req *operatorv1.ListDeletionsRequest) (*operatorv1.ListDeletionsResponse, error) {
 	c := &caller{role: Viewer}
 	if tenants != nil {
 		c = &caller{role: Client, tenants: tenants}
 	}
-	return a.ListDeletions(withCaller(ctx, c), req)
+	return svc.ListDeletions(withCaller(ctx, c), req)
 }
 
 func deletionOf(s *deletion.State) *operatorv1.Deletion {

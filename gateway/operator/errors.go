@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 
 	"connectrpc.com/connect"
@@ -13,23 +14,11 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host"
-	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/ledger"
-	"github.com/shardy-network/orchestrator/actors/module"
-	"github.com/shardy-network/orchestrator/actors/pipeline"
-	"github.com/shardy-network/orchestrator/actors/policy"
-	"github.com/shardy-network/orchestrator/actors/pool"
-	"github.com/shardy-network/orchestrator/actors/runtimes"
-	"github.com/shardy-network/orchestrator/actors/tenant"
-	"github.com/shardy-network/orchestrator/actors/token"
-	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/x/diskspace"
-	"github.com/shardy-network/orchestrator/projections/audit"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	"github.com/shardy-network/orchestrator/projections/tenants"
-	"github.com/shardy-network/orchestrator/projections/transparency"
 )
 
 // ErrorDomain is the domain of every ErrorInfo detail.
@@ -97,147 +86,70 @@ type mapping struct {
 	reason string
 }
 
-// mappings is searched in order, and the first match wins.
-var mappings = []mapping{
-	{errNoToken, connect.CodeUnauthenticated, "NO_TOKEN"},
-	{errBadToken, connect.CodeUnauthenticated, "BAD_TOKEN"},
-	{errRevoked, connect.CodeUnauthenticated, "TOKEN_REVOKED"},
-	{errExpired, connect.CodeUnauthenticated, "TOKEN_EXPIRED"},
-	{errTokenChanged, connect.CodeUnavailable, "TOKEN_CHANGED"},
-	{errTokensDisabled, connect.CodeFailedPrecondition, "TOKENS_DISABLED"},
-	{token.ErrInvalid, connect.CodeInvalidArgument, "INVALID"},
-	{token.ErrExists, connect.CodeAlreadyExists, "TOKEN_EXISTS"},
-	{token.ErrNotFound, connect.CodeNotFound, "NOT_FOUND"},
-	{token.ErrTooMany, connect.CodeFailedPrecondition, "TOO_MANY_TOKENS"},
-	{token.ErrLastAdmin, connect.CodeFailedPrecondition, "LAST_ADMIN"},
-	{token.ErrStale, connect.CodeAborted, "CONFLICT"},
-	{errRole, connect.CodePermissionDenied, "ROLE"},
-	{errTenant, connect.CodePermissionDenied, "TENANT"},
-	{errRate, connect.CodeResourceExhausted, "RATE"},
-	{errBusy, connect.CodeResourceExhausted, "BUSY"},
-	{errStreams, connect.CodeResourceExhausted, "STREAMS"},
-	{errAddressRate, connect.CodeResourceExhausted, "RATE"},
-	{errWaits, connect.CodeResourceExhausted, "WAITS"},
-	{errIndexing, connect.CodeUnavailable, "LEARNING"},
-	{errNoMesh, connect.CodeUnimplemented, "NO_MESH"},
-	{errNoCluster, connect.CodeUnimplemented, "NO_CLUSTER"},
-	{errSlow, connect.CodeResourceExhausted, "SLOW_WATCHER"},
-	{errNotFound, connect.CodeNotFound, "NOT_FOUND"},
-	{errUndecided, connect.CodeFailedPrecondition, "UNDECIDED"},
-	{errCorrected, connect.CodeAborted, "OUTPUT_CORRECTED"},
-	{errNotCompleted, connect.CodeFailedPrecondition, "UNENDED"},
-	{errRestored, connect.CodeFailedPrecondition, "RESTORED"},
-	{errModule, connect.CodeFailedPrecondition, "MODULE_UNKNOWN"},
-	{errBlob, connect.CodeFailedPrecondition, "BLOB_UNKNOWN"},
-	{errStageOver, connect.CodeFailedPrecondition, "PIPELINE_STAGE_OVER"},
-	{errChunk, connect.CodeFailedPrecondition, "PIPELINE_CHUNK_TAKEN"},
-	{errRinger, connect.CodeFailedPrecondition, "RINGER"},
-	{errNoOutput, connect.CodeFailedPrecondition, "NO_OUTPUT"},
-	{errHidden, connect.CodePermissionDenied, "RESULT_HIDDEN"},
-	{errKey, connect.CodeInvalidArgument, "VERIFICATION_KEY"},
-	{errPosition, connect.CodeInvalidArgument, "BAD_POSITION"},
-	{errDeadline, connect.CodeDeadlineExceeded, "DEADLINE"},
-	{errClosing, connect.CodeUnavailable, "CLOSING"},
-	{readmodel.ErrPage, connect.CodeInvalidArgument, "PAGE_TOKEN"},
-	{ErrLists, connect.CodeUnavailable, "LISTS_BUILDING"},
-	{ErrNoFullNode, connect.CodeUnavailable, "NO_FULL_NODE"},
+// mappings is searched in order, and the first match wins. An error may wrap several others. A failure of the log,
+// the store or the host then takes precedence over a service's own error, and the end of a context comes last.
+var mappings = slices.Concat(commonMappings, serviceMappings(), contextMappings)
 
-	{diskspace.ErrFull, connect.CodeFailedPrecondition, "DISK_FULL"}, // Clients would retry ResourceExhausted.
-	{events.ErrBadID, connect.CodeInvalidArgument, "BAD_ID"},
-	{events.ErrConflict, connect.CodeAborted, "CONFLICT"},
-	{events.ErrNotFound, connect.CodeNotFound, "NOT_FOUND"},
-	{events.ErrDeleted, connect.CodeNotFound, "DELETED"},
-	{events.ErrTooLarge, connect.CodeInvalidArgument, "TOO_LARGE"},
-	{events.ErrInvalid, connect.CodeInvalidArgument, "INVALID"},
-	{events.ErrUnavailable, connect.CodeUnavailable, "LOG_UNAVAILABLE"},
-	{events.ErrClosed, connect.CodeUnavailable, "CLOSING"},
-	{events.ErrDenied, connect.CodeInternal, "LOG_DENIED"},
-	{events.ErrUnsupported, connect.CodeUnimplemented, "UNSUPPORTED"},
-	{events.ErrCorrupt, connect.CodeDataLoss, "CORRUPT"},
-	{events.ErrMalformed, connect.CodeDataLoss, "MALFORMED"},
-	{events.ErrUnknownType, connect.CodeDataLoss, "UNKNOWN_TYPE"},
-	{actors.ErrDeleted, connect.CodeFailedPrecondition, "CONTENT_DELETED"},
-	{actors.ErrOpen, connect.CodeFailedPrecondition, "WORK_OPEN"},
-	{actors.ErrErasing, connect.CodeUnavailable, "ERASING"},
-	{errNoDeleter, connect.CodeUnimplemented, "UNSUPPORTED"},
-	{actors.ErrUnknownFact, connect.CodeDataLoss, "UNKNOWN_FACT"},
-	{actors.ErrUnknownCommand, connect.CodeInternal, "UNKNOWN_COMMAND"},
-	{actors.ErrUndecidable, connect.CodeInternal, "UNDECIDABLE"},
+var contextMappings = []mapping{
+	{err: context.Canceled, code: connect.CodeCanceled, reason: "CANCELLED"},
+	{err: context.DeadlineExceeded, code: connect.CodeUnavailable, reason: "TIMEOUT"}, // The caller's own is errDeadline.
+}
 
-	{audit.ErrTooLarge, connect.CodeResourceExhausted, "TOO_MANY_RECORDS"},
-	{ErrTreeBehind, connect.CodeUnavailable, "NOT_SIGNED_YET"},
-	{transparency.ErrBeyond, connect.CodeUnavailable, "NOT_SIGNED_YET"},
-	{transparency.ErrNone, connect.CodeUnavailable, "NOT_SIGNED_YET"},
-	{transparency.ErrHistory, connect.CodeDataLoss, "CORRUPT"},
-	{transparency.ErrProof, connect.CodeDataLoss, "CORRUPT"},
+// commonMappings has the errors that belong to no single service.
+var commonMappings = []mapping{
+	{err: errNoToken, code: connect.CodeUnauthenticated, reason: "NO_TOKEN"},
+	{err: errBadToken, code: connect.CodeUnauthenticated, reason: "BAD_TOKEN"},
+	{err: errRevoked, code: connect.CodeUnauthenticated, reason: "TOKEN_REVOKED"},
+	{err: errExpired, code: connect.CodeUnauthenticated, reason: "TOKEN_EXPIRED"},
+	{err: errTokenChanged, code: connect.CodeUnavailable, reason: "TOKEN_CHANGED"},
+	{err: errRole, code: connect.CodePermissionDenied, reason: "ROLE"},
+	{err: errTenant, code: connect.CodePermissionDenied, reason: "TENANT"},
+	{err: errRate, code: connect.CodeResourceExhausted, reason: "RATE"},
+	{err: errBusy, code: connect.CodeResourceExhausted, reason: "BUSY"},
+	{err: errStreams, code: connect.CodeResourceExhausted, reason: "STREAMS"},
+	{err: errAddressRate, code: connect.CodeResourceExhausted, reason: "RATE"},
+	{err: errNotFound, code: connect.CodeNotFound, reason: "NOT_FOUND"},
+	{err: errRestored, code: connect.CodeFailedPrecondition, reason: "RESTORED"},
+	{err: errModule, code: connect.CodeFailedPrecondition, reason: "MODULE_UNKNOWN"},
+	{err: errBlob, code: connect.CodeFailedPrecondition, reason: "BLOB_UNKNOWN"},
+	{err: errHidden, code: connect.CodePermissionDenied, reason: "RESULT_HIDDEN"},
+	{err: errDeadline, code: connect.CodeDeadlineExceeded, reason: "DEADLINE"},
+	{err: errClosing, code: connect.CodeUnavailable, reason: "CLOSING"},
+	{err: readmodel.ErrPage, code: connect.CodeInvalidArgument, reason: "PAGE_TOKEN"},
+	{err: ErrLists, code: connect.CodeUnavailable, reason: "LISTS_BUILDING"},
+	{err: ErrNoFullNode, code: connect.CodeUnavailable, reason: "NO_FULL_NODE"},
 
-	{blobs.ErrNotFound, connect.CodeNotFound, "NOT_FOUND"},
-	{blobs.ErrUnavailable, connect.CodeUnavailable, "BLOBS_UNAVAILABLE"},
-	{blobs.ErrTooLarge, connect.CodeInvalidArgument, "TOO_LARGE"},
-	{blobs.ErrCorrupt, connect.CodeDataLoss, "CORRUPT"},
+	{err: diskspace.ErrFull, code: connect.CodeFailedPrecondition, reason: "DISK_FULL"}, // Clients would retry ResourceExhausted.
+	{err: events.ErrBadID, code: connect.CodeInvalidArgument, reason: "BAD_ID"},
+	{err: events.ErrConflict, code: connect.CodeAborted, reason: "CONFLICT"},
+	{err: events.ErrNotFound, code: connect.CodeNotFound, reason: "NOT_FOUND"},
+	{err: events.ErrDeleted, code: connect.CodeNotFound, reason: "DELETED"},
+	{err: events.ErrTooLarge, code: connect.CodeInvalidArgument, reason: "TOO_LARGE"},
+	{err: events.ErrInvalid, code: connect.CodeInvalidArgument, reason: "INVALID"},
+	{err: events.ErrUnavailable, code: connect.CodeUnavailable, reason: "LOG_UNAVAILABLE"},
+	{err: events.ErrClosed, code: connect.CodeUnavailable, reason: "CLOSING"},
+	{err: events.ErrDenied, code: connect.CodeInternal, reason: "LOG_DENIED"},
+	{err: events.ErrUnsupported, code: connect.CodeUnimplemented, reason: "UNSUPPORTED"},
+	{err: events.ErrCorrupt, code: connect.CodeDataLoss, reason: "CORRUPT"},
+	{err: events.ErrMalformed, code: connect.CodeDataLoss, reason: "MALFORMED"},
+	{err: events.ErrUnknownType, code: connect.CodeDataLoss, reason: "UNKNOWN_TYPE"},
+	{err: actors.ErrDeleted, code: connect.CodeFailedPrecondition, reason: "CONTENT_DELETED"},
+	{err: actors.ErrOpen, code: connect.CodeFailedPrecondition, reason: "WORK_OPEN"},
+	{err: actors.ErrErasing, code: connect.CodeUnavailable, reason: "ERASING"},
+	{err: actors.ErrUnknownFact, code: connect.CodeDataLoss, reason: "UNKNOWN_FACT"},
+	{err: actors.ErrUnknownCommand, code: connect.CodeInternal, reason: "UNKNOWN_COMMAND"},
+	{err: actors.ErrUndecidable, code: connect.CodeInternal, reason: "UNDECIDABLE"},
 
-	{host.ErrBusy, connect.CodeResourceExhausted, "BUSY"},
-	{host.ErrStopped, connect.CodeUnavailable, "CLOSING"},
-	{host.ErrFenced, connect.CodeUnavailable, "SHARD_MOVING"},
-	{host.ErrUpgrading, connect.CodeFailedPrecondition, "UPGRADING"},
-	{host.ErrUnknownEntityType, connect.CodeInternal, "UNKNOWN_ROOM"},
+	{err: blobs.ErrNotFound, code: connect.CodeNotFound, reason: "NOT_FOUND"},
+	{err: blobs.ErrUnavailable, code: connect.CodeUnavailable, reason: "BLOBS_UNAVAILABLE"},
+	{err: blobs.ErrTooLarge, code: connect.CodeInvalidArgument, reason: "TOO_LARGE"},
+	{err: blobs.ErrCorrupt, code: connect.CodeDataLoss, reason: "CORRUPT"},
 
-	{job.ErrNotFound, connect.CodeNotFound, "NOT_FOUND"},
-	{job.ErrInvalid, connect.CodeInvalidArgument, "JOB_INVALID"},
-	{job.ErrRequestConflict, connect.CodeAlreadyExists, "REQUEST_CONFLICT"},
-	{job.ErrDecided, connect.CodeFailedPrecondition, "JOB_DECIDED"},
-	{job.ErrDeadLettered, connect.CodeFailedPrecondition, "JOB_DEAD_LETTERED"},
-	{job.ErrNotDeadLettered, connect.CodeFailedPrecondition, "JOB_NOT_DEAD_LETTERED"},
-	{job.ErrAnotherRound, connect.CodeFailedPrecondition, "JOB_ANOTHER_ROUND"},
-	{job.ErrTooManyRounds, connect.CodeFailedPrecondition, "JOB_TOO_MANY_ROUNDS"},
-	{pipeline.ErrNotFound, connect.CodeNotFound, "NOT_FOUND"},
-	{pipeline.ErrInvalid, connect.CodeInvalidArgument, "PIPELINE_INVALID"},
-	{pipeline.ErrRequestConflict, connect.CodeAlreadyExists, "REQUEST_CONFLICT"},
-	{pipeline.ErrInputConflict, connect.CodeAlreadyExists, "INPUT_CONFLICT"},
-	{pipeline.ErrEnded, connect.CodeFailedPrecondition, "PIPELINE_ENDED"},
-	{pipeline.ErrNotResumable, connect.CodeFailedPrecondition, "PIPELINE_NOT_RESUMABLE"},
-	{errNoPools, connect.CodeUnimplemented, "NO_POOLS"},
-	{errPoolRefused, connect.CodePermissionDenied, "POOL"},
-	{pool.ErrInvalid, connect.CodeInvalidArgument, "POOL_INVALID"},
-	{pool.ErrNotFound, connect.CodeNotFound, "POOL_UNKNOWN"},
-	{pool.ErrExists, connect.CodeAlreadyExists, "POOL_EXISTS"},
-	{pool.ErrFull, connect.CodeFailedPrecondition, "POOL_FULL"},
-	{pool.ErrNotMember, connect.CodeNotFound, "NOT_FOUND"},
-	{pool.ErrNoInvitation, connect.CodeNotFound, "NOT_FOUND"},
-
-	{policy.ErrInvalid, connect.CodeInvalidArgument, "POLICY_INVALID"},
-	{tenant.ErrInvalid, connect.CodeInvalidArgument, "TENANT_INVALID"},
-	{tenants.ErrBehind, connect.CodeUnavailable, "USAGE_BUILDING"},
-	{errNoUsage, connect.CodeUnimplemented, "NO_USAGE"},
-	{ErrTrialInconclusive, connect.CodeUnavailable, "TRIAL_INCONCLUSIVE"},
-	{module.ErrInvalid, connect.CodeInvalidArgument, "MODULE_INVALID"},
-	{runtimes.ErrInvalid, connect.CodeInvalidArgument, "RUNTIME_INVALID"},
-	{errRuntime, connect.CodeNotFound, "RUNTIME_UNKNOWN"},
-	{ErrRuntimePreparing, connect.CodeUnavailable, "RUNTIME_PREPARING"},
-	{ErrRuntimeUnusable, connect.CodeFailedPrecondition, "RUNTIME_UNUSABLE"},
-	{worker.ErrInvalid, connect.CodeInvalidArgument, "WORKER_INVALID"},
-	{worker.ErrNotRegistered, connect.CodeNotFound, "NOT_FOUND"},
-	{worker.ErrBanned, connect.CodeFailedPrecondition, "WORKER_BANNED"},
-
-	{ErrNoDataDir, connect.CodeFailedPrecondition, "NO_DATA_DIR"},
-	{ErrNoBackupDestination, connect.CodeFailedPrecondition, "NO_BACKUP_DESTINATION"},
-
-	{ErrNoNode, connect.CodeNotFound, "NOT_FOUND"},
-	{ErrLastNode, connect.CodeFailedPrecondition, "LAST_NODE"},
-	{ErrNodeSilent, connect.CodeUnavailable, "NODE_SILENT"},
-
-	{ErrNotOnLedger, connect.CodeNotFound, "NOT_FOUND"},
-	{ErrLedgerPruned, connect.CodeNotFound, "PRUNED"},
-	{ErrLedgerFull, connect.CodeResourceExhausted, "LEDGER_FULL"},
-	{ErrLedgerDown, connect.CodeUnavailable, "LEDGER_DOWN"},
-	{ledger.ErrMalformed, connect.CodeInvalidArgument, "TRANSACTION_MALFORMED"},
-	{ledger.ErrTooLarge, connect.CodeInvalidArgument, "TRANSACTION_TOO_LARGE"},
-	{ledger.ErrSignature, connect.CodeInvalidArgument, "TRANSACTION_SIGNATURE"},
-	{ledger.ErrChain, connect.CodeInvalidArgument, "TRANSACTION_CHAIN"},
-	{ledger.ErrEvidence, connect.CodeInvalidArgument, "TRANSACTION_EVIDENCE"},
-
-	{context.Canceled, connect.CodeCanceled, "CANCELLED"},
-	{context.DeadlineExceeded, connect.CodeUnavailable, "TIMEOUT"}, // The caller's own is errDeadline.
+	{err: host.ErrBusy, code: connect.CodeResourceExhausted, reason: "BUSY"},
+	{err: host.ErrStopped, code: connect.CodeUnavailable, reason: "CLOSING"},
+	{err: host.ErrFenced, code: connect.CodeUnavailable, reason: "SHARD_MOVING"},
+	{err: host.ErrUpgrading, code: connect.CodeFailedPrecondition, reason: "UPGRADING"},
+	{err: host.ErrUnknownEntityType, code: connect.CodeInternal, reason: "UNKNOWN_ROOM"},
 }
 
 // classify returns the Connect code and the reason for an error. An error that it does not

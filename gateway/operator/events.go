@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"net/http"
 	"strings"
 
 	"connectrpc.com/connect"
@@ -12,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
 const (
@@ -20,15 +22,45 @@ const (
 	maxTypes        = 64      // type prefixes per request
 )
 
+var eventServiceDecl = service{
+	name: op.EventServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewEventServiceHandler(a.eventService, opts)
+	},
+	procedures: map[string]procedure{
+		// Clients may read only the streams of their own work.
+		op.EventServiceReadEventsProcedure: {roles: everyone, heartbeat: eventsHeartbeat},
+	},
+	limits: fieldLimits{
+		"shardy.operator.v1.ReadEventsRequest.types": maxTypes,
+	},
+	errors: []mapping{
+		{err: errPosition, code: connect.CodeInvalidArgument, reason: "BAD_POSITION"},
+	},
+}
+
+// eventService streams the log's records.
+type eventService struct {
+	log      Log
+	entities *entityReader
+}
+
+func newEventService(c *components) *eventService {
+	return &eventService{
+		log:      c.deps.Log,
+		entities: c.entities,
+	}
+}
+
 // ReadEvents streams the events of one stream or of the whole log. With follow set, it then waits
 // for new events. A client may read only the streams of its own jobs, slots and pipelines.
-func (a *API) ReadEvents(ctx context.Context, req *operatorv1.ReadEventsRequest, out *connect.ServerStream[operatorv1.ReadEventsResponse]) error {
+func (svc *eventService) ReadEvents(ctx context.Context, req *operatorv1.ReadEventsRequest, out *connect.ServerStream[operatorv1.ReadEventsResponse]) error {
 	c := callerOf(ctx)
-	if err := a.checkEvents(ctx, c, req); err != nil {
+	if err := svc.checkEvents(ctx, c, req); err != nil {
 		return err
 	}
-	p := newPump(ctx, func(ctx context.Context) iter.Seq2[events.Tick, error] { return a.source(ctx, req) })
-	s := &eventSender{redactor: newRedactor(a, c), limit: int(req.Limit), out: out}
+	p := newPump(ctx, func(ctx context.Context) iter.Seq2[events.Tick, error] { return svc.source(ctx, req) })
+	s := &eventSender{redactor: newRedactor(svc.entities, c), limit: int(req.Limit), out: out}
 	err := s.drain(ctx, p.ticks)
 	failed := p.end()
 	switch {
@@ -49,7 +81,7 @@ func explainPosition(after uint64, err error) error {
 	return err
 }
 
-func (a *API) checkEvents(ctx context.Context, c *caller, req *operatorv1.ReadEventsRequest) error {
+func (svc *eventService) checkEvents(ctx context.Context, c *caller, req *operatorv1.ReadEventsRequest) error {
 	switch {
 	case len(req.Stream) > events.MaxStreamName:
 		return invalidField("stream", "is too long")
@@ -68,26 +100,26 @@ func (a *API) checkEvents(ctx context.Context, c *caller, req *operatorv1.ReadEv
 	if c.role != Client {
 		return nil
 	}
-	return a.checkStreamOwner(ctx, c, req.Stream)
+	return svc.checkStreamOwner(ctx, c, req.Stream)
 }
 
 // checkStreamOwner returns an error unless the stream belongs to one of the client's jobs or
 // pipelines.
-func (a *API) checkStreamOwner(ctx context.Context, c *caller, stream string) error {
+func (svc *eventService) checkStreamOwner(ctx context.Context, c *caller, stream string) error {
 	entityType, id, _ := strings.Cut(stream, "-")
 	switch entityType {
 	case actors.JobType:
-		_, err := a.jobSpec(ctx, c, id)
+		_, err := svc.entities.jobSpec(ctx, c, id)
 		return err
 	case actors.AssignmentType:
 		job, _, err := actors.ParseSlotID(id)
 		if err != nil {
 			return invalidField("stream", "is not a valid name of a slot stream")
 		}
-		_, err = a.jobSpec(ctx, c, job)
+		_, err = svc.entities.jobSpec(ctx, c, job)
 		return err
 	case actors.PipelineType:
-		_, err := a.pipelineTenant(ctx, c, id)
+		_, err := svc.entities.pipelineTenant(ctx, c, id)
 		return err
 	default:
 		return errRole
@@ -96,29 +128,29 @@ func (a *API) checkStreamOwner(ctx context.Context, c *caller, stream string) er
 
 // source returns the events that the request selects. To follow a single stream, it reads the
 // stream to its end and then tails the log from that position.
-func (a *API) source(ctx context.Context, req *operatorv1.ReadEventsRequest) iter.Seq2[events.Tick, error] {
+func (svc *eventService) source(ctx context.Context, req *operatorv1.ReadEventsRequest) iter.Seq2[events.Tick, error] {
 	all := events.Filter{Types: req.Types}
 	switch {
 	case req.Stream == "" && req.Follow:
-		return a.deps.Log.Tail(ctx, events.Position(req.After), all)
+		return svc.log.Tail(ctx, events.Position(req.After), all)
 	case req.Stream == "":
-		return asTicks(a.deps.Log.ReadAll(ctx, events.Position(req.After), all))
+		return asTicks(svc.log.ReadAll(ctx, events.Position(req.After), all))
 	case !req.Follow:
-		return asTicks(a.deps.Log.Read(ctx, req.Stream, events.Span{From: req.From, Limit: int(req.Limit)}))
+		return asTicks(svc.log.Read(ctx, req.Stream, events.Span{From: req.From, Limit: int(req.Limit)}))
 	}
 	return func(yield func(events.Tick, error) bool) {
-		position, err := a.deps.Log.Head(ctx)
+		position, err := svc.log.Head(ctx)
 		if err != nil {
 			yield(events.Tick{}, err)
 			return
 		}
-		for t, err := range asTicks(a.deps.Log.Read(ctx, req.Stream, events.Span{From: req.From})) {
+		for t, err := range asTicks(svc.log.Read(ctx, req.Stream, events.Span{From: req.From})) {
 			if !yield(t, err) || err != nil {
 				return
 			}
 			position = max(position, t.Pos)
 		}
-		for t, err := range a.deps.Log.Tail(ctx, position, events.Filter{Streams: []string{req.Stream}}) {
+		for t, err := range svc.log.Tail(ctx, position, events.Filter{Streams: []string{req.Stream}}) {
 			// Skip other streams whose names start with this one's, which the filter also matches.
 			if t.Event != nil && t.Event.Stream != req.Stream {
 				continue

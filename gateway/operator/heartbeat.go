@@ -8,7 +8,6 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
-	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
 // heartbeatFunc returns the message that an idle stream sends so that proxies do not close its
@@ -22,19 +21,6 @@ func repeatLast(last proto.Message) proto.Message { return last }
 
 func constantHeartbeat(message proto.Message) heartbeatFunc {
 	return func(proto.Message) proto.Message { return message }
-}
-
-// heartbeats has an entry for every streaming procedure, which a test verifies.
-var heartbeats = map[string]heartbeatFunc{
-	op.JobServiceWatchJobsProcedure:                jobsHeartbeat,
-	op.JobStreamServiceRunJobsProcedure:            constantHeartbeat(&operatorv1.RunJobsResponse{}),
-	op.JobServiceDownloadResultProcedure:           constantHeartbeat(&operatorv1.DownloadResultResponse{}),
-	op.PipelineServiceWatchPipelineProcedure:       repeatLast,
-	op.PipelineServiceDownloadOutputProcedure:      outputHeartbeat,
-	op.PipelineOutcomeServiceWatchResultsProcedure: resultsHeartbeat,
-	op.DeadLetterServiceDownloadPayloadProcedure:   constantHeartbeat(&operatorv1.DownloadPayloadResponse{}),
-	op.EventServiceReadEventsProcedure:             eventsHeartbeat,
-	op.AuditServiceGetBundleProcedure:              constantHeartbeat(&operatorv1.GetBundleResponse{}),
 }
 
 func jobsHeartbeat(last proto.Message) proto.Message {

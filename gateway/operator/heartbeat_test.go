@@ -10,13 +10,11 @@ import (
 )
 
 func TestEveryStreamHasAHeartbeat(t *testing.T) {
-	for procedure := range streaming {
-		if heartbeats[procedure] == nil {
-			t.Errorf("%s has no heartbeat", procedure)
+	for path := range methods {
+		has := procedures[path].heartbeat != nil
+		if has != isStreaming(path) {
+			t.Errorf("%s: has a heartbeat: %t, streams: %t", path, has, isStreaming(path))
 		}
-	}
-	if len(heartbeats) != len(streaming) {
-		t.Errorf("%d heartbeats for %d streams", len(heartbeats), len(streaming))
 	}
 }
 

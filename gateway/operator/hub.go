@@ -4,9 +4,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -30,35 +27,6 @@ type jobWatcher interface{ push(*operatorv1.JobUpdate) }
 func newHub(limit int) *hub {
 	return &hub{
 		limit: limit, all: map[*jobWatch]struct{}{}, byJob: map[string][]jobWatcher{}, pipelines: map[string][]*wakeup{},
-	}
-}
-
-// observe is called by the host after every durable append, and must not block.
-func (a *API) observe(to actors.Address, facts []events.Fact) {
-	switch to.Room {
-	case actors.JobType:
-		a.tenants.observe(to.ID, facts)
-		if u := jobUpdate(to.ID, facts); u != nil {
-			a.hub.publishJob(u)
-		}
-	case actors.PolicyType:
-		a.policies.invalidate()
-	case actors.TenantType:
-		for _, f := range facts {
-			if changed, ok := f.(*eventv1.TenantChanged); ok {
-				a.deps.Tenants.Invalidate(changed.Tenant)
-			}
-		}
-	case actors.TokenType:
-		a.tokens.notify()
-	case actors.PipelineType:
-		a.hub.notifyPipeline(to.ID)
-	case actors.ModuleType:
-		for _, f := range facts {
-			if m, ok := f.(*eventv1.ModuleAdmitted); ok {
-				a.modules.add(m)
-			}
-		}
 	}
 }
 

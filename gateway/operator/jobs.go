@@ -2,66 +2,111 @@ package operator
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
+	"net/http"
 	"sync/atomic"
-	"time"
 
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// maxIDAttempts limits the search for an id that this member owns. Even with 64 members, the search
-// succeeds about two times in three.
-const maxIDAttempts = 64
-
-// newID returns a random id for a job or pipeline that has no idempotency key. In a cluster it
-// prefers an id that this member owns, so that commands need not be forwarded.
-func (a *API) newID(address func(id string) actors.Address) (id string) {
-	cluster, _ := a.deps.Orchestrator.(interface{ Near(to actors.Address) bool })
-	for range maxIDAttempts {
-		var random [10]byte
-		rand.Read(random[:]) // never fails
-		id = events.NewEntityID(time.Now(), random)
-		if cluster == nil || cluster.Near(address(id)) {
-			break
-		}
-	}
-	return id
+var jobServiceDecl = service{
+	name: op.JobServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewJobServiceHandler(a.jobService, opts)
+	},
+	procedures: map[string]procedure{
+		op.JobServiceSubmitJobsProcedure: {roles: submitters},
+		op.JobServiceGetJobProcedure:     {roles: everyone},
+		op.JobServiceListJobsProcedure:   {roles: everyone},
+		op.JobServiceWatchJobsProcedure:  {roles: everyone, heartbeat: jobsHeartbeat},
+		op.JobServiceCancelJobProcedure:  {roles: submitters},
+		op.JobServiceExplainJobProcedure: {roles: everyone},
+		op.JobServiceDownloadResultProcedure: {
+			roles:     submitters,
+			heartbeat: constantHeartbeat(&operatorv1.DownloadResultResponse{}),
+		},
+	},
+	limits: fieldLimits{
+		"shardy.operator.v1.SubmitJobsRequest.jobs": MaxBatch,
+		"shardy.operator.v1.WatchJobsRequest.ids":   MaxWatched,
+		"shardy.operator.v1.ListJobsRequest.states": maxStates,
+		"shardy.event.v1.OutputSpec.shape":          maxParts,
+		"shardy.event.v1.JobSpec.labels":            maxParts,
+		"shardy.event.v1.JobSpec.barred":            maxParts,
+		"shardy.event.v1.JobSpec.shared":            maxParts,
+	},
+	errors: []mapping{
+		{err: errSlow, code: connect.CodeResourceExhausted, reason: "SLOW_WATCHER"},
+		{err: errUndecided, code: connect.CodeFailedPrecondition, reason: "UNDECIDED"},
+		{err: errKey, code: connect.CodeInvalidArgument, reason: "VERIFICATION_KEY"},
+		{err: job.ErrNotFound, code: connect.CodeNotFound, reason: "NOT_FOUND"},
+		{err: job.ErrInvalid, code: connect.CodeInvalidArgument, reason: "JOB_INVALID"},
+		{err: job.ErrRequestConflict, code: connect.CodeAlreadyExists, reason: "REQUEST_CONFLICT"},
+		{err: job.ErrDecided, code: connect.CodeFailedPrecondition, reason: "JOB_DECIDED"},
+		{err: job.ErrDeadLettered, code: connect.CodeFailedPrecondition, reason: "JOB_DEAD_LETTERED"},
+		{err: job.ErrNotDeadLettered, code: connect.CodeFailedPrecondition, reason: "JOB_NOT_DEAD_LETTERED"},
+		{err: job.ErrAnotherRound, code: connect.CodeFailedPrecondition, reason: "JOB_ANOTHER_ROUND"},
+		{err: job.ErrTooManyRounds, code: connect.CodeFailedPrecondition, reason: "JOB_TOO_MANY_ROUNDS"},
+	},
 }
 
-// idFor returns the id for a submission. The same tenant and request id always yield the same id.
-func (a *API) idFor(kind, tenant, requestID string, address func(id string) actors.Address) string {
-	if requestID == "" {
-		return a.newID(address)
+// jobService submits, shows, watches and cancels single jobs.
+type jobService struct {
+	orchestrator Orchestrator
+	log          Log
+	catalogue    Catalogue
+	quotas       *tenants.Quotas // may be nil
+	counts       Counts          // may be nil
+	jobTenants   *tenantCache
+	hub          *hub
+	policies     *policyCache
+	entities     *entityReader
+	content      *contentStore
+	submitter    *jobSubmitter
+}
+
+func newJobService(c *components) *jobService {
+	return &jobService{
+		orchestrator: c.deps.Orchestrator,
+		log:          c.deps.Log,
+		catalogue:    c.deps.Catalogue,
+		quotas:       c.deps.Quotas,
+		counts:       c.deps.Counts,
+		jobTenants:   c.jobTenants,
+		hub:          c.hub,
+		policies:     c.policies,
+		entities:     c.entities,
+		content:      c.content,
+		submitter:    c.submitter,
 	}
-	return events.DeriveEntityID([]byte(kind), []byte(tenant), []byte(requestID))
 }
 
 // SubmitJobs sends all jobs of a batch to their entities before it waits for the replies, so that
 // the log can commit them with few syncs.
-func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
+func (svc *jobService) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
 	n := len(req.Jobs)
 	if n == 0 || n > MaxBatch {
 		return nil, invalidField("jobs", "must have 1 to 256 entries")
 	}
 	c := callerOf(ctx)
-	current, err := a.policies.current(ctx, a.deps.Log)
+	current, err := svc.policies.current(ctx)
 	if err != nil {
 		return nil, err
 	}
-	admission, admitted, payloads := a.deps.Quotas.Begin(), make([]admittedJob, n), make([][]byte, n)
+	admission, admitted, payloads := svc.quotas.Begin(), make([]admittedJob, n), make([][]byte, n)
 	for i, job := range req.Jobs {
-		if admitted[i] = a.admitJob(ctx, admission, job); admitted[i].err == nil {
+		if admitted[i] = svc.submitter.admitJob(ctx, admission, job); admitted[i].err == nil {
 			payloads[i] = job.Payload
 		}
 	}
-	if err := packTogether(ctx, a, payloads, func(p []byte) []byte { return p }); err != nil {
+	if err := packTogether(ctx, svc.content, payloads, func(p []byte) []byte { return p }); err != nil {
 		for _, j := range admitted {
 			j.release()
 		}
@@ -83,13 +128,13 @@ func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest)
 	}
 	for i, job := range req.Jobs {
 		res.Jobs[i] = &out[i]
-		id, cmd, err := a.submission(ctx, c, current, job, admitted[i])
+		id, cmd, err := svc.submitter.submission(ctx, c, current, job, admitted[i])
 		if err != nil {
 			finish(i, err)
 			continue
 		}
 		out[i].Id = id
-		a.submit(id, cmd, func(_ any, err error) { finish(i, err) })
+		svc.submitter.submit(id, cmd, func(_ any, err error) { finish(i, err) })
 	}
 	select {
 	case <-done:
@@ -98,18 +143,6 @@ func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest)
 		// The outcome is unknown. Repeating the request with the same request ids reveals it.
 		return nil, context.Cause(ctx)
 	}
-}
-
-// submit sends the result of submission to the job.
-func (a *API) submit(id string, cmd *eventv1.Command, done func(reply any, err error)) {
-	host, ok := a.deps.Orchestrator.(interface {
-		TellNew(to actors.Address, cmd *eventv1.Command, done func(reply any, err error))
-	})
-	if ok && cmd.GetSubmitJob().Spec.RequestId == "" {
-		host.TellNew(actors.JobAddress(id), cmd, done)
-		return
-	}
-	a.deps.Orchestrator.Tell(actors.JobAddress(id), cmd, done)
 }
 
 // setRefusal records an error as the result for one job of a batch.
@@ -123,97 +156,14 @@ func setRefusal(to *operatorv1.SubmittedJob, err error) {
 	}
 }
 
-// submission validates a job and returns its id and the command that submits it.
-func (a *API) submission(ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob, admitted admittedJob) (string, *eventv1.Command, error) {
-	if admitted.err != nil {
-		return "", nil, admitted.err
-	}
-	cmd, err := a.prepareJob(ctx, c, current, job)
-	if err != nil {
-		return "", nil, err
-	}
-	return admitted.id, &eventv1.Command{Kind: cmd}, nil
-}
-
-// prepareJob validates a job, stores its payload and resolves its policy.
-func (a *API) prepareJob(ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob) (*eventv1.Command_SubmitJob, error) {
-	spec := job.GetSpec()
-	if spec == nil {
-		return nil, invalidField("spec", "is required")
-	}
-	tenant, err := c.resolveTenant(spec.Tenant)
-	if err != nil {
-		return nil, err
-	}
-	spec.Tenant = tenant
-	if err := a.resolveJobPool(ctx, spec); err != nil {
-		return nil, err
-	}
-	if err := a.repeatJobFuel(ctx, spec); err != nil {
-		return nil, err
-	}
-	if err := a.completeSpec(ctx, c, spec, current.policy); err != nil {
-		return nil, err
-	}
-	policy, err := current.resolve(spec.Kind, job.Overrides)
-	if err != nil {
-		return nil, err
-	}
-	if err := a.prepareInput(ctx, spec, job.Payload, current.policy.GetMaxInputBytes()); err != nil {
-		return nil, err
-	}
-	return &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: policy}}, nil
-}
-
-// prepareInput stores the payload, or checks that the referenced input exists. It also checks the
-// shared data and the verification key.
-func (a *API) prepareInput(ctx context.Context, spec *eventv1.JobSpec, payload []byte, limit uint64) error {
-	if len(payload) > 0 {
-		if spec.Input != nil {
-			return invalidField("payload", "set either payload or input, not both")
-		}
-		if uint64(len(payload)) > limit {
-			return invalidField("payload", "exceeds the deployment's max_input_bytes")
-		}
-		ref, err := a.storeBlob(ctx, payload)
-		spec.Input = ref
-		if err != nil {
-			return err
-		}
-		// The next job of the batch may refer to the payload before this job is in the log.
-		if callerOf(ctx).role == Client {
-			a.owners.Remember(spec.Tenant, [32]byte(ref.Sha256))
-		}
-		if a.deps.Expect != nil {
-			a.deps.Expect([32]byte(ref.Sha256), payload)
-		}
-	} else if err := a.checkContent(ctx, spec.Tenant, "input", spec.Input, limit); err != nil {
-		return err
-	}
-	if err := a.checkShared(ctx, spec.Tenant, spec.GetShared()); err != nil {
-		return err
-	}
-	return a.checkVerificationKey(ctx, spec.Tenant, spec.GetProof())
-}
-
-// checkShared checks that the tenant's shared data is in the store. checkSpec has already checked its number and size.
-func (a *API) checkShared(ctx context.Context, tenant string, shared []*eventv1.BlobRef) error {
-	for _, b := range shared {
-		if err := a.checkContent(ctx, tenant, "shared", b, job.MaxSharedBytes); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
 // GetJob returns a job with its slots.
-func (a *API) GetJob(ctx context.Context, req *operatorv1.GetJobRequest) (*operatorv1.GetJobResponse, error) {
+func (svc *jobService) GetJob(ctx context.Context, req *operatorv1.GetJobRequest) (*operatorv1.GetJobResponse, error) {
 	c := callerOf(ctx)
-	v, err := a.readJob(ctx, c, req.Id)
+	v, err := svc.entities.readJob(ctx, c, req.Id)
 	if err != nil {
 		return nil, err
 	}
-	slots, err := a.readSlots(ctx, req.Id, v.firstSlot, v.endSlot)
+	slots, err := svc.entities.readSlots(ctx, req.Id, v.firstSlot, v.endSlot)
 	if err != nil {
 		return nil, err
 	}
@@ -221,7 +171,7 @@ func (a *API) GetJob(ctx context.Context, req *operatorv1.GetJobRequest) (*opera
 		v.job.Slots = append(v.job.Slots, s.slot)
 	}
 	v.hideOutputs(c)
-	if err := a.addDiagnosis(ctx, c, v.job); err != nil {
+	if err := svc.entities.addDiagnosis(ctx, c, v.job); err != nil {
 		return nil, err
 	}
 	return &operatorv1.GetJobResponse{Job: v.job}, nil
@@ -229,33 +179,33 @@ func (a *API) GetJob(ctx context.Context, req *operatorv1.GetJobRequest) (*opera
 
 // CancelJob cancels an open job. It fails for a dead letter, which must be requeued or discarded
 // instead.
-func (a *API) CancelJob(ctx context.Context, req *operatorv1.CancelJobRequest) (*operatorv1.CancelJobResponse, error) {
+func (svc *jobService) CancelJob(ctx context.Context, req *operatorv1.CancelJobRequest) (*operatorv1.CancelJobResponse, error) {
 	c := callerOf(ctx)
 	if err := checkReason(req.Reason, false); err != nil {
 		return nil, err
 	}
-	if _, err := a.jobSpec(ctx, c, req.Id); err != nil {
+	if _, err := svc.entities.jobSpec(ctx, c, req.Id); err != nil {
 		return nil, err
 	}
-	_, err := a.deps.Orchestrator.Do(ctx, actors.JobAddress(req.Id), &eventv1.Command{Kind: &eventv1.Command_CancelJob{
+	_, err := svc.orchestrator.Do(ctx, actors.JobAddress(req.Id), &eventv1.Command{Kind: &eventv1.Command_CancelJob{
 		CancelJob: &eventv1.CancelJob{By: c.name, Reason: req.Reason},
 	}})
 	return &operatorv1.CancelJobResponse{}, err
 }
 
 // ExplainJob describes a job's history so far and, for an open job, why it is still waiting.
-func (a *API) ExplainJob(ctx context.Context, req *operatorv1.ExplainJobRequest) (*operatorv1.ExplainJobResponse, error) {
-	v, err := a.readJob(ctx, callerOf(ctx), req.Id)
+func (svc *jobService) ExplainJob(ctx context.Context, req *operatorv1.ExplainJobRequest) (*operatorv1.ExplainJobResponse, error) {
+	v, err := svc.entities.readJob(ctx, callerOf(ctx), req.Id)
 	if err != nil {
 		return nil, err
 	}
-	slots, err := a.readSlots(ctx, req.Id, v.firstSlot, v.endSlot)
+	slots, err := svc.entities.readSlots(ctx, req.Id, v.firstSlot, v.endSlot)
 	if err != nil {
 		return nil, err
 	}
 	lines := v.explain(slots)
 	if v.job.State == operatorv1.JobState_JOB_STATE_OPEN {
-		more, err := a.deps.Orchestrator.Explain(ctx, req.Id)
+		more, err := svc.orchestrator.Explain(ctx, req.Id)
 		if err != nil {
 			return nil, fmt.Errorf("explain: %w", err)
 		}
@@ -265,19 +215,41 @@ func (a *API) ExplainJob(ctx context.Context, req *operatorv1.ExplainJobRequest)
 }
 
 // DownloadResult streams the output of a verified job.
-func (a *API) DownloadResult(ctx context.Context, req *operatorv1.DownloadResultRequest, out *connect.ServerStream[operatorv1.DownloadResultResponse]) error {
-	v, err := a.readJob(ctx, callerOf(ctx), req.Id)
+func (svc *jobService) DownloadResult(ctx context.Context, req *operatorv1.DownloadResultRequest, out *connect.ServerStream[operatorv1.DownloadResultResponse]) error {
+	v, err := svc.entities.readJob(ctx, callerOf(ctx), req.Id)
 	if err != nil {
 		return err
 	}
-	if err := a.checkOutputHeld(ctx, v); err != nil {
+	if err := svc.entities.checkOutputHeld(ctx, v); err != nil {
 		return err
 	}
 	if v.job.State != operatorv1.JobState_JOB_STATE_VERIFIED {
 		return fmt.Errorf("%w: it is %s", errUndecided, enumName(v.job.State.String(), "JOB_STATE_"))
 	}
-	err = a.sendContent(ctx, v.job.Verdict.GetOutput(), func(part []byte) error {
+	err = svc.content.sendContent(ctx, v.job.Verdict.GetOutput(), func(part []byte) error {
 		return out.Send(&operatorv1.DownloadResultResponse{Data: part})
 	})
-	return a.orDeleted(ctx, actors.JobAddress(req.Id), err)
+	return svc.entities.orDeleted(ctx, actors.JobAddress(req.Id), err)
+}
+
+// ListJobs lists jobs.
+func (svc *jobService) ListJobs(ctx context.Context, req *operatorv1.ListJobsRequest) (*operatorv1.ListJobsResponse, error) {
+	q, err := callerOf(ctx).jobQuery(req)
+	if err != nil {
+		return nil, err
+	}
+	cursor, page, err := openPage(req.PageSize, req.PageToken, "jobs", q.States, req.Kind, q.Tenants, q.Pipeline, q.Module, q.Worker, req.FromUs, req.UntilUs)
+	if err != nil {
+		return nil, err
+	}
+	q.Page = page
+	rows, next, err := svc.catalogue.Jobs(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	res := &operatorv1.ListJobsResponse{Jobs: rows, NextPageToken: cursor.token(next)}
+	if req.Counts && svc.counts != nil {
+		res.Counts, err = svc.counts.CountJobs(ctx, q)
+	}
+	return res, err
 }

@@ -2,7 +2,6 @@ package operator
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"google.golang.org/protobuf/proto"
@@ -96,11 +95,11 @@ func (v *jobView) hideOutputs(c *caller) {
 }
 
 // addDiagnosis sets the diagnosis of a dead letter, as far as the caller may see it.
-func (a *API) addDiagnosis(ctx context.Context, c *caller, j *operatorv1.Job) error {
+func (er *entityReader) addDiagnosis(ctx context.Context, c *caller, j *operatorv1.Job) error {
 	if j.DeadLetter == nil {
 		return nil
 	}
-	s, err := foldEntity(ctx, a, actors.JobAddress(j.Id), &job.EntityType)
+	s, err := foldEntity(ctx, er, actors.JobAddress(j.Id), &job.EntityType)
 	if err != nil {
 		return err
 	}
@@ -116,36 +115,15 @@ func withoutOutput(f *eventv1.TaskVerified) *eventv1.TaskVerified {
 	return out
 }
 
-// readFacts calls do for each fact of a stream, with its record, until do returns false. It returns
-// errNotFound if the stream does not exist.
-func (a *API) readFacts(ctx context.Context, stream string, span events.Span, do func(events.Fact, events.Record) bool) error {
-	for r, err := range a.deps.Log.Read(ctx, stream, span) {
-		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-			return fmt.Errorf("%w: %s", errNotFound, stream)
-		}
-		if err != nil {
-			return err
-		}
-		fact, err := events.Decode(r)
-		if err != nil {
-			return err
-		}
-		if !do(fact, r) {
-			return nil
-		}
-	}
-	return nil
-}
-
 // readJob returns a job's state, or errNotFound if the job does not exist or the caller may not
 // access it.
-func (a *API) readJob(ctx context.Context, c *caller, id string) (*jobView, error) {
+func (er *entityReader) readJob(ctx context.Context, c *caller, id string) (*jobView, error) {
 	if err := events.CheckEntityID(id); err != nil {
 		return nil, err
 	}
 	v := &jobView{job: &operatorv1.Job{Id: id}}
 	stream := actors.JobAddress(id).Stream()
-	err := a.readFacts(ctx, stream, events.Span{}, func(f events.Fact, r events.Record) bool {
+	err := er.readFacts(ctx, stream, events.Span{}, func(f events.Fact, r events.Record) bool {
 		v.apply(f, r.Time.UnixMicro())
 		return true
 	})
@@ -160,13 +138,13 @@ func (a *API) readJob(ctx context.Context, c *caller, id string) (*jobView, erro
 
 // jobSpec returns a job's spec from its first fact, or errNotFound if the job does not exist or the
 // caller may not access it.
-func (a *API) jobSpec(ctx context.Context, c *caller, id string) (*eventv1.JobSpec, error) {
+func (er *entityReader) jobSpec(ctx context.Context, c *caller, id string) (*eventv1.JobSpec, error) {
 	if err := events.CheckEntityID(id); err != nil {
 		return nil, err
 	}
 	var spec *eventv1.JobSpec
 	stream := actors.JobAddress(id).Stream()
-	err := a.readFacts(ctx, stream, events.Span{Limit: 1}, func(f events.Fact, _ events.Record) bool {
+	err := er.readFacts(ctx, stream, events.Span{Limit: 1}, func(f events.Fact, _ events.Record) bool {
 		if s, ok := f.(*eventv1.JobSubmitted); ok {
 			spec = s.Spec
 		}

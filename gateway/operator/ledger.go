@@ -3,12 +3,16 @@ package operator
 import (
 	"context"
 	"crypto/ed25519"
+	"net/http"
 	"unicode/utf8"
+
+	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
 // Limits of LedgerService. A call that waits for one of the semaphores for longer than
@@ -21,17 +25,76 @@ const (
 	maxAccountScan = 20_000
 )
 
+var ledgerServiceDecl = service{
+	name: op.LedgerServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewLedgerServiceHandler(a.ledgerService, opts)
+	},
+	procedures: map[string]procedure{
+		op.LedgerServiceGetLedgerProcedure:            {roles: public},
+		op.LedgerServiceGetGenesisProcedure:           {roles: public},
+		op.LedgerServiceGetProofProcedure:             {roles: public},
+		op.LedgerServiceListAccountsProcedure:         {roles: public},
+		op.LedgerServiceGetBlockProcedure:             {roles: public},
+		op.LedgerServiceGetBlocksProcedure:            {roles: public},
+		op.LedgerServiceListBlocksProcedure:           {roles: public},
+		op.LedgerServiceGetTransactionProcedure:       {roles: public},
+		op.LedgerServiceListTransactionsProcedure:     {roles: public},
+		op.LedgerServiceSubmitTransactionProcedure:    {roles: public},
+		op.LedgerServiceListValidatorChangesProcedure: {roles: public},
+	},
+	requestBytes: func(int) int { return maxLedgerRequestBytes },
+	errors: []mapping{
+		{err: errWaits, code: connect.CodeResourceExhausted, reason: "WAITS"},
+		{err: errIndexing, code: connect.CodeUnavailable, reason: "LEARNING"},
+		{err: ErrNotOnLedger, code: connect.CodeNotFound, reason: "NOT_FOUND"},
+		{err: ErrLedgerPruned, code: connect.CodeNotFound, reason: "PRUNED"},
+		{err: ErrLedgerFull, code: connect.CodeResourceExhausted, reason: "LEDGER_FULL"},
+		{err: ErrLedgerDown, code: connect.CodeUnavailable, reason: "LEDGER_DOWN"},
+		{err: ledger.ErrMalformed, code: connect.CodeInvalidArgument, reason: "TRANSACTION_MALFORMED"},
+		{err: ledger.ErrTooLarge, code: connect.CodeInvalidArgument, reason: "TRANSACTION_TOO_LARGE"},
+		{err: ledger.ErrSignature, code: connect.CodeInvalidArgument, reason: "TRANSACTION_SIGNATURE"},
+		{err: ledger.ErrChain, code: connect.CodeInvalidArgument, reason: "TRANSACTION_CHAIN"},
+		{err: ledger.ErrEvidence, code: connect.CodeInvalidArgument, reason: "TRANSACTION_EVIDENCE"},
+	},
+}
+
+// ledgerService reads the ledger and forwards transactions. It needs no token: reads come with proofs, and each
+// transaction is signed by its sender's account.
+type ledgerService struct {
+	ledger    Ledger          // may be nil
+	closed    context.Context // ends when the API is closed
+	anonymous *anonymousClients
+
+	blockHashes *hashIndex
+	scans       semaphore // limits scans of blocks and accounts
+	checks      semaphore // limits signature checks of transactions
+	proofs      semaphore
+}
+
+func newLedgerService(c *components) *ledgerService {
+	return &ledgerService{
+		ledger:      c.deps.Ledger,
+		closed:      c.closed,
+		anonymous:   c.anonymous,
+		blockHashes: newHashIndex(maxHashes),
+		scans:       make(semaphore, maxScans),
+		checks:      make(semaphore, maxChecks),
+		proofs:      make(semaphore, maxProofs),
+	}
+}
+
 // requireLedger returns the ledger, or errNoMesh if this orchestrator has none.
-func (a *API) requireLedger() (Ledger, error) {
-	if a.deps.Ledger == nil {
+func (svc *ledgerService) requireLedger() (Ledger, error) {
+	if svc.ledger == nil {
 		return nil, errNoMesh
 	}
-	return a.deps.Ledger, nil
+	return svc.ledger, nil
 }
 
 // GetLedger returns the current status of the ledger.
-func (a *API) GetLedger(context.Context, *operatorv1.GetLedgerRequest) (*operatorv1.GetLedgerResponse, error) {
-	l, err := a.requireLedger()
+func (svc *ledgerService) GetLedger(context.Context, *operatorv1.GetLedgerRequest) (*operatorv1.GetLedgerResponse, error) {
+	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
 	}
@@ -45,15 +108,15 @@ func (a *API) GetLedger(context.Context, *operatorv1.GetLedgerRequest) (*operato
 }
 
 // GetGenesis returns the chain's encoded genesis.
-func (a *API) GetGenesis(ctx context.Context, _ *operatorv1.GetGenesisRequest) (*operatorv1.GetGenesisResponse, error) {
-	l, err := a.requireLedger()
+func (svc *ledgerService) GetGenesis(ctx context.Context, _ *operatorv1.GetGenesisRequest) (*operatorv1.GetGenesisResponse, error) {
+	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
 	}
-	if err := a.scans.acquire(ctx); err != nil {
+	if err := svc.scans.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.scans.release()
+	defer svc.scans.release()
 	encoded, err := l.Genesis()
 	if err != nil {
 		return nil, err
@@ -62,8 +125,8 @@ func (a *API) GetGenesis(ctx context.Context, _ *operatorv1.GetGenesisRequest) (
 }
 
 // GetProof returns a proof of the value at a key of the ledger's state, or of its absence.
-func (a *API) GetProof(ctx context.Context, req *operatorv1.GetProofRequest) (*operatorv1.GetProofResponse, error) {
-	l, err := a.requireLedger()
+func (svc *ledgerService) GetProof(ctx context.Context, req *operatorv1.GetProofRequest) (*operatorv1.GetProofResponse, error) {
+	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
 	}
@@ -71,10 +134,10 @@ func (a *API) GetProof(ctx context.Context, req *operatorv1.GetProofRequest) (*o
 	if err != nil {
 		return nil, err
 	}
-	if err := a.proofs.acquire(ctx); err != nil {
+	if err := svc.proofs.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.proofs.release()
+	defer svc.proofs.release()
 	header, certificate, proof, err := l.Prove(key)
 	if err != nil {
 		return nil, err
@@ -134,8 +197,8 @@ func checkJobName(field, job string) error {
 
 // ListAccounts lists accounts in the order of their state keys. One call scans at most
 // maxAccountScan entries of the state, so a page may be empty although more accounts follow.
-func (a *API) ListAccounts(ctx context.Context, req *operatorv1.ListAccountsRequest) (*operatorv1.ListAccountsResponse, error) {
-	l, err := a.requireLedger()
+func (svc *ledgerService) ListAccounts(ctx context.Context, req *operatorv1.ListAccountsRequest) (*operatorv1.ListAccountsResponse, error) {
+	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
 	}
@@ -148,10 +211,10 @@ func (a *API) ListAccounts(ctx context.Context, req *operatorv1.ListAccountsRequ
 		return nil, readmodel.ErrPage
 	}
 	copy(from[:], page.After)
-	if err := a.scans.acquire(ctx); err != nil {
+	if err := svc.scans.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.scans.release()
+	defer svc.scans.release()
 	s := l.State()
 	res := &operatorv1.ListAccountsResponse{Height: s.Height()}
 	var next ledger.Hash
@@ -164,8 +227,8 @@ func (a *API) ListAccounts(ctx context.Context, req *operatorv1.ListAccountsRequ
 
 // ListValidatorChanges returns proofs of the changes that lead from a version of the validator set
 // to the current one.
-func (a *API) ListValidatorChanges(ctx context.Context, req *operatorv1.ListValidatorChangesRequest) (*operatorv1.ListValidatorChangesResponse, error) {
-	l, err := a.requireLedger()
+func (svc *ledgerService) ListValidatorChanges(ctx context.Context, req *operatorv1.ListValidatorChangesRequest) (*operatorv1.ListValidatorChangesResponse, error) {
+	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
 	}
@@ -173,10 +236,10 @@ func (a *API) ListValidatorChanges(ctx context.Context, req *operatorv1.ListVali
 	if after > l.State().Validators().GetVersion() {
 		return nil, invalidField("after_version", "is above the current version of the validator set")
 	}
-	if err := a.scans.acquire(ctx); err != nil {
+	if err := svc.scans.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.scans.release()
+	defer svc.scans.release()
 	changes, more, err := l.Changes(after, maxChanges)
 	if err != nil {
 		return nil, err

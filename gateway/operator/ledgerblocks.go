@@ -28,8 +28,8 @@ const (
 )
 
 // GetBlock returns a block with the receipts of its transactions.
-func (a *API) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*operatorv1.GetBlockResponse, error) {
-	l, err := a.requireLedger()
+func (svc *ledgerService) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*operatorv1.GetBlockResponse, error) {
+	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
 	}
@@ -38,13 +38,13 @@ func (a *API) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*o
 	case *operatorv1.GetBlockRequest_Height:
 		height = which.Height
 	case *operatorv1.GetBlockRequest_Hash:
-		if height, err = a.heightOf(ctx, l, which.Hash); err != nil {
+		if height, err = svc.heightOf(ctx, l, which.Hash); err != nil {
 			return nil, err
 		}
 	default:
 		return nil, invalidField("which", "set either height or hash")
 	}
-	b, err := a.readBlock(ctx, l, height)
+	b, err := svc.readBlock(ctx, l, height)
 	if err != nil {
 		return nil, err
 	}
@@ -55,21 +55,21 @@ func blockResponse(b LedgerBlock) *operatorv1.GetBlockResponse {
 	return &operatorv1.GetBlockResponse{Hash: b.Hash[:], Block: b.Block, Receipts: b.Receipts}
 }
 
-// readBlock reads a block while holding a.scans. If the client is anonymous, the read counts
+// readBlock reads a block while holding svc.scans. If the client is anonymous, the read counts
 // against its rate limit.
-func (a *API) readBlock(ctx context.Context, l Ledger, height uint64) (LedgerBlock, error) {
-	if err := a.scans.acquire(ctx); err != nil {
+func (svc *ledgerService) readBlock(ctx context.Context, l Ledger, height uint64) (LedgerBlock, error) {
+	if err := svc.scans.acquire(ctx); err != nil {
 		return LedgerBlock{}, err
 	}
-	defer a.scans.release()
+	defer svc.scans.release()
 	b, err := l.Block(height)
 	anonymousClientOf(ctx).charge(proto.Size(b.Block) / readBytesPerUnit)
 	return b, err
 }
 
 // GetBlocks returns consecutive blocks, oldest first.
-func (a *API) GetBlocks(ctx context.Context, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
-	l, err := a.requireLedger()
+func (svc *ledgerService) GetBlocks(ctx context.Context, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
+	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
 	}
@@ -77,10 +77,10 @@ func (a *API) GetBlocks(ctx context.Context, req *operatorv1.GetBlocksRequest) (
 	if n == 0 {
 		n = maxRun
 	}
-	if err := a.scans.acquire(ctx); err != nil {
+	if err := svc.scans.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.scans.release()
+	defer svc.scans.release()
 	run, read, err := readRun(ctx, l, req.From, n)
 	anonymousClientOf(ctx).charge((len(run)+blocksPerUnit-1)/blocksPerUnit + read/readBytesPerUnit)
 	if err != nil {
@@ -122,7 +122,7 @@ func readRun(ctx context.Context, l Ledger, from uint64, n int) (run []*operator
 
 // heightOf returns the height of the block with this hash, which must be genesis or one of the last
 // maxHashes blocks.
-func (a *API) heightOf(ctx context.Context, l Ledger, hash []byte) (uint64, error) {
+func (svc *ledgerService) heightOf(ctx context.Context, l Ledger, hash []byte) (uint64, error) {
 	if len(hash) != len(ledger.Hash{}) {
 		return 0, invalidField("hash", "must be 32 bytes long")
 	}
@@ -133,7 +133,7 @@ func (a *API) heightOf(ctx context.Context, l Ledger, hash []byte) (uint64, erro
 	case s.Head():
 		return s.Height(), nil
 	}
-	return a.blockHashes.find(ctx, l, want)
+	return svc.blockHashes.find(ctx, l, want)
 }
 
 // hashIndex maps the hashes of recent blocks to their heights. Lookups fill it lazily: each block
@@ -224,8 +224,8 @@ func (x *hashIndex) indexBlock(ctx context.Context, l Ledger, height uint64) err
 }
 
 // ListBlocks lists blocks, newest first. A page ends early if its blocks are large.
-func (a *API) ListBlocks(ctx context.Context, req *operatorv1.ListBlocksRequest) (*operatorv1.ListBlocksResponse, error) {
-	l, err := a.requireLedger()
+func (svc *ledgerService) ListBlocks(ctx context.Context, req *operatorv1.ListBlocksRequest) (*operatorv1.ListBlocksResponse, error) {
+	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
 	}
@@ -233,10 +233,10 @@ func (a *API) ListBlocks(ctx context.Context, req *operatorv1.ListBlocksRequest)
 	if n == 0 {
 		n = defaultBlocks
 	}
-	if err := a.scans.acquire(ctx); err != nil {
+	if err := svc.scans.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.scans.release()
+	defer svc.scans.release()
 	before := l.State().Height() + 1
 	if req.Before != 0 {
 		before = min(before, req.Before)

@@ -79,7 +79,7 @@ func FuzzSubmitTransaction(f *testing.F) {
 	state := stateAfter(f, ledger.State{})
 	f.Fuzz(func(t *testing.T, tx []byte, wait uint32) {
 		q := &fakeMempool{fakeChain: &fakeChain{state: state}}
-		a := &API{deps: Deps{Ledger: q}, ctx: t.Context(), checks: make(semaphore, 1), anonymous: newAnonymousClients(AnonymousLimits{}.withDefaults())}
+		a := &ledgerService{ledger: q, closed: t.Context(), checks: make(semaphore, 1), anonymous: newAnonymousClients(AnonymousLimits{}.withDefaults())}
 		if wait <= 60_000 {
 			wait = 0
 		}
@@ -108,7 +108,7 @@ func FuzzLedgerPageTokens(f *testing.F) {
 	f.Add([]byte(transactionPosition{1 << 60, 2047}.token()), uint32(1<<31))
 	f.Add(make([]byte, 32), uint32(9))
 	p := &fakeChain{low: 1, state: stateAfter(f, ledger.State{})}
-	a := &API{deps: Deps{Ledger: p}, scans: make(semaphore, 1)}
+	a := &ledgerService{ledger: p, scans: make(semaphore, 1)}
 	token := func(place []byte, list string, filters ...any) string {
 		c, _, _ := openPage(1, "", append([]any{list}, filters...)...)
 		return c.token(string(place))

@@ -45,7 +45,7 @@ func (s *sizedChain) Block(height uint64) (LedgerBlock, error) {
 	return b, nil
 }
 
-func apiOf(l Ledger) *API { return &API{deps: Deps{Ledger: l}, scans: make(semaphore, 1)} }
+func serviceOf(l Ledger) *ledgerService { return &ledgerService{ledger: l, scans: make(semaphore, 1)} }
 
 // A client that continues where each response ended gets every block once, whatever their sizes. No
 // response is too large, and at most one block per response is read but not returned.
@@ -57,7 +57,7 @@ func TestGetBlocksPaging(t *testing.T) {
 		l := &sizedChain{sizes: sizes, low: uint64(rapid.IntRange(0, len(sizes)+1).Draw(t, "low"))}
 		limit := rapid.OneOf(rapid.Just(uint32(0)), rapid.Uint32Range(1, 20), rapid.Uint32()).Draw(t, "limit")
 		first := uint64(rapid.IntRange(0, len(sizes)+2).Draw(t, "from"))
-		a, next, answers := apiOf(l), first, 0
+		a, next, answers := serviceOf(l), first, 0
 		for {
 			res, err := a.GetBlocks(t.Context(), &operatorv1.GetBlocksRequest{From: next, Limit: limit})
 			_, want := (&sizedChain{sizes: sizes, low: l.low}).Block(next)
@@ -90,7 +90,7 @@ func TestGetBlocksPaging(t *testing.T) {
 // Only one block of the maximum size fits in a response, and the next block is not read.
 func TestFullBlocksAreReadOnce(t *testing.T) {
 	l := &sizedChain{sizes: []int{2 << 20, 2 << 20, 2 << 20}}
-	res, err := apiOf(l).GetBlocks(t.Context(), &operatorv1.GetBlocksRequest{From: 1})
+	res, err := serviceOf(l).GetBlocks(t.Context(), &operatorv1.GetBlocksRequest{From: 1})
 	if err != nil || len(res.Blocks) != 1 || l.reads != 1 {
 		t.Errorf("%d blocks after %d reads, %v", len(res.GetBlocks()), l.reads, err)
 	}
@@ -108,7 +108,7 @@ func TestResponseLimitCountsEncodedSize(t *testing.T) {
 	for i := range l.sizes {
 		l.sizes[i] = l.sizes[0]
 	}
-	res, err := apiOf(l).GetBlocks(t.Context(), &operatorv1.GetBlocksRequest{From: 1})
+	res, err := serviceOf(l).GetBlocks(t.Context(), &operatorv1.GetBlocksRequest{From: 1})
 	if err != nil || len(res.Blocks) != 3 || proto.Size(res.Blocks[0]) != 1<<20 {
 		t.Errorf("%d blocks in %d bytes, %v", len(res.GetBlocks()), proto.Size(res), err)
 	}
@@ -149,7 +149,7 @@ func TestGetBlocksIsCharged(t *testing.T) {
 					leave()
 				}
 			}
-			_, err = apiOf(l).GetBlocks(ctx, &operatorv1.GetBlocksRequest{From: 1, Limit: c.limit})
+			_, err = serviceOf(l).GetBlocks(ctx, &operatorv1.GetBlocksRequest{From: 1, Limit: c.limit})
 			if err == nil && c.code != 0 || err != nil && connect.CodeOf(toConnect(err)) != c.code {
 				t.Errorf("%s: %v", name, err)
 			}
@@ -170,7 +170,7 @@ func FuzzGetBlocks(f *testing.F) {
 	f.Add(uint64(1)<<63, uint32(1)<<31, uint64(0))
 	f.Add(^uint64(0), ^uint32(0), ^uint64(0))
 	f.Fuzz(func(t *testing.T, from uint64, limit uint32, low uint64) {
-		a := apiOf(&sizedChain{sizes: make([]int, 500), low: low})
+		a := serviceOf(&sizedChain{sizes: make([]int, 500), low: low})
 		res, err := a.GetBlocks(t.Context(), &operatorv1.GetBlocksRequest{From: from, Limit: limit})
 		if err != nil {
 			if connect.CodeOf(toConnect(err)) != connect.CodeNotFound || from >= low && from <= 500 || from == 0 {

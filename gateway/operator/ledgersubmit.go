@@ -39,8 +39,8 @@ func (r *LedgerRefusal) Error() string {
 
 // SubmitTransaction forwards a transaction to the validators and, if wait_ms is set, waits for the
 // block that contains it.
-func (a *API) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTransactionRequest) (*operatorv1.SubmitTransactionResponse, error) {
-	l, err := a.requireLedger()
+func (svc *ledgerService) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTransactionRequest) (*operatorv1.SubmitTransactionResponse, error) {
+	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func (a *API) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTrans
 	if wait > maxWait {
 		return nil, invalidField("wait_ms", "must be at most 60,000")
 	}
-	c, err := a.verifyTransaction(ctx, l, req.Transaction)
+	c, err := svc.verifyTransaction(ctx, l, req.Transaction)
 	if err != nil {
 		return nil, err
 	}
@@ -64,7 +64,7 @@ func (a *API) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTrans
 	}
 	release := func() {}
 	if wait > 0 { // Reserve capacity for waiting first, so that a rejected request has submitted nothing.
-		if release, err = a.anonymous.acquireWait(anonymousClientOf(ctx)); err != nil {
+		if release, err = svc.anonymous.acquireWait(anonymousClientOf(ctx)); err != nil {
 			return nil, err
 		}
 	}
@@ -75,20 +75,20 @@ func (a *API) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTrans
 	if wait == 0 {
 		return res, nil
 	}
-	return a.awaitBlock(ctx, l, id, wait, res)
+	return svc.awaitBlock(ctx, l, id, wait, res)
 }
 
 // verifyTransaction checks a transaction and its signatures. An anonymous client is charged by
 // size, because every few hundred bytes of evidence may contain another signature.
-func (a *API) verifyTransaction(ctx context.Context, l Ledger, encoded []byte) (ledger.Checked, error) {
+func (svc *ledgerService) verifyTransaction(ctx context.Context, l Ledger, encoded []byte) (ledger.Checked, error) {
 	if len(encoded) > ledger.MaxTransactionBytes {
 		return ledger.Checked{}, fmt.Errorf("%w: %d bytes, limit %d", ledger.ErrTooLarge, len(encoded), ledger.MaxTransactionBytes)
 	}
 	anonymousClientOf(ctx).charge(len(encoded) / verifiedBytesPerUnit)
-	if err := a.checks.acquire(ctx); err != nil {
+	if err := svc.checks.acquire(ctx); err != nil {
 		return ledger.Checked{}, err
 	}
-	defer a.checks.release()
+	defer svc.checks.release()
 	return l.Check(encoded)
 }
 
@@ -123,12 +123,12 @@ func tooEarly(r *ledgerv1.Receipt) bool {
 
 // awaitBlock waits for the block that contains a transaction. A timeout is not an error: the
 // response then has no height or receipt.
-func (a *API) awaitBlock(ctx context.Context, l Ledger, id ledger.Hash, wait time.Duration, res *operatorv1.SubmitTransactionResponse) (*operatorv1.SubmitTransactionResponse, error) {
+func (svc *ledgerService) awaitBlock(ctx context.Context, l Ledger, id ledger.Hash, wait time.Duration, res *operatorv1.SubmitTransactionResponse) (*operatorv1.SubmitTransactionResponse, error) {
 	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	closing, stop := context.WithCancelCause(waiting)
 	defer stop(nil)
-	defer context.AfterFunc(a.ctx, func() { stop(errClosing) })()
+	defer context.AfterFunc(svc.closed, func() { stop(errClosing) })()
 	at, err := l.Await(closing, id)
 	switch {
 	case err == nil:

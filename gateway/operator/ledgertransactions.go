@@ -22,8 +22,8 @@ const (
 )
 
 // GetTransaction returns a recent transaction and its receipt.
-func (a *API) GetTransaction(ctx context.Context, req *operatorv1.GetTransactionRequest) (*operatorv1.GetTransactionResponse, error) {
-	l, err := a.requireLedger()
+func (svc *ledgerService) GetTransaction(ctx context.Context, req *operatorv1.GetTransactionRequest) (*operatorv1.GetTransactionResponse, error) {
+	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
 	}
@@ -35,7 +35,7 @@ func (a *API) GetTransaction(ctx context.Context, req *operatorv1.GetTransaction
 		return nil, err
 	}
 	anonymousClientOf(ctx).charge(lookupUnits)
-	b, err := a.readBlock(ctx, l, at.Height)
+	b, err := svc.readBlock(ctx, l, at.Height)
 	if err != nil {
 		return nil, err
 	}
@@ -96,8 +96,8 @@ func parseTransactionPosition(s string) (p transactionPosition, err error) {
 }
 
 // ListTransactions lists transactions, newest first.
-func (a *API) ListTransactions(ctx context.Context, req *operatorv1.ListTransactionsRequest) (*operatorv1.ListTransactionsResponse, error) {
-	l, err := a.requireLedger()
+func (svc *ledgerService) ListTransactions(ctx context.Context, req *operatorv1.ListTransactionsRequest) (*operatorv1.ListTransactionsResponse, error) {
+	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
 	}
@@ -105,10 +105,10 @@ func (a *API) ListTransactions(ctx context.Context, req *operatorv1.ListTransact
 	if err != nil {
 		return nil, err
 	}
-	if err := a.scans.acquire(ctx); err != nil {
+	if err := svc.scans.acquire(ctx); err != nil {
 		return nil, err
 	}
-	defer a.scans.release()
+	defer svc.scans.release()
 	next, read, err := eachBlock(ctx, l, scan.from.height+1, maxScanned, scan.scanBlock)
 	anonymousClientOf(ctx).charge(read / readBytesPerUnit)
 	if err != nil {

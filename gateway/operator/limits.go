@@ -52,7 +52,7 @@ func limitConcurrency(cfg Config, anonymous, next http.Handler) http.Handler {
 		case isPublicPath(r.URL.Path):
 			anonymous.ServeHTTP(w, r)
 			return
-		case streaming[r.URL.Path] || isOutputPath(r.URL.Path):
+		case isStreaming(r.URL.Path) || isOutputPath(r.URL.Path):
 			slots, full = streams, errStreams
 		case isBlobPath(r.URL.Path):
 			slots = downloads
@@ -79,7 +79,7 @@ func refuseEarly(refusal *connect.ErrorWriter, w http.ResponseWriter, r *http.Re
 func (a *API) limitAnonymous(next http.Handler) http.Handler {
 	refusal := connect.NewErrorWriter()
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		v, err := a.anonymous.begin(a.deps.Address(r))
+		v, err := a.shared.anonymous.begin(a.shared.deps.Address(r))
 		if err != nil {
 			refuseEarly(refusal, w, r, err)
 			return

@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -83,79 +82,4 @@ func (c *caller) jobQuery(req *operatorv1.ListJobsRequest) (q readmodel.JobQuery
 		}
 	}
 	return q, checkTimes(req.FromUs, req.UntilUs)
-}
-
-// ListJobs lists jobs.
-func (a *API) ListJobs(ctx context.Context, req *operatorv1.ListJobsRequest) (*operatorv1.ListJobsResponse, error) {
-	q, err := callerOf(ctx).jobQuery(req)
-	if err != nil {
-		return nil, err
-	}
-	cursor, page, err := openPage(req.PageSize, req.PageToken, "jobs", q.States, req.Kind, q.Tenants, q.Pipeline, q.Module, q.Worker, req.FromUs, req.UntilUs)
-	if err != nil {
-		return nil, err
-	}
-	q.Page = page
-	rows, next, err := a.deps.Catalogue.Jobs(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-	res := &operatorv1.ListJobsResponse{Jobs: rows, NextPageToken: cursor.token(next)}
-	if req.Counts && a.deps.Counts != nil {
-		res.Counts, err = a.deps.Counts.CountJobs(ctx, q)
-	}
-	return res, err
-}
-
-// ListPipelines lists pipelines.
-func (a *API) ListPipelines(ctx context.Context, req *operatorv1.ListPipelinesRequest) (*operatorv1.ListPipelinesResponse, error) {
-	tenants, err := callerOf(ctx).tenantFilter(req.Tenant)
-	if err != nil {
-		return nil, err
-	}
-	states, err := statesOf(req.State, req.States, operatorv1.PipelineState_name)
-	if err == nil {
-		err = checkTimes(req.FromUs, req.UntilUs)
-	}
-	if err != nil {
-		return nil, err
-	}
-	cursor, page, err := openPage(req.PageSize, req.PageToken, "pipelines", states, tenants, req.FromUs, req.UntilUs)
-	if err != nil {
-		return nil, err
-	}
-	q := readmodel.PipelineQuery{Page: page, States: states, Tenants: tenants, Since: timeBound(req.FromUs), Until: timeBound(req.UntilUs)}
-	rows, next, err := a.deps.Catalogue.Pipelines(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-	res := &operatorv1.ListPipelinesResponse{Pipelines: rows, NextPageToken: cursor.token(next)}
-	if req.Counts && a.deps.Counts != nil {
-		res.Counts, err = a.deps.Counts.CountPipelines(ctx, q)
-	}
-	return res, err
-}
-
-// ListWorkers lists workers.
-func (a *API) ListWorkers(ctx context.Context, req *operatorv1.ListWorkersRequest) (*operatorv1.ListWorkersResponse, error) {
-	if len(req.Search) > maxSearch {
-		return nil, invalidField("search", "must be at most 64 characters, the length of a key in hexadecimal")
-	}
-	cursor, page, err := openPage(req.PageSize, req.PageToken, "workers", req.Tier, req.State, req.Search)
-	if err != nil {
-		return nil, err
-	}
-	q := readmodel.WorkerQuery{Page: page, Tiers: filterOf(req.Tier), States: filterOf(readmodel.WorkerState(req.State)), Search: req.Search}
-	rows, next, err := a.deps.Catalogue.Workers(ctx, q)
-	if err != nil {
-		return nil, err
-	}
-	for _, w := range rows {
-		a.addLive(w)
-	}
-	res := &operatorv1.ListWorkersResponse{Workers: rows, NextPageToken: cursor.token(next)}
-	if req.Counts && a.deps.Counts != nil {
-		res.Counts, err = a.deps.Counts.CountWorkers(ctx, q)
-	}
-	return res, err
 }

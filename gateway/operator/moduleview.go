@@ -24,23 +24,23 @@ func (c *caller) viewModule(m *eventv1.ModuleAdmitted, ownFuel uint64) *eventv1.
 
 // admitForCaller admits a module, and returns the caller's view of its record. A client's first admission always runs
 // a trial, because the lack of one would reveal that another tenant has the module.
-func (a *API) admitForCaller(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, error) {
+func (ma *moduleAdmitter) admitForCaller(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, error) {
 	c := callerOf(ctx)
-	m, trial, err := a.admit(ctx, req)
+	m, trial, err := ma.admit(ctx, req)
 	if err != nil || c.role != Client {
 		return m, err
 	}
 	if trial != nil {
 		return c.viewModule(m, trial.Fuel), nil
 	}
-	claimed, err := a.owners.Claimed(ctx, c.owner, [32]byte(m.Name))
+	claimed, err := ma.owners.Claimed(ctx, c.owner, [32]byte(m.Name))
 	if err != nil {
 		return nil, err
 	}
 	if claimed {
 		return c.viewModule(m, 0), nil
 	}
-	own, err := a.repeatTrial(ctx, m, req)
+	own, err := ma.repeatTrial(ctx, m, req)
 	// An admitted module stays usable, even if the current rewriter would refuse it.
 	if _, refused := errors.AsType[*ModuleRefusal](err); err != nil && !refused {
 		return nil, err
@@ -49,9 +49,9 @@ func (a *API) admitForCaller(ctx context.Context, req *operatorv1.AdmitModuleReq
 }
 
 // repeatTrial runs an admitted module on the request's sample, and records nothing.
-func (a *API) repeatTrial(ctx context.Context, m *eventv1.ModuleAdmitted, req *operatorv1.AdmitModuleRequest,
+func (ma *moduleAdmitter) repeatTrial(ctx context.Context, m *eventv1.ModuleAdmitted, req *operatorv1.AdmitModuleRequest,
 ) (TrialResult, error) {
-	release, err := a.acquireTrial(ctx)
+	release, err := ma.acquireTrial(ctx)
 	if err != nil {
 		return TrialResult{}, err
 	}
@@ -60,5 +60,5 @@ func (a *API) repeatTrial(ctx context.Context, m *eventv1.ModuleAdmitted, req *o
 	if err != nil {
 		return TrialResult{}, moduleRefusal(err)
 	}
-	return a.runTrial(ctx, form, req)
+	return ma.runTrial(ctx, form, req)
 }

@@ -12,6 +12,9 @@
 //   - Anonymous clients, which use the ledger without a token, have separate limits, so they cannot
 //     use up the request capacity of callers with tokens (see anonymous.go).
 //
+// Each service of the schema has a type of its own, beside which a declaration states its roles, limits and error
+// codes (see service.go). The parts that several services use are listed in components.go.
+//
 // The API makes no decisions and stores no state of its own. It reads entities from the log, lists
 // from the [Catalogue], and the ledger through the [Ledger] interface. Watches see the events that
 // this process appends. The handler does not implement TLS; that is left to the server or to a
@@ -27,89 +30,24 @@ import (
 
 	"connectrpc.com/connect"
 	"connectrpc.com/grpchealth"
-	lru "github.com/hashicorp/golang-lru/v2"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/reflect/protoreflect"
 
-	"github.com/shardy-network/orchestrator/gateway/operator/internal/gzipcache"
-	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	"github.com/shardy-network/orchestrator/projections/tenants"
-	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
-	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
 // API is the HTTP handler for all services. Serve it with NewServer. Close it before shutting the
 // server down, so that open streams end with an error.
 type API struct {
-	cfg     Config
-	deps    Deps
-	history string // see historyHeader
+	localServices
 
-	auth        *authenticator
-	tokens      *tokenFollower
-	requests    requestCounts
-	hub         *hub
-	modules     *moduleIndex
-	policies    *policyCache
-	tenants     *tenantCache
-	owners      *ownership.Registry
-	validKeys   *lru.Cache[[32]byte, uint64]    // sizes of valid verification keys, by hash
-	failures    *lru.Cache[string, *sharedView] // by pipeline; see failedPage
-	trials      chan struct{}                   // semaphore for module validations
-	audits      auditSemaphore
-	anonymous   *anonymousClients
-	blockHashes *hashIndex
-	scans       semaphore // limits scans of blocks and accounts
-	checks      semaphore // limits signature checks of transactions
-	proofs      semaphore
-	compressed  *gzipcache.Cache
-	downloads   downloadCounts
+	shared   *components
+	auth     *authenticator
+	history  string // see historyHeader
+	requests requestCounts
 
-	storedModules *lru.Cache[[32]byte, uint64] // the generation in which each was last found in the store
-
-	ctx     context.Context // cancelled by Close, which ends every stream
-	end     context.CancelCauseFunc
-	stop    func() // unregisters observe from the host
+	end     context.CancelCauseFunc // ends shared.closed, and with it every stream
+	stop    func()                  // unregisters shared.observe from the host
 	handler http.Handler
-}
-
-// schemaFiles are the protobuf files that define the API's services.
-var schemaFiles = []protoreflect.FileDescriptor{
-	operatorv1.File_shardy_operator_v1_operator_proto, operatorv1.File_shardy_operator_v1_ledger_proto,
-	operatorv1.File_shardy_operator_v1_tenant_proto,
-	operatorv1.File_shardy_operator_v1_deletion_proto,
-	operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
-	operatorv1.File_shardy_operator_v1_pool_proto,
-	operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
-	operatorv1.File_shardy_operator_v1_backup_proto,
-	operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
-	operatorv1.File_shardy_operator_v1_token_proto, operatorv1.File_shardy_operator_v1_runtime_proto,
-}
-
-// services lists the names of all services, and streaming is the set of procedures that stream
-// responses.
-var services, streaming = func() ([]string, map[string]bool) {
-	var names []string
-	streams := map[string]bool{}
-	for _, file := range schemaFiles {
-		all := file.Services()
-		for i := range all.Len() {
-			names = append(names, string(all.Get(i).FullName()))
-			eachMethod(all.Get(i), func(procedure string, m protoreflect.MethodDescriptor) {
-				if m.IsStreamingServer() {
-					streams[procedure] = true
-				}
-			})
-		}
-	}
-	return names, streams
-}()
-
-func eachMethod(s protoreflect.ServiceDescriptor, do func(procedure string, m protoreflect.MethodDescriptor)) {
-	for i := range s.Methods().Len() {
-		m := s.Methods().Get(i)
-		do(fmt.Sprintf("/%s/%s", s.FullName(), m.Name()), m)
-	}
 }
 
 // New returns an API that uses deps. It loads the tokens, the admitted modules and the policy before it
@@ -133,23 +71,21 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 	if deps.Address == nil {
 		deps.Address = addressOf
 	}
+	closed, end := context.WithCancelCause(context.Background())
+	shared := newComponents(closed, cfg, deps)
 	a := &API{
-		cfg: cfg, deps: deps, auth: newAuthenticator(cfg), trials: make(chan struct{}, cfg.Trials), audits: make(auditSemaphore, MaxAudits),
-		anonymous: newAnonymousClients(cfg.Visitors), blockHashes: newHashIndex(maxHashes),
-		scans: make(semaphore, maxScans), checks: make(semaphore, maxChecks), proofs: make(semaphore, maxProofs),
-		hub: newHub(cfg.WatchQueue), modules: newModuleIndex(), policies: &policyCache{},
-		tenants: newTenantCache(), validKeys: newLRU[[32]byte, uint64](maxValidKeys),
-		failures: newLRU[string, *sharedView](maxSharedViews), compressed: gzipcache.New(compressedBytes),
+		shared:   shared,
+		auth:     shared.auth,
+		history:  historyID(deps.Restore),
+		requests: newRequestCounts(),
+		end:      end,
 	}
-	a.owners = ownership.New(deps.Log, deps.Orchestrator, holdingsOf(deps), a.generation)
-	a.history = historyID(deps.Restore)
-	a.storedModules = newLRU[[32]byte, uint64](maxStoredModules)
-	a.ctx, a.end = context.WithCancelCause(context.Background())
-	a.tokens, a.requests = newTokenFollower(a.ctx, deps.Log, a.auth), newRequestCounts()
-	if deps.Cluster != nil {
-		a.auth.catchUp = a.tokens.catchUp
+	var provide func(runtime string) error
+	if deps.Runtimes != nil {
+		provide = a.provideRuntime
 	}
-	a.stop = sync.OnceFunc(deps.Orchestrator.Observe(a.observe)) // Observe before loading, so that no fact is missed.
+	a.localServices = newLocalServices(shared, provide)
+	a.stop = sync.OnceFunc(deps.Orchestrator.Observe(shared.observe)) // Observe before loading, so that no fact is missed.
 	if err := a.load(ctx); err != nil {
 		a.Close()
 		return nil, err
@@ -158,14 +94,20 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 	return a, nil
 }
 
+// provideRuntime lets Deps.Runtimes register a runtime with an admin's rights.
+func (a *API) provideRuntime(name string) error {
+	admin := a.auth.newCaller(Token{Name: providerName, Role: Admin})
+	return a.shared.deps.Runtimes.Provide(withCaller(a.shared.closed, admin), a, name)
+}
+
 func (a *API) load(ctx context.Context) error {
 	if err := a.loadTokens(ctx); err != nil {
 		return err
 	}
-	if err := a.modules.load(ctx, a.deps.Catalogue); err != nil {
+	if err := a.shared.modules.load(ctx, a.shared.deps.Catalogue); err != nil {
 		return fmt.Errorf("load modules: %w", err)
 	}
-	if err := a.policies.load(ctx, a.deps.Log); err != nil {
+	if err := a.shared.policies.load(ctx); err != nil {
 		return fmt.Errorf("load policy: %w", err)
 	}
 	return nil
@@ -175,7 +117,7 @@ func (a *API) load(ctx context.Context) error {
 func Paths() []string {
 	paths := []string{"/grpc.health.v1.Health/", "GET /blob/{sha256}", mirrorRoute, outputRoute, "GET /healthz", "GET /readyz"}
 	for _, s := range services {
-		paths = append(paths, "/"+s+"/")
+		paths = append(paths, s.path())
 	}
 	return paths
 }
@@ -194,49 +136,32 @@ func (a *API) Close() {
 }
 
 func (a *API) routes() http.Handler {
-	opts := []connect.HandlerOption{
+	opts := connect.WithHandlerOptions(
 		strictDecoding,
 		connect.WithRequestGate(a.gate),
-		connect.WithReadMaxBytes(a.cfg.MaxRequestBytes),
 		connect.WithCompressMinBytes(1024),
 		fastGzip,
 		connect.WithInterceptors(apiInterceptor{a}),
 		connect.WithRecover(func(_ context.Context, spec connect.Spec, _ http.Header, p any) error {
 			return toConnect(fmt.Errorf("panic in %s: %v", spec.Procedure, p))
 		}),
-	}
+	)
 	mux := http.NewServeMux()
-	mux.Handle(op.NewJobServiceHandler(a, opts...))
-	mux.Handle(op.NewJobStreamServiceHandler(a, append(opts, connect.WithReadMaxBytes(min(a.cfg.MaxRequestBytes, maxStreamedBytes)))...))
-	mux.Handle(op.NewPipelineServiceHandler(a, opts...))
-	mux.Handle(op.NewPipelineOutcomeServiceHandler(a, opts...))
-	mux.Handle(op.NewPipelineInputServiceHandler(a, opts...))
-	// The limit leaves space for a module of MaxModuleBytes in JSON, where Base64 makes it a third
-	// larger.
-	moduleSized := connect.WithReadMaxBytes(max(a.cfg.MaxRequestBytes, MaxModuleBytes/2*3))
-	mux.Handle(op.NewModuleServiceHandler(a, append(opts, moduleSized)...))
-	mux.Handle(op.NewContentServiceHandler(a, opts...))
-	mux.Handle(op.NewRuntimeServiceHandler(a, append(opts, moduleSized)...))
-	mux.Handle(op.NewTenantServiceHandler(a, opts...))
-	mux.Handle(op.NewWorkerServiceHandler(a, opts...))
-	mux.Handle(op.NewPoolServiceHandler(a, opts...))
-	mux.Handle(op.NewDeadLetterServiceHandler(a, opts...))
-	mux.Handle(op.NewDeletionServiceHandler(a, opts...))
-	mux.Handle(op.NewEventServiceHandler(a, opts...))
-	mux.Handle(op.NewAuditServiceHandler(a, opts...))
-	mux.Handle(op.NewSystemServiceHandler(a, opts...))
-	mux.Handle(op.NewTokenServiceHandler(a, opts...))
-	mux.Handle(op.NewBackupServiceHandler(a, opts...))
-	mux.Handle(op.NewMeshServiceHandler(a, opts...))
-	mux.Handle(op.NewClusterServiceHandler(a, opts...))
-	mux.Handle(op.NewLedgerServiceHandler(a, append(opts, connect.WithReadMaxBytes(maxLedgerRequestBytes))...))
+	for _, s := range services {
+		limit := a.shared.cfg.MaxRequestBytes
+		if s.requestBytes != nil {
+			limit = s.requestBytes(limit)
+		}
+		mux.Handle(s.handler(a, connect.WithHandlerOptions(opts, connect.WithReadMaxBytes(limit))))
+	}
+	blobs := newBlobServer(a.shared)
 	mux.Handle(grpchealth.NewHandler(healthChecker{a}, strictDecoding, connect.WithReadMaxBytes(4096)))
-	mux.HandleFunc("GET /blob/{sha256}", a.serveBlob)
-	mux.HandleFunc(mirrorRoute, a.serveBlob)
+	mux.HandleFunc("GET /blob/{sha256}", blobs.serveBlob)
+	mux.HandleFunc(mirrorRoute, blobs.serveBlob)
 	mux.HandleFunc(outputRoute, a.serveOutput)
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", a.serveReady)
-	h := limitConcurrency(a.cfg, a.limitAnonymous(mux), mux)
+	h := limitConcurrency(a.shared.cfg, a.limitAnonymous(mux), mux)
 	if a.auth.localAdmin != nil {
 		h = localOnly(h)
 	}
@@ -250,7 +175,7 @@ type apiInterceptor struct{ api *API }
 
 func (d apiInterceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
-		if err := d.api.refuseDuringOutage(ctx, req.Spec().Procedure); err != nil {
+		if err := d.api.refuseDuringOutage(ctx, req.Spec()); err != nil {
 			return nil, noteError(ctx, ownDeadline(ctx, err))
 		}
 		res, err := next(ctx, req)
@@ -274,7 +199,7 @@ func (d apiInterceptor) WrapStreamingClient(next connect.StreamingClientFunc) co
 func (d apiInterceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
 		err := d.api.runStream(ctx, func(ctx context.Context) error {
-			out := newHeartbeatConn(conn, heartbeats[conn.Spec().Procedure], d.api.cfg.Heartbeat)
+			out := newHeartbeatConn(conn, procedures[conn.Spec().Procedure].heartbeat, d.api.shared.cfg.Heartbeat)
 			defer out.stop()
 			return next(ctx, out)
 		})
@@ -292,7 +217,7 @@ func (a *API) runStream(ctx context.Context, run func(context.Context) error) er
 	defer c.streams.release()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(a.ctx, func() { cancel(errClosing) })()
+	defer context.AfterFunc(a.shared.closed, func() { cancel(errClosing) })()
 	defer c.onLapse(cancel)()
 	err := run(ctx)
 	for _, cause := range []error{errClosing, errRevoked, errExpired, errBadToken, errTokenChanged} {
@@ -305,13 +230,13 @@ func (a *API) runStream(ctx context.Context, run func(context.Context) error) er
 
 // ready returns an error if the process cannot serve requests.
 func (a *API) ready(ctx context.Context) error {
-	if a.ctx.Err() != nil {
+	if a.shared.closed.Err() != nil {
 		return errClosing
 	}
-	if a.deps.Ready == nil {
+	if a.shared.deps.Ready == nil {
 		return nil
 	}
-	return a.deps.Ready(ctx)
+	return a.shared.deps.Ready(ctx)
 }
 
 func (a *API) serveReady(w http.ResponseWriter, r *http.Request) {
@@ -328,8 +253,8 @@ type healthChecker struct{ api *API }
 
 func (c healthChecker) Check(ctx context.Context, req *grpchealth.CheckRequest) (*grpchealth.CheckResponse, error) {
 	known := req.Service == ""
-	for _, name := range services {
-		known = known || name == req.Service
+	for _, s := range services {
+		known = known || string(s.name) == req.Service
 	}
 	if !known {
 		return nil, toConnect(fmt.Errorf("%w: service %q", errNotFound, req.Service))

@@ -4,32 +4,17 @@ import (
 	"context"
 	"errors"
 
+	"connectrpc.com/connect"
+
 	"github.com/shardy-network/orchestrator/events"
-	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
+	"github.com/shardy-network/orchestrator/gateway/x/idempotence"
 )
 
-// unrepeatable is the set of procedures that append to the log, and that a client cannot repeat safely
-// unless it knows that the first call had no effect.
-var unrepeatable = map[string]bool{
-	op.TokenServiceCreateTokenProcedure:              true,
-	op.TokenServiceRevokeTokenProcedure:              true,
-	op.JobServiceCancelJobProcedure:                  true,
-	op.PipelineServiceCancelPipelineProcedure:        true,
-	op.PipelineOutcomeServiceResumePipelineProcedure: true,
-	op.TenantServiceChangeTenantProcedure:            true,
-	op.WorkerServiceDrainWorkerProcedure:             true,
-	op.WorkerServiceBanWorkerProcedure:               true,
-	op.WorkerServiceReinstateWorkerProcedure:         true,
-	op.PoolServiceCreatePoolProcedure:                true,
-	op.PoolServiceChangePoolProcedure:                true,
-	op.PoolServiceIssueInvitationProcedure:           true,
-	op.PoolServiceRevokeInvitationProcedure:          true,
-	op.PoolServiceRemoveWorkerProcedure:              true,
-	op.PoolServiceRequireInvitationProcedure:         true,
-	op.DeadLetterServiceRequeueDeadLettersProcedure:  true,
-	op.DeadLetterServiceDiscardDeadLettersProcedure:  true,
-	op.DeletionServiceDeleteContentProcedure:         true,
-	op.SystemServiceChangePolicyProcedure:            true,
+// isUnrepeatable reports whether a unary procedure appends to the log, and a client cannot repeat it safely unless it
+// knows that the first call had no effect.
+func isUnrepeatable(spec connect.Spec) bool {
+	idempotent := spec.IdempotencyLevel != connect.IdempotencyUnknown || idempotence.Undeclared(spec.Procedure)
+	return !idempotent && !procedures[spec.Procedure].withoutLog
 }
 
 // notExecuted is the error for a call that was refused before it could have any effect. Its ErrorInfo tells
@@ -40,11 +25,11 @@ func (e notExecuted) Unwrap() error { return e.error }
 
 // refuseDuringOutage returns a notExecuted error for an unrepeatable call while the log is unavailable. If
 // the call itself met the outage, its outcome would be unknown.
-func (a *API) refuseDuringOutage(ctx context.Context, procedure string) error {
-	if !unrepeatable[procedure] {
+func (a *API) refuseDuringOutage(ctx context.Context, spec connect.Spec) error {
+	if !isUnrepeatable(spec) {
 		return nil
 	}
-	if _, err := a.deps.Log.Head(ctx); err != nil {
+	if _, err := a.shared.deps.Log.Head(ctx); err != nil {
 		return notExecuted{err}
 	}
 	// The actor host refuses commands until it has noticed that the log is back.

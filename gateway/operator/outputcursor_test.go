@@ -14,7 +14,7 @@ func TestOutputCursorKeepsFewOutputsBehindALateChunk(t *testing.T) {
 	log := memlog.New()
 	defer log.Close()
 	view := newPipelineView("p")
-	cursor := newOutputCursor(&API{deps: Deps{Log: log}}, view)
+	cursor := newOutputCursor(&entityReader{log: log}, view)
 	record := func(f events.Fact) {
 		drafts, err := events.Encode(events.Origin{ID: events.CommandID{1, byte(view.next), byte(view.next >> 8)}}, []events.Fact{f})
 		if err == nil {

@@ -15,10 +15,10 @@ const maxNamedRanges = 100
 
 // An outputSender turns outputs into the responses of one DownloadOutput call.
 type outputSender struct {
-	api  *API
-	req  *operatorv1.DownloadOutputRequest
-	view *pipelineView
-	send func(*operatorv1.DownloadOutputResponse) error
+	content *contentStore
+	req     *operatorv1.DownloadOutputRequest
+	view    *pipelineView
+	send    func(*operatorv1.DownloadOutputResponse) error
 
 	cursor  *outputCursor
 	at      uint64                             // the offset of the next byte in the whole output
@@ -32,8 +32,8 @@ type outputSender struct {
 	staleBelow uint32
 }
 
-func newOutputSender(a *API, req *operatorv1.DownloadOutputRequest, v *pipelineView, send func(*operatorv1.DownloadOutputResponse) error) *outputSender {
-	s := &outputSender{api: a, req: req, view: v, send: send, cursor: newOutputCursor(a, v), seen: len(v.corrected), unseen: math.MaxUint32}
+func newOutputSender(entities *entityReader, content *contentStore, req *operatorv1.DownloadOutputRequest, v *pipelineView, send func(*operatorv1.DownloadOutputResponse) error) *outputSender {
+	s := &outputSender{content: content, req: req, view: v, send: send, cursor: newOutputCursor(entities, v), seen: len(v.corrected), unseen: math.MaxUint32}
 	if (req.Follow || req.Partial) && req.From > 0 {
 		s.seen = min(s.seen, int(req.Corrections))
 	}
@@ -124,7 +124,7 @@ func (s *outputSender) sendReady(ctx context.Context) error {
 			s.at = end
 			continue
 		}
-		if err := s.api.sendContent(ctx, output, func(part []byte) error { return s.add(chunk, part) }); err != nil {
+		if err := s.content.sendContent(ctx, output, func(part []byte) error { return s.add(chunk, part) }); err != nil {
 			return fmt.Errorf("chunk %d: %w", chunk, err)
 		}
 	}

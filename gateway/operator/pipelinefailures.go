@@ -17,7 +17,7 @@ import (
 
 // ListFailedChunks lists the chunks that have no output because their job failed, with the input
 // that each was made from and the reason.
-func (a *API) ListFailedChunks(ctx context.Context, req *operatorv1.ListFailedChunksRequest) (*operatorv1.ListFailedChunksResponse, error) {
+func (svc *pipelineOutcomeService) ListFailedChunks(ctx context.Context, req *operatorv1.ListFailedChunksRequest) (*operatorv1.ListFailedChunksResponse, error) {
 	c := callerOf(ctx)
 	cursor, page, err := openPage(req.PageSize, req.PageToken, "failed chunks", req.Id)
 	if err != nil {
@@ -27,12 +27,12 @@ func (a *API) ListFailedChunks(ctx context.Context, req *operatorv1.ListFailedCh
 	if _, err := fmt.Sscan(cmp.Or(page.After, "0 0"), &fromStage, &fromChunk); err != nil {
 		return nil, readmodel.ErrPage
 	}
-	chunks, next, err := a.failedPage(ctx, c, req.Id, fromStage, fromChunk, page.Limit)
+	chunks, next, err := svc.failedPage(ctx, c, req.Id, fromStage, fromChunk, page.Limit)
 	if err != nil {
 		return nil, err
 	}
 	for _, failed := range chunks {
-		if err := a.describeFailure(ctx, c, failed); err != nil {
+		if err := svc.describeFailure(ctx, c, failed); err != nil {
 			return nil, err
 		}
 	}
@@ -50,11 +50,11 @@ type sharedView struct {
 
 // failedPage returns up to limit failed chunks with their jobs and origins, and the position of the next
 // one or "". It keeps the pipeline's view, so that the next page or a refresh reads only the new facts.
-func (a *API) failedPage(ctx context.Context, c *caller, id string, fromStage, fromChunk uint32, limit int) (chunks []*operatorv1.FailedChunk, next string, err error) {
+func (svc *pipelineOutcomeService) failedPage(ctx context.Context, c *caller, id string, fromStage, fromChunk uint32, limit int) (chunks []*operatorv1.FailedChunk, next string, err error) {
 	if err := events.CheckEntityID(id); err != nil {
 		return nil, "", err
 	}
-	shared, ok := a.failures.Peek(id)
+	shared, ok := svc.failures.Peek(id)
 	if !ok {
 		shared = &sharedView{lock: make(chan struct{}, 1), view: newPipelineView(id)}
 	}
@@ -65,11 +65,11 @@ func (a *API) failedPage(ctx context.Context, c *caller, id string, fromStage, f
 		return nil, "", context.Cause(ctx)
 	}
 	v := shared.view
-	if err := a.foldPipeline(ctx, c, v); err != nil {
+	if err := svc.entities.foldPipeline(ctx, c, v); err != nil {
 		return nil, "", err
 	}
-	a.failures.Add(id, shared) // Only now, so that a refused call cannot evict a view.
-	origins := newOriginReader(a, v)
+	svc.failures.Add(id, shared) // Only now, so that a refused call cannot evict a view.
+	origins := newOriginReader(svc.content, v)
 	for stage := fromStage; int64(stage) < int64(len(v.failed)); stage, fromChunk = stage+1, 0 {
 		holes := v.sortedHoles(stage)
 		first, _ := slices.BinarySearch(holes, fromChunk)
@@ -89,13 +89,13 @@ func (a *API) failedPage(ctx context.Context, c *caller, id string, fromStage, f
 
 // ListFailedChunksForDashboard is ListFailedChunks with an admin's rights, for a caller in this process
 // that decides itself what its viewers may see.
-func (a *API) ListFailedChunksForDashboard(ctx context.Context, req *operatorv1.ListFailedChunksRequest) (*operatorv1.ListFailedChunksResponse, error) {
-	return a.ListFailedChunks(withCaller(ctx, &caller{role: Admin}), req)
+func (svc *pipelineOutcomeService) ListFailedChunksForDashboard(ctx context.Context, req *operatorv1.ListFailedChunksRequest) (*operatorv1.ListFailedChunksResponse, error) {
+	return svc.ListFailedChunks(withCaller(ctx, &caller{role: Admin}), req)
 }
 
 // describeFailure fills in what the stream of a failed chunk's job says.
-func (a *API) describeFailure(ctx context.Context, c *caller, failed *operatorv1.FailedChunk) error {
-	s, err := foldEntity(ctx, a, actors.JobAddress(failed.Job), &job.EntityType)
+func (svc *pipelineOutcomeService) describeFailure(ctx context.Context, c *caller, failed *operatorv1.FailedChunk) error {
+	s, err := foldEntity(ctx, svc.entities, actors.JobAddress(failed.Job), &job.EntityType)
 	if err != nil {
 		return err
 	}
@@ -127,15 +127,4 @@ func failureCause(s *job.State) string {
 	default:
 		return d.Detail
 	}
-}
-
-// foldEntity returns the state of an entity. It does not check that the caller may access it.
-func foldEntity[S any](ctx context.Context, a *API, at actors.Address, t *actors.EntityType[S]) (S, error) {
-	s := t.Zero(at.ID)
-	var evolveErr error
-	err := a.readFacts(ctx, at.Stream(), events.Span{}, func(f events.Fact, _ events.Record) bool {
-		s, evolveErr = t.Evolve(s, f)
-		return evolveErr == nil
-	})
-	return s, cmp.Or(err, evolveErr)
 }

@@ -15,14 +15,14 @@ const cachedManifests = 64
 
 // An originReader finds the input from which a chunk of any stage derives. Its view may advance between calls.
 type originReader struct {
-	api   *API
-	view  *pipelineView
-	ends  []uint32 // for each part of the input that was needed, the number of the chunk after it
-	parts *lru.Cache[int, []string]
+	content *contentStore
+	view    *pipelineView
+	ends    []uint32 // for each part of the input that was needed, the number of the chunk after it
+	parts   *lru.Cache[int, []string]
 }
 
-func newOriginReader(a *API, v *pipelineView) *originReader {
-	return &originReader{api: a, view: v, parts: newLRU[int, []string](cachedManifests)}
+func newOriginReader(content *contentStore, v *pipelineView) *originReader {
+	return &originReader{content: content, view: v, parts: newLRU[int, []string](cachedManifests)}
 }
 
 // of returns the number and the origin of the input's chunk, or nil if the chunk derives from several.
@@ -43,7 +43,7 @@ func (r *originReader) of(ctx context.Context, stage, chunk uint32) (input *uint
 	part := r.view.input[n]
 	origins, ok := r.parts.Get(n)
 	if !ok {
-		manifest, err := r.api.readManifest(ctx, part.Manifest)
+		manifest, err := r.content.readManifest(ctx, part.Manifest)
 		if err != nil {
 			return nil, "", err
 		}

@@ -31,15 +31,15 @@ const maxEarlyOutputs = 1 << 16
 //
 // A caught worker causes many corrections. The call therefore pauses while chunks are computed again,
 // and reports all corrections of sent outputs in one error, so that a client has to start again only once.
-func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutputRequest, out *connect.ServerStream[operatorv1.DownloadOutputResponse]) error {
-	return a.sendOutput(ctx, req, out.Send)
+func (svc *pipelineService) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutputRequest, out *connect.ServerStream[operatorv1.DownloadOutputResponse]) error {
+	return svc.sendOutput(ctx, req, out.Send)
 }
 
-func (a *API) sendOutput(ctx context.Context, req *operatorv1.DownloadOutputRequest, send func(*operatorv1.DownloadOutputResponse) error) error {
-	changed, end := a.hub.watchPipeline(req.Id)
+func (svc *pipelineService) sendOutput(ctx context.Context, req *operatorv1.DownloadOutputRequest, send func(*operatorv1.DownloadOutputResponse) error) error {
+	changed, end := svc.hub.watchPipeline(req.Id)
 	defer end()
 	c := callerOf(ctx)
-	v, err := a.readPipeline(ctx, c, req.Id)
+	v, err := svc.entities.readPipeline(ctx, c, req.Id)
 	if err != nil {
 		return err
 	}
@@ -55,10 +55,10 @@ func (a *API) sendOutput(ctx context.Context, req *operatorv1.DownloadOutputRequ
 			return err
 		}
 	}
-	sender := newOutputSender(a, req, v, send)
+	sender := newOutputSender(svc.entities, svc.content, req, v, send)
 	for {
 		if err := sender.sendReady(ctx); err != nil {
-			return a.orDeleted(ctx, actors.PipelineAddress(req.Id), err)
+			return svc.entities.orDeleted(ctx, actors.PipelineAddress(req.Id), err)
 		}
 		if err := sender.checkSent(); err != nil {
 			return err
@@ -73,7 +73,7 @@ func (a *API) sendOutput(ctx context.Context, req *operatorv1.DownloadOutputRequ
 		}
 		// A correction can change or fail even a completed pipeline while its output is being sent.
 		state, resumptions := v.p.State, v.p.Resumptions
-		if err := a.foldPipeline(ctx, c, v); err != nil {
+		if err := svc.entities.foldPipeline(ctx, c, v); err != nil {
 			return err
 		}
 		if req.Partial && !running && v.p.Resumptions != resumptions {
@@ -105,7 +105,7 @@ func checkDownloadable(v *pipelineView, req *operatorv1.DownloadOutputRequest) e
 // pipeline's stream a second time, behind its view, and keeps only the outputs that were recorded
 // ahead of their turn. The view supplies the outcomes that changed later.
 type outputCursor struct {
-	api      *API
+	entities *entityReader
 	view     *pipelineView
 	firstRev uint64                      // that of the stage which the cursor reads
 	rev      uint64                      // the next revision to read
@@ -117,9 +117,9 @@ type outputCursor struct {
 	dropped uint64 // the first revision with a dropped output, or MaxUint64
 }
 
-func newOutputCursor(a *API, v *pipelineView) *outputCursor {
+func newOutputCursor(entities *entityReader, v *pipelineView) *outputCursor {
 	return &outputCursor{
-		api: a, view: v, firstRev: v.firstRev, rev: v.firstRev,
+		entities: entities, view: v, firstRev: v.firstRev, rev: v.firstRev,
 		early: map[uint32]*eventv1.BlobRef{}, horizon: maxEarlyOutputs, dropped: math.MaxUint64,
 	}
 }
@@ -128,7 +128,7 @@ func newOutputCursor(a *API, v *pipelineView) *outputCursor {
 func (c *outputCursor) next(ctx context.Context) (chunk uint32, output *eventv1.BlobRef, err error) {
 	p := c.view.p
 	if c.firstRev != c.view.firstRev { // The view has moved to another stage.
-		*c = *newOutputCursor(c.api, c.view)
+		*c = *newOutputCursor(c.entities, c.view)
 	}
 	for (c.view.inLastStage() || c.view.stopped()) && c.chunk < p.Chunks {
 		if c.chunk == c.horizon {
@@ -159,7 +159,7 @@ func (c *outputCursor) next(ctx context.Context) (chunk uint32, output *eventv1.
 func (c *outputCursor) read(ctx context.Context) error {
 	from := c.rev
 	span := events.Span{From: from, Limit: int(min(c.view.next-from, outputFacts))}
-	err := c.api.readFacts(ctx, actors.PipelineAddress(c.view.p.Id).Stream(), span, func(f events.Fact, r events.Record) bool {
+	err := c.entities.readFacts(ctx, actors.PipelineAddress(c.view.p.Id).Stream(), span, func(f events.Fact, r events.Record) bool {
 		c.rev = r.Rev + 1
 		if settled, ok := f.(*eventv1.JobsSettled); ok && settled.Stage == c.view.p.Stage {
 			for _, j := range settled.Jobs {

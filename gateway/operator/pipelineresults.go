@@ -3,28 +3,74 @@ package operator
 import (
 	"cmp"
 	"context"
+	"net/http"
 
 	"connectrpc.com/connect"
+	lru "github.com/hashicorp/golang-lru/v2"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
 // resultsBytes is the size of the outputs at which a response of WatchResults is sent.
 const resultsBytes = 1 << 20
+
+var pipelineOutcomeServiceDecl = service{
+	name: op.PipelineOutcomeServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewPipelineOutcomeServiceHandler(a.pipelineOutcomeService, opts)
+	},
+	procedures: map[string]procedure{
+		op.PipelineOutcomeServiceWatchResultsProcedure:     {roles: submitters, heartbeat: resultsHeartbeat},
+		op.PipelineOutcomeServiceListFailedChunksProcedure: {roles: everyone},
+		op.PipelineOutcomeServiceResumePipelineProcedure:   {roles: submitters},
+	},
+}
+
+// pipelineOutcomeService reports the outcomes of single chunks, and resumes pipelines.
+type pipelineOutcomeService struct {
+	orchestrator Orchestrator
+	quotas       *tenants.Quotas // may be nil
+	hub          *hub
+	policies     *policyCache
+	entities     *entityReader
+	content      *contentStore
+	modules      *moduleRegistry
+	admitter     *moduleAdmitter
+	describer    *pipelineDescriber
+
+	failures *lru.Cache[string, *sharedView] // by pipeline; see failedPage
+}
+
+func newPipelineOutcomeService(c *components) *pipelineOutcomeService {
+	return &pipelineOutcomeService{
+		orchestrator: c.deps.Orchestrator,
+		quotas:       c.deps.Quotas,
+		hub:          c.hub,
+		policies:     c.policies,
+		entities:     c.entities,
+		content:      c.content,
+		modules:      c.modules,
+		admitter:     c.admitter,
+		describer:    c.describer,
+		failures:     newLRU[string, *sharedView](maxSharedViews),
+	}
+}
 
 // WatchResults sends the outcomes of the last stage's chunks in the order in which the pipeline has
 // recorded them. The cursor is the revision of the pipeline's stream at which to continue.
 //
 // A stage that is discarded may start again with other chunks, so its results cannot be replaced one by
 // one. The call fails if the client has any of them.
-func (a *API) WatchResults(ctx context.Context, req *operatorv1.WatchResultsRequest, out *connect.ServerStream[operatorv1.WatchResultsResponse]) error {
-	changed, end := a.hub.watchPipeline(req.Id)
+func (svc *pipelineOutcomeService) WatchResults(ctx context.Context, req *operatorv1.WatchResultsRequest, out *connect.ServerStream[operatorv1.WatchResultsResponse]) error {
+	changed, end := svc.hub.watchPipeline(req.Id)
 	defer end()
-	current, err := a.readPipeline(ctx, callerOf(ctx), req.Id)
+	current, err := svc.entities.readPipeline(ctx, callerOf(ctx), req.Id)
 	if err != nil {
 		return err
 	}
@@ -35,10 +81,10 @@ func (a *API) WatchResults(ctx context.Context, req *operatorv1.WatchResultsRequ
 		return err
 	}
 	v := newPipelineView(req.Id)
-	origins := newOriginReader(a, v)
+	origins := newOriginReader(svc.content, v)
 	cursor := req.Cursor
 	for {
-		batches, more, err := a.readResults(ctx, v, current, req.Cursor)
+		batches, more, err := svc.readResults(ctx, v, current, req.Cursor)
 		if err != nil {
 			return err
 		}
@@ -51,8 +97,8 @@ func (a *API) WatchResults(ctx context.Context, req *operatorv1.WatchResultsRequ
 				continue
 			}
 			cursor = b.rev + 1
-			if err := a.sendResults(ctx, b, origins, out); err != nil {
-				return a.orDeleted(ctx, actors.PipelineAddress(req.Id), err)
+			if err := svc.sendResults(ctx, b, origins, out); err != nil {
+				return svc.entities.orDeleted(ctx, actors.PipelineAddress(req.Id), err)
 			}
 		}
 		if more {
@@ -78,9 +124,9 @@ type resultBatch struct {
 // readResults applies some further facts to the view, and returns the results in those from revision
 // from on. It omits the outputs that the later view current knows to be wrong. more is true if the stream
 // may have still more facts.
-func (a *API) readResults(ctx context.Context, v, current *pipelineView, from uint64) (batches []resultBatch, more bool, err error) {
+func (svc *pipelineOutcomeService) readResults(ctx context.Context, v, current *pipelineView, from uint64) (batches []resultBatch, more bool, err error) {
 	span := events.Span{From: v.next, Limit: outputFacts}
-	err = a.readFacts(ctx, actors.PipelineAddress(v.p.Id).Stream(), span, func(f events.Fact, r events.Record) bool {
+	err = svc.entities.readFacts(ctx, actors.PipelineAddress(v.p.Id).Stream(), span, func(f events.Fact, r events.Record) bool {
 		v.apply(f, r.Time.UnixMicro())
 		v.next = r.Rev + 1
 		if settled, ok := f.(*eventv1.JobsSettled); ok && r.Rev >= from && v.inLastStage() {
@@ -102,7 +148,7 @@ func (a *API) readResults(ctx context.Context, v, current *pipelineView, from ui
 }
 
 // sendResults sends a batch with its origins and its small outputs. Only the last response moves the cursor past it.
-func (a *API) sendResults(ctx context.Context, b resultBatch, origins *originReader, out *connect.ServerStream[operatorv1.WatchResultsResponse]) error {
+func (svc *pipelineOutcomeService) sendResults(ctx context.Context, b resultBatch, origins *originReader, out *connect.ServerStream[operatorv1.WatchResultsResponse]) error {
 	res, size := &operatorv1.WatchResultsResponse{Cursor: b.rev}, 0
 	for i, r := range b.results {
 		if size >= resultsBytes {
@@ -117,7 +163,7 @@ func (a *API) sendResults(ctx context.Context, b resultBatch, origins *originRea
 		}
 		// A job that was deleted or is a dead letter cannot supply the output with which the referee has corrected it.
 		if r.Output != nil && (r.Output.Size <= partBytes || r.Corrected && r.Output.Size <= MaxBlobBytes) {
-			err := a.sendContent(ctx, r.Output, func(part []byte) error {
+			err := svc.content.sendContent(ctx, r.Output, func(part []byte) error {
 				r.Data = append(r.Data, part...)
 				return nil
 			})

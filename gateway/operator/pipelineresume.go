@@ -15,44 +15,44 @@ import (
 
 // ResumePipeline continues a pipeline that has failed or was cancelled, with the limits of its
 // current stage changed as the request says.
-func (a *API) ResumePipeline(ctx context.Context, req *operatorv1.ResumePipelineRequest) (*operatorv1.ResumePipelineResponse, error) {
+func (svc *pipelineOutcomeService) ResumePipeline(ctx context.Context, req *operatorv1.ResumePipelineRequest) (*operatorv1.ResumePipelineResponse, error) {
 	c, at := callerOf(ctx), actors.PipelineAddress(req.Id)
-	if _, err := a.pipelineTenant(ctx, c, req.Id); err != nil {
+	if _, err := svc.entities.pipelineTenant(ctx, c, req.Id); err != nil {
 		return nil, err
 	}
-	s, err := foldEntity(ctx, a, at, &pipeline.EntityType)
+	s, err := foldEntity(ctx, svc.entities, at, &pipeline.EntityType)
 	if err != nil {
 		return nil, err
 	}
 	if err := s.CheckResumable(); err != nil {
 		return nil, err
 	}
-	release, err := a.deps.Quotas.Begin().Admit(ctx, tenants.Demand{Tenant: s.Spec.GetTenant(), Work: true})
+	release, err := svc.quotas.Begin().Admit(ctx, tenants.Demand{Tenant: s.Spec.GetTenant(), Work: true})
 	defer release()
 	if err != nil {
 		return nil, err
 	}
 	resume := &eventv1.ResumePipeline{By: c.name, Resumptions: s.Resumptions, MaxFailures: *cmp.Or(req.MaxFailures, &s.MaxFailures)}
-	if resume.Template, err = a.changeTemplate(ctx, c, s.Work.GetTemplate(), req); err != nil {
+	if resume.Template, err = svc.changeTemplate(ctx, c, s.Work.GetTemplate(), req); err != nil {
 		return nil, err
 	}
-	if _, err := a.deps.Orchestrator.Do(ctx, at, &eventv1.Command{Kind: &eventv1.Command_ResumePipeline{ResumePipeline: resume}}); err != nil {
+	if _, err := svc.orchestrator.Do(ctx, at, &eventv1.Command{Kind: &eventv1.Command_ResumePipeline{ResumePipeline: resume}}); err != nil {
 		return nil, err
 	}
-	v, err := a.readPipeline(ctx, c, req.Id)
+	v, err := svc.entities.readPipeline(ctx, c, req.Id)
 	if err != nil {
 		return nil, err
 	}
-	p, err := a.describePipeline(ctx, v)
+	p, err := svc.describer.describePipeline(ctx, v)
 	return &operatorv1.ResumePipelineResponse{Pipeline: p}, err
 }
 
 // changeTemplate returns a stage's template with the request's limits, or nil if it sets none.
-func (a *API) changeTemplate(ctx context.Context, c *caller, old *eventv1.JobSpec, req *operatorv1.ResumePipelineRequest) (*eventv1.JobSpec, error) {
+func (svc *pipelineOutcomeService) changeTemplate(ctx context.Context, c *caller, old *eventv1.JobSpec, req *operatorv1.ResumePipelineRequest) (*eventv1.JobSpec, error) {
 	if req.FuelLimit == 0 && req.MemoryBytes == 0 && req.MaxOutputBytes == 0 {
 		return nil, nil
 	}
-	current, err := a.policies.current(ctx, a.deps.Log)
+	current, err := svc.policies.current(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -66,11 +66,11 @@ func (a *API) changeTemplate(ctx context.Context, c *caller, old *eventv1.JobSpe
 		return nil, err
 	}
 	if req.MemoryBytes > 0 {
-		admitted, err := a.withMemory(ctx, work, req.MemoryBytes)
+		admitted, err := svc.admitter.withMemory(ctx, work, req.MemoryBytes)
 		if err != nil {
 			return nil, err
 		}
-		if work.MinMemoryBytes <= a.modules.find(work.Module).GetMemoryBytes() { // Otherwise the client has asked for more.
+		if work.MinMemoryBytes <= svc.modules.find(work.Module).GetMemoryBytes() { // Otherwise the client has asked for more.
 			work.MinMemoryBytes = 0
 		}
 		work.Module, work.MinMemoryBytes = admitted.Name, max(work.MinMemoryBytes, workerMemory(admitted))

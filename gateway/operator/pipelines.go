@@ -3,20 +3,98 @@ package operator
 import (
 	"context"
 	"fmt"
+	"net/http"
+	"time"
+
+	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/pools"
+	"github.com/shardy-network/orchestrator/projections/readmodel"
+	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
+
+var pipelineServiceDecl = service{
+	name: op.PipelineServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewPipelineServiceHandler(a.pipelineService, opts)
+	},
+	procedures: map[string]procedure{
+		op.PipelineServiceSubmitPipelineProcedure: {roles: submitters},
+		op.PipelineServiceGetPipelineProcedure:    {roles: everyone},
+		op.PipelineServiceListPipelinesProcedure:  {roles: everyone},
+		op.PipelineServiceWatchPipelineProcedure:  {roles: everyone, heartbeat: repeatLast},
+		op.PipelineServiceCancelPipelineProcedure: {roles: submitters},
+		op.PipelineServiceDownloadOutputProcedure: {roles: submitters, heartbeat: outputHeartbeat},
+	},
+	limits: fieldLimits{
+		"shardy.operator.v1.SubmitPipelineRequest.chunks": MaxChunks,
+		"shardy.operator.v1.SubmitPipelineRequest.inputs": MaxInputs,
+		"shardy.operator.v1.ListPipelinesRequest.states":  maxStates,
+		"shardy.event.v1.PipelineSpec.stages":             MaxStages,
+		"shardy.event.v1.ChunkManifest.chunks":            MaxChunks,
+		"shardy.event.v1.ChunkManifest.origins":           MaxChunks,
+	},
+	errors: []mapping{
+		{err: errCorrected, code: connect.CodeAborted, reason: "OUTPUT_CORRECTED"},
+		{err: errNotCompleted, code: connect.CodeFailedPrecondition, reason: "UNENDED"},
+		{err: pipeline.ErrNotFound, code: connect.CodeNotFound, reason: "NOT_FOUND"},
+		{err: pipeline.ErrInvalid, code: connect.CodeInvalidArgument, reason: "PIPELINE_INVALID"},
+		{err: pipeline.ErrRequestConflict, code: connect.CodeAlreadyExists, reason: "REQUEST_CONFLICT"},
+		{err: pipeline.ErrInputConflict, code: connect.CodeAlreadyExists, reason: "INPUT_CONFLICT"},
+		{err: pipeline.ErrEnded, code: connect.CodeFailedPrecondition, reason: "PIPELINE_ENDED"},
+		{err: pipeline.ErrNotResumable, code: connect.CodeFailedPrecondition, reason: "PIPELINE_NOT_RESUMABLE"},
+	},
+}
+
+// pipelineService submits, shows, watches and cancels pipelines, and sends their output.
+type pipelineService struct {
+	orchestrator Orchestrator
+	catalogue    Catalogue
+	quotas       *tenants.Quotas // may be nil
+	counts       Counts          // may be nil
+	referees     int
+	pools        *pools.Directory // may be nil
+	hub          *hub
+	policies     *policyCache
+	entities     *entityReader
+	content      *contentStore
+	modules      *moduleRegistry
+	poolResolver *poolResolver
+	describer    *pipelineDescriber
+}
+
+func newPipelineService(c *components) *pipelineService {
+	return &pipelineService{
+		orchestrator: c.deps.Orchestrator,
+		catalogue:    c.deps.Catalogue,
+		quotas:       c.deps.Quotas,
+		counts:       c.deps.Counts,
+		referees:     c.deps.Referees,
+		pools:        c.deps.Pools,
+		hub:          c.hub,
+		policies:     c.policies,
+		entities:     c.entities,
+		content:      c.content,
+		modules:      c.modules,
+		poolResolver: c.poolResolver,
+		describer:    c.describer,
+	}
+}
 
 // SubmitPipeline validates all stages, stores the manifest and submits the pipeline. A stage's
 // policy in the request is treated as a set of overrides.
-func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (*operatorv1.SubmitPipelineResponse, error) {
+func (svc *pipelineService) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (*operatorv1.SubmitPipelineResponse, error) {
 	c, spec := callerOf(ctx), req.Spec
 	if spec == nil {
 		return nil, invalidField("spec", "is required")
 	}
-	current, err := a.policies.current(ctx, a.deps.Log)
+	current, err := svc.policies.current(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -34,41 +112,41 @@ func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipeline
 	if len(spec.Stages) == 0 || len(spec.Stages) > MaxStages {
 		return nil, invalidField("stages", "must have 1 to 16 entries")
 	}
-	if err := a.resolvePipelinePool(ctx, spec); err != nil {
+	if err := svc.poolResolver.resolvePipelinePool(ctx, spec); err != nil {
 		return nil, err
 	}
-	if err := a.prepareStages(ctx, c, current, spec); err != nil {
+	if err := svc.prepareStages(ctx, c, current, spec); err != nil {
 		return nil, err
 	}
-	release, err := a.admitPipeline(ctx, req)
+	release, err := svc.admitPipeline(ctx, req)
 	defer release()
 	if err != nil {
 		return nil, err
 	}
-	if err := a.prepareManifest(ctx, req, current.policy.GetMaxInputBytes()); err != nil {
+	if err := svc.content.prepareManifest(ctx, req, current.policy.GetMaxInputBytes()); err != nil {
 		return nil, err
 	}
 	if spec.MaxFailures > spec.Chunks && !spec.MoreChunks {
 		return nil, invalidField("max_failures", "must not exceed the number of chunks")
 	}
-	id := a.idFor("pipeline", tenant, spec.RequestId, actors.PipelineAddress)
-	parts, err := a.submitOrContinue(ctx, c, id, spec)
+	id := idFor(svc.orchestrator, "pipeline", tenant, spec.RequestId, actors.PipelineAddress)
+	parts, err := svc.submitOrContinue(ctx, c, id, spec)
 	if err != nil {
 		return nil, err
 	}
 	return &operatorv1.SubmitPipelineResponse{Id: id, Parts: parts}, nil
 }
 
-func (a *API) submitPipeline(ctx context.Context, id string, spec *eventv1.PipelineSpec) error {
-	_, err := a.deps.Orchestrator.Do(ctx, actors.PipelineAddress(id), &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{
+func (svc *pipelineService) submitPipeline(ctx context.Context, id string, spec *eventv1.PipelineSpec) error {
+	_, err := svc.orchestrator.Do(ctx, actors.PipelineAddress(id), &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{
 		SubmitPipeline: &eventv1.SubmitPipeline{Spec: spec},
 	}})
 	return err
 }
 
 // prepareStages validates the stages, resolves their policies and sets the pipeline's sample.
-func (a *API) prepareStages(ctx context.Context, c *caller, current versionedPolicy, spec *eventv1.PipelineSpec) error {
-	earlier, err := a.earlierSpec(ctx, spec)
+func (svc *pipelineService) prepareStages(ctx context.Context, c *caller, current versionedPolicy, spec *eventv1.PipelineSpec) error {
+	earlier, err := svc.entities.earlierSpec(ctx, spec)
 	if err != nil {
 		return err
 	}
@@ -78,7 +156,7 @@ func (a *API) prepareStages(ctx context.Context, c *caller, current versionedPol
 		return err
 	}
 	for i, stage := range spec.Stages {
-		if err := a.prepareStage(ctx, c, current, spec.Tenant, stage, bound > 0); err != nil {
+		if err := svc.prepareStage(ctx, c, current, spec.Tenant, stage, bound > 0); err != nil {
 			return fmt.Errorf("stage %d: %w", i, err)
 		}
 	}
@@ -86,12 +164,12 @@ func (a *API) prepareStages(ctx context.Context, c *caller, current versionedPol
 		spec.Sample = &eventv1.SampleSpec{MaxWrongPerMillion: bound}
 		return nil
 	}
-	spec.Sample, err = a.chooseSample(spec, current.policy, bound)
+	spec.Sample, err = svc.chooseSample(spec, current.policy, bound)
 	return err
 }
 
 // prepareStage validates a stage's template and resolves its policy.
-func (a *API) prepareStage(ctx context.Context, c *caller, current versionedPolicy, tenant string, stage *eventv1.StageSpec, bounded bool) error {
+func (svc *pipelineService) prepareStage(ctx context.Context, c *caller, current versionedPolicy, tenant string, stage *eventv1.StageSpec, bounded bool) error {
 	work := stage.GetTemplate()
 	switch {
 	case work == nil:
@@ -113,13 +191,13 @@ func (a *API) prepareStage(ctx context.Context, c *caller, current versionedPoli
 		return err
 	}
 	work.Tenant = tenant
-	if err := a.completeSpec(ctx, c, work, current.policy); err != nil {
+	if err := svc.modules.completeSpec(ctx, c, work, current.policy); err != nil {
 		return err
 	}
-	if err := a.checkVerificationKey(ctx, tenant, work.Proof); err != nil {
+	if err := svc.content.checkVerificationKey(ctx, tenant, work.Proof); err != nil {
 		return err
 	}
-	if err := a.checkShared(ctx, tenant, work.Shared); err != nil {
+	if err := svc.content.checkShared(ctx, tenant, work.Shared); err != nil {
 		return err
 	}
 	policy, err := current.resolveStage(work.Kind, overridesOf(stage.Policy), bounded)
@@ -140,26 +218,94 @@ func overridesOf(p *eventv1.JobPolicy) *operatorv1.PolicyOverrides {
 }
 
 // GetPipeline returns a pipeline's current state.
-func (a *API) GetPipeline(ctx context.Context, req *operatorv1.GetPipelineRequest) (*operatorv1.GetPipelineResponse, error) {
-	v, err := a.readPipeline(ctx, callerOf(ctx), req.Id)
+func (svc *pipelineService) GetPipeline(ctx context.Context, req *operatorv1.GetPipelineRequest) (*operatorv1.GetPipelineResponse, error) {
+	v, err := svc.entities.readPipeline(ctx, callerOf(ctx), req.Id)
 	if err != nil {
 		return nil, err
 	}
-	p, err := a.describePipeline(ctx, v)
+	p, err := svc.describer.describePipeline(ctx, v)
 	return &operatorv1.GetPipelineResponse{Pipeline: p}, err
 }
 
 // CancelPipeline cancels a pipeline and its open jobs.
-func (a *API) CancelPipeline(ctx context.Context, req *operatorv1.CancelPipelineRequest) (*operatorv1.CancelPipelineResponse, error) {
+func (svc *pipelineService) CancelPipeline(ctx context.Context, req *operatorv1.CancelPipelineRequest) (*operatorv1.CancelPipelineResponse, error) {
 	c := callerOf(ctx)
 	if err := checkReason(req.Reason, false); err != nil {
 		return nil, err
 	}
-	if _, err := a.pipelineTenant(ctx, c, req.Id); err != nil {
+	if _, err := svc.entities.pipelineTenant(ctx, c, req.Id); err != nil {
 		return nil, err
 	}
-	_, err := a.deps.Orchestrator.Do(ctx, actors.PipelineAddress(req.Id), &eventv1.Command{Kind: &eventv1.Command_CancelPipeline{
+	_, err := svc.orchestrator.Do(ctx, actors.PipelineAddress(req.Id), &eventv1.Command{Kind: &eventv1.Command_CancelPipeline{
 		CancelPipeline: &eventv1.CancelPipeline{By: c.name, Reason: req.Reason},
 	}})
 	return &operatorv1.CancelPipelineResponse{}, err
+}
+
+// ListPipelines lists pipelines.
+func (svc *pipelineService) ListPipelines(ctx context.Context, req *operatorv1.ListPipelinesRequest) (*operatorv1.ListPipelinesResponse, error) {
+	tenants, err := callerOf(ctx).tenantFilter(req.Tenant)
+	if err != nil {
+		return nil, err
+	}
+	states, err := statesOf(req.State, req.States, operatorv1.PipelineState_name)
+	if err == nil {
+		err = checkTimes(req.FromUs, req.UntilUs)
+	}
+	if err != nil {
+		return nil, err
+	}
+	cursor, page, err := openPage(req.PageSize, req.PageToken, "pipelines", states, tenants, req.FromUs, req.UntilUs)
+	if err != nil {
+		return nil, err
+	}
+	q := readmodel.PipelineQuery{Page: page, States: states, Tenants: tenants, Since: timeBound(req.FromUs), Until: timeBound(req.UntilUs)}
+	rows, next, err := svc.catalogue.Pipelines(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	res := &operatorv1.ListPipelinesResponse{Pipelines: rows, NextPageToken: cursor.token(next)}
+	if req.Counts && svc.counts != nil {
+		res.Counts, err = svc.counts.CountPipelines(ctx, q)
+	}
+	return res, err
+}
+
+// WatchPipeline sends a pipeline's state at once and after every change, until the pipeline has
+// ended.
+func (svc *pipelineService) WatchPipeline(ctx context.Context, req *operatorv1.WatchPipelineRequest, out *connect.ServerStream[operatorv1.WatchPipelineResponse]) error {
+	if err := events.CheckEntityID(req.Id); err != nil {
+		return err
+	}
+	c := callerOf(ctx)
+	w, end := svc.hub.watchPipeline(req.Id)
+	defer end()
+	v := newPipelineView(req.Id)
+	pause := time.NewTicker(50 * time.Millisecond)
+	defer pause.Stop()
+	for {
+		if err := svc.entities.foldPipeline(ctx, c, v); err != nil {
+			return err
+		}
+		p, err := svc.describer.describePipeline(ctx, v)
+		if err != nil {
+			return err
+		}
+		if err := out.Send(&operatorv1.WatchPipelineResponse{Pipeline: p}); err != nil {
+			return err
+		}
+		if v.p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
+			return nil
+		}
+		select { // Twenty updates a second are enough for a progress bar.
+		case <-pause.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		select {
+		case <-w.ch:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
 }

@@ -24,19 +24,19 @@ func requestedBound(spec *eventv1.PipelineSpec) (uint32, error) {
 }
 
 // chooseSample returns the sample for a new pipeline whose policies are resolved, or nil if it has none.
-func (a *API) chooseSample(spec *eventv1.PipelineSpec, p *eventv1.Policy, bound uint32) (*eventv1.SampleSpec, error) {
+func (svc *pipelineService) chooseSample(spec *eventv1.PipelineSpec, p *eventv1.Policy, bound uint32) (*eventv1.SampleSpec, error) {
 	unchecked := slices.IndexFunc(spec.Stages, func(s *eventv1.StageSpec) bool {
 		return s.Template.Kind != eventv1.JobKind_JOB_KIND_STANDARD || s.Policy.Referee == eventv1.RefereeMode_REFEREE_MODE_NEVER
 	})
 	optedOut := false
-	a.deps.Pools.View(spec.Pool, func(s *pool.State) { optedOut = s.Settings.GetNoSample() })
+	svc.pools.View(spec.Pool, func(s *pool.State) { optedOut = s.Settings.GetNoSample() })
 	switch {
 	case bound == 0 && (unchecked >= 0 || optedOut):
 		return nil, nil
 	case unchecked >= 0:
 		return nil, invalidField(boundField, fmt.Sprintf("cannot be established, because the referee does not check stage %d: "+
 			"it needs the kind standard, and a policy whose referee mode is not never", unchecked))
-	case bound > 0 && p.RefereeCpuMsPerMinute == 0 && a.deps.Referees == 0:
+	case bound > 0 && p.RefereeCpuMsPerMinute == 0 && svc.referees == 0:
 		return nil, invalidField(boundField, "cannot be established, because the referee has no CPU budget: "+
 			"an operator can raise the policy's referee_cpu_ms_per_minute and restart, or name trusted workers with serve --referee")
 	}

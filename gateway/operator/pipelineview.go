@@ -283,13 +283,13 @@ func (v *pipelineView) rewind(f *eventv1.PipelineRewound) {
 }
 
 // foldPipeline applies the facts that were appended since the last call.
-func (a *API) foldPipeline(ctx context.Context, c *caller, v *pipelineView) error {
-	return a.foldSpan(ctx, c, v, events.Span{From: v.next})
+func (er *entityReader) foldPipeline(ctx context.Context, c *caller, v *pipelineView) error {
+	return er.foldSpan(ctx, c, v, events.Span{From: v.next})
 }
 
-func (a *API) foldSpan(ctx context.Context, c *caller, v *pipelineView, span events.Span) error {
+func (er *entityReader) foldSpan(ctx context.Context, c *caller, v *pipelineView, span events.Span) error {
 	stream := actors.PipelineAddress(v.p.Id).Stream()
-	err := a.readFacts(ctx, stream, span, func(f events.Fact, r events.Record) bool {
+	err := er.readFacts(ctx, stream, span, func(f events.Fact, r events.Record) bool {
 		v.apply(f, r.Time.UnixMicro())
 		v.next = r.Rev + 1
 		return true
@@ -305,20 +305,20 @@ func (a *API) foldSpan(ctx context.Context, c *caller, v *pipelineView, span eve
 
 // readPipeline returns a pipeline's state, or errNotFound if it does not exist or the caller may
 // not access it.
-func (a *API) readPipeline(ctx context.Context, c *caller, id string) (*pipelineView, error) {
+func (er *entityReader) readPipeline(ctx context.Context, c *caller, id string) (*pipelineView, error) {
 	if err := events.CheckEntityID(id); err != nil {
 		return nil, err
 	}
 	v := newPipelineView(id)
-	return v, a.foldPipeline(ctx, c, v)
+	return v, er.foldPipeline(ctx, c, v)
 }
 
 // pipelineTenant is like readPipeline, but reads only the submission and returns its tenant.
-func (a *API) pipelineTenant(ctx context.Context, c *caller, id string) (string, error) {
+func (er *entityReader) pipelineTenant(ctx context.Context, c *caller, id string) (string, error) {
 	if err := events.CheckEntityID(id); err != nil {
 		return "", err
 	}
 	v := newPipelineView(id)
-	err := a.foldSpan(ctx, c, v, events.Span{Limit: 1})
+	err := er.foldSpan(ctx, c, v, events.Span{Limit: 1})
 	return v.p.Tenant, err
 }

@@ -159,7 +159,7 @@ func TestViewAndReadModelAgreeWithThePipeline(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer model.Close()
-	api, seen := &API{deps: Deps{Log: log}}, map[string]int{}
+	api, seen := &entityReader{log: log}, map[string]int{}
 	for seed := range uint64(300) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			d := drivePipeline(t, log, seed, seen)
@@ -266,7 +266,7 @@ func TestPagesOfFailedChunksReadEachFactOnce(t *testing.T) {
 	for chunk := range uint32(50) {
 		fail(99 - 2*chunk)
 	}
-	api := &API{deps: Deps{Log: log}, failures: newLRU[string, *sharedView](maxSharedViews)}
+	api := &pipelineOutcomeService{entities: &entityReader{log: log}, failures: newLRU[string, *sharedView](maxSharedViews)}
 	wantPage := func(from uint32, want string) {
 		chunks, next, err := api.failedPage(t.Context(), &caller{role: Admin}, d.state.ID, 1, from, 2)
 		var parts []string

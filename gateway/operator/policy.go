@@ -26,6 +26,7 @@ var policyAddress = actors.Address{Room: actors.PolicyType, ID: policy.ID}
 // policyCache holds the current policy. A change replaces the cached value, which is never modified
 // in place.
 type policyCache struct {
+	log     Log
 	latest  atomic.Pointer[versionedPolicy]
 	changes atomic.Uint64 // number of policy changes that this process has observed
 	loaded  atomic.Uint64 // number of those changes that latest reflects
@@ -43,23 +44,23 @@ type versionedPolicy struct {
 func (c *policyCache) invalidate() { c.changes.Add(1) }
 
 // current returns the policy, reloading it first if it is stale.
-func (c *policyCache) current(ctx context.Context, log Log) (versionedPolicy, error) {
+func (c *policyCache) current(ctx context.Context) (versionedPolicy, error) {
 	if c.loaded.Load() != c.changes.Load() {
-		if err := c.reload(ctx, log); err != nil {
+		if err := c.reload(ctx); err != nil {
 			return versionedPolicy{}, err
 		}
 	}
 	return *c.latest.Load(), nil
 }
 
-func (c *policyCache) reload(ctx context.Context, log Log) error {
+func (c *policyCache) reload(ctx context.Context) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	facts := c.changes.Load()
 	if c.loaded.Load() == facts {
 		return nil
 	}
-	if err := c.load(ctx, log); err != nil {
+	if err := c.load(ctx); err != nil {
 		return err
 	}
 	c.loaded.Store(facts)
@@ -81,8 +82,8 @@ func (c *policyCache) storeIfNewer(next versionedPolicy) {
 
 // load reads the most recent policy from the log. If none was ever set, it uses the built-in
 // default.
-func (c *policyCache) load(ctx context.Context, log Log) error {
-	for r, err := range log.Read(ctx, policyAddress.Stream(), events.Span{Back: true, Limit: 1}) {
+func (c *policyCache) load(ctx context.Context) error {
+	for r, err := range c.log.Read(ctx, policyAddress.Stream(), events.Span{Back: true, Limit: 1}) {
 		if errors.Is(err, events.ErrNotFound) {
 			break
 		}
@@ -107,31 +108,31 @@ func (c *policyCache) load(ctx context.Context, log Log) error {
 }
 
 // GetPolicy returns the current policy.
-func (a *API) GetPolicy(ctx context.Context, _ *operatorv1.GetPolicyRequest) (*operatorv1.GetPolicyResponse, error) {
-	current, err := a.policies.current(ctx, a.deps.Log)
+func (svc *systemService) GetPolicy(ctx context.Context, _ *operatorv1.GetPolicyRequest) (*operatorv1.GetPolicyResponse, error) {
+	current, err := svc.policies.current(ctx)
 	return &operatorv1.GetPolicyResponse{Policy: policyfields.Mark(current.policy)}, err
 }
 
 // ChangePolicy replaces the policy. Jobs that were already submitted keep the policy that they were
 // given.
-func (a *API) ChangePolicy(ctx context.Context, req *operatorv1.ChangePolicyRequest) (*operatorv1.ChangePolicyResponse, error) {
+func (svc *systemService) ChangePolicy(ctx context.Context, req *operatorv1.ChangePolicyRequest) (*operatorv1.ChangePolicyResponse, error) {
 	if req.Policy == nil {
 		return nil, invalidField("policy", "is required")
 	}
 	if err := checkReason(req.Reason, true); err != nil {
 		return nil, err
 	}
-	next, err := a.keepUnstated(ctx, req)
+	next, err := svc.keepUnstated(ctx, req)
 	if err != nil {
 		return nil, err
 	}
-	_, err = a.deps.Orchestrator.Do(ctx, policyAddress, &eventv1.Command{Kind: &eventv1.Command_ChangePolicy{
+	_, err = svc.orchestrator.Do(ctx, policyAddress, &eventv1.Command{Kind: &eventv1.Command_ChangePolicy{
 		ChangePolicy: &eventv1.ChangePolicy{Policy: next, By: callerOf(ctx).name, Reason: req.Reason},
 	}})
 	if err != nil {
 		return nil, err
 	}
-	a.policies.invalidate()
+	svc.policies.invalidate()
 	return &operatorv1.ChangePolicyResponse{}, nil
 }
 
@@ -146,11 +147,11 @@ func noteStatedFields(req *operatorv1.ChangePolicyRequest, text []byte) error {
 }
 
 // keepUnstated returns the request's policy, with the current values of the fields that its sender may not know.
-func (a *API) keepUnstated(ctx context.Context, req *operatorv1.ChangePolicyRequest) (*eventv1.Policy, error) {
-	if err := a.policies.load(ctx, a.deps.Log); err != nil { // Another member may just have changed the policy.
+func (svc *systemService) keepUnstated(ctx context.Context, req *operatorv1.ChangePolicyRequest) (*eventv1.Policy, error) {
+	if err := svc.policies.load(ctx); err != nil { // Another member may just have changed the policy.
 		return nil, notExecuted{err}
 	}
-	current := a.policies.latest.Load()
+	current := svc.policies.latest.Load()
 	stated := cmp.Or(req.StatedFields, policyfields.Implied(req.Policy))
 	next, kept := policyfields.Keep(req.Policy, current.policy, stated)
 	if stated != "" || len(kept) == 0 {

@@ -26,9 +26,9 @@ func (l blockingLog) Read(ctx context.Context, stream string, span events.Span) 
 // A caller that arrives while the policy is being reloaded waits for the new policy.
 func TestPolicyCacheWaitsForReload(t *testing.T) {
 	log := blockingLog{memlog.New(), make(chan struct{}, 10), make(chan struct{})}
-	c := &policyCache{}
+	c := &policyCache{log: log}
 	go func() { log.open <- struct{}{} }()
-	if err := c.load(t.Context(), log); err != nil {
+	if err := c.load(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	<-log.begun
@@ -44,7 +44,7 @@ func TestPolicyCacheWaitsForReload(t *testing.T) {
 	c.invalidate()
 	got := make(chan uint64, 2)
 	ask := func() {
-		now, err := c.current(t.Context(), log)
+		now, err := c.current(t.Context())
 		if err != nil {
 			t.Error(err)
 		}

@@ -7,13 +7,18 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"time"
 
+	"connectrpc.com/connect"
+
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/pool"
+	"github.com/shardy-network/orchestrator/projections/pools"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
 // defaultInvitationValidity applies to an invitation whose request sets no expiry.
@@ -21,23 +26,79 @@ const defaultInvitationValidity = 7 * 24 * time.Hour
 
 var errNoPools = errors.New("this orchestrator runs without pools")
 
+var poolServiceDecl = service{
+	name: op.PoolServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewPoolServiceHandler(a.poolService, opts)
+	},
+	procedures: map[string]procedure{
+		op.PoolServiceListPoolsProcedure:                {roles: everyone},
+		op.PoolServiceGetPoolProcedure:                  {roles: everyone},
+		op.PoolServiceCreatePoolProcedure:               {roles: staff},
+		op.PoolServiceChangePoolProcedure:               {roles: staff},
+		op.PoolServiceIssueInvitationProcedure:          {roles: staff},
+		op.PoolServiceRevokeInvitationProcedure:         {roles: staff},
+		op.PoolServiceRemoveWorkerProcedure:             {roles: staff},
+		op.PoolServiceRequireInvitationProcedure:        {roles: byAdmin},
+		op.PoolServiceSubmitRestrictedJobsProcedure:     {roles: submitters},
+		op.PoolServiceSubmitRestrictedPipelineProcedure: {roles: submitters},
+	},
+	limits: fieldLimits{
+		"shardy.event.v1.PoolSettings.tenants": pool.MaxTenants,
+		"shardy.event.v1.PoolTenants.names":    pool.MaxTenants,
+	},
+	errors: []mapping{
+		{err: errNoPools, code: connect.CodeUnimplemented, reason: "NO_POOLS"},
+		{err: errPoolRefused, code: connect.CodePermissionDenied, reason: "POOL"},
+		{err: pool.ErrInvalid, code: connect.CodeInvalidArgument, reason: "POOL_INVALID"},
+		{err: pool.ErrNotFound, code: connect.CodeNotFound, reason: "POOL_UNKNOWN"},
+		{err: pool.ErrExists, code: connect.CodeAlreadyExists, reason: "POOL_EXISTS"},
+		{err: pool.ErrFull, code: connect.CodeFailedPrecondition, reason: "POOL_FULL"},
+		{err: pool.ErrNotMember, code: connect.CodeNotFound, reason: "NOT_FOUND"},
+		{err: pool.ErrNoInvitation, code: connect.CodeNotFound, reason: "NOT_FOUND"},
+	},
+}
+
+// poolService manages pools and their invitations.
+type poolService struct {
+	orchestrator Orchestrator
+	rules        func() uint32    // may be nil
+	pools        *pools.Directory // may be nil
+	policies     *policyCache
+	poolResolver *poolResolver
+	jobs         *jobService
+	pipelines    *pipelineService
+}
+
+func newPoolService(c *components, jobs *jobService, pipelines *pipelineService) *poolService {
+	return &poolService{
+		orchestrator: c.deps.Orchestrator,
+		rules:        c.deps.Rules,
+		pools:        c.deps.Pools,
+		policies:     c.policies,
+		poolResolver: c.poolResolver,
+		jobs:         jobs,
+		pipelines:    pipelines,
+	}
+}
+
 // CreatePool creates a pool without members.
-func (a *API) CreatePool(ctx context.Context, req *operatorv1.CreatePoolRequest) (*operatorv1.CreatePoolResponse, error) {
-	if err := cmp.Or(checkTenants(req.Settings.GetTenants()), a.checkNoSample(req.Settings.GetNoSample())); err != nil {
+func (svc *poolService) CreatePool(ctx context.Context, req *operatorv1.CreatePoolRequest) (*operatorv1.CreatePoolResponse, error) {
+	if err := cmp.Or(checkTenants(req.Settings.GetTenants()), svc.checkNoSample(req.Settings.GetNoSample())); err != nil {
 		return nil, err
 	}
-	p, err := a.commandPool(ctx, req.Name, &eventv1.Command{Kind: &eventv1.Command_CreatePool{
+	p, err := svc.commandPool(ctx, req.Name, &eventv1.Command{Kind: &eventv1.Command_CreatePool{
 		CreatePool: &eventv1.CreatePool{Name: req.Name, Settings: req.Settings, By: callerOf(ctx).name},
 	}})
 	return &operatorv1.CreatePoolResponse{Pool: p}, err
 }
 
 // ChangePool changes the settings that the request sets.
-func (a *API) ChangePool(ctx context.Context, req *operatorv1.ChangePoolRequest) (*operatorv1.ChangePoolResponse, error) {
-	if err := cmp.Or(checkTenants(req.Tenants.GetNames()), checkReason(req.Reason, false), a.checkNoSample(req.GetNoSample())); err != nil {
+func (svc *poolService) ChangePool(ctx context.Context, req *operatorv1.ChangePoolRequest) (*operatorv1.ChangePoolResponse, error) {
+	if err := cmp.Or(checkTenants(req.Tenants.GetNames()), checkReason(req.Reason, false), svc.checkNoSample(req.GetNoSample())); err != nil {
 		return nil, err
 	}
-	p, err := a.commandPool(ctx, req.Name, &eventv1.Command{Kind: &eventv1.Command_ChangePool{ChangePool: &eventv1.ChangePool{
+	p, err := svc.commandPool(ctx, req.Name, &eventv1.Command{Kind: &eventv1.Command_ChangePool{ChangePool: &eventv1.ChangePool{
 		Independent: req.Independent, Exclusive: req.Exclusive, NoSample: req.NoSample, Tenants: req.Tenants,
 		By: callerOf(ctx).name, Reason: req.Reason,
 	}}})
@@ -45,8 +106,8 @@ func (a *API) ChangePool(ctx context.Context, req *operatorv1.ChangePoolRequest)
 }
 
 // checkNoSample refuses the setting no_sample while the rules in force would ignore it.
-func (a *API) checkNoSample(set bool) error {
-	if set && a.deps.Rules != nil && a.deps.Rules() < 6 {
+func (svc *poolService) checkNoSample(set bool) error {
+	if set && svc.rules != nil && svc.rules() < 6 {
 		return fmt.Errorf("no_sample: %w", host.ErrUpgrading)
 	}
 	return nil
@@ -62,7 +123,7 @@ func checkTenants(names []string) error {
 }
 
 // IssueInvitation creates an invitation, and records only its hash.
-func (a *API) IssueInvitation(ctx context.Context, req *operatorv1.IssueInvitationRequest) (*operatorv1.IssueInvitationResponse, error) {
+func (svc *poolService) IssueInvitation(ctx context.Context, req *operatorv1.IssueInvitationRequest) (*operatorv1.IssueInvitationResponse, error) {
 	if err := cmp.Or(pool.CheckName(req.Pool), checkText("note", req.Note, MaxReason)); err != nil {
 		return nil, err
 	}
@@ -73,76 +134,65 @@ func (a *API) IssueInvitation(ctx context.Context, req *operatorv1.IssueInvitati
 	if err != nil {
 		return nil, err
 	}
-	_, err = a.commandPool(ctx, req.Pool, &eventv1.Command{Kind: &eventv1.Command_IssueInvitation{IssueInvitation: &eventv1.IssueInvitation{
+	_, err = svc.commandPool(ctx, req.Pool, &eventv1.Command{Kind: &eventv1.Command_IssueInvitation{IssueInvitation: &eventv1.IssueInvitation{
 		Sha256: sum[:], ValidS: cmp.Or(req.ValidS, uint64(defaultInvitationValidity.Seconds())), MaxUses: req.MaxUses, Note: req.Note,
 		By: callerOf(ctx).name,
 	}}})
 	if err != nil {
 		return nil, err
 	}
-	a.deps.Pools.View(req.Pool, func(s *pool.State) { res.Invitation = describeInvitation(s.Invitations[pool.InvitationID(sum)]) })
+	svc.pools.View(req.Pool, func(s *pool.State) { res.Invitation = describeInvitation(s.Invitations[pool.InvitationID(sum)]) })
 	return res, nil
 }
 
 // RevokeInvitation ends an invitation and the membership of every worker that joined with it.
-func (a *API) RevokeInvitation(ctx context.Context, req *operatorv1.RevokeInvitationRequest) (*operatorv1.RevokeInvitationResponse, error) {
+func (svc *poolService) RevokeInvitation(ctx context.Context, req *operatorv1.RevokeInvitationRequest) (*operatorv1.RevokeInvitationResponse, error) {
 	if err := cmp.Or(checkText("id", req.Id, maxName), checkReason(req.Reason, false)); err != nil {
 		return nil, err
 	}
-	_, err := a.commandPool(ctx, req.Pool, &eventv1.Command{Kind: &eventv1.Command_RevokeInvitation{
+	_, err := svc.commandPool(ctx, req.Pool, &eventv1.Command{Kind: &eventv1.Command_RevokeInvitation{
 		RevokeInvitation: &eventv1.RevokeInvitation{Id: req.Id, By: callerOf(ctx).name, Reason: req.Reason},
 	}})
 	return &operatorv1.RevokeInvitationResponse{}, err
 }
 
 // RemoveWorker ends the membership of one worker.
-func (a *API) RemoveWorker(ctx context.Context, req *operatorv1.RemoveWorkerRequest) (*operatorv1.RemoveWorkerResponse, error) {
+func (svc *poolService) RemoveWorker(ctx context.Context, req *operatorv1.RemoveWorkerRequest) (*operatorv1.RemoveWorkerResponse, error) {
 	if err := cmp.Or(checkWorkerKey(req.Key), checkReason(req.Reason, false)); err != nil {
 		return nil, err
 	}
-	_, err := a.commandPool(ctx, req.Pool, &eventv1.Command{Kind: &eventv1.Command_RemoveWorker{
+	_, err := svc.commandPool(ctx, req.Pool, &eventv1.Command{Kind: &eventv1.Command_RemoveWorker{
 		RemoveWorker: &eventv1.RemoveWorker{Worker: req.Key, By: callerOf(ctx).name, Reason: req.Reason},
 	}})
 	return &operatorv1.RemoveWorkerResponse{}, err
 }
 
 // RequireInvitation sets whether the deployment refuses workers that are not members of a pool.
-func (a *API) RequireInvitation(ctx context.Context, req *operatorv1.RequireInvitationRequest) (*operatorv1.RequireInvitationResponse, error) {
+func (svc *poolService) RequireInvitation(ctx context.Context, req *operatorv1.RequireInvitationRequest) (*operatorv1.RequireInvitationResponse, error) {
 	if err := checkReason(req.Reason, true); err != nil {
 		return nil, err
 	}
-	_, err := a.deps.Orchestrator.Do(ctx, policyAddress, &eventv1.Command{Kind: &eventv1.Command_RequireInvitation{
+	_, err := svc.orchestrator.Do(ctx, policyAddress, &eventv1.Command{Kind: &eventv1.Command_RequireInvitation{
 		RequireInvitation: &eventv1.RequireInvitation{Required: req.Required, By: callerOf(ctx).name, Reason: req.Reason},
 	}})
-	a.policies.invalidate()
+	svc.policies.invalidate()
 	return &operatorv1.RequireInvitationResponse{}, err
 }
 
 // commandPool sends a command to a pool, and returns the pool after the change has taken effect in this process.
-func (a *API) commandPool(ctx context.Context, name string, cmd *eventv1.Command) (p *operatorv1.Pool, err error) {
-	if err := a.loadPool(ctx, name); err != nil {
+func (svc *poolService) commandPool(ctx context.Context, name string, cmd *eventv1.Command) (p *operatorv1.Pool, err error) {
+	if err := svc.poolResolver.loadPool(ctx, name); err != nil {
 		return nil, err
 	}
-	if cmd.GetCreatePool() == nil && !a.deps.Pools.View(name, func(*pool.State) {}) {
+	if cmd.GetCreatePool() == nil && !svc.pools.View(name, func(*pool.State) {}) {
 		return nil, unknownPool(name)
 	}
-	if _, err := a.deps.Orchestrator.Do(ctx, pool.Address(name), cmd); err != nil {
+	if _, err := svc.orchestrator.Do(ctx, pool.Address(name), cmd); err != nil {
 		return nil, fmt.Errorf("pool %s: %w", name, err)
 	}
-	err = a.loadPool(ctx, name)
-	a.deps.Pools.View(name, func(s *pool.State) { p = describePool(s) })
+	err = svc.poolResolver.loadPool(ctx, name)
+	svc.pools.View(name, func(s *pool.State) { p = describePool(s) })
 	return p, err
-}
-
-// loadPool brings a pool in the directory up to date, because another cluster member may just have changed it.
-func (a *API) loadPool(ctx context.Context, name string) error {
-	if a.deps.Pools == nil {
-		return errNoPools
-	}
-	if err := pool.CheckName(name); err != nil {
-		return err
-	}
-	return a.deps.Pools.Load(ctx, name)
 }
 
 func unknownPool(name string) error {
@@ -150,14 +200,14 @@ func unknownPool(name string) error {
 }
 
 // ListPools lists the pools that the caller may see.
-func (a *API) ListPools(ctx context.Context, _ *operatorv1.ListPoolsRequest) (*operatorv1.ListPoolsResponse, error) {
-	current, err := a.policies.current(ctx, a.deps.Log)
+func (svc *poolService) ListPools(ctx context.Context, _ *operatorv1.ListPoolsRequest) (*operatorv1.ListPoolsResponse, error) {
+	current, err := svc.policies.current(ctx)
 	if err != nil {
 		return nil, err
 	}
 	res := &operatorv1.ListPoolsResponse{RequireInvitation: current.policy.GetRequireInvitation()}
-	for _, name := range a.deps.Pools.Names() {
-		a.deps.Pools.View(name, func(s *pool.State) {
+	for _, name := range svc.pools.Names() {
+		svc.pools.View(name, func(s *pool.State) {
 			if p := callerOf(ctx).visiblePool(s); p != nil {
 				res.Pools = append(res.Pools, p)
 			}
@@ -167,12 +217,12 @@ func (a *API) ListPools(ctx context.Context, _ *operatorv1.ListPoolsRequest) (*o
 }
 
 // GetPool returns a pool, with its invitations and members unless the caller is a client.
-func (a *API) GetPool(ctx context.Context, req *operatorv1.GetPoolRequest) (*operatorv1.GetPoolResponse, error) {
-	if err := a.loadPool(ctx, req.Name); err != nil {
+func (svc *poolService) GetPool(ctx context.Context, req *operatorv1.GetPoolRequest) (*operatorv1.GetPoolResponse, error) {
+	if err := svc.poolResolver.loadPool(ctx, req.Name); err != nil {
 		return nil, err
 	}
 	c, res := callerOf(ctx), new(operatorv1.GetPoolResponse)
-	a.deps.Pools.View(req.Name, func(s *pool.State) {
+	svc.pools.View(req.Name, func(s *pool.State) {
 		if res.Pool = c.visiblePool(s); !c.hasRole(readers) {
 			return
 		}
@@ -226,4 +276,14 @@ func describeInvitation(i pool.Invitation) *operatorv1.Invitation {
 		Id: f.GetId(), State: invitationStates[i.Check(time.Now().UnixMicro())], ExpiresUs: f.GetExpiresUs(), MaxUses: f.GetMaxUses(),
 		Uses: i.Uses, Note: f.GetNote(), By: f.GetBy(), IssuedUs: f.GetAtUs(),
 	}
+}
+
+// SubmitRestrictedJobs is the same as SubmitJobs.
+func (svc *poolService) SubmitRestrictedJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
+	return svc.jobs.SubmitJobs(ctx, req)
+}
+
+// SubmitRestrictedPipeline is the same as SubmitPipeline.
+func (svc *poolService) SubmitRestrictedPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (*operatorv1.SubmitPipelineResponse, error) {
+	return svc.pipelines.SubmitPipeline(ctx, req)
 }

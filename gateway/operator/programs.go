@@ -13,14 +13,14 @@ import (
 )
 
 // admitProgram admits the program that the request carries or names by its hash, with the request's settings.
-func (a *API) admitProgram(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, error) {
+func (ma *moduleAdmitter) admitProgram(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, error) {
 	settings, err := settingsOf(req.Program)
 	if err != nil {
 		return nil, err
 	}
 	program := req.Module
 	if len(program) == 0 {
-		if program, err = a.readUpload(ctx, req.Sha256); err != nil {
+		if program, err = ma.readUpload(ctx, req.Sha256); err != nil {
 			return nil, err
 		}
 	}
@@ -38,7 +38,7 @@ func (a *API) admitProgram(ctx context.Context, req *operatorv1.AdmitModuleReque
 	if err != nil {
 		return nil, invalidField("program", err.Error())
 	}
-	admitted, err := a.admitForCaller(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Canary: req.Canary, Shared: req.Shared, Reviewed: req.Reviewed})
+	admitted, err := ma.admitForCaller(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Canary: req.Canary, Shared: req.Shared, Reviewed: req.Reviewed})
 	if err != nil {
 		return nil, err
 	}
@@ -47,7 +47,7 @@ func (a *API) admitProgram(ctx context.Context, req *operatorv1.AdmitModuleReque
 			"change them so that it is admitted again, for example by adding REVISION=2 to program.env")
 	}
 	if len(req.Module) > 0 { // The caller can then name the program by its hash, with any settings.
-		_, err = a.putBlobs(ctx, "", program)
+		_, err = ma.uploads.putBlobs(ctx, "", program)
 	}
 	return admitted, err
 }
@@ -73,8 +73,8 @@ func settingsOf(p *operatorv1.Program) (link.Settings, error) {
 }
 
 // readUpload returns the bytes of a program that the caller has sent before.
-func (a *API) readUpload(ctx context.Context, sum []byte) ([]byte, error) {
-	ref, err := a.findBlob(ctx, sum)
+func (ma *moduleAdmitter) readUpload(ctx context.Context, sum []byte) ([]byte, error) {
+	ref, err := ma.content.findBlob(ctx, sum)
 	if errors.Is(err, errBlob) {
 		return nil, errModule
 	}
@@ -84,16 +84,16 @@ func (a *API) readUpload(ctx context.Context, sum []byte) ([]byte, error) {
 	if ref.Size > MaxModuleBytes {
 		return nil, invalidField("sha256", "names content of more than 32 MiB")
 	}
-	program, err := a.readProgram(ctx, ref)
+	program, err := ma.readProgram(ctx, ref)
 	if isLost(err) {
 		return nil, errModule // The client then sends the program.
 	}
 	return program, err
 }
 
-func (a *API) readProgram(ctx context.Context, ref *eventv1.BlobRef) ([]byte, error) {
+func (ma *moduleAdmitter) readProgram(ctx context.Context, ref *eventv1.BlobRef) ([]byte, error) {
 	program := bytes.NewBuffer(make([]byte, 0, min(ref.Size, MaxModuleBytes)))
-	err := a.sendContent(ctx, ref, func(part []byte) error {
+	err := ma.content.sendContent(ctx, ref, func(part []byte) error {
 		_, err := program.Write(part)
 		return err
 	})
@@ -102,25 +102,25 @@ func (a *API) readProgram(ctx context.Context, ref *eventv1.BlobRef) ([]byte, er
 
 // withMemory admits the program of some work again, with another memory setting in bytes. The result's MemoryBytes is what
 // its jobs need as min_memory_bytes (see workerMemory).
-func (a *API) withMemory(ctx context.Context, work *eventv1.JobSpec, memory uint64) (*eventv1.ModuleAdmitted, error) {
-	return a.withSettings(ctx, work.Tenant, work.Module, work.Shared, "memory_bytes", func(s *link.Settings) { s.Memory = memory })
+func (ma *moduleAdmitter) withMemory(ctx context.Context, work *eventv1.JobSpec, memory uint64) (*eventv1.ModuleAdmitted, error) {
+	return ma.withSettings(ctx, work.Tenant, work.Module, work.Shared, "memory_bytes", func(s *link.Settings) { s.Memory = memory })
 }
 
 // withSettings admits a program that the tenant may use again, with the settings that change leaves. The caller may use
 // the result in the tenant's work. shared is for the trial run, and an error names field as its cause.
-func (a *API) withSettings(ctx context.Context, tenant string, module []byte, shared []*eventv1.BlobRef, field string,
+func (ma *moduleAdmitter) withSettings(ctx context.Context, tenant string, module []byte, shared []*eventv1.BlobRef, field string,
 	change func(*link.Settings),
 ) (*eventv1.ModuleAdmitted, error) {
-	if err := a.checkModule(ctx, tenant, module); err != nil {
+	if err := ma.modules.checkModule(ctx, tenant, module); err != nil {
 		return nil, err
 	}
-	old := a.modules.find(module)
+	old := ma.modules.find(module)
 	source := old.GetSource()
 	if source == nil {
 		return nil, invalidField(field, "cannot be changed, because the module is not a WASI program or was admitted by an earlier release: "+
 			"admit it with more memory and submit the work again")
 	}
-	bound, err := a.readProgram(ctx, source)
+	bound, err := ma.readProgram(ctx, source)
 	if err != nil {
 		return nil, err
 	}
@@ -133,10 +133,10 @@ func (a *API) withSettings(ctx context.Context, tenant string, module []byte, sh
 		return nil, invalidField(field, err.Error())
 	}
 	// The code is the same, so an admin's review still holds, and NaNs keep the bits that they had in earlier chunks.
-	admitted, _, err := a.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Shared: shared, Reviewed: wasReviewed(old)})
+	admitted, _, err := ma.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Shared: shared, Reviewed: wasReviewed(old)})
 	// Only the tenant gains the new module, even if an operator asks for it.
-	if err == nil && a.auth.localAdmin == nil {
-		err = a.owners.Claim(ctx, tenant, [32]byte(admitted.Name), admitted.Size)
+	if err == nil && !ma.tokenless {
+		err = ma.owners.Claim(ctx, tenant, [32]byte(admitted.Name), admitted.Size)
 	}
 	return admitted, err
 }

@@ -23,7 +23,7 @@ type admittedJob struct {
 }
 
 // admitJob chooses the ID of a job and reserves what it needs.
-func (a *API) admitJob(ctx context.Context, admission *tenants.Admission, job *operatorv1.NewJob) admittedJob {
+func (js *jobSubmitter) admitJob(ctx context.Context, admission *tenants.Admission, job *operatorv1.NewJob) admittedJob {
 	spec := job.GetSpec()
 	if spec == nil {
 		return admittedJob{err: invalidField("spec", "is required"), release: func() {}}
@@ -32,9 +32,9 @@ func (a *API) admitJob(ctx context.Context, admission *tenants.Admission, job *o
 	if err != nil {
 		return admittedJob{err: err, release: func() {}}
 	}
-	j := admittedJob{id: a.idFor("job", tenant, spec.RequestId, actors.JobAddress)}
+	j := admittedJob{id: idFor(js.orchestrator, "job", tenant, spec.RequestId, actors.JobAddress)}
 	demand := tenants.Demand{Tenant: tenant, Work: true, Job: j.id, Content: func() ([]*eventv1.BlobRef, error) {
-		return appendData(a.contentOf(spec), job.Payload), nil
+		return appendData(js.modules.contentOf(spec), job.Payload), nil
 	}}
 	if spec.RequestId != "" {
 		demand.Repeats = actors.JobAddress(j.id).Stream()
@@ -44,43 +44,43 @@ func (a *API) admitJob(ctx context.Context, admission *tenants.Admission, job *o
 }
 
 // admitPipeline checks a pipeline whose stages are valid. Its jobs wait for the quota of open jobs, so that does not apply.
-func (a *API) admitPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (release func(), err error) {
+func (svc *pipelineService) admitPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (release func(), err error) {
 	spec := req.Spec
 	demand := tenants.Demand{Tenant: spec.Tenant, Work: true, Content: func() ([]*eventv1.BlobRef, error) {
 		refs := slices.Concat(req.Chunks, inputContent(req.Inputs))
 		for _, stage := range spec.Stages {
-			refs = append(refs, a.contentOf(stage.Template)...)
+			refs = append(refs, svc.modules.contentOf(stage.Template)...)
 		}
 		if spec.Manifest == nil {
 			return refs, nil
 		}
-		if err := a.checkContent(ctx, spec.Tenant, "manifest", spec.Manifest, maxManifestBytes); err != nil {
+		if err := svc.content.checkContent(ctx, spec.Tenant, "manifest", spec.Manifest, maxManifestBytes); err != nil {
 			return nil, err
 		}
-		manifest, err := a.readManifest(ctx, spec.Manifest)
+		manifest, err := svc.content.readManifest(ctx, spec.Manifest)
 		return append(append(refs, spec.Manifest), manifest.GetChunks()...), err
 	}}
 	if spec.RequestId != "" {
-		demand.Repeats = actors.PipelineAddress(a.idFor("pipeline", spec.Tenant, spec.RequestId, actors.PipelineAddress)).Stream()
+		demand.Repeats = actors.PipelineAddress(repeatableID("pipeline", spec.Tenant, spec.RequestId)).Stream()
 	}
-	return a.deps.Quotas.Begin().Admit(ctx, demand)
+	return svc.quotas.Begin().Admit(ctx, demand)
 }
 
 // admitInputs checks the chunks that are added to a pipeline. Only stored bytes apply: a refusal for another quota would
 // end a pipeline that can wait instead.
-func (a *API) admitInputs(ctx context.Context, tenant string, inputs []*operatorv1.ChunkInput) (release func(), err error) {
-	if err := a.deps.Quotas.CheckDisk(); err != nil {
+func (svc *pipelineInputService) admitInputs(ctx context.Context, tenant string, inputs []*operatorv1.ChunkInput) (release func(), err error) {
+	if err := svc.quotas.CheckDisk(); err != nil {
 		return func() {}, err
 	}
-	return a.deps.Quotas.Begin().Admit(ctx, tenants.Demand{Tenant: tenant, Content: func() ([]*eventv1.BlobRef, error) {
+	return svc.quotas.Begin().Admit(ctx, tenants.Demand{Tenant: tenant, Content: func() ([]*eventv1.BlobRef, error) {
 		return inputContent(inputs), nil
 	}})
 }
 
 // admitUpload checks content that counts for each tenant of the caller's token. The uploads of admins and operators
 // belong to no tenant until work refers to them.
-func (a *API) admitUpload(ctx context.Context, refs []*eventv1.BlobRef, data ...[]byte) (release func(), err error) {
-	if err := a.deps.Quotas.CheckDisk(); err != nil && len(data) > 0 {
+func (up *uploader) admitUpload(ctx context.Context, refs []*eventv1.BlobRef, data ...[]byte) (release func(), err error) {
+	if err := up.quotas.CheckDisk(); err != nil && len(data) > 0 {
 		return func() {}, err
 	}
 	var releases []func()
@@ -94,7 +94,7 @@ func (a *API) admitUpload(ctx context.Context, refs []*eventv1.BlobRef, data ...
 		return refs, nil
 	}
 	for _, tenant := range callerOf(ctx).tenants {
-		r, err := a.deps.Quotas.Begin().Admit(ctx, tenants.Demand{Tenant: tenant, Content: content})
+		r, err := up.quotas.Begin().Admit(ctx, tenants.Demand{Tenant: tenant, Content: content})
 		if releases = append(releases, r); err != nil {
 			return release, err
 		}
@@ -103,16 +103,11 @@ func (a *API) admitUpload(ctx context.Context, refs []*eventv1.BlobRef, data ...
 }
 
 // admitEdit checks the job that replaces a dead letter.
-func (a *API) admitEdit(ctx context.Context, e *editedJob) (release func(), err error) {
-	return a.deps.Quotas.Begin().Admit(ctx, tenants.Demand{
+func (svc *deadLetterService) admitEdit(ctx context.Context, e *editedJob) (release func(), err error) {
+	return svc.quotas.Begin().Admit(ctx, tenants.Demand{
 		Tenant: e.spec.Tenant, Work: true, Job: e.id, Repeats: actors.JobAddress(e.id).Stream(),
-		Content: func() ([]*eventv1.BlobRef, error) { return a.contentOf(e.spec), nil },
+		Content: func() ([]*eventv1.BlobRef, error) { return svc.modules.contentOf(e.spec), nil },
 	})
-}
-
-// contentOf returns the blobs that a spec refers to. Some may be nil.
-func (a *API) contentOf(spec *eventv1.JobSpec) []*eventv1.BlobRef {
-	return slices.Concat(spec.Shared, moduleContent(a.modules.find(spec.Module)), []*eventv1.BlobRef{spec.Input, spec.Proof.GetVerificationKey()})
 }
 
 func moduleContent(m *eventv1.ModuleAdmitted) []*eventv1.BlobRef {
@@ -134,14 +129,6 @@ func appendData(refs []*eventv1.BlobRef, data ...[]byte) []*eventv1.BlobRef {
 		}
 	}
 	return refs
-}
-
-// withWaiting sets the detail of a running pipeline to the quota that makes its chunks wait, if there is one.
-func (a *API) withWaiting(ctx context.Context, p *operatorv1.Pipeline) *operatorv1.Pipeline {
-	if q := a.deps.Quotas; q != nil && p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
-		p.Detail = q.WhyChunksWait(ctx, p.Tenant)
-	}
-	return p
 }
 
 // quotaMetadata returns the metadata of the ErrorInfo for a refusal.

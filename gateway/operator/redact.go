@@ -24,13 +24,13 @@ const maxDecided = 4096
 // removed from the fact and the envelope, which are then encoded again. Viewers never get a
 // program's standard error. Not even admins get the hashes of tokens.
 type redactor struct {
-	api     *API
-	caller  *caller
-	decided map[string]bool // jobs known to be in a final state
+	entities *entityReader
+	caller   *caller
+	decided  map[string]bool // jobs known to be in a final state
 }
 
-func newRedactor(a *API, c *caller) *redactor {
-	return &redactor{api: a, caller: c, decided: map[string]bool{}}
+func newRedactor(entities *entityReader, c *caller) *redactor {
+	return &redactor{entities: entities, caller: c, decided: map[string]bool{}}
 }
 
 func (x *redactor) event(ctx context.Context, r events.Record) (*operatorv1.Event, error) {
@@ -100,7 +100,7 @@ func (x *redactor) mustHide(ctx context.Context, stream string, fact events.Fact
 	if x.decided[job] {
 		return false, nil
 	}
-	u, err := x.api.jobState(ctx, &caller{role: Admin}, job)
+	u, err := x.entities.jobState(ctx, &caller{role: Admin}, job)
 	if errors.Is(err, errNotFound) || errors.Is(err, events.ErrBadID) {
 		return true, nil
 	}

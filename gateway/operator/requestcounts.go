@@ -59,7 +59,7 @@ func (a *API) RequestCounts() (all []RequestCount) {
 // label returns the name under which a request is counted, or "" for a health check.
 func (c requestCounts) label(path string) string {
 	switch procedure, ok := strings.CutPrefix(path, servicePrefix); {
-	case ok && procedures[path] != 0:
+	case ok && procedures[path].roles != 0:
 		return procedure
 	case ok:
 		return "unknown"

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"net/http"
 	"sync"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
 const (
@@ -23,18 +25,56 @@ const (
 	acceptDelay = 10 * time.Millisecond
 )
 
+var jobStreamServiceDecl = service{
+	name: op.JobStreamServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewJobStreamServiceHandler(a.jobStreamService, opts)
+	},
+	procedures: map[string]procedure{
+		op.JobStreamServiceRunJobsProcedure: {
+			roles:     submitters,
+			heartbeat: constantHeartbeat(&operatorv1.RunJobsResponse{}),
+		},
+	},
+	requestBytes: func(configured int) int { return min(configured, maxStreamedBytes) },
+	limits: fieldLimits{
+		"shardy.operator.v1.RunJobsRequest.jobs": MaxBatch,
+	},
+}
+
+// jobStreamService submits jobs and reports their outcomes on one stream.
+type jobStreamService struct {
+	quotas     *tenants.Quotas // may be nil
+	watchQueue int             // see Config.WatchQueue
+	hub        *hub
+	policies   *policyCache
+	entities   *entityReader
+	submitter  *jobSubmitter
+}
+
+func newJobStreamService(c *components) *jobStreamService {
+	return &jobStreamService{
+		quotas:     c.deps.Quotas,
+		watchQueue: c.cfg.WatchQueue,
+		hub:        c.hub,
+		policies:   c.policies,
+		entities:   c.entities,
+		submitter:  c.submitter,
+	}
+}
+
 type runStream = connect.BidiStream[operatorv1.RunJobsRequest, operatorv1.RunJobsResponse]
 
 // RunJobs submits the jobs that arrive on a stream, and reports their acceptance and outcome on the
 // same stream. The call's goroutine receives, and a second goroutine sends.
-func (a *API) RunJobs(ctx context.Context, stream *runStream) error {
+func (svc *jobStreamService) RunJobs(ctx context.Context, stream *runStream) error {
 	if err := stream.Send(&operatorv1.RunJobsResponse{}); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	r := &jobRun{
-		api: a, caller: callerOf(ctx), stream: stream, wake: newWakeup(), capacity: make(chan struct{}, min(MaxWatched, a.cfg.WatchQueue)),
+		svc: svc, caller: callerOf(ctx), stream: stream, wake: newWakeup(), capacity: make(chan struct{}, min(MaxWatched, svc.watchQueue)),
 		watched: map[*runJob]struct{}{},
 	}
 	defer r.unwatch()
@@ -55,7 +95,7 @@ func (a *API) RunJobs(ctx context.Context, stream *runStream) error {
 
 // jobRun is the state of one RunJobs call.
 type jobRun struct {
-	api      *API
+	svc      *jobStreamService
 	caller   *caller
 	stream   *runStream
 	wake     *wakeup
@@ -97,7 +137,7 @@ func (r *jobRun) receive(ctx context.Context) error {
 		if err == nil && r.caller.limit != nil && r.caller.limit.Wait(ctx) != nil {
 			err = errRate
 		}
-		admission := r.api.deps.Quotas.Begin()
+		admission := r.svc.quotas.Begin()
 		for i := 0; err == nil && i < len(req.Jobs); i++ {
 			err = r.submit(ctx, admission, req.Jobs[i])
 		}
@@ -115,13 +155,12 @@ func (r *jobRun) submit(ctx context.Context, admission *tenants.Admission, wante
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	a := r.api
-	current, err := a.policies.current(ctx, a.deps.Log)
+	current, err := r.svc.policies.current(ctx)
 	if err != nil {
 		return err
 	}
-	admitted := a.admitJob(ctx, admission, wanted)
-	id, cmd, refused := a.submission(ctx, r.caller, current, wanted, admitted)
+	admitted := r.svc.submitter.admitJob(ctx, admission, wanted)
+	id, cmd, refused := r.svc.submitter.submission(ctx, r.caller, current, wanted, admitted)
 	j := &runJob{run: r, id: id, release: admitted.release}
 	j.submitted.Id, j.end.Index = id, r.count
 	r.count++
@@ -132,8 +171,8 @@ func (r *jobRun) submit(ctx context.Context, admission *tenants.Admission, wante
 		j.onSubmitted(nil, refused)
 		return nil
 	}
-	a.hub.watchJob(id, j)
-	a.submit(id, cmd, j.onSubmitted)
+	r.svc.hub.watchJob(id, j)
+	r.svc.submitter.submit(id, cmd, j.onSubmitted)
 	return nil
 }
 
@@ -224,7 +263,7 @@ func (r *jobRun) send(ctx context.Context) error {
 		}
 		n := r.nextBatch()
 		for _, j := range n.finished {
-			r.api.hub.unwatchJob(j.id, j)
+			r.svc.hub.unwatchJob(j.id, j)
 			<-r.capacity
 		}
 		if len(n.response.Submitted)+len(n.response.Ended) > 0 {
@@ -233,7 +272,7 @@ func (r *jobRun) send(ctx context.Context) error {
 			}
 		}
 		for _, j := range n.existing {
-			u, err := r.api.jobState(ctx, r.caller, j.id)
+			u, err := r.svc.entities.jobState(ctx, r.caller, j.id)
 			if err != nil {
 				return err
 			}
@@ -250,6 +289,6 @@ func (r *jobRun) send(ctx context.Context) error {
 // either, because the hub's lock is taken before the run's.
 func (r *jobRun) unwatch() {
 	for j := range r.watched {
-		r.api.hub.unwatchJob(j.id, j)
+		r.svc.hub.unwatchJob(j.id, j)
 	}
 }

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 
+	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -15,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
 // These are the errors of a [RuntimeProvider] that is still registering a runtime, or has failed to.
@@ -28,6 +31,55 @@ var errRuntime = errors.New("the deployment has no such runtime")
 // providerName is the caller that adds the runtimes of a RuntimeProvider.
 const providerName = "shardy dev"
 
+var runtimeServiceDecl = service{
+	name: op.RuntimeServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewRuntimeServiceHandler(a.runtimeService, opts)
+	},
+	procedures: map[string]procedure{
+		op.RuntimeServiceAddRuntimeProcedure:     {roles: staff},
+		op.RuntimeServiceListRuntimesProcedure:   {roles: everyone},
+		op.RuntimeServiceResolveRuntimeProcedure: {roles: submitters},
+	},
+	requestBytes: moduleRequestBytes,
+	limits: fieldLimits{
+		"shardy.operator.v1.ResolveRuntimeRequest.shared": maxParts,
+		"shardy.event.v1.Runtime.shared":                  maxParts,
+		"shardy.event.v1.Runtime.provides":                runtimes.MaxProvides,
+	},
+	errors: []mapping{
+		{err: runtimes.ErrInvalid, code: connect.CodeInvalidArgument, reason: "RUNTIME_INVALID"},
+		{err: errRuntime, code: connect.CodeNotFound, reason: "RUNTIME_UNKNOWN"},
+		{err: ErrRuntimePreparing, code: connect.CodeUnavailable, reason: "RUNTIME_PREPARING"},
+		{err: ErrRuntimeUnusable, code: connect.CodeFailedPrecondition, reason: "RUNTIME_UNUSABLE"},
+	},
+}
+
+// runtimeService registers runtimes and resolves them to job templates.
+type runtimeService struct {
+	orchestrator Orchestrator
+	policies     *policyCache
+	owners       *ownership.Registry
+	entities     *entityReader
+	content      *contentStore
+	modules      *moduleRegistry
+	admitter     *moduleAdmitter
+	provide      func(name string) error // calls the RuntimeProvider; nil if there is none
+}
+
+func newRuntimeService(c *components, provide func(name string) error) *runtimeService {
+	return &runtimeService{
+		orchestrator: c.deps.Orchestrator,
+		policies:     c.policies,
+		owners:       c.owners,
+		entities:     c.entities,
+		content:      c.content,
+		modules:      c.modules,
+		admitter:     c.admitter,
+		provide:      provide,
+	}
+}
+
 // A RuntimeProvider registers runtimes when they are first needed.
 type RuntimeProvider interface {
 	// Provide is called before a runtime is looked up, unless a token's holder has added one of that name.
@@ -37,29 +89,29 @@ type RuntimeProvider interface {
 }
 
 // AddRuntime registers an admitted program as a runtime, and lets every tenant use its content.
-func (a *API) AddRuntime(ctx context.Context, req *operatorv1.AddRuntimeRequest) (*operatorv1.AddRuntimeResponse, error) {
+func (svc *runtimeService) AddRuntime(ctx context.Context, req *operatorv1.AddRuntimeRequest) (*operatorv1.AddRuntimeResponse, error) {
 	if err := runtimes.Check(req.Runtime); err != nil {
 		return nil, err
 	}
 	r := proto.CloneOf(req.Runtime)
-	if err := a.checkModule(ctx, DefaultTenant, r.Module); err != nil {
+	if err := svc.modules.checkModule(ctx, DefaultTenant, r.Module); err != nil {
 		return nil, err
 	}
-	module := a.modules.find(r.Module)
+	module := svc.modules.find(r.Module)
 	if module.Source == nil {
 		return nil, invalidField("runtime.module", "must be a WASI program that this release has admitted")
 	}
-	if err := a.checkShared(ctx, DefaultTenant, r.Shared); err != nil {
+	if err := svc.content.checkShared(ctx, DefaultTenant, r.Shared); err != nil {
 		return nil, err
 	}
 	// The claims also keep the content when work that has used it is deleted.
 	for _, ref := range append(moduleContent(module), r.Shared...) {
-		if err := a.owners.Claim(ctx, ownership.Everyone, [32]byte(ref.Sha256), ref.Size); err != nil {
+		if err := svc.owners.Claim(ctx, ownership.Everyone, [32]byte(ref.Sha256), ref.Size); err != nil {
 			return nil, err
 		}
 	}
 	r.MemoryBytes, r.AddedBy = module.MemoryBytes, callerOf(ctx).name
-	_, err := a.deps.Orchestrator.Do(ctx, actors.RuntimesAddress, &eventv1.Command{Kind: &eventv1.Command_AddRuntime{AddRuntime: &eventv1.AddRuntime{Runtime: r}}})
+	_, err := svc.orchestrator.Do(ctx, actors.RuntimesAddress, &eventv1.Command{Kind: &eventv1.Command_AddRuntime{AddRuntime: &eventv1.AddRuntime{Runtime: r}}})
 	if err != nil {
 		return nil, err
 	}
@@ -67,16 +119,16 @@ func (a *API) AddRuntime(ctx context.Context, req *operatorv1.AddRuntimeRequest)
 }
 
 // ListRuntimes lists the runtimes.
-func (a *API) ListRuntimes(ctx context.Context, _ *operatorv1.ListRuntimesRequest) (*operatorv1.ListRuntimesResponse, error) {
-	s, err := a.readRuntimes(ctx)
+func (svc *runtimeService) ListRuntimes(ctx context.Context, _ *operatorv1.ListRuntimesRequest) (*operatorv1.ListRuntimesResponse, error) {
+	s, err := svc.readRuntimes(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return &operatorv1.ListRuntimesResponse{Runtimes: s.Runtimes}, nil
 }
 
-func (a *API) readRuntimes(ctx context.Context) (runtimes.State, error) {
-	s, err := foldEntity(ctx, a, actors.RuntimesAddress, &runtimes.EntityType)
+func (svc *runtimeService) readRuntimes(ctx context.Context) (runtimes.State, error) {
+	s, err := foldEntity(ctx, svc.entities, actors.RuntimesAddress, &runtimes.EntityType)
 	if errors.Is(err, errNotFound) {
 		return runtimes.State{}, nil
 	}
@@ -84,25 +136,25 @@ func (a *API) readRuntimes(ctx context.Context) (runtimes.State, error) {
 }
 
 // ResolveRuntime returns the template for jobs that use a runtime, or a variant of it.
-func (a *API) ResolveRuntime(ctx context.Context, req *operatorv1.ResolveRuntimeRequest) (*operatorv1.ResolveRuntimeResponse, error) {
+func (svc *runtimeService) ResolveRuntime(ctx context.Context, req *operatorv1.ResolveRuntimeRequest) (*operatorv1.ResolveRuntimeResponse, error) {
 	p := req.Program
 	if len(p.GetArgs())+len(p.GetEnv())+len(p.GetOkStatuses()) > 0 || p.GetChunkEnv() {
 		return nil, invalidField("program", "may have only memory_bytes, data and output_files; a job sends the other settings with its code")
 	}
-	if err := a.checkTrialData(ctx, req.Shared); err != nil {
+	if err := svc.content.checkTrialData(ctx, req.Shared); err != nil {
 		return nil, err
 	}
-	r, err := a.findRuntime(ctx, req.Name)
+	r, err := svc.findRuntime(ctx, req.Name)
 	if err != nil {
 		return nil, err
 	}
-	current, err := a.policies.current(ctx, a.deps.Log)
+	current, err := svc.policies.current(ctx)
 	if err != nil {
 		return nil, err
 	}
 	module := &eventv1.ModuleAdmitted{Name: r.Module, MemoryBytes: r.MemoryBytes}
 	if proto.Size(p) > 0 {
-		if module, err = a.runtimeVariant(ctx, r, req); err != nil {
+		if module, err = svc.runtimeVariant(ctx, r, req); err != nil {
 			return nil, err
 		}
 	}
@@ -113,12 +165,12 @@ func (a *API) ResolveRuntime(ctx context.Context, req *operatorv1.ResolveRuntime
 }
 
 // findRuntime returns the runtime with a name, after the provider has had the chance to register it.
-func (a *API) findRuntime(ctx context.Context, name string) (*eventv1.Runtime, error) {
-	s, err := a.readRuntimes(ctx)
-	if r := s.Find(name); err == nil && a.deps.Runtimes != nil && (r == nil || r.AddedBy == providerName) {
-		admin := withCaller(a.ctx, a.auth.newCaller(Token{Name: providerName, Role: Admin}))
-		if err = a.deps.Runtimes.Provide(admin, a, name); err == nil {
-			s, err = a.readRuntimes(ctx)
+func (svc *runtimeService) findRuntime(ctx context.Context, name string) (*eventv1.Runtime, error) {
+	s, err := svc.readRuntimes(ctx)
+	if r := s.Find(name); err == nil && svc.provide != nil && (r == nil || r.AddedBy == providerName) {
+		err = svc.provide(name)
+		if err == nil {
+			s, err = svc.readRuntimes(ctx)
 		}
 	}
 	if err != nil {
@@ -136,7 +188,7 @@ func (a *API) findRuntime(ctx context.Context, name string) (*eventv1.Runtime, e
 }
 
 // runtimeVariant admits the runtime's program with the request's settings in addition to its own.
-func (a *API) runtimeVariant(ctx context.Context, r *eventv1.Runtime, req *operatorv1.ResolveRuntimeRequest) (*eventv1.ModuleAdmitted, error) {
+func (svc *runtimeService) runtimeVariant(ctx context.Context, r *eventv1.Runtime, req *operatorv1.ResolveRuntimeRequest) (*eventv1.ModuleAdmitted, error) {
 	tenant, err := callerOf(ctx).resolveTenant(req.Tenant)
 	if err != nil {
 		return nil, err
@@ -150,7 +202,7 @@ func (a *API) runtimeVariant(ctx context.Context, r *eventv1.Runtime, req *opera
 	for _, f := range added.Files {
 		size += uint64(len(f.Data)) + uint64(f.Shared)
 	}
-	return a.withSettings(ctx, tenant, r.Module, slices.Concat(r.Shared, req.Shared), "program", func(s *link.Settings) {
+	return svc.admitter.withSettings(ctx, tenant, r.Module, slices.Concat(r.Shared, req.Shared), "program", func(s *link.Settings) {
 		s.Memory = cmp.Or(added.Memory, r.MemoryBytes+size/mebibyte*mebibyte)
 		s.Files = slices.Concat(s.Files, added.Files)
 		s.OutputFiles = added.OutputFiles

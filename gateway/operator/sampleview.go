@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"context"
 	"fmt"
 	"slices"
 
@@ -159,27 +158,4 @@ func (v *pipelineView) estimate() sample.Cost {
 	cost.Stages = len(v.spec.Stages)
 	cost.Checks = sample.Size(chunks, v.spec.Sample.MaxWrongPerMillion/uint32(cost.Stages), 1)
 	return *cost
-}
-
-// describePipeline returns a pipeline as clients see it, with the cost of its bound and the reason why it waits.
-func (a *API) describePipeline(ctx context.Context, v *pipelineView) (*operatorv1.Pipeline, error) {
-	p := a.withWaiting(ctx, v.snapshot())
-	if v.running() && p.Sample != nil && p.Settled == p.Chunks && !p.MoreChunks && !v.idle && p.Detail == "" {
-		p.Detail = "waiting for the referee to check a sample"
-		if v.sample.recomputing() {
-			p.Detail = "waiting for the chunks of caught workers to be computed again"
-		}
-	}
-	if p.RequestedMaxWrongPerMillion == 0 {
-		return p, nil
-	}
-	current, err := a.policies.current(ctx, a.deps.Log)
-	if err != nil {
-		return nil, err
-	}
-	cost := v.estimate()
-	cost.BudgetMs = current.policy.RefereeCpuMsPerMinute
-	cost.Referees = a.deps.Referees
-	p.Estimate = cost.String()
-	return p, nil
 }

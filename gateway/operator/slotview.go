@@ -86,13 +86,13 @@ func (v *slotView) apply(f events.Fact, atUs int64) {
 func enumName(name, prefix string) string { return strings.ToLower(strings.TrimPrefix(name, prefix)) }
 
 // readSlots returns the job's slots in [first, opened), or only the last maxShownSlots of them.
-func (a *API) readSlots(ctx context.Context, job string, first, opened uint32) ([]*slotView, error) {
+func (er *entityReader) readSlots(ctx context.Context, job string, first, opened uint32) ([]*slotView, error) {
 	first = max(min(first, opened), opened-min(opened, maxShownSlots))
 	views := make([]*slotView, 0, opened-first)
 	for slot := first; slot < opened; slot++ {
 		v := newSlotView(slot)
 		stream := actors.SlotAddress(job, slot).Stream()
-		err := a.readFacts(ctx, stream, events.Span{}, func(f events.Fact, r events.Record) bool {
+		err := er.readFacts(ctx, stream, events.Span{}, func(f events.Fact, r events.Record) bool {
 			v.apply(f, r.Time.UnixMicro())
 			return true
 		})

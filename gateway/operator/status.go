@@ -2,47 +2,91 @@ package operator
 
 import (
 	"context"
+	"net/http"
+
+	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
+var systemServiceDecl = service{
+	name: op.SystemServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewSystemServiceHandler(a.systemService, opts)
+	},
+	procedures: map[string]procedure{
+		op.SystemServiceGetStatusProcedure:    {roles: everyone},
+		op.SystemServiceGetPolicyProcedure:    {roles: everyone},
+		op.SystemServiceChangePolicyProcedure: {roles: byAdmin},
+	},
+	limits: fieldLimits{
+		"shardy.event.v1.AdmissionPolicy.tiers": maxParts,
+	},
+	errors: []mapping{
+		{err: policy.ErrInvalid, code: connect.CodeInvalidArgument, reason: "POLICY_INVALID"},
+	},
+}
+
+// systemService shows the deployment's status and manages its policy.
+type systemService struct {
+	orchestrator Orchestrator
+	log          Log
+	counts       Counts                                                           // may be nil
+	status       func(ctx context.Context) (*operatorv1.GetStatusResponse, error) // may be nil
+	rules        func() uint32                                                    // may be nil
+	policies     *policyCache
+}
+
+func newSystemService(c *components) *systemService {
+	return &systemService{
+		orchestrator: c.deps.Orchestrator,
+		log:          c.deps.Log,
+		counts:       c.deps.Counts,
+		status:       c.deps.Status,
+		rules:        c.deps.Rules,
+		policies:     c.policies,
+	}
+}
+
 // GetStatus returns the status of the process and the position of the log's head.
-func (a *API) GetStatus(ctx context.Context, _ *operatorv1.GetStatusRequest) (*operatorv1.GetStatusResponse, error) {
+func (svc *systemService) GetStatus(ctx context.Context, _ *operatorv1.GetStatusRequest) (*operatorv1.GetStatusResponse, error) {
 	res := &operatorv1.GetStatusResponse{}
-	if a.deps.Status != nil {
+	if svc.status != nil {
 		var err error
-		if res, err = a.deps.Status(ctx); err != nil {
+		if res, err = svc.status(ctx); err != nil {
 			return nil, err
 		}
 	}
-	head, err := a.deps.Log.Head(ctx)
+	head, err := svc.log.Head(ctx)
 	if err != nil {
 		return nil, err
 	}
 	res.Head = uint64(head)
-	if a.deps.Rules == nil || a.deps.Rules() >= 4 {
+	if svc.rules == nil || svc.rules() >= 4 {
 		res.MaxPipelineChunks = pipeline.MaxStageChunks
 	}
 	if c := callerOf(ctx); c.role == Client {
-		return res, a.restrictStatus(ctx, res, c.tenants)
+		return res, svc.restrictStatus(ctx, res, c.tenants)
 	}
 	return res, nil
 }
 
 // restrictStatus replaces the counts of the deployment's work with those of some tenants, and removes the counts that
 // are not kept by tenant.
-func (a *API) restrictStatus(ctx context.Context, res *operatorv1.GetStatusResponse, tenants []string) error {
+func (svc *systemService) restrictStatus(ctx context.Context, res *operatorv1.GetStatusResponse, tenants []string) error {
 	res.OpenJobs = 0
 	res.DeadLetters = 0
 	res.WaitingSlots = 0
 	res.InFlight = 0
 	res.Counters = nil
-	if a.deps.Counts == nil {
+	if svc.counts == nil {
 		return nil
 	}
-	counts, err := a.deps.Counts.CountJobs(ctx, readmodel.JobQuery{Tenants: tenants})
+	counts, err := svc.counts.CountJobs(ctx, readmodel.JobQuery{Tenants: tenants})
 	for _, n := range counts {
 		switch n.State {
 		case operatorv1.JobState_JOB_STATE_OPEN:

@@ -41,10 +41,10 @@ func (c *tenantCache) observe(job string, facts []events.Fact) {
 }
 
 // ownsJob reports whether a job belongs to one of the caller's tenants.
-func (a *API) ownsJob(ctx context.Context, c *caller, job string) (bool, error) {
-	tenant, ok := a.tenants.byJob.Get(job)
+func (svc *jobService) ownsJob(ctx context.Context, c *caller, job string) (bool, error) {
+	tenant, ok := svc.jobTenants.byJob.Get(job)
 	if !ok {
-		spec, err := a.jobSpec(ctx, &caller{role: Admin}, job)
+		spec, err := svc.entities.jobSpec(ctx, &caller{role: Admin}, job)
 		if errors.Is(err, errNotFound) {
 			return false, nil
 		}
@@ -52,7 +52,7 @@ func (a *API) ownsJob(ctx context.Context, c *caller, job string) (bool, error) 
 			return false, err
 		}
 		tenant = spec.Tenant
-		a.tenants.byJob.Add(job, tenant)
+		svc.jobTenants.byJob.Add(job, tenant)
 	}
 	return c.canAccess(tenant), nil
 }

@@ -18,12 +18,12 @@ const maxUsageRows = 100_000
 var errNoUsage = errors.New("this API keeps no usage of tenants")
 
 // ListTenants lists the tenants that the caller may see.
-func (a *API) ListTenants(ctx context.Context, req *operatorv1.ListTenantsRequest) (*operatorv1.ListTenantsResponse, error) {
+func (svc *tenantService) ListTenants(ctx context.Context, req *operatorv1.ListTenantsRequest) (*operatorv1.ListTenantsResponse, error) {
 	cursor, page, err := openPage(req.PageSize, req.PageToken, "tenants")
 	if err != nil {
 		return nil, err
 	}
-	names, err := a.tenantNames(ctx, "")
+	names, err := svc.tenantNames(ctx, "")
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +36,7 @@ func (a *API) ListTenants(ctx context.Context, req *operatorv1.ListTenantsReques
 			res.NextPageToken = cursor.token(names[i-1])
 			break
 		}
-		t, err := a.describeTenant(ctx, name)
+		t, err := svc.describeTenant(ctx, name)
 		if err != nil {
 			return nil, err
 		}
@@ -46,24 +46,24 @@ func (a *API) ListTenants(ctx context.Context, req *operatorv1.ListTenantsReques
 }
 
 // tenantNames brings the usage up to date, and returns the requested tenant or else all that the caller may see, in order.
-func (a *API) tenantNames(ctx context.Context, asked string) ([]string, error) {
+func (svc *tenantService) tenantNames(ctx context.Context, asked string) ([]string, error) {
 	names, err := callerOf(ctx).tenantFilter(asked)
 	switch {
 	case err != nil:
 		return nil, err
-	case a.deps.Quotas == nil:
+	case svc.quotas == nil:
 		return nil, errNoUsage
 	}
-	if err := a.deps.Quotas.CatchUp(ctx); err != nil {
+	if err := svc.quotas.CatchUp(ctx); err != nil {
 		return nil, err
 	}
 	if names == nil {
-		stored, err := a.deps.Quotas.Storage.AllStoredBytes(ctx)
+		stored, err := svc.quotas.Storage.AllStoredBytes(ctx)
 		if err != nil {
 			return nil, err
 		}
 		names = slices.Collect(maps.Keys(stored))
-		for _, s := range a.deps.Quotas.Usage.All() {
+		for _, s := range svc.quotas.Usage.All() {
 			names = append(names, s.Name)
 		}
 	}
@@ -71,7 +71,7 @@ func (a *API) tenantNames(ctx context.Context, asked string) ([]string, error) {
 }
 
 // GetTenant returns a tenant's settings and its use of the quotas.
-func (a *API) GetTenant(ctx context.Context, req *operatorv1.GetTenantRequest) (*operatorv1.GetTenantResponse, error) {
+func (svc *tenantService) GetTenant(ctx context.Context, req *operatorv1.GetTenantRequest) (*operatorv1.GetTenantResponse, error) {
 	asked := req.Name
 	if asked == tenant.Defaults && callerOf(ctx).role != Client {
 		asked = DefaultTenant
@@ -82,15 +82,15 @@ func (a *API) GetTenant(ctx context.Context, req *operatorv1.GetTenantRequest) (
 	if err := checkTenant(asked); err != nil {
 		return nil, err
 	}
-	if _, err := a.tenantNames(ctx, asked); err != nil {
+	if _, err := svc.tenantNames(ctx, asked); err != nil {
 		return nil, err
 	}
-	t, err := a.describeTenant(ctx, req.Name)
+	t, err := svc.describeTenant(ctx, req.Name)
 	return &operatorv1.GetTenantResponse{Tenant: t}, err
 }
 
-func (a *API) describeTenant(ctx context.Context, name string) (t *operatorv1.Tenant, err error) {
-	q := a.deps.Quotas
+func (svc *tenantService) describeTenant(ctx context.Context, name string) (t *operatorv1.Tenant, err error) {
+	q := svc.quotas
 	s, latest := q.Usage.Status(name), q.Usage.Latest(name)
 	t = &operatorv1.Tenant{
 		Name: name, Settings: s.Settings.Message(), Own: latest.GetSettings(), OpenJobs: s.OpenJobs, FuelToday: s.Today.Fuel(),
@@ -104,22 +104,22 @@ func (a *API) describeTenant(ctx context.Context, name string) (t *operatorv1.Te
 }
 
 // GetUsage reports the usage of the tenants that the caller may see.
-func (a *API) GetUsage(ctx context.Context, req *operatorv1.GetUsageRequest) (*operatorv1.GetUsageResponse, error) {
+func (svc *tenantService) GetUsage(ctx context.Context, req *operatorv1.GetUsageRequest) (*operatorv1.GetUsageResponse, error) {
 	first, last, err := usagePeriod(req)
 	if err != nil {
 		return nil, err
 	}
-	names, err := a.tenantNames(ctx, req.Tenant)
+	names, err := svc.tenantNames(ctx, req.Tenant)
 	if err != nil {
 		return nil, err
 	}
 	res := &operatorv1.GetUsageResponse{From: first.String(), To: last.String()}
 	for _, name := range names {
-		stored, err := a.deps.Quotas.Storage.StoredBytes(ctx, name)
+		stored, err := svc.quotas.Storage.StoredBytes(ctx, name)
 		if err != nil {
 			return nil, err
 		}
-		days, total := a.deps.Quotas.Usage.Days(name, first, last)
+		days, total := svc.quotas.Usage.Days(name, first, last)
 		if len(days) == 0 && stored > 0 {
 			days[max(first, min(last, tenants.Today()))] = tenants.Counts{}
 		}
@@ -167,7 +167,7 @@ func usageRow(name, day string, c tenants.Counts, stored uint64) *operatorv1.Usa
 
 // ViewTenants returns a context in which ListTenants, GetTenant and GetUsage show the given tenants, or all if that is nil.
 // It is for the dashboard, whose pages are rendered for permissions and not for a particular caller.
-func (a *API) ViewTenants(ctx context.Context, visible []string) context.Context {
+func (svc *tenantService) ViewTenants(ctx context.Context, visible []string) context.Context {
 	if visible == nil {
 		return withCaller(ctx, &caller{role: Viewer})
 	}

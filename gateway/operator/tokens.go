@@ -6,14 +6,18 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"net/http"
 	"regexp"
 	"slices"
 	"strings"
 	"time"
 
+	"connectrpc.com/connect"
+
 	"github.com/shardy-network/orchestrator/actors/token"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
 // secretPrefix begins every generated secret, so that people and secret scanners recognise it.
@@ -23,6 +27,47 @@ const secretPrefix = "shardy_"
 const maxTokenTenants = 256
 
 var newTokenName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@-]{0,63}$`)
+
+var tokenServiceDecl = service{
+	name: op.TokenServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewTokenServiceHandler(a.tokenService, opts)
+	},
+	procedures: map[string]procedure{
+		op.TokenServiceCreateTokenProcedure: {roles: byAdmin},
+		op.TokenServiceListTokensProcedure:  {roles: byAdmin},
+		op.TokenServiceRevokeTokenProcedure: {roles: byAdmin},
+	},
+	limits: fieldLimits{
+		"shardy.operator.v1.CreateTokenRequest.tenants": maxTokenTenants,
+	},
+	errors: []mapping{
+		{err: errTokensDisabled, code: connect.CodeFailedPrecondition, reason: "TOKENS_DISABLED"},
+		{err: token.ErrInvalid, code: connect.CodeInvalidArgument, reason: "INVALID"},
+		{err: token.ErrExists, code: connect.CodeAlreadyExists, reason: "TOKEN_EXISTS"},
+		{err: token.ErrNotFound, code: connect.CodeNotFound, reason: "NOT_FOUND"},
+		{err: token.ErrTooMany, code: connect.CodeFailedPrecondition, reason: "TOO_MANY_TOKENS"},
+		{err: token.ErrLastAdmin, code: connect.CodeFailedPrecondition, reason: "LAST_ADMIN"},
+		{err: token.ErrStale, code: connect.CodeAborted, reason: "CONFLICT"},
+	},
+}
+
+// tokenService creates, lists and revokes tokens.
+type tokenService struct {
+	orchestrator Orchestrator
+	clustered    bool
+	auth         *authenticator
+	tokens       *tokenFollower
+}
+
+func newTokenService(c *components) *tokenService {
+	return &tokenService{
+		orchestrator: c.deps.Orchestrator,
+		clustered:    c.deps.Cluster != nil,
+		auth:         c.auth,
+		tokens:       c.tokens,
+	}
+}
 
 // NewToken checks a request, and returns the token that it describes with a random secret.
 func NewToken(req *operatorv1.CreateTokenRequest) (t Token, secret string, err error) {
@@ -76,27 +121,27 @@ func (e tokenEntry) describe(revoked bool) *operatorv1.Token {
 
 // SetTokens replaces the tokens of the configuration. Those that it removes or changes lose their open
 // streams. It cannot turn authentication on or off, so both the old and the new list must have a token.
-func (a *API) SetTokens(tokens []Token) error {
-	if a.auth.localAdmin != nil || len(tokens) == 0 {
+func (svc *tokenService) SetTokens(tokens []Token) error {
+	if svc.auth.localAdmin != nil || len(tokens) == 0 {
 		return fmt.Errorf("%w: authentication cannot be turned on or off while the API runs", ErrConfig)
 	}
 	if err := ValidateTokens(tokens); err != nil {
 		return err
 	}
-	a.auth.setFile(tokens)
+	svc.auth.setFile(tokens)
 	return nil
 }
 
 // loadTokens reads the recorded tokens and revocations, and begins to follow them.
-func (a *API) loadTokens(ctx context.Context) error {
-	if err := a.tokens.read(ctx); err != nil {
+func (svc *tokenService) loadTokens(ctx context.Context) error {
+	if err := svc.tokens.read(ctx); err != nil {
 		return err
 	}
-	if a.auth.localAdmin == nil {
-		go a.tokens.run(a.deps.Cluster != nil)
+	if svc.auth.localAdmin == nil {
+		go svc.tokens.run(svc.clustered)
 		return nil
 	}
-	if table := a.auth.table.Load(); slices.ContainsFunc(table.entries, table.valid) {
+	if table := svc.auth.table.Load(); slices.ContainsFunc(table.entries, table.valid) {
 		return fmt.Errorf("%w: the event log has valid API tokens, but without --tokens every local user would be an admin; "+
 			"pass --tokens FILE (to create one, run: shardy token create NAME --role admin --file FILE)", ErrConfig)
 	}
@@ -105,19 +150,19 @@ func (a *API) loadTokens(ctx context.Context) error {
 
 // currentTokens returns the table as of this call. It checks the caller again, so that an admin who
 // was revoked at another member a moment ago cannot create a token.
-func (a *API) currentTokens(ctx context.Context) (*tokenTable, error) {
-	if a.auth.localAdmin != nil {
+func (svc *tokenService) currentTokens(ctx context.Context) (*tokenTable, error) {
+	if svc.auth.localAdmin != nil {
 		return nil, errTokensDisabled
 	}
-	if err := a.tokens.read(ctx); err != nil {
+	if err := svc.tokens.read(ctx); err != nil {
 		return nil, err
 	}
-	return a.auth.table.Load(), callerOf(ctx).lapsed()
+	return svc.auth.table.Load(), callerOf(ctx).lapsed()
 }
 
 // CreateToken records a new token and returns its secret.
-func (a *API) CreateToken(ctx context.Context, req *operatorv1.CreateTokenRequest) (*operatorv1.CreateTokenResponse, error) {
-	table, err := a.currentTokens(ctx)
+func (svc *tokenService) CreateToken(ctx context.Context, req *operatorv1.CreateTokenRequest) (*operatorv1.CreateTokenResponse, error) {
+	table, err := svc.currentTokens(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -129,16 +174,16 @@ func (a *API) CreateToken(ctx context.Context, req *operatorv1.CreateTokenReques
 		return nil, fmt.Errorf("%w in the token file: revoke %q first, or choose another name", token.ErrExists, t.Name)
 	}
 	hash, by := sha256.Sum256([]byte(secret)), callerOf(ctx).name
-	_, err = a.deps.Orchestrator.Do(ctx, token.Address, &eventv1.Command{Kind: &eventv1.Command_CreateToken{CreateToken: &eventv1.CreateToken{
+	_, err = svc.orchestrator.Do(ctx, token.Address, &eventv1.Command{Kind: &eventv1.Command_CreateToken{CreateToken: &eventv1.CreateToken{
 		Name: t.Name, TokenSha256: hash[:], Role: req.Role, Tenants: t.Tenants, ExpiresUs: req.ExpiresUs, By: by,
 	}}})
 	if err != nil {
 		return nil, err
 	}
 	// The secret would be lost with an error. If this read fails, the follower repeats it.
-	_ = a.tokens.read(ctx)
+	_ = svc.tokens.read(ctx)
 	created := tokenEntry{Token: t, created: &eventv1.TokenCreated{By: by}}
-	for _, e := range a.auth.table.Load().entries {
+	for _, e := range svc.auth.table.Load().entries {
 		if e.hash == hash {
 			created = e
 		}
@@ -147,8 +192,8 @@ func (a *API) CreateToken(ctx context.Context, req *operatorv1.CreateTokenReques
 }
 
 // ListTokens returns the tokens of the file, and the recorded ones that are not revoked.
-func (a *API) ListTokens(ctx context.Context, _ *operatorv1.ListTokensRequest) (*operatorv1.ListTokensResponse, error) {
-	table, err := a.currentTokens(ctx)
+func (svc *tokenService) ListTokens(ctx context.Context, _ *operatorv1.ListTokensRequest) (*operatorv1.ListTokensResponse, error) {
+	table, err := svc.currentTokens(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -161,7 +206,7 @@ func (a *API) ListTokens(ctx context.Context, _ *operatorv1.ListTokensRequest) (
 }
 
 // RevokeToken revokes the tokens that have the given name.
-func (a *API) RevokeToken(ctx context.Context, req *operatorv1.RevokeTokenRequest) (*operatorv1.RevokeTokenResponse, error) {
+func (svc *tokenService) RevokeToken(ctx context.Context, req *operatorv1.RevokeTokenRequest) (*operatorv1.RevokeTokenResponse, error) {
 	if req.Name == "" || len(req.Name) > maxTokenName {
 		return nil, invalidField("name", "must have 1 to 64 characters")
 	}
@@ -170,15 +215,15 @@ func (a *API) RevokeToken(ctx context.Context, req *operatorv1.RevokeTokenReques
 	}
 	// Each stale attempt means that another revocation has succeeded.
 	for attempt := 1; ; attempt++ {
-		table, err := a.currentTokens(ctx)
+		table, err := svc.currentTokens(ctx)
 		if err != nil {
 			return nil, err
 		}
 		cmd := table.revocation(req.Name)
 		cmd.By, cmd.Reason = callerOf(ctx).name, req.Reason
-		_, err = a.deps.Orchestrator.Do(ctx, token.Address, &eventv1.Command{Kind: &eventv1.Command_RevokeToken{RevokeToken: cmd}})
+		_, err = svc.orchestrator.Do(ctx, token.Address, &eventv1.Command{Kind: &eventv1.Command_RevokeToken{RevokeToken: cmd}})
 		if err == nil {
-			return &operatorv1.RevokeTokenResponse{}, a.tokens.read(ctx)
+			return &operatorv1.RevokeTokenResponse{}, svc.tokens.read(ctx)
 		}
 		if !errors.Is(err, token.ErrStale) || attempt == maxRevokeAttempts {
 			return nil, err

@@ -24,7 +24,7 @@ const maxValidKeys = 1024
 // checkVerificationKey rejects a proof whose verification key is missing from the store or invalid,
 // because no worker's result could be verified with it. checkSpec has already ensured that a key is
 // present exactly if the proof system needs one.
-func (a *API) checkVerificationKey(ctx context.Context, tenant string, p *eventv1.ProofSpec) error {
+func (cs *contentStore) checkVerificationKey(ctx context.Context, tenant string, p *eventv1.ProofSpec) error {
 	ref := p.GetVerificationKey()
 	if ref == nil {
 		return nil
@@ -34,19 +34,19 @@ func (a *API) checkVerificationKey(ctx context.Context, tenant string, p *eventv
 		return err
 	}
 	// Check ownership first, because all tenants share the cache of valid keys.
-	if err := a.checkOwner(ctx, tenant, ref.Sha256, errBlob); err != nil {
+	if err := cs.checkOwner(ctx, tenant, ref.Sha256, errBlob); err != nil {
 		return fmt.Errorf("%s: %w", field, err)
 	}
-	if size, ok := a.validKeys.Get([32]byte(ref.Sha256)); ok && size == ref.Size {
-		if a.generation() > 0 { // A deletion may have erased it.
-			return a.checkContent(ctx, tenant, field, ref, MaxKeyBytes)
+	if size, ok := cs.validKeys.Get([32]byte(ref.Sha256)); ok && size == ref.Size {
+		if cs.generation() > 0 { // A deletion may have erased it.
+			return cs.checkContent(ctx, tenant, field, ref, MaxKeyBytes)
 		}
 		return nil
 	}
-	if err := a.checkContent(ctx, tenant, field, ref, MaxKeyBytes); err != nil {
+	if err := cs.checkContent(ctx, tenant, field, ref, MaxKeyBytes); err != nil {
 		return err
 	}
-	content, _, err := a.deps.Blobs.Open(ctx, [32]byte(ref.Sha256))
+	content, _, err := cs.blobs.Open(ctx, [32]byte(ref.Sha256))
 	if err != nil {
 		return fmt.Errorf("%s: %w", field, openError(ref.Sha256, err))
 	}
@@ -59,6 +59,6 @@ func (a *API) checkVerificationKey(ctx context.Context, tenant string, p *eventv
 	if err := (proof.Groth16{}).CheckKey(key); err != nil {
 		return fmt.Errorf("%w: %w", errKey, err)
 	}
-	a.validKeys.Add([32]byte(ref.Sha256), ref.Size)
+	cs.validKeys.Add([32]byte(ref.Sha256), ref.Size)
 	return nil
 }

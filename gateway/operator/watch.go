@@ -6,7 +6,6 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -20,7 +19,7 @@ type jobStream = connect.ServerStream[operatorv1.WatchJobsResponse]
 // current state of the named jobs. It then sends every verdict, cancellation, discard and requeue.
 // No update is lost between subscribing and reading the states, but one may be sent twice. A
 // watcher that falls too far behind is ended with CodeResourceExhausted.
-func (a *API) WatchJobs(ctx context.Context, req *operatorv1.WatchJobsRequest, out *jobStream) error {
+func (svc *jobService) WatchJobs(ctx context.Context, req *operatorv1.WatchJobsRequest, out *jobStream) error {
 	if len(req.Ids) > MaxWatched {
 		return invalidField("ids", "must have at most 10,000 entries")
 	}
@@ -34,19 +33,19 @@ func (a *API) WatchJobs(ctx context.Context, req *operatorv1.WatchJobsRequest, o
 		}
 	}
 	if len(req.Ids) == 0 && c.role == Client {
-		a.tenants.watchers.Add(1)
-		defer a.tenants.watchers.Add(-1)
+		svc.jobTenants.watchers.Add(1)
+		defer svc.jobTenants.watchers.Add(-1)
 	}
-	s := &jobSender{api: a, caller: c, all: len(req.Ids) == 0, out: out}
+	s := &jobSender{svc: svc, caller: c, all: len(req.Ids) == 0, out: out}
 	if req.After != nil {
 		return s.watchLog(ctx, events.Position(*req.After))
 	}
-	w, end := a.hub.watchJobs(req.Ids)
+	w, end := svc.hub.watchJobs(req.Ids)
 	defer end()
 	if err := out.Send(&operatorv1.WatchJobsResponse{}); err != nil {
 		return err
 	}
-	if err := a.sendStates(ctx, c, req.Ids, out); err != nil {
+	if err := svc.sendStates(ctx, c, req.Ids, out); err != nil {
 		return err
 	}
 	return s.follow(ctx, w)
@@ -54,13 +53,13 @@ func (a *API) WatchJobs(ctx context.Context, req *operatorv1.WatchJobsRequest, o
 
 // sendStates sends the current state of the given jobs. It fails if a job does not exist or the
 // caller may not access it.
-func (a *API) sendStates(ctx context.Context, c *caller, ids []string, out *jobStream) error {
+func (svc *jobService) sendStates(ctx context.Context, c *caller, ids []string, out *jobStream) error {
 	for len(ids) > 0 {
 		part := ids[:min(len(ids), maxFlush)]
 		ids = ids[len(part):]
 		res := &operatorv1.WatchJobsResponse{Updates: make([]*operatorv1.JobUpdate, 0, len(part))}
 		for _, id := range part {
-			u, err := a.jobState(ctx, c, id)
+			u, err := svc.entities.jobState(ctx, c, id)
 			if err != nil {
 				return err
 			}
@@ -73,24 +72,6 @@ func (a *API) sendStates(ctx context.Context, c *caller, ids []string, out *jobS
 	return nil
 }
 
-// jobState returns a job's current state. It reads the first fact to check the tenant, and then
-// reads backwards to the last fact that changed the state, because the referee's facts may follow
-// the verdict.
-func (a *API) jobState(ctx context.Context, c *caller, id string) (*operatorv1.JobUpdate, error) {
-	if _, err := a.jobSpec(ctx, c, id); err != nil {
-		return nil, err
-	}
-	var update *operatorv1.JobUpdate
-	err := a.readFacts(ctx, actors.JobAddress(id).Stream(), events.Span{Back: true}, func(f events.Fact, _ events.Record) bool {
-		update = jobUpdate(id, []events.Fact{f})
-		return update == nil
-	})
-	if update == nil {
-		update = &operatorv1.JobUpdate{Id: id, State: operatorv1.JobState_JOB_STATE_OPEN}
-	}
-	return update, err
-}
-
 // redactUpdate removes the output from an update if the caller may not see content.
 func (c *caller) redactUpdate(u *operatorv1.JobUpdate) *operatorv1.JobUpdate {
 	if u.Verdict == nil || c.hasRole(submitters) {
@@ -101,7 +82,7 @@ func (c *caller) redactUpdate(u *operatorv1.JobUpdate) *operatorv1.JobUpdate {
 
 // jobSender sends the updates of one WatchJobs call.
 type jobSender struct {
-	api    *API
+	svc    *jobService
 	caller *caller
 	all    bool // the watch covers all jobs, so a client's updates must be filtered by tenant
 	out    *jobStream
@@ -166,7 +147,7 @@ func (s *jobSender) filter(ctx context.Context, updates []*operatorv1.JobUpdate)
 	kept := make([]*operatorv1.JobUpdate, 0, len(updates))
 	for _, u := range updates {
 		if s.all && s.caller.role == Client {
-			own, err := s.api.ownsJob(ctx, s.caller, u.Id)
+			own, err := s.svc.ownsJob(ctx, s.caller, u.Id)
 			if err != nil {
 				return nil, err
 			}
@@ -177,43 +158,4 @@ func (s *jobSender) filter(ctx context.Context, updates []*operatorv1.JobUpdate)
 		kept = append(kept, s.caller.redactUpdate(u))
 	}
 	return kept, nil
-}
-
-// WatchPipeline sends a pipeline's state at once and after every change, until the pipeline has
-// ended.
-func (a *API) WatchPipeline(ctx context.Context, req *operatorv1.WatchPipelineRequest, out *connect.ServerStream[operatorv1.WatchPipelineResponse]) error {
-	if err := events.CheckEntityID(req.Id); err != nil {
-		return err
-	}
-	c := callerOf(ctx)
-	w, end := a.hub.watchPipeline(req.Id)
-	defer end()
-	v := newPipelineView(req.Id)
-	pause := time.NewTicker(50 * time.Millisecond)
-	defer pause.Stop()
-	for {
-		if err := a.foldPipeline(ctx, c, v); err != nil {
-			return err
-		}
-		p, err := a.describePipeline(ctx, v)
-		if err != nil {
-			return err
-		}
-		if err := out.Send(&operatorv1.WatchPipelineResponse{Pipeline: p}); err != nil {
-			return err
-		}
-		if v.p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
-			return nil
-		}
-		select { // Twenty updates a second are enough for a progress bar.
-		case <-pause.C:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-		select {
-		case <-w.ch:
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
 }

@@ -21,7 +21,7 @@ func (s *jobSender) watchLog(ctx context.Context, after events.Position) error {
 		return err
 	}
 	p := newPump(ctx, func(ctx context.Context) iter.Seq2[events.Tick, error] {
-		return s.api.deps.Log.Tail(ctx, after, events.Filter{Types: jobUpdateTypes})
+		return s.svc.log.Tail(ctx, after, events.Filter{Types: jobUpdateTypes})
 	})
 	err := s.drain(ctx, p.ticks)
 	if failed := p.end(); err == nil {

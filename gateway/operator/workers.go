@@ -4,13 +4,60 @@ import (
 	"context"
 	"crypto/ed25519"
 	"fmt"
+	"net/http"
+
+	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission"
+	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/projections/pools"
+	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
+
+var workerServiceDecl = service{
+	name: op.WorkerServiceName,
+	handler: func(a *API, opts connect.HandlerOption) (string, http.Handler) {
+		return op.NewWorkerServiceHandler(a.workerService, opts)
+	},
+	procedures: map[string]procedure{
+		op.WorkerServiceListWorkersProcedure:     {roles: readers},
+		op.WorkerServiceGetWorkerProcedure:       {roles: readers},
+		op.WorkerServiceDrainWorkerProcedure:     {roles: staff},
+		op.WorkerServiceBanWorkerProcedure:       {roles: staff},
+		op.WorkerServiceReinstateWorkerProcedure: {roles: staff},
+	},
+	errors: []mapping{
+		{err: worker.ErrInvalid, code: connect.CodeInvalidArgument, reason: "WORKER_INVALID"},
+		{err: worker.ErrNotRegistered, code: connect.CodeNotFound, reason: "NOT_FOUND"},
+		{err: worker.ErrBanned, code: connect.CodeFailedPrecondition, reason: "WORKER_BANNED"},
+	},
+}
+
+// workerService shows, drains, bans and reinstates workers.
+type workerService struct {
+	orchestrator Orchestrator
+	catalogue    Catalogue
+	counts       Counts                        // may be nil
+	live         func(key []byte) (Live, bool) // may be nil
+	pools        *pools.Directory              // may be nil
+	entities     *entityReader
+}
+
+func newWorkerService(c *components) *workerService {
+	return &workerService{
+		orchestrator: c.deps.Orchestrator,
+		catalogue:    c.deps.Catalogue,
+		counts:       c.deps.Counts,
+		live:         c.deps.Live,
+		pools:        c.deps.Pools,
+		entities:     c.entities,
+	}
+}
 
 // workerView is a worker's state, folded from its facts.
 type workerView struct {
@@ -102,24 +149,24 @@ func checkWorkerKey(key []byte) error {
 	return nil
 }
 
-func (a *API) addLive(w *operatorv1.Worker) {
-	w.Pool = a.deps.Pools.Latest(w.Key).Pool
-	if a.deps.Live == nil {
+func (svc *workerService) addLive(w *operatorv1.Worker) {
+	w.Pool = svc.pools.Latest(w.Key).Pool
+	if svc.live == nil {
 		return
 	}
-	if l, ok := a.deps.Live(w.Key); ok {
+	if l, ok := svc.live(w.Key); ok {
 		w.Credits, w.InFlight = l.Credits, l.InFlight
 	}
 }
 
 // readWorker returns a worker's state, or errNotFound.
-func (a *API) readWorker(ctx context.Context, key []byte) (*workerView, error) {
+func (svc *workerService) readWorker(ctx context.Context, key []byte) (*workerView, error) {
 	if err := checkWorkerKey(key); err != nil {
 		return nil, err
 	}
 	v := &workerView{w: &operatorv1.Worker{Key: key}}
 	stream := actors.WorkerAddress(key).Stream()
-	err := a.readFacts(ctx, stream, events.Span{}, func(f events.Fact, r events.Record) bool {
+	err := svc.entities.readFacts(ctx, stream, events.Span{}, func(f events.Fact, r events.Record) bool {
 		v.apply(f, r.Time.UnixMicro())
 		return true
 	})
@@ -130,47 +177,71 @@ func (a *API) readWorker(ctx context.Context, key []byte) (*workerView, error) {
 }
 
 // GetWorker returns a worker's current state.
-func (a *API) GetWorker(ctx context.Context, req *operatorv1.GetWorkerRequest) (*operatorv1.GetWorkerResponse, error) {
-	v, err := a.readWorker(ctx, req.Key)
+func (svc *workerService) GetWorker(ctx context.Context, req *operatorv1.GetWorkerRequest) (*operatorv1.GetWorkerResponse, error) {
+	v, err := svc.readWorker(ctx, req.Key)
 	if err != nil {
 		return nil, err
 	}
 	w := v.finish()
-	a.addLive(w)
+	svc.addLive(w)
 	return &operatorv1.GetWorkerResponse{Worker: w}, nil
 }
 
 // DrainWorker lets a worker finish its current tasks and stops giving it new ones.
-func (a *API) DrainWorker(ctx context.Context, req *operatorv1.DrainWorkerRequest) (*operatorv1.DrainWorkerResponse, error) {
-	err := a.sendWorkerCommand(ctx, req.Key, req.Reason, false, &eventv1.Command{Kind: &eventv1.Command_DrainWorker{
+func (svc *workerService) DrainWorker(ctx context.Context, req *operatorv1.DrainWorkerRequest) (*operatorv1.DrainWorkerResponse, error) {
+	err := svc.sendWorkerCommand(ctx, req.Key, req.Reason, false, &eventv1.Command{Kind: &eventv1.Command_DrainWorker{
 		DrainWorker: &eventv1.DrainWorker{By: callerOf(ctx).name, Reason: req.Reason},
 	}})
 	return &operatorv1.DrainWorkerResponse{}, err
 }
 
 // BanWorker takes a worker's tasks away and refuses the worker from now on.
-func (a *API) BanWorker(ctx context.Context, req *operatorv1.BanWorkerRequest) (*operatorv1.BanWorkerResponse, error) {
-	err := a.sendWorkerCommand(ctx, req.Key, req.Reason, true, &eventv1.Command{Kind: &eventv1.Command_BanWorker{
+func (svc *workerService) BanWorker(ctx context.Context, req *operatorv1.BanWorkerRequest) (*operatorv1.BanWorkerResponse, error) {
+	err := svc.sendWorkerCommand(ctx, req.Key, req.Reason, true, &eventv1.Command{Kind: &eventv1.Command_BanWorker{
 		BanWorker: &eventv1.BanWorker{By: callerOf(ctx).name, Reason: req.Reason},
 	}})
 	return &operatorv1.BanWorkerResponse{}, err
 }
 
 // ReinstateWorker ends a drain, a quarantine or a ban.
-func (a *API) ReinstateWorker(ctx context.Context, req *operatorv1.ReinstateWorkerRequest) (*operatorv1.ReinstateWorkerResponse, error) {
-	err := a.sendWorkerCommand(ctx, req.Key, req.Reason, false, &eventv1.Command{Kind: &eventv1.Command_ReinstateWorker{
+func (svc *workerService) ReinstateWorker(ctx context.Context, req *operatorv1.ReinstateWorkerRequest) (*operatorv1.ReinstateWorkerResponse, error) {
+	err := svc.sendWorkerCommand(ctx, req.Key, req.Reason, false, &eventv1.Command{Kind: &eventv1.Command_ReinstateWorker{
 		ReinstateWorker: &eventv1.ReinstateWorker{By: callerOf(ctx).name, Reason: req.Reason},
 	}})
 	return &operatorv1.ReinstateWorkerResponse{}, err
 }
 
-func (a *API) sendWorkerCommand(ctx context.Context, key []byte, reason string, needed bool, cmd *eventv1.Command) error {
+func (svc *workerService) sendWorkerCommand(ctx context.Context, key []byte, reason string, needed bool, cmd *eventv1.Command) error {
 	if err := checkReason(reason, needed); err != nil {
 		return err
 	}
-	if _, err := a.readWorker(ctx, key); err != nil {
+	if _, err := svc.readWorker(ctx, key); err != nil {
 		return err
 	}
-	_, err := a.deps.Orchestrator.Do(ctx, actors.WorkerAddress(key), cmd)
+	_, err := svc.orchestrator.Do(ctx, actors.WorkerAddress(key), cmd)
 	return err
+}
+
+// ListWorkers lists workers.
+func (svc *workerService) ListWorkers(ctx context.Context, req *operatorv1.ListWorkersRequest) (*operatorv1.ListWorkersResponse, error) {
+	if len(req.Search) > maxSearch {
+		return nil, invalidField("search", "must be at most 64 characters, the length of a key in hexadecimal")
+	}
+	cursor, page, err := openPage(req.PageSize, req.PageToken, "workers", req.Tier, req.State, req.Search)
+	if err != nil {
+		return nil, err
+	}
+	q := readmodel.WorkerQuery{Page: page, Tiers: filterOf(req.Tier), States: filterOf(readmodel.WorkerState(req.State)), Search: req.Search}
+	rows, next, err := svc.catalogue.Workers(ctx, q)
+	if err != nil {
+		return nil, err
+	}
+	for _, w := range rows {
+		svc.addLive(w)
+	}
+	res := &operatorv1.ListWorkersResponse{Workers: rows, NextPageToken: cursor.token(next)}
+	if req.Counts && svc.counts != nil {
+		res.Counts, err = svc.counts.CountWorkers(ctx, q)
+	}
+	return res, err
 }

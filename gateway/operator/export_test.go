@@ -12,5 +12,7 @@ func (a *API) WithMemory(ctx context.Context, token, tenant string, module []byt
 	if err != nil {
 		return nil, err
 	}
-	return a.withMemory(context.WithValue(ctx, callerKey{}, c), &eventv1.JobSpec{Tenant: tenant, Module: module}, memory)
+	return a.shared.admitter.withMemory(context.WithValue(ctx, callerKey{}, c), &eventv1.JobSpec{Tenant: tenant, Module: module}, memory)
 }
+
+var IsUnrepeatable = isUnrepeatable

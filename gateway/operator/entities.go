@@ -1,0 +1,84 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// An entityReader reads the state of entities from their streams. It keeps nothing between calls. A method that
+// takes a caller reports the work of other tenants as not found.
+type entityReader struct {
+	log Log
+}
+
+func newEntityReader(c *components) *entityReader {
+	return &entityReader{log: c.deps.Log}
+}
+
+// readFacts calls do for each fact of a stream, with its record, until do returns false. It returns
+// errNotFound if the stream does not exist.
+func (er *entityReader) readFacts(ctx context.Context, stream string, span events.Span, do func(events.Fact, events.Record) bool) error {
+	for r, err := range er.log.Read(ctx, stream, span) {
+		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
+			return fmt.Errorf("%w: %s", errNotFound, stream)
+		}
+		if err != nil {
+			return err
+		}
+		fact, err := events.Decode(r)
+		if err != nil {
+			return err
+		}
+		if !do(fact, r) {
+			return nil
+		}
+	}
+	return nil
+}
+
+// firstFact returns the first fact of an entity, or nil if it has none of that type.
+func firstFact[T events.Fact](ctx context.Context, er *entityReader, at actors.Address) (first T, err error) {
+	err = er.readFacts(ctx, at.Stream(), events.Span{Limit: 1}, func(f events.Fact, _ events.Record) bool {
+		first, _ = f.(T)
+		return false
+	})
+	if errors.Is(err, errNotFound) {
+		err = nil
+	}
+	return first, err
+}
+
+// foldEntity returns the state of an entity. It does not check that the caller may access it.
+func foldEntity[S any](ctx context.Context, er *entityReader, at actors.Address, t *actors.EntityType[S]) (S, error) {
+	s := t.Zero(at.ID)
+	var evolveErr error
+	err := er.readFacts(ctx, at.Stream(), events.Span{}, func(f events.Fact, _ events.Record) bool {
+		s, evolveErr = t.Evolve(s, f)
+		return evolveErr == nil
+	})
+	return s, cmp.Or(err, evolveErr)
+}
+
+// jobState returns a job's current state. It reads the first fact to check the tenant, and then
+// reads backwards to the last fact that changed the state, because the referee's facts may follow
+// the verdict.
+func (er *entityReader) jobState(ctx context.Context, c *caller, id string) (*operatorv1.JobUpdate, error) {
+	if _, err := er.jobSpec(ctx, c, id); err != nil {
+		return nil, err
+	}
+	var update *operatorv1.JobUpdate
+	err := er.readFacts(ctx, actors.JobAddress(id).Stream(), events.Span{Back: true}, func(f events.Fact, _ events.Record) bool {
+		update = jobUpdate(id, []events.Fact{f})
+		return update == nil
+	})
+	if update == nil {
+		update = &operatorv1.JobUpdate{Id: id, State: operatorv1.JobState_JOB_STATE_OPEN}
+	}
+	return update, err
+}

@@ -1,0 +1,118 @@
+package operator
+
+import (
+	"context"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// A jobSubmitter validates new jobs, stores their payloads and sends them to their entities.
+type jobSubmitter struct {
+	orchestrator Orchestrator
+	expect       func(sum [32]byte, input []byte) // may be nil
+	owners       *ownership.Registry
+	entities     *entityReader
+	content      *contentStore
+	modules      *moduleRegistry
+	poolResolver *poolResolver
+}
+
+func newJobSubmitter(c *components) *jobSubmitter {
+	return &jobSubmitter{
+		orchestrator: c.deps.Orchestrator,
+		expect:       c.deps.Expect,
+		owners:       c.owners,
+		entities:     c.entities,
+		content:      c.content,
+		modules:      c.modules,
+		poolResolver: c.poolResolver,
+	}
+}
+
+// submit sends the result of submission to the job.
+func (js *jobSubmitter) submit(id string, cmd *eventv1.Command, done func(reply any, err error)) {
+	host, ok := js.orchestrator.(interface {
+		TellNew(to actors.Address, cmd *eventv1.Command, done func(reply any, err error))
+	})
+	if ok && cmd.GetSubmitJob().Spec.RequestId == "" {
+		host.TellNew(actors.JobAddress(id), cmd, done)
+		return
+	}
+	js.orchestrator.Tell(actors.JobAddress(id), cmd, done)
+}
+
+// submission validates a job and returns its id and the command that submits it.
+func (js *jobSubmitter) submission(ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob, admitted admittedJob) (string, *eventv1.Command, error) {
+	if admitted.err != nil {
+		return "", nil, admitted.err
+	}
+	cmd, err := js.prepareJob(ctx, c, current, job)
+	if err != nil {
+		return "", nil, err
+	}
+	return admitted.id, &eventv1.Command{Kind: cmd}, nil
+}
+
+// prepareJob validates a job, stores its payload and resolves its policy.
+func (js *jobSubmitter) prepareJob(ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob) (*eventv1.Command_SubmitJob, error) {
+	spec := job.GetSpec()
+	if spec == nil {
+		return nil, invalidField("spec", "is required")
+	}
+	tenant, err := c.resolveTenant(spec.Tenant)
+	if err != nil {
+		return nil, err
+	}
+	spec.Tenant = tenant
+	if err := js.poolResolver.resolveJobPool(ctx, spec); err != nil {
+		return nil, err
+	}
+	if err := js.entities.repeatJobFuel(ctx, spec); err != nil {
+		return nil, err
+	}
+	if err := js.modules.completeSpec(ctx, c, spec, current.policy); err != nil {
+		return nil, err
+	}
+	policy, err := current.resolve(spec.Kind, job.Overrides)
+	if err != nil {
+		return nil, err
+	}
+	if err := js.prepareInput(ctx, spec, job.Payload, current.policy.GetMaxInputBytes()); err != nil {
+		return nil, err
+	}
+	return &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: policy}}, nil
+}
+
+// prepareInput stores the payload, or checks that the referenced input exists. It also checks the
+// shared data and the verification key.
+func (js *jobSubmitter) prepareInput(ctx context.Context, spec *eventv1.JobSpec, payload []byte, limit uint64) error {
+	if len(payload) > 0 {
+		if spec.Input != nil {
+			return invalidField("payload", "set either payload or input, not both")
+		}
+		if uint64(len(payload)) > limit {
+			return invalidField("payload", "exceeds the deployment's max_input_bytes")
+		}
+		ref, err := js.content.storeBlob(ctx, payload)
+		spec.Input = ref
+		if err != nil {
+			return err
+		}
+		// The next job of the batch may refer to the payload before this job is in the log.
+		if callerOf(ctx).role == Client {
+			js.owners.Remember(spec.Tenant, [32]byte(ref.Sha256))
+		}
+		if js.expect != nil {
+			js.expect([32]byte(ref.Sha256), payload)
+		}
+	} else if err := js.content.checkContent(ctx, spec.Tenant, "input", spec.Input, limit); err != nil {
+		return err
+	}
+	if err := js.content.checkShared(ctx, spec.Tenant, spec.GetShared()); err != nil {
+		return err
+	}
+	return js.content.checkVerificationKey(ctx, spec.Tenant, spec.GetProof())
+}
