@@ -72,7 +72,7 @@ func abandonInterval(timeout time.Duration) time.Duration {
 // start, outage or pause.
 func (h *Host) workersExcused() bool {
 	now := time.Now()
-	return now.Before(h.startGraceEnd()) || h.health.inOutage() || now.Before(h.health.graceUntil()) || h.counters.recovering.Load() > 0
+	return now.Before(h.health.startGraceEnd()) || h.health.inOutage() || now.Before(h.health.graceUntil()) || h.counters.recovering.Load() > 0
 }
 
 // abandon gives up on the slots that have had no eligible worker for c.timeout.
@@ -82,7 +82,7 @@ func (d *dispatcher) abandon(c *abandonCheck) {
 		return
 	}
 	slots := d.matcher.Abandoned(h.monotonicUs(), c.timeout)
-	if h.mode.clustered() {
+	if h.clustered() {
 		slots = slices.DeleteFunc(slots, d.loans.MayBeServed)
 	}
 	for _, slot := range slots[:min(len(slots), abandonBatch, max(h.checks.Referees.Capacity()-c.recent, 0))] {

@@ -31,22 +31,22 @@ type (
 // slot, which is a dispatch request for one of the job's slots, and then routes that request.
 func (h *Host) loadJobAndDispatch(id string, slot *request) {
 	h.route(&request{
-		to: actors.JobAddress(id), id: randomCommandID(), kind: kindJobContext,
+		to: actors.JobAddress(id), id: randomCommandID(), kind: kindQuery, query: replyWithTaskContext,
 		cmd: &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}},
 		onReply: func(reply any, err error) {
 			if err != nil {
 				slot.reply(nil, err)
 				return
 			}
-			slot.job = reply.(*jobContext)
+			slot.task = reply.(*taskContext)
 			h.route(slot)
 		},
 	})
 }
 
-// replyWithJobContext answers a kindJobContext request. It does not repeat the effects of an open
+// replyWithTaskContext is the query for a job's taskContext. It does not repeat the effects of an open
 // job, because they ran before the job was evicted.
-func (e *entityActor) replyWithJobContext(req *request) error {
+func replyWithTaskContext(e *entityActor, req *request) error {
 	if !e.loaded {
 		if err := e.load(nil); err != nil {
 			return err
@@ -61,7 +61,7 @@ func (e *entityActor) replyWithJobContext(req *request) error {
 		req.reply(nil, job.ErrDecided)
 		return nil
 	}
-	req.reply(&jobContext{spec: s.Spec, policy: s.Policy}, nil)
+	req.reply(&taskContext{spec: s.Spec, policy: s.Policy}, nil)
 	return nil
 }
 

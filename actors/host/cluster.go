@@ -122,7 +122,7 @@ type Move struct {
 
 // Moves returns the latest moves of shards to this process, oldest first, and the total number since it started.
 func (h *Host) Moves() (last []Move, all int) {
-	if !h.mode.clustered() {
+	if !h.clustered() {
 		return nil, 0
 	}
 	moves, all := h.member.placer.Moves()

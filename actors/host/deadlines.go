@@ -33,7 +33,7 @@ type deadline struct {
 	atUs  int64     // the wall-clock time that the entity asked for
 	due   time.Time // on the monotonic clock
 	cmd   *eventv1.Command
-	job   *jobContext
+	task  *taskContext
 	index int // the position in the queue; -1 after removal
 }
 
@@ -58,7 +58,7 @@ func (d *deadlines) arm(e *entityActor, a actors.Arm, earliest time.Time) {
 	if due.Before(earliest) {
 		due = earliest
 	}
-	d.add(e, &deadline{addr: e.addr, atUs: a.AtUs, due: due, cmd: a.Command, job: e.job})
+	d.add(e, &deadline{addr: e.addr, atUs: a.AtUs, due: due, cmd: a.Command, task: e.task})
 }
 
 // postpone sets a deadline that expired during an outage of the log again, to until. req is the
@@ -67,7 +67,7 @@ func (d *deadlines) postpone(e *entityActor, req *request, until time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.remove(e)
-	d.add(e, &deadline{addr: req.to, atUs: req.cmd.AtUs, due: until, cmd: req.cmd, job: req.job})
+	d.add(e, &deadline{addr: req.to, atUs: req.cmd.AtUs, due: until, cmd: req.cmd, task: req.task})
 }
 
 func (d *deadlines) disarm(e *entityActor) {
@@ -150,7 +150,7 @@ func (d *deadlines) fire() {
 	for _, x := range due {
 		// The entity must see that the deadline has passed, even if the clock was set back.
 		x.cmd.AtUs = max(h.wallUs(), x.atUs)
-		h.route(&request{to: x.addr, id: randomCommandID(), cmd: x.cmd, job: x.job, kind: kindTimer})
+		h.route(&request{to: x.addr, id: randomCommandID(), cmd: x.cmd, task: x.task, kind: kindTimer})
 	}
 }
 

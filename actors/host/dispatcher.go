@@ -32,7 +32,7 @@ type dispatcher struct {
 
 // An openJob holds the data that the dispatcher sends to the slots of a job.
 type openJob struct {
-	context *jobContext // nil if the job must be loaded to get it
+	context *taskContext // nil if the job must be loaded to get it
 	since   time.Time
 	placed  uint64 // bit n is set if slot n (below 64) was dispatched before, so that its stream is not empty
 }
@@ -70,7 +70,7 @@ func (h *Host) toDispatcher(message any) { h.system.Root.Send(h.dispatch, messag
 
 func (h *Host) spawnDispatcher() *actor.PID {
 	d := &dispatcher{host: h, matcher: dispatch.New(h.cfg.Dispatch), jobs: map[string]*openJob{}, loading: map[string]*loadingJob{}}
-	if h.mode.clustered() {
+	if h.clustered() {
 		d.loans = lending.New(lendingHost{h}, d.matcher, h.cfg.Shards, h.cfg.Cluster.Held)
 	}
 	return h.spawn(dispatcherActor, d.Receive)
@@ -80,7 +80,7 @@ func (h *Host) spawnDispatcher() *actor.PID {
 // has no limit of its own: each sender has at most a few messages in flight per open slot or
 // session.
 func (d *dispatcher) Receive(ctx actor.Context) {
-	if d.host.mode.clustered() && d.receiveInCluster(ctx) {
+	if d.host.clustered() && d.receiveInCluster(ctx) {
 		d.place()
 		return
 	}
@@ -162,7 +162,7 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 func (d *dispatcher) release(r actors.Release) {
 	d.noteReturned(r)
 	d.matcher.Advance(d.host.monotonicUs())
-	if !d.host.mode.clustered() {
+	if !d.host.clustered() {
 		d.matcher.Release(r)
 		return
 	}
@@ -177,7 +177,7 @@ func (d *dispatcher) release(r actors.Release) {
 // job are usually dispatched together. A cluster member places after every message.
 func (d *dispatcher) placeSoon() {
 	switch {
-	case d.host.mode.clustered():
+	case d.host.clustered():
 		d.place()
 	case !d.placeDue:
 		d.placeDue = true
@@ -203,7 +203,7 @@ func (d *dispatcher) place() {
 
 func (d *dispatcher) dispatch(p dispatch.Placement) {
 	h := d.host
-	if h.mode.clustered() && lending.IsForeign(p.Job) {
+	if h.clustered() && lending.IsForeign(p.Job) {
 		d.loans.Lend(p)
 		return
 	}
@@ -224,14 +224,14 @@ func (d *dispatcher) dispatch(p dispatch.Placement) {
 		cmd:  &eventv1.Command{Kind: &eventv1.Command_DispatchSlot{DispatchSlot: p.Dispatch}},
 		kind: kindDispatch,
 		load: load,
-		job:  job.context,
+		task: job.context,
 		onReply: func(_ any, err error) {
 			if err != nil {
 				h.toDispatcher(&dispatchFailed{p.Job, holder})
 			}
 		},
 	}
-	if req.job == nil {
+	if req.task == nil {
 		h.loadJobAndDispatch(p.Job, req)
 		return
 	}
@@ -290,7 +290,7 @@ func (h *Host) Explain(ctx context.Context, job string) ([]string, error) {
 
 // explain asks the dispatcher that has the job, which may be another member's.
 func (h *Host) explain(ctx context.Context, job string) ([]string, error) {
-	if h.mode.clustered() && !h.member.OwnsJob(job) {
+	if h.clustered() && !h.member.OwnsJob(job) {
 		return h.member.explain(ctx, job)
 	}
 	return h.explainLocal(ctx, job)

@@ -29,7 +29,7 @@ func (l lendingHost) Send(to string, message any) {
 		send()
 	} else if !l.h.health.inOutage() { // The message names jobs, whose facts may not be durable yet.
 		l.h.borrowWaiting.CompareAndSwap(nil, new(time.Now()))
-		l.h.afterAppends(func() {
+		l.h.commits.afterAppends(func() {
 			send()
 			l.h.borrowWaiting.Store(nil)
 		})

@@ -33,10 +33,13 @@
 // durable, because the answer depends on them. Loading an entity waits for them too. Entities wait only for the log,
 // never for each other. In a cluster, the stream is read again before an external caller is refused.
 //
+// These steps (command.go) are the same for every entity type. A type's declaration (package declare) tells the host
+// about its commands, and the three types that the dispatcher and the checks must follow have hooks (hooks.go).
+//
 // # Modes
 //
 // The steps are the same in every mode. The modes differ in where the sync falls, and in how other writers are kept
-// out. New derives the mode from the Config.
+// out. New derives the mode from the Config, and the modes live behind the interface committer.
 //
 //	mode            chosen by                    sync         other writers
 //	append-ahead    Log implements events.Ahead  after 2      the embedded log locks its directory
@@ -65,13 +68,13 @@
 // state is discarded, including what the dispatcher has derived from it. Each request that was not written goes to the
 // shard's next owner, unless it is the effect of an append that was not written either. That owner may be this process
 // again, with a new chain. To keep such failures rare, an append that merely guesses that its stream is empty waits for
-// the chain and is then made synchronously, as are the decisions of jobs with an allowance (chain.go).
+// the chain and is then made synchronously, as are the decisions of jobs with an allowance (commitchain.go).
 //
 // In all other modes, step 2 returns only when the facts are durable, and the entity's own goroutine runs steps 3 to 7
 // before it takes the next command. A fenced append succeeds only if no other process has taken the shard since this
 // one did. If the outcome of an append is unknown, the entity waits for the log and then searches its stream for the
 // command's ID, so that the command is not applied twice. The job of a chunk appends its first result together with
-// the next one (paired.go).
+// the next one (commitpaired.go).
 //
 // In every mode, observers see the facts of one entity in order. There is no such guarantee across entities.
 //

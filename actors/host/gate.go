@@ -36,16 +36,3 @@ func (e *entityActor) leaveUnconfirmed() {
 		e.leaveGate = nil
 	}
 }
-
-// AwaitAppends returns when no fact that the host has passed to the log can be ordered after one
-// that it passes later.
-func (h *Host) AwaitAppends(ctx context.Context) error {
-	done := make(chan struct{})
-	h.afterAppends(func() { close(done) })
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-}

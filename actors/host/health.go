@@ -22,9 +22,11 @@ import (
 // A pause is treated like an outage when deadlines expire, because the messages that workers sent
 // during the pause have not been read yet.
 type health struct {
-	host    *Host
-	closing chan struct{} // closed, under mu, when the host begins to close
-	down    atomic.Bool   // an outage is in progress; readable without mu
+	host *Host
+	// Deadlines restored from the log do not expire before startGrace. It is nil if no job was restored.
+	startGrace atomic.Pointer[time.Time]
+	closing    chan struct{} // closed, under mu, when the host begins to close
+	down       atomic.Bool   // an outage is in progress; readable without mu
 
 	mu          sync.Mutex
 	recovered   chan struct{} // non-nil during an outage, and closed at its end
@@ -272,4 +274,19 @@ func (h *Host) Paused() (woke, forgiven time.Time) {
 		return h.health.resumedAt, now.Add(maxRetry)
 	}
 	return h.health.resumedAt, h.health.graceEnd
+}
+
+// startGraceEnd returns the end of the reconnect grace period, during which no attempt is taken
+// from a worker. It returns the zero time if no job was restored.
+func (hl *health) startGraceEnd() time.Time {
+	if until := hl.startGrace.Load(); until != nil {
+		return *until
+	}
+	return time.Time{}
+}
+
+// beginReconnectGrace starts the time that workers have to reconnect after open jobs were restored.
+func (hl *health) beginReconnectGrace() {
+	until := time.Now().Add(hl.host.cfg.ReconnectGrace)
+	hl.startGrace.Store(&until)
 }

@@ -2,11 +2,8 @@ package host
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"log/slog"
 	"math/rand/v2"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,12 +12,10 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/crew"
-	"github.com/shardy-network/orchestrator/actors/dispatch"
-	"github.com/shardy-network/orchestrator/actors/host/internal/ahead"
 	"github.com/shardy-network/orchestrator/actors/host/internal/checks"
 	"github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
-	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/actors/x/catalog"
+	"github.com/shardy-network/orchestrator/actors/x/declare"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -35,158 +30,6 @@ var (
 	ErrUnknownEntityType = hosterr.ErrUnknownEntityType
 )
 
-// A Courier delivers attempts to the workers that are connected to this process. Its methods MUST
-// NOT block.
-type Courier interface {
-	// Deliver sends an attempt to its worker. If restored is set, the attempt was delivered before
-	// a restart. The courier then waits for the worker to resume it, and takes it away from the
-	// worker when the grace period is over.
-	Deliver(t actors.Task, restored bool)
-	// Recall asks a worker to abandon an attempt.
-	Recall(worker []byte, token uint64, reason string)
-}
-
-// Blobs is the content-addressed store that the effects of pipelines read and write.
-type Blobs interface {
-	Get(ctx context.Context, sum [32]byte) ([]byte, error)
-	Put(ctx context.Context, data []byte) (*eventv1.BlobRef, error)
-}
-
-// DefaultShards is the default number of shards into which the entities are divided. All members of
-// a cluster MUST use the same number.
-const DefaultShards = 256
-
-// Config configures a host. Log, Rooms and Courier are required. Rooms returns the entity type with
-// a given name.
-type Config struct {
-	Log     events.Log
-	Rooms   func(prefix string) (actors.Kind, bool)
-	Courier Courier
-	Referee Referee // if nil, every request for the referee has the outcome NO_BUDGET
-	Blobs   Blobs   // required for pipelines
-	// Fence is the same log as Log. Set it if other processes can reach the log and the log
-	// supports appends that are conditional on another stream. If it is nil, only the expected
-	// revisions separate this process's appends from theirs.
-	Fence  events.Atomic
-	Node   string // this process's name, which is recorded in every envelope; keep it short
-	Logger *slog.Logger
-
-	// Policy returns the deployment's current policy. If it is nil, the built-in policy applies.
-	Policy func() *eventv1.Policy
-	// RingerKey is the secret that selects the jobs which are issued again to test workers
-	// (ringers). The keys that select the verdicts which the referee checks are derived from it
-	// too. It must be kept across restarts, and kept secret, because it predicts both selections.
-	// If it is empty, there are no ringers, and every verdict of a job with an allowance is
-	// checked.
-	RingerKey []byte
-
-	// Agreed returns the IDs of the latest jobs in which the worker's result agreed with the
-	// verdict. most limits their number. The referee checks those verdicts again when it has found
-	// a wrong result of that worker. If Agreed is nil, there are no such reviews.
-	Agreed func(ctx context.Context, worker []byte, most int) ([]string, error)
-
-	// FindVerdicts returns for each key the ID of a job that was verified with it, or "". If current is
-	// set, the answer should include the latest verdicts. The job checks a proposal itself, so a wrong or
-	// missing one only costs time. If FindVerdicts is nil, no verdict is reused.
-	FindVerdicts func(ctx context.Context, keys []job.ReuseKey, current bool) ([]string, error)
-
-	// Distrusted, if set, reports whether a worker is banned, or was caught with a wrong result after the given log
-	// position. A verdict that depends on such a worker is not reused. Distrusted must not block, and is as current as
-	// the preceding answer of FindVerdicts.
-	Distrusted func(worker []byte, since events.Position) bool
-
-	// Caught, if set, lists the workers that were banned, or caught by the referee, in the log after one position and up
-	// to the returned one. If current is set, that is at least the log's head at the time of the call. Without Caught,
-	// a pipeline distrusts only the workers that its own sample catches.
-	Caught func(ctx context.Context, after events.Position, current bool) (workers [][]byte, until events.Position, err error)
-
-	// AdmitChunks, if set, waits until the tenant may open some of a pipeline's jobs, and returns how many, counted from
-	// the first. The host calls release when it has submitted them. AdmitChunks MUST fail only when ctx ends.
-	AdmitChunks func(ctx context.Context, tenant string, jobs []string) (n int, release func(), err error)
-
-	// Written, if set, is called with each appended fact and its position, possibly before the fact
-	// is durable. It is used only in the modes that run ahead (see the package comment). The facts of
-	// pipelines are left out. It MUST NOT block.
-	Written func(events.Position, events.Fact)
-
-	// Paid says that verdicts are paid on a ledger. The ledger requires two signatures or the
-	// referee, so no single result is accepted on its own.
-	Paid bool
-
-	// Gate is asked before every append. It is required if content can be deleted.
-	Gate ContentGate
-
-	Dispatch dispatch.Config
-
-	// Cluster makes the host share the log's work with other processes. If it is nil, the host owns
-	// all shards.
-	Cluster *Cluster
-
-	// Shards is the number of shards. The default is DefaultShards.
-	Shards int
-	// EntityMailbox is how many commands may be queued for one entity before callers get ErrBusy. The
-	// default is 1,024.
-	EntityMailbox int
-	// IdleAfter is how long an entity stays in memory without commands. The default is 1 min. A
-	// worker entity that is not returning results stays for at most three times CountEvery.
-	IdleAfter time.Duration
-	// WorkingIdleAfter is how long the entity of a connected worker stays in memory after a result.
-	// The default is 1 h, the longest that the default policy lets a task run.
-	WorkingIdleAfter time.Duration
-	// AppendTimeout is the time after which the outcome of an append counts as unknown. Zero means no
-	// limit, which suits embedded logs.
-	AppendTimeout time.Duration
-	// ReconnectGrace is how long workers have to reconnect after a start with open jobs, before the
-	// restored deadlines expire. The default is 15 s.
-	ReconnectGrace time.Duration
-	// RefereeQueue is how many jobs whose votes did not decide may wait for the referee. The
-	// default is 256.
-	RefereeQueue int
-	// RefereeRuns is how many chunks the referee runs concurrently. The default is 1.
-	RefereeRuns int
-	// RecoverInFlight is how many jobs are reopened concurrently after a start. The default is 512.
-	RecoverInFlight int
-	// FlushEvery is how long the outcomes of a pipeline's jobs are batched. The default is 20 ms.
-	FlushEvery time.Duration
-	// CountEvery is how long updates to workers' records are batched. The default is 2 s.
-	CountEvery time.Duration
-}
-
-func (c Config) withDefaults() (Config, error) {
-	if c.Log == nil || c.Rooms == nil || c.Courier == nil {
-		return c, errors.New("host: Log, Rooms and Courier are required")
-	}
-	if c.Policy == nil {
-		builtin := policy.Default()
-		c.Policy = func() *eventv1.Policy { return builtin }
-	}
-	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
-	}
-	for _, d := range []struct {
-		v *int
-		n int
-	}{{&c.Shards, DefaultShards}, {&c.EntityMailbox, 1024}, {&c.RefereeQueue, 256}, {&c.RefereeRuns, 1}, {&c.RecoverInFlight, 512}} {
-		if *d.v == 0 {
-			*d.v = d.n
-		}
-		if *d.v < 0 {
-			return c, fmt.Errorf("host: a limit in the configuration is %d; limits must not be negative", *d.v)
-		}
-	}
-	for _, d := range []struct {
-		v *time.Duration
-		n time.Duration
-	}{
-		{&c.IdleAfter, time.Minute}, {&c.WorkingIdleAfter, time.Hour}, {&c.ReconnectGrace, 15 * time.Second}, {&c.FlushEvery, 20 * time.Millisecond}, {&c.CountEvery, 2 * time.Second},
-	} {
-		if *d.v == 0 {
-			*d.v = d.n
-		}
-	}
-	return c, nil
-}
-
 // A Host runs entities on an actor system, which it owns. Its methods are safe for concurrent use.
 type Host struct {
 	cfg         Config
@@ -194,7 +37,6 @@ type Host struct {
 	shards      []*shard
 	parents     []*parent
 	pool        *crew.Pool
-	runMailbox  func(crew.Job) // schedules the mailboxes of entities and of the host's own actors
 	dispatch    *actor.PID
 	settlements *settlementBatcher
 	corrections *correctionSender
@@ -204,38 +46,26 @@ type Host struct {
 	windows     *windowSizer
 	scans       recoveryScans
 
-	mode        mode
-	log         events.Ahead // cfg.Log; wrapped in a synchronousLog unless the mode is modeAppendAhead
-	postCommits postCommitQueue
-	writer      *ahead.Writer // set in modePipelined
-	queue       *crew.Queue   // runs the mailboxes if the mode runs ahead
-
-	member *member // set if the mode is clustered
+	commits   committer
+	scheduler scheduler
+	member    *member // set if the host is clustered
 
 	// ctx is cancelled when the host is closed. Appends and background work use it.
 	ctx  context.Context
 	stop context.CancelFunc
 	wg   sync.WaitGroup // all background goroutines
 
-	observers atomic.Pointer[[]*observer] // copy-on-write; writers hold observeMu
-	observeMu sync.Mutex
-
+	observers   observerList
 	health      *health
 	fenced      chan struct{} // closed when another process has taken over
 	fenceOnce   sync.Once
 	head        atomic.Uint64 // the highest log position that this host has appended
 	usesWeights atomic.Bool   // see UsesWeights
 	started     time.Time
-	// Deadlines restored from the log do not expire before graceEnd. It is nil if no job was restored.
-	graceEnd atomic.Pointer[time.Time]
-	wall     func() time.Time // the wall clock, which tests replace
-	counters counters
+	wall        func() time.Time // the wall clock, which tests replace
+	counters    counters
 	// borrowWaiting is the time since which a request for loans has waited for the log, or nil.
 	borrowWaiting atomic.Pointer[time.Time]
-}
-
-type observer struct {
-	fn func(actors.Address, []events.Fact)
 }
 
 // New returns a host. Call Start to begin its background work.
@@ -244,18 +74,13 @@ func New(cfg Config) (*Host, error) {
 	if err != nil {
 		return nil, err
 	}
-	h := &Host{cfg: cfg, mode: cfg.mode(), fenced: make(chan struct{}), started: time.Now(), wall: wallClock}
+	h := &Host{cfg: cfg, fenced: make(chan struct{}), started: time.Now(), wall: wallClock}
 	h.ctx, h.stop = context.WithCancel(context.Background())
-	h.log = h.mode.aheadLog(cfg.Log)
-	if !h.mode.runsAhead() {
-		h.cfg.Written = nil
-	}
-	if h.mode.clustered() {
+	if h.clustered() {
 		h.system = cfg.Cluster.System
 	} else {
 		h.system = NewSystem(cfg.Logger)
 	}
-	h.postCommits.init(h)
 	h.health = newHealth(h)
 	h.settlements = newSettlementBatcher(h, cfg.FlushEvery)
 	h.corrections = &correctionSender{host: h, inFlight: map[correctionKey]*correctionDelivery{}}
@@ -264,40 +89,20 @@ func New(cfg Config) (*Host, error) {
 	h.chunks = newChunkRunner(h)
 	h.windows = newWindowSizer(h)
 	h.pool = crew.New(idleGoroutines)
-	h.runMailbox = h.runOnOwnGoroutine
-	if h.mode.runsAhead() {
-		h.queue = h.pool.Queue(runtime.GOMAXPROCS(0) / 2)
-		h.runMailbox = h.queue.Go
-	}
-	if h.mode == modePipelined {
-		h.writer = ahead.NewWriter(cfg.Fence.(events.Chainer))
-		h.wg.Go(h.runWriter)
-	}
-	if h.mode.clustered() {
+	h.commits, h.scheduler = newCommitter(h)
+	if h.clustered() {
 		h.member = newMember(h)
 	}
 	h.dispatch = h.spawnDispatcher()
 	h.spawnShards()
-	if h.mode.clustered() {
+	if h.clustered() {
 		h.member.spawn()
 	}
 	return h, nil
 }
 
-// startGraceEnd returns the end of the reconnect grace period, during which no attempt is taken
-// from a worker. It returns the zero time if no job was restored.
-func (h *Host) startGraceEnd() time.Time {
-	if until := h.graceEnd.Load(); until != nil {
-		return *until
-	}
-	return time.Time{}
-}
-
-// beginReconnectGrace starts the time that workers have to reconnect after open jobs were restored.
-func (h *Host) beginReconnectGrace() {
-	until := time.Now().Add(h.cfg.ReconnectGrace)
-	h.graceEnd.Store(&until)
-}
+// clustered reports whether other processes own some of the shards.
+func (h *Host) clustered() bool { return h.cfg.Cluster != nil }
 
 // Open lists the unfinished jobs and pipelines in the log.
 type Open struct {
@@ -313,7 +118,7 @@ type Open struct {
 // the work of each shard when it takes the shard.
 func (h *Host) Start(ctx context.Context, open Open) {
 	if len(open.Jobs) > 0 {
-		h.beginReconnectGrace()
+		h.health.beginReconnectGrace()
 	}
 	h.wg.Go(h.health.watchForPauses)
 	h.wg.Go(h.runIdleEviction)
@@ -323,7 +128,7 @@ func (h *Host) Start(ctx context.Context, open Open) {
 	h.wg.Go(h.windows.run)
 	h.Observe(h.checks.Allowances.Observe)
 	h.wg.Go(func() { h.checks.Run(h.ctx) })
-	if h.mode.clustered() { // A member resumes the work of a shard only when Place assigns the shard to it.
+	if h.clustered() { // A member resumes the work of a shard only when Place assigns the shard to it.
 		h.member.start()
 		return
 	}
@@ -349,11 +154,10 @@ func (h *Host) Close(ctx context.Context) error {
 			err = e
 		}
 	}
-	_ = h.log.Synced(ctx) // If the sync fails, the log reports that to every pending post-commit action.
-	h.postCommits.close()
+	h.commits.close(ctx)
 	h.stop()
 	h.system.Root.Stop(h.dispatch)
-	if h.mode.clustered() {
+	if h.clustered() {
 		h.member.stop()
 	}
 	h.wg.Wait()
@@ -404,10 +208,17 @@ func (h *Host) await(ctx context.Context, req *request) (any, error) {
 // for the end of an outage, so the caller MUST bound how many it has outstanding.
 func (h *Host) Tell(to actors.Address, cmd *eventv1.Command, done func(reply any, err error)) {
 	kind := kindInternal
-	if done != nil && creates(cmd) {
+	if done != nil && catalog.Role(cmd) == declare.Creates {
 		kind = kindExternal
 	}
 	h.route(&request{to: to, id: randomCommandID(), cmd: cmd, kind: kind, load: hintFor(cmd), onReply: done})
+}
+
+// TellNew is Tell for the submission of a job whose ID the caller has just drawn at random. A cluster member then need not
+// wait for the log to confirm that the job is new. If it is not, the outcome is the same as with Tell, but the job's shard
+// pauses for a second.
+func (h *Host) TellNew(to actors.Address, cmd *eventv1.Command, done func(reply any, err error)) {
+	h.route(&request{to: to, id: randomCommandID(), cmd: cmd, kind: kindExternal, load: knownEmpty, onReply: done})
 }
 
 func randomCommandID() events.CommandID {
@@ -442,79 +253,14 @@ func (h *Host) route(req *request) {
 	h.shardOf(req.to).route(req)
 }
 
-// appended records the position of the last fact of an append.
-func (h *Host) appended(entity actors.Address, at events.Position, facts []events.Fact) {
-	h.advanceHead(at)
-	if h.cfg.Written != nil && entity.Room != actors.PipelineType { // The facts of a pipeline may be large.
-		for i, f := range facts {
-			h.cfg.Written(at-events.Position(len(facts)-1-i), f)
-		}
-	}
-}
-
-// advanceHead raises head to the position of an append.
-func (h *Host) advanceHead(at events.Position) {
-	for {
-		old := h.head.Load()
-		if uint64(at) <= old || h.head.CompareAndSwap(old, uint64(at)) {
-			return
-		}
-	}
-}
-
 // spawn starts one of the host's own actors, under a name by which other processes can address it.
 func (h *Host) spawn(name string, receive actor.ReceiveFunc) *actor.PID {
-	props := actor.PropsFromFunc(receive, withMailbox(h.runMailbox))
+	props := actor.PropsFromFunc(receive, withMailbox(h.scheduler.run))
 	pid, err := h.system.Root.SpawnNamed(props, name)
 	if err != nil {
 		panic(fmt.Errorf("spawn %s: %w", name, err)) // Another host is using this actor system.
 	}
 	return pid
-}
-
-// Observe registers fn to be called with the facts of every decision once they are durable. The
-// facts of one entity arrive in order. fn must not block. In a cluster, fn also receives, one at a
-// time, the facts of other members that end or requeue a job, or that concern pipelines, modules,
-// the policy or a worker's status.
-func (h *Host) Observe(fn func(to actors.Address, facts []events.Fact)) (stop func()) {
-	o := &observer{fn}
-	h.editObservers(func(list []*observer) []*observer { return append(list, o) })
-	return func() {
-		h.editObservers(func(list []*observer) []*observer {
-			for i, x := range list {
-				if x == o {
-					return append(list[:i], list[i+1:]...)
-				}
-			}
-			return list
-		})
-	}
-}
-
-func (h *Host) editObservers(edit func([]*observer) []*observer) {
-	h.observeMu.Lock()
-	defer h.observeMu.Unlock()
-	var old []*observer
-	if p := h.observers.Load(); p != nil {
-		old = append(old, *p...)
-	}
-	next := edit(old)
-	h.observers.Store(&next)
-}
-
-// notify passes durable facts that this process has written to the observers, and to
-// checks.Ringers, which selects verified jobs to be issued again.
-func (h *Host) notify(to actors.Address, facts []events.Fact) {
-	h.checks.Ringers.Committed(to, facts)
-	h.notifyObservers(to, facts)
-}
-
-func (h *Host) notifyObservers(to actors.Address, facts []events.Fact) {
-	if p := h.observers.Load(); p != nil {
-		for _, o := range *p {
-			o.fn(to, facts)
-		}
-	}
 }
 
 // Inspect reads an entity's stream, and returns the State of its entity type and the last revision.
@@ -532,23 +278,4 @@ func (h *Host) Inspect(ctx context.Context, to actors.Address) (state any, rev u
 		return nil, 0, err
 	}
 	return entity.State(), rev, nil
-}
-
-// fold reads a stream into an entity and returns the last revision. If each is not nil, it is
-// called with every record before the record is applied.
-func fold(ctx context.Context, log events.Log, stream string, entity actors.Entity, each func(events.Record)) (uint64, error) {
-	var rev uint64
-	for r, err := range log.Read(ctx, stream, events.Span{}) {
-		if err != nil {
-			return 0, err
-		}
-		if each != nil {
-			each(r)
-		}
-		if err := evolve(entity, r); err != nil {
-			return 0, err
-		}
-		rev = r.Rev
-	}
-	return rev, nil
 }

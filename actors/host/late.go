@@ -15,8 +15,8 @@ type lateResult struct {
 	req *request // routed again if it may
 }
 
-// refuse answers a request with an entity's refusal, unless the dispatcher can overrule that.
-func (h *Host) refuse(req *request, refusal error) {
+// refuse answers a request with a slot's refusal, unless the dispatcher can overrule that.
+func (slotHooks) refuse(e *entityActor, req *request, refusal error) {
 	late, ok := errors.AsType[*assignment.LateError](refusal)
 	if !ok || req.rules < 6 {
 		req.reply(nil, refusal)
@@ -25,7 +25,7 @@ func (h *Host) refuse(req *request, refusal error) {
 	again := &request{to: req.to, id: req.id, cmd: proto.CloneOf(req.cmd), kind: kindDispatch, onReply: req.onReply}
 	again.cmd.GetReturnResult().Late = true
 	req.onReply = nil
-	h.toDispatcher(&lateResult{LateError: late, req: again})
+	e.parent.host.toDispatcher(&lateResult{LateError: late, req: again})
 }
 
 func (d *dispatcher) handleLateResult(m *lateResult) {

@@ -25,31 +25,24 @@ type loadingJob struct {
 // precede it.
 type slotReported struct{ job *loadingJob }
 
-// announceLoading sends a loadingJob to the dispatcher and returns it, if the entity is a job and
-// effects contains OpenSlot commands. Otherwise it returns nil.
-func (e *entityActor) announceLoading(effects []actors.Effect) *loadingJob {
-	if e.addr.Room != actors.JobType {
-		return nil
-	}
-	o := &loadingJob{job: e.addr.ID}
+// announceLoading sends a loadingJob to the dispatcher and returns it, if the job's effects contain OpenSlot commands.
+// Otherwise it returns nil.
+func announceLoading(h *Host, job string, effects []actors.Effect) *loadingJob {
+	o := &loadingJob{job: job}
 	for _, effect := range effects {
-		if opensSlot(effect) {
+		if tell, ok := effect.(actors.Tell); ok && opensSlot(tell.Command) {
 			o.pending++
 		}
 	}
 	if o.pending == 0 {
 		return nil
 	}
-	e.parent.host.toDispatcher(o)
+	h.toDispatcher(o)
 	return o
 }
 
-func opensSlot(effect actors.Effect) bool {
-	t, ok := effect.(actors.Tell)
-	if !ok {
-		return false
-	}
-	_, ok = t.Command.Kind.(*eventv1.Command_OpenSlot)
+func opensSlot(cmd *eventv1.Command) bool {
+	_, ok := cmd.Kind.(*eventv1.Command_OpenSlot)
 	return ok
 }
 
@@ -100,7 +93,7 @@ func (d *dispatcher) seek(s actors.Seek) {
 		s.Used = slices.Concat(s.Used, o.returned)
 	}
 	if d.jobs[s.Job] == nil {
-		d.jobs[s.Job] = &openJob{context: &jobContext{spec: s.Spec, policy: s.Policy}, since: time.Now()}
+		d.jobs[s.Job] = &openJob{context: &taskContext{spec: s.Spec, policy: s.Policy}, since: time.Now()}
 	}
 	d.matcher.Seek(s)
 }

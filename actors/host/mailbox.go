@@ -98,10 +98,3 @@ func (m *mailbox) invoke(message any, system bool) {
 func withMailbox(start func(crew.Job)) actor.PropsOption {
 	return actor.WithMailbox(func() actor.Mailbox { return &mailbox{start: start} })
 }
-
-// runOnOwnGoroutine runs a mailbox on a goroutine of its own. It is used for actors that block on
-// the log.
-func (h *Host) runOnOwnGoroutine(m crew.Job) { h.pool.Go(m.Run) }
-
-// idleGoroutines is the most idle goroutines that the host's pool keeps.
-const idleGoroutines = 1024

@@ -77,8 +77,8 @@ func (m *member) spawn() {
 // start begins the background work, which runs until the host is closed.
 func (m *member) start() {
 	h := m.host
-	follower := &follow.Follower{Log: h.cfg.Log, Node: h.cfg.Node, Logger: h.cfg.Logger, Notify: h.notifyObservers}
-	if !h.mode.fenced() {
+	follower := &follow.Follower{Log: h.cfg.Log, Node: h.cfg.Node, Logger: h.cfg.Logger, Notify: h.observers.notify}
+	if h.cfg.Fence == nil {
 		follower.Written = m.reloadAfterLateWrite
 	}
 	h.wg.Go(func() { m.placer.Run(h.ctx) })
@@ -250,7 +250,7 @@ func (m *member) SendRequest(owner string, shard int, order *clusterv1.Order) {
 // syncContent makes the content that this process has staged durable. A log that cannot fence stages none.
 func (m *member) syncContent() error {
 	h := m.host
-	if !h.mode.fenced() {
+	if h.cfg.Fence == nil {
 		return nil
 	}
 	err := events.SyncStaged(h.ctx, h.cfg.Fence)
@@ -296,7 +296,7 @@ func (m *member) Activate(shards []int) (jobs, pipelines int, err error) {
 		return 0, 0, err
 	}
 	if len(open.Jobs) > 0 {
-		h.beginReconnectGrace()
+		h.health.beginReconnectGrace()
 	}
 	for _, i := range shards {
 		h.toDispatcher(shardTaken(i))

@@ -28,10 +28,10 @@ func (s *shard) redirect(req *request) {
 	switch {
 	case mine && !closed: // The shard has just been taken.
 		s.route(req)
-	case !h.mode.clustered() || h.ctx.Err() != nil || mine:
+	case !h.clustered() || h.ctx.Err() != nil || mine:
 		req.reply(nil, ErrStopped)
 	case req.kind == kindTimer: // The new owner arms its own deadlines.
-	case req.kind == kindDispatch, req.kind == kindJobContext, req.kind == kindPeerInternal, req.kind == kindPeerExternal:
+	case req.kind == kindDispatch, req.kind == kindQuery, req.kind == kindPeerInternal, req.kind == kindPeerExternal:
 		req.reply(nil, hosterr.ErrMoved)
 	default:
 		h.member.outbox.Send(s.index, (*outgoingRequest)(req))
@@ -76,8 +76,6 @@ func (s *shard) activate() {
 		s.closed, s.draining, s.drained = false, false, make(chan struct{})
 		s.deadlines.restart()
 	}
-	if h := s.host; h.mode == modePipelined {
-		s.chain = h.writer.NewChain(s.stillOwner(), func() { h.member.fenced(s) })
-	}
+	s.host.commits.openShard(s)
 	s.owned = true
 }

@@ -36,7 +36,7 @@ type parent struct {
 	owned     bool          // this process owns the parent's shards; always true outside a cluster
 	draining  bool          // closed is set and children is empty
 	drained   chan struct{} // closed when draining is set and the chain has no append in flight
-	// chain holds the appends that the current ownership of the shard makes ahead. It is set only in modePipelined, and
+	// chain holds the appends that the current ownership of the shard makes ahead. It is set only by a chainCommitter, and
 	// only while no entity is in memory, so entities may read it without mu.
 	chain *ahead.Chain
 }
@@ -51,7 +51,7 @@ type entry struct {
 	buf       []*request     // requests that wait for an actor; they count towards Config.EntityMailbox
 	idleSince time.Time      // when evictIdle first saw the entity after its latest request; zero if it has not yet
 	working   bool           // the entity is a worker whose latest request counted its results
-	// emptySlots is used for a job in modePipelined. Bit n is set if slot n is known to have no stream.
+	// emptySlots is used for a job by a chainCommitter. Bit n is set if slot n is known to have no stream.
 	emptySlots uint64
 }
 
@@ -63,13 +63,13 @@ const freePerShard = 64
 func newParent(h *Host, first, shards int) *parent {
 	p := &parent{
 		host: h, firstShard: first, maxFree: shards * freePerShard, drained: make(chan struct{}),
-		owned: !h.mode.clustered(), children: map[actors.Address]*entry{}, byPID: map[string]*entry{},
+		owned: !h.clustered(), children: map[actors.Address]*entry{}, byPID: map[string]*entry{},
 	}
 	p.deadlines.init(h)
-	p.entities = actor.PropsFromProducer(func() actor.Actor { return &entityActor{parent: p} }, withMailbox(h.runMailbox))
+	p.entities = actor.PropsFromProducer(func() actor.Actor { return &entityActor{parent: p} }, withMailbox(h.scheduler.run))
 	props := actor.PropsFromProducer(
 		func() actor.Actor { return (*parentActor)(p) },
-		withMailbox(h.runOnOwnGoroutine),
+		withMailbox(h.scheduler.runAlone),
 		actor.WithSupervisor(delayedRestart{parent: p, min: 50 * time.Millisecond, max: 5 * time.Second, window: time.Minute}),
 	)
 	pid, err := h.system.Root.SpawnNamed(props, shardName(first))
@@ -365,11 +365,8 @@ func (p *parent) checkDrained() {
 		return
 	}
 	p.draining = true
-	if drained := p.drained; p.chain != nil {
-		p.chain.Then(func(error) { close(drained) })
-	} else {
-		close(drained)
-	}
+	drained := p.drained
+	p.host.commits.afterAppendsOf(p, func() { close(drained) })
 }
 
 // wait returns when the last entity has stopped, and then stops the parent's actor.

@@ -2,7 +2,6 @@ package host
 
 import (
 	"context"
-	"errors"
 	"runtime"
 	"slices"
 	"strings"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -91,13 +91,9 @@ func (s *recoveryScan) run(ctx context.Context, open Open) {
 	h := s.host
 	h.scans.add(s)
 	defer h.scans.remove(s)
-	// The scan reads the facts that were decided before this point, and noteAppend reports all later ones. If the sync
-	// fails, the reads below fail too.
-	_ = h.log.Synced(h.ctx)
-	finished := make(chan struct{})
-	h.afterAppends(func() { close(finished) })
-	<-finished
-	if !h.mode.clustered() && open.Since > 0 {
+	// The scan reads the facts that were decided before this point, and noteAppend reports all later ones.
+	h.commits.flush()
+	if !h.clustered() && open.Since > 0 {
 		s.scanLog(ctx, open.Since)
 	}
 	s.forEach(open.Jobs, func(id string) bool {
@@ -190,7 +186,7 @@ func (s *recoveryScan) load(id string) bool {
 	return ok
 }
 
-// noFacts stands in for Host.hasFacts when the sequential scan has shown that no slot of the job
+// noFacts stands in for hasFacts when the sequential scan has shown that no slot of the job
 // has facts.
 func noFacts(actors.Address) (bool, error) { return false, nil }
 
@@ -206,7 +202,7 @@ func (s *recoveryScan) readAndEnqueue(id string) bool {
 	if _, err := fold(h.ctx, h.cfg.Log, to.Stream(), entity, nil); err != nil {
 		return false
 	}
-	return s.enqueue(entity, id, h.hasFacts)
+	return s.enqueue(entity, id, s.hasFacts)
 }
 
 // enqueue gives a job to the dispatcher if the job only waits for workers and has not changed since
@@ -249,10 +245,11 @@ func (s *recoveryScan) enqueued() {
 // pending effects are to open slots, and begun reports that none of those slots has facts.
 func seekIfUnstarted(entity actors.Entity, begun func(actors.Address) (bool, error)) (seek actors.Seek, ok bool) {
 	for _, effect := range entity.React(nil) {
-		if !opensSlot(effect) {
+		tell, tells := effect.(actors.Tell)
+		if !tells || !opensSlot(tell.Command) {
 			return seek, false
 		}
-		to := effect.(actors.Tell).To
+		to := tell.To
 		_, slot, err := actors.ParseSlotID(to.ID)
 		if err != nil {
 			return seek, false
@@ -276,14 +273,8 @@ func seekIfUnstarted(entity actors.Entity, begun func(actors.Address) (bool, err
 }
 
 // hasFacts reports whether an entity's stream exists.
-func (h *Host) hasFacts(to actors.Address) (bool, error) {
-	for _, err := range h.cfg.Log.Read(h.ctx, to.Stream(), events.Span{Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) {
-			return false, nil
-		}
-		return true, err
-	}
-	return true, nil
+func (s *recoveryScan) hasFacts(to actors.Address) (bool, error) {
+	return logread.Optional(s.host.cfg.Log, to.Stream()).Exists(s.host.ctx)
 }
 
 // The number of goroutines that read jobs. Reads of a local log are bound by the CPU, and those of
@@ -300,7 +291,7 @@ const (
 // visit returns false.
 func (s *recoveryScan) forEach(ids []string, visit func(id string) bool) {
 	n := localReaders
-	if s.host.mode.clustered() {
+	if s.host.clustered() {
 		n = remoteReaders
 	}
 	var next atomic.Int64

@@ -3,6 +3,8 @@ package host
 import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host/internal/ahead"
+	"github.com/shardy-network/orchestrator/actors/x/catalog"
+	"github.com/shardy-network/orchestrator/actors/x/declare"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -15,12 +17,13 @@ type request struct {
 	kind requestKind
 	load loadHint
 
-	job     *jobContext                 // the spec and policy of the job, if the entity is a slot
-	shard   *shard                      // the entity's shard; set by route
-	entry   *entry                      // the actor that received the request; set by parent.send
-	cause   *ahead.Ticket               // the append in a chain whose effect this request is; nil if the cause was durable
-	rules   uint32                      // the rules version of the latest decision; set by entityActor.decide
-	onReply func(result any, err error) // nil if no caller waits, or if the reply has been sent
+	task    *taskContext                       // the spec and policy of the job, if the entity is a slot
+	shard   *shard                             // the entity's shard; set by route
+	entry   *entry                             // the actor that received the request; set by parent.send
+	cause   *ahead.Ticket                      // the append in a chain whose effect this request is; nil if the cause was durable
+	rules   uint32                             // the rules version of the latest decision; set by entityActor.decide
+	query   func(*entityActor, *request) error // answers a request of kindQuery, or returns an error of the log
+	onReply func(result any, err error)        // nil if no caller waits, or if the reply has been sent
 }
 
 // A requestKind says where a request comes from. It determines how the request is treated when the
@@ -43,9 +46,9 @@ const (
 	// kindDispatch assigns a slot to a worker that this process's dispatcher has chosen or approved. It fails with
 	// ErrMoved if the shard has moved, because no other member could honour the choice.
 	kindDispatch
-	// kindJobContext asks a job for its *jobContext on behalf of the dispatcher, without a decision. It fails like
+	// kindQuery reads an entity's state on behalf of the dispatcher, without a decision. It fails like
 	// kindDispatch.
-	kindJobContext
+	kindQuery
 	// kindPeerInternal and kindPeerExternal are kindInternal and kindExternal requests that another member has
 	// forwarded. They are not forwarded again: they fail with ErrMoved, and their sender finds the new owner.
 	kindPeerInternal
@@ -76,15 +79,15 @@ func (l loadHint) guesses() bool { return l == assumeEmpty || l == knownEmpty }
 
 // hintFor returns the hint for a command that is sent for the first time.
 func hintFor(cmd *eventv1.Command) loadHint {
-	if creates(cmd) {
+	if catalog.Role(cmd) == declare.Creates {
 		return assumeEmpty
 	}
 	return loadIfNeeded
 }
 
-// A jobContext holds a job's spec and policy. It accompanies requests to the job's slots, which
+// A taskContext holds a job's spec and policy. It accompanies requests to the job's slots, which
 // need both to deliver a task but do not record them in their own facts.
-type jobContext struct {
+type taskContext struct {
 	spec   *eventv1.JobSpec
 	policy *eventv1.JobPolicy
 }
@@ -95,13 +98,4 @@ func (req *request) reply(reply any, err error) {
 		req.onReply = nil
 		done(reply, err)
 	}
-}
-
-// creates reports whether a command usually goes to an entity that does not exist yet.
-func creates(cmd *eventv1.Command) bool {
-	switch cmd.Kind.(type) {
-	case *eventv1.Command_SubmitJob, *eventv1.Command_SubmitPipeline:
-		return true
-	}
-	return false
 }

@@ -2,7 +2,6 @@ package host
 
 import (
 	"fmt"
-	"runtime"
 	"strconv"
 	"sync/atomic"
 
@@ -17,30 +16,20 @@ import (
 type shard struct {
 	*parent
 	index int
-	log   events.Ahead // the log that the shard's entities append to
 	// epoch is the revision of this process's latest ShardTaken plus one, or 0 if it has written
 	// none. It is set before any entity of the shard gets a request.
 	epoch   uint64
 	takenAt atomic.Uint64 // the log position of that ShardTaken; 0 if the shard has not been taken
 }
 
-// spawnShards creates the shards and their parents. Normally each shard has its own parent, so that
-// it can move, or wait for the log, independently. Neither happens in append-ahead mode. There the
-// shards share one parent per CPU, so that the parents' maps and free actors stay in the CPU cache.
+// spawnShards creates the shards and their parents.
 func (h *Host) spawnShards() {
-	n := h.cfg.Shards
-	if !h.mode.waitsForSync() {
-		n = min(n, runtime.GOMAXPROCS(0))
-	}
+	n := h.scheduler.parents
 	for i := range n {
 		h.parents = append(h.parents, newParent(h, i, h.cfg.Shards/n))
 	}
 	for i := range h.cfg.Shards {
-		s := &shard{parent: h.parents[i%n], index: i, log: h.log}
-		if h.mode.fenced() {
-			s.log = s.fencedLog()
-		}
-		h.shards = append(h.shards, s)
+		h.shards = append(h.shards, &shard{parent: h.parents[i%n], index: i})
 	}
 }
 
@@ -95,9 +84,7 @@ func (s *shard) take() error {
 		if err != nil {
 			return err
 		}
-		// In append-ahead mode this does not wait for the sync, which would stall the parent's other shards. Every fact
-		// that depends on this one has a later position, so it cannot become durable earlier.
-		at, err := h.log.AppendAhead(h.ctx, addr.Stream(), want, func(error) {}, drafts...)
+		at, err := h.commits.takeShard(addr.Stream(), want, drafts)
 		if isConflict(err) {
 			continue
 		}

@@ -55,7 +55,7 @@ func (h *Host) Stats(ctx context.Context) (Stats, error) {
 	s.DispatchFailed, s.Abandoned = c.dispatchFailed.Load(), c.abandoned.Load()
 	s.Ringers, s.RingersSkipped, _ = h.checks.Ringers.Counts()
 	s.Recovering, s.Fenced, s.LogAway = c.recovering.Load(), c.fenced.Load(), h.health.inOutage()
-	if h.mode.clustered() {
+	if h.clustered() {
 		s.Tracked += h.member.outbox.Len() + h.member.inbox.Len() + h.member.tasks.Len()
 		s.Taking = h.member.placer.Taking()
 	}

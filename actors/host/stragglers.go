@@ -43,7 +43,7 @@ func (d *dispatcher) bypassStragglers() (unmeasured []string) {
 		return nil
 	}
 	var elsewhere func(dispatch.Slot) bool
-	if h.mode.clustered() {
+	if h.clustered() {
 		elsewhere = d.loans.MayBeServed
 	}
 	for _, tell := range d.matcher.Stragglers(h.monotonicUs(), elsewhere) {

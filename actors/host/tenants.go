@@ -43,7 +43,7 @@ func (c *chunkRunner) admit(x actors.SubmitChunks, jobs []string) (n int, releas
 	go func() {
 		for ctxtime.Sleep(ctx, checkWaitEvery) == nil {
 			// The next owner of a shard repeats the effects of its pipelines.
-			if c.dropCancelled(x.Pipeline) || h.mode.clustered() && !h.Near(actors.PipelineAddress(x.Pipeline)) {
+			if c.dropCancelled(x.Pipeline) || h.clustered() && !h.Near(actors.PipelineAddress(x.Pipeline)) {
 				cancel()
 			}
 		}

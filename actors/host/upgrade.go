@@ -62,7 +62,7 @@ func (g *rulesGate) update(v View) {
 // Rules returns the version of the rules under which the host decides. It is actors.Rules, except in a cluster that has
 // members of an earlier release, or whose members are not known yet.
 func (h *Host) Rules() uint32 {
-	if !h.mode.clustered() {
+	if !h.clustered() {
 		return actors.Rules
 	}
 	return cmp.Or(h.member.rules.version.Load(), oldestMemberRules)
@@ -91,7 +91,7 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 // trial, since the old rules would never end that.
 func (h *Host) readStanding(req *request) (any, error) {
 	entity := worker.EntityType.Open(req.to.ID)
-	if _, err := foldWorker(h.ctx, h.cfg.Log, req.to.Stream(), entity); err != nil && !isNotFound(err) {
+	if _, err := foldFromSnapshot(h.ctx, h.cfg.Log, req.to, entity); err != nil && !isNotFound(err) {
 		return nil, err
 	}
 	d, err := entity.Decide(actors.Rules, req.cmd)

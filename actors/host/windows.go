@@ -185,7 +185,7 @@ func windowLimit(total, limited int, ending []uint32) int {
 // snapshot returns the pipelines with unsubmitted chunks, and the ending ones.
 // It forgets the pipelines whose shards have moved.
 func (w *windowSizer) snapshot() (limited map[string]windowState, ending []endingPipeline) {
-	moved := func(id string) bool { return w.host.mode.clustered() && !w.host.Near(actors.PipelineAddress(id)) }
+	moved := func(id string) bool { return w.host.clustered() && !w.host.Near(actors.PipelineAddress(id)) }
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	maps.DeleteFunc(w.limited, func(id string, _ windowState) bool { return moved(id) })
@@ -198,7 +198,7 @@ func (w *windowSizer) snapshot() (limited map[string]windowState, ending []endin
 // fewer, it borrows their credits, and its count of tasks in flight includes those.
 func (w *windowSizer) members() int {
 	h := w.host
-	if !h.mode.clustered() {
+	if !h.clustered() {
 		return 1
 	}
 	owned := 0

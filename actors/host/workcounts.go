@@ -39,7 +39,7 @@ func newWorkCountBatcher(h *Host, every time.Duration) *workCountBatcher {
 }
 
 // add counts an outcome. job is the context of the slot that reports it, and may be nil.
-func (c *workCountBatcher) add(x actors.CountWork, job *jobContext) {
+func (c *workCountBatcher) add(x actors.CountWork, job *taskContext) {
 	if x.Redo == nil {
 		c.count(x)
 		return
@@ -55,7 +55,7 @@ func (c *workCountBatcher) add(x actors.CountWork, job *jobContext) {
 }
 
 // shortensTimeouts reports whether a job gives its workers less time than the deployment's policy does.
-func shortensTimeouts(job *jobContext, p *eventv1.Policy) bool {
+func shortensTimeouts(job *taskContext, p *eventv1.Policy) bool {
 	deployed, _ := policy.ForKind(p, job.spec.GetKind()) // The kind of a submitted job is valid.
 	return job.policy.GetAckTimeoutMs() < deployed.GetAckTimeoutMs() || job.policy.GetMaxExecutionTimeoutMs() < deployed.GetMaxExecutionTimeoutMs()
 }

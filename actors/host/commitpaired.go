@@ -11,22 +11,22 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// This file saves one call to a remote log for each chunk. A job's first result decides nothing, and is already durable
+// This part of the syncCommitter saves one call to a remote log for each chunk. A job's first result decides nothing, and is already durable
 // in the stream of its slot, which reports it again whenever the job is loaded. The job therefore holds that report
 // briefly, and appends it together with the next one.
 
 // maxHold is how long a job holds a result while it waits for the next.
 const maxHold = 250 * time.Millisecond
 
-// A heldResult is a RecordReplica request that has not been decided yet. It is also the message that ends its wait.
-type heldResult struct {
+// A heldRequest is a RecordReplica request that has not been decided yet. It is also the message that ends its wait.
+type heldRequest struct {
 	req   *request
 	timer *time.Timer
 }
 
 // pairable reports whether a request reports a result to the job of a chunk, and nothing waits for its facts.
 func (e *entityActor) pairable(req *request) bool {
-	if e.parent.host.mode.runsAhead() || !e.loaded || req.cmd.GetRecordReplica() == nil ||
+	if !e.loaded || req.cmd.GetRecordReplica() == nil ||
 		req.kind != kindInternal || req.load != loadIfNeeded || req.onReply != nil {
 		return false
 	}
@@ -35,10 +35,10 @@ func (e *entityActor) pairable(req *request) bool {
 	return ok && s.Phase == job.Open && s.Spec.GetPipeline() != "" && s.Policy.GetMaxWrongPerMillion() == 0
 }
 
-// handleOrHold handles a request after any held one, or holds it.
-func (e *entityActor) handleOrHold(self *actor.PID, req *request) {
+// accept handles a request after any held one, or holds it.
+func (s *syncCommitter) accept(e *entityActor, self *actor.PID, req *request) {
 	if e.held != nil && e.pairable(req) {
-		e.handlePair(e.takeHeld(), req)
+		s.handlePair(e, e.takeHeld(), req)
 		return
 	}
 	e.handleHeld()
@@ -46,7 +46,7 @@ func (e *entityActor) handleOrHold(self *actor.PID, req *request) {
 		e.handle(req, nil)
 		return
 	}
-	held, root := &heldResult{req: req}, e.parent.host.system.Root
+	held, root := &heldRequest{req: req}, e.parent.host.system.Root
 	e.held, held.timer = held, time.AfterFunc(maxHold, func() { root.Send(self, held) })
 }
 
@@ -74,15 +74,14 @@ type pairedDecision struct {
 }
 
 // handlePair decides two requests and makes one append for both. In any unusual case it leaves each of them to handle.
-func (e *entityActor) handlePair(reqs ...*request) {
-	h := e.parent.host
+func (s *syncCommitter) handlePair(e *entityActor, reqs ...*request) {
 	decided, drafts := e.decideTogether(reqs)
 	var err error
 	if len(decided) > 0 {
 		var at events.Appended
-		if at, err = e.write(reqs[0].shard, func(error) {}, drafts); err == nil {
+		if at, err = s.append(e, reqs[0].shard, drafts); err == nil {
 			e.expect = events.At(at.Rev)
-			h.advanceHead(at.Pos)
+			s.host.advanceHead(at.Pos)
 		} else {
 			e.loaded = false // The state includes facts that may not have been written.
 		}

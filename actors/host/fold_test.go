@@ -33,7 +33,8 @@ func (l *recordCounter) Read(ctx context.Context, stream string, span events.Spa
 // and loads the worker before every command.
 func TestLoadingAWorkerStartsAtItsSnapshot(t *testing.T) {
 	t.Parallel()
-	const oldCommands = maxAfterSnapshot + 10
+	maxAfterSnapshot := worker.EntityType.Declaration.Snapshot.Within
+	oldCommands := maxAfterSnapshot + 10
 	log, to, expect := &recordCounter{Log: memlog.New()}, actors.WorkerAddress(key(0)), events.Absent
 	defer log.Close()
 	e := worker.EntityType.Open(to.ID)
@@ -58,7 +59,7 @@ func TestLoadingAWorkerStartsAtItsSnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 		e, expect, log.read = worker.EntityType.Open(to.ID), events.At(at.Rev), 0
-		rev, err := foldWorker(t.Context(), log, to.Stream(), e)
+		rev, err := foldFromSnapshot(t.Context(), log, to, e)
 		if s := e.State().(worker.State); err != nil || rev != at.Rev || !s.Connected || s.Record.Agreed != uint64(i) {
 			t.Fatalf("after %d results, loaded revision %d of %d with %+v, %v", i, rev, at.Rev, s, err)
 		}

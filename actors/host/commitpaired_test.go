@@ -21,7 +21,7 @@ func withHeldResult(t *testing.T, test func(t *testing.T, f *fixture, log *event
 	bubbletest.Run(t, func(t *testing.T) {
 		log := eventstest.Faulty(memlog.New())
 		f := newFixture(t, log, nil)
-		if f.host.mode.runsAhead() {
+		if _, pairs := f.host.commits.(*syncCommitter); !pairs {
 			f.close()
 			t.Skip("only a synchronous log pairs results")
 		}

@@ -1,0 +1,127 @@
+package host
+
+import (
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/assignment"
+	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// hooks connect the entities of one type to the services that the host keeps in memory for them. Most types need none.
+// All methods run on the entity's goroutine, and MUST NOT block.
+type hooks interface {
+	// prepare adds to a command the inputs that the host supplies. It is called before each decision.
+	prepare(e *entityActor, cmd *eventv1.Command)
+	// refuse answers a request that the entity has refused.
+	refuse(e *entityActor, req *request, refusal error)
+	// appended is called when the state includes the facts of a decision.
+	appended(e *entityActor, facts []events.Fact)
+	// beforeEffects is called before effects start; repeated says that they may have run before. It returns nil, or a
+	// function that completes each request that these effects send.
+	beforeEffects(e *entityActor, effects []actors.Effect, repeated bool) func(*entityActor, *request)
+	// afterEffect is called when an effect has been started, or set aside until its facts are durable.
+	afterEffect(e *entityActor, effect actors.Effect)
+}
+
+func hooksFor(entityType string) hooks {
+	switch entityType {
+	case actors.JobType:
+		return jobHooks{}
+	case actors.AssignmentType:
+		return slotHooks{}
+	case actors.PipelineType:
+		return pipelineHooks{}
+	}
+	return noHooks{}
+}
+
+type noHooks struct{}
+
+func (noHooks) prepare(*entityActor, *eventv1.Command)             {}
+func (noHooks) refuse(_ *entityActor, req *request, refusal error) { req.reply(nil, refusal) }
+func (noHooks) appended(*entityActor, []events.Fact)               {}
+func (noHooks) afterEffect(*entityActor, actors.Effect)            {}
+
+func (noHooks) beforeEffects(*entityActor, []actors.Effect, bool) func(*entityActor, *request) {
+	return nil
+}
+
+// jobHooks keep the accounts of allowances, and give a job's slots what they need to deliver tasks.
+type jobHooks struct{ noHooks }
+
+func (jobHooks) prepare(e *entityActor, cmd *eventv1.Command) {
+	e.parent.host.checks.Allowances.Draw(e.entity, cmd)
+}
+
+func (jobHooks) appended(e *entityActor, facts []events.Fact) {
+	e.parent.host.checks.Allowances.Appended(e.entity, facts)
+}
+
+func (jobHooks) beforeEffects(e *entityActor, effects []actors.Effect, repeated bool) func(*entityActor, *request) {
+	if !repeated {
+		return addTaskContext
+	}
+	h := e.parent.host
+	loading := announceLoading(h, e.addr.ID, effects)
+	return func(e *entityActor, req *request) {
+		addTaskContext(e, req)
+		if opensSlot(req.cmd) {
+			req.onReply = func(any, error) { h.toDispatcher(&slotReported{job: loading}) }
+		}
+	}
+}
+
+// addTaskContext adds the spec and policy of the actor's job to a request for one of its slots.
+func addTaskContext(e *entityActor, req *request) {
+	if req.to.Room != actors.AssignmentType || !e.loaded {
+		return
+	}
+	if s, ok := e.entity.Look().(*job.State); ok {
+		req.task = &taskContext{spec: s.Spec, policy: s.Policy}
+	}
+}
+
+// pipelineHooks show each new state of a pipeline to the services that size its window and check its sample.
+type pipelineHooks struct{ noHooks }
+
+func (pipelineHooks) beforeEffects(e *entityActor, _ []actors.Effect, _ bool) func(*entityActor, *request) {
+	if s, ok := e.entity.Look().(*pipeline.State); ok {
+		e.parent.host.windows.observe(s)
+		e.parent.host.checks.Samples.Observe(s)
+	}
+	return nil
+}
+
+// slotHooks tell the dispatcher about departures, downloads and late results (see late.go).
+type slotHooks struct{ noHooks }
+
+func (slotHooks) afterEffect(e *entityActor, effect actors.Effect) {
+	h := e.parent.host
+	s, ok := e.entity.Look().(*assignment.State)
+	if !ok {
+		return
+	}
+	switch x := effect.(type) {
+	case actors.Arm:
+		reportDownload(h, s)
+	case actors.Release:
+		if s.OrdinaryDeparture() {
+			h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) { m.Excuse(x.Job, x.Holder.Worker) }))
+		}
+	}
+}
+
+// reportDownload tells the dispatcher if the slot's worker is downloading. A gateway reports
+// transfers only to its own member. Other members can tell from the deadline, which a download keeps more
+// than the task's time limit away.
+func reportDownload(h *Host, s *assignment.State) {
+	if !h.clustered() || s.Phase != assignment.Running || s.ExtendedUs == 0 {
+		return
+	}
+	worker := s.Worker
+	forUs := s.ExecutionDeadlineUs - h.wallUs() - int64(s.ExecutionTimeoutMs)*1000
+	h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) { m.Downloading(worker, forUs) }))
+}
