@@ -14,4 +14,8 @@
 // before the facts are synced. Observers, the reply and the effects that are visible outside the
 // entities follow, in that order, when the facts are durable. The documentation of package host
 // explains why this is safe.
+//
+// Other programs should use only gateway/client, gateway/agent, events and events/kurrent, with the messages below
+// proto. The released names of the other packages stay, but are not meant for new use. Packages below a directory
+// named x are not offered at all: they are shared by the top-level directories, and may change in any release.
 package actors

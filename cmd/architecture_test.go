@@ -111,11 +111,13 @@ func sources(t *testing.T) []source {
 	return out
 }
 
-var parsedSources = sync.OnceValues(parseSources)
+var (
+	sourceSet     = token.NewFileSet()
+	parsedSources = sync.OnceValues(parseSources)
+)
 
 func parseSources() ([]source, error) {
 	var out []source
-	set := token.NewFileSet()
 	err := filepath.WalkDir("..", func(p string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -130,12 +132,12 @@ func parseSources() ([]source, error) {
 		if err != nil {
 			return err
 		}
-		f, err := parser.ParseFile(set, p, nil, parser.ParseComments|parser.SkipObjectResolution)
+		f, err := parser.ParseFile(sourceSet, p, nil, parser.ParseComments|parser.SkipObjectResolution)
 		if err != nil {
 			return err
 		}
 		rel = filepath.ToSlash(rel)
-		out = append(out, source{path.Dir(rel), rel, f, set.Position(f.End()).Line})
+		out = append(out, source{path.Dir(rel), rel, f, sourceSet.Position(f.End()).Line})
 		return nil
 	})
 	return out, err

@@ -17,4 +17,8 @@
 //
 // The commands parse flags and produce exit codes, text and JSON; shardy/JSON.md specifies the
 // JSON. Entity decisions, wire formats and queries belong in the lower layers.
+//
+// Other programs should use only gateway/client, gateway/agent, events and events/kurrent, with the messages below
+// proto. The released names of the other packages stay, but are not meant for new use. Packages below a directory
+// named x are not offered at all: they are shared by the top-level directories, and may change in any release.
 package cmd

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "regenerate docs/reference/metrics.md")
+var rewrite = flag.Bool("rewrite", false, "regenerate the files that the selected tests compare with")
 
 // metricPackages are the packages that define metrics.
 var metricPackages = []string{"projections/metrics", "cmd/shardy/orchestrator"}

@@ -13,4 +13,7 @@
 // The facts of one decision are encoded, each with an Envelope; the first envelope also holds the
 // command that caused them. They are appended at the expected revision of their stream. Readers
 // decode them by their type with [Decode] and [DecodeEnvelope].
+//
+// This is one of the four packages that other programs should use: gateway/client calls the API, gateway/agent embeds
+// a worker, and events and events/kurrent read the log. Their messages are below proto.
 package events

@@ -41,4 +41,8 @@
 //
 // After the upgrade, a refusal is an Error or Rejected message followed by a close frame. See
 // wire.CloseCode for the codes.
+//
+// Other programs should use only gateway/client, gateway/agent, events and events/kurrent, with the messages below
+// proto. The released names of the other packages stay, but are not meant for new use. Packages below a directory
+// named x are not offered at all: they are shared by the top-level directories, and may change in any release.
 package gateway

@@ -30,4 +30,8 @@
 //  5. The message waits in a queue that is fair between peers (fairqueue.go).
 //  6. The topic's own check runs (check.go).
 //  7. The topic's single reader passes the message to the callback in Ports.
+//
+// Other programs should use only gateway/client, gateway/agent, events and events/kurrent, with the messages below
+// proto. The released names of the other packages stay, but are not meant for new use. Packages below a directory
+// named x are not offered at all: they are shared by the top-level directories, and may change in any release.
 package mesh

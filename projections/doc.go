@@ -25,4 +25,8 @@
 //   - holdings tells which work and which tenant holds which content. The runner can also advance it.
 //   - history checks the invariants that every run must satisfy.
 //   - dashboard serves the web dashboard. It belongs to a higher layer.
+//
+// Other programs should use only gateway/client, gateway/agent, events and events/kurrent, with the messages below
+// proto. The released names of the other packages stay, but are not meant for new use. Packages below a directory
+// named x are not offered at all: they are shared by the top-level directories, and may change in any release.
 package projections

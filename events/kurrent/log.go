@@ -13,6 +13,9 @@
 // Atomic appends to several streams and staged blobs work only on Shardy's own log server. They use
 // the "log link" (loglink.go), an additional gRPC service that is also cheaper for both sides. If
 // EventStoreDB scavenges events before a tail has reached them, the tail never sees them.
+//
+// This is one of the four packages that other programs should use: gateway/client calls the API, gateway/agent embeds
+// a worker, and events and events/kurrent read the log. Their messages are below proto.
 package kurrent
 
 import (

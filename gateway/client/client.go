@@ -28,6 +28,9 @@
 //   - JobStreamService is not included, because its calls cannot fail over.
 //   - Orchestrators of earlier releases have no program settings, default fuel, [Client.Results] or
 //     [Client.FailedChunks], and start computing only when they have the whole input.
+//
+// This is one of the four packages that other programs should use: gateway/client calls the API, gateway/agent embeds
+// a worker, and events and events/kurrent read the log. Their messages are below proto.
 package client
 
 import (
