@@ -27,4 +27,8 @@ var declaration = &declare.Entity{
 		declare.Command[*eventv1.OpenDraws]{Rules: 3},
 		declare.Command[*eventv1.NoteAllowance]{Rules: 3},
 	},
+	Refusals: map[string]error{
+		"allowance.ErrWrongKey": ErrWrongKey,
+		"allowance.ErrInvalid":  ErrInvalid,
+	},
 }

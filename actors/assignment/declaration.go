@@ -63,6 +63,16 @@ var declaration = &declare.Entity{
 			AddsNoContent: declare.Always[*eventv1.ExtendDeadline],
 		},
 	},
+	Refusals: map[string]error{
+		"assignment.ErrInvalid":    ErrInvalid,
+		"assignment.ErrNotWaiting": ErrNotWaiting,
+		"assignment.ErrStaleToken": ErrStaleToken,
+		"assignment.ErrStaleTimer": ErrStaleTimer,
+		"assignment.ErrDuplicate":  ErrDuplicate,
+		"assignment.ErrClosed":     ErrClosed,
+		"assignment.ErrTakenBack":  ErrTakenBack,
+		"assignment.ErrInFlight":   ErrInFlight,
+	},
 }
 
 func downgradeStripSlot(c *eventv1.StripSlot, rules uint32) error {

@@ -44,4 +44,8 @@ var declaration = &declare.Entity{
 		declare.Command[*eventv1.WatchMembers]{Rules: 3},
 		declare.Command[*eventv1.LeaveCluster]{Rules: 3},
 	},
+	Refusals: map[string]error{
+		"cluster.ErrInvalid":  ErrInvalid,
+		"cluster.ErrNoMember": ErrNoMember,
+	},
 }

@@ -107,6 +107,21 @@ var declaration = &declare.Entity{
 			RepeatsNoEffects: declare.Always[*eventv1.ConfirmCorrection],
 		},
 	},
+	Refusals: map[string]error{
+		"job.ErrNotFound":        ErrNotFound,
+		"job.ErrInvalid":         ErrInvalid,
+		"job.ErrRequestConflict": ErrRequestConflict,
+		"job.ErrDecided":         ErrDecided,
+		"job.ErrDeadLettered":    ErrDeadLettered,
+		"job.ErrNotDeadLettered": ErrNotDeadLettered,
+		"job.ErrNoSlot":          ErrNoSlot,
+		"job.ErrSlotClosed":      ErrSlotClosed,
+		"job.ErrNotRefereed":     ErrNotRefereed,
+		"job.ErrNoSpare":         ErrNoSpare,
+		"job.ErrTooManyRounds":   ErrTooManyRounds,
+		"job.ErrAnotherRound":    ErrAnotherRound,
+		"job.ErrNotReusable":     ErrNotReusable,
+	},
 }
 
 func secretsOfReview(c *eventv1.ReviewJob) declare.Secrets {

@@ -20,6 +20,9 @@ var declaration = &declare.Entity{
 		declare.Command[*eventv1.AdmitModule]{Rules: 1, Downgrade: downgradeAdmitModule},
 		declare.Command[*eventv1.RefuseModule]{Rules: 1},
 	},
+	Refusals: map[string]error{
+		"module.ErrInvalid": ErrInvalid,
+	},
 }
 
 func downgradeAdmitModule(c *eventv1.AdmitModule, rules uint32) error {

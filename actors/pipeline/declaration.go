@@ -77,6 +77,15 @@ var declaration = &declare.Entity{
 		declare.Command[*eventv1.RecomputeChunks]{Rules: 6, Earlier: declare.Send},
 		declare.Command[*eventv1.CloseSample]{Rules: 6, Earlier: declare.Send},
 	},
+	Refusals: map[string]error{
+		"pipeline.ErrNotFound":        ErrNotFound,
+		"pipeline.ErrInvalid":         ErrInvalid,
+		"pipeline.ErrRequestConflict": ErrRequestConflict,
+		"pipeline.ErrEnded":           ErrEnded,
+		"pipeline.ErrNotGathering":    ErrNotGathering,
+		"pipeline.ErrInputConflict":   ErrInputConflict,
+		"pipeline.ErrNotResumable":    ErrNotResumable,
+	},
 }
 
 func contentOfStages(_ string, f *eventv1.PipelineSubmitted) declare.Content {

@@ -21,6 +21,9 @@ var declaration = &declare.Entity{
 			UsesPools: declare.Always[*eventv1.RequireInvitation],
 		},
 	},
+	Refusals: map[string]error{
+		"policy.ErrInvalid": ErrInvalid,
+	},
 }
 
 func downgradeChangePolicy(c *eventv1.ChangePolicy, rules uint32) error {

@@ -23,4 +23,17 @@ var declaration = &declare.Entity{
 		declare.Command[*eventv1.EnrolWorker]{Rules: 4, UsesPools: declare.Always[*eventv1.EnrolWorker]},
 		declare.Command[*eventv1.RemoveWorker]{Rules: 4, UsesPools: declare.Always[*eventv1.RemoveWorker]},
 	},
+	Refusals: map[string]error{
+		"pool.ErrMalformedInvitation": ErrMalformedInvitation,
+		"pool.ErrInvalid":             ErrInvalid,
+		"pool.ErrNotFound":            ErrNotFound,
+		"pool.ErrExists":              ErrExists,
+		"pool.ErrFull":                ErrFull,
+		"pool.ErrNotMember":           ErrNotMember,
+		"pool.ErrNoInvitation":        ErrNoInvitation,
+		"pool.ErrExpired":             ErrExpired,
+		"pool.ErrUsed":                ErrUsed,
+		"pool.ErrRevoked":             ErrRevoked,
+		"pool.ErrRemoved":             ErrRemoved,
+	},
 }

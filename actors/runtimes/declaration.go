@@ -14,4 +14,7 @@ var declaration = &declare.Entity{
 	Commands: []declare.AnyCommand{
 		declare.Command[*eventv1.AddRuntime]{Rules: 4},
 	},
+	Refusals: map[string]error{
+		"runtimes.ErrInvalid": ErrInvalid,
+	},
 }

@@ -19,4 +19,7 @@ var declaration = &declare.Entity{
 	Commands: []declare.AnyCommand{
 		declare.Command[*eventv1.TakeShard]{Rules: 1},
 	},
+	Refusals: map[string]error{
+		"shard.ErrInvalid": ErrInvalid,
+	},
 }

@@ -13,4 +13,7 @@ var declaration = &declare.Entity{
 	Commands: []declare.AnyCommand{
 		declare.Command[*eventv1.ChangeTenant]{Rules: 4},
 	},
+	Refusals: map[string]error{
+		"tenant.ErrInvalid": ErrInvalid,
+	},
 }

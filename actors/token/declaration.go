@@ -35,4 +35,12 @@ var declaration = &declare.Entity{
 			},
 		},
 	},
+	Refusals: map[string]error{
+		"token.ErrInvalid":   ErrInvalid,
+		"token.ErrExists":    ErrExists,
+		"token.ErrNotFound":  ErrNotFound,
+		"token.ErrTooMany":   ErrTooMany,
+		"token.ErrLastAdmin": ErrLastAdmin,
+		"token.ErrStale":     ErrStale,
+	},
 }

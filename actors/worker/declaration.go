@@ -49,6 +49,12 @@ var declaration = &declare.Entity{
 		// Under earlier rules, the host answers this command from the log.
 		declare.Command[*eventv1.CheckStanding]{Rules: 4},
 	},
+	Refusals: map[string]error{
+		"worker.ErrInvalid":       ErrInvalid,
+		"worker.ErrNotRegistered": ErrNotRegistered,
+		"worker.ErrBanned":        ErrBanned,
+		"worker.ErrNoProfile":     ErrNoProfile,
+	},
 }
 
 func downgradeRecordWork(c *eventv1.RecordWork, rules uint32) error {

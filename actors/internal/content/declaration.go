@@ -24,6 +24,9 @@ var declaration = &declare.Entity{
 		declare.Command[*eventv1.ClaimContent]{Rules: 4, Earlier: declare.Send, Downgrade: downgradeClaimContent},
 		declare.Command[*eventv1.ReleaseClaim]{Rules: 4, Earlier: declare.Send},
 	},
+	Refusals: map[string]error{
+		"content.ErrNoOwner": ErrNoOwner,
+	},
 }
 
 func claimedContent(id string, f *eventv1.ContentClaimed) declare.Content {

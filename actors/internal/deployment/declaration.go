@@ -22,4 +22,10 @@ var declaration = &declare.Entity{
 		declare.Command[*eventv1.CompleteBackup]{Rules: 4},
 		declare.Command[*eventv1.RestoreDeployment]{Rules: 4, Earlier: declare.Send},
 	},
+	Refusals: map[string]error{
+		"deployment.ErrNoDestination": ErrNoDestination,
+		"deployment.ErrRestore":       ErrRestore,
+		"deployment.ErrInvalid":       ErrInvalid,
+		"deployment.ErrIdentified":    ErrIdentified,
+	},
 }

@@ -13,4 +13,7 @@ var declaration = &declare.Entity{
 	Commands: []declare.AnyCommand{
 		declare.Command[*eventv1.RecordReload]{Rules: 4},
 	},
+	Refusals: map[string]error{
+		"reload.ErrInvalid": ErrInvalid,
+	},
 }

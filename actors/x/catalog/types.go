@@ -3,6 +3,8 @@
 package catalog
 
 import (
+	"maps"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/allowance"
 	"github.com/shardy-network/orchestrator/actors/assignment"
@@ -63,4 +65,13 @@ func Kinds() []actors.Kind {
 		}
 	}
 	return kinds
+}
+
+// Refusals returns the declared errors of all entity types by their names.
+func Refusals() map[string]error {
+	all := map[string]error{}
+	for _, t := range types {
+		maps.Copy(all, t.declaration.Refusals)
+	}
+	return all
 }

@@ -33,6 +33,9 @@ type Entity struct {
 
 	Facts    []AnyFact
 	Commands []AnyCommand
+	// Refusals holds the errors that callers test for with errors.Is. A command may be decided by another member of a
+	// cluster, and the key then identifies its error, so a key MUST NOT change.
+	Refusals map[string]error
 }
 
 // A Snapshot declares a fact that holds the whole state of its entity.

@@ -4,76 +4,66 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission"
-	"github.com/shardy-network/orchestrator/actors/allowance"
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
 	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/module"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
-	"github.com/shardy-network/orchestrator/actors/policy"
-	"github.com/shardy-network/orchestrator/actors/pool"
-	shardroom "github.com/shardy-network/orchestrator/actors/shard"
-	"github.com/shardy-network/orchestrator/actors/token"
 	"github.com/shardy-network/orchestrator/actors/worker"
+	"github.com/shardy-network/orchestrator/actors/x/catalog"
 	"github.com/shardy-network/orchestrator/events"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // namedErrors holds the errors that callers test for with errors.Is. The keys identify them between
-// members and must not change. TestErrorsRoundTrip checks, for the packages that appear here, that
-// none is missing.
-var namedErrors = map[string]error{
-	"job.ErrNotFound": job.ErrNotFound, "job.ErrInvalid": job.ErrInvalid, "job.ErrRequestConflict": job.ErrRequestConflict,
-	"job.ErrDecided": job.ErrDecided, "job.ErrDeadLettered": job.ErrDeadLettered, "job.ErrNotDeadLettered": job.ErrNotDeadLettered,
-	"job.ErrNoSlot": job.ErrNoSlot, "job.ErrSlotClosed": job.ErrSlotClosed, "job.ErrNotRefereed": job.ErrNotRefereed,
-	"job.ErrTooManyRounds": job.ErrTooManyRounds, "job.ErrAnotherRound": job.ErrAnotherRound, "job.ErrNoSpare": job.ErrNoSpare,
-	"job.ErrNotReusable": job.ErrNotReusable,
+// members and must not change. TestErrorsRoundTrip checks that none is missing.
+var namedErrors = func() map[string]error {
+	all := catalog.Refusals()
+	maps.Copy(all, undeclaredErrors)
+	return all
+}()
 
-	"assignment.ErrInvalid": assignment.ErrInvalid, "assignment.ErrNotWaiting": assignment.ErrNotWaiting,
-	"assignment.ErrStaleToken": assignment.ErrStaleToken, "assignment.ErrStaleTimer": assignment.ErrStaleTimer,
-	"assignment.ErrDuplicate": assignment.ErrDuplicate, "assignment.ErrClosed": assignment.ErrClosed,
-	"assignment.ErrInFlight": assignment.ErrInFlight, "assignment.ErrTakenBack": assignment.ErrTakenBack,
+// undeclaredErrors holds the errors that package catalog does not know.
+var undeclaredErrors = map[string]error{
+	"actors.ErrUnknownFact":    actors.ErrUnknownFact,
+	"actors.ErrUnknownCommand": actors.ErrUnknownCommand,
+	"actors.ErrDeleted":        actors.ErrDeleted,
+	"actors.ErrOpen":           actors.ErrOpen,
+	"actors.ErrErasing":        actors.ErrErasing,
+	"deletion.ErrInvalid":      deletion.ErrInvalid,
+	"deletion.ErrTaken":        deletion.ErrTaken,
+	"deletion.ErrStale":        deletion.ErrStale,
+	"actors.ErrUndecidable":    actors.ErrUndecidable,
 
-	"worker.ErrInvalid": worker.ErrInvalid, "worker.ErrNotRegistered": worker.ErrNotRegistered, "worker.ErrBanned": worker.ErrBanned,
-	"worker.ErrNoProfile": worker.ErrNoProfile,
-
-	"pipeline.ErrNotFound": pipeline.ErrNotFound, "pipeline.ErrInvalid": pipeline.ErrInvalid,
-	"pipeline.ErrRequestConflict": pipeline.ErrRequestConflict, "pipeline.ErrEnded": pipeline.ErrEnded,
-	"pipeline.ErrNotGathering": pipeline.ErrNotGathering, "pipeline.ErrInputConflict": pipeline.ErrInputConflict,
-	"pipeline.ErrNotResumable": pipeline.ErrNotResumable,
-
-	"pool.ErrInvalid": pool.ErrInvalid, "pool.ErrNotFound": pool.ErrNotFound, "pool.ErrExists": pool.ErrExists, "pool.ErrFull": pool.ErrFull,
-	"pool.ErrNotMember": pool.ErrNotMember, "pool.ErrNoInvitation": pool.ErrNoInvitation, "pool.ErrExpired": pool.ErrExpired, "pool.ErrUsed": pool.ErrUsed,
-	"pool.ErrRevoked": pool.ErrRevoked, "pool.ErrRemoved": pool.ErrRemoved, "pool.ErrMalformedInvitation": pool.ErrMalformedInvitation,
-
-	"allowance.ErrInvalid": allowance.ErrInvalid, "allowance.ErrWrongKey": allowance.ErrWrongKey,
-
-	"module.ErrInvalid": module.ErrInvalid, "policy.ErrInvalid": policy.ErrInvalid, "shard.ErrInvalid": shardroom.ErrInvalid,
-
-	"token.ErrInvalid": token.ErrInvalid, "token.ErrExists": token.ErrExists, "token.ErrNotFound": token.ErrNotFound,
-	"token.ErrTooMany": token.ErrTooMany, "token.ErrLastAdmin": token.ErrLastAdmin, "token.ErrStale": token.ErrStale,
-
-	"actors.ErrUnknownFact": actors.ErrUnknownFact, "actors.ErrUnknownCommand": actors.ErrUnknownCommand,
-	"actors.ErrDeleted": actors.ErrDeleted, "actors.ErrOpen": actors.ErrOpen, "actors.ErrErasing": actors.ErrErasing,
-	"deletion.ErrInvalid": deletion.ErrInvalid, "deletion.ErrTaken": deletion.ErrTaken, "deletion.ErrStale": deletion.ErrStale,
-	"actors.ErrUndecidable": actors.ErrUndecidable,
-
-	"events.ErrConflict": events.ErrConflict, "events.ErrNotFound": events.ErrNotFound, "events.ErrDeleted": events.ErrDeleted,
-	"events.ErrTooLarge": events.ErrTooLarge, "events.ErrInvalid": events.ErrInvalid, "events.ErrUnavailable": events.ErrUnavailable,
-	"events.ErrDenied": events.ErrDenied, "events.ErrClosed": events.ErrClosed, "events.ErrUnsupported": events.ErrUnsupported,
-	"events.ErrCorrupt": events.ErrCorrupt, "events.ErrUnknownType": events.ErrUnknownType, "events.ErrMalformed": events.ErrMalformed,
+	"events.ErrConflict":    events.ErrConflict,
+	"events.ErrNotFound":    events.ErrNotFound,
+	"events.ErrDeleted":     events.ErrDeleted,
+	"events.ErrTooLarge":    events.ErrTooLarge,
+	"events.ErrInvalid":     events.ErrInvalid,
+	"events.ErrUnavailable": events.ErrUnavailable,
+	"events.ErrDenied":      events.ErrDenied,
+	"events.ErrClosed":      events.ErrClosed,
+	"events.ErrUnsupported": events.ErrUnsupported,
+	"events.ErrCorrupt":     events.ErrCorrupt,
+	"events.ErrUnknownType": events.ErrUnknownType,
+	"events.ErrMalformed":   events.ErrMalformed,
 	"events.ErrCorruptBlob": events.ErrCorruptBlob,
-	"events.ErrBadID":       events.ErrBadID, "events.ErrSkipped": events.ErrSkipped,
+	"events.ErrBadID":       events.ErrBadID,
+	"events.ErrSkipped":     events.ErrSkipped,
 
-	"host.ErrBusy": hosterr.ErrBusy, "host.ErrStopped": hosterr.ErrStopped, "host.ErrUpgrading": hosterr.ErrUpgrading,
-	"host.ErrUnknownRoom": hosterr.ErrUnknownEntityType, "host.ErrFenced": hosterr.ErrFenced,
-	"context.DeadlineExceeded": context.DeadlineExceeded, "context.Canceled": context.Canceled,
+	"host.ErrBusy":             hosterr.ErrBusy,
+	"host.ErrStopped":          hosterr.ErrStopped,
+	"host.ErrUpgrading":        hosterr.ErrUpgrading,
+	"host.ErrUnknownRoom":      hosterr.ErrUnknownEntityType,
+	"host.ErrFenced":           hosterr.ErrFenced,
+	"context.DeadlineExceeded": context.DeadlineExceeded,
+	"context.Canceled":         context.Canceled,
 }
 
 // errMalformedReply reports a reply that cannot be encoded or decoded.

@@ -78,8 +78,18 @@ func TestErrorsRoundTrip(t *testing.T) {
 			}
 		}
 	}
-	for _, dir := range []string{"deletion", "job", "assignment", "worker", "pipeline", "module", "policy", "shard", "allowance", ".", "../events", "host"} {
-		files, err := filepath.Glob(filepath.Join("../../..", dir, "*.go"))
+	dirs := []string{"../../..", "../../../deletion", "../../../host", "../../../../events"}
+	for _, pattern := range []string{"../../../*/declaration.go", "../../../*/*/declaration.go"} {
+		declarations, err := filepath.Glob(pattern)
+		if err != nil || len(declarations) == 0 {
+			t.Fatalf("%s: %d files, %v", pattern, len(declarations), err)
+		}
+		for _, file := range declarations {
+			dirs = append(dirs, filepath.Dir(file))
+		}
+	}
+	for _, dir := range dirs {
+		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("%s: %d files, %v", dir, len(files), err)
 		}
@@ -98,7 +108,7 @@ func TestErrorsRoundTrip(t *testing.T) {
 				}
 				for _, name := range v.Names {
 					if full := f.Name.Name + "." + name.Name; strings.HasPrefix(name.Name, "Err") && namedErrors[cmp.Or(wireNames[full], full)] == nil {
-						t.Errorf("%s is missing from namedErrors", full)
+						t.Errorf("%s is missing from its entity's Refusals, or from undeclaredErrors", full)
 					}
 				}
 				return true
