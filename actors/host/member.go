@@ -44,11 +44,11 @@ type member struct {
 
 	placer    *placement.Placer
 	outbox    *forward.Outbox
-	content   forward.ContentGate
+	content   forward.SyncQueue
 	inbox     forward.Inbox
 	questions forward.Questions
 	tasks     *tracking.Tracker
-	rules     rulesGate
+	rules     commonRules
 }
 
 // watchPeer asks the actor that runs member.receiveOrders to watch the connection to another
@@ -58,7 +58,7 @@ type watchPeer struct{ address string }
 func newMember(h *Host) *member {
 	m := &member{host: h}
 	m.outbox = forward.NewOutbox(h.ctx, m, h.cfg.Shards, h.cfg.EntityMailbox)
-	m.content = forward.ContentGate{Sync: m.syncContent, Drop: m.outbox.Undelivered, Send: m.transmit, Go: h.wg.Go}
+	m.content = forward.SyncQueue{Sync: m.syncContent, Drop: m.outbox.Undelivered, Send: m.transmit, Go: h.wg.Go}
 	m.tasks = tracking.New(h.ctx, m, h.cfg.Courier, h.cfg.Cluster.Door)
 	return m
 }

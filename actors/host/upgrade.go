@@ -26,8 +26,8 @@ const oldestMemberRules = 3
 // calls while it hands over its work.
 const departureGrace = 10 * time.Second
 
-// A rulesGate holds the rules version that all members of a cluster know.
-type rulesGate struct {
+// commonRules holds the rules version that all members of a cluster know.
+type commonRules struct {
 	version atomic.Uint32 // 0 until the members are known; written under mu
 
 	mu      sync.Mutex
@@ -36,27 +36,27 @@ type rulesGate struct {
 }
 
 // update follows a new View. If a successor has already joined, the member that left has exited and needs no grace.
-func (g *rulesGate) update(v View) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	version, departed := cmp.Or(v.Rules, actors.Rules), len(v.Members) < g.members
-	if g.raise != nil {
-		g.raise.Stop()
+func (r *commonRules) update(v View) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	version, departed := cmp.Or(v.Rules, actors.Rules), len(v.Members) < r.members
+	if r.raise != nil {
+		r.raise.Stop()
 	}
-	g.members, g.raise = len(v.Members), nil
-	if !departed || version <= g.version.Load() {
-		g.version.Store(version)
+	r.members, r.raise = len(v.Members), nil
+	if !departed || version <= r.version.Load() {
+		r.version.Store(version)
 		return
 	}
 	var timer *time.Timer
 	timer = time.AfterFunc(departureGrace, func() {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		if g.raise == timer { // Otherwise a later View arrived while this call was waiting for mu.
-			g.version.Store(version)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		if r.raise == timer { // Otherwise a later View arrived while this call was waiting for mu.
+			r.version.Store(version)
 		}
 	})
-	g.raise = timer
+	r.raise = timer
 }
 
 // Rules returns the version of the rules under which the host decides. It is actors.Rules, except in a cluster that has

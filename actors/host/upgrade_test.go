@@ -259,7 +259,7 @@ func TestQuarantineWaitsForUpgrade(t *testing.T) {
 func TestOldRulesOutlastTheirMemberBriefly(t *testing.T) {
 	t.Parallel()
 	bubbletest.Run(t, func(t *testing.T) {
-		var g rulesGate
+		var g commonRules
 		old, left, replaced := View{Members: []string{"old"}, Rules: 3}, View{Rules: 4}, View{Members: []string{"new"}, Rules: 4}
 		for i, c := range []struct {
 			views       []View

@@ -232,7 +232,7 @@ func TestNoisyValidator(t *testing.T) {
 }
 
 // TestReplayedNewView replays the new leader's NewView repeatedly during the blocks that follow a
-// view change. Without the gate, the library would panic, or write a vote log on which it panics
+// view change. Without the filter, the library would panic, or write a vote log on which it panics
 // later.
 func TestReplayedNewView(t *testing.T) {
 	soaktest.SkipShort(t)

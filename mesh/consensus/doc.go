@@ -15,7 +15,7 @@
 // The protocol is implemented by SmartBFT ("the library"), with one leader that stays until it
 // fails. This package adds the parts that the library lacks:
 //
-//   - gate.go filters and delays incoming messages. The library must not lose messages that arrive
+//   - filter.go drops and delays incoming messages. The library must not lose messages that arrive
 //     early during a view change or while it catches up, and a faulty validator must not be able to
 //     make it panic.
 //   - retransmit.go resends the messages about a block until the block is final, because messages

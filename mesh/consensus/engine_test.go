@@ -73,15 +73,15 @@ func TestLeaderStopped(t *testing.T) {
 	txs = append(txs, backlog...)
 	net.awaitTxs(rest, txs)
 	net.checkAgreement(rest)
-	for _, n := range rest { // The gate learns of the new view from a message that the library logs.
-		net.await(fmt.Sprintf("the gate of node %d records the new view", n.index), func() bool {
+	for _, n := range rest { // The filter learns of the new view from a message that the library logs.
+		net.await(fmt.Sprintf("the filter of node %d records the new view", n.index), func() bool {
 			running := n.engine.running.Load()
 			if running == nil {
 				return false
 			}
 			running.ingress.mu.Lock()
 			defer running.ingress.mu.Unlock()
-			return running.ingress.gate.view > 0 && running.ingress.gate.next == 0
+			return running.ingress.filter.view > 0 && running.ingress.filter.next == 0
 		})
 	}
 

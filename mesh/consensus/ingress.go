@@ -48,13 +48,13 @@ const (
 	maxInboxBytes = 2 * maxProposal
 )
 
-// ingress passes messages from peers through the gate to one instance of SmartBFT. Each peer has
+// ingress passes messages from peers through the filter to one instance of SmartBFT. Each peer has
 // its own delivery goroutine, so SmartBFT can block on one peer without delaying the others.
 type ingress struct {
 	handle func(from uint64, m *message)
 
 	mu      sync.Mutex
-	gate    *gate
+	filter  *messageFilter
 	inboxes map[uint64]*inbox
 	closed  bool
 	wg      sync.WaitGroup // delivery goroutines
@@ -69,11 +69,11 @@ type inbox struct {
 
 func (b *inbox) full() bool { return len(b.queue) >= maxInbox || b.bytes > maxInboxBytes }
 
-func newIngress(g *gate, handle func(uint64, *message)) *ingress {
-	return &ingress{gate: g, handle: handle, inboxes: map[uint64]*inbox{}}
+func newIngress(f *messageFilter, handle func(uint64, *message)) *ingress {
+	return &ingress{filter: f, handle: handle, inboxes: map[uint64]*inbox{}}
 }
 
-// receive passes a message to the gate. It blocks while the peer's inbox is full.
+// receive passes a message to the filter. It blocks while the peer's inbox is full.
 func (in *ingress) receive(from uint64, m *message, size int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -82,33 +82,33 @@ func (in *ingress) receive(from uint64, m *message, size int) {
 			b.changed.Wait()
 		}
 	}
-	in.put(in.gate.Admit(from, m, size))
+	in.put(in.filter.Admit(from, m, size))
 }
 
-// viewStarted, pausing, committed and tick forward events to the gate and queue the messages that
+// viewStarted, pausing, committed and tick forward events to the filter and queue the messages that
 // it releases.
 func (in *ingress) viewStarted(view uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.put(in.gate.ViewStarted(view))
+	in.put(in.filter.ViewStarted(view))
 }
 
 func (in *ingress) pausing(ticks int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.gate.Pausing(ticks)
+	in.filter.Pausing(ticks)
 }
 
 func (in *ingress) committed() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.put(in.gate.Committed())
+	in.put(in.filter.Committed())
 }
 
 func (in *ingress) tick() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.put(in.gate.Tick())
+	in.put(in.filter.Tick())
 }
 
 func (in *ingress) put(messages []admitted) {

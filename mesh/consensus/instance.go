@@ -31,7 +31,7 @@ type instance struct {
 	lastProposed bft.Proposal                 // last proposal built here; guarded by engine.chain
 	lastMatched  atomic.Pointer[bft.Proposal] // last proposal found to match its header
 	restored     uint64                       // height of the proposal restored from the vote log; 0 if none
-	clockDone    chan struct{}                // closed when tickGate has returned
+	clockDone    chan struct{}                // closed when tickFilter has returned
 	feedDone     chan struct{}                // closed when feedLoop has returned
 	viewChanged  chan struct{}                // signals that a view has started
 
@@ -57,10 +57,10 @@ func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 	height := e.height.Load()
 	in.members = e.members()
 	e.chain.Unlock()
-	gate := newGate(in.node, in.members, int(2*e.cfg.Heartbeat/e.cfg.Tick), e.height.Load, func(s *smartbftprotos.SignedViewData) bool {
+	filter := newFilter(in.node, in.members, int(2*e.cfg.Heartbeat/e.cfg.Tick), e.height.Load, func(s *smartbftprotos.SignedViewData) bool {
 		return in.VerifySignature(bft.Signature{ID: s.GetSigner(), Msg: s.GetRawViewData(), Value: s.GetSignature()}) == nil
 	})
-	in.ingress = newIngress(gate, func(from uint64, m *message) { in.core.HandleMessage(from, m) })
+	in.ingress = newIngress(filter, func(from uint64, m *message) { in.core.HandleMessage(from, m) })
 
 	votes, entries, err := openVoteLog(e.cfg.Dir, log)
 	if err != nil {
@@ -100,7 +100,7 @@ func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 		return nil, errors.Join(err, votes.Close())
 	}
 	in.ready.Store(true)
-	go in.tickGate()
+	go in.tickFilter()
 	go in.feedLoop()
 	return in, nil
 }
@@ -128,8 +128,8 @@ func (in *instance) start() error {
 
 var errStart = errors.New("smartbft failed to start")
 
-// tickGate advances the gate's clock until the instance stops.
-func (in *instance) tickGate() {
+// tickFilter advances the filter's clock until the instance stops.
+func (in *instance) tickFilter() {
 	defer close(in.clockDone)
 	for {
 		select {

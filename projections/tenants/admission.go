@@ -143,27 +143,27 @@ func (q *Quotas) reserveBytes(ctx context.Context, d Demand, limit uint64) (rele
 	if err != nil {
 		return nil, err
 	}
-	g := q.gate(d.Tenant)
+	state := q.stateOf(d.Tenant)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	used, asked := sum(g.stored, g.reservedBytes.total), uint64(0)
+	used, asked := sum(state.stored, state.reservedBytes.total), uint64(0)
 	for key, size := range sizes {
-		if !g.reservedBytes.has(key) {
+		if !state.reservedBytes.has(key) {
 			asked = sum(asked, size)
 		}
 	}
 	// Reservations are left out of the second condition, because they may be counted in stored as well.
-	if asked > 0 && sum(used, asked) > limit || d.Work && g.stored > limit {
+	if asked > 0 && sum(used, asked) > limit || d.Work && state.stored > limit {
 		return nil, &QuotaError{Tenant: d.Tenant, Quota: StoredBytes, Limit: limit, Used: used, Asked: asked}
 	}
 	var mine []*reservation
 	for key, size := range sizes {
-		mine = append(mine, g.reservedBytes.add(key, size))
+		mine = append(mine, state.reservedBytes.add(key, size))
 	}
 	return func() {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		g.reservedBytes.release(mine...)
+		state.reservedBytes.release(mine...)
 	}, nil
 }
 

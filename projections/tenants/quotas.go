@@ -55,14 +55,14 @@ type Quotas struct {
 	// DiskFull, if it is not nil, returns an error while no tenant may upload content or start work.
 	DiskFull func() error
 
-	mu        sync.Mutex // guards the fields below, and those of each gate
-	gates     map[string]*gate
+	mu        sync.Mutex // guards the fields below, and those of each quotaState
+	states    map[string]*quotaState
 	refusals  map[string]uint64
 	suspended int
 }
 
-// A gate holds the state of this process for a tenant that has a quota.
-type gate struct {
+// A quotaState holds the state of this process for a tenant that has a quota.
+type quotaState struct {
 	turn          chan struct{} // a lock that pipelines hold, in the order of their arrival, while they wait for open jobs
 	reservedBytes *reservations // by hash
 	stored        uint64        // the latest measurement
@@ -93,16 +93,16 @@ func (q *Quotas) countRefusal(e *QuotaError) {
 	q.refusals[e.Tenant]++
 }
 
-func (q *Quotas) gate(name string) *gate {
+func (q *Quotas) stateOf(name string) *quotaState {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.gates == nil {
-		q.gates = map[string]*gate{}
+	if q.states == nil {
+		q.states = map[string]*quotaState{}
 	}
-	if q.gates[name] == nil {
-		q.gates[name] = &gate{turn: make(chan struct{}, 1), reservedBytes: newReservations()}
+	if q.states[name] == nil {
+		q.states[name] = &quotaState{turn: make(chan struct{}, 1), reservedBytes: newReservations()}
 	}
-	return q.gates[name]
+	return q.states[name]
 }
 
 // CatchUp returns when the Usage has applied everything that is in the log now.
@@ -163,10 +163,10 @@ func (u *Usage) reserveJobs(name string, limit uint64, ids ...string) (n int, us
 
 // measureBytes brings a tenant's stored bytes up to date.
 func (q *Quotas) measureBytes(ctx context.Context, name string) error {
-	g := q.gate(name)
+	state := q.stateOf(name)
 	q.mu.Lock()
-	g.measurements++
-	number, answers := g.measurements, g.reservedBytes.answers
+	state.measurements++
+	number, answers := state.measurements, state.reservedBytes.answers
 	q.mu.Unlock()
 	stored, err := q.Storage.StoredBytes(ctx, name)
 	if err != nil {
@@ -174,9 +174,9 @@ func (q *Quotas) measureBytes(ctx context.Context, name string) error {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if number > g.storedBy { // An earlier measurement may lack content whose reservations are gone.
-		g.stored, g.storedBy = stored, number
-		g.reservedBytes.measured(answers)
+	if number > state.storedBy { // An earlier measurement may lack content whose reservations are gone.
+		state.stored, state.storedBy = stored, number
+		state.reservedBytes.measured(answers)
 	}
 	return nil
 }
@@ -194,7 +194,7 @@ func (q *Quotas) AdmitChunks(ctx context.Context, name string, ids []string) (n 
 	if s, err := q.Settings.Lookup(ctx, name); err == nil && s.MaxOpenJobs == 0 {
 		return len(ids), func() {}, nil
 	}
-	turn := q.gate(name).turn
+	turn := q.stateOf(name).turn
 	select {
 	case turn <- struct{}{}:
 		defer func() { <-turn }()

@@ -18,12 +18,12 @@ type Transmission struct {
 	Order *clusterv1.Order
 }
 
-// A ContentGate delays requests until the content that they refer to is durable. Small content becomes durable with the
+// A SyncQueue delays requests until the content that they refer to is durable. Small content becomes durable with the
 // next append of the process that has stored it, but the facts of a forwarded command are appended by another one. Without
-// the gate, a crash of this process could leave a verified job without its output.
+// the queue, a crash of this process could leave a verified job without its output.
 //
 // The requests for one entity that are sent keep their order. The exported fields must be set before the first call of Pass.
-type ContentGate struct {
+type SyncQueue struct {
 	// Sync returns when the content that this process stored before the call is durable.
 	Sync func() error
 	// Drop is called instead of Send for a request whose call of Sync has failed.
@@ -39,59 +39,59 @@ type ContentGate struct {
 }
 
 // Pass sends a request now, or after a call of Sync that it shares with other requests. It does not block.
-func (g *ContentGate) Pass(t Transmission) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if !t.mayAddContent() && g.held[t.entity()] == 0 {
-		g.Send(t)
+func (q *SyncQueue) Pass(t Transmission) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !t.mayAddContent() && q.held[t.entity()] == 0 {
+		q.Send(t)
 		return
 	}
-	if g.held == nil {
-		g.held = map[actors.Address]int{}
-		g.Go(g.run)
+	if q.held == nil {
+		q.held = map[actors.Address]int{}
+		q.Go(q.run)
 	}
 	// This may be a retransmission, and the answer to the first one may arrive while it waits. The sender is then free to
 	// change the command, so the waiting request needs its own copy.
 	t.Order = proto.CloneOf(t.Order)
-	g.waiting = append(g.waiting, t)
-	g.held[t.entity()]++
+	q.waiting = append(q.waiting, t)
+	q.held[t.entity()]++
 }
 
 // run sends the waiting requests until there are none.
-func (g *ContentGate) run() {
-	for batch := g.take(); len(batch) > 0; batch = g.take() {
+func (q *SyncQueue) run() {
+	for batch := q.take(); len(batch) > 0; batch = q.take() {
 		var err error
 		if slices.ContainsFunc(batch, Transmission.mayAddContent) {
-			err = g.Sync()
+			err = q.Sync()
 		}
 		for _, t := range batch {
 			if err != nil && t.mayAddContent() {
-				g.Drop(t, err)
+				q.Drop(t, err)
 			} else {
-				g.Send(t)
+				q.Send(t)
 			}
-			g.release(t)
+			q.release(t)
 		}
 	}
 }
 
 // take removes and returns the waiting requests. If there are none, run must end.
-func (g *ContentGate) take() []Transmission {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	batch := g.waiting
-	if g.waiting = nil; len(batch) == 0 {
-		g.held = nil
+func (q *SyncQueue) take() []Transmission {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	batch := q.waiting
+	if q.waiting = nil; len(batch) == 0 {
+		q.held = nil
 	}
 	return batch
 }
 
 // release lets later requests for the same entity pass, unless another one is held.
-func (g *ContentGate) release(t Transmission) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.held[t.entity()]--; g.held[t.entity()] == 0 {
-		delete(g.held, t.entity())
+func (q *SyncQueue) release(t Transmission) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.held[t.entity()]--; q.held[t.entity()] == 0 {
+		delete(q.held, t.entity())
 	}
 }
 

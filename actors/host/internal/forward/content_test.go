@@ -10,13 +10,13 @@ import (
 func TestHeldRequestDoesNotShareItsCommand(t *testing.T) {
 	var run func()
 	var sent uint64
-	gate := ContentGate{
+	queue := SyncQueue{
 		Sync: func() error { return nil },
 		Send: func(t Transmission) { sent = t.Order.Command.GetReturnResult().GetToken() },
 		Go:   func(f func()) { run = f },
 	}
 	result := &eventv1.ReturnResult{Token: 1}
-	gate.Pass(Transmission{Order: &clusterv1.Order{Command: &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: result}}}})
+	queue.Pass(Transmission{Order: &clusterv1.Order{Command: &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: result}}}})
 	result.Token = 2
 	run()
 	if sent != 1 {

@@ -60,34 +60,34 @@ func commitOf(signer, view, seq uint64) *message {
 	}}}
 }
 
-// gateOfFour returns the gate of nodes[self] in a set of four, the sorted node IDs, and a pointer
+// filterOfFour returns the filter of nodes[self] in a set of four, the sorted node IDs, and a pointer
 // to the chain height. The leader of view v is nodes[v%4].
-func gateOfFour(self int) (*gate, []uint64, *uint64) {
+func filterOfFour(self int) (*messageFilter, []uint64, *uint64) {
 	m, err := newMembers(testSet(1, 0, 1, 2, 3))
 	if err != nil {
 		panic(err)
 	}
 	tip := new(uint64)
-	g := newGate(m.nodes[self], m, 10, func() uint64 { return *tip }, func(s *smartbftprotos.SignedViewData) bool {
+	g := newFilter(m.nodes[self], m, 10, func() uint64 { return *tip }, func(s *smartbftprotos.SignedViewData) bool {
 		return string(s.Signature) == fmt.Sprint(s.Signer)
 	})
 	return g, m.nodes, tip
 }
 
-// gateTester feeds messages to a gate and compares the admitted messages by name.
-type gateTester struct {
+// filterTester feeds messages to a filter and compares the admitted messages by name.
+type filterTester struct {
 	t     *testing.T
-	g     *gate
+	g     *messageFilter
 	nodes []uint64
 	names map[*message]string
 }
 
-func (s *gateTester) name(name string, m *message) *message {
+func (s *filterTester) name(name string, m *message) *message {
 	s.names[m] = name
 	return m
 }
 
-func (s *gateTester) expect(out []admitted, want ...string) {
+func (s *filterTester) expect(out []admitted, want ...string) {
 	s.t.Helper()
 	var got []string
 	for _, a := range out {
@@ -98,20 +98,20 @@ func (s *gateTester) expect(out []admitted, want ...string) {
 	}
 }
 
-func (s *gateTester) from(i int, m *message, want ...string) {
+func (s *filterTester) from(i int, m *message, want ...string) {
 	s.t.Helper()
 	s.expect(s.g.Admit(s.nodes[i], m, 100), want...)
 }
 
-func newGateTester(t *testing.T, self int) (*gateTester, *uint64) {
-	g, nodes, tip := gateOfFour(self)
-	return &gateTester{t, g, nodes, map[*message]string{}}, tip
+func newFilterTester(t *testing.T, self int) (*filterTester, *uint64) {
+	g, nodes, tip := filterOfFour(self)
+	return &filterTester{t, g, nodes, map[*message]string{}}, tip
 }
 
 // TestNewViewWaits checks that a NewView is held until the requests for its view arrive, and that
 // the view's messages are held until it has started.
 func TestNewViewWaits(t *testing.T) {
-	s, tip := newGateTester(t, 3)
+	s, tip := newFilterTester(t, 3)
 	*tip = 7
 	n := s.nodes
 	nv := s.name("new view", newView(signedViewData(n[1], 1, 7), signedViewData(n[2], 1, 7), signedViewData(n[3], 1, 6)))
@@ -132,7 +132,7 @@ func TestNewViewWaits(t *testing.T) {
 // TestViewDataWaits checks that the next leader receives ViewData only once enough peers have
 // requested its view.
 func TestViewDataWaits(t *testing.T) {
-	s, _ := newGateTester(t, 1)
+	s, _ := newFilterTester(t, 1)
 	n := s.nodes
 	s.from(2, s.name("data 2", viewData(signedViewData(n[2], 1, 0))))
 	s.from(3, s.name("data 3", viewData(signedViewData(n[3], 1, 0))))
@@ -145,7 +145,7 @@ func TestViewDataWaits(t *testing.T) {
 
 // TestHeldMessagesExpire checks that no message is held forever.
 func TestHeldMessagesExpire(t *testing.T) {
-	s, _ := newGateTester(t, 3)
+	s, _ := newFilterTester(t, 3)
 	n := s.nodes
 	s.from(1, s.name("new view", newView(signedViewData(n[1], 1, 0), signedViewData(n[2], 1, 0), signedViewData(n[3], 1, 0))))
 	for range 9 {
@@ -159,10 +159,10 @@ func TestHeldMessagesExpire(t *testing.T) {
 	s.expect(s.g.Tick(), "prepare")
 }
 
-// TestForgedNewView checks that the gate drops a NewView that would make the library panic, move
+// TestForgedNewView checks that the filter drops a NewView that would make the library panic, move
 // backwards or trust forged data.
 func TestForgedNewView(t *testing.T) {
-	_, n, _ := gateOfFour(3)
+	_, n, _ := filterOfFour(3)
 	inFlight := func(s *smartbftprotos.SignedViewData, p *smartbftprotos.Proposal) *smartbftprotos.SignedViewData {
 		vd := new(smartbftprotos.ViewData)
 		mustUnmarshal(s.RawViewData, vd)
@@ -193,7 +193,7 @@ func TestForgedNewView(t *testing.T) {
 		})),
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, tip := newGateTester(t, 3)
+			s, tip := newFilterTester(t, 3)
 			*tip = 7
 			s.from(0, s.name("ask 0", viewChange(1)), "ask 0")
 			s.from(2, s.name("ask 2", viewChange(1)), "ask 2")
@@ -212,16 +212,16 @@ func TestForgedNewView(t *testing.T) {
 		})
 	}
 	t.Run("not from the leader", func(t *testing.T) {
-		s, _ := newGateTester(t, 3)
+		s, _ := newFilterTester(t, 3)
 		s.from(0, viewChange(1), "")
 		s.from(2, viewChange(1), "")
 		s.from(2, newView(good(1), good(2), good(3)))
 	})
 }
 
-// TestForgedMessages checks that the gate drops messages that an honest validator never sends.
+// TestForgedMessages checks that the filter drops messages that an honest validator never sends.
 func TestForgedMessages(t *testing.T) {
-	s, _ := newGateTester(t, 1)
+	s, _ := newFilterTester(t, 1)
 	n := s.nodes
 	long := viewChange(1)
 	long.GetViewChange().Reason = strings.Repeat("x", 1000)
@@ -260,7 +260,7 @@ func TestForgedMessages(t *testing.T) {
 // blocks are committed. If none is committed for a while, it is delivered so that the library
 // notices that it is behind.
 func TestMessagesBeyondWindowWait(t *testing.T) {
-	s, tip := newGateTester(t, 3)
+	s, tip := newFilterTester(t, 3)
 	*tip = 10
 	for h := uint64(11); h <= 14; h++ {
 		m := s.name(fmt.Sprint("proposal ", h), prePrepare(0, h))
@@ -289,7 +289,7 @@ func TestMessagesBeyondWindowWait(t *testing.T) {
 // TestPausing checks that, while the library synchronises, messages above the last block are held
 // until the view restarts or the pause times out. Messages of an earlier view are then dropped.
 func TestPausing(t *testing.T) {
-	s, tip := newGateTester(t, 3)
+	s, tip := newFilterTester(t, 3)
 	*tip = 10
 	s.g.Pausing(1 << 20)
 	s.from(0, s.name("heartbeat", heartbeat(0, 12)), "heartbeat")
@@ -316,9 +316,9 @@ func heartbeat(view, seq uint64) *message {
 	return &message{Content: &smartbftprotos.Message_HeartBeat{HeartBeat: &smartbftprotos.HeartBeat{View: view, Seq: seq}}}
 }
 
-// TestGateIsBounded floods a gate that is holding messages, and checks its memory limits.
-func TestGateIsBounded(t *testing.T) {
-	s, _ := newGateTester(t, 3)
+// TestFilterIsBounded floods a filter that is holding messages, and checks its memory limits.
+func TestFilterIsBounded(t *testing.T) {
+	s, _ := newFilterTester(t, 3)
 	s.g.Pausing(1)
 	for i := range uint64(10000) {
 		s.g.Admit(s.nodes[2], prepare(0, 11+i), 1000)
@@ -334,7 +334,7 @@ func TestGateIsBounded(t *testing.T) {
 // TestMessagesAreBounded checks that a message that is too large for its kind is dropped, and that
 // the bytes queued for a slow library are bounded.
 func TestMessagesAreBounded(t *testing.T) {
-	g, n, _ := gateOfFour(3)
+	g, n, _ := filterOfFour(3)
 	for name, c := range map[string]struct {
 		m     *message
 		limit int
@@ -397,16 +397,16 @@ func TestMessagesAreBounded(t *testing.T) {
 	in.wait()
 }
 
-// TestGateProperties runs random schedules of honest and forged messages. A NewView must be
+// TestFilterProperties runs random schedules of honest and forged messages. A NewView must be
 // admitted at most once per view, in ascending order, and only with valid signatures from a quorum.
 // One peer's messages about one block and view must keep their order. In the end, no message may
 // still be held.
-func TestGateProperties(t *testing.T) { rapid.Check(t, checkGateProperties) }
+func TestFilterProperties(t *testing.T) { rapid.Check(t, checkFilterProperties) }
 
-func FuzzGate(f *testing.F) { f.Fuzz(rapid.MakeFuzz(checkGateProperties)) }
+func FuzzFilter(f *testing.F) { f.Fuzz(rapid.MakeFuzz(checkFilterProperties)) }
 
-func checkGateProperties(t *rapid.T) {
-	g, n, tip := gateOfFour(rapid.IntRange(0, 3).Draw(t, "self"))
+func checkFilterProperties(t *rapid.T) {
+	g, n, tip := filterOfFour(rapid.IntRange(0, 3).Draw(t, "self"))
 	type stamp struct{ from, view, height uint64 }
 	order := map[stamp][]*message{}
 	newest := uint64(0)
@@ -509,14 +509,14 @@ func checkGateProperties(t *rapid.T) {
 	}
 }
 
-// FuzzGateBytes checks that arbitrary messages do not make the gate panic.
-func FuzzGateBytes(f *testing.F) {
-	_, n, _ := gateOfFour(3)
+// FuzzFilterBytes checks that arbitrary messages do not make the filter panic.
+func FuzzFilterBytes(f *testing.F) {
+	_, n, _ := filterOfFour(3)
 	f.Add(marshal(newView(signedViewData(n[1], 1, 7), signedViewData(n[2], 1, 7), signedViewData(n[3], 1, 7))), uint8(1))
 	f.Add(marshal(viewData(signedViewData(n[1], 3, 7))), uint8(1))
 	f.Add(marshal(commitOf(n[2], 0, 1)), uint8(2))
 	f.Fuzz(func(t *testing.T, b []byte, from uint8) {
-		g, n, _ := gateOfFour(3)
+		g, n, _ := filterOfFour(3)
 		m := new(message)
 		if proto.Unmarshal(b, m) != nil {
 			return

@@ -11,7 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
 )
 
-// Limits on the data that one peer can make the gate hold.
+// Limits on the data that one peer can make the filter hold.
 const (
 	maxHeldMessages = 64
 	maxHeldBytes    = 3 * MaxBatchBytes
@@ -44,11 +44,11 @@ type admitted struct {
 	size int
 }
 
-// gate decides which messages from peers reach SmartBFT, and when. It is pure: it has no clock,
+// messageFilter decides which messages from peers reach SmartBFT, and when. It is pure: it has no clock,
 // lock or goroutine, and measures time in calls to Tick.
 //
 // SmartBFT discards messages that arrive early, and it abandons a new view if the NewView arrives
-// twice or late. The gate therefore applies these rules:
+// twice or late. The filter therefore applies these rules:
 //
 //   - A ViewData or NewView is held until quorum-1 peers have requested that view.
 //   - Messages of a view that is about to start are held until it has started.
@@ -60,7 +60,7 @@ type admitted struct {
 //     move backwards.
 //
 // Messages that an honest validator would never send are dropped.
-type gate struct {
+type messageFilter struct {
 	self           uint64
 	members        *members
 	validSignature func(*smartbftprotos.SignedViewData) bool // verifies the signer's signature
@@ -74,12 +74,12 @@ type gate struct {
 	pausing  bool   // whether SmartBFT is synchronising
 	pauseEnd int    // tick at which the pause ends at the latest
 
-	peers map[uint64]*gatePeer
+	peers map[uint64]*filterPeer
 	held  []heldMessage // in order of arrival
 }
 
-// gatePeer is the gate's state for one peer.
-type gatePeer struct {
+// filterPeer is the filter's state for one peer.
+type filterPeer struct {
 	requested []uint64 // views to which the peer most recently asked to change; at most rememberedViews
 	viewData  uint64   // newest view for which its ViewData was admitted
 	newView   uint64   // newest view for which its NewView was examined
@@ -93,19 +93,19 @@ type heldMessage struct {
 	at   int    // tick of arrival
 }
 
-func newGate(self uint64, m *members, expire int, tip func() uint64, signed func(*smartbftprotos.SignedViewData) bool) *gate {
-	g := &gate{self: self, members: m, tip: tip, validSignature: signed, maxHoldTicks: expire, peers: map[uint64]*gatePeer{}}
+func newFilter(self uint64, m *members, expire int, tip func() uint64, signed func(*smartbftprotos.SignedViewData) bool) *messageFilter {
+	f := &messageFilter{self: self, members: m, tip: tip, validSignature: signed, maxHoldTicks: expire, peers: map[uint64]*filterPeer{}}
 	for _, node := range m.nodes {
 		if node != self {
-			g.peers[node] = new(gatePeer)
+			f.peers[node] = new(filterPeer)
 		}
 	}
-	return g
+	return f
 }
 
 // Admit processes a message from a peer and returns the messages to deliver to SmartBFT now.
-func (g *gate) Admit(from uint64, m *message, size int) []admitted {
-	p := g.peers[from]
+func (f *messageFilter) Admit(from uint64, m *message, size int) []admitted {
+	p := f.peers[from]
 	if p == nil || size > maxMessageSize(m) {
 		return nil
 	}
@@ -115,28 +115,28 @@ func (g *gate) Admit(from uint64, m *message, size int) []admitted {
 			return nil
 		}
 		p.recordRequest(c.ViewChange.GetNextView())
-		return append([]admitted{{from, m, size}}, g.release()...)
+		return append([]admitted{{from, m, size}}, f.release()...)
 	case *smartbftprotos.Message_ViewData:
 		vd := viewDataOf(c.ViewData)
-		if vd == nil || vd.NextView <= max(g.view, p.viewData) || g.members.leader(vd.NextView) != g.self ||
-			c.ViewData.GetSigner() != from || !g.validSignature(c.ViewData) {
+		if vd == nil || vd.NextView <= max(f.view, p.viewData) || f.members.leader(vd.NextView) != f.self ||
+			c.ViewData.GetSigner() != from || !f.validSignature(c.ViewData) {
 			return nil
 		}
-		g.hold(from, m, vd.NextView, size)
-		return g.release()
+		f.hold(from, m, vd.NextView, size)
+		return f.release()
 	case *smartbftprotos.Message_NewView:
 		view := newViewOf(c.NewView)
-		if view <= max(g.view, p.newView) || g.members.leader(view) != from {
+		if view <= max(f.view, p.newView) || f.members.leader(view) != from {
 			return nil
 		}
-		g.hold(from, m, view, size)
-		return g.release()
+		f.hold(from, m, view, size)
+		return f.release()
 	}
-	if !g.plausible(from, m) {
+	if !f.plausible(from, m) {
 		return nil
 	}
-	if forNextView, beyondWindow := g.tooEarly(m); forNextView || beyondWindow {
-		g.hold(from, m, 0, size)
+	if forNextView, beyondWindow := f.tooEarly(m); forNextView || beyondWindow {
+		f.hold(from, m, 0, size)
 		return nil
 	}
 	return []admitted{{from, m, size}}
@@ -144,37 +144,37 @@ func (g *gate) Admit(from uint64, m *message, size int) []admitted {
 
 // Pausing records that SmartBFT is synchronising. The pause ends when a view starts, or after the
 // given number of ticks, because not every synchronisation ends by starting a view.
-func (g *gate) Pausing(ticks int) { g.pausing, g.pauseEnd = true, g.now+ticks }
+func (f *messageFilter) Pausing(ticks int) { f.pausing, f.pauseEnd = true, f.now+ticks }
 
 // Committed records that another block is final, and returns the messages that this releases.
-func (g *gate) Committed() []admitted {
-	if len(g.held) == 0 {
+func (f *messageFilter) Committed() []admitted {
+	if len(f.held) == 0 {
 		return nil
 	}
-	return g.release()
+	return f.release()
 }
 
 // ViewStarted records that SmartBFT has started a view, and returns the messages that this
 // releases.
-func (g *gate) ViewStarted(view uint64) []admitted {
-	g.view, g.pausing = view, false
-	if g.next <= view {
-		g.next = 0
+func (f *messageFilter) ViewStarted(view uint64) []admitted {
+	f.view, f.pausing = view, false
+	if f.next <= view {
+		f.next = 0
 	}
-	return g.release()
+	return f.release()
 }
 
 // Tick advances time and returns the messages that have been held too long. SmartBFT cannot use
 // them, but they may show it that it is behind.
-func (g *gate) Tick() []admitted {
-	g.now++
-	if g.now >= g.pauseEnd {
-		g.pausing = false
+func (f *messageFilter) Tick() []admitted {
+	f.now++
+	if f.now >= f.pauseEnd {
+		f.pausing = false
 	}
-	if g.next > 0 && g.now-g.nextAt >= g.maxHoldTicks {
-		g.next = 0
+	if f.next > 0 && f.now-f.nextAt >= f.maxHoldTicks {
+		f.next = 0
 	}
-	return g.release()
+	return f.release()
 }
 
 // maxMessageSize returns the largest size, in bytes, that an honest validator needs for this kind
@@ -192,10 +192,10 @@ func maxMessageSize(m *message) int {
 }
 
 // plausible reports whether an honest validator could have sent the message.
-func (g *gate) plausible(from uint64, m *message) bool {
+func (f *messageFilter) plausible(from uint64, m *message) bool {
 	switch c := m.GetContent().(type) {
 	case *smartbftprotos.Message_PrePrepare:
-		return from == g.members.leader(c.PrePrepare.GetView()) && c.PrePrepare.GetProposal() != nil &&
+		return from == f.members.leader(c.PrePrepare.GetView()) && c.PrePrepare.GetProposal() != nil &&
 			len(c.PrePrepare.GetPrevCommitSignatures()) == 0
 	case *smartbftprotos.Message_Prepare:
 		return len(c.Prepare.GetDigest()) == digestLength
@@ -211,26 +211,26 @@ func (g *gate) plausible(from uint64, m *message) bool {
 // tooEarly reports whether a message must be held. forNextView is true if it has to wait until
 // SmartBFT starts or restarts a view. beyondWindow is true if its height is more than heightWindow
 // above the last committed block.
-func (g *gate) tooEarly(m *message) (forNextView, beyondWindow bool) {
+func (f *messageFilter) tooEarly(m *message) (forNextView, beyondWindow bool) {
 	view, height, ok := viewAndHeight(m)
 	if !ok {
 		return false, false
 	}
-	if g.next > 0 && view == g.next {
+	if f.next > 0 && view == f.next {
 		return true, false
 	}
-	if m.GetHeartBeat() != nil || view < g.view {
+	if m.GetHeartBeat() != nil || view < f.view {
 		return false, false
 	}
-	return g.pausing && height > g.tip(), view == g.view && height > g.tip()+heightWindow
+	return f.pausing && height > f.tip(), view == f.view && height > f.tip()+heightWindow
 }
 
 // obsolete reports whether a held message is for an earlier view or a committed block. It must then
 // be dropped: SmartBFT treats a message of an earlier view as a fault of the current leader, even
 // if that validator sent it before it became the leader.
-func (g *gate) obsolete(m *message) bool {
+func (f *messageFilter) obsolete(m *message) bool {
 	view, height, ok := viewAndHeight(m)
-	return ok && m.GetHeartBeat() == nil && (view < g.view || height <= g.tip())
+	return ok && m.GetHeartBeat() == nil && (view < f.view || height <= f.tip())
 }
 
 func viewAndHeight(m *message) (view, height uint64, ok bool) {
@@ -249,80 +249,80 @@ func viewAndHeight(m *message) (view, height uint64, ok bool) {
 
 // hold stores a message for later. It keeps only the newest ViewData and the newest NewView of each
 // peer, and drops other messages beyond the peer's limits.
-func (g *gate) hold(from uint64, m *message, view uint64, size int) {
-	p := g.peers[from]
+func (f *messageFilter) hold(from uint64, m *message, view uint64, size int) {
+	p := f.peers[from]
 	if view > 0 {
 		same := func(h heldMessage) bool {
 			return h.from == from && h.view > 0 && (h.m.GetNewView() != nil) == (m.GetNewView() != nil)
 		}
-		if slices.ContainsFunc(g.held, func(h heldMessage) bool { return same(h) && h.view >= view }) {
+		if slices.ContainsFunc(f.held, func(h heldMessage) bool { return same(h) && h.view >= view }) {
 			return
 		}
-		g.drop(same)
+		f.drop(same)
 	} else if p.held >= maxHeldMessages || p.bytes+size > maxHeldBytes {
 		return
 	} else {
 		p.held++
 		p.bytes += size
 	}
-	g.held = append(g.held, heldMessage{admitted{from, m, size}, view, g.now})
+	f.held = append(f.held, heldMessage{admitted{from, m, size}, view, f.now})
 }
 
 // drop removes the held messages that match.
-func (g *gate) drop(which func(heldMessage) bool) {
-	g.held = slices.DeleteFunc(g.held, func(h heldMessage) bool {
+func (f *messageFilter) drop(which func(heldMessage) bool) {
+	f.held = slices.DeleteFunc(f.held, func(h heldMessage) bool {
 		if !which(h) {
 			return false
 		}
 		if h.view == 0 {
-			g.peers[h.from].held--
-			g.peers[h.from].bytes -= h.size
+			f.peers[h.from].held--
+			f.peers[h.from].bytes -= h.size
 		}
 		return true
 	})
 }
 
 // release returns the held messages that may now be delivered, in order of arrival.
-func (g *gate) release() []admitted {
+func (f *messageFilter) release() []admitted {
 	var out []admitted
-	kept := g.held[:0]
-	for _, h := range g.held {
-		if g.mustWait(h) {
+	kept := f.held[:0]
+	for _, h := range f.held {
+		if f.mustWait(h) {
 			kept = append(kept, h)
 			continue
 		}
 		if h.view == 0 {
-			g.peers[h.from].held--
-			g.peers[h.from].bytes -= h.size
-			if !g.obsolete(h.m) {
+			f.peers[h.from].held--
+			f.peers[h.from].bytes -= h.size
+			if !f.obsolete(h.m) {
 				out = append(out, h.admitted)
 			}
-		} else if h.view > g.view && g.admitViewMessage(h) {
+		} else if h.view > f.view && f.admitViewMessage(h) {
 			out = append(out, h.admitted)
 		}
 	}
-	clear(g.held[len(kept):])
-	g.held = kept
+	clear(f.held[len(kept):])
+	f.held = kept
 	return out
 }
 
 // mustWait reports whether a held message must stay held.
-func (g *gate) mustWait(h heldMessage) bool {
-	age := g.now - h.at
-	if age >= g.maxHoldTicks {
+func (f *messageFilter) mustWait(h heldMessage) bool {
+	age := f.now - h.at
+	if age >= f.maxHoldTicks {
 		return false
 	}
 	if h.view > 0 {
-		return h.view > g.view && g.requestCount(h.view) < g.members.quorum-1
+		return h.view > f.view && f.requestCount(h.view) < f.members.quorum-1
 	}
-	forNextView, beyondWindow := g.tooEarly(h.m)
+	forNextView, beyondWindow := f.tooEarly(h.m)
 	return forNextView || beyondWindow && age < maxWindowWaitTicks
 }
 
 // admitViewMessage reports whether a ViewData or NewView that has finished waiting is admitted, and
 // records its view.
-func (g *gate) admitViewMessage(h heldMessage) bool {
-	p := g.peers[h.from]
+func (f *messageFilter) admitViewMessage(h heldMessage) bool {
+	p := f.peers[h.from]
 	if h.m.GetNewView() == nil {
 		if h.view <= p.viewData {
 			return false
@@ -334,17 +334,17 @@ func (g *gate) admitViewMessage(h heldMessage) bool {
 		return false
 	}
 	p.newView = h.view // An honest leader sends exactly one valid NewView, so a second one is not examined.
-	if !g.validNewView(h.m.GetNewView(), h.view) {
+	if !f.validNewView(h.m.GetNewView(), h.view) {
 		return false
 	}
-	g.next, g.nextAt = h.view, g.now
+	f.next, f.nextAt = h.view, f.now
 	return true
 }
 
 // requestCount returns the number of peers that have requested a view.
-func (g *gate) requestCount(view uint64) int {
+func (f *messageFilter) requestCount(view uint64) int {
 	n := 0
-	for _, p := range g.peers {
+	for _, p := range f.peers {
 		if slices.Contains(p.requested, view) {
 			n++
 		}
@@ -352,7 +352,7 @@ func (g *gate) requestCount(view uint64) int {
 	return n
 }
 
-func (p *gatePeer) recordRequest(view uint64) {
+func (p *filterPeer) recordRequest(view uint64) {
 	if slices.Contains(p.requested, view) {
 		return
 	}
@@ -365,22 +365,22 @@ func (p *gatePeer) recordRequest(view uint64) {
 // validNewView performs the checks of a NewView that SmartBFT omits. SmartBFT counts old ViewData
 // without verifying the signatures, processes duplicates, and panics if the block in flight is
 // below the local height.
-func (g *gate) validNewView(nv *smartbftprotos.NewView, view uint64) bool {
+func (f *messageFilter) validNewView(nv *smartbftprotos.NewView, view uint64) bool {
 	statements := nv.GetSignedViewData()
-	if len(statements) < g.members.quorum || len(statements) > len(g.members.nodes) {
+	if len(statements) < f.members.quorum || len(statements) > len(f.members.nodes) {
 		return false
 	}
 	var newest uint64
 	seen := map[uint64]bool{}
 	for _, s := range statements {
 		vd := viewDataOf(s)
-		if vd == nil || vd.NextView != view || seen[s.GetSigner()] || g.members.keys[s.GetSigner()] == (Key{}) || !g.validSignature(s) {
+		if vd == nil || vd.NextView != view || seen[s.GetSigner()] || f.members.keys[s.GetSigner()] == (Key{}) || !f.validSignature(s) {
 			return false
 		}
 		seen[s.GetSigner()] = true
 		newest = max(newest, metadataOf(vd.GetLastDecision().GetMetadata()).GetLatestSequence())
 	}
-	return newest+1 >= g.tip()
+	return newest+1 >= f.tip()
 }
 
 // viewDataOf decodes a validator's ViewData. It returns nil for malformed data that SmartBFT could
