@@ -249,7 +249,8 @@ func (e *entityActor) append(req *request, d actors.Decision, commit *postCommit
 	if err != nil {
 		return notAttempted, err
 	}
-	switch sent, err := e.parent.host.commits.commit(e, pendingCommit{req: req, decision: d, drafts: drafts, post: commit}); {
+	sent, err := e.parent.host.commits.commit(e, pendingCommit{req: req, decision: d, drafts: drafts, post: commit})
+	switch {
 	case err == nil:
 		return appended, nil
 	case !sent:

@@ -318,7 +318,7 @@ func (r *Referees) record(job string, verdict *eventv1.RecordReferee) {
 // recordRun records the result of a run. If a deletion of the same bytes has erased its output, the run is repeated.
 func (r *Referees) recordRun(x request, verdict *eventv1.RecordReferee) {
 	fails := verdict.Status != eventv1.ResultStatus_RESULT_STATUS_OK || verdict.Misfit != 0
-	if x.Failure && fails && verdict.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET {
+	if x.Failure && fails && verdict.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 		r.failing.Add(x.Spec.GetPipeline(), struct{}{})
 	}
 	r.host.Tell(actors.JobAddress(x.Job), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: verdict}}, func(_ any, err error) {

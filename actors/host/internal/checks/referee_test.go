@@ -18,7 +18,7 @@ import (
 )
 
 // timedReferee takes ten minutes for the jobs of the tenant "long", and no time for others. The module
-// of the pipeline "broken" traps.
+// of the pipeline "broken" traps, and that of "killed" loses its sandbox.
 type timedReferee struct{ Referee }
 
 func (timedReferee) RunShort(_ context.Context, spec *eventv1.JobSpec, _ bool) *eventv1.RecordReferee {
@@ -30,6 +30,9 @@ func (timedReferee) RunShort(_ context.Context, spec *eventv1.JobSpec, _ bool) *
 
 func (timedReferee) RunLong(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee {
 	_ = ctxtime.Sleep(ctx, 10*time.Minute) // The caller drops the ruling of an interrupted run.
+	if spec.Pipeline == "killed" {
+		return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED}
+	}
 	status := eventv1.ResultStatus_RESULT_STATUS_OK
 	if spec.Pipeline == "broken" {
 		status = eventv1.ResultStatus_RESULT_STATUS_TRAP
@@ -121,14 +124,17 @@ func TestVotedFailuresWaitForTheRefereeUntilItConfirmsOne(t *testing.T) {
 		h := &rulingRecorder{begin: time.Now()}
 		r := New(Config{Referee: timedReferee{}, RefereeQueue: 2, RefereeRuns: 1, Policy: func() *eventv1.Policy { return nil }}, h).Referees
 		go r.run(t.Context())
-		for _, pipeline := range []string{"good", "broken", "broken", "good"} {
+		for _, pipeline := range []string{"good", "broken", "broken", "killed", "killed", "good"} {
 			r.Request(actors.Referee{Job: pipeline, Spec: &eventv1.JobSpec{Tenant: "long", Pipeline: pipeline}, Failure: true, Brief: true})
 			synctest.Wait()
 		}
 		time.Sleep(time.Hour)
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		want := []string{"good DECIDED 10m0s", "broken DECIDED 20m0s", "broken NO_BUDGET 20m0s", "good DECIDED 30m0s"}
+		want := []string{
+			"good DECIDED 10m0s", "broken DECIDED 20m0s", "broken NO_BUDGET 20m0s",
+			"killed FAILED 30m0s", "killed FAILED 40m0s", "good DECIDED 50m0s",
+		}
 		if !slices.Equal(h.rulings, want) {
 			t.Errorf("got  %q\nwant %q", h.rulings, want)
 		}
