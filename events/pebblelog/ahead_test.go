@@ -42,7 +42,7 @@ func TestAppendAheadCallbacksRunInOrder(t *testing.T) {
 				got, err := l.AppendAhead(t.Context(), stream, want, func(err error) {
 					mu.Lock()
 					defer mu.Unlock()
-					x.durable = l.durable.Load()
+					x.durable = l.seq.durable.Load()
 					order = append(order, x)
 					if err != nil {
 						t.Error(err)
@@ -92,7 +92,7 @@ func TestAppendAheadConflictAndRepeat(t *testing.T) {
 	if _, err := l.AppendAhead(t.Context(), "s", events.Absent, func(error) { t.Error("the callback ran for a rejected append") }, eventstest.Draft("A")); !errors.Is(err, events.ErrConflict) {
 		t.Errorf("got %v, want ErrConflict", err)
 	}
-	if durable := l.durable.Load(); durable < uint64(at.Pos) {
+	if durable := l.seq.durable.Load(); durable < uint64(at.Pos) {
 		t.Errorf("conflict returned when the log was durable only up to %d", durable)
 	}
 	if err := <-synced; err != nil {
@@ -136,7 +136,7 @@ func TestCallbacksFailWhileCommitterIsStuck(t *testing.T) {
 	if own, other := l.StreamSynced(soon, "s1"), l.StreamSynced(t.Context(), "other"); own == nil || other != nil {
 		t.Errorf("StreamSynced = %v for a pending stream and %v for another; want an error and nil", own, other)
 	}
-	l.disk.Fail(errDisk)
+	l.life.disk.Fail(errDisk)
 	for range 2 {
 		if err := <-synced; !errors.Is(err, events.ErrUnavailable) || !errors.Is(err, errDisk) {
 			t.Errorf("got %v, want ErrUnavailable with the disk error", err)

@@ -2,7 +2,6 @@ package pebblelog
 
 import (
 	"context"
-	"errors"
 
 	"github.com/shardy-network/orchestrator/events"
 )
@@ -13,7 +12,7 @@ func (l *Log) Append(ctx context.Context, stream string, want events.Expect, evs
 		return events.Appended{}, err
 	}
 	parts := []part{{Batch: events.Batch{Stream: stream, Want: want, Events: evs}}}
-	if err := l.runWrite(ctx, parts, func() error { return l.sequenceParts(parts) }); err != nil {
+	if err := l.seq.runWrite(ctx, parts, func() error { return l.seq.sequenceParts(parts) }); err != nil {
 		return events.Appended{}, err
 	}
 	return parts[0].got, nil
@@ -26,7 +25,7 @@ func (l *Log) AppendAll(ctx context.Context, batches ...events.Batch) ([]events.
 		return nil, err
 	}
 	parts := partsOf(batches)
-	if err := l.runWrite(ctx, parts, func() error { return l.sequenceParts(parts) }); err != nil {
+	if err := l.seq.runWrite(ctx, parts, func() error { return l.seq.sequenceParts(parts) }); err != nil {
 		return nil, err
 	}
 	return results(parts), nil
@@ -40,16 +39,16 @@ func (l *Log) TryAppendAll(ctx context.Context, batches ...events.Batch) ([]even
 		return nil, false
 	}
 	parts := partsOf(batches)
-	if l.lockWithHeads(ctx, parts) != nil {
+	if l.seq.lockWithHeads(ctx, parts) != nil {
 		return nil, false
 	}
-	defer l.unlockAndWake()
+	defer l.seq.unlockAndWake()
 	for i := range parts {
-		if h, err := l.head(parts[i].Stream); err != nil || h.hidden > 0 {
+		if h, err := l.seq.head(parts[i].Stream); err != nil || h.hidden > 0 {
 			return nil, false
 		}
 	}
-	if l.sequenceParts(parts) != nil {
+	if l.seq.sequenceParts(parts) != nil {
 		return nil, false
 	}
 	return results(parts), true
@@ -79,15 +78,15 @@ func (l *Log) AppendAhead(ctx context.Context, stream string, want events.Expect
 		return events.Appended{}, err
 	}
 	parts := []part{{Batch: events.Batch{Stream: stream, Want: want, Events: evs}}}
-	if err := l.lockWithHeads(ctx, parts); err != nil {
+	if err := l.seq.lockWithHeads(ctx, parts); err != nil {
 		return events.Appended{}, err
 	}
-	if l.sequenceParts(parts) == nil && !parts[0].repeated {
-		l.seq.open.callbacks = append(l.seq.open.callbacks, synced)
-		l.unlockAndWake()
+	if l.seq.sequenceParts(parts) == nil && !parts[0].repeated {
+		l.seq.onSync(synced)
+		l.seq.unlockAndWake()
 		return parts[0].got, nil
 	}
-	l.unlockAndWake()
+	l.seq.unlockAndWake()
 	// A conflict or a repeated append takes the synchronous path, because its result may depend on
 	// events that are not yet durable.
 	got, err := l.Append(ctx, stream, want, evs...)
@@ -103,15 +102,15 @@ func (l *Log) Delete(ctx context.Context, stream string, want events.Expect) err
 	if err := events.CheckStream(stream); err != nil {
 		return err
 	}
-	return l.runWrite(ctx, []part{{Batch: events.Batch{Stream: stream}}}, func() error {
-		h, err := l.checkedHead(stream, want)
+	return l.seq.runWrite(ctx, []part{{Batch: events.Batch{Stream: stream}}}, func() error {
+		h, err := l.seq.checkedHead(stream, want)
 		if err != nil {
 			return err
 		}
 		if !h.exists() {
 			return events.ErrNotFound
 		}
-		l.hideRevisions(h, h.next)
+		l.seq.hideRevisions(h, h.next)
 		return nil
 	})
 }
@@ -122,80 +121,24 @@ func (l *Log) Tombstone(ctx context.Context, stream string, want events.Expect, 
 	if err := events.CheckAppend(stream, evs); err != nil {
 		return got, err
 	}
-	err = l.runWrite(ctx, []part{{Batch: events.Batch{Stream: stream}}}, func() error {
-		h, err := l.checkedHead(stream, want)
+	err = l.seq.runWrite(ctx, []part{{Batch: events.Batch{Stream: stream}}}, func() error {
+		h, err := l.seq.checkedHead(stream, want)
 		if err == nil {
-			got = l.addRecords(h, evs)
-			l.hideRevisions(h, tombstoned)
+			got = l.seq.addRecords(h, evs)
+			l.seq.hideRevisions(h, tombstoned)
 		}
 		return err
 	})
 	return got, err
 }
 
-// runWrite calls apply with the sequencer locked, and returns its result once the open group, the
-// writes that the next sync covers, is durable. It also waits if apply returns an error, because a
-// conflict may depend on events that are not yet durable. parts names the streams whose heads apply
-// needs. If apply returns errNotDurable, it is called again after the sync.
-func (l *Log) runWrite(ctx context.Context, parts []part, apply func() error) error {
-	for {
-		if err := l.lockWithHeads(ctx, parts); err != nil {
-			return err
-		}
-		result, o := apply(), l.seq.open.ensureOutcome()
-		l.unlockAndWake()
-		if err := l.await(ctx, o); err != nil {
-			return err
-		}
-		if !errors.Is(result, errNotDurable) {
-			return result
-		}
-	}
-}
-
 // Synced waits until all writes that were accepted before the call are durable.
-func (l *Log) Synced(ctx context.Context) error {
-	seq := &l.seq
-	seq.mu.Lock()
-	g := seq.open
-	if g.calls == 0 {
-		g = seq.inFlight
-	}
-	if g == nil {
-		defer seq.mu.Unlock()
-		if seq.last != seq.tip.last {
-			return l.unavailable()
-		}
-		return nil
-	}
-	o := g.ensureOutcome()
-	seq.mu.Unlock()
-	return l.await(ctx, o)
-}
+func (l *Log) Synced(ctx context.Context) error { return l.seq.awaitSync(ctx) }
 
 // StreamSynced waits until all events that were appended to the stream before the call are durable.
 func (l *Log) StreamSynced(ctx context.Context, stream string) error {
-	l.seq.mu.Lock()
-	h, _ := l.seq.memoryHead(stream)
-	l.seq.mu.Unlock()
-	if n := len(h.recent); n == 0 || h.recent[n-1] <= l.durable.Load() {
+	if l.seq.isStreamDurable(stream) {
 		return nil
 	}
 	return l.Synced(ctx)
-}
-
-func (l *Log) await(ctx context.Context, o *outcome) (err error) {
-	select {
-	case <-o.done:
-	case <-ctx.Done():
-		err = ctx.Err()
-	case <-l.disk.Failed(): // The committer may be stuck in a write.
-		err = l.unavailable()
-	}
-	select {
-	case <-o.done:
-		return o.err
-	default:
-		return err
-	}
 }

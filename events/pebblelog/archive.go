@@ -29,11 +29,9 @@ type archive struct {
 
 func (a archive) name() string { return fmt.Sprintf("%d-%d", a.first, a.last) }
 
-func (l *Log) archiveDir() string { return filepath.Join(l.dir, archiveDir) }
-
-func (l *Log) newArchive(first, last uint64) archive {
+func (m *maintainer) newArchive(first, last uint64) archive {
 	a := archive{first: first, last: last}
-	a.dir = filepath.Join(l.archiveDir(), a.name())
+	a.dir = filepath.Join(m.archiveDir(), a.name())
 	return a
 }
 
@@ -57,24 +55,24 @@ func listArchives(disk vfs.FS, dir string) (all []archive, err error) {
 // blobs, into a new archive. It returns the last position that is archived. Archived events remain
 // readable, and appends and reads continue during the call.
 func (l *Log) Archive(ctx context.Context, before time.Time) (last events.Position, err error) {
-	return l.archive(ctx, before, 1)
+	return l.files.archive(ctx, before, 1)
 }
 
 // archive implements Archive. It creates no archive if fewer than minEvents events are old enough.
-func (l *Log) archive(ctx context.Context, before time.Time, minEvents uint64) (events.Position, error) {
-	if err := l.beginCall(ctx); err != nil {
+func (m *maintainer) archive(ctx context.Context, before time.Time, minEvents uint64) (events.Position, error) {
+	if err := m.life.beginCall(ctx); err != nil {
 		return 0, err
 	}
-	defer l.calls.Done()
-	l.filesMu.Lock()
-	defer l.filesMu.Unlock()
-	if l.disk.HasFailed() {
-		return 0, l.unavailable()
+	defer m.life.endCall()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.life.disk.HasFailed() {
+		return 0, m.life.unavailable()
 	}
-	err := l.archiveLegacyRecords(ctx, before, minEvents)
-	last := l.legacy.archived()
-	if err == nil && last == l.legacy.last && l.tip().end.segment > 0 {
-		last, err = l.archiveSegments(ctx, before, minEvents)
+	err := m.archiveLegacyRecords(ctx, before, minEvents)
+	last := m.legacy.archived()
+	if err == nil && last == m.legacy.last && m.seq.durableTip().end.segment > 0 {
+		last, err = m.archiveSegments(ctx, before, minEvents)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("archive: %w", err)
@@ -82,8 +80,8 @@ func (l *Log) archive(ctx context.Context, before time.Time, minEvents uint64) (
 	return events.Position(last), nil
 }
 
-func (l *Log) archiveSegments(ctx context.Context, before time.Time, minEvents uint64) (last uint64, err error) {
-	s, first, now := l.segments, uint32(1), l.tip()
+func (m *maintainer) archiveSegments(ctx context.Context, before time.Time, minEvents uint64) (last uint64, err error) {
+	s, first, now := m.segments, uint32(1), m.seq.durableTip()
 	for first < now.end.segment && s.dirOf(first) != s.dir {
 		first++
 	}
@@ -92,13 +90,13 @@ func (l *Log) archiveSegments(ctx context.Context, before time.Time, minEvents u
 		return 0, err
 	}
 	if now.micros < before.UnixMicro() && now.last-from.last >= minEvents {
-		if err := l.rollSegment(ctx); err != nil {
+		if err := m.seq.rollSegment(ctx); err != nil {
 			return 0, err
 		}
 	}
 	var ends []address
 	last = from.last
-	for n := first; n < l.tip().end.segment; n++ {
+	for n := first; n < m.seq.durableTip().end.segment; n++ {
 		to, err := s.tipAfter(n)
 		if err != nil {
 			return 0, err
@@ -111,8 +109,8 @@ func (l *Log) archiveSegments(ctx context.Context, before time.Time, minEvents u
 	if last-from.last < minEvents {
 		return from.last, s.removeArchived()
 	}
-	a := l.newArchive(from.last+1, last)
-	if err := l.fillArchive(ctx, a.dir+tempSuffix, ends); err != nil {
+	a := m.newArchive(from.last+1, last)
+	if err := m.fillArchive(ctx, a.dir+tempSuffix, ends); err != nil {
 		return 0, errors.Join(err, s.fs.RemoveAll(a.dir+tempSuffix))
 	}
 	if err := s.fs.Rename(a.dir+tempSuffix, a.dir); err != nil {
@@ -126,24 +124,24 @@ func (l *Log) archiveSegments(ctx context.Context, before time.Time, minEvents u
 }
 
 // fillArchive links or copies segments into dir and verifies every frame of the copies.
-func (l *Log) fillArchive(ctx context.Context, dir string, ends []address) error {
-	disk := l.opts.fs
-	if err := makeDir(disk, l.archiveDir()); err != nil {
+func (m *maintainer) fillArchive(ctx context.Context, dir string, ends []address) error {
+	disk := m.opts.fs
+	if err := makeDir(disk, m.archiveDir()); err != nil {
 		return err
 	}
-	if err := errors.Join(l.removeIncompleteArchives(), disk.MkdirAll(dir, 0o700)); err != nil {
+	if err := errors.Join(m.removeIncompleteArchives(), disk.MkdirAll(dir, 0o700)); err != nil {
 		return err
 	}
 	for _, end := range ends {
 		n := end.segment
-		if err := vfs.LinkOrCopy(disk, l.segments.path(n), filepath.Join(dir, segmentName(n))); err != nil {
+		if err := vfs.LinkOrCopy(disk, m.segments.path(n), filepath.Join(dir, segmentName(n))); err != nil {
 			return err
 		}
 		seg, err := openSegment(disk, dir, n)
 		if err != nil {
 			return err
 		}
-		err = seg.scan(firstGroup(n), end.offset, func(f frame) error { return cmp.Or(f.checkIntact(), l.stopError(ctx)) })
+		err = seg.scan(firstGroup(n), end.offset, func(f frame) error { return cmp.Or(f.checkIntact(), m.life.stopError(ctx)) })
 		if err := errors.Join(err, seg.file.Close()); err != nil {
 			return err
 		}
@@ -152,14 +150,14 @@ func (l *Log) fillArchive(ctx context.Context, dir string, ends []address) error
 }
 
 // removeIncompleteArchives removes the directories that an interrupted fillArchive has left behind.
-func (l *Log) removeIncompleteArchives() error {
-	names, err := l.opts.fs.List(l.archiveDir())
+func (m *maintainer) removeIncompleteArchives() error {
+	names, err := m.opts.fs.List(m.archiveDir())
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	for _, name := range names {
 		if filepath.Ext(name) == tempSuffix {
-			err = errors.Join(err, l.opts.fs.RemoveAll(filepath.Join(l.archiveDir(), name)))
+			err = errors.Join(err, m.opts.fs.RemoveAll(filepath.Join(m.archiveDir(), name)))
 		}
 	}
 	return err
@@ -184,24 +182,24 @@ func (s *segments) removeArchived() error {
 
 // archiveLoop periodically creates an archive if there are enough old events. It runs until the log
 // is closed.
-func (l *Log) archiveLoop() {
-	defer l.calls.Done()
-	tick := time.NewTicker(l.opts.archiveEvery)
+func (m *maintainer) archiveLoop() {
+	defer m.life.endCall()
+	tick := time.NewTicker(m.opts.archiveEvery)
 	defer tick.Stop()
 	var logged events.Position
 	for {
 		select {
-		case <-l.done:
+		case <-m.life.done:
 			return
 		case <-tick.C:
 		}
-		until, err := l.archive(context.Background(), time.Now().Add(-l.opts.ArchiveAfter), l.opts.archiveMinEvents)
+		until, err := m.archive(context.Background(), time.Now().Add(-m.opts.ArchiveAfter), m.opts.archiveMinEvents)
 		switch {
 		case err != nil && !errors.Is(err, events.ErrClosed):
-			l.log.Warn("archiving old events failed", "error", err)
+			m.opts.Logger.Warn("archiving old events failed", "error", err)
 		case until > logged:
 			logged = until
-			l.log.Info("archived old events", "until", until, "folder", l.archiveDir())
+			m.opts.Logger.Info("archived old events", "until", until, "folder", m.archiveDir())
 		}
 	}
 }

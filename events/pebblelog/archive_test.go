@@ -103,7 +103,7 @@ func testArchive(t *testing.T, legacy bool) {
 	if err := l.Stage(t.Context(), events.NewBlob(blob)); err != nil {
 		t.Fatal(err)
 	}
-	must(t, l.rollSegment(t.Context()))
+	must(t, l.seq.rollSegment(t.Context()))
 	middle := time.Now()
 	for time.Since(middle) < time.Millisecond { // Record times have microsecond resolution.
 	}
@@ -126,7 +126,7 @@ func testArchive(t *testing.T, legacy bool) {
 			t.Fatalf("after archiving up to %d, the %d records read differ from those written", c.last, len(got))
 		}
 	}
-	if left, err := l.segments.list(l.segments.dir); err != nil || len(left) != 1 || l.tip().end != firstGroup(left[0]) {
+	if left, err := l.segments.list(l.segments.dir); err != nil || len(left) != 1 || l.seq.durableTip().end != firstGroup(left[0]) {
 		t.Errorf("unarchived segments = %v, %v; want one empty segment", left, err)
 	}
 	copied := filepath.Join(t.TempDir(), "copy")
@@ -216,7 +216,7 @@ func TestAutomaticArchiving(t *testing.T) {
 	var made []archive
 	for len(made) == 0 || made[len(made)-1].last <= 150 {
 		var err error
-		made, err = listArchives(l.opts.fs, l.archiveDir())
+		made, err = listArchives(l.opts.fs, l.files.archiveDir())
 		must(t, err)
 		time.Sleep(time.Millisecond)
 	}

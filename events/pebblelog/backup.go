@@ -15,23 +15,28 @@ import (
 // same file system it shares the log's immutable files through hard links. Concurrent calls are
 // allowed.
 func (l *Log) Backup(ctx context.Context, dir string) error {
-	if err := l.beginCall(ctx); err != nil {
+	return l.files.backup(ctx, dir)
+}
+
+// backup implements Log.Backup.
+func (m *maintainer) backup(ctx context.Context, dir string) error {
+	if err := m.life.beginCall(ctx); err != nil {
 		return err
 	}
-	defer l.calls.Done()
-	if l.disk.HasFailed() {
-		return l.unavailable()
+	defer m.life.endCall()
+	if m.life.disk.HasFailed() {
+		return m.life.unavailable()
 	}
-	l.filesMu.RLock()
-	defer l.filesMu.RUnlock()
+	m.mu.RLock()
+	defer m.mu.RUnlock()
 	// Copy the index first. It may lag behind the segments, but it must never refer to data that
 	// the copied segments lack.
-	err := wrapCorruption(l.db.Checkpoint(dir, pebble.WithFlushedWAL()))
+	err := wrapCorruption(m.index.db.Checkpoint(dir, pebble.WithFlushedWAL()))
 	if err == nil {
-		err = l.copyArchives(filepath.Join(dir, archiveDir))
+		err = m.copyArchives(filepath.Join(dir, archiveDir))
 	}
 	if err == nil {
-		err = l.copySegments(filepath.Join(dir, segmentDir))
+		err = m.copySegments(filepath.Join(dir, segmentDir))
 	}
 	if err != nil {
 		return fmt.Errorf("backup: %w", err)
@@ -39,9 +44,9 @@ func (l *Log) Backup(ctx context.Context, dir string) error {
 	return nil
 }
 
-func (l *Log) copyArchives(to string) error {
-	fs := l.opts.fs
-	archives, err := listArchives(fs, l.archiveDir())
+func (m *maintainer) copyArchives(to string) error {
+	fs := m.opts.fs
+	archives, err := listArchives(fs, m.archiveDir())
 	if err != nil || len(archives) == 0 {
 		return err
 	}
@@ -66,8 +71,8 @@ const lockFile = "LOCK"
 
 // copySegments copies the last segment, which may still grow, and links the other unarchived
 // segments.
-func (l *Log) copySegments(to string) error {
-	s, end := l.segments, l.tip().end
+func (m *maintainer) copySegments(to string) error {
+	s, end := m.segments, m.seq.durableTip().end
 	if end.segment == 0 {
 		return nil
 	}

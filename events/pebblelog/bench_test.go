@@ -154,7 +154,7 @@ func BenchmarkJob(b *testing.B) {
 	b.StopTimer()
 	report(b, b.N*10, start, cputime.Used()-used)
 	b.ReportMetric(float64(b.N)/time.Since(start).Seconds(), "jobs/s")
-	m := l.db.Metrics()
+	m := l.index.db.Metrics()
 	b.ReportMetric(float64(dirSize(b, dir))/float64(b.N), "B/job-live")
 	b.ReportMetric(float64(m.WAL.PhysicalSize+m.WAL.ObsoletePhysicalSize)/float64(b.N), "B/job-wal")
 	t := m.Total() // The flushed bytes of the total include the write-ahead log.

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"sync"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // A blockEntry is the location of a block of records.
@@ -79,60 +77,4 @@ func (c *blockCache) cache(b block) {
 	defer c.mu.Unlock()
 	c.recent[c.next] = b
 	c.next = (c.next + 1) % len(c.recent)
-}
-
-// block reads the durable record at pos and some adjacent records into memory that the caller owns.
-// The records of formats 1 and 2 (see legacyRecords) are not stored in blocks. For those, it reads
-// from pos in the direction of the position towards, and not beyond it.
-func (l *Log) block(pos, towards uint64) (block, error) {
-	if pos <= l.legacy.last {
-		return l.legacy.block(pos, min(towards, l.legacy.last))
-	}
-	at, err := l.findBlock(pos)
-	if err != nil {
-		return block{}, err
-	}
-	b, err := readFrame(l.segments, at, frame.block)
-	if err == nil && !b.has(pos) {
-		err = damaged(pos, "is missing")
-	}
-	return b, err
-}
-
-func (l *Log) findBlock(pos uint64) (at extent, err error) {
-	if at, ok := l.blocks.find(pos); ok {
-		return at, nil
-	}
-	err = l.withIterator(blockKey(nil, pos), []byte(blocksEnd), func(it *pebble.Iterator) (err error) {
-		if !it.First() {
-			return damaged(pos, "is missing")
-		}
-		at, err = parseExtent(it.Value())
-		return err
-	})
-	return at, err
-}
-
-// recordAt reads the durable record at pos. The result may share memory with the block cache and
-// must not be modified.
-func (l *Log) recordAt(pos uint64) (rawRecord, error) {
-	if b := l.blocks.record(pos); b != nil {
-		return parseRecord(pos, b)
-	}
-	b, err := l.block(pos, pos)
-	if err != nil {
-		return rawRecord{}, err
-	}
-	l.blocks.cache(b)
-	return parseRecord(pos, b.at(pos))
-}
-
-// streamRecord reads the record at pos and checks that it has the stream and revision that the
-// index gives for it.
-func (l *Log) streamRecord(pos uint64, stream string, rev uint64) (rawRecord, error) {
-	r, err := l.recordAt(pos)
-	if err == nil && (string(r.stream) != stream || r.rev != rev) {
-		err = damaged(pos, "does not have the stream and revision listed in the index")
-	}
-	return r, err
 }

@@ -17,31 +17,31 @@ const maxSublevels = 24
 // the log is closed. Pebble itself compacts level 0 only where many tables cover the same key. A
 // table of time-sorted stream names overlaps only its neighbours, so without this loop such tables
 // would build up hundreds of sublevels.
-func (l *Log) compactLoop() {
-	defer l.calls.Done()
+func (x *diskIndex) compactLoop() {
+	defer x.life.endCall()
 	for {
 		select {
-		case <-l.indexGrew:
-		case <-l.done:
+		case <-x.grew:
+		case <-x.life.done:
 			return
 		}
-		if err := l.compactLevel0(); err != nil {
-			l.log.Warn("compacting the event log index failed", "error", err)
+		if err := x.compactLevel0(); err != nil {
+			x.log.Warn("compacting the event log index failed", "error", err)
 		}
 	}
 }
 
 // compactLevel0 compacts the oldest level 0 table, and with it the tables that overlap it, until
 // there are at most maxSublevels sublevels.
-func (l *Log) compactLevel0() error {
-	for l.writeError() == nil && l.db.Metrics().Levels[0].Sublevels > maxSublevels {
-		levels, err := l.db.SSTables()
+func (x *diskIndex) compactLevel0() error {
+	for x.life.writeError() == nil && x.db.Metrics().Levels[0].Sublevels > maxSublevels {
+		levels, err := x.db.SSTables()
 		if err != nil || len(levels[0]) == 0 {
 			return err
 		}
 		oldest := slices.MinFunc(levels[0], func(a, b pebble.SSTableInfo) int { return cmp.Compare(a.LargestSeqNum, b.LargestSeqNum) })
 		key := oldest.Smallest.UserKey
-		if err := l.db.Compact(context.Background(), key, append(slices.Clip(key), 0), false); err != nil {
+		if err := x.db.Compact(context.Background(), key, append(slices.Clip(key), 0), false); err != nil {
 			return err
 		}
 	}

@@ -24,11 +24,11 @@ func TestSortedNamesLeaveFewSublevels(t *testing.T) {
 	defer l.Close()
 	for i := range 3 * maxSublevels {
 		for _, n := range []int{2 * i, 2*i + 3} {
-			must(t, l.db.Set(streamKey(nil, fmt.Sprintf("job-%04d", n), 0), appendRun(nil, 0, []uint64{1}), nil))
+			must(t, l.index.db.Set(streamKey(nil, fmt.Sprintf("job-%04d", n), 0), appendRun(nil, 0, []uint64{1}), nil))
 		}
-		must(t, l.db.Flush())
-		must(t, l.compactLevel0())
-		if n := l.db.Metrics().Levels[0].Sublevels; n > maxSublevels {
+		must(t, l.index.db.Flush())
+		must(t, l.index.compactLevel0())
+		if n := l.index.db.Metrics().Levels[0].Sublevels; n > maxSublevels {
 			t.Fatalf("%d sublevels after %d tables", n, i+1)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 // spoilBlob changes a byte of a blob's frame, and returns the content of its segment.
 func spoilBlob(t *testing.T, l *Log, b events.Blob, at int) []byte {
 	t.Helper()
-	entry, err := l.findBlob(b.Sum())
+	entry, err := l.seq.findBlob(b.Sum())
 	must(t, err)
 	name := l.segments.path(entry.segment)
 	segment, err := os.ReadFile(name)
@@ -34,7 +34,7 @@ func TestDamagedBlobIsReplacedAndErased(t *testing.T) {
 		if _, err := l.Staged(t.Context(), b.Sum()); !errors.Is(err, events.ErrCorrupt) {
 			t.Fatalf("Staged of a damaged blob: %v", err)
 		}
-		must(t, l.rollSegment(t.Context()))
+		must(t, l.seq.rollSegment(t.Context()))
 		appendWith(t, l, b)
 		wantStaged(t, l, b)
 		must(t, l.EraseStaged(t.Context(), sumsOf(b)))
@@ -54,14 +54,14 @@ func TestRecoveryKeepsAcknowledgedGroupWithDamagedBlob(t *testing.T) {
 	defer l.Close()
 	appendWith(t, l, first)
 	appendWith(t, l)
-	intact := l.tip().end
+	intact := l.seq.durableTip().end
 	must(t, l.Stage(t.Context(), last))
-	must(t, l.runWrite(t.Context(), nil, func() error { return nil }))
+	must(t, l.seq.runWrite(t.Context(), nil, func() error { return nil }))
 	spoilBlob(t, l, first, 100)
 	segment := spoilBlob(t, l, last, 100) // In the last group, this may be a torn write.
 	recovered := open(t, "log", Options{fs: withSegment(t, segment)})
 	defer recovered.Close()
-	if got := recovered.tip(); got.last != 2 || got.end != intact {
+	if got := recovered.seq.durableTip(); got.last != 2 || got.end != intact {
 		t.Errorf("the log ends at %+v, want 2 events and %+v", got, intact)
 	}
 	appendWith(t, recovered, first)

@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"path/filepath"
 	"slices"
-	"syscall"
 )
 
 // removalsPerWrite limits the time for which EraseStaged holds the sequencer's lock.
@@ -26,30 +24,35 @@ const removalsPerWrite = 2048
 //  4. Each segment whose summary (summary.go) lists one of the blobs is copied without them, and the
 //     copy is synced and renamed into its place.
 func (l *Log) EraseStaged(ctx context.Context, sums [][32]byte) error {
-	if err := l.beginCall(ctx); err != nil {
+	return l.files.erase(ctx, sums)
+}
+
+// erase implements Log.EraseStaged.
+func (m *maintainer) erase(ctx context.Context, sums [][32]byte) error {
+	if err := m.life.beginCall(ctx); err != nil {
 		return err
 	}
-	defer l.calls.Done()
+	defer m.life.endCall()
 	erased := make(map[[32]byte]bool, len(sums))
 	for _, sum := range sums {
 		erased[sum] = true
 	}
 	for some := range slices.Chunk(sums, removalsPerWrite) {
-		if err := l.unstageAll(ctx, some); err != nil {
+		if err := m.seq.unstageAll(ctx, some); err != nil {
 			return err
 		}
 	}
-	l.filesMu.Lock()
-	defer l.filesMu.Unlock()
-	err := errors.Join(l.purgeLegacyBlobs(ctx), l.removeLeftovers())
-	return errors.Join(err, l.eraseFromSegments(ctx, erased))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	err := errors.Join(m.purgeLegacyBlobs(ctx), m.removeLeftovers())
+	return errors.Join(err, m.eraseFromSegments(ctx, erased))
 }
 
 // unstageAll removes blobs from the index, and waits until this and all earlier writes are durable.
-func (l *Log) unstageAll(ctx context.Context, sums [][32]byte) error {
+func (seq *sequencer) unstageAll(ctx context.Context, sums [][32]byte) error {
 	var present [][32]byte
 	for _, sum := range sums {
-		b, err := l.findBlob(sum)
+		b, err := seq.findBlob(sum)
 		if err != nil {
 			return err
 		}
@@ -57,21 +60,21 @@ func (l *Log) unstageAll(ctx context.Context, sums [][32]byte) error {
 			present = append(present, sum)
 		}
 	}
-	return l.runWrite(ctx, nil, func() error {
+	return seq.runWrite(ctx, nil, func() error {
 		for _, sum := range present {
-			l.seq.removeBlob(sum)
+			seq.removeBlob(sum)
 		}
 		return nil
 	})
 }
 
 // removeLeftovers removes the copies of segments that an interrupted Archive has left behind.
-func (l *Log) removeLeftovers() error {
-	return errors.Join(l.removeIncompleteArchives(), l.segments.removeArchived(), l.syncIfPresent(l.archiveDir()))
+func (m *maintainer) removeLeftovers() error {
+	return errors.Join(m.removeIncompleteArchives(), m.segments.removeArchived(), m.syncIfPresent(m.archiveDir()))
 }
 
-func (l *Log) eraseFromSegments(ctx context.Context, erased map[[32]byte]bool) (failure error) {
-	sealed, err := l.sealIfHolding(ctx, erased)
+func (m *maintainer) eraseFromSegments(ctx context.Context, erased map[[32]byte]bool) (failure error) {
+	sealed, err := m.sealIfHolding(ctx, erased)
 	if err != nil {
 		return err
 	}
@@ -79,65 +82,53 @@ func (l *Log) eraseFromSegments(ctx context.Context, erased map[[32]byte]bool) (
 	for sum := range erased {
 		prefixes[le.Uint64(sum[:])] = true
 	}
-	dirs := map[string]bool{l.segments.dir: true}
+	dirs := map[string]bool{m.segments.dir: true}
 	for n := uint32(1); n <= sealed; n++ {
-		if err := l.stopError(ctx); err != nil {
+		if err := m.life.stopError(ctx); err != nil {
 			return err
 		}
-		name := l.segments.target(n)
+		name := m.segments.target(n)
 		dirs[filepath.Dir(name)] = true
-		if err := l.eraseFromSegment(ctx, n, erased, prefixes); err != nil && failure == nil {
+		if err := m.eraseFromSegment(ctx, n, erased, prefixes); err != nil && failure == nil {
 			failure = fmt.Errorf("content may remain in %s, which must be intact and in a writable directory: %w", name, err)
 		}
 	}
 	for dir := range dirs { // An earlier call may have been interrupted between a rename and its sync.
-		failure = cmp.Or(failure, l.syncIfPresent(dir))
+		failure = cmp.Or(failure, m.syncIfPresent(dir))
 	}
 	return failure
 }
 
-func (l *Log) eraseFromSegment(ctx context.Context, n uint32, erased map[[32]byte]bool, prefixes map[uint64]bool) error {
-	if err := l.segments.removeCopy(n); err != nil {
+func (m *maintainer) eraseFromSegment(ctx context.Context, n uint32, erased map[[32]byte]bool, prefixes map[uint64]bool) error {
+	if err := m.segments.removeCopy(n); err != nil {
 		return err
 	}
-	s, err := l.summaryOf(ctx, n)
+	s, err := m.summaries.of(ctx, n)
 	if err != nil || !s.torn && !slices.ContainsFunc(s.prefixes, func(p uint64) bool { return prefixes[p] }) {
 		return err
 	}
-	if s, err = l.reclaim(ctx, n, func(sum [32]byte) bool { return erased[sum] }); err == nil {
-		l.saveSummary(n, s)
+	if s, err = m.reclaim(ctx, n, func(sum [32]byte) bool { return erased[sum] }); err == nil {
+		m.summaries.save(n, s)
 	}
 	return err
 }
 
 // sealIfHolding starts a new segment if the last one may hold one of the blobs. It returns the
 // number of the last complete segment.
-func (l *Log) sealIfHolding(ctx context.Context, erased map[[32]byte]bool) (sealed uint32, err error) {
-	end, holds := l.tip().end, false
+func (m *maintainer) sealIfHolding(ctx context.Context, erased map[[32]byte]bool) (sealed uint32, err error) {
+	end, holds := m.seq.durableTip().end, false
 	if end.segment == 0 {
 		return 0, nil
 	}
-	err = l.segments.scan(firstGroup(end.segment), end, func(f frame) error {
+	err = m.segments.scan(firstGroup(end.segment), end, func(f frame) error {
 		holds = holds || f.kind == frameDamagedBlob || f.kind == frameBlob && erased[f.blobSum()]
-		return l.stopError(ctx)
+		return m.life.stopError(ctx)
 	})
-	if err == nil && !holds && end.segment == l.inherited {
-		holds, err = l.segments.isTorn(end)
+	if err == nil && !holds && end.segment == m.inherited {
+		holds, err = m.segments.isTorn(end)
 	}
 	if err == nil && holds {
-		err = l.runWrite(ctx, nil, func() error {
-			l.seq.open.roll = true
-			return nil
-		})
+		err = m.seq.forceRoll(ctx)
 	}
-	return l.tip().end.segment - 1, err
-}
-
-// syncIfPresent syncs a directory, unless it is missing or on a read-only file system.
-func (l *Log) syncIfPresent(dir string) error {
-	err := syncDir(l.opts.fs, dir)
-	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.EROFS) || errors.Is(err, syscall.EINVAL) {
-		return nil
-	}
-	return err
+	return m.seq.durableTip().end.segment - 1, err
 }

@@ -181,7 +181,7 @@ func TestEraseReadsAndReplacesOnlyTheSegmentsOfItsBlobs(t *testing.T) {
 	for range 5 {
 		all = append(all, randomBlob(rng, 100))
 		appendWith(t, l, all[len(all)-1])
-		must(t, l.rollSegment(t.Context()))
+		must(t, l.seq.rollSegment(t.Context()))
 	}
 	must(t, errors.Join(l.EraseStaged(t.Context(), sumsOf(all[0])), l.Close()))
 	l = open(t, "log", Options{fs: fs})
@@ -207,7 +207,7 @@ func TestEraseNoticesARestoredSegment(t *testing.T) {
 	dir, secret := t.TempDir(), randomBlob(rand.New(rand.NewPCG(1, 1)), 100)
 	l, name := open(t, dir, Options{}), filepath.Join(dir, segmentDir, segmentName(1))
 	appendWith(t, l, secret)
-	must(t, errors.Join(l.rollSegment(t.Context()), os.Link(name, name+".saved"), l.EraseStaged(t.Context(), sumsOf(secret)), l.Close()))
+	must(t, errors.Join(l.seq.rollSegment(t.Context()), os.Link(name, name+".saved"), l.EraseStaged(t.Context(), sumsOf(secret)), l.Close()))
 	must(t, os.Rename(name+".saved", name))
 	l = open(t, dir, Options{})
 	defer l.Close()
@@ -220,7 +220,7 @@ func TestEraseRemovesATornWrite(t *testing.T) {
 	dir, secret := t.TempDir(), randomBlob(rand.New(rand.NewPCG(1, 1)), 100)
 	l := open(t, dir, Options{})
 	appendWith(t, l)
-	must(t, errors.Join(l.rollSegment(t.Context()), l.Close()))
+	must(t, errors.Join(l.seq.rollSegment(t.Context()), l.Close()))
 	file, err := os.OpenFile(filepath.Join(dir, segmentDir, segmentName(2)), os.O_WRONLY, 0)
 	must(t, err)
 	_, err = file.WriteAt(secret.Data(), pageSize) // The page with the frame's header was lost.

@@ -8,7 +8,7 @@ import (
 )
 
 // errNotDurable means that a call can be evaluated only after the pending writes are durable.
-// Log.runWrite then retries it.
+// sequencer.runWrite then retries it.
 var errNotDurable = errors.New("the result depends on events that are not yet durable")
 
 // A part is the portion of an append that goes to one stream. All functions in this file require
@@ -22,16 +22,16 @@ type part struct {
 
 // sequenceParts checks the expectations of an append and adds its records to the open group. An
 // append whose events are all stored already succeeds without writing.
-func (l *Log) sequenceParts(parts []part) (err error) {
+func (seq *sequencer) sequenceParts(parts []part) (err error) {
 	var conflict error
 	var repeated *part
 	hasNewEvents := false
 	for i := range parts {
 		p := &parts[i]
-		if p.head, err = l.head(p.Stream); err != nil {
+		if p.head, err = seq.head(p.Stream); err != nil {
 			return err
 		}
-		if p.repeated, err = l.isRepeat(p); err != nil {
+		if p.repeated, err = seq.isRepeat(p); err != nil {
 			return err
 		}
 		if p.repeated && repeated == nil {
@@ -51,7 +51,7 @@ func (l *Log) sequenceParts(parts []part) (err error) {
 		return &events.Conflict{Stream: repeated.Stream, Want: repeated.Want, Got: repeated.head.expect()}
 	}
 	for i := range parts {
-		parts[i].got = l.addRecords(parts[i].head, parts[i].Events)
+		parts[i].got = seq.addRecords(parts[i].head, parts[i].Events)
 	}
 	return nil
 }
@@ -59,7 +59,7 @@ func (l *Log) sequenceParts(parts []part) (err error) {
 // isRepeat reports whether the part's events are already stored at the revisions that its
 // expectation implies, and if so sets p.got. For Any and Exists, which imply no revision, it
 // compares with the end of the stream.
-func (l *Log) isRepeat(p *part) (bool, error) {
+func (seq *sequencer) isRepeat(p *part) (bool, error) {
 	h := p.head
 	from, n := h.hidden, uint64(len(p.Events))
 	switch rev, ok := p.Want.Rev(); {
@@ -79,16 +79,16 @@ func (l *Log) isRepeat(p *part) (bool, error) {
 	if !h.exists() || from < h.hidden || from >= h.next || h.next-from < n {
 		return false, nil
 	}
-	known, _ := l.seq.memoryHead(p.Stream)
-	positions, err := l.positions(&known, from, from+n)
+	known, _ := seq.memoryHead(p.Stream)
+	positions, err := seq.index.positions(&known, from, from+n)
 	if err != nil {
 		return false, err
 	}
-	if last := positions[n-1]; last > l.durable.Load() && last <= l.seq.last {
+	if last := positions[n-1]; last > seq.durable.Load() && last <= seq.last {
 		return false, errNotDurable
 	}
 	for i, pos := range positions {
-		if r, err := l.streamRecord(pos, p.Stream, from+uint64(i)); err != nil || r.id != p.Events[i].ID {
+		if r, err := seq.records.streamRecord(pos, p.Stream, from+uint64(i)); err != nil || r.id != p.Events[i].ID {
 			return false, err
 		}
 	}
@@ -97,8 +97,8 @@ func (l *Log) isRepeat(p *part) (bool, error) {
 }
 
 // addRecords adds records to the open group and advances the stream's head.
-func (l *Log) addRecords(h *head, evs []events.Draft) (got events.Appended) {
-	seq, now := &l.seq, time.Now().UnixMicro()
+func (seq *sequencer) addRecords(h *head, evs []events.Draft) (got events.Appended) {
+	now := time.Now().UnixMicro()
 	for i := range evs {
 		seq.advance(h, evs[i].ID)
 		got = events.Appended{Rev: h.next - 1, Pos: events.Position(seq.last)}
@@ -108,8 +108,8 @@ func (l *Log) addRecords(h *head, evs []events.Draft) (got events.Appended) {
 }
 
 // checkedHead returns the stream's head, and an error if the stream does not match want.
-func (l *Log) checkedHead(stream string, want events.Expect) (*head, error) {
-	h, err := l.head(stream)
+func (seq *sequencer) checkedHead(stream string, want events.Expect) (*head, error) {
+	h, err := seq.head(stream)
 	if err != nil {
 		return nil, err
 	}
@@ -117,8 +117,8 @@ func (l *Log) checkedHead(stream string, want events.Expect) (*head, error) {
 }
 
 // hideRevisions hides the stream's revisions below hidden and records this in the open group.
-func (l *Log) hideRevisions(h *head, hidden uint64) {
+func (seq *sequencer) hideRevisions(h *head, hidden uint64) {
 	h.hidden, h.hiddenChanged = hidden, true
-	g := l.seq.open
+	g := seq.open
 	g.frames = appendFrame(g.frames, frameHide, func(b []byte) []byte { return append(le.AppendUint64(b, hidden), h.stream...) })
 }

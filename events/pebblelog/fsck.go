@@ -114,9 +114,9 @@ type checker struct {
 // events verifies every record and checks that its stream's index refers to it.
 func (c *checker) events() (err error) {
 	var b block
-	for pos, last := uint64(1), c.log.durable.Load(); pos <= last; pos++ {
+	for pos, last := uint64(1), c.log.seq.durable.Load(); pos <= last; pos++ {
 		if !b.has(pos) {
-			if b, err = c.log.block(pos, last); err != nil {
+			if b, err = c.log.records.block(pos, last); err != nil {
 				return c.unreadable("a record is missing, or its block is damaged", pos, err)
 			}
 		}
@@ -141,7 +141,7 @@ func (c *checker) events() (err error) {
 // the index, because the record's own fields cannot be trusted.
 func (c *checker) unreadable(problem string, pos uint64, cause error) error {
 	d := &Damage{What: problem, Pos: events.Position(pos), Err: cause}
-	err := eachKey(c.log.db, streamPrefix, streamsEnd, func(k, v []byte) error {
+	err := eachKey(c.log.index.db, streamPrefix, streamsEnd, func(k, v []byte) error {
 		e, _ := parseStreamEntry(k, v) // An error is ignored here, because the corrupt record is the damage to report.
 		if i := slices.Index(e.positions, pos); i >= 0 {
 			d.Stream, d.Rev = string(e.stream), e.rev+uint64(i)
@@ -164,12 +164,12 @@ func (c *checker) checkStreamEntry(at *Damage) error {
 	h := c.heads[at.Stream]
 	if h == nil {
 		h = new(head)
-		*h, at.Err = c.log.durableHead(at.Stream)
+		*h, at.Err = c.log.seq.durableHead(at.Stream)
 		c.heads[at.Stream] = h
 	}
 	var found []uint64
 	if at.Err == nil && at.Rev < h.next {
-		found, at.Err = c.log.positions(h, at.Rev, at.Rev+1)
+		found, at.Err = c.log.index.positions(h, at.Rev, at.Rev+1)
 	}
 	switch {
 	case len(found) == 0:
@@ -209,8 +209,8 @@ func (c *checker) streams() error {
 		return nil
 	}
 	// Records after this position are not in Pebble yet; load verified them when it replayed them.
-	indexed := c.log.indexed.last
-	err := eachKey(c.log.db, streamPrefix, streamsEnd, func(k, v []byte) error {
+	indexed := c.log.index.state.last
+	err := eachKey(c.log.index.db, streamPrefix, streamsEnd, func(k, v []byte) error {
 		e, err := parseStreamEntry(k, v)
 		if err != nil {
 			return &Damage{What: "a stream's index entry is damaged", Stream: string(e.stream), Rev: e.rev, Err: err}
@@ -256,8 +256,8 @@ func (c *checker) streams() error {
 
 // blobs checks that the content of every blob matches its SHA-256.
 func (c *checker) blobs() error {
-	return c.log.eachBlob(func(b *blob) error {
-		if _, err := c.log.readBlob(b); err != nil {
+	return c.log.seq.eachBlob(func(b *blob) error {
+		if _, err := c.log.segments.readBlob(b); err != nil {
 			return &Damage{What: "a blob does not match its SHA-256", Blob: fmt.Sprintf("%x", b.sum), Err: err}
 		}
 		c.rep.Blobs++
@@ -269,7 +269,7 @@ func (c *checker) blobs() error {
 // rebuild the index.
 func (c *checker) frames() (err error) {
 	s := c.log.segments
-	for to := c.log.tip(); to.end.segment > 0 && err == nil; to, err = s.tipAfter(to.end.segment - 1) {
+	for to := c.log.seq.durableTip(); to.end.segment > 0 && err == nil; to, err = s.tipAfter(to.end.segment - 1) {
 		if err := s.scan(firstGroup(to.end.segment), to.end, frame.checkIntact); err != nil {
 			return err
 		}
@@ -280,7 +280,7 @@ func (c *checker) frames() (err error) {
 // unknownKeys checks that the index has no keys outside the documented format.
 func (c *checker) unknownKeys() error {
 	for _, gap := range [][2]string{{"", blobPrefix}, {blobsEnd, eventPrefix}, {eventsEnd, blockPrefix}, {blocksEnd, streamPrefix}, {streamsEnd, keysEnd}} {
-		err := eachKey(c.log.db, gap[0], gap[1], func(k, _ []byte) error {
+		err := eachKey(c.log.index.db, gap[0], gap[1], func(k, _ []byte) error {
 			if bytes.Equal(k, keyFormat) || bytes.Equal(k, keyIndexed) || bytes.Equal(k, keyArchived) {
 				return nil
 			}

@@ -214,7 +214,7 @@ func TestBitRotOnDisk(t *testing.T) {
 	t.Parallel()
 	dir, _ := sample(t)
 	l := open(t, dir, Options{})
-	if err := errors.Join(l.db.Flush(), l.Close()); err != nil {
+	if err := errors.Join(l.index.db.Flush(), l.Close()); err != nil {
 		t.Fatal(err)
 	}
 	tables, err := filepath.Glob(filepath.Join(dir, "*.sst"))
@@ -250,8 +250,8 @@ func TestBitRotInASegment(t *testing.T) {
 	t.Parallel()
 	dir, _ := sample(t)
 	l := open(t, dir, Options{})
-	name, end := l.segments.path(1), l.tip().end.offset
-	fourth, err := l.findBlock(4)
+	name, end := l.segments.path(1), l.seq.durableTip().end.offset
+	fourth, err := l.index.findBlock(4)
 	must(t, errors.Join(err, l.Close()))
 	good, err := os.ReadFile(name)
 	must(t, err)

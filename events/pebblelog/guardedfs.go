@@ -13,7 +13,7 @@ import (
 )
 
 // A guardedFS is the file system and logger that Pebble uses. Its failed state is that of the log. The writes that it
-// discards are never acknowledged; see Log.commitGroup.
+// discards are never acknowledged; see committer.commitGroup.
 type guardedFS struct {
 	*guardedfs.FS
 	log  *slog.Logger

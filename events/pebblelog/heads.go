@@ -1,11 +1,7 @@
 package pebblelog
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
-
-	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/shardy-network/orchestrator/events"
 )
@@ -53,8 +49,7 @@ func (h *head) conflict(want events.Expect) error {
 // head returns the stream's head in the active generation (the in-memory index changes that writers
 // update), adding it if necessary. The pointer is valid while the sequencer stays locked. head
 // reads Pebble only during recovery; all other callers have loaded the stream with lockWithHeads.
-func (l *Log) head(stream string) (*head, error) {
-	seq := &l.seq
+func (seq *sequencer) head(stream string) (*head, error) {
 	if h := seq.active.heads.byKey[stream]; h != nil {
 		return h, nil
 	}
@@ -62,11 +57,11 @@ func (l *Log) head(stream string) (*head, error) {
 		return seq.addHead(previous), nil
 	}
 	if !seq.resolveInMemory(stream) {
-		found, err := l.lookUp(stream)
+		found, err := seq.index.lookUp(stream)
 		if err != nil {
 			return nil, err
 		}
-		l.installLookup(found)
+		seq.installLookup(found)
 	}
 	return seq.active.heads.byKey[stream], nil
 }
@@ -107,75 +102,25 @@ func (seq *sequencer) memoryHead(stream string) (h head, ok bool) {
 }
 
 // durableHead returns the stream's head for a reader, without the events that are not yet durable.
-func (l *Log) durableHead(stream string) (head, error) {
-	l.seq.mu.Lock()
-	h, ok := l.seq.memoryHead(stream)
-	durable := l.durable.Load()
-	l.seq.mu.Unlock()
+func (seq *sequencer) durableHead(stream string) (head, error) {
+	seq.mu.Lock()
+	h, ok := seq.memoryHead(stream)
+	durable := seq.durable.Load()
+	seq.mu.Unlock()
 	if !ok {
-		return l.indexedHead(stream)
+		return seq.index.head(stream)
 	}
 	n, _ := slices.BinarySearch(h.recent, durable+1)
 	h.next, h.recent = h.base()+uint64(n), h.recent[:n]
 	return h, nil
 }
 
-func (l *Log) streamEntries(stream string, f func(*pebble.Iterator) error) error {
-	return l.withIterator(streamKey(nil, stream, 0), streamEnd(nil, stream), f)
-}
-
-// indexedHead returns the stream's head according to the Pebble index, with the positions of its
-// last entry.
-func (l *Log) indexedHead(stream string) (head, error) {
-	h := head{stream: stream}
-	err := l.streamEntries(stream, h.read)
-	return h, err
-}
-
-func (h *head) read(it *pebble.Iterator) error {
-	// The last entry gives the next revision. The first entry is read too, because format 1 stores
-	// the number of hidden revisions there.
-	for _, move := range []func() bool{it.Last, it.First} {
-		if !move() {
-			break
-		}
-		e, err := parseStreamEntry(it.Key(), it.Value())
-		if err != nil {
-			return err
-		}
-		if h.hidden = max(h.hidden, e.hidden); h.next == 0 {
-			h.next, h.recent = e.rev+uint64(len(e.positions)), e.positions
-		}
-		if e.rev == 0 {
-			break
-		}
-	}
-	return nil
-}
-
-// positions returns the positions of the revisions [from, to). h must come from memoryHead or
-// durableHead, and to must not exceed h.next.
-func (l *Log) positions(h *head, from, to uint64) ([]uint64, error) {
-	base := h.base()
-	if from >= base {
-		return h.recent[from-base : to-base], nil
-	}
-	found := make([]uint64, 0, to-from)
-	rev, end := from, min(to, base)
-	err := l.streamEntries(h.stream, func(it *pebble.Iterator) error {
-		for more := it.SeekLT(streamKey(nil, h.stream, from+1)); more && rev < end; more = it.Next() {
-			e, err := parseStreamEntry(it.Key(), it.Value())
-			if err != nil {
-				return err
-			}
-			for ; rev < end && rev >= e.rev && rev-e.rev < uint64(len(e.positions)); rev++ {
-				found = append(found, e.positions[rev-e.rev])
-			}
-		}
-		return nil
-	})
-	if rev < end {
-		return nil, cmp.Or(err, fmt.Errorf("%w: stream %q lacks revision %d", events.ErrCorrupt, h.stream, rev))
-	}
-	return append(found, h.recent[:to-end]...), nil
+// isStreamDurable reports whether all events of a stream are durable. A generation is dropped only
+// after its groups are durable, so it need not read Pebble. The sequencer must not be locked.
+func (seq *sequencer) isStreamDurable(stream string) bool {
+	seq.mu.Lock()
+	h, _ := seq.memoryHead(stream)
+	seq.mu.Unlock()
+	n := len(h.recent)
+	return n == 0 || h.recent[n-1] <= seq.durable.Load()
 }

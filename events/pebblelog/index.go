@@ -3,7 +3,8 @@ package pebblelog
 import (
 	"bytes"
 	"errors"
-	"maps"
+	"fmt"
+	"log/slog"
 	"runtime"
 	"slices"
 	"strings"
@@ -11,137 +12,90 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// generationBytes is the number of segment bytes after which the in-memory index changes (a
-// generation) are flushed to Pebble. This bounds the amount that recovery replays after a crash.
-const generationBytes = 32 << 20
-
-// A generation is an in-memory part of the index. It holds the changes made by consecutive groups
-// and is flushed to Pebble as one sorted batch, in which a short-lived stream takes a single key.
+// A diskIndex is the part of the index that is stored in Pebble; keys.go describes its keys. It
+// covers a prefix of the durable log. The streams and blobs of later groups are in the sequencer's
+// generations, which a lookup must consult first.
 //
-// There are two generations. The active one receives changes under the sequencer's lock. The
-// previous one is immutable once its last group is durable, and is dropped only after it has been
-// flushed. A reader that consults the active generation, the previous generation and Pebble in that
-// order therefore misses nothing.
-type generation struct {
-	heads   reusedMap[string, head]
-	blobs   reusedMap[[32]byte, blob]
-	records int
-	bytes   int
-	indexed chan struct{} // closed when the generation is flushed to Pebble or the log has failed
+// Its lookups are safe for concurrent use and do not need the sequencer's lock.
+type diskIndex struct {
+	db   *pebble.DB
+	life *lifecycle
+	log  *slog.Logger
+
+	iterators iteratorPool
+	blocks    blockCache
+	grew      chan struct{} // wakes compactLoop after a generation is flushed; capacity 1
+
+	// state says how much of the log Pebble covers. The running call of write owns it. A generation
+	// ends only after its predecessor has been flushed, so those calls never overlap.
+	state indexState
+	// upgraded is true if the format key names the current format. After Open, the committer owns it.
+	upgraded bool
 }
 
-func newGeneration() *generation { return &generation{indexed: make(chan struct{})} }
-
-func (g *generation) reset() {
-	g.heads.reset()
-	g.blobs.reset()
-	g.records, g.bytes, g.indexed = 0, 0, make(chan struct{})
-}
-
-// generationExceeds reports whether g has reached the given multiple of its target size.
-func (l *Log) generationExceeds(g *generation, times int) bool {
-	return g.records+g.heads.used+g.blobs.used >= times*l.opts.generationEntries || g.bytes >= times*generationBytes
-}
-
-// A reusedMap is a map that recycles the memory of its values after a reset. This avoids garbage,
-// since a busy log fills a generation in less than a second.
-type reusedMap[K comparable, V any] struct {
-	byKey  map[K]*V
-	values []*V
-	used   int
-}
-
-// add maps key to a recycled value and returns it. The caller must overwrite the value.
-func (t *reusedMap[K, V]) add(key K) *V {
-	if t.byKey == nil {
-		t.byKey = map[K]*V{}
+// loadState reads how much of the log Pebble covers. If no generation was ever flushed, it covers
+// exactly the records of formats 1 and 2, which end at the position legacyLast.
+func (x *diskIndex) loadState(legacyLast uint64) error {
+	x.state.last = legacyLast
+	stored, err := get(x.db, keyIndexed)
+	if stored != nil {
+		x.state, err = parseIndexState(stored)
 	}
-	if t.used == len(t.values) {
-		more := make([]V, 64)
-		for i := range more {
-			t.values = append(t.values, &more[i])
-		}
+	if err != nil {
+		return err
 	}
-	v := t.values[t.used]
-	t.byKey[key] = v
-	t.used++
-	return v
+	x.blocks.indexedUpTo = x.state.last
+	return nil
 }
 
-func (t *reusedMap[K, V]) reset() {
-	clear(t.byKey)
-	t.used = 0
-}
-
-// sorted returns the current value of every key, sorted by order.
-func (t *reusedMap[K, V]) sorted(order func(a, b *V) int) []*V {
-	values := make([]*V, 0, len(t.byKey))
-	// If no key was added twice, every used value is current. Take them from the slice then,
-	// because there they are in memory order, unlike in the map.
-	if len(t.byKey) == t.used {
-		values = append(values, t.values[:t.used]...)
-	} else {
-		values = slices.AppendSeq(values, maps.Values(t.byKey))
+// checkFormat returns ErrFormat unless the database has a known format. If the database is empty
+// and writable, it writes the format key.
+func (x *diskIndex) checkFormat(readOnly bool) error {
+	v, err := get(x.db, keyFormat)
+	x.upgraded = string(v) == format
+	switch {
+	case err != nil:
+		return err
+	case x.upgraded || slices.Contains(olderFormats, string(v)):
+		return nil
+	case readOnly:
+		return ErrFormat
 	}
-	slices.SortFunc(values, order)
-	return values
+	if err := eachKey(x.db, "", keysEnd, func(_, _ []byte) error { return ErrFormat }); err != nil {
+		return err
+	}
+	return x.upgrade()
 }
 
-// rotateGenerations replaces a full active generation with an empty one and returns the full one
-// for flushing. It returns nil if there is nothing to flush yet. If the previous flush is still
-// running and the active generation has reached three times its target size, it waits for that
-// flush, which applies backpressure to writers. The sequencer must be locked; the lock is released
-// while waiting.
-func (l *Log) rotateGenerations() *generation {
-	seq := &l.seq
-	if !seq.open.flush && !l.generationExceeds(seq.active, 1) {
+// upgrade marks the log as having the current format, which older releases refuse to open. It runs
+// before the first write, so a log that is only read keeps its format.
+func (x *diskIndex) upgrade() error {
+	if x.upgraded {
 		return nil
 	}
-	select {
-	case <-seq.previous.indexed:
-	default:
-		if !seq.open.flush && !l.generationExceeds(seq.active, 3) {
-			return nil
-		}
-		seq.mu.Unlock()
-		select {
-		case <-seq.previous.indexed:
-		case <-l.disk.Failed():
-		}
-		seq.mu.Lock()
+	x.upgraded = true
+	if err := x.db.Set(keyFormat, []byte(format), pebble.Sync); err != nil {
+		return fmt.Errorf("event log: %w", err)
 	}
-	if l.disk.HasFailed() { // The previous generation may not be in Pebble, and reads still need it.
-		return nil
-	}
-	seq.active, seq.previous = seq.previous, seq.active
-	seq.dropGeneration(seq.active)
-	return seq.previous
-}
-
-// dropGeneration empties a generation that has been flushed to Pebble. The sequencer must be
-// locked.
-func (seq *sequencer) dropGeneration(g *generation) {
-	seq.filter.generationDropped(g)
-	seq.blobEpoch++
-	g.reset()
+	return x.life.disk.Cause()
 }
 
 // flushGeneration writes a generation's index changes to Pebble. The argument to is the end of the
 // log after the generation's last group, which must be durable. Calls never overlap.
-func (l *Log) flushGeneration(g *generation, to tip) {
+func (x *diskIndex) flushGeneration(g *generation, to tip) {
 	defer close(g.indexed)
-	if l.disk.HasFailed() || g.bytes == 0 {
+	if x.life.disk.HasFailed() || g.bytes == 0 {
 		return
 	}
-	if err := l.writeIndex(g, to); err != nil {
-		l.disk.Fail(wrapCorruption(err))
+	if err := x.write(g, to); err != nil {
+		x.life.disk.Fail(wrapCorruption(err))
 	}
 }
 
-// writeIndex writes a generation to Pebble as one batch in key order, which Pebble inserts fastest.
+// write writes a generation to Pebble as one batch in key order, which Pebble inserts fastest.
 // It yields the CPU between its phases because appends do not normally wait for it.
-func (l *Log) writeIndex(g *generation, to tip) (err error) {
-	batch := l.db.NewBatchWithSize(64 * (g.heads.used + g.blobs.used + 1))
+func (x *diskIndex) write(g *generation, to tip) (err error) {
+	batch := x.db.NewBatchWithSize(64 * (g.heads.used + g.blobs.used + 1))
 	defer batch.Close()
 	var key, value []byte
 	set := func(k, v []byte) {
@@ -155,11 +109,11 @@ func (l *Log) writeIndex(g *generation, to tip) (err error) {
 		}
 		set(blobKey(key, &b.sum), appendBlobValue(value, b))
 	}
-	for _, b := range l.blocks.upTo(to.last) {
+	for _, b := range x.blocks.upTo(to.last) {
 		set(blockKey(key, b.last), appendExtent(value, b.extent))
 	}
 	runtime.Gosched()
-	state := indexState{tip: to, streams: l.indexed.streams}
+	state := indexState{tip: to, streams: x.state.streams}
 	for _, h := range g.heads.sorted(func(a, b *head) int { return strings.Compare(a.stream, b.stream) }) {
 		rev := h.base()
 		if rev == 0 && len(h.recent) > 0 {
@@ -180,11 +134,11 @@ func (l *Log) writeIndex(g *generation, to tip) (err error) {
 	if err := batch.Commit(pebble.Sync); err != nil {
 		return err
 	}
-	l.indexed = state
-	l.iterators.expire()
-	l.blocks.dropUpTo(to.last)
+	x.state = state
+	x.iterators.expire()
+	x.blocks.dropUpTo(to.last)
 	select {
-	case l.indexGrew <- struct{}{}:
+	case x.grew <- struct{}{}:
 	default:
 	}
 	return nil

@@ -26,15 +26,15 @@ type iteratorPool struct {
 }
 
 // withIterator calls f with an iterator over the index keys in [lower, upper).
-func (l *Log) withIterator(lower, upper []byte, f func(*pebble.Iterator) error) (err error) {
-	it, version := l.iterators.get()
+func (x *diskIndex) withIterator(lower, upper []byte, f func(*pebble.Iterator) error) (err error) {
+	it, version := x.iterators.get()
 	if it == nil {
-		if it, err = l.db.NewIter(nil); err != nil {
+		if it, err = x.db.NewIter(nil); err != nil {
 			return wrapCorruption(err)
 		}
 	}
 	it.SetBounds(lower, upper)
-	if err = f(it); it.Error() == nil && l.iterators.put(it, version) {
+	if err = f(it); it.Error() == nil && x.iterators.put(it, version) {
 		return err
 	}
 	return cmp.Or(wrapCorruption(it.Error()), wrapCorruption(it.Close()), err)

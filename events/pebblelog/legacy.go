@@ -131,7 +131,7 @@ func (t *legacyRecords) archived() uint64 {
 	return 0
 }
 
-// block implements Log.block for a legacy record.
+// block implements recordReader.block for a legacy record.
 func (t *legacyRecords) block(pos, towards uint64) (block, error) {
 	if pos > t.archived() {
 		// An archive is registered before its records are deleted from the main database. After a
@@ -174,19 +174,19 @@ func legacyBlock(db *pebble.DB, pos, towards uint64) (block, error) {
 
 // archiveLegacyRecords moves the legacy records that are older than before into an archive. It does
 // so only if there are at least minEvents of them or they are all that remain.
-func (l *Log) archiveLegacyRecords(ctx context.Context, before time.Time, minEvents uint64) error {
-	first := l.legacy.archived() + 1
-	last, err := l.lastBefore(before, first, l.legacy.last)
-	if err != nil || last < first || last-first+1 < minEvents && last < l.legacy.last {
+func (m *maintainer) archiveLegacyRecords(ctx context.Context, before time.Time, minEvents uint64) error {
+	first := m.legacy.archived() + 1
+	last, err := m.records.lastBefore(before, first, m.legacy.last)
+	if err != nil || last < first || last-first+1 < minEvents && last < m.legacy.last {
 		return err
 	}
-	a := l.newArchive(first, last)
-	opened, err := l.createLegacyArchive(ctx, a)
+	a := m.newArchive(first, last)
+	opened, err := m.createLegacyArchive(ctx, a)
 	if err != nil {
-		return errors.Join(err, l.opts.fs.RemoveAll(a.dir))
+		return errors.Join(err, m.opts.fs.RemoveAll(a.dir))
 	}
-	l.legacy.add(opened)
-	b := l.db.NewBatch()
+	m.legacy.add(opened)
+	b := m.index.db.NewBatch()
 	defer b.Close()
 	err = errors.Join(
 		b.Set(keyFormat, []byte(format), nil), b.Set(keyArchived, binary.BigEndian.AppendUint64(nil, last), nil),
@@ -195,35 +195,17 @@ func (l *Log) archiveLegacyRecords(ctx context.Context, before time.Time, minEve
 	if err == nil {
 		err = b.Commit(pebble.Sync)
 	}
-	return cmp.Or(wrapCorruption(err), l.disk.Cause())
-}
-
-// lastBefore returns the last position in [first, last] that was appended before the given time, or
-// first-1 if there is none.
-func (l *Log) lastBefore(before time.Time, first, last uint64) (uint64, error) {
-	for end := last + 1; first < end; {
-		middle := first + (end-first)/2
-		r, err := l.recordAt(middle)
-		if err != nil {
-			return 0, err
-		}
-		if r.micros < before.UnixMicro() {
-			first = middle + 1
-		} else {
-			end = middle
-		}
-	}
-	return first - 1, nil
+	return cmp.Or(wrapCorruption(err), m.life.disk.Cause())
 }
 
 // createLegacyArchive creates an archive of legacy records as a Pebble checkpoint and verifies every
 // record in it.
-func (l *Log) createLegacyArchive(ctx context.Context, a archive) (opened *legacyArchive, err error) {
-	fs := l.opts.fs
-	if err := errors.Join(wrapCorruption(l.db.Flush()), makeDir(fs, l.archiveDir())); err != nil {
+func (m *maintainer) createLegacyArchive(ctx context.Context, a archive) (opened *legacyArchive, err error) {
+	fs := m.opts.fs
+	if err := errors.Join(wrapCorruption(m.index.db.Flush()), makeDir(fs, m.archiveDir())); err != nil {
 		return opened, err
 	}
-	existing, err := listArchives(fs, l.archiveDir())
+	existing, err := listArchives(fs, m.archiveDir())
 	for _, other := range existing {
 		if other.first == a.first { // An interrupted call left this archive behind.
 			err = errors.Join(err, fs.RemoveAll(other.dir))
@@ -233,13 +215,13 @@ func (l *Log) createLegacyArchive(ctx context.Context, a archive) (opened *legac
 		return opened, err
 	}
 	span := pebble.CheckpointSpan{Start: eventKey(nil, a.first), End: eventKey(nil, a.last+1)}
-	if err := l.db.Checkpoint(a.dir, pebble.WithFlushedWAL(), pebble.WithRestrictToSpans([]pebble.CheckpointSpan{span})); err != nil {
+	if err := m.index.db.Checkpoint(a.dir, pebble.WithFlushedWAL(), pebble.WithRestrictToSpans([]pebble.CheckpointSpan{span})); err != nil {
 		return opened, wrapCorruption(err)
 	}
-	if err := syncDir(fs, l.archiveDir()); err != nil {
+	if err := syncDir(fs, m.archiveDir()); err != nil {
 		return opened, err
 	}
-	if opened, err = openLegacyArchive(a, l.opts); err != nil {
+	if opened, err = openLegacyArchive(a, m.opts); err != nil {
 		return opened, err
 	}
 	for pos := a.first; pos <= a.last; {
@@ -247,7 +229,7 @@ func (l *Log) createLegacyArchive(ctx context.Context, a archive) (opened *legac
 		for ; err == nil && b.has(pos); pos++ {
 			_, err = parseRecord(pos, b.at(pos))
 		}
-		if err = cmp.Or(err, l.stopError(ctx)); err != nil {
+		if err = cmp.Or(err, m.life.stopError(ctx)); err != nil {
 			return opened, errors.Join(err, opened.close())
 		}
 	}

@@ -30,14 +30,14 @@ func inFormat1(t *testing.T, dir string) string {
 			must(t, err)
 			record, entry := appendRecord(nil, r.Stream, &r.Draft), binary.BigEndian.AppendUint64(nil, uint64(r.Pos))
 			seal(record, uint64(r.Pos), r.Rev, r.Time.UnixMicro())
-			h, err := l.durableHead(r.Stream)
+			h, err := l.seq.durableHead(r.Stream)
 			if r.Rev == 0 && h.hidden > 0 {
 				entry = binary.BigEndian.AppendUint64(entry, h.hidden)
 			}
 			must(t, errors.Join(err, db.Set(eventKey(nil, uint64(r.Pos)), record, pebble.NoSync), db.Set(streamKey(nil, r.Stream, r.Rev), entry, pebble.NoSync)))
 		}
-		must(t, l.eachBlob(func(b *blob) error {
-			data, err := l.readBlob(b)
+		must(t, l.seq.eachBlob(func(b *blob) error {
+			data, err := l.segments.readBlob(b)
 			return errors.Join(err, db.Set(blobKey(nil, &b.sum), append(binary.BigEndian.AppendUint64(nil, uint64(b.micros)), data...), nil))
 		}))
 		return db.Set(keyFormat, []byte("shardy event log 1"), nil)

@@ -24,61 +24,61 @@ const purgedFile = "index-has-no-content"
 // purgeLegacyBlobs moves the blobs that formats 1 and 2 stored in Pebble into segments, and removes
 // all traces of them from Pebble's files. Hashes are spread over all tables, so removing a few blobs
 // from Pebble would rewrite as much as this does, but on every erasure. It also runs if no such blob
-// is indexed, because tables may still hold removed or replaced ones. filesMu must be held.
-func (l *Log) purgeLegacyBlobs(ctx context.Context) error {
-	marker := filepath.Join(l.dir, summaryDir, purgedFile)
-	if _, err := l.opts.fs.Stat(marker); err == nil {
+// is indexed, because tables may still hold removed or replaced ones. m.mu must be held.
+func (m *maintainer) purgeLegacyBlobs(ctx context.Context) error {
+	marker := filepath.Join(m.summaries.dir, purgedFile)
+	if _, err := m.opts.fs.Stat(marker); err == nil {
 		return nil
 	}
-	ctx, cancel := l.disk.untilFailure(ctx)
+	ctx, cancel := m.life.disk.untilFailure(ctx)
 	defer cancel()
 	// Releases that store content in Pebble refuse the current format.
-	if err := l.db.Set(keyFormat, []byte(format), pebble.Sync); err != nil {
+	if err := m.index.db.Set(keyFormat, []byte(format), pebble.Sync); err != nil {
 		return err
 	}
-	err := eachKey(l.db, blobPrefix, blobsEnd, func(k, v []byte) error {
+	err := eachKey(m.index.db, blobPrefix, blobsEnd, func(k, v []byte) error {
 		b, err := parseBlobEntry(k, v)
 		if err != nil || b.inline == nil {
-			return cmp.Or(err, l.stopError(ctx))
+			return cmp.Or(err, m.life.stopError(ctx))
 		}
-		return l.moveToSegment(ctx, b.sum)
+		return m.seq.moveToSegment(ctx, b.sum)
 	})
 	if err == nil {
-		err = l.flushIndex(ctx)
+		err = m.seq.flushIndex(ctx)
 	}
 	if err == nil {
-		err = l.purgeDB(ctx, l.db, &l.calls, l.dir, l.inheritedWALs)
+		err = m.purgeDB(ctx, m.index.db, &m.life.calls, m.dir, m.inheritedWALs)
 	}
 	if err != nil {
-		return fmt.Errorf("content may remain in the index in %s: %w", l.dir, cmp.Or(l.writeError(), err))
+		return fmt.Errorf("content may remain in the index in %s: %w", m.dir, cmp.Or(m.life.writeError(), err))
 	}
-	if err := l.purgeLegacyArchives(ctx); err != nil {
+	if err := m.purgeLegacyArchives(ctx); err != nil {
 		return err
 	}
-	return l.writeSummaryFile(marker, nil)
+	return m.summaries.writeFile(marker, nil)
 }
 
 // moveToSegment writes a blob to the log if its newest version is still in Pebble.
-func (l *Log) moveToSegment(ctx context.Context, sum [32]byte) error {
-	if err := l.lockForWrite(ctx); err != nil {
+func (seq *sequencer) moveToSegment(ctx context.Context, sum [32]byte) error {
+	if err := seq.lockForWrite(ctx); err != nil {
 		return err
 	}
-	defer l.unlockAndWake()
-	if l.seq.blob(sum) != nil {
+	defer seq.unlockAndWake()
+	if seq.blob(sum) != nil {
 		return nil
 	}
-	b, err := l.indexedBlob(sum)
+	b, err := seq.index.blob(sum)
 	if b.inline != nil {
-		l.seq.writeBlob(sum, b.micros, b.inline)
+		seq.writeBlob(sum, b.micros, b.inline)
 	}
 	return err
 }
 
 // flushIndex returns when Pebble has the index changes of all earlier writes.
-func (l *Log) flushIndex(ctx context.Context) error {
+func (seq *sequencer) flushIndex(ctx context.Context) error {
 	var indexed <-chan struct{}
-	err := l.runWrite(ctx, nil, func() error {
-		l.seq.open.flush, indexed = true, l.seq.active.indexed
+	err := seq.runWrite(ctx, nil, func() error {
+		seq.open.flush, indexed = true, seq.active.indexed
 		return nil
 	})
 	if err != nil {
@@ -89,12 +89,12 @@ func (l *Log) flushIndex(ctx context.Context) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	return l.writeError()
+	return seq.life.writeError()
 }
 
 // purgeDB compacts the blob keys of a database, which drops their old values, and waits until Pebble
 // has deleted the replaced tables and the given write-ahead logs. See compactRange for running.
-func (l *Log) purgeDB(ctx context.Context, db *pebble.DB, running *sync.WaitGroup, dir string, wals []string) error {
+func (m *maintainer) purgeDB(ctx context.Context, db *pebble.DB, running *sync.WaitGroup, dir string, wals []string) error {
 	flushed, err := db.AsyncFlush()
 	if err != nil {
 		return err
@@ -107,16 +107,16 @@ func (l *Log) purgeDB(ctx context.Context, db *pebble.DB, running *sync.WaitGrou
 	if err := compactRange(ctx, db, running, blobPrefix, blobsEnd); err != nil {
 		return wrapCorruption(err)
 	}
-	l.iterators.expire()
-	old, err := l.opts.fs.List(dir)
+	m.index.iterators.expire()
+	old, err := m.opts.fs.List(dir)
 	old = slices.DeleteFunc(old, func(name string) bool {
 		return !strings.HasSuffix(name, guardedfs.TableSuffix) && !slices.Contains(wals, name)
 	})
 	for deadline := time.Now().Add(obsoleteTimeout); err == nil; time.Sleep(obsoletePoll) {
-		if old, err = l.obsolete(db, dir, old); err == nil && len(old) == 0 {
-			return cmp.Or(syncDir(l.opts.fs, dir), l.writeError())
+		if old, err = m.obsolete(db, dir, old); err == nil && len(old) == 0 {
+			return cmp.Or(syncDir(m.opts.fs, dir), m.life.writeError())
 		}
-		if err = cmp.Or(err, l.writeError(), ctx.Err()); err == nil && time.Now().After(deadline) {
+		if err = cmp.Or(err, m.life.writeError(), ctx.Err()); err == nil && time.Now().After(deadline) {
 			err = fmt.Errorf("the obsolete file %s has not been deleted", old[0])
 		}
 	}
@@ -130,12 +130,12 @@ const (
 )
 
 // obsolete returns those of the named files that exist and are not tables of the database.
-func (l *Log) obsolete(db *pebble.DB, dir string, names []string) ([]string, error) {
+func (m *maintainer) obsolete(db *pebble.DB, dir string, names []string) ([]string, error) {
 	levels, err := db.SSTables()
 	if err != nil {
 		return nil, err
 	}
-	present, err := l.opts.fs.List(dir)
+	present, err := m.opts.fs.List(dir)
 	unused := map[string]bool{}
 	for _, name := range present {
 		unused[name] = true
@@ -155,15 +155,15 @@ func listWALs(fs vfs.FS, dir string) []string {
 
 // purgeLegacyArchives removes the blobs that archives of legacy records have. Such an archive is a
 // checkpoint of whole tables, so it may hold any key.
-func (l *Log) purgeLegacyArchives(ctx context.Context) error {
-	listed, err := listArchives(l.opts.fs, l.archiveDir())
+func (m *maintainer) purgeLegacyArchives(ctx context.Context) error {
+	listed, err := listArchives(m.opts.fs, m.archiveDir())
 	for _, a := range listed {
-		if a.last > l.legacy.archived() && a.last <= l.legacy.last { // An interrupted Archive left it behind.
-			err = errors.Join(err, l.opts.fs.RemoveAll(a.dir), syncDir(l.opts.fs, l.archiveDir()))
+		if a.last > m.legacy.archived() && a.last <= m.legacy.last { // An interrupted Archive left it behind.
+			err = errors.Join(err, m.opts.fs.RemoveAll(a.dir), syncDir(m.opts.fs, m.archiveDir()))
 		}
 	}
-	for _, a := range *l.legacy.archives.Load() {
-		if failure := l.purgeLegacyArchive(ctx, a); failure != nil && err == nil {
+	for _, a := range *m.legacy.archives.Load() {
+		if failure := m.purgeLegacyArchive(ctx, a); failure != nil && err == nil {
 			err = fmt.Errorf("content may remain in the archive %s, which must be writable: %w", a.dir, failure)
 		}
 	}
@@ -171,19 +171,19 @@ func (l *Log) purgeLegacyArchives(ctx context.Context) error {
 }
 
 // purgeLegacyArchive briefly opens an archive for writing. Reads of the archive wait meanwhile.
-func (l *Log) purgeLegacyArchive(ctx context.Context, a *legacyArchive) error {
+func (m *maintainer) purgeLegacyArchive(ctx context.Context, a *legacyArchive) error {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	err := a.close()
 	if err == nil {
-		err = l.dropBlobKeys(ctx, a.dir)
+		err = m.dropBlobKeys(ctx, a.dir)
 	}
-	return errors.Join(err, a.open(l.opts))
+	return errors.Join(err, a.open(m.opts))
 }
 
-func (l *Log) dropBlobKeys(ctx context.Context, dir string) error {
-	disk, wals := newGuardedFS(l.opts.fs, slog.New(slog.DiscardHandler)), listWALs(l.opts.fs, dir)
-	opts := l.opts
+func (m *maintainer) dropBlobKeys(ctx context.Context, dir string) error {
+	disk, wals := newGuardedFS(m.opts.fs, slog.New(slog.DiscardHandler)), listWALs(m.opts.fs, dir)
+	opts := m.opts
 	opts.BlockCacheBytes, opts.manualCompactions = legacyArchiveCache, true
 	db, lock, err := openDB(dir, opts, disk, false)
 	if err != nil {
@@ -193,7 +193,7 @@ func (l *Log) dropBlobKeys(ctx context.Context, dir string) error {
 	defer cancel()
 	if err = db.DeleteRange([]byte(blobPrefix), []byte(blobsEnd), pebble.Sync); err == nil {
 		var running sync.WaitGroup
-		err = l.purgeDB(ctx, db, &running, dir, wals)
+		err = m.purgeDB(ctx, db, &running, dir, wals)
 		running.Wait()
 	}
 	return errors.Join(cmp.Or(disk.Cause(), err), db.Close(), lock.Close())

@@ -15,7 +15,7 @@
 //     meanwhile.
 //  3. The committer advances the durable position, wakes the tails, and notifies the group's
 //     callers.
-//  4. Index changes collect in memory in a generation (index.go), which is flushed to Pebble in the
+//  4. Index changes collect in memory in a generation (generation.go), which is flushed to Pebble in the
 //     background when it is full. Appends wait for a flush only if Pebble falls far behind. After a
 //     crash, Open replays the part of the segments that was not yet indexed (recover.go).
 //
@@ -37,9 +37,9 @@
 //     it, and readers take it briefly to copy a stream's head. It is never held during a write to
 //     disk. Stream heads are read from Pebble without it; only the check for a repeated append,
 //     Unstage and moveToSegment read the disk while holding it.
-//   - Log.filesMu is held exclusively by Archive, Reclaim and EraseStaged, which move or replace
+//   - maintainer.mu is held exclusively by Archive, Reclaim and EraseStaged, which move or replace
 //     files, and is shared by Backup. It is acquired before sequencer.mu.
-//   - Log.mu only orders Close against the start of other calls.
+//   - lifecycle.mu only orders Close against the start of other calls.
 //   - The caches of blocks, iterators and open segments each have their own mutex, which may be
 //     acquired while sequencer.mu is held.
 //
@@ -56,9 +56,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -83,40 +80,22 @@ const closeTimeout = 3 * time.Second
 // safe for concurrent use.
 type Log struct {
 	dir  string
-	db   *pebble.DB
-	lock *pebble.Lock
-	disk *guardedFS // intercepts Pebble's writes and holds the failed state
-	log  *slog.Logger
 	opts Options
+	lock *pebble.Lock
 
-	// inherited is the last segment, and inheritedWALs are Pebble's write-ahead logs, that existed before Open.
-	inherited     uint32
-	inheritedWALs []string
+	// These parts are set by load. Each refers only to parts that are listed before it.
+	life     *lifecycle
+	index    *diskIndex
+	legacy   *legacyRecords
+	segments *segments
+	records  *recordReader
+	seq      *sequencer
+	tails    notifier
+	files    *maintainer
 
-	healthChecks  io.Closer // stops the detection of stuck segment writes
-	segments      *segments
-	legacy        *legacyRecords
-	blocks        blockCache
-	iterators     iteratorPool
-	tails         notifier
-	typeNames     interner
-	durable       atomic.Uint64 // last durable position; readers never read past it
-	committerDone chan struct{} // closed when the committer has exited
-	indexGrew     chan struct{} // signalled after a generation is flushed; capacity 1
-	done          chan struct{} // closed by Close
-
-	mu     sync.RWMutex // guards closed
-	closed bool
-	calls  sync.WaitGroup // calls in progress; Add requires a call in progress, or mu held and closed false
-
-	filesMu sync.RWMutex // locked while files are moved or replaced; read-locked while they are copied
-	seq     sequencer
-	indexed indexState // how much of the log the Pebble index covers; owned by the running flushGeneration
-
-	// The committer owns the following fields.
-	writer        segmentWriter
-	upgraded      bool // whether the format key names the current format
-	avgGroupCalls int  // moving average of the calls per group, multiplied by 8
+	// These fields are set by Open. They are nil in Fsck and Inspect, which only read.
+	committer    *committer
+	healthChecks io.Closer // stops the detection of stuck segment writes
 }
 
 var (
@@ -130,54 +109,21 @@ var (
 	_ events.Backward   = (*Log)(nil)
 )
 
-// beginCall registers a call in l.calls, unless ctx is done or the log is closed. On success the
-// caller must call l.calls.Done.
-func (l *Log) beginCall(ctx context.Context) error {
-	if err := ctx.Err(); err != nil {
-		return err
-	}
-	l.mu.RLock()
-	defer l.mu.RUnlock()
-	if l.closed {
-		return events.ErrClosed
-	}
-	l.calls.Add(1)
-	return nil
-}
-
-// stopError returns a non-nil error if a long-running call must stop because the log is closed or
-// ctx is done.
-func (l *Log) stopError(ctx context.Context) error {
-	if l.isClosed() {
-		return events.ErrClosed
-	}
-	return ctx.Err()
-}
-
-func (l *Log) isClosed() bool {
-	select {
-	case <-l.done:
-		return true
-	default:
-		return false
-	}
-}
-
 // Head returns the position of the last durable event.
 func (l *Log) Head(ctx context.Context) (events.Position, error) {
-	if err := l.beginCall(ctx); err != nil {
+	if err := l.life.beginCall(ctx); err != nil {
 		return 0, err
 	}
-	defer l.calls.Done()
-	return events.Position(l.durable.Load()), nil
+	defer l.life.endCall()
+	return events.Position(l.seq.durable.Load()), nil
 }
 
 // Failed returns a channel that is closed when a failure stops the log from accepting appends.
 // Cause then returns the failure.
-func (l *Log) Failed() <-chan struct{} { return l.disk.Failed() }
+func (l *Log) Failed() <-chan struct{} { return l.life.disk.Failed() }
 
 // Cause returns the failure that stopped the log from accepting appends, or nil.
-func (l *Log) Cause() error { return l.disk.Cause() }
+func (l *Log) Cause() error { return l.life.disk.Cause() }
 
 // Close interrupts the calls in progress with ErrClosed and waits for them and for the pending
 // commits. It must not be called from inside a read loop.
@@ -185,27 +131,22 @@ func (l *Log) Cause() error { return l.disk.Cause() }
 // If the log has failed, Pebble may be stuck. Close then abandons it after three seconds and
 // returns an error, and the directory stays locked until the process exits.
 func (l *Log) Close() error {
-	l.mu.Lock()
-	if l.closed {
-		l.mu.Unlock()
-		<-l.committerDone
+	if !l.life.beginClose() {
+		<-l.committer.done
 		return nil
 	}
-	l.closed = true
-	close(l.done)
-	l.mu.Unlock()
 	l.seq.close()
 	closed := make(chan error, 1)
 	go func() {
-		<-l.committerDone
-		l.calls.Wait()
+		<-l.committer.done
+		l.life.calls.Wait()
 		closed <- errors.Join(l.healthChecks.Close(), l.closeFiles())
 	}()
-	if l.disk.Cause() == nil {
+	if l.life.disk.Cause() == nil {
 		select {
 		case err := <-closed:
 			return errors.Join(wrapCorruption(err), l.lock.Close())
-		case <-l.disk.Failed():
+		case <-l.life.disk.Failed():
 		}
 	}
 	timeout := time.NewTimer(closeTimeout)
@@ -214,13 +155,8 @@ func (l *Log) Close() error {
 	case err := <-closed:
 		return errors.Join(wrapCorruption(err), l.lock.Close())
 	case <-timeout.C:
-		return errors.Join(fmt.Errorf("%w: gave up waiting for the index to close", l.unavailable()), l.lock.Close())
+		return errors.Join(fmt.Errorf("%w: gave up waiting for the index to close", l.life.unavailable()), l.lock.Close())
 	}
-}
-
-// unavailable returns the error that appends receive after the log has failed.
-func (l *Log) unavailable() error {
-	return fmt.Errorf("%w: %w", events.ErrUnavailable, l.disk.Cause())
 }
 
 // wrapCorruption wraps Pebble's corruption errors in events.ErrCorrupt and returns other errors

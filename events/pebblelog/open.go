@@ -3,7 +3,7 @@ package pebblelog
 import (
 	"errors"
 	"fmt"
-	"slices"
+	"path/filepath"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -23,71 +23,100 @@ func Open(dir string, opts Options) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	l.inherited, l.inheritedWALs = l.seq.tip.end.segment, wals
-	l.writer = segmentWriter{segments: l.segments, limit: l.segmentLimit(), tip: l.seq.tip}
-	l.writer.fs, l.healthChecks = vfs.WithDiskHealthChecks(l.opts.fs, stuckWrite, nil, l.disk.reportStuckWrite)
-	l.seq.filter.streams, l.seq.filter.baseBudget = l.indexed.streams, l.opts.missesBeforeBloom
-	l.seq.filter.missBudget = l.seq.filter.maxMissBudget()
-	l.calls.Add(1)
-	go l.compactLoop()
-	go l.commitLoop()
-	go l.failPendingCallbacks()
+	l.files.inheritedWALs = wals
+	writer := segmentWriter{segments: l.segments, limit: l.segmentLimit(), tip: l.seq.tip}
+	writer.fs, l.healthChecks = vfs.WithDiskHealthChecks(opts.fs, stuckWrite, nil, l.life.disk.reportStuckWrite)
+	l.committer = &committer{
+		life:   l.life,
+		index:  l.index,
+		seq:    l.seq,
+		tails:  &l.tails,
+		writer: writer,
+		done:   make(chan struct{}),
+	}
+	l.seq.filter.startCountingMisses(l.index.state.streams, opts.missesBeforeBloom)
+	l.life.calls.Add(1)
+	go l.index.compactLoop()
+	go l.committer.run()
+	go l.committer.failPendingCallbacks()
 	if opts.ArchiveAfter > 0 {
-		l.calls.Add(1)
-		go l.archiveLoop()
+		l.life.calls.Add(1)
+		go l.files.archiveLoop()
 	}
 	return l, nil
 }
 
 // load opens and recovers a log so that it can be read. It does not start the committer.
 func load(dir string, opts Options, readOnly bool) (_ *Log, err error) {
-	l := &Log{
-		dir: dir, disk: newGuardedFS(opts.fs, opts.Logger), log: opts.Logger, opts: opts,
-		committerDone: make(chan struct{}), done: make(chan struct{}), indexGrew: make(chan struct{}, 1),
-	}
-	if l.db, l.lock, err = openDB(dir, opts, l.disk, readOnly); err != nil {
+	life := &lifecycle{disk: newGuardedFS(opts.fs, opts.Logger), done: make(chan struct{})}
+	db, lock, err := openDB(dir, opts, life.disk, readOnly)
+	if err != nil {
 		return nil, err
 	}
+	index := &diskIndex{db: db, life: life, log: opts.Logger, grew: make(chan struct{}, 1)}
+	l := &Log{dir: dir, opts: opts, lock: lock, life: life, index: index}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, l.closeFiles(), l.lock.Close())
 		}
 	}()
-	if err := l.checkFormat(readOnly); err != nil {
+	if err := l.index.checkFormat(readOnly); err != nil {
 		return nil, err
 	}
-	archives, err := listArchives(opts.fs, l.archiveDir())
+	archives, err := listArchives(opts.fs, filepath.Join(dir, archiveDir))
 	if err != nil {
 		return nil, err
 	}
-	if l.legacy, err = openLegacyRecords(l.db, archives, opts); err != nil {
+	if l.legacy, err = openLegacyRecords(l.index.db, archives, opts); err != nil {
 		return nil, err
 	}
 	if l.segments, err = findSegments(opts.fs, dir, archives); err != nil {
 		return nil, err
 	}
-	l.indexed.last = l.legacy.last
-	state, err := get(l.db, keyIndexed)
-	if state != nil {
-		l.indexed, err = parseIndexState(state)
-	}
-	if err != nil {
+	if err := index.loadState(l.legacy.last); err != nil {
 		return nil, err
 	}
-	l.blocks.indexedUpTo = l.indexed.last
-	l.seq.init(l.indexed.tip)
-	return l, l.recover(readOnly)
+	l.records = &recordReader{life: life, index: index, legacy: l.legacy, segments: l.segments}
+	l.seq = newSequencer(opts, life, index, l.records)
+	if err := l.recover(readOnly); err != nil {
+		return nil, err
+	}
+	l.files = l.newMaintainer()
+	return l, nil
 }
 
+// newMaintainer returns the maintainer of a log that has been recovered and not yet written.
+func (l *Log) newMaintainer() *maintainer {
+	return &maintainer{
+		dir:       l.dir,
+		opts:      l.opts,
+		life:      l.life,
+		index:     l.index,
+		legacy:    l.legacy,
+		segments:  l.segments,
+		records:   l.records,
+		seq:       l.seq,
+		inherited: l.seq.tip.end.segment,
+		summaries: summaryCache{
+			dir:      filepath.Join(l.dir, summaryDir),
+			life:     l.life,
+			segments: l.segments,
+			log:      l.opts.Logger,
+		},
+	}
+}
+
+// closeFiles closes what load has opened so far, except the directory's lock. Pebble reports an open
+// iterator as a leak, so the pooled ones are closed first.
 func (l *Log) closeFiles() (err error) {
-	l.iterators.expire()
+	l.index.iterators.expire()
 	if l.segments != nil {
 		l.segments.close()
 	}
 	if l.legacy != nil {
 		err = l.legacy.close()
 	}
-	return errors.Join(err, l.db.Close())
+	return errors.Join(err, l.index.db.Close())
 }
 
 // openDB locks the directory and opens Pebble.
@@ -118,49 +147,4 @@ func openDB(dir string, opts Options, d *guardedFS, readOnly bool) (*pebble.DB, 
 		return nil, nil, errors.Join(fmt.Errorf("%w: %w", events.ErrUnavailable, err), db.Close(), lock.Close())
 	}
 	return db, lock, nil
-}
-
-// checkFormat returns ErrFormat unless the database has a known format. If the database is empty
-// and writable, it writes the format key.
-func (l *Log) checkFormat(readOnly bool) error {
-	v, err := get(l.db, keyFormat)
-	l.upgraded = string(v) == format
-	switch {
-	case err != nil:
-		return err
-	case l.upgraded || slices.Contains(olderFormats, string(v)):
-		return nil
-	case readOnly:
-		return ErrFormat
-	}
-	if err := eachKey(l.db, "", keysEnd, func(_, _ []byte) error { return ErrFormat }); err != nil {
-		return err
-	}
-	return l.upgrade()
-}
-
-// upgrade marks the log as having the current format, which older releases refuse to open. It runs
-// before the first write, so a log that is only read keeps its format.
-func (l *Log) upgrade() error {
-	if l.upgraded {
-		return nil
-	}
-	l.upgraded = true
-	if err := l.db.Set(keyFormat, []byte(format), pebble.Sync); err != nil {
-		return fmt.Errorf("event log: %w", err)
-	}
-	return l.disk.Cause()
-}
-
-// get returns a copy of the key's value, or nil if the key does not exist.
-func get(db *pebble.DB, key []byte) ([]byte, error) {
-	v, closer, err := db.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return nil, nil
-	}
-	if err != nil {
-		return nil, fmt.Errorf("event log: %w", wrapCorruption(err))
-	}
-	defer closer.Close()
-	return append([]byte{}, v...), nil
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"math"
+	"path/filepath"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/events"
@@ -23,7 +24,7 @@ import (
 //     never acknowledged and is ignored.
 //   - Before a generation was flushed to Pebble. The generation is rebuilt here.
 func (l *Log) recover(readOnly bool) error {
-	seq := &l.seq
+	seq := l.seq
 	last, err := l.lastSegment()
 	if err != nil {
 		return err
@@ -48,17 +49,17 @@ func (l *Log) recover(readOnly bool) error {
 		if err != nil {
 			return err
 		}
-		if err := l.segments.scan(seq.tip.end, to.end, l.replay); err != nil {
+		if err := l.segments.scan(seq.tip.end, to.end, l.seq.replay); err != nil {
 			return err
 		}
-		if !readOnly && l.generationExceeds(seq.active, 1) {
-			if err := l.writeIndex(seq.active, seq.tip); err != nil {
+		if !readOnly && l.seq.generationExceeds(seq.active, 1) {
+			if err := l.index.write(seq.active, seq.tip); err != nil {
 				return fmt.Errorf("event log: %w", wrapCorruption(err))
 			}
 			seq.dropGeneration(seq.active)
 		}
 	}
-	l.durable.Store(seq.last)
+	l.seq.durable.Store(seq.last)
 	return nil
 }
 
@@ -74,7 +75,7 @@ func (l *Log) lastSegment() (uint32, error) {
 			return 0, err
 		}
 		return 0, fmt.Errorf("%w: segments %d to %d, with events up to position %d, are neither in %s nor in %s",
-			ErrArchive, i+1, n-1, gap.last, l.archiveDir(), l.segments.dir)
+			ErrArchive, i+1, n-1, gap.last, filepath.Join(l.dir, archiveDir), l.segments.dir)
 	}
 	if end := l.seq.tip.end; int(end.segment) > len(numbers) {
 		return 0, fmt.Errorf("%w: segment %s is missing in %s", events.ErrCorrupt, segmentName(end.segment), l.segments.dir)
@@ -145,18 +146,17 @@ func hasLaterGroup(rest []byte, salt uint32, broken address) bool {
 }
 
 // replay applies one frame of a complete group to the active generation.
-func (l *Log) replay(f frame) error {
-	seq := &l.seq
+func (seq *sequencer) replay(f frame) error {
 	seq.active.bytes += int(f.size)
 	switch f.kind {
 	case frameBlock:
-		return l.replayBlock(f)
+		return seq.replayBlock(f)
 	case frameBlob:
 		seq.addBlob(blob{sum: f.blobSum(), micros: int64(le.Uint64(f.body)), extent: f.extent})
 	case frameUnstage:
 		seq.addBlob(blob{sum: [32]byte(f.body)})
 	case frameHide:
-		h, err := l.head(string(f.body[8:]))
+		h, err := seq.head(string(f.body[8:]))
 		if err != nil {
 			return err
 		}
@@ -167,8 +167,7 @@ func (l *Log) replay(f frame) error {
 	return nil
 }
 
-func (l *Log) replayBlock(f frame) error {
-	seq := &l.seq
+func (seq *sequencer) replayBlock(f frame) error {
 	b, err := f.block()
 	if err != nil {
 		return err
@@ -178,7 +177,7 @@ func (l *Log) replayBlock(f frame) error {
 		if err != nil {
 			return err
 		}
-		h, err := l.head(string(r.stream))
+		h, err := seq.head(string(r.stream))
 		if err != nil {
 			return err
 		}
@@ -187,6 +186,6 @@ func (l *Log) replayBlock(f frame) error {
 		}
 		seq.advance(h, r.id)
 	}
-	l.blocks.add(blockEntry{seq.last, f.extent})
+	seq.index.blocks.add(blockEntry{seq.last, f.extent})
 	return nil
 }

@@ -30,7 +30,7 @@ func unindexedLog(t *testing.T) (segment []byte, ends []int) {
 	for range 3 {
 		_, err := l.Append(t.Context(), "s", events.Any, eventstest.Draft("A"))
 		must(t, err)
-		ends = append(ends, int(l.tip().end.offset))
+		ends = append(ends, int(l.seq.durableTip().end.offset))
 	}
 	segment, err := os.ReadFile(l.segments.path(1))
 	must(t, err)
@@ -250,12 +250,11 @@ func FuzzFrames(f *testing.F) {
 			_, err = frame.content()
 		}
 		if err == nil {
-			l := new(Log)
-			l.seq.init(tip{})
+			seq := newSequencer(Options{}, nil, new(diskIndex), nil)
 			// Make the stream filter treat every name as new, because the test has no Pebble to
 			// read.
-			l.seq.filter.gaps[0].to = strings.Repeat("\xff", 1+maxFrame)
-			err = l.replay(frame)
+			seq.filter.gaps[0].to = strings.Repeat("\xff", 1+maxFrame)
+			err = seq.replay(frame)
 		}
 		if err != nil && !errors.Is(err, events.ErrCorrupt) {
 			t.Error(err)

@@ -2,72 +2,107 @@ package pebblelog
 
 import (
 	"context"
-	"runtime"
+	"errors"
 	"sync"
-	"time"
-
-	"github.com/shardy-network/orchestrator/events"
+	"sync/atomic"
 )
 
 // A sequencer orders writes and assigns their positions. Holding mu, each caller checks its own
 // expectation and encodes its records into the open group, the writes that the next sync will
 // cover. Meanwhile the committer goroutine writes and syncs the previous group.
+//
+// Writers see the effects of all accepted writes, and readers only the durable events. A write that
+// depends on an earlier one is in the same group or a later one, so it cannot survive a crash alone.
 type sequencer struct {
-	mu               sync.Mutex // guards the fields below, except wake
+	opts    Options
+	life    *lifecycle
+	index   *diskIndex
+	records *recordReader
+
+	// durable is a copy of tip.last that can be read without the lock. Readers never read past it.
+	durable atomic.Uint64
+	// wake wakes the committer. Only a goroutine that has changed idle to false sends on it, and the
+	// committer receives that value before it sets idle again. With a capacity of 1, no send blocks.
+	wake chan struct{}
+
+	mu sync.Mutex // guards the fields below
+	// active and previous hold the index changes that may not be in Pebble yet. After recovery, only
+	// the committer changes these two pointers, so it may read them without the lock.
 	active, previous *generation
 	// blobEpoch increases when flushed index changes are dropped from memory or a blob is removed.
 	// A blob location that was read without the lock is valid only while blobEpoch is unchanged.
 	blobEpoch uint64
 	filter    streamFilter
-	tip       tip    // end of the durable log
-	last      uint64 // last position assigned; ahead of tip while a group is not yet durable
-	open      *group
-	inFlight  *group // the group that the committer is writing, or nil
+	tip       tip // end of the durable log
+	// last is the last position that was assigned. The positions in (tip.last, last] belong to
+	// inFlight and open, or to groups that failed.
+	last     uint64
+	open     *group // the group that accepts writes; never nil
+	inFlight *group // the group that the committer is writing, or nil
 	// spaceAvailable is non-nil while a caller waits because the open group is full. It is closed
 	// when the open group is replaced.
 	spaceAvailable chan struct{}
-	closed         bool
+	closed         bool // whether the committer exits once the open group has no calls
 	idle           bool // whether the committer is waiting on wake
 	wakeAt         int  // number of calls in the open group at which the committer is woken
-
-	wake chan struct{} // wakes the committer; capacity 1
+	avgGroupCalls  int  // moving average of the calls per group, multiplied by 8
 }
 
-func (seq *sequencer) init(at tip) {
-	seq.active, seq.previous = newGeneration(), newGeneration()
-	close(seq.previous.indexed)
-	seq.open, seq.tip, seq.last = new(group), at, at.last
-	seq.wake = make(chan struct{}, 1)
+// newSequencer returns a sequencer that continues where the index ends. Log.recover must replay the
+// rest of the segments before the first write.
+func newSequencer(opts Options, life *lifecycle, index *diskIndex, records *recordReader) *sequencer {
+	seq := &sequencer{
+		opts:     opts,
+		life:     life,
+		index:    index,
+		records:  records,
+		wake:     make(chan struct{}, 1),
+		active:   newGeneration(),
+		previous: newGeneration(),
+		tip:      index.state.tip,
+		last:     index.state.last,
+		open:     new(group),
+	}
+	close(seq.previous.indexed) // It is empty, so the first rotation has no flush to wait for.
+	return seq
 }
 
-func (l *Log) tip() tip {
-	l.seq.mu.Lock()
-	defer l.seq.mu.Unlock()
-	return l.seq.tip
+// durableTip returns the end of the durable log. The sequencer must not be locked.
+func (seq *sequencer) durableTip() tip {
+	seq.mu.Lock()
+	defer seq.mu.Unlock()
+	return seq.tip
 }
 
 // rollSegment starts a new segment, unless the last segment is empty.
-func (l *Log) rollSegment(ctx context.Context) error {
-	if err := l.Synced(ctx); err != nil {
+func (seq *sequencer) rollSegment(ctx context.Context) error {
+	if err := seq.awaitSync(ctx); err != nil {
 		return err
 	}
-	return l.runWrite(ctx, nil, func() error {
-		l.seq.open.roll = l.seq.tip.end.offset > beginSize
+	return seq.runWrite(ctx, nil, func() error {
+		seq.open.roll = seq.tip.end.offset > beginSize
+		return nil
+	})
+}
+
+// forceRoll starts a new segment even if the last one has no group, since it may have a torn write.
+func (seq *sequencer) forceRoll(ctx context.Context) error {
+	return seq.runWrite(ctx, nil, func() error {
+		seq.open.roll = true
 		return nil
 	})
 }
 
 // lockForWrite waits until the open group has space and locks the sequencer. If it returns an
 // error, the sequencer is not locked.
-func (l *Log) lockForWrite(ctx context.Context) error {
+func (seq *sequencer) lockForWrite(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	seq := &l.seq
 	for {
 		seq.mu.Lock()
-		err := l.writeError()
-		if err == nil && !l.groupFull(seq.open) {
+		err := seq.life.writeError()
+		if err == nil && !seq.groupFull(seq.open) {
 			return nil
 		}
 		if err == nil && seq.spaceAvailable == nil {
@@ -82,33 +117,21 @@ func (l *Log) lockForWrite(ctx context.Context) error {
 		case <-space:
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-l.disk.Failed():
-		case <-l.done:
+		case <-seq.life.disk.Failed():
+		case <-seq.life.done:
 		}
 	}
 }
 
-// writeError returns the reason why the log accepts no more writes, or nil if it accepts them.
-func (l *Log) writeError() error {
-	if l.isClosed() {
-		return events.ErrClosed
-	}
-	if l.disk.HasFailed() {
-		return l.unavailable()
-	}
-	return nil
-}
-
-func (l *Log) groupFull(g *group) bool {
-	return g.events >= l.opts.groupEvents || g.bytes() >= l.opts.groupBytes
+func (seq *sequencer) groupFull(g *group) bool {
+	return g.events >= seq.opts.groupEvents || g.bytes() >= seq.opts.groupBytes
 }
 
 // unlockAndWake adds the caller to the open group's count and unlocks the sequencer. It wakes an
 // idle committer if the group has reached wakeAt calls or is full.
-func (l *Log) unlockAndWake() {
-	seq := &l.seq
+func (seq *sequencer) unlockAndWake() {
 	seq.open.calls++
-	wake := seq.idle && (seq.open.calls >= seq.wakeAt || l.groupFull(seq.open))
+	wake := seq.idle && (seq.open.calls >= seq.wakeAt || seq.groupFull(seq.open))
 	if wake {
 		seq.idle = false
 	}
@@ -127,89 +150,47 @@ func (seq *sequencer) signalSpace() {
 	}
 }
 
-// nextGroup waits until the open group has at least one call, and returns it. The given empty group
-// becomes the new open group. nextGroup returns nil when the log is closed and there is nothing
-// left to commit.
-func (l *Log) nextGroup(empty *group) *group {
-	seq := &l.seq
-	seq.mu.Lock()
-	for seq.open.calls == 0 {
-		if seq.closed {
-			seq.mu.Unlock()
-			return nil
+// runWrite calls apply with the sequencer locked, and returns its result once the open group, the
+// writes that the next sync covers, is durable. It also waits if apply returns an error, because a
+// conflict may depend on events that are not yet durable. parts names the streams whose heads apply
+// needs. If apply returns errNotDurable, it is called again after the sync.
+func (seq *sequencer) runWrite(ctx context.Context, parts []part, apply func() error) error {
+	for {
+		if err := seq.lockWithHeads(ctx, parts); err != nil {
+			return err
 		}
-		l.unlockAndIdle(1)
-		<-seq.wake
-		seq.mu.Lock()
-	}
-	l.fillGroup()
-	g, active := seq.open, seq.active
-	g.endsGeneration = l.rotateGenerations()
-	active.bytes += g.bytes()
-	seq.open, seq.inFlight = empty, g
-	seq.signalSpace()
-	seq.mu.Unlock()
-	return g
-}
-
-// unlockAndIdle marks the committer as idle and unlocks the sequencer. The committer is woken when
-// the number of calls in the open group reaches want, or when the group is full.
-func (l *Log) unlockAndIdle(want int) {
-	l.seq.idle, l.seq.wakeAt = true, want
-	l.seq.mu.Unlock()
-}
-
-// fillGroup briefly lets more callers join the open group if it is smaller than recent groups, so
-// that one sync serves them too. The sequencer must be locked; fillGroup may release the lock
-// temporarily.
-func (l *Log) fillGroup() {
-	seq := &l.seq
-	typical := l.avgGroupCalls >> 3
-	if typical > 1 && seq.open.calls < typical && !seq.closed {
-		seq.mu.Unlock()
-		runtime.Gosched()
-		seq.mu.Lock()
-		if typical >= l.opts.lingerFrom && seq.open.calls < typical && !seq.closed {
-			l.unlockAndIdle(typical)
-			l.linger()
-			seq.mu.Lock()
+		result, o := apply(), seq.open.ensureOutcome()
+		seq.unlockAndWake()
+		if err := seq.life.await(ctx, o); err != nil {
+			return err
+		}
+		if !errors.Is(result, errNotDurable) {
+			return result
 		}
 	}
-	l.avgGroupCalls += seq.open.calls - typical
 }
 
-// maxLinger is the longest that a commit waits for its group to reach the size of recent groups.
-// Only a log whose groups average at least Options.lingerFrom calls waits at all. Such a log is
-// limited by CPU time, and since every sync costs CPU time, fewer syncs raise its throughput.
-const maxLinger = time.Millisecond
-
-// linger waits until the committer is woken, but at most maxLinger.
-func (l *Log) linger() {
-	seq := &l.seq
-	timer := time.NewTimer(maxLinger)
-	defer timer.Stop()
-	select {
-	case <-seq.wake:
-		return
-	case <-timer.C:
-	}
+// awaitSync implements Log.Synced. Groups are committed in order, so it waits only for the newest
+// group that has a call. The sequencer must not be locked.
+func (seq *sequencer) awaitSync(ctx context.Context) error {
 	seq.mu.Lock()
-	idle := seq.idle
-	seq.idle = false
-	seq.mu.Unlock()
-	if !idle { // A caller has cleared idle and is about to send on wake.
-		<-seq.wake
+	g := seq.open
+	if g.calls == 0 {
+		g = seq.inFlight
 	}
+	if g == nil {
+		defer seq.mu.Unlock()
+		if seq.last != seq.tip.last {
+			return seq.life.unavailable()
+		}
+		return nil
+	}
+	o := g.ensureOutcome()
+	seq.mu.Unlock()
+	return seq.life.await(ctx, o)
 }
 
-// close makes the committer exit after it has written the remaining groups.
-func (seq *sequencer) close() {
-	seq.mu.Lock()
-	seq.closed = true
-	idle := seq.idle
-	seq.idle = false
-	seq.mu.Unlock()
-	if idle {
-		seq.wake <- struct{}{}
-	}
+// onSync has synced called once with the result of the open group. The sequencer must be locked.
+func (seq *sequencer) onSync(synced func(error)) {
+	seq.open.callbacks = append(seq.open.callbacks, synced)
 }

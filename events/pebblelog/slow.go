@@ -52,7 +52,7 @@ func (s *slowDiskLog) warn(operation string, took time.Duration, now time.Time) 
 // SlowCommits returns the number of group commits that have taken a second or longer since the log
 // was opened.
 func (l *Log) SlowCommits() uint64 {
-	s := &l.disk.slow
+	s := &l.life.disk.slow
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.total

@@ -25,7 +25,7 @@ func TestStagedBlobs(t *testing.T) {
 	defer l.Close()
 	ctx := t.Context()
 	compact := func() {
-		if err := errors.Join(l.db.Flush(), l.db.Compact(ctx, []byte(blobPrefix), []byte(streamsEnd), false)); err != nil {
+		if err := errors.Join(l.index.db.Flush(), l.index.db.Compact(ctx, []byte(blobPrefix), []byte(streamsEnd), false)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -40,7 +40,7 @@ func TestStagedBlobs(t *testing.T) {
 			if _, err := l.Append(ctx, "job-1", events.Any, eventstest.Draft("A")); err != nil {
 				t.Fatal(err)
 			}
-			if err := l.db.Flush(); err != nil {
+			if err := l.index.db.Flush(); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -105,7 +105,7 @@ func TestReclaim(t *testing.T) {
 		t.Errorf("a large blob was written %d times, a small one %d times", a, b)
 	}
 	backup := filepath.Join(t.TempDir(), "copy")
-	must(t, errors.Join(l.rollSegment(ctx), l.Backup(ctx, backup)))
+	must(t, errors.Join(l.seq.rollSegment(ctx), l.Backup(ctx, backup)))
 	_, err := l.Unstage(ctx, sumOf(removed), time.Now().Add(time.Hour))
 	must(t, errors.Join(err, l.Reclaim(ctx), l.Close()))
 	if got := [...]int{copies(dir, removed), copies(dir, large), copies(dir, small), copies(backup, removed)}; got != [...]int{0, 1, 1, 1} {

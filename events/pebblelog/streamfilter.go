@@ -2,12 +2,9 @@ package pebblelog
 
 import (
 	"context"
-	"fmt"
 	"hash/maphash"
 	"slices"
 	"sync/atomic"
-
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // A streamFilter recognises most new streams as new without reading Pebble. This matters because
@@ -42,6 +39,14 @@ const (
 	// alone should not trigger the building of the Bloom filters.
 	streamsPerFreeMiss = 64
 )
+
+// startCountingMisses sets the budget for a log with the given number of streams. The budget is zero
+// until then, so the lookups of recovery never start a scan.
+func (s *streamFilter) startCountingMisses(streams, baseBudget uint64) {
+	s.streams = streams
+	s.baseBudget = baseBudget
+	s.missBudget = s.maxMissBudget()
+}
 
 // maxMissBudget returns the number of misses that cost as much as building the Bloom filters.
 func (s *streamFilter) maxMissBudget() uint64 { return s.baseBudget + s.streams/scanPerLookup }
@@ -79,31 +84,12 @@ func (s *streamFilter) generationDropped(g *generation) {
 	}
 }
 
-// A lookup is the result of searching Pebble for a stream whose head is not in memory.
-type lookup struct {
-	head head
-	gap  gap // the unused names from this stream's up to the next in Pebble; zero if the stream exists
-}
-
-// lookUp searches Pebble for a stream. The sequencer need not be locked.
-func (l *Log) lookUp(stream string) (found lookup, err error) {
-	next, err := l.firstStreamFrom(stream)
-	if err == nil && next != stream {
-		return lookup{head: head{stream: stream}, gap: gap{stream, next}}, nil
-	}
-	// An error from firstStreamFrom is ignored, because it may come from a corrupt key of the next
-	// stream.
-	if found.head, err = l.indexedHead(stream); err != nil {
-		return found, fmt.Errorf("event log: stream %q: %w", stream, err)
-	}
-	return found, nil
-}
-
 // installLookup adds a looked-up stream to the active generation, unless another call has already
 // done so. The sequencer must be locked, and no generation may have been dropped since the lookup
 // began.
-func (l *Log) installLookup(found lookup) {
-	seq, s, stream := &l.seq, &l.seq.filter, found.head.stream
+func (seq *sequencer) installLookup(found lookup) {
+	s := &seq.filter
+	stream := found.head.stream
 	if seq.inMemory(stream) {
 		return
 	}
@@ -114,7 +100,7 @@ func (l *Log) installLookup(found lookup) {
 	}
 	s.gaps[s.nextGap], s.nextGap = found.gap, (s.nextGap+1)%len(s.gaps)
 	if s.missBudget == 1 {
-		l.buildBloomFilters()
+		seq.buildBloomFilters()
 	}
 	s.missBudget -= min(s.missBudget, 1)
 }
@@ -122,18 +108,17 @@ func (l *Log) installLookup(found lookup) {
 // lockWithHeads is like lockForWrite, but also ensures that the head of each part's stream is in
 // memory. It reads Pebble with the sequencer unlocked, so a slow read delays neither other appends
 // nor commits.
-func (l *Log) lockWithHeads(ctx context.Context, parts []part) error {
-	seq := &l.seq
+func (seq *sequencer) lockWithHeads(ctx context.Context, parts []part) error {
 	var found []lookup
 	var drops uint64
 	for {
-		if err := l.lockForWrite(ctx); err != nil {
+		if err := seq.lockForWrite(ctx); err != nil {
 			return err
 		}
 		// If a generation was dropped during the lookups, they may be stale and are repeated.
 		if drops == seq.filter.drops {
 			for _, f := range found {
-				l.installLookup(f)
+				seq.installLookup(f)
 			}
 		}
 		var unknown []string
@@ -148,7 +133,7 @@ func (l *Log) lockWithHeads(ctx context.Context, parts []part) error {
 		drops = seq.filter.drops
 		seq.mu.Unlock()
 		var err error
-		if found, err = l.lookUpAll(ctx, unknown); err != nil {
+		if found, err = seq.index.lookUpAll(ctx, unknown); err != nil {
 			return err
 		}
 	}
@@ -167,70 +152,41 @@ func (seq *sequencer) resolveInMemory(stream string) bool {
 	return true
 }
 
-func (l *Log) lookUpAll(ctx context.Context, streams []string) (found []lookup, err error) {
-	if err := l.beginCall(ctx); err != nil {
-		return nil, err
-	}
-	defer l.calls.Done()
-	found = make([]lookup, len(streams))
-	for i, stream := range streams {
-		if found[i], err = l.lookUp(stream); err != nil {
-			return nil, err
-		}
-	}
-	return found, nil
-}
-
-// firstStreamFrom returns the first stream name in Pebble that sorts at or after stream, or keysEnd
-// if there is none.
-func (l *Log) firstStreamFrom(stream string) (string, error) {
-	next := keysEnd
-	err := l.withIterator(streamKey(nil, stream, 0), []byte(streamsEnd), func(it *pebble.Iterator) error {
-		if !it.First() {
-			return nil
-		}
-		name, _, err := parseStreamKey(it.Key())
-		next = string(name)
-		return err
-	})
-	return next, err
-}
-
 // buildBloomFilters adds the streams of both generations, which may not be in Pebble yet, to a new
 // Bloom filter, and starts the scan of Pebble. The sequencer must be locked.
-func (l *Log) buildBloomFilters() {
-	if l.beginCall(context.Background()) != nil {
+func (seq *sequencer) buildBloomFilters() {
+	if seq.life.beginCall(context.Background()) != nil {
 		return
 	}
-	seq, s := &l.seq, &l.seq.filter
+	s := &seq.filter
 	s.seed, s.recent = maphash.MakeSeed(), new(bloomFilter)
 	for _, g := range []*generation{seq.previous, seq.active} {
 		for stream := range g.heads.byKey {
 			s.add(stream)
 		}
 	}
-	go l.scanIndexedStreams(s.streams)
+	go seq.scanIndexedStreams(s.streams)
 }
 
 // scanIndexedStreams builds the Bloom filter of the streams in Pebble, given an estimate of their
 // number. It runs in its own goroutine and stops early if the log is closed.
-func (l *Log) scanIndexedStreams(streams uint64) {
-	defer l.calls.Done()
+func (seq *sequencer) scanIndexedStreams(streams uint64) {
+	defer seq.life.endCall()
 	indexed := new(bloomFilter)
 	// Leave headroom for streams added during the scan, because overflowing the first layer would
 	// triple the filter's size.
 	indexed.grow(int(min(streams+streams/16, maxBloomMembers)))
-	err := eachKey(l.db, streamPrefix, streamsEnd, func(k, _ []byte) error {
+	err := eachKey(seq.index.db, streamPrefix, streamsEnd, func(k, _ []byte) error {
 		stream, rev, err := parseStreamKey(k)
 		if err == nil && rev == 0 {
-			indexed.add(maphash.Bytes(l.seq.filter.seed, stream))
+			indexed.add(maphash.Bytes(seq.filter.seed, stream))
 		}
-		if l.isClosed() {
+		if seq.life.isClosed() {
 			return errStopIteration
 		}
 		return err
 	})
 	if err == nil { // A corrupt key is not reported here, but by the call that needs its stream.
-		l.seq.filter.indexed.Store(indexed)
+		seq.filter.indexed.Store(indexed)
 	}
 }

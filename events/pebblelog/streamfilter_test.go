@@ -149,9 +149,9 @@ func TestASlowIndexReadDelaysNoOtherAppend(t *testing.T) {
 	_, err = l.Append(t.Context(), "cold", events.Absent, eventstest.Draft("A"))
 	must(t, err)
 	churn()
-	must(t, l.db.Flush())
-	l.iterators.expire()
-	for !l.db.Metrics().Table.InitialStatsCollectionComplete || l.db.Metrics().Table.PendingStatsCollectionCount > 0 {
+	must(t, l.index.db.Flush())
+	l.index.iterators.expire()
+	for !l.index.db.Metrics().Table.InitialStatsCollectionComplete || l.index.db.Metrics().Table.PendingStatsCollectionCount > 0 {
 		runtime.Gosched() // Pebble reads each new table once to collect statistics.
 	}
 

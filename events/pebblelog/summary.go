@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"log/slog"
 	"path/filepath"
 	"slices"
 
@@ -69,62 +70,72 @@ func (s *segments) stamp(n uint32) ([]byte, error) {
 	return le.AppendUint64(le.AppendUint64(le.AppendUint32(nil, seg.salt), uint64(info.Size())), uint64(info.ModTime().UnixNano())), nil
 }
 
-func (l *Log) summaryPath(n uint32) string {
-	return filepath.Join(l.dir, summaryDir, fmt.Sprintf("%010d.sum", n))
+// A summaryCache stores the summaries of segments in files, so that an erasure reads only the
+// segments that may hold its blobs. A summary must describe the file whose stamp it has, so the
+// caller must keep segments from being replaced, by holding maintainer.mu.
+type summaryCache struct {
+	dir      string
+	life     *lifecycle
+	segments *segments
+	log      *slog.Logger
 }
 
-// summaryOf returns the summary of a complete segment. It reads the segment only if no valid summary
+func (c *summaryCache) path(n uint32) string {
+	return filepath.Join(c.dir, fmt.Sprintf("%010d.sum", n))
+}
+
+// of returns the summary of a complete segment. It reads the segment only if no valid summary
 // is stored.
-func (l *Log) summaryOf(ctx context.Context, n uint32) (summary, error) {
-	stamp, err := l.segments.stamp(n)
+func (c *summaryCache) of(ctx context.Context, n uint32) (summary, error) {
+	stamp, err := c.segments.stamp(n)
 	if err != nil {
 		return summary{}, err
 	}
-	if file, err := l.opts.fs.Open(l.summaryPath(n)); err == nil {
+	if file, err := c.segments.fs.Open(c.path(n)); err == nil {
 		b, err := io.ReadAll(file)
 		if s, ok := parseSummary(b, stamp); errors.Join(err, file.Close()) == nil && ok {
 			return s, nil
 		}
 	}
-	after, err := l.segments.tipAfter(n)
+	after, err := c.segments.tipAfter(n)
 	if err != nil {
 		return summary{}, err
 	}
 	var s summary
-	err = l.segments.scan(firstGroup(n), after.end, func(f frame) error {
+	err = c.segments.scan(firstGroup(n), after.end, func(f frame) error {
 		if f.kind == frameBlob {
 			s.add(f.blobSum())
 		}
 		s.torn = s.torn || f.kind == frameDamagedBlob
-		return l.stopError(ctx)
+		return c.life.stopError(ctx)
 	})
 	if err == nil && !s.torn {
-		s.torn, err = l.segments.isTorn(after.end)
+		s.torn, err = c.segments.isTorn(after.end)
 	}
 	if err == nil {
-		l.saveSummary(n, s)
+		c.save(n, s)
 	}
 	return s, err
 }
 
 func (s *summary) add(sum [32]byte) { s.prefixes = append(s.prefixes, le.Uint64(sum[:])) }
 
-// saveSummary stores a summary. A failure costs only another scan of the segment.
-func (l *Log) saveSummary(n uint32, s summary) {
-	stamp, err := l.segments.stamp(n)
+// save stores a summary. A failure costs only another scan of the segment.
+func (c *summaryCache) save(n uint32, s summary) {
+	stamp, err := c.segments.stamp(n)
 	if err == nil {
-		err = l.writeSummaryFile(l.summaryPath(n), s.encode(stamp))
+		err = c.writeFile(c.path(n), s.encode(stamp))
 	}
 	if err != nil {
-		l.log.Warn("saving the summary of a segment failed", "error", err)
+		c.log.Warn("saving the summary of a segment failed", "error", err)
 	}
 }
 
-func (l *Log) writeSummaryFile(name string, data []byte) error {
-	if err := l.opts.fs.MkdirAll(filepath.Dir(name), 0o700); err != nil {
+func (c *summaryCache) writeFile(name string, data []byte) error {
+	if err := c.segments.fs.MkdirAll(filepath.Dir(name), 0o700); err != nil {
 		return err
 	}
-	file, err := l.opts.fs.Create(name, vfs.WriteCategoryUnspecified)
+	file, err := c.segments.fs.Create(name, vfs.WriteCategoryUnspecified)
 	if err != nil {
 		return err
 	}

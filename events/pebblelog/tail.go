@@ -22,15 +22,15 @@ func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) 
 		var buf []events.Record // allocated for up to tailBatch records at a time
 		record := func(r events.Record) error {
 			if len(buf) == cap(buf) {
-				buf = make([]events.Record, 0, min(l.durable.Load()+1-uint64(r.Pos), tailBatch))
+				buf = make([]events.Record, 0, min(l.seq.durable.Load()+1-uint64(r.Pos), tailBatch))
 			}
 			buf, reported = append(buf, r), uint64(r.Pos)
 			return emit(events.Tick{Event: &buf[len(buf)-1], Pos: r.Pos, Live: live})
 		}
 		for err == nil {
-			switch end := l.durable.Load(); {
+			switch end := l.seq.durable.Load(); {
 			case at < end && at-reported < progressEvery:
-				at, err = l.readBlock(ctx, at+1, end, &f, record)
+				at, err = l.records.readBlock(ctx, at+1, end, &f, record)
 			case reported != at || !live:
 				reported, live = at, live || at >= end
 				err = emit(events.Tick{Pos: events.Position(at), Live: live})
@@ -46,17 +46,17 @@ func (l *Log) awaitDurable(ctx context.Context, after uint64) error {
 	// Get the channel before reading the durable position, so that a commit in between is not
 	// missed.
 	wake := l.tails.next()
-	if l.durable.Load() <= after {
+	if l.seq.durable.Load() <= after {
 		select {
 		case <-wake:
 		case <-ctx.Done():
-		case <-l.done:
+		case <-l.life.done:
 		}
 	}
-	return l.stopError(ctx)
+	return l.life.stopError(ctx)
 }
 
-// A notifier wakes the waiting tails when Log.durable advances.
+// A notifier wakes the waiting tails when sequencer.durable advances.
 type notifier struct {
 	mu   sync.Mutex
 	wake chan struct{} // non-nil while a tail waits; guarded by mu
