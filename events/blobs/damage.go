@@ -24,18 +24,18 @@ const damageSuffix = ".damaged"
 const markTimeout = 10 * time.Second
 
 // markDamaged writes the damage mark of an object, and returns the error for its reader.
-func (s *Store) markDamaged(ctx context.Context, sum [32]byte) error {
+func (s *looseStore) markDamaged(ctx context.Context, sum [32]byte) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), markTimeout)
 	defer cancel()
 	// A bucket that refuses the mark would refuse the right bytes too. The next read tries again.
-	_ = s.write(ctx, Key(sum)+damageSuffix, bytes.NewReader(nil), "")
+	_ = s.backend.write(ctx, Key(sum)+damageSuffix, bytes.NewReader(nil), "")
 	return fmt.Errorf("%w: %x", ErrCorrupt, sum)
 }
 
 // verifyIfMarked reads an object if it has a damage mark, and removes the mark if the object is intact.
-func (s *Store) verifyIfMarked(ctx context.Context, sum [32]byte) error {
+func (s *looseStore) verifyIfMarked(ctx context.Context, sum [32]byte) error {
 	mark := Key(sum) + damageSuffix
-	marked, err := s.bucket.Exists(ctx, mark)
+	marked, err := s.backend.bucket.Exists(ctx, mark)
 	if !marked {
 		return unavailable(ctx, err)
 	}
@@ -47,7 +47,7 @@ func (s *Store) verifyIfMarked(ctx context.Context, sum [32]byte) error {
 	if _, err := io.Copy(io.Discard, r); err != nil {
 		return err
 	}
-	_ = s.bucket.Delete(ctx, mark) // A mark that stays costs another read.
+	_ = s.backend.bucket.Delete(ctx, mark) // A mark that stays costs another read.
 	return nil
 }
 

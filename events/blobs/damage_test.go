@@ -14,13 +14,13 @@ import (
 // spoil applies harm to every object that contains the blob.
 func spoil(t *testing.T, s *Store, b events.Blob, harm func([]byte) []byte) {
 	t.Helper()
-	objects, err := s.list(t.Context(), "")
+	objects, err := s.backend.list(t.Context(), "")
 	must(t, err)
 	for _, obj := range objects {
-		data, err := s.bucket.ReadAll(t.Context(), obj.Key)
+		data, err := s.backend.bucket.ReadAll(t.Context(), obj.Key)
 		must(t, err)
 		if bytes.Contains(data, b.Data()) {
-			must(t, s.write(t.Context(), obj.Key, bytes.NewReader(harm(data)), ""))
+			must(t, s.backend.write(t.Context(), obj.Key, bytes.NewReader(harm(data)), ""))
 		}
 	}
 }
@@ -94,7 +94,7 @@ func TestDamageMarkEndsWithItsBlobOrItsRepair(t *testing.T) {
 	}
 	erased, swept, restored := all[0], all[1], all[2]
 	must(t, s.Delete(t.Context(), erased.Sum()))
-	must(t, os.WriteFile(s.dir.path(Key(restored.Sum())), restored.Data(), 0o600))
+	must(t, os.WriteFile(s.backend.dir.path(Key(restored.Sum())), restored.Data(), 0o600))
 	_, err := s.Size(t.Context(), restored.Sum())
 	must(t, err)
 	age(t, dir)

@@ -55,12 +55,8 @@ func (s *Store) Forget(sums [][32]byte) {
 }
 
 func (s *Store) dropCached(sums [][32]byte) {
-	for _, sum := range sums {
-		s.written.Remove(sum)
-		s.inPacks.Remove(sum)
-	}
-	s.epoch.Add(1)
-	s.packs.Purge()
+	s.loose.forget(sums)
+	s.packs.forget(sums)
 }
 
 func (s *Store) eraseStaged(ctx context.Context, sums [][32]byte) error {
@@ -92,18 +88,14 @@ type sumSet map[[32]byte]bool
 
 // eraseInBucket checks the marker before and after its work, because nothing is found in an empty mount point.
 func (s *Store) eraseInBucket(ctx context.Context, sums [][32]byte) error {
-	if err := s.checkMarker(ctx); err != nil {
+	if err := s.backend.checkMarker(ctx); err != nil {
 		return err
 	}
 	erased := make(sumSet, len(sums))
 	for _, sum := range sums {
 		erased[sum] = true
 	}
-	eraseLoose := s.eraseObjects
-	if s.dir != nil {
-		eraseLoose = s.dir.erase
-	}
-	return errors.Join(eraseLoose(ctx, erased), s.erasePacked(ctx, erased), s.checkMarker(ctx))
+	return errors.Join(s.loose.erase(ctx, erased), s.packs.erase(ctx, erased), s.backend.checkMarker(ctx))
 }
 
 // inParallel calls do for every element, even after a failure, and returns the first error.
@@ -136,8 +128,11 @@ const (
 	keysPerPage = 8
 )
 
-// eraseObjects removes blobs from an object store.
-func (s *Store) eraseObjects(ctx context.Context, erased sumSet) error {
+// erase removes the objects of the given blobs.
+func (s *looseStore) erase(ctx context.Context, erased sumSet) error {
+	if s.backend.dir != nil {
+		return s.backend.dir.erase(ctx, erased)
+	}
 	parts := map[byte][]string{}
 	for sum := range erased {
 		parts[sum[0]] = append(parts[sum[0]], Key(sum))
@@ -149,7 +144,7 @@ func (s *Store) eraseObjects(ctx context.Context, erased sumSet) error {
 			return cannotErase(ctx, keys[0][:3], err)
 		}
 		for _, key := range present {
-			if err := ignoreNotFound(s.bucket.Delete(ctx, key)); err != nil {
+			if err := ignoreNotFound(s.backend.bucket.Delete(ctx, key)); err != nil {
 				return cannotErase(ctx, key, err)
 			}
 		}
@@ -159,11 +154,11 @@ func (s *Store) eraseObjects(ctx context.Context, erased sumSet) error {
 
 // mayExist filters sorted keys that have the same first directory. Most small blobs are not objects, so it lists that
 // directory for as long as this costs less than asking for each key.
-func (s *Store) mayExist(ctx context.Context, keys []string) (present []string, err error) {
+func (s *looseStore) mayExist(ctx context.Context, keys []string) (present []string, err error) {
 	options, token := &blob.ListOptions{Prefix: keys[0][:3]}, blob.FirstPageToken
 	for range len(keys) / keysPerPage {
 		var page []*blob.ListObject
-		if page, token, err = s.bucket.ListPage(ctx, token, listPageSize, options); err != nil {
+		if page, token, err = s.backend.bucket.ListPage(ctx, token, listPageSize, options); err != nil {
 			return nil, err
 		}
 		for _, obj := range page {

@@ -26,13 +26,13 @@ func sumsOf(all []events.Blob) (sums [][32]byte) {
 // wantErased checks that no object of the bucket contains one of the blobs.
 func wantErased(t *testing.T, s *Store, all []events.Blob) {
 	t.Helper()
-	for list := s.bucket.List(nil); ; {
+	for list := s.backend.bucket.List(nil); ; {
 		obj, err := list.Next(t.Context())
 		if errors.Is(err, io.EOF) {
 			return
 		}
 		must(t, err)
-		data, err := s.bucket.ReadAll(t.Context(), obj.Key)
+		data, err := s.backend.bucket.ReadAll(t.Context(), obj.Key)
 		must(t, err)
 		if i := slices.IndexFunc(all, func(b events.Blob) bool { return bytes.Contains(data, b.Data()) }); i >= 0 {
 			t.Errorf("%s still has blob %d", obj.Key, i)
@@ -74,7 +74,7 @@ func TestEraseRemovesTemporaryFiles(t *testing.T) {
 		Key(all[1].Sum()) + ".1f.tmp":            all[1].Data(),
 		packID{3}.key() + ".1f.tmp":              pack(all[2]),
 	} {
-		must(t, errors.Join(os.MkdirAll(filepath.Dir(s.dir.path(key)), 0o700), os.WriteFile(s.dir.path(key), data, 0o600)))
+		must(t, errors.Join(os.MkdirAll(filepath.Dir(s.backend.dir.path(key)), 0o700), os.WriteFile(s.backend.dir.path(key), data, 0o600)))
 	}
 	must(t, s.Erase(t.Context(), sumsOf(all[:1])))
 	if onDisk(t, dir, all[0]) || !onDisk(t, dir, all[1]) || !onDisk(t, dir, all[2]) {
@@ -118,9 +118,9 @@ func TestAPausedProcessCannotRestoreErasedBlobs(t *testing.T) {
 		for _, n := range []int{1, 3} { // The erasure shrinks the pack, or removes it.
 			all := numbered(10*n, 3, 64)
 			must(t, s.PutAll(t.Context(), all))
-			id, _ := s.inPacks.Get(all[0].Sum())
+			id, _ := s.packs.inPacks.Get(all[0].Sum())
 			erase := sync.OnceFunc(func() { must(t, s.Erase(t.Context(), sumsOf(all[:n]))) })
-			_, err := paused.editPack(t.Context(), id, func(f packFile) ([]packedBlob, bool) {
+			_, err := paused.packs.editPack(t.Context(), id, func(f packFile) ([]packedBlob, bool) {
 				erase()
 				return f.blobs, true
 			})
@@ -168,8 +168,8 @@ func TestAPutSurvivesASweepThatIsAboutToReplaceItsPack(t *testing.T) {
 	dir, log, all := t.TempDir(), plainLog{memlog.New()}, numbered(0, 2, 64)
 	s, sweeper := openPacking(t, dir, Options{Log: log}), openPacking(t, dir, Options{Log: log})
 	must(t, s.PutAll(t.Context(), all))
-	id, _ := s.inPacks.Get(all[0].Sum())
-	_, err := sweeper.editPack(t.Context(), id, func(packFile) ([]packedBlob, bool) {
+	id, _ := s.packs.inPacks.Get(all[0].Sum())
+	_, err := sweeper.packs.editPack(t.Context(), id, func(packFile) ([]packedBlob, bool) {
 		must(t, s.PutAll(t.Context(), all[:1]))
 		return nil, true
 	})
@@ -180,8 +180,8 @@ func TestAPutSurvivesASweepThatIsAboutToReplaceItsPack(t *testing.T) {
 func TestSweepRemovesWhatAnInterruptedErasureLeaves(t *testing.T) {
 	dir := t.TempDir()
 	s := openDir(t, dir)
-	must(t, s.writeChecked(t.Context(), packID{1}.key(), encodePack(nil)))
-	must(t, s.writeChecked(t.Context(), packID{2}.key()+claimSuffix+"/X.tmp", nil))
+	must(t, s.backend.writeChecked(t.Context(), packID{1}.key(), encodePack(nil)))
+	must(t, s.backend.writeChecked(t.Context(), packID{2}.key()+claimSuffix+"/X.tmp", nil))
 	age(t, dir)
 	if _, err := s.Sweep(t.Context(), keepNone, time.Hour); err != nil || len(filesIn(t, dir)) != 0 {
 		t.Errorf("after the sweep: %v, %v", filesIn(t, dir), err)

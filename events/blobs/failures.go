@@ -35,15 +35,15 @@ func (c *failureCounts) write(err error) error {
 
 // Failures returns the numbers of failed operations.
 func (s *Store) Failures() Failures {
-	return Failures{Reads: s.failures.reads.Load(), Writes: s.failures.writes.Load(), Corrupt: s.failures.corrupt.Load()}
+	return Failures{Reads: s.backend.failures.reads.Load(), Writes: s.backend.failures.writes.Load(), Corrupt: s.backend.failures.corrupt.Load()}
 }
 
 // Dir returns the store's directory, or "" if it is not a directory.
 func (s *Store) Dir() string {
-	if s.dir == nil {
+	if s.backend.dir == nil {
 		return ""
 	}
-	return s.dir.root
+	return s.backend.dir.root
 }
 
 // A countedReader counts the failures of its reads.

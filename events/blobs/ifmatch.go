@@ -36,10 +36,10 @@ var errIfMatchRefused = fmt.Errorf("%w: its server refuses conditional writes (I
 // CheckPacks tests whether the object store has the conditional writes with which packs are changed. If it lacks them,
 // CheckPacks returns an error and the store writes no more packs. It does nothing if the store needs no such writes.
 func (s *Store) CheckPacks(ctx context.Context) error {
-	if s.slack == 0 || s.index == nil || s.stager != nil {
+	if s.backend.slack == 0 || s.packs.index == nil || s.stager != nil {
 		return nil
 	}
-	support, err := s.learnIfMatch(ctx)
+	support, err := s.backend.learnIfMatch(ctx)
 	switch support {
 	case ifMatchIgnored:
 		return fmt.Errorf("%w: its server ignores conditional writes (If-Match), so deleted content can return to "+
@@ -51,11 +51,11 @@ func (s *Store) CheckPacks(ctx context.Context) error {
 }
 
 // condition returns the value of If-Match for the replacement of an object with the given version, or "" for none.
-func (s *Store) condition(ctx context.Context, version string) (string, error) {
+func (b *backend) condition(ctx context.Context, version string) (string, error) {
 	if version == "" {
 		return "", nil
 	}
-	support, err := s.learnIfMatch(ctx)
+	support, err := b.learnIfMatch(ctx)
 	switch support {
 	case ifMatchIgnored:
 		return "", nil
@@ -66,30 +66,30 @@ func (s *Store) condition(ctx context.Context, version string) (string, error) {
 }
 
 // learnIfMatch tests the server, unless an earlier test has had a result.
-func (s *Store) learnIfMatch(ctx context.Context) (ifMatchSupport, error) {
-	if known := ifMatchSupport(s.ifMatch.Load()); known != ifMatchUntested {
+func (b *backend) learnIfMatch(ctx context.Context) (ifMatchSupport, error) {
+	if known := ifMatchSupport(b.ifMatch.Load()); known != ifMatchUntested {
 		return known, nil
 	}
-	support, err := s.testIfMatch(ctx)
+	support, err := b.testIfMatch(ctx)
 	if err != nil {
 		return ifMatchUntested, unavailable(ctx, err)
 	}
-	s.ifMatch.Store(int32(support))
+	b.ifMatch.Store(int32(support))
 	return support, nil
 }
 
 // testIfMatch replaces an object with its right ETag and with a wrong one. No other process knows the object's name,
 // so a refusal cannot come from a competing write.
-func (s *Store) testIfMatch(ctx context.Context) (ifMatchSupport, error) {
+func (b *backend) testIfMatch(ctx context.Context) (ifMatchSupport, error) {
 	key := writeTestMarker + "-" + rand.Text()
 	write := func(condition string) error {
-		return s.write(ctx, key, strings.NewReader("Shardy tests conditional writes with this file.\n"), condition)
+		return b.write(ctx, key, strings.NewReader("Shardy tests conditional writes with this file.\n"), condition)
 	}
 	if err := write(""); err != nil {
 		return ifMatchUntested, err
 	}
-	defer func() { _ = s.bucket.Delete(ctx, key) }() // An object that remains is ignored.
-	r, err := s.bucket.NewReader(ctx, key, nil)
+	defer func() { _ = b.bucket.Delete(ctx, key) }() // An object that remains is ignored.
+	r, err := b.bucket.NewReader(ctx, key, nil)
 	if err != nil {
 		return ifMatchUntested, err
 	}

@@ -21,7 +21,11 @@ const maxMarkerBytes = 16 << 10
 
 // ReadMarker returns the content of a marker, or ErrNotFound.
 func (s *Store) ReadMarker(ctx context.Context, name string) ([]byte, error) {
-	r, err := s.bucket.NewReader(ctx, name, nil)
+	return s.backend.readMarker(ctx, name)
+}
+
+func (b *backend) readMarker(ctx context.Context, name string) ([]byte, error) {
+	r, err := b.bucket.NewReader(ctx, name, nil)
 	if isNotFound(err) {
 		return nil, fmt.Errorf("%w: %s", ErrNotFound, name)
 	}
@@ -35,38 +39,42 @@ func (s *Store) ReadMarker(ctx context.Context, name string) ([]byte, error) {
 
 // WriteMarker durably creates or replaces a marker.
 func (s *Store) WriteMarker(ctx context.Context, name string, data []byte) error {
-	return s.writeChecked(ctx, name, data)
+	return s.backend.writeChecked(ctx, name, data)
 }
 
 // DeleteMarker removes a marker. It is not an error if the marker does not exist.
 func (s *Store) DeleteMarker(ctx context.Context, name string) error {
-	return unavailable(ctx, ignoreNotFound(s.bucket.Delete(ctx, name)))
+	return unavailable(ctx, ignoreNotFound(s.backend.bucket.Delete(ctx, name)))
 }
 
 // RequireMarker makes the store treat the bucket as unavailable whenever it lacks a marker with
 // this name and content. This distinguishes a missing directory or an empty mount point from a
 // missing blob.
 func (s *Store) RequireMarker(name string, data []byte) {
-	s.required.Store(&marker{name, bytes.Clone(data)})
+	s.backend.required.Store(&marker{name, bytes.Clone(data)})
 }
 
 // Check returns ErrUnavailable if the bucket cannot be read, lacks its required marker, or still
 // rejects writes after a failed write.
 func (s *Store) Check(ctx context.Context) error {
-	if err := s.checkMarker(ctx); err != nil || !s.writeFailed.Load() {
+	return s.backend.checkHealth(ctx)
+}
+
+func (b *backend) checkHealth(ctx context.Context) error {
+	if err := b.checkMarker(ctx); err != nil || !b.writeFailed.Load() {
 		return err
 	}
-	return s.writeChecked(ctx, writeTestMarker, []byte("Shardy writes this file to test the store after a failed write.\n"))
+	return b.writeChecked(ctx, writeTestMarker, []byte("Shardy writes this file to test the store after a failed write.\n"))
 }
 
 const writeTestMarker = "write-test"
 
-func (s *Store) checkMarker(ctx context.Context) error {
-	want := s.required.Load()
+func (b *backend) checkMarker(ctx context.Context) error {
+	want := b.required.Load()
 	if want == nil {
 		return nil
 	}
-	got, err := s.ReadMarker(ctx, want.name)
+	got, err := b.readMarker(ctx, want.name)
 	switch {
 	case errors.Is(err, ErrNotFound):
 		return fmt.Errorf("%w: its file %q is missing; check that the right directory or bucket is mounted", ErrUnavailable, want.name)
@@ -79,20 +87,20 @@ func (s *Store) checkMarker(ctx context.Context) error {
 // writeChecked writes an object to the bucket. A write to a directory would also succeed on an
 // empty mount point, so for a directory it checks before and after the write that the file set by
 // RequireMarker exists.
-func (s *Store) writeChecked(ctx context.Context, key string, data []byte) (err error) {
-	defer func() { s.failures.write(err) }()
+func (b *backend) writeChecked(ctx context.Context, key string, data []byte) (err error) {
+	defer func() { b.failures.write(err) }()
 	mounted := func() error {
-		if s.dir == nil {
+		if b.dir == nil {
 			return nil
 		}
-		return s.checkMarker(ctx)
+		return b.checkMarker(ctx)
 	}
 	if err := mounted(); err != nil {
 		return err
 	}
-	err = s.write(ctx, key, bytes.NewReader(data), "")
+	err = b.write(ctx, key, bytes.NewReader(data), "")
 	if ctx.Err() == nil {
-		s.writeFailed.Store(err != nil)
+		b.writeFailed.Store(err != nil)
 	}
 	if err != nil {
 		return unavailable(ctx, err)

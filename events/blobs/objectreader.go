@@ -13,7 +13,7 @@ import (
 // An objectReader reads a blob that is an object of its own. It verifies the hash before it returns the last bytes,
 // so that no consumer ever has all of a damaged blob.
 type objectReader struct {
-	store  *Store
+	store  *looseStore
 	ctx    context.Context // of the call that opened the object
 	object *blob.Reader
 	sum    [32]byte
@@ -22,8 +22,8 @@ type objectReader struct {
 	err    error // the result of all further reads, once it is set
 }
 
-func (s *Store) openObject(ctx context.Context, sum [32]byte) (*objectReader, error) {
-	object, err := s.bucket.NewReader(ctx, Key(sum), nil)
+func (s *looseStore) openObject(ctx context.Context, sum [32]byte) (*objectReader, error) {
+	object, err := s.backend.bucket.NewReader(ctx, Key(sum), nil)
 	if err != nil {
 		return nil, s.readFailure(ctx, sum, err)
 	}

@@ -23,7 +23,7 @@ var ErrExists = errors.New("object exists")
 
 // Objects is a directory or a bucket whose objects have names that the caller chooses, such as the destination
 // of a backup. Files in a directory are accessible only to their owner. It is safe for concurrent use.
-type Objects struct{ store *Store }
+type Objects struct{ backend *backend }
 
 // OpenObjects opens the location at, which has the same forms as for [Open]. Unless create is set, it
 // returns fs.ErrNotExist for a directory that does not exist.
@@ -35,15 +35,15 @@ func OpenObjects(ctx context.Context, at string, create bool) (*Objects, error) 
 	if err != nil {
 		return nil, err
 	}
-	s, err := Open(ctx, at, Options{})
+	b, err := openBackend(ctx, at, nil)
 	if err != nil {
 		return nil, err
 	}
-	return &Objects{s}, nil
+	return &Objects{backend: b}, nil
 }
 
 // Close releases the bucket.
-func (o *Objects) Close() error { return o.store.Close() }
+func (o *Objects) Close() error { return o.backend.bucket.Close() }
 
 // objectError wraps a failure in ErrUnavailable. Unlike unavailable, it keeps the path, which its user has chosen.
 func objectError(ctx context.Context, name string, err error) error {
@@ -58,7 +58,7 @@ func objectError(ctx context.Context, name string, err error) error {
 
 // Read returns an object, ErrNotFound, or ErrTooLarge if it has more than limit bytes.
 func (o *Objects) Read(ctx context.Context, name string, limit int64) ([]byte, error) {
-	r, err := o.store.bucket.NewReader(ctx, name, nil)
+	r, err := o.backend.bucket.NewReader(ctx, name, nil)
 	if isNotFound(err) {
 		return nil, fmt.Errorf("%w: %s", ErrNotFound, name)
 	}
@@ -76,9 +76,9 @@ func (o *Objects) Read(ctx context.Context, name string, limit int64) ([]byte, e
 
 // Write creates or replaces an object, atomically and durably.
 func (o *Objects) Write(ctx context.Context, name string, data []byte) error {
-	dir := o.store.dir
+	dir := o.backend.dir
 	if dir == nil {
-		return objectError(ctx, name, o.store.bucket.WriteAll(ctx, name, data, &blob.WriterOptions{ContentType: "application/octet-stream"}))
+		return objectError(ctx, name, o.backend.bucket.WriteAll(ctx, name, data, &blob.WriterOptions{ContentType: "application/octet-stream"}))
 	}
 	err := os.MkdirAll(filepath.Dir(dir.path(name)), 0o700)
 	if err == nil {
@@ -93,13 +93,13 @@ func (o *Objects) Write(ctx context.Context, name string, data []byte) error {
 // Create is like Write, but returns ErrExists instead of replacing an object. Of concurrent calls for one
 // name, in any processes, at most one succeeds. An object store must support conditional writes for that.
 func (o *Objects) Create(ctx context.Context, name string, data []byte) error {
-	if o.store.dir != nil {
+	if o.backend.dir != nil {
 		return o.createFile(ctx, name, data)
 	}
 	opts := &blob.WriterOptions{ContentType: "application/octet-stream", IfNotExist: true}
-	err := o.store.bucket.WriteAll(ctx, name, data, opts)
+	err := o.backend.bucket.WriteAll(ctx, name, data, opts)
 	for isWriteConflict(err) && ctxtime.Sleep(ctx, 100*time.Millisecond) == nil { // The other upload may still fail.
-		err = o.store.bucket.WriteAll(ctx, name, data, opts)
+		err = o.backend.bucket.WriteAll(ctx, name, data, opts)
 	}
 	if gcerrors.Code(err) == gcerrors.FailedPrecondition {
 		return fmt.Errorf("%w: %s", ErrExists, name)
@@ -112,18 +112,18 @@ func (o *Objects) Create(ctx context.Context, name string, data []byte) error {
 const createLock = ".lock"
 
 func (o *Objects) createFile(ctx context.Context, name string, data []byte) (err error) {
-	lock, err := durable.Lock(o.store.dir.path(createLock))
+	lock, err := durable.Lock(o.backend.dir.path(createLock))
 	for errors.Is(err, durable.ErrLocked) {
 		if err := ctxtime.Sleep(ctx, 10*time.Millisecond); err != nil {
 			return err
 		}
-		lock, err = durable.Lock(o.store.dir.path(createLock))
+		lock, err = durable.Lock(o.backend.dir.path(createLock))
 	}
 	if err != nil {
 		return objectError(ctx, name, err)
 	}
 	defer func() { err = errors.Join(err, durable.Unlock(lock)) }()
-	switch _, err := os.Lstat(o.store.dir.path(name)); {
+	switch _, err := os.Lstat(o.backend.dir.path(name)); {
 	case err == nil:
 		return fmt.Errorf("%w: %s", ErrExists, name)
 	case !errors.Is(err, fs.ErrNotExist):
@@ -134,7 +134,7 @@ func (o *Objects) createFile(ctx context.Context, name string, data []byte) (err
 
 // Delete removes an object. It is not an error if the object does not exist.
 func (o *Objects) Delete(ctx context.Context, name string) error {
-	return objectError(ctx, name, ignoreNotFound(o.store.bucket.Delete(ctx, name)))
+	return objectError(ctx, name, ignoreNotFound(o.backend.bucket.Delete(ctx, name)))
 }
 
 // List yields the names that begin with prefix, in ascending order. In a directory, they include the temporary
@@ -159,7 +159,7 @@ type Entry struct {
 // Entries is like List, but also yields the attributes of the objects.
 func (o *Objects) Entries(ctx context.Context, prefix string) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
-		for list := o.store.bucket.List(&blob.ListOptions{Prefix: prefix}); ; {
+		for list := o.backend.bucket.List(&blob.ListOptions{Prefix: prefix}); ; {
 			obj, err := list.Next(ctx)
 			switch {
 			case errors.Is(err, io.EOF):

@@ -206,15 +206,15 @@ func TestDamagedIndexStillNamesEveryPack(t *testing.T) {
 	s := openPacking(t, t.TempDir(), Options{Log: plainLog{memlog.New()}})
 	blob := packedBlob{sum: [32]byte{1}}
 	for _, id := range []packID{{1}, {2}} {
-		must(t, s.index.add(t.Context(), id, []packedBlob{blob}))
+		must(t, s.packs.index.add(t.Context(), id, []packedBlob{blob}))
 	}
-	must(t, s.index.table.Update(t.Context(), func(tx *saved.Tx) error {
+	must(t, s.packs.index.table.Update(t.Context(), func(tx *saved.Tx) error {
 		if tx.Position > 0 {
 			tx.Fail(errors.New("damaged"))
 		}
 		return nil
 	}))
-	if ids, err := s.index.packsOf(t.Context(), blob.sum, 10); !slices.Equal(ids, []packID{{2}, {1}}) || err != nil {
+	if ids, err := s.packs.index.packsOf(t.Context(), blob.sum, 10); !slices.Equal(ids, []packID{{2}, {1}}) || err != nil {
 		t.Errorf("packsOf = %v, %v", ids, err)
 	}
 }
@@ -281,7 +281,7 @@ func TestSweepAndDeleteContinueAfterADamagedPack(t *testing.T) {
 	s := openPacking(t, dir, Options{Log: plainLog{memlog.New()}})
 	must(t, s.PutAll(t.Context(), all))
 	first := packID{}.key() // It is listed before every other pack.
-	must(t, s.writeChecked(t.Context(), first, []byte("damaged")))
+	must(t, s.backend.writeChecked(t.Context(), first, []byte("damaged")))
 	if err := s.Delete(t.Context(), all[0].Sum()); !errors.Is(err, ErrCorrupt) || onDisk(t, dir, all[0]) {
 		t.Errorf("Delete must erase what it can, and report the pack that it cannot check: %v", err)
 	}

@@ -28,7 +28,7 @@ type packChange func(packFile) (kept []packedBlob, write bool)
 // This is the only way in which a pack is written again, and it is a compare-and-swap: the write fails, and change is
 // called again, if the pack was replaced after it was read. No process can therefore bring back a blob that another
 // one has removed, however long it was paused.
-func (s *Store) editPack(ctx context.Context, id packID, change packChange) (written bool, err error) {
+func (s *packStore) editPack(ctx context.Context, id packID, change packChange) (written bool, err error) {
 	s.rewriting[id.stripe()].Lock()
 	defer s.rewriting[id.stripe()].Unlock()
 	for attempt := 1; ; attempt++ {
@@ -46,10 +46,10 @@ func (s *Store) editPack(ctx context.Context, id packID, change packChange) (wri
 	}
 }
 
-func (s *Store) tryEditPack(ctx context.Context, id packID, change packChange) (written bool, err error) {
+func (s *packStore) tryEditPack(ctx context.Context, id packID, change packChange) (written bool, err error) {
 	var claim *packClaim
-	if s.dir != nil {
-		if claim, err = s.dir.claim(id); err != nil {
+	if s.backend.dir != nil {
+		if claim, err = s.backend.dir.claim(id); err != nil {
 			return false, editFailure(ctx, err)
 		}
 		defer claim.release()
@@ -62,19 +62,19 @@ func (s *Store) tryEditPack(ctx context.Context, id packID, change packChange) (
 	if !write {
 		return false, nil
 	}
-	condition, err := s.condition(ctx, f.version)
+	condition, err := s.backend.condition(ctx, f.version)
 	if err != nil {
 		return false, err
 	}
-	defer s.packs.Remove(id)
+	defer s.cache.Remove(id)
 	if claim != nil {
 		err = claim.commit(encodePack(kept))
 	} else {
-		err = s.write(ctx, id.key(), bytes.NewReader(encodePack(kept)), condition)
+		err = s.backend.write(ctx, id.key(), bytes.NewReader(encodePack(kept)), condition)
 	}
 	// A removal cannot be conditional. It is safe once the pack is empty, because a pack never gains a blob.
 	if err == nil && len(kept) == 0 {
-		err = ignoreNotFound(s.bucket.Delete(ctx, id.key()))
+		err = ignoreNotFound(s.backend.bucket.Delete(ctx, id.key()))
 	}
 	return err == nil, editFailure(ctx, err)
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/shardy-network/orchestrator/events/durable"
 )
 
-// erasePacked removes blobs from all packs. It reads only the packs that the index names for those blobs, and the
+// erase removes blobs from all packs. It reads only the packs that the index names for those blobs, and the
 // packs that the index lacks: those of an earlier log, and those whose announcement has failed.
-func (s *Store) erasePacked(ctx context.Context, erased sumSet) error {
+func (s *packStore) erase(ctx context.Context, erased sumSet) error {
 	listed, leftovers, err := s.scanPacks(ctx)
 	if err != nil || len(listed)+len(leftovers) == 0 {
 		return err
@@ -29,21 +29,21 @@ func (s *Store) erasePacked(ctx context.Context, erased sumSet) error {
 	}
 	return errors.Join(
 		inParallel(ctx, maps.Keys(suspects), func(id packID) error { return s.eraseFromPack(ctx, id, erased, suspects[id]) }),
-		inParallel(ctx, slices.Values(leftovers), func(key string) error { return cannotErase(ctx, key, s.dir.eraseLeftover(key, erased)) }),
+		inParallel(ctx, slices.Values(leftovers), func(key string) error { return cannotErase(ctx, key, s.backend.dir.eraseLeftover(key, erased)) }),
 	)
 }
 
 // scanPacks returns the packs that exist or are claimed, and the keys of the temporary files of new packs. It reads a
 // directory itself, because the driver's listing omits what it cannot read.
-func (s *Store) scanPacks(ctx context.Context) (ids []packID, leftovers []string, err error) {
+func (s *packStore) scanPacks(ctx context.Context) (ids []packID, leftovers []string, err error) {
 	add := func(key string) {
 		if id, ok := parsePackKey(strings.TrimSuffix(key, claimSuffix)); ok {
 			ids = append(ids, id)
-		} else if s.dir != nil && isTemporaryPack(key) {
+		} else if s.backend.dir != nil && isTemporaryPack(key) {
 			leftovers = append(leftovers, key)
 		}
 	}
-	if s.dir == nil {
+	if s.backend.dir == nil {
 		for obj, err := range s.listPacks(ctx) {
 			if err != nil {
 				return nil, nil, err
@@ -54,7 +54,7 @@ func (s *Store) scanPacks(ctx context.Context) (ids []packID, leftovers []string
 	}
 	for part := range 256 {
 		dir := fmt.Sprintf("%s%02x/", packPrefix, part)
-		entries, err := os.ReadDir(s.dir.path(dir))
+		entries, err := os.ReadDir(s.backend.dir.path(dir))
 		if ignoreMissing(err) != nil {
 			return nil, nil, cannotErase(ctx, dir, err)
 		}
@@ -66,7 +66,7 @@ func (s *Store) scanPacks(ctx context.Context) (ids []packID, leftovers []string
 }
 
 // suspectPacks returns the packs that may hold one of the blobs. A value is true if the pack was written with one.
-func (s *Store) suspectPacks(ctx context.Context, listed []packID, erased sumSet) (suspects map[packID]bool, err error) {
+func (s *packStore) suspectPacks(ctx context.Context, listed []packID, erased sumSet) (suspects map[packID]bool, err error) {
 	if s.index != nil {
 		if err := s.index.catchUp(ctx); err != nil {
 			return nil, err
@@ -96,19 +96,19 @@ func (s *Store) suspectPacks(ctx context.Context, listed []packID, erased sumSet
 
 // eraseFromPack removes blobs from one pack. Unless the pack is known to have had one of them, it relies on the pack's
 // list of blobs. Otherwise it also compares their content, since that list may be damaged.
-func (s *Store) eraseFromPack(ctx context.Context, id packID, erased sumSet, known bool) error {
+func (s *packStore) eraseFromPack(ctx context.Context, id packID, erased sumSet, known bool) error {
 	isErased := func(b packedBlob) bool { return erased[b.sum] || erased[sha256.Sum256(b.data)] }
 	f, err := s.readPack(ctx, id, func(refs []Ref) bool {
 		return !known && !slices.ContainsFunc(refs, func(r Ref) bool { return erased[r.Sum] })
 	})
-	if err == nil && (slices.ContainsFunc(f.blobs, isErased) || s.dir != nil && s.dir.isClaimed(id)) {
+	if err == nil && (slices.ContainsFunc(f.blobs, isErased) || s.backend.dir != nil && s.backend.dir.isClaimed(id)) {
 		_, err = s.editPack(ctx, id, func(f packFile) ([]packedBlob, bool) {
 			kept := slices.DeleteFunc(f.blobs, isErased)
 			return kept, len(kept) < len(f.refs)
 		})
 	}
-	if err == nil && known && s.dir != nil { // The process that removed the blobs may not have synced its change.
-		err = unavailable(ctx, ignoreMissing(durable.SyncDir(s.dir.path(path.Dir(id.key())))))
+	if err == nil && known && s.backend.dir != nil { // The process that removed the blobs may not have synced its change.
+		err = unavailable(ctx, ignoreMissing(durable.SyncDir(s.backend.dir.path(path.Dir(id.key())))))
 	}
 	switch {
 	case errors.Is(err, ErrCorrupt):

@@ -33,7 +33,7 @@ type loadedPack struct {
 	size    int64     // of the object
 	written time.Time // the object's modification time
 	loaded  time.Time
-	epoch   uint64 // Store.epoch before the pack was read or written
+	epoch   uint64 // packStore.epoch before the pack was read or written
 }
 
 func newLoadedPack(blobs []packedBlob, size int64, written time.Time, epoch uint64) *loadedPack {
@@ -54,10 +54,10 @@ type packFile struct {
 }
 
 // readPack returns the list of a pack's blobs, and their content unless skip accepts that list.
-func (s *Store) readPack(ctx context.Context, id packID, skip func([]Ref) bool) (f packFile, err error) {
+func (s *packStore) readPack(ctx context.Context, id packID, skip func([]Ref) bool) (f packFile, err error) {
 	r, f, err := s.openPack(ctx, id)
-	if isNotFound(err) || s.dir != nil && errors.Is(err, fs.ErrNotExist) {
-		return packFile{}, s.checkMarker(ctx)
+	if isNotFound(err) || s.backend.dir != nil && errors.Is(err, fs.ErrNotExist) {
+		return packFile{}, s.backend.checkMarker(ctx)
 	}
 	if err == nil {
 		defer r.Close()
@@ -76,9 +76,9 @@ func (s *Store) readPack(ctx context.Context, id packID, skip func([]Ref) bool) 
 
 // openPack returns a reader for a pack, and the attributes of the version that it reads. The driver of a directory gets
 // them before it opens the file, so a pack that is replaced in between would appear to be damaged.
-func (s *Store) openPack(ctx context.Context, id packID) (io.ReadCloser, packFile, error) {
-	if s.dir == nil {
-		r, err := s.bucket.NewReader(ctx, id.key(), nil)
+func (s *packStore) openPack(ctx context.Context, id packID) (io.ReadCloser, packFile, error) {
+	if s.backend.dir == nil {
+		r, err := s.backend.bucket.NewReader(ctx, id.key(), nil)
 		if err != nil {
 			return nil, packFile{}, err
 		}
@@ -87,7 +87,7 @@ func (s *Store) openPack(ctx context.Context, id packID) (io.ReadCloser, packFil
 	if err := ctx.Err(); err != nil {
 		return nil, packFile{}, err
 	}
-	file, err := os.Open(s.dir.path(id.key()))
+	file, err := os.Open(s.backend.dir.path(id.key()))
 	if err != nil {
 		return nil, packFile{}, err
 	}
@@ -100,9 +100,9 @@ func (s *Store) openPack(ctx context.Context, id packID) (io.ReadCloser, packFil
 
 // loadPack returns a pack from the cache or the bucket. Concurrent calls share one read, because the blobs of a
 // pack are often needed together.
-func (s *Store) loadPack(ctx context.Context, id packID) (*loadedPack, error) {
+func (s *packStore) loadPack(ctx context.Context, id packID) (*loadedPack, error) {
 	epoch := s.epoch.Load()
-	if p, ok := s.packs.Get(id); ok && p.epoch == epoch && time.Since(p.loaded) < packCacheTime {
+	if p, ok := s.cache.Get(id); ok && p.epoch == epoch && time.Since(p.loaded) < packCacheTime {
 		return p, nil
 	}
 	result := s.loads.DoChan(string(binary.BigEndian.AppendUint64(id[:], epoch)), func() (any, error) {
@@ -111,7 +111,7 @@ func (s *Store) loadPack(ctx context.Context, id packID) (*loadedPack, error) {
 		f, err := s.readPack(ctx, id, nil)
 		p := newLoadedPack(f.blobs, f.size, f.written, epoch)
 		if err == nil && f.size > 0 {
-			s.packs.Add(id, p)
+			s.cache.Add(id, p)
 		}
 		return p, err
 	})
@@ -123,8 +123,8 @@ func (s *Store) loadPack(ctx context.Context, id packID) (*loadedPack, error) {
 	}
 }
 
-// packed returns a verified blob from the packs that the index knows. The caller owns the result.
-func (s *Store) packed(ctx context.Context, sum [32]byte) ([]byte, error) {
+// get returns a verified blob from the packs that the index knows. The caller owns the result.
+func (s *packStore) get(ctx context.Context, sum [32]byte) ([]byte, error) {
 	if s.index == nil {
 		return nil, fmt.Errorf("%w: %x", ErrNotFound, sum)
 	}
@@ -155,7 +155,7 @@ func (s *Store) packed(ctx context.Context, sum [32]byte) ([]byte, error) {
 }
 
 // fromPack returns a pack and the verified content of one of its blobs, which must not be modified.
-func (s *Store) fromPack(ctx context.Context, id packID, sum [32]byte) (*loadedPack, []byte, error) {
+func (s *packStore) fromPack(ctx context.Context, id packID, sum [32]byte) (*loadedPack, []byte, error) {
 	p, err := s.loadPack(ctx, id)
 	if err != nil {
 		return nil, nil, err
@@ -171,10 +171,10 @@ func (s *Store) fromPack(ctx context.Context, id packID, sum [32]byte) (*loadedP
 }
 
 // listPacks yields the objects below packPrefix.
-func (s *Store) listPacks(ctx context.Context) iter.Seq2[*blob.ListObject, error] {
+func (s *packStore) listPacks(ctx context.Context) iter.Seq2[*blob.ListObject, error] {
 	return func(yield func(*blob.ListObject, error) bool) {
-		if s.dir == nil { // An object store charges by the request, and its listings do not fail when objects disappear.
-			list := s.bucket.List(&blob.ListOptions{Prefix: packPrefix})
+		if s.backend.dir == nil { // An object store charges by the request, and its listings do not fail when objects disappear.
+			list := s.backend.bucket.List(&blob.ListOptions{Prefix: packPrefix})
 			for {
 				obj, err := list.Next(ctx)
 				if errors.Is(err, io.EOF) || !yield(obj, unavailable(ctx, err)) || err != nil {
@@ -183,7 +183,7 @@ func (s *Store) listPacks(ctx context.Context) iter.Seq2[*blob.ListObject, error
 			}
 		}
 		for part := range 256 {
-			objects, err := s.list(ctx, fmt.Sprintf("%s%02x/", packPrefix, part))
+			objects, err := s.backend.list(ctx, fmt.Sprintf("%s%02x/", packPrefix, part))
 			if err != nil {
 				yield(nil, unavailable(ctx, err))
 				return
@@ -197,35 +197,16 @@ func (s *Store) listPacks(ctx context.Context) iter.Seq2[*blob.ListObject, error
 	}
 }
 
-// list returns the objects with a key prefix.
-func (s *Store) list(ctx context.Context, prefix string) (objects []*blob.ListObject, err error) {
-	for attempt := 1; attempt <= listAttempts; attempt++ {
-		objects = objects[:0]
-		var obj *blob.ListObject
-		list := s.bucket.List(&blob.ListOptions{Prefix: prefix})
-		for obj, err = list.Next(ctx); err == nil; obj, err = list.Next(ctx) {
-			objects = append(objects, obj)
-		}
-		if errors.Is(err, io.EOF) {
-			return objects, nil
-		}
-		if !isNotFound(err) {
-			break
-		}
-	}
-	return nil, err
-}
-
 // Packed yields the blobs of all packs in the bucket, some of them more than once. Each has the hash of its
 // content, because it may be the pack's list that is damaged. After the blobs of a damaged pack it yields one
 // ErrCorrupt, and continues. Any other error is the last element.
 func (s *Store) Packed(ctx context.Context) iter.Seq2[events.Blob, error] {
 	return func(yield func(events.Blob, error) bool) {
-		for obj, err := range s.listPacks(ctx) {
+		for obj, err := range s.packs.listPacks(ctx) {
 			var f packFile
 			if err == nil {
 				if id, ok := parsePackKey(obj.Key); ok {
-					f, err = s.readPack(ctx, id, nil)
+					f, err = s.packs.readPack(ctx, id, nil)
 				}
 			}
 			for _, b := range f.blobs {

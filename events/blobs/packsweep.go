@@ -8,8 +8,8 @@ import (
 	"slices"
 )
 
-// sweepPacks removes the unwanted blobs from the packs that are old enough.
-func (s *Store) sweepPacks(ctx context.Context, w *sweep) error {
+// sweep removes the unwanted blobs from the packs that are old enough.
+func (s *packStore) sweep(ctx context.Context, w *sweep) error {
 	for obj, err := range s.listPacks(ctx) {
 		if err != nil {
 			return err
@@ -19,8 +19,8 @@ func (s *Store) sweepPacks(ctx context.Context, w *sweep) error {
 		case !obj.ModTime.Before(w.before):
 		case isPack:
 			err = s.sweepPack(ctx, id, w)
-		case s.dir != nil && isTemporaryPack(obj.Key):
-			err = s.removeLeftover(ctx, obj.Key, w)
+		case s.backend.dir != nil && isTemporaryPack(obj.Key):
+			err = s.backend.removeLeftover(ctx, obj.Key, w)
 		}
 		if err != nil {
 			return err
@@ -29,7 +29,7 @@ func (s *Store) sweepPacks(ctx context.Context, w *sweep) error {
 	return nil
 }
 
-func (s *Store) sweepPack(ctx context.Context, id packID, w *sweep) error {
+func (s *packStore) sweepPack(ctx context.Context, id packID, w *sweep) error {
 	f, err := s.readPack(ctx, id, func([]Ref) bool { return true })
 	unwanted := sumSet{}
 	for _, r := range f.refs {

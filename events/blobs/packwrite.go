@@ -8,8 +8,6 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/shardy-network/orchestrator/events"
 )
 
@@ -181,16 +179,16 @@ func (p *packer) close() {
 
 // writeBatch stores a batch as a pack. It stores the blobs under their own keys, which needs no event in the log, if
 // there is only one or the log is unavailable.
-func (s *Store) writeBatch(ctx context.Context, blobs []packedBlob) error {
+func (s *packStore) writeBatch(ctx context.Context, blobs []packedBlob) error {
 	if len(blobs) == 1 || !s.logAnswers(ctx) {
-		return s.uploadEach(ctx, blobs)
+		return s.loose.uploadEach(ctx, blobs)
 	}
 	id, data := newPackID(), encodePack(blobs)
 	pack := newLoadedPack(blobs, int64(len(data)), time.Now(), s.epoch.Load())
-	if err := s.writeContent(ctx, id.key(), data); err != nil {
+	if err := s.backend.writeContent(ctx, id.key(), data); err != nil {
 		return fmt.Errorf("put blob: %w", err)
 	}
-	s.packs.Add(id, pack)
+	s.cache.Add(id, pack)
 	limited, cancel := context.WithTimeout(ctx, announceTimeout)
 	defer cancel()
 	switch err := s.index.add(limited, id, blobs); {
@@ -207,7 +205,7 @@ func (s *Store) writeBatch(ctx context.Context, blobs []packedBlob) error {
 }
 
 // logAnswers reports whether a new pack is likely to be announced. It reads the log only after a failure.
-func (s *Store) logAnswers(ctx context.Context) bool {
+func (s *packStore) logAnswers(ctx context.Context) bool {
 	if !s.logFailed.Load() {
 		return true
 	}
@@ -222,21 +220,11 @@ func (s *Store) logAnswers(ctx context.Context) bool {
 
 // unpack replaces a pack whose announcement has failed by one object for each blob. The announcement may have been
 // written nevertheless, and another process may rely on it, so the pack is removed last.
-func (s *Store) unpack(ctx context.Context, id packID, blobs []packedBlob) error {
-	defer s.packs.Remove(id)
-	if err := s.uploadEach(ctx, blobs); err != nil {
+func (s *packStore) unpack(ctx context.Context, id packID, blobs []packedBlob) error {
+	defer s.cache.Remove(id)
+	if err := s.loose.uploadEach(ctx, blobs); err != nil {
 		return err
 	}
-	_ = s.bucket.Delete(ctx, id.key()) // The blobs are durable, and a pack that remains is only a spare copy.
+	_ = s.backend.bucket.Delete(ctx, id.key()) // The blobs are durable, and a pack that remains is only a spare copy.
 	return nil
-}
-
-// uploadEach stores each blob under its own key.
-func (s *Store) uploadEach(ctx context.Context, blobs []packedBlob) error {
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(parallelPuts)
-	for _, b := range blobs {
-		group.Go(func() error { return s.upload(ctx, b.sum, b.data) })
-	}
-	return group.Wait()
 }

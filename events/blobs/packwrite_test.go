@@ -42,7 +42,7 @@ func (l *outageLog) Read(ctx context.Context, stream string, span events.Span) i
 
 func countObjects(t *testing.T, s *Store, prefix string) int {
 	t.Helper()
-	objects, err := s.list(t.Context(), prefix)
+	objects, err := s.backend.list(t.Context(), prefix)
 	must(t, err)
 	return len(objects)
 }
@@ -79,7 +79,7 @@ func TestPutsSucceedDuringALogOutage(t *testing.T) {
 func openObjectStores(t *testing.T) (a, b *Store) {
 	log := plainLog{memlog.New()}
 	a, b = openPacking(t, "mem://", Options{Log: log}), openPacking(t, "mem://", Options{Log: log})
-	b.bucket, a.slack, b.slack = a.bucket, objectStoreSlack, objectStoreSlack
+	b.backend.bucket, a.backend.slack, b.backend.slack = a.backend.bucket, objectStoreSlack, objectStoreSlack
 	return a, b
 }
 

@@ -14,13 +14,13 @@ import (
 // find returns the verified content of a small blob from the log or a pack. Otherwise it returns the result of
 // inBucket, which looks for an object of the blob's own.
 func (s *Store) find(ctx context.Context, sum [32]byte, inBucket func() ([]byte, error)) (_ []byte, err error) {
-	defer func() { s.failures.read(err) }()
+	defer func() { s.backend.failures.read(err) }()
 	data, logErr := s.staged(ctx, sum)
 	if !mayBeInBucket(logErr) {
 		return data, logErr
 	}
 	// A large blob must stay readable while the log, which the index may need, is unavailable.
-	if data, err = s.packed(ctx, sum); err == nil {
+	if data, err = s.packs.get(ctx, sum); err == nil {
 		return data, nil
 	}
 	data, objectErr := inBucket()
@@ -28,9 +28,9 @@ func (s *Store) find(ctx context.Context, sum [32]byte, inBucket func() ([]byte,
 	if !damaged && !errors.Is(objectErr, ErrNotFound) {
 		return data, objectErr
 	}
-	if s.index != nil { // Another process may have written the pack.
-		if err = s.index.catchUp(ctx); err == nil {
-			data, err = s.packed(ctx, sum)
+	if s.packs.index != nil { // Another process may have written the pack.
+		if err = s.packs.index.catchUp(ctx); err == nil {
+			data, err = s.packs.get(ctx, sum)
 		}
 	}
 	switch {
@@ -46,7 +46,7 @@ func (s *Store) find(ctx context.Context, sum [32]byte, inBucket func() ([]byte,
 func (s *Store) Get(ctx context.Context, sum [32]byte, limit int64) ([]byte, error) {
 	tooLarge := func(size int64) error { return fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, size, limit) }
 	data, err := s.find(ctx, sum, func() ([]byte, error) {
-		r, err := s.openObject(ctx, sum)
+		r, err := s.loose.openObject(ctx, sum)
 		if err != nil {
 			return nil, err
 		}
@@ -87,25 +87,13 @@ func mayBeInBucket(err error) bool {
 	return errors.Is(err, ErrNotFound) || errors.Is(err, events.ErrDenied)
 }
 
-// readFailure classifies a failed read of the bucket. It returns ErrNotFound only if the blob is
-// missing and the file set by RequireMarker, if any, shows that the right bucket is mounted.
-func (s *Store) readFailure(ctx context.Context, sum [32]byte, err error) error {
-	if !isNotFound(err) {
-		return fmt.Errorf("blob %x: %w", sum, unavailable(ctx, err))
-	}
-	if err := s.checkMarker(ctx); err != nil {
-		return fmt.Errorf("blob %x: %w", sum, err)
-	}
-	return fmt.Errorf("%w: %x", ErrNotFound, sum)
-}
-
 // Open returns a reader for a blob's content, and its size. If the content does not match the hash,
 // either Open returns ErrCorrupt, or Read does so instead of returning the last bytes. The data is
 // therefore unverified until all of it has been read.
 func (s *Store) Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, error) {
 	var large *objectReader
 	data, err := s.find(ctx, sum, func() ([]byte, error) {
-		r, err := s.openObject(ctx, sum)
+		r, err := s.loose.openObject(ctx, sum)
 		if err != nil {
 			return nil, err
 		}
@@ -121,7 +109,7 @@ func (s *Store) Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, e
 	case large == nil:
 		return io.NopCloser(bytes.NewReader(data)), int64(len(data)), nil
 	}
-	return countedReader{ReadCloser: large, failures: &s.failures}, large.left, nil
+	return countedReader{ReadCloser: large, failures: &s.backend.failures}, large.left, nil
 }
 
 // Size returns a blob's length in bytes, usually without reading a large blob. For a blob that any process has
@@ -129,11 +117,11 @@ func (s *Store) Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, e
 func (s *Store) Size(ctx context.Context, sum [32]byte) (int64, error) {
 	var objectSize int64
 	data, err := s.find(ctx, sum, func() ([]byte, error) {
-		a, err := s.bucket.Attributes(ctx, Key(sum))
+		a, err := s.backend.bucket.Attributes(ctx, Key(sum))
 		if err != nil {
-			return nil, s.readFailure(ctx, sum, err)
+			return nil, s.loose.readFailure(ctx, sum, err)
 		}
-		if err := s.verifyIfMarked(ctx, sum); err != nil {
+		if err := s.loose.verifyIfMarked(ctx, sum); err != nil {
 			return nil, err
 		}
 		objectSize = a.Size

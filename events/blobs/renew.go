@@ -29,8 +29,8 @@ func (s *Store) renew(ctx context.Context, sum [32]byte) (int64, error) {
 	if !mayBeInBucket(err) {
 		return int64(len(data)), err
 	}
-	if data, err = s.packed(ctx, sum); err != nil {
-		if size, ok := s.touch(ctx, sum); ok {
+	if data, err = s.packs.get(ctx, sum); err != nil {
+		if size, ok := s.loose.touch(ctx, sum); ok {
 			return size, nil
 		}
 		if data, err = s.Get(ctx, sum, s.max); err != nil {
@@ -38,7 +38,7 @@ func (s *Store) renew(ctx context.Context, sum [32]byte) (int64, error) {
 		}
 	}
 	if !s.Packs() {
-		return int64(len(data)), s.upload(ctx, sum, data)
+		return int64(len(data)), s.loose.upload(ctx, sum, data)
 	}
 	_, err = s.Put(ctx, data)
 	return int64(len(data)), err
@@ -47,53 +47,63 @@ func (s *Store) renew(ctx context.Context, sum [32]byte) (int64, error) {
 // touch resets the age of a blob in the bucket without writing its content. In an object store it
 // only checks that the blob is younger than objectStoreSlack. If it reports false, the caller must
 // write the blob.
-func (s *Store) touch(ctx context.Context, sum [32]byte) (size int64, ok bool) {
-	if s.dir != nil {
-		size, ok = s.dir.touch(Key(sum))
+func (s *looseStore) touch(ctx context.Context, sum [32]byte) (size int64, ok bool) {
+	if s.backend.dir != nil {
+		size, ok = s.backend.dir.touch(Key(sum))
 		return size, ok && s.verifyIfMarked(ctx, sum) == nil
 	}
-	a, err := s.bucket.Attributes(ctx, Key(sum))
+	a, err := s.backend.bucket.Attributes(ctx, Key(sum))
 	if err != nil {
 		return 0, false
 	}
-	return a.Size, s.isYoung(a.ModTime) && s.verifyIfMarked(ctx, sum) == nil
+	return a.Size, s.backend.isYoung(a.ModTime) && s.verifyIfMarked(ctx, sum) == nil
 }
 
 // touchPacked resets the age of a pack, and thus of all its blobs. It reports false unless the pack has the blob and
 // will keep it.
-func (s *Store) touchPacked(ctx context.Context, id packID, sum [32]byte) bool {
+func (s *packStore) touchPacked(ctx context.Context, id packID, sum [32]byte) bool {
 	p, _, err := s.fromPack(ctx, id, sum)
 	switch {
 	case err != nil:
 		return false
-	case s.dir != nil:
-		return s.dir.touchPack(id, p.size)
-	case s.isYoung(p.written):
+	case s.backend.dir != nil:
+		return s.backend.dir.touchPack(id, p.size)
+	case s.backend.isYoung(p.written):
 		return true
-	case s.slack == 0 || s.rewritePack(ctx, id) != nil: // Without slack, every blob would rewrite its pack.
+	case s.backend.slack == 0 || s.rewritePack(ctx, id) != nil: // Without slack, every blob would rewrite its pack.
 		return false
 	}
 	p, _, err = s.fromPack(ctx, id, sum)
-	return err == nil && s.isYoung(p.written)
+	return err == nil && s.backend.isYoung(p.written)
 }
-
-// isYoung reports whether an object that was written at the given time needs no renewal.
-func (s *Store) isYoung(written time.Time) bool { return time.Since(written) < s.slack }
 
 // rewritePack renews a pack in an object store by writing it again under its key, unless it is young. Concurrent calls
 // share one write.
 //
 // An ETag is usually a hash of the content, so a concurrent sweep would not notice a write of the same bytes. The
 // renewal therefore changes the order of the blobs. A pack with a single blob cannot be renewed, and stays old.
-func (s *Store) rewritePack(ctx context.Context, id packID) error {
+func (s *packStore) rewritePack(ctx context.Context, id packID) error {
 	_, err, _ := s.renewals.Do(string(id[:]), func() (any, error) {
-		defer s.packs.Remove(id)
+		defer s.cache.Remove(id)
 		return s.editPack(ctx, id, func(f packFile) ([]packedBlob, bool) {
-			if len(f.blobs) < 2 || s.isYoung(f.written) {
+			if len(f.blobs) < 2 || s.backend.isYoung(f.written) {
 				return nil, false
 			}
 			return slices.Concat(f.blobs[1:], f.blobs[:1]), true
 		})
 	})
 	return err
+}
+
+// touchKnown resets the age of a pack that has the blob, and reports whether it found one. Unless search is set, it
+// considers only recently used blobs. The store must have an index.
+func (s *packStore) touchKnown(ctx context.Context, sum [32]byte, search bool) bool {
+	if id, ok := s.inPacks.Get(sum); ok {
+		return s.touchPacked(ctx, id, sum)
+	}
+	if !search || s.logFailed.Load() { // The first search needs the log.
+		return false
+	}
+	ids, err := s.index.packsOf(ctx, sum, 1)
+	return err == nil && len(ids) > 0 && s.touchPacked(ctx, ids[0], sum)
 }

@@ -27,7 +27,7 @@ func putOld(t *testing.T, s *Store, data []byte) (Ref, string) {
 	t.Helper()
 	ref, err := s.Put(t.Context(), data)
 	must(t, err)
-	file, old := s.dir.path(Key(ref.Sum)), time.Now().Add(-2*time.Hour)
+	file, old := s.backend.dir.path(Key(ref.Sum)), time.Now().Add(-2*time.Hour)
 	must(t, os.Chtimes(file, old, old))
 	return ref, file
 }

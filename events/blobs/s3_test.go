@@ -53,11 +53,11 @@ func testMultipartUpload(t *testing.T, server *s3test.Server) {
 func testRenewalAndSweep(t *testing.T, server *s3test.Server) {
 	at, log := server.Bucket(t), plainLog{memlog.New()}
 	s, sweeper := openPacking(t, at, Options{Log: log}), openPacking(t, at, Options{Log: log})
-	s.slack, sweeper.slack = 2*time.Second, 0
+	s.backend.slack, sweeper.backend.slack = 2*time.Second, 0
 	renewed, shrunk, large := numbered(0, 2, 64), numbered(2, 3, 64), numbered(5, 2, events.MaxStagedBytes+1)
 	must(t, errors.Join(s.PutAll(t.Context(), renewed), s.PutAll(t.Context(), shrunk), s.PutAll(t.Context(), large)))
-	time.Sleep(2 * s.slack)
-	limit := time.Now().Add(-s.slack)
+	time.Sleep(2 * s.backend.slack)
+	limit := time.Now().Add(-s.backend.slack)
 	for _, b := range []events.Blob{renewed[0], large[0]} {
 		if size, err := s.Renew(t.Context(), b.Sum()); err != nil || size != int64(len(b.Data())) {
 			t.Fatalf("Renew = %d, %v", size, err)

@@ -70,7 +70,7 @@ func openDialect(t *testing.T, matches func(header, etag string) bool, all []eve
 	at := "s3://bucket/?region=us-east-1&use_path_style=true&endpoint=" + server.URL
 	s := openPacking(t, at, Options{Log: plainLog{memlog.New()}})
 	must(t, s.PutAll(t.Context(), all))
-	id, _ := s.inPacks.Get(all[0].Sum())
+	id, _ := s.packs.inPacks.Get(all[0].Sum())
 	return s, id
 }
 
@@ -90,7 +90,7 @@ func TestS3DialectsOfIfMatch(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, id := openDialect(t, c.matches, numbered(0, 2, 64))
-			if _, err := s.editPack(t.Context(), id, dropFirst); !errors.Is(err, c.edit) {
+			if _, err := s.packs.editPack(t.Context(), id, dropFirst); !errors.Is(err, c.edit) {
 				t.Errorf("editPack: got %v, want %v", err, c.edit)
 			}
 			if err := s.CheckPacks(t.Context()); !errors.Is(err, c.check) || s.Packs() != (c.check == nil) {
@@ -110,18 +110,18 @@ func TestS3RenewalIsNotLostToASweep(t *testing.T) {
 	for _, size := range []int{1, 2} {
 		ctx, all := t.Context(), numbered(0, size+1, 64)
 		s, id := openDialect(t, matchesBare, all)
-		_, err := s.editPack(ctx, id, dropFirst)
+		_, err := s.packs.editPack(ctx, id, dropFirst)
 		must(t, err)
-		swept, err := s.readPack(ctx, id, nil)
+		swept, err := s.packs.readPack(ctx, id, nil)
 		must(t, err)
 		_, err = s.Renew(ctx, all[1].Sum())
 		must(t, err)
-		renewed, err := s.readPack(ctx, id, nil)
+		renewed, err := s.packs.readPack(ctx, id, nil)
 		must(t, err)
 		if size > 1 && renewed.version == swept.version {
 			t.Error("the renewal has kept the pack's ETag")
 		}
-		if own, err := s.bucket.Exists(ctx, Key(all[1].Sum())); size == 1 && !own {
+		if own, err := s.backend.bucket.Exists(ctx, Key(all[1].Sum())); size == 1 && !own {
 			t.Errorf("the only blob of a pack was not stored again: %v", err)
 		}
 	}

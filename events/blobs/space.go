@@ -19,11 +19,11 @@ type spaceError struct{ error }
 func (e spaceError) Unwrap() []error { return []error{e.error, ErrUnavailable} }
 
 // withSpace calls write unless the given number of bytes do not fit.
-func (s *Store) withSpace(bytes int, write func() error) error {
-	if s.space == nil || bytes <= maxUncounted {
+func (b *backend) withSpace(bytes int, write func() error) error {
+	if b.space == nil || bytes <= maxUncounted {
 		return write()
 	}
-	done, err := s.space.Take(int64(bytes))
+	done, err := b.space.Take(int64(bytes))
 	if err != nil {
 		return spaceError{err}
 	}
@@ -32,9 +32,9 @@ func (s *Store) withSpace(bytes int, write func() error) error {
 }
 
 // writeContent writes a blob or a new pack to the bucket.
-func (s *Store) writeContent(ctx context.Context, key string, data []byte) error {
-	if s.dir == nil {
-		return s.writeChecked(ctx, key, data)
+func (b *backend) writeContent(ctx context.Context, key string, data []byte) error {
+	if b.dir == nil {
+		return b.writeChecked(ctx, key, data)
 	}
-	return s.withSpace(len(data), func() error { return s.writeChecked(ctx, key, data) })
+	return b.withSpace(len(data), func() error { return b.writeChecked(ctx, key, data) })
 }

@@ -16,18 +16,9 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"io"
-	"os"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
-	"gocloud.dev/blob"
-	"gocloud.dev/blob/fileblob"
-	"gocloud.dev/blob/memblob"
 	"golang.org/x/sync/errgroup"
-	"golang.org/x/sync/singleflight"
 
 	"github.com/shardy-network/orchestrator/events"
 )
@@ -53,7 +44,7 @@ func (notFound) Is(target error) bool { return target == events.ErrNotFound }
 // DefaultMaxBytes is the default size limit of one blob.
 const DefaultMaxBytes = 1 << 30
 
-// maxRecentWrites is the capacity of Store.written.
+// maxRecentWrites is the capacity of looseStore.written and packStore.inPacks.
 const maxRecentWrites = 32 << 10
 
 // Ref identifies a blob.
@@ -86,37 +77,14 @@ type Readers interface {
 
 // Store is a content-addressed blob store. It is safe for concurrent use.
 type Store struct {
-	bucket *blob.Bucket
-	dir    *localDir // nil unless the bucket is a local directory
-	stager events.Stager
-	space  Space
-	max    int64
-	slack  time.Duration // objectStoreSlack, or 0 for a directory or memory
+	max     int64 // the size limit of one blob, in bytes
+	readers Readers
+	backend *backend
 
-	required    atomic.Pointer[marker] // nil until RequireMarker
-	writeFailed atomic.Bool            // whether the last write to the bucket failed
-	failures    failureCounts
-
-	// stripes are locks, indexed by the first byte of a blob's hash. One is held while a blob in
-	// the bucket is written, or checked and removed, so that a sweep cannot remove a blob that is
-	// being put.
-	stripes [256]sync.Mutex
-	// written holds the blobs that this process recently wrote to the bucket. If such a blob still
-	// exists, it is complete and durable.
-	written *lru.Cache[[32]byte, struct{}]
-
-	index     *packIndex // nil without a log
-	packer    *packer
-	readers   Readers
-	packs     *lru.Cache[packID, *loadedPack]
-	inPacks   *lru.Cache[[32]byte, packID] // a pack for each recently used blob, which saves a search of the index
-	epoch     atomic.Uint64                // the number of calls of dropCached; packs read in an earlier epoch are invalid
-	loads     singleflight.Group           // reads of packs, by ID and epoch
-	renewals  singleflight.Group           // calls of rewritePack, by ID
-	logFailed atomic.Bool                  // whether the log has failed to record a pack, and has not answered since
-	ifMatch   atomic.Int32                 // an ifMatchSupport
-	// rewriting are locks, indexed by packID.stripe. One is held while a pack is read and written again.
-	rewriting [256]sync.Mutex
+	// A blob can be in each of these places, and a read tries them in this order.
+	stager events.Stager // nil unless the log stores blobs
+	packs  *packStore
+	loose  *looseStore
 }
 
 // Open opens the store at the given address, which is one of:
@@ -131,57 +99,26 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 	if opts.MaxBytes == 0 {
 		opts.MaxBytes = DefaultMaxBytes
 	}
-	written, err := lru.New[[32]byte, struct{}](maxRecentWrites)
+	b, err := openBackend(ctx, at, opts.Space)
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{max: opts.MaxBytes, written: written, readers: opts.Readers, space: opts.Space}
-	if s.packs, err = lru.New[packID, *loadedPack](cachedPacks); err != nil {
-		return nil, err
-	}
-	if s.inPacks, err = lru.New[[32]byte, packID](maxRecentWrites); err != nil {
-		return nil, err
-	}
+	s := &Store{max: opts.MaxBytes, readers: opts.Readers, backend: b}
 	s.stager, _ = opts.Log.(events.Stager)
-	s.packer = newPacker(s.writeBatch)
-	if opts.Log != nil {
-		s.index = newPackIndex(opts.Log, opts.IndexDir)
-	}
-	path, local, err := localPath(at)
-	if err != nil {
-		return nil, err
-	}
-	switch {
-	case local:
-		if err := os.MkdirAll(path, 0o700); err != nil {
-			return nil, fmt.Errorf("blob store: %w", err)
-		}
-		s.dir = newLocalDir(path)
-		s.bucket, err = fileblob.OpenBucket(path, &fileblob.Options{
-			DirFileMode: 0o700, NoTempDir: true, Metadata: fileblob.MetadataDontWrite,
-		})
-	case at == "mem://":
-		s.bucket = memblob.OpenBucket(nil)
-	default:
-		s.slack = objectStoreSlack
-		s.bucket, err = openObjectStore(ctx, at)
-		if err != nil {
-			return nil, err
-		}
-	}
-	if err != nil {
-		return nil, fmt.Errorf("blob store: %w", err)
-	}
+	s.loose = newLooseStore(b, opts.MaxBytes)
+	s.packs = newPackStore(b, s.loose, opts.Log, opts.IndexDir)
 	return s, nil
 }
 
+// newCache returns an LRU cache. The size must be positive.
+func newCache[K comparable, V any](size int) *lru.Cache[K, V] {
+	cache, _ := lru.New[K, V](size) // It fails only for other sizes.
+	return cache
+}
+
 // Close closes the bucket. It does not close the log.
-func (s *Store) Close() (err error) {
-	s.packer.close()
-	if s.index != nil {
-		err = s.index.close()
-	}
-	return errors.Join(err, s.bucket.Close())
+func (s *Store) Close() error {
+	return errors.Join(s.packs.close(), s.backend.bucket.Close())
 }
 
 // Put stores data and returns its reference. Putting a blob again resets its age for sweeps, and is
@@ -207,14 +144,14 @@ func (s *Store) put(ctx context.Context, content events.Blob, urgent bool) (Ref,
 	switch {
 	case err != nil:
 	case s.stager != nil && len(data) <= events.MaxStagedBytes:
-		err = s.withSpace(len(data), func() error { return s.stager.Stage(ctx, content) })
+		err = s.backend.withSpace(len(data), func() error { return s.stager.Stage(ctx, content) })
 		if err != nil {
 			err = fmt.Errorf("put blob: %w", err)
 		}
 	case !s.Packs() || len(data) > events.MaxStagedBytes:
-		err = s.upload(ctx, content.Sum(), data)
+		err = s.loose.upload(ctx, content.Sum(), data)
 	case !s.renewInBucket(ctx, content, urgent):
-		err = s.packer.put(ctx, []events.Blob{content}, urgent)
+		err = s.packs.packer.put(ctx, []events.Blob{content}, urgent)
 	}
 	if err != nil {
 		return Ref{}, err
@@ -247,7 +184,7 @@ func (s *Store) PutAll(ctx context.Context, blobs []events.Blob) error {
 			return err
 		})
 	}
-	group.Go(func() error { return s.packer.put(ctx, small, true) })
+	group.Go(func() error { return s.packs.packer.put(ctx, small, true) })
 	return group.Wait()
 }
 
@@ -263,95 +200,17 @@ func (s *Store) check(content events.Blob) error {
 
 // Packs reports whether the store writes small blobs in packs.
 func (s *Store) Packs() bool {
-	if ifMatchSupport(s.ifMatch.Load()).isBroken() {
+	if ifMatchSupport(s.backend.ifMatch.Load()).isBroken() {
 		return false
 	}
-	return s.index != nil && s.stager == nil && (s.readers == nil || s.readers.CanReadPacks())
+	return s.packs.index != nil && s.stager == nil && (s.readers == nil || s.readers.CanReadPacks())
 }
 
 // renewInBucket resets the age of a small blob that is known to be in the bucket. If it reports false, the caller
 // must store the blob. Unless search is set, it considers only recently used blobs.
 func (s *Store) renewInBucket(ctx context.Context, content events.Blob, search bool) bool {
-	if s.touchWritten(ctx, content.Sum(), content.Data()) {
+	if s.loose.touchWritten(ctx, content.Sum(), content.Data()) {
 		return true
 	}
-	if id, ok := s.inPacks.Get(content.Sum()); ok {
-		return s.touchPacked(ctx, id, content.Sum())
-	}
-	if !search || s.logFailed.Load() { // The first search needs the log.
-		return false
-	}
-	ids, err := s.index.packsOf(ctx, content.Sum(), 1)
-	return err == nil && len(ids) > 0 && s.touchPacked(ctx, ids[0], content.Sum())
-}
-
-// touchWritten is like touch, for a blob that this process has recently written under its own key. A file
-// is probably still in the page cache then, so it is compared with the content.
-func (s *Store) touchWritten(ctx context.Context, sum [32]byte, data []byte) bool {
-	if !s.written.Contains(sum) {
-		return false
-	}
-	size, ok := s.touch(ctx, sum)
-	return ok && size == int64(len(data)) && (s.dir == nil || s.dir.beginsWith(Key(sum), data))
-}
-
-// upload writes a blob to the bucket. If this process wrote the blob recently and it still exists,
-// upload only renews it.
-func (s *Store) upload(ctx context.Context, sum [32]byte, data []byte) error {
-	stripe := &s.stripes[sum[0]]
-	stripe.Lock()
-	defer stripe.Unlock()
-	if s.touchWritten(ctx, sum, data) {
-		return nil
-	}
-	if err := s.writeContent(ctx, Key(sum), data); err != nil {
-		return fmt.Errorf("put blob: %w", err)
-	}
-	s.written.Add(sum, struct{}{})
-	return nil
-}
-
-// write stores an object. Unless replaces is empty, it fails if the object does not have that version.
-func (s *Store) write(ctx context.Context, key string, r io.Reader, replaces string) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // Cancelling aborts an unfinished upload without leaving anything under the key.
-	var file *os.File
-	w, err := s.bucket.NewWriter(ctx, key, &blob.WriterOptions{
-		ContentType: "application/octet-stream",
-		BeforeWrite: func(as func(any) bool) error {
-			if s.dir != nil && !as(&file) {
-				return errors.New("the directory driver does not expose its file for syncing")
-			}
-			if replaces != "" && !requireVersion(as, replaces) {
-				return errors.New("the driver does not support conditional uploads")
-			}
-			return nil
-		},
-	})
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(w, r)
-	if err == nil && file != nil {
-		err = file.Sync() // Sync before Close renames the file to its key.
-	}
-	if err != nil {
-		cancel()
-		return errors.Join(err, ignoreCanceled(w.Close()))
-	}
-	if err := w.Close(); err != nil {
-		return err
-	}
-	if s.dir != nil {
-		return s.dir.sync(key)
-	}
-	return nil
-}
-
-// ignoreCanceled drops the context.Canceled that Close returns for a deliberately aborted upload.
-func ignoreCanceled(err error) error {
-	if errors.Is(err, context.Canceled) {
-		return nil
-	}
-	return err
+	return s.packs.touchKnown(ctx, content.Sum(), search)
 }

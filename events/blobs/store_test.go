@@ -146,7 +146,7 @@ func TestLimits(t *testing.T) {
 func TestSweep(t *testing.T) {
 	forEachStore(t, Options{}, func(t *testing.T, s *Store) {
 		ctx := t.Context()
-		s.slack = 0 // An object store would otherwise keep every blob for ten minutes.
+		s.backend.slack = 0 // An object store would otherwise keep every blob for ten minutes.
 		var refs []Ref
 		for i := range 6 {
 			ref, err := s.Put(ctx, content(i, 1000+i*40_000)) // Some blobs go to the log and some to the bucket.

@@ -59,7 +59,7 @@ func (s *Store) Orphans(ctx context.Context, keep func(sum [32]byte) bool, older
 // UnwantedSince returns the key of a blob in the bucket that was put after since and for which keep
 // returns false. It returns "" if there is none.
 func (s *Store) UnwantedSince(ctx context.Context, keep func(sum [32]byte) bool, since time.Time) (string, error) {
-	for list := s.bucket.List(nil); ; {
+	for list := s.backend.bucket.List(nil); ; {
 		obj, err := list.Next(ctx)
 		if errors.Is(err, io.EOF) {
 			return "", nil
@@ -89,8 +89,8 @@ func (s *Store) sweep(ctx context.Context, w *sweep, olderThan time.Duration) (S
 	if err := s.sweepLog(ctx, w); err != nil {
 		return w.done, fmt.Errorf("sweep blobs: %w", err)
 	}
-	w.before = w.before.Add(-s.slack)
-	for _, part := range []func(context.Context, *sweep) error{s.sweepBucket, s.sweepPacks} {
+	w.before = w.before.Add(-s.backend.slack)
+	for _, part := range []func(context.Context, *sweep) error{s.loose.sweep, s.packs.sweep} {
 		if err := part(ctx, w); err != nil {
 			return w.done, fmt.Errorf("sweep blobs: %w", err)
 		}
@@ -137,7 +137,7 @@ func (s *Store) sweepLog(ctx context.Context, w *sweep) error {
 // if a file disappears during it, as the temporary file of an upload does.
 const listAttempts = 16
 
-func (s *Store) sweepBucket(ctx context.Context, w *sweep) error {
+func (s *looseStore) sweep(ctx context.Context, w *sweep) error {
 	for part := range 256 {
 		for attempt := 1; ; attempt++ {
 			before := w.done
@@ -156,8 +156,8 @@ func (s *Store) sweepBucket(ctx context.Context, w *sweep) error {
 	return nil
 }
 
-func (s *Store) sweepPart(ctx context.Context, prefix string, w *sweep) error {
-	list := s.bucket.List(&blob.ListOptions{Prefix: prefix})
+func (s *looseStore) sweepPart(ctx context.Context, prefix string, w *sweep) error {
+	list := s.backend.bucket.List(&blob.ListOptions{Prefix: prefix})
 	for {
 		obj, err := list.Next(ctx)
 		if errors.Is(err, io.EOF) {
@@ -167,8 +167,8 @@ func (s *Store) sweepPart(ctx context.Context, prefix string, w *sweep) error {
 			return err
 		}
 		// An earlier sweep was interrupted after it had renamed this file.
-		if s.dir != nil && !w.dry && isTemporary(obj.Key, sweptSuffix) {
-			if err := s.dir.restore(obj.Key); err != nil {
+		if s.backend.dir != nil && !w.dry && isTemporary(obj.Key, sweptSuffix) {
+			if err := s.backend.dir.restore(obj.Key); err != nil {
 				return err
 			}
 			continue
@@ -182,20 +182,20 @@ func (s *Store) sweepPart(ctx context.Context, prefix string, w *sweep) error {
 	}
 }
 
-func (s *Store) sweepObject(ctx context.Context, obj *blob.ListObject, w *sweep) error {
+func (s *looseStore) sweepObject(ctx context.Context, obj *blob.ListObject, w *sweep) error {
 	key, isMark := strings.CutSuffix(obj.Key, damageSuffix)
 	sum, err := ParseKey(key)
 	if err == nil && isMark {
 		if w.keep(sum) {
 			return nil
 		}
-		return s.removeLeftover(ctx, obj.Key, w)
+		return s.backend.removeLeftover(ctx, obj.Key, w)
 	}
 	if err != nil {
-		if s.dir == nil || !isTemporary(obj.Key, ".tmp") {
+		if s.backend.dir == nil || !isTemporary(obj.Key, ".tmp") {
 			return nil // The store did not create this object.
 		}
-		return s.removeLeftover(ctx, obj.Key, w)
+		return s.backend.removeLeftover(ctx, obj.Key, w)
 	}
 	if w.keep(sum) {
 		w.done.Kept++
@@ -215,9 +215,9 @@ func (s *Store) sweepObject(ctx context.Context, obj *blob.ListObject, w *sweep)
 }
 
 // removeLeftover removes the temporary file of an interrupted upload, or the damage mark of an unused blob.
-func (s *Store) removeLeftover(ctx context.Context, key string, w *sweep) error {
+func (b *backend) removeLeftover(ctx context.Context, key string, w *sweep) error {
 	if !w.dry {
-		if err := ignoreNotFound(s.bucket.Delete(ctx, key)); err != nil {
+		if err := ignoreNotFound(b.bucket.Delete(ctx, key)); err != nil {
 			return err
 		}
 	}
@@ -226,21 +226,21 @@ func (s *Store) removeLeftover(ctx context.Context, key string, w *sweep) error 
 }
 
 // removeOld removes a blob from the bucket unless it was put since it was listed.
-func (s *Store) removeOld(ctx context.Context, sum [32]byte, listed *blob.ListObject, before time.Time) (bool, error) {
+func (s *looseStore) removeOld(ctx context.Context, sum [32]byte, listed *blob.ListObject, before time.Time) (bool, error) {
 	stripe := &s.stripes[sum[0]]
 	stripe.Lock()
 	defer stripe.Unlock()
-	if s.dir != nil {
-		return s.dir.removeOlder(listed.Key, before)
+	if s.backend.dir != nil {
+		return s.backend.dir.removeOlder(listed.Key, before)
 	}
-	now, err := s.bucket.Attributes(ctx, listed.Key)
+	now, err := s.backend.bucket.Attributes(ctx, listed.Key)
 	if err != nil {
 		return false, ignoreNotFound(err)
 	}
 	if !now.ModTime.Before(before) {
 		return false, nil
 	}
-	return true, ignoreNotFound(s.bucket.Delete(ctx, listed.Key))
+	return true, ignoreNotFound(s.backend.bucket.Delete(ctx, listed.Key))
 }
 
 // isNotFound reports whether a bucket's error means that an object does not exist.
