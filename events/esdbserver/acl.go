@@ -80,7 +80,7 @@ func (s *Server) aclAllows(ctx context.Context, principal caller, stream string,
 			perm = permWriteMeta
 		}
 	}
-	a, err := s.streamInfo(ctx, stream)
+	a, err := s.streams.streamInfo(ctx, stream)
 	if err != nil {
 		return false, err
 	}

@@ -50,7 +50,7 @@ func (s *Server) append(ss *appendStream) error {
 			return err
 		}
 	}
-	got, err := s.write(ss.Context(), stream, want, body.drafts)
+	got, err := s.streams.write(ss.Context(), stream, want, body.drafts)
 	var conflict *events.Conflict
 	switch {
 	case errors.As(err, &conflict):

@@ -97,7 +97,7 @@ func (a *atomicAppend) add(stream string, m *esdbv1.AtomicRecord) error {
 
 // append writes all parts atomically.
 func (a *atomicAppend) append() ([]events.Appended, error) {
-	return a.s.appendAll(a.ctx, a.parts)
+	return a.s.streams.appendAll(a.ctx, a.parts)
 }
 
 // appendSession handles the AppendSession method, in which each message is one stream's part of an
@@ -214,7 +214,7 @@ func (a *atomicAppend) describeError(err error) error {
 		return err
 	}
 	for _, p := range a.parts {
-		if _, _, err := a.s.lastRevision(a.ctx, p.Stream); errors.Is(err, events.ErrDeleted) {
+		if _, _, err := a.s.streams.lastRevision(a.ctx, p.Stream); errors.Is(err, events.ErrDeleted) {
 			return detailedError(codes.FailedPrecondition, "stream "+p.Stream+" is tombstoned", "StreamTombstonedErrorDetails", &esdbv1.StreamTombstoned{Stream: p.Stream})
 		}
 	}

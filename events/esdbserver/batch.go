@@ -232,7 +232,7 @@ func (b *batchCall) append(t *batch) *esdbv1.BatchAppendResponse {
 	}
 	if err == nil {
 		var got *esdbv1.AppendResponse_Success
-		if got, err = b.s.write(b.ctx, t.stream, t.want, t.payload.drafts); err == nil {
+		if got, err = b.s.streams.write(b.ctx, t.stream, t.want, t.payload.drafts); err == nil {
 			a.Result = &esdbv1.BatchAppendResponse_Success{Success: got}
 			return a
 		}

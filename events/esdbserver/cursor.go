@@ -51,7 +51,7 @@ func (c *cursor) readHistory(ctx context.Context, p *page) error {
 	if err != nil {
 		return err
 	}
-	w, err := c.s.visibleRange(ctx, c.stream)
+	w, err := c.s.streams.visibleRange(ctx, c.stream)
 	if err != nil {
 		return err
 	}

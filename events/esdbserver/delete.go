@@ -38,19 +38,26 @@ func (s *Server) delete(ctx context.Context, q *esdbv1.DeleteRequest) (*esdbv1.D
 	if err != nil {
 		return nil, err
 	}
-	locks := lockSet{}.with(stream, true)
-	s.locks.lock(locks)
-	defer s.locks.unlock(locks)
-	ctx, cancel := s.detachedContext()
-	defer cancel()
-	pos, err := s.softDelete(ctx, stream, want)
+	pos, err := s.streams.lockAndSoftDelete(stream, want)
 	if err != nil {
 		return nil, deleteError("Delete", stream, want, err)
 	}
 	return deletedAt(pos), nil
 }
 
-func (s *Server) softDelete(ctx context.Context, stream string, want events.Expect) (events.Position, error) {
+// lockAndSoftDelete waits for the appends to a stream, and then soft-deletes it. Like an append, it
+// continues if its client disconnects.
+func (s *streamStore) lockAndSoftDelete(stream string, want events.Expect) (events.Position, error) {
+	locks := lockSet{}.with(stream, true)
+	s.locks.lock(locks)
+	defer s.locks.unlock(locks)
+	ctx, cancel := s.detachedContext()
+	defer cancel()
+	return s.softDelete(ctx, stream, want)
+}
+
+// softDelete requires the stream's lock to be held exclusively.
+func (s *streamStore) softDelete(ctx context.Context, stream string, want events.Expect) (events.Position, error) {
 	st, err := s.streamState(ctx, stream)
 	if err != nil {
 		return 0, err
@@ -75,7 +82,7 @@ func (s *Server) softDelete(ctx context.Context, stream string, want events.Expe
 }
 
 // writeMark marks a stream as deleted if it matches want, which is an expectation for the log.
-func (s *Server) writeMark(ctx context.Context, stream string, want events.Expect, st *streamState) (events.Position, error) {
+func (s *streamStore) writeMark(ctx context.Context, stream string, want events.Expect, st *streamState) (events.Position, error) {
 	mark, err := truncatedBefore(nil, softDeleted)
 	if err != nil {
 		return 0, err
@@ -102,6 +109,13 @@ func (s *Server) tombstone(ctx context.Context, q *esdbv1.DeleteRequest) (*esdbv
 	if err != nil {
 		return nil, err
 	}
+	return s.streams.writeTombstone(ctx, stream, want)
+}
+
+// writeTombstone waits for the appends to a stream, and then deletes it permanently.
+func (s *streamStore) writeTombstone(
+	ctx context.Context, stream string, want events.Expect,
+) (*esdbv1.DeleteResponse, error) {
 	t, ok := s.log.(events.Tombstoner)
 	if !ok {
 		return nil, events.ErrUnsupported

@@ -82,7 +82,7 @@ func (c *cursor) toHead(ctx context.Context) (err error) {
 	if c.pos, err = c.s.log.Head(ctx); err != nil || c.stream == "" {
 		return err
 	}
-	last, ok, err := c.s.lastRevision(ctx, c.stream)
+	last, ok, err := c.s.streams.lastRevision(ctx, c.stream)
 	if ok {
 		c.next = last + 1
 	}

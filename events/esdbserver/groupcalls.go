@@ -148,7 +148,7 @@ func (s *Server) startInStream(ctx context.Context, stream string, from *esdbv1.
 	case *esdbv1.StreamFrom_Revision:
 		return v.Revision, nil
 	case *esdbv1.StreamFrom_End:
-		last, ok, err := s.lastRevision(ctx, stream)
+		last, ok, err := s.streams.lastRevision(ctx, stream)
 		if err != nil || !ok {
 			return 0, withStream(stream, err)
 		}

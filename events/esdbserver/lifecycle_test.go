@@ -153,7 +153,7 @@ func TestCursorFallsBehindAndCatchesUp(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	last, _, err := s.lastRevision(ctx, "even")
+	last, _, err := s.streams.lastRevision(ctx, "even")
 	if err != nil {
 		t.Fatal(err)
 	}

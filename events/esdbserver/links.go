@@ -35,7 +35,7 @@ func (s *Server) resolve(ctx context.Context, l *events.Record) (*events.Record,
 	if !found {
 		return nil, err
 	}
-	w, err := s.visibleRange(ctx, stream)
+	w, err := s.streams.visibleRange(ctx, stream)
 	if err != nil || !w.contains(&r) {
 		return nil, err
 	}

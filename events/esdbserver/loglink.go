@@ -279,7 +279,7 @@ func (k *logLink) trySequence(a *linkAppend) ([]events.Appended, bool) {
 		return nil, false
 	}
 	special := func(p events.Batch) bool {
-		return anyRevision(p.Want) || strings.HasPrefix(p.Stream, "$") || len(p.Events) > 0 && k.s.deletedEmpty.mayContain(p.Stream)
+		return anyRevision(p.Want) || strings.HasPrefix(p.Stream, "$") || len(p.Events) > 0 && k.s.streams.deletedEmpty.mayContain(p.Stream)
 	}
 	if slices.ContainsFunc(a.parts, special) || !time.Now().Before(a.deadline) {
 		return nil, false
@@ -310,7 +310,7 @@ func (k *logLink) sync() error {
 	if k.ahead == nil {
 		return nil
 	}
-	ctx, cancel := k.s.detachedContext()
+	ctx, cancel := k.s.streams.detachedContext()
 	defer cancel()
 	if err := k.ahead.Synced(ctx); err != nil {
 		return fmt.Errorf("%w: %v", events.ErrUnavailable, err) // The appends may have been written.
@@ -340,7 +340,7 @@ func (k *logLink) append(a *linkAppend) ([]*esdbv1.LinkPlace, error) {
 	}
 	if len(a.parts) == 1 && len(a.parts[0].Events) > 0 {
 		p := &a.parts[0]
-		got, err := k.s.write(k.ctx, p.Stream, p.Want, p.Events)
+		got, err := k.s.streams.write(k.ctx, p.Stream, p.Want, p.Events)
 		if err != nil {
 			return nil, err
 		}
@@ -349,7 +349,7 @@ func (k *logLink) append(a *linkAppend) ([]*esdbv1.LinkPlace, error) {
 	if _, ok := k.s.log.(events.Atomic); !ok {
 		return nil, events.ErrUnsupported
 	}
-	got, err := k.s.appendAll(k.ctx, a.parts)
+	got, err := k.s.streams.appendAll(k.ctx, a.parts)
 	if err != nil {
 		return nil, err
 	}

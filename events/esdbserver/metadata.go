@@ -95,7 +95,7 @@ func softDeletes(drafts []events.Draft) bool {
 }
 
 // streamInfo reads the metadata of a stream.
-func (s *Server) streamInfo(ctx context.Context, stream string) (a streamInfo, err error) {
+func (s *streamStore) streamInfo(ctx context.Context, stream string) (a streamInfo, err error) {
 	if len(stream)+len(metadataPrefix) > events.MaxStreamName {
 		return a, nil
 	}
@@ -113,7 +113,7 @@ func (s *Server) streamInfo(ctx context.Context, stream string) (a streamInfo, e
 
 // visibleRange returns the readable part of a stream. As in EventStoreDB, only the last event of a
 // metadata stream is readable.
-func (s *Server) visibleRange(ctx context.Context, stream string) (w visibleRange, err error) {
+func (s *streamStore) visibleRange(ctx context.Context, stream string) (w visibleRange, err error) {
 	if _, ok := metadataOf(stream); ok {
 		w.first, _, err = s.lastRevision(ctx, stream)
 		return w, err
@@ -146,7 +146,7 @@ func (s *Server) visibleRange(ctx context.Context, stream string) (w visibleRang
 }
 
 // lastRevision returns the revision of the last event of a stream, and whether there is one.
-func (s *Server) lastRevision(ctx context.Context, stream string) (rev uint64, ok bool, err error) {
+func (s *streamStore) lastRevision(ctx context.Context, stream string) (rev uint64, ok bool, err error) {
 	last, ok, err := logread.Optional(s.log, stream).Last(ctx)
 	return last.Rev, ok, err
 }

@@ -38,7 +38,7 @@ func (g *group) checkpointStream() string {
 func isGroupStream(stream string) bool { return strings.HasPrefix(stream, groupStreams) }
 
 func (p *parkedState) load(ctx context.Context, s *Server, stream string) error {
-	last, ok, err := s.lastRevision(ctx, stream)
+	last, ok, err := s.streams.lastRevision(ctx, stream)
 	if err != nil {
 		return err
 	}
@@ -51,7 +51,7 @@ func (p *parkedState) load(ctx context.Context, s *Server, stream string) error 
 		if found {
 			p.next = first.Rev
 		}
-		w, err := s.visibleRange(ctx, stream)
+		w, err := s.streams.visibleRange(ctx, stream)
 		if err != nil {
 			return err
 		}

@@ -177,13 +177,13 @@ func (r *reader) allBack(before events.Position) error {
 // stream reads one stream once.
 func (r *reader) stream(stream string) error {
 	ctx := r.ss.Context()
-	last, ok, err := r.s.lastRevision(ctx, stream)
+	last, ok, err := r.s.streams.lastRevision(ctx, stream)
 	if err != nil {
 		return err
 	}
 	var w visibleRange
 	if ok {
-		if w, err = r.s.visibleRange(ctx, stream); err != nil {
+		if w, err = r.s.streams.visibleRange(ctx, stream); err != nil {
 			return err
 		}
 	}

@@ -34,21 +34,16 @@ type Server struct {
 	auth atomic.Pointer[authenticator] // has the current users and TLS configuration, unlike cfg
 	grpc *grpc.Server
 	hub  *hub
-	ids  recentIDs
 
 	calls openCalls
 
-	locks        streamLocks
-	deletedEmpty streamSet // the streams that were deleted while they had no events; see clearDeletedMark
-
-	groups *groups
-	id     events.ID // the instance ID of this node; random for each Server
-	subs   atomic.Int64
+	streams *streamStore
+	groups  *groups
+	id      events.ID // the instance ID of this node; random for each Server
+	subs    atomic.Int64
 
 	shutdown      context.Context // cancelled when Close begins; ends all long-lived calls
 	beginShutdown context.CancelFunc
-	abort         context.Context // cancelled when Close stops waiting; ends writes in flight
-	abortWrites   context.CancelFunc
 	work          sync.WaitGroup // the server's own goroutines, in addition to gRPC's handlers
 
 	closeTimeout time.Duration // how long Close waits for calls to finish
@@ -67,10 +62,9 @@ func New(log events.Log, cfg Config) (*Server, error) {
 	cfg = cfg.withDefaults()
 	s := &Server{log: log, cfg: cfg, id: newUUID(), closeTimeout: defaultCloseTimeout}
 	s.shutdown, s.beginShutdown = context.WithCancel(context.Background())
-	s.abort, s.abortWrites = context.WithCancel(context.Background())
+	s.streams = newStreamStore(log, cfg.CallTimeout, cfg.Logger)
 	s.auth.Store(newAuthenticator(cfg))
 	s.calls.open = map[*openCall]struct{}{}
-	s.ids.init()
 	s.hub = newHub(s.shutdown, log, &s.work)
 	s.groups = &groups{s: s}
 	opts := []grpc.ServerOption{
@@ -139,11 +133,11 @@ func (s *Server) Close() error {
 	select {
 	case <-done:
 	case <-timer.C:
-		s.abortWrites()
+		s.streams.abortWrites()
 		s.grpc.Stop()
 		<-done
 	}
-	s.abortWrites()
+	s.streams.abortWrites()
 	s.work.Wait()
 	return nil
 }

@@ -67,7 +67,7 @@ func (st *streamState) check(stream string, want events.Expect) error {
 }
 
 // streamState reads the state of a stream. It returns events.ErrDeleted for a tombstoned stream.
-func (s *Server) streamState(ctx context.Context, stream string) (st streamState, err error) {
+func (s *streamStore) streamState(ctx context.Context, stream string) (st streamState, err error) {
 	if st.meta, err = s.streamInfo(ctx, stream); err != nil {
 		return st, err
 	}
@@ -88,7 +88,7 @@ func (s *Server) streamState(ctx context.Context, stream string) (st streamState
 
 // firstAfter returns the first revision below end whose event follows pos in the log, or end if
 // there is none.
-func (s *Server) firstAfter(ctx context.Context, stream string, pos events.Position, end uint64) (uint64, error) {
+func (s *streamStore) firstAfter(ctx context.Context, stream string, pos events.Position, end uint64) (uint64, error) {
 	low, high := uint64(0), end
 	// The last event is tried first, because usually none follows.
 	for mid := end - 1; low < high; mid = low + (high-low)/2 {
@@ -106,7 +106,7 @@ func (s *Server) firstAfter(ctx context.Context, stream string, pos events.Posit
 }
 
 // positionOf returns the position of an event, or 0 if the log itself hides it.
-func (s *Server) positionOf(ctx context.Context, stream string, rev uint64) (events.Position, error) {
+func (s *streamStore) positionOf(ctx context.Context, stream string, rev uint64) (events.Position, error) {
 	r, _, err := logread.Optional(s.log, stream).At(ctx, rev)
 	return r.Pos, err
 }
@@ -118,7 +118,7 @@ func (s *Server) positionOf(ctx context.Context, stream string, rev uint64) (eve
 // would have followed. That revision is not the last one, so the log either finds the events there
 // or reports a conflict. EventStoreDB lacks this rule: it refuses such a retry, or writes it again
 // if the stream has been deleted again.
-func (s *Server) logExpectation(ctx context.Context, p events.Batch) (events.Expect, error) {
+func (s *streamStore) logExpectation(ctx context.Context, p events.Batch) (events.Expect, error) {
 	if p.Want != events.Absent && p.Want != events.Exists {
 		return p.Want, nil
 	}
@@ -148,7 +148,7 @@ func (s *Server) logExpectation(ctx context.Context, p events.Batch) (events.Exp
 // withRecreation returns the events to write for an append. New metadata for a soft-deleted stream
 // is followed by a copy that keeps the deleted events hidden; both are written atomically. It
 // refuses metadata for a tombstoned stream, and calls beforeMark if the metadata is a mark.
-func (s *Server) withRecreation(ctx context.Context, stream string, drafts []events.Draft) ([]events.Draft, error) {
+func (s *streamStore) withRecreation(ctx context.Context, stream string, drafts []events.Draft) ([]events.Draft, error) {
 	of, ok := metadataOf(stream)
 	if !ok || len(drafts) == 0 {
 		return drafts, nil
@@ -174,7 +174,7 @@ func (s *Server) withRecreation(ctx context.Context, stream string, drafts []eve
 
 // beforeMark makes later appends look at the metadata of a stream that is about to be marked. The
 // stream's lock must be held exclusively.
-func (s *Server) beforeMark(stream string, st *streamState) {
+func (s *streamStore) beforeMark(stream string, st *streamState) {
 	s.ids.setNotDeleted(stream, false)
 	if st.next == 0 {
 		s.deletedEmpty.add(stream)
@@ -197,7 +197,7 @@ func truncatedBefore(data []byte, first uint64) (events.Draft, error) {
 // save reading the metadata, it skips streams that are known not to be deleted. It also skips a stream
 // whose revision 0 the append has just created, unless this server may have deleted the stream while
 // it had no events.
-func (s *Server) clearDeletedMark(ctx context.Context, stream string, created bool) {
+func (s *streamStore) clearDeletedMark(ctx context.Context, stream string, created bool) {
 	if _, ok := metadataOf(stream); ok || s.ids.isNotDeleted(stream) {
 		return
 	}
@@ -212,12 +212,12 @@ func (s *Server) clearDeletedMark(ctx context.Context, stream string, created bo
 		s.ids.setNotDeleted(stream, true)
 	}
 	if err != nil {
-		s.cfg.Logger.Warn("failed to clear the deletion mark in the metadata of a stream", "stream", stream, "error", err)
+		s.logger.Warn("failed to clear the deletion mark in the metadata of a stream", "stream", stream, "error", err)
 	}
 }
 
 // replaceMark sets $tb to the first revision after the mark, if the stream has been recreated.
-func (s *Server) replaceMark(ctx context.Context, stream string) error {
+func (s *streamStore) replaceMark(ctx context.Context, stream string) error {
 	st, err := s.streamState(ctx, stream)
 	if err != nil || !st.meta.marked || st.deleted {
 		return err

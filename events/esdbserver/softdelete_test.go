@@ -87,10 +87,10 @@ func (r *retrier) step() {
 	case n < 3:
 		d, err := truncatedBefore(nil, []uint64{0, 2, softDeleted}[r.rng.IntN(3)])
 		r.must(err)
-		_, err = r.s.write(ctx, metadataPrefix+streams[r.rng.IntN(3)], events.Any, []events.Draft{d})
+		_, err = r.s.streams.write(ctx, metadataPrefix+streams[r.rng.IntN(3)], events.Any, []events.Draft{d})
 		r.must(err)
 	case n < 14:
-		if _, err := r.s.softDelete(ctx, stream, events.Any); !errors.Is(err, events.ErrConflict) {
+		if _, err := r.s.streams.softDelete(ctx, stream, events.Any); !errors.Is(err, events.ErrConflict) {
 			r.must(err)
 		}
 	case n < 32 || len(r.written) == 0:
@@ -112,7 +112,7 @@ func (r *retrier) step() {
 }
 
 func (r *retrier) batch(stream string, n int) events.Batch {
-	last, _, err := r.s.lastRevision(r.t.Context(), stream)
+	last, _, err := r.s.streams.lastRevision(r.t.Context(), stream)
 	r.must(err)
 	p := events.Batch{Stream: stream, Want: []events.Expect{events.Any, events.Exists, events.Absent, events.At(last)}[r.rng.IntN(4)]}
 	for range n {
@@ -125,9 +125,9 @@ func (r *retrier) batch(stream string, n int) events.Batch {
 func (r *retrier) append(parts []events.Batch) (rev uint64, ok bool) {
 	var err error
 	if p := parts[0]; len(parts) == 1 {
-		got, writeErr := r.s.write(r.t.Context(), p.Stream, p.Want, p.Events)
+		got, writeErr := r.s.streams.write(r.t.Context(), p.Stream, p.Want, p.Events)
 		rev, err = got.GetCurrentRevision(), writeErr
-	} else if got, writeErr := r.s.appendAll(r.t.Context(), parts); writeErr == nil {
+	} else if got, writeErr := r.s.streams.appendAll(r.t.Context(), parts); writeErr == nil {
 		rev = got[0].Rev
 	} else {
 		err = writeErr
@@ -197,7 +197,7 @@ func TestRetryOfTheFirstAppendLeavesAStreamDeleted(t *testing.T) {
 			}
 			appends = append(appends, parts)
 		}
-		_, err := r.s.softDelete(t.Context(), "a", events.Any)
+		_, err := r.s.streams.softDelete(t.Context(), "a", events.Any)
 		r.must(err)
 		if restarts {
 			r.restart()
@@ -205,7 +205,7 @@ func TestRetryOfTheFirstAppendLeavesAStreamDeleted(t *testing.T) {
 		for _, parts := range appends {
 			r.append(parts)
 		}
-		if last, _, err := r.s.lastRevision(t.Context(), "a"); last != 2 || err != nil {
+		if last, _, err := r.s.streams.lastRevision(t.Context(), "a"); last != 2 || err != nil {
 			t.Errorf("restarts %t: the last revision is %d, want 2 (error: %v)", restarts, last, err)
 		}
 		r.stop()

@@ -9,16 +9,9 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// detachedContext returns a context for a write that continues if its client disconnects. The
-// server must learn the outcome in order to recognise a retry. The context ends after CallTimeout,
-// or when Close stops waiting.
-func (s *Server) detachedContext() (context.Context, context.CancelFunc) {
-	return context.WithTimeout(s.abort, s.cfg.CallTimeout)
-}
-
 // write appends to one stream and returns the protocol's response. Writing metadata whose $tb is
 // softDeleted also deletes the stream that it describes.
-func (s *Server) write(ctx context.Context, stream string, want events.Expect, drafts []events.Draft) (*esdbv1.AppendResponse_Success, error) {
+func (s *streamStore) write(ctx context.Context, stream string, want events.Expect, drafts []events.Draft) (*esdbv1.AppendResponse_Success, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -61,7 +54,7 @@ func (s *Server) write(ctx context.Context, stream string, want events.Expect, d
 // finishAppend runs after the log has accepted a client's drafts, followed by extra events of the
 // server. It returns the revision and position of the client's last event. head is the log's head
 // before the append, which reveals a retry.
-func (s *Server) finishAppend(
+func (s *streamStore) finishAppend(
 	ctx context.Context, stream string, drafts []events.Draft, extra int, head events.Position, got events.Appended,
 ) (_ events.Appended, err error) {
 	got.Rev -= uint64(extra)
@@ -98,7 +91,7 @@ func appendSuccess(rev uint64, pos events.Position) *esdbv1.AppendResponse_Succe
 // findDuplicate checks whether the events of an append without an expected revision are already
 // somewhere in the stream, and if so returns the original response. If only the first few are
 // there, it returns a conflict, as EventStoreDB does.
-func (s *Server) findDuplicate(ctx context.Context, stream string, want events.Expect, drafts []events.Draft) (*esdbv1.AppendResponse_Success, error) {
+func (s *streamStore) findDuplicate(ctx context.Context, stream string, want events.Expect, drafts []events.Draft) (*esdbv1.AppendResponse_Success, error) {
 	if err := s.ids.load(ctx, s.log); err != nil {
 		return nil, err
 	}
@@ -124,7 +117,7 @@ func (s *Server) findDuplicate(ctx context.Context, stream string, want events.E
 
 // appendToLog appends to one stream. It reads the stream's metadata only if the log alone cannot
 // decide whether the expectation holds.
-func (s *Server) appendToLog(ctx context.Context, p events.Batch) (got events.Appended, err error) {
+func (s *streamStore) appendToLog(ctx context.Context, p events.Batch) (got events.Appended, err error) {
 	tried := p.Want != events.Exists || s.ids.isNotDeleted(p.Stream)
 	if tried {
 		if got, err = s.log.Append(ctx, p.Stream, p.Want, p.Events...); !errors.Is(err, events.ErrConflict) {
@@ -152,7 +145,7 @@ func asRequested(err error, parts ...events.Batch) error {
 }
 
 // checkExpectation handles an append without events, which succeeds if the expectation holds.
-func (s *Server) checkExpectation(ctx context.Context, stream string, want events.Expect) (*esdbv1.AppendResponse_Success, error) {
+func (s *streamStore) checkExpectation(ctx context.Context, stream string, want events.Expect) (*esdbv1.AppendResponse_Success, error) {
 	st, err := s.streamState(ctx, stream)
 	if err == nil {
 		err = st.check(stream, want)
@@ -170,7 +163,7 @@ func (s *Server) checkExpectation(ctx context.Context, stream string, want event
 
 // appendAll appends to several streams atomically. If the log cannot recognise a retry by any of
 // the parts, it first checks the recent IDs for a duplicate.
-func (s *Server) appendAll(ctx context.Context, parts []events.Batch) ([]events.Appended, error) {
+func (s *streamStore) appendAll(ctx context.Context, parts []events.Batch) ([]events.Appended, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -212,7 +205,7 @@ func (s *Server) appendAll(ctx context.Context, parts []events.Batch) ([]events.
 }
 
 // appendAllToLog is appendToLog for several streams. It also returns the parts as it wrote them.
-func (s *Server) appendAllToLog(ctx context.Context, parts []events.Batch) (written []events.Batch, got []events.Appended, err error) {
+func (s *streamStore) appendAllToLog(ctx context.Context, parts []events.Batch) (written []events.Batch, got []events.Appended, err error) {
 	log := s.log.(events.Atomic)
 	if !slices.ContainsFunc(parts, func(p events.Batch) bool {
 		_, ok := metadataOf(p.Stream)
@@ -263,7 +256,7 @@ func firstEvent(parts []events.Batch) (first *events.Draft) {
 	return first
 }
 
-func (s *Server) findDuplicates(ctx context.Context, parts []events.Batch) ([]events.Appended, error) {
+func (s *streamStore) findDuplicates(ctx context.Context, parts []events.Batch) ([]events.Appended, error) {
 	got := make([]events.Appended, len(parts))
 	missing, found := "", false
 	for i, p := range parts {
