@@ -41,15 +41,22 @@ type batch struct {
 	workers   []*worker
 	sessions  []sessionChange
 	modules   []module
-	counts    map[counter]int64
-	series    map[int64]*Point // keyed by Unix second
-	latencies map[latencyAt]int64
+	counts    counterDeltas
+	series    seriesDeltas
+	latencies latencyDeltas
 	malformed int
 	scratch   []byte // reusable buffer for encoding
 }
 
 func newBatch(s *store) *batch {
-	return &batch{s: s, checkpoint: s.checkpoint, ordinal: s.checkpoint.ordinal, counts: make(map[counter]int64), series: make(map[int64]*Point), latencies: map[latencyAt]int64{}}
+	return &batch{
+		s:          s,
+		checkpoint: s.checkpoint,
+		ordinal:    s.checkpoint.ordinal,
+		counts:     counterDeltas{},
+		series:     seriesDeltas{},
+		latencies:  latencyDeltas{},
+	}
 }
 
 // These are the limits of a batch. A job with its attempts takes about 1.5 KiB of memory. A job
@@ -78,7 +85,7 @@ func (b *batch) foldRecord(r *events.Record) {
 	b.rec, b.at = r, r.Time.UnixMicro()
 	b.ordinal++
 	b.bytes += len(r.Data)
-	p := b.point()
+	p := b.series.at(r.Time)
 	p.Events++
 	entityType, id, ok := strings.Cut(r.Stream, "-")
 	if !ok || !utf8.ValidString(id) {
@@ -108,17 +115,6 @@ func (b *batch) foldRecord(r *events.Record) {
 	case "module":
 		b.foldModule(fact)
 	}
-}
-
-// point returns the throughput point for the second in which the current record was appended.
-func (b *batch) point() *Point {
-	second := b.rec.Time.Unix()
-	p := b.series[second]
-	if p == nil {
-		p = new(Point)
-		b.series[second] = p
-	}
-	return p
 }
 
 // timeOrAppended returns us, a time taken from a fact, or the record's append time if us is zero.

@@ -2,6 +2,7 @@ package readmodel
 
 import (
 	"context"
+	"time"
 )
 
 // A counter is the key of a row of the counters table. Counters are maintained incrementally so
@@ -35,44 +36,47 @@ const (
 	totalRefused
 )
 
-func (b *batch) count(c counter, by int64) { b.counts[c] += by }
+// counterDeltas holds the amounts by which a batch changes the counters.
+type counterDeltas map[counter]int64
 
-// countJob moves a job from the counters of one state to those of another. State 0 means that the
+func (d counterDeltas) add(c counter, by int64) { d[c] += by }
+
+// moveJob moves a job from the counters of one state to those of another. State 0 means that the
 // job is not stored.
-func (b *batch) countJob(j *job, from, to int64) {
+func (d counterDeltas) moveJob(j *job, from, to int64) {
 	for _, m := range []struct{ state, by int64 }{{from, -1}, {to, 1}} {
 		if m.state == 0 {
 			continue
 		}
-		b.count(counter{countJobs, "", int64(j.kind), m.state}, m.by)
-		b.count(counter{countTenantJobs, j.tenant, int64(j.kind), m.state}, m.by)
+		d.add(counter{countJobs, "", int64(j.kind), m.state}, m.by)
+		d.add(counter{countTenantJobs, j.tenant, int64(j.kind), m.state}, m.by)
 		if j.pipeline != "" {
-			b.count(counter{countPipelineJobs, j.pipeline, 0, m.state}, m.by)
+			d.add(counter{countPipelineJobs, j.pipeline, 0, m.state}, m.by)
 		}
 	}
 }
 
-// countStateChange updates the job and dead letter counters from the job's stored state to its
+// changeJobState updates the job and dead letter counters from the job's stored state to its
 // current state.
-func (b *batch) countStateChange(j *job) {
-	b.countJob(j, int64(j.storedState), int64(j.state))
+func (d counterDeltas) changeJobState(j *job) {
+	d.moveJob(j, int64(j.storedState), int64(j.state))
 	if j.storedState == dead {
-		b.countDead(j, int64(j.storedReason), -1)
+		d.addDead(j, int64(j.storedReason), -1)
 	}
 	if j.state == dead {
-		b.countDead(j, int64(j.reason), 1)
+		d.addDead(j, int64(j.reason), 1)
 	}
 }
 
-func (b *batch) countDead(j *job, reason int64, by int64) {
-	b.count(counter{countDead, "", reason, 0}, by)
-	b.count(counter{countTenantDead, j.tenant, reason, 0}, by)
+func (d counterDeltas) addDead(j *job, reason int64, by int64) {
+	d.add(counter{countDead, "", reason, 0}, by)
+	d.add(counter{countTenantDead, j.tenant, reason, 0}, by)
 }
 
-func (b *batch) countPipeline(p *pipeline, state, by int64) {
+func (d counterDeltas) addPipeline(p *pipeline, state, by int64) {
 	if state != 0 {
-		b.count(counter{countPipelines, "", state, 0}, by)
-		b.count(counter{countTenantPipelines, p.tenant, state, 0}, by)
+		d.add(counter{countPipelines, "", state, 0}, by)
+		d.add(counter{countTenantPipelines, p.tenant, state, 0}, by)
 	}
 }
 
@@ -89,16 +93,16 @@ const (
 	trimSeries = `DELETE FROM series WHERE step = ? AND at < ?`
 )
 
-func (b *batch) writeCounters(ctx context.Context) error {
-	for c, n := range b.counts {
+func (d counterDeltas) write(ctx context.Context, w *conn) error {
+	for c, n := range d {
 		if n == 0 {
 			continue
 		}
-		if err := b.s.w.run(ctx, addCounter, c.family, c.scope, c.a, c.b, n); err != nil {
+		if err := w.run(ctx, addCounter, c.family, c.scope, c.a, c.b, n); err != nil {
 			return err
 		}
 		if n < 0 {
-			if err := b.s.w.run(ctx, dropCounter, c.family, c.scope, c.a, c.b); err != nil {
+			if err := w.run(ctx, dropCounter, c.family, c.scope, c.a, c.b); err != nil {
 				return err
 			}
 		}
@@ -113,10 +117,25 @@ const (
 	stepHour   = 3600
 )
 
-func (b *batch) writeSeries(ctx context.Context) error {
+// seriesDeltas holds what a batch adds to the throughput series, by Unix second.
+type seriesDeltas map[int64]*Point
+
+// at returns the point for the second that contains t, and adds it if necessary.
+func (d seriesDeltas) at(t time.Time) *Point {
+	second := t.Unix()
+	p := d[second]
+	if p == nil {
+		p = new(Point)
+		d[second] = p
+	}
+	return p
+}
+
+// write adds the points to the series of each resolution, and deletes the rows that have expired.
+func (d seriesDeltas) write(ctx context.Context, w *conn, o *Options) error {
 	steps := map[[2]int64]*Point{}
 	newest := int64(0)
-	for second, p := range b.series {
+	for second, p := range d {
 		newest = max(newest, second)
 		for _, step := range []int64{stepSecond, stepMinute, stepHour} {
 			k := [2]int64{step, second - mod(second, step)}
@@ -127,17 +146,16 @@ func (b *batch) writeSeries(ctx context.Context) error {
 		}
 	}
 	for k, p := range steps {
-		err := b.s.w.run(ctx, addSeries, k[0], k[1], p.Submitted, p.Verified, p.DeadLettered, p.Cancelled, p.Mismatches,
+		err := w.run(ctx, addSeries, k[0], k[1], p.Submitted, p.Verified, p.DeadLettered, p.Cancelled, p.Mismatches,
 			p.Dispatched, p.Stripped, p.Rejected, p.Events)
 		if err != nil {
 			return err
 		}
 	}
-	o := &b.s.opts
 	for _, keep := range []struct{ step, seconds int64 }{
 		{stepSecond, int64(o.PerSecond.Seconds())}, {stepMinute, int64(o.PerMinute.Seconds())}, {stepHour, int64(o.PerHour.Seconds())},
 	} {
-		if err := b.s.w.run(ctx, trimSeries, keep.step, newest-keep.seconds); err != nil {
+		if err := w.run(ctx, trimSeries, keep.step, newest-keep.seconds); err != nil {
 			return err
 		}
 	}

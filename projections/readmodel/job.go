@@ -211,7 +211,7 @@ func (j *job) verify(f *eventv1.TaskVerified, b *batch) {
 	if !j.stored {
 		b.newRows--
 	}
-	b.recordLatency(j)
+	b.latencies.add(j, b.rec.Time)
 	if j.contradicted > 0 {
 		b.counts[counter{family: countTotals, a: totalContradicted}]++
 	}

@@ -33,34 +33,37 @@ func middleOf(bucket int) time.Duration {
 	return time.Duration(math.Exp2((float64(bucket)+.5)/bucketsPerOctave)) * time.Microsecond
 }
 
-// recordLatency records the time from a job's submission to its verdict. It counts only clients'
+// latencyDeltas holds the number of verdicts that a batch adds to each latency bucket.
+type latencyDeltas map[latencyAt]int64
+
+// add records the time from a job's submission to its verdict. It counts only clients'
 // jobs, not the jobs that test workers.
-func (b *batch) recordLatency(j *job) {
+func (d latencyDeltas) add(j *job, appended time.Time) {
 	if j.kind == eventv1.JobKind_JOB_KIND_STANDARD {
-		b.latencies[latencyAt{b.rec.Time.Unix(), bucketOf(j.decided - j.submitted)}]++
+		d[latencyAt{appended.Unix(), bucketOf(j.decided - j.submitted)}]++
 	}
 }
 
-func (b *batch) writeLatencies(ctx context.Context) error {
-	if len(b.latencies) == 0 {
+func (d latencyDeltas) write(ctx context.Context, w *conn, o *Options) error {
+	if len(d) == 0 {
 		return nil
 	}
 	steps, newest := map[[3]int64]int64{}, int64(0)
-	for k, n := range b.latencies {
+	for k, n := range d {
 		newest = max(newest, k.second)
 		for _, step := range []int64{stepMinute, stepHour} {
 			steps[[3]int64{step, k.second - mod(k.second, step), k.bucket}] += n
 		}
 	}
 	for k, n := range steps {
-		if err := b.s.w.run(ctx, addLatency, k[0], k[1], k[2], n); err != nil {
+		if err := w.run(ctx, addLatency, k[0], k[1], k[2], n); err != nil {
 			return err
 		}
 	}
-	if err := b.s.w.run(ctx, trimLatencies, stepMinute, newest-int64(b.s.opts.PerMinute.Seconds())); err != nil {
+	if err := w.run(ctx, trimLatencies, stepMinute, newest-int64(o.PerMinute.Seconds())); err != nil {
 		return err
 	}
-	return b.s.w.run(ctx, trimLatencies, stepHour, newest-int64(b.s.opts.PerHour.Seconds()))
+	return w.run(ctx, trimLatencies, stepHour, newest-int64(o.PerHour.Seconds()))
 }
 
 // Latency summarises the time that clients' jobs took from submission to verdict. The durations are

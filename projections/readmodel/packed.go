@@ -235,7 +235,7 @@ func (b *batch) packJobs(ctx context.Context) error {
 		for i, j := range part {
 			jobs[i] = j.toPacked(bodies, jobs[i].attempts[:0])
 			maxSeq = max(maxSeq, j.verdictSeq)
-			b.countStateChange(j)
+			b.counts.changeJobState(j)
 			j.packed = true
 		}
 		var data []byte

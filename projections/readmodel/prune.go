@@ -146,7 +146,7 @@ func (b *batch) pruneOldestJobs(ctx context.Context, n int) error {
 		if err != nil {
 			return err
 		}
-		b.countJob(&job{kind: eventv1.JobKind(o.kind), tenant: o.tenant, pipeline: o.pipeline}, o.state, 0)
+		b.counts.moveJob(&job{kind: eventv1.JobKind(o.kind), tenant: o.tenant, pipeline: o.pipeline}, o.state, 0)
 		if o.pipeline != "" && o.state == int64(verified) {
 			var body jobBody
 			decodeBody(&body, o.body)
@@ -207,7 +207,7 @@ func (b *batch) prunePipelines(ctx context.Context) error {
 				return err
 			}
 		}
-		b.countPipeline(&pipeline{tenant: o.tenant}, o.state, -1)
+		b.counts.addPipeline(&pipeline{tenant: o.tenant}, o.state, -1)
 		b.s.pipelines.drop(o.id)
 		b.s.endedPipelines--
 	}
@@ -248,7 +248,7 @@ func (b *batch) pruneWorkers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.count(counter{countWorkers, "", o.kind, o.state}, -1)
+		b.counts.add(counter{countWorkers, "", o.kind, o.state}, -1)
 		b.s.workers.drop(hex.EncodeToString([]byte(o.id)))
 		b.s.workerCount--
 	}

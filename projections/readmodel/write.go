@@ -47,13 +47,20 @@ const keptRefusals = 10_000
 func (b *batch) write(ctx context.Context) error {
 	for _, part := range []func(context.Context) error{
 		b.indexVerdicts, b.writeJobs, b.writeAttempts, b.deleteDiscardedStages, b.writePipelines, b.writeChunkJobs,
-		b.writeWorkers, b.writeSessions, b.writeModules, b.prune, b.unindexVerdicts, b.writeMarks, b.writeSeries, b.writeLatencies,
+		b.writeWorkers, b.writeSessions, b.writeModules, b.prune, b.unindexVerdicts, b.writeMarks,
 	} {
 		if err := part(ctx); err != nil {
 			return err
 		}
 	}
-	return b.writeCounters(ctx)
+	if err := b.series.write(ctx, b.s.w, &b.s.opts); err != nil {
+		return err
+	}
+	if err := b.latencies.write(ctx, b.s.w, &b.s.opts); err != nil {
+		return err
+	}
+	// Writing and pruning rows changes the counters, so they come last.
+	return b.counts.write(ctx, b.s.w)
 }
 
 func (b *batch) writeJobs(ctx context.Context) error {
@@ -101,7 +108,7 @@ func (b *batch) writeJob(ctx context.Context, j *job) (err error) {
 		return err
 	}
 	if stateChanged {
-		b.countStateChange(j)
+		b.counts.changeJobState(j)
 	}
 	j.stored, j.touched, j.submitFact = true, false, nil
 	j.markStored()
@@ -157,8 +164,8 @@ func (b *batch) writePipelines(ctx context.Context) (err error) {
 			return err
 		}
 		if p.storedState != p.state {
-			b.countPipeline(p, int64(p.storedState), -1)
-			b.countPipeline(p, int64(p.state), 1)
+			b.counts.addPipeline(p, int64(p.storedState), -1)
+			b.counts.addPipeline(p, int64(p.state), 1)
 		}
 		p.stored, p.touched, p.submitFact, p.storedState = true, false, nil, p.state
 	}
@@ -204,9 +211,9 @@ func (b *batch) writeWorkers(ctx context.Context) (err error) {
 			return err
 		}
 		if w.stored {
-			b.count(counter{countWorkers, "", int64(w.storedTier), int64(w.storedState)}, -1)
+			b.counts.add(counter{countWorkers, "", int64(w.storedTier), int64(w.storedState)}, -1)
 		}
-		b.count(counter{countWorkers, "", int64(w.tier), int64(state)}, 1)
+		b.counts.add(counter{countWorkers, "", int64(w.tier), int64(state)}, 1)
 		w.stored, w.touched, w.storedState, w.storedTier = true, false, state, w.tier
 	}
 	return nil
@@ -238,7 +245,7 @@ func (b *batch) writeSessions(ctx context.Context) error {
 func (b *batch) writeModules(ctx context.Context) error {
 	for _, m := range b.modules {
 		err := b.s.w.each(ctx, deleteModule, []any{m.original}, func(r row) error {
-			b.count(moduleCounter(r.int(0) != 0), -1)
+			b.counts.add(moduleCounter(r.int(0) != 0), -1)
 			return nil
 		})
 		if err == nil {
@@ -247,13 +254,13 @@ func (b *batch) writeModules(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.count(moduleCounter(m.admitted), 1)
+		b.counts.add(moduleCounter(m.admitted), 1)
 	}
 	if len(b.modules) == 0 {
 		return nil
 	}
 	return b.s.w.each(ctx, trimModules, []any{keptRefusals}, func(row) error {
-		b.count(moduleCounter(false), -1)
+		b.counts.add(moduleCounter(false), -1)
 		return nil
 	})
 }
