@@ -43,6 +43,8 @@ func (l *Log) TryAppendAll(ctx context.Context, batches ...events.Batch) ([]even
 		return nil, false
 	}
 	defer l.seq.unlockAndWake()
+	// The log server gives expectations another meaning for a deleted stream, so such an append is
+	// left to the caller's slower path.
 	for i := range parts {
 		if h, err := l.seq.head(parts[i].Stream); err != nil || h.hidden > 0 {
 			return nil, false

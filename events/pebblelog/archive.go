@@ -71,6 +71,8 @@ func (m *maintainer) archive(ctx context.Context, before time.Time, minEvents ui
 	}
 	err := m.archiveLegacyRecords(ctx, before, minEvents)
 	last := m.legacy.archived()
+	// The archives cover a prefix of the log, and the legacy records precede all segments. Segments
+	// are therefore archived only after the last legacy record.
 	if err == nil && last == m.legacy.last && m.seq.durableTip().end.segment > 0 {
 		last, err = m.archiveSegments(ctx, before, minEvents)
 	}
@@ -80,6 +82,12 @@ func (m *maintainer) archive(ctx context.Context, before time.Time, minEvents ui
 	return events.Position(last), nil
 }
 
+// archiveSegments moves the oldest complete segments whose last group precedes before into a new
+// archive, and returns the last archived position. m.mu must be held.
+//
+// The archive is filled under a temporary name, and the rename commits it. After a crash before the
+// rename, Open ignores the directory. After a crash that follows it, the segments may exist twice;
+// Open then uses the archived copies, and the next call removes the others.
 func (m *maintainer) archiveSegments(ctx context.Context, before time.Time, minEvents uint64) (last uint64, err error) {
 	s, first, now := m.segments, uint32(1), m.seq.durableTip()
 	for first < now.end.segment && s.dirOf(first) != s.dir {
@@ -89,6 +97,8 @@ func (m *maintainer) archiveSegments(ctx context.Context, before time.Time, minE
 	if err != nil {
 		return 0, err
 	}
+	// An idle log may never fill its last segment. If all its events are old enough, a new segment
+	// is started, so that this one can be archived too.
 	if now.micros < before.UnixMicro() && now.last-from.last >= minEvents {
 		if err := m.seq.rollSegment(ctx); err != nil {
 			return 0, err
@@ -124,6 +134,9 @@ func (m *maintainer) archiveSegments(ctx context.Context, before time.Time, minE
 }
 
 // fillArchive links or copies segments into dir and verifies every frame of the copies.
+//
+// The originals are removed afterwards, so this is the last chance to notice a bad copy. ends has
+// the address after the last group of each segment.
 func (m *maintainer) fillArchive(ctx context.Context, dir string, ends []address) error {
 	disk := m.opts.fs
 	if err := makeDir(disk, m.archiveDir()); err != nil {
@@ -171,7 +184,10 @@ func (s *segments) removeArchived() error {
 	if err != nil || len(numbers) == 0 {
 		return err
 	}
-	if err := syncDir(s.fs, filepath.Dir(s.dirOf(numbers[0]))); err != nil { // The archive's name must be durable first.
+	// If a crash undid the archive's rename but not these removals, the segments would be missing.
+	// The archive's name is therefore made durable first.
+	archives := filepath.Dir(s.dirOf(numbers[0]))
+	if err := syncDir(s.fs, archives); err != nil {
 		return err
 	}
 	for _, n := range numbers {

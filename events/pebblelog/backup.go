@@ -44,6 +44,8 @@ func (m *maintainer) backup(ctx context.Context, dir string) error {
 	return nil
 }
 
+// copyArchives links or copies all archives into the directory to. m.mu must be held, at least for
+// reading, so that no file is moved or replaced meanwhile.
 func (m *maintainer) copyArchives(to string) error {
 	fs := m.opts.fs
 	archives, err := listArchives(fs, m.archiveDir())
@@ -71,6 +73,9 @@ const lockFile = "LOCK"
 
 // copySegments copies the last segment, which may still grow, and links the other unarchived
 // segments.
+//
+// The committer writes only beyond the durable tip, so the bytes before it can be copied without
+// the sequencer's lock. m.mu must be held, at least for reading.
 func (m *maintainer) copySegments(to string) error {
 	s, end := m.segments, m.seq.durableTip().end
 	if end.segment == 0 {

@@ -39,13 +39,18 @@ func (seq *sequencer) addBlob(b blob) *blob {
 func (seq *sequencer) writeBlob(sum [32]byte, micros int64, data []byte) {
 	g, from := seq.open, len(seq.open.frames)
 	g.frames = appendFrame(g.frames, frameBlob, func(b []byte) []byte {
-		return appendCompressed(append(le.AppendUint64(b, uint64(micros)), sum[:]...), data)
+		b = le.AppendUint64(b, uint64(micros))
+		b = append(b, sum[:]...)
+		return appendCompressed(b, data)
 	})
 	at := extent{address{offset: uint32(from)}, uint32(len(g.frames) - from)}
 	g.blobs = append(g.blobs, seq.addBlob(blob{sum: sum, micros: micros, extent: at, pending: g}))
 }
 
 // removeBlob adds the removal of a blob to the open group. The sequencer must be locked.
+//
+// Pebble or the previous generation may have an entry for the blob, so the active generation gets
+// an empty one that hides it.
 func (seq *sequencer) removeBlob(sum [32]byte) {
 	seq.addBlob(blob{sum: sum})
 	seq.blobEpoch++
@@ -111,6 +116,9 @@ func (seq *sequencer) flagDamaged(b *blob) {
 
 // findBlob returns the entry of a blob; its removed method reports true if the blob does not exist.
 // A blob that is not yet durable is returned with its content inline.
+//
+// The buffer of a group is reused after its commit, so that content is decompressed while the lock
+// is held. The sequencer must not be locked.
 func (seq *sequencer) findBlob(sum [32]byte) (b blob, err error) {
 	seq.mu.Lock()
 	known := seq.blob(sum)
@@ -120,13 +128,18 @@ func (seq *sequencer) findBlob(sum [32]byte) (b blob, err error) {
 	}
 	defer seq.mu.Unlock()
 	if b = *known; b.pending != nil {
-		b.inline, err = frame{kind: frameBlob, body: b.pending.frames[b.offset+frameHeader : b.offset+b.size]}.content()
+		encoded := b.pending.frames[b.offset : b.offset+b.size]
+		b.inline, err = frame{kind: frameBlob, body: encoded[frameHeader:]}.content()
 		b.extent, b.pending = extent{}, nil
 	}
 	return b, err
 }
 
 // eachBlob calls the function each once for every existing blob.
+//
+// It copies the entries in memory before it reads Pebble, so that a concurrent flush hides none.
+// Those entries are the newer ones, and also record removals. each runs without the sequencer's
+// lock, and may write to the log.
 func (seq *sequencer) eachBlob(each func(*blob) error) error {
 	recent := map[[32]byte]blob{}
 	seq.mu.Lock()

@@ -16,13 +16,15 @@ type blockEntry struct {
 // also caches the blocks that stream reads decoded most recently, because jobs that were written
 // together tend to be read together.
 type blockCache struct {
-	mu          sync.Mutex // guards the fields below
-	indexedUpTo uint64     // last position whose block is in the Pebble index
-	entries     []blockEntry
-	recent      [64]block // ring buffer of decoded blocks
-	next        int
+	mu          sync.Mutex   // guards the fields below
+	indexedUpTo uint64       // last position whose block is in the Pebble index
+	entries     []blockEntry // the durable blocks after indexedUpTo, in position order
+	recent      [64]block    // ring buffer of decoded blocks
+	next        int          // index of the element of recent to replace next
 }
 
+// add appends the locations of blocks that have become durable. They must follow all earlier
+// entries in position order, because lookups use a binary search.
 func (c *blockCache) add(entries ...blockEntry) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -35,18 +37,24 @@ func (c *blockCache) search(pos uint64) int {
 	return i
 }
 
+// upTo returns the entries of the blocks that end at or before pos. Entries are never modified once
+// they are added, so the caller may read the result without the lock.
 func (c *blockCache) upTo(pos uint64) []blockEntry {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.entries[:c.search(pos+1)]
 }
 
+// dropUpTo forgets the entries up to pos. Readers then look for them in Pebble, so they must have
+// been written there, and the iterators from before that write must have expired.
 func (c *blockCache) dropUpTo(pos uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.indexedUpTo, c.entries = pos, c.entries[c.search(pos+1):]
 }
 
+// find returns the location of the block that holds the durable position pos. It reports false if
+// the location must be read from Pebble.
 func (c *blockCache) find(pos uint64) (extent, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,6 +76,8 @@ func (c *blockCache) record(pos uint64) []byte {
 	return nil
 }
 
+// cache keeps a decoded block in place of the oldest one. Records never change, so a cached block
+// cannot become stale.
 func (c *blockCache) cache(b block) {
 	// Caching a block with a single record would help no other read, and the block may be large.
 	if len(b.records) == 1 {

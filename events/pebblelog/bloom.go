@@ -4,7 +4,7 @@ import "math/bits"
 
 // A bloomFilter is a blocked Bloom filter of 64-bit hashes that grows by adding layers. All bits of
 // a member are in one cache line of one layer (Putze, Sanders and Singler, 2007). Beyond
-// maxBloomMembers it reports every hash as present.
+// maxBloomMembers it reports every hash as present. It has no lock of its own.
 type bloomFilter struct {
 	layers [][]cacheLine
 	size   int // capacity of all layers, in members
@@ -22,6 +22,8 @@ const (
 
 // pattern returns the bits that represent h: one in each word of a cache line.
 func pattern(h uint64) (p cacheLine) {
+	// lineOf uses the high bits of h, so they are similar for all members of a line. They are mixed
+	// with the others before six bits are taken for each word.
 	h = (h ^ h>>32) * 0x9e3779b97f4a7c15
 	for i := range p {
 		p[i], h = 1<<(h>>58), h<<6
@@ -29,11 +31,15 @@ func pattern(h uint64) (p cacheLine) {
 	return p
 }
 
+// lineOf returns the line for h. The high half of the product lies in [0, len(layer)), so no
+// division is needed.
 func lineOf(layer []cacheLine, h uint64) *cacheLine {
 	at, _ := bits.Mul64(h, uint64(len(layer)))
 	return &layer[at]
 }
 
+// has reports whether h may have been added. It is never false for a member. The sequencer relies
+// on this, because it gives revision 0 to a stream that the filter does not have.
 func (f *bloomFilter) has(h uint64) bool {
 	p := pattern(h)
 	for _, layer := range f.layers {
@@ -58,7 +64,9 @@ func (f *bloomFilter) add(h uint64) bool {
 		return false
 	}
 	if f.free == 0 {
-		f.grow(min(max(2*f.size, firstLayerMembers), maxBloomMembers-f.size))
+		// A lookup reads every layer, so their sizes grow geometrically.
+		members := max(2*f.size, firstLayerMembers)
+		f.grow(min(members, maxBloomMembers-f.size))
 	}
 	f.free--
 	l := lineOf(f.layers[len(f.layers)-1], h)
@@ -68,6 +76,8 @@ func (f *bloomFilter) add(h uint64) bool {
 	return false
 }
 
+// grow adds a layer for the given number of members. A Bloom filter cannot list its members, so
+// they cannot be moved to a larger one, and the earlier layers stay.
 func (f *bloomFilter) grow(members int) {
 	f.layers, f.size, f.free = append(f.layers, make([]cacheLine, 1+members/membersPerLine)), f.size+members, members
 }

@@ -24,6 +24,8 @@ func (c *committer) run() {
 			g = new(group) // The failed group cannot be reused: reads still find its unwritten blobs in it.
 		}
 	}
+	// Generations must reach Pebble in order, so the running flush has to end first. The log is
+	// closed and accepts no writes, so the active generation can then be flushed without the lock.
 	<-c.seq.previous.indexed
 	// Write the remaining index changes to Pebble, so that the next Open has nothing to replay.
 	c.index.flushGeneration(c.seq.active, c.writer.tip)
@@ -34,7 +36,13 @@ func (c *committer) run() {
 
 // commitGroup writes and syncs a group of writes, makes it visible to readers, and then notifies
 // its callers, in that order. It reports whether the group is durable.
+//
+// A caller may read its events as soon as it is notified, which is why they are published first.
+// After a failed write or sync, the state of the file is unknown, and a repeated sync could succeed
+// without storing the data. The write is therefore never retried, and the log fails.
 func (c *committer) commitGroup(g *group) bool {
+	// A group may consist of calls that wrote nothing, such as conflicts. They only wait for the
+	// earlier groups, which are durable by now, so they need no sync.
 	if (g.bytes() > 0 || g.roll) && !c.life.disk.HasFailed() {
 		began := time.Now()
 		err := c.index.upgrade()
@@ -54,6 +62,8 @@ func (c *committer) commitGroup(g *group) bool {
 	if g.events > 0 {
 		c.tails.notify()
 	}
+	// Callbacks are foreign code, so they run without the lock. The group stays in flight
+	// meanwhile, so that Log.Synced also waits for them.
 	for _, synced := range callbacks {
 		synced(failure)
 	}

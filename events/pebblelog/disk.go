@@ -38,6 +38,8 @@ func lacksSpace(fs vfs.FS, name string, bytes uint64) bool {
 }
 
 // checkSpaceForCopy returns an error unless the named segment, which ends at end, can be copied without the holes.
+//
+// A copy that fills the disk would make a concurrent append fail, and with it the log.
 func checkSpaceForCopy(fs vfs.FS, name string, end address, holes []extent) error {
 	needed := uint64(end.offset) + copyMargin
 	for _, hole := range holes {

@@ -73,6 +73,8 @@ func (m *maintainer) removeLeftovers() error {
 	return errors.Join(m.removeIncompleteArchives(), m.segments.removeArchived(), m.syncIfPresent(m.archiveDir()))
 }
 
+// eraseFromSegments performs steps 3 and 4 of Log.EraseStaged. The removal of the blobs from the
+// index must be durable, and m.mu must be held.
 func (m *maintainer) eraseFromSegments(ctx context.Context, erased map[[32]byte]bool) (failure error) {
 	sealed, err := m.sealIfHolding(ctx, erased)
 	if err != nil {
@@ -99,13 +101,21 @@ func (m *maintainer) eraseFromSegments(ctx context.Context, erased map[[32]byte]
 	return failure
 }
 
+// eraseFromSegment replaces the complete segment n if it may hold one of the blobs. prefixes has
+// the first 8 bytes of their hashes. A prefix that matches by chance costs only a scan, because
+// reclaim compares whole hashes.
 func (m *maintainer) eraseFromSegment(ctx context.Context, n uint32, erased map[[32]byte]bool, prefixes map[uint64]bool) error {
+	// An interrupted erasure of other blobs may have left a copy that holds these.
 	if err := m.segments.removeCopy(n); err != nil {
 		return err
 	}
 	s, err := m.summaries.of(ctx, n)
-	if err != nil || !s.torn && !slices.ContainsFunc(s.prefixes, func(p uint64) bool { return prefixes[p] }) {
+	if err != nil {
 		return err
+	}
+	mayHold := s.torn || slices.ContainsFunc(s.prefixes, func(p uint64) bool { return prefixes[p] })
+	if !mayHold {
+		return nil
 	}
 	if s, err = m.reclaim(ctx, n, func(sum [32]byte) bool { return erased[sum] }); err == nil {
 		m.summaries.save(n, s)
@@ -121,9 +131,13 @@ func (m *maintainer) sealIfHolding(ctx context.Context, erased map[[32]byte]bool
 		return 0, nil
 	}
 	err = m.segments.scan(firstGroup(end.segment), end, func(f frame) error {
-		holds = holds || f.kind == frameDamagedBlob || f.kind == frameBlob && erased[f.blobSum()]
+		isErased := f.kind == frameBlob && erased[f.blobSum()]
+		// The hash of a damaged blob is unknown, so it may be any of them.
+		holds = holds || isErased || f.kind == frameDamagedBlob
 		return m.life.stopError(ctx)
 	})
+	// Only a segment of an earlier process can have a torn write. In a segment of this process, the
+	// bytes after end belong to groups that are being written now.
 	if err == nil && !holds && end.segment == m.inherited {
 		holds, err = m.segments.isTorn(end)
 	}

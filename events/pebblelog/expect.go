@@ -15,13 +15,17 @@ var errNotDurable = errors.New("the result depends on events that are not yet du
 // the sequencer to be locked.
 type part struct {
 	events.Batch
-	head     *head
+	head     *head // valid only while the sequencer stays locked
 	got      events.Appended
 	repeated bool // whether the stream already contains these events
 }
 
 // sequenceParts checks the expectations of an append and adds its records to the open group. An
 // append whose events are all stored already succeeds without writing.
+//
+// An append is atomic, and records cannot be taken out of a group again. All parts are therefore
+// checked before the first record is added. A repeated append no longer matches its own
+// expectation, so a repetition takes precedence over a conflict.
 func (seq *sequencer) sequenceParts(parts []part) (err error) {
 	var conflict error
 	var repeated *part
@@ -71,19 +75,26 @@ func (seq *sequencer) isRepeat(p *part) (bool, error) {
 			return false, nil
 		}
 	case p.Want != events.Absent:
-		if h.next < n || h.id != (events.ID{}) && h.id != p.Events[n-1].ID {
+		// Most such appends are new. If the ID of the last event is in memory, it shows this
+		// without a read of the disk.
+		endsOtherwise := h.id != (events.ID{}) && h.id != p.Events[n-1].ID
+		if h.next < n || endsOtherwise {
 			return false, nil
 		}
 		from = h.next - n
 	}
-	if !h.exists() || from < h.hidden || from >= h.next || h.next-from < n {
+	allVisible := h.exists() && from >= h.hidden && from < h.next && h.next-from >= n
+	if !allVisible {
 		return false, nil
 	}
+	// h lists only the positions of the active generation. Those of the previous one may not be in
+	// Pebble yet, so both are needed.
 	known, _ := seq.memoryHead(p.Stream)
 	positions, err := seq.index.positions(&known, from, from+n)
 	if err != nil {
 		return false, err
 	}
+	// The stored IDs are read from the segments, which do not have the pending groups yet.
 	if last := positions[n-1]; last > seq.durable.Load() && last <= seq.last {
 		return false, errNotDurable
 	}

@@ -100,10 +100,15 @@ func appendFrame(b []byte, kind byte, fill func([]byte) []byte) []byte {
 }
 
 // frameSize returns the total size of the frame that starts with header.
+//
+// The length has not been verified at this point. It is limited to maxFrame, so that a damaged one
+// cannot cause a huge allocation.
 func frameSize(header []byte) int {
 	return frameHeader + int(min(le.Uint32(header[offLength:]), maxFrame))
 }
 
+// frameSum returns the checksum of a frame. It depends on the salt and the offset, so a frame that
+// is intact but in the wrong segment or at the wrong place does not match.
 func frameSum(frame []byte, salt, offset uint32) uint32 {
 	return crc32.Update(salt+offset, castagnoli, frame[offLength:])
 }
@@ -153,6 +158,7 @@ func isDamagedBlob(b []byte, salt uint32, at address) bool {
 	if len(b) < least || len(b) > most || len(b) != frameSize(b) || b[offKind] != frameBlob {
 		return false
 	}
+	// If the checksum matches with another kind, the damage is in the kind, and this is no blob.
 	other := slices.Clone(b)
 	for kind := byte(frameBegin); kind <= frameCommit; kind++ {
 		other[offKind] = kind
@@ -160,6 +166,8 @@ func isDamagedBlob(b []byte, salt uint32, at address) bool {
 			return false
 		}
 	}
+	// If a valid frame starts inside b, the damage is in the length, and skipping b would lose that
+	// frame.
 	for i := frameHeader; i < len(b); i++ {
 		if startsWithFrame(b[i:], salt, at.plus(i)) {
 			return false
@@ -183,7 +191,9 @@ func (f frame) checkIntact() error {
 // appendCompressed appends data to b as an S2-compressed block.
 func appendCompressed(b, data []byte) []byte {
 	b = slices.Grow(b, s2.MaxEncodedLen(len(data)))
-	return b[:len(b)+len(s2.Encode(b[len(b):cap(b)], data))]
+	// The spare capacity suffices for any result, so Encode writes there and does not allocate.
+	encoded := s2.Encode(b[len(b):cap(b)], data)
+	return b[:len(b)+len(encoded)]
 }
 
 // decompress checks the frame's kind and decompresses the S2 block that starts skip bytes into the
@@ -210,6 +220,8 @@ func (b block) last() uint64         { return b.first + uint64(len(b.records)) -
 func (b block) has(pos uint64) bool  { return pos >= b.first && pos-b.first < uint64(len(b.records)) }
 func (b block) at(pos uint64) []byte { return b.records[pos-b.first] }
 
+// block decodes a frameBlock into newly allocated memory. It does not verify the checksums of the
+// records; parseRecord does.
 func (f frame) block() (block, error) {
 	data, err := f.decompress(frameBlock, 8)
 	if err != nil {

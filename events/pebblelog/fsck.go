@@ -105,6 +105,8 @@ func fsck(dir string, fs vfs.FS) (rep Report, err error) {
 	return rep, nil
 }
 
+// A checker runs the passes of Fsck. Its log is read-only and has no other user, so it reads the
+// state of the sequencer and the index without locks.
 type checker struct {
 	log   *Log
 	rep   *Report
@@ -269,6 +271,8 @@ func (c *checker) blobs() error {
 // rebuild the index.
 func (c *checker) frames() (err error) {
 	s := c.log.segments
+	// The end of a segment is recorded in the header of the next one, so the segments are visited
+	// from the last to the first.
 	for to := c.log.seq.durableTip(); to.end.segment > 0 && err == nil; to, err = s.tipAfter(to.end.segment - 1) {
 		if err := s.scan(firstGroup(to.end.segment), to.end, frame.checkIntact); err != nil {
 			return err

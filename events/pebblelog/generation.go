@@ -19,8 +19,8 @@ const generationBytes = 32 << 20
 type generation struct {
 	heads   reusedMap[string, head]
 	blobs   reusedMap[[32]byte, blob]
-	records int
-	bytes   int
+	records int           // number of appended records
+	bytes   int           // approximate size of the groups; 0 if there is nothing to flush
 	indexed chan struct{} // closed when the generation is flushed to Pebble or the log has failed
 }
 
@@ -34,15 +34,16 @@ func (g *generation) reset() {
 
 // generationExceeds reports whether g has reached the given multiple of its target size.
 func (seq *sequencer) generationExceeds(g *generation, times int) bool {
-	return g.records+g.heads.used+g.blobs.used >= times*seq.opts.generationEntries || g.bytes >= times*generationBytes
+	entries := g.records + g.heads.used + g.blobs.used
+	return entries >= times*seq.opts.generationEntries || g.bytes >= times*generationBytes
 }
 
 // A reusedMap is a map that recycles the memory of its values after a reset. This avoids garbage,
 // since a busy log fills a generation in less than a second.
 type reusedMap[K comparable, V any] struct {
 	byKey  map[K]*V
-	values []*V
-	used   int
+	values []*V // allocated in chunks that never move, so pointers stay valid until a reset
+	used   int  // number of values handed out since the last reset
 }
 
 // add maps key to a recycled value and returns it. The caller must overwrite the value.
@@ -86,6 +87,10 @@ func (t *reusedMap[K, V]) sorted(order func(a, b *V) int) []*V {
 // running and the active generation has reached three times its target size, it waits for that
 // flush, which applies backpressure to writers. The sequencer must be locked; the lock is released
 // while waiting.
+//
+// Only two generations exist, so the previous one must be in Pebble before its memory is reused.
+// The open group must be taken before the lock is next released, so that no group has changes in
+// two generations.
 func (seq *sequencer) rotateGenerations() *generation {
 	if !seq.open.flush && !seq.generationExceeds(seq.active, 1) {
 		return nil

@@ -20,7 +20,7 @@ type group struct {
 	frames  []byte      // encoded frames other than blocks, without checksums
 	records []byte      // encoded records, each prefixed with its length
 	spans   []blockSpan // division of records into blocks
-	blobs   []*blob
+	blobs   []*blob     // entries of the blobs in frames; publish gives them their addresses
 	events  int
 	calls   int  // number of calls in the group
 	roll    bool // whether a new segment is started before the group is written
@@ -30,8 +30,8 @@ type group struct {
 	outcome   *outcome      // shared by the blocked callers; nil if there are none
 
 	// The committer owns the following fields.
-	at     address
-	blocks []blockEntry
+	at     address      // where the group was written
+	blocks []blockEntry // where its blocks were written
 	// endsGeneration holds the index changes to write to Pebble once this group is durable. It is
 	// nil unless this is the last group of a generation.
 	endsGeneration *generation
@@ -51,6 +51,8 @@ type outcome struct {
 
 func (g *group) bytes() int { return len(g.frames) + len(g.records) }
 
+// ensureOutcome returns the outcome that the group's callers wait for. It is created on demand,
+// because AppendAhead and Stage do not wait. The sequencer must be locked.
 func (g *group) ensureOutcome() *outcome {
 	if g.outcome == nil {
 		g.outcome = &outcome{done: make(chan struct{})}
@@ -58,6 +60,8 @@ func (g *group) ensureOutcome() *outcome {
 	return g.outcome
 }
 
+// addRecord encodes a record into the open group. It only notes where the blocks end, and leaves
+// their compression to the committer, which does it without the sequencer's lock.
 func (g *group) addRecord(stream string, d *events.Draft, pos, rev uint64, micros int64) {
 	from := len(g.records)
 	g.records = appendRecord(append(g.records, 0, 0, 0, 0), stream, d)
@@ -72,7 +76,8 @@ func (g *group) addRecord(stream string, d *events.Draft, pos, rev uint64, micro
 	g.events++
 }
 
-// reset empties a committed group for reuse.
+// reset empties a committed group, and keeps its buffers for reuse. The entries of pending blobs
+// point into g.frames, so the group must have been published.
 func (g *group) reset() {
 	*g = group{frames: g.frames[:0], records: g.records[:0], spans: g.spans[:0], blobs: g.blobs[:0], callbacks: g.callbacks[:0], blocks: g.blocks[:0]}
 }

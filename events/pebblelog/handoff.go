@@ -23,6 +23,9 @@ func (seq *sequencer) nextGroup(empty *group) *group {
 		seq.mu.Lock()
 	}
 	seq.fillGroup()
+	// The group's index changes are in the generation that is active now, so its bytes count
+	// towards that one. rotateGenerations may release the lock and let more calls join the group,
+	// so they are counted afterwards.
 	g, active := seq.open, seq.active
 	g.endsGeneration = seq.rotateGenerations()
 	active.bytes += g.bytes()
@@ -45,6 +48,8 @@ func (seq *sequencer) unlockAndIdle(want int) {
 func (seq *sequencer) fillGroup() {
 	typical := seq.avgGroupCalls >> 3
 	if typical > 1 && seq.open.calls < typical && !seq.closed {
+		// The callers of the previous group have just been woken, and many will append again at
+		// once. Yielding lets them do so without the cost of a timer.
 		seq.mu.Unlock()
 		runtime.Gosched()
 		seq.mu.Lock()
@@ -111,6 +116,9 @@ func (seq *sequencer) finishWrite(g *group, end tip) (callbacks []func(error), f
 }
 
 // publish makes a durable group visible to readers. The sequencer must be locked.
+//
+// Readers load seq.durable without the lock, and then expect to find the block of every position up
+// to it. It is therefore stored last.
 func (seq *sequencer) publish(g *group, end tip) {
 	for _, b := range g.blobs {
 		b.address, b.pending = g.at.plus(int(b.offset)), nil

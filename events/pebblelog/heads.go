@@ -11,8 +11,8 @@ import (
 type head struct {
 	stream string
 	next   uint64 // revision of the next event; 0 if the stream never existed
-	// revisions below this are deleted; the constant tombstoned if the stream is permanently
-	// deleted
+	// hidden is the first revision that is not deleted. It never decreases, and is at most next,
+	// unless it is the constant tombstoned, which marks a permanently deleted stream.
 	hidden        uint64
 	id            events.ID // ID of the last event; zero if unknown
 	hiddenChanged bool      // whether hidden changed in this generation
@@ -23,6 +23,7 @@ type head struct {
 // base returns the revision of h.recent[0].
 func (h *head) base() uint64 { return h.next - uint64(len(h.recent)) }
 
+// exists reports whether the stream has an event that is not deleted.
 func (h *head) exists() bool { return h.next > h.hidden }
 
 func (h *head) expect() events.Expect {
@@ -32,6 +33,7 @@ func (h *head) expect() events.Expect {
 	return events.At(h.next - 1)
 }
 
+// conflict returns nil if the stream matches want, and otherwise the error for the writer.
 func (h *head) conflict(want events.Expect) error {
 	if h.hidden == tombstoned {
 		return events.ErrDeleted
@@ -102,6 +104,10 @@ func (seq *sequencer) memoryHead(stream string) (h head, ok bool) {
 }
 
 // durableHead returns the stream's head for a reader, without the events that are not yet durable.
+//
+// A head in memory includes the pending appends, which a crash could still undo, so they are cut
+// off. A pending deletion cannot be cut off in this way; if hiddenChanged is set, the caller must
+// wait for the sync. The sequencer must not be locked.
 func (seq *sequencer) durableHead(stream string) (head, error) {
 	seq.mu.Lock()
 	h, ok := seq.memoryHead(stream)

@@ -61,6 +61,8 @@ func (x *diskIndex) checkFormat(readOnly bool) error {
 	case readOnly:
 		return ErrFormat
 	}
+	// The format key is missing or unknown. Only an empty database is a new log; any key shows that
+	// another program or a later release has written it.
 	if err := eachKey(x.db, "", keysEnd, func(_, _ []byte) error { return ErrFormat }); err != nil {
 		return err
 	}
@@ -77,6 +79,8 @@ func (x *diskIndex) upgrade() error {
 	if err := x.db.Set(keyFormat, []byte(format), pebble.Sync); err != nil {
 		return fmt.Errorf("event log: %w", err)
 	}
+	// guardedFS hides write errors from Pebble, so the success of Set does not show that the key is
+	// stored.
 	return x.life.disk.Cause()
 }
 
@@ -94,10 +98,14 @@ func (x *diskIndex) flushGeneration(g *generation, to tip) {
 
 // write writes a generation to Pebble as one batch in key order, which Pebble inserts fastest.
 // It yields the CPU between its phases because appends do not normally wait for it.
+//
+// The batch also holds the tip from which recovery replays. After a crash, Pebble therefore has
+// both the entries and that tip, or neither.
 func (x *diskIndex) write(g *generation, to tip) (err error) {
 	batch := x.db.NewBatchWithSize(64 * (g.heads.used + g.blobs.used + 1))
 	defer batch.Close()
 	var key, value []byte
+	// The batch copies each key and value, so their buffers are reused for the next entry.
 	set := func(k, v []byte) {
 		key, value = k[:0], v[:0]
 		err = errors.Join(err, batch.Set(k, v, nil))
@@ -119,6 +127,8 @@ func (x *diskIndex) write(g *generation, to tip) (err error) {
 		if rev == 0 && len(h.recent) > 0 {
 			state.streams++
 		}
+		// Every entry carries the number of hidden revisions. A deletion without new events needs
+		// an entry without positions, which the stream's next entry replaces.
 		if h.hiddenChanged && len(h.recent) == 0 {
 			set(streamKey(key, h.stream, rev), appendRun(value, h.hidden, nil))
 		}
@@ -135,6 +145,8 @@ func (x *diskIndex) write(g *generation, to tip) (err error) {
 		return err
 	}
 	x.state = state
+	// The pooled iterators do not see the batch. They expire before anything is dropped from
+	// memory, or a lookup could miss an entry in both places.
 	x.iterators.expire()
 	x.blocks.dropUpTo(to.last)
 	select {

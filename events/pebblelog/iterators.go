@@ -40,6 +40,8 @@ func (x *diskIndex) withIterator(lower, upper []byte, f func(*pebble.Iterator) e
 	return cmp.Or(wrapCorruption(it.Error()), wrapCorruption(it.Close()), err)
 }
 
+// get returns an idle iterator, or nil, and the version to pass to put. A new iterator must be
+// created after this call, so that it is at least as new as the version.
 func (p *iteratorPool) get() (it *pebble.Iterator, version uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -49,6 +51,8 @@ func (p *iteratorPool) get() (it *pebble.Iterator, version uint64) {
 	return it, p.version
 }
 
+// put offers an iterator for reuse. If expire has run since get, the iterator may lack entries that
+// are no longer in memory, and is refused. The caller must close a refused iterator.
 func (p *iteratorPool) put(it *pebble.Iterator, version uint64) (kept bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

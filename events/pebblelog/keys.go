@@ -137,6 +137,8 @@ func parseStreamKey(k []byte) (stream []byte, rev uint64, err error) {
 	return k[len(streamPrefix):n], binary.BigEndian.Uint64(k[n+1:]), nil
 }
 
+// appendRun appends the value of a stream entry. The positions must be increasing, because each is
+// stored as its distance from the one before.
 func appendRun(b []byte, hidden uint64, run []uint64) []byte {
 	b = binary.AppendUvarint(append(b, segmentValueTag), hidden)
 	var before uint64
@@ -153,6 +155,8 @@ type streamEntry struct {
 	positions   []uint64 // positions from rev on; empty if the entry only hides revisions
 }
 
+// parseStreamEntry decodes a stream key and its value. Old entries are never converted, so one
+// stream may have entries of several formats, and the value's first byte distinguishes them.
 func parseStreamEntry(k, v []byte) (e streamEntry, err error) {
 	if e.stream, e.rev, err = parseStreamKey(k); err != nil {
 		return e, err

@@ -21,11 +21,13 @@ import (
 // legacyRecords reads the records that formats 1 and 2 stored in Pebble, keyed by position. They
 // are read in place, so an upgrade rewrites nothing. Their archives are Pebble databases too.
 type legacyRecords struct {
-	db       *pebble.DB
-	last     uint64 // position of the last legacy record; later records are in segments
+	db   *pebble.DB
+	last uint64 // position of the last legacy record; later records are in segments
+	// archives cover the positions from 1 to archived(), in order and without gaps.
 	archives atomic.Pointer[[]*legacyArchive]
 }
 
+// A legacyArchive is an archive of legacy records: a Pebble database that is open for reading.
 type legacyArchive struct {
 	archive
 	mu   sync.RWMutex // read-locked to use db, and locked while purgeLegacyArchive replaces it
@@ -36,6 +38,9 @@ type legacyArchive struct {
 // legacyArchiveCache is the size of the read cache of a legacyArchive, in bytes.
 const legacyArchiveCache = 4 << 20
 
+// openLegacyRecords opens the legacy records of db and their archives. An archive counts only once
+// keyArchived covers it. Any other one was left by an interrupted call, and db still has its
+// records.
 func openLegacyRecords(db *pebble.DB, archives []archive, opts Options) (*legacyRecords, error) {
 	t := &legacyRecords{db: db}
 	t.archives.Store(new([]*legacyArchive))
@@ -119,6 +124,8 @@ func (t *legacyRecords) close() (err error) {
 	return err
 }
 
+// add registers an archive. Readers use the list without a lock, so it is replaced and never
+// modified. After Open, the caller must hold maintainer.mu.
 func (t *legacyRecords) add(a *legacyArchive) {
 	t.archives.Store(new(append(slices.Clone(*t.archives.Load()), a)))
 }
@@ -145,6 +152,8 @@ func (t *legacyRecords) block(pos, towards uint64) (block, error) {
 	return all[i].block(pos, towards)
 }
 
+// legacyBlock reads consecutive legacy records from pos in the direction of towards, up to a size
+// limit. The result includes pos, and is in ascending order.
 func legacyBlock(db *pebble.DB, pos, towards uint64) (block, error) {
 	it, err := db.NewIter(&pebble.IterOptions{LowerBound: eventKey(nil, min(pos, towards)), UpperBound: eventKey(nil, max(pos, towards)+1)})
 	if err != nil {
@@ -158,7 +167,8 @@ func legacyBlock(db *pebble.DB, pos, towards uint64) (block, error) {
 	b, size := block{first: pos}, 0
 	for more := begin(); more && size < 8*blockBytes; more = step() {
 		at, err := parseEventKey(it.Key())
-		if err != nil || max(at, pos)-min(at, pos) != uint64(len(b.records)) {
+		distance := max(at, pos) - min(at, pos)
+		if err != nil || distance != uint64(len(b.records)) {
 			break // The next read reaches the corrupt key and reports it.
 		}
 		b.first, b.records, size = min(b.first, at), append(b.records, bytes.Clone(it.Value())), size+len(it.Value())
@@ -177,14 +187,21 @@ func legacyBlock(db *pebble.DB, pos, towards uint64) (block, error) {
 func (m *maintainer) archiveLegacyRecords(ctx context.Context, before time.Time, minEvents uint64) error {
 	first := m.legacy.archived() + 1
 	last, err := m.records.lastBefore(before, first, m.legacy.last)
-	if err != nil || last < first || last-first+1 < minEvents && last < m.legacy.last {
+	if err != nil || last < first {
 		return err
+	}
+	// No legacy records are added, so the last ones would never reach minEvents.
+	takesAll := last >= m.legacy.last
+	if last-first+1 < minEvents && !takesAll {
+		return nil
 	}
 	a := m.newArchive(first, last)
 	opened, err := m.createLegacyArchive(ctx, a)
 	if err != nil {
 		return errors.Join(err, m.opts.fs.RemoveAll(a.dir))
 	}
+	// Readers must know the archive before its records leave the main database. The batch then
+	// commits the archive and deletes the records atomically.
 	m.legacy.add(opened)
 	b := m.index.db.NewBatch()
 	defer b.Close()

@@ -59,6 +59,9 @@ func (m *maintainer) purgeLegacyBlobs(ctx context.Context) error {
 }
 
 // moveToSegment writes a blob to the log if its newest version is still in Pebble.
+//
+// The blob may have been removed since the caller listed it, and writing it would then bring it
+// back. It is therefore looked up again with the lock held.
 func (seq *sequencer) moveToSegment(ctx context.Context, sum [32]byte) error {
 	if err := seq.lockForWrite(ctx); err != nil {
 		return err
@@ -95,6 +98,8 @@ func (seq *sequencer) flushIndex(ctx context.Context) error {
 // purgeDB compacts the blob keys of a database, which drops their old values, and waits until Pebble
 // has deleted the replaced tables and the given write-ahead logs. See compactRange for running.
 func (m *maintainer) purgeDB(ctx context.Context, db *pebble.DB, running *sync.WaitGroup, dir string, wals []string) error {
+	// Old values may also be in a memtable and its write-ahead log, which Pebble keeps until the
+	// memtable is flushed.
 	flushed, err := db.AsyncFlush()
 	if err != nil {
 		return err
@@ -107,6 +112,7 @@ func (m *maintainer) purgeDB(ctx context.Context, db *pebble.DB, running *sync.W
 	if err := compactRange(ctx, db, running, blobPrefix, blobsEnd); err != nil {
 		return wrapCorruption(err)
 	}
+	// Pebble keeps the replaced tables for as long as a pooled iterator can read them.
 	m.index.iterators.expire()
 	old, err := m.opts.fs.List(dir)
 	old = slices.DeleteFunc(old, func(name string) bool {
@@ -181,6 +187,8 @@ func (m *maintainer) purgeLegacyArchive(ctx context.Context, a *legacyArchive) e
 	return errors.Join(err, a.open(m.opts))
 }
 
+// dropBlobKeys removes all blob keys from the closed legacy archive in dir. It uses a guardedFS of
+// its own, so that a failure of the archive's disk does not fail the log.
 func (m *maintainer) dropBlobKeys(ctx context.Context, dir string) error {
 	disk, wals := newGuardedFS(m.opts.fs, slog.New(slog.DiscardHandler)), listWALs(m.opts.fs, dir)
 	opts := m.opts

@@ -19,7 +19,7 @@ type lifecycle struct {
 	closed bool
 	// calls counts the calls and background goroutines that may use the log's files. Pebble panics if
 	// it is used after it was closed, so Log.Close waits for them. To keep Add from racing with that
-	// wait, its caller must be counted already, or must hold mu and have seen that closed is false.
+	// wait, any caller but Open must be counted already, or must hold mu and see that closed is false.
 	calls sync.WaitGroup
 }
 
@@ -87,6 +87,8 @@ func (lc *lifecycle) unavailable() error {
 	return fmt.Errorf("%w: %w", events.ErrUnavailable, lc.disk.Cause())
 }
 
+// await waits for the result of a group. If it returns early, because ctx has ended or the log has
+// failed, the group may still be stored.
 func (lc *lifecycle) await(ctx context.Context, o *outcome) (err error) {
 	select {
 	case <-o.done:
@@ -95,6 +97,8 @@ func (lc *lifecycle) await(ctx context.Context, o *outcome) (err error) {
 	case <-lc.disk.Failed(): // The committer may be stuck in a write.
 		err = lc.unavailable()
 	}
+	// A select chooses at random among its ready cases. If the group has a result, that takes
+	// precedence, so that a durable write is not reported as interrupted.
 	select {
 	case <-o.done:
 		return o.err

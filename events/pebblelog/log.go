@@ -136,6 +136,8 @@ func (l *Log) Close() error {
 		return nil
 	}
 	l.seq.close()
+	// The files can be closed only when the committer and all calls have ended. Any of these steps
+	// may block for ever on a failed disk, so they run in a goroutine that can be abandoned.
 	closed := make(chan error, 1)
 	go func() {
 		<-l.committer.done

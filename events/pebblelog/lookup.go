@@ -24,6 +24,7 @@ func (x *diskIndex) head(stream string) (head, error) {
 	return h, err
 }
 
+// read fills an empty head from an iterator that is limited to the entries of its stream.
 func (h *head) read(it *pebble.Iterator) error {
 	// The last entry gives the next revision. The first entry is read too, because format 1 stores
 	// the number of hidden revisions there.
@@ -47,6 +48,9 @@ func (h *head) read(it *pebble.Iterator) error {
 
 // positions returns the positions of the revisions [from, to). h must come from memoryHead or
 // durableHead, and to must not exceed h.next.
+//
+// The revisions from h.base() on are in h itself. The earlier ones were in Pebble when h was
+// copied, and their entries never change, so no lock is needed.
 func (x *diskIndex) positions(h *head, from, to uint64) ([]uint64, error) {
 	base := h.base()
 	if from >= base {
@@ -55,6 +59,8 @@ func (x *diskIndex) positions(h *head, from, to uint64) ([]uint64, error) {
 	found := make([]uint64, 0, to-from)
 	rev, end := from, min(to, base)
 	err := x.streamEntries(h.stream, func(it *pebble.Iterator) error {
+		// An entry's key has its first revision, so from is in the last entry whose key is at or
+		// below it.
 		for more := it.SeekLT(streamKey(nil, h.stream, from+1)); more && rev < end; more = it.Next() {
 			e, err := parseStreamEntry(it.Key(), it.Value())
 			if err != nil {
@@ -92,6 +98,8 @@ func (x *diskIndex) lookUp(stream string) (found lookup, err error) {
 	return found, nil
 }
 
+// lookUpAll searches Pebble for several streams. Its caller does not hold the sequencer's lock, so
+// nothing else keeps Log.Close from closing Pebble, and it registers as a call in progress.
 func (x *diskIndex) lookUpAll(ctx context.Context, streams []string) (found []lookup, err error) {
 	if err := x.life.beginCall(ctx); err != nil {
 		return nil, err
@@ -121,6 +129,11 @@ func (x *diskIndex) firstStreamFrom(stream string) (string, error) {
 	return next, err
 }
 
+// findBlock returns the location of the block that holds pos. A block's key has its last position,
+// so this is the first key at or after pos.
+//
+// A concurrent flush adds an entry to Pebble before it drops it from memory. Looking in memory
+// first therefore misses nothing.
 func (x *diskIndex) findBlock(pos uint64) (at extent, err error) {
 	if at, ok := x.blocks.find(pos); ok {
 		return at, nil
@@ -135,6 +148,8 @@ func (x *diskIndex) findBlock(pos uint64) (at extent, err error) {
 	return at, err
 }
 
+// blob returns a blob's entry in Pebble, or the zero blob. An entry in a generation takes
+// precedence over it; see sequencer.findBlob.
 func (x *diskIndex) blob(sum [32]byte) (blob, error) {
 	key := blobKey(make([]byte, 0, blobKeyLen), &sum)
 	v, err := get(x.db, key)

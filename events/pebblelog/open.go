@@ -18,6 +18,7 @@ func Open(dir string, opts Options) (*Log, error) {
 		return nil, err
 	}
 	opts = opts.withDefaults()
+	// Pebble creates a new write-ahead log when it opens, so the inherited ones are listed first.
 	wals := listWALs(opts.fs, dir)
 	l, err := load(dir, opts, false)
 	if err != nil {

@@ -30,12 +30,11 @@ type Options struct {
 	archiveEvery     time.Duration // interval between checks for old events
 	archiveMinEvents uint64        // minimum number of events in an automatic archive
 
-	// number of events, or bytes, in one commit at which further appends wait for the next
+	// When a group has groupEvents events or groupBytes bytes, further writes wait for the next one.
 	groupEvents, groupBytes int
-	// number of records, streams and blobs at which the in-memory index changes are flushed to
-	// Pebble
+	// generationEntries is the number of records, streams and blobs at which a generation is flushed.
 	generationEntries int
-	// average number of calls per commit from which a commit briefly waits for more calls
+	// lingerFrom is the average number of calls per group from which a commit briefly waits for more.
 	lingerFrom        int
 	missesBeforeBloom uint64 // lookups of new streams after which a small log builds its Bloom filters
 	segmentBytes      int    // size after which a new segment is started

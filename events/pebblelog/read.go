@@ -41,7 +41,8 @@ func readSeq[T any](ctx context.Context, l *Log, read func(emit func(T) error) e
 func (l *Log) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return readSeq(ctx, l, func(emit func(events.Record) error) error {
 		h, err := l.seq.durableHead(stream)
-		// A deletion must be durable before a reader observes it.
+		// The head may show a deletion that is not yet durable. A crash would undo it, so the
+		// reader waits for the sync. A failed log never syncs again, and must stay readable.
 		if err == nil && h.hiddenChanged && !l.life.disk.HasFailed() {
 			err = l.Synced(ctx)
 		}

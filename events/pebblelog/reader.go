@@ -88,6 +88,7 @@ func (rr *recordReader) readSpan(h *head, span events.Span, emit func(events.Rec
 			if err != nil {
 				return err
 			}
+			// The record points into a cached block, which other readers share.
 			r.detach()
 			if err := emit(r.record(positions[i], h.stream, rr.typeNames.intern(r.typ))); err != nil {
 				return err
@@ -113,6 +114,8 @@ func (rr *recordReader) readBlock(ctx context.Context, pos, to uint64, f *events
 		if err != nil {
 			return 0, err
 		}
+		// Adjacent records often have the same stream. The comparison does not allocate, unlike the
+		// conversion.
 		if string(r.stream) != stream {
 			stream = string(r.stream)
 		}
@@ -138,6 +141,9 @@ func (rr *recordReader) readBlock(ctx context.Context, pos, to uint64, f *events
 
 // lastBefore returns the last position in [first, last] that was appended before the given time, or
 // first-1 if there is none.
+//
+// It uses a binary search, and thus assumes that times increase with positions. If the clock was
+// set back, an archive only ends somewhat earlier or later.
 func (rr *recordReader) lastBefore(before time.Time, first, last uint64) (uint64, error) {
 	for end := last + 1; first < end; {
 		middle := first + (end-first)/2

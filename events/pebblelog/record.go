@@ -61,6 +61,8 @@ func seal(b []byte, pos, rev uint64, micros int64) {
 	binary.LittleEndian.PutUint32(b[offSum:], checksum(b, pos))
 }
 
+// checksum returns the CRC of an encoded record. The position is not stored in the record but is
+// part of the sum, so a record that is read for the wrong position does not match.
 func checksum(b []byte, pos uint64) uint32 {
 	sum := ^uint32(0)
 	// Hash the position by hand, because a slice passed to crc32 would escape to the heap.
@@ -137,6 +139,8 @@ type interner struct {
 // maxNames limits the number of interned record types. The schema has about fifty.
 const maxNames = 512
 
+// intern returns b as a string. Clients of the log server choose their own types, and each new one
+// copies the map, so no more are kept beyond maxNames.
 func (n *interner) intern(b []byte) string {
 	if m := n.strings.Load(); m != nil {
 		if s, ok := (*m)[string(b)]; ok {

@@ -40,6 +40,8 @@ func (l *Log) recover(readOnly bool) error {
 			}
 			seq.tip.end = firstGroup(n)
 		}
+		// The header of the next segment says where a complete segment ends, and a torn write
+		// beyond that is ignored. The last segment has no successor, so its end is found by a scan.
 		var to tip
 		if n < last {
 			to, err = l.segments.tipAfter(n)
@@ -52,6 +54,8 @@ func (l *Log) recover(readOnly bool) error {
 		if err := l.segments.scan(seq.tip.end, to.end, l.seq.replay); err != nil {
 			return err
 		}
+		// If the index was lost, the whole log is replayed. Flushing between segments bounds the
+		// memory that this takes.
 		if !readOnly && l.seq.generationExceeds(seq.active, 1) {
 			if err := l.index.write(seq.active, seq.tip); err != nil {
 				return fmt.Errorf("event log: %w", wrapCorruption(err))
@@ -64,6 +68,8 @@ func (l *Log) recover(readOnly bool) error {
 }
 
 // lastSegment returns the number of the last segment, or an error if any segment is missing.
+//
+// It runs before the log is shared, so it takes no locks.
 func (l *Log) lastSegment() (uint32, error) {
 	numbers := slices.Sorted(maps.Keys(l.segments.dirs))
 	for i, n := range numbers {
@@ -110,6 +116,8 @@ func (s *segments) lastCompleteGroupEnd(from address, sync bool) (end address, e
 		}
 		return nil
 	})
+	// The scan has no limit, so it always ends with an error. The end of the file, the zeros that
+	// the writer adds and a torn write all appear as corruption. Any other error is a failed read.
 	if !errors.Is(broken, events.ErrCorrupt) {
 		return end, broken
 	}
@@ -131,6 +139,8 @@ func (s *segments) lastCompleteGroupEnd(from address, sync bool) (end address, e
 // corruption from a torn write: a group is written only after its predecessor is durable, so a
 // broken group that has a successor was acknowledged.
 func hasLaterGroup(rest []byte, salt uint32, broken address) bool {
+	// The lengths of frames cannot be followed across the damage. All commit frames have the same
+	// length and kind, so those bytes are searched for, and the checksum confirms a match.
 	mark := append(le.AppendUint32(nil, commitSize-frameHeader), frameCommit)
 	for at := 0; at+commitSize <= len(rest); at++ {
 		i := bytes.Index(rest[at+offLength:], mark)
@@ -146,6 +156,9 @@ func hasLaterGroup(rest []byte, salt uint32, broken address) bool {
 }
 
 // replay applies one frame of a complete group to the active generation.
+//
+// It runs before the log is shared, so it uses the sequencer without its lock. Erased and damaged
+// blobs get no entry.
 func (seq *sequencer) replay(f frame) error {
 	seq.active.bytes += int(f.size)
 	switch f.kind {
@@ -167,6 +180,8 @@ func (seq *sequencer) replay(f frame) error {
 	return nil
 }
 
+// replayBlock assigns the next positions to the records of a block. A record's checksum covers its
+// position, so a missing or repeated block is detected.
 func (seq *sequencer) replayBlock(f frame) error {
 	b, err := f.block()
 	if err != nil {

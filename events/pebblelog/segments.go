@@ -27,7 +27,8 @@ const (
 func segmentName(n uint32) string { return fmt.Sprintf("%010d%s", n, segmentSuffix) }
 
 // segments locates and reads the segment files, both in the log's own directory and in its
-// archives.
+// archives. It is safe for concurrent use. A segment may be moved or replaced while it is read, but
+// every frame that is not erased keeps its address, so the index never has to be updated.
 type segments struct {
 	fs      vfs.FS
 	dir     string    // directory of the segments that are not archived
@@ -44,7 +45,7 @@ type segments struct {
 type segment struct {
 	file   vfs.File
 	salt   uint32
-	before tip
+	before tip // end of the log when this segment was created
 	refs   int // one per reader, plus one while in segments.open; guarded by segments.mu
 }
 
@@ -112,6 +113,8 @@ func (s *segments) evict(n uint32) {
 	}
 }
 
+// unref drops a reference, and closes the file with the last one. A reader can thus finish with a
+// file that has been evicted or replaced. segments.mu must be held.
 func (seg *segment) unref() {
 	if seg.refs--; seg.refs == 0 {
 		_ = seg.file.Close() // The file is read-only, so a close error loses no data.
@@ -162,6 +165,7 @@ func (s *segments) release(seg *segment) {
 	seg.unref()
 }
 
+// openSegment opens segment n in segDir and verifies its header. The result has one reference.
 func openSegment(disk vfs.FS, segDir string, n uint32) (*segment, error) {
 	at := address{segment: n}
 	if segDir == "" {
@@ -172,6 +176,7 @@ func openSegment(disk vfs.FS, segDir string, n uint32) (*segment, error) {
 		return nil, fmt.Errorf("event log: %w", err)
 	}
 	seg := &segment{file: file, refs: 1}
+	// seg.salt is still 0, which is the salt of the header's own checksum.
 	f, err := seg.frame(at, make([]byte, beginSize))
 	if err == nil && f.kind == frameBegin {
 		seg.salt, seg.before = le.Uint32(f.body), parseTip((*[tipSize]byte)(f.body[4:]))
@@ -215,7 +220,9 @@ func (seg *segment) scan(at address, end uint32, each func(frame) error) error {
 		}
 		f, err := parseFrame(buf[:n], seg.salt, at)
 		if err != nil {
-			if uint32(n) >= end-at.offset || !isDamagedBlob(buf[:n], seg.salt, at) { // A group ends with its commit.
+			// Every group ends with a commit frame, so the last frame of the range cannot be a blob.
+			isLast := uint32(n) >= end-at.offset
+			if isLast || !isDamagedBlob(buf[:n], seg.salt, at) {
 				return err
 			}
 			f = frame{extent: extent{address: at, size: uint32(n)}, kind: frameDamagedBlob}

@@ -74,7 +74,9 @@ func (seq *sequencer) durableTip() tip {
 	return seq.tip
 }
 
-// rollSegment starts a new segment, unless the last segment is empty.
+// rollSegment starts a new segment, unless the last segment is empty. A group is written after the
+// roll that it requests, so the pending writes are synced first. All writes that were accepted
+// before the call are then in complete segments.
 func (seq *sequencer) rollSegment(ctx context.Context) error {
 	if err := seq.awaitSync(ctx); err != nil {
 		return err
@@ -95,6 +97,9 @@ func (seq *sequencer) forceRoll(ctx context.Context) error {
 
 // lockForWrite waits until the open group has space and locks the sequencer. If it returns an
 // error, the sequencer is not locked.
+//
+// The log's state is checked with the lock held, and Log.Close changes that state before it tells
+// the committer to exit. The committer therefore sees every write that is accepted here.
 func (seq *sequencer) lockForWrite(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -129,6 +134,9 @@ func (seq *sequencer) groupFull(g *group) bool {
 
 // unlockAndWake adds the caller to the open group's count and unlocks the sequencer. It wakes an
 // idle committer if the group has reached wakeAt calls or is full.
+//
+// It ends every write that lockForWrite has begun. The committer takes only a group with at least
+// one call, so a write that is not counted might never be committed.
 func (seq *sequencer) unlockAndWake() {
 	seq.open.calls++
 	wake := seq.idle && (seq.open.calls >= seq.wakeAt || seq.groupFull(seq.open))
@@ -180,6 +188,7 @@ func (seq *sequencer) awaitSync(ctx context.Context) error {
 	}
 	if g == nil {
 		defer seq.mu.Unlock()
+		// No group is pending. If positions beyond the tip were assigned, their group has failed.
 		if seq.last != seq.tip.last {
 			return seq.life.unavailable()
 		}

@@ -8,7 +8,8 @@ import (
 )
 
 // A streamFilter recognises most new streams as new without reading Pebble. This matters because
-// three of the seven appends of a short-lived job create a stream. The sequencer's lock guards it.
+// three of the seven appends of a short-lived job create a stream. The sequencer's lock guards all
+// fields except indexed.
 //
 // It uses two techniques. A new stream whose ID sorts by time falls into a gap, the empty key range
 // after the existing streams with the same prefix. One lookup finds that gap, however large the log
@@ -56,6 +57,10 @@ type gap struct{ from, to string }
 
 // add records a stream that is entering the active generation, and reports whether Pebble may
 // contain it.
+//
+// A wrong true costs one lookup, but a wrong false would start an existing stream again at revision
+// 0. Once the scan has completed, every stream is in indexed or in recent, so a stream in neither
+// is new. Until then, only a gap can show that.
 func (s *streamFilter) add(stream string) bool {
 	if s.recent != nil {
 		h, indexed := maphash.String(s.seed, stream), s.indexed.Load()
@@ -87,6 +92,9 @@ func (s *streamFilter) generationDropped(g *generation) {
 // installLookup adds a looked-up stream to the active generation, unless another call has already
 // done so. The sequencer must be locked, and no generation may have been dropped since the lookup
 // began.
+//
+// Another call may have appended to the stream during the lookup. Its head is then still in memory
+// and takes precedence, unless its generation was dropped.
 func (seq *sequencer) installLookup(found lookup) {
 	s := &seq.filter
 	stream := found.head.stream
@@ -170,6 +178,10 @@ func (seq *sequencer) buildBloomFilters() {
 
 // scanIndexedStreams builds the Bloom filter of the streams in Pebble, given an estimate of their
 // number. It runs in its own goroutine and stops early if the log is closed.
+//
+// It does not hold the lock. The seed does not change once the goroutine has started, and the new
+// filter is not modified after it is stored. A stream that reaches Pebble during the scan has been
+// in memory, so streamFilter.recent has it.
 func (seq *sequencer) scanIndexedStreams(streams uint64) {
 	defer seq.life.endCall()
 	indexed := new(bloomFilter)

@@ -67,7 +67,10 @@ func (s *segments) stamp(n uint32) ([]byte, error) {
 		return nil, err
 	}
 	defer s.release(seg)
-	return le.AppendUint64(le.AppendUint64(le.AppendUint32(nil, seg.salt), uint64(info.Size())), uint64(info.ModTime().UnixNano())), nil
+	stamp := le.AppendUint32(nil, seg.salt)
+	stamp = le.AppendUint64(stamp, uint64(info.Size()))
+	stamp = le.AppendUint64(stamp, uint64(info.ModTime().UnixNano()))
+	return stamp, nil
 }
 
 // A summaryCache stores the summaries of segments in files, so that an erasure reads only the

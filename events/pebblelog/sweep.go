@@ -84,6 +84,8 @@ func (m *maintainer) reclaim(ctx context.Context, n uint32, selected func(sum [3
 			if err != nil {
 				return err
 			}
+			// The index refers to at most one copy of a blob. Any other copy is a duplicate, or
+			// belongs to a removed blob.
 			unused = b.extent != f.extent
 			changed = changed || unused
 		}
@@ -97,7 +99,8 @@ func (m *maintainer) reclaim(ctx context.Context, n uint32, selected func(sum [3
 	if err != nil || !changed {
 		return left, err
 	}
-	// The writes that made these blobs unused must be durable before the blobs are erased.
+	// The removals and newer copies that made these blobs unused may still be pending. If a crash
+	// undid them, the index would refer to erased frames, so they are synced first.
 	if err := m.seq.runWrite(ctx, nil, func() error { return nil }); err != nil {
 		return left, err
 	}
@@ -108,6 +111,8 @@ func (m *maintainer) reclaim(ctx context.Context, n uint32, selected func(sum [3
 	if err := m.segments.copy(name+tempSuffix, after.end, holes); err != nil {
 		return left, errors.Join(err, m.segments.removeCopy(n))
 	}
+	// The cached file is the old one, and keeps the erased content on the disk while it is open.
+	// setDir evicts it, even if only the sync after the rename fails.
 	defer m.segments.setDir(n, m.segments.dirOf(n))
 	return left, renameIntoPlace(m.opts.fs, name)
 }
@@ -135,15 +140,23 @@ func (s *segments) removeCopy(n uint32) error {
 // addHole appends next to holes. It merges adjacent holes, because a file system frees only whole
 // pages.
 func addHole(holes []extent, next extent) []extent {
-	if n := len(holes) - 1; n >= 0 && holes[n].offset+holes[n].size == next.offset && holes[n].size+next.size < maxFrame {
-		holes[n].size += next.size
-		return holes
+	if len(holes) > 0 {
+		last := &holes[len(holes)-1]
+		adjacent := last.offset+last.size == next.offset
+		fitsOneFrame := last.size+next.size < maxFrame
+		if adjacent && fitsOneFrame {
+			last.size += next.size
+			return holes
+		}
 	}
 	return append(holes, next)
 }
 
 // copy writes a segment, up to the address end, to a new file with the given name and syncs it.
 // Each extent in holes is replaced by a frameErased, whose body is left unwritten.
+//
+// Unwritten bytes read as zeros, which is what the frame's checksum covers. A segment's last group
+// ends with a commit frame and never with a hole, so the copy gets its full length.
 func (s *segments) copy(name string, end address, holes []extent) (err error) {
 	seg, err := s.acquire(end.segment)
 	if err != nil {

@@ -18,9 +18,14 @@ const tailBatch = 16
 // segments, where recent writes are served by the page cache.
 func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
 	return readSeq(ctx, l, func(emit func(events.Tick) error) (err error) {
+		// at is the last position that was examined, and reported is the last one that the consumer
+		// has been told. live becomes true when the tail first reaches the end of the log, and
+		// stays true.
 		at, reported, live := uint64(after), uint64(after), false
 		var buf []events.Record // allocated for up to tailBatch records at a time
 		record := func(r events.Record) error {
+			// The consumer may keep the pointer in a Tick, so a full buffer is replaced and never
+			// reused.
 			if len(buf) == cap(buf) {
 				buf = make([]events.Record, 0, min(l.seq.durable.Load()+1-uint64(r.Pos), tailBatch))
 			}
@@ -42,6 +47,8 @@ func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) 
 	})
 }
 
+// awaitDurable waits for a commit, unless a position beyond after is already durable. It may return
+// without one, so the caller must check again.
 func (l *Log) awaitDurable(ctx context.Context, after uint64) error {
 	// Get the channel before reading the durable position, so that a commit in between is not
 	// missed.

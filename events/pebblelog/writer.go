@@ -29,15 +29,19 @@ type segmentWriter struct {
 	segments *segments
 	limit    uint32 // size in bytes after which a new segment is started
 
-	tip           tip
+	tip           tip      // end of the synced data; readers see it once the group is published
 	file          vfs.File // nil until the first segment is created
 	salt          uint32
 	size          uint32 // offset up to which the file is filled with zeros
 	avgGroupBytes int    // moving average of the bytes per group
-	out           []byte
+	out           []byte // buffer for the encoded group, kept for reuse
 }
 
 // write writes and syncs a group, and records the locations of its frames in g.
+//
+// A disk may store the pages of one write in any order, so a commit frame alone does not show that
+// its group is complete. Recovery verifies every frame of the group, and one sync is therefore
+// enough. The tip moves past the group only after that sync.
 func (w *segmentWriter) write(g *group, micros int64) error {
 	if w.file == nil || w.tip.end.offset >= w.limit || g.roll {
 		if err := w.beginSegment(); err != nil {
@@ -90,8 +94,8 @@ func (w *segmentWriter) writeAtTip(b []byte) error {
 	return err
 }
 
-// beginSegment creates the next segment. The file gets its final name after its first frame is
-// durable.
+// beginSegment creates the next segment. Recovery treats a segment without a valid header as
+// corruption, so the file gets its final name only after its first frame is durable.
 func (w *segmentWriter) beginSegment() (err error) {
 	if err := w.close(); err != nil {
 		return err
@@ -152,6 +156,7 @@ func makeDir(fs vfs.FS, dir string) error {
 	return syncDir(fs, filepath.Dir(dir))
 }
 
+// syncDir makes the names in a directory durable. Syncing a file does not do that for its name.
 func syncDir(fs vfs.FS, dir string) error {
 	d, err := fs.OpenDir(dir)
 	if err != nil {
