@@ -20,32 +20,40 @@ var runnable = regexp.MustCompile("(?s)<!-- run -->\n```sh\n(.*?)```")
 
 // wantOutput lists, for each page, strings that its snippets print when they succeed.
 var wantOutput = map[string][]string{
-	"docs/reference/api.md":           {"serverKey", "found blueberry\nfound cranberry"},
-	"docs/how-to/backup.md":           {"restored:", "verdict:   clean"},
-	"docs/how-to/pools.md":            {"664,579 primes", "office"},
-	"docs/how-to/cluster.md":          {"664,579 primes", "late writes:"},
-	"docs/how-to/event-log.md":        {"both logs match", "ModuleAdmitted: 1", "verdict:   clean"},
-	"docs/how-to/deletion.md":         {"1 pipeline, 1 job", "the content was deleted at ", "exit code 4"},
-	"docs/how-to/ledger.md":           {"against genesis", "verdict:       good"},
-	"docs/reference/kernels.md":       {"cost:", "       6542", "     163712"},
-	"docs/reference/modules.md":       {"784 bytes"},
-	"docs/reference/configuration.md": {"ci: revoked"},
-	"docs/reference/pipelines.md": {
-		"the most frequent word: the ", " reused, ", "\naardvark ", "2026/broken.png (chunk 1) failed: exit status 1", "| cannot decode the image",
-		"\nthumbnails/2025/first.png thumbnails/2026/second.png\n", "out of fuel at the limit of 10000000", "1000 walks match",
+	"README.md": {"\napache "},
+
+	"docs/tutorials/function.md": {"the longest sequence has 261 steps", "21.1 km\n42.2 km"},
+	"docs/tutorials/model.md":    {"200 samples computed and verified", "0001-ankle-boot.png,ankle boot,45450"},
+	"docs/tutorials/program.md": {
+		"2\n3\n5\n7\n", "1229 primes.txt", "connected", `"seven" is not a number`, "exit code 1",
+		" reused, ", "1230 primes.txt",
 	},
-	"docs/reference/python.md":          {`{"user": "ada"}` + "\n" + `{"user": "grace"}`, "42.2 km", "the longest sequence has 261 steps"},
-	"docs/how-to/tenants.md":            {"0 B of 20.0 GiB", "1000 (default)", "tenant,from,to,"},
-	"docs/tutorials/program.md":         {"664,579 primes", "connected", "sound: no faults found", "verdict:   clean", "matches"},
+
+	"docs/how-to/audit.md":        {"664,579 primes", "sound: no faults found", "verdict:   clean", "matches"},
+	"docs/how-to/backup.md":       {"restored:", "verdict:   clean"},
+	"docs/how-to/cluster.md":      {"664,579 primes", "late writes:"},
+	"docs/how-to/dead-letters.md": {"out of fuel at the limit of 10000000", "1000 walks match", ": replaced by "},
+	"docs/how-to/deletion.md":     {"1 pipeline, 1 job", "the content was deleted at ", "exit code 4"},
+	"docs/how-to/event-log.md":    {"both logs match", "ModuleAdmitted: 1", "verdict:   clean"},
+	"docs/how-to/ledger.md":       {"against genesis", "verdict:       good"},
+	"docs/how-to/pools.md":        {"664,579 primes", "office"},
+	"docs/how-to/tenants.md":      {"0 B of 20.0 GiB", "1000 (default)", "tenant,from,to,"},
+	"docs/how-to/tokens.md":       {"ci: revoked"},
+
+	"docs/reference/api.md": {"serverKey", "apple 2\npear 1"},
+	"docs/reference/input.md": {
+		"2026/broken.png (chunk 1) failed: exit status 1", "| cannot decode the image",
+		"\nthumbnails/2025/first.png thumbnails/2026/second.png\n",
+	},
+	"docs/reference/kernels.md":         {"cost:", "       6542", "     163712"},
+	"docs/reference/modules.md":         {"784 bytes"},
+	"docs/reference/pipelines.md":       {"the most frequent word: the ", " reused, ", "\naardvark "},
 	"docs/reference/worker-protocol.md": {"admitted: tier", "2 agree, 0 contradicted"},
 }
 
 // slowPages start several servers and compute a full example, so their snippets run only in soak
 // runs.
 var slowPages = map[string]bool{"docs/how-to/cluster.md": true, "docs/how-to/ledger.md": true, "docs/how-to/pools.md": true}
-
-// prerequisite maps a page to another page whose snippets must run first, in the same shell.
-var prerequisite = map[string]string{"docs/tutorials/program.md": "README.md"}
 
 // TestDocs runs the shell snippets of the README and the manual. The snippets of a page run in
 // order in one shell, as a reader would run them from the repository root, except that the ports
@@ -69,15 +77,12 @@ func TestDocs(t *testing.T) {
 		t.Fatal(err)
 	}
 	ran := 0
-	for _, page := range pages {
+	for _, page := range append(pages, "README.md") {
 		blocks := snippets(t, root, page)
 		if len(blocks) == 0 {
 			continue
 		}
 		ran++
-		if first := prerequisite[page]; first != "" {
-			blocks = append(snippets(t, root, first), blocks...)
-		}
 		t.Run(page, func(t *testing.T) {
 			if slowPages[page] {
 				soaktest.Only(t)
@@ -106,7 +111,7 @@ func runPage(t *testing.T, root, bin, page string, blocks []string) {
 	script := new(strings.Builder)
 	script.WriteString("set -euo pipefail -m\ntrap 'kill $(jobs -p) 2>/dev/null || true; wait' EXIT\n")
 	runtime := os.Getenv("PYTHON_RUNTIME") // the directory that cmd/python-runtime/build.sh has written
-	if page == "docs/reference/python.md" {
+	if page == "docs/tutorials/function.md" {
 		soaktest.NeedExtra(t, soaktest.Variable("PYTHON_RUNTIME"))
 	}
 	for _, b := range blocks {
@@ -126,7 +131,7 @@ func runPage(t *testing.T, root, bin, page string, blocks []string) {
 		}
 	}
 	dir := t.TempDir()
-	for _, name := range []string{"cmd", "docs", "gateway"} {
+	for _, name := range []string{"cmd", "docs", "gateway", "LICENSE"} {
 		if err := os.Symlink(filepath.Join(root, name), filepath.Join(dir, name)); err != nil {
 			t.Fatal(err)
 		}
