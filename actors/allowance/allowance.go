@@ -17,6 +17,18 @@
 // check is run. It limits the mean, not the maximum. Each tenant has its own accounts, so an
 // attacker who submits jobs refills only the attacker's own budget, not that of other tenants'
 // jobs.
+//
+// With the default caution of 2, a wrong result of value v is checked with probability 2v / (2v + balance), and
+// then costs balance/2. It is accepted with probability balance / (2v + balance), and then gains v. The two
+// products are equal at any balance. A check that waits for the referee is therefore charged as if the result were
+// wrong, and its draw is evaluated again at the head of the queue.
+//
+// The cap is 40% of the wrong results that one span of the policy allows, and the span's verdicts add the other
+// 60%. It is divided among three accounts, for known workers, other workers and disputed jobs, so that exhausting
+// one does not affect the others.
+//
+// The draws come from a secret key. Its hash is recorded before its first use, and the key itself a day later or at
+// the next start. From then on, an audit can repeat every draw.
 package allowance
 
 import (

@@ -49,6 +49,30 @@
 // The matcher measures how long tasks take, and [Matcher.Stragglers] reports those that are late. A
 // worker with a late task is not eligible until it has caught up, and one that lost such a task
 // rests for a while, unless a slot has no other eligible worker.
+//
+// Tasks are similar if they belong to one pipeline stage or, outside pipelines, have the same tenant, module,
+// shared data and requirements. The usual time is that within which two thirds of the identity groups finish them,
+// so colluders who answer instantly cannot shorten it unless they are two thirds of the groups. It is unknown until
+// two thirds of the groups with such a task have finished one, and also eight groups or two thirds of the fleet. A
+// task is late after three times the usual time, with allowances for a slow benchmark, a large input and downloads.
+// Workers do not report when a task starts, so a worker's oldest tasks, one for each core, count as running.
+//
+// A late task that is queued is taken back if its worker has stalled or two thirds of the groups have a free core,
+// at most three times per slot. A running one gets a spare if half of the groups have a credit that no waiting slot
+// can use, at most twice per slot. A worker's rest lasts ten times the task's limit, and doubles with each stall up
+// to an hour.
+//
+// # The bound on collusion
+//
+// Each placement divides 1.25 tokens between the eligible networks by weight, and each slot costs one. While the
+// others keep up, networks with a share f of the weight thus get at most 1.25 f of the slots, plus one each. The
+// draw for a job's second slot does not depend on who has the first, so they hold both replicas of at most about
+// (1.25 f)² of the jobs. Slow workers must not hold up the fleet, so all networks earn more while a third have a
+// free credit but no token. Colluders with a third of the networks can therefore lift the bound.
+//
+// Tokens and draws apply among the workers that a job prefers. A task's length may narrow these to a quarter of the
+// eligible networks, so colluders who choose their connection times can raise f up to fourfold. Priorities and the
+// shares of tenants likewise apply only among the jobs that wait for the same workers.
 package dispatch
 
 import (

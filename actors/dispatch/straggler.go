@@ -76,7 +76,7 @@ type load struct {
 // take a slot. It is nil if there are no such workers.
 //
 // A check visits every task, so some calls do nothing if workers hold more than 10,000 tasks. See
-// "Stragglers" in docs/explanation/placement.md for the rule and the reasons for it.
+// "Stragglers" in the package comment for the rule and the reasons for it.
 func (m *Matcher) Stragglers(nowUs int64, elsewhere func(Slot) bool) []actors.Tell {
 	m.Advance(nowUs)
 	if m.nowUs < m.watch.nextUs {

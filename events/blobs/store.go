@@ -9,6 +9,13 @@
 // Once a read has found a blob damaged, it counts as absent, and the next Put replaces it.
 // The store has no access control and does not track which blobs are in use; the callers of Sweep
 // and Erase supply that information.
+//
+// A pack has up to about 1 MiB or 4,096 blobs. Sweep and Erase remove a blob by writing its pack again without it.
+// Several processes may do so at once, so the write fails if the pack has changed since it was read, and none can
+// undo another's removal. A pack whose list of blobs is damaged is left as it is.
+//
+// A damaged object stays in place, where an erasure finds it. An empty object HASH.damaged beside it tells the
+// other processes.
 package blobs
 
 import (

@@ -27,4 +27,13 @@
 // subscriber that does not read therefore costs only its page and the transport's buffer of 64 KiB.
 // Events are sent with a hand-written encoder (frame.go). Groups (group.go) store their state in
 // system streams of the log itself.
+//
+// The server gives the same answers as EventStoreDB 24.10.14 for 300 random histories of appends, reads, metadata,
+// deletes and tombstones. It differs on purpose in two cases. The histories do not contain them, so EventStoreDB's
+// behaviour is inferred:
+//
+//   - If an append that recreated a stream with "no stream" is repeated, it returns the first result. EventStoreDB
+//     fails it, or writes it again if the stream was deleted again.
+//   - If the $tb of a deleted stream is replaced, and its name begins with $ or an earlier release deleted it, the
+//     deleted events stay hidden. EventStoreDB shows them.
 package esdbserver

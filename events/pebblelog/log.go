@@ -49,6 +49,14 @@
 //
 // After a write error, such as a full disk, all appends fail with events.ErrUnavailable and the
 // cause, while reads continue (guardedfs.go). To resume, remove the cause and open the log again.
+//
+// # Erasure
+//
+// An erasure must not change the offsets of events, so it replaces a segment with a sparse copy of the same length
+// (erase.go). The file system frees only whole blocks: a small blob between two events loses its bytes but frees no
+// space. The copy needs space for one segment. The first erasure reads all segments to build the summaries, and
+// later ones read only new segments and those that hold the content. A backup that shared a segment through a hard
+// link keeps the content.
 package pebblelog
 
 import (

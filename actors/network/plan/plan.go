@@ -9,6 +9,20 @@
 // There are two kinds of steps. The float32 steps are fast, and need shapes that are known at
 // planning time. General steps compute every other type exactly, and accept shapes that depend on
 // the sample. The file route.go chooses between them.
+//
+// Workers must agree bit for bit, so every sum has a fixed order, and steps use only operations that all CPUs round
+// identically. Element-wise arithmetic with constants is fused only where that gives the same bits. As in
+// onnxruntime, a factor or offset after a convolution is folded into its weights, unless the bias is much larger
+// than they are.
+//
+// A 3x3 convolution with a stride of 1 and 32 to 1,024 channels uses Winograd's algorithm, which needs up to four
+// times fewer multiplications and has slightly larger rounding errors. Its transformed weights take up to 128 MiB,
+// if the network leaves that much free. It is not used for an input with an infinity, a NaN or a magnitude of 2^20
+// or more.
+//
+// The tests of cmd/shardy/internal/localplan run the ONNX conformance cases if Debian's libonnx-testdata is
+// installed. They compare single operators with onnxruntime if ONNX_PYTHON names a Python that has it and the
+// package onnx.
 package plan
 
 import (

@@ -1,5 +1,4 @@
 // Package backup copies a running deployment to a directory or a bucket, and restores it from there.
-// docs/how-to/backup.md describes the format.
 //
 // A destination is a sequence of numbered manifests. Each adds objects with events and content to those of
 // its predecessors, and the last manifest of a run marks a complete backup. These rules keep a destination
@@ -16,6 +15,29 @@
 // A run first checks the objects that it builds on, and either repairs them or fails. It holds the manifests, a listing
 // and a few objects in memory, the hashes of the content that the latest manifests have added, and
 // those of the content that is missing or was deleted since the previous backup.
+//
+// It remembers about 500,000 blobs from the latest 256 manifests, and stores an older blob again if a new event
+// refers to it. A repair of events or an index fails if this release compresses them differently than the one that
+// wrote them.
+//
+// # Format
+//
+// A document is a line of JSON, followed by a line with that line's SHA-256 in hexadecimal. A list is compressed
+// with Zstandard, and each item follows its length in four big-endian bytes. A destination has these files:
+//
+//   - shardy-backup.json has the format's version, which is 1, the deployment's identity and a SHA-256 of its keys.
+//   - keys is a document that maps each key's file name to its Base64 encoding. With a passphrase it is keys.age,
+//     which "age --decrypt" reads.
+//   - manifests/N is a document that commits the objects in data/N. N counts from 1, and has ten digits.
+//   - data/N/*.events is a list of consecutive events, each encoded as its leaf in the Merkle tree.
+//   - data/N/*.pack is a list of blobs, of about 16 MiB.
+//   - data/N/*.index is a list with one item for each of some packs: the SHA-256 hashes of its blobs.
+//   - data/N/*.journal is a list of items of one letter and a hash, for content that is missing (m, or M for a list
+//     of chunks), was deleted (e) or has returned (f).
+//
+// A manifest has the name, size and SHA-256 of its objects, the index of its "first" event, the Merkle "tree" after
+// its last one, and the earlier packs that it "replaces". One with the field "complete" is the backup with the
+// number N. The others are steps of a run.
 package backup
 
 import "errors"

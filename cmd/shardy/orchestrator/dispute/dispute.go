@@ -4,6 +4,12 @@
 // The method proves results wrong; it never proves one correct. Of several differing results at
 // most one remains, and that one may still be wrong at another position. Kernels with several
 // passes require the cooperation of the workers that computed them.
+//
+// For such a kernel, two workers with different results each compute and sign a shortened kernel that stops after a
+// given pass. A few such queries find a pass that both enter with the same state and leave with different states,
+// and the referee computes single workgroups of that pass. A worker is compared only with its own signed
+// statements, so no other can incriminate an honest one. If a worker does not answer, the referee runs the whole
+// chunk and does not penalise it.
 package dispute
 
 import (

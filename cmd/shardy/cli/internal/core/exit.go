@@ -19,7 +19,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// These are the exit codes of shardy. They are documented in docs/reference/api.md and in the help of the
+// These are the exit codes of shardy. They are documented in cmd/shardy/JSON.md and in the help of the
 // root command.
 const (
 	ExitOK          = 0
