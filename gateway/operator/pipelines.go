@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 	"github.com/shardy-network/orchestrator/projections/pools"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	"github.com/shardy-network/orchestrator/projections/tenants"
@@ -200,21 +201,9 @@ func (svc *pipelineService) prepareStage(ctx context.Context, c *caller, current
 	if err := svc.content.checkShared(ctx, tenant, work.Shared); err != nil {
 		return err
 	}
-	policy, err := current.resolveStage(work.Kind, overridesOf(stage.Policy), bounded)
+	policy, err := current.resolveStage(work.Kind, policyfields.Overrides(stage.Policy), bounded)
 	stage.Policy = policy
 	return err
-}
-
-// overridesOf converts a policy that a client supplied to overrides.
-func overridesOf(p *eventv1.JobPolicy) *operatorv1.PolicyOverrides {
-	if p == nil {
-		return nil
-	}
-	return &operatorv1.PolicyOverrides{
-		Redundancy: p.Redundancy, Margin: p.Margin, MaxReplicas: p.MaxReplicas, MaxAttempts: p.MaxAttempts,
-		AckTimeoutMs: p.AckTimeoutMs, MaxExecutionTimeoutMs: p.MaxExecutionTimeoutMs,
-		MaxWrongPerMillion: p.MaxWrongPerMillion, Value: p.Value, InTurn: p.InTurn,
-	}
 }
 
 // GetPipeline returns a pipeline's current state.

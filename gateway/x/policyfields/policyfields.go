@@ -1,4 +1,6 @@
-// Package policyfields keeps a change of policy from resetting the fields that its author does not know.
+// Package policyfields derives from the schema how clients and the API treat each field of the policy, so that a new
+// field needs no entry in a list. It also keeps a change of policy from resetting the fields that its author does not
+// know.
 //
 // A change replaces the whole policy. A client or a file of an earlier release lacks the fields that were added
 // since, and a decoded message does not distinguish them from zeros. A change therefore comes with the list of its
@@ -14,16 +16,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Added lists the fields that keep their value unless a change states them. Every new field of the policy MUST be
-// added. The policy entity itself does the same for require_invitation.
-const Added = addedInRules4 + ",forbid_single_replica"
-
-const addedInRules4 = "retention_ms,admission.quarantine," +
-	"standard.wait_for_stragglers,stress.wait_for_stragglers,lite_test.wait_for_stragglers"
-
 // Stated lists the fields that the decoded JSON form of a policy contains, even as zero or null.
 func Stated(object map[string]any) string {
-	return strings.Join(paths(object, new(eventv1.Policy).ProtoReflect().Descriptor(), ""), ",")
+	return strings.Join(paths(object, policyMessage, ""), ",")
 }
 
 func paths(object map[string]any, m protoreflect.MessageDescriptor, prefix string) (all []string) {

@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 func TestNewFieldsAreListed(t *testing.T) {
@@ -29,7 +30,36 @@ func TestNewFieldsAreListed(t *testing.T) {
 	}
 	const original = 66
 	if n := unlisted(new(eventv1.Policy).ProtoReflect().Descriptor(), ""); n != original {
-		t.Errorf("the policy has %d fields that earlier clients would reset: list them in Added", n-original)
+		t.Errorf("the policy has %d fields that earlier clients would reset: give them new numbers", n-original)
+	}
+}
+
+// A path cannot lead through a list, so a new field of a tier needs other treatment.
+func TestAddedFieldsAreOutsideLists(t *testing.T) {
+	for path := range strings.SplitSeq(Added, ",") {
+		if strings.HasPrefix(path, "admission.tiers.") {
+			t.Errorf("Keep cannot keep %s", path)
+		}
+	}
+}
+
+func TestEveryOverrideIsAFieldOfJobPolicy(t *testing.T) {
+	settings := new(eventv1.JobPolicy).ProtoReflect().Descriptor().Fields()
+	overrides := new(operatorv1.PolicyOverrides).ProtoReflect().Descriptor().Fields()
+	for i := range overrides.Len() {
+		o := overrides.Get(i)
+		s := settings.ByName(o.Name())
+		if s == nil || s.Kind() != o.Kind() || s.Cardinality() != o.Cardinality() {
+			t.Errorf("JobPolicy has no field %s of the same type, so a stage cannot request it", o.Name())
+		}
+	}
+}
+
+func TestOverridesOmitSettingsOfDeployment(t *testing.T) {
+	got := Overrides(&eventv1.JobPolicy{Margin: 3, InTurn: true, KnownAlone: true, MinExecutionTimeoutMs: 5})
+	want := &operatorv1.PolicyOverrides{Margin: 3, InTurn: true}
+	if !proto.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 

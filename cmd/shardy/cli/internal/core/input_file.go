@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/gateway/written"
+	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -37,19 +38,13 @@ const MaxPolicyFile = 1 << 20
 
 // ParsePolicy parses a complete policy in the form that "shardy policy show" prints. It rejects a
 // policy that omits a field, because the zero value would silently turn that rule off.
-//
-// The fields listed below are optional. The orchestrator assigns version, and a zero
-// no_worker_patience_ms selects the default. Every field added to the policy must be optional too,
-// or existing policy files would be rejected.
+// The exceptions are the fields of [policyfields.Optional].
 func ParsePolicy(data []byte) (*eventv1.Policy, error) {
 	p := new(eventv1.Policy)
 	if err := written.Message(data, p); err != nil {
 		return nil, err
 	}
-	missing, err := written.Missing(data, p.ProtoReflect().Descriptor(), "version", "no_worker_patience_ms", "output_limit",
-		"max_wrong_per_million", "value", "in_turn", "known_alone", "wait_for_stragglers", "allowance", "span", "caution", "look_back", "gpu_mops",
-		"forbid_single_replica",
-		"retention_ms", "require_invitation", "quarantine", "disabled", "wrong_results", "failed_tasks", "first_s", "longest_s")
+	missing, err := written.Missing(data, p.ProtoReflect().Descriptor(), policyfields.Optional()...)
 	if err != nil {
 		return nil, err
 	}
