@@ -162,7 +162,7 @@ type runResult struct {
 func exampleRun(a *core.App) *cobra.Command {
 	var full bool
 	var to string
-	var bound workcmd.BoundFlags
+	var options workcmd.Options
 	c := &cobra.Command{
 		Use: "run NAME", Short: "Run an example on the workers and print its verified answer", Args: cobra.ExactArgs(1),
 		Long: "Submit an example to the orchestrator, wait for the workers to compute it, and compare the verified output with the\n" +
@@ -177,22 +177,21 @@ func exampleRun(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return e.run(ctx, api, runFlags(e.name, bound), full, to)
+			return e.run(ctx, api, runFlags(e.name, options), full, to)
 		}),
 	}
 	core.OutputFlag(c, &to, "output", "o", "", "write the output to this file, or - for stdout (a PNG image for raytrace, raw bytes otherwise)")
 	c.Flags().BoolVar(&full, "full", false, "use the full-size input, which is about ten times the work")
-	bound.AddFlags(c)
+	options.AddBoundFlags(c)
 	c.AddCommand(exampleOCR(a))
 	return c
 }
 
 // runFlags returns the flags for the pipeline of the named example.
-func runFlags(name string, bound workcmd.BoundFlags) workcmd.RunFlags {
-	f := workcmd.RunFlags{Name: "example " + name, NoReuse: true}
-	f.Tier = 1 // This is the lowest tier, so any benchmarked worker qualifies.
-	f.BoundFlags = bound
-	return f
+func runFlags(name string, options workcmd.Options) workcmd.RunFlags {
+	options.NoReuse = true // An example shows the workers computing, even when it is repeated.
+	options.Tier = 1       // This is the lowest tier, so any benchmarked worker qualifies.
+	return workcmd.RunFlags{Name: "example " + name, Options: options}
 }
 
 func runExample(ctx context.Context, a *core.App, api *core.Client, f workcmd.RunFlags, p examples.Program, full bool, to string) error {

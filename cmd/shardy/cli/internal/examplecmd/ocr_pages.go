@@ -54,7 +54,7 @@ type ocrRun struct {
 	api       *core.Client
 	modelDir  string
 	letters   []string
-	bound     workcmd.BoundFlags
+	options   workcmd.Options
 	pipelines []string
 	checks    []workcmd.Checks // for each pipeline
 }
@@ -97,7 +97,7 @@ func (r *ocrRun) runNetwork(ctx context.Context, name, file string, size image.P
 	if topClassOnly {
 		n.ReduceToTopClass()
 	}
-	done, err := infercmd.ComputeNetwork(ctx, r.App, r.api, n, colors, runFlags("ocr: "+name, r.bound), s, handle)
+	done, err := infercmd.ComputeNetwork(ctx, r.App, r.api, n, colors, runFlags("ocr: "+name, r.options), s, handle)
 	if err != nil {
 		return err
 	}

@@ -65,7 +65,7 @@ func (w *workload) batch(f *workcmd.RunFlags) (b workcmd.Batch, err error) {
 		return b, err
 	}
 	first := works[0]
-	b.Module, b.SharedData.InMemory, f.Fuel, f.WorkFlags.Memory, b.LaterStages = first.Module, first.Shared, first.Fuel, first.Memory, works[1:]
+	b.Module, b.SharedData.InMemory, f.Fuel, f.Memory, b.LaterStages = first.Module, first.Shared, first.Fuel, first.Memory, works[1:]
 	return b, nil
 }
 
@@ -94,7 +94,7 @@ func sampleRange(s *dataset.Samples, first, n int) string {
 func (n *Network) stageWork(largest []cost, c capacity, f *workcmd.RunFlags) (all []workcmd.StageWork, err error) {
 	for i, s := range n.stages {
 		set := s.settings(largest[i], n.jobMemory)
-		w := workcmd.StageWork{Fuel: f.Fuel, Memory: f.WorkFlags.Memory}
+		w := workcmd.StageWork{Fuel: f.Fuel, Memory: f.Memory}
 		if w.Module, err = link.Bind(s.program, set); err != nil {
 			return nil, core.Exitf(core.ExitRefused, "%s: %w", n.file, &memoryError{needs: set.Memory})
 		}

@@ -80,7 +80,7 @@ func readCapacity(ctx context.Context, api *core.Client, f *workcmd.RunFlags) (c
 		return c, err
 	}
 	lower := func(limit *uint64, to uint64) { *limit = min(*limit, cmp.Or(to, *limit)) } // 0 means unknown
-	c.job.out = cmp.Or(f.MaxOutput(), c.job.out)
+	c.job.out = cmp.Or(f.MaxOutput, c.job.out)
 	lower(&c.job.in, res.Policy.GetMaxInputBytes())
 	lower(&c.job.out, res.Policy.GetMaxOutputBytes())
 	lower(&c.job.fuel, res.Policy.GetMaxFuel())

@@ -112,7 +112,7 @@ func (n *Network) gpuBatch(s *dataset.Samples, c capacity, perChunk int, f *work
 		f.Fuel = k.parsed.Cost()
 	}
 	if memory := k.parsed.Memory(); memory > minWorkerMemory && !f.Changed("min-memory") {
-		f.WorkFlags.Memory = memory
+		f.Memory = memory
 	}
 	return b, chunks * perChunk, nil
 }

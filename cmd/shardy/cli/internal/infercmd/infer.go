@@ -52,7 +52,7 @@ func Command(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			n.maxOutput = f.MaxOutput()
+			n.maxOutput = f.MaxOutput
 			if f.Input == "" {
 				return describeNetwork(a, n, &f)
 			}
@@ -103,9 +103,8 @@ func (f *inferFlags) addTo(c *cobra.Command) {
 	flaggroup.Add(c, "Object Detection", "boxes", "min-score", "iou", "box-format", "box-units")
 	flaggroup.Add(c, "Text", "tokenizer", "pool", "normalize", "max-tokens")
 	flaggroup.Add(c, "Table", "columns", "id-column", "header", "decimal")
-	f.AddNoReuseFlag(c)
-	f.WorkFlags.AddFlagsWithPool(c, "worker-pool")
-	flaggroup.Add(c, "Submission", "max-failures", "name", "no-reuse")
+	f.AddPipelineFlags(c, "worker-pool")
+	flaggroup.Add(c, "Submission", "max-failures", "name")
 	fuel := fl.Lookup("fuel")
 	// pflag leaves a default of "0" out of the help.
 	fuel.Usage, fuel.DefValue = "maximum fuel per chunk; one unit is about one instruction (default: calculated from the network)", "0"

@@ -134,9 +134,9 @@ func (c *computation) firstTemplate(ctx context.Context) (*eventv1.JobSpec, erro
 	case b.work != nil:
 		return b.work, nil
 	case b.script != nil:
-		return b.script.template(ctx, a, c.api, c.flags.NoReuse)
+		return b.script.template(ctx, a, c.api)
 	}
-	work, admitted, err := admitWork(ctx, a, c.api, b.File, &operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary}, &b.SharedData, &c.flags.WorkFlags)
+	work, admitted, err := admitWork(ctx, a, c.api, b.File, &operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary}, &b.SharedData, &c.flags.Options)
 	if err == nil && b.program && admitted.Rewriter < wasm.RewriterVersion {
 		a.Logf("%s was admitted by an earlier release and keeps the WASI host of that release. An upgraded orchestrator admits it "+
 			"again if it changes, for example with --env REVISION=2", b.File)
@@ -157,10 +157,13 @@ func (c *computation) prepare(ctx context.Context, work *eventv1.JobSpec) (*even
 	}
 	warnIfNoWorkerFits(a, status, work, b)
 	later, err := prepareLaterStages(ctx, a, c.api, *b, f)
-	return &eventv1.PipelineSpec{
-		Name: b.Title, Tenant: f.tenant, RequestId: f.requestID, MaxFailures: cmp.Or(b.MaxFailures, f.failures), NoReuse: f.NoReuse, Pool: string(f.pool),
-		Stages: append([]*eventv1.StageSpec{{Name: "run", Template: work, Policy: f.stagePolicy()}}, later...),
-	}, err
+	if err != nil {
+		return nil, err
+	}
+	stages := append([]*eventv1.StageSpec{{Name: "run", Template: work}}, later...)
+	spec := f.pipelineSpec(b.Title, stages)
+	spec.MaxFailures = cmp.Or(b.MaxFailures, spec.MaxFailures)
+	return spec, nil
 }
 
 // submit submits the pipeline with the first part of its input, or with all of it if the

@@ -5,12 +5,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"time"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
@@ -26,94 +24,8 @@ func JobCommand(a *core.App) *cobra.Command {
 	return c
 }
 
-// WorkFlags are the flags that set the resources, scheduling and verification of submitted jobs.
-type WorkFlags struct {
-	BoundFlags
-	Fuel      uint64
-	Tier      uint32
-	Memory    uint64
-	priority  int32
-	tenant    string
-	pool      poolFlag
-	kind      string
-	value     uint32
-	inTurn    bool
-	maxOutput uint64
-	labels    []string
-	requestID string
-}
-
-// AddFlags adds the flags to c.
-func (w *WorkFlags) AddFlags(c *cobra.Command) { w.AddFlagsWithPool(c, "pool") }
-
-// AddFlagsWithPool is like AddFlags for a command in which --pool has another meaning. It gives the
-// flag for the pool of workers the name poolName.
-func (w *WorkFlags) AddFlagsWithPool(c *cobra.Command, poolName string) {
-	f := c.Flags()
-	f.Uint64Var(&w.Fuel, "fuel", 1_000_000_000, "maximum fuel per chunk, for example 2e9; one unit is about one instruction")
-	f.Uint32Var(&w.Tier, "min-tier", 0, "minimum worker tier, by measured speed and memory: 1 (lowest) to 3 (default: any tier)")
-	f.Uint64Var(&w.Memory, "min-memory", 0, "minimum worker memory, in bytes")
-	f.Int32Var(&w.priority, "priority", 0, "priority among the tenant's own jobs, -100 to 100; higher runs first")
-	f.StringVar(&w.tenant, "tenant", "", "tenant that owns the work (default: the token's tenant, if it has only one)")
-	f.Var(&w.pool, poolName, poolUsage)
-	f.StringVar(&w.kind, "kind", "", "job kind: standard, or stress for one unverified, unpaid replica (requires the operator or admin role)")
-	w.BoundFlags.AddFlags(c)
-	f.Uint32Var(&w.value, "value", 0, "weight of each job in the allowance for wrong results, 1 to 1000: one wrong result counts as this many; a higher value causes more checks")
-	f.BoolVar(&w.inTurn, "in-turn", false, "assign each replica only after the previous result has arrived; slower, but makes collusion harder")
-	f.Uint64Var(&w.maxOutput, "max-output", 0, "maximum size of each output, in bytes (0 for the deployment's limit)")
-	f.StringArrayVar(&w.labels, "label", nil, "attach a label, as KEY=VALUE (repeatable)")
-	f.StringVar(&w.requestID, "request-id", "", "idempotency key; repeating a submission with the same key returns the original ID")
-	flaggroup.Add(c, "Resource", "fuel", "min-tier", "min-memory", "max-output")
-	flaggroup.Add(c, "Verification", "kind", "redundancy", "max-wrong-per-million", "value", "in-turn")
-	flaggroup.Add(c, "Submission", "priority", "tenant", poolName, "label", "request-id")
-}
-
-// MaxOutput returns the value of --max-output, or 0 if it is not set.
-func (w *WorkFlags) MaxOutput() uint64 { return w.maxOutput }
-
-func (w *WorkFlags) spec(module []byte) (*eventv1.JobSpec, error) {
-	kind, err := core.ParseEnum[eventv1.JobKind]("kind", w.kind)
-	if err != nil {
-		return nil, err
-	}
-	spec := &eventv1.JobSpec{
-		Module: module, FuelLimit: w.Fuel, MinTier: w.Tier, MinMemoryBytes: w.Memory, Priority: w.priority, Kind: kind,
-		Tenant: w.tenant, Pool: string(w.pool), Output: &eventv1.OutputSpec{MaxBytes: w.maxOutput},
-	}
-	for _, l := range w.labels {
-		key, value, ok := strings.Cut(l, "=")
-		if !ok {
-			return nil, core.Usagef("--label %q: want KEY=VALUE", l)
-		}
-		spec.Labels = append(spec.Labels, &eventv1.Label{Key: key, Value: value})
-	}
-	return spec, nil
-}
-
-func (w *WorkFlags) overrides() *operatorv1.PolicyOverrides {
-	o := &operatorv1.PolicyOverrides{
-		Redundancy: w.redundancy, MaxWrongPerMillion: w.maxWrong, Value: w.value, InTurn: w.inTurn,
-	}
-	if proto.Equal(o, &operatorv1.PolicyOverrides{}) {
-		return nil
-	}
-	return o
-}
-
-// stagePolicy returns the policy overrides in the form that a pipeline stage takes, or nil if there
-// are none.
-func (w *WorkFlags) stagePolicy() *eventv1.JobPolicy {
-	o := w.overrides()
-	if o == nil {
-		return nil
-	}
-	return &eventv1.JobPolicy{
-		Redundancy: o.Redundancy, MaxWrongPerMillion: o.MaxWrongPerMillion, Value: o.Value, InTurn: o.InTurn,
-	}
-}
-
 func jobSubmit(a *core.App) *cobra.Command {
-	var w WorkFlags
+	var options Options
 	var input string
 	var wait bool
 	c := &cobra.Command{
@@ -132,12 +44,11 @@ func jobSubmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			spec, err := w.spec(module)
+			job, err := options.newJob(module, payload)
 			if err != nil {
 				return err
 			}
-			spec.RequestId = w.requestID
-			id, err := submitOne(ctx, api, &operatorv1.NewJob{Spec: spec, Payload: payload, Overrides: w.overrides()})
+			id, err := submitOne(ctx, api, job)
 			if err != nil {
 				return err
 			}
@@ -152,7 +63,7 @@ func jobSubmit(a *core.App) *cobra.Command {
 	}
 	c.Flags().StringVar(&input, "input", "-", "input file, - for stdin")
 	c.Flags().BoolVar(&wait, "wait", false, "wait for the verdict")
-	w.AddFlags(c)
+	options.addJobFlags(c, "pool")
 	flaggroup.Add(c, flaggroup.Common, "input", "wait", "fuel")
 	return c
 }

@@ -39,7 +39,7 @@ func applyKernelDefaults(a *core.App, file string, text []byte, f *RunFlags) (ch
 	}
 	// Every worker has at least 64 MiB, so request a minimum only if the kernel needs more.
 	if memory := k.Memory(); memory > 64<<20 && !f.Changed("min-memory") {
-		f.WorkFlags.Memory = memory
+		f.Memory = memory
 	}
 	return chunk, nil
 }

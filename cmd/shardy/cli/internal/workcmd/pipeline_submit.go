@@ -1,7 +1,6 @@
 package workcmd
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -17,8 +16,7 @@ import (
 )
 
 func pipelineSubmit(a *core.App) *cobra.Command {
-	var pool poolFlag
-	var bound BoundFlags
+	var options Options
 	cmd := &cobra.Command{
 		Use: "submit FILE", Short: "Submit a pipeline that is defined in a JSON file", Args: cobra.ExactArgs(1),
 		Long: "Submit a pipeline and print its ID. FILE is either a pipeline file that names local programs and input, which is\n" +
@@ -33,8 +31,9 @@ func pipelineSubmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return core.Usagef("%s: %w", args[0], err)
 			}
-			if fields["spec"].Value != nil || fields["stages"].Value == nil && fields["input"].Value == nil {
-				return submitRequest(ctx, a, args[0], data, pool, bound)
+			hasPipelineKeys := fields["stages"].Value != nil || fields["input"].Value != nil
+			if fields["spec"].Value != nil || !hasPipelineKeys {
+				return submitRequest(ctx, a, args[0], data, options)
 			}
 			f := new(RunFlags)
 			c := f.command()
@@ -44,33 +43,29 @@ func pipelineSubmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := pool.addTo((*string)(&f.pool), args[0]); err != nil {
+			if err := options.overrideOptions(&f.Options, args[0]); err != nil {
 				return err
 			}
-			f.redundancy = cmp.Or(bound.redundancy, f.redundancy)
-			f.maxWrong = cmp.Or(bound.maxWrong, f.maxWrong)
 			return core.ExplainRepeat(run(ctx, a, file, module, f), func(id string) string {
-				return fmt.Sprintf("to repeat it safely, run `shardy run %s --detach --request-id %s%s`", args[0], id, pool.argument()+bound.arguments())
+				return fmt.Sprintf("to repeat it safely, run `shardy run %s --detach --request-id %s%s`", args[0], id, options.overrideArguments())
 			})
 		}),
 	}
-	cmd.Flags().Var(&pool, "pool", poolUsage)
-	bound.AddFlags(cmd)
+	options.addOverrideFlags(cmd)
 	return cmd
 }
 
 // submitRequest submits a SubmitPipelineRequest in JSON form.
-func submitRequest(ctx context.Context, a *core.App, file string, data []byte, pool poolFlag, bound BoundFlags) error {
+func submitRequest(ctx context.Context, a *core.App, file string, data []byte, options Options) error {
 	req := new(operatorv1.SubmitPipelineRequest)
 	if err := written.Message(data, req); err != nil {
 		return core.Usagef("%s: %w", file, err)
 	}
 	if req.Spec != nil {
-		if err := pool.addTo(&req.Spec.Pool, file); err != nil {
+		if err := options.overrideSpec(req.Spec, file); err != nil {
 			return err
 		}
 	}
-	bound.applyTo(req.Spec)
 	for _, hash := range requestHashes(req) {
 		if err := refuseHex(file, hash); err != nil {
 			return err

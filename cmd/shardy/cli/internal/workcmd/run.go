@@ -2,7 +2,6 @@ package workcmd
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"os"
@@ -23,21 +22,19 @@ import (
 
 // RunFlags are the flags of "shardy run".
 type RunFlags struct {
-	WorkFlags
+	Options
 	ProgramFlags
 	split                 string
 	csv                   csvFlags
 	Hidden                bool
 	Input, Output, canary string
 	chunk                 uint64
-	failures              uint32
 	Name                  string
 	detach                bool
 	headerOnce            bool
 	stages                stageFlags
 	packages              []string
-	later                 []*localStage // the stages after the first
-	NoReuse               bool
+	later                 []*localStage          // the stages after the first
 	FlagChanged           func(flag string) bool // implements Changed; nil if there is no command line
 }
 
@@ -108,14 +105,13 @@ func (f *RunFlags) command() *cobra.Command {
 	flaggroup.Add(c, "Input and Output", "header-line", "delimiter", "no-quotes", "header-once", "hidden")
 	flaggroup.Add(c, "Stage", "then", "reduce")
 	f.addProgramFlags(c)
-	f.AddNoReuseFlag(c)
-	f.WorkFlags.AddFlags(c)
+	f.AddPipelineFlags(c, "pool")
 	fuel := c.Flags().Lookup("fuel")
 	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program, the runtime's limit for a script, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
 	fuel.DefValue = "0" // pflag leaves a default of "0" out of the help.
 	flaggroup.Add(c, flaggroup.Common, "input", "output", "chunk-size", "split", "arg", "detach")
 	flaggroup.Add(c, "Program", "canary", "package")
-	flaggroup.Add(c, "Submission", "max-failures", "name", "no-reuse")
+	flaggroup.Add(c, "Submission", "max-failures", "name")
 	f.FlagChanged = c.Flags().Changed
 	return c
 }
@@ -138,19 +134,6 @@ func (f *RunFlags) again() string {
 		text += ", without --no-reuse"
 	}
 	return text
-}
-
-// Repeat changes the flags for a second pipeline of the same command, which reuses the chunks of the first.
-func (f *RunFlags) Repeat() {
-	if f.NoReuse = false; f.requestID != "" {
-		sum := sha256.Sum256([]byte(f.requestID)) // A suffix could make the ID too long.
-		f.requestID = "repeat-" + core.Hex(sum[:16])
-	}
-}
-
-// AddNoReuseFlag adds --no-reuse to c.
-func (f *RunFlags) AddNoReuseFlag(c *cobra.Command) {
-	c.Flags().BoolVar(&f.NoReuse, "no-reuse", false, "compute every chunk, even if an earlier run has verified the same one")
 }
 
 // readStages completes f, whose command is c, with the stages of its flags or of a pipeline file.
@@ -400,7 +383,7 @@ func (f *RunFlags) applyProgramDefaults(program []byte) {
 	// Every worker has 64 MiB, so less need not be requested. An error is ignored here, because the
 	// orchestrator reports it when it validates the module.
 	if err == nil && memory > 64<<20 && !f.Changed("min-memory") {
-		f.WorkFlags.Memory = memory
+		f.Memory = memory
 	}
 }
 

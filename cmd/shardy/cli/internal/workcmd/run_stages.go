@@ -81,8 +81,8 @@ func (f *RunFlags) addStage(file string, feed eventv1.StageFeed) (*localStage, *
 	s := &localStage{file: file, feed: feed, flags: new(RunFlags)}
 	c := s.flags.stageCommand()
 	core.HiddenFlag(c, &s.flags.Hidden) // It applies to the directories of --data.
-	s.flags.WorkFlags, s.flags.Hidden = f.WorkFlags, f.Hidden
-	s.flags.maxOutput = 0
+	s.flags.Options, s.flags.Hidden = f.Options, f.Hidden
+	s.flags.MaxOutput = 0
 	inherited := slices.DeleteFunc(slices.Clone(inheritedFlags), func(flag string) bool { return !f.Changed(flag) })
 	s.flags.FlagChanged = func(flag string) bool { return c.Flags().Changed(flag) || slices.Contains(inherited, flag) }
 	f.later = append(f.later, s)
@@ -93,7 +93,7 @@ func (f *RunFlags) addStage(file string, feed eventv1.StageFeed) (*localStage, *
 func (f *RunFlags) stageCommand() *cobra.Command {
 	c, work := new(cobra.Command), new(cobra.Command)
 	f.addProgramFlags(c)
-	f.WorkFlags.AddFlags(work)
+	f.addJobFlags(work, "pool")
 	for _, name := range append([]string{"max-output"}, inheritedFlags...) {
 		if c.Flags().Lookup(name) == nil {
 			c.Flags().AddFlag(work.Flags().Lookup(name))
@@ -128,7 +128,7 @@ func (s *localStage) read(a *core.App) (w StageWork, err error) {
 	if s.feed == eventv1.StageFeed_STAGE_FEED_GATHER {
 		s.chunkBytes = cmp.Or(s.chunkBytes, uint64(chunk))
 	}
-	w.Fuel, w.Memory, w.local = s.flags.Fuel, s.flags.WorkFlags.Memory, s
+	w.Fuel, w.Memory, w.local = s.flags.Fuel, s.flags.Memory, s
 	return w, nil
 }
 
@@ -136,18 +136,18 @@ func (s *localStage) read(a *core.App) (w StageWork, err error) {
 // and returns their specs. Their trial runs have an empty input, on which a module may fail.
 func prepareLaterStages(ctx context.Context, a *core.App, api *core.Client, b Batch, f *RunFlags) (all []*eventv1.StageSpec, err error) {
 	for i, w := range b.LaterStages {
-		stage := &eventv1.StageSpec{Name: fmt.Sprint("part ", i+2), Policy: f.stagePolicy()}
-		flags, shared := f.WorkFlags, &Chunks{InMemory: w.Shared}
+		stage := &eventv1.StageSpec{Name: fmt.Sprint("part ", i+2)}
+		options, shared := f.Options, &Chunks{InMemory: w.Shared}
 		if s := w.local; s != nil {
 			name := core.OneLine(filepath.Base(s.file))
 			stage.Name, stage.Feed, stage.ChunkBytes = strings.ToValidUTF8(name[:min(len(name), maxStageName)], ""), s.feed, s.chunkBytes
-			flags, shared = s.flags.WorkFlags, &s.flags.SharedData
+			options, shared = s.flags.Options, &s.flags.SharedData
 		}
 		if w.local != nil && w.local.script != nil {
-			stage.Template, err = w.local.script.template(ctx, a, api, f.NoReuse)
+			stage.Template, err = w.local.script.template(ctx, a, api)
 		} else {
-			flags.Fuel, flags.Memory = w.Fuel, w.Memory
-			stage.Template, _, err = admitWork(ctx, a, api, stage.Name, &operatorv1.AdmitModuleRequest{Module: w.Module}, shared, &flags)
+			options.Fuel, options.Memory = w.Fuel, w.Memory
+			stage.Template, _, err = admitWork(ctx, a, api, stage.Name, &operatorv1.AdmitModuleRequest{Module: w.Module}, shared, &options)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", stage.Name, err)
@@ -159,9 +159,9 @@ func prepareLaterStages(ctx context.Context, a *core.App, api *core.Client, b Ba
 
 // admitWork uploads a module's shared data, admits the module with a trial on that data, and returns the
 // template for its jobs. file names the module in errors.
-func admitWork(ctx context.Context, a *core.App, api *core.Client, file string, req *operatorv1.AdmitModuleRequest, shared *Chunks, flags *WorkFlags,
+func admitWork(ctx context.Context, a *core.App, api *core.Client, file string, req *operatorv1.AdmitModuleRequest, shared *Chunks, options *Options,
 ) (work *eventv1.JobSpec, admitted *eventv1.ModuleAdmitted, err error) {
-	if work, err = flags.spec(nil); err != nil {
+	if work, err = options.jobSpec(nil); err != nil {
 		return nil, nil, err
 	}
 	if work.Shared, err = Upload(ctx, a, api, shared); err != nil {

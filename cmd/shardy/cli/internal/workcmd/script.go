@@ -66,16 +66,15 @@ func readScript(a *core.App, file string, source []byte, f *RunFlags) (*script, 
 	return s, nil
 }
 
-// template uploads the script with its packages and data, and returns the template for its jobs. With noReuse, the
-// packages are compiled even if they have been before.
-func (s *script) template(ctx context.Context, a *core.App, api *core.Client, noReuse bool) (*eventv1.JobSpec, error) {
+// template uploads the script with its packages and data, and returns the template for its jobs.
+func (s *script) template(ctx context.Context, a *core.App, api *core.Client) (*eventv1.JobSpec, error) {
 	f := s.flags
 	request := &operatorv1.ResolveRuntimeRequest{Name: pythonjob.Runtime, Tenant: f.tenant}
 	runtime, err := resolveRuntime(ctx, a, api, request)
 	if err != nil {
 		return nil, err
 	}
-	packages, err := s.compilePackages(ctx, a, api, runtime, noReuse)
+	packages, err := s.compilePackages(ctx, a, api, runtime)
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +91,7 @@ func (s *script) template(ctx context.Context, a *core.App, api *core.Client, no
 	if f.maxWrong > 0 { // Every chunk of the script's run depends on this code, so the referee must check all of it.
 		f.maxWrong = 1
 	}
-	work, err := f.spec(runtime.Template.GetModule())
+	work, err := f.jobSpec(runtime.Template.GetModule())
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +147,7 @@ func resolveRuntime(ctx context.Context, a *core.App, api *core.Client, req *ope
 
 // compilePackages returns the records of the script's packages, followed by those of their bytecode. A pipeline of
 // the runtime compiles them, under the same pool and rules as the script's own jobs.
-func (s *script) compilePackages(ctx context.Context, a *core.App, api *core.Client, runtime *operatorv1.ResolveRuntimeResponse, noReuse bool) ([]byte, error) {
+func (s *script) compilePackages(ctx context.Context, a *core.App, api *core.Client, runtime *operatorv1.ResolveRuntimeResponse) ([]byte, error) {
 	files, err := s.readPackages(ctx, a, runtime.Runtime)
 	if err != nil {
 		return nil, err
@@ -157,9 +156,8 @@ func (s *script) compilePackages(ctx context.Context, a *core.App, api *core.Cli
 	if len(sources) == 0 {
 		return records.Bytes(), nil
 	}
-	f := &RunFlags{WorkFlags: s.flags.WorkFlags, NoReuse: noReuse}
-	f.Fuel, f.WorkFlags.Memory, f.maxOutput, f.requestID = runtime.Template.GetFuelLimit(), runtime.Template.GetMinMemoryBytes(), 0, ""
-	work, err := f.spec(runtime.Template.GetModule())
+	f := &RunFlags{Options: s.flags.forPackages(runtime.Template)}
+	work, err := f.jobSpec(runtime.Template.GetModule())
 	if err != nil {
 		return nil, err
 	}

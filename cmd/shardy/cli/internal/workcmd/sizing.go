@@ -44,14 +44,22 @@ func Halvings(status *operatorv1.GetStatusResponse, fuel uint64) (n uint8) {
 // KeepSizing returns the Sizing of an earlier run of the same work, and otherwise remembers and returns the present one.
 // A verdict is reused, and a request continued, only if the input is cut as before. If the fleet affects the chunks, a
 // note says so and names sizeFlag, because a program's output may depend on where they end.
-func (f *RunFlags) KeepSizing(a *core.App, status *operatorv1.GetStatusResponse, present Sizing, sizeFlag string, work ...[]byte) Sizing {
+func (o *Options) KeepSizing(a *core.App, status *operatorv1.GetStatusResponse, present Sizing, sizeFlag string, work ...[]byte) Sizing {
 	s := present
 	if dir := cachedir.Resolve("", "chunk-sizes"); dir != "" {
 		name := sizingFile(dir, append(work, status.GetServerKey()))
-		if earlier, ok := readSizing(name); ok && (!f.NoReuse || f.requestID != "") {
+		earlier, found := readSizing(name)
+		if found && o.buildsOnEarlierRun() {
 			s = earlier
 		}
-		if err := writeSizing(name, s); err != nil {
+		var err error
+		if found && s == earlier {
+			// Writing truncates the file, which a concurrent run may be reading, so only its time is renewed.
+			err = os.Chtimes(name, time.Time{}, time.Now())
+		} else {
+			err = writeSizing(name, s)
+		}
+		if err != nil {
 			a.Logf("cannot remember the chunk size, so a later run may not reuse this one: %s", err)
 		}
 	}
@@ -92,11 +100,8 @@ func readSizing(name string) (s Sizing, ok bool) {
 	return s, s.Halvings <= maxHalvings && s.Workers >= 0
 }
 
-// writeSizing writes or renews a file, and removes the expired ones beside it.
+// writeSizing writes a file, and removes the expired ones beside it.
 func writeSizing(name string, s Sizing) error {
-	if earlier, ok := readSizing(name); ok && earlier == s { // A concurrent run may be reading it.
-		return os.Chtimes(name, time.Time{}, time.Now())
-	}
 	dir := filepath.Dir(name)
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err

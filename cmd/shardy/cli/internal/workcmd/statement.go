@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/shardy-network/orchestrator/actors/x/sample"
@@ -14,43 +13,6 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
-
-// BoundFlags are the flags that request a bound on wrong results, and the number of replicas.
-type BoundFlags struct {
-	redundancy uint32
-	maxWrong   uint32
-}
-
-// AddFlags adds the flags to c.
-func (b *BoundFlags) AddFlags(c *cobra.Command) {
-	c.Flags().Uint32Var(&b.redundancy, "redundancy", 0,
-		"number of replicas that each job starts with; at least that of the deployment's policy, or 1 for a pipeline with --max-wrong-per-million")
-	c.Flags().Uint32Var(&b.maxWrong, "max-wrong-per-million", 0,
-		"complete a pipeline only when the referee's sample shows that fewer chunks per million are wrong; for a single job, lower the deployment's allowance")
-}
-
-// applyTo replaces the settings of a spec's stages with the flags that are set.
-func (b BoundFlags) applyTo(spec *eventv1.PipelineSpec) {
-	if b == (BoundFlags{}) {
-		return
-	}
-	for _, stage := range spec.GetStages() {
-		stage.Policy = cmp.Or(stage.Policy, new(eventv1.JobPolicy))
-		stage.Policy.Redundancy = cmp.Or(b.redundancy, stage.Policy.Redundancy)
-		stage.Policy.MaxWrongPerMillion = cmp.Or(b.maxWrong, stage.Policy.MaxWrongPerMillion)
-	}
-}
-
-// arguments returns the flags as they would be typed, with a leading space.
-func (b BoundFlags) arguments() (text string) {
-	if b.redundancy > 0 {
-		text += fmt.Sprint(" --redundancy ", b.redundancy)
-	}
-	if b.maxWrong > 0 {
-		text += fmt.Sprint(" --max-wrong-per-million ", b.maxWrong)
-	}
-	return text
-}
 
 // announceBound prints and returns the cost of the bound that a submitted spec requests, if any.
 //
