@@ -6,6 +6,10 @@
 //
 // The line ends, the delimiter and the header are inferred from the first MiB. The boundaries of the chunks depend on the
 // records near them, so that changing, inserting or deleting a record leaves almost all chunks of a large input as they were.
+//
+// Package dataset also infers delimiters and headers, by other rules. It reads the cells, so it must choose one
+// delimiter, and it skips titles. This package only needs the ends of records, so it keeps every delimiter that fits,
+// and it refuses a title because the user's program may need that line.
 package split
 
 import (
