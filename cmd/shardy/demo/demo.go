@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/launch"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/gateway/agent"
@@ -303,20 +304,22 @@ func (d *session) startServer(ctx context.Context) error {
 
 // startProcess starts an orchestrator process, waits until it is listening, and returns its URL.
 func (d *session) startProcess(ctx context.Context, name string, flags ...string) (p *process.Process, at string, err error) {
-	address := filepath.Join(d.dir, "processes", name+".address")
-	if err := os.RemoveAll(address); err != nil {
-		return nil, "", err
-	}
-	p, err = d.group.Start(name, append([]string{"serve", "--listen", "127.0.0.1:0", "--address-file", address}, flags...)...)
+	p, at, err = d.startListener(ctx, name, append([]string{"serve"}, flags...)...)
 	if err != nil {
 		return nil, "", err
 	}
-	ctx, cancel := context.WithTimeout(ctx, startTimeout) // AwaitFile returns early if the process exits.
+	return p, "http://" + at, nil
+}
+
+// startListener starts an orchestrator or a log server on a free loopback port, and returns its host:port.
+func (d *session) startListener(ctx context.Context, name string, args ...string) (*process.Process, string, error) {
+	ctx, cancel := context.WithTimeout(ctx, startTimeout)
 	defer cancel()
-	if at, err = p.AwaitFile(ctx, address); err != nil {
+	p, at, err := launch.Server(ctx, d.group, name, slices.Concat(args, []string{"--listen", "127.0.0.1:0"})...)
+	if err != nil {
 		return nil, "", fmt.Errorf("%s: %w", name, err)
 	}
-	return p, "http://" + at, nil
+	return p, at, nil
 }
 
 func (d *session) startWorkers() error {

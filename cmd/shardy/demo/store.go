@@ -26,21 +26,14 @@ const (
 // startStore starts the log server, if the demo uses one, and returns the orchestrator's flags for
 // the log.
 func (d *session) startStore(ctx context.Context) ([]string, error) {
-	address := filepath.Join(d.dir, "log-address")
 	switch d.cfg.Log {
 	case Memory:
-		return []string{"--log-listen", "127.0.0.1:0", "--log-address-file", address}, nil
+		return []string{"--log-listen", "127.0.0.1:0", "--log-address-file", filepath.Join(d.dir, "log-address")}, nil
 	case Server:
-		p, err := d.group.Start("log server", "log", "serve", "--data-dir", filepath.Join(d.dir, "log-server"),
-			"--listen", "127.0.0.1:0", "--address-file", address)
+		dataDir := filepath.Join(d.dir, "log-server")
+		_, at, err := d.startListener(ctx, "log server", "log", "serve", "--data-dir", dataDir)
 		if err != nil {
 			return nil, err
-		}
-		ctx, cancel := context.WithTimeout(ctx, startTimeout)
-		defer cancel()
-		at, err := p.AwaitFile(ctx, address)
-		if err != nil {
-			return nil, fmt.Errorf("log server: %w", err)
 		}
 		d.logURL = plainURL(at)
 		return []string{"--data-dir", d.dir, "--log", d.logURL}, nil

@@ -54,11 +54,6 @@ func backUpAndRestore(t *testing.T, plain bool) {
 	for _, name := range []string{c.Dir, filepath.Clean(bucket), c.logDataDir, secrets} {
 		c.Must(os.RemoveAll(name))
 	}
-	addresses, err := filepath.Glob(filepath.Join(c.LogDir, "*address"))
-	c.Must(err)
-	for _, name := range addresses {
-		c.Must(os.Remove(name))
-	}
 
 	c.startLogServer()
 	log, first := "esdb://"+c.logAddr+"?tls=false", filepath.Join(c.Dir, c.nodes[0].name)
@@ -87,7 +82,6 @@ func backUpAndRestore(t *testing.T, plain bool) {
 	backUp(2)
 	c.MustRun("backup", "verify", to)
 	l.finish()
-	c.Must(os.Remove(filepath.Join(c.LogDir, "log-address")))
 	c.startLogServer()
 	c.MustRun("audit", "replay", "--log", log, "--blobs", bucket)
 	c.MustRun(append([]string{"audit", "verify", "--log", log, "--tiles", filepath.Join(first, "tree"), "--key", key}, checkpoints...)...)

@@ -97,7 +97,10 @@ func killAndPauseMembers(t *testing.T, plain bool, rounds int) {
 			t.Logf("killing %s and restarting it after %s", x.name, pause)
 			x.Kill()
 			time.Sleep(pause)
-			c.startNode(x)
+			// The test does not wait for the member, so that the next fault can occur while it starts.
+			restarted, err := c.Group.Start(x.name, c.nodeArgs(x)...)
+			c.Must(err)
+			x.Process = restarted
 		}
 	}
 	l.finish()

@@ -7,8 +7,8 @@ import (
 	"io"
 	"net/http"
 	"path/filepath"
+	"slices"
 	"strconv"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -86,36 +86,23 @@ func (c *testCluster) start() {
 	c.UseHTTPClient(&http.Client{Transport: c.transport})
 }
 
-// startNode starts a member. Its address is the same on every start.
+func (c *testCluster) nodeArgs(x *node) []string {
+	serve := []string{"serve", "--node", x.name, "--data-dir", filepath.Join(c.Dir, x.name), "--listen", x.addr}
+	return slices.Concat(serve, c.Flags, x.flags)
+}
+
+// startNode starts a member and waits until it serves. Its address is the same on every start.
 func (c *testCluster) startNode(x *node) {
 	c.Helper()
-	address := filepath.Join(c.LogDir, x.name+".address")
-	ctx, cancel := context.WithTimeout(c.Context(), site.Timeout(20*time.Second))
-	defer cancel()
-	p, err := c.Group.Start(x.name, append(append([]string{
-		"serve", "--node", x.name, "--data-dir", filepath.Join(c.Dir, x.name), "--listen", x.addr, "--address-file", address,
-	}, c.Flags...), x.flags...)...)
-	c.Must(err)
-	x.Process = p
-	if x.addr, err = p.AwaitFile(ctx, address); err != nil {
-		c.Fatalf("%s: %v: %s", x.name, err, strings.Join(c.Group.LastLines(x.name, 3), "\n"))
-	}
+	x.Process, x.addr = c.StartServer(x.name, c.nodeArgs(x)...)
 	x.cluster = operatorv1connect.NewClusterServiceClient(http.DefaultClient, "http://"+x.addr)
 }
 
 // startLogServer starts the log server. Its address is the same on every start.
 func (c *testCluster) startLogServer() {
 	c.Helper()
-	address := filepath.Join(c.LogDir, "log-address")
-	ctx, cancel := context.WithTimeout(c.Context(), site.Timeout(20*time.Second))
-	defer cancel()
-	p, err := c.Group.Start("log-server", "log", "serve", "--data-dir", c.logDataDir, "--listen", c.logAddr, "--address-file", address,
+	c.log, c.logAddr = c.StartServer("log-server", "log", "serve", "--data-dir", c.logDataDir, "--listen", c.logAddr,
 		"--plain="+strconv.FormatBool(c.plain))
-	c.Must(err)
-	c.log = p
-	if c.logAddr, err = p.AwaitFile(ctx, address); err != nil {
-		c.Fatalf("log server: %v: %v", err, c.Group.LastLines("log-server", 3))
-	}
 }
 
 // members returns the names of the members that x knows, and whether x is currently a member

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
-	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
@@ -125,7 +124,6 @@ func TestTokensTakeEffectOnEveryMember(t *testing.T) {
 		t.Errorf("revoking on the dashboard: %s", got)
 	}
 	c.Must(anna.Stop(t.Context()))
-	c.Must(os.Remove(filepath.Join(c.LogDir, anna.name+".address")))
 	c.startNode(anna)
 	if text := shardy(anna, root, 4, "status"); !strings.Contains(text, "revoked") {
 		t.Errorf("after a restart: %s", text)

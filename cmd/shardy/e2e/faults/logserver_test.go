@@ -39,15 +39,7 @@ func openWithLogServer(t *testing.T) (*site.Site, *logServer) {
 // start starts the log server. Its address is the same on every start.
 func (l *logServer) start() {
 	l.Helper()
-	address := filepath.Join(l.LogDir, "log-address")
-	ctx, cancel := context.WithTimeout(l.Context(), site.Timeout(20*time.Second))
-	defer cancel()
-	p, err := l.Group.Start("log-server", "log", "serve", "--data-dir", l.dataDir, "--listen", l.addr, "--address-file", address)
-	l.Must(err)
-	l.Process = p
-	if l.addr, err = p.AwaitFile(ctx, address); err != nil {
-		l.Fatalf("log server: %v: %v", err, l.Group.LastLines("log-server", 3))
-	}
+	l.Process, l.addr = l.StartServer("log-server", "log", "serve", "--data-dir", l.dataDir, "--listen", l.addr)
 }
 
 // outage kills the log server and restarts it after downtime.

@@ -1,14 +1,11 @@
 package faults
 
 import (
-	"context"
 	"io"
 	"net/http"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/logcopy"
@@ -18,13 +15,8 @@ import (
 // startRemoteLog starts an empty log server, and returns its URL.
 func startRemoteLog(s *site.Site, name string, flags ...string) string {
 	s.Helper()
-	address := filepath.Join(s.LogDir, name+"-address")
-	ctx, cancel := context.WithTimeout(s.Context(), site.Timeout(20*time.Second))
-	defer cancel()
-	p, err := s.Group.Start(name, append([]string{"log", "serve", "--data-dir", s.TempDir(), "--listen", "127.0.0.1:0", "--address-file", address}, flags...)...)
-	s.Must(err)
-	at, err := p.AwaitFile(ctx, address)
-	s.Must(err)
+	serve := []string{"log", "serve", "--data-dir", s.TempDir(), "--listen", "127.0.0.1:0"}
+	_, at := s.StartServer(name, append(serve, flags...)...)
 	return "esdb://" + at + "?tls=false"
 }
 

@@ -121,12 +121,8 @@ func TestLogServerReloads(t *testing.T) {
 	s := site.New(t, site.QuickPolicy())
 	cert, key := writeCertificate(s, "first", time.Now().Add(time.Hour))
 	ca, _ := reloadtest.SelfSigned(t, "old CA", time.Now().Add(time.Hour))
-	address := filepath.Join(s.LogDir, "address")
-	p, err := s.Group.Start("log", "log", "serve", "--data-dir", s.Dir, "--listen", s.Addr, "--address-file", address, "--tls-cert", cert, "--tls-key", key,
+	p, _ := s.StartServer("log", "log", "serve", "--data-dir", s.Dir, "--listen", s.Addr, "--tls-cert", cert, "--tls-key", key,
 		"--client-ca", s.WriteFile("ca.pem", ca), "--users", s.WriteFile("users.json", []byte(`[{"name": "ann", "role": "reader"}]`)))
-	s.Must(err)
-	_, err = p.AwaitFile(t.Context(), address)
-	s.Must(err)
 	awaitLogged := func(text string) {
 		s.Poll("the server logs "+text, func() bool { return strings.Contains(strings.Join(s.Group.LastLines("log", 20), "\n"), text) })
 	}

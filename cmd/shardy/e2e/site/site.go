@@ -17,6 +17,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/launch"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -129,29 +130,36 @@ func (s *Site) dumpLogs() {
 // listen address.
 func (s *Site) ServeArgs() (args []string, address string) {
 	address = filepath.Join(s.LogDir, "address")
-	return append([]string{"serve", "--data-dir", s.Dir, "--listen", s.Addr, "--address-file", address}, s.Flags...), address
+	return append(s.serveCommand(), "--address-file", address), address
+}
+
+func (s *Site) serveCommand() []string {
+	return append([]string{"serve", "--data-dir", s.Dir, "--listen", s.Addr}, s.Flags...)
 }
 
 // Start starts the orchestrator and waits until it serves. The address is the same on every start.
 func (s *Site) Start() {
 	s.Helper()
-	args, address := s.ServeArgs()
+	p, at := s.StartServer("orchestrator", s.serveCommand()...)
+	s.Server = p
+	s.Connect(at)
+}
+
+// StartServer starts an orchestrator or a log server, waits until it serves, and returns its host:port.
+func (s *Site) StartServer(name string, args ...string) (*process.Process, string) {
+	s.Helper()
 	ctx, cancel := context.WithTimeout(s.Context(), Timeout(20*time.Second))
 	defer cancel()
 	for {
-		s.Must(os.RemoveAll(address))
-		var err error
-		s.Server, err = s.Group.Start("orchestrator", args...)
-		s.Must(err)
-		at, err := s.Server.AwaitFile(ctx, address)
+		p, at, err := launch.Server(ctx, s.Group, name, args...)
 		if err == nil {
-			s.Connect(at)
-			return
+			return p, at
 		}
-		// If the system's ephemeral range includes the orchestrator's port, an outgoing connection
-		// may be using it. Retry in that case.
-		if last := strings.Join(s.Group.LastLines("orchestrator", 1), ""); !strings.Contains(last, "address already in use") {
-			s.Fatalf("orchestrator: %v: %s", err, last)
+		// If the system's ephemeral range includes the server's port, an outgoing connection may be
+		// using it. Retry in that case.
+		last := strings.Join(s.Group.LastLines(name, 1), "")
+		if ctx.Err() != nil || !strings.Contains(last, "address already in use") {
+			s.Fatalf("%s: %v: %s", name, err, last)
 		}
 	}
 }
