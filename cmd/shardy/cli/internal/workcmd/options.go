@@ -177,6 +177,9 @@ func (o *Options) forPackages(runtime *eventv1.JobSpec) Options {
 	compile.MaxOutput = 0
 	compile.failures = 0
 	compile.requestID = "" // The ID belongs to the script's own pipeline.
+	if o.maxWrong > 0 {    // Every chunk of the script's run depends on this code, so the referee must check all of it.
+		compile.maxWrong = 1
+	}
 	return compile
 }
 
@@ -199,7 +202,17 @@ func (o *Options) addOverrideFlags(c *cobra.Command) {
 	o.AddBoundFlags(c)
 }
 
-// overrideOptions applies the flags of addOverrideFlags to the options that were read from a pipeline file.
+// overrideStages applies the flags of addOverrideFlags to all stages of a pipeline file. A later stage has its own copy
+// of the options, with which the packages of its script are compiled.
+func (o *Options) overrideStages(read *RunFlags, file string) error {
+	for _, stage := range read.later {
+		if err := o.overrideOptions(&stage.flags.Options, file); err != nil {
+			return err
+		}
+	}
+	return o.overrideOptions(&read.Options, file)
+}
+
 func (o *Options) overrideOptions(read *Options, file string) error {
 	read.redundancy = cmp.Or(o.redundancy, read.redundancy)
 	read.maxWrong = cmp.Or(o.maxWrong, read.maxWrong)

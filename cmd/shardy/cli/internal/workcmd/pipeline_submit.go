@@ -43,7 +43,7 @@ func pipelineSubmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := options.overrideOptions(&f.Options, args[0]); err != nil {
+			if err := options.overrideStages(f, args[0]); err != nil {
 				return err
 			}
 			return core.ExplainRepeat(run(ctx, a, file, module, f), func(id string) string {

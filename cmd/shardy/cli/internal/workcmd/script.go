@@ -88,9 +88,6 @@ func (s *script) template(ctx context.Context, a *core.App, api *core.Client) (*
 			return nil, err
 		}
 	}
-	if f.maxWrong > 0 { // Every chunk of the script's run depends on this code, so the referee must check all of it.
-		f.maxWrong = 1
-	}
 	work, err := f.jobSpec(runtime.Template.GetModule())
 	if err != nil {
 		return nil, err
