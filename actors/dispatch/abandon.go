@@ -17,6 +17,18 @@ type Slot struct {
 	Number uint32
 }
 
+// abandonment measures how long jobs have been without an eligible worker. It changes neither queues nor workers.
+type abandonment struct {
+	clock  *clock
+	index  *classIndex
+	roster *roster
+
+	sweep           uint64                 // the number of sweeps so far
+	timeoutUs       int64                  // that of the latest sweep
+	dependences     map[string]*dependence // by pool; the empty name stands for unrestricted jobs
+	servedElsewhere map[string]bool        // by pool; see Matcher.SetServedElsewhere
+}
+
 // A dependence is a period in which no two workers can check each other's results for the jobs of one pool.
 type dependence struct {
 	strandedSinceUs int64 // when its first job was stranded; math.MaxInt64 until then
@@ -41,25 +53,30 @@ type dependence struct {
 // because jobs that exclude the same workers are examined together and the search stops at the
 // first eligible worker.
 func (m *Matcher) Abandoned(nowUs int64, timeout time.Duration) []Slot {
-	m.nowUs = max(m.nowUs, nowUs)
-	m.sweep++
-	m.abandonAfterUs = timeout.Microseconds()
-	m.updateDependences()
-	if m.onlyQuarantined() {
+	m.Advance(nowUs)
+	return m.abandonment.due(timeout)
+}
+
+// due makes one sweep over the waiting jobs, and returns the slots of those whose timeout has passed.
+func (ab *abandonment) due(timeout time.Duration) []Slot {
+	ab.sweep++
+	ab.timeoutUs = timeout.Microseconds()
+	ab.updateDependences()
+	if ab.roster.onlyQuarantined() {
 		return nil
 	}
 	var due []*job
-	paused := m.pausedWorkers()
+	paused := ab.roster.pausedWorkers()
 	served := map[string]bool{}
-	for n, q := range m.queues {
+	for n, q := range ab.index.queues {
 		if _, known := served[n.pool]; !known && len(q.flows) > 0 {
-			served[n.pool] = m.servedElsewhere[n.pool] || m.Serves(n.pool)
+			served[n.pool] = ab.servedElsewhere[n.pool] || ab.roster.serves(n.pool)
 		}
 		if !served[n.pool] || n.traits != 0 { // A job gives up a preference that no worker meets.
 			continue
 		}
 		for _, f := range q.flows {
-			due = m.appendStranded(due, q, f, paused)
+			due = ab.appendStranded(due, q, f, paused)
 		}
 	}
 	slices.SortFunc(due, func(a, b *job) int {
@@ -77,60 +94,44 @@ func (m *Matcher) Abandoned(nowUs int64, timeout time.Duration) []Slot {
 }
 
 // updateDependences begins and ends the dependences of the pools that have queues.
-func (m *Matcher) updateDependences() {
+func (ab *abandonment) updateDependences() {
 	pools := map[string]bool{"": true}
-	for n, q := range m.queues {
-		pools[n.pool] = pools[n.pool] || q.jobs > 0 || m.dependences[n.pool] != nil
+	for n, q := range ab.index.queues {
+		pools[n.pool] = pools[n.pool] || q.jobs > 0 || ab.dependences[n.pool] != nil
 	}
-	before := m.dependences
-	m.dependences = map[string]*dependence{}
+	before := ab.dependences
+	ab.dependences = map[string]*dependence{}
 	for pool, relevant := range pools {
-		if relevant && !m.commonIdentity(pool).independent() {
-			m.dependences[pool] = cmp.Or(before[pool], &dependence{strandedSinceUs: math.MaxInt64})
+		if relevant && !ab.roster.commonIdentity(pool).independent() {
+			ab.dependences[pool] = cmp.Or(before[pool], &dependence{strandedSinceUs: math.MaxInt64})
 		}
 	}
-}
-
-// onlyQuarantined reports whether every connected worker, if there is any, is in quarantine.
-func (m *Matcher) onlyQuarantined() bool {
-	if m.counts.connected > m.counts.draining {
-		return false
-	}
-	for _, w := range m.workers {
-		if w.connected && !w.quarantined {
-			return false
-		}
-	}
-	return true
 }
 
 // Serves reports whether a connected worker that is not in quarantine may take the jobs of the named
 // pool. The empty name stands for unrestricted jobs.
-func (m *Matcher) Serves(pool string) bool {
-	for _, w := range m.workers {
-		if w.connected && !w.quarantined && w.cap.serves(pool) {
-			return true
-		}
-	}
-	return false
-}
+func (m *Matcher) Serves(pool string) bool { return m.roster.serves(pool) }
 
 // SetServedElsewhere records whether [Matcher.Serves] is true at another member of the cluster.
 func (m *Matcher) SetServedElsewhere(pool string, served bool) {
+	m.abandonment.setServedElsewhere(pool, served)
+}
+
+func (ab *abandonment) setServedElsewhere(pool string, served bool) {
 	if !served {
-		delete(m.servedElsewhere, pool)
+		delete(ab.servedElsewhere, pool)
 		return
 	}
-	if m.servedElsewhere == nil {
-		m.servedElsewhere = map[string]bool{}
+	if ab.servedElsewhere == nil {
+		ab.servedElsewhere = map[string]bool{}
 	}
-	m.servedElsewhere[pool] = true
+	ab.servedElsewhere[pool] = true
 }
 
 // appendStranded appends to due the jobs of f that already have a result and have had no eligible
 // worker for the whole timeout. It starts the timeout for jobs that are newly without one.
-func (m *Matcher) appendStranded(due []*job, q *queue, f *flow, paused []*worker) []*job {
-	if !slices.ContainsFunc(f.jobs, func(j *job) bool { return j.returned }) || m.hasEligibleWorker(q, &f.excluded, paused) {
+func (ab *abandonment) appendStranded(due []*job, q *queue, f *flow, paused []*worker) []*job {
+	if !slices.ContainsFunc(f.jobs, func(j *job) bool { return j.returned }) || q.hasEligibleWorker(&f.excluded, paused) {
 		return due
 	}
 	for _, j := range f.jobs {
@@ -138,15 +139,15 @@ func (m *Matcher) appendStranded(due []*job, q *queue, f *flow, paused []*worker
 			continue
 		}
 		p := j.mutableHistory()
-		if p.strandedSweep == 0 || p.strandedSweep != m.sweep-1 {
-			p.strandedSinceUs = m.nowUs
+		if p.strandedSweep == 0 || p.strandedSweep != ab.sweep-1 {
+			p.strandedSinceUs = ab.clock.nowUs
 		}
-		if d := m.dependences[q.need.pool]; d != nil {
+		if d := ab.dependences[q.need.pool]; d != nil {
 			d.strandedSinceUs = min(d.strandedSinceUs, p.strandedSinceUs)
 			p.strandedSinceUs = d.strandedSinceUs
 		}
-		p.strandedSweep = m.sweep
-		if m.nowUs-p.strandedSinceUs >= m.abandonAfterUs {
+		p.strandedSweep = ab.sweep
+		if ab.clock.nowUs-p.strandedSinceUs >= ab.timeoutUs {
 			due = append(due, j)
 		}
 	}
@@ -155,22 +156,10 @@ func (m *Matcher) appendStranded(due []*job, q *queue, f *flow, paused []*worker
 
 // hasEligibleWorker reports whether any connected worker, even one that is busy or has zero credits
 // (paused), could eventually take a slot from the queue under the given exclusions.
-func (m *Matcher) hasEligibleWorker(q *queue, b *exclusions, paused []*worker) bool {
+func (q *queue) hasEligibleWorker(b *exclusions, paused []*worker) bool {
 	return hasUnbarredWorker(q.buckets, b, false) || slices.ContainsFunc(paused, func(w *worker) bool {
 		return w.cap.meets(q.need) && !b.excludes(w, false)
 	})
-}
-
-// pausedWorkers returns the connected, non-draining workers that have no credits or are held back
-// as stragglers. They are not in any bucket.
-func (m *Matcher) pausedWorkers() []*worker {
-	var paused []*worker
-	for _, w := range m.workers {
-		if w.connected && !w.draining && (w.credits == 0 || w.progress.heldBack()) {
-			paused = append(paused, w)
-		}
-	}
-	return paused
 }
 
 // Abandon removes a waiting slot from the queue. The matcher still tracks its job.
@@ -183,22 +172,21 @@ func (m *Matcher) Abandon(s Slot) {
 	if !ok || j.slots[i].state != slotWaiting {
 		return
 	}
-	m.dequeue(j)
+	m.backlog.dequeue(j)
 	j.slots[i].state = slotIdle
-	j.waiting--
-	m.counts.waiting--
-	m.enqueue(j)
+	m.backlog.addWaiting(j, -1)
+	m.backlog.enqueue(j)
 }
 
 // Anyone reports whether some available worker, busy or not, is eligible for a job with this spec
 // and these barred workers.
 func (m *Matcher) Anyone(spec *eventv1.JobSpec, barred []actors.Holder) bool {
-	j := &job{terms: m.termsOf(spec, nil), input: spec.GetInput().GetSize()}
+	j := &job{terms: m.terms.termsOf(spec, nil), input: spec.GetInput().GetSize()}
 	for _, h := range barred {
 		j.mutableHistory().used = append(j.mutableHistory().used, identity{string(h.Worker), h.Group})
 	}
 	n, b := requirementOf(j), j.exclusions()
-	for _, p := range m.buckets {
+	for _, p := range m.index.buckets {
 		if p.cap.meets(n) && hasUnbarredWorker([]*bucket{p}, &b, false) {
 			return true
 		}
@@ -206,17 +194,17 @@ func (m *Matcher) Anyone(spec *eventv1.JobSpec, barred []actors.Holder) bool {
 	return false
 }
 
-// explainAbandonment describes when a job's waiting slots will be abandoned. It returns "" unless
+// explain describes when a job's waiting slots will be abandoned. It returns "" unless
 // the last call of Abandoned found no eligible worker for the job.
-func (m *Matcher) explainAbandonment(j *job) string {
+func (ab *abandonment) explain(j *job) string {
 	p := j.history()
-	if p.strandedSweep == 0 || p.strandedSweep != m.sweep {
+	if p.strandedSweep == 0 || p.strandedSweep != ab.sweep {
 		return ""
 	}
 	outcome := "the referee will take over"
 	if j.terms.neverRefereed {
 		outcome = "the job will be abandoned"
 	}
-	left := max(p.strandedSinceUs+m.abandonAfterUs-m.nowUs, 0)
+	left := max(p.strandedSinceUs+ab.timeoutUs-ab.clock.nowUs, 0)
 	return fmt.Sprintf("no connected worker is eligible: %s in %d s", outcome, (left+999_999)/1_000_000)
 }

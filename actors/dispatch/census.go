@@ -18,7 +18,7 @@ type census struct {
 	limited bool  // quotas and the lottery apply
 }
 
-func (m *Matcher) census(q *queue) (s census) {
+func (x *classIndex) census(q *queue) (s census) {
 	if q.need.unverified {
 		return census{}
 	}
@@ -35,7 +35,7 @@ func (m *Matcher) census(q *queue) (s census) {
 			s.cluster += t.networks
 		}
 	}
-	for c, n := range m.fleet.pausedByCap {
+	for c, n := range x.fleet.pausedByCap {
 		if c.meets(q.need) {
 			s.paused += n * unit
 		}
@@ -43,7 +43,7 @@ func (m *Matcher) census(q *queue) (s census) {
 	s.networks += s.paused
 	if q.need.traits != 0 { // Other members do not report traits, and a preference for few networks must not lift their limits.
 		s.cluster = s.networks
-		s.limited = m.UsesWeights()
+		s.limited = x.usesWeights()
 		return s
 	}
 	s.cluster = max(s.cluster+s.paused+q.elsewhere, s.networks)
@@ -51,7 +51,7 @@ func (m *Matcher) census(q *queue) (s census) {
 	// Every member owns an equal part of the jobs. Workers must not get all of it by choosing a member that has few
 	// others, so the missing networks count as busy ones, for which loans stand in. This also applies to the slots of
 	// other members, because a loan comes with a token. The member with the most networks misses none, and can always lend.
-	if missing := s.cluster/int64(1+m.peers) - s.networks; missing > 0 {
+	if missing := s.cluster/int64(1+x.peers) - s.networks; missing > 0 {
 		s.networks += missing
 		s.power += missing
 	}
@@ -73,9 +73,11 @@ func (s census) permits(q *queue) bool {
 }
 
 // UsesWeights reports whether the fleet is large enough for Worker.Throughput to matter.
-func (m *Matcher) UsesWeights() bool {
-	n := len(m.fleet.all)
-	for _, c := range m.elsewhere {
+func (m *Matcher) UsesWeights() bool { return m.index.usesWeights() }
+
+func (x *classIndex) usesWeights() bool {
+	n := len(x.fleet.all)
+	for _, c := range x.elsewhere {
 		n += int(c.Networks)
 	}
 	return n >= minNetworks
@@ -89,7 +91,7 @@ type Class struct {
 
 // Classes describes this matcher's own workers that are subject to quotas.
 func (m *Matcher) Classes() (classes []Class) {
-	for _, p := range slices.SortedFunc(maps.Values(m.buckets), compareCapacity) {
+	for _, p := range slices.SortedFunc(maps.Values(m.index.buckets), compareCapacity) {
 		if c := p.cap; !c.borrowed && !c.independent && !c.referee {
 			classes = append(classes, Class{Networks: float64(p.tally.networks) / unit, Worker: Worker{
 				Tier: uint32(c.tier), MemoryBytes: maxSizeOf(c.memory), ChunkBytes: maxSizeOf(c.chunk), SharedData: c.shared,
@@ -102,16 +104,20 @@ func (m *Matcher) Classes() (classes []Class) {
 
 // SetClassesElsewhere records the number of other members in the cluster, and their results of [Matcher.Classes].
 func (m *Matcher) SetClassesElsewhere(peers int, classes []Class) {
-	m.peers = peers
-	m.elsewhere = classes
-	for _, q := range m.order {
-		m.countElsewhere(q)
+	m.index.setElsewhere(peers, classes)
+}
+
+func (x *classIndex) setElsewhere(peers int, classes []Class) {
+	x.peers = peers
+	x.elsewhere = classes
+	for _, q := range x.order {
+		x.countElsewhere(q)
 	}
 }
 
-func (m *Matcher) countElsewhere(q *queue) {
+func (x *classIndex) countElsewhere(q *queue) {
 	q.elsewhere = 0
-	for _, c := range m.elsewhere {
+	for _, c := range x.elsewhere {
 		if capacityOf(c.Worker).meets(q.need) {
 			q.elsewhere += int64(c.Networks * unit)
 		}

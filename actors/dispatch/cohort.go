@@ -22,7 +22,7 @@ type cohort struct {
 	measured bool   // lengthMs is more than a lower bound
 	bypass   bool   // its late tasks are moved
 	recalled bool   // Unmeasured has reported it
-	removed  bool   // no longer in Matcher.cohorts
+	removed  bool   // no longer in watch.cohorts
 
 	usual      usualTime // valid if usualCheck equals watch.check
 	usualCheck uint64

@@ -44,16 +44,16 @@ type TierStats struct {
 // job.
 func (m *Matcher) Stats() Stats {
 	s := Stats{
-		Workers: m.counts.connected, Draining: m.counts.draining, Jobs: len(m.jobs),
-		WaitingSlots: m.counts.waiting, InFlight: m.counts.inflight, Placed: m.counts.placed,
+		Workers: m.roster.connected, Draining: m.roster.draining, Jobs: len(m.jobs),
+		WaitingSlots: m.backlog.waiting, InFlight: m.roster.inflight, Placed: m.placed,
 	}
 	s.TaskTarget = m.stays.taskTarget()
 	s.TaskTargetFuel = uint64(s.TaskTarget.Milliseconds()) * m.fleet.medianSpeed
-	for _, q := range m.order {
+	for _, q := range m.index.order {
 		s.WaitingJobs += q.jobs
 	}
 	tiers := make(map[uint8]*TierStats)
-	for _, p := range m.buckets {
+	for _, p := range m.index.buckets {
 		t := tiers[p.cap.tier]
 		if t == nil {
 			t = &TierStats{Tier: uint32(p.cap.tier)}
@@ -95,7 +95,7 @@ func (m *Matcher) Explain(id string) []string {
 			workers += " in pool " + j.terms.pool
 		}
 		lines = append(lines, fmt.Sprintf("waiting for %d of %s: %s", j.waiting, workers, m.explainWait(j)))
-		if text := m.explainAbandonment(j); text != "" {
+		if text := m.abandonment.explain(j); text != "" {
 			lines = append(lines, text)
 		}
 		if n := m.shares.accounts[j.terms.tenant].jobs; n > 1 {
@@ -106,7 +106,7 @@ func (m *Matcher) Explain(id string) []string {
 		sl := &j.slots[i]
 		switch sl.state {
 		case slotHeld:
-			lines = append(lines, fmt.Sprintf("slot %d is in the hands of worker %s%s", sl.number, shortKey(sl.holder.key), m.heldFor(sl)))
+			lines = append(lines, fmt.Sprintf("slot %d is in the hands of worker %s%s", sl.number, shortKey(sl.holder.key), sl.heldFor(m.clock.nowUs)))
 		case slotReleased:
 			lines = append(lines, fmt.Sprintf("slot %d was released by worker %s", sl.number, shortKey(sl.holder.key)))
 		}
@@ -132,11 +132,11 @@ func (j *job) replicas() int {
 	return n
 }
 
-func (m *Matcher) heldFor(sl *slot) string {
+func (sl *slot) heldFor(nowUs int64) string {
 	if sl.fromUs == 0 {
 		return " since before the restart"
 	}
-	tenths := max(m.nowUs-sl.fromUs, 0) / 100_000
+	tenths := max(nowUs-sl.fromUs, 0) / 100_000
 	return fmt.Sprintf(" for %d.%d s", tenths/10, tenths%10)
 }
 
@@ -157,31 +157,31 @@ func (m *Matcher) explainWait(j *job) string {
 	n, b := j.preferring(j.traits), j.exclusions()
 	applySoft := true // whether workers that lost a slot of the job remain excluded
 	idle := "idle (about to be matched)"
-	if q := m.queues[n]; q != nil {
+	if q := m.index.queues[n]; q != nil {
 		applySoft = b.appliesSoft(q)
-		if q.deferred || !m.census(q).permits(q) {
+		if q.deferred || !m.index.census(q).permits(q) {
 			idle = "idle (at the limit of their share)"
 		}
 	}
 	var t obstacles
-	for _, w := range m.workers {
+	for _, w := range m.roster.workers {
 		if w.connected {
 			t.add(w, n, &b, applySoft)
 		}
 	}
-	tiered := m.counts.connected - t.pool - t.tier
+	tiered := m.roster.connected - t.pool - t.tier
 	switch {
-	case n.pool != "" && t.pool == m.counts.connected:
+	case n.pool != "" && t.pool == m.roster.connected:
 		return fmt.Sprintf("no worker is connected that is a member of pool %s; \"shardy pool invite %[1]s\" issues an invitation", n.pool)
-	case m.counts.connected == 0:
+	case m.roster.connected == 0:
 		return "no worker is connected"
-	case t.pool == m.counts.connected:
+	case t.pool == m.roster.connected:
 		return "no worker is connected outside exclusive pools, whose members take only the jobs of their pool"
 	case tiered == 0:
 		return fmt.Sprintf("no tier %d worker is connected", n.tier)
 	}
 	if t.barred > 0 && t.lost+t.busy+t.idle == 0 {
-		if text := m.explainSharedIdentity(n.pool); text != "" {
+		if text := m.roster.explainSharedIdentity(n.pool); text != "" {
 			return text
 		}
 	}

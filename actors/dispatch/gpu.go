@@ -34,14 +34,14 @@ func (q *queue) factor(p *bucket) int64 {
 // Unclassified returns the module of a waiting job that a worker with a GPU could take, and for which
 // [Matcher.Classify] has not been called. It returns nil if there is none at the head of a queue.
 func (m *Matcher) Unclassified() (module []byte) {
-	for _, q := range m.order {
+	for _, q := range m.index.order {
 		if !slices.ContainsFunc(q.buckets, func(p *bucket) bool { return p.cap.gpu > 0 }) {
 			continue
 		}
 		for _, l := range q.lanes {
 			for _, f := range l.ready {
 				name := f.jobs[0].terms.module
-				if _, known := m.kernels[name]; !known && name != "" {
+				if _, known := m.terms.kernels[name]; !known && name != "" {
 					return []byte(name)
 				}
 			}
@@ -52,18 +52,15 @@ func (m *Matcher) Unclassified() (module []byte) {
 
 // Classify records whether a module is a kernel. If so, it visits every job.
 func (m *Matcher) Classify(module []byte, kernel bool) {
-	if len(m.kernels) >= maxClassified {
-		clear(m.kernels)
-	}
-	m.kernels[string(module)] = kernel
+	m.terms.classify(string(module), kernel)
 	if !kernel {
 		return
 	}
 	for _, j := range slices.SortedFunc(maps.Values(m.jobs), func(a, b *job) int { return cmp.Compare(a.seq, b.seq) }) {
 		if j.terms.module == string(module) {
-			m.dequeue(j)
+			m.backlog.dequeue(j)
 			j.terms.kernel = true
-			m.enqueue(j)
+			m.backlog.enqueue(j)
 		}
 	}
 }

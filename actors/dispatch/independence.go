@@ -18,10 +18,10 @@ type commonIdentity struct {
 func (c commonIdentity) independent() bool { return c.workers != 1 && !c.network && !c.owner }
 
 // commonIdentity visits the workers until it has found two that share nothing.
-func (m *Matcher) commonIdentity(pool string) commonIdentity {
+func (ro *roster) commonIdentity(pool string) commonIdentity {
 	var c commonIdentity
 	var network, owner string
-	for _, w := range m.workers {
+	for _, w := range ro.workers {
 		if !w.connected || w.draining || w.cap.referee || !w.cap.serves(pool) {
 			continue
 		}
@@ -51,8 +51,8 @@ func (w *worker) networkAndOwner() (network, owner string) {
 
 // explainSharedIdentity names the cause and the remedy if the workers cannot check each other because
 // they all share a network or an owner. Otherwise it returns "".
-func (m *Matcher) explainSharedIdentity(pool string) string {
-	c := m.commonIdentity(pool)
+func (ro *roster) explainSharedIdentity(pool string) string {
+	c := ro.commonIdentity(pool)
 	var shared, remedy string
 	switch {
 	case c.workers < 2 || c.independent():

@@ -20,9 +20,9 @@ func (m *Matcher) BeginLateResult(id string, h actors.Holder) bool {
 	if b := others.exclusions(); b.excludesGroup(late.group) || b.excludesKey(late.key, false) {
 		return false
 	}
-	m.dequeue(j)
+	m.backlog.dequeue(j)
 	j.mutableHistory().used = append(j.history().used, late)
-	m.enqueue(j)
+	m.backlog.enqueue(j)
 	return true
 }
 
@@ -37,14 +37,14 @@ func (m *Matcher) EndLateResult(id string, h actors.Holder, accepted bool) {
 	if at < 0 { // The job has been decided and requeued since.
 		return
 	}
-	m.dequeue(j)
+	m.backlog.dequeue(j)
 	if accepted {
 		j.returned = true
 		j.slot(h.Slot).done = true
 	} else {
 		j.hist.used = slices.Delete(j.hist.used, at, at+1)
 	}
-	m.enqueue(j)
+	m.backlog.enqueue(j)
 	if accepted { // A request for the slot may have crossed its result.
 		m.Withdraw(actors.Withdraw{Job: id, Slot: h.Slot})
 	}

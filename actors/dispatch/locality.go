@@ -32,9 +32,9 @@ type dataCache struct {
 	workers *simplelru.LRU[string, []cachedDataset] // by worker key; only dataCache.add changes the eviction order
 }
 
-func newDataCache() dataCache {
+func newDataCache() *dataCache {
 	workers, _ := simplelru.NewLRU[string, []cachedDataset](maxCachedWorkers, nil) // fails only for a size below 1
-	return dataCache{workers}
+	return &dataCache{workers: workers}
 }
 
 // A cachedDataset is a dataset that a worker has used.
@@ -113,7 +113,7 @@ const (
 // could get both slots of every job that uses it. The other slots are drawn as for any job, so the
 // probability that two colluding workers get a job to themselves does not change. If a single
 // result may be enough to decide the job, the first slot is drawn normally too.
-func (m *Matcher) shortlistWithData(j *job, q *queue, b *exclusions, r groupIterator) (list [maxCandidates]*worker, n int) {
+func (s *shortlister) shortlistWithData(j *job, q *queue, b *exclusions, r groupIterator) (list [maxCandidates]*worker, n int) {
 	if j.terms.data == (dataset{}) || j.waitingSlot().number != 0 || j.terms.knownAlone {
 		return list, 0
 	}
@@ -127,13 +127,13 @@ func (m *Matcher) shortlistWithData(j *job, q *queue, b *exclusions, r groupIter
 			if 2*w.inflight >= w.credits || b.excludes(w, true) {
 				continue
 			}
-			if has, _ := m.dataCache.has(w.key, j.terms.data); has {
+			if has, _ := s.dataCache.has(w.key, j.terms.data); has {
 				list[n] = w
 				n++
 				break
 			}
 		}
-		if n == m.cfg.Candidates {
+		if n == s.length {
 			break
 		}
 	}

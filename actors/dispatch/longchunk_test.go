@@ -12,16 +12,16 @@ import (
 // even behind another such chunk.
 func TestDefaultPolicyAllowsTenMinutes(t *testing.T) {
 	const ms = uint64(10 * time.Minute / time.Millisecond)
-	p, m := policy.Default(), &Matcher{terms: map[termsKey]*terms{}}
-	m.cfg.TransferBytesPerMs = 1
+	p := policy.Default()
+	m := New(Config{TransferBytesPerMs: 1})
 	for _, fuelPerMs := range []uint64{100_000, 9_000_000, 30_000_000, 100_000_000} {
 		if ms*fuelPerMs > p.MaxFuel {
 			t.Errorf("at %d fuel/ms, max_fuel lasts only %d ms", fuelPerMs, p.MaxFuel/fuelPerMs)
 		}
 		for _, limit := range []uint64{ms * fuelPerMs, p.MaxFuel} {
-			j := &job{terms: m.termsOf(&eventv1.JobSpec{FuelLimit: limit}, p.Standard)}
+			j := &job{terms: m.terms.termsOf(&eventv1.JobSpec{FuelLimit: limit}, p.Standard)}
 			w := &worker{fuelPerMs: fuelPerMs, queuedMs: queuedMs(limit, fuelPerMs)}
-			if got := m.executionTimeoutMs(j, &slot{}, w); uint64(got) < 2*ms {
+			if got := m.timeouts.executionTimeoutMs(j, &slot{}, w); uint64(got) < 2*ms {
 				t.Errorf("at %d fuel/ms with a limit of %d, the timeout is %d ms", fuelPerMs, limit, got)
 			}
 		}

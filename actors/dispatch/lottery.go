@@ -1,9 +1,6 @@
 package dispatch
 
-import (
-	"encoding/binary"
-	"slices"
-)
+import "slices"
 
 // This file places the slots of a job after its first. They are drawn among all groups, busy or not, and wait for the
 // drawn group. Accomplices therefore gain nothing by having a free credit at the right moment.
@@ -74,18 +71,6 @@ func (c *workerGroup) eligible(b *exclusions, soft bool) bool {
 	return !b.excludesGroup(c.group) && slices.ContainsFunc(workers, func(w *worker) bool { return !b.excludes(w, soft) })
 }
 
-// random returns a number below n, by SplitMix64.
-func (m *Matcher) random(n int64) int64 {
-	m.entropy += 0x9e3779b97f4a7c15
-	z := m.entropy
-	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
-	z = (z ^ z>>27) * 0x94d049bb133111eb
-	return int64((z ^ z>>31) % uint64(n))
-}
-
-// mix makes all later draws depend on a placement's seed.
-func (m *Matcher) mix(seed [16]byte) { m.entropy ^= binary.BigEndian.Uint64(seed[:]) }
-
 // groupAt returns the group that has ticket x, which is below the cores of the queue's census.
 func (q *queue) groupAt(x int64) *workerGroup {
 	for i := 0; ; i++ {
@@ -99,10 +84,10 @@ func (q *queue) groupAt(x int64) *workerGroup {
 
 // draw selects an eligible group in proportion to its cores, or returns nil if the rule admits none. It also returns the
 // first eligible group that the rule has passed over, if any.
-func (m *Matcher) draw(q *queue, b *exclusions, s census, rule entryRule) (winner, passed *workerGroup) {
+func (rs *randomSource) draw(q *queue, b *exclusions, s census, rule entryRule) (winner, passed *workerGroup) {
 	soft := b.appliesSoft(q)
 	for range maxDraws {
-		switch c := q.groupAt(m.random(s.cores)); {
+		switch c := q.groupAt(rs.below(s.cores)); {
 		case !c.eligible(b, soft):
 		case rule.admits(c):
 			return c, passed
@@ -118,7 +103,7 @@ func (m *Matcher) draw(q *queue, b *exclusions, s census, rule entryRule) (winne
 			}
 			own := c.tally.cores * q.factor(p)
 			cores += own
-			if m.random(cores) < own {
+			if rs.below(cores) < own {
 				winner = c
 			}
 		}
@@ -129,69 +114,38 @@ func (m *Matcher) draw(q *queue, b *exclusions, s census, rule entryRule) (winne
 // placeByLottery draws a group for the job's next slot. It places the slot if that group has a free credit, and
 // otherwise reserves it. It reports whether it has placed the slot.
 func (m *Matcher) placeByLottery(j *job, q *queue, b *exclusions, s census, rule entryRule, head uint64) (Placement, bool) {
-	c, passed := m.draw(q, b, s, rule)
+	c, passed := m.random.draw(q, b, s, rule)
 	if c == nil {
 		return Placement{}, false
 	}
 	if passed != nil { // Otherwise a group could appear busy in order to keep its tokens for first slots.
-		m.charge(passed)
+		m.fleet.charge(passed)
 	}
-	m.charge(c)
+	m.fleet.charge(c)
 	q.earn(s)
 	if len(c.idle) == 0 {
-		m.reserve(j, c)
+		m.backlog.reserve(j, c)
 		return Placement{}, false
 	}
 	p, _ := m.place(j, []*worker{c.nextCandidate(b, b.appliesSoft(q))}, head)
 	return p, true
 }
 
-func (m *Matcher) reserve(j *job, c *workerGroup) {
-	m.leaveFlow(j)
-	q := m.queue(j.preferring(j.traits))
-	r := &reservation{job: j, group: c, queue: q, account: m.shares.account(j.terms.tenant, m.nowUs)}
-	r.dueUs = m.nowUs + max(minReservationUs, 2*r.account.meanUs)
-	q.reserved.push(queuedReservation{r})
-	r.account.jobs++
-	q.jobs++
-	j.reservation = r
-	c.reserved.push(r)
-	c.refresh()
-}
-
-// unreserve ends the job's reservation, if it has one. It does not queue the job.
-func (m *Matcher) unreserve(j *job) {
-	r := j.reservation
-	if r == nil {
-		return
-	}
-	j.reservation = nil
-	r.queue.reserved.remove(r.queueAt)
-	r.queue.jobs--
-	r.account.jobs--
-	r.group.reserved.remove(r.groupAt)
-	r.group.refresh()
-}
-
 // placeReserved places the slots whose groups have got a free credit.
 func (m *Matcher) placeReserved(placed []Placement, head uint64, limit int) []Placement {
-	for len(m.freed) > 0 && len(placed) < limit {
-		last := len(m.freed) - 1
-		c := m.freed[last]
-		if len(c.idle) == 0 || len(c.reserved) == 0 {
-			c.freed = false
-			m.freed[last] = nil
-			m.freed = m.freed[:last]
-			continue
+	for len(placed) < limit {
+		c := m.roster.nextFreed()
+		if c == nil {
+			break
 		}
 		r := c.reserved[0]
-		m.unreserve(r.job)
+		m.backlog.unreserve(r.job)
 		b := r.job.exclusions()
 		if w := c.nextCandidate(&b, b.appliesSoft(r.queue)); w != nil {
 			p, _ := m.place(r.job, []*worker{w}, head)
 			placed = append(placed, p)
 		}
-		m.enqueue(r.job)
+		m.backlog.enqueue(r.job)
 	}
 	return placed
 }
@@ -200,31 +154,31 @@ func (m *Matcher) placeReserved(placed []Placement, head uint64, limit int) []Pl
 func (m *Matcher) placeOverdue(placed []Placement, q *queue, head uint64, limit int) []Placement {
 	for len(q.reserved) > 0 && len(placed) < limit {
 		r := q.reserved[0]
-		s := m.census(q)
-		if s.limited && !s.mostFree() && (m.nowUs < r.dueUs || !s.manyFree()) {
+		s := m.index.census(q)
+		if s.limited && !s.mostFree() && (m.clock.nowUs < r.dueUs || !s.manyFree()) {
 			break
 		}
-		m.unreserve(r.job)
+		m.backlog.unreserve(r.job)
 		if s.limited && q.idle > 0 {
 			b := r.job.exclusions()
 			if p, ok := m.placeByLottery(r.job, q, &b, s, enterIfFree, head); ok {
 				placed = append(placed, p)
 			}
 		}
-		m.enqueue(r.job)
+		m.backlog.enqueue(r.job)
 	}
 	return placed
 }
 
 // Awaited reports whether a slot has been drawn for a worker's network and waits for it.
 func (m *Matcher) Awaited(key []byte) bool {
-	w := m.workers[string(key)]
+	w := m.roster.workers[string(key)]
 	return w != nil && w.peers != nil && len(w.peers.reserved) > 0
 }
 
 // Reserved returns the number of jobs that wait for a drawn worker.
 func (m *Matcher) Reserved() (jobs int) {
-	for _, q := range m.order {
+	for _, q := range m.index.order {
 		jobs += len(q.reserved)
 	}
 	return jobs

@@ -80,7 +80,6 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/allowance"
 )
 
 // Priorities are clamped to this range.
@@ -118,59 +117,63 @@ func (c Config) resolved() Config {
 
 // A Matcher assigns slots to workers. It is not safe for concurrent use.
 type Matcher struct {
-	cfg     Config
+	// The matcher itself owns the jobs and the states of their slots.
 	jobs    map[string]*job
-	workers map[string]*worker // by key; includes disconnected workers that hold a slot from before a restart
-	buckets map[capacity]*bucket
-	queues  map[requirement]*queue
-	terms   map[termsKey]*terms // the terms of recent jobs, so that equal ones share one value
-	order   []*queue            // the values of queues, in order of creation
-	shares  shares
-	// arrived holds the number of jobs added so far; the source of job.seq, which orders jobs of
-	// equal age.
-	arrived         uint64
-	nowUs           int64                  // latest time seen
-	sweep           uint64                 // number of calls to Abandoned so far
-	abandonAfterUs  int64                  // timeout passed to the last call of Abandoned
-	dependences     map[string]*dependence // by pool; the empty name stands for unrestricted jobs
-	servedElsewhere map[string]bool        // by pool; see SetServedElsewhere
-	dataCache       dataCache
-	counts          counts
-	watch           watch
-	stays           stays
-	fleet           *fleet
-	freed           []*workerGroup  // groups that may have both a reservation and a free credit
-	entropy         uint64          // the state of the lottery's generator, which depends on all earlier seeds
-	kernels         map[string]bool // by module; see Classify
-	peers           int             // see SetClassesElsewhere
-	elsewhere       []Class
+	arrived uint64 // the number of jobs added so far; the source of job.seq, which orders jobs of equal age
+	placed  uint64 // the number of placements so far
 
-	// key is the secret from which the placements' seeds are derived; unused if opening, its serial
-	// number, is 0.
-	key     allowance.Key
-	opening uint32
+	// These parts use no other part.
+	clock     *clock
+	fleet     *fleet  // the weights of networks
+	shares    *shares // the accounts of tenants
+	stays     *stays  // how long workers stay
+	watch     *watch  // how long tasks take
+	dataCache *dataCache
+	terms     termsTable
+	random    randomSource
+
+	// Each of these parts uses only parts above it. None of them refers to the matcher.
+	timeouts    timeouts
+	shortlister shortlister
+	index       *classIndex
+	preferences *preferences
+	backlog     *backlog
+	roster      *roster
+	abandonment abandonment
 }
 
-type counts struct {
-	connected, draining, waiting, inflight int
-	placed                                 uint64
-}
+// A clock holds the latest time that the matcher's caller has reported. Only [Matcher.Advance] sets it.
+type clock struct{ nowUs int64 }
 
 // New returns an empty matcher.
 func New(cfg Config) *Matcher {
-	return &Matcher{
-		cfg:       cfg.resolved(),
+	cfg = cfg.resolved()
+	m := &Matcher{
 		jobs:      make(map[string]*job),
-		workers:   make(map[string]*worker),
-		buckets:   make(map[capacity]*bucket),
-		queues:    make(map[requirement]*queue),
-		terms:     make(map[termsKey]*terms),
+		clock:     new(clock),
 		fleet:     newFleet(),
-		kernels:   make(map[string]bool),
 		shares:    newShares(),
+		stays:     new(stays),
+		watch:     &watch{workers: make(map[string]*progress), cohorts: make(map[cohortKey]*cohort)},
 		dataCache: newDataCache(),
-		watch:     watch{workers: make(map[string]*progress), cohorts: make(map[cohortKey]*cohort)},
+		terms:     newTermsTable(),
 	}
+	m.timeouts = timeouts{bytesPerMs: cfg.TransferBytesPerMs, dataCache: m.dataCache}
+	m.shortlister = shortlister{length: cfg.Candidates, dataCache: m.dataCache}
+	m.index = newClassIndex(m.fleet)
+	m.preferences = &preferences{clock: m.clock, stays: m.stays, watch: m.watch, index: m.index, fleet: m.fleet}
+	m.backlog = &backlog{clock: m.clock, index: m.index, shares: m.shares, preferences: m.preferences}
+	m.roster = &roster{
+		clock:      m.clock,
+		index:      m.index,
+		fleet:      m.fleet,
+		stays:      m.stays,
+		backlog:    m.backlog,
+		maxCredits: cfg.MaxCredits,
+		workers:    make(map[string]*worker),
+	}
+	m.abandonment = abandonment{clock: m.clock, index: m.index, roster: m.roster}
+	return m
 }
 
 // job is the matcher's state for a job, kept from its first Seek or Hold until Forget.
@@ -205,9 +208,9 @@ type jobHistory struct {
 	excluded []string   // keys of workers that lost a slot, most recent last
 	excused  []string   // see Matcher.Excuse
 	// strandedSinceUs is when the job was first found to have no eligible worker; valid if
-	// strandedSweep equals Matcher.sweep.
+	// strandedSweep equals abandonment.sweep.
 	strandedSinceUs int64
-	// strandedSweep is the value of Matcher.sweep when Abandoned last found no eligible worker; 0
+	// strandedSweep is the value of abandonment.sweep when Abandoned last found no eligible worker; 0
 	// if it has not.
 	strandedSweep uint64
 }
@@ -284,10 +287,10 @@ func (m *Matcher) Seek(s actors.Seek) {
 	j := m.job(s.Job)
 	j.decided = false
 	if !j.hasSpec { // It is not queued, so its terms may change.
-		j.hasSpec, j.terms, j.input, j.since = true, m.termsOf(s.Spec, s.Policy), s.Spec.GetInput().GetSize(), s.SinceUs
+		j.hasSpec, j.terms, j.input, j.since = true, m.terms.termsOf(s.Spec, s.Policy), s.Spec.GetInput().GetSize(), s.SinceUs
 	}
-	m.noteDemand(j.terms.tenant)
-	m.dequeue(j)
+	m.backlog.noteDemand(j.terms.tenant)
+	m.backlog.dequeue(j)
 	j.returned = j.returned || len(s.Used) > 0
 	for _, list := range [...][]actors.Holder{s.Used, s.Barred} {
 		for _, h := range list {
@@ -301,8 +304,8 @@ func (m *Matcher) Seek(s actors.Seek) {
 		h.excluded = appendRecent(h.excluded, string(key))
 	}
 	if j.endangered() {
-		m.stays.needEstablished(m.nowUs)
-		m.unreserve(j) // The drawn group may not be established.
+		m.stays.needEstablished(m.clock.nowUs)
+		m.backlog.unreserve(j) // The drawn group may not be established.
 	}
 	j.slots = slices.Grow(j.slots, len(s.Slots))
 	for _, number := range s.Slots {
@@ -313,10 +316,9 @@ func (m *Matcher) Seek(s actors.Seek) {
 		// A released slot that is requested again was lost, not returned. Its last holder is no
 		// longer excluded, unless the request excludes it.
 		sl.state, sl.lease = slotWaiting, nil
-		j.waiting++
-		m.counts.waiting++
+		m.backlog.addWaiting(j, 1)
 	}
-	m.enqueue(j)
+	m.backlog.enqueue(j)
 }
 
 // appendRecent moves or adds a key to the end of a list, and keeps the last maxExcluded.
@@ -331,9 +333,9 @@ func appendRecent(keys []string, key string) []string {
 // Hold records that a worker holds a slot, whether or not the worker is connected.
 func (m *Matcher) Hold(h actors.Hold) {
 	j := m.job(h.Job)
-	m.dequeue(j)
+	m.backlog.dequeue(j)
 	if j.terms == unknownTerms && h.Spec != nil {
-		j.terms, j.input = m.termsOf(h.Spec, h.Policy), h.Spec.GetInput().GetSize()
+		j.terms, j.input = m.terms.termsOf(h.Spec, h.Policy), h.Spec.GetInput().GetSize()
 	}
 	sl := j.slot(h.Holder.Slot)
 	key := string(h.Holder.Worker)
@@ -343,22 +345,17 @@ func (m *Matcher) Hold(h actors.Hold) {
 			if sl.task.progress == nil { // The earlier Hold may have lacked the spec.
 				m.track(j, sl, sl.worker, true)
 			}
-			m.enqueue(j)
+			m.backlog.enqueue(j)
 			return
 		}
 		m.unassign(j, sl, false)
 	case slotWaiting:
-		j.waiting--
-		m.counts.waiting--
+		m.backlog.addWaiting(j, -1)
 	}
-	w := m.workers[key]
-	if w == nil {
-		w = &worker{key: key, progress: m.watch.workers[key]}
-		m.workers[key] = w
-	}
+	w := m.roster.worker(key, m.watch.workers[key])
 	m.assign(j, sl, w, h.Holder.Group, 0)
 	m.track(j, sl, w, true)
-	m.enqueue(j)
+	m.backlog.enqueue(j)
 }
 
 // assign records that w holds the slot.
@@ -366,31 +363,17 @@ func (m *Matcher) assign(j *job, sl *slot, w *worker, group string, atUs int64) 
 	sl.state, sl.done = slotHeld, false
 	sl.lease = &lease{holder: identity{w.key, group}, worker: w, runMs: queuedMs(j.terms.fuel, w.fuelPerMs), fromUs: atUs}
 	j.held++
-	m.counts.inflight++
-	w.inflight++
-	w.stay.taskUs = m.nowUs
-	w.queuedMs += sl.runMs
-	m.updateAvailability(w)
+	m.roster.useCredit(w, sl.runMs)
 }
 
 // unassign marks a held slot as released and frees its worker's credit.
 func (m *Matcher) unassign(j *job, sl *slot, returned bool) {
-	sl.usage.end(returned && !sl.task.restored, m.nowUs)
+	sl.usage.end(returned && !sl.task.restored, m.clock.nowUs)
 	m.untrack(&sl.task, returned)
 	w := sl.worker
 	sl.state, sl.worker = slotReleased, nil
 	j.held--
-	if w == nil || w.gone {
-		return
-	}
-	m.counts.inflight--
-	w.inflight--
-	w.queuedMs -= sl.runMs
-	if !w.connected && w.inflight == 0 {
-		delete(m.workers, w.key)
-		return
-	}
-	m.updateAvailability(w)
+	m.roster.freeCredit(w, sl.runMs)
 }
 
 // Release records that a worker no longer holds a slot, with or without a result. It does nothing
@@ -414,8 +397,8 @@ func (m *Matcher) Release(r actors.Release) {
 		m.dataCache.invalidate(j.slots[i].holder.key)
 	}
 	if l := j.slots[i].lease; !l.worker.gone && (r.Returned || !j.decided) {
-		m.stays.noteRelease(l, r.Returned, m.nowUs)
-		defer m.updateTraits(l.worker)
+		m.stays.noteRelease(l, r.Returned, m.clock.nowUs)
+		defer m.roster.updateTraits(l.worker)
 	}
 	if !r.Returned {
 		j.noteLoss(j.slots[i].holder.key)
@@ -433,10 +416,9 @@ func (m *Matcher) Forget(id string) {
 	if j == nil {
 		return
 	}
-	m.dequeue(j)
-	m.unreserve(j)
-	m.counts.waiting -= int(j.waiting)
-	j.waiting = 0
+	m.backlog.dequeue(j)
+	m.backlog.unreserve(j)
+	m.backlog.addWaiting(j, -j.waiting)
 	for i := range j.slots {
 		if j.slots[i].state == slotWaiting {
 			j.slots[i].state = slotIdle

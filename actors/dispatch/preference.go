@@ -17,7 +17,7 @@ const (
 	// traitLeftOver marks a worker that the longest waiting tasks pass over. The later slots of short jobs are drawn among
 	// those. Otherwise they would wait behind long tasks until their pipelines had no other open job.
 	traitLeftOver traits = 2
-	// traitWithinShare marks a worker that has not had too many long tasks; see Matcher.book.
+	// traitWithinShare marks a worker that has not had too many long tasks; see preferences.book.
 	traitWithinShare traits = 4
 	lengthTraits            = ^(traitEstablished | traitLeftOver | traitWithinShare)
 
@@ -75,46 +75,55 @@ func (j *job) preferring(t traits) requirement {
 	return n
 }
 
-// preference returns the traits for which a job should wait. Some worker that has them, busy or not, is eligible for it.
-func (m *Matcher) preference(j *job, b *exclusions) traits {
-	if m.stays.inUse == 0 {
+// preferences decides for which traits a job waits. It moves no job; the backlog does that.
+type preferences struct {
+	clock *clock
+	stays *stays      // says which traits are in use
+	watch *watch      // knows the lengths of tasks
+	index *classIndex // knows how many workers have a trait
+	fleet *fleet
+}
+
+// traitsFor returns the traits for which a job should wait. Some worker that has them, busy or not, is eligible for it.
+func (pr *preferences) traitsFor(j *job, b *exclusions) traits {
+	if pr.stays.inUse == 0 {
 		return 0
 	}
-	own, _ := lengthTrait(m.watch.lengthMs(j.terms))
-	length := own & m.stays.inUse
-	if length != 0 && !m.leavesEnough(j, length) {
+	own, _ := lengthTrait(pr.watch.lengthMs(j.terms))
+	length := own & pr.stays.inUse
+	if length != 0 && !pr.leavesEnough(j, length) {
 		length = 0
 	}
-	served := func(t traits) bool { return hasUnbarredWorker(m.queue(j.preferring(t)).buckets, b, true) }
+	served := func(t traits) bool { return hasUnbarredWorker(pr.index.queue(j.preferring(t)).buckets, b, true) }
 	switch {
-	case m.stays.inUse&traitEstablished != 0 && j.endangered() && served(length|traitEstablished):
-		m.stays.establishUntilUs = m.nowUs + keepEstablishedUs
+	case pr.stays.inUse&traitEstablished != 0 && j.endangered() && served(length|traitEstablished):
+		pr.stays.establishUntilUs = pr.clock.nowUs + keepEstablishedUs
 		return length | traitEstablished
-	case j.started() && m.isShort(j) && m.leavesEnough(j, length|traitLeftOver) && served(length|traitLeftOver):
+	case j.started() && pr.isShort(j) && pr.leavesEnough(j, length|traitLeftOver) && served(length|traitLeftOver):
 		return length | traitLeftOver
 	case length != 0 && !j.anyWorker && served(length):
 		return length
-	case m.stays.inUse&own != 0 && m.leavesEnough(j, traitWithinShare) && served(traitWithinShare):
+	case pr.stays.inUse&own != 0 && pr.leavesEnough(j, traitWithinShare) && served(traitWithinShare):
 		return traitWithinShare
 	}
 	return 0
 }
 
 // isShort reports whether a job is known to be much shorter than others that wait for suited workers.
-func (m *Matcher) isShort(j *job) bool {
-	c := m.watch.findCohort(j.terms)
-	if c == nil || !c.measured || m.stays.longest == 0 {
+func (pr *preferences) isShort(j *job) bool {
+	c := pr.watch.findCohort(j.terms)
+	if c == nil || !c.measured || pr.stays.longest == 0 {
 		return false
 	}
 	length, _ := lengthTrait(c.lengthMs)
-	return length<<shortClasses <= m.stays.longest
+	return length<<shortClasses <= pr.stays.longest
 }
 
 // longestAwaited returns the trait of the longest tasks that wait for suited workers, or 0.
-func (m *Matcher) longestAwaited() (longest traits) {
-	for _, q := range m.order {
+func (pr *preferences) longestAwaited() (longest traits) {
+	for _, q := range pr.index.order {
 		if len(q.reserved) > 0 || q.hasReadyFlow() {
-			longest = max(longest, q.need.traits&lengthTraits&m.stays.inUse)
+			longest = max(longest, q.need.traits&lengthTraits&pr.stays.inUse)
 		}
 	}
 	return longest
@@ -123,27 +132,27 @@ func (m *Matcher) longestAwaited() (longest traits) {
 // book records that a worker has received a task whose length matters. A worker that receives clearly more than its
 // weight can compute gets no such task for a while. Quotas alone would not limit liars, who are always free and may be
 // a third of the suited networks.
-func (m *Matcher) book(j *job, w *worker) {
+func (pr *preferences) book(j *job, w *worker) {
 	c := w.peers
 	power := float64(c.tally.power) / unit * float64(w.claimedCores) / float64(c.claimedCores)
 	if j.terms.kernel {
 		power *= float64(int(1) << w.cap.gpu)
 	}
-	lengthUs := 1000 * int64(m.watch.lengthMs(j.terms))
+	lengthUs := 1000 * int64(pr.watch.lengthMs(j.terms))
 	s := &w.stay
-	if s.bookedUs <= m.nowUs {
-		s.bookedUs = m.nowUs
+	if s.bookedUs <= pr.clock.nowUs {
+		s.bookedUs = pr.clock.nowUs
 		s.aheadUs = 0
 	}
 	s.bookedUs += int64(float64(lengthUs) / quotaSlack / power)
-	s.aheadUs = max(s.aheadUs, lengthUs*int64(m.fleet.medianCredits+2))
+	s.aheadUs = max(s.aheadUs, lengthUs*int64(pr.fleet.medianCredits+2))
 }
 
 // leavesEnough reports whether enough of a job's eligible workers have a trait. Traits are relative to the whole fleet,
 // so they may be rare in one tier or pool.
-func (m *Matcher) leavesEnough(j *job, t traits) bool {
-	all := m.census(m.queue(requirementOf(j)))
-	preferred := m.census(m.queue(j.preferring(t)))
+func (pr *preferences) leavesEnough(j *job, t traits) bool {
+	all := pr.index.census(pr.index.queue(requirementOf(j)))
+	preferred := pr.index.census(pr.index.queue(j.preferring(t)))
 	return maxNarrowing*preferred.networks >= all.networks && maxNarrowing*preferred.cores >= all.cores
 }
 
@@ -155,101 +164,25 @@ func (s *stays) needEstablished(nowUs int64) {
 	}
 }
 
-// requeueIfOutdated moves the oldest job of a flow to another queue if its preference has changed, and reports whether it did.
-func (m *Matcher) requeueIfOutdated(f *flow) bool {
-	j := f.jobs[0]
-	if m.preference(j, &f.excluded) == j.traits {
-		return false
-	}
-	m.dequeue(j)
-	m.enqueue(j)
-	return true
-}
-
-// reviewPreferences ends the waits for workers that are no longer there, and finds work for those that are passed over.
-func (m *Matcher) reviewPreferences() {
-	for _, q := range slices.Clone(m.order) {
-		m.redrawShortJobs(q)
-		if q.need.traits == 0 {
-			continue
-		}
-		flows := slices.Clone(q.parked)
-		for _, l := range q.lanes {
-			flows = append(flows, l.ready...)
-		}
-		for _, f := range flows {
-			for moved := true; moved && len(f.jobs) > 0; {
-				moved = m.requeueIfOutdated(f)
-			}
-		}
-		if q.need.traits&^lengthTraits == 0 {
-			m.openToAll(q, slices.DeleteFunc(flows, func(f *flow) bool { return len(f.jobs) == 0 || f.isSuspended() }))
-		}
-	}
-}
-
-// redrawShortJobs ends the reservations that short jobs have made at workers for which long ones now wait.
-func (m *Matcher) redrawShortJobs(q *queue) {
-	for _, r := range slices.Clone(q.reserved) {
-		if r.group.bucket.cap.lacks&traitLeftOver == 0 || !m.isShort(r.job) {
-			continue
-		}
-		if b := r.job.exclusions(); m.preference(r.job, &b)&traitLeftOver != 0 {
-			m.unreserve(r.job)
-			m.enqueue(r.job)
-		}
-	}
-}
-
 // unusedCredits counts the credits of the workers that a job passes over although they have nothing else to do.
-func (m *Matcher) unusedCredits(j *job) (credits int) {
-	idleSinceUs := m.nowUs - 1000*int64(m.watch.lengthMs(j.terms))/idleFraction
-	passedOver := slices.DeleteFunc(slices.Clone(m.queue(requirementOf(j)).buckets), func(p *bucket) bool {
-		return p.cap.lacks&j.traits == 0 || m.shorterJobWaits(p.cap, j.traits)
+func (pr *preferences) unusedCredits(j *job) (credits int) {
+	idleSinceUs := pr.clock.nowUs - 1000*int64(pr.watch.lengthMs(j.terms))/idleFraction
+	passedOver := slices.DeleteFunc(slices.Clone(pr.index.queue(requirementOf(j)).buckets), func(p *bucket) bool {
+		return p.cap.lacks&j.traits == 0 || pr.shorterJobWaits(p.cap, j.traits)
 	})
 	for w := range membersOf(passedOver) {
 		if w.progress.hasFreeCore() && w.stay.taskUs <= idleSinceUs && w.cap.lacks&traitWithinShare == 0 {
-			credits += min(int(w.freeCredits()), m.fleet.plausibleCores(w)+1)
+			credits += min(int(w.freeCredits()), pr.fleet.plausibleCores(w)+1)
 		}
 	}
 	return credits
 }
 
 // shorterJobWaits reports whether workers of a capacity could take a waiting job that prefers none, or has a lower length.
-func (m *Matcher) shorterJobWaits(c capacity, length traits) bool {
+func (pr *preferences) shorterJobWaits(c capacity, length traits) bool {
 	c.lacks &^= lengthTraits
-	return slices.ContainsFunc(m.order, func(q *queue) bool {
+	return slices.ContainsFunc(pr.index.order, func(q *queue) bool {
 		t := q.need.traits
 		return t < length && c.meets(q.need) && (q.hasReadyFlow() || t&traitLeftOver != 0 && len(q.reserved) > 0)
 	})
-}
-
-// openToAll ends the preference of as many of a queue's jobs as the other workers need. It takes recent jobs, from each
-// of the flows in turn and then from the reservations, so that the oldest get suited workers.
-func (m *Matcher) openToAll(q *queue, flows []*flow) {
-	next := func() *job {
-		switch {
-		case len(flows) > 0:
-			f := flows[0]
-			flows = flows[1:]
-			if len(f.jobs) > 1 {
-				flows = append(flows, f)
-			}
-			return f.jobs[len(f.jobs)-1]
-		case len(q.reserved) > 0:
-			return q.reserved[len(q.reserved)-1].job
-		}
-		return nil
-	}
-	j := next()
-	if j == nil {
-		return
-	}
-	for credits := m.unusedCredits(j); credits > 0 && j != nil; j = next() {
-		credits -= int(j.waiting)
-		m.dequeue(j)
-		m.unreserve(j)
-		j.anyWorker = true
-		m.enqueue(j)
-	}
 }

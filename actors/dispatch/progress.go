@@ -107,12 +107,12 @@ func (p *progress) hasFreeCore() bool { return p == nil || p.running.len < max(p
 // track starts to measure a slot that w has received. The placeholder for a credit that a cluster
 // member has lent has no module. It is only charged to its tenant, as a fixed part of the worker.
 func (m *Matcher) track(j *job, sl *slot, w *worker, restored bool) {
-	sl.usage.end(false, m.nowUs)
+	sl.usage.end(false, m.clock.nowUs)
 	if j.terms != unknownTerms {
-		sl.usage.begin(m.shares.account(j.terms.tenant, m.nowUs))
+		sl.usage.begin(m.shares.account(j.terms.tenant, m.clock.nowUs))
 	}
 	if j.terms.module == "" || w.gone {
-		sl.usage.start(w.creditRate(), m.nowUs)
+		sl.usage.start(w.creditRate(), m.clock.nowUs)
 		return
 	}
 	if w.progress == nil {
@@ -121,13 +121,13 @@ func (m *Matcher) track(j *job, sl *slot, w *worker, restored bool) {
 	}
 	p, t := w.progress, &sl.task
 	p.cores = m.fleet.plausibleCores(w)
-	m.startQueued(p)
-	*t = task{job: j, slot: sl.number, progress: p, usage: &sl.usage, sinceUs: m.nowUs, restored: restored, bytes: j.input}
+	p.fillCores(m.clock.nowUs)
+	*t = task{job: j, slot: sl.number, progress: p, usage: &sl.usage, sinceUs: m.clock.nowUs, restored: restored, bytes: j.input}
 	t.cohort = m.watch.cohortOf(j.terms)
 	t.times = t.cohort.add(sl.holder, j.input)
 	// The order of restored tasks is unknown, so any of them may be running.
 	if restored || p.cores == 0 || p.running.len < p.cores {
-		p.start(t, m.nowUs)
+		p.start(t, m.clock.nowUs)
 	} else {
 		p.queued.push(t)
 	}
@@ -145,10 +145,10 @@ func (m *Matcher) untrack(t *task, returned bool) {
 	} else {
 		p.queued.remove(t)
 	}
-	m.startQueued(p)
-	elapsedMs := t.elapsedMs(m.nowUs)
+	p.fillCores(m.clock.nowUs)
+	elapsedMs := t.elapsedMs(m.clock.nowUs)
 	t.times.tasks--
-	t.times.usedUs = m.nowUs
+	t.times.usedUs = m.clock.nowUs
 	if returned && !t.restored {
 		t.times.record(elapsedMs, p.fuelPerMs)
 		t.job.longestMs = max(t.job.longestMs, uint32(min(elapsedMs, math.MaxUint32)))
@@ -156,23 +156,24 @@ func (m *Matcher) untrack(t *task, returned bool) {
 	changed := p.heldBack() || p.onTrial() || t.lateMs > 0
 	switch {
 	case returned:
-		p.resultUs, p.behind, p.stalls, p.restUntilUs = m.nowUs, false, 0, 0
-	case t.stalled(m.nowUs) && p.restUntilUs == 0 && elapsedMs >= policy.LateAfterMs(uint64(t.job.longestMs)):
+		p.resultUs, p.behind, p.stalls, p.restUntilUs = m.clock.nowUs, false, 0, 0
+	case t.stalled(m.clock.nowUs) && p.restUntilUs == 0 && elapsedMs >= policy.LateAfterMs(uint64(t.job.longestMs)):
 		rest := int64(t.lateMs) * 1000 * restFactor << p.stalls
-		p.restUntilUs, p.wantedSinceUs, p.stalls = m.nowUs+min(rest, maxRestUs), 0, min(p.stalls+1, maxRestDoublings)
+		p.restUntilUs, p.wantedSinceUs, p.stalls = m.clock.nowUs+min(rest, maxRestUs), 0, min(p.stalls+1, maxRestDoublings)
 	}
 	p.behind = p.behind && p.running.len > 0
 	*t = task{}
 	if changed {
-		m.progressChanged(p)
+		m.roster.progressChanged(p)
 	}
 }
 
-// startQueued counts queued tasks as running while the worker has cores for them.
-func (m *Matcher) startQueued(p *progress) {
-	for t := p.queued.first; t != nil && (p.cores == 0 || p.running.len < p.cores); t = p.queued.first {
+// fillCores counts queued tasks as running while the worker has cores for them.
+func (p *progress) fillCores(nowUs int64) {
+	for p.queued.first != nil && (p.cores == 0 || p.running.len < p.cores) {
+		t := p.queued.first
 		p.queued.remove(t)
-		p.start(t, m.nowUs)
+		p.start(t, nowUs)
 	}
 }
 
@@ -193,25 +194,18 @@ func (t *task) stalled(nowUs int64) bool {
 	return t.lateMs > 0 && p.resultUs <= t.sinceUs && uint64(max(nowUs-p.transferUs, 0))/1000 >= t.lateMs
 }
 
-// progressChanged updates the availability of p's worker, if it is connected.
-func (m *Matcher) progressChanged(p *progress) {
-	if w := m.workers[p.key]; w != nil {
-		m.updateAvailability(w)
-	}
-}
-
 // Pardon ends the pause and the trial of a worker that has stalled. Call it when the worker has been
 // admitted again, because its owner may have repaired it.
 func (m *Matcher) Pardon(key []byte) {
 	if p := m.watch.workers[string(key)]; p != nil {
 		p.stalls, p.restUntilUs = 0, 0
-		m.progressChanged(p)
+		m.roster.progressChanged(p)
 	}
 }
 
 // Advance sets the matcher's time, by which it measures run times. Call it before Hold and Release.
 // As for Match, nowUs must come from a monotonic clock.
-func (m *Matcher) Advance(nowUs int64) { m.nowUs = max(m.nowUs, nowUs) }
+func (m *Matcher) Advance(nowUs int64) { m.clock.nowUs = max(m.clock.nowUs, nowUs) }
 
 // Transferred records the measured throughput to a worker, which is 0 if unknown, and whether an
 // unfinished transfer of an input or a result is making progress. Call Advance first.
@@ -222,13 +216,13 @@ func (m *Matcher) Transferred(key []byte, bytesPerSecond uint64, moving bool) {
 	}
 	p.linkRate = bytesPerSecond
 	if moving {
-		p.transferUs = max(p.transferUs, m.nowUs)
+		p.transferUs = max(p.transferUs, m.clock.nowUs)
 	}
 }
 
 // Downloading assumes that a worker's transfer makes progress for the given time. Call Advance first.
 func (m *Matcher) Downloading(key []byte, forUs int64) {
 	if p := m.watch.workers[string(key)]; p != nil {
-		p.transferUs = max(p.transferUs, m.nowUs+forUs)
+		p.transferUs = max(p.transferUs, m.clock.nowUs+forUs)
 	}
 }

@@ -20,7 +20,7 @@ type requirement struct {
 	kernel              bool // a GPU can compute the job
 	unverified          bool // the job's result is not decided by votes, so it does not matter who computes it
 	pool                string
-	traits              traits // see Matcher.preference
+	traits              traits // see preferences.traitsFor
 }
 
 func requirementOf(j *job) requirement {
@@ -173,105 +173,6 @@ func (b exclusions) key() string {
 	}
 	text.WriteString(b.only)
 	return text.String()
-}
-
-// maxIdleQueues is the total number of queues at which the empty ones are removed. They are kept
-// until then because creating a queue visits every worker bucket.
-const maxIdleQueues = 256
-
-func (m *Matcher) queue(n requirement) *queue {
-	q := m.queues[n]
-	if q != nil {
-		return q
-	}
-	if len(m.queues) >= maxIdleQueues {
-		m.sweepQueues()
-	}
-	q = &queue{need: n, flows: make(map[flowKey]*flow), laneOf: make(map[*account]*lane)}
-	m.queues[n] = q
-	m.order = append(m.order, q)
-	m.linkQueue(q)
-	m.countElsewhere(q)
-	return q
-}
-
-// sweepQueues removes the empty queues.
-func (m *Matcher) sweepQueues() {
-	for n, q := range m.queues {
-		if q.jobs > 0 {
-			continue
-		}
-		delete(m.queues, n)
-		m.order = slices.DeleteFunc(m.order, func(o *queue) bool { return o == q })
-		for _, p := range q.buckets {
-			p.queues = slices.DeleteFunc(p.queues, func(o *queue) bool { return o == q })
-		}
-	}
-}
-
-// enqueue queues a job, if it has a waiting slot, with the other jobs that have the same
-// requirement, tenant, priority and exclusions.
-func (m *Matcher) enqueue(j *job) {
-	if j.waiting == 0 {
-		m.unreserve(j)
-		return
-	}
-	if j.reservation != nil {
-		return
-	}
-	b := j.exclusions()
-	j.traits = m.preference(j, &b)
-	q := m.queue(j.preferring(j.traits))
-	if q.jobs == 0 && !q.need.started {
-		if s := m.census(q); s.limited && s.mostFree() {
-			q.discardSavings()
-		}
-	}
-	key := flowKey{j.terms.tenant, b.key(), int8(min(max(j.terms.priority, MinPriority), MaxPriority))}
-	f := q.flows[key]
-	if f == nil {
-		f = &flow{key: key, queue: q, lane: q.lane(m.shares.account(key.tenant, m.nowUs)), excluded: b}
-		q.flows[key] = f
-		f.lane.flows++
-	}
-	q.jobs++
-	f.lane.account.jobs++
-	j.flow = f
-	f.jobs.push(j)
-	switch {
-	case len(f.jobs) == 1:
-		f.lane.ready.push(f)
-	case !f.parked && j.at == 0:
-		f.lane.ready.fix(f.at)
-	}
-}
-
-// dequeue removes a job from the waiting jobs, if it is queued. It does not change the job's slots.
-func (m *Matcher) dequeue(j *job) {
-	f := j.flow
-	if f == nil {
-		return
-	}
-	q := f.queue
-	first := j.at == 0
-	f.jobs.remove(int(j.at))
-	j.flow = nil
-	q.jobs--
-	f.lane.account.jobs--
-	switch {
-	case len(f.jobs) == 0:
-		delete(q.flows, f.key)
-		if f.parked {
-			q.unpark(f)
-		} else {
-			f.lane.ready.remove(f.at)
-		}
-		if f.lane.flows--; f.lane.flows == 0 {
-			q.removeLane(f.lane)
-		}
-	case first && !f.parked:
-		f.lane.ready.fix(f.at)
-	}
 }
 
 // lane returns the lane of a tenant, creating it if necessary.

@@ -98,10 +98,10 @@ func (c *workerGroup) setTurn(state turnState) {
 
 // charge takes one token from a group. Workers with tiny tasks hold many and return them in batches, so the limit on
 // savings grows with the fleet's usual credits.
-func (m *Matcher) charge(c *workerGroup) {
+func (f *fleet) charge(c *workerGroup) {
 	p := c.bucket
 	c.network.served = true
-	limit := float64(max(minSavings, 2*m.fleet.medianCredits)) / unit
+	limit := float64(max(minSavings, 2*f.medianCredits)) / unit
 	c.due = min(max(c.due, p.clock-limit, p.savingSince), p.clock+limit) + 1/float64(c.tally.power)
 	c.refresh()
 }
@@ -178,12 +178,12 @@ func (q *queue) discardSavings() {
 
 // placeFirst gives the first slot of a job to a group that has a turn. It reports false if none of them is eligible.
 func (m *Matcher) placeFirst(j *job, q *queue, b *exclusions, s census, head uint64) (Placement, bool) {
-	list, n := m.shortlist(j, q, b, withTurn)
+	list, n := m.shortlister.shortlist(j, q, b, withTurn)
 	if n == 0 && !hasIdleWorker(q.buckets, b, b.appliesSoft(q)) {
 		return Placement{}, false
 	}
 	for n == 0 && s.manyFree() && q.skipToNextTurn() {
-		list, n = m.shortlist(j, q, b, withTurn)
+		list, n = m.shortlister.shortlist(j, q, b, withTurn)
 	}
 	if n == 0 {
 		q.deferred = true
@@ -191,7 +191,7 @@ func (m *Matcher) placeFirst(j *job, q *queue, b *exclusions, s census, head uin
 	}
 	p, w := m.place(j, list[:n], head)
 	w.peers.network.debt = 0
-	m.charge(w.peers)
+	m.fleet.charge(w.peers)
 	q.earn(s)
 	return p, true
 }

@@ -7,20 +7,43 @@ import (
 	"github.com/shardy-network/orchestrator/actors/allowance"
 )
 
+// A randomSource provides the seeds of placements and the numbers of the lottery. Both follow from the key and
+// from earlier calls alone, so the same calls produce the same placements.
+type randomSource struct {
+	key     allowance.Key // the secret from which the seeds are derived
+	opening uint32        // the key's serial number; 0 if there is no key
+	entropy uint64        // the state of the lottery's generator, which depends on all earlier seeds
+}
+
 // UseKey makes the matcher derive all further seeds from a secret key, so that placements cannot be
 // predicted. opening is the key's serial number, from 1, which is recorded with each placement.
-func (m *Matcher) UseKey(key allowance.Key, opening uint32) { m.key, m.opening = key, opening }
+func (m *Matcher) UseKey(key allowance.Key, opening uint32) {
+	m.random.key = key
+	m.random.opening = opening
+}
 
 // MaxPlaced is the modulus applied to the number of a slot's earlier placements before that number
 // goes into a seed. The number is not recorded, so an auditor tries every value below MaxPlaced.
 const MaxPlaced = 1000
 
-func (m *Matcher) seed(head uint64, job string, slot, placed uint32) [16]byte {
+func (rs *randomSource) seed(head uint64, job string, slot, placed uint32) [16]byte {
 	placed %= MaxPlaced
-	if m.opening == 0 {
+	if rs.opening == 0 {
 		return Seed(head, job, slot, placed)
 	}
-	return m.key.Seed(head, job, slot, placed)
+	return rs.key.Seed(head, job, slot, placed)
+}
+
+// mix makes all later draws depend on a placement's seed.
+func (rs *randomSource) mix(seed [16]byte) { rs.entropy ^= binary.BigEndian.Uint64(seed[:]) }
+
+// below returns a number below n, by SplitMix64.
+func (rs *randomSource) below(n int64) int64 {
+	rs.entropy += 0x9e3779b97f4a7c15
+	z := rs.entropy
+	z = (z ^ z>>30) * 0xbf58476d1ce4e5b9
+	z = (z ^ z>>27) * 0x94d049bb133111eb
+	return int64((z ^ z>>31) % uint64(n))
 }
 
 // Seed returns the seed of a placement without a key. It is the first 16 bytes of the SHA-256 of

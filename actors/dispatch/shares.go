@@ -43,7 +43,7 @@ type shares struct {
 
 	calmUs      int64      // the latest time at which no slot was waiting; use before it harmed nobody
 	activations uint64     // the source of account.activation
-	contest     uint64     // the number of calls to Matcher.next
+	contest     uint64     // the number of calls to backlog.next
 	contenders  []*account // of the latest contest
 }
 
@@ -79,16 +79,16 @@ type usage struct {
 	sinceUs int64    // when the task started
 }
 
-func newShares() shares {
-	return shares{accounts: map[string]*account{}, weights: map[string]uint32{}, suspended: map[string]string{}}
+func newShares() *shares {
+	return &shares{accounts: map[string]*account{}, weights: map[string]uint32{}, suspended: map[string]string{}}
 }
 
 // SetWeight sets a tenant's share of the workers' time relative to other tenants. The name [tenant.Defaults] sets the
 // weight of those that have none, which is initially 1. A weight of 0 removes the setting.
 func (m *Matcher) SetWeight(name string, weight uint32) {
-	s := &m.shares
+	s := m.shares
 	update := func(a *account) {
-		a.accrue(m.nowUs)
+		a.accrue(m.clock.nowUs)
 		a.weight = s.weightOf(a.name)
 	}
 	switch {
@@ -123,7 +123,7 @@ func (s *shares) weightOf(name string) int64 {
 // Suspend stops starting the jobs of a tenant, or continues if reason is empty. [Matcher.Explain] shows the reason. A job
 // that has had a worker continues, so that no result is wasted.
 func (m *Matcher) Suspend(name, reason string) {
-	s, on := &m.shares, reason != ""
+	s, on := m.shares, reason != ""
 	if delete(s.suspended, name); on {
 		s.suspended[name] = reason
 	}
@@ -132,8 +132,8 @@ func (m *Matcher) Suspend(name, reason string) {
 		return
 	}
 	if a.suspended = on; !on {
-		a.activate(m.nowUs)
-		for _, q := range m.order {
+		a.activate(m.clock.nowUs)
+		for _, q := range m.index.order {
 			q.wake(func(f *flow) bool { return f.lane.account == a })
 		}
 	}
@@ -143,7 +143,7 @@ func (m *Matcher) Suspend(name, reason string) {
 // [Matcher.Explain] shows the reason.
 func (m *Matcher) Pause(reason string) {
 	m.shares.paused = reason
-	for _, q := range m.order {
+	for _, q := range m.index.order {
 		q.wake(func(*flow) bool { return true }) // It skips the flows that are still suspended.
 	}
 }
@@ -168,16 +168,6 @@ func (s *shares) account(name string, nowUs int64) *account {
 	a := &account{shares: s, name: name, weight: s.weightOf(name), suspended: s.suspended[name] != "", accruedUs: nowUs}
 	s.accounts[name] = a
 	return a
-}
-
-// noteDemand must be called before a job of the tenant gets further waiting slots.
-func (m *Matcher) noteDemand(name string) {
-	if m.counts.waiting == 0 {
-		m.shares.calmUs = m.nowUs
-	}
-	if a := m.shares.account(name, m.nowUs); a.jobs == 0 {
-		a.activate(m.nowUs)
-	}
 }
 
 // activate records that the tenant begins to wait.

@@ -45,7 +45,7 @@ type stay struct {
 	countedUs int64 // the time up to which the life table includes it
 	// pausedUs is when its credits last fell to zero, as they do while the gateway waits for it to reconnect.
 	pausedUs int64
-	bookedUs int64 // when its weight would have computed its long tasks; see Matcher.book
+	bookedUs int64 // when its weight would have computed its long tasks; see preferences.book
 	aheadUs  int64 // how far bookedUs may be in the future
 	taskUs   int64 // when it last received or returned a task
 	proven   bool  // it has returned a result, and lost no task since except as a straggler
@@ -63,7 +63,7 @@ type stays struct {
 	ages       ageHistogram     // of the available workers
 	inUse      traits           // the traits that a worker may lack
 	lacking    [ageBands]traits // by the age of a worker
-	longest    traits           // see Matcher.longestAwaited
+	longest    traits           // see preferences.longestAwaited
 	needsProof bool             // a worker without stay.proven is not established
 	// fewOverbooked is false if a third of the fleet is overbooked. The estimate of a length is then too high.
 	fewOverbooked bool
@@ -127,18 +127,18 @@ func (s *stays) lacks(w *worker, nowUs int64) traits {
 
 // reviewStays updates the traits of the workers and the preferences of the jobs, if that is due.
 func (m *Matcher) reviewStays() {
-	s := &m.stays
-	if m.nowUs < s.nextUs {
+	s := m.stays
+	if m.clock.nowUs < s.nextUs {
 		return
 	}
-	s.nextUs = m.nowUs + minReviewUs
-	s.table.update(float64(m.nowUs - s.lastUs))
-	s.lastUs = m.nowUs
-	if s.table.stable() && s.inUse == 0 && m.nowUs >= s.establishUntilUs {
+	s.nextUs = m.clock.nowUs + minReviewUs
+	s.table.update(float64(m.clock.nowUs - s.lastUs))
+	s.lastUs = m.clock.nowUs
+	if s.table.stable() && s.inUse == 0 && m.clock.nowUs >= s.establishUntilUs {
 		return
 	}
-	workers := slices.Collect(membersOf(slices.SortedFunc(maps.Values(m.buckets), compareCapacity)))
-	proven, untested := s.survey(workers, m.nowUs)
+	workers := slices.Collect(membersOf(slices.SortedFunc(maps.Values(m.index.buckets), compareCapacity)))
+	proven, untested := s.survey(workers, m.clock.nowUs)
 	before := s.inUse
 	s.inUse = 0
 	clear(s.lacking[:])
@@ -146,15 +146,15 @@ func (m *Matcher) reviewStays() {
 	if !s.table.stable() {
 		visited += s.classifyLengths(m.watch.cohorts, before)
 	}
-	s.classifyLeftOver(m.longestAwaited())
-	if m.nowUs < s.establishUntilUs {
+	s.classifyLeftOver(m.preferences.longestAwaited())
+	if m.clock.nowUs < s.establishUntilUs {
 		s.classifyEstablished(&proven, &untested)
 	}
-	s.nextUs = max(s.nextUs, m.nowUs+int64(visited)*reviewPerItemUs)
+	s.nextUs = max(s.nextUs, m.clock.nowUs+int64(visited)*reviewPerItemUs)
 	for _, w := range workers {
-		m.updateTraits(w)
+		m.roster.updateTraits(w)
 	}
-	m.reviewPreferences()
+	m.backlog.reviewPreferences()
 }
 
 // membersOf yields the workers of some buckets.

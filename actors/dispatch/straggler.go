@@ -54,9 +54,16 @@ type lateTask struct {
 
 // A stragglerCheck is the state of one call to Stragglers.
 type stragglerCheck struct {
-	*Matcher
-	elsewhere func(Slot) bool
-	loads     map[*queue]*load
+	watch      *watch
+	roster     *roster
+	index      *classIndex
+	dataCache  *dataCache
+	bytesPerMs uint64 // see Config.TransferBytesPerMs
+	nowUs      int64
+	waiting    int             // the number of waiting slots
+	elsewhere  func(Slot) bool // see Matcher.Stragglers
+
+	loads map[*queue]*load // caches loadOf
 }
 
 // load counts the identity groups that can serve a queue. A group counts once, as it does in a draw,
@@ -79,18 +86,28 @@ type load struct {
 // "Stragglers" in the package comment for the rule and the reasons for it.
 func (m *Matcher) Stragglers(nowUs int64, elsewhere func(Slot) bool) []actors.Tell {
 	m.Advance(nowUs)
-	if m.nowUs < m.watch.nextUs {
+	if m.clock.nowUs < m.watch.nextUs {
 		return nil
 	}
-	m.watch.nextUs = m.nowUs + int64(m.counts.inflight)*intervalPerTaskUs
+	m.watch.nextUs = m.clock.nowUs + int64(m.roster.inflight)*intervalPerTaskUs
 	m.watch.check++
 	if m.watch.check%forgetEvery == 0 {
-		m.watch.forgetOldTimes(m.nowUs)
+		m.watch.forgetOldTimes(m.clock.nowUs)
 	}
 	if elsewhere == nil {
 		elsewhere = func(Slot) bool { return false }
 	}
-	c := stragglerCheck{Matcher: m, elsewhere: elsewhere, loads: make(map[*queue]*load)}
+	c := stragglerCheck{
+		watch:      m.watch,
+		roster:     m.roster,
+		index:      m.index,
+		dataCache:  m.dataCache,
+		bytesPerMs: m.timeouts.bytesPerMs,
+		nowUs:      m.clock.nowUs,
+		waiting:    m.backlog.waiting,
+		elsewhere:  elsewhere,
+		loads:      make(map[*queue]*load),
+	}
 	suspects, resting := c.survey()
 	c.endRests(resting)
 	var late []lateTask
@@ -135,7 +152,7 @@ func (c *stragglerCheck) survey() (suspects, resting []*progress) {
 		switch {
 		case p.restUntilUs != 0:
 			resting = append(resting, p)
-		case p.running.len == 0 && c.watch.check%forgetEvery == 0 && c.workers[key] == nil:
+		case p.running.len == 0 && c.watch.check%forgetEvery == 0 && c.roster.workers[key] == nil:
 			delete(c.watch.workers, key)
 		}
 	}
@@ -154,7 +171,7 @@ func (c *stragglerCheck) endRests(resting []*progress) {
 		return
 	}
 	var unserved, stranded []*flow // without an eligible worker in this matcher, and without one anywhere
-	for _, q := range c.queues {
+	for _, q := range c.index.queues {
 		for _, f := range q.flows {
 			if f.isSuspended() || hasUnbarredWorker(q.buckets, &f.excluded, false) {
 				continue
@@ -167,7 +184,7 @@ func (c *stragglerCheck) endRests(resting []*progress) {
 	}
 	for _, p := range resting {
 		needed := false
-		if w := c.workers[p.key]; w != nil {
+		if w := c.roster.workers[p.key]; w != nil {
 			serves := func(f *flow) bool { return w.cap.meets(f.queue.need) && !f.excluded.excludes(w, false) }
 			if !slices.ContainsFunc(unserved, serves) {
 				p.wantedSinceUs = 0
@@ -178,7 +195,7 @@ func (c *stragglerCheck) endRests(resting []*progress) {
 		}
 		if needed || c.nowUs >= p.restUntilUs {
 			p.restUntilUs = 0
-			c.progressChanged(p)
+			c.roster.progressChanged(p)
 		}
 	}
 }
@@ -240,7 +257,7 @@ func (c *stragglerCheck) usualTime(t *task) usualTime {
 	// result then does not depend on which of them is judged first.
 	fleet, need := 0, requirementOf(t.job)
 	need.chunk = 0
-	for _, p := range c.buckets {
+	for _, p := range c.index.buckets {
 		if p.cap.meets(need) {
 			fleet += len(p.all)
 		}
@@ -252,13 +269,13 @@ func (c *stragglerCheck) usualTime(t *task) usualTime {
 // is known to have it. A measured link is allowed half of its rate, because the rate varies, and
 // carries the inputs of the worker's earlier running tasks first.
 func (c *stragglerCheck) downloadMs(t *task) uint64 {
-	bytes, rate := t.job.input, c.cfg.TransferBytesPerMs
+	bytes, rate := t.job.input, c.bytesPerMs
 	if measured := t.progress.linkRate; measured > 0 {
 		bytes, rate = bytes+t.bytesAhead, max(measured/2/1000, minLinkBytesPerMs)
 	}
 	ms := bytes / rate
 	if has, _ := c.dataCache.has(t.progress.key, t.job.terms.data); !has {
-		ms += t.job.terms.bytes / min(rate, c.cfg.TransferBytesPerMs) // It takes another connection.
+		ms += t.job.terms.bytes / min(rate, c.bytesPerMs) // It takes another connection.
 	}
 	return ms
 }
@@ -266,7 +283,7 @@ func (c *stragglerCheck) downloadMs(t *task) uint64 {
 func (c *stragglerCheck) holdBack(p *progress) {
 	if !p.behind {
 		p.behind = true
-		c.progressChanged(p)
+		c.roster.progressChanged(p)
 	}
 }
 
@@ -279,7 +296,7 @@ func (c *stragglerCheck) remedy(t lateTask) (tell actors.Tell, ok bool) {
 	if t.asked || j.waiting > 0 && t.started {
 		return tell, false
 	}
-	q := c.queue(requirementOf(j))
+	q := c.index.queue(requirementOf(j))
 	l := c.loadOf(q)
 	switch {
 	case t.started:
@@ -315,7 +332,7 @@ func (c *stragglerCheck) reserve(t lateTask, q *queue, l *load) bool {
 		l.credits--
 		return true
 	}
-	return c.counts.waiting == 0 && c.elsewhere(Slot{t.job.id, t.slot})
+	return c.waiting == 0 && c.elsewhere(Slot{t.job.id, t.slot})
 }
 
 func (c *stragglerCheck) loadOf(q *queue) *load {
@@ -373,7 +390,7 @@ func (m *Matcher) Measured(job string, results []quorum.Result) {
 	c := m.watch.cohortOf(j.terms)
 	for _, r := range results {
 		g := c.group(identity{string(r.Worker), r.Group})
-		g.usedUs = m.nowUs
+		g.usedUs = m.clock.nowUs
 		g.record(uint64(r.RunMs), g.fuelPerMs)
 	}
 }
@@ -388,8 +405,8 @@ func (m *Matcher) Withdraw(w actors.Withdraw) {
 		return
 	}
 	if sl := j.slot(w.Slot); sl.state == slotReleased {
-		m.dequeue(j)
+		m.backlog.dequeue(j)
 		sl.state, sl.lease = slotIdle, nil
-		m.enqueue(j)
+		m.backlog.enqueue(j)
 	}
 }

@@ -42,7 +42,17 @@ var unknownTerms = new(terms)
 // maxTerms limits the number of interned terms. Clearing the table does not affect existing jobs.
 const maxTerms = 1024
 
-func (m *Matcher) termsOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *terms {
+// A termsTable interns the terms of recent jobs, and knows which of their modules are kernels.
+type termsTable struct {
+	interned map[termsKey]*terms
+	kernels  map[string]bool // by module; see Matcher.Classify
+}
+
+func newTermsTable() termsTable {
+	return termsTable{interned: make(map[termsKey]*terms), kernels: make(map[string]bool)}
+}
+
+func (tt *termsTable) termsOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *terms {
 	c := termsKey{
 		priority: spec.GetPriority(), tier: spec.GetMinTier(), tenant: spec.GetTenant(), kind: spec.GetKind(),
 		only: string(spec.GetOnly()), pool: spec.GetPool(),
@@ -53,15 +63,15 @@ func (m *Matcher) termsOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *terms {
 		neverRefereed: p.GetReferee() == eventv1.RefereeMode_REFEREE_MODE_NEVER,
 	}
 	c.data, c.bytes = datasetOf(spec.GetShared())
-	t := m.terms[c]
+	t := tt.interned[c]
 	if t == nil {
-		if len(m.terms) >= maxTerms {
-			clear(m.terms)
+		if len(tt.interned) >= maxTerms {
+			clear(tt.interned)
 		}
 		t = &terms{termsKey: c, shared: spec.GetShared()}
-		m.terms[c] = t
+		tt.interned[c] = t
 	}
-	t.kernel = t.kernel || m.kernels[c.module]
+	t.kernel = t.kernel || tt.kernels[c.module]
 	return t
 }
 
@@ -72,4 +82,12 @@ func (j *job) spec() *eventv1.JobSpec {
 		MinMemoryBytes: j.terms.memory, Priority: j.terms.priority, Tenant: j.terms.tenant, Shared: j.terms.shared,
 		Only: []byte(j.terms.only), Pool: j.terms.pool,
 	}
+}
+
+// classify records whether a module is a kernel, for the terms that are looked up from now on.
+func (tt *termsTable) classify(module string, kernel bool) {
+	if len(tt.kernels) >= maxClassified {
+		clear(tt.kernels)
+	}
+	tt.kernels[module] = kernel
 }

@@ -22,21 +22,27 @@ func queuedMs(fuel, fuelPerMs uint64) uint64 {
 	return runMs(fuel, fuelPerMs)
 }
 
+// timeouts computes the time limits of an attempt.
+type timeouts struct {
+	bytesPerMs uint64 // see Config.TransferBytesPerMs
+	dataCache  *dataCache
+}
+
 // transferMs returns the time to transfer the job's input over the slowest supported link.
-func (m *Matcher) transferMs(j *job) uint64 {
-	return min(j.input/m.cfg.TransferBytesPerMs, math.MaxUint32)
+func (t *timeouts) transferMs(j *job) uint64 {
+	return min(j.input/t.bytesPerMs, math.MaxUint32)
 }
 
 // sharedMs returns the time that the worker needs to download the job's shared data, or 0 if it has
 // the data cached. A worker downloads the data once, after it has acknowledged the task.
-func (m *Matcher) sharedMs(j *job, w *worker) uint64 {
+func (t *timeouts) sharedMs(j *job, w *worker) uint64 {
 	if j.terms.bytes == 0 {
 		return 0
 	}
-	if _, fresh := m.dataCache.has(w.key, j.terms.data); fresh {
+	if _, fresh := t.dataCache.has(w.key, j.terms.data); fresh {
 		return 0
 	}
-	return min(j.terms.bytes/m.cfg.TransferBytesPerMs, math.MaxUint32)
+	return min(j.terms.bytes/t.bytesPerMs, math.MaxUint32)
 }
 
 // timeoutFactor returns the multiplier for the timeouts of the slot's next attempt: 1, then 2, and
@@ -48,15 +54,15 @@ const maxDoublings = 2
 
 // ackTimeoutMs returns the policy's acknowledgement timeout plus the transfer time, multiplied by
 // timeoutFactor.
-func (m *Matcher) ackTimeoutMs(j *job, sl *slot) uint32 {
-	return uint32(min((uint64(j.terms.ackTimeoutMs)+m.transferMs(j))*sl.timeoutFactor(), policy.MaxTimeoutMs))
+func (t *timeouts) ackTimeoutMs(j *job, sl *slot) uint32 {
+	return uint32(min((uint64(j.terms.ackTimeoutMs)+t.transferMs(j))*sl.timeoutFactor(), policy.MaxTimeoutMs))
 }
 
 // executionTimeoutMs returns the execution timeout of a slot on a worker. It is the sum of the
 // predicted run time multiplied by the policy's slack, the transfer times and the worker's backlog.
 // The sum is raised to the policy's minimum, multiplied by timeoutFactor, and capped at the
 // policy's maximum.
-func (m *Matcher) executionTimeoutMs(j *job, sl *slot, w *worker) uint32 {
+func (t *timeouts) executionTimeoutMs(j *job, sl *slot, w *worker) uint32 {
 	limit := uint64(j.terms.maxExecutionMs)
 	if limit == 0 {
 		limit = policy.MaxTimeoutMs
@@ -65,6 +71,6 @@ func (m *Matcher) executionTimeoutMs(j *job, sl *slot, w *worker) uint32 {
 	if hi != 0 || run > limit {
 		return uint32(limit)
 	}
-	sum := run + m.transferMs(j) + m.sharedMs(j, w) + min(w.queuedMs, math.MaxUint32)
+	sum := run + t.transferMs(j) + t.sharedMs(j, w) + min(w.queuedMs, math.MaxUint32)
 	return uint32(min(max(sum, uint64(j.terms.minExecutionMs))*sl.timeoutFactor(), limit))
 }

@@ -38,7 +38,7 @@ func (m *Matcher) Wanting(limit int) []Want {
 			}
 		}
 	}
-	for _, q := range m.order {
+	for _, q := range m.index.order {
 		for _, l := range q.lanes {
 			add(l.ready)
 		}
@@ -132,8 +132,8 @@ func (m *Matcher) Tenant(job string) string {
 
 // Idle returns the number of additional slots that a worker can take now.
 func (m *Matcher) Idle(key []byte) uint32 {
-	w := m.workers[string(key)]
-	if w == nil || !w.connected || w.draining {
+	w := m.roster.connectedWorker(key)
+	if w == nil || w.draining {
 		return 0
 	}
 	return w.freeCredits()
@@ -156,7 +156,7 @@ func (m *Matcher) Drop(id string) {
 
 // InFlight returns the number of slots that currently use a worker's credits.
 func (m *Matcher) InFlight(key []byte) uint32 {
-	if w := m.workers[string(key)]; w != nil {
+	if w := m.roster.workers[string(key)]; w != nil {
 		return w.inflight
 	}
 	return 0

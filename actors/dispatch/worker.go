@@ -142,54 +142,13 @@ type workerGroup struct {
 	turn                  turnState
 	turnAt                int // index in the list that turn names
 	reserved              heap[*reservation]
-	freed                 bool // it is in Matcher.freed
+	freed                 bool // it is in roster.freed
 }
 
 // Ready records that a worker is connected and has passed the benchmark, or updates its properties.
 func (m *Matcher) Ready(r Worker) {
-	w := m.workers[string(r.Key)]
-	if w == nil {
-		w = &worker{key: string(r.Key), progress: m.watch.workers[string(r.Key)]}
-		m.workers[w.key] = w
-	}
-	class := capacityOf(r)
-	class.lacks = w.cap.lacks
-	cores := int(min(r.Cores, m.cfg.MaxCredits))
-	claimed := r.claimedCores()
-	if class != w.cap || r.Group != w.group || claimed != w.claimedCores {
-		m.removeFromBucket(w)
-	}
-	if w.connected {
-		m.counts.connected--
-		if w.draining {
-			m.counts.draining--
-		}
-	}
-	w.connected, w.group, w.draining = true, r.Group, r.Draining
-	w.quarantined, w.hasOwner = r.Quarantined, r.HasOwner
-	w.cap = class
-	w.cores = cores
-	w.claimedCores = claimed
-	w.fuelPerMs = r.FuelPerMs
-	w.mflops = r.MFlops
-	w.throughput = r.Throughput
-	m.setCredits(w, r.Credits)
-	if w.peers != nil {
-		m.fleet.include(w)
-	}
-	if p := w.progress; p != nil {
-		p.cores = m.fleet.plausibleCores(w)
-		p.fuelPerMs = w.fuelPerMs
-		m.startQueued(p)
-	}
-	m.counts.connected++
-	if w.draining {
-		m.counts.draining++
-	}
-	m.updateAvailability(w)
-	if r.Borrowed && w.peers != nil {
-		w.peers.grantTurn()
-	}
+	key := string(r.Key)
+	m.roster.connect(m.roster.worker(key, m.watch.workers[key]), r)
 }
 
 func capacityOf(r Worker) capacity {
@@ -199,64 +158,28 @@ func capacityOf(r Worker) capacity {
 	}
 }
 
-func (m *Matcher) setCredits(w *worker, n uint32) {
-	n = min(n, m.cfg.MaxCredits)
-	if c := w.peers; c != nil {
-		c.credits += int64(n) - int64(w.credits)
-		c.refresh()
-	}
-	m.stays.noteCredits(w, n, m.nowUs)
-	w.credits = n
-	m.fleet.changes++
-}
-
 // Credits sets the number of slots that a worker accepts at once, including those that it already
 // holds.
 func (m *Matcher) Credits(key []byte, n uint32) {
-	w := m.workers[string(key)]
-	if w == nil || !w.connected {
-		return
-	}
-	c := w.peers
-	m.setCredits(w, n)
-	m.updateAvailability(w)
-	if c != nil && n == 0 {
-		m.fleet.beginPause(c.id, w.cap, m.nowUs)
+	if w := m.roster.connectedWorker(key); w != nil {
+		m.roster.changeCredits(w, n)
 	}
 }
 
 // Drain sets whether a worker is draining. A draining worker receives no new slots.
 func (m *Matcher) Drain(key []byte, on bool) {
-	w := m.workers[string(key)]
-	if w == nil || !w.connected || w.draining == on {
-		return
+	if w := m.roster.connectedWorker(key); w != nil {
+		m.roster.drain(w, on)
 	}
-	w.draining = on
-	if on {
-		m.counts.draining++
-	} else {
-		m.counts.draining--
-	}
-	m.updateAvailability(w)
 }
 
 // Gone records that a worker's session has ended. The worker remains excluded from the jobs whose
 // slots it held until those slots are requested again. Its credits are discarded immediately.
 func (m *Matcher) Gone(key []byte) {
-	w := m.workers[string(key)]
-	if w == nil || !w.connected {
-		return
+	if w := m.roster.connectedWorker(key); w != nil {
+		m.roster.disconnect(w)
+		m.dataCache.invalidate(w.key)
 	}
-	m.removeFromBucket(w)
-	m.stays.end(w, m.nowUs)
-	m.dataCache.invalidate(w.key)
-	delete(m.workers, w.key)
-	m.counts.connected--
-	if w.draining {
-		m.counts.draining--
-	}
-	m.counts.inflight -= int(w.inflight)
-	w.connected, w.gone = false, true
 }
 
 func (w *worker) freeCredits() uint32 {
@@ -264,151 +187,6 @@ func (w *worker) freeCredits() uint32 {
 		return 0
 	}
 	return w.credits - w.inflight
-}
-
-// updateTraits moves a worker to another bucket if its traits have changed. It must not be called during a placement.
-func (m *Matcher) updateTraits(w *worker) {
-	if w.peers != nil && w.cap.lacks != m.stays.lacks(w, m.nowUs) {
-		m.removeFromBucket(w)
-		m.updateAvailability(w)
-	}
-}
-
-// updateAvailability moves a worker into or out of its bucket and its group's idle list, according to
-// its state.
-func (m *Matcher) updateAvailability(w *worker) {
-	if !w.connected || w.draining || w.credits == 0 || w.progress.heldBack() {
-		m.removeFromBucket(w)
-		return
-	}
-	if w.peers == nil {
-		m.addToBucket(w)
-	}
-	idle := w.freeCredits() > 0 && (w.inflight == 0 || !w.progress.onTrial())
-	if idle == (w.idleAt >= 0) {
-		return
-	}
-	if idle {
-		w.peers.markIdle(w)
-		if c := w.peers; len(c.reserved) > 0 && !c.freed {
-			c.freed = true
-			m.freed = append(m.freed, c)
-		}
-		for _, q := range w.peers.bucket.queues {
-			q.wake(func(f *flow) bool { return !f.excluded.excludes(w, false) })
-		}
-		return
-	}
-	w.peers.markBusy(w)
-}
-
-// addToBucket adds a worker to its group, creating the group and the bucket if necessary.
-func (m *Matcher) addToBucket(w *worker) {
-	w.cap.lacks = m.stays.lacks(w, m.nowUs)
-	p := m.buckets[w.cap]
-	if p == nil {
-		p = &bucket{cap: w.cap, groups: make(map[identity]*workerGroup)}
-		m.buckets[w.cap] = p
-		m.linkBucket(p)
-	}
-	id := identity{group: quorum.PrimaryPart(w.group)}
-	if id.group == "" {
-		id.key = w.key
-	}
-	c := p.groups[id]
-	if c == nil {
-		c = &workerGroup{group: id.group, id: id, bucket: p, allAt: len(p.all), idleAt: -1}
-		p.groups[id] = c
-		p.all = append(p.all, c)
-		p.lottery.grow()
-		m.fleet.join(c, m.nowUs)
-	}
-	w.peers, w.memberAt, w.idleAt = c, len(c.members), -1
-	c.members = append(c.members, w)
-	c.claimedCores += w.claimedCores
-	c.credits += int64(w.credits)
-	m.fleet.include(w)
-}
-
-// removeFromBucket removes a worker from its group, if it is in one, and deletes the group and the
-// bucket if they become empty.
-func (m *Matcher) removeFromBucket(w *worker) {
-	c := w.peers
-	if c == nil {
-		return
-	}
-	if w.idleAt >= 0 {
-		c.markBusy(w)
-	}
-	c.members = swapRemove(c.members, w.memberAt, func(w *worker) *int { return &w.memberAt })
-	w.peers = nil
-	c.claimedCores -= w.claimedCores
-	c.credits -= int64(w.credits)
-	m.fleet.changes++
-	p := c.bucket
-	// A worker that lost a slot of a job becomes eligible for it again if no other worker is, so
-	// the flows with such exclusions must be examined again.
-	for _, q := range p.queues {
-		q.wake(func(f *flow) bool { return len(f.excluded.soft) > 0 })
-	}
-	if len(c.members) > 0 {
-		m.fleet.weigh(c.network)
-		return
-	}
-	m.removeGroup(c)
-}
-
-// removeGroup deletes an empty group, and its bucket if that becomes empty. Its reserved slots are drawn again.
-func (m *Matcher) removeGroup(c *workerGroup) {
-	for len(c.reserved) > 0 {
-		j := c.reserved[0].job
-		m.unreserve(j)
-		m.enqueue(j)
-	}
-	m.fleet.leave(c)
-	p := c.bucket
-	p.tally.add(c.tally, -1)
-	delete(p.groups, c.id)
-	end := len(p.all) - 1
-	p.lottery.add(c.allAt, p.all[end].tally.cores-c.tally.cores)
-	p.lottery = p.lottery[:end]
-	p.all = swapRemove(p.all, c.allAt, func(c *workerGroup) *int { return &c.allAt })
-	if len(p.all) == 0 {
-		m.removeBucket(p)
-	}
-}
-
-// linkBucket links a new bucket to the queues that it can serve.
-func (m *Matcher) linkBucket(p *bucket) {
-	for _, q := range m.order {
-		if !p.cap.meets(q.need) {
-			continue
-		}
-		p.queues = append(p.queues, q)
-		i, _ := slices.BinarySearchFunc(q.buckets, p, compareCapacity)
-		q.buckets = slices.Insert(q.buckets, i, p)
-	}
-}
-
-// removeBucket deletes an empty bucket.
-func (m *Matcher) removeBucket(p *bucket) {
-	delete(m.buckets, p.cap)
-	for _, q := range p.queues {
-		q.buckets = slices.DeleteFunc(q.buckets, func(o *bucket) bool { return o == p })
-	}
-}
-
-// linkQueue links a new queue to the buckets that can serve it.
-func (m *Matcher) linkQueue(q *queue) {
-	for _, p := range m.buckets {
-		if !p.cap.meets(q.need) {
-			continue
-		}
-		p.queues = append(p.queues, q)
-		q.buckets = append(q.buckets, p)
-		q.idle += len(p.idle)
-	}
-	slices.SortFunc(q.buckets, compareCapacity)
 }
 
 // markIdle adds a member to the group's idle list.
