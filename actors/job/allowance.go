@@ -30,7 +30,7 @@ func (s *State) Closes(cmd *eventv1.Command) (c Closing, closes bool) {
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_RecordReplica:
 		r := k.RecordReplica
-		if s.outranked(r.Slot) {
+		if s.round().outranked(r.Slot) {
 			break
 		}
 		sums, c.Workers = append(sums, quorum.Checksum(r.Status, r.Fuel, r.Output)), append(c.Workers, r.Worker)

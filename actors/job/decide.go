@@ -16,7 +16,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	d, err := decideV5(s, cmd)
 	for _, fact := range d.Facts {
 		if f, ok := fact.(*eventv1.RefereeDecided); ok {
-			f.Caught = s.workers(s.refutedBy(f))
+			f.Caught = s.round().workers(s.round().refutedBy(f))
 		}
 	}
 	return d, err
@@ -132,10 +132,10 @@ func (s State) recordReplica(c *eventv1.RecordReplica, atUs int64) (actors.Decis
 	if err := checkReplica(c); err != nil {
 		return actors.Decision{}, err
 	}
-	if s.outranked(c.Slot) {
+	if s.round().outranked(c.Slot) {
 		return s.closeSlot(&eventv1.ReplicaFailed{Slot: c.Slot, Reason: eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED}, c.Draw, atUs)
 	}
-	if effects := s.supersedeEarlier(c.Slot); len(effects) > 0 {
+	if effects := s.round().supersedeEarlier(c.Slot); len(effects) > 0 {
 		return actors.Decision{Effects: effects}, nil
 	}
 	fact := &eventv1.ReplicaReturned{
@@ -162,7 +162,7 @@ func (s *State) checkClosable(n uint32, as SlotPhase) (repeated bool, err error)
 	if s.Phase != Open {
 		return false, ErrDecided
 	}
-	slot := s.slot(n)
+	slot := s.round().slot(n)
 	switch {
 	case slot == nil:
 		return false, ErrNoSlot
@@ -184,7 +184,8 @@ func (s State) closeSlot(fact events.Fact, draw *eventv1.Draw, atUs int64) (acto
 	if err != nil {
 		return actors.Decision{}, err
 	}
-	return actors.Decision{Facts: after.conclude(append(make([]events.Fact, 0, 3), fact), draw, atUs)}, nil
+	facts := append(make([]events.Fact, 0, 3), fact)
+	return actors.Decision{Facts: after.ballot(atUs).conclude(facts, draw)}, nil
 }
 
 func (s State) cancel(c *eventv1.CancelJob, atUs int64) (actors.Decision, error) {
@@ -212,7 +213,7 @@ func (s State) requeue(c *eventv1.RequeueJob, atUs int64) (actors.Decision, erro
 		return actors.Decision{}, err
 	}
 	return actors.Decision{Facts: []events.Fact{&eventv1.JobRequeued{
-		Round: s.Round + 1, FirstSlot: s.nextSlot(), Slots: firstWave(s.Policy), By: c.By, Reason: c.Reason, AtUs: atUs,
+		Round: s.Round + 1, FirstSlot: s.round().nextSlot(), Slots: firstWave(s.Policy), By: c.By, Reason: c.Reason, AtUs: atUs,
 	}}}, nil
 }
 
@@ -265,7 +266,7 @@ func (s State) reseek(c *eventv1.ReseekSlot) (actors.Decision, error) {
 	if s.Phase != Open {
 		return actors.Decision{}, ErrDecided
 	}
-	slot := s.slot(c.Slot)
+	slot := s.round().slot(c.Slot)
 	switch {
 	case slot == nil:
 		return actors.Decision{}, ErrNoSlot

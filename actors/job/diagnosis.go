@@ -15,6 +15,6 @@ func (s State) Diagnosis() *eventv1.Diagnosis {
 	if s.referee.diagnosis != nil {
 		return s.referee.diagnosis
 	}
-	results, _ := s.results(nil)
+	results, _ := s.round().results(nil)
 	return quorum.AgreedDiagnosis(results, s.DeadLetter.Agreeing)
 }

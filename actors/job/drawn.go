@@ -24,8 +24,8 @@ const (
 
 // acceptsAlone reports whether the round's only result comes from a known worker and may be
 // accepted without a second one.
-func (s *State) acceptsAlone(v *quorum.Verdict, draw *eventv1.Draw) bool {
-	if !draw.GetAlone() || !s.Policy.GetKnownAlone() || len(v.Votes) != 1 {
+func (b ballot) acceptsAlone(v *quorum.Verdict, draw *eventv1.Draw) bool {
+	if !draw.GetAlone() || !b.policy.GetKnownAlone() || len(v.Votes) != 1 {
 		return false
 	}
 	w := &v.Votes[0]
@@ -34,11 +34,11 @@ func (s *State) acceptsAlone(v *quorum.Verdict, draw *eventv1.Draw) bool {
 
 // drawCheck returns a request to the referee if the draw selects the verdict for a check, or nil.
 // often is how many in a million such verdicts are checked.
-func (s *State) drawCheck(v *quorum.Verdict, draw *eventv1.Draw) (request events.Fact, often uint32) {
-	if s.Policy.GetMaxWrongPerMillion() == 0 {
+func (b ballot) drawCheck(v *quorum.Verdict, draw *eventv1.Draw) (request events.Fact, often uint32) {
+	if b.policy.GetMaxWrongPerMillion() == 0 {
 		return nil, 0
 	}
-	drawn, price, often := allowance.Check(draw, allowance.Value(s.Policy))
+	drawn, price, often := allowance.Check(draw, allowance.Value(b.policy))
 	if !drawn {
 		return nil, often
 	}
@@ -56,24 +56,24 @@ func (s *State) drawCheck(v *quorum.Verdict, draw *eventv1.Draw) (request events
 // account grew while the check was queued. It concludes the wave again with the same random draw
 // and the new balance. Without this, checks that wait for the referee would keep the balance low
 // and so cause ever more checks.
-func (s *State) recordSpared(c *eventv1.RecordReferee, atUs int64) (actors.Decision, error) {
-	if s.purpose() != forDraw || s.referee.request.Draw == nil {
+func (ru *ruling) recordSpared(c *eventv1.RecordReferee) (actors.Decision, error) {
+	if ru.purpose != forDraw || ru.referee.request.Draw == nil {
 		return actors.Decision{}, malformed("referee outcome: only a check that was selected by a draw can be spared")
 	}
-	draw := proto.CloneOf(s.referee.request.GetDraw())
+	draw := proto.CloneOf(ru.referee.request.GetDraw())
 	draw.Balance = c.Balance
-	return actors.Decision{Facts: s.conclude([]events.Fact{&eventv1.RefereeDecided{Outcome: c.Outcome}}, draw, atUs)}, nil
+	return actors.Decision{Facts: ru.conclude([]events.Fact{&eventv1.RefereeDecided{Outcome: c.Outcome}}, draw)}, nil
 }
 
 // retryCheck returns the decision that retries a check that did not run or failed. ok is false if
 // the check is not retried.
-func (s *State) retryCheck(c *eventv1.RecordReferee, atUs int64) (d actors.Decision, ok bool) {
-	r := s.referee.request
-	required := r.GetDrawn() || r.GetFailure() && s.Spec.Sampling == eventv1.Sampling_SAMPLING_BOUNDED
+func (ru *ruling) retryCheck(c *eventv1.RecordReferee) (d actors.Decision, ok bool) {
+	r := ru.referee.request
+	required := r.GetDrawn() || r.GetFailure() && ru.spec.Sampling == eventv1.Sampling_SAMPLING_BOUNDED
 	switch {
 	case required && c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
-		return retryRefereeLater(atUs), true
-	case r.GetDrawn() && c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED && s.referee.asked < maxChecks:
+		return retryRefereeLater(ru.atUs), true
+	case r.GetDrawn() && c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED && ru.referee.asked < maxChecks:
 		return actors.Decision{Facts: []events.Fact{
 			&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail},
 			&eventv1.RefereeRequested{Why: "the check failed", Drawn: true, Price: r.Price, Backing: r.Backing, Draw: r.Draw},
@@ -91,11 +91,11 @@ func retryRefereeLater(atUs int64) actors.Decision {
 
 // checkOutcome reports whether the referee's result confirms or refutes the result that leads the
 // vote. Both are false if the votes did not decide, or the run produced no result.
-func (s *State) checkOutcome(c *eventv1.RecordReferee) (confirms, refutes bool) {
-	if s.purpose() == forDispute || c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
+func (ru *ruling) checkOutcome(c *eventv1.RecordReferee) (confirms, refutes bool) {
+	if ru.purpose == forDispute || c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 		return false, false
 	}
-	v := s.Tally()
+	v := ru.round.tally(ru.policy)
 	confirms = len(v.Votes) > 0 && v.Votes[0].Checksum == quorum.Checksum(c.Status, c.Fuel, c.Output)
 	return confirms, !confirms
 }

@@ -115,7 +115,7 @@ func (s State) openRound(round, first, slots uint32) (State, error) {
 }
 
 func (s State) openWave(f *eventv1.WaveOpened) (State, error) {
-	if f.FirstSlot != s.nextSlot() || f.Slots > maxRoundSlots || len(s.Slots)+int(f.Slots) > maxRoundSlots {
+	if f.FirstSlot != s.round().nextSlot() || f.Slots > maxRoundSlots || len(s.Slots)+int(f.Slots) > maxRoundSlots {
 		return s, fmt.Errorf("job %s: wave of %d slots from %d: %w", s.ID, f.Slots, f.FirstSlot, ErrInvalid)
 	}
 	s.Wave, s.WaveFirst, s.Pending = f.Wave, f.FirstSlot, f.Slots
@@ -128,7 +128,7 @@ func (s State) openWave(f *eventv1.WaveOpened) (State, error) {
 // withSlotClosed returns the state with the slot's outcome set. It copies the slots, because an
 // older State may still be in use.
 func (s State) withSlotClosed(n uint32, outcome Slot) (State, error) {
-	if at := s.slot(n); at == nil || at.Phase != SlotOpen {
+	if at := s.round().slot(n); at == nil || at.Phase != SlotOpen {
 		return s, fmt.Errorf("job %s: slot %d: %w", s.ID, n, ErrNoSlot)
 	}
 	slots := make([]Slot, len(s.Slots))

@@ -19,6 +19,7 @@
 package job
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -157,21 +158,7 @@ var EntityType = actors.EntityType[State]{
 // Done reports whether the job is decided and no review of its verdict is outstanding.
 func Done(s State) bool { return s.Phase > Open && !s.Refereeing }
 
-// slot returns a slot of the current round, or nil.
-func (s *State) slot(n uint32) *Slot {
-	if n < s.First || n-s.First >= uint32(len(s.Slots)) {
-		return nil
-	}
-	return &s.Slots[n-s.First]
-}
-
-// nextSlot returns the number of the next slot to be opened.
-func (s *State) nextSlot() uint32 { return s.First + uint32(len(s.Slots)) }
-
-// kind returns the job's kind. An unspecified kind means standard.
-func (s *State) kind() eventv1.JobKind {
-	if k := s.Spec.GetKind(); k != eventv1.JobKind_JOB_KIND_UNSPECIFIED {
-		return k
-	}
-	return eventv1.JobKind_JOB_KIND_STANDARD
+// kindOf returns a job's kind. An unspecified kind means standard.
+func kindOf(spec *eventv1.JobSpec) eventv1.JobKind {
+	return cmp.Or(spec.GetKind(), eventv1.JobKind_JOB_KIND_STANDARD)
 }

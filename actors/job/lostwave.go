@@ -2,7 +2,6 @@ package job
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -12,49 +11,39 @@ import (
 // workers keep leaving, is left to the referee.
 const maxFailedSlots = 3
 
-// waveLost reports whether no slot of the wave returned a result.
-func (s *State) waveLost() bool {
-	return !slices.ContainsFunc(s.Slots[s.WaveFirst-s.First:], func(slot Slot) bool { return slot.Phase == SlotReturned })
-}
-
-// waveHas reports whether a slot of the wave has failed for this reason.
-func (s *State) waveHas(reason eventv1.SlotFailure) bool {
-	return slices.ContainsFunc(s.Slots[s.WaveFirst-s.First:], func(slot Slot) bool { return slot.Failure == reason })
-}
-
 // afterLostWave returns the fact that follows a lost wave, which is usually a dead letter. Departures
 // are weaker evidence than failures, since chance or an attacker can end one slot with them. They
 // end a job only if they have ended two slots, and no worker has been able to compute it.
-func (s *State) afterLostWave(atUs int64) events.Fact {
+func (b ballot) afterLostWave() events.Fact {
 	const why = "the workers left without a result"
-	departed := s.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_CRASHED) || s.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_LEFT)
-	_, failed := s.results(nil)
+	departed := b.round.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_CRASHED) || b.round.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_LEFT)
+	_, failed := b.round.results(nil)
 	switch {
-	case !departed || s.kind() != eventv1.JobKind_JOB_KIND_STANDARD || s.waveHas(eventv1.SlotFailure_SLOT_FAILURE_CONTENT_LOST):
-	case failed < 2, s.hasResult() && failed < maxFailedSlots:
-		return &eventv1.WaveOpened{Wave: s.Wave + 1, FirstSlot: s.nextSlot(), Slots: 1, Why: why}
-	case s.hasResult() && s.Policy.Referee != eventv1.RefereeMode_REFEREE_MODE_NEVER:
+	case !departed || kindOf(b.spec) != eventv1.JobKind_JOB_KIND_STANDARD || b.round.waveHas(eventv1.SlotFailure_SLOT_FAILURE_CONTENT_LOST):
+	case failed < 2, b.round.hasResult() && failed < maxFailedSlots:
+		return &eventv1.WaveOpened{Wave: b.round.wave + 1, FirstSlot: b.round.nextSlot(), Slots: 1, Why: why}
+	case b.round.hasResult() && b.policy.Referee != eventv1.RefereeMode_REFEREE_MODE_NEVER:
 		return &eventv1.RefereeRequested{Why: why}
 	}
 	return &eventv1.JobDeadLettered{
 		Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED,
-		Detail: s.whyWaveLost(),
-		AtUs:   atUs,
+		Detail: b.round.whyWaveLost(),
+		AtUs:   b.atUs,
 	}
 }
 
 // whyWaveLost returns the detail of the dead letter for a lost wave. The wording is recorded and must not change.
-func (s *State) whyWaveLost() string {
+func (rd round) whyWaveLost() string {
 	const remedy = "use smaller chunks (--chunk-size), or connect workers that stay longer"
 	switch {
-	case s.waveHas(eventv1.SlotFailure_SLOT_FAILURE_CONTENT_LOST):
+	case rd.waveHas(eventv1.SlotFailure_SLOT_FAILURE_CONTENT_LOST):
 		return "the job's input, module or shared data is damaged or missing in the blob store; " +
 			"submit the work again, which uploads it"
-	case s.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_LEFT):
+	case rd.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_LEFT):
 		return "no worker stayed connected long enough to finish the chunk; " + remedy
-	case s.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_CRASHED):
+	case rd.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_CRASHED):
 		return "one worker after another lost its connection early in the task or at the same point of it; " +
 			"if the module crashes them, reduce its memory or raise --min-tier; if they do not stay long enough, " + remedy
 	}
-	return fmt.Sprintf("wave %d lost all its slots", s.Wave)
+	return fmt.Sprintf("wave %d lost all its slots", rd.wave)
 }

@@ -34,12 +34,12 @@ func React(s State, facts []events.Fact) []actors.Effect {
 		case *eventv1.SpareOpened:
 			effects = append(effects, s.seek([]uint32{f.Slot}, nil))
 		case *eventv1.ReplicaReturned:
-			effects = s.supersedeLater(effects, f.Slot)
+			effects = s.round().supersedeLater(effects, f.Slot)
 		case *eventv1.ReplicaFailed:
 			if f.Reason == eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED {
 				effects = append(effects, actors.Withdraw{Job: s.ID, Slot: f.Slot})
 			}
-			effects = s.askLater(effects, f.Slot)
+			effects = s.round().askLater(effects, f.Slot)
 		case *eventv1.JobRequeued:
 			effects = s.reopenChunk(append(effects, s.seek(slotRange(f.FirstSlot, f.Slots), nil)))
 		case *eventv1.RefereeRequested:
@@ -47,7 +47,7 @@ func React(s State, facts []events.Fact) []actors.Effect {
 				effects = append(effects, s.askReferee())
 			}
 		case *eventv1.RefereeDecided:
-			effects = s.countRefuted(effects, f)
+			effects = s.round().countRefuted(effects, f)
 		case *eventv1.TaskVerified:
 			effects = append(slices.Grow(effects, 2+len(s.Slots)), actors.Forget{Job: s.ID})
 			effects = s.countWork(effects, f.Agreeing, f.Contradicted, f.Basis)
@@ -56,11 +56,11 @@ func React(s State, facts []events.Fact) []actors.Effect {
 			effects = append(effects, s.settleReuse(f, false))
 		case *eventv1.JobDeadLettered:
 			effects = append(effects, actors.Forget{Job: s.ID})
-			effects = s.countWork(effects, f.Agreeing, f.Contradicted, deadLetterBasis(f, s.hasSeveralResults()))
+			effects = s.countWork(effects, f.Agreeing, f.Contradicted, deadLetterBasis(f, s.round().hasSeveralResults()))
 			effects = s.settleChunk(effects)
 		case *eventv1.JobCancelled:
 			effects = append(effects, actors.Forget{Job: s.ID})
-			effects = s.cancelSlots(effects, f.Reason)
+			effects = s.round().cancelSlots(effects, f.Reason)
 			effects = s.settleChunk(effects)
 		}
 	}
@@ -83,7 +83,7 @@ func (s *State) reopen() []actors.Effect {
 		}
 		return effects
 	case Cancelled:
-		return s.settleChunk(s.cancelSlots([]actors.Effect{actors.Forget{Job: s.ID}}, s.Reason))
+		return s.settleChunk(s.round().cancelSlots([]actors.Effect{actors.Forget{Job: s.ID}}, s.Reason))
 	default:
 		return s.settleChunk([]actors.Effect{actors.Forget{Job: s.ID}})
 	}
@@ -91,9 +91,9 @@ func (s *State) reopen() []actors.Effect {
 	for i := range s.Slots {
 		switch n := s.First + uint32(i); s.Slots[i].Phase {
 		case SlotOpen:
-			effects = append(effects, s.askSlot(n))
+			effects = append(effects, s.round().askSlot(n))
 		case SlotReturned:
-			effects = s.supersedeLater(effects, n)
+			effects = s.round().supersedeLater(effects, n)
 		}
 	}
 	if s.Refereeing {
@@ -102,30 +102,11 @@ func (s *State) reopen() []actors.Effect {
 	return s.reopenChunk(effects)
 }
 
-// askSlot returns the effect that makes a slot report its state again.
-func (s *State) askSlot(n uint32) actors.Effect {
-	return actors.Tell{
-		To:      actors.SlotAddress(s.ID, n),
-		Command: &eventv1.Command{Kind: &eventv1.Command_OpenSlot{OpenSlot: &eventv1.OpenSlot{}}},
-	}
-}
-
 func (s *State) seek(slots []uint32, excluded [][]byte) actors.Seek {
 	return actors.Seek{
-		Job: s.ID, Spec: s.Spec, Policy: s.Policy, Slots: slots, Excluded: excluded, Used: s.used(),
+		Job: s.ID, Spec: s.Spec, Policy: s.Policy, Slots: slots, Excluded: excluded, Used: s.round().used(),
 		Barred: s.barred(), SinceUs: s.SubmittedUs,
 	}
-}
-
-// used returns the workers that have returned a result in this round.
-func (s *State) used() []actors.Holder {
-	var used []actors.Holder
-	for i := range s.Slots {
-		if r := &s.Slots[i].Result; s.Slots[i].Phase == SlotReturned {
-			used = append(used, actors.Holder{Slot: r.Slot, Worker: r.Worker, Group: r.Group})
-		}
-	}
-	return used
 }
 
 // barred returns the workers and groups that the spec excludes from the job.
@@ -135,31 +116,6 @@ func (s *State) barred() []actors.Holder {
 		barred = append(barred, actors.Holder{Worker: p.GetWorker(), Group: p.GetGroup()})
 	}
 	return barred
-}
-
-func (s *State) cancelSlots(effects []actors.Effect, reason string) []actors.Effect {
-	for i := range s.Slots {
-		if s.Slots[i].Phase == SlotOpen {
-			effects = append(effects, actors.Tell{
-				To: actors.SlotAddress(s.ID, s.First+uint32(i)),
-				Command: &eventv1.Command{
-					Kind: &eventv1.Command_CancelSlot{CancelSlot: &eventv1.CancelSlot{Reason: reason}},
-				},
-			})
-		}
-	}
-	return effects
-}
-
-// hasSeveralResults reports whether the round has more than one result.
-func (s *State) hasSeveralResults() bool {
-	n := 0
-	for i := range s.Slots {
-		if s.Slots[i].Phase == SlotReturned {
-			n++
-		}
-	}
-	return n > 1
 }
 
 // deadLetterBasis returns the basis on which a dead letter's results count as agreeing or
@@ -186,7 +142,7 @@ func (s *State) countWork(
 	}
 	ringer := basis == eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER
 	for _, n := range agreeing {
-		if slot := s.slot(n); slot != nil {
+		if slot := s.round().slot(n); slot != nil {
 			e := agreedWork(&slot.Result, s.Spec.GetInput().GetSize(), ringer)
 			if basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE && (s.referee.request.GetWhole() || len(s.Refuted) == 0) {
 				e.Delta.ChecksPassed = 1
@@ -195,7 +151,7 @@ func (s *State) countWork(
 		}
 	}
 	for _, n := range contradicted {
-		if slot := s.slot(n); slot != nil {
+		if slot := s.round().slot(n); slot != nil {
 			e := contradictedWork(&slot.Result, ringer)
 			if s.hasUncheckedContradiction() {
 				e.OutvotedIn = s.ID

@@ -32,25 +32,15 @@ func (s State) Candidates() []actors.Candidate {
 	list := make([]actors.Candidate, len(v.Votes))
 	for i := range v.Votes {
 		w := &v.Votes[i]
-		list[i] = actors.Candidate{Slots: w.Slots, Workers: s.workers(w.Slots), Status: w.Status, Fuel: w.Fuel, Output: w.Output}
-	}
-	return list
-}
-
-func (s *State) workers(slots []uint32) [][]byte {
-	list := make([][]byte, len(slots))
-	for i, n := range slots {
-		if slot := s.slot(n); slot != nil {
-			list[i] = slot.Result.Worker
-		}
+		list[i] = actors.Candidate{Slots: w.Slots, Workers: s.round().workers(w.Slots), Status: w.Status, Fuel: w.Fuel, Output: w.Output}
 	}
 	return list
 }
 
 // refute drops the results that a partial run contradicts and counts the others by the job's quorum
 // rule. If too few remain, it asks the referee to compute the whole chunk.
-func (s State) refute(c *eventv1.RecordReferee, atUs int64) (actors.Decision, error) {
-	v, err := s.tallyWithout(c.RefutedSlots)
+func (ru *ruling) refute(c *eventv1.RecordReferee) (actors.Decision, error) {
+	v, err := ru.tallyWithout(c.RefutedSlots)
 	if err != nil {
 		return actors.Decision{}, err
 	}
@@ -61,26 +51,26 @@ func (s State) refute(c *eventv1.RecordReferee, atUs int64) (actors.Decision, er
 			"a part of the chunk refuted %s, and the lead of the others is %d of %d", phrase.Count(len(c.RefutedSlots), "result"), v.Lead, v.Rule.Margin,
 		)})
 	case v.Outcome == quorum.Failed:
-		facts = append(facts, s.agreedFailure(w, agreeingText(w.Slots), c.RefutedSlots, atUs))
+		facts = append(facts, ru.agreedFailure(w, agreeingText(w.Slots), c.RefutedSlots))
 	default:
-		facts = append(facts, verified(w, c.RefutedSlots, eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, atUs))
+		facts = append(facts, verified(w, c.RefutedSlots, eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, ru.atUs))
 	}
 	return actors.Decision{Facts: facts}, nil
 }
 
 // tallyWithout counts the results without the refuted slots. The remaining results must agree,
 // because of two different results at least one is wrong and should have been refuted.
-func (s *State) tallyWithout(refuted []uint32) (v quorum.Verdict, err error) {
-	if len(s.Candidates()) == 0 {
+func (ru *ruling) tallyWithout(refuted []uint32) (v quorum.Verdict, err error) {
+	if !ru.refutable {
 		return v, malformed("referee outcome: the job has no disputed results to refute")
 	}
-	results, failed := s.results(nil)
+	results, failed := ru.round.results(nil)
 	before := len(results)
 	results = slices.DeleteFunc(results, func(r quorum.Result) bool { return slices.Contains(refuted, r.Slot) })
 	if len(refuted) == 0 || before-len(results) != len(refuted) || !slices.IsSorted(refuted) {
 		return v, malformed("refuted_slots: must list slots that returned a result, in ascending order")
 	}
-	v = quorum.Decide(results, failed, quorum.Rule{Margin: s.Policy.GetMargin(), MaxReplicas: s.Policy.GetMaxReplicas()})
+	v = quorum.Decide(results, failed, quorumRule(ru.policy))
 	if v.Mismatch() {
 		return v, malformed("refuted_slots: the remaining results still differ")
 	}

@@ -45,7 +45,7 @@ func (s *State) outcomeReports(reports []actors.SettleChunk) []actors.SettleChun
 		end.Reason = s.DeadLetter.Reason
 		end.Corrected = s.DeadLetter.Corrects
 	}
-	if s.sampled() {
+	if isSampled(s.Spec) {
 		s.addVoters(end)
 	}
 	return append(reports, actors.SettleChunk{Pipeline: s.Spec.Pipeline, Stage: s.Spec.Stage, Job: end})

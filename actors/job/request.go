@@ -47,31 +47,43 @@ func (s *State) purpose() purpose {
 	return forDispute
 }
 
-func (s *State) applyRequest(f *eventv1.RefereeRequested) {
-	r := s.referee
-	if f.Again && (!r.reviewed || s.purpose() == forOutvoted) {
+// afterRequest returns the state after a request. pending is the purpose of the request that it replaces.
+//
+// A review has its own limit on runs, so the count starts again with its first request. The review of a
+// contradiction is never retried, so a request that replaces it begins a new review.
+func (r refereeState) afterRequest(f *eventv1.RefereeRequested, pending purpose) refereeState {
+	beginsReview := f.Again && (!r.reviewed || pending == forOutvoted)
+	if beginsReview {
 		r.reviewed = true
 		r.asked = 0
 	}
 	r.request = f
 	r.asked++
-	s.Refereeing = true
-	s.setReferee(r)
+	return r
 }
 
-func (s *State) applyFinding(f *eventv1.RefereeDecided) {
-	r := s.referee
+// afterFinding returns the state after the answer to a request with the given purpose.
+func (r refereeState) afterFinding(f *eventv1.RefereeDecided, answered purpose) refereeState {
 	computed := f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED
-	if s.purpose() == forOutvoted && !computed {
+	if answered == forOutvoted && !computed {
 		r.reviewed = false // The review is not retried, so the verdict is still unchecked.
 	}
 	r.confirmed = f.Confirms && computed
 	r.diagnosis = f.Diagnosis
+	return r
+}
+
+func (s *State) applyRequest(f *eventv1.RefereeRequested) {
+	s.setReferee(s.referee.afterRequest(f, s.purpose()))
+	s.Refereeing = true
+}
+
+func (s *State) applyFinding(f *eventv1.RefereeDecided) {
+	s.setReferee(s.referee.afterFinding(f, s.purpose()))
+	s.Refereeing = false
 	if f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED {
 		s.Refuted = f.RefutedSlots
 	}
-	s.Refereeing = false
-	s.setReferee(r)
 }
 
 // askReferee returns the effect for the outstanding request.

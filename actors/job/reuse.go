@@ -49,7 +49,7 @@ func (s State) reuse(c *eventv1.ReuseVerdict) (actors.Decision, error) {
 		return actors.Decision{}, fmt.Errorf("%w: %s", ErrNotReusable, why)
 	}
 	fact := &eventv1.VerdictReused{Pipeline: c.Spec.Pipeline, Stage: c.Spec.Stage, Chunk: c.Spec.Chunk}
-	if c.Spec.Sampling != eventv1.Sampling_SAMPLING_UNSPECIFIED {
+	if isSampled(c.Spec) {
 		fact.Sampled = true
 		fact.Resumption = c.Spec.Resumption
 	}
@@ -69,7 +69,7 @@ func (s *State) whyNotReusable(spec *eventv1.JobSpec, p *eventv1.JobPolicy) stri
 	switch {
 	case s.Phase != Verified || s.Refereeing:
 		return "the job is not verified, or the referee is checking it"
-	case s.kind() != standard || cmp.Or(spec.Kind, standard) != standard:
+	case kindOf(s.Spec) != standard || kindOf(spec) != standard:
 		return "only standard jobs share verdicts"
 	case s.Spec.Pool != spec.Pool:
 		return "the pool differs"
@@ -136,10 +136,10 @@ func (s *State) StandsWithout(distrusted func(worker []byte) bool) bool {
 	if s.Phase != Verified {
 		return false
 	}
-	if s.Checked() || !slices.ContainsFunc(s.workers(s.Verdict.Agreeing), distrusted) {
+	if s.Checked() || !slices.ContainsFunc(s.round().workers(s.Verdict.Agreeing), distrusted) {
 		return true
 	}
-	results, failed := s.results(nil)
+	results, failed := s.round().results(nil)
 	results = slices.DeleteFunc(results, func(r quorum.Result) bool {
 		// A dissenting vote still counts, because dissenting is what made its worker distrusted.
 		return slices.Contains(s.Refuted, r.Slot) || slices.Contains(s.Verdict.Agreeing, r.Slot) && distrusted(r.Worker)

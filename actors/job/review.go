@@ -1,8 +1,6 @@
 package job
 
 import (
-	"slices"
-
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/events"
@@ -25,7 +23,7 @@ func (s *State) Caught(facts []events.Fact) (workers [][]byte) {
 			wrong = f.Contradicted
 		}
 		for _, n := range wrong {
-			if slot := s.slot(n); ruled && slot != nil {
+			if slot := s.round().slot(n); ruled && slot != nil {
 				workers = append(workers, slot.Result.Worker)
 			}
 		}
@@ -88,20 +86,10 @@ func (s *State) hasUncheckedContradiction() bool {
 		s.Verdict.Basis == eventv1.VerdictBasis_VERDICT_BASIS_QUORUM && s.Policy.Referee != eventv1.RefereeMode_REFEREE_MODE_NEVER
 }
 
-// refutedBy returns the slots whose results a finding is the first to show to be wrong.
-func (s *State) refutedBy(f *eventv1.RefereeDecided) []uint32 {
-	wrong := f.RefutedSlots
-	if f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
-		_, wrong = s.partitionSlots(quorum.Checksum(f.Status, f.Fuel, f.Output))
-		wrong = slices.DeleteFunc(wrong, func(n uint32) bool { return slices.Contains(s.Refuted, n) }) // A partial run counted these.
-	}
-	return wrong
-}
-
 // countRefuted appends the effects that record the results which the referee has just found wrong.
-func (s *State) countRefuted(effects []actors.Effect, f *eventv1.RefereeDecided) []actors.Effect {
-	for _, n := range s.refutedBy(f) {
-		if slot := s.slot(n); slot != nil {
+func (rd round) countRefuted(effects []actors.Effect, f *eventv1.RefereeDecided) []actors.Effect {
+	for _, n := range rd.refutedBy(f) {
+		if slot := rd.slot(n); slot != nil {
 			effects = append(effects, actors.CountWork{Worker: slot.Result.Worker, Delta: &eventv1.Tally{Refuted: 1}})
 		}
 	}
@@ -110,32 +98,32 @@ func (s *State) countRefuted(effects []actors.Effect, f *eventv1.RefereeDecided)
 
 // recordReview handles the referee's result for a job that already has a verdict. A different
 // result replaces the verdict.
-func (s State) recordReview(c *eventv1.RecordReferee, atUs int64) actors.Decision {
+func (ru *ruling) recordReview(c *eventv1.RecordReferee) actors.Decision {
 	switch {
-	case s.purpose() == forOutvoted && c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
+	case ru.purpose == forOutvoted && c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
 		// Retries would let dishonest workers build up a backlog for the referee.
 		return actors.Decision{Facts: []events.Fact{&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail, Again: true}}}
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
-		return retryRefereeLater(atUs)
+		return retryRefereeLater(ru.atUs)
 	case c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
 		facts := []events.Fact{&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail, Again: true}}
 		switch {
-		case s.referee.asked < maxChecks:
-			facts = append(facts, &eventv1.RefereeRequested{Why: "the run failed", Again: true, Whole: s.referee.request.GetWhole()})
-		case len(s.Refuted) > 0:
-			facts = append(facts, s.withdrawVerdict(atUs))
+		case ru.referee.asked < maxChecks:
+			facts = append(facts, &eventv1.RefereeRequested{Why: "the run failed", Again: true, Whole: ru.referee.request.GetWhole()})
+		case len(ru.round.refuted) > 0:
+			facts = append(facts, ru.withdrawVerdict())
 		}
 		return actors.Decision{Facts: facts}
 	}
-	right := quorum.Checksum(c.Status, c.Fuel, c.Output) == [32]byte(s.Verdict.Checksum)
+	right := quorum.Checksum(c.Status, c.Fuel, c.Output) == [32]byte(ru.verdict.Checksum)
 	facts := []events.Fact{&eventv1.RefereeDecided{
 		Outcome: c.Outcome, Status: c.Status, Output: c.Output, Fuel: c.Fuel, Detail: c.Detail, Misfit: c.Misfit,
-		Confirms: right, Refutes: !right && len(s.Refuted) == 0, Again: true, Diagnosis: c.Diagnosis,
+		Confirms: right, Refutes: !right && len(ru.round.refuted) == 0, Again: true, Diagnosis: c.Diagnosis,
 	}}
 	if right {
 		return actors.Decision{Facts: facts}
 	}
-	verdict := s.refereeVerdict(c, atUs)
+	verdict := ru.refereeVerdict(c)
 	switch f := verdict.(type) {
 	case *eventv1.TaskVerified:
 		f.Corrects, f.Backing = true, eventv1.Backing_BACKING_UNSPECIFIED

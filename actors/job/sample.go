@@ -11,7 +11,10 @@ import (
 
 // This file has a job's part in the sample of its pipeline; see package sample.
 
-func (s *State) sampled() bool { return s.Spec.GetSampling() != eventv1.Sampling_SAMPLING_UNSPECIFIED }
+// isSampled reports whether a job belongs to a pipeline with a sample.
+func isSampled(spec *eventv1.JobSpec) bool {
+	return spec.GetSampling() != eventv1.Sampling_SAMPLING_UNSPECIFIED
+}
 
 // Checked reports whether the referee has computed the job's outcome, which then depends on no worker.
 func (s *State) Checked() bool {
@@ -41,8 +44,8 @@ func (s State) reviewWithRuling(c *eventv1.ReviewJob, atUs int64) (actors.Decisi
 
 // checksFailures reports whether the referee is asked before the votes make the job a dead letter.
 // One dead letter fails a pipeline, so colluders could otherwise end it before its sample finds them.
-func (s *State) checksFailures() bool {
-	return s.sampled() && s.Policy.Referee != eventv1.RefereeMode_REFEREE_MODE_NEVER
+func (b ballot) checksFailures() bool {
+	return isSampled(b.spec) && b.policy.Referee != eventv1.RefereeMode_REFEREE_MODE_NEVER
 }
 
 // addVoters completes a report with the workers on which the outcome depends.
@@ -52,6 +55,6 @@ func (s *State) addVoters(report *eventv1.SettledJob) {
 		agreeing, outvoted = s.DeadLetter.Agreeing, s.DeadLetter.Contradicted
 	}
 	report.Checked = s.Checked()
-	report.Voters = sample.Voters(s.workers(agreeing))
-	report.Dissenters = sample.Voters(s.workers(outvoted))
+	report.Voters = sample.Voters(s.round().workers(agreeing))
+	report.Dissenters = sample.Voters(s.round().workers(outvoted))
 }

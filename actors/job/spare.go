@@ -34,23 +34,23 @@ type Spare struct {
 }
 
 // original returns the slot whose spare n is, or n if it is not a spare.
-func (s *State) original(n uint32) uint32 {
-	if i := slices.IndexFunc(s.Spares, func(x Spare) bool { return x.Slot == n }); i >= 0 {
-		return s.Spares[i].Original
+func (rd round) original(n uint32) uint32 {
+	if i := slices.IndexFunc(rd.spares, func(x Spare) bool { return x.Slot == n }); i >= 0 {
+		return rd.spares[i].Original
 	}
 	return n
 }
 
 // rivals returns the other slots that compete with slot n for one vote, if they are in the given
 // phase. It separates those with lower numbers from those with higher ones.
-func (s *State) rivals(n uint32, phase SlotPhase) (earlier, later []uint32) {
-	if len(s.Spares) == 0 {
+func (rd round) rivals(n uint32, phase SlotPhase) (earlier, later []uint32) {
+	if len(rd.spares) == 0 {
 		return nil, nil
 	}
-	original := s.original(n)
-	for i := range s.Slots {
-		switch other := s.First + uint32(i); {
-		case s.Slots[i].Phase != phase || s.original(other) != original:
+	original := rd.original(n)
+	for i := range rd.slots {
+		switch other := rd.first + uint32(i); {
+		case rd.slots[i].Phase != phase || rd.original(other) != original:
 		case other < n:
 			earlier = append(earlier, other)
 		case other > n:
@@ -61,18 +61,22 @@ func (s *State) rivals(n uint32, phase SlotPhase) (earlier, later []uint32) {
 }
 
 // outranked reports whether a rival of slot n has the vote. Such a rival is always an earlier one.
-func (s *State) outranked(n uint32) bool {
-	earlier, _ := s.rivals(n, SlotReturned)
+func (rd round) outranked(n uint32) bool {
+	earlier, _ := rd.rivals(n, SlotReturned)
 	return len(earlier) > 0
 }
 
 // VoteLost reports whether slot n and all of its rivals have failed. If they failed for different
 // reasons, the lack of an eligible worker takes precedence, because it also affects the next wave.
 func (s State) VoteLost(n uint32) (reason eventv1.SlotFailure, lost bool) {
-	original := s.original(n)
-	for i := range s.Slots {
-		switch slot := &s.Slots[i]; {
-		case s.original(s.First+uint32(i)) != original:
+	return s.round().voteLost(n)
+}
+
+func (rd round) voteLost(n uint32) (reason eventv1.SlotFailure, lost bool) {
+	original := rd.original(n)
+	for i := range rd.slots {
+		switch slot := &rd.slots[i]; {
+		case rd.original(rd.first+uint32(i)) != original:
 		case slot.Phase != SlotFailed:
 			return 0, false
 		case reason != eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER:
@@ -90,30 +94,30 @@ func (s State) openSpare(c *eventv1.OpenSpare) (actors.Decision, error) {
 	if err := policy.CheckLateness(c.Lateness); err != nil {
 		return actors.Decision{}, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
-	if _, later := s.rivals(c.LateSlot, SlotOpen); len(later) > 0 || s.outranked(c.LateSlot) {
+	if _, later := s.round().rivals(c.LateSlot, SlotOpen); len(later) > 0 || s.round().outranked(c.LateSlot) {
 		return actors.Decision{}, nil
 	}
-	spares, original := 0, s.original(c.LateSlot)
+	spares, original := 0, s.round().original(c.LateSlot)
 	for _, x := range s.Spares {
 		if x.Original == original {
 			spares++
 		}
 	}
-	if !policy.BypassesStragglers(s.kind(), s.Policy) || spares >= maxSpares || len(s.Slots) >= maxSlotsForSpare {
+	if !policy.BypassesStragglers(kindOf(s.Spec), s.Policy) || spares >= maxSpares || len(s.Slots) >= maxSlotsForSpare {
 		return actors.Decision{}, ErrNoSpare
 	}
 	return actors.Decision{Facts: []events.Fact{
-		&eventv1.SpareOpened{Slot: s.nextSlot(), LateSlot: c.LateSlot, Lateness: c.Lateness},
+		&eventv1.SpareOpened{Slot: s.round().nextSlot(), LateSlot: c.LateSlot, Lateness: c.Lateness},
 	}}, nil
 }
 
 // withSpare adds a spare to the wave. It copies the slices, because an older State may still be in
 // use.
 func (s State) withSpare(f *eventv1.SpareOpened) (State, error) {
-	if late := s.slot(f.LateSlot); late == nil || late.Phase != SlotOpen || f.Slot != s.nextSlot() || len(s.Slots) >= maxRoundSlots {
+	if late := s.round().slot(f.LateSlot); late == nil || late.Phase != SlotOpen || f.Slot != s.round().nextSlot() || len(s.Slots) >= maxRoundSlots {
 		return s, fmt.Errorf("job %s: slot %d as a spare for slot %d: %w", s.ID, f.Slot, f.LateSlot, ErrInvalid)
 	}
-	s.Spares = append(slices.Clip(s.Spares), Spare{Slot: f.Slot, Original: s.original(f.LateSlot)})
+	s.Spares = append(slices.Clip(s.Spares), Spare{Slot: f.Slot, Original: s.round().original(f.LateSlot)})
 	s.Slots = append(slices.Clip(s.Slots), Slot{})
 	s.Pending++
 	return s, nil
@@ -121,21 +125,21 @@ func (s State) withSpare(f *eventv1.SpareOpened) (State, error) {
 
 // supersedeEarlier returns the effects that cancel the open rivals below slot n, which has a
 // result.
-func (s *State) supersedeEarlier(n uint32) []actors.Effect {
-	earlier, _ := s.rivals(n, SlotOpen)
-	return s.supersede(nil, earlier, n)
+func (rd round) supersedeEarlier(n uint32) []actors.Effect {
+	earlier, _ := rd.rivals(n, SlotOpen)
+	return rd.supersede(nil, earlier, n)
 }
 
 // supersedeLater appends the effects that cancel the open rivals above slot n, which has the vote.
-func (s *State) supersedeLater(effects []actors.Effect, n uint32) []actors.Effect {
-	_, later := s.rivals(n, SlotOpen)
-	return s.supersede(effects, later, n)
+func (rd round) supersedeLater(effects []actors.Effect, n uint32) []actors.Effect {
+	_, later := rd.rivals(n, SlotOpen)
+	return rd.supersede(effects, later, n)
 }
 
-func (s *State) supersede(effects []actors.Effect, slots []uint32, by uint32) []actors.Effect {
+func (rd round) supersede(effects []actors.Effect, slots []uint32, by uint32) []actors.Effect {
 	for _, n := range slots {
 		effects = append(effects, actors.Tell{
-			To: actors.SlotAddress(s.ID, n),
+			To: actors.SlotAddress(rd.job, n),
 			Command: &eventv1.Command{Kind: &eventv1.Command_CancelSlot{CancelSlot: &eventv1.CancelSlot{
 				Reason: fmt.Sprintf("slot %d returned a result first", by), Superseded: true,
 			}}},
@@ -146,10 +150,10 @@ func (s *State) supersede(effects []actors.Effect, slots []uint32, by uint32) []
 
 // askLater appends the effects that make the open rivals above slot n, which has failed, report
 // again. One of them may have a result that the job could not record while slot n was open.
-func (s *State) askLater(effects []actors.Effect, n uint32) []actors.Effect {
-	_, later := s.rivals(n, SlotOpen)
+func (rd round) askLater(effects []actors.Effect, n uint32) []actors.Effect {
+	_, later := rd.rivals(n, SlotOpen)
 	for _, other := range later {
-		effects = append(effects, s.askSlot(other))
+		effects = append(effects, rd.askSlot(other))
 	}
 	return effects
 }

@@ -31,14 +31,14 @@ func (s State) spotCheck(c *eventv1.ReviewJob) (actors.Decision, error) {
 func (s *State) acceptedCandidate() []actors.Candidate {
 	v := s.Verdict
 	return []actors.Candidate{{
-		Slots: v.GetAgreeing(), Workers: s.workers(v.GetAgreeing()), Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: v.GetFuel(), Output: v.GetOutput(),
+		Slots: v.GetAgreeing(), Workers: s.round().workers(v.GetAgreeing()), Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: v.GetFuel(), Output: v.GetOutput(),
 	}}
 }
 
 // recordSpotCheck handles the result of a spot check. If a part is wrong, the referee is asked to
 // compute the whole chunk to get the correct result. A spot check that had no budget or failed is
 // not retried, because other jobs will be sampled.
-func (s *State) recordSpotCheck(c *eventv1.RecordReferee) (actors.Decision, error) {
+func (ru *ruling) recordSpotCheck(c *eventv1.RecordReferee) (actors.Decision, error) {
 	decided := &eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail, Again: true}
 	switch c.Outcome {
 	case eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET, eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED:
@@ -47,7 +47,7 @@ func (s *State) recordSpotCheck(c *eventv1.RecordReferee) (actors.Decision, erro
 		decided.Confirms = true
 		return actors.Decision{Facts: []events.Fact{decided}}, nil
 	case eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED:
-		if !slices.Equal(c.RefutedSlots, s.Verdict.GetAgreeing()) {
+		if !slices.Equal(c.RefutedSlots, ru.verdict.GetAgreeing()) {
 			return actors.Decision{}, malformed("refuted_slots: must be the slots whose result was accepted")
 		}
 		decided.RefutedSlots, decided.Refutes = c.RefutedSlots, true
@@ -60,8 +60,8 @@ func (s *State) recordSpotCheck(c *eventv1.RecordReferee) (actors.Decision, erro
 
 // withdrawVerdict returns the dead letter that revokes a verdict that is known to be wrong, when
 // the referee could not compute the correct result.
-func (s *State) withdrawVerdict(atUs int64) events.Fact {
-	f := noQuorum("a part of the accepted result is wrong, and the referee's run of the whole failed", atUs)
-	f.Contradicted, f.Corrects = s.Refuted, true
+func (ru *ruling) withdrawVerdict() events.Fact {
+	f := noQuorum("a part of the accepted result is wrong, and the referee's run of the whole failed", ru.atUs)
+	f.Contradicted, f.Corrects = ru.round.refuted, true
 	return f
 }
