@@ -21,14 +21,18 @@ func correctionOf(stage, round uint32, j *eventv1.SettledJob) correction {
 	return correction{stage, j.Chunk, round, j.Job, j.Reused, string(j.Output.GetSha256())}
 }
 
-// withCorrections returns s.corrections, or a copy of it with those that a fact records.
-func (s *State) withCorrections(f *eventv1.JobsSettled) map[correction]bool {
+// A correctionSet holds the corrections that a pipeline has applied, and filters out the reports that they make
+// obsolete. It is copied on write, because an older State may still be in use.
+type correctionSet map[correction]bool
+
+// with returns cs, or a copy of it with those that a fact records.
+func (cs correctionSet) with(f *eventv1.JobsSettled) correctionSet {
 	isCorrection := func(j *eventv1.SettledJob) bool { return j.GetCorrectedInRound() > 0 }
 	if !slices.ContainsFunc(f.Jobs, isCorrection) {
-		return s.corrections
+		return cs
 	}
-	next := map[correction]bool{}
-	maps.Copy(next, s.corrections)
+	next := correctionSet{}
+	maps.Copy(next, cs)
 	for _, j := range f.Jobs {
 		if isCorrection(j) {
 			next[correctionOf(f.Stage, j.CorrectedInRound, j)] = true
@@ -37,21 +41,21 @@ func (s *State) withCorrections(f *eventv1.JobsSettled) map[correction]bool {
 	return next
 }
 
-// withoutKnownCorrections returns the reports without the corrections that the pipeline has applied.
-func (s *State) withoutKnownCorrections(c *eventv1.SettleJobs) *eventv1.SettleJobs {
-	if len(s.corrections) == 0 {
+// withoutKnown returns the reports without the corrections that the pipeline has applied.
+func (cs correctionSet) withoutKnown(c *eventv1.SettleJobs) *eventv1.SettleJobs {
+	if len(cs) == 0 {
 		return c
 	}
 	return &eventv1.SettleJobs{Stage: c.Stage, Jobs: slices.DeleteFunc(slices.Clone(c.Jobs), func(j *eventv1.SettledJob) bool {
-		return j.Corrected && s.corrections[correctionOf(c.Stage, max(j.Round, 1), j)]
+		return j.Corrected && cs[correctionOf(c.Stage, max(j.Round, 1), j)]
 	})}
 }
 
 // withoutWithdrawn returns the reports without the verdicts that their jobs have withdrawn. When a
 // job moves to another member, its correction can overtake the report of the wrong verdict, which
 // would then fill the hole that the correction has left.
-func (s *State) withoutWithdrawn(c *eventv1.SettleJobs) *eventv1.SettleJobs {
-	if len(s.corrections) == 0 {
+func (cs correctionSet) withoutWithdrawn(c *eventv1.SettleJobs) *eventv1.SettleJobs {
+	if len(cs) == 0 {
 		return c
 	}
 	withdrawn := func(j *eventv1.SettledJob) bool {
@@ -60,36 +64,65 @@ func (s *State) withoutWithdrawn(c *eventv1.SettleJobs) *eventv1.SettleJobs {
 		}
 		withdrawal := correctionOf(c.Stage, max(j.Round, 1), j)
 		withdrawal.output = ""
-		return s.corrections[withdrawal]
+		return cs[withdrawal]
 	}
 	return &eventv1.SettleJobs{Stage: c.Stage, Jobs: slices.DeleteFunc(slices.Clone(c.Jobs), withdrawn)}
 }
 
-// applyLateCorrection handles outcomes that are found to be wrong after their stage has ended. The
-// result of a completed pipeline can still be corrected. An earlier stage cannot, because the next
-// stage has consumed the wrong output, so the pipeline fails. The result ok is false if there is
-// nothing to correct.
-func (s State) applyLateCorrection(c *eventv1.SettleJobs) (d actors.Decision, ok bool, err error) {
-	wrong := slices.IndexFunc(c.Jobs, func(j *eventv1.SettledJob) bool { return j.Corrected })
-	if wrong < 0 || s.stopped() && !s.keepsOutputs() || c.Stage > s.Stage {
-		return d, false, nil
+// consumed reports whether the outputs of a stage have been passed on as the input of the next one.
+func (s *State) consumed(stage uint32) bool { return stage != s.Stage || s.Phase == Gathering }
+
+// correct appends to facts what follows from outputs that were recorded and have changed since. It also returns
+// the state after all the facts.
+//
+// An output that nothing has consumed is replaced, even in the result of a completed pipeline. Otherwise later
+// stages have used the wrong output. They run again if canRewind is set, and else the pipeline fails.
+func (s *State) correct(facts []events.Fact, changed *eventv1.JobsSettled, canRewind bool) ([]events.Fact, State, error) {
+	concludes := false
+	switch {
+	case len(changed.Jobs) == 0:
+	case !s.consumed(changed.Stage):
+		facts = append(facts, changed)
+		concludes = !s.stopped()
+	case canRewind:
+		facts = append(facts, s.rewindFact(changed.Stage), changed)
+		concludes = true
+	default:
+		detail := fmt.Sprintf(
+			"chunk %d of stage %d had a wrong output, which was found when it had been used: submit the pipeline again",
+			changed.Jobs[0].Chunk, changed.Stage,
+		)
+		facts = append(facts, &eventv1.PipelineFailed{Tainted: s.underRules4(), Detail: detail})
 	}
-	if s.Phase != Completed || c.Stage != s.Stage {
-		return decideFact(s.consumedWrongOutput(c.Stage, c.Jobs[wrong].Chunk)), true, nil
+	after, err := s.with(facts)
+	if err != nil || !concludes {
+		return facts, after, err
 	}
-	fact := &eventv1.JobsSettled{Stage: s.Stage, Jobs: s.newOutcomes(c.Jobs)}
-	if len(fact.Jobs) == 0 {
-		return d, false, nil
-	}
-	after, err := Evolve(s, fact)
-	if err != nil {
-		return d, false, err
-	}
-	return actors.Decision{Facts: append([]events.Fact{fact}, after.conclude(false)...)}, true, nil
+	end := after.conclude(anyFailed(changed.Jobs))
+	after, err = after.with(end)
+	return append(facts, end...), after, err
 }
 
-func (s *State) consumedWrongOutput(stage, chunk uint32) events.Fact {
-	return &eventv1.PipelineFailed{Tainted: s.underRules4(), Detail: fmt.Sprintf(
-		"chunk %d of stage %d had a wrong output, which was found when it had been used: submit the pipeline again", chunk, stage,
-	)}
+// settleLate handles reports for a stage that is not running. Only a correction can still change the pipeline.
+// Without one, the jobs that are still open are cancelled.
+func (s *State) settleLate(c *eventv1.SettleJobs) (actors.Decision, error) {
+	changed := &eventv1.JobsSettled{Stage: c.Stage}
+	wrong := slices.IndexFunc(c.Jobs, (*eventv1.SettledJob).GetCorrected)
+	outputsUnused := s.stopped() && !s.keepsOutputs()
+	switch {
+	case wrong < 0 || outputsUnused || c.Stage > s.Stage:
+	case s.consumed(c.Stage):
+		// Only a pipeline with a sample keeps the results of earlier stages, so the report is not compared with them.
+		changed.Jobs = c.Jobs[wrong : wrong+1]
+	default:
+		changed.Jobs = s.newOutcomes(c.Jobs)
+	}
+	if len(changed.Jobs) == 0 {
+		return actors.Decision{Effects: s.cancelLateJobs(c)}, nil
+	}
+	facts, _, err := s.correct(nil, changed, false)
+	if err != nil {
+		return actors.Decision{}, err
+	}
+	return actors.Decision{Facts: facts}, nil
 }

@@ -23,10 +23,10 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 
 // settleReports is settle with the additions of rules version 5.
 func (s State) settleReports(reports *eventv1.SettleJobs) (actors.Decision, error) {
-	d, err := s.settle(s.withoutWithdrawn(reports))
+	d, err := s.settle(s.corrections.withoutWithdrawn(reports))
 	// A decision with facts has only the effects that follow from them, so the jobs to cancel are recorded too.
 	if len(d.Facts) > 0 && !s.acceptsOpenJobs(reports.Stage) {
-		if late := s.openJobs(reports); len(late) > 0 {
+		if late := s.jobIDs().openJobs(reports); len(late) > 0 {
 			d.Facts = slices.Insert(d.Facts, 0, events.Fact(&eventv1.ChunksReopened{Stage: reports.Stage, Unneeded: late}))
 		}
 	}
@@ -101,24 +101,21 @@ func (s State) submit(c *eventv1.SubmitPipeline, atUs int64) (actors.Decision, e
 // settle records the outcomes of jobs, and the jobs that were requeued or replaced. It ignores a
 // report that concerns another stage, a pipeline that has ended or a chunk that already has its
 // outcome, or that comes from a job which is not responsible for its chunk (see Claim). Corrections
-// are an exception; see newOutcomes and applyLateCorrection. So is a pipeline that has stopped.
+// are an exception; see newOutcomes and settleLate. So is a pipeline that has stopped.
 func (s State) settle(c *eventv1.SettleJobs) (actors.Decision, error) {
 	for _, j := range c.Jobs {
 		if err := checkSettled(j); err != nil {
 			return actors.Decision{}, err
 		}
 	}
-	c = s.withoutKnownCorrections(c)
+	c = s.corrections.withoutKnown(c)
 	if s.keepsOutputs() && c.Stage == s.Stage {
 		return s.settleStopped(c)
 	}
 	if s.Phase != Running || c.Stage != s.Stage {
-		if d, ok, err := s.applyLateCorrection(c); ok || err != nil {
-			return d, err
-		}
-		return actors.Decision{Effects: s.cancelLateJobs(c)}, nil
+		return s.settleLate(c)
 	}
-	reopened := s.transferClaims(c.Jobs)
+	reopened := s.claims().transfer(c.Jobs)
 	after, err := s.applyReopened(reopened)
 	if err != nil {
 		return actors.Decision{}, err
@@ -149,7 +146,7 @@ func (s *State) newOutcomes(jobs []*eventv1.SettledJob) []*eventv1.SettledJob {
 	seen := make(map[uint32]int, len(jobs)) // index in fresh, by chunk
 	for _, j := range jobs {
 		at, again := seen[j.Chunk]
-		if j.Open || j.Chunk >= s.Submitted || again && !j.Corrected || s.alreadyRecorded(j) || !s.isResponsible(j) {
+		if j.Open || j.Chunk >= s.Submitted || again && !j.Corrected || s.alreadyRecorded(j) || !s.claims().isResponsible(j) {
 			continue
 		}
 		outcome := &eventv1.SettledJob{Chunk: j.Chunk, Reason: j.Reason, Corrected: j.Corrected && s.Results.Settled(j.Chunk), Reused: j.Reused}
@@ -187,7 +184,7 @@ func (s *State) alreadyRecorded(j *eventv1.SettledJob) bool {
 	switch {
 	case !s.Results.Settled(j.Chunk):
 		return false
-	case j.Corrected && s.underRules4() && s.nextWork() != nil:
+	case j.Corrected && s.underRules4() && s.position.next(s.Spec, s.Work) != nil:
 		return false // It is recorded even if the output is the same, or its repetition would fail the next stage.
 	case j.Corrected:
 		return proto.Equal(had, j.Output)
@@ -222,7 +219,7 @@ func (s *State) conclude(newFailure bool) []events.Fact {
 		return nil
 	}
 	facts := []events.Fact{&eventv1.StageCompleted{Stage: s.Stage}}
-	if s.nextWork() == nil {
+	if s.position.next(s.Spec, s.Work) == nil {
 		facts = append(facts, &eventv1.PipelineCompleted{OutputBytes: s.Results.bytes})
 	}
 	return facts
@@ -236,7 +233,7 @@ func (s State) start(c *eventv1.StartStage) (actors.Decision, error) {
 	if s.Phase == Running && c.Stage == s.Stage || c.Rewinds != s.rewind.count {
 		return actors.Decision{}, nil
 	}
-	work := s.nextWork()
+	work := s.position.next(s.Spec, s.Work)
 	if s.Phase != Gathering || c.Stage != s.Stage+1 || work == nil {
 		return actors.Decision{}, ErrNotGathering
 	}

@@ -22,7 +22,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		if err := s.startChecks(f.Stage); err != nil {
 			return s, err
 		}
-		s.selectWork(f)
+		s.Work = s.position.advance(f, s.Spec, s.Work)
 		s.Phase, s.Stage, s.Manifest, s.InputDeadlineUs = Running, f.Stage, f.Manifest, f.InputDeadlineUs
 		s.Results, s.Reopened, s.Settled = Results{}, nil, 0
 		s.Parts, s.Chunks, s.Submitted = nil, 0, 0
@@ -69,19 +69,6 @@ func (s State) with(facts []events.Fact) (_ State, err error) {
 	return s, err
 }
 
-// selectWork sets the spec of a stage that starts.
-func (s *State) selectWork(f *eventv1.StageStarted) {
-	if !s.repeats {
-		if f.Stage > 0 {
-			s.specIndex++
-		}
-		if s.Work = nil; s.specIndex < len(s.Spec.GetStages()) {
-			s.Work = s.Spec.Stages[s.specIndex]
-		}
-	}
-	s.repeats = f.Repeats
-}
-
 // applySettled records a batch of job outcomes.
 func (s State) applySettled(f *eventv1.JobsSettled) (State, error) {
 	for _, j := range f.Jobs {
@@ -89,7 +76,7 @@ func (s State) applySettled(f *eventv1.JobsSettled) (State, error) {
 			return s, fmt.Errorf("pipeline %s: %w: chunk %d", s.ID, events.ErrMalformed, j.GetChunk())
 		}
 	}
-	s.corrections = s.withCorrections(f)
+	s.corrections = s.corrections.with(f)
 	s.setResults(s.Results.with(f.Jobs, s.Resumptions))
 	s.settleChecks(f.Jobs)
 	s.fillWindow()
@@ -115,7 +102,7 @@ func (s State) applyReopened(f *eventv1.ChunksReopened) (State, error) {
 		}
 		chunks = append(chunks, c.Chunk)
 	}
-	s.Reopened = s.withClaims(f.Chunks)
+	s.Reopened = s.claims().with(f.Chunks)
 	s.unsettle(chunks)
 	return s, nil
 }

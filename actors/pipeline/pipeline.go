@@ -34,7 +34,6 @@ import (
 	"errors"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/x/sample"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -103,9 +102,8 @@ type State struct {
 	// These fields describe the current stage, or the last one that ran.
 	Stage     uint32
 	Work      *eventv1.StageSpec // the stage's spec, which a resumption may have changed
-	specIndex int                // the index of that spec in Spec.Stages; less than Stage once a reduction has repeated
-	repeats   bool               // the stage is a level of a reduction, and another level follows
-	Manifest  *eventv1.BlobRef   // of the first part
+	position  position
+	Manifest  *eventv1.BlobRef // of the first part
 	Parts     []Part
 	Chunks    uint32
 	Submitted uint32 // jobs were submitted for the chunks [0, Submitted)
@@ -115,10 +113,10 @@ type State struct {
 	Reopened  Reopened
 	retried   []string // the dead letters whose chunks the latest resumption retries
 
-	corrections map[correction]bool // those that were applied in any stage; copied on write
+	corrections correctionSet // those that were applied in any stage
 
 	// These fields are zero unless the pipeline has a sample.
-	checks sample.Run
+	checks checks
 	rewind rewindState
 
 	Failures    uint32 // dead-lettered jobs of all stages

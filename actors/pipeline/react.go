@@ -60,14 +60,14 @@ func (s *State) pendingEffects() []actors.Effect {
 	switch s.Phase {
 	case Running:
 		var effects []actors.Effect
-		ranges := s.unclaimed()
+		ranges := s.claims().unclaimed()
 		if s.Resumptions == 0 && !s.reuses() { // Otherwise a finished chunk would get a second job.
 			ranges = mergeRanges(ranges)
 		}
 		for _, r := range ranges {
 			effects = s.submitChunks(effects, r, true)
 		}
-		return slices.Concat(effects, s.reopenClaimedJobs(), s.pendingRecomputations())
+		return slices.Concat(effects, s.claims().reopenJobs(), s.pendingRecomputations())
 	case Gathering:
 		return []actors.Effect{s.gather()}
 	case Failed, Cancelled:
@@ -96,7 +96,7 @@ func (s *State) reuses() bool { return s.underRules4() && !s.Spec.GetNoReuse() }
 
 func (s *State) gather() actors.Effect {
 	g := actors.GatherStage{Pipeline: s.ID, Stage: s.Stage + 1, Outputs: s.Outputs(), Rewinds: s.rewind.count}
-	switch next := s.nextWork(); next.GetFeed() {
+	switch next := s.position.next(s.Spec, s.Work); next.GetFeed() {
 	case eventv1.StageFeed_STAGE_FEED_GATHER:
 		g.Recut, g.ChunkBytes = true, next.ChunkBytes
 	case eventv1.StageFeed_STAGE_FEED_REDUCE:
@@ -112,12 +112,12 @@ func (s *State) cancelOpenJobs() []actors.Effect {
 	if s.Phase == Cancelled {
 		reason = "the pipeline was cancelled"
 	}
-	return append(s.cancelStageJobs(reason), s.cancelRecomputations(0, reason)...)
+	return append(s.cancelStageJobs(reason), s.cancelJobs(s.checks.openJobs(0), reason)...)
 }
 
 func (s *State) cancelStageJobs(reason string) []actors.Effect {
 	var effects []actors.Effect
-	for _, r := range s.unclaimed() {
+	for _, r := range s.claims().unclaimed() {
 		effects = append(effects, actors.CancelChunks{
 			Pipeline: s.ID, Stage: s.Stage, Resumption: s.Resumptions, From: r.From, To: r.To, Reason: reason,
 			Prefixed: s.Spec.GetPrefixedJobs(),
@@ -126,7 +126,7 @@ func (s *State) cancelStageJobs(reason string) []actors.Effect {
 	if s.Phase == Failed && s.CheckResumable() == nil {
 		return effects
 	}
-	for _, job := range s.claimedJobs() {
+	for _, job := range s.claims().claimedJobs() {
 		effects = append(effects, cancel(job, reason))
 	}
 	return effects

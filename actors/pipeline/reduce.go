@@ -1,8 +1,6 @@
 package pipeline
 
-import (
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
-)
+import eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 
 // These constants shape the tree of a reduction.
 const (
@@ -36,15 +34,4 @@ func ReduceGroups(outputs []*eventv1.BlobRef, size uint64) (groups [][]*eventv1.
 // reduces reports whether the current stage is a level of a reduction.
 func (s *State) reduces() bool {
 	return s.Stage > 0 && s.Work.GetFeed() == eventv1.StageFeed_STAGE_FEED_REDUCE
-}
-
-// nextWork returns the spec of the stage that follows the current one, or nil if there is none.
-func (s *State) nextWork() *eventv1.StageSpec {
-	switch stages := s.Spec.GetStages(); {
-	case s.repeats:
-		return s.Work
-	case s.specIndex+1 < len(stages):
-		return stages[s.specIndex+1]
-	}
-	return nil
 }

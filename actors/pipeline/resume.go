@@ -82,7 +82,7 @@ func (s State) resumeWith(facts []events.Fact, resumed *eventv1.PipelineResumed)
 func (s State) settleStopped(c *eventv1.SettleJobs) (d actors.Decision, err error) {
 	reopened := &eventv1.ChunksReopened{}
 	if s.acceptsOpenJobs(c.Stage) {
-		reopened = s.transferClaims(c.Jobs)
+		reopened = s.claims().transfer(c.Jobs)
 		d.Effects = cancelSuperseded(reopened.Unneeded)
 	} else {
 		d.Effects = s.cancelLateJobs(c)
@@ -120,27 +120,27 @@ func (s State) settleStopped(c *eventv1.SettleJobs) (d actors.Decision, err erro
 // applyResumed returns the state after a resumption. The jobs that a user has requeued or edited keep
 // their chunks, unless they were cancelled with the pipeline or are retried.
 func (s State) applyResumed(f *eventv1.PipelineResumed) State {
-	claims := maps.Clone(s.Reopened)
+	reopened := maps.Clone(s.Reopened)
 	if s.Phase == Cancelled {
-		maps.DeleteFunc(claims, func(chunk uint32, _ Claim) bool { return !s.Results.Settled(chunk) })
+		maps.DeleteFunc(reopened, func(chunk uint32, _ Claim) bool { return !s.Results.Settled(chunk) })
 	}
 	s.retried = nil
 	if f.Retries {
 		failed := s.Results.failed(s.Submitted)
 		for _, chunk := range failed {
 			if !s.Results.reused(chunk) && len(s.retried) < maxDiscards {
-				s.retried = append(s.retried, s.jobOf(s.claim(chunk), s.Stage, chunk))
+				s.retried = append(s.retried, s.jobIDs().resolve(s.Stage, chunk, s.claims().of(chunk).Job))
 			}
-			delete(claims, chunk)
+			delete(reopened, chunk)
 		}
 		s.unsettle(failed)
 	}
 	if f.Template != nil {
 		s.Work = withTemplate(s.Work, f.Template)
 	}
-	s.Phase, s.Detail, s.By, s.Reopened, s.MaxFailures = Running, "", "", claims, f.MaxFailures
+	s.Phase, s.Detail, s.By, s.Reopened, s.MaxFailures = Running, "", "", reopened, f.MaxFailures
 	s.Resumptions++
-	s.resumeChecks()
+	s.checks.resume(s.Stage)
 	s.fillWindow()
 	return s
 }

@@ -35,7 +35,7 @@ func (s State) settleSampled(c *eventv1.SettleJobs) (actors.Decision, error) {
 	}
 	r := s.newRevision(c.Stage)
 	rest := &eventv1.SettleJobs{Stage: c.Stage}
-	for _, j := range s.withoutKnownCorrections(c).Jobs {
+	for _, j := range s.corrections.withoutKnown(c).Jobs {
 		if !r.takeReport(j) {
 			rest.Jobs = append(rest.Jobs, j)
 		}
@@ -74,13 +74,13 @@ func (r *revision) takeReport(j *eventv1.SettledJob) bool {
 	case !c.Settled:
 		return r.stage != s.Stage || j.Reused != "" && j.Resumption < s.rewind.resumptions
 	}
-	claim := s.atStage(r.stage).claim(j.Chunk)
-	if j.Reused == "" && !c.Verified && s.acceptsOpenJobs(r.stage) && s.isSuccessor(claim, j) {
+	claim := s.atStage(r.stage).claims().of(j.Chunk)
+	if j.Reused == "" && !c.Verified && s.acceptsOpenJobs(r.stage) && s.claims().isSuccessor(claim, j) {
 		return false // The chunk's dead letter was requeued or edited.
 	}
 	earlierRound := j.Reused == "" && j.Job == claim.Job && claimOf(j).Round < claim.Round
 	if j.Corrected && !earlierRound {
-		r.addFinding(s.jobID(r.stage, j.Chunk, cmp.Or(j.Reused, j.Job)), j)
+		r.addFinding(s.jobIDs().resolve(r.stage, j.Chunk, cmp.Or(j.Reused, j.Job)), j)
 	}
 	return true
 }
@@ -90,8 +90,8 @@ func (r *revision) addFinding(job string, outcome *eventv1.SettledJob) {
 	n := outcome.Chunk
 	c := r.s.checks.Chunk(r.stage, n)
 	h := c.History()
-	own := job == r.s.jobID(r.stage, n, c.Job)
-	previous := h.Replaced && outcome.Checked && job == r.s.jobID(r.stage, n, h.Previous)
+	own := job == r.s.jobIDs().resolve(r.stage, n, c.Job)
+	previous := h.Replaced && outcome.Checked && job == r.s.jobIDs().resolve(r.stage, n, h.Previous)
 	if c.Settled && !c.Checked && (own || previous) && !r.s.Tainted {
 		r.findings[n] = outcome
 	}
@@ -99,27 +99,10 @@ func (r *revision) addFinding(job string, outcome *eventv1.SettledJob) {
 
 // decide returns the revision's facts, and the state after them.
 func (r *revision) decide() (facts []events.Fact, after State, err error) {
-	s := r.s
 	facts, changed := r.compare()
-	concludes := false
-	switch {
-	case len(changed.Jobs) == 0:
-	case r.stage == s.Stage && s.Phase != Gathering:
-		facts = append(facts, changed)
-		concludes = !s.stopped()
-	case s.Phase < Completed && s.Resumptions < MaxResumptions:
-		facts = append(facts, s.rewindFact(r.stage), changed)
-		concludes = true
-	default:
-		facts = append(facts, s.consumedWrongOutput(r.stage, changed.Jobs[0].Chunk))
-	}
-	after, err = s.with(facts)
-	if err != nil || !concludes {
-		return facts, after, err
-	}
-	end := after.conclude(anyFailed(changed.Jobs))
-	after, err = after.with(end)
-	return append(facts, end...), after, err
+	// A rewind counts as a resumption, so that the later stages get new jobs.
+	canRewind := r.s.Phase < Completed && r.s.Resumptions < MaxResumptions
+	return r.s.correct(facts, changed, canRewind)
 }
 
 // compare returns the facts for the outcomes that stay, and the outcomes that change.
@@ -194,13 +177,13 @@ func (s *State) settleChecks(jobs []*eventv1.SettledJob) {
 		return
 	}
 	s.checks.Settle(s.Stage, jobs)
-	var claims []*eventv1.ReopenedChunk
+	var holes []*eventv1.ReopenedChunk
 	for _, j := range jobs {
 		if !j.GetVerified() && s.checks.Chunk(s.Stage, j.GetChunk()).History().Replaced {
-			claims = append(claims, &eventv1.ReopenedChunk{Chunk: j.GetChunk(), Job: j.GetJob(), Round: 1})
+			holes = append(holes, &eventv1.ReopenedChunk{Chunk: j.GetChunk(), Job: j.GetJob(), Round: 1})
 		}
 	}
-	if len(claims) > 0 {
-		s.Reopened = s.withClaims(claims)
+	if len(holes) > 0 {
+		s.Reopened = s.claims().with(holes)
 	}
 }

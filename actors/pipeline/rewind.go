@@ -5,7 +5,6 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -37,7 +36,7 @@ func (s *State) startChecks(stage uint32) error {
 		return fmt.Errorf("pipeline %s: %w: stage %d starts out of order", s.ID, events.ErrMalformed, stage)
 	case stage > 0:
 		ended := *s
-		ended.checks = sample.Run{}
+		ended.checks = checks{}
 		s.rewind.earlier = append(slices.Clip(s.rewind.earlier), ended)
 	}
 	s.checks.StartStage()
@@ -46,7 +45,7 @@ func (s *State) startChecks(stage uint32) error {
 
 func (s *State) rewindFact(stage uint32) events.Fact {
 	at := s.atStage(stage)
-	return &eventv1.PipelineRewound{Stage: stage, Chunks: at.Chunks, Stages: stage + 1 + at.laterStages(), Failures: at.Failures}
+	return &eventv1.PipelineRewound{Stage: stage, Chunks: at.Chunks, Stages: stage + 1 + at.position.later(at.Spec), Failures: at.Failures}
 }
 
 // rewoundTo returns the state in which a completed stage waits for its sample again.
@@ -64,7 +63,7 @@ func (s State) rewoundTo(stage uint32) State {
 		earlier:     s.rewind.earlier[:stage],
 		count:       s.rewind.count + 1,
 		resumptions: next.Resumptions,
-		cancels:     append(s.cancelStageJobs(reason), s.cancelRecomputations(stage+1, reason)...),
+		cancels:     append(s.cancelStageJobs(reason), s.cancelJobs(s.checks.openJobs(stage+1), reason)...),
 	}
 	return next
 }

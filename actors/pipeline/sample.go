@@ -1,11 +1,7 @@
 package pipeline
 
 import (
-	"cmp"
-	"crypto/ed25519"
-	"crypto/sha256"
 	"fmt"
-	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
@@ -25,32 +21,17 @@ func (s *State) SampleView() (v sample.View, ok bool) {
 	if s.checks.Stages() == 0 || Done(*s) {
 		return v, false
 	}
-	names := &State{ID: s.ID, Spec: s.Spec}
 	return sample.View{
-		Run:         s.checks,
+		Run:         s.checks.Run,
 		Bound:       s.Spec.Sample.MaxWrongPerMillion,
 		Chunks:      s.Chunks,
 		MoreChunks:  s.InputDeadlineUs != 0,
 		Complete:    s.complete(),
-		LaterStages: s.laterStages(),
+		LaterStages: s.position.later(s.Spec),
 		Window:      s.Window,
 		Resumptions: s.Resumptions,
-		JobID:       names.jobID,
+		JobID:       s.jobIDs().resolve,
 	}, true
-}
-
-// jobID returns the ID of a job that is named as in a report.
-func (s *State) jobID(stage, chunk uint32, job string) string {
-	return s.jobOf(Claim{Job: job}, stage, chunk)
-}
-
-// laterStages returns the number of stages that are known to follow the current one.
-func (s *State) laterStages() uint32 {
-	n := uint32(max(len(s.Spec.GetStages())-s.specIndex-1, 0))
-	if s.repeats {
-		n++
-	}
-	return n
 }
 
 // decideSample handles the planner's commands.
@@ -63,27 +44,15 @@ func (s State) decideSample(cmd *eventv1.Command) (actors.Decision, error) {
 	}
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_DrawSample:
-		return s.drawSample(k.DrawSample)
+		return s.checks.decideDraw(k.DrawSample, s.Stage)
 	case *eventv1.Command_RecordChecks:
 		return s.recordChecks(k.RecordChecks)
 	case *eventv1.Command_DistrustWorkers:
-		return s.distrust(k.DistrustWorkers)
+		return s.checks.decideDistrust(k.DistrustWorkers)
 	case *eventv1.Command_RecomputeChunks:
-		return s.recompute(k.RecomputeChunks), nil
+		return s.checks.decideRecompute(k.RecomputeChunks), nil
 	}
 	return s.closeSample(cmd.GetCloseSample()), nil
-}
-
-func (s *State) drawSample(c *eventv1.DrawSample) (actors.Decision, error) {
-	switch {
-	case c.Stage != s.Stage || c.Draw != s.checks.Draws()+1:
-		return actors.Decision{}, nil
-	case len(c.Commitment) != sha256.Size:
-		return actors.Decision{}, malformed("commitment: want %d bytes, got %d", sha256.Size, len(c.Commitment))
-	case len(c.LastKey) > 0 && !s.checks.IsKey(c.LastKey):
-		return actors.Decision{}, malformed("last_key: does not match the commitment of the previous draw")
-	}
-	return decideFact(&eventv1.SampleDrawn{Stage: c.Stage, Draw: c.Draw, Commitment: c.Commitment, LastKey: c.LastKey}), nil
 }
 
 func (s *State) recordChecks(c *eventv1.RecordChecks) (actors.Decision, error) {
@@ -102,17 +71,6 @@ func (s *State) recordChecks(c *eventv1.RecordChecks) (actors.Decision, error) {
 	return actors.Decision{Facts: facts}, err
 }
 
-func (s *State) distrust(c *eventv1.DistrustWorkers) (actors.Decision, error) {
-	if slices.ContainsFunc(c.Workers, func(key []byte) bool { return len(key) != ed25519.PublicKeySize }) {
-		return actors.Decision{}, malformed("workers: want keys of %d bytes", ed25519.PublicKeySize)
-	}
-	workers := slices.DeleteFunc(slices.Clone(c.Workers), s.checks.Distrusts)
-	if len(workers) == 0 {
-		return actors.Decision{}, nil
-	}
-	return decideFact(&eventv1.WorkersDistrusted{Workers: workers}), nil
-}
-
 // closeSample completes the stage if all outcomes are trusted and any requested bound is established.
 // It derives the sample from the key, so a replay repeats the draw.
 func (s State) closeSample(c *eventv1.CloseSample) actors.Decision {
@@ -124,7 +82,7 @@ func (s State) closeSample(c *eventv1.CloseSample) actors.Decision {
 		return actors.Decision{}
 	}
 	stage := report.Stages[s.Stage]
-	if bound := s.Spec.Sample.MaxWrongPerMillion; bound > 0 && stage.MaxWrongPerMillion > s.checks.Share(bound, s.laterStages()) {
+	if bound := s.Spec.Sample.MaxWrongPerMillion; bound > 0 && stage.MaxWrongPerMillion > s.checks.Share(bound, s.position.later(s.Spec)) {
 		return actors.Decision{}
 	}
 	s.checks.Close(s.Stage, stage)
@@ -134,48 +92,12 @@ func (s State) closeSample(c *eventv1.CloseSample) actors.Decision {
 
 // applySample applies a fact that only a pipeline with a sample has.
 func (s State) applySample(fact events.Fact) (State, error) {
-	if !s.hasSubject(fact) {
+	if !s.checks.hasSubject(fact) {
 		return s, fmt.Errorf("pipeline %s: %w: %s concerns a stage or chunk that it lacks", s.ID, events.ErrMalformed, events.TypeOf(fact))
 	}
-	switch f := fact.(type) {
-	case *eventv1.SampleDrawn:
-		s.checks.Draw(f)
-	case *eventv1.ChunksChecked:
-		s.checks.Confirm(f.Stage, f.Chunks)
-	case *eventv1.WorkersDistrusted:
-		s.checks.Distrust(f.Workers)
-	case *eventv1.RecomputationStarted:
-		s.checks.Recompute(f.Stage, f.Chunks, func(chunk, nth uint32) string { return s.recomputationID(f.Stage, chunk, nth) })
-	case *eventv1.RecomputationEnded:
-		s.checks.Abandon(f.Stage, f.Undecided)
-		s.checks.Settle(f.Stage, f.Jobs)
-	case *eventv1.SampleClosed:
-		s.checks.Close(f.Stage, cmp.Or(f.Report.Stages[f.Stage], new(eventv1.StageSample)))
-	case *eventv1.PipelineRewound:
+	if f, ok := fact.(*eventv1.PipelineRewound); ok {
 		return s.rewoundTo(f.Stage), nil
 	}
+	s.checks.apply(fact, s.jobIDs(), s.Resumptions)
 	return s, nil
-}
-
-// hasSubject reports whether the stage of a fact has started, and its chunks are settled.
-func (s *State) hasSubject(fact events.Fact) bool {
-	var stage uint32
-	if f, ok := fact.(interface{ GetStage() uint32 }); ok {
-		stage = f.GetStage()
-	}
-	var chunks []uint32
-	switch f := fact.(type) {
-	case interface{ GetChunks() []uint32 }:
-		chunks = f.GetChunks()
-	case *eventv1.RecomputationEnded:
-		chunks = slices.Clone(f.Undecided)
-		for _, j := range f.Jobs {
-			chunks = append(chunks, j.GetChunk())
-		}
-	case *eventv1.SampleClosed:
-		if uint32(len(f.Report.GetStages())) <= stage {
-			return false
-		}
-	}
-	return stage < s.checks.Stages() && !slices.ContainsFunc(chunks, func(n uint32) bool { return !s.checks.Chunk(stage, n).Settled })
 }
