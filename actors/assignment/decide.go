@@ -123,7 +123,9 @@ func (s State) extendDeadline(c *eventv1.ExtendDeadline, atUs int64) (actors.Dec
 	if err := s.checkToken(c.Token); err != nil {
 		return actors.Decision{}, err
 	}
-	deadline := min(atUs+int64(c.TimeoutMs)*1000, s.deadlineUs()-s.ExtendedUs+maxExtensionUs)
+	requestedUs := atUs + int64(c.TimeoutMs)*1000
+	originalUs := s.deadlineUs() - s.ExtendedUs
+	deadline := min(requestedUs, originalUs+maxExtensionUs)
 	if deadline <= s.deadlineUs() {
 		return actors.Decision{}, nil
 	}
@@ -190,7 +192,8 @@ func (s State) expireAck(c *eventv1.ExpireAck, atUs int64) (actors.Decision, err
 		return actors.Decision{}, ErrStaleTimer
 	}
 	if atUs < s.AckDeadlineUs {
-		return actors.Decision{Effects: []actors.Effect{s.armDeadline()}}, nil // The clock was set back.
+		// The timer has fired before the deadline, as it does if the clock was set back. It is set again.
+		return actors.Decision{Effects: []actors.Effect{s.armDeadline()}}, nil
 	}
 	return s.loseAttempt(&eventv1.AckTimedOut{Attempt: s.Attempt}, eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT, ""), nil
 }
@@ -200,7 +203,8 @@ func (s State) expireExecution(c *eventv1.ExpireExecution, atUs int64) (actors.D
 		return actors.Decision{}, ErrStaleTimer
 	}
 	if atUs < s.ExecutionDeadlineUs {
-		return actors.Decision{Effects: []actors.Effect{s.armDeadline()}}, nil // The clock was set back.
+		// The timer has fired before the deadline, as it does if the clock was set back. It is set again.
+		return actors.Decision{Effects: []actors.Effect{s.armDeadline()}}, nil
 	}
 	return s.loseAttempt(
 		&eventv1.ExecutionTimedOut{Attempt: s.Attempt}, eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT, "",
@@ -226,7 +230,8 @@ func (s State) strip(c *eventv1.StripSlot) (actors.Decision, error) {
 	if c.Departure != nil {
 		return s.depart(c)
 	}
-	if c.Reason == eventv1.StripReason_STRIP_REASON_CONTENT_LOST { // Every other worker would lack the content too.
+	if c.Reason == eventv1.StripReason_STRIP_REASON_CONTENT_LOST {
+		// The content is missing or damaged in the blob store, so no other worker could get it. The slot fails at once.
 		return actors.Decision{Facts: []events.Fact{
 			&eventv1.AssignmentStripped{Attempt: s.Attempt, Reason: c.Reason, Detail: c.Detail},
 			&eventv1.AssignmentDeadLettered{Reason: eventv1.SlotFailure_SLOT_FAILURE_CONTENT_LOST, Attempts: s.Attempt},
@@ -274,7 +279,9 @@ func (s *State) loseAttempt(cause events.Fact, reason eventv1.StripReason, detai
 }
 
 func (s State) cancel(c *eventv1.CancelSlot) (actors.Decision, error) {
-	if c.Superseded && Done(s) { // The job may have set this slot's earlier report aside.
+	if c.Superseded && Done(s) {
+		// The job supersedes only slots that it regards as open. It has therefore not recorded this slot's report,
+		// for example because a rival was still open, and needs it again.
 		return actors.Decision{Effects: s.pendingEffects()}, nil
 	}
 	if s.Phase == Cancelled {

@@ -50,7 +50,8 @@ func (d departures) add(reason eventv1.StripReason, x *eventv1.Departure) depart
 		return d // A worker that hands its tasks back has not crashed.
 	}
 	d.series++
-	if uint64(x.ElapsedMs)*suddenFactor < uint64(x.ConnectedMs) {
+	sudden := uint64(x.ElapsedMs)*suddenFactor < uint64(x.ConnectedMs)
+	if sudden {
 		return d
 	}
 	ms := uint64(x.ElapsedMs) + jitterMs
@@ -59,7 +60,8 @@ func (d departures) add(reason eventv1.StripReason, x *eventv1.Departure) depart
 	}
 	d.shortestMs = min(d.shortestMs, ms)
 	d.longestMs = max(d.longestMs, ms)
-	if d.longestMs > alikeFactor*d.shortestMs {
+	alike := d.longestMs <= alikeFactor*d.shortestMs
+	if !alike { // This departure begins a new series.
 		d.series = 1
 		d.shortestMs = ms
 		d.longestMs = ms
@@ -71,7 +73,9 @@ func (d departures) add(reason eventv1.StripReason, x *eventv1.Departure) depart
 // halfway to using attempts or failing.
 func (s *State) OrdinaryDeparture() bool {
 	d := s.departures
-	return s.Phase == Waiting && d.latest && 2*d.series <= excusedSeries+1 && 2*d.interruptions < maxInterruptions && 2*d.total < maxDepartures
+	farFromCounting := 2*d.series <= excusedSeries+1
+	farFromFailing := 2*d.interruptions < maxInterruptions && 2*d.total < maxDepartures
+	return s.Phase == Waiting && d.latest && farFromCounting && farFromFailing
 }
 
 // depart ends the current attempt because its worker has left.
@@ -81,7 +85,11 @@ func (s State) depart(c *eventv1.StripSlot) (actors.Decision, error) {
 		return actors.Decision{}, malformed("strip reason %v is not a departure", c.Reason)
 	}
 	d := s.departures.add(c.Reason, c.Departure)
-	counts := dropped && (d.series > excusedQueuedSeries || c.Departure.Started && d.series > excusedSeries)
+	excused := uint32(excusedQueuedSeries)
+	if c.Departure.Started {
+		excused = excusedSeries
+	}
+	counts := dropped && d.series > excused
 	stripped := &eventv1.AssignmentStripped{
 		Attempt:   s.Attempt,
 		Reason:    c.Reason,

@@ -48,17 +48,19 @@ func Evolve(s State, fact events.Fact) (State, error) {
 func (s *State) applyStripped(f *eventv1.AssignmentStripped) {
 	s.Phase = Waiting
 	s.noteRevoked(f.Reason)
-	s.departures.latest = f.Departure != nil
-	if f.Departure != nil {
+	departed := f.Departure != nil
+	s.departures.latest = departed
+	if departed {
 		s.departures = s.departures.add(f.Reason, f.Departure)
+	}
+	if departed || f.Counts {
 		s.excludeLastWorker()
 	}
 	switch {
 	case f.Counts:
 		s.suspect = s.suspectOf(f)
 		s.Counted++
-		s.excludeLastWorker()
-	case f.Departure == nil:
+	case !departed:
 		s.Free++
 	}
 	if f.Reason == eventv1.StripReason_STRIP_REASON_TAKEN_BACK {

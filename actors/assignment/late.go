@@ -53,7 +53,8 @@ func (s *State) noteRevoked(reason eventv1.StripReason) {
 	case reason == eventv1.StripReason_STRIP_REASON_LATE_RESULT:
 		s.overtaken = s.current
 	case slices.Contains(lapseReasons, reason):
-		s.lapsed = append(slices.Clip(s.lapsed[max(len(s.lapsed)+1-maxLapsed, 0):]), s.current)
+		excess := max(len(s.lapsed)+1-maxLapsed, 0)
+		s.lapsed = append(slices.Clip(s.lapsed[excess:]), s.current) // It copies, because an older State may be in use.
 	case countsAsAttempt(reason):
 		s.lapsed = slices.DeleteFunc(slices.Clone(s.lapsed), func(a *eventv1.AssignmentDispatched) bool {
 			return bytes.Equal(a.Worker, s.Worker)
@@ -65,7 +66,9 @@ func (s *State) noteRevoked(reason eventv1.StripReason) {
 // under a new attempt, so that in the log a result always belongs to the slot's latest attempt.
 func (s State) returnLate(c *eventv1.ReturnResult) (actors.Decision, error) {
 	i := slices.IndexFunc(s.lapsed, func(a *eventv1.AssignmentDispatched) bool { return a.Token == c.Token })
-	if i < 0 || c.Reject != eventv1.RejectReason_REJECT_REASON_UNSPECIFIED || len(c.Attestation) == 0 {
+	rejected := c.Reject != eventv1.RejectReason_REJECT_REASON_UNSPECIFIED
+	signed := len(c.Attestation) > 0
+	if i < 0 || rejected || !signed {
 		return actors.Decision{}, ErrStaleToken
 	}
 	if !c.Late {
@@ -107,7 +110,8 @@ func (s *State) lateEffects() []actors.Effect {
 // recallLapsed appends the effects that stop the lapsed attempts of a slot that has closed.
 func (s *State) recallLapsed(effects []actors.Effect) []actors.Effect {
 	for _, a := range s.lapsed {
-		if s.Phase != Returned || a.Token != s.Token {
+		gaveResult := s.Phase == Returned && a.Token == s.Token
+		if !gaveResult {
 			effects = append(effects, actors.Recall{Worker: a.Worker, Token: a.Token, Reason: "the result is no longer needed"})
 		}
 	}

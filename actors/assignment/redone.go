@@ -26,7 +26,9 @@ var excusedFailures = []string{"memory", "stack", "recursion", "compile", "too l
 // against a worker, because either side may be the cause.
 func (s *State) suspectOf(f *eventv1.AssignmentStripped) suspect {
 	detail := strings.ToLower(f.Detail)
-	if s.Counted > 0 || slices.ContainsFunc(excusedFailures, func(word string) bool { return strings.Contains(detail, word) }) {
+	excused := slices.ContainsFunc(excusedFailures, func(word string) bool { return strings.Contains(detail, word) })
+	// If an earlier attempt has failed too, the task is the more likely cause.
+	if s.Counted > 0 || excused {
 		return suspect{}
 	}
 	switch f.Reason {
@@ -46,8 +48,9 @@ const easyShare = 8
 // task was not the cause. The host asks the referee before it counts the failure.
 func (s *State) countRedone(effects []actors.Effect) []actors.Effect {
 	easyMs := s.ExecutionTimeoutMs / easyShare
-	if s.suspect.worker == nil || bytes.Equal(s.suspect.worker, s.Worker) ||
-		s.Result.Status != eventv1.ResultStatus_RESULT_STATUS_OK || s.Result.RunMs > easyMs {
+	suspectsAnother := s.suspect.worker != nil && !bytes.Equal(s.suspect.worker, s.Worker)
+	easy := s.Result.GetStatus() == eventv1.ResultStatus_RESULT_STATUS_OK && s.Result.GetRunMs() <= easyMs
+	if !suspectsAnother || !easy {
 		return effects
 	}
 	return append(effects, actors.CountWork{

@@ -72,7 +72,8 @@ func (ab *abandonment) due(timeout time.Duration) []Slot {
 		if _, known := served[n.pool]; !known && len(q.flows) > 0 {
 			served[n.pool] = ab.servedElsewhere[n.pool] || ab.roster.serves(n.pool)
 		}
-		if !served[n.pool] || n.traits != 0 { // A job gives up a preference that no worker meets.
+		// A job gives up a preference that no worker meets, so one that still has a preference is not stranded.
+		if !served[n.pool] || n.traits != 0 {
 			continue
 		}
 		for _, f := range q.flows {
@@ -131,7 +132,8 @@ func (ab *abandonment) setServedElsewhere(pool string, served bool) {
 // appendStranded appends to due the jobs of f that already have a result and have had no eligible
 // worker for the whole timeout. It starts the timeout for jobs that are newly without one.
 func (ab *abandonment) appendStranded(due []*job, q *queue, f *flow, paused []*worker) []*job {
-	if !slices.ContainsFunc(f.jobs, func(j *job) bool { return j.returned }) || q.hasEligibleWorker(&f.excluded, paused) {
+	anyResult := slices.ContainsFunc(f.jobs, func(j *job) bool { return j.returned })
+	if !anyResult || q.hasEligibleWorker(&f.excluded, paused) {
 		return due
 	}
 	for _, j := range f.jobs {
@@ -139,7 +141,8 @@ func (ab *abandonment) appendStranded(due []*job, q *queue, f *flow, paused []*w
 			continue
 		}
 		p := j.mutableHistory()
-		if p.strandedSweep == 0 || p.strandedSweep != ab.sweep-1 {
+		strandedLastTime := p.strandedSweep != 0 && p.strandedSweep == ab.sweep-1
+		if !strandedLastTime {
 			p.strandedSinceUs = ab.clock.nowUs
 		}
 		if d := ab.dependences[q.need.pool]; d != nil {
@@ -168,12 +171,12 @@ func (m *Matcher) Abandon(s Slot) {
 	if j == nil {
 		return
 	}
-	i, ok := slices.BinarySearchFunc(j.slots, s.Number, func(sl slot, n uint32) int { return cmp.Compare(sl.number, n) })
-	if !ok || j.slots[i].state != slotWaiting {
+	sl := j.findSlot(s.Number)
+	if sl == nil || sl.state != slotWaiting {
 		return
 	}
 	m.backlog.dequeue(j)
-	j.slots[i].state = slotIdle
+	sl.state = slotIdle
 	m.backlog.addWaiting(j, -1)
 	m.backlog.enqueue(j)
 }

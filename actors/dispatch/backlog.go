@@ -22,7 +22,8 @@ func (bl *backlog) addWaiting(j *job, n int32) {
 	bl.waiting += int(n)
 }
 
-// noteDemand must be called before a job of the tenant gets further waiting slots.
+// noteDemand MUST be called before a job of the tenant gets further waiting slots. The shares depend on whether
+// any slot, and any job of this tenant, was waiting until now, which cannot be seen afterwards.
 func (bl *backlog) noteDemand(name string) {
 	if bl.waiting == 0 {
 		bl.shares.calmUs = bl.clock.nowUs
@@ -50,7 +51,8 @@ func (bl *backlog) enqueue(j *job) {
 			q.discardSavings()
 		}
 	}
-	key := flowKey{j.terms.tenant, b.key(), int8(min(max(j.terms.priority, MinPriority), MaxPriority))}
+	priority := int8(min(max(j.terms.priority, MinPriority), MaxPriority))
+	key := flowKey{tenant: j.terms.tenant, exclusions: b.key(), priority: priority}
 	f := q.flows[key]
 	if f == nil {
 		f = &flow{key: key, queue: q, lane: q.lane(bl.shares.account(key.tenant, bl.clock.nowUs)), excluded: b}
@@ -97,7 +99,8 @@ func (bl *backlog) dequeue(j *job) {
 	}
 }
 
-// leaveFlow dequeues a job that has been served. It then excludes other workers, and belongs to another flow.
+// leaveFlow dequeues a job whose slot is being placed or reserved. The job will exclude the slot's worker, so
+// it no longer belongs to its flow. The flow has been served, so it is no longer losing.
 func (bl *backlog) leaveFlow(j *job) {
 	if j.flow != nil {
 		j.flow.losing = false
@@ -105,6 +108,7 @@ func (bl *backlog) leaveFlow(j *job) {
 	}
 }
 
+// reserve makes the job's next slot wait for a busy group that the lottery has drawn.
 func (bl *backlog) reserve(j *job, c *workerGroup) {
 	bl.leaveFlow(j)
 	q := bl.index.queue(j.preferring(j.traits))
@@ -136,8 +140,7 @@ func (bl *backlog) unreserve(j *job) {
 // serve next, or nil if no waiting slot can be placed. inflight is the number of slots that workers hold.
 func (bl *backlog) next(inflight int) *flow {
 	s := bl.shares
-	s.contest++
-	s.contenders = s.contenders[:0]
+	s.beginContest()
 	for _, q := range bl.index.order {
 		if q.idle == 0 || len(q.lanes) == 0 || !bl.index.census(q).permits(q) {
 			continue
@@ -181,7 +184,8 @@ func (bl *backlog) reviewPreferences() {
 				moved = bl.requeueIfOutdated(f)
 			}
 		}
-		if q.need.traits&^lengthTraits == 0 {
+		onlyForLength := q.need.traits&^lengthTraits == 0
+		if onlyForLength {
 			bl.openToAll(q, slices.DeleteFunc(flows, func(f *flow) bool { return len(f.jobs) == 0 || f.isSuspended() }))
 		}
 	}

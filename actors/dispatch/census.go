@@ -18,6 +18,9 @@ type census struct {
 	limited bool  // quotas and the lottery apply
 }
 
+// census counts the networks that can serve a queue. Quotas and the lottery protect votes from colluders, so it
+// returns the zero census, which limits nothing, if the jobs are not decided by votes or the workers of an
+// independent pool can take them.
 func (x *classIndex) census(q *queue) (s census) {
 	if q.need.unverified {
 		return census{}
@@ -41,7 +44,9 @@ func (x *classIndex) census(q *queue) (s census) {
 		}
 	}
 	s.networks += s.paused
-	if q.need.traits != 0 { // Other members do not report traits, and a preference for few networks must not lift their limits.
+	if q.need.traits != 0 {
+		// Other members do not report traits, so only this member's networks are counted. Those with the traits may
+		// be fewer than minNetworks. That must not lift their limits, so the size of the whole fleet decides.
 		s.cluster = s.networks
 		s.limited = x.usesWeights()
 		return s
@@ -61,7 +66,10 @@ func (x *classIndex) census(q *queue) (s census) {
 // manyFree reports whether so many networks have a free credit that they need not wait for the others. A tenth of a
 // cluster's networks can be a third of those at one member, so a member requires up to three fifths of its own.
 func (s census) manyFree() bool {
-	return 3*s.free >= s.networks && 5*s.free >= min(s.cluster, 3*s.networks)
+	thirdOfOwn := 3*s.free >= s.networks
+	fifthOfCluster := 5*s.free >= s.cluster
+	threeFifthsOfOwn := 5*s.free >= 3*s.networks
+	return thirdOfOwn && (fifthOfCluster || threeFifthsOfOwn)
 }
 
 // mostFree reports whether the networks with a free credit are a fair sample of all.
@@ -69,7 +77,15 @@ func (s census) mostFree() bool { return 5*s.free >= 4*s.networks }
 
 // permits reports whether a slot of the queue may be placed now.
 func (s census) permits(q *queue) bool {
-	return !s.limited || 2*s.paused <= s.networks && (q.need.started || s.turns > 0 || s.manyFree())
+	switch {
+	case !s.limited:
+		return true
+	case 2*s.paused > s.networks: // The few networks that are not paused would get all waiting jobs.
+		return false
+	case q.need.started: // Later slots are drawn by lottery, and need no turn.
+		return true
+	}
+	return s.turns > 0 || s.manyFree()
 }
 
 // UsesWeights reports whether the fleet is large enough for Worker.Throughput to matter.
@@ -115,6 +131,7 @@ func (x *classIndex) setElsewhere(peers int, classes []Class) {
 	}
 }
 
+// countElsewhere updates a queue's count of the networks at other members.
 func (x *classIndex) countElsewhere(q *queue) {
 	q.elsewhere = 0
 	for _, c := range x.elsewhere {

@@ -127,7 +127,9 @@ func (c *cohort) estimateLength() {
 	times = append(times, slices.DeleteFunc(bounds, func(ms uint64) bool { return ms <= finishedMs })...)
 	slices.Sort(times)
 	// A new class of lengths moves all waiting jobs to another queue, so small changes are ignored.
-	if ms := times[len(times)/2]; 8*ms < 7*c.lengthMs || 8*ms > 9*c.lengthMs {
+	ms := times[len(times)/2]
+	differsByAnEighth := 8*ms < 7*c.lengthMs || 8*ms > 9*c.lengthMs
+	if differsByAnEighth {
 		c.lengthMs = ms
 	}
 }
@@ -158,7 +160,8 @@ func (c *cohort) group(holder identity) *groupTimes {
 func (g *groupTimes) record(ms, fuelPerMs uint64) {
 	g.meanMs = (3*cmp.Or(g.meanMs, ms) + ms) / 4
 	g.finished, g.fuelPerMs = true, fuelPerMs
-	g.longestMs = max(ms, g.longestMs-(g.longestMs+longestDecay-1)/longestDecay)
+	decayMs := (g.longestMs + longestDecay - 1) / longestDecay // rounded up, so that short times decay too
+	g.longestMs = max(ms, g.longestMs-decayMs)
 }
 
 // usualTime returns the cohort's usual time in the given check. A group that has not finished a
@@ -183,7 +186,9 @@ func (c *cohort) usualTime(check uint64, fleet int) usualTime {
 		if g.runningCheck == check {
 			ms = max(ms, g.runningMs)
 		}
-		times, fuels = append(times, ms), append(fuels, min(ms, math.MaxUint32)*min(g.fuelPerMs, math.MaxUint32))
+		fuel := min(ms, math.MaxUint32) * min(g.fuelPerMs, math.MaxUint32)
+		times = append(times, ms)
+		fuels = append(fuels, fuel)
 	}
 	need := max(twoThirds(asked), min(twoThirds(fleet), minGroups), 1)
 	if len(times) >= need {

@@ -180,7 +180,8 @@ func (m *Matcher) explainWait(j *job) string {
 	case tiered == 0:
 		return fmt.Sprintf("no tier %d worker is connected", n.tier)
 	}
-	if t.barred > 0 && t.lost+t.busy+t.idle == 0 {
+	onlyBarredLeft := t.barred > 0 && t.lost+t.busy+t.idle == 0
+	if onlyBarredLeft {
 		if text := m.roster.explainSharedIdentity(n.pool); text != "" {
 			return text
 		}

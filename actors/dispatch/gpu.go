@@ -20,7 +20,8 @@ const (
 
 // gpuDoublings returns the binary logarithm of the factor by which a worker's GPU is faster than all of its cores.
 func gpuDoublings(w Worker) uint8 {
-	return min(sizeClassFloor(w.GPUMops/gpuMopsPerCore/uint64(w.claimedCores())/2), maxGPUDoublings)
+	speedup := w.GPUMops / gpuMopsPerCore / uint64(w.claimedCores())
+	return min(sizeClassFloor(speedup/2), maxGPUDoublings)
 }
 
 // factor returns the multiplier of a bucket's weights for the queue's jobs.

@@ -24,6 +24,8 @@ func newClassIndex(f *fleet) *classIndex {
 // until then because creating a queue visits every worker bucket.
 const maxIdleQueues = 256
 
+// queue returns the queue for a requirement, creating it if necessary. That may remove empty queues, and so
+// change order.
 func (x *classIndex) queue(n requirement) *queue {
 	q := x.queues[n]
 	if q != nil {

@@ -45,7 +45,8 @@ func (m *Matcher) EndLateResult(id string, h actors.Holder, accepted bool) {
 		j.hist.used = slices.Delete(j.hist.used, at, at+1)
 	}
 	m.backlog.enqueue(j)
-	if accepted { // A request for the slot may have crossed its result.
+	if accepted {
+		// The slot asked for another worker when it lost this one, and that request may still be waiting.
 		m.Withdraw(actors.Withdraw{Job: id, Slot: h.Slot})
 	}
 }

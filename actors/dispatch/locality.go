@@ -124,7 +124,8 @@ func (s *shortlister) shortlistWithData(j *job, q *queue, b *exclusions, r group
 		}
 		for i := range min(len(c.idle), localityMembers) {
 			w := c.idle[(c.cursor+uint64(i))%uint64(len(c.idle))]
-			if 2*w.inflight >= w.credits || b.excludes(w, true) {
+			lightlyLoaded := 2*w.inflight < w.credits
+			if !lightlyLoaded || b.excludes(w, true) {
 				continue
 			}
 			if has, _ := s.dataCache.has(w.key, j.terms.data); has {

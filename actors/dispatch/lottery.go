@@ -36,6 +36,7 @@ type queuedReservation struct{ *reservation }
 func (r queuedReservation) setIndex(i int)                  { r.queueAt = i }
 func (r queuedReservation) before(o queuedReservation) bool { return r.dueUs < o.dueUs }
 
+// isFull reports whether so many slots wait for the group that the lottery may pass it over.
 func (c *workerGroup) isFull() bool { return int64(len(c.reserved)) >= max(minReservations, c.credits) }
 
 // An entryRule says which busy groups take part in a draw.
@@ -47,7 +48,8 @@ const (
 	enterIfFree
 )
 
-// entryRule passes over busy or slow groups only while enough others remain.
+// entryRule returns the rule for the next draw. Passing over busy groups saves a wait, but favours colluders,
+// who answer instantly and are always free. Groups are therefore passed over only while enough others remain.
 func (s census) entryRule() entryRule {
 	switch {
 	case s.mostFree():
@@ -95,6 +97,8 @@ func (rs *randomSource) draw(q *queue, b *exclusions, s census, rule entryRule) 
 			passed = c
 		}
 	}
+	// The draws have found no suitable group, so there are few. One pass over all groups selects one of them with
+	// the same probabilities, by reservoir sampling.
 	var cores int64
 	for _, p := range q.buckets {
 		for _, c := range p.all {
@@ -118,7 +122,9 @@ func (m *Matcher) placeByLottery(j *job, q *queue, b *exclusions, s census, rule
 	if c == nil {
 		return Placement{}, false
 	}
-	if passed != nil { // Otherwise a group could appear busy in order to keep its tokens for first slots.
+	if passed != nil {
+		// A drawn slot costs a token. If being passed over cost none, a group could appear busy during draws in
+		// order to keep its tokens for first slots.
 		m.fleet.charge(passed)
 	}
 	m.fleet.charge(c)
@@ -155,7 +161,9 @@ func (m *Matcher) placeOverdue(placed []Placement, q *queue, head uint64, limit 
 	for len(q.reserved) > 0 && len(placed) < limit {
 		r := q.reserved[0]
 		s := m.index.census(q)
-		if s.limited && !s.mostFree() && (m.clock.nowUs < r.dueUs || !s.manyFree()) {
+		overdue := m.clock.nowUs >= r.dueUs
+		mayRedraw := s.mostFree() || overdue && s.manyFree()
+		if s.limited && !mayRedraw {
 			break
 		}
 		m.backlog.unreserve(r.job)

@@ -67,7 +67,7 @@ func (m *Matcher) placeJob(placed []Placement, f *flow, head uint64, limit int) 
 			}
 		}
 	}
-	if j.flow != nil {
+	if j.flow != nil { // A placement or a reservation would have taken the job out of its flow.
 		q.park(f)
 		return placed
 	}
@@ -115,7 +115,8 @@ func (m *Matcher) place(j *job, list []*worker, head uint64) (Placement, *worker
 	}
 	m.backlog.addWaiting(j, -1)
 	m.placed++
-	if j.traits&(lengthTraits|traitWithinShare) != 0 && m.index.usesWeights() && !w.cap.independent {
+	lengthMatters := j.traits&(lengthTraits|traitWithinShare) != 0
+	if lengthMatters && m.index.usesWeights() && !w.cap.independent {
 		m.preferences.book(j, w)
 	}
 	m.assign(j, sl, w, w.group, m.clock.nowUs)

@@ -262,9 +262,20 @@ type lease struct {
 // An identity is a worker's key together with its identity group.
 type identity struct{ key, group string }
 
+// findSlot returns the slot with the given number, or nil if there is none.
+func (j *job) findSlot(number uint32) *slot {
+	i, ok := slices.BinarySearchFunc(j.slots, number, compareSlotNumber)
+	if !ok {
+		return nil
+	}
+	return &j.slots[i]
+}
+
+func compareSlotNumber(s slot, number uint32) int { return cmp.Compare(s.number, number) }
+
 // slot returns the slot with the given number, creating it if necessary.
 func (j *job) slot(number uint32) *slot {
-	i, ok := slices.BinarySearchFunc(j.slots, number, func(s slot, n uint32) int { return cmp.Compare(s.number, n) })
+	i, ok := slices.BinarySearchFunc(j.slots, number, compareSlotNumber)
 	if !ok {
 		j.slots = slices.Insert(j.slots, i, slot{number: number})
 	}
@@ -286,7 +297,7 @@ func (m *Matcher) job(id string) *job {
 func (m *Matcher) Seek(s actors.Seek) {
 	j := m.job(s.Job)
 	j.decided = false
-	if !j.hasSpec { // It is not queued, so its terms may change.
+	if !j.hasSpec { // The terms select a job's queue. They may change here, because this job is in none yet.
 		j.hasSpec, j.terms, j.input, j.since = true, m.terms.termsOf(s.Spec, s.Policy), s.Spec.GetInput().GetSize(), s.SinceUs
 	}
 	m.backlog.noteDemand(j.terms.tenant)
@@ -383,27 +394,31 @@ func (m *Matcher) Release(r actors.Release) {
 	if j == nil {
 		return
 	}
-	i, ok := slices.BinarySearchFunc(j.slots, r.Holder.Slot, func(s slot, n uint32) int { return cmp.Compare(s.number, n) })
-	if !ok || j.slots[i].state != slotHeld || j.slots[i].holder.key != string(r.Holder.Worker) {
+	sl := j.findSlot(r.Holder.Slot)
+	if sl == nil || sl.state != slotHeld || sl.holder.key != string(r.Holder.Worker) {
 		return
 	}
-	j.returned = j.returned || r.Returned && !j.decided
-	j.slots[i].done = r.Returned && !j.decided
+	// A decided job may be requeued, and a result that arrives after its decision is no part of the next round.
+	counts := r.Returned && !j.decided
+	j.returned = j.returned || counts
+	sl.done = counts
 	switch {
 	case j.terms.data == dataset{}:
 	case r.Returned:
-		m.dataCache.add(j.slots[i].holder.key, j.terms.data, j.terms.bytes)
+		m.dataCache.add(sl.holder.key, j.terms.data, j.terms.bytes)
 	default:
-		m.dataCache.invalidate(j.slots[i].holder.key)
+		m.dataCache.invalidate(sl.holder.key)
 	}
-	if l := j.slots[i].lease; !l.worker.gone && (r.Returned || !j.decided) {
+	// A decided job recalls its remaining tasks, which says nothing about their workers.
+	recalled := j.decided && !r.Returned
+	if l := sl.lease; !l.worker.gone && !recalled {
 		m.stays.noteRelease(l, r.Returned, m.clock.nowUs)
 		defer m.roster.updateTraits(l.worker)
 	}
 	if !r.Returned {
-		j.noteLoss(j.slots[i].holder.key)
+		j.noteLoss(sl.holder.key)
 	}
-	m.unassign(j, &j.slots[i], r.Returned) // The job's exclusions do not change, because they cover released slots too.
+	m.unassign(j, sl, r.Returned) // The job's exclusions do not change, because they cover released slots too.
 	if j.decided && j.held == 0 {
 		delete(m.jobs, j.id)
 	}

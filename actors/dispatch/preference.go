@@ -38,8 +38,11 @@ func lengthTrait(ms uint64) (trait traits, lengthUs float64) {
 	return 1 << class & lengthTraits, bandStartUs[class*bandsPerLength+bandsPerLength/2]
 }
 
-// Excuse records that a worker has lost its slot of a job by an ordinary departure, which has not brought the slot close
-// to failing. Call it after Release. Otherwise heavy churn would leave all jobs to the few established workers.
+// Excuse records that a worker has lost its slot of a job by an ordinary departure, which has not brought the
+// slot close to failing. A job that several workers have lost without an excuse waits for an established
+// worker. If ordinary departures counted, heavy churn would leave all jobs to those few workers.
+//
+// Call it after Release, which removes the worker's earlier excuse.
 func (m *Matcher) Excuse(id string, worker []byte) {
 	if j := m.jobs[id]; j != nil && !j.decided {
 		h := j.mutableHistory()
@@ -47,7 +50,8 @@ func (m *Matcher) Excuse(id string, worker []byte) {
 	}
 }
 
-// noteLoss records that a worker has released a slot without a result.
+// noteLoss records that a worker has released a slot without a result. The job waits for a suited worker again,
+// and an excuse for an earlier loss by this worker does not cover the new one.
 func (j *job) noteLoss(worker string) {
 	j.anyWorker = false
 	if j.hist != nil {
@@ -65,7 +69,9 @@ func (j *job) endangered() bool {
 			losses++
 		}
 	}
-	return losses >= maxSuspectLosses || losses > 0 && losses+1 >= cmp.Or(j.terms.maxAttempts, maxSuspectLosses+1)
+	attempts := cmp.Or(j.terms.maxAttempts, maxSuspectLosses+1)
+	nextIsLast := losses > 0 && losses+1 >= attempts
+	return losses >= maxSuspectLosses || nextIsLast
 }
 
 // preferring returns the job's requirement with the given traits.
@@ -95,15 +101,16 @@ func (pr *preferences) traitsFor(j *job, b *exclusions) traits {
 		length = 0
 	}
 	served := func(t traits) bool { return hasUnbarredWorker(pr.index.queue(j.preferring(t)).buckets, b, true) }
+	widelyServed := func(t traits) bool { return pr.leavesEnough(j, t) && served(t) }
 	switch {
 	case pr.stays.inUse&traitEstablished != 0 && j.endangered() && served(length|traitEstablished):
 		pr.stays.establishUntilUs = pr.clock.nowUs + keepEstablishedUs
 		return length | traitEstablished
-	case j.started() && pr.isShort(j) && pr.leavesEnough(j, length|traitLeftOver) && served(length|traitLeftOver):
+	case j.started() && pr.isShort(j) && widelyServed(length|traitLeftOver):
 		return length | traitLeftOver
 	case length != 0 && !j.anyWorker && served(length):
 		return length
-	case pr.stays.inUse&own != 0 && pr.leavesEnough(j, traitWithinShare) && served(traitWithinShare):
+	case pr.stays.inUse&own != 0 && widelyServed(traitWithinShare):
 		return traitWithinShare
 	}
 	return 0
@@ -156,7 +163,8 @@ func (pr *preferences) leavesEnough(j *job, t traits) bool {
 	return maxNarrowing*preferred.networks >= all.networks && maxNarrowing*preferred.cores >= all.cores
 }
 
-// needEstablished has the workers classified before the next placement, unless they are already.
+// needEstablished records that a job needs an established worker. Workers are classified only while some job
+// does, so this may have to bring the next review forward to the next call of Match.
 func (s *stays) needEstablished(nowUs int64) {
 	s.establishUntilUs = nowUs + keepEstablishedUs
 	if s.inUse&traitEstablished == 0 {
@@ -171,7 +179,9 @@ func (pr *preferences) unusedCredits(j *job) (credits int) {
 		return p.cap.lacks&j.traits == 0 || pr.shorterJobWaits(p.cap, j.traits)
 	})
 	for w := range membersOf(passedOver) {
-		if w.progress.hasFreeCore() && w.stay.taskUs <= idleSinceUs && w.cap.lacks&traitWithinShare == 0 {
+		hasWaited := w.progress.hasFreeCore() && w.stay.taskUs <= idleSinceUs
+		withinShare := w.cap.lacks&traitWithinShare == 0
+		if hasWaited && withinShare {
 			credits += min(int(w.freeCredits()), pr.fleet.plausibleCores(w)+1)
 		}
 	}
@@ -183,6 +193,10 @@ func (pr *preferences) shorterJobWaits(c capacity, length traits) bool {
 	c.lacks &^= lengthTraits
 	return slices.ContainsFunc(pr.index.order, func(q *queue) bool {
 		t := q.need.traits
-		return t < length && c.meets(q.need) && (q.hasReadyFlow() || t&traitLeftOver != 0 && len(q.reserved) > 0)
+		if t >= length || !c.meets(q.need) {
+			return false
+		}
+		reservesLeftOver := t&traitLeftOver != 0 && len(q.reserved) > 0
+		return q.hasReadyFlow() || reservesLeftOver
 	})
 }

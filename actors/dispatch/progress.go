@@ -158,6 +158,7 @@ func (m *Matcher) untrack(t *task, returned bool) {
 	case returned:
 		p.resultUs, p.behind, p.stalls, p.restUntilUs = m.clock.nowUs, false, 0, 0
 	case t.stalled(m.clock.nowUs) && p.restUntilUs == 0 && elapsedMs >= policy.LateAfterMs(uint64(t.job.longestMs)):
+		// A heavy chunk is slow everywhere, so the worker rests only if it was also late by the job's own results.
 		rest := int64(t.lateMs) * 1000 * restFactor << p.stalls
 		p.restUntilUs, p.wantedSinceUs, p.stalls = m.clock.nowUs+min(rest, maxRestUs), 0, min(p.stalls+1, maxRestDoublings)
 	}
@@ -191,7 +192,9 @@ func (t *task) elapsedMs(nowUs int64) uint64 { return uint64(nowUs-t.sinceUs) / 
 // transfer has made progress for as long as the task's limit.
 func (t *task) stalled(nowUs int64) bool {
 	p := t.progress
-	return t.lateMs > 0 && p.resultUs <= t.sinceUs && uint64(max(nowUs-p.transferUs, 0))/1000 >= t.lateMs
+	returnedNothing := p.resultUs <= t.sinceUs
+	sinceTransferMs := uint64(max(nowUs-p.transferUs, 0)) / 1000
+	return t.lateMs > 0 && returnedNothing && sinceTransferMs >= t.lateMs
 }
 
 // Pardon ends the pause and the trial of a worker that has stalled. Call it when the worker has been

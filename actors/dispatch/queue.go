@@ -38,8 +38,11 @@ func requirementOf(j *job) requirement {
 	}
 }
 
-// started reports whether a worker holds a slot of the job or has returned one. For a slot of another member, only
-// its barred workers show this. It must not need a token, because those may exclude all workers that can earn one.
+// started reports whether a worker holds a slot of the job or has returned one. Only the first slot of a job
+// needs a token. A later one excludes the earlier workers, which may be all those that can earn a token.
+//
+// The placeholder for another member's slot has no other slots here, so only its barred workers show that its
+// job has started.
 func (j *job) started() bool {
 	return j.held > 0 || j.returned || j.foreign && len(j.history().used) > 0
 }
@@ -219,5 +222,6 @@ func (q *queue) wake(test func(*flow) bool) {
 
 // hasReadyFlow reports whether a job of the queue waits only for a free credit or a turn.
 func (q *queue) hasReadyFlow() bool {
-	return q.deferred && len(q.parked) > 0 || slices.ContainsFunc(q.lanes, func(l *lane) bool { return len(l.ready) > 0 })
+	awaitsTurn := q.deferred && len(q.parked) > 0
+	return awaitsTurn || slices.ContainsFunc(q.lanes, func(l *lane) bool { return len(l.ready) > 0 })
 }

@@ -76,6 +76,7 @@ func (c *workerGroup) refresh() {
 	p.tally.add(c.tally, 1)
 }
 
+// setTurn moves the group to the list of its bucket that state names.
 func (c *workerGroup) setTurn(state turnState) {
 	p := c.bucket
 	switch c.turn {
@@ -102,13 +103,18 @@ func (f *fleet) charge(c *workerGroup) {
 	p := c.bucket
 	c.network.served = true
 	limit := float64(max(minSavings, 2*f.medianCredits)) / unit
-	c.due = min(max(c.due, p.clock-limit, p.savingSince), p.clock+limit) + 1/float64(c.tally.power)
+	mostSaved := max(p.clock-limit, p.savingSince)
+	mostOwed := p.clock + limit
+	token := 1 / float64(c.tally.power)
+	c.due = min(max(c.due, mostSaved), mostOwed) + token
 	c.refresh()
 }
 
-// grantTurn adds a token unless the group has one. A loan comes with a token, because it has cost a turn at its lender.
+// grantTurn adds a token unless the group has one. It is for borrowed workers: their loan has already cost a
+// turn at the lending member, so they need not wait for a second one here.
 func (c *workerGroup) grantTurn() {
-	c.due = min(c.due, max(c.due-1/float64(c.tally.power), c.bucket.clock))
+	token := 1 / float64(c.tally.power)
+	c.due = min(c.due, max(c.due-token, c.bucket.clock))
 	c.refresh()
 }
 
@@ -134,12 +140,14 @@ func (f *fleet) grantFirstTokens(nowUs int64) {
 // earn distributes the tokens for one placement among the groups that can serve the queue.
 func (q *queue) earn(s census) { q.advance(quotaSlack / float64(s.power)) }
 
+// advance moves the virtual clocks of the queue's buckets forward.
 func (q *queue) advance(by float64) {
 	for _, p := range q.buckets {
 		p.setClock(p.clock + by*float64(q.factor(p)))
 	}
 }
 
+// setClock moves the virtual clock forward, and gives a turn to the idle groups that now have a token.
 func (p *bucket) setClock(clock float64) {
 	p.clock = max(p.clock, clock)
 	for len(p.throttled) > 0 && p.throttled[0].due <= p.clock {

@@ -120,6 +120,7 @@ func (ro *roster) changeCredits(w *worker, n uint32) {
 	}
 }
 
+// setCredits sets a worker's credits. The caller must then call updateAvailability.
 func (ro *roster) setCredits(w *worker, n uint32) {
 	n = min(n, ro.maxCredits)
 	if c := w.peers; c != nil {
@@ -163,7 +164,8 @@ func (ro *roster) progressChanged(p *progress) {
 	}
 }
 
-// updateTraits moves a worker to another bucket if its traits have changed. It must not be called during a placement.
+// updateTraits moves a worker to another bucket if its traits have changed. That can remove the worker's group,
+// which a placement charges after it has assigned the slot. It therefore MUST NOT be called during a placement.
 func (ro *roster) updateTraits(w *worker) {
 	if w.peers != nil && w.cap.lacks != ro.stays.lacks(w, ro.clock.nowUs) {
 		ro.removeFromBucket(w)
@@ -181,8 +183,10 @@ func (ro *roster) updateAvailability(w *worker) {
 	if w.peers == nil {
 		ro.addToBucket(w)
 	}
-	idle := w.freeCredits() > 0 && (w.inflight == 0 || !w.progress.onTrial())
-	if idle == (w.idleAt >= 0) {
+	holdsTrialTask := w.inflight > 0 && w.progress.onTrial()
+	idle := w.freeCredits() > 0 && !holdsTrialTask
+	wasIdle := w.idleAt >= 0
+	if idle == wasIdle {
 		return
 	}
 	if idle {
@@ -261,6 +265,7 @@ func (ro *roster) removeGroup(c *workerGroup) {
 	p := c.bucket
 	p.tally.add(c.tally, -1)
 	delete(p.groups, c.id)
+	// The last group moves into the place of the removed one, so its weight in the lottery moves too.
 	end := len(p.all) - 1
 	p.lottery.add(c.allAt, p.all[end].tally.cores-c.tally.cores)
 	p.lottery = p.lottery[:end]

@@ -148,7 +148,8 @@ func (m *Matcher) Pause(reason string) {
 	}
 }
 
-// isSuspended reports whether the flow's jobs must not be placed. Jobs that have had a worker exclude it.
+// isSuspended reports whether the flow's jobs must not be placed. A suspended tenant may finish the jobs that
+// have had a worker. Each of those excludes that worker, so only flows without exclusions are stopped.
 func (f *flow) isSuspended() bool {
 	a := f.lane.account
 	return a.shares.paused != "" || a.suspended && f.key.exclusions == ""
@@ -196,7 +197,8 @@ func (a *account) chargeFor(tasks int64) int64 {
 
 // committed is like score, but counts the time for which the running tasks have run only once.
 func (a *account) committed() int64 {
-	return a.used + max(a.expected()-(a.running*a.accruedUs-a.starts)/a.weight, 0)
+	alreadyCharged := (a.running*a.accruedUs - a.starts) / a.weight
+	return a.used + max(a.expected()-alreadyCharged, 0)
 }
 
 func (a *account) score() int64 { return a.used + a.expected() }
@@ -243,6 +245,12 @@ func (w *worker) creditRate() int64 {
 		return wholeCore
 	}
 	return min(max(wholeCore*int64(w.cores)/int64(w.credits), 1), wholeCore)
+}
+
+// beginContest begins the choice of the flow to serve next.
+func (s *shares) beginContest() {
+	s.contest++
+	s.contenders = s.contenders[:0]
 }
 
 // offer enters a flow into the current contest.
@@ -302,7 +310,8 @@ func (s *shares) overdue(horizonUs, nowUs int64) (oldest *flow) {
 	}
 	for _, a := range s.contenders {
 		f := a.flow
-		if f.losing && nowUs-f.losingUs > horizonUs*weights/a.weight && (oldest == nil || f.losingUs < oldest.losingUs) {
+		overdue := f.losing && nowUs-f.losingUs > horizonUs*weights/a.weight
+		if overdue && (oldest == nil || f.losingUs < oldest.losingUs) {
 			oldest = f
 		}
 	}

@@ -69,7 +69,8 @@ type stays struct {
 	fewOverbooked bool
 }
 
-// noteCredits must be called before a worker's credits change.
+// noteCredits records the start of a stay or of a pause. It compares the new credits with the old ones, so it
+// MUST be called before w.credits changes.
 func (s *stays) noteCredits(w *worker, credits uint32, nowUs int64) {
 	switch {
 	case credits == 0 && w.credits > 0:
@@ -103,14 +104,17 @@ func (s *stays) end(w *worker, nowUs int64) {
 func (s *stays) noteRelease(l *lease, returned bool, nowUs int64) {
 	w := l.worker
 	w.stay.taskUs = nowUs
-	w.stay.proven = returned || w.stay.proven && l.task.asked
-	if !returned && l.task.started && l.fromUs < w.stay.pausedUs {
+	straggled := l.task.asked
+	w.stay.proven = returned || w.stay.proven && straggled
+	ranAcrossPause := l.task.started && l.fromUs < w.stay.pausedUs
+	if !returned && ranAcrossPause {
 		s.end(w, nowUs)
 		s.noteCredits(w, w.credits, nowUs)
 	}
 }
 
-// lacks returns the traits in use that a worker does not have. The age of a borrowed worker is unknown.
+// lacks returns the traits in use that a worker does not have. A worker without a stay, such as a borrowed one,
+// has no known age. It counts as suited to tasks of any length, but not as established.
 func (s *stays) lacks(w *worker, nowUs int64) traits {
 	if s.inUse == 0 || !w.stay.active {
 		return s.inUse & traitEstablished
@@ -260,7 +264,9 @@ func (s *stays) classifyLeftOver(longest traits) {
 // tasks are proven, because liars answer long before honest workers have finished their first tasks.
 func (s *stays) classifyEstablished(proven, untested *ageHistogram) {
 	oldest := max(s.ages.oldest(0.1), proven.oldest(0.1))
-	if proven.weightFrom(0) == 0 { // Attackers may be more than nine tenths.
+	if proven.weightFrom(0) == 0 {
+		// Without a proven worker, nothing rules out that new attackers are more than nine tenths of the fleet. The
+		// oldest tenth would then include some of them, so the oldest worker sets the age.
 		oldest = s.ages.oldest(0)
 	}
 	first := min(max(oldest-establishedBands, 0), bandOf(establishedUs))

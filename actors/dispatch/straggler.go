@@ -241,7 +241,8 @@ func (c *stragglerCheck) judge(t *task) (late lateTask, ok bool) {
 	if t.started {
 		usualMs = max(t.cohort.expectedMs(u, t.times, p.fuelPerMs, t.job.input), uint64(t.job.longestMs))
 		limit := policy.LateAfterMs(usualMs)
-		if elapsedMs < limit<<min(p.stalls, maxLateDoublings)+c.downloadMs(t) {
+		allowedMs := limit << min(p.stalls, maxLateDoublings)
+		if elapsedMs < allowedMs+c.downloadMs(t) {
 			return late, false
 		}
 		t.lateMs = limit
@@ -275,11 +276,13 @@ func (c *stragglerCheck) downloadMs(t *task) uint64 {
 	}
 	ms := bytes / rate
 	if has, _ := c.dataCache.has(t.progress.key, t.job.terms.data); !has {
-		ms += t.job.terms.bytes / min(rate, c.bytesPerMs) // It takes another connection.
+		// Shared data arrives over another connection than the measured one, so a high rate may not apply to it.
+		ms += t.job.terms.bytes / min(rate, c.bytesPerMs)
 	}
 	return ms
 }
 
+// holdBack gives a worker no further task until it has caught up; see progress.behind.
 func (c *stragglerCheck) holdBack(p *progress) {
 	if !p.behind {
 		p.behind = true
@@ -300,12 +303,14 @@ func (c *stragglerCheck) remedy(t lateTask) (tell actors.Tell, ok bool) {
 	l := c.loadOf(q)
 	switch {
 	case t.started:
-		ok = 2*l.withCredit >= l.groups && c.reserve(t, q, l)
+		halfHaveCredit := 2*l.withCredit >= l.groups
+		ok = halfHaveCredit && c.reserve(t, q, l)
 	case t.stalled:
 		b := j.exclusions()
 		ok = hasUnbarredWorker(q.buckets, &b, false) || c.elsewhere(Slot{j.id, t.slot})
 	default:
-		ok = l.withFreeCore >= twoThirds(l.groups) && c.reserve(t, q, l)
+		mostCouldStartIt := l.withFreeCore >= twoThirds(l.groups)
+		ok = mostCouldStartIt && c.reserve(t, q, l)
 	}
 	if !ok {
 		return tell, false

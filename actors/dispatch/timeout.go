@@ -55,7 +55,8 @@ const maxDoublings = 2
 // ackTimeoutMs returns the policy's acknowledgement timeout plus the transfer time, multiplied by
 // timeoutFactor.
 func (t *timeouts) ackTimeoutMs(j *job, sl *slot) uint32 {
-	return uint32(min((uint64(j.terms.ackTimeoutMs)+t.transferMs(j))*sl.timeoutFactor(), policy.MaxTimeoutMs))
+	firstMs := uint64(j.terms.ackTimeoutMs) + t.transferMs(j)
+	return uint32(min(firstMs*sl.timeoutFactor(), policy.MaxTimeoutMs))
 }
 
 // executionTimeoutMs returns the execution timeout of a slot on a worker. It is the sum of the
@@ -72,5 +73,6 @@ func (t *timeouts) executionTimeoutMs(j *job, sl *slot, w *worker) uint32 {
 		return uint32(limit)
 	}
 	sum := run + t.transferMs(j) + t.sharedMs(j, w) + min(w.queuedMs, math.MaxUint32)
-	return uint32(min(max(sum, uint64(j.terms.minExecutionMs))*sl.timeoutFactor(), limit))
+	firstMs := max(sum, uint64(j.terms.minExecutionMs))
+	return uint32(min(firstMs*sl.timeoutFactor(), limit))
 }

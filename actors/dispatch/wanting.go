@@ -30,12 +30,14 @@ func (m *Matcher) Wanting(limit int) []Want {
 	flows := map[source][]*flow{}
 	add := func(list []*flow) {
 		for _, f := range list {
-			if s := (source{f.lane.account, f.queue.need.pool}); !f.isSuspended() && f.queue.need.traits&traitEstablished == 0 {
-				if flows[s] == nil {
-					sources = append(sources, s)
-				}
-				flows[s] = append(flows[s], f)
+			if f.isSuspended() || f.queue.need.traits&traitEstablished != 0 {
+				continue
 			}
+			s := source{account: f.lane.account, pool: f.queue.need.pool}
+			if flows[s] == nil {
+				sources = append(sources, s)
+			}
+			flows[s] = append(flows[s], f)
 		}
 	}
 	for _, q := range m.index.order {

@@ -157,6 +157,7 @@ func (n *network) claimedCores() (cores int64) {
 	return cores
 }
 
+// speed returns the fuel per millisecond with which one core of a network counts; see fleet.medianSpeed.
 func (f *fleet) speed(n *network) float64 {
 	return float64(min(max(n.fuelPerMs, f.medianSpeed), f.highSpeed))
 }
@@ -165,7 +166,9 @@ func (f *fleet) speed(n *network) float64 {
 // one core can pose as many slow ones. It limits the effect of noise: with one or two, speed adds nothing.
 func (f *fleet) provenCores(n *network) float64 {
 	parallel := min(int64(n.throughput.Cores), n.claimedCores())
-	return max(min(float64(n.throughput.FuelPerMs)/f.speed(n), float64((parallel-1)*maxSpeedup)), 1)
+	bySpeed := float64(n.throughput.FuelPerMs) / f.speed(n)
+	limit := float64((parallel - 1) * maxSpeedup)
+	return max(min(bySpeed, limit), 1)
 }
 
 // plausibleCores returns the number of a worker's tasks that count as running. If any claim were believed, the time in
@@ -189,7 +192,9 @@ func (f *fleet) weigh(n *network) {
 	cores := max(f.provenCores(n), min(float64(claimed), f.medianCores))
 	for _, c := range n.groups {
 		part := unit * float64(c.claimedCores) / float64(claimed)
-		c.setWeights(max(int64(part), 1), max(int64(part*cores), 1), max(int64(part*cores*speed/float64(f.medianSpeed)), 1))
+		ownCores := part * cores
+		power := ownCores * speed / float64(f.medianSpeed)
+		c.setWeights(max(int64(part), 1), max(int64(ownCores), 1), max(int64(power), 1))
 	}
 }
 
@@ -221,6 +226,8 @@ func (f *fleet) calibrate() {
 	}
 }
 
+// findMedianCores returns the new value of medianCores. A network's cores are known if it claims only one, or
+// if it was measured while it had no tasks.
 func (f *fleet) findMedianCores() float64 {
 	var known []float64
 	for _, n := range f.all {

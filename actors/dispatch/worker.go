@@ -32,7 +32,8 @@ type Worker struct {
 	Throughput Throughput
 }
 
-// claimedCores returns the upper limit on the worker's cores. A loan states no claim.
+// claimedCores returns the upper limit on the worker's cores. A loan does not include the worker's claim, so
+// the measured cores take its place.
 func (w Worker) claimedCores() int64 {
 	if w.Borrowed {
 		return int64(max(w.Throughput.Cores, 1))
@@ -78,9 +79,16 @@ type capacity struct {
 	lacks               traits
 }
 
+// meets reports whether the workers may take the jobs with a requirement.
 func (c capacity) meets(n requirement) bool {
-	return c.tier >= n.tier && c.memory >= n.memory && c.chunk >= n.chunk && (c.shared || !n.shared) && c.referee == n.referee &&
-		c.serves(n.pool) && !(c.borrowed && n.foreign) && c.lacks&n.traits == 0
+	largeEnough := c.tier >= n.tier && c.memory >= n.memory && c.chunk >= n.chunk
+	switch {
+	case !largeEnough, n.shared && !c.shared, c.referee != n.referee:
+		return false
+	case c.borrowed && n.foreign: // A member can lend only its own workers.
+		return false
+	}
+	return c.serves(n.pool) && c.lacks&n.traits == 0
 }
 
 // serves reports whether the workers may take jobs that are restricted to the named pool, or to none.
@@ -241,5 +249,8 @@ func (b *exclusions) excludesGroup(group string) bool {
 }
 
 func (b *exclusions) excludesKey(key string, soft bool) bool {
-	return slices.Contains(b.keys, key) || soft && slices.Contains(b.soft, key) || b.only != "" && b.only != key
+	if b.only != "" && b.only != key {
+		return true
+	}
+	return slices.Contains(b.keys, key) || soft && slices.Contains(b.soft, key)
 }

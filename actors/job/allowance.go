@@ -13,6 +13,9 @@ import (
 // result that could be accepted alone is compared with a second result anyway.
 const secondOpinionThreshold = 1 << 63 / 25 * 4
 
+// hasAllowance reports whether a policy bounds the rate of wrong results, which random checks enforce.
+func hasAllowance(p *eventv1.JobPolicy) bool { return p.GetMaxWrongPerMillion() > 0 }
+
 // Closing describes a wave that is about to close. It is the input to [State.Draw].
 type Closing struct {
 	Disputed bool     // the round's results differ
@@ -23,7 +26,7 @@ type Closing struct {
 // Such a command needs a random draw (see [State.Draw]), which decides whether the referee checks
 // the verdict.
 func (s *State) Closes(cmd *eventv1.Command) (c Closing, closes bool) {
-	if s.Policy.GetMaxWrongPerMillion() == 0 || s.Phase != Open || s.Pending != 1 {
+	if !hasAllowance(s.Policy) || s.Phase != Open || s.Pending != 1 {
 		return c, false
 	}
 	var sums [][32]byte
@@ -85,8 +88,9 @@ func (s *State) Draw(c Closing, by *Sampler) *eventv1.Draw {
 		d.Backing = eventv1.Backing_BACKING_DISPUTED
 	case slices.ContainsFunc(c.Workers, by.Known):
 		d.Backing = eventv1.Backing_BACKING_KNOWN
-		d.Alone = s.Policy.GetKnownAlone() && !by.Pairs && len(c.Workers) == 1 && allowance.Value(s.Policy) == 1 &&
-			opinion >= secondOpinionThreshold && by.Book.Trusts(of)
+		permitted := s.Policy.GetKnownAlone() && !by.Pairs && allowance.Value(s.Policy) == 1
+		needsSecondOpinion := opinion < secondOpinionThreshold
+		d.Alone = permitted && len(c.Workers) == 1 && !needsSecondOpinion && by.Book.Trusts(of)
 	}
 	d.Balance = by.Book.Balance(of, d.Backing)
 	return d
@@ -95,7 +99,7 @@ func (s *State) Draw(c Closing, by *Sampler) *eventv1.Draw {
 // Book updates the allowance accounts with the job's facts and reports whether the referee found a
 // wrong result.
 func (s *State) Book(b *allowance.Book, facts []events.Fact) (found bool) {
-	if s.Policy.GetMaxWrongPerMillion() == 0 {
+	if !hasAllowance(s.Policy) {
 		return false
 	}
 	of, value := allowance.NameOf(s.Spec, s.Policy), allowance.Value(s.Policy)

@@ -112,7 +112,8 @@ func firstWave(p *eventv1.JobPolicy) uint32 {
 // resubmit handles a repeated submission. It does not compare policies, because the deployment's
 // policy may have changed since and the job keeps its original one.
 func (s State) resubmit(c *eventv1.SubmitJob) (actors.Decision, error) {
-	// The ID of a recomputation determines its work, but further workers may have been barred since.
+	// A pipeline submits its open recomputations again when it is loaded, and may have barred further workers by
+	// then. The specs then differ, but need no comparison, because the ID of a recomputation determines its work.
 	recomputes := s.Spec.Recomputation > 0 && s.Spec.Replaces == "" && c.Spec.GetRecomputation() == s.Spec.Recomputation
 	if !recomputes && !proto.Equal(withOutputLimit(c.Spec, s.Policy), s.Spec) {
 		return actors.Decision{}, ErrRequestConflict

@@ -35,7 +35,7 @@ func (b ballot) acceptsAlone(v *quorum.Verdict, draw *eventv1.Draw) bool {
 // drawCheck returns a request to the referee if the draw selects the verdict for a check, or nil.
 // often is how many in a million such verdicts are checked.
 func (b ballot) drawCheck(v *quorum.Verdict, draw *eventv1.Draw) (request events.Fact, often uint32) {
-	if b.policy.GetMaxWrongPerMillion() == 0 {
+	if !hasAllowance(b.policy) {
 		return nil, 0
 	}
 	drawn, price, often := allowance.Check(draw, allowance.Value(b.policy))
@@ -69,7 +69,9 @@ func (ru *ruling) recordSpared(c *eventv1.RecordReferee) (actors.Decision, error
 // the check is not retried.
 func (ru *ruling) retryCheck(c *eventv1.RecordReferee) (d actors.Decision, ok bool) {
 	r := ru.referee.request
-	required := r.GetDrawn() || r.GetFailure() && ru.spec.Sampling == eventv1.Sampling_SAMPLING_BOUNDED
+	// A check that enforces a bound on wrong results cannot be skipped, so it waits until the referee has a budget.
+	boundedFailure := r.GetFailure() && ru.spec.Sampling == eventv1.Sampling_SAMPLING_BOUNDED
+	required := r.GetDrawn() || boundedFailure
 	switch {
 	case required && c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
 		return retryRefereeLater(ru.atUs), true
@@ -82,6 +84,7 @@ func (ru *ruling) retryCheck(c *eventv1.RecordReferee) (d actors.Decision, ok bo
 	return actors.Decision{}, false
 }
 
+// retryRefereeLater records nothing, so the request stays outstanding, and sets a timer that repeats it.
 func retryRefereeLater(atUs int64) actors.Decision {
 	return actors.Decision{Effects: []actors.Effect{actors.Arm{
 		AtUs: atUs + refereeRetryUs, LongestMs: refereeRetryUs / 1000,

@@ -18,11 +18,13 @@ func (b ballot) afterLostWave() events.Fact {
 	const why = "the workers left without a result"
 	departed := b.round.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_CRASHED) || b.round.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_LEFT)
 	_, failed := b.round.results(nil)
+	standard := kindOf(b.spec) == eventv1.JobKind_JOB_KIND_STANDARD
+	contentLost := b.round.waveHas(eventv1.SlotFailure_SLOT_FAILURE_CONTENT_LOST)
 	switch {
-	case !departed || kindOf(b.spec) != eventv1.JobKind_JOB_KIND_STANDARD || b.round.waveHas(eventv1.SlotFailure_SLOT_FAILURE_CONTENT_LOST):
+	case !departed || !standard || contentLost:
 	case failed < 2, b.round.hasResult() && failed < maxFailedSlots:
 		return &eventv1.WaveOpened{Wave: b.round.wave + 1, FirstSlot: b.round.nextSlot(), Slots: 1, Why: why}
-	case b.round.hasResult() && b.policy.Referee != eventv1.RefereeMode_REFEREE_MODE_NEVER:
+	case b.round.hasResult() && mayAskReferee(b.policy):
 		return &eventv1.RefereeRequested{Why: why}
 	}
 	return &eventv1.JobDeadLettered{

@@ -43,7 +43,8 @@ func React(s State, facts []events.Fact) []actors.Effect {
 		case *eventv1.JobRequeued:
 			effects = s.reopenChunk(append(effects, s.seek(slotRange(f.FirstSlot, f.Slots), nil)))
 		case *eventv1.RefereeRequested:
-			if f.Sample == "" { // Otherwise the finding follows at once.
+			// A request for a pipeline's sample is recorded together with its finding, so there is nothing to ask.
+			if f.Sample == "" {
 				effects = append(effects, s.askReferee())
 			}
 		case *eventv1.RefereeDecided:
@@ -137,14 +138,18 @@ func (s *State) countWork(
 	effects []actors.Effect, agreeing, contradicted []uint32, basis eventv1.VerdictBasis,
 ) []actors.Effect {
 	bounded := s.Spec.Sampling == eventv1.Sampling_SAMPLING_BOUNDED
-	if basis == eventv1.VerdictBasis_VERDICT_BASIS_SINGLE && !bounded || basis == eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER {
+	uncoveredSingle := basis == eventv1.VerdictBasis_VERDICT_BASIS_SINGLE && !bounded
+	if uncoveredSingle || basis == eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_WORKER {
 		return effects
 	}
 	ringer := basis == eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER
+	// A result that has only survived a partial run has not passed a check.
+	wholeRun := s.referee.request.GetWhole() || len(s.Refuted) == 0
+	checked := basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE && wholeRun
 	for _, n := range agreeing {
 		if slot := s.round().slot(n); slot != nil {
 			e := agreedWork(&slot.Result, s.Spec.GetInput().GetSize(), ringer)
-			if basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE && (s.referee.request.GetWhole() || len(s.Refuted) == 0) {
+			if checked {
 				e.Delta.ChecksPassed = 1
 			}
 			effects = append(effects, e)
@@ -182,7 +187,9 @@ func contradictedWork(r *quorum.Result, ringer bool) actors.CountWork {
 // CPU. That is the case if the run was too short or was dominated by transferring its input and
 // output.
 func fuelRate(r *quorum.Result, input uint64) uint64 {
-	if r.RunMs == 0 || r.Fuel < minMeasuredFuel || r.Fuel/minFuelPerByte < input+r.Output.GetSize() {
+	tooShort := r.RunMs == 0 || r.Fuel < minMeasuredFuel
+	mostlyTransfer := r.Fuel/minFuelPerByte < input+r.Output.GetSize()
+	if tooShort || mostlyTransfer {
 		return 0
 	}
 	return r.Fuel / uint64(r.RunMs)

@@ -78,12 +78,14 @@ func (ru *ruling) decide(c *eventv1.RecordReferee) (actors.Decision, error) {
 	return actors.Decision{Facts: facts}, nil
 }
 
+// undecidedByReferee returns the dead letter for an open job for which the referee has no result.
 func (ru *ruling) undecidedByReferee(why string) events.Fact {
 	f := noQuorum(why, ru.atUs)
 	f.Contradicted = ru.round.refuted
 	return f
 }
 
+// refereeVerdict returns the fact that makes the referee's own result the job's outcome.
 func (ru *ruling) refereeVerdict(c *eventv1.RecordReferee) events.Fact {
 	w := quorum.Vote{
 		Checksum: quorum.Checksum(c.Status, c.Fuel, c.Output), Status: c.Status, Misfit: c.Misfit, Fuel: c.Fuel, Output: c.Output,

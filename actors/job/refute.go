@@ -22,7 +22,8 @@ func (s State) Candidates() []actors.Candidate {
 	if len(r.GetSpots()) > 0 {
 		return s.acceptedCandidate()
 	}
-	if s.Phase != Open || r.GetDrawn() || r.GetFailure() || r.GetWhole() || s.Policy.GetMaxWrongPerMillion() > 0 {
+	dispute := s.Phase == Open && !r.GetDrawn() && !r.GetFailure()
+	if !dispute || r.GetWhole() || hasAllowance(s.Policy) {
 		return nil
 	}
 	v := s.Tally()

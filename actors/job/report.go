@@ -17,7 +17,7 @@ import (
 func (s *State) settleChunk(effects []actors.Effect) []actors.Effect {
 	effects = s.deliverCorrection(effects)
 	if s.undelivered != nil && s.undelivered.Round == s.Round {
-		return effects // The correction is the outcome.
+		return effects // A correction from this round already contains the reports of its outcome.
 	}
 	var buf [1]actors.SettleChunk
 	for _, report := range s.outcomeReports(buf[:0]) {
@@ -56,7 +56,8 @@ func (s *State) outcomeReports(reports []actors.SettleChunk) []actors.SettleChun
 // was requeued.
 func (s *State) reopenChunk(effects []actors.Effect) []actors.Effect {
 	effects = s.deliverCorrection(effects)
-	if s.Spec.Pipeline == "" || s.Round == 1 && s.Spec.Replaces == "" {
+	expected := s.Round == 1 && s.Spec.Replaces == ""
+	if s.Spec.Pipeline == "" || expected {
 		return effects
 	}
 	open := s.settledJob()
@@ -101,6 +102,7 @@ func (s *State) addCorrection() {
 	s.undelivered = &actors.DeliverCorrection{Job: s.ID, Round: s.Round, Reports: s.outcomeReports(earlier)}
 }
 
+// deliverCorrection appends the effect that repeats the undelivered corrections, if there are any.
 func (s *State) deliverCorrection(effects []actors.Effect) []actors.Effect {
 	if s.undelivered == nil {
 		return effects
@@ -108,7 +110,8 @@ func (s *State) deliverCorrection(effects []actors.Effect) []actors.Effect {
 	return append(effects, *s.undelivered)
 }
 
-// confirmCorrection ignores a repeated confirmation, and one that predates the latest correction.
+// confirmCorrection records that the pipelines have received the undelivered corrections. A confirmation may be
+// repeated, or may arrive after a later round has added a correction that it does not cover. Both are ignored.
 func (s *State) confirmCorrection(c *eventv1.ConfirmCorrection) (actors.Decision, error) {
 	switch {
 	case s.Phase == Absent:

@@ -14,6 +14,11 @@ type refereeState struct {
 	diagnosis *eventv1.Diagnosis        // of its latest run
 }
 
+// mayAskReferee reports whether a policy allows requests to the referee.
+func mayAskReferee(p *eventv1.JobPolicy) bool {
+	return p.GetReferee() != eventv1.RefereeMode_REFEREE_MODE_NEVER
+}
+
 // A purpose says why a job waits for the referee. It determines what happens if there is no result.
 type purpose uint8
 

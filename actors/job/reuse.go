@@ -90,7 +90,8 @@ func (s *State) whyNotReusable(spec *eventv1.JobSpec, p *eventv1.JobPolicy) stri
 // recomputed reports whether the verdict is the referee's own result. After a partial run, the result
 // that was not refuted still rests on votes.
 func (s *State) recomputed() bool {
-	return s.Verdict.Basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE && (len(s.Refuted) == 0 || s.referee.request.GetWhole())
+	wholeRun := s.referee.request.GetWhole() || len(s.Refuted) == 0
+	return s.Verdict.Basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE && wholeRun
 }
 
 func sameComputation(a, b *eventv1.JobSpec) bool {
@@ -100,18 +101,30 @@ func sameComputation(a, b *eventv1.JobSpec) bool {
 
 // allowsOutput reports whether an output that has passed the requirements had also passes want.
 func allowsOutput(want, had *eventv1.OutputSpec, output *eventv1.BlobRef) bool {
-	return want.GetDtype() == had.GetDtype() && slices.Equal(want.GetShape(), had.GetShape()) &&
-		(want.GetAllowNonFinite() || !had.GetAllowNonFinite()) && output.GetSize() <= cmp.Or(want.GetMaxBytes(), defaultOutputLimit)
+	sameLayout := want.GetDtype() == had.GetDtype() && slices.Equal(want.GetShape(), had.GetShape())
+	valuesAllowed := want.GetAllowNonFinite() || !had.GetAllowNonFinite()
+	fits := output.GetSize() <= cmp.Or(want.GetMaxBytes(), defaultOutputLimit)
+	return sameLayout && valuesAllowed && fits
 }
 
 // atLeastAsStrict reports whether votes under the policy had give as much certainty as under want.
 func atLeastAsStrict(had, want *eventv1.JobPolicy) bool {
-	const never = eventv1.RefereeMode_REFEREE_MODE_NEVER
-	bounded := want.MaxWrongPerMillion == 0 ||
-		had.MaxWrongPerMillion > 0 && had.MaxWrongPerMillion <= want.MaxWrongPerMillion && allowance.Value(had) >= allowance.Value(want)
-	return bounded && had.Margin >= want.Margin && max(firstWave(had), had.Margin) >= firstWave(want) &&
-		(had.RequireAttestation || !want.RequireAttestation) && (!had.KnownAlone || want.KnownAlone) &&
-		(had.Referee != never || want.Referee == never)
+	if hasAllowance(want) {
+		asTight := hasAllowance(had) && had.MaxWrongPerMillion <= want.MaxWrongPerMillion
+		if !asTight || allowance.Value(had) < allowance.Value(want) {
+			return false
+		}
+	}
+	leastReplicas := max(firstWave(had), had.Margin)
+	switch {
+	case had.Margin < want.Margin,
+		leastReplicas < firstWave(want),
+		want.RequireAttestation && !had.RequireAttestation,
+		had.KnownAlone && !want.KnownAlone,
+		mayAskReferee(want) && !mayAskReferee(had):
+		return false
+	}
+	return true
 }
 
 // settleReuse returns the effect that reports the job's outcome to a pipeline that reuses it.

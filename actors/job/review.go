@@ -31,7 +31,8 @@ func (s *State) Caught(facts []events.Fact) (workers [][]byte) {
 	return workers
 }
 
-// review begins every check of an accepted result. A whole run ends in recordReview.
+// review handles every request to check a result that has been accepted. The fields of the command select the
+// kind of check. If the referee computes the whole chunk, ruling.recordReview handles its result.
 func (s State) review(c *eventv1.ReviewJob, atUs int64) (actors.Decision, error) {
 	switch {
 	case c.Sample != "":
@@ -51,9 +52,10 @@ func (s State) lookBack(c *eventv1.ReviewJob) (actors.Decision, error) {
 	if events.CheckEntityID(c.Lie) != nil {
 		return actors.Decision{}, malformed("lie: must be the id of a job")
 	}
-	// The pending review of a contradiction may be dropped, so this request replaces it.
+	// The review of a contradiction is dropped if the referee has no budget or fails, whereas this one is retried.
+	// Such a review therefore does not count while it is pending, and this request replaces it.
 	reviewed := s.referee.reviewed && s.purpose() != forOutvoted
-	if s.Phase != Verified || reviewed || s.Policy.GetMaxWrongPerMillion() == 0 || s.Policy.Referee == eventv1.RefereeMode_REFEREE_MODE_NEVER {
+	if s.Phase != Verified || reviewed || !hasAllowance(s.Policy) || !mayAskReferee(s.Policy) {
 		return actors.Decision{}, nil
 	}
 	switch s.Verdict.Basis {
@@ -79,11 +81,16 @@ func (s State) reviewContradiction(c *eventv1.ReviewJob) (actors.Decision, error
 	}}}, nil
 }
 
+// hasUncheckedQuorum reports whether a quorum has decided the verdict, and the referee may still check it.
+func (s *State) hasUncheckedQuorum() bool {
+	byQuorum := s.Phase == Verified && s.Verdict.Basis == eventv1.VerdictBasis_VERDICT_BASIS_QUORUM
+	return byQuorum && !s.referee.reviewed && mayAskReferee(s.Policy)
+}
+
 // hasUncheckedContradiction reports whether the verdict contradicts a worker by votes alone, and the
 // referee may still check it.
 func (s *State) hasUncheckedContradiction() bool {
-	return s.Phase == Verified && !s.referee.reviewed && len(s.Verdict.Contradicted) > 0 &&
-		s.Verdict.Basis == eventv1.VerdictBasis_VERDICT_BASIS_QUORUM && s.Policy.Referee != eventv1.RefereeMode_REFEREE_MODE_NEVER
+	return s.hasUncheckedQuorum() && len(s.Verdict.Contradicted) > 0
 }
 
 // countRefuted appends the effects that record the results which the referee has just found wrong.
@@ -101,7 +108,8 @@ func (rd round) countRefuted(effects []actors.Effect, f *eventv1.RefereeDecided)
 func (ru *ruling) recordReview(c *eventv1.RecordReferee) actors.Decision {
 	switch {
 	case ru.purpose == forOutvoted && c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
-		// Retries would let dishonest workers build up a backlog for the referee.
+		// Any worker can cause such a review by returning a wrong result. If it were retried, dishonest workers
+		// could build up a backlog for the referee.
 		return actors.Decision{Facts: []events.Fact{&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail, Again: true}}}
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
 		return retryRefereeLater(ru.atUs)

@@ -99,6 +99,7 @@ func (rd round) partitionSlots(checksum [32]byte) (same, other []uint32) {
 	return same, other
 }
 
+// workers returns the key of the worker that has returned each of the slots.
 func (rd round) workers(slots []uint32) [][]byte {
 	list := make([][]byte, len(slots))
 	for i, n := range slots {
@@ -125,7 +126,8 @@ func (rd round) refutedBy(f *eventv1.RefereeDecided) []uint32 {
 	wrong := f.RefutedSlots
 	if f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 		_, wrong = rd.partitionSlots(quorum.Checksum(f.Status, f.Fuel, f.Output))
-		wrong = slices.DeleteFunc(wrong, func(n uint32) bool { return slices.Contains(rd.refuted, n) }) // A partial run counted these.
+		// The results that an earlier partial run has refuted were counted against their workers then.
+		wrong = slices.DeleteFunc(wrong, func(n uint32) bool { return slices.Contains(rd.refuted, n) })
 	}
 	return wrong
 }
@@ -162,6 +164,7 @@ func (rd round) askSlot(n uint32) actors.Effect {
 	}
 }
 
+// cancelSlots appends the effects that cancel the open slots.
 func (rd round) cancelSlots(effects []actors.Effect, reason string) []actors.Effect {
 	for i := range rd.slots {
 		if rd.slots[i].Phase == SlotOpen {

@@ -45,7 +45,7 @@ func (s State) reviewWithRuling(c *eventv1.ReviewJob, atUs int64) (actors.Decisi
 // checksFailures reports whether the referee is asked before the votes make the job a dead letter.
 // One dead letter fails a pipeline, so colluders could otherwise end it before its sample finds them.
 func (b ballot) checksFailures() bool {
-	return isSampled(b.spec) && b.policy.Referee != eventv1.RefereeMode_REFEREE_MODE_NEVER
+	return isSampled(b.spec) && mayAskReferee(b.policy)
 }
 
 // addVoters completes a report with the workers on which the outcome depends.

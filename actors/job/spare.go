@@ -114,7 +114,9 @@ func (s State) openSpare(c *eventv1.OpenSpare) (actors.Decision, error) {
 // withSpare adds a spare to the wave. It copies the slices, because an older State may still be in
 // use.
 func (s State) withSpare(f *eventv1.SpareOpened) (State, error) {
-	if late := s.round().slot(f.LateSlot); late == nil || late.Phase != SlotOpen || f.Slot != s.round().nextSlot() || len(s.Slots) >= maxRoundSlots {
+	late := s.round().slot(f.LateSlot)
+	lateIsOpen := late != nil && late.Phase == SlotOpen
+	if !lateIsOpen || f.Slot != s.round().nextSlot() || len(s.Slots) >= maxRoundSlots {
 		return s, fmt.Errorf("job %s: slot %d as a spare for slot %d: %w", s.ID, f.Slot, f.LateSlot, ErrInvalid)
 	}
 	s.Spares = append(slices.Clip(s.Spares), Spare{Slot: f.Slot, Original: s.round().original(f.LateSlot)})

@@ -18,8 +18,7 @@ func (s State) spotCheck(c *eventv1.ReviewJob) (actors.Decision, error) {
 	if len(c.Spots) != SeedSize || c.Lie != "" {
 		return actors.Decision{}, malformed("spots: must be a seed of %d bytes, and cannot be combined with lie", SeedSize)
 	}
-	if s.Phase != Verified || s.referee.reviewed || s.Policy.GetMaxWrongPerMillion() > 0 || s.Policy.Referee == eventv1.RefereeMode_REFEREE_MODE_NEVER ||
-		s.Verdict.Basis != eventv1.VerdictBasis_VERDICT_BASIS_QUORUM {
+	if !s.hasUncheckedQuorum() || hasAllowance(s.Policy) {
 		return actors.Decision{}, nil
 	}
 	return actors.Decision{Facts: []events.Fact{&eventv1.RefereeRequested{

@@ -28,8 +28,12 @@ func (s *State) ballot(atUs int64) ballot {
 // conclude appends the facts that follow when a wave has closed: a verdict, a dead letter, another
 // wave or a request to the referee.
 func (b ballot) conclude(facts []events.Fact, draw *eventv1.Draw) []events.Fact {
-	if b.round.waveLost() && !(b.round.lacksEligibleWorker() && b.round.hasResult()) {
-		return append(facts, b.afterLostWave())
+	if b.round.waveLost() {
+		// A wave for which no worker was eligible says nothing against the job, so its earlier results still count.
+		stranded := b.round.lacksEligibleWorker() && b.round.hasResult()
+		if !stranded {
+			return append(facts, b.afterLostWave())
+		}
 	}
 	if kindOf(b.spec) == eventv1.JobKind_JOB_KIND_LITE_TEST {
 		return append(facts, b.ringerVerdict())
@@ -56,7 +60,7 @@ func (b ballot) conclude(facts []events.Fact, draw *eventv1.Draw) []events.Fact 
 	default:
 		return append(facts, &eventv1.WaveOpened{Wave: b.round.wave + 1, FirstSlot: b.round.nextSlot(), Slots: v.Need, Why: why})
 	}
-	if b.policy.Referee == eventv1.RefereeMode_REFEREE_MODE_NEVER {
+	if !mayAskReferee(b.policy) {
 		return append(facts, noQuorum(why, b.atUs))
 	}
 	return append(facts, &eventv1.RefereeRequested{Why: why})

@@ -74,7 +74,8 @@ func (ch *checks) hasSubject(fact events.Fact) bool {
 			return false
 		}
 	}
-	return stage < ch.Stages() && !slices.ContainsFunc(chunks, func(n uint32) bool { return !ch.Chunk(stage, n).Settled })
+	unsettled := func(n uint32) bool { return !ch.Chunk(stage, n).Settled }
+	return stage < ch.Stages() && !slices.ContainsFunc(chunks, unsettled)
 }
 
 // resume prepares the checks for a resumption of the current stage. The jobs of the open recomputations were

@@ -48,7 +48,7 @@ func (s *State) claims() claims {
 	}
 }
 
-// with returns a copy of cl.reopened with the given claims added.
+// with returns a copy of the reopened chunks with the given claims added.
 func (cl claims) with(chunks []*eventv1.ReopenedChunk) Reopened {
 	next := make(Reopened, len(cl.reopened)+len(chunks))
 	maps.Copy(next, cl.reopened)
@@ -117,9 +117,9 @@ func (cl claims) transfer(jobs []*eventv1.SettledJob) *eventv1.ChunksReopened {
 			claim = cl.of(j.Chunk)
 		}
 		reported := claimOf(j)
+		sameOrEarlierRound := reported.Job == claim.Job && reported.Round <= claim.Round
 		switch {
-		// The report is a duplicate or stale.
-		case reported == claim || reported.Job == claim.Job && reported.Round < claim.Round:
+		case sameOrEarlierRound:
 		case cl.results.Output(j.Chunk) == nil && cl.isSuccessor(claim, j):
 			next[j.Chunk] = reported
 		case j.Open:
@@ -135,12 +135,15 @@ func (cl claims) transfer(jobs []*eventv1.SettledJob) *eventv1.ChunksReopened {
 	return fact
 }
 
-// claimedJobs returns the IDs of the requeued and edited jobs that are responsible for a chunk without
-// an outcome, except those that the effects for ranges of chunks reach.
+// claimedJobs returns the IDs of the requeued and edited jobs that are responsible for a chunk without an
+// outcome. If the pipeline cannot be resumed, the ranges of unclaimed include these chunks. An effect for such
+// a range reaches a requeued original job, so that job is left out here.
 func (cl claims) claimedJobs() []string {
 	var jobs []string
 	for _, chunk := range slices.Sorted(maps.Keys(cl.reopened)) {
-		if c := cl.reopened[chunk]; (c.Job != "" || cl.resumable) && !cl.results.Settled(chunk) {
+		c := cl.reopened[chunk]
+		reachedByRange := c.Job == "" && !cl.resumable
+		if !reachedByRange && !cl.results.Settled(chunk) {
 			jobs = append(jobs, cl.ids.resolve(cl.stage, chunk, c.Job))
 		}
 	}

@@ -25,7 +25,7 @@ func correctionOf(stage, round uint32, j *eventv1.SettledJob) correction {
 // obsolete. It is copied on write, because an older State may still be in use.
 type correctionSet map[correction]bool
 
-// with returns cs, or a copy of it with those that a fact records.
+// with returns the set with the corrections that a fact records. It returns a copy if there are any.
 func (cs correctionSet) with(f *eventv1.JobsSettled) correctionSet {
 	isCorrection := func(j *eventv1.SettledJob) bool { return j.GetCorrectedInRound() > 0 }
 	if !slices.ContainsFunc(f.Jobs, isCorrection) {
@@ -63,7 +63,7 @@ func (cs correctionSet) withoutWithdrawn(c *eventv1.SettleJobs) *eventv1.SettleJ
 			return false
 		}
 		withdrawal := correctionOf(c.Stage, max(j.Round, 1), j)
-		withdrawal.output = ""
+		withdrawal.output = "" // A withdrawal is a correction without an output.
 		return cs[withdrawal]
 	}
 	return &eventv1.SettleJobs{Stage: c.Stage, Jobs: slices.DeleteFunc(slices.Clone(c.Jobs), withdrawn)}

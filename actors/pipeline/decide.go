@@ -21,10 +21,12 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	return s.settleReports(reports)
 }
 
-// settleReports is settle with the additions of rules version 5.
+// settleReports is settle with the additions of rules version 5: it ignores withdrawn verdicts, and cancels
+// late jobs even if the decision has facts.
 func (s State) settleReports(reports *eventv1.SettleJobs) (actors.Decision, error) {
 	d, err := s.settle(s.corrections.withoutWithdrawn(reports))
-	// A decision with facts has only the effects that follow from them, so the jobs to cancel are recorded too.
+	// The effects of a decision with facts come from React, which sees only those facts. The jobs to cancel must
+	// therefore be recorded in one.
 	if len(d.Facts) > 0 && !s.acceptsOpenJobs(reports.Stage) {
 		if late := s.jobIDs().openJobs(reports); len(late) > 0 {
 			d.Facts = slices.Insert(d.Facts, 0, events.Fact(&eventv1.ChunksReopened{Stage: reports.Stage, Unneeded: late}))
@@ -142,11 +144,14 @@ func (s State) settle(c *eventv1.SettleJobs) (actors.Decision, error) {
 // newOutcomes returns those of the reported job outcomes that change the state of a chunk. A
 // verified outcome replaces a dead letter, and a corrected outcome replaces the wrong one.
 func (s *State) newOutcomes(jobs []*eventv1.SettledJob) []*eventv1.SettledJob {
+	claims := s.claims()
 	var fresh []*eventv1.SettledJob
 	seen := make(map[uint32]int, len(jobs)) // index in fresh, by chunk
 	for _, j := range jobs {
 		at, again := seen[j.Chunk]
-		if j.Open || j.Chunk >= s.Submitted || again && !j.Corrected || s.alreadyRecorded(j) || !s.claims().isResponsible(j) {
+		isOutcome := !j.Open && j.Chunk < s.Submitted
+		duplicate := again && !j.Corrected
+		if !isOutcome || duplicate || s.alreadyRecorded(j) || !claims.isResponsible(j) {
 			continue
 		}
 		outcome := &eventv1.SettledJob{Chunk: j.Chunk, Reason: j.Reason, Corrected: j.Corrected && s.Results.Settled(j.Chunk), Reused: j.Reused}
@@ -185,7 +190,9 @@ func (s *State) alreadyRecorded(j *eventv1.SettledJob) bool {
 	case !s.Results.Settled(j.Chunk):
 		return false
 	case j.Corrected && s.underRules4() && s.position.next(s.Spec, s.Work) != nil:
-		return false // It is recorded even if the output is the same, or its repetition would fail the next stage.
+		// The job may repeat the correction after the next stage has started, when an unknown correction fails the
+		// pipeline. It is therefore recorded now, even if the chunk already has the right output.
+		return false
 	case j.Corrected:
 		return proto.Equal(had, j.Output)
 	}
@@ -230,7 +237,9 @@ func (s State) start(c *eventv1.StartStage) (actors.Decision, error) {
 	if s.Phase >= Completed {
 		return actors.Decision{}, ErrEnded
 	}
-	if s.Phase == Running && c.Stage == s.Stage || c.Rewinds != s.rewind.count {
+	duplicate := s.Phase == Running && c.Stage == s.Stage
+	gatheredBeforeRewind := c.Rewinds != s.rewind.count
+	if duplicate || gatheredBeforeRewind {
 		return actors.Decision{}, nil
 	}
 	work := s.position.next(s.Spec, s.Work)

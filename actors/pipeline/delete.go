@@ -16,7 +16,8 @@ func (s *State) deleteContent(c *eventv1.DeleteContent) (actors.Decision, error)
 	return decideFact(c.Deleted), nil
 }
 
-// decideDeleted handles a command for a pipeline whose content was deleted. Its stream has ended.
+// decideDeleted handles a command for a pipeline whose content was deleted. The deletion is the last fact of
+// its stream, so no command may produce another.
 func (s *State) decideDeleted(cmd *eventv1.Command) (actors.Decision, error) {
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_SettleJobs:

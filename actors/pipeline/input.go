@@ -78,7 +78,8 @@ func (s State) addChunks(c *eventv1.AddChunks, atUs int64) (actors.Decision, err
 // input, has ended there.
 func (s *State) hasPart(c *eventv1.AddChunks) bool {
 	end := c.First + c.Part.GetChunks()
-	if !c.More && (s.InputDeadlineUs != 0 || end != s.Input[len(s.Input)-1].To) {
+	endedThere := s.InputDeadlineUs == 0 && end == s.Input[len(s.Input)-1].To
+	if !c.More && !endedThere {
 		return false
 	}
 	if c.Part == nil {

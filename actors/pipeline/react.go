@@ -28,7 +28,8 @@ func React(s State, facts []events.Fact) []actors.Effect {
 		switch f := fact.(type) {
 		case *eventv1.ChunksReopened:
 			effects = append(effects, cancelSuperseded(f.Unneeded)...)
-		case *eventv1.StageStarted: // Each of the stage's parts may have added to the submitted chunks.
+		case *eventv1.StageStarted:
+			// Latest covers only the last fact, but a stage starts with one fact for each of its parts.
 			latest.From = 0
 		case *eventv1.ChunksChecked:
 			effects = append(effects, s.cancelJobs(f.Unneeded, "the referee has computed the chunk")...)
@@ -61,7 +62,9 @@ func (s *State) pendingEffects() []actors.Effect {
 	case Running:
 		var effects []actors.Effect
 		ranges := s.claims().unclaimed()
-		if s.Resumptions == 0 && !s.reuses() { // Otherwise a finished chunk would get a second job.
+		// Merged ranges include finished chunks, which is harmless if their jobs exist under the same IDs. After a
+		// resumption, or with a reused verdict, they do not, and a finished chunk would get a second job.
+		if s.Resumptions == 0 && !s.reuses() {
 			ranges = mergeRanges(ranges)
 		}
 		for _, r := range ranges {
@@ -94,6 +97,7 @@ func (s *State) submitChunks(effects []actors.Effect, r Range, repeated bool) []
 // reuses reports whether the pipeline's chunks may take earlier verdicts.
 func (s *State) reuses() bool { return s.underRules4() && !s.Spec.GetNoReuse() }
 
+// gather returns the effect that prepares the next stage's input from the outputs of this one.
 func (s *State) gather() actors.Effect {
 	g := actors.GatherStage{Pipeline: s.ID, Stage: s.Stage + 1, Outputs: s.Outputs(), Rewinds: s.rewind.count}
 	switch next := s.position.next(s.Spec, s.Work); next.GetFeed() {
@@ -115,6 +119,8 @@ func (s *State) cancelOpenJobs() []actors.Effect {
 	return append(s.cancelStageJobs(reason), s.cancelJobs(s.checks.openJobs(0), reason)...)
 }
 
+// cancelStageJobs returns the effects that cancel the open jobs of the current stage, other than
+// recomputations.
 func (s *State) cancelStageJobs(reason string) []actors.Effect {
 	var effects []actors.Effect
 	for _, r := range s.claims().unclaimed() {

@@ -95,8 +95,12 @@ func (s State) settleStopped(c *eventv1.SettleJobs) (d actors.Decision, err erro
 	}
 	outcomes := &eventv1.JobsSettled{Stage: s.Stage}
 	for _, j := range s.newOutcomes(c.Jobs) {
-		// A cancellation is the pipeline's own doing, unless it concerns a job that it lets finish.
-		if _, claimed := s.Reopened[j.Chunk]; j.Verified || j.Reason != 0 || claimed && s.Phase == Failed {
+		// A pipeline cancels its open jobs when it stops, and their chunks must stay open for a resumption. A failed
+		// pipeline lets requeued and edited jobs finish, so the cancellation of one of those is an outcome.
+		cancelled := !j.Verified && j.Reason == 0
+		_, claimed := s.Reopened[j.Chunk]
+		allowedToFinish := claimed && s.Phase == Failed
+		if !cancelled || allowedToFinish {
 			outcomes.Jobs = append(outcomes.Jobs, j)
 		}
 	}

@@ -48,7 +48,8 @@ func (s State) settleSampled(c *eventv1.SettleJobs) (actors.Decision, error) {
 	if err != nil || len(facts) == 0 {
 		return d, err
 	}
-	// A decision with facts has only the effects that follow from them, so the jobs to cancel are recorded too.
+	// The effects of a decision with facts come from React, which sees only those facts. The jobs to cancel must
+	// therefore be recorded in one.
 	if len(d.Effects) > 0 {
 		unneeded := &eventv1.ChunksReopened{Stage: c.Stage}
 		for _, cancellation := range d.Effects {
@@ -59,20 +60,22 @@ func (s State) settleSampled(c *eventv1.SettleJobs) (actors.Decision, error) {
 	return actors.Decision{Facts: append(facts, d.Facts...)}, nil
 }
 
-// takeReport adds a job's report to the revision, or drops it as stale. It returns false if it does neither.
+// takeReport reports whether the revision has dealt with a job's report, by adding it or by dropping it as
+// stale. The other reports fill or reopen a chunk as they would without a sample.
 func (r *revision) takeReport(j *eventv1.SettledJob) bool {
 	s := r.s
 	c := s.checks.Chunk(r.stage, j.Chunk)
 	switch {
 	case j.Open:
 		return false
-	case j.Job != "" && j.Job == c.History().Next:
+	case j.Job != "" && j.Job == c.History().Next: // The report comes from the chunk's open recomputation.
 		if !s.stopped() && !r.recomputed[j.Chunk].GetCorrected() {
 			r.recomputed[j.Chunk] = j
 		}
 		return true
 	case !c.Settled:
-		return r.stage != s.Stage || j.Reused != "" && j.Resumption < s.rewind.resumptions
+		reusedBeforeRewind := j.Reused != "" && j.Resumption < s.rewind.resumptions
+		return r.stage != s.Stage || reusedBeforeRewind
 	}
 	claim := s.atStage(r.stage).claims().of(j.Chunk)
 	if j.Reused == "" && !c.Verified && s.acceptsOpenJobs(r.stage) && s.claims().isSuccessor(claim, j) {
@@ -85,7 +88,9 @@ func (r *revision) takeReport(j *eventv1.SettledJob) bool {
 	return true
 }
 
-// addFinding adds the referee's outcome of a job, unless the chunk no longer needs it or has another computation.
+// addFinding adds the referee's outcome of a job. A check takes time, during which the chunk may have been
+// checked, reopened or given to another job. The finding therefore counts only if the chunk is settled and
+// unchecked, and the job is its current one or the one that a recomputation has replaced.
 func (r *revision) addFinding(job string, outcome *eventv1.SettledJob) {
 	n := outcome.Chunk
 	c := r.s.checks.Chunk(r.stage, n)
@@ -116,8 +121,9 @@ func (r *revision) compare() (facts []events.Fact, changed *eventv1.JobsSettled)
 		if open := r.s.checks.Chunk(r.stage, n).History().Next; finding && open != "" {
 			checked.Unneeded = append(checked.Unneeded, open)
 		}
+		hasVerdict := outcome.Verified || outcome.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED
 		switch {
-		case !finding && !outcome.Verified && outcome.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED:
+		case !finding && !hasVerdict:
 			ended.Undecided = append(ended.Undecided, n)
 		case !proto.Equal(outcome.Output, r.s.atStage(r.stage).Results.Output(n)):
 			outcome.Corrected = true
@@ -154,7 +160,9 @@ func (r *revision) outcome(n uint32) *eventv1.SettledJob {
 	} else {
 		outcome.Reason = j.Reason
 	}
-	if j.Corrected && !j.Verified { // The repetition of this report must not undo a retry of the chunk.
+	if j.Corrected && !j.Verified {
+		// The chunk becomes a hole, which may have been retried when the job repeats this report. The correction is
+		// remembered, so that the repetition does not undo the retry.
 		outcome.CorrectedInRound = max(j.Round, 1)
 	}
 	c := r.s.checks.Chunk(r.stage, n)

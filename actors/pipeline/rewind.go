@@ -13,8 +13,8 @@ import (
 type rewindState struct {
 	earlier []State // the state at the end of each earlier stage
 	count   uint32
-	// resumptions is the value of State.Resumptions after the latest rewind. A verdict that was reused
-	// before may belong to another input.
+	// resumptions is the value of State.Resumptions after the latest rewind. A rewind changes the inputs of the
+	// later stages, so a verdict that one of their chunks reused before it may belong to another input.
 	resumptions uint32
 	cancels     []actors.Effect // for the jobs of the stages that the latest rewind has discarded
 }

@@ -55,6 +55,7 @@ func (s State) decideSample(cmd *eventv1.Command) (actors.Decision, error) {
 	return s.closeSample(cmd.GetCloseSample()), nil
 }
 
+// recordChecks handles the referee's results for chunks of the sample.
 func (s *State) recordChecks(c *eventv1.RecordChecks) (actors.Decision, error) {
 	r := s.newRevision(c.Stage)
 	for _, check := range c.Checks {

@@ -12,7 +12,9 @@ const refillBatch = Window / 2
 // fillWindow marks further chunks as submitted if the window has space for them, and sets Latest.
 func (s *State) fillWindow() {
 	from := s.Submitted
-	if open := s.Submitted - min(s.Settled, s.Submitted); s.Phase == Running && open+refillBatch <= s.Window {
+	open := s.Submitted - min(s.Settled, s.Submitted)
+	batchFits := open+refillBatch <= s.Window
+	if s.Phase == Running && batchFits {
 		s.Submitted = max(s.Submitted, min(s.Chunks, s.Settled+s.Window))
 	}
 	s.Latest = Range{from, s.Submitted}
@@ -37,8 +39,11 @@ func (s State) changeWindow(c *eventv1.ChangeWindow) (actors.Decision, error) {
 // worker becomes free. It ignores small changes of the fleet, because each change is a fact.
 func WindowFor(current uint32, credits, replicas, limit int) uint32 {
 	limit = min(max(limit, Window), MaxWindow)
-	want := uint32(min(max(credits/max(replicas, 1)*5/4+refillBatch, Window), limit))
-	if want > current+current/16 || want < current/2 || current > uint32(limit) {
+	fleetJobs := credits / max(replicas, 1)
+	want := uint32(min(max(fleetJobs*5/4+refillBatch, Window), limit))
+	hasGrown := want > current+current/16
+	hasHalved := want < current/2
+	if hasGrown || hasHalved || current > uint32(limit) {
 		return want
 	}
 	return current

@@ -53,7 +53,9 @@ func (c conduct) add(batch *eventv1.ReliabilityChanged) conduct {
 		}
 		c.reviews += uint32(len(batch.Reviews))
 	}
-	if c.quarantine != nil { // These are late outcomes of the work that led to the quarantine.
+	if c.quarantine != nil {
+		// A quarantined worker gets no tasks, so these are late outcomes of the work that led to the quarantine.
+		// They must not count towards another one.
 		return c
 	}
 	d := batch.Delta
@@ -81,12 +83,14 @@ func (c conduct) add(batch *eventv1.ReliabilityChanged) conduct {
 // consequence returns the fact that the worker's conduct calls for, or nil.
 func (c conduct) consequence(rules *eventv1.QuarantinePolicy, atUs int64) events.Fact {
 	trusted := c.streak >= admission.TrialResults
+	wrongOnProbation := c.wrong > 0 && c.level > 0
+	failingUs := c.lastFailedUs - c.firstFailedUs
 	switch {
 	case rules.Disabled || c.quarantine != nil:
 		return nil
-	case c.wrong >= uint64(rules.WrongResults) || c.wrong > 0 && c.level > 0:
+	case c.wrong >= uint64(rules.WrongResults) || wrongOnProbation:
 		return c.nextQuarantine(eventv1.QuarantineCause_QUARANTINE_CAUSE_WRONG_RESULTS, c.wrong, rules, atUs)
-	case c.failed >= uint64(rules.FailedTasks) && c.lastFailedUs-c.firstFailedUs >= minFailingUs:
+	case c.failed >= uint64(rules.FailedTasks) && failingUs >= minFailingUs:
 		return c.nextQuarantine(eventv1.QuarantineCause_QUARANTINE_CAUSE_FAILED_TASKS, c.failed, rules, atUs)
 	case trusted != c.trusted:
 		return &eventv1.TrustChanged{Trusted: trusted}
@@ -113,6 +117,7 @@ func (c conduct) jobsToReview(jobs []string, rules *eventv1.QuarantinePolicy, at
 	return jobs[:max(min(len(jobs), allowed), 0)]
 }
 
+// quarantined returns the conduct at the start of a quarantine, which settles all earlier outcomes.
 func (c conduct) quarantined(f *eventv1.WorkerQuarantined) conduct {
 	return conduct{version: c.version + 1, quarantine: f, level: f.Level}
 }
@@ -122,6 +127,7 @@ func (c conduct) released() conduct {
 	return conduct{version: c.version + 1, level: c.level}
 }
 
+// reinstated returns the conduct after an operator has ended any quarantine and probation. A trial continues.
 func (c conduct) reinstated() conduct {
 	return conduct{version: c.version + 1, trusted: c.trusted, streak: c.streak}
 }

@@ -145,6 +145,7 @@ func (s *State) updatedProof(c *eventv1.RecordChallenge, atUs int64) *eventv1.Pr
 	return p
 }
 
+// perMs returns fuel per millisecond, or the largest value if that overflows or elapsedUs is 0.
 func perMs(fuel, elapsedUs uint64) uint64 {
 	hi, lo := bits.Mul64(fuel, 1000)
 	if hi >= elapsedUs {
@@ -157,6 +158,7 @@ func perMs(fuel, elapsedUs uint64) uint64 {
 // A chunkRule returns the size of the largest input that a worker is offered.
 type chunkRule func(claim *eventv1.Profile, sure *eventv1.Proven, policy *eventv1.AdmissionPolicy) uint64
 
+// admit gives the worker the tier that its benchmark results support, or records why it is rejected.
 func (s State) admit(c *eventv1.AdmitWorker, atUs int64, maxInput chunkRule) (actors.Decision, error) {
 	if s.Banned {
 		return s.reject(&admission.Rejection{Reason: eventv1.RejectionReason_REJECTION_REASON_BANNED, Detail: "the worker is banned"})
@@ -195,7 +197,8 @@ func (s State) reject(err error) (actors.Decision, error) {
 		return actors.Decision{}, fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
 	d := actors.Decision{Reply: AdmitReply{Rejection: r}}
-	if s.Tier == 0 && s.Rejected != nil && s.Rejected.Reason == r.Reason && s.Rejected.Detail == r.Detail {
+	recorded := s.Rejected != nil && s.Rejected.Reason == r.Reason && s.Rejected.Detail == r.Detail
+	if s.Tier == 0 && recorded {
 		return d, nil
 	}
 	d.Facts = []events.Fact{&eventv1.AdmissionRejected{Reason: r.Reason, Detail: r.Detail}}
@@ -205,8 +208,11 @@ func (s State) reject(err error) (actors.Decision, error) {
 // recordWork adds a batch of outcomes to the worker's record, and decides what follows from them: a
 // change of its standing, checks by the referee, and another benchmark.
 func (s State) recordWork(c *eventv1.RecordWork, atUs int64) (actors.Decision, error) {
-	if err := checkWork(c); err != nil || proto.Size(c.Delta) == 0 && c.FastestFuelPerMs == 0 {
+	if err := checkWork(c); err != nil {
 		return actors.Decision{}, err
+	}
+	if proto.Size(c.Delta) == 0 && c.FastestFuelPerMs == 0 {
+		return actors.Decision{}, nil
 	}
 	rules := admission.QuarantineRules(c.Policy)
 	batch := &eventv1.ReliabilityChanged{
@@ -241,23 +247,32 @@ func (s State) checkStanding(atUs int64) actors.Decision {
 }
 
 func (s State) drain(c *eventv1.DrainWorker) (actors.Decision, error) {
-	if err := checkOperatorAction(c.By, c.Reason); err != nil || s.Drained {
+	if err := checkOperatorAction(c.By, c.Reason); err != nil {
 		return actors.Decision{}, err
+	}
+	if s.Drained {
+		return actors.Decision{}, nil
 	}
 	return decideFact(&eventv1.WorkerDrained{By: c.By, Reason: c.Reason}), nil
 }
 
 func (s State) ban(c *eventv1.BanWorker) (actors.Decision, error) {
-	if err := checkOperatorAction(c.By, c.Reason); err != nil || s.Banned {
+	if err := checkOperatorAction(c.By, c.Reason); err != nil {
 		return actors.Decision{}, err
+	}
+	if s.Banned {
+		return actors.Decision{}, nil
 	}
 	return decideFact(&eventv1.WorkerBanned{By: c.By, Reason: c.Reason}), nil
 }
 
 // reinstate ends a drain, a ban, a quarantine and its probation.
 func (s State) reinstate(c *eventv1.ReinstateWorker) (actors.Decision, error) {
-	if err := checkOperatorAction(c.By, c.Reason); err != nil || !s.Banned && !s.Drained && s.conduct.level == 0 {
+	if err := checkOperatorAction(c.By, c.Reason); err != nil {
 		return actors.Decision{}, err
+	}
+	if !s.Banned && !s.Drained && s.conduct.level == 0 {
+		return actors.Decision{}, nil
 	}
 	return decideFact(&eventv1.WorkerReinstated{By: c.By, Reason: c.Reason}), nil
 }

@@ -30,7 +30,9 @@ func (s *State) speedSample(c *eventv1.RecordWork, atUs int64) uint64 {
 	if c.FastestFuelPerMs == 0 {
 		return 0
 	}
-	elapsedUs := max(atUs-s.countedUs, 1_000_000) // Verdicts can arrive in bursts.
+	// Verdicts can arrive in bursts, so a batch may follow the previous one sooner than its work could be done.
+	// Counting at least a second limits how far that overstates the speed.
+	elapsedUs := max(atUs-s.countedUs, 1_000_000)
 	return max(c.FastestFuelPerMs, perMs(c.Delta.GetFuel(), uint64(elapsedUs)))
 }
 

@@ -34,7 +34,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 			break
 		}
 		s.Nonce, s.Failure, s.Rejected = f.Nonce, f, nil
-		if f.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE && f.Reason == eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED {
+		wrongAnswer := f.Reason == eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED
+		if f.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE && wrongAnswer {
 			// A wrong answer to the compute challenge invalidates all benchmark results. A failed
 			// memory challenge does not, because the smaller sizes that passed remain valid.
 			s.Proven = nil
