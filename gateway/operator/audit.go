@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors/secrecy"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/projections/audit"
@@ -31,9 +32,9 @@ var auditServiceDecl = service{
 		return op.NewAuditServiceHandler(a.auditService, opts)
 	},
 	procedures: map[string]procedure{
-		op.AuditServiceExplainVerdictProcedure: {roles: everyone},
+		op.AuditServiceExplainVerdictProcedure: {roles: access.Everyone},
 		op.AuditServiceGetBundleProcedure: {
-			roles:     submitters,
+			roles:     access.Submitters,
 			heartbeat: constantHeartbeat(&operatorv1.GetBundleResponse{}),
 		},
 	},
@@ -99,7 +100,7 @@ func (svc *auditService) ExplainVerdict(ctx context.Context, req *operatorv1.Exp
 	if err != nil {
 		return nil, err
 	}
-	if !c.hasRole(byAdmin) && !(c.hasRole(submitters) && isFinalPhase(story.Phase)) {
+	if !c.SeesResults(isFinalPhase(story.Phase)) {
 		audit.Withhold(story)
 	}
 	return &operatorv1.ExplainVerdictResponse{Story: story, Lines: audit.Tell(story)}, nil
@@ -119,7 +120,7 @@ func (svc *auditService) GetBundle(ctx context.Context, req *operatorv1.GetBundl
 	if err != nil {
 		return err
 	}
-	if !c.hasRole(byAdmin) && !secrecy.Ends(v.job.State) {
+	if !c.SeesUndecided() && !secrecy.Ends(v.job.State) {
 		return fmt.Errorf("%w: it is %s", errHidden, enumName(v.job.State.String(), "JOB_STATE_"))
 	}
 	if err := svc.audits.acquire(ctx); err != nil {

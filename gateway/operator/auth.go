@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,16 +14,17 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/shardy-network/orchestrator/actors/token"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 )
 
 // caller is the authenticated sender of a request.
 type caller struct {
-	name    string
-	role    Role
-	tenants []string      // set for clients only
-	owner   string        // for clients, the owner of their uploads; see ownership.Owner
-	limit   *rate.Limiter // nil if there is no rate limit
-	streams *counter
+	access.Principal
+	name     string
+	roleName Role
+	owner    string        // for clients, the owner of their uploads; see ownership.Owner
+	limit    *rate.Limiter // nil if there is no rate limit
+	streams  *counter
 
 	id        string // see tokenEntry.id
 	hash      token.Hash
@@ -33,12 +33,22 @@ type caller struct {
 	withdraw  context.CancelCauseFunc
 }
 
-// canAccess reports whether the caller may see this tenant's jobs, pipelines and other resources.
-func (c *caller) canAccess(tenant string) bool {
-	return c.role != Client || slices.Contains(c.tenants, tenant)
+var accessRoles = map[Role]access.Roles{
+	Admin:    access.Admin,
+	Operator: access.Operator,
+	Client:   access.Client,
+	Viewer:   access.Viewer,
 }
 
-func (c *caller) hasRole(set roles) bool { return roleBits[c.role]&set != 0 }
+// internalAdmin is the caller of the reads that the API makes for itself.
+var internalAdmin = &caller{Principal: access.Principal{Role: access.Admin}}
+
+// canAccess reports whether the caller may see this tenant's jobs, pipelines and other resources. A program that calls
+// the API's methods without [API.Act] has no role, and is not limited to tenants. Over the network, a caller without a
+// role reaches only the public procedures.
+func (c *caller) canAccess(tenant string) bool {
+	return c.Role == 0 || c.SeesTenant(tenant)
+}
 
 type callerKey struct{}
 
@@ -47,7 +57,7 @@ func withCaller(ctx context.Context, c *caller) context.Context {
 }
 
 // callerOf returns the caller that was authenticated for this request. If there is none, it returns
-// a caller without any rights.
+// a caller without a role.
 func callerOf(ctx context.Context) *caller {
 	if c, ok := ctx.Value(callerKey{}).(*caller); ok {
 		return c
@@ -128,7 +138,7 @@ func (g *authenticator) identifyHTTP(r *http.Request) (c *caller, status int, er
 // token.
 func (g *authenticator) gate(ctx context.Context, spec connect.Spec, _ connect.Peer, h http.Header) (context.Context, error) {
 	c, err := g.identify(ctx, h)
-	if v := anonymousRequestOf(ctx); v != nil && procedures[spec.Procedure].roles&byAnyone != 0 {
+	if v := anonymousRequestOf(ctx); v != nil && procedures[spec.Procedure].roles&access.Anonymous != 0 {
 		if err != nil || g.localAdmin != nil {
 			if err := v.client.spend(1); err != nil {
 				return nil, noteError(ctx, err)

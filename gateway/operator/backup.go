@@ -9,6 +9,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -30,12 +31,12 @@ var backupServiceDecl = service{
 		return op.NewBackupServiceHandler(a.backupService, opts)
 	},
 	procedures: map[string]procedure{
-		op.BackupServiceBeginBackupProcedure:       {roles: byAdmin},
-		op.BackupServiceReadBackupRecordsProcedure: {roles: byAdmin},
-		op.BackupServiceReadBackupContentProcedure: {roles: byAdmin},
-		op.BackupServiceFinishBackupProcedure:      {roles: byAdmin},
-		op.BackupServiceRequestBackupProcedure:     {roles: byAdmin, withoutLog: true},
-		op.BackupServiceListBackupsProcedure:       {roles: readers},
+		op.BackupServiceBeginBackupProcedure:       {roles: access.Admin},
+		op.BackupServiceReadBackupRecordsProcedure: {roles: access.Admin},
+		op.BackupServiceReadBackupContentProcedure: {roles: access.Admin},
+		op.BackupServiceFinishBackupProcedure:      {roles: access.Admin},
+		op.BackupServiceRequestBackupProcedure:     {roles: access.Admin, withoutLog: true},
+		op.BackupServiceListBackupsProcedure:       {roles: access.Readers},
 	},
 	limits: fieldLimits{
 		"shardy.operator.v1.ReadBackupRecordsRequest.after":  maxBookmarks,

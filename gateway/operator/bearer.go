@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/x/access"
 )
 
 // Bearer is the holder of a token. It lets other components of this process, such as the dashboard,
@@ -20,7 +22,7 @@ type Bearer struct {
 }
 
 func newBearer(c *caller) *Bearer {
-	return &Bearer{Name: c.name, Role: c.role, Tenants: slices.Clone(c.tenants), TokenID: c.id, caller: c}
+	return &Bearer{Name: c.name, Role: c.roleName, Tenants: slices.Clone(c.Tenants), TokenID: c.id, caller: c}
 }
 
 // Open returns the admin that every local caller acts as when no tokens are configured. It returns
@@ -113,7 +115,7 @@ func (a *API) Protect(next http.Handler) http.Handler {
 			http.Error(w, err.Error(), status)
 			return
 		}
-		if !c.hasRole(readers) {
+		if !c.Is(access.Readers) {
 			http.Error(w, errRole.Error(), http.StatusForbidden)
 			return
 		}
@@ -136,7 +138,7 @@ func (a *API) Local(next http.Handler) http.Handler {
 
 // authorize returns an error if the caller's role or rate limit does not allow the procedure.
 func (c *caller) authorize(procedure string) error {
-	if !c.hasRole(procedures[procedure].roles) {
+	if !c.Is(procedures[procedure].roles) {
 		return errRole
 	}
 	if c.limit != nil && !c.limit.Allow() {

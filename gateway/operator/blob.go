@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
@@ -106,7 +107,7 @@ func (cs *contentStore) findBlob(ctx context.Context, name []byte) (*eventv1.Blo
 	if len(name) != 32 {
 		return nil, invalidField("sha256", "must be 32 bytes long")
 	}
-	if c := callerOf(ctx); c.role == Client {
+	if c := callerOf(ctx); c.Is(access.Client) {
 		claimed, err := cs.owners.Claimed(ctx, c.owner, [32]byte(name))
 		if !claimed {
 			return nil, cmp.Or(err, errBlob)
@@ -188,7 +189,7 @@ func (cs *contentStore) checkShared(ctx context.Context, tenant string, shared [
 // mayReadModule reports whether a client may download an admitted module that is not public.
 func (cs *contentStore) mayReadModule(ctx context.Context, c *caller, sum [32]byte) bool {
 	ctx = withCaller(ctx, c)
-	for _, tenant := range c.tenants {
+	for _, tenant := range c.Tenants {
 		if cs.checkOwner(ctx, tenant, sum[:], errModule) == nil {
 			return true
 		}

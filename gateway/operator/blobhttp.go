@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/gzipcache"
 	"github.com/shardy-network/orchestrator/gateway/x/download"
@@ -94,14 +95,15 @@ func (bs *blobServer) mayFetch(sum [32]byte, r *http.Request) (_ blobAccess, sta
 		return accessByTicket, 0, nil
 	}
 	module := bs.modules.admitted(sum[:])
-	if module && (bs.publicModule == nil || bs.publicModule(r.Context(), sum)) || bs.public != nil && bs.public(sum) {
+	publicModule := module && (bs.publicModule == nil || bs.publicModule(r.Context(), sum))
+	if publicModule || bs.public != nil && bs.public(sum) {
 		return accessPublic, 0, nil
 	}
 	c, status, err := bs.auth.identifyHTTP(r)
 	if err != nil {
 		return accessByToken, status, err
 	}
-	if !c.hasRole(staff) && (!module || !bs.content.mayReadModule(r.Context(), c, sum)) {
+	if !c.Is(access.Staff) && (!module || !bs.content.mayReadModule(r.Context(), c, sum)) {
 		return accessByToken, http.StatusForbidden, errRole
 	}
 	if c.limit != nil && !c.limit.Allow() {
@@ -132,7 +134,7 @@ func (bs *blobServer) serveBlob(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	sum := [32]byte(name)
-	access, status, err := authorise(sum, r)
+	granted, status, err := authorise(sum, r)
 	if err != nil {
 		if status == http.StatusUnauthorized {
 			w.Header().Set("WWW-Authenticate", "Bearer")
@@ -161,10 +163,10 @@ func (bs *blobServer) serveBlob(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer content.Close()
-	w.Header().Set("Cache-Control", access.cacheControl())
+	w.Header().Set("Cache-Control", granted.cacheControl())
 	w.Header().Add("Vary", "Accept-Encoding")
 	// Only workers download the same blob many times. A range always refers to the plain content.
-	if access != accessByToken && r.Header.Get("Range") == "" && acceptsGzip(r.Header.Get("Accept-Encoding")) {
+	if granted != accessByToken && r.Header.Get("Range") == "" && acceptsGzip(r.Header.Get("Accept-Encoding")) {
 		data, release := bs.compressedBlob(sum, size)
 		defer release()
 		if data != nil {

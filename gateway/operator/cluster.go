@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -29,8 +30,8 @@ var clusterServiceDecl = service{
 		return op.NewClusterServiceHandler(a.clusterService, opts)
 	},
 	procedures: map[string]procedure{
-		op.ClusterServiceGetClusterProcedure: {roles: readers},
-		op.ClusterServiceDrainNodeProcedure:  {roles: staff},
+		op.ClusterServiceGetClusterProcedure: {roles: access.Readers},
+		op.ClusterServiceDrainNodeProcedure:  {roles: access.Staff},
 	},
 	errors: []mapping{
 		{err: errNoCluster, code: connect.CodeUnimplemented, reason: "NO_CLUSTER"},

@@ -10,6 +10,7 @@ import (
 	"connectrpc.com/connect"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -23,8 +24,8 @@ var contentServiceDecl = service{
 		return op.NewContentServiceHandler(a.contentService, opts)
 	},
 	procedures: map[string]procedure{
-		op.ContentServiceFindBlobsProcedure: {roles: submitters},
-		op.ContentServicePutBlobsProcedure:  {roles: submitters},
+		op.ContentServiceFindBlobsProcedure: {roles: access.Submitters},
+		op.ContentServicePutBlobsProcedure:  {roles: access.Submitters},
 	},
 	limits: fieldLimits{
 		"shardy.operator.v1.FindBlobsRequest.sha256": MaxInputs,

@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -22,15 +23,15 @@ var deadLetterServiceDecl = service{
 		return op.NewDeadLetterServiceHandler(a.deadLetterService, opts)
 	},
 	procedures: map[string]procedure{
-		op.DeadLetterServiceListDeadLettersProcedure:    {roles: everyone},
-		op.DeadLetterServiceDescribeDeadLetterProcedure: {roles: everyone},
+		op.DeadLetterServiceListDeadLettersProcedure:    {roles: access.Everyone},
+		op.DeadLetterServiceDescribeDeadLetterProcedure: {roles: access.Everyone},
 		op.DeadLetterServiceDownloadPayloadProcedure: {
-			roles:     submitters,
+			roles:     access.Submitters,
 			heartbeat: constantHeartbeat(&operatorv1.DownloadPayloadResponse{}),
 		},
-		op.DeadLetterServiceRequeueDeadLettersProcedure: {roles: submitters},
-		op.DeadLetterServiceDiscardDeadLettersProcedure: {roles: submitters},
-		op.DeadLetterServiceEditDeadLetterProcedure:     {roles: submitters},
+		op.DeadLetterServiceRequeueDeadLettersProcedure: {roles: access.Submitters},
+		op.DeadLetterServiceDiscardDeadLettersProcedure: {roles: access.Submitters},
+		op.DeadLetterServiceEditDeadLetterProcedure:     {roles: access.Submitters},
 	},
 	limits: fieldLimits{
 		"shardy.operator.v1.DeadLetterIds.ids":        MaxLetters,
@@ -169,7 +170,7 @@ func (v *jobView) payloads(c *caller) []*operatorv1.DeadLetterPayload {
 		return p
 	}
 	list := []*operatorv1.DeadLetterPayload{
-		show(&operatorv1.DeadLetterPayload{Input: true}, v.job.Spec.Input, c.hasRole(submitters)),
+		show(&operatorv1.DeadLetterPayload{Input: true}, v.job.Spec.Input, c.SeesContent()),
 	}
 	for _, r := range v.job.Replicas {
 		if r.Output != nil {
@@ -182,7 +183,7 @@ func (v *jobView) payloads(c *caller) []*operatorv1.DeadLetterPayload {
 // canReadOutputs reports whether the caller may read the outputs of the job's slots. Admins always
 // may. Operators and clients may once the job can no longer be computed again.
 func (v *jobView) canReadOutputs(c *caller) bool {
-	return c.hasRole(byAdmin) || secrecy.Ends(v.job.State) && c.hasRole(submitters)
+	return c.SeesResults(secrecy.Ends(v.job.State))
 }
 
 // DownloadPayload streams the input of a dead letter, or the output of one of its slots.
@@ -215,7 +216,7 @@ func (v *jobView) payload(c *caller, slot *uint32) (*eventv1.BlobRef, error) {
 		return nil, err
 	}
 	if slot == nil {
-		if !c.hasRole(submitters) {
+		if !c.SeesContent() {
 			return nil, errRole
 		}
 		return v.job.Spec.Input, nil

@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -153,7 +154,7 @@ func (w *bulkSelection) explicitIDs() ([]string, error) {
 // letter succeeds or fails on its own. The call as a whole fails only if the request is invalid,
 // cannot be resolved or is cancelled.
 func (svc *deadLetterService) applyBulk(ctx context.Context, which bulkSelection, reason string, dry bool, act bulkAction) ([]*operatorv1.DeadLetterOutcome, string, error) {
-	if !callerOf(ctx).hasRole(submitters) {
+	if !callerOf(ctx).Is(access.Submitters) {
 		// The caller is in this process and did not get its context from Act, which checks the
 		// role.
 		return nil, "", errRole

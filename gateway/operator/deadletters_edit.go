@@ -14,6 +14,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -40,7 +41,7 @@ type editedJob struct {
 // pipeline's chunk, the pipeline decides which of the two jobs continues.
 func (svc *deadLetterService) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetterRequest) (*operatorv1.EditDeadLetterResponse, error) {
 	c := callerOf(ctx)
-	if !c.hasRole(submitters) {
+	if !c.Is(access.Submitters) {
 		// The caller is in this process and did not get its context from Act, which checks the
 		// role.
 		return nil, errRole
@@ -229,7 +230,11 @@ func (svc *deadLetterService) replace(ctx context.Context, e *editedJob, by, rea
 		DiscardJob: &eventv1.DiscardJob{By: by, Reason: reason, ReplacedBy: e.id, Round: e.old.job.Round},
 	}})
 	lost := errors.Is(err, job.ErrNotDeadLettered) || errors.Is(err, job.ErrAnotherRound)
-	if was, ok := reply.(job.SubmitReply); !lost || !ok || was.Existing || e.spec.Pipeline != "" {
+	// If another caller has settled the dead letter first, the new job is not needed. It is cancelled only if this call
+	// has created it, and not if it is a chunk, because the pipeline chooses between the jobs of a chunk.
+	submitted, ok := reply.(job.SubmitReply)
+	created := ok && !submitted.Existing
+	if !lost || !created || e.spec.Pipeline != "" {
 		return err
 	}
 	_, cerr := svc.doWithRetry(ctx, actors.JobAddress(e.id), &eventv1.Command{Kind: &eventv1.Command_CancelJob{

@@ -42,7 +42,7 @@ func (b *pipelineCache) read(ctx context.Context, id string) (*pipelineView, err
 		b.entries[id] = p
 	}
 	b.mu.Unlock()
-	p.once.Do(func() { p.view, p.err = b.entities.readPipeline(ctx, &caller{role: Admin}, id) })
+	p.once.Do(func() { p.view, p.err = b.entities.readPipeline(ctx, internalAdmin, id) })
 	return p.view, p.err
 }
 

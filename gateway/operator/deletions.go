@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -32,9 +33,9 @@ var deletionServiceDecl = service{
 		return op.NewDeletionServiceHandler(a.deletionService, opts)
 	},
 	procedures: map[string]procedure{
-		op.DeletionServiceDeleteContentProcedure: {roles: submitters},
-		op.DeletionServiceGetDeletionProcedure:   {roles: everyone},
-		op.DeletionServiceListDeletionsProcedure: {roles: everyone},
+		op.DeletionServiceDeleteContentProcedure: {roles: access.Submitters},
+		op.DeletionServiceGetDeletionProcedure:   {roles: access.Everyone},
+		op.DeletionServiceListDeletionsProcedure: {roles: access.Everyone},
 	},
 	errors: []mapping{
 		{err: errNoDeleter, code: connect.CodeUnimplemented, reason: "UNSUPPORTED"},
@@ -58,7 +59,7 @@ func newDeletionService(c *components) *deletionService {
 func (svc *deletionService) DeleteContent(ctx context.Context, req *operatorv1.DeleteContentRequest) (*operatorv1.DeleteContentResponse, error) {
 	c, d := callerOf(ctx), svc.deleter
 	switch {
-	case !c.hasRole(submitters): // The caller is in this process, and did not get its context from Act.
+	case !c.Is(access.Submitters): // The caller is in this process, and did not get its context from Act.
 		return nil, errRole
 	case d == nil:
 		return nil, errNoDeleter
@@ -221,10 +222,7 @@ func (svc *deletionService) ListDeletions(ctx context.Context, req *operatorv1.L
 // ListDeletionsForDashboard is ListDeletions with the rights of a client that has these tenants or,
 // for nil, of a viewer. It is for a caller in this process that has authenticated its user.
 func (svc *deletionService) ListDeletionsForDashboard(ctx context.Context, tenants []string, req *operatorv1.ListDeletionsRequest) (*operatorv1.ListDeletionsResponse, error) {
-	c := &caller{role: Viewer}
-	if tenants != nil {
-		c = &caller{role: Client, tenants: tenants}
-	}
+	c := &caller{Principal: access.Reader(tenants)}
 	return svc.ListDeletions(withCaller(ctx, c), req)
 }
 
@@ -244,7 +242,7 @@ func deletionOf(s *deletion.State) *operatorv1.Deletion {
 
 // withhold removes the totals from which a client could learn that another tenant has the same content.
 func (c *caller) withhold(d *operatorv1.Deletion) *operatorv1.Deletion {
-	if c.role == Client && d.Totals != nil {
+	if c.Is(access.Client) && d.Totals != nil {
 		t := proto.CloneOf(d.Totals)
 		t.ErasedBlobs, t.ErasedBytes, t.KeptBlobs, t.KeptBytes = 0, 0, 0, 0
 		d.Totals, d.Withheld = t, true

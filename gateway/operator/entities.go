@@ -1,13 +1,13 @@
 package operator
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -24,45 +24,42 @@ func newEntityReader(c *components) *entityReader {
 // readFacts calls do for each fact of a stream, with its record, until do returns false. It returns
 // errNotFound if the stream does not exist.
 func (er *entityReader) readFacts(ctx context.Context, stream string, span events.Span, do func(events.Fact, events.Record) bool) error {
-	for r, err := range er.log.Read(ctx, stream, span) {
-		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-			return fmt.Errorf("%w: %s", errNotFound, stream)
-		}
+	for e, err := range logread.Required(er.log, stream).Facts(ctx, span) {
 		if err != nil {
-			return err
+			return streamError(stream, err)
 		}
-		fact, err := events.Decode(r)
-		if err != nil {
-			return err
-		}
-		if !do(fact, r) {
-			return nil
+		if !do(e.Fact, e.Record) {
+			break
 		}
 	}
 	return nil
 }
 
-// firstFact returns the first fact of an entity, or nil if it has none of that type.
-func firstFact[T events.Fact](ctx context.Context, er *entityReader, at actors.Address) (first T, err error) {
-	err = er.readFacts(ctx, at.Stream(), events.Span{Limit: 1}, func(f events.Fact, _ events.Record) bool {
-		first, _ = f.(T)
-		return false
-	})
-	if errors.Is(err, errNotFound) {
-		err = nil
+// streamError converts the error of a read, so that a missing stream looks like one that the caller may not access.
+func streamError(stream string, err error) error {
+	if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
+		return fmt.Errorf("%w: %s", errNotFound, stream)
 	}
+	return err
+}
+
+// firstFact returns the first fact of an entity, or nil if it has none of that type.
+func firstFact[T events.Fact](ctx context.Context, er *entityReader, at actors.Address) (T, error) {
+	e, err := logread.Deletable(er.log, at.Stream()).FirstFact(ctx)
+	first, _ := e.Fact.(T)
 	return first, err
+}
+
+// lastFact returns the newest fact of an entity, or nil if it has none.
+func (er *entityReader) lastFact(ctx context.Context, at actors.Address) (events.Fact, error) {
+	e, err := logread.Deletable(er.log, at.Stream()).LastFact(ctx)
+	return e.Fact, err
 }
 
 // foldEntity returns the state of an entity. It does not check that the caller may access it.
 func foldEntity[S any](ctx context.Context, er *entityReader, at actors.Address, t *actors.EntityType[S]) (S, error) {
-	s := t.Zero(at.ID)
-	var evolveErr error
-	err := er.readFacts(ctx, at.Stream(), events.Span{}, func(f events.Fact, _ events.Record) bool {
-		s, evolveErr = t.Evolve(s, f)
-		return evolveErr == nil
-	})
-	return s, cmp.Or(err, evolveErr)
+	s, err := logread.Fold(ctx, logread.Required(er.log, at.Stream()), t.Zero(at.ID), t.Evolve)
+	return s, streamError(at.Stream(), err)
 }
 
 // jobState returns a job's current state. It reads the first fact to check the tenant, and then

@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -29,7 +30,7 @@ var eventServiceDecl = service{
 	},
 	procedures: map[string]procedure{
 		// Clients may read only the streams of their own work.
-		op.EventServiceReadEventsProcedure: {roles: everyone, heartbeat: eventsHeartbeat},
+		op.EventServiceReadEventsProcedure: {roles: access.Everyone, heartbeat: eventsHeartbeat},
 	},
 	limits: fieldLimits{
 		"shardy.operator.v1.ReadEventsRequest.types": maxTypes,
@@ -97,7 +98,7 @@ func (svc *eventService) checkEvents(ctx context.Context, c *caller, req *operat
 			return invalidField("types", "each prefix must have 1 to 128 bytes")
 		}
 	}
-	if c.role != Client {
+	if !c.Is(access.Client) {
 		return nil
 	}
 	return svc.checkStreamOwner(ctx, c, req.Stream)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -189,7 +190,7 @@ func FuzzSpec(f *testing.F) {
 		if proto.Unmarshal(data, spec) != nil {
 			return
 		}
-		c := &caller{role: Client, tenants: []string{"a"}}
+		c := &caller{Principal: access.Principal{Role: access.Client, Tenants: []string{"a"}}}
 		err := c.checkSpec(spec, &eventv1.Policy{MaxFuel: 100, MaxOutputBytes: 100})
 		if err == nil {
 			return

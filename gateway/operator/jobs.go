@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -22,14 +23,14 @@ var jobServiceDecl = service{
 		return op.NewJobServiceHandler(a.jobService, opts)
 	},
 	procedures: map[string]procedure{
-		op.JobServiceSubmitJobsProcedure: {roles: submitters},
-		op.JobServiceGetJobProcedure:     {roles: everyone},
-		op.JobServiceListJobsProcedure:   {roles: everyone},
-		op.JobServiceWatchJobsProcedure:  {roles: everyone, heartbeat: jobsHeartbeat},
-		op.JobServiceCancelJobProcedure:  {roles: submitters},
-		op.JobServiceExplainJobProcedure: {roles: everyone},
+		op.JobServiceSubmitJobsProcedure: {roles: access.Submitters},
+		op.JobServiceGetJobProcedure:     {roles: access.Everyone},
+		op.JobServiceListJobsProcedure:   {roles: access.Everyone},
+		op.JobServiceWatchJobsProcedure:  {roles: access.Everyone, heartbeat: jobsHeartbeat},
+		op.JobServiceCancelJobProcedure:  {roles: access.Submitters},
+		op.JobServiceExplainJobProcedure: {roles: access.Everyone},
 		op.JobServiceDownloadResultProcedure: {
-			roles:     submitters,
+			roles:     access.Submitters,
 			heartbeat: constantHeartbeat(&operatorv1.DownloadResultResponse{}),
 		},
 	},

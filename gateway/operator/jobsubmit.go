@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -102,7 +103,7 @@ func (js *jobSubmitter) prepareInput(ctx context.Context, spec *eventv1.JobSpec,
 			return err
 		}
 		// The next job of the batch may refer to the payload before this job is in the log.
-		if callerOf(ctx).role == Client {
+		if callerOf(ctx).Is(access.Client) {
 			js.owners.Remember(spec.Tenant, [32]byte(ref.Sha256))
 		}
 		if js.expect != nil {

@@ -78,18 +78,18 @@ func (v *jobView) apply(f events.Fact, atUs int64) {
 // while the job may still be computed, and all outputs are hidden from roles that may not read
 // content. Standard error is hidden from the same roles, and while the job is open.
 func (v *jobView) hideOutputs(c *caller) {
-	if secrecy.Ends(v.job.State) && c.hasRole(submitters) {
+	if secrecy.Ends(v.job.State) && c.SeesContent() {
 		return
 	}
 	for i, r := range v.job.Replicas {
 		r = proto.CloneOf(r)
 		r.Output = nil
-		if v.job.DeadLetter == nil || !c.hasRole(submitters) {
+		if v.job.DeadLetter == nil || !c.SeesContent() {
 			secrecy.CutStderr(r, nil)
 		}
 		v.job.Replicas[i] = r
 	}
-	if v.job.Verdict != nil && !c.hasRole(submitters) {
+	if v.job.Verdict != nil && !c.SeesContent() {
 		v.job.Verdict = withoutOutput(v.job.Verdict)
 	}
 }
@@ -103,7 +103,7 @@ func (er *entityReader) addDiagnosis(ctx context.Context, c *caller, j *operator
 	if err != nil {
 		return err
 	}
-	if j.Diagnosis = s.Diagnosis(); !c.hasRole(submitters) || s.Deleted != nil {
+	if j.Diagnosis = s.Diagnosis(); !c.SeesContent() || s.Deleted != nil {
 		secrecy.CutStderr(j, nil)
 	}
 	return nil
@@ -142,19 +142,14 @@ func (er *entityReader) jobSpec(ctx context.Context, c *caller, id string) (*eve
 	if err := events.CheckEntityID(id); err != nil {
 		return nil, err
 	}
-	var spec *eventv1.JobSpec
-	stream := actors.JobAddress(id).Stream()
-	err := er.readFacts(ctx, stream, events.Span{Limit: 1}, func(f events.Fact, _ events.Record) bool {
-		if s, ok := f.(*eventv1.JobSubmitted); ok {
-			spec = s.Spec
-		}
-		return false
-	})
+	at := actors.JobAddress(id)
+	submitted, err := firstFact[*eventv1.JobSubmitted](ctx, er, at)
 	if err != nil {
 		return nil, err
 	}
+	spec := submitted.GetSpec()
 	if spec == nil || !c.canAccess(spec.Tenant) {
-		return nil, fmt.Errorf("%w: %s", errNotFound, stream)
+		return nil, fmt.Errorf("%w: %s", errNotFound, at.Stream())
 	}
 	return spec, nil
 }

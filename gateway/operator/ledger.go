@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -31,17 +32,17 @@ var ledgerServiceDecl = service{
 		return op.NewLedgerServiceHandler(a.ledgerService, opts)
 	},
 	procedures: map[string]procedure{
-		op.LedgerServiceGetLedgerProcedure:            {roles: public},
-		op.LedgerServiceGetGenesisProcedure:           {roles: public},
-		op.LedgerServiceGetProofProcedure:             {roles: public},
-		op.LedgerServiceListAccountsProcedure:         {roles: public},
-		op.LedgerServiceGetBlockProcedure:             {roles: public},
-		op.LedgerServiceGetBlocksProcedure:            {roles: public},
-		op.LedgerServiceListBlocksProcedure:           {roles: public},
-		op.LedgerServiceGetTransactionProcedure:       {roles: public},
-		op.LedgerServiceListTransactionsProcedure:     {roles: public},
-		op.LedgerServiceSubmitTransactionProcedure:    {roles: public},
-		op.LedgerServiceListValidatorChangesProcedure: {roles: public},
+		op.LedgerServiceGetLedgerProcedure:            {roles: access.Public},
+		op.LedgerServiceGetGenesisProcedure:           {roles: access.Public},
+		op.LedgerServiceGetProofProcedure:             {roles: access.Public},
+		op.LedgerServiceListAccountsProcedure:         {roles: access.Public},
+		op.LedgerServiceGetBlockProcedure:             {roles: access.Public},
+		op.LedgerServiceGetBlocksProcedure:            {roles: access.Public},
+		op.LedgerServiceListBlocksProcedure:           {roles: access.Public},
+		op.LedgerServiceGetTransactionProcedure:       {roles: access.Public},
+		op.LedgerServiceListTransactionsProcedure:     {roles: access.Public},
+		op.LedgerServiceSubmitTransactionProcedure:    {roles: access.Public},
+		op.LedgerServiceListValidatorChangesProcedure: {roles: access.Public},
 	},
 	requestBytes: func(int) int { return maxLedgerRequestBytes },
 	errors: []mapping{

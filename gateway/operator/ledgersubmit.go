@@ -55,7 +55,10 @@ func (svc *ledgerService) SubmitTransaction(ctx context.Context, req *operatorv1
 	id := c.ID()
 	res := &operatorv1.SubmitTransactionResponse{Id: id[:]}
 	code := l.State().Screen(c)
-	if at, err := l.Find(id); err == nil && !(tooEarly(at.Receipt) && code == ledgerv1.ReceiptCode_RECEIPT_CODE_OK) {
+	// A transaction that is already in a block has its outcome, unless it came too early and could be executed now.
+	at, err := l.Find(id)
+	executableNow := tooEarly(at.Receipt) && code == ledgerv1.ReceiptCode_RECEIPT_CODE_OK
+	if err == nil && !executableNow {
 		anonymousClientOf(ctx).charge(lookupUnits)
 		return withOutcome(res, at), nil
 	}

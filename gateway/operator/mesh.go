@@ -6,6 +6,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -16,7 +17,7 @@ var meshServiceDecl = service{
 		return op.NewMeshServiceHandler(a.meshService, opts)
 	},
 	procedures: map[string]procedure{
-		op.MeshServiceGetMeshProcedure: {roles: readers},
+		op.MeshServiceGetMeshProcedure: {roles: access.Readers},
 	},
 	errors: []mapping{
 		{err: errNoMesh, code: connect.CodeUnimplemented, reason: "NO_MESH"},

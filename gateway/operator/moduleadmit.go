@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/module"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
@@ -65,7 +66,7 @@ func (ma *moduleAdmitter) findModule(ctx context.Context, original [32]byte) (*e
 	if err != nil {
 		return nil, err
 	}
-	if c := callerOf(ctx); c.role == Client {
+	if c := callerOf(ctx); c.Is(access.Client) {
 		if claimed, err := ma.owners.Claimed(ctx, c.owner, [32]byte(known.Name)); !claimed {
 			return nil, cmp.Or(err, errModule)
 		}
@@ -122,15 +123,8 @@ func (ma *moduleAdmitter) standingModule(ctx context.Context, at actors.Address)
 // until it is deleted. A refusal applies only until wasm.RewriterVersion increases, and never if it
 // is inconclusive.
 func (ma *moduleAdmitter) knownModule(ctx context.Context, at actors.Address) (admitted *eventv1.ModuleAdmitted, err error) {
-	var verdict events.Fact
-	err = ma.entities.readFacts(ctx, at.Stream(), events.Span{Back: true, Limit: 1}, func(f events.Fact, _ events.Record) bool {
-		verdict = f
-		return false
-	})
-	if errors.Is(err, errNotFound) {
-		return nil, nil
-	}
-	if err != nil {
+	verdict, err := ma.entities.lastFact(ctx, at)
+	if verdict == nil {
 		return nil, err
 	}
 	v, refused := verdict.(*eventv1.ModuleRefused)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/module"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -23,9 +24,9 @@ var moduleServiceDecl = service{
 		return op.NewModuleServiceHandler(a.moduleService, opts)
 	},
 	procedures: map[string]procedure{
-		op.ModuleServicePutBlobProcedure:     {roles: submitters},
-		op.ModuleServiceAdmitModuleProcedure: {roles: submitters},
-		op.ModuleServiceListModulesProcedure: {roles: everyone},
+		op.ModuleServicePutBlobProcedure:     {roles: access.Submitters},
+		op.ModuleServiceAdmitModuleProcedure: {roles: access.Submitters},
+		op.ModuleServiceListModulesProcedure: {roles: access.Everyone},
 	},
 	requestBytes: moduleRequestBytes,
 	limits: fieldLimits{
@@ -76,7 +77,7 @@ func (svc *moduleService) AdmitModule(ctx context.Context, req *operatorv1.Admit
 		return nil, invalidField("module", "must be 1 byte to 32 MiB long")
 	case len(req.Canary) > MaxCanaryBytes:
 		return nil, invalidField("canary", "must be at most 64 KiB")
-	case req.Reviewed && !callerOf(ctx).hasRole(byAdmin):
+	case req.Reviewed && !callerOf(ctx).Is(access.Admin):
 		return nil, errRole
 	}
 	err := svc.content.checkTrialData(ctx, req.Shared)
@@ -97,7 +98,7 @@ func (svc *moduleService) AdmitModule(ctx context.Context, req *operatorv1.Admit
 	}
 	content := moduleContent(admitted)
 	// A claim gives access, so a client that has only named the source by its hash gets none.
-	claimsSource := admitted.Source != nil && callerOf(ctx).role == Client && (req.Program != nil || len(req.Module) > 0)
+	claimsSource := admitted.Source != nil && callerOf(ctx).Is(access.Client) && (req.Program != nil || len(req.Module) > 0)
 	if claimsSource {
 		content = append(content, admitted.Source)
 	}
@@ -160,13 +161,13 @@ func (svc *moduleService) TenantModules(ctx context.Context, tenants []string) (
 // visibleModules returns a page of the modules that the caller may see.
 func (svc *moduleService) visibleModules(ctx context.Context, page readmodel.Page) ([]*eventv1.ModuleAdmitted, string, error) {
 	c := callerOf(ctx)
-	if c.role != Client {
+	if !c.Is(access.Client) {
 		if svc.content.generation() == 0 {
 			return svc.catalogue.Modules(ctx, page)
 		}
 		return readmodel.FilterPage(ctx, page, svc.catalogue.Modules, func(m *eventv1.ModuleAdmitted) bool { return !svc.modules.moduleErased(ctx, m.Name) })
 	}
-	owns, err := svc.TenantModules(ctx, c.tenants)
+	owns, err := svc.TenantModules(ctx, c.Tenants)
 	if err != nil {
 		return nil, "", err
 	}

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -14,7 +15,7 @@ import (
 // viewModule returns a module's record as the caller may see it. All tenants share the record, whose canary fuel
 // comes from the sample of the first. A client therefore sees ownFuel instead, which is 0 if its request ran no trial.
 func (c *caller) viewModule(m *eventv1.ModuleAdmitted, ownFuel uint64) *eventv1.ModuleAdmitted {
-	if c.role != Client {
+	if !c.Is(access.Client) {
 		return m
 	}
 	m = proto.CloneOf(m)
@@ -27,7 +28,7 @@ func (c *caller) viewModule(m *eventv1.ModuleAdmitted, ownFuel uint64) *eventv1.
 func (ma *moduleAdmitter) admitForCaller(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, error) {
 	c := callerOf(ctx)
 	m, trial, err := ma.admit(ctx, req)
-	if err != nil || c.role != Client {
+	if err != nil || !c.Is(access.Client) {
 		return m, err
 	}
 	if trial != nil {

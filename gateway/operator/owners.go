@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	"github.com/shardy-network/orchestrator/projections/holdings"
@@ -17,7 +18,7 @@ import (
 // read all content, so they may refer to all of it.
 func (cs *contentStore) checkOwner(ctx context.Context, tenant string, sum []byte, unknown error) error {
 	c := callerOf(ctx)
-	if c.role != Client {
+	if !c.Is(access.Client) {
 		return nil
 	}
 	owns, err := cs.owners.Owns(ctx, [32]byte(sum), tenant, c.owner, ownership.Everyone)

@@ -53,7 +53,7 @@ func (c cursor) token(next string) string {
 // caller may access.
 func (c *caller) tenantFilter(asked string) ([]string, error) {
 	if asked == "" {
-		return c.tenants, nil // nil, meaning all tenants, unless the caller is a client
+		return c.Tenants, nil // nil, meaning all tenants, unless the caller is a client
 	}
 	if err := checkTenant(asked); err != nil {
 		return nil, err

@@ -8,7 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/secrecy"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -68,7 +68,8 @@ func (svc *pipelineOutcomeService) failedPage(ctx context.Context, c *caller, id
 	if err := svc.entities.foldPipeline(ctx, c, v); err != nil {
 		return nil, "", err
 	}
-	svc.failures.Add(id, shared) // Only now, so that a refused call cannot evict a view.
+	// Adding a view may evict another, so it follows the fold, which has checked that the caller may see the pipeline.
+	svc.failures.Add(id, shared)
 	origins := newOriginReader(svc.content, v)
 	for stage := fromStage; int64(stage) < int64(len(v.failed)); stage, fromChunk = stage+1, 0 {
 		holes := v.sortedHoles(stage)
@@ -90,7 +91,7 @@ func (svc *pipelineOutcomeService) failedPage(ctx context.Context, c *caller, id
 // ListFailedChunksForDashboard is ListFailedChunks with an admin's rights, for a caller in this process
 // that decides itself what its viewers may see.
 func (svc *pipelineOutcomeService) ListFailedChunksForDashboard(ctx context.Context, req *operatorv1.ListFailedChunksRequest) (*operatorv1.ListFailedChunksResponse, error) {
-	return svc.ListFailedChunks(withCaller(ctx, &caller{role: Admin}), req)
+	return svc.ListFailedChunks(withCaller(ctx, internalAdmin), req)
 }
 
 // describeFailure fills in what the stream of a failed chunk's job says.
@@ -100,12 +101,11 @@ func (svc *pipelineOutcomeService) describeFailure(ctx context.Context, c *calle
 		return err
 	}
 	failed.Reason, failed.Status, failed.FuelLimit = s.DeadLetter.GetReason(), s.DeadLetter.GetStatus(), s.Spec.GetFuelLimit()
-	failed.Cause = failureCause(&s)
-	if c.hasRole(submitters) && s.Deleted == nil {
-		failed.Stderr = s.Diagnosis().GetStderr()
-	} else {
-		failed.Cause = secrecy.WithoutPath(failed.Cause)
+	reader := c.Principal
+	if s.Deleted != nil { // The log keeps these texts after a deletion, but nobody may see them any more.
+		reader = access.Principal{}
 	}
+	failed.Cause, failed.Stderr = reader.RedactFailure(failureCause(&s), s.Diagnosis().GetStderr())
 	return nil
 }
 

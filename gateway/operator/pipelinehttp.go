@@ -80,7 +80,10 @@ func parseOutputQuery(query string) (*operatorv1.DownloadOutputRequest, error) {
 		if option == nil {
 			return nil, invalidField("query", fmt.Sprintf("unknown parameter %.40q: want follow or partial", name))
 		}
-		if *option = given[0] == "" || given[0] == "true" || given[0] == "1"; len(given) > 1 || !*option && given[0] != "false" && given[0] != "0" {
+		on := given[0] == "" || given[0] == "true" || given[0] == "1"
+		off := given[0] == "false" || given[0] == "0"
+		*option = on
+		if len(given) > 1 || !on && !off {
 			return nil, invalidField(name, "must be given once, alone or as true or false")
 		}
 	}

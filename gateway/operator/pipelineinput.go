@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -23,7 +24,7 @@ var pipelineInputServiceDecl = service{
 		return op.NewPipelineInputServiceHandler(a.pipelineInputService, opts)
 	},
 	procedures: map[string]procedure{
-		op.PipelineInputServiceAddChunksProcedure: {roles: submitters},
+		op.PipelineInputServiceAddChunksProcedure: {roles: access.Submitters},
 	},
 	limits: fieldLimits{
 		"shardy.operator.v1.AddChunksRequest.inputs": MaxInputs,

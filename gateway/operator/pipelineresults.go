@@ -10,6 +10,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -26,9 +27,9 @@ var pipelineOutcomeServiceDecl = service{
 		return op.NewPipelineOutcomeServiceHandler(a.pipelineOutcomeService, opts)
 	},
 	procedures: map[string]procedure{
-		op.PipelineOutcomeServiceWatchResultsProcedure:     {roles: submitters, heartbeat: resultsHeartbeat},
-		op.PipelineOutcomeServiceListFailedChunksProcedure: {roles: everyone},
-		op.PipelineOutcomeServiceResumePipelineProcedure:   {roles: submitters},
+		op.PipelineOutcomeServiceWatchResultsProcedure:     {roles: access.Submitters, heartbeat: resultsHeartbeat},
+		op.PipelineOutcomeServiceListFailedChunksProcedure: {roles: access.Everyone},
+		op.PipelineOutcomeServiceResumePipelineProcedure:   {roles: access.Submitters},
 	},
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 	"github.com/shardy-network/orchestrator/projections/pools"
@@ -26,12 +27,12 @@ var pipelineServiceDecl = service{
 		return op.NewPipelineServiceHandler(a.pipelineService, opts)
 	},
 	procedures: map[string]procedure{
-		op.PipelineServiceSubmitPipelineProcedure: {roles: submitters},
-		op.PipelineServiceGetPipelineProcedure:    {roles: everyone},
-		op.PipelineServiceListPipelinesProcedure:  {roles: everyone},
-		op.PipelineServiceWatchPipelineProcedure:  {roles: everyone, heartbeat: repeatLast},
-		op.PipelineServiceCancelPipelineProcedure: {roles: submitters},
-		op.PipelineServiceDownloadOutputProcedure: {roles: submitters, heartbeat: outputHeartbeat},
+		op.PipelineServiceSubmitPipelineProcedure: {roles: access.Submitters},
+		op.PipelineServiceGetPipelineProcedure:    {roles: access.Everyone},
+		op.PipelineServiceListPipelinesProcedure:  {roles: access.Everyone},
+		op.PipelineServiceWatchPipelineProcedure:  {roles: access.Everyone, heartbeat: repeatLast},
+		op.PipelineServiceCancelPipelineProcedure: {roles: access.Submitters},
+		op.PipelineServiceDownloadOutputProcedure: {roles: access.Submitters, heartbeat: outputHeartbeat},
 	},
 	limits: fieldLimits{
 		"shardy.operator.v1.SubmitPipelineRequest.chunks": MaxChunks,

@@ -16,6 +16,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
@@ -170,7 +171,7 @@ func TestViewAndReadModelAgreeWithThePipeline(t *testing.T) {
 					continue
 				}
 				d.append(decision.Facts...)
-				if err := api.foldPipeline(t.Context(), &caller{role: Admin}, view); err != nil {
+				if err := api.foldPipeline(t.Context(), internalAdmin, view); err != nil {
 					t.Fatal(err)
 				}
 				d.compare(view, d.readRow(model))
@@ -268,7 +269,7 @@ func TestPagesOfFailedChunksReadEachFactOnce(t *testing.T) {
 	}
 	api := &pipelineOutcomeService{entities: &entityReader{log: log}, failures: newLRU[string, *sharedView](maxSharedViews)}
 	wantPage := func(from uint32, want string) {
-		chunks, next, err := api.failedPage(t.Context(), &caller{role: Admin}, d.state.ID, 1, from, 2)
+		chunks, next, err := api.failedPage(t.Context(), internalAdmin, d.state.ID, 1, from, 2)
 		var parts []string
 		for _, c := range chunks {
 			parts = append(parts, fmt.Sprint(c.Chunk))
@@ -289,7 +290,7 @@ func TestPagesOfFailedChunksReadEachFactOnce(t *testing.T) {
 	if read := int(log.read.Load()); read != len(d.facts) {
 		t.Errorf("%d records were read for %d facts", read, len(d.facts))
 	}
-	if _, _, err := api.failedPage(t.Context(), &caller{role: Client}, d.state.ID, 0, 0, 2); !errors.Is(err, errNotFound) {
+	if _, _, err := api.failedPage(t.Context(), &caller{Principal: access.Principal{Role: access.Client}}, d.state.ID, 0, 0, 2); !errors.Is(err, errNotFound) {
 		t.Errorf("a client of another tenant got %v", err)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -15,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -83,22 +83,16 @@ func (c *policyCache) storeIfNewer(next versionedPolicy) {
 // load reads the most recent policy from the log. If none was ever set, it uses the built-in
 // default.
 func (c *policyCache) load(ctx context.Context) error {
-	for r, err := range c.log.Read(ctx, policyAddress.Stream(), events.Span{Back: true, Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
-		if err != nil {
-			return err
-		}
-		fact, err := events.Decode(r)
-		if err != nil {
-			return err
-		}
-		changed, ok := fact.(*eventv1.PolicyChanged)
+	last, err := logread.Optional(c.log, policyAddress.Stream()).LastFact(ctx)
+	if err != nil {
+		return err
+	}
+	if last.Fact != nil {
+		changed, ok := last.Fact.(*eventv1.PolicyChanged)
 		if !ok {
-			return fmt.Errorf("%w: %s in the policy's stream", events.ErrMalformed, r.Type)
+			return fmt.Errorf("%w: %s in the policy's stream", events.ErrMalformed, last.Type)
 		}
-		c.storeIfNewer(newVersionedPolicy(changed.Policy, r.Rev+1))
+		c.storeIfNewer(newVersionedPolicy(changed.Policy, last.Rev+1))
 	}
 	if c.latest.Load() == nil {
 		builtin := newVersionedPolicy(policy.Default(), 0)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/pool"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/projections/pools"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -32,16 +33,16 @@ var poolServiceDecl = service{
 		return op.NewPoolServiceHandler(a.poolService, opts)
 	},
 	procedures: map[string]procedure{
-		op.PoolServiceListPoolsProcedure:                {roles: everyone},
-		op.PoolServiceGetPoolProcedure:                  {roles: everyone},
-		op.PoolServiceCreatePoolProcedure:               {roles: staff},
-		op.PoolServiceChangePoolProcedure:               {roles: staff},
-		op.PoolServiceIssueInvitationProcedure:          {roles: staff},
-		op.PoolServiceRevokeInvitationProcedure:         {roles: staff},
-		op.PoolServiceRemoveWorkerProcedure:             {roles: staff},
-		op.PoolServiceRequireInvitationProcedure:        {roles: byAdmin},
-		op.PoolServiceSubmitRestrictedJobsProcedure:     {roles: submitters},
-		op.PoolServiceSubmitRestrictedPipelineProcedure: {roles: submitters},
+		op.PoolServiceListPoolsProcedure:                {roles: access.Everyone},
+		op.PoolServiceGetPoolProcedure:                  {roles: access.Everyone},
+		op.PoolServiceCreatePoolProcedure:               {roles: access.Staff},
+		op.PoolServiceChangePoolProcedure:               {roles: access.Staff},
+		op.PoolServiceIssueInvitationProcedure:          {roles: access.Staff},
+		op.PoolServiceRevokeInvitationProcedure:         {roles: access.Staff},
+		op.PoolServiceRemoveWorkerProcedure:             {roles: access.Staff},
+		op.PoolServiceRequireInvitationProcedure:        {roles: access.Admin},
+		op.PoolServiceSubmitRestrictedJobsProcedure:     {roles: access.Submitters},
+		op.PoolServiceSubmitRestrictedPipelineProcedure: {roles: access.Submitters},
 	},
 	limits: fieldLimits{
 		"shardy.event.v1.PoolSettings.tenants": pool.MaxTenants,
@@ -223,7 +224,7 @@ func (svc *poolService) GetPool(ctx context.Context, req *operatorv1.GetPoolRequ
 	}
 	c, res := callerOf(ctx), new(operatorv1.GetPoolResponse)
 	svc.pools.View(req.Name, func(s *pool.State) {
-		if res.Pool = c.visiblePool(s); !c.hasRole(readers) {
+		if res.Pool = c.visiblePool(s); !c.Is(access.Readers) {
 			return
 		}
 		res.Invitations = make([]*operatorv1.Invitation, len(s.Invitations))
@@ -246,9 +247,9 @@ func (svc *poolService) GetPool(ctx context.Context, req *operatorv1.GetPoolRequ
 // visiblePool returns the pool as the caller may see it, or nil. A client does not learn of other tenants.
 func (c *caller) visiblePool(s *pool.State) *operatorv1.Pool {
 	switch {
-	case c.hasRole(readers):
+	case c.Is(access.Readers):
 		return describePool(s)
-	case !slices.ContainsFunc(c.tenants, s.Allows):
+	case !slices.ContainsFunc(c.Tenants, s.Allows):
 		return nil
 	}
 	p := describePool(s)

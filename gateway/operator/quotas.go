@@ -93,7 +93,7 @@ func (up *uploader) admitUpload(ctx context.Context, refs []*eventv1.BlobRef, da
 		refs, data = appendData(refs, data...), nil
 		return refs, nil
 	}
-	for _, tenant := range callerOf(ctx).tenants {
+	for _, tenant := range callerOf(ctx).Tenants {
 		r, err := up.quotas.Begin().Admit(ctx, tenants.Demand{Tenant: tenant, Content: content})
 		if releases = append(releases, r); err != nil {
 			return release, err

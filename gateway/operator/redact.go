@@ -11,18 +11,16 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // maxDecided is the maximum size of a redactor's cache of decided jobs.
 const maxDecided = 4096
 
-// redactor converts log records to events that the caller may see. Admins get the original bytes.
-// For all other callers, the results of an undecided job and the answer of an open ringer are
-// removed from the fact and the envelope, which are then encoded again. Viewers never get a
-// program's standard error. Not even admins get the hashes of tokens.
+// redactor converts log records to events that the caller may see. A record from which [access.Principal.Redact] has
+// removed something is encoded again. All others keep their original bytes.
 type redactor struct {
 	entities *entityReader
 	caller   *caller
@@ -41,7 +39,7 @@ func (x *redactor) event(ctx context.Context, r events.Record) (*operatorv1.Even
 	fact, err := events.Decode(r)
 	if errors.Is(err, events.ErrUnknownType) || !rooms.Owns(r.Stream) {
 		// A newer version or another application wrote the record. Only an admin gets the raw bytes.
-		if !x.caller.hasRole(byAdmin) {
+		if !x.caller.SeesUndecided() {
 			e.Data, e.Meta = nil, nil
 		}
 		return e, nil
@@ -53,14 +51,12 @@ func (x *redactor) event(ctx context.Context, r events.Record) (*operatorv1.Even
 	if err != nil {
 		return nil, err
 	}
-	hidden, err := x.mustHide(ctx, r.Stream, fact, env)
+	record := access.Record{Stream: r.Stream, Fact: fact, Envelope: env}
+	hidden, err := x.caller.Redact(record, func(job string) (bool, error) { return x.isFinal(ctx, job) })
 	if err != nil {
 		return nil, err
 	}
 	if hidden {
-		secrecy.Cut(fact, env.Command)
-	}
-	if secrecy.CutTokenHashes(fact, env) || hidden || !x.caller.hasRole(submitters) && secrecy.CutStderr(fact, env.Command) {
 		if e.Data, err = proto.Marshal(fact); err != nil {
 			return nil, err
 		}
@@ -88,31 +84,22 @@ func toJSON(m proto.Message) (string, error) {
 	return out.String(), nil
 }
 
-// mustHide reports whether a record contains data that the caller must not see yet.
-func (x *redactor) mustHide(ctx context.Context, stream string, fact events.Fact, env *eventv1.Envelope) (bool, error) {
-	if x.caller.hasRole(byAdmin) || !secrecy.Holds(fact, env.GetCommand()) {
-		return false, nil
-	}
-	job := secrecy.JobOf(stream)
-	if job == "" {
-		return true, nil
-	}
+// isFinal reports whether no further replica of a job will be computed. An open job may be decided while a call
+// follows the log, so only final jobs are cached.
+func (x *redactor) isFinal(ctx context.Context, job string) (bool, error) {
 	if x.decided[job] {
+		return true, nil
+	}
+	u, err := x.entities.jobState(ctx, internalAdmin, job)
+	if errors.Is(err, errNotFound) || errors.Is(err, events.ErrBadID) {
 		return false, nil
 	}
-	u, err := x.entities.jobState(ctx, &caller{role: Admin}, job)
-	if errors.Is(err, errNotFound) || errors.Is(err, events.ErrBadID) {
-		return true, nil
-	}
-	if err != nil {
-		return true, err
-	}
-	if !secrecy.Ends(u.State) {
-		return true, nil
+	if err != nil || !secrecy.Ends(u.State) {
+		return false, err
 	}
 	if len(x.decided) >= maxDecided {
 		clear(x.decided)
 	}
 	x.decided[job] = true
-	return false, nil
+	return true, nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pool"
 	"github.com/shardy-network/orchestrator/actors/tenant"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/projections/pools"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -43,7 +44,7 @@ func (pr *poolResolver) resolvePool(ctx context.Context, tenant, asked string) (
 		return "", fmt.Errorf("%w: the work of %s is restricted to pool %s; name that pool or none", errPoolRefused, tenant, settings.Pool)
 	}
 	name := cmp.Or(asked, settings.Pool)
-	return name, pr.checkPool(ctx, tenant, name, settings.Pool != "" || callerOf(ctx).role != Client)
+	return name, pr.checkPool(ctx, tenant, name, settings.Pool != "" || !callerOf(ctx).Is(access.Client))
 }
 
 // resolveRepeatablePool is like resolvePool, but gives a repeated request the pool of the work that it has created. The
@@ -51,8 +52,12 @@ func (pr *poolResolver) resolvePool(ctx context.Context, tenant, asked string) (
 // is such work.
 func (pr *poolResolver) resolveRepeatablePool(ctx context.Context, tenant, asked, requestID string, stored func() (string, bool, error)) (string, error) {
 	name, refusal := pr.resolvePool(ctx, tenant, asked)
-	if requestID == "" || refusal == nil && (asked != "" || pr.pools.Empty() || pr.neverConfigured(ctx, tenant)) {
+	if requestID == "" {
 		return name, refusal
+	}
+	// The earlier work matters only if the request is now refused, or leaves the choice to a setting that may have changed.
+	if refusal == nil && (asked != "" || pr.pools.Empty() || pr.neverConfigured(ctx, tenant)) {
+		return name, nil
 	}
 	earlier, exists, err := stored()
 	if err != nil || exists && (asked == "" || asked == earlier) {

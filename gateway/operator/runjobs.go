@@ -11,6 +11,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -32,7 +33,7 @@ var jobStreamServiceDecl = service{
 	},
 	procedures: map[string]procedure{
 		op.JobStreamServiceRunJobsProcedure: {
-			roles:     submitters,
+			roles:     access.Submitters,
 			heartbeat: constantHeartbeat(&operatorv1.RunJobsResponse{}),
 		},
 	},

@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/runtimes"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -37,9 +38,9 @@ var runtimeServiceDecl = service{
 		return op.NewRuntimeServiceHandler(a.runtimeService, opts)
 	},
 	procedures: map[string]procedure{
-		op.RuntimeServiceAddRuntimeProcedure:     {roles: staff},
-		op.RuntimeServiceListRuntimesProcedure:   {roles: everyone},
-		op.RuntimeServiceResolveRuntimeProcedure: {roles: submitters},
+		op.RuntimeServiceAddRuntimeProcedure:     {roles: access.Staff},
+		op.RuntimeServiceListRuntimesProcedure:   {roles: access.Everyone},
+		op.RuntimeServiceResolveRuntimeProcedure: {roles: access.Submitters},
 	},
 	requestBytes: moduleRequestBytes,
 	limits: fieldLimits{

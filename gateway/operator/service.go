@@ -7,6 +7,8 @@ import (
 	"connectrpc.com/connect"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/shardy-network/orchestrator/actors/x/access"
 )
 
 // A service declares one service of the schema. The declaration stands beside the service's handlers, and is listed
@@ -30,7 +32,7 @@ type service struct {
 
 // A procedure declares one procedure of a service.
 type procedure struct {
-	roles      roles         // the roles that may call it
+	roles      access.Roles  // the roles that may call it
 	heartbeat  heartbeatFunc // set if and only if it streams responses
 	withoutLog bool          // it appends nothing, so an outage of the log cannot leave its outcome unknown
 }

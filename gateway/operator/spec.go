@@ -6,6 +6,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -81,10 +82,10 @@ func checkRef(field string, ref *eventv1.BlobRef, limit uint64) error {
 func (c *caller) resolveTenant(asked string) (string, error) {
 	if asked == "" {
 		switch {
-		case c.role != Client:
+		case !c.Is(access.Client):
 			return DefaultTenant, nil
-		case len(c.tenants) == 1:
-			return c.tenants[0], nil
+		case len(c.Tenants) == 1:
+			return c.Tenants[0], nil
 		default:
 			return "", invalidField("tenant", "is required, because the token has several tenants")
 		}
@@ -135,11 +136,11 @@ func (c *caller) checkKind(spec *eventv1.JobSpec) error {
 	switch spec.Kind {
 	case eventv1.JobKind_JOB_KIND_STANDARD:
 	case eventv1.JobKind_JOB_KIND_STRESS:
-		if !c.hasRole(staff) {
+		if !c.Is(access.Staff) {
 			return errRole
 		}
 	case eventv1.JobKind_JOB_KIND_LITE_TEST:
-		if !c.hasRole(byAdmin) {
+		if !c.Is(access.Admin) {
 			return errRole
 		}
 	default:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -19,9 +20,9 @@ var systemServiceDecl = service{
 		return op.NewSystemServiceHandler(a.systemService, opts)
 	},
 	procedures: map[string]procedure{
-		op.SystemServiceGetStatusProcedure:    {roles: everyone},
-		op.SystemServiceGetPolicyProcedure:    {roles: everyone},
-		op.SystemServiceChangePolicyProcedure: {roles: byAdmin},
+		op.SystemServiceGetStatusProcedure:    {roles: access.Everyone},
+		op.SystemServiceGetPolicyProcedure:    {roles: access.Everyone},
+		op.SystemServiceChangePolicyProcedure: {roles: access.Admin},
 	},
 	limits: fieldLimits{
 		"shardy.event.v1.AdmissionPolicy.tiers": maxParts,
@@ -69,8 +70,8 @@ func (svc *systemService) GetStatus(ctx context.Context, _ *operatorv1.GetStatus
 	if svc.rules == nil || svc.rules() >= 4 {
 		res.MaxPipelineChunks = pipeline.MaxStageChunks
 	}
-	if c := callerOf(ctx); c.role == Client {
-		return res, svc.restrictStatus(ctx, res, c.tenants)
+	if c := callerOf(ctx); c.Is(access.Client) {
+		return res, svc.restrictStatus(ctx, res, c.Tenants)
 	}
 	return res, nil
 }

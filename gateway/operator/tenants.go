@@ -44,7 +44,7 @@ func (c *tenantCache) observe(job string, facts []events.Fact) {
 func (svc *jobService) ownsJob(ctx context.Context, c *caller, job string) (bool, error) {
 	tenant, ok := svc.jobTenants.byJob.Get(job)
 	if !ok {
-		spec, err := svc.entities.jobSpec(ctx, &caller{role: Admin}, job)
+		spec, err := svc.entities.jobSpec(ctx, internalAdmin, job)
 		if errors.Is(err, errNotFound) {
 			return false, nil
 		}

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/tenant"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -21,10 +22,10 @@ var tenantServiceDecl = service{
 		return op.NewTenantServiceHandler(a.tenantService, opts)
 	},
 	procedures: map[string]procedure{
-		op.TenantServiceListTenantsProcedure:  {roles: everyone},
-		op.TenantServiceGetTenantProcedure:    {roles: everyone},
-		op.TenantServiceGetUsageProcedure:     {roles: everyone},
-		op.TenantServiceChangeTenantProcedure: {roles: byAdmin},
+		op.TenantServiceListTenantsProcedure:  {roles: access.Everyone},
+		op.TenantServiceGetTenantProcedure:    {roles: access.Everyone},
+		op.TenantServiceGetUsageProcedure:     {roles: access.Everyone},
+		op.TenantServiceChangeTenantProcedure: {roles: access.Admin},
 	},
 	limits: fieldLimits{
 		"shardy.operator.v1.ChangeTenantRequest.unset": maxParts,
@@ -74,7 +75,9 @@ func (svc *tenantService) ChangeTenant(ctx context.Context, req *operatorv1.Chan
 	}
 	if name := req.Set.GetPool(); name != "" {
 		// The default pool need not be open to every tenant, since a tenant can have a setting of its own.
-		if err := svc.poolResolver.checkPool(ctx, req.Name, name, true); err != nil && (req.Name != tenant.Defaults || !errors.Is(err, errPoolRefused)) {
+		err := svc.poolResolver.checkPool(ctx, req.Name, name, true)
+		restrictedDefault := req.Name == tenant.Defaults && errors.Is(err, errPoolRefused)
+		if err != nil && !restrictedDefault {
 			return nil, err
 		}
 	}

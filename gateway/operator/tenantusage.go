@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/tenant"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -73,7 +74,7 @@ func (svc *tenantService) tenantNames(ctx context.Context, asked string) ([]stri
 // GetTenant returns a tenant's settings and its use of the quotas.
 func (svc *tenantService) GetTenant(ctx context.Context, req *operatorv1.GetTenantRequest) (*operatorv1.GetTenantResponse, error) {
 	asked := req.Name
-	if asked == tenant.Defaults && callerOf(ctx).role != Client {
+	if asked == tenant.Defaults && !callerOf(ctx).Is(access.Client) {
 		asked = DefaultTenant
 	}
 	if asked == tenant.Defaults {
@@ -168,8 +169,5 @@ func usageRow(name, day string, c tenants.Counts, stored uint64) *operatorv1.Usa
 // ViewTenants returns a context in which ListTenants, GetTenant and GetUsage show the given tenants, or all if that is nil.
 // It is for the dashboard, whose pages are rendered for permissions and not for a particular caller.
 func (svc *tenantService) ViewTenants(ctx context.Context, visible []string) context.Context {
-	if visible == nil {
-		return withCaller(ctx, &caller{role: Viewer})
-	}
-	return withCaller(ctx, &caller{role: Client, tenants: visible})
+	return withCaller(ctx, &caller{Principal: access.Reader(visible)})
 }

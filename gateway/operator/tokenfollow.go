@@ -2,7 +2,6 @@ package operator
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/token"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 const (
@@ -53,10 +53,8 @@ func newTokenFollower(closed context.Context, log Log, auth *authenticator) *tok
 // read applies the facts that were appended since the last read.
 func (f *tokenFollower) read(ctx context.Context) error {
 	var records []events.Record
-	for r, err := range f.log.Read(ctx, token.Address.Stream(), events.Span{From: f.auth.table.Load().revision}) {
-		if errors.Is(err, events.ErrNotFound) {
-			break
-		}
+	unread := events.Span{From: f.auth.table.Load().revision}
+	for r, err := range logread.Optional(f.log, token.Address.Stream()).Records(ctx, unread) {
 		if err != nil {
 			return fmt.Errorf("read the tokens: %w", err)
 		}

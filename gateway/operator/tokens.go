@@ -15,6 +15,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/actors/token"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -34,9 +35,9 @@ var tokenServiceDecl = service{
 		return op.NewTokenServiceHandler(a.tokenService, opts)
 	},
 	procedures: map[string]procedure{
-		op.TokenServiceCreateTokenProcedure: {roles: byAdmin},
-		op.TokenServiceListTokensProcedure:  {roles: byAdmin},
-		op.TokenServiceRevokeTokenProcedure: {roles: byAdmin},
+		op.TokenServiceCreateTokenProcedure: {roles: access.Admin},
+		op.TokenServiceListTokensProcedure:  {roles: access.Admin},
+		op.TokenServiceRevokeTokenProcedure: {roles: access.Admin},
 	},
 	limits: fieldLimits{
 		"shardy.operator.v1.CreateTokenRequest.tenants": maxTokenTenants,
@@ -78,7 +79,7 @@ func NewToken(req *operatorv1.CreateTokenRequest) (t Token, secret string, err e
 	switch {
 	case !newTokenName.MatchString(t.Name):
 		return t, "", invalidField("name", "must have 1 to 64 letters, digits and the characters . _ @ -, and begin with a letter or a digit")
-	case roleBits[t.Role] == 0:
+	case accessRoles[t.Role] == 0:
 		return t, "", invalidField("role", "must be admin, operator, client or viewer")
 	case t.Role == Client && (len(t.Tenants) == 0 || len(t.Tenants) > maxTokenTenants):
 		return t, "", invalidField("tenants", fmt.Sprintf("the role client needs 1 to %d tenants", maxTokenTenants))

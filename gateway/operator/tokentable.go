@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/shardy-network/orchestrator/actors/token"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -131,8 +132,12 @@ func (g *authenticator) publish() {
 
 func (g *authenticator) newCaller(t Token) *caller {
 	c := &caller{
-		name: t.Name, role: t.Role, tenants: t.Tenants, owner: ownership.Owner(t.Tenants), expires: t.Expires,
-		streams: newCounter(g.cfg.MaxStreamsToken),
+		Principal: access.Principal{Role: accessRoles[t.Role], Tenants: t.Tenants},
+		name:      t.Name,
+		roleName:  t.Role,
+		owner:     ownership.Owner(t.Tenants),
+		expires:   t.Expires,
+		streams:   newCounter(g.cfg.MaxStreamsToken),
 	}
 	c.withdrawn, c.withdraw = context.WithCancelCause(context.Background())
 	if g.cfg.RequestRate > 0 && len(g.cfg.Tokens) > 0 {

@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/deletion"
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/operator/internal/ownership"
 	"github.com/shardy-network/orchestrator/projections/tenants"
@@ -59,7 +60,7 @@ type upload struct {
 func (up *uploader) beginUpload(ctx context.Context, pipeline string) (upload, error) {
 	c := callerOf(ctx)
 	u := upload{pipeline: pipeline, generation: up.content.generation()}
-	if c.role == Client {
+	if c.Is(access.Client) {
 		u.owner = c.owner
 	}
 	if pipeline == "" {

@@ -6,6 +6,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -32,7 +33,7 @@ func (svc *jobService) WatchJobs(ctx context.Context, req *operatorv1.WatchJobsR
 			return err
 		}
 	}
-	if len(req.Ids) == 0 && c.role == Client {
+	if len(req.Ids) == 0 && c.Is(access.Client) {
 		svc.jobTenants.watchers.Add(1)
 		defer svc.jobTenants.watchers.Add(-1)
 	}
@@ -74,7 +75,7 @@ func (svc *jobService) sendStates(ctx context.Context, c *caller, ids []string, 
 
 // redactUpdate removes the output from an update if the caller may not see content.
 func (c *caller) redactUpdate(u *operatorv1.JobUpdate) *operatorv1.JobUpdate {
-	if u.Verdict == nil || c.hasRole(submitters) {
+	if u.Verdict == nil || c.SeesContent() {
 		return u
 	}
 	return &operatorv1.JobUpdate{Id: u.Id, State: u.State, Verdict: withoutOutput(u.Verdict)}
@@ -126,7 +127,7 @@ func (s *jobSender) send(ctx context.Context, updates []*operatorv1.JobUpdate) e
 	for len(updates) > 0 {
 		part := updates[:min(len(updates), maxFlush)]
 		updates = updates[len(part):]
-		if s.caller.role == Client || s.caller.role == Viewer {
+		if s.caller.Is(access.Client | access.Viewer) {
 			var err error
 			if part, err = s.filter(ctx, part); err != nil {
 				return err
@@ -146,7 +147,7 @@ func (s *jobSender) send(ctx context.Context, updates []*operatorv1.JobUpdate) e
 func (s *jobSender) filter(ctx context.Context, updates []*operatorv1.JobUpdate) ([]*operatorv1.JobUpdate, error) {
 	kept := make([]*operatorv1.JobUpdate, 0, len(updates))
 	for _, u := range updates {
-		if s.all && s.caller.role == Client {
+		if s.all && s.caller.Is(access.Client) {
 			own, err := s.svc.ownsJob(ctx, s.caller, u.Id)
 			if err != nil {
 				return nil, err

@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/worker"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/pools"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
@@ -25,11 +26,11 @@ var workerServiceDecl = service{
 		return op.NewWorkerServiceHandler(a.workerService, opts)
 	},
 	procedures: map[string]procedure{
-		op.WorkerServiceListWorkersProcedure:     {roles: readers},
-		op.WorkerServiceGetWorkerProcedure:       {roles: readers},
-		op.WorkerServiceDrainWorkerProcedure:     {roles: staff},
-		op.WorkerServiceBanWorkerProcedure:       {roles: staff},
-		op.WorkerServiceReinstateWorkerProcedure: {roles: staff},
+		op.WorkerServiceListWorkersProcedure:     {roles: access.Readers},
+		op.WorkerServiceGetWorkerProcedure:       {roles: access.Readers},
+		op.WorkerServiceDrainWorkerProcedure:     {roles: access.Staff},
+		op.WorkerServiceBanWorkerProcedure:       {roles: access.Staff},
+		op.WorkerServiceReinstateWorkerProcedure: {roles: access.Staff},
 	},
 	errors: []mapping{
 		{err: worker.ErrInvalid, code: connect.CodeInvalidArgument, reason: "WORKER_INVALID"},

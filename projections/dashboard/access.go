@@ -12,6 +12,9 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/shardy-network/orchestrator/actors/x/access"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // ErrDenied is returned by [Access.Identify] for an unknown token.
@@ -60,11 +63,39 @@ func (v Viewer) Can(role string) bool {
 
 // Staff reports whether the viewer is unrestricted by tenant, and may therefore see data that
 // belongs to no tenant, such as workers.
-func (v Viewer) Staff() bool { return v.Role >= RoleViewer && v.Tenants == nil }
+func (v Viewer) Staff() bool { return v.principal().Is(access.Readers) }
 
 // Sees reports whether the viewer may see the given tenant's data.
 func (v Viewer) Sees(tenant string) bool {
-	return v.Role >= RoleViewer && (v.Tenants == nil || slices.Contains(v.Tenants, tenant))
+	return v.principal().SeesTenant(tenant)
+}
+
+// principal returns the viewer in the terms of package access, which decides what the viewer sees.
+func (v Viewer) principal() access.Principal {
+	switch {
+	case v.Role < RoleViewer:
+		return access.Principal{}
+	case v.Role == RoleViewer || v.Tenants != nil:
+		return access.Reader(v.Tenants)
+	case v.Role == RoleOperator:
+		return access.Principal{Role: access.Operator}
+	}
+	return access.Principal{Role: access.Admin}
+}
+
+// mayAct reports whether the viewer may perform an action that is granted to these roles. An [Access] may return a
+// client with only RoleViewer, who sees what other clients see but changes nothing.
+func (v Viewer) mayAct(roles access.Roles) bool {
+	return v.Role > RoleViewer && v.principal().Is(roles)
+}
+
+// seesContent reports whether the viewer may see inputs and outputs.
+func (v Viewer) seesContent() bool { return v.principal().SeesContent() }
+
+// seesJob reports whether the viewer may see a job. Ringers, the jobs that test workers, are
+// visible only to viewers without a tenant restriction.
+func (v Viewer) seesJob(tenant string, kind eventv1.JobKind) bool {
+	return v.Sees(tenant) && (v.Tenants == nil || kind != eventv1.JobKind_JOB_KIND_LITE_TEST)
 }
 
 // permissionKey returns a string that is equal for viewers with the same role and tenants.

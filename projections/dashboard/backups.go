@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -28,7 +29,7 @@ func linkBackups() string { return "/backups" }
 func (pg *backupPages) routes() routeSet {
 	return routeSet{
 		pages:   []page{{name: "backups", route: linkBackups(), title: "Backups", nav: "backups", audience: staffOnly, every: 2 * time.Second, view: pg.show}},
-		actions: []action{{route: linkBackups() + "/now", role: RoleAdmin, audience: staffOnly, do: pg.request}},
+		actions: []action{{route: linkBackups() + "/now", roles: access.Admin, do: pg.request}},
 	}
 }
 

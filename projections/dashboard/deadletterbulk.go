@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
@@ -101,7 +102,7 @@ func (pg *deadLetterPages) showPlan(ctx context.Context, q *pageRequest) (any, e
 		return nil, errNotFound
 	case pg.actions == nil:
 		return nil, errReadOnly
-	case q.Viewer.Role < RoleOperator:
+	case !q.Viewer.mayAct(access.Submitters):
 		return nil, errForbidden
 	}
 	v.Danger = v.Do == opDiscard

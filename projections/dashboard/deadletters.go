@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -27,11 +28,11 @@ func (pg *deadLetterPages) routes() routeSet {
 			{name: "deadletter", route: "/deadletters/{id}", title: "Dead letter", nav: "deadletters", live: true, view: pg.show},
 		},
 		actions: []action{
-			{route: "/deadletters/plan", role: RoleOperator, do: pg.redirectToPlan},
-			{route: "/deadletters/settle", role: RoleOperator, do: pg.executePlan},
-			{route: "/deadletters/{id}/requeue", role: RoleOperator, do: pg.requeue},
-			{route: "/deadletters/{id}/discard", role: RoleOperator, do: pg.discard},
-			{route: "/deadletters/{id}/edit", role: RoleOperator, do: pg.edit},
+			{route: "/deadletters/plan", roles: access.Submitters, do: pg.redirectToPlan},
+			{route: "/deadletters/settle", roles: access.Submitters, do: pg.executePlan},
+			{route: "/deadletters/{id}/requeue", roles: access.Submitters, do: pg.requeue},
+			{route: "/deadletters/{id}/discard", roles: access.Submitters, do: pg.discard},
+			{route: "/deadletters/{id}/edit", roles: access.Submitters, do: pg.edit},
 		},
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -32,7 +33,7 @@ func linkDeletions() string { return "/deletions" }
 func (pg *deletionPages) routes() routeSet {
 	return routeSet{
 		pages:   []page{{name: "deletions", route: linkDeletions(), title: "Deletions", nav: "deletions", live: true, every: 5 * time.Second, view: pg.list}},
-		actions: []action{{route: linkDeletions() + "/{scope}", role: RoleOperator, do: pg.request}},
+		actions: []action{{route: linkDeletions() + "/{scope}", roles: access.Submitters, do: pg.request}},
 	}
 }
 

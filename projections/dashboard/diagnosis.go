@@ -7,9 +7,9 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/secrecy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -25,9 +25,7 @@ type diagnosis struct {
 }
 
 func newDiagnosis(v Viewer, cause, stderr string) diagnosis {
-	if !v.seesContent() {
-		return diagnosis{Cause: sanitize(secrecy.WithoutPath(cause))}
-	}
+	cause, stderr = v.principal().RedactFailure(cause, stderr)
 	lines := strings.Split(strings.TrimRight(strings.ReplaceAll(stderr, "\t", "    "), "\n"), "\n")
 	for i := range lines {
 		lines[i] = sanitize(lines[i])
@@ -40,21 +38,10 @@ func (lr logReader) diagnosis(ctx context.Context, v Viewer, j *readmodel.Job) (
 	if j.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED {
 		return nil, nil
 	}
-	state := job.EntityType.Zero(j.ID)
-	for r, err := range lr.Read(ctx, actors.JobAddress(j.ID).Stream(), events.Span{}) {
-		if isNotFound(err) {
-			return nil, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-		fact, err := events.Decode(r)
-		if err == nil {
-			state, err = job.Evolve(state, fact)
-		}
-		if err != nil {
-			return nil, nil // The page's history shows the record that this version cannot apply.
-		}
+	stream := logread.Optional(lr, actors.JobAddress(j.ID).Stream())
+	state, ok, err := foldKnown(stream.Facts(ctx, events.Span{}), job.EntityType.Zero(j.ID), job.Evolve)
+	if !ok {
+		return nil, err
 	}
 	found := state.Diagnosis()
 	if found == nil {

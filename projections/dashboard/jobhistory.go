@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -19,6 +18,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
@@ -268,10 +268,7 @@ func (pg *jobPages) downloadHistory(w http.ResponseWriter, r *http.Request, q *p
 	sent := 0
 	separator := "[\n"
 	for _, stream := range streams {
-		for rec, err := range pg.log.Read(ctx, stream, events.Span{Limit: maxDownload - sent}) {
-			if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-				break
-			}
+		for rec, err := range logread.Deletable(pg.log, stream).Records(ctx, events.Span{Limit: maxDownload - sent}) {
 			if err != nil && sent == 0 {
 				return err
 			}

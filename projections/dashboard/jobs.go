@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
@@ -32,7 +33,7 @@ func (pg *jobPages) routes() routeSet {
 			{name: "job", route: "/jobs/{id}", title: "Job", nav: "jobs", live: true, every: 5 * time.Second, view: pg.show},
 		},
 		actions: []action{
-			{route: "/jobs/{id}/cancel", role: RoleOperator, do: pg.cancel},
+			{route: "/jobs/{id}/cancel", roles: access.Submitters, do: pg.cancel},
 		},
 		raws: []rawRoute{
 			{route: "/jobs/{id}/history.json", serve: pg.downloadHistory},

@@ -2,13 +2,14 @@ package dashboard
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
 	pipelines "github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -19,11 +20,12 @@ type logReader struct{ Log }
 
 // readSpan reads part of a stream. A missing or deleted stream is treated as empty.
 func (lr logReader) readSpan(ctx context.Context, stream string, span events.Span) ([]decodedRecord, error) {
+	return decodeRecords(logread.Deletable(lr, stream).Records(ctx, span))
+}
+
+func decodeRecords(records iter.Seq2[events.Record, error]) ([]decodedRecord, error) {
 	var all []decodedRecord
-	for r, err := range lr.Read(ctx, stream, span) {
-		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-			return nil, nil
-		}
+	for r, err := range records {
 		if err != nil {
 			return nil, err
 		}
@@ -32,18 +34,32 @@ func (lr logReader) readSpan(ctx context.Context, stream string, span events.Spa
 	return all, nil
 }
 
+// foldKnown applies facts to a state, and reports whether it could apply all of them. A page must still be shown if
+// this version does not understand one of its records, so only a failed read is an error.
+func foldKnown[S any](
+	facts iter.Seq2[logread.Entry, error], state S, evolve func(S, events.Fact) (S, error),
+) (S, bool, error) {
+	for e, err := range facts {
+		if logread.Undecodable(err) {
+			return state, false, nil
+		}
+		if err != nil {
+			return state, false, err
+		}
+		state, err = evolve(state, e.Fact)
+		if err != nil {
+			return state, false, nil
+		}
+	}
+	return state, true, nil
+}
+
 // readBack reads the newest records of a stream and returns them oldest first. A missing or deleted
 // stream is treated as empty.
 func (lr logReader) readBack(ctx context.Context, stream string, limit int) ([]decodedRecord, error) {
-	var all []decodedRecord
-	for r, err := range lr.Read(ctx, stream, events.Span{Back: true, Limit: limit}) {
-		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-			return nil, nil
-		}
-		if err != nil {
-			return nil, fmt.Errorf("read %s: %w", stream, err)
-		}
-		all = append(all, decodeRecord(r))
+	all, err := lr.readSpan(ctx, stream, events.Span{Back: true, Limit: limit})
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", stream, err)
 	}
 	slices.Reverse(all)
 	return all, nil
@@ -62,12 +78,9 @@ func (lr logReader) streamPage(ctx context.Context, stream string, rev uint64, n
 		span.From = rev - min(rev, eventsPageSize)
 		span.Limit = int(rev - span.From)
 	}
-	var all []decodedRecord
-	for r, err := range lr.Read(ctx, stream, span) {
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, decodeRecord(r))
+	all, err := decodeRecords(lr.Read(ctx, stream, span))
+	if err != nil {
+		return nil, err
 	}
 	if !newer && rev != 0 {
 		slices.Reverse(all)
@@ -138,21 +151,10 @@ func (lr logReader) resumedStreams(ctx context.Context, at decodedRecord) (strea
 	if !ok || !resumed && started.GetStage() == 0 {
 		return nil, nil
 	}
-	state := pipelines.EntityType.Zero(id)
-	for r, err := range lr.Read(ctx, at.Stream, events.Span{}) {
-		if err != nil {
-			return nil, err
-		}
-		fact, err := events.Decode(r)
-		if err == nil {
-			state, err = pipelines.Evolve(state, fact)
-		}
-		if err != nil {
-			return nil, nil // The stream's page shows the record that this version cannot apply.
-		}
-		if r.Rev >= at.Rev {
-			break
-		}
+	facts := logread.Required(lr, at.Stream).Facts(ctx, events.Span{Limit: int(at.Rev) + 1})
+	state, ok, err := foldKnown(facts, pipelines.EntityType.Zero(id), pipelines.Evolve)
+	if !ok {
+		return nil, err
 	}
 	for _, job := range resumedJobs(&state) {
 		streams = append(streams, actors.JobAddress(job).Stream())

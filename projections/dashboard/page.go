@@ -9,6 +9,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/shardy-network/orchestrator/actors/x/access"
 )
 
 // audience determines which viewers may access a route.
@@ -43,12 +45,18 @@ type titled interface{ PageTitle() string }
 // action describes the target of a form. Its do function returns a message for the viewer and a
 // local path to redirect to. An empty path means the page that contained the form.
 type action struct {
-	route    string // net/http pattern without a method
-	role     Role   // minimum role
-	audience audience
+	route string       // net/http pattern without a method
+	roles access.Roles // the roles that may perform it
 	// upload allows the form to contain files and extends its timeout to uploadTimeout.
 	upload bool
 	do     func(context.Context, *pageRequest) (done, to string, err error)
+}
+
+func (a action) audience() audience {
+	if a.roles&access.Client == 0 {
+		return staffOnly
+	}
+	return everyone
 }
 
 // rawRoute describes a response other than a page, such as an image or a download. Its serve

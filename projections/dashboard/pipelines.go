@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -31,7 +32,7 @@ func (pg *pipelinePages) routes() routeSet {
 			{name: "pipeline", route: "/pipelines/{id}", title: "Pipeline", nav: "pipelines", live: true, every: 5 * time.Second, view: pg.show},
 		},
 		actions: []action{
-			{route: "/pipelines/{id}/cancel", role: RoleOperator, do: pg.cancel},
+			{route: "/pipelines/{id}/cancel", roles: access.Submitters, do: pg.cancel},
 		},
 		raws: []rawRoute{
 			{route: "/pipelines/{id}/picture.png", serve: pg.serveImage},

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/pool"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -38,9 +39,6 @@ func (pg *poolPages) routes() routeSet {
 	if pg.pools == nil {
 		return routeSet{}
 	}
-	act := func(route string, role Role, do func(context.Context, *pageRequest) (string, string, error)) action {
-		return action{route: route, role: role, audience: staffOnly, do: do}
-	}
 	return routeSet{
 		pages: []page{
 			{name: "pools", route: "/pools", title: "Pools", nav: "pools", audience: staffOnly, view: pg.list},
@@ -48,9 +46,11 @@ func (pg *poolPages) routes() routeSet {
 		},
 		results: []page{{name: "invitation", route: "/pools/{name}", title: "New invitation", nav: "pools", audience: staffOnly, view: pg.invite}},
 		actions: []action{
-			act("/pools", RoleOperator, pg.create), act("/pools/{name}/set", RoleOperator, pg.change),
-			act("/pools/{name}/revoke", RoleOperator, pg.revoke),
-			act("/pools/{name}/remove", RoleOperator, pg.remove), act("/policy/require-invitation", RoleAdmin, pg.require),
+			{route: "/pools", roles: access.Staff, do: pg.create},
+			{route: "/pools/{name}/set", roles: access.Staff, do: pg.change},
+			{route: "/pools/{name}/revoke", roles: access.Staff, do: pg.revoke},
+			{route: "/pools/{name}/remove", roles: access.Staff, do: pg.remove},
+			{route: "/policy/require-invitation", roles: access.Admin, do: pg.require},
 		},
 	}
 }
@@ -167,7 +167,7 @@ func (v *poolView) addInvitations(list []*operatorv1.Invitation, viewer Viewer) 
 		if i.MaxUses > 0 {
 			uses.Text += " of " + formatCount(i.MaxUses)
 		}
-		if i.State != "revoked" && viewer.Role >= RoleOperator {
+		if i.State != "revoked" && viewer.mayAct(access.Staff) {
 			revoke = cell{Form: &form{
 				Action: v.Link + "/revoke", Button: "Revoke", Reason: true, Danger: true, Hidden: map[string]string{"id": i.Id},
 				Confirm: "The workers that joined with this invitation are disconnected, and are no longer members.",
@@ -184,7 +184,7 @@ func (v *poolView) addMembers(list []*operatorv1.PoolMember, viewer Viewer) {
 	}
 	for _, m := range list {
 		key, remove := hex.EncodeToString(m.Key), emptyCell()
-		if viewer.Role >= RoleOperator {
+		if viewer.mayAct(access.Staff) {
 			remove = cell{Form: &form{
 				Action: v.Link + "/remove", Button: "Remove", Reason: true, Danger: true, Hidden: map[string]string{"key": key},
 				Confirm: "The worker is disconnected. Its key can join again only with a later invitation.",
@@ -226,7 +226,7 @@ type invitationView struct {
 }
 
 func (pg *poolPages) invite(ctx context.Context, q *pageRequest) (any, error) {
-	if q.Viewer.Role < RoleOperator {
+	if !q.Viewer.mayAct(access.Staff) {
 		return nil, errForbidden
 	}
 	hours, err := strconv.ParseUint(strings.TrimSpace(q.Form.Get("hours")), 10, 32)

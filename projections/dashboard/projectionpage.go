@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/projections"
 )
 
@@ -28,7 +29,7 @@ func (pg *projectionPages) routes() routeSet {
 		},
 		actions: []action{
 			{
-				route: "/projections/{name}/rebuild", role: RoleAdmin, audience: staffOnly,
+				route: "/projections/{name}/rebuild", roles: access.Admin,
 				do: func(ctx context.Context, q *pageRequest) (string, string, error) {
 					name := q.Path["name"]
 					if q.Form.Get("sure") != name {

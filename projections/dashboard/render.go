@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
@@ -85,7 +86,7 @@ func (f templateData) has(s feature) bool {
 	case featureCluster:
 		return f.Cluster
 	case featureTokens:
-		return f.Tokens && f.Viewer.Role >= RoleAdmin
+		return f.Tokens && f.Viewer.mayAct(access.Admin)
 	case featurePools:
 		return f.Pools
 	case featureJoin:

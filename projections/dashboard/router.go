@@ -50,7 +50,7 @@ func (rt *router) handler(groups []pageGroup) http.Handler {
 			mux.Handle("POST "+p.route, rt.authorize(p.audience, rt.serveResult(rt.render.layout.forPage(p))))
 		}
 		for _, a := range set.actions {
-			mux.Handle("POST "+a.route, rt.authorize(a.audience, rt.serveAction(a)))
+			mux.Handle("POST "+a.route, rt.authorize(a.audience(), rt.serveAction(a)))
 		}
 		for _, x := range set.raws {
 			mux.Handle("GET "+x.route, rt.authorize(x.audience, rt.serveRaw(x)))
@@ -222,7 +222,7 @@ func (rt *router) serveAction(a action) http.Handler {
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rt.runWithTimeout(w, r, long, func(ctx context.Context) error {
-			if identityFrom(r.Context()).Role < a.role {
+			if !identityFrom(r.Context()).mayAct(a.roles) {
 				return errForbidden
 			}
 			read, err := rt.readForm(w, r, a.upload)

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
@@ -29,7 +30,7 @@ func (pg *submitPages) routes() routeSet {
 			{name: "submit", route: "/submit", title: "Submit work", nav: "pipelines", view: pg.showForm},
 		},
 		actions: []action{
-			{route: "/submit", role: RoleOperator, upload: true, do: pg.submit},
+			{route: "/submit", roles: access.Submitters, upload: true, do: pg.submit},
 		},
 	}
 }
@@ -62,7 +63,7 @@ func (pg *submitPages) showForm(ctx context.Context, q *pageRequest) (any, error
 	if pg.actions == nil {
 		return nil, errReadOnly
 	}
-	if q.Viewer.Role < RoleOperator {
+	if !q.Viewer.mayAct(access.Submitters) {
 		return nil, errForbidden
 	}
 	v := &submitView{Value: map[string]string{"fuel": strconv.Itoa(defaultFuel), "failures": "0"}, Tenant: len(q.Viewer.Tenants) != 1, MaxUpload: formatBytes(uint64(pg.maxUpload))}

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/tenant"
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -45,7 +46,7 @@ func (pg *tenantPages) routes() routeSet {
 			{name: "tenants", route: "/tenants", title: "Tenants", nav: "tenants", every: 2 * time.Second, view: pg.list},
 			{name: "tenant", route: "/tenants/show", title: "Tenant", nav: "tenants", every: 2 * time.Second, view: pg.show},
 		},
-		actions: []action{{route: "/tenants/settings", role: RoleAdmin, audience: staffOnly, do: pg.change}},
+		actions: []action{{route: "/tenants/settings", roles: access.Admin, do: pg.change}},
 		raws:    []rawRoute{{route: "/tenants/usage.csv", serve: pg.download}},
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -33,7 +34,7 @@ func (pg *tokenPages) routes() routeSet {
 	return routeSet{
 		pages:   []page{{name: "tokens", route: linkTokens(), title: "Tokens", nav: "tokens", audience: staffOnly, view: pg.list}},
 		results: []page{{name: "token", route: linkTokens(), title: "New token", nav: "tokens", audience: staffOnly, view: pg.create}},
-		actions: []action{{route: linkTokens() + "/revoke", role: RoleAdmin, audience: staffOnly, do: pg.revoke}},
+		actions: []action{{route: linkTokens() + "/revoke", roles: access.Admin, do: pg.revoke}},
 	}
 }
 
@@ -49,7 +50,7 @@ var tokenTones = map[operatorv1.TokenState]tone{
 }
 
 func (pg *tokenPages) list(ctx context.Context, q *pageRequest) (any, error) {
-	if q.Viewer.Role < RoleAdmin {
+	if !q.Viewer.mayAct(access.Admin) {
 		return nil, errForbidden
 	}
 	all, err := pg.tokens.ListTokens(ctx, q.Viewer.Name)
@@ -82,7 +83,7 @@ func (pg *tokenPages) list(ctx context.Context, q *pageRequest) (any, error) {
 }
 
 func (pg *tokenPages) create(ctx context.Context, q *pageRequest) (any, error) {
-	if q.Viewer.Role < RoleAdmin {
+	if !q.Viewer.mayAct(access.Admin) {
 		return nil, errForbidden
 	}
 	req := &operatorv1.CreateTokenRequest{

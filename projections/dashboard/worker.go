@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -13,7 +14,7 @@ import (
 func (pg *workerPages) formActions() []action {
 	act := func(name, done string, do func(WorkerActions, context.Context, string, []byte, string) error) action {
 		return action{
-			route: "/workers/{key}/" + name, role: RoleOperator, audience: staffOnly,
+			route: "/workers/{key}/" + name, roles: access.Staff,
 			do: func(ctx context.Context, q *pageRequest) (string, string, error) {
 				key, err := workerKey(q)
 				if err != nil {

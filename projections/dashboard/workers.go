@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -256,7 +257,7 @@ func wrongResultsText(t *eventv1.Tally) string {
 // reason is preset, so the form has no text input and can appear in the part of a page that is
 // updated live.
 func banForm(actions Actions, q *pageRequest, key []byte, reason string) *form {
-	if actions == nil || !q.Viewer.Staff() || q.Viewer.Role < RoleOperator {
+	if actions == nil || !q.Viewer.mayAct(access.Staff) {
 		return nil
 	}
 	return &form{
