@@ -32,8 +32,13 @@ const (
 // Proofs are JSON, with hashes in base64. Without a size, an inclusion proof refers to the latest
 // checkpoint, which the response includes. A hash reveals nothing about a record unless the client
 // can guess the whole record. A request by stream and revision reveals whether that record exists.
-func (t *Tree) Handler() http.Handler {
-	s := &server{t: t, slots: make(chan struct{}, maxConcurrentRequests)}
+func (t *Tree) Handler() http.Handler { return t.HandlerWithholding(nil) }
+
+// HandlerWithholding is like Handler, but answers a request by stream and revision as if the record
+// did not exist if withhold reports true for it. Calls of withhold count towards the limit on
+// concurrent requests, so it may read the log. It may be nil.
+func (t *Tree) HandlerWithholding(withhold func(context.Context, events.Record) (bool, error)) http.Handler {
+	s := &server{t: t, withhold: withhold, slots: make(chan struct{}, maxConcurrentRequests)}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /checkpoint", s.checkpoint)
 	mux.HandleFunc("GET /tile/", s.limited(s.tile))
@@ -43,8 +48,9 @@ func (t *Tree) Handler() http.Handler {
 }
 
 type server struct {
-	t     *Tree
-	slots chan struct{}
+	t        *Tree
+	slots    chan struct{}
+	withhold func(context.Context, events.Record) (bool, error) // may be nil
 }
 
 func (s *server) limited(next func(http.ResponseWriter, *http.Request) error) http.HandlerFunc {
@@ -164,13 +170,29 @@ func (s *server) index(ctx context.Context, q url.Values) (int64, error) {
 		if err != nil {
 			return 0, errParameter("revision")
 		}
-		r, err := s.t.find(ctx, q.Get("stream"), rev)
+		r, err := s.find(ctx, q.Get("stream"), rev)
 		if err != nil {
 			return 0, err
 		}
 		return s.t.IndexOf(ctx, r.Pos)
 	}
 	return 0, errParameter("position")
+}
+
+// find is like Tree.find, but does not find a record that is withheld.
+func (s *server) find(ctx context.Context, stream string, rev uint64) (events.Record, error) {
+	r, err := s.t.find(ctx, stream, rev)
+	if err != nil || s.withhold == nil {
+		return r, err
+	}
+	withheld, err := s.withhold(ctx, r)
+	if err != nil {
+		return events.Record{}, err
+	}
+	if withheld {
+		return events.Record{}, errNoRecord(stream, rev)
+	}
+	return r, nil
 }
 
 // consistencyResponse is the JSON form of a consistency proof.

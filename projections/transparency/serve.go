@@ -194,11 +194,15 @@ func (t *Tree) find(ctx context.Context, stream string, rev uint64) (events.Reco
 	case err != nil:
 		return events.Record{}, err
 	case !found:
-		return events.Record{}, fmt.Errorf("%w: %s revision %d", ErrNotLeaf, stream, rev)
+		return events.Record{}, errNoRecord(stream, rev)
 	case r.Pos == 0:
 		return t.findInAll(ctx, stream, rev)
 	}
 	return r, nil
+}
+
+func errNoRecord(stream string, rev uint64) error {
+	return fmt.Errorf("%w: %s revision %d", ErrNotLeaf, stream, rev)
 }
 
 // findInAll finds a record by reading the whole log. Old EventStoreDB servers report positions only
@@ -212,7 +216,7 @@ func (t *Tree) findInAll(ctx context.Context, stream string, rev uint64) (events
 			return r, nil
 		}
 	}
-	return events.Record{}, fmt.Errorf("%w: %s revision %d", ErrNotLeaf, stream, rev)
+	return events.Record{}, errNoRecord(stream, rev)
 }
 
 // Tile returns the first w hashes of a tile, encoded as in c2sp.org/tlog-tiles. A full tile has w =

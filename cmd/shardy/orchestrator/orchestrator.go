@@ -335,7 +335,7 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 	if o.cfg.lean() {
 		o.cluster.forwardToFullNodes(mux, o.api)
 	} else {
-		tree := o.api.Local(withholdChecks(o.views.tree.Handler(), o.storage.log, o.views.mayBeRunning))
+		tree := o.api.Local(withholdChecks(o.views.tree, o.storage.log, o.views.mayBeRunning))
 		for _, path := range []string{"GET /checkpoint", "GET /tile/", "GET /proof/"} {
 			mux.Handle(path, tree)
 		}

@@ -4,13 +4,18 @@ import (
 	"context"
 	"crypto/ed25519"
 	"fmt"
+	"iter"
 	"net/http"
 	"net/http/httptest"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -44,7 +49,7 @@ func TestProofsDoNotShowTheChecksOfARunningPipeline(t *testing.T) {
 		return all
 	}
 	running := "p"
-	public := withholdChecks(tree.Handler(), log, func(_ context.Context, id string) bool { return id == running })
+	public := withholdChecks(tree, log, func(_ context.Context, id string) bool { return id == running })
 
 	record(&eventv1.TaskVerified{})
 	unchecked := answers(public)
@@ -57,4 +62,48 @@ func TestProofsDoNotShowTheChecksOfARunningPipeline(t *testing.T) {
 	if got := answers(public); got == unchecked || got != answers(tree.Handler()) {
 		t.Errorf("the check is still withheld after the pipeline has ended:\n%s", got)
 	}
+}
+
+// stalledLog counts the reads of streams, and blocks each until its caller gives up.
+type stalledLog struct {
+	events.Log
+	reads atomic.Int64
+}
+
+func (l *stalledLog) Read(ctx context.Context, _ string, _ events.Span) iter.Seq2[events.Record, error] {
+	return func(yield func(events.Record, error) bool) {
+		l.reads.Add(1)
+		<-ctx.Done()
+		yield(events.Record{}, ctx.Err())
+	}
+}
+
+func TestPublicProofsLimitTheirReadsOfTheLog(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		log := memlog.New()
+		key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
+		tree, err := transparency.Open(t.Context(), t.TempDir(), log, key, transparency.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer tree.Close()
+		draft := events.Draft{ID: [16]byte{1}, Type: events.TypeOf(new(eventv1.TaskVerified))}
+		if _, err := log.Append(t.Context(), "job-a", events.Any, draft); err != nil {
+			t.Fatal(err)
+		}
+		stalled := &stalledLog{Log: log}
+		public := withholdChecks(tree, stalled, func(context.Context, string) bool { return true })
+		ctx, cancel := context.WithCancel(t.Context())
+		var requests sync.WaitGroup
+		for range 50 {
+			r := httptest.NewRequestWithContext(ctx, http.MethodGet, "/proof/inclusion?stream=job-a&revision=0", nil)
+			requests.Go(func() { public.ServeHTTP(httptest.NewRecorder(), r) })
+		}
+		synctest.Wait()
+		if n := stalled.reads.Load(); n != 8 {
+			t.Errorf("%d requests read the log at once, want 8", n)
+		}
+		cancel()
+		requests.Wait()
+	})
 }
