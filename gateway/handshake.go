@@ -209,7 +209,7 @@ func (s *session) recordProfile() error {
 	s.phase.Store(uint32(wire.PhaseTest))
 	s.mu.Lock()
 	s.status.benchmarking = true
-	s.tasks.cores = max(int(s.profile.GetCores()), 1)
+	s.tasks.cores = int(s.claimedCores())
 	s.tasks.startQueued()
 	s.mu.Unlock()
 	s.gw.spawn(func() {

@@ -126,7 +126,8 @@ func (s *session) recheck() {
 }
 
 // awaitsFirstTask reports whether the worker has just joined a large fleet, and has no task. It is then earning its
-// first placement token, and a pause would make it start again.
+// first placement token, and a pause would make it start again. The dispatcher grants one token after a second, but
+// only to a network that it has never seen, and the first recheck may pause the worker before it has used that token.
 func (s *session) awaitsFirstTask() bool {
 	s.mu.Lock()
 	since := s.rechecks.since

@@ -175,7 +175,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	ringerKey, err := identity.Secret(o.cfg.DataDir, "ringer.key")
+	ringerKey, err := identity.Secret(o.cfg.DataDir, identity.RingerKey)
 	if err != nil {
 		return err
 	}
@@ -246,7 +246,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 const clusterPing = 1500 * time.Millisecond
 
 func (o *Orchestrator) buildGateway(context.Context) error {
-	groupKey, err := identity.Secret(o.cfg.DataDir, "group.key") // hides workers' IP addresses in facts, and the answers to challenges
+	groupKey, err := identity.Secret(o.cfg.DataDir, identity.GroupKey) // hides workers' IP addresses in facts, and the answers to challenges
 	if err != nil {
 		return err
 	}
