@@ -5,7 +5,10 @@ import (
 	"testing"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -48,4 +51,55 @@ func TestResultAfterATimeoutIsAcceptedInTheSameSession(t *testing.T) {
 	m, _ := f.w.assign("job", f.rig.spec(t, []byte("a")))
 	f.expire(m)
 	f.finish(m)
+}
+
+// The slots of lapsed tasks have no deadlines for them, so nothing else ends the wait for these tasks.
+func TestLapsedTasksDoNotDelayABenchmarkForEver(t *testing.T) {
+	t.Parallel()
+	for _, cause := range []string{"recheck", "expiry"} {
+		t.Run(cause, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
+					c.DropGrace = time.Millisecond
+					c.SettleTimeout = time.Second
+					policy := proto.CloneOf(d.Admission())
+					if cause == "expiry" {
+						policy.ProofTtlS = 1
+					}
+					d.Admission = func() *eventv1.AdmissionPolicy { return policy }
+				})
+				r.host.executionTimeout = 5 * time.Second
+				var w *scriptedWorker
+				if cause == "recheck" {
+					w = r.joinBelowClaim(t, 0).returnWithLapsedTasks()
+				} else {
+					w, _ = r.join(t, nil)
+					w = w.returnWithLapsedTasks()
+					w.failRemeasurementAfter(2 * time.Second)
+				}
+				begin := time.Now()
+				w.expectTier(2)
+				if waited := time.Since(begin); waited < r.host.executionTimeout {
+					t.Errorf("the tasks had only %s to finish", waited)
+				}
+			})
+		})
+	}
+}
+
+// returnWithLapsedTasks loses a task for each core by disconnecting, and resumes them in a new session.
+func (w *scriptedWorker) returnWithLapsedTasks() *scriptedWorker {
+	w.t.Helper()
+	r := w.rig
+	r.host.waitReady(w.t, w.public())
+	a, _ := w.assign("a", r.spec(w.t, []byte("a")))
+	b, _ := w.assign("b", r.spec(w.t, []byte("b")))
+	_ = w.conn.Close()
+	r.expectStripped(w.t, "a", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
+	r.expectStripped(w.t, "b", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
+	next, resumed := r.join(w.t, w.key, a.GetToken(), b.GetToken())
+	if len(resumed) != 2 {
+		w.t.Fatalf("resumed %v, want both tasks", resumed)
+	}
+	return next
 }

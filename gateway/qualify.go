@@ -35,7 +35,7 @@ func (s *session) qualify(proven bool) {
 		}
 		// The recorded results have expired in the meantime, or the policy now requires more.
 		s.bench.progress.proven, s.bench.progress.steps, s.bench.progress.admitted = nil, nil, false
-		if wasWorking && !s.finishTasks() {
+		if wasWorking && !s.finishTasks(0) {
 			return
 		}
 	}
@@ -186,7 +186,7 @@ func (s *session) waitUntilIdle() bool {
 	return s.waitForTasks(0, time.After(s.gw.cfg.Benchmark.Wait/2))
 }
 
-// waitForTasks waits until the worker has at most n tasks, or until limit, which may be nil, delivers. It reports false
+// waitForTasks waits until the worker has at most n tasks, or until limit delivers. It reports false
 // if the session has ended. The polls slow down, because thousands of sessions may be waiting.
 func (s *session) waitForTasks(n int, limit <-chan time.Time) bool {
 	for poll := 10 * time.Millisecond; s.taskCount() > n; poll = min(2*poll, 250*time.Millisecond) {
@@ -203,9 +203,20 @@ func (s *session) waitForTasks(n int, limit <-chan time.Time) bool {
 	return true
 }
 
-// finishTasks pauses the worker until its next admission, and waits until it has no tasks. Their
-// deadlines limit the wait. It reports false if the session has ended.
-func (s *session) finishTasks() bool { return s.pause() && s.waitForTasks(0, nil) }
+// finishTasks pauses the worker until its next admission, and waits until it has at most n tasks. It reports false if
+// the session has ended.
+//
+// A slot recalls its task at the deadline, but it has no deadline for a lapsed task that the worker has resumed. The
+// wait therefore also ends when every task has had the time to run and to be recorded.
+func (s *session) finishTasks(n int) bool {
+	if !s.pause() {
+		return false
+	}
+	s.mu.Lock()
+	limit := s.tasks.timeToFinish(time.Now()) + s.gw.cfg.SettleTimeout
+	s.mu.Unlock()
+	return s.waitForTasks(n, time.After(limit))
+}
 
 // requalify stops dispatching to a worker whose admission was revoked, lets it finish its tasks,
 // and benchmarks it again. Only a cluster member with rules older than version 4 revokes admissions.

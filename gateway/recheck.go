@@ -113,8 +113,8 @@ func (s *session) recheck() {
 		s.scheduleRecheck()
 		return
 	}
-	// All of the worker's cores are busy during this wait, so it needs no limit besides the tasks' deadlines.
-	if !s.pause() || !s.waitForTasks(int(s.claimedCores())-1, nil) {
+	// A challenge needs one free core. All cores are busy until then, so even a long pause wastes nothing.
+	if !s.finishTasks(int(s.claimedCores()) - 1) {
 		return
 	}
 	b := &s.bench

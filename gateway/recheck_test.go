@@ -216,13 +216,19 @@ func TestExpiredBenchmarkIsRepeatedWithoutTasks(t *testing.T) {
 		})
 		w, _ := r.join(t, nil)
 		m := w.holdTask()
-		time.Sleep(2 * time.Second)
-		r.host.announce(actors.WorkerAddress(w.public()), &eventv1.BenchmarkRequested{})
-		q, _ := w.await("challenge", func(m *workerv1.FromOrchestrator) bool { return m.GetBenchmarkChallenge() != nil })
-		w.sendMessage(answerMessage(&workerv1.BenchmarkAnswer{Nonce: q.GetBenchmarkChallenge().GetNonce(), Failure: "busy"}))
+		w.failRemeasurementAfter(2 * time.Second)
 		w.finishWhilePaused(m)
 		w.expectTier(2)
 	})
+}
+
+// failRemeasurementAfter requests a benchmark after the delay, and fails its first challenge.
+func (w *scriptedWorker) failRemeasurementAfter(delay time.Duration) {
+	w.t.Helper()
+	time.Sleep(delay)
+	w.rig.host.announce(actors.WorkerAddress(w.public()), &eventv1.BenchmarkRequested{})
+	q, _ := w.await("challenge", func(m *workerv1.FromOrchestrator) bool { return m.GetBenchmarkChallenge() != nil })
+	w.sendMessage(answerMessage(&workerv1.BenchmarkAnswer{Nonce: q.GetBenchmarkChallenge().GetNonce(), Failure: "busy"}))
 }
 
 func slowAnswer(q *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {

@@ -120,6 +120,16 @@ func (tt *taskTable) remove(token uint64) (*task, bool) {
 // len returns the number of tasks that are in flight or being recorded.
 func (tt *taskTable) len() int { return len(tt.inFlight) + len(tt.recording) }
 
+// timeToFinish returns the longest time that a task in flight may still need. Its current deadline may be that of its
+// acknowledgement or of a transfer, or be unknown, so its whole time limit is added.
+func (tt *taskTable) timeToFinish(now time.Time) (longest time.Duration) {
+	for _, t := range tt.inFlight {
+		untilDeadline := max(t.deadline.Sub(now), 0)
+		longest = max(longest, untilDeadline+time.Duration(t.ExecutionTimeoutMs)*time.Millisecond)
+	}
+	return longest
+}
+
 // takeInFlight removes and returns all in-flight tasks.
 func (tt *taskTable) takeInFlight() map[uint64]*task {
 	tasks := tt.inFlight
