@@ -216,8 +216,8 @@ func (b *benchmarker) run(policy *eventv1.AdmissionPolicy, more func() bool) err
 
 // takeChallenge waits for a new challenge, unless the worker leaves first.
 func (b *benchmarker) takeChallenge(step admission.Challenge) (Challenge, error) {
-	b.gw.taking.Add(1)
-	defer b.gw.taking.Add(-1)
+	b.gw.benchmarks.taking.Add(1)
+	defer b.gw.benchmarks.taking.Add(-1)
 	ctx, cancel := context.WithTimeout(b.gw.ctx, b.gw.cfg.Benchmark.Wait)
 	defer cancel()
 	go func() {
@@ -241,7 +241,7 @@ func (b *benchmarker) takeChallenge(step admission.Challenge) (Challenge, error)
 
 func (b *benchmarker) recordChallenge(r *eventv1.RecordChallenge, policy *eventv1.AdmissionPolicy) error {
 	r.ProofTtlS = policy.GetProofTtlS()
-	_, err := b.gw.workerCommand(b.worker, &eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: r}})
+	_, err := b.gw.commands.workerCommand(b.worker, &eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: r}})
 	return err
 }
 

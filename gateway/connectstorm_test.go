@@ -32,7 +32,8 @@ func TestConnectionsAreRefusedWhileManyHandshakesWaitForTheHost(t *testing.T) {
 			t.Fatal(err)
 		}
 		g := &Gateway{
-			cfg: cfg, ctx: t.Context(), deps: Deps{Orchestrator: overloadedHost{}}, limiter: newConnLimiter(cfg), log: slog.New(slog.DiscardHandler),
+			cfg: cfg, ctx: t.Context(), limiter: newConnLimiter(cfg), log: slog.New(slog.DiscardHandler),
+			commands: commandSender{ctx: t.Context(), host: overloadedHost{}, timeout: cfg.CommandTimeout},
 		}
 		refused := func() bool {
 			synctest.Wait()
@@ -41,7 +42,7 @@ func TestConnectionsAreRefusedWhileManyHandshakesWaitForTheHost(t *testing.T) {
 			return rec.Code == http.StatusTooManyRequests
 		}
 		for range maxExecuting {
-			go func() { _, _ = g.execute(actors.WorkerAddress(key[32:]), &eventv1.Command{}) }()
+			go func() { _, _ = g.commands.execute(actors.WorkerAddress(key[32:]), &eventv1.Command{}) }()
 		}
 		if !refused() {
 			t.Errorf("a connection was let in while %d commands were waiting", maxExecuting)

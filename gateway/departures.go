@@ -68,7 +68,7 @@ func (s *session) departure(t *task) *eventv1.Departure {
 }
 
 // stripEnded gives back a task of a session that has ended.
-func (g *Gateway) stripEnded(t *task, why eventv1.StripReason, detail string) {
+func (cs *commandSender) stripEnded(t *task, why eventv1.StripReason, detail string) {
 	c := &eventv1.StripSlot{Token: t.Token, Reason: why, Detail: detail}
 	if why == eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED {
 		c.Departure = t.departure
@@ -76,7 +76,7 @@ func (g *Gateway) stripEnded(t *task, why eventv1.StripReason, detail string) {
 			c.Departure = new(eventv1.Departure)
 		}
 	}
-	g.sendStrip(t.Task, c)
+	cs.sendStrip(t.Task, c)
 }
 
 // stripAbsent is like stripEnded for a worker that has not reconnected, and may still be computing.
@@ -84,5 +84,5 @@ func (g *Gateway) stripAbsent(t *task, why eventv1.StripReason, detail string) {
 	if why == eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED || why == eventv1.StripReason_STRIP_REASON_NOT_RESUMED {
 		g.lapsed.add(t.Task)
 	}
-	g.stripEnded(t, why, detail)
+	g.commands.stripEnded(t, why, detail)
 }

@@ -88,7 +88,7 @@ func (s *session) allowForDownloads(blobs blobDelays, now time.Time) {
 	s.reportTransfersLocked(s.watch.rate, moving)
 	s.mu.Unlock()
 	for _, r := range requests {
-		s.gw.extendDeadline(r.task, r.timeout)
+		s.gw.commands.extendDeadline(r.task, r.timeout)
 	}
 }
 
@@ -128,24 +128,11 @@ func (s *session) handleDownloadReport(token uint64) {
 	s.gw.pool.Go(func() {
 		size := last.moduleSize
 		if module != last.module || size == 0 {
-			size = s.gw.blobSize(module)
+			size = s.gw.content.blobSize(module)
 		}
 		s.allowForDownloads(blobDelays{module: {size: size}}, time.Now())
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.watch.reports = downloadReports{next: now.Add(downloadInterval / 2), module: module, moduleSize: size}
 	})
-}
-
-// blobSize returns the size of a blob in bytes, or 0 if the store cannot tell.
-func (g *Gateway) blobSize(sum [32]byte) uint64 {
-	store, ok := g.deps.Blobs.(sizedBlobs)
-	if !ok {
-		return 0
-	}
-	size, err := store.Size(g.sharedContext(), sum)
-	if err != nil {
-		return 0
-	}
-	return uint64(size)
 }

@@ -4,31 +4,27 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
-	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
-	"net/netip"
 	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/time/rate"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/crew"
-	"github.com/shardy-network/orchestrator/actors/pool"
 	"github.com/shardy-network/orchestrator/actors/proof"
-	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
-	"golang.org/x/time/rate"
 )
 
 // Gateway is the http.Handler for /ws/worker. It also carries out the effects that deliver and
@@ -39,17 +35,22 @@ type Gateway struct {
 	log       *slog.Logger
 	publicKey []byte
 
-	ctx            context.Context // cancelled by Close; the parent context of all calls that sessions make
-	cancel         context.CancelFunc
-	goroutines     sync.WaitGroup                  // sessions, benchmarks and sweep
-	pool           *crew.Pool                      // runs socket writers and records results
-	smallBlobQueue *crew.Queue                     // reads and stores small blobs
-	poller         *socket.Lobby                   // waits for data on idle connections, which have no reader goroutine
-	sharedDeadline atomic.Pointer[context.Context] // see sharedContext; renewed by sweep
+	ctx        context.Context // cancelled by Close; the parent context of all calls that sessions make
+	cancel     context.CancelFunc
+	goroutines sync.WaitGroup // sessions, benchmarks and sweep
+	pool       *crew.Pool     // runs socket writers and records results
+	poller     *socket.Lobby  // waits for data on idle connections, which have no reader goroutine
 
 	spawnMu   sync.Mutex // orders trySpawn with Close
 	closed    bool       // guarded by spawnMu
 	closeOnce sync.Once
+
+	commands    commandSender
+	content     contentStore
+	tickets     ticketIssuer
+	proxies     trustedProxies
+	invitations invitations
+	benchmarks  benchmarkBudget
 
 	sessions        sessionTable
 	disconnected    disconnectedWorkers
@@ -57,23 +58,17 @@ type Gateway struct {
 	offlineReceipts offlineReceipts
 	partials        partialResults
 	downloads       downloadTable
-	inputs          *inputCache
 	limiter         *connLimiter
 	budget          *budget
 	taskAcks        *ackDelayer
 	networks        *networkTable
-	fullBenchmarks  *rate.Limiter // see fullBenchmarksPerSecond
 	verifySlots     chan struct{} // semaphore for signature checks during handshakes
-	taking          atomic.Int64  // sessions that are waiting for a challenge to be generated
-	executing       atomic.Int64  // calls of execute in progress
 	draining        atomic.Bool
 	count           counters
 	stopObserving   func() // cancels Orchestrator.Observe
 
-	suspended    atomic.Pointer[wire.Error] // the reason for refusing sessions; nil unless suspended
-	unmovable    unmovableWorkers
-	proxyWarning rate.Sometimes
-	poolReads    *rate.Limiter // see poolReadsPerSecond
+	suspended atomic.Pointer[wire.Error] // the reason for refusing sessions; nil unless suspended
+	unmovable unmovableWorkers
 }
 
 // New returns a gateway that is ready to accept workers. The caller must call Close.
@@ -98,24 +93,20 @@ func New(cfg Config, deps Deps) (*Gateway, error) {
 		}
 	}
 	g := &Gateway{
-		proxyWarning: rate.Sometimes{Interval: proxyWarningInterval},
-		cfg:          cfg, deps: deps, log: deps.Log,
-		publicKey:      cfg.Key.Public().(ed25519.PublicKey),
-		lapsed:         newLapsedTasks(),
-		inputs:         newInputCache(cfg.InputCache),
-		limiter:        newConnLimiter(cfg),
-		budget:         newBudget(cfg.MaxBytesInFlight),
-		fullBenchmarks: rate.NewLimiter(fullBenchmarksPerSecond, cfg.Benchmark.Parallel),
-		verifySlots:    make(chan struct{}, 4),
-		pool:           crew.New(512),
-		poolReads:      rate.NewLimiter(poolReadsPerSecond, poolReadsPerSecond),
-		poller:         socket.NewLobby(),
+		cfg:         cfg,
+		deps:        deps,
+		log:         deps.Log,
+		publicKey:   cfg.Key.Public().(ed25519.PublicKey),
+		lapsed:      newLapsedTasks(),
+		limiter:     newConnLimiter(cfg),
+		budget:      newBudget(cfg.MaxBytesInFlight),
+		verifySlots: make(chan struct{}, 4),
+		pool:        crew.New(512),
+		poller:      socket.NewLobby(),
 	}
-	g.smallBlobQueue = g.pool.Queue(runtime.GOMAXPROCS(0) / 2)
-	g.networks = newNetworkTable(g)
-	g.taskAcks = newAckDelayer(g.recordTaskAck)
 	g.ctx, g.cancel = context.WithCancel(context.Background())
-	g.renewSharedDeadline()
+	g.buildParts()
+	g.content.renewSharedDeadline()
 	g.stopObserving = deps.Orchestrator.Observe(g.observe)
 	if deps.Pools != nil {
 		deps.Pools.OnChange(g.ReviewMemberships)
@@ -124,11 +115,40 @@ func New(cfg Config, deps Deps) (*Gateway, error) {
 	return g, nil
 }
 
+// buildParts creates the parts that the sessions share.
+func (g *Gateway) buildParts() {
+	g.commands = commandSender{ctx: g.ctx, host: g.deps.Orchestrator, timeout: g.cfg.CommandTimeout, log: g.log}
+	g.content = contentStore{
+		ctx:            g.ctx,
+		blobs:          g.deps.Blobs,
+		timeout:        g.cfg.CommandTimeout,
+		pool:           g.pool,
+		inputs:         newInputCache(g.cfg.InputCache),
+		smallBlobQueue: g.pool.Queue(runtime.GOMAXPROCS(0) / 2),
+	}
+	g.tickets = ticketIssuer{key: g.cfg.GroupKey, mirrors: g.cfg.Mirrors, requireInvitation: g.deps.RequireInvitation}
+	g.proxies = trustedProxies{
+		prefixes: g.cfg.TrustedProxies,
+		log:      g.log,
+		warning:  rate.Sometimes{Interval: proxyWarningInterval},
+	}
+	g.invitations = invitations{
+		ctx:       g.ctx,
+		timeout:   g.cfg.CommandTimeout,
+		pools:     g.deps.Pools,
+		commands:  &g.commands,
+		clustered: g.deps.Elsewhere != nil,
+		log:       g.log,
+		poolReads: rate.NewLimiter(poolReadsPerSecond, poolReadsPerSecond),
+	}
+	g.benchmarks.fullBenchmarks = rate.NewLimiter(fullBenchmarksPerSecond, g.cfg.Benchmark.Parallel)
+	g.networks = newNetworkTable(g)
+	g.taskAcks = newAckDelayer(g.commands.recordTaskAck)
+}
+
 // spawn runs f in a goroutine that Close waits for.
 func (g *Gateway) spawn(f func()) {
-	g.goroutines.Go(func() {
-		f()
-	})
+	g.goroutines.Go(f)
 }
 
 // trySpawn is like spawn, for callers that do not run in one of the gateway's goroutines. It
@@ -146,10 +166,10 @@ func (g *Gateway) trySpawn(f func()) bool {
 // ServeHTTP upgrades a worker's request to a WebSocket connection. Inexpensive checks run before
 // the upgrade.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	g.warnOfProxy(r)
-	ip := g.clientIP(r)
+	g.proxies.warnOfProxy(r)
+	ip := g.proxies.clientIP(r)
 	refusal := g.refusal()
-	if refusal == nil && g.executing.Load() >= maxExecuting {
+	if refusal == nil && g.commands.executing.Load() >= maxExecuting {
 		refusal = wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE, "too many workers are connecting at once")
 	}
 	if refusal == nil {
@@ -196,7 +216,7 @@ func writeHTTPError(w http.ResponseWriter, err *wire.Error) {
 // it. Deliver does not block.
 func (g *Gateway) Deliver(t actors.Task, restored bool) {
 	if len(t.Worker) != ed25519.PublicKeySize {
-		g.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker's key is malformed")
+		g.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker's key is malformed")
 		return
 	}
 	if restored && g.sessions.get(t.Worker) == nil {
@@ -207,7 +227,7 @@ func (g *Gateway) Deliver(t actors.Task, restored bool) {
 	}
 	s := g.sessions.get(t.Worker)
 	if s == nil {
-		g.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "worker is not connected")
+		g.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "worker is not connected")
 		return
 	}
 	s.deliver(t)
@@ -284,39 +304,6 @@ func (g *Gateway) shutdown() {
 	g.poller.Close()
 }
 
-// strip sends StripSlot, which takes the task from its worker so that the slot can be assigned
-// again.
-func (g *Gateway) strip(t actors.Task, why eventv1.StripReason, detail string) {
-	g.sendStrip(t, &eventv1.StripSlot{Token: t.Token, Reason: why, Detail: detail})
-}
-
-func (g *Gateway) sendStrip(t actors.Task, c *eventv1.StripSlot) {
-	g.count.stripped.Add(1)
-	g.sendCommand(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_StripSlot{StripSlot: c}}, 0)
-}
-
-// sendCommand sends a command without waiting for the reply. It retries while the entity is busy or
-// its store is unavailable, because losing the command would leave a task or a worker stuck.
-func (g *Gateway) sendCommand(to actors.Address, cmd *eventv1.Command, attempt int) {
-	g.deps.Orchestrator.Tell(to, cmd, func(_ any, err error) {
-		if err == nil || !temporary(err) || attempt >= maxCommandRetries || g.ctx.Err() != nil {
-			return
-		}
-		time.AfterFunc(backoff(attempt), func() {
-			if g.ctx.Err() == nil {
-				g.sendCommand(to, cmd, attempt+1)
-			}
-		})
-	})
-}
-
-const maxCommandRetries = 12
-
-// backoff returns a delay that starts at 10 ms and doubles with each attempt, up to 5 s.
-func backoff(attempt int) time.Duration {
-	return min(10*time.Millisecond<<min(attempt, 10), 5*time.Second)
-}
-
 // observe applies worker events, such as bans, to the affected sessions. It does not block.
 func (g *Gateway) observe(to actors.Address, facts []events.Fact) {
 	if to.Room != actors.WorkerType {
@@ -369,63 +356,6 @@ func (g *Gateway) withSession(to actors.Address, f func(*session)) {
 	}
 }
 
-// maxExecuting is the number of sessions that may wait for their workers' entities before new
-// connections are refused. If a whole fleet were let in at once, every handshake would time out in
-// the host's queue and start again, and none would finish.
-const maxExecuting = 512
-
-// execute sends a command and waits for the reply. It retries temporary errors until CommandTimeout has passed.
-func (g *Gateway) execute(to actors.Address, cmd *eventv1.Command) (any, error) {
-	g.executing.Add(1)
-	defer g.executing.Add(-1)
-	ctx, cancel := context.WithTimeout(g.ctx, g.cfg.CommandTimeout)
-	defer cancel()
-	for attempt := 0; ; attempt++ {
-		reply, err := g.deps.Orchestrator.Do(ctx, to, cmd)
-		if err == nil || !temporary(err) || ctx.Err() != nil {
-			return reply, err
-		}
-		if ctxtime.Sleep(ctx, backoff(attempt)) != nil {
-			return nil, err
-		}
-	}
-}
-
-// workerCommand executes a command on a worker's entity. It converts a failure into the *rejection or *wire.Error that
-// the session should end with.
-func (g *Gateway) workerCommand(w *workerIdentity, cmd *eventv1.Command) (any, error) {
-	reply, err := g.execute(actors.WorkerAddress(w.key[:]), cmd)
-	switch {
-	case err == nil:
-		return reply, nil
-	case errors.Is(err, worker.ErrBanned):
-		return nil, &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_BANNED, detail: "the worker is banned"}
-	case errors.Is(err, worker.ErrInvalid):
-		return nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "%s", clip(err.Error()))
-	}
-	g.log.Error("worker command failed", "worker", w.shortKey(), "error", err)
-	return nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "try again later")
-}
-
-// temporary reports whether a failed command may succeed when retried, which is the case unless an
-// entity refused it or it was cancelled.
-func temporary(err error) bool {
-	for _, refusal := range permanentErrors {
-		if errors.Is(err, refusal) {
-			return false
-		}
-	}
-	return !errors.Is(err, context.Canceled)
-}
-
-var permanentErrors = []error{
-	assignment.ErrInvalid, assignment.ErrNotWaiting, assignment.ErrStaleToken, assignment.ErrStaleTimer,
-	assignment.ErrDuplicate, assignment.ErrClosed,
-	worker.ErrInvalid, worker.ErrNotRegistered, worker.ErrBanned, worker.ErrNoProfile,
-	pool.ErrInvalid, pool.ErrFull, pool.ErrNoInvitation, pool.ErrExpired, pool.ErrUsed, pool.ErrRevoked, pool.ErrRemoved,
-	actors.ErrUnknownCommand, actors.ErrUndecidable,
-}
-
 func (g *Gateway) originCheck() func(*http.Request) bool {
 	if len(g.cfg.Origins) == 0 {
 		return nil // The library's default allows the same origin and requests without an origin.
@@ -447,34 +377,3 @@ func randomBytes(n int) []byte {
 
 // clip shortens a text to 256 bytes of valid UTF-8, for use in a message or an event.
 func clip(s string) string { return phrase.ClipBytes(s, 256) }
-
-func parseAddr(text string) (netip.Addr, bool) {
-	if p, err := netip.ParseAddrPort(text); err == nil {
-		return p.Addr().Unmap(), true
-	}
-	a, err := netip.ParseAddr(text)
-	return a.Unmap(), err == nil
-}
-
-// renewSharedDeadline replaces the context that sharedContext returns. Gateway.sweep calls it every
-// CommandTimeout, so the deadline stays roughly between one and two CommandTimeouts in the future.
-func (g *Gateway) renewSharedDeadline() {
-	ctx, cancel := context.WithTimeout(g.ctx, 2*g.cfg.CommandTimeout)
-	context.AfterFunc(ctx, cancel)
-	g.sharedDeadline.Store(&ctx)
-}
-
-// sharedContext returns a context with a deadline for calls that are made for every task. Sharing
-// it avoids a timer per call.
-func (g *Gateway) sharedContext() context.Context { return *g.sharedDeadline.Load() }
-
-// runBlobJob runs a function that reads or stores a blob of the given size. Small blobs share a
-// queue, because they are stored in the event log, which handles them in microseconds. Each large
-// blob gets its own goroutine.
-func (g *Gateway) runBlobJob(size uint64, job crew.Job) {
-	if size > events.MaxStagedBytes {
-		g.pool.Go(job.Run)
-		return
-	}
-	g.smallBlobQueue.Go(job)
-}

@@ -6,45 +6,14 @@ import (
 	"encoding/hex"
 	"net/http"
 	"net/netip"
-	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/quorum"
 )
 
-// clientIP returns the client's address. This is the connection's remote address or, behind trusted
-// proxies, the last address in X-Forwarded-For that is not itself a trusted proxy.
-func (g *Gateway) clientIP(r *http.Request) netip.Addr {
-	ip, ok := parseAddr(r.RemoteAddr)
-	if !ok || !g.trusted(ip) {
-		return ip
-	}
-	hops := strings.Split(strings.Join(r.Header.Values("X-Forwarded-For"), ","), ",")
-	for i := len(hops) - 1; i >= 0; i-- {
-		hop, ok := parseAddr(strings.TrimSpace(hops[i]))
-		if !ok {
-			break
-		}
-		ip = hop
-		if !g.trusted(hop) {
-			break
-		}
-	}
-	return ip
-}
-
 // AddressOf returns the address prefix (/32 for IPv4, /64 for IPv6) under which rate limits count a
 // request. It honours Config.TrustedProxies, so other endpoints without such a setting can use it
 // too.
-func (g *Gateway) AddressOf(r *http.Request) netip.Prefix { return hostPrefix(g.clientIP(r)) }
-
-func (g *Gateway) trusted(ip netip.Addr) bool {
-	for _, p := range g.cfg.TrustedProxies {
-		if p.Contains(ip) {
-			return true
-		}
-	}
-	return false
-}
+func (g *Gateway) AddressOf(r *http.Request) netip.Prefix { return hostPrefix(g.proxies.clientIP(r)) }
 
 // identityGroup returns a worker's identity group, which consists of its authenticated owner, if
 // any, and its network. The network counts even if there is an owner, because anyone can generate

@@ -62,7 +62,7 @@ func TestIdentityGroups(t *testing.T) {
 
 func TestForwardedForIsOnlyUsedFromTrustedProxies(t *testing.T) {
 	t.Parallel()
-	d := &Gateway{cfg: Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
+	d := &Gateway{proxies: trustedProxies{prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}}
 	for _, c := range []struct{ remote, header, want string }{
 		{"203.0.113.9:1", "1.2.3.4", "203.0.113.9"},
 		{"10.0.0.1:1", "1.2.3.4", "1.2.3.4"},
@@ -77,7 +77,7 @@ func TestForwardedForIsOnlyUsedFromTrustedProxies(t *testing.T) {
 		if c.header != "" {
 			r.Header.Set("X-Forwarded-For", c.header)
 		}
-		if got := d.clientIP(r).String(); got != c.want {
+		if got := d.proxies.clientIP(r).String(); got != c.want {
 			t.Errorf("%s with %q: %s, want %s", c.remote, c.header, got, c.want)
 		}
 	}
@@ -103,11 +103,11 @@ func TestUnusedForwardingHeadersAreReportedOnce(t *testing.T) {
 		{"10.0.0.1:1", "X-Real-IP", "sends no X-Forwarded-For"},
 	} {
 		var log strings.Builder
-		d := &Gateway{
-			cfg: Config{TrustedProxies: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}},
-			log: slog.New(slog.NewTextHandler(&log, nil)),
+		d := &trustedProxies{
+			prefixes: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")},
+			log:      slog.New(slog.NewTextHandler(&log, nil)),
 		}
-		d.proxyWarning.Interval = proxyWarningInterval
+		d.warning.Interval = proxyWarningInterval
 		r := httptest.NewRequest("GET", "/", nil)
 		r.RemoteAddr = c.remote
 		r.Header.Set(c.header, "203.0.113.7")

@@ -145,7 +145,7 @@ func (s *session) recordConnection() error {
 		ip = netip.Addr{} // The group then has no network. The worker takes only the jobs of its pool; see pool.IsExclusive.
 	}
 	s.group = identityGroup(s.gw.cfg.GroupKey, s.owner, ip)
-	reply, err := s.gw.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_ConnectWorker{
+	reply, err := s.gw.commands.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_ConnectWorker{
 		ConnectWorker: &eventv1.ConnectWorker{Key: s.key[:], Owner: s.owner, Session: s.id, Group: s.group, Node: s.gw.cfg.Node},
 	}})
 	if err != nil {
@@ -197,7 +197,7 @@ func (s *session) sendWelcome(held []uint64) {
 // recordProfile records the capabilities that the worker claims, and starts its admission in the
 // background. The benchmark is skipped if the worker's recorded benchmark results are still valid.
 func (s *session) recordProfile() error {
-	reply, err := s.gw.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_ReportProfile{
+	reply, err := s.gw.commands.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_ReportProfile{
 		ReportProfile: &eventv1.ReportProfile{Profile: s.profile},
 	}})
 	if err != nil {

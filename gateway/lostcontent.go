@@ -16,9 +16,9 @@ func isLost(err error) bool {
 }
 
 // stripLost fails a task's slot without blaming its worker. content names what is damaged or missing.
-func (g *Gateway) stripLost(t actors.Task, content string) {
-	g.log.Error("a task's content is damaged or missing in the blob store", "job", t.Job, "content", content)
-	g.strip(t, eventv1.StripReason_STRIP_REASON_CONTENT_LOST, content+" is damaged or missing")
+func (cs *commandSender) stripLost(t actors.Task, content string) {
+	cs.log.Error("a task's content is damaged or missing in the blob store", "job", t.Job, "content", content)
+	cs.strip(t, eventv1.StripReason_STRIP_REASON_CONTENT_LOST, content+" is damaged or missing")
 }
 
 // stripFailed gives back a task that its worker could not run. The worker is blamed unless the store has lost content
@@ -26,26 +26,26 @@ func (g *Gateway) stripLost(t actors.Task, content string) {
 func (g *Gateway) stripFailed(t actors.Task, detail string) {
 	store, ok := g.deps.Blobs.(sizedBlobs)
 	if !ok {
-		g.strip(t, eventv1.StripReason_STRIP_REASON_WORKER_FAILED, detail)
+		g.commands.strip(t, eventv1.StripReason_STRIP_REASON_WORKER_FAILED, detail)
 		return
 	}
 	g.pool.Go(func() { // The task occupies a credit meanwhile, which bounds these calls.
-		if content := g.lostDownload(store, t.Spec); content != "" {
-			g.stripLost(t, content)
+		if content := g.content.lostDownload(store, t.Spec); content != "" {
+			g.commands.stripLost(t, content)
 			return
 		}
-		g.strip(t, eventv1.StripReason_STRIP_REASON_WORKER_FAILED, detail)
+		g.commands.strip(t, eventv1.StripReason_STRIP_REASON_WORKER_FAILED, detail)
 	})
 }
 
 // lostDownload names the job's module or a part of its shared data if the store has lost it, and otherwise returns "".
 // The store knows of any damage that a worker has met, because it verifies what it serves.
-func (g *Gateway) lostDownload(store sizedBlobs, spec *eventv1.JobSpec) string {
+func (c *contentStore) lostDownload(store sizedBlobs, spec *eventv1.JobSpec) string {
 	lost := func(sum []byte) bool {
 		if len(sum) != 32 {
 			return false
 		}
-		_, err := store.Size(g.sharedContext(), [32]byte(sum))
+		_, err := store.Size(c.sharedContext(), [32]byte(sum))
 		return isLost(err)
 	}
 	if lost(spec.GetModule()) {

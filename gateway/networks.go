@@ -146,7 +146,7 @@ func (g *Gateway) usesWeights() bool {
 
 // begin returns the sessions to measure now, for which the caller becomes the benchmark goroutine.
 func (t *networkTable) begin(n *network) []*session {
-	if !t.gw.usesWeights() || t.gw.hasChallengeBacklog() || !t.budget.Allow() {
+	if !t.gw.usesWeights() || t.gw.benchmarks.hasChallengeBacklog() || !t.budget.Allow() {
 		return nil
 	}
 	t.mu.Lock()

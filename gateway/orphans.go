@@ -141,7 +141,7 @@ func (s *session) holdOrphanFailure(m *workerv1.TaskFailed) bool {
 func (s *session) matchKnownTask(t actors.Task) bool {
 	if !s.mayRun(t.Spec.GetPool()) { // The task counts as known, so that it is not sent.
 		s.deleteTask(t.Token)
-		s.gw.stripForbidden(t)
+		s.gw.commands.stripForbidden(t)
 		return true
 	}
 	s.mu.Lock()
@@ -174,7 +174,7 @@ func (s *session) matchKnownTask(t actors.Task) bool {
 		s.sendTask(t)
 	// The member that received the acknowledgement may have died before recording it.
 	case !t.Acked && (old != nil && old.acked || x != nil && x.acked && x.result == nil):
-		s.gw.recordTaskAck(t, time.Now())
+		s.gw.commands.recordTaskAck(t, time.Now())
 	}
 	return known
 }

@@ -135,21 +135,14 @@ func (s *session) checkTransfers() {
 	late := s.removeWaitingLocked(func(t *task) bool { return t.deadline.Sub(now) < giveBackMargin })
 	s.mu.Unlock()
 	for _, t := range delayed {
-		s.gw.extendDeadline(t, extension)
+		s.gw.commands.extendDeadline(t, extension)
 	}
 	for _, t := range late {
-		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "earlier inputs for the worker have stalled")
+		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "earlier inputs for the worker have stalled")
 	}
 	if active {
 		s.watchTransfers()
 	}
-}
-
-// extendDeadline asks a task's slot to move its deadline to timeout from now.
-func (g *Gateway) extendDeadline(t actors.Task, timeout time.Duration) {
-	g.sendCommand(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ExtendDeadline{
-		ExtendDeadline: &eventv1.ExtendDeadline{Token: t.Token, TimeoutMs: uint32(timeout.Milliseconds())},
-	}}, 0)
 }
 
 // reportTransfersLocked tells the dispatcher of a new link rate or of a transfer that makes progress.

@@ -79,7 +79,7 @@ const firstBenchmarkTime = time.Second
 func (b *benchmarker) runFirst() error {
 	policy := b.gw.deps.Admission()
 	begin := time.Now()
-	allowed := sync.OnceValue(b.gw.allowFullBenchmark)
+	allowed := sync.OnceValue(b.gw.benchmarks.allowFullBenchmark)
 	more := func() bool { return time.Since(begin) < firstBenchmarkTime && allowed() }
 	err := b.run(policy, more)
 	switch {
@@ -112,7 +112,7 @@ func (s *session) closeIfFailed(err error) {
 
 // admit asks the worker's entity to decide on admission and, if it agrees, starts work.
 func (s *session) admit(policy *eventv1.AdmissionPolicy) error {
-	reply, err := s.gw.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_AdmitWorker{
+	reply, err := s.gw.commands.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_AdmitWorker{
 		AdmitWorker: &eventv1.AdmitWorker{Policy: policy},
 	}})
 	if err != nil {

@@ -4,7 +4,10 @@ import (
 	"errors"
 	"math/rand/v2"
 	"runtime"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/time/rate"
 
 	"github.com/shardy-network/orchestrator/actors/admission"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -57,13 +60,21 @@ const (
 	gpuDrainTime = 5 * time.Second
 )
 
+// benchmarkBudget divides the CPU time for challenges between all sessions. It is safe for concurrent use.
+type benchmarkBudget struct {
+	taking         atomic.Int64  // sessions that are waiting for a challenge to be generated
+	fullBenchmarks *rate.Limiter // see fullBenchmarksPerSecond
+}
+
 // hasChallengeBacklog reports whether challenges are requested faster than they are generated. All that can wait then
 // does so, in favour of workers without a tier.
-func (g *Gateway) hasChallengeBacklog() bool { return g.taking.Load() > int64(runtime.GOMAXPROCS(0)) }
+func (b *benchmarkBudget) hasChallengeBacklog() bool {
+	return b.taking.Load() > int64(runtime.GOMAXPROCS(0))
+}
 
 // allowFullBenchmark reports whether a benchmark beyond the first tier may start now, and charges it to the budget.
-func (g *Gateway) allowFullBenchmark() bool {
-	return !g.hasChallengeBacklog() && g.fullBenchmarks.Allow()
+func (b *benchmarkBudget) allowFullBenchmark() bool {
+	return !b.hasChallengeBacklog() && b.fullBenchmarks.Allow()
 }
 
 // schedule arranges for f to be called. The delay doubles with each recheck. Its random part separates workers that
@@ -139,7 +150,7 @@ func (s *session) awaitsFirstTask() bool {
 // has no orphaned tasks, which recheck would not wait for. If so, the caller becomes the benchmark goroutine.
 func (s *session) beginRecheck() (begun bool) {
 	s.updateStatus(func(w *workStatus) {
-		begun = s.rechecks.wanted && s.orphans.len() == 0 && !w.benchmarking && s.gw.allowFullBenchmark() && w.beginBenchmark()
+		begun = s.rechecks.wanted && s.orphans.len() == 0 && !w.benchmarking && s.gw.benchmarks.allowFullBenchmark() && w.beginBenchmark()
 		if begun {
 			s.rechecks.count++
 		}

@@ -73,10 +73,10 @@ func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv
 	a.check()
 	a.reserved = uint64(len(in.Payload))
 	s.acquireBytes(a.reserved)
-	if t.Spec.GetProof() != nil || s.gw.packer() != nil { // These results wait long, so each gets its own goroutine.
+	if t.Spec.GetProof() != nil || s.gw.content.packer() != nil { // These results wait long, so each gets its own goroutine.
 		s.gw.pool.Go(a.Run)
 	} else {
-		s.gw.runBlobJob(a.reserved, a)
+		s.gw.content.runBlobJob(a.reserved, a)
 	}
 	return nil
 }
@@ -202,13 +202,13 @@ func (p *pendingResult) giveBack(err error) bool {
 	case errors.Is(err, errUnverifiable):
 		g.log.Error("proof cannot be checked", "job", p.task.Job, "slot", p.task.Slot, "error", err)
 		p.session.endRecording(p.task.Token)
-		g.strip(p.task.Task, eventv1.StripReason_STRIP_REASON_UNDELIVERED, clip(err.Error()))
+		g.commands.strip(p.task.Task, eventv1.StripReason_STRIP_REASON_UNDELIVERED, clip(err.Error()))
 	case errors.Is(err, diskspace.ErrFull): // The dispatcher holds the slot back until there is space.
 		p.replyStale()
-		g.strip(p.task.Task, eventv1.StripReason_STRIP_REASON_UNDELIVERED, diskspace.ErrFull.Error())
+		g.commands.strip(p.task.Task, eventv1.StripReason_STRIP_REASON_UNDELIVERED, diskspace.ErrFull.Error())
 	case isLost(err):
 		p.replyStale()
-		g.stripLost(p.task.Task, "the input or the verification key")
+		g.commands.stripLost(p.task.Task, "the input or the verification key")
 	default:
 		return false
 	}
@@ -226,7 +226,7 @@ func (p *pendingResult) replyStale() {
 // worker's fault.
 func (p *pendingResult) stage(r *eventv1.ReturnResult) error {
 	g := p.session.gw
-	ctx := g.sharedContext()
+	ctx := g.content.sharedContext()
 	if err := p.verifyProof(ctx, r); err != nil || p.outcome.reject != 0 {
 		return err
 	}
@@ -243,7 +243,7 @@ func (p *pendingResult) stage(r *eventv1.ReturnResult) error {
 
 func (p *pendingResult) storeOutput(ctx context.Context) (*eventv1.BlobRef, error) {
 	// The delay of a batch would be noticed for a single job, but a worker's credits cover it for the chunks of a pipeline.
-	if packer := p.session.gw.packer(); packer != nil && p.task.Spec.GetPipeline() != "" {
+	if packer := p.session.gw.content.packer(); packer != nil && p.task.Spec.GetPipeline() != "" {
 		return packer.PutBatched(ctx, p.buf.payload)
 	}
 	store := p.session.gw.deps.Blobs
@@ -251,14 +251,6 @@ func (p *pendingResult) storeOutput(ctx context.Context) (*eventv1.BlobRef, erro
 		return hashed.PutBlob(ctx, p.buf.payload)
 	}
 	return store.Put(ctx, p.output)
-}
-
-// packer returns the blob store if it writes small blobs in batches, and otherwise nil.
-func (g *Gateway) packer() packedBlobs {
-	if store, ok := g.deps.Blobs.(packedBlobs); ok && store.Packs() {
-		return store
-	}
-	return nil
 }
 
 // verifyProof runs the verifier that the job specifies. The random seed is drawn only now, when the
@@ -280,11 +272,11 @@ func (p *pendingResult) verifyProof(ctx context.Context, r *eventv1.ReturnResult
 	}
 	e := proof.Evidence{Output: p.output, Proof: p.meta.GetProof()}
 	var err error
-	if e.Input, err = g.readBlob([32]byte(spec.GetInput().GetSha256())); err != nil {
+	if e.Input, err = g.content.readBlob([32]byte(spec.GetInput().GetSha256())); err != nil {
 		return err
 	}
 	if key := spec.GetProof().GetVerificationKey().GetSha256(); len(key) == 32 {
-		if e.Key, err = g.readBlob([32]byte(key)); err != nil {
+		if e.Key, err = g.content.readBlob([32]byte(key)); err != nil {
 			return err
 		}
 	}

@@ -36,11 +36,11 @@ func (s *session) register(p *workerv1.Proof) {
 // to reconnect again.
 func (s *session) resumeTask(t *task, why eventv1.StripReason) {
 	if !s.mayRun(t.Spec.GetPool()) {
-		s.gw.stripForbidden(t.Task)
+		s.gw.commands.stripForbidden(t.Task)
 		return
 	}
 	if lost := s.tryResumeTask(t, why); lost != keepTasks {
-		s.gw.stripEnded(t, lost, "the worker reconnected without the task")
+		s.gw.commands.stripEnded(t, lost, "the worker reconnected without the task")
 	}
 }
 

@@ -61,13 +61,13 @@ func (s *session) sendWaiting() {
 		}
 		ref := t.Spec.GetInput()
 		sum := [32]byte(ref.GetSha256())
-		if input, ok := s.gw.inputs.get(sum); ok {
+		if input, ok := s.gw.content.inputs.get(sum); ok {
 			s.assign(t, input)
 			s.doneSending(t)
 			continue
 		}
 		later := t // The closure captures a copy, so that t stays off the heap when the input is cached.
-		s.gw.runBlobJob(ref.GetSize(), crew.Func(func() {
+		s.gw.content.runBlobJob(ref.GetSize(), crew.Func(func() {
 			s.fetchAndAssign(later, sum)
 			s.doneSending(later)
 			s.sendWaiting()
@@ -145,7 +145,7 @@ func (s *session) handleCredits(credits uint32) {
 		s.watchQueueLocked(earlier)
 	})
 	for _, t := range excess {
-		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker has lowered its credits")
+		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker has lowered its credits")
 	}
 }
 

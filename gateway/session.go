@@ -252,7 +252,7 @@ func (s *session) unregister(reason eventv1.StripReason, why string, grace time.
 		}
 	}
 	if in { // Otherwise s was never registered, or a newer session now represents the worker.
-		s.gw.sendCommand(actors.WorkerAddress(s.key[:]), &eventv1.Command{Kind: &eventv1.Command_DisconnectWorker{
+		s.gw.commands.send(actors.WorkerAddress(s.key[:]), &eventv1.Command{Kind: &eventv1.Command_DisconnectWorker{
 			DisconnectWorker: &eventv1.DisconnectWorker{Session: s.id, Why: clip(why)},
 		}}, 0)
 	}

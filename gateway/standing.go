@@ -18,7 +18,7 @@ const standingRetry = time.Second
 // Asking is safer than applying the facts themselves, because a session misses those that are recorded
 // during its handshake. Calls may overlap.
 func (s *session) checkStanding() {
-	reply, err := s.gw.execute(actors.WorkerAddress(s.key[:]), &eventv1.Command{
+	reply, err := s.gw.commands.execute(actors.WorkerAddress(s.key[:]), &eventv1.Command{
 		Kind: &eventv1.Command_CheckStanding{CheckStanding: &eventv1.CheckStanding{}},
 	})
 	standing, ok := reply.(worker.Standing)
@@ -101,6 +101,6 @@ func (s *session) quarantine(reason string) {
 		}
 	})
 	for _, t := range tasks {
-		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_DRAINED, "the worker is quarantined")
+		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_DRAINED, "the worker is quarantined")
 	}
 }

@@ -9,7 +9,7 @@ import (
 
 // counters holds the values for Stats. They are informational and affect no decision.
 type counters struct {
-	refused, delivered, stripped, recorded, rejected, stale, replaced, benchmarked, receipts atomic.Uint64
+	refused, delivered, recorded, rejected, stale, replaced, benchmarked, receipts atomic.Uint64
 	// indexed by error code
 	closed [16]atomic.Uint64
 }
@@ -35,7 +35,7 @@ type Stats struct {
 func (g *Gateway) Stats() Stats {
 	s := Stats{
 		Connections: g.limiter.connections(), Sessions: g.sessions.len(), Waiting: g.disconnected.taskCount(),
-		Refused: g.count.refused.Load(), Delivered: g.count.delivered.Load(), Stripped: g.count.stripped.Load(),
+		Refused: g.count.refused.Load(), Delivered: g.count.delivered.Load(), Stripped: g.commands.stripped.Load(),
 		Recorded: g.count.recorded.Load(), Rejected: g.count.rejected.Load(), Stale: g.count.stale.Load(),
 		Replaced: g.count.replaced.Load(), Tested: g.count.benchmarked.Load(), Receipts: g.count.receipts.Load(), Closed: make(map[string]uint64),
 	}

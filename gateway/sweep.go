@@ -27,7 +27,7 @@ func (g *Gateway) sweep() {
 			})
 			if now.Sub(renewed) >= g.cfg.CommandTimeout {
 				renewed = now
-				g.renewSharedDeadline()
+				g.content.renewSharedDeadline()
 			}
 			if shard == 0 {
 				g.limiter.sweep(now)

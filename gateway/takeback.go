@@ -48,7 +48,7 @@ func (s *session) takeBackExcess() {
 	}
 	s.mu.Unlock()
 	for _, t := range excess {
-		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_TAKEN_BACK, "the worker has lowered its credits")
+		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_TAKEN_BACK, "the worker has lowered its credits")
 	}
 }
 

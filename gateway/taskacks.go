@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // ackDelay is how long a task acknowledgement is held back in case the result follows. If the
@@ -94,11 +93,4 @@ func (a *ackDelayer) flush(until time.Time) {
 // close forwards all pending acknowledgements.
 func (a *ackDelayer) close() {
 	a.flush(time.Now().Add(time.Hour))
-}
-
-// recordTaskAck sends a slot the time at which its worker acknowledged the task.
-func (g *Gateway) recordTaskAck(t actors.Task, since time.Time) {
-	g.sendCommand(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{
-		AtUs: since.UnixMicro(), Kind: &eventv1.Command_AckTask{AckTask: &eventv1.AckTask{Token: t.Token}},
-	}, 0)
 }

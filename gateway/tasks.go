@@ -17,13 +17,13 @@ func (s *session) deliver(t actors.Task) {
 		return
 	}
 	if !t.Acked && s.checkUnresponsive() {
-		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker has not acknowledged its previous task")
+		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker has not acknowledged its previous task")
 		return
 	}
 	fresh, why := s.addNewTask(t)
 	switch {
 	case why != "":
-		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, why)
+		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, why)
 	case fresh:
 		s.sendTask(t)
 	}
@@ -70,7 +70,7 @@ func (s *session) deleteTask(token uint64) (*task, bool) {
 
 func (s *session) undeliverable(t actors.Task, why eventv1.StripReason, detail string) {
 	if _, ok := s.deleteTask(t.Token); ok {
-		s.gw.strip(t, why, detail)
+		s.gw.commands.strip(t, why, detail)
 	}
 }
 
@@ -80,14 +80,14 @@ func (s *session) undeliverable(t actors.Task, why eventv1.StripReason, detail s
 // An input that is damaged or missing fails the slot instead.
 func (s *session) fetchAndAssign(t actors.Task, sum [32]byte) {
 	for end := time.UnixMicro(t.AckDeadlineUs).Add(-giveBackMargin); ; {
-		input, err := s.gw.readBlob(sum)
+		input, err := s.gw.content.readBlob(sum)
 		if err == nil {
 			s.assign(t, input)
 			return
 		}
 		if isLost(err) {
 			if _, held := s.deleteTask(t.Token); held {
-				s.gw.stripLost(t, fmt.Sprintf("the input %x", sum))
+				s.gw.commands.stripLost(t, fmt.Sprintf("the input %x", sum))
 			}
 			return
 		}
@@ -119,9 +119,10 @@ func (s *session) assign(t actors.Task, input []byte) {
 		Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256(), InputSize: uint64(len(input)),
 		FuelLimit: spec.GetFuelLimit(), Output: spec.GetOutput(), MinMemoryBytes: spec.GetMinMemoryBytes(),
 		AckTimeoutMs: uint32(min(ack, 1<<31)), ExecutionTimeoutMs: t.ExecutionTimeoutMs, Proof: spec.GetProof(),
-		Shared: s.gw.sharedData(spec), InputOffset: offset, ModuleTicket: s.moduleTicket(spec),
+		Shared: s.gw.tickets.sharedData(spec), InputOffset: offset,
+		ModuleTicket: s.gw.tickets.moduleTicket(spec, s.membership.Pool),
 	}}}
-	s.offerMirrors(m.GetTaskAssign(), spec)
+	s.gw.tickets.offerMirrors(m.GetTaskAssign(), spec, s.membership.Pool)
 	buf := getBuffer(metaBuffer)
 	defer releaseBuffer(buf)
 	b, err := wire.AppendFromOrchestrator(buf.b[:0], &m)
@@ -247,7 +248,7 @@ func (s *session) stripFailedTask(t actors.Task, detail string, ifLeaving *event
 		s.gw.stripFailed(t, clip(detail))
 		return
 	}
-	s.gw.sendStrip(t, &eventv1.StripSlot{
+	s.gw.commands.sendStrip(t, &eventv1.StripSlot{
 		Token:     t.Token,
 		Reason:    eventv1.StripReason_STRIP_REASON_DRAINED,
 		Detail:    clip(detail),

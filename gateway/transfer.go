@@ -61,7 +61,7 @@ func (s *session) restore(t actors.Task) bool {
 	case ready:
 		s.deliver(t)
 	case !admittedSoon:
-		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_NOT_RESUMED, "the worker reconnected without the task")
+		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_NOT_RESUMED, "the worker reconnected without the task")
 	}
 	return true
 }
@@ -118,7 +118,7 @@ func (s *session) yield(has map[uint64]bool) (transferred []actors.Task) {
 func (g *Gateway) appendTransferable(transferred []actors.Task, tasks map[uint64]*task, has map[uint64]bool, why eventv1.StripReason) []actors.Task {
 	for token, t := range tasks {
 		if t.acked && !has[token] {
-			g.stripEnded(t, why, "the worker moved to another gateway without the task")
+			g.commands.stripEnded(t, why, "the worker moved to another gateway without the task")
 			continue
 		}
 		transferred = append(transferred, t.forTransfer())
