@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/admission"
-	"github.com/shardy-network/orchestrator/gateway/socket"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -21,19 +20,11 @@ import (
 // The session's reader goroutine calls handleAnswer. All other methods belong to the benchmark
 // goroutine, of which a session has at most one.
 type benchmarker struct {
-	gw     *Gateway
-	conn   *socket.Conn
-	worker *workerIdentity
-	out    messageSender
+	*workerConn
 
 	pending  atomic.Pointer[pendingChallenge] // the most recent challenge
 	batch    atomic.Pointer[challengeBatch]   // nil unless parallel challenges are running
 	progress benchmarkProgress
-}
-
-// messageSender queues a message for a worker, and ends the worker's session if that fails.
-type messageSender interface {
-	send(*workerv1.FromOrchestrator)
 }
 
 // pendingChallenge is a challenge that has been sent. Each challenge has its own nonce, so a late
@@ -163,16 +154,16 @@ func (b *benchmarker) run(policy *eventv1.AdmissionPolicy, more func() bool) err
 	b.gw.count.benchmarked.Add(1)
 	p := &b.progress
 	if len(p.steps) == 0 {
-		p.plan(b.worker.profile, policy)
+		p.plan(b.profile, policy)
 	}
 	prepared := make(map[[32]byte]bool)
 	for len(p.steps) > 0 {
-		step := p.next(b.worker.profile, policy.Tiers[0])
-		if admission.Covers(p.proven, b.worker.profile, step) {
+		step := p.next(b.profile, policy.Tiers[0])
+		if admission.Covers(p.proven, b.profile, step) {
 			p.steps = p.steps[1:]
 			continue
 		}
-		if p.predictRejection(b.worker.profile, policy) == nil && !more() {
+		if p.predictRejection(b.profile, policy) == nil && !more() {
 			return nil
 		}
 		c, err := b.takeChallenge(step)
@@ -241,7 +232,7 @@ func (b *benchmarker) takeChallenge(step admission.Challenge) (Challenge, error)
 
 func (b *benchmarker) recordChallenge(r *eventv1.RecordChallenge, policy *eventv1.AdmissionPolicy) error {
 	r.ProofTtlS = policy.GetProofTtlS()
-	_, err := b.gw.commands.workerCommand(b.worker, &eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: r}})
+	_, err := b.gw.commands.workerCommand(&b.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: r}})
 	return err
 }
 
@@ -304,7 +295,7 @@ func (b *benchmarker) sendChallenge(c *workerv1.BenchmarkChallenge, limit time.D
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	begin := time.Now()
-	b.out.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_BenchmarkChallenge{BenchmarkChallenge: c}})
+	b.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_BenchmarkChallenge{BenchmarkChallenge: c}})
 	select {
 	case a := <-q.answer:
 		return a, time.Since(begin), nil
@@ -339,7 +330,7 @@ func (b *benchmarker) waitBeforeRetry(why error, pause time.Duration) error {
 	r := new(rejection)
 	errors.As(why, &r)
 	if b.progress.module != nil {
-		b.out.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_BenchmarkChallenge{BenchmarkChallenge: &workerv1.BenchmarkChallenge{
+		b.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_BenchmarkChallenge{BenchmarkChallenge: &workerv1.BenchmarkChallenge{
 			Nonce: randomBytes(16), Module: b.progress.module, Prepare: true, Again: clip(r.detail) + "; the next benchmark starts in " + pause.String(),
 		}}})
 	}
@@ -379,5 +370,5 @@ func (b *benchmarker) wait(answer <-chan *workerv1.BenchmarkAnswer, limit time.D
 // isRetryable reports whether err is a rejection that load on the worker's machine could explain.
 func (b *benchmarker) isRetryable(err error) bool {
 	var rejected *rejection
-	return errors.As(err, &rejected) && !b.progress.wrongAnswer && admission.MayPass(rejected.reason, b.worker.profile, b.gw.deps.Admission())
+	return errors.As(err, &rejected) && !b.progress.wrongAnswer && admission.MayPass(rejected.reason, b.profile, b.gw.deps.Admission())
 }

@@ -48,54 +48,53 @@ func (b *budget) release(n uint64) {
 	b.freed.Broadcast()
 }
 
-// sessionBudget counts the bytes of one session's results that are being checked and stored. The
-// session's mu guards all fields.
+// sessionBudget limits the bytes of one session's results that are being checked and stored, and charges them to the
+// gateway's budget too. It is safe for concurrent use.
 type sessionBudget struct {
-	used  uint64
-	freed *sync.Cond // signalled when used decreases or the session ends; nil until first needed
+	limit   uint64
+	gateway *budget
+
+	mu      sync.Mutex // guards the fields below; may be acquired with workState.mu held
+	used    uint64
+	stopped bool       // the session has ended
+	freed   *sync.Cond // signalled when used or stopped changes; nil until first needed
 }
 
-// fits reports whether n more bytes stay within limit. A single result always fits, however large it is.
-func (b *sessionBudget) fits(n, limit uint64) bool { return b.used == 0 || b.used+n <= limit }
-
-// wait blocks until wakeWaiters is called. The caller holds mu, which is released while waiting.
-func (b *sessionBudget) wait(mu *sync.Mutex) {
-	if b.freed == nil {
-		b.freed = sync.NewCond(mu)
+// acquire blocks until both the session and the gateway have capacity for n more bytes. A single result always fits,
+// however large it is. The session does not read in the meantime, which applies backpressure to the worker. Storing a
+// result always terminates, so the wait does too.
+func (b *sessionBudget) acquire(n uint64) {
+	b.mu.Lock()
+	for b.used > 0 && b.used+n > b.limit && !b.stopped {
+		if b.freed == nil {
+			b.freed = sync.NewCond(&b.mu)
+		}
+		b.freed.Wait()
 	}
-	b.freed.Wait()
+	b.used += n
+	b.mu.Unlock()
+	b.gateway.acquire(n)
 }
 
-func (b *sessionBudget) acquire(n uint64) { b.used += n }
-
+// release undoes acquire.
 func (b *sessionBudget) release(n uint64) {
+	b.gateway.release(n)
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	b.used -= n
-	b.wakeWaiters()
+	b.wakeLocked()
 }
 
-func (b *sessionBudget) wakeWaiters() {
+// stop lifts the session's limit, so that a waiting reader can finish.
+func (b *sessionBudget) stop() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.stopped = true
+	b.wakeLocked()
+}
+
+func (b *sessionBudget) wakeLocked() {
 	if b.freed != nil {
 		b.freed.Broadcast()
 	}
-}
-
-// acquireBytes blocks until both the session and the gateway have capacity for n more bytes. The session does not read
-// in the meantime, which applies backpressure to the worker. Storing a result always terminates, so
-// the wait does too.
-func (s *session) acquireBytes(n uint64) {
-	s.mu.Lock()
-	for !s.bytes.fits(n, s.gw.cfg.SessionBytesInFlight) && !s.ended {
-		s.bytes.wait(&s.mu)
-	}
-	s.bytes.acquire(n)
-	s.mu.Unlock()
-	s.gw.budget.acquire(n)
-}
-
-// releaseBytes undoes acquireBytes.
-func (s *session) releaseBytes(n uint64) {
-	s.gw.budget.release(n)
-	s.mu.Lock()
-	s.bytes.release(n)
-	s.mu.Unlock()
 }

@@ -23,12 +23,12 @@ func chunkLimit(admitted, rate uint64) uint64 {
 
 // updateChunkLimit tells the dispatcher if the measured bandwidth has changed the worker's largest
 // input.
-func (s *session) updateChunkLimit() {
-	rate := s.linkRate()
+func (ws *workState) updateChunkLimit() {
+	rate := ws.linkRate()
 	if rate == 0 {
 		return
 	}
-	s.updateStatus(func(w *workStatus) {
+	ws.updateStatus(func(w *workStatus) {
 		if n := chunkLimit(w.admittedChunk, rate); n != w.worker.ChunkBytes {
 			w.worker.ChunkBytes, w.published.worker = n, false
 		}

@@ -48,23 +48,23 @@ func (l lapsedTasks) take(worker [32]byte, tokens ...uint64) (found []actors.Tas
 
 // startLateRecording is like startRecording for a task that timed out while the connection survived,
 // as after a short sleep. It returns nil if the token is not that of such a task.
-func (s *session) startLateRecording(token uint64) *task {
-	found := s.gw.lapsed.take(s.key, token)
-	if len(found) == 0 || !s.mayRun(found[0].Spec.GetPool()) {
+func (ws *workState) startLateRecording(token uint64) *task {
+	found := ws.gw.lapsed.take(ws.key, token)
+	if len(found) == 0 || !ws.mayRun(found[0].Spec.GetPool()) {
 		return nil
 	}
 	t := &task{Task: found[0], acked: true}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.tasks.addRecording(t)
-	s.countTrialResultLocked(t)
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ws.tasks.addRecording(t)
+	ws.countTrialResultLocked(t)
 	return t
 }
 
 // departure describes a task of a worker that is leaving now.
-func (s *session) departure(t *task) *eventv1.Departure {
+func (c *workerConn) departure(t *task) *eventv1.Departure {
 	since := func(at time.Time) uint32 { return uint32(min(time.Since(at).Milliseconds(), math.MaxUint32)) }
-	return &eventv1.Departure{Started: t.started, ElapsedMs: since(t.since), ConnectedMs: since(s.began)}
+	return &eventv1.Departure{Started: t.started, ElapsedMs: since(t.since), ConnectedMs: since(c.began)}
 }
 
 // stripEnded gives back a task of a session that has ended.

@@ -165,7 +165,7 @@ func (g *Gateway) checkDownloads() {
 	if len(delays) > 0 {
 		g.sessions.each(func(s *session) {
 			if blobs := delays[hostPrefix(s.ip)]; blobs != nil {
-				s.allowForDownloads(blobs, now)
+				s.watch.allowForDownloads(blobs, now)
 			}
 		})
 	}

@@ -63,7 +63,7 @@ func (t *downloadTime) allow(delay downloadDelay, mirrors int, now time.Time) bo
 
 // allowForDownloads extends the deadlines of the acknowledged tasks, if any task needs one of the blobs.
 // Tasks with other content count too, because they may be queued behind that task.
-func (s *session) allowForDownloads(blobs blobDelays, now time.Time) {
+func (w *transferWatch) allowForDownloads(blobs blobDelays, now time.Time) {
 	type request struct {
 		task    actors.Task
 		timeout time.Duration
@@ -71,12 +71,12 @@ func (s *session) allowForDownloads(blobs blobDelays, now time.Time) {
 	var requests []request
 	var delay downloadDelay
 	moving := false
-	s.mu.Lock()
-	for _, t := range s.tasks.inFlight {
+	w.work.mu.Lock()
+	for _, t := range w.work.tasks.inFlight {
 		delay = delay.merge(blobs.of(t.Spec))
 	}
-	for _, t := range s.tasks.inFlight {
-		if s.ended || delay.size == 0 || !t.acked || !t.download.allow(delay, len(s.gw.cfg.Mirrors), now) {
+	for _, t := range w.work.tasks.inFlight {
+		if w.work.ended || delay.size == 0 || !t.acked || !t.download.allow(delay, len(w.gw.cfg.Mirrors), now) {
 			continue
 		}
 		moving = true
@@ -85,10 +85,10 @@ func (s *session) allowForDownloads(blobs blobDelays, now time.Time) {
 			requests = append(requests, request{task: t.Task, timeout: timeout})
 		}
 	}
-	s.reportTransfersLocked(s.watch.rate, moving)
-	s.mu.Unlock()
+	w.reportTransfersLocked(w.rate, moving)
+	w.work.mu.Unlock()
 	for _, r := range requests {
-		s.gw.commands.extendDeadline(r.task, r.timeout)
+		w.gw.commands.extendDeadline(r.task, r.timeout)
 	}
 }
 
@@ -103,7 +103,7 @@ func (t *task) timeoutAfterDownload(now time.Time) time.Duration {
 	return limit + max(extension, now.Sub(t.download.start)/4)
 }
 
-// downloadReports is the state of a worker's reports of downloads. The session's mu guards it.
+// downloadReports is the state of a worker's reports of downloads. The session's work.mu guards it.
 type downloadReports struct {
 	next       time.Time // earlier reports are ignored, because each visits all tasks
 	pending    bool      // a report is being handled
@@ -113,26 +113,26 @@ type downloadReports struct {
 
 // handleDownloadReport handles a worker's claim that it is downloading a task's content. The gateway
 // cannot see a download from a mirror, from a proxy's buffer or from another member. It does not block.
-func (s *session) handleDownloadReport(token uint64) {
+func (w *transferWatch) handleDownloadReport(token uint64) {
 	now := time.Now()
-	s.mu.Lock()
-	t := s.tasks.get(token)
-	last := s.watch.reports
+	w.work.mu.Lock()
+	t := w.work.tasks.get(token)
+	last := w.reports
 	if t == nil || len(t.Spec.GetModule()) != 32 || last.pending || now.Before(last.next) {
-		s.mu.Unlock()
+		w.work.mu.Unlock()
 		return
 	}
 	module := [32]byte(t.Spec.Module)
-	s.watch.reports.pending = true
-	s.mu.Unlock()
-	s.gw.pool.Go(func() {
+	w.reports.pending = true
+	w.work.mu.Unlock()
+	w.gw.pool.Go(func() {
 		size := last.moduleSize
 		if module != last.module || size == 0 {
-			size = s.gw.content.blobSize(module)
+			size = w.gw.content.blobSize(module)
 		}
-		s.allowForDownloads(blobDelays{module: {size: size}}, time.Now())
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		s.watch.reports = downloadReports{next: now.Add(downloadInterval / 2), module: module, moduleSize: size}
+		w.allowForDownloads(blobDelays{module: {size: size}}, time.Now())
+		w.work.mu.Lock()
+		defer w.work.mu.Unlock()
+		w.reports = downloadReports{next: now.Add(downloadInterval / 2), module: module, moduleSize: size}
 	})
 }

@@ -261,7 +261,7 @@ func (g *Gateway) Recall(worker []byte, token uint64, reason string) {
 func (g *Gateway) Drain(ctx context.Context) error {
 	g.draining.Store(true)
 	addresses := g.peerAddresses()
-	g.sessions.each(func(s *session) { s.requestDrain("the orchestrator is closing", addresses) })
+	g.sessions.each(func(s *session) { s.work.requestDrain("the orchestrator is closing", addresses) })
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -318,23 +318,23 @@ func (g *Gateway) observe(to actors.Address, facts []events.Fact) {
 		case *eventv1.WorkerDrained:
 			// This does not get its own goroutine, so that a later WorkerReinstated cannot overtake it.
 			if s := g.sessionOf(to); s != nil {
-				s.requestDrain(clip(f.GetReason()), nil)
+				s.work.requestDrain(clip(f.GetReason()), nil)
 			}
-			g.withSession(to, (*session).checkStanding)
+			g.withSession(to, func(s *session) { s.standing.check() })
 		case *eventv1.WorkerReinstated:
 			g.withSession(to, func(s *session) {
 				s.reinstate()
-				s.checkStanding()
+				s.standing.check()
 			})
 		case *eventv1.TrustChanged, *eventv1.WorkerQuarantined, *eventv1.QuarantineEnded:
-			g.withSession(to, (*session).checkStanding)
+			g.withSession(to, func(s *session) { s.standing.check() })
 		case *eventv1.BenchmarkRequested:
-			g.withSession(to, (*session).remeasure)
+			g.withSession(to, func(s *session) { s.qualifier.remeasure() })
 		case *eventv1.TierChanged:
 			// Tier 0 revokes the worker's admission. All other tier changes result from the
 			// gateway's own commands.
 			if f.GetTo() == 0 {
-				g.withSession(to, func(s *session) { s.requalify() })
+				g.withSession(to, func(s *session) { s.qualifier.requalify() })
 			}
 		}
 	}

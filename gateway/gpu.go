@@ -27,7 +27,7 @@ func (b *benchmarker) measureGPU() error {
 			return err
 		}
 		if err != nil {
-			b.gw.log.Error("cannot benchmark the worker's GPU", "worker", b.worker.shortKey(), "error", err)
+			b.gw.log.Error("cannot benchmark the worker's GPU", "worker", b.shortKey(), "error", err)
 			break
 		}
 		best = betterGPUResult(best, r)

@@ -75,8 +75,8 @@ func (s *session) handshake() error {
 }
 
 // exchangeHello reads Hello and replies with a Challenge.
-func (s *session) exchangeHello() (nonce []byte, err error) {
-	in, err := s.readHandshakeMessage()
+func (c *workerConn) exchangeHello() (nonce []byte, err error) {
+	in, err := c.readHandshakeMessage()
 	if err != nil {
 		return nil, err
 	}
@@ -84,55 +84,55 @@ func (s *session) exchangeHello() (nonce []byte, err error) {
 	if hello.GetVersion() != wire.Version {
 		return nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_VERSION, "protocol version %d is not supported; this gateway uses version %d", hello.GetVersion(), wire.Version)
 	}
-	s.key = [32]byte(hello.GetPublicKey())
-	s.owner = bytes.Clone(hello.GetOwnerKey())
-	s.id = randomBytes(16)
+	c.key = [32]byte(hello.GetPublicKey())
+	c.owner = bytes.Clone(hello.GetOwnerKey())
+	c.id = randomBytes(16)
 	nonce = randomBytes(32)
-	s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Challenge{
-		Challenge: &workerv1.Challenge{Nonce: nonce, ServerKey: s.gw.publicKey, Pools: s.gw.deps.Pools != nil},
+	c.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Challenge{
+		Challenge: &workerv1.Challenge{Nonce: nonce, ServerKey: c.gw.publicKey, Pools: c.gw.deps.Pools != nil},
 	}})
 	return nonce, nil
 }
 
 // readHandshakeMessage reads the next message and checks that the current phase allows it.
-func (s *session) readHandshakeMessage() (*workerv1.FromWorker, error) {
+func (c *workerConn) readHandshakeMessage() (*workerv1.FromWorker, error) {
 	for {
-		binary, body, err := s.conn.Next()
+		binary, body, err := c.conn.Next()
 		if err != nil {
 			return nil, err
 		}
-		in, buf, done, err := s.in.read(binary, body)
+		in, buf, done, err := c.in.read(binary, body)
 		releaseBuffer(buf)
 		if err != nil {
 			return nil, err
 		}
 		if done {
-			return in.Message, wire.Phase(s.phase.Load()).Check(in.Message)
+			return in.Message, wire.Phase(c.phase.Load()).Check(in.Message)
 		}
 		// A peer that has not authenticated must not use up the worker's broken upload.
-		if m := s.in.decoder.Announcement(); m.GetTaskResult().GetOutputOffset() > 0 {
-			return nil, wire.Phase(s.phase.Load()).Check(m)
+		if m := c.in.decoder.Announcement(); m.GetTaskResult().GetOutputOffset() > 0 {
+			return nil, wire.Phase(c.phase.Load()).Check(m)
 		}
 	}
 }
 
 // verifyKeys checks the signatures in a Proof message. Only a few checks run at once, so that a
 // flood of handshakes leaves CPU time for other work.
-func (s *session) verifyKeys(nonce []byte, p *workerv1.Proof) error {
+func (c *workerConn) verifyKeys(nonce []byte, p *workerv1.Proof) error {
 	select {
-	case s.gw.verifySlots <- struct{}{}:
-	case <-s.gw.ctx.Done():
+	case c.gw.verifySlots <- struct{}{}:
+	case <-c.gw.ctx.Done():
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "the orchestrator is closing")
 	}
-	defer func() { <-s.gw.verifySlots }()
-	if !ed25519.Verify(s.key[:], wire.HelloText(nonce, s.gw.publicKey, s.key[:], s.owner), p.GetSignature()) {
+	defer func() { <-c.gw.verifySlots }()
+	if !ed25519.Verify(c.key[:], wire.HelloText(nonce, c.gw.publicKey, c.key[:], c.owner), p.GetSignature()) {
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SIGNATURE, "the signature over the challenge does not match public_key")
 	}
-	if len(s.owner) == 0 {
+	if len(c.owner) == 0 {
 		return nil
 	}
 	if len(p.GetOwnerSignature()) != ed25519.SignatureSize ||
-		!ed25519.Verify(s.owner, wire.OwnerText(nonce, s.gw.publicKey, s.key[:]), p.GetOwnerSignature()) {
+		!ed25519.Verify(c.owner, wire.OwnerText(nonce, c.gw.publicKey, c.key[:]), p.GetOwnerSignature()) {
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SIGNATURE, "the owner's signature over the challenge does not match owner_key")
 	}
 	return nil
@@ -152,17 +152,17 @@ func (s *session) recordConnection() error {
 		return err
 	}
 	if known, ok := reply.(worker.ConnectReply); ok {
-		s.status.draining, s.hasValidProof = known.Drained, known.ProofValid
-		s.status.standing = worker.Standing{Drained: known.Drained}
+		s.work.status.draining, s.hasValidProof = known.Drained, known.ProofValid
+		s.work.status.standing = worker.Standing{Drained: known.Drained}
 		if s.hasValidProof {
-			s.bench.progress.proven = known.Proven
+			s.qualifier.bench.progress.proven = known.Proven
 		}
 	}
 	return nil
 }
 
 // sendWelcome sends Welcome. held lists the tokens of the tasks that the worker says it still has,
-// and Welcome lists those that it may resume. It is sent under mu, so that this list cannot change
+// and Welcome lists those that it may resume. It is sent under work.mu, so that this list cannot change
 // before the message is queued.
 func (s *session) sendWelcome(held []uint64) {
 	cfg := s.gw.cfg
@@ -177,17 +177,16 @@ func (s *session) sendWelcome(held []uint64) {
 	}
 	buf := getBuffer(metaBuffer)
 	defer releaseBuffer(buf)
-	s.mu.Lock()
-	m.Resume = s.resumableTokens(held)
+	s.work.mu.Lock()
+	m.Resume = s.work.resumableTokens(held)
 	b, err := wire.AppendFromOrchestrator(buf.b[:0], &workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Welcome{Welcome: m}})
 	if err == nil {
 		err = s.conn.Send(b)
 	}
-	s.welcomed = true
-	if !s.ended {
-		s.flushReceiptsLocked()
-	}
-	s.mu.Unlock()
+	s.work.welcomed = true
+	s.replies.start()
+	s.receipts.start()
+	s.work.mu.Unlock()
 	if err != nil {
 		s.handleSendError(err)
 	}
@@ -207,14 +206,14 @@ func (s *session) recordProfile() error {
 		return &rejection{reason: verdict.Rejection.Reason, detail: clip(verdict.Rejection.Detail)}
 	}
 	s.phase.Store(uint32(wire.PhaseTest))
-	s.mu.Lock()
-	s.status.benchmarking = true
-	s.tasks.cores = int(s.claimedCores())
-	s.tasks.startQueued()
-	s.mu.Unlock()
+	s.work.mu.Lock()
+	s.work.status.benchmarking = true
+	s.work.tasks.cores = int(s.claimedCores())
+	s.work.tasks.startQueued()
+	s.work.mu.Unlock()
 	s.gw.spawn(func() {
-		s.checkStanding()
-		s.qualify(s.hasValidProof)
+		s.standing.check()
+		s.qualifier.qualify(s.hasValidProof)
 	})
 	return nil
 }

@@ -10,7 +10,7 @@ func (g *Gateway) Live(key []byte) (credits, held uint32, connected bool) {
 	if s == nil {
 		return 0, 0, false
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.status.credits, uint32(len(s.tasks.inFlight)), true
+	s.work.mu.Lock()
+	defer s.work.mu.Unlock()
+	return s.work.status.credits, uint32(len(s.work.tasks.inFlight)), true
 }

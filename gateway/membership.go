@@ -15,39 +15,39 @@ var errUninvited = invitationError("this orchestrator accepts only invited worke
 	"and pass it to a current release of shardy worker with --invitation, or open its link in the browser")
 
 // join determines the session's pool, after the worker has proved its key. It returns an error if the worker may not connect.
-func (s *session) join(p *workerv1.Proof) (err error) {
-	g := s.gw
+func (c *workerConn) join(p *workerv1.Proof) (err error) {
+	g := c.gw
 	switch {
 	case p.GetInvitation() != "" && !p.GetPools():
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "a proof with an invitation must set pools")
 	case p.GetInvitation() != "":
-		s.membership, err = g.invitations.redeem(s.key[:], p.GetInvitation())
+		c.membership, err = g.invitations.redeem(c.key[:], p.GetInvitation())
 	case p.GetPools():
-		s.membership = g.deps.Pools.Latest(s.key[:])
+		c.membership = g.deps.Pools.Latest(c.key[:])
 	}
 	if err != nil {
 		return err
 	}
-	if why := s.whyUnwelcome(); why != nil {
+	if why := c.whyUnwelcome(); why != nil {
 		return why
 	}
-	if s.membership.Pool != "" {
-		g.limiter.exempt(s.ip)
+	if c.membership.Pool != "" {
+		g.limiter.exempt(c.ip)
 	}
-	s.exempt = s.membership.Pool != ""
+	c.exempt = c.membership.Pool != ""
 	return nil
 }
 
 // whyUnwelcome returns the reason why the session must end because of its pool or its lack of one, or nil.
-func (s *session) whyUnwelcome() *wire.Error {
-	deps, was := &s.gw.deps, s.membership
+func (c *workerConn) whyUnwelcome() *wire.Error {
+	deps, was := &c.gw.deps, c.membership
 	if was.Pool == "" {
 		if deps.RequireInvitation != nil && deps.RequireInvitation() {
 			return errUninvited
 		}
 		return nil
 	}
-	switch now := deps.Pools.In(was.Pool, s.key[:]); {
+	switch now := deps.Pools.In(was.Pool, c.key[:]); {
 	case now.Pool == "":
 		return invitationError("this worker was removed from pool %s, or its invitation was revoked; ask the operator for a new invitation", was.Pool)
 	case now != was: // A session's identity group is fixed, so the worker reconnects. It keeps its tasks.
@@ -76,11 +76,11 @@ func (g *Gateway) ReviewMemberships() {
 
 // mayRun reports whether the worker may compute a job that is restricted to the named pool, or to none. The dispatcher
 // selects workers by the same rule, but its knowledge may be out of date or belong to an earlier session.
-func (s *session) mayRun(name string) bool {
+func (c *workerConn) mayRun(name string) bool {
 	if name == "" {
-		return !s.membership.Exclusive
+		return !c.membership.Exclusive
 	}
-	return name == s.membership.Pool && s.gw.deps.Pools.Has(name, s.key[:])
+	return name == c.membership.Pool && c.gw.deps.Pools.Has(name, c.key[:])
 }
 
 // stripForbidden takes away a task that its worker may not compute. The attempt does not count.

@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -11,7 +10,6 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/shardy-network/orchestrator/actors/dispatch"
-	"github.com/shardy-network/orchestrator/actors/quorum"
 )
 
 const (
@@ -32,7 +30,7 @@ type networkTable struct {
 	gw     *Gateway
 	budget *rate.Limiter
 
-	mu      sync.Mutex // guards the following fields and all networks; may be acquired with a session's mu held
+	mu      sync.Mutex // guards the following fields and all networks; may be acquired with a session's work.mu held
 	present map[string]*network
 	absent  *simplelru.LRU[string, *network]
 }
@@ -61,12 +59,6 @@ func newNetworkTable(g *Gateway) *networkTable {
 		gw: g, budget: rate.NewLimiter(measurementsPerSecond, g.cfg.Benchmark.Parallel), present: map[string]*network{}, absent: absent,
 	}
 }
-
-func (w *workerIdentity) networkName() string {
-	return cmp.Or(quorum.PrimaryPart(w.group), string(w.key[:]))
-}
-
-func (w *workerIdentity) claimedCores() uint64 { return uint64(max(w.profile.GetCores(), 1)) }
 
 // join adds an admitted worker to its network, unless it has joined before, and returns the network's throughput.
 func (t *networkTable) join(s *session) dispatch.Throughput {
@@ -133,8 +125,8 @@ func (t *networkTable) measure(n *network) {
 	t.scheduleLocked(n, time.Second+time.Duration(len(t.present))*time.Millisecond)
 	t.mu.Unlock()
 	for _, s := range sessions {
-		if !s.hasEnded() {
-			t.gw.spawn(func() { s.readmit(nil) }) // This passes the result to the dispatcher.
+		if !s.work.hasEnded() {
+			t.gw.spawn(func() { s.qualifier.readmit(nil) }) // This passes the result to the dispatcher.
 		}
 	}
 }
@@ -154,7 +146,7 @@ func (t *networkTable) begin(n *network) []*session {
 	t.mu.Unlock()
 	return slices.DeleteFunc(sessions, func(s *session) bool {
 		begun := false
-		s.updateStatus(func(w *workStatus) { begun = !w.draining && !w.unresponsive && w.beginBenchmark() })
+		s.work.updateStatus(func(w *workStatus) { begun = !w.draining && !w.unresponsive && w.beginBenchmark() })
 		return !begun
 	})
 }

@@ -26,7 +26,7 @@ type orphan struct {
 }
 
 // orphanTable holds a session's orphans by token. The timer runs exactly while the table is not empty. The session's
-// mu guards all fields.
+// work.mu guards all fields.
 type orphanTable struct {
 	m     map[uint64]*orphan // nil if the table is empty
 	bytes uint64             // total size of the buffered results
@@ -95,12 +95,12 @@ func (ot *orphanTable) discardAll(b *budget) (tokens []uint64) {
 }
 
 // cancelOrphans tells the worker to drop all orphans. It runs when orphanTimeout expires.
-func (s *session) cancelOrphans() {
-	s.mu.Lock()
-	tokens := s.orphans.discardAll(s.gw.budget)
-	s.mu.Unlock()
+func (ws *workState) cancelOrphans() {
+	ws.mu.Lock()
+	tokens := ws.orphans.discardAll(ws.gw.budget)
+	ws.mu.Unlock()
 	if len(tokens) > 0 { // Otherwise the session has ended, or all orphans have been claimed.
-		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskCancel{
+		ws.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskCancel{
 			TaskCancel: &workerv1.TaskCancel{Tokens: tokens, Reason: "no member of the cluster has claimed the task"},
 		}})
 	}
@@ -110,13 +110,13 @@ func (s *session) cancelOrphans() {
 // memory limits leave no space for the result, it is dropped, and matchKnownTask later makes the
 // worker send it again.
 func (s *session) holdOrphanResult(m *workerv1.TaskResult, in wire.Incoming[*workerv1.FromWorker], buf *buffer) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	x := s.orphans.get(m.GetToken())
+	s.work.mu.Lock()
+	defer s.work.mu.Unlock()
+	x := s.work.orphans.get(m.GetToken())
 	if x == nil {
 		return false
 	}
-	if !s.orphans.reserve(x, uint64(len(in.Payload)), s.gw.cfg.SessionBytesInFlight, s.gw.budget) {
+	if !s.work.orphans.reserve(x, uint64(len(in.Payload)), s.gw.cfg.SessionBytesInFlight, s.gw.budget) {
 		releaseBuffer(buf)
 		return true
 	}
@@ -125,10 +125,10 @@ func (s *session) holdOrphanResult(m *workerv1.TaskResult, in wire.Incoming[*wor
 }
 
 // holdOrphanFailure buffers a failure if it belongs to an orphan, and reports whether it does.
-func (s *session) holdOrphanFailure(m *workerv1.TaskFailed) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	x := s.orphans.get(m.GetToken())
+func (ws *workState) holdOrphanFailure(m *workerv1.TaskFailed) bool {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	x := ws.orphans.get(m.GetToken())
 	if x != nil && x.result == nil {
 		x.failed = m
 	}
@@ -140,38 +140,38 @@ func (s *session) holdOrphanFailure(m *workerv1.TaskFailed) bool {
 // it.
 func (s *session) matchKnownTask(t actors.Task) bool {
 	if !s.mayRun(t.Spec.GetPool()) { // The task counts as known, so that it is not sent.
-		s.deleteTask(t.Token)
+		s.work.deleteTask(t.Token)
 		s.gw.commands.stripForbidden(t)
 		return true
 	}
-	s.mu.Lock()
-	old := s.tasks.get(t.Token)
-	x := s.orphans.remove(t.Token)
+	s.work.mu.Lock()
+	old := s.work.tasks.get(t.Token)
+	x := s.work.orphans.remove(t.Token)
 	if x != nil {
 		s.watch.orphanClaimed(t.Token, s.outputLimit(t))
 	}
 	switch {
-	case s.ended:
+	case s.work.ended:
 	case old != nil:
-		s.addTaskLocked(old.updated(t))
-	case s.tasks.isRecording(t.Token):
-	case s.tasks.isReported(t.Token): // The worker listed the task in a handshake that is still in progress.
-		s.addTaskLocked(&task{Task: t, acked: t.Acked})
+		s.work.addTaskLocked(old.updated(t))
+	case s.work.tasks.isRecording(t.Token):
+	case s.work.tasks.isReported(t.Token): // The worker listed the task in a handshake that is still in progress.
+		s.work.addTaskLocked(&task{Task: t, acked: t.Acked})
 	case x != nil && x.failed != nil:
 	case x != nil && x.result != nil:
 		s.processOrphanResult(x, t)
 	case x != nil && x.resultDropped: // The task is sent again below, which makes the worker send its result again.
-		s.addTaskLocked(&task{Task: t, acked: t.Acked})
+		s.work.addTaskLocked(&task{Task: t, acked: t.Acked})
 	case x != nil:
-		s.addTaskLocked(&task{Task: t, acked: t.Acked || x.acked, uploadAtAck: x.uploadAtAck})
+		s.work.addTaskLocked(&task{Task: t, acked: t.Acked || x.acked, uploadAtAck: x.uploadAtAck})
 	}
-	known := !s.ended && (old != nil || s.tasks.isReported(t.Token) || x != nil || s.tasks.isRecording(t.Token))
-	s.mu.Unlock()
+	known := !s.work.ended && (old != nil || s.work.tasks.isReported(t.Token) || x != nil || s.work.tasks.isRecording(t.Token))
+	s.work.mu.Unlock()
 	switch {
 	case x != nil && x.failed != nil:
-		s.stripFailedTask(t, x.failed.GetDetail(), nil)
+		s.work.stripFailedTask(t, x.failed.GetDetail(), nil)
 	case x != nil && x.resultDropped:
-		s.sendTask(t)
+		s.sends.sendTask(t)
 	// The member that received the acknowledgement may have died before recording it.
 	case !t.Acked && (old != nil && old.acked || x != nil && x.acked && x.result == nil):
 		s.gw.commands.recordTaskAck(t, time.Now())
@@ -179,13 +179,13 @@ func (s *session) matchKnownTask(t actors.Task) bool {
 	return known
 }
 
-// processOrphanResult checks and records a buffered result in the background. The caller holds mu
+// processOrphanResult checks and records a buffered result in the background. The caller holds work.mu
 // and has checked that the session has not ended, which implies that the goroutine pool is still
 // open.
 func (s *session) processOrphanResult(x *orphan, t actors.Task) {
 	a := x.result
 	a.task = &task{Task: t, acked: true}
-	s.tasks.addRecording(a.task)
+	s.work.tasks.addRecording(a.task)
 	s.gw.pool.Go(func() {
 		defer s.gw.budget.release(x.size)
 		a.check()

@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"cmp"
 	"sync/atomic"
 	"time"
 
@@ -50,9 +49,14 @@ func transferTime(n uint64) time.Duration {
 }
 
 // transferWatch extends the deadlines of a session's tasks while transfers delay them. Its timer
-// runs only during transfers. The session's mu guards all fields except running.
+// runs only during transfers.
 type transferWatch struct {
-	running   atomic.Bool
+	*workerConn
+	work    *workState
+	sends   *sendQueue
+	running atomic.Bool // a call of checkTransfers is scheduled
+
+	// work.mu guards the fields below.
 	download  pace
 	confirmed uint64 // socket.Delivery.Confirmed at the last check
 	busy      bool   // data was unconfirmed at the last check
@@ -79,37 +83,27 @@ func (p *taskProgress) setDeadline(deadline, now time.Time) {
 	p.deadline, p.extendAt = deadline, deadline.Add(-min(extensionMargin, deadline.Sub(now)/2))
 }
 
-// linkRate returns the measured throughput from the gateway to the worker, in bytes per second. It
-// is 0 until the session has delivered an input of at least 128 KiB.
-func (s *session) linkRate() uint64 { return s.conn.Delivery().Rate }
-
-// watchTransfers starts the transferWatch unless it is running.
-func (s *session) watchTransfers() {
-	if !s.watch.running.Load() && s.watch.running.CompareAndSwap(false, true) {
-		time.AfterFunc(watchInterval, s.checkTransfers)
+// start starts the transferWatch unless it is running.
+func (w *transferWatch) start() {
+	if !w.running.Load() && w.running.CompareAndSwap(false, true) {
+		time.AfterFunc(watchInterval, w.checkTransfers)
 	}
-}
-
-// outputLimit returns the size of the largest output that a task allows, in bytes.
-func (s *session) outputLimit(t actors.Task) uint64 {
-	return cmp.Or(t.Spec.GetOutput().GetMaxBytes(), s.gw.cfg.MaxOutput)
 }
 
 // watchUpload watches the payload that m announces. It can extend deadlines only if its task is in
 // flight or has just been recalled, and allows its size. Otherwise a worker could keep its tasks by
 // sending arbitrary data. A worker can invent an orphan, so its result counts only once a slot has
 // claimed it.
-func (s *session) watchUpload(m *workerv1.TaskResult) {
-	s.mu.Lock()
-	w := &s.watch
+func (w *transferWatch) watchUpload(m *workerv1.TaskResult) {
+	w.work.mu.Lock()
 	w.token, w.size = m.GetToken(), m.GetOutputSize()
-	if t := s.tasks.get(w.token); t != nil {
-		w.expected = w.size <= s.outputLimit(t.Task)
+	if t := w.work.tasks.get(w.token); t != nil {
+		w.expected = w.size <= w.outputLimit(t.Task)
 	} else {
 		w.expected = w.recalls.take(w.token, w.size, time.Now())
 	}
-	s.mu.Unlock()
-	s.watchTransfers()
+	w.work.mu.Unlock()
+	w.start()
 }
 
 // orphanClaimed notes that a slot has adopted or recalled an orphan, and reports whether the last
@@ -123,52 +117,52 @@ func (w *transferWatch) orphanClaimed(token, maxOutput uint64) bool {
 }
 
 // checkTransfers extends deadlines, and gives back the tasks that can no longer be sent in time.
-func (s *session) checkTransfers() {
-	s.watch.running.Store(false) // A transfer that starts from now on is not missed.
+func (w *transferWatch) checkTransfers() {
+	w.running.Store(false) // A transfer that starts from now on is not missed.
 	now := time.Now()
-	s.mu.Lock()
-	if s.ended {
-		s.mu.Unlock()
+	w.work.mu.Lock()
+	if w.work.ended {
+		w.work.mu.Unlock()
 		return
 	}
-	delayed, active := s.delayedTasksLocked(now)
-	late := s.removeWaitingLocked(func(t *task) bool { return t.deadline.Sub(now) < giveBackMargin })
-	s.mu.Unlock()
+	delayed, active := w.delayedTasksLocked(now)
+	late := w.sends.removeWaitingLocked(func(t *task) bool { return t.deadline.Sub(now) < giveBackMargin })
+	w.work.mu.Unlock()
 	for _, t := range delayed {
-		s.gw.commands.extendDeadline(t, extension)
+		w.gw.commands.extendDeadline(t, extension)
 	}
 	for _, t := range late {
-		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "earlier inputs for the worker have stalled")
+		w.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "earlier inputs for the worker have stalled")
 	}
 	if active {
-		s.watchTransfers()
+		w.start()
 	}
 }
 
 // reportTransfersLocked tells the dispatcher of a new link rate or of a transfer that makes progress.
-// The caller holds mu.
-func (s *session) reportTransfersLocked(rate uint64, moving bool) {
-	if o, ok := s.gw.deps.Orchestrator.(transferObserver); ok && (moving || rate != s.watch.rate) {
-		s.watch.rate = rate
-		o.WorkerTransferred(s.key[:], rate, moving)
+// The caller holds work.mu.
+func (w *transferWatch) reportTransfersLocked(rate uint64, moving bool) {
+	if o, ok := w.gw.deps.Orchestrator.(transferObserver); ok && (moving || rate != w.rate) {
+		w.rate = rate
+		o.WorkerTransferred(w.key[:], rate, moving)
 	}
 }
 
 // delayedTasksLocked returns the tasks whose deadlines are near and that wait for a transfer which
 // makes progress, and notes their new deadlines. active reports whether transfers still need
-// watching. The caller holds mu.
-func (s *session) delayedTasksLocked(now time.Time) (delayed []actors.Task, active bool) {
-	w, d := &s.watch, s.conn.Delivery()
+// watching. The caller holds work.mu.
+func (w *transferWatch) delayedTasksLocked(now time.Time) (delayed []actors.Task, active bool) {
+	d := w.conn.Delivery()
 	if !w.busy {
 		w.download.start(now.Add(-watchInterval))
 	}
 	w.download.advance(d.Confirmed-w.confirmed, now)
 	w.confirmed, w.busy = d.Confirmed, d.Confirmed < d.Marked
 	downloading := w.download.lag(now) < 0
-	uploads, pending, lag := s.in.upload.status(now)
+	uploads, pending, lag := w.in.upload.status(now)
 	uploading := w.expected && lag < 0
-	s.reportTransfersLocked(d.Rate, downloading && w.busy || uploading && pending)
-	for _, t := range s.tasks.inFlight {
+	w.reportTransfersLocked(d.Rate, downloading && w.busy || uploading && pending)
+	for _, t := range w.work.tasks.inFlight {
 		switch {
 		case now.Before(t.extendAt):
 			continue
@@ -176,7 +170,7 @@ func (s *session) delayedTasksLocked(now time.Time) (delayed []actors.Task, acti
 		// The task's acknowledgement or result may be queued behind the results of the tasks that
 		// the worker holds now. Later uploads are no excuse, or a busy worker could keep it for ever.
 		case uploading && t.lastUpload == 0:
-			t.lastUpload = uploads + uint64(len(s.tasks.inFlight))
+			t.lastUpload = uploads + uint64(len(w.work.tasks.inFlight))
 		case uploading && uploads <= t.lastUpload:
 		default:
 			continue
@@ -184,9 +178,9 @@ func (s *session) delayedTasksLocked(now time.Time) (delayed []actors.Task, acti
 		t.setDeadline(now.Add(extension), now)
 		delayed = append(delayed, t.Task)
 		if !t.acked {
-			s.status.postponeAck(extension)
+			w.work.status.postponeAck(extension)
 		}
 	}
 	// A pending upload also delays the tasks that are delivered or adopted before it ends.
-	return delayed, pending || len(s.tasks.inFlight) > 0 && (w.busy || downloading || uploading || len(s.sends.waiting) > 0)
+	return delayed, pending || len(w.work.tasks.inFlight) > 0 && (w.busy || downloading || uploading || len(w.sends.waiting) > 0)
 }

@@ -21,49 +21,66 @@ import (
 // errSessionEnded aborts a benchmark whose session has ended.
 var errSessionEnded = errors.New("gateway: session ended")
 
+// qualifier decides when a worker is benchmarked, and requests its admission with the results. At most one goroutine,
+// the benchmark goroutine, measures a worker at a time. A goroutine takes that role by setting workStatus.benchmarking.
+type qualifier struct {
+	*workerConn
+	work    *workState
+	outcome admissionOutcome
+
+	bench    benchmarker
+	rechecks recheckSchedule // guarded by work.mu
+}
+
+// admissionOutcome receives the outcome of a request for admission, on the benchmark goroutine and with no lock held.
+type admissionOutcome interface {
+	startWork(worker.AdmitReply)
+	closeIfFailed(error)
+}
+
 // qualify benchmarks the worker and requests its admission. If proven is set, it first tries the
 // recorded results of an earlier benchmark, and skips the benchmark if they suffice. After a
 // failure that load on the worker's machine could explain, the worker stays connected and is
 // benchmarked again. qualify runs in the benchmark goroutine, while status.benchmarking is set.
-func (s *session) qualify(proven bool) {
+func (q *qualifier) qualify(proven bool) {
 	if proven {
-		wasWorking := s.bench.progress.admitted
-		err := s.admit(s.gw.deps.Admission())
-		if !s.bench.isRetryable(err) {
-			s.closeIfFailed(err)
+		wasWorking := q.bench.progress.admitted
+		err := q.admit(q.gw.deps.Admission())
+		if !q.bench.isRetryable(err) {
+			q.outcome.closeIfFailed(err)
 			return
 		}
 		// The recorded results have expired in the meantime, or the policy now requires more.
-		s.bench.progress.proven, s.bench.progress.steps, s.bench.progress.admitted = nil, nil, false
-		if wasWorking && !s.finishTasks(0) {
+		q.bench.progress.proven, q.bench.progress.steps, q.bench.progress.admitted = nil, nil, false
+		if wasWorking && !q.finishTasks(0) {
 			return
 		}
 	}
-	s.closeIfFailed(s.benchmarkAndAdmit())
+	q.outcome.closeIfFailed(q.benchmarkAndAdmit())
 }
 
 // benchmarkAndAdmit tests a worker without a tier until it passes or has no tests left, and then requests its admission.
-func (s *session) benchmarkAndAdmit() error {
-	cfg := s.gw.cfg.Benchmark
+func (q *qualifier) benchmarkAndAdmit() error {
+	cfg := q.gw.cfg.Benchmark
 	begin := time.Now()
 	tests := 1
-	err := s.bench.runFirst()
+	err := q.bench.runFirst()
 	for pause := range cfg.admissionPauses() {
-		failure := cmp.Or(err, s.bench.progress.predictRejection(s.profile, s.gw.deps.Admission()))
-		if !s.bench.isRetryable(failure) {
+		failure := cmp.Or(err, q.bench.progress.predictRejection(q.profile, q.gw.deps.Admission()))
+		if !q.bench.isRetryable(failure) {
 			break
 		}
-		if err := s.bench.waitBeforeRetry(failure, pause); err != nil {
+		if err := q.bench.waitBeforeRetry(failure, pause); err != nil {
 			return err
 		}
 		tests++
-		err = s.bench.runFirst()
+		err = q.bench.runFirst()
 	}
 	if err == nil {
-		err = s.admit(s.gw.deps.Admission())
+		err = q.admit(q.gw.deps.Admission())
 	}
 	var rejected *rejection
-	if s.bench.isRetryable(err) && errors.As(err, &rejected) {
+	if q.bench.isRetryable(err) && errors.As(err, &rejected) {
 		rejected.retry = cfg.MaxPause
 		rejected.detail = fmt.Sprintf("%s; tested %d times in %s: this machine is busy or slower than it claims",
 			rejected.detail, tests, time.Since(begin).Round(time.Second))
@@ -83,11 +100,11 @@ func (b *benchmarker) runFirst() error {
 	more := func() bool { return time.Since(begin) < firstBenchmarkTime && allowed() }
 	err := b.run(policy, more)
 	switch {
-	case b.progress.predictRejection(b.worker.profile, policy) != nil:
+	case b.progress.predictRejection(b.profile, policy) != nil:
 		return err
 	case b.isRetryable(err): // The first tier does not need the challenge that failed.
 		return nil
-	case err == nil && b.progress.needsGPUTest(b.worker.profile) && more():
+	case err == nil && b.progress.needsGPUTest(b.profile) && more():
 		return b.measureGPU()
 	}
 	return err
@@ -111,8 +128,8 @@ func (s *session) closeIfFailed(err error) {
 }
 
 // admit asks the worker's entity to decide on admission and, if it agrees, starts work.
-func (s *session) admit(policy *eventv1.AdmissionPolicy) error {
-	reply, err := s.gw.commands.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_AdmitWorker{
+func (q *qualifier) admit(policy *eventv1.AdmissionPolicy) error {
+	reply, err := q.gw.commands.workerCommand(&q.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_AdmitWorker{
 		AdmitWorker: &eventv1.AdmitWorker{Policy: policy},
 	}})
 	if err != nil {
@@ -125,11 +142,11 @@ func (s *session) admit(policy *eventv1.AdmissionPolicy) error {
 	case verdict.Rejection != nil:
 		return &rejection{reason: verdict.Rejection.Reason, detail: clip(verdict.Rejection.Detail)}
 	}
-	s.bench.progress.admitted = true
-	short := admission.Short(s.profile, verdict.Proven, policy) || s.bench.progress.incomplete(s.profile, policy)
-	s.setRechecksWanted(short)
-	s.startWork(verdict) // This ends the benchmark, so another one may begin.
-	s.scheduleRecheck()
+	q.bench.progress.admitted = true
+	short := admission.Short(q.profile, verdict.Proven, policy) || q.bench.progress.incomplete(q.profile, policy)
+	q.setRechecksWanted(short)
+	q.outcome.startWork(verdict) // This ends the benchmark, so another one may begin.
+	q.scheduleRecheck()
 	return nil
 }
 
@@ -151,7 +168,7 @@ func (s *session) startWork(v worker.AdmitReply) {
 	}}})
 	var draining bool
 	var reason string
-	live := s.updateStatus(func(w *workStatus) {
+	live := s.work.updateStatus(func(w *workStatus) {
 		if !d.Referee && !d.Independent {
 			s.weighed = true
 			d.Throughput = s.gw.networks.join(s)
@@ -163,40 +180,30 @@ func (s *session) startWork(v worker.AdmitReply) {
 	if !live {
 		return
 	}
-	s.sendUnsentTasks()
+	s.sends.sendUnsentTasks()
 	if draining {
 		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Drain{Drain: &workerv1.Drain{Reason: reason}}})
 	}
 }
 
-// setFrameLimit sets the payload limit for the worker's tier. The reader applies it from the next
-// message on.
-func (s *session) setFrameLimit(tier uint32) {
-	limit := s.gw.cfg.MaxFrame
-	if tier >= 3 {
-		limit = s.gw.cfg.MaxFrameTier3
-	}
-	s.in.maxFrame.Store(limit)
-}
-
 // waitUntilIdle waits until the worker has finished its tasks, because they would slow down the
 // benchmark. It waits for at most half of Benchmark.Wait. It reports false if the session has
 // ended.
-func (s *session) waitUntilIdle() bool {
-	return s.waitForTasks(0, time.After(s.gw.cfg.Benchmark.Wait/2))
+func (q *qualifier) waitUntilIdle() bool {
+	return q.waitForTasks(0, time.After(q.gw.cfg.Benchmark.Wait/2))
 }
 
 // waitForTasks waits until the worker has at most n tasks, or until limit delivers. It reports false
 // if the session has ended. The polls slow down, because thousands of sessions may be waiting.
-func (s *session) waitForTasks(n int, limit <-chan time.Time) bool {
-	for poll := 10 * time.Millisecond; s.taskCount() > n; poll = min(2*poll, 250*time.Millisecond) {
+func (q *qualifier) waitForTasks(n int, limit <-chan time.Time) bool {
+	for poll := 10 * time.Millisecond; q.work.taskCount() > n; poll = min(2*poll, 250*time.Millisecond) {
 		select {
 		case <-time.After(poll):
 		case <-limit:
 			return true
-		case <-s.conn.Closed():
+		case <-q.conn.Closed():
 			return false
-		case <-s.gw.ctx.Done():
+		case <-q.gw.ctx.Done():
 			return false
 		}
 	}
@@ -208,21 +215,21 @@ func (s *session) waitForTasks(n int, limit <-chan time.Time) bool {
 //
 // A slot recalls its task at the deadline, but it has no deadline for a lapsed task that the worker has resumed. The
 // wait therefore also ends when every task has had the time to run and to be recorded.
-func (s *session) finishTasks(n int) bool {
-	if !s.pause() {
+func (q *qualifier) finishTasks(n int) bool {
+	if !q.work.pause() {
 		return false
 	}
-	s.mu.Lock()
-	limit := s.tasks.timeToFinish(time.Now()) + s.gw.cfg.SettleTimeout
-	s.mu.Unlock()
-	return s.waitForTasks(n, time.After(limit))
+	q.work.mu.Lock()
+	limit := q.work.tasks.timeToFinish(time.Now()) + q.gw.cfg.SettleTimeout
+	q.work.mu.Unlock()
+	return q.waitForTasks(n, time.After(limit))
 }
 
 // requalify stops dispatching to a worker whose admission was revoked, lets it finish its tasks,
 // and benchmarks it again. Only a cluster member with rules older than version 4 revokes admissions.
-func (s *session) requalify() {
+func (q *qualifier) requalify() {
 	var revoked bool
-	s.updateStatus(func(w *workStatus) {
+	q.work.updateStatus(func(w *workStatus) {
 		if revoked = w.admitted() && !w.benchmarking; revoked {
 			w.revokeAdmission()
 		}
@@ -230,11 +237,11 @@ func (s *session) requalify() {
 	if !revoked {
 		return
 	}
-	s.phase.Store(uint32(wire.PhaseTest))
-	s.gw.spawn(func() {
-		if s.waitUntilIdle() {
-			s.bench.progress = benchmarkProgress{}
-			s.qualify(false)
+	q.phase.Store(uint32(wire.PhaseTest))
+	q.gw.spawn(func() {
+		if q.waitUntilIdle() {
+			q.bench.progress = benchmarkProgress{}
+			q.qualify(false)
 		}
 	})
 }
@@ -253,7 +260,7 @@ func (s *session) reject(r *rejection) {
 			RetryAfterS: uint32(r.retry.Seconds()),
 		},
 	}})
-	messages := s.finalReceipts()
+	messages := s.receipts.signRemaining()
 	if err == nil {
 		messages = append(messages, last)
 	}

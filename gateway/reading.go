@@ -3,7 +3,9 @@ package gateway
 import (
 	"io"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/gateway/wire"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -20,10 +22,10 @@ func (s *session) readUntilParked() error {
 			if err != nil {
 				return err
 			}
-		} else if s.tasks.active.Load() {
+		} else if s.work.tasks.active.Load() {
 			s.deactivateIfIdle()
 		}
-		if !s.tasks.active.Load() && s.conn.Rest(s.readLoop) {
+		if !s.work.tasks.active.Load() && s.conn.Rest(s.readLoop) {
 			return errParked
 		}
 	}
@@ -36,10 +38,10 @@ func (s *session) deactivateIfIdle() {
 	if s.in.secondsSinceMessage() < idleSeconds {
 		return
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.tasks.deactivateIfEmpty()
-	if !s.tasks.active.Load() {
+	s.work.mu.Lock()
+	defer s.work.mu.Unlock()
+	s.work.tasks.deactivateIfEmpty()
+	if !s.work.tasks.active.Load() {
 		s.watch.recalls = nil // The worker is silent, so it has no results queued.
 	}
 }
@@ -55,12 +57,12 @@ func (s *session) processFrame(binary bool, body io.Reader) error {
 		return err
 	case !done:
 		if size, _ := s.in.decoder.Pending(); size >= minWatchedUpload {
-			s.watchUpload(s.in.decoder.Announcement().GetTaskResult())
+			s.watch.watchUpload(s.in.decoder.Announcement().GetTaskResult())
 		}
 		return nil
 	}
-	if s.status.ackDeadline.Load() != 0 {
-		s.markResponsive()
+	if s.work.status.ackDeadline.Load() != 0 {
+		s.work.markResponsive()
 	}
 	if err := wire.Phase(s.phase.Load()).Check(in.Message); err != nil {
 		releaseBuffer(buf)
@@ -75,19 +77,34 @@ func (s *session) handle(in wire.Incoming[*workerv1.FromWorker], buf *buffer) er
 	case *workerv1.FromWorker_TaskResult:
 		return s.handleResult(m.TaskResult, in, buf)
 	case *workerv1.FromWorker_TaskAck:
-		s.handleAck(m.TaskAck.GetTokens())
+		s.work.handleAck(m.TaskAck.GetTokens())
 	case *workerv1.FromWorker_TaskProgress:
 		s.handleProgress(m.TaskProgress)
 	case *workerv1.FromWorker_TaskFailed:
-		s.handleTaskFailed(m.TaskFailed)
+		s.work.handleTaskFailed(m.TaskFailed)
 	case *workerv1.FromWorker_Credits:
 		s.handleCredits(m.Credits.GetCredits())
 	case *workerv1.FromWorker_Drain:
-		s.handleDrain()
+		s.work.handleDrain()
 	case *workerv1.FromWorker_BenchmarkAnswer:
-		s.bench.handleAnswer(m.BenchmarkAnswer)
+		s.qualifier.bench.handleAnswer(m.BenchmarkAnswer)
 	case *workerv1.FromWorker_ProfileV2:
 		s.profile = m.ProfileV2.GetProfile()
 	}
 	return nil
+}
+
+// handleCredits stores the worker's credits, and gives back the waiting tasks that exceed them. A
+// worker with many credits lowers them when its inputs turn out to be large.
+func (s *session) handleCredits(credits uint32) {
+	var excess []actors.Task
+	s.work.updateStatus(func(w *workStatus) {
+		earlier := w.credits
+		w.credits = min(credits, s.gw.cfg.MaxCredits)
+		excess = s.sends.removeWaitingLocked(func(*task) bool { return len(s.work.tasks.inFlight) > int(w.credits) })
+		s.takeBack.watchQueueLocked(earlier)
+	})
+	for _, t := range excess {
+		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker has lowered its credits")
+	}
 }

@@ -13,7 +13,7 @@ const (
 	maxRecentRecalls = 2048
 )
 
-// recentRecalls holds the tasks that were recalled within recallGrace, oldest first. The session's mu
+// recentRecalls holds the tasks that were recalled within recallGrace, oldest first. The session's work.mu
 // guards it.
 type recentRecalls []recentRecall
 

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/proof"
@@ -49,148 +50,149 @@ func (g *Gateway) signReceipt(worker []byte, b *receiptBatch) *workerv1.FromOrch
 	return &workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Receipts{Receipts: m}}
 }
 
-// receiptQueue collects a session's recorded results until their receipts are signed. The session's mu guards all
-// fields.
+// receiptQueue collects a session's recorded results, and signs and sends their receipts. It is safe for concurrent use.
 type receiptQueue struct {
+	*workerConn
+
+	mu      sync.Mutex      // guards the fields below; may be acquired with workState.mu held
+	started bool            // Welcome has been sent, which no receipt may precede
+	stopped bool            // the session has ended
 	batches []*receiptBatch // results are added to the last batch
-	timer   *time.Timer     // flushes the queue; nil until first needed
+	timer   *time.Timer     // calls flush; nil until first needed
 }
 
-// receiptFlusher signs and sends the receipts of a receiptQueue.
-type receiptFlusher interface{ flushReceipts() }
-
-// add queues a result. It reports whether the result is the only one in the queue, and whether it has filled a batch.
-func (q *receiptQueue) add(r proof.Recorded) (first, full bool) {
-	if n := len(q.batches); n == 0 || q.batches[n-1].n >= proof.MaxRecorded {
-		q.batches = append(q.batches, &receiptBatch{})
-	}
-	last := q.batches[len(q.batches)-1]
-	last.add(r)
-	return last.n == 1 && len(q.batches) == 1, last.n >= proof.MaxRecorded
+// start allows receipts to be sent, and sends those that are queued.
+func (q *receiptQueue) start() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.started = true
+	q.flushLocked()
 }
 
-// prepend puts the batches of an earlier session at the front of the queue.
-func (q *receiptQueue) prepend(batches []*receiptBatch) { q.batches = append(batches, q.batches...) }
-
-func (q *receiptQueue) empty() bool { return len(q.batches) == 0 }
-
-// take empties the queue and returns its batches.
-func (q *receiptQueue) take() []*receiptBatch {
-	batches := q.batches
-	q.batches = nil
-	return batches
+// stop ends the sending of receipts. The queued results remain until take, save or signRemaining is called.
+func (q *receiptQueue) stop() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.stopped = true
+	q.stopTimerLocked()
 }
 
-// startTimer arranges for f to flush the queue after d. The timer is reused, so f must be the same in every call.
-func (q *receiptQueue) startTimer(d time.Duration, f receiptFlusher) {
-	if q.timer == nil {
-		q.timer = time.AfterFunc(d, f.flushReceipts)
-		return
-	}
-	q.timer.Reset(d)
-}
-
-func (q *receiptQueue) stopTimer() {
+func (q *receiptQueue) stopTimerLocked() {
 	if q.timer != nil {
 		q.timer.Stop()
 	}
 }
 
-// addToReceipt queues a recorded result for the worker's next receipt. It reports false if the
-// session has ended. It leaves the signing to another goroutine, because it is called on an
-// entity's goroutine, which must not be delayed.
-func (s *session) addToReceipt(r proof.Recorded) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.ended {
+// add queues a result, and reports false if the queue has stopped. Unless urgent is set or a batch is full, the
+// receipt waits for further results for Config.ReceiptInterval.
+func (q *receiptQueue) add(r proof.Recorded, urgent bool) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.stopped {
 		return false
 	}
-	switch first, full := s.receipts.add(r); {
-	case full || s.needsReceiptsNow():
-		s.flushReceiptsLocked()
+	first := len(q.batches) == 0
+	if first || q.batches[len(q.batches)-1].n >= proof.MaxRecorded {
+		q.batches = append(q.batches, &receiptBatch{})
+	}
+	last := q.batches[len(q.batches)-1]
+	last.add(r)
+	switch {
+	case urgent || last.n >= proof.MaxRecorded:
+		q.flushLocked()
+	case first && q.timer == nil:
+		q.timer = time.AfterFunc(q.gw.cfg.ReceiptInterval, q.flush)
 	case first:
-		s.receipts.startTimer(s.gw.cfg.ReceiptInterval, s)
+		q.timer.Reset(q.gw.cfg.ReceiptInterval)
 	}
 	return true
 }
 
-// needsReceiptsNow reports whether receipts should be signed without delay, because the worker is
-// draining and either has no tasks left or may move to another gateway at any moment. The caller
-// holds mu.
-func (s *session) needsReceiptsNow() bool {
-	return s.status.draining && (s.tasks.len() == 0 || s.gw.deps.Elsewhere != nil && s.gw.draining.Load())
+// flush signs and sends the receipts for all queued results. It does nothing before start or after stop.
+func (q *receiptQueue) flush() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.flushLocked()
 }
 
-// flushReceipts signs and sends the receipts for all queued results, in the background.
-func (s *session) flushReceipts() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.ended {
-		s.flushReceiptsLocked()
-	}
-}
-
-// flushReceiptsLocked is like flushReceipts. It does nothing before Welcome, which must be sent
-// first. The caller holds mu and has checked that the session has not ended, which implies that the
-// goroutine pool is still open.
-func (s *session) flushReceiptsLocked() {
-	if !s.welcomed || s.receipts.empty() {
+// flushLocked is like flush. The caller holds mu.
+func (q *receiptQueue) flushLocked() {
+	if !q.started || q.stopped || len(q.batches) == 0 {
 		return
 	}
-	s.receipts.stopTimer()
-	batches := s.receipts.take()
-	s.gw.pool.Go(func() {
+	q.stopTimerLocked()
+	batches := q.batches
+	q.batches = nil
+	// The caller may be an entity's goroutine, which signing must not delay. The gateway closes its pool only after
+	// all sessions have ended, so the pool is open while the queue has not stopped.
+	q.gw.pool.Go(func() {
 		for _, b := range batches {
-			s.send(s.gw.signReceipt(s.key[:], b))
+			q.send(q.gw.signReceipt(q.key[:], b))
 		}
 	})
 }
 
-// inheritReceipts takes over the unsigned receipts of the worker's earlier session.
-func (s *session) inheritReceipts(batches []*receiptBatch) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case len(batches) == 0:
-		return
-	case s.ended:
-		s.gw.offlineReceipts.addBatches(s.key, batches, time.Now().Add(offlineReceiptTTL))
+// inherit takes over the unsigned receipts of the worker's earlier session.
+func (q *receiptQueue) inherit(batches []*receiptBatch) {
+	if len(batches) == 0 {
 		return
 	}
-	s.receipts.prepend(batches)
-	s.flushReceiptsLocked()
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.stopped {
+		q.gw.offlineReceipts.addBatches(q.key, batches, time.Now().Add(offlineReceiptTTL))
+		return
+	}
+	q.batches = append(batches, q.batches...)
+	q.flushLocked()
 }
 
-// takeUnsignedReceipts removes and returns the queued batches of a session that has ended.
-func (s *session) takeUnsignedReceipts() []*receiptBatch {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.receipts.take()
+// take removes and returns the queued batches of a session that has ended.
+func (q *receiptQueue) take() []*receiptBatch {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	batches := q.batches
+	q.batches = nil
+	return batches
 }
 
-// saveUnsignedReceipts keeps the queued batches of a session that has ended for the worker's next
+// save keeps the queued batches of a session that has ended for the worker's next
 // session.
-func (s *session) saveUnsignedReceipts() {
-	s.gw.offlineReceipts.addBatches(s.key, s.takeUnsignedReceipts(), time.Now().Add(offlineReceiptTTL))
-	s.gw.deliverOfflineReceipts(s.key)
+func (q *receiptQueue) save() {
+	q.gw.offlineReceipts.addBatches(q.key, q.take(), time.Now().Add(offlineReceiptTTL))
+	q.gw.deliverOfflineReceipts(q.key)
+}
+
+// signRemaining signs the queued batches and returns them as encoded messages, to be sent before
+// the connection closes.
+func (q *receiptQueue) signRemaining() (encoded [][]byte) {
+	for _, b := range q.take() {
+		if m, err := wire.AppendFromOrchestrator(nil, q.gw.signReceipt(q.key[:], b)); err == nil {
+			encoded = append(encoded, m)
+		}
+	}
+	return encoded
 }
 
 // deliverOfflineReceipts passes a worker's entries in g.offlineReceipts to its current session, if
 // it has one. A session collects these entries when it registers, so this covers those that are
 // added later.
 func (g *Gateway) deliverOfflineReceipts(worker [32]byte) {
-	if now := g.sessions.get(worker[:]); now != nil && !now.hasEnded() {
-		now.inheritReceipts(g.offlineReceipts.remove(worker))
+	if now := g.sessions.get(worker[:]); now != nil && !now.work.hasEnded() {
+		now.receipts.inherit(g.offlineReceipts.remove(worker))
 	}
 }
 
-// finalReceipts signs the queued batches and returns them as encoded messages, to be sent before
-// the connection closes.
-func (s *session) finalReceipts() (encoded [][]byte) {
-	for _, b := range s.takeUnsignedReceipts() {
-		if m, err := wire.AppendFromOrchestrator(nil, s.gw.signReceipt(s.key[:], b)); err == nil {
-			encoded = append(encoded, m)
-		}
-	}
-	return encoded
+// addToReceipt queues a recorded result for the worker's next receipt. It reports false if the session has ended.
+func (ws *workState) addToReceipt(r proof.Recorded) bool {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	return ws.receipts.add(r, ws.needsReceiptsNow())
+}
+
+// needsReceiptsNow reports whether receipts should be signed without delay, because the worker is
+// draining and either has no tasks left or may move to another gateway at any moment. The caller
+// holds mu.
+func (ws *workState) needsReceiptsNow() bool {
+	return ws.status.draining && (ws.tasks.len() == 0 || ws.gw.deps.Elsewhere != nil && ws.gw.draining.Load())
 }

@@ -25,22 +25,17 @@ var errStillBusy = errors.New("gateway: the worker is still busy with its tasks"
 
 // pauseUntilIdle stops dispatching to the worker until unpause or its next admission, and waits for
 // a limited time until it has no tasks.
-func (s *session) pauseUntilIdle() error {
-	if !s.pause() || !s.waitUntilIdle() {
+func (q *qualifier) pauseUntilIdle() error {
+	if !q.work.pause() || !q.waitUntilIdle() {
 		return errSessionEnded
 	}
-	if s.taskCount() > 0 {
+	if q.work.taskCount() > 0 {
 		return errStillBusy
 	}
 	return nil
 }
 
-// pause stops dispatching to the worker. It reports false if the session has ended.
-func (s *session) pause() bool { return s.updateStatus(func(w *workStatus) { w.paused = true }) }
-
-func (s *session) unpause() { s.updateStatus(func(w *workStatus) { w.paused = false }) }
-
-// recheckSchedule times the rechecks of a worker. The session's mu guards all fields.
+// recheckSchedule times the rechecks of a worker. The session's work.mu guards all fields.
 type recheckSchedule struct {
 	wanted bool        // the worker was below its claims at its last admission
 	since  time.Time   // the first admission in this session
@@ -93,91 +88,91 @@ func (r *recheckSchedule) stop() {
 
 // scheduleRecheck schedules another benchmark if the worker measured below its claims, because it
 // may have been busy. The growing delay bounds the cost of an exaggerated claim.
-func (s *session) scheduleRecheck() {
-	cfg := s.gw.cfg.Benchmark
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.ended && s.rechecks.wanted {
-		s.rechecks.schedule(cfg, func() { s.gw.trySpawn(s.recheck) })
+func (q *qualifier) scheduleRecheck() {
+	cfg := q.gw.cfg.Benchmark
+	q.work.mu.Lock()
+	defer q.work.mu.Unlock()
+	if !q.work.ended && q.rechecks.wanted {
+		q.rechecks.schedule(cfg, func() { q.gw.trySpawn(q.recheck) })
 	}
 }
 
 // setRechecksWanted records whether the worker is below its claims. If it is not, the rechecks end,
 // and after a later demotion they begin with the shortest delay again.
-func (s *session) setRechecksWanted(wanted bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.rechecks.since.IsZero() {
-		s.rechecks.since = time.Now()
+func (q *qualifier) setRechecksWanted(wanted bool) {
+	q.work.mu.Lock()
+	defer q.work.mu.Unlock()
+	if q.rechecks.since.IsZero() {
+		q.rechecks.since = time.Now()
 	}
-	s.rechecks.wanted = wanted
+	q.rechecks.wanted = wanted
 	if !wanted {
-		s.rechecks.stop()
-		s.rechecks.count = 0
+		q.rechecks.stop()
+		q.rechecks.count = 0
 	}
 }
 
 // recheck benchmarks an admitted worker again if the budget allows it, and is rescheduled otherwise.
 // The worker keeps its earlier results unless it answers wrongly.
-func (s *session) recheck() {
-	if s.awaitsFirstTask() || !s.beginRecheck() {
-		s.scheduleRecheck()
+func (q *qualifier) recheck() {
+	if q.awaitsFirstTask() || !q.beginRecheck() {
+		q.scheduleRecheck()
 		return
 	}
 	// A challenge needs one free core. All cores are busy until then, so even a long pause wastes nothing.
-	if !s.finishTasks(int(s.claimedCores()) - 1) {
+	if !q.finishTasks(int(q.claimedCores()) - 1) {
 		return
 	}
-	b := &s.bench
-	err := b.run(s.gw.deps.Admission(), func() bool { return true })
-	if err == nil && b.progress.needsGPUTest(s.profile) && s.waitForTasks(0, time.After(gpuDrainTime)) {
+	b := &q.bench
+	err := b.run(q.gw.deps.Admission(), func() bool { return true })
+	if err == nil && b.progress.needsGPUTest(q.profile) && q.waitForTasks(0, time.After(gpuDrainTime)) {
 		err = b.measureGPU()
 	}
-	s.readmit(err)
+	q.readmit(err)
 }
 
 // awaitsFirstTask reports whether the worker has just joined a large fleet, and has no task. It is then earning its
 // first placement token, and a pause would make it start again. The dispatcher grants one token after a second, but
 // only to a network that it has never seen, and the first recheck may pause the worker before it has used that token.
-func (s *session) awaitsFirstTask() bool {
-	s.mu.Lock()
-	since := s.rechecks.since
-	s.mu.Unlock()
-	return s.gw.usesWeights() && time.Since(since) < firstTaskTime && s.taskCount() == 0
+func (q *qualifier) awaitsFirstTask() bool {
+	q.work.mu.Lock()
+	since := q.rechecks.since
+	q.work.mu.Unlock()
+	return q.gw.usesWeights() && time.Since(since) < firstTaskTime && q.work.taskCount() == 0
 }
 
 // beginRecheck reports whether a recheck is wanted and within the budget, and the worker is not being benchmarked and
 // has no orphaned tasks, which recheck would not wait for. If so, the caller becomes the benchmark goroutine.
-func (s *session) beginRecheck() (begun bool) {
-	s.updateStatus(func(w *workStatus) {
-		begun = s.rechecks.wanted && s.orphans.len() == 0 && !w.benchmarking && s.gw.benchmarks.allowFullBenchmark() && w.beginBenchmark()
+func (q *qualifier) beginRecheck() (begun bool) {
+	q.work.updateStatus(func(w *workStatus) {
+		begun = q.rechecks.wanted && q.work.orphans.len() == 0 && !w.benchmarking && q.gw.benchmarks.allowFullBenchmark() && w.beginBenchmark()
 		if begun {
-			s.rechecks.count++
+			q.rechecks.count++
 		}
 	})
 	return begun
 }
 
 // readmit ends a repeated benchmark, whose outcome was err, and applies the recorded results.
-func (s *session) readmit(err error) {
+func (q *qualifier) readmit(err error) {
 	if errors.Is(err, errSessionEnded) {
 		return
 	}
 	if err != nil {
-		s.gw.log.Debug("cannot repeat the worker's benchmark", "worker", s.shortKey(), "error", err)
+		q.gw.log.Debug("cannot repeat the worker's benchmark", "worker", q.shortKey(), "error", err)
 	}
-	s.qualify(true)
+	q.qualify(true)
 }
 
 // remeasure replaces the recorded speed of a worker whose tasks are much slower than its benchmark
 // was. If the worker is being benchmarked already it does nothing, because the worker's entity asks
 // again if the tasks stay slow.
-func (s *session) remeasure() {
+func (q *qualifier) remeasure() {
 	var begun bool
 	var tier uint32
-	s.updateStatus(func(w *workStatus) { begun, tier = w.beginBenchmark(), w.worker.Tier })
+	q.work.updateStatus(func(w *workStatus) { begun, tier = w.beginBenchmark(), w.worker.Tier })
 	if begun {
-		s.readmit(s.replaceSpeed(tier, s.gw.deps.Admission()))
+		q.readmit(q.replaceSpeed(tier, q.gw.deps.Admission()))
 	}
 }
 
@@ -186,9 +181,9 @@ func (s *session) remeasure() {
 // loses its tier. It never falls below the first tier, since it does return verified results.
 //
 // The first challenge does not interrupt the worker's work. It is paused for each of the others.
-func (s *session) replaceSpeed(tier uint32, policy *eventv1.AdmissionPolicy) error {
-	b := &s.bench
-	plan := admission.Plan(b.worker.profile, policy)
+func (q *qualifier) replaceSpeed(tier uint32, policy *eventv1.AdmissionPolicy) error {
+	b := &q.bench
+	plan := admission.Plan(b.profile, policy)
 	if len(plan) == 0 {
 		return nil
 	}
@@ -197,12 +192,12 @@ func (s *session) replaceSpeed(tier uint32, policy *eventv1.AdmissionPolicy) err
 	var best *eventv1.RecordChallenge
 	for tests := 1; ; tests++ {
 		if tests > 1 {
-			if err := s.pauseUntilIdle(); err != nil {
+			if err := q.pauseUntilIdle(); err != nil {
 				return err
 			}
 		}
 		r, err := b.timeOneChallenge(plan[0])
-		s.unpause()
+		q.work.unpause()
 		switch {
 		case err != nil:
 			return err

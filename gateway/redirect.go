@@ -17,8 +17,8 @@ func (g *Gateway) Suspend(reason string) {
 	addresses := g.peerAddresses()
 	g.sessions.each(func(s *session) {
 		// Send the current addresses, because members may have joined since the worker connected.
-		if len(addresses) > 0 && s.isWelcomed() {
-			s.requestDrain(reason, addresses)
+		if len(addresses) > 0 && s.work.isWelcomed() {
+			s.work.requestDrain(reason, addresses)
 		}
 		s.close(why)
 	})
@@ -51,27 +51,21 @@ func (g *Gateway) Redirect(n int, url string) (asked int) {
 // redirect asks the worker to move, unless it is being benchmarked or is already draining. It
 // reports whether it asked.
 func (s *session) redirect(url string) bool {
-	s.mu.Lock()
-	working := !s.ended && s.status.admitted() && !s.status.benchmarking && !s.status.draining
-	s.mu.Unlock()
+	s.work.mu.Lock()
+	working := !s.work.ended && s.work.status.admitted() && !s.work.status.benchmarking && !s.work.status.draining
+	s.work.mu.Unlock()
 	if !working {
 		return false
 	}
-	s.status.redirected.Store(true)
-	s.requestDrain("another member of the cluster has fewer workers", []string{url})
+	s.work.status.redirected.Store(true)
+	s.work.requestDrain("another member of the cluster has fewer workers", []string{url})
 	time.AfterFunc(moveGrace, func() {
-		if !s.hasEnded() {
+		if !s.work.hasEnded() {
 			s.gw.unmovable.add(s.key, time.Now().Add(unmovableTTL))
 			s.gw.trySpawn(s.reinstate)
 		}
 	})
 	return true
-}
-
-func (s *session) isWelcomed() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.welcomed
 }
 
 const (

@@ -31,7 +31,7 @@ type pendingResult struct {
 	output     []byte
 	sum        [32]byte // SHA-256 of output
 	buf        *buffer
-	reserved   uint64 // bytes reserved with acquireBytes
+	reserved   uint64 // bytes reserved in the sessionBudget
 	outcome    checkOutcome
 	receivedAt time.Time
 	// upload is the time that the worker spent uploading between acknowledging the task and
@@ -51,15 +51,15 @@ func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv
 	if s.gw.deps.Elsewhere != nil && s.holdOrphanResult(m, in, buf) {
 		return nil
 	}
-	t, outcome := s.startRecording(m.GetToken())
+	t, outcome := s.work.startRecording(m.GetToken())
 	if outcome == workerv1.TaskOutcome_TASK_OUTCOME_STALE {
-		t = s.startLateRecording(m.GetToken())
+		t = s.work.startLateRecording(m.GetToken())
 	}
 	if t == nil {
 		releaseBuffer(buf)
 		s.gw.count.stale.Add(1)
-		s.replyNotRecorded(&workerv1.TaskSettled{Tokens: []uint64{m.GetToken()}, Outcome: outcome, AtUs: time.Now().UnixMicro()})
-		return s.checkReplyBacklog()
+		s.replies.addNotRecorded(&workerv1.TaskSettled{Tokens: []uint64{m.GetToken()}, Outcome: outcome, AtUs: time.Now().UnixMicro()})
+		return s.replies.checkBacklog()
 	}
 	s.in.window.refund(2) // The orchestrator sets the rate of expected results, so the worker is not to blame for it.
 	a := &pendingResult{
@@ -72,7 +72,7 @@ func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv
 	}
 	a.check()
 	a.reserved = uint64(len(in.Payload))
-	s.acquireBytes(a.reserved)
+	s.bytes.acquire(a.reserved)
 	if t.Spec.GetProof() != nil || s.gw.content.packer() != nil { // These results wait long, so each gets its own goroutine.
 		s.gw.pool.Go(a.Run)
 	} else {
@@ -112,7 +112,7 @@ func (s *session) rejectBadPayload(in wire.Incoming[*workerv1.FromWorker], err e
 	default:
 		why = eventv1.RejectReason_REJECT_REASON_LENGTH
 	}
-	t, _ := s.startRecording(m.GetToken())
+	t, _ := s.work.startRecording(m.GetToken())
 	if t == nil {
 		s.gw.count.stale.Add(1)
 		return
@@ -121,38 +121,10 @@ func (s *session) rejectBadPayload(in wire.Incoming[*workerv1.FromWorker], err e
 	s.gw.pool.Go(a.Run)
 }
 
-// startRecording moves a task from in flight to recording. See taskTable.startRecording.
-func (s *session) startRecording(token uint64) (*task, workerv1.TaskOutcome) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	t, outcome := s.tasks.startRecording(token)
-	if t != nil {
-		s.countTrialResultLocked(t)
-	}
-	return t, outcome
-}
-
-// inheritRecording tracks a task whose result the previous session received, if the worker still
-// awaits its acknowledgement.
-func (s *session) inheritRecording(t *task) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.ended && s.tasks.isReported(t.Token) {
-		s.tasks.addRecording(t)
-	}
-}
-
-// endRecording removes a task from the set of tasks that are being recorded.
-func (s *session) endRecording(token uint64) {
-	s.mu.Lock()
-	s.tasks.endRecording(token)
-	s.mu.Unlock()
-}
-
 // Run verifies any additional proof, writes the output to the blob store, and submits the result to
 // the slot.
 func (p *pendingResult) Run() {
-	defer p.session.releaseBytes(p.reserved)
+	defer p.session.bytes.release(p.reserved)
 	defer releaseBuffer(p.buf)
 	g := p.session.gw
 	r := &eventv1.ReturnResult{
@@ -201,7 +173,7 @@ func (p *pendingResult) giveBack(err error) bool {
 	switch {
 	case errors.Is(err, errUnverifiable):
 		g.log.Error("proof cannot be checked", "job", p.task.Job, "slot", p.task.Slot, "error", err)
-		p.session.endRecording(p.task.Token)
+		p.session.work.endRecording(p.task.Token)
 		g.commands.strip(p.task.Task, eventv1.StripReason_STRIP_REASON_UNDELIVERED, clip(err.Error()))
 	case errors.Is(err, diskspace.ErrFull): // The dispatcher holds the slot back until there is space.
 		p.replyStale()
@@ -217,7 +189,7 @@ func (p *pendingResult) giveBack(err error) bool {
 
 // replyStale tells the worker to drop the result.
 func (p *pendingResult) replyStale() {
-	p.detach().replyNotRecorded(&workerv1.TaskSettled{
+	p.detach().replies.addNotRecorded(&workerv1.TaskSettled{
 		Tokens: []uint64{p.task.Token}, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_STALE, AtUs: time.Now().UnixMicro(),
 	})
 }
@@ -335,7 +307,7 @@ func (p *pendingResult) finish(err error) {
 		// Queue the receipt before the acknowledgement, so that every acknowledged result gets a
 		// receipt however the session ends.
 		p.addToReceipt(s)
-		s.replyRecorded(p.task.Token)
+		s.replies.addRecorded(p.task.Token)
 		return
 	}
 	m := &workerv1.TaskSettled{Tokens: []uint64{p.task.Token}, AtUs: time.Now().UnixMicro()}
@@ -357,7 +329,7 @@ func (p *pendingResult) finish(err error) {
 		m.Outcome = workerv1.TaskOutcome_TASK_OUTCOME_STALE
 		g.count.stale.Add(1)
 	}
-	p.detach().replyNotRecorded(m)
+	p.detach().replies.addNotRecorded(m)
 }
 
 // postpone gives up on a result that cannot be stored now. A worker keeps a result until it
@@ -367,12 +339,12 @@ func (p *pendingResult) postpone(cause error) {
 	g := p.session.gw
 	g.log.Error("result cannot be stored; its worker will send it again", "job", p.task.Job, "slot", p.task.Slot, "error", cause)
 	s, t := p.detach(), &task{Task: p.task.Task, acked: true}
-	s.mu.Lock()
-	ended := s.ended
+	s.work.mu.Lock()
+	ended := s.work.ended
 	if !ended {
-		s.addTaskLocked(t)
+		s.work.addTaskLocked(t)
 	}
-	s.mu.Unlock()
+	s.work.mu.Unlock()
 	if ended {
 		g.awaitReconnect(s.key, g.cfg.ReconnectGrace, eventv1.StripReason_STRIP_REASON_NOT_RESUMED, t)
 		return
@@ -387,16 +359,16 @@ func (p *pendingResult) replyRejected(m *workerv1.TaskSettled) {
 	s := p.session
 	m.Outcome, m.Reason, m.Detail = workerv1.TaskOutcome_TASK_OUTCOME_REJECTED, uint32(p.outcome.reject), clip(p.outcome.detail)
 	m.Receipt = ed25519.Sign(s.gw.cfg.Key, wire.RefusedText(s.key[:], p.task.Token, m.Reason, m.AtUs))
-	p.detach().replyNotRecorded(m)
+	p.detach().replies.addNotRecorded(m)
 }
 
 // detach stops tracking the task and returns the session that should receive the reply. This is the
 // worker's current session, which may be newer than the one that received the result.
 func (p *pendingResult) detach() *session {
-	p.session.endRecording(p.task.Token)
+	p.session.work.endRecording(p.task.Token)
 	s := p.session
 	if current := s.gw.sessions.get(s.key[:]); current != nil && current != s {
-		current.endRecording(p.task.Token)
+		current.work.endRecording(p.task.Token)
 		s = current
 	}
 	return s
@@ -409,7 +381,7 @@ func (p *pendingResult) addToReceipt(s *session) {
 		Job: p.task.Job, Slot: p.task.Slot, Token: p.task.Token, Attested: len(m.GetAttestation()) > 0,
 		Checksum: proof.Checksum(m.GetStatus(), m.GetFuel(), [32]byte(m.GetOutputSha256())),
 	}
-	if !s.addToReceipt(r) {
+	if !s.work.addToReceipt(r) {
 		s.gw.offlineReceipts.addResult(s.key, r, time.Now().Add(offlineReceiptTTL))
 		s.gw.deliverOfflineReceipts(s.key)
 	}

@@ -2,11 +2,13 @@ package gateway
 
 import (
 	"bytes"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/crew"
+	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -20,9 +22,13 @@ const (
 	giveBackMargin = time.Second
 )
 
-// sendQueue holds the tasks that wait for space on a session's connection. The session's mu guards
-// all fields.
+// sendQueue reads the inputs of a session's tasks, and sends the tasks as the connection has space for them.
 type sendQueue struct {
+	*workerConn
+	work  *workState
+	watch *transferWatch // started when a task has to wait
+
+	// work.mu guards the fields below.
 	waiting []uint64 // tokens, oldest first; may include tasks that are no longer in flight
 	loading uint64   // the total size of the inputs that have left waiting and not reached the connection
 	// partial is the start of an input that the worker received before its last connection broke.
@@ -30,61 +36,57 @@ type sendQueue struct {
 	// resuming is the token of the task with that input while it is loading, and 0 otherwise. Other
 	// tasks wait meanwhile; see sendUnsentTasks.
 	resuming uint64
-
-	takeBack   *time.Timer // calls takeBackExcess; nil until first needed
-	takeBackAt time.Time   // when takeBackExcess is due; zero if it is not
 }
 
 // sendTask sends a task that is already in the task table, as soon as the connection has space.
-func (s *session) sendTask(t actors.Task) {
+func (q *sendQueue) sendTask(t actors.Task) {
 	ref := t.Spec.GetInput()
-	if len(ref.GetSha256()) != 32 || ref.GetSize() > s.in.maxFrame.Load() {
-		s.undeliverable(t, eventv1.StripReason_STRIP_REASON_WORKER_FAILED, "the input is larger than the worker's payload limit")
+	if len(ref.GetSha256()) != 32 || ref.GetSize() > q.in.maxFrame.Load() {
+		q.work.undeliverable(t, eventv1.StripReason_STRIP_REASON_WORKER_FAILED, "the input is larger than the worker's payload limit")
 		return
 	}
-	s.mu.Lock()
-	if held := s.tasks.get(t.Token); held != nil {
+	q.work.mu.Lock()
+	if held := q.work.tasks.get(t.Token); held != nil {
 		held.sending = true
-		s.sends.waiting = append(s.sends.waiting, t.Token)
+		q.waiting = append(q.waiting, t.Token)
 	}
-	s.mu.Unlock()
-	s.sendWaiting()
+	q.work.mu.Unlock()
+	q.sendWaiting()
 }
 
 // sendWaiting sends the waiting tasks that fit into inputWindow. Inputs that are not cached are read
 // in the background.
-func (s *session) sendWaiting() {
+func (q *sendQueue) sendWaiting() {
 	for {
-		t, ok := s.nextToSend()
+		t, ok := q.nextToSend()
 		if !ok {
 			return
 		}
 		ref := t.Spec.GetInput()
 		sum := [32]byte(ref.GetSha256())
-		if input, ok := s.gw.content.inputs.get(sum); ok {
-			s.assign(t, input)
-			s.doneSending(t)
+		if input, ok := q.gw.content.inputs.get(sum); ok {
+			q.assign(t, input)
+			q.doneSending(t)
 			continue
 		}
 		later := t // The closure captures a copy, so that t stays off the heap when the input is cached.
-		s.gw.content.runBlobJob(ref.GetSize(), crew.Func(func() {
-			s.fetchAndAssign(later, sum)
-			s.doneSending(later)
-			s.sendWaiting()
+		q.gw.content.runBlobJob(ref.GetSize(), crew.Func(func() {
+			q.fetchAndAssign(later, sum)
+			q.doneSending(later)
+			q.sendWaiting()
 		}))
 	}
 }
 
 // nextToSend removes the oldest waiting task, if there is space for it. The caller must call
 // doneSending.
-func (s *session) nextToSend() (_ actors.Task, ok bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	q := &s.sends
+func (q *sendQueue) nextToSend() (_ actors.Task, ok bool) {
+	q.work.mu.Lock()
+	defer q.work.mu.Unlock()
 	for len(q.waiting) > 0 {
-		t := s.tasks.get(q.waiting[0])
-		if t != nil && (q.resuming != 0 || q.loading+uint64(s.conn.Queued()) >= uint64(min(inputWindow, s.gw.cfg.MaxQueue/2))) {
-			s.watchTransfers()
+		t := q.work.tasks.get(q.waiting[0])
+		if t != nil && (q.resuming != 0 || q.loading+uint64(q.conn.Queued()) >= uint64(min(inputWindow, q.gw.cfg.MaxQueue/2))) {
+			q.watch.start()
 			return actors.Task{}, false
 		}
 		if q.waiting = q.waiting[1:]; t == nil {
@@ -105,65 +107,121 @@ func (s *session) nextToSend() (_ actors.Task, ok bool) {
 }
 
 // doneSending notes that a task has been passed to the connection or given back.
-func (s *session) doneSending(sent actors.Task) {
-	d := s.conn.Delivery()
-	s.mu.Lock()
-	s.sends.loading -= sent.Spec.GetInput().GetSize()
-	if s.sends.resuming == sent.Token {
-		s.sends.resuming = 0
+func (q *sendQueue) doneSending(sent actors.Task) {
+	d := q.conn.Delivery()
+	q.work.mu.Lock()
+	q.loading -= sent.Spec.GetInput().GetSize()
+	if q.resuming == sent.Token {
+		q.resuming = 0
 	}
-	if t := s.tasks.get(sent.Token); t != nil {
+	if t := q.work.tasks.get(sent.Token); t != nil {
 		t.sending, t.inputEnd = false, d.Sent
 	}
-	s.mu.Unlock()
+	q.work.mu.Unlock()
 	if d.Confirmed < d.Marked {
-		s.watchTransfers()
+		q.watch.start()
 	}
 }
 
 // inputOffset returns the number of bytes of an input that the worker has kept from a broken
 // connection. The worker keeps them for one task only.
-func (s *session) inputOffset(input *eventv1.BlobRef) uint64 {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	p := s.sends.partial
+func (q *sendQueue) inputOffset(input *eventv1.BlobRef) uint64 {
+	q.work.mu.Lock()
+	defer q.work.mu.Unlock()
+	p := q.partial
 	if p == nil || !bytes.Equal(p.GetSha256(), input.GetSha256()) || p.GetSize() > input.GetSize() {
 		return 0
 	}
-	s.sends.partial = nil
+	q.partial = nil
 	return p.GetSize()
 }
 
-// handleCredits stores the worker's credits, and gives back the waiting tasks that exceed them. A
-// worker with many credits lowers them when its inputs turn out to be large.
-func (s *session) handleCredits(credits uint32) {
-	var excess []actors.Task
-	s.updateStatus(func(w *workStatus) {
-		earlier := w.credits
-		w.credits = min(credits, s.gw.cfg.MaxCredits)
-		excess = s.removeWaitingLocked(func(*task) bool { return len(s.tasks.inFlight) > int(w.credits) })
-		s.watchQueueLocked(earlier)
-	})
-	for _, t := range excess {
-		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker has lowered its credits")
-	}
-}
-
 // removeWaitingLocked removes and returns the waiting tasks for which unwanted reports true, newest
-// first. The caller holds mu.
-func (s *session) removeWaitingLocked(unwanted func(*task) bool) (removed []actors.Task) {
-	for _, token := range slices.Backward(s.sends.waiting) {
-		if t := s.tasks.get(token); t != nil && !t.acked && unwanted(t) {
-			s.tasks.remove(token)
+// first. The caller holds work.mu.
+func (q *sendQueue) removeWaitingLocked(unwanted func(*task) bool) (removed []actors.Task) {
+	for _, token := range slices.Backward(q.waiting) {
+		if t := q.work.tasks.get(token); t != nil && !t.acked && unwanted(t) {
+			q.work.tasks.remove(token)
 			removed = append(removed, t.Task)
 		}
 	}
-	s.sends.waiting = slices.DeleteFunc(s.sends.waiting, func(token uint64) bool { return s.tasks.get(token) == nil })
+	q.waiting = slices.DeleteFunc(q.waiting, func(token uint64) bool { return q.work.tasks.get(token) == nil })
 	return removed
 }
 
-// gather queues replies and waiting tasks. The connection calls it before each write.
-func (s *session) gather() {
-	s.sendReplies()
-	s.sendWaiting()
+// fetchAndAssign reads a task's input and sends the task. It retries until shortly before the
+// slot's acknowledgement deadline. If it gave up early, the slot would be reassigned and fail again
+// at once, and a blob store outage of a minute would use up all deliveries that the job is allowed.
+// An input that is damaged or missing fails the slot instead.
+func (q *sendQueue) fetchAndAssign(t actors.Task, sum [32]byte) {
+	for end := time.UnixMicro(t.AckDeadlineUs).Add(-giveBackMargin); ; {
+		input, err := q.gw.content.readBlob(sum)
+		if err == nil {
+			q.assign(t, input)
+			return
+		}
+		if isLost(err) {
+			if _, held := q.work.deleteTask(t.Token); held {
+				q.gw.commands.stripLost(t, fmt.Sprintf("the input %x", sum))
+			}
+			return
+		}
+		if time.Now().After(end) || q.gw.ctx.Err() != nil || !q.work.hasTask(t.Token) {
+			q.gw.log.Error("cannot read the task's input", "job", t.Job, "slot", t.Slot, "error", err)
+			q.work.undeliverable(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the input cannot be read from the blob store")
+			return
+		}
+	}
+}
+
+func (q *sendQueue) assign(t actors.Task, input []byte) {
+	spec := t.Spec
+	if !q.mayRun(spec.GetPool()) { // Every input leaves through this function.
+		q.work.undeliverable(t, eventv1.StripReason_STRIP_REASON_DRAINED, forbiddenDetail)
+		return
+	}
+	ack := max(t.AckDeadlineUs/1000-time.Now().UnixMilli(), 0)
+	offset := q.inputOffset(spec.GetInput())
+	m := workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskAssign{TaskAssign: &workerv1.TaskAssign{
+		Token: t.Token, Job: t.Job, Slot: t.Slot, Attempt: t.Attempt,
+		Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256(), InputSize: uint64(len(input)),
+		FuelLimit: spec.GetFuelLimit(), Output: spec.GetOutput(), MinMemoryBytes: spec.GetMinMemoryBytes(),
+		AckTimeoutMs: uint32(min(ack, 1<<31)), ExecutionTimeoutMs: t.ExecutionTimeoutMs, Proof: spec.GetProof(),
+		Shared: q.gw.tickets.sharedData(spec), InputOffset: offset,
+		ModuleTicket: q.gw.tickets.moduleTicket(spec, q.membership.Pool),
+	}}}
+	q.gw.tickets.offerMirrors(m.GetTaskAssign(), spec, q.membership.Pool)
+	buf := getBuffer(metaBuffer)
+	defer releaseBuffer(buf)
+	b, err := wire.AppendFromOrchestrator(buf.b[:0], &m)
+	if err != nil || uint64(len(input)) != spec.GetInput().GetSize() {
+		q.gw.log.Error("cannot encode the task", "job", t.Job, "slot", t.Slot, "error", err)
+		q.work.undeliverable(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the task cannot be encoded")
+		return
+	}
+	if !t.Acked && ack > 0 {
+		q.work.status.expectAck(time.Duration(ack) * time.Millisecond)
+	}
+	if err := q.conn.Send(b, input[offset:]); err != nil {
+		q.onSendError(err)
+		return
+	}
+	q.gw.count.delivered.Add(1)
+}
+
+// sendUnsentTasks sends the tasks that were lost in transit when the previous connection broke.
+func (q *sendQueue) sendUnsentTasks() {
+	q.work.mu.Lock()
+	lost, partial := q.work.tasks.takeUnsent(), q.partial.GetSha256()
+	q.work.mu.Unlock()
+	// The worker keeps the start of only one input, and would replace it if another one broke first.
+	for i, t := range lost {
+		if bytes.Equal(t.Spec.GetInput().GetSha256(), partial) {
+			lost[0], lost[i] = t, lost[0]
+			break
+		}
+	}
+	for _, t := range lost {
+		q.sendTask(t)
+	}
 }

@@ -6,76 +6,60 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
-	"github.com/shardy-network/orchestrator/projections/pools"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// session is one WebSocket connection of a worker. It owns the lifecycle of the connection and
-// coordinates its components (the struct-typed fields below), none of which refers back to it
-// except through a narrow callback. One goroutine at a time reads from the connection. Methods that
-// do not handle incoming messages may be called from any goroutine.
+// session is one WebSocket connection of a worker. It runs the handshake, passes incoming messages to its parts, and
+// stops them when the connection ends. The parts reach the session only through the callbacks that newSession gives
+// them. One goroutine at a time reads from the connection. Methods that do not handle incoming messages may be called
+// from any goroutine.
+//
+// The lock order is standing.applying, then work.mu, then the lock of replies, receipts or bytes.
 type session struct {
-	gw    *Gateway
-	conn  *socket.Conn
-	began time.Time
-	workerIdentity
+	workerConn
+	work workState
 
-	phase atomic.Uint32 // the current wire.Phase
-	in    messageReader
-	bench benchmarker
+	// These parts act on work, and share its lock.
+	sends     sendQueue
+	watch     transferWatch
+	takeBack  takeBack
+	qualifier qualifier
+	standing  standingWatch
 
-	standingMu sync.Mutex // held, before mu, while a standing is applied
-
-	// mu guards all fields below, except for their atomic members. They share one lock because many
-	// operations change several of them in one step, and because handling a result then needs few
-	// lock acquisitions.
-	mu       sync.Mutex
-	ended    bool // once set, no tasks, replies or receipts are added
-	welcomed bool // Welcome has been sent; tasks, replies and receipts must not precede it
-	weighed  bool // the session is in Gateway.networks
-	status   workStatus
-	tasks    taskTable
-	sends    sendQueue
-	watch    transferWatch
-	orphans  orphanTable
+	// These parts are independent of work, and have locks of their own.
 	replies  replyQueue
 	receipts receiptQueue
-	rechecks recheckSchedule
 	bytes    sessionBudget
 
-	standingTimer *time.Timer // calls checkStanding; nil until first needed
+	weighed bool // the session is in Gateway.networks; guarded by work.mu
 }
-
-// workerIdentity describes the worker at the other end of a session. The handshake fills it in: profile before the
-// first benchmark, and the other fields before the session enters the session table. It is read-only afterwards.
-type workerIdentity struct {
-	ip            netip.Addr
-	browser       bool     // the request came from a web page
-	key           [32]byte // the worker's public key
-	owner         []byte   // the owner's public key; empty if there is no owner
-	group         string   // see identityGroup
-	membership    pools.Membership
-	exempt        bool             // the connection does not count against its address
-	id            []byte           // the session ID, 16 random bytes
-	hasValidProof bool             // the recorded results of an earlier benchmark are still valid
-	profile       *eventv1.Profile // the capabilities that the worker claims
-}
-
-// shortKey returns a prefix of the worker's key for log messages.
-func (w *workerIdentity) shortKey() string { return phrase.ShortHex(w.key[:], 4) }
 
 // newSession returns a session without a connection. The caller must call attach before start.
 func newSession(g *Gateway, ip netip.Addr, browser bool) *session {
-	return &session{gw: g, began: time.Now(), workerIdentity: workerIdentity{ip: ip, browser: browser}}
+	s := new(session)
+	s.workerConn = workerConn{
+		gw:             g,
+		began:          time.Now(),
+		workerIdentity: workerIdentity{ip: ip, browser: browser},
+		onSendError:    s.handleSendError,
+	}
+	c := &s.workerConn
+	s.work = workState{workerConn: c, receipts: &s.receipts}
+	s.sends = sendQueue{workerConn: c, work: &s.work, watch: &s.watch}
+	s.watch = transferWatch{workerConn: c, work: &s.work, sends: &s.sends}
+	s.takeBack = takeBack{commands: &g.commands, work: &s.work}
+	s.qualifier = qualifier{workerConn: c, work: &s.work, outcome: s, bench: benchmarker{workerConn: c}}
+	s.standing = standingWatch{workerConn: c, work: &s.work, reinstate: s.reinstate}
+	s.replies = replyQueue{workerConn: c}
+	s.receipts = receiptQueue{workerConn: c}
+	s.bytes = sessionBudget{limit: g.cfg.SessionBytesInFlight, gateway: g.budget}
+	return s
 }
 
 // attach gives the session its upgraded connection.
@@ -86,7 +70,6 @@ func (s *session) attach(conn *socket.Conn) {
 		partials: &s.gw.partials, worker: &s.key,
 	}
 	s.in.decoder.SetHash(s.in.hash)
-	s.bench = benchmarker{gw: s.gw, conn: conn, worker: &s.workerIdentity, out: s}
 }
 
 // start runs the handshake in the session's first goroutine, whose stack may grow large. Reading
@@ -100,7 +83,7 @@ func (s *session) start() {
 	})
 	err := s.handshake()
 	stop()
-	if s.hasEnded() { // The handshake may have cleared the read deadline that closeConn had set.
+	if s.work.hasEnded() { // The handshake may have cleared the read deadline that closeConn had set.
 		s.conn.SetReadDeadline(time.Now().Add(s.gw.cfg.CloseLinger))
 	}
 	if err != nil {
@@ -186,7 +169,7 @@ func (s *session) close(cause *wire.Error) {
 	// Send the outstanding receipts, unless the worker timed out or reads too slowly to receive
 	// them.
 	if reason != eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED {
-		messages = s.finalReceipts()
+		messages = s.receipts.signRemaining()
 	}
 	last, err := wire.AppendFromOrchestrator(nil, &workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Error{
 		Error: &workerv1.Error{Code: cause.Code, Detail: clip(cause.Detail)},
@@ -195,14 +178,14 @@ func (s *session) close(cause *wire.Error) {
 		messages = append(messages, last)
 	}
 	s.closeConn(wire.CloseCode(cause.Code), cause.Error(), messages...)
-	s.saveUnsignedReceipts()
+	s.receipts.save()
 }
 
 // handleBrokenConn ends the session because its connection broke. The worker may reconnect to
 // resume its tasks, unless it has announced that it is leaving.
 func (s *session) handleBrokenConn(err error) {
 	grace := s.gw.cfg.DropGrace
-	if s.status.redirected.Load() || s.gw.draining.Load() && s.gw.deps.Elsewhere != nil {
+	if s.work.status.redirected.Load() || s.gw.draining.Load() && s.gw.deps.Elsewhere != nil {
 		grace = max(grace, moveGrace) // The worker was asked to move to another gateway.
 	}
 	s.handleDisconnect(err, grace)
@@ -215,17 +198,13 @@ func (s *session) handlePeerClose(err error) { s.handleDisconnect(err, 0) }
 func (s *session) handleDisconnect(err error, grace time.Duration) {
 	if s.unregister(eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, "", grace) {
 		s.gw.log.Debug("worker disconnected", "worker", s.shortKey(), "cause", err)
-		s.saveUnsignedReceipts()
+		s.receipts.save()
 	}
 	if socket.Broke(err) {
 		_ = s.conn.Close()
 		return
 	}
 	s.closeConn(wire.CloseCode(workerv1.ErrorCode_ERROR_CODE_UNSPECIFIED), "")
-}
-
-func (s *session) closeConn(code int, reason string, last ...[]byte) {
-	s.conn.End(code, reason, s.gw.cfg.CloseLinger, last...)
 }
 
 // keepTasks is used in place of a strip reason when the tasks should stay assigned.
@@ -261,62 +240,35 @@ func (s *session) unregister(reason eventv1.StripReason, why string, grace time.
 
 // markEnded marks the session as ended and returns its in-flight tasks. If grace is positive and
 // the worker has not announced that it is leaving, it moves the tasks to Gateway.disconnected
-// instead and sets awaited. This happens under mu, so that a session that replaces s finds the
+// instead and sets awaited. This happens under work.mu, so that a session that replaces s finds the
 // tasks in one place or the other. ok is false if the session had already ended.
 func (s *session) markEnded(grace time.Duration) (tasks map[uint64]*task, awaited, ok bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.ended {
+	s.work.mu.Lock()
+	defer s.work.mu.Unlock()
+	if s.work.ended {
 		return nil, false, false
 	}
-	s.ended = true
-	tasks = s.tasks.takeInFlight()
+	s.work.ended = true
+	tasks = s.work.tasks.takeInFlight()
 	for _, t := range tasks {
 		t.departure = s.departure(t)
 	}
-	s.orphans.discardAll(s.gw.budget)
-	s.receipts.stopTimer()
-	s.rechecks.stop()
+	s.work.orphans.discardAll(s.gw.budget)
+	s.receipts.stop()
+	s.replies.stop()
+	s.qualifier.rechecks.stop()
 	if s.weighed {
 		s.gw.networks.leave(s)
 	}
-	s.status.trial.set(false)
-	if s.standingTimer != nil {
-		s.standingTimer.Stop()
-	}
-	s.bytes.wakeWaiters()
-	if grace > 0 && len(tasks) > 0 && !s.status.leaving {
+	s.work.status.trial.set(false)
+	s.standing.stopLocked()
+	s.bytes.stop()
+	if grace > 0 && len(tasks) > 0 && !s.work.status.leaving {
 		s.gw.partials.keep(s.key, &s.in.upload)
 		s.gw.awaitReconnect(s.key, grace, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, slices.Collect(maps.Values(tasks))...)
 		return nil, true, true
 	}
 	return tasks, false, true
-}
-
-// taskCount returns the number of tasks that are in flight or being recorded.
-func (s *session) taskCount() int {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.tasks.len()
-}
-
-func (s *session) hasEnded() bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.ended
-}
-
-// send queues one message. It ends the session if that fails.
-func (s *session) send(m *workerv1.FromOrchestrator) {
-	buf := getBuffer(metaBuffer)
-	b, err := wire.AppendFromOrchestrator(buf.b[:0], m)
-	if err == nil {
-		err = s.conn.Send(b)
-	}
-	releaseBuffer(buf)
-	if err != nil {
-		s.handleSendError(err)
-	}
 }
 
 // handleSendError ends the session after a message could not be queued.
@@ -325,7 +277,13 @@ func (s *session) handleSendError(err error) {
 	case errors.Is(err, socket.ErrQueueFull):
 		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SLOW_READER, "the worker reads too slowly: %d bytes are queued for it", s.conn.Queued()))
 	case errors.Is(err, socket.ErrCloseSent): // The reader goroutine handles the peer's close frame.
-	case !s.hasEnded():
+	case !s.work.hasEnded():
 		s.handleBrokenConn(err)
 	}
+}
+
+// gather queues replies and waiting tasks. The connection calls it before each write.
+func (s *session) gather() {
+	s.sendReplies()
+	s.sends.sendWaiting()
 }

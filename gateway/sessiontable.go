@@ -96,6 +96,6 @@ func (t *sessionTable) len() int {
 // taskCount returns the number of tasks, over all sessions, that are in flight or being recorded.
 func (t *sessionTable) taskCount() int {
 	n := 0
-	t.each(func(s *session) { n += s.taskCount() })
+	t.each(func(s *session) { n += s.work.taskCount() })
 	return n
 }

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -13,43 +14,53 @@ import (
 // was unavailable or its clock had not yet reached the end of a quarantine.
 const standingRetry = time.Second
 
-// checkStanding asks the worker's entity for its standing and applies it. It is called after the
+// standingWatch makes a session follow the trials, quarantines and drains that the worker's entity decides.
+type standingWatch struct {
+	*workerConn
+	work      *workState
+	reinstate func() // makes a drained worker reconnect
+
+	// A standing is stored under work.mu, but is acted on after that lock is released. applying is held for both
+	// steps, so that overlapping checks cannot act on an older standing last.
+	applying sync.Mutex
+	timer    *time.Timer // calls check; nil until first needed; guarded by work.mu
+}
+
+// check asks the worker's entity for its standing and applies it. It is called after the
 // session is registered, whenever a fact has changed the standing, and when a quarantine is due to end.
 // Asking is safer than applying the facts themselves, because a session misses those that are recorded
 // during its handshake. Calls may overlap.
-func (s *session) checkStanding() {
-	reply, err := s.gw.commands.execute(actors.WorkerAddress(s.key[:]), &eventv1.Command{
+func (sw *standingWatch) check() {
+	reply, err := sw.gw.commands.execute(actors.WorkerAddress(sw.key[:]), &eventv1.Command{
 		Kind: &eventv1.Command_CheckStanding{CheckStanding: &eventv1.CheckStanding{}},
 	})
 	standing, ok := reply.(worker.Standing)
 	switch {
 	case ok:
-		s.applyStanding(standing)
+		sw.apply(standing)
 	case err != nil && temporary(err):
-		s.updateStatus(func(*workStatus) { s.scheduleStandingCheck(standingRetry) })
+		sw.work.updateStatus(func(*workStatus) { sw.scheduleLocked(standingRetry) })
 	}
 }
 
-// scheduleStandingCheck replaces the pending call of checkStanding, if any. The caller holds mu.
-func (s *session) scheduleStandingCheck(after time.Duration) {
-	if s.standingTimer != nil {
-		s.standingTimer.Stop()
-	}
-	s.standingTimer = time.AfterFunc(after, func() { s.gw.trySpawn(s.checkStanding) })
+// scheduleLocked replaces the pending call of check, if any. The caller holds work.mu.
+func (sw *standingWatch) scheduleLocked(after time.Duration) {
+	sw.stopLocked()
+	sw.timer = time.AfterFunc(after, func() { sw.gw.trySpawn(sw.check) })
 }
 
-// applyStanding makes the session follow the worker's standing, unless it knows a newer one.
+// apply makes the session follow the worker's standing, unless it knows a newer one.
 //
 // A quarantine is a drain that also takes the worker's tasks back, so every version of the worker
 // understands it and reports its reason.
-func (s *session) applyStanding(now worker.Standing) {
-	s.standingMu.Lock()
-	defer s.standingMu.Unlock()
+func (sw *standingWatch) apply(now worker.Standing) {
+	sw.applying.Lock()
+	defer sw.applying.Unlock()
 	var before worker.Standing
 	var reason string
 	var stale bool
-	disabled := s.gw.deps.Admission().GetQuarantine().GetDisabled()
-	open := s.updateStatus(func(w *workStatus) {
+	disabled := sw.gw.deps.Admission().GetQuarantine().GetDisabled()
+	open := sw.work.updateStatus(func(w *workStatus) {
 		before = w.standing
 		if stale = now.Version < before.Version; stale {
 			return
@@ -57,22 +68,22 @@ func (s *session) applyStanding(now worker.Standing) {
 		w.standing = now
 		reason = w.drainReason()
 		if now.Quarantine != nil {
-			s.scheduleStandingCheck(max(time.Until(time.UnixMicro(now.Quarantine.UntilUs)), standingRetry))
+			sw.scheduleLocked(max(time.Until(time.UnixMicro(now.Quarantine.UntilUs)), standingRetry))
 		}
 		// The trial of a quarantined worker ends only once it is draining.
 		if now.Quarantine == nil {
 			w.trial.set(!now.Trusted && !disabled)
-			s.watchTrialLocked()
+			sw.work.watchTrialLocked()
 		}
 	})
 	switch {
 	case !open || stale:
 	case now.Quarantine != nil && before.Quarantine == nil:
-		s.quarantine(reason)
+		sw.quarantine(reason)
 	case now.Drained && !before.Drained:
-		s.requestDrain(reason, nil)
+		sw.work.requestDrain(reason, nil)
 	case !excluded(now) && excluded(before):
-		s.reinstate()
+		sw.reinstate()
 	}
 }
 
@@ -88,19 +99,26 @@ func (w *workStatus) drainReason() string {
 }
 
 // quarantine stops dispatching to the worker and takes its tasks back. Their attempts do not count.
-func (s *session) quarantine(reason string) {
-	s.requestDrain(reason, nil)
+func (sw *standingWatch) quarantine(reason string) {
+	sw.work.requestDrain(reason, nil)
 	var tasks []actors.Task
-	s.updateStatus(func(w *workStatus) {
+	sw.work.updateStatus(func(w *workStatus) {
 		// The dispatcher learns of the quarantine with the worker's description, which is sent only
 		// while the worker has credits.
 		w.trial.set(false)
 		w.published.worker = false
-		for _, t := range s.tasks.inFlight {
+		for _, t := range sw.work.tasks.inFlight {
 			tasks = append(tasks, t.Task)
 		}
 	})
 	for _, t := range tasks {
-		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_DRAINED, "the worker is quarantined")
+		sw.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_DRAINED, "the worker is quarantined")
+	}
+}
+
+// stopLocked cancels the pending check, if any. The caller holds work.mu.
+func (sw *standingWatch) stopLocked() {
+	if sw.timer != nil {
+		sw.timer.Stop()
 	}
 }

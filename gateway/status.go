@@ -11,7 +11,7 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// workStatus holds the state that determines whether a worker may receive new tasks. The session's mu guards all fields
+// workStatus holds the state that determines whether a worker may receive new tasks. The session's work.mu guards all fields
 // except the atomic ones.
 type workStatus struct {
 	// worker is the description of the worker for the dispatcher, without its credits and drain state. Its Tier is 0
@@ -94,19 +94,19 @@ func (w *workStatus) publish(o Orchestrator, key []byte) {
 	w.published.credits, w.published.draining = credits, w.draining
 }
 
-// expectAck sets ackDeadline, unless it is already set. The caller need not hold mu.
+// expectAck sets ackDeadline, unless it is already set. The caller need not hold work.mu.
 func (w *workStatus) expectAck(timeout time.Duration) {
 	w.ackDeadline.CompareAndSwap(0, socket.Clock()+int64(timeout))
 }
 
-// postponeAck moves ackDeadline, if it is set, to timeout from now. The caller holds mu.
+// postponeAck moves ackDeadline, if it is set, to timeout from now. The caller holds work.mu.
 func (w *workStatus) postponeAck(timeout time.Duration) {
 	if w.ackDeadline.Load() != 0 && !w.unresponsive {
 		w.ackDeadline.Store(socket.Clock() + int64(timeout))
 	}
 }
 
-// ackOverdue reports whether ackDeadline has passed. The caller need not hold mu.
+// ackOverdue reports whether ackDeadline has passed. The caller need not hold work.mu.
 func (w *workStatus) ackOverdue() bool {
 	due := w.ackDeadline.Load()
 	return due != 0 && socket.Clock() >= due
@@ -118,40 +118,40 @@ func (w *workStatus) ackOverdue() bool {
 // The dispatcher is notified before mu is released, so it receives concurrent changes in the order
 // in which they were made, and none after the session has ended. Nothing would correct a stale
 // notification, because an idle worker sends no messages.
-func (s *session) updateStatus(change func(*workStatus)) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.ended {
+func (ws *workState) updateStatus(change func(*workStatus)) bool {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	if ws.ended {
 		return false
 	}
-	change(&s.status)
-	s.status.publish(s.gw.deps.Orchestrator, s.key[:])
+	change(&ws.status)
+	ws.status.publish(ws.gw.deps.Orchestrator, ws.key[:])
 	return true
 }
 
 // checkUnresponsive reports whether the worker has failed to acknowledge a task in time, for example
 // because its laptop was closed or its page is frozen. If so, it stops dispatching to the worker.
 // Pongs do not undo this, because a browser also answers pings for frozen pages.
-func (s *session) checkUnresponsive() (overdue bool) {
-	if !s.status.ackOverdue() {
+func (ws *workState) checkUnresponsive() (overdue bool) {
+	if !ws.status.ackOverdue() {
 		return false
 	}
 	var first bool
-	s.updateStatus(func(w *workStatus) {
+	ws.updateStatus(func(w *workStatus) {
 		overdue = w.ackOverdue() // A message may have arrived since the check above.
 		first = overdue && !w.unresponsive
 		w.unresponsive = overdue
 	})
 	if first {
-		s.gw.log.Debug("worker is unresponsive", "worker", s.shortKey())
+		ws.gw.log.Debug("worker is unresponsive", "worker", ws.shortKey())
 	}
 	return overdue
 }
 
 // markResponsive is called when the worker sends a message. It resumes dispatching if the worker
 // was unresponsive.
-func (s *session) markResponsive() {
-	s.updateStatus(func(w *workStatus) {
+func (ws *workState) markResponsive() {
+	ws.updateStatus(func(w *workStatus) {
 		w.ackDeadline.Store(0)
 		w.unresponsive = false
 	})
@@ -159,42 +159,47 @@ func (s *session) markResponsive() {
 
 // handleDrain handles the worker's announcement that it is leaving. It may finish its tasks but
 // receives no new ones.
-func (s *session) handleDrain() {
-	s.startDraining()
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.status.leaving = true
-	if s.needsReceiptsNow() && !s.ended {
-		s.flushReceiptsLocked()
+func (ws *workState) handleDrain() {
+	ws.startDraining()
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ws.status.leaving = true
+	if ws.needsReceiptsNow() {
+		ws.receipts.flush()
 	}
 }
 
 // requestDrain asks the worker to finish its tasks, or to continue them at one of the given gateway
 // addresses.
-func (s *session) requestDrain(reason string, addresses []string) {
+func (ws *workState) requestDrain(reason string, addresses []string) {
 	// A worker that is already draining still needs the addresses.
-	if s.startDraining() || len(addresses) > 0 && !s.hasEnded() {
-		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Drain{Drain: &workerv1.Drain{Reason: clip(reason), Doors: addresses}}})
+	if ws.startDraining() || len(addresses) > 0 && !ws.hasEnded() {
+		ws.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Drain{Drain: &workerv1.Drain{Reason: clip(reason), Doors: addresses}}})
 	}
 	if len(addresses) > 0 {
-		s.flushReceipts()
+		ws.receipts.flush()
 	}
 }
 
 // startDraining stops dispatching to the worker. It reports false if the worker was already draining
 // or the session has ended.
-func (s *session) startDraining() (changed bool) {
-	s.updateStatus(func(w *workStatus) { changed, w.draining = !w.draining, true })
+func (ws *workState) startDraining() (changed bool) {
+	ws.updateStatus(func(w *workStatus) { changed, w.draining = !w.draining, true })
 	return changed
 }
 
 // reinstate lets a drained worker work again. The protocol cannot revoke a Drain message, so the
 // worker has to reconnect.
 func (s *session) reinstate() {
-	s.mu.Lock()
-	drained := s.status.draining
-	s.mu.Unlock()
+	s.work.mu.Lock()
+	drained := s.work.status.draining
+	s.work.mu.Unlock()
 	if drained && !s.gw.draining.Load() {
 		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "the worker is no longer drained or quarantined; reconnect to receive tasks"))
 	}
 }
+
+// pause stops dispatching to the worker. It reports false if the session has ended.
+func (ws *workState) pause() bool { return ws.updateStatus(func(w *workStatus) { w.paused = true }) }
+
+func (ws *workState) unpause() { ws.updateStatus(func(w *workStatus) { w.paused = false }) }

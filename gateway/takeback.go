@@ -21,44 +21,54 @@ func (w *workStatus) tasksToKeep() int { return max(int(w.credits), 2*int(w.work
 // assignments.
 func (w *workStatus) farAboveCredits(n int) bool { return w.credits > 0 && n > 2*w.tasksToKeep() }
 
+// takeBack takes acknowledged tasks from a worker that has lowered its credits far below their number.
+type takeBack struct {
+	commands *commandSender
+	work     *workState
+
+	// work.mu guards the fields below.
+	timer *time.Timer // calls takeBackExcess; nil until first needed
+	due   time.Time   // when takeBackExcess is due; zero if it is not
+}
+
 // watchQueueLocked starts or stops the wait for takeBackExcess after the credits have changed. Tasks
-// for the earlier credits may still be on their way to the session. The caller holds mu.
-func (s *session) watchQueueLocked(earlierCredits uint32) {
-	switch q := &s.sends; {
-	case !s.status.farAboveCredits(max(len(s.tasks.inFlight), int(earlierCredits))):
-		q.takeBackAt = time.Time{}
-	case q.takeBackAt.IsZero():
-		q.takeBackAt = time.Now().Add(takeBackDelay)
-		if q.takeBack == nil {
-			q.takeBack = time.AfterFunc(takeBackDelay, s.takeBackExcess)
+// for the earlier credits may still be on their way to the session. The caller holds work.mu.
+func (tb *takeBack) watchQueueLocked(earlierCredits uint32) {
+	switch {
+	case !tb.work.status.farAboveCredits(max(len(tb.work.tasks.inFlight), int(earlierCredits))):
+		tb.due = time.Time{}
+	case tb.due.IsZero():
+		tb.due = time.Now().Add(takeBackDelay)
+		if tb.timer == nil {
+			tb.timer = time.AfterFunc(takeBackDelay, tb.takeBackExcess)
 		} else {
-			q.takeBack.Reset(takeBackDelay)
+			tb.timer.Reset(takeBackDelay)
 		}
 	}
 }
 
 // takeBackExcess gives the newest acknowledged tasks back to their slots, which recall them, if the
 // worker still holds far more than it wants. They would otherwise delay more urgent jobs or time out.
-func (s *session) takeBackExcess() {
-	s.mu.Lock()
+func (tb *takeBack) takeBackExcess() {
+	tb.work.mu.Lock()
 	var excess []actors.Task
-	if due := s.sends.takeBackAt; !s.ended && !due.IsZero() && !time.Now().Before(due) {
-		s.sends.takeBackAt = time.Time{}
-		excess = s.excessTasksLocked()
+	if due := tb.due; !tb.work.ended && !due.IsZero() && !time.Now().Before(due) {
+		tb.due = time.Time{}
+		excess = tb.excessTasksLocked()
 	}
-	s.mu.Unlock()
+	tb.work.mu.Unlock()
 	for _, t := range excess {
-		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_TAKEN_BACK, "the worker has lowered its credits")
+		tb.commands.strip(t, eventv1.StripReason_STRIP_REASON_TAKEN_BACK, "the worker has lowered its credits")
 	}
 }
 
-// excessTasksLocked returns the acknowledged tasks beyond tasksToKeep. The caller holds mu.
-func (s *session) excessTasksLocked() (excess []actors.Task) {
-	if !s.status.farAboveCredits(len(s.tasks.inFlight)) {
+// excessTasksLocked returns the acknowledged tasks beyond tasksToKeep. The caller holds work.mu.
+func (tb *takeBack) excessTasksLocked() (excess []actors.Task) {
+	if !tb.work.status.farAboveCredits(len(tb.work.tasks.inFlight)) {
 		return nil
 	}
 	var acked []*task
-	for _, t := range s.tasks.inFlight {
+	for _, t := range tb.work.tasks.inFlight {
 		if t.acked {
 			acked = append(acked, t)
 		}
@@ -66,7 +76,7 @@ func (s *session) excessTasksLocked() (excess []actors.Task) {
 	slices.SortFunc(acked, func(a, b *task) int {
 		return cmp.Or(a.ackedAt.Compare(b.ackedAt), cmp.Compare(a.ackNumber, b.ackNumber))
 	})
-	for _, t := range acked[min(s.status.tasksToKeep(), len(acked)):] {
+	for _, t := range acked[min(tb.work.status.tasksToKeep(), len(acked)):] {
 		excess = append(excess, t.Task)
 	}
 	return excess

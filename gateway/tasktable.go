@@ -10,7 +10,7 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// task is an attempt that is assigned to a worker. The session's mu guards the unexported fields.
+// task is an attempt that is assigned to a worker. The session's work.mu guards the unexported fields.
 type task struct {
 	actors.Task
 	taskProgress
@@ -44,7 +44,7 @@ func (t *task) forTransfer() actors.Task {
 }
 
 // taskTable tracks a session's tasks by token. A task is in flight until its result arrives, and is then being recorded
-// until the slot has answered. The maps are allocated on demand, because most sessions are idle. The session's mu
+// until the slot has answered. The maps are allocated on demand, because most sessions are idle. The session's work.mu
 // guards all fields except active.
 type taskTable struct {
 	inFlight  map[uint64]*task

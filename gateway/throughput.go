@@ -79,7 +79,7 @@ func (b *benchmarker) runBatch(ctx context.Context, challenges []Challenge, begi
 	b.batch.Store(batch)
 	defer b.batch.Store(nil)
 	for _, c := range challenges {
-		b.out.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_BenchmarkChallenge{BenchmarkChallenge: &workerv1.BenchmarkChallenge{
+		b.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_BenchmarkChallenge{BenchmarkChallenge: &workerv1.BenchmarkChallenge{
 			Kind: eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE, Nonce: c.Nonce, Module: c.Module[:], Input: c.Input, FuelLimit: c.FuelLimit,
 		}}})
 	}
@@ -122,7 +122,7 @@ func (g *Gateway) measureThroughput(sessions []*session) (best dispatch.Throughp
 	sessions, single := timeSingleCores(ctx, sessions, model)
 	claimed := totalCores(sessions)
 	for cores := uint64(firstRoundCores); claimed > 1 && cores <= lastRoundCores; cores *= roundGrowth {
-		busy := slices.ContainsFunc(sessions, func(s *session) bool { return s.taskCount() > 0 })
+		busy := slices.ContainsFunc(sessions, func(s *session) bool { return s.work.taskCount() > 0 })
 		each, err := g.timeRound(ctx, sessions, min(cores, claimed)*challengesPerCore)
 		if err != nil {
 			g.log.Debug("cannot measure the cores of the worker's network", "worker", sessions[0].shortKey(), "error", err)
@@ -155,10 +155,10 @@ func timeSingleCores(ctx context.Context, sessions []*session, model Challenge) 
 	shortest = roundTimeout
 	for _, s := range sessions {
 		wg.Go(func() {
-			if s.bench.prepare(eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE, model) != nil {
+			if s.qualifier.bench.prepare(eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE, model) != nil {
 				return
 			}
-			took, err := s.bench.runBatch(ctx, []Challenge{uncheckedChallenge(model, singleCoreFactor)}, time.Now())
+			took, err := s.qualifier.bench.runBatch(ctx, []Challenge{uncheckedChallenge(model, singleCoreFactor)}, time.Now())
 			if err != nil {
 				return
 			}
@@ -198,7 +198,7 @@ func (g *Gateway) timeRound(ctx context.Context, sessions []*session, n uint64) 
 	begin := time.Now()
 	for i, s := range sessions {
 		group.Go(func() (err error) {
-			times[i], err = s.bench.runBatch(ctx, all[bounds[i]:bounds[i+1]], begin)
+			times[i], err = s.qualifier.bench.runBatch(ctx, all[bounds[i]:bounds[i+1]], begin)
 			return err
 		})
 	}

@@ -48,13 +48,13 @@ func (s *session) restore(t actors.Task) bool {
 	if s.matchKnownTask(t) {
 		return true
 	}
-	s.mu.Lock()
-	ended, ready := s.ended, s.welcomed && s.status.admitted()
-	admittedSoon := !ended && !ready && s.hasValidProof && !s.status.draining
+	s.work.mu.Lock()
+	ended, ready := s.work.ended, s.work.welcomed && s.work.status.admitted()
+	admittedSoon := !ended && !ready && s.hasValidProof && !s.work.status.draining
 	if admittedSoon { // The task is sent once the worker is admitted.
-		s.addTaskLocked(&task{Task: t, acked: t.Acked, unsent: true})
+		s.work.addTaskLocked(&task{Task: t, acked: t.Acked, unsent: true})
 	}
-	s.mu.Unlock()
+	s.work.mu.Unlock()
 	switch {
 	case ended:
 		return false
@@ -99,17 +99,17 @@ func (s *session) yield(has map[uint64]bool) (transferred []actors.Task) {
 	if !ok {
 		return nil
 	}
-	s.mu.Lock()
+	s.work.mu.Lock()
 	// These results are not acknowledged yet. The worker sends them again to the other member,
 	// which replies with the outcome.
-	for token, t := range s.tasks.recording {
+	for token, t := range s.work.tasks.recording {
 		if has[token] {
 			transferred = append(transferred, t.forTransfer())
 		}
 	}
-	s.mu.Unlock()
+	s.work.mu.Unlock()
 	transferred = s.gw.appendTransferable(transferred, tasks, has, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
-	s.closeAsReplaced(s.finalReceipts()...)
+	s.closeAsReplaced(s.receipts.signRemaining()...)
 	return transferred
 }
 
