@@ -71,7 +71,9 @@ const maxFirstFlop = 1 << 28
 func (p *benchmarkProgress) next(claim *eventv1.Profile, first *eventv1.TierFloor) admission.Challenge {
 	sure := admission.Sure(claim, p.proven)
 	i := slices.IndexFunc(p.steps, isMemoryChallenge)
-	if i > 0 && sure.Mflops >= max(first.Mflops, 1) && sure.MemoryBytes < max(first.MemoryBytes, 1) {
+	fastEnough := sure.Mflops >= max(first.Mflops, 1)
+	lacksMemory := sure.MemoryBytes < max(first.MemoryBytes, 1)
+	if i > 0 && fastEnough && lacksMemory {
 		p.steps[0], p.steps[i] = p.steps[i], p.steps[0]
 	}
 	step := p.steps[0]
@@ -182,18 +184,22 @@ func (b *benchmarker) run(policy *eventv1.AdmissionPolicy, more func() bool) err
 		if err != nil {
 			return err
 		}
-		if resumedAt, _ := b.gw.lastPause(); resumedAt.After(begin) && p.pauseRetries < maxPauseRetries && record.Failure != eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED {
+		// If this process was paused, the measurement includes the pause and is repeated. A pause cannot explain a
+		// wrong answer or a failure that the worker has reported.
+		resumedAt, _ := b.gw.lastPause()
+		distorted := resumedAt.After(begin) && record.Failure != challengeFailed
+		if distorted && p.pauseRetries < maxPauseRetries {
 			p.pauseRetries++
-			// The measurement includes this process's pause, so discard it and repeat the
-			// challenge.
 			if err := b.awaitLateAnswer(); err != nil {
 				return err
 			}
 			continue
 		}
 		if p.admitted && record.Failure != challengePassed && !p.wrongAnswer {
+			// An admitted worker runs tasks beside the challenge, and they may have caused the failure. It is
+			// therefore not recorded, and the earlier results stay valid.
 			p.steps = nil
-			return nil // The worker's tasks may be the cause, so its earlier results stay valid.
+			return nil
 		}
 		if err := b.recordChallenge(record, policy); err != nil {
 			return err

@@ -19,6 +19,8 @@ func newBudget(limit uint64) *budget {
 	return b
 }
 
+// acquire blocks until n more bytes fit. A result above the limit would never fit, so any size is accepted while
+// nothing is in use.
 func (b *budget) acquire(n uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -17,6 +17,8 @@ func chunkLimit(admitted, rate uint64) uint64 {
 	if rate == 0 || rate >= admitted {
 		return admitted
 	}
+	// The measured rate varies, and each change of the limit is sent to the dispatcher. Rounding down to a power of
+	// two makes such changes rare.
 	carried := uint64(1) << (bits.Len64(rate*maxInputSeconds) - 1)
 	return min(admitted, max(carried, admission.MostChunkBytes))
 }

@@ -143,6 +143,7 @@ func (t *downloadTable) delays(now time.Time) (_ map[netip.Prefix]blobDelays, sc
 	for d, p := range t.active {
 		queued := d.entry.Waiting()
 		if queued {
+			// This process is holding the download back, so it does not count as falling behind.
 			p.start(now.Add(maxLead))
 		}
 		if p.lag(now) >= 0 {

@@ -58,7 +58,9 @@ func (t *downloadTime) allow(delay downloadDelay, mirrors int, now time.Time) bo
 		t.queued += downloadInterval
 	}
 	t.size = max(t.size, delay.size)
-	return now.Sub(t.start)-t.queued < transferTime(t.size)+time.Duration(mirrors)*mirror.Window
+	spent := now.Sub(t.start) - t.queued
+	allowed := transferTime(t.size) + time.Duration(mirrors)*mirror.Window
+	return spent < allowed
 }
 
 // allowForDownloads extends the deadlines of the acknowledged tasks, if any task needs one of the blobs.

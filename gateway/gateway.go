@@ -221,6 +221,8 @@ func (g *Gateway) Deliver(t actors.Task, restored bool) {
 	}
 	if restored && g.sessions.get(t.Worker) == nil {
 		g.awaitReconnect([32]byte(t.Worker), g.cfg.ReconnectGrace, eventv1.StripReason_STRIP_REASON_NOT_RESUMED, &task{Task: t, acked: t.Acked})
+		// If the worker has connected since the lookup above, its session may have collected the waiting tasks before
+		// this one was added. The task is then still there, and is delivered below.
 		if g.sessions.get(t.Worker) == nil || g.disconnected.deleteTask(t.Worker, t.Token) == nil {
 			return
 		}
@@ -242,6 +244,8 @@ func (g *Gateway) Recall(worker []byte, token uint64, reason string) {
 	if !lapses {
 		g.lapsed.take([32]byte(worker), token)
 	}
+	// A task moves between its worker's session and g.disconnected, and no lock covers both. If it is in neither and
+	// the session has changed meanwhile, a new session may have taken it, so the search is repeated.
 	for {
 		s := g.sessions.get(worker)
 		here := s != nil && s.recall(token, reason, lapses)
@@ -251,7 +255,7 @@ func (g *Gateway) Recall(worker []byte, token uint64, reason string) {
 		}
 		if t != nil || here || g.sessions.get(worker) == s {
 			return
-		} // Otherwise the worker connected between the two lookups of its session, so try again.
+		}
 	}
 }
 

@@ -54,10 +54,12 @@ func (s *session) handshake() error {
 	}
 	s.phase.Store(uint32(wire.PhaseProfile))
 	s.register(proof)
-	if why := s.gw.suspended.Load(); why != nil { // Suspend may have run before this session was registered.
+	// Suspend and ReviewMemberships close only the sessions that are registered. If either ran earlier in this
+	// handshake, it has missed this session, so both conditions are checked again.
+	if why := s.gw.suspended.Load(); why != nil {
 		return why
 	}
-	if why := s.whyUnwelcome(); why != nil { // The same holds for ReviewMemberships.
+	if why := s.whyUnwelcome(); why != nil {
 		return why
 	}
 	s.sendWelcome(proof.GetHeld())
@@ -109,7 +111,8 @@ func (c *workerConn) readHandshakeMessage() (*workerv1.FromWorker, error) {
 		if done {
 			return in.Message, wire.Phase(c.phase.Load()).Check(in.Message)
 		}
-		// A peer that has not authenticated must not use up the worker's broken upload.
+		// Reading a payload with an offset consumes the broken upload that is kept for the key in Hello. The peer
+		// has not proved that key yet, so it is refused before it can destroy another worker's upload.
 		if m := c.in.decoder.Announcement(); m.GetTaskResult().GetOutputOffset() > 0 {
 			return nil, wire.Phase(c.phase.Load()).Check(m)
 		}
@@ -142,7 +145,9 @@ func (c *workerConn) verifyKeys(nonce []byte, p *workerv1.Proof) error {
 func (s *session) recordConnection() error {
 	ip := s.ip
 	if s.membership.Independent {
-		ip = netip.Addr{} // The group then has no network. The worker takes only the jobs of its pool; see pool.IsExclusive.
+		// The members of an independent pool may verify each other although they share a network, so their groups
+		// omit it. That cannot affect other work, because they take only their pool's jobs; see pool.IsExclusive.
+		ip = netip.Addr{}
 	}
 	s.group = identityGroup(s.gw.cfg.GroupKey, s.owner, ip)
 	reply, err := s.gw.commands.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_ConnectWorker{

@@ -41,7 +41,9 @@ func (iv *invitations) redeem(key []byte, text string) (pools.Membership, error)
 		return pools.Membership{}, invitationError("%s", err)
 	}
 	enrol, err := iv.check(name, sum, key)
-	if errors.Is(err, pool.ErrNoInvitation) && iv.clustered { // Another member may have issued it a moment ago.
+	if errors.Is(err, pool.ErrNoInvitation) && iv.clustered {
+		// Another member may have issued the invitation a moment ago, so the pool is read again. Anyone can present
+		// an unknown invitation, which is why these reads are limited.
 		if !iv.poolReads.Allow() || iv.loadPool(name) != nil {
 			return pools.Membership{}, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE, "the invitation cannot be checked now; try again later")
 		}

@@ -29,7 +29,9 @@ func (g *Gateway) stripFailed(t actors.Task, detail string) {
 		g.commands.strip(t, eventv1.StripReason_STRIP_REASON_WORKER_FAILED, detail)
 		return
 	}
-	g.pool.Go(func() { // The task occupies a credit meanwhile, which bounds these calls.
+	// Each failure starts a goroutine that queries the store. The dispatcher counts the task against the worker's
+	// credits until it is stripped, so a worker cannot start more of them than it has credits.
+	g.pool.Go(func() {
 		if content := g.content.lostDownload(store, t.Spec); content != "" {
 			g.commands.stripLost(t, content)
 			return

@@ -50,7 +50,8 @@ type network struct {
 func (n *network) short() bool { return 2*uint64(n.best.Cores) <= n.claimed }
 
 func (n *network) needsMeasurement() bool {
-	return n.claimed > 1 && (n.short() || n.claimed > n.tested*5/4)
+	grown := n.claimed > n.tested*5/4
+	return n.claimed > 1 && (n.short() || grown)
 }
 
 func newNetworkTable(g *Gateway) *networkTable {
@@ -105,7 +106,8 @@ func (t *networkTable) leave(s *session) {
 // scheduleLocked arranges a measurement if one is needed. The growing delay bounds the cost of an exaggerated claim.
 func (t *networkTable) scheduleLocked(n *network, least time.Duration) {
 	if n.timer == nil && n.needsMeasurement() {
-		due := n.measuredAt.Add(measurementPause << (2 * max(n.shortfalls-1, 0)))
+		quadruplings := max(n.shortfalls-1, 0)
+		due := n.measuredAt.Add(measurementPause << (2 * quadruplings))
 		n.timer = time.AfterFunc(max(time.Until(due), least), func() { t.gw.trySpawn(func() { t.measure(n) }) })
 	}
 }
@@ -122,7 +124,10 @@ func (t *networkTable) measure(n *network) {
 		n.record(result, totalCores(sessions))
 	}
 	n.timer = nil
-	t.scheduleLocked(n, time.Second+time.Duration(len(t.present))*time.Millisecond)
+	// Every network that still needs a measurement asks the budget again. The delay grows with their number, so that
+	// there are at most about 1,000 such attempts per second.
+	retry := time.Second + time.Duration(len(t.present))*time.Millisecond
+	t.scheduleLocked(n, retry)
 	t.mu.Unlock()
 	for _, s := range sessions {
 		if !s.work.hasEnded() {

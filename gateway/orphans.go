@@ -154,10 +154,10 @@ func (s *session) matchKnownTask(t actors.Task) bool {
 	case s.work.ended:
 	case old != nil:
 		s.work.addTaskLocked(old.updated(t))
-	case s.work.tasks.isRecording(t.Token):
+	case s.work.tasks.isRecording(t.Token): // The result is already on its way to the slot.
 	case s.work.tasks.isReported(t.Token): // The worker listed the task in a handshake that is still in progress.
 		s.work.addTaskLocked(&task{Task: t, acked: t.Acked})
-	case x != nil && x.failed != nil:
+	case x != nil && x.failed != nil: // The failure is reported below, without the lock.
 	case x != nil && x.result != nil:
 		s.processOrphanResult(x, t)
 	case x != nil && x.resultDropped: // The task is sent again below, which makes the worker send its result again.

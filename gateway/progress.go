@@ -118,7 +118,9 @@ func (w *transferWatch) orphanClaimed(token, maxOutput uint64) bool {
 
 // checkTransfers extends deadlines, and gives back the tasks that can no longer be sent in time.
 func (w *transferWatch) checkTransfers() {
-	w.running.Store(false) // A transfer that starts from now on is not missed.
+	// start does nothing while running is set. It is cleared first, so that a transfer which begins during this check
+	// schedules the next one.
+	w.running.Store(false)
 	now := time.Now()
 	w.work.mu.Lock()
 	if w.work.ended {
@@ -161,12 +163,15 @@ func (w *transferWatch) delayedTasksLocked(now time.Time) (delayed []actors.Task
 	downloading := w.download.lag(now) < 0
 	uploads, pending, lag := w.in.upload.status(now)
 	uploading := w.expected && lag < 0
-	w.reportTransfersLocked(d.Rate, downloading && w.busy || uploading && pending)
+	moving := (downloading && w.busy) || (uploading && pending)
+	w.reportTransfersLocked(d.Rate, moving)
 	for _, t := range w.work.tasks.inFlight {
+		inputOnItsWay := t.sending || d.Confirmed < t.inputEnd
 		switch {
 		case now.Before(t.extendAt):
 			continue
-		case downloading && !t.acked && (t.sending || d.Confirmed < t.inputEnd):
+		// A worker cannot acknowledge a task until its input has arrived.
+		case downloading && !t.acked && inputOnItsWay:
 		// The task's acknowledgement or result may be queued behind the results of the tasks that
 		// the worker holds now. Later uploads are no excuse, or a busy worker could keep it for ever.
 		case uploading && t.lastUpload == 0:
@@ -181,6 +186,7 @@ func (w *transferWatch) delayedTasksLocked(now time.Time) (delayed []actors.Task
 			w.work.status.postponeAck(extension)
 		}
 	}
+	transferring := w.busy || downloading || uploading || len(w.sends.waiting) > 0
 	// A pending upload also delays the tasks that are delivered or adopted before it ends.
-	return delayed, pending || len(w.work.tasks.inFlight) > 0 && (w.busy || downloading || uploading || len(w.sends.waiting) > 0)
+	return delayed, pending || len(w.work.tasks.inFlight) > 0 && transferring
 }

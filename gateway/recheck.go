@@ -145,7 +145,9 @@ func (q *qualifier) awaitsFirstTask() bool {
 // has no orphaned tasks, which recheck would not wait for. If so, the caller becomes the benchmark goroutine.
 func (q *qualifier) beginRecheck() (begun bool) {
 	q.work.updateStatus(func(w *workStatus) {
-		begun = q.rechecks.wanted && q.work.orphans.len() == 0 && !w.benchmarking && q.gw.benchmarks.allowFullBenchmark() && w.beginBenchmark()
+		due := q.rechecks.wanted && q.work.orphans.len() == 0 && !w.benchmarking
+		// Asking the budget also charges it, so it is asked only for a recheck that is due.
+		begun = due && q.gw.benchmarks.allowFullBenchmark() && w.beginBenchmark()
 		if begun {
 			q.rechecks.count++
 		}
@@ -206,7 +208,8 @@ func (q *qualifier) replaceSpeed(tier uint32, policy *eventv1.AdmissionPolicy) e
 		case r.Failure == challengePassed && (best == nil || r.ElapsedUs < best.ElapsedUs):
 			best = r
 		}
-		if tests >= cfg.Tests || best != nil && best.Work/best.ElapsedUs >= needed {
+		fastEnough := best != nil && best.Work/best.ElapsedUs >= needed
+		if fastEnough || tests >= cfg.Tests {
 			break
 		}
 		if err := errors.Join(b.awaitLateAnswer(), b.wait(nil, cfg.retryDelay(tests))); err != nil {

@@ -61,7 +61,9 @@ func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv
 		s.replies.addNotRecorded(&workerv1.TaskSettled{Tokens: []uint64{m.GetToken()}, Outcome: outcome, AtUs: time.Now().UnixMicro()})
 		return s.replies.checkBacklog()
 	}
-	s.in.window.refund(2) // The orchestrator sets the rate of expected results, so the worker is not to blame for it.
+	// A result and its payload have counted as two messages towards the rate limit. The orchestrator sets the rate of
+	// expected results by sending tasks, so the worker is not to blame for them.
+	s.in.window.refund(2)
 	a := &pendingResult{
 		session: s, task: t, meta: m, output: in.Payload, sum: in.Sum, buf: buf, receivedAt: time.Now(), upload: s.in.totalUpload - t.uploadAtAck,
 	}
@@ -73,7 +75,9 @@ func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv
 	a.check()
 	a.reserved = uint64(len(in.Payload))
 	s.bytes.acquire(a.reserved)
-	if t.Spec.GetProof() != nil || s.gw.content.packer() != nil { // These results wait long, so each gets its own goroutine.
+	if t.Spec.GetProof() != nil || s.gw.content.packer() != nil {
+		// Verifying a proof or waiting for a pack takes milliseconds. That would hold up the queue that small blobs
+		// share, so each such result gets its own goroutine.
 		s.gw.pool.Go(a.Run)
 	} else {
 		s.gw.content.runBlobJob(a.reserved, a)
@@ -157,7 +161,9 @@ func (p *pendingResult) Run() {
 		d := p.meta.GetDiagnosis()
 		r.Diagnosis = quorum.NewDiagnosis(r.Status, d.GetCause(), d.GetStderr())
 	}
-	r.TransferMs = uint32(min((p.upload + p.queued + time.Since(p.receivedAt)).Milliseconds(), 1<<31))
+	// The slot sees only the total time of the attempt, and needs the part in which the task was not running.
+	notRunning := p.upload + p.queued + time.Since(p.receivedAt)
+	r.TransferMs = uint32(min(notRunning.Milliseconds(), 1<<31))
 	if p.sinceAck > 0 {
 		r.SinceAckMs = uint32(min((p.sinceAck + time.Since(p.receivedAt)).Milliseconds(), 1<<31))
 	}
@@ -287,8 +293,10 @@ func (p *pendingResult) waitBeforeRetry(attempt int) bool {
 func (p *pendingResult) submit() {
 	g := p.session.gw
 	g.deps.Orchestrator.Tell(actors.SlotAddress(p.task.Job, p.task.Slot), p.command, func(_ any, err error) {
-		// After ErrErasing the output must be stored again, so the worker has to send it again.
-		if err != nil && temporary(err) && !errors.Is(err, actors.ErrErasing) && time.Since(p.receivedAt) < g.cfg.SettleTimeout && g.ctx.Err() == nil {
+		// ErrErasing means that a deletion may have removed the stored output. Its buffer has been released, so the
+		// command is not repeated, and finish makes the worker send the result again.
+		repeatable := err != nil && temporary(err) && !errors.Is(err, actors.ErrErasing)
+		if repeatable && time.Since(p.receivedAt) < g.cfg.SettleTimeout && g.ctx.Err() == nil {
 			p.tries++
 			time.AfterFunc(backoff(p.tries), p.submit)
 			return

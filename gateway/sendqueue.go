@@ -85,7 +85,7 @@ func (q *sendQueue) nextToSend() (_ actors.Task, ok bool) {
 	defer q.work.mu.Unlock()
 	for len(q.waiting) > 0 {
 		t := q.work.tasks.get(q.waiting[0])
-		if t != nil && (q.resuming != 0 || q.loading+uint64(q.conn.Queued()) >= uint64(min(inputWindow, q.gw.cfg.MaxQueue/2))) {
+		if t != nil && q.mustWaitLocked() {
 			q.watch.start()
 			return actors.Task{}, false
 		}
@@ -104,6 +104,13 @@ func (q *sendQueue) nextToSend() (_ actors.Task, ok bool) {
 	}
 	q.waiting = nil
 	return actors.Task{}, false
+}
+
+// mustWaitLocked reports whether the next input has to wait. A full queue ends the session, so inputs wait once half of
+// it is taken, which leaves space for other messages. The caller holds work.mu.
+func (q *sendQueue) mustWaitLocked() bool {
+	window := uint64(min(inputWindow, q.gw.cfg.MaxQueue/2))
+	return q.resuming != 0 || q.loading+uint64(q.conn.Queued()) >= window
 }
 
 // doneSending notes that a task has been passed to the connection or given back.
@@ -176,7 +183,9 @@ func (q *sendQueue) fetchAndAssign(t actors.Task, sum [32]byte) {
 
 func (q *sendQueue) assign(t actors.Task, input []byte) {
 	spec := t.Spec
-	if !q.mayRun(spec.GetPool()) { // Every input leaves through this function.
+	// The worker may have left its pool while the task was waiting. Every input leaves through this function, so this
+	// check keeps a pool's inputs from former members.
+	if !q.mayRun(spec.GetPool()) {
 		q.work.undeliverable(t, eventv1.StripReason_STRIP_REASON_DRAINED, forbiddenDetail)
 		return
 	}

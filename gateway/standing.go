@@ -70,7 +70,8 @@ func (sw *standingWatch) apply(now worker.Standing) {
 		if now.Quarantine != nil {
 			sw.scheduleLocked(max(time.Until(time.UnixMicro(now.Quarantine.UntilUs)), standingRetry))
 		}
-		// The trial of a quarantined worker ends only once it is draining.
+		// Ending a trial raises the worker's credits, and a quarantined worker may not be draining yet. Its trial is
+		// therefore ended by quarantine, after the drain.
 		if now.Quarantine == nil {
 			w.trial.set(!now.Trusted && !disabled)
 			sw.work.watchTrialLocked()

@@ -132,14 +132,17 @@ func (g *Gateway) measureThroughput(sessions []*session) (best dispatch.Throughp
 			_, again := timeSingleCores(ctx, sessions, model)
 			single = min(single, again)
 		}
+		speedup := float64(single) / float64(each)
 		result := dispatch.Throughput{
-			Cores:     uint32(min(max(uint64(float64(single)/float64(each)+coreRounding), 1), claimed)),
+			Cores:     uint32(min(max(uint64(speedup+coreRounding), 1), claimed)),
 			FuelPerMs: model.Fuel * uint64(time.Millisecond) / uint64(each),
 			Partial:   busy,
 		}
 		if result.Exceeds(best) {
 			best = result
 		}
+		// A larger round can show more cores only if more are claimed, and this one has found at least half of those
+		// that it was sized for.
 		if cores >= claimed || 2*uint64(result.Cores) < cores {
 			break
 		}
@@ -178,7 +181,8 @@ func (g *Gateway) timeRound(ctx context.Context, sessions []*session, n uint64) 
 	claimed := totalCores(sessions)
 	bounds := []int{0} // worker i gets the challenges from bounds[i] to bounds[i+1]
 	for i, s := range sessions {
-		bounds = append(bounds, bounds[i]+int(min(max(n*s.claimedCores()/claimed, 1), maxBatch)))
+		share := max(n*s.claimedCores()/claimed, 1)
+		bounds = append(bounds, bounds[i]+int(min(share, maxBatch)))
 	}
 	all := make([]Challenge, bounds[len(sessions)])
 	for i := range all {
@@ -192,7 +196,9 @@ func (g *Gateway) timeRound(ctx context.Context, sessions []*session, n uint64) 
 		}
 		all[i] = known
 	}
-	rand.New(rand.NewChaCha8([32]byte(randomBytes(32)))).Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
+	// A worker that could locate the known challenges would compute only those, so the order must be unpredictable.
+	random := rand.New(rand.NewChaCha8([32]byte(randomBytes(32))))
+	random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	times := make([]time.Duration, len(sessions))
 	group, ctx := errgroup.WithContext(ctx)
 	begin := time.Now()

@@ -159,7 +159,8 @@ func (g *Gateway) peerAddresses() (urls []string) {
 		return nil
 	}
 	for _, u := range g.deps.Doors() {
-		if len(urls) < maxPeerAddresses && len(u) <= maxPeerAddressLen && (strings.HasPrefix(u, "ws://") || strings.HasPrefix(u, "wss://")) {
+		isWebSocket := strings.HasPrefix(u, "ws://") || strings.HasPrefix(u, "wss://")
+		if len(urls) < maxPeerAddresses && len(u) <= maxPeerAddressLen && isWebSocket {
 			urls = append(urls, u)
 		}
 	}
