@@ -114,7 +114,8 @@ func (r *rig) blobsOfSize(size int) http.Handler {
 
 // discardMessages reads until the connection ends, which answers the gateway's pings.
 func (w *scriptedWorker) discardMessages() {
+	w.conn.SetReadDeadline(time.Time{})
 	for err := error(nil); err == nil; {
-		_, _, err = w.receive()
+		_, _, err = w.read()
 	}
 }

@@ -72,6 +72,11 @@ func (w *scriptedWorker) send(frames ...[]byte) {
 // receive returns the next message, or the error that ended the connection.
 func (w *scriptedWorker) receive() (*workerv1.FromOrchestrator, []byte, error) {
 	w.conn.SetReadDeadline(time.Now().Add(testTimeout))
+	return w.read()
+}
+
+// read is like receive, but sets no deadline.
+func (w *scriptedWorker) read() (*workerv1.FromOrchestrator, []byte, error) {
 	for {
 		binary, body, err := w.conn.Next()
 		if err != nil {
