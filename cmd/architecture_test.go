@@ -256,6 +256,62 @@ func TestBannedCalls(t *testing.T) {
 	}
 }
 
+// logLoops lists, for each method that reads the log, the files and directories apart from package logread that may
+// loop over its result.
+var logLoops = map[string][]string{
+	// These pass events on to other readers, and derive no state from them.
+	"Read": {"gateway/operator/events.go"},
+	"Tail": {"gateway/operator/events.go", "events/esdbserver/hub.go", "cmd/shardy/internal/deployment/times.go"},
+	// These search, copy or verify the log in one pass. An index that continues from a position uses a Scanner.
+	"ReadAll": {
+		"actors/host/recovery.go",
+		"cmd/shardy/cli/internal/auditcmd",
+		"cmd/shardy/internal/backup",
+		"cmd/shardy/internal/deployment",
+		"cmd/shardy/internal/logcopy",
+		"mesh/settlement",
+		"projections/audit",
+		"projections/erasures.go",
+		"projections/references.go",
+		"projections/survey.go",
+		"projections/transparency",
+	},
+}
+
+// TestLogIsReadThroughLogread checks that no package has a loop of its own for reading a stream, catching up or
+// following the log. Each such loop would decide again how to treat missing streams, unknown facts and outages.
+func TestLogIsReadThroughLogread(t *testing.T) {
+	for _, s := range sources(t) {
+		test := strings.HasSuffix(s.file, "_test.go") || strings.HasSuffix(s.dir, "test")
+		if test || under(s.dir, []string{"events/x/logread", "cmd/shardy/e2e"}) {
+			continue
+		}
+		for n := range ast.Preorder(s.ast) {
+			if loop, ok := n.(*ast.RangeStmt); ok {
+				checkLogLoop(t, s, loop)
+			}
+		}
+	}
+}
+
+// checkLogLoop recognises the log's methods by their names and their three arguments.
+func checkLogLoop(t *testing.T, s source, loop *ast.RangeStmt) {
+	t.Helper()
+	for n := range ast.Preorder(loop.X) {
+		call, ok := n.(*ast.CallExpr)
+		if !ok || len(call.Args) != 3 {
+			continue
+		}
+		method, ok := call.Fun.(*ast.SelectorExpr)
+		if !ok {
+			continue
+		}
+		if allowed, reads := logLoops[method.Sel.Name]; reads && !under(s.file, allowed) {
+			t.Errorf("%s loops over the log's %s; use package events/x/logread", s.file, method.Sel.Name)
+		}
+	}
+}
+
 // TestBubblesUseBubbletest checks that no test can crash the race detector with a timer that is
 // already due.
 func TestBubblesUseBubbletest(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 )
 
 // Limits on the search for the causes and effects of an event.
@@ -67,16 +68,14 @@ func (pg *eventPages) showEvent(ctx context.Context, q *pageRequest) (any, error
 	if err != nil || events.CheckStream(q.Path["stream"]) != nil {
 		return nil, errNotFound
 	}
-	for r, err := range pg.log.Read(ctx, q.Path["stream"], events.Span{From: rev, Limit: 1}) {
-		if err != nil {
-			return nil, err
-		}
-		if r.Rev != rev {
-			break
-		}
-		return pg.newEventView(ctx, q, decodeRecord(r))
+	r, found, err := logread.Required(pg.log, q.Path["stream"]).At(ctx, rev)
+	if err != nil {
+		return nil, err
 	}
-	return nil, errNotFound
+	if !found {
+		return nil, errNotFound
+	}
+	return pg.newEventView(ctx, q, decodeRecord(r))
 }
 
 func (pg *eventPages) newEventView(ctx context.Context, q *pageRequest, at decodedRecord) (*eventView, error) {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -111,7 +112,7 @@ func (s *search) streams(ctx context.Context) error {
 	} else if one {
 		return nil
 	}
-	for r, err := range s.from.log.Read(ctx, stream, span) {
+	for r, err := range logread.Required(s.from.log, stream).Records(ctx, span) {
 		if err != nil {
 			return err
 		}
