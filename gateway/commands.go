@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pool"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/x/backoff"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -46,7 +47,7 @@ func (cs *commandSender) send(to actors.Address, cmd *eventv1.Command, attempt i
 		if err == nil || !temporary(err) || attempt >= maxCommandRetries || cs.ctx.Err() != nil {
 			return
 		}
-		time.AfterFunc(backoff(attempt), func() {
+		time.AfterFunc(retryPause(attempt), func() {
 			if cs.ctx.Err() == nil {
 				cs.send(to, cmd, attempt+1)
 			}
@@ -56,9 +57,9 @@ func (cs *commandSender) send(to actors.Address, cmd *eventv1.Command, attempt i
 
 const maxCommandRetries = 12
 
-// backoff returns a delay that starts at 10 ms and doubles with each attempt, up to 5 s.
-func backoff(attempt int) time.Duration {
-	return min(10*time.Millisecond<<min(attempt, 10), 5*time.Second)
+// retryPause returns a delay that starts at 10 ms and doubles with each attempt, up to 5 s.
+func retryPause(attempt int) time.Duration {
+	return backoff.Delay(10*time.Millisecond, 5*time.Second, attempt)
 }
 
 // extendDeadline asks a task's slot to move its deadline to timeout from now.
@@ -91,7 +92,7 @@ func (cs *commandSender) execute(to actors.Address, cmd *eventv1.Command) (any, 
 		if err == nil || !temporary(err) || ctx.Err() != nil {
 			return reply, err
 		}
-		if ctxtime.Sleep(ctx, backoff(attempt)) != nil {
+		if ctxtime.Sleep(ctx, retryPause(attempt)) != nil {
 			return nil, err
 		}
 	}

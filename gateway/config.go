@@ -8,6 +8,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/x/backoff"
 	"github.com/shardy-network/orchestrator/gateway/x/mirror"
 )
 
@@ -142,7 +143,7 @@ type BenchmarkConfig struct {
 
 // retryDelay returns the delay after the given number of failed benchmarks.
 func (b BenchmarkConfig) retryDelay(tests int) time.Duration {
-	return min(b.Pause<<min(tests-1, 16), b.MaxPause)
+	return backoff.Delay(b.Pause, b.MaxPause, tests-1)
 }
 
 // maxAdmissionPause is the longest time for which a worker without a tier waits for its next test.

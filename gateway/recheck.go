@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"errors"
-	"math/rand/v2"
 	"runtime"
 	"sync/atomic"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/shardy-network/orchestrator/actors/admission"
+	"github.com/shardy-network/orchestrator/events/x/backoff"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -77,7 +77,7 @@ func (b *benchmarkBudget) allowFullBenchmark() bool {
 func (r *recheckSchedule) schedule(cfg BenchmarkConfig, f func()) {
 	r.stop()
 	delay := cfg.Look << min(r.count, maxRecheckDoublings)
-	r.timer = time.AfterFunc(delay-rand.N(delay/2+1), f)
+	r.timer = time.AfterFunc(backoff.Jitter(delay), f)
 }
 
 func (r *recheckSchedule) stop() {

@@ -286,7 +286,7 @@ func (p *pendingResult) waitBeforeRetry(attempt int) bool {
 	if time.Since(p.receivedAt) > g.cfg.SettleTimeout {
 		return false
 	}
-	return ctxtime.Sleep(g.ctx, backoff(attempt)) == nil
+	return ctxtime.Sleep(g.ctx, retryPause(attempt)) == nil
 }
 
 // submit sends the command to the slot. The callback runs on the entity's goroutine.
@@ -298,7 +298,7 @@ func (p *pendingResult) submit() {
 		repeatable := err != nil && temporary(err) && !errors.Is(err, actors.ErrErasing)
 		if repeatable && time.Since(p.receivedAt) < g.cfg.SettleTimeout && g.ctx.Err() == nil {
 			p.tries++
-			time.AfterFunc(backoff(p.tries), p.submit)
+			time.AfterFunc(retryPause(p.tries), p.submit)
 			return
 		}
 		p.finish(err)
