@@ -26,18 +26,24 @@ func newLocalDir(root string) *localDir { return &localDir{root: root, synced: m
 // sync makes the directory entry of a key's file durable, and on first use those of its parent
 // directories.
 func (f *localDir) sync(key string) error {
-	for dir := path.Dir(key); ; dir = path.Dir(dir) {
-		if err := durable.SyncDir(f.path(dir)); err != nil {
-			return err
-		}
-		f.mu.Lock()
-		done := f.synced[dir]
-		f.synced[dir] = true
-		f.mu.Unlock()
-		if done || dir == "." {
-			return nil
-		}
+	dir := path.Dir(key)
+	if err := durable.SyncDir(f.path(dir)); err != nil {
+		return err
 	}
+	f.mu.Lock()
+	done := f.synced[dir]
+	f.mu.Unlock()
+	if done || dir == "." {
+		return nil
+	}
+	// Other writes skip the parents of a directory that is marked, so the mark must follow their sync.
+	if err := f.sync(dir); err != nil {
+		return err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.synced[dir] = true
+	return nil
 }
 
 func (f *localDir) path(key string) string { return filepath.Join(f.root, filepath.FromSlash(key)) }
