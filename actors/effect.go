@@ -286,13 +286,15 @@ func ParseSlotID(id string) (job string, slot uint32, err error) {
 }
 
 // JobAddress returns the address of a job.
-func JobAddress(id string) Address { return Address{JobType, id} }
+func JobAddress(id string) Address { return Address{Room: JobType, ID: id} }
 
 // SlotAddress returns the address of the assignment entity for a slot of a job.
-func SlotAddress(job string, slot uint32) Address { return Address{AssignmentType, SlotID(job, slot)} }
+func SlotAddress(job string, slot uint32) Address {
+	return Address{Room: AssignmentType, ID: SlotID(job, slot)}
+}
 
 // PipelineAddress returns the address of a pipeline.
-func PipelineAddress(id string) Address { return Address{PipelineType, id} }
+func PipelineAddress(id string) Address { return Address{Room: PipelineType, ID: id} }
 
 // WorkerAddress returns the address of the worker with the given public key.
-func WorkerAddress(key []byte) Address { return Address{WorkerType, fmt.Sprintf("%x", key)} }
+func WorkerAddress(key []byte) Address { return Address{Room: WorkerType, ID: fmt.Sprintf("%x", key)} }

@@ -113,13 +113,19 @@ func (p *benchmarkProgress) record(r *eventv1.RecordChallenge) bool {
 	compute := r.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE
 	switch r.Failure {
 	case eventv1.RejectionReason_REJECTION_REASON_UNSPECIFIED:
-		proven := &eventv1.Proven{Mflops: p.proven.GetMflops(), MemoryBytes: p.proven.GetMemoryBytes(), ExpiresUs: math.MaxInt64, GpuMops: p.proven.GetGpuMops()}
+		proven := &eventv1.Proven{
+			Mflops:      p.proven.GetMflops(),
+			MemoryBytes: p.proven.GetMemoryBytes(),
+			ExpiresUs:   math.MaxInt64,
+			GpuMops:     p.proven.GetGpuMops(),
+		}
 		if compute {
 			proven.Mflops = max(proven.Mflops, r.Work/r.ElapsedUs)
 		} else {
 			proven.MemoryBytes = max(proven.MemoryBytes, r.Work)
 		}
-		p.proven, p.steps = proven, p.steps[1:]
+		p.proven = proven
+		p.steps = p.steps[1:]
 		return true
 	case eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_TIMEOUT:
 		if compute && p.proven.GetMflops() > 0 { // There are several compute challenges, and the best result counts.
@@ -231,14 +237,19 @@ func (b *benchmarker) takeChallenge(step admission.Challenge) (Challenge, error)
 	case errors.Is(ctx.Err(), context.Canceled):
 		return c, errSessionEnded
 	case ctx.Err() != nil:
-		return c, &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CAPACITY, detail: "the orchestrator could not generate a challenge in time"}
+		return c, &rejection{
+			reason: eventv1.RejectionReason_REJECTION_REASON_CAPACITY,
+			detail: "the orchestrator could not generate a challenge in time",
+		}
 	}
 	return c, fmt.Errorf("get a challenge: %w", err)
 }
 
 func (b *benchmarker) recordChallenge(r *eventv1.RecordChallenge, policy *eventv1.AdmissionPolicy) error {
 	r.ProofTtlS = policy.GetProofTtlS()
-	_, err := b.gw.commands.workerCommand(&b.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: r}})
+	_, err := b.gw.commands.workerCommand(&b.workerIdentity, &eventv1.Command{
+		Kind: &eventv1.Command_RecordChallenge{RecordChallenge: r},
+	})
 	return err
 }
 
@@ -251,9 +262,15 @@ func (b *benchmarker) prepare(kind eventv1.ChallengeKind, c Challenge) error {
 	case err != nil:
 		return err
 	case answer == nil:
-		return &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_TIMEOUT, detail: "the worker did not load the challenge's module in time"}
+		return &rejection{
+			reason: eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_TIMEOUT,
+			detail: "the worker did not load the challenge's module in time",
+		}
 	case answer.GetFailure() != "":
-		return &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED, detail: clip(answer.GetFailure())}
+		return &rejection{
+			reason: eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED,
+			detail: clip(answer.GetFailure()),
+		}
 	}
 	return nil
 }
@@ -279,7 +296,8 @@ func (b *benchmarker) timeChallenge(step admission.Challenge, c Challenge) (*eve
 		r.Failure, r.Detail = eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED, clip(answer.GetFailure())
 	case !bytes.Equal(answer.GetDigest(), c.Digest[:]):
 		b.progress.wrongAnswer = true
-		r.Failure, r.Detail = eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED, "wrong answer"
+		r.Failure = eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED
+		r.Detail = "wrong answer"
 	}
 	return r, nil
 }
@@ -294,7 +312,9 @@ func (b *benchmarker) withoutRTT(took time.Duration) time.Duration {
 
 // sendChallenge sends a challenge and returns the answer and the time it took. If no answer arrives
 // within limit, the answer is nil and the challenge is stored in progress.timedOut.
-func (b *benchmarker) sendChallenge(c *workerv1.BenchmarkChallenge, limit time.Duration) (*workerv1.BenchmarkAnswer, time.Duration, error) {
+func (b *benchmarker) sendChallenge(
+	c *workerv1.BenchmarkChallenge, limit time.Duration,
+) (*workerv1.BenchmarkAnswer, time.Duration, error) {
 	q := &pendingChallenge{nonce: c.GetNonce(), answer: make(chan *workerv1.BenchmarkAnswer, 1)}
 	b.pending.Store(q)
 	b.progress.timedOut = nil
@@ -336,9 +356,14 @@ func (b *benchmarker) waitBeforeRetry(why error, pause time.Duration) error {
 	r := new(rejection)
 	errors.As(why, &r)
 	if b.progress.module != nil {
-		b.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_BenchmarkChallenge{BenchmarkChallenge: &workerv1.BenchmarkChallenge{
-			Nonce: randomBytes(16), Module: b.progress.module, Prepare: true, Again: clip(r.detail) + "; the next benchmark starts in " + pause.String(),
-		}}})
+		b.send(&workerv1.FromOrchestrator{
+			Kind: &workerv1.FromOrchestrator_BenchmarkChallenge{BenchmarkChallenge: &workerv1.BenchmarkChallenge{
+				Nonce:   randomBytes(16),
+				Module:  b.progress.module,
+				Prepare: true,
+				Again:   clip(r.detail) + "; the next benchmark starts in " + pause.String(),
+			}},
+		})
 	}
 	if err := b.awaitLateAnswer(); err != nil {
 		return err
@@ -376,5 +401,6 @@ func (b *benchmarker) wait(answer <-chan *workerv1.BenchmarkAnswer, limit time.D
 // isRetryable reports whether err is a rejection that load on the worker's machine could explain.
 func (b *benchmarker) isRetryable(err error) bool {
 	var rejected *rejection
-	return errors.As(err, &rejected) && !b.progress.wrongAnswer && admission.MayPass(rejected.reason, b.profile, b.gw.deps.Admission())
+	return errors.As(err, &rejected) && !b.progress.wrongAnswer &&
+		admission.MayPass(rejected.reason, b.profile, b.gw.deps.Admission())
 }

@@ -28,7 +28,10 @@ func refuseResult(why eventv1.RejectReason, format string, args ...any) checkOut
 // checkResult checks a result's status, size, element type, shape, finite numbers, fuel and
 // signature. The payload's length and digest must already have been verified. checkResult has no
 // side effects and reads the payload at most once.
-func checkResult(t *task, worker []byte, maxOutput uint64, m *workerv1.TaskResult, payload []byte, sum [32]byte, attested proof.Attested) checkOutcome {
+func checkResult(
+	t *task, worker []byte, maxOutput uint64, m *workerv1.TaskResult, payload []byte, sum [32]byte,
+	attested proof.Attested,
+) checkOutcome {
 	spec := t.Spec
 	violation := eventv1.OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED
 	switch m.GetStatus() {
@@ -40,13 +43,15 @@ func checkResult(t *task, worker []byte, maxOutput uint64, m *workerv1.TaskResul
 	case eventv1.ResultStatus_RESULT_STATUS_TRAP, eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL,
 		eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT:
 		if len(payload) > 0 {
-			return refuseResult(eventv1.RejectReason_REJECT_REASON_LENGTH, "a failed run must have no output, but the result has %d bytes", len(payload))
+			return refuseResult(eventv1.RejectReason_REJECT_REASON_LENGTH,
+				"a failed run must have no output, but the result has %d bytes", len(payload))
 		}
 	default:
 		return refuseResult(eventv1.RejectReason_REJECT_REASON_STATUS, "unknown status %d", m.GetStatus())
 	}
 	if m.GetFuel() > spec.GetFuelLimit() {
-		return refuseResult(eventv1.RejectReason_REJECT_REASON_FUEL, "the run used %d fuel, but the limit is %d", m.GetFuel(), spec.GetFuelLimit())
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_FUEL, "the run used %d fuel, but the limit is %d",
+			m.GetFuel(), spec.GetFuelLimit())
 	}
 	v := checkAttestation(t, worker, m, sum, attested)
 	if v.reject == 0 {
@@ -63,10 +68,12 @@ func checkOutput(want *eventv1.OutputSpec, maxOutput uint64, m *workerv1.TaskRes
 		limit = want.GetMaxBytes()
 	}
 	if uint64(len(payload)) > limit {
-		return refuseResult(eventv1.RejectReason_REJECT_REASON_TOO_LARGE, "the output has %d bytes, but the limit is %d", len(payload), limit)
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_TOO_LARGE, "the output has %d bytes, but the limit is %d",
+			len(payload), limit)
 	}
 	if m.GetDtype() != want.GetDtype() {
-		return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "element type %s, want %s", m.GetDtype(), want.GetDtype())
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "element type %s, want %s",
+			m.GetDtype(), want.GetDtype())
 	}
 	return checkShape(want, m.GetShape(), uint64(len(payload)))
 }
@@ -82,7 +89,8 @@ func checkShape(want *eventv1.OutputSpec, shape []uint64, size uint64) checkOutc
 		return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "the output has a shape but no valid element type")
 	}
 	if len(shape) > job.MaxRank {
-		return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "the shape has %d dimensions, but the limit is %d", len(shape), job.MaxRank)
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "the shape has %d dimensions, but the limit is %d",
+			len(shape), job.MaxRank)
 	}
 	if len(want.GetShape()) > 0 && !slices.Equal(want.GetShape(), shape) {
 		return refuseResult(eventv1.RejectReason_REJECT_REASON_SHAPE, "shape %v, want %v", shape, want.GetShape())
@@ -102,17 +110,21 @@ func checkShape(want *eventv1.OutputSpec, shape []uint64, size uint64) checkOutc
 		total = low
 	}
 	if total != size {
-		return refuseResult(eventv1.RejectReason_REJECT_REASON_LENGTH, "the output has %d bytes, but shape %v requires %d", size, shape, total)
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_LENGTH,
+			"the output has %d bytes, but shape %v requires %d", size, shape, total)
 	}
 	return checkOutcome{}
 }
 
 // checkAttestation verifies the worker's signature over a result. The signature may be absent
 // unless the job's policy requires it.
-func checkAttestation(t *task, worker []byte, m *workerv1.TaskResult, sum [32]byte, attested proof.Attested) checkOutcome {
+func checkAttestation(
+	t *task, worker []byte, m *workerv1.TaskResult, sum [32]byte, attested proof.Attested,
+) checkOutcome {
 	if len(m.GetAttestation()) == 0 {
 		if t.Policy.GetRequireAttestation() {
-			return refuseResult(eventv1.RejectReason_REJECT_REASON_SIGNATURE, "the job requires an attestation, but the result has none")
+			return refuseResult(eventv1.RejectReason_REJECT_REASON_SIGNATURE,
+				"the job requires an attestation, but the result has none")
 		}
 		return checkOutcome{}
 	}
@@ -127,7 +139,8 @@ func checkAttestation(t *task, worker []byte, m *workerv1.TaskResult, sum [32]by
 		Status: m.GetStatus(), Fuel: m.GetFuel(), Output: sum,
 	}
 	if !attested(statement, worker, m.GetAttestation()) {
-		return refuseResult(eventv1.RejectReason_REJECT_REASON_SIGNATURE, "the attestation is not the worker's signature over this result")
+		return refuseResult(eventv1.RejectReason_REJECT_REASON_SIGNATURE,
+			"the attestation is not the worker's signature over this result")
 	}
 	return checkOutcome{}
 }

@@ -32,7 +32,8 @@ func (ws *workState) updateChunkLimit() {
 	}
 	ws.updateStatus(func(w *workStatus) {
 		if n := chunkLimit(w.admittedChunk, rate); n != w.worker.ChunkBytes {
-			w.worker.ChunkBytes, w.published.worker = n, false
+			w.worker.ChunkBytes = n
+			w.published.worker = false
 		}
 	})
 }

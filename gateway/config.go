@@ -202,7 +202,8 @@ func (c Config) withDefaults() (Config, error) {
 	setDefault(&c.SettleTimeout, 30*time.Second)
 	setDefault(&c.ReceiptInterval, 5*time.Second)
 	var err error
-	if c.Benchmark, err = c.Benchmark.withDefaults(); err != nil {
+	c.Benchmark, err = c.Benchmark.withDefaults()
+	if err != nil {
 		return c, err
 	}
 	return c, c.check()
@@ -216,23 +217,50 @@ func (c Config) check() error {
 		bad     bool
 		message string
 	}{
-		{c.MaxFrame > 1024*mebibyte || c.MaxFrameTier3 > 1024*mebibyte, "MaxFrame and MaxFrameTier3 must not exceed 1 GiB"},
-		{c.MaxFrameTier3 < c.MaxFrame, "MaxFrameTier3 must not be less than MaxFrame"},
-		{c.MaxConnections < 0 || c.MaxConnectionsPerIP < 0, "MaxConnections and MaxConnectionsPerIP must not be negative"},
-		{c.HandshakesPerSecond < 0 || c.HandshakeBurst < 0, "HandshakesPerSecond and HandshakeBurst must not be negative"},
-		{c.HandshakesPerIPPerSecond < 0 || c.HandshakeBurstPerIP < 0, "HandshakesPerIPPerSecond and HandshakeBurstPerIP must not be negative"},
-		{c.HandshakeTimeout < 0 || c.CommandTimeout < 0 || c.PayloadTimeout < 0 || c.WriteTimeout < 0, "HandshakeTimeout, CommandTimeout, PayloadTimeout and WriteTimeout must not be negative"},
-		{c.ReconnectGrace < 0 || c.CloseLinger < 0 || c.SettleTimeout < 0, "ReconnectGrace, CloseLinger and SettleTimeout must not be negative"},
-		{c.DropGrace > time.Minute, "DropGrace must not exceed 1 min"},
-		{c.ReceiptInterval < 0 || c.ReceiptInterval > time.Minute, "ReceiptInterval must be between 0 and 1 min"},
-		{c.PingInterval < 100*time.Millisecond || c.PingInterval > time.Hour, "PingInterval must be between 100 ms and 1 h"},
-		{c.Silence < c.PingInterval, "Silence must not be shorter than PingInterval"},
-		{c.MaxQueue < mebibyte, "MaxQueue must be at least 1 MiB"},
-		{c.SessionBytesInFlight < c.MaxFrameTier3, "SessionBytesInFlight must not be less than MaxFrameTier3"},
-		{c.MaxBytesInFlight < c.SessionBytesInFlight, "MaxBytesInFlight must not be less than SessionBytesInFlight"},
-		{c.MaxCredits > 1<<16, "MaxCredits must not exceed 65,536"},
-		{c.MessagesPerSecond < 0, "MessagesPerSecond must not be negative"},
-		{c.MaxOutput > c.MaxFrameTier3, "MaxOutput must not exceed MaxFrameTier3"},
+		{
+			bad:     c.MaxFrame > 1024*mebibyte || c.MaxFrameTier3 > 1024*mebibyte,
+			message: "MaxFrame and MaxFrameTier3 must not exceed 1 GiB",
+		},
+		{bad: c.MaxFrameTier3 < c.MaxFrame, message: "MaxFrameTier3 must not be less than MaxFrame"},
+		{
+			bad:     c.MaxConnections < 0 || c.MaxConnectionsPerIP < 0,
+			message: "MaxConnections and MaxConnectionsPerIP must not be negative",
+		},
+		{
+			bad:     c.HandshakesPerSecond < 0 || c.HandshakeBurst < 0,
+			message: "HandshakesPerSecond and HandshakeBurst must not be negative",
+		},
+		{
+			bad:     c.HandshakesPerIPPerSecond < 0 || c.HandshakeBurstPerIP < 0,
+			message: "HandshakesPerIPPerSecond and HandshakeBurstPerIP must not be negative",
+		},
+		{
+			bad:     c.HandshakeTimeout < 0 || c.CommandTimeout < 0 || c.PayloadTimeout < 0 || c.WriteTimeout < 0,
+			message: "HandshakeTimeout, CommandTimeout, PayloadTimeout and WriteTimeout must not be negative",
+		},
+		{
+			bad:     c.ReconnectGrace < 0 || c.CloseLinger < 0 || c.SettleTimeout < 0,
+			message: "ReconnectGrace, CloseLinger and SettleTimeout must not be negative",
+		},
+		{bad: c.DropGrace > time.Minute, message: "DropGrace must not exceed 1 min"},
+		{
+			bad:     c.ReceiptInterval < 0 || c.ReceiptInterval > time.Minute,
+			message: "ReceiptInterval must be between 0 and 1 min",
+		},
+		{
+			bad:     c.PingInterval < 100*time.Millisecond || c.PingInterval > time.Hour,
+			message: "PingInterval must be between 100 ms and 1 h",
+		},
+		{bad: c.Silence < c.PingInterval, message: "Silence must not be shorter than PingInterval"},
+		{bad: c.MaxQueue < mebibyte, message: "MaxQueue must be at least 1 MiB"},
+		{bad: c.SessionBytesInFlight < c.MaxFrameTier3, message: "SessionBytesInFlight must not be less than MaxFrameTier3"},
+		{
+			bad:     c.MaxBytesInFlight < c.SessionBytesInFlight,
+			message: "MaxBytesInFlight must not be less than SessionBytesInFlight",
+		},
+		{bad: c.MaxCredits > 1<<16, message: "MaxCredits must not exceed 65,536"},
+		{bad: c.MessagesPerSecond < 0, message: "MessagesPerSecond must not be negative"},
+		{bad: c.MaxOutput > c.MaxFrameTier3, message: "MaxOutput must not exceed MaxFrameTier3"},
 	} {
 		if v.bad {
 			return fmt.Errorf("%w: %s", ErrConfig, v.message)

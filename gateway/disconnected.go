@@ -29,7 +29,9 @@ type disconnectedWorker struct {
 // add adds tasks to a worker's entry. If the entry is new, onTimeout is called at until. An
 // existing entry keeps its deadline, reason and tasks, so repeated calls cannot extend the grace
 // period.
-func (d *disconnectedWorkers) add(worker [32]byte, until time.Time, why eventv1.StripReason, onTimeout func(), tasks ...*task) {
+func (d *disconnectedWorkers) add(
+	worker [32]byte, until time.Time, why eventv1.StripReason, onTimeout func(), tasks ...*task,
+) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	x := d.m[worker]
@@ -169,7 +171,8 @@ func (d *disconnectedWorkers) taskCount() int {
 func (g *Gateway) awaitReconnect(worker [32]byte, grace time.Duration, why eventv1.StripReason, tasks ...*task) {
 	until := time.Now().Add(grace)
 	if _, graceEnd := g.lastPause(); graceEnd.After(until) {
-		until, why = graceEnd, eventv1.StripReason_STRIP_REASON_NOT_RESUMED
+		until = graceEnd
+		why = eventv1.StripReason_STRIP_REASON_NOT_RESUMED
 	}
 	g.disconnected.add(worker, until, why, func() { g.reconnectTimedOut(worker) }, tasks...)
 }

@@ -220,7 +220,8 @@ func (g *Gateway) Deliver(t actors.Task, restored bool) {
 		return
 	}
 	if restored && g.sessions.get(t.Worker) == nil {
-		g.awaitReconnect([32]byte(t.Worker), g.cfg.ReconnectGrace, eventv1.StripReason_STRIP_REASON_NOT_RESUMED, &task{Task: t, acked: t.Acked})
+		g.awaitReconnect([32]byte(t.Worker), g.cfg.ReconnectGrace, eventv1.StripReason_STRIP_REASON_NOT_RESUMED,
+			&task{Task: t, acked: t.Acked})
 		// If the worker has connected since the lookup above, its session may have collected the waiting tasks before
 		// this one was added. The task is then still there, and is delivered below.
 		if g.sessions.get(t.Worker) == nil || g.disconnected.deleteTask(t.Worker, t.Token) == nil {

@@ -73,26 +73,41 @@ func (b *benchmarker) timeMatrixProduct(side int) (*eventv1.RecordChallenge, err
 		return nil, err
 	}
 	q := &workerv1.BenchmarkChallenge{ // Warm up the GPU with a different input.
-		Kind: kind, Nonce: randomBytes(len(c.Nonce)), Module: c.Module[:], Input: randomBytes(len(c.Input)), FuelLimit: c.FuelLimit, Prepare: true,
+		Kind:      kind,
+		Nonce:     randomBytes(len(c.Nonce)),
+		Module:    c.Module[:],
+		Input:     randomBytes(len(c.Input)),
+		FuelLimit: c.FuelLimit,
+		Prepare:   true,
 	}
 	answer, _, err := b.sendChallenge(q, b.gw.cfg.Benchmark.PrepareTimeout)
 	took := time.Duration(0)
 	if err == nil && answer != nil && answer.GetFailure() == "" {
-		q.Nonce, q.Input, q.Prepare = c.Nonce, c.Input, false
+		q.Nonce = c.Nonce
+		q.Input = c.Input
+		q.Prepare = false
 		answer, took, err = b.sendChallenge(q, gpuTimeout+b.gw.cfg.Benchmark.MaxRTT)
 		took = b.withoutRTT(took)
 	}
 	if err != nil {
 		return nil, err
 	}
-	r := &eventv1.RecordChallenge{Kind: kind, Nonce: c.Nonce, Work: c.Work, Fuel: c.Fuel, ElapsedUs: uint64(max(took.Microseconds(), 1))}
+	r := &eventv1.RecordChallenge{
+		Kind:      kind,
+		Nonce:     c.Nonce,
+		Work:      c.Work,
+		Fuel:      c.Fuel,
+		ElapsedUs: uint64(max(took.Microseconds(), 1)),
+	}
 	switch {
 	case answer == nil || took > gpuTimeout:
-		r.Failure, r.Detail = challengeTimedOut, "the GPU did not answer in time"
+		r.Failure = challengeTimedOut
+		r.Detail = "the GPU did not answer in time"
 	case answer.GetFailure() != "":
 		r.Failure, r.Detail = challengeTimedOut, clip(answer.GetFailure())
 	case c.Holds == nil || !c.Holds(answer.GetOutput()):
-		r.Failure, r.Detail = challengeFailed, "the GPU returned a wrong answer"
+		r.Failure = challengeFailed
+		r.Detail = "the GPU returned a wrong answer"
 	}
 	return r, nil
 }

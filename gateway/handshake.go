@@ -84,7 +84,8 @@ func (c *workerConn) exchangeHello() (nonce []byte, err error) {
 	}
 	hello := in.GetHello()
 	if hello.GetVersion() != wire.Version {
-		return nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_VERSION, "protocol version %d is not supported; this gateway uses version %d", hello.GetVersion(), wire.Version)
+		return nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_VERSION,
+			"protocol version %d is not supported; this gateway uses version %d", hello.GetVersion(), wire.Version)
 	}
 	c.key = [32]byte(hello.GetPublicKey())
 	c.owner = bytes.Clone(hello.GetOwnerKey())
@@ -129,14 +130,16 @@ func (c *workerConn) verifyKeys(nonce []byte, p *workerv1.Proof) error {
 	}
 	defer func() { <-c.gw.verifySlots }()
 	if !ed25519.Verify(c.key[:], wire.HelloText(nonce, c.gw.publicKey, c.key[:], c.owner), p.GetSignature()) {
-		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SIGNATURE, "the signature over the challenge does not match public_key")
+		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SIGNATURE,
+			"the signature over the challenge does not match public_key")
 	}
 	if len(c.owner) == 0 {
 		return nil
 	}
 	if len(p.GetOwnerSignature()) != ed25519.SignatureSize ||
 		!ed25519.Verify(c.owner, wire.OwnerText(nonce, c.gw.publicKey, c.key[:]), p.GetOwnerSignature()) {
-		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SIGNATURE, "the owner's signature over the challenge does not match owner_key")
+		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SIGNATURE,
+			"the owner's signature over the challenge does not match owner_key")
 	}
 	return nil
 }
@@ -151,13 +154,20 @@ func (s *session) recordConnection() error {
 	}
 	s.group = identityGroup(s.gw.cfg.GroupKey, s.owner, ip)
 	reply, err := s.gw.commands.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_ConnectWorker{
-		ConnectWorker: &eventv1.ConnectWorker{Key: s.key[:], Owner: s.owner, Session: s.id, Group: s.group, Node: s.gw.cfg.Node},
+		ConnectWorker: &eventv1.ConnectWorker{
+			Key:     s.key[:],
+			Owner:   s.owner,
+			Session: s.id,
+			Group:   s.group,
+			Node:    s.gw.cfg.Node,
+		},
 	}})
 	if err != nil {
 		return err
 	}
 	if known, ok := reply.(worker.ConnectReply); ok {
-		s.work.status.draining, s.hasValidProof = known.Drained, known.ProofValid
+		s.work.status.draining = known.Drained
+		s.hasValidProof = known.ProofValid
 		s.work.status.standing = worker.Standing{Drained: known.Drained}
 		if s.hasValidProof {
 			s.qualifier.bench.progress.proven = known.Proven
@@ -184,7 +194,9 @@ func (s *session) sendWelcome(held []uint64) {
 	defer releaseBuffer(buf)
 	s.work.mu.Lock()
 	m.Resume = s.work.resumableTokens(held)
-	b, err := wire.AppendFromOrchestrator(buf.b[:0], &workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Welcome{Welcome: m}})
+	b, err := wire.AppendFromOrchestrator(buf.b[:0], &workerv1.FromOrchestrator{
+		Kind: &workerv1.FromOrchestrator_Welcome{Welcome: m},
+	})
 	if err == nil {
 		err = s.conn.Send(b)
 	}

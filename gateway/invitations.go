@@ -32,9 +32,9 @@ type invitations struct {
 	poolReads *rate.Limiter // see poolReadsPerSecond
 }
 
-// redeem returns the membership that an invitation gives a worker, and enrols the worker if necessary. A member keeps its
-// membership if the invitation that it presents is refused. After a temporary failure it must try again, because the
-// operator may be about to revoke the invitation that the new one replaces.
+// redeem returns the membership that an invitation gives a worker, and enrols the worker if necessary. A member keeps
+// its membership if the invitation that it presents is refused. After a temporary failure it must try again, because
+// the operator may be about to revoke the invitation that the new one replaces.
 func (iv *invitations) redeem(key []byte, text string) (pools.Membership, error) {
 	name, sum, err := pool.ParseInvitation(text)
 	if err != nil {
@@ -45,7 +45,8 @@ func (iv *invitations) redeem(key []byte, text string) (pools.Membership, error)
 		// Another member may have issued the invitation a moment ago, so the pool is read again. Anyone can present
 		// an unknown invitation, which is why these reads are limited.
 		if !iv.poolReads.Allow() || iv.loadPool(name) != nil {
-			return pools.Membership{}, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE, "the invitation cannot be checked now; try again later")
+			return pools.Membership{}, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE,
+				"the invitation cannot be checked now; try again later")
 		}
 		enrol, err = iv.check(name, sum, key)
 	}
@@ -75,7 +76,10 @@ func (iv *invitations) redeem(key []byte, text string) (pools.Membership, error)
 // the directory's state, so that a refused invitation never reaches the pool's entity.
 func (iv *invitations) check(name string, sum [32]byte, key []byte) (enrol *eventv1.Command, err error) {
 	id := pool.InvitationID(sum)
-	cmd := &eventv1.Command{AtUs: time.Now().UnixMicro(), Kind: &eventv1.Command_EnrolWorker{EnrolWorker: &eventv1.EnrolWorker{Worker: key, Invitation: id}}}
+	cmd := &eventv1.Command{
+		AtUs: time.Now().UnixMicro(),
+		Kind: &eventv1.Command_EnrolWorker{EnrolWorker: &eventv1.EnrolWorker{Worker: key, Invitation: id}},
+	}
 	d, err := actors.Decision{}, pool.ErrNoInvitation // An unknown pool looks the same as a wrong secret.
 	iv.pools.View(name, func(s *pool.State) {
 		if subtle.ConstantTimeCompare(s.Invitations[id].Issued.GetSha256(), sum[:]) == 1 {

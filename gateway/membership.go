@@ -14,7 +14,8 @@ func invitationError(format string, args ...any) *wire.Error {
 var errUninvited = invitationError("this orchestrator accepts only invited workers: ask its operator for an invitation, " +
 	"and pass it to a current release of shardy worker with --invitation, or open its link in the browser")
 
-// join determines the session's pool, after the worker has proved its key. It returns an error if the worker may not connect.
+// join determines the session's pool, after the worker has proved its key. It returns an error if the worker may not
+// connect.
 func (c *workerConn) join(p *workerv1.Proof) (err error) {
 	g := c.gw
 	switch {
@@ -51,7 +52,8 @@ func (c *workerConn) whyUnwelcome() *wire.Error {
 	case now.Pool == "":
 		return invitationError("this worker was removed from pool %s, or its invitation was revoked; ask the operator for a new invitation", was.Pool)
 	case now != was: // A session's identity group is fixed, so the worker reconnects. It keeps its tasks.
-		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "the settings of pool %s have changed; connect again", was.Pool)
+		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE,
+			"the settings of pool %s have changed; connect again", was.Pool)
 	}
 	return nil
 }

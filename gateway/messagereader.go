@@ -12,8 +12,9 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// messageReader assembles a worker's WebSocket messages into protocol messages and enforces the limits on their rate and
-// size. The atomic fields and upload may be used from any goroutine. The others belong to the session's reader goroutine.
+// messageReader assembles a worker's WebSocket messages into protocol messages and enforces the limits on their rate
+// and size. The atomic fields and upload may be used from any goroutine. The others belong to the session's reader
+// goroutine.
 type messageReader struct {
 	conn         *socket.Conn
 	decoder      *wire.Reader[*workerv1.FromWorker]
@@ -53,9 +54,12 @@ func (r *messageReader) secondsSinceMessage() int64 { return r.conn.Heard().Unix
 
 // read reads one WebSocket message. If done is true, in is complete, and buf holds its payload, if
 // any. The caller must release buf.
-func (r *messageReader) read(binary bool, body io.Reader) (in wire.Incoming[*workerv1.FromWorker], buf *buffer, done bool, err error) {
+func (r *messageReader) read(
+	binary bool, body io.Reader,
+) (in wire.Incoming[*workerv1.FromWorker], buf *buffer, done bool, err error) {
 	if !r.window.allow(r.conn.Heard(), r.maxPerSecond) {
-		return in, nil, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE, "the worker sent more than %d messages in one second", r.maxPerSecond)
+		return in, nil, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE,
+			"the worker sent more than %d messages in one second", r.maxPerSecond)
 	}
 	r.decoder.SetMaxPayload(max(r.maxFrame.Load(), r.maxOutput.Load()))
 	size, payload := r.decoder.Pending()
@@ -67,7 +71,8 @@ func (r *messageReader) read(binary bool, body io.Reader) (in wire.Incoming[*wor
 	}
 	switch {
 	case errors.Is(err, socket.ErrTooLong) && !payload:
-		return in, nil, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TOO_LARGE, "the message is larger than the limit of %d bytes", wire.MaxMeta)
+		return in, nil, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TOO_LARGE,
+			"the message is larger than the limit of %d bytes", wire.MaxMeta)
 	case errors.Is(err, socket.ErrTooLong):
 		// The data is too long to be either the payload or a message. Passing one byte more than
 		// announced makes the decoder report a length mismatch.
@@ -115,11 +120,14 @@ func (r *messageReader) readPayload(body io.Reader, size int) ([]byte, *buffer, 
 	var prefix []byte
 	if m := r.decoder.Announcement().GetTaskResult(); m.GetOutputOffset() > 0 {
 		var ok bool
-		if prefix, ok = r.partials.take(*r.worker, m); !ok {
-			return nil, nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "the first %d bytes of the result are not here; reconnect and send all of it", m.GetOutputOffset())
+		prefix, ok = r.partials.take(*r.worker, m)
+		if !ok {
+			return nil, nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE,
+				"the first %d bytes of the result are not here; reconnect and send all of it", m.GetOutputOffset())
 		}
 	}
-	buf, offset := payloadBuffer(prefix, size), len(prefix)
+	buf := payloadBuffer(prefix, size)
+	offset := len(prefix)
 	end := min(size, len(buf.b))
 	r.upload.receive(body, buf.b[:offset:end])
 	n, next, err := r.conn.Read(&r.upload, buf.b[offset:end])
@@ -161,7 +169,8 @@ type messageWindow struct {
 
 func (w *messageWindow) allow(now time.Time, limit int) bool {
 	if second := now.Unix(); second != w.second {
-		w.second, w.count = second, 0
+		w.second = second
+		w.count = 0
 	}
 	w.count++
 	return w.count <= limit

@@ -19,13 +19,14 @@ const (
 	// age up to which they are used.
 	maxAbsentNetworks = 64 << 10
 	absentNetworkTTL  = 24 * time.Hour
-	// measurementPause is the first delay between the measurements of a network, and maxShortfalls how often it quadruples.
+	// measurementPause is the first delay between the measurements of a network, and maxShortfalls how often it
+	// quadruples.
 	measurementPause = 15 * time.Second
 	maxShortfalls    = 6
 )
 
-// networkTable schedules the measurements of throughput.go, and keeps their results in memory. Its networks are those of
-// the dispatcher: an address prefix, or else an owner, or else a single worker.
+// networkTable schedules the measurements of throughput.go, and keeps their results in memory. Its networks are those
+// of the dispatcher: an address prefix, or else an owner, or else a single worker.
 type networkTable struct {
 	gw     *Gateway
 	budget *rate.Limiter
@@ -57,7 +58,10 @@ func (n *network) needsMeasurement() bool {
 func newNetworkTable(g *Gateway) *networkTable {
 	absent, _ := simplelru.NewLRU[string, *network](maxAbsentNetworks, nil) // fails only for a size below 1
 	return &networkTable{
-		gw: g, budget: rate.NewLimiter(measurementsPerSecond, g.cfg.Benchmark.Parallel), present: map[string]*network{}, absent: absent,
+		gw:      g,
+		budget:  rate.NewLimiter(measurementsPerSecond, g.cfg.Benchmark.Parallel),
+		present: map[string]*network{},
+		absent:  absent,
 	}
 }
 

@@ -55,7 +55,8 @@ func (ot *orphanTable) reserve(x *orphan, n, limit uint64, b *budget) bool {
 		return false
 	}
 	ot.bytes += n
-	x.size, x.resultDropped = n, false
+	x.size = n
+	x.resultDropped = false
 	return true
 }
 
@@ -120,7 +121,15 @@ func (s *session) holdOrphanResult(m *workerv1.TaskResult, in wire.Incoming[*wor
 		releaseBuffer(buf)
 		return true
 	}
-	x.result = &pendingResult{session: s, meta: m, output: in.Payload, sum: in.Sum, buf: buf, receivedAt: time.Now(), upload: s.in.totalUpload - x.uploadAtAck}
+	x.result = &pendingResult{
+		session:    s,
+		meta:       m,
+		output:     in.Payload,
+		sum:        in.Sum,
+		buf:        buf,
+		receivedAt: time.Now(),
+		upload:     s.in.totalUpload - x.uploadAtAck,
+	}
 	return true
 }
 
@@ -165,7 +174,8 @@ func (s *session) matchKnownTask(t actors.Task) bool {
 	case x != nil:
 		s.work.addTaskLocked(&task{Task: t, acked: t.Acked || x.acked, uploadAtAck: x.uploadAtAck})
 	}
-	known := !s.work.ended && (old != nil || s.work.tasks.isReported(t.Token) || x != nil || s.work.tasks.isRecording(t.Token))
+	known := !s.work.ended &&
+		(old != nil || s.work.tasks.isReported(t.Token) || x != nil || s.work.tasks.isRecording(t.Token))
 	s.work.mu.Unlock()
 	switch {
 	case x != nil && x.failed != nil:

@@ -96,7 +96,8 @@ func (w *transferWatch) start() {
 // claimed it.
 func (w *transferWatch) watchUpload(m *workerv1.TaskResult) {
 	w.work.mu.Lock()
-	w.token, w.size = m.GetToken(), m.GetOutputSize()
+	w.token = m.GetToken()
+	w.size = m.GetOutputSize()
 	if t := w.work.tasks.get(w.token); t != nil {
 		w.expected = w.size <= w.outputLimit(t.Task)
 	} else {
@@ -159,7 +160,8 @@ func (w *transferWatch) delayedTasksLocked(now time.Time) (delayed []actors.Task
 		w.download.start(now.Add(-watchInterval))
 	}
 	w.download.advance(d.Confirmed-w.confirmed, now)
-	w.confirmed, w.busy = d.Confirmed, d.Confirmed < d.Marked
+	w.confirmed = d.Confirmed
+	w.busy = d.Confirmed < d.Marked
 	downloading := w.download.lag(now) < 0
 	uploads, pending, lag := w.in.upload.status(now)
 	uploading := w.expected && lag < 0

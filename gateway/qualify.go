@@ -51,7 +51,9 @@ func (q *qualifier) qualify(proven bool) {
 			return
 		}
 		// The recorded results have expired in the meantime, or the policy now requires more.
-		q.bench.progress.proven, q.bench.progress.steps, q.bench.progress.admitted = nil, nil, false
+		q.bench.progress.proven = nil
+		q.bench.progress.steps = nil
+		q.bench.progress.admitted = false
 		if wasWorking && !q.finishTasks(0) {
 			return
 		}
@@ -59,7 +61,8 @@ func (q *qualifier) qualify(proven bool) {
 	q.outcome.closeIfFailed(q.benchmarkAndAdmit())
 }
 
-// benchmarkAndAdmit tests a worker without a tier until it passes or has no tests left, and then requests its admission.
+// benchmarkAndAdmit tests a worker without a tier until it passes or has no tests left, and then requests its
+// admission.
 func (q *qualifier) benchmarkAndAdmit() error {
 	cfg := q.gw.cfg.Benchmark
 	begin := time.Now()
@@ -123,7 +126,8 @@ func (s *session) closeIfFailed(err error) {
 		s.close(protocolErr)
 	default:
 		s.gw.log.Error("cannot benchmark the worker", "worker", s.shortKey(), "error", err)
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "the orchestrator cannot run benchmarks now; try again later"))
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE,
+			"the orchestrator cannot run benchmarks now; try again later"))
 	}
 }
 
@@ -155,11 +159,21 @@ func (q *qualifier) admit(policy *eventv1.AdmissionPolicy) error {
 func (s *session) startWork(v worker.AdmitReply) {
 	s.setFrameLimit(v.Tier)
 	d := dispatch.Worker{
-		Key: s.key[:], Group: s.group, Tier: v.Tier, MemoryBytes: v.Proven.GetMemoryBytes(),
-		ChunkBytes: min(v.ChunkBytes, s.in.maxFrame.Load()), MFlops: v.Proven.GetMflops(), FuelPerMs: v.Proven.GetFuelPerMs(),
-		SharedData: s.profile.GetSharedData(), Cores: s.profile.GetCores(), HasOwner: len(s.owner) > 0,
-		Pool: s.membership.Pool, Exclusive: s.membership.Exclusive, Independent: s.membership.Independent, GPUMops: v.Proven.GetGpuMops(),
-		Referee: slices.ContainsFunc(s.gw.cfg.Referees, func(key []byte) bool { return bytes.Equal(key, s.key[:]) }),
+		Key:         s.key[:],
+		Group:       s.group,
+		Tier:        v.Tier,
+		MemoryBytes: v.Proven.GetMemoryBytes(),
+		ChunkBytes:  min(v.ChunkBytes, s.in.maxFrame.Load()),
+		MFlops:      v.Proven.GetMflops(),
+		FuelPerMs:   v.Proven.GetFuelPerMs(),
+		SharedData:  s.profile.GetSharedData(),
+		Cores:       s.profile.GetCores(),
+		HasOwner:    len(s.owner) > 0,
+		Pool:        s.membership.Pool,
+		Exclusive:   s.membership.Exclusive,
+		Independent: s.membership.Independent,
+		GPUMops:     v.Proven.GetGpuMops(),
+		Referee:     slices.ContainsFunc(s.gw.cfg.Referees, func(key []byte) bool { return bytes.Equal(key, s.key[:]) }),
 	}
 	s.phase.Store(uint32(wire.PhaseWork))
 	// Admitted is sent before the dispatcher is notified, so that it precedes the first task.
@@ -230,7 +244,8 @@ func (q *qualifier) finishTasks(n int) bool {
 func (q *qualifier) requalify() {
 	var revoked bool
 	q.work.updateStatus(func(w *workStatus) {
-		if revoked = w.admitted() && !w.benchmarking; revoked {
+		revoked = w.admitted() && !w.benchmarking
+		if revoked {
 			w.revokeAdmission()
 		}
 	})

@@ -27,7 +27,7 @@ func (r *recentRecalls) add(token, maxOutput uint64, now time.Time) {
 	for len(*r) > 0 && (len(*r) >= maxRecentRecalls || now.Sub((*r)[0].at) > recallGrace) {
 		*r = (*r)[1:]
 	}
-	*r = append(*r, recentRecall{token, maxOutput, now})
+	*r = append(*r, recentRecall{token: token, maxOutput: maxOutput, at: now})
 }
 
 // take forgets a recall, and reports whether a result of the given size may have crossed it.

@@ -50,7 +50,8 @@ func (g *Gateway) signReceipt(worker []byte, b *receiptBatch) *workerv1.FromOrch
 	return &workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Receipts{Receipts: m}}
 }
 
-// receiptQueue collects a session's recorded results, and signs and sends their receipts. It is safe for concurrent use.
+// receiptQueue collects a session's recorded results, and signs and sends their receipts. It is safe for concurrent
+// use.
 type receiptQueue struct {
 	*workerConn
 

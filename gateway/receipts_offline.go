@@ -40,7 +40,8 @@ func (o *offlineReceipts) addBatches(worker [32]byte, batches []*receiptBatch, u
 		}
 		o.size += len(b.buf.b)
 		x := o.entryLocked(worker)
-		x.batches, x.until = append(x.batches, b), until
+		x.batches = append(x.batches, b)
+		x.until = until
 	}
 }
 

@@ -219,9 +219,12 @@ func (q *qualifier) replaceSpeed(tier uint32, policy *eventv1.AdmissionPolicy) e
 	if best == nil {
 		return nil
 	}
-	best.Replaces, best.MinMflops = true, policy.Tiers[0].Mflops
+	best.Replaces = true
+	best.MinMflops = policy.Tiers[0].Mflops
 	b.progress.proven = &eventv1.Proven{
-		Mflops: best.Work / best.ElapsedUs, MemoryBytes: b.progress.proven.GetMemoryBytes(), GpuMops: b.progress.proven.GetGpuMops(),
+		Mflops:      best.Work / best.ElapsedUs,
+		MemoryBytes: b.progress.proven.GetMemoryBytes(),
+		GpuMops:     b.progress.proven.GetGpuMops(),
 	}
 	return b.recordChallenge(best, policy)
 }

@@ -35,9 +35,10 @@ func (g *Gateway) refusal() *wire.Error {
 	return g.suspended.Load()
 }
 
-// Redirect asks at most n workers to continue, with their tasks, at the gateway with the given WebSocket URL. It returns
-// how many it has asked. A worker that is still here after five seconds is told to reconnect, and is not asked again for an
-// hour: it may be unable to reach other members. Browser tabs are never asked, because they cannot change their server.
+// Redirect asks at most n workers to continue, with their tasks, at the gateway with the given WebSocket URL. It
+// returns how many it has asked. A worker that is still here after five seconds is told to reconnect, and is not asked
+// again for an hour: it may be unable to reach other members. Browser tabs are never asked, because they cannot change
+// their server.
 func (g *Gateway) Redirect(n int, url string) (asked int) {
 	g.unmovable.expire(time.Now())
 	g.sessions.each(func(s *session) {

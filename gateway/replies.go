@@ -79,7 +79,8 @@ func (q *replyQueue) checkBacklog() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if n := len(q.queued.other); n > maxUnsentReplies {
-		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SLOW_READER, "the worker reads too slowly: %d replies are queued for it", n)
+		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SLOW_READER,
+			"the worker reads too slowly: %d replies are queued for it", n)
 	}
 	return nil
 }

@@ -58,14 +58,25 @@ func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv
 	if t == nil {
 		releaseBuffer(buf)
 		s.gw.count.stale.Add(1)
-		s.replies.addNotRecorded(&workerv1.TaskSettled{Tokens: []uint64{m.GetToken()}, Outcome: outcome, AtUs: time.Now().UnixMicro()})
+		s.replies.addNotRecorded(&workerv1.TaskSettled{
+			Tokens:  []uint64{m.GetToken()},
+			Outcome: outcome,
+			AtUs:    time.Now().UnixMicro(),
+		})
 		return s.replies.checkBacklog()
 	}
 	// A result and its payload have counted as two messages towards the rate limit. The orchestrator sets the rate of
 	// expected results by sending tasks, so the worker is not to blame for them.
 	s.in.window.refund(2)
 	a := &pendingResult{
-		session: s, task: t, meta: m, output: in.Payload, sum: in.Sum, buf: buf, receivedAt: time.Now(), upload: s.in.totalUpload - t.uploadAtAck,
+		session:    s,
+		task:       t,
+		meta:       m,
+		output:     in.Payload,
+		sum:        in.Sum,
+		buf:        buf,
+		receivedAt: time.Now(),
+		upload:     s.in.totalUpload - t.uploadAtAck,
 	}
 	a.queued = queueTime(m, t.ackedAt, s.in.lastResult)
 	s.in.lastResult = a.receivedAt
@@ -152,7 +163,9 @@ func (p *pendingResult) Run() {
 		}
 	}
 	if p.outcome.reject != 0 {
-		r.Reject, r.Detail, r.Misfit = p.outcome.reject, clip(p.outcome.detail), 0
+		r.Reject = p.outcome.reject
+		r.Detail = clip(p.outcome.detail)
+		r.Misfit = 0
 		// The output was not stored. This hash and size are the worker's claims, which may be
 		// false.
 		r.Output = &eventv1.BlobRef{Sha256: p.meta.GetOutputSha256(), Size: p.meta.GetOutputSize()}
@@ -220,7 +233,8 @@ func (p *pendingResult) stage(r *eventv1.ReturnResult) error {
 }
 
 func (p *pendingResult) storeOutput(ctx context.Context) (*eventv1.BlobRef, error) {
-	// The delay of a batch would be noticed for a single job, but a worker's credits cover it for the chunks of a pipeline.
+	// The delay of a batch would be noticed for a single job, but a worker's credits cover it for the chunks of a
+	// pipeline.
 	if packer := p.session.gw.content.packer(); packer != nil && p.task.Spec.GetPipeline() != "" {
 		return packer.PutBatched(ctx, p.buf.payload)
 	}
@@ -236,7 +250,8 @@ func (p *pendingResult) storeOutput(ctx context.Context) (*eventv1.BlobRef, erro
 func (p *pendingResult) verifyProof(ctx context.Context, r *eventv1.ReturnResult) error {
 	spec := p.task.Spec
 	system := spec.GetProof().GetSystem()
-	if system == eventv1.ProofSystem_PROOF_SYSTEM_UNSPECIFIED || p.meta.GetStatus() != eventv1.ResultStatus_RESULT_STATUS_OK {
+	if system == eventv1.ProofSystem_PROOF_SYSTEM_UNSPECIFIED ||
+		p.meta.GetStatus() != eventv1.ResultStatus_RESULT_STATUS_OK {
 		return nil
 	}
 	if p.outcome.violation != 0 {
@@ -250,11 +265,13 @@ func (p *pendingResult) verifyProof(ctx context.Context, r *eventv1.ReturnResult
 	}
 	e := proof.Evidence{Output: p.output, Proof: p.meta.GetProof()}
 	var err error
-	if e.Input, err = g.content.readBlob([32]byte(spec.GetInput().GetSha256())); err != nil {
+	e.Input, err = g.content.readBlob([32]byte(spec.GetInput().GetSha256()))
+	if err != nil {
 		return err
 	}
 	if key := spec.GetProof().GetVerificationKey().GetSha256(); len(key) == 32 {
-		if e.Key, err = g.content.readBlob([32]byte(key)); err != nil {
+		e.Key, err = g.content.readBlob([32]byte(key))
+		if err != nil {
 			return err
 		}
 	}
@@ -345,8 +362,10 @@ func (p *pendingResult) finish(err error) {
 // flight again and asks the worker to reconnect.
 func (p *pendingResult) postpone(cause error) {
 	g := p.session.gw
-	g.log.Error("result cannot be stored; its worker will send it again", "job", p.task.Job, "slot", p.task.Slot, "error", cause)
-	s, t := p.detach(), &task{Task: p.task.Task, acked: true}
+	g.log.Error("result cannot be stored; its worker will send it again",
+		"job", p.task.Job, "slot", p.task.Slot, "error", cause)
+	s := p.detach()
+	t := &task{Task: p.task.Task, acked: true}
 	s.work.mu.Lock()
 	ended := s.work.ended
 	if !ended {
@@ -358,14 +377,17 @@ func (p *pendingResult) postpone(cause error) {
 		return
 	}
 	g.trySpawn(func() {
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "the result cannot be stored now; reconnect and send it again"))
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE,
+			"the result cannot be stored now; reconnect and send it again"))
 	})
 }
 
 // replyRejected signs the rejection of a result and queues the reply.
 func (p *pendingResult) replyRejected(m *workerv1.TaskSettled) {
 	s := p.session
-	m.Outcome, m.Reason, m.Detail = workerv1.TaskOutcome_TASK_OUTCOME_REJECTED, uint32(p.outcome.reject), clip(p.outcome.detail)
+	m.Outcome = workerv1.TaskOutcome_TASK_OUTCOME_REJECTED
+	m.Reason = uint32(p.outcome.reject)
+	m.Detail = clip(p.outcome.detail)
 	m.Receipt = ed25519.Sign(s.gw.cfg.Key, wire.RefusedText(s.key[:], p.task.Token, m.Reason, m.AtUs))
 	p.detach().replies.addNotRecorded(m)
 }

@@ -63,7 +63,11 @@ func (ws *workState) tryResumeTask(t *task, why eventv1.StripReason) eventv1.Str
 		ws.gw.awaitReconnect(ws.key, max(ws.gw.cfg.DropGrace, 0), eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, t)
 		return keepTasks
 	}
-	t.uploadAtAck, t.sending, t.inputEnd, t.lastUpload = 0, false, 0, 0 // These refer to the old connection.
+	// These refer to the old connection.
+	t.uploadAtAck = 0
+	t.sending = false
+	t.inputEnd = 0
+	t.lastUpload = 0
 	ws.addTaskLocked(t)
 	return keepTasks
 }

@@ -42,7 +42,8 @@ type sendQueue struct {
 func (q *sendQueue) sendTask(t actors.Task) {
 	ref := t.Spec.GetInput()
 	if len(ref.GetSha256()) != 32 || ref.GetSize() > q.in.maxFrame.Load() {
-		q.work.undeliverable(t, eventv1.StripReason_STRIP_REASON_WORKER_FAILED, "the input is larger than the worker's payload limit")
+		q.work.undeliverable(t, eventv1.StripReason_STRIP_REASON_WORKER_FAILED,
+			"the input is larger than the worker's payload limit")
 		return
 	}
 	q.work.mu.Lock()
@@ -89,7 +90,8 @@ func (q *sendQueue) nextToSend() (_ actors.Task, ok bool) {
 			q.watch.start()
 			return actors.Task{}, false
 		}
-		if q.waiting = q.waiting[1:]; t == nil {
+		q.waiting = q.waiting[1:]
+		if t == nil {
 			continue
 		}
 		q.loading += t.Spec.GetInput().GetSize()
@@ -122,7 +124,8 @@ func (q *sendQueue) doneSending(sent actors.Task) {
 		q.resuming = 0
 	}
 	if t := q.work.tasks.get(sent.Token); t != nil {
-		t.sending, t.inputEnd = false, d.Sent
+		t.sending = false
+		t.inputEnd = d.Sent
 	}
 	q.work.mu.Unlock()
 	if d.Confirmed < d.Marked {
@@ -221,7 +224,8 @@ func (q *sendQueue) assign(t actors.Task, input []byte) {
 // sendUnsentTasks sends the tasks that were lost in transit when the previous connection broke.
 func (q *sendQueue) sendUnsentTasks() {
 	q.work.mu.Lock()
-	lost, partial := q.work.tasks.takeUnsent(), q.partial.GetSha256()
+	lost := q.work.tasks.takeUnsent()
+	partial := q.partial.GetSha256()
 	q.work.mu.Unlock()
 	// The worker keeps the start of only one input, and would replace it if another one broke first.
 	for i, t := range lost {

@@ -265,7 +265,8 @@ func (s *session) markEnded(grace time.Duration) (tasks map[uint64]*task, awaite
 	s.bytes.stop()
 	if grace > 0 && len(tasks) > 0 && !s.work.status.leaving {
 		s.gw.partials.keep(s.key, &s.in.upload)
-		s.gw.awaitReconnect(s.key, grace, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, slices.Collect(maps.Values(tasks))...)
+		s.gw.awaitReconnect(s.key, grace, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED,
+			slices.Collect(maps.Values(tasks))...)
 		return nil, true, true
 	}
 	return tasks, false, true
@@ -275,7 +276,8 @@ func (s *session) markEnded(grace time.Duration) (tasks map[uint64]*task, awaite
 func (s *session) handleSendError(err error) {
 	switch {
 	case errors.Is(err, socket.ErrQueueFull):
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SLOW_READER, "the worker reads too slowly: %d bytes are queued for it", s.conn.Queued()))
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SLOW_READER,
+			"the worker reads too slowly: %d bytes are queued for it", s.conn.Queued()))
 	case errors.Is(err, socket.ErrCloseSent): // The reader goroutine handles the peer's close frame.
 	case !s.work.hasEnded():
 		s.handleBrokenConn(err)

@@ -62,7 +62,8 @@ func (sw *standingWatch) apply(now worker.Standing) {
 	disabled := sw.gw.deps.Admission().GetQuarantine().GetDisabled()
 	open := sw.work.updateStatus(func(w *workStatus) {
 		before = w.standing
-		if stale = now.Version < before.Version; stale {
+		stale = now.Version < before.Version
+		if stale {
 			return
 		}
 		w.standing = now

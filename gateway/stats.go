@@ -34,10 +34,19 @@ type Stats struct {
 // Stats returns the current statistics.
 func (g *Gateway) Stats() Stats {
 	s := Stats{
-		Connections: g.limiter.connections(), Sessions: g.sessions.len(), Waiting: g.disconnected.taskCount(),
-		Refused: g.count.refused.Load(), Delivered: g.count.delivered.Load(), Stripped: g.commands.stripped.Load(),
-		Recorded: g.count.recorded.Load(), Rejected: g.count.rejected.Load(), Stale: g.count.stale.Load(),
-		Replaced: g.count.replaced.Load(), Tested: g.count.benchmarked.Load(), Receipts: g.count.receipts.Load(), Closed: make(map[string]uint64),
+		Connections: g.limiter.connections(),
+		Sessions:    g.sessions.len(),
+		Waiting:     g.disconnected.taskCount(),
+		Refused:     g.count.refused.Load(),
+		Delivered:   g.count.delivered.Load(),
+		Stripped:    g.commands.stripped.Load(),
+		Recorded:    g.count.recorded.Load(),
+		Rejected:    g.count.rejected.Load(),
+		Stale:       g.count.stale.Load(),
+		Replaced:    g.count.replaced.Load(),
+		Tested:      g.count.benchmarked.Load(),
+		Receipts:    g.count.receipts.Load(),
+		Closed:      make(map[string]uint64),
 	}
 	for code := range g.count.closed {
 		if n := g.count.closed[code].Load(); n > 0 {

@@ -11,8 +11,8 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// workStatus holds the state that determines whether a worker may receive new tasks. The session's work.mu guards all fields
-// except the atomic ones.
+// workStatus holds the state that determines whether a worker may receive new tasks. The session's work.mu guards all
+// fields except the atomic ones.
 type workStatus struct {
 	// worker is the description of the worker for the dispatcher, without its credits and drain state. Its Tier is 0
 	// while the worker is not admitted.
@@ -67,12 +67,18 @@ func (w *workStatus) usableCredits() uint32 {
 
 // admit ends the benchmark and stores the worker's new description.
 func (w *workStatus) admit(d dispatch.Worker) {
-	w.worker, w.benchmarking, w.paused, w.published.worker = d, false, false, false
+	w.worker = d
+	w.benchmarking = false
+	w.paused = false
+	w.published.worker = false
 	w.admittedChunk = d.ChunkBytes
 }
 
 // revokeAdmission marks the worker as not admitted and as being benchmarked.
-func (w *workStatus) revokeAdmission() { w.worker.Tier, w.benchmarking = 0, true }
+func (w *workStatus) revokeAdmission() {
+	w.worker.Tier = 0
+	w.benchmarking = true
+}
 
 // publish sends the dispatcher the changes since the last call. The dispatcher learns of a worker
 // when the worker first has usable credits.
@@ -80,7 +86,9 @@ func (w *workStatus) publish(o Orchestrator, key []byte) {
 	credits := w.usableCredits()
 	if credits > 0 && !w.published.worker {
 		d := w.worker
-		d.Credits, d.Draining, d.Quarantined = credits, w.draining, w.standing.Quarantine != nil
+		d.Credits = credits
+		d.Draining = w.draining
+		d.Quarantined = w.standing.Quarantine != nil
 		o.WorkerReady(d)
 		w.published = publishedStatus{worker: true, credits: credits, draining: w.draining}
 		return
@@ -91,7 +99,8 @@ func (w *workStatus) publish(o Orchestrator, key []byte) {
 	if credits != w.published.credits {
 		o.WorkerCredits(key, credits)
 	}
-	w.published.credits, w.published.draining = credits, w.draining
+	w.published.credits = credits
+	w.published.draining = w.draining
 }
 
 // expectAck sets ackDeadline, unless it is already set. The caller need not hold work.mu.
@@ -174,7 +183,9 @@ func (ws *workState) handleDrain() {
 func (ws *workState) requestDrain(reason string, addresses []string) {
 	// A worker that is already draining still needs the addresses.
 	if ws.startDraining() || len(addresses) > 0 && !ws.hasEnded() {
-		ws.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Drain{Drain: &workerv1.Drain{Reason: clip(reason), Doors: addresses}}})
+		ws.send(&workerv1.FromOrchestrator{
+			Kind: &workerv1.FromOrchestrator_Drain{Drain: &workerv1.Drain{Reason: clip(reason), Doors: addresses}},
+		})
 	}
 	if len(addresses) > 0 {
 		ws.receipts.flush()
@@ -184,7 +195,10 @@ func (ws *workState) requestDrain(reason string, addresses []string) {
 // startDraining stops dispatching to the worker. It reports false if the worker was already draining
 // or the session has ended.
 func (ws *workState) startDraining() (changed bool) {
-	ws.updateStatus(func(w *workStatus) { changed, w.draining = !w.draining, true })
+	ws.updateStatus(func(w *workStatus) {
+		changed = !w.draining
+		w.draining = true
+	})
 	return changed
 }
 
@@ -195,7 +209,8 @@ func (s *session) reinstate() {
 	drained := s.work.status.draining
 	s.work.mu.Unlock()
 	if drained && !s.gw.draining.Load() {
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "the worker is no longer drained or quarantined; reconnect to receive tasks"))
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING,
+			"the worker is no longer drained or quarantined; reconnect to receive tasks"))
 	}
 }
 

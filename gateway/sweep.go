@@ -48,9 +48,12 @@ func (s *session) checkLiveness(resumedAt time.Time) {
 	_, uploading, lag := s.in.upload.status(time.Now())
 	switch {
 	case silent > cfg.Silence:
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TIMEOUT, "the worker sent nothing for %s", silent.Round(time.Millisecond)))
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TIMEOUT, "the worker sent nothing for %s",
+			silent.Round(time.Millisecond)))
 	case uploading && min(lag, sinceResume) > cfg.PayloadTimeout:
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING, "the announced payload is more than %s behind the minimum rate of %d KiB/s", cfg.PayloadTimeout, policy.MinTransferRate>>10))
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING,
+			"the announced payload is more than %s behind the minimum rate of %d KiB/s",
+			cfg.PayloadTimeout, policy.MinTransferRate>>10))
 	default:
 		s.conn.Ping()
 	}

@@ -47,7 +47,7 @@ func (a *ackDelayer) add(t actors.Task) {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.pending[t.Token] = delayedAck{t, now}
+	a.pending[t.Token] = delayedAck{task: t, at: now}
 	a.queue = append(a.queue, t.Token)
 	if a.timer == nil {
 		a.timer = time.AfterFunc(ackDelay, func() { a.flush(time.Now().Add(-ackDelay)) })

@@ -15,7 +15,8 @@ func (s *session) deliver(t actors.Task) {
 		return
 	}
 	if !t.Acked && s.work.checkUnresponsive() {
-		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker has not acknowledged its previous task")
+		s.gw.commands.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED,
+			"the worker has not acknowledged its previous task")
 		return
 	}
 	fresh, why := s.work.addNewTask(t)
@@ -71,14 +72,18 @@ func (ws *workState) handleAck(tokens []uint64) {
 		t := ws.tasks.get(token)
 		fresh := t != nil && !t.acked
 		if fresh {
-			t.acked, t.ackedAt, t.uploadAtAck = true, now, ws.in.totalUpload
+			t.acked = true
+			t.ackedAt = now
+			t.uploadAtAck = ws.in.totalUpload
 			ws.tasks.acks++
-			t.ackNumber, t.lastUpload = ws.tasks.acks, 0
+			t.ackNumber = ws.tasks.acks
+			t.lastUpload = 0
 			t.setDeadline(now.Add(time.Duration(t.ExecutionTimeoutMs)*time.Millisecond), now)
 		}
 		x := ws.orphans.get(token)
 		if x != nil {
-			x.acked, x.uploadAtAck = true, ws.in.totalUpload
+			x.acked = true
+			x.uploadAtAck = ws.in.totalUpload
 		}
 		ws.mu.Unlock()
 		if x != nil {

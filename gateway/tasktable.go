@@ -32,7 +32,8 @@ func (t *task) updated(latest actors.Task) *task {
 		return &task{Task: latest, acked: latest.Acked}
 	}
 	next := *t
-	next.Task, next.acked = latest, t.acked || latest.Acked
+	next.Task = latest
+	next.acked = t.acked || latest.Acked
 	return &next
 }
 
@@ -177,7 +178,8 @@ func (tt *taskTable) endRecording(token uint64) { delete(tt.recording, token) }
 // deactivateIfEmpty clears active if the table is empty. It also frees the maps, because Go maps never shrink.
 func (tt *taskTable) deactivateIfEmpty() {
 	if tt.len() == 0 {
-		tt.inFlight, tt.recording = nil, nil
+		tt.inFlight = nil
+		tt.recording = nil
 		tt.queued = nil
 		tt.active.Store(false)
 	}
@@ -187,7 +189,10 @@ func (tt *taskTable) deactivateIfEmpty() {
 func (tt *taskTable) beginHandshake(held []uint64) { tt.reported = setOf(held) }
 
 // endHandshake frees the state that only the handshake needs.
-func (tt *taskTable) endHandshake() { tt.reported, tt.recalled = nil, nil }
+func (tt *taskTable) endHandshake() {
+	tt.reported = nil
+	tt.recalled = nil
+}
 
 // isReported reports whether the handshake is in progress and the worker has reported the token as held.
 func (tt *taskTable) isReported(token uint64) bool { return tt.reported[token] }

@@ -19,9 +19,9 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// This file measures the cores of a network. All of its workers receive many small challenges at once, so keys that share
-// a machine prove it only once. The orchestrator knows the answers to a few challenges, which look like the others. A
-// network that skips half of the work therefore passes about one round in 256.
+// This file measures the cores of a network. All of its workers receive many small challenges at once, so keys that
+// share a machine prove it only once. The orchestrator knows the answers to a few challenges, which look like the
+// others. A network that skips half of the work therefore passes about one round in 256.
 
 const (
 	smallChallengeFlop = puzzle.PartFlop // about 8 ms on an ordinary core
@@ -79,9 +79,15 @@ func (b *benchmarker) runBatch(ctx context.Context, challenges []Challenge, begi
 	b.batch.Store(batch)
 	defer b.batch.Store(nil)
 	for _, c := range challenges {
-		b.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_BenchmarkChallenge{BenchmarkChallenge: &workerv1.BenchmarkChallenge{
-			Kind: eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE, Nonce: c.Nonce, Module: c.Module[:], Input: c.Input, FuelLimit: c.FuelLimit,
-		}}})
+		b.send(&workerv1.FromOrchestrator{
+			Kind: &workerv1.FromOrchestrator_BenchmarkChallenge{BenchmarkChallenge: &workerv1.BenchmarkChallenge{
+				Kind:      eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE,
+				Nonce:     c.Nonce,
+				Module:    c.Module[:],
+				Input:     c.Input,
+				FuelLimit: c.FuelLimit,
+			}},
+		})
 	}
 	select {
 	case err := <-batch.done:
@@ -96,11 +102,21 @@ func (b *benchmarker) runBatch(ctx context.Context, challenges []Challenge, begi
 	}
 }
 
-// uncheckedChallenge returns a challenge with an unknown answer, and the work of factor small challenges like the model.
+// uncheckedChallenge returns a challenge with an unknown answer, and the work of factor small challenges like the
+// model.
 func uncheckedChallenge(model Challenge, factor uint32) Challenge {
 	nonce := randomBytes(challenge.NonceSize)
-	q := challenge.Question{Kind: challenge.Compute, Nonce: [challenge.NonceSize]byte(nonce), Size: factor * (smallChallengeFlop / challenge.FlopPerRound)}
-	return Challenge{Nonce: nonce, Module: model.Module, Input: puzzle.Decoy(q, binary.LittleEndian.Uint64(randomBytes(8))), FuelLimit: q.Fuel()}
+	q := challenge.Question{
+		Kind:  challenge.Compute,
+		Nonce: [challenge.NonceSize]byte(nonce),
+		Size:  factor * (smallChallengeFlop / challenge.FlopPerRound),
+	}
+	return Challenge{
+		Nonce:     nonce,
+		Module:    model.Module,
+		Input:     puzzle.Decoy(q, binary.LittleEndian.Uint64(randomBytes(8))),
+		FuelLimit: q.Fuel(),
+	}
 }
 
 func totalCores(sessions []*session) (cores uint64) {
@@ -110,8 +126,8 @@ func totalCores(sessions []*session) (cores uint64) {
 	return cores
 }
 
-// measureThroughput returns the throughput that the workers prove together, which is zero if they fail. They continue to
-// receive tasks. A network whose weight is too low has idle cores, and those suffice to raise it.
+// measureThroughput returns the throughput that the workers prove together, which is zero if they fail. They continue
+// to receive tasks. A network whose weight is too low has idle cores, and those suffice to raise it.
 func (g *Gateway) measureThroughput(sessions []*session) (best dispatch.Throughput) {
 	ctx, cancel := context.WithTimeout(g.ctx, g.cfg.Benchmark.Wait)
 	defer cancel()
@@ -150,9 +166,11 @@ func (g *Gateway) measureThroughput(sessions []*session) (best dispatch.Throughp
 	return best
 }
 
-// timeSingleCores gives each worker one challenge at a time. It returns the workers that answered, and the shortest time
-// per small challenge. The answers are not checked, because a faster one can only lower the number of cores.
-func timeSingleCores(ctx context.Context, sessions []*session, model Challenge) (answered []*session, shortest time.Duration) {
+// timeSingleCores gives each worker one challenge at a time. It returns the workers that answered, and the shortest
+// time per small challenge. The answers are not checked, because a faster one can only lower the number of cores.
+func timeSingleCores(
+	ctx context.Context, sessions []*session, model Challenge,
+) (answered []*session, shortest time.Duration) {
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	shortest = roundTimeout

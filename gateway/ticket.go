@@ -42,7 +42,11 @@ func (i *ticketIssuer) sharedData(spec *eventv1.JobSpec) []*workerv1.SharedData 
 	var list []*workerv1.SharedData
 	day := today()
 	for _, b := range spec.GetShared() {
-		list = append(list, &workerv1.SharedData{Sha256: b.GetSha256(), Size: b.GetSize(), Ticket: i.ticket(blobTicket, b.GetSha256(), day)})
+		list = append(list, &workerv1.SharedData{
+			Sha256: b.GetSha256(),
+			Size:   b.GetSize(),
+			Ticket: i.ticket(blobTicket, b.GetSha256(), day),
+		})
 	}
 	return list
 }

@@ -115,7 +115,9 @@ func (s *session) yield(has map[uint64]bool) (transferred []actors.Task) {
 
 // appendTransferable appends the tasks that move to another gateway with their worker. Those that
 // the worker acknowledged but no longer holds are given back to their slots.
-func (g *Gateway) appendTransferable(transferred []actors.Task, tasks map[uint64]*task, has map[uint64]bool, why eventv1.StripReason) []actors.Task {
+func (g *Gateway) appendTransferable(
+	transferred []actors.Task, tasks map[uint64]*task, has map[uint64]bool, why eventv1.StripReason,
+) []actors.Task {
 	for token, t := range tasks {
 		if t.acked && !has[token] {
 			g.commands.stripEnded(t, why, "the worker moved to another gateway without the task")

@@ -66,7 +66,9 @@ func (ws *workState) watchTrialLocked() {
 	timer = time.AfterFunc(trialPause, func() {
 		ws.updateStatus(func(*workStatus) {
 			if t.timer == timer { // Otherwise the trial ended while this call was waiting for mu.
-				t.left, t.grant, t.timer = min(t.left+t.grant, maxTrial), min(2*t.grant, maxTrial), nil
+				t.left = min(t.left+t.grant, maxTrial)
+				t.grant = min(2*t.grant, maxTrial)
+				t.timer = nil
 				ws.watchTrialLocked()
 			}
 		})

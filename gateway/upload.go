@@ -36,7 +36,8 @@ type upload struct {
 func (u *upload) announce(m *workerv1.TaskResult) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.result, u.announced = m, time.Now()
+	u.result = m
+	u.announced = time.Now()
 	u.count++
 	u.pace.start(u.announced)
 }
@@ -45,7 +46,8 @@ func (u *upload) announce(m *workerv1.TaskResult) {
 func (u *upload) receive(body io.Reader, prefix []byte) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.body, u.received = body, prefix
+	u.body = body
+	u.received = prefix
 }
 
 // Read reads from the payload and records the progress.
@@ -68,7 +70,9 @@ func (u *upload) finish() time.Duration {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	took := min(time.Since(u.announced), transferTime(uint64(len(u.received))))
-	u.body, u.result, u.received = nil, nil, nil
+	u.body = nil
+	u.result = nil
+	u.received = nil
 	return took
 }
 
@@ -110,7 +114,11 @@ func (p *partialResults) keep(worker [32]byte, u *upload) {
 	if p.m == nil {
 		p.m = make(map[[32]byte]partialResult)
 	}
-	p.m[worker] = partialResult{sum: u.result.GetOutputSha256(), data: bytes.Clone(u.received), expires: time.Now().Add(partialResultTTL)}
+	p.m[worker] = partialResult{
+		sum:     u.result.GetOutputSha256(),
+		data:    bytes.Clone(u.received),
+		expires: time.Now().Add(partialResultTTL),
+	}
 	p.bytes += len(u.received)
 }
 

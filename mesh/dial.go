@@ -38,7 +38,11 @@ type dialRetry struct {
 }
 
 func newDialState(boot []peer.AddrInfo) *dialState {
-	c := &dialState{bootstrap: map[peer.ID][]multiaddr.Multiaddr{}, learned: map[peer.ID][]multiaddr.Multiaddr{}, backoffs: map[peer.ID]dialRetry{}}
+	c := &dialState{
+		bootstrap: map[peer.ID][]multiaddr.Multiaddr{},
+		learned:   map[peer.ID][]multiaddr.Multiaddr{},
+		backoffs:  map[peer.ID]dialRetry{},
+	}
 	for _, b := range boot {
 		c.bootstrap[b.ID] = b.Addrs
 	}

@@ -70,7 +70,9 @@ func (e Erasures) scan(ctx context.Context, log Reader, blobs BlobReader, first 
 	if err := apply(first); err != nil {
 		return err
 	}
-	for r, err := range OwnRecords(log.ReadAll(ctx, first.Pos, events.Filter{Types: append(deletion.UsingTypes(), "Deletion", "Erasure")})) {
+	for r, err := range OwnRecords(log.ReadAll(ctx, first.Pos, events.Filter{
+		Types: append(deletion.UsingTypes(), "Deletion", "Erasure"),
+	})) {
 		if err == nil {
 			err = apply(r)
 		}
@@ -88,13 +90,15 @@ type Deletions map[string]deletion.State
 func (d Deletions) Apply(stream string, fact events.Fact) (deletion.State, error) {
 	s, ok := d[stream]
 	if f, requested := fact.(*eventv1.DeletionRequested); requested {
-		s, ok = deletion.State{ID: deletion.Address(f.Number).ID}, true
+		s = deletion.State{ID: deletion.Address(f.Number).ID}
+		ok = true
 	}
 	if !ok {
 		return s, nil
 	}
 	s, err := deletion.Evolve(s, fact)
-	if d[stream] = s; s.Phase == deletion.Finished {
+	d[stream] = s
+	if s.Phase == deletion.Finished {
 		delete(d, stream)
 	}
 	return s, err

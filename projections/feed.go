@@ -64,7 +64,8 @@ func (f *feed) subscribe(at events.Position, filter events.Filter, records, byte
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if !f.running {
-		f.running, f.live = true, false
+		f.running = true
+		f.live = false
 		f.window.Reset(at)
 		signal(f.wanted)
 	}
@@ -120,7 +121,8 @@ func (f *feed) abort(err error) {
 func (f *feed) dropAll(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.running, f.stop = false, nil
+	f.running = false
+	f.stop = nil
 	for _, s := range f.subs {
 		f.drop(s, err)
 	}
@@ -227,7 +229,9 @@ func (s *subscription) next(ctx context.Context) (batch []events.Record, upTo ev
 
 // readAndUnlock appends the next records to the slice into, until it has maxRecords elements. It is
 // called with f.mu held, and releases it before it filters and copies the records.
-func (s *subscription) readAndUnlock(into []events.Record) (batch []events.Record, upTo events.Position, live bool, err error) {
+func (s *subscription) readAndUnlock(
+	into []events.Record,
+) (batch []events.Record, upTo events.Position, live bool, err error) {
 	f, shared := s.f, s.shared[:0]
 	for len(into)+len(shared) < s.maxRecords {
 		r, ok := f.window.Next(&s.cursor)
@@ -242,7 +246,8 @@ func (s *subscription) readAndUnlock(into []events.Record) (batch []events.Recor
 	} else if len(shared) > 0 {
 		upTo = shared[len(shared)-1].Pos
 	}
-	s.seen, s.live = upTo, live
+	s.seen = upTo
+	s.live = live
 	f.release()
 	f.mu.Unlock()
 
@@ -267,7 +272,9 @@ func (s *subscription) waitFull(ctx context.Context, d time.Duration, hurry <-ch
 }
 
 // extend appends the records that have arrived since the batch was read. It does not wait.
-func (s *subscription) extend(ctx context.Context, batch []events.Record, upTo events.Position, live bool) ([]events.Record, events.Position, bool, error) {
+func (s *subscription) extend(
+	ctx context.Context, batch []events.Record, upTo events.Position, live bool,
+) ([]events.Record, events.Position, bool, error) {
 	if ctx.Err() != nil {
 		return nil, 0, false, context.Cause(ctx)
 	}

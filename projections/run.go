@@ -75,7 +75,8 @@ func (r *projectionRun) loop(ctx context.Context) error {
 		}
 		delay := backoff.Jitter(backoff.Delay(r.opts.MinBackoff, r.opts.MaxBackoff, failures))
 		failures++
-		r.opts.Logger.Warn("projection failed and will be restarted", "projection", r.p.Name(), "error", err, "again_in", delay)
+		r.opts.Logger.Warn("projection failed and will be restarted",
+			"projection", r.p.Name(), "error", err, "again_in", delay)
 		_ = ctxtime.Sleep(ctx, delay)
 	}
 }
@@ -115,7 +116,9 @@ func (r *projectionRun) attempt(ctx context.Context) error {
 }
 
 // startTail starts reading the log from the projection's position into a new buffer.
-func (r *projectionRun) startTail(ctx context.Context, stop context.CancelCauseFunc, wg *sync.WaitGroup) (b *buffer, end func()) {
+func (r *projectionRun) startTail(
+	ctx context.Context, stop context.CancelCauseFunc, wg *sync.WaitGroup,
+) (b *buffer, end func()) {
 	ctx, end = context.WithCancel(ctx)
 	at := r.p.Position()
 	b = newBuffer(r.opts.MaxBatch, r.opts.MaxBatchBytes, at)
@@ -222,7 +225,8 @@ func (r *projectionRun) recordWaiting(first *events.Record) {
 func (r *projectionRun) recordBatch(to events.Position, records int, live bool, took time.Duration) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.status.Live, r.status.Err = live, nil
+	r.status.Live = live
+	r.status.Err = nil
 	r.status.Position = to
 	r.status.Records += uint64(records)
 	r.status.Batches++
@@ -260,8 +264,10 @@ func (r *projectionRun) recordReset(ok bool) {
 func (r *projectionRun) recordFailure(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.status.Err, r.status.Live = err, false
-	r.status.LastErr, r.status.LastFail = err, time.Now()
+	r.status.Err = err
+	r.status.Live = false
+	r.status.LastErr = err
+	r.status.LastFail = time.Now()
 	r.status.Restarts++
 }
 

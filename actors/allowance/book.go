@@ -15,12 +15,12 @@ type Name struct {
 
 // NameOf returns the name of the accounts that a job uses.
 func NameOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) Name {
-	return Name{spec.GetTenant(), p.GetMaxWrongPerMillion()}
+	return Name{Tenant: spec.GetTenant(), MaxWrong: p.GetMaxWrongPerMillion()}
 }
 
 // nameOfRecord returns the name of the accounts that x records.
 func nameOfRecord(x *eventv1.Allowance) Name {
-	return Name{x.GetTenant(), x.GetMaxWrongPerMillion()}
+	return Name{Tenant: x.GetTenant(), MaxWrong: x.GetMaxWrongPerMillion()}
 }
 
 // A Book is the in-memory table of one process's accounts, together with the amounts (prices) that
@@ -125,7 +125,7 @@ func (b *Book) Hold(job string, name Name, price int64, backing eventv1.Backing)
 	if p := b.entry(name); p != nil && int(backing) < len(p.held) {
 		p.Of(backing).Pay(price)
 		p.held[backing] += price
-		b.held[job] = reservation{name, price, backing}
+		b.held[job] = reservation{name: name, price: price, backing: backing}
 	}
 }
 
@@ -207,7 +207,8 @@ func resize(account, target *Account, held int64) {
 	if account.Balance+held >= account.Cap {
 		account.Balance = target.Cap - held
 	}
-	account.Cap, account.Rate = target.Cap, target.Rate
+	account.Cap = target.Cap
+	account.Rate = target.Rate
 	account.Balance = min(account.Balance, account.Cap)
 }
 

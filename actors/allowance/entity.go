@@ -92,7 +92,8 @@ func (s State) recordAccounts(accounts []*eventv1.Allowance) (actors.Decision, e
 func Evolve(s State, fact events.Fact) (State, error) {
 	switch f := fact.(type) {
 	case *eventv1.DrawsOpened:
-		s.Openings, s.Commitment = s.Openings+1, f.Commitment
+		s.Openings++
+		s.Commitment = f.Commitment
 	case *eventv1.AllowanceNoted:
 		s = s.withAccounts(f.Accounts)
 	default:

@@ -14,12 +14,21 @@ import (
 func Evolve(s State, fact events.Fact) (State, error) {
 	switch f := fact.(type) {
 	case *eventv1.AssignmentDispatched:
-		s.Phase, s.Attempt, s.Worker, s.Group, s.Token = Dispatched, f.Attempt, f.Worker, f.Group, f.Token
-		s.AckDeadlineUs, s.ExecutionDeadlineUs, s.ExtendedUs = f.AckDeadlineUs, 0, 0
-		s.ExecutionTimeoutMs, s.MaxAttempts = f.ExecutionTimeoutMs, f.MaxAttempts
+		s.Phase = Dispatched
+		s.Attempt = f.Attempt
+		s.Worker = f.Worker
+		s.Group = f.Group
+		s.Token = f.Token
+		s.AckDeadlineUs = f.AckDeadlineUs
+		s.ExecutionDeadlineUs = 0
+		s.ExtendedUs = 0
+		s.ExecutionTimeoutMs = f.ExecutionTimeoutMs
+		s.MaxAttempts = f.MaxAttempts
 		s.current = f
 	case *eventv1.TaskAcked:
-		s.Phase, s.ExecutionDeadlineUs, s.ExtendedUs = Running, f.ExecutionDeadlineUs, 0
+		s.Phase = Running
+		s.ExecutionDeadlineUs = f.ExecutionDeadlineUs
+		s.ExtendedUs = 0
 	case *eventv1.DeadlineExtended:
 		s.ExtendedUs += f.DeadlineUs - s.deadlineUs()
 		if s.Phase == Running {
@@ -33,11 +42,14 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.AssignmentStripped:
 		s.applyStripped(f)
 	case *eventv1.ResultReturned:
-		s.Phase, s.Result = Returned, f
+		s.Phase = Returned
+		s.Result = f
 	case *eventv1.AssignmentDeadLettered:
-		s.Phase, s.Failure = DeadLettered, f.Reason
+		s.Phase = DeadLettered
+		s.Failure = f.Reason
 	case *eventv1.AssignmentCancelled:
-		s.Recalled, s.Superseded = s.InFlight(), f.Superseded
+		s.Recalled = s.InFlight()
+		s.Superseded = f.Superseded
 		s.Phase = Cancelled
 	default:
 		return s, fmt.Errorf("slot %s-%d: %w: %s", s.Job, s.Slot, actors.ErrUnknownFact, events.TypeOf(fact))

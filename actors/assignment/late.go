@@ -79,7 +79,10 @@ func (s State) returnLate(c *eventv1.ReturnResult) (actors.Decision, error) {
 	}
 	var facts []events.Fact
 	if s.InFlight() {
-		facts = append(facts, &eventv1.AssignmentStripped{Attempt: s.Attempt, Reason: eventv1.StripReason_STRIP_REASON_LATE_RESULT})
+		facts = append(facts, &eventv1.AssignmentStripped{
+			Attempt: s.Attempt,
+			Reason:  eventv1.StripReason_STRIP_REASON_LATE_RESULT,
+		})
 	}
 	resumed := proto.CloneOf(s.lapsed[i])
 	resumed.Resumes = resumed.Attempt

@@ -48,7 +48,11 @@ func (s *State) effectsOf(facts []events.Fact) []actors.Effect {
 func (s *State) cancelEffects(reason string) []actors.Effect {
 	var effects []actors.Effect
 	if s.Recalled {
-		effects = append(effects, actors.Disarm{}, s.release(), actors.Recall{Worker: s.Worker, Token: s.Token, Reason: reason})
+		effects = append(effects, actors.Disarm{}, s.release(), actors.Recall{
+			Worker: s.Worker,
+			Token:  s.Token,
+			Reason: reason,
+		})
 	}
 	switch {
 	case s.Superseded:
@@ -149,9 +153,13 @@ func (s *State) pendingEffects() []actors.Effect {
 // first, and to the execution deadline once the task is acknowledged.
 func (s *State) armDeadline() actors.Effect {
 	if s.Phase == Running {
-		return actors.Arm{AtUs: s.ExecutionDeadlineUs, LongestMs: s.ExecutionTimeoutMs + uint32(s.ExtendedUs/1000), Command: &eventv1.Command{
-			Kind: &eventv1.Command_ExpireExecution{ExpireExecution: &eventv1.ExpireExecution{Attempt: s.Attempt}},
-		}}
+		return actors.Arm{
+			AtUs:      s.ExecutionDeadlineUs,
+			LongestMs: s.ExecutionTimeoutMs + uint32(s.ExtendedUs/1000),
+			Command: &eventv1.Command{
+				Kind: &eventv1.Command_ExpireExecution{ExpireExecution: &eventv1.ExpireExecution{Attempt: s.Attempt}},
+			},
+		}
 	}
 	return actors.Arm{AtUs: s.AckDeadlineUs, Command: &eventv1.Command{
 		Kind: &eventv1.Command_ExpireAck{ExpireAck: &eventv1.ExpireAck{Attempt: s.Attempt}},

@@ -20,7 +20,9 @@ type suspect struct {
 
 // excusedFailures are words in the failures that a module can cause on some machines and not on
 // others, and in those of downloads, as the native and the browser worker report them.
-var excusedFailures = []string{"memory", "stack", "recursion", "compile", "too large", "killed", "crashed", "fetch", "download"}
+var excusedFailures = []string{
+	"memory", "stack", "recursion", "compile", "too large", "killed", "crashed", "fetch", "download",
+}
 
 // suspectOf returns the suspect after a lost attempt that counts. Lost connections are not held
 // against a worker, because either side may be the cause.
@@ -33,9 +35,9 @@ func (s *State) suspectOf(f *eventv1.AssignmentStripped) suspect {
 	}
 	switch f.Reason {
 	case eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT, eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT:
-		return suspect{s.Worker, s.AckDeadlineUs, true}
+		return suspect{worker: s.Worker, atUs: s.AckDeadlineUs, timedOut: true}
 	case eventv1.StripReason_STRIP_REASON_WORKER_FAILED, eventv1.StripReason_STRIP_REASON_RESULT_REJECTED:
-		return suspect{s.Worker, s.AckDeadlineUs, false}
+		return suspect{worker: s.Worker, atUs: s.AckDeadlineUs, timedOut: false}
 	}
 	return suspect{}
 }

@@ -106,7 +106,8 @@ func (s State) mustLeave(a, b int) bool {
 	if x, y := s.Members[a].Works, s.Members[b].Works; x != y {
 		return y
 	}
-	ha, hb := s.reachableCount(a), s.reachableCount(b)
+	ha := s.reachableCount(a)
+	hb := s.reachableCount(b)
 	return ha < hb || ha == hb && a > b
 }
 

@@ -90,10 +90,12 @@ const forever = 24 * time.Hour
 
 func (s State) viewOf(w *eventv1.WatchMembers) (view, error) {
 	me := runOf(w.Me)
-	if me.Node == "" || len(me.Node) > shard.MaxNode || !utf8.ValidString(me.Node) || me.Number == 0 || len(w.Members) > MaxMembers {
+	if me.Node == "" || len(me.Node) > shard.MaxNode || !utf8.ValidString(me.Node) || me.Number == 0 ||
+		len(w.Members) > MaxMembers {
 		return view{}, ErrInvalid
 	}
-	awake, logAvailable := fromMillis(w.AwakeMs), fromMillis(w.LogBackMs)
+	awake := fromMillis(w.AwakeMs)
+	logAvailable := fromMillis(w.LogBackMs)
 	listening := awake
 	// For a non-member, pauses are not deducted from the time without heartbeats, because it may
 	// join only if it has really received the members' heartbeats.
@@ -106,8 +108,12 @@ func (s State) viewOf(w *eventv1.WatchMembers) (view, error) {
 	}
 	for _, m := range w.Members {
 		v.peers[m.Node] = peer{
-			silent: min(fromMillis(m.SilentMs), listening), cut: min(fromMillis(m.CutMs), listening), broken: m.Broken,
-			logUnavailable: min(fromMillis(m.LogAwayMs), logAvailable), sinceFact: min(fromMillis(m.ReadMs), awake, logAvailable), sinceReport: fromMillis(m.ToldMs),
+			silent:         min(fromMillis(m.SilentMs), listening),
+			cut:            min(fromMillis(m.CutMs), listening),
+			broken:         m.Broken,
+			logUnavailable: min(fromMillis(m.LogAwayMs), logAvailable),
+			sinceFact:      min(fromMillis(m.ReadMs), awake, logAvailable),
+			sinceReport:    fromMillis(m.ToldMs),
 		}
 	}
 	return v, nil

@@ -41,7 +41,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 // workers. It modifies s.Members in place, so the caller must own that slice.
 func (s State) setReachable(by Run, reachable []string, works bool) {
 	if i := s.index(by); i >= 0 {
-		s.Members[i].Hears, s.Members[i].Works = reachable, works
+		s.Members[i].Hears = reachable
+		s.Members[i].Works = works
 	}
 }
 
@@ -49,7 +50,7 @@ func (s *State) remove(run Run) {
 	s.Members = slices.DeleteFunc(s.Members, func(m Member) bool { return m.Run == run })
 }
 
-func runOf(id *eventv1.MemberId) Run { return Run{id.GetNode(), id.GetRun()} }
+func runOf(id *eventv1.MemberId) Run { return Run{Node: id.GetNode(), Number: id.GetRun()} }
 
 // Wire returns r as the protobuf message that identifies a process in facts and heartbeats.
 func (r Run) Wire() *eventv1.MemberId { return &eventv1.MemberId{Node: r.Node, Run: r.Number} }

@@ -9,7 +9,9 @@ func (s State) Place(shard int) (owner Member, ok bool) {
 	var best uint64
 	for _, m := range s.Members {
 		if w := weight(shard, m.Node); !ok || w > best || w == best && m.Node < owner.Node {
-			owner, best, ok = m, w, true
+			owner = m
+			best = w
+			ok = true
 		}
 	}
 	return owner, ok

@@ -31,23 +31,31 @@ func (s *State) decide(cmd *eventv1.Command) (events.Fact, error) {
 		return s.request(k.RequestDeletion.GetRequest(), cmd.AtUs)
 	case *eventv1.Command_StartDeletion:
 		c := k.StartDeletion
-		return expect(&eventv1.DeletionStarted{Node: c.GetNode()}, s.Phase != Absent && s.Phase != Finished && c.GetPrevious() == s.Node)
+		return expect(&eventv1.DeletionStarted{Node: c.GetNode()}, s.Phase != Absent && s.Phase != Finished &&
+			c.GetPrevious() == s.Node)
 	case *eventv1.Command_AnnounceErasure:
 		c := k.AnnounceErasure
 		next := s.at(Running, c.GetNode(), c.GetRound()-1) || s.at(Announcing, c.GetNode(), c.GetRound())
-		return expect(&eventv1.ErasureAnnounced{Sha256: c.GetSha256(), Last: c.GetLast()}, next && int(c.GetFirst()) == len(s.Sums))
+		return expect(&eventv1.ErasureAnnounced{Sha256: c.GetSha256(), Last: c.GetLast()}, next &&
+			int(c.GetFirst()) == len(s.Sums))
 	case *eventv1.Command_AcknowledgeErasure:
 		c := k.AcknowledgeErasure
-		return expect(&eventv1.ErasureAcknowledged{Node: c.GetNode()}, s.at(Announced, s.Node, c.GetRound()) && !slices.Contains(s.Acknowledged, c.GetNode()))
+		return expect(&eventv1.ErasureAcknowledged{Node: c.GetNode()}, s.at(Announced, s.Node, c.GetRound()) &&
+			!slices.Contains(s.Acknowledged, c.GetNode()))
 	case *eventv1.Command_DecideErasure:
 		c := k.DecideErasure
-		return expect(&eventv1.ErasureDecided{Spared: c.GetSpared(), ErasedBytes: c.GetErasedBytes()}, s.at(Announced, c.GetNode(), c.GetRound()))
+		return expect(&eventv1.ErasureDecided{
+			Spared:      c.GetSpared(),
+			ErasedBytes: c.GetErasedBytes(),
+		}, s.at(Announced, c.GetNode(), c.GetRound()))
 	case *eventv1.Command_CompleteErasure:
 		return expect(&eventv1.ErasureCompleted{}, s.at(Erasing, k.CompleteErasure.GetNode(), k.CompleteErasure.GetRound()))
 	case *eventv1.Command_FinishDeletion:
 		totals := cmp.Or(proto.CloneOf(k.FinishDeletion.GetTotals()), new(eventv1.DeletionTotals))
-		totals.ErasedBlobs, totals.ErasedBytes = s.ErasedBlobs, s.ErasedBytes
-		return expect(&eventv1.DeletionFinished{Totals: totals, AtUs: cmd.AtUs}, s.at(Running, k.FinishDeletion.GetNode(), s.Round))
+		totals.ErasedBlobs = s.ErasedBlobs
+		totals.ErasedBytes = s.ErasedBytes
+		return expect(&eventv1.DeletionFinished{Totals: totals, AtUs: cmd.AtUs},
+			s.at(Running, k.FinishDeletion.GetNode(), s.Round))
 	}
 	return nil, fmt.Errorf("deletion: %w: %T", actors.ErrUnknownCommand, cmd.Kind)
 }
@@ -64,7 +72,8 @@ func expect(fact events.Fact, due bool) (events.Fact, error) {
 }
 
 func (s *State) request(r *eventv1.DeletionRequested, atUs int64) (events.Fact, error) {
-	ofWork := r.GetScope() == eventv1.DeletionScope_DELETION_SCOPE_JOB || r.GetScope() == eventv1.DeletionScope_DELETION_SCOPE_PIPELINE
+	ofWork := r.GetScope() == eventv1.DeletionScope_DELETION_SCOPE_JOB ||
+		r.GetScope() == eventv1.DeletionScope_DELETION_SCOPE_PIPELINE
 	switch {
 	case s.Phase != Absent:
 		return nil, ErrTaken

@@ -72,7 +72,10 @@ var EntityType = actors.EntityType[State]{
 
 // Address returns the address of the deletion with the given number.
 func Address(number uint64) actors.Address {
-	return actors.Address{Room: actors.DeletionType, ID: events.DeriveEntityID([]byte("deletion"), binary.BigEndian.AppendUint64(nil, number))}
+	return actors.Address{
+		Room: actors.DeletionType,
+		ID:   events.DeriveEntityID([]byte("deletion"), binary.BigEndian.AppendUint64(nil, number)),
+	}
 }
 
 // Mark returns the fact that the deletion writes to the streams of its jobs and pipelines.

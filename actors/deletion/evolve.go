@@ -15,9 +15,11 @@ import (
 func Evolve(s State, fact events.Fact) (State, error) {
 	switch f := fact.(type) {
 	case *eventv1.DeletionRequested:
-		s.Phase, s.Request = Queued, f
+		s.Phase = Queued
+		s.Request = f
 	case *eventv1.DeletionStarted:
-		s.Phase, s.Node = max(s.Phase, Running), f.Node
+		s.Phase = max(s.Phase, Running)
+		s.Node = f.Node
 	case *eventv1.ErasureAnnounced:
 		return s.announced(f)
 	case *eventv1.ErasureAcknowledged:
@@ -25,9 +27,12 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.ErasureDecided:
 		return s.decided(f)
 	case *eventv1.ErasureCompleted:
-		s.Phase, s.Sums, s.Acknowledged = Running, nil, nil
+		s.Phase = Running
+		s.Sums = nil
+		s.Acknowledged = nil
 	case *eventv1.DeletionFinished:
-		s.Phase, s.Outcome = Finished, f
+		s.Phase = Finished
+		s.Outcome = f
 	default:
 		return s, fmt.Errorf("deletion %s: %w: %s", s.ID, actors.ErrUnknownFact, events.TypeOf(fact))
 	}
@@ -48,14 +53,17 @@ func (s State) announced(f *eventv1.ErasureAnnounced) (State, error) {
 	if s.Phase != Announcing {
 		s.Round++
 	}
-	if s.Phase, s.Sums = Announcing, sums; f.Last {
+	s.Phase = Announcing
+	s.Sums = sums
+	if f.Last {
 		s.Phase = Announced
 	}
 	return s, nil
 }
 
 func (s State) decided(f *eventv1.ErasureDecided) (State, error) {
-	erased, spared := make([][32]byte, 0, len(s.Sums)), f.Spared
+	erased := make([][32]byte, 0, len(s.Sums))
+	spared := f.Spared
 	for i, sum := range s.Sums {
 		if len(spared) > 0 && spared[0] == uint32(i) {
 			spared = spared[1:]
@@ -66,7 +74,8 @@ func (s State) decided(f *eventv1.ErasureDecided) (State, error) {
 	if len(spared) > 0 {
 		return s, fmt.Errorf("%w: the spared index %d is out of order or range", ErrInvalid, spared[0])
 	}
-	s.Phase, s.Sums = Erasing, erased
+	s.Phase = Erasing
+	s.Sums = erased
 	s.ErasedBlobs += uint64(len(erased))
 	s.ErasedBytes += f.ErasedBytes
 	return s, nil

@@ -87,7 +87,7 @@ func (ab *abandonment) due(timeout time.Duration) []Slot {
 	for _, j := range due {
 		for i := range j.slots {
 			if j.slots[i].state == slotWaiting {
-				slots = append(slots, Slot{j.id, j.slots[i].number})
+				slots = append(slots, Slot{Job: j.id, Number: j.slots[i].number})
 			}
 		}
 	}
@@ -186,7 +186,7 @@ func (m *Matcher) Abandon(s Slot) {
 func (m *Matcher) Anyone(spec *eventv1.JobSpec, barred []actors.Holder) bool {
 	j := &job{terms: m.terms.termsOf(spec, nil), input: spec.GetInput().GetSize()}
 	for _, h := range barred {
-		j.mutableHistory().used = append(j.mutableHistory().used, identity{string(h.Worker), h.Group})
+		j.mutableHistory().used = append(j.mutableHistory().used, identity{key: string(h.Worker), group: h.Group})
 	}
 	n, b := requirementOf(j), j.exclusions()
 	for _, p := range m.index.buckets {

@@ -91,7 +91,8 @@ func (bl *backlog) dequeue(j *job) {
 		} else {
 			f.lane.ready.remove(f.at)
 		}
-		if f.lane.flows--; f.lane.flows == 0 {
+		f.lane.flows--
+		if f.lane.flows == 0 {
 			q.removeLane(f.lane)
 		}
 	case first && !f.parked:
@@ -157,7 +158,8 @@ func (bl *backlog) next(inflight int) *flow {
 	return s.winner(inflight, bl.clock.nowUs)
 }
 
-// requeueIfOutdated moves the oldest job of a flow to another queue if its preference has changed, and reports whether it did.
+// requeueIfOutdated moves the oldest job of a flow to another queue if its preference has changed, and reports whether
+// it did.
 func (bl *backlog) requeueIfOutdated(f *flow) bool {
 	j := f.jobs[0]
 	if bl.preferences.traitsFor(j, &f.excluded) == j.traits {

@@ -5,8 +5,8 @@ import (
 	"slices"
 )
 
-// minNetworks is the size of the smallest fleet with quotas and a lottery. In a smaller one, two accomplices are a third
-// of the networks, for which these rules give no protection.
+// minNetworks is the size of the smallest fleet with quotas and a lottery. In a smaller one, two accomplices are a
+// third of the networks, for which these rules give no protection.
 const minNetworks = 7
 
 // A census describes the networks that can serve a queue. Its counts are in multiples of 1/unit, except for turns.
@@ -55,7 +55,8 @@ func (x *classIndex) census(q *queue) (s census) {
 	s.limited = s.cluster > (minNetworks-1)*unit
 	// Every member owns an equal part of the jobs. Workers must not get all of it by choosing a member that has few
 	// others, so the missing networks count as busy ones, for which loans stand in. This also applies to the slots of
-	// other members, because a loan comes with a token. The member with the most networks misses none, and can always lend.
+	// other members, because a loan comes with a token. The member with the most networks misses none, and can always
+	// lend.
 	if missing := s.cluster/int64(1+x.peers) - s.networks; missing > 0 {
 		s.networks += missing
 		s.power += missing

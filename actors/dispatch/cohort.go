@@ -159,7 +159,8 @@ func (c *cohort) group(holder identity) *groupTimes {
 
 func (g *groupTimes) record(ms, fuelPerMs uint64) {
 	g.meanMs = (3*cmp.Or(g.meanMs, ms) + ms) / 4
-	g.finished, g.fuelPerMs = true, fuelPerMs
+	g.finished = true
+	g.fuelPerMs = fuelPerMs
 	decayMs := (g.longestMs + longestDecay - 1) / longestDecay // rounded up, so that short times decay too
 	g.longestMs = max(ms, g.longestMs-decayMs)
 }
@@ -172,7 +173,8 @@ func (c *cohort) usualTime(check uint64, fleet int) usualTime {
 	if c.usualCheck == check {
 		return c.usual
 	}
-	c.usualCheck, c.usual = check, usualTime{}
+	c.usualCheck = check
+	c.usual = usualTime{}
 	var times, fuels []uint64
 	asked := 0
 	for _, g := range c.groups {
@@ -227,7 +229,8 @@ func (x *watch) forgetOldTimes(nowUs int64) {
 			}
 		}
 		if len(c.groups) == 0 {
-			c.removed, c.groups = true, nil
+			c.removed = true
+			c.groups = nil
 			delete(x.cohorts, key)
 		}
 	}

@@ -106,7 +106,8 @@ func (m *Matcher) Explain(id string) []string {
 		sl := &j.slots[i]
 		switch sl.state {
 		case slotHeld:
-			lines = append(lines, fmt.Sprintf("slot %d is in the hands of worker %s%s", sl.number, shortKey(sl.holder.key), sl.heldFor(m.clock.nowUs)))
+			lines = append(lines, fmt.Sprintf("slot %d is in the hands of worker %s%s",
+				sl.number, shortKey(sl.holder.key), sl.heldFor(m.clock.nowUs)))
 		case slotReleased:
 			lines = append(lines, fmt.Sprintf("slot %d was released by worker %s", sl.number, shortKey(sl.holder.key)))
 		}
@@ -149,7 +150,8 @@ type obstacles struct {
 // explainWait describes why a job is waiting.
 func (m *Matcher) explainWait(j *job) string {
 	if j.reservation != nil {
-		return cmp.Or(m.shares.paused, fmt.Sprintf("worker %s was drawn and is busy (0 credits free)", shortKey(j.reservation.group.members[0].key)))
+		return cmp.Or(m.shares.paused,
+			fmt.Sprintf("worker %s was drawn and is busy (0 credits free)", shortKey(j.reservation.group.members[0].key)))
 	}
 	if j.flow.isSuspended() {
 		return cmp.Or(m.shares.paused, m.shares.suspended[j.terms.tenant])
@@ -195,21 +197,21 @@ func (m *Matcher) explainWait(j *job) string {
 		n    int
 		text string
 	}{
-		{t.referee, refereeMismatch},
-		{t.other, "not the worker that this check is addressed to"},
-		{t.memory, "with too little memory"},
-		{t.chunk, "with a chunk size limit below the input's size"},
-		{t.shared, "without support for shared data"},
-		{t.quarantined, "quarantined"},
-		{t.draining, "draining"},
-		{t.paused, "paused (0 credits)"},
-		{t.late, "held back after a task was late"},
-		{t.barred, "excluded (same worker, owner or network as another replica)"},
-		{t.lost, "excluded after losing a slot of this job"},
-		{t.unproven, "not established (several workers have lost this job)"},
-		{t.unsuited, "left to tasks of another length, by how long they are likely to stay"},
-		{t.busy, "busy (0 credits free)"},
-		{t.idle, idle},
+		{n: t.referee, text: refereeMismatch},
+		{n: t.other, text: "not the worker that this check is addressed to"},
+		{n: t.memory, text: "with too little memory"},
+		{n: t.chunk, text: "with a chunk size limit below the input's size"},
+		{n: t.shared, text: "without support for shared data"},
+		{n: t.quarantined, text: "quarantined"},
+		{n: t.draining, text: "draining"},
+		{n: t.paused, text: "paused (0 credits)"},
+		{n: t.late, text: "held back after a task was late"},
+		{n: t.barred, text: "excluded (same worker, owner or network as another replica)"},
+		{n: t.lost, text: "excluded after losing a slot of this job"},
+		{n: t.unproven, text: "not established (several workers have lost this job)"},
+		{n: t.unsuited, text: "left to tasks of another length, by how long they are likely to stay"},
+		{n: t.busy, text: "busy (0 credits free)"},
+		{n: t.idle, text: idle},
 	} {
 		if p.n > 0 {
 			parts = append(parts, fmt.Sprintf("%d %s", p.n, p.text))
@@ -219,7 +221,8 @@ func (m *Matcher) explainWait(j *job) string {
 	if tiered == 1 {
 		are = "is"
 	}
-	return fmt.Sprintf("%s %s of tier %d or higher: %s", phrase.Count(tiered, "connected worker"), are, n.tier, strings.Join(parts, ", "))
+	return fmt.Sprintf("%s %s of tier %d or higher: %s",
+		phrase.Count(tiered, "connected worker"), are, n.tier, strings.Join(parts, ", "))
 }
 
 func (t *obstacles) add(w *worker, n requirement, b *exclusions, applySoft bool) {

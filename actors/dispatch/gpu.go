@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// A GPU raises its worker's weight only for kernels. A job's spec does not say whether its module is one, so the matcher
-// asks its caller.
+// A GPU raises its worker's weight only for kernels. A job's spec does not say whether its module is one, so the
+// matcher asks its caller.
 
 const (
 	// gpuMopsPerCore is the measured speed at which a GPU counts as one core.

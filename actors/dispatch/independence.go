@@ -26,11 +26,16 @@ func (ro *roster) commonIdentity(pool string) commonIdentity {
 			continue
 		}
 		n, o := w.networkAndOwner()
-		if c.workers++; c.workers == 1 {
-			network, owner, c.network, c.owner = n, o, n != "", o != ""
+		c.workers++
+		if c.workers == 1 {
+			network = n
+			owner = o
+			c.network = n != ""
+			c.owner = o != ""
 			continue
 		}
-		c.network, c.owner = c.network && n == network, c.owner && o == owner
+		c.network = c.network && n == network
+		c.owner = c.owner && o == owner
 		if c.independent() {
 			return commonIdentity{}
 		}
@@ -58,11 +63,14 @@ func (ro *roster) explainSharedIdentity(pool string) string {
 	case c.workers < 2 || c.independent():
 		return ""
 	case c.network && c.owner:
-		shared, remedy = "one owner key and one address prefix", "connect a worker of another owner from another network"
+		shared = "one owner key and one address prefix"
+		remedy = "connect a worker of another owner from another network"
 	case c.network:
-		shared, remedy = "one address prefix (/24 for IPv4, /48 for IPv6)", "connect a worker from another network"
+		shared = "one address prefix (/24 for IPv4, /48 for IPv6)"
+		remedy = "connect a worker from another network"
 	default:
-		shared, remedy = "one owner key", "connect a worker with another --owner-key-file, or with none"
+		shared = "one owner key"
+		remedy = "connect a worker with another --owner-key-file, or with none"
 	}
 	if c.network && pool != "" {
 		remedy += fmt.Sprintf(", or run \"shardy pool set %s --independent\" if the machines are independent", pool)
@@ -70,5 +78,6 @@ func (ro *roster) explainSharedIdentity(pool string) string {
 	if c.network {
 		remedy += ", or set serve --trusted-proxy if the address is that of a proxy"
 	}
-	return fmt.Sprintf("all %d available workers share %s, so they may not check each other's results; %s", c.workers, shared, remedy)
+	return fmt.Sprintf("all %d available workers share %s, so they may not check each other's results; %s",
+		c.workers, shared, remedy)
 }

@@ -76,7 +76,8 @@ func (s *dataCache) add(worker string, data dataset, size uint64) {
 	if n := len(before); n > 0 && before[n-1].data == data && before[n-1].confirmed {
 		return
 	}
-	list, left := []cachedDataset{{data, size, true}}, maxBytesPerWorker-min(size, maxBytesPerWorker)
+	list := []cachedDataset{{data: data, size: size, confirmed: true}}
+	left := maxBytesPerWorker - min(size, maxBytesPerWorker)
 	for _, x := range slices.Backward(before) {
 		if x.data == data {
 			continue
@@ -113,7 +114,9 @@ const (
 // could get both slots of every job that uses it. The other slots are drawn as for any job, so the
 // probability that two colluding workers get a job to themselves does not change. If a single
 // result may be enough to decide the job, the first slot is drawn normally too.
-func (s *shortlister) shortlistWithData(j *job, q *queue, b *exclusions, r groupIterator) (list [maxCandidates]*worker, n int) {
+func (s *shortlister) shortlistWithData(
+	j *job, q *queue, b *exclusions, r groupIterator,
+) (list [maxCandidates]*worker, n int) {
 	if j.terms.data == (dataset{}) || j.waitingSlot().number != 0 || j.terms.knownAlone {
 		return list, 0
 	}

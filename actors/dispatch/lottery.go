@@ -84,8 +84,8 @@ func (q *queue) groupAt(x int64) *workerGroup {
 	}
 }
 
-// draw selects an eligible group in proportion to its cores, or returns nil if the rule admits none. It also returns the
-// first eligible group that the rule has passed over, if any.
+// draw selects an eligible group in proportion to its cores, or returns nil if the rule admits none. It also returns
+// the first eligible group that the rule has passed over, if any.
 func (rs *randomSource) draw(q *queue, b *exclusions, s census, rule entryRule) (winner, passed *workerGroup) {
 	soft := b.appliesSoft(q)
 	for range maxDraws {
@@ -117,7 +117,9 @@ func (rs *randomSource) draw(q *queue, b *exclusions, s census, rule entryRule) 
 
 // placeByLottery draws a group for the job's next slot. It places the slot if that group has a free credit, and
 // otherwise reserves it. It reports whether it has placed the slot.
-func (m *Matcher) placeByLottery(j *job, q *queue, b *exclusions, s census, rule entryRule, head uint64) (Placement, bool) {
+func (m *Matcher) placeByLottery(
+	j *job, q *queue, b *exclusions, s census, rule entryRule, head uint64,
+) (Placement, bool) {
 	c, passed := m.random.draw(q, b, s, rule)
 	if c == nil {
 		return Placement{}, false

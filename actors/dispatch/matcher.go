@@ -178,14 +178,15 @@ func New(cfg Config) *Matcher {
 
 // job is the matcher's state for a job, kept from its first Seek or Hold until Forget.
 type job struct {
-	id          string
-	terms       *terms
-	input       uint64      // size in bytes
-	slots       []slot      // sorted by number
-	hist        *jobHistory // nil if empty, as it is for most waiting jobs
-	since       int64
-	seq         uint64
-	flow        *flow // the set of similar waiting jobs that it is queued in; nil if no slot is waiting, or it has a reservation
+	id    string
+	terms *terms
+	input uint64      // size in bytes
+	slots []slot      // sorted by number
+	hist  *jobHistory // nil if empty, as it is for most waiting jobs
+	since int64
+	seq   uint64
+	// The set of similar waiting jobs that it is queued in; nil if no slot is waiting, or it has a reservation.
+	flow        *flow
 	reservation *reservation
 	traits      traits // those that its queue requires
 	at          int32  // index in flow.jobs
@@ -298,14 +299,17 @@ func (m *Matcher) Seek(s actors.Seek) {
 	j := m.job(s.Job)
 	j.decided = false
 	if !j.hasSpec { // The terms select a job's queue. They may change here, because this job is in none yet.
-		j.hasSpec, j.terms, j.input, j.since = true, m.terms.termsOf(s.Spec, s.Policy), s.Spec.GetInput().GetSize(), s.SinceUs
+		j.hasSpec = true
+		j.terms = m.terms.termsOf(s.Spec, s.Policy)
+		j.input = s.Spec.GetInput().GetSize()
+		j.since = s.SinceUs
 	}
 	m.backlog.noteDemand(j.terms.tenant)
 	m.backlog.dequeue(j)
 	j.returned = j.returned || len(s.Used) > 0
 	for _, list := range [...][]actors.Holder{s.Used, s.Barred} {
 		for _, h := range list {
-			if p := (identity{string(h.Worker), h.Group}); !slices.Contains(j.history().used, p) {
+			if p := (identity{key: string(h.Worker), group: h.Group}); !slices.Contains(j.history().used, p) {
 				j.mutableHistory().used = append(j.mutableHistory().used, p)
 			}
 		}
@@ -326,7 +330,8 @@ func (m *Matcher) Seek(s actors.Seek) {
 		}
 		// A released slot that is requested again was lost, not returned. Its last holder is no
 		// longer excluded, unless the request excludes it.
-		sl.state, sl.lease = slotWaiting, nil
+		sl.state = slotWaiting
+		sl.lease = nil
 		m.backlog.addWaiting(j, 1)
 	}
 	m.backlog.enqueue(j)
@@ -346,7 +351,8 @@ func (m *Matcher) Hold(h actors.Hold) {
 	j := m.job(h.Job)
 	m.backlog.dequeue(j)
 	if j.terms == unknownTerms && h.Spec != nil {
-		j.terms, j.input = m.terms.termsOf(h.Spec, h.Policy), h.Spec.GetInput().GetSize()
+		j.terms = m.terms.termsOf(h.Spec, h.Policy)
+		j.input = h.Spec.GetInput().GetSize()
 	}
 	sl := j.slot(h.Holder.Slot)
 	key := string(h.Holder.Worker)
@@ -371,8 +377,14 @@ func (m *Matcher) Hold(h actors.Hold) {
 
 // assign records that w holds the slot.
 func (m *Matcher) assign(j *job, sl *slot, w *worker, group string, atUs int64) {
-	sl.state, sl.done = slotHeld, false
-	sl.lease = &lease{holder: identity{w.key, group}, worker: w, runMs: queuedMs(j.terms.fuel, w.fuelPerMs), fromUs: atUs}
+	sl.state = slotHeld
+	sl.done = false
+	sl.lease = &lease{
+		holder: identity{key: w.key, group: group},
+		worker: w,
+		runMs:  queuedMs(j.terms.fuel, w.fuelPerMs),
+		fromUs: atUs,
+	}
 	j.held++
 	m.roster.useCredit(w, sl.runMs)
 }
@@ -382,7 +394,8 @@ func (m *Matcher) unassign(j *job, sl *slot, returned bool) {
 	sl.usage.end(returned && !sl.task.restored, m.clock.nowUs)
 	m.untrack(&sl.task, returned)
 	w := sl.worker
-	sl.state, sl.worker = slotReleased, nil
+	sl.state = slotReleased
+	sl.worker = nil
 	j.held--
 	m.roster.freeCredit(w, sl.runMs)
 }
@@ -440,7 +453,10 @@ func (m *Matcher) Forget(id string) {
 		}
 		j.slots[i].done = false
 	}
-	j.hist, j.hasSpec, j.decided, j.returned = nil, false, true, false
+	j.hist = nil
+	j.hasSpec = false
+	j.decided = true
+	j.returned = false
 	if j.held == 0 {
 		delete(m.jobs, id)
 	}

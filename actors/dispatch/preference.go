@@ -24,7 +24,8 @@ const (
 	bandsPerLength = 2
 	// shortClasses is the number of classes by which a short task is below a long one: a factor of four.
 	shortClasses = 4
-	// maxSuspectLosses is the number of workers that may lose a job without an excuse before it waits for an established one.
+	// maxSuspectLosses is the number of workers that may lose a job without an excuse before it waits for an
+	// established one.
 	maxSuspectLosses = 4
 	// maxNarrowing is the largest factor by which a task's length reduces the networks and the cores that are eligible.
 	maxNarrowing = 4
@@ -188,7 +189,8 @@ func (pr *preferences) unusedCredits(j *job) (credits int) {
 	return credits
 }
 
-// shorterJobWaits reports whether workers of a capacity could take a waiting job that prefers none, or has a lower length.
+// shorterJobWaits reports whether workers of a capacity could take a waiting job that prefers none, or has a lower
+// length.
 func (pr *preferences) shorterJobWaits(c capacity, length traits) bool {
 	c.lacks &^= lengthTraits
 	return slices.ContainsFunc(pr.index.order, func(q *queue) bool {

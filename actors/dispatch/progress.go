@@ -61,7 +61,8 @@ type taskList struct {
 }
 
 func (l *taskList) push(t *task) {
-	t.prev, t.next = l.last, nil
+	t.prev = l.last
+	t.next = nil
 	if l.last == nil {
 		l.first = t
 	} else {
@@ -82,7 +83,8 @@ func (l *taskList) remove(t *task) {
 	} else {
 		t.next.prev = t.prev
 	}
-	t.prev, t.next = nil, nil
+	t.prev = nil
+	t.next = nil
 	l.len--
 }
 
@@ -122,7 +124,15 @@ func (m *Matcher) track(j *job, sl *slot, w *worker, restored bool) {
 	p, t := w.progress, &sl.task
 	p.cores = m.fleet.plausibleCores(w)
 	p.fillCores(m.clock.nowUs)
-	*t = task{job: j, slot: sl.number, progress: p, usage: &sl.usage, sinceUs: m.clock.nowUs, restored: restored, bytes: j.input}
+	*t = task{
+		job:      j,
+		slot:     sl.number,
+		progress: p,
+		usage:    &sl.usage,
+		sinceUs:  m.clock.nowUs,
+		restored: restored,
+		bytes:    j.input,
+	}
 	t.cohort = m.watch.cohortOf(j.terms)
 	t.times = t.cohort.add(sl.holder, j.input)
 	// The order of restored tasks is unknown, so any of them may be running.
@@ -156,11 +166,16 @@ func (m *Matcher) untrack(t *task, returned bool) {
 	changed := p.heldBack() || p.onTrial() || t.lateMs > 0
 	switch {
 	case returned:
-		p.resultUs, p.behind, p.stalls, p.restUntilUs = m.clock.nowUs, false, 0, 0
+		p.resultUs = m.clock.nowUs
+		p.behind = false
+		p.stalls = 0
+		p.restUntilUs = 0
 	case t.stalled(m.clock.nowUs) && p.restUntilUs == 0 && elapsedMs >= policy.LateAfterMs(uint64(t.job.longestMs)):
 		// A heavy chunk is slow everywhere, so the worker rests only if it was also late by the job's own results.
 		rest := int64(t.lateMs) * 1000 * restFactor << p.stalls
-		p.restUntilUs, p.wantedSinceUs, p.stalls = m.clock.nowUs+min(rest, maxRestUs), 0, min(p.stalls+1, maxRestDoublings)
+		p.restUntilUs = m.clock.nowUs + min(rest, maxRestUs)
+		p.wantedSinceUs = 0
+		p.stalls = min(p.stalls+1, maxRestDoublings)
 	}
 	p.behind = p.behind && p.running.len > 0
 	*t = task{}
@@ -180,7 +195,10 @@ func (p *progress) fillCores(nowUs int64) {
 
 // start counts a task as running.
 func (p *progress) start(t *task, nowUs int64) {
-	t.started, t.sinceUs, t.asked, t.bytesAhead = true, nowUs, false, p.runningBytes
+	t.started = true
+	t.sinceUs = nowUs
+	t.asked = false
+	t.bytesAhead = p.runningBytes
 	t.usage.start(wholeCore, nowUs)
 	p.runningBytes += t.bytes
 	p.running.push(t)
@@ -201,7 +219,8 @@ func (t *task) stalled(nowUs int64) bool {
 // admitted again, because its owner may have repaired it.
 func (m *Matcher) Pardon(key []byte) {
 	if p := m.watch.workers[string(key)]; p != nil {
-		p.stalls, p.restUntilUs = 0, 0
+		p.stalls = 0
+		p.restUntilUs = 0
 		m.roster.progressChanged(p)
 	}
 }

@@ -149,7 +149,8 @@ func (j *job) exclusions() exclusions {
 		add(p)
 	}
 	b.groups, b.keys = distinct(b.groups), distinct(b.keys)
-	b.soft, b.only = distinct(slices.Clone(j.history().excluded)), j.terms.only
+	b.soft = distinct(slices.Clone(j.history().excluded))
+	b.only = j.terms.only
 	return b
 }
 
@@ -183,7 +184,8 @@ func (q *queue) lane(a *account) *lane {
 	l := q.laneOf[a]
 	if l == nil {
 		l = &lane{account: a, at: len(q.lanes)}
-		q.lanes, q.laneOf[a] = append(q.lanes, l), l
+		q.lanes = append(q.lanes, l)
+		q.laneOf[a] = l
 	}
 	return l
 }

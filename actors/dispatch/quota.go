@@ -2,12 +2,12 @@ package dispatch
 
 import "math"
 
-// This file limits the jobs that a network starts. Each group has a token bucket, which fills with the placements in the
-// whole fleet and not with time, so fast answers earn nothing. Every slot costs one token, and a group with a token and
-// a free credit has a turn: it may take the first slot of a job.
+// This file limits the jobs that a network starts. Each group has a token bucket, which fills with the placements in
+// the whole fleet and not with time, so fast answers earn nothing. Every slot costs one token, and a group with a token
+// and a free credit has a turn: it may take the first slot of a job.
 //
-// The tokens are not stored. Each bucket has a virtual clock, in slots per unit of power, and each group has the time at
-// which it will have a token.
+// The tokens are not stored. Each bucket has a virtual clock, in slots per unit of power, and each group has the time
+// at which it will have a token.
 
 const (
 	// quotaSlack is the number of tokens that one placement distributes. The excess lets the fleet continue at full speed

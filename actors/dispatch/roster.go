@@ -54,8 +54,11 @@ func (ro *roster) connect(w *worker, r Worker) {
 			ro.draining--
 		}
 	}
-	w.connected, w.group, w.draining = true, r.Group, r.Draining
-	w.quarantined, w.hasOwner = r.Quarantined, r.HasOwner
+	w.connected = true
+	w.group = r.Group
+	w.draining = r.Draining
+	w.quarantined = r.Quarantined
+	w.hasOwner = r.HasOwner
 	w.cap = class
 	w.cores = cores
 	w.claimedCores = claimed
@@ -219,7 +222,9 @@ func (ro *roster) addToBucket(w *worker) {
 		p.lottery.grow()
 		ro.fleet.join(c, ro.clock.nowUs)
 	}
-	w.peers, w.memberAt, w.idleAt = c, len(c.members), -1
+	w.peers = c
+	w.memberAt = len(c.members)
+	w.idleAt = -1
 	c.members = append(c.members, w)
 	c.claimedCores += w.claimedCores
 	c.credits += int64(w.credits)

@@ -120,18 +120,20 @@ func (s *shares) weightOf(name string) int64 {
 	return int64(min(cmp.Or(s.weights[name], s.defaultWeight, 1), tenant.MaxWeight))
 }
 
-// Suspend stops starting the jobs of a tenant, or continues if reason is empty. [Matcher.Explain] shows the reason. A job
-// that has had a worker continues, so that no result is wasted.
+// Suspend stops starting the jobs of a tenant, or continues if reason is empty. [Matcher.Explain] shows the reason. A
+// job that has had a worker continues, so that no result is wasted.
 func (m *Matcher) Suspend(name, reason string) {
 	s, on := m.shares, reason != ""
-	if delete(s.suspended, name); on {
+	delete(s.suspended, name)
+	if on {
 		s.suspended[name] = reason
 	}
 	a := s.accounts[name]
 	if a == nil || a.suspended == on {
 		return
 	}
-	if a.suspended = on; !on {
+	a.suspended = on
+	if !on {
 		a.activate(m.clock.nowUs)
 		for _, q := range m.index.order {
 			q.wake(func(f *flow) bool { return f.lane.account == a })
@@ -175,13 +177,15 @@ func (s *shares) account(name string, nowUs int64) *account {
 func (a *account) activate(nowUs int64) {
 	a.accrue(nowUs)
 	a.shares.activations++
-	a.activation, a.newcomer = a.shares.activations, true
+	a.activation = a.shares.activations
+	a.newcomer = true
 }
 
 // accrue charges the running tasks up to the given time.
 func (a *account) accrue(nowUs int64) {
 	if calmUs := a.shares.calmUs; a.accruedUs < calmUs {
-		a.used, a.accruedUs = 0, calmUs
+		a.used = 0
+		a.accruedUs = calmUs
 	}
 	a.used += a.running * (nowUs - a.accruedUs) / a.weight
 	a.accruedUs = nowUs
@@ -213,8 +217,10 @@ func (u *usage) begin(a *account) {
 func (u *usage) start(rate, nowUs int64) {
 	if a := u.account; a != nil {
 		a.accrue(nowUs)
-		a.running, a.starts = a.running+rate, a.starts+rate*nowUs
-		u.rate, u.sinceUs = rate, nowUs
+		a.running += rate
+		a.starts += rate * nowUs
+		u.rate = rate
+		u.sinceUs = nowUs
 	}
 }
 
@@ -226,13 +232,15 @@ func (u *usage) end(finished bool, nowUs int64) {
 	}
 	a.accrue(nowUs)
 	a.held--
-	a.running, a.starts = a.running-u.rate, a.starts-u.rate*u.sinceUs
+	a.running -= u.rate
+	a.starts -= u.rate * u.sinceUs
 	var ranUs int64
 	if u.rate > 0 {
 		ranUs = nowUs - u.sinceUs
 	}
 	a.used += max(minTaskUs-ranUs, 0) * wholeCore / a.weight
-	if ranUs = max(ranUs*u.rate/wholeCore, minTaskUs); finished {
+	ranUs = max(ranUs*u.rate/wholeCore, minTaskUs)
+	if finished {
 		a.meanUs = (7*cmp.Or(a.meanUs, ranUs) + ranUs) / 8
 		a.longestUs = max(ranUs, a.longestUs-a.longestUs/longestDecay)
 	}
@@ -257,7 +265,8 @@ func (s *shares) beginContest() {
 func (s *shares) offer(f *flow) {
 	switch a := f.lane.account; {
 	case a.contest != s.contest:
-		a.contest, a.flow = s.contest, f
+		a.contest = s.contest
+		a.flow = f
 		s.contenders = append(s.contenders, a)
 	case f.before(a.flow):
 		a.flow = f
@@ -286,7 +295,8 @@ func (s *shares) winner(inflight int, nowUs int64) *flow {
 	won := cmp.Or(s.overdue(horizonUs, nowUs), best.flow)
 	for _, a := range s.contenders {
 		if f := a.flow; f != won && !f.losing {
-			f.losing, f.losingUs = true, nowUs
+			f.losing = true
+			f.losingUs = nowUs
 		}
 	}
 	return won
@@ -321,7 +331,8 @@ func (s *shares) overdue(horizonUs, nowUs int64) (oldest *flow) {
 // admitNewcomers raises the score of the contenders that have just begun to wait to the level of the others, so that
 // a tenant saves up nothing while it is idle. If all are newcomers, the one that has waited longest sets the level.
 func (s *shares) admitNewcomers(nowUs int64) {
-	level, oldest := int64(math.MaxInt64), s.contenders[0]
+	level := int64(math.MaxInt64)
+	oldest := s.contenders[0]
 	for _, a := range s.contenders {
 		a.accrue(nowUs)
 		if !a.newcomer {
@@ -335,7 +346,8 @@ func (s *shares) admitNewcomers(nowUs int64) {
 	}
 	for _, a := range s.contenders {
 		if a.newcomer {
-			a.used, a.newcomer = max(a.used, level-a.chargeFor(a.held+headStart)), false
+			a.used = max(a.used, level-a.chargeFor(a.held+headStart))
+			a.newcomer = false
 		}
 	}
 }
@@ -343,7 +355,8 @@ func (s *shares) admitNewcomers(nowUs int64) {
 // settle removes the use that all contenders have in common, and limits the rest to what the tasks in flight can cause.
 // Any more was incurred on workers that the other contenders could not use, and must not stop the tenant for long.
 func (s *shares) settle(inflight int, horizonUs int64) {
-	common, expected := int64(math.MaxInt64), int64(0)
+	common := int64(math.MaxInt64)
+	expected := int64(0)
 	for _, a := range s.contenders {
 		common, expected = min(common, a.used), max(expected, a.expected())
 	}

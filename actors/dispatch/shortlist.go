@@ -23,7 +23,9 @@ func (s *shortlister) shortlist(j *job, q *queue, b *exclusions, from groupList)
 // idle member, continuing from where the last call stopped, until it has Config.Candidates workers.
 // It skips a group only if all of its idle members are excluded. If soft is true, workers that lost
 // a slot of the job count as excluded.
-func (s *shortlister) collectCandidates(q *queue, b *exclusions, r groupIterator, soft bool) (list [maxCandidates]*worker, n int) {
+func (s *shortlister) collectCandidates(
+	q *queue, b *exclusions, r groupIterator, soft bool,
+) (list [maxCandidates]*worker, n int) {
 	for range r.len {
 		c := r.next()
 		q.cursor++

@@ -80,7 +80,8 @@ func (s *stays) noteCredits(w *worker, credits uint32, nowUs int64) {
 	}
 }
 
-// count adds a worker's stay to the life table, as far as the worker is known to have been present, and returns its band.
+// count adds a worker's stay to the life table, as far as the worker is known to have been present, and returns its
+// band.
 func (s *stays) count(w *worker, nowUs int64) (band int) {
 	if w.credits == 0 {
 		nowUs = w.stay.pausedUs
@@ -202,8 +203,9 @@ func (s *stays) survey(workers []*worker, nowUs int64) (proven, untested ageHist
 	return proven, untested
 }
 
-// classifyLengths finds the ages that are unsuited to the tasks of each cohort. It returns the run times that it visited.
-// A trait comes into use when some worker lacks it. It then remains, because each change moves the waiting jobs.
+// classifyLengths finds the ages that are unsuited to the tasks of each cohort. It returns the run times that it
+// visited. A trait comes into use when some worker lacks it. It then remains, because each change moves the waiting
+// jobs.
 func (s *stays) classifyLengths(cohorts map[cohortKey]*cohort, usedBefore traits) (visited int) {
 	var done traits
 	for _, c := range cohorts {
@@ -310,5 +312,6 @@ func (s *stays) explainDepartures(lengthMs uint64) string {
 	}
 	length := time.Duration(math.Ceil(float64(lengthMs)/1000)) * time.Second
 	return fmt.Sprintf("workers leave too early: most do not stay for the %v or more that such a task takes; use chunks of at most %v "+
-		"(--chunk-size, --split lines=N or --chunk-samples), or connect workers that stay", length, cmp.Or(s.taskTarget(), maxTaskTarget))
+		"(--chunk-size, --split lines=N or --chunk-samples), or connect workers that stay", length,
+		cmp.Or(s.taskTarget(), maxTaskTarget))
 }

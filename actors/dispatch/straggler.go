@@ -142,7 +142,8 @@ func (c *stragglerCheck) survey() (suspects, resting []*progress) {
 		for t := p.running.first; t != nil; t = t.next {
 			g := t.times
 			if g.runningCheck != c.watch.check {
-				g.runningCheck, g.runningMs = c.watch.check, 0
+				g.runningCheck = c.watch.check
+				g.runningMs = 0
 			}
 			g.runningMs = max(g.runningMs, t.elapsedMs(c.nowUs))
 		}
@@ -272,7 +273,8 @@ func (c *stragglerCheck) usualTime(t *task) usualTime {
 func (c *stragglerCheck) downloadMs(t *task) uint64 {
 	bytes, rate := t.job.input, c.bytesPerMs
 	if measured := t.progress.linkRate; measured > 0 {
-		bytes, rate = bytes+t.bytesAhead, max(measured/2/1000, minLinkBytesPerMs)
+		bytes += t.bytesAhead
+		rate = max(measured/2/1000, minLinkBytesPerMs)
 	}
 	ms := bytes / rate
 	if has, _ := c.dataCache.has(t.progress.key, t.job.terms.data); !has {
@@ -307,7 +309,7 @@ func (c *stragglerCheck) remedy(t lateTask) (tell actors.Tell, ok bool) {
 		ok = halfHaveCredit && c.reserve(t, q, l)
 	case t.stalled:
 		b := j.exclusions()
-		ok = hasUnbarredWorker(q.buckets, &b, false) || c.elsewhere(Slot{j.id, t.slot})
+		ok = hasUnbarredWorker(q.buckets, &b, false) || c.elsewhere(Slot{Job: j.id, Number: t.slot})
 	default:
 		mostCouldStartIt := l.withFreeCore >= twoThirds(l.groups)
 		ok = mostCouldStartIt && c.reserve(t, q, l)
@@ -337,7 +339,7 @@ func (c *stragglerCheck) reserve(t lateTask, q *queue, l *load) bool {
 		l.credits--
 		return true
 	}
-	return c.waiting == 0 && c.elsewhere(Slot{t.job.id, t.slot})
+	return c.waiting == 0 && c.elsewhere(Slot{Job: t.job.id, Number: t.slot})
 }
 
 func (c *stragglerCheck) loadOf(q *queue) *load {
@@ -346,7 +348,9 @@ func (c *stragglerCheck) loadOf(q *queue) *load {
 	}
 	l := new(load)
 	// A group may have workers in several buckets.
-	all, withCredit, withFreeCore := map[identity]bool{}, map[identity]bool{}, map[identity]bool{}
+	all := map[identity]bool{}
+	withCredit := map[identity]bool{}
+	withFreeCore := map[identity]bool{}
 	for _, p := range q.buckets {
 		for _, g := range p.all {
 			all[g.id] = true
@@ -359,7 +363,9 @@ func (c *stragglerCheck) loadOf(q *queue) *load {
 			}
 		}
 	}
-	l.groups, l.withCredit, l.withFreeCore = len(all), len(withCredit), len(withFreeCore)
+	l.groups = len(all)
+	l.withCredit = len(withCredit)
+	l.withFreeCore = len(withFreeCore)
 	c.loads[q] = l
 	return l
 }
@@ -394,7 +400,7 @@ func (m *Matcher) Measured(job string, results []quorum.Result) {
 	}
 	c := m.watch.cohortOf(j.terms)
 	for _, r := range results {
-		g := c.group(identity{string(r.Worker), r.Group})
+		g := c.group(identity{key: string(r.Worker), group: r.Group})
 		g.usedUs = m.clock.nowUs
 		g.record(uint64(r.RunMs), g.fuelPerMs)
 	}
@@ -404,14 +410,15 @@ func (m *Matcher) Measured(job string, results []quorum.Result) {
 // the job; otherwise a worker could stall in order to keep the workers of its spares out of later
 // waves.
 func (m *Matcher) Withdraw(w actors.Withdraw) {
-	m.Abandon(Slot{w.Job, w.Slot})
+	m.Abandon(Slot{Job: w.Job, Number: w.Slot})
 	j := m.jobs[w.Job]
 	if j == nil {
 		return
 	}
 	if sl := j.slot(w.Slot); sl.state == slotReleased {
 		m.backlog.dequeue(j)
-		sl.state, sl.lease = slotIdle, nil
+		sl.state = slotIdle
+		sl.lease = nil
 		m.backlog.enqueue(j)
 	}
 }

@@ -54,13 +54,25 @@ func newTermsTable() termsTable {
 
 func (tt *termsTable) termsOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *terms {
 	c := termsKey{
-		priority: spec.GetPriority(), tier: spec.GetMinTier(), tenant: spec.GetTenant(), kind: spec.GetKind(),
-		only: string(spec.GetOnly()), pool: spec.GetPool(),
-		module: string(spec.GetModule()), pipeline: spec.GetPipeline(), stage: spec.GetStage(), bypass: policy.BypassesStragglers(spec.GetKind(), p),
-		memory: spec.GetMinMemoryBytes(), fuel: spec.GetFuelLimit(),
-		maxAttempts: p.GetMaxAttempts(), ackTimeoutMs: p.GetAckTimeoutMs(), minExecutionMs: p.GetMinExecutionTimeoutMs(),
-		maxExecutionMs: p.GetMaxExecutionTimeoutMs(), slack: p.GetExecutionSlack(), knownAlone: p.GetKnownAlone(),
-		neverRefereed: p.GetReferee() == eventv1.RefereeMode_REFEREE_MODE_NEVER,
+		priority:       spec.GetPriority(),
+		tier:           spec.GetMinTier(),
+		tenant:         spec.GetTenant(),
+		kind:           spec.GetKind(),
+		only:           string(spec.GetOnly()),
+		pool:           spec.GetPool(),
+		module:         string(spec.GetModule()),
+		pipeline:       spec.GetPipeline(),
+		stage:          spec.GetStage(),
+		bypass:         policy.BypassesStragglers(spec.GetKind(), p),
+		memory:         spec.GetMinMemoryBytes(),
+		fuel:           spec.GetFuelLimit(),
+		maxAttempts:    p.GetMaxAttempts(),
+		ackTimeoutMs:   p.GetAckTimeoutMs(),
+		minExecutionMs: p.GetMinExecutionTimeoutMs(),
+		maxExecutionMs: p.GetMaxExecutionTimeoutMs(),
+		slack:          p.GetExecutionSlack(),
+		knownAlone:     p.GetKnownAlone(),
+		neverRefereed:  p.GetReferee() == eventv1.RefereeMode_REFEREE_MODE_NEVER,
 	}
 	c.data, c.bytes = datasetOf(spec.GetShared())
 	t := tt.interned[c]

@@ -56,7 +56,8 @@ func (m *Matcher) Wanting(limit int) []Want {
 		more = false
 		for _, list := range jobs {
 			if turn < len(list) && len(wants) < limit {
-				wants, more = list[turn].appendWants(wants, limit), true
+				wants = list[turn].appendWants(wants, limit)
+				more = true
 			}
 		}
 	}
@@ -100,7 +101,12 @@ func (j *job) appendWants(wants []Want, limit int) []Want {
 	}
 	for i := range j.slots {
 		if j.slots[i].state == slotWaiting && len(wants) < limit {
-			wants = append(wants, Want{Slot: Slot{j.id, j.slots[i].number}, Spec: j.spec(), Barred: barred, SinceUs: j.since})
+			wants = append(wants, Want{
+				Slot:    Slot{Job: j.id, Number: j.slots[i].number},
+				Spec:    j.spec(),
+				Barred:  barred,
+				SinceUs: j.since,
+			})
 		}
 	}
 	return wants
@@ -118,7 +124,8 @@ func (m *Matcher) Jobs() []string {
 	return ids
 }
 
-// SeekForeign is like Seek for a placeholder of another cluster member's slot, which only this member's own workers can take.
+// SeekForeign is like Seek for a placeholder of another cluster member's slot, which only this member's own workers can
+// take.
 func (m *Matcher) SeekForeign(s actors.Seek) {
 	m.job(s.Job).foreign = true
 	m.Seek(s)

@@ -95,10 +95,13 @@ func (c capacity) meets(n requirement) bool {
 func (c capacity) serves(pool string) bool { return c.pool == pool || pool == "" && !c.exclusive }
 
 func compareCapacity(a, b *bucket) int {
-	return cmp.Or(cmp.Compare(a.cap.tier, b.cap.tier), cmp.Compare(a.cap.memory, b.cap.memory), cmp.Compare(a.cap.chunk, b.cap.chunk),
+	return cmp.Or(cmp.Compare(a.cap.tier, b.cap.tier), cmp.Compare(a.cap.memory, b.cap.memory),
+		cmp.Compare(a.cap.chunk, b.cap.chunk),
 		compareBool(a.cap.shared, b.cap.shared), compareBool(a.cap.referee, b.cap.referee),
-		cmp.Compare(a.cap.pool, b.cap.pool), compareBool(a.cap.exclusive, b.cap.exclusive), compareBool(a.cap.borrowed, b.cap.borrowed),
-		compareBool(a.cap.independent, b.cap.independent), cmp.Compare(a.cap.gpu, b.cap.gpu), cmp.Compare(a.cap.lacks, b.cap.lacks))
+		cmp.Compare(a.cap.pool, b.cap.pool), compareBool(a.cap.exclusive, b.cap.exclusive),
+		compareBool(a.cap.borrowed, b.cap.borrowed),
+		compareBool(a.cap.independent, b.cap.independent), cmp.Compare(a.cap.gpu, b.cap.gpu),
+		cmp.Compare(a.cap.lacks, b.cap.lacks))
 }
 
 func compareBool(a, b bool) int {
@@ -161,8 +164,16 @@ func (m *Matcher) Ready(r Worker) {
 
 func capacityOf(r Worker) capacity {
 	return capacity{
-		tier: uint8(min(r.Tier, 255)), memory: sizeClassFloor(r.MemoryBytes), chunk: sizeClassFloor(r.ChunkBytes), gpu: gpuDoublings(r),
-		shared: r.SharedData, referee: r.Referee, borrowed: r.Borrowed, exclusive: r.Exclusive, independent: r.Independent, pool: r.Pool,
+		tier:        uint8(min(r.Tier, 255)),
+		memory:      sizeClassFloor(r.MemoryBytes),
+		chunk:       sizeClassFloor(r.ChunkBytes),
+		gpu:         gpuDoublings(r),
+		shared:      r.SharedData,
+		referee:     r.Referee,
+		borrowed:    r.Borrowed,
+		exclusive:   r.Exclusive,
+		independent: r.Independent,
+		pool:        r.Pool,
 	}
 }
 

@@ -48,10 +48,11 @@ func (h *Host) runAbandonTimer() {
 		case now := <-tick.C:
 			timeout := policy.NoWorkerTimeout(h.cfg.Policy())
 			recent := int(h.counters.abandoned.Load()) - seen
-			if seen += recent; recent > 0 {
+			seen += recent
+			if recent > 0 {
 				busyUntil = now.Add(timeout)
 			}
-			h.toDispatcher(&abandonCheck{timeout, recent})
+			h.toDispatcher(&abandonCheck{timeout: timeout, recent: recent})
 			interval := abandonInterval(timeout)
 			if now.Before(busyUntil) {
 				interval = min(interval, busyAbandonInterval)
@@ -72,7 +73,8 @@ func abandonInterval(timeout time.Duration) time.Duration {
 // start, outage or pause.
 func (h *Host) workersExcused() bool {
 	now := time.Now()
-	return now.Before(h.health.startGraceEnd()) || h.health.inOutage() || now.Before(h.health.graceUntil()) || h.counters.recovering.Load() > 0
+	return now.Before(h.health.startGraceEnd()) || h.health.inOutage() || now.Before(h.health.graceUntil()) ||
+		h.counters.recovering.Load() > 0
 }
 
 // abandon gives up on the slots that have had no eligible worker for c.timeout.

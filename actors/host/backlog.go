@@ -96,7 +96,7 @@ func (d *dispatcher) jobsToEvict(now time.Time) []string {
 		case now.Sub(j.since) >= evictWaitingAfter:
 			jobs = append(jobs, id)
 		default:
-			young = append(young, resident{id, j.since})
+			young = append(young, resident{id: id, since: j.since})
 		}
 	}
 	if more := len(young) - maxResidentWaiting; more > 0 {

@@ -55,14 +55,15 @@ func (h *Host) recoverOutcomes(id string, outcomes int, err error) {
 	if h.ctx.Err() != nil || errors.Is(err, ErrStopped) {
 		return
 	}
-	h.cfg.Logger.Error("pipeline did not record the outcomes of its jobs", "pipeline", id, "outcomes", outcomes, "error", err)
+	h.cfg.Logger.Error("pipeline did not record the outcomes of its jobs",
+		"pipeline", id, "outcomes", outcomes, "error", err)
 	if !errors.Is(err, pipeline.ErrNotFound) {
 		h.afterFailure(func() { h.reopenOne(actors.PipelineAddress(id), kindReload, func() {}) })
 	}
 }
 
 func (s *settlementBatcher) add(x actors.SettleChunk) {
-	key := stageKey{x.Pipeline, x.Stage}
+	key := stageKey{pipeline: x.Pipeline, stage: x.Stage}
 	s.mu.Lock()
 	if s.stopped {
 		s.mu.Unlock()
@@ -77,7 +78,8 @@ func (s *settlementBatcher) add(x actors.SettleChunk) {
 // takeIfFull returns the outcomes of a stage if they must be sent now. Otherwise it makes sure that
 // the timer or an answer will send them. The caller holds mu.
 func (s *settlementBatcher) takeIfFull(key stageKey) []*eventv1.SettledJob {
-	n, idle := len(s.pending[key]), s.unanswered[key] == 0
+	n := len(s.pending[key])
+	idle := s.unanswered[key] == 0
 	if n >= maxSettleBatch || idle && n >= settleBatch {
 		return s.take(key)
 	}
@@ -119,13 +121,16 @@ func (s *settlementBatcher) send(key stageKey, jobs []*eventv1.SettledJob) {
 		return
 	}
 	slices.SortStableFunc(jobs, func(a, b *eventv1.SettledJob) int { return int(a.Chunk) - int(b.Chunk) })
-	cmd := &eventv1.Command{Kind: &eventv1.Command_SettleJobs{SettleJobs: &eventv1.SettleJobs{Stage: key.stage, Jobs: jobs}}}
+	cmd := &eventv1.Command{
+		Kind: &eventv1.Command_SettleJobs{SettleJobs: &eventv1.SettleJobs{Stage: key.stage, Jobs: jobs}},
+	}
 	s.tell(actors.PipelineAddress(key.pipeline), cmd, func(_ any, err error) {
 		if err != nil {
 			s.failed(key.pipeline, len(jobs), err)
 		}
 		s.mu.Lock()
-		if s.unanswered[key]--; s.unanswered[key] == 0 {
+		s.unanswered[key]--
+		if s.unanswered[key] == 0 {
 			delete(s.unanswered, key)
 		}
 		full := s.takeIfFull(key)

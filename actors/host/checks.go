@@ -19,13 +19,13 @@ type Referee interface {
 	Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee
 }
 
-// LongRunner is an optional interface of a [Referee] that computes long chunks apart from short ones. The host then gives
-// long chunks their own queue, and calls these methods instead of Run for disputes, checks and reviews.
+// LongRunner is an optional interface of a [Referee] that computes long chunks apart from short ones. The host then
+// gives long chunks their own queue, and calls these methods instead of Run for disputes, checks and reviews.
 type LongRunner interface {
 	// RunShort is like Run, but soon gives up on a long chunk, and then returns nil.
 	RunShort(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee
-	// RunLong computes a chunk for which RunShort returned nil. It may wait for CPU budget without a time limit, but returns
-	// early when ctx is done. The host makes one call at a time.
+	// RunLong computes a chunk for which RunShort returned nil. It may wait for CPU budget without a time limit, but
+	// returns early when ctx is done. The host makes one call at a time.
 	RunLong(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee
 }
 
@@ -36,8 +36,8 @@ type Refuter interface {
 	Refute(ctx context.Context, spec *eventv1.JobSpec, candidates []actors.Candidate) *eventv1.RecordReferee
 }
 
-// Spotter is an optional interface of a [Referee] that can run spot checks: it computes the parts of a chunk that a seed
-// selects, and compares them with the accepted result.
+// Spotter is an optional interface of a [Referee] that can run spot checks: it computes the parts of a chunk that a
+// seed selects, and compares them with the accepted result.
 type Spotter interface {
 	// HasSpots reports whether the job's module has parts that can be computed separately.
 	HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool
@@ -81,9 +81,11 @@ func (h checksHost) OwnedShards() (owned, total int) {
 }
 
 func (h checksHost) UseKey(key allowance.Key, opening uint32) {
-	h.toDispatcher(&newDrawKey{key, opening})
+	h.toDispatcher(&newDrawKey{key: key, opening: opening})
 }
 
-func (h checksHost) HasEligibleWorker(ctx context.Context, spec *eventv1.JobSpec, barred []actors.Holder) (bool, error) {
+func (h checksHost) HasEligibleWorker(
+	ctx context.Context, spec *eventv1.JobSpec, barred []actors.Holder,
+) (bool, error) {
 	return query(ctx, h.Host, func(d *dispatcher) bool { return d.matcher.Anyone(spec, barred) })
 }

@@ -85,7 +85,9 @@ func (c *chunkRunner) run(id string) {
 		}
 		if err := c.runEffect(x); err != nil && c.host.ctx.Err() == nil && !errors.Is(err, ErrStopped) {
 			c.host.cfg.Logger.Error("pipeline failed", "pipeline", id, "error", err)
-			_ = c.commandPipeline(id, &eventv1.Command{Kind: &eventv1.Command_FailPipeline{FailPipeline: &eventv1.FailPipeline{Detail: err.Error()}}})
+			_ = c.commandPipeline(id, &eventv1.Command{
+				Kind: &eventv1.Command_FailPipeline{FailPipeline: &eventv1.FailPipeline{Detail: err.Error()}},
+			})
 		}
 	}
 }
@@ -134,9 +136,15 @@ func (c *chunkRunner) submit(x actors.SubmitChunks) error {
 		specs := make([]*eventv1.JobSpec, len(inputs))
 		for i, input := range inputs {
 			spec := proto.CloneOf(x.Work.Template)
-			spec.Input, spec.Pipeline, spec.Stage, spec.Chunk, spec.Tenant = input, x.Pipeline, x.Stage, next, x.Spec.Tenant
+			spec.Input = input
+			spec.Pipeline = x.Pipeline
+			spec.Stage = x.Stage
+			spec.Chunk = next
+			spec.Tenant = x.Spec.Tenant
 			spec.Sampling = sample.Mode(x.Spec)
-			specs[i], spec.Resumption, next = spec, x.Resumption, next+1
+			specs[i] = spec
+			spec.Resumption = x.Resumption
+			next++
 		}
 		if wanted, err := c.submitAdmitted(x, c.reuseVerdicts(x, specs)); !wanted || err != nil {
 			return err
@@ -165,7 +173,9 @@ func (c *chunkRunner) submitAdmitted(x actors.SubmitChunks, specs []*eventv1.Job
 
 func (c *chunkRunner) submitJobs(policy *eventv1.JobPolicy, ids []string, specs []*eventv1.JobSpec) error {
 	refusals, err := c.commandJobs(len(specs), func(i int) (string, *eventv1.Command) {
-		return ids[i], &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: specs[i], Policy: policy}}}
+		return ids[i], &eventv1.Command{
+			Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: specs[i], Policy: policy}},
+		}
 	})
 	for i, refusal := range refusals {
 		if refusal != nil {
@@ -183,13 +193,17 @@ func ownJobID(x actors.SubmitChunks, chunk uint32) string {
 func (c *chunkRunner) cancel(n int, reason string, job func(i int) string) {
 	// Refusals are dropped, because a job that is decided, or was never submitted, refuses the command.
 	_, _ = c.commandJobs(n, func(i int) (string, *eventv1.Command) {
-		return job(i), &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "pipeline", Reason: reason}}}
+		return job(i), &eventv1.Command{
+			Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "pipeline", Reason: reason}},
+		}
 	})
 }
 
 // commandJobs sends n commands to jobs, and returns the refusal of each, or nil. It waits for all replies,
 // so that the pipeline's next effect cannot overtake a command. It fails only if the host is closed.
-func (c *chunkRunner) commandJobs(n int, command func(i int) (job string, cmd *eventv1.Command)) (refusals []error, err error) {
+func (c *chunkRunner) commandJobs(
+	n int, command func(i int) (job string, cmd *eventv1.Command),
+) (refusals []error, err error) {
 	refusals = make([]error, n)
 	replies := make(chan struct{}, min(n, maxJobCommands))
 	for next, pending := 0, 0; next < n || pending > 0; pending-- {
@@ -227,7 +241,8 @@ func (c *chunkRunner) manifest(ref *eventv1.BlobRef) ([]byte, error) {
 		return nil, fmt.Errorf("manifest: %w", err)
 	}
 	c.mu.Lock()
-	c.lastSum, c.lastManifest = string(ref.GetSha256()), data
+	c.lastSum = string(ref.GetSha256())
+	c.lastManifest = data
 	c.mu.Unlock()
 	return data, nil
 }
@@ -244,7 +259,8 @@ func chunksOf(manifest []byte, from, to uint32) ([]*eventv1.BlobRef, error) {
 			return nil, fmt.Errorf("manifest: %w: %w", events.ErrMalformed, protowire.ParseError(n))
 		}
 		manifest = manifest[n:]
-		if n = protowire.ConsumeFieldValue(field, kind, manifest); n < 0 {
+		n = protowire.ConsumeFieldValue(field, kind, manifest)
+		if n < 0 {
 			return nil, fmt.Errorf("manifest: %w: %w", events.ErrMalformed, protowire.ParseError(n))
 		}
 		value := manifest[:n]
@@ -252,7 +268,8 @@ func chunksOf(manifest []byte, from, to uint32) ([]*eventv1.BlobRef, error) {
 		if field != 1 || kind != protowire.BytesType {
 			continue
 		}
-		if i++; i <= from {
+		i++
+		if i <= from {
 			continue
 		}
 		text, _ := protowire.ConsumeBytes(value)

@@ -38,7 +38,8 @@ type pauseDetector struct {
 // back has no effect.
 func (p *pauseDetector) tick(monotonic, wall time.Time) (paused time.Duration) {
 	gap := max(monotonic.Sub(p.monotonic), wall.Sub(p.wall))
-	p.monotonic, p.wall = monotonic, wall
+	p.monotonic = monotonic
+	p.wall = wall
 	if gap < tickInterval+minPause {
 		return 0
 	}

@@ -85,9 +85,10 @@ func (h *Host) HandedOver(ctx context.Context) error {
 
 // NewSystem returns an actor system that a host and its cluster transport can share.
 func NewSystem(logger *slog.Logger) *actor.ActorSystem {
-	return actor.NewActorSystem(actor.WithDeadLetterRequestLogging(false), actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
-		return logger.With("from", "actors")
-	}))
+	return actor.NewActorSystem(actor.WithDeadLetterRequestLogging(false),
+		actor.WithLoggerFactory(func(*actor.ActorSystem) *slog.Logger {
+			return logger.With("from", "actors")
+		}))
 }
 
 // Place gives a cluster member a new assignment of shards to members. It does not block; the shards move in the

@@ -91,13 +91,16 @@ func (e *entityActor) attempt(req *request, unconfirmed *actors.Decision) (*acto
 		}
 	}
 	if req.kind == kindReload {
-		req.kind, e.loaded = kindInternal, false
+		req.kind = kindInternal
+		e.loaded = false
 	}
 	if e.loaded {
 		return e.decide(req, stateInMemory)
 	}
 	if req.load.guesses() {
-		e.entity, e.expect, e.loaded = e.kind.Open(e.addr.ID), events.Absent, true
+		e.entity = e.kind.Open(e.addr.ID)
+		e.expect = events.Absent
+		e.loaded = true
 		return e.decide(req, stateGuessed)
 	}
 	if err := e.load(nil); err != nil {
@@ -174,7 +177,8 @@ func (e *entityActor) decide(req *request, source stateSource) (*actors.Decision
 			if source != stateGuessed {
 				return nil, e.replyWithoutFacts(req, d, refusal)
 			}
-			req.load, e.loaded = loadIfNeeded, false
+			req.load = loadIfNeeded
+			e.loaded = false
 			return e.attempt(req, nil)
 		}
 		source = stateRead // If the append conflicts, the stream is read again.
@@ -235,7 +239,9 @@ var encoders = sync.Pool{New: func() any { return new(events.Encoder) }}
 // append writes the facts of one decision at the expected revision. If the outcome is appended,
 // commit has adopted the decision, and the log calls commit.synced when the facts are durable. It
 // leaves the gate when it returns, unless the facts may still arrive in the log.
-func (e *entityActor) append(req *request, d actors.Decision, commit *postCommit, leaveGate func()) (outcome appendOutcome, err error) {
+func (e *entityActor) append(
+	req *request, d actors.Decision, commit *postCommit, leaveGate func(),
+) (outcome appendOutcome, err error) {
 	defer func() {
 		if outcome == unknown {
 			e.leaveGate = leaveGate
@@ -261,7 +267,13 @@ func (e *entityActor) append(req *request, d actors.Decision, commit *postCommit
 }
 
 func (e *entityActor) origin(req *request) events.Origin {
-	return events.Origin{ID: req.id, Command: req.cmd, Node: e.parent.host.cfg.Node, Epoch: req.shard.epoch, Rules: req.rules}
+	return events.Origin{
+		ID:      req.id,
+		Command: req.cmd,
+		Node:    e.parent.host.cfg.Node,
+		Epoch:   req.shard.epoch,
+		Rules:   req.rules,
+	}
 }
 
 // examineFailure finds out what has become of an append that the log has answered with an error.
@@ -315,7 +327,9 @@ func (e *entityActor) replyIfDuplicate(req *request) (done bool, err error) {
 	default:
 		e.expect = events.At(rev)
 	}
-	e.entity, e.loaded, req.load = entity, true, loadIfNeeded
+	e.entity = entity
+	e.loaded = true
+	req.load = loadIfNeeded
 	if !wasLoaded {
 		e.repeatEffects()
 	}

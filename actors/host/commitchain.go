@@ -88,8 +88,8 @@ func inChain(a actors.Address) bool {
 	return a.Room == actors.JobType || a.Room == actors.AssignmentType
 }
 
-// mayRunAhead reports whether the entity may continue before the facts of its decision are durable. If the append fails,
-// the whole shard must be reloaded, so a guess that the stream is empty is left to a synchronous append.
+// mayRunAhead reports whether the entity may continue before the facts of its decision are durable. If the append
+// fails, the whole shard must be reloaded, so a guess that the stream is empty is left to a synchronous append.
 func mayRunAhead(e *entityActor, req *request) bool {
 	if !inChain(e.addr) {
 		return false
@@ -102,8 +102,9 @@ func mayRunAhead(e *entityActor, req *request) bool {
 	return !ok || s.Policy.GetMaxWrongPerMillion() == 0
 }
 
-// noteCreation records that an entity is about to create its stream. It reports whether the entity is a slot whose stream
-// is certain not to exist: its job has been in memory since it was submitted, and the slot has not tried to append before.
+// noteCreation records that an entity is about to create its stream. It reports whether the entity is a slot whose
+// stream is certain not to exist: its job has been in memory since it was submitted, and the slot has not tried to
+// append before.
 func (p *parent) noteCreation(e *entityActor) (certain bool) {
 	if e.addr.Room == actors.JobType {
 		return false
@@ -147,12 +148,13 @@ func (m *chainCommitter) queue(e *entityActor, c pendingCommit) error {
 	if rev, exists := e.expect.Rev(); exists {
 		next = rev + 1
 	}
-	e.expect, e.ticket = events.At(next+uint64(len(c.drafts))-1), ticket
+	e.expect = events.At(next + uint64(len(c.drafts)) - 1)
+	e.ticket = ticket
 	return nil
 }
 
-// awaitEntity returns when the appends that the entity's shard has made ahead are durable. Its state and its current request
-// may both derive from them. It fails with ErrFenced if they were not written.
+// awaitEntity returns when the appends that the entity's shard has made ahead are durable. Its state and its current
+// request may both derive from them. It fails with ErrFenced if they were not written.
 func (m *chainCommitter) awaitEntity(e *entityActor) error {
 	if !inChain(e.addr) {
 		return nil
@@ -197,13 +199,23 @@ func (c *postCommit) retry() {
 	}
 }
 
-// retried returns a copy of the request, without its callback, for another try on an entity that may already have facts.
+// retried returns a copy of the request, without its callback, for another try on an entity that may already have
+// facts.
 func (req *request) retried() *request {
-	return &request{to: req.to, id: req.id, cmd: req.cmd, kind: req.kind, load: checkDuplicate, task: req.task, shard: req.shard, cause: req.cause}
+	return &request{
+		to:    req.to,
+		id:    req.id,
+		cmd:   req.cmd,
+		kind:  req.kind,
+		load:  checkDuplicate,
+		task:  req.task,
+		shard: req.shard,
+		cause: req.cause,
+	}
 }
 
-// redirectAfterCause redirects a request that is the effect of an append in a chain, if that append is written. Otherwise
-// the request must not be applied anywhere.
+// redirectAfterCause redirects a request that is the effect of an append in a chain, if that append is written.
+// Otherwise the request must not be applied anywhere.
 func (s *shard) redirectAfterCause(req *request) {
 	req.cause.Then(func(err error) {
 		if err != nil {

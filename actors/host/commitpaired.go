@@ -11,9 +11,9 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// This part of the syncCommitter saves one call to a remote log for each chunk. A job's first result decides nothing, and is already durable
-// in the stream of its slot, which reports it again whenever the job is loaded. The job therefore holds that report
-// briefly, and appends it together with the next one.
+// This part of the syncCommitter saves one call to a remote log for each chunk. A job's first result decides nothing,
+// and is already durable in the stream of its slot, which reports it again whenever the job is loaded. The job
+// therefore holds that report briefly, and appends it together with the next one.
 
 // maxHold is how long a job holds a result while it waits for the next.
 const maxHold = 250 * time.Millisecond
@@ -46,14 +46,16 @@ func (s *syncCommitter) accept(e *entityActor, self *actor.PID, req *request) {
 		e.handle(req, nil)
 		return
 	}
-	held, root := &heldRequest{req: req}, e.parent.host.system.Root
+	held := &heldRequest{req: req}
+	root := e.parent.host.system.Root
 	e.held, held.timer = held, time.AfterFunc(maxHold, func() { root.Send(self, held) })
 }
 
 // takeHeld returns the held request, or nil, and forgets it.
 func (e *entityActor) takeHeld() *request {
 	held := e.held
-	if e.held = nil; held == nil {
+	e.held = nil
+	if held == nil {
 		return nil
 	}
 	held.timer.Stop()
@@ -111,7 +113,8 @@ func (e *entityActor) decideTogether(reqs []*request) (decided []pairedDecision,
 			break
 		}
 		e.evolve(d.Facts)
-		decided, drafts = append(decided, pairedDecision{d, e.entity.React(d.Facts)}), slices.Concat(drafts, more)
+		decided = append(decided, pairedDecision{decision: d, effects: e.entity.React(d.Facts)})
+		drafts = slices.Concat(drafts, more)
 	}
 	return decided, drafts
 }

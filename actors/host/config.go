@@ -78,7 +78,9 @@ type Config struct {
 	// Caught, if set, lists the workers that were banned, or caught by the referee, in the log after one position and up
 	// to the returned one. If current is set, that is at least the log's head at the time of the call. Without Caught,
 	// a pipeline distrusts only the workers that its own sample catches.
-	Caught func(ctx context.Context, after events.Position, current bool) (workers [][]byte, until events.Position, err error)
+	Caught func(
+		ctx context.Context, after events.Position, current bool,
+	) (workers [][]byte, until events.Position, err error)
 
 	// AdmitChunks, if set, waits until the tenant may open some of a pipeline's jobs, and returns how many, counted from
 	// the first. The host calls release when it has submitted them. AdmitChunks MUST fail only when ctx ends.
@@ -146,7 +148,13 @@ func (c Config) withDefaults() (Config, error) {
 	for _, d := range []struct {
 		v *int
 		n int
-	}{{&c.Shards, DefaultShards}, {&c.EntityMailbox, 1024}, {&c.RefereeQueue, 256}, {&c.RefereeRuns, 1}, {&c.RecoverInFlight, 512}} {
+	}{
+		{v: &c.Shards, n: DefaultShards},
+		{v: &c.EntityMailbox, n: 1024},
+		{v: &c.RefereeQueue, n: 256},
+		{v: &c.RefereeRuns, n: 1},
+		{v: &c.RecoverInFlight, n: 512},
+	} {
 		if *d.v == 0 {
 			*d.v = d.n
 		}
@@ -158,7 +166,11 @@ func (c Config) withDefaults() (Config, error) {
 		v *time.Duration
 		n time.Duration
 	}{
-		{&c.IdleAfter, time.Minute}, {&c.WorkingIdleAfter, time.Hour}, {&c.ReconnectGrace, 15 * time.Second}, {&c.FlushEvery, 20 * time.Millisecond}, {&c.CountEvery, 2 * time.Second},
+		{v: &c.IdleAfter, n: time.Minute},
+		{v: &c.WorkingIdleAfter, n: time.Hour},
+		{v: &c.ReconnectGrace, n: 15 * time.Second},
+		{v: &c.FlushEvery, n: 20 * time.Millisecond},
+		{v: &c.CountEvery, n: 2 * time.Second},
 	} {
 		if *d.v == 0 {
 			*d.v = d.n

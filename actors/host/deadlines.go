@@ -38,7 +38,8 @@ type deadline struct {
 }
 
 func (d *deadlines) init(h *Host) {
-	d.host, d.parked = h, map[actors.Address]*deadline{}
+	d.host = h
+	d.parked = map[actors.Address]*deadline{}
 }
 
 // arm replaces an entity's deadline. The deadline does not expire before earliest. If the same
@@ -100,7 +101,8 @@ func (d *deadlines) add(e *entityActor, x *deadline) {
 // holds mu.
 func (d *deadlines) remove(e *entityActor) *deadline {
 	x := e.deadline
-	if e.deadline = nil; x == nil {
+	e.deadline = nil
+	if x == nil {
 		x = d.parked[e.addr]
 		delete(d.parked, e.addr)
 	}
@@ -174,14 +176,16 @@ func (d *deadlines) each(visit func(actors.Address)) {
 func (d *deadlines) stop() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.stopped, d.next = true, time.Time{}
+	d.stopped = true
+	d.next = time.Time{}
 	if d.timer != nil {
 		d.timer.Stop()
 	}
 	for _, x := range d.queue {
 		x.index = -1
 	}
-	d.parked, d.queue = map[actors.Address]*deadline{}, nil
+	d.parked = map[actors.Address]*deadline{}
+	d.queue = nil
 }
 
 func (d *deadlines) restart() {
@@ -210,7 +214,8 @@ func (q *deadlineQueue) Pop() any {
 	old := *q
 	last := len(old) - 1
 	d := old[last]
-	old[last], d.index = nil, -1
+	old[last] = nil
+	d.index = -1
 	*q = old[:last]
 	return d
 }

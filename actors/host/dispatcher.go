@@ -69,7 +69,12 @@ const matchBatch = 64
 func (h *Host) toDispatcher(message any) { h.system.Root.Send(h.dispatch, message) }
 
 func (h *Host) spawnDispatcher() *actor.PID {
-	d := &dispatcher{host: h, matcher: dispatch.New(h.cfg.Dispatch), jobs: map[string]*openJob{}, loading: map[string]*loadingJob{}}
+	d := &dispatcher{
+		host:    h,
+		matcher: dispatch.New(h.cfg.Dispatch),
+		jobs:    map[string]*openJob{},
+		loading: map[string]*loadingJob{},
+	}
 	if h.clustered() {
 		d.loans = lending.New(lendingHost{h}, d.matcher, h.cfg.Shards, h.cfg.Cluster.Held)
 	}
@@ -227,7 +232,7 @@ func (d *dispatcher) dispatch(p dispatch.Placement) {
 		task: job.context,
 		onReply: func(_ any, err error) {
 			if err != nil {
-				h.toDispatcher(&dispatchFailed{p.Job, holder})
+				h.toDispatcher(&dispatchFailed{job: p.Job, holder: holder})
 			}
 		},
 	}
@@ -249,7 +254,9 @@ func (d *dispatcher) handleFailure(m *dispatchFailed) {
 	h := d.host
 	h.counters.dispatchFailed.Add(1)
 	time.AfterFunc(retryDispatch, func() {
-		h.Tell(actors.SlotAddress(m.job, m.holder.Slot), &eventv1.Command{Kind: &eventv1.Command_OpenSlot{OpenSlot: &eventv1.OpenSlot{}}}, nil)
+		h.Tell(actors.SlotAddress(m.job, m.holder.Slot), &eventv1.Command{
+			Kind: &eventv1.Command_OpenSlot{OpenSlot: &eventv1.OpenSlot{}},
+		}, nil)
 	})
 }
 
@@ -259,19 +266,19 @@ func (h *Host) WorkerReady(w dispatch.Worker) { h.toDispatcher(&workerReady{w}) 
 
 // WorkerCredits sets the number of tasks that a worker accepts at once.
 func (h *Host) WorkerCredits(key []byte, n uint32) {
-	h.toDispatcher(&workerCredits{key, n})
+	h.toDispatcher(&workerCredits{key: key, n: n})
 }
 
 // WorkerDrain stops or resumes dispatching to a worker. The worker may finish the tasks that it
 // has.
 func (h *Host) WorkerDrain(key []byte, on bool) {
-	h.toDispatcher(&workerDrain{key, on})
+	h.toDispatcher(&workerDrain{key: key, on: on})
 }
 
 // WorkerTransferred tells the dispatcher the measured throughput to a worker, and whether a transfer
 // is making progress, so that it does not mistake a slow link for a stall.
 func (h *Host) WorkerTransferred(key []byte, bytesPerSecond uint64, moving bool) {
-	h.toDispatcher(&workerTransferred{key, bytesPerSecond, moving})
+	h.toDispatcher(&workerTransferred{key: key, rate: bytesPerSecond, moving: moving})
 }
 
 // WorkerGone notifies the dispatcher that a worker's session has ended. The gateway that had the
@@ -283,7 +290,10 @@ func (h *Host) Explain(ctx context.Context, job string) ([]string, error) {
 	lines, err := h.explain(ctx, job)
 	if since, away := h.health.outageSince(); away && err == nil {
 		// Released clients recognise this sentence by its first five words.
-		lines = append([]string{fmt.Sprintf("the event log is away for %s; all work waits until it is available again", time.Since(since).Round(time.Second))}, lines...)
+		lines = append([]string{
+			fmt.Sprintf("the event log is away for %s; all work waits until it is available again",
+				time.Since(since).Round(time.Second)),
+		}, lines...)
 	}
 	return lines, err
 }

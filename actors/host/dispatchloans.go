@@ -36,7 +36,8 @@ func (l lendingHost) Send(to string, message any) {
 	}
 }
 
-// loansDelayed reports whether a slow log has held up the requests for loans, so that the other members' offers may lapse.
+// loansDelayed reports whether a slow log has held up the requests for loans, so that the other members' offers may
+// lapse.
 func (h *Host) loansDelayed() bool {
 	since := h.borrowWaiting.Load()
 	return since != nil && time.Since(*since) > time.Second
@@ -52,8 +53,8 @@ func (l lendingHost) SetLender(worker []byte, member string) {
 	l.h.member.tasks.SetLender(worker, member)
 }
 
-// receiveInCluster handles the messages that are specific to a cluster. It also discards messages about the jobs of lost
-// shards, whose entities may finish their work after the loss. It reports whether it has consumed the message.
+// receiveInCluster handles the messages that are specific to a cluster. It also discards messages about the jobs of
+// lost shards, whose entities may finish their work after the loss. It reports whether it has consumed the message.
 func (d *dispatcher) receiveInCluster(ctx actor.Context) bool {
 	switch m := ctx.Message().(type) {
 	case *lendingTick:

@@ -58,11 +58,11 @@
 // it. Nothing outside the process has seen the lost facts, because replies, observers and external effects wait for the
 // sync. If the sync fails, the caller gets the error, and steps 5 and 7 are skipped.
 //
-// Pipelined mode brings this to a remote log, where an append can fail after the entity has gone on. Only jobs and slots
-// run ahead, and their appends form one chain for each ownership of a shard (package ahead): the log writes a prefix of
-// the chain, and the host learns exactly which, even across an outage. Effects start at once only if they can lead to
-// nothing but later appends of the same chain; the others join steps 5 to 7. A job and its slots share a shard, so that
-// covers the whole life of a job.
+// Pipelined mode brings this to a remote log, where an append can fail after the entity has gone on. Only jobs and
+// slots run ahead, and their appends form one chain for each ownership of a shard (package ahead): the log writes a
+// prefix of the chain, and the host learns exactly which, even across an outage. Effects start at once only if they can
+// lead to nothing but later appends of the same chain; the others join steps 5 to 7. A job and its slots share a shard,
+// so that covers the whole life of a job.
 //
 // If an append of a chain fails, usually because another member has taken the shard, the shard is released and its
 // state is discarded, including what the dispatcher has derived from it. Each request that was not written goes to the
@@ -81,11 +81,11 @@
 // # Waiting jobs have no actors
 //
 // A backlog can hold far more jobs than fit in memory as actors. A job that waits for its first worker has no deadline
-// and no attempt in progress, and the dispatcher's matcher already holds the data needed to choose a worker for it. Such
-// a job therefore exists only as its stream and an entry in the matcher. A new job keeps its actor for a few seconds,
-// because most jobs are dispatched by then, and is evicted afterwards (backlog.go). After a restart, the recovery scan
-// queues such jobs straight from the log without starting their actors (recovery.go). When a worker is found, the
-// dispatcher loads the job to get its spec and policy, and then sends the assignment to the slot.
+// and no attempt in progress, and the dispatcher's matcher already holds the data needed to choose a worker for it.
+// Such a job therefore exists only as its stream and an entry in the matcher. A new job keeps its actor for a few
+// seconds, because most jobs are dispatched by then, and is evicted afterwards (backlog.go). After a restart, the
+// recovery scan queues such jobs straight from the log without starting their actors (recovery.go). When a worker is
+// found, the dispatcher loads the job to get its spec and policy, and then sends the assignment to the slot.
 //
 // # Use of protoactor-go
 //

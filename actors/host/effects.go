@@ -15,7 +15,9 @@ import (
 //
 // If repeated is set, the effects may have run before. Their deadlines then do not expire before
 // the reconnect grace period is over.
-func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actors.Effect, repeated bool) (external []actors.Effect) {
+func (e *entityActor) runInternalEffects(
+	cause events.CommandID, effects []actors.Effect, repeated bool,
+) (external []actors.Effect) {
 	h := e.parent.host
 	prepare := e.hooks.beforeEffects(e, effects, repeated)
 	external = effects[:0]
@@ -39,7 +41,8 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 			h.toDispatcher(x)
 		case actors.Hold:
 			if e.task != nil {
-				x.Spec, x.Policy = e.task.spec, e.task.policy
+				x.Spec = e.task.spec
+				x.Policy = e.task.policy
 			}
 			h.toDispatcher(x)
 		case actors.Release:
@@ -114,7 +117,8 @@ func (h *Host) deliver(x actors.Deliver, task *taskContext) {
 	if task == nil {
 		return
 	}
-	x.Task.Spec, x.Task.Policy = task.spec, task.policy
+	x.Task.Spec = task.spec
+	x.Task.Policy = task.policy
 	if h.clustered() {
 		h.member.tasks.Deliver(x.Task, x.Restored)
 		return

@@ -44,7 +44,8 @@ type entityActor struct {
 	ticket   *ahead.Ticket // the append of the current decision, if it is in a chain
 	blocking bool          // whether the goroutine has left the host's queue; see mayBlock
 	held     *heldRequest  // see commitpaired.go; nil unless a request waits for the next one
-	deadline *deadline     // the deadline that the entity armed last; nil if there is none, or if deadlines.parked holds it
+	// The deadline that the entity armed last; nil if there is none, or if deadlines.parked holds it.
+	deadline *deadline
 
 	leaveGate func() // set while the outcome of an append is unknown
 }
@@ -169,12 +170,16 @@ func (e *entityActor) load(each func(events.Record)) error {
 	rev, err := e.fold(entity, each)
 	switch {
 	case errors.Is(err, events.ErrNotFound):
-		e.entity, e.expect, e.loaded = entity, events.Absent, true
+		e.entity = entity
+		e.expect = events.Absent
+		e.loaded = true
 		return nil
 	case err != nil:
 		return fmt.Errorf("load %s: %w", e.stream, err)
 	}
-	e.entity, e.expect, e.loaded = entity, events.At(rev), true
+	e.entity = entity
+	e.expect = events.At(rev)
+	e.loaded = true
 	return nil
 }
 

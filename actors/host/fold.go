@@ -13,7 +13,9 @@ import (
 
 // fold reads a stream into an entity and returns the last revision. If each is not nil, it is
 // called with every record before the record is applied.
-func fold(ctx context.Context, log events.Log, stream string, entity actors.Entity, each func(events.Record)) (uint64, error) {
+func fold(
+	ctx context.Context, log events.Log, stream string, entity actors.Entity, each func(events.Record),
+) (uint64, error) {
 	var rev uint64
 	err := logread.Required(log, stream).CatchUp(ctx, 0, func(e logread.Entry) error {
 		if each != nil {
@@ -38,7 +40,8 @@ func foldFromSnapshot(ctx context.Context, log events.Log, addr actors.Address, 
 		if err != nil {
 			return 0, err
 		}
-		if newest = append(newest, r); r.Rev > 0 && r.Type != snapshotType {
+		newest = append(newest, r)
+		if r.Rev > 0 && r.Type != snapshotType {
 			continue
 		}
 		for _, r := range slices.Backward(newest) {

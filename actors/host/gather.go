@@ -51,7 +51,8 @@ func (c *chunkRunner) gather(x actors.GatherStage) error {
 	if err != nil {
 		return err
 	}
-	start.Manifest, start.Chunks = part.Manifest, part.Chunks
+	start.Manifest = part.Manifest
+	start.Chunks = part.Chunks
 	for further := range slices.Chunk(chunks[len(first):], partChunks) {
 		if part, err = c.putManifest(further); err != nil {
 			return err

@@ -57,7 +57,7 @@ func newHealth(h *Host) *health { return &health{host: h, closing: make(chan str
 
 // watchForPauses ticks the pause detector until the host is closed.
 func (hl *health) watchForPauses() {
-	hl.setDetector(pauseDetector{time.Now(), hl.host.wall()})
+	hl.setDetector(pauseDetector{monotonic: time.Now(), wall: hl.host.wall()})
 	defer hl.setDetector(pauseDetector{})
 	tick := time.NewTicker(tickInterval)
 	defer tick.Stop()
@@ -93,7 +93,8 @@ func (hl *health) checkForPause() time.Time {
 	hl.pauses++
 	hl.resumedAt, hl.timingsUnreliableUntil = now, now.Add(paused)
 	hl.grantGrace(last, now, paused)
-	hl.host.cfg.Logger.Warn("this process was paused or its clock was set forward; postponing deadlines", "for_ms", paused.Milliseconds())
+	hl.host.cfg.Logger.Warn("this process was paused or its clock was set forward; postponing deadlines",
+		"for_ms", paused.Milliseconds())
 	return now
 }
 
@@ -124,7 +125,8 @@ func (hl *health) beginOutage(cause error) {
 	if hl.recovered != nil || hl.isClosing() {
 		return
 	}
-	hl.recovered, hl.outageStart = make(chan struct{}), time.Now()
+	hl.recovered = make(chan struct{})
+	hl.outageStart = time.Now()
 	hl.outages++
 	hl.down.Store(true)
 	hl.host.wg.Go(func() { hl.probe(cause) })

@@ -188,7 +188,7 @@ func (h *Host) await(ctx context.Context, req *request) (any, error) {
 		err   error
 	}
 	ch := make(chan answer, 1)
-	req.onReply = func(reply any, err error) { ch <- answer{reply, err} }
+	req.onReply = func(reply any, err error) { ch <- answer{reply: reply, err: err} }
 	h.route(req)
 	select {
 	case a := <-ch:
@@ -214,9 +214,9 @@ func (h *Host) Tell(to actors.Address, cmd *eventv1.Command, done func(reply any
 	h.route(&request{to: to, id: randomCommandID(), cmd: cmd, kind: kind, load: hintFor(cmd), onReply: done})
 }
 
-// TellNew is Tell for the submission of a job whose ID the caller has just drawn at random. A cluster member then need not
-// wait for the log to confirm that the job is new. If it is not, the outcome is the same as with Tell, but the job's shard
-// pauses for a second.
+// TellNew is Tell for the submission of a job whose ID the caller has just drawn at random. A cluster member then need
+// not wait for the log to confirm that the job is new. If it is not, the outcome is the same as with Tell, but the
+// job's shard pauses for a second.
 func (h *Host) TellNew(to actors.Address, cmd *eventv1.Command, done func(reply any, err error)) {
 	h.route(&request{to: to, id: randomCommandID(), cmd: cmd, kind: kindExternal, load: knownEmpty, onReply: done})
 }

@@ -36,7 +36,9 @@ func (d *dispatcher) handleLateResult(m *lateResult) {
 	}
 	req := *m.req
 	req.onReply = func(reply any, err error) {
-		d.host.toDispatcher(matcherUpdate(func(matcher *dispatch.Matcher) { matcher.EndLateResult(m.Job, m.Holder, err == nil) }))
+		d.host.toDispatcher(matcherUpdate(func(matcher *dispatch.Matcher) {
+			matcher.EndLateResult(m.Job, m.Holder, err == nil)
+		}))
 		m.req.reply(reply, err)
 	}
 	d.host.route(&req)

@@ -50,7 +50,8 @@ func opensSlot(cmd *eventv1.Command) bool {
 // count of slots starts again.
 func (d *dispatcher) beginLoading(o *loadingJob) {
 	if before := d.loading[o.job]; before != nil {
-		o.seeks, o.returned = before.seeks, before.returned
+		o.seeks = before.seeks
+		o.returned = before.returned
 	}
 	d.loading[o.job] = o
 }

@@ -95,7 +95,8 @@ func (m *member) stop() {
 
 // runTimers drives the dispatcher's loans and the retransmission of requests, until the host is closed.
 func (m *member) runTimers() {
-	lend, resend := time.NewTicker(lending.TickInterval), time.NewTicker(forward.ResendInterval)
+	lend := time.NewTicker(lending.TickInterval)
+	resend := time.NewTicker(forward.ResendInterval)
 	defer lend.Stop()
 	defer resend.Stop()
 	for {
@@ -310,8 +311,8 @@ func (m *member) Activate(shards []int) (jobs, pipelines int, err error) {
 	return len(open.Jobs), len(open.Pipelines), nil
 }
 
-// MemberLeft reloads every pipeline that runs here, so that it asks its jobs for their state again. The member that left
-// may not have reported all the jobs that it had finished.
+// MemberLeft reloads every pipeline that runs here, so that it asks its jobs for their state again. The member that
+// left may not have reported all the jobs that it had finished.
 func (m *member) MemberLeft() {
 	var owned []int
 	for i, s := range m.host.shards {
@@ -369,7 +370,12 @@ func (r *outgoingRequest) RouteLocally()               { r.shard.route((*request
 
 func (r *outgoingRequest) Encode() *clusterv1.Order {
 	order := &clusterv1.Order{
-		Room: r.to.Room, Id: r.to.ID, CommandId: r.id[:], Command: r.cmd, Prompt: r.FailsFast(), Repeated: r.load == checkDuplicate,
+		Room:      r.to.Room,
+		Id:        r.to.ID,
+		CommandId: r.id[:],
+		Command:   r.cmd,
+		Prompt:    r.FailsFast(),
+		Repeated:  r.load == checkDuplicate,
 	}
 	r.load = checkDuplicate
 	return order

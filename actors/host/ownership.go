@@ -73,7 +73,9 @@ func (s *shard) activate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed && !s.host.health.isClosing() {
-		s.closed, s.draining, s.drained = false, false, make(chan struct{})
+		s.closed = false
+		s.draining = false
+		s.drained = make(chan struct{})
 		s.deadlines.restart()
 	}
 	s.host.commits.openShard(s)

@@ -66,11 +66,18 @@ func newParent(h *Host, first, shards int) *parent {
 		owned: !h.clustered(), children: map[actors.Address]*entry{}, byPID: map[string]*entry{},
 	}
 	p.deadlines.init(h)
-	p.entities = actor.PropsFromProducer(func() actor.Actor { return &entityActor{parent: p} }, withMailbox(h.scheduler.run))
+	p.entities = actor.PropsFromProducer(func() actor.Actor {
+		return &entityActor{parent: p}
+	}, withMailbox(h.scheduler.run))
 	props := actor.PropsFromProducer(
 		func() actor.Actor { return (*parentActor)(p) },
 		withMailbox(h.scheduler.runAlone),
-		actor.WithSupervisor(delayedRestart{parent: p, min: 50 * time.Millisecond, max: 5 * time.Second, window: time.Minute}),
+		actor.WithSupervisor(delayedRestart{
+			parent: p,
+			min:    50 * time.Millisecond,
+			max:    5 * time.Second,
+			window: time.Minute,
+		}),
 	)
 	pid, err := h.system.Root.SpawnNamed(props, shardName(first))
 	if err != nil {
@@ -142,7 +149,9 @@ func (p *parent) addEntry(s *shard, addr actors.Address) *entry {
 }
 
 func (p *parent) register(e *entry, addr actors.Address) *entry {
-	e.addr, e.emptySlots, p.children[addr] = addr, 0, e
+	e.addr = addr
+	e.emptySlots = 0
+	p.children[addr] = e
 	return e
 }
 
@@ -150,7 +159,9 @@ func (p *parent) register(e *entry, addr actors.Address) *entry {
 // queued behind a poison pill, or after the actor was freed.
 func (p *parent) send(e *entry, req *request) {
 	e.pending++
-	e.idleSince, e.working, req.entry = time.Time{}, req.cmd.GetRecordWork() != nil, e
+	e.idleSince = time.Time{}
+	e.working = req.cmd.GetRecordWork() != nil
+	req.entry = e
 	p.host.system.Root.Send(e.pid, req)
 }
 

@@ -27,7 +27,9 @@ type postCommit struct {
 // adopt stores a decision whose facts have been appended, and moves the request's reply callback to
 // c.
 func (c *postCommit) adopt(req *request, d actors.Decision, task *taskContext) {
-	c.facts, c.result, c.task = d.Facts, d.Reply, task
+	c.facts = d.Facts
+	c.result = d.Reply
+	c.task = task
 	c.onReply, req.onReply = req.onReply, nil
 }
 
@@ -76,7 +78,8 @@ func (c *postCommit) contain(step func()) {
 	defer func() {
 		if r := recover(); r != nil {
 			c.host.counters.panics.Add(1)
-			c.host.cfg.Logger.Error("post-commit action panicked", "stream", c.entity.Stream(), "reason", r, "stack", string(debug.Stack()))
+			c.host.cfg.Logger.Error("post-commit action panicked",
+				"stream", c.entity.Stream(), "reason", r, "stack", string(debug.Stack()))
 		}
 	}()
 	step()

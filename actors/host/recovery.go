@@ -35,7 +35,12 @@ type recoveryScan struct {
 }
 
 func newRecoveryScan(h *Host, jobs []string, acquire func() (func(), bool)) *recoveryScan {
-	s := &recoveryScan{host: h, acquire: acquire, inFlight: make(chan struct{}, maxRecoveredInFlight), jobs: make(map[string]bool, len(jobs))}
+	s := &recoveryScan{
+		host:     h,
+		acquire:  acquire,
+		inFlight: make(chan struct{}, maxRecoveredInFlight),
+		jobs:     make(map[string]bool, len(jobs)),
+	}
 	for _, id := range jobs {
 		s.jobs[id] = false
 	}
@@ -140,7 +145,8 @@ const maxScannedPerJob = 4
 // their submission.
 func (s *recoveryScan) scanLog(ctx context.Context, after events.Position) {
 	log := s.host.cfg.Log
-	budget, end := maxScannedPerJob*len(s.jobs), after
+	budget := maxScannedPerJob * len(s.jobs)
+	end := after
 	for r, err := range log.ReadAll(ctx, after, events.Filter{}) {
 		if err != nil || budget == 0 {
 			return
@@ -231,7 +237,7 @@ func (s *recoveryScan) enqueue(entity actors.Entity, id string, hasFacts func(ac
 	}
 	// Both locks are held, so any later change to the job or its shard reaches the dispatcher after
 	// this message.
-	s.host.toDispatcher(&recoveredJob{seek, s.enqueued})
+	s.host.toDispatcher(&recoveredJob{seek: seek, done: s.enqueued})
 	return true
 }
 
@@ -261,11 +267,14 @@ func seekIfUnstarted(entity actors.Entity, begun func(actors.Address) (bool, err
 			seek.Slots = append(seek.Slots, slot)
 			continue
 		}
-		d, err := entity.Decide(actors.Rules, &eventv1.Command{Kind: &eventv1.Command_ReseekSlot{ReseekSlot: &eventv1.ReseekSlot{Slot: slot}}})
+		d, err := entity.Decide(actors.Rules, &eventv1.Command{
+			Kind: &eventv1.Command_ReseekSlot{ReseekSlot: &eventv1.ReseekSlot{Slot: slot}},
+		})
 		if err != nil || len(d.Effects) != 1 {
 			return seek, false
 		}
-		if seek, ok = d.Effects[0].(actors.Seek); !ok {
+		seek, ok = d.Effects[0].(actors.Seek)
+		if !ok {
 			return seek, false
 		}
 	}

@@ -77,7 +77,7 @@ func (h *Host) claimShardsOf(jobs []string) {
 	for _, id := range jobs {
 		if s := h.shardOf(actors.JobAddress(id)); !asked[s.index] && s.takenAt.Load() == 0 {
 			asked[s.index] = true
-			h.system.Root.Send(s.pid, &claim{s, done})
+			h.system.Root.Send(s.pid, &claim{shard: s, done: done})
 			n++
 		}
 	}

@@ -17,10 +17,11 @@ type request struct {
 	kind requestKind
 	load loadHint
 
-	task    *taskContext                       // the spec and policy of the job, if the entity is a slot
-	shard   *shard                             // the entity's shard; set by route
-	entry   *entry                             // the actor that received the request; set by parent.send
-	cause   *ahead.Ticket                      // the append in a chain whose effect this request is; nil if the cause was durable
+	task  *taskContext // the spec and policy of the job, if the entity is a slot
+	shard *shard       // the entity's shard; set by route
+	entry *entry       // the actor that received the request; set by parent.send
+	// The append in a chain whose effect this request is; nil if the cause was durable.
+	cause   *ahead.Ticket
 	rules   uint32                             // the rules version of the latest decision; set by entityActor.decide
 	query   func(*entityActor, *request) error // answers a request of kindQuery, or returns an error of the log
 	onReply func(result any, err error)        // nil if no caller waits, or if the reply has been sent

@@ -80,7 +80,12 @@ func (s *shard) take() error {
 		if err != nil {
 			return err
 		}
-		drafts, err := events.Encode(events.Origin{ID: randomCommandID(), Command: cmd, Node: h.cfg.Node, Rules: rules}, d.Facts)
+		drafts, err := events.Encode(events.Origin{
+			ID:      randomCommandID(),
+			Command: cmd,
+			Node:    h.cfg.Node,
+			Rules:   rules,
+		}, d.Facts)
 		if err != nil {
 			return err
 		}

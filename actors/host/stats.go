@@ -51,10 +51,14 @@ func (h *Host) Stats(ctx context.Context) (Stats, error) {
 		return Stats{}, err
 	}
 	c := &h.counters
-	s.Events, s.Conflicts, s.Panics = c.events.Load(), c.conflicts.Load(), c.panics.Load()
+	s.Events = c.events.Load()
+	s.Conflicts = c.conflicts.Load()
+	s.Panics = c.panics.Load()
 	s.DispatchFailed, s.Abandoned = c.dispatchFailed.Load(), c.abandoned.Load()
 	s.Ringers, s.RingersSkipped, _ = h.checks.Ringers.Counts()
-	s.Recovering, s.Fenced, s.LogAway = c.recovering.Load(), c.fenced.Load(), h.health.inOutage()
+	s.Recovering = c.recovering.Load()
+	s.Fenced = c.fenced.Load()
+	s.LogAway = h.health.inOutage()
 	if h.clustered() {
 		s.Tracked += h.member.outbox.Len() + h.member.inbox.Len() + h.member.tasks.Len()
 		s.Taking = h.member.placer.Taking()
@@ -107,7 +111,8 @@ func (p *parent) addStats(all []ShardStats) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for addr, e := range p.children {
-		st, n := &all[p.host.shardOf(addr).index], e.pending+len(e.buf)
+		st := &all[p.host.shardOf(addr).index]
+		n := e.pending + len(e.buf)
 		st.Entities++
 		st.Waiting += n
 		st.Longest = max(st.Longest, n)

@@ -66,7 +66,8 @@ func (h *Host) neighbourResults(id string) (results []quorum.Result) {
 	prefixed := id != pipeline.JobID(spec.Pipeline, spec.Stage, spec.Chunk)
 	first := spec.Chunk - min(spec.Chunk, neighbourChunks)
 	for i := range uint32(2*neighbourChunks + 1) {
-		for _, slot := range h.readJob(pipeline.ResumedJobID(spec.Pipeline, prefixed, spec.Resumption, spec.Stage, first+i)).Slots {
+		for _, slot := range h.readJob(pipeline.ResumedJobID(spec.Pipeline, prefixed, spec.Resumption, spec.Stage,
+			first+i)).Slots {
 			if slot.Phase == job.SlotReturned {
 				results = append(results, slot.Result)
 			}

@@ -18,7 +18,9 @@ type delayedRestart struct {
 	min, max, window time.Duration
 }
 
-func (b delayedRestart) HandleFailure(sys *actor.ActorSystem, sup actor.Supervisor, child *actor.PID, rs *actor.RestartStatistics, reason, _ any) {
+func (b delayedRestart) HandleFailure(
+	sys *actor.ActorSystem, sup actor.Supervisor, child *actor.PID, rs *actor.RestartStatistics, reason, _ any,
+) {
 	if rs.NumberOfFailures(b.window) == 0 {
 		rs.Reset()
 	}

@@ -31,8 +31,8 @@ func (h *Host) PauseDispatch(reason string) {
 // checkWaitEvery is the interval at which a pipeline that waits for its tenant's quota checks that it still has to.
 const checkWaitEvery = 250 * time.Millisecond
 
-// admit waits until the tenant's quota allows some of the jobs, and returns their number. It returns 0 if the jobs are no
-// longer to be submitted by this process.
+// admit waits until the tenant's quota allows some of the jobs, and returns their number. It returns 0 if the jobs are
+// no longer to be submitted by this process.
 func (c *chunkRunner) admit(x actors.SubmitChunks, jobs []string) (n int, release func()) {
 	h := c.host
 	if h.cfg.AdmitChunks == nil {

@@ -39,11 +39,13 @@ type commonRules struct {
 func (r *commonRules) update(v View) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	version, departed := cmp.Or(v.Rules, actors.Rules), len(v.Members) < r.members
+	version := cmp.Or(v.Rules, actors.Rules)
+	departed := len(v.Members) < r.members
 	if r.raise != nil {
 		r.raise.Stop()
 	}
-	r.members, r.raise = len(v.Members), nil
+	r.members = len(v.Members)
+	r.raise = nil
 	if !departed || version <= r.version.Load() {
 		r.version.Store(version)
 		return
@@ -87,8 +89,8 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 	return false
 }
 
-// readStanding answers CheckStanding from the log, because gateways also learn of drains in this way. The worker is not on
-// trial, since the old rules would never end that.
+// readStanding answers CheckStanding from the log, because gateways also learn of drains in this way. The worker is not
+// on trial, since the old rules would never end that.
 func (h *Host) readStanding(req *request) (any, error) {
 	entity := worker.EntityType.Open(req.to.ID)
 	if _, err := foldFromSnapshot(h.ctx, h.cfg.Log, req.to, entity); err != nil && !isNotFound(err) {

@@ -9,8 +9,8 @@ import (
 // not block.
 func (h *Host) UsesWeights() bool { return h.usesWeights.Load() }
 
-// updateWeights refreshes the result of UsesWeights, and tells the matcher whether a waiting module is a kernel. A module
-// that cannot be read counts as an ordinary one.
+// updateWeights refreshes the result of UsesWeights, and tells the matcher whether a waiting module is a kernel. A
+// module that cannot be read counts as an ordinary one.
 func (h *Host) updateWeights() {
 	name, err := query(h.ctx, h, func(d *dispatcher) []byte {
 		h.usesWeights.Store(d.matcher.UsesWeights())

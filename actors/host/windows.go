@@ -46,7 +46,12 @@ type windowState struct {
 }
 
 func newWindowSizer(h *Host) *windowSizer {
-	return &windowSizer{host: h, wake: make(chan struct{}, 1), limited: map[string]windowState{}, ending: map[string]endingPipeline{}}
+	return &windowSizer{
+		host:    h,
+		wake:    make(chan struct{}, 1),
+		limited: map[string]windowState{},
+		ending:  map[string]endingPipeline{},
+	}
 }
 
 // observe notes the state of a pipeline that was loaded or has changed. It does not block.
@@ -57,12 +62,17 @@ func (w *windowSizer) observe(s *pipeline.State) {
 	delete(w.ending, s.ID)
 	if !s.Unsubmitted() {
 		if s.Phase == pipeline.Running && s.Submitted > s.Settled+pipeline.Window {
-			w.ending[s.ID] = endingPipeline{s.Spec.GetTenant(), s.Submitted - s.Settled}
+			w.ending[s.ID] = endingPipeline{tenant: s.Spec.GetTenant(), open: s.Submitted - s.Settled}
 		}
 		return
 	}
 	stage := s.Work
-	state := windowState{tenant: s.Spec.GetTenant(), window: s.Window, replicas: stage.GetPolicy().GetRedundancy(), minTier: stage.GetTemplate().GetMinTier()}
+	state := windowState{
+		tenant:   s.Spec.GetTenant(),
+		window:   s.Window,
+		replicas: stage.GetPolicy().GetRedundancy(),
+		minTier:  stage.GetTemplate().GetMinTier(),
+	}
 	if stage.GetPolicy().GetInTurn() {
 		state.replicas = 1
 	}
@@ -117,7 +127,9 @@ func (w *windowSizer) resize() bool {
 		credits := creditsFrom(stats, s.minTier) + min(reserved, stats.InFlight)*int(s.replicas)
 		window := pipeline.WindowFor(s.window, members*credits, int(s.replicas), limits[s.tenant])
 		if window != s.window {
-			h.chunks.commandPipeline(id, &eventv1.Command{Kind: &eventv1.Command_ChangeWindow{ChangeWindow: &eventv1.ChangeWindow{Window: window}}})
+			h.chunks.commandPipeline(id, &eventv1.Command{
+				Kind: &eventv1.Command_ChangeWindow{ChangeWindow: &eventv1.ChangeWindow{Window: window}},
+			})
 		}
 	}
 	return true
@@ -152,9 +164,12 @@ func windowDemands(limited map[string]windowState, ending []endingPipeline) map[
 // between tenants by weight, in the way that windowLimit divides it between pipelines, so that a tenant gains nothing
 // from having more pipelines.
 func windowLimits(total int, demands map[string]*windowDemand) map[string]int {
-	left, all, limited := total, 0, 0
+	left := total
+	all := 0
+	limited := 0
 	for _, d := range demands {
-		if all += d.weight; d.limited > 0 {
+		all += d.weight
+		if d.limited > 0 {
 			limited += d.weight
 			continue
 		}
@@ -171,9 +186,9 @@ func windowLimits(total int, demands map[string]*windowDemand) map[string]int {
 	return limits
 }
 
-// windowLimit returns the largest window for each of a tenant's limited pipelines, which have unsubmitted chunks. They share
-// what the ending ones leave of total. An ending pipeline may keep its open jobs indefinitely, for example if no worker can
-// run them, so each limited one gets at least an equal share, even if the sum then exceeds total.
+// windowLimit returns the largest window for each of a tenant's limited pipelines, which have unsubmitted chunks. They
+// share what the ending ones leave of total. An ending pipeline may keep its open jobs indefinitely, for example if no
+// worker can run them, so each limited one gets at least an equal share, even if the sum then exceeds total.
 func windowLimit(total, limited int, ending []uint32) int {
 	left := total
 	for _, open := range ending {

@@ -48,7 +48,8 @@ func (c *workCountBatcher) add(x actors.CountWork, job *taskContext) {
 	if job == nil || job.policy.GetMargin() < 2 || job.policy.GetReferee() == eventv1.RefereeMode_REFEREE_MODE_NEVER {
 		return
 	}
-	if x.Redo.TimedOut && shortensTimeouts(job, c.host.cfg.Policy()) { // A client could otherwise quarantine distant workers.
+	// A client could otherwise quarantine distant workers.
+	if x.Redo.TimedOut && shortensTimeouts(job, c.host.cfg.Policy()) {
 		return
 	}
 	c.host.checks.Failures.Confirm(x, job.spec)
@@ -57,7 +58,8 @@ func (c *workCountBatcher) add(x actors.CountWork, job *taskContext) {
 // shortensTimeouts reports whether a job gives its workers less time than the deployment's policy does.
 func shortensTimeouts(job *taskContext, p *eventv1.Policy) bool {
 	deployed, _ := policy.ForKind(p, job.spec.GetKind()) // The kind of a submitted job is valid.
-	return job.policy.GetAckTimeoutMs() < deployed.GetAckTimeoutMs() || job.policy.GetMaxExecutionTimeoutMs() < deployed.GetMaxExecutionTimeoutMs()
+	return job.policy.GetAckTimeoutMs() < deployed.GetAckTimeoutMs() ||
+		job.policy.GetMaxExecutionTimeoutMs() < deployed.GetMaxExecutionTimeoutMs()
 }
 
 // count counts an outcome that needs no further confirmation.
@@ -87,7 +89,8 @@ func (c *workCountBatcher) merge(x actors.CountWork) *eventv1.RecordWork {
 	}
 	b := w.batch
 	addTally(b.Delta, x.Delta)
-	b.FastestFuelPerMs, b.FailedAtUs = max(b.FastestFuelPerMs, x.FuelPerMs), max(b.FailedAtUs, x.FailedAtUs)
+	b.FastestFuelPerMs = max(b.FastestFuelPerMs, x.FuelPerMs)
+	b.FailedAtUs = max(b.FailedAtUs, x.FailedAtUs)
 	if x.OutvotedIn != "" {
 		b.OutvotedIn = append(b.OutvotedIn, x.OutvotedIn)
 	}
@@ -117,7 +120,8 @@ func addTally(to, from *eventv1.Tally) {
 func (c *workCountBatcher) flush() {
 	c.mu.Lock()
 	pending := c.pending
-	c.pending, c.timer = map[string]*workCounts{}, nil
+	c.pending = map[string]*workCounts{}
+	c.timer = nil
 	c.mu.Unlock()
 	for _, key := range slices.Sorted(maps.Keys(pending)) {
 		if b := pending[key].batch; b != nil {

@@ -36,14 +36,16 @@ func (s *State) Closes(cmd *eventv1.Command) (c Closing, closes bool) {
 		if s.round().outranked(r.Slot) {
 			break
 		}
-		sums, c.Workers = append(sums, quorum.Checksum(r.Status, r.Fuel, r.Output)), append(c.Workers, r.Worker)
+		sums = append(sums, quorum.Checksum(r.Status, r.Fuel, r.Output))
+		c.Workers = append(c.Workers, r.Worker)
 	case *eventv1.Command_RecordFailure:
 	default:
 		return c, false
 	}
 	for i := range s.Slots {
 		if r := &s.Slots[i].Result; s.Slots[i].Phase == SlotReturned {
-			sums, c.Workers = append(sums, r.Checksum), append(c.Workers, r.Worker)
+			sums = append(sums, r.Checksum)
+			c.Workers = append(c.Workers, r.Worker)
 		}
 	}
 	for _, sum := range sums {
@@ -102,7 +104,8 @@ func (s *State) Book(b *allowance.Book, facts []events.Fact) (found bool) {
 	if !hasAllowance(s.Policy) {
 		return false
 	}
-	of, value := allowance.NameOf(s.Spec, s.Policy), allowance.Value(s.Policy)
+	of := allowance.NameOf(s.Spec, s.Policy)
+	value := allowance.Value(s.Policy)
 	for _, fact := range facts {
 		switch f := fact.(type) {
 		case *eventv1.RefereeDecided:

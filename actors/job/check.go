@@ -75,7 +75,9 @@ func CheckTemplate(spec *eventv1.JobSpec) error {
 	if spec == nil {
 		return invalidField("spec", "is required")
 	}
-	for _, check := range [...]func(*eventv1.JobSpec) error{checkResources, checkShared, checkNames, checkKind, checkOutput, checkProof} {
+	for _, check := range [...]func(*eventv1.JobSpec) error{
+		checkResources, checkShared, checkNames, checkKind, checkOutput, checkProof,
+	} {
 		if err := check(spec); err != nil {
 			return err
 		}
@@ -96,7 +98,8 @@ func checkInput(input *eventv1.BlobRef) error {
 func checkResources(s *eventv1.JobSpec) error {
 	switch {
 	case len(s.Module) != sha256.Size:
-		return invalidField("module", "must be the %d-byte SHA-256 hash of an admitted module, got %d bytes", sha256.Size, len(s.Module))
+		return invalidField("module", "must be the %d-byte SHA-256 hash of an admitted module, got %d bytes",
+			sha256.Size, len(s.Module))
 	case s.FuelLimit == 0:
 		return invalidField("fuel_limit", "must be at least 1")
 	case s.FuelLimit > policy.MaxFuel:
@@ -143,7 +146,8 @@ func checkNames(s *eventv1.JobSpec) error {
 		return invalidField("request_id", "must be at most %d bytes of UTF-8", MaxRequestID)
 	case s.Pipeline != "" && events.CheckEntityID(s.Pipeline) != nil:
 		return invalidField("pipeline", "is not a valid id")
-	case s.Replaces != "" && (events.CheckEntityID(s.Replaces) != nil || s.ReplacedRound == 0 || s.ReplacedRound > MaxRounds):
+	case s.Replaces != "" &&
+		(events.CheckEntityID(s.Replaces) != nil || s.ReplacedRound == 0 || s.ReplacedRound > MaxRounds):
 		return invalidField("replaces", "must be the id of a dead letter, with a replaced_round from 1 to %d", MaxRounds)
 	case s.Replaces == "" && s.ReplacedRound != 0:
 		return invalidField("replaces", "is required if replaced_round is set")
@@ -170,11 +174,13 @@ func checkKind(s *eventv1.JobSpec) error {
 		return invalidField("kind", "unknown value %d", s.Kind)
 	}
 	if len(s.Only) != 0 && (s.Kind != eventv1.JobKind_JOB_KIND_CHECK || len(s.Only) != ed25519.PublicKeySize) {
-		return invalidField("only", "is allowed only in a job of kind check, and must be a worker key of %d bytes", ed25519.PublicKeySize)
+		return invalidField("only", "is allowed only in a job of kind check, and must be a worker key of %d bytes",
+			ed25519.PublicKeySize)
 	}
 	if s.Kind == eventv1.JobKind_JOB_KIND_LITE_TEST {
 		if len(s.KnownChecksum) != sha256.Size {
-			return invalidField("known_checksum", "must be %d bytes in a job of kind lite_test, got %d", sha256.Size, len(s.KnownChecksum))
+			return invalidField("known_checksum", "must be %d bytes in a job of kind lite_test, got %d",
+				sha256.Size, len(s.KnownChecksum))
 		}
 		return checkBarred(s.Barred)
 	}
@@ -196,7 +202,8 @@ func checkBarred(parties []*eventv1.Party) error {
 	}
 	for _, p := range parties {
 		if len(p.GetWorker()) != ed25519.PublicKeySize || !isText(p.GetGroup(), MaxGroup) {
-			return invalidField("barred", "each entry must have a worker key of %d bytes and a group of at most %d bytes", ed25519.PublicKeySize, MaxGroup)
+			return invalidField("barred", "each entry must have a worker key of %d bytes and a group of at most %d bytes",
+				ed25519.PublicKeySize, MaxGroup)
 		}
 	}
 	return nil
@@ -254,7 +261,8 @@ func checkProof(s *eventv1.JobSpec) error {
 	switch s.Proof.GetSystem() {
 	case eventv1.ProofSystem_PROOF_SYSTEM_GROTH16_BN254:
 		if !isBlob(s.Proof.VerificationKey) {
-			return invalidField("proof.verification_key", "is required for groth16_bn254, with a SHA-256 hash of %d bytes", sha256.Size)
+			return invalidField("proof.verification_key", "is required for groth16_bn254, with a SHA-256 hash of %d bytes",
+				sha256.Size)
 		}
 	case eventv1.ProofSystem_PROOF_SYSTEM_UNSPECIFIED, eventv1.ProofSystem_PROOF_SYSTEM_FREIVALDS_I8:
 		if s.Proof.GetVerificationKey() != nil {
@@ -276,7 +284,9 @@ func checkReplica(c *eventv1.RecordReplica) error {
 	return checkResult(c.Status, c.Output, c.Misfit, c.Diagnosis)
 }
 
-func checkResult(status eventv1.ResultStatus, output *eventv1.BlobRef, misfit eventv1.OutputMisfit, d *eventv1.Diagnosis) error {
+func checkResult(
+	status eventv1.ResultStatus, output *eventv1.BlobRef, misfit eventv1.OutputMisfit, d *eventv1.Diagnosis,
+) error {
 	if err := quorum.CheckDiagnosis(status, d); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
@@ -295,7 +305,8 @@ func checkReferee(c *eventv1.RecordReferee) error {
 		return malformed("referee outcome %d is unknown", c.Outcome)
 	case !isText(c.Detail, MaxText):
 		return malformed("detail: want at most %d bytes of UTF-8", MaxText)
-	case len(c.Evidence) > MaxEvidence || slices.ContainsFunc(c.Evidence, func(id string) bool { return events.CheckEntityID(id) != nil }):
+	case len(c.Evidence) > MaxEvidence ||
+		slices.ContainsFunc(c.Evidence, func(id string) bool { return events.CheckEntityID(id) != nil }):
 		return malformed("evidence: want at most %d ids of jobs", MaxEvidence)
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
 		return checkResult(c.Status, c.Output, c.Misfit, c.Diagnosis)

@@ -134,7 +134,10 @@ func (s State) recordReplica(c *eventv1.RecordReplica, atUs int64) (actors.Decis
 		return actors.Decision{}, err
 	}
 	if s.round().outranked(c.Slot) {
-		return s.closeSlot(&eventv1.ReplicaFailed{Slot: c.Slot, Reason: eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED}, c.Draw, atUs)
+		return s.closeSlot(&eventv1.ReplicaFailed{
+			Slot:   c.Slot,
+			Reason: eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED,
+		}, c.Draw, atUs)
 	}
 	if effects := s.round().supersedeEarlier(c.Slot); len(effects) > 0 {
 		return actors.Decision{Effects: effects}, nil
@@ -214,7 +217,12 @@ func (s State) requeue(c *eventv1.RequeueJob, atUs int64) (actors.Decision, erro
 		return actors.Decision{}, err
 	}
 	return actors.Decision{Facts: []events.Fact{&eventv1.JobRequeued{
-		Round: s.Round + 1, FirstSlot: s.round().nextSlot(), Slots: firstWave(s.Policy), By: c.By, Reason: c.Reason, AtUs: atUs,
+		Round:     s.Round + 1,
+		FirstSlot: s.round().nextSlot(),
+		Slots:     firstWave(s.Policy),
+		By:        c.By,
+		Reason:    c.Reason,
+		AtUs:      atUs,
 	}}}, nil
 }
 

@@ -22,6 +22,7 @@ func (s *State) deleteContent(c *eventv1.DeleteContent) (actors.Decision, error)
 
 // needsContent reports whether a command would run the job again or hand out its result.
 func needsContent(cmd *eventv1.Command) bool {
-	return cmd.GetSubmitJob() != nil || cmd.GetRequeueJob() != nil || cmd.GetReviewJob() != nil || cmd.GetReuseVerdict() != nil ||
+	return cmd.GetSubmitJob() != nil || cmd.GetRequeueJob() != nil || cmd.GetReviewJob() != nil ||
+		cmd.GetReuseVerdict() != nil ||
 		cmd.GetDiscardJob().GetReplacedBy() != ""
 }

@@ -49,7 +49,10 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.RefereeDecided:
 		s.applyFinding(f)
 	case *eventv1.TaskVerified:
-		s.Phase, s.DecidedUs, s.Verdict, s.misled = Verified, f.AtUs, f, len(s.Reuses)
+		s.Phase = Verified
+		s.DecidedUs = f.AtUs
+		s.Verdict = f
+		s.misled = len(s.Reuses)
 		if f.AwaitsDelivery {
 			s.addCorrection()
 		}
@@ -61,20 +64,36 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		}
 		s.Reuses = append(slices.Clip(s.Reuses), f)
 	case *eventv1.JobDeadLettered:
-		s.Phase, s.DecidedUs, s.DeadLetter, s.Verdict, s.misled = DeadLettered, f.AtUs, f, nil, len(s.Reuses)
+		s.Phase = DeadLettered
+		s.DecidedUs = f.AtUs
+		s.DeadLetter = f
+		s.Verdict = nil
+		s.misled = len(s.Reuses)
 		if f.AwaitsDelivery {
 			s.addCorrection()
 		}
 	case *eventv1.JobRequeued:
-		s.Phase, s.DecidedUs, s.DeadLetter, s.Reuses, s.misled = Open, 0, nil, nil, 0
+		s.Phase = Open
+		s.DecidedUs = 0
+		s.DeadLetter = nil
+		s.Reuses = nil
+		s.misled = 0
 		return s.openRound(f.Round, f.FirstSlot, f.Slots)
 	case *eventv1.JobDiscarded:
-		s.Phase, s.DecidedUs, s.By, s.Reason, s.ReplacedBy = Discarded, f.AtUs, f.By, f.Reason, f.ReplacedBy
+		s.Phase = Discarded
+		s.DecidedUs = f.AtUs
+		s.By = f.By
+		s.Reason = f.Reason
+		s.ReplacedBy = f.ReplacedBy
 	case *eventv1.JobCancelled:
-		s.Phase, s.DecidedUs, s.By, s.Reason = Cancelled, f.AtUs, f.By, f.Reason
+		s.Phase = Cancelled
+		s.DecidedUs = f.AtUs
+		s.By = f.By
+		s.Reason = f.Reason
 		s.Refereeing = false
 	case *eventv1.ContentDeleted:
-		s.Deleted, s.Refereeing = f, false
+		s.Deleted = f
+		s.Refereeing = false
 		s.undelivered = nil
 	default:
 		return s, fmt.Errorf("job %s: %w: %s", s.ID, actors.ErrUnknownFact, events.TypeOf(fact))
@@ -98,7 +117,10 @@ func (s State) submitted(f *eventv1.JobSubmitted) (State, error) {
 	if s.Phase != Absent || f.Spec == nil || f.Policy == nil {
 		return s, fmt.Errorf("job %s: submitted twice, or without spec and policy: %w", s.ID, ErrInvalid)
 	}
-	s.Phase, s.Spec, s.Policy, s.SubmittedUs = Open, f.Spec, f.Policy, f.AtUs
+	s.Phase = Open
+	s.Spec = f.Spec
+	s.Policy = f.Policy
+	s.SubmittedUs = f.AtUs
 	return s.openRound(1, f.FirstSlot, f.Slots)
 }
 
@@ -106,7 +128,11 @@ func (s State) openRound(round, first, slots uint32) (State, error) {
 	if slots > maxRoundSlots || first < s.First || first > math.MaxUint32-2*maxRoundSlots {
 		return s, fmt.Errorf("job %s: round of %d slots from %d: %w", s.ID, slots, first, ErrInvalid)
 	}
-	s.Round, s.Wave, s.First, s.WaveFirst, s.Pending = round, 1, first, first, slots
+	s.Round = round
+	s.Wave = 1
+	s.First = first
+	s.WaveFirst = first
+	s.Pending = slots
 	s.Slots = make([]Slot, slots)
 	s.Spares = nil
 	s.Refuted = nil
@@ -118,7 +144,9 @@ func (s State) openWave(f *eventv1.WaveOpened) (State, error) {
 	if f.FirstSlot != s.round().nextSlot() || f.Slots > maxRoundSlots || len(s.Slots)+int(f.Slots) > maxRoundSlots {
 		return s, fmt.Errorf("job %s: wave of %d slots from %d: %w", s.ID, f.Slots, f.FirstSlot, ErrInvalid)
 	}
-	s.Wave, s.WaveFirst, s.Pending = f.Wave, f.FirstSlot, f.Slots
+	s.Wave = f.Wave
+	s.WaveFirst = f.FirstSlot
+	s.Pending = f.Slots
 	slots := make([]Slot, len(s.Slots)+int(f.Slots))
 	copy(slots, s.Slots)
 	s.Slots = slots

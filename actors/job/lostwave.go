@@ -16,7 +16,8 @@ const maxFailedSlots = 3
 // end a job only if they have ended two slots, and no worker has been able to compute it.
 func (b ballot) afterLostWave() events.Fact {
 	const why = "the workers left without a result"
-	departed := b.round.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_CRASHED) || b.round.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_LEFT)
+	departed := b.round.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_CRASHED) ||
+		b.round.waveHas(eventv1.SlotFailure_SLOT_FAILURE_WORKERS_LEFT)
 	_, failed := b.round.results(nil)
 	standard := kindOf(b.spec) == eventv1.JobKind_JOB_KIND_STANDARD
 	contentLost := b.round.waveHas(eventv1.SlotFailure_SLOT_FAILURE_CONTENT_LOST)

@@ -128,7 +128,8 @@ func withOutputLimit(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *eventv1.JobSp
 	if size, whole := expectedSize(spec.GetOutput()); whole {
 		limit = max(limit, size)
 	}
-	if limit = min(limit, p.OutputLimit); limit == defaultOutputLimit {
+	limit = min(limit, p.OutputLimit)
+	if limit == defaultOutputLimit {
 		return spec
 	}
 	spec = proto.CloneOf(spec)

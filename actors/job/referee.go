@@ -62,7 +62,14 @@ func (ru *ruling) decide(c *eventv1.RecordReferee) (actors.Decision, error) {
 	}
 	confirms, refutes := ru.checkOutcome(c)
 	facts := []events.Fact{&eventv1.RefereeDecided{
-		Outcome: c.Outcome, Status: c.Status, Output: c.Output, Fuel: c.Fuel, Detail: c.Detail, Misfit: c.Misfit, Confirms: confirms, Refutes: refutes,
+		Outcome:   c.Outcome,
+		Status:    c.Status,
+		Output:    c.Output,
+		Fuel:      c.Fuel,
+		Detail:    c.Detail,
+		Misfit:    c.Misfit,
+		Confirms:  confirms,
+		Refutes:   refutes,
 		Diagnosis: c.Diagnosis,
 	}}
 	switch {
@@ -88,7 +95,11 @@ func (ru *ruling) undecidedByReferee(why string) events.Fact {
 // refereeVerdict returns the fact that makes the referee's own result the job's outcome.
 func (ru *ruling) refereeVerdict(c *eventv1.RecordReferee) events.Fact {
 	w := quorum.Vote{
-		Checksum: quorum.Checksum(c.Status, c.Fuel, c.Output), Status: c.Status, Misfit: c.Misfit, Fuel: c.Fuel, Output: c.Output,
+		Checksum: quorum.Checksum(c.Status, c.Fuel, c.Output),
+		Status:   c.Status,
+		Misfit:   c.Misfit,
+		Fuel:     c.Fuel,
+		Output:   c.Output,
 	}
 	var contradicted []uint32
 	w.Slots, contradicted = ru.round.partitionSlots(w.Checksum)

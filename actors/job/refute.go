@@ -33,7 +33,13 @@ func (s State) Candidates() []actors.Candidate {
 	list := make([]actors.Candidate, len(v.Votes))
 	for i := range v.Votes {
 		w := &v.Votes[i]
-		list[i] = actors.Candidate{Slots: w.Slots, Workers: s.round().workers(w.Slots), Status: w.Status, Fuel: w.Fuel, Output: w.Output}
+		list[i] = actors.Candidate{
+			Slots:   w.Slots,
+			Workers: s.round().workers(w.Slots),
+			Status:  w.Status,
+			Fuel:    w.Fuel,
+			Output:  w.Output,
+		}
 	}
 	return list
 }
@@ -45,11 +51,14 @@ func (ru *ruling) refute(c *eventv1.RecordReferee) (actors.Decision, error) {
 	if err != nil {
 		return actors.Decision{}, err
 	}
-	facts := []events.Fact{&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail, RefutedSlots: c.RefutedSlots, Evidence: c.Evidence}}
+	facts := []events.Fact{
+		&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail, RefutedSlots: c.RefutedSlots, Evidence: c.Evidence},
+	}
 	switch w := v.Winner(); {
 	case w == nil:
 		facts = append(facts, &eventv1.RefereeRequested{Whole: true, Why: fmt.Sprintf(
-			"a part of the chunk refuted %s, and the lead of the others is %d of %d", phrase.Count(len(c.RefutedSlots), "result"), v.Lead, v.Rule.Margin,
+			"a part of the chunk refuted %s, and the lead of the others is %d of %d",
+			phrase.Count(len(c.RefutedSlots), "result"), v.Lead, v.Rule.Margin,
 		)})
 	case v.Outcome == quorum.Failed:
 		facts = append(facts, ru.agreedFailure(w, agreeingText(w.Slots), c.RefutedSlots))

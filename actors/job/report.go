@@ -73,7 +73,9 @@ func (s *State) settledJob() *eventv1.SettledJob {
 		c.Round = s.Round
 	}
 	if s.Spec.Replaces != "" || s.Spec.Resumption > 0 || s.Spec.Recomputation > 0 {
-		c.Job, c.Replaces, c.ReplacedRound = s.ID, s.Spec.Replaces, s.Spec.ReplacedRound
+		c.Job = s.ID
+		c.Replaces = s.Spec.Replaces
+		c.ReplacedRound = s.Spec.ReplacedRound
 	}
 	return c
 }

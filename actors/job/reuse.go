@@ -96,7 +96,8 @@ func (s *State) recomputed() bool {
 
 func sameComputation(a, b *eventv1.JobSpec) bool {
 	sameBlob := func(a, b *eventv1.BlobRef) bool { return proto.Equal(a, b) }
-	return a.Tenant == b.Tenant && slices.Equal(a.Module, b.Module) && sameBlob(a.Input, b.Input) && slices.EqualFunc(a.Shared, b.Shared, sameBlob)
+	return a.Tenant == b.Tenant && slices.Equal(a.Module, b.Module) && sameBlob(a.Input, b.Input) &&
+		slices.EqualFunc(a.Shared, b.Shared, sameBlob)
 }
 
 // allowsOutput reports whether an output that has passed the requirements had also passes want.
@@ -134,7 +135,8 @@ func (s *State) settleReuse(r *eventv1.VerdictReused, corrected bool) actors.Set
 		end.Round = s.Round
 	}
 	if s.Phase == Verified {
-		end.Verified, end.Output = true, s.Verdict.Output
+		end.Verified = true
+		end.Output = s.Verdict.Output
 	}
 	if r.Sampled {
 		end.Resumption = r.Resumption

@@ -77,7 +77,9 @@ func (s State) reviewContradiction(c *eventv1.ReviewJob) (actors.Decision, error
 		return actors.Decision{}, nil
 	}
 	return actors.Decision{Facts: []events.Fact{&eventv1.RefereeRequested{
-		Why: "the votes contradicted a worker, which counts against it only if the referee agrees", Again: true, Outvoted: true,
+		Why:      "the votes contradicted a worker, which counts against it only if the referee agrees",
+		Again:    true,
+		Outvoted: true,
 	}}}, nil
 }
 
@@ -110,14 +112,20 @@ func (ru *ruling) recordReview(c *eventv1.RecordReferee) actors.Decision {
 	case ru.purpose == forOutvoted && c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
 		// Any worker can cause such a review by returning a wrong result. If it were retried, dishonest workers
 		// could build up a backlog for the referee.
-		return actors.Decision{Facts: []events.Fact{&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail, Again: true}}}
+		return actors.Decision{
+			Facts: []events.Fact{&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail, Again: true}},
+		}
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
 		return retryRefereeLater(ru.atUs)
 	case c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
 		facts := []events.Fact{&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail, Again: true}}
 		switch {
 		case ru.referee.asked < maxChecks:
-			facts = append(facts, &eventv1.RefereeRequested{Why: "the run failed", Again: true, Whole: ru.referee.request.GetWhole()})
+			facts = append(facts, &eventv1.RefereeRequested{
+				Why:   "the run failed",
+				Again: true,
+				Whole: ru.referee.request.GetWhole(),
+			})
 		case len(ru.round.refuted) > 0:
 			facts = append(facts, ru.withdrawVerdict())
 		}
@@ -134,7 +142,8 @@ func (ru *ruling) recordReview(c *eventv1.RecordReferee) actors.Decision {
 	verdict := ru.refereeVerdict(c)
 	switch f := verdict.(type) {
 	case *eventv1.TaskVerified:
-		f.Corrects, f.Backing = true, eventv1.Backing_BACKING_UNSPECIFIED
+		f.Corrects = true
+		f.Backing = eventv1.Backing_BACKING_UNSPECIFIED
 	case *eventv1.JobDeadLettered:
 		f.Corrects = true
 	}

@@ -134,7 +134,9 @@ func (rd round) refutedBy(f *eventv1.RefereeDecided) []uint32 {
 
 // waveLost reports whether no slot of the wave returned a result.
 func (rd round) waveLost() bool {
-	return !slices.ContainsFunc(rd.slots[rd.waveFirst-rd.first:], func(slot Slot) bool { return slot.Phase == SlotReturned })
+	return !slices.ContainsFunc(rd.slots[rd.waveFirst-rd.first:], func(slot Slot) bool {
+		return slot.Phase == SlotReturned
+	})
 }
 
 // waveHas reports whether a slot of the wave has failed for this reason.

@@ -32,7 +32,12 @@ func (s State) reviewWithRuling(c *eventv1.ReviewJob, atUs int64) (actors.Decisi
 	case s.Phase != Verified || s.Checked():
 		return actors.Decision{}, nil
 	}
-	request := &eventv1.RefereeRequested{Why: "it is in the sample of a pipeline", Again: true, Sample: c.Sample, Whole: len(s.Refuted) > 0}
+	request := &eventv1.RefereeRequested{
+		Why:    "it is in the sample of a pipeline",
+		Again:  true,
+		Sample: c.Sample,
+		Whole:  len(s.Refuted) > 0,
+	}
 	s.applyRequest(request)
 	d, err := s.recordReferee(c.Ruling, atUs)
 	if err != nil {
@@ -50,9 +55,11 @@ func (b ballot) checksFailures() bool {
 
 // addVoters completes a report with the workers on which the outcome depends.
 func (s *State) addVoters(report *eventv1.SettledJob) {
-	agreeing, outvoted := s.Verdict.GetAgreeing(), s.Verdict.GetContradicted()
+	agreeing := s.Verdict.GetAgreeing()
+	outvoted := s.Verdict.GetContradicted()
 	if s.DeadLetter != nil {
-		agreeing, outvoted = s.DeadLetter.Agreeing, s.DeadLetter.Contradicted
+		agreeing = s.DeadLetter.Agreeing
+		outvoted = s.DeadLetter.Contradicted
 	}
 	report.Checked = s.Checked()
 	report.Voters = sample.Voters(s.round().workers(agreeing))

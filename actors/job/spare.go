@@ -97,7 +97,8 @@ func (s State) openSpare(c *eventv1.OpenSpare) (actors.Decision, error) {
 	if _, later := s.round().rivals(c.LateSlot, SlotOpen); len(later) > 0 || s.round().outranked(c.LateSlot) {
 		return actors.Decision{}, nil
 	}
-	spares, original := 0, s.round().original(c.LateSlot)
+	spares := 0
+	original := s.round().original(c.LateSlot)
 	for _, x := range s.Spares {
 		if x.Original == original {
 			spares++

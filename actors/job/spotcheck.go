@@ -30,7 +30,11 @@ func (s State) spotCheck(c *eventv1.ReviewJob) (actors.Decision, error) {
 func (s *State) acceptedCandidate() []actors.Candidate {
 	v := s.Verdict
 	return []actors.Candidate{{
-		Slots: v.GetAgreeing(), Workers: s.round().workers(v.GetAgreeing()), Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: v.GetFuel(), Output: v.GetOutput(),
+		Slots:   v.GetAgreeing(),
+		Workers: s.round().workers(v.GetAgreeing()),
+		Status:  eventv1.ResultStatus_RESULT_STATUS_OK,
+		Fuel:    v.GetFuel(),
+		Output:  v.GetOutput(),
 	}}
 }
 
@@ -49,7 +53,8 @@ func (ru *ruling) recordSpotCheck(c *eventv1.RecordReferee) (actors.Decision, er
 		if !slices.Equal(c.RefutedSlots, ru.verdict.GetAgreeing()) {
 			return actors.Decision{}, malformed("refuted_slots: must be the slots whose result was accepted")
 		}
-		decided.RefutedSlots, decided.Refutes = c.RefutedSlots, true
+		decided.RefutedSlots = c.RefutedSlots
+		decided.Refutes = true
 		return actors.Decision{Facts: []events.Fact{decided, &eventv1.RefereeRequested{
 			Why: "a part of the accepted result is wrong", Again: true, Whole: true,
 		}}}, nil
@@ -61,6 +66,7 @@ func (ru *ruling) recordSpotCheck(c *eventv1.RecordReferee) (actors.Decision, er
 // the referee could not compute the correct result.
 func (ru *ruling) withdrawVerdict() events.Fact {
 	f := noQuorum("a part of the accepted result is wrong, and the referee's run of the whole failed", ru.atUs)
-	f.Contradicted, f.Corrects = ru.round.refuted, true
+	f.Contradicted = ru.round.refuted
+	f.Corrects = true
 	return f
 }

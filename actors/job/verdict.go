@@ -58,7 +58,12 @@ func (b ballot) conclude(facts []events.Fact, draw *eventv1.Draw) []events.Fact 
 		// No connected worker is eligible. The wording is recorded in a fact and must not change.
 		why += ", and nobody who is connected may take another replica"
 	default:
-		return append(facts, &eventv1.WaveOpened{Wave: b.round.wave + 1, FirstSlot: b.round.nextSlot(), Slots: v.Need, Why: why})
+		return append(facts, &eventv1.WaveOpened{
+			Wave:      b.round.wave + 1,
+			FirstSlot: b.round.nextSlot(),
+			Slots:     v.Need,
+			Why:       why,
+		})
 	}
 	if !mayAskReferee(b.policy) {
 		return append(facts, noQuorum(why, b.atUs))
@@ -80,7 +85,8 @@ func (b ballot) verdictOrCheck(v *quorum.Verdict, basis eventv1.VerdictBasis, dr
 		return b.votedFailure(v)
 	}
 	fact := verified(w, v.Contradicted(), basis, b.atUs)
-	fact.CheckedPerMillion, fact.Backing = often, draw.GetBacking()
+	fact.CheckedPerMillion = often
+	fact.Backing = draw.GetBacking()
 	return fact
 }
 

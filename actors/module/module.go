@@ -94,9 +94,11 @@ func (s *State) recordVerdict(rewriter uint32, verdict events.Fact) actors.Decis
 func Evolve(s State, fact events.Fact) (State, error) {
 	switch f := fact.(type) {
 	case *eventv1.ModuleAdmitted:
-		s.Admitted, s.Refused = f, nil
+		s.Admitted = f
+		s.Refused = nil
 	case *eventv1.ModuleRefused:
-		s.Admitted, s.Refused = nil, f
+		s.Admitted = nil
+		s.Refused = f
 	default:
 		return s, fmt.Errorf("module %s: %w: %s", s.ID, actors.ErrUnknownFact, events.TypeOf(fact))
 	}

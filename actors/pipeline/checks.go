@@ -26,7 +26,12 @@ func (ch *checks) decideDraw(c *eventv1.DrawSample, stage uint32) (actors.Decisi
 	case len(c.LastKey) > 0 && !ch.IsKey(c.LastKey):
 		return actors.Decision{}, malformed("last_key: does not match the commitment of the previous draw")
 	}
-	return decideFact(&eventv1.SampleDrawn{Stage: c.Stage, Draw: c.Draw, Commitment: c.Commitment, LastKey: c.LastKey}), nil
+	return decideFact(&eventv1.SampleDrawn{
+		Stage:      c.Stage,
+		Draw:       c.Draw,
+		Commitment: c.Commitment,
+		LastKey:    c.LastKey,
+	}), nil
 }
 
 // decideDistrust records those of the command's workers that are not distrusted yet.

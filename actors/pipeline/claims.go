@@ -21,7 +21,7 @@ type Claim struct {
 type Reopened map[uint32]Claim
 
 // claimOf returns the job and round that a report comes from.
-func claimOf(j *eventv1.SettledJob) Claim { return Claim{j.Job, max(j.Round, 1)} }
+func claimOf(j *eventv1.SettledJob) Claim { return Claim{Job: j.Job, Round: max(j.Round, 1)} }
 
 // claims decides which job is responsible for each chunk of one stage. It is a read-only view of the fields of
 // [State] on which that depends. They do not include the pipeline's phase, so callers check whether the stage
@@ -53,7 +53,7 @@ func (cl claims) with(chunks []*eventv1.ReopenedChunk) Reopened {
 	next := make(Reopened, len(cl.reopened)+len(chunks))
 	maps.Copy(next, cl.reopened)
 	for _, c := range chunks {
-		claim := Claim{c.GetJob(), c.GetRound()}
+		claim := Claim{Job: c.GetJob(), Round: c.GetRound()}
 		if claim.Job == cl.ids.original(cl.stage, c.GetChunk()) {
 			claim.Job = ""
 		}
@@ -74,7 +74,7 @@ func (cl claims) of(chunk uint32) Claim {
 	if resumptions == 0 {
 		return Claim{Round: 1}
 	}
-	return Claim{cl.ids.resumed(resumptions, cl.stage, chunk), 1}
+	return Claim{Job: cl.ids.resumed(resumptions, cl.stage, chunk), Round: 1}
 }
 
 // isResponsible reports whether a report comes from the job that may set its chunk's outcome. A

@@ -18,7 +18,14 @@ type correction struct {
 }
 
 func correctionOf(stage, round uint32, j *eventv1.SettledJob) correction {
-	return correction{stage, j.Chunk, round, j.Job, j.Reused, string(j.Output.GetSha256())}
+	return correction{
+		stage:  stage,
+		chunk:  j.Chunk,
+		round:  round,
+		job:    j.Job,
+		reused: j.Reused,
+		output: string(j.Output.GetSha256()),
+	}
 }
 
 // A correctionSet holds the corrections that a pipeline has applied, and filters out the reports that they make
@@ -46,9 +53,12 @@ func (cs correctionSet) withoutKnown(c *eventv1.SettleJobs) *eventv1.SettleJobs 
 	if len(cs) == 0 {
 		return c
 	}
-	return &eventv1.SettleJobs{Stage: c.Stage, Jobs: slices.DeleteFunc(slices.Clone(c.Jobs), func(j *eventv1.SettledJob) bool {
-		return j.Corrected && cs[correctionOf(c.Stage, max(j.Round, 1), j)]
-	})}
+	return &eventv1.SettleJobs{
+		Stage: c.Stage,
+		Jobs: slices.DeleteFunc(slices.Clone(c.Jobs), func(j *eventv1.SettledJob) bool {
+			return j.Corrected && cs[correctionOf(c.Stage, max(j.Round, 1), j)]
+		}),
+	}
 }
 
 // withoutWithdrawn returns the reports without the verdicts that their jobs have withdrawn. When a
@@ -77,7 +87,9 @@ func (s *State) consumed(stage uint32) bool { return stage != s.Stage || s.Phase
 //
 // An output that nothing has consumed is replaced, even in the result of a completed pipeline. Otherwise later
 // stages have used the wrong output. They run again if canRewind is set, and else the pipeline fails.
-func (s *State) correct(facts []events.Fact, changed *eventv1.JobsSettled, canRewind bool) ([]events.Fact, State, error) {
+func (s *State) correct(
+	facts []events.Fact, changed *eventv1.JobsSettled, canRewind bool,
+) ([]events.Fact, State, error) {
 	concludes := false
 	switch {
 	case len(changed.Jobs) == 0:

@@ -96,7 +96,11 @@ func (s State) submit(c *eventv1.SubmitPipeline, atUs int64) (actors.Decision, e
 	if c.Spec.Pool != "" {
 		facts = append(facts, &eventv1.PipelineRestricted{Pool: c.Spec.Pool})
 	}
-	started := &eventv1.StageStarted{Manifest: c.Spec.Manifest, Chunks: c.Spec.Chunks, InputDeadlineUs: inputDeadline(c.Spec.MoreChunks, atUs)}
+	started := &eventv1.StageStarted{
+		Manifest:        c.Spec.Manifest,
+		Chunks:          c.Spec.Chunks,
+		InputDeadlineUs: inputDeadline(c.Spec.MoreChunks, atUs),
+	}
 	return actors.Decision{Facts: append(facts, started), Reply: SubmitReply{ID: s.ID}}, nil
 }
 
@@ -154,7 +158,12 @@ func (s *State) newOutcomes(jobs []*eventv1.SettledJob) []*eventv1.SettledJob {
 		if !isOutcome || duplicate || s.alreadyRecorded(j) || !claims.isResponsible(j) {
 			continue
 		}
-		outcome := &eventv1.SettledJob{Chunk: j.Chunk, Reason: j.Reason, Corrected: j.Corrected && s.Results.Settled(j.Chunk), Reused: j.Reused}
+		outcome := &eventv1.SettledJob{
+			Chunk:     j.Chunk,
+			Reason:    j.Reason,
+			Corrected: j.Corrected && s.Results.Settled(j.Chunk),
+			Reused:    j.Reused,
+		}
 		if s.underRules4() {
 			outcome.Job = j.Job
 			if j.Corrected {
@@ -167,7 +176,9 @@ func (s *State) newOutcomes(jobs []*eventv1.SettledJob) []*eventv1.SettledJob {
 			outcome.Checked = j.Checked
 		}
 		if j.Verified {
-			outcome.Verified, outcome.Output, outcome.Reason = true, j.Output, 0
+			outcome.Verified = true
+			outcome.Output = j.Output
+			outcome.Reason = 0
 		}
 		if again {
 			fresh[at] = outcome
@@ -215,7 +226,11 @@ func (s *State) conclude(newFailure bool) []events.Fact {
 			"%d jobs dead-lettered, %d tolerated: the last in stage %d", s.Failures, s.MaxFailures, s.Stage,
 		)}}
 	case s.reduces() && s.Results.failures > 0:
-		return []events.Fact{&eventv1.PipelineFailed{Detail: fmt.Sprintf("a job of stage %d failed, and a reduction tolerates no failure", s.Stage)}}
+		return []events.Fact{
+			&eventv1.PipelineFailed{
+				Detail: fmt.Sprintf("a job of stage %d failed, and a reduction tolerates no failure", s.Stage),
+			},
+		}
 	case !complete:
 		return nil
 	}
@@ -255,7 +270,8 @@ func (s State) start(c *eventv1.StartStage) (actors.Decision, error) {
 		if err := checkPart(part); err != nil {
 			return actors.Decision{}, err
 		}
-		facts, total = append(facts, &eventv1.ChunksAdded{Stage: c.Stage, Part: part}), total+uint64(part.Chunks)
+		facts = append(facts, &eventv1.ChunksAdded{Stage: c.Stage, Part: part})
+		total += uint64(part.Chunks)
 	}
 	each := !reduce && work.Feed != eventv1.StageFeed_STAGE_FEED_GATHER
 	switch {
@@ -264,7 +280,8 @@ func (s State) start(c *eventv1.StartStage) (actors.Decision, error) {
 	case each && total != uint64(s.Results.verified()):
 		return actors.Decision{}, malformed("stage %d: %d chunks, want %d", c.Stage, total, s.Results.verified())
 	case reduce && total > uint64(s.Results.verified()+1)/2:
-		return actors.Decision{}, malformed("stage %d: %d chunks do not halve %d outputs", c.Stage, total, s.Results.verified())
+		return actors.Decision{}, malformed("stage %d: %d chunks do not halve %d outputs",
+			c.Stage, total, s.Results.verified())
 	case len(c.Further) > 0 && (total > MaxStageChunks || len(c.Further) >= MaxParts):
 		return actors.Decision{}, malformed("stage %d: %d chunks in %d parts is too many", c.Stage, total, len(facts))
 	case c.Chunks == 0 || c.Chunks > MaxChunks:

@@ -16,16 +16,25 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		if s.sampled() {
 			return s, fmt.Errorf("pipeline %s: %w: submitted twice", s.ID, events.ErrMalformed)
 		}
-		s.Spec, s.Window, s.MaxFailures = f.Spec, Window, f.Spec.GetMaxFailures()
+		s.Spec = f.Spec
+		s.Window = Window
+		s.MaxFailures = f.Spec.GetMaxFailures()
 	case *eventv1.PipelineRestricted: // It only repeats the spec's pool.
 	case *eventv1.StageStarted:
 		if err := s.startChecks(f.Stage); err != nil {
 			return s, err
 		}
 		s.Work = s.position.advance(f, s.Spec, s.Work)
-		s.Phase, s.Stage, s.Manifest, s.InputDeadlineUs = Running, f.Stage, f.Manifest, f.InputDeadlineUs
-		s.Results, s.Reopened, s.Settled = Results{}, nil, 0
-		s.Parts, s.Chunks, s.Submitted = nil, 0, 0
+		s.Phase = Running
+		s.Stage = f.Stage
+		s.Manifest = f.Manifest
+		s.InputDeadlineUs = f.InputDeadlineUs
+		s.Results = Results{}
+		s.Reopened = nil
+		s.Settled = 0
+		s.Parts = nil
+		s.Chunks = 0
+		s.Submitted = 0
 		s.addPart(f.Manifest, f.Chunks)
 		s.fillWindow()
 	case *eventv1.ChunksAdded:
@@ -40,13 +49,18 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.StageCompleted:
 		s.Phase = Gathering
 	case *eventv1.PipelineCompleted:
-		s.Phase, s.OutputBytes = Completed, f.OutputBytes
+		s.Phase = Completed
+		s.OutputBytes = f.OutputBytes
 	case *eventv1.PipelineFailed:
-		s.Phase, s.Detail, s.Tainted = Failed, f.Detail, f.Tainted
+		s.Phase = Failed
+		s.Detail = f.Detail
+		s.Tainted = f.Tainted
 	case *eventv1.PipelineResumed:
 		return s.applyResumed(f), nil
 	case *eventv1.PipelineCancelled:
-		s.Phase, s.By, s.Detail = Cancelled, f.By, f.Reason
+		s.Phase = Cancelled
+		s.By = f.By
+		s.Detail = f.Reason
 	case *eventv1.ContentDeleted:
 		s.Deleted = f
 	case *eventv1.SampleDrawn, *eventv1.ChunksChecked, *eventv1.WorkersDistrusted, *eventv1.RecomputationStarted,
@@ -86,7 +100,8 @@ func (s State) applySettled(f *eventv1.JobsSettled) (State, error) {
 // setResults replaces the stage's results and updates the counters.
 func (s *State) setResults(r Results) {
 	s.Failures = s.Failures - s.Results.failures + r.failures
-	s.Results, s.Settled = r, r.settled
+	s.Results = r
+	s.Settled = r.settled
 }
 
 // applyReopened removes the recorded outcomes of chunks whose jobs were requeued or replaced, and

@@ -60,11 +60,13 @@ func (s State) addChunks(c *eventv1.AddChunks, atUs int64) (actors.Decision, err
 	case s.InputDeadlineUs == 0:
 		return actors.Decision{}, fmt.Errorf("%w: it is complete with %d chunks", ErrInputConflict, have)
 	case c.First != have:
-		return actors.Decision{}, fmt.Errorf("%w: it has %d chunks, and these begin at chunk %d", ErrInputConflict, have, c.First)
+		return actors.Decision{}, fmt.Errorf("%w: it has %d chunks, and these begin at chunk %d",
+			ErrInputConflict, have, c.First)
 	case end > MaxStageChunks:
 		return actors.Decision{}, malformed("%d chunks: want at most %d; use larger chunks", end, MaxStageChunks)
 	case c.Part != nil && len(s.Input) >= MaxParts:
-		return actors.Decision{}, malformed("the input has %d parts, which is the limit; add more chunks in each call", MaxParts)
+		return actors.Decision{}, malformed("the input has %d parts, which is the limit; add more chunks in each call",
+			MaxParts)
 	}
 	fact := &eventv1.ChunksAdded{Part: c.Part, InputDeadlineUs: inputDeadline(c.More, atUs)}
 	after, err := Evolve(s, fact)
@@ -86,7 +88,8 @@ func (s *State) hasPart(c *eventv1.AddChunks) bool {
 		return true
 	}
 	i := findPart(s.Input, c.First)
-	return i < len(s.Input) && s.Input[i].Range == Range{c.First, end} && proto.Equal(s.Input[i].Manifest, c.Part.Manifest)
+	return i < len(s.Input) && s.Input[i].Range == Range{From: c.First, To: end} &&
+		proto.Equal(s.Input[i].Manifest, c.Part.Manifest)
 }
 
 // expireInput fails a pipeline whose client has stopped adding chunks.
@@ -97,7 +100,9 @@ func (s State) expireInput(atUs int64) actors.Decision {
 	case atUs < s.InputDeadlineUs: // The client added chunks while the timer fired, or the clock was set back.
 		return actors.Decision{Effects: []actors.Effect{s.inputTimer()}}
 	}
-	return decideFact(&eventv1.PipelineFailed{Detail: fmt.Sprintf("the input was not completed: no chunk has arrived for a day after the first %d", s.Chunks)})
+	return decideFact(&eventv1.PipelineFailed{
+		Detail: fmt.Sprintf("the input was not completed: no chunk has arrived for a day after the first %d", s.Chunks),
+	})
 }
 
 // inputTimer returns the effect that sets the timer for the input's deadline, or cancels it.
@@ -116,7 +121,8 @@ func (s State) applyAdded(f *eventv1.ChunksAdded) (State, error) {
 	s.InputDeadlineUs = f.InputDeadlineUs
 	if f.Part != nil {
 		if f.Part.Chunks == 0 || uint64(s.Chunks)+uint64(f.Part.Chunks) > MaxStageChunks {
-			return s, fmt.Errorf("pipeline %s: %w: a part of %d chunks after %d", s.ID, events.ErrMalformed, f.Part.Chunks, s.Chunks)
+			return s, fmt.Errorf("pipeline %s: %w: a part of %d chunks after %d",
+				s.ID, events.ErrMalformed, f.Part.Chunks, s.Chunks)
 		}
 		s.addPart(f.Part.Manifest, f.Part.Chunks)
 	}
@@ -127,7 +133,7 @@ func (s State) applyAdded(f *eventv1.ChunksAdded) (State, error) {
 // addPart appends in place, because copying the list for every part would make loading quadratic. An
 // older state cannot see the new element, but of two successors of one state only the later is valid.
 func (s *State) addPart(manifest *eventv1.BlobRef, chunks uint32) {
-	s.Parts = append(s.Parts, Part{Range{s.Chunks, s.Chunks + chunks}, manifest})
+	s.Parts = append(s.Parts, Part{Range: Range{From: s.Chunks, To: s.Chunks + chunks}, Manifest: manifest})
 	s.Chunks += chunks
 	if s.Stage == 0 {
 		s.Input = s.Parts

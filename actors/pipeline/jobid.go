@@ -35,7 +35,8 @@ func ResumedJobID(pipeline string, prefixed bool, resumptions, stage, chunk uint
 	if resumptions == 0 {
 		return ChunkJobID(pipeline, prefixed, stage, chunk)
 	}
-	id := events.DeriveEntityID([]byte("resumed"), []byte(JobID(pipeline, stage, chunk)), binary.BigEndian.AppendUint32(nil, resumptions))
+	id := events.DeriveEntityID([]byte("resumed"), []byte(JobID(pipeline, stage, chunk)),
+		binary.BigEndian.AppendUint32(nil, resumptions))
 	return withPipelinePrefix(pipeline, id)
 }
 

@@ -11,7 +11,9 @@ type position struct {
 
 // advance moves to a stage that starts, and returns its spec. current is the spec of the stage that has ended.
 // The next level of a reduction keeps that one, because a resumption may have changed it.
-func (p *position) advance(f *eventv1.StageStarted, spec *eventv1.PipelineSpec, current *eventv1.StageSpec) *eventv1.StageSpec {
+func (p *position) advance(
+	f *eventv1.StageStarted, spec *eventv1.PipelineSpec, current *eventv1.StageSpec,
+) *eventv1.StageSpec {
 	repeated := p.repeats
 	p.repeats = f.Repeats
 	if repeated {

@@ -82,7 +82,8 @@ func (s *State) pendingEffects() []actors.Effect {
 // submitChunks appends the effects that submit a range of chunks: one for each part that it overlaps.
 func (s *State) submitChunks(effects []actors.Effect, r Range, repeated bool) []actors.Effect {
 	for _, part := range s.Parts[findPart(s.Parts, r.From):] {
-		from, to := max(r.From, part.From), min(r.To, part.To)
+		from := max(r.From, part.From)
+		to := min(r.To, part.To)
 		if from >= to {
 			break
 		}
@@ -102,9 +103,11 @@ func (s *State) gather() actors.Effect {
 	g := actors.GatherStage{Pipeline: s.ID, Stage: s.Stage + 1, Outputs: s.Outputs(), Rewinds: s.rewind.count}
 	switch next := s.position.next(s.Spec, s.Work); next.GetFeed() {
 	case eventv1.StageFeed_STAGE_FEED_GATHER:
-		g.Recut, g.ChunkBytes = true, next.ChunkBytes
+		g.Recut = true
+		g.ChunkBytes = next.ChunkBytes
 	case eventv1.StageFeed_STAGE_FEED_REDUCE:
-		g.Reduce, g.ChunkBytes = true, next.ChunkBytes
+		g.Reduce = true
+		g.ChunkBytes = next.ChunkBytes
 	}
 	return g
 }

@@ -20,7 +20,9 @@ func ReduceGroups(outputs []*eventv1.BlobRef, size uint64) (groups [][]*eventv1.
 		if n := i - first; n >= 2 {
 			marked := len(outputs) > usualGroup && outputs[i-1].Sha256[0]%usualGroup == 0
 			if marked || n == maxGroup || bytes+output.Size > size {
-				groups, first, bytes = append(groups, outputs[first:i]), i, 0
+				groups = append(groups, outputs[first:i])
+				first = i
+				bytes = 0
 			}
 		}
 		bytes += output.Size

@@ -105,7 +105,9 @@ func (r Results) with(jobs []*eventv1.SettledJob, resumptions uint32) Results {
 			next.failures++
 			continue
 		}
-		p.states[i], p.sums[i], p.sizes[i] = chunkVerified, [sha256.Size]byte(j.Output.Sha256), j.Output.Size
+		p.states[i] = chunkVerified
+		p.sums[i] = [sha256.Size]byte(j.Output.Sha256)
+		p.sizes[i] = j.Output.Size
 		next.bytes += j.Output.Size
 	}
 	return next
@@ -142,7 +144,10 @@ func (r *Results) unsettle(original Results, chunk uint32) (*page, uint32) {
 		r.failures--
 	}
 	r.bytes -= p.sizes[i]
-	p.states[i], p.sums[i], p.sizes[i], p.sources[i] = chunkUnsettled, [sha256.Size]byte{}, 0, 0
+	p.states[i] = chunkUnsettled
+	p.sums[i] = [sha256.Size]byte{}
+	p.sizes[i] = 0
+	p.sources[i] = 0
 	return p, i
 }
 
@@ -180,7 +185,7 @@ func (r Results) open(submitted uint32, skip func(chunk uint32) bool) (ranges []
 		case n > 0 && ranges[n-1].To == i:
 			ranges[n-1].To++
 		default:
-			ranges = append(ranges, Range{i, i + 1})
+			ranges = append(ranges, Range{From: i, To: i + 1})
 		}
 	}
 	return ranges

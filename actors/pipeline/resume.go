@@ -67,7 +67,12 @@ func (s State) resume(c *eventv1.ResumePipeline) (actors.Decision, error) {
 			return actors.Decision{}, err
 		}
 	}
-	return s.resumeWith(nil, &eventv1.PipelineResumed{By: c.By, Retries: true, Template: c.Template, MaxFailures: c.MaxFailures})
+	return s.resumeWith(nil, &eventv1.PipelineResumed{
+		By:          c.By,
+		Retries:     true,
+		Template:    c.Template,
+		MaxFailures: c.MaxFailures,
+	})
 }
 
 // resumeWith appends a resumption to facts. If the stage has nothing left to compute, it ends at once.
@@ -142,7 +147,11 @@ func (s State) applyResumed(f *eventv1.PipelineResumed) State {
 	if f.Template != nil {
 		s.Work = withTemplate(s.Work, f.Template)
 	}
-	s.Phase, s.Detail, s.By, s.Reopened, s.MaxFailures = Running, "", "", reopened, f.MaxFailures
+	s.Phase = Running
+	s.Detail = ""
+	s.By = ""
+	s.Reopened = reopened
+	s.MaxFailures = f.MaxFailures
 	s.Resumptions++
 	s.checks.resume(s.Stage)
 	s.fillWindow()
@@ -162,7 +171,9 @@ func (s *State) discardRetried(by string) []actors.Effect {
 	var effects []actors.Effect
 	for _, job := range s.retried {
 		effects = append(effects, actors.Tell{To: actors.JobAddress(job), Command: &eventv1.Command{
-			Kind: &eventv1.Command_DiscardJob{DiscardJob: &eventv1.DiscardJob{By: by, Reason: "the pipeline was resumed, and retries the chunk"}},
+			Kind: &eventv1.Command_DiscardJob{
+				DiscardJob: &eventv1.DiscardJob{By: by, Reason: "the pipeline was resumed, and retries the chunk"},
+			},
 		}})
 	}
 	return effects

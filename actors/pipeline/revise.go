@@ -23,10 +23,16 @@ type revision struct {
 }
 
 func (s *State) newRevision(stage uint32) *revision {
-	return &revision{s: s, stage: stage, findings: map[uint32]*eventv1.SettledJob{}, recomputed: map[uint32]*eventv1.SettledJob{}}
+	return &revision{
+		s:          s,
+		stage:      stage,
+		findings:   map[uint32]*eventv1.SettledJob{},
+		recomputed: map[uint32]*eventv1.SettledJob{},
+	}
 }
 
-// settleSampled handles the reports of jobs. Those about chunks without an outcome take the same path as in other pipelines.
+// settleSampled handles the reports of jobs. Those about chunks without an outcome take the same path as in other
+// pipelines.
 func (s State) settleSampled(c *eventv1.SettleJobs) (actors.Decision, error) {
 	for _, j := range c.Jobs {
 		if err := checkSettled(j); err != nil {
@@ -154,7 +160,13 @@ func (r *revision) chunks() []uint32 {
 // outcome returns a chunk's new outcome in the form that a fact has.
 func (r *revision) outcome(n uint32) *eventv1.SettledJob {
 	j := cmp.Or(r.findings[n], r.recomputed[n])
-	outcome := &eventv1.SettledJob{Chunk: n, Verified: j.Verified, Voters: j.Voters, Dissenters: j.Dissenters, Checked: j.Checked}
+	outcome := &eventv1.SettledJob{
+		Chunk:      n,
+		Verified:   j.Verified,
+		Voters:     j.Voters,
+		Dissenters: j.Dissenters,
+		Checked:    j.Checked,
+	}
 	if j.Verified {
 		outcome.Output = j.Output
 	} else {

@@ -45,7 +45,12 @@ func (s *State) startChecks(stage uint32) error {
 
 func (s *State) rewindFact(stage uint32) events.Fact {
 	at := s.atStage(stage)
-	return &eventv1.PipelineRewound{Stage: stage, Chunks: at.Chunks, Stages: stage + 1 + at.position.later(at.Spec), Failures: at.Failures}
+	return &eventv1.PipelineRewound{
+		Stage:    stage,
+		Chunks:   at.Chunks,
+		Stages:   stage + 1 + at.position.later(at.Spec),
+		Failures: at.Failures,
+	}
 }
 
 // rewoundTo returns the state in which a completed stage waits for its sample again.

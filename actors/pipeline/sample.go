@@ -59,7 +59,12 @@ func (s State) decideSample(cmd *eventv1.Command) (actors.Decision, error) {
 func (s *State) recordChecks(c *eventv1.RecordChecks) (actors.Decision, error) {
 	r := s.newRevision(c.Stage)
 	for _, check := range c.Checks {
-		outcome := &eventv1.SettledJob{Chunk: check.GetChunk(), Verified: check.GetOutput() != nil, Output: check.GetOutput(), Checked: true}
+		outcome := &eventv1.SettledJob{
+			Chunk:    check.GetChunk(),
+			Verified: check.GetOutput() != nil,
+			Output:   check.GetOutput(),
+			Checked:  true,
+		}
 		if !outcome.Verified {
 			outcome.Reason = eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED
 		}
@@ -83,7 +88,8 @@ func (s State) closeSample(c *eventv1.CloseSample) actors.Decision {
 		return actors.Decision{}
 	}
 	stage := report.Stages[s.Stage]
-	if bound := s.Spec.Sample.MaxWrongPerMillion; bound > 0 && stage.MaxWrongPerMillion > s.checks.Share(bound, s.position.later(s.Spec)) {
+	if bound := s.Spec.Sample.MaxWrongPerMillion; bound > 0 &&
+		stage.MaxWrongPerMillion > s.checks.Share(bound, s.position.later(s.Spec)) {
 		return actors.Decision{}
 	}
 	s.checks.Close(s.Stage, stage)
@@ -94,7 +100,8 @@ func (s State) closeSample(c *eventv1.CloseSample) actors.Decision {
 // applySample applies a fact that only a pipeline with a sample has.
 func (s State) applySample(fact events.Fact) (State, error) {
 	if !s.checks.hasSubject(fact) {
-		return s, fmt.Errorf("pipeline %s: %w: %s concerns a stage or chunk that it lacks", s.ID, events.ErrMalformed, events.TypeOf(fact))
+		return s, fmt.Errorf("pipeline %s: %w: %s concerns a stage or chunk that it lacks",
+			s.ID, events.ErrMalformed, events.TypeOf(fact))
 	}
 	if f, ok := fact.(*eventv1.PipelineRewound); ok {
 		return s.rewoundTo(f.Stage), nil

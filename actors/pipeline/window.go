@@ -17,7 +17,7 @@ func (s *State) fillWindow() {
 	if s.Phase == Running && batchFits {
 		s.Submitted = max(s.Submitted, min(s.Chunks, s.Settled+s.Window))
 	}
-	s.Latest = Range{from, s.Submitted}
+	s.Latest = Range{From: from, To: s.Submitted}
 }
 
 // changeWindow records a new limit on open jobs. A smaller window cancels no job.

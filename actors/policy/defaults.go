@@ -79,7 +79,9 @@ func NoWorkerTimeout(p *eventv1.Policy) time.Duration {
 	return time.Duration(ms) * time.Millisecond
 }
 
-func newJobPolicy(redundancy, margin, maxReplicas uint32, attested bool, referee eventv1.RefereeMode) *eventv1.JobPolicy {
+func newJobPolicy(
+	redundancy, margin, maxReplicas uint32, attested bool, referee eventv1.RefereeMode,
+) *eventv1.JobPolicy {
 	return &eventv1.JobPolicy{
 		Redundancy: redundancy, Margin: margin, MaxReplicas: maxReplicas, MaxAttempts: 5,
 		AckTimeoutMs: 5_000, MinExecutionTimeoutMs: 10_000, MaxExecutionTimeoutMs: 3600 * 1000, ExecutionSlack: 4,

@@ -90,7 +90,9 @@ func Evolve(s State, fact events.Fact) (State, error) {
 // withVersion returns a copy of p in which each job policy has the given version.
 func withVersion(p *eventv1.Policy, version uint64) *eventv1.Policy {
 	p = proto.CloneOf(p)
-	p.Standard.Version, p.Stress.Version, p.LiteTest.Version = version, version, version
+	p.Standard.Version = version
+	p.Stress.Version = version
+	p.LiteTest.Version = version
 	return p
 }
 

@@ -50,7 +50,9 @@ func Resolve(p *eventv1.Policy, kind eventv1.JobKind, o *operatorv1.PolicyOverri
 // ResolveStage is like [Resolve] for a stage of a pipeline. bounded says whether the pipeline has a
 // bound on its wrong chunks, which the referee's sample establishes whatever the votes are. The stage
 // then needs no allowance, and may have a single replica unless the deployment forbids that.
-func ResolveStage(p *eventv1.Policy, kind eventv1.JobKind, o *operatorv1.PolicyOverrides, bounded bool) (*eventv1.JobPolicy, error) {
+func ResolveStage(
+	p *eventv1.Policy, kind eventv1.JobKind, o *operatorv1.PolicyOverrides, bounded bool,
+) (*eventv1.JobPolicy, error) {
 	deployed, err := Resolve(p, kind, nil)
 	if err != nil || o == nil {
 		return deployed, err
@@ -70,7 +72,8 @@ func ResolveStage(p *eventv1.Policy, kind eventv1.JobKind, o *operatorv1.PolicyO
 		if p.ForbidSingleReplica {
 			remedy = "its policy has forbid_single_replica"
 		}
-		return nil, invalid("redundancy 1: the deployment allows %d to %d; %s", deployed.Redundancy, deployed.MaxReplicas, remedy)
+		return nil, invalid("redundancy 1: the deployment allows %d to %d; %s",
+			deployed.Redundancy, deployed.MaxReplicas, remedy)
 	}
 	return override(deployed, o)
 }
@@ -84,17 +87,29 @@ func override(deployed *eventv1.JobPolicy, o *operatorv1.PolicyOverrides) (*even
 		to        *uint32
 		from, up  uint32
 	}{
-		{"redundancy", o.Redundancy, &job.Redundancy, deployed.Redundancy, deployed.MaxReplicas},
-		{"margin", o.Margin, &job.Margin, deployed.Margin, deployed.MaxReplicas},
-		{"max_replicas", o.MaxReplicas, &job.MaxReplicas, 1, deployed.MaxReplicas},
-		{"max_attempts", o.MaxAttempts, &job.MaxAttempts, 1, deployed.MaxAttempts},
-		{"ack_timeout_ms", o.AckTimeoutMs, &job.AckTimeoutMs, 1, deployed.AckTimeoutMs},
 		{
-			"max_execution_timeout_ms", o.MaxExecutionTimeoutMs, &job.MaxExecutionTimeoutMs,
-			1, deployed.MaxExecutionTimeoutMs,
+			name:      "redundancy",
+			requested: o.Redundancy,
+			to:        &job.Redundancy,
+			from:      deployed.Redundancy,
+			up:        deployed.MaxReplicas,
 		},
-		{"max_wrong_per_million", o.MaxWrongPerMillion, &job.MaxWrongPerMillion, 1, deployed.MaxWrongPerMillion},
-		{"value", o.Value, &job.Value, max(deployed.Value, 1), allowance.MaxValue},
+		{name: "margin", requested: o.Margin, to: &job.Margin, from: deployed.Margin, up: deployed.MaxReplicas},
+		{name: "max_replicas", requested: o.MaxReplicas, to: &job.MaxReplicas, from: 1, up: deployed.MaxReplicas},
+		{name: "max_attempts", requested: o.MaxAttempts, to: &job.MaxAttempts, from: 1, up: deployed.MaxAttempts},
+		{name: "ack_timeout_ms", requested: o.AckTimeoutMs, to: &job.AckTimeoutMs, from: 1, up: deployed.AckTimeoutMs},
+		{
+			name: "max_execution_timeout_ms", requested: o.MaxExecutionTimeoutMs, to: &job.MaxExecutionTimeoutMs,
+			from: 1, up: deployed.MaxExecutionTimeoutMs,
+		},
+		{
+			name:      "max_wrong_per_million",
+			requested: o.MaxWrongPerMillion,
+			to:        &job.MaxWrongPerMillion,
+			from:      1,
+			up:        deployed.MaxWrongPerMillion,
+		},
+		{name: "value", requested: o.Value, to: &job.Value, from: max(deployed.Value, 1), up: allowance.MaxValue},
 	}
 	if (o.MaxWrongPerMillion > 0 || o.Value > 0) && deployed.MaxWrongPerMillion == 0 {
 		return nil, invalid("max_wrong_per_million and value cannot be set, because the deployment's policy has no max_wrong_per_million and decides by votes alone")

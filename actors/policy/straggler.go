@@ -37,5 +37,6 @@ func CheckLateness(l *eventv1.Lateness) error {
 // excludes ringers and the referee's checks, for which no client waits or which only certain
 // workers may run.
 func BypassesStragglers(kind eventv1.JobKind, p *eventv1.JobPolicy) bool {
-	return !p.GetWaitForStragglers() && kind != eventv1.JobKind_JOB_KIND_LITE_TEST && kind != eventv1.JobKind_JOB_KIND_CHECK
+	return !p.GetWaitForStragglers() && kind != eventv1.JobKind_JOB_KIND_LITE_TEST &&
+		kind != eventv1.JobKind_JOB_KIND_CHECK
 }

@@ -28,7 +28,7 @@ func Validate(p *eventv1.Policy) error {
 	kinds := []struct {
 		name   string
 		policy *eventv1.JobPolicy
-	}{{"standard", p.Standard}, {"stress", p.Stress}, {"lite_test", p.LiteTest}}
+	}{{name: "standard", policy: p.Standard}, {name: "stress", policy: p.Stress}, {name: "lite_test", policy: p.LiteTest}}
 	for _, k := range kinds {
 		if err := CheckJob(k.policy); err != nil {
 			return fmt.Errorf("%s: %w", k.name, err)
@@ -89,9 +89,12 @@ func validateAdmission(a *eventv1.AdmissionPolicy) error {
 			return invalid("admission: tier 1 must not require a GPU, because it is the tier for every worker; require one in a higher tier")
 		case t.Mflops < mflops || t.Mflops > MaxMflops || t.MemoryBytes < memory || t.MemoryBytes > MaxMemoryBytes ||
 			t.GpuMops < gpuMops || t.GpuMops > MaxMflops:
-			return invalid("admission: a requirement of tier %d is lower than in the tier below it, or exceeds the maximum", t.Tier)
+			return invalid("admission: a requirement of tier %d is lower than in the tier below it, or exceeds the maximum",
+				t.Tier)
 		}
-		mflops, memory, gpuMops = t.Mflops, t.MemoryBytes, t.GpuMops
+		mflops = t.Mflops
+		memory = t.MemoryBytes
+		gpuMops = t.GpuMops
 	}
 	return nil
 }

@@ -14,7 +14,8 @@ const lowerAlphanumeric = "abcdefghijklmnopqrstuvwxyz0123456789"
 // CheckName returns an error unless name is a valid name for a pool. The error does not quote the name, which may
 // be an invitation that was given in its place.
 func CheckName(name string) error {
-	if name == "" || len(name) > MaxName || strings.Trim(name, lowerAlphanumeric+"-_") != "" || name[0] == '-' || name[0] == '_' {
+	if name == "" || len(name) > MaxName || strings.Trim(name, lowerAlphanumeric+"-_") != "" || name[0] == '-' ||
+		name[0] == '_' {
 		return malformed("a pool's name must have 1 to %d lower-case letters, digits, '-' and '_', and begin with a letter or a digit", MaxName)
 	}
 	return nil

@@ -113,7 +113,13 @@ func (s *State) issue(c *eventv1.IssueInvitation, atUs int64) (events.Fact, erro
 		return nil, fmt.Errorf("%w: it has had %d invitations; create another pool", ErrFull, MaxInvitations)
 	}
 	return &eventv1.PoolInvitationIssued{
-		Id: id, Sha256: c.Sha256, ExpiresUs: atUs + int64(c.ValidS)*1e6, MaxUses: c.MaxUses, Note: c.Note, By: c.By, AtUs: atUs,
+		Id:        id,
+		Sha256:    c.Sha256,
+		ExpiresUs: atUs + int64(c.ValidS)*1e6,
+		MaxUses:   c.MaxUses,
+		Note:      c.Note,
+		By:        c.By,
+		AtUs:      atUs,
 	}, nil
 }
 

@@ -43,7 +43,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 			return s, err
 		}
 		invitation.Uses++
-		s.Invitations[f.Invitation], s.Members[key] = invitation, Member{Invitation: f.Invitation, JoinedUs: f.AtUs}
+		s.Invitations[f.Invitation] = invitation
+		s.Members[key] = Member{Invitation: f.Invitation, JoinedUs: f.AtUs}
 	case *eventv1.PoolWorkerRemoved:
 		if !s.Has(f.Worker) {
 			return s, ErrNotMember

@@ -27,7 +27,8 @@ func FormatInvitation(name string, secret [SecretSize]byte) string {
 func ParseInvitation(text string) (name string, sum [sha256.Size]byte, err error) {
 	rest, prefixed := strings.CutPrefix(text, invitationPrefix)
 	name, secret, _ := strings.Cut(rest, ".")
-	if !prefixed || CheckName(name) != nil || len(secret) != 2*SecretSize || strings.Trim(secret, "0123456789abcdef") != "" {
+	if !prefixed || CheckName(name) != nil || len(secret) != 2*SecretSize ||
+		strings.Trim(secret, "0123456789abcdef") != "" {
 		return "", sum, ErrMalformedInvitation
 	}
 	return name, sha256.Sum256([]byte(text)), nil

@@ -17,7 +17,8 @@ func (v *Verdict) Describe() string {
 	width := v.width()
 	for i := range v.Votes {
 		vote := &v.Votes[i]
-		fmt.Fprintf(&b, "%s  %x  %-13s slots%s\n", v.bar(i, width), vote.Checksum[:4], vote.statusText(), formatSlots(vote.Slots))
+		fmt.Fprintf(&b, "%s  %x  %-13s slots%s\n",
+			v.bar(i, width), vote.Checksum[:4], vote.statusText(), formatSlots(vote.Slots))
 	}
 	if len(v.Votes) == 0 {
 		b.WriteString("no results\n")

@@ -27,7 +27,8 @@ func GroupParts(group string) iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for rest := group; rest != ""; {
 			var part string
-			if part, rest, _ = strings.Cut(rest, groupSeparator); !yield(part) {
+			part, rest, _ = strings.Cut(rest, groupSeparator)
+			if !yield(part) {
 				return
 			}
 		}

@@ -227,7 +227,12 @@ func findOrAddVote(votes *[]Vote, r *Result, capacity int) *Vote {
 		}
 	}
 	*votes = append(*votes, Vote{
-		Checksum: r.Checksum, Status: r.Status, Misfit: r.Misfit, Fuel: r.Fuel, Output: r.Output, Slots: make([]uint32, 0, capacity),
+		Checksum: r.Checksum,
+		Status:   r.Status,
+		Misfit:   r.Misfit,
+		Fuel:     r.Fuel,
+		Output:   r.Output,
+		Slots:    make([]uint32, 0, capacity),
 	})
 	return &(*votes)[len(*votes)-1]
 }

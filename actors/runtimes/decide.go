@@ -40,7 +40,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	}
 	switch old := s.Find(c.Runtime.Name); {
 	case old == nil && len(s.Runtimes) >= MaxRuntimes:
-		return actors.Decision{}, fmt.Errorf("%w: the deployment already has %d runtimes: replace one of them", ErrInvalid, MaxRuntimes)
+		return actors.Decision{}, fmt.Errorf("%w: the deployment already has %d runtimes: replace one of them",
+			ErrInvalid, MaxRuntimes)
 	case proto.Equal(old, c.Runtime):
 		return actors.Decision{}, nil
 	}

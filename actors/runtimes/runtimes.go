@@ -31,5 +31,7 @@ func (s State) Find(name string) *eventv1.Runtime {
 }
 
 func (s State) search(name string) (int, bool) {
-	return slices.BinarySearchFunc(s.Runtimes, name, func(r *eventv1.Runtime, name string) int { return strings.Compare(r.GetName(), name) })
+	return slices.BinarySearchFunc(s.Runtimes, name, func(r *eventv1.Runtime, name string) int {
+		return strings.Compare(r.GetName(), name)
+	})
 }

@@ -40,12 +40,19 @@ func create(s State, c *eventv1.CreateToken, atUs int64) ([]events.Fact, error) 
 		return nil, fmt.Errorf("%w: the limit is %d; revoke those that are expired or unused", ErrTooMany, MaxTokens)
 	}
 	return []events.Fact{&eventv1.TokenCreated{
-		Name: c.Name, TokenSha256: c.TokenSha256, Role: c.Role, Tenants: c.Tenants, ExpiresUs: c.ExpiresUs, By: c.By, AtUs: atUs,
+		Name:        c.Name,
+		TokenSha256: c.TokenSha256,
+		Role:        c.Role,
+		Tenants:     c.Tenants,
+		ExpiresUs:   c.ExpiresUs,
+		By:          c.By,
+		AtUs:        atUs,
 	}}, nil
 }
 
 func revoke(s State, c *eventv1.RevokeToken, atUs int64) (facts []events.Fact, err error) {
-	recorded, inFile := s.Tokens[c.GetName()], c.GetFileSha256()
+	recorded := s.Tokens[c.GetName()]
+	inFile := c.GetFileSha256()
 	switch {
 	case len(inFile) != 0 && len(inFile) != sha256.Size:
 		return nil, fmt.Errorf("%w: the hash is not a SHA-256", ErrInvalid)

@@ -12,7 +12,10 @@ import (
 )
 
 // Address is the address of the deployment's only token entity. Its ID is the SHA-256 of "api".
-var Address = actors.Address{Room: actors.TokenType, ID: "14c2529eb4498c5d1ffd6915d05bf58a91bdda796af59f41d480d11c099d0479"}
+var Address = actors.Address{
+	Room: actors.TokenType,
+	ID:   "14c2529eb4498c5d1ffd6915d05bf58a91bdda796af59f41d480d11c099d0479",
+}
 
 // MaxTokens is the maximum number of recorded tokens that are not revoked.
 const MaxTokens = 10_000

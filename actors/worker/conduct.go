@@ -49,7 +49,8 @@ const (
 func (c conduct) add(batch *eventv1.ReliabilityChanged) conduct {
 	if len(batch.Reviews) > 0 {
 		if batch.AtUs >= c.reviewsUntilUs {
-			c.reviews, c.reviewsUntilUs = 0, batch.AtUs+reviewPeriodUs
+			c.reviews = 0
+			c.reviewsUntilUs = batch.AtUs + reviewPeriodUs
 		}
 		c.reviews += uint32(len(batch.Reviews))
 	}
@@ -61,12 +62,16 @@ func (c conduct) add(batch *eventv1.ReliabilityChanged) conduct {
 	d := batch.Delta
 	if d.GetRedone() > 0 {
 		if c.failed == 0 {
-			c.firstFailedUs, c.lastFailedUs = batch.FailedAtUs, 0
+			c.firstFailedUs = batch.FailedAtUs
+			c.lastFailedUs = 0
 		}
-		c.failed, c.lastFailedUs = saturatingAdd(c.failed, d.Redone), max(c.lastFailedUs, batch.FailedAtUs)
+		c.failed = saturatingAdd(c.failed, d.Redone)
+		c.lastFailedUs = max(c.lastFailedUs, batch.FailedAtUs)
 	}
 	if d.GetAgreed() > 0 {
-		c.streak, c.clean, c.failed = saturatingAdd(c.streak, d.Agreed), saturatingAdd(c.clean, d.Agreed), 0
+		c.streak = saturatingAdd(c.streak, d.Agreed)
+		c.clean = saturatingAdd(c.clean, d.Agreed)
+		c.failed = 0
 	}
 	if d.GetContradicted() > 0 {
 		c.streak = 0
@@ -75,7 +80,8 @@ func (c conduct) add(batch *eventv1.ReliabilityChanged) conduct {
 		c.clean, c.wrong = 0, saturatingAdd(c.wrong, d.Refuted)
 	}
 	if c.clean >= probationResults*uint64(max(c.level, 1)) {
-		c.wrong, c.level = 0, 0
+		c.wrong = 0
+		c.level = 0
 	}
 	return c
 }
@@ -99,7 +105,9 @@ func (c conduct) consequence(rules *eventv1.QuarantinePolicy, atUs int64) events
 }
 
 // nextQuarantine returns a quarantine whose length doubles with each level.
-func (c conduct) nextQuarantine(cause eventv1.QuarantineCause, count uint64, rules *eventv1.QuarantinePolicy, atUs int64) events.Fact {
+func (c conduct) nextQuarantine(
+	cause eventv1.QuarantineCause, count uint64, rules *eventv1.QuarantinePolicy, atUs int64,
+) events.Fact {
 	seconds := min(int64(rules.FirstS)<<min(c.level, 30), int64(rules.LongestS))
 	return &eventv1.WorkerQuarantined{Cause: cause, Count: count, UntilUs: atUs + seconds*1_000_000, Level: c.level + 1}
 }

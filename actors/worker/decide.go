@@ -138,7 +138,8 @@ func (s *State) updatedProof(c *eventv1.RecordChallenge, atUs int64) *eventv1.Pr
 		return p
 	}
 	if c.Replaces {
-		p.Mflops, p.FuelPerMs = min(p.Mflops, c.MinMflops), 0
+		p.Mflops = min(p.Mflops, c.MinMflops)
+		p.FuelPerMs = 0
 	}
 	p.Mflops = max(p.Mflops, min(c.Work/c.ElapsedUs, s.Profile.Mflops)) // Operations per microsecond equal MFLOPS.
 	p.FuelPerMs = max(p.FuelPerMs, perMs(c.Fuel, c.ElapsedUs))
@@ -161,7 +162,10 @@ type chunkRule func(claim *eventv1.Profile, sure *eventv1.Proven, policy *eventv
 // admit gives the worker the tier that its benchmark results support, or records why it is rejected.
 func (s State) admit(c *eventv1.AdmitWorker, atUs int64, maxInput chunkRule) (actors.Decision, error) {
 	if s.Banned {
-		return s.reject(&admission.Rejection{Reason: eventv1.RejectionReason_REJECTION_REASON_BANNED, Detail: "the worker is banned"})
+		return s.reject(&admission.Rejection{
+			Reason: eventv1.RejectionReason_REJECTION_REASON_BANNED,
+			Detail: "the worker is banned",
+		})
 	}
 	tier, err := admission.PassesAdmission(s.Profile, s.Proven, c.Policy, atUs)
 	if err != nil {

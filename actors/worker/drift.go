@@ -43,7 +43,14 @@ func (s *State) speedSample(c *eventv1.RecordWork, atUs int64) uint64 {
 var driftRules = [...]struct {
 	n          uint32
 	halfThetas uint64
-}{{1, 48}, {2, 24}, {4, 12}, {8, 6}, {16, 4}, {32, 3}}
+}{
+	{n: 1, halfThetas: 48},
+	{n: 2, halfThetas: 24},
+	{n: 4, halfThetas: 12},
+	{n: 8, halfThetas: 6},
+	{n: 16, halfThetas: 4},
+	{n: 32, halfThetas: 3},
+}
 
 // Allowance is the factor by which honest work may appear slower than the benchmark. It is
 // unrelated to the budget in package allowance. The drift rules were calibrated for a single

@@ -18,22 +18,32 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.WorkerSnapshotTaken:
 		s = restore(s.ID, f)
 	case *eventv1.WorkerRegistered:
-		s.Key, s.Owner = f.Key, f.Owner
+		s.Key = f.Key
+		s.Owner = f.Owner
 	case *eventv1.WorkerConnected:
-		s.Connected, s.Session, s.Group, s.Node = true, f.Session, f.Group, f.Node
+		s.Connected = true
+		s.Session = f.Session
+		s.Group = f.Group
+		s.Node = f.Node
 	case *eventv1.WorkerDisconnected:
 		s.Connected = false
 	case *eventv1.ProfileReported:
-		s.Profile, s.Rejected = f.Profile, nil
+		s.Profile = f.Profile
+		s.Rejected = nil
 	case *eventv1.ChallengePassed:
-		s.Proven, s.Nonce, s.Failure, s.Rejected = f.Proven, f.Nonce, nil, nil
+		s.Proven = f.Proven
+		s.Nonce = f.Nonce
+		s.Failure = nil
+		s.Rejected = nil
 	case *eventv1.ChallengeFailed:
 		// A GPU failure does not affect the other benchmark results.
 		if f.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_GPU {
 			s.Nonce, s.Proven = f.Nonce, withoutGPU(s.Proven)
 			break
 		}
-		s.Nonce, s.Failure, s.Rejected = f.Nonce, f, nil
+		s.Nonce = f.Nonce
+		s.Failure = f
+		s.Rejected = nil
 		wrongAnswer := f.Reason == eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED
 		if f.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE && wrongAnswer {
 			// A wrong answer to the compute challenge invalidates all benchmark results. A failed
@@ -41,16 +51,28 @@ func Evolve(s State, fact events.Fact) (State, error) {
 			s.Proven = nil
 		}
 	case *eventv1.WorkerAdmitted:
-		s.Tier, s.Sure, s.ChunkBytes, s.Rejected, s.Speed = f.Tier, f.Proven, f.ChunkBytes, nil, Speed{}
+		s.Tier = f.Tier
+		s.Sure = f.Proven
+		s.ChunkBytes = f.ChunkBytes
+		s.Rejected = nil
+		s.Speed = Speed{}
 	case *eventv1.AdmissionRejected:
-		s.Tier, s.Sure, s.ChunkBytes, s.Rejected = 0, nil, 0, f
+		s.Tier = 0
+		s.Sure = nil
+		s.ChunkBytes = 0
+		s.Rejected = f
 	case *eventv1.TierChanged:
 		s.Tier = f.To
 		if f.To == 0 {
-			s.Proven, s.Sure, s.ChunkBytes, s.Speed = nil, nil, 0, Speed{}
+			s.Proven = nil
+			s.Sure = nil
+			s.ChunkBytes = 0
+			s.Speed = Speed{}
 		}
 	case *eventv1.ReliabilityChanged:
-		s.Record, s.conduct, s.countedUs = s.Record.plus(f.Delta), s.conduct.add(f), f.AtUs
+		s.Record = s.Record.plus(f.Delta)
+		s.conduct = s.conduct.add(f)
+		s.countedUs = f.AtUs
 		if f.FastestFuelPerMs > 0 {
 			s.Speed = s.Speed.add(f.FastestFuelPerMs)
 		}
@@ -67,9 +89,15 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		s.Drained = true
 		s.conduct.version++
 	case *eventv1.WorkerBanned:
-		s.Banned, s.Tier, s.Sure, s.ChunkBytes = true, 0, nil, 0
+		s.Banned = true
+		s.Tier = 0
+		s.Sure = nil
+		s.ChunkBytes = 0
 	case *eventv1.WorkerReinstated:
-		s.Drained, s.Banned, s.Rejected, s.conduct = false, false, nil, s.conduct.reinstated()
+		s.Drained = false
+		s.Banned = false
+		s.Rejected = nil
+		s.conduct = s.conduct.reinstated()
 	default:
 		return s, fmt.Errorf("worker %s: %w: %s", s.ID, actors.ErrUnknownFact, events.TypeOf(fact))
 	}

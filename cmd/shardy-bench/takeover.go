@@ -63,7 +63,8 @@ func measureTakeover(ctx context.Context, cfg config) (f metrics, err error) {
 				return nil, err
 			}
 			for _, m := range c.GetMoves() {
-				if m.GetReason() == operatorv1.MoveReason_MOVE_REASON_BALANCED && m.GetAtUs() > back.UnixMicro() && m.GetWaitedUs() > 0 {
+				if m.GetReason() == operatorv1.MoveReason_MOVE_REASON_BALANCED && m.GetAtUs() > back.UnixMicro() &&
+					m.GetWaitedUs() > 0 {
 					waits = append(waits, float64(m.GetWaitedUs())/1000)
 				}
 			}
@@ -107,7 +108,9 @@ func (d *deployment) feed(ctx context.Context) (stop func()) {
 			payload := make([]byte, payloadSize)
 			for id := uint64(time.Now().UnixNano()) + uint64(i); ctx.Err() == nil; id += uint64(len(d.nodes)) {
 				fillPayload(id, payload)
-				_, _ = jobs.SubmitJobs(ctx, &operatorv1.SubmitJobsRequest{Jobs: []*operatorv1.NewJob{{Spec: d.client.spec, Payload: payload}}})
+				_, _ = jobs.SubmitJobs(ctx, &operatorv1.SubmitJobsRequest{
+					Jobs: []*operatorv1.NewJob{{Spec: d.client.spec, Payload: payload}},
+				})
 				_ = ctxtime.Sleep(ctx, time.Second/20)
 			}
 		})
@@ -190,7 +193,9 @@ func (b *takeoverTracker) loseNode(ctx context.Context, n *node, freeze bool) er
 		sign = shardyprocess.Suspend
 	}
 	b.mu.Lock()
-	b.lost, b.at, b.first = n.name, time.Now(), first
+	b.lost = n.name
+	b.at = time.Now()
+	b.first = first
 	err := n.process.cmd.Process.Signal(sign)
 	b.mu.Unlock()
 	if err != nil {
@@ -224,7 +229,9 @@ func (b *takeoverTracker) result(cfg config, waits []float64) metrics {
 	for name, ms := range map[string][]float64{"killed": b.killed, "frozen": b.frozen, "job": b.jobs, "planned": waits} {
 		x := metrics{}
 		x.percentiles(ms)
-		f[name+"_p50_ms"], f[name+"_p99_ms"], f[name+"_max_ms"] = x["p50_ms"], x["p99_ms"], x["max_ms"]
+		f[name+"_p50_ms"] = x["p50_ms"]
+		f[name+"_p99_ms"] = x["p99_ms"]
+		f[name+"_max_ms"] = x["max_ms"]
 	}
 	return f
 }

@@ -31,9 +31,12 @@ func demoCommand() *cobra.Command {
 			if err := cli.RefuseOnWindows("the demo", "try shardy dev, or run the demo on Linux"); err != nil {
 				return err
 			}
-			cfg.Out, cfg.Err, cfg.Terminal = cmd.OutOrStdout(), cmd.ErrOrStderr(), isTerminal(cmd.ErrOrStderr())
+			cfg.Out = cmd.OutOrStdout()
+			cfg.Err = cmd.ErrOrStderr()
+			cfg.Terminal = isTerminal(cmd.ErrOrStderr())
 			var err error
-			if cfg.JSON, err = cmd.Flags().GetBool("json"); err != nil {
+			cfg.JSON, err = cmd.Flags().GetBool("json")
+			if err != nil {
 				return err
 			}
 			for _, name := range []string{"workers", "liars", "colluders", "droppers", "processes"} {
@@ -56,15 +59,21 @@ func demoCommand() *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&cfg.DataDir, "data-dir", "", "directory for the log, blobs and rendered image; must not already contain a log (default: a new temporary directory)")
-	flags.StringVar((*string)(&cfg.Log), "log", string(demo.Embedded), "event log to use: embedded, memory, or server (a separate log server that speaks the EventStoreDB protocol)")
-	flags.IntVar(&cfg.Orchestrators, "orchestrators", 1, "number of independent operators: 1, or 4 to 7 sharing a ledger (the demo then chooses the workers)")
-	flags.IntVar(&cfg.Processes, "processes", 1, "number of orchestrator processes: 1, or 3 to 7 as a cluster in which one is killed and one is paused")
+	flags.StringVar(&cfg.DataDir,
+		"data-dir", "", "directory for the log, blobs and rendered image; must not already contain a log (default: a new temporary directory)")
+	flags.StringVar((*string)(&cfg.Log), "log", string(demo.Embedded),
+		"event log to use: embedded, memory, or server (a separate log server that speaks the EventStoreDB protocol)")
+	flags.IntVar(&cfg.Orchestrators, "orchestrators", 1,
+		"number of independent operators: 1, or 4 to 7 sharing a ledger (the demo then chooses the workers)")
+	flags.IntVar(&cfg.Processes, "processes", 1,
+		"number of orchestrator processes: 1, or 3 to 7 as a cluster in which one is killed and one is paused")
 	flags.IntVar(&cfg.Workers, "workers", 4, "number of honest workers")
 	flags.IntVar(&cfg.Liars, "liars", 1, "number of workers that sign wrong results")
-	flags.IntVar(&cfg.Colluders, "colluders", 2, "number of workers that sign the same wrong results: 2, or 0 to skip their pipeline")
+	flags.IntVar(&cfg.Colluders, "colluders", 2,
+		"number of workers that sign the same wrong results: 2, or 0 to skip their pipeline")
 	flags.IntVar(&cfg.Droppers, "droppers", 1, "number of workers that drop their connection during a task")
-	flags.BoolVar(&cfg.Quick, "quick", false, "use smaller workloads and no browser tab; takes about ten seconds, and up to 30 on two busy cores")
+	flags.BoolVar(&cfg.Quick, "quick", false,
+		"use smaller workloads and no browser tab; takes about ten seconds, and up to 30 on two busy cores")
 	flaggroup.Add(cmd, flaggroup.Common, "quick", "data-dir")
 	flaggroup.Add(cmd, "Deployment", "log", "orchestrators", "processes")
 	flaggroup.Add(cmd, "Worker", "workers", "liars", "colluders", "droppers")

@@ -36,7 +36,9 @@ func logCommand() *cobra.Command {
 
 func hashPasswordCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "hash-password", Short: "Read a password from standard input and print its hash for the users file", Args: cobra.NoArgs,
+		Use:     "hash-password",
+		Short:   "Read a password from standard input and print its hash for the users file",
+		Args:    cobra.NoArgs,
 		Example: "  shardy log hash-password < password.txt",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			line, err := bufio.NewReader(io.LimitReader(cmd.InOrStdin(), esdbserver.MaxPassword+2)).ReadString('\n')
@@ -58,7 +60,8 @@ func hashPasswordCommand() *cobra.Command {
 }
 
 func archiveFlag(f *pflag.FlagSet, to *time.Duration) {
-	f.DurationVar(to, "archive-after", 0, "archive events older than this (for example 2160h), in batches of at least 20 million events; 0 disables archiving")
+	f.DurationVar(to, "archive-after", 0,
+		"archive events older than this (for example 2160h), in batches of at least 20 million events; 0 disables archiving")
 }
 
 func logServeCommand() *cobra.Command {
@@ -110,7 +113,7 @@ func logServeCommand() *cobra.Command {
 					events.Log
 					events.Backward
 					events.Tombstoner
-				}{log, log, log}
+				}{Log: log, Backward: log, Tombstoner: log}
 			}
 			s, err := logserver.Start(cmd.Context(), served, f.Listen, cfg)
 			if err != nil {
@@ -140,7 +143,8 @@ func logServeCommand() *cobra.Command {
 	f.Register(c.Flags(), "")
 	archiveFlag(c.Flags(), &archiveAfter)
 	c.Flags().StringVar(&dataDir, "data-dir", "", "data directory whose log to serve; created if it does not exist")
-	c.Flags().BoolVar(&plain, "plain", false, "disable the extensions that EventStoreDB lacks, to test how orchestrators behave without them")
+	c.Flags().BoolVar(&plain, "plain", false,
+		"disable the extensions that EventStoreDB lacks, to test how orchestrators behave without them")
 	c.Flags().StringVar(&addressFile, "address-file", "", "write the listen address to this file when the server is ready")
 	c.Flags().StringVar(&logFormat, "log-format", "text", "format of diagnostic output: text or json")
 	c.Flags().StringVar(&logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")

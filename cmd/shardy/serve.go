@@ -60,51 +60,75 @@ type serveFlags struct {
 
 func (f *serveFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&f.dataDir, "data-dir", "", "directory for the log, blobs and keys; if empty, everything is kept in memory and lost on exit")
-	flags.StringVar(&f.listen, "listen", "127.0.0.1:7420", "host:port of the API and the worker gateway; must be a loopback address unless --tokens is set")
+	flags.StringVar(&f.dataDir,
+		"data-dir", "", "directory for the log, blobs and keys; if empty, everything is kept in memory and lost on exit")
+	flags.StringVar(&f.listen, "listen", "127.0.0.1:7420",
+		"host:port of the API and the worker gateway; must be a loopback address unless --tokens is set")
 	flags.StringVar(&f.node, "node", "node", "name of this process, as recorded in the event log")
-	flags.StringVar(&f.blobURL, "blob-url", "", "location of large blobs: a directory, or s3://BUCKET?region=... in a binary built with -tags s3 (default: a subdirectory of --data-dir)")
+	flags.StringVar(&f.blobURL,
+		"blob-url", "", "location of large blobs: a directory, or s3://BUCKET?region=... in a binary built with -tags s3 (default: a subdirectory of --data-dir)")
 	flags.IntVar(&f.diskReserveMiB, "disk-reserve", 0,
 		"free disk space in MiB below which uploads and new work are refused; "+
 			"0 means 512, or a quarter of a disk below 2 GiB; negative means no reserve")
 	flags.StringVar(&f.policyFile, "policy", "", "file with the deployment's policy (JSON of shardy.event.v1.Policy)")
-	flags.StringVar(&f.tokenFile, "tokens", "", "file with the API's bearer tokens (create it with shardy token create --file); it is reloaded when it changes")
+	flags.StringVar(&f.tokenFile, "tokens", "",
+		"file with the API's bearer tokens (create it with shardy token create --file); it is reloaded when it changes")
 	flags.StringVar(&f.tlsCert, "tls-cert", "", "TLS certificate file (PEM); it is reloaded when it changes")
 	flags.StringVar(&f.tlsKey, "tls-key", "", "TLS private key file (PEM)")
 	flags.StringVar(&f.addressFile, "address-file", "", "write the listen address to this file when the server is ready")
-	flags.StringSliceVar(&f.trustedProxies, "trusted-proxy", nil, "IP prefix of proxies whose X-Forwarded-For header is trusted, for example 10.0.0.0/8")
-	flags.BoolVar(&f.secureCookies, "secure-cookies", false, "mark the dashboard's cookies Secure; set this behind a proxy that terminates TLS (implied by --tls-cert)")
+	flags.StringSliceVar(&f.trustedProxies, "trusted-proxy", nil,
+		"IP prefix of proxies whose X-Forwarded-For header is trusted, for example 10.0.0.0/8")
+	flags.BoolVar(&f.secureCookies, "secure-cookies", false,
+		"mark the dashboard's cookies Secure; set this behind a proxy that terminates TLS (implied by --tls-cert)")
 	flags.BoolVar(&f.browsers, "browser-workers", true, "serve /join, the page that turns a browser tab into a worker")
-	flags.BoolVar(&f.requireInvitation, "require-invitation", false, "refuse workers that are not members of a pool; this is recorded in the policy, and lasts until shardy policy require-invitation off")
-	flags.StringSliceVar(&f.workerOrigins, "worker-origin", nil, "additional web origin whose pages may connect as workers, for example https://pages.example")
-	flags.StringSliceVar(&f.mirrors, "mirror", nil, "URL of a CDN, caching proxy or public bucket from which workers download the modules and shared data of work outside pools; deletions do not reach it")
-	flags.StringSliceVar(&f.referees, "referee", nil, "public key (hex) of a worker that you operate; the orchestrator uses it to recompute chunks when it settles a dispute or checks a result, and it runs no other jobs")
+	flags.BoolVar(&f.requireInvitation, "require-invitation", false,
+		"refuse workers that are not members of a pool; this is recorded in the policy, and lasts until shardy policy require-invitation off")
+	flags.StringSliceVar(&f.workerOrigins, "worker-origin", nil,
+		"additional web origin whose pages may connect as workers, for example https://pages.example")
+	flags.StringSliceVar(&f.mirrors, "mirror", nil,
+		"URL of a CDN, caching proxy or public bucket from which workers download the modules and shared data of work outside pools; deletions do not reach it")
+	flags.StringSliceVar(&f.referees, "referee", nil,
+		"public key (hex) of a worker that you operate; the orchestrator uses it to recompute chunks when it settles a dispute or checks a result, and it runs no other jobs")
 	flags.IntVar(&f.maxConnections, "max-connections", 20_000, "maximum number of connected workers")
-	flags.IntVar(&f.handshakesPerIP, "handshakes-per-ip", 10, "maximum number of worker handshakes per second from each IP address")
-	flags.Float64Var(&f.api.RequestRate, "request-rate", 5000, "maximum number of API requests per second for each token; not applied without --tokens; negative means no limit")
-	flags.IntVar(&f.api.RequestBurst, "request-burst", 0, "maximum burst of API requests per token; 0 means twice --request-rate")
-	flags.DurationVar(&f.pingInterval, "ping-interval", 20*time.Second, "interval at which an idle worker is pinged; a worker is disconnected after 2.5 intervals of silence")
-	flags.DurationVar(&f.dropGrace, "drop-grace", time.Second, "how long a disconnected worker keeps its tasks while it reconnects, at most 1m; 0 reassigns them immediately")
+	flags.IntVar(&f.handshakesPerIP, "handshakes-per-ip", 10,
+		"maximum number of worker handshakes per second from each IP address")
+	flags.Float64Var(&f.api.RequestRate, "request-rate", 5000,
+		"maximum number of API requests per second for each token; not applied without --tokens; negative means no limit")
+	flags.IntVar(&f.api.RequestBurst, "request-burst", 0,
+		"maximum burst of API requests per token; 0 means twice --request-rate")
+	flags.DurationVar(&f.pingInterval, "ping-interval", 20*time.Second,
+		"interval at which an idle worker is pinged; a worker is disconnected after 2.5 intervals of silence")
+	flags.DurationVar(&f.dropGrace, "drop-grace", time.Second,
+		"how long a disconnected worker keeps its tasks while it reconnects, at most 1m; 0 reassigns them immediately")
 	flags.IntVar(&f.api.MaxRequests, "max-requests", 512, "maximum number of concurrent API requests, excluding streams")
-	flags.IntVar(&f.api.MaxRequestBytes, "max-request-bytes", 20<<20, "maximum size of an API request in bytes, at least 65536")
-	flags.Uint64Var(&f.moduleMiB, "module-memory", 512, "maximum memory that a module or WASI program may use, in MiB, at most 2048 (only programs can exceed 512); the local referee needs this much, plus a copy of the job's shared data")
+	flags.IntVar(&f.api.MaxRequestBytes, "max-request-bytes", 20<<20,
+		"maximum size of an API request in bytes, at least 65536")
+	flags.Uint64Var(&f.moduleMiB, "module-memory", 512,
+		"maximum memory that a module or WASI program may use, in MiB, at most 2048 (only programs can exceed 512); the local referee needs this much, plus a copy of the job's shared data")
 	confinementFlag(flags, &f.requireConfinement)
-	flags.IntVar(&f.api.MaxStreams, "max-streams", 1024, "maximum number of concurrent streams (watches, downloads and tails)")
+	flags.IntVar(&f.api.MaxStreams, "max-streams", 1024,
+		"maximum number of concurrent streams (watches, downloads and tails)")
 	flags.IntVar(&f.api.MaxStreamsToken, "max-streams-per-token", 256, "maximum number of concurrent streams per token")
-	flags.Float64Var(&f.api.Visitors.Rate, "visitor-rate", 50, "rate limit per IP address for anonymous ledger queries, in units per second; a request costs one unit, plus more for large responses (one per 64 KiB), block reads and signature checks; negative means no limit")
-	flags.StringVar(&f.logURL, "log", "", "use a remote event log: the connection string of EventStoreDB, KurrentDB or shardy log serve (esdb://user:password@host:2113?tls=true); --data-dir still holds keys and blobs")
+	flags.Float64Var(&f.api.Visitors.Rate, "visitor-rate", 50,
+		"rate limit per IP address for anonymous ledger queries, in units per second; a request costs one unit, plus more for large responses (one per 64 KiB), block reads and signature checks; negative means no limit")
+	flags.StringVar(&f.logURL,
+		"log", "", "use a remote event log: the connection string of EventStoreDB, KurrentDB or shardy log serve (esdb://user:password@host:2113?tls=true); --data-dir still holds keys and blobs")
 	archiveFlag(flags, &f.archiveAfter)
 	f.logServer.Register(flags, "log-")
-	flags.StringVar(&f.logAddressFile, "log-address-file", "", "write the log server's listen address to this file when it is ready")
-	flags.StringVar(&f.tracesEndpoint, "traces-endpoint", "", "URL of an OpenTelemetry collector (OTLP over HTTP), for example http://127.0.0.1:4318; empty disables tracing")
+	flags.StringVar(&f.logAddressFile,
+		"log-address-file", "", "write the log server's listen address to this file when it is ready")
+	flags.StringVar(&f.tracesEndpoint, "traces-endpoint", "",
+		"URL of an OpenTelemetry collector (OTLP over HTTP), for example http://127.0.0.1:4318; empty disables tracing")
 	flags.Float64Var(&f.tracesRatio, "traces-ratio", 1, "fraction of traces to export, greater than 0 and at most 1")
 	f.mesh.register(flags)
 	f.cluster.register(flags)
 	f.backup.register(flags)
 	flags.StringVar(&f.logFormat, "log-format", "text", "format of diagnostic output: text or json")
 	flags.StringVar(&f.logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
-	flags.StringVar(&f.configFile, configFlag, "", "JSON file whose fields are named like these flags; a flag overrides SHARDY_<FLAG>, which overrides the file")
-	flags.BoolVar(&f.printConfig, printFlag, false, "validate the configuration, print each setting with its source, and exit")
+	flags.StringVar(&f.configFile, configFlag, "",
+		"JSON file whose fields are named like these flags; a flag overrides SHARDY_<FLAG>, which overrides the file")
+	flags.BoolVar(&f.printConfig, printFlag, false,
+		"validate the configuration, print each setting with its source, and exit")
 	groupServeFlags(cmd)
 }
 
@@ -166,10 +190,12 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 		SecureCookies: f.secureCookies, NoBrowsers: !f.browsers, Version: version(),
 	}
 	var err error
-	if cfg.Logger, err = logger(stderr, f.logFormat, f.logLevel); err != nil {
+	cfg.Logger, err = logger(stderr, f.logFormat, f.logLevel)
+	if err != nil {
 		return cfg, err
 	}
-	if err := cli.RefuseOnWindows("--data-dir", "omit it to keep everything in memory, or run the orchestrator on Linux"); err != nil && f.dataDir != "" {
+	if err := cli.RefuseOnWindows("--data-dir",
+		"omit it to keep everything in memory, or run the orchestrator on Linux"); err != nil && f.dataDir != "" {
 		return cfg, err
 	}
 	if f.moduleMiB < 64 || f.moduleMiB > link.MaxMemory/mebibyte {
@@ -184,7 +210,8 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 		if err != nil {
 			return cfg, err
 		}
-		if cfg.Policy, err = cli.ParsePolicy(data); err != nil {
+		cfg.Policy, err = cli.ParsePolicy(data)
+		if err != nil {
 			return cfg, cli.Usage(fmt.Errorf("policy %s: %w", f.policyFile, err))
 		}
 		var fields map[string]any
@@ -194,22 +221,28 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 		cfg.PolicyFields = policyfields.Stated(fields)
 	}
 	if f.tokenFile != "" {
-		if cfg.Tokens, err = readTokens(f.tokenFile); err != nil {
+		cfg.Tokens, err = readTokens(f.tokenFile)
+		if err != nil {
 			return cfg, err
 		}
 	}
 	cfg.TokenFile, cfg.LogServerFiles = f.tokenFile, f.logServer.Files()
-	cfg.LogURL, cfg.LogListen = f.logURL, f.logServer.Listen
-	if cfg.LogServer, err = f.logServer.Config(cfg.Logger); err != nil {
+	cfg.LogURL = f.logURL
+	cfg.LogListen = f.logServer.Listen
+	cfg.LogServer, err = f.logServer.Config(cfg.Logger)
+	if err != nil {
 		return cfg, cli.Usage(err)
 	}
-	if cfg.Mesh, err = f.mesh.config(); err != nil {
+	cfg.Mesh, err = f.mesh.config()
+	if err != nil {
 		return cfg, err
 	}
-	if cfg.Cluster, err = f.cluster.config(); err != nil {
+	cfg.Cluster, err = f.cluster.config()
+	if err != nil {
 		return cfg, err
 	}
-	if cfg.Backup, err = f.backup.config(); err != nil {
+	cfg.Backup, err = f.backup.config()
+	if err != nil {
 		return cfg, err
 	}
 	cfg.API = f.api
@@ -217,11 +250,13 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 	cfg.Sandbox.RequireConfinement = f.requireConfinement
 	cfg.Traces.Ratio = f.tracesRatio
 	if f.tracesEndpoint != "" {
-		if cfg.Traces.Endpoint, err = cli.CleanAddress(f.tracesEndpoint); err != nil {
+		cfg.Traces.Endpoint, err = cli.CleanAddress(f.tracesEndpoint)
+		if err != nil {
 			return cfg, fmt.Errorf("--traces-endpoint: %w", err)
 		}
 	}
-	cfg.Door.MaxConnections, cfg.Door.HandshakesPerIPPerSecond = f.maxConnections, f.handshakesPerIP
+	cfg.Door.MaxConnections = f.maxConnections
+	cfg.Door.HandshakesPerIPPerSecond = f.handshakesPerIP
 	if f.pingInterval <= 0 {
 		return cfg, cli.Usage(fmt.Errorf("--ping-interval %s: must be 100ms to 1h", f.pingInterval))
 	}
@@ -246,7 +281,8 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 			return cfg, cli.Usage(fmt.Errorf("--worker-origin: %w", err))
 		}
 	}
-	cfg.Door.Origins, cfg.RequireInvitation = f.workerOrigins, f.requireInvitation
+	cfg.Door.Origins = f.workerOrigins
+	cfg.RequireInvitation = f.requireInvitation
 	for _, text := range f.mirrors {
 		cfg.Door.Mirrors = append(cfg.Door.Mirrors, strings.TrimSuffix(text, "/"))
 	}

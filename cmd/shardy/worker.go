@@ -57,25 +57,39 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringSliceVar(&f.servers, "server", []string{"http://127.0.0.1:7420"},
 		"URL of the orchestrator; further URLs of the same operator (comma-separated or repeated) are used for failover")
-	flags.StringVar(&f.keyFile, "key-file", cli.WorkerKeyFile(), "file with the worker's private key; created if it does not exist")
-	flags.StringVar(&f.ownerKeyFile, "owner-key-file", "", "file with the private key of this worker's owner; workers with the same owner never check each other's results")
-	flags.BoolVar(&f.privateMirrors, "private-mirrors", false, "also download from mirrors at private addresses; this lets the operator direct requests into your network")
-	flags.StringVar(&f.invitation, "invitation", "", "invitation to a pool (prefer --invitation-file or env "+invitationVariable+", because other users can see command lines)")
+	flags.StringVar(&f.keyFile, "key-file", cli.WorkerKeyFile(),
+		"file with the worker's private key; created if it does not exist")
+	flags.StringVar(&f.ownerKeyFile, "owner-key-file", "",
+		"file with the private key of this worker's owner; workers with the same owner never check each other's results")
+	flags.BoolVar(&f.privateMirrors, "private-mirrors", false,
+		"also download from mirrors at private addresses; this lets the operator direct requests into your network")
+	flags.StringVar(&f.invitation, "invitation", "", "invitation to a pool (prefer --invitation-file or env "+
+		invitationVariable+", because other users can see command lines)")
 	flags.StringVar(&f.invitationFile, "invitation-file", "", "file with an invitation to a pool")
-	flags.IntVar(&f.sandboxes, "sandboxes", runtime.GOMAXPROCS(0), "number of tasks to run concurrently, each in its own process")
-	flags.IntVar(&f.prefetch, "prefetch", 0, "number of tasks to hold per sandbox, including the running one (default: enough to cover the round trip)")
+	flags.IntVar(&f.sandboxes, "sandboxes", runtime.GOMAXPROCS(0),
+		"number of tasks to run concurrently, each in its own process")
+	flags.IntVar(&f.prefetch, "prefetch", 0,
+		"number of tasks to hold per sandbox, including the running one (default: enough to cover the round trip)")
 	flags.Uint64Var(&f.memoryMiB, "memory", 512, "memory available to each task, in MiB")
-	flags.Uint64Var(&f.maxChunkMiB, "max-chunk", 0, "largest input to accept, in MiB, rounded down to a power of two; 0 leaves the limit to the orchestrator")
-	flags.Uint64Var(&f.mflops, "mflops", 0, "compute speed to claim, in MFLOPS; 0 claims the speed measured at startup, but at least 4000")
+	flags.Uint64Var(&f.maxChunkMiB, "max-chunk", 0,
+		"largest input to accept, in MiB, rounded down to a power of two; 0 leaves the limit to the orchestrator")
+	flags.Uint64Var(&f.mflops, "mflops", 0,
+		"compute speed to claim, in MFLOPS; 0 claims the speed measured at startup, but at least 4000")
 	flags.IntVar(&f.nice, "nice", 10, "niceness of task processes, from 0 (normal priority) to 19 (lowest)")
 	cli.EngineFlag(cmd, &f.engine)
 	confinementFlag(flags, &f.requireConfinement)
-	flags.StringVar(&f.gpu, "gpu", "", "run kernels on the GPU: the path of the wgpu-native library, or browser to run an installed Chromium headless as an additional worker with its own key")
-	flags.StringVar(&f.cacheDir, "cache-dir", "", "directory for cached modules, shared data and compiled code, up to 1 GiB or twice --memory, whichever is larger; the value none disables the cache (default: the user's cache directory)")
-	flags.StringVar(&f.receiptsDir, "receipts-dir", "", "directory for the receipts that orchestrators sign for this worker (default: next to the key file)")
-	flags.Int64Var(&f.receiptsMiB, "receipts", 64, "disk space for receipts per orchestrator, in MiB; the oldest are deleted first; 0 keeps none")
-	flags.DurationVar(&f.drain, "drain-timeout", 8*time.Second, "time allowed for finishing tasks after SIGTERM; unfinished tasks are returned to the orchestrator")
-	flags.StringVar(&f.dishonest, "dishonest", "", "misbehave, to demonstrate verification: lie (sign wrong results), collude (sign the same wrong results as other colluders) or drop (disconnect during a task)")
+	flags.StringVar(&f.gpu,
+		"gpu", "", "run kernels on the GPU: the path of the wgpu-native library, or browser to run an installed Chromium headless as an additional worker with its own key")
+	flags.StringVar(&f.cacheDir,
+		"cache-dir", "", "directory for cached modules, shared data and compiled code, up to 1 GiB or twice --memory, whichever is larger; the value none disables the cache (default: the user's cache directory)")
+	flags.StringVar(&f.receiptsDir, "receipts-dir", "",
+		"directory for the receipts that orchestrators sign for this worker (default: next to the key file)")
+	flags.Int64Var(&f.receiptsMiB, "receipts", 64,
+		"disk space for receipts per orchestrator, in MiB; the oldest are deleted first; 0 keeps none")
+	flags.DurationVar(&f.drain, "drain-timeout", 8*time.Second,
+		"time allowed for finishing tasks after SIGTERM; unfinished tasks are returned to the orchestrator")
+	flags.StringVar(&f.dishonest,
+		"dishonest", "", "misbehave, to demonstrate verification: lie (sign wrong results), collude (sign the same wrong results as other colluders) or drop (disconnect during a task)")
 	flags.StringVar(&f.logFormat, "log-format", "text", "format of diagnostic output: text or json")
 	flags.StringVar(&f.logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
 	flaggroup.Add(cmd, flaggroup.Common, "server", "sandboxes", "memory", "gpu")
@@ -119,7 +133,8 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	if len(f.servers) == 0 {
 		return cli.Usage(errors.New("--server: want an address"))
 	}
-	if f.servers, err = cli.CleanAddresses(strings.Join(f.servers, ",")); err != nil {
+	f.servers, err = cli.CleanAddresses(strings.Join(f.servers, ","))
+	if err != nil {
 		return err
 	}
 	for _, server := range f.servers {
@@ -151,7 +166,11 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	// jobs.
 	disk := int64(max(1024, 2*f.memoryMiB)) * mebibyte
 	box := sandbox.Config{
-		Engine: f.engine, CacheDir: f.cacheDir, CacheBytes: disk, Nice: f.nice, MaxModuleMemory: max(f.memoryMiB, 64) * mebibyte,
+		Engine:             f.engine,
+		CacheDir:           f.cacheDir,
+		CacheBytes:         disk,
+		Nice:               f.nice,
+		MaxModuleMemory:    max(f.memoryMiB, 64) * mebibyte,
 		RequireConfinement: f.requireConfinement,
 	}
 	pool, err := agent.NewSandboxPool(f.sandboxes, box)
@@ -160,13 +179,29 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	}
 	defer func() { err = errors.Join(err, pool.Close()) }()
 	cfg := agent.Config{
-		Server: f.servers[0], Servers: f.servers[1:], KeyFile: f.keyFile, Runner: pool, Runners: f.sandboxes, Prefetch: f.prefetch,
-		MaxAllocation: f.memoryMiB * mebibyte, Profile: &eventv1.Profile{Mflops: f.mflops, MaxChunkBytes: f.maxChunkMiB * mebibyte}, Measure: measureSpeed,
-		CacheDir: f.cacheDir, DiskBytes: disk, DrainTimeout: f.drain, Version: "shardy/" + version(), Log: log,
-		Invitation: f.invitation, PrivateMirrors: f.privateMirrors,
+		Server:        f.servers[0],
+		Servers:       f.servers[1:],
+		KeyFile:       f.keyFile,
+		Runner:        pool,
+		Runners:       f.sandboxes,
+		Prefetch:      f.prefetch,
+		MaxAllocation: f.memoryMiB * mebibyte,
+		Profile: &eventv1.Profile{
+			Mflops:        f.mflops,
+			MaxChunkBytes: f.maxChunkMiB * mebibyte,
+		},
+		Measure:        measureSpeed,
+		CacheDir:       f.cacheDir,
+		DiskBytes:      disk,
+		DrainTimeout:   f.drain,
+		Version:        "shardy/" + version(),
+		Log:            log,
+		Invitation:     f.invitation,
+		PrivateMirrors: f.privateMirrors,
 	}
 	if f.ownerKeyFile != "" {
-		if cfg.OwnerKey, err = agent.LoadKey(f.ownerKeyFile); err != nil {
+		cfg.OwnerKey, err = agent.LoadKey(f.ownerKeyFile)
+		if err != nil {
 			return err
 		}
 	}
@@ -207,7 +242,8 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	} else if err != nil {
 		return err
 	}
-	log.Info("worker", "key", fmt.Sprintf("%x", []byte(a.PublicKey())), "server", strings.Join(f.servers, ","), "sandboxes", f.sandboxes,
+	log.Info("worker", "key", fmt.Sprintf("%x", []byte(a.PublicKey())), "server", strings.Join(f.servers, ","),
+		"sandboxes", f.sandboxes,
 		"engine", f.engine, "confinement", confinement.String())
 	wait, err := f.runBrowser(cmd.Context(), log)
 	if err != nil {
@@ -238,7 +274,8 @@ func (f *workerFlags) keepReceipts(cfg *agent.Config, log *slog.Logger) (closeSt
 	if f.receiptsMiB < 1 || f.receiptsMiB > 1<<20 {
 		return nil, cli.Usage(fmt.Errorf("--receipts %d: must be 1 MiB to 1 TiB, or 0", f.receiptsMiB))
 	}
-	if cfg.Key, err = agent.LoadKey(f.keyFile); err != nil {
+	cfg.Key, err = agent.LoadKey(f.keyFile)
+	if err != nil {
 		return nil, err
 	}
 	public := cfg.Key.Public().(ed25519.PublicKey)
@@ -324,8 +361,11 @@ func dropConnections(cfg *agent.Config) (closeRelay func() error, err error) {
 		return nil, err
 	}
 	u.Host = r.Addr()
-	cfg.Servers, cfg.OnlyNamed = nil, true // otherwise the worker would fail over and keep its tasks
-	cfg.Server, cfg.Runner = u.String(), &dropper{Runner: cfg.Runner, relay: r}
+	// otherwise the worker would fail over and keep its tasks
+	cfg.Servers = nil
+	cfg.OnlyNamed = true
+	cfg.Server = u.String()
+	cfg.Runner = &dropper{Runner: cfg.Runner, relay: r}
 	return r.Close, nil
 }
 

@@ -155,7 +155,8 @@ func (s *looseStore) erase(ctx context.Context, erased sumSet) error {
 // mayExist filters sorted keys that have the same first directory. Most small blobs are not objects, so it lists that
 // directory for as long as this costs less than asking for each key.
 func (s *looseStore) mayExist(ctx context.Context, keys []string) (present []string, err error) {
-	options, token := &blob.ListOptions{Prefix: keys[0][:3]}, blob.FirstPageToken
+	options := &blob.ListOptions{Prefix: keys[0][:3]}
+	token := blob.FirstPageToken
 	for range len(keys) / keysPerPage {
 		var page []*blob.ListObject
 		if page, token, err = s.backend.bucket.ListPage(ctx, token, listPageSize, options); err != nil {
@@ -183,7 +184,9 @@ func (f *localDir) erase(ctx context.Context, erased sumSet) error {
 		sum, err := hex.DecodeString(name[:min(len(name), 64)])
 		return err == nil && len(sum) == 32 && erased[[32]byte(sum)]
 	}
-	failure := inParallel(ctx, maps.Keys(dirs), func(dir string) error { return cannotErase(ctx, dir, f.removeAll(dir, isErased)) })
+	failure := inParallel(ctx, maps.Keys(dirs), func(dir string) error {
+		return cannotErase(ctx, dir, f.removeAll(dir, isErased))
+	})
 	// An earlier call may have been interrupted between a removal and its sync.
 	return errors.Join(failure, inParallel(ctx, maps.Keys(dirs), func(dir string) error {
 		return cannotErase(ctx, dir, ignoreMissing(durable.SyncDir(f.path(dir))))

@@ -35,7 +35,11 @@ func (c *failureCounts) write(err error) error {
 
 // Failures returns the numbers of failed operations.
 func (s *Store) Failures() Failures {
-	return Failures{Reads: s.backend.failures.reads.Load(), Writes: s.backend.failures.writes.Load(), Corrupt: s.backend.failures.corrupt.Load()}
+	return Failures{
+		Reads:   s.backend.failures.reads.Load(),
+		Writes:  s.backend.failures.writes.Load(),
+		Corrupt: s.backend.failures.corrupt.Load(),
+	}
 }
 
 // Dir returns the store's directory, or "" if it is not a directory.

@@ -51,7 +51,7 @@ func (s *Store) DeleteMarker(ctx context.Context, name string) error {
 // this name and content. This distinguishes a missing directory or an empty mount point from a
 // missing blob.
 func (s *Store) RequireMarker(name string, data []byte) {
-	s.backend.required.Store(&marker{name, bytes.Clone(data)})
+	s.backend.required.Store(&marker{name: name, data: bytes.Clone(data)})
 }
 
 // Check returns ErrUnavailable if the bucket cannot be read, lacks its required marker, or still
@@ -64,7 +64,8 @@ func (b *backend) checkHealth(ctx context.Context) error {
 	if err := b.checkMarker(ctx); err != nil || !b.writeFailed.Load() {
 		return err
 	}
-	return b.writeChecked(ctx, writeTestMarker, []byte("Shardy writes this file to test the store after a failed write.\n"))
+	return b.writeChecked(ctx, writeTestMarker,
+		[]byte("Shardy writes this file to test the store after a failed write.\n"))
 }
 
 const writeTestMarker = "write-test"
@@ -77,9 +78,11 @@ func (b *backend) checkMarker(ctx context.Context) error {
 	got, err := b.readMarker(ctx, want.name)
 	switch {
 	case errors.Is(err, ErrNotFound):
-		return fmt.Errorf("%w: its file %q is missing; check that the right directory or bucket is mounted", ErrUnavailable, want.name)
+		return fmt.Errorf("%w: its file %q is missing; check that the right directory or bucket is mounted",
+			ErrUnavailable, want.name)
 	case err == nil && !bytes.Equal(got, want.data):
-		return fmt.Errorf("%w: its file %q has changed; check that the right directory or bucket is mounted", ErrUnavailable, want.name)
+		return fmt.Errorf("%w: its file %q has changed; check that the right directory or bucket is mounted",
+			ErrUnavailable, want.name)
 	}
 	return err
 }

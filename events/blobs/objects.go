@@ -78,7 +78,8 @@ func (o *Objects) Read(ctx context.Context, name string, limit int64) ([]byte, e
 func (o *Objects) Write(ctx context.Context, name string, data []byte) error {
 	dir := o.backend.dir
 	if dir == nil {
-		return objectError(ctx, name, o.backend.bucket.WriteAll(ctx, name, data, &blob.WriterOptions{ContentType: "application/octet-stream"}))
+		return objectError(ctx, name,
+			o.backend.bucket.WriteAll(ctx, name, data, &blob.WriterOptions{ContentType: "application/octet-stream"}))
 	}
 	err := os.MkdirAll(filepath.Dir(dir.path(name)), 0o700)
 	if err == nil {

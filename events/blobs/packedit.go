@@ -80,7 +80,8 @@ func (s *packStore) tryEditPack(ctx context.Context, id packID, change packChang
 }
 
 func editFailure(ctx context.Context, err error) error {
-	if errors.Is(err, errPackChanged) || gcerrors.Code(err) == gcerrors.FailedPrecondition || isNotFound(err) || isWriteConflict(err) {
+	if errors.Is(err, errPackChanged) || gcerrors.Code(err) == gcerrors.FailedPrecondition || isNotFound(err) ||
+		isWriteConflict(err) {
 		return errPackChanged
 	}
 	return unavailable(ctx, err)

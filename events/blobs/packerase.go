@@ -29,7 +29,9 @@ func (s *packStore) erase(ctx context.Context, erased sumSet) error {
 	}
 	return errors.Join(
 		inParallel(ctx, maps.Keys(suspects), func(id packID) error { return s.eraseFromPack(ctx, id, erased, suspects[id]) }),
-		inParallel(ctx, slices.Values(leftovers), func(key string) error { return cannotErase(ctx, key, s.backend.dir.eraseLeftover(key, erased)) }),
+		inParallel(ctx, slices.Values(leftovers), func(key string) error {
+			return cannotErase(ctx, key, s.backend.dir.eraseLeftover(key, erased))
+		}),
 	)
 }
 
@@ -66,7 +68,9 @@ func (s *packStore) scanPacks(ctx context.Context) (ids []packID, leftovers []st
 }
 
 // suspectPacks returns the packs that may hold one of the blobs. A value is true if the pack was written with one.
-func (s *packStore) suspectPacks(ctx context.Context, listed []packID, erased sumSet) (suspects map[packID]bool, err error) {
+func (s *packStore) suspectPacks(
+	ctx context.Context, listed []packID, erased sumSet,
+) (suspects map[packID]bool, err error) {
 	if s.index != nil {
 		if err := s.index.catchUp(ctx); err != nil {
 			return nil, err

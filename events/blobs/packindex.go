@@ -17,8 +17,8 @@ import (
 // audits and copies of the log pass over them. An event's data is the pack's ID followed by the hashes of its blobs.
 const packEvent = "$ShardyPack1"
 
-// A packIndex finds the packs that were written with a blob. It is a projection of events.PackStream, and is rebuilt if it is
-// lost or belongs to another log. It does not learn of removals, so a pack that it names may lack the blob.
+// A packIndex finds the packs that were written with a blob. It is a projection of events.PackStream, and is rebuilt if
+// it is lost or belongs to another log. It does not learn of removals, so a pack that it names may lack the blob.
 type packIndex struct {
 	log   events.Log
 	table *saved.Table

@@ -37,7 +37,13 @@ type loadedPack struct {
 }
 
 func newLoadedPack(blobs []packedBlob, size int64, written time.Time, epoch uint64) *loadedPack {
-	p := &loadedPack{blobs: make(map[[32]byte][]byte, len(blobs)), size: size, written: written, loaded: time.Now(), epoch: epoch}
+	p := &loadedPack{
+		blobs:   make(map[[32]byte][]byte, len(blobs)),
+		size:    size,
+		written: written,
+		loaded:  time.Now(),
+		epoch:   epoch,
+	}
 	for _, b := range blobs {
 		p.blobs[b.sum] = b.data
 	}
@@ -61,7 +67,8 @@ func (s *packStore) readPack(ctx context.Context, id packID, skip func([]Ref) bo
 	}
 	if err == nil {
 		defer r.Close()
-		if f.refs, err = readPackList(r, f.size); err == nil && (skip == nil || !skip(f.refs)) {
+		f.refs, err = readPackList(r, f.size)
+		if err == nil && (skip == nil || !skip(f.refs)) {
 			f.blobs, err = readPackContent(r, f.refs)
 		}
 	}
@@ -173,7 +180,8 @@ func (s *packStore) fromPack(ctx context.Context, id packID, sum [32]byte) (*loa
 // listPacks yields the objects below packPrefix.
 func (s *packStore) listPacks(ctx context.Context) iter.Seq2[*blob.ListObject, error] {
 	return func(yield func(*blob.ListObject, error) bool) {
-		if s.backend.dir == nil { // An object store charges by the request, and its listings do not fail when objects disappear.
+		// An object store charges by the request, and its listings do not fail when objects disappear.
+		if s.backend.dir == nil {
 			list := s.backend.bucket.List(&blob.ListOptions{Prefix: packPrefix})
 			for {
 				obj, err := list.Next(ctx)

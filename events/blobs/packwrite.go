@@ -123,7 +123,10 @@ func (p *packer) addToOpen(content events.Blob) *batch {
 			}
 		})
 	}
-	b.blobs, b.bytes = append(b.blobs, packedBlob{content.Sum(), bytes.Clone(content.Data())}), b.bytes+len(content.Data())
+	b.blobs, b.bytes = append(b.blobs, packedBlob{
+		sum:  content.Sum(),
+		data: bytes.Clone(content.Data()),
+	}), b.bytes+len(content.Data())
 	p.pending[content.Sum()] = b
 	if len(b.blobs) >= maxPackBlobs || b.bytes >= maxPackBytes {
 		p.start()
@@ -146,7 +149,8 @@ func (p *packer) start() {
 	p.writes.Go(func() {
 		ctx, cancel := context.WithTimeout(p.ctx, batchTimeout)
 		defer cancel()
-		if b.err = p.write(ctx, b.blobs); b.err != nil && p.ctx.Err() != nil {
+		b.err = p.write(ctx, b.blobs)
+		if b.err != nil && p.ctx.Err() != nil {
 			b.err = fmt.Errorf("%w: it is closed", ErrUnavailable)
 		}
 		p.finish(b)

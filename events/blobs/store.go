@@ -166,7 +166,8 @@ func (s *Store) put(ctx context.Context, content events.Blob, urgent bool) (Ref,
 	return Ref{Sum: content.Sum(), Size: uint64(len(data))}, nil
 }
 
-// parallelPuts is the number of blobs that PutAll stores at once, unless they go into packs. It hides the latency of an object store.
+// parallelPuts is the number of blobs that PutAll stores at once, unless they go into packs. It hides the latency of an
+// object store.
 const parallelPuts = 16
 
 // PutAll is like PutBlob for each of the blobs, but needs fewer objects and less time.

@@ -148,7 +148,8 @@ func (s *looseStore) sweep(ctx context.Context, w *sweep) error {
 			if !isNotFound(err) || attempt == listAttempts {
 				return err
 			}
-			if w.done.Kept = before.Kept; w.dry { // The next attempt counts these blobs again.
+			w.done.Kept = before.Kept
+			if w.dry { // The next attempt counts these blobs again.
 				w.done = before
 			}
 		}
@@ -226,7 +227,9 @@ func (b *backend) removeLeftover(ctx context.Context, key string, w *sweep) erro
 }
 
 // removeOld removes a blob from the bucket unless it was put since it was listed.
-func (s *looseStore) removeOld(ctx context.Context, sum [32]byte, listed *blob.ListObject, before time.Time) (bool, error) {
+func (s *looseStore) removeOld(
+	ctx context.Context, sum [32]byte, listed *blob.ListObject, before time.Time,
+) (bool, error) {
 	stripe := &s.stripes[sum[0]]
 	stripe.Lock()
 	defer stripe.Unlock()

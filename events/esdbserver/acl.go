@@ -143,7 +143,8 @@ func (v *readAccessCache) canRead(ctx context.Context, stream string) (bool, err
 		return true, nil
 	}
 	if now := time.Now(); v.known == nil || len(v.known) >= readAccessEntries || now.Sub(v.since) > readAccessTTL {
-		v.known, v.since = make(map[string]bool), now
+		v.known = make(map[string]bool)
+		v.since = now
 	}
 	ok, known := v.known[stream]
 	if known {

@@ -54,7 +54,9 @@ func (s *Server) append(ss *appendStream) error {
 	var conflict *events.Conflict
 	switch {
 	case errors.As(err, &conflict):
-		return ss.SendMsg(&esdbv1.AppendResponse{Result: &esdbv1.AppendResponse_WrongExpectedVersion_{WrongExpectedVersion: conflictMessage(conflict)}})
+		return ss.SendMsg(&esdbv1.AppendResponse{
+			Result: &esdbv1.AppendResponse_WrongExpectedVersion_{WrongExpectedVersion: conflictMessage(conflict)},
+		})
 	case err != nil:
 		return withStream(stream, err)
 	}
@@ -77,7 +79,8 @@ func drain(ss grpc.ServerStream) {
 			return
 		}
 		p := m.GetProposedMessage()
-		if size += len(p.GetData()) + len(p.GetCustomMetadata()); size > drainBytes {
+		size += len(p.GetData()) + len(p.GetCustomMetadata())
+		if size > drainBytes {
 			return
 		}
 	}
@@ -150,7 +153,8 @@ func (l *payload) account(d *events.Draft) error {
 }
 
 func draftOf(m *esdbv1.ProposedMessage) (events.Draft, error) {
-	typ, content := m.GetMetadata()["type"], m.GetMetadata()["content-type"]
+	typ := m.GetMetadata()["type"]
+	content := m.GetMetadata()["content-type"]
 	if typ == "" || content == "" {
 		return events.Draft{}, refuse(codes.InvalidArgument, "Required Metadata Property 'type' or 'content-type' is missing",
 			"exception", "missing-required-metadata-property", "required-metadata-properties", "type,content-type")
@@ -165,7 +169,13 @@ func draftOf(m *esdbv1.ProposedMessage) (events.Draft, error) {
 	if typ == typeTombstone {
 		return events.Draft{}, invalid("the event type %s is reserved for the server", typ)
 	}
-	return events.Draft{ID: id, Type: typ, JSON: content == linkwire.JSONContent, Data: m.GetData(), Meta: m.GetCustomMetadata()}, nil
+	return events.Draft{
+		ID:   id,
+		Type: typ,
+		JSON: content == linkwire.JSONContent,
+		Data: m.GetData(),
+		Meta: m.GetCustomMetadata(),
+	}, nil
 }
 
 func expectOf(o *esdbv1.StreamExpectation) (events.Expect, error) {

@@ -123,7 +123,8 @@ func (s *Server) appendSession(ss *sessionStream) error {
 			return err
 		}
 		if m.ExpectedRevision != nil {
-			if p.Want, err = expectFromNumber(m.GetExpectedRevision()); err != nil {
+			p.Want, err = expectFromNumber(m.GetExpectedRevision())
+			if err != nil {
 				return err
 			}
 		}
@@ -136,9 +137,10 @@ func (s *Server) appendSession(ss *sessionStream) error {
 	got, err := a.append()
 	var conflict *events.Conflict
 	if errors.As(err, &conflict) {
-		return detailedError(codes.FailedPrecondition, conflict.Error(), "StreamRevisionConflictErrorDetails", &esdbv1.StreamRevisionConflict{
-			Stream: conflict.Stream, ExpectedRevision: conflict.Want.Number(), ActualRevision: conflict.Got.Number(),
-		})
+		return detailedError(codes.FailedPrecondition, conflict.Error(),
+			"StreamRevisionConflictErrorDetails", &esdbv1.StreamRevisionConflict{
+				Stream: conflict.Stream, ExpectedRevision: conflict.Want.Number(), ActualRevision: conflict.Got.Number(),
+			})
 	}
 	if err != nil {
 		return a.describeError(err)
@@ -149,7 +151,11 @@ func (s *Server) appendSession(ss *sessionStream) error {
 			continue
 		}
 		pos := int64(got[i].Pos)
-		m.Output = append(m.Output, &esdbv1.SessionPartResponse{Stream: p.Stream, StreamRevision: int64(got[i].Rev), Position: &pos})
+		m.Output = append(m.Output, &esdbv1.SessionPartResponse{
+			Stream:         p.Stream,
+			StreamRevision: int64(got[i].Rev),
+			Position:       &pos,
+		})
 		m.Position = max(m.Position, pos)
 	}
 	return ss.SendMsg(m)
@@ -157,7 +163,9 @@ func (s *Server) appendSession(ss *sessionStream) error {
 
 // appendRecords handles the AppendRecords method, which appends to several streams subject to
 // checks on the same or other streams.
-func (s *Server) appendRecords(ctx context.Context, q *esdbv1.AppendRecordsRequest) (*esdbv1.AppendRecordsResponse, error) {
+func (s *Server) appendRecords(
+	ctx context.Context, q *esdbv1.AppendRecordsRequest,
+) (*esdbv1.AppendRecordsResponse, error) {
 	a, err := s.newAtomic(ctx)
 	if err != nil {
 		return nil, err
@@ -173,7 +181,8 @@ func (s *Server) appendRecords(ctx context.Context, q *esdbv1.AppendRecordsReque
 		if err != nil {
 			return nil, err
 		}
-		if p.Want, err = expectFromNumber(c.GetStreamState().GetExpectedState()); err != nil {
+		p.Want, err = expectFromNumber(c.GetStreamState().GetExpectedState())
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -185,14 +194,15 @@ func (s *Server) appendRecords(ctx context.Context, q *esdbv1.AppendRecordsReque
 	got, err := a.append()
 	var conflict *events.Conflict
 	if errors.As(err, &conflict) {
-		return nil, detailedError(codes.FailedPrecondition, conflict.Error(), "AppendConsistencyViolationErrorDetails", &esdbv1.AppendConsistencyViolation{
-			Violations: []*esdbv1.ConsistencyViolation{{
-				CheckIndex: int32(checks[conflict.Stream]),
-				Kind: &esdbv1.ConsistencyViolation_StreamState_{StreamState: &esdbv1.ConsistencyViolation_StreamState{
-					Stream: conflict.Stream, ExpectedState: conflict.Want.Number(), ActualState: conflict.Got.Number(),
+		return nil, detailedError(codes.FailedPrecondition, conflict.Error(),
+			"AppendConsistencyViolationErrorDetails", &esdbv1.AppendConsistencyViolation{
+				Violations: []*esdbv1.ConsistencyViolation{{
+					CheckIndex: int32(checks[conflict.Stream]),
+					Kind: &esdbv1.ConsistencyViolation_StreamState_{StreamState: &esdbv1.ConsistencyViolation_StreamState{
+						Stream: conflict.Stream, ExpectedState: conflict.Want.Number(), ActualState: conflict.Got.Number(),
+					}},
 				}},
-			}},
-		})
+			})
 	}
 	if err != nil {
 		return nil, a.describeError(err)
@@ -215,7 +225,8 @@ func (a *atomicAppend) describeError(err error) error {
 	}
 	for _, p := range a.parts {
 		if _, _, err := a.s.streams.lastRevision(a.ctx, p.Stream); errors.Is(err, events.ErrDeleted) {
-			return detailedError(codes.FailedPrecondition, "stream "+p.Stream+" is tombstoned", "StreamTombstonedErrorDetails", &esdbv1.StreamTombstoned{Stream: p.Stream})
+			return detailedError(codes.FailedPrecondition, "stream "+p.Stream+" is tombstoned",
+				"StreamTombstonedErrorDetails", &esdbv1.StreamTombstoned{Stream: p.Stream})
 		}
 	}
 	return err

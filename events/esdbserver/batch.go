@@ -59,8 +59,13 @@ func (s *Server) batchAppend(ss *batchStream) error {
 	ctx, cancel := s.withShutdown(ss.Context())
 	defer cancel()
 	b := &batchCall{
-		s: s, ss: ss, ctx: ctx, open: make(map[events.ID]*batch),
-		budget: semaphore.NewWeighted(batchBytes + batchWeight), last: make(map[string]chan struct{}), idle: make(chan func()),
+		s:      s,
+		ss:     ss,
+		ctx:    ctx,
+		open:   make(map[events.ID]*batch),
+		budget: semaphore.NewWeighted(batchBytes + batchWeight),
+		last:   make(map[string]chan struct{}),
+		idle:   make(chan func()),
 	}
 	defer b.finish()
 	received := make(chan error, 1)
@@ -264,7 +269,9 @@ func (s *Server) batchStatus(ctx context.Context, t *batch, err error) *esdbv1.S
 		return withDetail(codes.FailedPrecondition, "WrongExpectedVersion", "WrongExpectedVersion", conflictDetail(conflict))
 	}
 	if errors.Is(err, events.ErrDeleted) {
-		return withDetail(codes.FailedPrecondition, "StreamDeleted", "StreamDeleted", &esdbv1.StreamDeleted{StreamIdentifier: identifier(t.stream)})
+		return withDetail(codes.FailedPrecondition, "StreamDeleted", "StreamDeleted", &esdbv1.StreamDeleted{
+			StreamIdentifier: identifier(t.stream),
+		})
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return withDetail(codes.DeadlineExceeded, "Timeout", "Timeout", &esdbv1.Empty{})
@@ -276,7 +283,9 @@ func (s *Server) batchStatus(ctx context.Context, t *batch, err error) *esdbv1.S
 	}
 	switch {
 	case exception == "maximum-append-size-exceeded":
-		return withDetail(st.Code(), st.Message(), "MaximumAppendSizeExceeded", &esdbv1.MaximumAppendSizeExceeded{MaxAppendSize: events.MaxAppendBytes})
+		return withDetail(st.Code(), st.Message(), "MaximumAppendSizeExceeded", &esdbv1.MaximumAppendSizeExceeded{
+			MaxAppendSize: events.MaxAppendBytes,
+		})
 	case exception == "access-denied":
 		return withDetail(st.Code(), st.Message(), "AccessDenied", &esdbv1.Empty{})
 	case st.Code() == codes.InvalidArgument:
@@ -297,7 +306,9 @@ func withDetail(code codes.Code, text, name string, m proto.Message) *esdbv1.Sta
 }
 
 func conflictDetail(c *events.Conflict) *esdbv1.WrongExpectedVersion {
-	d := &esdbv1.WrongExpectedVersion{Current: &esdbv1.WrongExpectedVersion_CurrentNoStream{CurrentNoStream: &esdbv1.Empty{}}}
+	d := &esdbv1.WrongExpectedVersion{
+		Current: &esdbv1.WrongExpectedVersion_CurrentNoStream{CurrentNoStream: &esdbv1.Empty{}},
+	}
 	if rev, ok := c.Got.Rev(); ok {
 		d.Current = &esdbv1.WrongExpectedVersion_CurrentStreamRevision{CurrentStreamRevision: rev}
 	}

@@ -65,7 +65,8 @@ func (c *cursor) readHistory(ctx context.Context, p *page) error {
 	}
 	p.keep(func(e *events.Record) bool { return w.contains(e) })
 	if atEnd {
-		c.live, c.pos = true, head
+		c.live = true
+		c.pos = head
 	}
 	return nil
 }

@@ -82,7 +82,9 @@ func (s *streamStore) softDelete(ctx context.Context, stream string, want events
 }
 
 // writeMark marks a stream as deleted if it matches want, which is an expectation for the log.
-func (s *streamStore) writeMark(ctx context.Context, stream string, want events.Expect, st *streamState) (events.Position, error) {
+func (s *streamStore) writeMark(
+	ctx context.Context, stream string, want events.Expect, st *streamState,
+) (events.Position, error) {
 	mark, err := truncatedBefore(nil, softDeleted)
 	if err != nil {
 		return 0, err
@@ -127,7 +129,12 @@ func (s *streamStore) writeTombstone(
 	if err != nil {
 		return nil, withStream(stream, err)
 	}
-	got, err := t.Tombstone(ctx, stream, inLog, events.Draft{ID: newUUID(), Type: typeTombstone, JSON: true, Data: []byte("{}")})
+	got, err := t.Tombstone(ctx, stream, inLog, events.Draft{
+		ID:   newUUID(),
+		Type: typeTombstone,
+		JSON: true,
+		Data: []byte("{}"),
+	})
 	if err != nil {
 		return nil, deleteError("Tombstone", stream, want, err)
 	}

@@ -68,7 +68,8 @@ func (r *reader) startCursor(ctx context.Context, stream string) (*cursor, error
 	}
 	switch v := r.o.GetStream().GetFrom().(type) {
 	case *esdbv1.StreamFrom_Revision:
-		if c.next = v.Revision + 1; c.next == 0 {
+		c.next = v.Revision + 1
+		if c.next == 0 {
 			return nil, invalid("revision out of range")
 		}
 	case *esdbv1.StreamFrom_End:
@@ -79,7 +80,8 @@ func (r *reader) startCursor(ctx context.Context, stream string) (*cursor, error
 
 // toHead moves a new cursor to the end of the log or of its stream.
 func (c *cursor) toHead(ctx context.Context) (err error) {
-	if c.pos, err = c.s.log.Head(ctx); err != nil || c.stream == "" {
+	c.pos, err = c.s.log.Head(ctx)
+	if err != nil || c.stream == "" {
 		return err
 	}
 	last, ok, err := c.s.streams.lastRevision(ctx, c.stream)
@@ -138,7 +140,8 @@ func (r *reader) sendIfMatches(e *events.Record, searched *int) error {
 	if r.filter == nil {
 		return nil
 	}
-	if *searched++; *searched < r.filter.checkpointGap {
+	*searched++
+	if *searched < r.filter.checkpointGap {
 		return nil
 	}
 	*searched = 0

@@ -32,7 +32,8 @@ func (s *Server) deleteGroup(ctx context.Context, q *esdbv1.GroupDeleteRequest) 
 	if s.cfg.ReadOnly {
 		return nil, denied("the server is read-only")
 	}
-	return &esdbv1.Empty{}, s.groups.remove(ctx, nameOf(q.GetOptions().GetStreamIdentifier()), q.GetOptions().GetGroupName())
+	return &esdbv1.Empty{}, s.groups.remove(ctx, nameOf(q.GetOptions().GetStreamIdentifier()),
+		q.GetOptions().GetGroupName())
 }
 
 func (s *Server) groupInfo(ctx context.Context, q *esdbv1.GroupInfoRequest) (*esdbv1.GroupInfoResponse, error) {
@@ -123,7 +124,8 @@ func (s *Server) groupConfig(ctx context.Context, o *esdbv1.GroupSettingsRequest
 	if err := s.authorizeRead(ctx, c.Source); err != nil {
 		return nil, err
 	}
-	if len(groupStreams)+len(groupKey(sourceName(c.Source), c.Name))+len("-checkpoint")+len(metadataPrefix) > events.MaxStreamName {
+	if len(groupStreams)+len(groupKey(sourceName(c.Source), c.Name))+len("-checkpoint")+
+		len(metadataPrefix) > events.MaxStreamName {
 		return nil, invalid("the stream name and the group name are too long in combination")
 	}
 	return c, nil
@@ -171,10 +173,15 @@ func checkSettings(c *esdbv1.GroupConfig) error {
 	if t == nil {
 		return invalid("the request has no group settings")
 	}
-	if pinned := "Pinned"; t.GetStrategy() == esdbv1.GroupSettings_STRATEGY_PINNED || len(t.GetConsumerStrategy()) >= len(pinned) && t.GetConsumerStrategy()[:len(pinned)] == pinned {
-		return refuse(codes.Unimplemented, "the strategy "+cmp.Or(t.GetConsumerStrategy(), pinned)+" is not offered: choose RoundRobin or DispatchToSingle")
+	if pinned := "Pinned"; t.GetStrategy() == esdbv1.GroupSettings_STRATEGY_PINNED ||
+		len(t.GetConsumerStrategy()) >= len(pinned) && t.GetConsumerStrategy()[:len(pinned)] == pinned {
+		return refuse(codes.Unimplemented,
+			"the strategy "+cmp.Or(t.GetConsumerStrategy(), pinned)+" is not offered: choose RoundRobin or DispatchToSingle")
 	}
-	for _, n := range []int32{t.GetMaxRetryCount(), t.GetMinCheckpointCount(), t.GetMaxCheckpointCount(), t.GetMaxSubscriberCount(), t.GetReadBatchSize()} {
+	for _, n := range []int32{
+		t.GetMaxRetryCount(), t.GetMinCheckpointCount(), t.GetMaxCheckpointCount(), t.GetMaxSubscriberCount(),
+		t.GetReadBatchSize(),
+	} {
 		if n < 0 {
 			return invalid("the counts and sizes in group settings must not be negative")
 		}

@@ -43,7 +43,8 @@ func (gs *groups) load(ctx context.Context) error {
 	if gs.loaded {
 		return nil
 	}
-	configs, want := &esdbv1.GroupConfigs{}, events.Absent
+	configs := &esdbv1.GroupConfigs{}
+	want := events.Absent
 	r, found, err := logread.Optional(gs.s.log, configStream).Last(ctx)
 	if err != nil {
 		return err
@@ -73,7 +74,9 @@ func (gs *groups) load(ctx context.Context) error {
 			g.drop()
 		}
 	}
-	gs.loaded, gs.want, gs.all = true, want, all
+	gs.loaded = true
+	gs.want = want
+	gs.all = all
 	return nil
 }
 
@@ -136,7 +139,8 @@ func (gs *groups) create(ctx context.Context, c *esdbv1.GroupConfig) error {
 	}
 	k := groupKey(c.GetSource(), c.GetName())
 	if gs.all[k] != nil {
-		return refuse(codes.AlreadyExists, "Subscription group "+c.GetName()+" on stream "+sourceName(c.GetSource())+" exists.",
+		return refuse(codes.AlreadyExists,
+			"Subscription group "+c.GetName()+" on stream "+sourceName(c.GetSource())+" exists.",
 			groupTrailers("persistent-subscription-exists", c.GetSource(), c.GetName())...)
 	}
 	if len(gs.all) >= gs.s.cfg.MaxGroups {
@@ -165,7 +169,13 @@ func (gs *groups) update(ctx context.Context, c *esdbv1.GroupConfig) error {
 	gs.mu.Lock()
 	defer gs.mu.Unlock()
 	old := g.config()
-	c = &esdbv1.GroupConfig{Source: old.GetSource(), Name: old.GetName(), Start: old.GetStart(), Filter: old.GetFilter(), Settings: c.GetSettings()}
+	c = &esdbv1.GroupConfig{
+		Source:   old.GetSource(),
+		Name:     old.GetName(),
+		Start:    old.GetStart(),
+		Filter:   old.GetFilter(),
+		Settings: c.GetSettings(),
+	}
 	if err := gs.saveConfigs(ctx, groupKey(c.GetSource(), c.GetName()), c); err != nil {
 		return err
 	}
@@ -209,7 +219,9 @@ func (gs *groups) list(ctx context.Context, of func(source string) bool) ([]*gro
 			got = append(got, g)
 		}
 	}
-	slices.SortFunc(got, func(a, b *group) int { return strings.Compare(groupKey(a.source, a.name), groupKey(b.source, b.name)) })
+	slices.SortFunc(got, func(a, b *group) int {
+		return strings.Compare(groupKey(a.source, a.name), groupKey(b.source, b.name))
+	})
 	return got, nil
 }
 

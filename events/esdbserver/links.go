@@ -57,7 +57,10 @@ func (s *Server) resolveFor(ctx context.Context, principal caller, l *events.Rec
 // linkResponse builds the response for the link l and its target r, which is nil if the link could
 // not be resolved.
 func linkResponse(r, l *events.Record, text bool) *esdbv1.ReadResponse {
-	e := &esdbv1.ReadResponse_ReadEvent{Link: recordedEvent(l, text), Position: &esdbv1.ReadResponse_ReadEvent_CommitPosition{CommitPosition: uint64(l.Pos)}}
+	e := &esdbv1.ReadResponse_ReadEvent{
+		Link:     recordedEvent(l, text),
+		Position: &esdbv1.ReadResponse_ReadEvent_CommitPosition{CommitPosition: uint64(l.Pos)},
+	}
 	if r != nil {
 		e.Event = recordedEvent(r, text)
 	}

@@ -152,7 +152,12 @@ func (k *logLink) failure() error {
 func (k *logLink) handleRequest(m *linkwire.Append, now time.Time) error {
 	a := k.open
 	if a == nil {
-		a = &linkAppend{number: m.Number, chain: m.Chain, parts: make([]events.Batch, 0, min(len(m.Parts), events.MaxAppendParts)), deadline: now.Add(k.s.cfg.CallTimeout)}
+		a = &linkAppend{
+			number:   m.Number,
+			chain:    m.Chain,
+			parts:    make([]events.Batch, 0, min(len(m.Parts), events.MaxAppendParts)),
+			deadline: now.Add(k.s.cfg.CallTimeout),
+		}
 		if d := time.Duration(m.PatienceMs) * time.Millisecond; d > 0 && d < k.s.cfg.CallTimeout {
 			a.deadline = now.Add(d)
 		}
@@ -164,12 +169,14 @@ func (k *logLink) handleRequest(m *linkwire.Append, now time.Time) error {
 		a.err = a.add(&m.Parts[i])
 	}
 	if a.err != nil { // The events of a rejected append are no longer needed.
-		a.parts, a.size = nil, payload{}
+		a.parts = nil
+		a.size = payload{}
 	}
 	if m.More && a.chain != 0 {
 		return invalid("append %d belongs to a chain, but is not complete", a.number)
 	}
-	if k.open = nil; m.More {
+	k.open = nil
+	if m.More {
 		a.detach()
 		k.open = a
 		return nil
@@ -217,7 +224,8 @@ func (a *linkAppend) detach() {
 		skip -= n
 		for i := n; i < len(p.Events); i++ {
 			d := &p.Events[i]
-			d.Data, d.Meta = slices.Clone(d.Data), slices.Clone(d.Meta)
+			d.Data = slices.Clone(d.Data)
+			d.Meta = slices.Clone(d.Meta)
 			a.detached++
 		}
 	}
@@ -248,14 +256,16 @@ func (k *logLink) start(a *linkAppend) error {
 		k.execute(a, answer)
 		k.broken[a.chain] = answer.Refusal != nil
 	}
-	k.unsynced, k.unsyncedWeight = append(k.unsynced, answer), k.unsyncedWeight+weight
+	k.unsynced = append(k.unsynced, answer)
+	k.unsyncedWeight += weight
 	return nil
 }
 
 // execute makes an append, waits until it is durable, and stores its outcome in answer.
 func (k *logLink) execute(a *linkAppend, answer *esdbv1.LinkAnswer) {
 	var err error
-	if answer.Places, err = k.append(a); err != nil {
+	answer.Places, err = k.append(a)
+	if err != nil {
 		answer.Refusal = k.refusal(a, err)
 	}
 }
@@ -279,7 +289,8 @@ func (k *logLink) trySequence(a *linkAppend) ([]events.Appended, bool) {
 		return nil, false
 	}
 	special := func(p events.Batch) bool {
-		return anyRevision(p.Want) || strings.HasPrefix(p.Stream, "$") || len(p.Events) > 0 && k.s.streams.deletedEmpty.mayContain(p.Stream)
+		return anyRevision(p.Want) || strings.HasPrefix(p.Stream, "$") ||
+			len(p.Events) > 0 && k.s.streams.deletedEmpty.mayContain(p.Stream)
 	}
 	if slices.ContainsFunc(a.parts, special) || !time.Now().Before(a.deadline) {
 		return nil, false
@@ -293,12 +304,14 @@ func (k *logLink) answerWhenSynced() {
 	if len(answers) == 0 {
 		return
 	}
-	k.unsynced, k.unsyncedWeight = nil, 0
+	k.unsynced = nil
+	k.unsyncedWeight = 0
 	_ = k.spawn(func() { // If the call has finished, the client treats the outcomes as unknown.
 		if err := k.sync(); err != nil {
 			refusal := k.refusal(new(linkAppend), err)
 			for _, a := range answers {
-				a.Places, a.Refusal = nil, refusal
+				a.Places = nil
+				a.Refusal = refusal
 			}
 		}
 		k.respond(weight, answers...)
@@ -367,9 +380,13 @@ func placesOf(got []events.Appended) []*esdbv1.LinkPlace {
 func (k *logLink) refusal(a *linkAppend, err error) *esdbv1.LinkRefusal {
 	var conflict *events.Conflict
 	if errors.As(err, &conflict) {
-		return &esdbv1.LinkRefusal{Code: int32(codes.FailedPrecondition), Text: conflict.Error(), Conflict: &esdbv1.LinkConflict{
-			Stream: conflict.Stream, Expected: conflict.Want.Number(), Actual: conflict.Got.Number(),
-		}}
+		return &esdbv1.LinkRefusal{
+			Code: int32(codes.FailedPrecondition),
+			Text: conflict.Error(),
+			Conflict: &esdbv1.LinkConflict{
+				Stream: conflict.Stream, Expected: conflict.Want.Number(), Actual: conflict.Got.Number(),
+			},
+		}
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return &esdbv1.LinkRefusal{Code: int32(codes.DeadlineExceeded), Text: "the append timed out"}
@@ -402,7 +419,8 @@ func (k *logLink) respond(weight int64, answers ...*esdbv1.LinkAnswer) {
 		runtime.Gosched() // Let the other appends of the same commit add their answers.
 		k.mu.Lock()
 		all, weight := k.answers, k.weight
-		k.answers, k.weight = nil, 0
+		k.answers = nil
+		k.weight = 0
 		k.mu.Unlock()
 		err := k.ss.Send(&esdbv1.LinkResponse{Answers: all})
 		k.budget.Release(weight)

@@ -80,7 +80,8 @@ func parseMetadata(b []byte) (a streamInfo) {
 		a.maxAge = time.Duration(n) * time.Second
 	}
 	if n, err := m.Before.Int64(); err == nil && n > 0 {
-		if a.marked = n == softDeleted; !a.marked {
+		a.marked = n == softDeleted
+		if !a.marked {
 			a.before = uint64(n)
 		}
 	}
@@ -128,7 +129,9 @@ func (s *streamStore) visibleRange(ctx context.Context, stream string) (w visibl
 		if err != nil {
 			return w, err
 		}
-		a, w.first, w.deleted = st.meta, st.first, st.deleted
+		a = st.meta
+		w.first = st.first
+		w.deleted = st.deleted
 	}
 	if a.maxAge > 0 {
 		w.since = time.Now().Add(-a.maxAge)

@@ -23,7 +23,8 @@ type page struct {
 
 func (p *page) reset() {
 	clear(p.records)
-	p.records, p.bytes = p.records[:0], 0
+	p.records = p.records[:0]
+	p.bytes = 0
 }
 
 func (p *page) add(r *events.Record) {

@@ -57,7 +57,9 @@ func (p *parkedState) load(ctx context.Context, s *Server, stream string) error 
 		}
 		p.next = min(max(p.next, w.first), p.end)
 	}
-	p.savedTruncate, p.unsettled.bound, p.replayEnd = p.next, p.next, p.next
+	p.savedTruncate = p.next
+	p.unsettled.bound = p.next
+	p.replayEnd = p.next
 	return nil
 }
 
@@ -98,7 +100,10 @@ func (g *group) parkAll() error {
 func (g *group) park(o parkRequest) error {
 	ctx, cancel := context.WithTimeout(g.s.shutdown, groupTimeout)
 	defer cancel()
-	meta, err := json.Marshal(parkedMetadata{Reason: strings.ToValidUTF8(o.reason[:min(len(o.reason), maxReason)], "?"), Added: time.Now().UTC()})
+	meta, err := json.Marshal(parkedMetadata{
+		Reason: strings.ToValidUTF8(o.reason[:min(len(o.reason), maxReason)], "?"),
+		Added:  time.Now().UTC(),
+	})
 	if err != nil {
 		return err
 	}
@@ -112,7 +117,8 @@ func (g *group) park(o parkRequest) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.parked.end == 0 && got.Rev > 0 || g.parked.next > got.Rev { // The stream has been deleted and recreated.
-		g.parked.next, g.parked.replayEnd = got.Rev, got.Rev
+		g.parked.next = got.Rev
+		g.parked.replayEnd = got.Rev
 	}
 	g.parked.end = got.Rev + 1
 	g.settle(o.f)
@@ -188,12 +194,15 @@ func (g *group) loadCheckpoint(ctx context.Context) (uint64, error) {
 func (g *group) saveProgress(final bool) error {
 	g.mu.Lock()
 	t := g.cfg.GetSettings()
-	low, replayed := g.unsettled.low(), g.parked.unsettled.low()
-	least, most := int(t.GetMinCheckpointCount()), int(t.GetMaxCheckpointCount())
+	low := g.unsettled.low()
+	replayed := g.parked.unsettled.low()
+	least := int(t.GetMinCheckpointCount())
+	most := int(t.GetMaxCheckpointCount())
 	late := time.Since(g.checkpointedAt) >= checkpointAfter(t)
 	due := final || late && g.settled >= max(least, 1) || most > 0 && g.settled >= most
 	passed := late && low > g.checkpointed+maxSkipped
-	write, mark := due && low > g.checkpointed && g.settled > 0 || passed, (final || late) && replayed > g.parked.savedTruncate
+	write := due && low > g.checkpointed && g.settled > 0 || passed
+	mark := (final || late) && replayed > g.parked.savedTruncate
 	g.mu.Unlock()
 	if write {
 		if err := g.write(g.checkpointStream(), typeCheckpoint, checkpoint{Settled: low}); err != nil {
@@ -201,7 +210,9 @@ func (g *group) saveProgress(final bool) error {
 		}
 	}
 	if mark {
-		if err := g.write(metadataPrefix+g.parkedStream(), typeMetadata, map[string]uint64{"$tb": min(replayed, math.MaxInt64-1)}); err != nil {
+		if err := g.write(metadataPrefix+g.parkedStream(), typeMetadata, map[string]uint64{
+			"$tb": min(replayed, math.MaxInt64-1),
+		}); err != nil {
 			return err
 		}
 	}
@@ -210,7 +221,8 @@ func (g *group) saveProgress(final bool) error {
 		defer g.mu.Unlock()
 		g.checkpointedAt = time.Now()
 		if write {
-			g.checkpointed, g.settled = low, 0
+			g.checkpointed = low
+			g.settled = 0
 		}
 		if mark {
 			g.parked.savedTruncate = replayed
@@ -248,7 +260,8 @@ func (g *group) cleanUp() {
 	ctx, cancel := context.WithTimeout(g.s.shutdown, groupTimeout)
 	defer cancel()
 	if err := g.deleteStreams(ctx); err != nil && g.s.shutdown.Err() == nil {
-		g.s.cfg.Logger.Warn("failed to delete the streams of a removed persistent subscription", "source", sourceName(g.source), "group", g.name, "error", err)
+		g.s.cfg.Logger.Warn("failed to delete the streams of a removed persistent subscription",
+			"source", sourceName(g.source), "group", g.name, "error", err)
 	}
 }
 

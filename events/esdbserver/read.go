@@ -100,7 +100,8 @@ func (r *reader) all() error {
 	if r.back {
 		return r.allBack(events.Position(from))
 	}
-	ctx, after := r.ss.Context(), events.Position(max(from, 1)-1)
+	ctx := r.ss.Context()
+	after := events.Position(max(from, 1) - 1)
 	head, err := r.s.log.Head(ctx)
 	if err != nil {
 		return err
@@ -212,7 +213,9 @@ func (r *reader) stream(stream string) error {
 
 func (r *reader) streamForward(ctx context.Context, stream string, w visibleRange, from, last uint64) error {
 	if r.sendPositions && w.first > 0 {
-		if err := r.ss.SendMsg(&esdbv1.ReadResponse{Content: &esdbv1.ReadResponse_FirstStreamPosition{FirstStreamPosition: w.first}}); err != nil {
+		if err := r.ss.SendMsg(&esdbv1.ReadResponse{
+			Content: &esdbv1.ReadResponse_FirstStreamPosition{FirstStreamPosition: w.first},
+		}); err != nil {
 			return err
 		}
 	}
@@ -224,7 +227,8 @@ func (r *reader) streamForward(ctx context.Context, stream string, w visibleRang
 			return err
 		}
 		for _, e := range p.records {
-			if from = e.Rev + 1; e.Rev > last || !w.contains(e) {
+			from = e.Rev + 1
+			if e.Rev > last || !w.contains(e) {
 				continue
 			}
 			if err := r.sendCounted(e); err != nil {
@@ -277,7 +281,10 @@ func (r *reader) streamBackward(ctx context.Context, stream string, w visibleRan
 func (r *reader) readRange(ctx context.Context, p *page, stream string, low, high uint64) (begins bool, err error) {
 	p.reset()
 	begins = true
-	for e, err := range logread.Optional(r.s.log, stream).Records(ctx, events.Span{From: low, Limit: int(high - low + 1)}) {
+	for e, err := range logread.Optional(r.s.log, stream).Records(ctx, events.Span{
+		From:  low,
+		Limit: int(high - low + 1),
+	}) {
 		if err != nil {
 			return false, err
 		}

@@ -106,7 +106,8 @@ func (s *Server) Serve(l net.Listener) error {
 		s.addr = l.Addr()
 	}
 	s.mu.Unlock()
-	if err := s.grpc.Serve(&limitListener{Listener: l, limit: int64(s.cfg.MaxConns)}); err != nil && !errors.Is(err, grpc.ErrServerStopped) {
+	if err := s.grpc.Serve(&limitListener{Listener: l, limit: int64(s.cfg.MaxConns)}); err != nil &&
+		!errors.Is(err, grpc.ErrServerStopped) {
 		return fmt.Errorf("log server: %w", err)
 	}
 	return ErrClosed

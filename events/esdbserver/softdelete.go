@@ -68,7 +68,8 @@ func (st *streamState) check(stream string, want events.Expect) error {
 
 // streamState reads the state of a stream. It returns events.ErrDeleted for a tombstoned stream.
 func (s *streamStore) streamState(ctx context.Context, stream string) (st streamState, err error) {
-	if st.meta, err = s.streamInfo(ctx, stream); err != nil {
+	st.meta, err = s.streamInfo(ctx, stream)
+	if err != nil {
 		return st, err
 	}
 	last, ok, err := s.lastRevision(ctx, stream)
@@ -76,7 +77,8 @@ func (s *streamStore) streamState(ctx context.Context, stream string) (st stream
 		return st, err
 	}
 	if ok {
-		st.stored, st.next = events.At(last), last+1
+		st.stored = events.At(last)
+		st.next = last + 1
 	}
 	st.first = st.meta.before
 	if st.meta.marked {
@@ -148,7 +150,9 @@ func (s *streamStore) logExpectation(ctx context.Context, p events.Batch) (event
 // withRecreation returns the events to write for an append. New metadata for a soft-deleted stream
 // is followed by a copy that keeps the deleted events hidden; both are written atomically. It
 // refuses metadata for a tombstoned stream, and calls beforeMark if the metadata is a mark.
-func (s *streamStore) withRecreation(ctx context.Context, stream string, drafts []events.Draft) ([]events.Draft, error) {
+func (s *streamStore) withRecreation(
+	ctx context.Context, stream string, drafts []events.Draft,
+) ([]events.Draft, error) {
 	of, ok := metadataOf(stream)
 	if !ok || len(drafts) == 0 {
 		return drafts, nil

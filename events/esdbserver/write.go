@@ -11,7 +11,9 @@ import (
 
 // write appends to one stream and returns the protocol's response. Writing metadata whose $tb is
 // softDeleted also deletes the stream that it describes.
-func (s *streamStore) write(ctx context.Context, stream string, want events.Expect, drafts []events.Draft) (*esdbv1.AppendResponse_Success, error) {
+func (s *streamStore) write(
+	ctx context.Context, stream string, want events.Expect, drafts []events.Draft,
+) (*esdbv1.AppendResponse_Success, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -91,7 +93,9 @@ func appendSuccess(rev uint64, pos events.Position) *esdbv1.AppendResponse_Succe
 // findDuplicate checks whether the events of an append without an expected revision are already
 // somewhere in the stream, and if so returns the original response. If only the first few are
 // there, it returns a conflict, as EventStoreDB does.
-func (s *streamStore) findDuplicate(ctx context.Context, stream string, want events.Expect, drafts []events.Draft) (*esdbv1.AppendResponse_Success, error) {
+func (s *streamStore) findDuplicate(
+	ctx context.Context, stream string, want events.Expect, drafts []events.Draft,
+) (*esdbv1.AppendResponse_Success, error) {
 	if err := s.ids.load(ctx, s.log); err != nil {
 		return nil, err
 	}
@@ -145,7 +149,9 @@ func asRequested(err error, parts ...events.Batch) error {
 }
 
 // checkExpectation handles an append without events, which succeeds if the expectation holds.
-func (s *streamStore) checkExpectation(ctx context.Context, stream string, want events.Expect) (*esdbv1.AppendResponse_Success, error) {
+func (s *streamStore) checkExpectation(
+	ctx context.Context, stream string, want events.Expect,
+) (*esdbv1.AppendResponse_Success, error) {
 	st, err := s.streamState(ctx, stream)
 	if err == nil {
 		err = st.check(stream, want)
@@ -197,7 +203,8 @@ func (s *streamStore) appendAll(ctx context.Context, parts []events.Batch) ([]ev
 		if len(p.Events) == 0 {
 			continue
 		}
-		if got[i], err = s.finishAppend(ctx, p.Stream, p.Events, len(written[i].Events)-len(p.Events), head, got[i]); err != nil {
+		got[i], err = s.finishAppend(ctx, p.Stream, p.Events, len(written[i].Events)-len(p.Events), head, got[i])
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -205,7 +212,9 @@ func (s *streamStore) appendAll(ctx context.Context, parts []events.Batch) ([]ev
 }
 
 // appendAllToLog is appendToLog for several streams. It also returns the parts as it wrote them.
-func (s *streamStore) appendAllToLog(ctx context.Context, parts []events.Batch) (written []events.Batch, got []events.Appended, err error) {
+func (s *streamStore) appendAllToLog(
+	ctx context.Context, parts []events.Batch,
+) (written []events.Batch, got []events.Appended, err error) {
 	log := s.log.(events.Atomic)
 	if !slices.ContainsFunc(parts, func(p events.Batch) bool {
 		_, ok := metadataOf(p.Stream)

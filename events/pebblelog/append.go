@@ -7,7 +7,9 @@ import (
 )
 
 // Append adds events to one stream and returns once they are synced to disk.
-func (l *Log) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
+func (l *Log) Append(
+	ctx context.Context, stream string, want events.Expect, evs ...events.Draft,
+) (events.Appended, error) {
 	if err := events.CheckAppend(stream, evs); err != nil {
 		return events.Appended{}, err
 	}
@@ -75,7 +77,9 @@ func results(parts []part) []events.Appended {
 // AppendAhead adds events to one stream like Append, but returns as soon as they have positions,
 // before they are synced. If it returns no error, synced is called exactly once with the outcome of
 // the sync.
-func (l *Log) AppendAhead(ctx context.Context, stream string, want events.Expect, synced func(error), evs ...events.Draft) (events.Appended, error) {
+func (l *Log) AppendAhead(
+	ctx context.Context, stream string, want events.Expect, synced func(error), evs ...events.Draft,
+) (events.Appended, error) {
 	if err := events.CheckAppend(stream, evs); err != nil {
 		return events.Appended{}, err
 	}
@@ -118,7 +122,9 @@ func (l *Log) Delete(ctx context.Context, stream string, want events.Expect) err
 }
 
 // Tombstone appends a last record to a stream and deletes the stream permanently.
-func (l *Log) Tombstone(ctx context.Context, stream string, want events.Expect, last events.Draft) (got events.Appended, err error) {
+func (l *Log) Tombstone(
+	ctx context.Context, stream string, want events.Expect, last events.Draft,
+) (got events.Appended, err error) {
 	evs := []events.Draft{last}
 	if err := events.CheckAppend(stream, evs); err != nil {
 		return got, err

@@ -89,7 +89,9 @@ func (m *maintainer) archive(ctx context.Context, before time.Time, minEvents ui
 // rename, Open ignores the directory. After a crash that follows it, the segments may exist twice;
 // Open then uses the archived copies, and the next call removes the others.
 func (m *maintainer) archiveSegments(ctx context.Context, before time.Time, minEvents uint64) (last uint64, err error) {
-	s, first, now := m.segments, uint32(1), m.seq.durableTip()
+	s := m.segments
+	first := uint32(1)
+	now := m.seq.durableTip()
 	for first < now.end.segment && s.dirOf(first) != s.dir {
 		first++
 	}
@@ -154,7 +156,9 @@ func (m *maintainer) fillArchive(ctx context.Context, dir string, ends []address
 		if err != nil {
 			return err
 		}
-		err = seg.scan(firstGroup(n), end.offset, func(f frame) error { return cmp.Or(f.checkIntact(), m.life.stopError(ctx)) })
+		err = seg.scan(firstGroup(n), end.offset, func(f frame) error {
+			return cmp.Or(f.checkIntact(), m.life.stopError(ctx))
+		})
 		if err := errors.Join(err, seg.file.Close()); err != nil {
 			return err
 		}

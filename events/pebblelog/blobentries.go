@@ -43,7 +43,7 @@ func (seq *sequencer) writeBlob(sum [32]byte, micros int64, data []byte) {
 		b = append(b, sum[:]...)
 		return appendCompressed(b, data)
 	})
-	at := extent{address{offset: uint32(from)}, uint32(len(g.frames) - from)}
+	at := extent{address: address{offset: uint32(from)}, size: uint32(len(g.frames) - from)}
 	g.blobs = append(g.blobs, seq.addBlob(blob{sum: sum, micros: micros, extent: at, pending: g}))
 }
 
@@ -127,10 +127,12 @@ func (seq *sequencer) findBlob(sum [32]byte) (b blob, err error) {
 		return seq.index.blob(sum)
 	}
 	defer seq.mu.Unlock()
-	if b = *known; b.pending != nil {
+	b = *known
+	if b.pending != nil {
 		encoded := b.pending.frames[b.offset : b.offset+b.size]
 		b.inline, err = frame{kind: frameBlob, body: encoded[frameHeader:]}.content()
-		b.extent, b.pending = extent{}, nil
+		b.extent = extent{}
+		b.pending = nil
 	}
 	return b, err
 }

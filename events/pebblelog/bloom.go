@@ -26,7 +26,8 @@ func pattern(h uint64) (p cacheLine) {
 	// with the others before six bits are taken for each word.
 	h = (h ^ h>>32) * 0x9e3779b97f4a7c15
 	for i := range p {
-		p[i], h = 1<<(h>>58), h<<6
+		p[i] = 1 << (h >> 58)
+		h = h << 6
 	}
 	return p
 }
@@ -60,7 +61,8 @@ func (f *bloomFilter) add(h uint64) bool {
 		return true
 	}
 	if f.free == 0 && f.size >= maxBloomMembers {
-		f.layers, f.full = nil, true
+		f.layers = nil
+		f.full = true
 		return false
 	}
 	if f.free == 0 {
@@ -79,5 +81,7 @@ func (f *bloomFilter) add(h uint64) bool {
 // grow adds a layer for the given number of members. A Bloom filter cannot list its members, so
 // they cannot be moved to a larger one, and the earlier layers stay.
 func (f *bloomFilter) grow(members int) {
-	f.layers, f.size, f.free = append(f.layers, make([]cacheLine, 1+members/membersPerLine)), f.size+members, members
+	f.layers = append(f.layers, make([]cacheLine, 1+members/membersPerLine))
+	f.size += members
+	f.free = members
 }

@@ -39,7 +39,9 @@ func (x *diskIndex) compactLevel0() error {
 		if err != nil || len(levels[0]) == 0 {
 			return err
 		}
-		oldest := slices.MinFunc(levels[0], func(a, b pebble.SSTableInfo) int { return cmp.Compare(a.LargestSeqNum, b.LargestSeqNum) })
+		oldest := slices.MinFunc(levels[0], func(a, b pebble.SSTableInfo) int {
+			return cmp.Compare(a.LargestSeqNum, b.LargestSeqNum)
+		})
 		// The range to compact has only this key, since appending a zero byte gives its successor.
 		key := oldest.Smallest.UserKey
 		if err := x.db.Compact(context.Background(), key, append(slices.Clip(key), 0), false); err != nil {

@@ -104,7 +104,9 @@ func (m *maintainer) eraseFromSegments(ctx context.Context, erased map[[32]byte]
 // eraseFromSegment replaces the complete segment n if it may hold one of the blobs. prefixes has
 // the first 8 bytes of their hashes. A prefix that matches by chance costs only a scan, because
 // reclaim compares whole hashes.
-func (m *maintainer) eraseFromSegment(ctx context.Context, n uint32, erased map[[32]byte]bool, prefixes map[uint64]bool) error {
+func (m *maintainer) eraseFromSegment(
+	ctx context.Context, n uint32, erased map[[32]byte]bool, prefixes map[uint64]bool,
+) error {
 	// An interrupted erasure of other blobs may have left a copy that holds these.
 	if err := m.segments.removeCopy(n); err != nil {
 		return err

@@ -32,10 +32,12 @@ func (seq *sequencer) sequenceParts(parts []part) (err error) {
 	hasNewEvents := false
 	for i := range parts {
 		p := &parts[i]
-		if p.head, err = seq.head(p.Stream); err != nil {
+		p.head, err = seq.head(p.Stream)
+		if err != nil {
 			return err
 		}
-		if p.repeated, err = seq.isRepeat(p); err != nil {
+		p.repeated, err = seq.isRepeat(p)
+		if err != nil {
 			return err
 		}
 		if p.repeated && repeated == nil {
@@ -129,7 +131,10 @@ func (seq *sequencer) checkedHead(stream string, want events.Expect) (*head, err
 
 // hideRevisions hides the stream's revisions below hidden and records this in the open group.
 func (seq *sequencer) hideRevisions(h *head, hidden uint64) {
-	h.hidden, h.hiddenChanged = hidden, true
+	h.hidden = hidden
+	h.hiddenChanged = true
 	g := seq.open
-	g.frames = appendFrame(g.frames, frameHide, func(b []byte) []byte { return append(le.AppendUint64(b, hidden), h.stream...) })
+	g.frames = appendFrame(g.frames, frameHide, func(b []byte) []byte {
+		return append(le.AppendUint64(b, hidden), h.stream...)
+	})
 }

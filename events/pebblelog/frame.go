@@ -58,7 +58,9 @@ const (
 // An address is a byte offset in a segment. Segments are numbered from 1.
 type address struct{ segment, offset uint32 }
 
-func (a address) plus(n int) address { return address{a.segment, a.offset + uint32(n)} }
+func (a address) plus(n int) address {
+	return address{segment: a.segment, offset: a.offset + uint32(n)}
+}
 
 func (a address) damaged(problem string) error {
 	return fmt.Errorf("%w: segment %s %s at byte %d", events.ErrCorrupt, segmentName(a.segment), problem, a.offset)
@@ -87,7 +89,11 @@ func (t tip) append(b []byte) []byte {
 }
 
 func parseTip(b *[tipSize]byte) tip {
-	return tip{address{le.Uint32(b[:]), le.Uint32(b[4:])}, le.Uint64(b[8:]), int64(le.Uint64(b[16:]))}
+	return tip{
+		end:    address{segment: le.Uint32(b[:]), offset: le.Uint32(b[4:])},
+		last:   le.Uint64(b[8:]),
+		micros: int64(le.Uint64(b[16:])),
+	}
 }
 
 // appendFrame appends a frame to b, calling fill to append the body. It leaves the checksum zero,
@@ -143,7 +149,7 @@ func parseFrame(b []byte, salt uint32, at address) (frame, error) {
 	if le.Uint32(b) != frameSum(b, salt, at.offset) {
 		return frame{}, at.damaged("does not match its checksum")
 	}
-	f := frame{extent{at, uint32(len(b))}, b[offKind], b[frameHeader:]}
+	f := frame{extent: extent{address: at, size: uint32(len(b))}, kind: b[offKind], body: b[frameHeader:]}
 	if f.kind < frameBegin || f.kind > frameCommit || len(f.body) < minBodySize[f.kind] {
 		return frame{}, at.damaged("has a frame of unknown kind or invalid length")
 	}
@@ -234,7 +240,8 @@ func (f frame) block() (block, error) {
 			return block{}, f.damaged("has a record that extends past the end of its block")
 		}
 		end := 4 + le.Uint32(data)
-		b.records, data = append(b.records, data[4:end:end]), data[end:]
+		b.records = append(b.records, data[4:end:end])
+		data = data[end:]
 	}
 	return b, nil
 }

@@ -146,7 +146,8 @@ func (c *checker) unreadable(problem string, pos uint64, cause error) error {
 	err := eachKey(c.log.index.db, streamPrefix, streamsEnd, func(k, v []byte) error {
 		e, _ := parseStreamEntry(k, v) // An error is ignored here, because the corrupt record is the damage to report.
 		if i := slices.Index(e.positions, pos); i >= 0 {
-			d.Stream, d.Rev = string(e.stream), e.rev+uint64(i)
+			d.Stream = string(e.stream)
+			d.Rev = e.rev + uint64(i)
 			return errStopIteration
 		}
 		return nil
@@ -221,7 +222,10 @@ func (c *checker) streams() error {
 			if err := end(); err != nil {
 				return err
 			}
-			name, next, last, hidden = string(e.stream), 0, 0, 0
+			name = string(e.stream)
+			next = 0
+			last = 0
+			hidden = 0
 			c.rep.Streams++
 		}
 		damage := func(problem string, pos uint64) error {
@@ -238,7 +242,9 @@ func (c *checker) streams() error {
 			if pos > indexed {
 				return damage("a stream refers to a record that does not exist", pos)
 			}
-			next, last, entries = next+1, pos, entries+1
+			next++
+			last = pos
+			entries++
 		}
 		return nil
 	})
@@ -283,7 +289,13 @@ func (c *checker) frames() (err error) {
 
 // unknownKeys checks that the index has no keys outside the documented format.
 func (c *checker) unknownKeys() error {
-	for _, gap := range [][2]string{{"", blobPrefix}, {blobsEnd, eventPrefix}, {eventsEnd, blockPrefix}, {blocksEnd, streamPrefix}, {streamsEnd, keysEnd}} {
+	for _, gap := range [][2]string{
+		{"", blobPrefix},
+		{blobsEnd, eventPrefix},
+		{eventsEnd, blockPrefix},
+		{blocksEnd, streamPrefix},
+		{streamsEnd, keysEnd},
+	} {
 		err := eachKey(c.log.index.db, gap[0], gap[1], func(k, _ []byte) error {
 			if bytes.Equal(k, keyFormat) || bytes.Equal(k, keyIndexed) || bytes.Equal(k, keyArchived) {
 				return nil

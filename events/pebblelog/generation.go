@@ -29,7 +29,9 @@ func newGeneration() *generation { return &generation{indexed: make(chan struct{
 func (g *generation) reset() {
 	g.heads.reset()
 	g.blobs.reset()
-	g.records, g.bytes, g.indexed = 0, 0, make(chan struct{})
+	g.records = 0
+	g.bytes = 0
+	g.indexed = make(chan struct{})
 }
 
 // generationExceeds reports whether g has reached the given multiple of its target size.

@@ -72,12 +72,20 @@ func (g *group) addRecord(stream string, d *events.Draft, pos, rev uint64, micro
 		g.spans = append(g.spans, blockSpan{begin: from})
 	}
 	c := &g.spans[len(g.spans)-1]
-	c.end, c.last = len(g.records), pos
+	c.end = len(g.records)
+	c.last = pos
 	g.events++
 }
 
 // reset empties a committed group, and keeps its buffers for reuse. The entries of pending blobs
 // point into g.frames, so the group must have been published.
 func (g *group) reset() {
-	*g = group{frames: g.frames[:0], records: g.records[:0], spans: g.spans[:0], blobs: g.blobs[:0], callbacks: g.callbacks[:0], blocks: g.blocks[:0]}
+	*g = group{
+		frames:    g.frames[:0],
+		records:   g.records[:0],
+		spans:     g.spans[:0],
+		blobs:     g.blobs[:0],
+		callbacks: g.callbacks[:0],
+		blocks:    g.blocks[:0],
+	}
 }

@@ -29,7 +29,8 @@ func (seq *sequencer) nextGroup(empty *group) *group {
 	g, active := seq.open, seq.active
 	g.endsGeneration = seq.rotateGenerations()
 	active.bytes += g.bytes()
-	seq.open, seq.inFlight = empty, g
+	seq.open = empty
+	seq.inFlight = g
 	seq.signalSpace()
 	seq.mu.Unlock()
 	return g
@@ -38,7 +39,8 @@ func (seq *sequencer) nextGroup(empty *group) *group {
 // unlockAndIdle marks the committer as idle and unlocks the sequencer. The committer is woken when
 // the number of calls in the open group reaches want, or when the group is full.
 func (seq *sequencer) unlockAndIdle(want int) {
-	seq.idle, seq.wakeAt = true, want
+	seq.idle = true
+	seq.wakeAt = want
 	seq.mu.Unlock()
 }
 
@@ -121,7 +123,8 @@ func (seq *sequencer) finishWrite(g *group, end tip) (callbacks []func(error), f
 // to it. It is therefore stored last.
 func (seq *sequencer) publish(g *group, end tip) {
 	for _, b := range g.blobs {
-		b.address, b.pending = g.at.plus(int(b.offset)), nil
+		b.address = g.at.plus(int(b.offset))
+		b.pending = nil
 	}
 	seq.index.blocks.add(g.blocks...)
 	seq.tip = end

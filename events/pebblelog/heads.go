@@ -87,7 +87,9 @@ func (seq *sequencer) addHead(from *head) *head {
 func (seq *sequencer) advance(h *head, id events.ID) {
 	seq.last++
 	seq.active.records++
-	h.next, h.id, h.recent = h.next+1, id, append(h.recent, seq.last)
+	h.next++
+	h.id = id
+	h.recent = append(h.recent, seq.last)
 }
 
 // memoryHead returns a copy of the stream's head from the in-memory part of the index, with the
@@ -96,7 +98,13 @@ func (seq *sequencer) advance(h *head, id events.ID) {
 func (seq *sequencer) memoryHead(stream string) (h head, ok bool) {
 	for _, g := range []*generation{seq.previous, seq.active} {
 		if x := g.heads.byKey[stream]; x != nil {
-			h = head{stream: stream, next: x.next, hidden: x.hidden, hiddenChanged: h.hiddenChanged || x.hiddenChanged, recent: append(h.recent, x.recent...)}
+			h = head{
+				stream:        stream,
+				next:          x.next,
+				hidden:        x.hidden,
+				hiddenChanged: h.hiddenChanged || x.hiddenChanged,
+				recent:        append(h.recent, x.recent...),
+			}
 			ok = true
 		}
 	}
@@ -117,7 +125,8 @@ func (seq *sequencer) durableHead(stream string) (head, error) {
 		return seq.index.head(stream)
 	}
 	n, _ := slices.BinarySearch(h.recent, durable+1)
-	h.next, h.recent = h.base()+uint64(n), h.recent[:n]
+	h.next = h.base() + uint64(n)
+	h.recent = h.recent[:n]
 	return h, nil
 }
 

@@ -46,7 +46,8 @@ func (p *iteratorPool) get() (it *pebble.Iterator, version uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if last := len(p.idle) - 1; last >= 0 {
-		it, p.idle = p.idle[last], p.idle[:last]
+		it = p.idle[last]
+		p.idle = p.idle[:last]
 	}
 	return it, p.version
 }
@@ -77,6 +78,7 @@ func (p *iteratorPool) expire() {
 	if p.timer != nil {
 		p.timer.Stop()
 	}
-	p.idle, p.timer = nil, nil
+	p.idle = nil
+	p.timer = nil
 	p.version++
 }

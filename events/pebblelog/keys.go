@@ -73,7 +73,7 @@ func parseIndexState(v []byte) (indexState, error) {
 	if len(v) != tipSize+8 {
 		return indexState{}, malformed("the index state", v)
 	}
-	return indexState{parseTip((*[tipSize]byte)(v)), le.Uint64(v[tipSize:])}, nil
+	return indexState{tip: parseTip((*[tipSize]byte)(v)), streams: le.Uint64(v[tipSize:])}, nil
 }
 
 func malformed(subject string, v []byte) error {
@@ -92,7 +92,7 @@ func parseExtent(v []byte) (extent, error) {
 	if len(v) != extentSize || le.Uint32(v[8:]) < frameHeader || le.Uint32(v[8:]) > maxFrame {
 		return extent{}, malformed("an extent", v)
 	}
-	return extent{address{le.Uint32(v), le.Uint32(v[4:])}, le.Uint32(v[8:])}, nil
+	return extent{address: address{segment: le.Uint32(v), offset: le.Uint32(v[4:])}, size: le.Uint32(v[8:])}, nil
 }
 
 // keyRangeEnd returns the end of the key range that contains key, or nil for the last range. Pebble
@@ -100,7 +100,9 @@ func parseExtent(v []byte) (extent, error) {
 // because within each the keys mostly arrive in sorted order. A table with keys of only one range
 // therefore overlaps few older tables and is rarely rewritten.
 func keyRangeEnd(key []byte) []byte {
-	for _, end := range []string{blobsEnd, eventsEnd, blocksEnd, streamPrefix + "assignment.", streamPrefix + "job-", streamPrefix + "job."} {
+	for _, end := range []string{
+		blobsEnd, eventsEnd, blocksEnd, streamPrefix + "assignment.", streamPrefix + "job-", streamPrefix + "job.",
+	} {
 		if string(key) < end {
 			return []byte(end)
 		}
@@ -143,7 +145,8 @@ func appendRun(b []byte, hidden uint64, run []uint64) []byte {
 	b = binary.AppendUvarint(append(b, segmentValueTag), hidden)
 	var before uint64
 	for _, pos := range run {
-		b, before = binary.AppendUvarint(b, pos-before), pos
+		b = binary.AppendUvarint(b, pos-before)
+		before = pos
 	}
 	return b
 }
@@ -158,7 +161,8 @@ type streamEntry struct {
 // parseStreamEntry decodes a stream key and its value. Old entries are never converted, so one
 // stream may have entries of several formats, and the value's first byte distinguishes them.
 func parseStreamEntry(k, v []byte) (e streamEntry, err error) {
-	if e.stream, e.rev, err = parseStreamKey(k); err != nil {
+	e.stream, e.rev, err = parseStreamKey(k)
+	if err != nil {
 		return e, err
 	}
 	switch {
@@ -180,7 +184,8 @@ func parseStreamEntry(k, v []byte) (e streamEntry, err error) {
 		}
 		numbers, rest = append(numbers, x), rest[n:]
 	}
-	e.hidden, e.positions = numbers[0], numbers[1:]
+	e.hidden = numbers[0]
+	e.positions = numbers[1:]
 	for i := 1; i < len(e.positions); i++ {
 		e.positions[i] += e.positions[i-1]
 	}
@@ -204,7 +209,8 @@ func parseBlobEntry(k, v []byte) (b blob, err error) {
 		b.micros = int64(le.Uint64(v[1:]))
 		b.extent, err = parseExtent(v[1+8:])
 	case len(v) >= 8 && len(v) <= 8+events.MaxStagedBytes:
-		b.micros, b.inline = int64(binary.BigEndian.Uint64(v)), v[8:]
+		b.micros = int64(binary.BigEndian.Uint64(v))
+		b.inline = v[8:]
 	default:
 		err = malformed("a blob entry", v)
 	}

@@ -55,7 +55,8 @@ func openLegacyRecords(db *pebble.DB, archives []archive, opts Options) (*legacy
 	if v != nil {
 		archived = binary.BigEndian.Uint64(v)
 	}
-	if t.last, err = lastPosition(db); err != nil {
+	t.last, err = lastPosition(db)
+	if err != nil {
 		return nil, err
 	}
 	t.last = max(t.last, archived)
@@ -70,7 +71,8 @@ func openLegacyRecords(db *pebble.DB, archives []archive, opts Options) (*legacy
 		t.add(opened)
 	}
 	if t.archived() != archived {
-		return nil, errors.Join(fmt.Errorf("%w: no archive holds events %d to %d", ErrArchive, t.archived()+1, archived), t.close())
+		return nil, errors.Join(fmt.Errorf("%w: no archive holds events %d to %d", ErrArchive, t.archived()+1, archived),
+			t.close())
 	}
 	return t, nil
 }
@@ -94,7 +96,8 @@ func openLegacyArchive(a archive, opts Options) (*legacyArchive, error) {
 
 func (a *legacyArchive) open(opts Options) (err error) {
 	opts.BlockCacheBytes = legacyArchiveCache
-	if a.db, a.lock, err = openDB(a.dir, opts, newGuardedFS(opts.fs, slog.New(slog.DiscardHandler)), true); err != nil {
+	a.db, a.lock, err = openDB(a.dir, opts, newGuardedFS(opts.fs, slog.New(slog.DiscardHandler)), true)
+	if err != nil {
 		return fmt.Errorf("%w: %w", ErrArchive, err)
 	}
 	return nil
@@ -102,7 +105,8 @@ func (a *legacyArchive) open(opts Options) (err error) {
 
 func (a *legacyArchive) close() error {
 	db := a.db
-	if a.db = nil; db == nil {
+	a.db = nil
+	if db == nil {
 		return nil
 	}
 	return errors.Join(wrapCorruption(db.Close()), a.lock.Close())
@@ -155,7 +159,10 @@ func (t *legacyRecords) block(pos, towards uint64) (block, error) {
 // legacyBlock reads consecutive legacy records from pos in the direction of towards, up to a size
 // limit. The result includes pos, and is in ascending order.
 func legacyBlock(db *pebble.DB, pos, towards uint64) (block, error) {
-	it, err := db.NewIter(&pebble.IterOptions{LowerBound: eventKey(nil, min(pos, towards)), UpperBound: eventKey(nil, max(pos, towards)+1)})
+	it, err := db.NewIter(&pebble.IterOptions{
+		LowerBound: eventKey(nil, min(pos, towards)),
+		UpperBound: eventKey(nil, max(pos, towards)+1),
+	})
 	if err != nil {
 		return block{}, wrapCorruption(err)
 	}
@@ -171,7 +178,9 @@ func legacyBlock(db *pebble.DB, pos, towards uint64) (block, error) {
 		if err != nil || distance != uint64(len(b.records)) {
 			break // The next read reaches the corrupt key and reports it.
 		}
-		b.first, b.records, size = min(b.first, at), append(b.records, bytes.Clone(it.Value())), size+len(it.Value())
+		b.first = min(b.first, at)
+		b.records = append(b.records, bytes.Clone(it.Value()))
+		size += len(it.Value())
 	}
 	if len(b.records) == 0 {
 		return block{}, cmp.Or(wrapCorruption(it.Error()), damaged(pos, "is missing"))
@@ -232,7 +241,8 @@ func (m *maintainer) createLegacyArchive(ctx context.Context, a archive) (opened
 		return opened, err
 	}
 	span := pebble.CheckpointSpan{Start: eventKey(nil, a.first), End: eventKey(nil, a.last+1)}
-	if err := m.index.db.Checkpoint(a.dir, pebble.WithFlushedWAL(), pebble.WithRestrictToSpans([]pebble.CheckpointSpan{span})); err != nil {
+	if err := m.index.db.Checkpoint(a.dir, pebble.WithFlushedWAL(),
+		pebble.WithRestrictToSpans([]pebble.CheckpointSpan{span})); err != nil {
 		return opened, wrapCorruption(err)
 	}
 	if err := syncDir(fs, m.archiveDir()); err != nil {

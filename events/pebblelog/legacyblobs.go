@@ -81,7 +81,8 @@ func (seq *sequencer) moveToSegment(ctx context.Context, sum [32]byte) error {
 func (seq *sequencer) flushIndex(ctx context.Context) error {
 	var indexed <-chan struct{}
 	err := seq.runWrite(ctx, nil, func() error {
-		seq.open.flush, indexed = true, seq.active.indexed
+		seq.open.flush = true
+		indexed = seq.active.indexed
 		return nil
 	})
 	if err != nil {
@@ -97,7 +98,9 @@ func (seq *sequencer) flushIndex(ctx context.Context) error {
 
 // purgeDB compacts the blob keys of a database, which drops their old values, and waits until Pebble
 // has deleted the replaced tables and the given write-ahead logs. See compactRange for running.
-func (m *maintainer) purgeDB(ctx context.Context, db *pebble.DB, running *sync.WaitGroup, dir string, wals []string) error {
+func (m *maintainer) purgeDB(
+	ctx context.Context, db *pebble.DB, running *sync.WaitGroup, dir string, wals []string,
+) error {
 	// Old values may also be in a memtable and its write-ahead log, which Pebble keeps until the
 	// memtable is flushed.
 	flushed, err := db.AsyncFlush()
@@ -190,9 +193,11 @@ func (m *maintainer) purgeLegacyArchive(ctx context.Context, a *legacyArchive) e
 // dropBlobKeys removes all blob keys from the closed legacy archive in dir. It uses a guardedFS of
 // its own, so that a failure of the archive's disk does not fail the log.
 func (m *maintainer) dropBlobKeys(ctx context.Context, dir string) error {
-	disk, wals := newGuardedFS(m.opts.fs, slog.New(slog.DiscardHandler)), listWALs(m.opts.fs, dir)
+	disk := newGuardedFS(m.opts.fs, slog.New(slog.DiscardHandler))
+	wals := listWALs(m.opts.fs, dir)
 	opts := m.opts
-	opts.BlockCacheBytes, opts.manualCompactions = legacyArchiveCache, true
+	opts.BlockCacheBytes = legacyArchiveCache
+	opts.manualCompactions = true
 	db, lock, err := openDB(dir, opts, disk, false)
 	if err != nil {
 		return err

@@ -36,8 +36,10 @@ func (h *head) read(it *pebble.Iterator) error {
 		if err != nil {
 			return err
 		}
-		if h.hidden = max(h.hidden, e.hidden); h.next == 0 {
-			h.next, h.recent = e.rev+uint64(len(e.positions)), e.positions
+		h.hidden = max(h.hidden, e.hidden)
+		if h.next == 0 {
+			h.next = e.rev + uint64(len(e.positions))
+			h.recent = e.positions
 		}
 		if e.rev == 0 {
 			break
@@ -88,11 +90,12 @@ type lookup struct {
 func (x *diskIndex) lookUp(stream string) (found lookup, err error) {
 	next, err := x.firstStreamFrom(stream)
 	if err == nil && next != stream {
-		return lookup{head: head{stream: stream}, gap: gap{stream, next}}, nil
+		return lookup{head: head{stream: stream}, gap: gap{from: stream, to: next}}, nil
 	}
 	// An error from firstStreamFrom is ignored, because it may come from a corrupt key of the next
 	// stream.
-	if found.head, err = x.head(stream); err != nil {
+	found.head, err = x.head(stream)
+	if err != nil {
 		return found, fmt.Errorf("event log: stream %q: %w", stream, err)
 	}
 	return found, nil
@@ -107,7 +110,8 @@ func (x *diskIndex) lookUpAll(ctx context.Context, streams []string) (found []lo
 	defer x.life.endCall()
 	found = make([]lookup, len(streams))
 	for i, stream := range streams {
-		if found[i], err = x.lookUp(stream); err != nil {
+		found[i], err = x.lookUp(stream)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -189,7 +193,8 @@ func eachKey(db *pebble.DB, lower, upper string, each func(k, v []byte) error) e
 		for n := 0; more && err == nil && n < atOnce; n++ {
 			err, more = each(it.Key(), it.Value()), it.Next()
 		}
-		if from = nil; more {
+		from = nil
+		if more {
 			from = bytes.Clone(it.Key())
 		}
 		if err := errors.Join(err, wrapCorruption(it.Close())); err != nil {

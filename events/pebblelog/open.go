@@ -68,10 +68,12 @@ func load(dir string, opts Options, readOnly bool) (_ *Log, err error) {
 	if err != nil {
 		return nil, err
 	}
-	if l.legacy, err = openLegacyRecords(l.index.db, archives, opts); err != nil {
+	l.legacy, err = openLegacyRecords(l.index.db, archives, opts)
+	if err != nil {
 		return nil, err
 	}
-	if l.segments, err = findSegments(opts.fs, dir, archives); err != nil {
+	l.segments, err = findSegments(opts.fs, dir, archives)
+	if err != nil {
 		return nil, err
 	}
 	if err := index.loadState(l.legacy.last); err != nil {

@@ -108,6 +108,8 @@ func (o Options) pebble(d *guardedFS, cache *pebble.Cache) *pebble.Options {
 		po.Levels[i].FilterType = pebble.TableFilter
 	}
 	po.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionFastest })
-	po.Experimental.SpanPolicyFunc = func(key []byte) (pebble.SpanPolicy, []byte, error) { return pebble.SpanPolicy{}, keyRangeEnd(key), nil }
+	po.Experimental.SpanPolicyFunc = func(key []byte) (pebble.SpanPolicy, []byte, error) {
+		return pebble.SpanPolicy{}, keyRangeEnd(key), nil
+	}
 	return po
 }

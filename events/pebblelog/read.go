@@ -71,7 +71,9 @@ func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filte
 
 // ReadAllBack yields the events before the given position that are durable when the iteration
 // starts, newest first. It includes deleted streams.
-func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.Filter) iter.Seq2[events.Record, error] {
+func (l *Log) ReadAllBack(
+	ctx context.Context, before events.Position, f events.Filter,
+) iter.Seq2[events.Record, error] {
 	return readSeq(ctx, l, func(emit func(events.Record) error) (err error) {
 		for at := min(uint64(before), l.seq.durable.Load()+1); at > 1 && err == nil; {
 			at, err = l.records.readBlock(ctx, at-1, 1, &f, emit)

@@ -94,7 +94,9 @@ func (rr *recordReader) readSpan(h *head, span events.Span, emit func(events.Rec
 				return err
 			}
 		}
-		low, high, remaining = low+n, high-n, remaining-n
+		low += n
+		high -= n
+		remaining -= n
 	}
 	return nil
 }
@@ -102,7 +104,9 @@ func (rr *recordReader) readSpan(h *head, span events.Span, emit func(events.Rec
 // readBlock reads the records from position pos through position to, in either direction, but stops
 // at the edge of the block that holds pos. It emits the records that match f and returns the last
 // position that it examined.
-func (rr *recordReader) readBlock(ctx context.Context, pos, to uint64, f *events.Filter, emit func(events.Record) error) (uint64, error) {
+func (rr *recordReader) readBlock(
+	ctx context.Context, pos, to uint64, f *events.Filter, emit func(events.Record) error,
+) (uint64, error) {
 	b, err := rr.block(pos, to)
 	if err != nil {
 		return 0, err

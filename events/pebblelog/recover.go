@@ -173,9 +173,10 @@ func (seq *sequencer) replay(f frame) error {
 		if err != nil {
 			return err
 		}
-		h.hidden, h.hiddenChanged = le.Uint64(f.body), true
+		h.hidden = le.Uint64(f.body)
+		h.hiddenChanged = true
 	case frameCommit:
-		seq.tip = tip{f.plus(int(f.size)), seq.last, int64(le.Uint64(f.body[4:]))}
+		seq.tip = tip{end: f.plus(int(f.size)), last: seq.last, micros: int64(le.Uint64(f.body[4:]))}
 	}
 	return nil
 }
@@ -201,6 +202,6 @@ func (seq *sequencer) replayBlock(f frame) error {
 		}
 		seq.advance(h, r.id)
 	}
-	seq.index.blocks.add(blockEntry{seq.last, f.extent})
+	seq.index.blocks.add(blockEntry{last: seq.last, extent: f.extent})
 	return nil
 }

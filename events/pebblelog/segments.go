@@ -116,7 +116,8 @@ func (s *segments) evict(n uint32) {
 // unref drops a reference, and closes the file with the last one. A reader can thus finish with a
 // file that has been evicted or replaced. segments.mu must be held.
 func (seg *segment) unref() {
-	if seg.refs--; seg.refs == 0 {
+	seg.refs--
+	if seg.refs == 0 {
 		_ = seg.file.Close() // The file is read-only, so a close error loses no data.
 	}
 }
@@ -250,7 +251,7 @@ func (s *segments) scan(from, end address, each func(frame) error) error {
 }
 
 // firstGroup returns the address of a segment's first group.
-func firstGroup(segment uint32) address { return address{segment, beginSize} }
+func firstGroup(segment uint32) address { return address{segment: segment, offset: beginSize} }
 
 // tipAfter returns the end of the log as it was when segment n was complete. It reads this from the
 // header of segment n+1, so n must not be the last segment.

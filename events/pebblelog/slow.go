@@ -45,8 +45,10 @@ func (s *slowDiskLog) warn(operation string, took time.Duration, now time.Time) 
 		s.suppressed++
 		return
 	}
-	s.log.Warn("event log is waiting for a slow disk", "operation", operation, "duration", took.Round(time.Millisecond), "more_since_last", s.suppressed)
-	s.lastWarning, s.suppressed = now, 0
+	s.log.Warn("event log is waiting for a slow disk",
+		"operation", operation, "duration", took.Round(time.Millisecond), "more_since_last", s.suppressed)
+	s.lastWarning = now
+	s.suppressed = 0
 }
 
 // SlowCommits returns the number of group commits that have taken a second or longer since the log

@@ -92,7 +92,8 @@ func (s *segments) readBlob(b *blob) (data []byte, err error) {
 	if b.removed() {
 		return nil, events.ErrNotFound
 	}
-	if data = b.inline; data == nil {
+	data = b.inline
+	if data == nil {
 		if data, err = readFrame(s, b.extent, frame.content); err != nil {
 			return nil, err
 		}

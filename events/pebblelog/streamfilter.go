@@ -63,7 +63,8 @@ type gap struct{ from, to string }
 // is new. Until then, only a gap can show that.
 func (s *streamFilter) add(stream string) bool {
 	if s.recent != nil {
-		h, indexed := maphash.String(s.seed, stream), s.indexed.Load()
+		h := maphash.String(s.seed, stream)
+		indexed := s.indexed.Load()
 		if indexed != nil && indexed.has(h) {
 			return !s.inGap(stream)
 		}
@@ -167,7 +168,8 @@ func (seq *sequencer) buildBloomFilters() {
 		return
 	}
 	s := &seq.filter
-	s.seed, s.recent = maphash.MakeSeed(), new(bloomFilter)
+	s.seed = maphash.MakeSeed()
+	s.recent = new(bloomFilter)
 	for _, g := range []*generation{seq.previous, seq.active} {
 		for stream := range g.heads.byKey {
 			s.add(stream)

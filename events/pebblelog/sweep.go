@@ -66,7 +66,9 @@ func (m *maintainer) reclaimAll(ctx context.Context) error {
 
 // reclaim erases from a complete segment any torn write or damaged blob, and the unused copies of the blobs for
 // which selected returns true. It returns the summary of what remains. m.mu must be held.
-func (m *maintainer) reclaim(ctx context.Context, n uint32, selected func(sum [32]byte) bool) (left summary, err error) {
+func (m *maintainer) reclaim(
+	ctx context.Context, n uint32, selected func(sum [32]byte) bool,
+) (left summary, err error) {
 	after, err := m.segments.tipAfter(n)
 	if err != nil {
 		return left, err
@@ -177,7 +179,9 @@ func (s *segments) copy(name string, end address, holes []extent) (err error) {
 		if err := copyUpTo(hole.address); err != nil {
 			return err
 		}
-		erased := appendFrame(nil, frameErased, func(b []byte) []byte { return append(b, make([]byte, hole.size-frameHeader)...) })
+		erased := appendFrame(nil, frameErased, func(b []byte) []byte {
+			return append(b, make([]byte, hole.size-frameHeader)...)
+		})
 		sealFrames(erased, seg.salt, hole.offset)
 		if _, err := file.WriteAt(erased[:frameHeader], int64(hole.offset)); err != nil {
 			return err

@@ -21,7 +21,9 @@ func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) 
 		// at is the last position that was examined, and reported is the last one that the consumer
 		// has been told. live becomes true when the tail first reaches the end of the log, and
 		// stays true.
-		at, reported, live := uint64(after), uint64(after), false
+		at := uint64(after)
+		reported := uint64(after)
+		live := false
 		var buf []events.Record // allocated for up to tailBatch records at a time
 		record := func(r events.Record) error {
 			// The consumer may keep the pointer in a Tick, so a full buffer is replaced and never

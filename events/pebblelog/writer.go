@@ -52,13 +52,17 @@ func (w *segmentWriter) write(g *group, micros int64) error {
 		return nil
 	}
 	g.at = w.tip.end
-	out, last := append(w.out[:0], g.frames...), w.tip.last
+	out := append(w.out[:0], g.frames...)
+	last := w.tip.last
 	for _, c := range g.spans {
 		begin := len(out)
 		out = appendFrame(out, frameBlock, func(b []byte) []byte {
 			return appendCompressed(le.AppendUint64(b, last+1), g.records[c.begin:c.end])
 		})
-		g.blocks = append(g.blocks, blockEntry{c.last, extent{g.at.plus(begin), uint32(len(out) - begin)}})
+		g.blocks = append(g.blocks, blockEntry{
+			last:   c.last,
+			extent: extent{address: g.at.plus(begin), size: uint32(len(out) - begin)},
+		})
 		last = c.last
 	}
 	out = appendFrame(out, frameCommit, func(b []byte) []byte {
@@ -73,7 +77,7 @@ func (w *segmentWriter) write(g *group, micros int64) error {
 	if err := w.file.SyncData(); err != nil {
 		return err
 	}
-	w.tip = tip{end, last, micros}
+	w.tip = tip{end: end, last: last, micros: micros}
 	return nil
 }
 
@@ -105,7 +109,8 @@ func (w *segmentWriter) beginSegment() (err error) {
 		return err
 	}
 	name := filepath.Join(dir, segmentName(n))
-	if w.file, err = w.fs.Create(name+tempSuffix, vfs.WriteCategoryUnspecified); err != nil {
+	w.file, err = w.fs.Create(name+tempSuffix, vfs.WriteCategoryUnspecified)
+	if err != nil {
 		return err
 	}
 	var salt [4]byte
@@ -121,7 +126,8 @@ func (w *segmentWriter) beginSegment() (err error) {
 		return err
 	}
 	w.segments.setDir(n, dir)
-	w.tip.end, w.size = firstGroup(n), beginSize
+	w.tip.end = firstGroup(n)
+	w.size = beginSize
 	return nil
 }
 

@@ -37,7 +37,8 @@ type RejectedError struct {
 }
 
 func (e *RejectedError) Error() string {
-	return "admission refused: " + strings.ToLower(strings.TrimPrefix(e.Reason.String(), "REJECTION_REASON_")) + ": " + e.Detail
+	return "admission refused: " + strings.ToLower(strings.TrimPrefix(e.Reason.String(), "REJECTION_REASON_")) + ": " +
+		e.Detail
 }
 
 // Final reports whether the refusal is permanent, so that retrying would not help.
@@ -74,9 +75,17 @@ func New(cfg Config) (*Agent, error) {
 	if runner != nil {
 		cfg.Runner = runner
 	}
-	a := &Agent{cfg: cfg, key: cfg.Key, gpuRunner: runner, blobs: newBlobStore(cfg), writers: crew.New(2), quit: make(chan struct{})}
+	a := &Agent{
+		cfg:       cfg,
+		key:       cfg.Key,
+		gpuRunner: runner,
+		blobs:     newBlobStore(cfg),
+		writers:   crew.New(2),
+		quit:      make(chan struct{}),
+	}
 	if a.key == nil {
-		if a.key, err = LoadKey(cfg.KeyFile); err != nil {
+		a.key, err = LoadKey(cfg.KeyFile)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -299,7 +308,12 @@ func (a *Agent) connect(ctx context.Context, addr gatewayAddr) (*session, error)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	s := &session{agent: a, addr: addr, reader: wire.NewOrchestratorReader(a.cfg.MaxPayload), acks: make(map[uint64]struct{})}
+	s := &session{
+		agent:  a,
+		addr:   addr,
+		reader: wire.NewOrchestratorReader(a.cfg.MaxPayload),
+		acks:   make(map[uint64]struct{}),
+	}
 	conn, err := socket.Dial(ctx, "ws"+strings.TrimPrefix(addr.base, "http")+workerPath, wire.Subprotocol,
 		socket.Options{Gather: s.gather, Go: a.writers.Go, Dial: a.cfg.Dial, WriteTimeout: writeTimeout})
 	if err != nil {

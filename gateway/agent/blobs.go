@@ -114,7 +114,8 @@ func (l *blobStore) lockBlob(ctx context.Context, name [32]byte) (unlock func(),
 	release := func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if t.callers--; t.callers == 0 {
+		t.callers--
+		if t.callers == 0 {
 			delete(l.locks, name)
 		}
 	}

@@ -171,9 +171,11 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	switch {
 	case c.Runners < 0 || c.Runners > 4096 || c.Prefetch < 0 || c.Prefetch > 4096:
-		return c, fmt.Errorf("%w: %d runners with prefetch %d: both must be between 1 and 4096", ErrConfig, c.Runners, c.Prefetch)
+		return c, fmt.Errorf("%w: %d runners with prefetch %d: both must be between 1 and 4096",
+			ErrConfig, c.Runners, c.Prefetch)
 	case c.MinBackoff < 0 || c.MaxBackoff < c.MinBackoff:
-		return c, fmt.Errorf("%w: backoff from %s to %s: the minimum must be positive and at most the maximum", ErrConfig, c.MinBackoff, c.MaxBackoff)
+		return c, fmt.Errorf("%w: backoff from %s to %s: the minimum must be positive and at most the maximum",
+			ErrConfig, c.MinBackoff, c.MaxBackoff)
 	case c.HandshakeTimeout < 0 || c.DrainTimeout < 0:
 		return c, fmt.Errorf("%w: HandshakeTimeout and DrainTimeout must not be negative", ErrConfig)
 	case c.MaxPayload > 1024*mebibyte || c.MaxBlob > 1024*mebibyte:

@@ -94,7 +94,12 @@ type download struct {
 // stopped, at any source, even if it failed or its task was cancelled.
 func (l *blobStore) fetch(ctx context.Context, ref blobRef) ([]byte, error) {
 	gateways := append([]gatewayAddr{l.gateways.current()}, l.gateways.others()...)
-	d := download{store: l, ref: ref, part: l.unfinished.take(ref.name), gateways: gateways[:min(len(gateways), maxFetchSources)]}
+	d := download{
+		store:    l,
+		ref:      ref,
+		part:     l.unfinished.take(ref.name),
+		gateways: gateways[:min(len(gateways), maxFetchSources)],
+	}
 	if mirror.Check(ref.mirrors) == nil {
 		d.sources = slices.Clone(ref.mirrors)
 	}

@@ -85,11 +85,13 @@ func (l *gatewayList) others() []gatewayAddr {
 func (l *gatewayList) advance() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.tried++; l.tried < len(l.configured)+len(l.advertised) {
+	l.tried++
+	if l.tried < len(l.configured)+len(l.advertised) {
 		l.active = l.all()[1]
 		return true
 	}
-	l.tried, l.active = 0, l.configured[0]
+	l.tried = 0
+	l.active = l.configured[0]
 	return false
 }
 
@@ -97,7 +99,8 @@ func (l *gatewayList) advance() bool {
 func (l *gatewayList) markConnected(at gatewayAddr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.active, l.tried = at, 0
+	l.active = at
+	l.tried = 0
 }
 
 // learn replaces the advertised addresses. It shuffles them, so that the workers of a failed
@@ -111,7 +114,8 @@ func (l *gatewayList) learn(urls []string, key []byte) {
 	var advertised []gatewayAddr
 	add := func(x gatewayAddr) {
 		same := func(y gatewayAddr) bool { return x.base == y.base }
-		if len(advertised) < maxGateways && !slices.ContainsFunc(l.configured, same) && !slices.ContainsFunc(advertised, same) {
+		if len(advertised) < maxGateways && !slices.ContainsFunc(l.configured, same) &&
+			!slices.ContainsFunc(advertised, same) {
 			advertised = append(advertised, x)
 		}
 	}
@@ -120,7 +124,7 @@ func (l *gatewayList) learn(urls []string, key []byte) {
 	}
 	for _, i := range rand.Perm(len(urls)) {
 		if base, ok := baseURL(urls[i], strings.HasPrefix(l.active.base, "https:")); ok {
-			add(gatewayAddr{base, bytes.Clone(key)})
+			add(gatewayAddr{base: base, key: bytes.Clone(key)})
 		}
 	}
 	l.advertised = advertised
@@ -155,7 +159,9 @@ func shouldFailOver(err error, connected bool) bool {
 	}
 	code, typed := wire.CodeOf(err)
 	closed, _, ended := socket.CloseCode(err)
-	for _, retryable := range [...]workerv1.ErrorCode{workerv1.ErrorCode_ERROR_CODE_DRAINING, workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE} {
+	for _, retryable := range [...]workerv1.ErrorCode{
+		workerv1.ErrorCode_ERROR_CODE_DRAINING, workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE,
+	} {
 		if typed && code == retryable || ended && closed == wire.CloseCode(retryable) {
 			return true
 		}

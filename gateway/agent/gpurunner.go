@@ -55,7 +55,13 @@ func newGPURunner(cfg Config) *gpuRunner {
 	if cfg.Card == nil {
 		return nil
 	}
-	g := &gpuRunner{Runner: cfg.Runner, device: cfg.Card, log: cfg.Log, token: make(chan struct{}, 1), kernels: map[[32]byte]*gpu.Kernel{}}
+	g := &gpuRunner{
+		Runner:  cfg.Runner,
+		device:  cfg.Card,
+		log:     cfg.Log,
+		token:   make(chan struct{}, 1),
+		kernels: map[[32]byte]*gpu.Kernel{},
+	}
 	g.token <- struct{}{}
 	return g
 }
@@ -102,7 +108,8 @@ func (g *gpuRunner) Run(ctx context.Context, t Task) (Result, error) {
 // canComplete reports whether the task's input size, fuel and output limit let the kernel succeed.
 // If not, the kernel's twin (its WebAssembly form) must run to produce the exact failure.
 func canComplete(k *gpu.Kernel, t Task) bool {
-	size, maxOutput := uint64(len(t.Input)), t.MaxOutput
+	size := uint64(len(t.Input))
+	maxOutput := t.MaxOutput
 	if t.Shared != nil {
 		size += t.Shared.Size
 	}
@@ -148,14 +155,16 @@ func (g *gpuRunner) loadShared(ctx context.Context, x *sandbox.Shared) error {
 		if err != nil {
 			return fmt.Errorf("shared data: %w", err)
 		}
-		if data = append(data, part...); uint64(len(data)) > x.Size {
+		data = append(data, part...)
+		if uint64(len(data)) > x.Size {
 			break
 		}
 	}
 	if uint64(len(data)) != x.Size {
 		return fmt.Errorf("shared data has %d bytes, want %d", len(data), x.Size)
 	}
-	g.shared, g.sharedName = data, x.Name
+	g.shared = data
+	g.sharedName = x.Name
 	return nil
 }
 
@@ -167,7 +176,8 @@ func (g *gpuRunner) recordOutcome(err error) {
 		g.failures = 0
 		return
 	}
-	if g.failures++; g.failures == maxGPUFailures {
+	g.failures++
+	if g.failures == maxGPUFailures {
 		g.disabledReason = "too many consecutive failures"
 		g.log.Warn("GPU disabled; kernels run on the CPU", "cause", g.disabledReason)
 	}

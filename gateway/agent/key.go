@@ -37,7 +37,8 @@ func readKey(path string) (ed25519.PrivateKey, error) {
 		return nil, err
 	}
 	if runtime.GOOS != "windows" && info.Mode().Perm()&0o077 != 0 {
-		return nil, fmt.Errorf("%w: %s is accessible to other users (mode %o); restrict it with chmod 600", ErrKey, path, info.Mode().Perm())
+		return nil, fmt.Errorf("%w: %s is accessible to other users (mode %o); restrict it with chmod 600",
+			ErrKey, path, info.Mode().Perm())
 	}
 	data, err := written.File(path, 1024)
 	if errors.Is(err, written.ErrTooLarge) {

@@ -60,7 +60,8 @@ func (l *blobStore) startLoadLocked(ctx context.Context, ref blobRef) *moduleLoa
 		if err != nil && l.loads[name] == m {
 			delete(l.loads, name)
 		}
-		m.finished, m.err = true, err
+		m.finished = true
+		m.err = err
 		close(m.ready)
 	})
 	return m
@@ -71,7 +72,8 @@ func (l *blobStore) startLoadLocked(ctx context.Context, ref blobRef) *moduleLoa
 func (l *blobStore) stopWaiting(name [32]byte, m *moduleLoad) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if m.waiters--; m.waiters > 0 || m.finished {
+	m.waiters--
+	if m.waiters > 0 || m.finished {
 		return
 	}
 	abandoned := 0

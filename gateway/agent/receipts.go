@@ -110,7 +110,8 @@ func (s *session) handleReceipts(m *workerv1.Receipts) {
 	body, err := proof.VerifyRecorded(s.serverKey, a.public, m)
 	if err != nil {
 		a.tasks.countForged()
-		a.cfg.Log.Warn("ignoring a receipt that failed verification", "error", err, "orchestrator", hex.EncodeToString(s.serverKey))
+		a.cfg.Log.Warn("ignoring a receipt that failed verification",
+			"error", err, "orchestrator", hex.EncodeToString(s.serverKey))
 		return
 	}
 	mismatches := a.tasks.checkReceipts(body.Results)
@@ -155,7 +156,8 @@ func (tt *taskTable) checkReceipts(results []*workerv1.RecordedResult) (mismatch
 	for _, r := range results {
 		sent := tt.outbox.remove(r.GetToken())
 		switch {
-		case sent == nil, sent.job != r.GetJob(), sent.slot != r.GetSlot(), string(sent.checksum[:]) != string(r.GetChecksum()),
+		case sent == nil, sent.job != r.GetJob(), sent.slot != r.GetSlot(),
+			string(sent.checksum[:]) != string(r.GetChecksum()),
 			r.GetAttested() == tt.agent.cfg.Unsigned:
 			mismatches++
 		}
@@ -167,7 +169,8 @@ func (tt *taskTable) checkReceipts(results []*workerv1.RecordedResult) (mismatch
 // rejection, the task is unknown, the signature is invalid or there is no OnReceipt. The caller
 // holds mu.
 func (tt *taskTable) rejectionReceipt(m *workerv1.TaskSettled, serverKey []byte) *Receipt {
-	if m.GetOutcome() != workerv1.TaskOutcome_TASK_OUTCOME_REJECTED || len(m.GetTokens()) != 1 || tt.agent.cfg.OnReceipt == nil {
+	if m.GetOutcome() != workerv1.TaskOutcome_TASK_OUTCOME_REJECTED || len(m.GetTokens()) != 1 ||
+		tt.agent.cfg.OnReceipt == nil {
 		return nil
 	}
 	it := tt.byToken[m.Tokens[0]]

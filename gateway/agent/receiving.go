@@ -62,15 +62,19 @@ func (s *session) readMessage() (wire.Incoming[*workerv1.FromOrchestrator], erro
 // readInput reads a task's payload and returns the whole input. If the connection breaks, it keeps
 // the part that has arrived for the next session.
 func (s *session) readInput(m *workerv1.TaskAssign, body io.Reader) ([]byte, error) {
-	size, offset, partial := m.GetInputSize(), m.GetInputOffset(), &s.agent.partial
+	size := m.GetInputSize()
+	offset := m.GetInputOffset()
+	partial := &s.agent.partial
 	var data []byte
 	switch {
 	case offset == 0:
 		data = make([]byte, 0, size) // Feed has checked that size is at most MaxPayload.
-	case bytes.Equal(partial.sum, m.GetInputSha256()) && uint64(len(partial.data)) == offset && uint64(cap(partial.data)) == size:
+	case bytes.Equal(partial.sum, m.GetInputSha256()) && uint64(len(partial.data)) == offset &&
+		uint64(cap(partial.data)) == size:
 		data, *partial = partial.data, partialInput{}
 	default:
-		return nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED, "the task omits %d bytes of its input, which this worker does not have", offset)
+		return nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_MALFORMED,
+			"the task omits %d bytes of its input, which this worker does not have", offset)
 	}
 	n, _, err := s.conn.Read(body, data[offset:size])
 	data = data[:int(offset)+n]

@@ -124,7 +124,12 @@ func (p *SandboxPool) Run(ctx context.Context, t Task) (Result, error) {
 		}
 	}
 	r, err := s.Run(ctx, sandbox.Task{
-		Module: t.Module, Shared: t.Shared, Input: t.Input, FuelLimit: t.FuelLimit, MaxOutput: t.MaxOutput, Timeout: t.Timeout,
+		Module:    t.Module,
+		Shared:    t.Shared,
+		Input:     t.Input,
+		FuelLimit: t.FuelLimit,
+		MaxOutput: t.MaxOutput,
+		Timeout:   t.Timeout,
 	})
 	if err != nil {
 		return Result{}, err

@@ -58,7 +58,9 @@ func (s *session) gather() {
 		s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: tokens}}})
 	}
 	for _, r := range results {
-		b, err := wire.AppendFromWorker(nil, &workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: r.message}})
+		b, err := wire.AppendFromWorker(nil, &workerv1.FromWorker{
+			Kind: &workerv1.FromWorker_TaskResult{TaskResult: r.message},
+		})
 		if err != nil || s.conn.Send(b, r.payload) != nil {
 			_ = s.conn.Close() // The next session sends the result again.
 			return
@@ -82,12 +84,14 @@ func (s *session) takeOutgoing() (acks []uint64, results []outgoingResult) {
 		if it.cancelled {
 			continue
 		}
-		it.queued, it.sentAt = false, now
+		it.queued = false
+		it.sentAt = now
 		delete(s.acks, it.assign.GetToken())
-		r := outgoingResult{it.result, it.output}
+		r := outgoingResult{message: it.result, payload: it.output}
 		if s.canResume(it) {
 			offset := s.partialResult.GetSize()
-			r, s.partialResult = outgoingResult{proto.CloneOf(it.result), it.output[offset:]}, nil
+			r = outgoingResult{message: proto.CloneOf(it.result), payload: it.output[offset:]}
+			s.partialResult = nil
 			r.message.OutputOffset = offset
 		}
 		results = append(results, r)

@@ -114,7 +114,9 @@ func (s *session) handshake() error {
 			return err
 		}
 	}
-	a, owner, challenge := s.agent, s.agent.ownerKey(), s.challenge
+	a := s.agent
+	owner := s.agent.ownerKey()
+	challenge := s.challenge
 	p := &workerv1.Proof{
 		Signature:    ed25519.Sign(a.key, wire.HelloText(challenge.GetNonce(), s.serverKey, a.public, owner)),
 		Held:         a.tasks.heldTokens(),
@@ -135,7 +137,8 @@ func (s *session) handshake() error {
 	if welcome == nil {
 		return s.errorFor(in.Message)
 	}
-	s.limits, s.offer.turnaround = welcome.GetLimits(), time.Since(asked)
+	s.limits = welcome.GetLimits()
+	s.offer.turnaround = time.Since(asked)
 	s.partialResult = welcome.GetPartialResult()
 	if pool := welcome.GetPool(); pool != "" {
 		a.cfg.Log.Info("connected as a member of a pool", "pool", pool)
@@ -159,8 +162,13 @@ func (s *session) errorFor(m *workerv1.FromOrchestrator) error {
 			s.agent.deliverReceipt(Receipt{Orchestrator: s.serverKey, Rejected: r})
 		}
 		return &RejectedError{
-			Reason: r.GetReason(), Detail: r.GetDetail(), AtUs: r.GetAtUs(), Retry: time.Duration(r.GetRetryAfterS()) * time.Second, ServerKey: s.serverKey, Receipt: r.GetReceipt(),
-			Proven: proven,
+			Reason:    r.GetReason(),
+			Detail:    r.GetDetail(),
+			AtUs:      r.GetAtUs(),
+			Retry:     time.Duration(r.GetRetryAfterS()) * time.Second,
+			ServerKey: s.serverKey,
+			Receipt:   r.GetReceipt(),
+			Proven:    proven,
 		}
 	}
 	return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_OUT_OF_ORDER, "unexpected message")
@@ -220,7 +228,9 @@ func (s *session) handleAssign(m *workerv1.TaskAssign, input []byte) {
 // returnTasks reports tasks as failed, so that the orchestrator reassigns them.
 func (s *session) returnTasks(why string, tokens ...uint64) {
 	for _, token := range tokens {
-		s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: token, Detail: why}}})
+		s.send(&workerv1.FromWorker{
+			Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: token, Detail: why}},
+		})
 	}
 }
 
@@ -232,7 +242,8 @@ func (s *session) runBenchmark(ctx context.Context, c *workerv1.BenchmarkChallen
 	a := &workerv1.BenchmarkAnswer{Nonce: c.GetNonce()}
 	module := [32]byte(c.GetModule())
 	t := Task{Module: module, Input: c.GetInput(), FuelLimit: c.GetFuelLimit()}
-	run, onGPU := s.agent.cfg.Runner.Run, c.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_GPU
+	run := s.agent.cfg.Runner.Run
+	onGPU := c.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_GPU
 	if onGPU {
 		s.gpuBenchmarked.Store(true)
 		run = s.agent.gpuRunner.runBenchmark
@@ -246,7 +257,8 @@ func (s *session) runBenchmark(ctx context.Context, c *workerv1.BenchmarkChallen
 		}
 		if !c.GetPrepare() {
 			sum := sha256.Sum256(r.Output)
-			a.Digest, a.Fuel = sum[:], r.Fuel
+			a.Digest = sum[:]
+			a.Fuel = r.Fuel
 		}
 		if onGPU && !c.GetPrepare() {
 			a.Output = r.Output

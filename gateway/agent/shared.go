@@ -23,7 +23,11 @@ func (l *blobStore) shared(list []*workerv1.SharedData, mirrors []string) *sandb
 		return func(yield func([]byte, error) bool) {
 			for _, b := range list {
 				part, err := l.get(ctx, blobRef{
-					name: [32]byte(b.GetSha256()), size: b.GetSize(), ticket: b.GetTicket(), mirrors: mirrors, mirrorTicket: b.GetMirrorTicket(),
+					name:         [32]byte(b.GetSha256()),
+					size:         b.GetSize(),
+					ticket:       b.GetTicket(),
+					mirrors:      mirrors,
+					mirrorTicket: b.GetMirrorTicket(),
 				})
 				if !yield(part, err) || err != nil {
 					return

@@ -129,7 +129,8 @@ func (tt *taskTable) dequeue(ctx context.Context) (*heldTask, context.Context) {
 			continue
 		}
 		run, stop := context.WithCancel(ctx)
-		it.stop, it.started = stop, time.Now()
+		it.stop = stop
+		it.started = time.Now()
 		tt.lastStart = it.started
 		return it, run
 	}
@@ -145,7 +146,12 @@ func (tt *taskTable) run(ctx context.Context, it *heldTask) (_ Result, began tim
 	}
 	blobs := tt.agent.blobs
 	t.Shared = blobs.shared(m.GetShared(), m.GetMirrors())
-	module := blobRef{name: t.Module, ticket: m.GetModuleTicket(), mirrors: m.GetMirrors(), mirrorTicket: m.GetModuleMirrorTicket()}
+	module := blobRef{
+		name:         t.Module,
+		ticket:       m.GetModuleTicket(),
+		mirrors:      m.GetMirrors(),
+		mirrorTicket: m.GetModuleMirrorTicket(),
+	}
 	for retried := false; ; retried = true {
 		if err := blobs.load(ctx, module); err != nil {
 			return Result{}, began, err
@@ -200,7 +206,8 @@ func (tt *taskTable) finish(it *heldTask, r Result, began time.Time, err error) 
 		tt.stats.Failed++
 		it.failure = err
 	default:
-		it.result, it.output = result, r.Output
+		it.result = result
+		it.output = r.Output
 		tt.outputs += len(r.Output)
 		tt.outbox.put(it.assign.GetToken(), out)
 		tt.meter.ran(len(r.Output), time.Since(began))
@@ -228,8 +235,14 @@ func (tt *taskTable) report(s *session, it *heldTask) {
 func (tt *taskTable) signResult(it *heldTask, r Result) (*workerv1.TaskResult, sentResult, error) {
 	m, a := it.assign, tt.agent
 	statement := proof.Statement{
-		Job: m.GetJob(), Slot: m.GetSlot(), Token: m.GetToken(), Module: [32]byte(m.GetModule()),
-		Input: proof.Bound([32]byte(m.GetInputSha256()), sharedHashes(m.GetShared())...), Status: r.Status, Fuel: r.Fuel, Output: sha256.Sum256(r.Output),
+		Job:    m.GetJob(),
+		Slot:   m.GetSlot(),
+		Token:  m.GetToken(),
+		Module: [32]byte(m.GetModule()),
+		Input:  proof.Bound([32]byte(m.GetInputSha256()), sharedHashes(m.GetShared())...),
+		Status: r.Status,
+		Fuel:   r.Fuel,
+		Output: sha256.Sum256(r.Output),
 	}
 	result := &workerv1.TaskResult{
 		Token: m.GetToken(), Status: r.Status, Fuel: r.Fuel, OutputSha256: statement.Output[:],
@@ -237,7 +250,8 @@ func (tt *taskTable) signResult(it *heldTask, r Result) (*workerv1.TaskResult, s
 		Diagnosis: quorum.NewDiagnosis(r.Status, r.Cause, r.Stderr),
 	}
 	if r.Status == eventv1.ResultStatus_RESULT_STATUS_OK {
-		result.Dtype, result.Shape = m.GetOutput().GetDtype(), m.GetOutput().GetShape()
+		result.Dtype = m.GetOutput().GetDtype()
+		result.Shape = m.GetOutput().GetShape()
 	}
 	if !a.cfg.Unsigned {
 		result.Attestation = statement.Sign(a.key)
@@ -279,7 +293,8 @@ func (tt *taskTable) settle(m *workerv1.TaskSettled, serverKey []byte) {
 		tt.agent.deliverReceipt(*refused)
 	}
 	if m.GetOutcome() == workerv1.TaskOutcome_TASK_OUTCOME_REJECTED {
-		tt.agent.cfg.Log.Warn("result rejected", "reason", eventv1.RejectReason(m.GetReason()).String(), "detail", m.GetDetail())
+		tt.agent.cfg.Log.Warn("result rejected",
+			"reason", eventv1.RejectReason(m.GetReason()).String(), "detail", m.GetDetail())
 	}
 }
 
@@ -363,7 +378,8 @@ func (tt *taskTable) attach(s *session) {
 	defer tt.mu.Unlock()
 	tt.session = s
 	for _, it := range tt.byToken {
-		it.queued, it.sentAt = false, time.Time{}
+		it.queued = false
+		it.sentAt = time.Time{}
 		tt.report(s, it)
 	}
 }

@@ -125,7 +125,7 @@ func New(cfg Config) (*Client, error) {
 	for _, address := range cfg.Addresses {
 		c.addresses.all = append(c.addresses.all, strings.TrimSuffix(address, "/"))
 	}
-	transport := bearerTransport{cfg.Token, cfg.Transport}
+	transport := bearerTransport{token: cfg.Token, next: cfg.Transport}
 	if cfg.Transport == nil {
 		transport.next = defaultTransport
 	}
@@ -134,10 +134,16 @@ func New(cfg Config) (*Client, error) {
 	h := routingClient{Client: calls, addresses: &c.addresses}
 	at := c.addresses.all[0]
 	opts := connect.WithInterceptors(append(slices.Clip(cfg.Interceptors),
-		connect.UnaryInterceptorFunc(failover{c, transport}.intercept), retryLedgerReads)...)
+		connect.UnaryInterceptorFunc(failover{Client: c, transport: transport}.intercept), retryLedgerReads)...)
 	c.PoolServiceClient = op.NewPoolServiceClient(h, at, connect.WithInterceptors(explainNoPools), opts)
-	c.JobServiceClient = restrictingJobClient{op.NewJobServiceClient(h, at, opts), c.PoolServiceClient}
-	c.PipelineServiceClient = restrictingPipelineClient{op.NewPipelineServiceClient(h, at, opts), c.PoolServiceClient}
+	c.JobServiceClient = restrictingJobClient{
+		JobServiceClient: op.NewJobServiceClient(h, at, opts),
+		pools:            c.PoolServiceClient,
+	}
+	c.PipelineServiceClient = restrictingPipelineClient{
+		PipelineServiceClient: op.NewPipelineServiceClient(h, at, opts),
+		pools:                 c.PoolServiceClient,
+	}
 	c.PipelineInputServiceClient = op.NewPipelineInputServiceClient(h, at, opts)
 	c.PipelineOutcomeServiceClient = op.NewPipelineOutcomeServiceClient(h, at, opts)
 	c.ModuleServiceClient = op.NewModuleServiceClient(h, at, opts)

@@ -67,7 +67,8 @@ func (c routingClient) Do(r *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 		r = r.Clone(r.Context())
-		r.URL, r.Host = u, u.Host
+		r.URL = u
+		r.Host = u.Host
 	}
 	res, err := c.Client.Do(r)
 	if err == nil {
@@ -131,13 +132,15 @@ func (f failover) wrap(next connect.UnaryFunc, observe failureObserver) connect.
 			case len(f.addresses.all) == 1 && !isTransient(err):
 				return res, explainUnreachable(address, err)
 			case !wasNotExecuted(err) && !isIdempotent(req):
-				return res, unavailablef("%s may or may not have executed the request, so it was not retried%s: %w", address, f.elsewhere(), err)
+				return res, unavailablef("%s may or may not have executed the request, so it was not retried%s: %w",
+					address, f.elsewhere(), err)
 			}
 			more := observe(err)
 			if len(f.addresses.all) == 1 {
 				return res, err
 			}
-			if failures.add(address, err); last || !more {
+			failures.add(address, err)
+			if last || !more {
 				return res, &failures
 			}
 		}
@@ -151,7 +154,9 @@ func (f failover) elsewhere() string {
 	return " at another address"
 }
 
-func callAddress(ctx context.Context, index int, limited bool, next connect.UnaryFunc, req connect.AnyRequest) (connect.AnyResponse, error) {
+func callAddress(
+	ctx context.Context, index int, limited bool, next connect.UnaryFunc, req connect.AnyRequest,
+) (connect.AnyResponse, error) {
 	callCtx := context.WithValue(ctx, addressIndexKey{}, index)
 	if limited {
 		var cancel context.CancelFunc
@@ -253,7 +258,8 @@ func expectsQuickResponse(req connect.AnyRequest) bool {
 // its duration depends on the link.
 func isUpload(req connect.AnyRequest) bool {
 	switch m := req.Any().(type) {
-	case *operatorv1.PutBlobRequest, *operatorv1.PutBlobsRequest, *operatorv1.FindBlobsRequest, *operatorv1.AddChunksRequest:
+	case *operatorv1.PutBlobRequest, *operatorv1.PutBlobsRequest, *operatorv1.FindBlobsRequest,
+		*operatorv1.AddChunksRequest:
 		return true
 	case *operatorv1.ReadBackupRecordsRequest, *operatorv1.ReadBackupContentRequest: // Their responses are as large.
 		return true
@@ -284,11 +290,13 @@ var retryLedgerReads = connect.UnaryInterceptorFunc(func(next connect.UnaryFunc)
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 		for wait := 100 * time.Millisecond; ; wait = min(2*wait, 2*time.Second) {
 			res, err := next(ctx, req)
-			if connect.CodeOf(err) != connect.CodeResourceExhausted || req.Spec().IdempotencyLevel != connect.IdempotencyNoSideEffects ||
+			if connect.CodeOf(err) != connect.CodeResourceExhausted ||
+				req.Spec().IdempotencyLevel != connect.IdempotencyNoSideEffects ||
 				!isLedgerProcedure(req.Spec().Procedure) || isRefusal(err) {
 				return res, err
 			}
-			if ctxtime.Sleep(ctx, max(wait, min(detail[*errdetails.RetryInfo](err).GetRetryDelay().AsDuration(), 30*time.Second))) != nil {
+			if ctxtime.Sleep(ctx,
+				max(wait, min(detail[*errdetails.RetryInfo](err).GetRetryDelay().AsDuration(), 30*time.Second))) != nil {
 				return nil, context.Cause(ctx)
 			}
 		}

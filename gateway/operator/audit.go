@@ -87,7 +87,9 @@ func (q auditSemaphore) release() { <-q }
 
 // ExplainVerdict returns a job's history as reconstructed from its records. Results are withheld
 // from callers who may not see them, or may not see them yet.
-func (svc *auditService) ExplainVerdict(ctx context.Context, req *operatorv1.ExplainVerdictRequest) (*operatorv1.ExplainVerdictResponse, error) {
+func (svc *auditService) ExplainVerdict(
+	ctx context.Context, req *operatorv1.ExplainVerdictRequest,
+) (*operatorv1.ExplainVerdictResponse, error) {
 	c := callerOf(ctx)
 	if _, err := svc.entities.jobSpec(ctx, c, req.Id); err != nil {
 		return nil, err
@@ -114,7 +116,9 @@ func isFinalPhase(p auditv1.JobPhase) bool {
 
 // GetBundle streams an audit bundle, a file that proves a job's verdict. The bundle contains the
 // unredacted records, so only admins may fetch it before the job has reached a final state.
-func (svc *auditService) GetBundle(ctx context.Context, req *operatorv1.GetBundleRequest, out *connect.ServerStream[operatorv1.GetBundleResponse]) error {
+func (svc *auditService) GetBundle(
+	ctx context.Context, req *operatorv1.GetBundleRequest, out *connect.ServerStream[operatorv1.GetBundleResponse],
+) error {
 	c := callerOf(ctx)
 	v, err := svc.entities.readJob(ctx, c, req.Id)
 	if err != nil {
@@ -135,7 +139,9 @@ func (svc *auditService) GetBundle(ctx context.Context, req *operatorv1.GetBundl
 	if !req.NoContent {
 		opts.Content = bundleContents{svc.blobs}
 	}
-	w := bufio.NewWriterSize(partWriter(func(p []byte) error { return out.Send(&operatorv1.GetBundleResponse{Data: p}) }), partBytes)
+	w := bufio.NewWriterSize(partWriter(func(p []byte) error {
+		return out.Send(&operatorv1.GetBundleResponse{Data: p})
+	}), partBytes)
 	if _, err := job.WriteBundle(ctx, w, opts); err != nil {
 		return err
 	}

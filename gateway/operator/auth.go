@@ -102,7 +102,8 @@ func (g *authenticator) identify(ctx context.Context, h http.Header) (*caller, e
 	if !strings.EqualFold(scheme, "Bearer") || secret == "" {
 		return nil, errNoToken
 	}
-	sum, table := sha256.Sum256([]byte(secret)), g.table.Load()
+	sum := sha256.Sum256([]byte(secret))
+	table := g.table.Load()
 	if g.catchUp != nil && table.byHash[sum] == nil && !table.revoked[sum] && strings.HasPrefix(secret, secretPrefix) {
 		if err := g.catchUp(ctx); err != nil {
 			return nil, err
@@ -136,7 +137,9 @@ func (g *authenticator) identifyHTTP(r *http.Request) (c *caller, status int, er
 // gate authenticates and authorises a request before its message is read. A call of a public
 // procedure is charged to the rate limit of the client's address, unless the request has a valid
 // token.
-func (g *authenticator) gate(ctx context.Context, spec connect.Spec, _ connect.Peer, h http.Header) (context.Context, error) {
+func (g *authenticator) gate(
+	ctx context.Context, spec connect.Spec, _ connect.Peer, h http.Header,
+) (context.Context, error) {
 	c, err := g.identify(ctx, h)
 	if v := anonymousRequestOf(ctx); v != nil && procedures[spec.Procedure].roles&access.Anonymous != 0 {
 		if err != nil || g.localAdmin != nil {

@@ -58,7 +58,10 @@ func newBackupService(c *components) *backupService {
 }
 
 // withBackups calls a method of BackupService on behalf of the request's caller.
-func withBackups[Req, Res any](ctx context.Context, svc *backupService, method func(op.BackupServiceHandler, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
+func withBackups[Req, Res any](
+	ctx context.Context, svc *backupService, method func(op.BackupServiceHandler, context.Context, *Req) (*Res, error),
+	req *Req,
+) (*Res, error) {
 	if svc.backups == nil {
 		return nil, ErrNoDataDir
 	}
@@ -73,7 +76,9 @@ func checkDestination(field, name string) error {
 }
 
 // BeginBackup records the start of a backup, and returns the deployment's keys.
-func (svc *backupService) BeginBackup(ctx context.Context, req *operatorv1.BeginBackupRequest) (*operatorv1.BeginBackupResponse, error) {
+func (svc *backupService) BeginBackup(
+	ctx context.Context, req *operatorv1.BeginBackupRequest,
+) (*operatorv1.BeginBackupResponse, error) {
 	if err := checkDestination("destination", req.Destination); err != nil {
 		return nil, err
 	}
@@ -81,12 +86,16 @@ func (svc *backupService) BeginBackup(ctx context.Context, req *operatorv1.Begin
 }
 
 // ReadBackupRecords returns the next records for a backup.
-func (svc *backupService) ReadBackupRecords(ctx context.Context, req *operatorv1.ReadBackupRecordsRequest) (*operatorv1.ReadBackupRecordsResponse, error) {
+func (svc *backupService) ReadBackupRecords(
+	ctx context.Context, req *operatorv1.ReadBackupRecordsRequest,
+) (*operatorv1.ReadBackupRecordsResponse, error) {
 	return withBackups(ctx, svc, op.BackupServiceHandler.ReadBackupRecords, req)
 }
 
 // ReadBackupContent returns blobs for a backup.
-func (svc *backupService) ReadBackupContent(ctx context.Context, req *operatorv1.ReadBackupContentRequest) (*operatorv1.ReadBackupContentResponse, error) {
+func (svc *backupService) ReadBackupContent(
+	ctx context.Context, req *operatorv1.ReadBackupContentRequest,
+) (*operatorv1.ReadBackupContentResponse, error) {
 	for i, sum := range req.Sha256 {
 		if len(sum) != sha256.Size {
 			return nil, invalidField(fmt.Sprintf("sha256[%d]", i), "must be 32 bytes long")
@@ -96,7 +105,9 @@ func (svc *backupService) ReadBackupContent(ctx context.Context, req *operatorv1
 }
 
 // FinishBackup records that a backup is complete.
-func (svc *backupService) FinishBackup(ctx context.Context, req *operatorv1.FinishBackupRequest) (*operatorv1.FinishBackupResponse, error) {
+func (svc *backupService) FinishBackup(
+	ctx context.Context, req *operatorv1.FinishBackupRequest,
+) (*operatorv1.FinishBackupResponse, error) {
 	if err := checkDestination("backup.destination", req.GetBackup().GetDestination()); err != nil {
 		return nil, err
 	}
@@ -104,11 +115,15 @@ func (svc *backupService) FinishBackup(ctx context.Context, req *operatorv1.Fini
 }
 
 // ListBackups returns the latest recorded backups and restores.
-func (svc *backupService) ListBackups(ctx context.Context, req *operatorv1.ListBackupsRequest) (*operatorv1.ListBackupsResponse, error) {
+func (svc *backupService) ListBackups(
+	ctx context.Context, req *operatorv1.ListBackupsRequest,
+) (*operatorv1.ListBackupsResponse, error) {
 	return withBackups(ctx, svc, op.BackupServiceHandler.ListBackups, req)
 }
 
 // RequestBackup starts a backup to the orchestrator's own destination.
-func (svc *backupService) RequestBackup(ctx context.Context, req *operatorv1.RequestBackupRequest) (*operatorv1.RequestBackupResponse, error) {
+func (svc *backupService) RequestBackup(
+	ctx context.Context, req *operatorv1.RequestBackupRequest,
+) (*operatorv1.RequestBackupResponse, error) {
 	return withBackups(ctx, svc, op.BackupServiceHandler.RequestBackup, req)
 }

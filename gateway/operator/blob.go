@@ -43,7 +43,9 @@ func newContentStore(c *components) *contentStore {
 
 // checkContent returns an error if the referenced blob does not belong to the tenant, is not in the
 // store, or has a different size.
-func (cs *contentStore) checkContent(ctx context.Context, tenant, field string, ref *eventv1.BlobRef, limit uint64) error {
+func (cs *contentStore) checkContent(
+	ctx context.Context, tenant, field string, ref *eventv1.BlobRef, limit uint64,
+) error {
 	if err := checkRef(field, ref, limit); err != nil {
 		return err
 	}

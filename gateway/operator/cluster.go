@@ -64,7 +64,9 @@ type Cluster interface {
 const maxNode = 32
 
 // GetCluster returns the cluster's members and how the work is divided among them.
-func (svc *clusterService) GetCluster(ctx context.Context, req *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
+func (svc *clusterService) GetCluster(
+	ctx context.Context, req *operatorv1.GetClusterRequest,
+) (*operatorv1.GetClusterResponse, error) {
 	if svc.cluster == nil {
 		return nil, errNoCluster
 	}
@@ -72,7 +74,9 @@ func (svc *clusterService) GetCluster(ctx context.Context, req *operatorv1.GetCl
 }
 
 // DrainNode asks a member to hand over its shards and workers.
-func (svc *clusterService) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequest) (*operatorv1.DrainNodeResponse, error) {
+func (svc *clusterService) DrainNode(
+	ctx context.Context, req *operatorv1.DrainNodeRequest,
+) (*operatorv1.DrainNodeResponse, error) {
 	if svc.cluster == nil {
 		return nil, errNoCluster
 	}

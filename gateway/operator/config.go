@@ -107,11 +107,18 @@ func (c Config) withDefaults() Config {
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	for name, bad := range map[string]bool{
-		"max request bytes": c.MaxRequestBytes < 64<<10, "max requests": c.MaxRequests < 1,
-		"max streams": c.MaxStreams < 1, "max streams per token": c.MaxStreamsToken < 1,
-		"watch queue": c.WatchQueue < 1, "request rate": math.IsNaN(c.RequestRate) || math.IsInf(c.RequestRate, 0), "request burst": c.RequestRate > 0 && c.RequestBurst < 1,
-		"read timeout": c.ReadTimeout < 0, "write timeout": c.WriteTimeout < 0, "heartbeat": c.Heartbeat < 0, "trials": c.Trials < 1,
-		"module memory": c.MaxModuleMemory < 64<<20 || c.MaxModuleMemory > link.MaxMemory,
+		"max request bytes":     c.MaxRequestBytes < 64<<10,
+		"max requests":          c.MaxRequests < 1,
+		"max streams":           c.MaxStreams < 1,
+		"max streams per token": c.MaxStreamsToken < 1,
+		"watch queue":           c.WatchQueue < 1,
+		"request rate":          math.IsNaN(c.RequestRate) || math.IsInf(c.RequestRate, 0),
+		"request burst":         c.RequestRate > 0 && c.RequestBurst < 1,
+		"read timeout":          c.ReadTimeout < 0,
+		"write timeout":         c.WriteTimeout < 0,
+		"heartbeat":             c.Heartbeat < 0,
+		"trials":                c.Trials < 1,
+		"module memory":         c.MaxModuleMemory < 64<<20 || c.MaxModuleMemory > link.MaxMemory,
 	} {
 		if bad {
 			return fmt.Errorf("%w: %s is out of range", ErrConfig, name)

@@ -63,7 +63,9 @@ func eachBlob(ctx context.Context, n int, do func(ctx context.Context, i int) er
 }
 
 // FindBlobs reports which blobs need no upload, and protects those from a sweep.
-func (svc *contentService) FindBlobs(ctx context.Context, req *operatorv1.FindBlobsRequest) (*operatorv1.FindBlobsResponse, error) {
+func (svc *contentService) FindBlobs(
+	ctx context.Context, req *operatorv1.FindBlobsRequest,
+) (*operatorv1.FindBlobsResponse, error) {
 	first := make(map[[32]byte]int, len(req.Sha256)) // A repeated hash is looked up once.
 	for i, sum := range req.Sha256 {
 		if len(sum) != sha256.Size {
@@ -79,7 +81,8 @@ func (svc *contentService) FindBlobs(ctx context.Context, req *operatorv1.FindBl
 			return nil
 		}
 		_, err := svc.content.findBlob(ctx, req.Sha256[i])
-		if found[i] = err == nil; errors.Is(err, errBlob) {
+		found[i] = err == nil
+		if errors.Is(err, errBlob) {
 			return nil
 		}
 		return err
@@ -94,7 +97,9 @@ func (svc *contentService) FindBlobs(ctx context.Context, req *operatorv1.FindBl
 }
 
 // PutBlobs stores several blobs.
-func (svc *contentService) PutBlobs(ctx context.Context, req *operatorv1.PutBlobsRequest) (*operatorv1.PutBlobsResponse, error) {
+func (svc *contentService) PutBlobs(
+	ctx context.Context, req *operatorv1.PutBlobsRequest,
+) (*operatorv1.PutBlobsResponse, error) {
 	for i, data := range req.Data {
 		if len(data) > MaxBlobBytes {
 			return nil, invalidField(fmt.Sprintf("data[%d]", i), "must be at most 16 MiB")

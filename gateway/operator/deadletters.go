@@ -124,7 +124,8 @@ func (v *jobView) isDeadLetterOrDiscarded() bool {
 }
 
 func (v *jobView) notDeadLetterError() error {
-	err := fmt.Errorf("%w: job %s is %s, not a dead letter", errNotFound, v.job.Id, enumName(v.job.State.String(), "JOB_STATE_"))
+	err := fmt.Errorf("%w: job %s is %s, not a dead letter",
+		errNotFound, v.job.Id, enumName(v.job.State.String(), "JOB_STATE_"))
 	if v.job.ReplacedBy != "" {
 		err = fmt.Errorf("%w: it was replaced by job %s", err, v.job.ReplacedBy)
 	}
@@ -133,7 +134,9 @@ func (v *jobView) notDeadLetterError() error {
 
 // DescribeDeadLetter returns a current or discarded dead letter with its job and the history of all
 // attempts.
-func (svc *deadLetterService) DescribeDeadLetter(ctx context.Context, req *operatorv1.DescribeDeadLetterRequest) (*operatorv1.DescribeDeadLetterResponse, error) {
+func (svc *deadLetterService) DescribeDeadLetter(
+	ctx context.Context, req *operatorv1.DescribeDeadLetterRequest,
+) (*operatorv1.DescribeDeadLetterResponse, error) {
 	c := callerOf(ctx)
 	v, err := svc.entities.readJob(ctx, c, req.Id)
 	if err != nil {
@@ -164,7 +167,8 @@ func (svc *deadLetterService) DescribeDeadLetter(ctx context.Context, req *opera
 // caller may read the blob.
 func (v *jobView) payloads(c *caller) []*operatorv1.DeadLetterPayload {
 	show := func(p *operatorv1.DeadLetterPayload, ref *eventv1.BlobRef, readable bool) *operatorv1.DeadLetterPayload {
-		if p.Readable = readable && v.job.Deleted == nil; p.Readable {
+		p.Readable = readable && v.job.Deleted == nil
+		if p.Readable {
 			p.Ref = ref
 		}
 		return p
@@ -187,7 +191,10 @@ func (v *jobView) canReadOutputs(c *caller) bool {
 }
 
 // DownloadPayload streams the input of a dead letter, or the output of one of its slots.
-func (svc *deadLetterService) DownloadPayload(ctx context.Context, req *operatorv1.DownloadPayloadRequest, out *connect.ServerStream[operatorv1.DownloadPayloadResponse]) error {
+func (svc *deadLetterService) DownloadPayload(
+	ctx context.Context, req *operatorv1.DownloadPayloadRequest,
+	out *connect.ServerStream[operatorv1.DownloadPayloadResponse],
+) error {
 	return svc.ReadPayload(ctx, req, func(part []byte) error {
 		return out.Send(&operatorv1.DownloadPayloadResponse{Data: part})
 	})
@@ -195,7 +202,9 @@ func (svc *deadLetterService) DownloadPayload(ctx context.Context, req *operator
 
 // ReadPayload is DownloadPayload for callers in this process. It passes the content to send in
 // parts of at most 256 KiB. Empty content is sent as one empty part.
-func (svc *deadLetterService) ReadPayload(ctx context.Context, req *operatorv1.DownloadPayloadRequest, send func(part []byte) error) error {
+func (svc *deadLetterService) ReadPayload(
+	ctx context.Context, req *operatorv1.DownloadPayloadRequest, send func(part []byte) error,
+) error {
 	c := callerOf(ctx)
 	v, err := svc.entities.readJob(ctx, c, req.Id)
 	if err != nil {
@@ -225,7 +234,8 @@ func (v *jobView) payload(c *caller, slot *uint32) (*eventv1.BlobRef, error) {
 		switch {
 		case r.Slot != *slot:
 		case r.Output == nil:
-			return nil, fmt.Errorf("slot %d: %w: it ended with %s", *slot, errNoOutput, enumName(r.Status.String(), "RESULT_STATUS_"))
+			return nil, fmt.Errorf("slot %d: %w: it ended with %s",
+				*slot, errNoOutput, enumName(r.Status.String(), "RESULT_STATUS_"))
 		case !v.canReadOutputs(c):
 			return nil, fmt.Errorf("slot %d: %w", *slot, errHidden)
 		default:

@@ -37,10 +37,12 @@ type bulkAction struct {
 
 // RequeueDeadLetters opens a new round for each selected dead letter. A pipeline's chunk is
 // requeued only if its stage has not ended. That resumes the pipeline if it has failed.
-func (svc *deadLetterService) RequeueDeadLetters(ctx context.Context, req *operatorv1.RequeueDeadLettersRequest) (*operatorv1.RequeueDeadLettersResponse, error) {
+func (svc *deadLetterService) RequeueDeadLetters(
+	ctx context.Context, req *operatorv1.RequeueDeadLettersRequest,
+) (*operatorv1.RequeueDeadLettersResponse, error) {
 	by := callerOf(ctx).name
 	pipelines := pipelineCache{entities: svc.entities, hub: svc.hub}
-	which := bulkSelection{req.GetIds(), req.GetFilter(), req.Limit, req.PageToken}
+	which := bulkSelection{ids: req.GetIds(), filter: req.GetFilter(), limit: req.Limit, token: req.PageToken}
 	outcomes, next, err := svc.applyBulk(ctx, which, req.Reason, req.DryRun, bulkAction{
 		admission: svc.quotas.Begin(),
 		check: func(ctx context.Context, v *jobView) error {
@@ -64,13 +66,19 @@ func (svc *deadLetterService) RequeueDeadLetters(ctx context.Context, req *opera
 	if !req.DryRun {
 		pipelines.awaitResumptions(ctx)
 	}
-	return &operatorv1.RequeueDeadLettersResponse{Outcomes: outcomes, Matched: uint32(len(outcomes)), NextPageToken: next}, nil
+	return &operatorv1.RequeueDeadLettersResponse{
+		Outcomes:      outcomes,
+		Matched:       uint32(len(outcomes)),
+		NextPageToken: next,
+	}, nil
 }
 
 // DiscardDeadLetters permanently discards each selected dead letter.
-func (svc *deadLetterService) DiscardDeadLetters(ctx context.Context, req *operatorv1.DiscardDeadLettersRequest) (*operatorv1.DiscardDeadLettersResponse, error) {
+func (svc *deadLetterService) DiscardDeadLetters(
+	ctx context.Context, req *operatorv1.DiscardDeadLettersRequest,
+) (*operatorv1.DiscardDeadLettersResponse, error) {
 	by := callerOf(ctx).name
-	which := bulkSelection{req.GetIds(), req.GetFilter(), req.Limit, req.PageToken}
+	which := bulkSelection{ids: req.GetIds(), filter: req.GetFilter(), limit: req.Limit, token: req.PageToken}
 	outcomes, next, err := svc.applyBulk(ctx, which, req.Reason, req.DryRun, bulkAction{
 		admission: new(tenants.Admission),
 		check:     func(context.Context, *jobView) error { return nil },
@@ -83,7 +91,11 @@ func (svc *deadLetterService) DiscardDeadLetters(ctx context.Context, req *opera
 	if err != nil {
 		return nil, err
 	}
-	return &operatorv1.DiscardDeadLettersResponse{Outcomes: outcomes, Matched: uint32(len(outcomes)), NextPageToken: next}, nil
+	return &operatorv1.DiscardDeadLettersResponse{
+		Outcomes:      outcomes,
+		Matched:       uint32(len(outcomes)),
+		NextPageToken: next,
+	}, nil
 }
 
 // bulkSelection selects the dead letters of a bulk request, either by id or by filter.
@@ -153,7 +165,9 @@ func (w *bulkSelection) explicitIDs() ([]string, error) {
 // applyBulk applies an action to the selected dead letters with bounded concurrency. Each dead
 // letter succeeds or fails on its own. The call as a whole fails only if the request is invalid,
 // cannot be resolved or is cancelled.
-func (svc *deadLetterService) applyBulk(ctx context.Context, which bulkSelection, reason string, dry bool, act bulkAction) ([]*operatorv1.DeadLetterOutcome, string, error) {
+func (svc *deadLetterService) applyBulk(
+	ctx context.Context, which bulkSelection, reason string, dry bool, act bulkAction,
+) ([]*operatorv1.DeadLetterOutcome, string, error) {
 	if !callerOf(ctx).Is(access.Submitters) {
 		// The caller is in this process and did not get its context from Act, which checks the
 		// role.
@@ -183,7 +197,9 @@ func (svc *deadLetterService) applyBulk(ctx context.Context, which bulkSelection
 	return outcomes, next, nil
 }
 
-func (svc *deadLetterService) applyToDeadLetter(ctx context.Context, id string, dry bool, act bulkAction) *operatorv1.DeadLetterOutcome {
+func (svc *deadLetterService) applyToDeadLetter(
+	ctx context.Context, id string, dry bool, act bulkAction,
+) *operatorv1.DeadLetterOutcome {
 	out := &operatorv1.DeadLetterOutcome{Id: id}
 	v, err := svc.entities.readJob(ctx, callerOf(ctx), id)
 	switch {
@@ -204,7 +220,9 @@ func (svc *deadLetterService) applyToDeadLetter(ctx context.Context, id string, 
 	}
 	if err != nil {
 		code, reason, detail := Refusal(err)
-		out.Code, out.Reason, out.Detail = uint32(code), reason, detail
+		out.Code = uint32(code)
+		out.Reason = reason
+		out.Detail = detail
 	}
 	return out
 }

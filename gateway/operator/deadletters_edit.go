@@ -39,7 +39,9 @@ type editedJob struct {
 // interrupted or completed edit yields the same job. If another caller requeues or discards the
 // dead letter between the two steps, that action stands and the new job is cancelled. For a
 // pipeline's chunk, the pipeline decides which of the two jobs continues.
-func (svc *deadLetterService) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetterRequest) (*operatorv1.EditDeadLetterResponse, error) {
+func (svc *deadLetterService) EditDeadLetter(
+	ctx context.Context, req *operatorv1.EditDeadLetterRequest,
+) (*operatorv1.EditDeadLetterResponse, error) {
 	c := callerOf(ctx)
 	if !c.Is(access.Submitters) {
 		// The caller is in this process and did not get its context from Act, which checks the
@@ -98,7 +100,9 @@ func (svc *deadLetterService) EditDeadLetter(ctx context.Context, req *operatorv
 }
 
 // prepareEdit builds the replacement job and validates it like a new submission. It stores nothing.
-func (svc *deadLetterService) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *operatorv1.DeadLetterEdit) (*editedJob, error) {
+func (svc *deadLetterService) prepareEdit(
+	ctx context.Context, c *caller, v *jobView, edit *operatorv1.DeadLetterEdit,
+) (*editedJob, error) {
 	if v.job.Spec.Kind == eventv1.JobKind_JOB_KIND_LITE_TEST {
 		return nil, errRinger
 	}
@@ -108,7 +112,10 @@ func (svc *deadLetterService) prepareEdit(ctx context.Context, c *caller, v *job
 	}
 	e := &editedJob{old: v, spec: applyEdit(v.job.Spec, edit), policy: v.job.Policy}
 	standalone := proto.CloneOf(e.spec)
-	standalone.Pipeline, standalone.Stage, standalone.Chunk, standalone.Resumption = "", 0, 0, 0
+	standalone.Pipeline = ""
+	standalone.Stage = 0
+	standalone.Chunk = 0
+	standalone.Resumption = 0
 	standalone.Sampling = 0
 	standalone.Recomputation = 0
 	standalone.Barred = nil
@@ -122,7 +129,8 @@ func (svc *deadLetterService) prepareEdit(ctx context.Context, c *caller, v *job
 		return nil, err
 	}
 	if edit.GetOverrides() != nil {
-		if e.policy, err = current.resolveEdit(v.job.Spec, edit.Overrides); err != nil {
+		e.policy, err = current.resolveEdit(v.job.Spec, edit.Overrides)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -132,7 +140,8 @@ func (svc *deadLetterService) prepareEdit(ctx context.Context, c *caller, v *job
 	if err := svc.poolResolver.resolveEditPool(ctx, e.spec); err != nil {
 		return nil, err
 	}
-	e.spec.Replaces, e.spec.ReplacedRound = v.job.Id, v.job.Round
+	e.spec.Replaces = v.job.Id
+	e.spec.ReplacedRound = v.job.Round
 	e.spec.RequestId = "" // The request id identifies the old job.
 	e.id, err = editID(v, e.spec, edit.GetOverrides())
 	return e, err
@@ -140,7 +149,9 @@ func (svc *deadLetterService) prepareEdit(ctx context.Context, c *caller, v *job
 
 // resolveEdit returns the policy for the job that replaces a dead letter. A chunk of a pipeline with a bound may keep
 // its single replica, but an edit cannot change the bound.
-func (s versionedPolicy) resolveEdit(old *eventv1.JobSpec, overrides *operatorv1.PolicyOverrides) (*eventv1.JobPolicy, error) {
+func (s versionedPolicy) resolveEdit(
+	old *eventv1.JobSpec, overrides *operatorv1.PolicyOverrides,
+) (*eventv1.JobPolicy, error) {
 	if old.Sampling == eventv1.Sampling_SAMPLING_BOUNDED && overrides.MaxWrongPerMillion == 0 {
 		return s.resolveStage(old.Kind, overrides, true)
 	}
@@ -150,7 +161,9 @@ func (s versionedPolicy) resolveEdit(old *eventv1.JobSpec, overrides *operatorv1
 // applyEdit returns a copy of the spec with the fields that are set in the edit replaced.
 func applyEdit(old *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit) *eventv1.JobSpec {
 	spec := proto.CloneOf(old)
-	spec.Replaces, spec.ReplacedRound = "", 0 // These are set if the old job was itself created by an edit.
+	// These are set if the old job was itself created by an edit.
+	spec.Replaces = ""
+	spec.ReplacedRound = 0
 	if edit == nil {
 		return spec
 	}
@@ -182,7 +195,9 @@ func applyEdit(old *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit) *eventv1.J
 }
 
 // prepareEditedInput hashes the edit's payload, or checks that the referenced input exists.
-func (svc *deadLetterService) prepareEditedInput(ctx context.Context, spec *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit, limit uint64) error {
+func (svc *deadLetterService) prepareEditedInput(
+	ctx context.Context, spec *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit, limit uint64,
+) error {
 	payload := edit.GetPayload()
 	if len(payload) > 0 && edit.GetInput() != nil {
 		return invalidField("payload", "set either payload or input, not both")
@@ -268,12 +283,16 @@ func (e *editedJob) changes() []*operatorv1.FieldChange {
 		field    string
 		from, to uint32
 	}{
-		{"redundancy", e.old.job.Policy.GetRedundancy(), e.policy.GetRedundancy()},
-		{"margin", e.old.job.Policy.GetMargin(), e.policy.GetMargin()},
-		{"max_replicas", e.old.job.Policy.GetMaxReplicas(), e.policy.GetMaxReplicas()},
-		{"max_attempts", e.old.job.Policy.GetMaxAttempts(), e.policy.GetMaxAttempts()},
-		{"ack_timeout_ms", e.old.job.Policy.GetAckTimeoutMs(), e.policy.GetAckTimeoutMs()},
-		{"max_execution_timeout_ms", e.old.job.Policy.GetMaxExecutionTimeoutMs(), e.policy.GetMaxExecutionTimeoutMs()},
+		{field: "redundancy", from: e.old.job.Policy.GetRedundancy(), to: e.policy.GetRedundancy()},
+		{field: "margin", from: e.old.job.Policy.GetMargin(), to: e.policy.GetMargin()},
+		{field: "max_replicas", from: e.old.job.Policy.GetMaxReplicas(), to: e.policy.GetMaxReplicas()},
+		{field: "max_attempts", from: e.old.job.Policy.GetMaxAttempts(), to: e.policy.GetMaxAttempts()},
+		{field: "ack_timeout_ms", from: e.old.job.Policy.GetAckTimeoutMs(), to: e.policy.GetAckTimeoutMs()},
+		{
+			field: "max_execution_timeout_ms",
+			from:  e.old.job.Policy.GetMaxExecutionTimeoutMs(),
+			to:    e.policy.GetMaxExecutionTimeoutMs(),
+		},
 	} {
 		add(p.field, fmt.Sprint(p.from), fmt.Sprint(p.to))
 	}

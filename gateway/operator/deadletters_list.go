@@ -66,7 +66,9 @@ func (f *deadLetterFilter) openPage(size uint32, token string) (cursor, readmode
 }
 
 // ListDeadLetters lists dead letters, newest first.
-func (svc *deadLetterService) ListDeadLetters(ctx context.Context, req *operatorv1.ListDeadLettersRequest) (*operatorv1.ListDeadLettersResponse, error) {
+func (svc *deadLetterService) ListDeadLetters(
+	ctx context.Context, req *operatorv1.ListDeadLettersRequest,
+) (*operatorv1.ListDeadLettersResponse, error) {
 	f, err := callerOf(ctx).parseDeadLetterFilter(req.Filter)
 	if err != nil {
 		return nil, err

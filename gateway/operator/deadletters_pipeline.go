@@ -21,7 +21,8 @@ type pipelineCache struct {
 
 	mu      sync.Mutex
 	entries map[string]*pipelineEntry
-	// resuming holds the failed pipelines that have a chunk which checkChunkOpen accepted, with their counts of resumptions.
+	// resuming holds the failed pipelines that have a chunk which checkChunkOpen accepted, with their counts of
+	// resumptions.
 	resuming map[string]uint32
 }
 
@@ -66,7 +67,8 @@ func (b *pipelineCache) checkChunkOpen(ctx context.Context, v *jobView, successo
 		return fmt.Errorf("%w: %s is %s", pipeline.ErrEnded, spec.Pipeline, enumName(p.p.State.String(), "PIPELINE_STATE_"))
 	}
 	if spec.Stage != p.p.Stage || p.idle {
-		return fmt.Errorf("%w: %s has continued without chunk %d of stage %d", errStageOver, spec.Pipeline, spec.Chunk, spec.Stage)
+		return fmt.Errorf("%w: %s has continued without chunk %d of stage %d",
+			errStageOver, spec.Pipeline, spec.Chunk, spec.Stage)
 	}
 	if p.irregular[spec.Chunk] != nil {
 		return fmt.Errorf("%w: chunk %d already has an output", errChunk, spec.Chunk)
@@ -74,7 +76,8 @@ func (b *pipelineCache) checkChunkOpen(ctx context.Context, v *jobView, successo
 	job := p.currentJob(spec.Chunk)
 	superseded := job != v.job.Id && job != successor
 	if superseded && spec.Recomputation > 0 {
-		return fmt.Errorf("%w: this recomputation has not changed the outcome of chunk %d; see job %s", errChunk, spec.Chunk, job)
+		return fmt.Errorf("%w: this recomputation has not changed the outcome of chunk %d; see job %s",
+			errChunk, spec.Chunk, job)
 	}
 	if superseded && (p.p.Resumptions > 0 || p.claims[spec.Chunk].Job != "") {
 		return fmt.Errorf("%w: job %s now computes chunk %d", errChunk, job, spec.Chunk)

@@ -15,8 +15,8 @@ const (
 	baseWorkerMemory = 64 << 20
 )
 
-// completeSpec validates a job's spec or a stage's template, except for its content, and fills in the limits that depend
-// on its module. The spec's tenant must be resolved.
+// completeSpec validates a job's spec or a stage's template, except for its content, and fills in the limits that
+// depend on its module. The spec's tenant must be resolved.
 func (mr *moduleRegistry) completeSpec(ctx context.Context, c *caller, spec *eventv1.JobSpec, p *eventv1.Policy) error {
 	noFuel := spec.FuelLimit == 0
 	if noFuel {
@@ -57,7 +57,8 @@ func (er *entityReader) repeatJobFuel(ctx context.Context, spec *eventv1.JobSpec
 	if spec.FuelLimit != 0 || spec.RequestId == "" {
 		return nil
 	}
-	earlier, err := firstFact[*eventv1.JobSubmitted](ctx, er, actors.JobAddress(repeatableID("job", spec.Tenant, spec.RequestId)))
+	earlier, err := firstFact[*eventv1.JobSubmitted](ctx, er,
+		actors.JobAddress(repeatableID("job", spec.Tenant, spec.RequestId)))
 	spec.FuelLimit = earlier.GetSpec().GetFuelLimit()
 	return err
 }

@@ -22,7 +22,9 @@ func (er *entityReader) orDeleted(ctx context.Context, at actors.Address, err er
 }
 
 // readDeleted returns the deletion of a job or a pipeline, or nil if it still has its content.
-func (er *entityReader) readDeleted(ctx context.Context, at actors.Address) (deleted *eventv1.ContentDeleted, err error) {
+func (er *entityReader) readDeleted(
+	ctx context.Context, at actors.Address,
+) (deleted *eventv1.ContentDeleted, err error) {
 	// Only a discard can follow the deletion.
 	err = er.readFacts(ctx, at.Stream(), events.Span{Back: true, Limit: 2}, func(f events.Fact, _ events.Record) bool {
 		deleted, _ = f.(*eventv1.ContentDeleted)

@@ -56,7 +56,9 @@ func newDeletionService(c *components) *deletionService {
 }
 
 // DeleteContent records the deletion of a job's, a pipeline's or a tenant's content.
-func (svc *deletionService) DeleteContent(ctx context.Context, req *operatorv1.DeleteContentRequest) (*operatorv1.DeleteContentResponse, error) {
+func (svc *deletionService) DeleteContent(
+	ctx context.Context, req *operatorv1.DeleteContentRequest,
+) (*operatorv1.DeleteContentResponse, error) {
 	c, d := callerOf(ctx), svc.deleter
 	switch {
 	case !c.Is(access.Submitters): // The caller is in this process, and did not get its context from Act.
@@ -89,8 +91,11 @@ func (svc *deletionService) DeleteContent(ctx context.Context, req *operatorv1.D
 	return &operatorv1.DeleteContentResponse{Deletion: res.GetDeletion()}, err
 }
 
-// resolveTarget fills in the scope, the tenant and the work of r. It returns the work's earlier deletion, if it has one.
-func (svc *deletionService) resolveTarget(ctx context.Context, c *caller, req *operatorv1.DeleteContentRequest, r *eventv1.DeletionRequested) (*eventv1.ContentDeleted, error) {
+// resolveTarget fills in the scope, the tenant and the work of r. It returns the work's earlier deletion, if it has
+// one.
+func (svc *deletionService) resolveTarget(
+	ctx context.Context, c *caller, req *operatorv1.DeleteContentRequest, r *eventv1.DeletionRequested,
+) (*eventv1.ContentDeleted, error) {
 	switch t := req.Target.(type) {
 	case *operatorv1.DeleteContentRequest_Job:
 		v, err := svc.entities.readJob(ctx, c, t.Job)
@@ -99,13 +104,16 @@ func (svc *deletionService) resolveTarget(ctx context.Context, c *caller, req *o
 			return nil, err
 		case v.job.Deleted != nil:
 		case v.job.Spec.Pipeline != "":
-			return nil, invalidField("job", "is a chunk of pipeline "+v.job.Spec.Pipeline+", which holds the same content: delete that pipeline")
+			return nil, invalidField("job",
+				"is a chunk of pipeline "+v.job.Spec.Pipeline+", which holds the same content: delete that pipeline")
 		case v.job.Spec.Tenant == "":
 			return nil, invalidField("job", "is a ringer or a check: delete the job or the pipeline whose input it has")
 		case v.job.State == operatorv1.JobState_JOB_STATE_OPEN && !req.Cancel:
 			return nil, stillOpen(1)
 		}
-		r.Scope, r.Tenant, r.Work = eventv1.DeletionScope_DELETION_SCOPE_JOB, v.job.Spec.Tenant, t.Job
+		r.Scope = eventv1.DeletionScope_DELETION_SCOPE_JOB
+		r.Tenant = v.job.Spec.Tenant
+		r.Work = t.Job
 		return v.job.Deleted, nil
 	case *operatorv1.DeleteContentRequest_Pipeline:
 		v, err := svc.entities.readPipeline(ctx, c, t.Pipeline)
@@ -115,13 +123,16 @@ func (svc *deletionService) resolveTarget(ctx context.Context, c *caller, req *o
 		if v.p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING && !req.Cancel {
 			return nil, stillOpen(1)
 		}
-		r.Scope, r.Tenant, r.Work = eventv1.DeletionScope_DELETION_SCOPE_PIPELINE, v.p.Tenant, t.Pipeline
+		r.Scope = eventv1.DeletionScope_DELETION_SCOPE_PIPELINE
+		r.Tenant = v.p.Tenant
+		r.Work = t.Pipeline
 		return v.p.Deleted, nil
 	case *operatorv1.DeleteContentRequest_Tenant:
 		if t.Tenant != "" {
 			var err error
 			r.Scope = eventv1.DeletionScope_DELETION_SCOPE_TENANT
-			if r.Tenant, err = c.resolveTenant(t.Tenant); err != nil {
+			r.Tenant, err = c.resolveTenant(t.Tenant)
+			if err != nil {
 				return nil, err
 			}
 			return nil, svc.checkTenantKnown(ctx, r.Tenant)
@@ -134,13 +145,16 @@ func (svc *deletionService) resolveTarget(ctx context.Context, c *caller, req *o
 func (svc *deletionService) checkTenantKnown(ctx context.Context, name string) error {
 	known, err := svc.deleter.Holdings().Knows(ctx, name)
 	if err == nil && !known {
-		return fmt.Errorf("%w: the tenant %s has never had work or uploads; \"shardy tenant list\" shows the names", errNotFound, name)
+		return fmt.Errorf("%w: the tenant %s has never had work or uploads; \"shardy tenant list\" shows the names",
+			errNotFound, name)
 	}
 	return err
 }
 
 // preview refuses the deletion of a tenant with open work. For a dry run it returns the totals.
-func (svc *deletionService) preview(ctx context.Context, r *eventv1.DeletionRequested, dry bool) (*eventv1.DeletionTotals, error) {
+func (svc *deletionService) preview(
+	ctx context.Context, r *eventv1.DeletionRequested, dry bool,
+) (*eventv1.DeletionTotals, error) {
 	if !dry && (r.Work != "" || r.Cancel) {
 		return nil, nil
 	}
@@ -160,7 +174,9 @@ func stillOpen(n uint64) error {
 }
 
 // GetDeletion returns the progress of a deletion.
-func (svc *deletionService) GetDeletion(ctx context.Context, req *operatorv1.GetDeletionRequest) (*operatorv1.GetDeletionResponse, error) {
+func (svc *deletionService) GetDeletion(
+	ctx context.Context, req *operatorv1.GetDeletionRequest,
+) (*operatorv1.GetDeletionResponse, error) {
 	if svc.deleter == nil {
 		return nil, errNoDeleter
 	}
@@ -179,7 +195,9 @@ func (svc *deletionService) GetDeletion(ctx context.Context, req *operatorv1.Get
 }
 
 // ListDeletions lists the deletions of the caller's tenants, newest first.
-func (svc *deletionService) ListDeletions(ctx context.Context, req *operatorv1.ListDeletionsRequest) (*operatorv1.ListDeletionsResponse, error) {
+func (svc *deletionService) ListDeletions(
+	ctx context.Context, req *operatorv1.ListDeletionsRequest,
+) (*operatorv1.ListDeletionsResponse, error) {
 	c, d := callerOf(ctx), svc.deleter
 	if d == nil {
 		return nil, errNoDeleter
@@ -204,7 +222,8 @@ func (svc *deletionService) ListDeletions(ctx context.Context, req *operatorv1.L
 		number = from
 	}
 	res := new(operatorv1.ListDeletionsResponse)
-	for scanned := 0; number > 0 && len(res.Deletions) < page.Limit && scanned < maxScannedDeletions; number, scanned = number-1, scanned+1 {
+	for scanned := 0; number > 0 && len(res.Deletions) < page.Limit &&
+		scanned < maxScannedDeletions; number, scanned = number-1, scanned+1 {
 		s, err := d.Get(ctx, deletion.Address(number).ID)
 		if err != nil {
 			return nil, err
@@ -221,7 +240,9 @@ func (svc *deletionService) ListDeletions(ctx context.Context, req *operatorv1.L
 
 // ListDeletionsForDashboard is ListDeletions with the rights of a client that has these tenants or,
 // for nil, of a viewer. It is for a caller in this process that has authenticated its user.
-func (svc *deletionService) ListDeletionsForDashboard(ctx context.Context, tenants []string, req *operatorv1.ListDeletionsRequest) (*operatorv1.ListDeletionsResponse, error) {
+func (svc *deletionService) ListDeletionsForDashboard(
+	ctx context.Context, tenants []string, req *operatorv1.ListDeletionsRequest,
+) (*operatorv1.ListDeletionsResponse, error) {
 	c := &caller{Principal: access.Reader(tenants)}
 	return svc.ListDeletions(withCaller(ctx, c), req)
 }
@@ -244,8 +265,12 @@ func deletionOf(s *deletion.State) *operatorv1.Deletion {
 func (c *caller) withhold(d *operatorv1.Deletion) *operatorv1.Deletion {
 	if c.Is(access.Client) && d.Totals != nil {
 		t := proto.CloneOf(d.Totals)
-		t.ErasedBlobs, t.ErasedBytes, t.KeptBlobs, t.KeptBytes = 0, 0, 0, 0
-		d.Totals, d.Withheld = t, true
+		t.ErasedBlobs = 0
+		t.ErasedBytes = 0
+		t.KeptBlobs = 0
+		t.KeptBytes = 0
+		d.Totals = t
+		d.Withheld = true
 	}
 	return d
 }

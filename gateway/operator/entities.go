@@ -23,7 +23,9 @@ func newEntityReader(c *components) *entityReader {
 
 // readFacts calls do for each fact of a stream, with its record, until do returns false. It returns
 // errNotFound if the stream does not exist.
-func (er *entityReader) readFacts(ctx context.Context, stream string, span events.Span, do func(events.Fact, events.Record) bool) error {
+func (er *entityReader) readFacts(
+	ctx context.Context, stream string, span events.Span, do func(events.Fact, events.Record) bool,
+) error {
 	for e, err := range logread.Required(er.log, stream).Facts(ctx, span) {
 		if err != nil {
 			return streamError(stream, err)
@@ -70,10 +72,11 @@ func (er *entityReader) jobState(ctx context.Context, c *caller, id string) (*op
 		return nil, err
 	}
 	var update *operatorv1.JobUpdate
-	err := er.readFacts(ctx, actors.JobAddress(id).Stream(), events.Span{Back: true}, func(f events.Fact, _ events.Record) bool {
-		update = jobUpdate(id, []events.Fact{f})
-		return update == nil
-	})
+	err := er.readFacts(ctx, actors.JobAddress(id).Stream(), events.Span{Back: true},
+		func(f events.Fact, _ events.Record) bool {
+			update = jobUpdate(id, []events.Fact{f})
+			return update == nil
+		})
 	if update == nil {
 		update = &operatorv1.JobUpdate{Id: id, State: operatorv1.JobState_JOB_STATE_OPEN}
 	}

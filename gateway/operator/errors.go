@@ -77,7 +77,7 @@ type fieldError struct{ field, why string }
 
 func (e *fieldError) Error() string { return e.field + ": " + e.why }
 
-func invalidField(field, why string) error { return &fieldError{field, why} }
+func invalidField(field, why string) error { return &fieldError{field: field, why: why} }
 
 // mapping assigns a Connect code to an error. The reason goes into the ErrorInfo detail.
 type mapping struct {
@@ -119,7 +119,8 @@ var commonMappings = []mapping{
 	{err: ErrLists, code: connect.CodeUnavailable, reason: "LISTS_BUILDING"},
 	{err: ErrNoFullNode, code: connect.CodeUnavailable, reason: "NO_FULL_NODE"},
 
-	{err: diskspace.ErrFull, code: connect.CodeFailedPrecondition, reason: "DISK_FULL"}, // Clients would retry ResourceExhausted.
+	// Clients would retry ResourceExhausted.
+	{err: diskspace.ErrFull, code: connect.CodeFailedPrecondition, reason: "DISK_FULL"},
 	{err: events.ErrBadID, code: connect.CodeInvalidArgument, reason: "BAD_ID"},
 	{err: events.ErrConflict, code: connect.CodeAborted, reason: "CONFLICT"},
 	{err: events.ErrNotFound, code: connect.CodeNotFound, reason: "NOT_FOUND"},

@@ -55,7 +55,9 @@ func newEventService(c *components) *eventService {
 
 // ReadEvents streams the events of one stream or of the whole log. With follow set, it then waits
 // for new events. A client may read only the streams of its own jobs, slots and pipelines.
-func (svc *eventService) ReadEvents(ctx context.Context, req *operatorv1.ReadEventsRequest, out *connect.ServerStream[operatorv1.ReadEventsResponse]) error {
+func (svc *eventService) ReadEvents(
+	ctx context.Context, req *operatorv1.ReadEventsRequest, out *connect.ServerStream[operatorv1.ReadEventsResponse],
+) error {
 	c := callerOf(ctx)
 	if err := svc.checkEvents(ctx, c, req); err != nil {
 		return err
@@ -192,7 +194,8 @@ func (s *eventSender) drain(ctx context.Context, ticks <-chan events.Tick) error
 			if err != nil {
 				return err
 			}
-			if size += n; s.full() || len(res.Events) >= eventBatch || size >= eventBatchBytes {
+			size += n
+			if s.full() || len(res.Events) >= eventBatch || size >= eventBatchBytes {
 				break
 			}
 			select {

@@ -91,7 +91,9 @@ func newJobService(c *components) *jobService {
 
 // SubmitJobs sends all jobs of a batch to their entities before it waits for the replies, so that
 // the log can commit them with few syncs.
-func (svc *jobService) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
+func (svc *jobService) SubmitJobs(
+	ctx context.Context, req *operatorv1.SubmitJobsRequest,
+) (*operatorv1.SubmitJobsResponse, error) {
 	n := len(req.Jobs)
 	if n == 0 || n > MaxBatch {
 		return nil, invalidField("jobs", "must have 1 to 256 entries")
@@ -101,9 +103,12 @@ func (svc *jobService) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJob
 	if err != nil {
 		return nil, err
 	}
-	admission, admitted, payloads := svc.quotas.Begin(), make([]admittedJob, n), make([][]byte, n)
+	admission := svc.quotas.Begin()
+	admitted := make([]admittedJob, n)
+	payloads := make([][]byte, n)
 	for i, job := range req.Jobs {
-		if admitted[i] = svc.submitter.admitJob(ctx, admission, job); admitted[i].err == nil {
+		admitted[i] = svc.submitter.admitJob(ctx, admission, job)
+		if admitted[i].err == nil {
 			payloads[i] = job.Payload
 		}
 	}
@@ -180,7 +185,9 @@ func (svc *jobService) GetJob(ctx context.Context, req *operatorv1.GetJobRequest
 
 // CancelJob cancels an open job. It fails for a dead letter, which must be requeued or discarded
 // instead.
-func (svc *jobService) CancelJob(ctx context.Context, req *operatorv1.CancelJobRequest) (*operatorv1.CancelJobResponse, error) {
+func (svc *jobService) CancelJob(
+	ctx context.Context, req *operatorv1.CancelJobRequest,
+) (*operatorv1.CancelJobResponse, error) {
 	c := callerOf(ctx)
 	if err := checkReason(req.Reason, false); err != nil {
 		return nil, err
@@ -195,7 +202,9 @@ func (svc *jobService) CancelJob(ctx context.Context, req *operatorv1.CancelJobR
 }
 
 // ExplainJob describes a job's history so far and, for an open job, why it is still waiting.
-func (svc *jobService) ExplainJob(ctx context.Context, req *operatorv1.ExplainJobRequest) (*operatorv1.ExplainJobResponse, error) {
+func (svc *jobService) ExplainJob(
+	ctx context.Context, req *operatorv1.ExplainJobRequest,
+) (*operatorv1.ExplainJobResponse, error) {
 	v, err := svc.entities.readJob(ctx, callerOf(ctx), req.Id)
 	if err != nil {
 		return nil, err
@@ -216,7 +225,10 @@ func (svc *jobService) ExplainJob(ctx context.Context, req *operatorv1.ExplainJo
 }
 
 // DownloadResult streams the output of a verified job.
-func (svc *jobService) DownloadResult(ctx context.Context, req *operatorv1.DownloadResultRequest, out *connect.ServerStream[operatorv1.DownloadResultResponse]) error {
+func (svc *jobService) DownloadResult(
+	ctx context.Context, req *operatorv1.DownloadResultRequest,
+	out *connect.ServerStream[operatorv1.DownloadResultResponse],
+) error {
 	v, err := svc.entities.readJob(ctx, callerOf(ctx), req.Id)
 	if err != nil {
 		return err
@@ -234,12 +246,15 @@ func (svc *jobService) DownloadResult(ctx context.Context, req *operatorv1.Downl
 }
 
 // ListJobs lists jobs.
-func (svc *jobService) ListJobs(ctx context.Context, req *operatorv1.ListJobsRequest) (*operatorv1.ListJobsResponse, error) {
+func (svc *jobService) ListJobs(
+	ctx context.Context, req *operatorv1.ListJobsRequest,
+) (*operatorv1.ListJobsResponse, error) {
 	q, err := callerOf(ctx).jobQuery(req)
 	if err != nil {
 		return nil, err
 	}
-	cursor, page, err := openPage(req.PageSize, req.PageToken, "jobs", q.States, req.Kind, q.Tenants, q.Pipeline, q.Module, q.Worker, req.FromUs, req.UntilUs)
+	cursor, page, err := openPage(req.PageSize, req.PageToken, "jobs", q.States, req.Kind, q.Tenants, q.Pipeline,
+		q.Module, q.Worker, req.FromUs, req.UntilUs)
 	if err != nil {
 		return nil, err
 	}

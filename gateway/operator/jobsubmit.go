@@ -46,7 +46,9 @@ func (js *jobSubmitter) submit(id string, cmd *eventv1.Command, done func(reply 
 }
 
 // submission validates a job and returns its id and the command that submits it.
-func (js *jobSubmitter) submission(ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob, admitted admittedJob) (string, *eventv1.Command, error) {
+func (js *jobSubmitter) submission(
+	ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob, admitted admittedJob,
+) (string, *eventv1.Command, error) {
 	if admitted.err != nil {
 		return "", nil, admitted.err
 	}
@@ -58,7 +60,9 @@ func (js *jobSubmitter) submission(ctx context.Context, c *caller, current versi
 }
 
 // prepareJob validates a job, stores its payload and resolves its policy.
-func (js *jobSubmitter) prepareJob(ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob) (*eventv1.Command_SubmitJob, error) {
+func (js *jobSubmitter) prepareJob(
+	ctx context.Context, c *caller, current versionedPolicy, job *operatorv1.NewJob,
+) (*eventv1.Command_SubmitJob, error) {
 	spec := job.GetSpec()
 	if spec == nil {
 		return nil, invalidField("spec", "is required")

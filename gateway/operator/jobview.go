@@ -34,9 +34,14 @@ func (v *jobView) apply(f events.Fact, atUs int64) {
 	v.rounds = applyToRounds(v.rounds, f, atUs)
 	switch f := f.(type) {
 	case *eventv1.JobSubmitted:
-		j.Spec, j.Policy = secrecy.WithoutAnswer(f.Spec), f.Policy
-		j.State, j.SubmittedUs, j.Wave, j.Round = operatorv1.JobState_JOB_STATE_OPEN, atUs, 1, 1
-		v.firstSlot, v.endSlot = f.FirstSlot, f.FirstSlot+f.Slots
+		j.Spec = secrecy.WithoutAnswer(f.Spec)
+		j.Policy = f.Policy
+		j.State = operatorv1.JobState_JOB_STATE_OPEN
+		j.SubmittedUs = atUs
+		j.Wave = 1
+		j.Round = 1
+		v.firstSlot = f.FirstSlot
+		v.endSlot = f.FirstSlot + f.Slots
 	case *eventv1.ReplicaReturned:
 		j.Replicas = append(j.Replicas, f)
 	case *eventv1.WaveOpened:
@@ -50,20 +55,32 @@ func (v *jobView) apply(f events.Fact, atUs int64) {
 	case *eventv1.RefereeDecided:
 		v.awaitingReferee = false
 	case *eventv1.TaskVerified:
-		j.State, j.DecidedUs, j.Verdict = operatorv1.JobState_JOB_STATE_VERIFIED, atUs, f
+		j.State = operatorv1.JobState_JOB_STATE_VERIFIED
+		j.DecidedUs = atUs
+		j.Verdict = f
 	case *eventv1.JobDeadLettered:
-		j.State, j.DecidedUs, j.DeadLetter, j.Verdict = operatorv1.JobState_JOB_STATE_DEAD_LETTERED, atUs, f, nil
+		j.State = operatorv1.JobState_JOB_STATE_DEAD_LETTERED
+		j.DecidedUs = atUs
+		j.DeadLetter = f
+		j.Verdict = nil
 		v.deadAtUs = atUs
 	case *eventv1.JobRequeued:
-		j.State, j.DecidedUs, j.DeadLetter = operatorv1.JobState_JOB_STATE_OPEN, 0, nil
-		j.Round, j.Wave = f.Round, 1
+		j.State = operatorv1.JobState_JOB_STATE_OPEN
+		j.DecidedUs = 0
+		j.DeadLetter = nil
+		j.Round = f.Round
+		j.Wave = 1
 		v.endSlot = max(v.endSlot, f.FirstSlot+f.Slots)
 	case *eventv1.JobCancelled:
-		j.State, j.DecidedUs = operatorv1.JobState_JOB_STATE_CANCELLED, atUs
-		j.EndedBy, j.EndedReason = f.By, f.Reason
+		j.State = operatorv1.JobState_JOB_STATE_CANCELLED
+		j.DecidedUs = atUs
+		j.EndedBy = f.By
+		j.EndedReason = f.Reason
 	case *eventv1.JobDiscarded:
-		j.State, j.ReplacedBy = operatorv1.JobState_JOB_STATE_DISCARDED, f.ReplacedBy
-		j.EndedBy, j.EndedReason = f.By, f.Reason
+		j.State = operatorv1.JobState_JOB_STATE_DISCARDED
+		j.ReplacedBy = f.ReplacedBy
+		j.EndedBy = f.By
+		j.EndedReason = f.Reason
 	case *eventv1.VerdictReused:
 		v.reusedBy = append(v.reusedBy, f.Pipeline)
 	case *eventv1.ContentDeleted:
@@ -103,7 +120,8 @@ func (er *entityReader) addDiagnosis(ctx context.Context, c *caller, j *operator
 	if err != nil {
 		return err
 	}
-	if j.Diagnosis = s.Diagnosis(); !c.SeesContent() || s.Deleted != nil {
+	j.Diagnosis = s.Diagnosis()
+	if !c.SeesContent() || s.Deleted != nil {
 		secrecy.CutStderr(j, nil)
 	}
 	return nil

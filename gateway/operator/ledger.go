@@ -94,7 +94,9 @@ func (svc *ledgerService) requireLedger() (Ledger, error) {
 }
 
 // GetLedger returns the current status of the ledger.
-func (svc *ledgerService) GetLedger(context.Context, *operatorv1.GetLedgerRequest) (*operatorv1.GetLedgerResponse, error) {
+func (svc *ledgerService) GetLedger(
+	context.Context, *operatorv1.GetLedgerRequest,
+) (*operatorv1.GetLedgerResponse, error) {
 	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
@@ -102,14 +104,27 @@ func (svc *ledgerService) GetLedger(context.Context, *operatorv1.GetLedgerReques
 	s, status := l.State(), l.Standing()
 	head, root := s.Head(), s.Root()
 	return &operatorv1.GetLedgerResponse{
-		ChainId: s.Chain(), Genesis: status.Genesis[:], Height: s.Height(), Block: head[:], State: root[:], TimeUs: s.TimeUs(),
-		LowHeight: status.Low, SnapshotHeight: status.Snapshot, Params: s.Params(), Supply: s.Supply(), Validators: s.Validators(),
-		Accounts: s.CountAccounts(), Consensus: status.Consensus, Settlement: status.Settlement,
+		ChainId:        s.Chain(),
+		Genesis:        status.Genesis[:],
+		Height:         s.Height(),
+		Block:          head[:],
+		State:          root[:],
+		TimeUs:         s.TimeUs(),
+		LowHeight:      status.Low,
+		SnapshotHeight: status.Snapshot,
+		Params:         s.Params(),
+		Supply:         s.Supply(),
+		Validators:     s.Validators(),
+		Accounts:       s.CountAccounts(),
+		Consensus:      status.Consensus,
+		Settlement:     status.Settlement,
 	}, nil
 }
 
 // GetGenesis returns the chain's encoded genesis.
-func (svc *ledgerService) GetGenesis(ctx context.Context, _ *operatorv1.GetGenesisRequest) (*operatorv1.GetGenesisResponse, error) {
+func (svc *ledgerService) GetGenesis(
+	ctx context.Context, _ *operatorv1.GetGenesisRequest,
+) (*operatorv1.GetGenesisResponse, error) {
 	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
@@ -126,7 +141,9 @@ func (svc *ledgerService) GetGenesis(ctx context.Context, _ *operatorv1.GetGenes
 }
 
 // GetProof returns a proof of the value at a key of the ledger's state, or of its absence.
-func (svc *ledgerService) GetProof(ctx context.Context, req *operatorv1.GetProofRequest) (*operatorv1.GetProofResponse, error) {
+func (svc *ledgerService) GetProof(
+	ctx context.Context, req *operatorv1.GetProofRequest,
+) (*operatorv1.GetProofResponse, error) {
 	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
@@ -198,7 +215,9 @@ func checkJobName(field, job string) error {
 
 // ListAccounts lists accounts in the order of their state keys. One call scans at most
 // maxAccountScan entries of the state, so a page may be empty although more accounts follow.
-func (svc *ledgerService) ListAccounts(ctx context.Context, req *operatorv1.ListAccountsRequest) (*operatorv1.ListAccountsResponse, error) {
+func (svc *ledgerService) ListAccounts(
+	ctx context.Context, req *operatorv1.ListAccountsRequest,
+) (*operatorv1.ListAccountsResponse, error) {
 	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
@@ -220,7 +239,8 @@ func (svc *ledgerService) ListAccounts(ctx context.Context, req *operatorv1.List
 	res := &operatorv1.ListAccountsResponse{Height: s.Height()}
 	var next ledger.Hash
 	var more bool
-	if res.Accounts, next, more = s.AccountsFrom(from, page.Limit, maxAccountScan); more {
+	res.Accounts, next, more = s.AccountsFrom(from, page.Limit, maxAccountScan)
+	if more {
 		res.NextPageToken = cursor.token(string(next[:]))
 	}
 	return res, nil
@@ -228,7 +248,9 @@ func (svc *ledgerService) ListAccounts(ctx context.Context, req *operatorv1.List
 
 // ListValidatorChanges returns proofs of the changes that lead from a version of the validator set
 // to the current one.
-func (svc *ledgerService) ListValidatorChanges(ctx context.Context, req *operatorv1.ListValidatorChangesRequest) (*operatorv1.ListValidatorChangesResponse, error) {
+func (svc *ledgerService) ListValidatorChanges(
+	ctx context.Context, req *operatorv1.ListValidatorChangesRequest,
+) (*operatorv1.ListValidatorChangesResponse, error) {
 	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err

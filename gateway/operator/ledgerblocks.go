@@ -28,7 +28,9 @@ const (
 )
 
 // GetBlock returns a block with the receipts of its transactions.
-func (svc *ledgerService) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*operatorv1.GetBlockResponse, error) {
+func (svc *ledgerService) GetBlock(
+	ctx context.Context, req *operatorv1.GetBlockRequest,
+) (*operatorv1.GetBlockResponse, error) {
 	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
@@ -68,7 +70,9 @@ func (svc *ledgerService) readBlock(ctx context.Context, l Ledger, height uint64
 }
 
 // GetBlocks returns consecutive blocks, oldest first.
-func (svc *ledgerService) GetBlocks(ctx context.Context, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
+func (svc *ledgerService) GetBlocks(
+	ctx context.Context, req *operatorv1.GetBlocksRequest,
+) (*operatorv1.GetBlocksResponse, error) {
 	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
@@ -93,7 +97,9 @@ func (svc *ledgerService) GetBlocks(ctx context.Context, req *operatorv1.GetBloc
 // full, but always returns at least one block or an error. If a block other than the first cannot
 // be read, readRun returns those before it; the client gets the error when it asks for that block.
 // read is the number of bytes read, including a block that did not fit.
-func readRun(ctx context.Context, l Ledger, from uint64, n int) (run []*operatorv1.GetBlockResponse, read int, err error) {
+func readRun(
+	ctx context.Context, l Ledger, from uint64, n int,
+) (run []*operatorv1.GetBlockResponse, read int, err error) {
 	for size := 0; len(run) < n; {
 		if ctx.Err() != nil {
 			return run, read, context.Cause(ctx)
@@ -164,7 +170,7 @@ func (x *hashIndex) find(ctx context.Context, l Ledger, want ledger.Hash) (uint6
 	if height := x.heights[want]; height != 0 {
 		return height, nil
 	}
-	x.budget = indexBudget{maxIndexBlocks, maxIndexBytes}
+	x.budget = indexBudget{blocks: maxIndexBlocks, bytes: maxIndexBytes}
 	top := l.State().Height() + 1
 	if err := x.advance(ctx, l, top); err != nil {
 		return 0, err
@@ -188,13 +194,19 @@ func (x *hashIndex) find(ctx context.Context, l Ledger, want ledger.Hash) (uint6
 // advance indexes the new blocks below height top and evicts those that exceed the capacity.
 func (x *hashIndex) advance(ctx context.Context, l Ledger, top uint64) error {
 	if x.heights == nil || top-x.hi > x.capacity {
-		x.heights, x.hashes, x.lo, x.hi = map[ledger.Hash]uint64{}, map[uint64]ledger.Hash{}, top, top
+		x.heights = map[ledger.Hash]uint64{}
+		x.hashes = map[uint64]ledger.Hash{}
+		x.lo = top
+		x.hi = top
 	}
 	for ; x.hi < top; x.hi++ {
 		err := x.indexBlock(ctx, l, x.hi)
 		// The chain was restored from a snapshot. Restart the index at the newest block.
 		if errors.Is(err, ErrLedgerPruned) {
-			x.heights, x.hashes, x.lo, x.hi = map[ledger.Hash]uint64{}, map[uint64]ledger.Hash{}, top, top
+			x.heights = map[ledger.Hash]uint64{}
+			x.hashes = map[uint64]ledger.Hash{}
+			x.lo = top
+			x.hi = top
 			return nil
 		}
 		if err != nil {
@@ -217,14 +229,17 @@ func (x *hashIndex) indexBlock(ctx context.Context, l Ledger, height uint64) err
 	}
 	b, err := l.Block(height)
 	if err == nil {
-		x.heights[b.Hash], x.hashes[height] = height, b.Hash
-		x.budget = indexBudget{x.budget.blocks - 1, x.budget.bytes - proto.Size(b.Block)}
+		x.heights[b.Hash] = height
+		x.hashes[height] = b.Hash
+		x.budget = indexBudget{blocks: x.budget.blocks - 1, bytes: x.budget.bytes - proto.Size(b.Block)}
 	}
 	return err
 }
 
 // ListBlocks lists blocks, newest first. A page ends early if its blocks are large.
-func (svc *ledgerService) ListBlocks(ctx context.Context, req *operatorv1.ListBlocksRequest) (*operatorv1.ListBlocksResponse, error) {
+func (svc *ledgerService) ListBlocks(
+	ctx context.Context, req *operatorv1.ListBlocksRequest,
+) (*operatorv1.ListBlocksResponse, error) {
 	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
@@ -255,7 +270,9 @@ func (svc *ledgerService) ListBlocks(ctx context.Context, req *operatorv1.ListBl
 // eachBlock calls visit for the blocks below height before, newest first. It stops after n blocks,
 // after maxBlockBytes, or when visit returns false. next is the value of before with which to
 // continue, or 0 if no blocks are left. read is the number of bytes read.
-func eachBlock(ctx context.Context, l Ledger, before uint64, n int, visit func(height uint64, b LedgerBlock) (bool, error)) (next uint64, read int, err error) {
+func eachBlock(
+	ctx context.Context, l Ledger, before uint64, n int, visit func(height uint64, b LedgerBlock) (bool, error),
+) (next uint64, read int, err error) {
 	for ; before > 0 && n > 0 && read < maxBlockBytes; n-- {
 		if ctx.Err() != nil {
 			return 0, read, context.Cause(ctx)

@@ -39,7 +39,9 @@ func (r *LedgerRefusal) Error() string {
 
 // SubmitTransaction forwards a transaction to the validators and, if wait_ms is set, waits for the
 // block that contains it.
-func (svc *ledgerService) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTransactionRequest) (*operatorv1.SubmitTransactionResponse, error) {
+func (svc *ledgerService) SubmitTransaction(
+	ctx context.Context, req *operatorv1.SubmitTransactionRequest,
+) (*operatorv1.SubmitTransactionResponse, error) {
 	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
@@ -85,7 +87,8 @@ func (svc *ledgerService) SubmitTransaction(ctx context.Context, req *operatorv1
 // size, because every few hundred bytes of evidence may contain another signature.
 func (svc *ledgerService) verifyTransaction(ctx context.Context, l Ledger, encoded []byte) (ledger.Checked, error) {
 	if len(encoded) > ledger.MaxTransactionBytes {
-		return ledger.Checked{}, fmt.Errorf("%w: %d bytes, limit %d", ledger.ErrTooLarge, len(encoded), ledger.MaxTransactionBytes)
+		return ledger.Checked{}, fmt.Errorf("%w: %d bytes, limit %d",
+			ledger.ErrTooLarge, len(encoded), ledger.MaxTransactionBytes)
 	}
 	anonymousClientOf(ctx).charge(len(encoded) / verifiedBytesPerUnit)
 	if err := svc.checks.acquire(ctx); err != nil {
@@ -126,7 +129,9 @@ func tooEarly(r *ledgerv1.Receipt) bool {
 
 // awaitBlock waits for the block that contains a transaction. A timeout is not an error: the
 // response then has no height or receipt.
-func (svc *ledgerService) awaitBlock(ctx context.Context, l Ledger, id ledger.Hash, wait time.Duration, res *operatorv1.SubmitTransactionResponse) (*operatorv1.SubmitTransactionResponse, error) {
+func (svc *ledgerService) awaitBlock(
+	ctx context.Context, l Ledger, id ledger.Hash, wait time.Duration, res *operatorv1.SubmitTransactionResponse,
+) (*operatorv1.SubmitTransactionResponse, error) {
 	waiting, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	closing, stop := context.WithCancelCause(waiting)
@@ -143,6 +148,7 @@ func (svc *ledgerService) awaitBlock(ctx context.Context, l Ledger, id ledger.Ha
 }
 
 func withOutcome(res *operatorv1.SubmitTransactionResponse, at LedgerOutcome) *operatorv1.SubmitTransactionResponse {
-	res.Height, res.Receipt = at.Height, at.Receipt
+	res.Height = at.Height
+	res.Receipt = at.Receipt
 	return res
 }

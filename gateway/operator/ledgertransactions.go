@@ -22,7 +22,9 @@ const (
 )
 
 // GetTransaction returns a recent transaction and its receipt.
-func (svc *ledgerService) GetTransaction(ctx context.Context, req *operatorv1.GetTransactionRequest) (*operatorv1.GetTransactionResponse, error) {
+func (svc *ledgerService) GetTransaction(
+	ctx context.Context, req *operatorv1.GetTransactionRequest,
+) (*operatorv1.GetTransactionResponse, error) {
 	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
@@ -48,7 +50,9 @@ func (svc *ledgerService) GetTransaction(ctx context.Context, req *operatorv1.Ge
 
 // transactionView decodes the transaction at an index of a block.
 func transactionView(height uint64, b LedgerBlock, index int) (*operatorv1.TransactionView, error) {
-	h, signed, body := new(ledgerv1.Header), new(ledgerv1.SignedTransaction), new(ledgerv1.Transaction)
+	h := new(ledgerv1.Header)
+	signed := new(ledgerv1.SignedTransaction)
+	body := new(ledgerv1.Transaction)
 	txs := b.Block.GetBlock().GetTransactions()
 	if index < 0 || index >= len(txs) {
 		return nil, fmt.Errorf("block %d has no transaction %d", height, index)
@@ -88,7 +92,7 @@ func parseTransactionPosition(s string) (p transactionPosition, err error) {
 	if len(s) != 12 {
 		return p, readmodel.ErrPage
 	}
-	p = transactionPosition{binary.BigEndian.Uint64([]byte(s)), binary.BigEndian.Uint32([]byte(s[8:]))}
+	p = transactionPosition{height: binary.BigEndian.Uint64([]byte(s)), index: binary.BigEndian.Uint32([]byte(s[8:]))}
 	if p.height > ledger.MaxHeight || p.index >= ledger.MaxBlockTransactions {
 		return p, readmodel.ErrPage
 	}
@@ -96,7 +100,9 @@ func parseTransactionPosition(s string) (p transactionPosition, err error) {
 }
 
 // ListTransactions lists transactions, newest first.
-func (svc *ledgerService) ListTransactions(ctx context.Context, req *operatorv1.ListTransactionsRequest) (*operatorv1.ListTransactionsResponse, error) {
+func (svc *ledgerService) ListTransactions(
+	ctx context.Context, req *operatorv1.ListTransactionsRequest,
+) (*operatorv1.ListTransactionsResponse, error) {
 	l, err := svc.requireLedger()
 	if err != nil {
 		return nil, err
@@ -119,7 +125,10 @@ func (svc *ledgerService) ListTransactions(ctx context.Context, req *operatorv1.
 	case scan.full:
 		res.NextPageToken = cursor.token(scan.next.token())
 	case next > 0:
-		res.NextPageToken = cursor.token(transactionPosition{next - 1, ledger.MaxBlockTransactions - 1}.token())
+		res.NextPageToken = cursor.token(transactionPosition{
+			height: next - 1,
+			index:  ledger.MaxBlockTransactions - 1,
+		}.token())
 	}
 	return res, nil
 }
@@ -138,7 +147,8 @@ type transactionScan struct {
 
 func openScan(req *operatorv1.ListTransactionsRequest, top uint64) (*transactionScan, cursor, error) {
 	s := &transactionScan{
-		want: transactionFilter{req.Account, req.Job}, from: transactionPosition{top, ledger.MaxBlockTransactions - 1},
+		want:  transactionFilter{account: req.Account, job: req.Job},
+		from:  transactionPosition{height: top, index: ledger.MaxBlockTransactions - 1},
 		limit: int(min(req.PageSize, maxTransactions)),
 	}
 	if s.limit == 0 {
@@ -172,7 +182,8 @@ func (s *transactionScan) scanBlock(height uint64, b LedgerBlock) (bool, error) 
 			continue
 		}
 		if len(s.found) >= s.limit || s.size >= maxPageBytes {
-			s.full, s.next = true, transactionPosition{height, uint32(i)}
+			s.full = true
+			s.next = transactionPosition{height: height, index: uint32(i)}
 			return false, nil
 		}
 		v, err := transactionView(height, b, i)

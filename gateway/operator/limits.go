@@ -42,7 +42,8 @@ func (c *counter) releaseN(n int64) { c.n.Add(-n) }
 // public procedures go to the anonymous handler, which has its own limits, so that they cannot use
 // up the capacity for callers with tokens.
 func limitConcurrency(cfg Config, anonymous, next http.Handler) http.Handler {
-	unary, streams := newCounter(cfg.MaxRequests), newCounter(cfg.MaxStreams)
+	unary := newCounter(cfg.MaxRequests)
+	streams := newCounter(cfg.MaxStreams)
 	downloads := newCounter(maxDownloads)
 	refusal := connect.NewErrorWriter()
 	anonymous, next = withIOTimeouts(cfg, anonymous), withIOTimeouts(cfg, next)
@@ -145,7 +146,8 @@ func (b *timedBody) Read(p []byte) (int, error) {
 		b.done = true
 		_ = b.rc.SetReadDeadline(time.Time{}) // Setting the deadline succeeded before.
 	}
-	if b.arrived += n; b.arrived >= minBodyProgress && !b.done {
+	b.arrived += n
+	if b.arrived >= minBodyProgress && !b.done {
 		b.arrived = 0
 		_ = b.rc.SetReadDeadline(time.Now().Add(b.timeout))
 	}

@@ -60,12 +60,19 @@ func checkTimes(fromUs, untilUs int64) error {
 // jobQuery validates the filters of a ListJobs request and converts them to a query.
 func (c *caller) jobQuery(req *operatorv1.ListJobsRequest) (q readmodel.JobQuery, err error) {
 	q = readmodel.JobQuery{
-		Kinds: filterOf(req.Kind), Pipeline: req.Pipeline, Module: req.Module, Worker: req.Worker, Since: timeBound(req.FromUs), Until: timeBound(req.UntilUs),
+		Kinds:    filterOf(req.Kind),
+		Pipeline: req.Pipeline,
+		Module:   req.Module,
+		Worker:   req.Worker,
+		Since:    timeBound(req.FromUs),
+		Until:    timeBound(req.UntilUs),
 	}
-	if q.Tenants, err = c.tenantFilter(req.Tenant); err != nil {
+	q.Tenants, err = c.tenantFilter(req.Tenant)
+	if err != nil {
 		return q, err
 	}
-	if q.States, err = statesOf(req.State, req.States, operatorv1.JobState_name); err != nil {
+	q.States, err = statesOf(req.State, req.States, operatorv1.JobState_name)
+	if err != nil {
 		return q, err
 	}
 	switch {

@@ -17,7 +17,9 @@ const maxManifestBytes = 8 << 20
 
 // prepareManifest sets the spec's manifest from whichever form of the input the request has, and
 // checks that every chunk exists. limit is the maximum size of a chunk.
-func (cs *contentStore) prepareManifest(ctx context.Context, req *operatorv1.SubmitPipelineRequest, limit uint64) (err error) {
+func (cs *contentStore) prepareManifest(
+	ctx context.Context, req *operatorv1.SubmitPipelineRequest, limit uint64,
+) (err error) {
 	spec := req.Spec
 	var part *eventv1.ChunkPart
 	switch {
@@ -34,14 +36,18 @@ func (cs *contentStore) prepareManifest(ctx context.Context, req *operatorv1.Sub
 	default:
 		return cs.checkManifest(ctx, spec, limit)
 	}
-	spec.Manifest, spec.Chunks = part.GetManifest(), part.GetChunks()
+	spec.Manifest = part.GetManifest()
+	spec.Chunks = part.GetChunks()
 	return err
 }
 
 // storeInputs stores the inputs that carry their content, checks that the others exist, and stores
 // the manifest that lists them all.
-func (cs *contentStore) storeInputs(ctx context.Context, tenant string, inputs []*operatorv1.ChunkInput, limit uint64) (*eventv1.ChunkPart, error) {
-	refs, origins := make([]*eventv1.BlobRef, len(inputs)), make([]string, len(inputs))
+func (cs *contentStore) storeInputs(
+	ctx context.Context, tenant string, inputs []*operatorv1.ChunkInput, limit uint64,
+) (*eventv1.ChunkPart, error) {
+	refs := make([]*eventv1.BlobRef, len(inputs))
+	origins := make([]string, len(inputs))
 	for i, in := range inputs {
 		origins[i] = in.Origin
 	}
@@ -71,7 +77,9 @@ func checkOrigins(field string, origins []string) error {
 	return nil
 }
 
-func (cs *contentStore) storeInput(ctx context.Context, tenant string, i int, in *operatorv1.ChunkInput, limit uint64) (*eventv1.BlobRef, error) {
+func (cs *contentStore) storeInput(
+	ctx context.Context, tenant string, i int, in *operatorv1.ChunkInput, limit uint64,
+) (*eventv1.BlobRef, error) {
 	if in.Ref == nil && uint64(len(in.Data)) <= limit {
 		return cs.storeBlob(ctx, in.Data)
 	}
@@ -85,7 +93,9 @@ func (cs *contentStore) storeInput(ctx context.Context, tenant string, i int, in
 	}
 }
 
-func (cs *contentStore) storeManifest(ctx context.Context, chunks []*eventv1.BlobRef, origins []string) (*eventv1.ChunkPart, error) {
+func (cs *contentStore) storeManifest(
+	ctx context.Context, chunks []*eventv1.BlobRef, origins []string,
+) (*eventv1.ChunkPart, error) {
 	data, err := manifest.Encode(chunks, origins)
 	if err != nil {
 		return nil, err

@@ -34,7 +34,9 @@ func newMeshService(c *components) *meshService {
 }
 
 // GetMesh returns this orchestrator's peers and connections.
-func (svc *meshService) GetMesh(ctx context.Context, _ *operatorv1.GetMeshRequest) (*operatorv1.GetMeshResponse, error) {
+func (svc *meshService) GetMesh(
+	ctx context.Context, _ *operatorv1.GetMeshRequest,
+) (*operatorv1.GetMeshResponse, error) {
 	if svc.mesh == nil {
 		return nil, errNoMesh
 	}

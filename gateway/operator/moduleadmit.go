@@ -80,7 +80,9 @@ func (ma *moduleAdmitter) findModule(ctx context.Context, original [32]byte) (*e
 
 // admit returns the record of the request's module. If there is none, it lints, rewrites and test-runs the module,
 // records the outcome, and also returns the trial's result. Failures that are not the module's fault are not recorded.
-func (ma *moduleAdmitter) admit(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, *TrialResult, error) {
+func (ma *moduleAdmitter) admit(
+	ctx context.Context, req *operatorv1.AdmitModuleRequest,
+) (*eventv1.ModuleAdmitted, *TrialResult, error) {
 	at := moduleAddress(sha256.Sum256(req.Module))
 	// Trials can take minutes on a busy machine, and a known module does not wait for them.
 	known, stands, err := ma.standingModule(ctx, at)
@@ -106,7 +108,9 @@ func (ma *moduleAdmitter) admit(ctx context.Context, req *operatorv1.AdmitModule
 }
 
 // standingModule is like knownModule, and also reports whether the module can be used without a new admission.
-func (ma *moduleAdmitter) standingModule(ctx context.Context, at actors.Address) (*eventv1.ModuleAdmitted, bool, error) {
+func (ma *moduleAdmitter) standingModule(
+	ctx context.Context, at actors.Address,
+) (*eventv1.ModuleAdmitted, bool, error) {
 	known, err := ma.knownModule(ctx, at)
 	if known == nil {
 		return nil, false, err
@@ -122,7 +126,9 @@ func (ma *moduleAdmitter) standingModule(ctx context.Context, at actors.Address)
 // nil, nil if there is none. An admitted module keeps its name (the hash of its rewritten form)
 // until it is deleted. A refusal applies only until wasm.RewriterVersion increases, and never if it
 // is inconclusive.
-func (ma *moduleAdmitter) knownModule(ctx context.Context, at actors.Address) (admitted *eventv1.ModuleAdmitted, err error) {
+func (ma *moduleAdmitter) knownModule(
+	ctx context.Context, at actors.Address,
+) (admitted *eventv1.ModuleAdmitted, err error) {
 	verdict, err := ma.entities.lastFact(ctx, at)
 	if verdict == nil {
 		return nil, err
@@ -149,7 +155,9 @@ func moduleVerdict(v any) (*eventv1.ModuleAdmitted, error) {
 
 // validateModule validates a module and returns the command that records the verdict. again says that it was
 // admitted before, and then deleted.
-func (ma *moduleAdmitter) validateModule(ctx context.Context, req *operatorv1.AdmitModuleRequest, again bool) (*eventv1.Command, error) {
+func (ma *moduleAdmitter) validateModule(
+	ctx context.Context, req *operatorv1.AdmitModuleRequest, again bool,
+) (*eventv1.Command, error) {
 	sum := sha256.Sum256(req.Module)
 	cmd := &eventv1.Command{}
 	admit, err := ma.tryModule(ctx, req)
@@ -160,14 +168,17 @@ func (ma *moduleAdmitter) validateModule(ctx context.Context, req *operatorv1.Ad
 	} else if err != nil {
 		return nil, err
 	} else {
-		admit.Original, admit.Again = sum[:], again
+		admit.Original = sum[:]
+		admit.Again = again
 		cmd.Kind = &eventv1.Command_AdmitModule{AdmitModule: admit}
 	}
 	return cmd, nil
 }
 
 // recordVerdict sends a verdict to the module's entity, and returns the verdict that is then in force.
-func (ma *moduleAdmitter) recordVerdict(ctx context.Context, at actors.Address, cmd *eventv1.Command) (*eventv1.ModuleAdmitted, error) {
+func (ma *moduleAdmitter) recordVerdict(
+	ctx context.Context, at actors.Address, cmd *eventv1.Command,
+) (*eventv1.ModuleAdmitted, error) {
 	admits := cmd.GetAdmitModule() != nil
 	verdict, err := ma.orchestrator.Do(ctx, at, cmd)
 	if err != nil {
@@ -191,7 +202,9 @@ var moduleClasses = map[wasm.Class]eventv1.ModuleClass{
 
 // tryModule links, lints, rewrites and test-runs a module, and stores the rewritten binary. It also stores
 // a program's source, so that its settings can be changed later.
-func (ma *moduleAdmitter) tryModule(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*eventv1.AdmitModule, error) {
+func (ma *moduleAdmitter) tryModule(
+	ctx context.Context, req *operatorv1.AdmitModuleRequest,
+) (*eventv1.AdmitModule, error) {
 	form, err := link.Prepare(req.Module, req.Reviewed)
 	if err != nil {
 		return nil, moduleRefusal(err)
@@ -199,9 +212,10 @@ func (ma *moduleAdmitter) tryModule(ctx context.Context, req *operatorv1.AdmitMo
 	// Exceeding this orchestrator's memory limit is not the module's fault, so no refusal is
 	// recorded.
 	if needs := uint64(form.Info.MemoryPages) << 16; needs > ma.maxMemory {
-		return nil, invalidField("module", fmt.Sprintf("needs %d MiB of memory, but this orchestrator allows %d MiB; ask for less, or have its operator "+
-			"raise the limit (shardy serve --module-memory)",
-			needs>>20, ma.maxMemory>>20))
+		return nil, invalidField("module",
+			fmt.Sprintf("needs %d MiB of memory, but this orchestrator allows %d MiB; ask for less, or have its operator "+
+				"raise the limit (shardy serve --module-memory)",
+				needs>>20, ma.maxMemory>>20))
 	}
 	stored := [][]byte{form.Metered}
 	if link.IsProgram(req.Module) {
@@ -227,8 +241,14 @@ func (ma *moduleAdmitter) tryModule(ctx context.Context, req *operatorv1.AdmitMo
 		}
 	}
 	return &eventv1.AdmitModule{
-		Name: ref.Sha256, Rewriter: wasm.RewriterVersion, Class: moduleClasses[form.Info.Class], Source: source,
-		MemoryBytes: uint64(form.Info.MemoryPages) << 16, CanaryFuel: trial.Fuel, Size: ref.Size, CanonicalNan: form.Canonical,
+		Name:         ref.Sha256,
+		Rewriter:     wasm.RewriterVersion,
+		Class:        moduleClasses[form.Info.Class],
+		Source:       source,
+		MemoryBytes:  uint64(form.Info.MemoryPages) << 16,
+		CanaryFuel:   trial.Fuel,
+		Size:         ref.Size,
+		CanonicalNan: form.Canonical,
 	}, nil
 }
 
@@ -247,22 +267,22 @@ var moduleReasons = []struct {
 	err  error
 	code string
 }{
-	{wasm.ErrMalformed, "malformed"},
-	{wasm.ErrUnsupported, "unsupported"},
-	{wasm.ErrTooLarge, "too_large"},
-	{wasm.ErrComplex, "complex"},
-	{wasm.ErrImports, "imports"},
-	{link.ErrImport, "imports"},
-	{wasm.ErrMemory, "memory"},
-	{wasm.ErrTable, "table"},
-	{wasm.ErrStart, "start"},
-	{wasm.ErrExports, "exports"},
-	{wasm.ErrSegment, "segment"},
-	{wasm.ErrRecursion, "recursion"},
-	{wasm.ErrThreads, "threads"},
-	{wasm.ErrRelaxedSIMD, "relaxed_simd"},
-	{wasm.ErrReserved, "reserved"},
-	{kernel.ErrRefused, "kernel"},
+	{err: wasm.ErrMalformed, code: "malformed"},
+	{err: wasm.ErrUnsupported, code: "unsupported"},
+	{err: wasm.ErrTooLarge, code: "too_large"},
+	{err: wasm.ErrComplex, code: "complex"},
+	{err: wasm.ErrImports, code: "imports"},
+	{err: link.ErrImport, code: "imports"},
+	{err: wasm.ErrMemory, code: "memory"},
+	{err: wasm.ErrTable, code: "table"},
+	{err: wasm.ErrStart, code: "start"},
+	{err: wasm.ErrExports, code: "exports"},
+	{err: wasm.ErrSegment, code: "segment"},
+	{err: wasm.ErrRecursion, code: "recursion"},
+	{err: wasm.ErrThreads, code: "threads"},
+	{err: wasm.ErrRelaxedSIMD, code: "relaxed_simd"},
+	{err: wasm.ErrReserved, code: "reserved"},
+	{err: kernel.ErrRefused, code: "kernel"},
 }
 
 // claimModule records who may use a module that the caller has admitted: a client's tenants, or every tenant if an
@@ -271,5 +291,6 @@ func (ma *moduleAdmitter) claimModule(ctx context.Context, name []byte) error {
 	if ma.tokenless {
 		return nil
 	}
-	return ma.owners.Claim(ctx, cmp.Or(callerOf(ctx).owner, ownership.Everyone), [32]byte(name), 0) // The admission has its size.
+	// The admission has its size.
+	return ma.owners.Claim(ctx, cmp.Or(callerOf(ctx).owner, ownership.Everyone), [32]byte(name), 0)
 }

@@ -154,5 +154,7 @@ func (mr *moduleRegistry) checkModule(ctx context.Context, tenant string, name [
 
 // contentOf returns the blobs that a spec refers to. Some may be nil.
 func (mr *moduleRegistry) contentOf(spec *eventv1.JobSpec) []*eventv1.BlobRef {
-	return slices.Concat(spec.Shared, moduleContent(mr.find(spec.Module)), []*eventv1.BlobRef{spec.Input, spec.Proof.GetVerificationKey()})
+	return slices.Concat(spec.Shared, moduleContent(mr.find(spec.Module)), []*eventv1.BlobRef{
+		spec.Input, spec.Proof.GetVerificationKey(),
+	})
 }

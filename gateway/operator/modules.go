@@ -67,7 +67,9 @@ func newModuleService(c *components) *moduleService {
 }
 
 // AdmitModule admits a module, or finds one that the caller has admitted before.
-func (svc *moduleService) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*operatorv1.AdmitModuleResponse, error) {
+func (svc *moduleService) AdmitModule(
+	ctx context.Context, req *operatorv1.AdmitModuleRequest,
+) (*operatorv1.AdmitModuleResponse, error) {
 	switch {
 	case len(req.Sha256) > 0 && len(req.Module) > 0:
 		return nil, invalidField("sha256", "set either module or sha256, not both")
@@ -98,7 +100,8 @@ func (svc *moduleService) AdmitModule(ctx context.Context, req *operatorv1.Admit
 	}
 	content := moduleContent(admitted)
 	// A claim gives access, so a client that has only named the source by its hash gets none.
-	claimsSource := admitted.Source != nil && callerOf(ctx).Is(access.Client) && (req.Program != nil || len(req.Module) > 0)
+	claimsSource := admitted.Source != nil && callerOf(ctx).Is(access.Client) &&
+		(req.Program != nil || len(req.Module) > 0)
 	if claimsSource {
 		content = append(content, admitted.Source)
 	}
@@ -117,7 +120,9 @@ func (svc *moduleService) AdmitModule(ctx context.Context, req *operatorv1.Admit
 }
 
 // ListModules lists the admitted modules. A client sees those that its tenants have admitted or run.
-func (svc *moduleService) ListModules(ctx context.Context, req *operatorv1.ListModulesRequest) (*operatorv1.ListModulesResponse, error) {
+func (svc *moduleService) ListModules(
+	ctx context.Context, req *operatorv1.ListModulesRequest,
+) (*operatorv1.ListModulesResponse, error) {
 	cursor, page, err := openPage(req.PageSize, req.PageToken, "modules")
 	if err != nil {
 		return nil, err
@@ -133,7 +138,9 @@ func (svc *moduleService) ListModules(ctx context.Context, req *operatorv1.ListM
 }
 
 // PutBlob stores a blob or, given only a hash, checks that the blob is already stored.
-func (svc *moduleService) PutBlob(ctx context.Context, req *operatorv1.PutBlobRequest) (*operatorv1.PutBlobResponse, error) {
+func (svc *moduleService) PutBlob(
+	ctx context.Context, req *operatorv1.PutBlobRequest,
+) (*operatorv1.PutBlobResponse, error) {
 	switch {
 	case len(req.Data) > MaxBlobBytes:
 		return nil, invalidField("data", "must be at most 16 MiB")
@@ -159,17 +166,23 @@ func (svc *moduleService) TenantModules(ctx context.Context, tenants []string) (
 }
 
 // visibleModules returns a page of the modules that the caller may see.
-func (svc *moduleService) visibleModules(ctx context.Context, page readmodel.Page) ([]*eventv1.ModuleAdmitted, string, error) {
+func (svc *moduleService) visibleModules(
+	ctx context.Context, page readmodel.Page,
+) ([]*eventv1.ModuleAdmitted, string, error) {
 	c := callerOf(ctx)
 	if !c.Is(access.Client) {
 		if svc.content.generation() == 0 {
 			return svc.catalogue.Modules(ctx, page)
 		}
-		return readmodel.FilterPage(ctx, page, svc.catalogue.Modules, func(m *eventv1.ModuleAdmitted) bool { return !svc.modules.moduleErased(ctx, m.Name) })
+		return readmodel.FilterPage(ctx, page, svc.catalogue.Modules, func(m *eventv1.ModuleAdmitted) bool {
+			return !svc.modules.moduleErased(ctx, m.Name)
+		})
 	}
 	owns, err := svc.TenantModules(ctx, c.Tenants)
 	if err != nil {
 		return nil, "", err
 	}
-	return readmodel.FilterPage(ctx, page, svc.catalogue.Modules, func(m *eventv1.ModuleAdmitted) bool { return owns(m.Name) })
+	return readmodel.FilterPage(ctx, page, svc.catalogue.Modules, func(m *eventv1.ModuleAdmitted) bool {
+		return owns(m.Name)
+	})
 }

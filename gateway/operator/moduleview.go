@@ -25,7 +25,9 @@ func (c *caller) viewModule(m *eventv1.ModuleAdmitted, ownFuel uint64) *eventv1.
 
 // admitForCaller admits a module, and returns the caller's view of its record. A client's first admission always runs
 // a trial, because the lack of one would reveal that another tenant has the module.
-func (ma *moduleAdmitter) admitForCaller(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, error) {
+func (ma *moduleAdmitter) admitForCaller(
+	ctx context.Context, req *operatorv1.AdmitModuleRequest,
+) (*eventv1.ModuleAdmitted, error) {
 	c := callerOf(ctx)
 	m, trial, err := ma.admit(ctx, req)
 	if err != nil || !c.Is(access.Client) {
@@ -50,7 +52,8 @@ func (ma *moduleAdmitter) admitForCaller(ctx context.Context, req *operatorv1.Ad
 }
 
 // repeatTrial runs an admitted module on the request's sample, and records nothing.
-func (ma *moduleAdmitter) repeatTrial(ctx context.Context, m *eventv1.ModuleAdmitted, req *operatorv1.AdmitModuleRequest,
+func (ma *moduleAdmitter) repeatTrial(ctx context.Context, m *eventv1.ModuleAdmitted,
+	req *operatorv1.AdmitModuleRequest,
 ) (TrialResult, error) {
 	release, err := ma.acquireTrial(ctx)
 	if err != nil {

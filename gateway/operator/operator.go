@@ -115,7 +115,9 @@ func (a *API) load(ctx context.Context) error {
 
 // Paths returns the patterns of all routes that the API serves, for mounting it on a larger mux.
 func Paths() []string {
-	paths := []string{"/grpc.health.v1.Health/", "GET /blob/{sha256}", mirrorRoute, outputRoute, "GET /healthz", "GET /readyz"}
+	paths := []string{
+		"/grpc.health.v1.Health/", "GET /blob/{sha256}", mirrorRoute, outputRoute, "GET /healthz", "GET /readyz",
+	}
 	for _, s := range services {
 		paths = append(paths, s.path())
 	}

@@ -32,8 +32,19 @@ type outputSender struct {
 	staleBelow uint32
 }
 
-func newOutputSender(entities *entityReader, content *contentStore, req *operatorv1.DownloadOutputRequest, v *pipelineView, send func(*operatorv1.DownloadOutputResponse) error) *outputSender {
-	s := &outputSender{content: content, req: req, view: v, send: send, cursor: newOutputCursor(entities, v), seen: len(v.corrected), unseen: math.MaxUint32}
+func newOutputSender(
+	entities *entityReader, content *contentStore, req *operatorv1.DownloadOutputRequest, v *pipelineView,
+	send func(*operatorv1.DownloadOutputResponse) error,
+) *outputSender {
+	s := &outputSender{
+		content: content,
+		req:     req,
+		view:    v,
+		send:    send,
+		cursor:  newOutputCursor(entities, v),
+		seen:    len(v.corrected),
+		unseen:  math.MaxUint32,
+	}
 	if (req.Follow || req.Partial) && req.From > 0 {
 		s.seen = min(s.seen, int(req.Corrections))
 	}
@@ -42,7 +53,8 @@ func newOutputSender(entities *entityReader, content *contentStore, req *operato
 	return s
 }
 
-// readCorrections compares the view's new corrections with the chunks that were sent. It must follow each change of the view.
+// readCorrections compares the view's new corrections with the chunks that were sent. It must follow each change of the
+// view.
 func (s *outputSender) readCorrections() {
 	resuming := s.at < s.req.From
 	for _, chunk := range s.view.corrected[s.read:] {
@@ -55,8 +67,8 @@ func (s *outputSender) readCorrections() {
 	s.read = len(s.view.corrected)
 }
 
-// checkSent returns an error if the client has a wrong output, unless further corrections are worth waiting for. It does
-// not wait for input, because the client may be waiting for output before it sends more.
+// checkSent returns an error if the client has a wrong output, unless further corrections are worth waiting for. It
+// does not wait for input, because the client may be waiting for output before it sends more.
 func (s *outputSender) checkSent() error {
 	v := s.view
 	needsInput := v.p.MoreChunks && v.p.Settled == v.p.Chunks && !v.sample.recomputing()
@@ -111,7 +123,8 @@ func (s *outputSender) sendReady(ctx context.Context) error {
 			return err
 		}
 		if s.at < s.req.From && (output == nil || chunk >= s.unseen) && s.unseen != math.MaxUint32 {
-			s.staleBelow = math.MaxUint32 // A correction can change an output's size, so the offset no longer identifies a chunk.
+			// A correction can change an output's size, so the offset no longer identifies a chunk.
+			s.staleBelow = math.MaxUint32
 			return nil
 		}
 		if s.at >= s.req.From {
@@ -134,11 +147,17 @@ func (s *outputSender) sendReady(ctx context.Context) error {
 func (s *outputSender) add(chunk uint32, part []byte) error {
 	known := min(s.req.From-min(s.at, s.req.From), uint64(len(part)))
 	s.at += known
-	if part = part[known:]; len(part) == 0 && known > 0 {
+	part = part[known:]
+	if len(part) == 0 && known > 0 {
 		return nil
 	}
 	if s.pending == nil {
-		s.pending = &operatorv1.DownloadOutputResponse{Chunk: chunk, At: s.at, Corrections: uint32(len(s.view.corrected)), Resumptions: s.view.p.Resumptions}
+		s.pending = &operatorv1.DownloadOutputResponse{
+			Chunk:       chunk,
+			At:          s.at,
+			Corrections: uint32(len(s.view.corrected)),
+			Resumptions: s.view.p.Resumptions,
+		}
 	}
 	s.pending.Data = append(s.pending.Data, part...)
 	s.at += uint64(len(part))
@@ -150,7 +169,8 @@ func (s *outputSender) add(chunk uint32, part []byte) error {
 
 func (s *outputSender) flush() error {
 	m := s.pending
-	if s.pending = nil; m == nil {
+	s.pending = nil
+	if m == nil {
 		return nil
 	}
 	return s.send(m)

@@ -17,7 +17,9 @@ import (
 
 // ListFailedChunks lists the chunks that have no output because their job failed, with the input
 // that each was made from and the reason.
-func (svc *pipelineOutcomeService) ListFailedChunks(ctx context.Context, req *operatorv1.ListFailedChunksRequest) (*operatorv1.ListFailedChunksResponse, error) {
+func (svc *pipelineOutcomeService) ListFailedChunks(
+	ctx context.Context, req *operatorv1.ListFailedChunksRequest,
+) (*operatorv1.ListFailedChunksResponse, error) {
 	c := callerOf(ctx)
 	cursor, page, err := openPage(req.PageSize, req.PageToken, "failed chunks", req.Id)
 	if err != nil {
@@ -50,7 +52,9 @@ type sharedView struct {
 
 // failedPage returns up to limit failed chunks with their jobs and origins, and the position of the next
 // one or "". It keeps the pipeline's view, so that the next page or a refresh reads only the new facts.
-func (svc *pipelineOutcomeService) failedPage(ctx context.Context, c *caller, id string, fromStage, fromChunk uint32, limit int) (chunks []*operatorv1.FailedChunk, next string, err error) {
+func (svc *pipelineOutcomeService) failedPage(
+	ctx context.Context, c *caller, id string, fromStage, fromChunk uint32, limit int,
+) (chunks []*operatorv1.FailedChunk, next string, err error) {
 	if err := events.CheckEntityID(id); err != nil {
 		return nil, "", err
 	}
@@ -79,7 +83,8 @@ func (svc *pipelineOutcomeService) failedPage(ctx context.Context, c *caller, id
 				return chunks, fmt.Sprint(stage, chunk), nil
 			}
 			failed := &operatorv1.FailedChunk{Stage: stage, Chunk: chunk, Job: v.failed[stage][chunk]}
-			if failed.InputChunk, failed.Origin, err = origins.of(ctx, stage, chunk); err != nil {
+			failed.InputChunk, failed.Origin, err = origins.of(ctx, stage, chunk)
+			if err != nil {
 				return nil, "", err
 			}
 			chunks = append(chunks, failed)
@@ -90,17 +95,23 @@ func (svc *pipelineOutcomeService) failedPage(ctx context.Context, c *caller, id
 
 // ListFailedChunksForDashboard is ListFailedChunks with an admin's rights, for a caller in this process
 // that decides itself what its viewers may see.
-func (svc *pipelineOutcomeService) ListFailedChunksForDashboard(ctx context.Context, req *operatorv1.ListFailedChunksRequest) (*operatorv1.ListFailedChunksResponse, error) {
+func (svc *pipelineOutcomeService) ListFailedChunksForDashboard(
+	ctx context.Context, req *operatorv1.ListFailedChunksRequest,
+) (*operatorv1.ListFailedChunksResponse, error) {
 	return svc.ListFailedChunks(withCaller(ctx, internalAdmin), req)
 }
 
 // describeFailure fills in what the stream of a failed chunk's job says.
-func (svc *pipelineOutcomeService) describeFailure(ctx context.Context, c *caller, failed *operatorv1.FailedChunk) error {
+func (svc *pipelineOutcomeService) describeFailure(
+	ctx context.Context, c *caller, failed *operatorv1.FailedChunk,
+) error {
 	s, err := foldEntity(ctx, svc.entities, actors.JobAddress(failed.Job), &job.EntityType)
 	if err != nil {
 		return err
 	}
-	failed.Reason, failed.Status, failed.FuelLimit = s.DeadLetter.GetReason(), s.DeadLetter.GetStatus(), s.Spec.GetFuelLimit()
+	failed.Reason = s.DeadLetter.GetReason()
+	failed.Status = s.DeadLetter.GetStatus()
+	failed.FuelLimit = s.Spec.GetFuelLimit()
 	reader := c.Principal
 	if s.Deleted != nil { // The log keeps these texts after a deletion, but nobody may see them any more.
 		reader = access.Principal{}

@@ -56,7 +56,9 @@ func (a *API) serveOutput(w http.ResponseWriter, r *http.Request) {
 }
 
 func (a *API) sendOutputOverHTTP(r *http.Request, send func(*operatorv1.DownloadOutputResponse) error) error {
-	ctx, err := a.auth.gate(r.Context(), connect.Spec{Procedure: op.PipelineServiceDownloadOutputProcedure}, connect.Peer{}, r.Header)
+	ctx, err := a.auth.gate(r.Context(), connect.Spec{
+		Procedure: op.PipelineServiceDownloadOutputProcedure,
+	}, connect.Peer{}, r.Header)
 	if err != nil {
 		return err
 	}
@@ -64,7 +66,8 @@ func (a *API) sendOutputOverHTTP(r *http.Request, send func(*operatorv1.Download
 	if err != nil {
 		return err
 	}
-	req.Id, req.Join = r.PathValue("id"), true
+	req.Id = r.PathValue("id")
+	req.Join = true
 	return a.runStream(ctx, func(ctx context.Context) error { return a.sendOutput(ctx, req, send) })
 }
 

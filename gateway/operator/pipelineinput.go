@@ -51,7 +51,9 @@ func newPipelineInputService(c *components) *pipelineInputService {
 }
 
 // AddChunks appends chunks to the input of a running pipeline, or ends its input.
-func (svc *pipelineInputService) AddChunks(ctx context.Context, req *operatorv1.AddChunksRequest) (*operatorv1.AddChunksResponse, error) {
+func (svc *pipelineInputService) AddChunks(
+	ctx context.Context, req *operatorv1.AddChunksRequest,
+) (*operatorv1.AddChunksResponse, error) {
 	if len(req.Inputs) == 0 && req.More {
 		return nil, invalidField("inputs", "must not be empty if more is set")
 	}
@@ -91,7 +93,9 @@ func (svc *pipelineInputService) AddChunks(ctx context.Context, req *operatorv1.
 	return &operatorv1.AddChunksResponse{}, err
 }
 
-func (svc *pipelineInputService) addPart(ctx context.Context, req *operatorv1.AddChunksRequest, part *eventv1.ChunkPart) error {
+func (svc *pipelineInputService) addPart(
+	ctx context.Context, req *operatorv1.AddChunksRequest, part *eventv1.ChunkPart,
+) error {
 	add := &eventv1.Command_AddChunks{AddChunks: &eventv1.AddChunks{First: req.First, More: req.More, Part: part}}
 	_, err := svc.orchestrator.Do(ctx, actors.PipelineAddress(req.Id), &eventv1.Command{Kind: add})
 	return err

@@ -32,7 +32,8 @@ func (r *originReader) of(ctx context.Context, stage, chunk uint32) (input *uint
 	}
 	chunk = r.inputChunk(stage, chunk)
 	for n := len(r.ends); n < len(r.view.input); n++ {
-		if r.ends = append(r.ends, r.view.input[n].Chunks); n > 0 {
+		r.ends = append(r.ends, r.view.input[n].Chunks)
+		if n > 0 {
 			r.ends[n] += r.ends[n-1]
 		}
 	}

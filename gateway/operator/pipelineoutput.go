@@ -31,11 +31,16 @@ const maxEarlyOutputs = 1 << 16
 //
 // A caught worker causes many corrections. The call therefore pauses while chunks are computed again,
 // and reports all corrections of sent outputs in one error, so that a client has to start again only once.
-func (svc *pipelineService) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutputRequest, out *connect.ServerStream[operatorv1.DownloadOutputResponse]) error {
+func (svc *pipelineService) DownloadOutput(
+	ctx context.Context, req *operatorv1.DownloadOutputRequest,
+	out *connect.ServerStream[operatorv1.DownloadOutputResponse],
+) error {
 	return svc.sendOutput(ctx, req, out.Send)
 }
 
-func (svc *pipelineService) sendOutput(ctx context.Context, req *operatorv1.DownloadOutputRequest, send func(*operatorv1.DownloadOutputResponse) error) error {
+func (svc *pipelineService) sendOutput(
+	ctx context.Context, req *operatorv1.DownloadOutputRequest, send func(*operatorv1.DownloadOutputResponse) error,
+) error {
 	changed, end := svc.hub.watchPipeline(req.Id)
 	defer end()
 	c := callerOf(ctx)
@@ -132,7 +137,9 @@ func (c *outputCursor) next(ctx context.Context) (chunk uint32, output *eventv1.
 	}
 	for (c.view.inLastStage() || c.view.stopped()) && c.chunk < p.Chunks {
 		if c.chunk == c.horizon {
-			c.horizon, c.rev, c.dropped = c.horizon+maxEarlyOutputs, min(c.rev, c.dropped), math.MaxUint64
+			c.horizon += maxEarlyOutputs
+			c.rev = min(c.rev, c.dropped)
+			c.dropped = math.MaxUint64
 		}
 		output, known := c.view.irregular[c.chunk]
 		if !known {
@@ -148,7 +155,8 @@ func (c *outputCursor) next(ctx context.Context) (chunk uint32, output *eventv1.
 			return 0, nil, nil
 		}
 		delete(c.early, c.chunk)
-		if c.chunk++; output != nil {
+		c.chunk++
+		if output != nil {
 			return c.chunk - 1, output, nil
 		}
 	}
@@ -159,19 +167,20 @@ func (c *outputCursor) next(ctx context.Context) (chunk uint32, output *eventv1.
 func (c *outputCursor) read(ctx context.Context) error {
 	from := c.rev
 	span := events.Span{From: from, Limit: int(min(c.view.next-from, outputFacts))}
-	err := c.entities.readFacts(ctx, actors.PipelineAddress(c.view.p.Id).Stream(), span, func(f events.Fact, r events.Record) bool {
-		c.rev = r.Rev + 1
-		if settled, ok := f.(*eventv1.JobsSettled); ok && settled.Stage == c.view.p.Stage {
-			for _, j := range settled.Jobs {
-				if j.Verified && j.Chunk >= c.horizon {
-					c.dropped = min(c.dropped, r.Rev)
-				} else if j.Verified && j.Chunk >= c.chunk {
-					c.early[j.Chunk] = j.Output
+	err := c.entities.readFacts(ctx, actors.PipelineAddress(c.view.p.Id).Stream(), span,
+		func(f events.Fact, r events.Record) bool {
+			c.rev = r.Rev + 1
+			if settled, ok := f.(*eventv1.JobsSettled); ok && settled.Stage == c.view.p.Stage {
+				for _, j := range settled.Jobs {
+					if j.Verified && j.Chunk >= c.horizon {
+						c.dropped = min(c.dropped, r.Rev)
+					} else if j.Verified && j.Chunk >= c.chunk {
+						c.early[j.Chunk] = j.Output
+					}
 				}
 			}
-		}
-		return true
-	})
+			return true
+		})
 	if err == nil && c.rev == from { // A replica of the log may lag behind the one that was read before.
 		return fmt.Errorf("%w: revision %d of the pipeline cannot be read yet", events.ErrUnavailable, from)
 	}

@@ -14,7 +14,9 @@ import (
 
 // submitOrContinue submits a pipeline. If the client has more chunks and can repeat its request, the result identifies
 // the parts of the input so far, of which the first is the request's. The client compares the others with its own.
-func (svc *pipelineService) submitOrContinue(ctx context.Context, c *caller, id string, spec *eventv1.PipelineSpec) ([]*eventv1.ChunkPart, error) {
+func (svc *pipelineService) submitOrContinue(
+	ctx context.Context, c *caller, id string, spec *eventv1.PipelineSpec,
+) ([]*eventv1.ChunkPart, error) {
 	err := svc.submitPipeline(ctx, id, spec)
 	conflict := errors.Is(err, pipeline.ErrRequestConflict)
 	if !conflict && (err != nil || !spec.MoreChunks || spec.RequestId == "") {
@@ -30,10 +32,12 @@ func (svc *pipelineService) submitOrContinue(ctx context.Context, c *caller, id 
 	return svc.identifyParts(ctx, v.input, int(spec.Chunks))
 }
 
-// matchContent returns ErrRequestConflict unless a request repeats the stored one in all but its manifest, and has the same
-// chunks. Their origins may differ. The request may also have only the first part of an input that was stored whole, as
-// clients and servers of earlier releases do.
-func (svc *pipelineService) matchContent(ctx context.Context, id string, spec *eventv1.PipelineSpec, input []*eventv1.ChunkPart) error {
+// matchContent returns ErrRequestConflict unless a request repeats the stored one in all but its manifest, and has the
+// same chunks. Their origins may differ. The request may also have only the first part of an input that was stored
+// whole, as clients and servers of earlier releases do.
+func (svc *pipelineService) matchContent(
+	ctx context.Context, id string, spec *eventv1.PipelineSpec, input []*eventv1.ChunkPart,
+) error {
 	if len(input) == 0 {
 		return pipeline.ErrRequestConflict
 	}
@@ -54,13 +58,17 @@ func (svc *pipelineService) matchContent(ctx context.Context, id string, spec *e
 		return pipeline.ErrRequestConflict
 	}
 	again := proto.CloneOf(spec)
-	again.Manifest, again.Chunks, again.MoreChunks = input[0].Manifest, input[0].Chunks, spec.MoreChunks && !whole
+	again.Manifest = input[0].Manifest
+	again.Chunks = input[0].Chunks
+	again.MoreChunks = spec.MoreChunks && !whole
 	return svc.submitPipeline(ctx, id, again) // The pipeline compares the other fields.
 }
 
-// identifyParts applies [manifest.Identify] to the parts of an input. It divides the first part if that has more than the
-// given number of chunks.
-func (svc *pipelineService) identifyParts(ctx context.Context, input []*eventv1.ChunkPart, firstChunks int) (parts []*eventv1.ChunkPart, err error) {
+// identifyParts applies [manifest.Identify] to the parts of an input. It divides the first part if that has more than
+// the given number of chunks.
+func (svc *pipelineService) identifyParts(
+	ctx context.Context, input []*eventv1.ChunkPart, firstChunks int,
+) (parts []*eventv1.ChunkPart, err error) {
 	for i, stored := range input {
 		m, err := svc.content.readManifest(ctx, stored.Manifest)
 		if err != nil {

@@ -68,7 +68,9 @@ func newPipelineOutcomeService(c *components) *pipelineOutcomeService {
 //
 // A stage that is discarded may start again with other chunks, so its results cannot be replaced one by
 // one. The call fails if the client has any of them.
-func (svc *pipelineOutcomeService) WatchResults(ctx context.Context, req *operatorv1.WatchResultsRequest, out *connect.ServerStream[operatorv1.WatchResultsResponse]) error {
+func (svc *pipelineOutcomeService) WatchResults(
+	ctx context.Context, req *operatorv1.WatchResultsRequest, out *connect.ServerStream[operatorv1.WatchResultsResponse],
+) error {
 	changed, end := svc.hub.watchPipeline(req.Id)
 	defer end()
 	current, err := svc.entities.readPipeline(ctx, callerOf(ctx), req.Id)
@@ -125,41 +127,49 @@ type resultBatch struct {
 // readResults applies some further facts to the view, and returns the results in those from revision
 // from on. It omits the outputs that the later view current knows to be wrong. more is true if the stream
 // may have still more facts.
-func (svc *pipelineOutcomeService) readResults(ctx context.Context, v, current *pipelineView, from uint64) (batches []resultBatch, more bool, err error) {
+func (svc *pipelineOutcomeService) readResults(
+	ctx context.Context, v, current *pipelineView, from uint64,
+) (batches []resultBatch, more bool, err error) {
 	span := events.Span{From: v.next, Limit: outputFacts}
-	err = svc.entities.readFacts(ctx, actors.PipelineAddress(v.p.Id).Stream(), span, func(f events.Fact, r events.Record) bool {
-		v.apply(f, r.Time.UnixMicro())
-		v.next = r.Rev + 1
-		if settled, ok := f.(*eventv1.JobsSettled); ok && r.Rev >= from && v.inLastStage() {
-			b := resultBatch{rev: r.Rev}
-			for _, j := range settled.Jobs {
-				latest, changed := current.irregular[j.Chunk]
-				if changed && j.Verified && r.Rev < current.next && !proto.Equal(latest, j.Output) {
-					continue
+	err = svc.entities.readFacts(ctx, actors.PipelineAddress(v.p.Id).Stream(), span,
+		func(f events.Fact, r events.Record) bool {
+			v.apply(f, r.Time.UnixMicro())
+			v.next = r.Rev + 1
+			if settled, ok := f.(*eventv1.JobsSettled); ok && r.Rev >= from && v.inLastStage() {
+				b := resultBatch{rev: r.Rev}
+				for _, j := range settled.Jobs {
+					latest, changed := current.irregular[j.Chunk]
+					if changed && j.Verified && r.Rev < current.next && !proto.Equal(latest, j.Output) {
+						continue
+					}
+					b.results = append(b.results, &operatorv1.ChunkResult{
+						Chunk: j.Chunk, Output: j.Output, Job: v.jobOf(j), Reused: j.Reused != "", Corrected: j.Corrected,
+					})
 				}
-				b.results = append(b.results, &operatorv1.ChunkResult{
-					Chunk: j.Chunk, Output: j.Output, Job: v.jobOf(j), Reused: j.Reused != "", Corrected: j.Corrected,
-				})
+				batches = append(batches, b)
 			}
-			batches = append(batches, b)
-		}
-		return true
-	})
+			return true
+		})
 	return batches, v.next-span.From == outputFacts, err
 }
 
 // sendResults sends a batch with its origins and its small outputs. Only the last response moves the cursor past it.
-func (svc *pipelineOutcomeService) sendResults(ctx context.Context, b resultBatch, origins *originReader, out *connect.ServerStream[operatorv1.WatchResultsResponse]) error {
-	res, size := &operatorv1.WatchResultsResponse{Cursor: b.rev}, 0
+func (svc *pipelineOutcomeService) sendResults(
+	ctx context.Context, b resultBatch, origins *originReader, out *connect.ServerStream[operatorv1.WatchResultsResponse],
+) error {
+	res := &operatorv1.WatchResultsResponse{Cursor: b.rev}
+	size := 0
 	for i, r := range b.results {
 		if size >= resultsBytes {
 			if err := out.Send(res); err != nil {
 				return err
 			}
-			res, size = &operatorv1.WatchResultsResponse{Cursor: b.rev}, 0
+			res = &operatorv1.WatchResultsResponse{Cursor: b.rev}
+			size = 0
 		}
 		var err error
-		if r.InputChunk, r.Origin, err = origins.of(ctx, origins.view.p.Stage, r.Chunk); err != nil {
+		r.InputChunk, r.Origin, err = origins.of(ctx, origins.view.p.Stage, r.Chunk)
+		if err != nil {
 			return err
 		}
 		// A job that was deleted or is a dead letter cannot supply the output with which the referee has corrected it.
@@ -172,7 +182,9 @@ func (svc *pipelineOutcomeService) sendResults(ctx context.Context, b resultBatc
 				return err
 			}
 		}
-		res.Results, size, b.results[i] = append(res.Results, r), size+len(r.Data)+len(r.Origin), nil
+		res.Results = append(res.Results, r)
+		size = size + len(r.Data) + len(r.Origin)
+		b.results[i] = nil
 	}
 	res.Cursor++
 	return out.Send(res)

@@ -15,8 +15,11 @@ import (
 
 // ResumePipeline continues a pipeline that has failed or was cancelled, with the limits of its
 // current stage changed as the request says.
-func (svc *pipelineOutcomeService) ResumePipeline(ctx context.Context, req *operatorv1.ResumePipelineRequest) (*operatorv1.ResumePipelineResponse, error) {
-	c, at := callerOf(ctx), actors.PipelineAddress(req.Id)
+func (svc *pipelineOutcomeService) ResumePipeline(
+	ctx context.Context, req *operatorv1.ResumePipelineRequest,
+) (*operatorv1.ResumePipelineResponse, error) {
+	c := callerOf(ctx)
+	at := actors.PipelineAddress(req.Id)
 	if _, err := svc.entities.pipelineTenant(ctx, c, req.Id); err != nil {
 		return nil, err
 	}
@@ -32,11 +35,18 @@ func (svc *pipelineOutcomeService) ResumePipeline(ctx context.Context, req *oper
 	if err != nil {
 		return nil, err
 	}
-	resume := &eventv1.ResumePipeline{By: c.name, Resumptions: s.Resumptions, MaxFailures: *cmp.Or(req.MaxFailures, &s.MaxFailures)}
-	if resume.Template, err = svc.changeTemplate(ctx, c, s.Work.GetTemplate(), req); err != nil {
+	resume := &eventv1.ResumePipeline{
+		By:          c.name,
+		Resumptions: s.Resumptions,
+		MaxFailures: *cmp.Or(req.MaxFailures, &s.MaxFailures),
+	}
+	resume.Template, err = svc.changeTemplate(ctx, c, s.Work.GetTemplate(), req)
+	if err != nil {
 		return nil, err
 	}
-	if _, err := svc.orchestrator.Do(ctx, at, &eventv1.Command{Kind: &eventv1.Command_ResumePipeline{ResumePipeline: resume}}); err != nil {
+	if _, err := svc.orchestrator.Do(ctx, at, &eventv1.Command{
+		Kind: &eventv1.Command_ResumePipeline{ResumePipeline: resume},
+	}); err != nil {
 		return nil, err
 	}
 	v, err := svc.entities.readPipeline(ctx, c, req.Id)
@@ -48,7 +58,9 @@ func (svc *pipelineOutcomeService) ResumePipeline(ctx context.Context, req *oper
 }
 
 // changeTemplate returns a stage's template with the request's limits, or nil if it sets none.
-func (svc *pipelineOutcomeService) changeTemplate(ctx context.Context, c *caller, old *eventv1.JobSpec, req *operatorv1.ResumePipelineRequest) (*eventv1.JobSpec, error) {
+func (svc *pipelineOutcomeService) changeTemplate(
+	ctx context.Context, c *caller, old *eventv1.JobSpec, req *operatorv1.ResumePipelineRequest,
+) (*eventv1.JobSpec, error) {
 	if req.FuelLimit == 0 && req.MemoryBytes == 0 && req.MaxOutputBytes == 0 {
 		return nil, nil
 	}

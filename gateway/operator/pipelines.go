@@ -91,7 +91,9 @@ func newPipelineService(c *components) *pipelineService {
 
 // SubmitPipeline validates all stages, stores the manifest and submits the pipeline. A stage's
 // policy in the request is treated as a set of overrides.
-func (svc *pipelineService) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (*operatorv1.SubmitPipelineResponse, error) {
+func (svc *pipelineService) SubmitPipeline(
+	ctx context.Context, req *operatorv1.SubmitPipelineRequest,
+) (*operatorv1.SubmitPipelineResponse, error) {
 	c, spec := callerOf(ctx), req.Spec
 	if spec == nil {
 		return nil, invalidField("spec", "is required")
@@ -104,7 +106,8 @@ func (svc *pipelineService) SubmitPipeline(ctx context.Context, req *operatorv1.
 	if err != nil {
 		return nil, err
 	}
-	spec.Tenant, spec.PrefixedJobs = tenant, true
+	spec.Tenant = tenant
+	spec.PrefixedJobs = true
 	if err := checkText("name", spec.Name, maxName); err != nil {
 		return nil, err
 	}
@@ -147,7 +150,9 @@ func (svc *pipelineService) submitPipeline(ctx context.Context, id string, spec 
 }
 
 // prepareStages validates the stages, resolves their policies and sets the pipeline's sample.
-func (svc *pipelineService) prepareStages(ctx context.Context, c *caller, current versionedPolicy, spec *eventv1.PipelineSpec) error {
+func (svc *pipelineService) prepareStages(
+	ctx context.Context, c *caller, current versionedPolicy, spec *eventv1.PipelineSpec,
+) error {
 	earlier, err := svc.entities.earlierSpec(ctx, spec)
 	if err != nil {
 		return err
@@ -171,7 +176,9 @@ func (svc *pipelineService) prepareStages(ctx context.Context, c *caller, curren
 }
 
 // prepareStage validates a stage's template and resolves its policy.
-func (svc *pipelineService) prepareStage(ctx context.Context, c *caller, current versionedPolicy, tenant string, stage *eventv1.StageSpec, bounded bool) error {
+func (svc *pipelineService) prepareStage(
+	ctx context.Context, c *caller, current versionedPolicy, tenant string, stage *eventv1.StageSpec, bounded bool,
+) error {
 	work := stage.GetTemplate()
 	switch {
 	case work == nil:
@@ -208,7 +215,9 @@ func (svc *pipelineService) prepareStage(ctx context.Context, c *caller, current
 }
 
 // GetPipeline returns a pipeline's current state.
-func (svc *pipelineService) GetPipeline(ctx context.Context, req *operatorv1.GetPipelineRequest) (*operatorv1.GetPipelineResponse, error) {
+func (svc *pipelineService) GetPipeline(
+	ctx context.Context, req *operatorv1.GetPipelineRequest,
+) (*operatorv1.GetPipelineResponse, error) {
 	v, err := svc.entities.readPipeline(ctx, callerOf(ctx), req.Id)
 	if err != nil {
 		return nil, err
@@ -218,7 +227,9 @@ func (svc *pipelineService) GetPipeline(ctx context.Context, req *operatorv1.Get
 }
 
 // CancelPipeline cancels a pipeline and its open jobs.
-func (svc *pipelineService) CancelPipeline(ctx context.Context, req *operatorv1.CancelPipelineRequest) (*operatorv1.CancelPipelineResponse, error) {
+func (svc *pipelineService) CancelPipeline(
+	ctx context.Context, req *operatorv1.CancelPipelineRequest,
+) (*operatorv1.CancelPipelineResponse, error) {
 	c := callerOf(ctx)
 	if err := checkReason(req.Reason, false); err != nil {
 		return nil, err
@@ -226,14 +237,18 @@ func (svc *pipelineService) CancelPipeline(ctx context.Context, req *operatorv1.
 	if _, err := svc.entities.pipelineTenant(ctx, c, req.Id); err != nil {
 		return nil, err
 	}
-	_, err := svc.orchestrator.Do(ctx, actors.PipelineAddress(req.Id), &eventv1.Command{Kind: &eventv1.Command_CancelPipeline{
-		CancelPipeline: &eventv1.CancelPipeline{By: c.name, Reason: req.Reason},
-	}})
+	_, err := svc.orchestrator.Do(ctx, actors.PipelineAddress(req.Id), &eventv1.Command{
+		Kind: &eventv1.Command_CancelPipeline{
+			CancelPipeline: &eventv1.CancelPipeline{By: c.name, Reason: req.Reason},
+		},
+	})
 	return &operatorv1.CancelPipelineResponse{}, err
 }
 
 // ListPipelines lists pipelines.
-func (svc *pipelineService) ListPipelines(ctx context.Context, req *operatorv1.ListPipelinesRequest) (*operatorv1.ListPipelinesResponse, error) {
+func (svc *pipelineService) ListPipelines(
+	ctx context.Context, req *operatorv1.ListPipelinesRequest,
+) (*operatorv1.ListPipelinesResponse, error) {
 	tenants, err := callerOf(ctx).tenantFilter(req.Tenant)
 	if err != nil {
 		return nil, err
@@ -249,7 +264,13 @@ func (svc *pipelineService) ListPipelines(ctx context.Context, req *operatorv1.L
 	if err != nil {
 		return nil, err
 	}
-	q := readmodel.PipelineQuery{Page: page, States: states, Tenants: tenants, Since: timeBound(req.FromUs), Until: timeBound(req.UntilUs)}
+	q := readmodel.PipelineQuery{
+		Page:    page,
+		States:  states,
+		Tenants: tenants,
+		Since:   timeBound(req.FromUs),
+		Until:   timeBound(req.UntilUs),
+	}
 	rows, next, err := svc.catalogue.Pipelines(ctx, q)
 	if err != nil {
 		return nil, err
@@ -263,7 +284,9 @@ func (svc *pipelineService) ListPipelines(ctx context.Context, req *operatorv1.L
 
 // WatchPipeline sends a pipeline's state at once and after every change, until the pipeline has
 // ended.
-func (svc *pipelineService) WatchPipeline(ctx context.Context, req *operatorv1.WatchPipelineRequest, out *connect.ServerStream[operatorv1.WatchPipelineResponse]) error {
+func (svc *pipelineService) WatchPipeline(
+	ctx context.Context, req *operatorv1.WatchPipelineRequest, out *connect.ServerStream[operatorv1.WatchPipelineResponse],
+) error {
 	if err := events.CheckEntityID(req.Id); err != nil {
 		return err
 	}

@@ -72,15 +72,21 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 	p := v.p
 	defer v.sample.apply(f, v)
 	end := func(state operatorv1.PipelineState, detail string) {
-		p.State, p.EndedUs, p.Detail = state, atUs, detail
+		p.State = state
+		p.EndedUs = atUs
+		p.Detail = detail
 		p.Resumable = v.checkResumable() == nil
 	}
 	switch f := f.(type) {
 	case *eventv1.PipelineSubmitted:
 		v.spec = f.Spec
-		p.State, p.SubmittedUs = operatorv1.PipelineState_PIPELINE_STATE_RUNNING, atUs
-		p.Name, p.Tenant, p.Pool = f.Spec.GetName(), f.Spec.GetTenant(), f.Spec.GetPool()
-		p.Stages, p.Chunks = uint32(len(f.Spec.GetStages())), f.Spec.GetChunks()
+		p.State = operatorv1.PipelineState_PIPELINE_STATE_RUNNING
+		p.SubmittedUs = atUs
+		p.Name = f.Spec.GetName()
+		p.Tenant = f.Spec.GetTenant()
+		p.Pool = f.Spec.GetPool()
+		p.Stages = uint32(len(f.Spec.GetStages()))
+		p.Chunks = f.Spec.GetChunks()
 	case *eventv1.StageStarted:
 		p.Chunks = 0
 		if f.Repeats {
@@ -118,12 +124,14 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 	case *eventv1.PipelineCancelled:
 		end(operatorv1.PipelineState_PIPELINE_STATE_CANCELLED, f.Reason)
 	case *eventv1.ContentDeleted:
-		p.Deleted, p.Resumable = f, false
+		p.Deleted = f
+		p.Resumable = false
 	}
 }
 
 func (v *pipelineView) addPart(part *eventv1.ChunkPart, deadlineUs int64) {
-	v.p.Chunks, v.p.MoreChunks = v.p.Chunks+part.GetChunks(), deadlineUs != 0
+	v.p.Chunks += part.GetChunks()
+	v.p.MoreChunks = deadlineUs != 0
 	if v.p.Stage == 0 && part != nil {
 		v.input = append(v.input, part)
 	}
@@ -194,7 +202,10 @@ func (v *pipelineView) resume(f *eventv1.PipelineResumed) {
 	if p.State == operatorv1.PipelineState_PIPELINE_STATE_CANCELLED {
 		clear(v.claims)
 	}
-	p.State, p.EndedUs, p.Detail, p.Resumable = operatorv1.PipelineState_PIPELINE_STATE_RUNNING, 0, "", false
+	p.State = operatorv1.PipelineState_PIPELINE_STATE_RUNNING
+	p.EndedUs = 0
+	p.Detail = ""
+	p.Resumable = false
 	p.Resumptions++
 	v.idle = false
 }
@@ -226,7 +237,8 @@ func (v *pipelineView) running() bool {
 
 // stopped reports whether the pipeline has failed or was cancelled.
 func (v *pipelineView) stopped() bool {
-	return v.p.State == operatorv1.PipelineState_PIPELINE_STATE_FAILED || v.p.State == operatorv1.PipelineState_PIPELINE_STATE_CANCELLED
+	return v.p.State == operatorv1.PipelineState_PIPELINE_STATE_FAILED ||
+		v.p.State == operatorv1.PipelineState_PIPELINE_STATE_CANCELLED
 }
 
 // checkUntainted returns an error if the pipeline's outputs derive from a wrong one.
@@ -255,7 +267,9 @@ func (v *pipelineView) startStage(stage uint32) {
 		v.earlier = append(v.earlier, v.stageView)
 	}
 	v.stageView = newStageView(v.next)
-	v.p.Stage, v.p.Settled, v.idle = stage, 0, false
+	v.p.Stage = stage
+	v.p.Settled = 0
+	v.idle = false
 }
 
 // rewind returns to a stage that had completed, and forgets the later ones.

@@ -102,14 +102,18 @@ func (c *policyCache) load(ctx context.Context) error {
 }
 
 // GetPolicy returns the current policy.
-func (svc *systemService) GetPolicy(ctx context.Context, _ *operatorv1.GetPolicyRequest) (*operatorv1.GetPolicyResponse, error) {
+func (svc *systemService) GetPolicy(
+	ctx context.Context, _ *operatorv1.GetPolicyRequest,
+) (*operatorv1.GetPolicyResponse, error) {
 	current, err := svc.policies.current(ctx)
 	return &operatorv1.GetPolicyResponse{Policy: policyfields.Mark(current.policy)}, err
 }
 
 // ChangePolicy replaces the policy. Jobs that were already submitted keep the policy that they were
 // given.
-func (svc *systemService) ChangePolicy(ctx context.Context, req *operatorv1.ChangePolicyRequest) (*operatorv1.ChangePolicyResponse, error) {
+func (svc *systemService) ChangePolicy(
+	ctx context.Context, req *operatorv1.ChangePolicyRequest,
+) (*operatorv1.ChangePolicyResponse, error) {
 	if req.Policy == nil {
 		return nil, invalidField("policy", "is required")
 	}
@@ -141,7 +145,9 @@ func noteStatedFields(req *operatorv1.ChangePolicyRequest, text []byte) error {
 }
 
 // keepUnstated returns the request's policy, with the current values of the fields that its sender may not know.
-func (svc *systemService) keepUnstated(ctx context.Context, req *operatorv1.ChangePolicyRequest) (*eventv1.Policy, error) {
+func (svc *systemService) keepUnstated(
+	ctx context.Context, req *operatorv1.ChangePolicyRequest,
+) (*eventv1.Policy, error) {
 	if err := svc.policies.load(ctx); err != nil { // Another member may just have changed the policy.
 		return nil, notExecuted{err}
 	}
@@ -164,7 +170,9 @@ func (svc *systemService) keepUnstated(ctx context.Context, req *operatorv1.Chan
 
 // resolve returns the policy for one job: the deployment's policy for its kind, with the client's
 // overrides applied within their bounds. The result may be shared and must not be modified.
-func (s versionedPolicy) resolve(kind eventv1.JobKind, overrides *operatorv1.PolicyOverrides) (*eventv1.JobPolicy, error) {
+func (s versionedPolicy) resolve(
+	kind eventv1.JobKind, overrides *operatorv1.PolicyOverrides,
+) (*eventv1.JobPolicy, error) {
 	if overrides == nil {
 		if p := s.defaults[kind]; p != nil {
 			return p, nil
@@ -178,7 +186,9 @@ func (s versionedPolicy) resolve(kind eventv1.JobKind, overrides *operatorv1.Pol
 }
 
 // resolveStage is like resolve for the jobs of a pipeline. See [policy.ResolveStage].
-func (s versionedPolicy) resolveStage(kind eventv1.JobKind, overrides *operatorv1.PolicyOverrides, bounded bool) (*eventv1.JobPolicy, error) {
+func (s versionedPolicy) resolveStage(
+	kind eventv1.JobKind, overrides *operatorv1.PolicyOverrides, bounded bool,
+) (*eventv1.JobPolicy, error) {
 	if overrides == nil {
 		return s.resolve(kind, nil)
 	}

@@ -84,7 +84,9 @@ func newPoolService(c *components, jobs *jobService, pipelines *pipelineService)
 }
 
 // CreatePool creates a pool without members.
-func (svc *poolService) CreatePool(ctx context.Context, req *operatorv1.CreatePoolRequest) (*operatorv1.CreatePoolResponse, error) {
+func (svc *poolService) CreatePool(
+	ctx context.Context, req *operatorv1.CreatePoolRequest,
+) (*operatorv1.CreatePoolResponse, error) {
 	if err := cmp.Or(checkTenants(req.Settings.GetTenants()), svc.checkNoSample(req.Settings.GetNoSample())); err != nil {
 		return nil, err
 	}
@@ -95,14 +97,19 @@ func (svc *poolService) CreatePool(ctx context.Context, req *operatorv1.CreatePo
 }
 
 // ChangePool changes the settings that the request sets.
-func (svc *poolService) ChangePool(ctx context.Context, req *operatorv1.ChangePoolRequest) (*operatorv1.ChangePoolResponse, error) {
-	if err := cmp.Or(checkTenants(req.Tenants.GetNames()), checkReason(req.Reason, false), svc.checkNoSample(req.GetNoSample())); err != nil {
+func (svc *poolService) ChangePool(
+	ctx context.Context, req *operatorv1.ChangePoolRequest,
+) (*operatorv1.ChangePoolResponse, error) {
+	if err := cmp.Or(checkTenants(req.Tenants.GetNames()), checkReason(req.Reason, false),
+		svc.checkNoSample(req.GetNoSample())); err != nil {
 		return nil, err
 	}
-	p, err := svc.commandPool(ctx, req.Name, &eventv1.Command{Kind: &eventv1.Command_ChangePool{ChangePool: &eventv1.ChangePool{
-		Independent: req.Independent, Exclusive: req.Exclusive, NoSample: req.NoSample, Tenants: req.Tenants,
-		By: callerOf(ctx).name, Reason: req.Reason,
-	}}})
+	p, err := svc.commandPool(ctx, req.Name, &eventv1.Command{
+		Kind: &eventv1.Command_ChangePool{ChangePool: &eventv1.ChangePool{
+			Independent: req.Independent, Exclusive: req.Exclusive, NoSample: req.NoSample, Tenants: req.Tenants,
+			By: callerOf(ctx).name, Reason: req.Reason,
+		}},
+	})
 	return &operatorv1.ChangePoolResponse{Pool: p}, err
 }
 
@@ -124,7 +131,9 @@ func checkTenants(names []string) error {
 }
 
 // IssueInvitation creates an invitation, and records only its hash.
-func (svc *poolService) IssueInvitation(ctx context.Context, req *operatorv1.IssueInvitationRequest) (*operatorv1.IssueInvitationResponse, error) {
+func (svc *poolService) IssueInvitation(
+	ctx context.Context, req *operatorv1.IssueInvitationRequest,
+) (*operatorv1.IssueInvitationResponse, error) {
 	if err := cmp.Or(pool.CheckName(req.Pool), checkText("note", req.Note, MaxReason)); err != nil {
 		return nil, err
 	}
@@ -135,19 +144,28 @@ func (svc *poolService) IssueInvitation(ctx context.Context, req *operatorv1.Iss
 	if err != nil {
 		return nil, err
 	}
-	_, err = svc.commandPool(ctx, req.Pool, &eventv1.Command{Kind: &eventv1.Command_IssueInvitation{IssueInvitation: &eventv1.IssueInvitation{
-		Sha256: sum[:], ValidS: cmp.Or(req.ValidS, uint64(defaultInvitationValidity.Seconds())), MaxUses: req.MaxUses, Note: req.Note,
-		By: callerOf(ctx).name,
-	}}})
+	_, err = svc.commandPool(ctx, req.Pool, &eventv1.Command{
+		Kind: &eventv1.Command_IssueInvitation{IssueInvitation: &eventv1.IssueInvitation{
+			Sha256:  sum[:],
+			ValidS:  cmp.Or(req.ValidS, uint64(defaultInvitationValidity.Seconds())),
+			MaxUses: req.MaxUses,
+			Note:    req.Note,
+			By:      callerOf(ctx).name,
+		}},
+	})
 	if err != nil {
 		return nil, err
 	}
-	svc.pools.View(req.Pool, func(s *pool.State) { res.Invitation = describeInvitation(s.Invitations[pool.InvitationID(sum)]) })
+	svc.pools.View(req.Pool, func(s *pool.State) {
+		res.Invitation = describeInvitation(s.Invitations[pool.InvitationID(sum)])
+	})
 	return res, nil
 }
 
 // RevokeInvitation ends an invitation and the membership of every worker that joined with it.
-func (svc *poolService) RevokeInvitation(ctx context.Context, req *operatorv1.RevokeInvitationRequest) (*operatorv1.RevokeInvitationResponse, error) {
+func (svc *poolService) RevokeInvitation(
+	ctx context.Context, req *operatorv1.RevokeInvitationRequest,
+) (*operatorv1.RevokeInvitationResponse, error) {
 	if err := cmp.Or(checkText("id", req.Id, maxName), checkReason(req.Reason, false)); err != nil {
 		return nil, err
 	}
@@ -158,7 +176,9 @@ func (svc *poolService) RevokeInvitation(ctx context.Context, req *operatorv1.Re
 }
 
 // RemoveWorker ends the membership of one worker.
-func (svc *poolService) RemoveWorker(ctx context.Context, req *operatorv1.RemoveWorkerRequest) (*operatorv1.RemoveWorkerResponse, error) {
+func (svc *poolService) RemoveWorker(
+	ctx context.Context, req *operatorv1.RemoveWorkerRequest,
+) (*operatorv1.RemoveWorkerResponse, error) {
 	if err := cmp.Or(checkWorkerKey(req.Key), checkReason(req.Reason, false)); err != nil {
 		return nil, err
 	}
@@ -169,7 +189,9 @@ func (svc *poolService) RemoveWorker(ctx context.Context, req *operatorv1.Remove
 }
 
 // RequireInvitation sets whether the deployment refuses workers that are not members of a pool.
-func (svc *poolService) RequireInvitation(ctx context.Context, req *operatorv1.RequireInvitationRequest) (*operatorv1.RequireInvitationResponse, error) {
+func (svc *poolService) RequireInvitation(
+	ctx context.Context, req *operatorv1.RequireInvitationRequest,
+) (*operatorv1.RequireInvitationResponse, error) {
 	if err := checkReason(req.Reason, true); err != nil {
 		return nil, err
 	}
@@ -181,7 +203,9 @@ func (svc *poolService) RequireInvitation(ctx context.Context, req *operatorv1.R
 }
 
 // commandPool sends a command to a pool, and returns the pool after the change has taken effect in this process.
-func (svc *poolService) commandPool(ctx context.Context, name string, cmd *eventv1.Command) (p *operatorv1.Pool, err error) {
+func (svc *poolService) commandPool(
+	ctx context.Context, name string, cmd *eventv1.Command,
+) (p *operatorv1.Pool, err error) {
 	if err := svc.poolResolver.loadPool(ctx, name); err != nil {
 		return nil, err
 	}
@@ -201,7 +225,9 @@ func unknownPool(name string) error {
 }
 
 // ListPools lists the pools that the caller may see.
-func (svc *poolService) ListPools(ctx context.Context, _ *operatorv1.ListPoolsRequest) (*operatorv1.ListPoolsResponse, error) {
+func (svc *poolService) ListPools(
+	ctx context.Context, _ *operatorv1.ListPoolsRequest,
+) (*operatorv1.ListPoolsResponse, error) {
 	current, err := svc.policies.current(ctx)
 	if err != nil {
 		return nil, err
@@ -218,13 +244,17 @@ func (svc *poolService) ListPools(ctx context.Context, _ *operatorv1.ListPoolsRe
 }
 
 // GetPool returns a pool, with its invitations and members unless the caller is a client.
-func (svc *poolService) GetPool(ctx context.Context, req *operatorv1.GetPoolRequest) (*operatorv1.GetPoolResponse, error) {
+func (svc *poolService) GetPool(
+	ctx context.Context, req *operatorv1.GetPoolRequest,
+) (*operatorv1.GetPoolResponse, error) {
 	if err := svc.poolResolver.loadPool(ctx, req.Name); err != nil {
 		return nil, err
 	}
-	c, res := callerOf(ctx), new(operatorv1.GetPoolResponse)
+	c := callerOf(ctx)
+	res := new(operatorv1.GetPoolResponse)
 	svc.pools.View(req.Name, func(s *pool.State) {
-		if res.Pool = c.visiblePool(s); !c.Is(access.Readers) {
+		res.Pool = c.visiblePool(s)
+		if !c.Is(access.Readers) {
 			return
 		}
 		res.Invitations = make([]*operatorv1.Invitation, len(s.Invitations))
@@ -232,7 +262,11 @@ func (svc *poolService) GetPool(ctx context.Context, req *operatorv1.GetPoolRequ
 			res.Invitations[len(s.Invitations)-1-i.Number] = describeInvitation(i)
 		}
 		for key, m := range s.Members {
-			res.Members = append(res.Members, &operatorv1.PoolMember{Key: key[:], Invitation: m.Invitation, JoinedUs: m.JoinedUs})
+			res.Members = append(res.Members, &operatorv1.PoolMember{
+				Key:        key[:],
+				Invitation: m.Invitation,
+				JoinedUs:   m.JoinedUs,
+			})
 		}
 	})
 	if res.Pool == nil {
@@ -253,7 +287,11 @@ func (c *caller) visiblePool(s *pool.State) *operatorv1.Pool {
 		return nil
 	}
 	p := describePool(s)
-	p.Settings = &eventv1.PoolSettings{Independent: s.Settings.GetIndependent(), Exclusive: s.Settings.GetExclusive(), NoSample: s.Settings.GetNoSample()}
+	p.Settings = &eventv1.PoolSettings{
+		Independent: s.Settings.GetIndependent(),
+		Exclusive:   s.Settings.GetExclusive(),
+		NoSample:    s.Settings.GetNoSample(),
+	}
 	return p
 }
 
@@ -269,22 +307,37 @@ func describePool(s *pool.State) *operatorv1.Pool {
 }
 
 // invitationStates names the results of pool.Invitation.Check.
-var invitationStates = map[error]string{nil: "open", pool.ErrExpired: "expired", pool.ErrUsed: "used", pool.ErrRevoked: "revoked"}
+var invitationStates = map[error]string{
+	nil:             "open",
+	pool.ErrExpired: "expired",
+	pool.ErrUsed:    "used",
+	pool.ErrRevoked: "revoked",
+}
 
 func describeInvitation(i pool.Invitation) *operatorv1.Invitation {
 	f := i.Issued
 	return &operatorv1.Invitation{
-		Id: f.GetId(), State: invitationStates[i.Check(time.Now().UnixMicro())], ExpiresUs: f.GetExpiresUs(), MaxUses: f.GetMaxUses(),
-		Uses: i.Uses, Note: f.GetNote(), By: f.GetBy(), IssuedUs: f.GetAtUs(),
+		Id:        f.GetId(),
+		State:     invitationStates[i.Check(time.Now().UnixMicro())],
+		ExpiresUs: f.GetExpiresUs(),
+		MaxUses:   f.GetMaxUses(),
+		Uses:      i.Uses,
+		Note:      f.GetNote(),
+		By:        f.GetBy(),
+		IssuedUs:  f.GetAtUs(),
 	}
 }
 
 // SubmitRestrictedJobs is the same as SubmitJobs.
-func (svc *poolService) SubmitRestrictedJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
+func (svc *poolService) SubmitRestrictedJobs(
+	ctx context.Context, req *operatorv1.SubmitJobsRequest,
+) (*operatorv1.SubmitJobsResponse, error) {
 	return svc.jobs.SubmitJobs(ctx, req)
 }
 
 // SubmitRestrictedPipeline is the same as SubmitPipeline.
-func (svc *poolService) SubmitRestrictedPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (*operatorv1.SubmitPipelineResponse, error) {
+func (svc *poolService) SubmitRestrictedPipeline(
+	ctx context.Context, req *operatorv1.SubmitPipelineRequest,
+) (*operatorv1.SubmitPipelineResponse, error) {
 	return svc.pipelines.SubmitPipeline(ctx, req)
 }

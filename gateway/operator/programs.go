@@ -13,7 +13,9 @@ import (
 )
 
 // admitProgram admits the program that the request carries or names by its hash, with the request's settings.
-func (ma *moduleAdmitter) admitProgram(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, error) {
+func (ma *moduleAdmitter) admitProgram(
+	ctx context.Context, req *operatorv1.AdmitModuleRequest,
+) (*eventv1.ModuleAdmitted, error) {
 	settings, err := settingsOf(req.Program)
 	if err != nil {
 		return nil, err
@@ -32,19 +34,26 @@ func (ma *moduleAdmitter) admitProgram(ctx context.Context, req *operatorv1.Admi
 		return nil, moduleRefusal(err)
 	}
 	if len(plain) != len(program) {
-		return nil, invalidField("program", "must not be set, because the module already has settings: send the compiler's output instead")
+		return nil, invalidField("program",
+			"must not be set, because the module already has settings: send the compiler's output instead")
 	}
 	bound, err := link.Bind(program, settings)
 	if err != nil {
 		return nil, invalidField("program", err.Error())
 	}
-	admitted, err := ma.admitForCaller(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Canary: req.Canary, Shared: req.Shared, Reviewed: req.Reviewed})
+	admitted, err := ma.admitForCaller(ctx, &operatorv1.AdmitModuleRequest{
+		Module:   bound,
+		Canary:   req.Canary,
+		Shared:   req.Shared,
+		Reviewed: req.Reviewed,
+	})
 	if err != nil {
 		return nil, err
 	}
 	if field, _ := settings.IgnoredBy(admitted.Rewriter); field != "" {
-		return nil, invalidField("program."+field, "has no effect, because an earlier release admitted the program with these settings: "+
-			"change them so that it is admitted again, for example by adding REVISION=2 to program.env")
+		return nil, invalidField("program."+field,
+			"has no effect, because an earlier release admitted the program with these settings: "+
+				"change them so that it is admitted again, for example by adding REVISION=2 to program.env")
 	}
 	if len(req.Module) > 0 { // The caller can then name the program by its hash, with any settings.
 		_, err = ma.uploads.putBlobs(ctx, "", program)
@@ -100,15 +109,19 @@ func (ma *moduleAdmitter) readProgram(ctx context.Context, ref *eventv1.BlobRef)
 	return program.Bytes(), err
 }
 
-// withMemory admits the program of some work again, with another memory setting in bytes. The result's MemoryBytes is what
-// its jobs need as min_memory_bytes (see workerMemory).
-func (ma *moduleAdmitter) withMemory(ctx context.Context, work *eventv1.JobSpec, memory uint64) (*eventv1.ModuleAdmitted, error) {
-	return ma.withSettings(ctx, work.Tenant, work.Module, work.Shared, "memory_bytes", func(s *link.Settings) { s.Memory = memory })
+// withMemory admits the program of some work again, with another memory setting in bytes. The result's MemoryBytes is
+// what its jobs need as min_memory_bytes (see workerMemory).
+func (ma *moduleAdmitter) withMemory(
+	ctx context.Context, work *eventv1.JobSpec, memory uint64,
+) (*eventv1.ModuleAdmitted, error) {
+	return ma.withSettings(ctx, work.Tenant, work.Module, work.Shared,
+		"memory_bytes", func(s *link.Settings) { s.Memory = memory })
 }
 
 // withSettings admits a program that the tenant may use again, with the settings that change leaves. The caller may use
 // the result in the tenant's work. shared is for the trial run, and an error names field as its cause.
-func (ma *moduleAdmitter) withSettings(ctx context.Context, tenant string, module []byte, shared []*eventv1.BlobRef, field string,
+func (ma *moduleAdmitter) withSettings(ctx context.Context, tenant string, module []byte, shared []*eventv1.BlobRef,
+	field string,
 	change func(*link.Settings),
 ) (*eventv1.ModuleAdmitted, error) {
 	if err := ma.modules.checkModule(ctx, tenant, module); err != nil {
@@ -117,8 +130,9 @@ func (ma *moduleAdmitter) withSettings(ctx context.Context, tenant string, modul
 	old := ma.modules.find(module)
 	source := old.GetSource()
 	if source == nil {
-		return nil, invalidField(field, "cannot be changed, because the module is not a WASI program or was admitted by an earlier release: "+
-			"admit it with more memory and submit the work again")
+		return nil, invalidField(field,
+			"cannot be changed, because the module is not a WASI program or was admitted by an earlier release: "+
+				"admit it with more memory and submit the work again")
 	}
 	bound, err := ma.readProgram(ctx, source)
 	if err != nil {
@@ -133,7 +147,11 @@ func (ma *moduleAdmitter) withSettings(ctx context.Context, tenant string, modul
 		return nil, invalidField(field, err.Error())
 	}
 	// The code is the same, so an admin's review still holds, and NaNs keep the bits that they had in earlier chunks.
-	admitted, _, err := ma.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Shared: shared, Reviewed: wasReviewed(old)})
+	admitted, _, err := ma.admit(ctx, &operatorv1.AdmitModuleRequest{
+		Module:   bound,
+		Shared:   shared,
+		Reviewed: wasReviewed(old),
+	})
 	// Only the tenant gains the new module, even if an operator asks for it.
 	if err == nil && !ma.tokenless {
 		err = ma.owners.Claim(ctx, tenant, [32]byte(admitted.Name), admitted.Size)

@@ -23,7 +23,9 @@ type admittedJob struct {
 }
 
 // admitJob chooses the ID of a job and reserves what it needs.
-func (js *jobSubmitter) admitJob(ctx context.Context, admission *tenants.Admission, job *operatorv1.NewJob) admittedJob {
+func (js *jobSubmitter) admitJob(
+	ctx context.Context, admission *tenants.Admission, job *operatorv1.NewJob,
+) admittedJob {
 	spec := job.GetSpec()
 	if spec == nil {
 		return admittedJob{err: invalidField("spec", "is required"), release: func() {}}
@@ -43,8 +45,11 @@ func (js *jobSubmitter) admitJob(ctx context.Context, admission *tenants.Admissi
 	return j
 }
 
-// admitPipeline checks a pipeline whose stages are valid. Its jobs wait for the quota of open jobs, so that does not apply.
-func (svc *pipelineService) admitPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (release func(), err error) {
+// admitPipeline checks a pipeline whose stages are valid. Its jobs wait for the quota of open jobs, so that does not
+// apply.
+func (svc *pipelineService) admitPipeline(
+	ctx context.Context, req *operatorv1.SubmitPipelineRequest,
+) (release func(), err error) {
 	spec := req.Spec
 	demand := tenants.Demand{Tenant: spec.Tenant, Work: true, Content: func() ([]*eventv1.BlobRef, error) {
 		refs := slices.Concat(req.Chunks, inputContent(req.Inputs))
@@ -66,9 +71,11 @@ func (svc *pipelineService) admitPipeline(ctx context.Context, req *operatorv1.S
 	return svc.quotas.Begin().Admit(ctx, demand)
 }
 
-// admitInputs checks the chunks that are added to a pipeline. Only stored bytes apply: a refusal for another quota would
-// end a pipeline that can wait instead.
-func (svc *pipelineInputService) admitInputs(ctx context.Context, tenant string, inputs []*operatorv1.ChunkInput) (release func(), err error) {
+// admitInputs checks the chunks that are added to a pipeline. Only stored bytes apply: a refusal for another quota
+// would end a pipeline that can wait instead.
+func (svc *pipelineInputService) admitInputs(
+	ctx context.Context, tenant string, inputs []*operatorv1.ChunkInput,
+) (release func(), err error) {
 	if err := svc.quotas.CheckDisk(); err != nil {
 		return func() {}, err
 	}
@@ -79,7 +86,9 @@ func (svc *pipelineInputService) admitInputs(ctx context.Context, tenant string,
 
 // admitUpload checks content that counts for each tenant of the caller's token. The uploads of admins and operators
 // belong to no tenant until work refers to them.
-func (up *uploader) admitUpload(ctx context.Context, refs []*eventv1.BlobRef, data ...[]byte) (release func(), err error) {
+func (up *uploader) admitUpload(
+	ctx context.Context, refs []*eventv1.BlobRef, data ...[]byte,
+) (release func(), err error) {
 	if err := up.quotas.CheckDisk(); err != nil && len(data) > 0 {
 		return func() {}, err
 	}
@@ -95,7 +104,8 @@ func (up *uploader) admitUpload(ctx context.Context, refs []*eventv1.BlobRef, da
 	}
 	for _, tenant := range callerOf(ctx).Tenants {
 		r, err := up.quotas.Begin().Admit(ctx, tenants.Demand{Tenant: tenant, Content: content})
-		if releases = append(releases, r); err != nil {
+		releases = append(releases, r)
+		if err != nil {
 			return release, err
 		}
 	}
@@ -134,6 +144,9 @@ func appendData(refs []*eventv1.BlobRef, data ...[]byte) []*eventv1.BlobRef {
 // quotaMetadata returns the metadata of the ErrorInfo for a refusal.
 func quotaMetadata(e *tenants.QuotaError) map[string]string {
 	return map[string]string{
-		"tenant": e.Tenant, "quota": "max_" + string(e.Quota), "limit": strconv.FormatUint(e.Limit, 10), "used": strconv.FormatUint(e.Used, 10),
+		"tenant": e.Tenant,
+		"quota":  "max_" + string(e.Quota),
+		"limit":  strconv.FormatUint(e.Limit, 10),
+		"used":   strconv.FormatUint(e.Used, 10),
 	}
 }

@@ -40,7 +40,8 @@ func (x *redactor) event(ctx context.Context, r events.Record) (*operatorv1.Even
 	if errors.Is(err, events.ErrUnknownType) || !rooms.Owns(r.Stream) {
 		// A newer version or another application wrote the record. Only an admin gets the raw bytes.
 		if !x.caller.SeesUndecided() {
-			e.Data, e.Meta = nil, nil
+			e.Data = nil
+			e.Meta = nil
 		}
 		return e, nil
 	}
@@ -57,14 +58,17 @@ func (x *redactor) event(ctx context.Context, r events.Record) (*operatorv1.Even
 		return nil, err
 	}
 	if hidden {
-		if e.Data, err = proto.Marshal(fact); err != nil {
+		e.Data, err = proto.Marshal(fact)
+		if err != nil {
 			return nil, err
 		}
-		if e.Meta, err = proto.Marshal(env); err != nil {
+		e.Meta, err = proto.Marshal(env)
+		if err != nil {
 			return nil, err
 		}
 	}
-	if e.DataJson, err = toJSON(fact); err != nil {
+	e.DataJson, err = toJSON(fact)
+	if err != nil {
 		return nil, err
 	}
 	e.MetaJson, err = toJSON(env)

@@ -46,7 +46,7 @@ func (a *API) RequestCounts() (all []RequestCount) {
 				name = connect.Code(code).String()
 			}
 			if n := codes[code].Load(); n > 0 {
-				all = append(all, RequestCount{procedure, name, n})
+				all = append(all, RequestCount{Procedure: procedure, Code: name, Count: n})
 			}
 		}
 	}
@@ -118,11 +118,16 @@ func (o *outcome) WriteHeader(status int) {
 }
 
 var statusCodes = map[int]connect.Code{
-	http.StatusUnauthorized: connect.CodeUnauthenticated, http.StatusForbidden: connect.CodePermissionDenied,
-	http.StatusNotFound: connect.CodeNotFound, http.StatusGone: connect.CodeNotFound, http.StatusTooManyRequests: connect.CodeResourceExhausted,
-	http.StatusInternalServerError: connect.CodeInternal, http.StatusNotImplemented: connect.CodeUnimplemented,
-	http.StatusServiceUnavailable: connect.CodeUnavailable, http.StatusGatewayTimeout: connect.CodeDeadlineExceeded,
-	499: connect.CodeCanceled, // Connect's status for a client that has left
+	http.StatusUnauthorized:        connect.CodeUnauthenticated,
+	http.StatusForbidden:           connect.CodePermissionDenied,
+	http.StatusNotFound:            connect.CodeNotFound,
+	http.StatusGone:                connect.CodeNotFound,
+	http.StatusTooManyRequests:     connect.CodeResourceExhausted,
+	http.StatusInternalServerError: connect.CodeInternal,
+	http.StatusNotImplemented:      connect.CodeUnimplemented,
+	http.StatusServiceUnavailable:  connect.CodeUnavailable,
+	http.StatusGatewayTimeout:      connect.CodeDeadlineExceeded,
+	499:                            connect.CodeCanceled, // Connect's status for a client that has left
 }
 
 func (o *outcome) code() connect.Code {

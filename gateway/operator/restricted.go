@@ -41,21 +41,25 @@ func (pr *poolResolver) resolvePool(ctx context.Context, tenant, asked string) (
 	case settings.Pool == "" && asked == "":
 		return "", nil
 	case settings.Pool != "" && asked != "" && asked != settings.Pool:
-		return "", fmt.Errorf("%w: the work of %s is restricted to pool %s; name that pool or none", errPoolRefused, tenant, settings.Pool)
+		return "", fmt.Errorf("%w: the work of %s is restricted to pool %s; name that pool or none",
+			errPoolRefused, tenant, settings.Pool)
 	}
 	name := cmp.Or(asked, settings.Pool)
 	return name, pr.checkPool(ctx, tenant, name, settings.Pool != "" || !callerOf(ctx).Is(access.Client))
 }
 
 // resolveRepeatablePool is like resolvePool, but gives a repeated request the pool of the work that it has created. The
-// tenant's pool may have changed since then, and the request must still match. stored returns that pool, and whether there
-// is such work.
-func (pr *poolResolver) resolveRepeatablePool(ctx context.Context, tenant, asked, requestID string, stored func() (string, bool, error)) (string, error) {
+// tenant's pool may have changed since then, and the request must still match. stored returns that pool, and whether
+// there is such work.
+func (pr *poolResolver) resolveRepeatablePool(
+	ctx context.Context, tenant, asked, requestID string, stored func() (string, bool, error),
+) (string, error) {
 	name, refusal := pr.resolvePool(ctx, tenant, asked)
 	if requestID == "" {
 		return name, refusal
 	}
-	// The earlier work matters only if the request is now refused, or leaves the choice to a setting that may have changed.
+	// The earlier work matters only if the request is now refused, or leaves the choice to a setting that may have
+	// changed.
 	if refusal == nil && (asked != "" || pr.pools.Empty() || pr.neverConfigured(ctx, tenant)) {
 		return name, nil
 	}
@@ -66,8 +70,8 @@ func (pr *poolResolver) resolveRepeatablePool(ctx context.Context, tenant, asked
 	return name, refusal
 }
 
-// neverConfigured reports whether a tenant is known never to have had settings, and so never a pool. That saves a read of
-// the log for each of its jobs.
+// neverConfigured reports whether a tenant is known never to have had settings, and so never a pool. That saves a read
+// of the log for each of its jobs.
 func (pr *poolResolver) neverConfigured(ctx context.Context, name string) bool {
 	own, err := pr.tenants.Latest(ctx, name)
 	defaults, defaultsErr := pr.tenants.Latest(ctx, tenant.Defaults)
@@ -84,8 +88,8 @@ func (pr *poolResolver) resolveJobPool(ctx context.Context, spec *eventv1.JobSpe
 	return err
 }
 
-// resolveEditPool sets the pool of the job that replaces a dead letter. That job is new work, so the tenant's current pool
-// applies, but an edit never moves data from one pool to another.
+// resolveEditPool sets the pool of the job that replaces a dead letter. That job is new work, so the tenant's current
+// pool applies, but an edit never moves data from one pool to another.
 func (pr *poolResolver) resolveEditPool(ctx context.Context, spec *eventv1.JobSpec) error {
 	settings, err := pr.tenants.Lookup(ctx, spec.Tenant)
 	if err != nil {
@@ -104,7 +108,8 @@ func (pr *poolResolver) resolveEditPool(ctx context.Context, spec *eventv1.JobSp
 func (pr *poolResolver) checkPool(ctx context.Context, tenant, name string, disclose bool) error {
 	allowed := false
 	check := func(s *pool.State) { allowed = s.Allows(tenant) }
-	if pr.pools.View(name, check); allowed {
+	pr.pools.View(name, check)
+	if allowed {
 		return nil
 	}
 	if err := pr.loadPool(ctx, name); err != nil {
@@ -116,11 +121,12 @@ func (pr *poolResolver) checkPool(ctx context.Context, tenant, name string, disc
 	case !exists || !disclose:
 		return unknownPool(name)
 	}
-	return fmt.Errorf("%w: an operator can add %s to the tenants of pool %s with \"shardy pool set\"", errPoolRefused, tenant, name)
+	return fmt.Errorf("%w: an operator can add %s to the tenants of pool %s with \"shardy pool set\"",
+		errPoolRefused, tenant, name)
 }
 
-// resolvePipelinePool gives a pipeline and all of its stages one pool. Each stage reads what the previous one has written, so
-// a pool that is named anywhere applies to all.
+// resolvePipelinePool gives a pipeline and all of its stages one pool. Each stage reads what the previous one has
+// written, so a pool that is named anywhere applies to all.
 func (pr *poolResolver) resolvePipelinePool(ctx context.Context, spec *eventv1.PipelineSpec) (err error) {
 	for i, stage := range spec.Stages {
 		switch name := stage.GetTemplate().GetPool(); {

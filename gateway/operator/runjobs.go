@@ -75,8 +75,12 @@ func (svc *jobStreamService) RunJobs(ctx context.Context, stream *runStream) err
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	r := &jobRun{
-		svc: svc, caller: callerOf(ctx), stream: stream, wake: newWakeup(), capacity: make(chan struct{}, min(MaxWatched, svc.watchQueue)),
-		watched: map[*runJob]struct{}{},
+		svc:      svc,
+		caller:   callerOf(ctx),
+		stream:   stream,
+		wake:     newWakeup(),
+		capacity: make(chan struct{}, min(MaxWatched, svc.watchQueue)),
+		watched:  map[*runJob]struct{}{},
 	}
 	defer r.unwatch()
 	sent := make(chan error, 1)
@@ -163,10 +167,12 @@ func (r *jobRun) submit(ctx context.Context, admission *tenants.Admission, wante
 	admitted := r.svc.submitter.admitJob(ctx, admission, wanted)
 	id, cmd, refused := r.svc.submitter.submission(ctx, r.caller, current, wanted, admitted)
 	j := &runJob{run: r, id: id, release: admitted.release}
-	j.submitted.Id, j.end.Index = id, r.count
+	j.submitted.Id = id
+	j.end.Index = r.count
 	r.count++
 	r.mu.Lock()
-	r.unreported, r.watched[j] = append(r.unreported, j), struct{}{}
+	r.unreported = append(r.unreported, j)
+	r.watched[j] = struct{}{}
 	r.mu.Unlock()
 	if refused != nil {
 		j.onSubmitted(nil, refused)
@@ -187,7 +193,8 @@ func (j *runJob) onSubmitted(reply any, err error) {
 		setRefusal(&j.submitted, err)
 	}
 	accepted, _ := reply.(job.SubmitReply)
-	j.answered, j.existing = true, accepted.Existing
+	j.answered = true
+	j.existing = accepted.Existing
 	if !r.timerPending {
 		r.timerPending = true
 		time.AfterFunc(acceptDelay, func() {
@@ -243,7 +250,8 @@ func (r *jobRun) nextBatch() *runBatch {
 	for _, j := range ended {
 		n.response.Ended = append(n.response.Ended, &j.end)
 	}
-	n.finished, r.ended = append(n.finished, ended...), r.ended[len(ended):]
+	n.finished = append(n.finished, ended...)
+	r.ended = r.ended[len(ended):]
 	for _, j := range n.finished {
 		delete(r.watched, j)
 	}

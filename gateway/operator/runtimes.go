@@ -90,7 +90,9 @@ type RuntimeProvider interface {
 }
 
 // AddRuntime registers an admitted program as a runtime, and lets every tenant use its content.
-func (svc *runtimeService) AddRuntime(ctx context.Context, req *operatorv1.AddRuntimeRequest) (*operatorv1.AddRuntimeResponse, error) {
+func (svc *runtimeService) AddRuntime(
+	ctx context.Context, req *operatorv1.AddRuntimeRequest,
+) (*operatorv1.AddRuntimeResponse, error) {
 	if err := runtimes.Check(req.Runtime); err != nil {
 		return nil, err
 	}
@@ -112,7 +114,9 @@ func (svc *runtimeService) AddRuntime(ctx context.Context, req *operatorv1.AddRu
 		}
 	}
 	r.MemoryBytes, r.AddedBy = module.MemoryBytes, callerOf(ctx).name
-	_, err := svc.orchestrator.Do(ctx, actors.RuntimesAddress, &eventv1.Command{Kind: &eventv1.Command_AddRuntime{AddRuntime: &eventv1.AddRuntime{Runtime: r}}})
+	_, err := svc.orchestrator.Do(ctx, actors.RuntimesAddress, &eventv1.Command{
+		Kind: &eventv1.Command_AddRuntime{AddRuntime: &eventv1.AddRuntime{Runtime: r}},
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +124,9 @@ func (svc *runtimeService) AddRuntime(ctx context.Context, req *operatorv1.AddRu
 }
 
 // ListRuntimes lists the runtimes.
-func (svc *runtimeService) ListRuntimes(ctx context.Context, _ *operatorv1.ListRuntimesRequest) (*operatorv1.ListRuntimesResponse, error) {
+func (svc *runtimeService) ListRuntimes(
+	ctx context.Context, _ *operatorv1.ListRuntimesRequest,
+) (*operatorv1.ListRuntimesResponse, error) {
 	s, err := svc.readRuntimes(ctx)
 	if err != nil {
 		return nil, err
@@ -137,10 +143,13 @@ func (svc *runtimeService) readRuntimes(ctx context.Context) (runtimes.State, er
 }
 
 // ResolveRuntime returns the template for jobs that use a runtime, or a variant of it.
-func (svc *runtimeService) ResolveRuntime(ctx context.Context, req *operatorv1.ResolveRuntimeRequest) (*operatorv1.ResolveRuntimeResponse, error) {
+func (svc *runtimeService) ResolveRuntime(
+	ctx context.Context, req *operatorv1.ResolveRuntimeRequest,
+) (*operatorv1.ResolveRuntimeResponse, error) {
 	p := req.Program
 	if len(p.GetArgs())+len(p.GetEnv())+len(p.GetOkStatuses()) > 0 || p.GetChunkEnv() {
-		return nil, invalidField("program", "may have only memory_bytes, data and output_files; a job sends the other settings with its code")
+		return nil, invalidField("program",
+			"may have only memory_bytes, data and output_files; a job sends the other settings with its code")
 	}
 	if err := svc.content.checkTrialData(ctx, req.Shared); err != nil {
 		return nil, err
@@ -189,7 +198,9 @@ func (svc *runtimeService) findRuntime(ctx context.Context, name string) (*event
 }
 
 // runtimeVariant admits the runtime's program with the request's settings in addition to its own.
-func (svc *runtimeService) runtimeVariant(ctx context.Context, r *eventv1.Runtime, req *operatorv1.ResolveRuntimeRequest) (*eventv1.ModuleAdmitted, error) {
+func (svc *runtimeService) runtimeVariant(
+	ctx context.Context, r *eventv1.Runtime, req *operatorv1.ResolveRuntimeRequest,
+) (*eventv1.ModuleAdmitted, error) {
 	tenant, err := callerOf(ctx).resolveTenant(req.Tenant)
 	if err != nil {
 		return nil, err
@@ -203,9 +214,10 @@ func (svc *runtimeService) runtimeVariant(ctx context.Context, r *eventv1.Runtim
 	for _, f := range added.Files {
 		size += uint64(len(f.Data)) + uint64(f.Shared)
 	}
-	return svc.admitter.withSettings(ctx, tenant, r.Module, slices.Concat(r.Shared, req.Shared), "program", func(s *link.Settings) {
-		s.Memory = cmp.Or(added.Memory, r.MemoryBytes+size/mebibyte*mebibyte)
-		s.Files = slices.Concat(s.Files, added.Files)
-		s.OutputFiles = added.OutputFiles
-	})
+	return svc.admitter.withSettings(ctx, tenant, r.Module, slices.Concat(r.Shared, req.Shared),
+		"program", func(s *link.Settings) {
+			s.Memory = cmp.Or(added.Memory, r.MemoryBytes+size/mebibyte*mebibyte)
+			s.Files = slices.Concat(s.Files, added.Files)
+			s.OutputFiles = added.OutputFiles
+		})
 }

@@ -113,7 +113,12 @@ func (s *sampleView) progress() *eventv1.SampleReport {
 	if s.spec == nil {
 		return nil
 	}
-	r := &eventv1.SampleReport{CaughtWorkers: s.caught, Recomputed: s.recomputed, Wrong: s.wrong, MaxWrongPerMillion: sample.Unbounded}
+	r := &eventv1.SampleReport{
+		CaughtWorkers:      s.caught,
+		Recomputed:         s.recomputed,
+		Wrong:              s.wrong,
+		MaxWrongPerMillion: sample.Unbounded,
+	}
 	for _, c := range s.stages {
 		r.Chunks += c.outputs
 		r.Checked += min(c.checked, c.outputs) // The referee also checks failures.
@@ -130,7 +135,8 @@ func (s *sampleView) describe(p *operatorv1.Pipeline) {
 	case operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
 		p.Statement = sample.Statement(s.closed)
 		if s.late > 0 {
-			p.Statement += fmt.Sprintf("; after completion, replaced %s, which earlier downloads still have", phrase.Count(s.late, "wrong result"))
+			p.Statement += fmt.Sprintf("; after completion, replaced %s, which earlier downloads still have",
+				phrase.Count(s.late, "wrong result"))
 		}
 		if s.closed != nil {
 			p.Sample = proto.CloneOf(s.closed)

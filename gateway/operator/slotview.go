@@ -34,7 +34,8 @@ func (v *slotView) lastAttempt() *operatorv1.Attempt {
 }
 
 func (v *slotView) end(state, outcome string, atUs int64) {
-	v.slot.State, v.slot.Detail = state, outcome
+	v.slot.State = state
+	v.slot.Detail = outcome
 	if a := v.lastAttempt(); a.EndedUs == 0 {
 		a.EndedUs = atUs
 		if a.Outcome == "" {
@@ -46,7 +47,10 @@ func (v *slotView) end(state, outcome string, atUs int64) {
 func (v *slotView) apply(f events.Fact, atUs int64) {
 	switch f := f.(type) {
 	case *eventv1.AssignmentDispatched:
-		v.slot.State, v.slot.Attempt, v.slot.Worker, v.slot.Detail = "dispatched", f.Attempt, f.Worker, ""
+		v.slot.State = "dispatched"
+		v.slot.Attempt = f.Attempt
+		v.slot.Worker = f.Worker
+		v.slot.Detail = ""
 		v.attempts = append(v.attempts, &operatorv1.Attempt{
 			Slot: v.slot.Slot, Attempt: f.Attempt, Worker: f.Worker, DispatchedUs: atUs,
 		})
@@ -75,7 +79,8 @@ func (v *slotView) apply(f events.Fact, atUs int64) {
 		v.slot.State, v.slot.Detail = "dead_lettered", enumName(f.Reason.String(), "SLOT_FAILURE_")
 	case *eventv1.AssignmentCancelled:
 		if v.slot.State == "waiting" {
-			v.slot.State, v.slot.Detail = "cancelled", f.Reason
+			v.slot.State = "cancelled"
+			v.slot.Detail = f.Reason
 			return
 		}
 		v.end("cancelled", f.Reason, atUs)

@@ -54,7 +54,9 @@ func newSystemService(c *components) *systemService {
 }
 
 // GetStatus returns the status of the process and the position of the log's head.
-func (svc *systemService) GetStatus(ctx context.Context, _ *operatorv1.GetStatusRequest) (*operatorv1.GetStatusResponse, error) {
+func (svc *systemService) GetStatus(
+	ctx context.Context, _ *operatorv1.GetStatusRequest,
+) (*operatorv1.GetStatusResponse, error) {
 	res := &operatorv1.GetStatusResponse{}
 	if svc.status != nil {
 		var err error
@@ -78,7 +80,9 @@ func (svc *systemService) GetStatus(ctx context.Context, _ *operatorv1.GetStatus
 
 // restrictStatus replaces the counts of the deployment's work with those of some tenants, and removes the counts that
 // are not kept by tenant.
-func (svc *systemService) restrictStatus(ctx context.Context, res *operatorv1.GetStatusResponse, tenants []string) error {
+func (svc *systemService) restrictStatus(
+	ctx context.Context, res *operatorv1.GetStatusResponse, tenants []string,
+) error {
 	res.OpenJobs = 0
 	res.DeadLetters = 0
 	res.WaitingSlots = 0

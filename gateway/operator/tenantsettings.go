@@ -61,7 +61,9 @@ func (svc *tenantService) TenantSettings(ctx context.Context, name string) (tena
 }
 
 // ChangeTenant changes the settings that the request names, and leaves the others as they are.
-func (svc *tenantService) ChangeTenant(ctx context.Context, req *operatorv1.ChangeTenantRequest) (*operatorv1.ChangeTenantResponse, error) {
+func (svc *tenantService) ChangeTenant(
+	ctx context.Context, req *operatorv1.ChangeTenantRequest,
+) (*operatorv1.ChangeTenantResponse, error) {
 	if req.Name != tenant.Defaults {
 		if err := checkTenant(req.Name); err != nil {
 			return nil, err
@@ -82,7 +84,13 @@ func (svc *tenantService) ChangeTenant(ctx context.Context, req *operatorv1.Chan
 		}
 	}
 	_, err := svc.orchestrator.Do(ctx, tenant.Address(req.Name), &eventv1.Command{Kind: &eventv1.Command_ChangeTenant{
-		ChangeTenant: &eventv1.ChangeTenant{Tenant: req.Name, Set: req.Set, Unset: req.Unset, By: callerOf(ctx).name, Reason: req.Reason},
+		ChangeTenant: &eventv1.ChangeTenant{
+			Tenant: req.Name,
+			Set:    req.Set,
+			Unset:  req.Unset,
+			By:     callerOf(ctx).name,
+			Reason: req.Reason,
+		},
 	}})
 	if err != nil {
 		return nil, err

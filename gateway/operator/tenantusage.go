@@ -19,7 +19,9 @@ const maxUsageRows = 100_000
 var errNoUsage = errors.New("this API keeps no usage of tenants")
 
 // ListTenants lists the tenants that the caller may see.
-func (svc *tenantService) ListTenants(ctx context.Context, req *operatorv1.ListTenantsRequest) (*operatorv1.ListTenantsResponse, error) {
+func (svc *tenantService) ListTenants(
+	ctx context.Context, req *operatorv1.ListTenantsRequest,
+) (*operatorv1.ListTenantsResponse, error) {
 	cursor, page, err := openPage(req.PageSize, req.PageToken, "tenants")
 	if err != nil {
 		return nil, err
@@ -46,7 +48,8 @@ func (svc *tenantService) ListTenants(ctx context.Context, req *operatorv1.ListT
 	return res, nil
 }
 
-// tenantNames brings the usage up to date, and returns the requested tenant or else all that the caller may see, in order.
+// tenantNames brings the usage up to date, and returns the requested tenant or else all that the caller may see, in
+// order.
 func (svc *tenantService) tenantNames(ctx context.Context, asked string) ([]string, error) {
 	names, err := callerOf(ctx).tenantFilter(asked)
 	switch {
@@ -72,7 +75,9 @@ func (svc *tenantService) tenantNames(ctx context.Context, asked string) ([]stri
 }
 
 // GetTenant returns a tenant's settings and its use of the quotas.
-func (svc *tenantService) GetTenant(ctx context.Context, req *operatorv1.GetTenantRequest) (*operatorv1.GetTenantResponse, error) {
+func (svc *tenantService) GetTenant(
+	ctx context.Context, req *operatorv1.GetTenantRequest,
+) (*operatorv1.GetTenantResponse, error) {
 	asked := req.Name
 	if asked == tenant.Defaults && !callerOf(ctx).Is(access.Client) {
 		asked = DefaultTenant
@@ -92,10 +97,17 @@ func (svc *tenantService) GetTenant(ctx context.Context, req *operatorv1.GetTena
 
 func (svc *tenantService) describeTenant(ctx context.Context, name string) (t *operatorv1.Tenant, err error) {
 	q := svc.quotas
-	s, latest := q.Usage.Status(name), q.Usage.Latest(name)
+	s := q.Usage.Status(name)
+	latest := q.Usage.Latest(name)
 	t = &operatorv1.Tenant{
-		Name: name, Settings: s.Settings.Message(), Own: latest.GetSettings(), OpenJobs: s.OpenJobs, FuelToday: s.Today.Fuel(),
-		ChangedBy: latest.GetBy(), Reason: latest.GetReason(), ChangedUs: latest.GetAtUs(),
+		Name:      name,
+		Settings:  s.Settings.Message(),
+		Own:       latest.GetSettings(),
+		OpenJobs:  s.OpenJobs,
+		FuelToday: s.Today.Fuel(),
+		ChangedBy: latest.GetBy(),
+		Reason:    latest.GetReason(),
+		ChangedUs: latest.GetAtUs(),
 	}
 	if name != tenant.Defaults {
 		t.StoredBytes, err = q.Storage.StoredBytes(ctx, name)
@@ -105,7 +117,9 @@ func (svc *tenantService) describeTenant(ctx context.Context, name string) (t *o
 }
 
 // GetUsage reports the usage of the tenants that the caller may see.
-func (svc *tenantService) GetUsage(ctx context.Context, req *operatorv1.GetUsageRequest) (*operatorv1.GetUsageResponse, error) {
+func (svc *tenantService) GetUsage(
+	ctx context.Context, req *operatorv1.GetUsageRequest,
+) (*operatorv1.GetUsageResponse, error) {
 	first, last, err := usagePeriod(req)
 	if err != nil {
 		return nil, err
@@ -132,7 +146,8 @@ func (svc *tenantService) GetUsage(ctx context.Context, req *operatorv1.GetUsage
 			}
 		}
 		if len(res.Usage) > maxUsageRows {
-			return nil, invalidField("from", "the report has more than 100,000 rows: choose a shorter period, one tenant, or totals")
+			return nil, invalidField("from",
+				"the report has more than 100,000 rows: choose a shorter period, one tenant, or totals")
 		}
 	}
 	return res, nil
@@ -166,8 +181,8 @@ func usageRow(name, day string, c tenants.Counts, stored uint64) *operatorv1.Usa
 	}
 }
 
-// ViewTenants returns a context in which ListTenants, GetTenant and GetUsage show the given tenants, or all if that is nil.
-// It is for the dashboard, whose pages are rendered for permissions and not for a particular caller.
+// ViewTenants returns a context in which ListTenants, GetTenant and GetUsage show the given tenants, or all if that is
+// nil. It is for the dashboard, whose pages are rendered for permissions and not for a particular caller.
 func (svc *tenantService) ViewTenants(ctx context.Context, visible []string) context.Context {
 	return withCaller(ctx, &caller{Principal: access.Reader(visible)})
 }

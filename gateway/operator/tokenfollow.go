@@ -86,7 +86,8 @@ func (f *tokenFollower) run(clustered bool) {
 		}
 		r := f.next.Swap(&tokenRead{done: make(chan struct{})})
 		ctx, cancel := context.WithTimeout(f.closed, tokenReadTimeout)
-		if r.err = f.read(ctx); r.err != nil {
+		r.err = f.read(ctx)
+		if r.err != nil {
 			f.notify()
 		}
 		cancel()

@@ -78,7 +78,8 @@ func NewToken(req *operatorv1.CreateTokenRequest) (t Token, secret string, err e
 	}
 	switch {
 	case !newTokenName.MatchString(t.Name):
-		return t, "", invalidField("name", "must have 1 to 64 letters, digits and the characters . _ @ -, and begin with a letter or a digit")
+		return t, "", invalidField("name",
+			"must have 1 to 64 letters, digits and the characters . _ @ -, and begin with a letter or a digit")
 	case accessRoles[t.Role] == 0:
 		return t, "", invalidField("role", "must be admin, operator, client or viewer")
 	case t.Role == Client && (len(t.Tenants) == 0 || len(t.Tenants) > maxTokenTenants):
@@ -107,7 +108,9 @@ func (e tokenEntry) describe(revoked bool) *operatorv1.Token {
 		Source: operatorv1.TokenSource_TOKEN_SOURCE_FILE, State: operatorv1.TokenState_TOKEN_STATE_VALID,
 	}
 	if e.created != nil {
-		d.Source, d.CreatedBy, d.CreatedUs = operatorv1.TokenSource_TOKEN_SOURCE_LOG, e.created.By, e.created.AtUs
+		d.Source = operatorv1.TokenSource_TOKEN_SOURCE_LOG
+		d.CreatedBy = e.created.By
+		d.CreatedUs = e.created.AtUs
 	}
 	if !e.Expires.IsZero() {
 		d.ExpiresUs = e.Expires.UnixMicro()
@@ -162,7 +165,9 @@ func (svc *tokenService) currentTokens(ctx context.Context) (*tokenTable, error)
 }
 
 // CreateToken records a new token and returns its secret.
-func (svc *tokenService) CreateToken(ctx context.Context, req *operatorv1.CreateTokenRequest) (*operatorv1.CreateTokenResponse, error) {
+func (svc *tokenService) CreateToken(
+	ctx context.Context, req *operatorv1.CreateTokenRequest,
+) (*operatorv1.CreateTokenResponse, error) {
 	table, err := svc.currentTokens(ctx)
 	if err != nil {
 		return nil, err
@@ -171,13 +176,18 @@ func (svc *tokenService) CreateToken(ctx context.Context, req *operatorv1.Create
 	if err != nil {
 		return nil, err
 	}
-	if slices.ContainsFunc(table.entries, func(e tokenEntry) bool { return e.created == nil && e.Name == t.Name && table.valid(e) }) {
+	if slices.ContainsFunc(table.entries, func(e tokenEntry) bool {
+		return e.created == nil && e.Name == t.Name && table.valid(e)
+	}) {
 		return nil, fmt.Errorf("%w in the token file: revoke %q first, or choose another name", token.ErrExists, t.Name)
 	}
-	hash, by := sha256.Sum256([]byte(secret)), callerOf(ctx).name
-	_, err = svc.orchestrator.Do(ctx, token.Address, &eventv1.Command{Kind: &eventv1.Command_CreateToken{CreateToken: &eventv1.CreateToken{
-		Name: t.Name, TokenSha256: hash[:], Role: req.Role, Tenants: t.Tenants, ExpiresUs: req.ExpiresUs, By: by,
-	}}})
+	hash := sha256.Sum256([]byte(secret))
+	by := callerOf(ctx).name
+	_, err = svc.orchestrator.Do(ctx, token.Address, &eventv1.Command{
+		Kind: &eventv1.Command_CreateToken{CreateToken: &eventv1.CreateToken{
+			Name: t.Name, TokenSha256: hash[:], Role: req.Role, Tenants: t.Tenants, ExpiresUs: req.ExpiresUs, By: by,
+		}},
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -193,7 +203,9 @@ func (svc *tokenService) CreateToken(ctx context.Context, req *operatorv1.Create
 }
 
 // ListTokens returns the tokens of the file, and the recorded ones that are not revoked.
-func (svc *tokenService) ListTokens(ctx context.Context, _ *operatorv1.ListTokensRequest) (*operatorv1.ListTokensResponse, error) {
+func (svc *tokenService) ListTokens(
+	ctx context.Context, _ *operatorv1.ListTokensRequest,
+) (*operatorv1.ListTokensResponse, error) {
 	table, err := svc.currentTokens(ctx)
 	if err != nil {
 		return nil, err
@@ -207,7 +219,9 @@ func (svc *tokenService) ListTokens(ctx context.Context, _ *operatorv1.ListToken
 }
 
 // RevokeToken revokes the tokens that have the given name.
-func (svc *tokenService) RevokeToken(ctx context.Context, req *operatorv1.RevokeTokenRequest) (*operatorv1.RevokeTokenResponse, error) {
+func (svc *tokenService) RevokeToken(
+	ctx context.Context, req *operatorv1.RevokeTokenRequest,
+) (*operatorv1.RevokeTokenResponse, error) {
 	if req.Name == "" || len(req.Name) > maxTokenName {
 		return nil, invalidField("name", "must have 1 to 64 characters")
 	}
@@ -221,8 +235,11 @@ func (svc *tokenService) RevokeToken(ctx context.Context, req *operatorv1.Revoke
 			return nil, err
 		}
 		cmd := table.revocation(req.Name)
-		cmd.By, cmd.Reason = callerOf(ctx).name, req.Reason
-		_, err = svc.orchestrator.Do(ctx, token.Address, &eventv1.Command{Kind: &eventv1.Command_RevokeToken{RevokeToken: cmd}})
+		cmd.By = callerOf(ctx).name
+		cmd.Reason = req.Reason
+		_, err = svc.orchestrator.Do(ctx, token.Address, &eventv1.Command{
+			Kind: &eventv1.Command_RevokeToken{RevokeToken: cmd},
+		})
 		if err == nil {
 			return &operatorv1.RevokeTokenResponse{}, svc.tokens.read(ctx)
 		}

@@ -41,7 +41,11 @@ func fileEntry(t Token) tokenEntry {
 }
 
 func recordedEntry(f *eventv1.TokenCreated) tokenEntry {
-	e := tokenEntry{Token: Token{Name: f.Name, Role: Role(f.Role), Tenants: f.Tenants}, hash: token.Hash(f.TokenSha256), created: f}
+	e := tokenEntry{
+		Token:   Token{Name: f.Name, Role: Role(f.Role), Tenants: f.Tenants},
+		hash:    token.Hash(f.TokenSha256),
+		created: f,
+	}
 	if f.ExpiresUs != 0 {
 		e.Expires = time.UnixMicro(f.ExpiresUs)
 	}
@@ -112,7 +116,8 @@ func (g *authenticator) publish() {
 		c := old.byID[id]
 		if c == nil {
 			c = g.newCaller(e.Token)
-			c.id, c.hash = id, e.hash
+			c.id = id
+			c.hash = e.hash
 		}
 		next.byHash[e.hash], next.byID[id] = c, c
 	}

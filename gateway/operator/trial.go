@@ -33,13 +33,16 @@ func totalSize(refs []*eventv1.BlobRef) (size uint64) {
 
 // runTrial test-runs a module on the request's shared data and canary. Data that cannot fit into the module's memory
 // is left out: the trial's outcome is recorded for the module, and must not depend on one caller's mistake.
-func (ma *moduleAdmitter) runTrial(ctx context.Context, form link.Form, req *operatorv1.AdmitModuleRequest) (TrialResult, error) {
+func (ma *moduleAdmitter) runTrial(
+	ctx context.Context, form link.Form, req *operatorv1.AdmitModuleRequest,
+) (TrialResult, error) {
 	trial, ok := ma.trial.(SharedTrial)
 	size := totalSize(req.Shared)
 	if !ok || size == 0 || size > uint64(form.Info.MemoryPages)<<16 {
 		return ma.trial.Trial(ctx, form.Plain, form.Metered, req.Canary)
 	}
-	return trial.TrialWithShared(ctx, form.Plain, form.Metered, req.Canary, size, func(ctx context.Context) iter.Seq2[[]byte, error] {
-		return ma.content.readParts(ctx, req.Shared)
-	})
+	return trial.TrialWithShared(ctx, form.Plain, form.Metered, req.Canary, size,
+		func(ctx context.Context) iter.Seq2[[]byte, error] {
+			return ma.content.readParts(ctx, req.Shared)
+		})
 }

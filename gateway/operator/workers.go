@@ -84,28 +84,43 @@ func (v *workerView) apply(f events.Fact, atUs int64) {
 			v.last = "challenge failed: " + enumName(f.Reason.String(), "REJECTION_REASON_")
 		}
 	case *eventv1.WorkerAdmitted:
-		w.Tier, w.Proven, v.rejected, v.last = f.Tier, f.Proven, false, ""
+		w.Tier = f.Tier
+		w.Proven = f.Proven
+		v.rejected = false
+		v.last = ""
 	case *eventv1.AdmissionRejected:
-		v.rejected, w.Tier = true, 0
+		v.rejected = true
+		w.Tier = 0
 		v.last = enumName(f.Reason.String(), "REJECTION_REASON_") + ": " + f.Detail
 	case *eventv1.TierChanged:
-		w.Tier, v.last = f.To, f.Why
+		w.Tier = f.To
+		v.last = f.Why
 	case *eventv1.WorkerConnected:
-		w.Group, w.LastSeenUs, v.connected = f.Group, atUs, true
+		w.Group = f.Group
+		w.LastSeenUs = atUs
+		v.connected = true
 	case *eventv1.WorkerDisconnected:
-		w.LastSeenUs, v.connected, v.last = atUs, false, f.Why
+		w.LastSeenUs = atUs
+		v.connected = false
+		v.last = f.Why
 	case *eventv1.ReliabilityChanged:
-		w.Record, w.LastSeenUs = addTally(w.Record, f.Delta), atUs
+		w.Record = addTally(w.Record, f.Delta)
+		w.LastSeenUs = atUs
 	case *eventv1.WorkerQuarantined:
 		v.quarantine = f
 	case *eventv1.QuarantineEnded:
 		v.quarantine = nil
 	case *eventv1.WorkerDrained:
-		v.draining, v.stateDetail = true, f.Reason
+		v.draining = true
+		v.stateDetail = f.Reason
 	case *eventv1.WorkerBanned:
-		v.banned, v.stateDetail = true, f.Reason
+		v.banned = true
+		v.stateDetail = f.Reason
 	case *eventv1.WorkerReinstated:
-		v.banned, v.draining, v.stateDetail, v.quarantine = false, false, "", nil
+		v.banned = false
+		v.draining = false
+		v.stateDetail = ""
+		v.quarantine = nil
 	}
 }
 
@@ -116,9 +131,11 @@ func (v *workerView) finish() *operatorv1.Worker {
 	w.Detail = v.last
 	switch {
 	case v.banned:
-		w.State, w.Detail = "banned", v.stateDetail
+		w.State = "banned"
+		w.Detail = v.stateDetail
 	case v.draining:
-		w.State, w.Detail = "draining", v.stateDetail
+		w.State = "draining"
+		w.Detail = v.stateDetail
 	case v.rejected:
 		w.State = "rejected"
 	case v.quarantine != nil && v.connected:
@@ -135,11 +152,19 @@ func (v *workerView) finish() *operatorv1.Worker {
 
 func addTally(a, b *eventv1.Tally) *eventv1.Tally {
 	return &eventv1.Tally{
-		Agreed: a.GetAgreed() + b.GetAgreed(), Contradicted: a.GetContradicted() + b.GetContradicted(),
-		Rejected: a.GetRejected() + b.GetRejected(), TimedOut: a.GetTimedOut() + b.GetTimedOut(),
-		Dropped: a.GetDropped() + b.GetDropped(), Failed: a.GetFailed() + b.GetFailed(), Fuel: a.GetFuel() + b.GetFuel(),
-		ChecksPassed: a.GetChecksPassed() + b.GetChecksPassed(), Refuted: a.GetRefuted() + b.GetRefuted(), Redone: a.GetRedone() + b.GetRedone(),
-		RingersPassed: a.GetRingersPassed() + b.GetRingersPassed(), RingersFailed: a.GetRingersFailed() + b.GetRingersFailed(),
+		Agreed:        a.GetAgreed() + b.GetAgreed(),
+		Contradicted:  a.GetContradicted() + b.GetContradicted(),
+		Rejected:      a.GetRejected() + b.GetRejected(),
+		TimedOut:      a.GetTimedOut() + b.GetTimedOut(),
+		Dropped:       a.GetDropped() + b.GetDropped(),
+		Failed:        a.GetFailed() + b.GetFailed(),
+		Fuel:          a.GetFuel() + b.GetFuel(),
+		ChecksPassed:  a.GetChecksPassed() + b.GetChecksPassed(),
+		Refuted:       a.GetRefuted() + b.GetRefuted(),
+		Redone:        a.GetRedone() + b.GetRedone(),
+		RingersPassed: a.GetRingersPassed() + b.GetRingersPassed(),
+		RingersFailed: a.GetRingersFailed() +
+			b.GetRingersFailed(),
 	}
 }
 
@@ -156,7 +181,8 @@ func (svc *workerService) addLive(w *operatorv1.Worker) {
 		return
 	}
 	if l, ok := svc.live(w.Key); ok {
-		w.Credits, w.InFlight = l.Credits, l.InFlight
+		w.Credits = l.Credits
+		w.InFlight = l.InFlight
 	}
 }
 
@@ -178,7 +204,9 @@ func (svc *workerService) readWorker(ctx context.Context, key []byte) (*workerVi
 }
 
 // GetWorker returns a worker's current state.
-func (svc *workerService) GetWorker(ctx context.Context, req *operatorv1.GetWorkerRequest) (*operatorv1.GetWorkerResponse, error) {
+func (svc *workerService) GetWorker(
+	ctx context.Context, req *operatorv1.GetWorkerRequest,
+) (*operatorv1.GetWorkerResponse, error) {
 	v, err := svc.readWorker(ctx, req.Key)
 	if err != nil {
 		return nil, err
@@ -189,7 +217,9 @@ func (svc *workerService) GetWorker(ctx context.Context, req *operatorv1.GetWork
 }
 
 // DrainWorker lets a worker finish its current tasks and stops giving it new ones.
-func (svc *workerService) DrainWorker(ctx context.Context, req *operatorv1.DrainWorkerRequest) (*operatorv1.DrainWorkerResponse, error) {
+func (svc *workerService) DrainWorker(
+	ctx context.Context, req *operatorv1.DrainWorkerRequest,
+) (*operatorv1.DrainWorkerResponse, error) {
 	err := svc.sendWorkerCommand(ctx, req.Key, req.Reason, false, &eventv1.Command{Kind: &eventv1.Command_DrainWorker{
 		DrainWorker: &eventv1.DrainWorker{By: callerOf(ctx).name, Reason: req.Reason},
 	}})
@@ -197,7 +227,9 @@ func (svc *workerService) DrainWorker(ctx context.Context, req *operatorv1.Drain
 }
 
 // BanWorker takes a worker's tasks away and refuses the worker from now on.
-func (svc *workerService) BanWorker(ctx context.Context, req *operatorv1.BanWorkerRequest) (*operatorv1.BanWorkerResponse, error) {
+func (svc *workerService) BanWorker(
+	ctx context.Context, req *operatorv1.BanWorkerRequest,
+) (*operatorv1.BanWorkerResponse, error) {
 	err := svc.sendWorkerCommand(ctx, req.Key, req.Reason, true, &eventv1.Command{Kind: &eventv1.Command_BanWorker{
 		BanWorker: &eventv1.BanWorker{By: callerOf(ctx).name, Reason: req.Reason},
 	}})
@@ -205,14 +237,18 @@ func (svc *workerService) BanWorker(ctx context.Context, req *operatorv1.BanWork
 }
 
 // ReinstateWorker ends a drain, a quarantine or a ban.
-func (svc *workerService) ReinstateWorker(ctx context.Context, req *operatorv1.ReinstateWorkerRequest) (*operatorv1.ReinstateWorkerResponse, error) {
+func (svc *workerService) ReinstateWorker(
+	ctx context.Context, req *operatorv1.ReinstateWorkerRequest,
+) (*operatorv1.ReinstateWorkerResponse, error) {
 	err := svc.sendWorkerCommand(ctx, req.Key, req.Reason, false, &eventv1.Command{Kind: &eventv1.Command_ReinstateWorker{
 		ReinstateWorker: &eventv1.ReinstateWorker{By: callerOf(ctx).name, Reason: req.Reason},
 	}})
 	return &operatorv1.ReinstateWorkerResponse{}, err
 }
 
-func (svc *workerService) sendWorkerCommand(ctx context.Context, key []byte, reason string, needed bool, cmd *eventv1.Command) error {
+func (svc *workerService) sendWorkerCommand(
+	ctx context.Context, key []byte, reason string, needed bool, cmd *eventv1.Command,
+) error {
 	if err := checkReason(reason, needed); err != nil {
 		return err
 	}
@@ -224,7 +260,9 @@ func (svc *workerService) sendWorkerCommand(ctx context.Context, key []byte, rea
 }
 
 // ListWorkers lists workers.
-func (svc *workerService) ListWorkers(ctx context.Context, req *operatorv1.ListWorkersRequest) (*operatorv1.ListWorkersResponse, error) {
+func (svc *workerService) ListWorkers(
+	ctx context.Context, req *operatorv1.ListWorkersRequest,
+) (*operatorv1.ListWorkersResponse, error) {
 	if len(req.Search) > maxSearch {
 		return nil, invalidField("search", "must be at most 64 characters, the length of a key in hexadecimal")
 	}
@@ -232,7 +270,12 @@ func (svc *workerService) ListWorkers(ctx context.Context, req *operatorv1.ListW
 	if err != nil {
 		return nil, err
 	}
-	q := readmodel.WorkerQuery{Page: page, Tiers: filterOf(req.Tier), States: filterOf(readmodel.WorkerState(req.State)), Search: req.Search}
+	q := readmodel.WorkerQuery{
+		Page:   page,
+		Tiers:  filterOf(req.Tier),
+		States: filterOf(readmodel.WorkerState(req.State)),
+		Search: req.Search,
+	}
 	rows, next, err := svc.catalogue.Workers(ctx, q)
 	if err != nil {
 		return nil, err

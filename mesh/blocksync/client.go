@@ -171,7 +171,7 @@ func (c *Client) statuses(ctx context.Context, ids []peer.ID) []statusReport {
 		go func() {
 			s, err := c.status(ctx, id)
 			c.recordError(ctx, id, err)
-			got <- statusReport{id, s}
+			got <- statusReport{id: id, status: s}
 		}()
 	}
 	var reports []statusReport

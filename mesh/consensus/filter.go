@@ -31,8 +31,9 @@ const (
 // Size limits for each kind of message, in bytes. A NewView is limited only by the frame size.
 const (
 	maxSmallMessage = 4 << 10
-	maxProposal     = MaxBatchBytes + MaxBatchCount*binary.MaxVarintLen32 + light.MaxHeaderBytes + light.MaxMetadataBytes + maxSmallMessage
-	maxViewData     = 2*maxProposal + 64<<10 // the last block with its votes, and the block in flight
+	maxProposal     = MaxBatchBytes + MaxBatchCount*binary.MaxVarintLen32 + light.MaxHeaderBytes +
+		light.MaxMetadataBytes + maxSmallMessage
+	maxViewData = 2*maxProposal + 64<<10 // the last block with its votes, and the block in flight
 )
 
 type message = smartbftprotos.Message
@@ -93,8 +94,17 @@ type heldMessage struct {
 	at   int    // tick of arrival
 }
 
-func newFilter(self uint64, m *members, expire int, tip func() uint64, signed func(*smartbftprotos.SignedViewData) bool) *messageFilter {
-	f := &messageFilter{self: self, members: m, tip: tip, validSignature: signed, maxHoldTicks: expire, peers: map[uint64]*filterPeer{}}
+func newFilter(
+	self uint64, m *members, expire int, tip func() uint64, signed func(*smartbftprotos.SignedViewData) bool,
+) *messageFilter {
+	f := &messageFilter{
+		self:           self,
+		members:        m,
+		tip:            tip,
+		validSignature: signed,
+		maxHoldTicks:   expire,
+		peers:          map[uint64]*filterPeer{},
+	}
 	for _, node := range m.nodes {
 		if node != self {
 			f.peers[node] = new(filterPeer)
@@ -115,7 +125,7 @@ func (f *messageFilter) Admit(from uint64, m *message, size int) []admitted {
 			return nil
 		}
 		p.recordRequest(c.ViewChange.GetNextView())
-		return append([]admitted{{from, m, size}}, f.release()...)
+		return append([]admitted{{from: from, m: m, size: size}}, f.release()...)
 	case *smartbftprotos.Message_ViewData:
 		vd := viewDataOf(c.ViewData)
 		if vd == nil || vd.NextView <= max(f.view, p.viewData) || f.members.leader(vd.NextView) != f.self ||
@@ -139,12 +149,15 @@ func (f *messageFilter) Admit(from uint64, m *message, size int) []admitted {
 		f.hold(from, m, 0, size)
 		return nil
 	}
-	return []admitted{{from, m, size}}
+	return []admitted{{from: from, m: m, size: size}}
 }
 
 // Pausing records that SmartBFT is synchronising. The pause ends when a view starts, or after the
 // given number of ticks, because not every synchronisation ends by starting a view.
-func (f *messageFilter) Pausing(ticks int) { f.pausing, f.pauseEnd = true, f.now+ticks }
+func (f *messageFilter) Pausing(ticks int) {
+	f.pausing = true
+	f.pauseEnd = f.now + ticks
+}
 
 // Committed records that another block is final, and returns the messages that this releases.
 func (f *messageFilter) Committed() []admitted {
@@ -157,7 +170,8 @@ func (f *messageFilter) Committed() []admitted {
 // ViewStarted records that SmartBFT has started a view, and returns the messages that this
 // releases.
 func (f *messageFilter) ViewStarted(view uint64) []admitted {
-	f.view, f.pausing = view, false
+	f.view = view
+	f.pausing = false
 	if f.next <= view {
 		f.next = 0
 	}
@@ -265,7 +279,7 @@ func (f *messageFilter) hold(from uint64, m *message, view uint64, size int) {
 		p.held++
 		p.bytes += size
 	}
-	f.held = append(f.held, heldMessage{admitted{from, m, size}, view, f.now})
+	f.held = append(f.held, heldMessage{admitted: admitted{from: from, m: m, size: size}, view: view, at: f.now})
 }
 
 // drop removes the held messages that match.
@@ -337,7 +351,8 @@ func (f *messageFilter) admitViewMessage(h heldMessage) bool {
 	if !f.validNewView(h.m.GetNewView(), h.view) {
 		return false
 	}
-	f.next, f.nextAt = h.view, f.now
+	f.next = h.view
+	f.nextAt = f.now
 	return true
 }
 
@@ -374,7 +389,8 @@ func (f *messageFilter) validNewView(nv *smartbftprotos.NewView, view uint64) bo
 	seen := map[uint64]bool{}
 	for _, s := range statements {
 		vd := viewDataOf(s)
-		if vd == nil || vd.NextView != view || seen[s.GetSigner()] || f.members.keys[s.GetSigner()] == (Key{}) || !f.validSignature(s) {
+		if vd == nil || vd.NextView != view || seen[s.GetSigner()] || f.members.keys[s.GetSigner()] == (Key{}) ||
+			!f.validSignature(s) {
 			return false
 		}
 		seen[s.GetSigner()] = true

@@ -31,7 +31,7 @@ func (p *rateLimits) wait(ctx context.Context, from Key, size int) error {
 		if p.peers == nil {
 			p.peers = map[Key]*peerLimiter{}
 		}
-		l = &peerLimiter{rate.NewLimiter(messageRate, messageBurst), rate.NewLimiter(byteRate, byteBurst)}
+		l = &peerLimiter{messages: rate.NewLimiter(messageRate, messageBurst), bytes: rate.NewLimiter(byteRate, byteBurst)}
 		p.peers[from] = l
 	}
 	p.mu.Unlock()

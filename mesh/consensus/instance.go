@@ -49,7 +49,11 @@ type instance struct {
 // startInstance opens the vote log and starts SmartBFT at the last committed block.
 func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 	in := &instance{
-		engine: e, node: nodeOf(e.self), clockDone: make(chan struct{}), feedDone: make(chan struct{}), viewChanged: make(chan struct{}, 1),
+		engine:      e,
+		node:        nodeOf(e.self),
+		clockDone:   make(chan struct{}),
+		feedDone:    make(chan struct{}),
+		viewChanged: make(chan struct{}, 1),
 	}
 	log := &libraryLog{log: e.log, fail: in.fail, viewStarted: in.viewStarted, setDeciding: in.setDeciding}
 
@@ -57,9 +61,10 @@ func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 	height := e.height.Load()
 	in.members = e.members()
 	e.chain.Unlock()
-	filter := newFilter(in.node, in.members, int(2*e.cfg.Heartbeat/e.cfg.Tick), e.height.Load, func(s *smartbftprotos.SignedViewData) bool {
-		return in.VerifySignature(bft.Signature{ID: s.GetSigner(), Msg: s.GetRawViewData(), Value: s.GetSignature()}) == nil
-	})
+	filter := newFilter(in.node, in.members, int(2*e.cfg.Heartbeat/e.cfg.Tick), e.height.Load,
+		func(s *smartbftprotos.SignedViewData) bool {
+			return in.VerifySignature(bft.Signature{ID: s.GetSigner(), Msg: s.GetRawViewData(), Value: s.GetSignature()}) == nil
+		})
 	in.ingress = newIngress(filter, func(from uint64, m *message) { in.core.HandleMessage(from, m) })
 
 	votes, entries, err := openVoteLog(e.cfg.Dir, log)
@@ -72,16 +77,27 @@ func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 	}
 	in.restoreSent(entries)
 	in.core = &consensus.Consensus{
-		Config: e.cfg.smartBFTConfig(in.node), Application: in, Assembler: in, WAL: votes, WALInitialContent: entries, Comm: in,
-		Signer: in, Verifier: in, MembershipNotifier: in, RequestInspector: in, Synchronizer: in, Logger: log,
-		Metadata: new(smartbftprotos.ViewMetadata),
+		Config:             e.cfg.smartBFTConfig(in.node),
+		Application:        in,
+		Assembler:          in,
+		WAL:                votes,
+		WALInitialContent:  entries,
+		Comm:               in,
+		Signer:             in,
+		Verifier:           in,
+		MembershipNotifier: in,
+		RequestInspector:   in,
+		Synchronizer:       in,
+		Logger:             log,
+		Metadata:           new(smartbftprotos.ViewMetadata),
 	}
 	if height > 0 {
 		last, err := e.decision(height)
 		if err != nil {
 			return nil, errors.Join(err, votes.Close())
 		}
-		in.core.LastProposal, in.core.LastSignatures = last.Proposal, last.Signatures
+		in.core.LastProposal = last.Proposal
+		in.core.LastSignatures = last.Signatures
 		if err := proto.Unmarshal(last.Proposal.Metadata, in.core.Metadata); err != nil {
 			return nil, errors.Join(err, votes.Close())
 		}
@@ -89,7 +105,8 @@ func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 	for i := range in.ticks {
 		in.ticks[i] = time.NewTicker(e.cfg.Tick)
 	}
-	in.core.Scheduler, in.core.ViewChangerTicker = in.ticks[0].C, in.ticks[1].C
+	in.core.Scheduler = in.ticks[0].C
+	in.core.ViewChangerTicker = in.ticks[1].C
 	in.ctx, in.cancel = context.WithCancel(ctx)
 
 	if err := in.start(); err != nil {

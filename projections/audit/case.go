@@ -47,7 +47,8 @@ func Collect(ctx context.Context, log Streams, job string) (*Case, error) {
 			runs = append(runs, run)
 			slots += int(run.count)
 		}
-		if all = append(all, e.Record); len(all) > MaxCaseRecords || slots > MaxCaseSlots {
+		all = append(all, e.Record)
+		if len(all) > MaxCaseRecords || slots > MaxCaseSlots {
 			return nil, fmt.Errorf("job %s: %w", job, ErrTooLarge)
 		}
 	}
@@ -105,25 +106,28 @@ type slotRun struct{ first, count uint32 }
 func openedSlots(f events.Fact) slotRun {
 	switch f := f.(type) {
 	case *eventv1.JobSubmitted:
-		return slotRun{f.FirstSlot, min(f.Slots, MaxCaseSlots+1)}
+		return slotRun{first: f.FirstSlot, count: min(f.Slots, MaxCaseSlots+1)}
 	case *eventv1.WaveOpened:
-		return slotRun{f.FirstSlot, min(f.Slots, MaxCaseSlots+1)}
+		return slotRun{first: f.FirstSlot, count: min(f.Slots, MaxCaseSlots+1)}
 	case *eventv1.SpareOpened:
-		return slotRun{f.Slot, 1}
+		return slotRun{first: f.Slot, count: 1}
 	case *eventv1.JobRequeued:
-		return slotRun{f.FirstSlot, min(f.Slots, MaxCaseSlots+1)}
+		return slotRun{first: f.FirstSlot, count: min(f.Slots, MaxCaseSlots+1)}
 	}
 	return slotRun{}
 }
 
 // collectSlot appends a slot's records to all. A slot that is waiting for its first worker has
 // none.
-func collectSlot(ctx context.Context, log Streams, job string, slot uint32, all []events.Record) ([]events.Record, error) {
+func collectSlot(
+	ctx context.Context, log Streams, job string, slot uint32, all []events.Record,
+) ([]events.Record, error) {
 	for r, err := range logread.Deletable(log, actors.SlotAddress(job, slot).Stream()).Records(ctx, events.Span{}) {
 		if err != nil {
 			return nil, fmt.Errorf("slot %d of job %s: %w", slot, job, err)
 		}
-		if all = append(all, r); len(all) > MaxCaseRecords {
+		all = append(all, r)
+		if len(all) > MaxCaseRecords {
 			return nil, fmt.Errorf("job %s: %w", job, ErrTooLarge)
 		}
 	}
@@ -171,7 +175,8 @@ func (c *Case) Replay(ctx context.Context, content Blobs) (Report, error) {
 // replay is like Replay, but adds its divergences to found.
 func (c *Case) replay(ctx context.Context, content Blobs, maxFound int, found *findings) (Report, error) {
 	opts := Options{Workers: 1, MaxOpen: len(c.streams) + 1, Blobs: content, MaxFound: maxFound}.withDefaults()
-	j, x := newReplayer(c, opts), newEvidenceVerifier(c, opts)
+	j := newReplayer(c, opts)
+	x := newEvidenceVerifier(c, opts)
 	x.allowMissingBlobs = true
 	var last events.Position
 	for i := range c.records {

@@ -42,7 +42,9 @@ func newPolicyComparer(log Streams, o WhatIfOptions, capacity int) *policyCompar
 		log: log, alternatives: o.Alternatives, maxListed: o.MaxListed, accounts: make([]AltAccount, len(o.Alternatives)),
 		evicted: make(map[string]bool), workers: make(map[string][]workerCounts),
 	}
-	t.histories = newCache(capacity, func(*jobHistory) bool { return false }, func(id string, _ *jobHistory) { t.evicted[id] = true })
+	t.histories = newCache(capacity, func(*jobHistory) bool { return false }, func(id string, _ *jobHistory) {
+		t.evicted[id] = true
+	})
 	return t
 }
 

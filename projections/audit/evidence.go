@@ -95,7 +95,13 @@ type lastAttempt struct {
 }
 
 func newEvidenceVerifier(log Streams, opts Options) *evidenceVerifier {
-	x := &evidenceVerifier{log: log, blobs: opts.Blobs, erased: opts.erased, draws: opts.draws, found: findings{max: opts.MaxFound}}
+	x := &evidenceVerifier{
+		log:    log,
+		blobs:  opts.Blobs,
+		erased: opts.erased,
+		draws:  opts.draws,
+		found:  findings{max: opts.MaxFound},
+	}
 	x.checked = newCheckedBlobs()
 	never := func(*jobEvidence) bool { return false }
 	x.jobs = newCache(max(1, opts.MaxOpen/opts.Workers), never, func(string, *jobEvidence) {})
@@ -153,13 +159,16 @@ func (x *evidenceVerifier) loadJob(ctx context.Context, job string) (*jobEvidenc
 }
 
 func (e *jobEvidence) setSubmission(f *eventv1.JobSubmitted) {
-	e.spec, e.policy = f.GetSpec(), f.GetPolicy()
+	e.spec = f.GetSpec()
+	e.policy = f.GetPolicy()
 }
 
 // loadAttempt returns a slot's latest attempt. If the attempt is not cached, loadAttempt rebuilds
 // it from the slot's stream: from the records with a revision less than before, or from all records
 // if before is 0.
-func (x *evidenceVerifier) loadAttempt(ctx context.Context, e *jobEvidence, job string, slot uint32, before uint64) (*lastAttempt, error) {
+func (x *evidenceVerifier) loadAttempt(
+	ctx context.Context, e *jobEvidence, job string, slot uint32, before uint64,
+) (*lastAttempt, error) {
 	if h, ok := e.slots[slot]; ok {
 		return h, nil
 	}
@@ -171,7 +180,8 @@ func (x *evidenceVerifier) loadAttempt(ctx context.Context, e *jobEvidence, job 
 		}
 		switch f := f.(type) {
 		case *eventv1.AssignmentDispatched:
-			h.attempt, h.result = f, nil
+			h.attempt = f
+			h.result = nil
 		case *eventv1.ResultReturned:
 			h.result = f
 		}
@@ -181,7 +191,9 @@ func (x *evidenceVerifier) loadAttempt(ctx context.Context, e *jobEvidence, job 
 
 // readFacts yields the first limit facts of a stream, or all if limit is 0. It stops at the first
 // record that cannot be decoded.
-func (x *evidenceVerifier) readFacts(ctx context.Context, name string, limit uint64) func(func(events.Fact, error) bool) {
+func (x *evidenceVerifier) readFacts(
+	ctx context.Context, name string, limit uint64,
+) func(func(events.Fact, error) bool) {
 	return func(yield func(events.Fact, error) bool) {
 		for e, err := range logread.Deletable(x.log, name).Entries(ctx, events.Span{Limit: int(limit)}) {
 			if err != nil {
@@ -196,7 +208,9 @@ func (x *evidenceVerifier) readFacts(ctx context.Context, name string, limit uin
 }
 
 // verifySlotFact verifies a fact from an assignment stream.
-func (x *evidenceVerifier) verifySlotFact(ctx context.Context, r *events.Record, job string, slot uint32, f events.Fact) error {
+func (x *evidenceVerifier) verifySlotFact(
+	ctx context.Context, r *events.Record, job string, slot uint32, f events.Fact,
+) error {
 	e, err := x.loadJob(ctx, job)
 	if err != nil {
 		return err
@@ -247,7 +261,9 @@ func (x *evidenceVerifier) verifySignature(r *events.Record, e *jobEvidence, h *
 }
 
 // verifyRejection checks that a signature that the gateway rejected is in fact invalid.
-func (x *evidenceVerifier) verifyRejection(r *events.Record, e *jobEvidence, h *lastAttempt, job string, slot uint32, f *eventv1.ResultRejected) {
+func (x *evidenceVerifier) verifyRejection(
+	r *events.Record, e *jobEvidence, h *lastAttempt, job string, slot uint32, f *eventv1.ResultRejected,
+) {
 	if f.GetReason() != eventv1.RejectReason_REJECT_REASON_SIGNATURE || len(f.GetAttestation()) == 0 {
 		return
 	}
@@ -257,13 +273,17 @@ func (x *evidenceVerifier) verifyRejection(r *events.Record, e *jobEvidence, h *
 	}
 	x.sum.Attestations++
 	if s.Verify(h.attempt.GetWorker(), f.GetAttestation()) {
-		x.found.add(r, Attestation, "the result was rejected for its signature, which is valid for worker %x", h.attempt.GetWorker())
+		x.found.add(r, Attestation, "the result was rejected for its signature, which is valid for worker %x",
+			h.attempt.GetWorker())
 	}
 }
 
 // statement rebuilds from the facts the statement that the worker must have signed. If that is
 // impossible, the second result gives the reason.
-func statement(e *jobEvidence, h *lastAttempt, job string, slot, attempt uint32, status eventv1.ResultStatus, fuel uint64, out *eventv1.BlobRef) (proof.Statement, string) {
+func statement(
+	e *jobEvidence, h *lastAttempt, job string, slot, attempt uint32, status eventv1.ResultStatus, fuel uint64,
+	out *eventv1.BlobRef,
+) (proof.Statement, string) {
 	input, named := proof.InputOf(e.spec)
 	s := proof.Statement{Job: job, Slot: slot, Token: h.attempt.GetToken(), Input: input, Status: status, Fuel: fuel}
 	switch {
@@ -330,7 +350,8 @@ func (x *evidenceVerifier) verifyReplica(r *events.Record, h *lastAttempt, f *ev
 		wrong = fmt.Sprintf("slot %d returned no result in attempt %d", f.GetSlot(), f.GetAttempt())
 	case !bytes.Equal(h.attempt.GetWorker(), f.GetWorker()) || h.attempt.GetGroup() != f.GetGroup():
 		wrong = fmt.Sprintf("slot %d was assigned to a different worker", f.GetSlot())
-	case h.result.GetStatus() != f.GetStatus() || h.result.GetFuel() != f.GetFuel() || h.result.GetMisfit() != f.GetMisfit() ||
+	case h.result.GetStatus() != f.GetStatus() || h.result.GetFuel() != f.GetFuel() ||
+		h.result.GetMisfit() != f.GetMisfit() ||
 		!bytes.Equal(h.result.GetOutput().GetSha256(), f.GetOutput().GetSha256()):
 		wrong = fmt.Sprintf("slot %d returned a different result", f.GetSlot())
 	}
@@ -341,7 +362,9 @@ func (x *evidenceVerifier) verifyReplica(r *events.Record, h *lastAttempt, f *ev
 
 // verifyVerdict verifies a verdict's checksum, its lists of agreeing and contradicted slots, and
 // its output.
-func (x *evidenceVerifier) verifyVerdict(ctx context.Context, r *events.Record, e *jobEvidence, job string, f *eventv1.TaskVerified) error {
+func (x *evidenceVerifier) verifyVerdict(
+	ctx context.Context, r *events.Record, e *jobEvidence, job string, f *eventv1.TaskVerified,
+) error {
 	x.sum.Checksums++
 	sum, ok := checksum(eventv1.ResultStatus_RESULT_STATUS_OK, f.GetFuel(), f.GetOutput())
 	if !ok || !bytes.Equal(sum[:], f.GetChecksum()) {
@@ -355,7 +378,8 @@ func (x *evidenceVerifier) verifyVerdict(ctx context.Context, r *events.Record, 
 		own, ok := checksum(h.result.GetStatus(), h.result.GetFuel(), h.result.GetOutput())
 		agrees := ok && bytes.Equal(own[:], f.GetChecksum())
 		if agrees != slices.Contains(f.GetAgreeing(), slot) {
-			x.found.add(r, Checksum, "slot %d returned %x, but the verdict misclassifies it as agreeing or contradicted", slot, own)
+			x.found.add(r, Checksum, "slot %d returned %x, but the verdict misclassifies it as agreeing or contradicted",
+				slot, own)
 		}
 	}
 	return x.verifyBlob(ctx, r, "output", f.GetOutput())

@@ -29,7 +29,9 @@ type membership struct {
 }
 
 // verifyMembership checks that a slot of a job with a pool was dispatched to a member of that pool.
-func (x *evidenceVerifier) verifyMembership(ctx context.Context, r *events.Record, name string, f *eventv1.AssignmentDispatched) error {
+func (x *evidenceVerifier) verifyMembership(
+	ctx context.Context, r *events.Record, name string, f *eventv1.AssignmentDispatched,
+) error {
 	if name == "" || x.pools == nil {
 		return nil
 	}
@@ -46,7 +48,9 @@ func (x *evidenceVerifier) verifyMembership(ctx context.Context, r *events.Recor
 		return err
 	}
 	if !h.covers(f.GetWorker(), r.Pos, envelope.GetCommand().GetAtUs()) {
-		x.found.add(r, Membership, "the job is restricted to pool %q, but the slot was assigned to worker %x, which was not a member", name, f.GetWorker())
+		x.found.add(r, Membership,
+			"the job is restricted to pool %q, but the slot was assigned to worker %x, which was not a member",
+			name, f.GetWorker())
 	}
 	return nil
 }
@@ -86,7 +90,8 @@ func (h *poolHistory) read(ctx context.Context, log Streams, name string) error 
 func endMemberships(list []*membership, at events.Position, atUs int64) {
 	for _, m := range list {
 		if m.until == 0 {
-			m.until, m.untilUs = at, atUs
+			m.until = at
+			m.untilUs = atUs
 		}
 	}
 }

@@ -43,7 +43,13 @@ type PipelineStatement struct {
 // StatementOf returns the statement of a pipeline that is "running", "completed", "failed" or
 // "cancelled". The report is nil if it has no sample.
 func StatementOf(pipeline, state string, r *eventv1.SampleReport) PipelineStatement {
-	s := PipelineStatement{Pipeline: pipeline, State: state, Wrong: r.GetWrong(), CaughtWorkers: r.GetCaughtWorkers(), MaxWrongPerMillion: sample.Unbounded}
+	s := PipelineStatement{
+		Pipeline:           pipeline,
+		State:              state,
+		Wrong:              r.GetWrong(),
+		CaughtWorkers:      r.GetCaughtWorkers(),
+		MaxWrongPerMillion: sample.Unbounded,
+	}
 	switch state {
 	case "running":
 		s.Statement = "no bound holds until the pipeline has completed"
@@ -108,7 +114,8 @@ func (s *PipelineStory) Lines() []string {
 	t.line("Statement: %s.", s.Statement)
 	var draws, faults []string
 	for _, d := range s.Draws {
-		draws = append(draws, fmt.Sprintf("Draw %d, of stage %d: commitment %.16s, key %s.", d.Draw, d.Stage, d.Commitment, cmp.Or(d.Key, "not revealed")))
+		draws = append(draws, fmt.Sprintf("Draw %d, of stage %d: commitment %.16s, key %s.",
+			d.Draw, d.Stage, d.Commitment, cmp.Or(d.Key, "not revealed")))
 	}
 	t.list("Draws:", draws)
 	for _, d := range s.Found {
@@ -120,7 +127,9 @@ func (s *PipelineStory) Lines() []string {
 		t.line("The statement is not verified.")
 		return t.lines
 	}
-	t.list("Evidence:", []string{"The pipeline's commands were replayed, reproducing exactly the recorded facts.", s.Evidence.String() + "."})
+	t.list("Evidence:", []string{
+		"The pipeline's commands were replayed, reproducing exactly the recorded facts.", s.Evidence.String() + ".",
+	})
 	t.list("Not proven by these records:", []string{
 		"That the jobs' own records are sound (see audit replay).",
 		"That the referee's results are correct (see audit bundle and audit check --rerun).",

@@ -72,9 +72,12 @@ func (j *replayer) process(ctx context.Context, r *events.Record) error {
 	}
 	if r.Rev != s.next {
 		j.found.add(r, Revision, "got revision %d, want %d", r.Rev, s.next)
-		s.stateUnknown, s.facts, s.count = true, nil, 0
+		s.stateUnknown = true
+		s.facts = nil
+		s.count = 0
 	}
-	s.next, s.pos = r.Rev+1, r.Pos
+	s.next = r.Rev + 1
+	s.pos = r.Pos
 	env, err := parseEnvelope(r.Meta)
 	switch wrong := env.inconsistency(r.ID); {
 	case err != nil:
@@ -152,7 +155,9 @@ func (j *replayer) reload(ctx context.Context, name string, s *streamState) erro
 // abandonDecision reports an invalid envelope and discards the decision in progress.
 func (j *replayer) abandonDecision(s *streamState, r *events.Record, wrong string) {
 	j.found.add(r, Envelope, "%s", wrong)
-	s.facts, s.at, s.count = nil, 0, 0
+	s.facts = nil
+	s.at = 0
+	s.count = 0
 }
 
 // checkDecision starts a decision at its first fact, or checks that a later fact continues the
@@ -163,7 +168,10 @@ func (j *replayer) checkDecision(s *streamState, r *events.Record, env *envelope
 		if s.deciding() {
 			j.found.add(r, Cut, "the decision of command %s ends after %d of %d facts", s.command, s.at, s.count)
 		}
-		s.command, s.rules, s.at, s.count = command, env.rules, 0, env.count
+		s.command = command
+		s.rules = env.rules
+		s.at = 0
+		s.count = env.count
 		s.facts = j.decide(s, r, env)
 		return
 	}
@@ -216,12 +224,14 @@ func (j *replayer) fold(s *streamState, r *events.Record) {
 	}
 	if decided != nil && events.TypeOf(decided) == r.Type {
 		var err error
-		if j.buf, err = (proto.MarshalOptions{}).MarshalAppend(j.buf[:0], decided); err == nil && bytes.Equal(j.buf, r.Data) {
+		j.buf, err = (proto.MarshalOptions{}).MarshalAppend(j.buf[:0], decided)
+		if err == nil && bytes.Equal(j.buf, r.Data) {
 			f = decided // equal bytes need no decoding
 		}
 	}
 	if f == nil {
-		if f = j.compare(r, decided); f == nil {
+		f = j.compare(r, decided)
+		if f == nil {
 			s.stateUnknown = true
 			return
 		}

@@ -160,7 +160,9 @@ func (v *sampleVerifier) settle(ctx context.Context, r *events.Record, stage uin
 	return nil
 }
 
-func (v *sampleVerifier) verifyOutcome(ctx context.Context, r *events.Record, stage uint32, j *eventv1.SettledJob, c chunkClaim) error {
+func (v *sampleVerifier) verifyOutcome(
+	ctx context.Context, r *events.Record, stage uint32, j *eventv1.SettledJob, c chunkClaim,
+) error {
 	if !j.Verified && !j.Checked && j.Reason != eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED {
 		return nil // The job has no result, so nothing rests on a worker.
 	}
@@ -169,7 +171,8 @@ func (v *sampleVerifier) verifyOutcome(ctx context.Context, r *events.Record, st
 		return err
 	}
 	// verifyReuses checks that a reused job has granted its verdict to this chunk.
-	if j.Reused == "" && (job.spec.GetPipeline() != v.id || job.spec.GetStage() != stage || job.spec.GetChunk() != j.Chunk) {
+	if j.Reused == "" && (job.spec.GetPipeline() != v.id || job.spec.GetStage() != stage ||
+		job.spec.GetChunk() != j.Chunk) {
 		v.x.found.add(r, Sample, "chunk %d has the outcome of job %s, which was not submitted for it", j.Chunk, c.job)
 		return nil
 	}
@@ -185,7 +188,9 @@ func (v *sampleVerifier) verifyOutcome(ctx context.Context, r *events.Record, st
 
 // verifyCheck checks that the referee has computed a chunk, and got the outcome that the pipeline has.
 // job holds the results of c.job.
-func (v *sampleVerifier) verifyCheck(ctx context.Context, r *events.Record, chunk uint32, c chunkClaim, job *jobOutcomes) error {
+func (v *sampleVerifier) verifyCheck(
+	ctx context.Context, r *events.Record, chunk uint32, c chunkClaim, job *jobOutcomes,
+) error {
 	previous, err := v.readJob(ctx, c.previous, r.Pos)
 	if err != nil {
 		return err
@@ -265,5 +270,8 @@ func (j *jobOutcomes) addVerdict(output *eventv1.BlobRef, agreeing []uint32) {
 	for _, slot := range agreeing {
 		voters = append(voters, j.workers[slot])
 	}
-	j.verdicts = append(j.verdicts, votedOutcome{output: string(output.GetSha256()), voters: string(sample.Voters(voters))})
+	j.verdicts = append(j.verdicts, votedOutcome{
+		output: string(output.GetSha256()),
+		voters: string(sample.Voters(voters)),
+	})
 }

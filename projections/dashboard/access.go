@@ -150,7 +150,8 @@ func (s *sessionStore) create(v Viewer) (cookie string, err error) {
 	if _, err := rand.Read(secret[:]); err != nil {
 		return "", err
 	}
-	id, expires := hex.EncodeToString(secret[:]), s.now().Add(s.maxAge)
+	id := hex.EncodeToString(secret[:])
+	expires := s.now().Add(s.maxAge)
 	if cookie, err = s.cipher.seal(id, v, expires); err != nil {
 		return "", err
 	}

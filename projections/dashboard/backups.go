@@ -28,7 +28,17 @@ func linkBackups() string { return "/backups" }
 
 func (pg *backupPages) routes() routeSet {
 	return routeSet{
-		pages:   []page{{name: "backups", route: linkBackups(), title: "Backups", nav: "backups", audience: staffOnly, every: 2 * time.Second, view: pg.show}},
+		pages: []page{
+			{
+				name:     "backups",
+				route:    linkBackups(),
+				title:    "Backups",
+				nav:      "backups",
+				audience: staffOnly,
+				every:    2 * time.Second,
+				view:     pg.show,
+			},
+		},
 		actions: []action{{route: linkBackups() + "/now", roles: access.Admin, do: pg.request}},
 	}
 }
@@ -70,7 +80,10 @@ func backupSummary(list *operatorv1.ListBackupsResponse) (richText, tone) {
 	case len(list.Backups) == 0:
 		return richText{textf("This deployment has no recorded backup.")}, toneMismatch
 	case list.Backups[0].Missing > 0:
-		return richText{textf("The latest backup lacks content that is missing from the blob store. Missing blobs: %s.", formatCount(list.Backups[0].Missing))}, toneDead
+		return richText{
+			textf("The latest backup lacks content that is missing from the blob store. Missing blobs: %s.",
+				formatCount(list.Backups[0].Missing)),
+		}, toneDead
 	}
 	return richText{textf("The latest backup has %s events.", formatCount(list.Backups[0].Events))}, toneVerified
 }
@@ -78,17 +91,23 @@ func backupSummary(list *operatorv1.ListBackupsResponse) (richText, tone) {
 func backupTable(list *operatorv1.ListBackupsResponse) table {
 	t := table{
 		Caption: "Backups", Columns: columns("When", "State", "Destination", "By", "Events#", "Written#"),
-		Empty: emptyState{Title: "No backups", Text: "A backup can be made while the orchestrator runs:", Command: "shardy backup /mnt/backups/shardy"},
+		Empty: emptyState{
+			Title:   "No backups",
+			Text:    "A backup can be made while the orchestrator runs:",
+			Command: "shardy backup /mnt/backups/shardy",
+		},
 	}
 	for i, b := range list.Unfinished {
-		t.add(fmt.Sprintf("started-%d-%d", b.AtUs, i), microsCell(b.AtUs), badgeCell(toneWaiting, "started"), textCell(b.Destination), textCell(b.By), emptyCell(), emptyCell())
+		t.add(fmt.Sprintf("started-%d-%d", b.AtUs, i), microsCell(b.AtUs), badgeCell(toneWaiting, "started"),
+			textCell(b.Destination), textCell(b.By), emptyCell(), emptyCell())
 	}
 	for i, b := range list.Backups {
 		state := badgeCell(toneVerified, "complete")
 		if b.Missing > 0 {
 			state = badgeCell(toneDead, "lacks content").withDetail(formatCount(b.Missing) + " missing")
 		}
-		t.add(fmt.Sprintf("backup-%d-%d", b.AtUs, i), microsCell(b.AtUs), state, textCell(b.Destination).withDetail("backup "+strconv.FormatUint(b.Number, 10)),
+		t.add(fmt.Sprintf("backup-%d-%d", b.AtUs, i), microsCell(b.AtUs), state,
+			textCell(b.Destination).withDetail("backup "+strconv.FormatUint(b.Number, 10)),
 			textCell(b.By), countCell(b.Events).withDetail(formatCount(b.NewEvents)+" new"), bytesCell(b.Bytes))
 	}
 	return t
@@ -110,7 +129,8 @@ func restoreTable(all []*eventv1.DeploymentRestored) table {
 		} else if r.PublishedSize > 0 {
 			lost = badgeCell(toneDead, "another history")
 		}
-		t.add(fmt.Sprintf("restore-%d-%d", r.AtUs, i), microsCell(r.AtUs), textCell(r.By).withDetail(r.Reason), source, countCell(r.Size), lost)
+		t.add(fmt.Sprintf("restore-%d-%d", r.AtUs, i), microsCell(r.AtUs), textCell(r.By).withDetail(r.Reason), source,
+			countCell(r.Size), lost)
 	}
 	return t
 }

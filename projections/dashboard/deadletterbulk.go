@@ -159,27 +159,29 @@ func (pg *deadLetterPages) plannedIDs(ctx context.Context, q *pageRequest) (ids 
 
 // planRow returns the row for one dead letter on the dry-run page and adds it to the totals in v.
 func (pg *deadLetterPages) planRow(ctx context.Context, q *pageRequest, o Outcome, v *planView) planRow {
-	l := planRow{ID: o.Job, Href: linkDeadLetter(o.Job), Reason: badge{toneQuiet, "unknown"}}
+	l := planRow{ID: o.Job, Href: linkDeadLetter(o.Job), Reason: badge{Tone: toneQuiet, Text: "unknown"}}
 	if j, err := pg.model.Job(ctx, o.Job); err == nil && q.Viewer.seesJob(j.Tenant, j.Kind) {
-		l.Reason, l.Detail = badge{toneDead, phrase.Of(j.Reason)}, phrase.Clip(sanitize(j.Detail), maxCell)
+		l.Reason, l.Detail = badge{Tone: toneDead, Text: phrase.Of(j.Reason)}, phrase.Clip(sanitize(j.Detail), maxCell)
 		if j.State != operatorv1.JobState_JOB_STATE_DEAD_LETTERED {
 			l.Reason = jobBadge(j.State)
 		}
 	}
 	if o.Refusal != nil {
 		v.Refused++
-		l.Outcome, l.Why = badge{toneMismatch, "rejected"}, phrase.Clip(sanitize(o.Refusal.Text), maxCell)
+		l.Outcome, l.Why = badge{Tone: toneMismatch, Text: "rejected"}, phrase.Clip(sanitize(o.Refusal.Text), maxCell)
 		return l
 	}
 	v.Accepted++
-	l.Outcome = badge{toneVerified, "will be " + v.Done}
+	l.Outcome = badge{Tone: toneVerified, Text: "will be " + v.Done}
 	v.IDs += "," + o.Job
 	return l
 }
 
 // apply requeues or discards the dead letters that the viewer may see. It rejects the others as if
 // they did not exist.
-func (pg *deadLetterPages) apply(ctx context.Context, q *pageRequest, do string, ids []string, reason string, dry bool) ([]Outcome, error) {
+func (pg *deadLetterPages) apply(
+	ctx context.Context, q *pageRequest, do string, ids []string, reason string, dry bool,
+) ([]Outcome, error) {
 	if pg.actions == nil {
 		return nil, errReadOnly
 	}
@@ -195,7 +197,9 @@ func (pg *deadLetterPages) apply(ctx context.Context, q *pageRequest, do string,
 	return append(outcomes, foreign...), err
 }
 
-func (pg *deadLetterPages) partitionVisible(ctx context.Context, q *pageRequest, ids []string) (mine []string, foreign []Outcome, err error) {
+func (pg *deadLetterPages) partitionVisible(
+	ctx context.Context, q *pageRequest, ids []string,
+) (mine []string, foreign []Outcome, err error) {
 	if q.Viewer.Tenants == nil {
 		return ids, nil, nil
 	}
@@ -205,7 +209,10 @@ func (pg *deadLetterPages) partitionVisible(ctx context.Context, q *pageRequest,
 		case err == nil && q.Viewer.seesJob(j.Tenant, j.Kind):
 			mine = append(mine, id)
 		case err == nil || isNotFound(err):
-			foreign = append(foreign, Outcome{Job: id, Refusal: &Refusal{Code: "NOT_FOUND", Text: "There is no such dead letter."}})
+			foreign = append(foreign, Outcome{
+				Job:     id,
+				Refusal: &Refusal{Code: "NOT_FOUND", Text: "There is no such dead letter."},
+			})
 		default:
 			return nil, nil, err
 		}
@@ -236,13 +243,16 @@ func (pg *deadLetterPages) executePlan(ctx context.Context, q *pageRequest) (don
 
 // bulkSummary summarises the outcomes of a bulk operation. It returns a *Refusal if none succeeded.
 func bulkSummary(do string, outcomes []Outcome) (done, to string, err error) {
-	settled, refused, why := 0, 0, ""
+	settled := 0
+	refused := 0
+	why := ""
 	for _, o := range outcomes {
 		if o.Refusal == nil {
 			settled++
 			continue
 		}
-		if refused++; why == "" {
+		refused++
+		if why == "" {
 			why = o.Refusal.Text
 		}
 	}

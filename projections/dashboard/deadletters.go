@@ -25,7 +25,14 @@ func (pg *deadLetterPages) routes() routeSet {
 		pages: []page{
 			{name: "deadletters", route: "/deadletters", title: "Dead letters", nav: "deadletters", live: true, view: pg.list},
 			{name: "deadletterplan", route: "/deadletters/plan", title: "Dry run", nav: "deadletters", view: pg.showPlan},
-			{name: "deadletter", route: "/deadletters/{id}", title: "Dead letter", nav: "deadletters", live: true, view: pg.show},
+			{
+				name:  "deadletter",
+				route: "/deadletters/{id}",
+				title: "Dead letter",
+				nav:   "deadletters",
+				live:  true,
+				view:  pg.show,
+			},
 		},
 		actions: []action{
 			{route: "/deadletters/plan", roles: access.Submitters, do: pg.redirectToPlan},
@@ -67,10 +74,14 @@ var deadLetterReasons = []struct {
 	reason     eventv1.DeadLetterReason
 	name, text string
 }{
-	{eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED, "delivery_exhausted", "Delivery exhausted"},
-	{eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM, "no_quorum", "No quorum"},
-	{eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED, "job_failed", "Job failed"},
-	{eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED, "ringer_failed", "Ringer failed"},
+	{
+		reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED,
+		name:   "delivery_exhausted",
+		text:   "Delivery exhausted",
+	},
+	{reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM, name: "no_quorum", text: "No quorum"},
+	{reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED, name: "job_failed", text: "Job failed"},
+	{reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED, name: "ringer_failed", text: "Ringer failed"},
 }
 
 // visibleReasonCount returns how many leading entries of deadLetterReasons v may see. A viewer who
@@ -85,7 +96,13 @@ func visibleReasonCount(v Viewer) int {
 // parseDeadLetterQuery parses the filters in the URL. If one is invalid, f.invalid explains why.
 func parseDeadLetterQuery(q *pageRequest) (query readmodel.DeadLetterQuery, f workFilter) {
 	f = parseWorkFilter(q)
-	query = readmodel.DeadLetterQuery{Kinds: f.Kinds, Tenants: f.Tenants, Pipeline: f.Pipeline, Module: f.Module, Since: f.Since}
+	query = readmodel.DeadLetterQuery{
+		Kinds:    f.Kinds,
+		Tenants:  f.Tenants,
+		Pipeline: f.Pipeline,
+		Module:   f.Module,
+		Since:    f.Since,
+	}
 	name := q.Query.Get("reason")
 	for _, r := range deadLetterReasons[:visibleReasonCount(q.Viewer)] {
 		if r.name == name {
@@ -103,7 +120,11 @@ var deadLetterFilters = []string{"reason", "kind", "tenant", "pipeline", "module
 
 func (pg *deadLetterPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	query, f := parseDeadLetterQuery(q)
-	v := &deadLettersView{Filter: f.form(q, "tenant", "pipeline", "module"), Hidden: map[string]string{}, Back: q.urlWith()}
+	v := &deadLettersView{
+		Filter: f.form(q, "tenant", "pipeline", "module"),
+		Hidden: map[string]string{},
+		Back:   q.urlWith(),
+	}
 	pg.modules.labelFilter(ctx, &v.Filter, f.Module)
 	v.Filter.Selectors[1].Name = "Dead-lettered within"
 	for _, name := range deadLetterFilters {
@@ -112,14 +133,16 @@ func (pg *deadLetterPages) list(ctx context.Context, q *pageRequest) (any, error
 		}
 	}
 	v.Empty = emptyState{
-		Title: "No dead letters", Text: "A job appears here when it cannot be completed: no worker returned a result, the results disagreed, or the module failed.",
+		Title:   "No dead letters",
+		Text:    "A job appears here when it cannot be completed: no worker returned a result, the results disagreed, or the module failed.",
 		Command: "shardy dlq watch",
 	}
 	if len(v.Hidden) > 0 {
 		v.Empty = emptyState{Title: "No matching dead letters", Text: "Remove a filter to see more dead letters."}
 	}
 	if f.invalid != "" {
-		v.Rail, v.Empty = deadLetterRail(q, nil), emptyState{Title: "Invalid filter", Text: f.invalid}
+		v.Rail = deadLetterRail(q, nil)
+		v.Empty = emptyState{Title: "Invalid filter", Text: f.invalid}
 		return v, nil
 	}
 	counted := query
@@ -148,8 +171,16 @@ func (pg *deadLetterPages) list(ctx context.Context, q *pageRequest) (any, error
 
 func newDeadLetterRow(r *readmodel.DeadLetter) deadLetterRow {
 	l := deadLetterRow{
-		ID: r.Job, Href: linkDeadLetter(r.Job), Reason: badge{toneDead, phrase.Of(r.Reason)}, Detail: phrase.Clip(sanitize(r.Detail), maxCell),
-		Tenant: phrase.Clip(sanitize(r.Tenant), maxCell), Chunk: "–", Attempts: formatCount(r.Attempts), Round: formatCount(r.Round), At: timeCell(r.At),
+		ID:     r.Job,
+		Href:   linkDeadLetter(r.Job),
+		Reason: badge{Tone: toneDead, Text: phrase.Of(r.Reason)},
+		Detail: phrase.Clip(sanitize(r.Detail), maxCell),
+		Tenant: phrase.Clip(sanitize(r.Tenant),
+			maxCell),
+		Chunk:    "–",
+		Attempts: formatCount(r.Attempts),
+		Round:    formatCount(r.Round),
+		At:       timeCell(r.At),
 	}
 	if r.Kind != eventv1.JobKind_JOB_KIND_STANDARD {
 		l.Kind = phrase.Of(r.Kind)

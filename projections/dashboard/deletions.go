@@ -32,7 +32,17 @@ func linkDeletions() string { return "/deletions" }
 
 func (pg *deletionPages) routes() routeSet {
 	return routeSet{
-		pages:   []page{{name: "deletions", route: linkDeletions(), title: "Deletions", nav: "deletions", live: true, every: 5 * time.Second, view: pg.list}},
+		pages: []page{
+			{
+				name:  "deletions",
+				route: linkDeletions(),
+				title: "Deletions",
+				nav:   "deletions",
+				live:  true,
+				every: 5 * time.Second,
+				view:  pg.list,
+			},
+		},
 		actions: []action{{route: linkDeletions() + "/{scope}", roles: access.Submitters, do: pg.request}},
 	}
 }
@@ -47,8 +57,13 @@ const deletionWarning = "Inputs, outputs and modules that no other work uses are
 
 func (pg *deletionPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	v := &deletionsView{Deletions: table{
-		Caption: "Deletions", Columns: columns("Content", "State", "Tenant~", "Requested by", "Jobs#~", "Released#", "Erased#~", "Kept#~", "When~"),
-		Empty: emptyState{Title: "Nothing was deleted", Text: "The page of a job or a pipeline has a form that deletes its content.", Command: "shardy pipeline delete 01k9x2"},
+		Caption: "Deletions",
+		Columns: columns("Content", "State", "Tenant~", "Requested by", "Jobs#~", "Released#", "Erased#~", "Kept#~", "When~"),
+		Empty: emptyState{
+			Title:   "Nothing was deleted",
+			Text:    "The page of a job or a pipeline has a form that deletes its content.",
+			Command: "shardy pipeline delete 01k9x2",
+		},
 	}}
 	if pg.source == nil {
 		return v, nil
@@ -64,7 +79,8 @@ func (pg *deletionPages) list(ctx context.Context, q *pageRequest) (any, error) 
 	for _, open := range []bool{false, true} {
 		f := deleteForm("tenant", "", open)
 		f.Fields = []field{{Name: "tenant", Label: "Tenant", Max: 128}}
-		if f.Button = "Delete a tenant's content"; open {
+		f.Button = "Delete a tenant's content"
+		if open {
 			f.Button = "Cancel a tenant's work and delete its content"
 		}
 		v.Forms = append(v.Forms, f)
@@ -82,9 +98,14 @@ func deletionCells(d *operatorv1.Deletion) []cell {
 		target.Href = linkPipeline(r.Work)
 	}
 	state := badgeCell(toneWaiting, sentenceCase(phrase.Of(d.State)))
-	jobs, released, erased, kept := emptyCell(), emptyCell(), emptyCell(), emptyCell()
+	jobs := emptyCell()
+	released := emptyCell()
+	erased := emptyCell()
+	kept := emptyCell()
 	if t != nil {
-		state, jobs, released = badgeCell(toneVerified, "Finished"), countCell(t.Jobs), bytesCell(t.ReleasedBytes)
+		state = badgeCell(toneVerified, "Finished")
+		jobs = countCell(t.Jobs)
+		released = bytesCell(t.ReleasedBytes)
 	}
 	if t != nil && !d.Withheld {
 		erased, kept = bytesCell(t.ErasedBytes), bytesCell(t.KeptBytes)
@@ -108,7 +129,8 @@ func deleteForm(scope, id string, open bool) *form {
 		f.Hidden[scope] = id
 	}
 	if open {
-		f.Hidden["cancel"], f.Confirm = "yes", "Open work is cancelled. "+f.Confirm
+		f.Hidden["cancel"] = "yes"
+		f.Confirm = "Open work is cancelled. " + f.Confirm
 	}
 	return f
 }
@@ -118,7 +140,8 @@ func (pg *deletionPages) request(ctx context.Context, q *pageRequest) (done, to 
 		return "", "", errReadOnly
 	}
 	req := &operatorv1.DeleteContentRequest{Cancel: q.Form.Get("cancel") == "yes"}
-	if req.Reason, err = q.reason(); err != nil {
+	req.Reason, err = q.reason()
+	if err != nil {
 		return "", "", err
 	}
 	switch id := strings.TrimSpace(q.Form.Get(q.Path["scope"])); q.Path["scope"] {

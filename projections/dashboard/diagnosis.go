@@ -69,7 +69,9 @@ type failedChunk struct {
 }
 
 // failedChunks lists the chunks that have no output because their job failed.
-func (pg *pipelinePages) failedChunks(ctx context.Context, q *pageRequest, p *readmodel.Pipeline) (list failedChunkList) {
+func (pg *pipelinePages) failedChunks(
+	ctx context.Context, q *pageRequest, p *readmodel.Pipeline,
+) (list failedChunkList) {
 	if p.Failed == 0 {
 		return list
 	}
@@ -78,7 +80,11 @@ func (pg *pipelinePages) failedChunks(ctx context.Context, q *pageRequest, p *re
 		list.Note = "The dead letters of this pipeline are listed among its jobs."
 		return list
 	}
-	res, err := pg.listFailed(ctx, &operatorv1.ListFailedChunksRequest{Id: p.ID, PageSize: failedPageSize, PageToken: q.Query.Get("after")})
+	res, err := pg.listFailed(ctx, &operatorv1.ListFailedChunksRequest{
+		Id:        p.ID,
+		PageSize:  failedPageSize,
+		PageToken: q.Query.Get("after"),
+	})
 	if err != nil {
 		pg.logger.Warn("cannot list the failed chunks of a pipeline", "pipeline", p.ID, "error", err)
 		list.Note = "The failed chunks could not be listed. See the server log for the cause."
@@ -92,7 +98,8 @@ func (pg *pipelinePages) failedChunks(ctx context.Context, q *pageRequest, p *re
 			Job: idCell(c.Job, linkDeadLetter(c.Job)), Reason: phrase.Of(c.Reason),
 		}
 		if c.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_UNSPECIFIED {
-			row.Job.Href, row.Reason = linkJob(c.Job), "cancelled"
+			row.Job.Href = linkJob(c.Job)
+			row.Reason = "cancelled"
 		}
 		list.Chunks = append(list.Chunks, row)
 	}

@@ -79,7 +79,12 @@ func (pg *eventPages) showEvent(ctx context.Context, q *pageRequest) (any, error
 }
 
 func (pg *eventPages) newEventView(ctx context.Context, q *pageRequest, at decodedRecord) (*eventView, error) {
-	v := &eventView{Title: phrase.Clip(sanitize(at.Type), 60), Stream: at.Stream, Tone: toneQuiet, Summary: richText{textf("this version cannot decode the event")}}
+	v := &eventView{
+		Title:   phrase.Clip(sanitize(at.Type), 60),
+		Stream:  at.Stream,
+		Tone:    toneQuiet,
+		Summary: richText{textf("this version cannot decode the event")},
+	}
 	v.StreamKind, v.Location = describeStream(at.Stream)
 	near, decision, err := pg.log.readNearby(ctx, at)
 	if err != nil {
@@ -99,7 +104,9 @@ func (pg *eventPages) newEventView(ctx context.Context, q *pageRequest, at decod
 		}
 	}
 	if at.Fact != nil {
-		v.Summary, v.Tone, v.Fact = describeFact(at.Fact), factTone(at.Fact), messageTree(at.Fact)
+		v.Summary = describeFact(at.Fact)
+		v.Tone = factTone(at.Fact)
+		v.Fact = messageTree(at.Fact)
 		v.JSON = escapeInvisible(prettyJSON(recordJSON(&at)))
 	}
 	v.Properties = recordProperties(&at)
@@ -144,7 +151,13 @@ func addRefs(refs []eventRef, more []relatedRecord) []eventRef {
 }
 
 func newEventRef(d *decodedRecord, how string) eventRef {
-	return eventRef{Type: phrase.Clip(sanitize(d.Type), 60), Href: linkRecord(d.Stream, d.Rev), Location: shortStream(d.Stream) + "/" + formatCount(d.Rev), Relation: how, Tone: toneQuiet}
+	return eventRef{
+		Type:     phrase.Clip(sanitize(d.Type), 60),
+		Href:     linkRecord(d.Stream, d.Rev),
+		Location: shortStream(d.Stream) + "/" + formatCount(d.Rev),
+		Relation: how,
+		Tone:     toneQuiet,
+	}
 }
 
 // describe fills in the summary and tone of each linked event.
@@ -165,25 +178,37 @@ func (v *eventView) describe(at decodedRecord, near []decodedRecord) {
 // recordProperties returns the location of a record and the fields of its envelope.
 func recordProperties(d *decodedRecord) []property {
 	props := []property{
-		{"Stream", cell{Text: shortStream(d.Stream), Title: sanitize(d.Stream), Href: linkStream(d.Stream), Mono: true}},
-		{"Revision", countCell(d.Rev)},
-		{"Position", countCell(uint64(d.Pos))},
-		{"Appended", timeCell(d.Time)},
+		{
+			Name: "Stream",
+			cell: cell{Text: shortStream(d.Stream), Title: sanitize(d.Stream), Href: linkStream(d.Stream), Mono: true},
+		},
+		{Name: "Revision", cell: countCell(d.Rev)},
+		{Name: "Position", cell: countCell(uint64(d.Pos))},
+		{Name: "Appended", cell: timeCell(d.Time)},
 	}
 	if at := decidedAt(d); !at.IsZero() {
-		props = append(props, property{"Decided", timeCell(at)})
+		props = append(props, property{Name: "Decided", cell: timeCell(at)})
 	}
 	if e := d.Env; e != nil {
-		props = append(props, property{"Decision", textCell(fmt.Sprintf("record %d of %d", e.Index+1, max(1, e.Count)))})
-		props = append(props, property{"Node", textCell(e.Node)}, property{"Rules", textCell(fmt.Sprintf("version %d", e.Rules))})
+		props = append(props, property{
+			Name: "Decision",
+			cell: textCell(fmt.Sprintf("record %d of %d", e.Index+1, max(1, e.Count))),
+		})
+		props = append(props, property{Name: "Node", cell: textCell(e.Node)}, property{
+			Name: "Rules",
+			cell: textCell(fmt.Sprintf("version %d", e.Rules)),
+		})
 		if e.Epoch > 0 {
-			props = append(props, property{"Epoch", countCell(e.Epoch)})
+			props = append(props, property{Name: "Epoch", cell: countCell(e.Epoch)})
 		}
 		if e.Correlation != "" {
-			props = append(props, property{"Correlation ID", textCell(e.Correlation)})
+			props = append(props, property{Name: "Correlation ID", cell: textCell(e.Correlation)})
 		}
-		props = append(props, property{"Digest", cell{Text: hex.EncodeToString(e.Digest), Mono: true}})
+		props = append(props, property{Name: "Digest", cell: cell{Text: hex.EncodeToString(e.Digest), Mono: true}})
 	}
-	return append(props, property{"Event ID", cell{Text: d.ID.String(), Mono: true}},
-		property{"Command ID", cell{Text: d.ID.Command().String(), Mono: true}}, property{"Size", bytesCell(uint64(len(d.Data) + len(d.Meta)))})
+	return append(props, property{Name: "Event ID", cell: cell{Text: d.ID.String(), Mono: true}},
+		property{Name: "Command ID", cell: cell{Text: d.ID.Command().String(), Mono: true}}, property{
+			Name: "Size",
+			cell: bytesCell(uint64(len(d.Data) + len(d.Meta))),
+		})
 }

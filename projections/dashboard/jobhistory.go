@@ -62,7 +62,9 @@ func (l historyLine) Glyph() string { return glyphs[l.Tone] }
 // readHistory reads the newest limit records of a job's stream and, if slots is true, the streams
 // of its slots. It returns the records in log order, and the number of older records in the job's
 // stream that it omitted.
-func (lr logReader) readHistory(ctx context.Context, j *readmodel.Job, slots bool, limit int) (all []decodedRecord, older uint64, err error) {
+func (lr logReader) readHistory(
+	ctx context.Context, j *readmodel.Job, slots bool, limit int,
+) (all []decodedRecord, older uint64, err error) {
 	all, err = lr.readBack(ctx, actors.JobAddress(j.ID).Stream(), limit)
 	if err != nil {
 		return nil, 0, err
@@ -147,8 +149,13 @@ func newHistoryLine(d *decodedRecord, at, begin time.Time, staff bool) historyLi
 		at = d.Time
 	}
 	l := historyLine{
-		Key: fmt.Sprintf("%d", uint64(d.Pos)), At: at, Since: "+" + formatDuration(max(0, at.Sub(begin))), Location: "job", Type: d.Type, Tone: toneQuiet,
-		Words: richText{textf("this version cannot decode the event")},
+		Key:      fmt.Sprintf("%d", uint64(d.Pos)),
+		At:       at,
+		Since:    "+" + formatDuration(max(0, at.Sub(begin))),
+		Location: "job",
+		Type:     d.Type,
+		Tone:     toneQuiet,
+		Words:    richText{textf("this version cannot decode the event")},
 	}
 	if _, slot, ok := slotOfStream(d.Stream); ok {
 		l.Location = fmt.Sprintf("slot %d", slot)
@@ -190,7 +197,16 @@ type jsonRecord struct {
 }
 
 func recordJSON(d *decodedRecord) json.RawMessage {
-	r := jsonRecord{uint64(d.Pos), d.Stream, d.Rev, hex.EncodeToString(d.ID[:]), d.Type, d.Time.UnixMicro(), factJSON(d.Fact), nil}
+	r := jsonRecord{
+		Position: uint64(d.Pos),
+		Stream:   d.Stream,
+		Revision: d.Rev,
+		ID:       hex.EncodeToString(d.ID[:]),
+		Type:     d.Type,
+		TimeUs:   d.Time.UnixMicro(),
+		Data:     factJSON(d.Fact),
+		Meta:     nil,
+	}
 	if d.Env != nil {
 		r.Meta = factJSON(d.Env)
 	}

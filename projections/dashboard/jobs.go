@@ -74,7 +74,9 @@ var ageFilters = []struct {
 	age  time.Duration
 	text string
 }{
-	{"1h", time.Hour, "1 h"}, {"24h", 24 * time.Hour, "1 d"}, {"168h", 7 * 24 * time.Hour, "7 d"},
+	{name: "1h", age: time.Hour, text: "1 h"},
+	{name: "24h", age: 24 * time.Hour, text: "1 d"},
+	{name: "168h", age: 7 * 24 * time.Hour, text: "7 d"},
 }
 
 // workFilter holds the filters that the lists of jobs, pipelines and dead letters share.
@@ -104,7 +106,8 @@ func parseWorkFilter(q *pageRequest) workFilter {
 			f.Tenants = []string{t}
 		}
 	}
-	if f.Pipeline = q.Query.Get("pipeline"); f.Pipeline != "" && events.CheckEntityID(f.Pipeline) != nil {
+	f.Pipeline = q.Query.Get("pipeline")
+	if f.Pipeline != "" && events.CheckEntityID(f.Pipeline) != nil {
 		f.setInvalid("A pipeline ID must be 26 letters and digits.")
 	}
 	f.Module = f.hash(q, "module", "A module hash must be 64 hex digits.")
@@ -163,10 +166,10 @@ type jobKind struct {
 
 func jobKinds(v Viewer) []jobKind {
 	all := []jobKind{
-		{eventv1.JobKind_JOB_KIND_STANDARD, "standard", "Standard"},
-		{eventv1.JobKind_JOB_KIND_STRESS, "stress", "Stress"},
-		{eventv1.JobKind_JOB_KIND_LITE_TEST, "lite_test", "Lite test"},
-		{eventv1.JobKind_JOB_KIND_CHECK, "check", "Check"},
+		{kind: eventv1.JobKind_JOB_KIND_STANDARD, name: "standard", text: "Standard"},
+		{kind: eventv1.JobKind_JOB_KIND_STRESS, name: "stress", text: "Stress"},
+		{kind: eventv1.JobKind_JOB_KIND_LITE_TEST, name: "lite_test", text: "Lite test"},
+		{kind: eventv1.JobKind_JOB_KIND_CHECK, name: "check", text: "Check"},
 	}
 	if v.Tenants != nil {
 		return all[:2]
@@ -200,7 +203,10 @@ func (f *workFilter) form(q *pageRequest, typed ...string) filterForm {
 	for _, w := range ageFilters {
 		ages = append(ages, w.name, w.text)
 	}
-	out.Selectors = []selector{{"Kind", choices(q, "kind", "Any", kinds...)}, {"Submitted within", choices(q, "within", "Any time", ages...)}}
+	out.Selectors = []selector{
+		{Name: "Kind", Choices: choices(q, "kind", "Any", kinds...)},
+		{Name: "Submitted within", Choices: choices(q, "within", "Any time", ages...)},
+	}
 	return out
 }
 
@@ -215,7 +221,10 @@ func (pg *jobPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	f := parseWorkFilter(q)
 	v := &jobsView{Filter: f.form(q, "tenant", "pipeline", "worker", "module")}
 	pg.modules.labelFilter(ctx, &v.Filter, f.Module)
-	v.Jobs = table{Caption: "Jobs", Columns: columns("Job", "State", "Tenant", "Results#", "Attempts#", "Submitted", "Took#")}
+	v.Jobs = table{
+		Caption: "Jobs",
+		Columns: columns("Job", "State", "Tenant", "Results#", "Attempts#", "Submitted", "Took#"),
+	}
 	v.Jobs.Empty = emptyJobs(q)
 	query := readmodel.JobQuery{
 		Tenants: f.Tenants, Pipeline: f.Pipeline, Module: f.Module, Worker: f.Worker, Kinds: f.Kinds, Since: f.Since,
@@ -225,7 +234,8 @@ func (pg *jobPages) list(ctx context.Context, q *pageRequest) (any, error) {
 		return nil, errForbidden
 	}
 	var state string
-	if query.States, state = parseJobState(q); state == "" && q.Query.Get("state") != "" {
+	query.States, state = parseJobState(q)
+	if state == "" && q.Query.Get("state") != "" {
 		v.Filter.Error = "Unknown job state."
 	}
 	if v.Filter.Error != "" {
@@ -234,7 +244,8 @@ func (pg *jobPages) list(ctx context.Context, q *pageRequest) (any, error) {
 		return v, nil
 	}
 	counted := query
-	counted.States, counted.Page = nil, readmodel.Page{}
+	counted.States = nil
+	counted.Page = readmodel.Page{}
 	counts, err := pg.model.CountJobs(ctx, counted)
 	if err != nil {
 		return nil, err
@@ -256,7 +267,8 @@ func emptyJobs(q *pageRequest) emptyState {
 		return emptyState{Title: "No matching jobs", Text: "Remove a filter to see more jobs."}
 	}
 	return emptyState{
-		Title: "No jobs yet", Text: "A job runs one module on one chunk of input. Several workers compute it, and their results are compared.",
+		Title:   "No jobs yet",
+		Text:    "A job runs one module on one chunk of input. Several workers compute it, and their results are compared.",
 		Command: "shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin",
 	}
 }
@@ -281,11 +293,11 @@ type jobStateRow struct {
 // allJobStates lists the job states in lifecycle order.
 func allJobStates() []jobStateRow {
 	return []jobStateRow{
-		{operatorv1.JobState_JOB_STATE_OPEN, "open", "Open", toneRunning},
-		{operatorv1.JobState_JOB_STATE_VERIFIED, "verified", "Verified", toneVerified},
-		{operatorv1.JobState_JOB_STATE_DEAD_LETTERED, "dead_lettered", "Dead letter", toneDead},
-		{operatorv1.JobState_JOB_STATE_CANCELLED, "cancelled", "Cancelled", toneWaiting},
-		{operatorv1.JobState_JOB_STATE_DISCARDED, "discarded", "Discarded", toneWaiting},
+		{state: operatorv1.JobState_JOB_STATE_OPEN, name: "open", text: "Open", tone: toneRunning},
+		{state: operatorv1.JobState_JOB_STATE_VERIFIED, name: "verified", text: "Verified", tone: toneVerified},
+		{state: operatorv1.JobState_JOB_STATE_DEAD_LETTERED, name: "dead_lettered", text: "Dead letter", tone: toneDead},
+		{state: operatorv1.JobState_JOB_STATE_CANCELLED, name: "cancelled", text: "Cancelled", tone: toneWaiting},
+		{state: operatorv1.JobState_JOB_STATE_DISCARDED, name: "discarded", text: "Discarded", tone: toneWaiting},
 	}
 }
 
@@ -293,10 +305,10 @@ func allJobStates() []jobStateRow {
 func jobBadge(s operatorv1.JobState) badge {
 	for _, row := range allJobStates() {
 		if row.state == s {
-			return badge{row.tone, row.text}
+			return badge{Tone: row.tone, Text: row.text}
 		}
 	}
-	return badge{toneQuiet, phrase.Of(s)}
+	return badge{Tone: toneQuiet, Text: phrase.Of(s)}
 }
 
 func jobStateCell(s operatorv1.JobState) cell { b := jobBadge(s); return cell{Badge: &b} }
@@ -316,7 +328,8 @@ func jobRail(q *pageRequest, counts map[operatorv1.JobState]int64) []choice {
 	}
 	rail[0].Count = countText(all)
 	for i, s := range allJobStates() {
-		rail[i+1].Count, rail[i+1].Tone = countText(counts[s.state]), s.tone
+		rail[i+1].Count = countText(counts[s.state])
+		rail[i+1].Tone = s.tone
 	}
 	return rail
 }

@@ -149,7 +149,8 @@ func parseRequest(r *http.Request, route string, prefix string) (*pageRequest, e
 		q.Path[m[1]] = r.PathValue(m[1])
 	}
 	path := strings.TrimPrefix(r.URL.EscapedPath(), prefix)
-	if q.URL, err = url.Parse(path); err != nil {
+	q.URL, err = url.Parse(path)
+	if err != nil {
 		return nil, badRequest("the URL could not be parsed")
 	}
 	return q, nil

@@ -29,7 +29,15 @@ func (pg *pipelinePages) routes() routeSet {
 	return routeSet{
 		pages: []page{
 			{name: "pipelines", route: "/pipelines", title: "Pipelines", nav: "pipelines", live: true, view: pg.list},
-			{name: "pipeline", route: "/pipelines/{id}", title: "Pipeline", nav: "pipelines", live: true, every: 5 * time.Second, view: pg.show},
+			{
+				name:  "pipeline",
+				route: "/pipelines/{id}",
+				title: "Pipeline",
+				nav:   "pipelines",
+				live:  true,
+				every: 5 * time.Second,
+				view:  pg.show,
+			},
 		},
 		actions: []action{
 			{route: "/pipelines/{id}/cancel", roles: access.Submitters, do: pg.cancel},
@@ -88,24 +96,24 @@ var pipelineStates = []struct {
 	name, text string
 	tone       tone
 }{
-	{operatorv1.PipelineState_PIPELINE_STATE_RUNNING, "running", "Running", toneRunning},
-	{operatorv1.PipelineState_PIPELINE_STATE_COMPLETED, "completed", "Completed", toneVerified},
-	{operatorv1.PipelineState_PIPELINE_STATE_FAILED, "failed", "Failed", toneDead},
-	{operatorv1.PipelineState_PIPELINE_STATE_CANCELLED, "cancelled", "Cancelled", toneWaiting},
+	{state: operatorv1.PipelineState_PIPELINE_STATE_RUNNING, name: "running", text: "Running", tone: toneRunning},
+	{state: operatorv1.PipelineState_PIPELINE_STATE_COMPLETED, name: "completed", text: "Completed", tone: toneVerified},
+	{state: operatorv1.PipelineState_PIPELINE_STATE_FAILED, name: "failed", text: "Failed", tone: toneDead},
+	{state: operatorv1.PipelineState_PIPELINE_STATE_CANCELLED, name: "cancelled", text: "Cancelled", tone: toneWaiting},
 }
 
 // pipelineBadge returns the badge for a pipeline's state. A pipeline that completed with failed
 // chunks is not shown as a plain success.
 func pipelineBadge(p *readmodel.PipelineRow) badge {
 	if p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && p.Failed > 0 {
-		return badge{toneMismatch, "Completed with gaps"}
+		return badge{Tone: toneMismatch, Text: "Completed with gaps"}
 	}
 	for _, row := range pipelineStates {
 		if row.state == p.State {
-			return badge{row.tone, row.text}
+			return badge{Tone: row.tone, Text: row.text}
 		}
 	}
-	return badge{toneQuiet, phrase.Of(p.State)}
+	return badge{Tone: toneQuiet, Text: phrase.Of(p.State)}
 }
 
 func (pg *pipelinePages) list(ctx context.Context, q *pageRequest) (any, error) {
@@ -116,18 +124,21 @@ func (pg *pipelinePages) list(ctx context.Context, q *pageRequest) (any, error) 
 	known := q.Query.Get("state") == ""
 	for _, s := range pipelineStates {
 		if s.name == q.Query.Get("state") {
-			query.States, known = []operatorv1.PipelineState{s.state}, true
+			query.States = []operatorv1.PipelineState{s.state}
+			known = true
 		}
 	}
 	if !known {
 		v.Filter.Error = "Unknown pipeline state."
 	}
 	if v.Filter.Error != "" {
-		v.Rail, v.Empty = pipelineRail(q, nil), emptyState{Title: "Invalid filter", Text: v.Filter.Error}
+		v.Rail = pipelineRail(q, nil)
+		v.Empty = emptyState{Title: "Invalid filter", Text: v.Filter.Error}
 		return v, nil
 	}
 	counted := query
-	counted.States, counted.Page = nil, readmodel.Page{}
+	counted.States = nil
+	counted.Page = readmodel.Page{}
 	counts, err := pg.model.CountPipelines(ctx, counted)
 	if err != nil {
 		return nil, err
@@ -165,16 +176,26 @@ func pipelineRail(q *pageRequest, counts map[operatorv1.PipelineState]int64) []c
 	}
 	rail[0].Count = countText(all)
 	for i, s := range pipelineStates {
-		rail[i+1].Count, rail[i+1].Tone = countText(counts[s.state]), s.tone
+		rail[i+1].Count = countText(counts[s.state])
+		rail[i+1].Tone = s.tone
 	}
 	return rail
 }
 
 func newPipelineRow(p *readmodel.PipelineRow, now time.Time) pipelineRow {
 	l := pipelineRow{
-		ID: p.ID, Name: pipelineName(p), Href: linkPipeline(p.ID), Tenant: sanitize(phrase.Clip(p.Tenant, maxCell)), State: pipelineBadge(p),
-		Stage: fmt.Sprintf("%d of %d", p.Stage+1, max(1, p.Stages)), Progress: newProgress(p.Chunks, p.Settled, p.StageFailed),
-		Failed: formatCount(p.Failed), Submitted: p.Submitted, Took: pipelineElapsed(p, now), Left: timeRemaining(p, now),
+		ID:     p.ID,
+		Name:   pipelineName(p),
+		Href:   linkPipeline(p.ID),
+		Tenant: sanitize(phrase.Clip(p.Tenant, maxCell)),
+		State:  pipelineBadge(p),
+		Stage: fmt.Sprintf("%d of %d",
+			p.Stage+1, max(1, p.Stages)),
+		Progress:  newProgress(p.Chunks, p.Settled, p.StageFailed),
+		Failed:    formatCount(p.Failed),
+		Submitted: p.Submitted,
+		Took:      pipelineElapsed(p, now),
+		Left:      timeRemaining(p, now),
 	}
 	return l
 }

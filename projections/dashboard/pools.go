@@ -23,7 +23,9 @@ type Pools interface {
 	Get(ctx context.Context, by, name string) (*operatorv1.GetPoolResponse, error)
 	Create(ctx context.Context, by string, req *operatorv1.CreatePoolRequest) error
 	Change(ctx context.Context, by string, req *operatorv1.ChangePoolRequest) error
-	Invite(ctx context.Context, by string, req *operatorv1.IssueInvitationRequest) (*operatorv1.IssueInvitationResponse, error)
+	Invite(
+		ctx context.Context, by string, req *operatorv1.IssueInvitationRequest,
+	) (*operatorv1.IssueInvitationResponse, error)
 	Revoke(ctx context.Context, by string, req *operatorv1.RevokeInvitationRequest) error
 	Remove(ctx context.Context, by string, req *operatorv1.RemoveWorkerRequest) error
 	Require(ctx context.Context, by string, req *operatorv1.RequireInvitationRequest) error
@@ -44,7 +46,16 @@ func (pg *poolPages) routes() routeSet {
 			{name: "pools", route: "/pools", title: "Pools", nav: "pools", audience: staffOnly, view: pg.list},
 			{name: "pool", route: "/pools/{name}", title: "Pool", nav: "pools", audience: staffOnly, view: pg.show},
 		},
-		results: []page{{name: "invitation", route: "/pools/{name}", title: "New invitation", nav: "pools", audience: staffOnly, view: pg.invite}},
+		results: []page{
+			{
+				name:     "invitation",
+				route:    "/pools/{name}",
+				title:    "New invitation",
+				nav:      "pools",
+				audience: staffOnly,
+				view:     pg.invite,
+			},
+		},
 		actions: []action{
 			{route: "/pools", roles: access.Staff, do: pg.create},
 			{route: "/pools/{name}/set", roles: access.Staff, do: pg.change},
@@ -64,9 +75,9 @@ func withPool(props []property, name string, v Viewer) []property {
 	case name == "":
 		return props
 	case v.Staff():
-		return append(props, property{"Pool", linkCell(name, linkPool(name))})
+		return append(props, property{Name: "Pool", cell: linkCell(name, linkPool(name))})
 	}
-	return append(props, property{"Pool", textCell(name)})
+	return append(props, property{Name: "Pool", cell: textCell(name)})
 }
 
 type poolsView struct {
@@ -81,8 +92,14 @@ func (pg *poolPages) list(ctx context.Context, q *pageRequest) (any, error) {
 		return nil, err
 	}
 	v := &poolsView{Required: res.RequireInvitation, Pools: table{
-		Caption: "Pools", Compact: true, Columns: columns("Pool", "Members#", "Open invitations#~", "Independent~", "Exclusive~", "Tenants~"),
-		Empty: emptyState{Title: "No pools yet", Text: "Work that is restricted to a pool goes only to its invited members.", Command: "shardy pool create office"},
+		Caption: "Pools",
+		Compact: true,
+		Columns: columns("Pool", "Members#", "Open invitations#~", "Independent~", "Exclusive~", "Tenants~"),
+		Empty: emptyState{
+			Title:   "No pools yet",
+			Text:    "Work that is restricted to a pool goes only to its invited members.",
+			Command: "shardy pool create office",
+		},
 	}}
 	for _, p := range res.Pools {
 		s := p.GetSettings()
@@ -90,11 +107,16 @@ func (pg *poolPages) list(ctx context.Context, q *pageRequest) (any, error) {
 			settingCell(s.GetIndependent()), settingCell(pool.IsExclusive(s)), poolTenantsCell(s))
 	}
 	v.Require = form{
-		Action: "/policy/require-invitation", Button: "Require invitations", Reason: true, Danger: true,
-		Confirm: "Workers that are not members of a pool are disconnected and refused.", Hidden: map[string]string{"required": strconv.FormatBool(!v.Required)},
+		Action:  "/policy/require-invitation",
+		Button:  "Require invitations",
+		Reason:  true,
+		Danger:  true,
+		Confirm: "Workers that are not members of a pool are disconnected and refused.",
+		Hidden:  map[string]string{"required": strconv.FormatBool(!v.Required)},
 	}
 	if v.Required {
-		v.Require.Button, v.Require.Confirm = "Accept all workers", "Anyone can then connect as a worker, and read the work that has no pool."
+		v.Require.Button = "Accept all workers"
+		v.Require.Confirm = "Anyone can then connect as a worker, and read the work that has no pool."
 	}
 	return v, nil
 }
@@ -136,19 +158,29 @@ func (pg *poolPages) show(ctx context.Context, q *pageRequest) (any, error) {
 	}
 	s := res.Pool.GetSettings()
 	v := &poolView{
-		Name: name, Link: linkPool(name), Stream: linkStream(pool.Address(name).Stream()), Settings: s, Tenants: strings.Join(s.GetTenants(), ", "),
+		Name:      name,
+		Link:      linkPool(name),
+		Stream:    linkStream(pool.Address(name).Stream()),
+		Settings:  s,
+		Tenants:   strings.Join(s.GetTenants(), ", "),
 		Truncated: max(len(res.Invitations), len(res.Members)) > maxPoolRows,
 		Properties: []property{
-			{"Created", timeCell(time.UnixMicro(res.Pool.GetCreatedUs()))},
-			{"Members", countCell(res.Pool.GetMembers())},
-			{"Independent", settingCell(s.GetIndependent())},
-			{"Exclusive", settingCell(pool.IsExclusive(s))},
-			{"Sampled by default", settingCell(!s.GetNoSample())},
-			{"Tenants", poolTenantsCell(s)},
+			{Name: "Created", cell: timeCell(time.UnixMicro(res.Pool.GetCreatedUs()))},
+			{Name: "Members", cell: countCell(res.Pool.GetMembers())},
+			{Name: "Independent", cell: settingCell(s.GetIndependent())},
+			{Name: "Exclusive", cell: settingCell(pool.IsExclusive(s))},
+			{Name: "Sampled by default", cell: settingCell(!s.GetNoSample())},
+			{Name: "Tenants", cell: poolTenantsCell(s)},
 		},
 	}
 	v.Invite = form{Action: v.Link, Button: "Invite", Confirm: "The invitation is shown once.", Fields: []field{
-		{Name: "hours", Label: "Expires after, in hours", Value: "168", Number: true, Hint: "Workers that have joined stay members."},
+		{
+			Name:   "hours",
+			Label:  "Expires after, in hours",
+			Value:  "168",
+			Number: true,
+			Hint:   "Workers that have joined stay members.",
+		},
 		{Name: "uses", Label: "Number of workers", Number: true, Hint: "Leave empty for no limit."},
 		{Name: "note", Label: "Note", Hint: "For example, whom the invitation is for."},
 	}}
@@ -159,8 +191,10 @@ func (pg *poolPages) show(ctx context.Context, q *pageRequest) (any, error) {
 
 func (v *poolView) addInvitations(list []*operatorv1.Invitation, viewer Viewer) {
 	v.Invitations = table{
-		Caption: "Invitations", Compact: true, Columns: columns("Invitation", "State", "Uses#", "Expires~", "Issued by~", "Action"),
-		Empty: emptyState{Title: "No invitations yet", Command: "shardy pool invite " + v.Name},
+		Caption: "Invitations",
+		Compact: true,
+		Columns: columns("Invitation", "State", "Uses#", "Expires~", "Issued by~", "Action"),
+		Empty:   emptyState{Title: "No invitations yet", Command: "shardy pool invite " + v.Name},
 	}
 	for _, i := range list {
 		uses, revoke := countCell(i.Uses), emptyCell()
@@ -173,7 +207,8 @@ func (v *poolView) addInvitations(list []*operatorv1.Invitation, viewer Viewer) 
 				Confirm: "The workers that joined with this invitation are disconnected, and are no longer members.",
 			}}
 		}
-		v.Invitations.add(i.Id, textCell(i.Id).withDetail(i.Note), textCell(i.State), uses, textCell(formatTime(time.UnixMicro(i.ExpiresUs))), textCell(i.By), revoke)
+		v.Invitations.add(i.Id, textCell(i.Id).withDetail(i.Note), textCell(i.State), uses,
+			textCell(formatTime(time.UnixMicro(i.ExpiresUs))), textCell(i.By), revoke)
 	}
 }
 
@@ -183,7 +218,8 @@ func (v *poolView) addMembers(list []*operatorv1.PoolMember, viewer Viewer) {
 		Empty: emptyState{Title: "No members yet", Command: "shardy worker --invitation-file invitation.txt"},
 	}
 	for _, m := range list {
-		key, remove := hex.EncodeToString(m.Key), emptyCell()
+		key := hex.EncodeToString(m.Key)
+		remove := emptyCell()
 		if viewer.mayAct(access.Staff) {
 			remove = cell{Form: &form{
 				Action: v.Link + "/remove", Button: "Remove", Reason: true, Danger: true, Hidden: map[string]string{"key": key},
@@ -196,14 +232,19 @@ func (v *poolView) addMembers(list []*operatorv1.PoolMember, viewer Viewer) {
 
 func postedPoolSettings(q *pageRequest) *eventv1.PoolSettings {
 	return &eventv1.PoolSettings{
-		Independent: q.Form.Has("independent"), Exclusive: q.Form.Has("exclusive"), Tenants: strings.Fields(strings.ReplaceAll(q.Form.Get("tenants"), ",", " ")),
-		NoSample: q.Form.Has("no_sample"),
+		Independent: q.Form.Has("independent"),
+		Exclusive:   q.Form.Has("exclusive"),
+		Tenants:     strings.Fields(strings.ReplaceAll(q.Form.Get("tenants"), ",", " ")),
+		NoSample:    q.Form.Has("no_sample"),
 	}
 }
 
 func (pg *poolPages) create(ctx context.Context, q *pageRequest) (done, to string, err error) {
 	name := strings.TrimSpace(q.Form.Get("name"))
-	if err := pg.pools.Create(ctx, q.Viewer.Name, &operatorv1.CreatePoolRequest{Name: name, Settings: postedPoolSettings(q)}); err != nil {
+	if err := pg.pools.Create(ctx, q.Viewer.Name, &operatorv1.CreatePoolRequest{
+		Name:     name,
+		Settings: postedPoolSettings(q),
+	}); err != nil {
 		return "", linkPools(), err
 	}
 	return "The pool was created. Invite workers to it.", linkPool(name), nil
@@ -212,9 +253,14 @@ func (pg *poolPages) create(ctx context.Context, q *pageRequest) (done, to strin
 func (pg *poolPages) change(ctx context.Context, q *pageRequest) (done, to string, err error) {
 	s := postedPoolSettings(q)
 	req := &operatorv1.ChangePoolRequest{
-		Name: q.Path["name"], Independent: &s.Independent, Exclusive: &s.Exclusive, NoSample: &s.NoSample, Tenants: &eventv1.PoolTenants{Names: s.Tenants},
+		Name:        q.Path["name"],
+		Independent: &s.Independent,
+		Exclusive:   &s.Exclusive,
+		NoSample:    &s.NoSample,
+		Tenants:     &eventv1.PoolTenants{Names: s.Tenants},
 	}
-	if req.Reason, err = q.reason(); err == nil {
+	req.Reason, err = q.reason()
+	if err == nil {
 		err = pg.pools.Change(ctx, q.Viewer.Name, req)
 	}
 	return "The settings were changed.", linkPool(req.Name), err
@@ -252,7 +298,8 @@ func (pg *poolPages) invite(ctx context.Context, q *pageRequest) (any, error) {
 
 func (pg *poolPages) revoke(ctx context.Context, q *pageRequest) (done, to string, err error) {
 	req := &operatorv1.RevokeInvitationRequest{Pool: q.Path["name"], Id: q.Form.Get("id")}
-	if req.Reason, err = q.reason(); err == nil {
+	req.Reason, err = q.reason()
+	if err == nil {
 		err = pg.pools.Revoke(ctx, q.Viewer.Name, req)
 	}
 	return "The invitation was revoked. The workers that joined with it are disconnected.", linkPool(req.Pool), err
@@ -260,10 +307,12 @@ func (pg *poolPages) revoke(ctx context.Context, q *pageRequest) (done, to strin
 
 func (pg *poolPages) remove(ctx context.Context, q *pageRequest) (done, to string, err error) {
 	req := &operatorv1.RemoveWorkerRequest{Pool: q.Path["name"]}
-	if req.Key, err = hex.DecodeString(q.Form.Get("key")); err != nil {
+	req.Key, err = hex.DecodeString(q.Form.Get("key"))
+	if err != nil {
 		return "", "", badRequest("the worker's key is not hexadecimal")
 	}
-	if req.Reason, err = q.reason(); err == nil {
+	req.Reason, err = q.reason()
+	if err == nil {
 		err = pg.pools.Remove(ctx, q.Viewer.Name, req)
 	}
 	return "The worker was removed from the pool and is disconnected.", linkPool(req.Pool), err
@@ -271,10 +320,12 @@ func (pg *poolPages) remove(ctx context.Context, q *pageRequest) (done, to strin
 
 func (pg *poolPages) require(ctx context.Context, q *pageRequest) (done, to string, err error) {
 	req := new(operatorv1.RequireInvitationRequest)
-	if req.Required, err = strconv.ParseBool(q.Form.Get("required")); err != nil {
+	req.Required, err = strconv.ParseBool(q.Form.Get("required"))
+	if err != nil {
 		return "", "", badRequest("the field required must be true or false")
 	}
-	if req.Reason, err = q.reason(); err == nil {
+	req.Reason, err = q.reason()
+	if err == nil {
 		err = pg.pools.Require(ctx, q.Viewer.Name, req)
 	}
 	return "The policy was changed.", linkPools(), err

@@ -33,7 +33,10 @@ func (pg *projectionPages) routes() routeSet {
 				do: func(ctx context.Context, q *pageRequest) (string, string, error) {
 					name := q.Path["name"]
 					if q.Form.Get("sure") != name {
-						return "", linkProjections(), &Refusal{Code: "CONFIRM", Text: "Nothing was rebuilt. Type the projection's name to confirm."}
+						return "", linkProjections(), &Refusal{
+							Code: "CONFIRM",
+							Text: "Nothing was rebuilt. Type the projection's name to confirm.",
+						}
 					}
 					if err := pg.runner.Rebuild(ctx, name); err != nil {
 						return "", "", err
@@ -55,8 +58,9 @@ type projectionsView struct {
 
 func (pg *projectionPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	v := &projectionsView{Table: table{
-		Caption: "Projections", Columns: columns("Projection", "State", "Position#", "Behind#", "Rate#", "Records#", "Batches#", "Restarts#"),
-		Empty: emptyState{Title: "No projections", Text: "This process runs no projections."},
+		Caption: "Projections",
+		Columns: columns("Projection", "State", "Position#", "Behind#", "Rate#", "Records#", "Batches#", "Restarts#"),
+		Empty:   emptyState{Title: "No projections", Text: "This process runs no projections."},
 	}}
 	head, err := pg.log.Head(ctx)
 	if err != nil {
@@ -66,8 +70,13 @@ func (pg *projectionPages) list(ctx context.Context, q *pageRequest) (any, error
 		if err != nil {
 			head = max(head, s.Head)
 		}
-		v.Table.add(s.Name, textCell(s.Name).withDetail(errorText(s.Err)), projectionState(s), positionCell(s.Position), cell{Text: behindText(s, max(head, s.Head))},
-			cell{Text: pg.rates.rate(s, q.Now), Title: "records per second"}, countCell(s.Records), countCell(s.Batches), countCell(s.Restarts))
+		v.Table.add(s.Name, textCell(s.Name).withDetail(errorText(s.Err)), projectionState(s), positionCell(s.Position), cell{
+			Text: behindText(s, max(head, s.Head)),
+		},
+			cell{
+				Text:  pg.rates.rate(s, q.Now),
+				Title: "records per second",
+			}, countCell(s.Records), countCell(s.Batches), countCell(s.Restarts))
 		v.Forms = append(v.Forms, form{
 			Action: linkProjections() + "/" + s.Name + "/rebuild", Button: "Rebuild " + s.Name, Danger: true,
 			Confirm: "The projection discards its state and reads the whole log again. Pages that depend on it are incomplete until it has caught up. The log is not modified.",
@@ -113,7 +122,7 @@ func (r *rateMeter) rate(s projections.Status, now time.Time) string {
 	}
 	last, ok := r.last[s.Name]
 	if !ok || s.Records < last.records {
-		r.last[s.Name] = rateSample{now, s.Records, "–"}
+		r.last[s.Name] = rateSample{at: now, records: s.Records, text: "–"}
 		return "–"
 	}
 	since := now.Sub(last.at)
@@ -121,7 +130,8 @@ func (r *rateMeter) rate(s projections.Status, now time.Time) string {
 		return last.text
 	}
 	last.text = formatRate(float64(s.Records-last.records)/since.Seconds()) + "/s"
-	last.at, last.records = now, s.Records
+	last.at = now
+	last.records = s.Records
 	r.last[s.Name] = last
 	return last.text
 }

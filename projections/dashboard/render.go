@@ -107,15 +107,33 @@ type layoutTemplates struct {
 
 func loadTemplates(a *assets) (layoutTemplates, error) {
 	t := template.New("layout").Funcs(template.FuncMap{
-		"asset": a.URL, "now": time.Now,
-		"ago": formatRelative, "timestamp": formatTime, "duration": formatDuration, "bytes": formatBytes, "count": formatAnyCount, "rate": formatRate, "gflops": formatGFLOPS,
-		"short": shortID, "shorthex": shortKey, "sanitize": sanitize, "clip": func(n int, s string) string { return phrase.Clip(sanitize(s), n) },
-		"words": identifierWords, "iso": func(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) },
-		"micros": time.UnixMicro,
-		"badge":  func(t, s string) badge { return badge{tone(t), s} }, "when": timeCell,
-		"job": linkJob, "pipeline": linkPipeline, "worker": linkWorker, "stream": linkStream,
+		"asset":     a.URL,
+		"now":       time.Now,
+		"ago":       formatRelative,
+		"timestamp": formatTime,
+		"duration":  formatDuration,
+		"bytes":     formatBytes,
+		"count":     formatAnyCount,
+		"rate":      formatRate,
+		"gflops":    formatGFLOPS,
+		"short":     shortID,
+		"shorthex":  shortKey,
+		"sanitize":  sanitize,
+		"clip": func(n int, s string) string {
+			return phrase.Clip(sanitize(s), n)
+		},
+		"words":    identifierWords,
+		"iso":      func(t time.Time) string { return t.UTC().Format(time.RFC3339Nano) },
+		"micros":   time.UnixMicro,
+		"badge":    func(t, s string) badge { return badge{Tone: tone(t), Text: s} },
+		"when":     timeCell,
+		"job":      linkJob,
+		"pipeline": linkPipeline,
+		"worker":   linkWorker,
+		"stream":   linkStream,
 	})
-	t, err := t.ParseFS(templateFiles, "templates/layout.html", "templates/partials.html", "templates/work.html", "templates/evidence.html")
+	t, err := t.ParseFS(templateFiles,
+		"templates/layout.html", "templates/partials.html", "templates/work.html", "templates/evidence.html")
 	return layoutTemplates{t}, err
 }
 
@@ -123,7 +141,7 @@ func loadTemplates(a *assets) (layoutTemplates, error) {
 // use, because all pages together would occupy megabytes of small objects that every garbage
 // collection would scan.
 func (t layoutTemplates) forPage(p page) *pageTemplate {
-	return &pageTemplate{p, sync.OnceValues(func() (*template.Template, error) {
+	return &pageTemplate{page: p, templates: sync.OnceValues(func() (*template.Template, error) {
 		own, err := t.layout.Clone()
 		if err != nil {
 			return nil, err
@@ -171,7 +189,10 @@ func newRenderer(deps Deps) (*renderer, error) {
 			Tenants: deps.Tenants != nil,
 		},
 		model: deps.Model, assets: assets, layout: layout,
-		bare:    map[string]*pageTemplate{"login": layout.forPage(page{name: "login"}), "error": layout.forPage(page{name: "error"})},
+		bare: map[string]*pageTemplate{
+			"login": layout.forPage(page{name: "login"}),
+			"error": layout.forPage(page{name: "error"}),
+		},
 		cookies: cookies, flash: newFlashStore(deps.LoginKey, cookies), logger: deps.Logger,
 	}, nil
 }
@@ -179,7 +200,12 @@ func newRenderer(deps Deps) (*renderer, error) {
 // baseData returns the template data that whole pages and live fragments have in common.
 func (rd *renderer) baseData(p page, v Viewer, path string, now time.Time) templateData {
 	f := rd.site
-	f.Title, f.Nav, f.Viewer, f.Path, f.Now, f.Rebuilding = p.title, p.nav, v, path, now, rd.model.Rebuilding()
+	f.Title = p.title
+	f.Nav = p.nav
+	f.Viewer = v
+	f.Path = path
+	f.Now = now
+	f.Rebuilding = rd.model.Rebuilding()
 	return f
 }
 

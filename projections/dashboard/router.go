@@ -28,7 +28,8 @@ type pageGroup interface{ routes() routeSet }
 
 // handler returns the handler for the built-in routes and those of the groups.
 func (rt *router) handler(groups []pageGroup) http.Handler {
-	mux, assets := http.NewServeMux(), rt.render.assets
+	mux := http.NewServeMux()
+	assets := rt.render.assets
 	mux.HandleFunc("GET /static/{file...}", assets.serve)
 	mux.HandleFunc("GET /favicon.ico", func(w http.ResponseWriter, r *http.Request) {
 		http.Redirect(w, r, assets.URL("mark.svg"), http.StatusMovedPermanently)
@@ -64,12 +65,15 @@ func (rt *router) handler(groups []pageGroup) http.Handler {
 // check if there are no tokens, authentication, and cross-origin protection.
 func (rt *router) protect(next http.Handler) http.Handler {
 	cross := http.NewCrossOriginProtection()
-	cross.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { rt.render.fail(w, r, errCrossOrigin) }))
+	cross.SetDenyHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		rt.render.fail(w, r, errCrossOrigin)
+	}))
 	inner := cross.Handler(next)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		setSecurityHeaders(w.Header())
 		if rt.auth.access == nil && !isLoopback(r.Host) {
-			http.Error(w, "no tokens are configured, so the dashboard serves only requests addressed to a loopback host", http.StatusForbidden)
+			http.Error(w, "no tokens are configured, so the dashboard serves only requests addressed to a loopback host",
+				http.StatusForbidden)
 			return
 		}
 		if v, ok := rt.auth.identify(r); ok {
@@ -121,7 +125,9 @@ func (rt *router) run(w http.ResponseWriter, r *http.Request, do func(context.Co
 	rt.runWithTimeout(w, r, rt.limits.PageTimeout, do)
 }
 
-func (rt *router) runWithTimeout(w http.ResponseWriter, r *http.Request, long time.Duration, do func(context.Context) error) {
+func (rt *router) runWithTimeout(
+	w http.ResponseWriter, r *http.Request, long time.Duration, do func(context.Context) error,
+) {
 	select {
 	case rt.requests <- struct{}{}:
 		defer func() { <-rt.requests }()
@@ -208,7 +214,8 @@ func (rt *router) readForm(w http.ResponseWriter, r *http.Request, files bool) (
 	if err := r.ParseMultipartForm(1 << 20); err != nil {
 		done()
 		if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-			return nil, badRequest("the file is larger than " + formatBytes(uint64(rt.limits.UploadBytes)) + "; use shardy run for larger files")
+			return nil, badRequest("the file is larger than " + formatBytes(uint64(rt.limits.UploadBytes)) +
+				"; use shardy run for larger files")
 		}
 		return nil, badRequest("the form could not be parsed")
 	}
@@ -234,14 +241,15 @@ func (rt *router) serveAction(a action) http.Handler {
 			if err != nil {
 				return err
 			}
-			q.Form, q.maxUpload = r.PostForm, rt.limits.UploadBytes
+			q.Form = r.PostForm
+			q.maxUpload = rt.limits.UploadBytes
 			if r.MultipartForm != nil {
 				q.Files = r.MultipartForm.File
 			}
 			done, to, err := a.do(ctx, q)
-			f := flash{flashDone, done}
+			f := flash{Kind: flashDone, Text: done}
 			if refusal, ok := errors.AsType[*Refusal](err); ok {
-				f = flash{flashRefused, refusal.Text}
+				f = flash{Kind: flashRefused, Text: refusal.Text}
 			} else if err != nil {
 				return err
 			}
@@ -274,7 +282,7 @@ func (rt *router) serveResult(s *pageTemplate) http.Handler {
 			q.Form, q.origin = r.PostForm, r.Header.Get("Origin")
 			view, err := s.page.view(ctx, q)
 			if refusal, ok := errors.AsType[*Refusal](err); ok {
-				rt.render.flash.set(w, r, flash{flashRefused, refusal.Text})
+				rt.render.flash.set(w, r, flash{Kind: flashRefused, Text: refusal.Text})
 				http.Redirect(w, r, localPath(q.URL.EscapedPath()), http.StatusSeeOther)
 				return nil
 			}

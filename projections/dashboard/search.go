@@ -76,7 +76,8 @@ func (pg *searchPages) search(ctx context.Context, q *pageRequest) (any, error) 
 		return bad("Invalid ID", "IDs consist of letters, digits and hyphens. "+hint)
 	}
 	for _, find := range []func(context.Context) error{s.streams, s.work, s.workers, s.modules, s.ledger, s.events} {
-		if err := find(ctx); err != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, readmodel.ErrNotFound) && !errors.Is(err, events.ErrNotFound) {
+		if err := find(ctx); err != nil && !errors.Is(err, ErrNotFound) && !errors.Is(err, readmodel.ErrNotFound) &&
+			!errors.Is(err, events.ErrNotFound) {
 			return nil, err
 		}
 	}
@@ -86,7 +87,10 @@ func (pg *searchPages) search(ctx context.Context, q *pageRequest) (any, error) 
 	case 1:
 		return nil, redirect(s.found.Rows[0].Key)
 	default:
-		return &searchView{Summary: "IDs that begin with " + s.text + ", at most " + strconv.Itoa(maxResultsPerKind) + " of each kind.", Found: s.found}, nil
+		return &searchView{
+			Summary: "IDs that begin with " + s.text + ", at most " + strconv.Itoa(maxResultsPerKind) + " of each kind.",
+			Found:   s.found,
+		}, nil
 	}
 }
 
@@ -103,7 +107,8 @@ func (s *search) add(kind string, id cell, href string, now cell) {
 func (s *search) streams(ctx context.Context) error {
 	stream, rev, one := strings.Cut(s.id, "/")
 	entityType, _, ok := strings.Cut(stream, "-")
-	if !ok || !s.q.Viewer.Staff() || events.CheckStream(stream) != nil || !slices.Contains(streamPrefixes, entityType+"-") {
+	if !ok || !s.q.Viewer.Staff() || events.CheckStream(stream) != nil ||
+		!slices.Contains(streamPrefixes, entityType+"-") {
 		return nil
 	}
 	span := events.Span{Limit: 1}
@@ -127,7 +132,9 @@ func (s *search) streams(ctx context.Context) error {
 
 // work finds jobs and pipelines.
 func (s *search) work(ctx context.Context) error {
-	jobs, err := s.from.model.FindJobs(ctx, s.id, maxResultsPerKind, func(j *readmodel.JobRow) bool { return s.q.Viewer.seesJob(j.Tenant, j.Kind) })
+	jobs, err := s.from.model.FindJobs(ctx, s.id, maxResultsPerKind, func(j *readmodel.JobRow) bool {
+		return s.q.Viewer.seesJob(j.Tenant, j.Kind)
+	})
 	if err != nil {
 		return err
 	}
@@ -153,7 +160,10 @@ func (s *search) workers(ctx context.Context) error {
 	if !s.q.Viewer.Staff() {
 		return nil
 	}
-	rows, _, err := s.from.model.Workers(ctx, readmodel.WorkerQuery{Search: s.id, Page: readmodel.Page{Limit: maxResultsPerKind}})
+	rows, _, err := s.from.model.Workers(ctx, readmodel.WorkerQuery{
+		Search: s.id,
+		Page:   readmodel.Page{Limit: maxResultsPerKind},
+	})
 	for i := range rows {
 		s.add("Worker", hexCell(rows[i].Key, ""), linkWorker(rows[i].Key), workerStatusCell(&rows[i]))
 	}
@@ -170,7 +180,8 @@ func (s *search) modules(ctx context.Context) error {
 			continue
 		}
 		c := s.from.modules.cell(ctx, m.Admitted.GetName())
-		if strings.HasPrefix(c.Title, s.id) || strings.HasPrefix(hex.EncodeToString(m.Original), s.id) || !c.Mono && strings.HasPrefix(c.Text, s.id) {
+		if strings.HasPrefix(c.Title, s.id) || strings.HasPrefix(hex.EncodeToString(m.Original), s.id) ||
+			!c.Mono && strings.HasPrefix(c.Text, s.id) {
 			n++
 			s.add("Module", c, c.Href, emptyCell())
 		}
@@ -242,7 +253,8 @@ func (s *search) events(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if seen++; seen > maxEventsScanned || n == maxResultsPerKind {
+		seen++
+		if seen > maxEventsScanned || n == maxResultsPerKind {
 			break
 		}
 		if strings.HasPrefix(r.ID.String(), s.id) {

@@ -66,7 +66,11 @@ func (pg *submitPages) showForm(ctx context.Context, q *pageRequest) (any, error
 	if !q.Viewer.mayAct(access.Submitters) {
 		return nil, errForbidden
 	}
-	v := &submitView{Value: map[string]string{"fuel": strconv.Itoa(defaultFuel), "failures": "0"}, Tenant: len(q.Viewer.Tenants) != 1, MaxUpload: formatBytes(uint64(pg.maxUpload))}
+	v := &submitView{
+		Value:     map[string]string{"fuel": strconv.Itoa(defaultFuel), "failures": "0"},
+		Tenant:    len(q.Viewer.Tenants) != 1,
+		MaxUpload: formatBytes(uint64(pg.maxUpload)),
+	}
 	for _, name := range formFields {
 		if s := q.Query.Get(name); s != "" {
 			v.Value[name] = phrase.Clip(sanitize(s), 128)
@@ -82,15 +86,16 @@ func (pg *submitPages) showForm(ctx context.Context, q *pageRequest) (any, error
 			continue
 		}
 		o := option{Value: hex.EncodeToString(m.Admitted.GetName())}
-		if o.Text = shortID(o.Value); pg.modules.nameOf(ctx, m.Admitted.GetName()) != "" {
+		o.Text = shortID(o.Value)
+		if pg.modules.nameOf(ctx, m.Admitted.GetName()) != "" {
 			o.Text = pg.modules.nameOf(ctx, m.Admitted.GetName()) + " · " + o.Text
 		}
 		o.Selected = o.Value == chosen
 		v.Modules = append(v.Modules, o)
 	}
-	v.Tiers = []option{{"", "server default", false}}
+	v.Tiers = []option{{Value: "", Text: "server default", Selected: false}}
 	for _, t := range []string{"1", "2", "3"} {
-		v.Tiers = append(v.Tiers, option{t, "tier " + t + " or better", v.Value["tier"] == t})
+		v.Tiers = append(v.Tiers, option{Value: t, Text: "tier " + t + " or better", Selected: v.Value["tier"] == t})
 	}
 	return v, nil
 }
@@ -122,7 +127,8 @@ func (pg *submitPages) submit(ctx context.Context, q *pageRequest) (done, to str
 	if pipeline == "" {
 		return "Job " + shortID(job) + " was submitted.", linkJob(job), nil
 	}
-	return fmt.Sprintf("Pipeline %s was submitted with %s.", shortID(pipeline), phrase.Count(len(w.Chunks), "chunk")), linkPipeline(pipeline), nil
+	return fmt.Sprintf("Pipeline %s was submitted with %s.",
+		shortID(pipeline), phrase.Count(len(w.Chunks), "chunk")), linkPipeline(pipeline), nil
 }
 
 // catchUp waits briefly for the read model to reach the head of the log, so that the next page can
@@ -141,7 +147,8 @@ func parseWork(q *pageRequest) (w Work, err error) {
 	w.Name, w.Tenant = strings.TrimSpace(q.Form.Get("name")), strings.TrimSpace(q.Form.Get("tenant"))
 	w.Pool = strings.TrimSpace(q.Form.Get("pool"))
 	var name string
-	if w.Upload, name, err = q.file("upload", maxFormModule); err != nil {
+	w.Upload, name, err = q.file("upload", maxFormModule)
+	if err != nil {
 		return w, err
 	}
 	chosen := q.Form.Get("module")
@@ -149,7 +156,8 @@ func parseWork(q *pageRequest) (w Work, err error) {
 	case len(w.Upload) > 0 && chosen != "":
 		return w, formErrorf("Choose a module or upload one, but not both.")
 	case len(w.Upload) == 0:
-		if w.Module, err = hex.DecodeString(chosen); err != nil || len(w.Module) != 32 {
+		w.Module, err = hex.DecodeString(chosen)
+		if err != nil || len(w.Module) != 32 {
 			return w, formErrorf("Choose a module or upload one.")
 		}
 	case w.Name == "":
@@ -170,16 +178,23 @@ func parseWork(q *pageRequest) (w Work, err error) {
 		field, label string
 		bits         int
 		to           *uint64
-	}{{"chunk", "chunk size", 63, &chunk}, {"fuel", "fuel", 64, &w.Fuel}, {"tier", "tier", 32, &tier}, {"failures", "number of failed chunks", 32, &failures}} {
+	}{
+		{field: "chunk", label: "chunk size", bits: 63, to: &chunk},
+		{field: "fuel", label: "fuel", bits: 64, to: &w.Fuel},
+		{field: "tier", label: "tier", bits: 32, to: &tier},
+		{field: "failures", label: "number of failed chunks", bits: 32, to: &failures},
+	} {
 		s := strings.TrimSpace(q.Form.Get(n.field))
 		if s == "" {
 			continue
 		}
-		if *n.to, err = strconv.ParseUint(s, 10, n.bits); err != nil {
+		*n.to, err = strconv.ParseUint(s, 10, n.bits)
+		if err != nil {
 			return w, formErrorf("The %s must be a whole number in digits, not %q.", n.label, phrase.Clip(s, 40))
 		}
 	}
-	w.MinTier, w.MaxFailures = uint32(tier), uint32(failures)
+	w.MinTier = uint32(tier)
+	w.MaxFailures = uint32(failures)
 	if chunk == 0 || chunk > uint64(len(input)) {
 		chunk = uint64(len(input))
 	}
@@ -188,7 +203,8 @@ func parseWork(q *pageRequest) (w Work, err error) {
 	}
 	for len(input) > 0 {
 		n := min(chunk, uint64(len(input)))
-		w.Chunks, input = append(w.Chunks, input[:n]), input[n:]
+		w.Chunks = append(w.Chunks, input[:n])
+		input = input[n:]
 	}
 	return w, nil
 }
@@ -201,7 +217,8 @@ func (q *pageRequest) file(field string, limit int64) (data []byte, name string,
 	}
 	head := q.Files[field][0]
 	if head.Size > limit {
-		return nil, "", formErrorf("The size of %s is %s; the limit is %s.", phrase.Clip(sanitize(head.Filename), 60), formatBytes(uint64(head.Size)), formatBytes(uint64(limit)))
+		return nil, "", formErrorf("The size of %s is %s; the limit is %s.",
+			phrase.Clip(sanitize(head.Filename), 60), formatBytes(uint64(head.Size)), formatBytes(uint64(limit)))
 	}
 	f, err := head.Open()
 	if err != nil {

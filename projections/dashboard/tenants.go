@@ -21,8 +21,12 @@ import (
 // Tenants gives access to the API's TenantService. Viewers share the rendering of a live page, so the methods that read
 // are given the tenants that the viewer may see, or nil for all, instead of its name. Errors are as for [Actions].
 type Tenants interface {
-	ListTenants(ctx context.Context, visible []string, req *operatorv1.ListTenantsRequest) (*operatorv1.ListTenantsResponse, error)
-	GetTenant(ctx context.Context, visible []string, req *operatorv1.GetTenantRequest) (*operatorv1.GetTenantResponse, error)
+	ListTenants(
+		ctx context.Context, visible []string, req *operatorv1.ListTenantsRequest,
+	) (*operatorv1.ListTenantsResponse, error)
+	GetTenant(
+		ctx context.Context, visible []string, req *operatorv1.GetTenantRequest,
+	) (*operatorv1.GetTenantResponse, error)
 	GetUsage(ctx context.Context, visible []string, req *operatorv1.GetUsageRequest) (*operatorv1.GetUsageResponse, error)
 	ChangeTenant(ctx context.Context, by string, req *operatorv1.ChangeTenantRequest) error
 	// WhyChunksWait describes the quota that holds back the tenant's pipelines, or returns "".
@@ -63,21 +67,31 @@ type reportForm struct{ Tenant, From, To string }
 
 func newReportForm(q *pageRequest, name string) reportForm {
 	now := q.Now.UTC()
-	return reportForm{name, now.AddDate(0, 0, 1-now.Day()).Format(time.DateOnly), now.Format(time.DateOnly)}
+	return reportForm{
+		Tenant: name,
+		From:   now.AddDate(0, 0, 1-now.Day()).Format(time.DateOnly),
+		To:     now.Format(time.DateOnly),
+	}
 }
 
 func (pg *tenantPages) list(ctx context.Context, q *pageRequest) (any, error) {
-	res, err := pg.source.ListTenants(ctx, q.Viewer.Tenants, &operatorv1.ListTenantsRequest{PageToken: q.Query.Get("after")})
+	res, err := pg.source.ListTenants(ctx, q.Viewer.Tenants,
+		&operatorv1.ListTenantsRequest{PageToken: q.Query.Get("after")})
 	if err != nil {
 		return nil, err
 	}
-	v := &tenantsView{Pager: newPager(q, res.NextPageToken), Defaults: linkTenant(tenant.Defaults), Report: newReportForm(q, ""), Tenants: table{
-		Caption: "Tenants", Columns: columns("Tenant", "State", "Weight#", "Stored#", "Open jobs#", "Fuel today#", "Pool"),
-		Empty: emptyState{
-			Title: "No tenants yet", Text: "A tenant appears when it has had a job or has settings.",
-			Command: "shardy tenant set acme --weight 2 --reason 'new customer'",
+	v := &tenantsView{
+		Pager:    newPager(q, res.NextPageToken),
+		Defaults: linkTenant(tenant.Defaults),
+		Report:   newReportForm(q, ""),
+		Tenants: table{
+			Caption: "Tenants", Columns: columns("Tenant", "State", "Weight#", "Stored#", "Open jobs#", "Fuel today#", "Pool"),
+			Empty: emptyState{
+				Title: "No tenants yet", Text: "A tenant appears when it has had a job or has settings.",
+				Command: "shardy tenant set acme --weight 2 --reason 'new customer'",
+			},
 		},
-	}}
+	}
 	for _, t := range res.Tenants {
 		stored, jobs, fuel := quotaCells(t)
 		v.Tenants.add(domID(t.Name), linkCell(t.Name, linkTenant(t.Name)), tenantBadge(t), countCell(t.Settings.GetWeight()),
@@ -102,7 +116,8 @@ func quotaCells(t *operatorv1.Tenant) (stored, jobs, fuel cell) {
 		return display(used).withDetail(fmt.Sprintf("%.0f%% of %s", 100*float64(used)/float64(limit), display(limit).Text))
 	}
 	s := t.Settings
-	return of(t.StoredBytes, s.GetMaxStoredBytes(), bytesCell), of(t.OpenJobs, s.GetMaxOpenJobs(), countCell), of(t.FuelToday, s.GetMaxFuelPerDay(), countCell)
+	return of(t.StoredBytes, s.GetMaxStoredBytes(), bytesCell), of(t.OpenJobs, s.GetMaxOpenJobs(),
+		countCell), of(t.FuelToday, s.GetMaxFuelPerDay(), countCell)
 }
 
 type tenantView struct {
@@ -131,22 +146,31 @@ func (pg *tenantPages) show(ctx context.Context, q *pageRequest) (any, error) {
 		return nil, err
 	}
 	t := res.Tenant
-	v := &tenantView{name: name, Waiting: sentence(sanitize(t.Waiting)), IsDefaults: name == tenant.Defaults, Form: settingsForm(t), Report: newReportForm(q, name)}
+	v := &tenantView{
+		name:       name,
+		Waiting:    sentence(sanitize(t.Waiting)),
+		IsDefaults: name == tenant.Defaults,
+		Form:       settingsForm(t),
+		Report:     newReportForm(q, name),
+	}
 	for _, s := range tenants.Settings {
 		value := textCell(s.Format(t.Settings))
 		if s.Format(t.Own) == "" {
 			value = value.withDetail("default")
 		}
-		v.Settings = append(v.Settings, property{settingLabel(s), value})
+		v.Settings = append(v.Settings, property{Name: settingLabel(s), cell: value})
 	}
 	if t.ChangedUs != 0 {
-		v.Settings = append(v.Settings, property{"Changed", microsCell(t.ChangedUs).withDetail("by " + t.ChangedBy + ": " + t.Reason)})
+		v.Settings = append(v.Settings, property{
+			Name: "Changed",
+			cell: microsCell(t.ChangedUs).withDetail("by " + t.ChangedBy + ": " + t.Reason),
+		})
 	}
 	if v.IsDefaults {
 		return v, nil
 	}
 	stored, jobs, fuel := quotaCells(t)
-	v.Use = []property{{"Stored", stored}, {"Open jobs", jobs}, {"Fuel today", fuel}}
+	v.Use = []property{{Name: "Stored", cell: stored}, {Name: "Open jobs", cell: jobs}, {Name: "Fuel today", cell: fuel}}
 	usage, err := pg.source.GetUsage(ctx, q.Viewer.Tenants, &operatorv1.GetUsageRequest{Tenant: name})
 	v.Days = usageTable(usage.GetUsage())
 	return v, err
@@ -157,11 +181,14 @@ func settingLabel(s tenants.Setting) string { return capitalize(strings.ReplaceA
 func usageTable(days []*operatorv1.Usage) table {
 	t := table{
 		Caption: "Usage by day", Empty: emptyState{Title: "No usage in this month"},
-		Columns: columns("Day", "Submitted#", "Verified#", "Dead letters#", "Cancelled#", "Reused#", "Verified fuel#", "Failed fuel#", "In#", "Out#"),
+		Columns: columns("Day", "Submitted#", "Verified#", "Dead letters#", "Cancelled#", "Reused#", "Verified fuel#",
+			"Failed fuel#", "In#", "Out#"),
 	}
 	for _, u := range slices.Backward(days) {
-		t.add(domID(u.Day), textCell(u.Day), countCell(u.JobsSubmitted), countCell(u.JobsVerified), countCell(u.JobsDeadLettered),
-			countCell(u.JobsCancelled), countCell(u.ChunksReused), countCell(u.VerifiedFuel), countCell(u.FailedFuel), bytesCell(u.BytesIn), bytesCell(u.BytesOut))
+		t.add(domID(u.Day), textCell(u.Day), countCell(u.JobsSubmitted), countCell(u.JobsVerified),
+			countCell(u.JobsDeadLettered),
+			countCell(u.JobsCancelled), countCell(u.ChunksReused), countCell(u.VerifiedFuel), countCell(u.FailedFuel),
+			bytesCell(u.BytesIn), bytesCell(u.BytesOut))
 	}
 	return t
 }
@@ -176,14 +203,21 @@ func settingsForm(t *operatorv1.Tenant) form {
 	}
 	for _, s := range tenants.Settings {
 		f.Hidden["was-"+s.Flag] = s.Format(t.Own)
-		f.Fields = append(f.Fields, field{Name: s.Flag, Label: settingLabel(s), Value: s.Format(t.Own), Hint: sentence(s.Help), Max: tenant.MaxName})
+		f.Fields = append(f.Fields, field{
+			Name:  s.Flag,
+			Label: settingLabel(s),
+			Value: s.Format(t.Own),
+			Hint:  sentence(s.Help),
+			Max:   tenant.MaxName,
+		})
 	}
 	return f
 }
 
 func (pg *tenantPages) change(ctx context.Context, q *pageRequest) (done, to string, err error) {
 	req := &operatorv1.ChangeTenantRequest{Name: q.Form.Get("name"), Set: new(eventv1.TenantSettings)}
-	if req.Reason, err = q.reason(); err != nil {
+	req.Reason, err = q.reason()
+	if err != nil {
 		return "", "", err
 	}
 	for _, s := range tenants.Settings {
@@ -204,7 +238,12 @@ func (pg *tenantPages) change(ctx context.Context, q *pageRequest) (done, to str
 }
 
 func (pg *tenantPages) download(w http.ResponseWriter, r *http.Request, q *pageRequest) error {
-	req := &operatorv1.GetUsageRequest{Tenant: q.Query.Get("tenant"), From: q.Query.Get("from"), To: q.Query.Get("to"), Total: q.Query.Get("rows") == "total"}
+	req := &operatorv1.GetUsageRequest{
+		Tenant: q.Query.Get("tenant"),
+		From:   q.Query.Get("from"),
+		To:     q.Query.Get("to"),
+		Total:  q.Query.Get("rows") == "total",
+	}
 	if req.Tenant != "" && !q.Viewer.Sees(req.Tenant) {
 		return errNotFound
 	}

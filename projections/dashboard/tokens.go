@@ -14,7 +14,9 @@ import (
 
 // Tokens manages the API's tokens on behalf of the named viewer. Its errors are those of [Actions].
 type Tokens interface {
-	CreateToken(ctx context.Context, by string, req *operatorv1.CreateTokenRequest) (*operatorv1.CreateTokenResponse, error)
+	CreateToken(
+		ctx context.Context, by string, req *operatorv1.CreateTokenRequest,
+	) (*operatorv1.CreateTokenResponse, error)
 	ListTokens(ctx context.Context, by string) ([]*operatorv1.Token, error)
 	RevokeToken(ctx context.Context, by, name, reason string) error
 }
@@ -32,8 +34,12 @@ func (pg *tokenPages) routes() routeSet {
 		return routeSet{}
 	}
 	return routeSet{
-		pages:   []page{{name: "tokens", route: linkTokens(), title: "Tokens", nav: "tokens", audience: staffOnly, view: pg.list}},
-		results: []page{{name: "token", route: linkTokens(), title: "New token", nav: "tokens", audience: staffOnly, view: pg.create}},
+		pages: []page{
+			{name: "tokens", route: linkTokens(), title: "Tokens", nav: "tokens", audience: staffOnly, view: pg.list},
+		},
+		results: []page{
+			{name: "token", route: linkTokens(), title: "New token", nav: "tokens", audience: staffOnly, view: pg.create},
+		},
 		actions: []action{{route: linkTokens() + "/revoke", roles: access.Admin, do: pg.revoke}},
 	}
 }
@@ -69,7 +75,9 @@ func (pg *tokenPages) list(ctx context.Context, q *pageRequest) (any, error) {
 		},
 	}
 	for i, t := range all {
-		source, created, expires := textCell("Token file"), emptyCell(), textCell("Never")
+		source := textCell("Token file")
+		created := emptyCell()
+		expires := textCell("Never")
 		if t.Source == operatorv1.TokenSource_TOKEN_SOURCE_LOG {
 			source, created = textCell("Event log").withDetail("created by "+t.CreatedBy), timeCell(time.UnixMicro(t.CreatedUs))
 		}
@@ -93,7 +101,10 @@ func (pg *tokenPages) create(ctx context.Context, q *pageRequest) (any, error) {
 	if text := strings.TrimSpace(q.Form.Get("days")); text != "" {
 		days, err := strconv.ParseUint(text, 10, 15)
 		if err != nil || days == 0 {
-			return nil, &Refusal{Code: "INVALID", Text: "Enter a number of days from 1 to 32767, or none for a token that does not expire."}
+			return nil, &Refusal{
+				Code: "INVALID",
+				Text: "Enter a number of days from 1 to 32767, or none for a token that does not expire.",
+			}
 		}
 		req.ExpiresUs = q.Now.Add(time.Duration(days) * 24 * time.Hour).UnixMicro()
 	}

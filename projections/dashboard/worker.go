@@ -36,9 +36,11 @@ func (pg *workerPages) formActions() []action {
 		}
 	}
 	return []action{
-		act("drain", "The worker is draining: it finishes its current tasks and receives no new ones.", WorkerActions.DrainWorker),
+		act("drain", "The worker is draining: it finishes its current tasks and receives no new ones.",
+			WorkerActions.DrainWorker),
 		act("ban", "The worker was banned. Its tasks are reassigned to other workers.", WorkerActions.BanWorker),
-		act("reinstate", "The worker was reinstated. It receives tasks once it is connected and benchmarked.", WorkerActions.ReinstateWorker),
+		act("reinstate", "The worker was reinstated. It receives tasks once it is connected and benchmarked.",
+			WorkerActions.ReinstateWorker),
 	}
 }
 
@@ -98,15 +100,25 @@ func (pg *workerPages) show(ctx context.Context, q *pageRequest) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	attempts, _, err := pg.model.Attempts(ctx, readmodel.AttemptQuery{Page: readmodel.Page{Limit: readmodel.MaxPage}, Worker: key})
+	attempts, _, err := pg.model.Attempts(ctx, readmodel.AttemptQuery{
+		Page:   readmodel.Page{Limit: readmodel.MaxPage},
+		Worker: key,
+	})
 	if err != nil {
 		return nil, err
 	}
 	name := hex.EncodeToString(key)
 	v := &workerView{
-		Key: name, Worker: w, State: workerState(w.State), Tier: tierText(w.Tier), Sessions: sessionTable(sessions),
-		Attempts: attemptTable(attempts[:min(len(attempts), maxWorkerAttempts)]), Activity: newActivityChart(attempts, q.Now), JobsLink: withQuery(linkJobs(), "worker", name), Stream: linkStream("worker-" + name),
-		Forms: workerForms(w),
+		Key:      name,
+		Worker:   w,
+		State:    workerState(w.State),
+		Tier:     tierText(w.Tier),
+		Sessions: sessionTable(sessions),
+		Attempts: attemptTable(attempts[:min(len(attempts), maxWorkerAttempts)]),
+		Activity: newActivityChart(attempts, q.Now),
+		JobsLink: withQuery(linkJobs(), "worker", name),
+		Stream:   linkStream("worker-" + name),
+		Forms:    workerForms(w),
 	}
 	if readmodel.Caught(w.Record) {
 		v.WrongResults = "This worker returned wrong results: " + wrongResultsText(w.Record) + "."
@@ -116,7 +128,10 @@ func (pg *workerPages) show(ctx context.Context, q *pageRequest) (any, error) {
 		v.Properties = withPool(v.Properties, pg.pools.PoolOf(key), q.Viewer)
 	}
 	if pg.hasLedger {
-		v.Properties = append(v.Properties, property{"Account", hexCell(key, linkAccount(key)).withDetail("on the ledger")})
+		v.Properties = append(v.Properties, property{
+			Name: "Account",
+			cell: hexCell(key, linkAccount(key)).withDetail("on the ledger"),
+		})
 	}
 	v.Compared, v.Claims = compareClaims(w)
 	v.Record, v.Shares = recordBreakdown(w.Record)
@@ -125,21 +140,27 @@ func (pg *workerPages) show(ctx context.Context, q *pageRequest) (any, error) {
 
 func (pg *workerPages) properties(w *readmodel.Worker) []property {
 	props := []property{
-		{"State", workerStatusCell(w).withDetail(w.Detail)},
-		{"Tier", textCell(tierText(w.Tier))},
-		{"Last seen", timeCell(w.LastSeen)},
-		{"Registered", timeCell(w.Registered)},
-		{"Owner", hexCell(w.Owner, "")},
-		{"Identity group", textCell(w.Group)},
-		{"Connected to", textCell(w.Node)},
-		{"Sessions", countCell(w.Sessions)},
+		{Name: "State", cell: workerStatusCell(w).withDetail(w.Detail)},
+		{Name: "Tier", cell: textCell(tierText(w.Tier))},
+		{Name: "Last seen", cell: timeCell(w.LastSeen)},
+		{Name: "Registered", cell: timeCell(w.Registered)},
+		{Name: "Owner", cell: hexCell(w.Owner, "")},
+		{Name: "Identity group", cell: textCell(w.Group)},
+		{Name: "Connected to", cell: textCell(w.Node)},
+		{Name: "Sessions", cell: countCell(w.Sessions)},
 	}
 	if w.Rejection != eventv1.RejectionReason_REJECTION_REASON_UNSPECIFIED {
-		props = append(props, property{"Rejection reason", textCell(enumWords(w.Rejection.String(), "REJECTION_REASON_"))})
+		props = append(props, property{
+			Name: "Rejection reason",
+			cell: textCell(enumWords(w.Rejection.String(), "REJECTION_REASON_")),
+		})
 	}
 	if pg.connected != nil && w.Connected {
 		if l, ok := pg.connected(w.Key); ok {
-			props = append(props, property{"In flight", textCell(formatCount(l.InFlight) + " tasks").withDetail("can accept " + formatCount(l.Credits) + " more")})
+			props = append(props, property{
+				Name: "In flight",
+				cell: textCell(formatCount(l.InFlight) + " tasks").withDetail("can accept " + formatCount(l.Credits) + " more"),
+			})
 		}
 	}
 	return props
@@ -159,7 +180,7 @@ func compareClaims(w *readmodel.Worker) ([]comparison, []property) {
 		}
 		if haveClaim && haveProof && claimed > 0 {
 			percent := min(100, 100*float64(proved)/float64(claimed))
-			c.Share = []barSegment{{toneVerified, 0, percent}}
+			c.Share = []barSegment{{Tone: toneVerified, X: 0, Width: percent}}
 			c.Summary = strconv.FormatFloat(percent, 'f', 0, 64) + " % of the claimed value"
 		}
 		return c
@@ -168,9 +189,12 @@ func compareClaims(w *readmodel.Worker) ([]comparison, []property) {
 		one("Speed", claim.GetMflops(), proven.GetMflops(), formatGFLOPS, claim != nil, proven != nil),
 		one("Memory", claim.GetMaxAllocationBytes(), proven.GetMemoryBytes(), formatBytes, claim != nil, proven != nil),
 		one("Chunk size", claim.GetChunkBytes(), 0, formatBytes, claim != nil, false),
-		one("Fuel rate", 0, proven.GetFuelPerMs(), func(n uint64) string { return formatCount(n) + " per ms" }, false, proven.GetFuelPerMs() > 0),
+		one("Fuel rate", 0, proven.GetFuelPerMs(), func(n uint64) string {
+			return formatCount(n) + " per ms"
+		}, false, proven.GetFuelPerMs() > 0),
 	}
-	if compared[2].Proven = "none offered"; w.ChunkBytes > 0 {
+	compared[2].Proven = "none offered"
+	if w.ChunkBytes > 0 {
 		compared[2].Proven = formatBytes(w.ChunkBytes) + " offered"
 	}
 	if g := claim.GetGpu(); g != nil {
@@ -182,10 +206,10 @@ func compareClaims(w *readmodel.Worker) ([]comparison, []property) {
 		return compared, nil
 	}
 	return compared, []property{
-		{"Cores", countCell(claim.Cores)},
-		{"System", textCell(joinWithSlash(claim.Os, claim.Arch))},
-		{"Engine", textCell(claim.Engine)},
-		{"Software", textCell(claim.Agent)},
+		{Name: "Cores", cell: countCell(claim.Cores)},
+		{Name: "System", cell: textCell(joinWithSlash(claim.Os, claim.Arch))},
+		{Name: "Engine", cell: textCell(claim.Engine)},
+		{Name: "Software", cell: textCell(claim.Agent)},
 	}
 }
 
@@ -199,20 +223,22 @@ func joinWithSlash(a, b string) string {
 // recordBreakdown returns a worker's result counts by outcome, as properties and as a stacked bar.
 func recordBreakdown(t *eventv1.Tally) ([]property, []barSegment) {
 	props := []property{
-		{"Agreed", countCell(t.GetAgreed())},
-		{"Contradicted", countCell(t.GetContradicted())},
-		{"Rejected", countCell(t.GetRejected())},
-		{"Timed out", countCell(t.GetTimedOut())},
-		{"Dropped", countCell(t.GetDropped())},
-		{"Failed", countCell(t.GetFailed())},
-		{"Ringers passed", countCell(t.GetRingersPassed())},
-		{"Confirmed by the referee", countCell(t.GetChecksPassed())},
-		{"Found wrong by the referee", countCell(t.GetRefuted())},
-		{"Ringers failed", countCell(t.GetRingersFailed())},
-		{"Fuel of agreed results", countCell(t.GetFuel())},
+		{Name: "Agreed", cell: countCell(t.GetAgreed())},
+		{Name: "Contradicted", cell: countCell(t.GetContradicted())},
+		{Name: "Rejected", cell: countCell(t.GetRejected())},
+		{Name: "Timed out", cell: countCell(t.GetTimedOut())},
+		{Name: "Dropped", cell: countCell(t.GetDropped())},
+		{Name: "Failed", cell: countCell(t.GetFailed())},
+		{Name: "Ringers passed", cell: countCell(t.GetRingersPassed())},
+		{Name: "Confirmed by the referee", cell: countCell(t.GetChecksPassed())},
+		{Name: "Found wrong by the referee", cell: countCell(t.GetRefuted())},
+		{Name: "Ringers failed", cell: countCell(t.GetRingersFailed())},
+		{Name: "Fuel of agreed results", cell: countCell(t.GetFuel())},
 	}
 	return props, barSegments(map[tone]uint64{
-		toneVerified: t.GetAgreed(), toneDead: t.GetContradicted() + t.GetRejected(), toneWaiting: t.GetTimedOut() + t.GetDropped() + t.GetFailed(),
+		toneVerified: t.GetAgreed(),
+		toneDead:     t.GetContradicted() + t.GetRejected(),
+		toneWaiting:  t.GetTimedOut() + t.GetDropped() + t.GetFailed(),
 	}, toneVerified, toneDead, toneWaiting)
 }
 
@@ -222,7 +248,8 @@ func sessionTable(rows []readmodel.Session) table {
 		Empty: emptyState{Title: "No sessions yet", Text: "The worker has not connected since it registered."},
 	}
 	for _, s := range rows {
-		lasted, why := badgeCell(toneVerified, "Connected"), emptyCell()
+		lasted := badgeCell(toneVerified, "Connected")
+		why := emptyCell()
 		if !s.Ended.IsZero() {
 			lasted, why = durationCell(s.Ended.Sub(s.Connected)), textCell(identifierWords(s.Why))
 		}
@@ -233,8 +260,10 @@ func sessionTable(rows []readmodel.Session) table {
 
 func attemptTable(rows []readmodel.Attempt) table {
 	t := table{
-		Caption: "Recent attempts", Compact: true, Columns: columns("Job", "Slot~", "Outcome", "Fuel#~", "Run time#~", "When"),
-		Empty: emptyState{Title: "No attempts yet", Text: "The worker has not been assigned a task."},
+		Caption: "Recent attempts",
+		Compact: true,
+		Columns: columns("Job", "Slot~", "Outcome", "Fuel#~", "Run time#~", "When"),
+		Empty:   emptyState{Title: "No attempts yet", Text: "The worker has not been assigned a task."},
 	}
 	for _, a := range rows {
 		ran := emptyCell()
@@ -246,7 +275,8 @@ func attemptTable(rows []readmodel.Attempt) table {
 			fuel = countCell(a.Fuel)
 		}
 		t.add(a.Job+"-"+strconv.Itoa(int(a.Slot))+"-"+strconv.Itoa(int(a.Attempt)), idCell(a.Job, linkJob(a.Job)),
-			textCell(strconv.Itoa(int(a.Slot))).withDetail(attemptText(a.Attempt)), outcomeCell(&a), fuel, ran, timeCell(a.Dispatched))
+			textCell(strconv.Itoa(int(a.Slot))).withDetail(attemptText(a.Attempt)), outcomeCell(&a), fuel, ran,
+			timeCell(a.Dispatched))
 	}
 	return t
 }
@@ -267,9 +297,25 @@ func outcomeCell(a *readmodel.Attempt) cell {
 // workerForms returns the forms for the actions that apply to a worker in its current state.
 func workerForms(w *readmodel.Worker) []form {
 	at := linkWorker(w.Key)
-	drain := form{Action: at + "/drain", Button: "Drain", Reason: true, Confirm: "The worker finishes its current tasks and receives no new ones until it is reinstated."}
-	ban := form{Action: at + "/ban", Button: "Ban", Reason: true, Danger: true, Confirm: "The worker is disconnected, its tasks are reassigned, and its key is rejected until it is reinstated."}
-	reinstate := form{Action: at + "/reinstate", Button: "Reinstate", Reason: true, Confirm: "The worker receives tasks again once it is connected and has valid benchmark results."}
+	drain := form{
+		Action:  at + "/drain",
+		Button:  "Drain",
+		Reason:  true,
+		Confirm: "The worker finishes its current tasks and receives no new ones until it is reinstated.",
+	}
+	ban := form{
+		Action:  at + "/ban",
+		Button:  "Ban",
+		Reason:  true,
+		Danger:  true,
+		Confirm: "The worker is disconnected, its tasks are reassigned, and its key is rejected until it is reinstated.",
+	}
+	reinstate := form{
+		Action:  at + "/reinstate",
+		Button:  "Reinstate",
+		Reason:  true,
+		Confirm: "The worker receives tasks again once it is connected and has valid benchmark results.",
+	}
 	switch w.State {
 	case readmodel.WorkerBanned:
 		return []form{reinstate}

@@ -28,10 +28,23 @@ func (pg *workerPages) routes() routeSet {
 	return routeSet{
 		pages: []page{
 			{
-				name: "workers", route: "/workers", title: "Workers", nav: "workers", audience: staffOnly, live: true, every: 5 * time.Second, view: pg.list,
+				name:     "workers",
+				route:    "/workers",
+				title:    "Workers",
+				nav:      "workers",
+				audience: staffOnly,
+				live:     true,
+				every:    5 * time.Second,
+				view:     pg.list,
 			},
 			{
-				name: "worker", route: "/workers/{key}", title: "Worker", nav: "workers", audience: staffOnly, live: true, view: pg.show,
+				name:     "worker",
+				route:    "/workers/{key}",
+				title:    "Worker",
+				nav:      "workers",
+				audience: staffOnly,
+				live:     true,
+				view:     pg.show,
 			},
 		},
 		actions: pg.formActions(),
@@ -57,7 +70,9 @@ type tierCount struct {
 
 // countTiers counts the workers by tier. The highest tier comes first, and workers without a tier
 // come last.
-func countTiers(ctx context.Context, model *readmodel.Model, readFigures func(context.Context) (Figures, error)) ([]tierCount, error) {
+func countTiers(
+	ctx context.Context, model *readmodel.Model, readFigures func(context.Context) (Figures, error),
+) ([]tierCount, error) {
 	counts, err := model.CountWorkers(ctx, readmodel.WorkerQuery{})
 	if err != nil {
 		return nil, err
@@ -104,7 +119,10 @@ const workerCommand = "shardy worker --server http://127.0.0.1:7420"
 const workersPageSize = 50
 
 func (pg *workerPages) list(ctx context.Context, q *pageRequest) (any, error) {
-	query := readmodel.WorkerQuery{CaughtFirst: true, Page: readmodel.Page{After: q.Query.Get("after"), Limit: workersPageSize}}
+	query := readmodel.WorkerQuery{
+		CaughtFirst: true,
+		Page:        readmodel.Page{After: q.Query.Get("after"), Limit: workersPageSize},
+	}
 	if t := q.Query.Get("tier"); t != "" {
 		n, err := strconv.ParseUint(t, 10, 8)
 		if err != nil || n > 3 {
@@ -129,14 +147,19 @@ func (pg *workerPages) list(ctx context.Context, q *pageRequest) (any, error) {
 		return nil, err
 	}
 	v.Workers = table{
-		Caption: "Workers", Compact: true, Columns: columns("Worker", "Tier", "State", "Measured~", "Record", "Tasks#~", "Last seen~"),
+		Caption: "Workers",
+		Compact: true,
+		Columns: columns("Worker", "Tier", "State", "Measured~", "Record", "Tasks#~", "Last seen~"),
 		Empty: emptyState{
 			Title: "No workers found", Text: "Remove a filter, or start a worker on this machine:",
 			Command: workerCommand,
 		},
 	}
 	if len(query.Search) > 64 || strings.Trim(query.Search, "0123456789abcdef") != "" {
-		v.Workers.Empty = emptyState{Title: "Invalid key", Text: "Enter a worker key (64 hexadecimal digits) or a prefix of one."}
+		v.Workers.Empty = emptyState{
+			Title: "Invalid key",
+			Text:  "Enter a worker key (64 hexadecimal digits) or a prefix of one.",
+		}
 		return v, nil
 	}
 	rows, next, err := pg.model.Workers(ctx, query)
@@ -145,7 +168,8 @@ func (pg *workerPages) list(ctx context.Context, q *pageRequest) (any, error) {
 	}
 	for i := range rows {
 		w := &rows[i]
-		v.Workers.add(hex.EncodeToString(w.Key), workerCell(w.Key), tierCell(w.Tier), workerStatusWithBan(pg.actions, q, w), provenCell(w.Proven), recordCell(w.Record),
+		v.Workers.add(hex.EncodeToString(w.Key), workerCell(w.Key), tierCell(w.Tier),
+			workerStatusWithBan(pg.actions, q, w), provenCell(w.Proven), recordCell(w.Record),
 			pg.loadCell(w), timeCell(w.LastSeen))
 		if readmodel.Caught(w.Record) {
 			v.Workers.Rows[i].Tone = toneDead
@@ -162,7 +186,8 @@ func (pg *workerPages) addFilters(ctx context.Context, q *pageRequest, v *worker
 		return err
 	}
 	chosen := q.Query.Get("tier")
-	byTier, byState := map[string]int64{}, map[string]int64{}
+	byTier := map[string]int64{}
+	byState := map[string]int64{}
 	for _, c := range counts {
 		tier := strconv.Itoa(int(c.Tier))
 		byTier[tier] += c.N
@@ -261,7 +286,11 @@ func banForm(actions Actions, q *pageRequest, key []byte, reason string) *form {
 		return nil
 	}
 	return &form{
-		Action: linkWorker(key) + "/ban", Button: "Ban", Danger: true, Back: q.urlWith(), Hidden: map[string]string{"reason": phrase.Clip(reason, maxReason/3)},
+		Action:  linkWorker(key) + "/ban",
+		Button:  "Ban",
+		Danger:  true,
+		Back:    q.urlWith(),
+		Hidden:  map[string]string{"reason": phrase.Clip(reason, maxReason/3)},
 		Confirm: "The worker is disconnected, its tasks are reassigned, and its key is rejected until it is reinstated.",
 	}
 }

@@ -53,7 +53,8 @@ func (c *Checker) checkOwner(entityType, id string, r *events.Record) {
 			c.markRaced(id)
 		}
 		if c.shards.fenced && !c.Unfenced {
-			c.addFault(OneOwner, "written in epoch %d of shard %d, after %q acquired the shard in epoch %d", epoch, shard, c.shards.nodes[shard], taken)
+			c.addFault(OneOwner, "written in epoch %d of shard %d, after %q acquired the shard in epoch %d",
+				epoch, shard, c.shards.nodes[shard], taken)
 		}
 	}
 }
@@ -68,7 +69,8 @@ func (c *Checker) recordOwner(id string, r *events.Record) {
 	if before := c.shards.nodes[shard]; before != "" && before != f.Node {
 		c.counts.Takeovers++
 	}
-	c.shards.epochs[shard], c.shards.nodes[shard] = r.Rev+1, f.Node
+	c.shards.epochs[shard] = r.Rev + 1
+	c.shards.nodes[shard] = f.Node
 }
 
 // epochField is the field number of the epoch in eventv1.Envelope. The other fields are skipped
@@ -90,7 +92,8 @@ func epochOf(meta []byte) uint64 {
 			}
 			return v
 		}
-		if n = protowire.ConsumeFieldValue(num, kind, meta); n < 0 {
+		n = protowire.ConsumeFieldValue(num, kind, meta)
+		if n < 0 {
 			return 0
 		}
 		meta = meta[n:]

@@ -50,7 +50,13 @@ type entry struct {
 
 // New returns an empty directory. Register Observe with the host, then call Load, and keep Run running.
 func New(log Log) *Directory {
-	return &Directory{log: log, wake: make(chan struct{}, 1), pools: map[string]*entry{}, byName: map[string]*entry{}, stale: map[string]bool{}}
+	return &Directory{
+		log:    log,
+		wake:   make(chan struct{}, 1),
+		pools:  map[string]*entry{},
+		byName: map[string]*entry{},
+		stale:  map[string]bool{},
+	}
 }
 
 // Load reads the facts of the named pools that the directory does not have yet. A name without a pool is not an error.
@@ -162,7 +168,8 @@ func (d *Directory) apply(id string, rev uint64, fact events.Fact) error {
 	if err != nil {
 		return err
 	}
-	e.state, e.next = state, rev+1
+	e.state = state
+	e.next = rev + 1
 	d.pools[id], d.byName[state.Name] = e, e
 	return nil
 }
@@ -234,8 +241,10 @@ func (d *Directory) Latest(key []byte) (latest Membership) {
 	defer d.mu.RUnlock()
 	var joinedUs int64
 	for name, e := range d.byName {
-		if m, ok := e.state.Members[[32]byte(key)]; ok && cmp.Or(cmp.Compare(m.JoinedUs, joinedUs), cmp.Compare(name, latest.Pool)) > 0 {
-			latest, joinedUs = membershipOf(&e.state), m.JoinedUs
+		if m, ok := e.state.Members[[32]byte(key)]; ok &&
+			cmp.Or(cmp.Compare(m.JoinedUs, joinedUs), cmp.Compare(name, latest.Pool)) > 0 {
+			latest = membershipOf(&e.state)
+			joinedUs = m.JoinedUs
 		}
 	}
 	return latest

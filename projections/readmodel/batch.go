@@ -150,7 +150,8 @@ func (b *batch) foldModule(fact events.Fact) {
 	m := module{seq: b.ordinal, position: int64(b.rec.Pos), at: b.at, fact: b.data()}
 	switch f := fact.(type) {
 	case *eventv1.ModuleAdmitted:
-		m.original, m.admitted = f.GetOriginal(), true
+		m.original = f.GetOriginal()
+		m.admitted = true
 	case *eventv1.ModuleRefused:
 		m.original = f.GetOriginal()
 	default:

@@ -44,14 +44,14 @@ func (d counterDeltas) add(c counter, by int64) { d[c] += by }
 // moveJob moves a job from the counters of one state to those of another. State 0 means that the
 // job is not stored.
 func (d counterDeltas) moveJob(j *job, from, to int64) {
-	for _, m := range []struct{ state, by int64 }{{from, -1}, {to, 1}} {
+	for _, m := range []struct{ state, by int64 }{{state: from, by: -1}, {state: to, by: 1}} {
 		if m.state == 0 {
 			continue
 		}
-		d.add(counter{countJobs, "", int64(j.kind), m.state}, m.by)
-		d.add(counter{countTenantJobs, j.tenant, int64(j.kind), m.state}, m.by)
+		d.add(counter{family: countJobs, scope: "", a: int64(j.kind), b: m.state}, m.by)
+		d.add(counter{family: countTenantJobs, scope: j.tenant, a: int64(j.kind), b: m.state}, m.by)
 		if j.pipeline != "" {
-			d.add(counter{countPipelineJobs, j.pipeline, 0, m.state}, m.by)
+			d.add(counter{family: countPipelineJobs, scope: j.pipeline, a: 0, b: m.state}, m.by)
 		}
 	}
 }
@@ -69,14 +69,14 @@ func (d counterDeltas) changeJobState(j *job) {
 }
 
 func (d counterDeltas) addDead(j *job, reason int64, by int64) {
-	d.add(counter{countDead, "", reason, 0}, by)
-	d.add(counter{countTenantDead, j.tenant, reason, 0}, by)
+	d.add(counter{family: countDead, scope: "", a: reason, b: 0}, by)
+	d.add(counter{family: countTenantDead, scope: j.tenant, a: reason, b: 0}, by)
 }
 
 func (d counterDeltas) addPipeline(p *pipeline, state, by int64) {
 	if state != 0 {
-		d.add(counter{countPipelines, "", state, 0}, by)
-		d.add(counter{countTenantPipelines, p.tenant, state, 0}, by)
+		d.add(counter{family: countPipelines, scope: "", a: state, b: 0}, by)
+		d.add(counter{family: countTenantPipelines, scope: p.tenant, a: state, b: 0}, by)
 	}
 }
 
@@ -153,7 +153,9 @@ func (d seriesDeltas) write(ctx context.Context, w *conn, o *Options) error {
 		}
 	}
 	for _, keep := range []struct{ step, seconds int64 }{
-		{stepSecond, int64(o.PerSecond.Seconds())}, {stepMinute, int64(o.PerMinute.Seconds())}, {stepHour, int64(o.PerHour.Seconds())},
+		{step: stepSecond, seconds: int64(o.PerSecond.Seconds())},
+		{step: stepMinute, seconds: int64(o.PerMinute.Seconds())},
+		{step: stepHour, seconds: int64(o.PerHour.Seconds())},
 	} {
 		if err := w.run(ctx, trimSeries, keep.step, newest-keep.seconds); err != nil {
 			return err

@@ -98,7 +98,14 @@ func (b *batch) keepFact(j *job) {
 	if j.packed {
 		b.touch(j)
 	}
-	b.facts = append(b.facts, jobFact{j.seq, b.ordinal, b.at, int64(b.rec.Pos), b.rec.Type, b.data()})
+	b.facts = append(b.facts, jobFact{
+		job:      j.seq,
+		seq:      b.ordinal,
+		at:       b.at,
+		position: int64(b.rec.Pos),
+		kind:     b.rec.Type,
+		data:     b.data(),
+	})
 }
 
 func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
@@ -152,15 +159,27 @@ func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
 		}
 	case *eventv1.JobDeadLettered:
 		j.end(dead, b.timeOrAppended(f.GetAtUs()), clipDetail(f.GetDetail()))
-		j.reason, j.deadSeq = f.GetReason(), b.ordinal
+		j.reason = f.GetReason()
+		j.deadSeq = b.ordinal
 		p.DeadLettered++
 		if f.GetCorrects() { // The earlier verdict is withdrawn.
-			j.basis, j.contradicted, j.verdictSeq, j.verdictPosition, j.verdict = 0, 0, 0, 0, nil
+			j.basis = 0
+			j.contradicted = 0
+			j.verdictSeq = 0
+			j.verdictPosition = 0
+			j.verdict = nil
 		}
 		b.keepFact(j)
 	case *eventv1.JobRequeued:
-		j.state, j.decided, j.reason, j.detail, j.deadSeq = open, 0, 0, "", 0
-		j.round, j.wave, j.slots, j.returned = f.GetRound(), 1, f.GetSlots(), 0
+		j.state = open
+		j.decided = 0
+		j.reason = 0
+		j.detail = ""
+		j.deadSeq = 0
+		j.round = f.GetRound()
+		j.wave = 1
+		j.slots = f.GetSlots()
+		j.returned = 0
 		b.keepFact(j)
 	case *eventv1.JobDiscarded:
 		j.end(discarded, b.timeOrAppended(f.GetAtUs()), clipDetail(f.GetReason()))
@@ -192,18 +211,27 @@ func changesJob(fact events.Fact) bool {
 
 // markStored records that the database has the job's current indexed columns.
 func (j *job) markStored() {
-	j.storedState, j.storedReason = j.state, j.reason
-	j.storedDeadSeq, j.storedVerdictSeq = j.deadSeq, j.verdictSeq
+	j.storedState = j.state
+	j.storedReason = j.reason
+	j.storedDeadSeq = j.deadSeq
+	j.storedVerdictSeq = j.verdictSeq
 }
 
 func (j *job) end(s operatorv1.JobState, at int64, detail string) {
-	j.state, j.decided, j.detail, j.refereeing, j.deadSeq = s, at, detail, false, 0
+	j.state = s
+	j.decided = at
+	j.detail = detail
+	j.refereeing = false
+	j.deadSeq = 0
 }
 
 func (j *job) verify(f *eventv1.TaskVerified, b *batch) {
 	j.end(verified, b.timeOrAppended(f.GetAtUs()), "")
-	j.basis, j.contradicted = f.GetBasis(), uint32(len(f.GetContradicted()))
-	j.verdictSeq, j.verdictPosition, j.verdict = b.ordinal, int64(b.rec.Pos), b.data()
+	j.basis = f.GetBasis()
+	j.contradicted = uint32(len(f.GetContradicted()))
+	j.verdictSeq = b.ordinal
+	j.verdictPosition = int64(b.rec.Pos)
+	j.verdict = b.data()
 	if f.GetCorrects() {
 		return
 	}

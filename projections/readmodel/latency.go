@@ -40,7 +40,7 @@ type latencyDeltas map[latencyAt]int64
 // jobs, not the jobs that test workers.
 func (d latencyDeltas) add(j *job, appended time.Time) {
 	if j.kind == eventv1.JobKind_JOB_KIND_STANDARD {
-		d[latencyAt{appended.Unix(), bucketOf(j.decided - j.submitted)}]++
+		d[latencyAt{second: appended.Unix(), bucket: bucketOf(j.decided - j.submitted)}]++
 	}
 }
 
@@ -102,9 +102,11 @@ func (m *Model) Latency(ctx context.Context, since, until time.Time) (Latency, e
 // quantile returns the duration that the given share of the samples did not exceed. The argument
 // all is the total number of samples in the buckets.
 func quantile(buckets []uint64, all uint64, share float64) time.Duration {
-	rank, seen := uint64(math.Ceil(share*float64(all))), uint64(0)
+	rank := uint64(math.Ceil(share * float64(all)))
+	seen := uint64(0)
 	for i, n := range buckets {
-		if seen += n; seen >= rank {
+		seen += n
+		if seen >= rank {
 			return middleOf(i)
 		}
 	}

@@ -117,14 +117,16 @@ func (c *coder) allocAttempts(n int) []packedAttempt {
 		c.attempts = make([]packedAttempt, max(n, 2*jobsPerPackedRow))
 	}
 	var t []packedAttempt
-	t, c.attempts = c.attempts[:n:n], c.attempts[n:]
+	t = c.attempts[:n:n]
+	c.attempts = c.attempts[n:]
 	return t
 }
 
 // row returns the job in the form of a result row of jobByID.
 func (j *packedJob) row() row {
 	return row{
-		j.seq, j.id, int64(j.kind), int64(verified), j.tenant, j.pipeline, j.module, j.submitted, j.decided, int64(0), int64(0), j.body, j.submitFact,
+		j.seq, j.id, int64(j.kind), int64(verified), j.tenant, j.pipeline, j.module, j.submitted, j.decided, int64(0),
+		int64(0), j.body, j.submitFact,
 	}
 }
 
@@ -150,20 +152,20 @@ func tenantMark(tenant string, kind int64) string {
 func marksOf(jobs []packedJob) map[mark]bool {
 	all := make(map[mark]bool)
 	add := func(list int, value []byte) {
-		if !all[mark{list, string(value)}] { // A lookup, unlike an assignment, does not allocate the string.
-			all[mark{list, string(value)}] = true
+		if !all[mark{list: list, value: string(value)}] { // A lookup, unlike an assignment, does not allocate the string.
+			all[mark{list: list, value: string(value)}] = true
 		}
 	}
 	for i := range jobs {
 		j := &jobs[i]
 		if i == 0 || j.kind != jobs[i-1].kind || j.tenant != jobs[i-1].tenant {
-			all[mark{markKind, tenantMark("", int64(j.kind))}] = true
-			all[mark{markTenant, tenantMark(j.tenant, int64(j.kind))}] = true
+			all[mark{list: markKind, value: tenantMark("", int64(j.kind))}] = true
+			all[mark{list: markTenant, value: tenantMark(j.tenant, int64(j.kind))}] = true
 		}
-		all[mark{markIDPrefix, idPrefix(j.id)}] = true
+		all[mark{list: markIDPrefix, value: idPrefix(j.id)}] = true
 		add(markModule, j.module)
 		if j.pipeline != "" {
-			all[mark{markPipeline, j.pipeline}] = true
+			all[mark{list: markPipeline, value: j.pipeline}] = true
 		}
 		for t := range j.attempts {
 			add(markWorker, j.attempts[t].worker)
@@ -185,11 +187,11 @@ func encodePackedRow(jobs []packedJob, raw []byte) (data, used []byte) {
 
 func decodePackedRow(data []byte) ([]packedJob, error) {
 	if n, err := s2.DecodedLen(data); err != nil || n > maxPackedRowBytes {
-		return nil, &corruptionError{"shelf", "a packed row has an invalid size"}
+		return nil, &corruptionError{table: "shelf", problem: "a packed row has an invalid size"}
 	}
 	raw, err := s2.Decode(nil, data)
 	if err != nil {
-		return nil, &corruptionError{"shelf", err.Error()}
+		return nil, &corruptionError{table: "shelf", problem: err.Error()}
 	}
 	jobs := make([]packedJob, 0, jobsPerPackedRow)
 	for c := (coder{bytes: raw, whole: string(raw)}); len(c.bytes) > 0; {
@@ -205,7 +207,8 @@ func (b *batch) packable(j *job) bool {
 	if j.seq <= b.s.checkpoint.ordinal || j.hasFacts || j.state != verified || j.contradicted > 0 || j.refereeing {
 		return false
 	}
-	size := len(j.id) + len(j.submitFact) + len(j.tenant) + len(j.pipeline) + len(j.module) + len(j.detail) + len(j.verdict)
+	size := len(j.id) + len(j.submitFact) + len(j.tenant) + len(j.pipeline) + len(j.module) + len(j.detail) +
+		len(j.verdict)
 	for _, a := range j.loaded {
 		if a.outcome != OutcomeReturned || !a.recorded {
 			return false
@@ -228,7 +231,8 @@ func (b *batch) packJobs(ctx context.Context) error {
 	}
 	slices.SortFunc(packable, func(a, b *job) int { return int(a.seq - b.seq) })
 	maxSeq := int64(0)
-	row, bodies := make([]packedJob, jobsPerPackedRow), &coder{writes: true}
+	row := make([]packedJob, jobsPerPackedRow)
+	bodies := &coder{writes: true}
 	for part := range slices.Chunk(packable, jobsPerPackedRow) {
 		jobs := row[:len(part)]
 		bodies.bytes = bodies.bytes[:0]
@@ -273,18 +277,34 @@ func (b *batch) writeMarks(ctx context.Context) error {
 }
 
 func (b *batch) changeMark(statement string, m mark, first int64) {
-	b.marks = append(b.marks, markChange{m, first, statement, len(b.marks)})
+	b.marks = append(b.marks, markChange{mark: m, first: first, statement: statement, nth: len(b.marks)})
 }
 
 // toPacked converts the job to its packed form. The result points into the buffers bodies and
 // attempts, so it is valid only until the caller reuses them.
 func (j *job) toPacked(bodies *coder, attempts []packedAttempt) packedJob {
 	x := packedJob{
-		seq: j.seq, id: j.id, kind: j.kind, tenant: j.tenant, pipeline: j.pipeline, module: j.module, submitted: j.submitted, decided: j.decided,
-		verdictSeq: j.verdictSeq, body: bodies.add(&j.jobBody), submitFact: j.submitFact, attempts: attempts,
+		seq:        j.seq,
+		id:         j.id,
+		kind:       j.kind,
+		tenant:     j.tenant,
+		pipeline:   j.pipeline,
+		module:     j.module,
+		submitted:  j.submitted,
+		decided:    j.decided,
+		verdictSeq: j.verdictSeq,
+		body:       bodies.add(&j.jobBody),
+		submitFact: j.submitFact,
+		attempts:   attempts,
 	}
 	for _, a := range j.loaded {
-		x.attempts = append(x.attempts, packedAttempt{a.slot, a.attempt, a.seq, a.worker, bodies.add(&a.attemptBody)})
+		x.attempts = append(x.attempts, packedAttempt{
+			slot:    a.slot,
+			attempt: a.attempt,
+			seq:     a.seq,
+			worker:  a.worker,
+			body:    bodies.add(&a.attemptBody),
+		})
 	}
 	slices.SortFunc(x.attempts, func(a, b packedAttempt) int {
 		if a.slot != b.slot {
@@ -303,8 +323,19 @@ func (s *store) readPacked(ctx context.Context, id string) (*job, error) {
 		return nil, err
 	}
 	j := &job{
-		seq: x.seq, id: x.id, kind: x.kind, state: verified, tenant: x.tenant, pipeline: x.pipeline, module: x.module, submitted: x.submitted,
-		decided: x.decided, verdictSeq: x.verdictSeq, submitFact: x.submitFact, packed: true, storedState: verified,
+		seq:         x.seq,
+		id:          x.id,
+		kind:        x.kind,
+		state:       verified,
+		tenant:      x.tenant,
+		pipeline:    x.pipeline,
+		module:      x.module,
+		submitted:   x.submitted,
+		decided:     x.decided,
+		verdictSeq:  x.verdictSeq,
+		submitFact:  x.submitFact,
+		packed:      true,
+		storedState: verified,
 	}
 	decodeBody(&j.jobBody, x.body)
 	for _, t := range x.attempts {
@@ -339,7 +370,9 @@ func (b *batch) removePacked(ctx context.Context, seqs []int64) error {
 		left := len(seqs)
 		var first int64
 		var data []byte
-		if _, err := b.s.w.one(ctx, packedRowOfSeq, []any{seqs[0]}, func(r row) { first, data = r.int(0), r.blob(1) }); err != nil {
+		if _, err := b.s.w.one(ctx, packedRowOfSeq, []any{seqs[0]}, func(r row) {
+			first, data = r.int(0), r.blob(1)
+		}); err != nil {
 			return err
 		}
 		jobs, err := decodePackedRow(data)
@@ -356,7 +389,7 @@ func (b *batch) removePacked(ctx context.Context, seqs []int64) error {
 			seqs = seqs[1:]
 		}
 		if len(seqs) == left {
-			return &corruptionError{"shelf", "a packed job is missing from its row"}
+			return &corruptionError{table: "shelf", problem: "a packed job is missing from its row"}
 		}
 		if err := b.rewritePackedRow(ctx, first, jobs, remaining); err != nil {
 			return err

@@ -54,7 +54,9 @@ func (b *batch) prune(ctx context.Context) error {
 // *have caches the current number of rows. If it is negative, it is first loaded with the SQL query
 // in sum. excess then adds the batch's changes to the counters that belong to family and for which
 // the function counts returns true.
-func (b *batch) excess(ctx context.Context, have *int64, sum string, family, limit int, counts func(counter) bool) (int, error) {
+func (b *batch) excess(
+	ctx context.Context, have *int64, sum string, family, limit int, counts func(counter) bool,
+) (int, error) {
 	if limit < 0 {
 		return 0, nil
 	}
@@ -118,7 +120,16 @@ func (b *batch) pruneOldestJobs(ctx context.Context, n int) error {
 		for _, state := range closedStates {
 			if err == nil {
 				err = b.s.w.each(ctx, oldClosed, []any{kind, int64(state), before, n}, func(r row) error {
-					all = append(all, pruneCandidate{r.int(0), r.text(1), r.text(2), r.text(3), kind, int64(state), false, r.blob(4)})
+					all = append(all, pruneCandidate{
+						seq:      r.int(0),
+						id:       r.text(1),
+						tenant:   r.text(2),
+						pipeline: r.text(3),
+						kind:     kind,
+						state:    int64(state),
+						packed:   false,
+						body:     r.blob(4),
+					})
 					return nil
 				})
 			}
@@ -150,7 +161,7 @@ func (b *batch) pruneOldestJobs(ctx context.Context, n int) error {
 		if o.pipeline != "" && o.state == int64(verified) {
 			var body jobBody
 			decodeBody(&body, o.body)
-			b.unindexed = append(b.unindexed, reusable{body.reuseHash, o.seq})
+			b.unindexed = append(b.unindexed, reusable{hash: body.reuseHash, job: o.seq})
 		}
 		b.s.jobs.drop(o.id)
 		b.s.closedJobs--
@@ -172,10 +183,19 @@ func (b *batch) oldestPacked(ctx context.Context, n int) (all []pruneCandidate, 
 			return errStopWalk
 		}
 		jobs, err := decodePackedRow(r.blob(1))
-		rows = append(rows, packedRow{r.int(0), jobs})
+		rows = append(rows, packedRow{first: r.int(0), jobs: jobs})
 		for i := range jobs {
 			j := &jobs[i]
-			all = append(all, pruneCandidate{j.seq, j.id, j.tenant, j.pipeline, int64(j.kind), int64(verified), true, j.body})
+			all = append(all, pruneCandidate{
+				seq:      j.seq,
+				id:       j.id,
+				tenant:   j.tenant,
+				pipeline: j.pipeline,
+				kind:     int64(j.kind),
+				state:    int64(verified),
+				packed:   true,
+				body:     j.body,
+			})
 		}
 		return err
 	})
@@ -248,7 +268,7 @@ func (b *batch) pruneWorkers(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		b.counts.add(counter{countWorkers, "", o.kind, o.state}, -1)
+		b.counts.add(counter{family: countWorkers, scope: "", a: o.kind, b: o.state}, -1)
 		b.s.workers.drop(hex.EncodeToString([]byte(o.id)))
 		b.s.workerCount--
 	}

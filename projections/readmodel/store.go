@@ -81,7 +81,8 @@ func openStore(ctx context.Context, path string, log projections.StreamReader, o
 }
 
 func (s *store) open(ctx context.Context, log projections.StreamReader) (err error) {
-	if s.w, err = dial(dsn(s.path, false)); err != nil {
+	s.w, err = dial(dsn(s.path, false))
+	if err != nil {
 		return err
 	}
 	for _, step := range []func(context.Context) error{
@@ -123,7 +124,8 @@ func (s *store) initSchema(ctx context.Context) error {
 		}
 		return s.check(ctx)
 	}
-	script := fmt.Sprintf("BEGIN; %s PRAGMA application_id = %d; PRAGMA user_version = %d; COMMIT", schema, application, version)
+	script := fmt.Sprintf("BEGIN; %s PRAGMA application_id = %d; PRAGMA user_version = %d; COMMIT",
+		schema, application, version)
 	return s.script(ctx, script)
 }
 
@@ -170,7 +172,7 @@ func (s *store) check(ctx context.Context) error {
 			return err
 		}
 		if result != "ok" {
-			return &corruptionError{table, result}
+			return &corruptionError{table: table, problem: result}
 		}
 	}
 	return nil
@@ -263,8 +265,12 @@ func (s *store) position() events.Position { return events.Position(s.reached.Lo
 func (s *store) partial() bool { return s.unusable.Load() || s.position() < s.goal }
 
 func (s *store) resetCaches() {
-	s.jobs, s.pipelines, s.workers = newCache[string, *job](cachedJobs), newCache[string, *pipeline](1024), newCache[string, *worker](cachedWorkers)
-	s.closedJobs, s.endedPipelines, s.workerCount = -1, -1, -1
+	s.jobs = newCache[string, *job](cachedJobs)
+	s.pipelines = newCache[string, *pipeline](1024)
+	s.workers = newCache[string, *worker](cachedWorkers)
+	s.closedJobs = -1
+	s.endedPipelines = -1
+	s.workerCount = -1
 }
 
 // apply folds recs into the pending batch and writes the batch and the new checkpoint in one
@@ -321,7 +327,8 @@ func (s *store) useWriter() (done func()) {
 		<-s.readers
 	}
 	return func() {
-		if s.w.packedRows = nil; s.path == "" {
+		s.w.packedRows = nil
+		if s.path == "" {
 			s.readers <- s.w
 		}
 	}

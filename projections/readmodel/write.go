@@ -95,11 +95,13 @@ func (b *batch) writeJob(ctx context.Context, j *job) (err error) {
 	b.scratch = encodeBody(&j.jobBody, b.scratch)
 	switch {
 	case !j.stored:
-		err = w.run(ctx, insertJob, j.seq, j.id, int64(j.kind), int64(j.state), j.tenant, j.pipeline, j.module, j.submitted, j.decided,
+		err = w.run(ctx, insertJob, j.seq, j.id, int64(j.kind), int64(j.state), j.tenant, j.pipeline, j.module,
+			j.submitted, j.decided,
 			j.contradicted, int64(j.reason), orNull(j.verdictSeq), orNull(j.deadSeq), b.scratch, j.submitFact)
 	// A corrected verdict can replace the earlier one without a change of state.
 	case stateChanged || j.verdictSeq != j.storedVerdictSeq:
-		err = w.run(ctx, updateJobState, int64(j.state), j.decided, j.contradicted, int64(j.reason), orNull(j.verdictSeq), orNull(j.deadSeq),
+		err = w.run(ctx, updateJobState, int64(j.state), j.decided, j.contradicted, int64(j.reason), orNull(j.verdictSeq),
+			orNull(j.deadSeq),
 			b.scratch, j.seq)
 	default:
 		err = w.run(ctx, updateJob, b.scratch, j.seq)
@@ -110,7 +112,9 @@ func (b *batch) writeJob(ctx context.Context, j *job) (err error) {
 	if stateChanged {
 		b.counts.changeJobState(j)
 	}
-	j.stored, j.touched, j.submitFact = true, false, nil
+	j.stored = true
+	j.touched = false
+	j.submitFact = nil
 	j.markStored()
 	return nil
 }
@@ -139,7 +143,8 @@ func (b *batch) writeAttempts(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		a.stored, a.touched = true, false
+		a.stored = true
+		a.touched = false
 	}
 	for _, a := range b.attempts {
 		a.job.releaseAttempts()
@@ -154,8 +159,10 @@ func (b *batch) writePipelines(ctx context.Context) (err error) {
 			err = w.run(ctx, updatePipeline, int64(p.state), p.stage, p.stages, p.ended, p.detail, p.by, p.outputBytes,
 				p.resumptions, p.moreChunks, p.tainted, message(p.report), p.caught, p.submitFact, p.seq)
 		} else {
-			err = w.run(ctx, insertPipeline, p.seq, p.id, p.position, int64(p.state), p.name, p.tenant, p.stage, p.stages, p.submitted,
-				p.ended, p.detail, p.by, p.outputBytes, p.resumptions, p.moreChunks, p.tainted, message(p.report), p.caught, p.submitFact)
+			err = w.run(ctx, insertPipeline, p.seq, p.id, p.position, int64(p.state), p.name, p.tenant, p.stage, p.stages,
+				p.submitted,
+				p.ended, p.detail, p.by, p.outputBytes, p.resumptions, p.moreChunks, p.tainted, message(p.report), p.caught,
+				p.submitFact)
 		}
 		if err != nil {
 			return err
@@ -167,7 +174,10 @@ func (b *batch) writePipelines(ctx context.Context) (err error) {
 			b.counts.addPipeline(p, int64(p.storedState), -1)
 			b.counts.addPipeline(p, int64(p.state), 1)
 		}
-		p.stored, p.touched, p.submitFact, p.storedState = true, false, nil, p.state
+		p.stored = true
+		p.touched = false
+		p.submitFact = nil
+		p.storedState = p.state
 	}
 	for _, h := range b.holes {
 		text := insertHole
@@ -187,7 +197,8 @@ func (b *batch) writeStages(ctx context.Context, p *pipeline) error {
 		if !s.touched {
 			continue
 		}
-		err := b.s.w.run(ctx, putStage, p.seq, s.stage, s.chunks, s.settled, s.failed, s.started, s.completed, s.manifest, s.size,
+		err := b.s.w.run(ctx, putStage, p.seq, s.stage, s.chunks, s.settled, s.failed, s.started, s.completed, s.manifest,
+			s.size,
 			s.reused, s.repeats, s.resumption)
 		if err != nil {
 			return err
@@ -201,20 +212,26 @@ func (b *batch) writeWorkers(ctx context.Context) (err error) {
 	for _, w := range b.workers {
 		state := w.state()
 		if w.stored {
-			err = b.s.w.run(ctx, updateWorker, w.owner, w.tier, state, w.flags, w.group, w.node, w.session, message(w.claim), message(w.proven),
+			err = b.s.w.run(ctx, updateWorker, w.owner, w.tier, state, w.flags, w.group, w.node, w.session, message(w.claim),
+				message(w.proven),
 				message(w.record), w.chunkBytes, int64(w.rejection), w.detail, w.seen, w.sessions, w.seq)
 		} else {
-			err = b.s.w.run(ctx, insertWorker, w.seq, w.key, w.position, w.owner, w.tier, state, w.flags, w.group, w.node, w.session,
-				message(w.claim), message(w.proven), message(w.record), w.chunkBytes, int64(w.rejection), w.detail, w.registered, w.seen, w.sessions)
+			err = b.s.w.run(ctx, insertWorker, w.seq, w.key, w.position, w.owner, w.tier, state, w.flags, w.group, w.node,
+				w.session,
+				message(w.claim), message(w.proven), message(w.record), w.chunkBytes, int64(w.rejection), w.detail,
+				w.registered, w.seen, w.sessions)
 		}
 		if err != nil {
 			return err
 		}
 		if w.stored {
-			b.counts.add(counter{countWorkers, "", int64(w.storedTier), int64(w.storedState)}, -1)
+			b.counts.add(counter{family: countWorkers, scope: "", a: int64(w.storedTier), b: int64(w.storedState)}, -1)
 		}
-		b.counts.add(counter{countWorkers, "", int64(w.tier), int64(state)}, 1)
-		w.stored, w.touched, w.storedState, w.storedTier = true, false, state, w.tier
+		b.counts.add(counter{family: countWorkers, scope: "", a: int64(w.tier), b: int64(state)}, 1)
+		w.stored = true
+		w.touched = false
+		w.storedState = state
+		w.storedTier = w.tier
 	}
 	return nil
 }
@@ -285,5 +302,6 @@ type checkpoint struct {
 }
 
 func (b *batch) writeCheckpoint(ctx context.Context, p checkpoint) error {
-	return b.s.w.run(ctx, putCheckpoint, int64(p.position), p.ordinal, p.stream, int64(p.rev), int64(p.at), p.id[:], int64(b.s.goal))
+	return b.s.w.run(ctx, putCheckpoint, int64(p.position), p.ordinal, p.stream, int64(p.rev), int64(p.at), p.id[:],
+		int64(b.s.goal))
 }

@@ -19,16 +19,16 @@ type Demand struct {
 	Work bool
 	// Job is the ID of the job that the request opens, if any.
 	Job string
-	// Content returns the blobs that the request stores or refers to. It may be nil, and is called only if the tenant has a
-	// quota of stored bytes. Malformed references are ignored.
+	// Content returns the blobs that the request stores or refers to. It may be nil, and is called only if the tenant
+	// has a quota of stored bytes. Malformed references are ignored.
 	Content func() ([]*eventv1.BlobRef, error)
 	// Repeats is the stream that exists if the request has been accepted before. It then starts no work, but its
 	// content must still fit, because that may differ from the first time.
 	Repeats string
 }
 
-// An Admission checks the demands of one request. It measures the use of each tenant once. It is safe for concurrent use.
-// The zero value admits everything.
+// An Admission checks the demands of one request. It measures the use of each tenant once. It is safe for concurrent
+// use. The zero value admits everything.
 type Admission struct {
 	quotas *Quotas
 
@@ -123,7 +123,8 @@ func (q *Quotas) reserve(ctx context.Context, d Demand, s tenant.Settings) (rele
 	releaseJob := noRelease
 	if d.Job != "" && s.MaxOpenJobs > 0 {
 		n, used, release := q.Usage.reserveJobs(d.Tenant, s.MaxOpenJobs, d.Job)
-		if releaseJob = release; n == 0 {
+		releaseJob = release
+		if n == 0 {
 			return noRelease, &QuotaError{Tenant: d.Tenant, Quota: OpenJobs, Limit: s.MaxOpenJobs, Used: used}
 		}
 	}
@@ -146,7 +147,8 @@ func (q *Quotas) reserveBytes(ctx context.Context, d Demand, limit uint64) (rele
 	state := q.stateOf(d.Tenant)
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	used, asked := sum(state.stored, state.reservedBytes.total), uint64(0)
+	used := sum(state.stored, state.reservedBytes.total)
+	asked := uint64(0)
 	for key, size := range sizes {
 		if !state.reservedBytes.has(key) {
 			asked = sum(asked, size)
@@ -167,8 +169,8 @@ func (q *Quotas) reserveBytes(ctx context.Context, d Demand, limit uint64) (rele
 	}, nil
 }
 
-// newContent returns the sizes of the demand's blobs that the tenant does not hold. The key includes the size, which may
-// be a client's claim, so that a wrong one cannot make room for the real blob.
+// newContent returns the sizes of the demand's blobs that the tenant does not hold. The key includes the size, which
+// may be a client's claim, so that a wrong one cannot make room for the real blob.
 func (q *Quotas) newContent(ctx context.Context, d Demand) (map[string]uint64, error) {
 	if d.Content == nil {
 		return nil, nil
@@ -181,7 +183,8 @@ func (q *Quotas) newContent(ctx context.Context, d Demand) (map[string]uint64, e
 	var claimed []uint64
 	for _, ref := range refs {
 		if len(ref.GetSha256()) == sha256.Size {
-			sums, claimed = append(sums, [32]byte(ref.Sha256)), append(claimed, ref.Size)
+			sums = append(sums, [32]byte(ref.Sha256))
+			claimed = append(claimed, ref.Size)
 		}
 	}
 	held, err := q.Storage.Holds(ctx, d.Tenant, sums)

@@ -79,7 +79,8 @@ func (d *Directory) Latest(ctx context.Context, name string) (*eventv1.TenantCha
 		if err != nil {
 			return nil, fmt.Errorf("read the settings of tenant %q: %w", name, err)
 		}
-		e.latest, e.readAt = latest, began
+		e.latest = latest
+		e.readAt = began
 	}
 	return e.latest, nil
 }

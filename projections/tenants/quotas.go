@@ -41,8 +41,8 @@ type Storage interface {
 	Holds(ctx context.Context, tenant string, sums [][32]byte) ([]bool, error)
 }
 
-// Quotas enforces the quotas of tenants. It is safe for concurrent use. A tenant without quotas costs only the lookup of
-// its settings.
+// Quotas enforces the quotas of tenants. It is safe for concurrent use. A tenant without quotas costs only the lookup
+// of its settings.
 //
 // Each check sees everything that was in the log when its request began, and everything that this process has admitted.
 // It does not see the requests that other members of a cluster are handling at the same moment.
@@ -166,7 +166,8 @@ func (q *Quotas) measureBytes(ctx context.Context, name string) error {
 	state := q.stateOf(name)
 	q.mu.Lock()
 	state.measurements++
-	number, answers := state.measurements, state.reservedBytes.answers
+	number := state.measurements
+	answers := state.reservedBytes.answers
 	q.mu.Unlock()
 	stored, err := q.Storage.StoredBytes(ctx, name)
 	if err != nil {
@@ -175,7 +176,8 @@ func (q *Quotas) measureBytes(ctx context.Context, name string) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if number > state.storedBy { // An earlier measurement may lack content whose reservations are gone.
-		state.stored, state.storedBy = stored, number
+		state.stored = stored
+		state.storedBy = number
 		state.reservedBytes.measured(answers)
 	}
 	return nil
@@ -187,9 +189,9 @@ const (
 	maxPause = 250 * time.Millisecond
 )
 
-// AdmitChunks waits until the tenant's quota of open jobs allows some of a pipeline's jobs, and returns how many of them,
-// counted from the first. The caller must call release when they have been submitted. It fails only when ctx ends, so it
-// also waits through an outage of the log.
+// AdmitChunks waits until the tenant's quota of open jobs allows some of a pipeline's jobs, and returns how many of
+// them, counted from the first. The caller must call release when they have been submitted. It fails only when ctx
+// ends, so it also waits through an outage of the log.
 func (q *Quotas) AdmitChunks(ctx context.Context, name string, ids []string) (n int, release func(), err error) {
 	if s, err := q.Settings.Lookup(ctx, name); err == nil && s.MaxOpenJobs == 0 {
 		return len(ids), func() {}, nil
@@ -202,7 +204,8 @@ func (q *Quotas) AdmitChunks(ctx context.Context, name string, ids []string) (n 
 		return 0, nil, context.Cause(ctx)
 	}
 	for pause := minPause; ; pause = min(2*pause, maxPause) {
-		if n, release = q.tryChunks(ctx, name, ids, pause == minPause); n > 0 {
+		n, release = q.tryChunks(ctx, name, ids, pause == minPause)
+		if n > 0 {
 			return n, release, nil
 		}
 		if err := ctxtime.Sleep(ctx, pause); err != nil {
@@ -220,7 +223,8 @@ func (q *Quotas) tryChunks(ctx context.Context, name string, ids []string, first
 	if err != nil || q.measureJobs(ctx, name) != nil {
 		return 0, nil
 	}
-	if n, _, release = q.Usage.reserveJobs(name, s.MaxOpenJobs, ids...); n == 0 && first {
+	n, _, release = q.Usage.reserveJobs(name, s.MaxOpenJobs, ids...)
+	if n == 0 && first {
 		// After a restart, a pipeline submits its jobs again to learn the outcomes of those that have ended.
 		if spec, _ := readSpec(ctx, q.Log, actors.JobAddress(ids[0]).Stream()); spec != nil {
 			n = 1

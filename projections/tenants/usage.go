@@ -54,9 +54,17 @@ func (c Counts) Fuel() uint64 { return sum(c.VerifiedFuel, c.FailedFuel) }
 
 func (c Counts) plus(o Counts) Counts {
 	return Counts{
-		c.Submitted + o.Submitted, c.Verified + o.Verified, c.DeadLettered + o.DeadLettered, c.Cancelled + o.Cancelled, c.Reused + o.Reused,
-		sum(c.VerifiedFuel, o.VerifiedFuel), sum(c.FailedFuel, o.FailedFuel), sum(c.ReplicaFuel, o.ReplicaFuel),
-		sum(c.BytesIn, o.BytesIn), sum(c.BytesOut, o.BytesOut),
+		Submitted:    c.Submitted + o.Submitted,
+		Verified:     c.Verified + o.Verified,
+		DeadLettered: c.DeadLettered + o.DeadLettered,
+		Cancelled:    c.Cancelled + o.Cancelled,
+		Reused:       c.Reused + o.Reused,
+		VerifiedFuel: sum(c.VerifiedFuel, o.VerifiedFuel),
+		FailedFuel: sum(c.FailedFuel,
+			o.FailedFuel),
+		ReplicaFuel: sum(c.ReplicaFuel, o.ReplicaFuel),
+		BytesIn:     sum(c.BytesIn, o.BytesIn),
+		BytesOut:    sum(c.BytesOut, o.BytesOut),
 	}
 }
 
@@ -109,8 +117,8 @@ var (
 	_ projections.Batcher    = (*Usage)(nil)
 )
 
-// OpenUsage loads the projection from the checkpoint at path. If that is missing, damaged or belongs to another log, the
-// projection is rebuilt from the log. An empty path disables checkpoints.
+// OpenUsage loads the projection from the checkpoint at path. If that is missing, damaged or belongs to another log,
+// the projection is rebuilt from the log. An empty path disables checkpoints.
 func OpenUsage(ctx context.Context, path string, log projections.StreamReader, logger *slog.Logger) (*Usage, error) {
 	u := &Usage{log: log, applied: make(chan struct{}, 1), reservedJobs: map[string]*reservations{}}
 	u.pipelines, _ = lru.New[string, string](1024) // New fails only for a size below one.
@@ -131,7 +139,9 @@ func OpenUsage(ctx context.Context, path string, log projections.StreamReader, l
 func (u *Usage) clear() {
 	u.at = 0
 	u.anchor = saved.Anchor{}
-	u.accounts, u.jobs, u.settings = map[string]*account{}, map[string]openJob{}, map[string]*eventv1.TenantChanged{}
+	u.accounts = map[string]*account{}
+	u.jobs = map[string]openJob{}
+	u.settings = map[string]*eventv1.TenantChanged{}
 }
 
 // Name returns "usage".
@@ -212,7 +222,7 @@ func (u *Usage) lookUp(ctx context.Context, batch []events.Record, facts []event
 			if err != nil {
 				return nil, err
 			}
-			found[i] = endedJob{spec.GetTenant(), spec.GetInput().GetSize(), f.AtUs}
+			found[i] = endedJob{tenant: spec.GetTenant(), input: spec.GetInput().GetSize(), atUs: f.AtUs}
 		case *eventv1.VerdictReused:
 			name, ok := u.pipelines.Get(f.Pipeline)
 			if !ok { // A verdict is reused only within its tenant.
@@ -281,7 +291,9 @@ func (u *Usage) open(id, name string, input uint64, atUs int64) {
 	u.reservedJobs[name].remove(id)
 }
 
-func (u *Usage) noteRun(id string, replicaFuel uint64, status eventv1.ResultStatus, misfit eventv1.OutputMisfit, run failedRun) {
+func (u *Usage) noteRun(
+	id string, replicaFuel uint64, status eventv1.ResultStatus, misfit eventv1.OutputMisfit, run failedRun,
+) {
 	j, open := u.jobs[id]
 	if !open {
 		return
@@ -296,7 +308,8 @@ func (u *Usage) noteRun(id string, replicaFuel uint64, status eventv1.ResultStat
 // failedFuel returns the fuel of the failure that a dead letter's verdict has accepted, if there is one.
 func (j openJob) failedFuel(f *eventv1.JobDeadLettered) uint64 {
 	for _, run := range j.Failures {
-		if f.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED && (run.Referee || slices.Contains(f.Agreeing, run.Slot)) {
+		if f.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED &&
+			(run.Referee || slices.Contains(f.Agreeing, run.Slot)) {
 			return run.Fuel
 		}
 	}
@@ -339,9 +352,14 @@ func (u *Usage) Status(name string) Status {
 }
 
 func (u *Usage) status(name string, today Day) Status {
-	s := Status{Name: name, Settings: tenant.Resolve(u.settings[name].GetSettings(), u.settings[tenant.Defaults].GetSettings())}
+	s := Status{
+		Name:     name,
+		Settings: tenant.Resolve(u.settings[name].GetSettings(), u.settings[tenant.Defaults].GetSettings()),
+	}
 	if a := u.accounts[name]; a != nil {
-		s.OpenJobs, s.Today, s.Total = a.open, a.days[today], a.total
+		s.OpenJobs = a.open
+		s.Today = a.days[today]
+		s.Total = a.total
 	}
 	return s
 }

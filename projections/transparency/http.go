@@ -147,10 +147,13 @@ func (s *server) inclusion(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if a.Leaf, err = s.t.publishedTiles(r.Context(), h).leaf(index); err != nil {
+	a.Leaf, err = s.t.publishedTiles(r.Context(), h).leaf(index)
+	if err != nil {
 		return err
 	}
-	a.Index, a.Size, a.Hashes = p.Index, p.Size, append([]tlog.Hash{}, p.Hashes...)
+	a.Index = p.Index
+	a.Size = p.Size
+	a.Hashes = append([]tlog.Hash{}, p.Hashes...)
 	return writeJSON(w, cache, a)
 }
 
@@ -216,7 +219,11 @@ func (s *server) consistency(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	return writeJSON(w, cacheForever, consistencyResponse{p.From, p.To, append([]tlog.Hash{}, p.Hashes...)})
+	return writeJSON(w, cacheForever, consistencyResponse{
+		From:   p.From,
+		To:     p.To,
+		Hashes: append([]tlog.Hash{}, p.Hashes...),
+	})
 }
 
 // errParameter is the name of a query parameter that is missing or malformed.

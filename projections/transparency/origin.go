@@ -40,7 +40,8 @@ type originWatch struct {
 
 // observe takes the next record, and reports whether it is Shardy's own.
 func (w *originWatch) observe(r *events.Record) (own bool) {
-	if own = rooms.Owns(r.Stream); own {
+	own = rooms.Owns(r.Stream)
+	if own {
 		w.earlier = w.isEarlier(r)
 	} else if w.foreignAt == 0 {
 		w.foreignAt = r.Pos
@@ -54,7 +55,8 @@ func (w *originWatch) observe(r *events.Record) (own bool) {
 // scan observes the log from its start, until the origin must change or done returns true. Unlike a
 // tree, it also sees the settings of foreign streams whose records have all been scavenged.
 func (w *originWatch) scan(ctx context.Context, log Log, done func(own bool) bool) error {
-	for r, err := range log.ReadAll(ctx, 0, events.Filter{Types: []string{""}}) { // The empty prefix also matches system events.
+	// The empty prefix also matches system events.
+	for r, err := range log.ReadAll(ctx, 0, events.Filter{Types: []string{""}}) {
 		if err != nil {
 			return fmt.Errorf("read the log: %w", err)
 		}
@@ -93,11 +95,13 @@ func byEarlierRelease(r *events.Record) bool {
 		if n < 0 {
 			break
 		}
-		if b = b[n:]; field == rulesField && wire == protowire.VarintType {
+		b = b[n:]
+		if field == rulesField && wire == protowire.VarintType {
 			rules, _ := protowire.ConsumeVarint(b)
 			return rules < ownLeavesSince
 		}
-		if n = protowire.ConsumeFieldValue(field, wire, b); n < 0 {
+		n = protowire.ConsumeFieldValue(field, wire, b)
+		if n < 0 {
 			break
 		}
 		b = b[n:]
@@ -186,7 +190,8 @@ func (t *Tree) changeOrigin(ctx context.Context) error {
 // batch. It changes the origin if the batch requires that.
 func (t *Tree) selectLeaves(ctx context.Context, batch []events.Record) ([]*events.Record, originWatch, error) {
 	t.mu.Lock()
-	w, applying := t.watch, t.key != nil && !t.closed && t.stopped == nil
+	w := t.watch
+	applying := t.key != nil && !t.closed && t.stopped == nil
 	t.mu.Unlock()
 	leaves := make([]*events.Record, 0, len(batch))
 	for i := range batch {

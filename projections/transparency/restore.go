@@ -110,9 +110,12 @@ func (t *Tree) followRestore(ctx context.Context) ([]byte, error) {
 		return nil, err
 	}
 	last := all[len(all)-1]
-	t.dir, t.opts.Origin = subdirectory{t.dir, last.name + "/"}, last.Origin
+	t.dir = subdirectory{storage: t.dir, prefix: last.name + "/"}
+	t.opts.Origin = last.Origin
 	// No earlier release has signed under this origin, so the tree never needs a second one.
-	t.log, t.scope, t.watch.copiedAt = ownLog{t.whole}, scopeOwn, math.MaxUint64
+	t.log = ownLog{t.whole}
+	t.scope = scopeOwn
+	t.watch.copiedAt = math.MaxUint64
 	return last.signed, nil
 }
 
@@ -121,11 +124,13 @@ func lostIn(all []Restore, c Checkpoint) (Finding, bool) {
 	next := 1 + slices.IndexFunc(all, func(r Restore) bool { return r.Origin == c.Origin })
 	switch {
 	case next == 0 && strings.Contains(c.Origin, "/"+restorePrefix):
-		return newFinding(Lost, 0, c.Size, nil, "the checkpoint was signed after a restore that this log does not contain; the log was last restored %s",
+		return newFinding(Lost, 0, c.Size, nil,
+			"the checkpoint was signed after a restore that this log does not contain; the log was last restored %s",
 			all[len(all)-1].when()), true
 	case next < len(all) && c.Size > all[next].Kept:
 		r := all[next]
-		return newFinding(Lost, r.Kept, c.Size-r.Kept, nil, "the checkpoint covers the leaves %d to %d, which were lost in the restore %s",
+		return newFinding(Lost, r.Kept, c.Size-r.Kept, nil,
+			"the checkpoint covers the leaves %d to %d, which were lost in the restore %s",
 			r.Kept, c.Size-1, r.when()), true
 	}
 	return Finding{}, false
@@ -141,10 +146,12 @@ func verifyRestored(ctx context.Context, log Log, dir storage, opts VerifyOption
 	rest, lost := opts, map[int]Compared{}
 	var found []Finding
 	if unsigned > 0 {
-		found = append(found, newFinding(Signature, 0, 0, nil, "the log records restores that this key has not signed: %d", unsigned))
+		found = append(found,
+			newFinding(Signature, 0, 0, nil, "the log records restores that this key has not signed: %d", unsigned))
 	}
 	if len(all) > 0 {
-		dir, rest.Outside = subdirectory{dir, all[len(all)-1].name + "/"}, nil
+		dir = subdirectory{storage: dir, prefix: all[len(all)-1].name + "/"}
+		rest.Outside = nil
 		for i, signed := range opts.Outside {
 			c, err := openFor(signed, opts.Key)
 			if f, ok := lostIn(all, c); ok && err == nil {
@@ -167,6 +174,8 @@ func verifyRestored(ctx context.Context, log Log, dir storage, opts VerifyOption
 			r.Outside = slices.Insert(r.Outside, i, c)
 		}
 	}
-	r.Restores, r.Findings, r.Found = append(r.Restores, all...), r.Findings+int64(len(found)), append(r.Found, found...)
+	r.Restores = append(r.Restores, all...)
+	r.Findings += int64(len(found))
+	r.Found = append(r.Found, found...)
 	return r, nil
 }

@@ -171,7 +171,8 @@ func (t *Tree) Evidence(ctx context.Context, stream string, rev uint64) (Evidenc
 		return Evidence{}, err
 	}
 	e := Evidence{Leaf: AppendLeaf(nil, &r)}
-	if e.Proof, e.Checkpoint, err = t.Prove(ctx, index); err != nil {
+	e.Proof, e.Checkpoint, err = t.Prove(ctx, index)
+	if err != nil {
 		return Evidence{}, err
 	}
 	c, err := openFor(e.Checkpoint, nil)

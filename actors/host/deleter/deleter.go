@@ -21,7 +21,8 @@ import (
 const (
 	// maxQueued is the number of deletions that may wait for their turn.
 	maxQueued = 4096
-	// retryEvery is the interval at which a failed step is repeated, and at which a member looks whether it must take over.
+	// retryEvery is the interval at which a failed step is repeated, and at which a member looks whether it must take
+	// over.
 	retryEvery = time.Second
 	// pollEvery is the interval at which a member reads the current deletion although it was not notified of a fact.
 	pollEvery = 10 * time.Second
@@ -92,7 +93,9 @@ func (d *Deleter) Request(ctx context.Context, r *eventv1.DeletionRequested) (id
 		numbered := proto.CloneOf(r) // The host keeps the command if ctx ends first.
 		numbered.Number = last + 1
 		at := deletion.Address(numbered.Number)
-		_, err = d.cfg.Host.Do(ctx, at, &eventv1.Command{Kind: &eventv1.Command_RequestDeletion{RequestDeletion: &eventv1.RequestDeletion{Request: numbered}}})
+		_, err = d.cfg.Host.Do(ctx, at, &eventv1.Command{
+			Kind: &eventv1.Command_RequestDeletion{RequestDeletion: &eventv1.RequestDeletion{Request: numbered}},
+		})
 		if !errors.Is(err, deletion.ErrTaken) {
 			return at.ID, err
 		}

@@ -70,7 +70,9 @@ func (d *Deleter) step(ctx context.Context, number uint64, s *deletion.State) er
 		if err := d.checkTakeover(ctx, s.Node); err != nil {
 			return err
 		}
-		return d.command(ctx, number, &eventv1.Command{Kind: &eventv1.Command_StartDeletion{StartDeletion: &eventv1.StartDeletion{Node: node, Previous: s.Node}}})
+		return d.command(ctx, number, &eventv1.Command{
+			Kind: &eventv1.Command_StartDeletion{StartDeletion: &eventv1.StartDeletion{Node: node, Previous: s.Node}},
+		})
 	case s.Phase == deletion.Announcing: // A crash has cut the list short. A later round takes the rest.
 		return d.announce(ctx, number, s.Round, len(s.Sums), nil)
 	case s.Phase == deletion.Announced:
@@ -85,15 +87,21 @@ func (d *Deleter) step(ctx context.Context, number uint64, s *deletion.State) er
 	case err != nil:
 		return err
 	case len(plan.Pipelines) > 0:
-		return each(ctx, plan.Pipelines, func(w holdings.Work) error { return d.deleteWork(ctx, s, actors.PipelineAddress(w.ID), w.Open) })
+		return each(ctx, plan.Pipelines, func(w holdings.Work) error {
+			return d.deleteWork(ctx, s, actors.PipelineAddress(w.ID), w.Open)
+		})
 	case len(plan.Jobs) > 0:
-		return each(ctx, plan.Jobs, func(w holdings.Work) error { return d.deleteWork(ctx, s, actors.JobAddress(w.ID), w.Open) })
+		return each(ctx, plan.Jobs, func(w holdings.Work) error {
+			return d.deleteWork(ctx, s, actors.JobAddress(w.ID), w.Open)
+		})
 	case len(plan.Claims) > 0:
 		return each(ctx, plan.Claims, func(c holdings.Claim) error { return d.release(ctx, s, c) })
 	case len(plan.Erase) > 0:
 		return d.announceNext(ctx, number, s, plan.Erase)
 	default:
-		return d.command(ctx, number, &eventv1.Command{Kind: &eventv1.Command_FinishDeletion{FinishDeletion: &eventv1.FinishDeletion{Node: node, Totals: plan.Totals}}})
+		return d.command(ctx, number, &eventv1.Command{
+			Kind: &eventv1.Command_FinishDeletion{FinishDeletion: &eventv1.FinishDeletion{Node: node, Totals: plan.Totals}},
+		})
 	}
 }
 
@@ -125,7 +133,7 @@ func (d *Deleter) checkTakeover(ctx context.Context, previous string) error {
 // erase removes the bytes of a round once. If the attempt to record that fails, it may still have
 // succeeded, and others may then have stored the blobs again.
 func (d *Deleter) erase(ctx context.Context, number uint64, s *deletion.State) error {
-	if this := (round{number, s.Round}); d.erased != this {
+	if this := (round{deletion: number, number: s.Round}); d.erased != this {
 		if err := d.gate.store.Erase(ctx, s.Sums); err != nil {
 			return err
 		}
@@ -196,7 +204,9 @@ func (d *Deleter) announce(ctx context.Context, number uint64, round uint32, lis
 		for i := range n {
 			c.Sha256 = append(c.Sha256, sums[i][:])
 		}
-		if err := d.command(ctx, number, &eventv1.Command{Kind: &eventv1.Command_AnnounceErasure{AnnounceErasure: c}}); err != nil || n == len(sums) {
+		if err := d.command(ctx, number, &eventv1.Command{
+			Kind: &eventv1.Command_AnnounceErasure{AnnounceErasure: c},
+		}); err != nil || n == len(sums) {
 			return err
 		}
 		sums, listed = sums[n:], listed+n
@@ -208,16 +218,21 @@ func (d *Deleter) announce(ctx context.Context, number uint64, round uint32, lis
 func (d *Deleter) deleteWork(ctx context.Context, s *deletion.State, at actors.Address, cancel bool) error {
 	if cancel {
 		const reason = "its content is being deleted"
-		cmd := &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: s.Request.By, Reason: reason}}}
+		cmd := &eventv1.Command{
+			Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: s.Request.By, Reason: reason}},
+		}
 		if at.Room == actors.PipelineType {
 			cmd.Kind = &eventv1.Command_CancelPipeline{CancelPipeline: &eventv1.CancelPipeline{By: s.Request.By, Reason: reason}}
 		}
 		_, err := d.cfg.Host.Do(ctx, at, cmd)
-		if err != nil && !errors.Is(err, job.ErrDecided) && !errors.Is(err, job.ErrDeadLettered) && !errors.Is(err, pipeline.ErrEnded) {
+		if err != nil && !errors.Is(err, job.ErrDecided) && !errors.Is(err, job.ErrDeadLettered) &&
+			!errors.Is(err, pipeline.ErrEnded) {
 			return fmt.Errorf("cancel %s: %w", at.Stream(), err)
 		}
 	}
-	_, err := d.cfg.Host.Do(ctx, at, &eventv1.Command{Kind: &eventv1.Command_DeleteContent{DeleteContent: &eventv1.DeleteContent{Deleted: s.Mark()}}})
+	_, err := d.cfg.Host.Do(ctx, at, &eventv1.Command{
+		Kind: &eventv1.Command_DeleteContent{DeleteContent: &eventv1.DeleteContent{Deleted: s.Mark()}},
+	})
 	if err != nil {
 		return fmt.Errorf("delete %s: %w", at.Stream(), err)
 	}
@@ -225,7 +240,10 @@ func (d *Deleter) deleteWork(ctx context.Context, s *deletion.State, at actors.A
 }
 
 func (d *Deleter) release(ctx context.Context, s *deletion.State, c holdings.Claim) error {
-	_, err := d.cfg.Host.Do(ctx, actors.Address{Room: actors.ContentType, ID: hex.EncodeToString(c.Sum[:])}, &eventv1.Command{
+	_, err := d.cfg.Host.Do(ctx, actors.Address{
+		Room: actors.ContentType,
+		ID:   hex.EncodeToString(c.Sum[:]),
+	}, &eventv1.Command{
 		Kind: &eventv1.Command_ReleaseClaim{ReleaseClaim: &eventv1.ReleaseClaim{Owner: c.Owner, Deletion: s.ID}},
 	})
 	return err

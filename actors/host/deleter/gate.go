@@ -124,7 +124,9 @@ func (g *Gate) checkStored(ctx context.Context, used []*eventv1.BlobRef) (leave 
 	g.mu.RLock()
 	generation := g.generation
 	suspects := slices.DeleteFunc(slices.Clone(used), func(ref *eventv1.BlobRef) bool { return !g.suspects(ref) })
-	announced := slices.ContainsFunc(suspects, func(ref *eventv1.BlobRef) bool { return g.announced[[32]byte(ref.Sha256)] })
+	announced := slices.ContainsFunc(suspects, func(ref *eventv1.BlobRef) bool {
+		return g.announced[[32]byte(ref.Sha256)]
+	})
 	g.mu.RUnlock()
 	if announced {
 		return nil, actors.ErrErasing
@@ -254,8 +256,10 @@ func (g *Gate) apply(e logread.Entry) error {
 			g.erased[sum] = time.Now().Unix()
 		}
 	}
-	g.current, g.rev = next, e.Rev+1
-	if g.generation++; next.Phase == deletion.Finished {
+	g.current = next
+	g.rev = e.Rev + 1
+	g.generation++
+	if next.Phase == deletion.Finished {
 		g.moveTo(g.number + 1)
 	}
 	close(g.changed)
@@ -264,7 +268,9 @@ func (g *Gate) apply(e logread.Entry) error {
 }
 
 func (g *Gate) moveTo(number uint64) {
-	g.number, g.rev, g.current = number, 0, deletion.State{ID: deletion.Address(number).ID}
+	g.number = number
+	g.rev = 0
+	g.current = deletion.State{ID: deletion.Address(number).ID}
 }
 
 // expire forgets the blobs that were erased long ago.

@@ -70,7 +70,8 @@ func search(known uint64, holds func(number uint64) (bool, error)) (uint64, erro
 		if ok {
 			known += step
 		}
-		if bounded = bounded || !ok; bounded {
+		bounded = bounded || !ok
+		if bounded {
 			step /= 2
 		} else {
 			step *= 2

@@ -25,7 +25,8 @@ type retentionTimer struct {
 // shortest period, and at least once an hour, so that each deletion has a batch of work.
 func (d *Deleter) retentionDue(t *retentionTimer) bool {
 	if time.Since(t.read) >= pollEvery {
-		t.shortest, t.read = d.cfg.Retention(), time.Now()
+		t.shortest = d.cfg.Retention()
+		t.read = time.Now()
 		for _, period := range d.cfg.TenantPeriods() {
 			if period > 0 {
 				t.shortest = min(cmp.Or(t.shortest, period), period)

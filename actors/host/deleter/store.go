@@ -14,7 +14,7 @@ type Store struct {
 }
 
 // Store returns the store through which the process MUST write all content that facts can use.
-func (g *Gate) Store() Store { return Store{g.store, g} }
+func (g *Gate) Store() Store { return Store{Store: g.store, gate: g} }
 
 // Put is like [blobs.Store.Put].
 func (s Store) Put(ctx context.Context, data []byte) (blobs.Ref, error) {

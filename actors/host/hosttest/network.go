@@ -67,7 +67,9 @@ func NewNetwork(condition func(from, to string) Condition) *Network {
 func (n *Network) Join(address string, logger *slog.Logger) *actor.ActorSystem {
 	system := host.NewSystem(logger)
 	system.ProcessRegistry.Address = address
-	system.ProcessRegistry.RegisterAddressResolver(func(*actor.PID) (actor.Process, bool) { return remote{n, address}, true })
+	system.ProcessRegistry.RegisterAddressResolver(func(*actor.PID) (actor.Process, bool) {
+		return remote{network: n, from: address}, true
+	})
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.systems[address] = system
@@ -88,7 +90,7 @@ func (n *Network) Leave(address string) {
 
 // breakLink ends both directions of a link and notifies their watchers. The caller holds mu.
 func (n *Network) breakLink(broken path) {
-	for _, p := range []path{broken, {broken.to, broken.from}} {
+	for _, p := range []path{broken, {from: broken.to, to: broken.from}} {
 		l, system := n.links[p], n.systems[p.from]
 		if l == nil {
 			continue
@@ -99,10 +101,14 @@ func (n *Network) breakLink(broken path) {
 			}
 			if ref, ok := system.ProcessRegistry.GetLocal(w.watcher); ok {
 				who := actor.NewPID(p.to, w.watched)
-				ref.SendSystemMessage(system.NewLocalPID(w.watcher), &actor.Terminated{Who: who, Why: actor.TerminatedReason_AddressTerminated})
+				ref.SendSystemMessage(system.NewLocalPID(w.watcher), &actor.Terminated{
+					Who: who,
+					Why: actor.TerminatedReason_AddressTerminated,
+				})
 			}
 		}
-		l.queue, l.watches = nil, nil
+		l.queue = nil
+		l.watches = nil
 	}
 }
 
@@ -142,7 +148,8 @@ func (n *Network) deliver(p path, l *link) {
 			system.Root.RequestWithCustomSender(system.NewLocalPID(x.to), x.message, sender)
 		}
 	}
-	l.queue, l.busy = nil, false
+	l.queue = nil
+	l.busy = false
 }
 
 // remote stands for the actors of all other processes, as seen from one address.
@@ -158,13 +165,15 @@ func (r remote) SendUserMessage(pid *actor.PID, message any) {
 	if _, ok := m.(*actor.DeadLetterResponse); ok {
 		return
 	}
-	x := envelope{pid.Id, sender.GetId(), proto.Clone(m.(proto.Message))}
-	r.network.enqueue(path{r.from, pid.Address}, func(l *link) { l.queue = append(l.queue, x) })
+	x := envelope{to: pid.Id, sender: sender.GetId(), message: proto.Clone(m.(proto.Message))}
+	r.network.enqueue(path{from: r.from, to: pid.Address}, func(l *link) { l.queue = append(l.queue, x) })
 }
 
 func (r remote) SendSystemMessage(pid *actor.PID, message any) {
 	if w, ok := message.(*actor.Watch); ok {
-		r.network.enqueue(path{r.from, pid.Address}, func(l *link) { l.watches = append(l.watches, watch{w.Watcher.Id, pid.Id}) })
+		r.network.enqueue(path{from: r.from, to: pid.Address}, func(l *link) {
+			l.watches = append(l.watches, watch{watcher: w.Watcher.Id, watched: pid.Id})
+		})
 	}
 }
 

@@ -253,14 +253,17 @@ func (m *Membership) Leave() {
 		}
 		if err == nil {
 			_, me := m.List()
-			err = m.decide(ctx, &eventv1.Command{Kind: &eventv1.Command_LeaveCluster{LeaveCluster: &eventv1.LeaveCluster{Me: me.Wire()}}})
+			err = m.decide(ctx, &eventv1.Command{
+				Kind: &eventv1.Command_LeaveCluster{LeaveCluster: &eventv1.LeaveCluster{Me: me.Wire()}},
+			})
 		}
 		// The next iteration reads the new fact, which is either this process's MemberLeft or
 		// another process's concurrent write.
 		if err == nil || errors.Is(err, events.ErrConflict) {
 			continue
 		}
-		m.cfg.Logger.Warn("cannot leave the member list; the next start will first check that this process is gone", "error", err)
+		m.cfg.Logger.Warn("cannot leave the member list; the next start will first check that this process is gone",
+			"error", err)
 		return
 	}
 }
@@ -344,7 +347,8 @@ func (m *Membership) joinError() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.skew != 0 {
-		return fmt.Errorf("%w: it is %v ahead of the event log's clock; synchronise the clocks", ErrClock, m.skew.Round(time.Millisecond))
+		return fmt.Errorf("%w: it is %v ahead of the event log's clock; synchronise the clocks",
+			ErrClock, m.skew.Round(time.Millisecond))
 	}
 	shares := m.cfg.Cluster != nil
 	if shares && m.state.NameTaken(m.me) {
@@ -355,9 +359,11 @@ func (m *Membership) joinError() error {
 			continue
 		}
 		if shares {
-			return fmt.Errorf("%w: node %q is running without a cluster; restart it as a member of the cluster", ErrOccupied, other.Node)
+			return fmt.Errorf("%w: node %q is running without a cluster; restart it as a member of the cluster",
+				ErrOccupied, other.Node)
 		}
-		return fmt.Errorf("%w: node %q is running; stop it, or give this orchestrator a log of its own", ErrOccupied, other.Node)
+		return fmt.Errorf("%w: node %q is running; stop it, or give this orchestrator a log of its own",
+			ErrOccupied, other.Node)
 	}
 	return nil
 }
@@ -369,11 +375,13 @@ func (m *Membership) markCaughtUp() {
 	defer m.mu.Unlock()
 	now := time.Now()
 	if m.paused {
-		m.paused, m.resumedAt = false, now
+		m.paused = false
+		m.resumedAt = now
 	}
 	if !m.outageStart.IsZero() {
 		if now.Sub(m.outageStart) >= minPause {
-			m.lastOutage, m.outageEnd = m.outageStart, now
+			m.lastOutage = m.outageStart
+			m.outageEnd = now
 		}
 		m.outageStart = time.Time{}
 	}
@@ -416,7 +424,12 @@ func (m *Membership) decide(ctx context.Context, cmd *eventv1.Command) error {
 	for i := range seed {
 		seed[i] = byte(rand.Uint32())
 	}
-	drafts, err := events.Encode(events.Origin{ID: events.NewCommandID(seed[:]), Command: cmd, Node: m.cfg.Node, Rules: state.Rules()}, d.Facts)
+	drafts, err := events.Encode(events.Origin{
+		ID:      events.NewCommandID(seed[:]),
+		Command: cmd,
+		Node:    m.cfg.Node,
+		Rules:   state.Rules(),
+	}, d.Facts)
 	if err != nil {
 		return err
 	}

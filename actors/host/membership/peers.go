@@ -45,7 +45,8 @@ func (m *Membership) peer(node string) *peer {
 		if len(m.peers) >= maxPeers { // Evict the non-member whose latest heartbeat is oldest.
 			oldest := ""
 			for name, x := range m.peers {
-				if _, member := m.state.ByNode(name); !member && (oldest == "" || x.heartbeatAt.Before(m.peers[oldest].heartbeatAt)) {
+				if _, member := m.state.ByNode(name); !member &&
+					(oldest == "" || x.heartbeatAt.Before(m.peers[oldest].heartbeatAt)) {
 					oldest = name
 				}
 			}
@@ -66,7 +67,8 @@ func (m *Membership) apply(f events.Fact, r events.Record) error {
 		return err
 	}
 	wasMember := m.state.Has(m.me)
-	m.state, m.nextRev = state, r.Rev+1
+	m.state = state
+	m.nextRev = r.Rev + 1
 	now := time.Now()
 	about := f.(interface{ GetWho() *eventv1.MemberId }).GetWho()
 	m.peer(about.GetNode()).factReadAt = now
@@ -77,7 +79,8 @@ func (m *Membership) apply(f events.Fact, r events.Record) error {
 	switch f.(type) {
 	case *eventv1.MemberJoined:
 		p := m.peer(about.GetNode())
-		p.joinReadAt, p.joinedAt = now, r.Time
+		p.joinReadAt = now
+		p.joinedAt = r.Time
 		if about.GetRun() == m.me.Number {
 			m.joinedAt = now
 			if m.cfg.Cluster != nil {
@@ -120,7 +123,8 @@ func (m *Membership) prepareRejoin(now time.Time) {
 	m.rejoinDelay = min(max(cluster.Return, 2*m.rejoinDelay), cluster.MaxWait)
 	m.outsideSince, m.me = now, newRun(m.me.Node)
 	if !m.leaving {
-		m.cfg.Logger.Warn("this process was removed from the cluster; it will rejoin", "after_ms", m.rejoinDelay.Milliseconds())
+		m.cfg.Logger.Warn("this process was removed from the cluster; it will rejoin",
+			"after_ms", m.rejoinDelay.Milliseconds())
 	}
 }
 
@@ -139,11 +143,15 @@ func (m *Membership) Hear(from string, b *clusterv1.Beat) {
 	}
 	now := time.Now()
 	p := m.peer(node)
-	p.address, p.multiaddrs, p.heartbeatAt, p.broken = from, b.Addresses, now, false
+	p.address = from
+	p.multiaddrs = b.Addresses
+	p.heartbeatAt = now
+	p.broken = false
 	if p.outage > 0 && b.LogAwayMs == 0 {
 		p.outageEnd = now
 	}
-	p.outage, p.workers = time.Duration(min(b.LogAwayMs, 1<<40))*time.Millisecond, b.Workers
+	p.outage = time.Duration(min(b.LogAwayMs, 1<<40)) * time.Millisecond
+	p.workers = b.Workers
 	if slices.Contains(b.Hears, m.me.Node) {
 		p.mutualAt = now
 	}
@@ -166,7 +174,13 @@ func (m *Membership) Peers() map[string]Peer {
 	defer m.mu.Unlock()
 	peers := make(map[string]Peer, len(m.peers))
 	for node, p := range m.peers {
-		peers[node] = Peer{p.address, !p.broken && time.Since(p.mutualAt) < cluster.Silence, p.workers, p.joinedAt, p.outage}
+		peers[node] = Peer{
+			Address:        p.address,
+			Heard:          !p.broken && time.Since(p.mutualAt) < cluster.Silence,
+			Workers:        p.workers,
+			Since:          p.joinedAt,
+			LogUnavailable: p.outage,
+		}
 	}
 	return peers
 }
@@ -221,12 +235,12 @@ func (m *Membership) broadcastHeartbeat() {
 			b.Hears = append(b.Hears, node)
 		}
 		if now.Sub(p.heartbeatAt) < cluster.Cut {
-			listeners[p.address] = listener{p.address, p.multiaddrs}
+			listeners[p.address] = listener{address: p.address, multiaddrs: p.multiaddrs}
 		}
 	}
 	for _, x := range m.state.Members {
 		if x.Run != m.me && x.Seat.GetPeerId() != "" {
-			listeners[x.Seat.PeerId] = listener{x.Seat.PeerId, x.Seat.Addresses}
+			listeners[x.Seat.PeerId] = listener{address: x.Seat.PeerId, multiaddrs: x.Seat.Addresses}
 		}
 	}
 	m.mu.Unlock()
@@ -257,8 +271,13 @@ func (m *Membership) watchCommand() *eventv1.Command {
 		return uint64(now.Sub(since).Milliseconds())
 	}
 	w := &eventv1.WatchMembers{
-		Me: m.me.Wire(), AwakeMs: ms(m.resumedAt), LogBackMs: ms(m.outageEnd), ToldMs: ms(m.reportedAt), OutsideMs: ms(m.outsideSince),
-		WaitMs: uint64(m.rejoinDelay.Milliseconds()), Works: works,
+		Me:        m.me.Wire(),
+		AwakeMs:   ms(m.resumedAt),
+		LogBackMs: ms(m.outageEnd),
+		ToldMs:    ms(m.reportedAt),
+		OutsideMs: ms(m.outsideSince),
+		WaitMs:    uint64(m.rejoinDelay.Milliseconds()),
+		Works:     works,
 	}
 	if !member {
 		w.Seat = m.joinFact()
@@ -292,7 +311,11 @@ func (m *Membership) watchCommand() *eventv1.Command {
 func (m *Membership) joinFact() *eventv1.MemberJoined {
 	s := &eventv1.MemberJoined{Who: m.me.Wire(), Rules: actors.Rules}
 	if c := m.cfg.Cluster; c != nil {
-		s.PeerId, s.Addresses, s.ApiUrl, s.Ledger, s.Lean = c.Seat.PeerId, c.Seat.Addresses, c.Seat.ApiUrl, c.Seat.Ledger, c.Seat.Lean
+		s.PeerId = c.Seat.PeerId
+		s.Addresses = c.Seat.Addresses
+		s.ApiUrl = c.Seat.ApiUrl
+		s.Ledger = c.Seat.Ledger
+		s.Lean = c.Seat.Lean
 	}
 	return s
 }

@@ -51,7 +51,9 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 // Evolve adds the owner of a claim to the state, or removes it.
 func Evolve(s State, fact events.Fact) (State, error) {
 	if r, ok := fact.(*eventv1.ClaimReleased); ok {
-		return State{Owners: slices.DeleteFunc(slices.Clone(s.Owners), func(owner string) bool { return owner == r.Owner })}, nil
+		return State{
+			Owners: slices.DeleteFunc(slices.Clone(s.Owners), func(owner string) bool { return owner == r.Owner }),
+		}, nil
 	}
 	f, ok := fact.(*eventv1.ContentClaimed)
 	if !ok {

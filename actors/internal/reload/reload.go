@@ -37,7 +37,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		return actors.Decision{}, fmt.Errorf("reload: %w: %T", actors.ErrUnknownCommand, cmd.GetKind())
 	case r.GetNode() == "" || r.File == "" || r.AtUs == 0:
 		return actors.Decision{}, ErrInvalid
-	case s == State{r.File, r.AtUs}:
+	case s == State{File: r.File, AtUs: r.AtUs}:
 		return actors.Decision{}, nil
 	}
 	return actors.Decision{Facts: []events.Fact{c.Reload}}, nil
@@ -49,5 +49,5 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	if !ok {
 		return s, fmt.Errorf("reload: %w: %s", actors.ErrUnknownFact, events.TypeOf(fact))
 	}
-	return State{f.File, f.AtUs}, nil
+	return State{File: f.File, AtUs: f.AtUs}, nil
 }

@@ -104,9 +104,13 @@ func (b *section) encode() *Plan { return encode([]*section{b}, b.weights, numbe
 // ports and steps of each variant, and the weights. The variants share the working memory.
 func encode(variants []*section, all weights, numbered numbering) *Plan {
 	table := headWords + variantWords*len(variants)
-	words, work, heap := table, 0, 0
+	words := table
+	work := 0
+	heap := 0
 	for _, b := range variants {
-		words, work, heap = words+b.words(), max(work, b.allocateBuffers()), max(heap, b.heapSize())
+		words += b.words()
+		work = max(work, b.allocateBuffers())
+		heap = max(heap, b.heapSize())
 	}
 	words = align(words)
 	workAt := words + all.size()
@@ -115,17 +119,23 @@ func encode(variants []*section, all weights, numbered numbering) *Plan {
 		fail("one sample needs %d MiB of memory, but the limit is 2 GiB", int64(total)>>18)
 	}
 	p := &Plan{Bytes: make([]byte, 0, 4*workAt), MemoryBytes: int64(total) * 4}
-	p.put(Magic, words, workAt, total, len(variants), int(boolToInt(numbered.samples)), int(boolToInt(numbered.results)), workAt+work)
+	p.put(Magic, words, workAt, total, len(variants), int(boolToInt(numbered.samples)),
+		int(boolToInt(numbered.results)), workAt+work)
 	at := table
 	for _, b := range variants {
 		p.put(at, len(b.inputs), len(b.outputs), len(b.steps))
 		at += b.words()
 	}
 	for _, b := range variants {
-		b.weightsAt, b.workAt = words, workAt
+		b.weightsAt = words
+		b.workAt = workAt
 		p.putSection(b)
 		v := b.describe(numbered)
-		p.Inputs, p.Outputs, p.Steps, p.Operations, p.Work = v.Inputs, v.Outputs, v.Steps, v.Operations, v.Work
+		p.Inputs = v.Inputs
+		p.Outputs = v.Outputs
+		p.Steps = v.Steps
+		p.Operations = v.Operations
+		p.Work = v.Work
 		p.SavedOperations = v.SavedOperations
 		if numbered.samples {
 			p.Variants = append(p.Variants, v)
@@ -160,7 +170,8 @@ func (p *Plan) put(words ...int) {
 // putSection appends the locations of the section's ports, and its steps.
 func (p *Plan) putSection(b *section) {
 	for _, v := range slices.Concat(b.inputs, b.outputs) {
-		p.put(b.address(v.operand()), size(v.dims)*v.encoding.words()|int(boolToInt(v.isVariable()))<<30|int(boolToInt(v.pixels))<<31)
+		p.put(b.address(v.operand()),
+			size(v.dims)*v.encoding.words()|int(boolToInt(v.isVariable()))<<30|int(boolToInt(v.pixels))<<31)
 	}
 	for _, s := range b.steps {
 		if s.code == stepGeneral {

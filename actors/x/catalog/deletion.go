@@ -5,8 +5,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Deletion declares the entity type of package deletion. That package offers [Content] to other programs as its function
-// Uses, so it imports this one, and cannot hold its own declaration as the other entity packages do.
+// Deletion declares the entity type of package deletion. That package offers [Content] to other programs as its
+// function Uses, so it imports this one, and cannot hold its own declaration as the other entity packages do.
 var Deletion = &declare.Entity{
 	ValidID: declare.IsEntityID,
 	Facts: []declare.AnyFact{

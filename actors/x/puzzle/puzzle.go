@@ -3,9 +3,9 @@
 // digests, the targets, and must return their positions. The module of package challenge does the search, with the same
 // fuel wherever the targets are.
 //
-// A compute puzzle hides 16 targets among independent tiles of a matrix product. A worker that computes a share f of the
-// tiles finds all targets with probability f^16, which is 1 in 65,536 for half of them. Stopping at the last target saves
-// a seventeenth on average.
+// A compute puzzle hides 16 targets among independent tiles of a matrix product. A worker that computes a share f of
+// the tiles finds all targets with probability f^16, which is 1 in 65,536 for half of them. Stopping at the last target
+// saves a seventeenth on average.
 //
 // A memory puzzle fills the memory with independent blocks, in which each word depends on the earlier ones. Each of its
 // 512 targets is the digest of one word, and the position of a target determines the offset of the next one within its

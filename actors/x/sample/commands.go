@@ -36,7 +36,9 @@ func (p *Planner) Command(now time.Duration) *eventv1.Command {
 		return failure("the requested bound needs the referee, which has no CPU budget and no trusted workers")
 	case len(p.suspects.pending) > 0:
 		workers := slices.Clone(p.suspects.pending[:min(len(p.suspects.pending), maxBatch)])
-		return &eventv1.Command{Kind: &eventv1.Command_DistrustWorkers{DistrustWorkers: &eventv1.DistrustWorkers{Workers: workers}}}
+		return &eventv1.Command{
+			Kind: &eventv1.Command_DistrustWorkers{DistrustWorkers: &eventv1.DistrustWorkers{Workers: workers}},
+		}
 	}
 	if c := p.recompute(); len(c.Chunks) > 0 {
 		return &eventv1.Command{Kind: &eventv1.Command_RecomputeChunks{RecomputeChunks: c}}
@@ -182,5 +184,7 @@ func (p *Planner) draw() *eventv1.Command {
 }
 
 func (p *Planner) close(key []byte) *eventv1.Command {
-	return &eventv1.Command{Kind: &eventv1.Command_CloseSample{CloseSample: &eventv1.CloseSample{Stage: p.stage(), Key: key}}}
+	return &eventv1.Command{
+		Kind: &eventv1.Command_CloseSample{CloseSample: &eventv1.CloseSample{Stage: p.stage(), Key: key}},
+	}
 }

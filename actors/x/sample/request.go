@@ -34,7 +34,8 @@ func (c Cost) String() string {
 	text := fmt.Sprintf("the bound needs up to %s by the referee, however long the input is", count(c.Checks, "check"))
 	if c.Chunks > 0 {
 		share := percent(uint32(uint64(c.Checks) * Unbounded / uint64(c.Chunks)))
-		text = fmt.Sprintf("the bound needs %s by the referee, %s of %s", count(c.Checks, "check"), share, count(c.Chunks, "chunk"))
+		text = fmt.Sprintf("the bound needs %s by the referee, %s of %s",
+			count(c.Checks, "check"), share, count(c.Chunks, "chunk"))
 	}
 	if c.Stages > 1 {
 		text += ", another sample for each later stage"

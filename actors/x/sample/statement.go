@@ -35,7 +35,8 @@ func describeChecks(r *eventv1.SampleReport) string {
 	}
 	var parts []string
 	for i, s := range r.Stages {
-		parts = append(parts, fmt.Sprintf("stage %d of %d: %s", i+1, len(r.Stages), describeSample(s.Chunks, s.Sampled, s.MaxWrongPerMillion)))
+		parts = append(parts,
+			fmt.Sprintf("stage %d of %d: %s", i+1, len(r.Stages), describeSample(s.Chunks, s.Sampled, s.MaxWrongPerMillion)))
 	}
 	return strings.Join(parts, "; ") + "; a wrong chunk affects every output that derives from it"
 }
@@ -50,7 +51,8 @@ func describeSample(chunks, sampled, perMillion uint32) string {
 	case sampled == chunks:
 		return checked + ", 0 wrong: the referee has confirmed them all"
 	}
-	return fmt.Sprintf("%s at random, 0 wrong: fewer than %s are wrong, with %d%% confidence", checked, percent(perMillion), ConfidencePercent)
+	return fmt.Sprintf("%s at random, 0 wrong: fewer than %s are wrong, with %d%% confidence",
+		checked, percent(perMillion), ConfidencePercent)
 }
 
 // percent rounds up to two significant digits, so that a statement never claims more than its report.

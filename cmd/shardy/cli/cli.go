@@ -30,7 +30,9 @@ func NewRoot(extra ...*cobra.Command) *cobra.Command {
 	return root
 }
 
-func newRoot(in io.Reader, out, errOut io.Writer, env func(string) string, extra []*cobra.Command) (*cobra.Command, *core.App) {
+func newRoot(
+	in io.Reader, out, errOut io.Writer, env func(string) string, extra []*cobra.Command,
+) (*cobra.Command, *core.App) {
 	a := &core.App{In: in, Out: out, Err: errOut, Env: env}
 	root := &cobra.Command{
 		Use:     "shardy",
@@ -45,8 +47,10 @@ func newRoot(in io.Reader, out, errOut io.Writer, env func(string) string, extra
 	root.SetErr(errOut)
 	root.SetFlagErrorFunc(core.FlagError)
 	p := root.PersistentFlags()
-	p.StringVar(&a.Flags.Address, "address", "", "URL of the orchestrator's API, for example http://127.0.0.1:7420, or a comma-separated list for a cluster (env SHARDY_ADDRESS)")
-	p.StringVar(&a.Flags.Token, "token", "", "bearer token for the API (prefer env SHARDY_TOKEN, because other users can see command lines)")
+	p.StringVar(&a.Flags.Address,
+		"address", "", "URL of the orchestrator's API, for example http://127.0.0.1:7420, or a comma-separated list for a cluster (env SHARDY_ADDRESS)")
+	p.StringVar(&a.Flags.Token,
+		"token", "", "bearer token for the API (prefer env SHARDY_TOKEN, because other users can see command lines)")
 	p.StringVar(&a.Flags.Context, "context", "", "saved context to use (env SHARDY_CONTEXT)")
 	p.BoolVar(&a.JSON, "json", false, "print JSON, one document per line")
 	p.BoolVar(&a.Yes, "yes", false, "do not ask for confirmation before irreversible actions")
@@ -63,13 +67,16 @@ func newRoot(in io.Reader, out, errOut io.Writer, env func(string) string, extra
 		}
 	}
 	add(groupWork, workcmd.RunCommand(a), infercmd.Command(a), examplecmd.Command(a), workcmd.JobCommand(a),
-		workcmd.PipelineCommand(a), workcmd.ModuleCommand(a), workcmd.RuntimeCommand(a), wasmcmd.WasmCommand(a), wasmcmd.GPUCommand(a))
+		workcmd.PipelineCommand(a), workcmd.ModuleCommand(a), workcmd.RuntimeCommand(a), wasmcmd.WasmCommand(a),
+		wasmcmd.GPUCommand(a))
 	add(groupOperate, admincmd.WorkerCommand(a, ledgercmd.WorkerCommands(a)...), workcmd.DLQCommand(a),
 		admincmd.PolicyCommand(a), admincmd.StatusCommand(a), admincmd.ClusterCommand(a))
-	add(groupOperate, admincmd.TokenCommand(a), admincmd.TenantCommand(a, workcmd.TenantDeleteCommand(a)), admincmd.UsageCommand(a))
+	add(groupOperate, admincmd.TokenCommand(a), admincmd.TenantCommand(a, workcmd.TenantDeleteCommand(a)),
+		admincmd.UsageCommand(a))
 	add(groupOperate, admincmd.PoolCommand(a))
 	add(groupOperate, logcmd.BackupCommand(a), logcmd.RestoreCommand(a))
-	add(groupInspect, workcmd.DeletionCommand(a), admincmd.AssignmentCommand(a), admincmd.EventCommand(a), logcmd.Command(a), auditcmd.Command(a))
+	add(groupInspect, workcmd.DeletionCommand(a), admincmd.AssignmentCommand(a), admincmd.EventCommand(a),
+		logcmd.Command(a), auditcmd.Command(a))
 	add(groupLedger, ledgercmd.LedgerCommand(a), ledgercmd.GenesisCommand(a), admincmd.MeshCommand(a))
 	add(groupSelf, admincmd.ContextCommand(a), admincmd.VersionCommand(a))
 	core.TrackInputFlags(root)
@@ -135,7 +142,10 @@ func Main(extra ...*cobra.Command) int {
 	return run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, os.Getenv, extra...)
 }
 
-func run(ctx context.Context, args []string, in io.Reader, out, errOut io.Writer, env func(string) string, extra ...*cobra.Command) int {
+func run(
+	ctx context.Context, args []string, in io.Reader, out, errOut io.Writer, env func(string) string,
+	extra ...*cobra.Command,
+) int {
 	root, a := newRoot(in, out, errOut, env, extra)
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)

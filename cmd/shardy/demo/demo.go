@@ -303,7 +303,9 @@ func (d *session) startServer(ctx context.Context) error {
 }
 
 // startProcess starts an orchestrator process, waits until it is listening, and returns its URL.
-func (d *session) startProcess(ctx context.Context, name string, flags ...string) (p *process.Process, at string, err error) {
+func (d *session) startProcess(
+	ctx context.Context, name string, flags ...string,
+) (p *process.Process, at string, err error) {
 	p, at, err = d.startListener(ctx, name, append([]string{"serve"}, flags...)...)
 	if err != nil {
 		return nil, "", err
@@ -354,7 +356,8 @@ func (d *session) startWorker(w *worker) error {
 	case dropper:
 		args = append(args, "--dishonest", "drop")
 	}
-	if w.proc, err = d.group.Start(w.name, args...); err != nil {
+	w.proc, err = d.group.Start(w.name, args...)
+	if err != nil {
 		return err
 	}
 	d.workers = append(d.workers, w)
@@ -376,7 +379,7 @@ func (d *session) planWorkers() []*worker {
 	for _, k := range []struct {
 		n    int
 		kind kind
-	}{{d.cfg.Workers, honest}, {d.cfg.Liars, liar}, {d.cfg.Droppers, dropper}} {
+	}{{n: d.cfg.Workers, kind: honest}, {n: d.cfg.Liars, kind: liar}, {n: d.cfg.Droppers, kind: dropper}} {
 		for i := range k.n {
 			all = append(all, &worker{name: fmt.Sprintf("%s-%d", k.kind, i+1), kind: k.kind})
 		}

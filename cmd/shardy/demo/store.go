@@ -71,7 +71,9 @@ func (d *session) audit(ctx context.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("replay: %w", err)
 	}
-	d.sum.Events, d.sum.Replayed, d.sum.Divergences = int(report.Events), int(report.Commands), int(report.Divergences)
+	d.sum.Events = int(report.Events)
+	d.sum.Replayed = int(report.Commands)
+	d.sum.Divergences = int(report.Divergences)
 	return nil
 }
 

@@ -52,8 +52,13 @@ type backups struct {
 func (o *Orchestrator) openBackups(ctx context.Context) (err error) {
 	if c := o.cfg.Backup; c.To != "" {
 		o.backups.schedule, err = backup.NewSchedule(ctx, backup.ScheduleConfig{
-			Destination: c.To, Passphrase: c.Passphrase, Every: c.Every, Log: o.storage.log, Ready: o.ready, Logger: o.cfg.Logger,
-			Source: func(by string) backup.Source { return o.backupAPI(by) },
+			Destination: c.To,
+			Passphrase:  c.Passphrase,
+			Every:       c.Every,
+			Log:         o.storage.log,
+			Ready:       o.ready,
+			Logger:      o.cfg.Logger,
+			Source:      func(by string) backup.Source { return o.backupAPI(by) },
 		})
 	}
 	return err
@@ -66,7 +71,8 @@ func (b *backups) lastSuccessMetric(ctx context.Context, log events.Log, logUnav
 			b.lastSuccess.Store(last.GetAtUs())
 		}
 	}
-	return gauge("backup_last_success_timestamp_seconds", "Unix time at which the latest backup was completed, or 0 if there is none.",
+	return gauge("backup_last_success_timestamp_seconds",
+		"Unix time at which the latest backup was completed, or 0 if there is none.",
 		float64(b.lastSuccess.Load())/1e6)
 }
 
@@ -89,7 +95,7 @@ type backupAPI struct {
 }
 
 func (o *Orchestrator) backupAPI(by string) op.BackupServiceHandler {
-	return backupAPI{backup.Reader{Log: o.storage.log, Blobs: o.storage.blobs}, o, by}
+	return backupAPI{Reader: backup.Reader{Log: o.storage.log, Blobs: o.storage.blobs}, o: o, by: by}
 }
 
 // recordedName removes the credentials from a destination that a caller has named.
@@ -100,22 +106,27 @@ func recordedName(destination string) string {
 	return destination // It is a path on the caller's machine.
 }
 
-func (b backupAPI) BeginBackup(ctx context.Context, req *operatorv1.BeginBackupRequest) (_ *operatorv1.BeginBackupResponse, err error) {
+func (b backupAPI) BeginBackup(
+	ctx context.Context, req *operatorv1.BeginBackupRequest,
+) (_ *operatorv1.BeginBackupResponse, err error) {
 	o := b.o
 	if o.cfg.DataDir == "" {
 		return nil, operator.ErrNoDataDir
 	}
 	res := &operatorv1.BeginBackupResponse{Keys: map[string][]byte{}, Cluster: o.cluster != nil}
-	if res.Deployment, err = deployment.Identity(ctx, o.storage.log); err != nil {
+	res.Deployment, err = deployment.Identity(ctx, o.storage.log)
+	if err != nil {
 		return nil, err
 	}
 	res.Keys[identity.ServerKey] = o.storage.key.Seed()
 	for _, name := range []string{identity.GroupKey, identity.RingerKey} {
-		if res.Keys[name], err = identity.Secret(o.cfg.DataDir, name); err != nil {
+		res.Keys[name], err = identity.Secret(o.cfg.DataDir, name)
+		if err != nil {
 			return nil, err
 		}
 	}
-	if res.Checkpoint, err = o.views.checkpointForBackup(ctx); err != nil {
+	res.Checkpoint, err = o.views.checkpointForBackup(ctx)
+	if err != nil {
 		return nil, err
 	}
 	_, err = o.host.Do(ctx, actors.BackupsAddress, &eventv1.Command{Kind: &eventv1.Command_StartBackup{
@@ -143,17 +154,27 @@ func (v *views) checkpointForBackup(ctx context.Context) ([]byte, error) {
 	return signed, nil
 }
 
-func (b backupAPI) FinishBackup(ctx context.Context, req *operatorv1.FinishBackupRequest) (*operatorv1.FinishBackupResponse, error) {
+func (b backupAPI) FinishBackup(
+	ctx context.Context, req *operatorv1.FinishBackupRequest,
+) (*operatorv1.FinishBackupResponse, error) {
 	f := req.Backup
 	_, err := b.o.host.Do(ctx, actors.BackupsAddress, &eventv1.Command{Kind: &eventv1.Command_CompleteBackup{
 		CompleteBackup: &eventv1.CompleteBackup{Backup: &eventv1.BackupCompleted{
-			By: b.by, Destination: recordedName(f.Destination), Number: f.Number, Events: f.Events, NewEvents: f.NewEvents, Bytes: f.Bytes, Missing: f.Missing,
+			By:          b.by,
+			Destination: recordedName(f.Destination),
+			Number:      f.Number,
+			Events:      f.Events,
+			NewEvents:   f.NewEvents,
+			Bytes:       f.Bytes,
+			Missing:     f.Missing,
 		}},
 	}})
 	return new(operatorv1.FinishBackupResponse), err
 }
 
-func (b backupAPI) ListBackups(ctx context.Context, _ *operatorv1.ListBackupsRequest) (*operatorv1.ListBackupsResponse, error) {
+func (b backupAPI) ListBackups(
+	ctx context.Context, _ *operatorv1.ListBackupsRequest,
+) (*operatorv1.ListBackupsResponse, error) {
 	res, err := backup.Recorded(ctx, b.o.storage.log)
 	if s := b.o.backups.schedule; err == nil && s != nil {
 		res.Destination, res.Error = s.Name(), s.LastError()
@@ -161,7 +182,9 @@ func (b backupAPI) ListBackups(ctx context.Context, _ *operatorv1.ListBackupsReq
 	return res, err
 }
 
-func (b backupAPI) RequestBackup(context.Context, *operatorv1.RequestBackupRequest) (*operatorv1.RequestBackupResponse, error) {
+func (b backupAPI) RequestBackup(
+	context.Context, *operatorv1.RequestBackupRequest,
+) (*operatorv1.RequestBackupResponse, error) {
 	s := b.o.backups.schedule
 	if s == nil {
 		return nil, operator.ErrNoBackupDestination
@@ -178,6 +201,7 @@ func (d dashboardBackups) ListBackups(ctx context.Context) (*operatorv1.ListBack
 }
 
 func (d dashboardBackups) RequestBackup(ctx context.Context, by string) error {
-	_, err := act(ctx, actions{d.o.api}, by, op.BackupServiceRequestBackupProcedure, d.o.api.RequestBackup, new(operatorv1.RequestBackupRequest))
+	_, err := act(ctx, actions{d.o.api}, by, op.BackupServiceRequestBackupProcedure, d.o.api.RequestBackup,
+		new(operatorv1.RequestBackupRequest))
 	return err
 }

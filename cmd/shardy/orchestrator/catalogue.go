@@ -31,7 +31,8 @@ func (c catalogue) awaitProjection(ctx context.Context, projection string) error
 	}
 	deadline, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	if err := c.views.runner.WaitFor(deadline, projection, head); err != nil && (ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded)) {
+	if err := c.views.runner.WaitFor(deadline, projection, head); err != nil &&
+		(ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded)) {
 		return err
 	}
 	return nil
@@ -78,8 +79,20 @@ func (c catalogue) Jobs(ctx context.Context, q readmodel.JobQuery) ([]*operatorv
 	rows, next, err := c.views.model.Jobs(ctx, q)
 	return convertRows(rows, next, err, func(j readmodel.JobRow) *operatorv1.JobRow {
 		return &operatorv1.JobRow{
-			Id: j.ID, State: j.State, Kind: j.Kind, Tenant: j.Tenant, Pipeline: j.Pipeline, SubmittedUs: micros(j.Submitted), DecidedUs: micros(j.Decided),
-			DeadLetter: j.Reason, Basis: j.Basis, Stage: j.Stage, Chunk: j.Chunk, Module: j.Module, Round: j.Round, Attempts: j.Attempts,
+			Id:           j.ID,
+			State:        j.State,
+			Kind:         j.Kind,
+			Tenant:       j.Tenant,
+			Pipeline:     j.Pipeline,
+			SubmittedUs:  micros(j.Submitted),
+			DecidedUs:    micros(j.Decided),
+			DeadLetter:   j.Reason,
+			Basis:        j.Basis,
+			Stage:        j.Stage,
+			Chunk:        j.Chunk,
+			Module:       j.Module,
+			Round:        j.Round,
+			Attempts:     j.Attempts,
 			Contradicted: j.Contradicted,
 		}
 	})
@@ -93,23 +106,47 @@ func (c catalogue) Pipelines(ctx context.Context, q readmodel.PipelineQuery) ([]
 	rows, next, err := c.views.model.Pipelines(ctx, q)
 	return convertRows(rows, next, err, func(p readmodel.PipelineRow) *operatorv1.Pipeline {
 		return &operatorv1.Pipeline{
-			Id: p.ID, State: p.State, Name: p.Name, Tenant: p.Tenant, Stage: p.Stage, Stages: p.Stages, Settled: p.Settled, Chunks: p.Chunks,
-			Failed: p.Failed, Reused: p.Reused, SubmittedUs: micros(p.Submitted), EndedUs: micros(p.Ended), Detail: p.Detail, OutputBytes: p.OutputBytes,
-			Sample: p.Sample, Statement: p.Statement(),
+			Id:          p.ID,
+			State:       p.State,
+			Name:        p.Name,
+			Tenant:      p.Tenant,
+			Stage:       p.Stage,
+			Stages:      p.Stages,
+			Settled:     p.Settled,
+			Chunks:      p.Chunks,
+			Failed:      p.Failed,
+			Reused:      p.Reused,
+			SubmittedUs: micros(p.Submitted),
+			EndedUs:     micros(p.Ended),
+			Detail:      p.Detail,
+			OutputBytes: p.OutputBytes,
+			Sample:      p.Sample,
+			Statement:   p.Statement(),
 		}
 	})
 }
 
 // DeadLetters lists dead letters.
-func (c catalogue) DeadLetters(ctx context.Context, q readmodel.DeadLetterQuery) ([]*operatorv1.DeadLetter, string, error) {
+func (c catalogue) DeadLetters(
+	ctx context.Context, q readmodel.DeadLetterQuery,
+) ([]*operatorv1.DeadLetter, string, error) {
 	if err := c.ready(ctx); err != nil {
 		return nil, "", err
 	}
 	rows, next, err := c.views.model.DeadLetters(ctx, q)
 	return convertRows(rows, next, err, func(d readmodel.DeadLetter) *operatorv1.DeadLetter {
 		return &operatorv1.DeadLetter{
-			Id: d.Job, Reason: d.Reason, Detail: d.Detail, Tenant: d.Tenant, Pipeline: d.Pipeline, AtUs: micros(d.At), Round: d.Round,
-			Kind: d.Kind, Module: d.Module, Stage: d.Stage, Chunk: d.Chunk,
+			Id:       d.Job,
+			Reason:   d.Reason,
+			Detail:   d.Detail,
+			Tenant:   d.Tenant,
+			Pipeline: d.Pipeline,
+			AtUs:     micros(d.At),
+			Round:    d.Round,
+			Kind:     d.Kind,
+			Module:   d.Module,
+			Stage:    d.Stage,
+			Chunk:    d.Chunk,
 		}
 	})
 }
@@ -152,7 +189,9 @@ func (c catalogue) CountJobs(ctx context.Context, q readmodel.JobQuery) (counts 
 }
 
 // CountPipelines counts pipelines by state.
-func (c catalogue) CountPipelines(ctx context.Context, q readmodel.PipelineQuery) (counts []*operatorv1.PipelineCount, err error) {
+func (c catalogue) CountPipelines(
+	ctx context.Context, q readmodel.PipelineQuery,
+) (counts []*operatorv1.PipelineCount, err error) {
 	found, err := c.views.model.CountPipelines(ctx, q)
 	for s := range int32(len(operatorv1.PipelineState_name)) {
 		if n := found[operatorv1.PipelineState(s)]; n > 0 {
@@ -163,7 +202,9 @@ func (c catalogue) CountPipelines(ctx context.Context, q readmodel.PipelineQuery
 }
 
 // CountDeadLetters counts dead letters by reason.
-func (c catalogue) CountDeadLetters(ctx context.Context, q readmodel.DeadLetterQuery) (counts []*operatorv1.DeadLetterCount, err error) {
+func (c catalogue) CountDeadLetters(
+	ctx context.Context, q readmodel.DeadLetterQuery,
+) (counts []*operatorv1.DeadLetterCount, err error) {
 	found, err := c.views.model.CountDeadLetters(ctx, q)
 	for r := range int32(len(eventv1.DeadLetterReason_name)) {
 		if n := found[eventv1.DeadLetterReason(r)]; n > 0 {
@@ -174,7 +215,9 @@ func (c catalogue) CountDeadLetters(ctx context.Context, q readmodel.DeadLetterQ
 }
 
 // CountWorkers counts workers by tier and state.
-func (c catalogue) CountWorkers(ctx context.Context, q readmodel.WorkerQuery) (counts []*operatorv1.WorkerCount, err error) {
+func (c catalogue) CountWorkers(
+	ctx context.Context, q readmodel.WorkerQuery,
+) (counts []*operatorv1.WorkerCount, err error) {
 	found, err := c.views.model.CountWorkers(ctx, q)
 	for _, n := range found {
 		counts = append(counts, &operatorv1.WorkerCount{Tier: n.Tier, State: string(n.State), Count: uint64(n.N)})

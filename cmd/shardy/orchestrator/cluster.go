@@ -74,18 +74,30 @@ func (o *Orchestrator) openCluster(ctx context.Context) error {
 		lost:         make(chan struct{}, 1),
 	}
 	p.transport, err = transport.Open(transport.Config{
-		System: host.NewSystem(o.cfg.Logger), Network: c.Secrets.Network, Listen: []string{listen}, Announce: announce, Logger: o.cfg.Logger,
+		System:   host.NewSystem(o.cfg.Logger),
+		Network:  c.Secrets.Network,
+		Listen:   []string{listen},
+		Announce: announce,
+		Logger:   o.cfg.Logger,
 	})
 	if err != nil {
 		return fmt.Errorf("cluster: %w", err)
 	}
 	o.closers.add(p.transport.Close)
 	o.closers.add(func() error { p.apiTransport.CloseIdleConnections(); return nil })
-	p.joined = &eventv1.MemberJoined{PeerId: p.transport.ID(), Addresses: p.transport.Addresses(), Ledger: o.cfg.Mesh != nil, Lean: c.Lean}
+	p.joined = &eventv1.MemberJoined{
+		PeerId:    p.transport.ID(),
+		Addresses: p.transport.Addresses(),
+		Ledger:    o.cfg.Mesh != nil,
+		Lean:      c.Lean,
+	}
 	o.cluster = p
 	o.member = membership.New(membership.Config{
 		Log: o.storage.log, Node: o.cfg.Node, Logger: o.cfg.Logger, Cluster: &membership.Cluster{
-			Seat: p.joined, Say: o.cluster.sendHeartbeat, Workers: func() uint32 { return uint32(o.gateway.Stats().Sessions) }, Changed: o.cluster.onMembershipChange,
+			Seat:    p.joined,
+			Say:     o.cluster.sendHeartbeat,
+			Workers: func() uint32 { return uint32(o.gateway.Stats().Sessions) },
+			Changed: o.cluster.onMembershipChange,
 		},
 	})
 	p.member = o.member
@@ -157,7 +169,9 @@ func (p *clusterNode) probe() []byte {
 // the new identity to its bucket, so that bucket must be the right one. Until the log has an
 // identity, the marker blob from probe is the only way to recognise it.
 func (p *clusterNode) checkProbe(ctx context.Context, s cluster.State) error {
-	other := slices.IndexFunc(s.Members, func(m cluster.Member) bool { return m.Seat.GetPeerId() != "" && m.Node != p.cfg.Node })
+	other := slices.IndexFunc(s.Members, func(m cluster.Member) bool {
+		return m.Seat.GetPeerId() != "" && m.Node != p.cfg.Node
+	})
 	if other < 0 {
 		return nil
 	}
@@ -166,7 +180,8 @@ func (p *clusterNode) checkProbe(ctx context.Context, s cluster.State) error {
 	}
 	found, err := p.storage.blobs.Has(ctx, sha256.Sum256(p.probe()))
 	if err == nil && !found {
-		err = fmt.Errorf("%w: use the same --blob-url as node %q; if it already is the same, run `shardy log adopt`", ErrBlobsApart, s.Members[other].Node)
+		err = fmt.Errorf("%w: use the same --blob-url as node %q; if it already is the same, run `shardy log adopt`",
+			ErrBlobsApart, s.Members[other].Node)
 	}
 	return err
 }
@@ -229,7 +244,13 @@ func (p *clusterNode) onMembershipChange(s cluster.State, me cluster.Run) {
 	for i := range host.DefaultShards {
 		owner, _ := s.Place(i)
 		if old, had := before.Place(i); owner.Run != old.Run {
-			p.recordMove(move{shard: i, from: old.Node, to: owner.Node, at: now, why: moveReason(had, s.Has(old.Run), change.Left(old))})
+			p.recordMove(move{
+				shard: i,
+				from:  old.Node,
+				to:    owner.Node,
+				at:    now,
+				why:   moveReason(had, s.Has(old.Run), change.Left(old)),
+			})
 		}
 	}
 	p.mu.Unlock()
@@ -244,7 +265,11 @@ func (v *views) openWorkAt(ctx context.Context, at events.Position) (host.Open, 
 	if err := v.runner.WaitFor(ctx, v.open.Name(), at); err != nil {
 		return host.Open{}, err
 	}
-	return host.Open{Jobs: v.open.OpenJobs(), Pipelines: v.open.PipelinesToReopen(), Corrected: v.open.CorrectedJobs()}, nil
+	return host.Open{
+		Jobs:      v.open.OpenJobs(),
+		Pipelines: v.open.PipelinesToReopen(),
+		Corrected: v.open.CorrectedJobs(),
+	}, nil
 }
 
 // handOver leaves the cluster and waits until the other members can take over this process's

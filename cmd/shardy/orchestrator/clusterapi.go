@@ -54,10 +54,13 @@ func moveReason(had, stays, left bool) operatorv1.MoveReason {
 type clusterAPI struct{ o *Orchestrator }
 
 // GetCluster returns the members, shards and recent moves. It does not read the log.
-func (c clusterAPI) GetCluster(ctx context.Context, _ *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
+func (c clusterAPI) GetCluster(
+	ctx context.Context, _ *operatorv1.GetClusterRequest,
+) (*operatorv1.GetClusterResponse, error) {
 	o, p := c.o, c.o.cluster
 	s, me := o.member.List()
-	peers, shards := o.member.Peers(), o.host.Shards()
+	peers := o.member.Peers()
+	shards := o.host.Shards()
 	stats, err := o.host.Stats(ctx)
 	if err != nil {
 		return nil, err
@@ -69,18 +72,29 @@ func (c clusterAPI) GetCluster(ctx context.Context, _ *operatorv1.GetClusterRequ
 		sh := &operatorv1.ClusterShard{Number: uint32(i), Owner: owner.Node}
 		has[owner.Node]++
 		if owner.Run == me && !st.Mine {
-			sh.Owner, sh.Next = "", owner.Node
+			sh.Owner = ""
+			sh.Next = owner.Node
 		}
 		if st.Mine {
-			sh.Epoch, sh.Entities = st.Epoch, new(uint32(st.Entities))
+			sh.Epoch = st.Epoch
+			sh.Entities = new(uint32(st.Entities))
 		}
 		res.Shards = append(res.Shards, sh)
 	}
 	for _, m := range s.Members {
 		peer := peers[m.Node]
 		x := &operatorv1.ClusterMember{
-			Node: m.Node, Run: m.Number, Url: m.Seat.GetApiUrl(), PeerId: m.Seat.GetPeerId(), SinceUs: micros(peer.Since), Doubted: m.Doubted,
-			Heard: peer.Heard, Works: m.Works, Shards: has[m.Node], Ledger: m.Seat.GetLedger(), Lean: m.Seat.GetLean(),
+			Node:    m.Node,
+			Run:     m.Number,
+			Url:     m.Seat.GetApiUrl(),
+			PeerId:  m.Seat.GetPeerId(),
+			SinceUs: micros(peer.Since),
+			Doubted: m.Doubted,
+			Heard:   peer.Heard,
+			Works:   m.Works,
+			Shards:  has[m.Node],
+			Ledger:  m.Seat.GetLedger(),
+			Lean:    m.Seat.GetLean(),
 		}
 		if m.Doubted {
 			x.DoubtedBy = m.Doubter.Node
@@ -127,7 +141,9 @@ func (p *clusterNode) listMoves(h *host.Host) (all []*operatorv1.ClusterMove) {
 const drainNodeTimeout = 5 * time.Second
 
 // DrainNode asks a process to leave the cluster and hand over its shards and workers.
-func (c clusterAPI) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequest) (*operatorv1.DrainNodeResponse, error) {
+func (c clusterAPI) DrainNode(
+	ctx context.Context, req *operatorv1.DrainNodeRequest,
+) (*operatorv1.DrainNodeResponse, error) {
 	o := c.o
 	s, me := o.member.List()
 	peer := o.member.Peers()[req.Node]

@@ -184,7 +184,8 @@ func (c Config) Validate() error {
 
 // api returns the complete configuration of the API.
 func (c Config) api() operator.Config {
-	c.API.Listen, c.API.Tokens = c.Listen, c.Tokens
+	c.API.Listen = c.Listen
+	c.API.Tokens = c.Tokens
 	return c.API
 }
 

@@ -24,18 +24,28 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 		return nil
 	}
 	deps := dashboard.Deps{
-		Model: o.views.model, Runner: o.views.runner, Log: o.storage.history(), Blobs: o.storage.blobs,
-		Actions: actions{o.api}, Figures: o.dashboardStats, Explain: o.host.Explain, Diagnostics: o.diagnostics,
+		Model:       o.views.model,
+		Runner:      o.views.runner,
+		Log:         o.storage.history(),
+		Blobs:       o.storage.blobs,
+		Actions:     actions{o.api},
+		Figures:     o.dashboardStats,
+		Explain:     o.host.Explain,
+		Diagnostics: o.diagnostics,
 		Live: func(key []byte) (dashboard.LiveWorker, bool) {
 			credits, held, ok := o.gateway.Live(key)
 			return dashboard.LiveWorker{Credits: credits, InFlight: int(held), Node: o.cfg.Node}, ok
 		},
 		Address:       func(r *http.Request) string { return o.gateway.AddressOf(r).String() },
-		Pools:         dashboardPools{actions{o.api}, o.pools},
+		Pools:         dashboardPools{actions: actions{o.api}, directory: o.pools},
 		TenantModules: o.api.TenantModules,
-		Tenants:       tenantPages{actions{o.api}, o.views.quotas},
+		Tenants:       tenantPages{actions: actions{o.api}, Quotas: o.views.quotas},
 		FailedChunks:  o.api.ListFailedChunksForDashboard,
-		ModuleNames:   exampleNames(), Secure: o.cfg.SecureCookies, Version: o.cfg.Version, Node: o.cfg.Node, Logger: o.cfg.Logger,
+		ModuleNames:   exampleNames(),
+		Secure:        o.cfg.SecureCookies,
+		Version:       o.cfg.Version,
+		Node:          o.cfg.Node,
+		Logger:        o.cfg.Logger,
 	}
 	deps.Deletions = dashboardDeletions{actions{o.api}}
 	deps.Backups = dashboardBackups{o}
@@ -46,17 +56,20 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 		deps.LoginKey = o.cfg.Cluster.Secrets.Login[:]
 	}
 	if o.ledger.node != nil {
-		shown := dashboardLedger{o.api, o.ledger.node.Chain()}
-		deps.Ledger, deps.Mesh = shown, shown
+		shown := dashboardLedger{api: o.api, chain: o.ledger.node.Chain()}
+		deps.Ledger = shown
+		deps.Mesh = shown
 	}
 	if o.cluster != nil {
 		deps.Cluster = clusterAPI{o}
 	}
 	if o.api.Open() == nil {
-		deps.Access, deps.WhileValid = access{o.api}, o.api.WhileValid
+		deps.Access = access{o.api}
+		deps.WhileValid = o.api.WhileValid
 	}
 	deps.Tokens = actions{o.api}
-	if o.dashboard, err = dashboard.New(deps); err != nil {
+	o.dashboard, err = dashboard.New(deps)
+	if err != nil {
 		return err
 	}
 	o.closers.add(o.dashboard.Close)
@@ -100,7 +113,9 @@ func (a access) Identify(_ context.Context, token string) (dashboard.Viewer, err
 type actions struct{ api *operator.API }
 
 // act authorises and calls one API method, and converts its error for the dashboard.
-func act[Req, Res any](ctx context.Context, a actions, by, procedure string, method func(context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
+func act[Req, Res any](
+	ctx context.Context, a actions, by, procedure string, method func(context.Context, *Req) (*Res, error), req *Req,
+) (*Res, error) {
 	ctx, err := a.api.Act(ctx, a.bearer(ctx, by), procedure)
 	if err != nil {
 		return nil, dashboardError(err)
@@ -116,7 +131,8 @@ func dashboardError(err error) error {
 		return nil
 	}
 	switch code, reason, text := operator.Refusal(err); code {
-	case connect.CodeInternal, connect.CodeDataLoss, connect.CodeUnavailable, connect.CodeCanceled, connect.CodeDeadlineExceeded:
+	case connect.CodeInternal, connect.CodeDataLoss, connect.CodeUnavailable, connect.CodeCanceled,
+		connect.CodeDeadlineExceeded:
 		return err
 	case connect.CodeNotFound:
 		return errors.Join(dashboard.ErrNotFound, err)
@@ -126,41 +142,56 @@ func dashboardError(err error) error {
 }
 
 func (a actions) DrainWorker(ctx context.Context, by string, key []byte, reason string) error {
-	_, err := act(ctx, a, by, op.WorkerServiceDrainWorkerProcedure, a.api.DrainWorker, &operatorv1.DrainWorkerRequest{Key: key, Reason: reason})
+	_, err := act(ctx, a, by, op.WorkerServiceDrainWorkerProcedure, a.api.DrainWorker,
+		&operatorv1.DrainWorkerRequest{Key: key, Reason: reason})
 	return err
 }
 
 func (a actions) BanWorker(ctx context.Context, by string, key []byte, reason string) error {
-	_, err := act(ctx, a, by, op.WorkerServiceBanWorkerProcedure, a.api.BanWorker, &operatorv1.BanWorkerRequest{Key: key, Reason: reason})
+	_, err := act(ctx, a, by, op.WorkerServiceBanWorkerProcedure, a.api.BanWorker,
+		&operatorv1.BanWorkerRequest{Key: key, Reason: reason})
 	return err
 }
 
 func (a actions) ReinstateWorker(ctx context.Context, by string, key []byte, reason string) error {
-	_, err := act(ctx, a, by, op.WorkerServiceReinstateWorkerProcedure, a.api.ReinstateWorker, &operatorv1.ReinstateWorkerRequest{Key: key, Reason: reason})
+	_, err := act(ctx, a, by, op.WorkerServiceReinstateWorkerProcedure, a.api.ReinstateWorker,
+		&operatorv1.ReinstateWorkerRequest{Key: key, Reason: reason})
 	return err
 }
 
 func (a actions) CancelJob(ctx context.Context, by, job, reason string) error {
-	_, err := act(ctx, a, by, op.JobServiceCancelJobProcedure, a.api.CancelJob, &operatorv1.CancelJobRequest{Id: job, Reason: reason})
+	_, err := act(ctx, a, by, op.JobServiceCancelJobProcedure, a.api.CancelJob,
+		&operatorv1.CancelJobRequest{Id: job, Reason: reason})
 	return err
 }
 
 func (a actions) CancelPipeline(ctx context.Context, by, pipeline, reason string) error {
-	_, err := act(ctx, a, by, op.PipelineServiceCancelPipelineProcedure, a.api.CancelPipeline, &operatorv1.CancelPipelineRequest{Id: pipeline, Reason: reason})
+	_, err := act(ctx, a, by, op.PipelineServiceCancelPipelineProcedure, a.api.CancelPipeline,
+		&operatorv1.CancelPipelineRequest{Id: pipeline, Reason: reason})
 	return err
 }
 
-func (a actions) RequeueJobs(ctx context.Context, by string, jobs []string, reason string, dry bool) ([]dashboard.Outcome, error) {
-	res, err := act(ctx, a, by, op.DeadLetterServiceRequeueDeadLettersProcedure, a.api.RequeueDeadLetters, &operatorv1.RequeueDeadLettersRequest{
-		Which: &operatorv1.RequeueDeadLettersRequest_Ids{Ids: &operatorv1.DeadLetterIds{Ids: jobs}}, Reason: reason, DryRun: dry,
-	})
+func (a actions) RequeueJobs(
+	ctx context.Context, by string, jobs []string, reason string, dry bool,
+) ([]dashboard.Outcome, error) {
+	res, err := act(ctx, a, by, op.DeadLetterServiceRequeueDeadLettersProcedure, a.api.RequeueDeadLetters,
+		&operatorv1.RequeueDeadLettersRequest{
+			Which:  &operatorv1.RequeueDeadLettersRequest_Ids{Ids: &operatorv1.DeadLetterIds{Ids: jobs}},
+			Reason: reason,
+			DryRun: dry,
+		})
 	return outcomes(res.GetOutcomes()), err
 }
 
-func (a actions) DiscardJobs(ctx context.Context, by string, jobs []string, reason string, dry bool) ([]dashboard.Outcome, error) {
-	res, err := act(ctx, a, by, op.DeadLetterServiceDiscardDeadLettersProcedure, a.api.DiscardDeadLetters, &operatorv1.DiscardDeadLettersRequest{
-		Which: &operatorv1.DiscardDeadLettersRequest_Ids{Ids: &operatorv1.DeadLetterIds{Ids: jobs}}, Reason: reason, DryRun: dry,
-	})
+func (a actions) DiscardJobs(
+	ctx context.Context, by string, jobs []string, reason string, dry bool,
+) ([]dashboard.Outcome, error) {
+	res, err := act(ctx, a, by, op.DeadLetterServiceDiscardDeadLettersProcedure, a.api.DiscardDeadLetters,
+		&operatorv1.DiscardDeadLettersRequest{
+			Which:  &operatorv1.DiscardDeadLettersRequest_Ids{Ids: &operatorv1.DeadLetterIds{Ids: jobs}},
+			Reason: reason,
+			DryRun: dry,
+		})
 	return outcomes(res.GetOutcomes()), err
 }
 
@@ -175,12 +206,19 @@ func outcomes(all []*operatorv1.DeadLetterOutcome) []dashboard.Outcome {
 	return out
 }
 
-func (a actions) EditJob(ctx context.Context, by, job string, edit dashboard.JobEdit, reason string, dry bool) (dashboard.Edited, error) {
-	res, err := act(ctx, a, by, op.DeadLetterServiceEditDeadLetterProcedure, a.api.EditDeadLetter, &operatorv1.EditDeadLetterRequest{
-		Id: job, Reason: reason, DryRun: dry, Edit: &operatorv1.DeadLetterEdit{
-			Module: edit.Module, FuelLimit: edit.FuelLimit, MinTier: edit.MinTier, MinMemoryBytes: edit.MinMemoryBytes, Priority: edit.Priority,
-		},
-	})
+func (a actions) EditJob(
+	ctx context.Context, by, job string, edit dashboard.JobEdit, reason string, dry bool,
+) (dashboard.Edited, error) {
+	res, err := act(ctx, a, by, op.DeadLetterServiceEditDeadLetterProcedure, a.api.EditDeadLetter,
+		&operatorv1.EditDeadLetterRequest{
+			Id: job, Reason: reason, DryRun: dry, Edit: &operatorv1.DeadLetterEdit{
+				Module:         edit.Module,
+				FuelLimit:      edit.FuelLimit,
+				MinTier:        edit.MinTier,
+				MinMemoryBytes: edit.MinMemoryBytes,
+				Priority:       edit.Priority,
+			},
+		})
 	if err != nil {
 		return dashboard.Edited{}, err
 	}

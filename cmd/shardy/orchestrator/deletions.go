@@ -36,7 +36,12 @@ func (o *Orchestrator) forgetErased(sums [][32]byte) {
 
 func (o *Orchestrator) buildDeleter() {
 	o.deleter = deleter.New(deleter.Config{
-		Host: o.host, Gate: o.gate, Holdings: o.views.holdings, Node: o.cfg.Node, Clustered: o.cluster != nil, Logger: o.cfg.Logger,
+		Host:      o.host,
+		Gate:      o.gate,
+		Holdings:  o.views.holdings,
+		Node:      o.cfg.Node,
+		Clustered: o.cluster != nil,
+		Logger:    o.cfg.Logger,
 		Retention: func() time.Duration { return time.Duration(o.policy.Load().GetRetentionMs()) * time.Millisecond },
 		TenantPeriods: func() (periods []time.Duration) {
 			for _, s := range append(o.views.quotas.Usage.All(), o.views.quotas.Usage.Status(tenant.Defaults)) {
@@ -71,6 +76,8 @@ func (d dashboardDeletions) Delete(ctx context.Context, by string, req *operator
 	return err
 }
 
-func (d dashboardDeletions) List(ctx context.Context, tenants []string, pageToken string) (*operatorv1.ListDeletionsResponse, error) {
+func (d dashboardDeletions) List(
+	ctx context.Context, tenants []string, pageToken string,
+) (*operatorv1.ListDeletionsResponse, error) {
 	return d.api.ListDeletionsForDashboard(ctx, tenants, &operatorv1.ListDeletionsRequest{PageToken: pageToken})
 }

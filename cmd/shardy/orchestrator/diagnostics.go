@@ -42,7 +42,10 @@ func (o *Orchestrator) diagnostics(ctx context.Context) ([]dashboard.Section, er
 	for _, c := range status.Counters {
 		counters.Rows = append(counters.Rows, dashboard.SectionRow{Name: c.Name, Value: strconv.FormatUint(c.Value, 10)})
 	}
-	config := dashboard.Section{Title: "Configuration", Note: "The effective settings and their sources. Secrets are redacted."}
+	config := dashboard.Section{
+		Title: "Configuration",
+		Note:  "The effective settings and their sources. Secrets are redacted.",
+	}
 	for _, s := range o.cfg.Settings {
 		config.Rows = append(config.Rows, dashboard.SectionRow{Name: s.Name, Value: s.Value, Origin: s.Source})
 	}
@@ -51,7 +54,10 @@ func (o *Orchestrator) diagnostics(ctx context.Context) ([]dashboard.Section, er
 
 // treeSection describes how much of the log is covered by signed checkpoints.
 func (v *views) treeSection() dashboard.Section {
-	s := dashboard.Section{Title: "Log tree", Note: "Merkle tree over the event log. Fetch a checkpoint with GET /checkpoint and store it elsewhere."}
+	s := dashboard.Section{
+		Title: "Log tree",
+		Note:  "Merkle tree over the event log. Fetch a checkpoint with GET /checkpoint and store it elsewhere.",
+	}
 	state := "signing"
 	if err := v.tree.Err(); err != nil {
 		state = err.Error()
@@ -76,7 +82,9 @@ const shownShards = 32
 // shardSection describes the busiest shards.
 func shardSection(all []host.ShardStats) dashboard.Section {
 	s := dashboard.Section{
-		Title: "Shards", Note: "The busiest of " + strconv.Itoa(len(all)) + ": entities in memory, requests waiting in their mailboxes, and pending deadlines.",
+		Title: "Shards",
+		Note: "The busiest of " + strconv.Itoa(len(all)) +
+			": entities in memory, requests waiting in their mailboxes, and pending deadlines.",
 		Columns: []string{"Shard#", "Entities#", "Waiting#", "Fullest mailbox#", "Deadlines#"},
 	}
 	slices.SortStableFunc(all, func(a, b host.ShardStats) int {

@@ -51,7 +51,8 @@ func (o *Orchestrator) services() func(path string) http.Handler {
 	if o.cluster == nil {
 		return func(string) http.Handler { return o.api }
 	}
-	ledger, fullNode := o.cluster.forward(o.api, o.cluster.ledgerURL), o.cluster.forward(o.api, o.cluster.fullNodeURL)
+	ledger := o.cluster.forward(o.api, o.cluster.ledgerURL)
+	fullNode := o.cluster.forward(o.api, o.cluster.fullNodeURL)
 	return func(path string) http.Handler {
 		switch {
 		case o.ledger.node == nil && slices.Contains(ledgerServices, path):

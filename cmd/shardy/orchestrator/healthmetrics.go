@@ -19,16 +19,19 @@ func (o *Orchestrator) workMetrics(ctx context.Context) []metrics.Figure {
 	all := []metrics.Figure{
 		gauge("jobs_open", "Jobs of the whole deployment that have not ended.", float64(counts.OpenJobs)),
 		gauge("pipelines_open", "Pipelines of the whole deployment that have not ended.", float64(counts.OpenPipelines)),
-		gauge("deletion_running", "1 while a deletion has been requested and has not finished.", boolValue(o.deleter.Running())),
+		gauge("deletion_running", "1 while a deletion has been requested and has not finished.",
+			boolValue(o.deleter.Running())),
 	}
 	if age, ok := o.views.oldestJobAge(ctx); ok {
-		all = append(all, gauge("oldest_job_age_seconds", "Time since the oldest open job was submitted or requeued; 0 if no job is open.", age.Seconds()))
+		all = append(all, gauge("oldest_job_age_seconds",
+			"Time since the oldest open job was submitted or requeued; 0 if no job is open.", age.Seconds()))
 	}
 	if o.cfg.lean() {
 		return all
 	}
 	if letters, err := o.views.openDeadLetters(ctx); err == nil {
-		all = append(all, gauge("dead_letters_open", "Dead letters that were neither requeued nor discarded. Lean members omit it.", float64(letters)))
+		all = append(all, gauge("dead_letters_open",
+			"Dead letters that were neither requeued nor discarded. Lean members omit it.", float64(letters)))
 	}
 	return all
 }
@@ -77,27 +80,36 @@ func (p *clusterNode) metrics(stats host.Stats) []metrics.Figure {
 	p.mu.Unlock()
 	return []metrics.Figure{
 		gauge("cluster_members", "Members of the cluster, as this process knows them.", float64(len(list.Members))),
-		gauge("cluster_members_suspected", "Members that have missed their heartbeats and are about to be removed.", float64(suspected)),
+		gauge("cluster_members_suspected", "Members that have missed their heartbeats and are about to be removed.",
+			float64(suspected)),
 		gauge("cluster_shards", "Shards of the cluster.", host.DefaultShards),
 		gauge("cluster_shards_owned", "Shards that this process owns.", float64(owned)),
-		gauge("cluster_rules_version", "Version of the rules in force, which is the lowest among the members.", float64(p.host.Rules())),
+		gauge("cluster_rules_version", "Version of the rules in force, which is the lowest among the members.",
+			float64(p.host.Rules())),
 		counter("cluster_shard_takeovers", "Shards that moved because their owner had failed.", float64(takeovers)),
 		counter("cluster_shard_handovers", "Shards that moved because a member joined or left.", float64(handovers)),
-		counter("cluster_late_writes_refused", "Appends of this process that the log refused because the shard had a new owner.", float64(stats.Fenced)),
+		counter("cluster_late_writes_refused",
+			"Appends of this process that the log refused because the shard had a new owner.", float64(stats.Fenced)),
 	}
 }
 
 // storeMetrics returns the metrics of the disks and the blob store, and the readiness that depends on them.
 func (o *Orchestrator) storeMetrics(stats host.Stats) []metrics.Figure {
 	all := o.storage.diskMetrics()
-	check, failures := o.storage.monitor.Err(), o.storage.blobs.Failures()
+	check := o.storage.monitor.Err()
+	failures := o.storage.blobs.Failures()
 	all = append(all,
 		gauge("ready", "1 while /readyz succeeds.", boolValue(check == nil && o.hostReady(stats) == nil)),
-		gauge("blob_store_unavailable", "1 while the blob store cannot be used.", boolValue(errors.Is(check, blobs.ErrUnavailable))))
+		gauge("blob_store_unavailable", "1 while the blob store cannot be used.",
+			boolValue(errors.Is(check, blobs.ErrUnavailable))))
 	for kind, n := range map[string]uint64{"read": failures.Reads, "write": failures.Writes, "corrupt": failures.Corrupt} {
 		all = append(all, metrics.Figure{
-			Name: "blob_errors_total", Help: "Reads and writes of the blob store that failed, and blobs that did not match their hash.",
-			Counter: true, Label: "kind", Of: kind, Value: float64(n),
+			Name:    "blob_errors_total",
+			Help:    "Reads and writes of the blob store that failed, and blobs that did not match their hash.",
+			Counter: true,
+			Label:   "kind",
+			Of:      kind,
+			Value:   float64(n),
 		})
 	}
 	return all

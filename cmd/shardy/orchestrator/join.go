@@ -13,7 +13,12 @@ import (
 // serveJoinPage registers the page that turns a browser tab into a worker.
 func (o *Orchestrator) serveJoinPage(mux *http.ServeMux) error {
 	style, mark := dashboard.Look()
-	page, err := browser.New(browser.Config{Style: style, Mark: mark, Record: o.views.recordOf, Mirrors: o.cfg.Door.Mirrors})
+	page, err := browser.New(browser.Config{
+		Style:   style,
+		Mark:    mark,
+		Record:  o.views.recordOf,
+		Mirrors: o.cfg.Door.Mirrors,
+	})
 	if err != nil {
 		return err
 	}

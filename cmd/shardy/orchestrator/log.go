@@ -41,7 +41,8 @@ func (s *storage) openLog(ctx context.Context) (events.Log, error) {
 // after the process has joined the members: a move that ends meanwhile then either sees this process
 // or is seen by it.
 func (s *storage) followMove(ctx context.Context) (err error) {
-	if s.move, err = deployment.LastMove(ctx, s.log); err != nil {
+	s.move, err = deployment.LastMove(ctx, s.log)
+	if err != nil {
 		return fmt.Errorf("event log: %w", err)
 	}
 	if err := s.move.Refusal(); err != nil {

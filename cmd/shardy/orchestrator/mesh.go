@@ -87,13 +87,23 @@ func (l *sharedLedger) open(ctx context.Context) (err error) {
 	l.attestations = newAttestationCache()
 	addresses, urls := splitBootstrap(c.Bootstrap)
 	l.node, err = node.Open(ctx, node.Config{
-		Key: l.storage.key, Genesis: c.Genesis, Dir: l.meshDir(),
+		Key:     l.storage.key,
+		Genesis: c.Genesis,
+		Dir:     l.meshDir(),
 		Mesh: mesh.Config{
 			Node: l.cfg.Node, Version: l.cfg.Version, Listen: c.Listen, Announce: c.Announce, Bootstrap: addresses,
 			MDNS: c.MDNS, Private: c.Private, Logger: l.cfg.Logger, Ports: mesh.Ports{Capacity: l.lastCapacity},
 		},
-		Attested: l.attestations.Verify, Meet: 500 * time.Millisecond, Heartbeat: c.Heartbeat, FreshLog: c.FreshLog, Restored: l.storage.restored != nil, Trusted: c.Trusted,
-		SnapshotBlocks: c.SnapshotBlocks, KeepBlocks: c.KeepBlocks, SegmentBytes: c.SegmentBytes, Logger: l.cfg.Logger,
+		Attested:       l.attestations.Verify,
+		Meet:           500 * time.Millisecond,
+		Heartbeat:      c.Heartbeat,
+		FreshLog:       c.FreshLog,
+		Restored:       l.storage.restored != nil,
+		Trusted:        c.Trusted,
+		SnapshotBlocks: c.SnapshotBlocks,
+		KeepBlocks:     c.KeepBlocks,
+		SegmentBytes:   c.SegmentBytes,
+		Logger:         l.cfg.Logger,
 	})
 	if err != nil {
 		return fmt.Errorf("mesh: %w", err)

@@ -19,14 +19,18 @@ func (l *sharedLedger) meshMetrics() []metrics.Figure {
 		gauge("ledger_validators", "Number of validators for the next block.", float64(n.Validators)),
 		gauge("ledger_votes", "1 while this orchestrator votes on blocks.", boolValue(n.Role == consensus.Validator)),
 		gauge("ledger_failed", "1 if consensus has failed permanently on this orchestrator.", boolValue(n.Failure != nil)),
-		gauge("ledger_pending", "Transactions accepted by this orchestrator that are not in a block yet.", float64(n.Pending)),
-		gauge("ledger_accusations", "Cases of validator equivocation that are being reported to the ledger.", float64(n.Accusing)),
+		gauge("ledger_pending", "Transactions accepted by this orchestrator that are not in a block yet.",
+			float64(n.Pending)),
+		gauge("ledger_accusations", "Cases of validator equivocation that are being reported to the ledger.",
+			float64(n.Accusing)),
 		counter("ledger_restarts", "Times the consensus engine was restarted.", float64(n.Restarts)),
 		counter("ledger_messages_dropped", "Validator messages dropped because a queue was full.", float64(n.Dropped)),
 		gauge("mesh_peers", "Connected peers.", float64(len(m.Peers))),
 		gauge("mesh_orchestrators", "Other orchestrators that have recently announced themselves.", float64(m.Orchestrators)),
 		gauge("mesh_validators_reached", "Other validators that are connected.", float64(m.Reached)),
-		gauge("mesh_unreachable", "1 while no peer has connected to this orchestrator and its advertised addresses cannot work for them.", boolValue(m.Reachability == mesh.Unreachable)),
+		gauge("mesh_unreachable",
+			"1 while no peer has connected to this orchestrator and its advertised addresses cannot work for them.",
+			boolValue(m.Reachability == mesh.Unreachable)),
 		counter("mesh_refused", "Connections, dials and streams that were refused.", float64(m.Refused)),
 		counter("mesh_gossip_cut", "Gossip messages dropped because their sender exceeded its rate limit.", float64(m.Cut)),
 		counter("mesh_bytes_in", "Bytes received from peers.", float64(m.Bandwidth.In)),
@@ -34,8 +38,22 @@ func (l *sharedLedger) meshMetrics() []metrics.Figure {
 	}
 	for _, t := range m.Topics {
 		all = append(all,
-			metrics.Figure{Name: "mesh_messages_in_total", Help: "Gossip messages accepted.", Counter: true, Label: "topic", Of: t.Name, Value: float64(t.In)},
-			metrics.Figure{Name: "mesh_messages_rejected_total", Help: "Gossip messages rejected as provably invalid.", Counter: true, Label: "topic", Of: t.Name, Value: float64(t.Rejected)})
+			metrics.Figure{
+				Name:    "mesh_messages_in_total",
+				Help:    "Gossip messages accepted.",
+				Counter: true,
+				Label:   "topic",
+				Of:      t.Name,
+				Value:   float64(t.In),
+			},
+			metrics.Figure{
+				Name:    "mesh_messages_rejected_total",
+				Help:    "Gossip messages rejected as provably invalid.",
+				Counter: true,
+				Label:   "topic",
+				Of:      t.Name,
+				Value:   float64(t.Rejected),
+			})
 	}
 	return append(all, l.settlementMetrics()...)
 }
@@ -52,13 +70,20 @@ func (l *sharedLedger) settlementMetrics() []metrics.Figure {
 		gauge("settlement_sent", "Settlement transactions that were sent but are not in a block yet.", float64(s.Sent)),
 		gauge("settlement_doubts", "Slashes waiting for the referee's confirmation.", float64(s.Doubts)),
 		gauge("settlement_held", "Payments that are held for pipelines with a bound.", float64(s.Held)),
-		gauge("settlement_poor", "1 while the orchestrator's balance is too low for the next payment.", boolValue(s.Poor != nil)),
-		gauge("settlement_stale", "1 while settlement, started with empty state, waits for a new block before it processes older events.", boolValue(s.Stale)),
+		gauge("settlement_poor", "1 while the orchestrator's balance is too low for the next payment.",
+			boolValue(s.Poor != nil)),
+		gauge("settlement_stale",
+			"1 while settlement, started with empty state, waits for a new block before it processes older events.",
+			boolValue(s.Stale)),
 		gauge("settlement_failed", "1 if settlement has stopped permanently.", boolValue(s.Failed != nil)),
-		gauge("settlement_anchored_events", "Number of log events covered by the latest checkpoint anchored on the ledger.", float64(s.Anchored)),
+		gauge("settlement_anchored_events",
+			"Number of log events covered by the latest checkpoint anchored on the ledger.", float64(s.Anchored)),
 		counter("settlement_paid", "Jobs paid.", float64(s.Paid)),
-		counter("settlement_forfeited", "Results in pipelines with a bound that were not paid because their workers were caught or banned.", float64(s.Forfeited)),
+		counter("settlement_forfeited",
+			"Results in pipelines with a bound that were not paid because their workers were caught or banned.",
+			float64(s.Forfeited)),
 		counter("settlement_refused", "Payments and slashes that the ledger rejected permanently.", float64(s.Refused)),
-		counter("settlement_unpaid", "Verified jobs left unpaid because they had too few attested results.", float64(s.Unpaid)),
+		counter("settlement_unpaid", "Verified jobs left unpaid because they had too few attested results.",
+			float64(s.Unpaid)),
 	}
 }

@@ -23,14 +23,19 @@ func (o *Orchestrator) processMetrics(ctx context.Context) []metrics.Figure {
 		gauge("slots_in_flight", "Slots currently assigned to workers.", float64(stats.Dispatch.InFlight)),
 		gauge("entities", "Jobs, slots, workers and pipelines in memory.", float64(stats.Entities)),
 		gauge("deadlines", "Pending deadline timers.", float64(stats.Deadlines)),
-		gauge("recovering", "Jobs and pipelines that were open at startup and have not been recovered yet.", float64(stats.Recovering)),
+		gauge("recovering", "Jobs and pipelines that were open at startup and have not been recovered yet.",
+			float64(stats.Recovering)),
 		gauge("sessions", "Open worker sessions.", float64(gw.Sessions)),
 		gauge("log_away", "1 while the event log is unavailable.", boolValue(o.logUnavailable(stats))),
 		counter("log_outages", "Times the event log became unavailable.", float64(stats.Outages)),
-		counter("standstills", "Times this process was paused for more than a second, because it was stopped, suspended or overloaded.", float64(stats.Pauses)),
-		counter("log_slow_commits", "Times the embedded event log waited longer than a second for its disk.", float64(o.storage.slowCommits())),
+		counter("standstills",
+			"Times this process was paused for more than a second, because it was stopped, suspended or overloaded.",
+			float64(stats.Pauses)),
+		counter("log_slow_commits", "Times the embedded event log waited longer than a second for its disk.",
+			float64(o.storage.slowCommits())),
 		counter("events_appended", "Events appended by this process.", float64(stats.Events)),
-		counter("append_conflicts", "Appends that the log rejected because the stream had changed.", float64(stats.Conflicts)),
+		counter("append_conflicts", "Appends that the log rejected because the stream had changed.",
+			float64(stats.Conflicts)),
 		counter("entity_failures", "Entities that failed and were restarted.", float64(stats.Panics)),
 		counter("dispatch_failures", "Attempts to assign a slot to a worker that failed.", float64(stats.DispatchFailed)),
 		counter("slots_abandoned", "Slots abandoned because no eligible worker was available.", float64(stats.Abandoned)),
@@ -41,13 +46,26 @@ func (o *Orchestrator) processMetrics(ctx context.Context) []metrics.Figure {
 	all = append(all, o.backups.lastSuccessMetric(ctx, o.storage.log, o.logUnavailable(stats)))
 	all = append(all, o.backups.unfinishedMetric(ctx, o.storage.log, o.logUnavailable(stats)))
 	if o.views.tree != nil {
-		all = append(all, gauge("log_tree_stopped", "1 if the log's Merkle tree has stopped growing and signing, because the log contradicts a signed checkpoint or the tree's directory is damaged.", boolValue(o.views.tree.Err() != nil)))
+		all = append(all, gauge("log_tree_stopped",
+			"1 if the log's Merkle tree has stopped growing and signing, because the log contradicts a signed checkpoint or the tree's directory is damaged.", boolValue(o.views.tree.Err() != nil)))
 	}
 	for _, t := range stats.Dispatch.Tiers {
 		tier := strconv.Itoa(int(t.Tier))
 		all = append(all,
-			metrics.Figure{Name: "workers_willing", Help: "Connected workers that accept tasks.", Label: "tier", Of: tier, Value: float64(t.Workers)},
-			metrics.Figure{Name: "workers_idle", Help: "Connected workers that accept tasks and have free credits.", Label: "tier", Of: tier, Value: float64(t.Idle)})
+			metrics.Figure{
+				Name:  "workers_willing",
+				Help:  "Connected workers that accept tasks.",
+				Label: "tier",
+				Of:    tier,
+				Value: float64(t.Workers),
+			},
+			metrics.Figure{
+				Name:  "workers_idle",
+				Help:  "Connected workers that accept tasks and have free credits.",
+				Label: "tier",
+				Of:    tier,
+				Value: float64(t.Idle),
+			})
 	}
 	for _, code := range slices.Sorted(maps.Keys(gw.Closed)) {
 		all = append(all, metrics.Figure{
@@ -56,7 +74,8 @@ func (o *Orchestrator) processMetrics(ctx context.Context) []metrics.Figure {
 		})
 	}
 	// The stores come last, because one that hangs uses up the time of the scrape.
-	return slices.Concat(all, o.cluster.metrics(stats), o.ledger.meshMetrics(), o.accessMetrics(), o.workMetrics(ctx), o.views.tenantMetrics(ctx), o.storeMetrics(stats))
+	return slices.Concat(all, o.cluster.metrics(stats), o.ledger.meshMetrics(), o.accessMetrics(), o.workMetrics(ctx),
+		o.views.tenantMetrics(ctx), o.storeMetrics(stats))
 }
 
 func gauge(name, help string, v float64) metrics.Figure {

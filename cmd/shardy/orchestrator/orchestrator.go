@@ -126,7 +126,8 @@ func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 		return err
 	}
 	if o.cfg.LogListen != "" {
-		if o.logServer, err = logserver.Start(ctx, o.storage.log, o.cfg.LogListen, o.cfg.LogServer); err != nil {
+		o.logServer, err = logserver.Start(ctx, o.storage.log, o.cfg.LogListen, o.cfg.LogServer)
+		if err != nil {
 			return err
 		}
 		o.closers.add(o.logServer.Close)
@@ -209,17 +210,27 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		Paid:           o.ledger.node != nil || o.cluster != nil, // in a cluster, another member may run the ledger node
 	}
 	if o.views.model != nil {
-		cfg.FindVerdicts = verdictFinder{views: &o.views, index: readmodel.NewVerdictIndex(o.views.model, o.views.runner)}.find
+		cfg.FindVerdicts = verdictFinder{
+			views: &o.views,
+			index: readmodel.NewVerdictIndex(o.views.model, o.views.runner),
+		}.find
 		cfg.Distrusted = o.views.open.Distrusted
 	}
 	if o.cluster != nil {
 		cfg.Cluster = &host.Cluster{
-			System: o.cluster.transport.System(), Open: o.views.openWorkAt, Door: clusterGateway{o}, Held: clusterGateway{o}.held, From: begin,
-			Heard: o.member.Hear, Broke: o.member.Broke, Retire: o.cluster.retire,
+			System:   o.cluster.transport.System(),
+			Open:     o.views.openWorkAt,
+			Door:     clusterGateway{o},
+			Held:     clusterGateway{o}.held,
+			From:     begin,
+			Heard:    o.member.Hear,
+			Broke:    o.member.Broke,
+			Retire:   o.cluster.retire,
 			IsMember: func(pool string, worker []byte) bool { return o.pools.Has(pool, worker) },
 		}
 	}
-	if o.host, err = host.New(cfg); err != nil {
+	o.host, err = host.New(cfg)
+	if err != nil {
 		return err
 	}
 	o.closers.add(func() error {
@@ -246,13 +257,16 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 const clusterPing = 1500 * time.Millisecond
 
 func (o *Orchestrator) buildGateway(context.Context) error {
-	groupKey, err := identity.Secret(o.cfg.DataDir, identity.GroupKey) // hides workers' IP addresses in facts, and the answers to challenges
+	// Hides workers' IP addresses in facts, and the answers to challenges.
+	groupKey, err := identity.Secret(o.cfg.DataDir, identity.GroupKey)
 	if err != nil {
 		return err
 	}
 	o.challenges = newChallenges(groupKey, blobStore{o.gate.Store()})
 	cfg := o.cfg.Door
-	cfg.Key, cfg.GroupKey, cfg.Node = o.storage.key, groupKey, o.cfg.Node
+	cfg.Key = o.storage.key
+	cfg.GroupKey = groupKey
+	cfg.Node = o.cfg.Node
 	cfg.ReconnectGrace = time.Duration(o.policy.Load().ReconnectGraceMs) * time.Millisecond
 	deps := gateway.Deps{
 		Orchestrator: o.host, Blobs: blobStore{o.gate.Store()}, Challenges: o.challenges,
@@ -263,11 +277,14 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 		deps.Attested = o.ledger.attestations.Verify
 	}
 	if o.cluster != nil {
-		deps.Elsewhere, deps.Doors = o.host.Elsewhere, o.cluster.peerGatewayURLs
+		deps.Elsewhere = o.host.Elsewhere
+		deps.Doors = o.cluster.peerGatewayURLs
 		every := cmp.Or(cfg.PingInterval, 20*time.Second)
-		cfg.PingInterval, cfg.Silence = min(every, clusterPing), cmp.Or(cfg.Silence, every*5/2)
+		cfg.PingInterval = min(every, clusterPing)
+		cfg.Silence = cmp.Or(cfg.Silence, every*5/2)
 	}
-	if o.gateway, err = gateway.New(cfg, deps); err != nil {
+	o.gateway, err = gateway.New(cfg, deps)
+	if err != nil {
 		return err
 	}
 	o.closers.add(o.gateway.Close)
@@ -281,10 +298,27 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		return err
 	}
 	deps := operator.Deps{
-		Orchestrator: o.host, Log: o.storage.history(), Blobs: o.gate.Store(), Deleter: o.deleter, Catalogue: catalogue{views: &o.views}, Counts: catalogue{views: &o.views},
-		Trial: trial{box}, Public: o.isPublicModule, Ticket: o.gateway.Honours, MirrorTicket: o.gateway.HonoursMirror, Status: o.status, Ready: o.ready,
-		Address: o.gateway.AddressOf, Expect: o.gateway.Expect, Rules: o.host.Rules, Tenants: o.views.tenants, Quotas: o.views.quotas,
-		Pools: o.pools, PublicModule: o.servesModule, Runtimes: o.cfg.Runtimes, Referees: len(o.cfg.Door.Referees),
+		Orchestrator: o.host,
+		Log:          o.storage.history(),
+		Blobs:        o.gate.Store(),
+		Deleter:      o.deleter,
+		Catalogue:    catalogue{views: &o.views},
+		Counts:       catalogue{views: &o.views},
+		Trial:        trial{box},
+		Public:       o.isPublicModule,
+		Ticket:       o.gateway.Honours,
+		MirrorTicket: o.gateway.HonoursMirror,
+		Status:       o.status,
+		Ready:        o.ready,
+		Address:      o.gateway.AddressOf,
+		Expect:       o.gateway.Expect,
+		Rules:        o.host.Rules,
+		Tenants:      o.views.tenants,
+		Quotas:       o.views.quotas,
+		Pools:        o.pools,
+		PublicModule: o.servesModule,
+		Runtimes:     o.cfg.Runtimes,
+		Referees:     len(o.cfg.Door.Referees),
 		Live: func(key []byte) (operator.Live, bool) {
 			credits, held, ok := o.gateway.Live(key)
 			return operator.Live{Credits: credits, InFlight: held}, ok
@@ -310,7 +344,8 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 			deps.SyncStaged = func(ctx context.Context) error { return events.SyncStaged(ctx, log) }
 		}
 	}
-	if o.api, err = operator.New(ctx, o.cfg.api(), deps); err != nil {
+	o.api, err = operator.New(ctx, o.cfg.api(), deps)
+	if err != nil {
 		return err
 	}
 	o.closers.add(func() error { o.api.Close(); return nil })
@@ -326,7 +361,8 @@ func (o *Orchestrator) isPublicModule(sum [32]byte) bool {
 
 // listen binds the listen address, so that Addr is known before Run, and sets up the HTTP routes.
 func (o *Orchestrator) listen(ctx context.Context) (err error) {
-	if o.listener, err = new(net.ListenConfig).Listen(ctx, "tcp", o.cfg.Listen); err != nil {
+	o.listener, err = new(net.ListenConfig).Listen(ctx, "tcp", o.cfg.Listen)
+	if err != nil {
 		return err
 	}
 	mux := http.NewServeMux()
@@ -415,7 +451,12 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	}
 	open := host.Open{}
 	if o.cluster == nil {
-		open = host.Open{Jobs: o.views.open.OpenJobs(), Pipelines: o.views.open.PipelinesToReopen(), Corrected: o.views.open.CorrectedJobs(), Since: o.views.open.Since()}
+		open = host.Open{
+			Jobs:      o.views.open.OpenJobs(),
+			Pipelines: o.views.open.PipelinesToReopen(),
+			Corrected: o.views.open.CorrectedJobs(),
+			Since:     o.views.open.Since(),
+		}
 	}
 	o.storage.disk.Notify(o.pauseIfFull)
 	o.host.Start(work, open)
@@ -451,7 +492,8 @@ func (o *Orchestrator) Run(ctx context.Context) error {
 	}
 	served := make(chan error, 1)
 	go func() { served <- o.serve() }()
-	o.cfg.Logger.Info("serving", "address", o.Addr(), "log_address", o.LogAddr(), "node", o.cfg.Node, "data_dir", o.cfg.DataDir)
+	o.cfg.Logger.Info("serving", "address", o.Addr(), "log_address", o.LogAddr(), "node", o.cfg.Node,
+		"data_dir", o.cfg.DataDir)
 
 	for serving := true; serving; {
 		select {

@@ -61,8 +61,8 @@ func (o *Orchestrator) applyRequireInvitation(ctx context.Context) error {
 	return nil
 }
 
-// servesModule reports whether anyone may download an admitted module. Workers outside pools have no tickets, so a module
-// is public once it can be sent to them. Without pools that holds for every module.
+// servesModule reports whether anyone may download an admitted module. Workers outside pools have no tickets, so a
+// module is public once it can be sent to them. Without pools that holds for every module.
 func (o *Orchestrator) servesModule(ctx context.Context, sum [32]byte) bool {
 	switch {
 	case o.policy.requiresInvitation():
@@ -99,7 +99,9 @@ func (p dashboardPools) Change(ctx context.Context, by string, req *operatorv1.C
 	return err
 }
 
-func (p dashboardPools) Invite(ctx context.Context, by string, req *operatorv1.IssueInvitationRequest) (*operatorv1.IssueInvitationResponse, error) {
+func (p dashboardPools) Invite(
+	ctx context.Context, by string, req *operatorv1.IssueInvitationRequest,
+) (*operatorv1.IssueInvitationResponse, error) {
 	return act(ctx, p.actions, by, op.PoolServiceIssueInvitationProcedure, p.api.IssueInvitation, req)
 }
 

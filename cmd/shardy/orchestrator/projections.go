@@ -46,7 +46,9 @@ func (o *Orchestrator) buildProjections(ctx context.Context) error {
 	}
 	o.views.tenants = tenants.NewDirectory(o.storage.history(), o.cluster != nil)
 	var all []projections.Projection
-	opens := []func(context.Context, events.Position) (projections.Projection, error){o.views.openWork, o.views.openUsage, o.openMetrics, o.openTraces}
+	opens := []func(context.Context, events.Position) (projections.Projection, error){
+		o.views.openWork, o.views.openUsage, o.openMetrics, o.openTraces,
+	}
 	if !o.cfg.lean() {
 		opens = append(opens, o.views.openModel, o.views.openTree, o.ledger.openSettlement)
 	}
@@ -119,7 +121,8 @@ func (v *views) start(
 }
 
 func (v *views) openWork(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
-	v.open, err = openwork.Open(ctx, v.cfg.inDataDir(deployment.OpenWorkFile), v.storage.log, openwork.Options{Logger: v.cfg.Logger})
+	v.open, err = openwork.Open(ctx, v.cfg.inDataDir(deployment.OpenWorkFile), v.storage.log,
+		openwork.Options{Logger: v.cfg.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("open work: %w", err)
 	}
@@ -130,7 +133,8 @@ func (v *views) openWork(ctx context.Context, _ events.Position) (_ projections.
 // openModel opens the read model, which backs lists and the dashboard. A model that belongs to
 // another log is rebuilt.
 func (v *views) openModel(ctx context.Context, _ events.Position) (_ projections.Projection, err error) {
-	v.model, err = readmodel.Open(ctx, v.cfg.inDataDir(deployment.ReadModelFile), v.storage.history(), readmodel.Options{Logger: v.cfg.Logger})
+	v.model, err = readmodel.Open(ctx, v.cfg.inDataDir(deployment.ReadModelFile), v.storage.history(),
+		readmodel.Options{Logger: v.cfg.Logger})
 	if err != nil {
 		return nil, fmt.Errorf("read model: %w", err)
 	}
@@ -145,7 +149,8 @@ func (v *views) openTree(ctx context.Context, _ events.Position) (_ projections.
 		return nil, fmt.Errorf("log tree: %w", err)
 	}
 	opts := transparency.Options{Logger: v.cfg.Logger, OwnStreams: true}
-	v.tree, err = transparency.Open(ctx, v.cfg.inDataDir("tree"), v.storage.sinceBeginning(v.storage.log), v.storage.key, opts)
+	v.tree, err = transparency.Open(ctx, v.cfg.inDataDir("tree"), v.storage.sinceBeginning(v.storage.log),
+		v.storage.key, opts)
 	if err != nil {
 		return nil, fmt.Errorf("log tree: %w", err)
 	}
@@ -182,7 +187,9 @@ func (o *Orchestrator) openTraces(ctx context.Context, head events.Position) (pr
 		return nil, nil
 	}
 	cfg := o.cfg.Traces
-	cfg.Node, cfg.Version, cfg.Logger = o.cfg.Node, o.cfg.Version, o.cfg.Logger
+	cfg.Node = o.cfg.Node
+	cfg.Version = o.cfg.Version
+	cfg.Logger = o.cfg.Logger
 	t, err := traces.Open(ctx, cfg, head)
 	if err != nil {
 		return nil, err

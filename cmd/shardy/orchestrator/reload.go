@@ -51,7 +51,8 @@ func (l *reloader) watch(sources []reload.Source) {
 		select {
 		case l.unrecorded <- r:
 		default:
-			l.cfg.Logger.Warn("a reload is in force but will not be recorded, because too many wait for the event log", "file", r.File)
+			l.cfg.Logger.Warn("a reload is in force but will not be recorded, because too many wait for the event log",
+				"file", r.File)
 		}
 	}, sources...)
 }
@@ -100,9 +101,13 @@ func (l *reloader) record(ctx context.Context, c commander) {
 // recordReload waits while the command cannot be decided. A repetition records nothing.
 func recordReload(ctx context.Context, c commander, to actors.Address, r *eventv1.ConfigReloaded) error {
 	for {
-		_, err := c.Do(ctx, to, &eventv1.Command{Kind: &eventv1.Command_RecordReload{RecordReload: &eventv1.RecordReload{Reload: r}}})
+		_, err := c.Do(ctx, to, &eventv1.Command{
+			Kind: &eventv1.Command_RecordReload{RecordReload: &eventv1.RecordReload{Reload: r}},
+		})
 		temporary := false
-		for _, cause := range []error{events.ErrUnavailable, host.ErrUpgrading, host.ErrBusy, host.ErrFenced, context.DeadlineExceeded} {
+		for _, cause := range []error{
+			events.ErrUnavailable, host.ErrUpgrading, host.ErrBusy, host.ErrFenced, context.DeadlineExceeded,
+		} {
 			temporary = temporary || errors.Is(err, cause)
 		}
 		if !temporary || ctxtime.Sleep(ctx, time.Second) != nil {
@@ -115,8 +120,11 @@ func recordReload(ctx context.Context, c commander, to actors.Address, r *eventv
 func (o *Orchestrator) accessMetrics() (all []metrics.Figure) {
 	expiry := func(listener string, at time.Time) {
 		all = append(all, metrics.Figure{
-			Name: "certificate_expiry_timestamp_seconds", Help: "Unix time at which the certificate of the listener api or log expires.",
-			Label: "listener", Of: listener, Value: float64(at.Unix()),
+			Name:  "certificate_expiry_timestamp_seconds",
+			Help:  "Unix time at which the certificate of the listener api or log expires.",
+			Label: "listener",
+			Of:    listener,
+			Value: float64(at.Unix()),
 		})
 	}
 	if c := o.Certificate(); c != nil && c.Leaf != nil {
@@ -129,14 +137,23 @@ func (o *Orchestrator) accessMetrics() (all []metrics.Figure) {
 	}
 	for _, s := range o.reloader.watcher.Statuses() {
 		all = append(all, metrics.Figure{
-			Name: "config_reload_failed", Help: "1 while the last attempt to reload the file has failed, so that its previous content is in force.",
-			Label: "file", Of: s.Name, Value: boolValue(s.Failed),
+			Name:  "config_reload_failed",
+			Help:  "1 while the last attempt to reload the file has failed, so that its previous content is in force.",
+			Label: "file",
+			Of:    s.Name,
+			Value: boolValue(s.Failed),
 		})
 	}
 	for _, c := range o.api.RequestCounts() {
 		all = append(all, metrics.Figure{
-			Name: "api_requests_total", Help: "API calls that this process has finished, including refused ones. A stream counts when it ends.", Counter: true,
-			Label: "procedure", Of: c.Procedure, SecondLabel: "code", SecondOf: c.Code, Value: float64(c.Count),
+			Name:        "api_requests_total",
+			Help:        "API calls that this process has finished, including refused ones. A stream counts when it ends.",
+			Counter:     true,
+			Label:       "procedure",
+			Of:          c.Procedure,
+			SecondLabel: "code",
+			SecondOf:    c.Code,
+			Value:       float64(c.Count),
 		})
 	}
 	return all

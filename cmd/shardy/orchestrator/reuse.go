@@ -26,7 +26,9 @@ func (f verdictFinder) find(ctx context.Context, keys []job.ReuseKey, current bo
 }
 
 // caughtWorkers implements host.Config.Caught.
-func (v *views) caughtWorkers(ctx context.Context, after events.Position, current bool) ([][]byte, events.Position, error) {
+func (v *views) caughtWorkers(
+	ctx context.Context, after events.Position, current bool,
+) ([][]byte, events.Position, error) {
 	if current {
 		if err := v.awaitOpenWork(ctx); err != nil {
 			return nil, 0, err

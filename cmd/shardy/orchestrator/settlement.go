@@ -28,10 +28,19 @@ func (l *sharedLedger) openSettlement(ctx context.Context, _ events.Position) (p
 		return nil, nil
 	}
 	s, err := settlement.Open(ctx, settlement.Config{
-		Key: l.storage.key, Ledger: settlement.On(l.node.Chain(), l.node),
-		Log: l.storage.sinceBeginning(l.storage.log), File: l.meshDir("settlement"),
-		Prices: c.Prices, Ahead: c.Ahead, Referee: l.recompute, Checkpoint: l.latestCheckpoint, Hold: l.checkAnchor,
-		AnchorEvery: c.AnchorEvery, Share: c.Share, Logger: l.cfg.Logger, LogCopied: l.storage.move.State == deployment.Arrived,
+		Key:         l.storage.key,
+		Ledger:      settlement.On(l.node.Chain(), l.node),
+		Log:         l.storage.sinceBeginning(l.storage.log),
+		File:        l.meshDir("settlement"),
+		Prices:      c.Prices,
+		Ahead:       c.Ahead,
+		Referee:     l.recompute,
+		Checkpoint:  l.latestCheckpoint,
+		Hold:        l.checkAnchor,
+		AnchorEvery: c.AnchorEvery,
+		Share:       c.Share,
+		Logger:      l.cfg.Logger,
+		LogCopied:   l.storage.move.State == deployment.Arrived,
 	})
 	if err != nil {
 		return nil, err
@@ -52,7 +61,8 @@ func (l *sharedLedger) checkAnchor(size uint64, root [32]byte) error {
 	if size > transparency.MaxSize {
 		return transparency.ErrAhead
 	}
-	if a := l.node.Chain().State().Anchor(l.storage.key.Public().(ed25519.PublicKey)); a != nil && a.Origin != l.views.tree.Origin() {
+	if a := l.node.Chain().State().Anchor(l.storage.key.Public().(ed25519.PublicKey)); a != nil &&
+		a.Origin != l.views.tree.Origin() {
 		return nil // The anchor is of another tree. Settlement reports the different origins.
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), checkAnchorTimeout)
@@ -119,9 +129,21 @@ func (s *storage) specOf(ctx context.Context, job string) (*eventv1.JobSpec, err
 func (l *sharedLedger) settlementStatus() *operatorv1.SettlementStatus {
 	s := l.settlement.Status()
 	out := &operatorv1.SettlementStatus{
-		Position: uint64(s.Position), LogHead: uint64(max(l.views.knownHead(), s.Position)), Paid: s.Paid, Refused: s.Refused, Unpaid: s.Unpaid,
-		Open: count(s.Open), Waiting: count(s.Waiting), Sent: count(s.Sent), Doubts: count(s.Doubts), Held: count(s.Held), Forfeited: s.Forfeited,
-		Passed: s.Passed, Anchored: s.Anchored, Trouble: settlementTrouble(s), LagSeconds: l.views.lag(l.settlement.Name()).Seconds(),
+		Position:   uint64(s.Position),
+		LogHead:    uint64(max(l.views.knownHead(), s.Position)),
+		Paid:       s.Paid,
+		Refused:    s.Refused,
+		Unpaid:     s.Unpaid,
+		Open:       count(s.Open),
+		Waiting:    count(s.Waiting),
+		Sent:       count(s.Sent),
+		Doubts:     count(s.Doubts),
+		Held:       count(s.Held),
+		Forfeited:  s.Forfeited,
+		Passed:     s.Passed,
+		Anchored:   s.Anchored,
+		Trouble:    settlementTrouble(s),
+		LagSeconds: l.views.lag(l.settlement.Name()).Seconds(),
 	}
 	if s.Unanchored != nil {
 		out.Unanchored = s.Unanchored.Error()

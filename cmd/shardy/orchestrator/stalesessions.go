@@ -48,7 +48,9 @@ func (x *staleSessions) run(ctx context.Context) {
 }
 
 func (x *staleSessions) end(ctx context.Context) error {
-	q := readmodel.WorkerQuery{States: []readmodel.WorkerState{readmodel.WorkerConnected, readmodel.WorkerDraining, readmodel.WorkerQuarantined}}
+	q := readmodel.WorkerQuery{
+		States: []readmodel.WorkerState{readmodel.WorkerConnected, readmodel.WorkerDraining, readmodel.WorkerQuarantined},
+	}
 	for {
 		rows, next, err := x.model.Workers(ctx, q)
 		if err != nil {
@@ -69,13 +71,17 @@ func (x *staleSessions) end(ctx context.Context) error {
 					continue
 				}
 				if _, err := x.host.Do(ctx, actors.WorkerAddress(w.Key), &eventv1.Command{Kind: &eventv1.Command_DisconnectWorker{
-					DisconnectWorker: &eventv1.DisconnectWorker{Session: s.ID, Why: "its orchestrator stopped and it did not reconnect"},
+					DisconnectWorker: &eventv1.DisconnectWorker{
+						Session: s.ID,
+						Why:     "its orchestrator stopped and it did not reconnect",
+					},
 				}}); err != nil {
 					return err
 				}
 			}
 		}
-		if q.After = next; next == "" {
+		q.After = next
+		if next == "" {
 			return nil
 		}
 	}

@@ -34,7 +34,8 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 	if err != nil {
 		return nil, err
 	}
-	counts, gw := o.views.open.Counts(), o.gateway.Stats()
+	counts := o.views.open.Counts()
+	gw := o.gateway.Stats()
 	if o.cfg.lean() {
 		return nil, operator.ErrNoFullNode
 	}
@@ -66,7 +67,8 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 	for _, t := range stats.Dispatch.Tiers {
 		x := &operatorv1.TierCount{Tier: t.Tier, Connected: uint32(t.Workers), Idle: uint32(t.Idle)}
 		if o.cluster == nil {
-			x.MaxMemoryBytes, x.MaxInputBytes = t.MemoryBytes, t.ChunkBytes
+			x.MaxMemoryBytes = t.MemoryBytes
+			x.MaxInputBytes = t.ChunkBytes
 		}
 		res.Workers = append(res.Workers, x)
 	}
@@ -93,7 +95,10 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 		{Name: "workers_tested", Value: gw.Tested},
 	}
 	for _, code := range slices.Sorted(maps.Keys(gw.Closed)) {
-		res.Counters = append(res.Counters, &operatorv1.Counter{Name: "closed_" + strings.ToLower(code), Value: gw.Closed[code]})
+		res.Counters = append(res.Counters, &operatorv1.Counter{
+			Name:  "closed_" + strings.ToLower(code),
+			Value: gw.Closed[code],
+		})
 	}
 	return res, nil
 }

@@ -52,14 +52,17 @@ func (s *storage) open(ctx context.Context, readers bucketReaders) (err error) {
 			return err
 		}
 	}
-	if s.key, err = identity.Server(s.cfg.DataDir); err != nil {
+	s.key, err = identity.Server(s.cfg.DataDir)
+	if err != nil {
 		return err
 	}
-	if s.log, err = s.openLog(ctx); err != nil {
+	s.log, err = s.openLog(ctx)
+	if err != nil {
 		return err
 	}
 	s.closers.add(s.log.Close)
-	if s.blobs, err = blobs.Open(ctx, s.cfg.BlobURL, s.blobOptions(readers)); err != nil {
+	s.blobs, err = blobs.Open(ctx, s.cfg.BlobURL, s.blobOptions(readers))
+	if err != nil {
 		return err
 	}
 	s.closers.add(s.blobs.Close)

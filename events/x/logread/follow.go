@@ -21,7 +21,9 @@ var errTailEnded = errors.New("log tail ended without an error")
 
 // Tail passes the ticks after a position to handle, until the log or handle fails or ctx is done. It returns the
 // cause, which is never nil.
-func Tail(ctx context.Context, log Tailer, after events.Position, f events.Filter, handle func(events.Tick) error) error {
+func Tail(
+	ctx context.Context, log Tailer, after events.Position, f events.Filter, handle func(events.Tick) error,
+) error {
 	for tick, err := range log.Tail(ctx, after, f) {
 		if ctx.Err() != nil {
 			break

@@ -32,7 +32,9 @@ type Scanner struct {
 
 // Scan passes the matching records of Shardy's streams after a position to apply, at least up to head. It returns
 // the first error, also that of an outage.
-func (s *Scanner) Scan(ctx context.Context, after, head events.Position, f events.Filter, apply func(events.Record) error) error {
+func (s *Scanner) Scan(
+	ctx context.Context, after, head events.Position, f events.Filter, apply func(events.Record) error,
+) error {
 	if after >= head {
 		return nil
 	}

@@ -70,20 +70,20 @@ func open(path string) (backend, error) {
 	// A string view that is passed by value occupies two registers on the supported platforms, so
 	// it appears as two parameters.
 	d.objectCallback = purego.NewCallback(func(status uint32, object handle, data *byte, size, _, _ uintptr) {
-		d.recordCallback(status, object, stringView{data, size})
+		d.recordCallback(status, object, stringView{data: data, size: size})
 	})
 	d.statusCallback = purego.NewCallback(func(status uint32, data *byte, size, _, _ uintptr) {
-		d.recordCallback(status, 0, stringView{data, size})
+		d.recordCallback(status, 0, stringView{data: data, size: size})
 	})
 	d.scopeCallback = purego.NewCallback(func(status, kind uint32, data *byte, size, _, _ uintptr) {
-		d.recordCallback(status, handle(kind), stringView{data, size})
+		d.recordCallback(status, handle(kind), stringView{data: data, size: size})
 	})
 	lost := purego.NewCallback(func(_ uintptr, _ uint32, data *byte, size, _, _ uintptr) {
-		d.lost = "the GPU device was lost: " + stringView{data, size}.goString()
+		d.lost = "the GPU device was lost: " + stringView{data: data, size: size}.goString()
 	})
 	// Without this callback, an error that no error scope catches would abort the process.
 	uncaptured := purego.NewCallback(func(_ uintptr, _ uint32, data *byte, size, _, _ uintptr) {
-		d.lost = "the GPU failed: " + stringView{data, size}.goString()
+		d.lost = "the GPU failed: " + stringView{data: data, size: size}.goString()
 	})
 	instance := l.createInstance(&instanceDescriptor{next: &extras{kind: instanceExtras, backends: primaryBackends}})
 	l.requestAdapter(instance, &adapterOptions{power: highPerformance}, d.newCallback(d.objectCallback))
@@ -93,7 +93,11 @@ func open(path string) (backend, error) {
 	adapter := d.object
 	var info adapterInfo
 	if l.adapterInfo(adapter, &info) == success {
-		d.name = Name{info.vendor.goString(), info.architecture.goString(), info.device.goString() + " " + info.description.goString()}
+		d.name = Name{
+			Vendor:       info.vendor.goString(),
+			Architecture: info.architecture.goString(),
+			Description:  info.device.goString() + " " + info.description.goString(),
+		}
 	}
 	description := &deviceDescriptor{lost: callback{mode: processEvents, function: lost}}
 	description.uncaptured.function = uncaptured
@@ -107,12 +111,16 @@ func open(path string) (backend, error) {
 }
 
 func (d *device) newCallback(function uintptr) callback {
-	d.done, d.message = false, ""
+	d.done = false
+	d.message = ""
 	return callback{mode: processEvents, function: function}
 }
 
 func (d *device) recordCallback(status uint32, object handle, message stringView) {
-	d.status, d.object, d.message, d.done = status, object, message.goString(), true
+	d.status = status
+	d.object = object
+	d.message = message.goString()
+	d.done = true
 }
 
 // wait polls the device until the submitted work is done and the last call's callback has run.
@@ -202,7 +210,9 @@ func (d *device) compile(k *Kernel) *compiledKernel {
 	c := &compiledKernel{Kernel: k, passes: map[string]handle{}, speed: initialSpeed}
 	entries := make([]layoutEntry, len(k.Buffers))
 	for i, b := range k.Buffers {
-		entries[i].binding, entries[i].visibility, entries[i].buffer.kind = uint32(i), computeStage, readOnlyBinding
+		entries[i].binding = uint32(i)
+		entries[i].visibility = computeStage
+		entries[i].buffer.kind = readOnlyBinding
 		if b.Write {
 			entries[i].buffer.kind = storageBinding
 		}
@@ -213,14 +223,24 @@ func (d *device) compile(k *Kernel) *compiledKernel {
 	offsetLayout := d.createLayout(d.device, &layoutDescriptor{count: 1, entries: &offsetEntry})
 	layouts := []handle{c.layout, offsetLayout}
 	pipelineLayout := d.createPipelineLayout(d.device, &pipelineLayoutDescriptor{count: 2, layouts: &layouts[0]})
-	module := d.createModule(d.device, &label{next: &source{kind: sourceWGSL, code: toStringView(zeroWorkgroupMemory(k.Shader))}})
+	module := d.createModule(d.device, &label{
+		next: &source{kind: sourceWGSL, code: toStringView(zeroWorkgroupMemory(k.Shader))},
+	})
 	for _, p := range k.Passes {
 		if _, ok := c.passes[p.Entry]; !ok {
-			c.passes[p.Entry] = d.createPipeline(d.device, &pipelineDescriptor{layout: pipelineLayout, module: module, entry: toStringView(p.Entry)})
+			c.passes[p.Entry] = d.createPipeline(d.device, &pipelineDescriptor{
+				layout: pipelineLayout,
+				module: module,
+				entry:  toStringView(p.Entry),
+			})
 		}
 	}
 	c.offsetBuffer = d.createBuffer(d.device, &bufferDescriptor{usage: uniform | copyDst, size: 16})
-	c.offsetGroup = d.createGroup(d.device, &groupDescriptor{layout: offsetLayout, count: 1, entries: &groupEntry{buffer: c.offsetBuffer, size: 16}})
+	c.offsetGroup = d.createGroup(d.device, &groupDescriptor{
+		layout:  offsetLayout,
+		count:   1,
+		entries: &groupEntry{buffer: c.offsetBuffer, size: 16},
+	})
 	d.releaseModule(module)
 	d.releasePipelineLayout(pipelineLayout)
 	d.releaseLayout(offsetLayout)
@@ -246,11 +266,16 @@ type runBuffers struct {
 func (m *runBuffers) allocate(c *compiledKernel) {
 	entries := make([]groupEntry, len(c.Buffers))
 	for i, b := range c.Buffers {
-		m.buffers = append(m.buffers, m.createBuffer(m.device.device, &bufferDescriptor{usage: storage | copyDst | copySrc, size: uint64(b.Bytes)}))
+		m.buffers = append(m.buffers,
+			m.createBuffer(m.device.device, &bufferDescriptor{usage: storage | copyDst | copySrc, size: uint64(b.Bytes)}))
 		entries[i] = groupEntry{binding: uint32(i), buffer: m.buffers[i], size: uint64(b.Bytes)}
 	}
 	m.result = m.createBuffer(m.device.device, &bufferDescriptor{usage: mapRead | copyDst, size: uint64(c.Output())})
-	m.group = m.createGroup(m.device.device, &groupDescriptor{layout: c.layout, count: uintptr(len(entries)), entries: &entries[0]})
+	m.group = m.createGroup(m.device.device, &groupDescriptor{
+		layout:  c.layout,
+		count:   uintptr(len(entries)),
+		entries: &entries[0],
+	})
 }
 
 func (m *runBuffers) free() {
@@ -271,7 +296,9 @@ func (d *device) run(c *compiledKernel, m *runBuffers, input []byte) ([]byte, er
 	}
 	for _, p := range c.Passes {
 		costPerGroup := max(float64(p.Cost)/groupCount(p.Groups), 1)
-		for piece := range splitWorkgroups(p.Groups, func() float64 { return min(c.speed*submissionTarget.Seconds(), maxSubmissionOps) / costPerGroup }) {
+		for piece := range splitWorkgroups(p.Groups, func() float64 {
+			return min(c.speed*submissionTarget.Seconds(), maxSubmissionOps) / costPerGroup
+		}) {
 			begun := time.Now()
 			if err := d.submitBox(c, c.passes[p.Entry], m.group, piece); err != nil {
 				return nil, err

@@ -80,14 +80,16 @@ func Open(ctx context.Context, cfg Config) (*GPU, error) {
 	// Make an existing file's path absolute, or the dynamic loader would search its own directories
 	// for it.
 	if _, err := os.Stat(cfg.Library); err == nil {
-		if cfg.Library, err = filepath.Abs(cfg.Library); err != nil {
+		cfg.Library, err = filepath.Abs(cfg.Library)
+		if err != nil {
 			return nil, err
 		}
 	}
 	c := &GPU{cfg: cfg, token: make(chan struct{}, 1)}
 	c.closed, c.markClosed = context.WithCancelCause(context.Background())
 	var err error
-	if c.Name, err = c.start(ctx); err != nil {
+	c.Name, err = c.start(ctx)
+	if err != nil {
 		return nil, err
 	}
 	c.token <- struct{}{}
@@ -100,7 +102,8 @@ const startTimeout = 2 * time.Minute
 // start starts a child process and returns the GPU's name. The caller must have exclusive use of
 // c.child.
 func (c *GPU) start(ctx context.Context) (Name, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, errors.New("the library did not answer within "+startTimeout.String()))
+	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout,
+		errors.New("the library did not answer within "+startTimeout.String()))
 	defer cancel()
 	child, err := startChild(c.cfg)
 	if err != nil {
@@ -115,7 +118,11 @@ func (c *GPU) start(ctx context.Context) (Name, error) {
 		return Name{}, err
 	}
 	c.child = child
-	return Name{sanitizeName(a.Name.Vendor), sanitizeName(a.Name.Architecture), sanitizeName(a.Name.Description)}, nil
+	return Name{
+		Vendor:       sanitizeName(a.Name.Vendor),
+		Architecture: sanitizeName(a.Name.Architecture),
+		Description:  sanitizeName(a.Name.Description),
+	}, nil
 }
 
 // Compute runs k on an input of exactly k.Input() bytes, and returns the output and the time that
@@ -146,7 +153,7 @@ func (c *GPU) Compute(ctx context.Context, k *Kernel, input []byte) (output []by
 			return nil, 0, err
 		}
 	}
-	a, err := c.child.roundTrip(ctx, request{k.text, input})
+	a, err := c.child.roundTrip(ctx, request{Kernel: k.text, Input: input})
 	if err != nil || a.Lost {
 		c.child.stop()
 		c.child = nil

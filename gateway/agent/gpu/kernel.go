@@ -34,7 +34,8 @@ const (
 // withinLimits reports whether the plan respects the limits on kernels. No other plan is passed to
 // the driver.
 func (k *Kernel) withinLimits() bool {
-	if len(k.Buffers) == 0 || len(k.Buffers) > kernel.MaxBuffers || len(k.Passes) == 0 || len(k.Passes) > kernel.MaxPasses ||
+	if len(k.Buffers) == 0 || len(k.Buffers) > kernel.MaxBuffers || len(k.Passes) == 0 ||
+		len(k.Passes) > kernel.MaxPasses ||
 		k.Cost > kernel.MaxCost || k.Shader == "" {
 		return false
 	}
@@ -98,10 +99,11 @@ func splitWorkgroups(groups [3]uint32, capacity func() float64) iter.Seq[box] {
 	return func(yield func(box) bool) {
 		for at := [3]uint32{}; at[2] < groups[2]; {
 			size := nextBoxSize(at, groups, max(1, capacity()))
-			if !yield(box{at, size}) {
+			if !yield(box{at: at, size: size}) {
 				return
 			}
-			if at[0] += size[0]; at[0] == groups[0] {
+			at[0] += size[0]
+			if at[0] == groups[0] {
 				at[0], at[1] = 0, at[1]+size[1]
 			}
 			if at[1] == groups[1] {
@@ -114,7 +116,8 @@ func splitWorkgroups(groups [3]uint32, capacity func() float64) iter.Seq[box] {
 // nextBoxSize returns the size of the box that starts at the given position and contains at most n
 // workgroups.
 func nextBoxSize(at, groups [3]uint32, n float64) [3]uint32 {
-	row, layer := float64(groups[0]), float64(groups[0])*float64(groups[1])
+	row := float64(groups[0])
+	layer := float64(groups[0]) * float64(groups[1])
 	switch {
 	case at[0] == 0 && at[1] == 0 && n >= layer:
 		return [3]uint32{groups[0], groups[1], uint32(min(float64(groups[2]-at[2]), n/layer))}

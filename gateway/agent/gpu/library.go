@@ -223,24 +223,48 @@ func load(path string) (*library, error) {
 		return nil, fmt.Errorf("%s has the functions of webgpu.h, but is not wgpu-native: only wgpu-native %d is supported", path, supportedVersion)
 	}
 	if v := version(); v>>24 != supportedVersion {
-		return nil, fmt.Errorf("%s is wgpu-native %d.%d: only version %d is supported", path, v>>24, v>>16&0xff, supportedVersion)
+		return nil, fmt.Errorf("%s is wgpu-native %d.%d: only version %d is supported",
+			path, v>>24, v>>16&0xff, supportedVersion)
 	}
 	l := &library{}
 	var missing []error
 	for name, function := range map[string]any{
-		"CreateInstance": &l.createInstance, "InstanceRequestAdapter": &l.requestAdapter, "AdapterGetInfo": &l.adapterInfo,
-		"AdapterRequestDevice": &l.requestDevice, "DeviceGetQueue": &l.queue, "DeviceCreateShaderModule": &l.createModule,
-		"DeviceCreateBindGroupLayout": &l.createLayout, "DeviceCreatePipelineLayout": &l.createPipelineLayout,
-		"DeviceCreateComputePipeline": &l.createPipeline, "DeviceCreateBuffer": &l.createBuffer, "DeviceCreateBindGroup": &l.createGroup,
-		"DeviceCreateCommandEncoder": &l.createEncoder, "CommandEncoderBeginComputePass": &l.beginPass,
-		"ComputePassEncoderSetPipeline": &l.setPipeline, "ComputePassEncoderSetBindGroup": &l.setGroup,
-		"ComputePassEncoderDispatchWorkgroups": &l.dispatch, "ComputePassEncoderEnd": &l.endPass,
-		"CommandEncoderCopyBufferToBuffer": &l.copyBuffer, "CommandEncoderFinish": &l.finish, "QueueSubmit": &l.submit,
-		"QueueWriteBuffer": &l.write, "BufferMapAsync": &l.mapBuffer, "BufferGetConstMappedRange": &l.mapped,
-		"BufferDestroy": &l.destroyBuffer, "DevicePushErrorScope": &l.pushScope, "DevicePopErrorScope": &l.popScope, "DevicePoll": &l.poll,
-		"ShaderModuleRelease": &l.releaseModule, "BindGroupLayoutRelease": &l.releaseLayout, "PipelineLayoutRelease": &l.releasePipelineLayout,
-		"ComputePipelineRelease": &l.releasePipeline, "BufferRelease": &l.releaseBuffer, "BindGroupRelease": &l.releaseGroup,
-		"CommandEncoderRelease": &l.releaseEncoder, "ComputePassEncoderRelease": &l.releasePass, "CommandBufferRelease": &l.releaseCommands,
+		"CreateInstance":                       &l.createInstance,
+		"InstanceRequestAdapter":               &l.requestAdapter,
+		"AdapterGetInfo":                       &l.adapterInfo,
+		"AdapterRequestDevice":                 &l.requestDevice,
+		"DeviceGetQueue":                       &l.queue,
+		"DeviceCreateShaderModule":             &l.createModule,
+		"DeviceCreateBindGroupLayout":          &l.createLayout,
+		"DeviceCreatePipelineLayout":           &l.createPipelineLayout,
+		"DeviceCreateComputePipeline":          &l.createPipeline,
+		"DeviceCreateBuffer":                   &l.createBuffer,
+		"DeviceCreateBindGroup":                &l.createGroup,
+		"DeviceCreateCommandEncoder":           &l.createEncoder,
+		"CommandEncoderBeginComputePass":       &l.beginPass,
+		"ComputePassEncoderSetPipeline":        &l.setPipeline,
+		"ComputePassEncoderSetBindGroup":       &l.setGroup,
+		"ComputePassEncoderDispatchWorkgroups": &l.dispatch,
+		"ComputePassEncoderEnd":                &l.endPass,
+		"CommandEncoderCopyBufferToBuffer":     &l.copyBuffer,
+		"CommandEncoderFinish":                 &l.finish,
+		"QueueSubmit":                          &l.submit,
+		"QueueWriteBuffer":                     &l.write,
+		"BufferMapAsync":                       &l.mapBuffer,
+		"BufferGetConstMappedRange":            &l.mapped,
+		"BufferDestroy":                        &l.destroyBuffer,
+		"DevicePushErrorScope":                 &l.pushScope,
+		"DevicePopErrorScope":                  &l.popScope,
+		"DevicePoll":                           &l.poll,
+		"ShaderModuleRelease":                  &l.releaseModule,
+		"BindGroupLayoutRelease":               &l.releaseLayout,
+		"PipelineLayoutRelease":                &l.releasePipelineLayout,
+		"ComputePipelineRelease":               &l.releasePipeline,
+		"BufferRelease":                        &l.releaseBuffer,
+		"BindGroupRelease":                     &l.releaseGroup,
+		"CommandEncoderRelease":                &l.releaseEncoder,
+		"ComputePassEncoderRelease":            &l.releasePass,
+		"CommandBufferRelease":                 &l.releaseCommands,
 	} {
 		missing = append(missing, bind(opened, name, function))
 	}
@@ -259,7 +283,9 @@ func bind(opened uintptr, name string, function any) error {
 
 // toStringView returns s in the library's string format. s MUST stay alive until the call that uses
 // it has returned.
-func toStringView(s string) stringView { return stringView{unsafe.StringData(s), uintptr(len(s))} }
+func toStringView(s string) stringView {
+	return stringView{data: unsafe.StringData(s), size: uintptr(len(s))}
+}
 
 // maxMessageBytes limits the length of a string that is read from the library.
 const maxMessageBytes = 4096

@@ -30,12 +30,18 @@ func startChild(cfg Config) (*child, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &child{cmd: exec.Command(cfg.Command[0], append(cfg.Command[1:], cfg.Library)...), responsePipe: from, exited: make(chan struct{})}
+	c := &child{
+		cmd:          exec.Command(cfg.Command[0], append(cfg.Command[1:], cfg.Library)...),
+		responsePipe: from,
+		exited:       make(chan struct{}),
+	}
 	// Drivers read many variables, so only Shardy's own, which may hold secrets, are withheld.
 	c.cmd.Env = slices.DeleteFunc(os.Environ(), func(v string) bool { return strings.HasPrefix(v, "SHARDY_") })
 	c.cmd.ExtraFiles = []*os.File{out}
-	c.cmd.Stdout, c.cmd.Stderr = &c.output, &c.output
-	if c.stdin, err = c.cmd.StdinPipe(); err == nil {
+	c.cmd.Stdout = &c.output
+	c.cmd.Stderr = &c.output
+	c.stdin, err = c.cmd.StdinPipe()
+	if err == nil {
 		err = c.cmd.Start()
 	}
 	_ = out.Close()

@@ -26,7 +26,8 @@ func zeroWorkgroupMemory(shader string) string {
 		return shader
 	}
 	heads := headLine.FindAllStringSubmatchIndex(shader, -1)
-	bodies, uses := map[string]string{}, map[string][]string{}
+	bodies := map[string]string{}
+	uses := map[string][]string{}
 	for i, at := range heads {
 		end := len(shader)
 		if i+1 < len(heads) {
@@ -38,7 +39,9 @@ func zeroWorkgroupMemory(shader string) string {
 	}
 	var reaches func(function, array string) bool // terminates because shaders cannot recurse
 	reaches = func(function, array string) bool {
-		return slices.ContainsFunc(uses[function], func(x string) bool { return x == array || x != function && reaches(x, array) })
+		return slices.ContainsFunc(uses[function], func(x string) bool {
+			return x == array || x != function && reaches(x, array)
+		})
 	}
 	var b strings.Builder
 	b.WriteString(shader[:heads[0][0]])

@@ -36,7 +36,7 @@ func TrimCache(dir string, limit int64) {
 			}
 		case d.Type().IsRegular() && cacheFile.MatchString(d.Name()):
 			if info, err := d.Info(); err == nil {
-				files = append(files, file{path, info.Size(), info.ModTime()})
+				files = append(files, file{name: path, size: info.Size(), at: info.ModTime()})
 				total += info.Size()
 			}
 		}

@@ -93,7 +93,8 @@ func (s *childServer) configure() error {
 	if err != nil {
 		return err
 	}
-	if s.cfg, err = decodeChildConfig(payload); err != nil {
+	s.cfg, err = decodeChildConfig(payload)
+	if err != nil {
 		return err
 	}
 	confinement, err := restrict(s.cfg) // An engine may start threads, so this comes first.
@@ -101,7 +102,8 @@ func (s *childServer) configure() error {
 		return err
 	}
 	debug.SetMemoryLimit(int64(s.cfg.memoryLimit / 4 * 3))
-	if s.engine, err = newEngine(s.cfg); err != nil {
+	s.engine, err = newEngine(s.cfg)
+	if err != nil {
 		return err
 	}
 	return s.send(frameDone, confinement.encode())
@@ -143,7 +145,8 @@ func (s *childServer) receive() (kind byte, payload []byte, err error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	payload, err = readPayload(s.in, s.buf, size, max(s.cfg.maxPayload+runHeaderSize, uint64(s.cfg.maxModuleBytes)+32, entryPart+8))
+	payload, err = readPayload(s.in, s.buf, size,
+		max(s.cfg.maxPayload+runHeaderSize, uint64(s.cfg.maxModuleBytes)+32, entryPart+8))
 	s.buf = payload[:0]
 	return kind, payload, err
 }

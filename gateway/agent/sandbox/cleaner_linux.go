@@ -59,7 +59,8 @@ func (c *cleaner) choosePages(memory []byte) bool {
 	if c.keep == nil {
 		c.keep = make([]byte, len(memory)/pageSize)
 	}
-	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&memory[0])), uintptr(len(memory)), uintptr(unsafe.Pointer(&c.keep[0])))
+	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&memory[0])), uintptr(len(memory)),
+		uintptr(unsafe.Pointer(&c.keep[0])))
 	if errno != 0 {
 		return false
 	}

@@ -97,7 +97,8 @@ func (s *Sandbox) offerEntry(ctx context.Context, entry string) (offered bool, e
 	}
 	ctx, cancel := s.withLimit(ctx, s.cfg.StartTimeout)
 	defer cancel()
-	size, part := binary.LittleEndian.AppendUint64(nil, uint64(info.Size())), make([]byte, min(info.Size(), entryPart))
+	size := binary.LittleEndian.AppendUint64(nil, uint64(info.Size()))
+	part := make([]byte, min(info.Size(), entryPart))
 	for {
 		n, _ := io.ReadFull(f, part)
 		if n == 0 {

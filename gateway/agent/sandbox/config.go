@@ -107,11 +107,13 @@ func (c Config) withDefaults() (Config, error) {
 	c.Nice = max(c.Nice, 0)
 	switch {
 	case compilers[c.Engine] == nil:
-		return c, fmt.Errorf("%w: engine %q: this binary has %s; for wasmtime, build with `go build -tags wasmtime`", ErrConfig, c.Engine, strings.Join(Engines(), ", "))
+		return c, fmt.Errorf("%w: engine %q: this binary has %s; for wasmtime, build with `go build -tags wasmtime`",
+			ErrConfig, c.Engine, strings.Join(Engines(), ", "))
 	case c.MaxModuleMemory > 4096*mebibyte:
 		return c, fmt.Errorf("%w: module memory limit of %d bytes exceeds 4 GiB", ErrConfig, c.MaxModuleMemory)
 	case c.MemoryLimit < c.MaxModuleMemory+engineReserve:
-		return c, fmt.Errorf("%w: MemoryLimit of %d bytes is less than MaxModuleMemory + %d", ErrConfig, c.MemoryLimit, uint64(engineReserve))
+		return c, fmt.Errorf("%w: MemoryLimit of %d bytes is less than MaxModuleMemory + %d",
+			ErrConfig, c.MemoryLimit, uint64(engineReserve))
 	case c.MaxPayload > 1024*mebibyte:
 		return c, fmt.Errorf("%w: MaxPayload of %d bytes exceeds 1 GiB", ErrConfig, c.MaxPayload)
 	case c.MaxModuleBytes < 0 || c.MaxModuleBytes > 64*mebibyte:

@@ -25,7 +25,7 @@ func (c Confinement) encode() []byte { return []byte(c.Active + "\x00" + c.Missi
 
 func decodeConfinement(b []byte) Confinement {
 	active, missing, _ := strings.Cut(string(b), "\x00")
-	return Confinement{active, missing}
+	return Confinement{Active: active, Missing: missing}
 }
 
 // Confinement starts the child if necessary, and reports how it is confined. The child has reported

@@ -327,7 +327,8 @@ func (j *job) execute(r runRequest) (Result, error) {
 	}
 	start, length := ret>>32, uint64(uint32(ret))
 	if length > r.maxOutput {
-		return j.withProgramErrors(j.result(BadOutput, r, fmt.Sprintf("output of %d bytes, limit %d", length, r.maxOutput))), nil
+		return j.withProgramErrors(j.result(BadOutput, r,
+			fmt.Sprintf("output of %d bytes, limit %d", length, r.maxOutput))), nil
 	}
 	output, ok := j.memory().slice(start, length)
 	if !ok {

@@ -161,13 +161,16 @@ func decodeVerdict(b []byte) (Result, error) {
 		return Result{}, fmt.Errorf("%w: verdict of %d bytes", ErrProtocol, len(b))
 	}
 	r := Result{Status: Status(b[0]), FuelUsed: binary.LittleEndian.Uint64(b[1:])}
-	detail, stderr := int(binary.LittleEndian.Uint16(b[9:])), int(binary.LittleEndian.Uint16(b[11:]))
+	detail := int(binary.LittleEndian.Uint16(b[9:]))
+	stderr := int(binary.LittleEndian.Uint16(b[11:]))
 	rest := b[verdictHeaderSize:]
 	output := len(rest) - detail - stderr
-	if r.Status < OK || r.Status > BadOutput || detail > maxDetail || stderr > link.StateBytes || output < 0 || r.Status != OK && output > 0 {
+	if r.Status < OK || r.Status > BadOutput || detail > maxDetail || stderr > link.StateBytes || output < 0 ||
+		r.Status != OK && output > 0 {
 		return Result{}, fmt.Errorf("%w: malformed verdict", ErrProtocol)
 	}
-	r.Detail, r.Errors = string(rest[:detail]), string(rest[detail:][:stderr])
+	r.Detail = string(rest[:detail])
+	r.Errors = string(rest[detail:][:stderr])
 	if r.Status == OK {
 		r.Output = rest[detail+stderr:]
 	}

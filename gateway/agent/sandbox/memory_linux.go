@@ -31,7 +31,8 @@ func (r *regionAllocator) Allocate(_, maxBytes uint64) experimental.LinearMemory
 	if size > math.MaxInt {
 		return &linearMemory{owner: r}
 	}
-	region, err := unix.Mmap(-1, 0, int(size), unix.PROT_READ|unix.PROT_WRITE, unix.MAP_PRIVATE|unix.MAP_ANON|unix.MAP_NORESERVE)
+	region, err := unix.Mmap(-1, 0, int(size), unix.PROT_READ|unix.PROT_WRITE,
+		unix.MAP_PRIVATE|unix.MAP_ANON|unix.MAP_NORESERVE)
 	if err != nil {
 		return &linearMemory{owner: r}
 	}

@@ -43,7 +43,8 @@ func (n *nativeCode) receive(payload []byte) error {
 // nextPart returns the next part of the new entry, or nothing at its end.
 func (n *nativeCode) nextPart() []byte {
 	part := n.produced[:min(len(n.produced), entryPart)]
-	if n.produced = n.produced[len(part):]; len(n.produced) == 0 {
+	n.produced = n.produced[len(part):]
+	if len(n.produced) == 0 {
 		n.produced = nil
 	}
 	return part

@@ -24,7 +24,7 @@ func requestWriter(pipe *os.File) io.Writer {
 		return pipe
 	}
 	_ = conn.Control(func(fd uintptr) { _, _ = unix.FcntlInt(fd, unix.F_SETPIPE_SZ, pipeBytes) }) // any size works
-	return spliceWriter{pipe, conn}
+	return spliceWriter{pipe: pipe, conn: conn}
 }
 
 // spliceWriter passes large data to a pipe by reference, so that the kernel neither allocates pages

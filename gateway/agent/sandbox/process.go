@@ -59,7 +59,9 @@ func startChild(cfg Config) (*child, error) {
 	}
 	c.cmd.Env = []string{} // The parent's environment may hold tokens.
 	c.cmd.Dir = os.TempDir()
-	c.cmd.Stdin, c.cmd.Stdout, c.cmd.Stderr = inRead, outWrite, c.stderr
+	c.cmd.Stdin = inRead
+	c.cmd.Stdout = outWrite
+	c.cmd.Stderr = c.stderr
 	c.cmd.WaitDelay = time.Second
 	prepare(c.cmd, cfg)
 
@@ -180,7 +182,10 @@ func (c *child) awaitExit() {
 }
 
 func mentionsMemory(text string) bool {
-	for _, sign := range []string{"out of memory", "annot allocate memory", "memory allocation of", "failed to create new OS thread", "pthread_create failed", "address space collisions"} {
+	for _, sign := range []string{
+		"out of memory", "annot allocate memory", "memory allocation of", "failed to create new OS thread",
+		"pthread_create failed", "address space collisions",
+	} {
 		if bytes.Contains([]byte(text), []byte(sign)) {
 			return true
 		}

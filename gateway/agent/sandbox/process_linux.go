@@ -42,7 +42,7 @@ func restrict(cfg childConfig) (Confinement, error) {
 	}
 	note("landlock", confine.Landlock())
 	note("seccomp", confine.Seccomp())
-	return Confinement{strings.Join(active, ","), strings.Join(missing, "; ")}, nil
+	return Confinement{Active: strings.Join(active, ","), Missing: strings.Join(missing, "; ")}, nil
 }
 
 func limitResources(cfg childConfig) error {
@@ -55,9 +55,9 @@ func limitResources(cfg childConfig) error {
 		resource int
 		value    uint64
 	}{
-		{"memory", resource, held + cfg.memoryLimit},
-		{"core dumps", unix.RLIMIT_CORE, 0},
-		{"open files", unix.RLIMIT_NOFILE, 256},
+		{name: "memory", resource: resource, value: held + cfg.memoryLimit},
+		{name: "core dumps", resource: unix.RLIMIT_CORE, value: 0},
+		{name: "open files", resource: unix.RLIMIT_NOFILE, value: 256},
 	}
 	for _, l := range limits {
 		if err := unix.Setrlimit(l.resource, &unix.Rlimit{Cur: l.value, Max: l.value}); err != nil {
@@ -68,7 +68,8 @@ func limitResources(cfg childConfig) error {
 }
 
 // renice lowers the priority of every thread. On Linux the priority belongs to a thread, not to the
-// process, and new threads inherit it. A thread whose priority is already lower keeps it, because raising it needs a privilege.
+// process, and new threads inherit it. A thread whose priority is already lower keeps it, because raising it needs a
+// privilege.
 func renice(nice int) error {
 	threads, err := os.ReadDir("/proc/self/task")
 	if err != nil {

@@ -24,7 +24,7 @@ func (j *job) prepareReset(m *module) {
 	if m.image == nil {
 		memory := j.memory()
 		for _, r := range m.data {
-			m.image = append(m.image, segment{r.Start, bytes.Clone(memory[r.Start:r.End])})
+			m.image = append(m.image, segment{at: r.Start, data: bytes.Clone(memory[r.Start:r.End])})
 		}
 	}
 	j.image = m.image

@@ -308,7 +308,8 @@ func (s *Sandbox) sendShared(ctx context.Context, x *Shared) error {
 		if err != nil {
 			return fmt.Errorf("shared data: %w", err)
 		}
-		if size += uint64(len(part)); size > x.Size {
+		size += uint64(len(part))
+		if size > x.Size {
 			break
 		}
 		if _, err := s.exchange(ctx, framePart, part); err != nil {

@@ -11,9 +11,9 @@ import (
 // CanaryFuel is a fuel limit for [Sandbox.Trial]. The interpreter uses it up in about a second.
 const CanaryFuel = 20_000_000
 
-// maxSmallTrial is the size in bytes of the largest module whose trial uses the sandbox's own child. The compiler and the
-// interpreter together need about 40 times a module's size, so a few larger ones would exhaust the child's memory, and
-// the module that came last would be blamed.
+// maxSmallTrial is the size in bytes of the largest module whose trial uses the sandbox's own child. The compiler and
+// the interpreter together need about 40 times a module's size, so a few larger ones would exhaust the child's memory,
+// and the module that came last would be blamed.
 const maxSmallTrial = mebibyte
 
 // Canary is the outcome of a module's trial run.
@@ -36,7 +36,9 @@ func (s *Sandbox) Trial(ctx context.Context, original, rewritten, input []byte, 
 }
 
 // TrialWithShared is like [Sandbox.Trial] for a module whose tasks have shared data, which may be nil.
-func (s *Sandbox) TrialWithShared(ctx context.Context, original, rewritten []byte, shared *Shared, input []byte, fuel uint64) (Canary, error) {
+func (s *Sandbox) TrialWithShared(
+	ctx context.Context, original, rewritten []byte, shared *Shared, input []byte, fuel uint64,
+) (Canary, error) {
 	if len(rewritten) <= maxSmallTrial {
 		return s.trial(ctx, original, rewritten, shared, input, fuel)
 	}
@@ -56,9 +58,12 @@ func (s *Sandbox) TrialWithShared(ctx context.Context, original, rewritten []byt
 	return canary, err
 }
 
-func (s *Sandbox) trial(ctx context.Context, original, rewritten []byte, shared *Shared, input []byte, fuel uint64) (Canary, error) {
+func (s *Sandbox) trial(
+	ctx context.Context, original, rewritten []byte, shared *Shared, input []byte, fuel uint64,
+) (Canary, error) {
 	begin := time.Now()
-	first, name := sha256.Sum256(original), sha256.Sum256(rewritten)
+	first := sha256.Sum256(original)
+	name := sha256.Sum256(rewritten)
 	known := s.Loaded(first)
 	if err := s.Load(ctx, first, original); err != nil {
 		return Canary{}, fmt.Errorf("original: %w", err)
@@ -72,7 +77,8 @@ func (s *Sandbox) trial(ctx context.Context, original, rewritten []byte, shared 
 	canary := Canary{Compile: time.Since(begin)}
 	task := Task{Module: name, Shared: shared, Input: input, FuelLimit: fuel}
 	var err error
-	if canary.Result, err = s.Run(ctx, task); err != nil {
+	canary.Result, err = s.Run(ctx, task)
+	if err != nil {
 		return Canary{}, fmt.Errorf("compiler: %w", err)
 	}
 	task.Interpreter = true

@@ -74,7 +74,7 @@ func (c *wazeroCompiler) compile(module []byte) (m code, err error) {
 	if err != nil {
 		return nil, engineError(err, ErrCompile)
 	}
-	return &wazeroCode{c.runtime, compiled}, nil
+	return &wazeroCode{runtime: c.runtime, compiled: compiled}, nil
 }
 
 type wazeroCode struct {

@@ -51,7 +51,8 @@ func Keep(next, current *eventv1.Policy, stated string) (merged *eventv1.Policy,
 			kept = append(kept, path)
 		}
 	}
-	if q := merged.GetAdmission().GetQuarantine(); q != nil && proto.Size(q) == 0 && current.GetAdmission().GetQuarantine() == nil {
+	if q := merged.GetAdmission().GetQuarantine(); q != nil && proto.Size(q) == 0 &&
+		current.GetAdmission().GetQuarantine() == nil {
 		merged.Admission.Quarantine = nil // The mark is not a change.
 	}
 	return merged, kept

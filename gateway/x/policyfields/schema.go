@@ -65,8 +65,8 @@ func addedLater(m protoreflect.MessageDescriptor, prefix string) (paths []string
 	return paths
 }
 
-// Overrides returns the settings of p that a client may request, or nil if p is nil. A client states them as a JobPolicy
-// for a stage, and as PolicyOverrides for a single job. The two messages have the same names for them.
+// Overrides returns the settings of p that a client may request, or nil if p is nil. A client states them as a
+// JobPolicy for a stage, and as PolicyOverrides for a single job. The two messages have the same names for them.
 func Overrides(p *eventv1.JobPolicy) *operatorv1.PolicyOverrides {
 	if p == nil {
 		return nil

@@ -16,13 +16,16 @@ func workerFact(f events.Fact) Sentence {
 		return Sentence{text("worker "), worker(f.Key), text(" registered")}
 	case *eventv1.ProfileReported:
 		p := f.GetProfile()
-		return sentence("claims %s and %s, %s, %s", GFLOPS(p.GetMflops()), Size(p.GetMaxAllocationBytes()), phrase.Count(int(p.GetCores()), "core"), p.GetAgent())
+		return sentence("claims %s and %s, %s, %s",
+			GFLOPS(p.GetMflops()), Size(p.GetMaxAllocationBytes()), phrase.Count(int(p.GetCores()), "core"), p.GetAgent())
 	case *eventv1.ChallengePassed:
-		return sentence("passed a %s challenge in %s", phrase.Of(f.Kind), Duration(time.Duration(f.ElapsedUs)*time.Microsecond))
+		return sentence("passed a %s challenge in %s",
+			phrase.Of(f.Kind), Duration(time.Duration(f.ElapsedUs)*time.Microsecond))
 	case *eventv1.ChallengeFailed:
 		return sentence("failed a %s challenge: %s%s", phrase.Of(f.Kind), phrase.Of(f.Reason), colon(f.Detail))
 	case *eventv1.WorkerAdmitted:
-		return sentence("admitted to tier %d with a measured %s and %s", f.Tier, GFLOPS(f.GetProven().GetMflops()), Size(f.GetProven().GetMemoryBytes()))
+		return sentence("admitted to tier %d with a measured %s and %s",
+			f.Tier, GFLOPS(f.GetProven().GetMflops()), Size(f.GetProven().GetMemoryBytes()))
 	case *eventv1.AdmissionRejected:
 		return sentence("not admitted: %s%s", phrase.Of(f.Reason), colon(f.Detail))
 	case *eventv1.TierChanged:
@@ -69,10 +72,12 @@ func workerFact(f events.Fact) Sentence {
 func pipelineFact(f events.Fact) Sentence {
 	switch f := f.(type) {
 	case *eventv1.PipelineSubmitted:
-		return sentence("submitted: %q, %s, %s", f.GetSpec().GetName(), phrase.Count(len(f.GetSpec().GetStages()), "stage"), phrase.Count(int(f.GetSpec().GetChunks()), "chunk"))
+		return sentence("submitted: %q, %s, %s", f.GetSpec().GetName(),
+			phrase.Count(len(f.GetSpec().GetStages()), "stage"), phrase.Count(int(f.GetSpec().GetChunks()), "chunk"))
 	case *eventv1.StageStarted:
 		if f.Repeats {
-			return sentence("stage %d started: %s; another level of the reduction follows", f.Stage, phrase.Count(int(f.Chunks), "chunk"))
+			return sentence("stage %d started: %s; another level of the reduction follows",
+				f.Stage, phrase.Count(int(f.Chunks), "chunk"))
 		}
 		return sentence("stage %d started: %s", f.Stage, phrase.Count(int(f.Chunks), "chunk"))
 	case *eventv1.ChunksAdded:
@@ -136,12 +141,14 @@ func settled(f *eventv1.JobsSettled) Sentence {
 func deploymentFact(f events.Fact) Sentence {
 	switch f := f.(type) {
 	case *eventv1.ModuleAdmitted:
-		return sentence("module %s admitted as %s: %s, %s of memory", ShortHex(f.Original), ShortHex(f.Name), phrase.Of(f.Class), Size(f.MemoryBytes))
+		return sentence("module %s admitted as %s: %s, %s of memory",
+			ShortHex(f.Original), ShortHex(f.Name), phrase.Of(f.Class), Size(f.MemoryBytes))
 	case *eventv1.ModuleRefused:
 		return sentence("module %s refused: %s%s", ShortHex(f.Original), f.Code, colon(f.Detail))
 	case *eventv1.RuntimeAdded:
 		r := f.Runtime
-		return sentence("%s as module %s", Action("runtime "+r.GetName()+" "+r.GetVersion()+" added", r.GetAddedBy(), ""), ShortHex(r.GetModule()))
+		return sentence("%s as module %s",
+			Action("runtime "+r.GetName()+" "+r.GetVersion()+" added", r.GetAddedBy(), ""), ShortHex(r.GetModule()))
 	case *eventv1.PolicyChanged:
 		return sentence("%s", Action("policy changed", f.By, f.Reason))
 	case *eventv1.TenantChanged:

@@ -47,7 +47,10 @@ func Fact(f events.Fact) Sentence {
 	if describe := catalog.Fact(f).Describe; describe != nil {
 		return Sentence{{Text: describe(f)}}
 	}
-	for _, describe := range []func(events.Fact) Sentence{jobFact, slotFact, workerFact, pipelineFact, sampleFact, deletionFact, poolFact, deploymentFact, accessFact, backupFact} {
+	for _, describe := range []func(events.Fact) Sentence{
+		jobFact, slotFact, workerFact, pipelineFact, sampleFact, deletionFact, poolFact, deploymentFact, accessFact,
+		backupFact,
+	} {
 		if s := describe(f); s != nil {
 			return s
 		}

@@ -1,10 +1,10 @@
 // Package ahead lets the entities of a cluster member continue before a remote log has confirmed their appends.
 //
-// A Writer queues the appends of all shards and sends them in batches, one batch at a time. The appends of one ownership of
-// a shard form a Chain, in which each append may depend on all earlier ones. The Writer guarantees that:
+// A Writer queues the appends of all shards and sends them in batches, one batch at a time. The appends of one
+// ownership of a shard form a Chain, in which each append may depend on all earlier ones. The Writer guarantees that:
 //
-//   - The log executes the appends of a chain in order, and none after one that has failed. The appends that are written
-//     are therefore always a prefix of their chain.
+//   - The log executes the appends of a chain in order, and none after one that has failed. The appends that are
+//     written are therefore always a prefix of their chain.
 //   - Every outcome is definite. A batch whose outcome is unknown is sent again until the log answers, and the log
 //     recognises the appends that it already has. The only exception is ErrStopped.
 //   - Outcomes are reported one at a time, in the order in which the appends were queued.
@@ -42,8 +42,8 @@ type Owner interface {
 	Finished(at events.Appended, err error)
 }
 
-// A Writer sends the appends of chains to a log. Its methods, and those of its chains and tickets, are safe for concurrent
-// use.
+// A Writer sends the appends of chains to a log. Its methods, and those of its chains and tickets, are safe for
+// concurrent use.
 type Writer struct {
 	log  events.Chainer
 	wake chan struct{} // capacity 1; signalled when the queue is no longer empty
@@ -87,8 +87,8 @@ func NewWriter(log events.Chainer) *Writer {
 	return &Writer{log: log, wake: make(chan struct{}, 1), outage: &outage{began: make(chan struct{})}}
 }
 
-// NewChain returns a chain whose appends are conditional on the expectation of fence. When the first of them fails, onBreak
-// is called before anyone else learns of that. It MUST NOT block.
+// NewChain returns a chain whose appends are conditional on the expectation of fence. When the first of them fails,
+// onBreak is called before anyone else learns of that. It MUST NOT block.
 func (w *Writer) NewChain(fence events.Batch, onBreak func()) *Chain {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -96,8 +96,8 @@ func (w *Writer) NewChain(fence events.Batch, onBreak func()) *Chain {
 	return &Chain{w: w, id: w.chains, fence: fence, onBreak: onBreak}
 }
 
-// Append queues an append, whose expectation must be a revision or events.Absent, and keeps its events. It does not block.
-// If it returns an error, the append is not queued and owner is never called.
+// Append queues an append, whose expectation must be a revision or events.Absent, and keeps its events. It does not
+// block. If it returns an error, the append is not queued and owner is never called.
 func (c *Chain) Append(b events.Batch, owner Owner) (*Ticket, error) {
 	t := &Ticket{chain: c, parts: [2]events.Batch{c.fence, b}, owner: owner}
 	t.size = events.Chained{Parts: t.parts[:]}.Size()
@@ -112,7 +112,9 @@ func (c *Chain) Append(b events.Batch, owner Owner) (*Ticket, error) {
 	case t.size > MaxSize || w.bytes+t.size > maxQueuedBytes:
 		return nil, ErrNoSpace
 	}
-	w.queue, w.bytes, c.last = append(w.queue, t), w.bytes+t.size, t
+	w.queue = append(w.queue, t)
+	w.bytes += t.size
+	c.last = t
 	if len(w.queue) == 1 {
 		select {
 		case w.wake <- struct{}{}:
@@ -122,7 +124,8 @@ func (c *Chain) Append(b events.Batch, owner Owner) (*Ticket, error) {
 	return t, nil
 }
 
-// Then calls f with the error of the append once its owner has been told, or at once if that has happened. f MUST NOT block.
+// Then calls f with the error of the append once its owner has been told, or at once if that has happened. f MUST NOT
+// block.
 func (t *Ticket) Then(f func(error)) {
 	mu := &t.chain.w.mu
 	mu.Lock()
@@ -135,8 +138,8 @@ func (t *Ticket) Then(f func(error)) {
 	f(t.err)
 }
 
-// Then calls f when all appends that the chain has accepted so far have an outcome. The error is nil if all were written.
-// f MUST NOT block.
+// Then calls f when all appends that the chain has accepted so far have an outcome. The error is nil if all were
+// written. f MUST NOT block.
 func (c *Chain) Then(f func(error)) {
 	c.w.mu.Lock()
 	last, broken := c.last, c.broken
@@ -186,9 +189,9 @@ func (w *Writer) Then(f func()) {
 	last.Then(func(error) { f() })
 }
 
-// Run sends the appends until ctx is done. After the try-th consecutive failure to reach the log, counted from 0, it calls
-// awaitLog, which returns true when it is time to try again and false to give up. In the end, the remaining appends fail
-// with ErrStopped.
+// Run sends the appends until ctx is done. After the try-th consecutive failure to reach the log, counted from 0, it
+// calls awaitLog, which returns true when it is time to try again and false to give up. In the end, the remaining
+// appends fail with ErrStopped.
 func (w *Writer) Run(ctx context.Context, awaitLog func(err error, try int) bool) {
 	defer w.stop()
 	for {
@@ -208,15 +211,17 @@ func (w *Writer) Run(ctx context.Context, awaitLog func(err error, try int) bool
 		for _, t := range tickets {
 			o := events.Outcome{Err: ErrBroken}
 			if len(appends) > 0 && &appends[0].Parts[0] == &t.parts[0] {
-				o, appends, outcomes = outcomes[0], appends[1:], outcomes[1:]
+				o = outcomes[0]
+				appends = appends[1:]
+				outcomes = outcomes[1:]
 			}
 			w.finish(t, o)
 		}
 	}
 }
 
-// nextBatch returns as many of the oldest tickets as fit into one call, and their appends. It omits the appends of broken
-// chains, because the log remembers a failure only for the duration of a call.
+// nextBatch returns as many of the oldest tickets as fit into one call, and their appends. It omits the appends of
+// broken chains, because the log remembers a failure only for the duration of a call.
 func (w *Writer) nextBatch() (tickets []*Ticket, appends []events.Chained) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -224,7 +229,8 @@ func (w *Writer) nextBatch() (tickets []*Ticket, appends []events.Chained) {
 	for ; n < len(w.queue) && size+w.queue[n].size <= events.MaxAppendBytes; n++ {
 		size += w.queue[n].size
 	}
-	tickets, appends = slices.Clone(w.queue[:n]), make([]events.Chained, 0, n)
+	tickets = slices.Clone(w.queue[:n])
+	appends = make([]events.Chained, 0, n)
 	for _, t := range tickets {
 		if !t.chain.broken {
 			appends = append(appends, events.Chained{Chain: t.chain.id, Parts: t.parts[:]})
@@ -234,7 +240,9 @@ func (w *Writer) nextBatch() (tickets []*Ticket, appends []events.Chained) {
 }
 
 // send repeats a batch until the log has answered. It reports false if it gives up.
-func (w *Writer) send(ctx context.Context, appends []events.Chained, awaitLog func(error, int) bool) ([]events.Outcome, bool) {
+func (w *Writer) send(
+	ctx context.Context, appends []events.Chained, awaitLog func(error, int) bool,
+) ([]events.Outcome, bool) {
 	for try := 0; len(appends) > 0; try++ {
 		outcomes, err := w.log.AppendChains(ctx, appends)
 		if try > 0 { // The log denies access before it looks for the earlier try, so the outcome is then still unknown.
@@ -295,8 +303,12 @@ func (w *Writer) finish(t *Ticket, o events.Outcome) {
 	t.owner.Finished(at, o.Err)
 	w.mu.Lock()
 	waiters := t.waiters
-	t.owner, t.err, t.waiters = nil, o.Err, nil
-	w.queue[0], w.queue, w.bytes = nil, w.queue[1:], w.bytes-t.size
+	t.owner = nil
+	t.err = o.Err
+	t.waiters = nil
+	w.queue[0] = nil
+	w.queue = w.queue[1:]
+	w.bytes -= t.size
 	if c.last == t {
 		c.last = nil
 	}

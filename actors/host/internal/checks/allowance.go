@@ -42,7 +42,14 @@ const (
 )
 
 func newAllowances(cfg *Config, host Host, l *lookBack) *Allowances {
-	a := &Allowances{cfg: cfg, host: host, id: cfg.Node, lookBack: l, wake: make(chan struct{}, 1), standings: newStandings(cfg.Log)}
+	a := &Allowances{
+		cfg:       cfg,
+		host:      host,
+		id:        cfg.Node,
+		lookBack:  l,
+		wake:      make(chan struct{}, 1),
+		standings: newStandings(cfg.Log),
+	}
 	if a.id == "" {
 		a.id = "node"
 	}
@@ -91,8 +98,12 @@ func (a *Allowances) Draw(entity actors.Entity, cmd *eventv1.Command) {
 		return
 	}
 	job.SetDraw(cmd, s.Draw(closing, &job.Sampler{
-		Book: a.book, Key: a.key, Opening: a.opening, Caution: allowance.Caution(a.cfg.Policy().GetAllowance()), Known: a.standings.isKnown,
-		Pairs: a.cfg.Paid,
+		Book:    a.book,
+		Key:     a.key,
+		Opening: a.opening,
+		Caution: allowance.Caution(a.cfg.Policy().GetAllowance()),
+		Known:   a.standings.isKnown,
+		Pairs:   a.cfg.Paid,
 	}))
 }
 
@@ -142,8 +153,8 @@ func (a *Allowances) Appended(entity actors.Entity, facts []events.Fact) {
 	}
 }
 
-// ReleaseJobs returns the prices that are reserved for the checks of jobs that have moved to another member. That member
-// reserves them again in its own accounts.
+// ReleaseJobs returns the prices that are reserved for the checks of jobs that have moved to another member. That
+// member reserves them again in its own accounts.
 func (a *Allowances) ReleaseJobs(moved func(job string) bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -235,7 +246,9 @@ func (a *Allowances) openDraws(ctx context.Context) error {
 	if a.opening == 0 {
 		a.book.Restore(was.Accounts)
 	}
-	a.key, a.opening, a.opened = next, was.Openings+1, time.Now()
+	a.key = next
+	a.opening = was.Openings + 1
+	a.opened = time.Now()
 	a.mu.Unlock()
 	// This comes last because it resumes placements, whose verdicts need the key.
 	a.host.UseKey(next, was.Openings+1)

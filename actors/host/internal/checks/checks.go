@@ -12,8 +12,8 @@
 // A review is the referee's check of a verdict that was already accepted. When the referee finds a wrong result, the
 // package requests reviews of the latest verdicts that the same worker agreed to.
 //
-// The decisions are made by the pure packages sample, allowance, ringer and job. This package supplies the keys, clocks, queues
-// and goroutines. Its methods are safe for concurrent use, and those without a context do not block.
+// The decisions are made by the pure packages sample, allowance, ringer and job. This package supplies the keys,
+// clocks, queues and goroutines. Its methods are safe for concurrent use, and those without a context do not block.
 package checks
 
 import (
@@ -104,7 +104,8 @@ func New(cfg Config, host Host) *Checks {
 func (c *Checks) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, run := range []func(context.Context){
-		c.Samples.run, c.Allowances.run, c.Allowances.standings.run, c.Referees.run, c.Ringers.run, c.Failures.run, c.lookBack.run,
+		c.Samples.run, c.Allowances.run, c.Allowances.standings.run, c.Referees.run, c.Ringers.run, c.Failures.run,
+		c.lookBack.run,
 	} {
 		wg.Go(func() { run(ctx) })
 	}

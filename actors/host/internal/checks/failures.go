@@ -63,7 +63,7 @@ func (f *Failures) Confirm(x actors.CountWork, spec *eventv1.JobSpec) {
 		return
 	}
 	select {
-	case f.queue <- failure{x, spec, time.Now()}:
+	case f.queue <- failure{count: x, spec: spec, queued: time.Now()}:
 	default:
 	}
 }
@@ -87,7 +87,8 @@ func (f *Failures) recompute(ctx context.Context, x failure) {
 	r := f.cfg.Referee.Run(ctx, x.spec, true)
 	took, redo := time.Since(begin), x.count.Redo
 	if r.GetOutcome() == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED && took.Milliseconds() <= int64(redo.EasyMs) &&
-		quorum.Checksum(r.Status, r.Fuel, r.Output) == quorum.Checksum(redo.Result.Status, redo.Result.Fuel, redo.Result.Output) {
+		quorum.Checksum(r.Status, r.Fuel, r.Output) == quorum.Checksum(redo.Result.Status, redo.Result.Fuel,
+			redo.Result.Output) {
 		f.cfg.Confirmed(x.count)
 	}
 	_ = ctxtime.Sleep(ctx, failureRest*took) // run notices the end of ctx.
@@ -106,7 +107,8 @@ func (f *Failures) mayBeDownloading(ctx context.Context, x failure) bool {
 		names.Write(blob.GetSha256())
 		size += blob.GetSize()
 	}
-	key, atUs := download{string(x.count.Worker), [32]byte(names.Sum(nil))}, x.count.FailedAtUs
+	key := download{worker: string(x.count.Worker), blobs: [32]byte(names.Sum(nil))}
+	atUs := x.count.FailedAtUs
 	t, known := f.downloads[key]
 	if !known || atUs-t.lastUs > downloadMemory.Microseconds() {
 		module, ok := f.moduleSize(ctx, x.spec)

@@ -59,7 +59,9 @@ func (l *lookBack) reviewVerdicts(ctx context.Context, c caughtWorker) {
 	}
 	for _, id := range jobs {
 		if id != c.job {
-			l.host.Tell(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_ReviewJob{ReviewJob: &eventv1.ReviewJob{Lie: c.job}}}, nil)
+			l.host.Tell(actors.JobAddress(id), &eventv1.Command{
+				Kind: &eventv1.Command_ReviewJob{ReviewJob: &eventv1.ReviewJob{Lie: c.job}},
+			}, nil)
 		}
 	}
 }

@@ -106,7 +106,10 @@ func newReferees(cfg *Config, host Host, allowances *Allowances) *Referees {
 func (r *Referees) Request(x actors.Referee) {
 	r.allowances.reserve(x)
 	if r.cfg.Referee == nil {
-		r.record(x.Job, &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET, Detail: "this orchestrator has no referee"})
+		r.record(x.Job, &eventv1.RecordReferee{
+			Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET,
+			Detail:  "this orchestrator has no referee",
+		})
 		return
 	}
 	r.enqueue(r.short, request{Referee: x, deadline: time.Now().Add(briefWait)})
@@ -123,7 +126,10 @@ func (r *Referees) enqueue(q refereeQueues, x request) {
 	select {
 	case queue <- x:
 	default:
-		r.record(x.Job, &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET, Detail: "the referee's queue is full"})
+		r.record(x.Job, &eventv1.RecordReferee{
+			Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET,
+			Detail:  "the referee's queue is full",
+		})
 	}
 }
 
@@ -278,7 +284,10 @@ func (r *Referees) decide(ctx context.Context, x *actors.Referee) *eventv1.Recor
 	if len(x.Spots) > 0 {
 		spotter, ok := r.cfg.Referee.(Spotter)
 		if !ok || len(x.Candidates) != 1 {
-			return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "this orchestrator's referee cannot run this spot check"}
+			return &eventv1.RecordReferee{
+				Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED,
+				Detail:  "this orchestrator's referee cannot run this spot check",
+			}
 		}
 		return spotter.Spot(ctx, x.Spec, x.Candidates[0], x.Spots)
 	}
@@ -312,7 +321,9 @@ func (q refereeQueues) next(ctx context.Context) (x request, ok bool) {
 }
 
 func (r *Referees) record(job string, verdict *eventv1.RecordReferee) {
-	r.host.Tell(actors.JobAddress(job), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: verdict}}, nil)
+	r.host.Tell(actors.JobAddress(job), &eventv1.Command{
+		Kind: &eventv1.Command_RecordReferee{RecordReferee: verdict},
+	}, nil)
 }
 
 // recordRun records the result of a run. If a deletion of the same bytes has erased its output, the run is repeated.
@@ -321,7 +332,9 @@ func (r *Referees) recordRun(x request, verdict *eventv1.RecordReferee) {
 	if x.Failure && fails && verdict.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 		r.failing.Add(x.Spec.GetPipeline(), struct{}{})
 	}
-	r.host.Tell(actors.JobAddress(x.Job), &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: verdict}}, func(_ any, err error) {
+	r.host.Tell(actors.JobAddress(x.Job), &eventv1.Command{
+		Kind: &eventv1.Command_RecordReferee{RecordReferee: verdict},
+	}, func(_ any, err error) {
 		if errors.Is(err, actors.ErrErasing) {
 			r.enqueue(r.short, x)
 		}

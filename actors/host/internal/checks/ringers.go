@@ -35,7 +35,8 @@ const ringerQueueSize = 1024
 func newRingers(cfg *Config, host Host, referees *Referees) *Ringers {
 	r := &Ringers{cfg: cfg, host: host, referees: referees}
 	if len(cfg.RingerKey) > 0 {
-		r.key, r.queue = ringer.NewKey(cfg.RingerKey), make(chan string, ringerQueueSize)
+		r.key = ringer.NewKey(cfg.RingerKey)
+		r.queue = make(chan string, ringerQueueSize)
 	}
 	return r
 }
@@ -111,7 +112,9 @@ func (r *Ringers) Issue(ctx context.Context, original string) error {
 		r.skipped.Add(1)
 		return nil
 	}
-	reply, err := r.host.Perform(ctx, actors.JobAddress(chosen.ID), &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: chosen.Submit}})
+	reply, err := r.host.Perform(ctx, actors.JobAddress(chosen.ID), &eventv1.Command{
+		Kind: &eventv1.Command_SubmitJob{SubmitJob: chosen.Submit},
+	})
 	if err != nil {
 		r.markClosed(chosen.ID)
 		return err

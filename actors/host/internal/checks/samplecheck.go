@@ -49,7 +49,9 @@ func (s *sampler) runCheck(ctx context.Context, c runningCheck) {
 	}
 	for _, id := range c.Jobs {
 		review := &eventv1.ReviewJob{Sample: s.pipeline.ID, Ruling: c.answer.Ruling}
-		_, err := s.samples.host.Perform(s.samples.ctx, actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_ReviewJob{ReviewJob: review}})
+		_, err := s.samples.host.Perform(s.samples.ctx, actors.JobAddress(id), &eventv1.Command{
+			Kind: &eventv1.Command_ReviewJob{ReviewJob: review},
+		})
 		if err != nil && !errors.Is(err, actors.ErrDeleted) { // A reused verdict outlives its job's content.
 			c.err = err
 		}

@@ -116,7 +116,8 @@ func (s *sampler) sendCommands(ctx context.Context) {
 			err = errNotClosed
 		}
 		if err != nil && ctx.Err() == nil {
-			s.samples.cfg.Logger.Debug("cannot advance a pipeline's sample; trying again", "pipeline", s.pipeline.ID, "error", err)
+			s.samples.cfg.Logger.Debug("cannot advance a pipeline's sample; trying again",
+				"pipeline", s.pipeline.ID, "error", err)
 			s.planner.Reset(s.now())
 			s.commandsAt = s.now() + samplerTick
 		}

@@ -19,5 +19,7 @@ func (r *Referees) requestSpotCheck(ctx context.Context, s *job.State) {
 	}
 	seed := make([]byte, job.SeedSize)
 	_, _ = rand.Read(seed) // crypto/rand.Read never fails.
-	r.host.Tell(actors.JobAddress(s.ID), &eventv1.Command{Kind: &eventv1.Command_ReviewJob{ReviewJob: &eventv1.ReviewJob{Spots: seed}}}, nil)
+	r.host.Tell(actors.JobAddress(s.ID), &eventv1.Command{
+		Kind: &eventv1.Command_ReviewJob{ReviewJob: &eventv1.ReviewJob{Spots: seed}},
+	}, nil)
 }

@@ -108,7 +108,7 @@ func (s *standings) lookUp(ctx context.Context, key string) {
 	if len(s.known) >= maxStandings {
 		clear(s.known)
 	}
-	s.known[key] = standing{known, time.Now().Add(standingTTL)}
+	s.known[key] = standing{known: known, expires: time.Now().Add(standingTTL)}
 }
 
 // passedEnoughChecks reads a worker's stream backwards, and reports whether the worker has passed
@@ -127,7 +127,8 @@ func passedEnoughChecks(ctx context.Context, log events.Log, key string) (bool, 
 			if f.Delta.GetContradicted() > 0 {
 				return false, nil
 			}
-			if checks += f.Delta.GetChecksPassed(); checks >= allowance.KnownAt {
+			checks += f.Delta.GetChecksPassed()
+			if checks >= allowance.KnownAt {
 				return true, nil
 			}
 		}

@@ -1,4 +1,5 @@
-// Package follow tails the log for facts that other members of a cluster write, so that the local observers see them too.
+// Package follow tails the log for facts that other members of a cluster write, so that the local observers see them
+// too.
 package follow
 
 import (

@@ -145,7 +145,11 @@ func decodeReply(a *clusterv1.Answer) (any, error) {
 	case *clusterv1.Answer_Connected:
 		c := r.Connected
 		return worker.ConnectReply{
-			Tier: c.GetTier(), Profile: c.GetProfile(), Proven: c.GetProven(), ProofValid: c.GetProofValid(), Drained: c.GetDrained(),
+			Tier:       c.GetTier(),
+			Profile:    c.GetProfile(),
+			Proven:     c.GetProven(),
+			ProofValid: c.GetProofValid(),
+			Drained:    c.GetDrained(),
 		}, nil
 	case *clusterv1.Answer_Admission:
 		v := r.Admission
@@ -156,7 +160,12 @@ func decodeReply(a *clusterv1.Answer) (any, error) {
 		return reply, nil
 	case *clusterv1.Answer_Standing:
 		s := r.Standing
-		return worker.Standing{Version: s.GetVersion(), Drained: s.GetDrained(), Trusted: s.GetTrusted(), Quarantine: s.GetQuarantine()}, nil
+		return worker.Standing{
+			Version:    s.GetVersion(),
+			Drained:    s.GetDrained(),
+			Trusted:    s.GetTrusted(),
+			Quarantine: s.GetQuarantine(),
+		}, nil
 	case *clusterv1.Answer_Returned:
 		return assignment.ReturnReply{Accepted: r.Returned.GetAccepted(), Reject: r.Returned.GetReject()}, nil
 	case *clusterv1.Answer_ModuleAdmitted:

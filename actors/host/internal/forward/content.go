@@ -19,10 +19,11 @@ type Transmission struct {
 }
 
 // A SyncQueue delays requests until the content that they refer to is durable. Small content becomes durable with the
-// next append of the process that has stored it, but the facts of a forwarded command are appended by another one. Without
-// the queue, a crash of this process could leave a verified job without its output.
+// next append of the process that has stored it, but the facts of a forwarded command are appended by another one.
+// Without the queue, a crash of this process could leave a verified job without its output.
 //
-// The requests for one entity that are sent keep their order. The exported fields must be set before the first call of Pass.
+// The requests for one entity that are sent keep their order. The exported fields must be set before the first call of
+// Pass.
 type SyncQueue struct {
 	// Sync returns when the content that this process stored before the call is durable.
 	Sync func() error
@@ -80,7 +81,8 @@ func (q *SyncQueue) take() []Transmission {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	batch := q.waiting
-	if q.waiting = nil; len(batch) == 0 {
+	q.waiting = nil
+	if len(batch) == 0 {
 		q.held = nil
 	}
 	return batch
@@ -90,7 +92,8 @@ func (q *SyncQueue) take() []Transmission {
 func (q *SyncQueue) release(t Transmission) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.held[t.entity()]--; q.held[t.entity()] == 0 {
+	q.held[t.entity()]--
+	if q.held[t.entity()] == 0 {
 		delete(q.held, t.entity())
 	}
 }

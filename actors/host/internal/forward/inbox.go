@@ -23,11 +23,13 @@ type inboxKey struct {
 
 // Accept registers a request that arrived for a shard, and returns the function to call with its outcome. That function
 // passes the encoded reply to send. Accept returns nil if the request is malformed or already in progress.
-func (in *Inbox) Accept(from string, shard int, m *clusterv1.Order, send func(*clusterv1.Answer)) (onReply func(any, error)) {
+func (in *Inbox) Accept(
+	from string, shard int, m *clusterv1.Order, send func(*clusterv1.Answer),
+) (onReply func(any, error)) {
 	if len(m.CommandId) != len(events.CommandID{}) || m.Command == nil {
 		return nil // No member sends such a request, so there is no sender to answer.
 	}
-	key := inboxKey{from, events.CommandID(m.CommandId)}
+	key := inboxKey{from: from, id: events.CommandID(m.CommandId)}
 	if !in.add(key) {
 		return nil
 	}
@@ -38,7 +40,8 @@ func (in *Inbox) Accept(from string, shard int, m *clusterv1.Order, send func(*c
 		} else {
 			a = encodeReply(result, err)
 		}
-		a.CommandId, a.Shard = m.CommandId, uint32(shard)
+		a.CommandId = m.CommandId
+		a.Shard = uint32(shard)
 		in.remove(key)
 		send(a)
 	}

@@ -141,8 +141,8 @@ func (o *Outbox) Undelivered(t Transmission, err error) {
 	}
 }
 
-// removeSent removes and returns the request with the given ID, or nil if no such request was sent to the current owner.
-// The caller holds mu.
+// removeSent removes and returns the request with the given ID, or nil if no such request was sent to the current
+// owner. The caller holds mu.
 func (q *shardQueue) removeSent(id events.CommandID) Request {
 	i := slices.IndexFunc(q.requests[:q.sent], func(r Request) bool { return r.ID() == id })
 	if i < 0 {
@@ -189,7 +189,8 @@ func (o *Outbox) ResendStale() {
 		case len(q.requests) == 0:
 			q.stale = nil
 		case q.requests[0] == q.stale:
-			q.stale, q.sent = nil, 0
+			q.stale = nil
+			q.sent = 0
 			o.flush(i)
 		default:
 			q.stale = q.requests[0]
@@ -216,7 +217,8 @@ func (o *Outbox) SetOwner(shard int, owner string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.owner != owner {
-		q.owner, q.sent = owner, 0
+		q.owner = owner
+		q.sent = 0
 		o.flush(shard)
 	}
 }
@@ -234,7 +236,9 @@ func (o *Outbox) RouteLocally(shard int) {
 	q := &o.queues[shard]
 	q.mu.Lock()
 	open := q.requests
-	q.owner, q.requests, q.sent = "", nil, 0
+	q.owner = ""
+	q.requests = nil
+	q.sent = 0
 	q.mu.Unlock()
 	for _, req := range open {
 		req.RouteLocally()
@@ -247,7 +251,8 @@ func (o *Outbox) Stop() {
 		q := &o.queues[i]
 		q.mu.Lock()
 		open := q.requests
-		q.requests, q.sent = nil, 0
+		q.requests = nil
+		q.sent = 0
 		q.mu.Unlock()
 		for _, req := range open {
 			req.Reply(nil, hosterr.ErrStopped)

@@ -19,8 +19,8 @@ type Questions struct {
 	open map[uint64]chan []string // by ID; guarded by mu
 }
 
-// Explain asks the owner of a job, through send, why the job waits. If the owner does not reply in time, the explanation
-// says so.
+// Explain asks the owner of a job, through send, why the job waits. If the owner does not reply in time, the
+// explanation says so.
 func (q *Questions) Explain(ctx context.Context, job string, send func(*clusterv1.Explain)) ([]string, error) {
 	id, answer := q.add()
 	defer q.remove(id)

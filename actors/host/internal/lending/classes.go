@@ -32,18 +32,41 @@ func (l *Loans) updateClasses() {
 
 func loanOf(id uint64, w dispatch.Worker) *clusterv1.Loan {
 	return &clusterv1.Loan{
-		Id: id, Worker: w.Key, Group: w.Group, Tier: w.Tier, MemoryBytes: w.MemoryBytes, ChunkBytes: w.ChunkBytes, Mflops: w.MFlops,
-		FuelPerMs: w.FuelPerMs, SharedData: w.SharedData, Referee: w.Referee, Pool: w.Pool, Exclusive: w.Exclusive,
-		Independent: w.Independent, GpuMops: w.GPUMops, NetworkCores: w.Throughput.Cores, NetworkFuelPerMs: w.Throughput.FuelPerMs,
+		Id:               id,
+		Worker:           w.Key,
+		Group:            w.Group,
+		Tier:             w.Tier,
+		MemoryBytes:      w.MemoryBytes,
+		ChunkBytes:       w.ChunkBytes,
+		Mflops:           w.MFlops,
+		FuelPerMs:        w.FuelPerMs,
+		SharedData:       w.SharedData,
+		Referee:          w.Referee,
+		Pool:             w.Pool,
+		Exclusive:        w.Exclusive,
+		Independent:      w.Independent,
+		GpuMops:          w.GPUMops,
+		NetworkCores:     w.Throughput.Cores,
+		NetworkFuelPerMs: w.Throughput.FuelPerMs,
 	}
 }
 
 // workerOf returns the worker of a loan, without credits.
 func workerOf(x *clusterv1.Loan) dispatch.Worker {
 	return dispatch.Worker{
-		Key: x.GetWorker(), Group: x.GetGroup(), Tier: x.GetTier(), MemoryBytes: x.GetMemoryBytes(), ChunkBytes: x.GetChunkBytes(),
-		MFlops: x.GetMflops(), FuelPerMs: x.GetFuelPerMs(), SharedData: x.GetSharedData(), Referee: x.GetReferee(),
-		Pool: x.GetPool(), Exclusive: x.GetExclusive(), Independent: x.GetIndependent(), GPUMops: x.GetGpuMops(),
-		Throughput: dispatch.Throughput{Cores: x.GetNetworkCores(), FuelPerMs: x.GetNetworkFuelPerMs()},
+		Key:         x.GetWorker(),
+		Group:       x.GetGroup(),
+		Tier:        x.GetTier(),
+		MemoryBytes: x.GetMemoryBytes(),
+		ChunkBytes:  x.GetChunkBytes(),
+		MFlops:      x.GetMflops(),
+		FuelPerMs:   x.GetFuelPerMs(),
+		SharedData:  x.GetSharedData(),
+		Referee:     x.GetReferee(),
+		Pool:        x.GetPool(),
+		Exclusive:   x.GetExclusive(),
+		Independent: x.GetIndependent(),
+		GPUMops:     x.GetGpuMops(),
+		Throughput:  dispatch.Throughput{Cores: x.GetNetworkCores(), FuelPerMs: x.GetNetworkFuelPerMs()},
 	}
 }

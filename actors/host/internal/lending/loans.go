@@ -2,9 +2,9 @@
 //
 // A member announces the slots for which it has no idle worker. The other members queue those slots with their own, and
 // lend one credit of a worker when such a slot reaches the head of the queue. A task on a lent credit costs several
-// messages, so members with similar backlogs keep their workers to themselves: another member's slot counts as younger than
-// it is (localPreference), and every loan ends after maxLoanAge. Only the lender knows how the tenants have shared its workers,
-// so the borrower uses a loan for its own slots until then, whatever the other members have announced.
+// messages, so members with similar backlogs keep their workers to themselves: another member's slot counts as younger
+// than it is (localPreference), and every loan ends after maxLoanAge. Only the lender knows how the tenants have shared
+// its workers, so the borrower uses a loan for its own slots until then, whatever the other members have announced.
 //
 // Messages between members can be lost, and members can disagree about the membership. A loan is therefore a lease. The
 // borrower lists its loans in every announcement. The lender ends the loans that are not listed in time, and replies
@@ -93,8 +93,9 @@ type announcement struct {
 
 // The intervals and limits of lending. TickInterval is the interval at which Tick must be called.
 const (
-	TickInterval     = 50 * time.Millisecond
-	announceInterval = 500 * time.Millisecond // between announcements, while the member has waiting slots, loans or workers
+	TickInterval = 50 * time.Millisecond
+	// Between announcements, while the member has waiting slots, loans or workers.
+	announceInterval = 500 * time.Millisecond
 	// leaseTime is how long a loan, an announcement of waiting slots, or a report of an eligible
 	// worker stays valid without renewal.
 	leaseTime = 3 * time.Second
@@ -111,9 +112,16 @@ const (
 // New returns the loans of a member that owns none of the shards yet. held is host.Cluster.Held, and may be nil.
 func New(host Host, matcher *dispatch.Matcher, shards int, held func(worker []byte) uint32) *Loans {
 	return &Loans{
-		host: host, matcher: matcher, local: map[string]dispatch.Worker{}, owned: make([]bool, shards), orphans: newOrphans(matcher, held),
-		borrowed: map[string]*borrowedWorker{}, eligibleAt: map[string]time.Time{}, lent: map[uint64]*loan{},
-		announced: map[string]*announcement{}, servedAt: map[string]time.Time{},
+		host:       host,
+		matcher:    matcher,
+		local:      map[string]dispatch.Worker{},
+		owned:      make([]bool, shards),
+		orphans:    newOrphans(matcher, held),
+		borrowed:   map[string]*borrowedWorker{},
+		eligibleAt: map[string]time.Time{},
+		lent:       map[uint64]*loan{},
+		announced:  map[string]*announcement{},
+		servedAt:   map[string]time.Time{},
 	}
 }
 
@@ -134,7 +142,8 @@ func (l *Loans) announce(now time.Time) {
 		return
 	}
 	wants := slices.DeleteFunc(l.matcher.Wanting(maxAnnounced), func(w dispatch.Want) bool { return IsForeign(w.Job) })
-	since, hasNew := make(map[dispatch.Slot]time.Time, len(wants)), false
+	since := make(map[dispatch.Slot]time.Time, len(wants))
+	hasNew := false
 	for _, w := range wants {
 		at, known := l.wanted[w.Slot]
 		if !known {
@@ -147,7 +156,8 @@ func (l *Loans) announce(now time.Time) {
 	if !hasNew && !satisfied && !due {
 		return
 	}
-	l.wanted, l.announcedAt = since, now
+	l.wanted = since
+	l.announcedAt = now
 	var announced []*clusterv1.Want
 	for _, w := range wants {
 		x := &clusterv1.Want{Job: w.Job, Slot: w.Number, Spec: w.Spec, SinceUs: w.SinceUs}
@@ -172,7 +182,8 @@ func (l *Loans) returnOverdue(now time.Time) {
 	back := map[string][]uint64{}
 	for key, b := range l.borrowed {
 		if now.Sub(b.since) >= maxLoanAge {
-			b.since, b.overdue = now, len(b.loans)
+			b.since = now
+			b.overdue = len(b.loans)
 		}
 		n := min(int(l.matcher.Idle([]byte(key))), b.overdue)
 		if n == 0 {
@@ -249,7 +260,8 @@ func (l *Loans) HandleLend(from string, m *clusterv1.Lend) {
 	}
 	for _, x := range m.Loans {
 		key := string(x.Worker)
-		if _, here := l.local[key]; here || !slices.Contains(l.peers, from) || x.Pool != "" && !l.host.IsMember(x.Pool, x.Worker) {
+		if _, here := l.local[key]; here || !slices.Contains(l.peers, from) ||
+			x.Pool != "" && !l.host.IsMember(x.Pool, x.Worker) {
 			l.host.Send(from, &clusterv1.GiveBack{Loans: []uint64{x.Id}})
 			continue
 		}
@@ -325,7 +337,9 @@ func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 			answer.May = append(answer.May, w.Job)
 		}
 	}
-	answer.ServedPools = slices.DeleteFunc(slices.Sorted(maps.Keys(lacking)), func(pool string) bool { return !l.matcher.Serves(pool) })
+	answer.ServedPools = slices.DeleteFunc(slices.Sorted(maps.Keys(lacking)), func(pool string) bool {
+		return !l.matcher.Serves(pool)
+	})
 	for name := range before {
 		if _, waiting := barred[name]; !waiting {
 			l.matcher.Forget(name)
@@ -404,7 +418,8 @@ func (l *Loans) returnAll(worker []byte) {
 // lender. If the loan were kept, the slot could be dispatched to that worker again and again, and
 // use up its attempts within milliseconds.
 func (l *Loans) AttemptEnded(r actors.Release) {
-	if b := l.borrowed[string(r.Holder.Worker)]; b != nil && (!r.Returned || b.overdue > 0 && !l.matcher.Awaited(r.Holder.Worker)) {
+	if b := l.borrowed[string(r.Holder.Worker)]; b != nil &&
+		(!r.Returned || b.overdue > 0 && !l.matcher.Awaited(r.Holder.Worker)) {
 		l.returnOne(r.Holder.Worker)
 	}
 }
@@ -451,7 +466,8 @@ func (l *Loans) SetMembers(members []string) {
 			l.removeAnnouncement(from)
 		}
 	}
-	l.peers, l.wanted = members, nil
+	l.peers = members
+	l.wanted = nil
 }
 
 // MayBeServed reports whether a slot without an eligible local worker should keep waiting: another

@@ -245,7 +245,8 @@ func (p *Placer) takeOver(ctx context.Context, v View) {
 		return
 	}
 	p.recordMoves(v, taken)
-	p.logger.Info("took shards", "shards", len(taken), "jobs", jobs, "pipelines", pipelines, "after_ms", time.Since(begin).Milliseconds())
+	p.logger.Info("took shards",
+		"shards", len(taken), "jobs", jobs, "pipelines", pipelines, "after_ms", time.Since(begin).Milliseconds())
 }
 
 // takeAll records the ownership of the shards in the log. It returns those that succeeded, and one of the errors.
@@ -275,7 +276,7 @@ func (p *Placer) recordMoves(v View, taken []int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, i := range taken {
-		p.moves = append(p.moves, Move{i, v.Before[i], time.Now()})
+		p.moves = append(p.moves, Move{Shard: i, From: v.Before[i], At: time.Now()})
 	}
 	p.moves = slices.Delete(p.moves, 0, max(len(p.moves)-maxMoves, 0))
 	p.totalMoves += len(taken)

@@ -1,8 +1,8 @@
 // Package tracking routes tasks to workers that are connected to other members of a cluster.
 //
-// The member that owns a job may dispatch it to a worker that another member has lent. The Tracker of the owner sends the
-// task to that member and remembers where it is. When the location is lost, because a shard has moved or a member has
-// left, the Tracker searches for the worker at all members. When a worker reconnects at a different member, that
+// The member that owns a job may dispatch it to a worker that another member has lent. The Tracker of the owner sends
+// the task to that member and remembers where it is. When the location is lost, because a shard has moved or a member
+// has left, the Tracker searches for the worker at all members. When a worker reconnects at a different member, that
 // member's Tracker collects the worker's tasks from all the others.
 package tracking
 
@@ -71,7 +71,7 @@ func (f taskTable) put(t actors.Task, member string) {
 		w = map[uint64]trackedTask{}
 		f[string(t.Worker)] = w
 	}
-	w[t.Token] = trackedTask{t, member}
+	w[t.Token] = trackedTask{Task: t, member: member}
 }
 
 // locate records where the worker of an attempt is, if the attempt is still open.
@@ -120,8 +120,14 @@ const (
 // New returns a tracker that knows of no other members yet.
 func New(ctx context.Context, host Host, courier Courier, gateway Gateway) *Tracker {
 	return &Tracker{
-		ctx: ctx, host: host, courier: courier, gateway: gateway,
-		lenders: map[string]string{}, tasks: taskTable{}, searches: map[uint64]*search{}, resumptions: map[string]*resumption{},
+		ctx:         ctx,
+		host:        host,
+		courier:     courier,
+		gateway:     gateway,
+		lenders:     map[string]string{},
+		tasks:       taskTable{},
+		searches:    map[uint64]*search{},
+		resumptions: map[string]*resumption{},
 	}
 }
 
@@ -281,7 +287,7 @@ func (tr *Tracker) searchBatch(tasks []actors.Task, others []string) {
 		}
 		m.Tasks = append(m.Tasks, encodeTask(t))
 		tr.mu.Lock()
-		tr.searches[t.Token] = &search{t, len(others)}
+		tr.searches[t.Token] = &search{task: t, waiting: len(others)}
 		tr.mu.Unlock()
 	}
 	if len(m.Tasks) == 0 {
@@ -339,7 +345,8 @@ func (tr *Tracker) HandleRestored(from string, m *clusterv1.Restored) {
 			delete(tr.searches, token)
 			continue
 		}
-		if r.waiting--; r.waiting <= 0 {
+		r.waiting--
+		if r.waiting <= 0 {
 			nowhere = append(nowhere, token)
 		}
 	}
@@ -439,15 +446,32 @@ func (res *resumption) markAnswered(from string) {
 
 func encodeTask(t actors.Task) *clusterv1.Task {
 	return &clusterv1.Task{
-		Job: t.Job, Slot: t.Slot, Attempt: t.Attempt, Token: t.Token, Worker: t.Worker, Group: t.Group, AckDeadlineUs: t.AckDeadlineUs,
-		ExecutionTimeoutMs: t.ExecutionTimeoutMs, Acked: t.Acked, Spec: t.Spec, Policy: t.Policy,
+		Job:                t.Job,
+		Slot:               t.Slot,
+		Attempt:            t.Attempt,
+		Token:              t.Token,
+		Worker:             t.Worker,
+		Group:              t.Group,
+		AckDeadlineUs:      t.AckDeadlineUs,
+		ExecutionTimeoutMs: t.ExecutionTimeoutMs,
+		Acked:              t.Acked,
+		Spec:               t.Spec,
+		Policy:             t.Policy,
 	}
 }
 
 func decodeTask(t *clusterv1.Task) actors.Task {
 	return actors.Task{
-		Job: t.GetJob(), Slot: t.GetSlot(), Attempt: t.GetAttempt(), Token: t.GetToken(), Worker: t.GetWorker(), Group: t.GetGroup(),
-		AckDeadlineUs: t.GetAckDeadlineUs(), ExecutionTimeoutMs: t.GetExecutionTimeoutMs(), Acked: t.GetAcked(), Spec: t.GetSpec(),
-		Policy: t.GetPolicy(),
+		Job:                t.GetJob(),
+		Slot:               t.GetSlot(),
+		Attempt:            t.GetAttempt(),
+		Token:              t.GetToken(),
+		Worker:             t.GetWorker(),
+		Group:              t.GetGroup(),
+		AckDeadlineUs:      t.GetAckDeadlineUs(),
+		ExecutionTimeoutMs: t.GetExecutionTimeoutMs(),
+		Acked:              t.GetAcked(),
+		Spec:               t.GetSpec(),
+		Policy:             t.GetPolicy(),
 	}
 }

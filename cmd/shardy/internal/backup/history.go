@@ -34,11 +34,13 @@ func Recorded(ctx context.Context, log events.Log) (*operatorv1.ListBackupsRespo
 					res.Unfinished = append(res.Unfinished, f)
 				}
 			case *eventv1.BackupCompleted:
-				if res.Backups = append(res.Backups, f); len(res.Backups) == maxRecorded {
+				res.Backups = append(res.Backups, f)
+				if len(res.Backups) == maxRecorded {
 					break stream
 				}
 			case *eventv1.DeploymentRestored:
-				if res.Restores = append(res.Restores, f); len(res.Restores) == maxRecorded {
+				res.Restores = append(res.Restores, f)
+				if len(res.Restores) == maxRecorded {
 					break stream
 				}
 			}
@@ -51,7 +53,8 @@ func Recorded(ctx context.Context, log events.Log) (*operatorv1.ListBackupsRespo
 // there is none.
 func LastCompleted(ctx context.Context, log events.Log, destination string) (*eventv1.BackupCompleted, error) {
 	for e, err := range newestFirst(ctx, log, actors.BackupsAddress) {
-		if f, ok := e.Fact.(*eventv1.BackupCompleted); err != nil || ok && (destination == "" || f.Destination == destination) {
+		if f, ok := e.Fact.(*eventv1.BackupCompleted); err != nil ||
+			ok && (destination == "" || f.Destination == destination) {
 			return f, err
 		}
 	}

@@ -35,7 +35,9 @@ const (
 )
 
 // ReadBackupRecords returns the next page of Shardy's own records.
-func (r Reader) ReadBackupRecords(ctx context.Context, req *operatorv1.ReadBackupRecordsRequest) (*operatorv1.ReadBackupRecordsResponse, error) {
+func (r Reader) ReadBackupRecords(
+	ctx context.Context, req *operatorv1.ReadBackupRecordsRequest,
+) (*operatorv1.ReadBackupRecordsResponse, error) {
 	head, err := r.Log.Head(ctx)
 	if err != nil {
 		return nil, err
@@ -59,18 +61,22 @@ func (r Reader) ReadBackupRecords(ctx context.Context, req *operatorv1.ReadBacku
 			continue
 		}
 		leaf := transparency.AppendLeaf(nil, &record)
-		res.Leaves, size = append(res.Leaves, leaf), size+len(leaf)
+		res.Leaves = append(res.Leaves, leaf)
+		size += len(leaf)
 		if record.Type == erasureDecided {
 			sums, err := r.erasedBy(ctx, record)
 			if err != nil {
 				return nil, err
 			}
-			res.Erasures, size = append(res.Erasures, &operatorv1.BackupErasure{Leaf: uint32(len(res.Leaves) - 1), Sha256: sums}), size+32*len(sums)
+			res.Erasures = append(res.Erasures, &operatorv1.BackupErasure{Leaf: uint32(len(res.Leaves) - 1), Sha256: sums})
+			size += 32 * len(sums)
 		}
 		if e, err := events.DecodeEnvelope(record); err == nil && e.Index+1 < e.Count {
 			continue
 		}
-		if whole, res.Position = len(res.Leaves), uint64(record.Pos); size >= cmp.Or(r.pageBytes, pageBytes) {
+		whole = len(res.Leaves)
+		res.Position = uint64(record.Pos)
+		if size >= cmp.Or(r.pageBytes, pageBytes) {
 			break
 		}
 	}
@@ -124,8 +130,11 @@ func (r Reader) locate(ctx context.Context, b *operatorv1.RecordBookmark) (event
 const parallelBlobs = 16
 
 // ReadBackupContent returns the first blobs of a request. Every hash must have 32 bytes.
-func (r Reader) ReadBackupContent(ctx context.Context, req *operatorv1.ReadBackupContentRequest) (*operatorv1.ReadBackupContentResponse, error) {
-	res, size := new(operatorv1.ReadBackupContentResponse), 0
+func (r Reader) ReadBackupContent(
+	ctx context.Context, req *operatorv1.ReadBackupContentRequest,
+) (*operatorv1.ReadBackupContentResponse, error) {
+	res := new(operatorv1.ReadBackupContentResponse)
+	size := 0
 	for sums := range slices.Chunk(req.Sha256, parallelBlobs) {
 		var readers [parallelBlobs]io.ReadCloser
 		var errs [parallelBlobs]error
@@ -139,7 +148,8 @@ func (r Reader) ReadBackupContent(ctx context.Context, req *operatorv1.ReadBacku
 			if failure == nil && size < contentBytes {
 				var b *operatorv1.BackupBlob
 				b, failure = readBlob(readers[i], errs[i])
-				res.Blobs, size = append(res.Blobs, b), size+len(b.GetData())
+				res.Blobs = append(res.Blobs, b)
+				size += len(b.GetData())
 			}
 			if errs[i] == nil {
 				readers[i].Close()

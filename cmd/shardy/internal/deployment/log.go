@@ -56,7 +56,8 @@ func readIdentity(ctx context.Context, log events.Log) (ID, events.Bookmark, err
 	if f, ok := fact.(*eventv1.DeploymentIdentified); err == nil && ok && len(f.Id) == len(ID{}) {
 		return ID(f.Id), r.Bookmark(r.Stream, r.Rev), nil
 	}
-	return ID{}, events.Bookmark{}, fmt.Errorf("%w: the stream %s does not begin with an identity", events.ErrMalformed, r.Stream)
+	return ID{}, events.Bookmark{}, fmt.Errorf("%w: the stream %s does not begin with an identity",
+		events.ErrMalformed, r.Stream)
 }
 
 // appendIdentity gives a log its identity, or fails with events.ErrConflict if it has one.
@@ -73,7 +74,9 @@ func appendIdentity(ctx context.Context, log events.Log, id ID) error {
 
 // appendDecision decides a command without an actor host, as if the entity had no events, and appends the
 // facts. The command's ID is derived from unique.
-func appendDecision(ctx context.Context, log events.Log, to actors.Address, want events.Expect, unique []byte, command *eventv1.Command) error {
+func appendDecision(
+	ctx context.Context, log events.Log, to actors.Address, want events.Expect, unique []byte, command *eventv1.Command,
+) error {
 	kind, _ := rooms.Of(to.Room)
 	decision, err := kind.Open(to.ID).Decide(actors.Rules, command)
 	if err != nil {

@@ -55,7 +55,8 @@ func LastMove(ctx context.Context, log events.Log) (Move, error) {
 	}
 	m := Move{State: MoveState(r.Type), Pos: r.Pos, next: r.Rev + 1}
 	if json.Unmarshal(r.Data, &m) != nil || m.ID == "" || m.State != Arriving && m.State != Left && m.State != Arrived {
-		return Move{}, fmt.Errorf("%w: revision %d of the stream %s does not describe a move", events.ErrMalformed, r.Rev, events.MoveStream)
+		return Move{}, fmt.Errorf("%w: revision %d of the stream %s does not describe a move",
+			events.ErrMalformed, r.Rev, events.MoveStream)
 	}
 	return m, nil
 }
@@ -69,11 +70,17 @@ func (m Move) Then(ctx context.Context, log events.Log, next Move) (Move, error)
 	}
 	data, _ := json.Marshal(next) // cannot fail
 	id := events.NewCommandID(data, []byte(next.State), strconv.AppendUint(nil, m.next, 10)).Event(0)
-	at, err := log.Append(ctx, events.MoveStream, want, events.Draft{ID: id, Type: string(next.State), JSON: true, Data: data})
+	at, err := log.Append(ctx, events.MoveStream, want, events.Draft{
+		ID:   id,
+		Type: string(next.State),
+		JSON: true,
+		Data: data,
+	})
 	if err != nil {
 		return m, fmt.Errorf("record the move: %w", err)
 	}
-	next.Pos, next.next = at.Pos, at.Rev+1
+	next.Pos = at.Pos
+	next.next = at.Rev + 1
 	return next, nil
 }
 
@@ -85,9 +92,11 @@ func (m Move) Refusal() error {
 	switch m.State {
 	case Arriving:
 		if m.Backup != "" {
-			return fmt.Errorf("%w: the log is an unfinished restore of %q. Run the same `shardy restore` again to finish it", ErrMismatch, m.Other)
+			return fmt.Errorf("%w: the log is an unfinished restore of %q. Run the same `shardy restore` again to finish it",
+				ErrMismatch, m.Other)
 		}
-		return fmt.Errorf("%w: the log is an unfinished copy of %q. Run the same `shardy log copy` again to finish it", ErrMismatch, m.Other)
+		return fmt.Errorf("%w: the log is an unfinished copy of %q. Run the same `shardy log copy` again to finish it",
+			ErrMismatch, m.Other)
 	case Left:
 		return fmt.Errorf("%w: the deployment has moved from this log to %q. Use that log (--log selects a remote one), or move back "+
 			"with `shardy log copy`. Only if that log is lost, `shardy log adopt --reclaim` returns to this one, without the events since the move", ErrMismatch, m.Other)

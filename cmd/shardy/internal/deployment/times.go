@@ -18,7 +18,7 @@ func OriginalTimes(log events.Log, m Move) events.Log {
 	if m.State != Arrived {
 		return log
 	}
-	return retimedLog{log, m.Pos}
+	return retimedLog{Log: log, arrived: m.Pos}
 }
 
 type retimedLog struct {
@@ -30,11 +30,15 @@ func (l retimedLog) Read(ctx context.Context, stream string, span events.Span) i
 	return l.retimed(ctx, l.Log.Read(ctx, stream, span))
 }
 
-func (l retimedLog) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
+func (l retimedLog) ReadAll(
+	ctx context.Context, after events.Position, f events.Filter,
+) iter.Seq2[events.Record, error] {
 	return l.retimed(ctx, l.Log.ReadAll(ctx, after, f))
 }
 
-func (l retimedLog) ReadAllBack(ctx context.Context, before events.Position, f events.Filter) iter.Seq2[events.Record, error] {
+func (l retimedLog) ReadAllBack(
+	ctx context.Context, before events.Position, f events.Filter,
+) iter.Seq2[events.Record, error] {
 	back, ok := l.Log.(events.Backward)
 	if !ok {
 		return func(yield func(events.Record, error) bool) {
@@ -60,7 +64,9 @@ func (l retimedLog) Tail(ctx context.Context, after events.Position, f events.Fi
 	}
 }
 
-func (l retimedLog) retimed(ctx context.Context, records iter.Seq2[events.Record, error]) iter.Seq2[events.Record, error] {
+func (l retimedLog) retimed(
+	ctx context.Context, records iter.Seq2[events.Record, error],
+) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		var last decisionTime
 		for r, err := range records {
@@ -99,7 +105,7 @@ func (l retimedLog) retime(ctx context.Context, r *events.Record, last *decision
 			}
 			envelope, _ = events.DecodeEnvelope(head) // A missing record has an empty envelope.
 		}
-		*last = decisionTime{r.Stream, first, envelope.GetCommand().GetAtUs()}
+		*last = decisionTime{stream: r.Stream, first: first, us: envelope.GetCommand().GetAtUs()}
 	}
 	if last.us > 0 {
 		r.Time = time.UnixMicro(last.us).UTC()

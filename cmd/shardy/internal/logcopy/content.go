@@ -117,7 +117,8 @@ func (c *copier) eachContent(ctx context.Context, phase Phase, do func([]events.
 		for b, err := range all {
 			if err == nil && !seen.Has(b.Sum()) && c.erased[b.Sum()] == nil {
 				seen[b.Sum()] = struct{}{}
-				if batch = append(batch, b); len(batch) == contentBatch {
+				batch = append(batch, b)
+				if len(batch) == contentBatch {
 					err = flush()
 				}
 			}
@@ -174,7 +175,8 @@ func (c *copier) staged(ctx context.Context, store *blobs.Store) iter.Seq2[event
 				if errors.Is(err, events.ErrNotFound) {
 					return nil
 				}
-				if found[i] = new(events.NewBlob(data)); err == nil && found[i].Sum() != sums[i] {
+				found[i] = new(events.NewBlob(data))
+				if err == nil && found[i].Sum() != sums[i] {
 					return fmt.Errorf("%w: %x", blobs.ErrCorrupt, sums[i])
 				}
 				return err
@@ -204,10 +206,11 @@ func (c *copier) stagedCandidates(ctx context.Context, store *blobs.Store) (sums
 	seen := projections.BlobSet{}
 	add := func(sum [32]byte) {
 		if !seen.Has(sum) {
-			seen[sum], sums = struct{}{}, append(sums, sum)
+			seen[sum] = struct{}{}
+			sums = append(sums, sum)
 		}
 	}
-	err := projections.EachReference(ctx, ownLog{c.Source.Log, c}, store, add)
+	err := projections.EachReference(ctx, ownLog{Log: c.Source.Log, c: c}, store, add)
 	log, ok := c.Source.Log.(stagedLister)
 	if !ok {
 		return sums, err

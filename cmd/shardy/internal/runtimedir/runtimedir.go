@@ -21,8 +21,8 @@ const ManifestFile = "runtime.json"
 // ErrNotBuilt is returned for a directory that has no runtime.
 var ErrNotBuilt = errors.New("no runtime has been built there")
 
-// Default returns the directory in which the runtime of a name is built by default. It is below $SHARDY_RUNTIMES, or else
-// below shardy/runtimes in $XDG_CACHE_HOME or ~/.cache, on every system.
+// Default returns the directory in which the runtime of a name is built by default. It is below $SHARDY_RUNTIMES, or
+// else below shardy/runtimes in $XDG_CACHE_HOME or ~/.cache, on every system.
 func Default(name string) (string, error) {
 	if dir := os.Getenv("SHARDY_RUNTIMES"); dir != "" {
 		return filepath.Join(dir, name), nil
@@ -85,10 +85,12 @@ func Read(dir string) (*Built, error) {
 		return nil, err
 	}
 	b := new(Built)
-	if b.manifest, err = parseManifest(text); err != nil {
+	b.manifest, err = parseManifest(text)
+	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}
-	if b.program, err = readFile(dir, b.Program, link.MaxProgram); err != nil {
+	b.program, err = readFile(dir, b.Program, link.MaxProgram)
+	if err != nil {
 		return nil, err
 	}
 	b.settings.Memory = uint64(b.MemoryMiB) << 20

@@ -1,11 +1,12 @@
 // Package split cuts a stream of text into chunks of whole lines or whole CSV records.
 //
-// Chunks are consecutive ranges of the input. Only a UTF-8 byte-order mark and the lines above a CSV header are in none of
-// them, and [Scanner.Notes] reports the latter. Input that is not text, or whose records could be read in two ways, is refused
-// with an [Error]. Time is linear in the input, and memory is a small multiple of [Options.MaxChunk].
+// Chunks are consecutive ranges of the input. Only a UTF-8 byte-order mark and the lines above a CSV header are in none
+// of them, and [Scanner.Notes] reports the latter. Input that is not text, or whose records could be read in two ways,
+// is refused with an [Error]. Time is linear in the input, and memory is a small multiple of [Options.MaxChunk].
 //
-// The line ends, the delimiter and the header are inferred from the first MiB. The boundaries of the chunks depend on the
-// records near them, so that changing, inserting or deleting a record leaves almost all chunks of a large input as they were.
+// The line ends, the delimiter and the header are inferred from the first MiB. The boundaries of the chunks depend on
+// the records near them, so that changing, inserting or deleting a record leaves almost all chunks of a large input as
+// they were.
 //
 // Package dataset also infers delimiters and headers, by other rules. It reads the cells, so it must choose one
 // delimiter, and it skips titles. This package only needs the ends of records, so it keeps every delimiter that fits,
@@ -84,7 +85,8 @@ func NewScanner(r io.Reader, o Options) (*Scanner, error) {
 	if len(s.buf) == 0 && s.atEOF() {
 		return nil, ErrEmpty
 	}
-	if s.dialect.cr = endsLinesWithCR(s.buf, o.CSV); s.dialect.cr {
+	s.dialect.cr = endsLinesWithCR(s.buf, o.CSV)
+	if s.dialect.cr {
 		s.notes = append(s.notes, "lines end with CR; the program receives them with LF")
 	}
 	if o.CSV {
@@ -97,7 +99,8 @@ func NewScanner(r io.Reader, o Options) (*Scanner, error) {
 }
 
 func (s *Scanner) newSearch() search {
-	length, limit := max(s.opts.Length-s.offset, 0), s.opts.Size-len(s.header)
+	length := max(s.opts.Length-s.offset, 0)
+	limit := s.opts.Size - len(s.header)
 	if s.atEOF() {
 		length = int64(len(s.buf))
 	}
@@ -161,7 +164,8 @@ func (s *Scanner) atEOF() bool { return s.readErr == io.EOF }
 
 func (s *Scanner) consume(n int) []byte {
 	taken := s.buf[:n:n]
-	s.buf, s.offset = s.buf[n:], s.offset+int64(n)
+	s.buf = s.buf[n:]
+	s.offset += int64(n)
 	return taken
 }
 
@@ -180,7 +184,8 @@ func (s *Scanner) fill() {
 	s.buf = buf
 }
 
-// record finds the record that follows the given ones in buf, reading more input as necessary. Its size is 0 at the end of the input.
+// record finds the record that follows the given ones in buf, reading more input as necessary. Its size is 0 at the end
+// of the input.
 func (s *Scanner) record(before record) (record, error) {
 	at, line := before.size, s.line+before.lines
 	for {

@@ -64,14 +64,17 @@ func Kernel(module []byte, spec *eventv1.JobSpec) *kernel.Kernel {
 // for a job, until at most one remains. It returns the slots that returned the eliminated results,
 // in ascending order, and the number of workgroups that it computed. Each step computes one word at
 // which the candidates differ, and so eliminates at least one.
-func Refute(ctx context.Context, k *kernel.Kernel, candidates []actors.Candidate, b Bench) (slots []uint32, groups int, err error) {
+func Refute(
+	ctx context.Context, k *kernel.Kernel, candidates []actors.Candidate, b Bench,
+) (slots []uint32, groups int, err error) {
 	left := map[int][]byte{}
 	for i, c := range candidates {
 		if !possible(k, c) {
 			slots = append(slots, c.Slots...)
 			continue
 		}
-		if left[i], err = outputOf(ctx, b, c.Output, k.Output()); err != nil {
+		left[i], err = outputOf(ctx, b, c.Output, k.Output())
+		if err != nil {
 			return nil, 0, err
 		}
 	}
@@ -100,7 +103,8 @@ func Refute(ctx context.Context, k *kernel.Kernel, candidates []actors.Candidate
 // possible reports whether a candidate's status, fuel and output size are those of a correct run of
 // the kernel.
 func possible(k *kernel.Kernel, c actors.Candidate) bool {
-	return c.Status == eventv1.ResultStatus_RESULT_STATUS_OK && c.Fuel == k.Cost() && c.Output.GetSize() == uint64(k.Output())
+	return c.Status == eventv1.ResultStatus_RESULT_STATUS_OK && c.Fuel == k.Cost() &&
+		c.Output.GetSize() == uint64(k.Output())
 }
 
 func outputOf(ctx context.Context, s Store, of *eventv1.BlobRef, size int) ([]byte, error) {

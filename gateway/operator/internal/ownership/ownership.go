@@ -95,13 +95,13 @@ func (r *Registry) ClaimFor(ctx context.Context, pipeline, owner string, sum [32
 	if err != nil && !errors.Is(err, host.ErrUnknownEntityType) {
 		return err
 	}
-	r.recent.Add(holding{owner, sum}, generation)
+	r.recent.Add(holding{owner: owner, sum: sum}, generation)
 	return nil
 }
 
 // Remember caches, in this process only, that the owner has the content. The entry may be evicted.
 func (r *Registry) Remember(owner string, sum [32]byte) {
-	r.recent.Add(holding{owner, sum}, r.generation())
+	r.recent.Add(holding{owner: owner, sum: sum}, r.generation())
 }
 
 // Claimed reports whether the log holds the owner's claim of the content.
@@ -110,7 +110,8 @@ func (r *Registry) Claimed(ctx context.Context, owner string, sum [32]byte) (boo
 }
 
 func (r *Registry) claimedByAny(ctx context.Context, sum [32]byte, owners []string) (bool, error) {
-	generation, claimed := r.generation(), map[string]bool{}
+	generation := r.generation()
+	claimed := map[string]bool{}
 	for e, err := range logread.Optional(r.log, address(sum).Stream()).Facts(ctx, events.Span{}) {
 		if err != nil {
 			return false, err
@@ -124,7 +125,7 @@ func (r *Registry) claimedByAny(ctx context.Context, sum [32]byte, owners []stri
 	}
 	for _, owner := range owners {
 		if claimed[owner] {
-			r.recent.Add(holding{owner, sum}, generation)
+			r.recent.Add(holding{owner: owner, sum: sum}, generation)
 			return true, nil
 		}
 	}
@@ -136,7 +137,7 @@ func (r *Registry) claimedByAny(ctx context.Context, sum [32]byte, owners []stri
 func (r *Registry) Owns(ctx context.Context, sum [32]byte, owners ...string) (bool, error) {
 	generation := r.generation()
 	for _, owner := range owners {
-		if known, ok := r.recent.Get(holding{owner, sum}); ok && known == generation {
+		if known, ok := r.recent.Get(holding{owner: owner, sum: sum}); ok && known == generation {
 			return true, nil
 		}
 	}
@@ -145,7 +146,7 @@ func (r *Registry) Owns(ctx context.Context, sum [32]byte, owners ...string) (bo
 	}
 	owner, err := r.holdings.User(ctx, sum, owners)
 	if owner != "" {
-		r.recent.Add(holding{owner, sum}, generation)
+		r.recent.Add(holding{owner: owner, sum: sum}, generation)
 	}
 	return owner != "", err
 }

@@ -14,12 +14,13 @@
 package workerv1
 
 import (
-	v1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
+
+	v1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -2667,48 +2668,50 @@ func file_shardy_worker_v1_worker_proto_rawDescGZIP() []byte {
 	return file_shardy_worker_v1_worker_proto_rawDescData
 }
 
-var file_shardy_worker_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardy_worker_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
-var file_shardy_worker_v1_worker_proto_goTypes = []any{
-	(TaskOutcome)(0),           // 0: shardy.worker.v1.TaskOutcome
-	(ErrorCode)(0),             // 1: shardy.worker.v1.ErrorCode
-	(*FromWorker)(nil),         // 2: shardy.worker.v1.FromWorker
-	(*FromOrchestrator)(nil),   // 3: shardy.worker.v1.FromOrchestrator
-	(*Hello)(nil),              // 4: shardy.worker.v1.Hello
-	(*Challenge)(nil),          // 5: shardy.worker.v1.Challenge
-	(*Proof)(nil),              // 6: shardy.worker.v1.Proof
-	(*Partial)(nil),            // 7: shardy.worker.v1.Partial
-	(*Limits)(nil),             // 8: shardy.worker.v1.Limits
-	(*Welcome)(nil),            // 9: shardy.worker.v1.Welcome
-	(*ProfileV2)(nil),          // 10: shardy.worker.v1.ProfileV2
-	(*BenchmarkChallenge)(nil), // 11: shardy.worker.v1.BenchmarkChallenge
-	(*BenchmarkAnswer)(nil),    // 12: shardy.worker.v1.BenchmarkAnswer
-	(*Admitted)(nil),           // 13: shardy.worker.v1.Admitted
-	(*Rejected)(nil),           // 14: shardy.worker.v1.Rejected
-	(*Credits)(nil),            // 15: shardy.worker.v1.Credits
-	(*TaskAssign)(nil),         // 16: shardy.worker.v1.TaskAssign
-	(*SharedData)(nil),         // 17: shardy.worker.v1.SharedData
-	(*TaskAck)(nil),            // 18: shardy.worker.v1.TaskAck
-	(*TaskProgress)(nil),       // 19: shardy.worker.v1.TaskProgress
-	(*TaskResult)(nil),         // 20: shardy.worker.v1.TaskResult
-	(*TaskFailed)(nil),         // 21: shardy.worker.v1.TaskFailed
-	(*TaskCancel)(nil),         // 22: shardy.worker.v1.TaskCancel
-	(*TaskSettled)(nil),        // 23: shardy.worker.v1.TaskSettled
-	(*Receipts)(nil),           // 24: shardy.worker.v1.Receipts
-	(*ReceiptsBody)(nil),       // 25: shardy.worker.v1.ReceiptsBody
-	(*RecordedResult)(nil),     // 26: shardy.worker.v1.RecordedResult
-	(*Drain)(nil),              // 27: shardy.worker.v1.Drain
-	(*Error)(nil),              // 28: shardy.worker.v1.Error
-	(*v1.Profile)(nil),         // 29: shardy.event.v1.Profile
-	(v1.ChallengeKind)(0),      // 30: shardy.event.v1.ChallengeKind
-	(*v1.Proven)(nil),          // 31: shardy.event.v1.Proven
-	(v1.RejectionReason)(0),    // 32: shardy.event.v1.RejectionReason
-	(*v1.OutputSpec)(nil),      // 33: shardy.event.v1.OutputSpec
-	(*v1.ProofSpec)(nil),       // 34: shardy.event.v1.ProofSpec
-	(v1.ResultStatus)(0),       // 35: shardy.event.v1.ResultStatus
-	(v1.ElementType)(0),        // 36: shardy.event.v1.ElementType
-	(*v1.Diagnosis)(nil),       // 37: shardy.event.v1.Diagnosis
-}
+var (
+	file_shardy_worker_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+	file_shardy_worker_v1_worker_proto_msgTypes  = make([]protoimpl.MessageInfo, 27)
+	file_shardy_worker_v1_worker_proto_goTypes   = []any{
+		TaskOutcome(0),             // 0: shardy.worker.v1.TaskOutcome
+		ErrorCode(0),               // 1: shardy.worker.v1.ErrorCode
+		(*FromWorker)(nil),         // 2: shardy.worker.v1.FromWorker
+		(*FromOrchestrator)(nil),   // 3: shardy.worker.v1.FromOrchestrator
+		(*Hello)(nil),              // 4: shardy.worker.v1.Hello
+		(*Challenge)(nil),          // 5: shardy.worker.v1.Challenge
+		(*Proof)(nil),              // 6: shardy.worker.v1.Proof
+		(*Partial)(nil),            // 7: shardy.worker.v1.Partial
+		(*Limits)(nil),             // 8: shardy.worker.v1.Limits
+		(*Welcome)(nil),            // 9: shardy.worker.v1.Welcome
+		(*ProfileV2)(nil),          // 10: shardy.worker.v1.ProfileV2
+		(*BenchmarkChallenge)(nil), // 11: shardy.worker.v1.BenchmarkChallenge
+		(*BenchmarkAnswer)(nil),    // 12: shardy.worker.v1.BenchmarkAnswer
+		(*Admitted)(nil),           // 13: shardy.worker.v1.Admitted
+		(*Rejected)(nil),           // 14: shardy.worker.v1.Rejected
+		(*Credits)(nil),            // 15: shardy.worker.v1.Credits
+		(*TaskAssign)(nil),         // 16: shardy.worker.v1.TaskAssign
+		(*SharedData)(nil),         // 17: shardy.worker.v1.SharedData
+		(*TaskAck)(nil),            // 18: shardy.worker.v1.TaskAck
+		(*TaskProgress)(nil),       // 19: shardy.worker.v1.TaskProgress
+		(*TaskResult)(nil),         // 20: shardy.worker.v1.TaskResult
+		(*TaskFailed)(nil),         // 21: shardy.worker.v1.TaskFailed
+		(*TaskCancel)(nil),         // 22: shardy.worker.v1.TaskCancel
+		(*TaskSettled)(nil),        // 23: shardy.worker.v1.TaskSettled
+		(*Receipts)(nil),           // 24: shardy.worker.v1.Receipts
+		(*ReceiptsBody)(nil),       // 25: shardy.worker.v1.ReceiptsBody
+		(*RecordedResult)(nil),     // 26: shardy.worker.v1.RecordedResult
+		(*Drain)(nil),              // 27: shardy.worker.v1.Drain
+		(*Error)(nil),              // 28: shardy.worker.v1.Error
+		(*v1.Profile)(nil),         // 29: shardy.event.v1.Profile
+		v1.ChallengeKind(0),        // 30: shardy.event.v1.ChallengeKind
+		(*v1.Proven)(nil),          // 31: shardy.event.v1.Proven
+		v1.RejectionReason(0),      // 32: shardy.event.v1.RejectionReason
+		(*v1.OutputSpec)(nil),      // 33: shardy.event.v1.OutputSpec
+		(*v1.ProofSpec)(nil),       // 34: shardy.event.v1.ProofSpec
+		v1.ResultStatus(0),         // 35: shardy.event.v1.ResultStatus
+		v1.ElementType(0),          // 36: shardy.event.v1.ElementType
+		(*v1.Diagnosis)(nil),       // 37: shardy.event.v1.Diagnosis
+	}
+)
 var file_shardy_worker_v1_worker_proto_depIdxs = []int32{
 	4,  // 0: shardy.worker.v1.FromWorker.hello:type_name -> shardy.worker.v1.Hello
 	6,  // 1: shardy.worker.v1.FromWorker.proof:type_name -> shardy.worker.v1.Proof

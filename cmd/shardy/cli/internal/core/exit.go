@@ -43,12 +43,12 @@ func (e *exitError) Unwrap() error { return e.err }
 
 // Usagef formats an error that makes the command exit with [ExitUsage].
 func Usagef(format string, args ...any) error {
-	return &exitError{ExitUsage, fmt.Errorf(format, args...)}
+	return &exitError{code: ExitUsage, err: fmt.Errorf(format, args...)}
 }
 
 // Exitf formats an error that makes the command exit with the given code.
 func Exitf(code int, format string, args ...any) error {
-	return &exitError{code, fmt.Errorf(format, args...)}
+	return &exitError{code: code, err: fmt.Errorf(format, args...)}
 }
 
 // inTimeError is a timeout that ended a command before --timeout had expired.
@@ -65,7 +65,7 @@ func endedInTime(err error) error {
 	if _, chosen := errors.AsType[*exitError](err); chosen {
 		return inTimeError{err}
 	}
-	return &exitError{ExitUnavailable, err}
+	return &exitError{code: ExitUnavailable, err: err}
 }
 
 // ClassifyCobraError turns cobra's untyped errors for unknown commands and missing flags into usage errors.
@@ -218,4 +218,4 @@ func RejectedJobError(j *operatorv1.SubmittedJob) error {
 }
 
 // Usage marks err as a usage error, which makes the command exit with code 2.
-func Usage(err error) error { return &exitError{ExitUsage, err} }
+func Usage(err error) error { return &exitError{code: ExitUsage, err: err} }

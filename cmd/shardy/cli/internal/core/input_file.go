@@ -49,7 +49,8 @@ func ParsePolicy(data []byte) (*eventv1.Policy, error) {
 		return nil, err
 	}
 	if len(missing) > 0 {
-		return nil, fmt.Errorf("%w as a complete policy: missing %s (start from the output of \"shardy policy show\")", written.ErrText, strings.Join(missing, ", "))
+		return nil, fmt.Errorf("%w as a complete policy: missing %s (start from the output of \"shardy policy show\")",
+			written.ErrText, strings.Join(missing, ", "))
 	}
 	return p, nil
 }

@@ -134,7 +134,7 @@ func exampleList(a *core.App) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				rows = append(rows, exampleInfo{e.name, e.about, few, full})
+				rows = append(rows, exampleInfo{Name: e.name, About: e.about, Chunks: few, FullChunks: full})
 			}
 			if a.JSON {
 				return a.PrintJSON(map[string]any{"examples": rows})
@@ -180,7 +180,8 @@ func exampleRun(a *core.App) *cobra.Command {
 			return e.run(ctx, api, runFlags(e.name, options), full, to)
 		}),
 	}
-	core.OutputFlag(c, &to, "output", "o", "", "write the output to this file, or - for stdout (a PNG image for raytrace, raw bytes otherwise)")
+	core.OutputFlag(c, &to, "output", "o", "",
+		"write the output to this file, or - for stdout (a PNG image for raytrace, raw bytes otherwise)")
 	c.Flags().BoolVar(&full, "full", false, "use the full-size input, which is about ten times the work")
 	options.AddBoundFlags(c)
 	c.AddCommand(exampleOCR(a))
@@ -194,10 +195,18 @@ func runFlags(name string, options workcmd.Options) workcmd.RunFlags {
 	return workcmd.RunFlags{Name: "example " + name, Options: options}
 }
 
-func runExample(ctx context.Context, a *core.App, api *core.Client, f workcmd.RunFlags, p examples.Program, full bool, to string) error {
+func runExample(
+	ctx context.Context, a *core.App, api *core.Client, f workcmd.RunFlags, p examples.Program, full bool, to string,
+) error {
 	name, chunks := p.Module(), p.Chunks()
 	f.Fuel = p.Fuel()
-	b := workcmd.Batch{Title: f.Name, File: examples.File(name), Module: examples.Module(name), Canary: chunks[0][:min(len(chunks[0]), workcmd.MaxCanary)], Chunks: workcmd.Chunks{InMemory: chunks}}
+	b := workcmd.Batch{
+		Title:  f.Name,
+		File:   examples.File(name),
+		Module: examples.Module(name),
+		Canary: chunks[0][:min(len(chunks[0]), workcmd.MaxCanary)],
+		Chunks: workcmd.Chunks{InMemory: chunks},
+	}
 	done, err := workcmd.Compute(ctx, a, api, b, &f)
 	if err != nil {
 		return err
@@ -210,7 +219,13 @@ func runExample(ctx context.Context, a *core.App, api *core.Client, f workcmd.Ru
 	if err != nil {
 		return err
 	}
-	return showExample(ctx, a, runResult{ID: done.ID, Example: name, Chunks: len(chunks), Output: to, Checks: done.Checks}, p, result, full)
+	return showExample(ctx, a, runResult{
+		ID:      done.ID,
+		Example: name,
+		Chunks:  len(chunks),
+		Output:  to,
+		Checks:  done.Checks,
+	}, p, result, full)
 }
 
 // showExample prints an example's answer, writes its output if requested, and compares it with the
@@ -264,7 +279,8 @@ func assemble(p examples.Program, joined []byte) ([]byte, error) {
 	var outputs [][]byte
 	for _, size := range p.OutputSizes() {
 		size = min(size, len(joined))
-		outputs, joined = append(outputs, joined[:size]), joined[size:]
+		outputs = append(outputs, joined[:size])
+		joined = joined[size:]
 	}
 	if len(joined) > 0 {
 		return nil, fmt.Errorf("%w: %d bytes too many", examples.ErrOutput, len(joined))
@@ -284,7 +300,9 @@ type exportResult struct {
 func exampleExport(a *core.App) *cobra.Command {
 	var full bool
 	c := &cobra.Command{
-		Use: "export NAME [DIR]", Short: "Write an example's module and input to files, for use with shardy run", Args: cobra.RangeArgs(1, 2),
+		Use:     "export NAME [DIR]",
+		Short:   "Write an example's module and input to files, for use with shardy run",
+		Args:    cobra.RangeArgs(1, 2),
 		Example: "  shardy example export primes",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			e, err := findExample(a, args[0])
@@ -306,7 +324,11 @@ func exampleExport(a *core.App) *cobra.Command {
 }
 
 func exportProgram(ctx context.Context, a *core.App, p examples.Program, dir string) error {
-	e := exportResult{Module: filepath.Join(dir, examples.File(p.Module())), Input: filepath.Join(dir, p.Module()+".bin"), Fuel: p.Fuel()}
+	e := exportResult{
+		Module: filepath.Join(dir, examples.File(p.Module())),
+		Input:  filepath.Join(dir, p.Module()+".bin"),
+		Fuel:   p.Fuel(),
+	}
 	var input []byte
 	for i, chunk := range p.Chunks() {
 		if i == 0 {
@@ -320,9 +342,11 @@ func exportProgram(ctx context.Context, a *core.App, p examples.Program, dir str
 	if err := a.WriteOutput(ctx, e.Input, input); err != nil {
 		return err
 	}
-	e.Run = workcmd.CommandLine(a, "run %s --input %s --chunk-size %d --fuel %d --output %s.out", e.Module, e.Input, e.ChunkSize, e.Fuel, strings.TrimSuffix(e.Input, ".bin"))
+	e.Run = workcmd.CommandLine(a, "run %s --input %s --chunk-size %d --fuel %d --output %s.out",
+		e.Module, e.Input, e.ChunkSize, e.Fuel, strings.TrimSuffix(e.Input, ".bin"))
 	if a.JSON {
 		return a.PrintJSON(e)
 	}
-	return a.PrintFields("module", e.Module, "input", fmt.Sprintf("%s, chunks of %d bytes", e.Input, e.ChunkSize), "run it", e.Run)
+	return a.PrintFields("module", e.Module, "input", fmt.Sprintf("%s, chunks of %d bytes", e.Input, e.ChunkSize),
+		"run it", e.Run)
 }

@@ -49,7 +49,8 @@ func exampleOCR(a *core.App) *cobra.Command {
 	c.Flags().StringVar(&f.input, "input", "", "image of a page (PNG, JPEG, WebP or TIFF), or a directory of such images")
 	f.options.AddBoundFlags(c)
 	core.HiddenFlag(c, &f.hidden)
-	c.Flags().StringVar(&f.output, "output", "-", "destination of the text: a file, - for stdout, or a directory (NAME/) for one file per page")
+	c.Flags().StringVar(&f.output,
+		"output", "-", "destination of the text: a file, - for stdout, or a directory (NAME/) for one file per page")
 	c.Flags().StringVar(&f.models, "models", "", "directory with the unpacked npm package "+ocr.Package+" "+ocr.Version)
 	return c
 }
@@ -89,7 +90,8 @@ func runOCR(ctx context.Context, a *core.App, f *ocrFlags) error {
 		return err
 	}
 	r := ocrRun{App: a, options: f.options}
-	if r.modelDir, err = ocrModels(ctx, a, f.models); err != nil {
+	r.modelDir, err = ocrModels(ctx, a, f.models)
+	if err != nil {
 		return err
 	}
 	names, err := dataset.ReadNames(filepath.Join(r.modelDir, ocr.Letters))
@@ -97,7 +99,8 @@ func runOCR(ctx context.Context, a *core.App, f *ocrFlags) error {
 		return err
 	}
 	r.letters = append(append([]string{""}, names...), " ")
-	if r.api, err = a.Dial(); err != nil {
+	r.api, err = a.Dial()
+	if err != nil {
 		return err
 	}
 	for batch := range slices.Chunk(pages, pagesPerBatch) {
@@ -194,7 +197,7 @@ func (f *ocrFlags) listPages(a *core.App) ([]*scan, error) {
 				return ocr.Page{}, err
 			}
 			if img.Orientation > 1 {
-				return ocr.NewPage(orientedImage{img.Stored, img.Header}), nil
+				return ocr.NewPage(orientedImage{Image: img.Stored, header: img.Header}), nil
 			}
 			return ocr.NewPage(img.Stored), nil
 		}}
@@ -264,7 +267,7 @@ func exportOCR(ctx context.Context, a *core.App, dir string) error {
 	if err := out.Finish(png.Encode(out, img)); err != nil {
 		return err
 	}
-	e := ocrExportResult{name, workcmd.CommandLine(a, "example run ocr --input %s", name)}
+	e := ocrExportResult{Input: name, Run: workcmd.CommandLine(a, "example run ocr --input %s", name)}
 	if a.JSON {
 		return a.PrintJSON(e)
 	}

@@ -89,8 +89,13 @@ func (r *ocrRun) readPages(ctx context.Context, pages []*scan) error {
 
 // runNetwork runs one of the three OCR networks on the images in s, and calls handle with the
 // outputs for each image.
-func (r *ocrRun) runNetwork(ctx context.Context, name, file string, size image.Point, colors *plan.Pixels, topClassOnly bool, s *dataset.Samples, handle func(i int, numbers []float32) error) error {
-	n, err := infercmd.OpenNetwork(r.App, filepath.Join(r.modelDir, file), infercmd.NetworkOptions{Sizes: []string{fmt.Sprintf("1x3x%dx%d", size.Y, size.X)}})
+func (r *ocrRun) runNetwork(
+	ctx context.Context, name, file string, size image.Point, colors *plan.Pixels, topClassOnly bool,
+	s *dataset.Samples, handle func(i int, numbers []float32) error,
+) error {
+	n, err := infercmd.OpenNetwork(r.App, filepath.Join(r.modelDir, file), infercmd.NetworkOptions{
+		Sizes: []string{fmt.Sprintf("1x3x%dx%d", size.Y, size.X)},
+	})
 	if err != nil {
 		return err
 	}
@@ -110,7 +115,9 @@ func (r *ocrRun) runNetwork(ctx context.Context, name, file string, size image.P
 // networks.
 var (
 	imageNetPixels = &plan.Pixels{
-		Axis: 1, By: []float32{1 / 255.0 / 0.229, 1 / 255.0 / 0.224, 1 / 255.0 / 0.225}, Shift: []float32{-0.485 / 0.229, -0.456 / 0.224, -0.406 / 0.225},
+		Axis:  1,
+		By:    []float32{1 / 255.0 / 0.229, 1 / 255.0 / 0.224, 1 / 255.0 / 0.225},
+		Shift: []float32{-0.485 / 0.229, -0.456 / 0.224, -0.406 / 0.225},
 	}
 	linePixels = &plan.Pixels{Axis: 1, By: []float32{2 / 255.0, 2 / 255.0, 2 / 255.0}, Shift: []float32{-1, -1, -1}}
 )
@@ -126,7 +133,8 @@ func (r *ocrRun) detectLines(ctx context.Context, pages []*scan) error {
 	for _, p := range pages {
 		size.X, size.Y = max(size.X, wide(p.size.X, scale(p))), max(size.Y, wide(p.size.Y, scale(p)))
 	}
-	size.X, size.Y = (size.X+sizeAlignment-1)/sizeAlignment*sizeAlignment, (size.Y+sizeAlignment-1)/sizeAlignment*sizeAlignment
+	size.X = (size.X + sizeAlignment - 1) / sizeAlignment * sizeAlignment
+	size.Y = (size.Y + sizeAlignment - 1) / sizeAlignment * sizeAlignment
 	s := &dataset.Samples{Count: len(pages), Read: func(at, count int) (all []byte, err error) {
 		for _, p := range pages[at : at+count] {
 			page, err := p.open()
@@ -153,9 +161,14 @@ func cropLines(pages []*scan) (all []*lineImage, err error) {
 			return nil, err
 		}
 		for _, b := range p.boxes {
-			s := &lineImage{page: p, box: b, width: min(max(int(math.Round(b.Ratio()*lineHeight*lineWidthScale)), 1), maxLineWidth)}
+			s := &lineImage{
+				page:  p,
+				box:   b,
+				width: min(max(int(math.Round(b.Ratio()*lineHeight*lineWidthScale)), 1), maxLineWidth),
+			}
 			s.pixels = page.Cut(b, s.width, lineHeight, image.Pt(s.width, lineHeight), 0)
-			s.classifierInput = page.Cut(b, min(s.width, classifierWidth), lineHeight, image.Pt(classifierWidth, lineHeight), middleGrey)
+			s.classifierInput = page.Cut(b, min(s.width, classifierWidth), lineHeight, image.Pt(classifierWidth, lineHeight),
+				middleGrey)
 			all = append(all, s)
 		}
 	}
@@ -170,13 +183,14 @@ func (r *ocrRun) fixOrientation(ctx context.Context, strips []*lineImage) error 
 		}
 		return all, nil
 	}}
-	return r.runNetwork(ctx, "director", ocr.Director, image.Pt(classifierWidth, lineHeight), linePixels, false, s, func(i int, numbers []float32) error {
-		if len(numbers) == 2 && numbers[1] > upsideDownThreshold {
-			strips[i].box = strips[i].box.Reversed()
-			ocr.Reverse(strips[i].pixels)
-		}
-		return nil
-	})
+	return r.runNetwork(ctx, "director", ocr.Director, image.Pt(classifierWidth, lineHeight), linePixels, false, s,
+		func(i int, numbers []float32) error {
+			if len(numbers) == 2 && numbers[1] > upsideDownThreshold {
+				strips[i].box = strips[i].box.Reversed()
+				ocr.Reverse(strips[i].pixels)
+			}
+			return nil
+		})
 }
 
 // recognizeLines reads the text of the lines. The lines are padded to the width of the widest.

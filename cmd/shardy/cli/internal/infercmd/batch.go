@@ -48,7 +48,7 @@ func (w *workload) batch(f *workcmd.RunFlags) (b workcmd.Batch, err error) {
 	for _, c := range w.chunks {
 		b.Sizes, b.Names = append(b.Sizes, w.size(c)), append(b.Names, w.name(c))
 		for i, x := range c.costs {
-			largest[i] = cost{max(largest[i].in, x.in), max(largest[i].out, x.out), max(largest[i].fuel, x.fuel)}
+			largest[i] = cost{in: max(largest[i].in, x.in), out: max(largest[i].out, x.out), fuel: max(largest[i].fuel, x.fuel)}
 		}
 	}
 	b.Load = func(i int) ([]byte, error) { return w.read(w.chunks[i]) }
@@ -56,7 +56,8 @@ func (w *workload) batch(f *workcmd.RunFlags) (b workcmd.Batch, err error) {
 		b.SizeAdvice = ", because a chunk cannot be smaller than one sample"
 	}
 	if first := w.members(w.chunks[0])[0]; w.costOf(first)[0].in <= workcmd.MaxCanary {
-		if b.Canary, err = s.Read(first, 1); err != nil {
+		b.Canary, err = s.Read(first, 1)
+		if err != nil {
 			return b, err
 		}
 	}
@@ -65,7 +66,11 @@ func (w *workload) batch(f *workcmd.RunFlags) (b workcmd.Batch, err error) {
 		return b, err
 	}
 	first := works[0]
-	b.Module, b.SharedData.InMemory, f.Fuel, f.Memory, b.LaterStages = first.Module, first.Shared, first.Fuel, first.Memory, works[1:]
+	b.Module = first.Module
+	b.SharedData.InMemory = first.Shared
+	f.Fuel = first.Fuel
+	f.Memory = first.Memory
+	b.LaterStages = works[1:]
 	return b, nil
 }
 
@@ -78,7 +83,11 @@ func (w *workload) name(c chunk) string {
 
 // newBatch returns a batch without a module and without chunks.
 func (n *Network) newBatch(f *workcmd.RunFlags) workcmd.Batch {
-	return workcmd.Batch{Title: cmp.Or(f.Name, filepath.Base(n.file)), File: n.file, SizeAdvice: " unless you set a lower --chunk-samples"}
+	return workcmd.Batch{
+		Title:      cmp.Or(f.Name, filepath.Base(n.file)),
+		File:       n.file,
+		SizeAdvice: " unless you set a lower --chunk-samples",
+	}
 }
 
 // sampleRange names the chunk that has up to n samples from first on.
@@ -95,7 +104,8 @@ func (n *Network) stageWork(largest []cost, c capacity, f *workcmd.RunFlags) (al
 	for i, s := range n.stages {
 		set := s.settings(largest[i], n.jobMemory)
 		w := workcmd.StageWork{Fuel: f.Fuel, Memory: f.Memory}
-		if w.Module, err = link.Bind(s.program, set); err != nil {
+		w.Module, err = link.Bind(s.program, set)
+		if err != nil {
 			return nil, core.Exitf(core.ExitRefused, "%s: %w", n.file, &memoryError{needs: set.Memory})
 		}
 		if len(set.Files) > 0 {

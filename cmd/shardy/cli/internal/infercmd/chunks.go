@@ -28,7 +28,9 @@ const (
 // A cost is the bytes of input and output and the estimated fuel of some samples in one stage.
 type cost struct{ in, out, fuel uint64 }
 
-func (c cost) plus(d cost) cost { return cost{c.in + d.in, c.out + d.out, c.fuel + d.fuel} }
+func (c cost) plus(d cost) cost {
+	return cost{in: c.in + d.in, out: c.out + d.out, fuel: c.fuel + d.fuel}
+}
 
 func (c cost) within(limit cost) bool {
 	return c.in <= limit.in && c.out <= limit.out && c.fuel <= limit.fuel
@@ -66,7 +68,10 @@ type capacity struct {
 }
 
 // defaultCapacity is that of a deployment with the default policy, whose workers are unknown.
-var defaultCapacity = capacity{job: cost{workcmd.MaxInput, defaultMaxOutput, 1 << 46}, workerInput: workcmd.MaxInput}
+var defaultCapacity = capacity{
+	job:         cost{in: workcmd.MaxInput, out: defaultMaxOutput, fuel: 1 << 46},
+	workerInput: workcmd.MaxInput,
+}
 
 // readCapacity asks the orchestrator for its limits and for the workers that may compute the work.
 func readCapacity(ctx context.Context, api *core.Client, f *workcmd.RunFlags) (capacity, error) {
@@ -91,7 +96,8 @@ func readCapacity(ctx context.Context, api *core.Client, f *workcmd.RunFlags) (c
 	for _, t := range status.Workers {
 		if t.Connected > 0 && t.Tier >= max(f.Tier, 1) {
 			lower(&c.workerInput, t.MaxInputBytes)
-			c.workers, highest = c.workers+int(t.Connected), max(highest, t.Tier)
+			c.workers += int(t.Connected)
+			highest = max(highest, t.Tier)
 		}
 	}
 	c.slow = highest == 1
@@ -115,7 +121,8 @@ func (c *capacity) fitToFleet(a *core.App, n *Network, s *dataset.Samples, f *wo
 		return err
 	}
 	present := workcmd.Sizing{Halvings: workcmd.Halvings(c.status, c.targetFuel()), Workers: c.workers, Slow: c.slow}
-	kept := f.KeepSizing(a, c.status, present, "--chunk-samples", n.stages[0].plan.Bytes, first, fmt.Append(nil, bits.Len(uint(s.Count))))
+	kept := f.KeepSizing(a, c.status, present, "--chunk-samples", n.stages[0].plan.Bytes, first,
+		fmt.Append(nil, bits.Len(uint(s.Count))))
 	c.halvings = kept.Halvings
 	c.workers = kept.Workers
 	c.slow = kept.Slow
@@ -126,9 +133,11 @@ func (c *capacity) fitToFleet(a *core.App, n *Network, s *dataset.Samples, f *wo
 func (c capacity) check(n *Network) error {
 	for _, s := range n.stages {
 		if one := s.cost(); one.in > c.job.in || one.out > c.job.out {
-			return core.Exitf(core.ExitRefused, "%s: a sample has %s of input and %s of output, but a job may have only %s and %s here: "+
-				"see max_input_bytes and max_output_bytes in the policy, and --max-output",
-				n.file, core.FormatBytes(one.in), core.FormatBytes(one.out), core.FormatBytes(c.job.in), core.FormatBytes(c.job.out))
+			return core.Exitf(core.ExitRefused,
+				"%s: a sample has %s of input and %s of output, but a job may have only %s and %s here: "+
+					"see max_input_bytes and max_output_bytes in the policy, and --max-output",
+				n.file, core.FormatBytes(one.in), core.FormatBytes(one.out), core.FormatBytes(c.job.in),
+				core.FormatBytes(c.job.out))
 		}
 	}
 	return nil
@@ -145,7 +154,7 @@ type chunkLimits struct {
 func (n *Network) chunkLimits(c capacity, count int, costOf costFunc, perChunk int) chunkLimits {
 	c.job.fuel /= fuelMargin
 	if perChunk > 0 {
-		return chunkLimits{perChunk, slices.Repeat([]cost{c.job}, len(n.stages))}
+		return chunkLimits{samples: perChunk, stages: slices.Repeat([]cost{c.job}, len(n.stages))}
 	}
 	totals := make([]uint64, len(n.stages))
 	for i := range count {
@@ -158,7 +167,7 @@ func (n *Network) chunkLimits(c capacity, count int, costOf costFunc, perChunk i
 		// Every job begins by copying the weights, which should be a small part of its work.
 		least := max(minChunkFuel, ceilPowerOfTwo(4*uint64(len(s.plan.Bytes))))
 		share := floorPowerOfTwo(slices.Max(totals) / max(minChunks, ceilPowerOfTwo(uint64(2*c.workers))))
-		target := cost{chunkInput, chunkOutput, c.targetFuel()}
+		target := cost{in: chunkInput, out: chunkOutput, fuel: c.targetFuel()}
 		if i > 0 {
 			target.in = chunkOutput
 		}

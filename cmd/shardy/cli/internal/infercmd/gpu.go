@@ -38,10 +38,12 @@ func (n *Network) listing() (*plan.Listing, error) {
 }
 
 func compileKernel(l *plan.Listing, samples int) (k gpuKernel, err error) {
-	if k.Kernel, err = shader.Write(l, samples); err != nil {
+	k.Kernel, err = shader.Write(l, samples)
+	if err != nil {
 		return k, err
 	}
-	if k.parsed, err = kernel.Parse(k.Text); err != nil {
+	k.parsed, err = kernel.Parse(k.Text)
+	if err != nil {
 		if e, ok := errors.AsType[*kernel.Error](err); ok {
 			err = errors.New("the network is too large for a kernel: " + e.Text)
 		}
@@ -61,7 +63,9 @@ func (n *Network) checkGPUSupport() error {
 // gpuBatch is like [Network.batch], but compiles the network to a GPU kernel. A kernel's chunks
 // have a fixed size, so the last chunk is padded with zeros. padded is the number of samples
 // including that padding.
-func (n *Network) gpuBatch(s *dataset.Samples, c capacity, perChunk int, f *workcmd.RunFlags) (b workcmd.Batch, padded int, err error) {
+func (n *Network) gpuBatch(
+	s *dataset.Samples, c capacity, perChunk int, f *workcmd.RunFlags,
+) (b workcmd.Batch, padded int, err error) {
 	l, err := n.listing()
 	if err != nil {
 		return b, 0, n.gpuUnsupportedError(err)
@@ -74,11 +78,17 @@ func (n *Network) gpuBatch(s *dataset.Samples, c capacity, perChunk int, f *work
 	limit := c.job
 	if perChunk == 0 {
 		perChunk = cmp.Or(s.MaxPerChunk, s.Count)
-		limit = cost{min(limit.in, c.workerInput, gpuChunkBytes), min(limit.out, gpuChunkBytes), min(limit.fuel, chunkFuel)}
+		limit = cost{
+			in:   min(limit.in, c.workerInput, gpuChunkBytes),
+			out:  min(limit.out, gpuChunkBytes),
+			fuel: min(limit.fuel, chunkFuel),
+		}
 	}
-	perChunk = min(perChunk, s.Count, int(limit.fuel/k.parsed.Cost()), (int(limit.in)-min(len(k.Weights), minSharedWeightBytes))/max(in, 1),
+	perChunk = min(perChunk, s.Count, int(limit.fuel/k.parsed.Cost()),
+		(int(limit.in)-min(len(k.Weights), minSharedWeightBytes))/max(in, 1),
 		int(limit.out)/max(out, 1), gpuChunkMemory/max(int(k.parsed.Memory())-len(k.Weights), 1))
-	if perChunk = max(perChunk, 1); perChunk > 1 {
+	perChunk = max(perChunk, 1)
+	if perChunk > 1 {
 		if k, err = compileKernel(l, perChunk); err != nil {
 			return b, 0, n.gpuUnsupportedError(err)
 		}
@@ -104,7 +114,8 @@ func (n *Network) gpuBatch(s *dataset.Samples, c capacity, perChunk int, f *work
 		return chunk, err
 	}
 	if k.parsed.Input() <= workcmd.MaxCanary {
-		if b.Canary, err = b.Load(0); err != nil {
+		b.Canary, err = b.Load(0)
+		if err != nil {
 			return b, 0, err
 		}
 	}

@@ -34,7 +34,9 @@ type inferFlags struct {
 func Command(a *core.App) *cobra.Command {
 	f := inferFlags{top: -1}
 	c := &cobra.Command{
-		Use: "infer MODEL", Short: "Run an ONNX neural network on images, texts or numbers, or describe it", Args: cobra.ExactArgs(1),
+		Use:   "infer MODEL",
+		Short: "Run an ONNX neural network on images, texts or numbers, or describe it",
+		Args:  cobra.ExactArgs(1),
 		Long: "Run a neural network in ONNX format. With --input, the workers compute every sample, and the results are verified\n" +
 			"bit for bit. Without --input, describe the network and list everything that keeps it from being computed.\n\n" +
 			"Samples can be images (a PNG, JPEG, WebP or TIFF file, or a directory of them), NumPy arrays (.npy, .npz), rows of a CSV file,\n" +
@@ -78,24 +80,34 @@ func (f *inferFlags) check() error {
 
 func (f *inferFlags) addTo(c *cobra.Command) {
 	fl := c.Flags()
-	fl.StringVar(&f.Input, "input", "", "samples: an image, a directory of images, a NumPy array, a CSV file or a file of texts; - for stdin")
+	fl.StringVar(&f.Input, "input", "",
+		"samples: an image, a directory of images, a NumPy array, a CSV file or a file of texts; - for stdin")
 	core.HiddenFlag(c, &f.Hidden)
 	core.OutputFlag(c, &f.Output, "output", "o", "-", "output file, or - for stdout")
-	fl.StringVar(&f.format, "format", "", "output format: csv, tsv, json, npy or npz (default: from the output file's extension, otherwise csv)")
-	fl.StringArrayVar(&f.Sizes, "size", nil, "shape of an input with dynamic dimensions, for example 1x3x224x224 or NAME=1x3x224x224 (may be repeated; default: from the array or table)")
-	fl.StringArrayVar(&f.Fixed, "set", nil, "set an input to the same value for all samples, as NAME=NUMBER, for example a sampling rate (may be repeated)")
-	fl.StringSliceVar(&f.Outputs, "outputs", nil, "compute only these outputs of the network, as `NAME,NAME` (default: all)")
-	fl.IntVar(&f.top, "top", -1, "write only this many highest-scoring classes per sample; 0 writes all values; -1 means 1 for an image classifier, otherwise 0")
+	fl.StringVar(&f.format, "format", "",
+		"output format: csv, tsv, json, npy or npz (default: from the output file's extension, otherwise csv)")
+	fl.StringArrayVar(&f.Sizes, "size", nil,
+		"shape of an input with dynamic dimensions, for example 1x3x224x224 or NAME=1x3x224x224 (may be repeated; default: from the array or table)")
+	fl.StringArrayVar(&f.Fixed, "set", nil,
+		"set an input to the same value for all samples, as NAME=NUMBER, for example a sampling rate (may be repeated)")
+	fl.StringSliceVar(&f.Outputs, "outputs", nil,
+		"compute only these outputs of the network, as `NAME,NAME` (default: all)")
+	fl.IntVar(&f.top, "top", -1,
+		"write only this many highest-scoring classes per sample; 0 writes all values; -1 means 1 for an image classifier, otherwise 0")
 	fl.StringVar(&f.classes, "classes", "", "file of class names, one per line")
 	fl.BoolVar(&f.text, "text", false, "decode the output as a line of text (CTC), using the letters in --classes")
 	addTableFlags(&f.table, c)
 	addImageFlags(&f.ImageOptions, c)
 	addBoxFlags(f, c)
 	addTokenFlags(&f.tokens, c)
-	fl.Uint32Var(&f.maxFailures, "max-failures", 0, "maximum number of samples that may be broken or fail, and be omitted from the output")
-	fl.IntVar(&f.Stages, "stages", 0, "split the network into this many pipeline stages, each with its own weights (0: as many as are needed to fit a job's memory)")
-	fl.IntVar(&f.chunkSamples, "chunk-samples", 0, "number of samples per chunk, as far as a job can take them (default: from the network, the input and the connected workers)")
-	fl.BoolVar(&f.gpu, "card", false, "compile a quantised network to a kernel for GPUs (graphics cards); workers without a GPU take longer to run it")
+	fl.Uint32Var(&f.maxFailures, "max-failures", 0,
+		"maximum number of samples that may be broken or fail, and be omitted from the output")
+	fl.IntVar(&f.Stages, "stages", 0,
+		"split the network into this many pipeline stages, each with its own weights (0: as many as are needed to fit a job's memory)")
+	fl.IntVar(&f.chunkSamples, "chunk-samples", 0,
+		"number of samples per chunk, as far as a job can take them (default: from the network, the input and the connected workers)")
+	fl.BoolVar(&f.gpu, "card", false,
+		"compile a quantised network to a kernel for GPUs (graphics cards); workers without a GPU take longer to run it")
 	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the model's file name)")
 	flaggroup.Add(c, flaggroup.Common, "input", "output", "format", "top", "classes")
 	flaggroup.Add(c, "Model", "size", "set", "outputs", "stages", "chunk-samples", "card")
@@ -107,6 +119,7 @@ func (f *inferFlags) addTo(c *cobra.Command) {
 	flaggroup.Add(c, "Submission", "max-failures", "name")
 	fuel := fl.Lookup("fuel")
 	// pflag leaves a default of "0" out of the help.
-	fuel.Usage, fuel.DefValue = "maximum fuel per chunk; one unit is about one instruction (default: calculated from the network)", "0"
+	fuel.Usage = "maximum fuel per chunk; one unit is about one instruction (default: calculated from the network)"
+	fuel.DefValue = "0"
 	f.FlagChanged = fl.Changed
 }

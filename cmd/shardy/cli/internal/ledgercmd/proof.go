@@ -37,7 +37,8 @@ func describeEntry(r *operatorv1.GetProofRequest) string {
 	case *operatorv1.GetProofRequest_Params:
 		return "parameters"
 	case *operatorv1.GetProofRequest_Penalty:
-		return fmt.Sprintf("penalty of %x for job %s of %x", p.Penalty.GetWorker(), p.Penalty.GetJob(), p.Penalty.GetOrchestrator())
+		return fmt.Sprintf("penalty of %x for job %s of %x",
+			p.Penalty.GetWorker(), p.Penalty.GetJob(), p.Penalty.GetOrchestrator())
 	}
 	return "unknown entry"
 }
@@ -52,7 +53,9 @@ type proofFlags struct {
 func ledgerProof(a *core.App) *cobra.Command {
 	var f proofFlags
 	c := &cobra.Command{
-		Use: "proof [KEY]", Short: "Write or check a proof of an account or another entry of the ledger's state", Args: cobra.MaximumNArgs(1),
+		Use:   "proof [KEY]",
+		Short: "Write or check a proof of an account or another entry of the ledger's state",
+		Args:  cobra.MaximumNArgs(1),
 		Long: "Write a proof that anyone who has the genesis can verify offline with --check. It contains the block header, the\n" +
 			"validators' signatures, the Merkle path to the entry, and the changes of the validator set since the genesis.\n\n" +
 			"Select exactly one entry: an account by its KEY, or another entry with one of the flags. If the entry does not exist,\n" +
@@ -74,7 +77,8 @@ func ledgerProof(a *core.App) *cobra.Command {
 	fl.StringVar(&f.anchor, "anchor", "", "prove the latest anchored log checkpoint of the orchestrator with this key")
 	fl.StringVar(&f.settled, "settled", "", "prove the settlement of a job, given as ORCHESTRATOR/JOB")
 	fl.StringVar(&f.escrow, "escrow", "", "prove the escrow of a job, given as ORCHESTRATOR/JOB")
-	fl.StringVar(&f.penalty, "penalty", "", "prove a penalty that is frozen (held until its appeal period ends), given as ORCHESTRATOR/WORKER/JOB")
+	fl.StringVar(&f.penalty, "penalty", "",
+		"prove a penalty that is frozen (held until its appeal period ends), given as ORCHESTRATOR/WORKER/JOB")
 	core.OutputFlag(c, &f.to, "output", "o", "-", "output file, or - for stdout")
 	fl.StringVar(&f.check, "check", "", "verify this proof file offline; requires --genesis FILE")
 	genesisFlag(c, &f.genesis)
@@ -223,8 +227,14 @@ func checkProofFile(a *core.App, args []string, f proofFlags) error {
 func showProof(a *core.App, name string, size int, file *operatorv1.ProofFile, h ledgerverify.StateValue) error {
 	if a.JSON {
 		doc := map[string]any{
-			"file": name, "bytes": size, "place": core.MessageToMap(file.Place.ProtoReflect()), "known": h.Value != nil,
-			"verified": h.Verification, "state": core.Hex(h.Header.State), "time_us": h.Header.TimeUs, "changes": len(file.Changes),
+			"file":     name,
+			"bytes":    size,
+			"place":    core.MessageToMap(file.Place.ProtoReflect()),
+			"known":    h.Value != nil,
+			"verified": h.Verification,
+			"state":    core.Hex(h.Header.State),
+			"time_us":  h.Header.TimeUs,
+			"changes":  len(file.Changes),
 		}
 		if h.Value != nil {
 			doc["value"] = core.MessageToMap(h.Value.ProtoReflect())
@@ -237,7 +247,8 @@ func showProof(a *core.App, name string, size int, file *operatorv1.ProofFile, h
 	} else {
 		pairs = append(pairs, valueFields(h.Value)...)
 	}
-	pairs = append(pairs, "after block", fmt.Sprintf("%d, %s", h.Header.Height, core.FormatTime(h.Header.TimeUs)), "verified", h.Verification,
+	pairs = append(pairs, "after block",
+		fmt.Sprintf("%d, %s", h.Header.Height, core.FormatTime(h.Header.TimeUs)), "verified", h.Verification,
 		"file", fmt.Sprintf("%s, %s", name, core.FormatBytes(uint64(size))))
 	return a.PrintFields(pairs...)
 }
@@ -265,13 +276,18 @@ func valueFields(m proto.Message) []any {
 		return []any{"amount", core.FormatMoney(v.Amount), "opened at", v.Opened, "refund", refund}
 	case *ledgerv1.Supply:
 		return []any{
-			"total", core.FormatMoney(v.Total), "balances", core.FormatMoney(v.Balances), "stakes", core.FormatMoney(v.Stakes), "escrows", core.FormatMoney(v.Escrows),
-			"frozen", core.FormatMoney(v.Penalties), "treasury", core.FormatMoney(v.Treasury), "burned", core.FormatMoney(v.Burned),
+			"total", core.FormatMoney(v.Total), "balances", core.FormatMoney(v.Balances), "stakes",
+			core.FormatMoney(v.Stakes), "escrows", core.FormatMoney(v.Escrows),
+			"frozen", core.FormatMoney(v.Penalties), "treasury", core.FormatMoney(v.Treasury), "burned",
+			core.FormatMoney(v.Burned),
 		}
 	case *ledgerv1.Params:
 		return paramFields(v)
 	case *ledgerv1.Penalty:
-		return []any{"amount", core.FormatMoney(v.Amount), "due at", v.Due, "to", fmt.Sprintf("%d workers with the correct result", len(v.Beneficiaries))}
+		return []any{
+			"amount", core.FormatMoney(v.Amount), "due at", v.Due, "to",
+			fmt.Sprintf("%d workers with the correct result", len(v.Beneficiaries)),
+		}
 	}
 	return nil
 }

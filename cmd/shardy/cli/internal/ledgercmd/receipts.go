@@ -57,7 +57,8 @@ func workerReceipts(a *core.App) *cobra.Command {
 	}
 	fl := c.Flags()
 	workerKeyFlag(c, &f.keyFile)
-	fl.StringVar(&f.dir, "receipts-dir", "", "receipts directory, or a receipts file saved by a browser worker (default: next to the key file)")
+	fl.StringVar(&f.dir, "receipts-dir", "",
+		"receipts directory, or a receipts file saved by a browser worker (default: next to the key file)")
 	fl.StringVar(&f.job, "job", "", "show only receipts for this job")
 	fl.StringVar(&f.orchestrator, "orchestrator", "", "show only receipts from the orchestrator whose key has this prefix")
 	fl.Uint32Var(&f.limit, "limit", 100, "maximum number of receipts to show, newest first; 0 for all")
@@ -179,7 +180,8 @@ func checkReceipts(ctx context.Context, a *core.App, f receiptFlags, rows []*led
 		return err
 	}
 	if n := len(claims); n > 0 {
-		return core.Exitf(core.ExitFailed, "%d recorded results were settled without this worker: use --export FILE --job JOB to write a proof", n)
+		return core.Exitf(core.ExitFailed,
+			"%d recorded results were settled without this worker: use --export FILE --job JOB to write a proof", n)
 	}
 	return nil
 }

@@ -27,7 +27,9 @@ func wasmSnapshot(a *core.App) *cobra.Command {
 	var to, engine, cacheDir string
 	var timeout time.Duration
 	c := &cobra.Command{
-		Use: "snapshot FILE", Short: "Run a program's initialiser once, and write a program that starts after it", Args: cobra.ExactArgs(1),
+		Use:   "snapshot FILE",
+		Short: "Run a program's initialiser once, and write a program that starts after it",
+		Args:  cobra.ExactArgs(1),
 		Long: "The program must export the function shardy_init. It sees the arguments, variables and files of this command. The result\n" +
 			"is an ordinary program without settings, so give the flags that its tasks need to the command that runs it.",
 		Example: "  shardy wasm snapshot search.wasm --data index=index.bin -o ready.wasm",

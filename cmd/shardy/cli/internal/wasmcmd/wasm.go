@@ -44,7 +44,9 @@ type lintResult struct {
 }
 
 // prepareModule reads a module, then validates and rewrites it as an orchestrator does on upload.
-func prepareModule(a *core.App, file string, p *workcmd.ProgramFlags) (original, rewritten []byte, l lintResult, err error) {
+func prepareModule(
+	a *core.App, file string, p *workcmd.ProgramFlags,
+) (original, rewritten []byte, l lintResult, err error) {
 	if original, err = a.ReadInput(file, workcmd.MaxModule); err != nil {
 		return nil, nil, l, err
 	}
@@ -56,7 +58,8 @@ func prepareModule(a *core.App, file string, p *workcmd.ProgramFlags) (original,
 		return nil, nil, l, core.Exitf(core.ExitRefused, "%s: %w", file, err)
 	}
 	info, rewritten := form.Info, form.Metered
-	first, second := wasm.Name(original), wasm.Name(rewritten)
+	first := wasm.Name(original)
+	second := wasm.Name(rewritten)
 	return original, rewritten, lintResult{
 		Original: core.Hex(first[:]), Name: core.Hex(second[:]), Class: classNames[info.Class],
 		MemoryBytes: uint64(info.MemoryPages) << 16, Functions: info.Functions, Loops: info.Loops,
@@ -70,7 +73,9 @@ var classNames = map[wasm.Class]string{wasm.Integer: "integer", wasm.Float: "flo
 func wasmLint(a *core.App) *cobra.Command {
 	var program workcmd.ProgramFlags
 	c := &cobra.Command{
-		Use: "lint FILE", Short: "Validate a module and show its resource needs and whether it uses floating point", Args: cobra.ExactArgs(1),
+		Use:     "lint FILE",
+		Short:   "Validate a module and show its resource needs and whether it uses floating point",
+		Args:    cobra.ExactArgs(1),
 		Example: "  shardy wasm lint primes.wasm",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
 			_, _, l, err := prepareModule(a, args[0], &program)
@@ -80,7 +85,8 @@ func wasmLint(a *core.App) *cobra.Command {
 			if a.JSON {
 				return a.PrintJSON(l)
 			}
-			return a.PrintFields("name", l.Name, "original", l.Original, "class", l.Class, "memory", core.FormatBytes(l.MemoryBytes),
+			return a.PrintFields("name", l.Name, "original", l.Original, "class", l.Class,
+				"memory", core.FormatBytes(l.MemoryBytes),
 				"functions", l.Functions, "loops", l.Loops, "instructions", l.Instructions, "call depth", l.CallDepth,
 				"size", fmt.Sprintf("%s, rewritten %s", core.FormatBytes(uint64(l.Size)), core.FormatBytes(uint64(l.Rewritten))))
 		}),
@@ -312,10 +318,13 @@ func bench(ctx context.Context, box *sandbox.Sandbox, task sandbox.Task, runs in
 		if i > 0 {
 			took = append(took, float64(time.Since(begin).Microseconds())/1000)
 		}
-		m.Fuel, m.OutputSize = res.FuelUsed, len(res.Output)
+		m.Fuel = res.FuelUsed
+		m.OutputSize = len(res.Output)
 	}
 	slices.Sort(took)
-	m.FastestMs, m.MedianMs, m.SlowestMs = took[0], took[len(took)/2], took[len(took)-1]
+	m.FastestMs = took[0]
+	m.MedianMs = took[len(took)/2]
+	m.SlowestMs = took[len(took)-1]
 	m.FuelPerMs = float64(m.Fuel) / max(m.MedianMs, 0.001)
 	return m, nil
 }

@@ -136,7 +136,8 @@ func (c *computation) firstTemplate(ctx context.Context) (*eventv1.JobSpec, erro
 	case b.script != nil:
 		return b.script.template(ctx, a, c.api)
 	}
-	work, admitted, err := admitWork(ctx, a, c.api, b.File, &operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary}, &b.SharedData, &c.flags.Options)
+	work, admitted, err := admitWork(ctx, a, c.api, b.File,
+		&operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary}, &b.SharedData, &c.flags.Options)
 	if err == nil && b.program && admitted.Rewriter < wasm.RewriterVersion {
 		a.Logf("%s was admitted by an earlier release and keeps the WASI host of that release. An upgraded orchestrator admits it "+
 			"again if it changes, for example with --env REVISION=2", b.File)
@@ -146,14 +147,17 @@ func (c *computation) firstTemplate(ctx context.Context) (*eventv1.JobSpec, erro
 
 // prepare uploads all that the later stages need, and returns the spec of a pipeline whose first stage does work.
 func (c *computation) prepare(ctx context.Context, work *eventv1.JobSpec) (*eventv1.PipelineSpec, error) {
-	a, b, f := c.app, &c.batch, c.flags
+	a := c.app
+	b := &c.batch
+	f := c.flags
 	status, err := c.api.GetStatus(ctx, &operatorv1.GetStatusRequest{})
 	if err != nil {
 		return nil, err
 	}
 	c.streaming = status.MaxPipelineChunks > 0
 	if o := c.output; !c.streaming && o != nil && !f.detach && (o.archives || o.files && len(b.LaterStages) > 0) {
-		return nil, core.Exitf(core.ExitRefused, "--output-files, and --split files with several stages, need an orchestrator that is fully upgraded")
+		return nil, core.Exitf(core.ExitRefused,
+			"--output-files, and --split files with several stages, need an orchestrator that is fully upgraded")
 	}
 	warnIfNoWorkerFits(a, status, work, b)
 	later, err := prepareLaterStages(ctx, a, c.api, *b, f)
@@ -176,10 +180,13 @@ func (c *computation) submit(ctx context.Context, spec *eventv1.PipelineSpec) (e
 	defer c.app.Waiting("the first chunks of the input")()
 	c.upload = chunks.newProgress(c.app)
 	defer c.upload.finish()
-	if c.input, err = c.api.Submit(ctx, spec, c.withChunkEnv(chunks.forClient()), c.upload.add); err != nil {
+	c.input, err = c.api.Submit(ctx, spec, c.withChunkEnv(chunks.forClient()), c.upload.add)
+	if err != nil {
 		return err
 	}
-	c.result.ID, c.result.Chunks, c.result.InputBytes = c.input.ID, int(c.input.Chunks), int(c.input.Bytes)
+	c.result.ID = c.input.ID
+	c.result.Chunks = int(c.input.Chunks)
+	c.result.InputBytes = int(c.input.Bytes)
 	return nil
 }
 
@@ -191,8 +198,10 @@ func (c *computation) withChunkEnv(chunks iter.Seq[client.Chunk]) iter.Seq[clien
 	return func(yield func(client.Chunk) bool) {
 		i := 0
 		for chunk := range chunks {
-			env, read := c.flags.WithChunkEnv(nil, c.batch.fileOf(i, c.flags), i), chunk.Read
-			chunk.Size, i = chunk.Size+len(env), i+1
+			env := c.flags.WithChunkEnv(nil, c.batch.fileOf(i, c.flags), i)
+			read := chunk.Read
+			chunk.Size += len(env)
+			i++
 			chunk.Read = func() ([]byte, error) {
 				data, err := read()
 				return slices.Concat(env, data), err
@@ -208,7 +217,8 @@ func (c *computation) withChunkEnv(chunks iter.Seq[client.Chunk]) iter.Seq[clien
 func (c *computation) finishInput(ctx context.Context) error {
 	defer c.upload.finish()
 	err := c.input.Finish(ctx)
-	c.result.Chunks, c.result.InputBytes = int(c.input.Chunks), int(c.input.Bytes)
+	c.result.Chunks = int(c.input.Chunks)
+	c.result.InputBytes = int(c.input.Bytes)
 	return err
 }
 
@@ -259,7 +269,9 @@ func (c *computation) await(ctx context.Context) error {
 			c.result.OutputBytes, downloadErr = c.download(groupCtx, source)
 			err := unlessReason(downloadErr, "UNENDED")
 			if err != nil && !readerHasLeft(err) && core.Reason(err) != reasonRestored {
-				awaitInput(groupCtx, inputDone, func() { bar.note(fmt.Sprintf("the download failed, but the upload continues: %s", err)) })
+				awaitInput(groupCtx, inputDone, func() {
+					bar.note(fmt.Sprintf("the download failed, but the upload continues: %s", err))
+				})
 			}
 			return err
 		})
@@ -303,7 +315,9 @@ func (c *computation) toleratesFailures(err error) bool {
 // noteEnd records the state that a wait for the pipeline has returned, if that is its end, and returns err.
 func (c *computation) noteEnd(p *operatorv1.Pipeline, err error) error {
 	if _, stopped := errors.AsType[*client.EndedError](err); stopped || err == nil {
-		c.ended, c.result.Failed, c.result.Reused = p, p.Failed, p.Reused
+		c.ended = p
+		c.result.Failed = p.Failed
+		c.result.Reused = p.Reused
 		c.result.Checks = checksOf(p)
 	}
 	return err
@@ -329,7 +343,9 @@ func awaitInput(ctx context.Context, inputDone <-chan struct{}, notify func()) {
 
 // watchPipeline waits for a pipeline to end and returns its last state. It displays the progress and
 // explains long waits.
-func watchPipeline(ctx context.Context, a *core.App, api *core.Client, id string, bar *progress) (*operatorv1.Pipeline, error) {
+func watchPipeline(
+	ctx context.Context, a *core.App, api *core.Client, id string, bar *progress,
+) (*operatorv1.Pipeline, error) {
 	defer bar.finish()
 	defer startExplainingWaits(ctx, a, api, pipelineTarget(api, id, bar.idle, bar.note))()
 	return api.Wait(ctx, id, bar.update)
@@ -339,7 +355,14 @@ func watchPipeline(ctx context.Context, a *core.App, api *core.Client, id string
 func (c *computation) explain(ctx context.Context, err error) {
 	a, id := c.app, c.result.ID
 	if c.ended != nil {
-		report := failureReport{app: a, api: c.api, pipeline: c.ended, output: c.output, again: c.flags.again(), explain: c.batch.Explain}
+		report := failureReport{
+			app:      a,
+			api:      c.api,
+			pipeline: c.ended,
+			output:   c.output,
+			again:    c.flags.again(),
+			explain:  c.batch.Explain,
+		}
 		if c.output != nil && !c.batch.program {
 			report.module = c.batch.File
 		}
@@ -352,7 +375,8 @@ func (c *computation) explain(ctx context.Context, err error) {
 	case c.ended.GetState() == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && c.output != nil:
 		elsewhere := *c.output
 		elsewhere.to = ""
-		a.Logf("the output is still on the orchestrator; to download it: %s", CommandLine(a, "pipeline output %s%s", id, elsewhere.arguments()))
+		a.Logf("the output is still on the orchestrator; to download it: %s",
+			CommandLine(a, "pipeline output %s%s", id, elsewhere.arguments()))
 	case c.ended == nil && c.input.Complete():
 		reportStillRunning(a, id)
 	}

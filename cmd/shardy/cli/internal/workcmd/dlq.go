@@ -50,7 +50,8 @@ func (l *deadLetterFlags) addFlags(c *cobra.Command) {
 	f.StringVar(&l.pipeline, "pipeline", "", "filter by pipeline")
 	f.StringVar(&l.kind, "kind", "", kindFilterHelp)
 	f.StringVar(&l.module, "module", "", "filter by module")
-	f.StringVar(&l.since, "since", "", "only jobs dead-lettered at or after this time: a duration before now (90m, 7d) or a time such as 2026-01-31T18:00:00Z")
+	f.StringVar(&l.since, "since", "",
+		"only jobs dead-lettered at or after this time: a duration before now (90m, 7d) or a time such as 2026-01-31T18:00:00Z")
 	f.StringVar(&l.until, "until", "", "only jobs dead-lettered before this time, in the format of --since")
 	flaggroup.Add(c, "Filter", deadLetterFlagNames...)
 }
@@ -69,18 +70,22 @@ func (l *deadLetterFlags) filter(ctx context.Context, api *core.Client) (*operat
 		f.Reasons = append(f.Reasons, r)
 	}
 	var err error
-	if f.Kind, err = core.ParseEnum[eventv1.JobKind]("kind", l.kind); err != nil {
+	f.Kind, err = core.ParseEnum[eventv1.JobKind]("kind", l.kind)
+	if err != nil {
 		return nil, err
 	}
 	now := time.Now()
-	if f.FromUs, err = core.ParseTime("since", l.since, now); err != nil {
+	f.FromUs, err = core.ParseTime("since", l.since, now)
+	if err != nil {
 		return nil, err
 	}
-	if f.UntilUs, err = core.ParseTime("until", l.until, now); err != nil {
+	f.UntilUs, err = core.ParseTime("until", l.until, now)
+	if err != nil {
 		return nil, err
 	}
 	if l.module != "" {
-		if f.Module, err = api.ResolveModule(ctx, l.module); err != nil {
+		f.Module, err = api.ResolveModule(ctx, l.module)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -105,16 +110,22 @@ func dlqList(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			rows, next, err := core.FetchPages(ctx, p, func(ctx context.Context, size uint32, token string) ([]*operatorv1.DeadLetter, string, error) {
-				res, err := api.ListDeadLetters(ctx, &operatorv1.ListDeadLettersRequest{Filter: filter, PageSize: size, PageToken: token})
-				return res.GetDeadLetters(), res.GetNextPageToken(), err
-			})
+			rows, next, err := core.FetchPages(ctx, p,
+				func(ctx context.Context, size uint32, token string) ([]*operatorv1.DeadLetter, string, error) {
+					res, err := api.ListDeadLetters(ctx, &operatorv1.ListDeadLettersRequest{
+						Filter:    filter,
+						PageSize:  size,
+						PageToken: token,
+					})
+					return res.GetDeadLetters(), res.GetNextPageToken(), err
+				})
 			if err != nil {
 				return err
 			}
-			return core.PrintList(a, "dead_letters", rows, next, "JOB REASON TENANT PIPELINE AT DETAIL", func(d *operatorv1.DeadLetter) []any {
-				return []any{d.Id, core.EnumName(d.Reason), d.Tenant, d.Pipeline, core.FormatTime(d.AtUs), d.Detail}
-			})
+			return core.PrintList(a, "dead_letters", rows, next, "JOB REASON TENANT PIPELINE AT DETAIL",
+				func(d *operatorv1.DeadLetter) []any {
+					return []any{d.Id, core.EnumName(d.Reason), d.Tenant, d.Pipeline, core.FormatTime(d.AtUs), d.Detail}
+				})
 		}),
 	}
 	p.AddFlags(c)
@@ -127,16 +138,17 @@ func dlqDescribe(a *core.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "describe JOB", Short: "Show a dead letter with its rounds, payloads and attempts", Args: cobra.ExactArgs(1),
 		Example: "  shardy dlq describe 01k9x2",
-		RunE: core.RunWithID(a, (*core.Client).ResolveDeadLetter, func(ctx context.Context, api *core.Client, id string) error {
-			res, err := api.DescribeDeadLetter(ctx, &operatorv1.DescribeDeadLetterRequest{Id: id})
-			if err != nil {
-				return err
-			}
-			if a.JSON {
-				return a.PrintMessage(res)
-			}
-			return describeDeadLetter(a, res)
-		}),
+		RunE: core.RunWithID(a, (*core.Client).ResolveDeadLetter,
+			func(ctx context.Context, api *core.Client, id string) error {
+				res, err := api.DescribeDeadLetter(ctx, &operatorv1.DescribeDeadLetterRequest{Id: id})
+				if err != nil {
+					return err
+				}
+				if a.JSON {
+					return a.PrintMessage(res)
+				}
+				return describeDeadLetter(a, res)
+			}),
 	}
 }
 
@@ -147,7 +159,8 @@ func describeDeadLetter(a *core.App, res *operatorv1.DescribeDeadLetterResponse)
 	a.PrintBlankLine()
 	err := a.PrintTable("ROUND OPENED BY WAVES SLOTS ENDED DETAIL WHY", func(row func(...any)) {
 		for _, r := range res.Rounds {
-			row(r.Round, core.FormatTime(r.OpenedUs), r.By, r.Waves, r.Slots, core.EnumName(r.End.GetReason()), r.End.GetDetail(), r.Reason)
+			row(r.Round, core.FormatTime(r.OpenedUs), r.By, r.Waves, r.Slots, core.EnumName(r.End.GetReason()),
+				r.End.GetDetail(), r.Reason)
 		}
 	})
 	if err != nil {
@@ -184,10 +197,13 @@ func describeDeadLetter(a *core.App, res *operatorv1.DescribeDeadLetterResponse)
 
 // downloadPayload downloads the input of a dead letter, or the output of one of its slots, to a
 // writer.
-func downloadPayload(ctx context.Context, a *core.App, api *core.Client, req *operatorv1.DownloadPayloadRequest, to io.Writer) error {
-	_, err := client.Download(ctx, api.Client, to, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadPayloadResponse], error) {
-		return api.DownloadPayload(ctx, req)
-	}, (*operatorv1.DownloadPayloadResponse).GetData)
+func downloadPayload(
+	ctx context.Context, a *core.App, api *core.Client, req *operatorv1.DownloadPayloadRequest, to io.Writer,
+) error {
+	_, err := client.Download(ctx, api.Client, to,
+		func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadPayloadResponse], error) {
+			return api.DownloadPayload(ctx, req)
+		}, (*operatorv1.DownloadPayloadResponse).GetData)
 	return err
 }
 
@@ -195,22 +211,26 @@ func dlqPayload(a *core.App) *cobra.Command {
 	var to string
 	var slot uint32
 	c := &cobra.Command{
-		Use: "payload JOB", Short: "Download the input of a dead letter, or the output of one of its slots", Args: cobra.ExactArgs(1),
+		Use:     "payload JOB",
+		Short:   "Download the input of a dead letter, or the output of one of its slots",
+		Args:    cobra.ExactArgs(1),
 		Example: "  shardy dlq payload 01k9x2 --out input.bin\n  shardy dlq payload 01k9x2 --output 1 --out slot1.bin",
 	}
-	c.RunE = core.RunWithID(a, (*core.Client).ResolveDeadLetter, func(ctx context.Context, api *core.Client, id string) error {
-		req := &operatorv1.DownloadPayloadRequest{Id: id}
-		if c.Flags().Changed("output") {
-			req.Slot = &slot
-		}
-		out, err := a.OpenOutput(ctx, to)
-		if err != nil {
-			return err
-		}
-		return out.Finish(downloadPayload(ctx, a, api, req, out))
-	})
+	c.RunE = core.RunWithID(a, (*core.Client).ResolveDeadLetter,
+		func(ctx context.Context, api *core.Client, id string) error {
+			req := &operatorv1.DownloadPayloadRequest{Id: id}
+			if c.Flags().Changed("output") {
+				req.Slot = &slot
+			}
+			out, err := a.OpenOutput(ctx, to)
+			if err != nil {
+				return err
+			}
+			return out.Finish(downloadPayload(ctx, a, api, req, out))
+		})
 	core.OutputFlag(c, &to, "out", "o", "-", "file to write, - for stdout")
-	c.Flags().Uint32Var(&slot, "output", 0, "number of the `slot` whose output to download instead of the input; not a file (see --out); only an admin may do this before the dead letter is discarded")
+	c.Flags().Uint32Var(&slot, "output", 0,
+		"number of the `slot` whose output to download instead of the input; not a file (see --out); only an admin may do this before the dead letter is discarded")
 	return c
 }
 

@@ -96,7 +96,8 @@ func bulkCommand(a *core.App, short string, action bulkAction) *cobra.Command {
 		if !all {
 			return applyToNamed(ctx, a, api, action, req, args)
 		}
-		if req.filter, err = filters.filter(ctx, api); err != nil {
+		req.filter, err = filters.filter(ctx, api)
+		if err != nil {
 			return err
 		}
 		return applyToAll(ctx, a, api, action, req)
@@ -112,7 +113,9 @@ func bulkCommand(a *core.App, short string, action bulkAction) *cobra.Command {
 
 // applyToNamed applies the action to the named dead letters. If there is only one and it is
 // refused, the refusal becomes the command's error.
-func applyToNamed(ctx context.Context, a *core.App, api *core.Client, action bulkAction, req bulkRequest, names []string) error {
+func applyToNamed(
+	ctx context.Context, a *core.App, api *core.Client, action bulkAction, req bulkRequest, names []string,
+) error {
 	for _, text := range names {
 		id, err := api.ResolveDeadLetter(ctx, text)
 		if err != nil {
@@ -169,11 +172,13 @@ func applyToAll(ctx context.Context, a *core.App, api *core.Client, action bulkA
 			return err
 		}
 		if left > 0 {
-			if left -= min(left, uint32(len(res.GetOutcomes()))); left == 0 {
+			left -= min(left, uint32(len(res.GetOutcomes())))
+			if left == 0 {
 				break
 			}
 		}
-		if req.token = res.GetNextPageToken(); req.token == "" {
+		req.token = res.GetNextPageToken()
+		if req.token == "" {
 			break
 		}
 	}
@@ -185,7 +190,8 @@ func confirmAll(ctx context.Context, a *core.App, api *core.Client, action bulkA
 	if a.Yes {
 		return nil
 	}
-	req.dryRun, req.limit = true, min(req.limit, maxBulk)
+	req.dryRun = true
+	req.limit = min(req.limit, maxBulk)
 	if req.limit == 0 {
 		req.limit = maxBulk
 	}
@@ -232,7 +238,9 @@ type jsonOutcome struct {
 }
 
 // printOutcomes prints one line per outcome and adds the outcomes to counts.
-func printOutcomes(a *core.App, outcomes []*operatorv1.DeadLetterOutcome, action bulkAction, dry bool, counts *outcomeCounts) error {
+func printOutcomes(
+	a *core.App, outcomes []*operatorv1.DeadLetterOutcome, action bulkAction, dry bool, counts *outcomeCounts,
+) error {
 	outcome := action.doneText
 	if dry {
 		outcome = action.dryRunText
@@ -240,7 +248,13 @@ func printOutcomes(a *core.App, outcomes []*operatorv1.DeadLetterOutcome, action
 	for _, o := range outcomes {
 		line := jsonOutcome{ID: o.Id, Done: strings.ReplaceAll(outcome, " ", "_")}
 		if o.Code != 0 {
-			line = jsonOutcome{ID: o.Id, Done: "refused", Code: connect.Code(o.Code).String(), Reason: o.Reason, Detail: o.Detail}
+			line = jsonOutcome{
+				ID:     o.Id,
+				Done:   "refused",
+				Code:   connect.Code(o.Code).String(),
+				Reason: o.Reason,
+				Detail: o.Detail,
+			}
 			counts.refused++
 		} else {
 			counts.done++

@@ -34,14 +34,16 @@ func (e *editFlags) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&e.module, "module", "", "replace the module with this admitted module")
 	f.StringVar(&e.input, "input", "", "replace the input with the content of this file, - for stdin")
-	f.Uint64Var(&e.fuel, "fuel-limit", 0, "maximum fuel for the job, for example 2e9; one unit is about one instruction (alias: --fuel)")
+	f.Uint64Var(&e.fuel, "fuel-limit", 0,
+		"maximum fuel for the job, for example 2e9; one unit is about one instruction (alias: --fuel)")
 	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		if name == "fuel" { // This is the flag's name in the other commands.
 			name = "fuel-limit"
 		}
 		return pflag.NormalizedName(name)
 	})
-	f.Uint32Var(&e.tier, "min-tier", 0, "minimum worker tier, by measured speed and memory: 1 (lowest) to 3 (0 for any tier)")
+	f.Uint32Var(&e.tier, "min-tier", 0,
+		"minimum worker tier, by measured speed and memory: 1 (lowest) to 3 (0 for any tier)")
 	f.Uint64Var(&e.memory, "min-memory", 0, "minimum worker memory, in bytes")
 	f.Int32Var(&e.priority, "priority", 0, "priority among the tenant's own jobs, -100 to 100; higher runs first")
 	f.StringArrayVar(&e.labels, "label", nil, "replace all labels with the given KEY=VALUE pairs (repeatable)")
@@ -49,10 +51,13 @@ func (e *editFlags) addFlags(c *cobra.Command) {
 	f.Uint64Var(&e.maxOutput, "max-output", 0, "maximum size of the output, in bytes (0 for the deployment's limit)")
 	f.Uint32Var(&e.overrides.Redundancy, "redundancy", 0, "number of replicas that the job starts with")
 	f.Uint32Var(&e.overrides.Margin, "margin", 0, "lead in votes over the runner-up that a result needs to be accepted")
-	f.Uint32Var(&e.overrides.MaxReplicas, "max-replicas", 0, "maximum number of results in a round before the orchestrator recomputes the job to decide it")
+	f.Uint32Var(&e.overrides.MaxReplicas, "max-replicas", 0,
+		"maximum number of results in a round before the orchestrator recomputes the job to decide it")
 	f.Uint32Var(&e.overrides.MaxAttempts, "max-attempts", 0, "maximum number of delivery attempts per slot")
-	f.Uint32Var(&e.overrides.AckTimeoutMs, "ack-timeout-ms", 0, "time for a worker to acknowledge a delivered task, in milliseconds")
-	f.Uint32Var(&e.overrides.MaxExecutionTimeoutMs, "max-execution-timeout-ms", 0, "maximum time from a worker's acknowledgement to its result, in milliseconds")
+	f.Uint32Var(&e.overrides.AckTimeoutMs, "ack-timeout-ms", 0,
+		"time for a worker to acknowledge a delivered task, in milliseconds")
+	f.Uint32Var(&e.overrides.MaxExecutionTimeoutMs, "max-execution-timeout-ms", 0,
+		"maximum time from a worker's acknowledgement to its result, in milliseconds")
 	f.StringVar(&e.reason, "reason", "", "reason to record in the event log (required unless --dry-run is set)")
 	f.BoolVar(&e.dryRun, "dry-run", false, "show the changes without submitting the job")
 	f.BoolVar(&e.wait, "wait", false, "wait for the new job's verdict")
@@ -69,42 +74,52 @@ func dlqEdit(a *core.App) *cobra.Command {
 		Long:    "Submit a modified copy of a dead-lettered job and discard the dead letter. Settings that no flag changes keep their values. " + "If the job is a chunk of a pipeline, the new job takes its place there. Repeating the same edit returns the same new job.",
 		Example: "  shardy dlq edit 01k9x2 --fuel-limit 2e9 --reason 'ran out of fuel' --wait",
 	}
-	c.RunE = core.RunWithID(a, (*core.Client).ResolveDeadLetter, func(ctx context.Context, api *core.Client, id string) error {
-		if e.reason == "" && !e.dryRun {
-			return core.Usagef("--reason is required")
-		}
-		edit, err := e.buildEdit(ctx, a, api, id, c.Flags().Changed)
-		if err != nil {
-			return err
-		}
-		res, err := api.EditDeadLetter(ctx, &operatorv1.EditDeadLetterRequest{Id: id, Edit: edit, Reason: e.reason, DryRun: e.dryRun})
-		if err != nil {
-			return err
-		}
-		if e.wait && !e.dryRun {
-			a.Logf("%s: replaced by %s", id, res.Id)
-			return watchJobs(ctx, a, api, []string{res.Id})
-		}
-		if a.JSON {
-			return a.PrintMessage(res)
-		}
-		return describeEdit(a, id, res, e.dryRun)
-	})
+	c.RunE = core.RunWithID(a, (*core.Client).ResolveDeadLetter,
+		func(ctx context.Context, api *core.Client, id string) error {
+			if e.reason == "" && !e.dryRun {
+				return core.Usagef("--reason is required")
+			}
+			edit, err := e.buildEdit(ctx, a, api, id, c.Flags().Changed)
+			if err != nil {
+				return err
+			}
+			res, err := api.EditDeadLetter(ctx, &operatorv1.EditDeadLetterRequest{
+				Id:     id,
+				Edit:   edit,
+				Reason: e.reason,
+				DryRun: e.dryRun,
+			})
+			if err != nil {
+				return err
+			}
+			if e.wait && !e.dryRun {
+				a.Logf("%s: replaced by %s", id, res.Id)
+				return watchJobs(ctx, a, api, []string{res.Id})
+			}
+			if a.JSON {
+				return a.PrintMessage(res)
+			}
+			return describeEdit(a, id, res, e.dryRun)
+		})
 	e.addFlags(c)
 	return c
 }
 
 // buildEdit converts the flags that were set on the command line to an API edit.
-func (e *editFlags) buildEdit(ctx context.Context, a *core.App, api *core.Client, id string, changed func(string) bool) (*operatorv1.DeadLetterEdit, error) {
+func (e *editFlags) buildEdit(
+	ctx context.Context, a *core.App, api *core.Client, id string, changed func(string) bool,
+) (*operatorv1.DeadLetterEdit, error) {
 	edit := &operatorv1.DeadLetterEdit{}
 	var err error
 	if changed("module") {
-		if edit.Module, err = api.ResolveModule(ctx, e.module); err != nil {
+		edit.Module, err = api.ResolveModule(ctx, e.module)
+		if err != nil {
 			return nil, err
 		}
 	}
 	if changed("input") {
-		if edit.Payload, err = a.ReadInput(e.input, MaxInput); err != nil {
+		edit.Payload, err = a.ReadInput(e.input, MaxInput)
+		if err != nil {
 			return nil, err
 		}
 		if len(edit.Payload) == 0 {
@@ -124,7 +139,8 @@ func (e *editFlags) buildEdit(ctx context.Context, a *core.App, api *core.Client
 		edit.Priority = &e.priority
 	}
 	if changed("label") || e.noLabels {
-		if edit.Labels, err = e.labelList(); err != nil {
+		edit.Labels, err = e.labelList()
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -134,7 +150,8 @@ func (e *editFlags) buildEdit(ctx context.Context, a *core.App, api *core.Client
 		if err != nil {
 			return nil, err
 		}
-		if edit.Output = old.Job.GetSpec().GetOutput(); edit.Output == nil {
+		edit.Output = old.Job.GetSpec().GetOutput()
+		if edit.Output == nil {
 			edit.Output = &eventv1.OutputSpec{}
 		}
 		edit.Output.MaxBytes = e.maxOutput

@@ -20,7 +20,8 @@ import (
 // JobCommand returns "shardy job".
 func JobCommand(a *core.App) *cobra.Command {
 	c := &cobra.Command{Use: "job", Short: "Submit and manage individual jobs"}
-	c.AddCommand(jobSubmit(a), jobList(a), jobDescribe(a), jobWatch(a), jobCancel(a), jobDelete(a), jobExplain(a), jobResult(a), jobMirror(a))
+	c.AddCommand(jobSubmit(a), jobList(a), jobDescribe(a), jobWatch(a), jobCancel(a), jobDelete(a), jobExplain(a),
+		jobResult(a), jobMirror(a))
 	return c
 }
 
@@ -100,25 +101,29 @@ func jobList(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			rows, next, err := core.FetchPages(ctx, p, func(ctx context.Context, size uint32, token string) ([]*operatorv1.JobRow, string, error) {
-				res, err := api.ListJobs(ctx, &operatorv1.ListJobsRequest{
-					State: s, Tenant: tenant, Pipeline: pipeline, Kind: k, PageSize: size, PageToken: token,
+			rows, next, err := core.FetchPages(ctx, p,
+				func(ctx context.Context, size uint32, token string) ([]*operatorv1.JobRow, string, error) {
+					res, err := api.ListJobs(ctx, &operatorv1.ListJobsRequest{
+						State: s, Tenant: tenant, Pipeline: pipeline, Kind: k, PageSize: size, PageToken: token,
+					})
+					return res.GetJobs(), res.GetNextPageToken(), err
 				})
-				return res.GetJobs(), res.GetNextPageToken(), err
-			})
 			if err != nil {
 				return err
 			}
-			return core.PrintList(a, "jobs", rows, next, "ID STATE KIND TENANT PIPELINE SUBMITTED BECAUSE", func(j *operatorv1.JobRow) []any {
-				reason := ""
-				switch {
-				case j.DeadLetter != 0:
-					reason = core.EnumName(j.DeadLetter)
-				case j.Basis != 0:
-					reason = core.EnumName(j.Basis)
-				}
-				return []any{j.Id, core.EnumName(j.State), core.EnumName(j.Kind), j.Tenant, j.Pipeline, core.FormatTime(j.SubmittedUs), reason}
-			})
+			return core.PrintList(a, "jobs", rows, next, "ID STATE KIND TENANT PIPELINE SUBMITTED BECAUSE",
+				func(j *operatorv1.JobRow) []any {
+					reason := ""
+					switch {
+					case j.DeadLetter != 0:
+						reason = core.EnumName(j.DeadLetter)
+					case j.Basis != 0:
+						reason = core.EnumName(j.Basis)
+					}
+					return []any{
+						j.Id, core.EnumName(j.State), core.EnumName(j.Kind), j.Tenant, j.Pipeline, core.FormatTime(j.SubmittedUs), reason,
+					}
+				})
 		}),
 	}
 	p.AddFlags(c)
@@ -147,12 +152,15 @@ func jobDescribe(a *core.App) *cobra.Command {
 }
 
 func describeJob(a *core.App, j *operatorv1.Job) error {
-	err := a.PrintFields("job", j.Id, "state", core.EnumName(j.State), "note", deletedText(j.Deleted), "kind", core.EnumName(j.Spec.GetKind()), "tenant", j.Spec.GetTenant(),
+	err := a.PrintFields("job", j.Id, "state", core.EnumName(j.State), "note", deletedText(j.Deleted),
+		"kind", core.EnumName(j.Spec.GetKind()), "tenant", j.Spec.GetTenant(),
 		"pool", j.Spec.GetPool(), "pipeline", j.Spec.GetPipeline(), "module", core.Hex(j.Spec.GetModule()),
 		"input", fmt.Sprintf("%s, %x", core.FormatBytes(j.Spec.GetInput().GetSize()), j.Spec.GetInput().GetSha256()),
-		"fuel limit", j.Spec.GetFuelLimit(), "submitted", core.FormatTime(j.SubmittedUs), "decided", core.FormatTime(j.DecidedUs),
+		"fuel limit", j.Spec.GetFuelLimit(), "submitted", core.FormatTime(j.SubmittedUs),
+		"decided", core.FormatTime(j.DecidedUs),
 		"round and wave", fmt.Sprintf("%d, %d", j.Round, j.Wave),
-		"verdict", verdictText(j.State, j.Verdict, j.DeadLetter), "cause", j.Diagnosis.GetCause(), "replaces", j.Spec.GetReplaces(),
+		"verdict", verdictText(j.State, j.Verdict, j.DeadLetter), "cause", j.Diagnosis.GetCause(),
+		"replaces", j.Spec.GetReplaces(),
 		"replaced by", j.ReplacedBy, "ended by", j.EndedBy, "because", j.EndedReason)
 	if err != nil {
 		return err
@@ -190,7 +198,8 @@ func jobWatch(a *core.App) *cobra.Command {
 			}
 			ids := make([]string, len(args))
 			for i, text := range args {
-				if ids[i], err = api.ResolveJob(ctx, text); err != nil {
+				ids[i], err = api.ResolveJob(ctx, text)
+				if err != nil {
 					return err
 				}
 			}
@@ -225,29 +234,30 @@ func watchJobs(ctx context.Context, a *core.App, api *core.Client, ids []string)
 	for _, id := range ids {
 		pending[id] = false
 	}
-	err := core.ReceiveWithRetry(ctx, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchJobsResponse], error) {
-		return api.WatchJobs(ctx, &operatorv1.WatchJobsRequest{Ids: slices.Sorted(maps.Keys(pending))})
-	}, func(res *operatorv1.WatchJobsResponse) (bool, error) {
-		for _, u := range res.Updates {
-			reportedOpen, isPending := pending[u.Id]
-			isOpen := u.State == operatorv1.JobState_JOB_STATE_OPEN
-			if !isPending || reportedOpen && isOpen {
-				continue // duplicate update
+	err := core.ReceiveWithRetry(ctx, api,
+		func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchJobsResponse], error) {
+			return api.WatchJobs(ctx, &operatorv1.WatchJobsRequest{Ids: slices.Sorted(maps.Keys(pending))})
+		}, func(res *operatorv1.WatchJobsResponse) (bool, error) {
+			for _, u := range res.Updates {
+				reportedOpen, isPending := pending[u.Id]
+				isOpen := u.State == operatorv1.JobState_JOB_STATE_OPEN
+				if !isPending || reportedOpen && isOpen {
+					continue // duplicate update
+				}
+				if err := PrintUpdate(a, u); err != nil {
+					return true, err
+				}
+				if isOpen {
+					pending[u.Id] = true
+					continue
+				}
+				if u.State != operatorv1.JobState_JOB_STATE_VERIFIED {
+					unverified++
+				}
+				delete(pending, u.Id)
 			}
-			if err := PrintUpdate(a, u); err != nil {
-				return true, err
-			}
-			if isOpen {
-				pending[u.Id] = true
-				continue
-			}
-			if u.State != operatorv1.JobState_JOB_STATE_VERIFIED {
-				unverified++
-			}
-			delete(pending, u.Id)
-		}
-		return len(pending) == 0, nil
-	})
+			return len(pending) == 0, nil
+		})
 	if err == nil && unverified > 0 {
 		err = core.Exitf(core.ExitFailed, "%d of %d jobs ended without a verified result", unverified, len(ids))
 	}
@@ -323,9 +333,10 @@ func jobResult(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = client.Download(ctx, api.Client, out, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadResultResponse], error) {
-				return api.DownloadResult(ctx, &operatorv1.DownloadResultRequest{Id: id})
-			}, (*operatorv1.DownloadResultResponse).GetData)
+			_, err = client.Download(ctx, api.Client, out,
+				func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadResultResponse], error) {
+					return api.DownloadResult(ctx, &operatorv1.DownloadResultRequest{Id: id})
+				}, (*operatorv1.DownloadResultResponse).GetData)
 			return out.Finish(err)
 		}),
 	}

@@ -72,10 +72,16 @@ func fillBuffers(a *core.App, k *kernel.Kernel, p *ProgramFlags) (bytes int, err
 			return 0, err
 		}
 		if in.file == "" || in.Size != int64(buffer.Bytes) {
-			return 0, core.Usagef("--data %s=%s: want a file of %d bytes, the size of the buffer", buffer.Name, path, buffer.Bytes)
+			return 0, core.Usagef("--data %s=%s: want a file of %d bytes, the size of the buffer",
+				buffer.Name, path, buffer.Bytes)
 		}
 		for at := int64(0); at < in.Size; at += PartBytes {
-			p.SharedData.extents = append(p.SharedData.extents, extent{in.file, at, int(min(in.Size-at, PartBytes)), in.modTime})
+			p.SharedData.extents = append(p.SharedData.extents, extent{
+				file:    in.file,
+				offset:  at,
+				size:    int(min(in.Size-at, PartBytes)),
+				modTime: in.modTime,
+			})
 		}
 		bytes += buffer.Bytes
 	}

@@ -30,21 +30,26 @@ func moduleAdmit(a *core.App) *cobra.Command {
 	var reviewed bool
 	program := ProgramFlags{embedAll: true}
 	c := &cobra.Command{
-		Use: "admit FILE", Short: "Validate, rewrite and test-run a module, and print its name (a hash)", Args: cobra.ExactArgs(1),
+		Use:   "admit FILE",
+		Short: "Validate, rewrite and test-run a module, and print its name (a hash)",
+		Args:  cobra.ExactArgs(1),
 		Long: "The orchestrator validates the module, rewrites a copy to be deterministic and to count instructions (fuel), test-runs\n" +
 			"it and stores it. The command prints the module's name, which is the hash of the rewritten module.",
 		Example: "  shardy module admit primes.wasm --canary one-chunk.bin",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			req := &operatorv1.AdmitModuleRequest{Reviewed: reviewed}
 			var err error
-			if req.Module, err = a.ReadInput(args[0], MaxModule); err != nil {
+			req.Module, err = a.ReadInput(args[0], MaxModule)
+			if err != nil {
 				return err
 			}
-			if req.Module, err = BindProgram(a, args[0], req.Module, &program); err != nil {
+			req.Module, err = BindProgram(a, args[0], req.Module, &program)
+			if err != nil {
 				return err
 			}
 			if canary != "" {
-				if req.Canary, err = a.ReadInput(canary, MaxCanary); err != nil {
+				req.Canary, err = a.ReadInput(canary, MaxCanary)
+				if err != nil {
 					return err
 				}
 			}
@@ -65,11 +70,13 @@ func moduleAdmit(a *core.App) *cobra.Command {
 				return a.PrintMessage(m)
 			}
 			return a.PrintFields("module", core.Hex(m.Name), "original", core.Hex(m.Original), "class", core.EnumName(m.Class),
-				"memory", core.FormatBytes(m.MemoryBytes), "size", core.FormatBytes(m.Size), "canary fuel", m.CanaryFuel, "canonical NaN", m.CanonicalNan)
+				"memory", core.FormatBytes(m.MemoryBytes), "size", core.FormatBytes(m.Size), "canary fuel",
+				m.CanaryFuel, "canonical NaN", m.CanonicalNan)
 		}),
 	}
 	c.Flags().StringVar(&canary, "canary", "", "input file for the trial run, at most 64 KiB")
-	c.Flags().BoolVar(&reviewed, "reviewed", false, "skip NaN canonicalisation; use it only if you have checked that NaN bits cannot affect the run, because honest workers may otherwise disagree (requires the admin role)")
+	c.Flags().BoolVar(&reviewed, "reviewed", false,
+		"skip NaN canonicalisation; use it only if you have checked that NaN bits cannot affect the run, because honest workers may otherwise disagree (requires the admin role)")
 	program.AddFlags(c)
 	AddHiddenFlag(c)
 	flaggroup.Add(c, flaggroup.Common, "arg", "env", "data", "memory")
@@ -86,16 +93,20 @@ func moduleList(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			rows, next, err := core.FetchPages(ctx, p, func(ctx context.Context, size uint32, token string) ([]*eventv1.ModuleAdmitted, string, error) {
-				res, err := api.ListModules(ctx, &operatorv1.ListModulesRequest{PageSize: size, PageToken: token})
-				return res.GetModules(), res.GetNextPageToken(), err
-			})
+			rows, next, err := core.FetchPages(ctx, p,
+				func(ctx context.Context, size uint32, token string) ([]*eventv1.ModuleAdmitted, string, error) {
+					res, err := api.ListModules(ctx, &operatorv1.ListModulesRequest{PageSize: size, PageToken: token})
+					return res.GetModules(), res.GetNextPageToken(), err
+				})
 			if err != nil {
 				return err
 			}
-			return core.PrintList(a, "modules", rows, next, "NAME CLASS MEMORY SIZE CANARY-FUEL", func(m *eventv1.ModuleAdmitted) []any {
-				return []any{core.Hex(m.Name), core.EnumName(m.Class), core.FormatBytes(m.MemoryBytes), core.FormatBytes(m.Size), m.CanaryFuel}
-			})
+			return core.PrintList(a, "modules", rows, next, "NAME CLASS MEMORY SIZE CANARY-FUEL",
+				func(m *eventv1.ModuleAdmitted) []any {
+					return []any{
+						core.Hex(m.Name), core.EnumName(m.Class), core.FormatBytes(m.MemoryBytes), core.FormatBytes(m.Size), m.CanaryFuel,
+					}
+				})
 		}),
 	}
 	p.AddFlags(c)

@@ -19,8 +19,8 @@ import (
 // Options are the owner, resources and verification that a client requests for its work.
 //
 // Commands pass them on as a whole, and only this file converts them to requests. A new option needs a field, a flag,
-// and a line in jobSpec, policy or pipelineSpec. It is then also a key of pipeline files, and it applies to later stages
-// and to the compilation of a script's packages.
+// and a line in jobSpec, policy or pipelineSpec. It is then also a key of pipeline files, and it applies to later
+// stages and to the compilation of a script's packages.
 type Options struct {
 	tenant    string
 	pool      poolFlag

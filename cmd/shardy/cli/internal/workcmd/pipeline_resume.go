@@ -25,31 +25,36 @@ func pipelineResume(a *core.App) *cobra.Command {
 			"stages. --fuel, --memory and --max-output change the limits of the current stage. The pipeline keeps its ID.",
 		Example: "  shardy pipeline resume 01k9x2 --fuel 1e12 --output counts.txt\n  shardy pipeline resume 01k9x2 --max-failures 10 --detach",
 	}
-	c.RunE = core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
-		if err := checkResumeFlags(a, output, memory, detach); err != nil {
-			return err
-		}
-		if req.Id, req.MemoryBytes = id, memory<<20; c.Flags().Changed("max-failures") {
-			req.MaxFailures = &failures
-		}
-		res, err := api.ResumePipeline(ctx, req)
-		if err != nil {
-			return err
-		}
-		p := res.Pipeline
-		if !detach {
-			p, err = awaitResumed(ctx, outputSource{app: a, api: api, id: id}, output)
-		}
-		if err != nil || !a.JSON {
-			return err
-		}
-		return a.PrintMessage(p)
-	})
+	c.RunE = core.RunWithID(a, (*core.Client).ResolvePipeline,
+		func(ctx context.Context, api *core.Client, id string) error {
+			if err := checkResumeFlags(a, output, memory, detach); err != nil {
+				return err
+			}
+			req.Id = id
+			req.MemoryBytes = memory << 20
+			if c.Flags().Changed("max-failures") {
+				req.MaxFailures = &failures
+			}
+			res, err := api.ResumePipeline(ctx, req)
+			if err != nil {
+				return err
+			}
+			p := res.Pipeline
+			if !detach {
+				p, err = awaitResumed(ctx, outputSource{app: a, api: api, id: id}, output)
+			}
+			if err != nil || !a.JSON {
+				return err
+			}
+			return a.PrintMessage(p)
+		})
 	output.addFlags(c, "", "file to write when the pipeline has completed, - for stdout (default: no download)")
 	c.Flags().Uint64Var(&req.FuelLimit, "fuel", 0, "maximum fuel per chunk, for example 2e11 (default: unchanged)")
 	c.Flags().Uint64Var(&memory, "memory", 0, "memory of a WASI program, in MiB (default: unchanged)")
-	c.Flags().Uint64Var(&req.MaxOutputBytes, "max-output", 0, "maximum size of a chunk's output, in bytes (default: unchanged)")
-	c.Flags().Uint32Var(&failures, "max-failures", 0, "maximum number of chunks that may fail and be omitted from the output (default: unchanged)")
+	c.Flags().Uint64Var(&req.MaxOutputBytes, "max-output", 0,
+		"maximum size of a chunk's output, in bytes (default: unchanged)")
+	c.Flags().Uint32Var(&failures, "max-failures", 0,
+		"maximum number of chunks that may fail and be omitted from the output (default: unchanged)")
 	c.Flags().BoolVar(&detach, "detach", false, "exit without waiting")
 	flaggroup.Add(c, flaggroup.Common, "fuel", "memory", "max-output", "max-failures", "detach")
 	flaggroup.Add(c, "Output", "output", "header-once", "files", "output-files")

@@ -41,8 +41,10 @@ type ProgramFlags struct {
 func (p *ProgramFlags) AddFlags(c *cobra.Command) {
 	p.AddStartFlags(c)
 	f := c.Flags()
-	f.UintSliceVar(&p.okStatuses, "ok-status", nil, "exit statuses of a WASI program that count as success besides 0, for example 1 for a program like grep")
-	f.BoolVar(&p.chunkEnv, "chunk-env", false, "give a WASI program the name of its input file in SHARDY_FILE and its chunk's number in SHARDY_CHUNK")
+	f.UintSliceVar(&p.okStatuses, "ok-status", nil,
+		"exit statuses of a WASI program that count as success besides 0, for example 1 for a program like grep")
+	f.BoolVar(&p.chunkEnv, "chunk-env", false,
+		"give a WASI program the name of its input file in SHARDY_FILE and its chunk's number in SHARDY_CHUNK")
 	f.BoolVar(&p.outputFiles, "output-files", false, "make the files that a WASI program writes below /out its result")
 	p.AddLenientFlag(c)
 	flaggroup.Add(c, "Program", "ok-status", "chunk-env", "output-files", "lenient")
@@ -53,12 +55,14 @@ func (p *ProgramFlags) AddStartFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringArrayVar(&p.args, "arg", nil, "command-line argument for a WASI program (repeatable)")
 	f.StringArrayVar(&p.env, "env", nil, "environment variable for a WASI program, as NAME=VALUE (repeatable)")
-	f.StringArrayVar(&p.data, "data", nil, "file or directory for all chunks, as NAME=PATH: a program reads it at /data/NAME, and a kernel reads a file in its buffer NAME (repeatable)")
+	f.StringArrayVar(&p.data, "data", nil,
+		"file or directory for all chunks, as NAME=PATH: a program reads it at /data/NAME, and a kernel reads a file in its buffer NAME (repeatable)")
 	p.hidden = func() bool {
 		hidden, err := f.GetBool("hidden")
 		return hidden && err == nil
 	}
-	f.Uint64Var(&p.memory, "memory", 0, "memory of a WASI program, including its chunk, files and output, in MiB (default: 64, or its initial memory and files plus 32 if that is more)")
+	f.Uint64Var(&p.memory, "memory", 0,
+		"memory of a WASI program, including its chunk, files and output, in MiB (default: 64, or its initial memory and files plus 32 if that is more)")
 	flaggroup.Add(c, "Program", "arg", "env", "data", "memory")
 }
 
@@ -71,7 +75,8 @@ func AddHiddenFlag(c *cobra.Command) {
 // AddLenientFlag adds only the obsolete flag --lenient to c. It still reaches the module, because
 // orchestrators of earlier releases need it.
 func (p *ProgramFlags) AddLenientFlag(c *cobra.Command) {
-	c.Flags().BoolVar(&p.lenient, "lenient", false, "only for orchestrators of earlier releases: admit a program that contains unsupported calls, as is now the default")
+	c.Flags().BoolVar(&p.lenient, "lenient", false,
+		"only for orchestrators of earlier releases: admit a program that contains unsupported calls, as is now the default")
 }
 
 // settings returns the settings that the flags describe, without the files and Lenient.
@@ -121,7 +126,8 @@ func BindProgram(a *core.App, file string, module []byte, p *ProgramFlags) ([]by
 	}
 	s.Lenient = p.lenient
 	if len(p.data) > 0 {
-		if s.Files, err = readDataFiles(a, p, len(module)); err != nil {
+		s.Files, err = readDataFiles(a, p, len(module))
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -164,8 +170,9 @@ func CheckRewriter(file string, module []byte, rewriter uint32) error {
 	if flag == "" {
 		return nil
 	}
-	return core.Exitf(core.ExitRefused, "%s was admitted by an earlier release, which ignores %s: upgrade the orchestrator, "+
-		"and then change the program so that it is admitted again, for example with --env REVISION=2", file, flag)
+	return core.Exitf(core.ExitRefused,
+		"%s was admitted by an earlier release, which ignores %s: upgrade the orchestrator, "+
+			"and then change the program so that it is admitted again, for example with --env REVISION=2", file, flag)
 }
 
 // SharedData converts the parts of the shared data to the form that a local sandbox takes. It

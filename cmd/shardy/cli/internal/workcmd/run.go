@@ -82,7 +82,10 @@ func RunCommand(a *core.App) *cobra.Command {
 // command returns "shardy run" with flags that set f, and without an action.
 func (f *RunFlags) command() *cobra.Command {
 	c := &cobra.Command{
-		Use: "run MODULE", Short: "Run a program, Python script, module or GPU kernel over an input split into chunks", Long: runHelp, Args: cobra.ExactArgs(1),
+		Use:   "run MODULE",
+		Short: "Run a program, Python script, module or GPU kernel over an input split into chunks",
+		Long:  runHelp,
+		Args:  cobra.ExactArgs(1),
 		Example: "  shardy run count.wasm --input corpus.txt --split lines --arg -v\n" +
 			"  shardy run clean.py --input events.jsonl --split lines --package dateutil -o clean.jsonl\n" +
 			"  shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin\n" +
@@ -90,16 +93,21 @@ func (f *RunFlags) command() *cobra.Command {
 			"  shardy run pipeline.json --output counts.txt",
 	}
 	c.Flags().StringVar(&f.Input, "input", "-", "input file, or directory with --split files; - for stdin")
-	core.OutputOrDirFlag(c, &f.Output, "output", "o", "-", "file to write, - for stdout; a directory with --split files or --output-files",
+	core.OutputOrDirFlag(c, &f.Output,
+		"output", "o", "-", "file to write, - for stdout; a directory with --split files or --output-files",
 		func() bool { return f.outputFlags().toDir() })
-	c.Flags().Uint64Var(&f.chunk, "chunk-size", 0, "chunk size in bytes, which is a maximum with --split lines or csv (0 for a single chunk, or for an automatic size with --split)")
-	c.Flags().StringVar(&f.split, "split", "", "how to split the input: lines; csv (repeats the header in each chunk); lines=N or csv=N (N records per chunk); bytes=N; or files (one chunk per file in a directory)")
+	c.Flags().Uint64Var(&f.chunk, "chunk-size", 0,
+		"chunk size in bytes, which is a maximum with --split lines or csv (0 for a single chunk, or for an automatic size with --split)")
+	c.Flags().StringVar(&f.split,
+		"split", "", "how to split the input: lines; csv (repeats the header in each chunk); lines=N or csv=N (N records per chunk); bytes=N; or files (one chunk per file in a directory)")
 	f.csv.addFlags(c)
 	addHeaderOnceFlag(c, &f.headerOnce)
 	f.stages.addFlags(c)
 	core.HiddenFlag(c, &f.Hidden)
-	c.Flags().StringVar(&f.canary, "canary", "", "input file for the module's trial run (default: the first chunk, up to 64 KiB)")
-	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "maximum number of chunks that may fail and be omitted from the output; if more fail, the pipeline fails until it is resumed")
+	c.Flags().StringVar(&f.canary,
+		"canary", "", "input file for the module's trial run (default: the first chunk, up to 64 KiB)")
+	c.Flags().Uint32Var(&f.failures, "max-failures", 0,
+		"maximum number of chunks that may fail and be omitted from the output; if more fail, the pipeline fails until it is resumed")
 	c.Flags().StringVar(&f.Name, "name", "", "name of the pipeline (default: the module's file name)")
 	c.Flags().BoolVar(&f.detach, "detach", false, "upload the input, print the pipeline's ID and exit without waiting")
 	flaggroup.Add(c, "Input and Output", "header-line", "delimiter", "no-quotes", "header-once", "hidden")
@@ -139,9 +147,12 @@ func (f *RunFlags) again() string {
 // readStages completes f, whose command is c, with the stages of its flags or of a pipeline file.
 // name and data are the command's argument and its content. It returns the file and the module of
 // the first stage.
-func (f *RunFlags) readStages(a *core.App, c *cobra.Command, name string, data []byte) (file string, module []byte, err error) {
+func (f *RunFlags) readStages(
+	a *core.App, c *cobra.Command, name string, data []byte,
+) (file string, module []byte, err error) {
 	typed := typedArguments(c)
-	if file, module = name, data; isPipelineFile(name, data) {
+	file, module = name, data
+	if isPipelineFile(name, data) {
 		file, module, err = f.readPipelineFile(a, c, name, data)
 	} else {
 		err = f.addFlagStages()
@@ -152,7 +163,9 @@ func (f *RunFlags) readStages(a *core.App, c *cobra.Command, name string, data [
 	return file, module, f.checkInputIsFile(a, name, typed)
 }
 
-func (f *RunFlags) readPipelineFile(a *core.App, c *cobra.Command, name string, data []byte) (file string, module []byte, err error) {
+func (f *RunFlags) readPipelineFile(
+	a *core.App, c *cobra.Command, name string, data []byte,
+) (file string, module []byte, err error) {
 	if len(f.stages.then)+len(f.stages.reduce) > 0 {
 		return "", nil, core.Usagef("--then and --reduce cannot extend a pipeline file: add the stage to %s", name)
 	}
@@ -223,7 +236,12 @@ func (f *RunFlags) outputFlags() outputFlags {
 	if n := len(f.later); n > 0 {
 		last = f.later[n-1].flags
 	}
-	return outputFlags{to: f.Output, headerOnce: f.headerOnce, files: f.split == "files" && !f.joinsOutputs(), archives: last.outputFiles}
+	return outputFlags{
+		to:         f.Output,
+		headerOnce: f.headerOnce,
+		files:      f.split == "files" && !f.joinsOutputs(),
+		archives:   last.outputFiles,
+	}
 }
 
 // run runs the module, which was read from file, and the later stages of f.
@@ -307,9 +325,12 @@ func checkOutputSpace(name string, isDir bool) error {
 	return errors.Join(err, f.Close(), os.Remove(f.Name()))
 }
 
-func readBatch(ctx context.Context, a *core.App, api *core.Client, file string, module []byte, f *RunFlags) (b Batch, err error) {
+func readBatch(
+	ctx context.Context, a *core.App, api *core.Client, file string, module []byte, f *RunFlags,
+) (b Batch, err error) {
 	defer a.Waiting("the input to be read")()
-	b.File, b.Title = file, f.Name
+	b.File = file
+	b.Title = f.Name
 	if b.Title == "" {
 		b.Title = filepath.Base(file)
 	}
@@ -331,7 +352,8 @@ func readBatch(ctx context.Context, a *core.App, api *core.Client, file string, 
 		b.LaterStages = append(b.LaterStages, w)
 	}
 	halvings := func(in Input) (uint8, error) { return b.textHalvings(ctx, a, api, f, in) }
-	if b.Chunks, err = splitInput(a, f, halvings); err != nil {
+	b.Chunks, err = splitInput(a, f, halvings)
+	if err != nil {
 		return b, err
 	}
 	if chunk > 0 {

@@ -48,10 +48,13 @@ type stageFlags struct {
 }
 
 func (s *stageFlags) addFlags(c *cobra.Command) {
-	c.Flags().StringArrayVar(&s.then, "then", nil, "add a stage that runs this `MODULE` on each output of the previous stage (repeatable)")
-	c.Flags().Func("reduce", "add a last stage that runs this `MODULE` on groups of concatenated outputs, and then on its own outputs until one remains",
+	c.Flags().StringArrayVar(&s.then, "then", nil,
+		"add a stage that runs this `MODULE` on each output of the previous stage (repeatable)")
+	c.Flags().Func("reduce",
+		"add a last stage that runs this `MODULE` on groups of concatenated outputs, and then on its own outputs until one remains",
 		func(file string) error {
-			s.reduce, s.beforeReduce = append(s.reduce, file), len(s.then)
+			s.reduce = append(s.reduce, file)
+			s.beforeReduce = len(s.then)
 			return nil
 		})
 }
@@ -81,7 +84,8 @@ func (f *RunFlags) addStage(file string, feed eventv1.StageFeed) (*localStage, *
 	s := &localStage{file: file, feed: feed, flags: new(RunFlags)}
 	c := s.flags.stageCommand()
 	core.HiddenFlag(c, &s.flags.Hidden) // It applies to the directories of --data.
-	s.flags.Options, s.flags.Hidden = f.Options, f.Hidden
+	s.flags.Options = f.Options
+	s.flags.Hidden = f.Hidden
 	s.flags.MaxOutput = 0
 	inherited := slices.DeleteFunc(slices.Clone(inheritedFlags), func(flag string) bool { return !f.Changed(flag) })
 	s.flags.FlagChanged = func(flag string) bool { return c.Flags().Changed(flag) || slices.Contains(inherited, flag) }
@@ -114,7 +118,8 @@ func (s *localStage) read(a *core.App) (w StageWork, err error) {
 	if s.file == "-" || s.file == "" {
 		return w, core.Usagef("a later stage cannot read its module from %q: specify a file", s.file)
 	}
-	if w.Module, err = a.ReadInput(s.file, MaxModule); err != nil {
+	w.Module, err = a.ReadInput(s.file, MaxModule)
+	if err != nil {
 		return w, err
 	}
 	if pythonjob.IsScript(s.file, w.Module) {
@@ -122,32 +127,43 @@ func (s *localStage) read(a *core.App) (w StageWork, err error) {
 		return StageWork{local: s}, err
 	}
 	var chunk int
-	if w.Module, chunk, err = s.flags.configure(a, s.file, w.Module); err != nil {
+	w.Module, chunk, err = s.flags.configure(a, s.file, w.Module)
+	if err != nil {
 		return w, err
 	}
 	if s.feed == eventv1.StageFeed_STAGE_FEED_GATHER {
 		s.chunkBytes = cmp.Or(s.chunkBytes, uint64(chunk))
 	}
-	w.Fuel, w.Memory, w.local = s.flags.Fuel, s.flags.Memory, s
+	w.Fuel = s.flags.Fuel
+	w.Memory = s.flags.Memory
+	w.local = s
 	return w, nil
 }
 
 // prepareLaterStages admits the modules and uploads the shared data of all stages after the first,
 // and returns their specs. Their trial runs have an empty input, on which a module may fail.
-func prepareLaterStages(ctx context.Context, a *core.App, api *core.Client, b Batch, f *RunFlags) (all []*eventv1.StageSpec, err error) {
+func prepareLaterStages(
+	ctx context.Context, a *core.App, api *core.Client, b Batch, f *RunFlags,
+) (all []*eventv1.StageSpec, err error) {
 	for i, w := range b.LaterStages {
 		stage := &eventv1.StageSpec{Name: fmt.Sprint("part ", i+2)}
-		options, shared := f.Options, &Chunks{InMemory: w.Shared}
+		options := f.Options
+		shared := &Chunks{InMemory: w.Shared}
 		if s := w.local; s != nil {
 			name := core.OneLine(filepath.Base(s.file))
-			stage.Name, stage.Feed, stage.ChunkBytes = strings.ToValidUTF8(name[:min(len(name), maxStageName)], ""), s.feed, s.chunkBytes
-			options, shared = s.flags.Options, &s.flags.SharedData
+			stage.Name = strings.ToValidUTF8(name[:min(len(name), maxStageName)], "")
+			stage.Feed = s.feed
+			stage.ChunkBytes = s.chunkBytes
+			options = s.flags.Options
+			shared = &s.flags.SharedData
 		}
 		if w.local != nil && w.local.script != nil {
 			stage.Template, err = w.local.script.template(ctx, a, api)
 		} else {
-			options.Fuel, options.Memory = w.Fuel, w.Memory
-			stage.Template, _, err = admitWork(ctx, a, api, stage.Name, &operatorv1.AdmitModuleRequest{Module: w.Module}, shared, &options)
+			options.Fuel = w.Fuel
+			options.Memory = w.Memory
+			stage.Template, _, err = admitWork(ctx, a, api, stage.Name, &operatorv1.AdmitModuleRequest{Module: w.Module},
+				shared, &options)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", stage.Name, err)
@@ -159,12 +175,14 @@ func prepareLaterStages(ctx context.Context, a *core.App, api *core.Client, b Ba
 
 // admitWork uploads a module's shared data, admits the module with a trial on that data, and returns the
 // template for its jobs. file names the module in errors.
-func admitWork(ctx context.Context, a *core.App, api *core.Client, file string, req *operatorv1.AdmitModuleRequest, shared *Chunks, options *Options,
+func admitWork(ctx context.Context, a *core.App, api *core.Client, file string, req *operatorv1.AdmitModuleRequest,
+	shared *Chunks, options *Options,
 ) (work *eventv1.JobSpec, admitted *eventv1.ModuleAdmitted, err error) {
 	if work, err = options.jobSpec(nil); err != nil {
 		return nil, nil, err
 	}
-	if work.Shared, err = Upload(ctx, a, api, shared); err != nil {
+	work.Shared, err = Upload(ctx, a, api, shared)
+	if err != nil {
 		return nil, nil, fmt.Errorf("shared data: %w", err)
 	}
 	req.Shared = work.Shared

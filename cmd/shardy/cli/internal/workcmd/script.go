@@ -52,13 +52,18 @@ func readScript(a *core.App, file string, source []byte, f *RunFlags) (*script, 
 		}
 	}
 	if len(f.data) > 0 {
-		if set.Files, err = readDataFiles(a, &f.ProgramFlags, 0); err != nil {
+		set.Files, err = readDataFiles(a, &f.ProgramFlags, 0)
+		if err != nil {
 			return nil, err
 		}
 	}
 	s := &script{flags: f, variant: &operatorv1.Program{MemoryBytes: set.Memory, OutputFiles: set.OutputFiles}}
 	s.Script = pythonjob.Script{
-		File: pythonjob.File{Name: name, Data: source}, Args: set.Args, Env: set.Env, OKStatuses: set.OKStatuses, ChunkEnv: set.ChunkEnv,
+		File:       pythonjob.File{Name: name, Data: source},
+		Args:       set.Args,
+		Env:        set.Env,
+		OKStatuses: set.OKStatuses,
+		ChunkEnv:   set.ChunkEnv,
 	}
 	for _, d := range set.Files {
 		s.variant.Data = append(s.variant.Data, &operatorv1.DataFile{Name: d.Name, Content: d.Data, SharedBytes: d.Shared})
@@ -78,7 +83,8 @@ func (s *script) template(ctx context.Context, a *core.App, api *core.Client) (*
 	if err != nil {
 		return nil, err
 	}
-	if request.Shared, err = Upload(ctx, a, api, &f.SharedData); err != nil {
+	request.Shared, err = Upload(ctx, a, api, &f.SharedData)
+	if err != nil {
 		return nil, fmt.Errorf("shared data: %w", err)
 	}
 	request.Program = s.variant
@@ -119,7 +125,9 @@ func (s *script) memory(runtime *eventv1.Runtime, packages int) uint64 {
 }
 
 // resolveRuntime asks for the Python runtime, and waits while the orchestrator is preparing it.
-func resolveRuntime(ctx context.Context, a *core.App, api *core.Client, req *operatorv1.ResolveRuntimeRequest) (*operatorv1.ResolveRuntimeResponse, error) {
+func resolveRuntime(
+	ctx context.Context, a *core.App, api *core.Client, req *operatorv1.ResolveRuntimeRequest,
+) (*operatorv1.ResolveRuntimeResponse, error) {
 	defer a.Waiting("the orchestrator to prepare the Python runtime")()
 	for first := true; ; first = false {
 		res, err := api.ResolveRuntime(ctx, req)
@@ -128,7 +136,8 @@ func resolveRuntime(ctx context.Context, a *core.App, api *core.Client, req *ope
 		case err != nil:
 			return nil, explainNoRuntimes(err)
 		case res.Runtime.GetProtocol() != pythonjob.Protocol:
-			return nil, core.Exitf(core.ExitRefused, "the deployment's Python runtime has protocol %d, but this client needs %d: use the same release for both",
+			return nil, core.Exitf(core.ExitRefused,
+				"the deployment's Python runtime has protocol %d, but this client needs %d: use the same release for both",
 				res.Runtime.GetProtocol(), pythonjob.Protocol)
 		default:
 			return res, nil
@@ -144,12 +153,15 @@ func resolveRuntime(ctx context.Context, a *core.App, api *core.Client, req *ope
 
 // compilePackages returns the records of the script's packages, followed by those of their bytecode. A pipeline of
 // the runtime compiles them, under the same pool and rules as the script's own jobs.
-func (s *script) compilePackages(ctx context.Context, a *core.App, api *core.Client, runtime *operatorv1.ResolveRuntimeResponse) ([]byte, error) {
+func (s *script) compilePackages(
+	ctx context.Context, a *core.App, api *core.Client, runtime *operatorv1.ResolveRuntimeResponse,
+) ([]byte, error) {
 	files, err := s.readPackages(ctx, a, runtime.Runtime)
 	if err != nil {
 		return nil, err
 	}
-	records, sources := bytes.NewBuffer(pythonjob.Encode(files)), pythonjob.SourceChunks(files)
+	records := bytes.NewBuffer(pythonjob.Encode(files))
+	sources := pythonjob.SourceChunks(files)
 	if len(sources) == 0 {
 		return records.Bytes(), nil
 	}
@@ -164,7 +176,12 @@ func (s *script) compilePackages(ctx context.Context, a *core.App, api *core.Cli
 	}
 	work.Shared = slices.Concat(runtime.Template.GetShared(), job)
 	a.Logf("compiling the packages of %s", s.Name)
-	c := &computation{app: a, api: api, flags: f, batch: Batch{Title: "packages of " + s.Name, work: work, Chunks: Chunks{InMemory: sources}}}
+	c := &computation{
+		app:   a,
+		api:   api,
+		flags: f,
+		batch: Batch{Title: "packages of " + s.Name, work: work, Chunks: Chunks{InMemory: sources}},
+	}
 	if err := c.run(ctx); err != nil {
 		return nil, fmt.Errorf("compile the packages: %w", err)
 	}

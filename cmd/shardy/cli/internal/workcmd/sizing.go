@@ -41,10 +41,12 @@ func Halvings(status *operatorv1.GetStatusResponse, fuel uint64) (n uint8) {
 	return n
 }
 
-// KeepSizing returns the Sizing of an earlier run of the same work, and otherwise remembers and returns the present one.
-// A verdict is reused, and a request continued, only if the input is cut as before. If the fleet affects the chunks, a
-// note says so and names sizeFlag, because a program's output may depend on where they end.
-func (o *Options) KeepSizing(a *core.App, status *operatorv1.GetStatusResponse, present Sizing, sizeFlag string, work ...[]byte) Sizing {
+// KeepSizing returns the Sizing of an earlier run of the same work, and otherwise remembers and returns the present
+// one. A verdict is reused, and a request continued, only if the input is cut as before. If the fleet affects the
+// chunks, a note says so and names sizeFlag, because a program's output may depend on where they end.
+func (o *Options) KeepSizing(
+	a *core.App, status *operatorv1.GetStatusResponse, present Sizing, sizeFlag string, work ...[]byte,
+) Sizing {
 	s := present
 	if dir := cachedir.Resolve("", "chunk-sizes"); dir != "" {
 		name := sizingFile(dir, append(work, status.GetServerKey()))
@@ -119,8 +121,8 @@ func writeSizing(name string, s Sizing) error {
 	return os.WriteFile(name, data, 0o600)
 }
 
-// textHalvings returns split.Options.Halvings for the input of a batch. The cost of a chunk is unknown before it has been
-// computed, so one of the usual size is assumed to need the whole fuel limit.
+// textHalvings returns split.Options.Halvings for the input of a batch. The cost of a chunk is unknown before it has
+// been computed, so one of the usual size is assumed to need the whole fuel limit.
 func (b *Batch) textHalvings(ctx context.Context, a *core.App, api *core.Client, f *RunFlags, in Input) (uint8, error) {
 	status, err := api.GetStatus(ctx, &operatorv1.GetStatusRequest{})
 	if err != nil {
@@ -132,7 +134,10 @@ func (b *Batch) textHalvings(ctx context.Context, a *core.App, api *core.Client,
 	}
 	fuel := f.Fuel
 	if b.script != nil && !f.Changed("fuel") && status.TaskTarget != nil {
-		runtime, err := resolveRuntime(ctx, a, api, &operatorv1.ResolveRuntimeRequest{Name: pythonjob.Runtime, Tenant: f.tenant})
+		runtime, err := resolveRuntime(ctx, a, api, &operatorv1.ResolveRuntimeRequest{
+			Name:   pythonjob.Runtime,
+			Tenant: f.tenant,
+		})
 		if err != nil {
 			return 0, err
 		}

@@ -90,7 +90,8 @@ func endedPipeline(ctx context.Context, api *core.Client, id string) *operatorv1
 
 // refereeProgress returns a suffix for the progress of a stage that has all its results and is still being checked.
 func refereeProgress(p *operatorv1.Pipeline) string {
-	if p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING || p.Sample == nil || p.Settled < p.Chunks || p.MoreChunks {
+	if p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING || p.Sample == nil || p.Settled < p.Chunks ||
+		p.MoreChunks {
 		return ""
 	}
 	text := fmt.Sprintf(", waiting for the referee: %d checked", p.Sample.Checked)

@@ -20,7 +20,8 @@ var allowed = []string{
 	// Memory.
 	"munmap", "mremap", "mprotect", "mincore", "brk", "membarrier",
 	// Threads.
-	"futex", "sched_yield", "sched_getaffinity", "getcpu", "set_robust_list", "rseq", "getpid", "gettid", "exit", "exit_group",
+	"futex", "sched_yield", "sched_getaffinity", "getcpu", "set_robust_list", "rseq", "getpid", "gettid", "exit",
+	"exit_group",
 	// Signals.
 	"rt_sigaction", "rt_sigprocmask", "rt_sigreturn", "sigaltstack", "restart_syscall",
 	// Time, resource usage and random numbers.
@@ -64,7 +65,10 @@ const madvGuardInstall = 102
 func filter(pid int) ([]bpf.RawInstruction, error) {
 	groups := []seccomp.SyscallGroup{{Action: seccomp.ActionAllow, Names: allowed}}
 	for _, call := range restricted(pid) {
-		groups = append(groups, seccomp.SyscallGroup{Action: seccomp.ActionAllow, NamesWithCondtions: []seccomp.NameWithConditions{call}})
+		groups = append(groups, seccomp.SyscallGroup{
+			Action:             seccomp.ActionAllow,
+			NamesWithCondtions: []seccomp.NameWithConditions{call},
+		})
 	}
 	// Each group becomes a program of its own, which loads the system call's number again. Within one
 	// program, the library would take the argument of a failed condition for that number.
