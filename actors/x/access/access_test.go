@@ -50,3 +50,11 @@ func TestRedactHidesResultsUntilTheJobIsFinal(t *testing.T) {
 		}
 	}
 }
+
+func TestDecodedHalfOfARecordIsRedacted(t *testing.T) {
+	fact := &eventv1.ReplicaReturned{Output: &eventv1.BlobRef{Size: 1}}
+	hidden, err := access.Principal{}.Redact(access.Record{Stream: "job-1", Fact: fact}, nil)
+	if !hidden || err != nil || fact.Output != nil {
+		t.Errorf("Redact returned %t, %v and left %v", hidden, err, fact)
+	}
+}

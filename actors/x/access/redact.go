@@ -31,7 +31,8 @@ func (p Principal) Redact(r Record, isFinal func(job string) (bool, error)) (hid
 	if p.SeesUndecided() {
 		return false, nil
 	}
-	if r.Fact == nil || r.Envelope == nil {
+	if r.Fact == nil || r.Envelope == nil { // Only a part of the record could be decoded, and that part may still be shown.
+		secrecy.Cut(r.Fact, r.Envelope.GetCommand())
 		return true, nil
 	}
 	command := r.Envelope.Command
