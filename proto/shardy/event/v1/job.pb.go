@@ -1069,6 +1069,9 @@ type JobSpec struct {
 	// The job computes its chunk again, because a worker was caught, and is the nth to do so. The
 	// orchestrator sets this.
 	Recomputation uint32 `protobuf:"varint,24,opt,name=recomputation,proto3" json:"recomputation,omitempty"`
+	// A public title of at most 80 characters, which workers show to their owners. It does not affect
+	// the result or its reuse.
+	Title         string `protobuf:"bytes,25,opt,name=title,proto3" json:"title,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1276,6 +1279,13 @@ func (x *JobSpec) GetRecomputation() uint32 {
 		return x.Recomputation
 	}
 	return 0
+}
+
+func (x *JobSpec) GetTitle() string {
+	if x != nil {
+		return x.Title
+	}
+	return ""
 }
 
 // JobPolicy is the deployment's policy as resolved for one job. The job stores it, so a later
@@ -3847,7 +3857,7 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x06stderr\x18\x02 \x01(\tR\x06stderr\"5\n" +
 	"\x05Party\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\tR\x05group\"\x86\a\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\x9c\a\n" +
 	"\aJobSpec\x12\x16\n" +
 	"\x06module\x18\x01 \x01(\fR\x06module\x12.\n" +
 	"\x05input\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\x05input\x12\x1d\n" +
@@ -3878,7 +3888,8 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"resumption\x12\x12\n" +
 	"\x04pool\x18\x1e \x01(\tR\x04pool\x125\n" +
 	"\bsampling\x18\x17 \x01(\x0e2\x19.shardy.event.v1.SamplingR\bsampling\x12$\n" +
-	"\rrecomputation\x18\x18 \x01(\rR\rrecomputation\"\xa3\x05\n" +
+	"\rrecomputation\x18\x18 \x01(\rR\rrecomputation\x12\x14\n" +
+	"\x05title\x18\x19 \x01(\tR\x05title\"\xa3\x05\n" +
 	"\tJobPolicy\x12\x1e\n" +
 	"\n" +
 	"redundancy\x18\x01 \x01(\rR\n" +

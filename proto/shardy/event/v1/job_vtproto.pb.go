@@ -362,6 +362,15 @@ func (m *JobSpec) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i--
 		dAtA[i] = 0xf2
 	}
+	if len(m.Title) > 0 {
+		i -= len(m.Title)
+		copy(dAtA[i:], m.Title)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Title)))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xca
+	}
 	if m.Recomputation != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Recomputation))
 		i--
@@ -1438,6 +1447,10 @@ func (m *JobSpec) SizeVT() (n int) {
 	}
 	if m.Recomputation != 0 {
 		n += 2 + protohelpers.SizeOfVarint(uint64(m.Recomputation))
+	}
+	l = len(m.Title)
+	if l > 0 {
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	l = len(m.Pool)
 	if l > 0 {

@@ -7,12 +7,11 @@
 package eventv1
 
 import (
+	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
+	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 	reflect "reflect"
 	sync "sync"
 	unsafe "unsafe"
-
-	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
-	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
 )
 
 const (
@@ -256,15 +255,13 @@ func file_shardy_event_v1_runtime_proto_rawDescGZIP() []byte {
 	return file_shardy_event_v1_runtime_proto_rawDescData
 }
 
-var (
-	file_shardy_event_v1_runtime_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
-	file_shardy_event_v1_runtime_proto_goTypes  = []any{
-		(*Runtime)(nil),      // 0: shardy.event.v1.Runtime
-		(*RuntimeAdded)(nil), // 1: shardy.event.v1.RuntimeAdded
-		(*AddRuntime)(nil),   // 2: shardy.event.v1.AddRuntime
-		(*BlobRef)(nil),      // 3: shardy.event.v1.BlobRef
-	}
-)
+var file_shardy_event_v1_runtime_proto_msgTypes = make([]protoimpl.MessageInfo, 3)
+var file_shardy_event_v1_runtime_proto_goTypes = []any{
+	(*Runtime)(nil),      // 0: shardy.event.v1.Runtime
+	(*RuntimeAdded)(nil), // 1: shardy.event.v1.RuntimeAdded
+	(*AddRuntime)(nil),   // 2: shardy.event.v1.AddRuntime
+	(*BlobRef)(nil),      // 3: shardy.event.v1.BlobRef
+}
 var file_shardy_event_v1_runtime_proto_depIdxs = []int32{
 	3, // 0: shardy.event.v1.Runtime.shared:type_name -> shardy.event.v1.BlobRef
 	0, // 1: shardy.event.v1.RuntimeAdded.runtime:type_name -> shardy.event.v1.Runtime

@@ -206,8 +206,11 @@ type Profile struct {
 	SharedData         bool                   `protobuf:"varint,9,opt,name=shared_data,json=sharedData,proto3" json:"shared_data,omitempty"`             // The worker accepts jobs with shared data.
 	Gpu                *Gpu                   `protobuf:"bytes,10,opt,name=gpu,proto3" json:"gpu,omitempty"`                                             // Set if the worker runs kernels on a GPU.
 	MaxChunkBytes      uint64                 `protobuf:"varint,11,opt,name=max_chunk_bytes,json=maxChunkBytes,proto3" json:"max_chunk_bytes,omitempty"` // The largest input that the worker accepts. 0 means that it sets no limit of its own.
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The name, of at most 32 characters, under which the worker appears on the public leaderboard. A
+	// profile without one withdraws the earlier name.
+	DisplayName   string `protobuf:"bytes,15,opt,name=display_name,json=displayName,proto3" json:"display_name,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Profile) Reset() {
@@ -315,6 +318,13 @@ func (x *Profile) GetMaxChunkBytes() uint64 {
 		return x.MaxChunkBytes
 	}
 	return 0
+}
+
+func (x *Profile) GetDisplayName() string {
+	if x != nil {
+		return x.DisplayName
+	}
+	return ""
 }
 
 // Gpu describes a GPU as the worker's browser reports it. Any field may be empty.
@@ -2667,7 +2677,7 @@ var File_shardy_event_v1_worker_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_worker_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardy/event/v1/worker.proto\x12\x0fshardy.event.v1\"\xcd\x02\n" +
+	"\x1cshardy/event/v1/worker.proto\x12\x0fshardy.event.v1\"\xf0\x02\n" +
 	"\aProfile\x12\x16\n" +
 	"\x06mflops\x18\x01 \x01(\x04R\x06mflops\x120\n" +
 	"\x14max_allocation_bytes\x18\x02 \x01(\x04R\x12maxAllocationBytes\x12\x1f\n" +
@@ -2682,7 +2692,8 @@ const file_shardy_event_v1_worker_proto_rawDesc = "" +
 	"sharedData\x12&\n" +
 	"\x03gpu\x18\n" +
 	" \x01(\v2\x14.shardy.event.v1.GpuR\x03gpu\x12&\n" +
-	"\x0fmax_chunk_bytes\x18\v \x01(\x04R\rmaxChunkBytes\"c\n" +
+	"\x0fmax_chunk_bytes\x18\v \x01(\x04R\rmaxChunkBytes\x12!\n" +
+	"\fdisplay_name\x18\x0f \x01(\tR\vdisplayName\"c\n" +
 	"\x03Gpu\x12\x16\n" +
 	"\x06vendor\x18\x01 \x01(\tR\x06vendor\x12\"\n" +
 	"\farchitecture\x18\x02 \x01(\tR\farchitecture\x12 \n" +

@@ -13,14 +13,13 @@
 package operatorv1
 
 import (
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
-
 	v11 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 	v1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
 )
 
 const (
@@ -7253,133 +7252,131 @@ func file_shardy_operator_v1_operator_proto_rawDescGZIP() []byte {
 	return file_shardy_operator_v1_operator_proto_rawDescData
 }
 
-var (
-	file_shardy_operator_v1_operator_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-	file_shardy_operator_v1_operator_proto_msgTypes  = make([]protoimpl.MessageInfo, 96)
-	file_shardy_operator_v1_operator_proto_goTypes   = []any{
-		JobState(0),                        // 0: shardy.operator.v1.JobState
-		PipelineState(0),                   // 1: shardy.operator.v1.PipelineState
-		(*PolicyOverrides)(nil),            // 2: shardy.operator.v1.PolicyOverrides
-		(*NewJob)(nil),                     // 3: shardy.operator.v1.NewJob
-		(*SubmitJobsRequest)(nil),          // 4: shardy.operator.v1.SubmitJobsRequest
-		(*SubmitJobsResponse)(nil),         // 5: shardy.operator.v1.SubmitJobsResponse
-		(*SubmittedJob)(nil),               // 6: shardy.operator.v1.SubmittedJob
-		(*Job)(nil),                        // 7: shardy.operator.v1.Job
-		(*Slot)(nil),                       // 8: shardy.operator.v1.Slot
-		(*GetJobRequest)(nil),              // 9: shardy.operator.v1.GetJobRequest
-		(*GetJobResponse)(nil),             // 10: shardy.operator.v1.GetJobResponse
-		(*ListJobsRequest)(nil),            // 11: shardy.operator.v1.ListJobsRequest
-		(*JobRow)(nil),                     // 12: shardy.operator.v1.JobRow
-		(*ListJobsResponse)(nil),           // 13: shardy.operator.v1.ListJobsResponse
-		(*JobCount)(nil),                   // 14: shardy.operator.v1.JobCount
-		(*WatchJobsRequest)(nil),           // 15: shardy.operator.v1.WatchJobsRequest
-		(*JobUpdate)(nil),                  // 16: shardy.operator.v1.JobUpdate
-		(*WatchJobsResponse)(nil),          // 17: shardy.operator.v1.WatchJobsResponse
-		(*CancelJobRequest)(nil),           // 18: shardy.operator.v1.CancelJobRequest
-		(*CancelJobResponse)(nil),          // 19: shardy.operator.v1.CancelJobResponse
-		(*ExplainJobRequest)(nil),          // 20: shardy.operator.v1.ExplainJobRequest
-		(*ExplainJobResponse)(nil),         // 21: shardy.operator.v1.ExplainJobResponse
-		(*DownloadResultRequest)(nil),      // 22: shardy.operator.v1.DownloadResultRequest
-		(*DownloadResultResponse)(nil),     // 23: shardy.operator.v1.DownloadResultResponse
-		(*SubmitPipelineRequest)(nil),      // 24: shardy.operator.v1.SubmitPipelineRequest
-		(*ChunkInput)(nil),                 // 25: shardy.operator.v1.ChunkInput
-		(*SubmitPipelineResponse)(nil),     // 26: shardy.operator.v1.SubmitPipelineResponse
-		(*Pipeline)(nil),                   // 27: shardy.operator.v1.Pipeline
-		(*GetPipelineRequest)(nil),         // 28: shardy.operator.v1.GetPipelineRequest
-		(*GetPipelineResponse)(nil),        // 29: shardy.operator.v1.GetPipelineResponse
-		(*ListPipelinesRequest)(nil),       // 30: shardy.operator.v1.ListPipelinesRequest
-		(*ListPipelinesResponse)(nil),      // 31: shardy.operator.v1.ListPipelinesResponse
-		(*PipelineCount)(nil),              // 32: shardy.operator.v1.PipelineCount
-		(*WatchPipelineRequest)(nil),       // 33: shardy.operator.v1.WatchPipelineRequest
-		(*WatchPipelineResponse)(nil),      // 34: shardy.operator.v1.WatchPipelineResponse
-		(*CancelPipelineRequest)(nil),      // 35: shardy.operator.v1.CancelPipelineRequest
-		(*CancelPipelineResponse)(nil),     // 36: shardy.operator.v1.CancelPipelineResponse
-		(*DownloadOutputRequest)(nil),      // 37: shardy.operator.v1.DownloadOutputRequest
-		(*DownloadOutputResponse)(nil),     // 38: shardy.operator.v1.DownloadOutputResponse
-		(*PutBlobRequest)(nil),             // 39: shardy.operator.v1.PutBlobRequest
-		(*PutBlobResponse)(nil),            // 40: shardy.operator.v1.PutBlobResponse
-		(*AdmitModuleRequest)(nil),         // 41: shardy.operator.v1.AdmitModuleRequest
-		(*Program)(nil),                    // 42: shardy.operator.v1.Program
-		(*DataFile)(nil),                   // 43: shardy.operator.v1.DataFile
-		(*AdmitModuleResponse)(nil),        // 44: shardy.operator.v1.AdmitModuleResponse
-		(*ListModulesRequest)(nil),         // 45: shardy.operator.v1.ListModulesRequest
-		(*ListModulesResponse)(nil),        // 46: shardy.operator.v1.ListModulesResponse
-		(*Worker)(nil),                     // 47: shardy.operator.v1.Worker
-		(*ListWorkersRequest)(nil),         // 48: shardy.operator.v1.ListWorkersRequest
-		(*ListWorkersResponse)(nil),        // 49: shardy.operator.v1.ListWorkersResponse
-		(*WorkerCount)(nil),                // 50: shardy.operator.v1.WorkerCount
-		(*GetWorkerRequest)(nil),           // 51: shardy.operator.v1.GetWorkerRequest
-		(*GetWorkerResponse)(nil),          // 52: shardy.operator.v1.GetWorkerResponse
-		(*DrainWorkerRequest)(nil),         // 53: shardy.operator.v1.DrainWorkerRequest
-		(*DrainWorkerResponse)(nil),        // 54: shardy.operator.v1.DrainWorkerResponse
-		(*BanWorkerRequest)(nil),           // 55: shardy.operator.v1.BanWorkerRequest
-		(*BanWorkerResponse)(nil),          // 56: shardy.operator.v1.BanWorkerResponse
-		(*ReinstateWorkerRequest)(nil),     // 57: shardy.operator.v1.ReinstateWorkerRequest
-		(*ReinstateWorkerResponse)(nil),    // 58: shardy.operator.v1.ReinstateWorkerResponse
-		(*DeadLetter)(nil),                 // 59: shardy.operator.v1.DeadLetter
-		(*DeadLetterFilter)(nil),           // 60: shardy.operator.v1.DeadLetterFilter
-		(*ListDeadLettersRequest)(nil),     // 61: shardy.operator.v1.ListDeadLettersRequest
-		(*ListDeadLettersResponse)(nil),    // 62: shardy.operator.v1.ListDeadLettersResponse
-		(*DeadLetterCount)(nil),            // 63: shardy.operator.v1.DeadLetterCount
-		(*DescribeDeadLetterRequest)(nil),  // 64: shardy.operator.v1.DescribeDeadLetterRequest
-		(*DescribeDeadLetterResponse)(nil), // 65: shardy.operator.v1.DescribeDeadLetterResponse
-		(*DeadLetterRound)(nil),            // 66: shardy.operator.v1.DeadLetterRound
-		(*DeadLetterPayload)(nil),          // 67: shardy.operator.v1.DeadLetterPayload
-		(*DownloadPayloadRequest)(nil),     // 68: shardy.operator.v1.DownloadPayloadRequest
-		(*DownloadPayloadResponse)(nil),    // 69: shardy.operator.v1.DownloadPayloadResponse
-		(*DeadLetterIds)(nil),              // 70: shardy.operator.v1.DeadLetterIds
-		(*RequeueDeadLettersRequest)(nil),  // 71: shardy.operator.v1.RequeueDeadLettersRequest
-		(*RequeueDeadLettersResponse)(nil), // 72: shardy.operator.v1.RequeueDeadLettersResponse
-		(*DiscardDeadLettersRequest)(nil),  // 73: shardy.operator.v1.DiscardDeadLettersRequest
-		(*DiscardDeadLettersResponse)(nil), // 74: shardy.operator.v1.DiscardDeadLettersResponse
-		(*DeadLetterOutcome)(nil),          // 75: shardy.operator.v1.DeadLetterOutcome
-		(*LabelList)(nil),                  // 76: shardy.operator.v1.LabelList
-		(*DeadLetterEdit)(nil),             // 77: shardy.operator.v1.DeadLetterEdit
-		(*EditDeadLetterRequest)(nil),      // 78: shardy.operator.v1.EditDeadLetterRequest
-		(*EditDeadLetterResponse)(nil),     // 79: shardy.operator.v1.EditDeadLetterResponse
-		(*FieldChange)(nil),                // 80: shardy.operator.v1.FieldChange
-		(*Attempt)(nil),                    // 81: shardy.operator.v1.Attempt
-		(*ReadEventsRequest)(nil),          // 82: shardy.operator.v1.ReadEventsRequest
-		(*Event)(nil),                      // 83: shardy.operator.v1.Event
-		(*ReadEventsResponse)(nil),         // 84: shardy.operator.v1.ReadEventsResponse
-		(*GetStatusRequest)(nil),           // 85: shardy.operator.v1.GetStatusRequest
-		(*GetStatusResponse)(nil),          // 86: shardy.operator.v1.GetStatusResponse
-		(*TaskTarget)(nil),                 // 87: shardy.operator.v1.TaskTarget
-		(*TierCount)(nil),                  // 88: shardy.operator.v1.TierCount
-		(*Counter)(nil),                    // 89: shardy.operator.v1.Counter
-		(*GetPolicyRequest)(nil),           // 90: shardy.operator.v1.GetPolicyRequest
-		(*GetPolicyResponse)(nil),          // 91: shardy.operator.v1.GetPolicyResponse
-		(*ChangePolicyRequest)(nil),        // 92: shardy.operator.v1.ChangePolicyRequest
-		(*ChangePolicyResponse)(nil),       // 93: shardy.operator.v1.ChangePolicyResponse
-		(*ExplainVerdictRequest)(nil),      // 94: shardy.operator.v1.ExplainVerdictRequest
-		(*ExplainVerdictResponse)(nil),     // 95: shardy.operator.v1.ExplainVerdictResponse
-		(*GetBundleRequest)(nil),           // 96: shardy.operator.v1.GetBundleRequest
-		(*GetBundleResponse)(nil),          // 97: shardy.operator.v1.GetBundleResponse
-		(*v1.JobSpec)(nil),                 // 98: shardy.event.v1.JobSpec
-		(*v1.JobPolicy)(nil),               // 99: shardy.event.v1.JobPolicy
-		(*v1.TaskVerified)(nil),            // 100: shardy.event.v1.TaskVerified
-		(*v1.JobDeadLettered)(nil),         // 101: shardy.event.v1.JobDeadLettered
-		(*v1.ReplicaReturned)(nil),         // 102: shardy.event.v1.ReplicaReturned
-		(*v1.ContentDeleted)(nil),          // 103: shardy.event.v1.ContentDeleted
-		(*v1.Diagnosis)(nil),               // 104: shardy.event.v1.Diagnosis
-		v1.JobKind(0),                      // 105: shardy.event.v1.JobKind
-		v1.DeadLetterReason(0),             // 106: shardy.event.v1.DeadLetterReason
-		v1.VerdictBasis(0),                 // 107: shardy.event.v1.VerdictBasis
-		(*v1.PipelineSpec)(nil),            // 108: shardy.event.v1.PipelineSpec
-		(*v1.BlobRef)(nil),                 // 109: shardy.event.v1.BlobRef
-		(*v1.ChunkPart)(nil),               // 110: shardy.event.v1.ChunkPart
-		(*v1.SampleReport)(nil),            // 111: shardy.event.v1.SampleReport
-		(*v1.ModuleAdmitted)(nil),          // 112: shardy.event.v1.ModuleAdmitted
-		(*v1.Profile)(nil),                 // 113: shardy.event.v1.Profile
-		(*v1.Proven)(nil),                  // 114: shardy.event.v1.Proven
-		(*v1.Tally)(nil),                   // 115: shardy.event.v1.Tally
-		(*v1.Label)(nil),                   // 116: shardy.event.v1.Label
-		(*v1.OutputSpec)(nil),              // 117: shardy.event.v1.OutputSpec
-		v1.RejectReason(0),                 // 118: shardy.event.v1.RejectReason
-		(*v1.Policy)(nil),                  // 119: shardy.event.v1.Policy
-		(*v11.Story)(nil),                  // 120: shardy.audit.v1.Story
-	}
-)
+var file_shardy_operator_v1_operator_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_shardy_operator_v1_operator_proto_msgTypes = make([]protoimpl.MessageInfo, 96)
+var file_shardy_operator_v1_operator_proto_goTypes = []any{
+	(JobState)(0),                      // 0: shardy.operator.v1.JobState
+	(PipelineState)(0),                 // 1: shardy.operator.v1.PipelineState
+	(*PolicyOverrides)(nil),            // 2: shardy.operator.v1.PolicyOverrides
+	(*NewJob)(nil),                     // 3: shardy.operator.v1.NewJob
+	(*SubmitJobsRequest)(nil),          // 4: shardy.operator.v1.SubmitJobsRequest
+	(*SubmitJobsResponse)(nil),         // 5: shardy.operator.v1.SubmitJobsResponse
+	(*SubmittedJob)(nil),               // 6: shardy.operator.v1.SubmittedJob
+	(*Job)(nil),                        // 7: shardy.operator.v1.Job
+	(*Slot)(nil),                       // 8: shardy.operator.v1.Slot
+	(*GetJobRequest)(nil),              // 9: shardy.operator.v1.GetJobRequest
+	(*GetJobResponse)(nil),             // 10: shardy.operator.v1.GetJobResponse
+	(*ListJobsRequest)(nil),            // 11: shardy.operator.v1.ListJobsRequest
+	(*JobRow)(nil),                     // 12: shardy.operator.v1.JobRow
+	(*ListJobsResponse)(nil),           // 13: shardy.operator.v1.ListJobsResponse
+	(*JobCount)(nil),                   // 14: shardy.operator.v1.JobCount
+	(*WatchJobsRequest)(nil),           // 15: shardy.operator.v1.WatchJobsRequest
+	(*JobUpdate)(nil),                  // 16: shardy.operator.v1.JobUpdate
+	(*WatchJobsResponse)(nil),          // 17: shardy.operator.v1.WatchJobsResponse
+	(*CancelJobRequest)(nil),           // 18: shardy.operator.v1.CancelJobRequest
+	(*CancelJobResponse)(nil),          // 19: shardy.operator.v1.CancelJobResponse
+	(*ExplainJobRequest)(nil),          // 20: shardy.operator.v1.ExplainJobRequest
+	(*ExplainJobResponse)(nil),         // 21: shardy.operator.v1.ExplainJobResponse
+	(*DownloadResultRequest)(nil),      // 22: shardy.operator.v1.DownloadResultRequest
+	(*DownloadResultResponse)(nil),     // 23: shardy.operator.v1.DownloadResultResponse
+	(*SubmitPipelineRequest)(nil),      // 24: shardy.operator.v1.SubmitPipelineRequest
+	(*ChunkInput)(nil),                 // 25: shardy.operator.v1.ChunkInput
+	(*SubmitPipelineResponse)(nil),     // 26: shardy.operator.v1.SubmitPipelineResponse
+	(*Pipeline)(nil),                   // 27: shardy.operator.v1.Pipeline
+	(*GetPipelineRequest)(nil),         // 28: shardy.operator.v1.GetPipelineRequest
+	(*GetPipelineResponse)(nil),        // 29: shardy.operator.v1.GetPipelineResponse
+	(*ListPipelinesRequest)(nil),       // 30: shardy.operator.v1.ListPipelinesRequest
+	(*ListPipelinesResponse)(nil),      // 31: shardy.operator.v1.ListPipelinesResponse
+	(*PipelineCount)(nil),              // 32: shardy.operator.v1.PipelineCount
+	(*WatchPipelineRequest)(nil),       // 33: shardy.operator.v1.WatchPipelineRequest
+	(*WatchPipelineResponse)(nil),      // 34: shardy.operator.v1.WatchPipelineResponse
+	(*CancelPipelineRequest)(nil),      // 35: shardy.operator.v1.CancelPipelineRequest
+	(*CancelPipelineResponse)(nil),     // 36: shardy.operator.v1.CancelPipelineResponse
+	(*DownloadOutputRequest)(nil),      // 37: shardy.operator.v1.DownloadOutputRequest
+	(*DownloadOutputResponse)(nil),     // 38: shardy.operator.v1.DownloadOutputResponse
+	(*PutBlobRequest)(nil),             // 39: shardy.operator.v1.PutBlobRequest
+	(*PutBlobResponse)(nil),            // 40: shardy.operator.v1.PutBlobResponse
+	(*AdmitModuleRequest)(nil),         // 41: shardy.operator.v1.AdmitModuleRequest
+	(*Program)(nil),                    // 42: shardy.operator.v1.Program
+	(*DataFile)(nil),                   // 43: shardy.operator.v1.DataFile
+	(*AdmitModuleResponse)(nil),        // 44: shardy.operator.v1.AdmitModuleResponse
+	(*ListModulesRequest)(nil),         // 45: shardy.operator.v1.ListModulesRequest
+	(*ListModulesResponse)(nil),        // 46: shardy.operator.v1.ListModulesResponse
+	(*Worker)(nil),                     // 47: shardy.operator.v1.Worker
+	(*ListWorkersRequest)(nil),         // 48: shardy.operator.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),        // 49: shardy.operator.v1.ListWorkersResponse
+	(*WorkerCount)(nil),                // 50: shardy.operator.v1.WorkerCount
+	(*GetWorkerRequest)(nil),           // 51: shardy.operator.v1.GetWorkerRequest
+	(*GetWorkerResponse)(nil),          // 52: shardy.operator.v1.GetWorkerResponse
+	(*DrainWorkerRequest)(nil),         // 53: shardy.operator.v1.DrainWorkerRequest
+	(*DrainWorkerResponse)(nil),        // 54: shardy.operator.v1.DrainWorkerResponse
+	(*BanWorkerRequest)(nil),           // 55: shardy.operator.v1.BanWorkerRequest
+	(*BanWorkerResponse)(nil),          // 56: shardy.operator.v1.BanWorkerResponse
+	(*ReinstateWorkerRequest)(nil),     // 57: shardy.operator.v1.ReinstateWorkerRequest
+	(*ReinstateWorkerResponse)(nil),    // 58: shardy.operator.v1.ReinstateWorkerResponse
+	(*DeadLetter)(nil),                 // 59: shardy.operator.v1.DeadLetter
+	(*DeadLetterFilter)(nil),           // 60: shardy.operator.v1.DeadLetterFilter
+	(*ListDeadLettersRequest)(nil),     // 61: shardy.operator.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),    // 62: shardy.operator.v1.ListDeadLettersResponse
+	(*DeadLetterCount)(nil),            // 63: shardy.operator.v1.DeadLetterCount
+	(*DescribeDeadLetterRequest)(nil),  // 64: shardy.operator.v1.DescribeDeadLetterRequest
+	(*DescribeDeadLetterResponse)(nil), // 65: shardy.operator.v1.DescribeDeadLetterResponse
+	(*DeadLetterRound)(nil),            // 66: shardy.operator.v1.DeadLetterRound
+	(*DeadLetterPayload)(nil),          // 67: shardy.operator.v1.DeadLetterPayload
+	(*DownloadPayloadRequest)(nil),     // 68: shardy.operator.v1.DownloadPayloadRequest
+	(*DownloadPayloadResponse)(nil),    // 69: shardy.operator.v1.DownloadPayloadResponse
+	(*DeadLetterIds)(nil),              // 70: shardy.operator.v1.DeadLetterIds
+	(*RequeueDeadLettersRequest)(nil),  // 71: shardy.operator.v1.RequeueDeadLettersRequest
+	(*RequeueDeadLettersResponse)(nil), // 72: shardy.operator.v1.RequeueDeadLettersResponse
+	(*DiscardDeadLettersRequest)(nil),  // 73: shardy.operator.v1.DiscardDeadLettersRequest
+	(*DiscardDeadLettersResponse)(nil), // 74: shardy.operator.v1.DiscardDeadLettersResponse
+	(*DeadLetterOutcome)(nil),          // 75: shardy.operator.v1.DeadLetterOutcome
+	(*LabelList)(nil),                  // 76: shardy.operator.v1.LabelList
+	(*DeadLetterEdit)(nil),             // 77: shardy.operator.v1.DeadLetterEdit
+	(*EditDeadLetterRequest)(nil),      // 78: shardy.operator.v1.EditDeadLetterRequest
+	(*EditDeadLetterResponse)(nil),     // 79: shardy.operator.v1.EditDeadLetterResponse
+	(*FieldChange)(nil),                // 80: shardy.operator.v1.FieldChange
+	(*Attempt)(nil),                    // 81: shardy.operator.v1.Attempt
+	(*ReadEventsRequest)(nil),          // 82: shardy.operator.v1.ReadEventsRequest
+	(*Event)(nil),                      // 83: shardy.operator.v1.Event
+	(*ReadEventsResponse)(nil),         // 84: shardy.operator.v1.ReadEventsResponse
+	(*GetStatusRequest)(nil),           // 85: shardy.operator.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),          // 86: shardy.operator.v1.GetStatusResponse
+	(*TaskTarget)(nil),                 // 87: shardy.operator.v1.TaskTarget
+	(*TierCount)(nil),                  // 88: shardy.operator.v1.TierCount
+	(*Counter)(nil),                    // 89: shardy.operator.v1.Counter
+	(*GetPolicyRequest)(nil),           // 90: shardy.operator.v1.GetPolicyRequest
+	(*GetPolicyResponse)(nil),          // 91: shardy.operator.v1.GetPolicyResponse
+	(*ChangePolicyRequest)(nil),        // 92: shardy.operator.v1.ChangePolicyRequest
+	(*ChangePolicyResponse)(nil),       // 93: shardy.operator.v1.ChangePolicyResponse
+	(*ExplainVerdictRequest)(nil),      // 94: shardy.operator.v1.ExplainVerdictRequest
+	(*ExplainVerdictResponse)(nil),     // 95: shardy.operator.v1.ExplainVerdictResponse
+	(*GetBundleRequest)(nil),           // 96: shardy.operator.v1.GetBundleRequest
+	(*GetBundleResponse)(nil),          // 97: shardy.operator.v1.GetBundleResponse
+	(*v1.JobSpec)(nil),                 // 98: shardy.event.v1.JobSpec
+	(*v1.JobPolicy)(nil),               // 99: shardy.event.v1.JobPolicy
+	(*v1.TaskVerified)(nil),            // 100: shardy.event.v1.TaskVerified
+	(*v1.JobDeadLettered)(nil),         // 101: shardy.event.v1.JobDeadLettered
+	(*v1.ReplicaReturned)(nil),         // 102: shardy.event.v1.ReplicaReturned
+	(*v1.ContentDeleted)(nil),          // 103: shardy.event.v1.ContentDeleted
+	(*v1.Diagnosis)(nil),               // 104: shardy.event.v1.Diagnosis
+	(v1.JobKind)(0),                    // 105: shardy.event.v1.JobKind
+	(v1.DeadLetterReason)(0),           // 106: shardy.event.v1.DeadLetterReason
+	(v1.VerdictBasis)(0),               // 107: shardy.event.v1.VerdictBasis
+	(*v1.PipelineSpec)(nil),            // 108: shardy.event.v1.PipelineSpec
+	(*v1.BlobRef)(nil),                 // 109: shardy.event.v1.BlobRef
+	(*v1.ChunkPart)(nil),               // 110: shardy.event.v1.ChunkPart
+	(*v1.SampleReport)(nil),            // 111: shardy.event.v1.SampleReport
+	(*v1.ModuleAdmitted)(nil),          // 112: shardy.event.v1.ModuleAdmitted
+	(*v1.Profile)(nil),                 // 113: shardy.event.v1.Profile
+	(*v1.Proven)(nil),                  // 114: shardy.event.v1.Proven
+	(*v1.Tally)(nil),                   // 115: shardy.event.v1.Tally
+	(*v1.Label)(nil),                   // 116: shardy.event.v1.Label
+	(*v1.OutputSpec)(nil),              // 117: shardy.event.v1.OutputSpec
+	(v1.RejectReason)(0),               // 118: shardy.event.v1.RejectReason
+	(*v1.Policy)(nil),                  // 119: shardy.event.v1.Policy
+	(*v11.Story)(nil),                  // 120: shardy.audit.v1.Story
+}
 var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
 	98,  // 0: shardy.operator.v1.NewJob.spec:type_name -> shardy.event.v1.JobSpec
 	2,   // 1: shardy.operator.v1.NewJob.overrides:type_name -> shardy.operator.v1.PolicyOverrides

@@ -14,13 +14,12 @@
 package workerv1
 
 import (
-	reflect "reflect"
-	sync "sync"
-	unsafe "unsafe"
-
 	v1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	reflect "reflect"
+	sync "sync"
+	unsafe "unsafe"
 )
 
 const (
@@ -960,11 +959,13 @@ type Welcome struct {
 	Resume []uint64 `protobuf:"varint,3,rep,packed,name=resume,proto3" json:"resume,omitempty"`
 	// Gateway addresses (WebSocket URLs) of the same operator's other orchestrators. The worker fails
 	// over to them if this one is unavailable.
-	Doors         []string `protobuf:"bytes,4,rep,name=doors,proto3" json:"doors,omitempty"`
-	PartialResult *Partial `protobuf:"bytes,5,opt,name=partial_result,json=partialResult,proto3" json:"partial_result,omitempty"` // See TaskResult.output_offset.
-	Pool          string   `protobuf:"bytes,6,opt,name=pool,proto3" json:"pool,omitempty"`                                        // The pool for which the worker computes in this session, if any.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Doors               []string `protobuf:"bytes,4,rep,name=doors,proto3" json:"doors,omitempty"`
+	PartialResult       *Partial `protobuf:"bytes,5,opt,name=partial_result,json=partialResult,proto3" json:"partial_result,omitempty"`                    // See TaskResult.output_offset.
+	Pool                string   `protobuf:"bytes,6,opt,name=pool,proto3" json:"pool,omitempty"`                                                           // The pool for which the worker computes in this session, if any.
+	OperatorName        string   `protobuf:"bytes,14,opt,name=operator_name,json=operatorName,proto3" json:"operator_name,omitempty"`                      // The operator's own, unverified name, of at most 80 characters.
+	OperatorDescription string   `protobuf:"bytes,15,opt,name=operator_description,json=operatorDescription,proto3" json:"operator_description,omitempty"` // At most 400 characters.
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *Welcome) Reset() {
@@ -1035,6 +1036,20 @@ func (x *Welcome) GetPartialResult() *Partial {
 func (x *Welcome) GetPool() string {
 	if x != nil {
 		return x.Pool
+	}
+	return ""
+}
+
+func (x *Welcome) GetOperatorName() string {
+	if x != nil {
+		return x.OperatorName
+	}
+	return ""
+}
+
+func (x *Welcome) GetOperatorDescription() string {
+	if x != nil {
+		return x.OperatorDescription
 	}
 	return ""
 }
@@ -1479,6 +1494,7 @@ type TaskAssign struct {
 	// GET {mirror}/mirror/{sha256}?ticket={mirror_ticket}. Never set for the work of a pool.
 	Mirrors            []string `protobuf:"bytes,17,rep,name=mirrors,proto3" json:"mirrors,omitempty"`
 	ModuleMirrorTicket string   `protobuf:"bytes,18,opt,name=module_mirror_ticket,json=moduleMirrorTicket,proto3" json:"module_mirror_ticket,omitempty"` // The module's mirror_ticket.
+	Title              string   `protobuf:"bytes,19,opt,name=title,proto3" json:"title,omitempty"`                                                       // The public title that the client gave to the work, if any. At most 80 characters.
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -1635,6 +1651,13 @@ func (x *TaskAssign) GetMirrors() []string {
 func (x *TaskAssign) GetModuleMirrorTicket() string {
 	if x != nil {
 		return x.ModuleMirrorTicket
+	}
+	return ""
+}
+
+func (x *TaskAssign) GetTitle() string {
+	if x != nil {
+		return x.Title
 	}
 	return ""
 }
@@ -2506,14 +2529,16 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x13max_bytes_in_flight\x18\x03 \x01(\x04R\x10maxBytesInFlight\x12(\n" +
 	"\x10ping_interval_ms\x18\x04 \x01(\rR\x0epingIntervalMs\x12\x1f\n" +
 	"\vlong_queues\x18\x05 \x01(\bR\n" +
-	"longQueues\"\xd9\x01\n" +
+	"longQueues\"\xb1\x02\n" +
 	"\aWelcome\x12\x18\n" +
 	"\asession\x18\x01 \x01(\fR\asession\x120\n" +
 	"\x06limits\x18\x02 \x01(\v2\x18.shardy.worker.v1.LimitsR\x06limits\x12\x16\n" +
 	"\x06resume\x18\x03 \x03(\x04R\x06resume\x12\x14\n" +
 	"\x05doors\x18\x04 \x03(\tR\x05doors\x12@\n" +
 	"\x0epartial_result\x18\x05 \x01(\v2\x19.shardy.worker.v1.PartialR\rpartialResult\x12\x12\n" +
-	"\x04pool\x18\x06 \x01(\tR\x04pool\"?\n" +
+	"\x04pool\x18\x06 \x01(\tR\x04pool\x12#\n" +
+	"\roperator_name\x18\x0e \x01(\tR\foperatorName\x121\n" +
+	"\x14operator_description\x18\x0f \x01(\tR\x13operatorDescription\"?\n" +
 	"\tProfileV2\x122\n" +
 	"\aprofile\x18\x01 \x01(\v2\x18.shardy.event.v1.ProfileR\aprofile\"\xdb\x01\n" +
 	"\x12BenchmarkChallenge\x122\n" +
@@ -2545,7 +2570,7 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\areceipt\x18\x04 \x01(\fR\areceipt\x12\"\n" +
 	"\rretry_after_s\x18\x05 \x01(\rR\vretryAfterS\"#\n" +
 	"\aCredits\x12\x18\n" +
-	"\acredits\x18\x01 \x01(\rR\acredits\"\x8e\x05\n" +
+	"\acredits\x18\x01 \x01(\rR\acredits\"\xa4\x05\n" +
 	"\n" +
 	"TaskAssign\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x10\n" +
@@ -2568,7 +2593,8 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\finput_offset\x18\x0f \x01(\x04R\vinputOffset\x12#\n" +
 	"\rmodule_ticket\x18\x10 \x01(\tR\fmoduleTicket\x12\x18\n" +
 	"\amirrors\x18\x11 \x03(\tR\amirrors\x120\n" +
-	"\x14module_mirror_ticket\x18\x12 \x01(\tR\x12moduleMirrorTicket\"u\n" +
+	"\x14module_mirror_ticket\x18\x12 \x01(\tR\x12moduleMirrorTicket\x12\x14\n" +
+	"\x05title\x18\x13 \x01(\tR\x05title\"u\n" +
 	"\n" +
 	"SharedData\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x12\n" +
@@ -2668,50 +2694,48 @@ func file_shardy_worker_v1_worker_proto_rawDescGZIP() []byte {
 	return file_shardy_worker_v1_worker_proto_rawDescData
 }
 
-var (
-	file_shardy_worker_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-	file_shardy_worker_v1_worker_proto_msgTypes  = make([]protoimpl.MessageInfo, 27)
-	file_shardy_worker_v1_worker_proto_goTypes   = []any{
-		TaskOutcome(0),             // 0: shardy.worker.v1.TaskOutcome
-		ErrorCode(0),               // 1: shardy.worker.v1.ErrorCode
-		(*FromWorker)(nil),         // 2: shardy.worker.v1.FromWorker
-		(*FromOrchestrator)(nil),   // 3: shardy.worker.v1.FromOrchestrator
-		(*Hello)(nil),              // 4: shardy.worker.v1.Hello
-		(*Challenge)(nil),          // 5: shardy.worker.v1.Challenge
-		(*Proof)(nil),              // 6: shardy.worker.v1.Proof
-		(*Partial)(nil),            // 7: shardy.worker.v1.Partial
-		(*Limits)(nil),             // 8: shardy.worker.v1.Limits
-		(*Welcome)(nil),            // 9: shardy.worker.v1.Welcome
-		(*ProfileV2)(nil),          // 10: shardy.worker.v1.ProfileV2
-		(*BenchmarkChallenge)(nil), // 11: shardy.worker.v1.BenchmarkChallenge
-		(*BenchmarkAnswer)(nil),    // 12: shardy.worker.v1.BenchmarkAnswer
-		(*Admitted)(nil),           // 13: shardy.worker.v1.Admitted
-		(*Rejected)(nil),           // 14: shardy.worker.v1.Rejected
-		(*Credits)(nil),            // 15: shardy.worker.v1.Credits
-		(*TaskAssign)(nil),         // 16: shardy.worker.v1.TaskAssign
-		(*SharedData)(nil),         // 17: shardy.worker.v1.SharedData
-		(*TaskAck)(nil),            // 18: shardy.worker.v1.TaskAck
-		(*TaskProgress)(nil),       // 19: shardy.worker.v1.TaskProgress
-		(*TaskResult)(nil),         // 20: shardy.worker.v1.TaskResult
-		(*TaskFailed)(nil),         // 21: shardy.worker.v1.TaskFailed
-		(*TaskCancel)(nil),         // 22: shardy.worker.v1.TaskCancel
-		(*TaskSettled)(nil),        // 23: shardy.worker.v1.TaskSettled
-		(*Receipts)(nil),           // 24: shardy.worker.v1.Receipts
-		(*ReceiptsBody)(nil),       // 25: shardy.worker.v1.ReceiptsBody
-		(*RecordedResult)(nil),     // 26: shardy.worker.v1.RecordedResult
-		(*Drain)(nil),              // 27: shardy.worker.v1.Drain
-		(*Error)(nil),              // 28: shardy.worker.v1.Error
-		(*v1.Profile)(nil),         // 29: shardy.event.v1.Profile
-		v1.ChallengeKind(0),        // 30: shardy.event.v1.ChallengeKind
-		(*v1.Proven)(nil),          // 31: shardy.event.v1.Proven
-		v1.RejectionReason(0),      // 32: shardy.event.v1.RejectionReason
-		(*v1.OutputSpec)(nil),      // 33: shardy.event.v1.OutputSpec
-		(*v1.ProofSpec)(nil),       // 34: shardy.event.v1.ProofSpec
-		v1.ResultStatus(0),         // 35: shardy.event.v1.ResultStatus
-		v1.ElementType(0),          // 36: shardy.event.v1.ElementType
-		(*v1.Diagnosis)(nil),       // 37: shardy.event.v1.Diagnosis
-	}
-)
+var file_shardy_worker_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
+var file_shardy_worker_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
+var file_shardy_worker_v1_worker_proto_goTypes = []any{
+	(TaskOutcome)(0),           // 0: shardy.worker.v1.TaskOutcome
+	(ErrorCode)(0),             // 1: shardy.worker.v1.ErrorCode
+	(*FromWorker)(nil),         // 2: shardy.worker.v1.FromWorker
+	(*FromOrchestrator)(nil),   // 3: shardy.worker.v1.FromOrchestrator
+	(*Hello)(nil),              // 4: shardy.worker.v1.Hello
+	(*Challenge)(nil),          // 5: shardy.worker.v1.Challenge
+	(*Proof)(nil),              // 6: shardy.worker.v1.Proof
+	(*Partial)(nil),            // 7: shardy.worker.v1.Partial
+	(*Limits)(nil),             // 8: shardy.worker.v1.Limits
+	(*Welcome)(nil),            // 9: shardy.worker.v1.Welcome
+	(*ProfileV2)(nil),          // 10: shardy.worker.v1.ProfileV2
+	(*BenchmarkChallenge)(nil), // 11: shardy.worker.v1.BenchmarkChallenge
+	(*BenchmarkAnswer)(nil),    // 12: shardy.worker.v1.BenchmarkAnswer
+	(*Admitted)(nil),           // 13: shardy.worker.v1.Admitted
+	(*Rejected)(nil),           // 14: shardy.worker.v1.Rejected
+	(*Credits)(nil),            // 15: shardy.worker.v1.Credits
+	(*TaskAssign)(nil),         // 16: shardy.worker.v1.TaskAssign
+	(*SharedData)(nil),         // 17: shardy.worker.v1.SharedData
+	(*TaskAck)(nil),            // 18: shardy.worker.v1.TaskAck
+	(*TaskProgress)(nil),       // 19: shardy.worker.v1.TaskProgress
+	(*TaskResult)(nil),         // 20: shardy.worker.v1.TaskResult
+	(*TaskFailed)(nil),         // 21: shardy.worker.v1.TaskFailed
+	(*TaskCancel)(nil),         // 22: shardy.worker.v1.TaskCancel
+	(*TaskSettled)(nil),        // 23: shardy.worker.v1.TaskSettled
+	(*Receipts)(nil),           // 24: shardy.worker.v1.Receipts
+	(*ReceiptsBody)(nil),       // 25: shardy.worker.v1.ReceiptsBody
+	(*RecordedResult)(nil),     // 26: shardy.worker.v1.RecordedResult
+	(*Drain)(nil),              // 27: shardy.worker.v1.Drain
+	(*Error)(nil),              // 28: shardy.worker.v1.Error
+	(*v1.Profile)(nil),         // 29: shardy.event.v1.Profile
+	(v1.ChallengeKind)(0),      // 30: shardy.event.v1.ChallengeKind
+	(*v1.Proven)(nil),          // 31: shardy.event.v1.Proven
+	(v1.RejectionReason)(0),    // 32: shardy.event.v1.RejectionReason
+	(*v1.OutputSpec)(nil),      // 33: shardy.event.v1.OutputSpec
+	(*v1.ProofSpec)(nil),       // 34: shardy.event.v1.ProofSpec
+	(v1.ResultStatus)(0),       // 35: shardy.event.v1.ResultStatus
+	(v1.ElementType)(0),        // 36: shardy.event.v1.ElementType
+	(*v1.Diagnosis)(nil),       // 37: shardy.event.v1.Diagnosis
+}
 var file_shardy_worker_v1_worker_proto_depIdxs = []int32{
 	4,  // 0: shardy.worker.v1.FromWorker.hello:type_name -> shardy.worker.v1.Hello
 	6,  // 1: shardy.worker.v1.FromWorker.proof:type_name -> shardy.worker.v1.Proof
