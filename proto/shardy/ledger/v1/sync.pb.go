@@ -192,6 +192,7 @@ type Presence struct {
 	FreeCredits   uint64                 `protobuf:"varint,7,opt,name=free_credits,json=freeCredits,proto3" json:"free_credits,omitempty"` // Number of tasks that its workers could start immediately.
 	Version       string                 `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`                             // Version of the software.
 	Addresses     []string               `protobuf:"bytes,9,rep,name=addresses,proto3" json:"addresses,omitempty"`                         // Multiaddrs.
+	Offer         *WorkOffer             `protobuf:"bytes,10,opt,name=offer,proto3" json:"offer,omitempty"`                                // Set if the operator wants workers to find it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -289,6 +290,214 @@ func (x *Presence) GetAddresses() []string {
 	return nil
 }
 
+func (x *Presence) GetOffer() *WorkOffer {
+	if x != nil {
+		return x.Offer
+	}
+	return nil
+}
+
+// WorkOffer tells workers where an operator is and what it pays. It has a signature of its own,
+// because it reaches them through other operators.
+type WorkOffer struct {
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Key              []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // The operator's ed25519 public key.
+	AtUs             int64                  `protobuf:"varint,2,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
+	Endpoint         string                 `protobuf:"bytes,3,opt,name=endpoint,proto3" json:"endpoint,omitempty"`                                            // The base URL for workers, of at most 256 bytes.
+	PricePerMegafuel uint64                 `protobuf:"varint,4,opt,name=price_per_megafuel,json=pricePerMegafuel,proto3" json:"price_per_megafuel,omitempty"` // In micro-units per replica, like the other prices.
+	PriceLeast       uint64                 `protobuf:"varint,5,opt,name=price_least,json=priceLeast,proto3" json:"price_least,omitempty"`
+	PriceMost        uint64                 `protobuf:"varint,6,opt,name=price_most,json=priceMost,proto3" json:"price_most,omitempty"` // 0 means no limit.
+	// Signature by key over "shardy/offer/v1\0" chain_id "\0" at_us and the three prices (each u64 BE)
+	// endpoint.
+	Signature     []byte `protobuf:"bytes,7,opt,name=signature,proto3" json:"signature,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkOffer) Reset() {
+	*x = WorkOffer{}
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkOffer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkOffer) ProtoMessage() {}
+
+func (x *WorkOffer) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkOffer.ProtoReflect.Descriptor instead.
+func (*WorkOffer) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *WorkOffer) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *WorkOffer) GetAtUs() int64 {
+	if x != nil {
+		return x.AtUs
+	}
+	return 0
+}
+
+func (x *WorkOffer) GetEndpoint() string {
+	if x != nil {
+		return x.Endpoint
+	}
+	return ""
+}
+
+func (x *WorkOffer) GetPricePerMegafuel() uint64 {
+	if x != nil {
+		return x.PricePerMegafuel
+	}
+	return 0
+}
+
+func (x *WorkOffer) GetPriceLeast() uint64 {
+	if x != nil {
+		return x.PriceLeast
+	}
+	return 0
+}
+
+func (x *WorkOffer) GetPriceMost() uint64 {
+	if x != nil {
+		return x.PriceMost
+	}
+	return 0
+}
+
+func (x *WorkOffer) GetSignature() []byte {
+	if x != nil {
+		return x.Signature
+	}
+	return nil
+}
+
+// OperatorDirectory is the JSON response to GET /mesh/operators?validators={known version}.
+type OperatorDirectory struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Changes       []*ValidatorsProof     `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"`     // The next changes of the validator set, at most 64.
+	Operators     []*ListedOperator      `protobuf:"bytes,2,rep,name=operators,proto3" json:"operators,omitempty"` // At most 64.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OperatorDirectory) Reset() {
+	*x = OperatorDirectory{}
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OperatorDirectory) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OperatorDirectory) ProtoMessage() {}
+
+func (x *OperatorDirectory) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OperatorDirectory.ProtoReflect.Descriptor instead.
+func (*OperatorDirectory) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *OperatorDirectory) GetChanges() []*ValidatorsProof {
+	if x != nil {
+		return x.Changes
+	}
+	return nil
+}
+
+func (x *OperatorDirectory) GetOperators() []*ListedOperator {
+	if x != nil {
+		return x.Operators
+	}
+	return nil
+}
+
+type ListedOperator struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Offer         *WorkOffer             `protobuf:"bytes,1,opt,name=offer,proto3" json:"offer,omitempty"`
+	Account       *AccountProof          `protobuf:"bytes,2,opt,name=account,proto3" json:"account,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListedOperator) Reset() {
+	*x = ListedOperator{}
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListedOperator) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListedOperator) ProtoMessage() {}
+
+func (x *ListedOperator) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListedOperator.ProtoReflect.Descriptor instead.
+func (*ListedOperator) Descriptor() ([]byte, []int) {
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *ListedOperator) GetOffer() *WorkOffer {
+	if x != nil {
+		return x.Offer
+	}
+	return nil
+}
+
+func (x *ListedOperator) GetAccount() *AccountProof {
+	if x != nil {
+		return x.Account
+	}
+	return nil
+}
+
 // BlockRequest is the first message on a /shardy/blocks/sync/1.0.0 stream.
 type BlockRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -304,7 +513,7 @@ type BlockRequest struct {
 
 func (x *BlockRequest) Reset() {
 	*x = BlockRequest{}
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[3]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -316,7 +525,7 @@ func (x *BlockRequest) String() string {
 func (*BlockRequest) ProtoMessage() {}
 
 func (x *BlockRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[3]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -329,7 +538,7 @@ func (x *BlockRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockRequest.ProtoReflect.Descriptor instead.
 func (*BlockRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{3}
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *BlockRequest) GetKind() isBlockRequest_Kind {
@@ -396,7 +605,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[4]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -408,7 +617,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[4]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -421,7 +630,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{4}
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{7}
 }
 
 type RangeRequest struct {
@@ -435,7 +644,7 @@ type RangeRequest struct {
 
 func (x *RangeRequest) Reset() {
 	*x = RangeRequest{}
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -447,7 +656,7 @@ func (x *RangeRequest) String() string {
 func (*RangeRequest) ProtoMessage() {}
 
 func (x *RangeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[5]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -460,7 +669,7 @@ func (x *RangeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RangeRequest.ProtoReflect.Descriptor instead.
 func (*RangeRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{5}
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *RangeRequest) GetFrom() uint64 {
@@ -494,7 +703,7 @@ type ChangesRequest struct {
 
 func (x *ChangesRequest) Reset() {
 	*x = ChangesRequest{}
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[6]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -506,7 +715,7 @@ func (x *ChangesRequest) String() string {
 func (*ChangesRequest) ProtoMessage() {}
 
 func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[6]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -519,7 +728,7 @@ func (x *ChangesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangesRequest.ProtoReflect.Descriptor instead.
 func (*ChangesRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{6}
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *ChangesRequest) GetAfterVersion() uint64 {
@@ -546,7 +755,7 @@ type BlockResponse struct {
 
 func (x *BlockResponse) Reset() {
 	*x = BlockResponse{}
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[7]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -558,7 +767,7 @@ func (x *BlockResponse) String() string {
 func (*BlockResponse) ProtoMessage() {}
 
 func (x *BlockResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[7]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -571,7 +780,7 @@ func (x *BlockResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BlockResponse.ProtoReflect.Descriptor instead.
 func (*BlockResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{7}
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *BlockResponse) GetKind() isBlockResponse_Kind {
@@ -656,7 +865,7 @@ type ValidatorChanges struct {
 
 func (x *ValidatorChanges) Reset() {
 	*x = ValidatorChanges{}
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[8]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -668,7 +877,7 @@ func (x *ValidatorChanges) String() string {
 func (*ValidatorChanges) ProtoMessage() {}
 
 func (x *ValidatorChanges) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[8]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -681,7 +890,7 @@ func (x *ValidatorChanges) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ValidatorChanges.ProtoReflect.Descriptor instead.
 func (*ValidatorChanges) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{8}
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ValidatorChanges) GetChanges() []*ValidatorsProof {
@@ -711,7 +920,7 @@ type ChainStatus struct {
 
 func (x *ChainStatus) Reset() {
 	*x = ChainStatus{}
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[9]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -723,7 +932,7 @@ func (x *ChainStatus) String() string {
 func (*ChainStatus) ProtoMessage() {}
 
 func (x *ChainStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[9]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -736,7 +945,7 @@ func (x *ChainStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChainStatus.ProtoReflect.Descriptor instead.
 func (*ChainStatus) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{9}
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *ChainStatus) GetHeight() uint64 {
@@ -788,7 +997,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[10]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -800,7 +1009,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[10]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -813,7 +1022,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{10}
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SnapshotRequest) GetKind() isSnapshotRequest_Kind {
@@ -865,7 +1074,7 @@ type SnapshotListRequest struct {
 
 func (x *SnapshotListRequest) Reset() {
 	*x = SnapshotListRequest{}
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[11]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -877,7 +1086,7 @@ func (x *SnapshotListRequest) String() string {
 func (*SnapshotListRequest) ProtoMessage() {}
 
 func (x *SnapshotListRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[11]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -890,7 +1099,7 @@ func (x *SnapshotListRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotListRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotListRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{11}
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{14}
 }
 
 type SnapshotChunkRequest struct {
@@ -903,7 +1112,7 @@ type SnapshotChunkRequest struct {
 
 func (x *SnapshotChunkRequest) Reset() {
 	*x = SnapshotChunkRequest{}
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[12]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -915,7 +1124,7 @@ func (x *SnapshotChunkRequest) String() string {
 func (*SnapshotChunkRequest) ProtoMessage() {}
 
 func (x *SnapshotChunkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[12]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -928,7 +1137,7 @@ func (x *SnapshotChunkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunkRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotChunkRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{12}
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SnapshotChunkRequest) GetHeight() uint64 {
@@ -959,7 +1168,7 @@ type SnapshotResponse struct {
 
 func (x *SnapshotResponse) Reset() {
 	*x = SnapshotResponse{}
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[13]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -971,7 +1180,7 @@ func (x *SnapshotResponse) String() string {
 func (*SnapshotResponse) ProtoMessage() {}
 
 func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[13]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -984,7 +1193,7 @@ func (x *SnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{13}
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SnapshotResponse) GetKind() isSnapshotResponse_Kind {
@@ -1056,7 +1265,7 @@ type SnapshotManifest struct {
 
 func (x *SnapshotManifest) Reset() {
 	*x = SnapshotManifest{}
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[14]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1068,7 +1277,7 @@ func (x *SnapshotManifest) String() string {
 func (*SnapshotManifest) ProtoMessage() {}
 
 func (x *SnapshotManifest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[14]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1081,7 +1290,7 @@ func (x *SnapshotManifest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotManifest.ProtoReflect.Descriptor instead.
 func (*SnapshotManifest) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{14}
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SnapshotManifest) GetBlock() *CertifiedBlock {
@@ -1116,7 +1325,7 @@ type SnapshotChunk struct {
 
 func (x *SnapshotChunk) Reset() {
 	*x = SnapshotChunk{}
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[15]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1337,7 @@ func (x *SnapshotChunk) String() string {
 func (*SnapshotChunk) ProtoMessage() {}
 
 func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[15]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1350,7 @@ func (x *SnapshotChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotChunk.ProtoReflect.Descriptor instead.
 func (*SnapshotChunk) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{15}
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SnapshotChunk) GetChunk() uint32 {
@@ -1168,7 +1377,7 @@ type SnapshotEntry struct {
 
 func (x *SnapshotEntry) Reset() {
 	*x = SnapshotEntry{}
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[16]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1180,7 +1389,7 @@ func (x *SnapshotEntry) String() string {
 func (*SnapshotEntry) ProtoMessage() {}
 
 func (x *SnapshotEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[16]
+	mi := &file_shardy_ledger_v1_sync_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1193,7 +1402,7 @@ func (x *SnapshotEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEntry.ProtoReflect.Descriptor instead.
 func (*SnapshotEntry) Descriptor() ([]byte, []int) {
-	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{16}
+	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SnapshotEntry) GetKey() []byte {
@@ -1219,7 +1428,7 @@ const file_shardy_ledger_v1_sync_proto_rawDesc = "" +
 	"\ftransactions\x18\x01 \x03(\fR\ftransactions\"I\n" +
 	"\rBlockAnnounce\x12\x16\n" +
 	"\x06header\x18\x01 \x01(\fR\x06header\x12 \n" +
-	"\vcertificate\x18\x02 \x01(\fR\vcertificate\"\xe8\x01\n" +
+	"\vcertificate\x18\x02 \x01(\fR\vcertificate\"\x9b\x02\n" +
 	"\bPresence\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1a\n" +
 	"\bsequence\x18\x02 \x01(\x04R\bsequence\x12\x13\n" +
@@ -1229,7 +1438,25 @@ const file_shardy_ledger_v1_sync_proto_rawDesc = "" +
 	"\x04idle\x18\x06 \x03(\rR\x04idle\x12!\n" +
 	"\ffree_credits\x18\a \x01(\x04R\vfreeCredits\x12\x18\n" +
 	"\aversion\x18\b \x01(\tR\aversion\x12\x1c\n" +
-	"\taddresses\x18\t \x03(\tR\taddresses\"\xc7\x01\n" +
+	"\taddresses\x18\t \x03(\tR\taddresses\x121\n" +
+	"\x05offer\x18\n" +
+	" \x01(\v2\x1b.shardy.ledger.v1.WorkOfferR\x05offer\"\xda\x01\n" +
+	"\tWorkOffer\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\fR\x03key\x12\x13\n" +
+	"\x05at_us\x18\x02 \x01(\x03R\x04atUs\x12\x1a\n" +
+	"\bendpoint\x18\x03 \x01(\tR\bendpoint\x12,\n" +
+	"\x12price_per_megafuel\x18\x04 \x01(\x04R\x10pricePerMegafuel\x12\x1f\n" +
+	"\vprice_least\x18\x05 \x01(\x04R\n" +
+	"priceLeast\x12\x1d\n" +
+	"\n" +
+	"price_most\x18\x06 \x01(\x04R\tpriceMost\x12\x1c\n" +
+	"\tsignature\x18\a \x01(\fR\tsignature\"\x90\x01\n" +
+	"\x11OperatorDirectory\x12;\n" +
+	"\achanges\x18\x01 \x03(\v2!.shardy.ledger.v1.ValidatorsProofR\achanges\x12>\n" +
+	"\toperators\x18\x02 \x03(\v2 .shardy.ledger.v1.ListedOperatorR\toperators\"}\n" +
+	"\x0eListedOperator\x121\n" +
+	"\x05offer\x18\x01 \x01(\v2\x1b.shardy.ledger.v1.WorkOfferR\x05offer\x128\n" +
+	"\aaccount\x18\x02 \x01(\v2\x1e.shardy.ledger.v1.AccountProofR\aaccount\"\xc7\x01\n" +
 	"\fBlockRequest\x129\n" +
 	"\x06status\x18\x01 \x01(\v2\x1f.shardy.ledger.v1.StatusRequestH\x00R\x06status\x126\n" +
 	"\x05range\x18\x02 \x01(\v2\x1e.shardy.ledger.v1.RangeRequestH\x00R\x05range\x12<\n" +
@@ -1302,50 +1529,59 @@ func file_shardy_ledger_v1_sync_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_ledger_v1_sync_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardy_ledger_v1_sync_proto_msgTypes = make([]protoimpl.MessageInfo, 17)
+var file_shardy_ledger_v1_sync_proto_msgTypes = make([]protoimpl.MessageInfo, 20)
 var file_shardy_ledger_v1_sync_proto_goTypes = []any{
 	(SyncCode)(0),                // 0: shardy.ledger.v1.SyncCode
 	(*TransactionBatch)(nil),     // 1: shardy.ledger.v1.TransactionBatch
 	(*BlockAnnounce)(nil),        // 2: shardy.ledger.v1.BlockAnnounce
 	(*Presence)(nil),             // 3: shardy.ledger.v1.Presence
-	(*BlockRequest)(nil),         // 4: shardy.ledger.v1.BlockRequest
-	(*StatusRequest)(nil),        // 5: shardy.ledger.v1.StatusRequest
-	(*RangeRequest)(nil),         // 6: shardy.ledger.v1.RangeRequest
-	(*ChangesRequest)(nil),       // 7: shardy.ledger.v1.ChangesRequest
-	(*BlockResponse)(nil),        // 8: shardy.ledger.v1.BlockResponse
-	(*ValidatorChanges)(nil),     // 9: shardy.ledger.v1.ValidatorChanges
-	(*ChainStatus)(nil),          // 10: shardy.ledger.v1.ChainStatus
-	(*SnapshotRequest)(nil),      // 11: shardy.ledger.v1.SnapshotRequest
-	(*SnapshotListRequest)(nil),  // 12: shardy.ledger.v1.SnapshotListRequest
-	(*SnapshotChunkRequest)(nil), // 13: shardy.ledger.v1.SnapshotChunkRequest
-	(*SnapshotResponse)(nil),     // 14: shardy.ledger.v1.SnapshotResponse
-	(*SnapshotManifest)(nil),     // 15: shardy.ledger.v1.SnapshotManifest
-	(*SnapshotChunk)(nil),        // 16: shardy.ledger.v1.SnapshotChunk
-	(*SnapshotEntry)(nil),        // 17: shardy.ledger.v1.SnapshotEntry
-	(*CertifiedBlock)(nil),       // 18: shardy.ledger.v1.CertifiedBlock
-	(*ValidatorsProof)(nil),      // 19: shardy.ledger.v1.ValidatorsProof
+	(*WorkOffer)(nil),            // 4: shardy.ledger.v1.WorkOffer
+	(*OperatorDirectory)(nil),    // 5: shardy.ledger.v1.OperatorDirectory
+	(*ListedOperator)(nil),       // 6: shardy.ledger.v1.ListedOperator
+	(*BlockRequest)(nil),         // 7: shardy.ledger.v1.BlockRequest
+	(*StatusRequest)(nil),        // 8: shardy.ledger.v1.StatusRequest
+	(*RangeRequest)(nil),         // 9: shardy.ledger.v1.RangeRequest
+	(*ChangesRequest)(nil),       // 10: shardy.ledger.v1.ChangesRequest
+	(*BlockResponse)(nil),        // 11: shardy.ledger.v1.BlockResponse
+	(*ValidatorChanges)(nil),     // 12: shardy.ledger.v1.ValidatorChanges
+	(*ChainStatus)(nil),          // 13: shardy.ledger.v1.ChainStatus
+	(*SnapshotRequest)(nil),      // 14: shardy.ledger.v1.SnapshotRequest
+	(*SnapshotListRequest)(nil),  // 15: shardy.ledger.v1.SnapshotListRequest
+	(*SnapshotChunkRequest)(nil), // 16: shardy.ledger.v1.SnapshotChunkRequest
+	(*SnapshotResponse)(nil),     // 17: shardy.ledger.v1.SnapshotResponse
+	(*SnapshotManifest)(nil),     // 18: shardy.ledger.v1.SnapshotManifest
+	(*SnapshotChunk)(nil),        // 19: shardy.ledger.v1.SnapshotChunk
+	(*SnapshotEntry)(nil),        // 20: shardy.ledger.v1.SnapshotEntry
+	(*ValidatorsProof)(nil),      // 21: shardy.ledger.v1.ValidatorsProof
+	(*AccountProof)(nil),         // 22: shardy.ledger.v1.AccountProof
+	(*CertifiedBlock)(nil),       // 23: shardy.ledger.v1.CertifiedBlock
 }
 var file_shardy_ledger_v1_sync_proto_depIdxs = []int32{
-	5,  // 0: shardy.ledger.v1.BlockRequest.status:type_name -> shardy.ledger.v1.StatusRequest
-	6,  // 1: shardy.ledger.v1.BlockRequest.range:type_name -> shardy.ledger.v1.RangeRequest
-	7,  // 2: shardy.ledger.v1.BlockRequest.changes:type_name -> shardy.ledger.v1.ChangesRequest
-	10, // 3: shardy.ledger.v1.BlockResponse.status:type_name -> shardy.ledger.v1.ChainStatus
-	18, // 4: shardy.ledger.v1.BlockResponse.block:type_name -> shardy.ledger.v1.CertifiedBlock
-	0,  // 5: shardy.ledger.v1.BlockResponse.end:type_name -> shardy.ledger.v1.SyncCode
-	9,  // 6: shardy.ledger.v1.BlockResponse.changes:type_name -> shardy.ledger.v1.ValidatorChanges
-	19, // 7: shardy.ledger.v1.ValidatorChanges.changes:type_name -> shardy.ledger.v1.ValidatorsProof
-	12, // 8: shardy.ledger.v1.SnapshotRequest.list:type_name -> shardy.ledger.v1.SnapshotListRequest
-	13, // 9: shardy.ledger.v1.SnapshotRequest.chunk:type_name -> shardy.ledger.v1.SnapshotChunkRequest
-	15, // 10: shardy.ledger.v1.SnapshotResponse.manifest:type_name -> shardy.ledger.v1.SnapshotManifest
-	16, // 11: shardy.ledger.v1.SnapshotResponse.chunk:type_name -> shardy.ledger.v1.SnapshotChunk
-	0,  // 12: shardy.ledger.v1.SnapshotResponse.end:type_name -> shardy.ledger.v1.SyncCode
-	18, // 13: shardy.ledger.v1.SnapshotManifest.block:type_name -> shardy.ledger.v1.CertifiedBlock
-	17, // 14: shardy.ledger.v1.SnapshotChunk.entries:type_name -> shardy.ledger.v1.SnapshotEntry
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	4,  // 0: shardy.ledger.v1.Presence.offer:type_name -> shardy.ledger.v1.WorkOffer
+	21, // 1: shardy.ledger.v1.OperatorDirectory.changes:type_name -> shardy.ledger.v1.ValidatorsProof
+	6,  // 2: shardy.ledger.v1.OperatorDirectory.operators:type_name -> shardy.ledger.v1.ListedOperator
+	4,  // 3: shardy.ledger.v1.ListedOperator.offer:type_name -> shardy.ledger.v1.WorkOffer
+	22, // 4: shardy.ledger.v1.ListedOperator.account:type_name -> shardy.ledger.v1.AccountProof
+	8,  // 5: shardy.ledger.v1.BlockRequest.status:type_name -> shardy.ledger.v1.StatusRequest
+	9,  // 6: shardy.ledger.v1.BlockRequest.range:type_name -> shardy.ledger.v1.RangeRequest
+	10, // 7: shardy.ledger.v1.BlockRequest.changes:type_name -> shardy.ledger.v1.ChangesRequest
+	13, // 8: shardy.ledger.v1.BlockResponse.status:type_name -> shardy.ledger.v1.ChainStatus
+	23, // 9: shardy.ledger.v1.BlockResponse.block:type_name -> shardy.ledger.v1.CertifiedBlock
+	0,  // 10: shardy.ledger.v1.BlockResponse.end:type_name -> shardy.ledger.v1.SyncCode
+	12, // 11: shardy.ledger.v1.BlockResponse.changes:type_name -> shardy.ledger.v1.ValidatorChanges
+	21, // 12: shardy.ledger.v1.ValidatorChanges.changes:type_name -> shardy.ledger.v1.ValidatorsProof
+	15, // 13: shardy.ledger.v1.SnapshotRequest.list:type_name -> shardy.ledger.v1.SnapshotListRequest
+	16, // 14: shardy.ledger.v1.SnapshotRequest.chunk:type_name -> shardy.ledger.v1.SnapshotChunkRequest
+	18, // 15: shardy.ledger.v1.SnapshotResponse.manifest:type_name -> shardy.ledger.v1.SnapshotManifest
+	19, // 16: shardy.ledger.v1.SnapshotResponse.chunk:type_name -> shardy.ledger.v1.SnapshotChunk
+	0,  // 17: shardy.ledger.v1.SnapshotResponse.end:type_name -> shardy.ledger.v1.SyncCode
+	23, // 18: shardy.ledger.v1.SnapshotManifest.block:type_name -> shardy.ledger.v1.CertifiedBlock
+	20, // 19: shardy.ledger.v1.SnapshotChunk.entries:type_name -> shardy.ledger.v1.SnapshotEntry
+	20, // [20:20] is the sub-list for method output_type
+	20, // [20:20] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_shardy_ledger_v1_sync_proto_init() }
@@ -1355,22 +1591,22 @@ func file_shardy_ledger_v1_sync_proto_init() {
 	}
 	file_shardy_ledger_v1_block_proto_init()
 	file_shardy_ledger_v1_state_proto_init()
-	file_shardy_ledger_v1_sync_proto_msgTypes[3].OneofWrappers = []any{
+	file_shardy_ledger_v1_sync_proto_msgTypes[6].OneofWrappers = []any{
 		(*BlockRequest_Status)(nil),
 		(*BlockRequest_Range)(nil),
 		(*BlockRequest_Changes)(nil),
 	}
-	file_shardy_ledger_v1_sync_proto_msgTypes[7].OneofWrappers = []any{
+	file_shardy_ledger_v1_sync_proto_msgTypes[10].OneofWrappers = []any{
 		(*BlockResponse_Status)(nil),
 		(*BlockResponse_Block)(nil),
 		(*BlockResponse_End)(nil),
 		(*BlockResponse_Changes)(nil),
 	}
-	file_shardy_ledger_v1_sync_proto_msgTypes[10].OneofWrappers = []any{
+	file_shardy_ledger_v1_sync_proto_msgTypes[13].OneofWrappers = []any{
 		(*SnapshotRequest_List)(nil),
 		(*SnapshotRequest_Chunk)(nil),
 	}
-	file_shardy_ledger_v1_sync_proto_msgTypes[13].OneofWrappers = []any{
+	file_shardy_ledger_v1_sync_proto_msgTypes[16].OneofWrappers = []any{
 		(*SnapshotResponse_Manifest)(nil),
 		(*SnapshotResponse_Chunk)(nil),
 		(*SnapshotResponse_End)(nil),
@@ -1381,7 +1617,7 @@ func file_shardy_ledger_v1_sync_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_ledger_v1_sync_proto_rawDesc), len(file_shardy_ledger_v1_sync_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   17,
+			NumMessages:   20,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
