@@ -19,6 +19,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
+	"github.com/shardy-network/orchestrator/gateway/x/mirror"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -117,9 +118,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
 	var runners sync.WaitGroup
-	for range a.cfg.Runners {
-		runners.Go(func() { a.tasks.runLoop(runCtx) })
-	}
+	a.tasks.startRunners(func() { runners.Go(func() { a.tasks.runLoop(runCtx) }) })
 	defer a.writers.Close()
 	defer a.blobs.mirrors.CloseIdleConnections()
 	defer a.blobs.stopLoads()
@@ -314,11 +313,22 @@ func (a *Agent) connect(ctx context.Context, addr gatewayAddr) (*session, error)
 		reader: wire.NewOrchestratorReader(a.cfg.MaxPayload),
 		acks:   make(map[uint64]struct{}),
 	}
+	dial, err := a.dialer(ctx, addr)
+	if err != nil {
+		return nil, err
+	}
 	conn, err := socket.Dial(ctx, "ws"+strings.TrimPrefix(addr.base, "http")+workerPath, wire.Subprotocol,
-		socket.Options{Gather: s.gather, Go: a.writers.Go, Dial: a.cfg.Dial, WriteTimeout: writeTimeout})
+		socket.Options{Gather: s.gather, Go: a.writers.Go, Dial: dial, WriteTimeout: writeTimeout})
 	if err != nil {
 		return nil, err
 	}
 	s.conn = conn
 	return s, nil
+}
+
+func (a *Agent) dialer(ctx context.Context, addr gatewayAddr) (mirror.DialFunc, error) {
+	if a.cfg.PublicOnly {
+		return mirror.NewGuard("", false).Dialer(ctx, addr.base)
+	}
+	return a.cfg.Dial, nil
 }

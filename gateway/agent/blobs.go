@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/x/mirror"
 )
@@ -30,7 +32,8 @@ type blobStore struct {
 	onDownload func(name [32]byte)
 
 	unfinished unfinishedDownload
-	loaders    sync.WaitGroup // goroutines that load modules
+	loaders    sync.WaitGroup      // goroutines that load modules
+	loading    *semaphore.Weighted // see maxLoads
 
 	mu     sync.Mutex
 	cached map[[32]byte][]byte // guarded by mu
@@ -56,12 +59,17 @@ type transport interface {
 
 func newBlobStore(cfg Config) *blobStore {
 	guard := mirror.NewGuard(cfg.Server, cfg.PrivateMirrors)
+	if cfg.PublicOnly {
+		guard = mirror.NewGuard("", false)
+		cfg.HTTP = &http.Client{Transport: guard}
+	}
 	if cfg.HTTP == nil {
 		cfg.HTTP = &http.Client{Transport: guard.Redirects(http.DefaultTransport)}
 	}
 	return &blobStore{
 		cfg: cfg, gateways: newGatewayList(cfg), mirrors: guard, onDownload: func([32]byte) {},
 		cached: make(map[[32]byte][]byte), loads: make(map[[32]byte]*moduleLoad), locks: make(map[[32]byte]*blobLock),
+		loading: semaphore.NewWeighted(maxLoads),
 	}
 }
 

@@ -39,6 +39,13 @@ type Config struct {
 	// PrivateMirrors lets the orchestrator name mirrors on the worker's own network. By default a mirror
 	// needs https and a public address, or else the IP address that Server states.
 	PrivateMirrors bool
+	// PublicOnly is for a Server that the worker's owner has not chosen. Every connection then needs TLS and a
+	// public address, also one to an advertised gateway or a mirror. It overrides PrivateMirrors, HTTP and Dial.
+	PublicOnly bool
+	// CheckServerKey, if set, can refuse the key that an orchestrator presents, before the worker signs its
+	// challenge. Agents that share a Key MUST NOT accept the same server key: an operator could pass on
+	// another's challenge, and use the answer to take over the worker's session there.
+	CheckServerKey func(key ed25519.PublicKey) error
 	// Key is the worker's identity. If it is nil, the key is read from KeyFile, which is created if
 	// necessary (see [LoadKey]).
 	Key     ed25519.PrivateKey

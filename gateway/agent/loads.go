@@ -1,6 +1,9 @@
 package agent
 
-import "context"
+import (
+	"context"
+	"maps"
+)
 
 // maxAbandonedLoads limits the loads that continue although no caller waits for them. Each holds a
 // module in memory, and occupies a sandbox while it compiles.
@@ -48,13 +51,13 @@ func (l *blobStore) startLoadLocked(ctx context.Context, ref blobRef) *moduleLoa
 	name := ref.name
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	m := &moduleLoad{cancel: cancel, ready: make(chan struct{})}
+	if len(l.loads) >= maxKnownLoads {
+		maps.DeleteFunc(l.loads, func(_ [32]byte, m *moduleLoad) bool { return m.finished })
+	}
 	l.loads[name] = m
 	l.loaders.Go(func() {
 		defer cancel()
-		module, err := l.get(ctx, ref)
-		if err == nil {
-			err = l.cfg.Runner.Load(ctx, name, module)
-		}
+		err := l.fetchAndCompile(ctx, ref)
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if err != nil && l.loads[name] == m {
@@ -65,6 +68,18 @@ func (l *blobStore) startLoadLocked(ctx context.Context, ref blobRef) *moduleLoa
 		close(m.ready)
 	})
 	return m
+}
+
+func (l *blobStore) fetchAndCompile(ctx context.Context, ref blobRef) error {
+	if err := l.loading.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer l.loading.Release(1)
+	module, err := l.get(ctx, ref)
+	if err != nil {
+		return err
+	}
+	return l.cfg.Runner.Load(ctx, ref.name, module)
 }
 
 // stopWaiting removes a waiter from a load. It cancels the load if that leaves too many without a

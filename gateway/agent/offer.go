@@ -41,7 +41,7 @@ func (s *session) adaptsCredits() bool {
 }
 
 func (s *session) initialCredits() int {
-	return min(s.agent.cfg.Runners*cmp.Or(s.agent.cfg.Prefetch, initialPrefetch), s.offer.limit)
+	return min(s.agent.tasks.runners*cmp.Or(s.agent.cfg.Prefetch, initialPrefetch), s.offer.limit)
 }
 
 // wantedCredits returns the number of tasks that the worker should hold now. The caller holds mu.
@@ -49,7 +49,7 @@ func (tt *taskTable) wantedCredits(s *session) int {
 	if !s.adaptsCredits() {
 		return s.initialCredits()
 	}
-	w := tt.meter.workload(tt.agent.cfg.Runners, s.offer.turnaround)
+	w := tt.meter.workload(tt.runners, s.offer.turnaround)
 	// Long tasks that follow short ones must lower the credits before the first of them finishes.
 	if len(tt.queue) > 0 && w.run > 0 {
 		w.run = max(w.run, time.Since(tt.lastStart))

@@ -2,12 +2,12 @@ package agent
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/x/sharing"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -47,48 +47,52 @@ type Runner interface {
 
 // SandboxPool is a Runner that runs tasks in sandboxes, each of which has its own child process.
 type SandboxPool struct {
-	free chan *sandbox.Sandbox
-	all  []*sandbox.Sandbox
+	member *sharing.Member
 
 	mu      sync.Mutex
 	modules map[[32]byte][]byte // for sandboxes that have not loaded a module yet; guarded by mu
 	order   [][32]byte          // keys of modules, oldest first; guarded by mu
+	size    int                 // total bytes in modules; guarded by mu
 }
 
-// maxPoolModules limits the number of modules that a pool remembers.
-const maxPoolModules = 64
+// These constants limit the modules that a pool remembers.
+const (
+	maxPoolModules = 64
+	maxPoolBytes   = 512 * mebibyte
+)
 
 // NewSandboxPool returns a pool of n sandboxes. Close ends their processes.
 func NewSandboxPool(n int, cfg sandbox.Config) (*SandboxPool, error) {
 	if n < 1 || n > 4096 {
 		return nil, fmt.Errorf("%w: %d sandboxes, want 1 to 4096", ErrConfig, n)
 	}
-	p := &SandboxPool{free: make(chan *sandbox.Sandbox, n), modules: make(map[[32]byte][]byte)}
-	for range n {
-		s, err := sandbox.New(cfg)
-		if err != nil {
-			return nil, errors.Join(err, p.Close())
-		}
-		p.all = append(p.all, s)
-		p.free <- s
+	member, err := sharing.NewSet(n).Join(1, cfg)
+	if err != nil {
+		return nil, err
 	}
-	return p, nil
+	return NewSharedPool(member), nil
+}
+
+// NewSharedPool returns a pool of one operator's part of a set of sandboxes. Close closes the member.
+func NewSharedPool(member *sharing.Member) *SandboxPool {
+	return &SandboxPool{member: member, modules: make(map[[32]byte][]byte)}
 }
 
 // Confinement starts one child process and reports how it is confined. The others are alike.
 func (p *SandboxPool) Confinement(ctx context.Context) (sandbox.Confinement, error) {
-	return p.all[0].Confinement(ctx)
+	var c sandbox.Confinement
+	err := p.member.Do(ctx, func(ctx context.Context, s *sandbox.Sandbox) (err error) {
+		c, err = s.Confinement(ctx)
+		return err
+	})
+	return c, err
 }
 
 // Load implements Runner. It compiles the module in one sandbox to detect errors. The other
 // sandboxes compile it when they first need it.
 func (p *SandboxPool) Load(ctx context.Context, name [32]byte, module []byte) error {
-	s, err := p.acquire(ctx)
+	err := p.member.Do(ctx, func(ctx context.Context, s *sandbox.Sandbox) error { return s.Load(ctx, name, module) })
 	if err != nil {
-		return err
-	}
-	defer p.release(s)
-	if err := s.Load(ctx, name, module); err != nil {
 		return err
 	}
 	p.mu.Lock()
@@ -96,7 +100,9 @@ func (p *SandboxPool) Load(ctx context.Context, name [32]byte, module []byte) er
 	if _, ok := p.modules[name]; ok {
 		return nil
 	}
-	if len(p.order) == maxPoolModules {
+	p.size += len(module)
+	for len(p.order) == maxPoolModules || p.size > maxPoolBytes {
+		p.size -= len(p.modules[p.order[0]])
 		delete(p.modules, p.order[0])
 		p.order = p.order[1:]
 	}
@@ -107,11 +113,15 @@ func (p *SandboxPool) Load(ctx context.Context, name [32]byte, module []byte) er
 
 // Run implements Runner.
 func (p *SandboxPool) Run(ctx context.Context, t Task) (Result, error) {
-	s, err := p.acquire(ctx)
-	if err != nil {
-		return Result{}, err
-	}
-	defer p.release(s)
+	var r Result
+	err := p.member.Do(ctx, func(ctx context.Context, s *sandbox.Sandbox) (err error) {
+		r, err = p.runIn(ctx, s, t)
+		return err
+	})
+	return r, err
+}
+
+func (p *SandboxPool) runIn(ctx context.Context, s *sandbox.Sandbox, t Task) (Result, error) {
 	p.mu.Lock()
 	module, ok := p.modules[t.Module]
 	p.mu.Unlock()
@@ -149,22 +159,8 @@ func statusOf(s sandbox.Status) eventv1.ResultStatus {
 	return eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT
 }
 
-func (p *SandboxPool) acquire(ctx context.Context) (*sandbox.Sandbox, error) {
-	select {
-	case s := <-p.free:
-		return s, nil
-	case <-ctx.Done():
-		return nil, context.Cause(ctx)
-	}
-}
-
-func (p *SandboxPool) release(s *sandbox.Sandbox) { p.free <- s }
-
 // Close kills the child processes. Running tasks fail.
 func (p *SandboxPool) Close() error {
-	var err error
-	for _, s := range p.all {
-		err = errors.Join(err, s.Close())
-	}
-	return err
+	p.member.Close()
+	return nil
 }

@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -91,6 +93,11 @@ func (s *session) sendHello() error {
 	s.serverKey = s.challenge.GetServerKey()
 	if s.addr.key != nil && !bytes.Equal(s.addr.key, s.serverKey) {
 		return errWrongServerKey
+	}
+	if check := s.agent.cfg.CheckServerKey; check != nil {
+		if err := check(s.serverKey); err != nil {
+			return err
+		}
 	}
 	if s.agent.cfg.Invitation != "" && !s.challenge.GetPools() {
 		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_INVITATION,
@@ -176,6 +183,7 @@ func (s *session) errorFor(m *workerv1.FromOrchestrator) error {
 
 // readLoop handles messages until the session ends.
 func (s *session) readLoop(ctx, sessionCtx context.Context) error {
+	challenges := semaphore.NewWeighted(maxChallengeBytes)
 	for {
 		in, err := s.readMessage()
 		if err != nil {
@@ -189,7 +197,14 @@ func (s *session) readLoop(ctx, sessionCtx context.Context) error {
 		case *workerv1.FromOrchestrator_TaskCancel:
 			s.agent.tasks.cancel(k.TaskCancel.GetTokens())
 		case *workerv1.FromOrchestrator_BenchmarkChallenge:
-			s.background.Go(func() { s.runBenchmark(sessionCtx, k.BenchmarkChallenge) })
+			release, err := reserveChallenge(challenges, k.BenchmarkChallenge)
+			if err != nil {
+				return err
+			}
+			s.background.Go(func() {
+				defer release()
+				s.runBenchmark(sessionCtx, k.BenchmarkChallenge)
+			})
 		case *workerv1.FromOrchestrator_Admitted:
 			s.handleAdmitted(k.Admitted)
 		case *workerv1.FromOrchestrator_Receipts:
@@ -220,6 +235,10 @@ func (s *session) handleAdmitted(m *workerv1.Admitted) {
 }
 
 func (s *session) handleAssign(m *workerv1.TaskAssign, input []byte) {
+	if !s.agent.tasks.hasMemoryFor(m) {
+		s.returnTasks("the worker holds too many tasks", m.GetToken())
+		return
+	}
 	if !s.agent.tasks.add(m, input, s.download) {
 		s.returnTasks("the worker is stopping", m.GetToken())
 	}

@@ -35,6 +35,12 @@ type taskTable struct {
 	stats    Stats                // guarded by mu
 	outbox   outbox               // guarded by mu
 
+	runners   int    // the limit for running; guarded by mu
+	running   int    // tasks between dequeue and finish; guarded by mu
+	loops     int    // goroutines in runLoop; guarded by mu
+	startLoop func() // starts another of them; nil before Run; guarded by mu
+	heldBytes uint64 // the sum of taskBytes over byToken; guarded by mu
+
 	meter     workloadMeter // guarded by mu
 	lastStart time.Time     // when a runner last took a task; guarded by mu
 }
@@ -64,7 +70,7 @@ type heldTask struct {
 }
 
 func newTaskTable(a *Agent) *taskTable {
-	d := &taskTable{agent: a, byToken: make(map[uint64]*heldTask)}
+	d := &taskTable{agent: a, runners: a.cfg.Runners, byToken: make(map[uint64]*heldTask)}
 	d.wake.L = &d.mu
 	return d
 }
@@ -86,8 +92,12 @@ func (tt *taskTable) add(m *workerv1.TaskAssign, input []byte, download time.Dur
 	}
 	it := &heldTask{assign: m, input: input, arrived: time.Now()}
 	tt.byToken[m.GetToken()] = it
+	tt.heldBytes += taskBytes(m)
 	tt.meter.received(len(input), download)
 	tt.adjustCredits()
+	if len(tt.queue) > 2*len(tt.byToken) { // Cancelled tasks would pile up behind one that never ends.
+		tt.queue = slices.DeleteFunc(tt.queue, func(it *heldTask) bool { return it.cancelled })
+	}
 	tt.queue = append(tt.queue, it)
 	tt.stats.Taken++
 	tt.session.queueAck(m.GetToken())
@@ -116,7 +126,7 @@ func (tt *taskTable) dequeue(ctx context.Context) (*heldTask, context.Context) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	for {
-		for (len(tt.queue) == 0 || tt.outputs > maxSpareBytes) && !tt.closed {
+		for (len(tt.queue) == 0 || tt.outputs > maxSpareBytes || tt.running >= tt.runners) && !tt.closed {
 			tt.wake.Wait()
 		}
 		if tt.closed {
@@ -130,6 +140,7 @@ func (tt *taskTable) dequeue(ctx context.Context) (*heldTask, context.Context) {
 		}
 		run, stop := context.WithCancel(ctx)
 		it.stop = stop
+		tt.running++
 		it.started = time.Now()
 		tt.lastStart = it.started
 		return it, run
@@ -197,6 +208,7 @@ func (tt *taskTable) finish(it *heldTask, r Result, began time.Time, err error) 
 	defer tt.mu.Unlock()
 	it.stop()
 	it.stop = nil
+	tt.running--
 	it.input = nil
 	switch {
 	case it.cancelled:
@@ -325,6 +337,7 @@ func (tt *taskTable) remove(token uint64) {
 		return
 	}
 	delete(tt.byToken, token)
+	tt.heldBytes -= taskBytes(it.assign)
 	it.cancelled = true
 	if tt.outputs > maxSpareBytes {
 		tt.wake.Broadcast()

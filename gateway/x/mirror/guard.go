@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net"
@@ -13,7 +14,8 @@ import (
 )
 
 // ErrPrivate means that a request was not sent, because it might have reached the worker's own network.
-var ErrPrivate = errors.New("not a public https address; a worker that trusts its operator can allow it with --private-mirrors")
+var ErrPrivate = errors.New("not a public https address; a worker that trusts its operator can allow it with " +
+	"--private-mirrors, or with --mesh-allow-private for a discovered operator")
 
 var (
 	globalIPv6 = netip.MustParsePrefix("2000::/3")
@@ -70,9 +72,47 @@ func NewGuard(server string, allowPrivate bool) *Guard {
 
 // RoundTrip sends one request without a body. It adds no cookies and follows no redirect.
 func (g *Guard) RoundTrip(r *http.Request) (*http.Response, error) {
+	t, err := g.transport(r)
+	if err != nil {
+		return nil, err
+	}
+	return t.RoundTrip(r)
+}
+
+// A DialFunc opens a network connection.
+type DialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
+
+// Dialer returns the function with which a WebSocket may connect to a base URL, or to the environment's proxy for it.
+func (g *Guard) Dialer(ctx context.Context, base string) (DialFunc, error) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, base, nil)
+	if err != nil {
+		return nil, err
+	}
+	t, err := g.transport(r)
+	if err != nil {
+		return nil, err
+	}
+	if t == g.open {
+		return new(net.Dialer).DialContext, nil
+	}
+	return t.DialContext, nil
+}
+
+// MayBePublic reports whether a URL can pass a guard, as far as that is known without resolving its name.
+func MayBePublic(base string) bool {
+	u, err := url.Parse(base)
+	if err != nil || u.Scheme != "https" {
+		return false
+	}
+	ip := literalAddress(u.Hostname())
+	return !ip.IsValid() || isPublic(ip)
+}
+
+// transport returns the transport that may carry a request.
+func (g *Guard) transport(r *http.Request) (*http.Transport, error) {
 	host := r.URL.Hostname()
 	if g.allowPrivate || g.server.IsValid() && g.server == literalAddress(host) {
-		return g.open.RoundTrip(r)
+		return g.open, nil
 	}
 	if r.URL.Scheme != "https" {
 		return nil, fmt.Errorf("%s: %w", host, ErrPrivate)
@@ -82,7 +122,7 @@ func (g *Guard) RoundTrip(r *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	if proxy == nil {
-		return g.public.RoundTrip(r)
+		return g.public, nil
 	}
 	// The proxy resolves the name again. If it gets a private address then, the server at that address
 	// has no certificate for the name, and receives no request.
@@ -93,7 +133,7 @@ func (g *Guard) RoundTrip(r *http.Request) (*http.Response, error) {
 	if slices.ContainsFunc(ips, func(ip netip.Addr) bool { return !isPublic(ip) }) {
 		return nil, fmt.Errorf("%s: %w", host, ErrPrivate)
 	}
-	return g.open.RoundTrip(r)
+	return g.open, nil
 }
 
 // CloseIdleConnections closes the connections that carry no request.

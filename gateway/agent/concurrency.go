@@ -1,0 +1,29 @@
+package agent
+
+// SetRunners changes the number of tasks that run concurrently, which is at least 1, and the credits with it. Tasks
+// that have started continue. The number of cores in the worker's profile stays the same.
+func (a *Agent) SetRunners(n int) {
+	tt := a.tasks
+	tt.mu.Lock()
+	defer tt.mu.Unlock()
+	tt.runners = max(n, 1)
+	tt.addLoops()
+	tt.adjustCredits()
+	tt.wake.Broadcast()
+}
+
+// startRunners calls startLoop once for each runner, now and when their number rises.
+func (tt *taskTable) startRunners(startLoop func()) {
+	tt.mu.Lock()
+	defer tt.mu.Unlock()
+	tt.startLoop = startLoop
+	tt.addLoops()
+}
+
+// addLoops starts the missing goroutines. The caller holds mu.
+func (tt *taskTable) addLoops() {
+	for tt.startLoop != nil && !tt.closed && tt.loops < tt.runners {
+		tt.loops++
+		tt.startLoop()
+	}
+}
