@@ -19,6 +19,10 @@
 //   - In a cluster, a worker keeps its tasks when it moves to another member's gateway, and when
 //     the member that owns their slots dies.
 //
+// The gateway limits the memory for each worker's arriving result and unsent inputs, but not their sum over all
+// workers. A result must only keep up the minimum rate, so at the default of 16 KiB/s one of 16 MiB can stay in
+// memory for 17 minutes. The limit on connections is therefore the only bound on that memory.
+//
 // The gateway makes no decisions about jobs. The entities decide whether a result is correct, a
 // worker is trustworthy or a task is late.
 //

@@ -16,6 +16,12 @@
 // the recorded verdicts. A command whose rules version is missing from this build counts as
 // undecidable, never as correct. No log or file can cause a panic or unbounded memory use.
 //
+// A pipeline's statement is verified in three steps. The revealed key must match the recorded commitment, and the
+// report is computed again from the order that the key gives. The job of each checked chunk must have a result of
+// the referee with the same output. The job of each unchecked chunk must have a verdict with the stated output and
+// workers. A job that was deleted or has been a dead letter may have no record of its check, so such checks are
+// counted separately.
+//
 // There are limits. Replay alone cannot detect a log that was rewritten as a whole with consistent
 // commands, facts and digests. Nor can it detect a change to a part of a command that no fact
 // depends on, because the envelope's digest does not cover the command. The Merkle tree of package

@@ -41,6 +41,12 @@
 // its content in the store, or is refused. Its sender then stores the content again: a client repeats
 // its request, a worker sends its result again, and the referee and a pipeline repeat their work.
 //
+// # Costs
+//
+// A deletion keeps the index entries of the deleted work in memory, and appends one fact for each job and upload. A
+// worker's output that is listed in a round waits for the round's end. Its task can miss its deadline meanwhile, and
+// is then computed again.
+//
 // # Assumptions
 //
 //   - Less than an hour passes between storing a blob and appending its fact. A sweep assumes the same.
