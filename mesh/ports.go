@@ -47,6 +47,8 @@ type Ports struct {
 	// Capacity returns the capacity to advertise in presence messages. If it is nil, the capacity
 	// is zero.
 	Capacity func() Capacity
+	// Offer, if set, returns the signed offer to advertise in presence messages, or nil.
+	Offer func() *ledgerv1.WorkOffer
 }
 
 // Capacity describes how much work an orchestrator could take over from others.

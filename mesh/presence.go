@@ -1,6 +1,7 @@
 package mesh
 
 import (
+	"bytes"
 	"context"
 	"crypto/ed25519"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/actors/x/offer"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -32,6 +34,8 @@ type Orchestrator struct {
 	Sequence  uint64            `json:"sequence"`
 	At        time.Time         `json:"at"`   // send time, by the sender's clock
 	Seen      time.Time         `json:"seen"` // arrival time, by the local clock
+
+	Offer *ledgerv1.WorkOffer `json:"offer,omitempty"` // signed by Key; nil if it does not look for workers
 }
 
 // presenceTable holds the live orchestrators. An entry expires Config.PresenceExpiry after its last
@@ -62,6 +66,7 @@ func (t *presenceTable) record(author peer.ID, p *ledgerv1.Presence) error {
 		return fmt.Errorf("%w: presence of %s differs from the local clock by %v", ErrNotNow, author, d)
 	}
 	isValidator := t.isValidator(author)
+	verified := verifiedOffer(t.cfg.Chain, p)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	entry, ok := t.entries[author]
@@ -82,9 +87,19 @@ func (t *presenceTable) record(author peer.ID, p *ledgerv1.Presence) error {
 	entry.o = Orchestrator{
 		Peer: author.String(), Key: p.Key, Validator: isValidator, Node: p.Node, Version: p.Version, Height: p.Height,
 		Capacity: Capacity{FreeCredits: p.FreeCredits}, Addresses: p.Addresses, Sequence: p.Sequence, At: at, Seen: now,
+		Offer: verified,
 	}
 	copy(entry.o.Capacity.Idle[:], p.Idle)
 	return nil
+}
+
+// verifiedOffer returns the offer in a presence, or nil. An invalid offer does not make the message invalid, because
+// honest peers of a release without offers forward it, and must not lose score.
+func verifiedOffer(chain string, p *ledgerv1.Presence) *ledgerv1.WorkOffer {
+	if !bytes.Equal(p.Offer.GetKey(), p.Key) || offer.Verify(chain, p.Offer) != nil {
+		return nil
+	}
+	return p.Offer
 }
 
 func (t *presenceTable) prune(now time.Time) {
@@ -146,6 +161,9 @@ func (m *Mesh) PublishPresence(ctx context.Context) error {
 	now := time.Now().UnixMicro()
 	p := &ledgerv1.Presence{
 		Node: m.cfg.Node, Sequence: m.nextSequence(now), AtUs: now, Height: m.cfg.Ports.Height(), Key: m.key, Version: m.cfg.Version,
+	}
+	if m.cfg.Ports.Offer != nil {
+		p.Offer = m.cfg.Ports.Offer()
 	}
 	c := m.cfg.Ports.Capacity()
 	p.Idle, p.FreeCredits = c.Idle[:], c.FreeCredits

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/actors/x/offer"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
@@ -27,7 +28,7 @@ type meshFlags struct {
 	genesisFile                     string
 	listen, announce, bootstrap     []string
 	mdns, private, freshLog         bool
-	trust                           string
+	trust, endpoint                 string
 	heartbeat                       time.Duration
 	snapshotBlocks, keepBlocks      uint64
 	segmentBytes                    uint64
@@ -44,6 +45,8 @@ func (f *meshFlags) register(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&f.listen, "mesh-listen", []string{"/ip4/127.0.0.1/tcp/7430"}, "multiaddrs to listen on for other orchestrators")
 	flags.StringSliceVar(&f.announce, "mesh-announce", nil, "multiaddrs to advertise instead of the --mesh-listen addresses")
 	flags.StringSliceVar(&f.bootstrap, "mesh-bootstrap", nil, "orchestrators to connect to first: multiaddrs with /p2p, or API URLs (http://host:7420)")
+	flags.StringVar(&f.endpoint, "mesh-endpoint", "",
+		"URL to announce to the ledger's workers with the prices, or listen for the --listen address (default: none)")
 	flags.BoolVar(&f.mdns, "mesh-mdns", false, "discover orchestrators on the local network with mDNS, for development")
 	flags.BoolVar(&f.private, "mesh-private", false, "reject peers that are not validators")
 	flags.StringVar(&f.trust, "mesh-trust", "", "HEIGHT:HASH of a block from a source you trust; allows starting from a snapshot at or after that block")
@@ -63,6 +66,9 @@ func (f *meshFlags) register(flags *pflag.FlagSet) {
 
 // config builds the mesh configuration from the flags. It returns nil if --mesh is not set.
 func (f *meshFlags) config() (*orchestrator.MeshConfig, error) {
+	if f.endpoint != "" && (!f.on || f.observe) {
+		return nil, cli.Usage(errors.New("--mesh-endpoint offers paid work, so it needs --mesh without --mesh-observe"))
+	}
 	if !f.on {
 		return nil, nil
 	}
@@ -80,6 +86,10 @@ func (f *meshFlags) config() (*orchestrator.MeshConfig, error) {
 		Ahead: f.escrowAhead, AnchorEvery: f.anchorEvery, Share: f.settleShare,
 	}
 	c.Prices.PerMegafuel, c.Prices.Least, c.Prices.Most = f.perMegafuel, f.minPrice, f.maxPrice
+	c.Endpoint = strings.TrimSuffix(f.endpoint, "/")
+	if err := offer.CheckEndpoint(c.Endpoint); err != nil && f.endpoint != "" && c.Endpoint != "listen" {
+		return nil, cli.Usage(fmt.Errorf("--mesh-endpoint: %w", err))
+	}
 	var err error
 	if c.Trusted, err = parseTrust(f.trust); err != nil {
 		return nil, err

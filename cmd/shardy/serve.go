@@ -149,7 +149,7 @@ func groupServeFlags(cmd *cobra.Command) {
 		"log-advertise", "log-read-only", "log-address-file")
 	flaggroup.Add(cmd, "Mesh", "mesh", "mesh-genesis", "mesh-listen", "mesh-announce", "mesh-bootstrap",
 		"mesh-mdns", "mesh-private", "mesh-trust", "mesh-fresh-log", "mesh-heartbeat", "mesh-snapshot-blocks",
-		"mesh-keep-blocks", "mesh-segment-bytes", "mesh-observe")
+		"mesh-keep-blocks", "mesh-segment-bytes", "mesh-observe", "mesh-endpoint")
 	flaggroup.Add(cmd, "Settlement", "price-per-megafuel", "price-least", "price-most", "escrow-ahead",
 		"anchor-every", "settle-share")
 }

@@ -60,7 +60,8 @@ type Agent struct {
 	partial  partialInput // owned by the goroutine that serves the sessions
 	writers  *crew.Pool   // goroutines that write to the socket
 
-	gpuRunner *gpuRunner // wraps the configured Runner; nil without a GPU
+	gpuRunner *gpuRunner   // wraps the configured Runner; nil without a GPU
+	pool      *SandboxPool // the configured Runner; nil if that has another type
 
 	quit     chan struct{} // closed by Quit
 	quitOnce sync.Once     // guards the closing of quit
@@ -72,6 +73,7 @@ func New(cfg Config) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
+	pool, _ := cfg.Runner.(*SandboxPool)
 	runner := newGPURunner(cfg)
 	if runner != nil {
 		cfg.Runner = runner
@@ -80,6 +82,7 @@ func New(cfg Config) (*Agent, error) {
 		cfg:       cfg,
 		key:       cfg.Key,
 		gpuRunner: runner,
+		pool:      pool,
 		blobs:     newBlobStore(cfg),
 		writers:   crew.New(2),
 		quit:      make(chan struct{}),
@@ -248,6 +251,7 @@ func (a *Agent) backoff(failures int, err error) time.Duration {
 
 // buildProfile sets a.profile from Config.Profile, and fills in the missing values.
 func (a *Agent) buildProfile(ctx context.Context) error {
+	a.setConnected(true) // The measurement precedes a connection, and must not wait for idle cores.
 	p := &eventv1.Profile{}
 	if a.cfg.Profile != nil {
 		p = proto.CloneOf(a.cfg.Profile)

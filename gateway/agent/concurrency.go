@@ -27,3 +27,10 @@ func (tt *taskTable) addLoops() {
 		tt.startLoop()
 	}
 }
+
+// setConnected lets the worker's other operators use this one's share while it is unreachable.
+func (a *Agent) setConnected(connected bool) {
+	if a.pool != nil {
+		a.pool.member.SetConnected(connected)
+	}
+}

@@ -57,6 +57,8 @@ func (s *session) serve(ctx context.Context) error {
 		return s.answerClose(err)
 	}
 	s.conn.SetReadDeadline(time.Time{})
+	s.agent.setConnected(true)
+	defer s.agent.setConnected(false)
 	var watch sync.WaitGroup
 	watch.Go(func() { s.watch(ctx, sessionCtx) })
 	defer watch.Wait()

@@ -33,7 +33,7 @@ func (n *Node) meshConfig() mesh.Config {
 	}
 	c.Ports = mesh.Ports{
 		CheckTransaction: n.checkGossiped, Transactions: n.submitGossiped, Validators: n.chain.Validators, Announced: n.announced,
-		Height: n.chain.Height, Capacity: c.Ports.Capacity,
+		Height: n.chain.Height, Capacity: c.Ports.Capacity, Offer: c.Ports.Offer,
 	}
 	return c
 }

@@ -2,7 +2,7 @@
 // compilation. It needs a sandbox from its start to its end, and is suspended while it has no core. Each operator's
 // oldest calls run first.
 //
-// Whatever the other operators do, these rules hold:
+// Whatever the other operators do, these rules hold for a connected one:
 //
 //   - Every operator has a sandbox, so its oldest call never waits for the end of another's, and is never restarted.
 //   - Operators with calls get CPU time in proportion to their shares. Nobody can save up an unused share.
@@ -36,6 +36,8 @@ type Demand struct {
 	Calls   int
 	Started int           // the calls that have a sandbox
 	Oldest  time.Duration // the age of the oldest call
+	// Disconnected means that the operator may never collect the results. It gets only cores that no other wants.
+	Disconnected bool
 }
 
 // An Operator is one party of a Scheduler. The caller sets Demand, and Plan sets the other fields.
@@ -146,21 +148,32 @@ func (s *Scheduler) owesSandbox(from, to *Operator) bool {
 	if from.Sandboxes == 1 || to.Sandboxes >= s.wanted(to) {
 		return false
 	}
-	return from.Sandboxes > s.wanted(from) || (from.Sandboxes-1)*to.share > to.Sandboxes*from.share
+	if from.Sandboxes > s.wanted(from) {
+		return true
+	}
+	if from.Disconnected != to.Disconnected {
+		return from.Disconnected
+	}
+	return (from.Sandboxes-1)*to.share > to.Sandboxes*from.share
 }
 
 // setRates finds, by bisection, the most cores per unit of share with which all rates fit into the cores.
 func (s *Scheduler) setRates() {
 	active := 0
 	for _, o := range s.operators {
-		active += min(o.Calls, 1)
+		if o.Calls > 0 && !o.Disconnected {
+			active++
+		}
 	}
 	cores := float64(s.Cores)
 	least := min(cores/float64(max(active, 1)), 1)
 	try := func(perShare float64) (total float64) {
 		for _, o := range s.operators {
 			o.rate = perShare * float64(o.share)
-			if o.Oldest >= LongCall {
+			switch {
+			case o.Disconnected: // Above this value of perShare, all connected operators have all that they can use.
+				o.rate = max(perShare-cores, 0)
+			case o.Oldest >= LongCall:
 				o.rate = max(o.rate, least)
 			}
 			o.rate = min(o.rate, float64(s.runnable(o)))
@@ -168,10 +181,10 @@ func (s *Scheduler) setRates() {
 		}
 		return total
 	}
-	if try(cores) <= cores {
+	if try(2*cores) <= cores {
 		return
 	}
-	low, high := 0.0, cores
+	low, high := 0.0, 2*cores
 	for range 48 {
 		middle := (low + high) / 2
 		if try(middle) <= cores {

@@ -149,6 +149,8 @@ func (c Config) Validate() error {
 		return fmt.Errorf("%w: TokenFile is set, but Tokens is empty", ErrConfig)
 	case c.LogURL != "" && c.DataDir == "":
 		return fmt.Errorf("%w: a remote log requires a data directory for the keys and the blobs (--data-dir)", ErrConfig)
+	case c.Mesh != nil && c.Mesh.Endpoint == listenEndpoint && !namesHost(c.Listen):
+		return fmt.Errorf("%w: --mesh-endpoint listen: %s names no host; give the URL for workers", ErrConfig, c.Listen)
 	case c.Mesh != nil && c.DataDir == "":
 		return fmt.Errorf("%w: the mesh requires a data directory, because a validator must remember its votes (--data-dir)", ErrConfig)
 	case c.RequireInvitation && c.Policy != nil && c.Policy.RequireInvitation != nil && !*c.Policy.RequireInvitation:

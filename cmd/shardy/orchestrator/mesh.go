@@ -29,6 +29,9 @@ type MeshConfig struct {
 	// Listen and Announce are multiaddrs. Bootstrap holds multiaddrs with /p2p, or the HTTP URLs of
 	// other orchestrators' APIs.
 	Listen, Announce, Bootstrap []string
+	// Endpoint is the base URL that is announced to the ledger's workers, or "listen" for the listen address. If it
+	// is empty, workers do not discover this operator.
+	Endpoint string
 	// MDNS enables discovery of orchestrators on the local network. Private rejects peers that are
 	// not validators.
 	MDNS, Private bool
@@ -69,6 +72,7 @@ type sharedLedger struct {
 	attestations *attestationCache      // nil without a mesh
 	settlement   *settlement.Settlement // nil if settlement is disabled
 	capacity     atomic.Pointer[mesh.Capacity]
+	endpoint     atomic.Pointer[string] // nil until it is announced
 	// Settlement starts before the actor host is built, and referee is nil until then.
 	referee atomic.Pointer[referee.Referee]
 }
@@ -92,7 +96,8 @@ func (l *sharedLedger) open(ctx context.Context) (err error) {
 		Dir:     l.meshDir(),
 		Mesh: mesh.Config{
 			Node: l.cfg.Node, Version: l.cfg.Version, Listen: c.Listen, Announce: c.Announce, Bootstrap: addresses,
-			MDNS: c.MDNS, Private: c.Private, Logger: l.cfg.Logger, Ports: mesh.Ports{Capacity: l.lastCapacity},
+			MDNS: c.MDNS, Private: c.Private, Logger: l.cfg.Logger,
+			Ports: mesh.Ports{Capacity: l.lastCapacity, Offer: l.ownOffer},
 		},
 		Attested:       l.attestations.Verify,
 		Meet:           500 * time.Millisecond,

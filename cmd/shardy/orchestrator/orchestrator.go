@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 	"github.com/shardy-network/orchestrator/actors/rooms"
+	"github.com/shardy-network/orchestrator/actors/x/offer"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/referee"
@@ -387,6 +388,8 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 	}
 	if o.ledger.node != nil {
 		mux.Handle("GET "+mesh.BootstrapPath, o.api.Local(o.ledger.node.Mesh().BootstrapHandler()))
+		mux.Handle("GET "+offer.Path, newDirectoryHandler(&o.ledger))
+		o.ledger.announceEndpoint(o.listener.Addr().String())
 	}
 	if !o.cfg.NoBrowsers {
 		if err := o.serveJoinPage(mux); err != nil {

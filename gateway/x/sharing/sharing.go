@@ -35,6 +35,7 @@ type Member struct {
 	waiting  []*call // oldest first
 	idle     []*box
 	closed   bool
+	offline  bool           // see SetConnected
 	open     sync.WaitGroup // counts the sandboxes that have not been closed
 }
 
@@ -73,6 +74,14 @@ func (s *Set) Join(share int, config sandbox.Config) (*Member, error) {
 	return m, nil
 }
 
+// SetConnected says whether the operator is reachable, as it is at first. If not, its calls yield to all others.
+func (m *Member) SetConnected(connected bool) {
+	m.set.mu.Lock()
+	defer m.set.mu.Unlock()
+	m.offline = !connected
+	m.set.plan()
+}
+
 // plan makes a new plan and carries it out. The caller holds mu.
 func (s *Set) plan() {
 	now := time.Now()
@@ -100,7 +109,7 @@ func (s *Set) endSlice() {
 }
 
 func (m *Member) demand(now time.Time) fairshare.Demand {
-	d := fairshare.Demand{Calls: len(m.started) + len(m.waiting), Started: len(m.started)}
+	d := fairshare.Demand{Calls: len(m.started) + len(m.waiting), Started: len(m.started), Disconnected: m.offline}
 	switch {
 	case len(m.started) > 0:
 		d.Oldest = now.Sub(m.started[0].arrived)

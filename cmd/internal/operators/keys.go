@@ -1,0 +1,113 @@
+package operators
+
+import (
+	"context"
+	"crypto/ed25519"
+	"fmt"
+	"sync"
+	"time"
+)
+
+// keyWait is how long, after the worker's start, a key that was not stated waits for the keys of the other operators.
+const keyWait = 3 * time.Second
+
+// keyTable gives each server key to at most one operator; see agent.Config.CheckServerKey. A key that is known in
+// advance belongs to its operator. Any other operator keeps the first key that it alone presents.
+type keyTable struct {
+	// settled is closed when every named operator has a key or has presented one, or after keyWait. An impostor
+	// would otherwise only have to answer faster than the key's owner.
+	settled <-chan struct{}
+	settle  context.CancelFunc
+
+	mu        sync.Mutex
+	owned     map[*Operator]string // guarded by mu
+	presented map[*Operator]string // by operators that own no key; "" until they connect; guarded by mu
+}
+
+func newKeyTable(ctx context.Context, named []*Operator) *keyTable {
+	ctx, cancel := context.WithTimeout(ctx, keyWait)
+	t := &keyTable{settled: ctx.Done(), settle: cancel, owned: map[*Operator]string{}, presented: map[*Operator]string{}}
+	for _, o := range named {
+		if o.Key != nil {
+			t.owned[o] = string(o.Key)
+		} else {
+			t.presented[o] = ""
+		}
+	}
+	if len(t.presented) == 0 {
+		t.settle()
+	}
+	return t
+}
+
+// otherWith returns an operator other than o that has the key in m, or nil.
+func otherWith(m map[*Operator]string, key string, o *Operator) *Operator {
+	for other, k := range m {
+		if k == key && other != o {
+			return other
+		}
+	}
+	return nil
+}
+
+// check returns an error unless the key is the operator's.
+func (t *keyTable) check(o *Operator, key ed25519.PublicKey) error {
+	if t.present(o, key) {
+		<-t.settled
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if own, ok := t.owned[o]; ok {
+		if own != string(key) {
+			return fmt.Errorf("the operator presents the key %x instead of %x", []byte(key), own)
+		}
+		return nil
+	}
+	if other := t.rival(o, key); other != nil {
+		return fmt.Errorf("%s presents the same key; name an operator only once, or state its key with "+
+			"--operator URL,key=KEY", other.Servers[0])
+	}
+	t.owned[o] = string(key)
+	delete(t.presented, o)
+	return nil
+}
+
+// present records the key of an operator that owns none, and reports whether it did.
+func (t *keyTable) present(o *Operator, key ed25519.PublicKey) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if _, ok := t.owned[o]; ok {
+		return false
+	}
+	t.presented[o] = string(key)
+	if otherWith(t.presented, "", nil) == nil {
+		t.settle()
+	}
+	return true
+}
+
+// rival returns another operator that owns or presents the key, or nil. The caller holds mu.
+func (t *keyTable) rival(o *Operator, key ed25519.PublicKey) *Operator {
+	if owner := otherWith(t.owned, string(key), o); owner != nil {
+		return owner
+	}
+	return otherWith(t.presented, string(key), o)
+}
+
+// claim gives a discovered operator its key, unless another operator has it.
+func (t *keyTable) claim(o *Operator) bool {
+	<-t.settled
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.rival(o, o.Key) != nil {
+		return false
+	}
+	t.owned[o] = string(o.Key)
+	return true
+}
+
+func (t *keyTable) release(o *Operator) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.owned, o)
+}
