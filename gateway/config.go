@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/x/backoff"
+	"github.com/shardy-network/orchestrator/events/x/publictext"
 	"github.com/shardy-network/orchestrator/gateway/x/mirror"
 )
 
@@ -37,6 +38,9 @@ type Config struct {
 	// Mirrors lists up to 4 base URLs, without a final slash, from which workers download the modules
 	// and shared data of work outside pools.
 	Mirrors []string
+	// OperatorName and OperatorDescription tell contributors for whom they compute. Each is optional, and one line of
+	// at most 80 and 400 characters.
+	OperatorName, OperatorDescription string
 
 	// Referees lists the public keys of workers that receive the referee's checks and no other
 	// tasks.
@@ -210,6 +214,12 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 func (c Config) check() error {
+	if err := publictext.OperatorName.Check(c.OperatorName); err != nil {
+		return fmt.Errorf("%w: the operator's name %w", ErrConfig, err)
+	}
+	if err := publictext.Description.Check(c.OperatorDescription); err != nil {
+		return fmt.Errorf("%w: the operator's description %w", ErrConfig, err)
+	}
 	if err := mirror.Check(c.Mirrors); err != nil {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}

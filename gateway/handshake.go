@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/worker"
+	"github.com/shardy-network/orchestrator/events/x/publictext"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -189,6 +190,7 @@ func (s *session) sendWelcome(held []uint64) {
 			PingIntervalMs: uint32(cfg.PingInterval.Milliseconds()), LongQueues: true,
 		},
 		Doors: s.gw.peerAddresses(), PartialResult: s.gw.partials.describe(s.key), Pool: s.membership.Pool,
+		OperatorName: cfg.OperatorName, OperatorDescription: cfg.OperatorDescription,
 	}
 	buf := getBuffer(metaBuffer)
 	defer releaseBuffer(buf)
@@ -213,6 +215,13 @@ func (s *session) sendWelcome(held []uint64) {
 // recordProfile records the capabilities that the worker claims, and starts its admission in the
 // background. The benchmark is skipped if the worker's recorded benchmark results are still valid.
 func (s *session) recordProfile() error {
+	// The entity cannot check the name: the rule depends on the version of Unicode, and its decisions must replay.
+	if err := publictext.DisplayName.Check(s.profile.GetDisplayName()); err != nil {
+		return &rejection{
+			reason: eventv1.RejectionReason_REJECTION_REASON_PROFILE_INVALID,
+			detail: "the display name " + err.Error(),
+		}
+	}
 	reply, err := s.gw.commands.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_ReportProfile{
 		ReportProfile: &eventv1.ReportProfile{Profile: s.profile},
 	}})

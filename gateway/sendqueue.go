@@ -199,7 +199,7 @@ func (q *sendQueue) assign(t actors.Task, input []byte) {
 		Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256(), InputSize: uint64(len(input)),
 		FuelLimit: spec.GetFuelLimit(), Output: spec.GetOutput(), MinMemoryBytes: spec.GetMinMemoryBytes(),
 		AckTimeoutMs: uint32(min(ack, 1<<31)), ExecutionTimeoutMs: t.ExecutionTimeoutMs, Proof: spec.GetProof(),
-		Shared: q.gw.tickets.sharedData(spec), InputOffset: offset,
+		Shared: q.gw.tickets.sharedData(spec), InputOffset: offset, Title: spec.GetTitle(),
 		ModuleTicket: q.gw.tickets.moduleTicket(spec, q.membership.Pool),
 	}}}
 	q.gw.tickets.offerMirrors(m.GetTaskAssign(), spec, q.membership.Pool)

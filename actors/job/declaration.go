@@ -1,6 +1,8 @@
 package job
 
 import (
+	"fmt"
+
 	"github.com/shardy-network/orchestrator/actors/x/declare"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -54,6 +56,7 @@ var declaration = &declare.Entity{
 			Role:          declare.Creates,
 			UsesPools:     func(c *eventv1.SubmitJob) bool { return c.Spec.GetPool() != "" },
 			AddsNoContent: func(c *eventv1.SubmitJob) bool { return hasPipelineContent(c.Spec) },
+			Downgrade:     downgradeSubmitJob,
 			Secrets: func(c *eventv1.SubmitJob) declare.Secrets {
 				return declare.Secrets{Spec: &c.Spec}
 			},
@@ -147,6 +150,18 @@ func hasPipelineContent(spec *eventv1.JobSpec) bool {
 func downgradeRecordReferee(c *eventv1.RecordReferee, rules uint32) error {
 	if rules < 4 && c.Diagnosis != nil {
 		c.Diagnosis = nil
+	}
+	return nil
+}
+
+// downgradeSubmitJob refuses a client's title, because an older member would issue ringers without it. The other jobs
+// with a title derive from work that was accepted when all members knew titles.
+func downgradeSubmitJob(c *eventv1.SubmitJob, rules uint32) error {
+	if rules >= 6 || c.Spec.GetTitle() == "" {
+		return nil
+	}
+	if c.Spec.Pipeline == "" && c.Spec.Replaces == "" && kindOf(c.Spec) == eventv1.JobKind_JOB_KIND_STANDARD {
+		return fmt.Errorf("a job with a title: %w", declare.ErrUpgrading)
 	}
 	return nil
 }

@@ -113,6 +113,11 @@ func downgradeSubmitPipeline(c *eventv1.SubmitPipeline, rules uint32) error {
 	if spec == nil {
 		return nil
 	}
+	// An older member would issue ringers without the title, which would identify them.
+	hasTitle := func(s *eventv1.StageSpec) bool { return s.GetTemplate().GetTitle() != "" }
+	if rules < 6 && slices.ContainsFunc(spec.Stages, hasTitle) {
+		return fmt.Errorf("a pipeline with a title: %w", declare.ErrUpgrading)
+	}
 	if rules < 6 && spec.Sample != nil {
 		// Under the old rules, a requested bound is the allowance of the jobs, if their policy has one.
 		lacksAllowance := func(s *eventv1.StageSpec) bool {

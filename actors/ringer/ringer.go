@@ -4,7 +4,7 @@
 //
 // The policy sets the share of jobs (ringer_per_million). A keyed hash of the job's ID selects
 // them, so the selection cannot be predicted without the key. To a worker, a ringer looks like its
-// original: it has the same module, input and limits, an ID of the same form, and one of the
+// original: it has the same module, input, limits and title, an ID of the same form, and one of the
 // original's slot numbers. The workers that computed the original, and their identity groups, never
 // receive the ringer.
 //
@@ -98,7 +98,7 @@ func specOf(s *job.State) (*eventv1.JobSpec, []actors.Holder) {
 	spec := &eventv1.JobSpec{
 		Module: s.Spec.Module, Input: s.Spec.Input, FuelLimit: s.Spec.FuelLimit, Output: s.Spec.Output,
 		MinTier: s.Spec.MinTier, MinMemoryBytes: s.Spec.MinMemoryBytes, Priority: s.Spec.Priority, Proof: s.Spec.Proof,
-		Shared: s.Spec.Shared, Pool: s.Spec.Pool,
+		Shared: s.Spec.Shared, Pool: s.Spec.Pool, Title: s.Spec.Title,
 		Kind: eventv1.JobKind_JOB_KIND_LITE_TEST, KnownChecksum: s.Verdict.Checksum,
 	}
 	var barred []actors.Holder

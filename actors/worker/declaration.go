@@ -1,6 +1,8 @@
 package worker
 
 import (
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/actors/x/declare"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -31,7 +33,7 @@ var declaration = &declare.Entity{
 	},
 	Commands: []declare.AnyCommand{
 		declare.Command[*eventv1.ConnectWorker]{Rules: 1, AddsNoContent: declare.Always[*eventv1.ConnectWorker]},
-		declare.Command[*eventv1.ReportProfile]{Rules: 1},
+		declare.Command[*eventv1.ReportProfile]{Rules: 1, Downgrade: downgradeReportProfile},
 		declare.Command[*eventv1.RecordChallenge]{Rules: 1},
 		declare.Command[*eventv1.AdmitWorker]{Rules: 1},
 		declare.Command[*eventv1.DisconnectWorker]{
@@ -55,6 +57,14 @@ var declaration = &declare.Entity{
 		"worker.ErrBanned":        ErrBanned,
 		"worker.ErrNoProfile":     ErrNoProfile,
 	},
+}
+
+func downgradeReportProfile(c *eventv1.ReportProfile, rules uint32) error {
+	if rules < 6 && c.Profile.GetDisplayName() != "" {
+		c.Profile = proto.CloneOf(c.Profile) // The worker's session still reads the original.
+		c.Profile.DisplayName = ""
+	}
+	return nil
 }
 
 func downgradeRecordWork(c *eventv1.RecordWork, rules uint32) error {

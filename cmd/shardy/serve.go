@@ -38,6 +38,9 @@ type serveFlags struct {
 	trustedProxies, workerOrigins   []string
 	referees, mirrors               []string
 	secureCookies, browsers         bool
+	operatorName                    string
+	operatorDescription             string
+	leaderboard                     bool
 	requireInvitation               bool
 	requireConfinement              bool
 	maxConnections, handshakesPerIP int
@@ -85,6 +88,12 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 		"refuse workers that are not members of a pool; this is recorded in the policy, and lasts until shardy policy require-invitation off")
 	flags.StringSliceVar(&f.workerOrigins, "worker-origin", nil,
 		"additional web origin whose pages may connect as workers, for example https://pages.example")
+	flags.StringVar(&f.operatorName, "operator-name", "",
+		"public name of this deployment's operator, shown on /join and by workers; at most 80 characters")
+	flags.StringVar(&f.operatorDescription, "operator-description", "",
+		"public description of the operator and the purpose of its work; at most 400 characters")
+	flags.BoolVar(&f.leaderboard, "leaderboard", true,
+		"serve the fleet's totals and its leaderboard to anyone at /leaderboard, unless workers need an invitation")
 	flags.StringSliceVar(&f.mirrors, "mirror", nil,
 		"URL of a CDN, caching proxy or public bucket from which workers download the modules and shared data of work outside pools; deletions do not reach it")
 	flags.StringSliceVar(&f.referees, "referee", nil,
@@ -138,6 +147,7 @@ func groupServeFlags(cmd *cobra.Command) {
 	flaggroup.Add(cmd, "Storage and Backup", "blob-url", "disk-reserve", "log", "archive-after", "backup-to",
 		"backup-every", "backup-passphrase-file")
 	flaggroup.Add(cmd, "Network", "address-file", "trusted-proxy", "secure-cookies", "mirror")
+	flaggroup.Add(cmd, "Public page", "operator-name", "operator-description", "leaderboard")
 	flaggroup.Add(cmd, "Worker", "browser-workers", "require-invitation", "worker-origin", "max-connections",
 		"handshakes-per-ip", "ping-interval", "drop-grace")
 	flaggroup.Add(cmd, "Module and Referee", "referee", "module-memory", "require-confinement")
@@ -281,6 +291,9 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 			return cfg, cli.Usage(fmt.Errorf("--worker-origin: %w", err))
 		}
 	}
+	cfg.Door.OperatorName = f.operatorName
+	cfg.Door.OperatorDescription = f.operatorDescription
+	cfg.NoLeaderboard = !f.leaderboard
 	cfg.Door.Origins = f.workerOrigins
 	cfg.RequireInvitation = f.requireInvitation
 	for _, text := range f.mirrors {

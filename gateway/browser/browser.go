@@ -16,10 +16,11 @@ import (
 	"sync"
 
 	"github.com/shardy-network/orchestrator/gateway/x/mirror"
+	"github.com/shardy-network/orchestrator/gateway/x/ownrecord"
 )
 
 // ErrUnknown means that the orchestrator has no record of a worker, or does not keep records.
-var ErrUnknown = errors.New("browser: no record of this worker")
+var ErrUnknown = ownrecord.ErrUnknown
 
 // Record counts a worker's results by outcome. Ringers count like other tasks, so that the worker
 // cannot identify them.
@@ -30,14 +31,19 @@ type Record struct {
 	Lost         uint64 `json:"lost"`
 }
 
-// Config configures the page. Every field except Mirrors is required.
+// Config configures the page. Style and Mark are required.
 type Config struct {
 	// Style is the dashboard's style sheet, and Mark is its logo in SVG format.
 	Style, Mark []byte
 	// Record looks up a worker by its public key. It returns ErrUnknown if there is no such worker.
+	// If it is nil, the caller must serve RecordPath.
 	Record func(ctx context.Context, key []byte) (Record, error)
 	// Mirrors lists the base URLs of the mirrors from which the page may download.
 	Mirrors []string
+	// OperatorName and OperatorDescription say for whom the tab computes.
+	OperatorName, OperatorDescription string
+	// HasLeaderboard reports whether the page should link to the leaderboard.
+	HasLeaderboard func() bool
 }
 
 // ErrConfig is wrapped by the errors that New returns.
@@ -74,7 +80,6 @@ type Page struct {
 	addSamples func()          // adds the GPU self-test samples on the first request; they are slow to generate
 	files      map[string]file // by name below Path
 	urls       urls
-	lookups    chan struct{} // semaphore that limits concurrent record lookups
 }
 
 // file is an immutable resource with its Content-Security-Policy.
@@ -103,17 +108,15 @@ func policyWith(mirrors []string) string {
 	return strings.Replace(pagePolicy, sources[0], strings.Join(sources, " "), 1)
 }
 
-const maxLookups = 16
-
 // New returns the handler for the page.
 func New(cfg Config) (*Page, error) {
-	if len(cfg.Style) == 0 || len(cfg.Mark) == 0 || cfg.Record == nil {
-		return nil, fmt.Errorf("%w: Style, Mark and Record are required", ErrConfig)
+	if len(cfg.Style) == 0 || len(cfg.Mark) == 0 {
+		return nil, fmt.Errorf("%w: Style and Mark are required", ErrConfig)
 	}
 	if err := mirror.Check(cfg.Mirrors); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	p := &Page{cfg: cfg, policy: policyWith(cfg.Mirrors), mux: http.NewServeMux(), files: map[string]file{}, lookups: make(chan struct{}, maxLookups)}
+	p := &Page{cfg: cfg, policy: policyWith(cfg.Mirrors), mux: http.NewServeMux(), files: map[string]file{}}
 	const script, style = "text/javascript; charset=utf-8", "text/css; charset=utf-8"
 	p.urls = urls{
 		Mark: p.add("mark.svg", "image/svg+xml", pagePolicy, cfg.Mark), Style: p.add("style.css", style, pagePolicy, cfg.Style),
@@ -126,7 +129,9 @@ func New(cfg Config) (*Page, error) {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	p.mux.HandleFunc("GET "+Path, p.servePage)
-	p.mux.HandleFunc("GET "+RecordPath, p.serveRecord)
+	if cfg.Record != nil {
+		p.mux.Handle("GET "+RecordPath, ownrecord.Handler(p.findRecord))
+	}
 	p.mux.HandleFunc("GET "+Path+"/{file}", p.serveFile)
 	return p, nil
 }
@@ -166,8 +171,13 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func (p *Page) servePage(w http.ResponseWriter, r *http.Request) {
 	view := struct {
 		urls
-		Theme, Scheme string
-	}{p.urls, "auto", "light dark"}
+		Theme, Scheme         string
+		Operator, Description string
+		Leaderboard           bool
+	}{urls: p.urls, Theme: "auto", Scheme: "light dark"}
+	view.Operator = p.cfg.OperatorName
+	view.Description = p.cfg.OperatorDescription
+	view.Leaderboard = p.cfg.HasLeaderboard != nil && p.cfg.HasLeaderboard()
 	// Use the theme that the user chose on the dashboard.
 	if c, err := r.Cookie("shardy_theme"); err == nil && (c.Value == "light" || c.Value == "dark") {
 		view.Theme, view.Scheme = c.Value, c.Value

@@ -18,7 +18,8 @@ import (
 const cancelTimeout = 3 * time.Second
 
 // Spec returns the spec of a pipeline that passes each chunk through the modules in turn, with the
-// orchestrator's default limits. The caller may change it.
+// orchestrator's default limits. The caller may change it. Workers show the Title of a stage's
+// Template to their owners, and see no names or labels.
 func Spec(modules ...*eventv1.ModuleAdmitted) *eventv1.PipelineSpec {
 	spec := new(eventv1.PipelineSpec)
 	for _, m := range modules {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/x/access"
+	"github.com/shardy-network/orchestrator/events/x/publictext"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -151,6 +152,9 @@ func (c *caller) checkKind(spec *eventv1.JobSpec) error {
 
 // checkSpecText rejects control characters in the spec's free text. The job entity accepts them.
 func checkSpecText(spec *eventv1.JobSpec) error {
+	if err := publictext.Title.Check(spec.Title); err != nil {
+		return invalidField("title", err.Error())
+	}
 	for _, l := range spec.Labels {
 		if err := checkText("labels.key", l.GetKey(), job.MaxLabelKey); err != nil {
 			return err

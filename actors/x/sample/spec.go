@@ -27,6 +27,7 @@ func RecomputationSpec(x actors.RecomputeChunks, r actors.Recomputation, origina
 	spec.Chunk = r.Chunk
 	spec.Priority = x.Work.GetTemplate().GetPriority()
 	spec.Labels = x.Work.GetTemplate().GetLabels()
+	spec.Title = x.Work.GetTemplate().GetTitle() // The title of a reused job would identify the recomputation.
 	spec.Sampling = Mode(x.Spec)
 	spec.Recomputation = r.Number
 	spec.Barred = r.Barred

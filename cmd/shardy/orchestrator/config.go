@@ -65,6 +65,8 @@ type Config struct {
 	Door gateway.Config
 	// NoBrowsers disables the page that turns a browser tab into a worker.
 	NoBrowsers bool
+	// NoLeaderboard disables the public page with the fleet's totals.
+	NoLeaderboard bool
 	// Sandbox configures the child processes that validate modules and run the referee.
 	Sandbox sandbox.Config
 	// Runtimes, if not nil, registers runtimes when a client first asks for them.

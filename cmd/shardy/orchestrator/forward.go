@@ -37,12 +37,16 @@ func (p *clusterNode) forwardToFullNodes(mux *http.ServeMux, api http.Handler) {
 	for _, path := range fullNodeCalls {
 		mux.Handle(path, calls)
 	}
-	pages := p.forward(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	for _, path := range fullNodePages {
+		mux.Handle(path, p.forwardPages())
+	}
+}
+
+// forwardPages returns a handler that forwards requests to a full node, and fails if there is none.
+func (p *clusterNode) forwardPages() http.Handler {
+	return p.forward(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, operator.ErrNoFullNode.Error(), http.StatusServiceUnavailable)
 	}), p.fullNodeURL)
-	for _, path := range fullNodePages {
-		mux.Handle(path, pages)
-	}
 }
 
 // services returns a function that picks the handler for an API service: the local API, or a proxy

@@ -391,6 +391,7 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 		mux.Handle("GET "+offer.Path, newDirectoryHandler(&o.ledger))
 		o.ledger.announceEndpoint(o.listener.Addr().String())
 	}
+	o.serveContributions(mux)
 	if !o.cfg.NoBrowsers {
 		if err := o.serveJoinPage(mux); err != nil {
 			return err

@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	"github.com/shardy-network/orchestrator/projections/traces"
 	"github.com/shardy-network/orchestrator/projections/transparency"
+	"github.com/shardy-network/orchestrator/projections/x/contributions"
 )
 
 // views holds the projections of the log that the process queries, and the runner that keeps them
@@ -34,6 +35,8 @@ type views struct {
 	quotas   *tenants.Quotas
 	model    *readmodel.Model   // nil on a lean member
 	tree     *transparency.Tree // nil on a lean member
+
+	contributions *contributions.Index // nil on a lean member
 }
 
 // buildProjections opens and starts the projections. It waits for the projection of open jobs and
@@ -50,7 +53,7 @@ func (o *Orchestrator) buildProjections(ctx context.Context) error {
 		o.views.openWork, o.views.openUsage, o.openMetrics, o.openTraces,
 	}
 	if !o.cfg.lean() {
-		opens = append(opens, o.views.openModel, o.views.openTree, o.ledger.openSettlement)
+		opens = append(opens, o.views.openModel, o.views.openTree, o.views.openContributions, o.ledger.openSettlement)
 	}
 	for _, open := range opens {
 		p, err := open(ctx, head)
@@ -94,7 +97,7 @@ func (v *views) sharingFirstRead(retention, holdings logread.Projection) []logre
 	}
 	sharing := []logread.Projection{retention, holdings, v.quotas.Usage}
 	if !v.cfg.lean() {
-		sharing = append(sharing, v.model, v.tree)
+		sharing = append(sharing, v.model, v.tree, v.contributions)
 	}
 	return sharing
 }

@@ -90,3 +90,7 @@ export async function acquireWorkerLock(signal: AbortSignal, onWait: () => void)
   onWait();
   return lock({ signal }).catch(() => undefined);
 }
+
+/** withWorkerLock returns the result of use, or false at once if a tab of this browser is the worker. */
+export const withWorkerLock = async (use: () => Promise<boolean>): Promise<boolean> =>
+  navigator.locks.request("shardy worker", { ifAvailable: true }, async (lock) => lock !== null && use());

@@ -95,6 +95,18 @@ export class WorkerConnection {
     this.reconnect("the invitation has changed");
   }
 
+  /**
+   * sendProfile connects a stopped worker just long enough for the orchestrator to record its profile, and reports
+   * whether it did. The caller must hold the worker lock.
+   */
+  async sendProfile(): Promise<boolean> {
+    const recorded = () => s.admitted !== undefined || s.benchmarkReason !== "";
+    const s: Session = new Session({ ...this.context, onChange: () => { if (recorded()) s.close(); } });
+    s.leaving = true; // The session offers no credits.
+    await s.ended;
+    return recorded();
+  }
+
   /** reconnect replaces a connection that may be dead. The worker keeps its tasks. */
   reconnect(reason: string): void {
     if (!this.started) return;

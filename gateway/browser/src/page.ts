@@ -1,8 +1,9 @@
 // The entry point of the page at /join, which turns a browser tab into a worker.
 import { unsupportedReason } from "./support";
-import { loadSettings, acquireWorkerLock, Conditions, cores, engine, maxModuleMemory, saveSettings } from "./conditions";
+import { loadSettings, acquireWorkerLock, Conditions, cores, engine, maxModuleMemory, saveSettings, withWorkerLock } from "./conditions";
 import { GPUBackend } from "./gpubackend";
 import { WorkerConnection } from "./connection";
+import { bindNameControls, type Contribution, displayName, showContribution } from "./displayname";
 import { ThreadPool } from "./threadpool";
 import { TaskTable } from "./tasktable";
 import { importKeyFile, generateKeyFile, type Identity, loadIdentity } from "./identity";
@@ -13,7 +14,7 @@ import { hex, recordText } from "./signed";
 import { element, describeGPU, setCount, formatDuration, formatBenchmark, saveFile, showStatus, showTasks, setText } from "./view";
 
 /** WorkerRecord holds the orchestrator's counts of this worker's results. */
-interface WorkerRecord { agreed: number; contradicted: number; refused: number; lost: number }
+interface WorkerRecord { agreed: number; contradicted: number; refused: number; lost: number; contribution?: Contribution }
 
 class Page {
   private readonly settings = loadSettings();
@@ -42,18 +43,27 @@ class Page {
     this.gpu.enabled = this.settings.card;
     this.taskTable = new TaskTable(identity, this.blobs, this.pool, this.gpu, onChange);
     this.worker = new WorkerConnection({
-      identity, onChange, taskTable: this.taskTable, blobs: this.blobs, pool: this.pool, gpu: this.gpu, threads: () => this.settings.threads,
+      identity, onChange, displayName, taskTable: this.taskTable, blobs: this.blobs, pool: this.pool, gpu: this.gpu, threads: () => this.settings.threads,
       claim: { mflops: 4000, memory: maxModuleMemory(), cores: this.settings.threads, os: "", engine: engine() },
       invitation: () => this.invitation,
     });
     this.bindControls();
     this.watchLifecycle();
+    bindNameControls(() => this.publishName(), () => this.worker.reconnect("the display name has changed"));
     this.reconcile();
     setInterval(() => {
       if (document.hidden) return;
       this.render();
       void this.refreshRecord();
     }, 1000);
+  }
+
+  /** publishName sends the display name, which is part of the profile that begins each session. */
+  private async publishName(): Promise<boolean> {
+    if (!this.worker.started) return withWorkerLock(() => this.worker.sendProfile());
+    const connected = this.worker.admitted !== undefined;
+    this.worker.reconnect("the display name has changed");
+    return connected;
   }
 
   private setWanted(wanted: boolean): void {
@@ -197,6 +207,7 @@ class Page {
     setCount("refused", this.record?.refused ?? counts.refused);
     setCount("late", counts.late + counts.failed);
     showTasks(held);
+    showContribution(this.record?.contribution);
     setText("computing", describeGPU(this.gpu));
     setText("key", this.identity.name);
     void receipts.count().then((n) => setCount("receipts", n));

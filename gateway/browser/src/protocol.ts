@@ -18,6 +18,7 @@ export interface Assign {
   kind: "assign";
   token: bigint;
   job: string;
+  title: string; // empty unless the client has published one
   slot: number;
   module: Bytes;
   moduleTicket: string; // empty unless the worker is a member of a pool
@@ -120,7 +121,7 @@ function assign(m: Message): Assign {
     kind: "assign", token: m.uint64(1), job: m.text(2), slot: m.uint32(3), module: m.bytes(5, 32), moduleTicket: m.text(16), inputSum: m.bytes(6, 32),
     inputSize: m.size(7), fuel: m.uint64(8), dtype: output.uint32(1), shape: output.repeated(2), maxOutput: output.size(4) || defaultMaxOutput,
     timeout: m.uint32(12), shared: m.messages(14).map((s) => ({ sha256: s.bytes(1, 32), size: s.size(2), ticket: s.text(3), mirrorTicket: s.text(4) })),
-    mirrors: m.texts(17), moduleMirrorTicket: m.text(18),
+    mirrors: m.texts(17), moduleMirrorTicket: m.text(18), title: m.text(19),
   };
 }
 
@@ -139,9 +140,10 @@ export const outgoing = {
   hello: (key: Bytes) => encode([1, encode([1, key], [2, 1])]),
   proof: (signature: Bytes, held: bigint[], invitation: string) =>
     encode([2, encode([1, signature], [3, packVarints(held)], [5, 1], [6, invitation || undefined])]),
-  profile: (p: { mflops: number; memory: number; cores: number; os: string; engine: string; gpu?: GPUInfo }) => encode([3, encode([1, encode(
+  profile: (p: { mflops: number; memory: number; cores: number; os: string; engine: string; gpu?: GPUInfo; name?: string }) => encode([3, encode([1, encode(
     [1, p.mflops], [2, p.memory], [4, p.cores], [5, "wasm32"], [6, p.os], [7, p.engine], [8, "shardy tab"], [9, 1],
     [10, p.gpu && encode([1, p.gpu.vendor], [2, p.gpu.architecture], [3, p.gpu.description])],
+    [15, p.name || undefined],
   )])]),
   answer: (nonce: Bytes, r: { digest?: Bytes; fuel?: bigint; failure?: string; output?: Bytes }) =>
     encode([4, encode([1, nonce], [2, r.digest], [3, r.fuel], [4, r.failure], [5, r.output])]),

@@ -27,6 +27,8 @@ export interface WorkerContext {
   readonly claim: Claim;
   /** invitation returns the invitation to a pool, or "". */
   invitation(): string;
+  /** displayName returns the name for the leaderboard, or "". */
+  displayName?(): string;
   threads(): number;
   /** onChange is called when the displayed state may have changed. */
   onChange(): void;
@@ -247,7 +249,7 @@ export class Session implements Sender {
 
   private async handleWelcome(resume: bigint[], partial: PartialPayload): Promise<void> {
     clearTimeout(this.handshakeTimer);
-    this.send(outgoing.profile({ ...this.context.claim, gpu: await this.context.gpu.describe() }));
+    this.send(outgoing.profile({ ...this.context.claim, gpu: await this.context.gpu.describe(), name: this.context.displayName?.() }));
     this.context.taskTable.attach(this, resume, partial);
   }
 

@@ -70,7 +70,7 @@ export function showTasks(all: Task[]): void {
       if (tag) e.className = tag;
       e.textContent = sanitize(value);
     };
-    cell("Job", t.assign.job, "mono");
+    cell("Work", t.assign.title || t.assign.job, t.assign.title ? "title" : "mono");
     cell("Module", hex(t.assign.module).slice(0, 16), "mono");
     const [tone, word] = stateBadges[t.state];
     cell("State", t.gpu && t.state === "running" ? "Running on GPU" : word, "", `badge ${tone}`);

@@ -172,7 +172,7 @@ func FollowMove(dir string, m Move) error {
 	if seen, err := os.ReadFile(name); string(seen) == m.ID || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	indexes := []string{OpenWorkFile, UsageFile, HoldingsDir, retentionFile}
+	indexes := []string{OpenWorkFile, UsageFile, ContributionsFile, HoldingsDir, retentionFile}
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
 		if slices.Contains(indexes, e.Name()) || strings.HasPrefix(e.Name(), ReadModelFile) {

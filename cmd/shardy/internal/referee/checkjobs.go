@@ -169,7 +169,7 @@ func (j *checkJobs) wait(ctx context.Context, done <-chan struct{}, connected fu
 }
 
 // newCheck returns a command that submits the same computation as the given job, without its tenant
-// and other metadata.
+// and other private metadata.
 func (j *checkJobs) newCheck(of *eventv1.JobSpec) (*eventv1.SubmitJob, error) {
 	p := proto.CloneOf(j.policy().GetStress())
 	if p == nil {
@@ -179,6 +179,7 @@ func (j *checkJobs) newCheck(of *eventv1.JobSpec) (*eventv1.SubmitJob, error) {
 	return &eventv1.SubmitJob{Policy: p, Spec: &eventv1.JobSpec{
 		Module: of.Module, Input: of.Input, Shared: of.Shared, FuelLimit: of.FuelLimit, Output: of.Output,
 		MinMemoryBytes: of.MinMemoryBytes, Kind: eventv1.JobKind_JOB_KIND_CHECK, Only: of.Only, Pool: of.Pool,
+		Title: of.Title,
 	}}, nil
 }
 

@@ -10,6 +10,7 @@ class Options:
     """The owner, limits and verification of work. A zero or an empty string selects the deployment's value."""
 
     name: str = ""
+    title: str = ""  # Workers show it to their owners, whereas the name stays private.
     tenant: str = ""
     pool: str = ""  # Only members of this pool receive the work.
     priority: int = 0
@@ -37,6 +38,8 @@ def whole_fuel(fuel: int | float) -> int:
 def pipeline_spec(options: Options, template: Message) -> Message:
     """Return the PipelineSpec of one stage with the given JobSpec."""
     job = {**template, "priority": options.priority, "minTier": options.min_tier}
+    if options.title:
+        job["title"] = options.title
     if options.fuel:
         job["fuelLimit"] = str(whole_fuel(options.fuel))
     if options.max_output_bytes:

@@ -140,10 +140,11 @@ class ProgramTest(unittest.TestCase):
             list(pipeline.results())
 
     def test_options_reach_the_job(self) -> None:
-        options = shardy.Options(tenant="lab", priority=5, fuel=1e9, max_output_bytes=999, margin=2, in_turn=True)
+        options = shardy.Options(title="Primes", tenant="lab", priority=5, fuel=1e9, max_output_bytes=999, margin=2, in_turn=True)
         (result,) = self.client.submit(self.program, b"options", options).results()
         job = self.site.call("JobService/GetJob", id=result.job)["job"]
         spec = job["spec"]
+        self.assertEqual(spec["title"], "Primes")
         self.assertEqual((spec["tenant"], spec["priority"], spec["fuelLimit"], spec["output"]["maxBytes"]), ("lab", 5, "1000000000", "999"))
         self.assertTrue(job["policy"]["inTurn"])
 

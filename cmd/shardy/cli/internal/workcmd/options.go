@@ -11,6 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/events/x/publictext"
 	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -33,6 +34,7 @@ type Options struct {
 	MaxOutput uint64 // bytes; 0 selects the deployment's limit
 	priority  int32
 	kind      string
+	title     string
 	labels    []string // KEY=VALUE
 
 	// These override the deployment's policy, unless they are zero.
@@ -67,12 +69,14 @@ func (o *Options) addJobFlags(c *cobra.Command, poolName string) {
 	f.BoolVar(&o.inTurn, "in-turn", false,
 		"assign each replica only after the previous result has arrived; slower, but makes collusion harder")
 	f.Uint64Var(&o.MaxOutput, "max-output", 0, "maximum size of each output, in bytes (0 for the deployment's limit)")
+	f.StringVar(&o.title, "title", "",
+		"public title that workers show to their owners, at most 80 characters; names and labels stay private")
 	f.StringArrayVar(&o.labels, "label", nil, "attach a label, as KEY=VALUE (repeatable)")
 	f.StringVar(&o.requestID, "request-id", "",
 		"idempotency key; repeating a submission with the same key returns the original ID")
 	flaggroup.Add(c, "Resource", "fuel", "min-tier", "min-memory", "max-output")
 	flaggroup.Add(c, "Verification", "kind", "redundancy", "max-wrong-per-million", "value", "in-turn")
-	flaggroup.Add(c, "Submission", "priority", "tenant", poolName, "label", "request-id")
+	flaggroup.Add(c, "Submission", "priority", "tenant", poolName, "title", "label", "request-id")
 }
 
 // AddPipelineFlags adds the flags of a command that submits a pipeline. They include those of addJobFlags.
@@ -97,6 +101,9 @@ func (o *Options) jobSpec(module []byte) (*eventv1.JobSpec, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := publictext.Title.Check(o.title); err != nil {
+		return nil, core.Usagef("--title %v", err)
+	}
 	spec := &eventv1.JobSpec{
 		Module:         module,
 		Tenant:         o.tenant,
@@ -107,6 +114,7 @@ func (o *Options) jobSpec(module []byte) (*eventv1.JobSpec, error) {
 		Output:         &eventv1.OutputSpec{MaxBytes: o.MaxOutput},
 		Priority:       o.priority,
 		Kind:           kind,
+		Title:          o.title,
 	}
 	for _, l := range o.labels {
 		key, value, ok := strings.Cut(l, "=")

@@ -1,0 +1,35 @@
+package publictext
+
+import (
+	"strings"
+	"testing"
+	"unicode"
+)
+
+func TestCheck(t *testing.T) {
+	for _, text := range []string{"", "Ada L.", "<b>&", "נועה", "हिन्दी", "🦊", strings.Repeat("字", 32)} {
+		if err := DisplayName.Check(text); err != nil {
+			t.Errorf("%q %v", text, err)
+		}
+	}
+	for _, text := range []string{
+		" a", "a ", "a\nb", "\x1b[2J", "\u009b2J", "a\u202eb", "a\u2067b", "a\u200bb", "a\u2028b", "\u3164", "\u2800",
+		"\xff", "\u0301a", "a" + strings.Repeat("\u0301", 5), strings.Repeat("a", 33),
+	} {
+		if DisplayName.Check(text) == nil {
+			t.Errorf("%q is accepted", text)
+		}
+	}
+}
+
+func FuzzOrEmpty(f *testing.F) {
+	f.Add("Ada")
+	f.Add("a\u202e\x1b")
+	f.Fuzz(func(t *testing.T, text string) {
+		for _, r := range Title.OrEmpty(text) {
+			if unicode.In(r, unicode.Cc, unicode.Cf, unicode.Zl, unicode.Zp) {
+				t.Fatalf("%q is shown with %U", text, r)
+			}
+		}
+	})
+}

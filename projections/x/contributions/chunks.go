@@ -1,0 +1,137 @@
+package contributions
+
+import (
+	"cmp"
+	"context"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/x/logread"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// cachedPipelines is the number of pipelines whose chunkJobs are kept. A catch causes many corrections, each of which
+// would otherwise read the pipeline's whole stream.
+const cachedPipelines = 16
+
+type chunk struct{ stage, number uint32 }
+
+// chunkJobs lists the jobs from which the chunks of one pipeline have taken outcomes, apart from their original jobs.
+type chunkJobs struct {
+	next    uint64 // the first revision that has not been read
+	sampled bool
+	jobs    map[chunk][]string
+}
+
+func (p *chunkJobs) add(stage uint32, outcomes []*eventv1.SettledJob) {
+	for _, o := range outcomes {
+		at := chunk{stage: stage, number: o.GetChunk()}
+		if id := cmp.Or(o.GetReused(), o.GetJob()); id != "" && p.sampled {
+			p.jobs[at] = append(p.jobs[at], id)
+		}
+	}
+}
+
+// readChunkJobs returns the jobs that a pipeline has named before the record r.
+func (x *Index) readChunkJobs(ctx context.Context, r *events.Record) (*chunkJobs, error) {
+	p, ok := x.pipelines.Get(r.Stream)
+	if !ok {
+		p = &chunkJobs{jobs: map[chunk][]string{}}
+		x.pipelines.Add(r.Stream, p)
+	}
+	for e, err := range logread.Deletable(x.log, r.Stream).Entries(ctx, events.Span{From: p.next}) {
+		if err != nil && !logread.Undecodable(err) {
+			return nil, err
+		}
+		if e.Rev >= r.Rev {
+			break
+		}
+		switch f := e.Fact.(type) {
+		case *eventv1.PipelineSubmitted:
+			p.sampled = f.Spec.GetSample() != nil
+		case *eventv1.JobsSettled:
+			p.add(f.Stage, f.Jobs)
+		case *eventv1.RecomputationEnded:
+			p.add(f.Stage, f.Jobs)
+		}
+		p.next = e.Rev + 1
+	}
+	return p, nil
+}
+
+func corrections(f *eventv1.JobsSettled) (corrected []*eventv1.SettledJob) {
+	for _, o := range f.Jobs {
+		if o.GetCorrected() {
+			corrected = append(corrected, o)
+		}
+	}
+	return corrected
+}
+
+// changesOfChunks returns the changes that follow from outcomes that replace earlier ones. In a pipeline with a sample,
+// a job may keep its wrong verdict, because its content was deleted or another job has recomputed its chunk.
+func (x *Index) changesOfChunks(
+	ctx context.Context, id string, r *events.Record, stage uint32, outcomes []*eventv1.SettledJob,
+) ([]change, error) {
+	if len(outcomes) == 0 {
+		return nil, nil
+	}
+	p, err := x.readChunkJobs(ctx, r)
+	if err != nil || !p.sampled {
+		return nil, err
+	}
+	var changes []change
+	changed := map[string]bool{} // Several chunks may have reused one job.
+	for _, o := range outcomes {
+		original := pipeline.ChunkJobID(id, true, stage, o.GetChunk())
+		current := cmp.Or(o.GetReused(), o.GetJob(), original)
+		jobs := slices.Concat([]string{current, original}, p.jobs[chunk{stage: stage, number: o.GetChunk()}])
+		found, err := x.compareJobs(ctx, slices.Compact(jobs), o, r.Pos)
+		if err != nil {
+			return nil, err
+		}
+		for _, c := range found {
+			if !changed[c.job] {
+				changed[c.job] = true
+				changes = append(changes, c)
+			}
+		}
+	}
+	return changes, nil
+}
+
+// compareJobs compares the verdicts of a chunk's jobs with its outcome, which rests on the first of them. A verdict
+// that was removed counts again if it matches, because a recomputation can be wrong too.
+func (x *Index) compareJobs(
+	ctx context.Context, ids []string, outcome *eventv1.SettledJob, at events.Position,
+) (changes []change, err error) {
+	var current *job
+	for _, id := range ids {
+		j, err := x.readJob(ctx, id, at)
+		if err != nil {
+			return nil, err
+		}
+		current = cmp.Or(current, j)
+		// After a rewind, the chunk has another input, and its outcome says nothing about the earlier jobs.
+		if j.verdict == nil || j.computation != current.computation {
+			continue
+		}
+		wrong := contradicts(outcome, current.verdict, j.verdict)
+		if wrong != x.state.Revoked[id] {
+			changes = append(changes, j.change(id, j.verdict, wrong))
+		}
+	}
+	return changes, nil
+}
+
+// contradicts reports whether an outcome shows a verdict to be wrong. An outcome does not state its fuel, which a
+// worker may have exaggerated, so that is taken from the verdict of its own job if the outputs match.
+func contradicts(outcome *eventv1.SettledJob, own, verdict *eventv1.TaskVerified) bool {
+	if !proto.Equal(outcome.GetOutput(), verdict.Output) {
+		return true
+	}
+	return proto.Equal(own.GetOutput(), verdict.Output) && own.GetFuel() != verdict.Fuel
+}
