@@ -28,6 +28,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/x/download"
+	"github.com/shardy-network/orchestrator/gateway/x/pay"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
 	"github.com/shardy-network/orchestrator/projections/metrics"
@@ -368,6 +369,7 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("GET /ws/worker", o.gateway)
+	mux.Handle("GET "+pay.Path, o.termsHandler())
 	mux.Handle("GET /metrics", o.api.Protect(o.metrics))
 	if o.cfg.lean() {
 		o.cluster.forwardToFullNodes(mux, o.api)

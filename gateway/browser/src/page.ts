@@ -9,6 +9,7 @@ import { TaskTable } from "./tasktable";
 import { importKeyFile, generateKeyFile, type Identity, loadIdentity } from "./identity";
 import { BlobCache } from "./blobcache";
 import { takeInvitation } from "./invitation";
+import { Payment } from "./payment";
 import * as receipts from "./receipts";
 import { hex, recordText } from "./signed";
 import { element, describeGPU, setCount, formatDuration, formatBenchmark, saveFile, showStatus, showTasks, setText } from "./view";
@@ -23,6 +24,7 @@ class Page {
   private readonly blobs = new BlobCache();
   private readonly taskTable: TaskTable;
   private readonly worker: WorkerConnection;
+  private readonly payment: Payment;
   private readonly conditions = new Conditions((networkChanged) => this.reconcile(networkChanged));
   private wanted = sessionStorage.getItem("shardy wanted") === "yes"; // survives reloads of this tab
   private lockWait?: AbortController; // set while waiting for the worker lock
@@ -46,6 +48,15 @@ class Page {
       identity, onChange, displayName, taskTable: this.taskTable, blobs: this.blobs, pool: this.pool, gpu: this.gpu, threads: () => this.settings.threads,
       claim: { mflops: 4000, memory: maxModuleMemory(), cores: this.settings.threads, os: "", engine: engine() },
       invitation: () => this.invitation,
+      declinesWork: () => this.payment.stopReason !== "",
+    });
+    this.payment = new Payment(identity, {
+      recorded: () => this.taskTable.counts.recorded,
+      inPool: () => this.worker.poolName !== "",
+      onChange: () => {
+        this.worker.updateCredits();
+        this.scheduleRender();
+      },
     });
     this.bindControls();
     this.watchLifecycle();
@@ -145,6 +156,7 @@ class Page {
     };
     element("save-receipts").onclick = async () => saveFile(`${this.identity.name.slice(0, 16)}.receipts`, await receipts.exportFile());
     element("new-key").onclick = async () => {
+      if (!await this.payment.confirmKeyLoss()) return;
       const key = await generateKeyFile();
       saveFile("shardy-worker.key", new Blob([key]));
       await this.switchKey(key);
@@ -152,7 +164,9 @@ class Page {
     const file = element<HTMLInputElement>("key-file");
     file.onchange = async () => {
       try {
-        await this.switchKey(await file.files![0]!.slice(0, 1024).text());
+        const key = await file.files![0]!.slice(0, 1024).text();
+        if (await this.payment.confirmKeyLoss()) await this.switchKey(key);
+        else file.value = "";
       } catch (e) {
         file.value = "";
         setText("key-error", e instanceof Error ? e.message : String(e));
@@ -227,6 +241,7 @@ class Page {
       case "drained": return showStatus("mismatch", "Drained", `The orchestrator assigns no new tasks to this worker: ${s.detail}`);
       case "retrying": return showStatus("mismatch", "Disconnected", `${s.detail}. Retrying in ${formatDuration(s.at - Date.now())}.`);
       case "admitted":
+        if (this.payment.stopReason) return showStatus("waiting", "Paused", this.payment.stopReason);
         if (held) return showStatus("verified", "Working", `This worker has ${held} ${held === 1 ? "task" : "tasks"}.${member} You can use other tabs, but keep this one open.`);
         return showStatus("waiting", "Ready", `There is no work for this worker at the moment.${member}`);
     }

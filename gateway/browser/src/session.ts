@@ -30,6 +30,8 @@ export interface WorkerContext {
   /** displayName returns the name for the leaderboard, or "". */
   displayName?(): string;
   threads(): number;
+  /** declinesWork reports whether the worker stays connected without taking new tasks. */
+  declinesWork(): boolean;
   /** onChange is called when the displayed state may have changed. */
   onChange(): void;
 }
@@ -213,6 +215,7 @@ export class Session implements Sender {
   }
 
   private wantedCredits(): number {
+    if (this.context.declinesWork()) return 0;
     const threads = this.context.threads();
     const wanted = this.longQueues ? credits(this.context.taskTable.workload(threads)) : threads * initialPrefetch;
     return Math.min(wanted, this.admitted?.credits || Infinity);

@@ -7,6 +7,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/gateway/written"
+	"github.com/shardy-network/orchestrator/gateway/x/pay"
 )
 
 // MicroPerUnit is the number of micro-units in a unit. The ledger counts money in micro-units.
@@ -56,13 +57,7 @@ func allDigits(s string) bool {
 }
 
 // FormatUnits formats micro-units as units, in the syntax that [ParseAmount] accepts.
-func FormatUnits(micro uint64) string {
-	text := strconv.FormatUint(micro/MicroPerUnit, 10)
-	if part := micro % MicroPerUnit; part > 0 {
-		text += "." + strings.TrimRight(fmt.Sprintf("%06d", part), "0")
-	}
-	return text
-}
+func FormatUnits(micro uint64) string { return pay.FormatUnits(micro) }
 
 // FormatMoney formats an amount in both units and micro-units.
 func FormatMoney(micro uint64) string {

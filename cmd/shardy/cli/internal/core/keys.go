@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/written"
+	"github.com/shardy-network/orchestrator/gateway/x/pay"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -80,10 +81,13 @@ func decodeSeed(data []byte) []byte {
 	return seed
 }
 
-// decodePublic decodes a public key given as hex, as base64, or as the verifier key of a signed
-// note.
+// decodePublic decodes a public key given as hex, as base64, as a payout address, or as the
+// verifier key of a signed note.
 func decodePublic(text string) (ed25519.PublicKey, bool) {
 	if key, ok := DecodeServerKey(text); ok {
+		return key, true
+	}
+	if key, err := pay.ParseAddress(text); err == nil {
 		return key, true
 	}
 	key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(text))

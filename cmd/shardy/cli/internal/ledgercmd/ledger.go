@@ -22,7 +22,7 @@ func LedgerCommand(a *core.App) *cobra.Command {
 	}
 	c.AddCommand(ledgerStatus(a), ledgerBalance(a), ledgerAccounts(a), ledgerTx(a), ledgerTxs(a), ledgerBlock(a), ledgerBlocks(a),
 		ledgerTransfer(a), ledgerStake(a), ledgerUnstake(a), ledgerUnjail(a), ledgerProof(a), ledgerVerify(a),
-		ledgerAccuse(a), ledgerValidators(a), ledgerVoid(a))
+		ledgerAccuse(a), ledgerValidators(a), ledgerVoid(a), ledgerAddress(a))
 	return c
 }
 
