@@ -6,9 +6,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
+	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/demo"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 )
 
 func demoCommand() *cobra.Command {
@@ -33,7 +34,7 @@ func demoCommand() *cobra.Command {
 			}
 			cfg.Out = cmd.OutOrStdout()
 			cfg.Err = cmd.ErrOrStderr()
-			cfg.Terminal = isTerminal(cmd.ErrOrStderr())
+			cfg.Terminal = daemon.IsTerminal(cmd.ErrOrStderr())
 			var err error
 			cfg.JSON, err = cmd.Flags().GetBool("json")
 			if err != nil {

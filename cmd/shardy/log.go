@@ -13,10 +13,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
+	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/reload"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
@@ -76,11 +77,11 @@ func logServeCommand() *cobra.Command {
 		Example: "  shardy log serve --data-dir /var/lib/shardy-log --listen 127.0.0.1:2113",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) (err error) {
-			reloads := handleHangup(cmd)
+			reloads := daemon.HandleHangup(cmd)
 			if err := cli.RefuseOnWindows("the log server", "run it on Linux"); err != nil {
 				return err
 			}
-			logger, err := logger(cmd.ErrOrStderr(), logFormat, logLevel)
+			logger, err := daemon.Logger(cmd.ErrOrStderr(), logFormat, logLevel)
 			if err != nil {
 				return err
 			}

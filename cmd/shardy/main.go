@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/workercmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 )
 
@@ -19,5 +20,5 @@ func main() {
 
 // processCommands returns the commands that this package adds to those of the client.
 func processCommands() []*cobra.Command {
-	return []*cobra.Command{serveCommand(), workerCommand(), devCommand(), demoCommand(), logCommand()}
+	return []*cobra.Command{serveCommand(), workercmd.Command(), devCommand(), demoCommand(), logCommand()}
 }

@@ -8,19 +8,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/netip"
 	"os"
-	"runtime/debug"
 	"strings"
 	"time"
 
-	"github.com/lmittmann/tint"
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
+	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenfile"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
@@ -29,6 +28,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/x/mirror"
 	"github.com/shardy-network/orchestrator/gateway/x/policyfields"
 )
+
+const mebibyte = 1 << 20
 
 // serveFlags are the flags shared by serve and dev.
 type serveFlags struct {
@@ -114,7 +115,7 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 		"maximum size of an API request in bytes, at least 65536")
 	flags.Uint64Var(&f.moduleMiB, "module-memory", 512,
 		"maximum memory that a module or WASI program may use, in MiB, at most 2048 (only programs can exceed 512); the local referee needs this much, plus a copy of the job's shared data")
-	confinementFlag(flags, &f.requireConfinement)
+	daemon.ConfinementFlag(flags, &f.requireConfinement)
 	flags.IntVar(&f.api.MaxStreams, "max-streams", 1024,
 		"maximum number of concurrent streams (watches, downloads and tails)")
 	flags.IntVar(&f.api.MaxStreamsToken, "max-streams-per-token", 256, "maximum number of concurrent streams per token")
@@ -168,7 +169,7 @@ func groupServeFlags(cmd *cobra.Command) {
 // ok reports whether the command should continue; it is false after an error and after
 // --print-config.
 func (f *serveFlags) load(cmd *cobra.Command) (cfg orchestrator.Config, ok bool, err error) {
-	reloads := handleHangup(cmd)
+	reloads := daemon.HandleHangup(cmd)
 	all, err := resolveSettings(cmd, os.Getenv)
 	if err != nil {
 		return cfg, false, err
@@ -197,10 +198,10 @@ func (f *serveFlags) load(cmd *cobra.Command) (cfg orchestrator.Config, ok bool,
 func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 	cfg := orchestrator.Config{
 		DataDir: f.dataDir, Listen: f.listen, Node: f.node, BlobURL: f.blobURL, TLSCert: f.tlsCert, TLSKey: f.tlsKey,
-		SecureCookies: f.secureCookies, NoBrowsers: !f.browsers, Version: version(),
+		SecureCookies: f.secureCookies, NoBrowsers: !f.browsers, Version: cmdline.ReadBuildInfo().Version,
 	}
 	var err error
-	cfg.Logger, err = logger(stderr, f.logFormat, f.logLevel)
+	cfg.Logger, err = daemon.Logger(stderr, f.logFormat, f.logLevel)
 	if err != nil {
 		return cfg, err
 	}
@@ -318,36 +319,6 @@ func readTokens(name string) ([]operator.Token, error) {
 		return nil, cli.Usage(err)
 	}
 	return tokens, err
-}
-
-func logger(w io.Writer, format, level string) (*slog.Logger, error) {
-	var l slog.Level
-	if err := l.UnmarshalText([]byte(level)); err != nil {
-		return nil, cli.Usage(fmt.Errorf("--log-level: %w", err))
-	}
-	switch format {
-	case "json":
-		return slog.New(slog.NewJSONHandler(w, &slog.HandlerOptions{Level: l, ReplaceAttr: redactAttr})), nil
-	case "text":
-		return slog.New(tint.NewTextHandler(w, &tint.Options{Level: l, NoColor: !isTerminal(w), ReplaceAttr: plainAttr})), nil
-	}
-	return nil, cli.Usage(errors.New("--log-format: must be text or json"))
-}
-
-func isTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
-	if !ok || os.Getenv("NO_COLOR") != "" {
-		return false
-	}
-	info, err := f.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
-}
-
-func version() string {
-	if info, ok := debug.ReadBuildInfo(); ok {
-		return info.Main.Version
-	}
-	return "unknown"
 }
 
 func serveCommand() *cobra.Command {

@@ -2,14 +2,14 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"os"
-	"os/signal"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
+	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/admincmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/auditcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
@@ -19,9 +19,6 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/wasmcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
-	"github.com/shardy-network/orchestrator/gateway/agent/gpu"
-	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
 // NewRoot returns the root command with all client commands and the given extra ones.
@@ -38,14 +35,14 @@ func newRoot(
 		Use:     "shardy",
 		Short:   "Run verified computations on untrusted machines",
 		Long:    "Shardy distributes work to untrusted machines, verifies their results, and records every step in an event log.\n\n" + "Exit codes: 0 ok, 1 failed, 2 usage, 3 not found, 4 refused, 5 unavailable, 6 timeout.",
-		Version: core.ReadBuildInfo().String(), SilenceErrors: true, SilenceUsage: true,
+		Version: cmdline.ReadBuildInfo().String(), SilenceErrors: true, SilenceUsage: true,
 		CompletionOptions: cobra.CompletionOptions{HiddenDefaultCmd: false},
 	}
 	root.SetVersionTemplate("{{.Version}}\n")
 	root.SetIn(in)
 	root.SetOut(out)
 	root.SetErr(errOut)
-	root.SetFlagErrorFunc(core.FlagError)
+	root.SetFlagErrorFunc(cmdline.FlagError)
 	p := root.PersistentFlags()
 	p.StringVar(&a.Flags.Address,
 		"address", "", "URL of the orchestrator's API, for example http://127.0.0.1:7420, or a comma-separated list for a cluster (env SHARDY_ADDRESS)")
@@ -81,11 +78,11 @@ func newRoot(
 	add(groupSelf, admincmd.ContextCommand(a), admincmd.VersionCommand(a))
 	core.TrackInputFlags(root)
 	addExtraCommands(root, extra)
-	core.WrapUsageErrors(root)
-	core.ReadNumbers(root)
+	cmdline.WrapUsageErrors(root)
+	cmdline.ReadNumbers(root)
 	addCompletions(a, root)
 	flaggroup.ShowInHelp(root)
-	core.FitHelp(root, core.TerminalWidth(out))
+	cmdline.FitHelp(root, cmdline.TerminalWidth(out))
 	return root, a
 }
 
@@ -123,23 +120,9 @@ const (
 // Main runs the command line of this process and returns the exit code. If the process was started
 // as a sandbox or GPU child, Main runs that child instead.
 func Main(extra ...*cobra.Command) int {
-	if len(os.Args) == 2 && os.Args[1] == sandbox.Argument {
-		if err := sandbox.Child(os.Stdin, os.Stdout); err != nil {
-			fmt.Fprintln(os.Stderr, err) // The parent reports the first line.
-			return core.ExitFailed
-		}
-		return core.ExitOK
-	}
-	if len(os.Args) == 3 && os.Args[1] == gpu.Argument {
-		if err := gpu.Child(os.Args[2], os.Stdin, gpu.Answers()); err != nil {
-			return core.ExitFailed
-		}
-		return core.ExitOK
-	}
-	prepareConsole()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	return run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, os.Getenv, extra...)
+	return daemon.Main(func(ctx context.Context) int {
+		return run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr, os.Getenv, extra...)
+	})
 }
 
 func run(
@@ -152,5 +135,5 @@ func run(
 	if err == nil {
 		return core.ExitOK
 	}
-	return a.ReportError(core.ClassifyCobraError(err))
+	return a.ReportError(cmdline.ClassifyCobraError(err))
 }

@@ -5,15 +5,15 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/ledgercmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/wasmcmd"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 const (
 	// Browser is the value of --gpu that selects an installed Chromium. Any other value names a WebGPU library.
-	Browser = wasmcmd.Browser
+	Browser = cmdline.Browser
 	// DefaultAddress is the default address of an orchestrator's API.
 	DefaultAddress = core.DefaultAddress
 	// MaxPolicyFile is the maximum size of a policy file, in bytes.
@@ -33,13 +33,13 @@ func WriteFile(ctx context.Context, name string, data []byte) error {
 }
 
 // CleanAddress validates an API address, given as a URL or as host:port, and returns it as a URL.
-func CleanAddress(s string) (string, error) { return core.CleanAddress(s) }
+func CleanAddress(s string) (string, error) { return cmdline.CleanAddress(s) }
 
 // CleanAddresses applies [CleanAddress] to each address in a comma-separated list.
-func CleanAddresses(text string) ([]string, error) { return core.CleanAddresses(text) }
+func CleanAddresses(text string) ([]string, error) { return cmdline.CleanAddresses(text) }
 
 // EngineFlag adds to c the flag that selects the WebAssembly engine.
-func EngineFlag(c *cobra.Command, engine *string) { wasmcmd.EngineFlag(c, engine) }
+func EngineFlag(c *cobra.Command, engine *string) { daemon.EngineFlag(c, engine) }
 
 // OneLine makes untrusted text safe to print as one line of a terminal. It replaces control characters, invisible
 // characters and bidirectional overrides with JSON escapes, so JSON text keeps its meaning.
@@ -50,10 +50,10 @@ func ParsePolicy(data []byte) (*eventv1.Policy, error) { return core.ParsePolicy
 
 // ReadNumbers makes the numeric flags of c and of its subcommands parse numbers as the client
 // commands do: leading zeros do not mean octal, and ambiguous separators are rejected.
-func ReadNumbers(c *cobra.Command) { core.ReadNumbers(c) }
+func ReadNumbers(c *cobra.Command) { cmdline.ReadNumbers(c) }
 
 // Usage marks err as a usage error, which makes the command exit with code 2.
 func Usage(err error) error { return core.Usage(err) }
 
 // WorkerKeyFile returns the default path of a worker's key file.
-func WorkerKeyFile() string { return ledgercmd.WorkerKeyFile() }
+func WorkerKeyFile() string { return cmdline.WorkerKeyFile() }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 )
 
@@ -50,7 +51,7 @@ func TestVersionFlag(t *testing.T) {
 func TestHelpFits(t *testing.T) {
 	var out bytes.Buffer
 	root, _ := newRoot(strings.NewReader(""), &out, &out, func(string) string { return "" }, nil)
-	core.FitHelp(root, 80)
+	cmdline.FitHelp(root, 80)
 	everyCommand(root, func(c *cobra.Command) {
 		out.Reset()
 		if err := c.Help(); err != nil {

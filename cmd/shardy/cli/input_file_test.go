@@ -6,7 +6,7 @@ import (
 )
 
 // TestCommandsUseSharedNumberSyntax checks that both local and inherited numeric flags use the
-// number syntax of core.ReadNumbers.
+// number syntax of cmdline.ReadNumbers.
 func TestCommandsUseSharedNumberSyntax(t *testing.T) {
 	root := NewRoot()
 	c, _, err := root.Find([]string{"job", "list"})

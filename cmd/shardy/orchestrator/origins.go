@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
+	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 )
 
 // CheckOrigin returns an error unless text is a web origin as browsers send it: a scheme, a host

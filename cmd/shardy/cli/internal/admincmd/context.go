@@ -9,9 +9,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
@@ -41,7 +42,7 @@ func contextAdd(a *core.App) *cobra.Command {
 			if a.Flags.Address != "" && !c.Flags().Changed("to") {
 				s.Address = a.Flags.Address
 			}
-			all, err := core.CleanAddresses(s.Address)
+			all, err := cmdline.CleanAddresses(s.Address)
 			if err != nil {
 				return err
 			}

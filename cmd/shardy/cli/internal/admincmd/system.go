@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"google.golang.org/protobuf/encoding/protojson"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/gateway/written"
@@ -157,7 +158,7 @@ func VersionCommand(a *core.App) *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Print the version of this build", Args: cobra.NoArgs, Example: "  shardy version --json",
 		RunE: a.RunE(func(context.Context, []string) error {
-			b := core.ReadBuildInfo()
+			b := cmdline.ReadBuildInfo()
 			if a.JSON {
 				return a.PrintJSON(b)
 			}

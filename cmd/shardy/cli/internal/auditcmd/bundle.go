@@ -13,6 +13,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	"github.com/shardy-network/orchestrator/projections/transparency"
@@ -86,7 +87,7 @@ func writeBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) 
 	if err != nil {
 		return "", b, err
 	}
-	opts := audit.BundleOptions{Software: "shardy " + core.ReadBuildInfo().Version, MadeUs: time.Now().UnixMicro()}
+	opts := audit.BundleOptions{Software: "shardy " + cmdline.ReadBuildInfo().Version, MadeUs: time.Now().UnixMicro()}
 	if !f.noContent {
 		opts.Content = log.Blobs
 	}

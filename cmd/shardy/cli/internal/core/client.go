@@ -9,6 +9,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -22,7 +23,7 @@ func (a *App) Dial() (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	all, err := CleanAddresses(r.Address.Value)
+	all, err := cmdline.CleanAddresses(r.Address.Value)
 	if err != nil {
 		return nil, err
 	}

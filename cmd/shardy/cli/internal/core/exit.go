@@ -6,14 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"strings"
 
 	"connectrpc.com/connect"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -22,33 +22,23 @@ import (
 // These are the exit codes of shardy. They are documented in cmd/shardy/JSON.md and in the help of the
 // root command.
 const (
-	ExitOK          = 0
-	ExitFailed      = 1
-	ExitUsage       = 2
-	ExitNotFound    = 3
-	ExitRefused     = 4
-	ExitUnavailable = 5
-	ExitTimeout     = 6
+	ExitOK          = cmdline.ExitOK
+	ExitFailed      = cmdline.ExitFailed
+	ExitUsage       = cmdline.ExitUsage
+	ExitNotFound    = cmdline.ExitNotFound
+	ExitRefused     = cmdline.ExitRefused
+	ExitUnavailable = cmdline.ExitUnavailable
+	ExitTimeout     = cmdline.ExitTimeout
 )
-
-// exitError is an error with an explicit exit code.
-type exitError struct {
-	code int
-	err  error
-}
-
-func (e *exitError) Error() string { return e.err.Error() }
-
-func (e *exitError) Unwrap() error { return e.err }
 
 // Usagef formats an error that makes the command exit with [ExitUsage].
 func Usagef(format string, args ...any) error {
-	return &exitError{code: ExitUsage, err: fmt.Errorf(format, args...)}
+	return &cmdline.ExitError{Code: ExitUsage, Err: fmt.Errorf(format, args...)}
 }
 
 // Exitf formats an error that makes the command exit with the given code.
 func Exitf(code int, format string, args ...any) error {
-	return &exitError{code: code, err: fmt.Errorf(format, args...)}
+	return &cmdline.ExitError{Code: code, Err: fmt.Errorf(format, args...)}
 }
 
 // inTimeError is a timeout that ended a command before --timeout had expired.
@@ -62,23 +52,10 @@ func endedInTime(err error) error {
 	if ExitCode(err) != ExitTimeout {
 		return err
 	}
-	if _, chosen := errors.AsType[*exitError](err); chosen {
+	if _, chosen := errors.AsType[*cmdline.ExitError](err); chosen {
 		return inTimeError{err}
 	}
-	return &exitError{code: ExitUnavailable, err: err}
-}
-
-// ClassifyCobraError turns cobra's untyped errors for unknown commands and missing flags into usage errors.
-// It returns other errors unchanged.
-func ClassifyCobraError(err error) error {
-	if _, ok := errors.AsType[*exitError](err); !ok && isUnknownCommand(err) {
-		return Usagef("%w", err)
-	}
-	return err
-}
-
-func isUnknownCommand(err error) bool {
-	return strings.HasPrefix(err.Error(), "unknown command") || strings.HasPrefix(err.Error(), "required flag")
+	return &cmdline.ExitError{Code: ExitUnavailable, Err: err}
 }
 
 var exitCodes = map[connect.Code]int{
@@ -97,8 +74,8 @@ var exitCodes = map[connect.Code]int{
 // [Usagef] or [Usage] takes precedence. Otherwise the code follows from the error's type or its
 // Connect code.
 func ExitCode(err error) int {
-	if e, ok := errors.AsType[*exitError](err); ok {
-		return e.code
+	if e, ok := errors.AsType[*cmdline.ExitError](err); ok {
+		return e.Code
 	}
 	if errors.Is(err, client.ErrUnavailable) {
 		return ExitUnavailable
@@ -170,7 +147,7 @@ func (a *App) ReportError(err error) int {
 	}
 	if !a.JSON {
 		if f.Error == message {
-			for _, text := range errorLines(err) {
+			for _, text := range cmdline.ErrorLines(err) {
 				a.LogLine("shardy: " + text)
 			}
 		} else {
@@ -189,26 +166,6 @@ func (a *App) ReportError(err error) int {
 	return f.Exit
 }
 
-// errorLines returns one line for each error that [errors.Join] combined into err. It does not
-// split the text of a single error, which may be untrusted, at its line breaks.
-func errorLines(err error) []string {
-	if e := errors.Unwrap(err); e != nil && e.Error() == err.Error() {
-		return errorLines(e)
-	}
-	several, ok := err.(interface{ Unwrap() []error })
-	if !ok {
-		return []string{err.Error()}
-	}
-	var lines []string
-	for _, e := range several.Unwrap() {
-		lines = append(lines, errorLines(e)...)
-	}
-	if strings.Join(lines, "\n") != err.Error() { // err adds text of its own to the errors that it wraps.
-		return []string{err.Error()}
-	}
-	return lines
-}
-
 // Reason returns the typed reason that the orchestrator gave for err, such as JOB_DECIDED, or "".
 func Reason(err error) string { return client.Reason(err) }
 
@@ -218,4 +175,4 @@ func RejectedJobError(j *operatorv1.SubmittedJob) error {
 }
 
 // Usage marks err as a usage error, which makes the command exit with code 2.
-func Usage(err error) error { return &exitError{code: ExitUsage, err: err} }
+func Usage(err error) error { return &cmdline.ExitError{Code: ExitUsage, Err: err} }

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 )
 
@@ -71,7 +72,7 @@ func TestNumberFlags(t *testing.T) {
 		c.Flags().Uint32("u", 0, "")
 		c.Flags().Float64("f", 0, "")
 		c.Flags().Duration("d", 0, "")
-		ReadNumbers(c)
+		cmdline.ReadNumbers(c)
 		err := c.ParseFlags([]string{text})
 		if err != nil {
 			if !strings.Contains(err.Error(), want) {

@@ -179,18 +179,6 @@ func IsTerminal(v any) bool {
 	return ok && term.IsTerminal(int(f.Fd()))
 }
 
-// TerminalWidth returns the width of the terminal v in columns, or 0 if v is not a terminal.
-func TerminalWidth(v any) int {
-	if !IsTerminal(v) {
-		return 0
-	}
-	width, _, err := term.GetSize(int(v.(*os.File).Fd()))
-	if err != nil {
-		return 0
-	}
-	return width
-}
-
 // Confirm asks the user to confirm an irreversible action, and returns an error if the user
 // declines. With --yes it does not ask. Without --yes and without a terminal it returns a usage
 // error.

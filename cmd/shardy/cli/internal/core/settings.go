@@ -5,13 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/url"
 	"os"
 	"path/filepath"
 	"runtime"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/events/durable"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
@@ -131,7 +130,7 @@ func (a *App) ResolveSettings() (ResolvedSettings, error) {
 		Setting{saved.Address, from}, Setting{DefaultAddress, "default"})
 	r.Token = firstSet(Setting{a.Flags.Token, "flag"}, Setting{a.Env("SHARDY_TOKEN"), "env SHARDY_TOKEN"}, Setting{saved.Token, from})
 	r.Genesis = firstSet(Setting{saved.Genesis, from})
-	all, err := CleanAddresses(r.Address.Value)
+	all, err := cmdline.CleanAddresses(r.Address.Value)
 	r.Address.Value = strings.Join(all, ",")
 	return r, err
 }
@@ -143,18 +142,6 @@ func firstSet(choices ...Setting) Setting {
 		}
 	}
 	return Setting{"", "unset"}
-}
-
-// CleanAddress validates an API address, given as a URL or as host:port, and returns it as a URL.
-func CleanAddress(s string) (string, error) {
-	if !strings.Contains(s, "://") {
-		s = "http://" + s
-	}
-	u, err := url.Parse(s)
-	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-		return "", Usagef("invalid address %q: want http://host:port", redact.Passwords(s))
-	}
-	return strings.TrimSuffix(s, "/"), nil
 }
 
 // MaskToken returns a placeholder that reveals only the length of token, or "" if token is empty.

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -19,7 +20,7 @@ func compareLedgers(ctx context.Context, a *core.App, addresses []string, genesi
 	peers := make([]ledgerverify.Peer, len(addresses))
 	c := ledgerverify.Comparison{Agree: true}
 	for i, text := range addresses {
-		clean, err := core.CleanAddress(text)
+		clean, err := cmdline.CleanAddress(text)
 		if err != nil {
 			return err
 		}

@@ -2,25 +2,15 @@ package ledgercmd
 
 import (
 	"context"
-	"os"
-	"path/filepath"
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 )
 
-// WorkerKeyFile returns the default path of a worker's key file.
-func WorkerKeyFile() string {
-	dir, err := os.UserConfigDir()
-	if err != nil {
-		return "shardy-worker.key"
-	}
-	return filepath.Join(dir, "shardy", "worker.key")
-}
-
 func workerKeyFlag(c *cobra.Command, to *string) {
-	c.Flags().StringVar(to, "key-file", WorkerKeyFile(), "file with the worker's private key, which is its identity")
+	c.Flags().StringVar(to, "key-file", cmdline.WorkerKeyFile(), "file with the worker's private key, which is its identity")
 }
 
 // addWorkerFlags adds the flags for a transaction that is signed with the worker's key.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/gateway/agent/gpu"
@@ -19,10 +20,6 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/browser/card"
 	"github.com/shardy-network/orchestrator/gateway/browser/headless"
 )
-
-// Browser is the value of --gpu that selects an installed Chromium. Any other value is the path of
-// a wgpu-native library.
-const Browser = "browser"
 
 // localGPU is this machine's GPU, accessed through either a browser or a library.
 type localGPU struct {
@@ -33,11 +30,11 @@ type localGPU struct {
 
 // gpuFlag adds the --gpu flag, which selects how the GPU is accessed.
 func gpuFlag(c *cobra.Command, backend *string) {
-	c.Flags().StringVar(backend, "gpu", Browser, "how to access the GPU: browser (an installed Chromium), or the path of the wgpu-native library")
+	c.Flags().StringVar(backend, "gpu", cmdline.Browser, "how to access the GPU: browser (an installed Chromium), or the path of the wgpu-native library")
 }
 
 func openGPU(ctx context.Context, backend string) (*localGPU, error) {
-	if backend != Browser {
+	if backend != cmdline.Browser {
 		c, err := gpu.Open(ctx, gpu.Config{Library: backend})
 		if err != nil {
 			return nil, fmt.Errorf("--gpu: %w", err)

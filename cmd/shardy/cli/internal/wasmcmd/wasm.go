@@ -13,10 +13,11 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
+	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
+	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/cachedir"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -106,12 +107,6 @@ type sandboxFlags struct {
 	cacheDir        string
 }
 
-// EngineFlag adds the --engine flag, which selects the WebAssembly runtime.
-func EngineFlag(c *cobra.Command, engine *string) {
-	c.Flags().StringVar(engine, "engine", sandbox.Engines()[0],
-		"WebAssembly runtime: wazero, or wasmtime in a binary built with -tags wasmtime; the default is the fastest in this binary; both give the same results")
-}
-
 func (r *sandboxFlags) addFlags(c *cobra.Command) {
 	r.ProgramFlags.AddFlags(c)
 	workcmd.AddHiddenFlag(c)
@@ -127,7 +122,7 @@ func (r *sandboxFlags) addFlags(c *cobra.Command) {
 // addSandboxFlags adds the flags that configure a local sandbox.
 func addSandboxFlags(c *cobra.Command, engine, cacheDir *string, timeout *time.Duration) {
 	c.Flags().DurationVar(timeout, "run-timeout", time.Minute, "kill the sandbox if a run takes longer than this")
-	EngineFlag(c, engine)
+	daemon.EngineFlag(c, engine)
 	c.Flags().StringVar(cacheDir, "cache-dir", "",
 		"directory for compiled code, up to 1 GiB; the value none disables the cache (default: the user's cache directory)")
 	flaggroup.Add(c, "Sandbox", "run-timeout", "engine", "cache-dir")

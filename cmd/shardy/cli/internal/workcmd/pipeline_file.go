@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 	"github.com/shardy-network/orchestrator/gateway/written"
@@ -101,7 +102,7 @@ func parsePipelineFile(data []byte, dir string) (p pipelineFile, err error) {
 // topKeys returns new flags for the keys outside of the stages.
 func topKeys() *pflag.FlagSet {
 	c, keys := new(RunFlags).command(), new(pflag.FlagSet)
-	core.ReadNumbers(c)
+	cmdline.ReadNumbers(c)
 	own := new(RunFlags).stageCommand().Flags()
 	c.Flags().VisitAll(func(f *pflag.Flag) {
 		if !slices.Contains(notInFile, f.Name) && (own.Lookup(f.Name) == nil || slices.Contains(inheritedFlags, f.Name)) {
@@ -118,7 +119,7 @@ func stageKeys() *pflag.FlagSet {
 	c.Flags().String("program", "", "")
 	c.Flags().String("feed", "", "")
 	c.Flags().Uint64("chunk-size", 0, "")
-	core.ReadNumbers(c)
+	cmdline.ReadNumbers(c)
 	return c.Flags()
 }
 

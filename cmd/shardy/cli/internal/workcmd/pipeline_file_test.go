@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
@@ -24,7 +24,7 @@ const samplePipeline = `{
 func applyPipelineFile(text string, args ...string) (f *RunFlags, program string, err error) {
 	f = new(RunFlags)
 	c := f.command()
-	core.ReadNumbers(c)
+	cmdline.ReadNumbers(c)
 	p, err := parsePipelineFile([]byte(text), "dir/")
 	if err = errors.Join(err, c.ParseFlags(args)); err == nil {
 		program, err = p.apply(f, c.Flags())

@@ -10,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/written"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -37,7 +38,7 @@ func pipelineSubmit(a *core.App) *cobra.Command {
 			}
 			f := new(RunFlags)
 			c := f.command()
-			core.ReadNumbers(c)
+			cmdline.ReadNumbers(c)
 			f.detach = true
 			file, module, err := f.readStages(a, c, args[0], data)
 			if err != nil {

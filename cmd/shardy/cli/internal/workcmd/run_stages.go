@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -103,7 +104,7 @@ func (f *RunFlags) stageCommand() *cobra.Command {
 			c.Flags().AddFlag(work.Flags().Lookup(name))
 		}
 	}
-	core.ReadNumbers(c)
+	cmdline.ReadNumbers(c)
 	return c
 }
 

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/cachedir"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )

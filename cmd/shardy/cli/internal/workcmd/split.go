@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 )
 
@@ -182,7 +183,7 @@ func (f *RunFlags) parseSplit() (mode string, size uint64, records int, err erro
 	case !counted || !slices.Contains([]string{"bytes", "lines", "csv"}, mode):
 		return "", 0, 0, core.Usagef("--split %s: want lines, lines=N, csv, csv=N, bytes=N or files", f.split)
 	}
-	number, err = core.PlainWhole(number)
+	number, err = cmdline.PlainWhole(number)
 	if err != nil {
 		return "", 0, 0, core.Usagef("--split %s: %w", f.split, err)
 	}

@@ -1,4 +1,4 @@
-package main
+package daemon
 
 import (
 	"cmp"
@@ -9,12 +9,12 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/hangup"
+	"github.com/shardy-network/orchestrator/cmd/internal/hangup"
 )
 
-// handleHangup keeps SIGHUP from ending the process, and returns the requests to reload. It replaces the
+// HandleHangup keeps SIGHUP from ending the process, and returns the requests to reload. It replaces the
 // command's context with one that also ends when the terminal closes.
-func handleHangup(cmd *cobra.Command) <-chan os.Signal {
+func HandleHangup(cmd *cobra.Command) <-chan os.Signal {
 	ctx, reloads := hangup.Handle(cmp.Or(cmd.Context(), context.Background()), hasTerminal)
 	cmd.SetContext(ctx)
 	return reloads

@@ -1,6 +1,7 @@
-package core
+package cmdline
 
 import (
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,8 +22,13 @@ func TestCleanAddresses(t *testing.T) {
 		many[i] = "anna:" + strconv.Itoa(7420+i)
 	}
 	for _, text := range []string{"", "anna:7420,", "ftp://anna", strings.Join(many, ",")} {
-		if got, err := CleanAddresses(text); ExitCode(err) != ExitUsage {
+		if got, err := CleanAddresses(text); !isUsage(err) {
 			t.Errorf("%.40q: %q, %v", text, got, err)
 		}
 	}
+}
+
+func isUsage(err error) bool {
+	e, ok := errors.AsType[*ExitError](err)
+	return ok && e.Code == ExitUsage
 }

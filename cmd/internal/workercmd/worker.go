@@ -1,4 +1,4 @@
-package main
+package workercmd
 
 import (
 	"context"
@@ -21,11 +21,12 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/challenge"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
+	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/cachedir"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/flaggroup"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/receipts"
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
 	"github.com/shardy-network/orchestrator/gateway/agent"
@@ -57,7 +58,7 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringSliceVar(&f.servers, "server", []string{"http://127.0.0.1:7420"},
 		"URL of the orchestrator; further URLs of the same operator (comma-separated or repeated) are used for failover")
-	flags.StringVar(&f.keyFile, "key-file", cli.WorkerKeyFile(),
+	flags.StringVar(&f.keyFile, "key-file", cmdline.WorkerKeyFile(),
 		"file with the worker's private key; created if it does not exist")
 	flags.StringVar(&f.ownerKeyFile, "owner-key-file", "",
 		"file with the private key of this worker's owner; workers with the same owner never check each other's results")
@@ -76,8 +77,8 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags.Uint64Var(&f.mflops, "mflops", 0,
 		"compute speed to claim, in MFLOPS; 0 claims the speed measured at startup, but at least 4000")
 	flags.IntVar(&f.nice, "nice", 10, "niceness of task processes, from 0 (normal priority) to 19 (lowest)")
-	cli.EngineFlag(cmd, &f.engine)
-	confinementFlag(flags, &f.requireConfinement)
+	daemon.EngineFlag(cmd, &f.engine)
+	daemon.ConfinementFlag(flags, &f.requireConfinement)
 	flags.StringVar(&f.gpu,
 		"gpu", "", "run kernels on the GPU: the path of the wgpu-native library, or browser to run an installed Chromium headless as an additional worker with its own key")
 	flags.StringVar(&f.cacheDir,
@@ -100,9 +101,9 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flaggroup.Add(cmd, "Diagnostic", "dishonest", "log-format", "log-level")
 }
 
-// workerCommand returns the command that runs a worker. The client's subcommands (list, describe
+// Command returns the command that runs a worker. The client's subcommands (list, describe
 // and so on) are attached below it.
-func workerCommand() *cobra.Command {
+func Command() *cobra.Command {
 	var f workerFlags
 	cmd := &cobra.Command{
 		Use:     "worker",
@@ -111,7 +112,7 @@ func workerCommand() *cobra.Command {
 		Example: "  shardy worker --server http://127.0.0.1:7420 --sandboxes 2\n  shardy worker list",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			handleHangup(cmd) // A worker has nothing to reload.
+			daemon.HandleHangup(cmd) // A worker has nothing to reload.
 			return f.run(cmd)
 		},
 	}
@@ -120,26 +121,26 @@ func workerCommand() *cobra.Command {
 }
 
 func (f *workerFlags) run(cmd *cobra.Command) (err error) {
-	log, err := logger(cmd.ErrOrStderr(), f.logFormat, f.logLevel)
+	log, err := daemon.Logger(cmd.ErrOrStderr(), f.logFormat, f.logLevel)
 	if err != nil {
 		return err
 	}
 	if f.memoryMiB < 1 || f.memoryMiB > 4096 {
-		return cli.Usage(fmt.Errorf("--memory %d: must be 1 to 4096 MiB", f.memoryMiB))
+		return cmdline.Usage(fmt.Errorf("--memory %d: must be 1 to 4096 MiB", f.memoryMiB))
 	}
 	if f.maxChunkMiB > 64 {
-		return cli.Usage(fmt.Errorf("--max-chunk %d: must be 0 to 64 MiB", f.maxChunkMiB))
+		return cmdline.Usage(fmt.Errorf("--max-chunk %d: must be 0 to 64 MiB", f.maxChunkMiB))
 	}
 	if len(f.servers) == 0 {
-		return cli.Usage(errors.New("--server: want an address"))
+		return cmdline.Usage(errors.New("--server: want an address"))
 	}
-	f.servers, err = cli.CleanAddresses(strings.Join(f.servers, ","))
+	f.servers, err = cmdline.CleanAddresses(strings.Join(f.servers, ","))
 	if err != nil {
 		return err
 	}
 	for _, server := range f.servers {
 		if u, err := url.Parse(server); err == nil && u.User != nil {
-			return cli.Usage(fmt.Errorf("--server %s: a worker cannot log in with a user name or password: remove them from the URL", redact.URL(server)))
+			return cmdline.Usage(fmt.Errorf("--server %s: a worker cannot log in with a user name or password: remove them from the URL", redact.URL(server)))
 		}
 	}
 	if err := f.readInvitation(cmd); err != nil {
@@ -156,7 +157,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		}
 	}
 	if f.nice < 0 || f.nice > 19 {
-		return cli.Usage(fmt.Errorf("--nice %d: must be 0 to 19", f.nice))
+		return cmdline.Usage(fmt.Errorf("--nice %d: must be 0 to 19", f.nice))
 	}
 	if f.nice == 0 {
 		f.nice = -1 // in sandbox.Config, 0 selects the default and a negative value means no niceness
@@ -175,7 +176,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	}
 	pool, err := agent.NewSandboxPool(f.sandboxes, box)
 	if err != nil {
-		return cli.Usage(err)
+		return cmdline.Usage(err)
 	}
 	defer func() { err = errors.Join(err, pool.Close()) }()
 	cfg := agent.Config{
@@ -194,7 +195,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		CacheDir:       f.cacheDir,
 		DiskBytes:      disk,
 		DrainTimeout:   f.drain,
-		Version:        "shardy/" + version(),
+		Version:        "shardy/" + cmdline.ReadBuildInfo().Version,
 		Log:            log,
 		Invitation:     f.invitation,
 		PrivateMirrors: f.privateMirrors,
@@ -225,7 +226,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		}
 		defer func() { err = errors.Join(err, closeRelay()) }()
 	default:
-		return cli.Usage(fmt.Errorf("--dishonest %q: must be lie, collude or drop", f.dishonest))
+		return cmdline.Usage(fmt.Errorf("--dishonest %q: must be lie, collude or drop", f.dishonest))
 	}
 	closeGPU, err := f.openGPU(cmd.Context(), &cfg)
 	if err != nil {
@@ -236,7 +237,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
-	confinement, err := checkConfinement(cmd.Context(), log, pool.Confinement)
+	confinement, err := daemon.CheckConfinement(cmd.Context(), log, pool.Confinement)
 	if cmd.Context().Err() != nil {
 		return nil // The worker was stopped while it started.
 	} else if err != nil {
@@ -272,7 +273,7 @@ func quitAtSecondInterrupt(ctx context.Context, a *agent.Agent) (stop func() boo
 // because each stored receipt names the worker.
 func (f *workerFlags) keepReceipts(cfg *agent.Config, log *slog.Logger) (closeStore func() error, err error) {
 	if f.receiptsMiB < 1 || f.receiptsMiB > 1<<20 {
-		return nil, cli.Usage(fmt.Errorf("--receipts %d: must be 1 MiB to 1 TiB, or 0", f.receiptsMiB))
+		return nil, cmdline.Usage(fmt.Errorf("--receipts %d: must be 1 MiB to 1 TiB, or 0", f.receiptsMiB))
 	}
 	cfg.Key, err = agent.LoadKey(f.keyFile)
 	if err != nil {
@@ -354,7 +355,7 @@ const (
 func dropConnections(cfg *agent.Config) (closeRelay func() error, err error) {
 	u, err := url.Parse(cfg.Server)
 	if err != nil {
-		return nil, cli.Usage(err)
+		return nil, cmdline.Usage(err)
 	}
 	r, err := relay.Start(u.Host)
 	if err != nil {

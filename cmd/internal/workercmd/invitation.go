@@ -1,4 +1,4 @@
-package main
+package workercmd
 
 import (
 	"cmp"
@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/pool"
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
@@ -22,9 +22,9 @@ func (f *workerFlags) readInvitation(cmd *cobra.Command) error {
 	source := "--invitation"
 	switch fromFlag, fromFile := cmd.Flags().Changed("invitation"), cmd.Flags().Changed("invitation-file"); {
 	case fromFlag && fromFile:
-		return cli.Usage(errors.New("--invitation and --invitation-file: set only one of them"))
+		return cmdline.Usage(errors.New("--invitation and --invitation-file: set only one of them"))
 	case fromFile && strings.Contains(f.invitationFile, "shardy-invitation."):
-		return cli.Usage(errors.New("--invitation-file: want the name of a file; use --invitation for the invitation itself"))
+		return cmdline.Usage(errors.New("--invitation-file: want the name of a file; use --invitation for the invitation itself"))
 	case fromFile:
 		data, err := written.File(f.invitationFile, 4096)
 		if err != nil {
@@ -39,7 +39,7 @@ func (f *workerFlags) readInvitation(cmd *cobra.Command) error {
 	_, fragment, _ := strings.Cut(f.invitation, "#invitation=") // The link for a browser is accepted too.
 	f.invitation = strings.Trim(cmp.Or(fragment, f.invitation), "\ufeff \t\r\n")
 	if _, _, err := pool.ParseInvitation(f.invitation); err != nil {
-		return cli.Usage(fmt.Errorf("%s: %w", source, err))
+		return cmdline.Usage(fmt.Errorf("%s: %w", source, err))
 	}
 	return nil
 }

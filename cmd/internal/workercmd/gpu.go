@@ -1,4 +1,4 @@
-package main
+package workercmd
 
 import (
 	"context"
@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/gpu"
@@ -19,11 +19,11 @@ import (
 // checkBrowser returns an error if --gpu browser is set but no browser is installed or it cannot
 // run sandboxed.
 func (f *workerFlags) checkBrowser() error {
-	if f.gpu != cli.Browser {
+	if f.gpu != cmdline.Browser {
 		return nil
 	}
 	if err := headless.Sandboxed(); err != nil {
-		return cli.Usage(fmt.Errorf("--gpu browser: %w", err))
+		return cmdline.Usage(fmt.Errorf("--gpu browser: %w", err))
 	}
 	_, err := headless.Find()
 	return err
@@ -31,7 +31,7 @@ func (f *workerFlags) checkBrowser() error {
 
 // openGPU opens the GPU through the native library that --gpu names, if any, and adds it to cfg.
 func (f *workerFlags) openGPU(ctx context.Context, cfg *agent.Config) (closeGPU func(), err error) {
-	if f.gpu == "" || f.gpu == cli.Browser {
+	if f.gpu == "" || f.gpu == cmdline.Browser {
 		return func() {}, nil
 	}
 	device, err := gpu.Open(ctx, gpu.Config{Library: f.gpu})
@@ -48,7 +48,7 @@ func (f *workerFlags) openGPU(ctx context.Context, cfg *agent.Config) (closeGPU 
 // the browser after a failure, with backoff, until ctx ends. The returned function waits for the
 // browser to exit.
 func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger) (wait func(), err error) {
-	if f.gpu != cli.Browser {
+	if f.gpu != cmdline.Browser {
 		return func() {}, nil
 	}
 	profile, err := filepath.Abs(f.keyFile + ".browser")

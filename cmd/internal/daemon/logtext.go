@@ -1,12 +1,12 @@
-package main
+package daemon
 
 import (
 	"log/slog"
 	"strconv"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 )
 
 // redactAttr hides the secrets of URLs in a log attribute.
@@ -29,8 +29,8 @@ func plainAttr(groups []string, a slog.Attr) slog.Attr {
 	text := a.Value.String()
 	plain := strings.ReplaceAll(redact.Text(text), `\x1b`, `\u001b`)
 	quoted := strconv.Quote(plain) // the handler quotes values in the same way
-	if len(groups) == 0 && a.Key == slog.MessageKey || strings.Contains(plain, "\x1b") || cli.OneLine(quoted) != quoted {
-		plain = cli.OneLine(plain)
+	if len(groups) == 0 && a.Key == slog.MessageKey || strings.Contains(plain, "\x1b") || cmdline.OneLine(quoted) != quoted {
+		plain = cmdline.OneLine(plain)
 	}
 	if plain == text {
 		return a

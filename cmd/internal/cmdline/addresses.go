@@ -1,10 +1,11 @@
-package core
+package cmdline
 
 import (
+	"net/url"
 	"slices"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
+	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 )
 
 // maxAddresses is the maximum length of an address list.
@@ -32,4 +33,16 @@ func CleanAddresses(text string) ([]string, error) {
 		return nil, Usagef("too many addresses: got %d, the maximum is %d", len(all), maxAddresses)
 	}
 	return all, nil
+}
+
+// CleanAddress validates an API address, given as a URL or as host:port, and returns it as a URL.
+func CleanAddress(s string) (string, error) {
+	if !strings.Contains(s, "://") {
+		s = "http://" + s
+	}
+	u, err := url.Parse(s)
+	if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+		return "", Usagef("invalid address %q: want http://host:port", redact.Passwords(s))
+	}
+	return strings.TrimSuffix(s, "/"), nil
 }

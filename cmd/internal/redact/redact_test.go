@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
+	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 )
 
 func TestText(t *testing.T) {
