@@ -25,7 +25,8 @@ func demoCommand() *cobra.Command {
 			"With --processes 3, the orchestrator runs as three processes that share one log. One is killed during the run and\n" +
 			"another is paused for five seconds; the others take over.\n\n" +
 			"With --orchestrators 4, there are four operators who do not trust each other, each with its own orchestrator, workers\n" +
-			"and jobs. Verdicts become payments and penalties on a shared ledger, and every balance is verified with a proof.",
+			"and jobs. The honest workers find the other operators and compute for all of them.\n" +
+			"Verdicts become payments and penalties on a shared ledger, and every balance is verified with a proof.",
 		Example: "  shardy demo --quick\n  shardy demo --workers 6 --liars 2 --json\n  shardy demo --processes 3\n  shardy demo --orchestrators 4",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

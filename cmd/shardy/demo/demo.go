@@ -133,6 +133,9 @@ type session struct {
 	client  *client
 	console *console
 	sum     Summary
+
+	honestFlags    []string // further flags for the honest workers
+	foreignWorkers int      // the workers of other operators that will connect
 }
 
 type worker struct {
@@ -349,6 +352,8 @@ func (d *session) startWorker(w *worker) error {
 		"--mflops", "400", "--memory", "64", "--nice", "0",
 	}
 	switch w.kind {
+	case honest:
+		args = append(args, d.honestFlags...)
 	case liar:
 		args = append(args, "--dishonest", "lie")
 	case colluder:

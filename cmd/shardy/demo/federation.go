@@ -69,6 +69,8 @@ type operator struct {
 	*session
 	key       ed25519.PublicKey
 	workloads []*workload
+
+	results, sharedResults int // see countShared
 }
 
 // RunFederation runs a demo in which the orchestrators of several operators agree on their workers'
@@ -98,7 +100,7 @@ func RunFederation(ctx context.Context, cfg FederationConfig) (sum FederationSum
 
 func (f *federation) run(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
-		f.prepare, f.start, f.stake, f.runWorkloads, f.awaitSettlement, f.awaitAgreement, f.audit,
+		f.prepare, f.start, f.stake, f.runWorkloads, f.countShared, f.awaitSettlement, f.awaitAgreement, f.audit,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -193,6 +195,7 @@ func (f *federation) genesisFile() string { return filepath.Join(f.dir, "genesis
 func (f *federation) start(ctx context.Context) error {
 	for i, o := range f.operators {
 		o.flags = []string{"--mesh", "--mesh-genesis", f.genesisFile(), "--mesh-listen", "/ip4/127.0.0.1/tcp/0"}
+		o.flags = append(o.flags, "--mesh-endpoint", "listen")
 		if i > 0 {
 			o.flags = append(o.flags, "--mesh-bootstrap", f.operators[0].client.address)
 		}
@@ -200,12 +203,7 @@ func (f *federation) start(ctx context.Context) error {
 			return err
 		}
 	}
-	return f.each(ctx, func(ctx context.Context, o *operator) error {
-		if err := o.startWorkers(); err != nil {
-			return err
-		}
-		return o.awaitWorkers(ctx)
-	})
+	return f.startFleet(ctx)
 }
 
 // each calls do for all operators concurrently and returns the first error.

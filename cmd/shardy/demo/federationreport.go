@@ -27,6 +27,7 @@ type FederationSummary struct {
 	Accounts      []Holder `json:"accounts"`
 	Seconds       float64  `json:"seconds"`
 	DataDir       string   `json:"data_dir"`
+	SharedResults int      `json:"shared_results"` // results from the workers of other operators
 }
 
 // Chain is the head of one orchestrator's copy of the ledger.
@@ -98,6 +99,7 @@ func (f *federation) report() error {
 	fmt.Fprintf(&b, "\n%d orchestrators of different operators: %d jobs, %d verified, %d paid, in %.1f s.\n", s.Orchestrators, s.Jobs, s.Verified, s.Paid, s.Seconds)
 	fmt.Fprintf(&b, "All outputs match the reference. Replayed %d commands from the event logs with %d divergences.\n\n", s.Replayed, s.Divergences)
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
+	f.printFleet(w)
 	fmt.Fprintln(w, "orchestrator\trole\theight\tstate root")
 	for _, c := range s.Chains {
 		fmt.Fprintf(w, "%s\t%s\t%d\t%s\n", c.Name, c.Role, c.Height, c.StateRoot)

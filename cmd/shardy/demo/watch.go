@@ -43,7 +43,7 @@ func (d *session) awaitWorkers(ctx context.Context) error {
 			}
 			admitted[e.Stream] = true
 		}
-		if len(admitted) >= len(d.workers) {
+		if len(admitted) >= len(d.workers)+d.foreignWorkers {
 			d.console.printf("all workers of %s have proven their capacity in a benchmark", d.node)
 			return nil
 		}

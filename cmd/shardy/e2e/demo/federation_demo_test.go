@@ -28,6 +28,9 @@ func TestFederationDemo(t *testing.T) {
 		sum.WrongResults+sum.DeadLettered+sum.Divergences != 0 || sum.Mismatches == 0 || sum.Height == 0 || len(sum.StateRoot) != 64 {
 		t.Errorf("%s", r.Out)
 	}
+	if sum.SharedResults == 0 {
+		t.Error("no worker computed for another operator")
+	}
 	const initialBalance = 50_000 * 1_000_000 // of an orchestrator, in micro-units
 	kinds := map[string]int{}
 	var results, spent, earned uint64
