@@ -36,10 +36,26 @@ func (f *workerFlags) readInvitation(cmd *cobra.Command) error {
 			return nil
 		}
 	}
-	_, fragment, _ := strings.Cut(f.invitation, "#invitation=") // The link for a browser is accepted too.
-	f.invitation = strings.Trim(cmp.Or(fragment, f.invitation), "\ufeff \t\r\n")
-	if _, _, err := pool.ParseInvitation(f.invitation); err != nil {
+	invitation, err := cleanInvitation(f.invitation)
+	if err != nil {
 		return cmdline.Usage(fmt.Errorf("%s: %w", source, err))
 	}
+	f.invitation = invitation
 	return nil
+}
+
+func readInvitationFile(name string) (string, error) {
+	data, err := written.File(name, 4096)
+	if err != nil {
+		return "", err
+	}
+	return cleanInvitation(string(data))
+}
+
+// cleanInvitation returns the invitation in text, which may also be the link for a browser.
+func cleanInvitation(text string) (string, error) {
+	_, fragment, _ := strings.Cut(text, "#invitation=")
+	invitation := strings.Trim(cmp.Or(fragment, text), "\ufeff \t\r\n")
+	_, _, err := pool.ParseInvitation(invitation)
+	return invitation, err
 }

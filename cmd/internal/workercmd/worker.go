@@ -6,14 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math/rand/v2"
 	"net/url"
 	"os"
 	"os/signal"
 	"path/filepath"
 	"runtime"
-	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -25,12 +22,12 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/internal/daemon"
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/cmd/shardy/receipts"
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/x/sharing"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -38,6 +35,7 @@ const mebibyte = 1 << 20
 
 type workerFlags struct {
 	servers                         []string
+	operators                       operatorFlags
 	keyFile, ownerKeyFile, cacheDir string
 	invitation, invitationFile      string
 	privateMirrors                  bool
@@ -94,6 +92,7 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.logFormat, "log-format", "text", "format of diagnostic output: text or json")
 	flags.StringVar(&f.logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
 	flaggroup.Add(cmd, flaggroup.Common, "server", "sandboxes", "memory", "gpu")
+	f.operators.register(cmd)
 	flaggroup.Add(cmd, "Identity", "key-file", "owner-key-file", "invitation", "invitation-file")
 	flaggroup.Add(cmd, "Task", "prefetch", "max-chunk", "mflops", "nice", "engine", "require-confinement",
 		"drain-timeout")
@@ -131,17 +130,9 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	if f.maxChunkMiB > 64 {
 		return cmdline.Usage(fmt.Errorf("--max-chunk %d: must be 0 to 64 MiB", f.maxChunkMiB))
 	}
-	if len(f.servers) == 0 {
-		return cmdline.Usage(errors.New("--server: want an address"))
-	}
-	f.servers, err = cmdline.CleanAddresses(strings.Join(f.servers, ","))
+	f.servers, err = cleanServers("--server", f.servers)
 	if err != nil {
 		return err
-	}
-	for _, server := range f.servers {
-		if u, err := url.Parse(server); err == nil && u.User != nil {
-			return cmdline.Usage(fmt.Errorf("--server %s: a worker cannot log in with a user name or password: remove them from the URL", redact.URL(server)))
-		}
 	}
 	if err := f.readInvitation(cmd); err != nil {
 		return err
@@ -149,8 +140,10 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	if err := f.checkBrowser(); err != nil {
 		return err
 	}
-	begin := rand.IntN(len(f.servers)) // Start at a random server, so that workers with the same list spread out.
-	f.servers = slices.Concat(f.servers[begin:], f.servers[:begin])
+	served, err := f.chooseOperators(cmd)
+	if err != nil {
+		return cmdline.Usage(err)
+	}
 	if dir := filepath.Dir(f.keyFile); dir != "." {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err
@@ -174,16 +167,13 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		MaxModuleMemory:    max(f.memoryMiB, 64) * mebibyte,
 		RequireConfinement: f.requireConfinement,
 	}
-	pool, err := agent.NewSandboxPool(f.sandboxes, box)
-	if err != nil {
+	if f.sandboxes < 1 || f.sandboxes > 4096 {
+		return cmdline.Usage(fmt.Errorf("%w: %d sandboxes, want 1 to 4096", agent.ErrConfig, f.sandboxes))
+	}
+	if err := box.Validate(); err != nil {
 		return cmdline.Usage(err)
 	}
-	defer func() { err = errors.Join(err, pool.Close()) }()
 	cfg := agent.Config{
-		Server:        f.servers[0],
-		Servers:       f.servers[1:],
-		KeyFile:       f.keyFile,
-		Runner:        pool,
 		Runners:       f.sandboxes,
 		Prefetch:      f.prefetch,
 		MaxAllocation: f.memoryMiB * mebibyte,
@@ -197,8 +187,11 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		DrainTimeout:   f.drain,
 		Version:        "shardy/" + cmdline.ReadBuildInfo().Version,
 		Log:            log,
-		Invitation:     f.invitation,
 		PrivateMirrors: f.privateMirrors,
+	}
+	cfg.Key, err = agent.LoadKey(f.keyFile)
+	if err != nil {
+		return err
 	}
 	if f.ownerKeyFile != "" {
 		cfg.OwnerKey, err = agent.LoadKey(f.ownerKeyFile)
@@ -214,17 +207,11 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		defer func() { err = errors.Join(err, closeStore()) }()
 	}
 	switch f.dishonest {
-	case "":
+	case "", "drop":
 	case "lie":
 		cfg.Dishonesty = lie
 	case "collude":
 		cfg.Dishonesty = collude
-	case "drop":
-		closeRelay, err := dropConnections(&cfg)
-		if err != nil {
-			return err
-		}
-		defer func() { err = errors.Join(err, closeRelay()) }()
 	default:
 		return cmdline.Usage(fmt.Errorf("--dishonest %q: must be lie, collude or drop", f.dishonest))
 	}
@@ -233,17 +220,24 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	defer closeGPU()
-	a, err := agent.New(cfg)
-	if err != nil {
+	agents := &agentSet{
+		operators: served,
+		template:  cfg,
+		box:       box,
+		sandboxes: sharing.NewSet(f.sandboxes),
+		drop:      f.dishonest == "drop",
+	}
+	agents.setCores(f.sandboxes)
+	if err := agents.validate(); err != nil {
 		return err
 	}
-	confinement, err := daemon.CheckConfinement(cmd.Context(), log, pool.Confinement)
+	confinement, err := daemon.CheckConfinement(cmd.Context(), log, agents.confinement)
 	if cmd.Context().Err() != nil {
 		return nil // The worker was stopped while it started.
 	} else if err != nil {
 		return err
 	}
-	log.Info("worker", "key", fmt.Sprintf("%x", []byte(a.PublicKey())), "server", strings.Join(f.servers, ","),
+	log.Info("worker", "key", fmt.Sprintf("%x", cfg.Key.Public()), "server", namedServers(served),
 		"sandboxes", f.sandboxes,
 		"engine", f.engine, "confinement", confinement.String())
 	wait, err := f.runBrowser(cmd.Context(), log)
@@ -251,33 +245,30 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	defer wait()
-	defer quitAtSecondInterrupt(cmd.Context(), a)()
+	defer quitAtSecondInterrupt(cmd.Context(), agents)()
 	ctx, stop := context.WithCancel(cmd.Context())
 	defer stop()
 	go collector.Pace(ctx, collector.WorkerFloor)
-	return a.Run(ctx)
+	return agents.run(ctx)
 }
 
-// quitAtSecondInterrupt makes a draining agent stop immediately when Ctrl+C is pressed a second
+// quitAtSecondInterrupt makes draining agents stop immediately when Ctrl+C is pressed a second
 // time. A second SIGTERM has no such effect, because supervisors send it repeatedly.
-func quitAtSecondInterrupt(ctx context.Context, a *agent.Agent) (stop func() bool) {
+func quitAtSecondInterrupt(ctx context.Context, agents *agentSet) (stop func() bool) {
 	return context.AfterFunc(ctx, func() {
 		again := make(chan os.Signal, 1)
 		signal.Notify(again, os.Interrupt) // never stopped, since the process is about to exit
 		<-again
-		a.Quit()
+		for _, a := range agents.list() {
+			a.Quit()
+		}
 	})
 }
 
-// keepReceipts opens the receipt store and connects it to cfg. It also loads the worker's key,
-// because each stored receipt names the worker.
+// keepReceipts opens the receipt store and connects it to cfg.
 func (f *workerFlags) keepReceipts(cfg *agent.Config, log *slog.Logger) (closeStore func() error, err error) {
 	if f.receiptsMiB < 1 || f.receiptsMiB > 1<<20 {
 		return nil, cmdline.Usage(fmt.Errorf("--receipts %d: must be 1 MiB to 1 TiB, or 0", f.receiptsMiB))
-	}
-	cfg.Key, err = agent.LoadKey(f.keyFile)
-	if err != nil {
-		return nil, err
 	}
 	public := cfg.Key.Public().(ed25519.PublicKey)
 	if f.receiptsDir != "" {
