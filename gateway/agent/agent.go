@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -62,6 +63,9 @@ type Agent struct {
 
 	gpuRunner *gpuRunner   // wraps the configured Runner; nil without a GPU
 	pool      *SandboxPool // the configured Runner; nil if that has another type
+
+	welcome    atomic.Pointer[workerv1.Welcome] // that of the latest session
+	benchmarks atomic.Int64                     // measurements of the speed that are in progress
 
 	quit     chan struct{} // closed by Quit
 	quitOnce sync.Once     // guards the closing of quit
@@ -139,7 +143,7 @@ func (a *Agent) Run(ctx context.Context) error {
 func (a *Agent) runSessions(ctx context.Context) error {
 	failures := 0
 	var s *session
-	for ctx.Err() == nil {
+	for a.tasks.awaitResume(ctx) {
 		begin := time.Now()
 		var err error
 		if s == nil {
@@ -164,6 +168,9 @@ func (a *Agent) runSessions(ctx context.Context) error {
 		stable := last != nil && last.admitted.Load() && time.Since(begin) > stableSession
 		if stable {
 			a.gateways.markConnected(last.addr)
+		}
+		if last != nil && last.left.Load() && stable {
+			continue
 		}
 		// An orchestrator that stopped responding may still accept connections, so try another.
 		if last != nil && last.silent.Load() && a.gateways.advance() {
@@ -284,7 +291,12 @@ func (a *Agent) buildProfile(ctx context.Context) error {
 // busy.
 func (a *Agent) measure(ctx context.Context) (mflops uint64, err error) {
 	for failures := 0; ; failures++ {
+		if !a.tasks.awaitResume(ctx) {
+			return 0, ctx.Err()
+		}
+		a.benchmarks.Add(1)
 		mflops, err = a.cfg.Measure(ctx, a.cfg.Runner)
+		a.benchmarks.Add(-1)
 		if !errors.Is(err, sandbox.ErrTimeout) {
 			return mflops, err
 		}
@@ -312,17 +324,18 @@ func (a *Agent) connect(ctx context.Context, addr gatewayAddr) (*session, error)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	s := &session{
-		agent:  a,
-		addr:   addr,
-		reader: wire.NewOrchestratorReader(a.cfg.MaxPayload),
-		acks:   make(map[uint64]struct{}),
+		agent:     a,
+		addr:      addr,
+		reader:    wire.NewOrchestratorReader(a.cfg.MaxPayload),
+		paceCheck: make(chan struct{}, 1),
+		acks:      make(map[uint64]struct{}),
 	}
 	dial, err := a.dialer(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
 	conn, err := socket.Dial(ctx, "ws"+strings.TrimPrefix(addr.base, "http")+workerPath, wire.Subprotocol,
-		socket.Options{Gather: s.gather, Go: a.writers.Go, Dial: dial, WriteTimeout: writeTimeout})
+		socket.Options{Gather: s.gather, Go: a.writers.Go, Dial: dial, WriteTimeout: writeTimeout, Traffic: &a.blobs.traffic})
 	if err != nil {
 		return nil, err
 	}

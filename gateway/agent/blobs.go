@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -31,6 +32,7 @@ type blobStore struct {
 	// onDownload is called when a request for a blob starts, and at every reportInterval during it.
 	onDownload func(name [32]byte)
 
+	traffic    atomic.Int64 // the bytes of all downloads and sessions
 	unfinished unfinishedDownload
 	loaders    sync.WaitGroup      // goroutines that load modules
 	loading    *semaphore.Weighted // see maxLoads

@@ -166,7 +166,7 @@ func (d *download) request(ctx context.Context, source string) error {
 	defer watcher.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	body := new(countingReader)
+	body := &countingReader{total: &d.store.traffic}
 	watcher.Go(func() { cancel(d.watch(ctx, source, &body.bytes)) })
 	resp, err := d.send(ctx, source)
 	if err == nil {
@@ -285,10 +285,12 @@ func (d *download) watch(ctx context.Context, source string, received *atomic.In
 type countingReader struct {
 	io.Reader
 	bytes atomic.Int64
+	total *atomic.Int64 // shared with other readers
 }
 
 func (r *countingReader) Read(p []byte) (int, error) {
 	n, err := r.Reader.Read(p)
 	r.bytes.Add(int64(n))
+	r.total.Add(int64(n))
 	return n, err
 }

@@ -46,6 +46,9 @@ func (s *session) initialCredits() int {
 
 // wantedCredits returns the number of tasks that the worker should hold now. The caller holds mu.
 func (tt *taskTable) wantedCredits(s *session) int {
+	if !tt.pause.wantsTasks() {
+		return 0
+	}
 	if !s.adaptsCredits() {
 		return s.initialCredits()
 	}
@@ -83,6 +86,9 @@ func (tt *taskTable) sendCredits(s *session, n int) {
 // scheduleReview starts the review timer if the credits could become wrong without any event: they
 // exceed the initial ones, or an idle worker has yet to return to those. The caller holds mu.
 func (tt *taskTable) scheduleReview(s *session) {
+	if !tt.pause.wantsTasks() {
+		return
+	}
 	sent, initial := s.offer.sent, s.initialCredits()
 	if s.offer.review == nil && !tt.draining && (sent > initial || sent < initial && len(tt.byToken) == 0) {
 		s.offer.review = time.AfterFunc(reviewInterval, func() { tt.reviewCredits(s) })

@@ -29,6 +29,9 @@ type session struct {
 	serverKey      []byte
 	limits         *workerv1.Limits
 	admitted       atomic.Bool
+	tier           atomic.Uint32
+	left           atomic.Bool             // the session was ended because of the agent's pace
+	paceCheck      chan struct{}           // has capacity 1; makes watch call checkPace
 	silent         atomic.Bool             // the session was closed because the orchestrator stopped responding
 	gpuBenchmarked atomic.Bool             // a GPU benchmark ran, and its result has not arrived yet
 	background     sync.WaitGroup          // goroutines that answer benchmarks or move to another orchestrator
@@ -146,6 +149,7 @@ func (s *session) handshake() error {
 	if welcome == nil {
 		return s.errorFor(in.Message)
 	}
+	a.welcome.Store(welcome)
 	s.limits = welcome.GetLimits()
 	s.offer.turnaround = time.Since(asked)
 	s.partialResult = welcome.GetPartialResult()
@@ -226,6 +230,7 @@ func (s *session) readLoop(ctx, sessionCtx context.Context) error {
 
 func (s *session) handleAdmitted(m *workerv1.Admitted) {
 	s.admitted.Store(true)
+	s.tier.Store(m.GetTier())
 	if s.gpuBenchmarked.Swap(false) {
 		s.agent.gpuRunner.setBenchmarkResult(m.GetProven().GetGpuMops() > 0)
 	}
@@ -257,6 +262,9 @@ func (s *session) returnTasks(why string, tokens ...uint64) {
 
 // runBenchmark runs a benchmark challenge and sends the answer.
 func (s *session) runBenchmark(ctx context.Context, c *workerv1.BenchmarkChallenge) {
+	s.agent.benchmarks.Add(1)
+	defer s.agent.benchmarks.Add(-1)
+	s.requestPaceCheck()
 	if c.GetAgain() != "" {
 		s.agent.cfg.Log.Warn("repeating the benchmark; this machine may have been busy", "cause", c.GetAgain())
 	}
@@ -299,7 +307,7 @@ func (s *session) send(m *workerv1.FromWorker) {
 }
 
 // watch closes the session if the orchestrator sends nothing for 2.5 ping intervals, and drains it
-// when ctx ends.
+// when ctx ends or the agent's pace requires it.
 func (s *session) watch(ctx, sessionCtx context.Context) {
 	interval := time.Duration(s.limits.GetPingIntervalMs()) * time.Millisecond
 	if interval <= 0 {
@@ -310,6 +318,7 @@ func (s *session) watch(ctx, sessionCtx context.Context) {
 	done := ctx.Done()
 	// Time during which this process was paused does not count as the orchestrator's silence.
 	lastCheck, resumedAt := time.Now(), time.Now()
+	var paceDue <-chan time.Time
 	for {
 		select {
 		case <-sessionCtx.Done():
@@ -317,6 +326,17 @@ func (s *session) watch(ctx, sessionCtx context.Context) {
 		case <-done:
 			s.drain(sessionCtx)
 			return
+		case <-paceDue:
+			s.requestPaceCheck()
+		case <-s.paceCheck:
+			var leave bool
+			leave, paceDue = s.agent.tasks.checkPace()
+			if leave {
+				s.agent.cfg.Log.Info("handing back all tasks because of a pause or a CPU limit")
+				s.left.Store(true)
+				s.drain(sessionCtx)
+				return
+			}
 		case <-tick.C:
 			now := time.Now()
 			if now.Sub(lastCheck) > interval {
@@ -338,11 +358,11 @@ func (s *session) watch(ctx, sessionCtx context.Context) {
 // costs the job an attempt.
 func (s *session) drain(sessionCtx context.Context) {
 	const why = "the worker is stopping"
-	s.agent.tasks.drain()
-	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{Reason: "stopping"}}})
-	waiting, left := s.agent.tasks.removeUnfinished(false)
+	paused := s.agent.tasks.drain(s)
+	cannotFinish := paused || s.left.Load()
+	waiting, left := s.agent.tasks.removeUnfinished(cannotFinish)
 	s.returnTasks(why, waiting...)
-	if left > 0 {
+	if left > 0 && !cannotFinish {
 		s.agent.cfg.Log.Info("stopping after the running tasks finish; interrupt again (Ctrl+C) to stop immediately",
 			"tasks", left, "at_most", s.agent.cfg.DrainTimeout)
 	}

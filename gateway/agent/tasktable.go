@@ -33,6 +33,7 @@ type taskTable struct {
 	closed   bool                 // guarded by mu
 	idle     chan struct{}        // created by whenEmpty, closed when byToken is empty; guarded by mu
 	stats    Stats                // guarded by mu
+	pause    pauseState           // guarded by mu
 	outbox   outbox               // guarded by mu
 
 	runners   int    // the limit for running; guarded by mu
@@ -60,6 +61,7 @@ type heldTask struct {
 	// arrived and started are the times at which the task joined and left the queue.
 	arrived, started time.Time
 
+	limitFrom time.Time            // the estimated start of its time limit; guarded by taskTable.mu
 	cancelled bool                 // removed from the table; guarded by taskTable.mu
 	stop      context.CancelFunc   // cancels the run; nil unless running; guarded by taskTable.mu
 	result    *workerv1.TaskResult // nil until there is one; guarded by taskTable.mu
@@ -71,6 +73,7 @@ type heldTask struct {
 
 func newTaskTable(a *Agent) *taskTable {
 	d := &taskTable{agent: a, runners: a.cfg.Runners, byToken: make(map[uint64]*heldTask)}
+	d.pause.holds = make(map[string]string)
 	d.wake.L = &d.mu
 	return d
 }
@@ -91,6 +94,7 @@ func (tt *taskTable) add(m *workerv1.TaskAssign, input []byte, download time.Dur
 		return false
 	}
 	it := &heldTask{assign: m, input: input, arrived: time.Now()}
+	it.limitFrom = it.arrived
 	tt.byToken[m.GetToken()] = it
 	tt.heldBytes += taskBytes(m)
 	tt.meter.received(len(input), download)
@@ -126,7 +130,7 @@ func (tt *taskTable) dequeue(ctx context.Context) (*heldTask, context.Context) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	for {
-		for (len(tt.queue) == 0 || tt.outputs > maxSpareBytes || tt.running >= tt.runners) && !tt.closed {
+		for !tt.canStart() && !tt.closed {
 			tt.wake.Wait()
 		}
 		if tt.closed {
@@ -145,6 +149,11 @@ func (tt *taskTable) dequeue(ctx context.Context) (*heldTask, context.Context) {
 		tt.lastStart = it.started
 		return it, run
 	}
+}
+
+// canStart reports whether a runner may take a task from the queue. The caller holds mu.
+func (tt *taskTable) canStart() bool {
+	return len(tt.queue) > 0 && tt.outputs <= maxSpareBytes && tt.running < tt.runners && !tt.pause.paused()
 }
 
 // run runs a task. began is the time at which its module was ready.
@@ -192,6 +201,9 @@ func (tt *taskTable) reportDownload(name [32]byte) {
 		if it.result == nil && ([32]byte(m.GetModule()) == name || slices.Contains(sharedHashes(m.GetShared()), name)) {
 			progress := &workerv1.TaskProgress{Token: token, Downloading: true}
 			tt.session.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskProgress{TaskProgress: progress}})
+			for _, held := range tt.byToken { // The report extends the deadlines of all tasks.
+				held.limitFrom = held.limitFrom.Add(min(reportInterval, time.Since(held.limitFrom)))
+			}
 			return
 		}
 	}
@@ -390,6 +402,8 @@ func (tt *taskTable) attach(s *session) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	tt.session = s
+	tt.draining = false
+	s.requestPaceCheck()
 	for _, it := range tt.byToken {
 		it.queued = false
 		it.sentAt = time.Time{}
@@ -408,10 +422,14 @@ func (tt *taskTable) detach(s *session) {
 	}
 }
 
-func (tt *taskTable) drain() {
+// drain announces that the worker is leaving, and refuses new tasks. Both happen under mu, because a refusal before the
+// announcement would use an attempt. It reports whether the agent is paused.
+func (tt *taskTable) drain(s *session) (paused bool) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	tt.draining = true
+	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{Reason: "stopping"}}})
+	return tt.pause.paused()
 }
 
 // removeUnfinished removes the tasks that are waiting to run and, if all is set, the running ones

@@ -34,6 +34,8 @@ var ErrQueueFull = errors.New("socket: outgoing queue is full")
 // goroutine, which exists only while there is work, writes the whole queue with one system call.
 // Read takes a pooled buffer when data is available and returns it once it is consumed.
 type bufferedConn struct {
+	traffic *atomic.Int64 // may be nil
+
 	raw          net.Conn
 	rawConn      syscall.RawConn // nil if raw does not expose a file descriptor
 	writeTimeout time.Duration
@@ -80,6 +82,7 @@ func newBufferedConn(raw net.Conn, opt Options) *bufferedConn {
 		bc.start = func(f func()) { go f() }
 	}
 	bc.writer = bc.flush
+	bc.traffic = opt.Traffic
 	bc.lastRead.Store(Clock())
 	if sc, ok := raw.(syscall.Conn); ok && canTryRead {
 		if rc, err := sc.SyscallConn(); err == nil {
@@ -96,6 +99,7 @@ func (bc *bufferedConn) Read(p []byte) (int, error) {
 		if bc.rawConn == nil || len(p) >= chunkSize {
 			n, err := bc.raw.Read(p)
 			if n > 0 {
+				bc.count(int64(n))
 				bc.lastRead.Store(Clock())
 			}
 			return n, err
@@ -125,6 +129,7 @@ func (bc *bufferedConn) fill() error {
 		return io.EOF
 	}
 	bc.lastRead.Store(Clock())
+	bc.count(int64(bc.readN))
 	bc.pos, bc.lim = 0, bc.readN
 	return nil
 }
@@ -312,15 +317,23 @@ func (bc *bufferedConn) write(batch []segment) (total int, err error) {
 // writeSegments writes segments with as few system calls as possible.
 func (bc *bufferedConn) writeSegments(segments []segment) error {
 	if len(segments) == 1 {
-		_, err := bc.raw.Write(segments[0].b)
+		n, err := bc.raw.Write(segments[0].b)
+		bc.count(int64(n))
 		return err
 	}
 	bufs := make(net.Buffers, len(segments))
 	for i := range segments {
 		bufs[i] = segments[i].b
 	}
-	_, err := bufs.WriteTo(bc.raw)
+	n, err := bufs.WriteTo(bc.raw)
+	bc.count(n)
 	return err
+}
+
+func (bc *bufferedConn) count(bytes int64) {
+	if bc.traffic != nil {
+		bc.traffic.Add(bytes)
+	}
 }
 
 // releaseQueue drops any unwritten data and frees the queue's memory. The caller holds mu.

@@ -46,6 +46,8 @@ type Options struct {
 	// Lobby, if set, is the poller that watches the connection while it is parked (see Conn.Rest).
 	// It MUST be closed after the connection.
 	Lobby *Lobby
+	// Traffic, if set, counts the bytes that are read and written.
+	Traffic *atomic.Int64
 	// Dial, if set, opens the network connection of an outgoing WebSocket. Default: TCP.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }

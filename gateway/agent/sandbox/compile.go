@@ -56,7 +56,7 @@ func (s *Sandbox) compile(ctx context.Context, name [32]byte, module []byte) err
 
 // compileSeparately puts a module into the cache with a child that exists only for this purpose.
 func (s *Sandbox) compileSeparately(ctx context.Context, name [32]byte, module []byte) error {
-	separate := &Sandbox{cfg: s.cfg}
+	separate := &Sandbox{cfg: s.cfg, group: s.group}
 	defer separate.stopChild()
 	defer func() { s.used.Add(separate.used.Load()) }()
 	if err := separate.ensureChild(ctx); err != nil {

@@ -19,6 +19,7 @@ import (
 // exchange frames with it, but any goroutine may call kill.
 type child struct {
 	cmd    *exec.Cmd
+	group  *processGroup
 	in     *os.File
 	out    *os.File
 	writer *bufio.Writer // joins the parts of a small request, so that the child wakes only once
@@ -37,7 +38,7 @@ type child struct {
 // startChild starts a child process from a locked OS thread, which then waits for it. The
 // parent-death signal fires when the forking thread exits, so that thread must live as long as the
 // child.
-func startChild(cfg Config) (*child, error) {
+func startChild(cfg Config, group *processGroup) (*child, error) {
 	inRead, inWrite, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrStart, err)
@@ -48,6 +49,7 @@ func startChild(cfg Config) (*child, error) {
 	}
 	c := &child{
 		cmd:    exec.Command(cfg.Command[0], cfg.Command[1:]...),
+		group:  group,
 		in:     inWrite,
 		out:    outRead,
 		writer: bufio.NewWriter(requestWriter(inWrite)),
@@ -80,6 +82,8 @@ func startChild(cfg Config) (*child, error) {
 		} else {
 			c.kill()
 		}
+		group.add(c.cmd.Process)
+		defer group.remove(c.cmd.Process)
 		started <- err
 		_ = c.cmd.Wait() // the exit status is in ProcessState
 	}()

@@ -6,12 +6,15 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"syscall"
 )
 
 // Other systems have no parent-death signal and no portable resource limits. There the parent's
 // timeouts are the only protection, and the child exits when its input is closed.
 
-func prepare(*exec.Cmd, Config) {}
+// prepare puts the child in its own process group, so that a shell's job control cannot continue it. The kernel also
+// ends a suspended group whose parent has died.
+func prepare(cmd *exec.Cmd, _ Config) { cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} }
 
 func adopt(*os.Process, Config) (release func(), err error) { return func() {}, nil }
 

@@ -115,6 +115,7 @@ type Sandbox struct {
 	token chan struct{}
 	child *child
 
+	group   *processGroup
 	modules *moduleSet
 	used    atomic.Int64 // in nanoseconds; see TimeUsed
 
@@ -135,6 +136,7 @@ func New(cfg Config) (*Sandbox, error) {
 // newSandbox returns a sandbox with a configuration whose defaults are set.
 func newSandbox(cfg Config) *Sandbox {
 	s := &Sandbox{cfg: cfg, token: make(chan struct{}, 1), modules: newModuleSet(cfg.MaxModules)}
+	s.group = new(processGroup)
 	s.token <- struct{}{}
 	return s
 }
@@ -352,7 +354,7 @@ func (s *Sandbox) ensureChild(ctx context.Context) error {
 			return fmt.Errorf("%w: open compilation cache: %w", ErrStart, err)
 		}
 	}
-	c, err := startChild(s.cfg)
+	c, err := startChild(s.cfg, s.group)
 	if err != nil {
 		return err
 	}

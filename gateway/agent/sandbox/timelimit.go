@@ -38,34 +38,36 @@ func (s *Sandbox) withLimit(ctx context.Context, limit time.Duration) (context.C
 	if s.cfg.CPUTime {
 		return s.child.withCPULimit(ctx, limit)
 	}
-	return context.WithTimeoutCause(ctx, limit, ErrTimeout)
+	return s.group.withTimeout(ctx, limit)
 }
 
 // withCPULimit returns a context that ends with ErrTimeout when the child has used limit more CPU time, or is
 // blocked. On a system that does not report CPU time, elapsed time counts.
 func (c *child) withCPULimit(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	if !hasCPUClock {
-		return context.WithTimeoutCause(ctx, limit, ErrTimeout)
+		return c.group.withTimeout(ctx, limit)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	begin := c.cpuTime()
-	go func() { cancel(awaitCPULimit(ctx, func() time.Duration { return c.cpuTime() - begin }, limit)) }()
+	used := func() time.Duration { return c.cpuTime() - begin }
+	go func() { cancel(c.group.awaitCPULimit(ctx, used, limit)) }()
 	return ctx, func() { cancel(nil) }
 }
 
 // awaitCPULimit returns ErrTimeout when used has reached limit or has not advanced for stallTimeout. It adds up
-// its own pauses instead of reading a clock, so the time for which this process was suspended does not count.
-func awaitCPULimit(ctx context.Context, used func() time.Duration, limit time.Duration) error {
+// its own pauses, so the time for which this process or the group was suspended does not count.
+func (g *processGroup) awaitCPULimit(ctx context.Context, used func() time.Duration, limit time.Duration) error {
 	var last, stalled time.Duration
 	for last < limit {
 		if stalled >= stallTimeout {
 			return fmt.Errorf("%w: the child has used no CPU time for %s", ErrTimeout, stallTimeout)
 		}
 		pause := min(max(limit-last, minCPUPoll), maxCPUPoll)
+		before := g.now()
 		if err := ctxtime.Sleep(ctx, pause); err != nil {
 			return err
 		}
-		stalled += pause
+		stalled += min(pause, g.now().Sub(before))
 		if now := used(); now > last {
 			last = now
 			stalled = 0

@@ -45,7 +45,7 @@ func TestOnlyABlockedChildTimesOutEarly(t *testing.T) {
 		for perMille, want := range []time.Duration{stallTimeout, 1000 * time.Minute} {
 			begin := time.Now()
 			used := func() time.Duration { return time.Since(begin) * time.Duration(perMille) / 1000 }
-			wantError(t, awaitCPULimit(t.Context(), used, time.Minute), ErrTimeout)
+			wantError(t, new(processGroup).awaitCPULimit(t.Context(), used, time.Minute), ErrTimeout)
 			if got := time.Since(begin).Round(time.Second); got != want {
 				t.Errorf("with %d thousandths of a CPU, timed out after %s, want %s", perMille, got, want)
 			}

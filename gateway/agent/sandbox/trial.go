@@ -48,6 +48,7 @@ func (s *Sandbox) TrialWithShared(
 	}
 	defer done()
 	own := newSandbox(s.cfg)
+	own.group = s.group
 	defer own.Close()
 	canary, err := own.trial(ctx, original, rewritten, shared, input, fuel)
 	s.used.Add(own.used.Load())

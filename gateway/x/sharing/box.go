@@ -5,7 +5,6 @@ import "github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 // A box is a sandbox and its state in the plan.
 type box struct {
 	*sandbox.Sandbox
-	suspended bool
 }
 
 func newBox(config sandbox.Config) (*box, error) {
@@ -13,4 +12,4 @@ func newBox(config sandbox.Config) (*box, error) {
 	return &box{Sandbox: s}, err
 }
 
-func (b *box) suspend(suspended bool) { b.suspended = suspended }
+func (b *box) suspend(suspended bool) { b.Suspend(suspended) }

@@ -22,6 +22,7 @@ type Set struct {
 	mu        sync.Mutex // guards the fields below, and those of all members and calls
 	scheduler fairshare.Scheduler
 	members   []*Member
+	suspended bool
 	planned   time.Time
 	timer     *time.Timer // nil unless a plan is scheduled
 }
@@ -61,6 +62,33 @@ func (s *Set) SetCores(cores int) {
 	s.plan()
 }
 
+// Suspend stops or continues all calls.
+func (s *Set) Suspend(suspended bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.suspended == suspended {
+		return
+	}
+	s.plan() // This accounts for the time until now.
+	s.suspended = suspended
+	s.plan()
+}
+
+// PIDs returns the IDs of the sandboxes' processes.
+func (s *Set) PIDs() (pids []int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, m := range s.members {
+		for _, c := range m.started {
+			pids = append(pids, c.box.PIDs()...)
+		}
+		for _, b := range m.idle {
+			pids = append(pids, b.PIDs()...)
+		}
+	}
+	return pids
+}
+
 // Join adds an operator with a share from 1 to fairshare.MaxShare. Operators MUST NOT have the same cache directory,
 // because the time of a compilation would reveal that another has used the module.
 func (s *Set) Join(share int, config sandbox.Config) (*Member, error) {
@@ -88,6 +116,9 @@ func (s *Set) plan() {
 	for _, m := range s.members {
 		m.operator.Demand = m.demand(now)
 	}
+	if s.suspended { // Nobody has used a core since the last plan.
+		s.planned = now
+	}
 	compete := s.scheduler.Plan(now.Sub(s.planned))
 	s.planned = now
 	for _, m := range s.members {
@@ -96,7 +127,7 @@ func (s *Set) plan() {
 	for _, m := range s.members {
 		m.grow()
 	}
-	if compete && s.timer == nil {
+	if compete && !s.suspended && s.timer == nil {
 		s.timer = time.AfterFunc(fairshare.Slice, s.endSlice)
 	}
 }
@@ -151,7 +182,7 @@ func (m *Member) grow() {
 		close(c.ready)
 	}
 	for _, c := range m.started[:min(m.operator.Cores, len(m.started))] {
-		c.box.suspend(false)
+		c.box.suspend(m.set.suspended)
 	}
 }
 

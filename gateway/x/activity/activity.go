@@ -1,0 +1,68 @@
+// Package activity describes how fast a worker may compute, and what it is doing for one operator.
+//
+// The worker protocol has no pause. A paused worker asks for no tasks, keeps its own only within their deadlines, and
+// hands them back by leaving. Pausing therefore works with every orchestrator, and gives a worker no new rights.
+package activity
+
+import "time"
+
+// A Pace is the state of a worker's sandboxes. Later values are more restrictive.
+type Pace int
+
+const (
+	Full    Pace = iota
+	Reduced      // the sandboxes are slower than their benchmark
+	Paused       // the sandboxes are suspended; the session stays open for up to ShortPause
+	Offline      // the worker hands its tasks back at once, and disconnects
+	// Stopped means that the whole process is about to be suspended, and could not hand its tasks back later. It drops
+	// the connection, so the orchestrator places them again without blame, but still accepts a result that comes first.
+	Stopped
+)
+
+const (
+	// ShortPause is the longest pause during which a worker keeps its tasks.
+	ShortPause = 30 * time.Second
+	// DeadlineMargin is the time that handing back a task may take.
+	DeadlineMargin = 2 * time.Second
+)
+
+// A Session holds the facts that decide whether a worker stays connected.
+type Session struct {
+	Pace         Pace
+	PausedFor    time.Duration
+	Benchmarking bool
+	TaskDue      bool // a task that was paused or slowed down is about to miss its deadline
+}
+
+// MustLeave reports whether the worker has to hand back its tasks and disconnect. A missed deadline would count
+// against it, and a benchmark that includes a pause could lower its tier. A departure does neither.
+func (s Session) MustLeave() bool {
+	if s.Pace == Paused && (s.Benchmarking || s.PausedFor >= ShortPause) {
+		return true
+	}
+	return s.Pace == Offline || s.TaskDue
+}
+
+// Status is a snapshot of the work for one operator. Its texts may come from the operator and its clients.
+type Status struct {
+	Server      string   `json:"server"`
+	Name        string   `json:"name"`
+	Description string   `json:"description"`
+	Connected   bool     `json:"connected"`
+	Tier        uint32   `json:"tier"`            // 0 unless the worker is admitted
+	Holds       []string `json:"holds,omitempty"` // the reasons for which it asks for no tasks
+	Running     []Task   `json:"running"`         // oldest first
+	Held        int      `json:"held"`            // includes queued tasks and unacknowledged results
+	Recorded    uint64   `json:"recorded"`
+	Rejected    uint64   `json:"rejected"`
+	Failed      uint64   `json:"failed"`
+	Bytes       int64    `json:"bytes"` // sent and received
+
+	Benchmarking bool `json:"benchmarking"`
+}
+
+// A Task is a task that has started.
+type Task struct {
+	Title   string    `json:"title"` // empty unless the client has published one
+	Started time.Time `json:"started"`
+}
