@@ -77,7 +77,7 @@ func (d *debt) observe(t *Terms) {
 	}
 	d.terms = t
 	d.offered = d.offered || t.Price != nil
-	if t.Ledger.JobSettled && 2*d.paid >= d.owed {
+	if d.results > 0 && t.Ledger.JobSettled && 2*d.paid >= d.owed {
 		*d = debt{policy: d.policy, terms: t, offered: d.offered, earned: d.earned}
 	}
 }
@@ -92,6 +92,7 @@ func (d *debt) advance(elapsed time.Duration) {
 		d.left = 0
 		d.results = 0
 		d.owed = 0
+		d.paid = 0
 		d.jobs = nil
 	case d.results < minUnpaid:
 	case d.terms.Held && d.held/heldFactor < d.policy.Timeout:
