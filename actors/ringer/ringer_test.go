@@ -63,3 +63,10 @@ func TestRingerStaysInThePoolOfItsOriginal(t *testing.T) {
 		t.Errorf("the ringer's pool is %q", spec.Pool)
 	}
 }
+
+func TestRingerHasTheTitleOfItsOriginal(t *testing.T) {
+	spec, _ := specOf(&job.State{Spec: &eventv1.JobSpec{Title: "Primes"}, Verdict: &eventv1.TaskVerified{}})
+	if spec.Title != "Primes" {
+		t.Errorf("the ringer's title is %q", spec.Title)
+	}
+}
