@@ -38,6 +38,7 @@ type workerFlags struct {
 	operators                       operatorFlags
 	keyFile, ownerKeyFile, cacheDir string
 	invitation, invitationFile      string
+	displayName                     displayName
 	privateMirrors                  bool
 	sandboxes, prefetch             int
 	memoryMiB, mflops               uint64
@@ -94,6 +95,7 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flaggroup.Add(cmd, flaggroup.Common, "server", "sandboxes", "memory", "gpu")
 	f.operators.register(cmd)
 	flaggroup.Add(cmd, "Identity", "key-file", "owner-key-file", "invitation", "invitation-file")
+	f.displayName.register(cmd)
 	flaggroup.Add(cmd, "Task", "prefetch", "max-chunk", "mflops", "nice", "engine", "require-confinement",
 		"drain-timeout")
 	flaggroup.Add(cmd, "Download and Storage", "private-mirrors", "cache-dir", "receipts-dir", "receipts")
@@ -116,6 +118,7 @@ func Command() *cobra.Command {
 		},
 	}
 	f.register(cmd)
+	cmd.AddCommand(recordCommand())
 	return cmd
 }
 
@@ -180,6 +183,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		Profile: &eventv1.Profile{
 			Mflops:        f.mflops,
 			MaxChunkBytes: f.maxChunkMiB * mebibyte,
+			DisplayName:   string(f.displayName),
 		},
 		Measure:        measureSpeed,
 		CacheDir:       f.cacheDir,

@@ -16,11 +16,12 @@ func TestLeanMember(t *testing.T) {
 	tc := newCluster(t, false)
 	full, lean := tc.addNode(), tc.addNode("--lean")
 	tc.start()
-	tc.startWorkers(2)
+	tc.startWorkers(2, "--display-name", "Ada")
 	primes := tc.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 	tasks := site.SmallTasks(site.Rand(t), 10)
 	tc.Submit(primes, "lean", tasks, nil)
 	tc.AwaitVerified(tasks)
+	tc.AwaitLeaderboard(lean.addr, 2*uint64(len(tasks)), "Ada", "Ada")
 
 	runOnLean := func(args ...string) site.Result {
 		return site.Command(t, nil, append([]string{"--address", "http://" + lean.addr}, args...)...)
