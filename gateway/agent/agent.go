@@ -124,6 +124,7 @@ func (a *Agent) Quit() { a.quitOnce.Do(func() { close(a.quit) }) }
 func (a *Agent) Run(ctx context.Context) error {
 	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
+	defer a.watchPayment(ctx)()
 	var runners sync.WaitGroup
 	a.tasks.startRunners(func() { runners.Go(func() { a.tasks.runLoop(runCtx) }) })
 	defer a.writers.Close()

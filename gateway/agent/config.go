@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/pool"
+	"github.com/shardy-network/orchestrator/gateway/x/pay"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -109,6 +110,10 @@ type Config struct {
 	// Dishonesty, if set, may alter a result before it is signed. It makes the worker dishonest,
 	// for demonstrations and tests of verification.
 	Dishonesty func(t Task, r *Result)
+
+	// Payment, if set, follows the operator's payments, and keeps the agent from working while it objects.
+	// Each agent needs its own.
+	Payment *pay.Watcher
 
 	// OnReceipt, if set, is called with every receipt that the orchestrator signs. It runs on the
 	// goroutine that reads the socket, so it MUST NOT wait for the agent. It MUST NOT modify its

@@ -156,6 +156,9 @@ func (s *session) handshake() error {
 	if pool := welcome.GetPool(); pool != "" {
 		a.cfg.Log.Info("connected as a member of a pool", "pool", pool)
 	}
+	if a.cfg.Payment != nil {
+		a.cfg.Payment.Connected(welcome.GetPool() != "")
+	}
 	a.tasks.resume(p.Held, welcome.GetResume())
 	a.gateways.learn(welcome.GetDoors(), s.serverKey)
 	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_ProfileV2{ProfileV2: &workerv1.ProfileV2{Profile: a.profile}}})

@@ -33,6 +33,9 @@ func (a *Agent) Status() activity.Status {
 		Bytes:        a.blobs.traffic.Load(),
 		Benchmarking: a.benchmarks.Load() > 0,
 	}
+	if a.cfg.Payment != nil {
+		status.Pay = a.cfg.Payment.Status()
+	}
 	if tt.session != nil {
 		status.Connected = true
 		status.Tier = tt.session.tier.Load()

@@ -234,6 +234,9 @@ func (tt *taskTable) finish(it *heldTask, r Result, began time.Time, err error) 
 		it.output = r.Output
 		tt.outputs += len(r.Output)
 		tt.outbox.put(it.assign.GetToken(), out)
+		if payment := tt.agent.cfg.Payment; payment != nil {
+			payment.Record(it.assign.GetJob(), r.Fuel)
+		}
 		tt.meter.ran(len(r.Output), time.Since(began))
 		tt.adjustCredits()
 	}

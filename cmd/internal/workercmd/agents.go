@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/operators"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/x/pay"
 	"github.com/shardy-network/orchestrator/gateway/x/sharing"
 )
 
@@ -19,6 +20,7 @@ type agentSet struct {
 	template  agent.Config // lacks all that depends on the operator
 	box       sandbox.Config
 	sandboxes *sharing.Set
+	wallet    *pay.Wallet
 	drop      bool // see dropConnections
 
 	mu     sync.Mutex
@@ -89,6 +91,7 @@ func (s *agentSet) configFor(o *operators.Operator) (cfg agent.Config, err error
 	cfg.Server = o.Servers[0]
 	cfg.Servers = o.Servers[1:]
 	cfg.Invitation = o.Invitation
+	cfg.Payment = pay.NewWatcher(s.wallet, o.Discovered)
 	if o.Discovered {
 		cfg.PrivateMirrors = s.operators.Discovery.AllowPrivate
 		cfg.PublicOnly = !s.operators.Discovery.AllowPrivate

@@ -59,7 +59,14 @@ func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger) (wait fu
 	running.Go(func() {
 		for pause := time.Second; ctx.Err() == nil; pause = min(2*pause, time.Minute) {
 			begun := time.Now()
-			err := headless.Run(ctx, headless.Config{Server: f.servers[0], Profile: profile, Drain: f.drain, Log: log, Invitation: f.invitation})
+			err := headless.Run(ctx, headless.Config{
+				Server:     f.servers[0],
+				Profile:    profile,
+				Drain:      f.drain,
+				Log:        log,
+				Invitation: f.invitation,
+				Storage:    f.payment.browserStorage(),
+			})
 			if err == nil {
 				return
 			}

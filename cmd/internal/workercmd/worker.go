@@ -36,6 +36,7 @@ const mebibyte = 1 << 20
 type workerFlags struct {
 	servers                         []string
 	operators                       operatorFlags
+	payment                         paymentFlags
 	keyFile, ownerKeyFile, cacheDir string
 	invitation, invitationFile      string
 	displayName                     displayName
@@ -94,6 +95,7 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
 	flaggroup.Add(cmd, flaggroup.Common, "server", "sandboxes", "memory", "gpu")
 	f.operators.register(cmd)
+	f.payment.register(cmd)
 	flaggroup.Add(cmd, "Identity", "key-file", "owner-key-file", "invitation", "invitation-file")
 	f.displayName.register(cmd)
 	flaggroup.Add(cmd, "Task", "prefetch", "max-chunk", "mflops", "nice", "engine", "require-confinement",
@@ -197,6 +199,10 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
+	wallet, err := f.wallet(cmd, cfg.Key)
+	if err != nil {
+		return cmdline.Usage(err)
+	}
 	if f.ownerKeyFile != "" {
 		cfg.OwnerKey, err = agent.LoadKey(f.ownerKeyFile)
 		if err != nil {
@@ -226,6 +232,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	defer closeGPU()
 	agents := &agentSet{
 		operators: served,
+		wallet:    wallet,
 		template:  cfg,
 		box:       box,
 		sandboxes: sharing.NewSet(f.sandboxes),

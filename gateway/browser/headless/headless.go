@@ -5,6 +5,7 @@ package headless
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -13,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	cdppage "github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 
 	"github.com/shardy-network/orchestrator/events/ctxtime"
@@ -52,7 +54,8 @@ type Config struct {
 	Log     *slog.Logger
 	Flags   []chromedp.ExecAllocatorOption // added after the default flags
 
-	Invitation string // an invitation to a pool, or empty
+	Invitation string            // an invitation to a pool, or empty
+	Storage    map[string]string // entries of localStorage to set before the page runs
 }
 
 // loadTimeout is how long the page may take to enable its Start button.
@@ -69,6 +72,9 @@ func Run(ctx context.Context, cfg Config) error {
 	defer stop()
 	browser, stop = chromedp.NewContext(browser)
 	defer stop()
+	if err := presetStorage(browser, cfg.Storage); err != nil {
+		return fmt.Errorf("pass the settings to the browser: %w", err)
+	}
 	page := cfg.Server + "/join"
 	if cfg.Invitation != "" {
 		page += "#invitation=" + cfg.Invitation
@@ -83,6 +89,17 @@ func Run(ctx context.Context, cfg Config) error {
 		return err
 	}
 	return pressStop(browser, cfg.Drain)
+}
+
+func presetStorage(browser context.Context, entries map[string]string) error {
+	encoded, err := json.Marshal(entries)
+	if err != nil {
+		return err
+	}
+	source := fmt.Sprintf("Object.assign(localStorage, %s)", encoded)
+	script := cdppage.AddScriptToEvaluateOnNewDocumentParams{Source: source}
+	_, err = chromedp.Call(browser, cdppage.AddScriptToEvaluateOnNewDocument, script)
+	return err
 }
 
 // Options returns the flags that start Chromium with WebGPU and without a window.

@@ -4,7 +4,11 @@
 // hands them back by leaving. Pausing therefore works with every orchestrator, and gives a worker no new rights.
 package activity
 
-import "time"
+import (
+	"time"
+
+	"github.com/shardy-network/orchestrator/gateway/x/pay"
+)
 
 // A Pace is the state of a worker's sandboxes. Later values are more restrictive.
 type Pace int
@@ -59,6 +63,8 @@ type Status struct {
 	Bytes       int64    `json:"bytes"` // sent and received
 
 	Benchmarking bool `json:"benchmarking"`
+
+	Pay pay.Status `json:"pay"`
 }
 
 // A Task is a task that has started.

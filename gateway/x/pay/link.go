@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"sync/atomic"
 	"time"
 )
 
@@ -22,10 +23,11 @@ const (
 
 // Link connects a Watcher to the agent that works for one operator.
 type Link struct {
-	HTTP   *http.Client
-	Server func() string       // returns the base URL of the orchestrator in use
-	Stop   func(reason string) // keeps the agent from taking tasks, until it is called with ""
-	Log    *slog.Logger
+	HTTP    *http.Client
+	Server  func() string       // returns the base URL of the orchestrator in use
+	Stop    func(reason string) // keeps the agent from taking tasks, until it is called with ""
+	Traffic *atomic.Int64       // counts the bytes of the requests and answers
+	Log     *slog.Logger
 }
 
 // errNoTerms means that the orchestrator has no ledger, or is of a release without terms.
@@ -92,5 +94,6 @@ func (l Link) request(ctx context.Context, method, path string, body []byte) (st
 	}
 	defer res.Body.Close()
 	answer, err = io.ReadAll(io.LimitReader(res.Body, maxAnswerBytes))
+	l.Traffic.Add(int64(len(path) + len(body) + len(answer)))
 	return res.StatusCode, answer, err
 }

@@ -52,9 +52,9 @@ type Ledger struct {
 
 // Price is the price of one agreeing result, before the stake bonus and the treasury's share.
 type Price struct {
-	PerMegafuel uint64 `json:"per_megafuel,string"`
-	Least       uint64 `json:"least,string"`
-	Most        uint64 `json:"most,string"` // 0 means no limit
+	PerMegafuel uint64 `json:"per_megafuel"`
+	Least       uint64 `json:"least"`
+	Most        uint64 `json:"most"` // 0 means no limit
 }
 
 // of estimates the price of a result. It uses floating point so that no offer can cause an overflow.

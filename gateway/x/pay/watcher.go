@@ -29,8 +29,8 @@ var errUnproven = errors.New("the operator's ledger does not match the genesis")
 // of the ledger.
 type Status struct {
 	Price     *Price `json:"price,omitempty"` // nil if the work is not paid
-	Earned    uint64 `json:"earned,string"`
-	Balance   uint64 `json:"balance,string"`
+	Earned    uint64 `json:"earned"`
+	Balance   uint64 `json:"balance"`
 	Held      bool   `json:"held"`
 	Verified  bool   `json:"verified"`
 	Objection string `json:"objection,omitempty"`
