@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
+	"encoding/hex"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -238,7 +239,8 @@ func (s *session) handleAdmitted(m *workerv1.Admitted) {
 		s.agent.gpuRunner.setBenchmarkResult(m.GetProven().GetGpuMops() > 0)
 	}
 	n := s.agent.tasks.admit(s, m.GetMaxCredits())
-	s.agent.cfg.Log.Info("admitted", "tier", m.GetTier(), "mflops", m.GetProven().GetMflops(), "credits", n)
+	s.agent.cfg.Log.Info("admitted", "tier", m.GetTier(), "mflops", m.GetProven().GetMflops(), "credits", n,
+		"operator_key", hex.EncodeToString(s.serverKey))
 	if s.agent.cfg.OnSession != nil {
 		s.agent.cfg.OnSession(m.GetTier())
 	}

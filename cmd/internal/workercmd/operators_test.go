@@ -1,0 +1,71 @@
+package workercmd
+
+import (
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/actors/x/fairshare"
+	"github.com/shardy-network/orchestrator/cmd/internal/operators"
+	"github.com/shardy-network/orchestrator/gateway/agent"
+)
+
+func chooseFrom(t *testing.T, args string) (operators.Config, error) {
+	var f workerFlags
+	cmd := new(cobra.Command)
+	f.register(cmd)
+	if err := cmd.ParseFlags(strings.Fields(args)); err != nil {
+		t.Fatal(err)
+	}
+	return f.chooseOperators(cmd)
+}
+
+func TestInvalidOperatorFlagsAreRefused(t *testing.T) {
+	for args, want := range map[string]string{
+		"--operator a,share=0":             "1 to 1000",
+		"--operator a,share=1,b,share=2":   "repeated",
+		"--operator share=2":               "want an address",
+		"--operator a,key=12":              "64 hexadecimal",
+		"--operator a,weight=2":            "unknown option",
+		"--operator a --operator b,a":      "same address",
+		"--operator a --invitation x":      "is for --server",
+		"--operator a,shardy-invitation.x": "into a file",
+		"--mesh-bootstrap a":               "needs --mesh-genesis",
+		"--mesh-genesis operators.go":      "not a genesis",
+	} {
+		if _, err := chooseFrom(t, args); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", args, err, want)
+		}
+	}
+}
+
+func TestOperatorsShareNoInvitationCacheOrTrust(t *testing.T) {
+	served, err := chooseFrom(t, "--server http://a --invitation secret --operator b")
+	if err != nil {
+		t.Fatal(err)
+	}
+	served.Discovery = new(operators.Discovery)
+	template := agent.Config{CacheDir: t.TempDir(), Log: slog.Default(), PrivateMirrors: true}
+	s := &agentSet{operators: served, template: template}
+	caches := map[string]bool{template.CacheDir: true}
+	found := &operators.Operator{Servers: []string{"http://a"}, Key: []byte("key"), Discovered: true}
+	for i, o := range append(served.Named, found) {
+		cfg, err := s.configFor(o)
+		if err != nil || caches[cfg.CacheDir] || (cfg.Invitation != "") != (i == 0) || cfg.PublicOnly != o.Discovered {
+			t.Errorf("operator %d: %+v, %v", i, cfg, err)
+		}
+		caches[cfg.CacheDir] = true
+	}
+}
+
+func FuzzParseOperator(f *testing.F) {
+	f.Add("https://a,b:1,share=3,invitation-file=x,key=" + strings.Repeat("0", 64))
+	f.Fuzz(func(t *testing.T, text string) {
+		o, err := parseOperator(text, func(string) (string, error) { return "", nil })
+		if err == nil && (len(o.Servers) == 0 || o.Share < 1 || o.Share > fairshare.MaxShare) {
+			t.Fatalf("accepted %+v", o)
+		}
+	})
+}
