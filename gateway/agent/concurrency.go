@@ -1,5 +1,9 @@
 package agent
 
+import (
+	"time"
+)
+
 // SetRunners changes the number of tasks that run concurrently, which is at least 1, and the credits with it. Tasks
 // that have started continue. The number of cores in the worker's profile stays the same.
 func (a *Agent) SetRunners(n int) {
@@ -33,4 +37,12 @@ func (a *Agent) setConnected(connected bool) {
 	if a.pool != nil {
 		a.pool.member.SetConnected(connected)
 	}
+}
+
+// lastDelayed returns the last time at which the worker's other operators kept all of this one's tasks waiting.
+func (a *Agent) lastDelayed() time.Time {
+	if a.pool == nil {
+		return time.Time{}
+	}
+	return a.pool.member.LastDelayed()
 }

@@ -1,16 +1,21 @@
 package agent
 
 import (
+	"context"
 	"crypto/ed25519"
 	"errors"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"testing"
+	"time"
 
 	"golang.org/x/sync/semaphore"
 
+	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/x/mirror"
+	"github.com/shardy-network/orchestrator/gateway/x/sharing"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -50,4 +55,38 @@ func TestChallengesAreBoundedAboveAFullBatch(t *testing.T) {
 	if accepted < 4096 || accepted > 10_000 {
 		t.Fatalf("accepted %d challenges", accepted)
 	}
+}
+
+func TestOnlyATaskThatOthersDelayedIsHandedBackAtItsDeadline(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		set := sharing.NewSet(1)
+		joinWithEndlessCall := func() *sharing.Member {
+			m, err := set.Join(1, sandbox.Config{})
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(m.Close)
+			go m.Do(t.Context(), func(ctx context.Context, _ *sandbox.Sandbox) error {
+				<-ctx.Done()
+				return nil
+			})
+			return m
+		}
+		_, key, _ := ed25519.GenerateKey(nil)
+		a, err := New(Config{Server: "http://a", Key: key, Runner: NewSharedPool(joinWithEndlessCall())})
+		if err != nil {
+			t.Fatal(err)
+		}
+		assign := &workerv1.TaskAssign{ExecutionTimeoutMs: 10_000}
+		a.tasks.byToken[1] = &heldTask{assign: assign, arrived: time.Now(), limitFrom: time.Now()}
+		time.Sleep(9500 * time.Millisecond)
+		if leave, again := a.tasks.checkPace(); leave || again == nil {
+			t.Fatal("a task that has a core must be kept and watched")
+		}
+		joinWithEndlessCall()
+		time.Sleep(200 * time.Millisecond)
+		if leave, _ := a.tasks.checkPace(); !leave {
+			t.Fatal("the task will miss its deadline")
+		}
+	})
 }

@@ -105,9 +105,11 @@ func (tt *taskTable) checkPace() (leave bool, again <-chan time.Time) {
 	p := &tt.pause
 	facts := activity.Session{Pace: p.pace, PausedFor: now.Sub(p.pausedAt), Benchmarking: tt.agent.benchmarks.Load() > 0}
 	slow := p.pace != activity.Full
-	watch := slow
+	// Other operators can begin to delay a task at any time.
+	watch := slow || tt.agent.pool != nil && len(tt.byToken) > 0
+	displaced := tt.agent.lastDelayed()
 	for _, it := range tt.byToken {
-		delayed := slow || it.arrived.Before(p.changed)
+		delayed := slow || it.arrived.Before(p.changed) || it.arrived.Before(displaced)
 		if !delayed || it.result != nil {
 			continue
 		}

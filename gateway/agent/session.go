@@ -337,7 +337,7 @@ func (s *session) watch(ctx, sessionCtx context.Context) {
 			var leave bool
 			leave, paceDue = s.agent.tasks.checkPace()
 			if leave {
-				s.agent.cfg.Log.Info("handing back all tasks because of a pause or a CPU limit")
+				s.agent.cfg.Log.Info("handing back all tasks because of a pause, a CPU limit or other operators")
 				s.left.Store(true)
 				s.drain(sessionCtx)
 				return

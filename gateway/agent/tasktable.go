@@ -104,6 +104,9 @@ func (tt *taskTable) add(m *workerv1.TaskAssign, input []byte, download time.Dur
 	}
 	tt.queue = append(tt.queue, it)
 	tt.stats.Taken++
+	if len(tt.byToken) == 1 {
+		tt.session.requestPaceCheck()
+	}
 	tt.session.queueAck(m.GetToken())
 	tt.wake.Signal()
 	return true

@@ -34,17 +34,18 @@ type Member struct {
 	operator *fairshare.Operator
 	started  []*call // oldest first
 	waiting  []*call // oldest first
-	idle     []*box
+	idle     []*sandbox.Sandbox
 	closed   bool
 	offline  bool           // see SetConnected
+	delayed  time.Time      // see LastDelayed
 	open     sync.WaitGroup // counts the sandboxes that have not been closed
 }
 
 type call struct {
 	arrived time.Time
 	abort   context.CancelCauseFunc
-	box     *box          // nil while the call waits
-	ready   chan struct{} // closed when box is set
+	box     *sandbox.Sandbox // nil while the call waits
+	ready   chan struct{}    // closed when box is set
 }
 
 // NewSet returns a set that runs one call per core. Processes start when they are needed.
@@ -110,6 +111,13 @@ func (m *Member) SetConnected(connected bool) {
 	m.set.plan()
 }
 
+// LastDelayed returns the last time at which the operator had calls while others had all cores.
+func (m *Member) LastDelayed() time.Time {
+	m.set.mu.Lock()
+	defer m.set.mu.Unlock()
+	return m.delayed
+}
+
 // plan makes a new plan and carries it out. The caller holds mu.
 func (s *Set) plan() {
 	now := time.Now()
@@ -126,6 +134,9 @@ func (s *Set) plan() {
 	}
 	for _, m := range s.members {
 		m.grow()
+		if m.operator.Calls > 0 && m.operator.Cores == 0 {
+			m.delayed = now
+		}
 	}
 	if compete && !s.suspended && s.timer == nil {
 		s.timer = time.AfterFunc(fairshare.Slice, s.endSlice)
@@ -163,7 +174,7 @@ func (m *Member) shrink() {
 		m.idle = slices.Delete(m.idle, 0, 1)
 	}
 	for _, c := range m.started[min(m.operator.Cores, keep):] {
-		c.box.suspend(true)
+		c.box.Suspend(true)
 	}
 }
 
@@ -182,18 +193,18 @@ func (m *Member) grow() {
 		close(c.ready)
 	}
 	for _, c := range m.started[:min(m.operator.Cores, len(m.started))] {
-		c.box.suspend(m.set.suspended)
+		c.box.Suspend(m.set.suspended)
 	}
 }
 
 // takeBox prefers the sandbox that was used last, which most likely has the next call's module.
-func (m *Member) takeBox() (*box, error) {
+func (m *Member) takeBox() (*sandbox.Sandbox, error) {
 	if n := len(m.idle); n > 0 {
 		b := m.idle[n-1]
 		m.idle = slices.Delete(m.idle, n-1, n)
 		return b, nil
 	}
-	b, err := newBox(m.config)
+	b, err := sandbox.New(m.config)
 	if err == nil {
 		m.open.Add(1)
 	}
@@ -201,7 +212,7 @@ func (m *Member) takeBox() (*box, error) {
 }
 
 // discard closes a sandbox in the background, because the caller holds the set's lock.
-func (m *Member) discard(b *box) {
+func (m *Member) discard(b *sandbox.Sandbox) {
 	go func() {
 		defer m.open.Done()
 		_ = b.Close() // It cannot fail.
@@ -231,7 +242,7 @@ func (m *Member) try(ctx context.Context, arrived time.Time, f func(context.Cont
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	err := f(ctx, c.box.Sandbox)
+	err := f(ctx, c.box)
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
