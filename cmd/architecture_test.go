@@ -68,6 +68,7 @@ var importers = map[string][]string{
 	"github.com/ebitengine/purego":      {"gateway/agent/gpu"},
 	"connectrpc.com":                    {"gateway/operator", "gateway/client", "proto", "cmd"},
 	"github.com/spf13/cobra":            {"cmd"},
+	"github.com/shirou/gopsutil":        {"cmd/internal/guest/machine"},
 	"github.com/aws":                    {"events/blobs"},
 	"filippo.io/age":                    {"cmd/shardy/internal/backup"},
 	"github.com/sugarme":                {"cmd/shardy/internal/tokenize"},

@@ -93,6 +93,7 @@ func (f *serveFlags) dev(ctx context.Context, cfg orchestrator.Config, workers, 
 		for i := range workers + liars + colluders {
 			args := []string{
 				"worker", "--server", server, "--sandboxes", "1",
+				"--on-battery", "--state-dir", "none", "--no-display",
 				"--key-file", filepath.Join(dir, fmt.Sprintf("worker-%d.key", i+1)),
 				"--cache-dir", cfg.Sandbox.CacheDir,
 				"--nice", "0", // At a low priority, they could not pass the benchmark while this machine is busy.

@@ -10,6 +10,10 @@ func (a *Agent) SetRunners(n int) {
 	tt := a.tasks
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
+	if n < tt.runners && tt.session != nil { // The Runner may suspend tasks that have started.
+		tt.pause.changed = time.Now()
+		tt.session.requestPaceCheck()
+	}
 	tt.runners = max(n, 1)
 	tt.addLoops()
 	tt.adjustCredits()

@@ -14,7 +14,7 @@ const paceInterval = 250 * time.Millisecond
 type pauseState struct {
 	holds    map[string]string // reasons by name
 	pace     activity.Pace
-	changed  time.Time     // when pace was last set
+	changed  time.Time     // tasks that arrived before this time may have been delayed
 	pausedAt time.Time     // when resumed was created
 	resumed  chan struct{} // closed when the pause ends; nil unless the agent is paused
 }

@@ -61,20 +61,22 @@ func PlainWhole(text string) (string, error) {
 
 // ReadNumbers wraps the numeric flags of c and of its subcommands in [numberValue].
 func ReadNumbers(c *cobra.Command) {
-	wrap := func(f *pflag.Flag) {
-		switch f.Value.Type() {
-		case "int", "int8", "int16", "int32", "int64", "uint", "uint8", "uint16", "uint32", "uint64", "float32", "float64", "duration":
-			if _, done := f.Value.(numberValue); !done {
-				f.Value = numberValue{f.Value}
-				if f.DefValue == "0s" {
-					f.DefValue = "0" // pflag leaves a default of "0" out of the help, but not "0s" for a wrapped value.
-				}
-			}
-		}
-	}
-	c.Flags().VisitAll(wrap)
-	c.PersistentFlags().VisitAll(wrap)
+	c.Flags().VisitAll(ReadNumber)
+	c.PersistentFlags().VisitAll(ReadNumber)
 	for _, sub := range c.Commands() {
 		ReadNumbers(sub)
+	}
+}
+
+// ReadNumber wraps one flag in [numberValue] if it is numeric.
+func ReadNumber(f *pflag.Flag) {
+	switch f.Value.Type() {
+	case "int", "int8", "int16", "int32", "int64", "uint", "uint8", "uint16", "uint32", "uint64", "float32", "float64", "duration":
+		if _, done := f.Value.(numberValue); !done {
+			f.Value = numberValue{f.Value}
+			if f.DefValue == "0s" {
+				f.DefValue = "0" // pflag leaves a default of "0" out of the help, but not "0s" for a wrapped value.
+			}
+		}
 	}
 }

@@ -29,7 +29,7 @@ func Logger(w io.Writer, format, level string) (*slog.Logger, error) {
 
 // IsTerminal reports whether w is a terminal whose user accepts colours.
 func IsTerminal(w io.Writer) bool {
-	f, ok := w.(*os.File)
+	f, ok := w.(interface{ Stat() (os.FileInfo, error) })
 	if !ok || os.Getenv("NO_COLOR") != "" {
 		return false
 	}

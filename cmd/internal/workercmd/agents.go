@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/operators"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/x/activity"
 	"github.com/shardy-network/orchestrator/gateway/x/pay"
 	"github.com/shardy-network/orchestrator/gateway/x/sharing"
 )
@@ -23,9 +24,12 @@ type agentSet struct {
 	wallet    *pay.Wallet
 	drop      bool // see dropConnections
 
-	mu     sync.Mutex
-	agents []*agent.Agent // guarded by mu
-	cores  int            // guarded by mu
+	mu           sync.Mutex
+	agents       []*agent.Agent // guarded by mu
+	pace         activity.Pace  // guarded by mu
+	hold         string         // guarded by mu
+	endedTraffic int64          // the bytes of the agents that have ended; guarded by mu
+	cores        int            // guarded by mu
 }
 
 // validate checks the template at once, because the first agent may start much later.
@@ -51,8 +55,8 @@ func (s *agentSet) list() []*agent.Agent {
 	return slices.Clone(s.agents)
 }
 
-// setCores sets the number of tasks that run at once, for all operators together.
-func (s *agentSet) setCores(cores int) {
+// SetCores sets the number of tasks that run at once, for all operators together.
+func (s *agentSet) SetCores(cores int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cores = cores
@@ -62,16 +66,65 @@ func (s *agentSet) setCores(cores int) {
 	}
 }
 
+// SetPace implements guest.Worker.
+func (s *agentSet) SetPace(pace activity.Pace) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pace = pace
+	for _, a := range s.agents {
+		a.SetPace(pace)
+	}
+}
+
+// ownerHold is the name of the hold that SetHold sets.
+const ownerHold = "owner"
+
+// SetHold implements guest.Worker.
+func (s *agentSet) SetHold(reason string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hold = reason
+	for _, a := range s.agents {
+		a.SetHold(ownerHold, reason)
+	}
+}
+
+// Suspend implements guest.Worker.
+func (s *agentSet) Suspend(suspended bool) { s.sandboxes.Suspend(suspended) }
+
+// Statuses implements guest.Worker.
+func (s *agentSet) Statuses() []activity.Status {
+	all := []activity.Status{}
+	for _, a := range s.list() {
+		all = append(all, a.Status())
+	}
+	return all
+}
+
+// Traffic implements guest.Worker.
+func (s *agentSet) Traffic() int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	total := s.endedTraffic
+	for _, a := range s.agents {
+		total += a.Status().Bytes
+	}
+	return total
+}
+
 func (s *agentSet) add(a *agent.Agent) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	a.SetRunners(s.cores)
+	a.SetPace(s.pace)
+	a.SetHold(ownerHold, s.hold)
 	s.agents = append(s.agents, a)
 }
 
 func (s *agentSet) remove(a *agent.Agent) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.endedTraffic += a.Status().Bytes
 	s.agents = slices.DeleteFunc(s.agents, func(other *agent.Agent) bool { return other == a })
 }
 
@@ -88,6 +141,9 @@ func (s *agentSet) confinement(ctx context.Context) (sandbox.Confinement, error)
 // configFor returns the configuration of an operator's agent, without a Runner.
 func (s *agentSet) configFor(o *operators.Operator) (cfg agent.Config, err error) {
 	cfg = s.template
+	s.mu.Lock()
+	cfg.Runners = max(s.cores, 1)
+	s.mu.Unlock()
 	cfg.Server = o.Servers[0]
 	cfg.Servers = o.Servers[1:]
 	cfg.Invitation = o.Invitation

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/cmd/internal/guest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/gpu"
@@ -47,7 +48,7 @@ func (f *workerFlags) openGPU(ctx context.Context, cfg *agent.Config) (closeGPU 
 // runBrowser runs a headless browser as an additional worker if --gpu browser is set. It restarts
 // the browser after a failure, with backoff, until ctx ends. The returned function waits for the
 // browser to exit.
-func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger) (wait func(), err error) {
+func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger, g *guest.Governor) (wait func(), err error) {
 	if f.gpu != cmdline.Browser {
 		return func() {}, nil
 	}
@@ -59,7 +60,7 @@ func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger) (wait fu
 	running.Go(func() {
 		for pause := time.Second; ctx.Err() == nil; pause = min(2*pause, time.Minute) {
 			begun := time.Now()
-			err := headless.Run(ctx, headless.Config{
+			err := runUnlessPaused(ctx, g, headless.Config{
 				Server:     f.servers[0],
 				Profile:    profile,
 				Drain:      f.drain,
@@ -68,7 +69,8 @@ func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger) (wait fu
 				Storage:    f.payment.browserStorage(),
 			})
 			if err == nil {
-				return
+				pause = time.Second
+				continue
 			}
 			if time.Since(begun) > time.Minute {
 				pause = time.Second
@@ -78,4 +80,25 @@ func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger) (wait fu
 		}
 	})
 	return running.Wait, nil
+}
+
+// runUnlessPaused waits until the worker is not paused, and runs the browser until it is. A browser cannot be
+// suspended without missing its deadlines, so it drains and exits.
+func runUnlessPaused(ctx context.Context, g *guest.Governor, cfg headless.Config) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	await := func(paused bool) {
+		for ctx.Err() == nil && (len(g.Report().Paused) > 0) != paused {
+			_ = ctxtime.Sleep(ctx, time.Second) // The loop condition checks ctx.
+		}
+	}
+	await(false)
+	if ctx.Err() != nil {
+		return nil
+	}
+	go func() {
+		await(true)
+		cancel()
+	}()
+	return headless.Run(ctx, cfg)
 }

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
-	"runtime"
 	"sync/atomic"
 	"time"
 
@@ -41,7 +40,8 @@ type workerFlags struct {
 	invitation, invitationFile      string
 	displayName                     displayName
 	privateMirrors                  bool
-	sandboxes, prefetch             int
+	guest                           guestFlags
+	prefetch                        int
 	memoryMiB, mflops               uint64
 	maxChunkMiB                     uint64
 	nice                            int
@@ -67,8 +67,7 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.invitation, "invitation", "", "invitation to a pool (prefer --invitation-file or env "+
 		invitationVariable+", because other users can see command lines)")
 	flags.StringVar(&f.invitationFile, "invitation-file", "", "file with an invitation to a pool")
-	flags.IntVar(&f.sandboxes, "sandboxes", runtime.GOMAXPROCS(0),
-		"number of tasks to run concurrently, each in its own process")
+	f.guest.register(cmd)
 	flags.IntVar(&f.prefetch, "prefetch", 0,
 		"number of tasks to hold per sandbox, including the running one (default: enough to cover the round trip)")
 	flags.Uint64Var(&f.memoryMiB, "memory", 512, "memory available to each task, in MiB")
@@ -94,6 +93,7 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.logFormat, "log-format", "text", "format of diagnostic output: text or json")
 	flags.StringVar(&f.logLevel, "log-level", "info", "minimum level of diagnostic output: debug, info, warn or error")
 	flaggroup.Add(cmd, flaggroup.Common, "server", "sandboxes", "memory", "gpu")
+	groupGuestFlags(cmd)
 	f.operators.register(cmd)
 	f.payment.register(cmd)
 	flaggroup.Add(cmd, "Identity", "key-file", "owner-key-file", "invitation", "invitation-file")
@@ -115,7 +115,7 @@ func Command() *cobra.Command {
 		Example: "  shardy worker --server http://127.0.0.1:7420 --sandboxes 2\n  shardy worker list",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			daemon.HandleHangup(cmd) // A worker has nothing to reload.
+			daemon.HandleHangup(cmd) // A worker reloads its settings without a signal.
 			return f.run(cmd)
 		},
 	}
@@ -125,7 +125,7 @@ func Command() *cobra.Command {
 }
 
 func (f *workerFlags) run(cmd *cobra.Command) (err error) {
-	log, err := daemon.Logger(cmd.ErrOrStderr(), f.logFormat, f.logLevel)
+	log, err := daemon.Logger(f.guest.logOutput(cmd.ErrOrStderr(), f.logFormat), f.logFormat, f.logLevel)
 	if err != nil {
 		return err
 	}
@@ -140,6 +140,9 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		return err
 	}
 	if err := f.readInvitation(cmd); err != nil {
+		return err
+	}
+	if err := f.checkGuestFlags(cmd); err != nil {
 		return err
 	}
 	if err := f.checkBrowser(); err != nil {
@@ -172,14 +175,10 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		MaxModuleMemory:    max(f.memoryMiB, 64) * mebibyte,
 		RequireConfinement: f.requireConfinement,
 	}
-	if f.sandboxes < 1 || f.sandboxes > 4096 {
-		return cmdline.Usage(fmt.Errorf("%w: %d sandboxes, want 1 to 4096", agent.ErrConfig, f.sandboxes))
-	}
 	if err := box.Validate(); err != nil {
 		return cmdline.Usage(err)
 	}
 	cfg := agent.Config{
-		Runners:       f.sandboxes,
 		Prefetch:      f.prefetch,
 		MaxAllocation: f.memoryMiB * mebibyte,
 		Profile: &eventv1.Profile{
@@ -235,10 +234,9 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		wallet:    wallet,
 		template:  cfg,
 		box:       box,
-		sandboxes: sharing.NewSet(f.sandboxes),
+		sandboxes: sharing.NewSet(1),
 		drop:      f.dishonest == "drop",
 	}
-	agents.setCores(f.sandboxes)
 	if err := agents.validate(); err != nil {
 		return err
 	}
@@ -248,10 +246,15 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	} else if err != nil {
 		return err
 	}
+	governor, stopGovernor, err := f.govern(cmd, agents)
+	if err != nil {
+		return err
+	}
+	defer stopGovernor()
 	log.Info("worker", "key", fmt.Sprintf("%x", cfg.Key.Public()), "server", namedServers(served),
-		"sandboxes", f.sandboxes,
+		"sandboxes", governor.Report().Cores,
 		"engine", f.engine, "confinement", confinement.String())
-	wait, err := f.runBrowser(cmd.Context(), log)
+	wait, err := f.runBrowser(cmd.Context(), log, governor)
 	if err != nil {
 		return err
 	}

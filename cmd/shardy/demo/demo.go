@@ -347,6 +347,7 @@ func (d *session) startWorker(w *worker) error {
 	w.key = hex.EncodeToString(key.Public().(ed25519.PublicKey))
 	args := []string{
 		"worker", "--server", d.gatewayAddress(len(d.workers)), "--key-file", d.keyFile(w.name), "--sandboxes", "1",
+		"--on-battery", "--state-dir", "none", "--no-display",
 		// Claiming little speed and memory keeps the benchmarks short. That suffices, because
 		// the jobs accept the lowest tier, and all workers share this machine.
 		"--mflops", "400", "--memory", "64", "--nice", "0",

@@ -213,6 +213,8 @@ func (s *Site) StartWorker(name, addr string, args ...string) *Worker {
 	file := filepath.Join(s.LogDir, name+".key")
 	key, err := agent.LoadKey(file)
 	s.Must(err)
+	// Tests also run on laptops. Released binaries would refuse the flag, but ignore the file.
+	s.Must(os.WriteFile(filepath.Join(s.LogDir, name+".settings.json"), []byte(`{"on-battery": true}`), 0o600))
 	if !strings.Contains(addr, "://") {
 		addr = "http://" + addr
 	}

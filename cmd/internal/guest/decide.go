@@ -1,0 +1,103 @@
+package guest
+
+import (
+	"time"
+
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/x/activity"
+)
+
+const (
+	// agentMemory is the budget for one operator's queued inputs, results and cached modules, in MiB.
+	agentMemory = 192
+	// engineMemory is the budget for a sandbox's engine and compiled code, in MiB.
+	engineMemory = 128
+
+	// busyCores is the CPU use of other programs from which the machine is in use. A single thread gets more than
+	// this even when it competes with a sandbox.
+	busyCores = 0.4
+	// These are the numbers of consecutive samples after which the machine is in use, and idle again.
+	busySamples = 2
+	idleSamples = 10
+)
+
+// sandboxMemory returns the budget of a sandbox in MiB. It holds a task's memory and a copy of the shared data.
+func sandboxMemory(task uint64) uint64 {
+	return task + min(task, sandbox.MaxShared/mebibyte) + engineMemory
+}
+
+// cores returns the number of tasks that may run at once. Each operator after the first has an additional sandbox.
+func (s Settings) cores(taskMemory uint64, operators int) int {
+	if s.TotalMemory == 0 {
+		return s.Sandboxes
+	}
+	n := int64(max(operators, 1))
+	fit := (int64(s.TotalMemory)-n*agentMemory)/int64(sandboxMemory(taskMemory)) - (n - 1)
+	return int(max(min(fit, int64(s.Sandboxes)), 0))
+}
+
+// loadFilter decides from samples of the load whether the machine is in use.
+type loadFilter struct {
+	busy     bool
+	contrary int // the latest samples that contradict busy
+}
+
+func (f loadFilter) add(cores float64) loadFilter {
+	busy := cores >= busyCores
+	f.contrary++
+	if busy == f.busy || busy && f.contrary >= busySamples || f.contrary >= idleSamples {
+		return loadFilter{busy: busy}
+	}
+	return f
+}
+
+// conditions are the facts besides the settings that decide whether the worker computes.
+type conditions struct {
+	now        time.Time
+	stopped    bool // by Ctrl+Z
+	paused     bool // by the command
+	battery    bool
+	load       loadFilter
+	loadErr    error
+	data       int64 // bytes in this month
+	dataErr    error
+	taskMemory uint64
+	operators  int
+}
+
+// A plan says how the worker computes.
+type plan struct {
+	pace    activity.Pace
+	cores   int
+	reasons []string // for a pause
+}
+
+// decide returns the plan for valid settings. A limit that cannot be checked pauses the worker.
+func decide(s Settings, c conditions) plan {
+	p := plan{cores: s.cores(c.taskMemory, c.operators)}
+	if s.CPUShare < 100 {
+		p.pace = activity.Reduced
+	}
+	pauseIf := func(condition bool, pace activity.Pace, reason string) {
+		if condition {
+			p.pace = max(p.pace, pace)
+			p.reasons = append(p.reasons, reason)
+		}
+	}
+	allowed, _ := parseHours(s.Hours)
+	limited := s.MonthlyData > 0
+	pauseIf(c.stopped, activity.Stopped, "stopped from the terminal")
+	pauseIf(c.paused, activity.Paused, "waiting for the resume command")
+	pauseIf(c.battery && !s.OnBattery, activity.Paused, "on battery power (see --on-battery)")
+	pauseIf(c.load.busy && s.OnlyIdle, activity.Paused, "other programs are using the CPU")
+	pauseIf(!allowed.contains(c.now), activity.Offline, "outside the hours "+s.Hours)
+	pauseIf(limited && uint64(c.data) >= s.MonthlyData*mebibyte, activity.Offline, "the monthly data limit is reached")
+	pauseIf(p.cores == 0, activity.Offline, "total-memory is too small for this many operators")
+	if c.loadErr != nil {
+		pauseIf(s.OnlyIdle, activity.Paused, "cannot measure the CPU load: "+c.loadErr.Error())
+	}
+	if c.dataErr != nil {
+		pauseIf(limited, activity.Offline, "cannot keep the monthly data count: "+c.dataErr.Error())
+	}
+	return p
+}

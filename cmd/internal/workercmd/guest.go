@@ -1,0 +1,186 @@
+package workercmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"os/signal"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/guest"
+	"github.com/shardy-network/orchestrator/cmd/internal/guest/control"
+	"github.com/shardy-network/orchestrator/cmd/internal/guest/machine"
+)
+
+const (
+	stateSuffix    = ".state"
+	settingsSuffix = ".settings.json"
+	redrawInterval = 500 * time.Millisecond
+)
+
+// guestFlags configure the limits, the control endpoint and the display.
+type guestFlags struct {
+	settings  guest.Settings
+	file      string
+	stateDir  string
+	summary   time.Duration
+	noDisplay bool
+	screen    *screen // nil without a live display
+}
+
+func besideKey(keyFile, suffix string) string { return strings.TrimSuffix(keyFile, ".key") + suffix }
+
+func (f *guestFlags) register(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	f.settings.Register(flags)
+	flags.StringVar(&f.file, "settings-file", "",
+		"JSON file with sandboxes and the limits above; edits apply at once (default: NAME.settings.json for NAME.key)")
+	flags.StringVar(&f.stateDir, "state-dir", "",
+		"private directory for the control socket and the data count, or none (default: NAME.state for NAME.key)")
+	flags.DurationVar(&f.summary, "summary-interval", 15*time.Minute,
+		"time between two summaries in the log while there is no live display; 0 logs none")
+	flags.BoolVar(&f.noDisplay, "no-display", false, "do not show the live display in a terminal")
+	for name := range controls {
+		cmd.AddCommand(controlCommand(name))
+	}
+}
+
+func groupGuestFlags(cmd *cobra.Command) {
+	flaggroup.Add(cmd, "Limit", "cpu-share", "total-memory", "only-idle", "on-battery", "hours", "monthly-data",
+		"settings-file")
+	flaggroup.Add(cmd, "Status", "state-dir", "summary-interval", "no-display")
+}
+
+// logOutput returns the writer for the log, which shares a terminal with the live display.
+func (f *guestFlags) logOutput(stderr io.Writer, format string) io.Writer {
+	if format == "text" && !f.noDisplay {
+		f.screen = newScreen(stderr)
+	}
+	if f.screen == nil {
+		return stderr
+	}
+	return f.screen
+}
+
+func (f *workerFlags) settingsSource(cmd *cobra.Command) guest.Source {
+	return guest.Source{
+		Flags:      f.guest.settings,
+		Given:      cmd.Flags().Changed,
+		File:       cmp.Or(f.guest.file, besideKey(f.keyFile, settingsSuffix)),
+		Required:   f.guest.file != "",
+		TaskMemory: max(f.memoryMiB, 64),
+		Browser:    f.gpu == cmdline.Browser,
+	}
+}
+
+// checkGuestFlags reports invalid settings before the worker creates any file.
+func (f *workerFlags) checkGuestFlags(cmd *cobra.Command) error {
+	if f.guest.summary < 0 {
+		return cmdline.Usagef("--summary-interval %s: must not be negative", f.guest.summary)
+	}
+	if _, _, err := f.settingsSource(cmd).Load(); err != nil {
+		return cmdline.Usage(err)
+	}
+	return nil
+}
+
+// openState returns the state directory and its endpoint, or neither if the worker runs without them.
+func (f *workerFlags) openState(log *slog.Logger) (dir string, _ *control.Endpoint, _ error) {
+	if f.guest.stateDir == "none" {
+		return "", nil, nil
+	}
+	dir = cmp.Or(f.guest.stateDir, besideKey(f.keyFile, stateSuffix))
+	endpoint, err := control.Listen(dir)
+	switch {
+	case err == nil:
+		return dir, endpoint, nil
+	case f.guest.stateDir != "":
+		return "", nil, fmt.Errorf("--state-dir: %w", err)
+	}
+	// The key file may be on a read-only file system.
+	log.Warn("pause, resume, finish and status cannot reach this worker; set --state-dir", "error", err)
+	return "", nil, nil
+}
+
+// govern applies the limits to the agents, and serves the control commands and the display until stop is called. It
+// replaces the command's context with one that also ends when the worker has finished.
+func (f *workerFlags) govern(cmd *cobra.Command, agents *agentSet) (_ *guest.Governor, stop func(), _ error) {
+	log := agents.template.Log
+	dir, endpoint, err := f.openState(log)
+	if err != nil {
+		return nil, nil, err
+	}
+	workCtx, exit := context.WithCancel(cmd.Context())
+	cmd.SetContext(workCtx)
+	ctx, cancel := context.WithCancel(context.WithoutCancel(workCtx)) // The limits also apply while the worker drains.
+	var running sync.WaitGroup
+	stop = func() {
+		exit()
+		cancel()
+		running.Wait()
+		if endpoint != nil {
+			endpoint.Close()
+		}
+	}
+	g, err := guest.New(guest.Config{
+		Source:   f.settingsSource(cmd),
+		StateDir: dir,
+		Worker:   agents,
+		Machine:  &machine.Machine{Children: agents.sandboxes.PIDs},
+		Exit:     exit,
+		Log:      log,
+	})
+	if err != nil {
+		stop()
+		return nil, nil, cmdline.Usage(err)
+	}
+	running.Go(func() { g.Run(ctx) })
+	running.Go(func() { f.guest.present(ctx, g, log) })
+	if endpoint != nil {
+		running.Go(func() { endpoint.Serve(ctx, controlHandler(g)) })
+	}
+	return g, stop, nil
+}
+
+// present draws the display or logs summaries until ctx ends. It also handles Ctrl+Z, so that nothing is drawn between
+// the key and the shell's prompt.
+func (f *guestFlags) present(ctx context.Context, g *guest.Governor, log *slog.Logger) {
+	stops := make(chan os.Signal, 1)
+	notifyStop(stops)
+	defer signal.Stop(stops)
+	summaries := time.Tick(f.summary)
+	var redraws <-chan time.Time
+	if f.screen != nil {
+		redraws = time.Tick(redrawInterval)
+		defer f.screen.erase()
+	}
+	visible := false
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-redraws:
+			visible = f.screen.show(g.Report().Lines(time.Now()))
+		case <-summaries:
+			if !visible {
+				g.Report().Log(log)
+			}
+		case <-stops:
+			g.SetStopped(true)
+			if visible {
+				f.screen.erase()
+			}
+			stopProcess()
+			g.SetStopped(false)
+		}
+	}
+}
