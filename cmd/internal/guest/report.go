@@ -106,6 +106,15 @@ func (l *lines) addOperator(o activity.Status, now time.Time) {
 	l.add("  About", o.Description)
 	l.add("  On hold", strings.Join(o.Holds, "; "))
 	l.add("  Results", fmt.Sprintf("%d recorded, %d rejected, %d failed", o.Recorded, o.Rejected, o.Failed))
+	if o.Pay.Price != nil {
+		l.add("  Price", o.Pay.Price.String())
+	}
+	if o.Pay.Price != nil || o.Pay.Earned > 0 {
+		l.add("  Earned", o.Pay.Earnings())
+	}
+	if !slices.Contains(o.Holds, o.Pay.Objection) {
+		l.add("  Volunteer", o.Pay.Objection)
+	}
 	shown := o.Running[:min(len(o.Running), maxShownTasks)]
 	for _, t := range shown {
 		l.add("  Task", fmt.Sprintf("%s (%s)", cmp.Or(t.Title, "untitled"), now.Sub(t.Started).Round(time.Second)))
@@ -120,6 +129,7 @@ func (r Report) Log(log *slog.Logger) {
 	log.Info("summary", "state", r.State, "paused", strings.Join(r.Paused, "; "), "month_bytes", r.MonthBytes)
 	for _, o := range r.Operators {
 		log.Info("summary for an operator", "server", o.Server, "name", o.Name, "tier", o.Tier,
-			"running", len(o.Running), "recorded", o.Recorded, "rejected", o.Rejected, "failed", o.Failed)
+			"running", len(o.Running), "recorded", o.Recorded, "rejected", o.Rejected, "failed", o.Failed,
+			"earned_micro_units", o.Pay.Earned, "objection", o.Pay.Objection)
 	}
 }
