@@ -25,3 +25,31 @@ func TestUnusedTransportsAreNotLinked(t *testing.T) {
 		}
 	}
 }
+
+// TestWorkerLinksNoLargeLibrary keeps shardy-worker small and quick to build, on every system.
+func TestWorkerLinksNoLargeLibrary(t *testing.T) {
+	soaktest.SkipShort(t)
+	large := []string{
+		"connectrpc.com", "github.com/asynkron", "github.com/aws", "github.com/chromedp", "github.com/cockroachdb",
+		"github.com/consensys", "github.com/hyperledger-labs", "github.com/libp2p", "github.com/prometheus",
+		"go.opentelemetry.io", "gocloud.dev", "google.golang.org/grpc", "modernc.org",
+		module + "/actors/host", module + "/actors/network", module + "/cmd/shardy/cli",
+		module + "/cmd/shardy/examples", module + "/proto/shardy/operator",
+	}
+	for _, system := range []string{"linux", "darwin", "windows"} {
+		list := exec.Command("go", "list", "-deps", "-f", `{{.ImportPath}} {{join .Imports " "}}`, "./shardy-worker")
+		list.Env = append(list.Environ(), "GOOS="+system)
+		out, err := list.Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		for line := range strings.Lines(string(out)) {
+			names := strings.Fields(line)
+			for _, imported := range names[1:] {
+				if under(imported, large) && !under(names[0], large) {
+					t.Errorf("%s: shardy-worker depends on %s through %s", system, imported, names[0])
+				}
+			}
+		}
+	}
+}

@@ -12,7 +12,7 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/x/attest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -38,13 +38,13 @@ var emptyOutput = [32]byte{
 }
 
 // Checksum returns the value by which replicas are compared. It covers the status, the fuel and the
-// output; see [proof.Checksum].
+// output; see [attest.Checksum].
 func Checksum(status eventv1.ResultStatus, fuel uint64, output *eventv1.BlobRef) [32]byte {
 	sum := emptyOutput
 	if len(output.GetSha256()) == len(sum) {
 		copy(sum[:], output.Sha256)
 	}
-	return proof.Checksum(status, fuel, sum)
+	return attest.Checksum(status, fuel, sum)
 }
 
 // ErrMalformed is returned for a result that cannot be compared. The wrapping error gives the

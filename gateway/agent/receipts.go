@@ -6,7 +6,7 @@ import (
 	"encoding/hex"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/x/attest"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -107,7 +107,7 @@ func (o *outbox) notifyIfIdle() {
 // on, because it proves that the orchestrator mixes up results.
 func (s *session) handleReceipts(m *workerv1.Receipts) {
 	a := s.agent
-	body, err := proof.VerifyRecorded(s.serverKey, a.public, m)
+	body, err := attest.VerifyRecorded(s.serverKey, a.public, m)
 	if err != nil {
 		a.tasks.countForged()
 		a.cfg.Log.Warn("ignoring a receipt that failed verification",

@@ -4,7 +4,7 @@ import (
 	"context"
 	"iter"
 
-	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/x/attest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -15,7 +15,7 @@ func (l *blobStore) shared(list []*workerv1.SharedData, mirrors []string) *sandb
 	if len(list) == 0 {
 		return nil
 	}
-	x := &sandbox.Shared{Name: proof.Bound([32]byte{}, sharedHashes(list)...)}
+	x := &sandbox.Shared{Name: attest.Bound([32]byte{}, sharedHashes(list)...)}
 	for _, b := range list {
 		x.Size += b.GetSize()
 	}

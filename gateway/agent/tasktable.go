@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/x/attest"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/wire"
@@ -264,12 +264,12 @@ func (tt *taskTable) report(s *session, it *heldTask) {
 // signResult returns the signed message for a result.
 func (tt *taskTable) signResult(it *heldTask, r Result) (*workerv1.TaskResult, sentResult, error) {
 	m, a := it.assign, tt.agent
-	statement := proof.Statement{
+	statement := attest.Statement{
 		Job:    m.GetJob(),
 		Slot:   m.GetSlot(),
 		Token:  m.GetToken(),
 		Module: [32]byte(m.GetModule()),
-		Input:  proof.Bound([32]byte(m.GetInputSha256()), sharedHashes(m.GetShared())...),
+		Input:  attest.Bound([32]byte(m.GetInputSha256()), sharedHashes(m.GetShared())...),
 		Status: r.Status,
 		Fuel:   r.Fuel,
 		Output: sha256.Sum256(r.Output),
@@ -286,7 +286,7 @@ func (tt *taskTable) signResult(it *heldTask, r Result) (*workerv1.TaskResult, s
 	if !a.cfg.Unsigned {
 		result.Attestation = statement.Sign(a.key)
 	}
-	out := sentResult{job: m.GetJob(), slot: m.GetSlot(), checksum: proof.Checksum(r.Status, r.Fuel, statement.Output)}
+	out := sentResult{job: m.GetJob(), slot: m.GetSlot(), checksum: attest.Checksum(r.Status, r.Fuel, statement.Output)}
 	if len(r.Proof) > wire.MaxProof {
 		return nil, out, fmt.Errorf("the proof has %d bytes, but the limit is %d", len(r.Proof), wire.MaxProof)
 	}

@@ -13,7 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/gpu"
-	"github.com/shardy-network/orchestrator/gateway/browser/headless"
+	"github.com/shardy-network/orchestrator/gateway/x/jointab"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -23,10 +23,10 @@ func (f *workerFlags) checkBrowser() error {
 	if f.gpu != cmdline.Browser {
 		return nil
 	}
-	if err := headless.Sandboxed(); err != nil {
+	if err := jointab.Sandboxed(); err != nil {
 		return cmdline.Usage(fmt.Errorf("--gpu browser: %w", err))
 	}
-	_, err := headless.Find()
+	_, err := jointab.Find()
 	return err
 }
 
@@ -60,7 +60,7 @@ func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger, g *guest
 	running.Go(func() {
 		for pause := time.Second; ctx.Err() == nil; pause = min(2*pause, time.Minute) {
 			begun := time.Now()
-			err := runUnlessPaused(ctx, g, headless.Config{
+			err := runUnlessPaused(ctx, g, jointab.Config{
 				Server:     f.servers[0],
 				Profile:    profile,
 				Drain:      f.drain,
@@ -84,7 +84,7 @@ func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger, g *guest
 
 // runUnlessPaused waits until the worker is not paused, and runs the browser until it is. A browser cannot be
 // suspended without missing its deadlines, so it drains and exits.
-func runUnlessPaused(ctx context.Context, g *guest.Governor, cfg headless.Config) error {
+func runUnlessPaused(ctx context.Context, g *guest.Governor, cfg jointab.Config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	await := func(paused bool) {
@@ -100,5 +100,5 @@ func runUnlessPaused(ctx context.Context, g *guest.Governor, cfg headless.Config
 		await(true)
 		cancel()
 	}()
-	return headless.Run(ctx, cfg)
+	return jointab.Run(ctx, cfg)
 }

@@ -1,0 +1,3 @@
+// Package attest implements the checksums, attestations and receipts that package proof exports and tests. Workers
+// import it directly, so that they do not link the verifiers and their elliptic curves.
+package attest
