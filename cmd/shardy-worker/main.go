@@ -49,7 +49,7 @@ func newRoot() *cobra.Command {
 	for _, c := range root.Commands() {
 		c.Example = strings.ReplaceAll(c.Example, "shardy worker", root.Use)
 	}
-	root.AddCommand(versionCommand())
+	root.AddCommand(serviceCommand(), versionCommand())
 	cmdline.WrapUsageErrors(root)
 	cmdline.ReadNumbers(root)
 	flaggroup.ShowInHelp(root)

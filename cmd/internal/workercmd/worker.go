@@ -129,23 +129,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	if err != nil {
 		return err
 	}
-	if f.memoryMiB < 1 || f.memoryMiB > 4096 {
-		return cmdline.Usage(fmt.Errorf("--memory %d: must be 1 to 4096 MiB", f.memoryMiB))
-	}
-	if f.maxChunkMiB > 64 {
-		return cmdline.Usage(fmt.Errorf("--max-chunk %d: must be 0 to 64 MiB", f.maxChunkMiB))
-	}
-	f.servers, err = cleanServers("--server", f.servers)
-	if err != nil {
-		return err
-	}
-	if err := f.readInvitation(cmd); err != nil {
-		return err
-	}
-	if err := f.checkGuestFlags(cmd); err != nil {
-		return err
-	}
-	if err := f.checkBrowser(); err != nil {
+	if err := f.check(cmd); err != nil {
 		return err
 	}
 	served, err := f.chooseOperators(cmd)
@@ -156,9 +140,6 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
 			return err
 		}
-	}
-	if f.nice < 0 || f.nice > 19 {
-		return cmdline.Usage(fmt.Errorf("--nice %d: must be 0 to 19", f.nice))
 	}
 	if f.nice == 0 {
 		f.nice = -1 // in sandbox.Config, 0 selects the default and a negative value means no niceness
@@ -216,13 +197,10 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		defer func() { err = errors.Join(err, closeStore()) }()
 	}
 	switch f.dishonest {
-	case "", "drop":
 	case "lie":
 		cfg.Dishonesty = lie
 	case "collude":
 		cfg.Dishonesty = collude
-	default:
-		return cmdline.Usage(fmt.Errorf("--dishonest %q: must be lie, collude or drop", f.dishonest))
 	}
 	closeGPU, err := f.openGPU(cmd.Context(), &cfg)
 	if err != nil {
@@ -281,9 +259,6 @@ func quitAtSecondInterrupt(ctx context.Context, agents *agentSet) (stop func() b
 
 // keepReceipts opens the receipt store and connects it to cfg.
 func (f *workerFlags) keepReceipts(cfg *agent.Config, log *slog.Logger) (closeStore func() error, err error) {
-	if f.receiptsMiB < 1 || f.receiptsMiB > 1<<20 {
-		return nil, cmdline.Usage(fmt.Errorf("--receipts %d: must be 1 MiB to 1 TiB, or 0", f.receiptsMiB))
-	}
 	public := cfg.Key.Public().(ed25519.PublicKey)
 	if f.receiptsDir != "" {
 		return keepReceipts(cfg, f.receiptsDir, f.receiptsMiB, public, log)
