@@ -41,6 +41,7 @@ type serveFlags struct {
 	secureCookies, browsers         bool
 	operatorName                    string
 	operatorDescription             string
+	releaseDir                      string
 	leaderboard                     bool
 	requireInvitation               bool
 	requireConfinement              bool
@@ -93,6 +94,8 @@ func (f *serveFlags) register(cmd *cobra.Command) {
 		"public name of this deployment's operator, shown on /join and by workers; at most 80 characters")
 	flags.StringVar(&f.operatorDescription, "operator-description", "",
 		"public description of the operator and the purpose of its work; at most 400 characters")
+	flags.StringVar(&f.releaseDir, "release-dir", "",
+		"directory of a release, whose archives of shardy-worker are offered on /join")
 	flags.BoolVar(&f.leaderboard, "leaderboard", true,
 		"serve the fleet's totals and its leaderboard to anyone at /leaderboard, unless workers need an invitation")
 	flags.StringSliceVar(&f.mirrors, "mirror", nil,
@@ -148,7 +151,7 @@ func groupServeFlags(cmd *cobra.Command) {
 	flaggroup.Add(cmd, "Storage and Backup", "blob-url", "disk-reserve", "log", "archive-after", "backup-to",
 		"backup-every", "backup-passphrase-file")
 	flaggroup.Add(cmd, "Network", "address-file", "trusted-proxy", "secure-cookies", "mirror")
-	flaggroup.Add(cmd, "Public page", "operator-name", "operator-description", "leaderboard")
+	flaggroup.Add(cmd, "Public page", "operator-name", "operator-description", "leaderboard", "release-dir")
 	flaggroup.Add(cmd, "Worker", "browser-workers", "require-invitation", "worker-origin", "max-connections",
 		"handshakes-per-ip", "ping-interval", "drop-grace")
 	flaggroup.Add(cmd, "Module and Referee", "referee", "module-memory", "require-confinement")
@@ -292,6 +295,10 @@ func (f *serveFlags) config(stderr io.Writer) (orchestrator.Config, error) {
 			return cfg, cli.Usage(fmt.Errorf("--worker-origin: %w", err))
 		}
 	}
+	if f.releaseDir != "" && !f.browsers {
+		return cfg, cmdline.Usagef("--release-dir needs the page /join, which --browser-workers=false disables")
+	}
+	cfg.ReleaseDir = f.releaseDir
 	cfg.Door.OperatorName = f.operatorName
 	cfg.Door.OperatorDescription = f.operatorDescription
 	cfg.NoLeaderboard = !f.leaderboard

@@ -17,6 +17,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/gateway/x/mirror"
 	"github.com/shardy-network/orchestrator/gateway/x/ownrecord"
+	"github.com/shardy-network/orchestrator/gateway/x/workeroffer"
 )
 
 // ErrUnknown means that the orchestrator has no record of a worker, or does not keep records.
@@ -44,6 +45,8 @@ type Config struct {
 	OperatorName, OperatorDescription string
 	// HasLeaderboard reports whether the page should link to the leaderboard.
 	HasLeaderboard func() bool
+	// Release, if it is not nil, has the native workers that the page offers.
+	Release *workeroffer.Release
 }
 
 // ErrConfig is wrapped by the errors that New returns.
@@ -132,6 +135,9 @@ func New(cfg Config) (*Page, error) {
 	if cfg.Record != nil {
 		p.mux.Handle("GET "+RecordPath, ownrecord.Handler(p.findRecord))
 	}
+	if cfg.Release != nil {
+		p.mux.Handle("GET "+workeroffer.Path, cfg.Release)
+	}
 	p.mux.HandleFunc("GET "+Path+"/{file}", p.serveFile)
 	return p, nil
 }
@@ -174,10 +180,14 @@ func (p *Page) servePage(w http.ResponseWriter, r *http.Request) {
 		Theme, Scheme         string
 		Operator, Description string
 		Leaderboard           bool
+		Offers                []workeroffer.Offer
 	}{urls: p.urls, Theme: "auto", Scheme: "light dark"}
 	view.Operator = p.cfg.OperatorName
 	view.Description = p.cfg.OperatorDescription
 	view.Leaderboard = p.cfg.HasLeaderboard != nil && p.cfg.HasLeaderboard()
+	if p.cfg.Release != nil {
+		view.Offers = p.cfg.Release.Offers(r)
+	}
 	// Use the theme that the user chose on the dashboard.
 	if c, err := r.Cookie("shardy_theme"); err == nil && (c.Value == "light" || c.Value == "dark") {
 		view.Theme, view.Scheme = c.Value, c.Value

@@ -65,6 +65,8 @@ type Config struct {
 	Door gateway.Config
 	// NoBrowsers disables the page that turns a browser tab into a worker.
 	NoBrowsers bool
+	// ReleaseDir, if it is not empty, is the directory of a release whose workers that page offers.
+	ReleaseDir string
 	// NoLeaderboard disables the public page with the fleet's totals.
 	NoLeaderboard bool
 	// Sandbox configures the child processes that validate modules and run the referee.

@@ -1,14 +1,20 @@
 package orchestrator
 
 import (
+	"fmt"
 	"net/http"
 
 	"github.com/shardy-network/orchestrator/gateway/browser"
+	"github.com/shardy-network/orchestrator/gateway/x/workeroffer"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
 )
 
 // serveJoinPage registers the page that turns a browser tab into a worker.
 func (o *Orchestrator) serveJoinPage(mux *http.ServeMux) error {
+	release, err := o.cfg.openRelease()
+	if err != nil {
+		return err
+	}
 	style, mark := dashboard.Look()
 	page, err := browser.New(browser.Config{
 		Style:               style,
@@ -16,6 +22,7 @@ func (o *Orchestrator) serveJoinPage(mux *http.ServeMux) error {
 		OperatorName:        o.cfg.Door.OperatorName,
 		OperatorDescription: o.cfg.Door.OperatorDescription,
 		HasLeaderboard:      o.hasLeaderboard,
+		Release:             release,
 		Mirrors:             o.cfg.Door.Mirrors,
 	})
 	if err != nil {
@@ -24,4 +31,16 @@ func (o *Orchestrator) serveJoinPage(mux *http.ServeMux) error {
 	mux.Handle("GET "+browser.Path, page)
 	mux.Handle("GET "+browser.Path+"/", page)
 	return nil
+}
+
+// openRelease returns the workers that the page offers, or nil if it offers none.
+func (c Config) openRelease() (*workeroffer.Release, error) {
+	if c.ReleaseDir == "" {
+		return nil, nil
+	}
+	release, err := workeroffer.Open(c.ReleaseDir, c.SecureCookies)
+	if err != nil {
+		return nil, fmt.Errorf("--release-dir: %w", err)
+	}
+	return release, nil
 }
