@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# notices.sh [BUILD FLAG...] prints the licences and notices of everything in the shardy binary. Run it in the root of
+# notices.sh [BUILD FLAG...] prints the licences and notices of everything in the two binaries. Run it in the root of
 # the repository, with the flags and the environment of the build. It fails if a module has no licence file.
 set -euo pipefail
 export LC_ALL=C
@@ -21,9 +21,9 @@ section() {
 }
 
 echo "The source of each Go module below is available with: go mod download MODULE@VERSION"
-section Shardy . ! -path './.git/*' ! -path './gateway/client/python/*'
+section Shardy . ! -path './.*' ! -path './gateway/client/python/*'
 section "$(go env GOVERSION)" "$(go env GOROOT)" -maxdepth 1
-go list "$@" -deps -f '{{with .Module}}{{if not .Main}}{{.Path}}@{{.Version}} {{.Dir}}{{end}}{{end}}' ./cmd/shardy |
+go list "$@" -deps -f '{{with .Module}}{{if not .Main}}{{.Path}}@{{.Version}} {{.Dir}}{{end}}{{end}}' ./cmd/shardy{,-worker} |
 	sort -u | while read -r module directory; do
 	section "$module" "$directory"
 done

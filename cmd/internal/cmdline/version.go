@@ -1,10 +1,14 @@
 package cmdline
 
 import (
+	"cmp"
 	"fmt"
 	"runtime/debug"
 	"strings"
 )
+
+// release is the version that cmd/release/build.sh sets through the linker. It is empty in other builds.
+var release string
 
 // BuildInfo describes this binary. It is the output of "shardy version --json".
 type BuildInfo struct {
@@ -21,7 +25,7 @@ func ReadBuildInfo() BuildInfo {
 	if !ok {
 		return BuildInfo{Version: "unknown"}
 	}
-	b := BuildInfo{Version: info.Main.Version, Go: info.GoVersion}
+	b := BuildInfo{Version: cmp.Or(release, info.Main.Version), Go: info.GoVersion}
 	for _, s := range info.Settings {
 		switch s.Key {
 		case "vcs.revision":
