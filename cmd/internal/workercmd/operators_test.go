@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/x/fairshare"
 	"github.com/shardy-network/orchestrator/cmd/internal/operators"
 	"github.com/shardy-network/orchestrator/gateway/agent"
+	"github.com/shardy-network/orchestrator/gateway/x/pay"
 )
 
 func chooseFrom(t *testing.T, args string) (operators.Config, error) {
@@ -48,7 +49,7 @@ func TestOperatorsShareNoInvitationCacheOrTrust(t *testing.T) {
 	}
 	served.Discovery = new(operators.Discovery)
 	template := agent.Config{CacheDir: t.TempDir(), Log: slog.Default(), PrivateMirrors: true}
-	s := &agentSet{operators: served, template: template}
+	s := &agentSet{operators: served, template: template, wallet: new(pay.Wallet)}
 	caches := map[string]bool{template.CacheDir: true}
 	found := &operators.Operator{Servers: []string{"http://a"}, Key: []byte("key"), Discovered: true}
 	for i, o := range append(served.Named, found) {
