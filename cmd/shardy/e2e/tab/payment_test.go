@@ -63,6 +63,7 @@ func TestWorkersPayIntoOneAccount(t *testing.T) {
 	savePayment(tab, "min-price", "11")
 	awaitText(tab, "state-why", "below your minimum")
 
+	s.Must(native.Stop(t.Context())) // A small balance is forwarded only now.
 	s.Poll("the native worker's payout", func() bool { return accountOf(s, native.Key).Balance == 0 })
 	if earned := accountOf(s, native.Key).Earned; earned != 19_600 {
 		t.Errorf("the worker earned %d, want 19600, without a bonus for the payout account's stake", earned)
