@@ -30,6 +30,7 @@ func TestBoundedRunIsPaidWhenAccepted(t *testing.T) {
 	id, want := o.submitBounded(tasks)
 	o.AwaitEvent("the liar is caught", 0, []string{"WorkersDistrusted"}, func(*site.Event) bool { return true })
 	honest := o.StartWorker("honest", o.Addr)
+	o.AwaitAdmitted(honest) // Otherwise the referee may recompute every chunk before this worker can earn anything.
 	o.Poll("the payments are held", func() bool { return o.ledgerStatus().GetSettlement().GetHeld() >= uint64(len(tasks)) })
 	f.kill(o)
 	f.launch(o)
