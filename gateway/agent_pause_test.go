@@ -1,0 +1,79 @@
+package gateway_test
+
+import (
+	"net/http"
+	"testing"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
+	"github.com/shardy-network/orchestrator/gateway/agent"
+	"github.com/shardy-network/orchestrator/gateway/x/activity"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+func TestPausedAgentKeepsItsTaskOrHandsItBack(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		pace      activity.Pace
+		length    time.Duration
+		timeLimit time.Duration
+		stripped  eventv1.StripReason // unspecified if the task is kept
+	}{
+		"short": {pace: activity.Paused, length: 25 * time.Second, timeLimit: time.Hour},
+		"long": {
+			pace: activity.Paused, length: time.Minute, timeLimit: time.Hour,
+			stripped: eventv1.StripReason_STRIP_REASON_DRAINED,
+		},
+		"late after resuming": {
+			pace: activity.Paused, length: 5 * time.Second, timeLimit: 10 * time.Second,
+			stripped: eventv1.StripReason_STRIP_REASON_DRAINED,
+		},
+		"late at a low share": {
+			pace: activity.Reduced, length: time.Minute, timeLimit: 10 * time.Second,
+			stripped: eventv1.StripReason_STRIP_REASON_DRAINED,
+		},
+		"stopped": {
+			pace: activity.Stopped, length: time.Minute, timeLimit: 10 * time.Second,
+			stripped: eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED,
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubbletest.Run(t, func(t *testing.T) {
+				r := newPipeRig(t, nil)
+				r.host.executionTimeout = c.timeLimit
+				runner := &reverseRunner{hold: make(chan struct{}), began: make(chan string, 2)}
+				key, a, _ := startAgent(t, r, func(cfg *agent.Config) {
+					cfg.Runner = runner
+					cfg.Dial = r.dialer
+					cfg.HTTP = &http.Client{Transport: &http.Transport{DialContext: r.dialer, DisableKeepAlives: true}}
+				})
+				start := func(job string) {
+					r.host.waitReady(t, key)
+					r.host.submit(job, r.spec(t, []byte(job)))
+					r.host.dispatch(t, job, 0, key)
+				}
+				start("first")
+				<-runner.began
+				a.SetPace(c.pace)
+				if c.pace >= activity.Paused {
+					r.host.eventually(t, "no credits", func() bool { return r.host.ready[string(key)].Credits == 0 })
+				}
+				time.Sleep(c.length)
+				a.SetPace(activity.Full)
+				job := "first"
+				if c.stripped != eventv1.StripReason_STRIP_REASON_UNSPECIFIED {
+					f := factOf[*eventv1.AssignmentStripped](t, r.host, actors.SlotAddress(job, 0), nil)
+					if f.Reason != c.stripped || f.Counts {
+						t.Fatalf("stripped: %v", f)
+					}
+					time.Sleep(10 * time.Second)
+					job = "second"
+					start(job)
+				}
+				close(runner.hold)
+				factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress(job, 0), nil)
+			})
+		})
+	}
+}
