@@ -20,7 +20,7 @@ import (
 func TestWorkerStoresReceipts(t *testing.T) {
 	log := slog.New(slog.NewTextHandler(io.Discard, nil))
 	f := workerFlags{keyFile: filepath.Join(t.TempDir(), "pia.key"), receiptsMiB: 1}
-	var cfg agent.Config
+	cfg := agent.Config{Key: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))}
 	closeStore, err := f.keepReceipts(&cfg, log)
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func TestWorkerWithUnwritableReceiptsDirectory(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "pia.receipts"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	var cfg agent.Config
+	cfg := agent.Config{Key: ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))}
 	closeStore, err := f.keepReceipts(&cfg, log)
 	if err != nil || closeStore() != nil || cfg.OnReceipt != nil {
 		t.Fatalf("%v, %v", err, cfg.OnReceipt != nil)
