@@ -41,10 +41,9 @@ func newRoot() *cobra.Command {
 	root.Short = "Run a worker"
 	root.Long = "Run a worker. It connects to an orchestrator, passes a benchmark, runs tasks and returns signed results."
 	root.Example = "  shardy-worker --server https://shardy.example.org"
-	root.Version = cmdline.ReadBuildInfo().String()
+	root.Version = strings.TrimPrefix(cmdline.ReadBuildInfo().String(), "shardy ")
 	root.SilenceErrors = true
 	root.SilenceUsage = true
-	root.SetVersionTemplate("{{.Version}}\n")
 	root.SetFlagErrorFunc(cmdline.FlagError)
 	for _, c := range root.Commands() {
 		c.Example = strings.ReplaceAll(c.Example, "shardy worker", root.Use)
@@ -62,7 +61,7 @@ func versionCommand() *cobra.Command {
 		Short: "Print the version of this build",
 		Args:  cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
-			_, err := fmt.Fprintln(c.OutOrStdout(), c.Root().Version)
+			_, err := fmt.Fprintln(c.OutOrStdout(), cmdline.ReadBuildInfo())
 			return err
 		},
 	}

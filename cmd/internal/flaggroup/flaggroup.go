@@ -3,6 +3,7 @@ package flaggroup
 
 import (
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 
@@ -100,13 +101,23 @@ func titleOf(f *pflag.Flag) string {
 	return ""
 }
 
-// Cobra keeps the functions of all templates in one map without a lock.
-func init() { cobra.AddTemplateFunc("flagGroups", usage) }
-
 // ShowInHelp makes the help of root and of its subcommands list their flags by group.
 func ShowInHelp(root *cobra.Command) {
-	const oneList = "Flags:\n{{.LocalFlags.FlagUsages"
-	root.SetUsageTemplate(strings.Replace(root.UsageTemplate(), oneList, "{{flagGroups .", 1))
+	// A usage template would be simpler. But templates call methods by name, so the linker would have to keep every
+	// exported method, which adds megabytes to shardy-worker.
+	ungrouped := root.UsageFunc()
+	root.SetUsageFunc(func(c *cobra.Command) error {
+		out := c.OutOrStderr()
+		var text strings.Builder
+		c.SetOut(&text)
+		defer c.SetOut(out)
+		if err := ungrouped(c); err != nil {
+			return err
+		}
+		oneList := "\n" + strings.TrimSpace("Flags:\n"+c.LocalFlags().FlagUsages())
+		_, err := io.WriteString(out, strings.Replace(text.String(), oneList, "\n"+strings.TrimSpace(usage(c)), 1))
+		return err
+	})
 }
 
 func usage(c *cobra.Command) string {
