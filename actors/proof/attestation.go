@@ -1,6 +1,8 @@
 package proof
 
 import (
+	"crypto/ed25519"
+
 	"github.com/shardy-network/orchestrator/actors/x/attest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -13,7 +15,19 @@ func Checksum(status eventv1.ResultStatus, fuel uint64, output [32]byte) [32]byt
 }
 
 // A Statement is the description of a result that a worker signs.
-type Statement = attest.Statement
+type Statement attest.Statement
+
+// Bytes returns the signed message, whose format [attest.Statement.Bytes] describes.
+func (s Statement) Bytes() []byte { return attest.Statement(s).Bytes() }
+
+// Sign returns the worker's attestation, which is its signature of the statement.
+func (s Statement) Sign(key ed25519.PrivateKey) []byte { return attest.Statement(s).Sign(key) }
+
+// Verify reports whether signature is the worker's attestation of the statement. It returns false
+// for a malformed key or signature.
+func (s Statement) Verify(worker, signature []byte) bool {
+	return attest.Statement(s).Verify(worker, signature)
+}
 
 // Attested is a function that reports whether signature is the worker's attestation of s. It MUST
 // return the same result as [Statement.Verify], and may cache results.

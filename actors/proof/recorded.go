@@ -21,12 +21,12 @@ var (
 )
 
 // Recorded describes a result that an orchestrator has recorded in its log.
-type Recorded = attest.Recorded
+type Recorded attest.Recorded
 
 // AppendRecorded appends r to the encoded results field of a ReceiptsBody. [SignRecorded] turns
 // that field into a receipt.
 func AppendRecorded(results []byte, r Recorded) []byte {
-	return attest.AppendRecorded(results, r)
+	return attest.AppendRecorded(results, attest.Recorded(r))
 }
 
 // SignRecorded returns a signed receipt for results that [AppendRecorded] has encoded. It does not

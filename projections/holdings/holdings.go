@@ -58,7 +58,7 @@ type Index struct {
 	store Blobs
 	table *saved.Table
 
-	scanner logread.Scanner // guarded by the table
+	scanner *logread.Scanner // guarded by the table
 }
 
 // New returns an index that is kept in memory. It does not read the log, and need not be closed.
@@ -68,7 +68,7 @@ func New(log Log, store Blobs) *Index { return NewSaved("", log, store, slog.Def
 // damaged or does not match the log is rebuilt, which is reported to the logger.
 func NewSaved(dir string, log Log, store Blobs, logger *slog.Logger) *Index {
 	table := saved.NewTable(saved.Config{Path: dir, Format: format, Log: log, Logger: logger})
-	scanner := logread.Scanner{Log: log, Owns: rooms.Owns, Logger: logger, For: "holdings"}
+	scanner := &logread.Scanner{Log: log, Owns: rooms.Owns, Logger: logger, For: "holdings"}
 	return &Index{log: log, store: store, table: table, scanner: scanner}
 }
 
