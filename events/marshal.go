@@ -96,7 +96,8 @@ func validDiagnosis(d *eventv1.Diagnosis) bool {
 
 func validSpec(s *eventv1.JobSpec) bool {
 	valid := utf8.ValidString
-	ok := valid(s.GetTenant()) && valid(s.GetPipeline()) && valid(s.GetRequestId()) && valid(s.GetReplaces()) && valid(s.GetPool())
+	ok := valid(s.GetTenant()) && valid(s.GetPipeline()) && valid(s.GetRequestId()) && valid(s.GetReplaces()) &&
+		valid(s.GetPool())
 	ok = ok && valid(s.GetTitle())
 	for _, l := range s.GetLabels() {
 		ok = ok && valid(l.GetKey()) && valid(l.GetValue())

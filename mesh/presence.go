@@ -76,7 +76,8 @@ func (t *presenceTable) record(author peer.ID, p *ledgerv1.Presence) error {
 	case ok && !entry.rate.AllowN(now, 1):
 		return fmt.Errorf("%w: %s publishes its presence too often", ErrNotNow, author)
 	case !ok && len(t.entries) >= t.cfg.MaxOrchestrators && !isValidator:
-		if t.prune(now); len(t.entries) >= t.cfg.MaxOrchestrators {
+		t.prune(now)
+		if len(t.entries) >= t.cfg.MaxOrchestrators {
 			return fmt.Errorf("%w: presence table is full; cannot add %s", ErrNotNow, author)
 		}
 	}
@@ -160,13 +161,19 @@ func (m *Mesh) presenceLoop(ctx context.Context) {
 func (m *Mesh) PublishPresence(ctx context.Context) error {
 	now := time.Now().UnixMicro()
 	p := &ledgerv1.Presence{
-		Node: m.cfg.Node, Sequence: m.nextSequence(now), AtUs: now, Height: m.cfg.Ports.Height(), Key: m.key, Version: m.cfg.Version,
+		Node:     m.cfg.Node,
+		Sequence: m.nextSequence(now),
+		AtUs:     now,
+		Height:   m.cfg.Ports.Height(),
+		Key:      m.key,
+		Version:  m.cfg.Version,
 	}
 	if m.cfg.Ports.Offer != nil {
 		p.Offer = m.cfg.Ports.Offer()
 	}
 	c := m.cfg.Ports.Capacity()
-	p.Idle, p.FreeCredits = c.Idle[:], c.FreeCredits
+	p.Idle = c.Idle[:]
+	p.FreeCredits = c.FreeCredits
 	for _, a := range m.host.Addrs() {
 		if s := a.String(); len(p.Addresses) < maxAddresses && len(s) <= maxAddress {
 			p.Addresses = append(p.Addresses, s)

@@ -77,7 +77,8 @@ type Ringer struct {
 // with its content.
 func Fits(s *job.State) bool {
 	k := s.Spec.GetKind()
-	return s.Phase == job.Verified && s.Deleted == nil && (k == eventv1.JobKind_JOB_KIND_STANDARD || k == eventv1.JobKind_JOB_KIND_UNSPECIFIED)
+	return s.Phase == job.Verified && s.Deleted == nil &&
+		(k == eventv1.JobKind_JOB_KIND_STANDARD || k == eventv1.JobKind_JOB_KIND_UNSPECIFIED)
 }
 
 // Of returns the ringer for a job that satisfies [Fits].
@@ -119,8 +120,10 @@ func policyOf(deployed *eventv1.Policy, original *eventv1.JobPolicy) (*eventv1.J
 		return nil, err
 	}
 	p := proto.CloneOf(lite)
-	p.AckTimeoutMs, p.ExecutionSlack = original.AckTimeoutMs, original.ExecutionSlack
-	p.MinExecutionTimeoutMs, p.MaxExecutionTimeoutMs = original.MinExecutionTimeoutMs, original.MaxExecutionTimeoutMs
+	p.AckTimeoutMs = original.AckTimeoutMs
+	p.ExecutionSlack = original.ExecutionSlack
+	p.MinExecutionTimeoutMs = original.MinExecutionTimeoutMs
+	p.MaxExecutionTimeoutMs = original.MaxExecutionTimeoutMs
 	p.RequireAttestation = original.RequireAttestation
 	return p, policy.CheckJob(p)
 }

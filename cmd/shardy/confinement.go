@@ -16,7 +16,8 @@ func checkServerConfinement(ctx context.Context, log *slog.Logger, cfg sandbox.C
 		return err
 	}
 	defer box.Close()
-	if _, err = daemon.CheckConfinement(ctx, log, box.Confinement); err == nil || cfg.RequireConfinement || ctx.Err() != nil {
+	if _, err = daemon.CheckConfinement(ctx, log, box.Confinement); err == nil || cfg.RequireConfinement ||
+		ctx.Err() != nil {
 		return err
 	}
 	log.Warn("cannot start a process for modules", "error", err)

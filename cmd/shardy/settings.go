@@ -58,7 +58,7 @@ func resolveSettings(cmd *cobra.Command, env func(string) string) ([]setting, er
 		source, serr := resolveFlag(f, env, file, name)
 		err = errors.Join(err, serr)
 		delete(file, f.Name)
-		all = append(all, setting{f.Name, displayValue(f), source})
+		all = append(all, setting{Name: f.Name, Value: displayValue(f), Source: source})
 	})
 	for field, value := range file {
 		err = errors.Join(err, cli.Usage(fmt.Errorf("%s: line %d: unknown field %q", name, value.Line, field)))
@@ -83,7 +83,8 @@ func unknownVariables(all []setting, environ []string) (names []string) {
 	}
 	for _, pair := range environ {
 		name, _, _ := strings.Cut(pair, "=")
-		if plain := strings.TrimPrefix(name, "\ufeff"); strings.HasPrefix(plain, "SHARDY_") && !known[name] && !otherVariables.MatchString(name) {
+		if plain := strings.TrimPrefix(name, "\ufeff"); strings.HasPrefix(plain, "SHARDY_") && !known[name] &&
+			!otherVariables.MatchString(name) {
 			names = append(names, name)
 		}
 	}
@@ -91,7 +92,9 @@ func unknownVariables(all []setting, environ []string) (names []string) {
 }
 
 // resolveFlag sets a flag from the source with the highest precedence, and returns that source.
-func resolveFlag(f *pflag.Flag, env func(string) string, file map[string]written.Field, fileName string) (source string, err error) {
+func resolveFlag(
+	f *pflag.Flag, env func(string) string, file map[string]written.Field, fileName string,
+) (source string, err error) {
 	if f.Changed {
 		return "flag", nil
 	}

@@ -122,13 +122,19 @@ func New(cfg Config) (*Page, error) {
 	p := &Page{cfg: cfg, policy: policyWith(cfg.Mirrors), mux: http.NewServeMux(), files: map[string]file{}}
 	const script, style = "text/javascript; charset=utf-8", "text/css; charset=utf-8"
 	p.urls = urls{
-		Mark: p.add("mark.svg", "image/svg+xml", pagePolicy, cfg.Mark), Style: p.add("style.css", style, pagePolicy, cfg.Style),
-		Own: p.add("join.css", style, pagePolicy, staticFile("join.css")), Script: p.add("page.js", script, pagePolicy, staticFile("page.js")),
+		Mark:  p.add("mark.svg", "image/svg+xml", pagePolicy, cfg.Mark),
+		Style: p.add("style.css", style, pagePolicy, cfg.Style),
+		Own:   p.add("join.css", style, pagePolicy, staticFile("join.css")),
+		Script: p.add("page.js", script, pagePolicy,
+			staticFile("page.js")),
 		Thread: p.add("thread.js", script, threadPolicy, staticFile("thread.js")),
 	}
-	p.addSamples = sync.OnceFunc(func() { p.urls.Samples = p.add("samples.bin", "application/octet-stream", pagePolicy, packedSamples()) })
+	p.addSamples = sync.OnceFunc(func() {
+		p.urls.Samples = p.add("samples.bin", "application/octet-stream", pagePolicy, packedSamples())
+	})
 	var err error
-	if p.html, err = template.New("join").Parse(string(staticFile("join.html"))); err != nil {
+	p.html, err = template.New("join").Parse(string(staticFile("join.html")))
+	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
 	p.mux.HandleFunc("GET "+Path, p.servePage)
@@ -190,7 +196,8 @@ func (p *Page) servePage(w http.ResponseWriter, r *http.Request) {
 	}
 	// Use the theme that the user chose on the dashboard.
 	if c, err := r.Cookie("shardy_theme"); err == nil && (c.Value == "light" || c.Value == "dark") {
-		view.Theme, view.Scheme = c.Value, c.Value
+		view.Theme = c.Value
+		view.Scheme = c.Value
 	}
 	var b bytes.Buffer
 	if err := p.html.Execute(&b, view); err != nil {

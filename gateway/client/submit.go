@@ -39,7 +39,9 @@ func Spec(modules ...*eventv1.ModuleAdmitted) *eventv1.PipelineSpec {
 // After an error, out may have received a part of the output. If the input was not complete and the spec
 // has no request ID, Run tries to cancel the pipeline, because nobody could complete it. Otherwise the
 // pipeline continues on the orchestrator.
-func (c *Client) Run(ctx context.Context, spec *eventv1.PipelineSpec, chunks iter.Seq[Chunk], out io.Writer) (id string, err error) {
+func (c *Client) Run(
+	ctx context.Context, spec *eventv1.PipelineSpec, chunks iter.Seq[Chunk], out io.Writer,
+) (id string, err error) {
 	ctx = c.histories.begin(ctx)
 	s, err := c.Submit(ctx, spec, chunks, nil)
 	if err != nil {
@@ -90,7 +92,9 @@ type Submission struct {
 //
 // If the spec has the request ID of an earlier submission, that pipeline is continued. The chunks must then
 // have the same content as before, but their origins may differ.
-func (c *Client) Submit(ctx context.Context, spec *eventv1.PipelineSpec, chunks iter.Seq[Chunk], progress Progress) (*Submission, error) {
+func (c *Client) Submit(
+	ctx context.Context, spec *eventv1.PipelineSpec, chunks iter.Seq[Chunk], progress Progress,
+) (*Submission, error) {
 	if spec == nil {
 		return nil, errors.New("the pipeline has no spec")
 	}
@@ -113,7 +117,9 @@ func (c *Client) Submit(ctx context.Context, spec *eventv1.PipelineSpec, chunks 
 
 var errNoChunks = errors.New("the input has no chunks")
 
-func (c *Client) submitFirstPart(ctx context.Context, req *operatorv1.SubmitPipelineRequest, f *feed) (*Submission, error) {
+func (c *Client) submitFirstPart(
+	ctx context.Context, req *operatorv1.SubmitPipelineRequest, f *feed,
+) (*Submission, error) {
 	if !f.more {
 		return nil, errNoChunks
 	}
@@ -121,7 +127,8 @@ func (c *Client) submitFirstPart(ctx context.Context, req *operatorv1.SubmitPipe
 	if err := first.wait(); err != nil {
 		return nil, err
 	}
-	req.Inputs, req.Spec.MoreChunks = first.request.Inputs, first.request.More
+	req.Inputs = first.request.Inputs
+	req.Spec.MoreChunks = first.request.More
 	res, err := c.SubmitPipeline(ctx, req)
 	if err != nil {
 		return nil, err
@@ -137,8 +144,11 @@ func (c *Client) submitFirstPart(ctx context.Context, req *operatorv1.SubmitPipe
 }
 
 // submitWhole submits to an orchestrator that cannot add chunks to a running pipeline.
-func (c *Client) submitWhole(ctx context.Context, req *operatorv1.SubmitPipelineRequest, chunks iter.Seq[Chunk], progress Progress) (s *Submission, err error) {
-	if req.Chunks, err = c.Upload(ctx, chunks, progress); err != nil {
+func (c *Client) submitWhole(
+	ctx context.Context, req *operatorv1.SubmitPipelineRequest, chunks iter.Seq[Chunk], progress Progress,
+) (s *Submission, err error) {
+	req.Chunks, err = c.Upload(ctx, chunks, progress)
+	if err != nil {
 		return nil, err
 	}
 	if len(req.Chunks) == 0 {
@@ -162,7 +172,8 @@ func (s *Submission) Finish(ctx context.Context) error {
 		s.feed = nil
 		s.err = f.addRest(s.client.histories.with(ctx, s.history), s.ID, s.known)
 		if s.err == nil {
-			s.Chunks, s.Bytes = f.chunks, f.bytes
+			s.Chunks = f.chunks
+			s.Bytes = f.bytes
 		}
 	}
 	return s.err
@@ -176,6 +187,9 @@ func (s *Submission) Abandon(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer cancel()
 	ctx = s.client.histories.with(ctx, new(history)) // A restored pipeline lacks its input too.
-	_, err := s.client.CancelPipeline(ctx, &operatorv1.CancelPipelineRequest{Id: s.ID, Reason: "the client could not complete the input"})
+	_, err := s.client.CancelPipeline(ctx, &operatorv1.CancelPipelineRequest{
+		Id:     s.ID,
+		Reason: "the client could not complete the input",
+	})
 	return err
 }

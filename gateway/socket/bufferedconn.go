@@ -77,7 +77,14 @@ type segment struct {
 }
 
 func newBufferedConn(raw net.Conn, opt Options) *bufferedConn {
-	bc := &bufferedConn{raw: raw, writeTimeout: opt.writeTimeout(), poller: opt.Lobby, gather: opt.Gather, start: opt.Go, closed: make(chan struct{})}
+	bc := &bufferedConn{
+		raw:          raw,
+		writeTimeout: opt.writeTimeout(),
+		poller:       opt.Lobby,
+		gather:       opt.Gather,
+		start:        opt.Go,
+		closed:       make(chan struct{}),
+	}
 	if bc.start == nil {
 		bc.start = func(f func()) { go f() }
 	}
@@ -86,7 +93,8 @@ func newBufferedConn(raw net.Conn, opt Options) *bufferedConn {
 	bc.lastRead.Store(Clock())
 	if sc, ok := raw.(syscall.Conn); ok && canTryRead {
 		if rc, err := sc.SyscallConn(); err == nil {
-			bc.rawConn, bc.tryRead = rc, bc.readReady
+			bc.rawConn = rc
+			bc.tryRead = bc.readReady
 		}
 	}
 	return bc
@@ -118,7 +126,8 @@ func (bc *bufferedConn) Read(p []byte) (int, error) {
 }
 
 func (bc *bufferedConn) fill() error {
-	bc.readN, bc.readErr = 0, nil
+	bc.readN = 0
+	bc.readErr = nil
 	if err := bc.rawConn.Read(bc.tryRead); err != nil {
 		return err
 	}
@@ -130,7 +139,8 @@ func (bc *bufferedConn) fill() error {
 	}
 	bc.lastRead.Store(Clock())
 	bc.count(int64(bc.readN))
-	bc.pos, bc.lim = 0, bc.readN
+	bc.pos = 0
+	bc.lim = bc.readN
 	return nil
 }
 
@@ -140,7 +150,8 @@ func (bc *bufferedConn) readReady(fd uintptr) bool {
 	buf := chunks.Get().(*[chunkSize]byte)
 	n, again, err := tryRead(fd, buf[:])
 	if n > 0 {
-		bc.in, bc.readN = buf, n
+		bc.in = buf
+		bc.readN = n
 		return true
 	}
 	chunks.Put(buf)
@@ -262,7 +273,8 @@ func (bc *bufferedConn) flush() {
 				continue
 			}
 			bc.flushing = false
-			ending, over := bc.ending, bc.readDone || bc.err != nil
+			ending := bc.ending
+			over := bc.readDone || bc.err != nil
 			bc.releaseQueue()
 			bc.mu.Unlock()
 			if over || ending && !bc.closeWrite() {
@@ -271,7 +283,8 @@ func (bc *bufferedConn) flush() {
 			return
 		}
 		batch := bc.queue
-		bc.queue, bc.spare = bc.spare[:0], nil
+		bc.queue = bc.spare[:0]
+		bc.spare = nil
 		bc.mu.Unlock()
 		n, err := bc.write(batch)
 		bc.mu.Lock()
@@ -343,7 +356,9 @@ func (bc *bufferedConn) releaseQueue() {
 			chunks.Put(bc.queue[i].pool)
 		}
 	}
-	bc.queue, bc.spare, bc.queued = nil, nil, 0
+	bc.queue = nil
+	bc.spare = nil
+	bc.queued = 0
 }
 
 // closeWrite shuts down only the sending side, so that the peer can read the final messages before

@@ -76,7 +76,9 @@ type Conn struct {
 
 // Accept upgrades an HTTP request to a WebSocket connection. If it returns an error, it has already
 // responded to the client.
-func Accept(w http.ResponseWriter, r *http.Request, subprotocol string, origin func(*http.Request) bool, opt Options) (*Conn, error) {
+func Accept(
+	w http.ResponseWriter, r *http.Request, subprotocol string, origin func(*http.Request) bool, opt Options,
+) (*Conn, error) {
 	up := websocket.Upgrader{
 		// With a read buffer size of zero, the library uses the reader that hijacker returns.
 		WriteBufferSize: acceptWriteBuffer, WriteBufferPool: &acceptBuffers,
@@ -91,11 +93,13 @@ func Accept(w http.ResponseWriter, r *http.Request, subprotocol string, origin f
 		return nil, fmt.Errorf("accept: %w", err)
 	}
 	if ws.Subprotocol() != subprotocol {
-		_ = ws.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseProtocolError, "subprotocol"), time.Time{})
+		_ = ws.WriteControl(websocket.CloseMessage,
+			websocket.FormatCloseMessage(websocket.CloseProtocolError, "subprotocol"), time.Time{})
 		c.buffered.end(time.Second)
 		return nil, fmt.Errorf("accept: the client did not request subprotocol %s", subprotocol)
 	}
-	c.accepted, c.buffered.zeroCopy = true, true
+	c.accepted = true
+	c.buffered.zeroCopy = true
 	c.start(ws)
 	return c, nil
 }

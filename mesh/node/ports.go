@@ -32,8 +32,13 @@ func (n *Node) meshConfig() mesh.Config {
 		c.Logger = n.log
 	}
 	c.Ports = mesh.Ports{
-		CheckTransaction: n.checkGossiped, Transactions: n.submitGossiped, Validators: n.chain.Validators, Announced: n.announced,
-		Height: n.chain.Height, Capacity: c.Ports.Capacity, Offer: c.Ports.Offer,
+		CheckTransaction: n.checkGossiped,
+		Transactions:     n.submitGossiped,
+		Validators:       n.chain.Validators,
+		Announced:        n.announced,
+		Height:           n.chain.Height,
+		Capacity:         c.Ports.Capacity,
+		Offer:            c.Ports.Offer,
 	}
 	return c
 }
@@ -101,7 +106,7 @@ type faultyPeer struct {
 // reportFaultyPeer is called by the block sync client and must not block.
 func (n *Node) reportFaultyPeer(id peer.ID, err error) {
 	select {
-	case n.faultyPeers <- faultyPeer{id, err}:
+	case n.faultyPeers <- faultyPeer{id: id, err: err}:
 	// The queue is full. The peer stays connected, but the block sync client has already banned it
 	// for its own requests.
 	default:

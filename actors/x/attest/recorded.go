@@ -145,7 +145,7 @@ func checkRecorded(body *workerv1.ReceiptsBody) error {
 		if r.GetJob() == "" || len(r.Job) > maxRecordedJob || len(r.Checksum) != sha256.Size {
 			return fmt.Errorf("%w: job ID of %d bytes, checksum of %d", ErrReceipt, len(r.GetJob()), len(r.GetChecksum()))
 		}
-		at := attempt{r.Job, r.Slot, r.Token}
+		at := attempt{job: r.Job, slot: r.Slot, token: r.Token}
 		if seen[at] {
 			return errDuplicate
 		}

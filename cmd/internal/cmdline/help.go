@@ -65,7 +65,8 @@ func argumentError(c *cobra.Command, args []string, err error) string {
 	case len(args) > 0 && c.HasSubCommands():
 		return strings.TrimSuffix(unknownSubcommand(c, args[0]).Error(), "\n")
 	case len(args) > len(names) && !many:
-		return fmt.Sprintf("unexpected argument %q (usage: %s)", args[len(names)], strings.TrimSpace(c.CommandPath()+" "+strings.Join(names, " ")))
+		return fmt.Sprintf("unexpected argument %q (usage: %s)",
+			args[len(names)], strings.TrimSpace(c.CommandPath()+" "+strings.Join(names, " ")))
 	}
 	return err.Error()
 }
@@ -109,7 +110,8 @@ func reflowHelp(help string, width int) string {
 	lines := strings.Split("Usage:\n"+lists, "\n")
 	example := false
 	for i, line := range lines {
-		if example = line == "Examples:" || example && line != ""; !example {
+		example = line == "Examples:" || example && line != ""
+		if !example {
 			lines[i] = wrapListLine(line, width)
 		}
 	}
@@ -135,7 +137,8 @@ func wrapListLine(line string, width int) string {
 		first = line[:len(line)-len(strings.TrimLeft(line, " "))] + "    "
 		return first[4:] + strings.ReplaceAll(wrapText(strings.TrimSpace(line), width-len(first)), "\n", "\n"+first)
 	}
-	return first + strings.ReplaceAll(wrapText(line[len(first):], width-len(first)), "\n", "\n"+strings.Repeat(" ", len(first)))
+	return first + strings.ReplaceAll(wrapText(line[len(first):], width-len(first)),
+		"\n", "\n"+strings.Repeat(" ", len(first)))
 }
 
 // wrapText wraps text at spaces. A line of more than 90 bytes is assumed to have been broken by

@@ -71,7 +71,8 @@ func ReadNumbers(c *cobra.Command) {
 // ReadNumber wraps one flag in [numberValue] if it is numeric.
 func ReadNumber(f *pflag.Flag) {
 	switch f.Value.Type() {
-	case "int", "int8", "int16", "int32", "int64", "uint", "uint8", "uint16", "uint32", "uint64", "float32", "float64", "duration":
+	case "int", "int8", "int16", "int32", "int64", "uint", "uint8", "uint16", "uint32", "uint64", "float32", "float64",
+		"duration":
 		if _, done := f.Value.(numberValue); !done {
 			f.Value = numberValue{f.Value}
 			if f.DefValue == "0s" {

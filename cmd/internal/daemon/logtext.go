@@ -29,7 +29,8 @@ func plainAttr(groups []string, a slog.Attr) slog.Attr {
 	text := a.Value.String()
 	plain := strings.ReplaceAll(redact.Text(text), `\x1b`, `\u001b`)
 	quoted := strconv.Quote(plain) // the handler quotes values in the same way
-	if len(groups) == 0 && a.Key == slog.MessageKey || strings.Contains(plain, "\x1b") || cmdline.OneLine(quoted) != quoted {
+	if len(groups) == 0 && a.Key == slog.MessageKey || strings.Contains(plain, "\x1b") ||
+		cmdline.OneLine(quoted) != quoted {
 		plain = cmdline.OneLine(plain)
 	}
 	if plain == text {

@@ -20,11 +20,14 @@ func EngineFlag(c *cobra.Command, engine *string) {
 
 // ConfinementFlag adds --require-confinement.
 func ConfinementFlag(flags *pflag.FlagSet, required *bool) {
-	flags.BoolVar(required, "require-confinement", false, "refuse to run modules unless their processes are confined with both Landlock and seccomp, which needs Linux")
+	flags.BoolVar(required, "require-confinement", false,
+		"refuse to run modules unless their processes are confined with both Landlock and seccomp, which needs Linux")
 }
 
 // CheckConfinement starts a sandbox's process, and warns if a part of its confinement is missing.
-func CheckConfinement(ctx context.Context, log *slog.Logger, start func(context.Context) (sandbox.Confinement, error)) (sandbox.Confinement, error) {
+func CheckConfinement(
+	ctx context.Context, log *slog.Logger, start func(context.Context) (sandbox.Confinement, error),
+) (sandbox.Confinement, error) {
 	c, err := start(ctx)
 	if errors.Is(err, sandbox.ErrUnconfined) {
 		return c, fmt.Errorf("%w; to run modules without it, omit --require-confinement", err)

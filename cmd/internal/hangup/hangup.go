@@ -28,7 +28,8 @@ func init() {
 }
 
 func isServer(args []string) bool {
-	return len(args) > 0 && (args[0] == "serve" || args[0] == "dev") || len(args) > 1 && args[0] == "log" && args[1] == "serve"
+	return len(args) > 0 && (args[0] == "serve" || args[0] == "dev") ||
+		len(args) > 1 && args[0] == "log" && args[1] == "serve"
 }
 
 // Handle catches SIGHUP for the rest of the process's life. It returns a context that ends when the
@@ -52,7 +53,9 @@ const (
 )
 
 // watch passes signals on until the terminal hangs up or ctx ends.
-func watch(ctx context.Context, signals <-chan os.Signal, reloads chan<- os.Signal, attached bool, hasTerminal func() bool) {
+func watch(
+	ctx context.Context, signals <-chan os.Signal, reloads chan<- os.Signal, attached bool, hasTerminal func() bool,
+) {
 	var poll <-chan time.Time
 	if attached {
 		poll = time.Tick(terminalPoll)

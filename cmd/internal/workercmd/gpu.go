@@ -41,7 +41,11 @@ func (f *workerFlags) openGPU(ctx context.Context, cfg *agent.Config) (closeGPU 
 	}
 	cfg.Log.Info("using GPU", "name", device.Name.String())
 	cfg.Card = device
-	cfg.Profile.Gpu = &eventv1.Gpu{Vendor: device.Name.Vendor, Architecture: device.Name.Architecture, Description: device.Name.Description}
+	cfg.Profile.Gpu = &eventv1.Gpu{
+		Vendor:       device.Name.Vendor,
+		Architecture: device.Name.Architecture,
+		Description:  device.Name.Description,
+	}
 	return device.Close, nil
 }
 

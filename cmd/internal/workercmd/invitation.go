@@ -30,9 +30,12 @@ func (f *workerFlags) readInvitation(cmd *cobra.Command) error {
 		if err != nil {
 			return fmt.Errorf("--invitation-file: %w", err)
 		}
-		f.invitation, source = string(data), "--invitation-file"
+		f.invitation = string(data)
+		source = "--invitation-file"
 	case !fromFlag:
-		if f.invitation, source = os.Getenv(invitationVariable), invitationVariable; f.invitation == "" {
+		f.invitation = os.Getenv(invitationVariable)
+		source = invitationVariable
+		if f.invitation == "" {
 			return nil
 		}
 	}

@@ -11,7 +11,9 @@ import (
 
 // keepReceipts configures an agent to store the receipts that orchestrators sign for it. If the
 // disk is full, receipts are lost but the worker keeps working.
-func keepReceipts(cfg *agent.Config, dir string, mib int64, worker []byte, log *slog.Logger) (closeStore func() error, err error) {
+func keepReceipts(
+	cfg *agent.Config, dir string, mib int64, worker []byte, log *slog.Logger,
+) (closeStore func() error, err error) {
 	store, err := receipts.Open(dir, receipts.Config{MaxBytes: mib * mebibyte})
 	if err != nil {
 		return nil, err

@@ -111,8 +111,10 @@ func (f *federation) run(ctx context.Context) error {
 
 // prepare creates the directories, the keys and the genesis.
 func (f *federation) prepare(context.Context) (err error) {
-	if f.dir = f.cfg.DataDir; f.dir == "" {
-		if f.dir, err = os.MkdirTemp("", "shardy-demo-"); err != nil {
+	f.dir = f.cfg.DataDir
+	if f.dir == "" {
+		f.dir, err = os.MkdirTemp("", "shardy-demo-")
+		if err != nil {
 			return err
 		}
 	}
@@ -141,9 +143,13 @@ func neuralNetwork(quick bool) examples.Program { return examples.NewCNN(quick) 
 func (f *federation) newOperator(i int) (*operator, error) {
 	name := fmt.Sprintf("operator-%d", i+1)
 	cfg := f.cfg.Config
-	cfg.Log, cfg.Workers, cfg.Liars, cfg.Droppers = Embedded, 2, 0, 0
+	cfg.Log = Embedded
+	cfg.Workers = 2
+	cfg.Liars = 0
+	cfg.Droppers = 0
 	if i == 0 {
-		cfg.Workers, cfg.Liars = 3, 1
+		cfg.Workers = 3
+		cfg.Liars = 1
 	} else {
 		cfg.Quick = true
 	}
@@ -176,11 +182,15 @@ func (f *federation) writeGenesis() error {
 			if err != nil {
 				return err
 			}
-			g.Endowments = append(g.Endowments, &ledgerv1.Endowment{Key: key.Public().(ed25519.PublicKey), Balance: workerBalance})
+			g.Endowments = append(g.Endowments, &ledgerv1.Endowment{
+				Key:     key.Public().(ed25519.PublicKey),
+				Balance: workerBalance,
+			})
 		}
 	}
 	var err error
-	if f.genesis, err = (proto.MarshalOptions{Deterministic: true}).Marshal(g); err != nil {
+	f.genesis, err = (proto.MarshalOptions{Deterministic: true}).Marshal(g)
+	if err != nil {
 		return err
 	}
 	if _, err := ledger.ParseGenesis(f.genesis); err != nil {

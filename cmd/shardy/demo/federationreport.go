@@ -71,14 +71,16 @@ func (s *FederationSummary) add(o Summary) {
 // were slashed.
 func (s *FederationSummary) check() error {
 	if s.WrongResults > 0 || s.DeadLettered > 0 || s.Verified != s.Jobs || s.Divergences > 0 {
-		return fmt.Errorf("%w: %d of %d jobs verified, %d wrong, %d divergences in the replay", ErrWrong, s.Verified, s.Jobs, s.WrongResults, s.Divergences)
+		return fmt.Errorf("%w: %d of %d jobs verified, %d wrong, %d divergences in the replay",
+			ErrWrong, s.Verified, s.Jobs, s.WrongResults, s.Divergences)
 	}
 	if s.Paid < uint64(s.Jobs) || s.Refused > 0 {
 		return fmt.Errorf("%w: %d of %d jobs paid, and the ledger refused %d operations", ErrWrong, s.Paid, s.Jobs, s.Refused)
 	}
 	for _, h := range s.Accounts {
 		if lied := h.Kind == string(liar); lied != (h.Slashed > 0) {
-			return fmt.Errorf("%w: unexpected penalty for %s (%s): slashed %s", ErrWrong, h.Name, h.Kind, formatAmount(h.Slashed))
+			return fmt.Errorf("%w: unexpected penalty for %s (%s): slashed %s",
+				ErrWrong, h.Name, h.Kind, formatAmount(h.Slashed))
 		}
 	}
 	return nil
@@ -96,7 +98,8 @@ func (f *federation) report() error {
 	}
 	s := f.sum
 	var b strings.Builder
-	fmt.Fprintf(&b, "\n%d orchestrators of different operators: %d jobs, %d verified, %d paid, in %.1f s.\n", s.Orchestrators, s.Jobs, s.Verified, s.Paid, s.Seconds)
+	fmt.Fprintf(&b, "\n%d orchestrators of different operators: %d jobs, %d verified, %d paid, in %.1f s.\n",
+		s.Orchestrators, s.Jobs, s.Verified, s.Paid, s.Seconds)
 	fmt.Fprintf(&b, "All outputs match the reference. Replayed %d commands from the event logs with %d divergences.\n\n", s.Replayed, s.Divergences)
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
 	f.printFleet(w)
@@ -111,7 +114,8 @@ func (f *federation) report() error {
 	w = tabwriter.NewWriter(&b, 0, 8, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(w, "account\tbalance\tstake\tearned\tslashed\tresults\treputation\tproven at block\t")
 	for _, h := range s.Accounts {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%.1f %%\t%d, %d signatures\t\n", h.Name, formatAmount(h.Balance), formatAmount(h.Stake), formatAmount(h.Earned), formatAmount(h.Slashed),
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%.1f %%\t%d, %d signatures\t\n",
+			h.Name, formatAmount(h.Balance), formatAmount(h.Stake), formatAmount(h.Earned), formatAmount(h.Slashed),
 			h.Settled, float64(h.ReputationPPM)/1e4, h.ProvenAt, h.Signatures)
 	}
 	if err := w.Flush(); err != nil {

@@ -23,9 +23,13 @@ const admissionTimeout = 5 * time.Minute
 // awaitWorkers waits until every worker is admitted. Jobs that finished before the dishonest
 // workers joined would demonstrate nothing.
 func (d *session) awaitWorkers(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, admissionTimeout, errors.New("timed out waiting for all workers to be admitted"))
+	ctx, cancel := context.WithTimeoutCause(ctx, admissionTimeout,
+		errors.New("timed out waiting for all workers to be admitted"))
 	defer cancel()
-	stream, err := d.client.events.ReadEvents(ctx, &operatorv1.ReadEventsRequest{Follow: true, Types: []string{"WorkerAdmitted", "AdmissionRejected"}})
+	stream, err := d.client.events.ReadEvents(ctx, &operatorv1.ReadEventsRequest{
+		Follow: true,
+		Types:  []string{"WorkerAdmitted", "AdmissionRejected"},
+	})
 	if err != nil {
 		return err
 	}
@@ -60,10 +64,10 @@ type fault struct {
 // watch shows the pipelines' progress and kills a worker when a quarter of the image is done. In a
 // cluster it also kills one member and suspends another.
 func (d *session) watch(ctx context.Context, workloads []*workload) error {
-	faults := map[*workload][]fault{workloads[0]: {{1, d.killWorker}}}
+	faults := map[*workload][]fault{workloads[0]: {{quarters: 1, inject: d.killWorker}}}
 	if d.members != nil {
-		faults[workloads[0]] = append(faults[workloads[0]], fault{2, d.killMember})
-		faults[workloads[1]] = []fault{{2, d.freezeMember}}
+		faults[workloads[0]] = append(faults[workloads[0]], fault{quarters: 2, inject: d.killMember})
+		faults[workloads[1]] = []fault{{quarters: 2, inject: d.freezeMember}}
 	}
 	group, ctx := errgroup.WithContext(ctx)
 	for _, p := range workloads {
@@ -115,7 +119,10 @@ func (d *session) follow(ctx context.Context, p *workload, each func(settled uin
 func (d *session) killWorker(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	stream, err := d.client.events.ReadEvents(ctx, &operatorv1.ReadEventsRequest{Follow: true, Types: []string{"AssignmentDispatched", "TaskAcked"}})
+	stream, err := d.client.events.ReadEvents(ctx, &operatorv1.ReadEventsRequest{
+		Follow: true,
+		Types:  []string{"AssignmentDispatched", "TaskAcked"},
+	})
 	if err != nil {
 		return err
 	}

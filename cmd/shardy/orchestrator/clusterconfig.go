@@ -73,7 +73,8 @@ func (c ClusterConfig) validate(whole Config) error {
 			return fmt.Errorf("%w: API URL %q: want http://host:port", ErrConfig, redact.Passwords(c.URL))
 		}
 		if _, ok := u.User.Password(); ok {
-			return fmt.Errorf("%w: API URL %q is stored in the log and sent to every worker: remove its password", ErrConfig, u.Redacted())
+			return fmt.Errorf("%w: API URL %q is stored in the log and sent to every worker: remove its password",
+				ErrConfig, u.Redacted())
 		}
 	}
 	return nil

@@ -73,7 +73,8 @@ func (o *Orchestrator) contributionHandlers() (page, records http.Handler) {
 	})
 }
 
-// fleetFigures waits until the counts reflect the whole log. Earlier ones could show a withdrawn name or a wrong result.
+// fleetFigures waits until the counts reflect the whole log. Earlier ones could show a withdrawn name or a wrong
+// result.
 func (v *views) fleetFigures(ctx context.Context) (fleetpage.Figures, error) {
 	head, err := v.storage.log.Head(ctx)
 	if err != nil {

@@ -73,7 +73,8 @@ func (t tab) Evaluate(ctx context.Context, script string) (any, error) {
 // Options returns the flags that start Chromium with WebGPU and without a window.
 func Options(path, profile string) []chromedp.ExecAllocatorOption {
 	return append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.UserDataDir(profile),
-		chromedp.Flag("enable-unsafe-webgpu", true), chromedp.Flag("enable-features", "Vulkan"), chromedp.Flag("disable-vulkan-surface", true))
+		chromedp.Flag("enable-unsafe-webgpu", true), chromedp.Flag("enable-features", "Vulkan"),
+		chromedp.Flag("disable-vulkan-surface", true))
 }
 
 func options(path string, cfg Config) []chromedp.ExecAllocatorOption {

@@ -124,7 +124,8 @@ func logStatus(ctx context.Context, tab Tab, log *slog.Logger) error {
 func pressStop(ctx context.Context, tab Tab, drain time.Duration) error {
 	deadline, stop := context.WithTimeout(ctx, drain)
 	defer stop()
-	const script = `(b => { if (` + startedScript + `) b.click(); return document.getElementById("tasks").rows.length === 0 })(document.getElementById("go"))`
+	const script = `(b => { if (` + startedScript +
+		`) b.click(); return document.getElementById("tasks").rows.length === 0 })(document.getElementById("go"))`
 	for {
 		if done, err := evaluate[bool](deadline, tab, script); err != nil || done {
 			return nil // any remaining tasks are reassigned when the connection closes

@@ -61,8 +61,16 @@ func NewGuard(server string, allowPrivate bool) *Guard {
 	}}
 	g := &Guard{
 		allowPrivate: allowPrivate,
-		open:         &http.Transport{Proxy: http.ProxyFromEnvironment, TLSHandshakeTimeout: time.Minute, IdleConnTimeout: time.Minute},
-		public:       &http.Transport{DialContext: dialer.DialContext, TLSHandshakeTimeout: time.Minute, IdleConnTimeout: time.Minute},
+		open: &http.Transport{
+			Proxy:               http.ProxyFromEnvironment,
+			TLSHandshakeTimeout: time.Minute,
+			IdleConnTimeout:     time.Minute,
+		},
+		public: &http.Transport{
+			DialContext:         dialer.DialContext,
+			TLSHandshakeTimeout: time.Minute,
+			IdleConnTimeout:     time.Minute,
+		},
 	}
 	if u, err := url.Parse(server); err == nil {
 		g.server = literalAddress(u.Hostname())

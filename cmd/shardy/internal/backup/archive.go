@@ -116,7 +116,8 @@ func (a *archive) readHeader(ctx context.Context) error {
 	case json.Unmarshal(data, &a.header) != nil || a.header.Format < 1:
 		return damaged(deployment.BackupFile, "it does not name a format")
 	case a.header.Format > formatVersion:
-		return refuse("%s has format %d, and this release reads up to format %d. Use a newer release", a.name, a.header.Format, formatVersion)
+		return refuse("%s has format %d, and this release reads up to format %d. Use a newer release",
+			a.name, a.header.Format, formatVersion)
 	}
 	return nil
 }
@@ -124,7 +125,7 @@ func (a *archive) readHeader(ctx context.Context) error {
 // claim gives an unused destination to a deployment, and refuses that of another deployment. It also refuses other
 // keys, because the run would overwrite those that the earlier backups need.
 func (a *archive) claim(ctx context.Context, id string, k keys) error {
-	want := header{formatVersion, id, k.fingerprint()}
+	want := header{Format: formatVersion, Deployment: id, Keys: k.fingerprint()}
 	data, _ := json.Marshal(want) // cannot fail
 	data = append(data, '\n')
 	if a.header == (header{}) {
@@ -136,7 +137,8 @@ func (a *archive) claim(ctx context.Context, id string, k keys) error {
 		}
 	}
 	if a.header.Deployment != id {
-		return refuse("%s holds the backups of deployment %s, not of deployment %s. Use another destination", a.name, a.header.Deployment, id)
+		return refuse("%s holds the backups of deployment %s, not of deployment %s. Use another destination",
+			a.name, a.header.Deployment, id)
 	}
 	if a.header != want {
 		return refuse("the orchestrator has other keys than the backups in %s, for example because it was started with an empty data directory. "+
@@ -157,7 +159,8 @@ func (a *archive) numbers(ctx context.Context) (all []int64, _ error) {
 		if err != nil {
 			return nil, err
 		}
-		if n, err := strconv.ParseInt(strings.TrimPrefix(name, manifestDir), 10, 64); err == nil && n > 0 && manifestName(n) == name {
+		if n, err := strconv.ParseInt(strings.TrimPrefix(name, manifestDir), 10, 64); err == nil && n > 0 &&
+			manifestName(n) == name {
 			all = append(all, n)
 		}
 	}
@@ -259,7 +262,8 @@ func (a *archive) concurrentRun() error {
 func (a *archive) commit(ctx context.Context, m *manifest) error {
 	data := encodeDocument(m)
 	if len(data) > maxDocumentBytes {
-		return refuse("a manifest of %s would have %d bytes, limit %d. Use a new destination", a.name, len(data), maxDocumentBytes)
+		return refuse("a manifest of %s would have %d bytes, limit %d. Use a new destination",
+			a.name, len(data), maxDocumentBytes)
 	}
 	err := a.Create(ctx, manifestName(m.Number), data)
 	if !errors.Is(err, blobs.ErrExists) {

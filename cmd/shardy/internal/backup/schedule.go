@@ -122,7 +122,8 @@ func (s *Schedule) backUp(ctx context.Context, by string) {
 		s.cfg.Logger.Error("backup failed", "destination", s.Name(), "error", err)
 		return
 	case res.Missing > 0:
-		s.cfg.Logger.Error("the backup lacks content that is missing from the blob store", "blobs", res.Missing, "sha256", res.MissingHashes)
+		s.cfg.Logger.Error("the backup lacks content that is missing from the blob store",
+			"blobs", res.Missing, "sha256", res.MissingHashes)
 	}
 	if res.Repaired > 0 {
 		s.cfg.Logger.Warn("the backup has repaired missing or damaged files", "destination", s.Name(), "files", res.Repaired)
@@ -132,5 +133,6 @@ func (s *Schedule) backUp(ctx context.Context, by string) {
 			"all its backups now need this passphrase", "destination", s.Name())
 	}
 	s.lastError.Store(nil)
-	s.cfg.Logger.Info("backup completed", "destination", s.Name(), "number", res.Number, "events", res.Events, "bytes", res.Bytes)
+	s.cfg.Logger.Info("backup completed",
+		"destination", s.Name(), "number", res.Number, "events", res.Events, "bytes", res.Bytes)
 }

@@ -38,7 +38,8 @@ func lacksLog(dataDir string) bool {
 // directly in dir, and not in a log subdirectory as in a data directory.
 func IsBackup(dir string) bool {
 	entries, _ := os.ReadDir(dir) // the error is reported when the directory is opened
-	return lacksLog(dir) && slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), "MANIFEST-") })
+	return lacksLog(dir) &&
+		slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), "MANIFEST-") })
 }
 
 // These files mark a data directory whose restore is unfinished, and a destination of "shardy backup".
@@ -50,7 +51,8 @@ const (
 // RefuseBackup returns an error if a backup or an unfinished restore was given in place of a data directory.
 func RefuseBackup(dir string) error {
 	if _, err := os.Stat(filepath.Join(dir, RestoreFile)); err == nil {
-		return fmt.Errorf("%w: the restore into %s is unfinished. Run the same `shardy restore` again to finish it", ErrMismatch, dir)
+		return fmt.Errorf("%w: the restore into %s is unfinished. Run the same `shardy restore` again to finish it",
+			ErrMismatch, dir)
 	}
 	if _, err := os.Stat(filepath.Join(dir, BackupFile)); err == nil {
 		return fmt.Errorf("%s holds backups and is not a data directory. Restore it with `shardy restore %[1]s --data-dir DIR`", dir)
@@ -62,8 +64,8 @@ func RefuseBackup(dir string) error {
 		"run `shardy log adopt --data-dir DIR`, and use --data-dir DIR", dir)
 }
 
-// RefuseNewLog returns an ErrMismatch if opening the embedded log would create an empty one in a directory that belongs to a
-// deployment.
+// RefuseNewLog returns an ErrMismatch if opening the embedded log would create an empty one in a directory that belongs
+// to a deployment.
 func RefuseNewLog(dataDir string) error {
 	r, err := readDir(dataDir)
 	if err != nil || r.ID.isZero() || !lacksLog(dataDir) {

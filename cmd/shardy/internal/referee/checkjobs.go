@@ -76,7 +76,8 @@ func (j *checkJobs) subscribe(id string) (done <-chan struct{}, unsubscribe func
 		j.numWaiting.Add(-1)
 		j.mu.Lock()
 		defer j.mu.Unlock()
-		if j.waiting[id] = slices.DeleteFunc(j.waiting[id], func(c chan struct{}) bool { return c == ch }); len(j.waiting[id]) == 0 {
+		j.waiting[id] = slices.DeleteFunc(j.waiting[id], func(c chan struct{}) bool { return c == ch })
+		if len(j.waiting[id]) == 0 {
 			delete(j.waiting, id)
 		}
 	}
@@ -93,7 +94,9 @@ func (j *checkJobs) runOnTrustedWorker(ctx context.Context, spec *eventv1.JobSpe
 
 // compute submits a check and waits for it for as long as connected reports that an eligible worker
 // is connected. The ruling is nil if no worker computed the check.
-func (j *checkJobs) compute(ctx context.Context, spec *eventv1.JobSpec, connected func() bool) (ruling *eventv1.RecordReferee, job string) {
+func (j *checkJobs) compute(
+	ctx context.Context, spec *eventv1.JobSpec, connected func() bool,
+) (ruling *eventv1.RecordReferee, job string) {
 	if !connected() {
 		return nil, ""
 	}
@@ -120,12 +123,15 @@ func (j *checkJobs) compute(ctx context.Context, spec *eventv1.JobSpec, connecte
 }
 
 // submit runs a check under the given ID, unless it reports that this job has been deleted.
-func (j *checkJobs) submit(ctx context.Context, to actors.Address, check *eventv1.SubmitJob, connected func() bool) (ruling *eventv1.RecordReferee, deleted bool) {
+func (j *checkJobs) submit(
+	ctx context.Context, to actors.Address, check *eventv1.SubmitJob, connected func() bool,
+) (ruling *eventv1.RecordReferee, deleted bool) {
 	done, unsubscribe := j.subscribe(to.ID)
 	defer unsubscribe()
 	reply, err := j.host.Do(ctx, to, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: check}})
 	if err != nil {
-		if deleted = errors.Is(err, actors.ErrDeleted); ctx.Err() == nil && !deleted {
+		deleted = errors.Is(err, actors.ErrDeleted)
+		if ctx.Err() == nil && !deleted {
 			j.logger.Warn("cannot submit a check job", "error", err)
 		}
 		return nil, deleted
@@ -194,8 +200,13 @@ func (j *checkJobs) result(ctx context.Context, of actors.Address) (ruling *even
 	for i := range s.Slots {
 		if r := &s.Slots[i].Result; s.Slots[i].Phase == job.SlotReturned && s.Deleted == nil {
 			return &eventv1.RecordReferee{
-				Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: r.Status, Misfit: r.Misfit, Output: r.Output, Fuel: r.Fuel,
-				Detail: fmt.Sprintf("computed by the operator's machine %.8x, job %s", r.Worker, of.ID), Diagnosis: r.Diagnosis,
+				Outcome:   eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED,
+				Status:    r.Status,
+				Misfit:    r.Misfit,
+				Output:    r.Output,
+				Fuel:      r.Fuel,
+				Detail:    fmt.Sprintf("computed by the operator's machine %.8x, job %s", r.Worker, of.ID),
+				Diagnosis: r.Diagnosis,
 			}, true
 		}
 	}

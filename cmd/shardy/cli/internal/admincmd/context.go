@@ -49,13 +49,15 @@ func contextAdd(a *core.App) *cobra.Command {
 			if s.Genesis != "" && !core.IsHex32(s.Genesis) {
 				return core.Usagef("--genesis %q: want the hash that \"shardy genesis show\" prints", s.Genesis)
 			}
-			s.Address, s.Token = strings.Join(all, ","), a.Flags.Token
+			s.Address = strings.Join(all, ",")
+			s.Token = a.Flags.Token
 			if stdin {
 				data, err := io.ReadAll(io.LimitReader(a.In, 4096))
 				if err != nil {
 					return err
 				}
-				if s.Token = written.Line(data); s.Token == "" {
+				s.Token = written.Line(data)
+				if s.Token == "" {
 					return core.Usagef("--token-stdin: want one line with a token")
 				}
 			}
@@ -71,9 +73,11 @@ func contextAdd(a *core.App) *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().StringVar(&s.Address, "to", core.DefaultAddress, "URL of the orchestrator's API, or a comma-separated list for a cluster")
+	c.Flags().StringVar(&s.Address, "to", core.DefaultAddress,
+		"URL of the orchestrator's API, or a comma-separated list for a cluster")
 	c.Flags().BoolVar(&stdin, "token-stdin", false, "read the token from stdin")
-	c.Flags().StringVar(&s.Genesis, "genesis", "", "hash of the ledger's genesis, against which the orchestrator's ledger responses are verified")
+	c.Flags().StringVar(&s.Genesis,
+		"genesis", "", "hash of the ledger's genesis, against which the orchestrator's ledger responses are verified")
 	return c
 }
 
@@ -108,7 +112,12 @@ func contextList(a *core.App) *cobra.Command {
 			rows := []savedContext{}
 			for _, name := range slices.Sorted(maps.Keys(cfg.Contexts)) {
 				s := cfg.Contexts[name]
-				rows = append(rows, savedContext{name, redact.Passwords(s.Address), s.Token != "", name == cfg.Selected})
+				rows = append(rows, savedContext{
+					Name:     name,
+					Address:  redact.Passwords(s.Address),
+					Token:    s.Token != "",
+					Selected: name == cfg.Selected,
+				})
 			}
 			if a.JSON {
 				return a.PrintJSON(map[string]any{"contexts": rows})
@@ -124,7 +133,10 @@ func contextList(a *core.App) *cobra.Command {
 
 func contextSelect(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "select NAME", Short: "Make a context the default", Args: cobra.ExactArgs(1), Example: "  shardy context select prod",
+		Use:     "select NAME",
+		Short:   "Make a context the default",
+		Args:    cobra.ExactArgs(1),
+		Example: "  shardy context select prod",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
 			return editConfig(a, args[0], "selected", func(cfg *core.Config) error {
 				if _, ok := cfg.Contexts[args[0]]; !ok {
@@ -162,7 +174,10 @@ func contextShow(a *core.App) *cobra.Command {
 
 func contextRemove(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "remove NAME", Short: "Remove a context and its token", Args: cobra.ExactArgs(1), Example: "  shardy context remove old --yes",
+		Use:     "remove NAME",
+		Short:   "Remove a context and its token",
+		Args:    cobra.ExactArgs(1),
+		Example: "  shardy context remove old --yes",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
 			cfg, err := a.ReadConfig()
 			if err != nil {

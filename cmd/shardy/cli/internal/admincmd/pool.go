@@ -29,7 +29,9 @@ func PoolCommand(a *core.App) *cobra.Command {
 }
 
 // runWithClient returns the RunE of a command that needs a client.
-func runWithClient(a *core.App, do func(ctx context.Context, api *core.Client, args []string) error) func(*cobra.Command, []string) error {
+func runWithClient(
+	a *core.App, do func(ctx context.Context, api *core.Client, args []string) error,
+) func(*cobra.Command, []string) error {
 	return a.RunE(func(ctx context.Context, args []string) error {
 		api, err := a.Dial()
 		if err != nil {
@@ -41,16 +43,21 @@ func runWithClient(a *core.App, do func(ctx context.Context, api *core.Client, a
 
 func addPoolFlags(c *cobra.Command, s *eventv1.PoolSettings) {
 	f := c.Flags()
-	f.BoolVar(&s.Independent, "independent", false, "let members behind one address check each other's results; implies --exclusive")
+	f.BoolVar(&s.Independent, "independent", false,
+		"let members behind one address check each other's results; implies --exclusive")
 	f.BoolVar(&s.Exclusive, "exclusive", false, "give the members only the pool's jobs")
-	f.BoolVar(&s.NoSample, "no-sample", false, "let the referee sample only those of the pool's pipelines that request a bound; requires --independent")
+	f.BoolVar(&s.NoSample, "no-sample", false,
+		"let the referee sample only those of the pool's pipelines that request a bound; requires --independent")
 	f.StringSliceVar(&s.Tenants, "tenants", nil, "comma-separated tenants that may use the pool; an empty list allows all")
 }
 
 func poolCreate(a *core.App) *cobra.Command {
 	settings := new(eventv1.PoolSettings)
 	c := &cobra.Command{
-		Use: "create NAME", Short: "Create a pool", Args: cobra.ExactArgs(1), Example: "  shardy pool create office --independent",
+		Use:     "create NAME",
+		Short:   "Create a pool",
+		Args:    cobra.ExactArgs(1),
+		Example: "  shardy pool create office --independent",
 		RunE: runWithClient(a, func(ctx context.Context, api *core.Client, args []string) error {
 			res, err := api.CreatePool(ctx, &operatorv1.CreatePoolRequest{Name: args[0], Settings: settings})
 			if err != nil {
@@ -64,9 +71,12 @@ func poolCreate(a *core.App) *cobra.Command {
 }
 
 func poolSet(a *core.App) *cobra.Command {
-	settings, req := new(eventv1.PoolSettings), new(operatorv1.ChangePoolRequest)
+	settings := new(eventv1.PoolSettings)
+	req := new(operatorv1.ChangePoolRequest)
 	c := &cobra.Command{
-		Use: "set NAME", Short: "Change the settings of a pool; those that no flag names keep their values", Args: cobra.ExactArgs(1),
+		Use:     "set NAME",
+		Short:   "Change the settings of a pool; those that no flag names keep their values",
+		Args:    cobra.ExactArgs(1),
 		Example: "  shardy pool set office --exclusive --tenants acme,globex\n  shardy pool set office --independent=false",
 	}
 	c.RunE = runWithClient(a, func(ctx context.Context, api *core.Client, args []string) error {
@@ -100,7 +110,8 @@ func poolSet(a *core.App) *cobra.Command {
 // printChangedPool is like printPool, but fails if the orchestrator has ignored a requested setting.
 func printChangedPool(a *core.App, p *operatorv1.Pool, requested *eventv1.PoolSettings) error {
 	if requested.NoSample && !p.GetSettings().GetNoSample() {
-		return core.Exitf(core.ExitRefused, "pool %s has the other settings, but --no-sample needs an orchestrator that is fully upgraded", p.GetName())
+		return core.Exitf(core.ExitRefused,
+			"pool %s has the other settings, but --no-sample needs an orchestrator that is fully upgraded", p.GetName())
 	}
 	return printPool(a, p)
 }
@@ -112,7 +123,8 @@ func printPool(a *core.App, p *operatorv1.Pool) error {
 	s := p.GetSettings()
 	return a.PrintFields("pool", p.GetName(), "independent", s.GetIndependent(), "exclusive", pool.IsExclusive(s),
 		"sample", textIf(s.GetNoSample(), "only with a bound"),
-		"tenants", strings.Join(s.GetTenants(), ", "), "members", p.GetMembers(), "created", core.FormatTime(p.GetCreatedUs()))
+		"tenants", strings.Join(s.GetTenants(), ", "), "members", p.GetMembers(),
+		"created", core.FormatTime(p.GetCreatedUs()))
 }
 
 func poolList(a *core.App) *cobra.Command {
@@ -132,7 +144,8 @@ func poolList(a *core.App) *cobra.Command {
 			return a.PrintTable("NAME MEMBERS INVITATIONS INDEPENDENT EXCLUSIVE TENANTS", func(row func(...any)) {
 				for _, p := range res.Pools {
 					s := p.GetSettings()
-					row(p.Name, p.Members, p.OpenInvitations, s.GetIndependent(), pool.IsExclusive(s), strings.Join(s.GetTenants(), ","))
+					row(p.Name, p.Members, p.OpenInvitations, s.GetIndependent(), pool.IsExclusive(s),
+						strings.Join(s.GetTenants(), ","))
 				}
 			})
 		}),
@@ -141,7 +154,10 @@ func poolList(a *core.App) *cobra.Command {
 
 func poolDescribe(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "describe NAME", Short: "Show a pool with its invitations and members", Args: cobra.ExactArgs(1), Example: "  shardy pool describe office",
+		Use:     "describe NAME",
+		Short:   "Show a pool with its invitations and members",
+		Args:    cobra.ExactArgs(1),
+		Example: "  shardy pool describe office",
 		RunE: runWithClient(a, func(ctx context.Context, api *core.Client, args []string) error {
 			res, err := api.GetPool(ctx, &operatorv1.GetPoolRequest{Name: args[0]})
 			if err != nil {
@@ -156,7 +172,8 @@ func poolDescribe(a *core.App) *cobra.Command {
 			a.PrintBlankLine()
 			err = a.PrintTable("INVITATION STATE USES EXPIRES BY NOTE", func(row func(...any)) {
 				for _, i := range res.Invitations {
-					row(i.Id, i.State, fmt.Sprint(i.Uses, textIf(i.MaxUses > 0, fmt.Sprint("/", i.MaxUses))), core.FormatTime(i.ExpiresUs), i.By, i.Note)
+					row(i.Id, i.State, fmt.Sprint(i.Uses, textIf(i.MaxUses > 0, fmt.Sprint("/", i.MaxUses))),
+						core.FormatTime(i.ExpiresUs), i.By, i.Note)
 				}
 			})
 			if err != nil || len(res.Members) == 0 {
@@ -201,7 +218,8 @@ func poolInvite(a *core.App) *cobra.Command {
 			return a.PrintLine("%s", res.Secret)
 		}),
 	}
-	c.Flags().DurationVar(&validity, "expires", 7*24*time.Hour, "time after which no further worker can join with the invitation")
+	c.Flags().DurationVar(&validity, "expires", 7*24*time.Hour,
+		"time after which no further worker can join with the invitation")
 	c.Flags().Uint32Var(&req.MaxUses, "uses", 0, "number of workers that can join with the invitation (0 for no limit)")
 	c.Flags().StringVar(&req.Note, "note", "", "text to record with the invitation, for example whom it is for")
 	return c
@@ -210,12 +228,15 @@ func poolInvite(a *core.App) *cobra.Command {
 func poolRevoke(a *core.App) *cobra.Command {
 	req := new(operatorv1.RevokeInvitationRequest)
 	c := &cobra.Command{
-		Use: "revoke NAME INVITATION", Short: "Revoke an invitation, and disconnect the workers that joined with it", Args: cobra.ExactArgs(2),
+		Use:   "revoke NAME INVITATION",
+		Short: "Revoke an invitation, and disconnect the workers that joined with it",
+		Args:  cobra.ExactArgs(2),
 		Long: "Revoke an invitation, which is given by its ID or in full. The workers that joined with it are no longer members.\n" +
 			"They are disconnected, and their tasks go to other members.",
 		Example: "  shardy pool revoke office 3f9a2c41d07b --reason 'posted in a public chat' --yes",
 		RunE: runWithClient(a, func(ctx context.Context, api *core.Client, args []string) error {
-			req.Pool, req.Id = args[0], args[1]
+			req.Pool = args[0]
+			req.Id = args[1]
 			if _, sum, err := pool.ParseInvitation(req.Id); err == nil {
 				req.Id = pool.InvitationID(sum)
 			}
@@ -272,7 +293,8 @@ func policyRequireInvitation(a *core.App) *cobra.Command {
 				return core.Usagef("--reason is required")
 			}
 			question := "let anyone connect as a worker, and read the work that has no pool"
-			if req.Required = args[0] == "on"; req.Required {
+			req.Required = args[0] == "on"
+			if req.Required {
 				question = "disconnect and refuse all workers that are not members of a pool"
 			}
 			if err := a.Confirm("%s", question); err != nil {

@@ -47,7 +47,8 @@ func StatusCommand(a *core.App) *cobra.Command {
 				pairs = append(pairs, c.Name, c.Value)
 			}
 			if s.Draining || s.Recovering {
-				pairs = append(pairs, "state", strings.TrimSpace(textIf(s.Draining, "draining ")+textIf(s.Recovering, "recovering")))
+				pairs = append(pairs,
+					"state", strings.TrimSpace(textIf(s.Draining, "draining ")+textIf(s.Recovering, "recovering")))
 			}
 			return a.PrintFields(pairs...)
 		}),

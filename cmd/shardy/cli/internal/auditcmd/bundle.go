@@ -38,7 +38,9 @@ type bundleResult struct {
 func auditBundle(a *core.App) *cobra.Command {
 	var f bundleFlags
 	c := &cobra.Command{
-		Use: "bundle JOB", Short: "Export the evidence for a job's verdict to a file that can be checked offline", Args: cobra.ExactArgs(1),
+		Use:   "bundle JOB",
+		Short: "Export the evidence for a job's verdict to a file that can be checked offline",
+		Args:  cobra.ExactArgs(1),
 		Long: "Write a bundle: one file with the stored records of a job and its slots, proofs that they are in the log, and the\n" +
 			"job's module, input and outputs. shardy audit check verifies it on any machine, without the log.\n\n" +
 			"With --data-dir or --log, the log is read directly. Otherwise the bundle is requested from the orchestrator.",
@@ -61,16 +63,20 @@ func auditBundle(a *core.App) *cobra.Command {
 		}),
 	}
 	f.tree.addFlags(c)
-	c.Flags().StringVar(&f.tree.log.Blobs, "blobs", "", "location of the blob store (default: the one in the data directory)")
+	c.Flags().StringVar(&f.tree.log.Blobs,
+		"blobs", "", "location of the blob store (default: the one in the data directory)")
 	core.OutputFlag(c, &f.to, "output", "o", "", "output file, or - for stdout (default: JOB.bundle)")
 	c.Flags().BoolVar(&f.noContent, "no-content", false, "omit the module, input and outputs, and keep only their hashes")
-	c.Flags().BoolVar(&f.noProof, "no-proof", false, "omit the inclusion proofs, so that nothing ties the records to a log")
+	c.Flags().BoolVar(&f.noProof, "no-proof", false,
+		"omit the inclusion proofs, so that nothing ties the records to a log")
 	return c
 }
 
 // writeBundle writes the bundle of the job whose ID or ID prefix is text, and returns the file's
 // name.
-func writeBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) (name string, b bundleResult, err error) {
+func writeBundle(
+	ctx context.Context, a *core.App, f *bundleFlags, text string,
+) (name string, b bundleResult, err error) {
 	if !f.tree.log.IsSet() {
 		return fetchBundle(ctx, a, f, text)
 	}
@@ -110,7 +116,9 @@ func writeBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) 
 
 // fetchBundle downloads a bundle from the orchestrator and writes it to the output file. It fills
 // in b by parsing the downloaded bundle.
-func fetchBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) (name string, b bundleResult, err error) {
+func fetchBundle(
+	ctx context.Context, a *core.App, f *bundleFlags, text string,
+) (name string, b bundleResult, err error) {
 	if f.noProof || f.tree.tiles != "" || f.tree.key != "" || f.tree.log.Blobs != "" {
 		return "", b, core.Usagef("--no-proof, --tiles, --key and --blobs require direct access to the log: give --data-dir or --log")
 	}
@@ -123,21 +131,24 @@ func fetchBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) 
 		return "", b, err
 	}
 	var file bytes.Buffer
-	err = core.ReceiveWithRetry(ctx, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.GetBundleResponse], error) {
-		file.Reset() // a retry receives a newly built bundle from its first byte
-		return api.GetBundle(ctx, &operatorv1.GetBundleRequest{Id: id, NoContent: f.noContent})
-	}, func(res *operatorv1.GetBundleResponse) (bool, error) {
-		if file.Len()+len(res.Data) > audit.MaxBundleBytes {
-			return true, core.Exitf(core.ExitRefused, "the bundle from the orchestrator is larger than %s", core.FormatBytes(audit.MaxBundleBytes))
-		}
-		_, err := file.Write(res.Data)
-		return false, err
-	})
+	err = core.ReceiveWithRetry(ctx, api,
+		func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.GetBundleResponse], error) {
+			file.Reset() // a retry receives a newly built bundle from its first byte
+			return api.GetBundle(ctx, &operatorv1.GetBundleRequest{Id: id, NoContent: f.noContent})
+		}, func(res *operatorv1.GetBundleResponse) (bool, error) {
+			if file.Len()+len(res.Data) > audit.MaxBundleBytes {
+				return true, core.Exitf(core.ExitRefused, "the bundle from the orchestrator is larger than %s",
+					core.FormatBytes(audit.MaxBundleBytes))
+			}
+			_, err := file.Write(res.Data)
+			return false, err
+		})
 	if err != nil {
 		return "", b, err
 	}
 	var key ed25519.PublicKey
-	if b.Bundled, key, err = audit.Describe(file.Bytes()); err != nil {
+	b.Bundled, key, err = audit.Describe(file.Bytes())
+	if err != nil {
 		return "", b, core.Exitf(core.ExitFailed, "the orchestrator sent an invalid bundle: %w", err)
 	}
 	b.Key = hex.EncodeToString(key)

@@ -44,14 +44,16 @@ func DialAt(token string, all ...string) *Client {
 
 func dial(cfg client.Config) *Client {
 	api := new(Client)
-	cfg.Interceptors = append(cfg.Interceptors, connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connect.UnaryFunc {
-		return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
-			res, err := next(ctx, req)
-			return res, addHint(api.Address(), len(cfg.Addresses) == 1, req.Spec().Procedure, err)
-		}
-	}))
+	cfg.Interceptors = append(cfg.Interceptors,
+		connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connect.UnaryFunc {
+			return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
+				res, err := next(ctx, req)
+				return res, addHint(api.Address(), len(cfg.Addresses) == 1, req.Spec().Procedure, err)
+			}
+		}))
 	var err error
-	if api.Client, err = client.New(cfg); err != nil {
+	api.Client, err = client.New(cfg)
+	if err != nil {
 		panic(err) // CleanAddress accepts only valid addresses.
 	}
 	return api
@@ -65,13 +67,15 @@ func addHint(address string, only bool, procedure string, err error) error {
 	switch {
 	case !ok:
 	case only && errors.Is(err, client.ErrUnavailable) && Reason(err) == "" && isLoopback(address):
-		return Exitf(ExitUnavailable, "cannot reach an orchestrator at %s (run \"shardy dev\" to start one with workers): %w", address, e)
+		return Exitf(ExitUnavailable,
+			"cannot reach an orchestrator at %s (run \"shardy dev\" to start one with workers): %w", address, e)
 	case e.Code() == connect.CodeUnimplemented && (service == op.LedgerServiceName || service == op.MeshServiceName):
 		return Exitf(ExitRefused, "the orchestrator at %s has no ledger (see serve --mesh): %w", address, err)
 	case e.Code() == connect.CodeUnimplemented && service == op.DeletionServiceName:
 		return Exitf(ExitRefused, "the orchestrator at %s cannot delete content; upgrade it: %w", address, err)
 	case e.Code() == connect.CodeUnimplemented && service == op.TenantServiceName:
-		return Exitf(ExitRefused, "the orchestrator at %s runs a release without settings and usage of tenants; upgrade it: %w", address, err)
+		return Exitf(ExitRefused,
+			"the orchestrator at %s runs a release without settings and usage of tenants; upgrade it: %w", address, err)
 	case e.Code() == connect.CodeUnimplemented && service == op.ClusterServiceName:
 		return Exitf(ExitRefused, "the orchestrator at %s is not part of a cluster (see serve --cluster): %w", address, err)
 	}

@@ -119,17 +119,26 @@ func (a *App) ResolveSettings() (ResolvedSettings, error) {
 		return ResolvedSettings{}, err
 	}
 	r := ResolvedSettings{
-		Context: firstSet(Setting{a.Flags.Context, "flag"}, Setting{a.Env("SHARDY_CONTEXT"), "env SHARDY_CONTEXT"}, Setting{cfg.Selected, "selected"}),
+		Context: firstSet(Setting{Value: a.Flags.Context, Source: "flag"}, Setting{
+			Value:  a.Env("SHARDY_CONTEXT"),
+			Source: "env SHARDY_CONTEXT",
+		}, Setting{Value: cfg.Selected, Source: "selected"}),
 	}
 	saved, ok := cfg.Contexts[r.Context.Value]
 	if !ok && r.Context.Value != "" {
 		return ResolvedSettings{}, Exitf(ExitUsage, "context %q does not exist: see \"shardy context list\"", r.Context.Value)
 	}
 	from := "context " + r.Context.Value
-	r.Address = firstSet(Setting{a.Flags.Address, "flag"}, Setting{a.Env("SHARDY_ADDRESS"), "env SHARDY_ADDRESS"},
-		Setting{saved.Address, from}, Setting{DefaultAddress, "default"})
-	r.Token = firstSet(Setting{a.Flags.Token, "flag"}, Setting{a.Env("SHARDY_TOKEN"), "env SHARDY_TOKEN"}, Setting{saved.Token, from})
-	r.Genesis = firstSet(Setting{saved.Genesis, from})
+	r.Address = firstSet(Setting{Value: a.Flags.Address, Source: "flag"}, Setting{
+		Value:  a.Env("SHARDY_ADDRESS"),
+		Source: "env SHARDY_ADDRESS",
+	},
+		Setting{Value: saved.Address, Source: from}, Setting{Value: DefaultAddress, Source: "default"})
+	r.Token = firstSet(Setting{Value: a.Flags.Token, Source: "flag"}, Setting{
+		Value:  a.Env("SHARDY_TOKEN"),
+		Source: "env SHARDY_TOKEN",
+	}, Setting{Value: saved.Token, Source: from})
+	r.Genesis = firstSet(Setting{Value: saved.Genesis, Source: from})
 	all, err := cmdline.CleanAddresses(r.Address.Value)
 	r.Address.Value = strings.Join(all, ",")
 	return r, err
@@ -141,7 +150,7 @@ func firstSet(choices ...Setting) Setting {
 			return c
 		}
 	}
-	return Setting{"", "unset"}
+	return Setting{Value: "", Source: "unset"}
 }
 
 // MaskToken returns a placeholder that reveals only the length of token, or "" if token is empty.

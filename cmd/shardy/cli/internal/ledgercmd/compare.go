@@ -28,15 +28,18 @@ func compareLedgers(ctx context.Context, a *core.App, addresses []string, genesi
 		// others, and the ledger API is public.
 		api := core.DialAt("", clean)
 		p := ledgerverify.Peer{Address: clean, Source: api}
-		if p.Status, err = api.GetLedger(ctx, &operatorv1.GetLedgerRequest{}); err != nil {
+		p.Status, err = api.GetLedger(ctx, &operatorv1.GetLedgerRequest{})
+		if err != nil {
 			return fmt.Errorf("%s: %w", clean, err)
 		}
-		if p.Genesis, c.Trusted, err = trustedOrFetchedGenesis(ctx, a, api, genesis); err != nil {
+		p.Genesis, c.Trusted, err = trustedOrFetchedGenesis(ctx, a, api, genesis)
+		if err != nil {
 			return fmt.Errorf("%s: %w", clean, err)
 		}
 		peers[i] = p
 		if root := peers[0].Genesis; root.Hash != p.Genesis.Hash || !bytes.Equal(p.Status.Genesis, root.Hash[:]) {
-			return core.Exitf(core.ExitRefused, "%s serves a different ledger: it has genesis %x, not %x", p.Address, p.Status.Genesis, root.Hash)
+			return core.Exitf(core.ExitRefused, "%s serves a different ledger: it has genesis %x, not %x",
+				p.Address, p.Status.Genesis, root.Hash)
 		}
 		if i == 0 || p.Status.Height < c.Height {
 			c.Height = p.Status.Height
@@ -86,7 +89,8 @@ func showComparison(a *core.App, c ledgerverify.Comparison) error {
 		for _, key := range s.Signers {
 			pairs = append(pairs, "signed by", key)
 		}
-		if err := a.PrintFields(append(pairs, "problem", s.Problem, "header", s.Header, "certificate", s.Certificate)...); err != nil {
+		if err := a.PrintFields(append(pairs, "problem", s.Problem, "header", s.Header,
+			"certificate", s.Certificate)...); err != nil {
 			return err
 		}
 	}

@@ -20,7 +20,8 @@ func LedgerCommand(a *core.App) *cobra.Command {
 			"answers: with --genesis, they are verified against a genesis that you trust, using the validators' signatures.\n\n" +
 			core.AmountHelp,
 	}
-	c.AddCommand(ledgerStatus(a), ledgerBalance(a), ledgerAccounts(a), ledgerTx(a), ledgerTxs(a), ledgerBlock(a), ledgerBlocks(a),
+	c.AddCommand(ledgerStatus(a), ledgerBalance(a), ledgerAccounts(a), ledgerTx(a), ledgerTxs(a), ledgerBlock(a),
+		ledgerBlocks(a),
 		ledgerTransfer(a), ledgerStake(a), ledgerUnstake(a), ledgerUnjail(a), ledgerProof(a), ledgerVerify(a),
 		ledgerAccuse(a), ledgerValidators(a), ledgerVoid(a), ledgerAddress(a))
 	return c
@@ -28,7 +29,10 @@ func LedgerCommand(a *core.App) *cobra.Command {
 
 func ledgerStatus(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Show the status of the ledger, as the orchestrator reports it", Args: cobra.NoArgs, Example: "  shardy ledger status --json",
+		Use:     "status",
+		Short:   "Show the status of the ledger, as the orchestrator reports it",
+		Args:    cobra.NoArgs,
+		Example: "  shardy ledger status --json",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			api, err := a.Dial()
 			if err != nil {
@@ -53,22 +57,29 @@ func statusFields(s *operatorv1.GetLedgerResponse) []any {
 		role += ", " + core.ShortID(c.Leader) + " is the leader"
 	}
 	pairs := []any{
-		"chain", s.ChainId, "genesis", core.Hex(s.Genesis), "height", fmt.Sprintf("%d, %s", s.Height, core.FormatTime(s.TimeUs)),
+		"chain", s.ChainId, "genesis", core.Hex(s.Genesis), "height",
+		fmt.Sprintf("%d, %s", s.Height, core.FormatTime(s.TimeUs)),
 		"block", core.Hex(s.Block), "state", core.Hex(s.State), "kept", retentionText(s),
 		"validators", fmt.Sprintf("%d, version %d", len(s.GetValidators().GetValidators()), s.GetValidators().GetVersion()),
 		"accounts", s.Accounts, "money", core.FormatMoney(p.GetTotal()),
-		"breakdown", fmt.Sprintf("%s balances, %s stakes, %s escrows, %s frozen, %s treasury, %s burned", core.FormatUnits(p.GetBalances()),
-			core.FormatUnits(p.GetStakes()), core.FormatUnits(p.GetEscrows()), core.FormatUnits(p.GetPenalties()), core.FormatUnits(p.GetTreasury()), core.FormatUnits(p.GetBurned())),
+		"breakdown", fmt.Sprintf("%s balances, %s stakes, %s escrows, %s frozen, %s treasury, %s burned",
+			core.FormatUnits(p.GetBalances()),
+			core.FormatUnits(p.GetStakes()), core.FormatUnits(p.GetEscrows()), core.FormatUnits(p.GetPenalties()),
+			core.FormatUnits(p.GetTreasury()), core.FormatUnits(p.GetBurned())),
 		"fee", core.FormatMoney(s.GetParams().GetFee()),
 		"this node", role, "key", core.Hex(c.GetKey()),
-		"pending", fmt.Sprintf("%d transactions, %d consensus restarts", c.GetPending(), c.GetRestarts()), "failure", c.GetFailure(),
+		"pending", fmt.Sprintf("%d transactions, %d consensus restarts", c.GetPending(), c.GetRestarts()), "failure",
+		c.GetFailure(),
 	}
 	if t := s.Settlement; t != nil {
 		pairs = append(pairs,
-			"settlement", fmt.Sprintf("%s, %d jobs paid, %d unpaid, %d refused", core.FormatLag(t.Position < t.LogHead, t.LagSeconds), t.Paid, t.Unpaid, t.Refused),
-			"to settle", fmt.Sprintf("%d open, %d waiting, %d sent, %d awaiting the referee", t.Open, t.Waiting, t.Sent, t.Doubts), "last refusal", t.LastRefusal, "payments blocked", t.Trouble, "not anchored", t.Unanchored)
+			"settlement", fmt.Sprintf("%s, %d jobs paid, %d unpaid, %d refused",
+				core.FormatLag(t.Position < t.LogHead, t.LagSeconds), t.Paid, t.Unpaid, t.Refused),
+			"to settle", fmt.Sprintf("%d open, %d waiting, %d sent, %d awaiting the referee", t.Open, t.Waiting, t.Sent,
+				t.Doubts), "last refusal", t.LastRefusal, "payments blocked", t.Trouble, "not anchored", t.Unanchored)
 		if t.Held > 0 || t.Forfeited > 0 {
-			pairs = append(pairs, "runs with a bound", fmt.Sprintf("%d payments held, %d results forfeited", t.Held, t.Forfeited))
+			pairs = append(pairs, "runs with a bound",
+				fmt.Sprintf("%d payments held, %d results forfeited", t.Held, t.Forfeited))
 		}
 	}
 	return pairs
@@ -85,25 +96,31 @@ func retentionText(s *operatorv1.GetLedgerResponse) string {
 func ledgerAccounts(a *core.App) *cobra.Command {
 	var p core.Paging
 	c := &cobra.Command{
-		Use: "accounts", Short: "List accounts, as the orchestrator reports them", Args: cobra.NoArgs, Example: "  shardy ledger accounts --limit 20",
+		Use:     "accounts",
+		Short:   "List accounts, as the orchestrator reports them",
+		Args:    cobra.NoArgs,
+		Example: "  shardy ledger accounts --limit 20",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			api, err := a.Dial()
 			if err != nil {
 				return err
 			}
-			rows, next, err := core.FetchPages(ctx, p, func(ctx context.Context, size uint32, token string) ([]*ledgerv1.Account, string, error) {
-				res, err := api.ListAccounts(ctx, &operatorv1.ListAccountsRequest{PageSize: size, PageToken: token})
-				return res.GetAccounts(), res.GetNextPageToken(), err
-			})
+			rows, next, err := core.FetchPages(ctx, p,
+				func(ctx context.Context, size uint32, token string) ([]*ledgerv1.Account, string, error) {
+					res, err := api.ListAccounts(ctx, &operatorv1.ListAccountsRequest{PageSize: size, PageToken: token})
+					return res.GetAccounts(), res.GetNextPageToken(), err
+				})
 			if err != nil {
 				return err
 			}
-			return core.PrintList(a, "accounts", rows, next, "ACCOUNT BALANCE STAKE EARNED REPUTATION SETTLED CONTRADICTED STATE", func(c *ledgerv1.Account) []any {
-				return []any{
-					core.ShortID(c.Key), core.FormatUnits(c.Balance), core.FormatUnits(c.Stake), core.FormatUnits(c.Earned), core.FormatPercent(c.ReputationPpm), c.Settled, c.Contradicted,
-					accountState(c),
-				}
-			})
+			return core.PrintList(a, "accounts", rows, next,
+				"ACCOUNT BALANCE STAKE EARNED REPUTATION SETTLED CONTRADICTED STATE", func(c *ledgerv1.Account) []any {
+					return []any{
+						core.ShortID(c.Key), core.FormatUnits(c.Balance), core.FormatUnits(c.Stake), core.FormatUnits(c.Earned),
+						core.FormatPercent(c.ReputationPpm), c.Settled, c.Contradicted,
+						accountState(c),
+					}
+				})
 		}),
 	}
 	p.AddFlags(c)
@@ -173,7 +190,12 @@ func showBalance(ctx context.Context, a *core.App, api *core.Client, key []byte,
 	if err != nil {
 		return err
 	}
-	b := balanceResult{Key: core.Hex(key), Known: entry.Value != nil, Height: entry.Header.Height, Verified: entry.Verification}
+	b := balanceResult{
+		Key:      core.Hex(key),
+		Known:    entry.Value != nil,
+		Height:   entry.Header.Height,
+		Verified: entry.Verification,
+	}
 	account, _ := entry.Value.(*ledgerv1.Account)
 	if a.JSON {
 		if account != nil {
@@ -200,5 +222,6 @@ func accountFields(c *ledgerv1.Account) []any {
 		pairs = append(pairs, "unbonding", fmt.Sprintf("%s, released at height %d", core.FormatMoney(u.Amount), u.Release))
 	}
 	return append(pairs, "earned", core.FormatMoney(c.Earned), "slashed", core.FormatMoney(c.Slashed),
-		"reputation", fmt.Sprintf("%s, %d settled, %d contradicted", core.FormatPercent(c.ReputationPpm), c.Settled, c.Contradicted), "state", accountState(c))
+		"reputation", fmt.Sprintf("%s, %d settled, %d contradicted",
+			core.FormatPercent(c.ReputationPpm), c.Settled, c.Contradicted), "state", accountState(c))
 }

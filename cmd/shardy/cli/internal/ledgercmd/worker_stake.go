@@ -10,7 +10,8 @@ import (
 )
 
 func workerKeyFlag(c *cobra.Command, to *string) {
-	c.Flags().StringVar(to, "key-file", cmdline.WorkerKeyFile(), "file with the worker's private key, which is its identity")
+	c.Flags().StringVar(to, "key-file", cmdline.WorkerKeyFile(),
+		"file with the worker's private key, which is its identity")
 }
 
 // addWorkerFlags adds the flags for a transaction that is signed with the worker's key.
@@ -44,7 +45,10 @@ func workerUnstake(a *core.App) *cobra.Command {
 func workerBalance(a *core.App) *cobra.Command {
 	var file, genesis string
 	c := &cobra.Command{
-		Use: "balance", Short: "Show this worker's account on the ledger", Args: cobra.NoArgs, Example: "  shardy worker balance --genesis lab.genesis",
+		Use:     "balance",
+		Short:   "Show this worker's account on the ledger",
+		Args:    cobra.NoArgs,
+		Example: "  shardy worker balance --genesis lab.genesis",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			key, err := core.LoadSigner(file)
 			if err != nil {

@@ -30,7 +30,8 @@ type localGPU struct {
 
 // gpuFlag adds the --gpu flag, which selects how the GPU is accessed.
 func gpuFlag(c *cobra.Command, backend *string) {
-	c.Flags().StringVar(backend, "gpu", cmdline.Browser, "how to access the GPU: browser (an installed Chromium), or the path of the wgpu-native library")
+	c.Flags().StringVar(backend, "gpu", cmdline.Browser,
+		"how to access the GPU: browser (an installed Chromium), or the path of the wgpu-native library")
 }
 
 func openGPU(ctx context.Context, backend string) (*localGPU, error) {
@@ -39,7 +40,7 @@ func openGPU(ctx context.Context, backend string) (*localGPU, error) {
 		if err != nil {
 			return nil, fmt.Errorf("--gpu: %w", err)
 		}
-		return &localGPU{c, c.Name.String(), c.Close}, nil
+		return &localGPU{Runner: c, name: c.Name.String(), close: c.Close}, nil
 	}
 	if err := headless.Sandboxed(); err != nil {
 		return nil, core.Usagef("%w, or give the path of a wgpu-native library with --gpu", err)
@@ -48,7 +49,7 @@ func openGPU(ctx context.Context, backend string) (*localGPU, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &localGPU{c, c.Name, c.Close}, nil
+	return &localGPU{Runner: c, name: c.Name, close: c.Close}, nil
 }
 
 // kernelRunResult is the --json output of "gpu run".
@@ -108,7 +109,12 @@ func gpuRun(a *core.App) *cobra.Command {
 			}
 			sum := sha256.Sum256(output)
 			r := kernelRunResult{
-				Card: c.name, Seconds: took.Seconds(), Fuel: k.Cost(), InputBytes: len(input), OutputBytes: len(output), Output: core.Hex(sum[:]),
+				Card:        c.name,
+				Seconds:     took.Seconds(),
+				Fuel:        k.Cost(),
+				InputBytes:  len(input),
+				OutputBytes: len(output),
+				Output:      core.Hex(sum[:]),
 			}
 			switch {
 			case check:
@@ -123,14 +129,16 @@ func gpuRun(a *core.App) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				r.Groups, r.Agrees = &groups, &same
+				r.Groups = &groups
+				r.Agrees = &same
 			}
 			return reportKernelRun(ctx, a, r, output, outputFile)
 		}),
 	}
 	c.Flags().StringVar(&inputFile, "input", "-", "input file, or - for stdin")
 	c.Flags().BoolVar(&check, "check", false, "compute the result on the CPU too, and compare")
-	c.Flags().IntVar(&spotWords, "spot-check", 0, "recompute on the CPU the workgroups that write this many random words of the result, and compare")
+	c.Flags().IntVar(&spotWords, "spot-check", 0,
+		"recompute on the CPU the workgroups that write this many random words of the result, and compare")
 	c.MarkFlagsMutuallyExclusive("check", "spot-check")
 	gpuFlag(c, &backend)
 	core.OutputFlag(c, &outputFile, "output", "o", "-", "output file, or - for stdout")
@@ -171,7 +179,9 @@ const maxSpotCheckWords = 1000
 
 // spotCheck picks random words of a GPU's output, recomputes on the CPU the workgroups that write
 // them, and compares the results. count is the number of recomputed workgroups.
-func spotCheck(ctx context.Context, k *kernel.Kernel, input, output []byte, words int) (count int, agrees bool, err error) {
+func spotCheck(
+	ctx context.Context, k *kernel.Kernel, input, output []byte, words int,
+) (count int, agrees bool, err error) {
 	sampled := make([]int, words)
 	var groups [][3]uint32
 	for i := range sampled {
@@ -179,7 +189,8 @@ func spotCheck(ctx context.Context, k *kernel.Kernel, input, output []byte, word
 		sampled[i] = word
 		writers, ok := k.Writers(word)
 		if !ok {
-			return 0, false, core.Exitf(core.ExitFailed, "too many workgroups may write word %d of the result: use --check", word)
+			return 0, false, core.Exitf(core.ExitFailed, "too many workgroups may write word %d of the result: use --check",
+				word)
 		}
 		for _, g := range writers {
 			if !slices.Contains(groups, g) {
@@ -197,7 +208,10 @@ func spotCheck(ctx context.Context, k *kernel.Kernel, input, output []byte, word
 
 // runKernelModule runs a WebAssembly module that was generated from k, in a new sandbox.
 func runKernelModule(ctx context.Context, k *kernel.Kernel, module []byte, fuel uint64, input []byte) ([]byte, error) {
-	box, err := sandbox.New(sandbox.Config{MaxModuleMemory: max(k.Memory(), 1<<26), MaxPayload: max(uint64(len(input)), 1<<26)})
+	box, err := sandbox.New(sandbox.Config{
+		MaxModuleMemory: max(k.Memory(), 1<<26),
+		MaxPayload:      max(uint64(len(input)), 1<<26),
+	})
 	if err != nil {
 		return nil, err
 	}
@@ -239,14 +253,22 @@ func gpuBench(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			m := gpuBenchResult{Card: c.name, GOPS: float64(s.Mops) / 1000, Side: s.Side, Ms: float64(s.Took.Microseconds()) / 1000, Agrees: s.Agrees}
+			m := gpuBenchResult{
+				Card:   c.name,
+				GOPS:   float64(s.Mops) / 1000,
+				Side:   s.Side,
+				Ms:     float64(s.Took.Microseconds()) / 1000,
+				Agrees: s.Agrees,
+			}
 			if a.JSON {
 				err = a.PrintJSON(m)
 			} else {
-				err = a.PrintFields("gpu", m.Card, "speed", fmt.Sprintf("%.1f GOPS", m.GOPS), "product", fmt.Sprintf("%d x %d in %.1f ms", m.Side, m.Side, m.Ms))
+				err = a.PrintFields("gpu", m.Card, "speed", fmt.Sprintf("%.1f GOPS", m.GOPS),
+					"product", fmt.Sprintf("%d x %d in %.1f ms", m.Side, m.Side, m.Ms))
 			}
 			if err == nil && !m.Agrees {
-				err = core.Exitf(core.ExitFailed, "the GPU's result differs from the CPU's: an orchestrator would not send kernels to it")
+				err = core.Exitf(core.ExitFailed,
+					"the GPU's result differs from the CPU's: an orchestrator would not send kernels to it")
 			}
 			return err
 		}),

@@ -48,7 +48,9 @@ var (
 	pairKeys = []string{"env", "data", "label"}
 
 	feeds = map[string]eventv1.StageFeed{
-		"each": eventv1.StageFeed_STAGE_FEED_EACH, "gather": eventv1.StageFeed_STAGE_FEED_GATHER, "reduce": eventv1.StageFeed_STAGE_FEED_REDUCE,
+		"each":   eventv1.StageFeed_STAGE_FEED_EACH,
+		"gather": eventv1.StageFeed_STAGE_FEED_GATHER,
+		"reduce": eventv1.StageFeed_STAGE_FEED_REDUCE,
 	}
 )
 
@@ -101,7 +103,8 @@ func parsePipelineFile(data []byte, dir string) (p pipelineFile, err error) {
 
 // topKeys returns new flags for the keys outside of the stages.
 func topKeys() *pflag.FlagSet {
-	c, keys := new(RunFlags).command(), new(pflag.FlagSet)
+	c := new(RunFlags).command()
+	keys := new(pflag.FlagSet)
 	cmdline.ReadNumbers(c)
 	own := new(RunFlags).stageCommand().Flags()
 	c.Flags().VisitAll(func(f *pflag.Flag) {
@@ -151,7 +154,8 @@ func parseStage(stage *written.Value, dir string, first bool) (s fileStage, err 
 	keys := stageKeys()
 	s.feed = eventv1.StageFeed_STAGE_FEED_EACH
 	for _, v := range stage.Items {
-		if s.settings, err = appendSettings(s.settings, keys, v, dir); err != nil {
+		s.settings, err = appendSettings(s.settings, keys, v, dir)
+		if err != nil {
 			return s, err
 		}
 		if first && (v.Key == "feed" || v.Key == "chunk-size") {
@@ -161,12 +165,15 @@ func parseStage(stage *written.Value, dir string, first bool) (s fileStage, err 
 			return s, v.Errorf("only the chunks of the first stage have a file name and a number: remove this key")
 		}
 		if v.Key == "feed" {
-			if s.feed = feeds[v.Text]; s.feed == 0 {
+			s.feed = feeds[v.Text]
+			if s.feed == 0 {
 				return s, v.Errorf("%q: want each, gather or reduce", v.Text)
 			}
 		}
 	}
-	s.settings = slices.DeleteFunc(s.settings, func(x setting) bool { return x.flag == "program" || x.flag == "feed" || x.flag == "chunk-size" })
+	s.settings = slices.DeleteFunc(s.settings, func(x setting) bool {
+		return x.flag == "program" || x.flag == "feed" || x.flag == "chunk-size"
+	})
 	s.program = keys.Lookup("program").Value.String()
 	switch s.chunkBytes, err = keys.GetUint64("chunk-size"); {
 	case s.program == "":
@@ -193,7 +200,8 @@ func appendSettings(settings []setting, keys *pflag.FlagSet, member *written.Val
 	values, pairs := []*written.Value{member}, member.Kind == written.Object && slices.Contains(pairKeys, flag.Name)
 	if _, repeatable := flag.Value.(pflag.SliceValue); repeatable {
 		if member.Kind != written.List && !pairs {
-			return nil, member.Errorf("want a list%s", map[bool]string{true: " or an object"}[slices.Contains(pairKeys, flag.Name)])
+			return nil, member.Errorf("want a list%s",
+				map[bool]string{true: " or an object"}[slices.Contains(pairKeys, flag.Name)])
 		}
 		values = member.Items
 	}
@@ -216,12 +224,13 @@ func appendSettings(settings []setting, keys *pflag.FlagSet, member *written.Val
 		if err := flag.Value.Set(text); err != nil {
 			return nil, v.Errorf("%s", strings.TrimPrefix(err.Error(), written.ErrText.Error()+": "))
 		}
-		settings = append(settings, setting{flag.Name, text})
+		settings = append(settings, setting{flag: flag.Name, value: text})
 	}
 	return settings, nil
 }
 
-// isPackagePath reports whether the value of the key "package" is a path, as opposed to the name of an installed package.
+// isPackagePath reports whether the value of the key "package" is a path, as opposed to the name of an installed
+// package.
 func isPackagePath(dir, value string) bool {
 	_, err := os.Stat(resolve(dir, value))
 	return err == nil || !pythonjob.IsName(value)
@@ -270,7 +279,9 @@ func (p pipelineFile) apply(f *RunFlags, flags *pflag.FlagSet) (program string, 
 		}
 	}
 	set(flags, p.settings, typed)
-	typedForAll := slices.DeleteFunc(slices.Clone(typed), func(name string) bool { return !slices.Contains(inheritedFlags, name) })
+	typedForAll := slices.DeleteFunc(slices.Clone(typed), func(name string) bool {
+		return !slices.Contains(inheritedFlags, name)
+	})
 	for _, s := range p.stages[1:] {
 		stage, c := f.addStage(s.program, s.feed)
 		stage.chunkBytes = s.chunkBytes

@@ -157,7 +157,8 @@ func warnIfNoWorkerFits(a *core.App, status *operatorv1.GetStatusResponse, work 
 			return
 		}
 		if t.Tier >= work.MinTier {
-			memory, input = max(memory, t.MaxMemoryBytes), max(input, t.MaxInputBytes)
+			memory = max(memory, t.MaxMemoryBytes)
+			input = max(input, t.MaxInputBytes)
 		}
 	}
 	switch {
@@ -173,7 +174,11 @@ func warnIfNoWorkerFits(a *core.App, status *operatorv1.GetStatusResponse, work 
 
 // findOpenJob returns the ID of an open job of the pipeline, or "" if it finds none.
 func findOpenJob(ctx context.Context, c *core.Client, pipeline string) string {
-	res, err := c.ListJobs(ctx, &operatorv1.ListJobsRequest{Pipeline: pipeline, State: operatorv1.JobState_JOB_STATE_OPEN, PageSize: 1})
+	res, err := c.ListJobs(ctx, &operatorv1.ListJobsRequest{
+		Pipeline: pipeline,
+		State:    operatorv1.JobState_JOB_STATE_OPEN,
+		PageSize: 1,
+	})
 	if err != nil || len(res.Jobs) == 0 {
 		return ""
 	}

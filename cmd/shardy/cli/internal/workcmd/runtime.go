@@ -26,7 +26,9 @@ func RuntimeCommand(a *core.App) *cobra.Command {
 
 func runtimeAdd(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "add [DIRECTORY]", Short: "Register a built interpreter for all tenants, or replace the one of its name", Args: cobra.MaximumNArgs(1),
+		Use:   "add [DIRECTORY]",
+		Short: "Register a built interpreter for all tenants, or replace the one of its name",
+		Args:  cobra.MaximumNArgs(1),
 		Long: "The directory is one that cmd/python-runtime/build.sh has written. The default is that script's: python below\n" +
 			"$SHARDY_RUNTIMES, or below ~/.cache/shardy/runtimes. The command needs the operator or admin role.",
 		Example: "  shardy runtime add\n  shardy runtime add /opt/shardy/python",
@@ -55,7 +57,8 @@ func runtimeAdd(a *core.App) *cobra.Command {
 			if a.JSON {
 				return a.PrintMessage(r)
 			}
-			return a.PrintFields("runtime", r.Name, "version", r.Version, "module", core.Hex(r.Module), "memory", core.FormatBytes(r.MemoryBytes))
+			return a.PrintFields("runtime", r.Name, "version", r.Version, "module", core.Hex(r.Module),
+				"memory", core.FormatBytes(r.MemoryBytes))
 		}),
 	}
 }
@@ -70,7 +73,8 @@ func readRuntime(args []string) (_ *runtimedir.Built, err error) {
 	}
 	built, err := runtimedir.Read(dir)
 	if errors.Is(err, runtimedir.ErrNotBuilt) {
-		return nil, core.Exitf(core.ExitNotFound, "%w: in Shardy's repository, run `cmd/python-runtime/build.sh %s`", err, shellWord(dir))
+		return nil, core.Exitf(core.ExitNotFound, "%w: in Shardy's repository, run `cmd/python-runtime/build.sh %s`",
+			err, shellWord(dir))
 	}
 	return built, err
 }
@@ -87,9 +91,10 @@ func runtimeList(a *core.App) *cobra.Command {
 			if err != nil {
 				return explainNoRuntimes(err)
 			}
-			return core.PrintList(a, "runtimes", res.Runtimes, "", "NAME VERSION MODULE MEMORY FUEL ADDED-BY", func(r *eventv1.Runtime) []any {
-				return []any{r.Name, r.Version, core.Hex(r.Module), core.FormatBytes(r.MemoryBytes), r.FuelLimit, r.AddedBy}
-			})
+			return core.PrintList(a, "runtimes", res.Runtimes, "", "NAME VERSION MODULE MEMORY FUEL ADDED-BY",
+				func(r *eventv1.Runtime) []any {
+					return []any{r.Name, r.Version, core.Hex(r.Module), core.FormatBytes(r.MemoryBytes), r.FuelLimit, r.AddedBy}
+				})
 		}),
 	}
 }

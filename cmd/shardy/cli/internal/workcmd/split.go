@@ -103,7 +103,8 @@ func (e extent) read() ([]byte, error) {
 	case n < e.size && !errors.Is(err, io.EOF):
 		return nil, err
 	case n < e.size || info.ModTime().UnixNano() != e.modTime:
-		return nil, core.Exitf(core.ExitFailed, "%s changed while it was being read: copy it first, or pipe it into --input -", e.file)
+		return nil, core.Exitf(core.ExitFailed,
+			"%s changed while it was being read: copy it first, or pipe it into --input -", e.file)
 	}
 	return out, nil
 }
@@ -167,7 +168,8 @@ func openInput(a *core.App, name string) (in Input, err error) {
 // rest if r may have more.
 func readStream(r io.Reader) (in Input, err error) {
 	in.Data, err = io.ReadAll(io.LimitReader(r, MaxInput+1))
-	if in.Size = int64(len(in.Data)); in.Size > MaxInput {
+	in.Size = int64(len(in.Data))
+	if in.Size > MaxInput {
 		in.rest = r
 	}
 	return in, err
@@ -207,7 +209,8 @@ func splitInput(a *core.App, f *RunFlags, halvings func(Input) (uint8, error)) (
 	if err != nil {
 		return p, err
 	}
-	if text.Records = records; mode == "files" {
+	text.Records = records
+	if mode == "files" {
 		return splitDir(a, f.Input, f.Hidden)
 	}
 	in, err := openInput(a, f.Input)
@@ -240,7 +243,8 @@ func (in Input) splitBytes(size uint64) (p Chunks, err error) {
 	}
 	switch {
 	case size > MaxInput:
-		return p, core.Usagef("a chunk of %s exceeds the orchestrator's limit of %s: set a smaller --chunk-size", core.FormatBytes(size), core.FormatBytes(MaxInput))
+		return p, core.Usagef("a chunk of %s exceeds the orchestrator's limit of %s: set a smaller --chunk-size",
+			core.FormatBytes(size), core.FormatBytes(MaxInput))
 	case uint64(in.Size) > size*MaxChunks:
 		return p, core.Usagef("--chunk-size %d would produce more than 1,000,000 chunks", size)
 	case in.Size == 0:
@@ -270,14 +274,20 @@ func splitDir(a *core.App, dir string, hidden bool) (p Chunks, err error) {
 	}
 	for _, f := range files {
 		if f.Info.Size() > MaxInput {
-			return p, core.Usagef("%s is %s, which exceeds the maximum chunk size of %s", f.Path, core.FormatBytes(uint64(f.Info.Size())), core.FormatBytes(MaxInput))
+			return p, core.Usagef("%s is %s, which exceeds the maximum chunk size of %s",
+				f.Path, core.FormatBytes(uint64(f.Info.Size())), core.FormatBytes(MaxInput))
 		}
 		opened, err := os.Open(f.Path) // Report an unreadable file before any other is uploaded.
 		if err != nil {
 			return p, err
 		}
 		opened.Close()
-		p.extents = append(p.extents, extent{f.Path, 0, int(f.Info.Size()), f.Info.ModTime().UnixNano()})
+		p.extents = append(p.extents, extent{
+			file:    f.Path,
+			offset:  0,
+			size:    int(f.Info.Size()),
+			modTime: f.Info.ModTime().UnixNano(),
+		})
 		p.Names = append(p.Names, f.Name)
 	}
 	return p, nil
