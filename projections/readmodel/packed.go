@@ -116,8 +116,7 @@ func (c *coder) allocAttempts(n int) []packedAttempt {
 	if n > len(c.attempts) {
 		c.attempts = make([]packedAttempt, max(n, 2*jobsPerPackedRow))
 	}
-	var t []packedAttempt
-	t = c.attempts[:n:n]
+	t := c.attempts[:n:n]
 	c.attempts = c.attempts[n:]
 	return t
 }
