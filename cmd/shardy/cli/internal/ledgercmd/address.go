@@ -3,7 +3,6 @@ package ledgercmd
 import (
 	"context"
 	"errors"
-	"fmt"
 	"io/fs"
 
 	"github.com/spf13/cobra"
@@ -34,8 +33,7 @@ func ledgerAddress(a *core.App) *cobra.Command {
 			if a.JSON {
 				return a.PrintJSON(map[string]string{"key": core.Hex(public), "address": pay.Address(public)})
 			}
-			_, err = fmt.Fprintln(a.Out, pay.Address(public))
-			return err
+			return a.PrintLines(pay.Address(public))
 		}),
 	}
 	c.Flags().BoolVar(&create, "create", false, "create the key file if it does not exist; a key is never replaced")
