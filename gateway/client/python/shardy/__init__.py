@@ -9,6 +9,7 @@ Executor runs functions, and Client runs programs. The package guarantees that:
 The client trusts the orchestrator's verdicts, and does not check their evidence.
 """
 
+import sys
 from concurrent.futures import as_completed, wait
 
 from ._client import Client, Program
@@ -26,6 +27,7 @@ from ._errors import (
     NotFoundError,
     PermissionDeniedError,
     PipelineError,
+    PlatformWarning,
     ResourceExhaustedError,
     TransferError,
     UnauthenticatedError,
@@ -35,6 +37,7 @@ from ._errors import (
 from ._executor import Executor
 from ._future import Future
 from ._inputs import Chunk, split_bytes, split_lines
+from ._joblib import register_joblib
 from ._options import Options
 from ._outcomes import RemoteError
 from ._pipeline import Pipeline
@@ -62,6 +65,7 @@ __all__ = [
     "PermissionDeniedError",
     "Pipeline",
     "PipelineError",
+    "PlatformWarning",
     "Program",
     "Progress",
     "RemoteError",
@@ -73,6 +77,7 @@ __all__ = [
     "UnavailableError",
     "UnknownOutcomeError",
     "as_completed",
+    "register_joblib",
     "split_bytes",
     "split_lines",
     "wait",
@@ -80,5 +85,8 @@ __all__ = [
 
 # Tracebacks show the public names of the exceptions.
 for _value in list(globals().values()):
-    if isinstance(_value, type) and issubclass(_value, Error):
+    if isinstance(_value, type) and issubclass(_value, Error | Warning):
         _value.__module__ = __name__
+
+if "joblib" in sys.modules:  # Importing it would slow down the programs that do not use it.
+    register_joblib()

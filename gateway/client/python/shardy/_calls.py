@@ -10,14 +10,19 @@ from typing import Any
 from ._capture import Capture
 from ._codec import EncodeError, encode
 from ._errors import TransferError
+from ._installed import Installed
+from ._job import SEPARATE
 from ._modules import Modules
+from ._notices import log_level
 from ._packages import Files
 from ._source import Source
+from ._traits import own_traits, package_traits
 
 MAX_SMALL_STEP = 4 << 10  # A larger step is shared data, so that it is not repeated in every chunk.
 MAX_SMALL_STEPS = 64 << 10
+MAX_NAME_STEP = 256  # A step up to this size may name a library's function, such as os.urandom.
 MAX_ARGUMENT_STEPS = 256
-MAX_ARGUMENT_BYTES = 15 << 20
+MAX_ARGUMENT_BYTES = 12 << 20  # Larger arguments are shared data, because they do not fit into a chunk.
 
 
 @dataclass(frozen=True)
@@ -28,7 +33,9 @@ class Code:
     sources: tuple[Source, ...]
     large_steps: tuple[bytes, ...]
     files: tuple[tuple[str, bytes], ...]  # the user's own modules
-    generators: frozenset[str]  # the modules whose random numbers are seeded before each call
+    traits: frozenset[str]
+    installed: frozenset[str] = frozenset()  # the top-level modules for which installed packages are sent
+    log_level: int = 0
 
 
 @dataclass(frozen=True)
@@ -37,17 +44,19 @@ class Setup:
 
     code: Code
     steps: tuple[bytes | int, ...]
-    function: bytes
+    function: bytes | int
     classes: Mapping[int, type] = field(hash=False)  # the classes that a result may name, by step
+    initializer: bytes | int = b""
 
 
 class Preparer:
     """Prepares the functions of one executor."""
 
-    def __init__(self, provided: Collection[str], packages: Files) -> None:
-        self.modules = Modules(provided, packages)
+    def __init__(self, provided: Collection[str], installed: Installed, initializer: object = None) -> None:
+        self.modules = Modules(provided, installed)
         self.has_numpy = "numpy" in provided
-        self.package_generators = frozenset[str]().union(*(_generators(data) for name, data in packages.items() if name.endswith(".py")))
+        self.installed = installed
+        self.initializer = initializer
 
 
 class Function:
@@ -56,7 +65,8 @@ class Function:
     def __init__(self, preparer: Preparer, function: Callable[..., object]) -> None:
         self._preparer = preparer
         self._files: Files = {}
-        self._generators = preparer.package_generators
+        self._traits = frozenset[str]()
+        self._large_arguments: list[bytes] = []  # They end the large steps, and have negative indexes.
         self._capture = Capture(self._require, preparer.modules.is_importable)
         self._setup: Setup | None = None
         self.name = _name(function)
@@ -64,13 +74,14 @@ class Function:
             raise TypeError(f"{reprlib.repr(function)} is not callable: pass a function")
         try:
             self._function = self._capture.encode(function)
+            self._initializer = self._capture.encode(preparer.initializer) if preparer.initializer else b""
         except (EncodeError, RecursionError) as error:
             raise TransferError(f"{self.name} cannot run in a job: {error}") from None
         self._own_steps = len(self._capture.steps)
 
     def is_full(self) -> bool:
         """Report whether further arguments need a new Function, because every batch runs the steps of all earlier ones."""
-        return len(self._capture.steps) > 2 * self._own_steps + MAX_ARGUMENT_STEPS
+        return bool(self._large_arguments) or len(self._capture.steps) > 2 * self._own_steps + MAX_ARGUMENT_STEPS
 
     def argument(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> int | float | bytes:
         """Encode the arguments of a call. A single number stands for itself, which is much faster to decode."""
@@ -80,9 +91,10 @@ class Function:
                 return only
         try:
             data = self._capture.encode((args, kwargs), copy_instances=True)
-            if len(data) > MAX_ARGUMENT_BYTES:
-                raise EncodeError(f"they have {len(data)} bytes, and the limit is {MAX_ARGUMENT_BYTES}; divide them, or bind them with functools.partial")
             self._check_arrays([data])
+            if len(data) > MAX_ARGUMENT_BYTES:
+                keywords = {name: self._separate(value) for name, value in kwargs.items()}
+                data = SEPARATE + encode((list(map(self._separate, args)), keywords))
         except (EncodeError, RecursionError) as error:
             raise TransferError(f"the arguments of {call_text(self.name, args, kwargs)} cannot be sent: {error}") from None
         return data
@@ -95,15 +107,45 @@ class Function:
                 self._check_arrays([self._function, *capture.steps])
             except EncodeError as error:
                 raise TransferError(f"{self.name} cannot run in a job: {error}") from None
-            steps, large = _divide(capture.steps)
-            code = Code(self.name, tuple(capture.sources), large, tuple(sorted(self._files.items())), self._generators)
-            self._setup = Setup(code, steps, self._function, dict(capture.classes))
+            (*steps, initializer, function), large = _divide([*capture.steps, self._initializer, self._function])
+            self._setup = Setup(
+                code=self._code((*large, *self._large_arguments)),
+                steps=tuple(steps),
+                function=function,
+                classes=dict(capture.classes),
+                initializer=initializer if self._initializer else b"",
+            )
         return self._setup
 
+    def _code(self, large_steps: tuple[bytes, ...]) -> Code:
+        installed = frozenset(name[:-1] for name in self._files if name.endswith("/"))
+        files = {name: data for name, data in self._files.items() if not name.endswith("/")}
+        texts = [*files.values(), *(source.text.encode(errors="replace") for source in self._capture.sources)]
+        names = b"".join(step for step in self._capture.steps if len(step) < MAX_NAME_STEP)
+        traits = self._traits.union(*map(own_traits, texts), package_traits(names))
+        traits |= self._preparer.installed.traits(installed)
+        return Code(
+            name=self.name,
+            sources=tuple(self._capture.sources),
+            large_steps=large_steps,
+            files=tuple(sorted(files.items())),
+            traits=traits,
+            installed=installed,
+            log_level=log_level() if "logging" in traits else 0,
+        )
+
+    def _separate(self, argument: object) -> bytes | int:
+        """Encode one argument. Calls that have the same large one have equal code, so it is uploaded once."""
+        data = self._capture.encode(argument, copy_instances=True)
+        if len(data) <= MAX_SMALL_STEPS:
+            return data
+        self._large_arguments.insert(0, data)
+        self._setup = None
+        return -len(self._large_arguments)
+
     def _require(self, module: str, required: bool) -> None:
-        files = self._preparer.modules.files_for(module, required)
-        self._generators = self._generators.union(_generators(module.encode()), *map(_cached_generators, files.values()))
-        self._files.update(files)
+        self._files.update(self._preparer.modules.files_for(module, required))
+        self._traits |= own_traits(module.encode())
 
     def _check_arrays(self, encodings: Sequence[bytes]) -> None:
         if not self._preparer.has_numpy and "numpy" in sys.modules and any(_ARRAY in data for data in encodings):
@@ -112,17 +154,6 @@ class Function:
 
 # Every encoding of a NumPy value begins with these bytes.
 _ARRAY = b"ct\x05\0\0\0" + encode("ndarray")
-
-
-def _generators(source: bytes) -> frozenset[str]:
-    """Return the generators that a module's source or name may use. Seeding one takes longer than a trivial call."""
-    if b"numpy" in source:
-        return frozenset({"random", "numpy.random"})
-    return frozenset({"random"} if b"random" in source or b"statistics" in source else ())
-
-
-# The user's modules are examined at every submission. Packages are examined once, and the cache would keep their sources alive.
-_cached_generators = functools.lru_cache(maxsize=1024)(_generators)
 
 
 def _divide(steps: Sequence[bytes]) -> tuple[tuple[bytes | int, ...], tuple[bytes, ...]]:

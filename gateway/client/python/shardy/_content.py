@@ -5,19 +5,20 @@ from collections.abc import Sequence
 
 from ._channel import Channel, Kind
 from ._errors import DataError, InvalidArgumentError
-from ._inputs import MAX_CHUNK_BYTES, Chunk
+from ._inputs import Chunk
 from ._stop import Stop
 from ._wire import BlobRef, Message, from_base64, to_base64
 
 MAX_INLINE_CHUNK = 16 << 10  # A larger chunk is looked up, and uploaded only if the orchestrator lacks it.
 MAX_INLINE_BYTES = 768 << 10
+PIECE_BYTES = 12 << 20  # In base64, it must fit the default limit of 20 MiB for a request.
 PUT_BYTES = 4 << 20
 MAX_BLOBS_PER_CALL = 4096
 
 
 def pieces(data: bytes) -> list[bytes]:
     """Divide shared data into blobs."""
-    return [data[at : at + MAX_CHUNK_BYTES] for at in range(0, len(data), MAX_CHUNK_BYTES)]
+    return [data[at : at + PIECE_BYTES] for at in range(0, len(data), PIECE_BYTES)]
 
 
 def store(channel: Channel, blobs: Sequence[bytes], stop: Stop, pipeline: str = "") -> list[BlobRef]:

@@ -17,6 +17,10 @@ def _new_error(kind: type[Error]) -> Error:
     return kind.__new__(kind)
 
 
+class PlatformWarning(RuntimeWarning):
+    """A call depended on the job's clock, environment, files or machine, so its result may differ from a local one."""
+
+
 class ConfigError(Error):
     """An address, a token, a CA file or the CLI's config file is unusable."""
 

@@ -2,7 +2,10 @@
 
 import collections
 import concurrent.futures
+import dataclasses
+import functools
 import itertools
+import operator
 import os
 import threading
 import time
@@ -15,6 +18,7 @@ from ._calls import Function, Preparer, Setup
 from ._client import Client
 from ._future import Future
 from ._hold import HOLD_SECONDS, check_hold
+from ._installed import Installed
 from ._options import Options
 from ._packages import read_packages
 from ._pipeline import CANCEL_TIMEOUT
@@ -22,6 +26,7 @@ from ._process import PerProcess
 from ._report import Report
 from ._runtime import Runtime
 from ._scheduler import Scheduler
+from ._seeds import Default, choose_seeds
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -33,38 +38,60 @@ SLICE_BYTES = 32 << 20
 class Executor(concurrent.futures.Executor):
     """Runs functions on a deployment's workers, in batches whose results are verified.
 
-    client defaults to Client(). packages lists pure-Python packages for the jobs, each as an installed name, a directory or a
-    wheel. memory_bytes is the memory of a job. seed selects the random numbers of all calls, and None selects new ones in every run.
+    It takes the arguments of ProcessPoolExecutor, so a number in the place of client is max_workers. That and
+    mp_context have no effect. initializer runs before each batch, and max_tasks_per_child limits a batch's calls.
+
+    client defaults to Client(). packages lists packages beyond those that the code imports, each as an installed name,
+    a directory or a wheel. memory_bytes fixes the memory of a job. seed selects the random numbers of all calls. By
+    default they differ between the executors of a process, and with None also between runs.
     Outcomes wait for the referee's checks. hold limits that wait, in seconds, while their pipeline is still computing and has
     neither a bound nor a caught worker.
     """
 
     def __init__(
         self,
-        client: Client | None = None,
+        client: Client | int | None = None,
+        mp_context: object = None,
+        initializer: Callable[..., object] | None = None,
+        initargs: Iterable[Any] = (),
         *,
+        max_workers: int | None = None,
+        max_tasks_per_child: int | None = None,
         packages: Sequence[str | os.PathLike[str]] = (),
         options: Options | None = None,
         memory_bytes: int = 0,
-        seed: int | None = 0,
+        seed: int | Default | None = Default.SEED,
         hold: float = HOLD_SECONDS,
     ) -> None:
         check_hold(hold)
         if client is not None and not isinstance(client, Client):
-            raise TypeError(f"the first argument is {client!r}: pass a shardy.Client; the deployment determines the number of workers")
+            if max_workers is not None or not hasattr(client, "__index__"):
+                raise TypeError(f"the first argument is {client!r}: pass a shardy.Client, or max_workers once")
+            max_workers = client
+            client = None
+        for name, count in (("max_workers", max_workers), ("max_tasks_per_child", max_tasks_per_child)):
+            if count is not None and operator.index(count) < 1:
+                raise ValueError(f"{name} is {count}: want None or at least 1")
+        if initializer is not None and not callable(initializer):
+            raise TypeError(f"initializer is {initializer!r}: pass a function")
         if isinstance(packages, str | os.PathLike):
             raise TypeError(f"packages is {packages!r}: pass a list")
-        if seed is not None and (type(seed) is not int or seed < 0):
+        if seed not in (None, Default.SEED) and (type(seed) is not int or seed < 0):
             raise ValueError(f"seed is {seed!r}: want None or an integer that is not negative")
         self._client, self._owns_client = client or Client(), client is None
         channel = self._client._channel
         runtime = Runtime(channel, options or Options(), memory_bytes)
-        files = read_packages(packages, runtime.provides)
-        self._scheduler = PerProcess(lambda: Scheduler(channel, runtime, options or Options(), files, seed, hold))
+        installed = Installed(runtime.provides, read_packages(packages, runtime.provides))
+        initialize = None if initializer is None else functools.partial(initializer, *initargs)
+        calls = max_tasks_per_child or MAX_SIZE
+        self._max_workers = max_workers or os.cpu_count() or 1  # Programs read this attribute of ProcessPoolExecutor.
+        self._scheduler = PerProcess(
+            lambda: Scheduler(channel, runtime, options or Options(), installed, choose_seeds(seed), hold, calls)
+        )
         self._totals = runtime.totals
         self._submissions = itertools.count()
         self._lock = PerProcess(threading.RLock)
-        self._preparer = PerProcess(lambda: Preparer(runtime.provides, files))  # guarded by _lock
+        self._preparer = PerProcess(lambda: Preparer(runtime.provides, installed, initialize))  # guarded by _lock
         self._last_setup: Setup | None = None  # guarded by _lock
 
     def __enter__(self) -> "Executor":
@@ -140,6 +167,7 @@ class Executor(concurrent.futures.Executor):
             raise
         if self._owns_client:
             self._client.close()
+        self._scheduler.get().notices.show()
 
     def _check_corrections(self) -> None:
         if self._scheduler.get().corrections:
@@ -174,10 +202,12 @@ class Executor(concurrent.futures.Executor):
             setup, last = function.setup(), self._last_setup
             # Equal setups and equal code become one object, so that a loop of submit keeps one copy of a large value.
             if last and setup.code == last.code:
-                setup = Setup(last.code, setup.steps, setup.function, setup.classes)
+                setup = dataclasses.replace(setup, code=last.code)
             self._last_setup = setup = last if last and setup == last else setup
+        notices = self._scheduler.get().notices
         for future in futures:
             future._setup = setup
+            future._notices = notices
         self._scheduler.get().add(setup.code, futures)
 
     def _results(

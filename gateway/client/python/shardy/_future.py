@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from ._calls import Setup
+from ._notices import Notices
 
 T = TypeVar("T")
 
@@ -16,6 +17,7 @@ class Future(concurrent.futures.Future[T]):
 
     job: str | None = None  # the job that decided the outcome, for "shardy audit bundle"
     corrected = False  # The outcome was replaced after the call was done.
+    _notices: Notices | None = None
     _seen = False  # The outcome has been read; guarded by _condition.
     _checks_ended: threading.Event | None = None  # set only if the outcome was delivered before its pipeline ended
 
@@ -38,7 +40,9 @@ class Future(concurrent.futures.Future[T]):
         with self._condition:
             error = super().exception(timeout)
             self._seen = True
-            return error
+        if self._notices:
+            self._notices.show(self._ordinal)
+        return error
 
     def _require_reachable(self) -> None:
         """Refuse to wait in the child of a fork, which lacks the thread that would deliver the outcome."""

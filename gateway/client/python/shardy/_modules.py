@@ -8,6 +8,7 @@ from collections.abc import Collection
 from pathlib import Path
 
 from ._codec import EncodeError
+from ._installed import Installed
 from ._packages import Files
 from ._source import Import, imports_of, parse
 
@@ -18,9 +19,10 @@ Stamp = tuple[str, int, int]
 class Modules:
     """Finds the user's files that a module needs, without importing anything."""
 
-    def __init__(self, provided: Collection[str], packages: Files) -> None:
+    def __init__(self, provided: Collection[str], installed: Installed) -> None:
         self._provided = frozenset(provided)
-        self._packaged = {name.partition("/")[0].removesuffix(".py") for name in packages}
+        self._installed = installed
+        self._packaged = installed.listed
         self._parsed: dict[str, tuple[Stamp, bytes, list[Import]]] = {}  # by path
         self._closures: dict[tuple[str, bool], tuple[list[Stamp], Files]] = {}
 
@@ -44,6 +46,13 @@ class Modules:
         seen.add((name, required))
         spec = _find_spec(top)
         if top in self._provided and not (spec and _is_local(spec)):
+            return
+        if spec and _is_installed(spec):
+            problem = self._installed.problem(name)
+            if problem and required:
+                raise EncodeError(problem)
+            if not problem:
+                files[top + "/"] = b""  # This entry stands for the files of the installed package.
             return
         if problem := _problem(top, spec) or _problem(name, spec := _find_spec(name)):
             if required:
@@ -119,9 +128,7 @@ def _problem(name: str, spec: importlib.machinery.ModuleSpec | None) -> str:
     if name in sys.stdlib_module_names and not (spec and _is_local(spec)):
         return f"the module {name} is a part of the standard library that the job's interpreter lacks"
     if spec is None:
-        return f"the module {name} was not found; install it and list it in packages="
+        return f"the module {name} was not found; install it, or pass its directory or wheel in packages="
     if spec.origin is not None and not spec.origin.endswith(".py"):
         return f"the module {name} has native code or no source ({spec.origin}), so a job cannot run it"
-    if _is_installed(spec):
-        return f"the module {name} is installed here but not in the job; if it is pure Python, pass packages=[{name!r}]"
     return ""

@@ -1,4 +1,4 @@
-"""Reads the files of pure-Python packages."""
+"""Reads the files of packages. A native file is represented by its name, until it is known to be optional."""
 
 import importlib.util
 import os
@@ -6,15 +6,14 @@ import re
 import sys
 import zipfile
 from collections.abc import Collection, Iterable, Iterator
-from pathlib import Path
+from pathlib import Path, PurePath
 
 from ._errors import TransferError
+from ._native import ADVICE, NATIVE, NativeImports, refusal
 
-# The limits and the rules are those of "shardy run --package".
+# The limits are those of "shardy run --package".
 MAX_BYTES = 128 << 20
 MAX_FILES = 50_000
-
-_NATIVE = re.compile(r"\.(so(\.\d+)*|pyd|dll|dylib)$", re.IGNORECASE)
 
 Files = dict[str, bytes]
 
@@ -22,32 +21,64 @@ Files = dict[str, bytes]
 def read_packages(packages: Iterable[str | os.PathLike[str]], provided: Collection[str]) -> Files:
     """Return the files of the packages, each given as an installed name, a directory, a .py file or a wheel."""
     files: Files = {}
-    size = 0
     for package in packages:
-        empty = True
-        for name, data in _read(package, provided):
-            empty = False
-            if _NATIVE.search(name):
-                raise TransferError(f"the package {package} has native code ({name}), which a job cannot run: use a pure-Python package")
-            if (top := name.partition("/")[0].removesuffix(".py")) in provided:
-                raise TransferError(f"the package {package} has a module {top}, which would replace the runtime's: rename or omit it")
-            if name.startswith("shardy/"):
-                continue  # Every job has its own version of this package.
-            size += 0 if name in files else len(data)
-            if files.setdefault(name, data) != data:
-                raise TransferError(f"the package {package} and an earlier one have different files {name}: pass only one of them")
-            if size > MAX_BYTES or len(files) > MAX_FILES:
-                raise TransferError(f"the packages exceed {MAX_BYTES >> 20} MiB or {MAX_FILES} files at {package}: pass fewer or smaller ones")
-        if empty and package not in provided:
+        entries = _collect(package, _read(package, provided))
+        if not entries and not (isinstance(package, str) and set(_modules_of(package)) & set(provided)):
             raise TransferError(f"the package {package} has no files: pass a directory with Python files")
+        _check_modules(os.fspath(package), entries, provided)
+        files = _collect(package, [*files.items(), *without_native(entries).items()])
     return files
+
+
+def read_installed(module: str, provided: Collection[str]) -> Files:
+    """Return the files of an installed top-level module and its requirements, including the native ones."""
+    try:
+        return _collect(module, _read_distributions(_distributions_of(module), provided))
+    except OSError as error:
+        raise TransferError(f"cannot read the package {module}: {error}; install it again") from None
+
+
+def top_module(file: str) -> str:
+    return file.partition("/")[0].partition(".")[0]
+
+
+def without_native(files: Files) -> Files:
+    return {name: data for name, data in files.items() if not NATIVE.search(name)}
+
+
+def _collect(package: object, entries: Iterable[tuple[str, bytes]]) -> Files:
+    files: Files = {}
+    size = 0
+    for name, data in entries:
+        if name.startswith("shardy/"):
+            continue  # Every job has its own version of this package.
+        size += 0 if name in files else len(data)
+        if files.setdefault(name, data) != data:
+            raise TransferError(f"the package {package} and an earlier one have different files {name}: pass only one of them")
+        if size > MAX_BYTES or len(files) > MAX_FILES:
+            raise TransferError(f"the packages exceed {MAX_BYTES >> 20} MiB or {MAX_FILES} files at {package}: use fewer or smaller ones")
+    return files
+
+
+def _check_modules(package: str, files: Files, provided: Collection[str]) -> None:
+    """Refuse a listed package that would replace a module of the runtime, or that needs its native files."""
+    modules = sorted({top_module(name) for name in files if name.endswith(".py") or NATIVE.search(name)})
+    for module in modules:
+        if module in provided:
+            raise TransferError(f"the package {package} has a module {module}, which would replace the runtime's: rename or omit it")
+    if not any(map(NATIVE.search, files)):
+        return
+    imports = NativeImports(files, provided)
+    for module in [name for name in _modules_of(package) if name in modules] or modules:
+        if needed := imports.needed_by(module):
+            raise TransferError(refusal(package, needed))
 
 
 def _read(package: str | os.PathLike[str], provided: Collection[str]) -> Iterator[tuple[str, bytes]]:
     path = Path(package)
     try:
         if isinstance(package, str) and re.fullmatch(r"[\w.-]+", package) and path.suffix not in (".whl", ".py"):
-            yield from _read_name(package, provided)
+            yield from _read_distributions(_distributions_of(package), provided)
         elif path.suffix == ".whl":
             yield from _read_wheel(path)
         else:
@@ -60,7 +91,7 @@ def _read_path(path: Path) -> Iterator[tuple[str, bytes]]:
     """Read a module, a package's directory, or a directory that pip has installed into."""
     regular = (path / "__init__.py").is_file()
     if not path.is_dir():
-        if path.exists() and path.suffix != ".py" and not _NATIVE.search(path.name):
+        if path.exists() and path.suffix != ".py" and not NATIVE.search(path.name):
             raise TransferError(f"{path} is neither a directory, a .py file nor a wheel; `pip wheel` builds a wheel from a source archive")
         yield path.name, path.read_bytes()
     elif not regular and any(path.glob("*.dist-info")):
@@ -98,26 +129,63 @@ def _read_wheel(path: Path) -> Iterator[tuple[str, bytes]]:
             yield name, wheel.read(member)
 
 
-def _read_name(name: str, provided: Collection[str]) -> Iterator[tuple[str, bytes]]:
-    """Read an installed distribution and its unconditional requirements, or else the importable package of that name."""
+def _read_distributions(names: list[str], provided: Collection[str]) -> Iterator[tuple[str, bytes]]:
+    """Read installed distributions and their requirements, or else the importable packages of those names."""
     from importlib import metadata  # The import is slow, and most programs do not need it.
 
-    pending = [name]
+    pending = list(names)
     for current in pending:
-        if current in provided:
+        modules = _modules_of(current)
+        if any(module in provided for module in modules):
+            continue
+        if known := ADVICE.keys() & modules:
+            yield f"{min(known)}.so", b""
             continue
         try:
             distribution = metadata.distribution(current)
         except metadata.PackageNotFoundError:
-            yield from _read_importable(current)
+            if current in names:  # The package works here without a missing requirement.
+                yield from _read_importable(current)
             continue
         listed = [file for file in distribution.files or () if file.parts[0] != ".." and file.suffix != ".pyc" and not file.is_absolute()]
-        if any(file.suffix == ".pth" for file in listed) or not any(file.suffix == ".py" or _NATIVE.search(file.name) for file in listed):
-            yield from _read_importable(current.replace("-", "_"))  # An editable installation lists none of its sources.
+        if any(file.suffix == ".pth" for file in listed) or not any(file.suffix == ".py" or NATIVE.search(file.name) for file in listed):
+            for module in modules:  # An editable installation, or one by Debian, lists none of its sources.
+                yield from _read_importable(module)
         else:
-            yield from ((file.as_posix(), file.read_binary()) for file in sorted(listed) if "-info" not in file.parts[0] or file.name == "METADATA")
-        required = (re.split(r"[^\w.-]", requirement)[0] for requirement in distribution.requires or () if ";" not in requirement)
+            for file in filter(_is_needed, sorted(listed)):
+                yield file.as_posix(), b"" if NATIVE.search(file.name) else file.read_binary()
+        required = (re.split(r"[^\w.-]", line)[0] for line in distribution.requires or () if not re.search(r";.*\bextra\b", line))
         pending += [requirement for requirement in dict.fromkeys(required) if requirement not in pending]
+
+
+def _is_needed(file: PurePath) -> bool:
+    """Omit the tests of an installed package, which are often half of it, and most of its metadata."""
+    if "-info" in file.parts[0]:
+        return file.name in ("METADATA", "entry_points.txt")
+    return not ("tests" in file.parts and file.name.startswith("test_"))
+
+
+def _modules_of(name: str) -> list[str]:
+    """Return the top-level modules of a distribution, or the name itself if there is no such distribution."""
+    from importlib import metadata
+
+    try:
+        distribution = metadata.distribution(name)
+    except metadata.PackageNotFoundError:
+        return [name]
+    modules = (distribution.read_text("top_level.txt") or "").split()
+    if not modules:
+        paths = (line.partition(",")[0] for line in (distribution.read_text("RECORD") or "").splitlines())
+        modules = [top_module(path) for path in paths if path.endswith(".py")]
+    return sorted(set(filter(str.isidentifier, modules))) or [name.replace("-", "_")]
+
+
+def _distributions_of(name: str) -> list[str]:
+    """Return the distributions that provide a module, such as beautifulsoup4 for bs4, or else the name itself."""
+    from importlib import metadata
+
+    installed = {distribution.name for distribution in metadata.distributions()}
+    return sorted(found for found in installed if found and name in _modules_of(found)) or [name]
 
 
 def _read_importable(name: str) -> Iterator[tuple[str, bytes]]:

@@ -1,6 +1,7 @@
 """Finds the Python runtime, and makes the job template for a function's code."""
 
 import json
+import sys
 import threading
 from collections.abc import Sequence
 from dataclasses import replace
@@ -10,14 +11,15 @@ from . import _content, _submit
 from ._calls import Code
 from ._channel import Channel, Kind
 from ._codec import encode
-from ._errors import APIError, FailedPreconditionError, TransferError
+from ._errors import APIError, FailedPreconditionError, InvalidArgumentError, TransferError
 from ._inputs import MAX_CHUNK_BYTES, Chunk
 from ._job import CODE_FILE
 from ._options import Options, pipeline_spec
-from ._packages import Files
+from ._packages import Files, top_module
 from ._pipeline import Pipeline, abandon
 from ._process import PerProcess
 from ._report import Totals
+from ._seeds import Seeds
 from ._stop import Stop
 from ._waiting import Wait
 from ._wire import BlobRef, Message
@@ -29,6 +31,10 @@ MAX_COMPILE_CHUNKS = 16  # Each adds two shared blobs.
 MAX_SHARED = 64
 MAX_COMPILED = 64  # sets of files whose references are remembered
 FREE_FILE_BYTES = 16 << 20  # Files up to this size fit into the runtime's memory.
+LARGE_MEMORY = 512 << 20  # the most that a deployment allows by default
+PAGE_BYTES = 16 << 20
+PAGE_MARGIN = 4 << 10  # for the trailer, and for bytes that the function writes to the descriptor
+JOB_MODULES = ("_job.py", "_job_random.py", "_job_text.py", "_job_watch.py", "_pages.py")
 MAIN = "shardy_job.py"
 
 
@@ -39,7 +45,7 @@ def record(kind: bytes, name: str, data: bytes) -> bytes:
 
 def _support_files() -> Files:
     package = resources.files("shardy")
-    files = {f"shardy/{name}": package.joinpath(name).read_bytes() for name in ("_codec.py", "_job.py", "_rebuild.py")}
+    files = {f"shardy/{name}": package.joinpath(name).read_bytes() for name in ("_codec.py", "_rebuild.py", *JOB_MODULES)}
     return {**files, "shardy/__init__.py": package.joinpath("_job_init.py").read_bytes(), MAIN: b"from shardy._job import main\nmain()\n"}
 
 
@@ -74,16 +80,25 @@ class Runtime:
         self._lock = PerProcess(threading.Lock)
         self._stored: dict[tuple[tuple[str, bytes], ...], list[BlobRef]] = {}  # guarded by _lock
 
-    def template(self, code: Code, packages: Files, seed: int, stop: Stop) -> Message:
-        """Upload and compile all that the code needs, and return the JobSpec for its batches."""
-        sources = [(source.text, source.nesting) for source in code.sources]
-        content = encode((sources, list(code.large_steps), sorted(code.generators), seed if code.generators else 0))
-        last = record(b"F", CODE_FILE, content) + record(b"J", "", json.dumps({"mode": "script", "main": MAIN}).encode())
+    def template(self, code: Code, packages: Files, seeds: Seeds, large: bool, stop: Stop) -> Message:
+        """Upload and compile all that the code needs, and return the JobSpec for its batches. large selects LARGE_MEMORY."""
+        settings = {
+            "sources": [(source.text, source.nesting) for source in code.sources],
+            "large_steps": len(code.large_steps),
+            "traits": code.traits,
+            "seeds": seeds.for_job(code.traits),
+            "packages": set(map(top_module, packages)),
+            "log_level": code.log_level,
+            "recursion_limit": sys.getrecursionlimit(),
+            "page_bytes": self._page_bytes(stop),
+        }
+        # The values have blobs of their own, so that other settings or an edited function do not upload them again.
+        values = b"".join(record(b"F", f"{CODE_FILE}{index}", step) for index, step in enumerate(code.large_steps))
+        last = record(b"F", CODE_FILE, encode(settings)) + record(b"J", "", json.dumps({"mode": "script", "main": MAIN}).encode())
         shared = [ref for files in (self._support, packages, dict(code.files)) for ref in self._store(files, stop)]
-        shared += _content.store(self._channel, _content.pieces(last), stop)
-        memory = self._memory_bytes or self._memory_for(sum(ref.size for ref in shared), len(content))
-        template = self._template if memory == self._base_memory else self._resolve(memory, stop)[1]
-        template = _with_shared(template, shared)
+        shared += _content.store(self._channel, _content.pieces(values) + _content.pieces(last), stop)
+        memory = self._memory_for(sum(ref.size for ref in shared), len(values), large)
+        template = _with_shared(self._template_with(memory, stop), shared)
         if len(template["shared"]) > MAX_SHARED:
             raise TransferError(f"{code.name} and its packages need {len(template['shared'])} blobs, and the limit is {MAX_SHARED}: send less data")
         return template
@@ -95,11 +110,42 @@ class Runtime:
             runtime, self._template = self._resolve(0, stop)
             self._base_memory = int(runtime["memoryBytes"])
 
-    def _memory_for(self, file_bytes: int, value_bytes: int) -> int:
+    def can_grow(self, template: Message, stop: Stop) -> bool:
+        """Report whether a call that ran out of memory under a template can be repeated with LARGE_MEMORY."""
+        if self._memory_bytes or int(template["minMemoryBytes"]) >= LARGE_MEMORY:
+            return False
+        tiers = self._channel.call("SystemService/GetStatus", {}, stop=stop, patient=True).get("workers", ())
+        if all(int(tier.get("maxMemoryBytes", 0)) < LARGE_MEMORY for tier in tiers):
+            return False
+        try:
+            self._resolve(LARGE_MEMORY, stop)
+        except APIError:  # The deployment or the token does not allow it, so the call keeps its own error.
+            return False
+        return True
+
+    def _page_bytes(self, stop: Stop) -> int:
+        if self._options.max_output_bytes:  # A job that exceeds the user's own limit fails.
+            return self._options.max_output_bytes
+        policy = self._channel.call("SystemService/GetPolicy", {}, stop=stop, patient=True)["policy"]
+        return max(min(int(policy.get("maxOutputBytes", PAGE_BYTES)), PAGE_BYTES) - PAGE_MARGIN, PAGE_MARGIN)
+
+    def _memory_for(self, file_bytes: int, value_bytes: int, large: bool) -> int:
         """Return a power of two, because each size of memory is a module that every worker compiles."""
-        if file_bytes <= FREE_FILE_BYTES:
+        if self._memory_bytes:
+            return self._memory_bytes
+        if file_bytes <= FREE_FILE_BYTES and not large:
             return self._base_memory
-        return 1 << (self._base_memory + 2 * file_bytes + 2 * value_bytes - 1).bit_length()
+        needed = 2 * file_bytes + 2 * value_bytes
+        ample = LARGE_MEMORY if large else min(self._base_memory + needed, LARGE_MEMORY)
+        return 1 << (max(self._base_memory, ample, needed) - 1).bit_length()
+
+    def _template_with(self, memory: int, stop: Stop) -> Message:
+        try:
+            return self._template if memory == self._base_memory else self._resolve(memory, stop)[1]
+        except InvalidArgumentError as error:
+            remedy = "lower Executor(memory_bytes=)" if self._memory_bytes else "give each call only its part of the data"
+            error.args = (f"the deployment refuses jobs with {memory >> 20} MiB of memory ({error}): {remedy}",)
+            raise
 
     def _store(self, files: Files, stop: Stop) -> list[BlobRef]:
         """Return the shared blobs with the files and their bytecode."""

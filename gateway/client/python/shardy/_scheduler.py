@@ -6,6 +6,7 @@ import contextlib
 import os
 import threading
 import time
+import weakref
 from typing import Any
 
 from ._batching import Sample, Sizer
@@ -13,10 +14,12 @@ from ._calls import Code
 from ._channel import Channel, log
 from ._errors import APIError, CorrectedError, Error
 from ._future import Future
+from ._installed import Installed
+from ._notices import Notices
 from ._options import Options, pipeline_spec
-from ._packages import Files
 from ._pipeline import CANCEL_TIMEOUT
 from ._runtime import Runtime
+from ._seeds import Seeds
 from ._stop import Stop
 from ._wave import Batch, Wave
 from ._wire import Message
@@ -43,7 +46,7 @@ def _size(call: Future[Any]) -> int:
 
 
 class Lane:
-    """The calls that have the same code. The scheduler's lock guards all fields but the template."""
+    """The calls that have the same code. The scheduler's lock guards all fields but template and large."""
 
     def __init__(self, scheduler: "Scheduler", code: Code, fuel_limit: int) -> None:
         self.code = code
@@ -56,6 +59,8 @@ class Lane:
         self.probed = False  # The empty batch has been sent.
         self.template_lock = threading.Lock()
         self.template: Message | None = None  # guarded by template_lock
+        self.large = False  # A call has needed more memory; guarded by template_lock.
+        self.notices = scheduler.notices
         self._scheduler = scheduler
 
     def is_idle(self) -> bool:
@@ -79,12 +84,13 @@ class Lane:
     def _take_batch(self) -> tuple[Batch, int]:
         batch: Batch = []
         size, setup = 0, None
-        for _ in range(min(self.sizer.next_size(self.position), len(self.waiting))):
+        for _ in range(min(self.sizer.next_size(self.position), len(self.waiting), self._scheduler.batch_calls)):
             call = self.waiting[0]
             size += _size(call)
             if call._setup is not setup and call._setup is not None:
                 setup = call._setup
-                size += len(setup.function) + sum(len(step) if type(step) is bytes else 9 for step in setup.steps)
+                parts = (*setup.steps, setup.initializer, setup.function)
+                size += sum(len(part) if type(part) is bytes else 9 for part in parts)
             if batch and size > BATCH_BYTES:
                 break
             self.waiting.popleft()
@@ -108,6 +114,16 @@ class Lane:
             self.retries += batches
             self._scheduler.changed.notify_all()
 
+    def grow(self, template: Message, stop: Stop) -> bool:
+        """Give later waves more memory than the template has, if that is possible."""
+        if not self._scheduler.runtime.can_grow(template, stop):
+            return False
+        with self.template_lock:
+            if not self.large:
+                self.large = True
+                self.template = None
+        return True
+
     def corrected(self, pipeline: str, chunk: int, call: str) -> None:
         with self._scheduler.changed:
             first = not self._scheduler.corrections
@@ -119,12 +135,24 @@ class Lane:
 class Scheduler:
     """Its dispatcher thread runs only while there are calls. Futures are never settled under its lock, because they run callbacks."""
 
-    def __init__(self, channel: Channel, runtime: Runtime, options: Options, packages: Files, seed: int | None, hold: float) -> None:
+    def __init__(
+        self,
+        channel: Channel,
+        runtime: Runtime,
+        options: Options,
+        packages: Installed,
+        seeds: Seeds,
+        hold: float,
+        batch_calls: int,
+    ) -> None:
+        self.batch_calls = batch_calls  # the most calls in a batch
+        self.notices = Notices(packages.refusals)
+        weakref.finalize(self, self.notices.show)  # A program may neither read its futures nor shut down.
         self._channel = channel
-        self._runtime = runtime
+        self.runtime = runtime
         self._options = options
         self._packages = packages
-        self._seed = int.from_bytes(os.urandom(16), "little") if seed is None else seed
+        self._seeds = seeds
         self._hold = hold
         self._pid = os.getpid()
         self._local = threading.local()
@@ -204,7 +232,7 @@ class Scheduler:
         if lane is None:
             if len(self._lanes) >= MAX_LANES and (idle := next((key for key, old in self._lanes.items() if old.is_idle()), None)):
                 del self._lanes[idle]
-            lane = self._lanes[code] = Lane(self, code, self._runtime.fuel_limit)
+            lane = self._lanes[code] = Lane(self, code, self.runtime.fuel_limit)
         return lane
 
     def _dispatch(self) -> None:
@@ -242,8 +270,8 @@ class Scheduler:
             self.changed.notify_all()
             if not batches:
                 return
-            shipped = self._packages.keys() | dict(lane.code.files).keys()
-            wave = Wave(self._channel, lane, batches, shipped, self._runtime.fuel_limit, sampled=not retries)
+            shipped = self._packages.files(lane.code.installed).keys() | dict(lane.code.files).keys()
+            wave = Wave(self._channel, lane, batches, shipped, self.runtime.fuel_limit, sampled=not retries)
             lane.waves.add(wave)
             lane.last_sent = time.monotonic()
             self._waves += 1
@@ -270,10 +298,11 @@ class Scheduler:
                 with lane.template_lock:
                     if attempt and lane.template is template:  # Otherwise another wave has replaced it.
                         lane.template = None
-                        self._runtime.refresh(wave.stop)
-                    template = lane.template or self._runtime.template(lane.code, self._packages, self._seed, wave.stop)
+                        self.runtime.refresh(wave.stop)
+                    packages = self._packages.files(lane.code.installed)
+                    template = lane.template or self.runtime.template(lane.code, packages, self._seeds, lane.large, wave.stop)
                     lane.template = template
-                wave.run(pipeline_spec(self._options, template) | {"name": self._options.name or lane.code.name[-60:]}, self._hold, self._runtime.totals)
+                wave.run(pipeline_spec(self._options, template) | {"name": self._options.name or lane.code.name[-60:]}, self._hold, self.runtime.totals)
                 return
             except APIError as error:
                 if error.reason not in LOST or attempt == MAX_RECOVERIES:

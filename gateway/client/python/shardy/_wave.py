@@ -2,20 +2,24 @@
 
 import contextlib
 import itertools
+import math
 import threading
 from collections.abc import Collection, Iterator
 from typing import Any, Protocol
 
 from . import _submit
+from ._advice import failure_advice, lacked_memory, memory_advice, without_flags
 from ._batching import SAMPLES, Sample, split
-from ._calls import call_text
+from ._calls import Code, call_text
 from ._channel import Channel
-from ._codec import DecodeError, encode
+from ._codec import DecodeError, decode, encode
 from ._errors import DataError, JobFailedError
 from ._future import Future
 from ._hold import Hold
 from ._inputs import Chunk
-from ._outcomes import decode_value, remote_error, split_output
+from ._notices import Notices, split_notes
+from ._outcomes import RemoteError, decode_value, remote_error, split_output
+from ._pages import MAX_PAGES, join_pages, read_page
 from ._pipeline import Pipeline, abandon
 from ._report import Totals
 from ._results import Result, job_failure
@@ -31,6 +35,10 @@ _NO_ERROR = object()
 class Owner(Protocol):
     """Receives the reports of a wave, in the wave's thread."""
 
+    code: Code
+    notices: Notices
+
+    def grow(self, template: Message, stop: Stop) -> bool: ...
     def measured(self, samples: list[Sample]) -> None: ...
     def retry(self, batches: list[Batch]) -> None: ...
     def corrected(self, pipeline: str, chunk: int, call: str) -> None: ...
@@ -41,12 +49,18 @@ def encode_batch(batch: Batch) -> bytes:
     for setup, members in itertools.groupby(batch, lambda call: call._setup):
         assert setup is not None
         calls = list(members)
-        groups.append((list(setup.steps), setup.function, [call._ordinal for call in calls], [call._argument for call in calls]))
-    return encode(groups)
+        ordinals = [call._ordinal for call in calls]
+        groups.append((list(setup.steps), setup.initializer, setup.function, ordinals, [call._argument for call in calls]))
+    return encode((0, groups))
 
 
 class Wave:
     """A pipeline with one chunk for each batch. One thread runs it, and any thread may cancel its calls."""
+
+    # run sets these fields.
+    _spec: Message
+    _template: Message
+    _totals: Totals
 
     def __init__(self, channel: Channel, owner: Owner, batches: list[Batch], shipped: Collection[str], fuel_limit: int, sampled: bool) -> None:
         self.stop = Stop()
@@ -77,6 +91,9 @@ class Wave:
     def run(self, spec: Message, hold_seconds: float, totals: Totals) -> None:
         """Compute the batches. After an error it may be called again, and then delivers those that are still open."""
         self._channel = self._channel.operation()
+        self._spec = spec
+        self._template = spec["stages"][0]["template"]
+        self._totals = totals
         self._stop_if_unwanted()
         self.stop.check()
         chunks = self._chunks = self._chunks or [Chunk(encode_batch(batch)) for batch in self._batches]
@@ -173,7 +190,8 @@ class Wave:
             yield from self._failures(batch, result, retry)
             return
         try:
-            values, errors = split_output(result._read(self.stop), len(batch))
+            output, notes, printed = split_notes(self._read_output(result, retry), len(batch))
+            values, errors = split_output(output, len(batch))
         except DecodeError as error:
             if retry:
                 self._split(batch)
@@ -181,18 +199,48 @@ class Wave:
             for call in batch:
                 yield call, None, _unreadable(call, result.job, error)
             return
+        self._owner.notices.add_notes(self._owner.code.name, self._owner.code.traits, notes)
         again = []
         for position, (call, value) in enumerate(zip(batch, values, strict=True)):
-            if type(value) is not bytes and position not in errors:
-                yield call, value, None
-                continue
-            value, raised = self._decode(call, result.job, value, errors.get(position, _NO_ERROR))
-            if isinstance(raised, MemoryError) and retry:  # The other calls may have taken the memory.
-                again.append([call])
-            else:
-                yield call, value, raised
+            raised = None
+            if type(value) is bytes or position in errors:
+                value, raised = self._decode(call, result.job, value, errors.get(position, _NO_ERROR))
+            if isinstance(raised, MemoryError) and isinstance(raised, RemoteError):
+                if retry or self._grow(result):  # In a batch, the other calls may have taken the memory.
+                    again.append([call])
+                    continue
+                raised._message = f"{raised._message or 'out of memory'}; {memory_advice(self._template)}"
+            if position in printed:
+                self._owner.notices.add_text(call._ordinal, printed[position])
+            yield call, value, raised
         if again:
             self._owner.retry(again)
+
+    def _grow(self, result: Result) -> bool:
+        """Report whether a call will get more memory if it is sent again. One that is done cannot be."""
+        return bool(self.open.get(result.chunk)) and self._owner.grow(self._template, self.stop)
+
+    def _read_output(self, result: Result, divisible: bool) -> bytes:
+        """Return all pages of an output. Dividing a batch takes less work than computing it again for each page."""
+        first, count, digest = read_page(result._read(self.stop))
+        if count == 1:
+            return first
+        if divisible or count > MAX_PAGES:
+            raise DecodeError(f"it needs {count} outputs, and the limit is {MAX_PAGES}; return less from each call")
+        _, groups = decode(self._chunks[result.chunk].data)
+        chunks = [Chunk(encode((page, groups))) for page in range(1, count)]
+        submitted = _submit.submit(self._channel, self._spec, chunks, Stop(), patient=True)["id"]
+        self._totals.submitted(len(chunks))
+        try:
+            hold = Hold(self._channel, submitted, math.inf, self.stop)
+            results = {result.chunk: result for result in itertools.chain(hold.early(), hold.rest())}
+        except BaseException:
+            abandon(self._channel, submitted, "the calls were cancelled")
+            raise
+        self._totals.ended(len(chunks), hold.status.report)
+        if hold.status.state != "completed":
+            raise DecodeError(f"pipeline {submitted}, which computes the rest of this large result, did not complete")
+        return join_pages([first, *(read_page(results.pop(at)._read(self.stop))[0] for at in sorted(results))], digest)
 
     def _decode(self, call: Future[Any], job: str, value: Any, description: object) -> tuple[Any, Exception | None]:
         assert call._setup is not None
@@ -210,7 +258,11 @@ class Wave:
         if failure.status and retry:
             self._split(batch)
             return
-        remedy = "; divide the work into smaller calls" if failure.status == "out_of_fuel" else ""
+        if lacked_memory(failure) and self._grow(result):
+            self._owner.retry([batch])
+            return
+        remedy = failure_advice(failure, self._template)
+        failure = without_flags(failure)
         details = "".join(f"\n  | {line}" for line in failure.stderr.splitlines())
         for call in batch:
             yield call, None, JobFailedError(f"{_text(call)} failed in job {result.job}: {failure.cause}{remedy}{details}", failure)

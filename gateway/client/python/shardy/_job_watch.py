@@ -1,0 +1,238 @@
+"""Runs in the job, and notes where a call depends on the machine. _notices turns the notes into warnings.
+
+A note has a kind and a detail, such as the name of a variable. An empty detail stands for any.
+"""
+
+import builtins
+import contextlib
+import os
+import sys
+import time
+import types
+from collections.abc import Callable, Collection
+from typing import Any
+
+MAX_DETAILS = 4096  # of each kind
+MAX_DETAIL = 1024  # characters
+TICK_NS = 1000  # A job's clock advances by this much with each reading.
+CLOCK_HINT = b"The function has read the job's clock, which does not follow real time.\n"
+
+_SUPPORT = os.path.dirname(__file__) + "/"
+_SITE = os.path.dirname(os.path.dirname(__file__)) + "/"
+
+# These libraries consult the machine for their own purposes.
+_QUIET = frozenset(
+    """_colorize _strptime argparse asyncio calendar concurrent gettext importlib inspect linecache locale logging
+    mimetypes queue sysconfig tempfile threading tqdm traceback warnings zipimport zoneinfo""".split()
+)
+_QUIET_CLOCK = _QUIET | {"gzip", "tarfile", "zipfile"}
+_CLOCKS = "time monotonic perf_counter process_time thread_time clock_gettime".split()
+# These functions read the clock unless they have an argument at that position.
+_CONVERSIONS = {"asctime": 0, "ctime": 0, "gmtime": 0, "localtime": 0, "strftime": 1}
+_CREATIONS = {"os.mkdir": 0, "os.rename": 1, "sqlite3.connect": 0}  # the position of the path in an audit event
+_FILE_EVENTS = frozenset({"open", "os.listdir", "os.scandir", "os.remove", "os.rmdir", *_CREATIONS})
+_MACHINE = {
+    "os": "cpu_count getpid process_cpu_count uname",
+    "sys": "argv executable getsizeof maxsize platform version",
+}
+_MACHINE_REPORTERS = ("multiprocessing", "platform", "socket")  # They pass such attributes on to their callers.
+
+_read_clock = time.monotonic_ns
+_stat = os.stat
+
+
+class _Wrapper:
+    """Replaces a built-in function. Like that, and unlike a closure, it does not become a method in a class."""
+
+    def __init__(self, module: object, name: str, handler: Callable[..., Any]) -> None:
+        self.__name__ = name
+        self.__wrapped__ = getattr(module, name)
+        self._handler = handler
+        setattr(module, name, self)
+
+    def __call__(self, *args: Any, **kwargs: Any) -> Any:
+        return self._handler(self.__wrapped__, *args, **kwargs)
+
+
+class Watch:
+    """Observes the process from its creation on. packages names the top-level modules that the user has not written."""
+
+    def __init__(self, packages: Collection[str], watch_hash: bool) -> None:
+        self._packages = packages
+        self._notes: dict[str, dict[str, None]] = {}
+        self._written: dict[str, bool] = {}  # for each path since the last sweep, whether it was new
+        self._explained = _read_clock()  # All readings of the clock up to this time are accounted for.
+        for name in (*_CLOCKS, *(f"{name}_ns" for name in _CLOCKS), *_CONVERSIONS, "sleep"):
+            if hasattr(time, name):
+                _Wrapper(time, name, self._time)
+        for name in ("access", "lstat", "stat"):
+            _Wrapper(os, name, self._status)
+        if watch_hash:
+            _Wrapper(builtins, "hash", self._hash)
+        for module, names in _MACHINE.items():
+            self._watch_attributes(sys.modules[module], names.split())
+        self._watch_environment()
+        sys.meta_path.append(self)
+        self._watch_files()
+
+    def note(self, kind: str, detail: str) -> None:
+        details = self._notes.setdefault(kind, {})
+        details[detail[:MAX_DETAIL] if len(details) < MAX_DETAILS else ""] = None
+
+    def notes(self) -> dict[str, list[str]]:
+        self._check_ticks()
+        return {kind: list(details) for kind, details in self._notes.items()}
+
+    def sweep(self, remove: bool) -> None:
+        """Note the files that were left behind. With remove, later calls of the batch do not find the new ones."""
+        if not self._written:
+            return
+        for path, new in sorted(self._written.items(), reverse=True):  # A directory follows its files.
+            if not _exists(path):
+                continue
+            self.note("file", _relative(path))
+            if remove and new:
+                with contextlib.suppress(OSError):
+                    (os.rmdir if os.path.isdir(path) else os.remove)(path)
+        self._written.clear()
+
+    def find_spec(self, name: str, *_: object) -> None:
+        """Note a module that the other finders lack. The function may catch the error and compute something else."""
+        if self._origin(("importlib",), through=True) == "user":
+            self.note("module", name)
+
+    def _origin(self, libraries: Collection[str], through: bool = False) -> str:
+        """Return "user" or "package" for the code on whose behalf the current operation runs, or "" for a library.
+
+        The libraries act on their own behalf. With through, all others do. So does a package while it is imported.
+        """
+        frame: types.FrameType | None = sys._getframe(1)
+        while frame and frame.f_globals is globals():
+            frame = frame.f_back
+        origin = "user"
+        while frame:
+            file = frame.f_code.co_filename
+            top = str(frame.f_globals.get("__name__")).partition(".")[0]
+            if top == "shardy":
+                return origin if frame.f_code.co_name == "_call" else ""  # The function may be a library's.
+            if top in self._packages:
+                origin = "package"
+            elif top == "__main__" or file.startswith((_SITE, "<shardy")):
+                return origin
+            if (top in libraries) != through or frame.f_code.co_name == "<module>":
+                return ""
+            frame = frame.f_back
+        return ""
+
+    def _time(self, function: Any, *args: Any) -> Any:
+        name = function.__name__
+        position = _CONVERSIONS.get(name, len(args))
+        if "clock" in self._notes or (position < len(args) and args[position] is not None):
+            return function(*args)
+        if name != "sleep" and self._origin(_QUIET_CLOCK):
+            self.note("clock", "")
+            os.write(2, CLOCK_HINT)  # A loop that waits for a time ends without fuel, and so without notes.
+        self._check_ticks()
+        try:
+            return function(*args)
+        finally:
+            self._explained = _read_clock()
+
+    def _check_ticks(self) -> None:
+        """Note readings of the clock by C code, such as datetime.now, which cannot be replaced."""
+        if _read_clock() - self._explained > TICK_NS:
+            self.note("ticks", "")
+
+    def _hash(self, function: Any, value: object) -> Any:
+        result = function(value)
+        caller = sys._getframe(2).f_code.co_name
+        same = type(value) is int and result == value
+        if caller != "__hash__" and not same and self._origin((), through=True) == "user":
+            self.note("machine", "hash()")
+        return result
+
+    def _watch_attributes(self, module: types.ModuleType, names: list[str]) -> None:
+        """Remove attributes from a module, so that reading them calls its __getattr__."""
+        values = {name: vars(module).pop(name) for name in names if name in vars(module)}
+
+        def read(name: str) -> Any:
+            if name not in values:
+                raise AttributeError(f"module {module.__name__!r} has no attribute {name!r}")
+            if self._origin(_MACHINE_REPORTERS, through=True) == "user":
+                self.note("machine", f"{module.__name__}.{name}")
+                setattr(module, name, values[name])  # A loop then runs at full speed.
+            return values[name]
+
+        vars(module)["__getattr__"] = read
+
+    def _watch_environment(self) -> None:
+        kind: Any = type(os.environ)
+        get = kind.__getitem__
+        iterate = kind.__iter__
+
+        def get_variable(environment: object, name: str) -> Any:
+            try:
+                return get(environment, name)
+            except KeyError:
+                if self._origin(_QUIET):
+                    self.note("environment", os.fsdecode(name))
+                raise
+
+        def list_variables(environment: object) -> Any:
+            if self._origin(_QUIET):
+                self.note("environment", "")
+            return iterate(environment)
+
+        kind.__getitem__ = get_variable
+        kind.__iter__ = list_variables
+
+    def _watch_files(self) -> None:
+        def audit(event: str, args: tuple[Any, ...]) -> None:
+            if event in _FILE_EVENTS:
+                self._file_event(event, args)
+
+        sys.addaudithook(audit)
+
+    def _status(self, function: Any, path: Any, *args: Any, **kwargs: Any) -> Any:
+        self._look_for(_absolute(path))
+        return function(path, *args, **kwargs)
+
+    def _file_event(self, event: str, args: tuple[Any, ...]) -> None:
+        path = _absolute(args[_CREATIONS.get(event, 0)])
+        if not path or path.startswith(("/dev/", _SUPPORT)):
+            return
+        if event in ("os.listdir", "os.scandir"):
+            # The job's working directory exists, but has other entries than the client's.
+            if path not in self._written and self._origin(_QUIET) == "user" and (path + "/").startswith(_SITE):
+                self.note("path", _relative(path))
+        writes = event in _CREATIONS or (event == "open" and args[2] & (os.O_CREAT | os.O_TRUNC))
+        if not writes or event == "sqlite3.connect":
+            self._look_for(path)
+        if writes and not (event == "os.mkdir" and _exists(path)):
+            self._look_for(os.path.dirname(path))
+            self._written.setdefault(path, not _exists(path))
+
+    def _look_for(self, path: str) -> None:
+        if path and path not in self._written and not _exists(path) and self._origin(_QUIET):
+            self.note("path", _relative(path))
+
+
+def _absolute(path: Any) -> str:
+    """Return the absolute form of a function's path argument, or "" for a descriptor."""
+    if path is not None and not isinstance(path, str | bytes | os.PathLike):
+        return ""
+    name = os.path.normpath(os.fsdecode(path or "."))  # A leading ".." stays, for the client to resolve.
+    return os.path.join(os.getcwd(), name).removesuffix("/.")
+
+
+def _relative(path: str) -> str:
+    """Undo _absolute for a path in the working directory."""
+    return "." if path + "/" == _SITE else path.removeprefix(_SITE)
+
+
+def _exists(path: str) -> bool:
+    try:
+        _stat(path)
+    except (OSError, ValueError):
+        return False
+    return True

@@ -1,0 +1,74 @@
+"""Decides from a package's sources whether it can be imported without its native modules."""
+
+import ast
+import importlib.util
+import re
+from collections.abc import Collection, Iterator, Mapping
+
+from ._source import parse
+
+NATIVE = re.compile(r"\.(so(\.\d+)*|pyd|dll|dylib)$", re.IGNORECASE)
+
+# These packages are known to need their native code, which saves reading them.
+ADVICE = {
+    "pandas": "use pandas on the client, and pass columns as lists or NumPy arrays",
+    "scipy": "use NumPy or the modules math and statistics in the function, or call SciPy on the client",
+    "sklearn": "train the scikit-learn model on the client, export it to ONNX, and apply it with `shardy infer`",
+    "tensorflow": "export the model to ONNX, and apply it with `shardy infer`",
+    "torch": "export the model to ONNX, and apply it with `shardy infer`",
+}
+
+
+def refusal(package: str, needed: str) -> str:
+    advice = ADVICE.get(needed, "use it only on the client, or use a pure-Python package in the function")
+    detail = "" if needed == package else f" ({needed})"
+    return f"the package {package} needs native code{detail}, which a job cannot run: {advice}"
+
+
+class NativeImports:
+    """Follows the imports among files, which include the native ones. provided names the runtime's modules."""
+
+    def __init__(self, files: Mapping[str, bytes], provided: Collection[str]) -> None:
+        self._files = files
+        self._native = {name.partition(".")[0].replace("/", "."): name for name in files if NATIVE.search(name)}
+        self._native |= {name: name for name in ADVICE if name not in provided}
+        self._pure: set[str] = set()
+
+    def needed_by(self, module: str) -> str:
+        """Return a native file or package without which importing the module fails, or ""."""
+        pending = [module]
+        seen = set()
+        for name in pending:
+            if name in seen or name in self._pure:
+                continue
+            seen.add(name)
+            parent = name.rpartition(".")[0]
+            path = name.replace(".", "/")
+            pending.append(parent)
+            if f"{path}/__init__.py" in self._files:
+                pending += _imports(self._files[f"{path}/__init__.py"], name)
+            elif f"{path}.py" in self._files:  # Cython and mypyc leave the source beside the native module.
+                pending += _imports(self._files[f"{path}.py"], parent)
+            elif name in self._native:
+                return self._native[name]
+        self._pure |= seen
+        return ""
+
+
+def _imports(source: bytes, package: str) -> list[str]:
+    try:
+        return [importlib.util.resolve_name(name, package) for name in _required(parse(source).body)]
+    except (SyntaxError, ValueError, ImportError):  # The job reports this if it imports the file.
+        return []
+
+
+def _required(statements: list[ast.stmt]) -> Iterator[str]:
+    """Yield the names of the imports that have no alternative."""
+    for node in statements:
+        if isinstance(node, ast.Import):
+            yield from (alias.name for alias in node.names)
+        elif isinstance(node, ast.ImportFrom):
+            prefix = "." * node.level + (f"{node.module}." if node.module else "")
+            yield from (prefix + alias.name for alias in node.names)
+        elif isinstance(node, ast.Try) and all(isinstance(handler.body[-1], ast.Raise) for handler in node.handlers):
+            yield from _required(node.body)

@@ -1,0 +1,180 @@
+"""Shows the user what calls have printed, and where they depended on the job's machine. Workers supply both."""
+
+import heapq
+import itertools
+import logging
+import math
+import os
+import sys
+import threading
+import time
+import types
+import warnings
+from collections.abc import Collection, Iterator, Mapping
+
+from ._codec import DecodeError, decode
+from ._errors import PlatformWarning
+from ._job_text import MAX_PRINTED, PIECE_COST, Piece
+from ._job_watch import MAX_DETAIL, MAX_DETAILS
+from ._text import escape, escape_lines
+
+MAX_PENDING_BYTES = 16 << 20
+
+Notes = dict[str, list[str]]
+
+_MESSAGES = {
+    "clock": "read the clock, which in a job starts in 1970 and does not follow real time: "
+    "pass the date as an argument, and measure durations on the client",
+    "environment": "read the environment ({}), which a job does not receive: pass the value as an argument",
+    "path": "looked for the path {}, but a job has none of the client's files: pass the content as an argument, "
+    "or name the package that contains it in Executor(packages=[...])",
+    "file": "left the file {} behind, which is discarded with the job: return its content, and write it on the client",
+    "machine": "used {}, which differs on a job's 32-bit machine: compute it on the client, and pass it as an argument",
+    "module": "tried to import a module that the job lacks: {}",
+    "text": f"printed more than {MAX_PRINTED >> 20} MiB in one call, and the rest was discarded: return the text",
+    "seed": "has an initializer that seeds or uses a global random generator, but each call is seeded again: "
+    "pass Executor(seed=...), or seed the generator in the function",
+    "local time": "may convert local times, but a job's time zone is UTC: give each time an explicit zone",
+    "C long": "may use a native format of struct or array that has 32 bits in a job: use 'q' or 'Q'",
+}
+
+
+def split_notes(output: bytes, calls: int) -> tuple[bytes, Notes, dict[int, list[Piece]]]:
+    """Return a batch's encoded results, its notes, and the printed text by position."""
+    size = int.from_bytes(output[-4:], "little")
+    report = decode(output[-4 - size : -4])
+    if type(report) is not tuple or tuple(map(type, report)) != (dict, dict):
+        raise DecodeError("the output has no notes")
+    notes, printed = report
+    if not all(map(_are_details, notes.values())):
+        raise DecodeError("the output has a malformed note")
+    if not all(type(at) is int and 0 <= at < calls and _is_text(pieces) for at, pieces in printed.items()):
+        raise DecodeError("the output has malformed text")
+    return output[: -4 - size], notes, printed
+
+
+def _are_details(details: object) -> bool:
+    if type(details) is not list or len(details) > MAX_DETAILS + 1:
+        return False
+    return all(type(detail) is str and len(detail) <= MAX_DETAIL for detail in details)
+
+
+def _is_text(pieces: object) -> bool:
+    if type(pieces) is not list or any(type(p) is not tuple or tuple(map(type, p)) != (str, int, bytes) for p in pieces):
+        return False
+    plausible = all(len(name) <= MAX_DETAIL and 0 <= level < 1 << 16 for name, level, _ in pieces)
+    return plausible and _size(pieces) <= MAX_PRINTED + PIECE_COST
+
+
+def _size(pieces: list[Piece]) -> int:
+    return sum(PIECE_COST + len(data) for _, _, data in pieces)
+
+
+def log_level() -> int:
+    """Return the lowest level that the client's loggers accept, or 0 if the program has not configured logging."""
+    loggers = [logging.root, *list(logging.root.manager.loggerDict.values())]
+    real = [logger for logger in loggers if isinstance(logger, logging.Logger)]
+    if all(isinstance(handler, logging.NullHandler) for logger in real for handler in logger.handlers):
+        return 0
+    return max(min(logger.getEffectiveLevel() for logger in real), 1)
+
+
+class Notices:
+    """Keeps the warnings and the text of one executor for a thread of the user. It is safe for concurrent use.
+
+    In that thread a warning can become an exception, and text does not cut into the program's own lines.
+    refusals says, by name, why a module of the client was not sent.
+    """
+
+    def __init__(self, refusals: Mapping[str, str]) -> None:
+        self._refusals = refusals
+        self._pid = os.getpid()
+        self._lock = threading.RLock()  # It guards the fields below.
+        self._warned: set[str] = set()
+        self._warnings: list[str] = []
+        self._texts: list[tuple[int, int, list[Piece]]] = []  # a heap, by ordinal and arrival
+        self._arrivals = itertools.count()
+        self._text_bytes = 0
+
+    def add_notes(self, function: str, traits: Collection[str], notes: Notes) -> None:
+        found = dict(notes)
+        if "ticks" in notes and "now" in traits:  # Some C libraries also read the clock to seed a hash table.
+            found["clock"] = [""]
+        found["local time"] = [""] if "local time" in traits and (time.timezone or time.daylight) else []
+        found["C long"] = [""] if "C long" in traits else []
+        with self._lock:
+            for kind, message in _MESSAGES.items():
+                if kind in self._warned:
+                    continue
+                detail = next(self._differences(kind, found.get(kind, [])), None)
+                if detail is not None:
+                    self._warned.add(kind)
+                    self._warnings.append(f"{function} {message.format(escape(detail))}")
+
+    def add_text(self, ordinal: int, pieces: list[Piece]) -> None:
+        with self._lock:
+            heapq.heappush(self._texts, (ordinal, next(self._arrivals), pieces))
+            self._text_bytes += _size(pieces)
+            if self._text_bytes > MAX_PENDING_BYTES:
+                self._print(math.inf)
+
+    def show(self, ordinal: float = math.inf) -> None:
+        """Print the text of the calls up to an ordinal, and raise the new warnings."""
+        if not (self._texts or self._warnings) or os.getpid() != self._pid:
+            return
+        with self._lock:
+            self._print(ordinal)
+            while self._warnings:
+                warnings.warn(self._warnings.pop(0), PlatformWarning, stacklevel=_user_level())
+
+    def _print(self, ordinal: float) -> None:
+        while self._texts and self._texts[0][0] <= ordinal:
+            pieces = heapq.heappop(self._texts)[2]
+            self._text_bytes -= _size(pieces)
+            for name, level, data in pieces:
+                _emit(name, level, escape_lines(data.decode(errors="replace").replace("\r\n", "\n")))
+
+    def _differences(self, kind: str, details: list[str]) -> Iterator[str]:
+        """Yield the details that would have been different here. A variable that neither side has is no difference."""
+        for detail in details:
+            if not detail:
+                yield "many names"
+            elif kind == "environment":
+                if detail.isprintable() and detail in os.environ:
+                    yield detail
+            elif kind == "module":
+                if detail in self._refusals:
+                    yield self._refusals[detail]
+                elif detail in sys.modules and detail not in sys.stdlib_module_names:
+                    yield f"pass Executor(packages=[{detail.partition('.')[0]!r}])"
+            elif kind != "path" or _may_exist(detail):
+                yield repr(detail) if kind in ("path", "file") else detail
+
+
+def _may_exist(path: str) -> bool:
+    """Report whether the client has a path. A job's working directory also stands for those of the user's modules."""
+    if path.replace("\\", "/").startswith(("//", "/??/", "/net/")):  # Looking would contact a host of a worker's choice.
+        return True
+    places = {os.path.join(directory, path) for directory in ("", *sys.path)}
+    return any(map(os.path.lexists, places))
+
+
+def _emit(name: str, level: int, text: str) -> None:
+    if not level:
+        print(text, end="", file=sys.stdout if name == "stdout" else sys.stderr)
+        return
+    logger = logging.root.manager.loggerDict.get(name)  # getLogger would keep every name that a worker invents.
+    if not isinstance(logger, logging.Logger):
+        logger = logging.root
+    if logger.isEnabledFor(level):
+        logger.handle(logger.makeRecord(escape(name), level, "<job>", 0, text, (), None))
+
+
+def _user_level() -> int:
+    """Return the stacklevel, for the caller, of the nearest frame outside this package."""
+    level = 1
+    frame: types.FrameType | None = sys._getframe(1)
+    while frame and frame.f_globals.get("__package__") == __package__:
+        frame = frame.f_back
+        level += 1
+    return level

@@ -1,0 +1,30 @@
+"""Finds out from the words in a function's code what its jobs must prepare for.
+
+A trait that is found in error costs only time or reuse, or causes a warning, so the patterns are generous.
+"""
+
+import functools
+import re
+
+_WORDS = {
+    "random": (b"random", b"statistics", b"numpy"),  # Seeding a generator takes longer than a trivial call.
+    "numpy.random": (b"numpy",),
+    "entropy": (b"uuid", b"secrets", b"urandom", b"SystemRandom"),
+    "now": (b".now", b"utcnow", b"'now'", b'"now"', b"\0now", b"today", b"CURRENT_", b"current_time", b"current_date"),
+    "logging": (b"logging",),
+}
+# Packages have these in code that few programs run, so only the user's code is searched for them.
+_OWN_PATTERNS = {
+    "hash": re.compile(rb"\bhash\b"),
+    "local time": re.compile(rb"\.fromtimestamp\([^,\n]*\n|\.(astimezone|timestamp)\(\)|\b(localtime|mktime|ctime)\("),
+    "C long": re.compile(rb"""(\barray|pack|pack_from|pack_into|calcsize|Struct)\(["']@?[\d a-zA-Z]*[lLnNP][\d a-zA-Z]*["']"""),
+}
+
+
+def package_traits(source: bytes) -> frozenset[str]:
+    return frozenset(trait for trait, words in _WORDS.items() if any(word in source for word in words))
+
+
+@functools.lru_cache(maxsize=1024)  # The user's code is examined at every submission.
+def own_traits(source: bytes) -> frozenset[str]:
+    return package_traits(source) | {trait for trait, pattern in _OWN_PATTERNS.items() if pattern.search(source + b"\n")}
