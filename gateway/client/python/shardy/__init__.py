@@ -88,5 +88,8 @@ for _value in list(globals().values()):
     if isinstance(_value, type) and issubclass(_value, Error | Warning):
         _value.__module__ = __name__
 
+# A class whose method creates an executor can be sent, because a job has a placeholder under this name.
+Executor.__module__ = __name__
+
 if "joblib" in sys.modules:  # Importing it would slow down the programs that do not use it.
     register_joblib()

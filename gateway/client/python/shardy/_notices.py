@@ -16,6 +16,7 @@ from ._codec import DecodeError, decode
 from ._errors import PlatformWarning
 from ._job_text import MAX_PRINTED, PIECE_COST, Piece
 from ._job_watch import MAX_DETAIL, MAX_DETAILS
+from ._native import ADVICE
 from ._text import escape, escape_lines
 
 MAX_PENDING_BYTES = 16 << 20
@@ -143,12 +144,16 @@ class Notices:
                 if detail.isprintable() and detail in os.environ:
                     yield detail
             elif kind == "module":
-                if detail in self._refusals:
-                    yield self._refusals[detail]
-                elif detail in sys.modules and detail not in sys.stdlib_module_names:
-                    yield f"pass Executor(packages=[{detail.partition('.')[0]!r}])"
+                yield from self._missing_module(detail)
             elif kind != "path" or _may_exist(detail):
                 yield repr(detail) if kind in ("path", "file") else detail
+
+    def _missing_module(self, name: str) -> Iterator[str]:
+        if name in self._refusals:
+            yield self._refusals[name]
+        elif name in sys.modules:
+            can_be_listed = "." not in name and name not in sys.stdlib_module_names and name not in ADVICE
+            yield f"pass Executor(packages=[{name!r}])" if can_be_listed else name
 
 
 def _may_exist(path: str) -> bool:

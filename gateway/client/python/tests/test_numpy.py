@@ -42,7 +42,7 @@ class NumPyTest(unittest.TestCase):
         uniform = np.random.uniform
 
         def draws(count: int) -> list[float]:
-            with shardy.Executor(deployment.with_runtime().client()) as pool:
+            with shardy.Executor(deployment.with_runtime().client(), seed=0) as pool:
                 return list(pool.map(lambda _: uniform(), [0] * count))
 
         first = draws(50)

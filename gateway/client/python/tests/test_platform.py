@@ -1,0 +1,162 @@
+"""Tests warnings, printed text, random numbers, large values and joblib against a real orchestrator."""
+
+import contextlib
+import datetime
+import functools
+import gzip
+import importlib
+import importlib.util
+import io
+import logging
+import os
+import platform
+import random
+import re
+import sys
+import tempfile
+import time
+import traceback
+import unittest
+import uuid
+import warnings
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+from unittest import mock
+
+import shardy
+from shardy import _content
+
+from . import deployment
+
+
+def executor(**arguments: Any) -> shardy.Executor:
+    return shardy.Executor(deployment.with_runtime().client(), **arguments)
+
+
+class WarningTest(unittest.TestCase):
+    def warnings_of(self, function: Callable[[], object], **arguments: Any) -> list[str]:
+        with warnings.catch_warnings(record=True) as caught, contextlib.redirect_stderr(io.StringIO()):
+            warnings.simplefilter("always")
+            with executor(**arguments) as pool:
+                list(pool.map(lambda _: str(function()), range(2)))
+        return [str(warning.message) for warning in caught if warning.category is shardy.PlatformWarning]
+
+    def test_each_difference_raises_one_warning(self) -> None:
+        here = os.path.dirname(__file__)
+        cases: list[tuple[str, Callable[[], object]]] = [
+            ("clock", datetime.datetime.now),
+            ("clock", time.perf_counter),
+            ("clock", lambda: time.strftime("%Y")),
+            ("(PATH)", lambda: "PATH" in os.environ),
+            ("environment", lambda: dict(os.environ)),
+            (here, lambda: os.path.isdir(here)),
+            ("path '.'", lambda: list(Path().glob("*.csv"))),
+            ("out.txt", lambda: Path("out.txt").write_text("x")),
+            ("os.uname", lambda: platform.system()),
+            ("hash()", lambda: hash((1, 2))),
+            ("discarded", lambda: print("x" * (2 << 20), file=sys.stderr)),
+        ]
+        for words, function in cases:
+            with self.subTest(words):
+                found = self.warnings_of(function)
+                self.assertEqual([words in message for message in found], [True], found)
+
+    def test_initializer_that_seeds_raises_a_warning(self) -> None:
+        self.assertIn("Executor(seed=", self.warnings_of(random.random, initializer=random.seed, initargs=[1])[0])
+
+    def test_libraries_raise_no_warning(self) -> None:
+        def work() -> object:
+            logging.getLogger("today").warning("a record has a time and a process ID")
+            time.sleep(1)
+            with tempfile.TemporaryDirectory() as directory:
+                Path(directory, "a.gz").write_bytes(gzip.compress(b"a"))
+            day = datetime.datetime.strptime("2024", "%Y").strftime("%A")
+            return day, uuid.uuid4(), traceback.format_stack(), os.getenv("SET_NOWHERE"), os.path.exists("nowhere")
+
+        with mock.patch.dict(os.environ, TMPDIR=tempfile.gettempdir()):
+            self.assertEqual(self.warnings_of(work), [])
+
+    def test_calls_do_not_find_each_others_files(self) -> None:
+        with self.assertWarns(shardy.PlatformWarning), executor() as pool:
+            self.assertEqual(list(pool.map(lambda _: open("new", "x").close(), range(20))), [None] * 20)
+
+    def test_failed_call_shows_its_escaped_text(self) -> None:
+        def work(n: int) -> int:
+            print("\x1b[2J", n)
+            return 1 // n
+
+        with contextlib.redirect_stdout(io.StringIO()) as output, executor() as pool:
+            self.assertIsInstance(pool.submit(work, 0).exception(), ZeroDivisionError)
+            self.assertEqual(output.getvalue(), "\\x1b[2J 0\n")
+
+
+class RandomTest(unittest.TestCase):
+    def draws(self, **arguments: Any) -> list[object]:
+        with executor(**arguments) as pool:
+            rows = pool.map(lambda _: (random.random(), random.Random().random(), uuid.uuid4().int), range(8))
+            return [value for row in rows for value in row]
+
+    def test_executors_do_not_repeat_each_other(self) -> None:
+        self.assertEqual(len({*self.draws(), *self.draws()}), 48)
+
+    def test_batches_do_not_matter(self) -> None:
+        self.assertEqual(self.draws(seed=5), self.draws(seed=5, max_tasks_per_child=1))
+
+    def test_second_run_repeats_samples_but_not_unique_values(self) -> None:
+        source = "import os, random, shardy\np = shardy.Executor()\n"
+        source += "print(p.submit(random.random).result(), p.submit(os.urandom, 16).result().hex())"
+        site = deployment.with_runtime()
+        first, second = (site.run_python("-c", source, cwd=site.directory).split() for _ in range(2))
+        self.assertEqual(first[0], second[0])
+        self.assertNotEqual(first[1], second[1])
+
+
+class LimitTest(unittest.TestCase):
+    def test_shared_value_of_100_mb_is_uploaded_once(self) -> None:
+        deployment.require_numpy()
+        table = importlib.import_module("numpy").random.default_rng().random(12_500_000)
+        look_up = functools.partial(lambda values, at: values[at], table)
+        with mock.patch.object(_content, "_put", wraps=_content._put) as put, executor() as pool:
+            self.assertEqual(list(pool.map(look_up, range(-6, 0))), list(table[-6:]))
+        self.assertLess(sum(len(blob) for call in put.call_args_list for blob in call.args[1]), 101e6)
+
+    def test_result_of_100_mb(self) -> None:
+        deployment.require_numpy()
+        arange = importlib.import_module("numpy").arange
+        with executor() as pool:
+            self.assertTrue((pool.submit(arange, 12_500_000).result() == arange(12_500_000)).all())
+
+    def test_arguments_that_exceed_a_chunk(self) -> None:
+        def join(a: bytes, n: int, b: bytes) -> bytes:
+            return a[-n:] + b[-n:]
+
+        with executor() as pool:
+            self.assertEqual(pool.submit(join, b"a" * 20_000_000, 2, b=b"b" * 20_000_000).result(), b"aabb")
+
+    def test_advice_on_fuel_works(self) -> None:
+        with executor(options=shardy.Options(fuel=1e9)) as pool:
+            message = str(pool.submit(sum, range(5_000_000)).exception())
+        advised = re.findall(r"Options\(fuel=(.*?)\)", message)[0]
+        with executor(options=shardy.Options(fuel=float(advised))) as pool:
+            self.assertEqual(pool.submit(sum, range(5_000_000)).result(), sum(range(5_000_000)))
+
+    def test_own_limits_hold_and_are_named(self) -> None:
+        with executor(memory_bytes=128 << 20, options=shardy.Options(max_output_bytes=10_000)) as pool:
+            output, memory = (str(future.exception()) for future in pool.submit_all(bytes, [20_000, 200 << 20]))
+        self.assertIn("Options(max_output_bytes=", output)
+        self.assertIn("Executor(memory_bytes=512 << 20)", memory)
+        self.assertNotIn("--", output + memory)
+
+
+@unittest.skipUnless(importlib.util.find_spec("joblib"), "this Python lacks joblib")
+class JoblibTest(unittest.TestCase):
+    def test_backend_runs_tasks_in_jobs_and_reports_errors(self) -> None:
+        joblib = importlib.import_module("joblib")
+        shardy.register_joblib(client=deployment.with_runtime().client())
+        with joblib.parallel_config(backend="shardy"), joblib.Parallel() as parallel:
+            with self.assertRaises(shardy.RemoteError):
+                parallel([joblib.delayed(divmod)(1, 0)])
+            with self.assertRaises(shardy.TransferError):
+                parallel([joblib.delayed(list)(n for n in "ab")])
+            self.assertEqual(parallel(joblib.delayed(pow)(n, exp=2) for n in range(300)), [n * n for n in range(300)])

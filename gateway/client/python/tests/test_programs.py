@@ -1,0 +1,88 @@
+"""Runs programs with ProcessPoolExecutor, and again on a deployment with only the import changed.
+
+In the files of the directory programs, a line "-- NAME OUTCOME [WORDS]" begins a program, and "---- FILE" one of its
+modules. The words must be in its warning or error. The outcomes are:
+
+    same      the same output, and no warning
+    warned    a PlatformWarning
+    refused   an exception
+    differs   another output without a message, which is never expected
+"""
+
+import collections
+import concurrent.futures
+import importlib.util
+import re
+import sys
+import unittest
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+from . import deployment
+
+LOCAL_IMPORT = "from concurrent.futures import ProcessPoolExecutor"
+REMOTE_IMPORT = "from shardy import Executor as ProcessPoolExecutor"
+PACKAGES = "PIL bs4 dateutil jinja2 networkx pandas scipy sklearn sympy tqdm yaml".split()
+CONCURRENT_PROGRAMS = 2
+
+
+@dataclass(frozen=True)
+class Program:
+    name: str
+    outcome: str
+    words: str
+    text: str
+
+
+def read_programs() -> Iterator[Program]:
+    for file in sorted(Path(__file__).with_name("programs").glob("*.txt")):
+        for section in re.split(r"(?m)^-- ", file.read_text("utf-8"))[1:]:
+            header, _, text = section.partition("\n")
+            name, outcome, *words = header.split()
+            yield Program(name=name, outcome=outcome, words=" ".join(words), text=text)
+
+
+def run(site: deployment.Deployment, text: str) -> tuple[int, str, str]:
+    directory = deployment.directory()
+    for section in re.split(r"(?m)^---- ", "main.py\n" + text):
+        name, _, source = section.partition("\n")
+        (directory / name).write_text(source, "utf-8")
+    with site.python("main.py", cwd=directory) as process:
+        try:
+            output, errors = process.communicate(timeout=deployment.TIMEOUT)
+        finally:
+            process.kill()
+    return process.returncode, output, errors
+
+
+def classify(site: deployment.Deployment, program: Program) -> tuple[str, str]:
+    """Return the outcome and the text that explains it."""
+    status, expected, errors = run(site, program.text)
+    if status or not expected or LOCAL_IMPORT not in program.text:
+        raise AssertionError(f"{program.name} does not run locally:\n{errors}")
+    status, output, errors = run(site, program.text.replace(LOCAL_IMPORT, REMOTE_IMPORT))
+    if warnings := re.findall("PlatformWarning: .*", errors):
+        return "warned", "\n".join(warnings)
+    if status:
+        return "refused", errors.splitlines()[-1]
+    return ("same", "") if output == expected else ("differs", f"want:\n{expected}got:\n{output}")
+
+
+class ProgramsTest(unittest.TestCase):
+    def test_only_the_import_changes(self) -> None:
+        deployment.require_numpy()
+        if missing := [name for name in PACKAGES if not importlib.util.find_spec(name)]:
+            self.skipTest(f"this Python lacks {missing}")
+        site = deployment.with_runtime()
+        counts = collections.Counter[str]()
+        with concurrent.futures.ThreadPoolExecutor(CONCURRENT_PROGRAMS) as threads:
+            runs = {program: threads.submit(classify, site, program) for program in read_programs()}
+        for program, done in runs.items():
+            with self.subTest(program.name):
+                outcome, text = done.result()
+                counts[outcome] += 1
+                self.assertEqual(outcome, program.outcome, text)
+                self.assertIn(program.words, text)
+        print(f"\n{len(runs)} programs: {dict(counts)}", file=sys.stderr)
+        self.assertGreaterEqual(len(runs), 60)
