@@ -184,6 +184,6 @@ def call_text(name: str, args: Sequence[object], kwargs: Mapping[str, object]) -
 
 def _short(value: object) -> str:
     try:
-        return reprlib.repr(value)
+        return reprlib.repr(value).replace("\n", " ")
     except ValueError:  # The value has an integer with too many digits to print.
         return f"<{type(value).__name__}>"

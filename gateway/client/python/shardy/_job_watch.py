@@ -15,6 +15,7 @@ from typing import Any
 MAX_DETAILS = 4096  # of each kind
 MAX_DETAIL = 1024  # characters
 TICK_NS = 1000  # A job's clock advances by this much with each reading.
+ZIP_EPOCH = 315_532_800  # ZIP archives have no dates before 1980, so zipfile would refuse the job's clock.
 CLOCK_HINT = b"The function has read the job's clock, which does not follow real time.\n"
 
 _SUPPORT = os.path.dirname(__file__) + "/"
@@ -126,6 +127,8 @@ class Watch:
 
     def _time(self, function: Any, *args: Any) -> Any:
         name = function.__name__
+        if name == "localtime" and sys._getframe(2).f_globals.get("__name__") == "zipfile":
+            return function(max(args[0], ZIP_EPOCH))
         position = _CONVERSIONS.get(name, len(args))
         if "clock" in self._notes or (position < len(args) and args[position] is not None):
             return function(*args)

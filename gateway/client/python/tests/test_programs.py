@@ -62,6 +62,7 @@ def classify(site: deployment.Deployment, program: Program) -> tuple[str, str]:
     if status or not expected or LOCAL_IMPORT not in program.text:
         raise AssertionError(f"{program.name} does not run locally:\n{errors}")
     status, output, errors = run(site, program.text.replace(LOCAL_IMPORT, REMOTE_IMPORT))
+    output = re.sub(r".* shardy\.waiting .*\n", "", output)  # A slow machine causes these in a program's log.
     if warnings := re.findall("PlatformWarning: .*", errors):
         return "warned", "\n".join(warnings)
     if status:
