@@ -7,6 +7,8 @@ from ._errors import Failure
 from ._runtime import LARGE_MEMORY
 from ._wire import Message
 
+MAX_FUEL = 10**14  # the most that a deployment allows by default
+
 # The sandbox and the runtime end their messages with advice that names flags of the CLI.
 _FLAG_ADVICE = re.compile(r"[:;][^:;\n]{0,40} --(memory|max-output|fuel)\b.*")
 
@@ -31,8 +33,9 @@ def memory_advice(template: Message) -> str:
 def failure_advice(failure: Failure, template: Message) -> str:
     """Return the text that follows the failure's cause."""
     if failure.status == "out_of_fuel":
-        options = f"shardy.Options(fuel={10 * int(template['fuelLimit']):g})"
-        return f"; divide the work into smaller calls, or pass Executor(options={options})"
+        fuel = int(template["fuelLimit"])
+        more = f", or pass Executor(options=shardy.Options(fuel={MAX_FUEL:g}))" if fuel < MAX_FUEL else ""
+        return f"; divide the work into smaller calls{more}"
     if lacked_memory(failure):
         return f"; {memory_advice(template)}"
     if failure.status == "bad_output":

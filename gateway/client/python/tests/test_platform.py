@@ -136,10 +136,10 @@ class LimitTest(unittest.TestCase):
 
     def test_advice_on_fuel_works(self) -> None:
         with executor(options=shardy.Options(fuel=1e9)) as pool:
-            message = str(pool.submit(sum, range(5_000_000)).exception())
+            message = str(pool.submit(sum, range(1_000_000)).exception())
         advised = re.findall(r"Options\(fuel=(.*?)\)", message)[0]
         with executor(options=shardy.Options(fuel=float(advised))) as pool:
-            self.assertEqual(pool.submit(sum, range(5_000_000)).result(), sum(range(5_000_000)))
+            self.assertEqual(pool.submit(sum, range(1_000_000)).result(), sum(range(1_000_000)))
 
     def test_own_limits_hold_and_are_named(self) -> None:
         with executor(memory_bytes=128 << 20, options=shardy.Options(max_output_bytes=10_000)) as pool:
