@@ -119,7 +119,7 @@ install_models() {
 
 # The build of the Python runtime is cached by its inputs.
 install_runtime() {
-  debian llvm-19 make ninja-build patch xz-utils libc++-19-dev-wasm32 libc++abi-19-dev-wasm32
+  debian llvm-19 make ninja-build patch tcl xz-utils libc++-19-dev-wasm32 libc++abi-19-dev-wasm32
   export PYTHON_RUNTIME=$cache/ci-runtimes/python
   cmd/python-runtime/build.sh "$PYTHON_RUNTIME"
 }

@@ -10,13 +10,16 @@
 # Downloads and compiled objects are kept in shardy/python-build in the user's cache directory, which may be deleted.
 set -euo pipefail
 shopt -s inherit_errexit
-export LC_ALL=C SOURCE_DATE_EPOCH=0
+export LC_ALL=C SOURCE_DATE_EPOCH=0 PATH=$PATH:/usr/sbin # Debian installs zic there.
 
 readonly version=3.13.5 cxx_libraries=/usr/lib/llvm-19/lib/wasm32-wasi
+packages=(pillow sqlite3 tzdata)
 with_numpy=true
 if [[ ${1:-} == --no-numpy ]]; then
 	with_numpy=false
 	shift
+else
+	packages=(numpy "${packages[@]}")
 fi
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 user_cache=${XDG_CACHE_HOME:-$HOME/.cache}
@@ -31,7 +34,8 @@ fail() {
 
 check_tools() {
 	local missing=() pair
-	for pair in clang-19:clang-19 wasm-ld-19:lld-19 llvm-ar-19:llvm-19 make:make patch:patch curl:curl xz:xz-utils dpkg-deb:dpkg flock:util-linux; do
+	for pair in clang-19:clang-19 wasm-ld-19:lld-19 llvm-ar-19:llvm-19 make:make patch:patch curl:curl \
+		xz:xz-utils dpkg-deb:dpkg flock:util-linux tclsh:tcl zic:libc-bin; do
 		command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
 	done
 	if ! command -v clang-19 >/dev/null || [[ ! -f $(clang-19 --target=wasm32-wasi -print-libgcc-file-name) ]]; then
@@ -52,6 +56,12 @@ hash_inputs() (
 		clang-19 --version | sed -n 1p
 		sha256sum "$@"
 	} | sha256sum | cut -c1-32
+)
+
+# package_files NAME [OPTION...] lists the files of a package. The options are those of find.
+package_files() (
+	cd "$here"
+	find packages/package.sh "packages/$1" "${@:2}" -type f | sort
 )
 
 # The target is deleted when it is replaced, so it must not be a directory with other content.
@@ -111,7 +121,7 @@ compile() {
 	download_sources "$sources"
 	rm -rf "${directory%-*}"-*
 	mkdir "$directory"
-	say "compiling $name, which takes a few minutes"
+	say "compiling $name, which may take a few minutes"
 	# The user's CFLAGS and similar variables would change the result.
 	if ! (cd "$directory" && env -i PATH="$PATH" LC_ALL=C SOURCE_DATE_EPOCH=0 BUILD_PYTHON="$python" JOBS="${JOBS:-$(nproc)}" \
 		"$here/$script" "$cache/archives" "$@" >"$directory.log" 2>&1); then
@@ -121,22 +131,33 @@ compile() {
 	touch "$directory/complete"
 }
 
+# list_modules prints the packages' extension modules in the form that driver/packages.c includes.
+list_modules() {
+	sed -E 's/^(.*\.)?(.*)$/MODULE("&", PyInit_\2)/' "${compiled[@]/%//modules.txt}"
+}
+
 # The stack comes first in memory, which call-depth.patch relies on. clang would run wasm-opt after an optimising link if it is
 # installed, so the link is a separate command without -O.
 link_program() (
 	cd "$objects"
-	local cc=(clang-19 --target=wasm32-wasi --sysroot=sysroot/usr) defines=() libraries=() file
-	if $with_numpy; then
-		defines=(-DWITH_NUMPY)
-		libraries=("$numpy/libnumpy.a" "-L$cxx_libraries" -lc++ -lc++abi -lc-printscan-long-double)
-	fi
-	rm -rf driver
-	mkdir driver
-	for file in "$here"/driver/*.c; do
-		"${cc[@]}" -O2 -DNDEBUG "${defines[@]}" -Wall -Werror -Isource/Include -Isource/Include/internal -Ipython -c "$file" -o "driver/$(basename "$file" .c).o"
+	shopt -s nullglob
+	local cc=(clang-19 --target=wasm32-wasi --sysroot=sysroot/usr) files=("$here"/driver/*.c) libraries=() name index
+	for name in "${packages[@]}"; do
+		files+=("$here/packages/$name"/support/*.{c,cpp})
 	done
-	"${cc[@]}" -nostartfiles driver/*.o "${libraries[@]}" lib/*.a -ldl -lwasi-emulated-{signal,getpid,process-clocks} \
+	for name in "${compiled[@]}"; do
+		libraries+=("$name"/*.a "@$name/link.txt")
+	done
+	mkdir "$1/driver"
+	list_modules >"$1/driver/modules.h"
+	for index in "${!files[@]}"; do
+		"${cc[@]}" -O2 -DNDEBUG -msimd128 -fno-exceptions -Wall -Werror -Isource/Include{,/internal} -Ipython \
+			"-I$1/driver" -c "${files[index]}" -o "$1/driver/$index.o"
+	done
+	"${cc[@]}" -nostartfiles "$1"/driver/*.o "${libraries[@]}" lib/*.a \
+		-ldl -lwasi-emulated-{signal,getpid,process-clocks} \
 		-Wl,-z,stack-size=2097152,--stack-first,--strip-debug,--wrap=open,--wrap=stat -o "$1/python.wasm"
+	rm -r "$1/driver"
 )
 
 # Two directories cannot be renamed over each other, so they are exchanged where the kernel and the file system allow it.
@@ -156,11 +177,9 @@ is_current() { [[ -f $target/inputs.hash && $(<"$target/inputs.hash") == "$input
 [[ $# -le 1 && ${1:-} != -* ]] || fail "usage: build.sh [--no-numpy] [DIR]"
 check_tools
 compile_inputs=(sources.txt compile.sh call-depth.patch)
-numpy_inputs=()
-if $with_numpy; then
-	numpy_inputs=(numpy-sources.txt compile-numpy.sh numpy-integers.patch)
-fi
-inputs=$(cd "$here" && hash_inputs "${compile_inputs[@]}" "${numpy_inputs[@]}" build.sh package_runtime.py driver/* shardy_runner/*.py)
+mapfile -t package_inputs < <(for name in "${packages[@]}"; do package_files "$name"; done)
+inputs=$(cd "$here" &&
+	hash_inputs "${compile_inputs[@]}" "${package_inputs[@]}" build.sh package_runtime.py driver/* shardy_runner/*.py)
 if is_current; then
 	say "$target is up to date"
 	exit
@@ -173,18 +192,18 @@ flock "$lock"
 python=$(find_build_python)
 objects=$cache/objects-$(hash_inputs "${compile_inputs[@]}")
 compile "CPython $version" "$objects" sources.txt compile.sh
-site=()
-if $with_numpy; then
-	numpy=$cache/numpy-$(hash_inputs "${compile_inputs[@]}" "${numpy_inputs[@]}")
-	compile NumPy "$numpy" numpy-sources.txt compile-numpy.sh "$objects"
-	site=("$numpy/site")
-fi
+compiled=() # the directories of the compiled packages
+for name in "${packages[@]}"; do
+	mapfile -t package_inputs < <(package_files "$name" -maxdepth 1)
+	compiled+=("$cache/$name-$(hash_inputs "${compile_inputs[@]}" "${package_inputs[@]}")")
+	compile "$name" "${compiled[-1]}" "packages/$name/sources.txt" "packages/$name/compile.sh" "$objects"
+done
 
 staging=$(mktemp -d "$(dirname "$target")/.python-runtime.XXXXXX")
 trap 'rm -rf "$staging" "$staging.old"' EXIT
 chmod 755 "$staging"
 link_program "$staging"
-PYTHONHASHSEED=0 "$python" -B -s "$here/package_runtime.py" "$objects" "$staging" "${site[@]}"
+PYTHONHASHSEED=0 "$python" -B -s "$here/package_runtime.py" "$objects" "$staging" "${compiled[@]}"
 echo "$inputs" >"$staging/inputs.hash"
 install_runtime
 say "installed $target"

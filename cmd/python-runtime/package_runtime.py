@@ -1,20 +1,23 @@
-"""package_runtime.py OBJECTS OUT [SITE] writes lib.zip, runtime.json and NOTICES.txt to the directory OUT.
+"""package_runtime.py OBJECTS OUT [PACKAGE...] writes lib.zip, runtime.json and NOTICES.txt to the directory OUT.
 
-OBJECTS is the directory of compile.sh, and SITE is site/ of compile-numpy.sh. This script must run on the same version of
-Python as the jobs, since it compiles bytecode.
+OBJECTS is the directory of compile.sh, and each PACKAGE that of a package's compile.sh. This script must run on the
+same version of Python as the jobs, since it compiles bytecode.
 """
 
 import importlib.util
 import json
 import marshal
+import multiprocessing
 import platform
 import re
 import runpy
 import sys
 import zipfile
+from concurrent.futures import ProcessPoolExecutor
 from pathlib import Path
 
-# These modules cannot be imported in a job, or are of no use there. The tests import all the others.
+# These modules of CPython cannot be imported in a job, are of no use there, or come from a package or a stub. The tests
+# import all the others.
 OMITTED = frozenset(
     """
     __hello__ __phello__ _aix_support _android_support _apple_support _ios_support _osx_support antigravity ctypes curses
@@ -22,6 +25,8 @@ OMITTED = frozenset(
     """.split()
 )
 FROZEN = {"_frozen_importlib", "_frozen_importlib_external"}  # These have neither a file nor an entry in config.c.
+# A job may not send a module that the manifest lists, but it may send a newer time zone database.
+REPLACEABLE = {"tzdata"}
 RUNNER = "shardy_runner"
 UNCHECKED_HASH = (1).to_bytes(4, "little")  # the flags of PEP 552
 
@@ -39,12 +44,41 @@ HACL_SOURCE = "source/Modules/_hacl/Hacl_Hash_SHA2.c"  # This library has its li
 
 
 def top_level_name(path: str) -> str:
-    return path.partition("/")[0].removesuffix(".py")
+    return path.partition("/")[0].partition(".")[0]
 
 
-def read_sources(root: Path, pattern: str) -> dict[str, bytes]:
-    files = {file.relative_to(root).as_posix(): file for file in root.glob(pattern)}
-    return {name: file.read_bytes() for name, file in files.items() if top_level_name(name) not in OMITTED}
+def compile_file(name: str, content: bytes) -> dict[str, bytes]:
+    """Return the library's entry for a file: the bytecode of a module, or data as it is."""
+    if not name.endswith(".py"):
+        return {name: content}
+    code = marshal.dumps(compile(content, f"/data/lib.zip/{name}", "exec", dont_inherit=True, optimize=0))
+    return {name + "c": importlib.util.MAGIC_NUMBER + UNCHECKED_HASH + importlib.util.source_hash(content) + code}
+
+
+def compile_tree(root: Path, pattern: str, omitted: frozenset[str] = frozenset()) -> dict[str, bytes]:
+    entries: dict[str, bytes] = {}
+    for file in sorted(root.glob(pattern)):
+        name = file.relative_to(root).as_posix()
+        if file.is_file() and top_level_name(name) not in omitted and "__pycache__" not in name:
+            entries |= compile_file(name, file.read_bytes())
+    return entries
+
+
+def write_bytecode(package: Path, out: Path) -> None:
+    partial = out.with_suffix(".partial")
+    write_library(compile_tree(package / "site", "**/*"), partial, zipfile.ZIP_STORED)
+    partial.replace(out)
+
+
+def read_bytecode(package: Path) -> dict[str, bytes]:
+    """Return a package's part of the library. It is compiled once for each version of this script."""
+    path = package / f"bytecode-{importlib.util.source_hash(Path(__file__).read_bytes()).hex()}.zip"
+    if not path.exists():
+        # marshal records which strings are interned, so compiling in this process would affect later modules.
+        with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as process:
+            process.submit(write_bytecode, package, path).result()
+    with zipfile.ZipFile(path) as archive:
+        return {name: archive.read(name) for name in archive.namelist()}
 
 
 def read_configuration(objects: Path) -> dict[str, bytes]:
@@ -52,20 +86,19 @@ def read_configuration(objects: Path) -> dict[str, bytes]:
     (file,) = objects.glob("python/build/*/_sysconfigdata_*.py")
     variables = runpy.run_path(str(file))["build_time_vars"]
     portable = {name: value for name, value in variables.items() if "/" not in str(value) and name != "BUILD_GNU_TYPE"}
-    return {file.name: f"build_time_vars = {portable!r}".encode()}
+    return compile_file(file.name, f"build_time_vars = {portable!r}".encode())
 
 
-def builtin_modules(objects: Path) -> set[str]:
+def builtin_modules(objects: Path, packages: tuple[Path, ...]) -> set[str]:
     table = (objects / "python/Modules/config.c").read_text()
-    return set(re.findall(r'^\s*\{"(\w+)", \w+\},', table, re.MULTILINE))
+    added = {top_level_name(name) for package in packages for name in (package / "modules.txt").read_text().split()}
+    return added | set(re.findall(r'^\s*\{"(\w+)", \w+\},', table, re.MULTILINE))
 
 
-def write_library(sources: dict[str, bytes], out: Path) -> None:
+def write_library(entries: dict[str, bytes], out: Path, compression: int) -> None:
     with zipfile.ZipFile(out, "w") as archive:
-        for name, source in sorted(sources.items()):
-            code = marshal.dumps(compile(source, f"/data/lib.zip/{name}", "exec", dont_inherit=True, optimize=0))
-            header = importlib.util.MAGIC_NUMBER + UNCHECKED_HASH + importlib.util.source_hash(source)
-            archive.writestr(zipfile.ZipInfo(name + "c"), header + code, zipfile.ZIP_DEFLATED, 9)
+        for name, content in sorted(entries.items()):
+            archive.writestr(zipfile.ZipInfo(name), content, compression, 9)
 
 
 def write_manifest(modules: set[str], out: Path) -> None:
@@ -82,26 +115,26 @@ def write_manifest(modules: set[str], out: Path) -> None:
     out.write_text(json.dumps(manifest, indent=1) + "\n")
 
 
-def write_notices(objects: Path, numpy: Path | None, out: Path) -> None:
-    """Collect the licences of everything in the runtime. numpy is the directory with the source of NumPy."""
+def write_notices(objects: Path, packages: tuple[Path, ...], out: Path) -> None:
+    """Collect the licences of everything in the runtime."""
     texts = {"Shardy": (Path(__file__).resolve().parents[2] / "LICENSE").read_bytes()}
     texts |= {name: (objects / path).read_bytes() for name, path in LICENCES.items()}
     texts["HACL*"] = (objects / HACL_SOURCE).read_bytes().partition(b"*/")[0]
-    if numpy:
-        bundled = sorted([*numpy.glob("LICENSES*"), *numpy.glob("numpy/**/*LICENSE*")])
-        for file in [numpy / "LICENSE.txt", *filter(Path.is_file, bundled)]:
-            texts[f"NumPy: {file.relative_to(numpy)}"] = file.read_bytes()
-    out.write_bytes(b"\n".join(f"==== {name}\n\n".encode() + text for name, text in texts.items()))
+    base = b"\n".join(f"==== {name}\n\n".encode() + text for name, text in texts.items())
+    out.write_bytes(base + b"".join((package / "notices.txt").read_bytes() for package in packages))
 
 
-def main(objects: Path, out: Path, site: Path | None = None) -> None:
-    library = read_sources(objects / "source/Lib", "**/*.py")
-    if site:
-        library |= read_sources(site, "**/*.py")
-    runner = read_sources(Path(__file__).parent, f"{RUNNER}/*.py")
-    write_library(library | runner | read_configuration(objects), out / "lib.zip")
-    write_manifest(set(map(top_level_name, library)) | builtin_modules(objects) | FROZEN, out / "runtime.json")
-    write_notices(objects, site.parent / "source" if site else None, out / "NOTICES.txt")
+def main(objects: Path, out: Path, *packages: Path) -> None:
+    here = Path(__file__).parent
+    private = compile_tree(here, f"{RUNNER}/*.py") | read_configuration(objects)
+    library = compile_tree(objects / "source/Lib", "**/*.py", OMITTED)
+    library["ctypes.pyc"] = private.pop(f"{RUNNER}/ctypes_stub.pyc")
+    for package in packages:
+        library |= read_bytecode(package)
+    write_library(library | private, out / "lib.zip", zipfile.ZIP_DEFLATED)
+    modules = set(map(top_level_name, library)) | builtin_modules(objects, packages) | FROZEN
+    write_manifest(modules - REPLACEABLE, out / "runtime.json")
+    write_notices(objects, packages, out / "NOTICES.txt")
 
 
 if __name__ == "__main__":

@@ -6,6 +6,7 @@ import json
 import lzma
 import os
 import random
+import re
 import subprocess
 import sys
 import tempfile
@@ -17,6 +18,7 @@ from typing import Any, NamedTuple
 SHARDY = os.environ.get("SHARDY", "shardy")
 RUNTIME = Path(os.environ.get("PYTHON_RUNTIME", ""))
 SETTINGS = ["--data", f"lib.zip={RUNTIME / 'lib.zip'}", "--memory", "128"]
+TESTDATA = Path(__file__).parent / "testdata"
 
 scratch = tempfile.TemporaryDirectory()
 SNAPSHOT = Path(scratch.name, "snapshot.wasm")
@@ -70,6 +72,13 @@ class RuntimeTest(unittest.TestCase):
         self.assertRegex(result.stderr, rf"exit status {status}\b")
         for message in messages:
             self.assertIn(message, result.stderr)
+
+    def assert_native_output(self, name: str) -> None:
+        source = TESTDATA / name
+        native = subprocess.check_output([sys.executable, source], text=True).splitlines()
+        self.assertGreater(len(native), 20)
+        self.maxDiff = None
+        self.assertEqual(self.output(run_script(source.read_text())).decode().splitlines(), native)
 
 
 class ScriptTest(RuntimeTest):
@@ -186,6 +195,8 @@ class LibraryTest(RuntimeTest):
         notices = (RUNTIME / "NOTICES.txt").read_bytes()
         for holder in (b"Python Software Foundation", b"Mark Adler", b"Seward", b"Rich Felker", b"HACL* Contributors"):
             self.assertTrue(holder in notices, holder)
+        for holder in (b"Secret Labs", b"Independent JPEG Group", b"D. R. Commander", b"SQLite", b"the tz code"):
+            self.assertTrue(holder in notices, holder)
         provides = json.loads((RUNTIME / "runtime.json").read_text())["provides"]
         self.assertEqual(b"NumPy Developers" in notices, "numpy" in provides)
 
@@ -236,16 +247,124 @@ class LibraryTest(RuntimeTest):
         self.output(run_script(source))
 
 
+class PackageTest(RuntimeTest):
+    def test_sqlite_time_zones_and_pbkdf2_equal_those_of_native_python(self) -> None:
+        self.assert_native_output("library_cases.py")
+
+    def test_sqlite_random_numbers_depend_on_the_chunk(self) -> None:
+        source = "import sqlite3; print(*sqlite3.connect('').execute('select random()'))"
+        first, again, other = (self.output(run_script(source, chunk)) for chunk in (b"1", b"1", b"2"))
+        self.assertEqual(first, again)
+        self.assertNotEqual(first, other)
+
+    def test_job_may_send_its_own_time_zones(self) -> None:
+        self.assertNotIn("tzdata", json.loads((RUNTIME / "runtime.json").read_text())["provides"])
+        files = file("tzdata/__init__.py", "") + file("tzdata/zones", "Own/Zone")
+        result = run_script("import zoneinfo; print(*zoneinfo.available_timezones())", files=files)
+        self.assertEqual(self.output(result), b"Own/Zone\n")
+
+    def test_images_equal_those_of_native_pillow(self) -> None:
+        self.assert_native_output("pillow_cases.py")
+
+    def test_corrupt_images_raise_exceptions(self) -> None:
+        self.assertGreater(int(self.output(run_script((TESTDATA / "corrupt_images.py").read_text()))), 50)
+
+    def test_text_is_drawn_only_with_the_bitmap_font(self) -> None:
+        source = """
+            from PIL import Image, ImageDraw, ImageFont
+            draw = ImageDraw.Draw(Image.new("L", (20, 20)))
+            draw.text((0, 0), "bitmap", font=ImageFont.load_default_imagefont())
+            draw.text((0, 0), "default")
+        """
+        self.assert_exit(run_script(source), 1, '"default"', "no FreeType", "load_default_imagefont")
+
+    def test_ctypes_has_only_sizes(self) -> None:
+        source = """
+            import ctypes
+            assert ctypes.sizeof(ctypes.c_long) == 4 and not hasattr(ctypes, "windll")
+            ctypes.CDLL(None)
+        """
+        self.assert_exit(run_script(source), 1, "ImportError: ctypes.CDLL is not available")
+
+
 class NumPyTest(RuntimeTest):
     def setUp(self) -> None:
         if "numpy" not in json.loads((RUNTIME / "runtime.json").read_text())["provides"]:
             self.skipTest("the runtime was built with --no-numpy")
 
     def test_results_equal_those_of_native_numpy(self) -> None:
-        source = Path(__file__).parent / "testdata/numpy_cases.py"
-        native = subprocess.run([sys.executable, source], stdout=subprocess.PIPE, text=True, check=True).stdout.splitlines()
-        self.assertGreater(len(native), 40)
-        self.assertEqual(self.output(run_script(source.read_text())).decode().splitlines(), native)
+        self.assert_native_output("numpy_cases.py")
+
+    def test_large_indexes_are_not_truncated(self) -> None:
+        source = """
+            import numpy as np, unittest
+            a = np.arange(3)
+            uses = ["a[i]", "a[i] = 0", "a[i.tolist()]", "a.flat[i]", "a.flat[i] = 0", "a.take(i, mode='wrap')",
+                    "np.add.at(a, i, 1)", "np.bincount(i)", "np.bincount(i.tolist())", "np.unravel_index(i, (3,))",
+                    "np.ravel_multi_index([i], (3,))", "np.partition(a, i)"]
+            for i in (np.array([2**32 + 1]), np.array([2**32 - 1], np.uint32), np.array([2**32], np.uint64)):
+                for use in uses:
+                    with unittest.TestCase().assertRaisesRegex(IndexError, str(i[0]), msg=use):
+                        exec(use)
+        """
+        self.output(run_script(source))
+
+    def test_arrays_are_saved_and_loaded(self) -> None:
+        source = """
+            import io, numpy as np
+            arrays = [np.arange(3), np.arange(60_000.0).reshape(200, 300).T, np.arange(9000)[::3], np.array(["é"])]
+            want = io.BytesIO()
+            with open("a.npy", "wb") as out:
+                for array in arrays:
+                    for stream in (out, want):
+                        np.save(stream, array)
+                        stream.write(b"gap")
+            assert open("a.npy", "rb").read() == want.getvalue()
+            with open("a.npy", "rb") as stored:
+                for array in arrays:
+                    assert np.array_equal(np.load(stored), array) and stored.read(3) == b"gap"
+            for separator in ("", ","):
+                arrays[2].tofile("raw", separator)
+                assert np.array_equal(np.fromfile("raw", int, sep=separator), arrays[2])
+            print(np.load("a.npy"), np.fromfile("/dev/stdin", np.uint8, offset=1), arrays[0].ctypes.data > 0)
+        """
+        self.assertEqual(self.output(run_script(source, b"abc")), b"[0 1 2] [98 99] True\n")
+
+    def test_matrix_product_adds_in_the_order_of_the_index(self) -> None:
+        source = """
+            import itertools, numpy as np
+            draw = np.random.default_rng(1)
+            shapes = [*itertools.product((1, 3, 4, 9), (0, 4, 5, 6), (1, 3, 8, 13)), (5, 513, 9), (6, 257, 515)]
+            layouts = [np.array, np.asfortranarray, lambda m: m[::-1].repeat(2, 1)[::-1, ::2]]
+            for dtype, (rows, depth, columns) in itertools.product((np.float32, np.float64), shapes):
+                a = draw.standard_normal((rows, depth), dtype)
+                b = draw.standard_normal((depth, columns), dtype)
+                a[1:2, :2] = np.inf
+                want = np.zeros((rows, columns), dtype)
+                for k in range(depth):
+                    want += a[:, k, None] * b[k]
+                for layout in layouts:
+                    x, y = layout(a), layout(b)
+                    out = layout(np.ones_like(want))
+                    for got in (x @ y, x.dot(y), np.inner(x, y.T), np.matmul(x, y, out), (np.stack([x, x]) @ y)[1]):
+                        assert got.tobytes() == want.tobytes(), (dtype, rows, depth, columns)
+            for product in (np.dot, np.matmul):
+                square = draw.random((300, 300))
+                want = square @ square
+                assert np.array_equal(product(square, square, out=square), want)
+        """
+        self.output(run_script(source))
+
+    def test_matrix_product_needs_less_fuel_than_a_scalar_loop(self) -> None:
+        source = """
+            import numpy as np
+            for a in (np.ones((500, 500), np.float32), np.ones((500, 500))):
+                a @ a, a.dot(a)
+        """
+        result = run_script(source)
+        self.output(result)
+        (fuel,) = re.findall(r"(\d+) fuel", result.stderr)
+        self.assertLess(int(fuel) / (4 * 500**3), 4.5)
 
     def test_random_numbers_depend_on_the_chunk(self) -> None:
         source = "import numpy as np; print(np.random.random(), np.random.default_rng().random())"
@@ -265,7 +384,7 @@ class NumPyTest(RuntimeTest):
 
 class RecursionTest(RuntimeTest):
     def test_deep_recursion_raises_recursion_error(self) -> None:
-        depths = json.loads(self.output(run_script((Path(__file__).parent / "testdata/recursion_cases.py").read_text())))
+        depths = json.loads(self.output(run_script((TESTDATA / "recursion_cases.py").read_text())))
         least = {"plain": 980, "cache": 980, "lru_cache": 980, "json.loads": 500, "compile brackets": 45}
         self.assertEqual({name: depth for name, depth in depths.items() if depth < least.get(name, 90)}, {})
 

@@ -10,8 +10,8 @@ PyObject *unpack_files(PyObject *module, PyObject *directory);
 // copy_input writes a part of standard input to an empty file. If it returns false, errno is set.
 bool copy_input(int fd, long long offset, long long size);
 
-// numpy.c
-void register_numpy(void);
+// packages.c
+void register_packages(void);
 
 // stdin.c
 PyObject *replace_stdin(PyObject *module, PyObject *offset);

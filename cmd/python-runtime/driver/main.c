@@ -36,7 +36,7 @@ static void start_interpreter(void) {
   check_status(PyConfig_SetString(&config, &config.home, L"/"));
   check_status(PyWideStringList_Append(&config.module_search_paths, L"/data/lib.zip"));
   PyImport_AppendInittab("_shardy", init_module);
-  register_numpy();
+  register_packages();
   check_status(Py_InitializeFromConfig(&config));
   PyConfig_Clear(&config);
 }

@@ -2,6 +2,7 @@
 
 import functools
 import gc
+import hashlib
 import importlib.util
 import os
 import random
@@ -10,7 +11,7 @@ import sys
 
 import _shardy
 
-from . import bytecode, memoise, protocol, script
+from . import bytecode, memoise, pbkdf2, protocol, script
 
 # Every task pays for the modules that it imports beyond these, and a little for the size of the snapshot.
 PRELOADED = """
@@ -32,6 +33,8 @@ def initialise() -> None:
     site.setquit()
     site.sethelper()
     vars(functools)["_lru_cache_wrapper"] = memoise.lru_cache_wrapper
+    vars(hashlib)["pbkdf2_hmac"] = pbkdf2.pbkdf2_hmac
+    vars(hashlib)["__all__"] += ("pbkdf2_hmac",)
     gc.collect()
     gc.freeze()  # Collections in a task then skip the objects of the snapshot.
 

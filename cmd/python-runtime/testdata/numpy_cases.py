@@ -26,15 +26,57 @@ INDEXES = """
 np.take(SERIES, np.array([2, 0]))
 SERIES[np.array([1, 1], np.uint32)]
 np.repeat([1, 2], np.array([2, 1]))
-np.bincount(np.array([1, 1, 3])).tolist()
+np.bincount(np.array([1, 1, 3]))
 np.choose(np.array([1, 0]), [[1, 2], [3, 4]])
 np.add.reduceat(np.arange(8), np.array([0, 4]))
 np.partition(SERIES, np.array([3]))[3]
 np.delete(np.insert(np.arange(5), np.array([1]), 9), np.array([0]))
 np.take_along_axis(MATRIX, np.argsort(MATRIX), 1)
-np.unravel_index(np.array([7]), (3, 4))[1].tolist()
-np.histogram(SERIES, 4)[0].tolist()
-np.unique([3, 1, 3], return_counts=True)[1].tolist()
+np.unravel_index(np.array([7]), (3, 4))[1]
+np.histogram(SERIES, 4)[0]
+np.unique([3, 1, 3], return_counts=True)[1]
+(np.linspace(0, 1, 100_000).argsort() ** 2).sum()
+np.argsort(MATRIX.T, axis=0)
+np.argpartition(SERIES, 3)[3]
+np.lexsort(MATRIX)
+np.lexsort(SERIES)
+SERIES.argmax()
+np.argmin(MATRIX, 1, keepdims=True)
+MATRIX.argmax(0, out=np.full(3, 2**40))
+np.nanargmax(SERIES)
+np.searchsorted([1, 2, 3], 2)
+SERIES.searchsorted([0, 1], sorter=SERIES.argsort())
+np.digitize(SERIES, [-1, 0, 1])
+(MATRIX > 0.5).nonzero()
+np.where(SERIES > 0)
+np.argwhere(MATRIX > 0.5)
+np.flatnonzero(SERIES > 9)
+np.count_nonzero(MATRIX > 0.5, axis=0)
+np.bincount(np.array([], int), minlength=2)
+np.bincount([0, 1], weights=[0.5, 2])
+np.unique([3, 1, 3], return_index=True)[1]
+np.unique([3, 1, 3], return_inverse=True)[1]
+np.intersect1d([1, 2], [2, 3], return_indices=True)[1]
+np.isin([2**40, 5], [2**40, 2**40 + 1])
+np.unravel_index(7, (3, 4))
+np.ravel_multi_index(([1], [2]), (3, 4))
+np.ravel_multi_index((1, 2), (3, 4))
+np.triu_indices(3)
+np.histogram(SERIES, [-1, 0, 1])[0]
+np.histogram2d(SERIES, SERIES, 2)[0]
+np.linalg.matrix_rank([MATRIX])
+np.ma.masked_less(MATRIX, 0.5).count(0)
+np.ma.masked_less(SERIES, 0).argsort()[0]
+type(np.ma.array([2, 1]).view(np.recarray).argsort()).__name__
+np.strings.str_len(["one", "three"])
+np.strings.str_len(np.array(["one", "three"], "T"))
+np.strings.find(np.array(["one", "three"], "T"), "o")
+np.strings.count([b"one", b"three"], b"e")
+np.strings.expandtabs(["a" + chr(9) + "b"])
+np.strings.partition(["a-b", "c"], "-")
+np.pad(SERIES, 2, "reflect")
+SERIES.flat[SERIES.argsort()]
+[np.dtype(name).itemsize for name in (np.intp, np.uintp, np.long, "intp", "long", "p", "n", np.int32)]
 """
 
 FLOATS = """
@@ -49,7 +91,7 @@ np.exp(SERIES) * np.sin(SERIES)
 SERIES.astype(np.float16).astype(float)
 np.ma.masked_less(SERIES, 0).mean()
 np.loadtxt(io.StringIO("1,2.5;3,4".replace(";", chr(10))), delimiter=",")
-np.strings.find(["one", "two"], "o").tolist()
+np.strings.find(["one", "two"], "o")
 np.array(["2024-02-28"], "datetime64[D]") + 2
 """
 
@@ -60,8 +102,21 @@ np.random.default_rng(1).permutation(6)
 np.random.RandomState(1).randint(0, 100, 3)
 np.random.RandomState(1).randint(0, 10**12, 3)
 np.random.RandomState(1).choice(10, 3, replace=False, p=[0.1] * 10)
-np.random.RandomState(1).binomial(10, 0.5, 3).tolist()
+np.random.RandomState(1).binomial(10, 0.5, 3)
 np.random.RandomState(1).normal(size=3)
+np.random.RandomState(1).binomial([10**10, 5], 0.5)
+np.random.RandomState(1).poisson(1e10, 3)
+np.random.RandomState(1).poisson(1e10)
+np.random.RandomState(1).geometric(1e-11, 3)
+np.random.RandomState(1).zipf(1.05, 5)
+np.random.RandomState(1).logseries(0.9, 3)
+np.random.RandomState(1).negative_binomial(5, 0.5, 3)
+np.random.RandomState(1).hypergeometric(10**10, 10**10, 5, 3)
+np.random.RandomState(1).multinomial(10**10, [0.2, 0.8], 2)
+np.random.RandomState(1).permutation(6)
+np.random.RandomState(1).tomaxint(2)
+np.random.default_rng(1).multinomial([5, 9], [[0.2, 0.8], [0.9, 0.1]])
+np.random.default_rng(1).choice(5, 3, p=[0.2] * 5)
 """
 
 

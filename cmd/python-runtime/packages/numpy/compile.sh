@@ -1,31 +1,17 @@
 #!/usr/bin/env bash
-# compile-numpy.sh ARCHIVES OBJECTS compiles NumPy for WASI in the current directory, which must be empty. ARCHIVES is the directory
-# with the files of numpy-sources.txt, and OBJECTS that of compile.sh. build.sh calls this script, and sets BUILD_PYTHON and JOBS.
-#
-# The results are libnumpy.a (the extension modules) and site/numpy (the Python files).
-set -euo pipefail
+# Compiles NumPy, as ../package.sh describes.
+# shellcheck source=cmd/python-runtime/packages/package.sh
+. "$(dirname "$0")/../package.sh"
 
-here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
-archives=$1
-objects=$2
-root=$PWD
-
-# WASI has no dynamic linking, so driver/numpy.c makes these modules built-in.
 modules=(_core/_multiarray_umath linalg/_umath_linalg fft/_pocketfft_umath
 	random/{_bounded_integers,_common,_generator,_mt19937,_pcg64,_philox,_sfc64,bit_generator,mtrand})
-
-unpack() {
-	mkdir "$1"
-	tar -xf "$2" -C "$1" --strip-components=1 --no-same-owner
-}
 
 # meson_list ITEM... prints the items as a list of Meson.
 meson_list() { echo "[$(printf "'%s', " "$@")]"; }
 
 # WebAssembly has no floating-point status flags, and the C library does not define their names.
 write_cross_file() {
-	local flags=(--target=wasm32-wasi "--sysroot=$objects/sysroot/usr" -mnontrapping-fptoint -msimd128 "-ffile-prefix-map=$root=." "-ffile-prefix-map=$objects=.."
-		-D_WASI_EMULATED_SIGNAL -DFE_{DIVBYZERO,OVERFLOW,UNDERFLOW,INVALID}=0)
+	local flags=("${target_flags[@]}" -msimd128 -D_WASI_EMULATED_SIGNAL -DFE_{DIVBYZERO,OVERFLOW,UNDERFLOW,INVALID}=0)
 	cat >cross.ini <<-END
 		[binaries]
 		c = $(meson_list clang-19 "${flags[@]}")
@@ -54,15 +40,6 @@ redirect_headers() {
 	export _PYTHON_SYSCONFIGDATA_NAME=target_sysconfig PYTHONPATH=$root/bin
 }
 
-# The module mtrand has a second copy of the distributions, with other integer types. In one program, its functions need other names.
-rename_legacy_distributions() {
-	local name flags=(-DNP_RANDOM_LEGACY=1)
-	for name in $(grep -oE '\brandom_[a-z0-9_]+\(' source/numpy/random/src/distributions/distributions.c | tr -d '(' | sort -u); do
-		flags+=("-D$name=mtrand_$name")
-	done
-	sed -i "s/\['-DNP_RANDOM_LEGACY=1'\]/$(meson_list "${flags[@]}")/" source/numpy/random/meson.build
-}
-
 # Only the objects are built, and they need not be position-independent.
 # shellcheck disable=SC2016 # Ninja expands the variables.
 compile_modules() (
@@ -71,12 +48,11 @@ compile_modules() (
 	sed -i -e 's/ -fPIC\b//' -e '/command = cython/s|cython -M $ARGS $in -o $out|in=$$(realpath $in); cd ..; cython -M $ARGS $$in -o build/$out|' build.ninja
 	mapfile -t files < <(printf 'numpy/%s.cpython-313-wasm32-wasi.so\n' "${modules[@]}" | xargs ninja -t inputs | grep '\.o$')
 	ninja -j"$JOBS" "${files[@]}"
-	llvm-ar-19 qcsD ../libnumpy.a "${files[@]}"
+	llvm-ar-19 qcsD ../package.a "${files[@]}"
 )
 
 # The tests and the build tools are of no use in a job. The configuration must not describe the build machine.
 copy_python_files() {
-	mkdir site
 	(cd source && find numpy -name '*.py' |
 		grep -Ev '/(tests|distutils|f2py|doc|code_generators|lapack_lite|src|_build_utils|_examples|_pyinstaller)/|/(conftest|cversions|mypy_plugin)\.py' |
 		xargs cp --parents -t ../site)
@@ -86,9 +62,20 @@ copy_python_files() {
 	sed -E -e '/"(commands|path)":/d' -e '/"build": \{/,/\},/d' build/numpy/__config__.py >site/numpy/__config__.py
 }
 
-unpack source "$archives"/numpy_2.2.4+ds.orig.tar.xz
-unpack cython "$archives"/cython_3.0.11+dfsg.orig.tar.xz
-patch -d source -p1 --fuzz=0 <"$here/numpy-integers.patch"
+add_notices() (
+	cd source
+	for file in LICENSE.txt LICENSES* $(find numpy -type f -name '*LICENSE*' | sort); do
+		add_notice "NumPy, modified for Shardy: $file" <"$file"
+	done
+)
+
+unpack source numpy
+unpack cython cython
+apply_patches source
+cp "$here/matrix_product.h" source/numpy/_core/src/common
+add_notices
+printf 'numpy.%s\n' "${modules[@]//\//.}" >modules.txt
+echo -L/usr/lib/llvm-19/lib/wasm32-wasi -lc++ -lc++abi -lc-printscan-long-double >link.txt
 mkdir bin
 printf '#!/bin/sh\nexec "%s" "%s" "$@"\n' "$BUILD_PYTHON" "$root/cython/cython.py" >bin/cython
 chmod +x bin/cython
@@ -96,8 +83,6 @@ ln -s "$BUILD_PYTHON" bin/python3
 export PATH=$root/bin:$PATH PYTHONHASHSEED=0
 write_cross_file
 redirect_headers
-rename_legacy_distributions
-sed -i 's/defined(__EMSCRIPTEN__)/defined(__wasm__)/' source/numpy/_core/include/numpy/npy_cpu.h
 
 meson=("$BUILD_PYTHON" source/vendored-meson/meson/meson.py)
 "${meson[@]}" setup build source --cross-file cross.ini -Dbuildtype=plain -Doptimization=2 -Db_ndebug=true \
