@@ -222,7 +222,7 @@ class Wave:
 
     def _read_output(self, result: Result, divisible: bool) -> bytes:
         """Return all pages of an output. Dividing a batch takes less work than computing it again for each page."""
-        first, count, digest = read_page(result._read(self.stop))
+        first, count, checksum = read_page(result._read(self.stop))
         if count == 1:
             return first
         if divisible or count > MAX_PAGES:
@@ -240,7 +240,7 @@ class Wave:
         self._totals.ended(len(chunks), hold.status.report)
         if hold.status.state != "completed":
             raise DecodeError(f"pipeline {submitted}, which computes the rest of this large result, did not complete")
-        return join_pages([first, *(read_page(results.pop(at)._read(self.stop))[0] for at in sorted(results))], digest)
+        return join_pages([first, *(read_page(results.pop(at)._read(self.stop))[0] for at in sorted(results))], checksum)
 
     def _decode(self, call: Future[Any], job: str, value: Any, description: object) -> tuple[Any, Exception | None]:
         assert call._setup is not None

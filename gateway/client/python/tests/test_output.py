@@ -21,11 +21,11 @@ class OutputTest(unittest.TestCase):
     def test_pages_of_any_size_give_the_output(self) -> None:
         parts = [b"abcde", b"", b"f", b"ghijkl"]
         for size in range(1, 12):
-            _, count, digest = read_page(b"".join(write_page(parts, 0, size)))
+            _, count, checksum = read_page(b"".join(write_page(parts, 0, size)))
             pages = [read_page(b"noise" + b"".join(write_page(parts, n, size)))[0] for n in range(count)]
-            self.assertEqual(join_pages(pages, digest), b"abcdefghijkl")
+            self.assertEqual(join_pages(pages, checksum), b"abcdefghijkl")
             with self.assertRaisesRegex(DecodeError, "disagree"):
-                join_pages(pages[::-1], digest)
+                join_pages(pages[::-1], checksum)
 
     def test_text_is_bounded(self) -> None:
         with self.assertRaisesRegex(DecodeError, "malformed text"):
