@@ -69,7 +69,8 @@ def _encode(value: Any, out: bytearray, hook: Hook, depth: int) -> None:
         data = value.encode("utf-8", "surrogatepass")
         out += b"u" + _COUNT.pack(len(data)) + data
     elif kind is bytes:
-        out += b"b" + _COUNT.pack(len(value)) + value
+        out += b"b" + _COUNT.pack(len(value))
+        out += value
     elif value is None or kind is bool:
         out += b"N" if value is None else b"T" if value else b"F"
     elif kind is int:
