@@ -54,9 +54,13 @@ def _collect(package: object, entries: Iterable[tuple[str, bytes]]) -> Files:
             continue  # Every job has its own version of this package.
         size += 0 if name in files else len(data)
         if files.setdefault(name, data) != data:
-            raise TransferError(f"the package {package} and an earlier one have different files {name}: pass only one of them")
+            raise TransferError(
+                f"the package {package} and an earlier one have different files {name}: pass only one of them"
+            )
         if size > MAX_BYTES or len(files) > MAX_FILES:
-            raise TransferError(f"the packages exceed {MAX_BYTES >> 20} MiB or {MAX_FILES} files at {package}: use fewer or smaller ones")
+            raise TransferError(
+                f"the packages exceed {MAX_BYTES >> 20} MiB or {MAX_FILES} files at {package}: use fewer or smaller ones"
+            )
     return files
 
 
@@ -65,7 +69,9 @@ def _check_modules(package: str, files: Files, provided: Collection[str]) -> Non
     modules = sorted({top_module(name) for name in files if name.endswith(".py") or NATIVE.search(name)})
     for module in modules:
         if module in provided:
-            raise TransferError(f"the package {package} has a module {module}, which would replace the runtime's: rename or omit it")
+            raise TransferError(
+                f"the package {package} has a module {module}, which would replace the runtime's: rename or omit it"
+            )
     if not any(map(NATIVE.search, files)):
         return
     imports = NativeImports(files, provided)
@@ -84,7 +90,9 @@ def _read(package: str | os.PathLike[str], provided: Collection[str]) -> Iterato
         else:
             yield from _read_path(path.resolve())
     except (OSError, zipfile.BadZipFile) as error:
-        raise TransferError(f"cannot read the package {package}: {error}; pass an installed name, a directory or a wheel") from None
+        raise TransferError(
+            f"cannot read the package {package}: {error}; pass an installed name, a directory or a wheel"
+        ) from None
 
 
 def _read_path(path: Path) -> Iterator[tuple[str, bytes]]:
@@ -92,7 +100,9 @@ def _read_path(path: Path) -> Iterator[tuple[str, bytes]]:
     regular = (path / "__init__.py").is_file()
     if not path.is_dir():
         if path.exists() and path.suffix != ".py" and not NATIVE.search(path.name):
-            raise TransferError(f"{path} is neither a directory, a .py file nor a wheel; `pip wheel` builds a wheel from a source archive")
+            raise TransferError(
+                f"{path} is neither a directory, a .py file nor a wheel; `pip wheel` builds a wheel from a source archive"
+            )
         yield path.name, path.read_bytes()
     elif not regular and any(path.glob("*.dist-info")):
         yield from _read_tree(path, "")
@@ -113,7 +123,9 @@ def _read_tree(directory: Path, prefix: str) -> Iterator[tuple[str, bytes]]:
         elif entry.is_file():
             yield prefix + entry.name, entry.read_bytes()
         else:
-            raise TransferError(f"{entry} is neither a file, a link to one, nor a directory: remove it from the package")
+            raise TransferError(
+                f"{entry} is neither a file, a link to one, nor a directory: remove it from the package"
+            )
 
 
 def _read_wheel(path: Path) -> Iterator[tuple[str, bytes]]:
@@ -147,14 +159,24 @@ def _read_distributions(names: list[str], provided: Collection[str]) -> Iterator
             if current in names:  # The package works here without a missing requirement.
                 yield from _read_importable(current)
             continue
-        listed = [file for file in distribution.files or () if file.parts[0] != ".." and file.suffix != ".pyc" and not file.is_absolute()]
-        if any(file.suffix == ".pth" for file in listed) or not any(file.suffix == ".py" or NATIVE.search(file.name) for file in listed):
+        listed = [
+            file
+            for file in distribution.files or ()
+            if file.parts[0] != ".." and file.suffix != ".pyc" and not file.is_absolute()
+        ]
+        if any(file.suffix == ".pth" for file in listed) or not any(
+            file.suffix == ".py" or NATIVE.search(file.name) for file in listed
+        ):
             for module in modules:  # An editable installation, or one by Debian, lists none of its sources.
                 yield from _read_importable(module)
         else:
             for file in filter(_is_needed, sorted(listed)):
                 yield file.as_posix(), b"" if NATIVE.search(file.name) else file.read_binary()
-        required = (re.split(r"[^\w.-]", line)[0] for line in distribution.requires or () if not re.search(r";.*\bextra\b", line))
+        required = (
+            re.split(r"[^\w.-]", line)[0]
+            for line in distribution.requires or ()
+            if not re.search(r";.*\bextra\b", line)
+        )
         pending += [requirement for requirement in dict.fromkeys(required) if requirement not in pending]
 
 
@@ -190,10 +212,14 @@ def _distributions_of(name: str) -> list[str]:
 
 def _read_importable(name: str) -> Iterator[tuple[str, bytes]]:
     if name in sys.stdlib_module_names:
-        raise TransferError(f"{name} is a part of the standard library that the job's interpreter lacks, and packages= cannot add it")
+        raise TransferError(
+            f"{name} is a part of the standard library that the job's interpreter lacks, and packages= cannot add it"
+        )
     spec = importlib.util.find_spec(name) if name.isidentifier() else None
     if spec is None:
-        raise TransferError(f"the package {name} is not installed: install it, or pass its wheel or its directory (./{name})")
+        raise TransferError(
+            f"the package {name} is not installed: install it, or pass its wheel or its directory (./{name})"
+        )
     if spec.submodule_search_locations is None:
         yield from _read_path(Path(spec.origin or name))
     for directory in spec.submodule_search_locations or ():

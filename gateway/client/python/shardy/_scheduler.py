@@ -300,7 +300,9 @@ class Scheduler:
                         lane.template = None
                         self.runtime.refresh(wave.stop)
                     packages = self._packages.files(lane.code.installed)
-                    template = lane.template or self.runtime.template(lane.code, packages, self._seeds, lane.large, wave.stop)
+                    template = lane.template
+                    if template is None:
+                        template = self.runtime.template(lane.code, packages, self._seeds, lane.large, wave.stop)
                     lane.template = template
                 wave.run(pipeline_spec(self._options, template) | {"name": self._options.name or lane.code.name[-60:]}, self._hold, self.runtime.totals)
                 return

@@ -17,7 +17,7 @@ _WORDS = {
 _OWN_PATTERNS = {
     "hash": re.compile(rb"\bhash\b"),
     "local time": re.compile(rb"\.fromtimestamp\([^,\n]*\n|\.(astimezone|timestamp)\(\)|\b(localtime|mktime|ctime)\("),
-    "C long": re.compile(rb"""(\barray|pack|pack_from|pack_into|calcsize|Struct)\(["']@?[\d a-zA-Z]*[lLnNP][\d a-zA-Z]*["']"""),
+    "C long": re.compile(rb"""(\barray|pack|pack_from|pack_into|calcsize|Struct)\(["']@?[\w ]*[lLnNP][\w ]*["']"""),
 }
 
 
@@ -27,4 +27,6 @@ def package_traits(source: bytes) -> frozenset[str]:
 
 @functools.lru_cache(maxsize=1024)  # The user's code is examined at every submission.
 def own_traits(source: bytes) -> frozenset[str]:
-    return package_traits(source) | {trait for trait, pattern in _OWN_PATTERNS.items() if pattern.search(source + b"\n")}
+    return package_traits(source) | {
+        trait for trait, pattern in _OWN_PATTERNS.items() if pattern.search(source + b"\n")
+    }
