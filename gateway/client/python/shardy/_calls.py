@@ -3,17 +3,18 @@
 import functools
 import reprlib
 import sys
+import warnings
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from ._capture import Capture
 from ._codec import EncodeError, encode
-from ._errors import TransferError
+from ._errors import PlatformWarning, TransferError
 from ._installed import Installed
 from ._job import SEPARATE
 from ._modules import Modules
-from ._notices import log_level
+from ._notices import log_level, user_level
 from ._packages import Files
 from ._source import Source
 from ._traits import own_traits, package_traits
@@ -45,7 +46,7 @@ class Setup:
     code: Code
     steps: tuple[bytes | int, ...]
     function: bytes | int
-    classes: Mapping[int, type] = field(hash=False)  # the classes that a result may name, by step
+    classes: Mapping[int, Any] = field(hash=False)  # the classes, functions and constants that a result may name, by step
     initializer: bytes | int = b""
 
 
@@ -57,6 +58,13 @@ class Preparer:
         self.has_numpy = "numpy" in provided
         self.installed = installed
         self.initializer = initializer
+        self._warned: set[str] = set()
+
+    def warn_once(self, messages: Sequence[str]) -> None:
+        for message in messages:
+            if message not in self._warned:
+                self._warned.add(message)
+                warnings.warn(message, PlatformWarning, stacklevel=user_level())
 
 
 class Function:
@@ -67,14 +75,14 @@ class Function:
         self._files: Files = {}
         self._traits = frozenset[str]()
         self._large_arguments: list[bytes] = []  # They end the large steps, and have negative indexes.
-        self._capture = Capture(self._require, preparer.modules.is_importable)
+        self._capture = Capture(preparer.modules, self._require)
         self._setup: Setup | None = None
         self.name = _name(function)
         if not callable(function):
             raise TypeError(f"{reprlib.repr(function)} is not callable: pass a function")
         try:
-            self._function = self._capture.encode(function)
-            self._initializer = self._capture.encode(preparer.initializer) if preparer.initializer else b""
+            self._initializer = self._capture.encode_initializer(preparer.initializer) if preparer.initializer else b""
+            self._function = self._capture.encode_function(function, is_closure="<" in self.name)
         except (EncodeError, RecursionError) as error:
             raise TransferError(f"{self.name} cannot run in a job: {error}") from None
         self._own_steps = len(self._capture.steps)
@@ -90,7 +98,7 @@ class Function:
             if type(only) is float or (type(only) is int and only.bit_length() < 64):
                 return only
         try:
-            data = self._capture.encode((args, kwargs), copy_instances=True)
+            data = self._capture.encode_arguments((args, kwargs))
             self._check_arrays([data])
             if len(data) > MAX_ARGUMENT_BYTES:
                 keywords = {name: self._separate(value) for name, value in kwargs.items()}
@@ -102,6 +110,7 @@ class Function:
     def setup(self) -> Setup:
         """Return the setup for the arguments that were encoded so far."""
         capture = self._capture
+        self._preparer.warn_once(capture.omissions)
         if self._setup is None or len(self._setup.steps) != len(capture.steps):
             try:
                 self._check_arrays([self._function, *capture.steps])
@@ -136,7 +145,7 @@ class Function:
 
     def _separate(self, argument: object) -> bytes | int:
         """Encode one argument. Calls that have the same large one have equal code, so it is uploaded once."""
-        data = self._capture.encode(argument, copy_instances=True)
+        data = self._capture.encode_arguments(argument)
         if len(data) <= MAX_SMALL_STEPS:
             return data
         self._large_arguments.insert(0, data)

@@ -10,18 +10,20 @@ import dataclasses
 import enum
 import functools
 import importlib.util
-import io
+import itertools
 import logging
-import operator
 import pathlib
 import re
 import sys
 import types
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from typing import Any
 
-from . import _classes
-from ._codec import EncodeError, encode, type_name
+from . import _classes, _objects
+from ._codec import SCALARS, EncodeError, Encoder, type_name
+from ._module_state import ModuleState
+from ._modules import Modules, is_importable, is_own
+from ._objects import call
 from ._source import Source, source_of
 
 _CACHE_WRAPPER = type(functools.lru_cache(len))
@@ -32,41 +34,142 @@ _DESCRIPTORS = (types.MethodDescriptorType, types.WrapperDescriptorType, types.C
 class Capture:
     """Collects the steps for the objects that it encodes.
 
-    require is called with each module that the job may import, and whether it certainly does. is_importable reports whether the
-    definitions in a module travel by name.
+    require is called with each module that the job may import, and whether it certainly does. A trial only finds out
+    whether a value can be sent, and ignores the state of modules.
     """
 
-    def __init__(self, require: Callable[[str, bool], None], is_importable: Callable[[str], bool]) -> None:
+    def __init__(self, modules: Modules, require: Callable[[str, bool], object], *, trial: bool = False) -> None:
         self.steps: list[bytes] = []
         self.sources: dict[Source, int] = {}
-        self.classes: dict[int, type] = {}  # by step
+        self.classes: dict[int, Any] = {}  # by step, with the other definitions and constants that a result may name
+        self.omissions: list[str] = []  # warnings about values that the job must do without
+        self._modules = modules
         self._require = require
-        self._is_importable = is_importable
-        self._known: dict[int, tuple[int, object]] = {}  # the step of each object, by its id; the object is kept so that its id stays taken
+        self._known: dict[int, tuple[int, object]] = {}  # by id; the object is kept so that its id stays taken
+        self._numbered: list[object] = []  # the mutable values in the steps
+        # These map ids to positions in _numbered. As in a process pool, the function's bound values and its arguments
+        # are copies, which share objects with each other but not with the globals.
+        self._global_numbers: dict[int, int] = {}
+        self._call_numbers: dict[int, int] = {}
         self._globals: set[tuple[int, str]] = set()
+        self._exports: dict[str, dict[int, str]] = {}  # the names in a module, by the ids of their values
         self._deferred: collections.deque[Callable[[], object]] = collections.deque()
+        self._postponed: collections.deque[Callable[[], object]] = collections.deque()
         self._last: collections.deque[Callable[[], object]] = collections.deque()
+        self._constructions = 0  # the objects so far whose construction may run the user's code
+        self._state = None if trial else ModuleState(self)
+        if self._state:
+            self._state.start()
 
-    def encode(self, value: object, *, copy_instances: bool = False) -> bytes:
-        """Encode a value. With copy_instances, its instances are part of the encoding and get no steps."""
-        data = encode(value, self._describe_copy if copy_instances else self._describe)
-        # Functions and classes are created empty and filled afterwards, so that they can refer to each other.
-        while queue := self._deferred or self._last:
-            queue.popleft()()
+    def encode_initializer(self, initializer: object) -> bytes:
+        return self._encode_shared(initializer, self._global_numbers)
+
+    def encode_function(self, function: object, *, is_closure: bool) -> bytes:
+        """Encode the function that all arguments are for. A closure's variables share objects with the arguments."""
+        if is_closure:
+            self._call_numbers = self._global_numbers
+        return self._encode_shared(function, self._call_numbers)
+
+    def encode_arguments(self, value: object) -> bytes:
+        data, _ = self._encode(value, self._call_numbers)
+        self._finish()
         return data
+
+    def _encode_shared(self, value: object, numbers: dict[int, int]) -> bytes:
+        data, numbered = self._encode(("value", value), numbers)
+        self._finish()
+        if not numbers.keys().isdisjoint(map(id, numbered)):  # A global has turned out to share an object with it.
+            data, numbered = self._encode(("value", value), numbers)
+        return self.encode_arguments(_Reference(self._append(data, numbered, numbers)))
+
+    def _encode(self, value: object, numbers: dict[int, int]) -> tuple[bytes, list[object]]:
+        encoder = Encoder(self._describe, numbers)
+        data = encoder.encode(value)
+        for library in encoder.libraries:
+            if library == "mpmath":  # The runtime has the others, or lacks them for good.
+                self._describe(sys.modules[library])
+            if self._state:
+                self._state.add_library(library)
+        return data, encoder.numbered
+
+    def _append(self, data: bytes, numbered: list[object], numbers: dict[int, int]) -> int:
+        numbers.update(zip(map(id, numbered), itertools.count(len(self._numbered))))
+        self._numbered += numbered
+        self.steps.append(data)
+        return len(self.steps) - 1
+
+    def _finish(self) -> None:
+        # Functions and classes are created empty and filled afterwards, so that they can refer to each other.
+        while queue := self._deferred or self._postponed or self._last:
+            queue.popleft()()
 
     def step(self, *step: object, makes: object = None) -> int:
         """Append a step, after those for the objects in it, and return its index."""
-        self.steps.append(encode(step, self._describe))
-        index = len(self.steps) - 1
+        index = self._append(*self._encode(step, self._global_numbers), self._global_numbers)
         if makes is not None:
             self._known[id(makes)] = index, makes
-            if isinstance(makes, type):
+            if _can_return(makes):
                 self.classes[index] = makes
         return index
 
+    def bind(self, place: str, *step: object) -> None:
+        """Add a step that stores a value of the user's, once the definitions in it are complete."""
+
+        def add(may_wait: bool) -> None:
+            before = self._constructions
+            with self.within(place):
+                data, numbered = self._encode(step, self._global_numbers)
+            # A method such as __setstate__ needs its own globals, which are found later and so must be stored earlier.
+            if may_wait and self._constructions > before and (self._deferred or self._postponed):
+                self._postponed.appendleft(lambda: add(may_wait=False))
+            else:
+                self._append(data, numbered, self._global_numbers)
+
+        self.later(lambda: add(may_wait=True))
+
+    def bind_if_possible(self, place: str, *step: object) -> None:
+        """Bind the value at the end of the step, or warn that it cannot be sent."""
+        if problem := self.problem(step[-1]):
+            self.omit(place, problem)
+        else:
+            self.bind(place, *step)
+
+    def omit(self, place: str, problem: str) -> None:
+        self.omissions.append(f"jobs do not receive the current value of {place}: {problem}")
+
+    def problem(self, value: object) -> str:
+        """Say why a value cannot be sent, or return ""."""
+        if type(value) in SCALARS and type(value) is not int:
+            return ""
+        try:
+            Capture(self._modules, self._modules.files_for, trial=True).encode_arguments(value)
+        except (EncodeError, RecursionError) as error:
+            return str(error)
+        return ""
+
+    def can_import(self, module: str) -> bool:
+        try:
+            self._modules.files_for(module, True)
+        except EncodeError:
+            return False
+        return is_importable(module)
+
+    def has_name(self, value: Any) -> bool:
+        """Report whether the job can import a module or a definition."""
+        if isinstance(value, types.ModuleType):
+            return self.can_import(value.__name__)
+        return _is_named(value, value.__module__, value.__qualname__) and self.can_import(value.__module__)
+
     def later(self, action: Callable[[], object], *, last: bool = False) -> None:
         (self._last if last else self._deferred).append(action)
+
+    def when_mentioned(self, words: Collection[str], action: Callable[[], object]) -> None:
+        if self._state:
+            self._state.when_mentioned(words, action)
+
+    def _reach(self, value: object) -> None:
+        if self._state:
+            self._state.reach(value)
 
     @staticmethod
     @contextlib.contextmanager
@@ -77,48 +180,77 @@ class Capture:
         except EncodeError as error:
             raise EncodeError(f"{place}: {error}") from None
 
-    def _describe_copy(self, value: Any) -> Any:
-        return self._describe(value, copy=True)
-
-    def _describe(self, value: Any, copy: bool = False) -> Any:
+    def _describe(self, value: Any) -> Any:
         if type(value) is _Reference:
             return value.step
         if id(value) in self._known:
             return self._known[id(value)][0]
         if isinstance(value, types.ModuleType):
             return self._module(value)
-        if isinstance(value, type | types.FunctionType | _CACHE_WRAPPER):
+        if issubclass(type(value), type | types.FunctionType | _CACHE_WRAPPER):
             return self._definition(value)
         if isinstance(value, enum.Enum):
-            return (getattr, (type(value), value._name_), {}) if value._name_ in type(value).__members__ else (type(value), (value._value_,), {})
+            is_member = value._name_ in type(value).__members__
+            return call(getattr, type(value), value._name_) if is_member else call(type(value), value._value_)
         if isinstance(value, _METHODS + _DESCRIPTORS):
             return self._method(value)
         if (step := self._numpy_function(value)) is not None:
             return step
-        return _recipe(value) or self._instance(value, copy)
+        if (step := self._constant(value)) is not None:
+            return step
+        if (step := self._exported(value, type(value).__module__)) is not None:
+            return step
+        return self._instance(value)
 
     def _module(self, module: types.ModuleType) -> int:
         if module.__name__ == "__main__":
             raise EncodeError("the module __main__ cannot be imported in a job: refer to its functions and values directly")
         self._require(module.__name__, True)
+        self._reach(module)
         return self.step("import", module.__name__, makes=module)
 
     def _by_name(self, value: object, module_name: object, path: object) -> int | None:
         """Add a step that imports the value, if its module has it under that name."""
-        module = sys.modules.get(module_name) if isinstance(module_name, str) else None
-        if module is None or not isinstance(path, str) or not self._is_importable(module.__name__):
+        if not isinstance(module_name, str) or not isinstance(path, str) or not _is_named(value, module_name, path):
             return None
-        found: object = module
-        for name in path.split("."):
-            found = getattr(found, name, None)
-        if found is not value and not (isinstance(value, _METHODS) and found == value):
-            return None
+        module = sys.modules[module_name]
+        self._reach(value)
         if module.__name__.startswith("pathlib."):  # The private modules of this package differ between versions.
             module = pathlib
         return self.step("attribute", module, path, makes=value)
 
+    def _exported(self, value: object, origin: object) -> int | None:
+        """Add a step for an object that a library exports, such as mpmath.mp. A copy would not be the one it uses."""
+        if not isinstance(origin, str):
+            return None
+        for module in (origin.partition(".")[0], origin):
+            if module not in self._exports:
+                is_library = is_importable(module) and not is_own(module) and module != "builtins"
+                variables = vars(sys.modules[module]) if is_library else {}
+                self._exports[module] = {id(found): name for name, found in reversed(list(variables.items()))}
+            name = self._exports[module].get(id(value))
+            if name and not (self._state and self._state.is_replaced(module, name)):
+                return self._by_name(value, module, name)
+        return None
+
+    def _constant(self, value: object) -> int | None:
+        """Add a step for an object that has one identity for all calls, and that a result may refer to."""
+        if isinstance(value, re.Pattern):
+            return self.step("constant", re.compile, (value.pattern, value.flags), makes=value)
+        if isinstance(value, logging.Logger):
+            return self.step("constant", logging.getLogger, (value.name,), makes=value)
+        if type(value) is not object:
+            return None
+        for module in filter(is_own, list(sys.modules)):
+            for name, found in vars(sys.modules[module]).items():
+                if found is value and self.can_import(module):
+                    return self._by_name(value, module, name)
+        return self.step("constant", object, (), makes=value)
+
     def _definition(self, value: Any) -> int:
         if (step := self._by_name(value, getattr(value, "__module__", None), getattr(value, "__qualname__", None))) is not None:
+            return step
+        if (step := self._exported(value, value.__module__)) is not None:
             return step
         if isinstance(value, type):
             if value.__module__ == "builtins":
@@ -128,8 +260,15 @@ class Capture:
             with self.within(f"the class {value.__qualname__}"):
                 return _classes.capture(self, value)
         if isinstance(value, types.FunctionType):
-            return self._function(value)
+            is_dispatcher = value.__globals__ is vars(functools) and "registry" in vars(value)
+            return self._dispatcher(value) if is_dispatcher else self._function(value)
         return self.step("cache", value.__wrapped__, value.cache_parameters(), makes=value)
+
+    def _dispatcher(self, function: Any) -> int:
+        step = self.step("constant", functools.singledispatch, (function.__wrapped__,), makes=function)
+        for kind, implementation in function.registry.items():
+            self.bind(f"an implementation of {function.__name__}", "register", function, kind, implementation)
+        return step
 
     def _numpy_function(self, value: object) -> int | None:
         """Add a step for a function of NumPy. Most are instances of its own types, and older ufuncs name no module."""
@@ -144,13 +283,24 @@ class Capture:
         for module in (getattr(method, "__module__", None), type(owner).__module__, getattr(owner, "__name__", None)):
             if (step := self._by_name(method, module, method.__name__)) is not None:
                 return step
-        if isinstance(method, types.MethodType):
-            return types.MethodType, (method.__func__, owner), {}
-        return getattr, (owner, method.__name__), {}
+        if (step := self._exported(method, type(owner).__module__)) is not None:
+            return step
+        # The function of an imported class's classmethod has no name of its own, but must use its module's globals.
+        is_imported = isinstance(owner, type) and self.has_name(owner) and getattr(owner, method.__name__, 0) == method
+        if isinstance(method, types.MethodType) and not is_imported:
+            return call(types.MethodType, method.__func__, owner)
+        return call(getattr, owner, method.__name__)
 
     def _function(self, function: types.FunctionType) -> int:
         source = source_of(function)
-        namespace = self._place(function.__globals__, "namespace")
+        module = sys.modules.get(function.__globals__.get("__name__", ""))
+        # If the job imports the function's module anyway, both must see the same globals.
+        if module and is_own(module.__name__) and self._state and self._state.has_reached(module):
+            namespace = _Reference(self.step("globals", module))
+            self._globals.update((namespace.step, variable) for variable in source.global_names)
+            self._reach(function)
+        else:
+            namespace = self._place(function.__globals__, "namespace")
         cells = dict(zip(function.__code__.co_freevars, function.__closure__ or (), strict=True))
         new_cells = {name: cell for name, cell in cells.items() if id(cell) not in self._known}
         places = {name: self._place(cell, "cell") for name, cell in cells.items()}
@@ -164,23 +314,28 @@ class Capture:
 
     def _fill_function(self, function: types.FunctionType, source: Source, namespace: "_Reference", cells: dict[str, types.CellType]) -> None:
         name = function.__qualname__
+        if self._state:
+            self._state.add_code(function)
+        self.when_mentioned(_classes.ANNOTATION_WORDS, lambda: _classes.capture_annotations(self, function))
         for variable in source.global_names:
             if variable in function.__globals__ and variable != "__name__" and (namespace.step, variable) not in self._globals:
                 self._globals.add((namespace.step, variable))
-                with self.within(f"the global {variable!r} of {name}"):
-                    self.step("global", namespace, variable, function.__globals__[variable])
+                value = function.__globals__[variable]
+                self.bind(f"the global {variable!r} of {name}", "global", namespace, variable, value)
             self._submodules(function.__globals__.get(variable), source)
         for variable, cell in cells.items():
             try:
                 value = cell.cell_contents
             except ValueError:
                 continue  # The variable has no value yet, here as in the job.
-            with self.within(f"the variable {variable!r} of {name}"):
-                self.step("set", cell, {"cell_contents": value})
+            self.bind(f"the variable {variable!r} of {name}", "set", cell, {"cell_contents": value})
             self._submodules(value, source)
         attributes = {"__qualname__": name, "__name__": function.__name__, "__defaults__": function.__defaults__, "__kwdefaults__": function.__kwdefaults__}
-        with self.within(f"a default or an attribute of {name}"):
-            self.step("set", function, attributes | {key: value for key, value in vars(function).items() if not key.startswith("__")})
+        attributes |= {key: value for key, value in vars(function).items() if not key.startswith("__")}
+        self.bind(f"a default or an attribute of {name}", "set", function, attributes)
+        if "__wrapped__" in vars(function):
+            copied = {"__doc__": function.__doc__, "__wrapped__": vars(function)["__wrapped__"]}
+            self.when_mentioned((*copied, "signature"), lambda: self.bind_if_possible(name, "set", function, copied))
         with self.within(f"an import in {name}"):
             self._imports(function, source, namespace)
 
@@ -206,21 +361,14 @@ class Capture:
             for name in found.names:
                 self._require(f"{module}.{name}", False)
 
-    def _instance(self, value: object, copy: bool) -> Any:
-        kind = type(value)
-        if isinstance(value, tuple) and hasattr(kind, "_fields"):
-            return tuple.__new__, (kind, tuple(value)), {}
-        state = _classes.state_of(value)
-        if state is None:
-            what = "an open file" if isinstance(value, io.IOBase) else f"a value of type {type_name(value)}"
-            raise EncodeError(f"{what} cannot be sent; create it inside the function, or pass its data instead")
-        if copy or dataclasses.is_dataclass(kind):
-            return object.__new__, (kind,), state
-        # The instance has a step of its own, so that all references lead to one object. Its state may refer to it.
-        step = self.step("value", _Call(object.__new__, kind), makes=value)
-        for name, attribute in state.items():
-            with self.within(f"the attribute {name!r} of a {kind.__qualname__}"):
-                self.step("value", _Call(object.__setattr__, value, name, attribute))
+    def _instance(self, value: object) -> Any:
+        parts = _objects.take_apart(value)
+        if not isinstance(parts, str):
+            self._constructions += _objects.runs_code(value, parts)
+            return parts
+        step = self._by_name(value, getattr(value, "__module__", None), parts)
+        if step is None:
+            raise EncodeError(f"a {type_name(value)} travels as the name {parts!r}; define it in an importable module")
         return step
 
 
@@ -229,40 +377,22 @@ class _Reference:
     step: int
 
 
-class _Call:
-    def __init__(self, function: Callable[..., object], *arguments: object) -> None:
-        self.recipe: Any = function, arguments, {}
+def _is_named(value: object, module: str, path: str) -> bool:
+    """Report whether a fresh import of the module has the value under that name."""
+    if not is_importable(module):
+        return False
+    if isinstance(value, types.FunctionType) and value.__globals__.get("__name__") == "__main__":
+        return False  # The script has replaced the module's function with a wrapper of the same name.
+    found: object = sys.modules[module]
+    for name in path.split("."):
+        found = getattr(found, name, None)
+    return found is value or (isinstance(value, _METHODS) and found == value)
 
 
-def _recipe(value: Any) -> Any:
-    """Return the function, the arguments, the state and any keywords with which the job makes an object of a library, or None."""
-    kind = type(value)
-    if kind is _Call:
-        return value.recipe
-    if kind is functools.partial:
-        return kind, (value.func, *value.args), {}, value.keywords
-    if kind is re.Pattern:
-        return re.compile, (value.pattern, value.flags), {}
-    if isinstance(value, logging.Logger):
-        return logging.getLogger, (value.name,), {}
-    if kind is slice:
-        return slice, (value.start, value.stop, value.step), {}
-    if kind is collections.defaultdict:
-        return kind, (value.default_factory, dict(value)), {}
-    if kind is types.SimpleNamespace:
-        return kind, (), vars(value)
-    if kind in (operator.itemgetter, operator.attrgetter, operator.methodcaller):
-        return *value.__reduce__(), {}
-    if kind is staticmethod or kind is classmethod:
-        return kind, (value.__func__,), {}
-    if kind is property:
-        return kind, (value.fget, value.fset, value.fdel), {}
-    if kind is functools.cached_property:
-        return kind, (value.func,), {}
-    if kind is pathlib.PurePosixPath or kind is pathlib.PureWindowsPath:
-        return kind, (str(value),), {}
-    if (numpy := sys.modules.get("numpy")) and isinstance(value, numpy.dtype) and value.kind != "V":
-        return numpy.dtype, (value.str,), {}
-    if value is Ellipsis or value is NotImplemented:
-        return kind, (), {}
-    return None
+def _can_return(value: Any) -> bool:
+    """Report whether a result may refer to an object. The program may call it, so most library functions are out."""
+    if isinstance(value, types.FunctionType):
+        return "<" not in value.__qualname__ and (is_own(value.__module__) or not is_importable(value.__module__))
+    if isinstance(value, types.BuiltinFunctionType):
+        return value.__module__ == "math" or value in (abs, len, max, min, sum)
+    return isinstance(value, type | re.Pattern | logging.Logger) or type_name(value) in ("object", "numpy.ufunc")

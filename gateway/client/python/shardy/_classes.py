@@ -3,18 +3,22 @@
 import abc
 import dataclasses
 import enum
+import inspect
+import re
 import sys
 import types
 import typing
 from typing import TYPE_CHECKING, Any
 
 from ._codec import EncodeError
+from ._layout import is_python_class
 
 if TYPE_CHECKING:
     from ._capture import Capture
 
-_HEAP_TYPE = 1 << 9
-_IMMUTABLE_TYPE = 1 << 8
+# Annotations may name much that the function does not need, so they travel only to code that mentions such a word.
+ANNOTATION_WORDS = ("__annotations__", "get_annotations", "get_type_hints", "signature")
+_FIELD_WORDS = ("fields", "__dataclass_fields__")
 
 # The interpreter, abc, typing and dataclasses derive these attributes, or the job has no use for them.
 _DERIVED = frozenset(
@@ -45,11 +49,31 @@ def capture(into: "Capture", cls: type) -> int:
         _capture_dataclass(into, cls, attributes)
     else:
         _set_attributes(into, cls, attributes)
+    into.when_mentioned(ANNOTATION_WORDS, lambda: capture_annotations(into, cls))
+    into.when_mentioned(("__doc__", "getdoc"), lambda: into.step("set", cls, {"__doc__": cls.__doc__}))
     return step
 
 
+def capture_annotations(into: "Capture", owner: Any) -> None:
+    annotations = inspect.get_annotations(owner)
+    into.bind_if_possible(f"the annotations of {owner.__qualname__}", "set", owner, {"__annotations__": annotations})
+    # typing.get_type_hints looks for the names in a quoted annotation among the globals.
+    variables = getattr(sys.modules.get(owner.__module__), "__dict__", {})
+    words = re.findall(r"\w+", " ".join(text for text in annotations.values() if isinstance(text, str)))
+    for word in words:
+        if callable(variables.get(word)) or isinstance(variables.get(word), types.ModuleType):
+            into.bind_if_possible(f"the annotation {word}", "annotation_name", owner, word, variables[word])
+
+
+def _capture_fields(into: "Capture", cls: Any, names: list[str]) -> None:
+    for name in names:
+        for part in ("type", "metadata"):
+            value = getattr(cls.__dataclass_fields__[name], part)
+            into.bind_if_possible(f"the {part} of {cls.__qualname__}.{name}", "field", cls, name, part, value)
+
+
 def _create(into: "Capture", cls: type) -> int:
-    if not _is_python_class(cls):
+    if not is_python_class(cls):
         raise EncodeError("it has native code and cannot be imported by its name")
     if type(cls) not in _METACLASSES:
         raise EncodeError(f"it has the metaclass {type(cls).__qualname__}; define it at the top level of a module that the job can import")
@@ -85,7 +109,7 @@ def _set_attributes(into: "Capture", cls: type, attributes: dict[str, Any]) -> N
         elif value is None or isinstance(value, types.FunctionType | classmethod | staticmethod | property):
             assign(name)
         else:  # The value may be an instance, which needs the complete class.
-            into.later(lambda name=name: assign(name))  # type: ignore[misc]
+            into.bind(f"the attribute {cls.__qualname__}.{name}", "set", cls, {name: value})
 
 
 def _capture_dataclass(into: "Capture", cls: Any, attributes: dict[str, Any]) -> None:
@@ -99,6 +123,7 @@ def _capture_dataclass(into: "Capture", cls: Any, attributes: dict[str, Any]) ->
     _set_attributes(into, cls, attributes)
     parameters = {name: getattr(cls.__dataclass_params__, name) for name in ("init", "repr", "eq", "order", "unsafe_hash", "frozen")}
     into.step("dataclass", cls, parameters, fields)
+    into.when_mentioned(_FIELD_WORDS, lambda: _capture_fields(into, cls, [field[0] for field in fields]))
 
 
 def _capture_enum(into: "Capture", cls: Any) -> int:
@@ -114,24 +139,3 @@ def _capture_enum(into: "Capture", cls: Any) -> int:
         if state := {name: value for name, value in vars(member).items() if not name.endswith("_")}:
             into.step("set", member, state)
     return step
-
-
-def _is_python_class(cls: type) -> bool:
-    return bool(cls.__flags__ & _HEAP_TYPE) and not cls.__flags__ & _IMMUTABLE_TYPE and not isinstance(vars(cls).get("__new__"), types.BuiltinFunctionType)
-
-
-def state_of(value: object) -> dict[str, Any] | None:
-    """Return the attributes of an instance, or None if they may not be its whole state."""
-    classes = [cls for cls in type(value).__mro__[:-1] if cls.__module__ not in ("abc", "typing", "collections.abc")]
-    # The attributes of the standard library's classes differ between versions.
-    if type(value).__module__ == "typing" or any(not _is_python_class(cls) or _is_standard(cls.__module__) for cls in classes):
-        return None
-    state = dict(getattr(value, "__dict__", {}))
-    for cls in classes:
-        state.update((name, getattr(value, name)) for name, slot in vars(cls).items() if isinstance(slot, types.MemberDescriptorType) and hasattr(value, name))
-    state.pop("__orig_class__", None)
-    return state
-
-
-def _is_standard(module: str) -> bool:
-    return module.partition(".")[0] in sys.stdlib_module_names and module != "argparse"

@@ -1,32 +1,50 @@
 """Encodes values as data. This module runs in the client and in jobs.
 
-A value is a tag byte followed by its content. Counts and lengths are 32-bit little-endian numbers. The decoder accepts hostile
-input: it constructs only the types that are named here, and its time and memory are proportional to the size of the input.
-Other types are the business of two hooks, which turn an object into a value and back.
+A value is a tag byte followed by its content. Counts and lengths are 32-bit little-endian numbers. Mutable values are
+numbered in the order of their creation, and a second reference to one is its number, which keeps sharing and cycles.
+
+The decoder accepts hostile input: it constructs only the types that are named here and in _compounds, and its time and
+memory are proportional to the size of the input. Other types are the business of a hook and a Reader.
 """
 
-import datetime as dt
+import dataclasses
+import functools
+import itertools
 import struct
 import sys
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Callable, Collection
-from decimal import Decimal
-from fractions import Fraction
+from collections.abc import Callable, Collection, Generator, Iterable, Mapping, Sequence
+from types import GeneratorType
 from typing import Any
 
-MAX_DEPTH = 100
-MAX_INT_BYTES = 256 << 10
-MAX_FACTOR_BITS = 1 << 16  # Fractions and ranges divide their parts, which takes quadratic time.
-MAX_COLLISIONS = 256  # on average, for each key of a set or a dict
+from . import _layout
+from ._arrays import count_cells
+from ._compounds import COMPOUNDS, compound_name
+from ._layout import Parts
 
+MAX_DEPTH = 100  # containers within each other; the attributes of an object start again at 0
+MAX_PATH = 100_000  # containers and objects within each other
+MAX_INT_BYTES = 256 << 10
+MAX_COLLISIONS = 256  # on average, for each key of a set or a dict
+WORK_PER_BYTE = 8  # It bounds work that the size of the input does not, such as hashing one shared object many times.
+FREE_WORK = 1 << 16
+
+# A hook returns the Parts of an object, or any other value as a reference for Reader.resolve.
 Hook = Callable[[Any], Any]
+# A task yields the tasks for nested values and receives their results, so that linked objects need no recursion.
+_Task = Generator[Any, Any, Any]
+
+SCALARS = frozenset({type(None), bool, int, float, str, bytes})
 
 _COUNT = struct.Struct("<I")
 _INT = struct.Struct("<q")
 _FLOAT = struct.Struct("<d")
 _CONSTANTS = {b"N": None, b"T": True, b"F": False}
-_SEQUENCES: dict[type, bytes] = {list: b"l", tuple: b"t", set: b"s", frozenset: b"z"}
-_FACTORIES: dict[str, Any] = {t.__name__: t for t in (list, dict, set, int, float, str, bool, tuple, Counter)} | {"": None}
+_TAGS: dict[type, bytes] = {list: b"l", tuple: b"t", set: b"s", frozenset: b"z", dict: b"d"}
+_MUTABLE: dict[bytes, type] = {b"l": list, b"s": set, b"d": dict}
+_COLLECTIONS: dict[str, type] = {kind.__name__: kind for kind in (Counter, OrderedDict, deque)}
+_FACTORIES = (None, list, dict, set, int, float, str, bool, tuple, Counter)
+_MALFORMED = (struct.error, ValueError, TypeError, LookupError, ArithmeticError, AttributeError, RuntimeError, OSError)
 
 
 class EncodeError(Exception):
@@ -35,6 +53,29 @@ class EncodeError(Exception):
 
 class DecodeError(Exception):
     """The bytes are not a value."""
+
+
+class Reader:
+    """Builds the objects that a hook has described. This base class refuses them all."""
+
+    known: Sequence[Any] = ()  # the numbered values of earlier encodings
+
+    def resolve(self, reference: Any) -> Any:
+        raise DecodeError("an object is not allowed here")
+
+    def create(self, head: Any) -> Any:
+        raise DecodeError("an object is not allowed here")
+
+    def set_attribute(self, target: Any, name: Any, value: Any) -> None:
+        raise DecodeError("an attribute is not allowed here")
+
+    def set_state(self, target: Any, state: Any) -> None:
+        raise DecodeError("the state of an object is not allowed here")
+
+    def library(self, name: str) -> Any:
+        if name not in sys.modules:
+            raise DecodeError(f"the value has a type of {name}: import {name} first, or return built-in types")
+        return sys.modules[name]
 
 
 def type_name(value: object) -> str:
@@ -46,64 +87,155 @@ def _refuse_object(value: object) -> Any:
     raise EncodeError(f"a value of type {type_name(value)} cannot be sent")
 
 
-def _refuse_extension(_: object) -> Any:
-    raise DecodeError("an object is not allowed here")
+def _run(task: Any, error: type[Exception]) -> Any:
+    """Return the result of a task. Any other value is its own result."""
+    if type(task) is not GeneratorType:
+        return task
+    path = [task]
+    result = None
+    while path:
+        try:
+            path.append(path[-1].send(result))
+            result = None
+        except StopIteration as done:
+            path.pop()
+            result = done.value
+        if len(path) > MAX_PATH:
+            raise error(f"objects are nested more than {MAX_PATH} levels deep")
+    return result
 
 
-def encode(value: object, hook: Hook = _refuse_object) -> bytes:
-    out = bytearray()
-    try:
-        _encode(value, out, hook, 0)
-    except struct.error:
-        raise EncodeError("a value exceeds 4 GiB") from None
-    return bytes(out)
+def encode(value: object, hook: Hook | None = None) -> bytes:
+    """Without a hook, the encoding is a tree of data: it has neither objects nor references."""
+    return Encoder(hook, {}).encode(value)
 
 
-def _encode(value: Any, out: bytearray, hook: Hook, depth: int) -> None:
-    kind = type(value)
-    if kind is int and -(1 << 63) <= value < 1 << 63:
-        out += b"i" + _INT.pack(value)
-    elif kind is float:
-        out += b"f" + _FLOAT.pack(value)
-    elif kind is str:
-        data = value.encode("utf-8", "surrogatepass")
-        out += b"u" + _COUNT.pack(len(data)) + data
-    elif kind is bytes:
-        out += b"b" + _COUNT.pack(len(value))
-        out += value
-    elif value is None or kind is bool:
-        out += b"N" if value is None else b"T" if value else b"F"
-    elif kind is int:
-        size = value.bit_length() // 8 + 1
-        if size > MAX_INT_BYTES:
-            raise EncodeError(f"an integer has {size} bytes, and the limit is {MAX_INT_BYTES}: send it as bytes")
-        out += b"I" + _COUNT.pack(size) + value.to_bytes(size, "little", signed=True)
-    elif depth >= MAX_DEPTH:
-        raise EncodeError(f"a value contains itself, or is nested more than {MAX_DEPTH} levels deep")
-    elif kind is list and len(value) > 3 and (packed := _pack(value)):
-        out += packed
-    elif kind is list or kind is tuple:
-        out += _SEQUENCES[kind] + _COUNT.pack(len(value))
-        for item in value:
-            _encode(item, out, hook, depth + 1)
-    elif kind is dict:
-        out += b"d" + _COUNT.pack(len(value))
-        for key, item in value.items():
-            _encode(key, out, hook, depth + 1)
-            _encode(item, out, hook, depth + 1)
-    elif kind is set or kind is frozenset:
-        # The order of a set differs between processes. Sorting gives equal sets equal bytes, so that verdicts are reused.
-        items = []
-        for item in value:
-            items.append(bytearray())
-            _encode(item, items[-1], hook, depth + 1)
-        out += _SEQUENCES[kind] + _COUNT.pack(len(items)) + b"".join(sorted(items))
-    elif parts := _take_apart(value):
-        out += b"c"
-        _encode(parts, out, hook, depth + 1)
-    else:
-        out += b"x"
-        _encode(hook(value), out, hook, depth + 1)
+class Encoder:
+    """Encodes one value. known maps the ids of values to their positions in Reader.known."""
+
+    def __init__(self, hook: Hook | None, known: Mapping[int, int]) -> None:
+        self.numbered: list[Any] = []  # It also keeps the ids of temporary values from being used again.
+        self.libraries: dict[str, None] = {}  # the modules of the compounds
+        self._numbers: dict[int, int] = {}  # by id
+        self._known = known
+        self._hook = hook
+        self._out = bytearray()
+        self._in_compound = 0
+        self._attribute: tuple[object, str] | None = None  # the innermost one that is being encoded
+
+    def encode(self, value: object) -> bytes:
+        try:
+            _run(self._each((value,), 0), EncodeError)
+        except struct.error:
+            raise EncodeError("a value exceeds 4 GiB") from None
+        except EncodeError as error:
+            if self._attribute is None:
+                raise
+            owner, name = self._attribute
+            raise EncodeError(f"the attribute {name!r} of a {type(owner).__qualname__}: {error}") from None
+        data = bytes(self._out)
+        self._out.clear()
+        return data
+
+    def _each(self, values: Iterable[Any], depth: int) -> _Task:
+        out = self._out
+        for value in values:
+            kind = type(value)
+            if kind is int and -(1 << 63) <= value < 1 << 63:
+                out += b"i" + _INT.pack(value)
+            elif kind is float:
+                out += b"f" + _FLOAT.pack(value)
+            elif kind is str:
+                data = value.encode("utf-8", "surrogatepass")
+                out += b"u" + _COUNT.pack(len(data))
+                out += data
+            elif kind is bytes:
+                out += b"b" + _COUNT.pack(len(value))
+                out += value
+            elif value is None or kind is bool:
+                out += b"N" if value is None else b"T" if value else b"F"
+            elif kind is int:
+                size = value.bit_length() // 8 + 1
+                if size > MAX_INT_BYTES:
+                    raise EncodeError(f"an integer has {size} bytes, and the limit is {MAX_INT_BYTES}: send it as bytes")
+                out += b"I" + _COUNT.pack(size) + value.to_bytes(size, "little", signed=True)
+            elif depth >= MAX_DEPTH:
+                raise EncodeError(f"a value contains itself, or is nested more than {MAX_DEPTH} levels deep")
+            elif kind is tuple:
+                out += b"t" + _COUNT.pack(len(value))
+                yield self._each(value, depth + 1)
+            elif not self._refer(value):
+                yield self._container(value, depth + 1) if kind in _TAGS else self._other(value, depth + 1)
+
+    def _refer(self, value: object) -> bool:
+        """Write a reference if the value already has a number."""
+        key = id(value)
+        if self._in_compound or (key not in self._numbers and key not in self._known):
+            return False
+        if key in self._numbers:
+            self._out += b"r" + _COUNT.pack(self._numbers[key])
+        else:
+            self._out += b"R" + _COUNT.pack(self._known[key])
+        return True
+
+    def _number(self, value: object) -> None:
+        if self._hook and not self._in_compound:
+            self._numbers[id(value)] = len(self.numbered)
+            self.numbered.append(value)
+
+    def _container(self, value: Any, depth: int) -> _Task:
+        kind = type(value)
+        if kind is not frozenset:
+            self._number(value)
+        if kind is list and len(value) > 3 and (packed := _pack(value)):
+            self._out += packed
+            return self._each((), depth)
+        self._out += _TAGS[kind] + _COUNT.pack(len(value))
+        if kind is dict:
+            return self._each(itertools.chain.from_iterable(value.items()), depth)
+        return self._each(value if kind is list else _ordered(value), depth)
+
+    def _other(self, value: Any, depth: int) -> _Task:
+        if name := compound_name(value):
+            return self._compound(name, value, depth)
+        if self._in_compound:
+            _refuse_object(value)
+        if collection := _split_collection(value):
+            return self._object(b"k", value, collection, depth)
+        described = (self._hook or _refuse_object)(value)
+        if type(described) is Parts:
+            return self._object(b"o", value, described, depth)
+        self._out += b"x"
+        return self._each((described,), depth)
+
+    def _compound(self, name: str, value: Any, depth: int) -> _Task:
+        try:
+            parts = name, *COMPOUNDS[name].split(value)
+        except (ValueError, TypeError, OSError) as error:
+            raise EncodeError(f"a value of type {type_name(value)} cannot be sent: {error}") from None
+        self.libraries[COMPOUNDS[name].module] = None
+        self._out += b"ct" + _COUNT.pack(len(parts))
+        self._in_compound += 1
+        yield from self._each(parts, depth)
+        self._in_compound -= 1
+        if COMPOUNDS[name].mutable:
+            self._number(value)
+
+    def _object(self, tag: bytes, value: Any, parts: Parts, depth: int) -> _Task:
+        self._out += tag
+        yield from self._each((parts.head,), depth)
+        if self._refer(value):  # The head has led back to the object, which is therefore complete.
+            return
+        self._number(object() if isinstance(value, tuple) else value)  # The decoder refuses references to tuples.
+        self._out += b"N" + _COUNT.pack(len(parts.attributes))
+        outer = self._attribute
+        for pair in parts.attributes.items():
+            self._attribute = value, pair[0]
+            yield from self._each(pair, 0)
+        self._attribute = outer
+        self._out += _COUNT.pack(len(parts.items))
+        yield from self._each(_ordered(parts.items) if isinstance(value, set) else parts.items, depth)
+        yield from self._each((parts.state,), 0)
 
 
 def _pack(items: list[Any]) -> bytes:
@@ -116,186 +248,252 @@ def _pack(items: list[Any]) -> bytes:
     return b""
 
 
-def _take_apart(v: Any) -> tuple[Any, ...] | None:
-    """Return the name of a compound type in _COMPOUNDS and the value's parts, or None for another type."""
-    kind = type(v)
-    if kind is complex:
-        return "complex", v.real, v.imag
-    if kind is bytearray:
-        return "bytearray", bytes(v)
-    if kind is Decimal:
-        return "Decimal", str(v)
-    if kind is Fraction or kind is range:
-        parts = (v.numerator, v.denominator) if kind is Fraction else (v.start, v.stop, v.step)
-        if any(part.bit_length() > MAX_FACTOR_BITS for part in parts):
-            raise EncodeError(f"a {kind.__name__} has a part of more than {MAX_FACTOR_BITS} bits: send the parts as integers")
-        return kind.__name__, *parts
-    if kind is Counter or kind is OrderedDict:
-        return kind.__name__, dict(v)
-    if kind is defaultdict:
-        name = next((name for name, factory in _FACTORIES.items() if factory is v.default_factory), None)
-        return None if name is None else ("defaultdict", name, dict(v))
-    if kind is deque:
-        return "deque", list(v), -1 if v.maxlen is None else v.maxlen
-    return _take_apart_time(v) or _take_apart_array(v)
+def _ordered(members: Collection[Any]) -> Collection[Any]:
+    """Sort the members of a set if their order differs between processes, so that verdicts are reused."""
+    kinds = set(map(type, members))
+    if kinds <= {int, float}:
+        return members
+    return sorted(members) if kinds == {str} else sorted(members, key=_sort_key)
 
 
-def _take_apart_time(v: Any) -> tuple[Any, ...] | None:
-    kind = type(v)
-    if kind is dt.date:
-        return "date", v.toordinal()
-    if kind is dt.timedelta:
-        return "timedelta", v.days, v.seconds, v.microseconds
-    if kind is dt.timezone:
-        offset, name = v.utcoffset(None), v.tzname(None)
-        return "timezone", offset, "" if name == dt.timezone(offset).tzname(None) else name
-    if kind is not dt.time and kind is not dt.datetime:
+def _sort_key(value: Any, levels: int = 4) -> str:
+    """Return a text that does not depend on addresses or on the seed of hashes. Different values may share one."""
+    if type(value) is int:
+        return hex(value)
+    if type(value) in SCALARS or ((name := compound_name(value)) and not COMPOUNDS[name].mutable):
+        return repr(encode(value))
+    if isinstance(value, tuple | frozenset) and levels:
+        keys = [_sort_key(item, levels - 1) for item in value]
+        return ",".join(keys if isinstance(value, tuple) else sorted(keys))
+    if isinstance(value, type):
+        return value.__qualname__
+    return ",".join(_sort_key(part) for part in _layout.attributes_of(value).values() if type(part) in SCALARS)
+
+
+def _split_collection(value: Any) -> Parts | None:
+    """Return the parts of a library's container that can hold any object, or None for another value."""
+    kind = type(value)
+    if kind is defaultdict and value.default_factory in _FACTORIES:
+        parts = Parts(("defaultdict", _FACTORIES.index(value.default_factory)))
+        parts.items = _layout.take_apart(value).items
+    elif _COLLECTIONS.get(kind.__name__) is kind and not _layout.dict_of(value):
+        parts = _layout.take_apart(value)
+        parts.head = kind.__name__, parts.head
+    elif kind is getattr(sys.modules.get("numpy"), "ndarray", None) and not hasattr(value.dtype, "na_object"):
+        parts = Parts((value.dtype.kind, value.shape))
+        parts.items = value.ravel().tolist()
+    else:
         return None
-    if v.tzinfo is not None and type(v.tzinfo) is not dt.timezone:
-        raise EncodeError(f"the time zone {v.tzinfo} is a {type_name(v.tzinfo)}: convert the value to a fixed offset, such as datetime.timezone.utc")
-    if kind is dt.datetime:
-        return "datetime", v.date(), v.timetz()
-    return "time", v.hour, v.minute, v.second, v.microsecond, v.tzinfo, v.fold
+    return parts
 
 
-def _take_apart_array(v: Any) -> tuple[Any, ...] | None:
-    numpy = sys.modules.get("numpy")
-    if numpy is None or not (type(v) is numpy.ndarray or isinstance(v, numpy.generic)):
-        return None
-    if not _is_plain_dtype(v.dtype.str) or (v.size == 0 and max(v.shape) > 1 << 16):
-        raise EncodeError(f"a NumPy value with the dtype {v.dtype} and the shape {v.shape} cannot be sent: convert it with tolist()")
-    return "ndarray", v.dtype.str, v.shape, v.tobytes(), type(v) is not numpy.ndarray
-
-
-def _is_plain_dtype(name: str) -> bool:
-    return name[:1] in ("<", ">", "|") and name[1:] in "b1 i1 i2 i4 i8 u1 u2 u4 u8 f2 f4 f8 c8 c16".split()
-
-
-def _array(dtype: str, shape: tuple[Any, ...], data: bytes, scalar: bool) -> Any:
-    if not _is_plain_dtype(dtype) or any(type(n) is not int or n < 0 or (not data and n > 1 << 16) for n in shape):
-        raise DecodeError("a NumPy array has an invalid dtype or shape")
-    numpy = sys.modules.get("numpy")
-    if numpy is None:
-        raise DecodeError("the value contains a NumPy array or scalar: import numpy first, or convert it with tolist()")
-    array = numpy.frombuffer(data, dtype).reshape(shape).copy()
-    return array[()] if scalar else array
-
-
-def _small(build: Callable[..., Any]) -> Callable[..., Any]:
-    def checked(*parts: int) -> Any:
-        if any(part.bit_length() > MAX_FACTOR_BITS for part in parts):
-            raise DecodeError("a fraction or a range is too large")
-        return build(*parts)
-
-    return checked
-
-
-# Each compound type has a constructor, and the exact types that its parts may have.
-_COMPOUNDS: dict[str, tuple[Callable[..., Any], tuple[Any, ...]]] = {
-    "complex": (complex, (float, float)),
-    "bytearray": (bytearray, (bytes,)),
-    "Decimal": (Decimal, (str,)),
-    "Fraction": (_small(Fraction), (int, int)),
-    "range": (_small(range), (int, int, int)),
-    "Counter": (Counter, (dict,)),
-    "OrderedDict": (OrderedDict, (dict,)),
-    "defaultdict": (lambda name, items: defaultdict(_FACTORIES[name], items), (str, dict)),
-    "deque": (lambda items, limit: deque(items, None if limit < 0 else limit), (list, int)),
-    "date": (dt.date.fromordinal, (int,)),
-    "timedelta": (dt.timedelta, (int, int, int)),
-    "timezone": (lambda offset, name: dt.timezone(offset, name) if name else dt.timezone(offset), (dt.timedelta, str)),
-    "time": (lambda h, m, s, us, zone, fold: dt.time(h, m, s, us, zone, fold=fold), (int, int, int, int, (dt.timezone, type(None)), int)),
-    "datetime": (dt.datetime.combine, (dt.date, dt.time)),
-    "ndarray": (_array, (str, tuple, bytes, bool)),
-}
-
-
-def decode(data: bytes, hook: Hook = _refuse_extension) -> Any:
-    """Return the value that data encodes, or raise DecodeError."""
-    decoder = _Decoder(data, hook)
+def decode(data: bytes, reader: Reader | None = None) -> Any:
+    """Return the value that data encodes, or raise DecodeError. Without a reader, the value is a tree of data."""
+    decoder = Decoder(data, reader or Reader())
     try:
-        value = decoder.value(0)
-    except (struct.error, ValueError, TypeError, LookupError, ArithmeticError, RecursionError) as error:
+        return decoder.decode()
+    except _MALFORMED as error:
         raise DecodeError(f"the value is malformed near byte {decoder.at} ({type(error).__name__})") from error
-    if decoder.at != len(data):
-        raise DecodeError(f"the value ends at byte {decoder.at} of {len(data)}")
-    return value
 
 
-class _Decoder:
-    def __init__(self, data: bytes, hook: Hook) -> None:
-        self.data = data
-        self.hook = hook
+class Decoder:
+    """Decodes one value. Unlike decode, it passes on the exceptions of the reader."""
+
+    def __init__(self, data: bytes, reader: Reader) -> None:
         self.at = 0
+        self.numbered: list[Any] = []
+        self._data = data
+        self._reader = reader
+        self._in_compound = 0
+        self._has_references = False
+        self._work = FREE_WORK + WORK_PER_BYTE * len(data)
 
-    def value(self, depth: int) -> Any:
-        data, at = self.data, self.at + 1
+    def decode(self) -> Any:
+        value = _run(self._value(0), DecodeError)
+        if self.at != len(self._data):
+            raise DecodeError(f"the value ends at byte {self.at} of {len(self._data)}")
+        return value
+
+    def _value(self, depth: int) -> Any:
+        """Return the next value, or a task that reads it."""
+        data, at = self._data, self.at + 1
         tag = data[at - 1 : at]
         if tag == b"i" or tag == b"f":
             self.at = at + 8
             return (_INT if tag == b"i" else _FLOAT).unpack_from(data, at)[0]
         self.at = at
+        if tag == b"u":
+            return self._block(1).decode("utf-8", "surrogatepass")
         if tag in _CONSTANTS:
             return _CONSTANTS[tag]
-        if tag == b"u":
-            return self.block(1).decode("utf-8", "surrogatepass")
         if tag == b"b":
-            return self.block(1)
+            return self._block(1)
         if tag == b"I":
-            if len(block := self.block(1)) > MAX_INT_BYTES:
+            if len(block := self._block(1)) > MAX_INT_BYTES:
                 raise DecodeError(f"an integer has more than {MAX_INT_BYTES} bytes")
             return int.from_bytes(block, "little", signed=True)
         if depth >= MAX_DEPTH:
             raise DecodeError(f"the value is nested more than {MAX_DEPTH} levels deep")
-        return self.container(tag, depth + 1)
+        return self._nested(tag, depth + 1)
 
-    def container(self, tag: bytes, depth: int) -> Any:
-        if tag == b"Q" or tag == b"D":
-            block = self.block(8)
-            return list(struct.unpack(f"<{len(block) // 8}{'q' if tag == b'Q' else 'd'}", block))
-        if tag == b"c":
-            return _compound(self.value(depth))
-        if tag == b"x":
-            return self.hook(self.value(depth))
-        if tag not in (b"l", b"t", b"d", b"s", b"z"):
-            raise DecodeError(f"byte {self.at - 1} is not a tag")
-        items = [self.value(depth) for _ in range(self.count(1) * (2 if tag == b"d" else 1))]
-        if tag == b"l":
-            return items
+    def _nested(self, tag: bytes, depth: int) -> Any:
         if tag == b"t":
-            return tuple(items)
-        keys = items[::2] if tag == b"d" else items
-        _check_collisions(keys)
-        built: Collection[Any] = dict(zip(keys, items[1::2], strict=True)) if tag == b"d" else set(keys) if tag == b"s" else frozenset(keys)
-        if len(built) != len(keys):
-            raise DecodeError("a set or a dict has a key twice")
-        return built
+            return self._each(self._count(1), depth, tuple)
+        if tag in _MUTABLE:
+            fill = functools.partial(self._fill, self._number(_MUTABLE[tag]()))
+            return self._each(self._count(1) * (2 if tag == b"d" else 1), depth, fill)
+        if tag == b"z":
+            return self._each(self._count(1), depth, lambda items: frozenset(self._fill(set(), items)))
+        if tag == b"Q" or tag == b"D":
+            block = self._block(8)
+            return self._number(list(struct.unpack(f"<{len(block) // 8}{'q' if tag == b'Q' else 'd'}", block)))
+        if tag == b"c" and self._tag() == b"t":
+            self._in_compound += 1
+            return self._each(self._count(1), depth, self._compound)
+        # A compound copies its parts, so references in it could multiply the memory of one large value.
+        if self._in_compound or tag not in (b"r", b"R", b"x", b"k", b"o"):
+            raise DecodeError(f"byte {self.at - 1} is not a tag")
+        if tag == b"r" or tag == b"R":
+            return self._reference(tag)
+        if tag == b"x":
+            return self._each(1, depth, lambda items: self._reader.resolve(items[0]))
+        return self._object(self._collection if tag == b"k" else self._reader.create, depth)
 
-    def count(self, unit: int) -> int:
+    def _each(self, count: int, depth: int, finish: Callable[[list[Any]], Any] = tuple) -> _Task:
+        items = []
+        for _ in range(count):
+            item = self._value(depth)
+            items.append((yield item) if type(item) is GeneratorType else item)
+        return finish(items)
+
+    def _number(self, value: Any) -> Any:
+        if not self._in_compound:
+            self.numbered.append(value)
+        return value
+
+    def _reference(self, tag: bytes) -> Any:
+        if type(self._reader) is Reader:
+            raise DecodeError("a reference is not allowed here")
+        self._has_references = True
+        value = {b"r": self.numbered, b"R": self._reader.known}[tag][self._count(0)]
+        if issubclass(type(value), tuple):  # A chain of them would evade MAX_DEPTH, and its hash overflow the stack.
+            raise DecodeError("a reference leads to a tuple")
+        return value
+
+    def _compound(self, items: list[Any]) -> Any:
+        self._in_compound -= 1
+        name, *parts = items
+        compound = COMPOUNDS[name]
+        for part, allowed in zip(parts, compound.types, strict=True):
+            if type(part) not in allowed and object not in allowed:
+                raise DecodeError(f"a {name} has a part of the wrong type")
+        cls = getattr(self._reader.library(compound.module), name)
+        try:
+            value = compound.build(cls, *parts)
+        except Exception as error:  # Libraries have their own exception classes, whose text may quote the input.
+            if isinstance(error, MemoryError):
+                raise
+            raise DecodeError(f"a {name} cannot be built: {str(error)[:200]!a}") from None
+        return self._number(value) if compound.mutable else value
+
+    def _collection(self, head: Any) -> Any:
+        if type(head) is not tuple or type(head[0]) is not str:
+            raise DecodeError("a collection has no type")
+        name, content = head
+        if name == "defaultdict":
+            return defaultdict(_FACTORIES[content])
+        if name in ("O", "T"):
+            self._charge(count_cells(content))
+            return self._reader.library("numpy").empty(content, name)
+        return _layout.create(_COLLECTIONS[name], content)
+
+    def _object(self, create: Hook, depth: int) -> _Task:
+        (head,) = yield from self._each(1, depth)
+        if (tag := self._tag()) != b"N":
+            return self._reference(tag)
+        made = self._number(create(head))
+        # Each attribute is set at once, because a later one may contain the object as a key, and so need its hash.
+        for _ in range(self._count(2)):
+            name, value = yield from self._each(2, 0)
+            self._reader.set_attribute(made, name, value)
+        if count := self._count(1):
+            yield from self._each(count, depth, functools.partial(self._fill, made))
+        (state,) = yield from self._each(1, 0)
+        if state is not None:
+            self._reader.set_state(made, state)
+        return made
+
+    def _fill(self, target: Any, items: list[Any]) -> Any:
+        """Add the items to an empty container, without calling the methods of a subclass."""
+        kind: Any = type(target)
+        base = kind if kind in _TAGS else _layout.base_of(kind)
+        if base is list or base is deque:
+            base.extend(target, items)
+            return target
+        if base is None:
+            return self._fill_array(target, items)
+        keys = items if base is set else items[::2]
+        self._check_keys(keys)
+        if base is OrderedDict:
+            for key, item in zip(keys, items[1::2], strict=True):
+                base.__setitem__(target, key, item)
+        else:
+            base.update(target, keys if base is set else zip(keys, items[1::2], strict=True))
+        if base.__len__(target) != len(keys):
+            raise DecodeError("a set or a dict has a key twice")
+        return target
+
+    def _fill_array(self, array: Any, items: list[Any]) -> Any:
+        if len(items) != array.size or (array.dtype.kind == "T" and set(map(type, items)) != {str}):
+            raise DecodeError("an array has the wrong items")
+        flat = array.reshape(-1)
+        for at, item in enumerate(items):
+            flat[at] = item
+        return array
+
+    def _check_keys(self, keys: list[Any]) -> None:
+        """Refuse keys that would make the construction of a set or a dict slow."""
+        # The hash of a tuple or a dataclass visits a shared part once for each path to it.
+        pending = [key for key in keys if type(key) not in SCALARS] if self._has_references else []
+        while pending:
+            key = pending.pop()
+            kind: Any = type(key)
+            if issubclass(kind, tuple | frozenset):
+                parts = list(_layout.base_of(kind).__iter__(key) if _layout.base_of(kind) else key)
+            else:
+                parts = [getattr(key, name) for name in _compared_fields(kind)]
+            self._charge(len(parts) + (int.bit_length(key) >> 11 if issubclass(kind, int) else 0))
+            pending += parts
+        if len(keys) > MAX_COLLISIONS and sum(n * n for n in Counter(map(hash, keys)).values()) > MAX_COLLISIONS * len(keys):
+            raise DecodeError("too many keys of a set or a dict have the same hash")
+
+    def _charge(self, work: int) -> None:
+        self._work -= work
+        if self._work < 0:
+            raise DecodeError("the value takes too much work for its size; its keys may share too many parts")
+
+    def _tag(self) -> bytes:
+        self.at += 1
+        return self._data[self.at - 1 : self.at]
+
+    def _count(self, unit: int) -> int:
         """Read the number of the elements that follow, each of which has at least unit bytes."""
-        count: int = _COUNT.unpack_from(self.data, self.at)[0]
+        count: int = _COUNT.unpack_from(self._data, self.at)[0]
         self.at += 4
-        if count * unit > len(self.data) - self.at:
+        if count * unit > len(self._data) - self.at:
             raise DecodeError(f"the count {count} at byte {self.at - 4} exceeds the rest of the input")
         return count
 
-    def block(self, unit: int) -> bytes:
-        size = self.count(unit) * unit
+    def _block(self, unit: int) -> bytes:
+        size = self._count(unit) * unit
         self.at += size
-        return self.data[self.at - size : self.at]
+        return self._data[self.at - size : self.at]
 
 
-def _compound(parts: Any) -> Any:
-    if type(parts) is not tuple or type(parts[0]) is not str:
-        raise DecodeError("a compound value has no type")
-    build, types = _COMPOUNDS[parts[0]]
-    for part, allowed in zip(parts[1:], types, strict=True):
-        if type(part) not in (allowed if type(allowed) is tuple else (allowed,)):
-            raise DecodeError(f"a {parts[0]} has a part of the wrong type")
-    return build(*parts[1:])
-
-
-def _check_collisions(keys: list[Any]) -> None:
-    """Refuse keys with many equal hashes, which would make the construction of a set or a dict quadratic."""
-    if len(keys) > MAX_COLLISIONS and sum(n * n for n in Counter(map(hash, keys)).values()) > MAX_COLLISIONS * len(keys):
-        raise DecodeError("too many keys of a set or a dict have the same hash")
+@functools.lru_cache(maxsize=256)
+def _compared_fields(cls: Any) -> list[str]:
+    """Return the fields that the generated __hash__ and __eq__ of a dataclass read."""
+    code = getattr(cls.__hash__, "__code__", None)
+    if code is None or code.co_filename != "<string>" or not dataclasses.is_dataclass(cls):
+        return []
+    return [field.name for field in dataclasses.fields(cls) if field.compare or field.hash]

@@ -8,22 +8,25 @@ The output is one page of (values, errors) and (notes, printed), each followed b
 encoding. errors and printed map the positions of calls to their exceptions and their text.
 """
 
-import builtins
+import gc
+import importlib
 import os
 import sys
-import traceback
 from collections.abc import Callable
 from typing import Any
 
-from ._codec import EncodeError, decode, encode
+from ._codec import decode, encode
 from ._job_random import Seeder
+from ._job_results import Describer
+from ._job_snapshot import Snapshot
+from ._job_state import is_generator
 from ._job_text import Piece, Printed
 from ._job_watch import Watch
 from ._pages import write_page
 from ._rebuild import Builder
 
 CODE_FILE = "shardy/code"
-MAX_TEXT = 16 << 10
+CHECK_GROWTH = 4  # Large shared values are compared after 1, 4, 16 and so on calls, and after the last.
 SEPARATE = b"\0"  # It begins (args, kwargs) in which each value is an encoding, or the index of a large step.
 SETUP_ORDINAL = 1 << 127  # It separates the random numbers of a group's imports from those of its first call.
 
@@ -54,6 +57,11 @@ class _Batch:
     def __init__(self, settings: dict[str, Any]) -> None:
         self._large_steps = [_take_file(f"{CODE_FILE}{index}") for index in range(settings["large_steps"])]
         self._builder = Builder(settings["sources"], self._large_steps)
+        self._load = self._builder.load
+        self._describer = Describer(self._builder.steps)
+        self._modules: list[str] = settings["modules"]  # the user's own
+        self._imported: list[str] = []  # those of them that must be imported before a snapshot
+        self._stale = False  # The user's modules have a state that a snapshot could not restore.
         self._values: list[Any] = []
         self._errors: dict[int, Any] = {}
         self._texts: dict[int, list[Piece]] = {}
@@ -63,30 +71,95 @@ class _Batch:
         sys.setrecursionlimit(max(sys.getrecursionlimit(), settings["recursion_limit"]))
 
     def run(self, steps: Any, initializer: Any, function: Any, ordinals: list[int], arguments: list[Any]) -> None:
-        try:
-            self._seeder.begin(SETUP_ORDINAL | ordinals[0])
-            self._builder.build(steps)
-            self._printed.take()  # The client has imported the same modules, and has shown their text.
-            if initializer != b"":
-                self._initialize(initializer, first=ordinals[0] == 0)
-            target = self._load(function)
-        except BaseException as error:
-            description = _describe(error)
-            for _ in arguments:
-                self._errors[len(self._values)] = description
-                self._finish(0)
-            return
-        self._watch.sweep(remove=False)
-        for ordinal, argument in zip(ordinals, arguments, strict=True):
+        """Run the calls of a group, each from the same state. A group without calls measures the cost of its setup."""
+        start = len(self._values)
+        while True:
+            done = len(self._values) - start
             try:
-                self._seeder.begin(ordinal)
-                value = self._call(target, argument)
-                if type(value) is not float and (type(value) is not int or value.bit_length() > 63):
-                    value = _encode_result(value, self._builder)
+                target, snapshot = self._set_up(steps, initializer, function, ordinals[done] if ordinals else 1)
+                self._run_calls(target, snapshot, list(zip(ordinals[done:], arguments[done:], strict=True)))
             except BaseException as error:
-                value = 0
-                self._errors[len(self._values)] = _describe(error)
-            self._finish(value)
+                self._stale = True
+                self._discard(start + done)
+                description = self._describer.error(error)
+                for _ in arguments[done:]:
+                    self._errors[len(self._values)] = description
+                    self._finish(0)
+                return
+            if len(self._values) == start + len(ordinals):
+                return
+            del target, snapshot
+
+    def _set_up(self, steps: Any, initializer: Any, function: Any, ordinal: int) -> tuple[Any, Snapshot]:
+        self._builder.forget()
+        if self._stale:
+            for name in self._modules:
+                sys.modules.pop(name, None)
+        if self._large_steps and self._values:
+            gc.collect()  # Functions and their globals form cycles, which would keep two copies of a large value.
+        self._seeder.begin(SETUP_ORDINAL | ordinal)
+        self._builder.build(steps)
+        for name in self._imported:
+            importlib.import_module(name)
+        self._printed.take()  # The client has imported the same modules, and has shown their text.
+        if initializer != b"":
+            self._initialize(initializer, first=ordinal == 0)
+        target = self._load(function)
+        self._watch.sweep(remove=False)
+        self._imported = self._loaded_modules()
+        # A setup that makes a generator without a seed is repeated, so that each call gets its own numbers.
+        is_random = self._seeder.has_drawn()
+        repeats_numbers = not is_random or any(map(is_generator, self._builder.known))
+
+        def note(kind: str, detail: str) -> None:
+            if kind != "generator" or repeats_numbers:
+                self._watch.note(kind, detail)
+
+        snapshot = Snapshot(target, self._builder, self._modules, note)
+        snapshot.lost = is_random
+        return target, snapshot
+
+    def _loaded_modules(self) -> list[str]:
+        return [name for name in self._modules if name in sys.modules]
+
+    def _run_calls(self, target: Any, snapshot: Snapshot, calls: list[tuple[int, Any]]) -> None:
+        """Run at least one of the calls, and stop when the state cannot be restored."""
+        start = len(self._values)
+        done = 0
+        checked = 0  # These calls are known to have started from the saved state.
+        while done < len(calls):
+            self._run_call(target, *calls[done])
+            done += 1
+            snapshot.restore_frequent()
+            if len(self._imported) < len(self._modules) and self._loaded_modules() != self._imported:
+                self._imported = self._loaded_modules()  # The snapshot lacks a module that the call has imported.
+                snapshot.lost = True
+            if snapshot.lost or done == len(calls) or done >= CHECK_GROWTH * checked:
+                if snapshot.restore_rare():
+                    done = checked + 1
+                    self._discard(start + done)
+                checked = done
+            if snapshot.lost:
+                break
+        self._stale = snapshot.lost
+
+    def _run_call(self, target: Any, ordinal: int, argument: Any) -> None:
+        try:
+            self._seeder.begin(ordinal)
+            value = self._call(target, argument)
+            if type(value) is not float and (type(value) is not int or value.bit_length() > 63):
+                value = self._describer.result(value)
+        except BaseException as error:
+            value = 0
+            self._errors[len(self._values)] = self._describer.error(error)
+        self._finish(value)
+
+    def _discard(self, start: int) -> None:
+        """Forget the outcomes from a position on."""
+        for position in range(start, len(self._values)):
+            self._errors.pop(position, None)
+            self._texts.pop(position, None)
+        del self._values[start:]
 
     def parts(self) -> list[bytes]:
         """Return the parts of the output."""
@@ -106,9 +179,6 @@ class _Batch:
         if not first:  # The text would otherwise appear once for each batch.
             self._printed.take()
 
-    def _load(self, data: bytes | int) -> Any:
-        return decode(self._large_steps[data] if isinstance(data, int) else data, self._builder.resolve)
-
     def _call(self, function: Callable[..., Any], argument: Any) -> Any:
         """Watch recognises this method by its name."""
         if type(argument) is not bytes:
@@ -124,31 +194,3 @@ class _Batch:
         if pieces := self._printed.take():
             self._texts[len(self._values)] = pieces
         self._values.append(value)
-
-
-def _encode_result(value: object, builder: Builder) -> bytes:
-    try:
-        return encode(value, builder.describe)
-    except EncodeError as error:
-        raise TypeError(f"the function's result cannot be sent: {error}") from None
-
-
-def _describe(error: BaseException) -> tuple[str, list[str], str, bytes, str]:
-    """Return the exception's type, its built-in base classes, its message, its encoded arguments and its traceback."""
-    frames = error.__traceback__
-    while frames and frames.tb_frame.f_globals.get("__package__") == __package__:
-        frames = frames.tb_next
-    text = "".join(traceback.format_exception(type(error), error, frames))
-    traceback.clear_frames(error.__traceback__)
-    if len(text) > MAX_TEXT:
-        text = text[: MAX_TEXT // 2] + "\n...\n" + text[-MAX_TEXT // 2 :]
-    try:
-        message = str(error)[:MAX_TEXT]
-    except Exception:
-        message = "<str() failed>"
-    try:
-        args = encode(error.args)
-    except EncodeError:
-        args = b""
-    bases = [kind.__name__ for kind in type(error).__mro__ if getattr(builtins, kind.__name__, None) is kind]
-    return type(error).__qualname__, bases, message, args if 0 < len(args) <= MAX_TEXT else encode((message,)), text

@@ -36,6 +36,10 @@ class Seeder:
         if "numpy.random" in self._generators and (generator := sys.modules.get("numpy.random")):
             generator.seed([random.getrandbits(32) for _ in range(4)])
 
+    def has_drawn(self) -> bool:
+        """Report whether os.urandom was called since begin, as it is for a generator without a seed."""
+        return self._draws > 0
+
     def state(self) -> object:
         """Return a value that changes whenever a global generator does."""
         if generator := sys.modules.get("numpy.random"):

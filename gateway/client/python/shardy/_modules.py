@@ -1,5 +1,6 @@
 """Decides how each module reaches a job: in the runtime, in a listed package, or as one of the user's own files."""
 
+import functools
 import importlib.machinery
 import importlib.util
 import os
@@ -16,6 +17,30 @@ from ._source import Import, imports_of, parse
 Stamp = tuple[str, int, int]
 
 
+def is_importable(name: str) -> bool:
+    """Report whether the definitions in a loaded module travel by name. Those of scripts travel as source."""
+    return name not in ("__main__", "__mp_main__") and getattr(sys.modules.get(name), "__spec__", None) is not None
+
+
+def is_own(name: str) -> bool:
+    """Report whether a module is loaded, importable and the user's own."""
+    top = name.partition(".")[0]
+    if top == "shardy" or not is_importable(name):
+        return False
+    spec = sys.modules[name].__spec__
+    return spec is not None and any(_is_own_path(top, path) for path in _locations(spec))
+
+
+@functools.lru_cache(maxsize=4096)
+def _is_own_path(top: str, location: str) -> bool:
+    path = Path(location)
+    if {"site-packages", "dist-packages"} & set(path.parts) or path.is_relative_to(os.path.dirname(os.__file__)):
+        return False
+    root = next((parent.parent for parent in path.parents if parent.name == top), path.parent)
+    # "pip install --target" puts packages into any directory.
+    return path.suffix in (".py", "") and not any(root.glob(f"{top}-*.dist-info"))
+
+
 class Modules:
     """Finds the user's files that a module needs, without importing anything."""
 
@@ -25,10 +50,6 @@ class Modules:
         self._packaged = installed.listed
         self._parsed: dict[str, tuple[Stamp, bytes, list[Import]]] = {}  # by path
         self._closures: dict[tuple[str, bool], tuple[list[Stamp], Files]] = {}
-
-    def is_importable(self, name: str) -> bool:
-        """Report whether the definitions in a loaded module travel by name. Those of scripts and notebooks travel as source."""
-        return name not in ("__main__", "__mp_main__") and getattr(sys.modules.get(name), "__spec__", None) is not None
 
     def files_for(self, name: str, required: bool) -> Files:
         """Return the user's files that importing the module needs. If the import is required and would fail, raise EncodeError."""

@@ -35,6 +35,10 @@ _MESSAGES = {
     "text": f"printed more than {MAX_PRINTED >> 20} MiB in one call, and the rest was discarded: return the text",
     "seed": "has an initializer that seeds or uses a global random generator, but each call is seeded again: "
     "pass Executor(seed=...), or seed the generator in the function",
+    "global": "changed {}, but every call starts from the submitted values: "
+    "return the change, or keep a cache with functools.cache or an initializer",
+    "generator": "used the shared random generator in {}, which starts again in every call, so that calls draw "
+    "the same numbers: pass each call its own generator or seed",
     "local time": "may convert local times, but a job's time zone is UTC: give each time an explicit zone",
     "C long": "may use a native format of struct or array that has 32 bits in a job: use 'q' or 'Q'",
 }
@@ -126,7 +130,7 @@ class Notices:
         with self._lock:
             self._print(ordinal)
             while self._warnings:
-                warnings.warn(self._warnings.pop(0), PlatformWarning, stacklevel=_user_level())
+                warnings.warn(self._warnings.pop(0), PlatformWarning, stacklevel=user_level())
 
     def _print(self, ordinal: float) -> None:
         while self._texts and self._texts[0][0] <= ordinal:
@@ -175,7 +179,7 @@ def _emit(name: str, level: int, text: str) -> None:
         logger.handle(logger.makeRecord(escape(name), level, "<job>", 0, text, (), None))
 
 
-def _user_level() -> int:
+def user_level() -> int:
     """Return the stacklevel, for the caller, of the nearest frame outside this package."""
     level = 1
     frame: types.FrameType | None = sys._getframe(1)

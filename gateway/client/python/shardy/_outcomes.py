@@ -1,36 +1,30 @@
 """Decodes the output of a batch. Workers may collude, so nothing in it is trusted."""
 
 import builtins
-import dataclasses
-import enum
+import contextlib
 import functools
-import inspect
 import re
-import sys
-import types
 from collections.abc import Collection, Sequence
 from typing import Any
 
+from . import _layout
 from ._calls import Setup
 from ._codec import DecodeError, decode
 from ._errors import Error
+from ._instances import ResultReader, is_catchable, is_users
 from ._source import Source
 from ._text import escape, escape_lines
 
-# The other built-in exceptions would end the client's program or its iterators, or need attributes in order to be printed.
-_CATCHABLE: dict[str, type[Exception]] = {
-    name: getattr(builtins, name)
-    for name in """ArithmeticError AssertionError AttributeError BufferError EOFError FileExistsError FileNotFoundError FloatingPointError
-    ImportError IndexError IsADirectoryError KeyError LookupError MemoryError ModuleNotFoundError NameError NotADirectoryError
-    NotImplementedError OSError OverflowError PermissionError RecursionError RuntimeError TimeoutError TypeError UnboundLocalError
-    UnicodeDecodeError UnicodeEncodeError UnicodeError ValueError ZeroDivisionError""".split()
-}
+MAX_CLASSES = 64  # of one exception
+
+_CATCHABLE = {name: kind for name, kind in vars(builtins).items() if is_catchable(kind) and kind.__name__ == name}
 
 
 class RemoteError(Error):
     """The function has raised an exception in its job.
 
-    The instance also belongs to the nearest built-in class of that exception, such as ValueError, and has its args.
+    The instance also belongs to the class of that exception, or to its nearest base that the client has loaded, and has
+    its args and attributes. These take precedence over the attributes below.
     """
 
     type_name: str  # the name of the exception's class in the job
@@ -38,32 +32,49 @@ class RemoteError(Error):
     item: tuple[Any, ...]  # the positional arguments of the call
     keywords: dict[str, Any]
     job: str
-    _message = ""
+    _remote_message = ""
 
     def __str__(self) -> str:
-        return self._message
+        return self._remote_message
 
 
 class RemoteTraceback(Exception):
     """The cause of a RemoteError, through which Python prints the job's traceback."""
 
 
-@functools.cache
-def _error_class(base: str) -> type[RemoteError]:
-    if not base:
+@functools.lru_cache(maxsize=1024)
+def _error_class(base: Any) -> Any:
+    if base is None:
         return RemoteError
 
     def reduce(error: RemoteError) -> tuple[Any, ...]:
         """Name the base, because pickle cannot import a class that is made on demand."""
-        return _new_remote_error, (base,), {**vars(error), "args": error.args}
+        return _new_remote_error, (base, error.args), _layout.attributes_of(error)
 
-    body = {"__module__": "shardy.remote", "__str__": RemoteError.__str__, "__reduce__": reduce}
-    return type(base, (_CATCHABLE[base], RemoteError), body)
+    body = {
+        "__module__": "shardy.remote" if base.__module__ == "builtins" else base.__module__,
+        "__qualname__": base.__qualname__,
+        "__str__": RemoteError.__str__,
+        "__setattr__": Exception.__setattr__,  # A frozen dataclass would refuse its cause.
+        "__reduce__": reduce,
+    }
+    return type(base)(base.__name__, (RemoteError,) if base is Exception else (base, RemoteError), body)
 
 
-def _new_remote_error(base: str) -> RemoteError:
-    kind = _error_class(base)
-    return kind.__new__(kind)
+def _new_remote_error(base: Any, args: tuple[Any, ...] = ()) -> RemoteError:
+    """base is a class, the name of a built-in one, or None."""
+    error: RemoteError = _layout.create(_error_class(_CATCHABLE.get(base) if type(base) is str else base), args)
+    return error
+
+
+def _nearest_class(names: list[Any], reader: ResultReader) -> Any:
+    for name in names[:MAX_CLASSES]:
+        cls = _CATCHABLE.get(name) if type(name) is str else reader.find(name)
+        if is_catchable(cls) and (cls is not Exception or name is names[0]):
+            with contextlib.suppress(TypeError):  # The class may not allow subclasses.
+                _error_class(cls)
+                return cls
+    return None
 
 
 def split_output(output: bytes, calls: int) -> tuple[list[Any], dict[int, Any]]:
@@ -82,18 +93,29 @@ def split_output(output: bytes, calls: int) -> tuple[list[Any], dict[int, Any]]:
     return values, errors
 
 
-def remote_error(description: Any, call: str, job: str, sources: Sequence[Source]) -> RemoteError:
-    if type(description) is not tuple or tuple(map(type, description)) != (str, list, str, bytes, str):
+def remote_error(description: Any, call: str, job: str, setup: Setup, shipped: Collection[str]) -> RemoteError:
+    if type(description) is not tuple or tuple(map(type, description)) != (str, list, str, bytes, str, dict):
         raise DecodeError("the output has a malformed exception")
-    name, bases, message, encoded_args, text = description
-    if type(args := decode(encoded_args)) is not tuple:
+    name, classes, message, encoded_args, text, attributes = description
+    reader = ResultReader(setup.classes, setup.code.sources, shipped)
+    # The exception matters more than a detail that has a class which the client does not accept.
+    try:
+        args = decode(encoded_args, reader)
+    except DecodeError:
+        args = (message,)
+    if type(args) is not tuple or any(type(data) is not bytes for data in attributes.values()):
         raise DecodeError("the output has an exception with malformed arguments")
-    base = next((base for base in bases if type(base) is str and base in _CATCHABLE), "")
-    error = _new_remote_error(base)
-    error.args, error.job, error.type_name = args, job, escape(name)
-    error._message = escape_lines(message) if name == base else f"{error.type_name}: {escape_lines(message)}"
-    error.traceback = escape_lines(_locate(text, sources))
-    error.__cause__ = RemoteTraceback(f"{call} failed in job {job}:\n{error.traceback.rstrip()}")
+    base = _nearest_class(classes, reader)
+    error = _new_remote_error(base, args)
+    text = escape_lines(_locate(text, setup.code.sources))
+    vars(error).update(job=job, type_name=escape(name), traceback=text)
+    for key, data in attributes.items():
+        if key not in RemoteError.__annotations__ or (base and is_users(base)):
+            with contextlib.suppress(DecodeError, TypeError):
+                reader.set_attribute(error, key, decode(data, reader))
+    is_exact = base is not None and (name == base.__qualname__ or base is reader.find(classes[0]))
+    error._remote_message = escape_lines(message) if is_exact else f"{escape(name)}: {escape_lines(message)}"
+    error.__cause__ = RemoteTraceback(f"{call} failed in job {job}:\n{text.rstrip()}")
     return error
 
 
@@ -111,52 +133,4 @@ def _locate(text: str, sources: Sequence[Source]) -> str:
 
 def decode_value(data: bytes, setup: Setup, shipped: Collection[str]) -> Any:
     """Decode a result. shipped has the names of the files that the job received."""
-    return decode(data, lambda described: _instance(described, setup, shipped))
-
-
-def _instance(described: Any, setup: Setup, shipped: Collection[str]) -> Any:
-    """Build an instance of a class that the client has sent, without calling its constructor."""
-    if type(described) is not tuple:
-        raise DecodeError("the result has a malformed object")
-    name, state = described
-    cls: Any = setup.classes[name] if type(name) is int else _shipped_class(name, shipped)
-    if isinstance(cls, enum.EnumMeta):
-        return _member(cls, state)
-    if issubclass(cls, tuple) and type(state) is tuple and hasattr(cls, "_fields") and len(state) == len(cls._fields):
-        return tuple.__new__(cls, state)
-    if not hasattr(cls, "__dataclass_fields__") or type(state) is not dict or hasattr(cls, "__del__"):
-        raise DecodeError(f"the result has an object of the class {cls.__qualname__}, which is not a plain dataclass, named tuple or enum")
-    fields = {field.name for field in dataclasses.fields(cls)}
-    instance: Any = object.__new__(cls)
-    for key, value in state.items():
-        existing = inspect.getattr_static(cls, key, None)
-        if key not in fields and (key.startswith("__") or not (existing is None or isinstance(existing, functools.cached_property))):
-            raise DecodeError(f"the result replaces the attribute {escape(key)} of the class {cls.__qualname__}")
-        if isinstance(existing, types.MemberDescriptorType):
-            existing.__set__(instance, value)
-        else:
-            vars(instance)[key] = value
-    return instance
-
-
-def _member(cls: Any, state: Any) -> Any:
-    if not issubclass(cls, enum.Flag):
-        return cls.__members__[state]
-    if type(state) is not int or state & ~functools.reduce(int.__or__, (member._value_ for member in cls.__members__.values()), 0):
-        raise DecodeError(f"the result has flags that {cls.__qualname__} does not define")
-    return cls(state)
-
-
-def _shipped_class(name: Any, shipped: Collection[str]) -> type:
-    """Find a class in a module that was sent to the job, or a named tuple of NumPy. The module must already be loaded here."""
-    if type(name) is not tuple or tuple(map(type, name)) != (str, str):
-        raise DecodeError("the result has a malformed class name")
-    module, path = name
-    file = module.replace(".", "/")
-    sent = f"{file}.py" in shipped or f"{file}/__init__.py" in shipped
-    found: Any = sys.modules.get(module) if sent or module.startswith("numpy.") else None
-    for part in path.split("."):
-        found = vars(found).get(part) if isinstance(found, type | types.ModuleType) else None
-    if not isinstance(found, type) or found.__module__ != module or not (sent or issubclass(found, tuple)):
-        raise DecodeError(f"the result has an object of the class {escape(f'{module}.{path}'[:200])}, which is not in a module that was both imported and sent")
-    return found
+    return decode(data, ResultReader(setup.classes, setup.code.sources, shipped))

@@ -6,66 +6,130 @@ later steps and the arguments of calls refer to it by the step's index.
 
 import builtins
 import dataclasses
-import enum
 import functools
 import importlib
 import linecache
+import sys
 import types
 from collections import namedtuple
 from typing import Any
 
-from ._codec import EncodeError, decode, type_name
+from . import _layout
+from ._codec import SCALARS, Decoder, Reader
+from ._library_state import LIBRARY_SETTINGS
 
 # Definitions from the client appear in this module, wherever they were made.
 MODULE = "__main__"
 
 
-class Builder:
+class Builder(Reader):
     def __init__(self, sources: list[tuple[str, int]], large_steps: list[bytes]) -> None:
         self._sources = sources
         self._large_steps = large_steps
         self._codes: dict[int, types.CodeType] = {}
         self._objects: list[Any] = []
-        self._class_steps: dict[type, int] = {}
+        self.known: list[Any] = []
+        self.steps: dict[int, int] = {}  # of the definitions and constants, by id
+        self.definitions: list[Any] = []
+        self.imported: list[tuple[str, Any]] = []  # the objects that came by name, each with its module
+        self.settings: list[tuple[Any, str]] = []  # the attributes of imported objects that were set
+        self.libraries: list[str] = []  # the keys of LIBRARY_SETTINGS that were set
 
     def build(self, steps: list[bytes | int]) -> None:
-        """Run the steps, and forget the objects of earlier ones. A number stands for one of the large steps."""
-        self._objects, self._class_steps = [], {}
+        """Run the steps. A number stands for one of the large steps."""
         for step in steps:
-            name, *arguments = decode(self._large_steps[step] if isinstance(step, int) else step, self.resolve)
+            decoder = self._decoder(step)
+            name, *arguments = decoder.decode()
+            self.known += decoder.numbered
             made = getattr(self, "step_" + name)(*arguments)
-            if isinstance(made, type):
-                self._class_steps[made] = len(self._objects)
+            if made is not None and name not in ("value", "namespace", "globals", "cell", "import"):
+                self.steps[id(made)] = len(self._objects)
+                self.definitions.append(made)
             self._objects.append(made)
 
-    def resolve(self, reference: Any) -> Any:
-        """Decode an object from the client: the index of a step, or a function, its arguments, the state of its result and any keywords."""
-        if type(reference) is int:
-            return self._objects[reference]
-        function, arguments, state, *keywords = reference
-        made = function(*arguments, **dict(*keywords))
-        for name, value in state.items():
-            object.__setattr__(made, name, value)
-        return made
+    def forget(self) -> None:
+        """Drop the objects of all steps, and reset the settings of libraries."""
+        for name in self.libraries:
+            LIBRARY_SETTINGS[name].write(sys.modules[name], LIBRARY_SETTINGS[name].default)
+        for table in (self._objects, self.known, self.definitions, self.imported, self.settings, self.libraries):
+            table.clear()
+        self.steps.clear()
 
-    def describe(self, value: Any) -> Any:
-        """Encode an object for the client, which accepts only instances of its own dataclasses, named tuples and enums."""
-        kind = type(value)
-        name = self._class_steps.get(kind, (kind.__module__, kind.__qualname__))
-        if type(name) is int or (kind.__module__ != MODULE and "<locals>" not in kind.__qualname__):
-            if isinstance(value, enum.Enum):
-                return name, value._value_ if isinstance(value, enum.Flag) else value._name_
-            if isinstance(value, tuple) and hasattr(kind, "_fields"):
-                return name, tuple(value)
-            if dataclasses.is_dataclass(kind):
-                return name, {f.name: getattr(value, f.name) for f in dataclasses.fields(kind) if hasattr(value, f.name)} | getattr(value, "__dict__", {})
-        raise EncodeError(f"it contains a value of type {type_name(value)}; return built-in types, or dataclasses, named tuples or enums of the client")
+    def load(self, data: bytes | int) -> Any:
+        return self._decoder(data).decode()
+
+    def _decoder(self, data: bytes | int) -> Decoder:
+        return Decoder(self._large_steps[data] if isinstance(data, int) else data, self)
+
+    def resolve(self, reference: Any) -> Any:
+        return self._objects[reference]
+
+    def create(self, head: Any) -> Any:
+        if len(head) == 2:
+            return _layout.create(*head)
+        function, arguments, keywords = head
+        return function(*arguments, **dict(keywords))
+
+    def set_attribute(self, target: Any, name: Any, value: Any) -> None:
+        _layout.set_attribute(target, name, value)
+
+    def set_state(self, target: Any, state: Any) -> None:
+        """Apply the last four elements of a result of __reduce__."""
+        content, items, pairs, setter = state
+        for item in items:
+            target.append(item)
+        for key, item in pairs:
+            target[key] = item
+        if content is None:
+            return
+        if setter := setter or getattr(type(target), "__setstate__", None):
+            setter(target, content)
+            return
+        for attributes in content if isinstance(content, tuple) else (content,):
+            for name, value in (attributes or {}).items():
+                _layout.set_attribute(target, name, value)
+
+    def library(self, name: str) -> Any:
+        return sys.modules.get(name) or importlib.import_module(name)
 
     def step_import(self, name: str) -> Any:
         return importlib.import_module(name)
 
     def step_attribute(self, owner: Any, path: str) -> Any:
-        return functools.reduce(getattr, path.split("."), owner)
+        value = functools.reduce(getattr, path.split("."), owner)
+        self.imported.append((owner.__name__, value))
+        return value
+
+    def step_setting(self, root: Any, path: str, value: Any, in_place: bool) -> None:
+        *parents, name = path.split(".")
+        owner = functools.reduce(getattr, parents, root)
+        self.settings.append((owner, name))
+        current: Any = getattr(owner, name, self)
+        if in_place and type(current) is type(value):  # Other modules of the library may have imported the container.
+            if current is not value:
+                current.clear()
+                (current.extend if isinstance(current, list) else current.update)(value)
+        elif type(value) not in SCALARS or type(current) is not type(value) or current != value:
+            setattr(owner, name, value)  # An equal value is left alone, because a property may round a related one.
+
+    def step_library(self, name: str, value: Any) -> None:
+        LIBRARY_SETTINGS[name].write(self.library(name), value)
+        self.libraries.append(name)
+
+    def step_constant(self, function: Any, arguments: tuple[Any, ...]) -> Any:
+        return function(*arguments)
+
+    def step_register(self, dispatcher: Any, kind: type, implementation: Any) -> None:
+        dispatcher.register(kind, implementation)
+
+    def step_globals(self, module: types.ModuleType) -> dict[str, Any]:
+        return vars(module)
+
+    def step_field(self, cls: Any, name: str, part: str, value: Any) -> None:
+        setattr(cls.__dataclass_fields__[name], part, value)
+
+    def step_annotation_name(self, owner: Any, name: str, value: Any) -> None:
+        getattr(owner, "__globals__", vars(sys.modules[MODULE]))[name] = value
 
     def step_value(self, value: Any) -> Any:
         return value

@@ -34,6 +34,8 @@ FREE_FILE_BYTES = 16 << 20  # Files up to this size fit into the runtime's memor
 LARGE_MEMORY = 512 << 20  # the most that a deployment allows by default
 PAGE_BYTES = 16 << 20
 PAGE_MARGIN = 4 << 10  # for the trailer, and for bytes that the function writes to the descriptor
+VALUE_MODULES = """_arrays.py _codec.py _compounds.py _job_results.py _job_snapshot.py _job_state.py _layout.py
+_library_state.py _rebuild.py""".split()
 JOB_MODULES = ("_job.py", "_job_random.py", "_job_text.py", "_job_watch.py", "_pages.py")
 MAIN = "shardy_job.py"
 
@@ -45,7 +47,7 @@ def record(kind: bytes, name: str, data: bytes) -> bytes:
 
 def _support_files() -> Files:
     package = resources.files("shardy")
-    files = {f"shardy/{name}": package.joinpath(name).read_bytes() for name in ("_codec.py", "_rebuild.py", *JOB_MODULES)}
+    files = {f"shardy/{name}": package.joinpath(name).read_bytes() for name in (*VALUE_MODULES, *JOB_MODULES)}
     return {**files, "shardy/__init__.py": package.joinpath("_job_init.py").read_bytes(), MAIN: b"from shardy._job import main\nmain()\n"}
 
 
@@ -88,6 +90,7 @@ class Runtime:
             "traits": code.traits,
             "seeds": seeds.for_job(code.traits),
             "packages": set(map(top_module, packages)),
+            "modules": [name[:-3].removesuffix("/__init__").replace("/", ".") for name, _ in code.files],
             "log_level": code.log_level,
             "recursion_limit": sys.getrecursionlimit(),
             "page_bytes": self._page_bytes(stop),

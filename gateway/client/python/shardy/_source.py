@@ -3,9 +3,11 @@
 import __future__
 
 import ast
+import contextlib
 import dis
 import functools
 import linecache
+import sys
 import types
 import warnings
 from collections.abc import Iterator
@@ -14,6 +16,9 @@ from dataclasses import dataclass
 from ._codec import EncodeError
 
 Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+
+# In getattr(module, "NAME") and getattr(module, "NAME", 0), one of these operations follows the string.
+_AFTER_LITERAL_NAME = ("CALL", "PRECALL", "LOAD_CONST", "LOAD_SMALL_INT")
 
 
 @dataclass(frozen=True)
@@ -36,6 +41,17 @@ class Source:
     imports: tuple[Import, ...]
 
 
+@dataclass(frozen=True)
+class Names:
+    """The names in a function and in the definitions within it, sorted."""
+
+    loaded: tuple[str, ...]  # globals
+    stored: tuple[str, ...]  # globals
+    passed: tuple[str, ...]  # the globals that are used as a whole, and not only for a named attribute
+    words: tuple[str, ...]  # globals, attributes, and the strings that getattr may receive
+    imports: tuple[str, ...]
+
+
 def source_of(function: types.FunctionType) -> Source:
     code = function.__code__
     return _source_of(code, code.co_filename)
@@ -44,11 +60,7 @@ def source_of(function: types.FunctionType) -> Source:
 # Equal code objects may come from different files, so the name is part of the key.
 @functools.lru_cache(maxsize=1024)
 def _source_of(code: types.CodeType, filename: str) -> Source:
-    try:
-        node, class_name = _find(code, "".join(lines := linecache.getlines(filename)))
-    except EncodeError:
-        linecache.checkcache(filename)  # The function may come from a newer version of the file.
-        node, class_name = _find(code, "".join(lines := linecache.getlines(filename)))
+    node, class_name, lines = _locate(code, filename)
     header = f"def _({', '.join(code.co_freevars)}):"
     if isinstance(node, ast.Lambda):
         body, indent = f"  ({ast.get_source_segment(''.join(lines), node)})", "  "
@@ -67,10 +79,35 @@ def _source_of(code: types.CodeType, filename: str) -> Source:
         nesting=nesting,
         filename=filename,
         line_offset=node.lineno - 1 - len(headers),
-        global_names=tuple(sorted(_global_names(code))),
+        global_names=names_in(code).loaded,
         attribute_names=frozenset(name for c in _nested_codes(code) for name in c.co_names),
         imports=tuple(imports_of([] if isinstance(node, ast.Lambda) else node.body)),
     )
+
+
+def _locate(code: types.CodeType, filename: str) -> tuple[Definition, str, list[str]]:
+    """Return the definition, the name of the class around it, and the lines of its file."""
+    for text in _timed_statements() if filename.startswith("<timed ") else ["".join(linecache.getlines(filename))]:
+        with contextlib.suppress(EncodeError):
+            return *_find(code, text), [line + "\n" for line in text.split("\n")]
+    linecache.checkcache(filename)  # The function may come from a newer version of the file.
+    lines = linecache.getlines(filename)
+    return *_find(code, "".join(lines)), lines
+
+
+def notebook_cells() -> tuple[str, ...]:
+    """Return the cells that IPython has run, in which magic commands have become calls."""
+    return tuple(getattr(sys.modules.get("__main__"), "_ih", ()))
+
+
+def _timed_statements() -> Iterator[str]:
+    """Yield the arguments of %time and %%time, newest first. IPython compiles them without keeping their source."""
+    for cell in reversed(notebook_cells()):
+        with contextlib.suppress(SyntaxError):
+            for node in ast.walk(parse(cell)):
+                match node:
+                    case ast.Call(args=[ast.Constant(value="time"), *_, ast.Constant(value=str(text))]):
+                        yield text.lstrip()
 
 
 def _nested_codes(code: types.CodeType) -> Iterator[types.CodeType]:
@@ -80,9 +117,31 @@ def _nested_codes(code: types.CodeType) -> Iterator[types.CodeType]:
             yield from _nested_codes(constant)
 
 
-def _global_names(code: types.CodeType) -> set[str]:
-    loads = ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS")
-    return {i.argval for nested in _nested_codes(code) for i in dis.get_instructions(nested) if i.opname in loads}
+@functools.lru_cache(maxsize=4096)
+def names_in(code: types.CodeType) -> Names:
+    codes = list(_nested_codes(code))
+    operations = [i for nested in codes for i in dis.get_instructions(nested) if i.opname != "EXTENDED_ARG"]
+    loaded, passed, imports = set(), set(), set()
+    for at, operation in enumerate(operations):
+        if operation.opname in ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS"):
+            loaded.add(operation.argval)
+            after = operations[at + 1]
+            if after.opname not in ("LOAD_ATTR", "LOAD_METHOD", "LOAD_CONST") or after.argval == "__dict__":
+                passed.add(operation.argval)
+            elif after.opname == "LOAD_CONST" and not operations[at + 2].opname.startswith(_AFTER_LITERAL_NAME):
+                passed.add(operation.argval)
+        elif operation.opname == "IMPORT_NAME":
+            imports.add("." * operations[at - 2].argval + operation.argval)
+    words = {name for nested in codes for name in nested.co_names}
+    if not words.isdisjoint(("getattr", "hasattr", "attrgetter")):
+        words.update(text for nested in codes for text in nested.co_consts if type(text) is str)
+    return Names(
+        loaded=tuple(sorted(loaded)),
+        stored=tuple(sorted({i.argval for i in operations if i.opname == "STORE_GLOBAL"})),
+        passed=tuple(sorted(passed)),
+        words=tuple(sorted(words)),
+        imports=tuple(sorted(imports)),
+    )
 
 
 def _uses_own_name_as_global(code: types.CodeType, class_name: str) -> bool:
@@ -93,7 +152,7 @@ def _uses_own_name_as_global(code: types.CodeType, class_name: str) -> bool:
     name = code.co_name
     if class_name.strip("_") and name.startswith("__") and not name.endswith("__"):
         name = f"_{class_name.lstrip('_')}{name}"
-    return name not in code.co_freevars and name in _global_names(code)
+    return name not in code.co_freevars and name in names_in(code).loaded
 
 
 def _find(code: types.CodeType, text: str) -> tuple[Definition, str]:

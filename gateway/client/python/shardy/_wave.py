@@ -44,8 +44,11 @@ class Owner(Protocol):
     def corrected(self, pipeline: str, chunk: int, call: str) -> None: ...
 
 
-def encode_batch(batch: Batch) -> bytes:
-    groups = []
+def encode_batch(batch: Batch, last: Batch) -> bytes:
+    """Encode a batch. An empty one measures the cost of starting a job, so it gets the setup of the wave's last one."""
+    groups: list[tuple[Any, ...]] = []
+    if not batch and last and (shared := last[0]._setup):
+        groups.append((list(shared.steps), shared.initializer, shared.function, [], []))
     for setup, members in itertools.groupby(batch, lambda call: call._setup):
         assert setup is not None
         calls = list(members)
@@ -96,7 +99,7 @@ class Wave:
         self._totals = totals
         self._stop_if_unwanted()
         self.stop.check()
-        chunks = self._chunks = self._chunks or [Chunk(encode_batch(batch)) for batch in self._batches]
+        chunks = self._chunks = self._chunks or [Chunk(encode_batch(batch, self._batches[-1])) for batch in self._batches]
         # The submission is not interrupted, because only its response tells which pipeline to cancel.
         pipeline = _submit.submit(self._channel, {**spec, "maxFailures": len(chunks)}, chunks, Stop(), patient=True)["id"]
         totals.submitted(len(chunks))
@@ -209,7 +212,7 @@ class Wave:
                 if retry or self._grow(result):  # In a batch, the other calls may have taken the memory.
                     again.append([call])
                     continue
-                raised._message = f"{raised._message or 'out of memory'}; {memory_advice(self._template)}"
+                raised._remote_message = f"{raised._remote_message or 'out of memory'}; {memory_advice(self._template)}"
             if position in printed:
                 self._owner.notices.add_text(call._ordinal, printed[position])
             yield call, value, raised
@@ -247,10 +250,11 @@ class Wave:
         try:
             if description is _NO_ERROR:
                 return decode_value(value, call._setup, self._shipped), None
-            error = remote_error(description, _text(call), job, call._setup.code.sources)
+            error = remote_error(description, _text(call), job, call._setup, self._shipped)
         except Exception as malformed:  # The __hash__ or __eq__ of the user's class may raise anything.
             return None, _unreadable(call, job, malformed)
-        error.item, error.keywords = call.item, call.keywords
+        vars(error).setdefault("item", call.item)
+        vars(error).setdefault("keywords", call.keywords)
         return None, error
 
     def _failures(self, batch: Batch, result: Result, retry: bool) -> Iterator[Outcome]:

@@ -1,14 +1,38 @@
 """Tests the codec and the decoding of hostile results."""
 
+import contextlib
+import dataclasses
+import importlib.util
 import random
+import subprocess
 import sys
 import unittest
+from typing import Any
 
 from shardy._calls import Code, Setup
 from shardy._codec import DecodeError, EncodeError, decode, encode
+from shardy._job_results import Describer
+from shardy._layout import Parts
 from shardy._outcomes import _CATCHABLE, decode_value, remote_error, split_output
 
 from . import values
+
+
+@dataclasses.dataclass(frozen=True)
+class Pair:
+    left: Any
+    right: Any
+
+    def swap(self) -> "Pair":
+        return Pair(self.right, self.left)
+
+
+def setup_with(*classes: type) -> Setup:
+    return Setup(Code("f", (), (), (), frozenset()), (), b"", dict(enumerate(classes)))
+
+
+def forge(described: object) -> bytes:
+    return encode(object(), lambda _: described)
 
 
 class CodecTest(unittest.TestCase):
@@ -23,7 +47,7 @@ class CodecTest(unittest.TestCase):
             data = bytearray(encode(values.generate(rng)))
             for _ in range(rng.randint(1, 3)):
                 at = rng.randrange(len(data) + 1)
-                data[at : at + rng.randrange(3)] = rng.choice([rng.randbytes(rng.randrange(3)), bytes([rng.choice(b"ifubINTltdszQDcx")])])
+                data[at : at + rng.randrange(3)] = rng.choice([rng.randbytes(rng.randrange(3)), bytes([rng.choice(b"ifubINTltdszQDcxkorR")])])
             try:
                 decode(bytes(data))
             except DecodeError:
@@ -59,11 +83,46 @@ class CodecTest(unittest.TestCase):
         setup = Setup(Code("f", (), (), (), frozenset()), (), b"", {})
         for name in (("shardy._inputs", "Chunk"), ("this", "s"), 0):
             with self.subTest(name), self.assertRaises(DecodeError):
-                decode_value(b"x" + encode((name, {})), setup, ())
+                decode_value(forge(Parts((name, None))), setup, ())
         self.assertNotIn("this", sys.modules)
+
+    def test_result_cannot_choose_code(self) -> None:
+        hostile = {
+            "__del__ would run": Parts((1, None)),
+            "only its library": Parts((("subprocess", "CompletedProcess"), None)),
+            "as a value": ("name", 1, None),
+            "not a class": ("name", ("os", "getenv"), None),
+            "attribute swap": Parts((0, None), attributes={"swap": 1}),
+            "attribute __array_interface__": Parts((0, None), attributes={"__array_interface__": {}}),
+            "state of an object": Parts((0, None), state=1),
+        }
+        for message, described in hostile.items():
+            with self.subTest(message), self.assertRaisesRegex(DecodeError, message):
+                decode_value(forge(described), setup_with(Pair, subprocess.Popen), ())
+
+    def test_key_with_exponentially_many_paths_is_refused(self) -> None:
+        key = Pair(0, 0)
+        for _ in range(22):
+            key = Pair(key, key)
+        with self.assertRaisesRegex(DecodeError, "too much work"):
+            decode_value(b"s" + Describer({id(Pair): 0}).result([key])[1:], setup_with(Pair), ())
+
+    def test_mutated_objects_raise_only_decode_error(self) -> None:
+        shared = Pair(1, "a")
+        samples: list[Any] = [[shared, {shared}, int], OSError(2, "a", "b"), UnicodeDecodeError("a", b"b", 0, 1, "c")]
+        if importlib.util.find_spec("numpy"):
+            np = importlib.import_module("numpy")
+            samples += [np.zeros(1, "U1,M8[s],2f4"), np.array([shared]), np.ma.array([1]), np.random.Philox(1)]
+        encodings = list(map(Describer({id(Pair): 0}).result, samples))
+        for seed in range(5000):
+            rng = random.Random(seed)
+            data = bytearray(rng.choice(encodings))
+            data[rng.randrange(len(data))] = rng.choice([rng.randrange(256), rng.choice(b"\0\1ifubNltdszcxkorR")])
+            with self.subTest(seed=seed), contextlib.suppress(DecodeError):
+                decode_value(bytes(data), setup_with(Pair), ())
 
     def test_exceptions_come_from_the_allow_list(self) -> None:
         for name, kind in _CATCHABLE.items():
-            error = remote_error((name, [name], "a\x1b", encode((1,)), ""), "f()", "job", ())
+            error = remote_error((name, [name], "a\x1b", encode((1,)), "", {}), "f()", "job", setup_with(), ())
             self.assertEqual((isinstance(error, kind), str(error), error.args), (True, "a\\x1b", (1,)))
-        self.assertNotIsInstance(remote_error(("SystemExit", ["SystemExit"], "", encode(()), ""), "f()", "job", ()), SystemExit)
+        self.assertNotIsInstance(remote_error(("SystemExit", ["SystemExit"], "", encode(()), "", {}), "f()", "job", setup_with(), ()), SystemExit)

@@ -49,8 +49,8 @@ class NumPyTest(unittest.TestCase):
         self.assertEqual((len(set(first)), draws(30)), (50, first[:30]))
 
     def test_refusal_names_the_value(self) -> None:
-        generator = np.random.default_rng()
-        with self.assertRaisesRegex(shardy.TransferError, "the variable 'generator' of .*Generator cannot be sent; create it inside"):
-            self.pool.submit(lambda: generator.random())
-        with self.assertRaisesRegex(shardy.TransferError, r"dtype object .* tolist\(\)"):
-            self.pool.submit(len, np.array([None]))
+        cursor = np.nditer(np.ones(1))
+        with self.assertRaisesRegex(shardy.TransferError, "the variable 'cursor' of .*nditer cannot be sent; create it inside"):
+            self.pool.submit(lambda: next(cursor))
+        with self.assertRaisesRegex(shardy.TransferError, r"has objects; .* tolist\(\)"):
+            self.pool.submit(len, np.zeros(1, "i4,O"))

@@ -6,7 +6,7 @@ import textwrap
 import unittest
 
 import shardy
-from shardy import _codec, _outcomes
+from shardy import _calls, _codec, _outcomes
 
 from . import deployment
 from .program import echo
@@ -85,9 +85,10 @@ class PickleTest(unittest.TestCase):
             shardy.JobFailedError("the job has failed", failure),
             shardy.PipelineError("p", "failed", "one chunk has failed", [failure]),
         ]
+        setup = _calls.Setup(_calls.Code("f", (), (), (), frozenset()), (), b"", {})
         for name in ("Custom", *_outcomes._CATCHABLE):
-            description = (name, [name], "text", _codec.encode((2, "text")), "traceback")
-            errors.append(_outcomes.remote_error(description, "f(1)", "j", []))
+            description = (name, [name], "text", _codec.encode((2, "text")), "traceback", {})
+            errors.append(_outcomes.remote_error(description, "f(1)", "j", setup, ()))
         for error in errors:
             with self.subTest(kind=type(error)):
                 copy = pickle.loads(pickle.dumps(error))

@@ -6,7 +6,10 @@ import struct
 from collections import Counter, OrderedDict, defaultdict, deque
 from decimal import Decimal
 from fractions import Fraction
+from ipaddress import ip_network
+from pathlib import Path
 from typing import Any
+from uuid import UUID
 
 ZONE = dt.timezone(dt.timedelta(hours=-3, minutes=-30), "NST")
 KEYS: list[Any] = [
@@ -17,6 +20,7 @@ KEYS: list[Any] = [
 ]
 EXAMPLES: list[Any] = [
     *KEYS,
+    *(Path("a/b"), UUID(int=7), ip_network("192.0.2.0/24"), slice(1, None)),
     *(float("nan"), Decimal("sNaN"), bytearray(b"ab"), [1, 2, 3, 4], [1, 2, 3, 2**63], [1, 2, 3, True], [0.5, 1.5, -0.0, float("nan")], [1, 2, 3, 4.0]),
     *({1: "a", (2, 3): {4}, None: []}, Counter("abca"), OrderedDict(b=1, a=2), defaultdict(list, a=[1]), defaultdict(None), deque([1, 2], 5), deque()),
 ]

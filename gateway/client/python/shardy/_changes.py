@@ -1,0 +1,97 @@
+"""Finds in the text of a program which settings it may change, and which a job must determine for itself."""
+
+import ast
+import functools
+import re
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+
+from ._source import parse
+
+_MUTATORS = frozenset("add append clear discard extend insert pop remove setdefault update".split())
+_SETTER = re.compile("set|config|register|enable|disable|use")
+_UNSEEDED = re.compile(r"[\w.]*\b(Random|default_rng|RandomState)\(\)")
+
+
+@dataclass
+class Changes:
+    assigned: set[str] = field(default_factory=set)  # the attributes that are assigned, on whatever object
+    # For each imported package, the dotted names below it that the program will "assign", "mutate" or "call".
+    paths: dict[str, list[tuple[str, str]]] = field(default_factory=dict)
+    # The globals that are definitions, or depend on optional imports, on the file's location or on entropy.
+    computed: set[str] = field(default_factory=set)
+
+
+@functools.lru_cache(maxsize=256)
+def changes_in(texts: tuple[str, ...]) -> Changes:
+    """Examine a file, or the cells of a notebook."""
+    tree = ast.Module(body=[node for text in texts for node in _statements(text)], type_ignores=[])
+    nodes = list(ast.walk(tree))
+    imported = dict(_imported(nodes))
+    changes = Changes(computed=_computed(tree))
+    for node in nodes:
+        if isinstance(node, ast.Global):
+            changes.computed -= set(node.names)
+        for action, target in _actions(node):
+            path = ast.unparse(target).partition("[")[0]
+            root, dot, rest = path.partition(".")
+            if action == "assign":
+                changes.assigned.add(path.rpartition(".")[2])
+            if root in imported:
+                package = imported[root].partition(".")[0]
+                changes.paths.setdefault(package, []).append((action, imported[root] + dot + rest))
+    return changes
+
+
+@functools.lru_cache(maxsize=256)
+def _statements(text: str) -> list[ast.stmt]:
+    try:
+        return parse(text).body
+    except (SyntaxError, ValueError):  # A notebook also remembers the cells that did not compile.
+        return []
+
+
+def _imported(nodes: list[ast.AST]) -> Iterator[tuple[str, str]]:
+    for node in nodes:
+        if isinstance(node, ast.Import):
+            for alias in node.names:
+                top = alias.name.partition(".")[0]
+                yield (alias.asname, alias.name) if alias.asname else (top, top)
+        elif isinstance(node, ast.ImportFrom):
+            yield from ((alias.asname or alias.name, f"{node.module}.{alias.name}") for alias in node.names)
+
+
+def _actions(node: ast.AST) -> Iterator[tuple[str, ast.expr]]:
+    match node:
+        case ast.Attribute(ctx=ast.Store()):
+            yield "assign", node
+        case ast.Call(func=ast.Name(id="setattr"), args=[owner, ast.Constant(value=str(name)), _]):
+            yield "assign", ast.Attribute(value=owner, attr=name)
+        case ast.Call(func=ast.Attribute(value=owner, attr="seed")):
+            yield "assign", owner
+        case ast.Subscript(ctx=ast.Store() | ast.Del()):
+            yield "mutate", node.value
+        case ast.Call(func=ast.Attribute(value=owner, attr=name)) if name in _MUTATORS:
+            yield "mutate", owner
+        case ast.Call(func=ast.Attribute(attr=name) | ast.Name(id=name)) if _SETTER.match(name):
+            yield "call", node.func
+
+
+def _computed(tree: ast.Module) -> set[str]:
+    computed: set[str] = set()
+    located = {"__file__", "__path__", "resources"}
+    for statement in tree.body:
+        if isinstance(statement, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
+            computed.add(statement.name)
+            continue
+        nodes = list(ast.walk(statement))
+        names = [node for node in nodes if isinstance(node, ast.Name)]
+        stored = {name.id for name in names if isinstance(name.ctx, ast.Store)}
+        if isinstance(statement, ast.Try) and (imported := dict(_imported(nodes))):
+            computed.update(stored, imported)
+        elif isinstance(statement, ast.Assign | ast.AnnAssign) and statement.value:
+            if any(name.id in located for name in names):
+                located |= stored
+            elif isinstance(statement.value, ast.Call) and _UNSEEDED.fullmatch(ast.unparse(statement.value)):
+                computed |= stored
+    return computed | located

@@ -1,0 +1,272 @@
+"""Sends the state that a fresh import in the job would lack.
+
+The client cannot tell which values have changed since a module was imported. For the user's own modules it therefore
+sends every variable that the function's code can reach by name, and no other, because the others may be secret. For a
+library it sends what the text of the program changes, and the settings in _library_state.
+"""
+
+import enum
+import functools
+import importlib.util
+import linecache
+import sys
+import types
+from collections.abc import Callable, Collection, Iterable
+from typing import TYPE_CHECKING, Any
+
+from . import _layout
+from ._changes import Changes, changes_in
+from ._library_state import LIBRARY_SETTINGS
+from ._modules import is_importable, is_own
+from ._source import names_in, notebook_cells
+
+if TYPE_CHECKING:
+    from ._capture import Capture
+
+_COMPUTED_ACCESS = frozenset({"getattr", "vars", "__dict__", "attrgetter"})
+_PROCESS_MODULES = ("os", "sys", "logging", "tempfile", "multiprocessing", "random", "shardy")
+_ABSENT = object()
+
+
+class ModuleState:
+    """Follows the code that one Capture sends, and adds the steps for the settings that it needs."""
+
+    def __init__(self, capture: "Capture") -> None:
+        self._capture = capture
+        self._mentioned: set[str] = set()
+        self._waiting: dict[str, list[Callable[[], object]]] = {}  # by the word that starts them
+        self._reached: dict[int, object] = {}  # by id
+        self._sent: set[tuple[int, str]] = set()  # the id of an owner, and an attribute
+        self._libraries: list[str] = []
+        self._files: dict[str, Changes] = {"": changes_in(notebook_cells())}
+        self._read(getattr(sys.modules.get("__main__"), "__file__", None) or "")
+
+    def start(self) -> None:
+        """Add the settings that can affect any function."""
+        self.add_library("decimal")
+        self.add_library("sys")
+
+    def is_assigned(self, name: str) -> bool:
+        return any(name in changes.assigned for changes in self._files.values())
+
+    def is_replaced(self, module: str, name: str) -> bool:
+        """Report whether the program gives a library's variable another value."""
+        paths = (path for changes in self._files.values() for path in changes.paths.get(module.partition(".")[0], ()))
+        return (id(sys.modules[module]), name) in self._sent or ("assign", f"{module}.{name}") in paths
+
+    def has_reached(self, module: object) -> bool:
+        return id(module) in self._reached
+
+    def when_mentioned(self, words: Collection[str], action: Callable[[], object]) -> None:
+        """Run the action once if any code that the job can reach mentions one of the words."""
+        pending = [action]
+
+        def once() -> None:
+            if pending:
+                self._capture.later(pending.pop())
+
+        for word in words:
+            if word in self._mentioned:
+                once()
+            else:
+                self._waiting.setdefault(word, []).append(once)
+
+    def mention(self, words: Iterable[str]) -> None:
+        for word in words:
+            self._mentioned.add(word)
+            for action in self._waiting.pop(word, ()):
+                action()
+
+    def add_code(self, function: types.FunctionType) -> None:
+        """Take note of a function that runs in the job, however it gets there."""
+        names = names_in(function.__code__)
+        self.mention(names.words)
+        module = str(function.__globals__.get("__name__"))
+        if is_own(module) or not is_importable(module):
+            self._read(function.__code__.co_filename)
+        for name in names.imports:
+            package = function.__globals__.get("__package__")
+            if len(name) - len(name.lstrip(".")) <= len(package.split(".") if package else ()):
+                self.reach(sys.modules.get(importlib.util.resolve_name(name, package)))
+        for name in names.passed:
+            owner = function.__globals__.get(name)
+            if isinstance(owner, types.ModuleType) and is_own(owner.__name__):
+                self.when_mentioned(_COMPUTED_ACCESS, functools.partial(self._send_all, owner))
+
+    def reach(self, value: Any) -> None:
+        """Follow a module, a class or a function that the job gets from an import."""
+        if id(value) in self._reached or value is None:
+            return
+        if isinstance(value, types.ModuleType) and not self._capture.can_import(value.__name__):
+            return
+        self._reached[id(value)] = value
+        self._capture.later(lambda: self._follow(value))
+
+    def _follow(self, value: Any) -> None:
+        if isinstance(value, types.ModuleType):
+            self._follow_module(value)
+        elif isinstance(value, type):
+            self._follow_class(value)
+        elif isinstance(value, types.FunctionType):
+            self._follow_function(value)
+        elif isinstance(value, property):
+            self._reach_code((value.fget, value.fset, value.fdel))
+        elif isinstance(value, classmethod | staticmethod | types.MethodType):
+            self.reach(value.__func__)
+        elif isinstance(value, functools.partial):
+            self._reach_code((value.func, *value.args))
+        else:  # A decorator's instance has the function among its attributes.
+            self._reach_code((type(value), *_layout.dict_of(value).values()))
+
+    def _reach_code(self, values: Iterable[Any]) -> None:
+        for value in values:
+            if _is_code(value):
+                self.reach(value)
+
+    def _follow_module(self, module: types.ModuleType) -> None:
+        if not is_own(module.__name__):
+            self.add_library(module.__name__)
+            return
+        self.reach(sys.modules.get(module.__name__.rpartition(".")[0]))
+        for name in list(vars(module)):
+            self.when_mentioned((name,), functools.partial(self._send_variable, module, name))
+
+    def _follow_class(self, cls: type) -> None:
+        self.reach(sys.modules.get(cls.__module__))
+        if not is_own(cls.__module__):
+            return
+        self._reach_code(cls.__bases__)
+        for name, value in list(vars(cls).items()):
+            if _is_from_script(value) or (callable(value) and self.is_assigned(name)):
+                self._send(cls, name, value)
+            elif _is_code(value):
+                self.reach(value)
+            elif not (name[0] == name[-1] == "_" or name == "_abc_impl" or isinstance(cls, enum.EnumMeta)):
+                self.when_mentioned((name, *_COMPUTED_ACCESS), functools.partial(self._send, cls, name, value))
+
+    def _follow_function(self, function: types.FunctionType) -> None:
+        self.reach(vars(function).get("__wrapped__"))
+        module = sys.modules.get(function.__globals__.get("__name__", ""))
+        self.reach(module)
+        if module is functools and "registry" in vars(function) and self._capture.has_name(function):
+            for kind, implementation in vars(function)["registry"].items():
+                if _is_from_script(implementation):
+                    self._capture.bind(function.__qualname__, "register", function, kind, implementation)
+                else:
+                    self.reach(implementation)
+        if module is None or not is_own(module.__name__):
+            return
+        self.add_code(function)
+        if "globals" in names_in(function.__code__).loaded:
+            self._send_all(module)
+        self._reach_code(cell.cell_contents for cell in function.__closure__ or () if cell != types.CellType())
+        for name, value in list(vars(function).items()):
+            if not name.startswith("__") and not callable(value):
+                self._send(function, name, value)
+        # A default may be the same object as a variable of the module, which is replaced.
+        variables = {id(value) for value in vars(module).values() if _is_mutable(value)}
+        keywords = function.__kwdefaults__ or {}
+        for name, values in (("__defaults__", function.__defaults__ or ()), ("__kwdefaults__", keywords.values())):
+            self._reach_code(values)
+            if not variables.isdisjoint(map(id, values)):
+                self._send(function, name, getattr(function, name))
+
+    def _send_all(self, module: types.ModuleType) -> None:
+        for name in list(vars(module)):
+            self._send_variable(module, name)
+
+    def _send_variable(self, module: types.ModuleType, name: str) -> None:
+        value = vars(module).get(name, _ABSENT)
+        if value is _ABSENT or name.startswith("__") or not self._capture.can_import(module.__name__):
+            return
+        computed = name in self._read(vars(module).get("__file__") or "").computed
+        # Settings that were read from a file beside the module can have been changed like any others.
+        computed = computed and not isinstance(value, dict | list | set)
+        is_default = computed or isinstance(value, types.ModuleType) or type(value) is object
+        if is_default and not self.is_assigned(name) and not _is_from_script(value):
+            self.reach(value)
+        else:
+            self._send(module, name, value)
+
+    def _send(self, owner: Any, name: str, value: object) -> None:
+        if (id(owner), name) in self._sent or not self._capture.has_name(owner):
+            return
+        self._sent.add((id(owner), name))
+        place = f"{owner.__name__}.{name}"
+        if problem := self._capture.problem(value):
+            # The job's import makes its own lock or connection, but other settings may be stored beside one.
+            if isinstance(value, dict | list) or is_own(type(value).__module__) or _is_from_script(value):
+                self._capture.omit(place, problem)
+            self.reach(value)
+        else:
+            self._capture.bind(place, "setting", owner, name, value, False)
+
+    def add_library(self, module: str) -> None:
+        top = module.partition(".")[0]
+        if top in self._libraries or top not in sys.modules or is_own(top) or not self._capture.can_import(top):
+            return
+        self._libraries.append(top)
+        if top not in sys.stdlib_module_names and top not in ("numpy", "shardy"):
+            self.mention(["fields"])  # The package may inspect dataclasses.
+        for changes in list(self._files.values()):
+            self._apply(changes, top)
+        if setting := LIBRARY_SETTINGS.get(top):
+            value = setting.read(sys.modules[top])
+            send = functools.partial(self._capture.bind, f"the settings of {top}", "library", top, value)
+            if value == setting.default:  # The job must still undo the changes of each call.
+                self.when_mentioned(setting.words, send)
+            else:
+                send()
+
+    def _read(self, filename: str) -> Changes:
+        if filename not in self._files:
+            self._files[filename] = changes_in(("".join(linecache.getlines(filename)),))
+            for library in self._libraries:
+                self._apply(self._files[filename], library)
+        return self._files[filename]
+
+    def _apply(self, changes: Changes, library: str) -> None:
+        for action, path in () if library in _PROCESS_MODULES else changes.paths.get(library, ()):
+            if action == "assign" or library not in (*sys.stdlib_module_names, "numpy", "PIL"):
+                self._capture.later(functools.partial(self._send_path, action, path))
+
+    def _send_path(self, action: str, path: str) -> None:
+        module, _, rest = path.partition(".")
+        while "." in rest and f"{module}.{rest.partition('.')[0]}" in sys.modules:
+            name, _, rest = rest.partition(".")
+            module += "." + name
+        root: Any = sys.modules.get(module)
+        value: Any = functools.reduce(lambda owner, name: getattr(owner, name, _ABSENT), rest.split("."), root)
+        if value is _ABSENT or isinstance(value, types.ModuleType) or (id(root), rest) in self._sent:
+            return
+        if action == "call":
+            self._send_effects(value, path)
+        elif action == "assign" or isinstance(value, dict | list | set):
+            self._sent.add((id(root), rest))
+            if problem := self._capture.problem((root, value)):
+                self._capture.omit(path, problem)
+            else:
+                self._capture.bind(path, "setting", root, rest, value, action == "mutate")
+
+    def _send_effects(self, setter: object, path: str) -> None:
+        """Send the variables that a library's function, such as set_precision, changes directly."""
+        if isinstance(setter, types.MethodType):
+            for name in names_in(setter.__code__).words:
+                if name in _layout.dict_of(setter.__self__) and not _layout.pickling_hooks(type(setter.__self__)):
+                    self._send_path("assign", f"{path.rpartition('.')[0]}.{name}")
+        elif isinstance(setter, types.FunctionType):
+            names = names_in(setter.__code__)
+            for name in (*names.stored, *names.loaded):
+                self._send_path("assign" if name in names.stored else "mutate", f"{setter.__module__}.{name}")
+
+
+def _is_code(value: object) -> bool:
+    return callable(value) or hasattr(type(value), "__get__")
+
+
+def _is_mutable(value: object) -> bool:
+    return not callable(value) and (isinstance(value, dict | list | set) or type(value).__module__ != "builtins")
+
+
+def _is_from_script(value: object) -> bool:
+    return isinstance(value, types.FunctionType) and value.__globals__.get("__name__") in ("__main__", "__mp_main__")

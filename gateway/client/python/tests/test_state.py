@@ -1,0 +1,139 @@
+"""Tests what a function sends, and that the calls of one batch share no state. The job's code runs natively."""
+
+import collections
+import dataclasses
+import functools
+import importlib
+import subprocess
+import sys
+import unittest
+from collections.abc import Callable, Iterable
+from typing import Any
+from unittest import mock
+
+from shardy import _calls, _codec, _installed, _job, _notices, _outcomes, _pages, _runtime
+
+from . import deployment
+
+
+def prepare(function: Callable[..., Any]) -> _calls.Function:
+    provided = sys.stdlib_module_names
+    return _calls.Function(_calls.Preparer(provided, _installed.Installed(provided, {})), function)
+
+
+def sent_bytes(function: Callable[..., Any], *args: object) -> bytes:
+    prepared = prepare(function)
+    argument = prepared.argument(args, {})
+    setup = prepared.setup()
+    return _codec.encode((argument, setup.steps, setup.function, setup.code.large_steps))
+
+
+def run_batch(function: Callable[..., Any], items: Iterable[Any]) -> tuple[list[Any], _notices.Notes]:
+    prepared = prepare(function)
+    arguments = [prepared.argument((item,), {}) for item in items]
+    setup = prepared.setup()
+    settings = {
+        "sources": [(source.text, source.nesting) for source in setup.code.sources],
+        "large_steps": len(setup.code.large_steps),
+        "modules": [name.removesuffix(".py") for name, _ in setup.code.files],
+        "traits": (),
+        "packages": (),
+        "seeds": (0, 0),
+        "log_level": 0,
+        "recursion_limit": 0,
+        "page_bytes": 1 << 24,
+    }
+    files = {**_runtime._support_files(), **dict(setup.code.files), _job.CODE_FILE: _codec.encode(settings)}
+    files.update((f"{_job.CODE_FILE}{at}", step) for at, step in enumerate(setup.code.large_steps))
+    root = deployment.directory()
+    (root / "shardy").mkdir()
+    for name, data in files.items():
+        (root / name).write_bytes(data)
+    chunk = _codec.encode((0, [(setup.steps, b"", setup.function, list(range(len(arguments))), arguments)]))
+    output = subprocess.check_output([sys.executable, "-B", _runtime.MAIN], cwd=root, input=chunk)
+    results, notes, _ = _notices.split_notes(_pages.read_page(output)[0], len(arguments))
+    values, errors = _outcomes.split_output(results, len(arguments))
+    for error in errors.values():
+        raise _outcomes.remote_error(error, "a call", "", setup, ())
+    return [_outcomes.decode_value(value, setup, ()) if type(value) is bytes else value for value in values], notes
+
+
+class StateTest(unittest.TestCase):
+    def module(self, source: str) -> Any:
+        root = deployment.directory()
+        (root / "own_module.py").write_text(source)
+        self.addCleanup(sys.modules.pop, "own_module")
+        with mock.patch.object(sys, "path", [str(root), *sys.path]):
+            return importlib.import_module("own_module")
+
+    def test_late_changes_to_a_large_value_are_undone(self) -> None:
+        def work(rows: list[list[int]], n: int) -> int:
+            if n % 7 == 6:
+                rows[n].append(n)
+            return sum(map(len, rows))
+
+        values, notes = run_batch(functools.partial(work, [[] for _ in range(3000)]), range(40))
+        self.assertEqual(values, [int(n % 7 == 6) for n in range(40)])
+        self.assertNotIn("global", notes)
+
+    def test_large_value_that_is_only_read_is_built_once(self) -> None:
+        class Table(list[int]):
+            def __setstate__(self, _: object) -> None:
+                vars(sys)["builds"] = vars(sys).get("builds", 0) + 1
+
+        table = Table(range(10_000))
+        vars(table)["name"] = "squares"
+        self.assertEqual(run_batch(lambda n: table[n] * vars(sys)["builds"], range(20))[0], list(range(20)))
+
+    def test_globals_defaults_and_library_settings_start_again(self) -> None:
+        module = self.module(
+            "import decimal\n"
+            "total = 0\n"
+            "numbers = (n for n in range(100))\n"
+            "class Node:\n"
+            "    count = 0\n"
+            "def work(n, seen=[]):\n"
+            "    global total\n"
+            "    total += 1\n"
+            "    Node.count += 1\n"
+            "    seen.append(n)\n"
+            "    decimal.getcontext().prec += 1\n"
+            "    return total, Node.count, len(seen), decimal.getcontext().prec, next(numbers)\n"
+        )
+        module.total = 10
+        values, notes = run_batch(module.work, range(6))
+        self.assertEqual(values, [(11, 1, 1, 29, 0)] * 6)
+        self.assertEqual(set(notes["global"]), {"total", "Node.count", "a default of work", "numbers"})
+
+    def test_only_reachable_variables_of_a_module_are_sent(self) -> None:
+        module = self.module("KEY = UNIT = ''\ndef unit():\n    return UNIT\n")
+        module.KEY = "private"
+        module.UNIT = "public"
+        for function in (module.unit, lambda: module.UNIT):
+            self.assertIn(b"public", sent_bytes(function))
+            self.assertNotIn(b"private", sent_bytes(function))
+
+    def test_withheld_attribute_is_never_sent(self) -> None:
+        hooks = {
+            "__getstate__": lambda self: {"shown": self.shown},
+            "__reduce__": lambda self: (type(self), (), {"shown": self.shown}),
+        }
+        bases = object, dict, list, str, Exception, collections.OrderedDict, dataclasses.make_dataclass("Data", [])
+        for name, hook in hooks.items():
+            for base in bases:
+                value = type("Holder", (base,), {name: hook, "method": lambda self: 0})()
+                vars(value).update(shown="public", hidden="private")
+                for data in (sent_bytes(len, [value]), sent_bytes(value.method), sent_bytes(lambda v=value: v)):
+                    self.assertEqual((b"public" in data, b"private" in data), (True, False), (name, base))
+
+    def test_long_chain_keeps_its_links(self) -> None:
+        class Node:
+            def __init__(self, following: Any) -> None:
+                self.following = following
+
+        first = last = Node(None)
+        for _ in range(2999):
+            first = Node(first)
+        last.following = first
+        node = start = run_batch(lambda node: node, [first])[0][0]
+        self.assertEqual([(node := node.following) is start for _ in range(3000)], [False] * 2999 + [True])
