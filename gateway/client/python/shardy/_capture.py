@@ -6,6 +6,7 @@ globals, free variables and defaults. Another class travels as its bases and att
 
 import collections
 import contextlib
+import copyreg
 import dataclasses
 import enum
 import functools
@@ -110,7 +111,16 @@ class Capture:
             self._known[id(makes)] = index, makes
             if _can_return(makes):
                 self.classes[index] = makes
+            if isinstance(makes, type):
+                self._reducer(makes)
         return index
+
+    def _reducer(self, cls: type) -> None:
+        """Repeat the program's own registration with copyreg, which results and copies in the job depend on."""
+        reducer = copyreg.dispatch_table.get(cls)
+        module = str(getattr(reducer, "__module__", "builtins"))
+        if self._state and (is_own(module) or not is_importable(module)):
+            self.bind_if_possible(f"the reducer of {cls.__qualname__}", "constant", copyreg.pickle, (cls, reducer))
 
     def bind(self, place: str, *step: object) -> None:
         """Add a step that stores a value of the user's, once the definitions in it are complete."""

@@ -87,7 +87,7 @@ class PickleTest(unittest.TestCase):
         ]
         setup = _calls.Setup(_calls.Code("f", (), (), (), frozenset()), (), b"", {})
         for name in ("Custom", *_outcomes._CATCHABLE):
-            description = (name, [name], "text", _codec.encode((2, "text")), "traceback", {})
+            description: object = (name, [name], "text", _codec.encode((2, "text")), "traceback", {})
             errors.append(_outcomes.remote_error(description, "f(1)", "j", setup, ()))
         for error in errors:
             with self.subTest(kind=type(error)):
