@@ -1,6 +1,8 @@
 """Turns calls into the data that jobs receive. It needs no connection."""
 
+import contextlib
 import functools
+import importlib
 import reprlib
 import sys
 import warnings
@@ -9,7 +11,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from ._capture import Capture
+from ._choice import BASE
 from ._codec import EncodeError, encode
+from ._compounds import COMPOUNDS
 from ._errors import PlatformWarning, TransferError
 from ._installed import Installed
 from ._job import SEPARATE
@@ -25,6 +29,8 @@ MAX_NAME_STEP = 256  # A step up to this size may name a library's function, suc
 MAX_ARGUMENT_STEPS = 256
 MAX_ARGUMENT_BYTES = 12 << 20  # Larger arguments are shared data, because they do not fit into a chunk.
 
+_VALUE_LIBRARIES = sorted({compound.module for compound in COMPOUNDS.values()} | {"pandas", "sympy"})
+
 
 @dataclass(frozen=True)
 class Code:
@@ -35,8 +41,9 @@ class Code:
     large_steps: tuple[bytes, ...]
     files: tuple[tuple[str, bytes], ...]  # the user's own modules
     traits: frozenset[str]
-    installed: frozenset[str] = frozenset()  # the top-level modules for which installed packages are sent
+    installed: frozenset[str] = frozenset()  # the top-level modules of packages that the base runtime lacks
     log_level: int = 0
+    runtime: str = BASE
 
 
 @dataclass(frozen=True)
@@ -55,7 +62,6 @@ class Preparer:
 
     def __init__(self, provided: Collection[str], installed: Installed, initializer: object = None) -> None:
         self.modules = Modules(provided, installed)
-        self.has_numpy = "numpy" in provided
         self.installed = installed
         self.initializer = initializer
         self._warned: set[str] = set()
@@ -73,6 +79,7 @@ class Function:
     def __init__(self, preparer: Preparer, function: Callable[..., object]) -> None:
         self._preparer = preparer
         self._files: Files = {}
+        self._imports: set[str] = set()  # top-level modules
         self._traits = frozenset[str]()
         self._large_arguments: list[bytes] = []  # They end the large steps, and have negative indexes.
         self._capture = Capture(preparer.modules, self._require)
@@ -99,7 +106,6 @@ class Function:
                 return only
         try:
             data = self._capture.encode_arguments((args, kwargs))
-            self._check_arrays([data])
             if len(data) > MAX_ARGUMENT_BYTES:
                 keywords = {name: self._separate(value) for name, value in kwargs.items()}
                 data = SEPARATE + encode((list(map(self._separate, args)), keywords))
@@ -112,13 +118,15 @@ class Function:
         capture = self._capture
         self._preparer.warn_once(capture.omissions)
         if self._setup is None or len(self._setup.steps) != len(capture.steps):
+            (*steps, initializer, function), large = _divide([*capture.steps, self._initializer, self._function])
             try:
-                self._check_arrays([self._function, *capture.steps])
+                code = self._code((*large, *self._large_arguments))
             except EncodeError as error:
                 raise TransferError(f"{self.name} cannot run in a job: {error}") from None
-            (*steps, initializer, function), large = _divide([*capture.steps, self._initializer, self._function])
+            self._preparer.installed.announce(code.installed, code.runtime)
+            self._import_value_types()
             self._setup = Setup(
-                code=self._code((*large, *self._large_arguments)),
+                code=code,
                 steps=tuple(steps),
                 function=function,
                 classes=dict(capture.classes),
@@ -141,6 +149,7 @@ class Function:
             traits=traits,
             installed=installed,
             log_level=log_level() if "logging" in traits else 0,
+            runtime=self._preparer.installed.runtime(installed),
         )
 
     def _separate(self, argument: object) -> bytes | int:
@@ -155,14 +164,17 @@ class Function:
     def _require(self, module: str, required: bool) -> None:
         self._files.update(self._preparer.modules.files_for(module, required))
         self._traits |= own_traits(module.encode())
+        self._imports.add(module.partition(".")[0])
 
-    def _check_arrays(self, encodings: Sequence[bytes]) -> None:
-        if not self._preparer.has_numpy and "numpy" in sys.modules and any(_ARRAY in data for data in encodings):
-            raise EncodeError("the job's interpreter lacks numpy, which a NumPy array or scalar needs; convert it with tolist()")
-
-
-# Every encoding of a NumPy value begins with these bytes.
-_ARRAY = b"ct\x05\0\0\0" + encode("ndarray")
+    def _import_value_types(self) -> None:
+        """Import the libraries of values that the function imports only when it runs, because a result cannot."""
+        for library in _VALUE_LIBRARIES:
+            top, _, submodule = library.partition(".")
+            if library in sys.modules or top not in self._imports:
+                continue
+            if not submodule or any(submodule in source.attribute_names for source in self._capture.sources):
+                with contextlib.suppress(ImportError):  # The function may return only built-in types.
+                    importlib.import_module(library)
 
 
 def _divide(steps: Sequence[bytes]) -> tuple[tuple[bytes | int, ...], tuple[bytes, ...]]:

@@ -87,7 +87,7 @@ class Capture:
         encoder = Encoder(self._describe, numbers)
         data = encoder.encode(value)
         for library in encoder.libraries:
-            if library == "mpmath":  # The runtime has the others, or lacks them for good.
+            if not self._modules.in_base_runtime(library):
                 self._describe(sys.modules[library])
             if self._state:
                 self._state.add_library(library)
@@ -376,7 +376,7 @@ class Capture:
         if not isinstance(parts, str):
             self._constructions += _objects.runs_code(value, parts)
             return parts
-        step = self._by_name(value, getattr(value, "__module__", None), parts)
+        step = self._by_name(value, getattr(value, "__module__", None) or _module_with(value, parts), parts)
         if step is None:
             raise EncodeError(f"a {type_name(value)} travels as the name {parts!r}; define it in an importable module")
         return step
@@ -399,10 +399,19 @@ def _is_named(value: object, module: str, path: str) -> bool:
     return found is value or (isinstance(value, _METHODS) and found == value)
 
 
+def _module_with(value: object, name: str) -> str:
+    """Return the first module that has the value under a name, or "". SciPy's functions do not know theirs."""
+    for module, loaded in list(sys.modules.items()):
+        if type(loaded) is types.ModuleType and vars(loaded).get(name) is value and is_importable(module):
+            return module
+    return ""
+
+
 def _can_return(value: Any) -> bool:
     """Report whether a result may refer to an object. The program may call it, so most library functions are out."""
     if isinstance(value, types.FunctionType):
-        return "<" not in value.__qualname__ and (is_own(value.__module__) or not is_importable(value.__module__))
+        module = str(value.__module__)
+        return "<" not in value.__qualname__ and (is_own(module) or not is_importable(module))
     if isinstance(value, types.BuiltinFunctionType):
         return value.__module__ == "math" or value in (abs, len, max, min, sum)
     return isinstance(value, type | re.Pattern | logging.Logger) or type_name(value) in ("object", "numpy.ufunc")

@@ -15,6 +15,7 @@ from typing import Any, ParamSpec, TypeVar
 
 from ._batching import MAX_SIZE
 from ._calls import Function, Preparer, Setup
+from ._choice import RUNTIME_OF
 from ._client import Client
 from ._future import Future
 from ._hold import HOLD_SECONDS, check_hold
@@ -81,7 +82,10 @@ class Executor(concurrent.futures.Executor):
         self._client, self._owns_client = client or Client(), client is None
         channel = self._client._channel
         runtime = Runtime(channel, options or Options(), memory_bytes)
-        installed = Installed(runtime.provides, read_packages(packages, runtime.provides))
+        listed = read_packages([name for name in packages if name not in RUNTIME_OF], runtime.provides)
+        installed = Installed(runtime.provides, listed, runtime.catalog)
+        for module in RUNTIME_OF.keys() & packages:
+            installed.request(module)
         initialize = None if initializer is None else functools.partial(initializer, *initargs)
         calls = max_tasks_per_child or MAX_SIZE
         self._max_workers = max_workers or os.cpu_count() or 1  # Programs read this attribute of ProcessPoolExecutor.

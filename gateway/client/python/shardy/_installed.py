@@ -1,57 +1,106 @@
-"""Selects the installed packages that an executor's functions import."""
+"""Decides for the packages that an executor's functions import whether they are sent or come with a runtime."""
 
-from collections.abc import Collection
+import logging
+import re
+from collections.abc import Callable, Collection
 
+from ._choice import BASE, INCIDENTAL, RUNTIME_OF, Catalog, choose
+from ._codec import EncodeError
 from ._errors import TransferError
 from ._native import ADVICE, NativeImports, refusal
 from ._packages import Files, read_installed, top_module, without_native
 from ._traits import package_traits
 
+_RUNTIME_IMPORT = re.compile(rf"\n(?:import|from) (?:[\w. ]+, *)*(?:{'|'.join(RUNTIME_OF)})\b".encode())
+
+log = logging.getLogger("shardy.packages")
+_announced: set[str] = set()
+
 
 class Installed:
-    """The packages of one executor. Only one thread at a time may call problem, which never changes earlier entries."""
+    """The packages of one executor. Any thread may call files, and only one at a time the other methods.
 
-    def __init__(self, provided: Collection[str], listed: Files) -> None:
+    provided names the modules of the base runtime. runtimes returns the others, and receives a module to look for.
+    """
+
+    def __init__(
+        self, provided: Collection[str], listed: Files, runtimes: Callable[[str], Catalog] = lambda _: {}
+    ) -> None:
         self.listed = frozenset(map(top_module, listed))  # the modules in the argument packages
         self.refusals: dict[str, str] = {}  # by module
         self._provided = self.listed.union(provided)
-        # The keys are top-level modules, and "" stands for the listed packages.
-        self._files = {"": listed}
-        self._traits = {"": _traits(listed)}
+        self._runtimes = runtimes
+        self._catalog = {BASE: frozenset(provided)}
+        self._requested: set[str] = set()  # the modules that the runtime of every function must provide
+        # The keys are top-level modules, and "" stands for the listed packages. An entry never changes.
+        self._files: dict[str, Files] = {}
+        self._modules: dict[str, set[str]] = {}  # the top-level modules in the files
+        self._traits: dict[str, frozenset[str]] = {}
         self._imports: dict[str, NativeImports] = {}
+        self._add("", listed)
 
-    def problem(self, module: str) -> str:
-        """Say why an installed module cannot run in a job, or return ""."""
+    def in_runtime(self, top: str) -> bool:
+        self._catalog.update(self._runtimes(top))
+        return any(top in provides for provides in self._catalog.values())
+
+    def request(self, top: str) -> None:
+        """Give every function a runtime that has the module."""
+        if not self.in_runtime(top):
+            raise TransferError(refusal(top, top))
+        self._requested.add(top)
+
+    def needs(self, module: str) -> set[str]:
+        """Return the top-level modules that must be sent or provided for importing a module, or raise EncodeError."""
         top = module.partition(".")[0]
-        if top not in self._files and top not in self.refusals:
+        key = "" if top in self.listed else top
+        if key not in self._files and top not in self.refusals and (top in INCIDENTAL or not self.in_runtime(top)):
             self._read(top)
-        if top in self.refusals:
-            return self.refusals[top]
-        if top in self._imports and (needed := self._imports[top].needed_by(module)):
-            self.refusals[module] = refusal(top, needed)
-        return self.refusals.get(module, "")
+        if key not in self._files and self.in_runtime(top):
+            return {top}
+        if key not in self._files:
+            raise EncodeError(self.refusals[top])
+        found = {top} - self.listed
+        for native in self._imports[key].needed_by(module) if key in self._imports else ():
+            if not self.in_runtime(native):
+                self.refusals[module] = refusal(top, native)
+                raise EncodeError(self.refusals[module])
+            found.add(native)
+        return found
+
+    def runtime(self, modules: Collection[str]) -> str:
+        """Return the runtime for the results of needs. The base runtime serves all code that needs no other."""
+        wanted = self._requested.union(modules).difference(self._files)
+        return choose(self._catalog, wanted) if wanted else BASE
 
     def files(self, modules: Collection[str]) -> Files:
-        """Return the files of the listed packages, and of top-level modules that have no problem."""
-        return {name: data for top in ("", *sorted(modules)) for name, data in self._files[top].items()}
+        """Return the files of the listed packages and of the top-level modules."""
+        return {name: data for top in ("", *sorted(modules)) for name, data in self._files.get(top, {}).items()}
 
     def traits(self, modules: Collection[str]) -> frozenset[str]:
-        return self._traits[""].union(*(self._traits[top] for top in modules))
+        tops = self._requested.union(modules)
+        return self._traits[""].union(*(self._traits.get(top, package_traits(top.encode())) for top in tops))
+
+    def announce(self, modules: Collection[str], runtime: str) -> None:
+        """Tell the user of each package that is sent without being listed, once in a process."""
+        sent = set[str]().union(*(self._modules.get(top, ()) for top in modules))
+        if new := sent - self._catalog[runtime] - _announced:
+            _announced.update(new)
+            log.warning("sending these installed packages, which workers can read: %s", ", ".join(sorted(new)))
 
     def _read(self, top: str) -> None:
         if top in ADVICE:
             self.refusals[top] = refusal(top, top)
             return
         try:
-            files = read_installed(top, self._provided)
+            self._add(top, read_installed(top, self._provided))
         except TransferError as error:
             self.refusals[top] = str(error)
-            return
-        self._traits[top] = _traits(files)
-        self._files[top] = without_native(files)
-        if len(self._files[top]) < len(files):  # Following the imports of a large package takes seconds.
-            self._imports[top] = NativeImports(files, self._provided)
 
-
-def _traits(files: Files) -> frozenset[str]:
-    return frozenset[str]().union(*(package_traits(data) for name, data in files.items() if name.endswith(".py")))
+    def _add(self, key: str, files: Files) -> None:
+        sources = {name: data for name, data in files.items() if name.endswith(".py")}
+        self._modules[key] = set(map(top_module, sources))
+        self._traits[key] = package_traits(b"\n".join(sources.values()))
+        self._files[key] = without_native(files)
+        # Following the imports of a large package takes seconds.
+        if len(self._files[key]) < len(files) or _RUNTIME_IMPORT.search(b"\n".join([b"", *sources.values()])):
+            self._imports[key] = NativeImports(files, self._provided)

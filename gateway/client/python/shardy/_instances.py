@@ -53,7 +53,7 @@ def is_users(definition: Any) -> bool:
 
 
 class ResultReader(Reader):
-    """sent has the definitions and constants of the call by step, and shipped the names of its files."""
+    """sent has the definitions and constants of the call by step, and shipped the names of its files and packages."""
 
     def __init__(self, sent: Mapping[int, Any], sources: Collection[Source], shipped: Collection[str]) -> None:
         self._sent = sent
@@ -73,7 +73,8 @@ class ResultReader(Reader):
             return type(None)
         file = module.replace(".", "/")
         is_shipped = f"{file}.py" in self._shipped or f"{file}/__init__.py" in self._shipped
-        found: Any = sys.modules.get(module) if is_shipped or module.partition(".")[0] in _RUNTIME_PACKAGES else None
+        top = module.partition(".")[0]
+        found: Any = sys.modules.get(module) if is_shipped or top in self._shipped or top in _RUNTIME_PACKAGES else None
         if name == ("re", "PatternError"):  # Older versions have only the other name.
             path = "error"
         for part in path.split("."):

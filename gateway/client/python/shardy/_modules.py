@@ -1,4 +1,4 @@
-"""Decides how each module reaches a job: in the runtime, in a listed package, or as one of the user's own files."""
+"""Decides how each module reaches a job: in a runtime, in a package, or as one of the user's own files."""
 
 import functools
 import importlib.machinery
@@ -10,11 +10,14 @@ from pathlib import Path
 
 from ._codec import EncodeError
 from ._installed import Installed
+from ._native import ADVICE, refusal
 from ._packages import Files
 from ._source import Import, imports_of, parse
 
 # A stamp identifies the version of a file or a directory: its path, its time of modification and its size.
 Stamp = tuple[str, int, int]
+
+_SITES = frozenset({"site-packages", "dist-packages"})
 
 
 def is_importable(name: str) -> bool:
@@ -34,7 +37,7 @@ def is_own(name: str) -> bool:
 @functools.lru_cache(maxsize=4096)
 def _is_own_path(top: str, location: str) -> bool:
     path = Path(location)
-    if {"site-packages", "dist-packages"} & set(path.parts) or path.is_relative_to(os.path.dirname(os.__file__)):
+    if _SITES & set(path.parts) or path.is_relative_to(os.path.dirname(os.__file__)):
         return False
     root = next((parent.parent for parent in path.parents if parent.name == top), path.parent)
     # "pip install --target" puts packages into any directory.
@@ -47,9 +50,11 @@ class Modules:
     def __init__(self, provided: Collection[str], installed: Installed) -> None:
         self._provided = frozenset(provided)
         self._installed = installed
-        self._packaged = installed.listed
         self._parsed: dict[str, tuple[Stamp, bytes, list[Import]]] = {}  # by path
         self._closures: dict[tuple[str, bool], tuple[list[Stamp], Files]] = {}
+
+    def in_base_runtime(self, name: str) -> bool:
+        return name.partition(".")[0] in self._provided
 
     def files_for(self, name: str, required: bool) -> Files:
         """Return the user's files that importing the module needs. If the import is required and would fail, raise EncodeError."""
@@ -62,18 +67,21 @@ class Modules:
 
     def _visit(self, name: str, required: bool, seen: set[tuple[str, bool]], stamps: list[Stamp], files: Files) -> None:
         top, parent = name.partition(".")[0], name.rpartition(".")[0]
-        if top == "shardy" or top in self._packaged or (name, required) in seen:
+        if top == "shardy" or (name, required) in seen:
             return
         seen.add((name, required))
         spec = _find_spec(top)
-        if top in self._provided and not (spec and _is_local(spec)):
+        is_local = spec is not None and _is_local(spec)
+        if top in self._provided and not is_local:
             return
-        if spec and _is_installed(spec):
-            problem = self._installed.problem(name)
-            if problem and required:
-                raise EncodeError(problem)
-            if not problem:
-                files[top + "/"] = b""  # This entry stands for the files of the installed package.
+        is_foreign = top in self._installed.listed or (spec is not None and _is_installed(spec))
+        # An optional import that fails here must not select a runtime in which it succeeds.
+        if is_foreign or (not is_local and (spec or required) and self._installed.in_runtime(top)):
+            try:
+                files.update((one + "/", b"") for one in self._installed.needs(name))  # These stand for packages.
+            except EncodeError:
+                if required:
+                    raise
             return
         if problem := _problem(top, spec) or _problem(name, spec := _find_spec(name)):
             if required:
@@ -135,19 +143,20 @@ def _locations(spec: importlib.machinery.ModuleSpec) -> list[str]:
 
 
 def _is_installed(spec: importlib.machinery.ModuleSpec) -> bool:
-    return any({"site-packages", "dist-packages"} & set(Path(path).parts) for path in _locations(spec))
+    return any(_SITES & set(Path(path).parts) for path in _locations(spec))
 
 
 def _is_local(spec: importlib.machinery.ModuleSpec) -> bool:
     """Report whether a module is the user's own, and not installed or part of the standard library."""
-    library = os.path.dirname(os.__file__) + os.sep
-    return spec.has_location and str(spec.origin).endswith(".py") and not str(spec.origin).startswith(library) and not _is_installed(spec)
+    return spec.has_location and _is_own_path(spec.name, str(spec.origin))
 
 
 def _problem(name: str, spec: importlib.machinery.ModuleSpec | None) -> str:
     """Say why a module that the runtime lacks cannot travel by itself, or return ""."""
     if name in sys.stdlib_module_names and not (spec and _is_local(spec)):
         return f"the module {name} is a part of the standard library that the job's interpreter lacks"
+    if spec is None and name in ADVICE:
+        return refusal(name, name)
     if spec is None:
         return f"the module {name} was not found; install it, or pass its directory or wheel in packages="
     if spec.origin is not None and not spec.origin.endswith(".py"):

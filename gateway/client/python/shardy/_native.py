@@ -9,9 +9,14 @@ from ._source import parse
 
 NATIVE = re.compile(r"\.(so(\.\d+)*|pyd|dll|dylib)$", re.IGNORECASE)
 
+_REBUILD = "have the operator replace the runtime with one from `cmd/python-runtime/build.sh`"
+
 # These packages are known to need their native code, which saves reading them.
 ADVICE = {
-    "pandas": "use pandas on the client, and pass columns as lists or NumPy arrays",
+    "numpy": f"convert its values with tolist(), or {_REBUILD}",
+    "PIL": _REBUILD,
+    "pandas": "run `cmd/python-runtime/build.sh --runtime python-pandas` in Shardy's repository; `shardy dev` finds "
+    "the runtime by itself, and an operator registers it with `shardy runtime add DIRECTORY`",
     "scipy": "use NumPy or the modules math and statistics in the function, or call SciPy on the client",
     "sklearn": "train the scikit-learn model on the client, export it to ONNX, and apply it with `shardy infer`",
     "tensorflow": "export the model to ONNX, and apply it with `shardy infer`",
@@ -22,7 +27,7 @@ ADVICE = {
 def refusal(package: str, needed: str) -> str:
     advice = ADVICE.get(needed, "use it only on the client, or use a pure-Python package in the function")
     detail = "" if needed == package else f" ({needed})"
-    return f"the package {package} needs native code{detail}, which a job cannot run: {advice}"
+    return f"the package {package} needs native code{detail}, which no runtime of the deployment has: {advice}"
 
 
 class NativeImports:
@@ -32,27 +37,29 @@ class NativeImports:
         self._files = files
         self._native = {name.partition(".")[0].replace("/", "."): name for name in files if NATIVE.search(name)}
         self._native |= {name: name for name in ADVICE if name not in provided}
-        self._pure: set[str] = set()
+        self._imports: dict[str, list[str]] = {}  # by module
 
-    def needed_by(self, module: str) -> str:
-        """Return a native file or package without which importing the module fails, or ""."""
+    def needed_by(self, module: str) -> Iterator[str]:
+        """Yield the native files and packages without which importing the module fails."""
         pending = [module]
         seen = set()
         for name in pending:
-            if name in seen or name in self._pure:
+            if name in seen:
                 continue
             seen.add(name)
-            parent = name.rpartition(".")[0]
-            path = name.replace(".", "/")
-            pending.append(parent)
-            if f"{path}/__init__.py" in self._files:
-                pending += _imports(self._files[f"{path}/__init__.py"], name)
-            elif f"{path}.py" in self._files:  # Cython and mypyc leave the source beside the native module.
-                pending += _imports(self._files[f"{path}.py"], parent)
+            pending.append(name.rpartition(".")[0])
+            if self._parse(name):  # Cython and mypyc leave the source beside the native module.
+                pending += self._imports[name]
             elif name in self._native:
-                return self._native[name]
-        self._pure |= seen
-        return ""
+                yield self._native[name]
+
+    def _parse(self, module: str) -> bool:
+        """Note the imports of a module, and report whether it has a source."""
+        path = module.replace(".", "/")
+        for file, package in ((f"{path}/__init__.py", module), (f"{path}.py", module.rpartition(".")[0])):
+            if module not in self._imports and file in self._files:
+                self._imports[module] = _imports(self._files[file], package)
+        return module in self._imports
 
 
 def _imports(source: bytes, package: str) -> list[str]:

@@ -1,6 +1,7 @@
 """Shows the user what calls have printed, and where they depended on the job's machine. Workers supply both."""
 
 import heapq
+import importlib.machinery
 import itertools
 import logging
 import math
@@ -12,11 +13,12 @@ import types
 import warnings
 from collections.abc import Collection, Iterator, Mapping
 
+from ._choice import RUNTIME_OF
 from ._codec import DecodeError, decode
 from ._errors import PlatformWarning
 from ._job_text import MAX_PRINTED, PIECE_COST, Piece
 from ._job_watch import MAX_DETAIL, MAX_DETAILS
-from ._native import ADVICE
+from ._native import ADVICE, refusal
 from ._text import escape, escape_lines
 
 MAX_PENDING_BYTES = 16 << 20
@@ -155,9 +157,15 @@ class Notices:
     def _missing_module(self, name: str) -> Iterator[str]:
         if name in self._refusals:
             yield self._refusals[name]
-        elif name in sys.modules:
-            can_be_listed = "." not in name and name not in sys.stdlib_module_names and name not in ADVICE
+        elif name in ADVICE and name not in RUNTIME_OF and _is_installed(name):
+            yield refusal(name, name)
+        elif name in sys.modules or _is_installed(name):
+            can_be_listed = "." not in name and name not in sys.stdlib_module_names
             yield f"pass Executor(packages=[{name!r}])" if can_be_listed else name
+
+
+def _is_installed(module: str) -> bool:
+    return module.isidentifier() and importlib.machinery.PathFinder.find_spec(module) is not None
 
 
 def _may_exist(path: str) -> bool:

@@ -7,9 +7,14 @@ import sys
 import zipfile
 from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path, PurePath
+from typing import TYPE_CHECKING
 
+from ._choice import RUNTIME_OF
 from ._errors import TransferError
 from ._native import ADVICE, NATIVE, NativeImports, refusal
+
+if TYPE_CHECKING:
+    from importlib.metadata import Distribution
 
 # The limits are those of "shardy run --package".
 MAX_BYTES = 128 << 20
@@ -33,13 +38,17 @@ def read_packages(packages: Iterable[str | os.PathLike[str]], provided: Collecti
 def read_installed(module: str, provided: Collection[str]) -> Files:
     """Return the files of an installed top-level module and its requirements, including the native ones."""
     try:
-        return _collect(module, _read_distributions(_distributions_of(module), provided))
+        return _collect(module, _read_distributions(_distributions_of(module), provided, unasked=True))
     except OSError as error:
         raise TransferError(f"cannot read the package {module}: {error}; install it again") from None
 
 
 def top_module(file: str) -> str:
     return file.partition("/")[0].partition(".")[0]
+
+
+def module_name(file: str) -> str:
+    return file.removesuffix(".py").removesuffix("/__init__").replace("/", ".")
 
 
 def without_native(files: Files) -> Files:
@@ -76,15 +85,16 @@ def _check_modules(package: str, files: Files, provided: Collection[str]) -> Non
         return
     imports = NativeImports(files, provided)
     for module in [name for name in _modules_of(package) if name in modules] or modules:
-        if needed := imports.needed_by(module):
-            raise TransferError(refusal(package, needed))
+        for needed in imports.needed_by(module):
+            if needed not in RUNTIME_OF:
+                raise TransferError(refusal(package, needed))
 
 
 def _read(package: str | os.PathLike[str], provided: Collection[str]) -> Iterator[tuple[str, bytes]]:
     path = Path(package)
     try:
         if isinstance(package, str) and re.fullmatch(r"[\w.-]+", package) and path.suffix not in (".whl", ".py"):
-            yield from _read_distributions(_distributions_of(package), provided)
+            yield from _read_distributions(_distributions_of(package), provided, unasked=False)
         elif path.suffix == ".whl":
             yield from _read_wheel(path)
         else:
@@ -141,8 +151,11 @@ def _read_wheel(path: Path) -> Iterator[tuple[str, bytes]]:
             yield name, wheel.read(member)
 
 
-def _read_distributions(names: list[str], provided: Collection[str]) -> Iterator[tuple[str, bytes]]:
-    """Read installed distributions and their requirements, or else the importable packages of those names."""
+def _read_distributions(names: list[str], provided: Collection[str], unasked: bool) -> Iterator[tuple[str, bytes]]:
+    """Read installed distributions and their requirements, or else the importable packages of those names.
+
+    With unasked, the user has not listed them, so those that may be private are refused.
+    """
     from importlib import metadata  # The import is slow, and most programs do not need it.
 
     pending = list(names)
@@ -156,9 +169,13 @@ def _read_distributions(names: list[str], provided: Collection[str]) -> Iterator
         try:
             distribution = metadata.distribution(current)
         except metadata.PackageNotFoundError:
+            if current in names and unasked:
+                raise _unlisted(current, "has no record of its origin") from None
             if current in names:  # The package works here without a missing requirement.
                 yield from _read_importable(current)
             continue
+        if unasked and _is_direct(distribution):
+            raise _unlisted(current, "was installed from a path or a URL")
         listed = [
             file
             for file in distribution.files or ()
@@ -180,6 +197,17 @@ def _read_distributions(names: list[str], provided: Collection[str]) -> Iterator
         pending += [requirement for requirement in dict.fromkeys(required) if requirement not in pending]
 
 
+def _is_direct(distribution: "Distribution") -> bool:
+    """Report whether a distribution did not come from an index. Conda's packages name the directory of their build."""
+    installer = (distribution.read_text("INSTALLER") or "").strip()
+    return installer != "conda" and distribution.read_text("direct_url.json") is not None
+
+
+def _unlisted(name: str, reason: str) -> TransferError:
+    remedy = f"if workers may read it, pass Executor(packages=[{name!r}])"
+    return TransferError(f"the package {name} {reason}, so it may be private: {remedy}")
+
+
 def _is_needed(file: PurePath) -> bool:
     """Omit the tests of an installed package, which are often half of it, and most of its metadata."""
     if "-info" in file.parts[0]:
@@ -192,22 +220,25 @@ def _modules_of(name: str) -> list[str]:
     from importlib import metadata
 
     try:
-        distribution = metadata.distribution(name)
+        return _top_modules(metadata.distribution(name)) or [name.replace("-", "_")]
     except metadata.PackageNotFoundError:
         return [name]
+
+
+def _top_modules(distribution: "Distribution") -> list[str]:
     modules = (distribution.read_text("top_level.txt") or "").split()
     if not modules:
         paths = (line.partition(",")[0] for line in (distribution.read_text("RECORD") or "").splitlines())
         modules = [top_module(path) for path in paths if path.endswith(".py")]
-    return sorted(set(filter(str.isidentifier, modules))) or [name.replace("-", "_")]
+    return sorted(set(filter(str.isidentifier, modules)))
 
 
 def _distributions_of(name: str) -> list[str]:
     """Return the distributions that provide a module, such as beautifulsoup4 for bs4, or else the name itself."""
     from importlib import metadata
 
-    installed = {distribution.name for distribution in metadata.distributions()}
-    return sorted(found for found in installed if found and name in _modules_of(found)) or [name]
+    providers = {found.name for found in metadata.distributions() if name in _top_modules(found)}
+    return sorted(filter(None, providers)) or [name]
 
 
 def _read_importable(name: str) -> Iterator[tuple[str, bytes]]:

@@ -1,21 +1,25 @@
-"""Finds the Python runtime, and makes the job template for a function's code."""
+"""Finds the Python runtimes, and makes the job template for a function's code."""
 
+import contextlib
+import itertools
 import json
 import sys
 import threading
 from collections.abc import Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from importlib import resources
+from typing import Any
 
 from . import _content, _submit
 from ._calls import Code
 from ._channel import Channel, Kind
+from ._choice import BASE, RUNTIME_OF, Catalog, is_python
 from ._codec import encode
-from ._errors import APIError, FailedPreconditionError, InvalidArgumentError, TransferError
+from ._errors import APIError, FailedPreconditionError, InvalidArgumentError, NotFoundError, TransferError
 from ._inputs import MAX_CHUNK_BYTES, Chunk
 from ._job import CODE_FILE
 from ._options import Options, pipeline_spec
-from ._packages import Files, top_module
+from ._packages import Files, module_name, top_module
 from ._pipeline import Pipeline, abandon
 from ._process import PerProcess
 from ._report import Totals
@@ -25,7 +29,7 @@ from ._waiting import Wait
 from ._wire import BlobRef, Message
 
 PROTOCOL = 1
-PREPARING_POLL = 0.2
+PREPARING_POLL = 0.05
 COMPILE_CHUNK_BYTES = 1 << 20
 MAX_COMPILE_CHUNKS = 16  # Each adds two shared blobs.
 MAX_SHARED = 64
@@ -43,6 +47,9 @@ MAIN = "shardy_job.py"
 def record(kind: bytes, name: str, data: bytes) -> bytes:
     encoded = name.encode()
     return b"".join((kind, len(encoded).to_bytes(4, "little"), encoded, len(data).to_bytes(4, "little"), data))
+
+
+_COMPILE_JOB = record(b"J", "", b'{"mode": "compile"}')
 
 
 def _support_files() -> Files:
@@ -65,55 +72,88 @@ def _source_chunks(files: Files) -> list[bytes]:
     return list(map(bytes, chunks))
 
 
+def _data_pieces(files: Files) -> list[bytes]:
+    records = (record(b"F", name, data) for name, data in sorted(files.items()) if not name.endswith(".py"))
+    return _content.pieces(b"".join(records))
+
+
+def job_settings(code: Code, packages: Files, seeds: Seeds, page_bytes: int) -> bytes:
+    """Return the content of CODE_FILE."""
+    settings = {
+        "sources": [(source.text, source.nesting) for source in code.sources],
+        "large_steps": len(code.large_steps),
+        "traits": code.traits,
+        "seeds": seeds.for_job(code.traits),
+        "packages": set(map(top_module, packages)),
+        "modules": [module_name(file) for file, _ in code.files],
+        "log_level": code.log_level,
+        "recursion_limit": sys.getrecursionlimit(),
+        "page_bytes": page_bytes,
+    }
+    return encode(settings)
+
+
+@dataclass(frozen=True)
+class _Resolved:
+    name: str
+    provides: frozenset[str]
+    memory_bytes: int  # the runtime's default
+    template: Message
+
+
 class Runtime:
-    """The interpreter of a deployment. It is safe for concurrent use."""
+    """The interpreters of a deployment. provides and fuel_limit describe the base one. It is safe for concurrent use."""
 
     def __init__(self, channel: Channel, options: Options, memory_bytes: int) -> None:
         self._channel = channel
         self._options = options
         self._memory_bytes = memory_bytes
-        runtime, self._template = self._resolve(0, Stop())
-        self.provides = frozenset(runtime.get("provides", ()))
-        self.fuel_limit = int(options.fuel or self._template["fuelLimit"])
-        self._base_memory = int(runtime["memoryBytes"])
-        self.totals = Totals()  # of all pipelines that run this interpreter
+        # These two need no lock: a race costs one further request.
+        self._resolved: dict[tuple[str, int], _Resolved] = {}  # by name and memory
+        self._catalog: Catalog = {}
+        base = self._resolve(BASE, 0, Stop())
+        self.provides = base.provides
+        self.fuel_limit = int(options.fuel or base.template["fuelLimit"])
+        self.totals = Totals()  # of all pipelines that run the interpreters
         self._support = _support_files()
-        # The lock is held during a compilation, so that concurrent waves do not repeat it.
-        self._lock = PerProcess(threading.Lock)
-        self._stored: dict[tuple[tuple[str, bytes], ...], list[BlobRef]] = {}  # guarded by _lock
+        # A runtime's lock is held during a compilation, so that concurrent waves do not repeat it.
+        self._locks: PerProcess[dict[str, threading.Lock]] = PerProcess(dict)
+        self._stored: dict[tuple[Any, ...], list[BlobRef]] = {}  # by runtime and files
+
+    def catalog(self, module: str) -> Catalog:
+        """Return the runtimes, after waiting for one that is being prepared and is known to provide the module."""
+        if not self._catalog:
+            listed = self._channel.call("RuntimeService/ListRuntimes", {}, patient=True).get("runtimes", ())
+            usable = [found for found in listed if is_python(found["name"]) and found.get("protocol") == PROTOCOL]
+            self._catalog = {found["name"]: frozenset(found.get("provides", ())) for found in usable}
+        if module in RUNTIME_OF and not any(module in provides for provides in self._catalog.values()):
+            with contextlib.suppress(NotFoundError):
+                runtime = self._resolve(RUNTIME_OF[module], 0, Stop())
+                self._catalog = {**self._catalog, runtime.name: runtime.provides}
+        return self._catalog
 
     def template(self, code: Code, packages: Files, seeds: Seeds, large: bool, stop: Stop) -> Message:
-        """Upload and compile all that the code needs, and return the JobSpec for its batches. large selects LARGE_MEMORY."""
-        settings = {
-            "sources": [(source.text, source.nesting) for source in code.sources],
-            "large_steps": len(code.large_steps),
-            "traits": code.traits,
-            "seeds": seeds.for_job(code.traits),
-            "packages": set(map(top_module, packages)),
-            "modules": [name[:-3].removesuffix("/__init__").replace("/", ".") for name, _ in code.files],
-            "log_level": code.log_level,
-            "recursion_limit": sys.getrecursionlimit(),
-            "page_bytes": self._page_bytes(stop),
-        }
+        """Upload and compile all that the code needs, and return its JobSpec. large selects LARGE_MEMORY."""
+        runtime = self._resolve(code.runtime, 0, stop)
+        packages = {name: data for name, data in packages.items() if top_module(name) not in runtime.provides}
         # The values have blobs of their own, so that other settings or an edited function do not upload them again.
         values = b"".join(record(b"F", f"{CODE_FILE}{index}", step) for index, step in enumerate(code.large_steps))
-        last = record(b"F", CODE_FILE, encode(settings)) + record(b"J", "", json.dumps({"mode": "script", "main": MAIN}).encode())
-        shared = [ref for files in (self._support, packages, dict(code.files)) for ref in self._store(files, stop)]
+        last = record(b"F", CODE_FILE, job_settings(code, packages, seeds, self._page_bytes(stop)))
+        last += record(b"J", "", json.dumps({"mode": "script", "main": MAIN}).encode())
+        shared = self._store(runtime, (self._support, packages, dict(code.files)), stop)
         shared += _content.store(self._channel, _content.pieces(values) + _content.pieces(last), stop)
-        memory = self._memory_for(sum(ref.size for ref in shared), len(values), large)
-        template = _with_shared(self._template_with(memory, stop), shared)
+        memory = _memory_for(runtime.memory_bytes, sum(ref.size for ref in shared), len(values), large)
+        template = _with_shared(self._template_with(runtime, self._memory_bytes or memory, stop), shared)
         if len(template["shared"]) > MAX_SHARED:
             raise TransferError(f"{code.name} and its packages need {len(template['shared'])} blobs, and the limit is {MAX_SHARED}: send less data")
         return template
 
-    def refresh(self, stop: Stop) -> None:
+    def refresh(self) -> None:
         """Forget what was uploaded and admitted, because the orchestrator may no longer have it."""
-        with self._lock.get():
-            self._stored.clear()
-            runtime, self._template = self._resolve(0, stop)
-            self._base_memory = int(runtime["memoryBytes"])
+        self._stored.clear()
+        self._resolved.clear()
 
-    def can_grow(self, template: Message, stop: Stop) -> bool:
+    def can_grow(self, name: str, template: Message, stop: Stop) -> bool:
         """Report whether a call that ran out of memory under a template can be repeated with LARGE_MEMORY."""
         if self._memory_bytes or int(template["minMemoryBytes"]) >= LARGE_MEMORY:
             return False
@@ -121,7 +161,7 @@ class Runtime:
         if all(int(tier.get("maxMemoryBytes", 0)) < LARGE_MEMORY for tier in tiers):
             return False
         try:
-            self._resolve(LARGE_MEMORY, stop)
+            self._resolve(name, LARGE_MEMORY, stop)
         except APIError:  # The deployment or the token does not allow it, so the call keeps its own error.
             return False
         return True
@@ -132,44 +172,37 @@ class Runtime:
         policy = self._channel.call("SystemService/GetPolicy", {}, stop=stop, patient=True)["policy"]
         return max(min(int(policy.get("maxOutputBytes", PAGE_BYTES)), PAGE_BYTES) - PAGE_MARGIN, PAGE_MARGIN)
 
-    def _memory_for(self, file_bytes: int, value_bytes: int, large: bool) -> int:
-        """Return a power of two, because each size of memory is a module that every worker compiles."""
-        if self._memory_bytes:
-            return self._memory_bytes
-        if file_bytes <= FREE_FILE_BYTES and not large:
-            return self._base_memory
-        needed = 2 * file_bytes + 2 * value_bytes
-        ample = LARGE_MEMORY if large else min(self._base_memory + needed, LARGE_MEMORY)
-        return 1 << (max(self._base_memory, ample, needed) - 1).bit_length()
-
-    def _template_with(self, memory: int, stop: Stop) -> Message:
+    def _template_with(self, runtime: _Resolved, memory: int, stop: Stop) -> Message:
         try:
-            return self._template if memory == self._base_memory else self._resolve(memory, stop)[1]
+            return self._resolve(runtime.name, 0 if memory == runtime.memory_bytes else memory, stop).template
         except InvalidArgumentError as error:
-            remedy = "lower Executor(memory_bytes=)" if self._memory_bytes else "give each call only its part of the data"
+            remedy = "change Executor(memory_bytes=)" if self._memory_bytes else "give each call only its own data"
             error.args = (f"the deployment refuses jobs with {memory >> 20} MiB of memory ({error}): {remedy}",)
             raise
 
-    def _store(self, files: Files, stop: Stop) -> list[BlobRef]:
-        """Return the shared blobs with the files and their bytecode."""
-        key = tuple(files.items())
-        with self._lock.get():
-            if key not in self._stored:
-                chunks = _source_chunks(files)
-                others = b"".join(record(b"F", name, data) for name, data in sorted(files.items()) if not name.endswith(".py"))
-                refs = _content.store(self._channel, chunks + _content.pieces(others), stop) + self._compile(chunks, stop)
+    def _store(self, runtime: _Resolved, groups: Sequence[Files], stop: Stop) -> list[BlobRef]:
+        """Return the shared blobs with the files and their bytecode. Each group has its own, which later runs reuse."""
+        files = {(runtime.name, *group.items()): group for group in groups if group}
+        with self._locks.get().setdefault(runtime.name, threading.Lock()):
+            refs = {key: self._stored.get(key, []) for key in files}
+            sources = {key: _source_chunks(files[key]) for key in files if not refs[key]}
+            if sources:
+                blobs = {key: chunks + _data_pieces(files[key]) for key, chunks in sources.items()}
+                _content.store(self._channel, [_COMPILE_JOB, *itertools.chain(*blobs.values())], stop)
+                bytecode = iter(self._compile(runtime, [*itertools.chain(*sources.values())], stop))
+                for key, chunks in sources.items():
+                    refs[key] = [*map(BlobRef.of, blobs[key]), *itertools.islice(bytecode, len(chunks))]
                 if len(self._stored) >= MAX_COMPILED:
                     self._stored.clear()
-                self._stored[key] = refs
-            return self._stored[key]
+                self._stored.update(refs)
+        return [*itertools.chain(*refs.values())]
 
-    def _compile(self, chunks: list[bytes], stop: Stop) -> list[BlobRef]:
+    def _compile(self, runtime: _Resolved, chunks: list[bytes], stop: Stop) -> list[BlobRef]:
         """Have the job's own interpreter compile the files. The client passes the bytecode on without reading it."""
         if not chunks:
             return []
-        job = _content.store(self._channel, [record(b"J", "", b'{"mode": "compile"}')], stop)
         options = replace(self._options, name="compile Python files", fuel=0, max_output_bytes=0)
-        spec = pipeline_spec(options, _with_shared(self._template, job))
+        spec = pipeline_spec(options, _with_shared(runtime.template, [BlobRef.of(_COMPILE_JOB)]))
         channel = self._channel.operation()
         pipeline = _submit.submit(channel, spec, [Chunk(chunk) for chunk in chunks], Stop(), patient=True)["id"]
         try:
@@ -181,8 +214,10 @@ class Runtime:
             if stop.is_set():
                 abandon(self._channel, pipeline, "the calls were cancelled")
 
-    def _resolve(self, memory_bytes: int, stop: Stop) -> tuple[Message, Message]:
-        request: Message = {"name": "python", "tenant": self._options.tenant}
+    def _resolve(self, name: str, memory_bytes: int, stop: Stop) -> _Resolved:
+        if known := self._resolved.get((name, memory_bytes)):
+            return known
+        request: Message = {"name": name, "tenant": self._options.tenant}
         if memory_bytes:
             request["program"] = {"memoryBytes": memory_bytes}
         kind = Kind.ADMISSION if memory_bytes else Kind.READ
@@ -198,7 +233,23 @@ class Runtime:
         if (protocol := response["runtime"].get("protocol", 0)) != PROTOCOL:
             message = f"the Python runtime has protocol {protocol!r}, and this client needs {PROTOCOL}: install the client of the orchestrator's release"
             raise FailedPreconditionError(message, "failed_precondition", "RUNTIME_PROTOCOL")
-        return response["runtime"], response["template"]
+        resolved = _Resolved(
+            name=name,
+            provides=frozenset(response["runtime"].get("provides", ())),
+            memory_bytes=int(response["runtime"]["memoryBytes"]),
+            template=response["template"],
+        )
+        self._resolved[name, memory_bytes] = resolved
+        return resolved
+
+
+def _memory_for(default: int, file_bytes: int, value_bytes: int, large: bool) -> int:
+    """Return one of few sizes, because the orchestrator admits each, and workers of earlier releases compile each."""
+    if file_bytes <= FREE_FILE_BYTES and not large:
+        return default
+    needed = 2 * file_bytes + 2 * value_bytes
+    ample = LARGE_MEMORY if large else min(default + needed, LARGE_MEMORY)
+    return 1 << (max(default, ample, needed) - 1).bit_length()
 
 
 def _with_shared(template: Message, refs: Sequence[BlobRef]) -> Message:

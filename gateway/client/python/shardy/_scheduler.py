@@ -116,7 +116,7 @@ class Lane:
 
     def grow(self, template: Message, stop: Stop) -> bool:
         """Give later waves more memory than the template has, if that is possible."""
-        if not self._scheduler.runtime.can_grow(template, stop):
+        if not self._scheduler.runtime.can_grow(self.code.runtime, template, stop):
             return False
         with self.template_lock:
             if not self.large:
@@ -271,6 +271,7 @@ class Scheduler:
             if not batches:
                 return
             shipped = self._packages.files(lane.code.installed).keys() | dict(lane.code.files).keys()
+            shipped |= lane.code.installed
             wave = Wave(self._channel, lane, batches, shipped, self.runtime.fuel_limit, sampled=not retries)
             lane.waves.add(wave)
             lane.last_sent = time.monotonic()
@@ -298,7 +299,7 @@ class Scheduler:
                 with lane.template_lock:
                     if attempt and lane.template is template:  # Otherwise another wave has replaced it.
                         lane.template = None
-                        self.runtime.refresh(wave.stop)
+                        self.runtime.refresh()
                     packages = self._packages.files(lane.code.installed)
                     template = lane.template
                     if template is None:

@@ -7,8 +7,8 @@ import functools
 import re
 
 _WORDS = {
-    "random": (b"random", b"statistics", b"numpy"),  # Seeding a generator takes longer than a trivial call.
-    "numpy.random": (b"numpy",),
+    "random": (b"random", b"statistics", b"numpy", b"pandas"),  # Seeding takes longer than a trivial call.
+    "numpy.random": (b"numpy", b"pandas"),
     "entropy": (b"uuid", b"secrets", b"urandom", b"SystemRandom"),
     "now": (b".now", b"utcnow", b"'now'", b'"now"', b"\0now", b"today", b"CURRENT_", b"current_time", b"current_date"),
     "logging": (b"logging",),

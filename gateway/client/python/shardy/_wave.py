@@ -17,6 +17,7 @@ from ._errors import DataError, JobFailedError
 from ._future import Future
 from ._hold import Hold
 from ._inputs import Chunk
+from ._job_watch import MAX_DETAIL
 from ._notices import Notices, split_notes
 from ._outcomes import RemoteError, decode_value, remote_error, split_output
 from ._pages import MAX_PAGES, join_pages, read_page
@@ -213,6 +214,8 @@ class Wave:
                     again.append([call])
                     continue
                 raised._remote_message = f"{raised._remote_message or 'out of memory'}; {memory_advice(self._template)}"
+            if isinstance(raised, ModuleNotFoundError) and raised.name:  # The job notes only the user's own imports.
+                self._owner.notices.add_notes(self._owner.code.name, (), {"module": [raised.name[:MAX_DETAIL]]})
             if position in printed:
                 self._owner.notices.add_text(call._ordinal, printed[position])
             yield call, value, raised

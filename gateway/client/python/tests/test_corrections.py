@@ -11,6 +11,7 @@ import shardy
 from shardy._codec import encode
 from shardy._hold import may_release
 from shardy._options import pipeline_spec
+from shardy._pages import write_page
 from shardy._progress import parse_progress
 from shardy._report import Totals
 from shardy._stop import Stop
@@ -23,8 +24,8 @@ ALL_CHECKED = {"chunks": 2, "checked": 2, "sampled": 2, "confidencePercent": 95}
 
 
 def output(value: int) -> bytes:
-    data = encode(([value], {}))
-    return data + len(data).to_bytes(4, "little")
+    parts = [encode(([value], {})), encode(({}, {}))]
+    return b"".join(write_page([part + len(part).to_bytes(4, "little") for part in parts], 0, 1 << 20))
 
 
 class ScriptedChannel:
@@ -62,6 +63,7 @@ class ScriptedChannel:
 
     def executor(self, hold: float) -> shardy.Executor:
         runtime = mock.Mock(provides=frozenset({"builtins"}), fuel_limit=10**12, totals=Totals())
+        runtime.catalog.return_value = {}
         runtime.template.return_value = {}
         with mock.patch("shardy._executor.Runtime", return_value=runtime):
             return shardy.Executor(mock.Mock(shardy.Client, _channel=self), hold=hold)

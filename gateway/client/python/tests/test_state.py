@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 from unittest import mock
 
-from shardy import _calls, _codec, _installed, _job, _notices, _outcomes, _pages, _runtime
+from shardy import _calls, _codec, _installed, _job, _notices, _outcomes, _pages, _runtime, _seeds
 
 from . import deployment
 
@@ -32,18 +32,8 @@ def run_batch(function: Callable[..., Any], items: Iterable[Any]) -> tuple[list[
     prepared = prepare(function)
     arguments = [prepared.argument((item,), {}) for item in items]
     setup = prepared.setup()
-    settings = {
-        "sources": [(source.text, source.nesting) for source in setup.code.sources],
-        "large_steps": len(setup.code.large_steps),
-        "modules": [name.removesuffix(".py") for name, _ in setup.code.files],
-        "traits": (),
-        "packages": (),
-        "seeds": (0, 0),
-        "log_level": 0,
-        "recursion_limit": 0,
-        "page_bytes": 1 << 24,
-    }
-    files = {**_runtime._support_files(), **dict(setup.code.files), _job.CODE_FILE: _codec.encode(settings)}
+    settings = _runtime.job_settings(setup.code, {}, _seeds.choose_seeds(0), 1 << 24)
+    files = {**_runtime._support_files(), **dict(setup.code.files), _job.CODE_FILE: settings}
     files.update((f"{_job.CODE_FILE}{at}", step) for at, step in enumerate(setup.code.large_steps))
     root = deployment.directory()
     (root / "shardy").mkdir()

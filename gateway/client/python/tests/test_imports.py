@@ -1,0 +1,91 @@
+"""Tests which runtime and which installed packages a function's imports select."""
+
+import importlib
+import sys
+import unittest
+from collections.abc import Callable
+from typing import Any
+from unittest import mock
+
+import shardy
+from shardy import _calls, _installed
+from shardy._choice import Catalog, choose
+from shardy._codec import EncodeError
+from shardy._packages import read_packages
+
+from . import deployment
+
+BASE = frozenset(sys.stdlib_module_names)
+CATALOG = {"python": BASE, "python-pandas": BASE | {"pandas", "six"}, "python-all": BASE | {"pandas", "scipy", "six"}}
+DIRECT = '{"url": "file:///src", "dir_info": {}}'
+
+
+class ImportTest(unittest.TestCase):
+    def setUp(self) -> None:
+        self.root = deployment.directory()
+        self.site = self.root / "site-packages"
+        self.site.mkdir()
+        self.addCleanup(mock.patch.stopall)
+        mock.patch.object(sys, "path", [str(self.root), str(self.site), *sys.path]).start()
+        mock.patch.object(_installed, "_announced", set()).start()
+        self.notice = mock.patch.object(_installed.log, "warning").start()
+
+    def install(self, name: str, source: str = "", requires: str = "", url: str = "", installer: str = "pip") -> None:
+        (self.site / f"{name}.py").write_text(source)
+        info = self.site / f"{name}-1.dist-info"
+        info.mkdir()
+        (info / "METADATA").write_text(f"Name: {name}\n" + (requires and f"Requires-Dist: {requires}\n"))
+        (info / "RECORD").write_text(f"{name}.py,,\n")
+        (info / "INSTALLER").write_text(installer)
+        if url:
+            (info / "direct_url.json").write_text(url)
+
+    def importer(self, module: str) -> Callable[[], Any]:
+        """Return a function of a script that imports the module."""
+        script = self.root / f"use_{module}.py"
+        script.write_text(f"def work():\n    import {module}\n")
+        importlib.invalidate_caches()
+        variables: dict[str, Callable[[], Any]] = {}
+        exec(compile(script.read_text(), script, "exec"), variables)
+        return variables["work"]
+
+    def code(self, module: str, *listed: str, catalog: Catalog = CATALOG) -> _calls.Code:
+        installed = _installed.Installed(BASE, read_packages(listed, BASE), lambda _: catalog)
+        return _calls.Function(_calls.Preparer(BASE, installed), self.importer(module)).setup().code
+
+    def test_required_imports_select_the_smallest_runtime(self) -> None:
+        (self.root / "own_report.py").write_text("import pandas\n")
+        self.install("declared", "import pandas\n", requires="pandas")
+        self.install("undeclared", "import os, pandas\n")
+        self.install("optional", "try:\n    import pandas\nexcept ImportError:\n    pass\n", requires="pandas")
+        for module in ("pandas", "own_report", "declared", "undeclared"):
+            self.assertEqual(self.code(module).runtime, "python-pandas", module)
+            with self.assertRaisesRegex(shardy.TransferError, "build.sh .* `shardy runtime add"):
+                self.code(module, catalog={})
+        self.assertEqual(self.code("declared", "declared").runtime, "python-pandas")
+        self.assertEqual(self.code("scipy").runtime, "python-all")
+        self.assertEqual(self.code("optional").runtime, "python")
+        self.install("six")
+        self.assertEqual(self.code("six").runtime, "python")
+        self.assertEqual(self.code("json").runtime, "python")
+
+    def test_imports_of_different_runtimes_are_refused(self) -> None:
+        with self.assertRaisesRegex(EncodeError, "no single runtime provides a, b"):
+            choose({"python-a": frozenset("a"), "python-b": frozenset("b")}, "abc")
+
+    def test_user_is_told_once_of_the_packages(self) -> None:
+        self.install("outer", requires="inner")
+        self.install("inner", url=DIRECT, installer="conda")
+        self.install("named")
+        for _ in range(2):
+            self.code("outer", "named")
+        self.assertEqual([call.args[1] for call in self.notice.call_args_list], ["inner, outer"])
+
+    def test_private_package_must_be_listed(self) -> None:
+        self.install("pricing", url=DIRECT)
+        self.install("wrapper", requires="pricing")
+        (self.site / "copied.py").write_text("")
+        for module, private in {"pricing": "pricing", "wrapper": "pricing", "copied": "copied"}.items():
+            with self.assertRaisesRegex(shardy.TransferError, rf"may be private.*packages=\['{private}'\]"):
+                self.code(module)
+            self.assertEqual(self.code(module, private).installed, {module} - {private})
