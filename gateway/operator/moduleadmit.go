@@ -81,7 +81,7 @@ func (ma *moduleAdmitter) findModule(ctx context.Context, original [32]byte) (*e
 // admit returns the record of the request's module. If there is none, it lints, rewrites and test-runs the module,
 // records the outcome, and also returns the trial's result. Failures that are not the module's fault are not recorded.
 func (ma *moduleAdmitter) admit(
-	ctx context.Context, req *operatorv1.AdmitModuleRequest,
+	ctx context.Context, req *operatorv1.AdmitModuleRequest, try trialFunc,
 ) (*eventv1.ModuleAdmitted, *TrialResult, error) {
 	at := moduleAddress(sha256.Sum256(req.Module))
 	// Trials can take minutes on a busy machine, and a known module does not wait for them.
@@ -98,7 +98,7 @@ func (ma *moduleAdmitter) admit(
 	if stands || err != nil {
 		return known, nil, err
 	}
-	cmd, err := ma.validateModule(ctx, req, known != nil)
+	cmd, err := ma.validateModule(ctx, req, try, known != nil)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -156,11 +156,11 @@ func moduleVerdict(v any) (*eventv1.ModuleAdmitted, error) {
 // validateModule validates a module and returns the command that records the verdict. again says that it was
 // admitted before, and then deleted.
 func (ma *moduleAdmitter) validateModule(
-	ctx context.Context, req *operatorv1.AdmitModuleRequest, again bool,
+	ctx context.Context, req *operatorv1.AdmitModuleRequest, try trialFunc, again bool,
 ) (*eventv1.Command, error) {
 	sum := sha256.Sum256(req.Module)
 	cmd := &eventv1.Command{}
-	admit, err := ma.tryModule(ctx, req)
+	admit, err := ma.tryModule(ctx, req, try)
 	if r, ok := errors.AsType[*ModuleRefusal](err); ok {
 		cmd.Kind = &eventv1.Command_RefuseModule{RefuseModule: &eventv1.RefuseModule{
 			Original: sum[:], Code: r.Code, Detail: phrase.ClipBytes(r.Detail, module.MaxDetail), Rewriter: wasm.RewriterVersion,
@@ -203,7 +203,7 @@ var moduleClasses = map[wasm.Class]eventv1.ModuleClass{
 // tryModule links, lints, rewrites and test-runs a module, and stores the rewritten binary. It also stores
 // a program's source, so that its settings can be changed later.
 func (ma *moduleAdmitter) tryModule(
-	ctx context.Context, req *operatorv1.AdmitModuleRequest,
+	ctx context.Context, req *operatorv1.AdmitModuleRequest, try trialFunc,
 ) (*eventv1.AdmitModule, error) {
 	form, err := link.Prepare(req.Module, req.Reviewed)
 	if err != nil {
@@ -226,7 +226,7 @@ func (ma *moduleAdmitter) tryModule(
 	if err != nil {
 		return nil, err
 	}
-	trial, err := ma.runTrial(ctx, form, req)
+	trial, err := try(ctx, form, req)
 	if err != nil {
 		return nil, err
 	}

@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 	"crypto/sha256"
+	"fmt"
 	"net/http"
 	"slices"
 
@@ -43,7 +44,16 @@ var moduleServiceDecl = service{
 }
 
 // moduleRequestBytes leaves space for a module of MaxModuleBytes in JSON, where Base64 makes it a third larger.
-func moduleRequestBytes(configured int) int { return max(configured, MaxModuleBytes/2*3) }
+// A runtime fits only in the binary encoding.
+func moduleRequestBytes(configured int) int { return max(configured, link.MaxRuntime+1<<20) }
+
+// moduleLimit returns the size in bytes of the largest module that the caller may send.
+func moduleLimit(ctx context.Context) int {
+	if callerOf(ctx).Is(access.Client) {
+		return MaxModuleBytes
+	}
+	return link.MaxRuntime
+}
 
 // moduleService admits and lists modules, and stores single blobs.
 type moduleService struct {
@@ -75,8 +85,8 @@ func (svc *moduleService) AdmitModule(
 		return nil, invalidField("sha256", "set either module or sha256, not both")
 	case len(req.Sha256) > 0 && len(req.Sha256) != sha256.Size:
 		return nil, invalidField("sha256", "must be 32 bytes long")
-	case len(req.Module) == 0 && len(req.Sha256) == 0 || len(req.Module) > MaxModuleBytes:
-		return nil, invalidField("module", "must be 1 byte to 32 MiB long")
+	case len(req.Module) == 0 && len(req.Sha256) == 0 || len(req.Module) > moduleLimit(ctx):
+		return nil, invalidField("module", fmt.Sprintf("must be 1 byte to %d MiB long", moduleLimit(ctx)>>20))
 	case len(req.Canary) > MaxCanaryBytes:
 		return nil, invalidField("canary", "must be at most 64 KiB")
 	case req.Reviewed && !callerOf(ctx).Is(access.Admin):

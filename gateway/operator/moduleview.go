@@ -29,7 +29,7 @@ func (ma *moduleAdmitter) admitForCaller(
 	ctx context.Context, req *operatorv1.AdmitModuleRequest,
 ) (*eventv1.ModuleAdmitted, error) {
 	c := callerOf(ctx)
-	m, trial, err := ma.admit(ctx, req)
+	m, trial, err := ma.admit(ctx, req, ma.runTrial)
 	if err != nil || !c.Is(access.Client) {
 		return m, err
 	}

@@ -101,7 +101,7 @@ func (ma *moduleAdmitter) readUpload(ctx context.Context, sum []byte) ([]byte, e
 }
 
 func (ma *moduleAdmitter) readProgram(ctx context.Context, ref *eventv1.BlobRef) ([]byte, error) {
-	program := bytes.NewBuffer(make([]byte, 0, min(ref.Size, MaxModuleBytes)))
+	program := bytes.NewBuffer(make([]byte, 0, min(ref.Size, link.MaxRuntime)))
 	err := ma.content.sendContent(ctx, ref, func(part []byte) error {
 		_, err := program.Write(part)
 		return err
@@ -151,7 +151,7 @@ func (ma *moduleAdmitter) withSettings(ctx context.Context, tenant string, modul
 		Module:   bound,
 		Shared:   shared,
 		Reviewed: wasReviewed(old),
-	})
+	}, ma.trialForVariant(old))
 	// Only the tenant gains the new module, even if an operator asks for it.
 	if err == nil && !ma.tokenless {
 		err = ma.owners.Claim(ctx, tenant, [32]byte(admitted.Name), admitted.Size)

@@ -66,10 +66,19 @@ type runtimeService struct {
 	modules      *moduleRegistry
 	admitter     *moduleAdmitter
 	provide      func(name string) error // calls the RuntimeProvider; nil if there is none
+	offerer      runtimeOfferer          // may be nil
+}
+
+// A runtimeOfferer is a [RuntimeProvider] that lists what it can register, so that clients can choose.
+type runtimeOfferer interface {
+	// Offered returns new messages without a module.
+	Offered() []*eventv1.Runtime
 }
 
 func newRuntimeService(c *components, provide func(name string) error) *runtimeService {
+	offerer, _ := c.deps.Runtimes.(runtimeOfferer)
 	return &runtimeService{
+		offerer:      offerer,
 		orchestrator: c.deps.Orchestrator,
 		policies:     c.policies,
 		owners:       c.owners,
@@ -123,7 +132,7 @@ func (svc *runtimeService) AddRuntime(
 	return &operatorv1.AddRuntimeResponse{Runtime: r}, nil
 }
 
-// ListRuntimes lists the runtimes.
+// ListRuntimes lists the runtimes, including those that are registered on first use and have no module yet.
 func (svc *runtimeService) ListRuntimes(
 	ctx context.Context, _ *operatorv1.ListRuntimesRequest,
 ) (*operatorv1.ListRuntimesResponse, error) {
@@ -131,7 +140,17 @@ func (svc *runtimeService) ListRuntimes(
 	if err != nil {
 		return nil, err
 	}
-	return &operatorv1.ListRuntimesResponse{Runtimes: s.Runtimes}, nil
+	all := slices.Clone(s.Runtimes)
+	if svc.offerer != nil {
+		for _, r := range svc.offerer.Offered() {
+			if s.Find(r.Name) == nil {
+				r.AddedBy = providerName
+				all = append(all, r)
+			}
+		}
+	}
+	slices.SortFunc(all, func(a, b *eventv1.Runtime) int { return cmp.Compare(a.Name, b.Name) })
+	return &operatorv1.ListRuntimesResponse{Runtimes: all}, nil
 }
 
 func (svc *runtimeService) readRuntimes(ctx context.Context) (runtimes.State, error) {

@@ -6,6 +6,7 @@ import (
 	"iter"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -29,6 +30,20 @@ func totalSize(refs []*eventv1.BlobRef) (size uint64) {
 		size += ref.GetSize()
 	}
 	return size
+}
+
+// A trialFunc is the step of an admission that needs an engine.
+type trialFunc func(context.Context, link.Form, *operatorv1.AdmitModuleRequest) (TrialResult, error)
+
+// trialForVariant returns the trial for an admitted program with other settings. The same linker gives it the same
+// code, which has passed a trial already.
+func (ma *moduleAdmitter) trialForVariant(base *eventv1.ModuleAdmitted) trialFunc {
+	if base.Rewriter != wasm.RewriterVersion {
+		return ma.runTrial
+	}
+	return func(context.Context, link.Form, *operatorv1.AdmitModuleRequest) (TrialResult, error) {
+		return TrialResult{}, nil
+	}
 }
 
 // runTrial test-runs a module on the request's shared data and canary. Data that cannot fit into the module's memory

@@ -28,14 +28,14 @@ func (l *linker) assemble(types []uint32, bodies [][]byte, elements []byte) []by
 	for range 3 {
 		globals = append(globals, 0x7f, 1, i32Const, 0, end)
 	}
-	globals = append(signed(append(globals, 0x7f, 0, i32Const), int64(int32(l.stateAddress()))), end)
+	globals = append(signed(append(globals, 0x7f, 1, i32Const), int64(int32(l.stateAddress()))), end)
 	section(6, globals)
 
 	exports := append(text([]byte{4}, "memory"), 2, 0)
 	for _, name := range []string{"shardy_alloc", "shardy_run"} {
 		exports = u32(append(text(exports, name), 0), l.hostExport(name))
 	}
-	section(7, u32(append(text(exports, StateGlobal), 3), l.globals+3))
+	section(7, u32(append(text(exports, StateGlobal), 3), l.state))
 
 	section(9, elements)
 	data, segments := l.data()

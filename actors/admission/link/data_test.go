@@ -111,8 +111,32 @@ func TestProgramHashIsTiedToRewriterVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "6 895e93900100e08ea2081279441327e10bd0699703935ca65d21ec07a6bbaf5d"
+	const want = "7 b542f1dbb5106b0a075259623d604816f74db9d4292748f2ebf72f755cbb161c"
 	if got := fmt.Sprintf("%d %x", wasm.RewriterVersion, wasm.Name(form.Metered)); got != want {
 		t.Errorf("version and name are %s, want %s: a new name needs a new RewriterVersion", got, want)
+	}
+}
+
+func TestSettingsDoNotChangeTheCode(t *testing.T) {
+	names := map[[32]byte]bool{}
+	for _, s := range []Settings{
+		{},
+		{Memory: MaxMemory},
+		{Args: []string{"a"}, Env: []string{"B=c"}, OutputFiles: true},
+		{Files: []File{{Name: "a/b", Data: []byte("c")}, {Name: "d", Shared: 90 << 20}}},
+	} {
+		bound, err := Bind(program(t, "echo"), s)
+		if err != nil {
+			t.Fatal(err)
+		}
+		form, err := Prepare(bound, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		parts, _ := wasm.Separate(form.Metered, Metering.Limits)
+		names[parts.CodeName()] = true
+	}
+	if len(names) != 1 {
+		t.Errorf("the variants have %d different codes", len(names))
 	}
 }

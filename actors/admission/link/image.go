@@ -181,6 +181,9 @@ func (m *image) add(data []byte) uint32 {
 	return uint32(len(m.bytes) - len(data))
 }
 
+// align pads the image to a multiple of 16 bytes.
+func (m *image) align() { m.add(make([]byte, -len(m.bytes)&15)) }
+
 // point appends data to the image, and stores its address in the word at an offset.
 func (m *image) point(at int, data []byte) {
 	m.put(at, m.add(data))

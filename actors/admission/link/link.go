@@ -94,8 +94,8 @@ const DefaultTurn = 600
 // check that it does not affect results.
 func Link(program []byte, turn uint32) ([]byte, error) {
 	return catchRefusal(func() []byte {
-		if len(program) > MaxProgram {
-			fail(wasm.ErrTooLarge, "program size of %d bytes exceeds the limit of %d", len(program), MaxProgram)
+		if len(program) > MaxRuntime {
+			fail(wasm.ErrTooLarge, "program size of %d bytes exceeds the limit of %d", len(program), MaxRuntime)
 		}
 		l := newLinker(program)
 		l.unwindDepth = turn
@@ -121,6 +121,7 @@ type linker struct {
 	indirectExits map[signature]bool // signatures through which such a function may be called indirectly
 
 	depth, exited, pinned uint32 // indices of the added globals
+	state                 uint32 // index of StateGlobal
 	unwindIndex           uint32 // index of the function built by unwindFunction
 	codeBytes             int    // bytes of code generated so far
 }
@@ -146,6 +147,7 @@ func (l *linker) link() []byte {
 	l.sizeMemory()
 	l.image.relocate(l.imageAddress())
 	l.depth, l.exited, l.pinned = l.globals, l.globals+1, l.globals+2
+	l.state = l.globals + 3
 	for _, i := range l.imports {
 		l.target = append(l.target, l.resolveImport(i))
 	}
@@ -188,9 +190,11 @@ func Memory(program []byte) (uint64, error) {
 	})
 }
 
-// buildImage sets l.image, l.texts and l.notes.
+// buildImage sets l.image, l.texts and l.notes. The parts that the code refers to follow the settings, so that their
+// distance from the host's state is the same for all settings. The last word holds the image's own address.
 func (l *linker) buildImage() {
 	l.image = newImage(l.settings)
+	l.image.align()
 	data := reader{b: l.host.raw[11]}
 	count := data.u32()
 	texts, _ := readSegments(data, count) // a test checks that there is exactly one
@@ -205,6 +209,9 @@ func (l *linker) buildImage() {
 		}
 		l.notes[i.name] = l.image.add([]byte(explainUnsupported(i.name) + "\x00"))
 	}
+	l.image.add(make([]byte, 4))
+	l.image.align()
+	l.image.pointers = append(l.image.pointers, len(l.image.bytes)-4)
 }
 
 // sizeMemory sets l.size, the size of the linked module's memory.
@@ -259,7 +266,7 @@ func (l *linker) stub(i importedFunction) []byte {
 		return l.depthQuery()
 	}
 	const enosys = 52
-	code := signed([]byte{0, i32Const}, int64(int32(l.imageAddress()+l.notes[i.name])))
+	code := l.appendAddress([]byte{0}, l.notes[i.name])
 	code = u32(append(code, call), l.hostExport("note"))
 	for _, t := range []byte(l.types[i.signature].results) {
 		code = appendPlaceholder(code, t, enosys)
@@ -297,11 +304,11 @@ func (l *linker) hostFunction(f function) []byte {
 		}
 		switch name := l.host.imports[i.arg].name; name {
 		case "base":
-			out = signed(append(out, i32Const), int64(int32(l.stateAddress())))
+			out = u32(append(out, globalGet), l.state)
 		case "image":
-			out = signed(append(out, i32Const), int64(int32(l.imageAddress())))
+			out = append(l.appendAddress(out, uint32(len(l.image.bytes)-4)), i32Load, 2, 0)
 		case "texts":
-			out = signed(append(out, i32Const), int64(int32(l.imageAddress()+l.texts)))
+			out = l.appendAddress(out, l.texts)
 		case "pages":
 			out = signed(append(out, i32Const), int64(l.pages))
 		case "most":
@@ -324,4 +331,12 @@ func (l *linker) hostFunction(f function) []byte {
 func (l *linker) stateAddress() uint32 { return l.size<<16 - StateBytes }
 
 // imageAddress returns the address of the image. The input chunk is placed below it.
-func (l *linker) imageAddress() uint32 { return l.stateAddress() - (uint32(len(l.image.bytes))+15)&^15 }
+func (l *linker) imageAddress() uint32 { return l.stateAddress() - uint32(len(l.image.bytes)) }
+
+// appendAddress appends code that pushes the address of an offset in the image. It derives the address from
+// StateGlobal, because a constant would make engines compile the program again for every size of memory.
+func (l *linker) appendAddress(b []byte, offset uint32) []byte {
+	b = u32(append(b, globalGet), l.state)
+	b = signed(append(b, i32Const), int64(int32(uint32(len(l.image.bytes))-offset)))
+	return append(b, i32Sub)
+}

@@ -37,7 +37,7 @@ func TestRefusals(t *testing.T) {
 		{"component", []byte(component), wasm.ErrUnsupported, "build the program for WASI preview 1"},
 		{"text", []byte("#!/bin/sh"), wasm.ErrMalformed, "no WebAssembly"},
 		{"half", echo[:len(echo)/2], wasm.ErrMalformed, "unexpected end"},
-		{"large", append([]byte(header), make([]byte, MaxProgram)...), wasm.ErrTooLarge, "limit"},
+		{"large", append([]byte(header), make([]byte, MaxRuntime)...), wasm.ErrTooLarge, "limit"},
 	} {
 		_, err := Link(c.program, DefaultTurn)
 		if !errors.Is(err, c.kind) || !strings.Contains(err.Error(), c.text) {

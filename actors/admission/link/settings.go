@@ -1,6 +1,7 @@
 package link
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -71,7 +72,8 @@ const (
 	MaxMemory        = 2 << 30  // orchestrators and workers may allow less
 	MaxFiles         = 1000     // the limit before wasm.RewriterVersion 6; see MaxDataEntries
 	MaxDataEntries   = 50_000   // files and directories below /data
-	MaxProgram       = 32 << 20 // including its files
+	MaxProgram       = 32 << 20 // a client's program, including its files
+	MaxRuntime       = 60 << 20 // a program that an operator adds; metering must leave it within 64 MiB
 )
 
 const (
@@ -117,9 +119,15 @@ func Bind(program []byte, s Settings) ([]byte, error) {
 	}
 	data = u32(data, uint32(len(s.Files)))
 	size := len(program)
+	limit := MaxProgram
+	if size > MaxProgram {
+		limit = MaxRuntime
+	}
 	for _, f := range s.Files {
-		if size += len(f.Name) + len(f.Data); size > MaxProgram {
-			return nil, &wasm.Error{Kind: wasm.ErrTooLarge, Offset: -1, Detail: "the program and its files together exceed 32 MiB"}
+		size += len(f.Name) + len(f.Data)
+		if size > limit {
+			detail := fmt.Sprintf("the program and its files together exceed %d MiB", limit>>20)
+			return nil, &wasm.Error{Kind: wasm.ErrTooLarge, Offset: -1, Detail: detail}
 		}
 		data = u32(text(text(data, f.Name), string(f.Data)), f.Shared)
 	}

@@ -38,8 +38,8 @@ func Snapshot(program, output []byte) ([]byte, error) {
 			delete(m.exports, name)
 		}
 		snapshot := m.encode()
-		if len(snapshot) > MaxProgram {
-			fail(wasm.ErrTooLarge, "the snapshot has %d bytes, but a program may have %d: do less in %s", len(snapshot), MaxProgram, initExport)
+		if len(snapshot) > MaxRuntime {
+			fail(wasm.ErrTooLarge, "the snapshot has %d bytes, but a program may have %d: do less in %s", len(snapshot), MaxRuntime, initExport)
 		}
 		return snapshot
 	})

@@ -7,9 +7,9 @@ import (
 )
 
 const (
-	// StateGlobal is the name of an exported constant global that holds the address of struct state
+	// StateGlobal is the name of an exported global that holds the address of struct state
 	// in host/host.h. After a run, the caller passes the memory at that address to
-	// [ReadEnd].
+	// [ReadEnd]. The global is mutable only so that wasm.Separate counts its value as state.
 	StateGlobal = "__shardy_host"
 	// StateBytes is the size of the memory reserved for that state.
 	StateBytes = 8192

@@ -77,16 +77,22 @@ type module struct {
 	exports      map[string]export
 	addressTaken []bool // for each function, whether a table, a global or a ref.func refers to it
 	bodies       []body
-	elements     int     // number of element segments
-	data         int     // number of data segments
-	dataCount    int     // value of the data count section, or -1 if there is none
-	initialised  []Range // the addresses of each active data segment
+	elements     int // number of element segments
+	data         int // number of data segments
+	dataCount    int // value of the data count section, or -1 if there is none
+	segments     []dataSegment
+}
+
+type dataSegment struct {
+	Segment
+	active bool
 }
 
 // variable is a mutable global.
 type variable struct {
 	index   uint32
 	initial []byte // the instruction that yields its initial value
+	at      int    // the offset of that instruction in the global section
 }
 
 // Kinds of exports.
@@ -300,7 +306,7 @@ func (m *module) readGlobals(c *cursor, limits Limits) {
 			return
 		}
 		if mutable == 1 {
-			m.variables = append(m.variables, variable{uint32(i), c.b[begin : c.at-1]})
+			m.variables = append(m.variables, variable{index: uint32(i), initial: c.b[begin : c.at-1], at: begin})
 		}
 	}
 }

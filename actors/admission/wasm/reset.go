@@ -53,7 +53,12 @@ func Reusable(b []byte, limits Limits) (reusable []byte, data []Range, ok bool) 
 		}
 		out = appendSection(out, s.id, s.data)
 	}
-	return out, joinRanges(m.initialised), true
+	for _, s := range m.segments {
+		if s.active {
+			data = append(data, Range{Start: uint64(s.Address), End: uint64(s.Address) + uint64(len(s.Bytes))})
+		}
+	}
+	return out, joinRanges(data), true
 }
 
 // changesTablesOrSegments reports whether an instruction can change state other than the memory and

@@ -104,6 +104,9 @@ func (m *module) readElementKind(c *cursor, flags uint32) {
 	}
 }
 
+// dataPassive is the value of the flags of a passive data segment.
+const dataPassive = 1
+
 func (m *module) readData(c *cursor, limits Limits) {
 	m.data = c.count(limits.Segments, ErrComplex, "data segments")
 	for range m.data {
@@ -117,21 +120,22 @@ func (m *module) readData(c *cursor, limits Limits) {
 				c.fail(ErrMemory, "data segment refers to memory %d", i)
 			}
 		}
-		if flags != 1 {
+		if flags != dataPassive {
 			offset = m.offset(c)
 		}
 		bytes := c.readBytes(c.u32())
 		if !c.ok() {
 			return
 		}
-		if flags == 1 { // passive
+		segment := dataSegment{Segment: Segment{Address: offset, Bytes: bytes}, active: flags != dataPassive}
+		m.segments = append(m.segments, segment)
+		if !segment.active {
 			continue
 		}
 		end := uint64(offset) + uint64(len(bytes))
 		if end > uint64(m.pages)<<16 {
 			c.fail(ErrSegment, "data segment covers addresses %d to %d", offset, end)
 		}
-		m.initialised = append(m.initialised, Range{uint64(offset), end})
 	}
 }
 

@@ -24,7 +24,8 @@ import (
 //   - Version 6 has a WASI host with a writable file system, accepts programs that import
 //     unsupported WASI calls or shardy.call_depth_left, and adds the settings OKStatuses, ChunkEnv
 //     and OutputFiles.
-const RewriterVersion = 6
+//   - Version 7 links a program so that its code does not depend on its settings, and accepts larger programs.
+const RewriterVersion = 7
 
 // FuelGlobal is the name of the exported mutable i64 that Rewrite adds. The host sets it to the
 // fuel limit after instantiation, and the amount by which it decreases is the fuel used. The module

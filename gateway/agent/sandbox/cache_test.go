@@ -2,7 +2,6 @@ package sandbox
 
 import (
 	"bytes"
-	"encoding/hex"
 	"os"
 	"path/filepath"
 	"slices"
@@ -60,8 +59,9 @@ func TestCacheKeepsCompiledCode(t *testing.T) {
 func TestCacheTakesCodeOnlyFromNewChild(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, Config{CacheDir: dir})
-	entry := func(name [32]byte) string { return filepath.Join(s.cfg.codeDir(), hex.EncodeToString(name[:])) }
-	first := load(t, s, metered(t, echo))
+	entry := func(module []byte) string { return s.cfg.entryPath(wasm.Name(module), module) }
+	first := metered(t, echo)
+	load(t, s, first)
 	pid := s.child.cmd.Process.Pid
 	load(t, s, metered(t, spin))
 	if got := cached(t, dir); len(got) != 1 || got[0] != entry(first) {
@@ -72,7 +72,7 @@ func TestCacheTakesCodeOnlyFromNewChild(t *testing.T) {
 	large.bodies = slices.Repeat([][]byte{bytes.Repeat([]byte{0x10, 2}, 20)}, 1500) // Each makes 20 calls.
 	code := metered(t, large)
 	name := load(t, s, code)
-	stored, err := os.ReadFile(entry(name))
+	stored, err := os.ReadFile(entry(code))
 	if err != nil || len(code) < minSeparateCompile || len(stored) <= entryPart {
 		t.Fatalf("a module of %d bytes has an entry of %d, want several parts (error: %v)", len(code), len(stored), err)
 	}
@@ -86,7 +86,7 @@ func TestCacheTakesCodeOnlyFromNewChild(t *testing.T) {
 	// An intact entry of another module is not run. A used child cannot replace it, so it is removed.
 	s = open(t, Config{CacheDir: dir})
 	load(t, s, metered(t, spin))
-	if err := os.Rename(entry(wasm.Name(metered(t, spin))), entry(first)); err != nil {
+	if err := os.Rename(entry(metered(t, spin)), entry(first)); err != nil {
 		t.Fatal(err)
 	}
 	checkUsable(t, s)

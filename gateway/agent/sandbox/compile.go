@@ -14,14 +14,21 @@ import (
 )
 
 // Invariant: a module's cache entry comes from a child that has received no other module and no
-// input. Any other child may have been taken over, and could supply code of its choice.
+// input. Any other child may have been taken over, and could supply code of its choice. Modules
+// with the same code share an entry, and the compiler sees nothing in which they differ.
 
 // minSeparateCompile is the size, in bytes, from which a module is worth a child process of its own
 // to get it into the cache. A smaller module compiles faster than a process starts.
 const minSeparateCompile = 32 << 10
 
-// codeDir returns the directory of the cache entries, which are named after their modules.
+// codeDir returns the directory of the cache entries.
 func (c Config) codeDir() string { return filepath.Join(c.CacheDir, c.Engine+"-"+runtime.GOARCH) }
+
+// entryPath returns the path of the cache entry for a module's code.
+func (c Config) entryPath(name [32]byte, module []byte) string {
+	code, _ := separate(name, module)
+	return filepath.Join(c.codeDir(), hex.EncodeToString(code[:]))
+}
 
 // compile makes the running child load a module, through the cache if there is one. The caller
 // holds s.token.
@@ -30,7 +37,7 @@ func (s *Sandbox) compile(ctx context.Context, name [32]byte, module []byte) err
 		_, err := s.sendModule(ctx, name, module)
 		return err
 	}
-	entry := filepath.Join(s.cfg.codeDir(), hex.EncodeToString(name[:]))
+	entry := s.cfg.entryPath(name, module)
 	trusted := !s.child.exposed
 	if _, err := os.Stat(entry); err != nil && !trusted && len(module) >= minSeparateCompile {
 		if err := s.compileSeparately(ctx, name, module); err != nil {

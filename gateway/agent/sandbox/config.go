@@ -54,7 +54,7 @@ type Config struct {
 	// CompileTimeout limits the CPU time of one compilation, rounded up to whole seconds. Systems
 	// other than Linux allow six times as much elapsed time instead, because the machine may be
 	// busy. A module gets the same time again for every full 2 MiB of its
-	// size, up to six times the limit in total. Default 10 s with Wazero, and 20 s with other
+	// size. Default 10 s with Wazero, and 20 s with other
 	// engines, which compile more slowly.
 	CompileTimeout time.Duration
 	// RunTimeout limits a task that has no timeout of its own. Default 60 s.
@@ -134,7 +134,7 @@ func (c Config) withDefaults() (Config, error) {
 
 // compileTimeFactor returns the multiple of Config.CompileTimeout that a module of the given size
 // is allowed.
-func compileTimeFactor(size int) int { return min(1+size/(2*mebibyte), 6) }
+func compileTimeFactor(size int) int { return 1 + size/(2*mebibyte) }
 
 func setDefault[T comparable](field *T, value T) {
 	var zero T

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
 // Wazero is the name of the engine that every build includes.
@@ -37,7 +36,8 @@ type compiler interface {
 
 type code interface {
 	// instantiate creates an instance without calling _start. It fails with ErrMemory or ErrABI.
-	instantiate() (instance, error)
+	// If initial is not nil, it grows the memory to initial.pages, and any further growth MUST fail.
+	instantiate(initial *initialState) (instance, error)
 	close()
 }
 
@@ -103,19 +103,16 @@ type engine struct {
 	compiler    compiler
 	interpreter compiler // nil until a task needs it
 	modules     map[[32]byte]*module
+	programs    map[[32]byte]*program // by the names of their code
 
-	last code // the code of the previous task
-	kept *job // a reset instance of last, or nil; see reuse.go
+	last instanceKind // that of the previous task
+	kept *job         // a reset instance of that kind, or nil; see reuse.go
 }
 
-type module struct {
-	bytes       []byte
-	compiled    code
-	interpreted code // nil until a task needs it
-
-	reusable bool         // compiled was built from the output of wasm.Reusable
-	data     []wasm.Range // the parts of the memory that data segments initialise
-	image    []segment    // their contents; nil until an instance is to be reused
+// instanceKind identifies the instances that can replace each other.
+type instanceKind struct {
+	module *module
+	code   code
 }
 
 func newEngine(cfg childConfig) (*engine, error) {
@@ -128,72 +125,24 @@ func newEngine(cfg childConfig) (*engine, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &engine{config: cfg, cache: cache, compiler: c, modules: map[[32]byte]*module{}}, nil
+	return &engine{
+		config:   cfg,
+		cache:    cache,
+		compiler: c,
+		modules:  map[[32]byte]*module{},
+		programs: map[[32]byte]*program{},
+	}, nil
 }
 
 func (e *engine) close() {
 	for name := range e.modules {
 		e.drop(name)
 	}
+	e.closeUnused(nil)
 	e.compiler.close()
 	if e.interpreter != nil {
 		e.interpreter.close()
 	}
-}
-
-// load compiles a module. The engine keeps the slice.
-func (e *engine) load(name [32]byte, bytes []byte) error {
-	defer func() { e.cache.offered = nil }()
-	if _, ok := e.modules[name]; ok {
-		return nil
-	}
-	e.closeKept() // the compiler may need its memory
-	source, data, reusable := wasm.Reusable(bytes, link.Metering.Limits)
-	if !reusable {
-		source = bytes
-	}
-	compiled, err := e.compiler.compile(source)
-	if err != nil && e.cache.offered != nil { // an unusable cache entry must not fail the module
-		e.cache.offered = nil
-		compiled, err = e.compiler.compile(source)
-	}
-	if err != nil {
-		return err
-	}
-	e.modules[name] = &module{bytes: source, compiled: compiled, reusable: reusable, data: data}
-	return nil
-}
-
-func (e *engine) drop(name [32]byte) {
-	m, ok := e.modules[name]
-	if !ok {
-		return
-	}
-	e.closeKept()
-	e.last = nil
-	delete(e.modules, name)
-	m.compiled.close()
-	if m.interpreted != nil {
-		m.interpreted.close()
-	}
-}
-
-// codeFor returns the compiled or the interpreted form of a module, as the request specifies.
-func (e *engine) codeFor(m *module, r runRequest) (code, error) {
-	if !r.interpreter {
-		return m.compiled, nil
-	}
-	if e.interpreter == nil {
-		e.interpreter = newInterpreter(e.config)
-	}
-	if m.interpreted == nil {
-		interpreted, err := e.interpreter.compile(m.bytes)
-		if err != nil {
-			return nil, err
-		}
-		m.interpreted = interpreted
-	}
-	return m.interpreted, nil
 }
 
 // run executes a task in a new or reset instance and passes the result to report. The output points
@@ -221,18 +170,19 @@ func (e *engine) jobFor(r runRequest) (*job, error) {
 	if !ok {
 		return nil, fmt.Errorf("%w: %x", ErrNotLoaded, r.module)
 	}
-	code, err := e.codeFor(m, r)
+	code, err := e.codeFor(m.program, r)
 	if err != nil {
 		return nil, err
 	}
-	repeated := code == e.last
-	e.last = code
+	kind := instanceKind{module: m, code: code}
+	repeated := kind == e.last
+	e.last = kind
 	if j := e.kept; j != nil && repeated {
 		e.kept = nil
 		return j, nil
 	}
 	e.closeKept() // the memory limit allows for only one instance
-	instance, err := code.instantiate()
+	instance, err := code.instantiate(m.initial)
 	if err != nil {
 		return nil, err
 	}
@@ -240,6 +190,9 @@ func (e *engine) jobFor(r runRequest) (*job, error) {
 	if err != nil {
 		instance.close()
 		return nil, err
+	}
+	if m.initial != nil {
+		m.initial.apply(instance)
 	}
 	if repeated && m.reusable { // a reset would be wasted on a module that runs only once
 		j.prepareReset(m)
@@ -264,7 +217,7 @@ type job struct {
 
 	// These fields are set by prepareReset.
 	resetGlobals func(args ...uint64) (uint64, error)
-	image        []segment
+	initial      *initialState
 	cleaner      cleaner
 }
 

@@ -16,10 +16,12 @@ type regionAllocator struct {
 
 func newAllocator() experimental.MemoryAllocator { return &regionAllocator{} }
 
-// Allocate reserves maxBytes of address space. If mmap fails, it returns an empty memory, and
-// instantiation then fails in wazero's bounds check.
-func (r *regionAllocator) Allocate(_, maxBytes uint64) experimental.LinearMemory {
-	size := max(maxBytes, 65536)
+// Allocate reserves size bytes of address space. If mmap fails, it returns an empty memory, and
+// instantiation then fails.
+func (r *regionAllocator) Allocate(_, size uint64) experimental.LinearMemory {
+	if size == 0 {
+		return &linearMemory{owner: r}
+	}
 	spare := r.spare
 	r.spare = nil
 	if uint64(len(spare)) == size {

@@ -4,8 +4,29 @@ package sandbox
 
 import "github.com/tetratelabs/wazero/experimental"
 
-// newAllocator returns nil, so that wazero allocates linear memories on the Go heap.
-func newAllocator() experimental.MemoryAllocator { return nil }
+// newAllocator returns an allocator of linear memories on the Go heap.
+func newAllocator() experimental.MemoryAllocator {
+	return experimental.MemoryAllocatorFunc(func(_, limit uint64) experimental.LinearMemory {
+		return &linearMemory{limit: limit}
+	})
+}
+
+type linearMemory struct {
+	limit uint64
+	bytes []byte
+}
+
+func (m *linearMemory) Reallocate(size uint64) []byte {
+	if size > m.limit {
+		return nil
+	}
+	grown := make([]byte, size)
+	copy(grown, m.bytes)
+	m.bytes = grown
+	return grown
+}
+
+func (m *linearMemory) Free() { m.bytes = nil }
 
 func adviseHugePages([]byte) {}
 

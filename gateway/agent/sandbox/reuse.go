@@ -1,8 +1,6 @@
 package sandbox
 
 import (
-	"bytes"
-
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
@@ -11,23 +9,11 @@ import (
 //
 // A reset instance MUST be indistinguishable from a new one. Only modules that wasm.Reusable
 // accepts are kept, and their state consists of the globals, which wasm.ResetFunction restores, and
-// the memory, which is cleared and then filled from the module's image.
-
-// segment is a part of a new instance's memory.
-type segment struct {
-	at   uint64
-	data []byte
-}
+// the memory, which is cleared and then filled from the module's data.
 
 // prepareReset enables reset. The instance must be a new one of m, which must be reusable.
 func (j *job) prepareReset(m *module) {
-	if m.image == nil {
-		memory := j.memory()
-		for _, r := range m.data {
-			m.image = append(m.image, segment{at: r.Start, data: bytes.Clone(memory[r.Start:r.End])})
-		}
-	}
-	j.image = m.image
+	j.initial = m.initial
 	j.resetGlobals = j.instance.function(wasm.ResetFunction, "", i32)
 }
 
@@ -37,9 +23,7 @@ func (j *job) reset() bool {
 	if j.resetGlobals == nil || !j.cleaner.clear(memory) {
 		return false
 	}
-	for _, s := range j.image {
-		copy(memory[s.at:], s.data)
-	}
 	_, err := j.resetGlobals()
+	j.initial.apply(j.instance)
 	return err == nil
 }

@@ -39,9 +39,14 @@ func scribbler(pages uint32) (assembler, []byte) {
 		output(0, pages<<16),
 	)
 	initial := make([]byte, pages<<16)
-	for _, s := range []segment{{70_000, []byte("first")}, {4090, []byte("across two pages")}, {70_003, []byte("overlap")}, {70_100, []byte("near")}} {
-		a.data = slices.Concat(a.data, constant([]byte{0}, i32Const, int64(s.at)), []byte{0x0b}, sized(s.data))
-		copy(initial[s.at:], s.data)
+	for _, s := range []wasm.Segment{
+		{Address: 70_000, Bytes: []byte("first")},
+		{Address: 4090, Bytes: []byte("across two pages")},
+		{Address: 70_003, Bytes: []byte("overlap")},
+		{Address: 70_100, Bytes: []byte("near")},
+	} {
+		a.data = slices.Concat(a.data, constant([]byte{0}, i32Const, int64(s.Address)), []byte{0x0b}, sized(s.Bytes))
+		copy(initial[s.Address:], s.Bytes)
 	}
 	return a, initial
 }

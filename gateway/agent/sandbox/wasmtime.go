@@ -82,12 +82,20 @@ type wasmtimeCode struct {
 
 func (c *wasmtimeCode) close() { c.module.Close() }
 
-func (c *wasmtimeCode) instantiate() (instance, error) {
+func (c *wasmtimeCode) instantiate(initial *initialState) (instance, error) {
 	store := wasmtime.NewStore(c.engine)
 	i, err := wasmtime.NewInstance(store, c.module, nil)
 	if err != nil {
 		store.Close()
 		return nil, engineError(err, ErrABI)
+	}
+	if initial != nil {
+		const unlimited = -1
+		store.Limiter(int64(initial.pages)<<16, unlimited, unlimited, unlimited, unlimited)
+		if _, err := i.GetExport(store, "memory").Memory().Grow(store, uint64(initial.pages)); err != nil {
+			store.Close()
+			return nil, engineError(err, ErrMemory)
+		}
 	}
 	return &wasmtimeInstance{store: store, instance: i}, nil
 }
@@ -117,8 +125,9 @@ func (i *wasmtimeInstance) global(name string) global {
 	if e == nil || e.Global() == nil {
 		return nil
 	}
-	g := wasmtimeGlobal{i.store, e.Global()}
-	if g.Global.Type(i.store).Mutable() {
+	t := e.Global().Type(i.store)
+	g := wasmtimeGlobal{store: i.store, Global: e.Global(), kind: typeByte(t.Content())}
+	if t.Mutable() {
 		return wasmtimeCounter{g}
 	}
 	return g
@@ -127,16 +136,21 @@ func (i *wasmtimeInstance) global(name string) global {
 type wasmtimeGlobal struct {
 	store *wasmtime.Store
 	*wasmtime.Global
+	kind byte
 }
 
-func (g wasmtimeGlobal) Type() byte { return typeByte(g.Global.Type(g.store).Content()) }
+func (g wasmtimeGlobal) Type() byte { return g.kind }
 
 func (g wasmtimeGlobal) Get() uint64 { return integer(g.Global.Get(g.store).Get()) }
 
 type wasmtimeCounter struct{ wasmtimeGlobal }
 
 func (c wasmtimeCounter) Set(v uint64) {
-	_ = c.Global.Set(c.store, wasmtime.ValI64(int64(v))) // fails only for another type, which bind has ruled out
+	value := wasmtime.ValI64(int64(v))
+	if c.kind == i32[0] {
+		value = wasmtime.ValI32(int32(v))
+	}
+	_ = c.Global.Set(c.store, value) // fails only for other types, which are never set
 }
 
 // typeByte returns the binary encoding of a value type, or 0 for a type that the job interface does

@@ -84,16 +84,28 @@ type wazeroCode struct {
 
 func (c *wazeroCode) close() { _ = c.compiled.Close(context.Background()) }
 
-func (c *wazeroCode) instantiate() (i instance, err error) {
+func (c *wazeroCode) instantiate(initial *initialState) (i instance, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = engineError(p, ErrMemory) // wazero panics if the allocator returns no memory
 		}
 	}()
-	ctx := experimental.WithMemoryAllocator(context.Background(), sharedAllocator)
+	allocator := sharedAllocator
+	if initial != nil {
+		allocator = experimental.MemoryAllocatorFunc(func(_, _ uint64) experimental.LinearMemory {
+			return sharedAllocator.Allocate(0, uint64(initial.pages)<<16)
+		})
+	}
+	ctx := experimental.WithMemoryAllocator(context.Background(), allocator)
 	m, err := c.runtime.InstantiateModule(ctx, c.compiled, wazero.NewModuleConfig().WithName("").WithStartFunctions())
 	if err != nil {
 		return nil, engineError("instantiate: "+err.Error(), ErrABI)
+	}
+	if initial != nil {
+		if _, ok := m.Memory().Grow(initial.pages); !ok {
+			_ = m.Close(ctx)
+			return nil, fmt.Errorf("%w: cannot allocate %d pages", ErrMemory, initial.pages)
+		}
 	}
 	return wazeroInstance{m}, nil
 }

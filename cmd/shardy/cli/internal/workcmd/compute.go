@@ -10,7 +10,6 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/phrase"
@@ -138,7 +137,8 @@ func (c *computation) firstTemplate(ctx context.Context) (*eventv1.JobSpec, erro
 	}
 	work, admitted, err := admitWork(ctx, a, c.api, b.File,
 		&operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary}, &b.SharedData, &c.flags.Options)
-	if err == nil && b.program && admitted.Rewriter < wasm.RewriterVersion {
+	const presentHost = 6 // the last wasm.RewriterVersion that changed the behaviour of the WASI host
+	if err == nil && b.program && admitted.Rewriter < presentHost {
 		a.Logf("%s was admitted by an earlier release and keeps the WASI host of that release. An upgraded orchestrator admits it "+
 			"again if it changes, for example with --env REVISION=2", b.File)
 	}
