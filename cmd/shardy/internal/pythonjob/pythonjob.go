@@ -15,7 +15,7 @@ import (
 	"strings"
 )
 
-// Runtime is the name of the runtime, and Protocol is the version of the encoding.
+// Runtime is the name of the basic runtime, and Protocol is the version of the encoding.
 const (
 	Runtime  = "python"
 	Protocol = 1

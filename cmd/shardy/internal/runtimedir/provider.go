@@ -11,6 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // A Provider registers the runtimes in their [Default] directories when a client first asks for them, and again
@@ -50,6 +51,22 @@ func (p *Provider) Provide(ctx context.Context, api *operator.API, name string) 
 		return nil
 	}
 	return operator.ErrRuntimePreparing
+}
+
+// Offered returns the runtimes that have been built. Provide reports the error of one that cannot be read.
+func (p *Provider) Offered() (offered []*eventv1.Runtime) {
+	root, err := Default("")
+	if err != nil {
+		return nil
+	}
+	entries, _ := os.ReadDir(root) // Without the directory, nothing has been built.
+	for _, entry := range entries {
+		m, err := readManifest(filepath.Join(root, entry.Name()))
+		if err == nil && m.Name == entry.Name() {
+			offered = append(offered, m.describe())
+		}
+	}
+	return offered
 }
 
 // findBuild returns the directory and the manifest of a built runtime. The manifest is nil if there is none.

@@ -30,7 +30,7 @@ func (b *Built) Register(ctx context.Context, api API, box sandbox.Config) (*eve
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", b.Program, err)
 	}
-	r := &eventv1.Runtime{Name: b.Name, Version: b.Version, Protocol: b.Protocol, FuelLimit: b.Fuel, Provides: b.Provides}
+	r := b.describe()
 	for part := range slices.Chunk(b.shared, operator.MaxBlobBytes) {
 		res, err := api.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: part})
 		if err != nil {
@@ -39,7 +39,7 @@ func (b *Built) Register(ctx context.Context, api API, box sandbox.Config) (*eve
 		r.Shared = append(r.Shared, res.Ref)
 	}
 	admit := &operatorv1.AdmitModuleRequest{Module: module, Shared: r.Shared}
-	if b.Name == pythonjob.Runtime {
+	if pythonjob.IsRuntime(b.Name) {
 		admit.Canary = pythonjob.Canary()
 	}
 	admitted, err := api.AdmitModule(ctx, admit)

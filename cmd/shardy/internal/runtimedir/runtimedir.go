@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/job"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // ManifestFile is the name of the file that describes a runtime's directory.
@@ -75,21 +76,41 @@ type Built struct {
 	shared   []byte // the contents of the data files, in order
 }
 
-// Read reads the runtime in a directory.
-func Read(dir string) (*Built, error) {
+func readManifest(dir string) (manifest, error) {
 	file := filepath.Join(dir, ManifestFile)
 	text, err := os.ReadFile(file)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s: %w", dir, ErrNotBuilt)
+		return manifest{}, fmt.Errorf("%s: %w", dir, ErrNotBuilt)
 	} else if err != nil {
+		return manifest{}, err
+	}
+	m, err := parseManifest(text)
+	if err != nil {
+		return manifest{}, fmt.Errorf("%s: %w", file, err)
+	}
+	return m, nil
+}
+
+// describe returns the runtime without its module and shared data.
+func (m manifest) describe() *eventv1.Runtime {
+	return &eventv1.Runtime{
+		Name:        m.Name,
+		Version:     m.Version,
+		Protocol:    m.Protocol,
+		MemoryBytes: uint64(m.MemoryMiB) << 20,
+		FuelLimit:   m.Fuel,
+		Provides:    m.Provides,
+	}
+}
+
+// Read reads the runtime in a directory.
+func Read(dir string) (*Built, error) {
+	m, err := readManifest(dir)
+	if err != nil {
 		return nil, err
 	}
-	b := new(Built)
-	b.manifest, err = parseManifest(text)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", file, err)
-	}
-	b.program, err = readFile(dir, b.Program, link.MaxProgram)
+	b := &Built{manifest: m}
+	b.program, err = readFile(dir, b.Program, link.MaxRuntime)
 	if err != nil {
 		return nil, err
 	}

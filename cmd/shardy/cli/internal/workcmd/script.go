@@ -9,7 +9,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -31,6 +30,10 @@ type script struct {
 	flags *RunFlags
 	// variant holds the settings that the runtime's own module cannot provide. It is empty for most scripts.
 	variant *operatorv1.Program
+
+	// These fields are set by chooseRuntime.
+	runtime  *operatorv1.ResolveRuntimeResponse
+	packages []pythonjob.File
 }
 
 // readScript returns the script in a file, with the settings of f.
@@ -71,14 +74,58 @@ func readScript(a *core.App, file string, source []byte, f *RunFlags) (*script, 
 	return s, nil
 }
 
+// chooseRuntime selects the smallest of the deployment's runtimes that has the script's imports, and reads the packages.
+func (s *script) chooseRuntime(ctx context.Context, a *core.App, api *core.Client) error {
+	if s.runtime != nil {
+		return nil
+	}
+	listed, err := api.ListRuntimes(ctx, &operatorv1.ListRuntimesRequest{})
+	if err != nil {
+		return explainNoRuntimes(err)
+	}
+	provided := pythonjob.Provided(listed.Runtimes)
+	if len(provided) == 0 { // Either this fails with advice, or an earlier "shardy dev" registers its runtime now.
+		res, err := resolveRuntime(ctx, a, api, s.request(pythonjob.Runtime))
+		if err != nil {
+			return err
+		}
+		provided = res.Runtime.GetProvides()
+	}
+	site, err := s.readPackages(ctx, provided)
+	if err != nil {
+		return err
+	}
+	s.packages = site.Files()
+	imports := append(pythonjob.Imports(s.Data), s.flags.packages...)
+	chosen := pythonjob.Choose(listed.Runtimes, imports, s.packages)
+	res, err := resolveRuntime(ctx, a, api, s.request(chosen))
+	if err != nil {
+		return err
+	}
+	// A package may require a module that only a larger runtime has, and must then bring it along.
+	if provides := res.Runtime.GetProvides(); len(provides) != len(site.Provided) {
+		site, err = s.readPackages(ctx, provides)
+		if err != nil {
+			return err
+		}
+		s.packages = site.Files()
+	}
+	s.runtime = res
+	return s.checkPackages(a, res.Runtime)
+}
+
+func (s *script) request(runtime string) *operatorv1.ResolveRuntimeRequest {
+	return &operatorv1.ResolveRuntimeRequest{Name: runtime, Tenant: s.flags.tenant}
+}
+
 // template uploads the script with its packages and data, and returns the template for its jobs.
 func (s *script) template(ctx context.Context, a *core.App, api *core.Client) (*eventv1.JobSpec, error) {
 	f := s.flags
-	request := &operatorv1.ResolveRuntimeRequest{Name: pythonjob.Runtime, Tenant: f.tenant}
-	runtime, err := resolveRuntime(ctx, a, api, request)
-	if err != nil {
+	if err := s.chooseRuntime(ctx, a, api); err != nil {
 		return nil, err
 	}
+	runtime := s.runtime
+	request := s.request(runtime.Runtime.GetName())
 	packages, err := s.compilePackages(ctx, a, api, runtime)
 	if err != nil {
 		return nil, err
@@ -156,12 +203,8 @@ func resolveRuntime(
 func (s *script) compilePackages(
 	ctx context.Context, a *core.App, api *core.Client, runtime *operatorv1.ResolveRuntimeResponse,
 ) ([]byte, error) {
-	files, err := s.readPackages(ctx, a, runtime.Runtime)
-	if err != nil {
-		return nil, err
-	}
-	records := bytes.NewBuffer(pythonjob.Encode(files))
-	sources := pythonjob.SourceChunks(files)
+	records := bytes.NewBuffer(pythonjob.Encode(s.packages))
+	sources := pythonjob.SourceChunks(s.packages)
 	if len(sources) == 0 {
 		return records.Bytes(), nil
 	}
@@ -189,27 +232,40 @@ func (s *script) compilePackages(
 	return append(records.Bytes(), compiled...), err
 }
 
-// readPackages returns the files of the --package flags.
-func (s *script) readPackages(ctx context.Context, a *core.App, runtime *eventv1.Runtime) ([]pythonjob.File, error) {
-	site := pythonjob.Site{Provided: runtime.GetProvides()}
+// isProvided reports whether the value of a --package flag names a module of the runtime.
+func isProvided(arg string, provided []string) bool {
+	_, err := os.Stat(arg)
+	return err != nil && slices.Contains(provided, arg)
+}
+
+// readPackages returns the files of the --package flags, for a runtime with the given modules.
+func (s *script) readPackages(ctx context.Context, provided []string) (*pythonjob.Site, error) {
+	site := &pythonjob.Site{Provided: provided}
 	for _, arg := range s.flags.packages {
-		if _, err := os.Stat(arg); err != nil && slices.Contains(runtime.GetProvides(), arg) {
-			a.AddNotes(fmt.Sprintf("--package %s is not needed: the script gets the runtime's own %[1]s", arg))
+		if isProvided(arg, provided) {
 			continue
 		}
 		if err := site.Add(ctx, arg); err != nil {
 			return nil, core.Exitf(core.ExitRefused, "--package %s: %w", arg, err)
 		}
 	}
-	files := site.Files()
-	for _, f := range files {
-		top, _, _ := strings.Cut(strings.TrimSuffix(f.Name, ".py"), "/")
-		switch {
-		case f.Name == s.Name && !bytes.Equal(f.Data, s.Data):
-			return nil, core.Usagef("a package has a module with the script's name, %s: rename the script", s.Name)
-		case slices.Contains(runtime.GetProvides(), top):
-			return nil, core.Usagef("--package: the runtime has its own module %s, which a package cannot replace: rename or omit it", top)
+	return site, nil
+}
+
+// checkPackages refuses packages whose names conflict with the script or the runtime.
+func (s *script) checkPackages(a *core.App, runtime *eventv1.Runtime) error {
+	for _, arg := range s.flags.packages {
+		if isProvided(arg, runtime.GetProvides()) && runtime.GetName() == pythonjob.Runtime {
+			a.AddNotes(fmt.Sprintf("--package %s is not needed: the script gets the runtime's own %[1]s", arg))
 		}
 	}
-	return files, nil
+	for _, f := range s.packages {
+		switch top := f.TopModule(); {
+		case f.Name == s.Name && !bytes.Equal(f.Data, s.Data):
+			return core.Usagef("a package has a module with the script's name, %s: rename the script", s.Name)
+		case slices.Contains(runtime.GetProvides(), top):
+			return core.Usagef("--package: the runtime has its own module %s, which a package cannot replace: rename or omit it", top)
+		}
+	}
+	return nil
 }

@@ -12,7 +12,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -134,14 +133,10 @@ func (b *Batch) textHalvings(ctx context.Context, a *core.App, api *core.Client,
 	}
 	fuel := f.Fuel
 	if b.script != nil && !f.Changed("fuel") && status.TaskTarget != nil {
-		runtime, err := resolveRuntime(ctx, a, api, &operatorv1.ResolveRuntimeRequest{
-			Name:   pythonjob.Runtime,
-			Tenant: f.tenant,
-		})
-		if err != nil {
+		if err := b.script.chooseRuntime(ctx, a, api); err != nil {
 			return 0, err
 		}
-		fuel = runtime.Template.GetFuelLimit()
+		fuel = b.script.runtime.Template.GetFuelLimit()
 	}
 	text, err := in.open() // Of a pipe, more than identifyingBytes are in memory, so nothing is consumed.
 	if err != nil {

@@ -1,0 +1,98 @@
+package pythonjob
+
+import (
+	"cmp"
+	"regexp"
+	"slices"
+	"strings"
+
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// IsRuntime reports whether a runtime's name is that of a Python interpreter, such as python or python-pandas.
+func IsRuntime(name string) bool { return name == Runtime || strings.HasPrefix(name, Runtime+"-") }
+
+// usable returns the runtimes that can run this package's jobs.
+func usable(runtimes []*eventv1.Runtime) []*eventv1.Runtime {
+	return slices.DeleteFunc(slices.Clone(runtimes), func(r *eventv1.Runtime) bool {
+		return !IsRuntime(r.GetName()) || r.GetProtocol() != Protocol
+	})
+}
+
+// Provided returns the modules that at least one of the Python runtimes has.
+func Provided(runtimes []*eventv1.Runtime) (modules []string) {
+	for _, r := range usable(runtimes) {
+		modules = append(modules, r.Provides...)
+	}
+	slices.Sort(modules)
+	return slices.Compact(modules)
+}
+
+// Choose returns the name of the smallest of the Python runtimes that have the most of the wanted modules. These are
+// the given imports and those of the packages, unless the packages contain them.
+//
+// Many libraries import pandas within a function or a try statement if it is there, so only the statements at the
+// top level of a package's files count. In a single module, which is usually the user's own, all of them count.
+func Choose(runtimes []*eventv1.Runtime, imports []string, packages []File) string {
+	wanted := map[string]bool{}
+	imports = slices.Clone(imports)
+	for _, f := range packages {
+		if strings.HasSuffix(f.Name, ".py") && !strings.Contains(f.Name, "/tests/") {
+			imports = append(imports, findImports(f.Data, !strings.Contains(f.Name, "/"))...)
+		}
+	}
+	for _, name := range imports {
+		wanted[name] = true
+	}
+	for _, f := range packages {
+		delete(wanted, f.TopModule())
+	}
+	covered := func(r *eventv1.Runtime) (n int) {
+		for _, name := range r.Provides {
+			if wanted[name] {
+				n++
+			}
+		}
+		return n
+	}
+	candidates := usable(runtimes)
+	if len(candidates) == 0 {
+		return Runtime
+	}
+	return slices.MinFunc(candidates, func(a, b *eventv1.Runtime) int {
+		return cmp.Or(covered(b)-covered(a), len(a.Provides)-len(b.Provides), cmp.Compare(a.Name, b.Name))
+	}).Name
+}
+
+// TopModule returns the name of the top-level module or package that the file belongs to.
+func (f File) TopModule() string {
+	top, _, _ := strings.Cut(strings.TrimSuffix(f.Name, ".py"), "/")
+	return top
+}
+
+var importStatement = regexp.MustCompile(`(?:^|[;:])\s*(?:from\s+(\w+)[\w.]*\s+import\b|import\s+([\w.,\s]+))`)
+
+// Imports returns the top-level modules that the import statements of a script name. Text in a string can be mistaken
+// for a statement, which at worst selects a larger runtime.
+func Imports(source []byte) []string { return findImports(source, true) }
+
+func findImports(source []byte, indented bool) (modules []string) {
+	text := strings.NewReplacer("\\\n", " ", "\\\r\n", " ", "\ufeff", "").Replace(string(source))
+	for line := range strings.Lines(text) {
+		if !indented && (line[0] == ' ' || line[0] == '\t') {
+			continue
+		}
+		line, _, _ = strings.Cut(line, "#")
+		if !strings.Contains(line, "import") {
+			continue
+		}
+		for _, match := range importStatement.FindAllStringSubmatch(line, -1) {
+			for clause := range strings.SplitSeq(match[1]+match[2], ",") {
+				if words := strings.Fields(strings.ReplaceAll(clause, ".", " ")); len(words) > 0 {
+					modules = append(modules, words[0])
+				}
+			}
+		}
+	}
+	return modules
+}
