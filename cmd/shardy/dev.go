@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,6 +26,7 @@ import (
 func devCommand() *cobra.Command {
 	var f serveFlags
 	var workers, liars, colluders int
+	var cacheDir string
 	cmd := &cobra.Command{
 		Use:     "dev",
 		Short:   "Run an orchestrator and workers on this machine, until interrupted",
@@ -38,18 +40,21 @@ func devCommand() *cobra.Command {
 			if workers < 0 || liars < 0 || colluders < 0 || max(workers, liars, colluders) > 64 || workers+liars+colluders > 64 {
 				return cli.Usage(fmt.Errorf("--workers %d --liars %d --colluders %d: none may be negative, and the total must be at most 64", workers, liars, colluders))
 			}
-			return f.dev(cmd.Context(), cfg, workers, liars, colluders)
+			return f.dev(cmd.Context(), cfg, cacheDir, workers, liars, colluders)
 		},
 	}
 	f.register(cmd)
 	cmd.Flags().IntVar(&workers, "workers", 3, "number of honest workers")
 	cmd.Flags().IntVar(&liars, "liars", 0, "number of workers that sign wrong results")
 	cmd.Flags().IntVar(&colluders, "colluders", 0, "number of workers that all sign the same wrong results")
-	flaggroup.Add(cmd, flaggroup.Common, "workers", "liars", "colluders")
+	cmd.Flags().StringVar(&cacheDir, "cache-dir", "",
+		"directory for the workers' modules, shared data and compiled code, or none to keep them with the deployment "+
+			"(default: shardy/dev in the user's cache directory)")
+	flaggroup.Add(cmd, flaggroup.Common, "workers", "liars", "colluders", "cache-dir")
 	return cmd
 }
 
-func (f *serveFlags) dev(ctx context.Context, cfg orchestrator.Config, workers, liars, colluders int) error {
+func (f *serveFlags) dev(ctx context.Context, cfg orchestrator.Config, cacheDir string, workers, liars, colluders int) error {
 	dir, err := filepath.Abs(filepath.Join(cfg.DataDir, "processes"))
 	if cfg.DataDir == "" && err == nil {
 		dir, err = os.MkdirTemp("", "shardy-dev-")
@@ -59,8 +64,8 @@ func (f *serveFlags) dev(ctx context.Context, cfg orchestrator.Config, workers, 
 		return err
 	}
 	// The workers use the same cache directory as the orchestrator, so they reuse the code that it
-	// compiled during module validation.
-	cfg.Sandbox.CacheDir = filepath.Join(dir, "modules")
+	// compiled during module validation. Like a worker's cache, it outlasts the deployment.
+	cfg.Sandbox.CacheDir = cmp.Or(cachedir.Resolve(cacheDir, "dev"), filepath.Join(dir, "modules"))
 	runtimes := &runtimedir.Provider{Sandbox: cfg.Sandbox, Logger: cfg.Logger}
 	runtimes.Sandbox.CacheDir = cachedir.Resolve("", "compiled") // as in "shardy runtime add"
 	cfg.Runtimes = runtimes

@@ -205,7 +205,7 @@ var moduleClasses = map[wasm.Class]eventv1.ModuleClass{
 func (ma *moduleAdmitter) tryModule(
 	ctx context.Context, req *operatorv1.AdmitModuleRequest, try trialFunc,
 ) (*eventv1.AdmitModule, error) {
-	form, err := link.Prepare(req.Module, req.Reviewed)
+	form, err := ma.prepare(req.Module, req.Reviewed)
 	if err != nil {
 		return nil, moduleRefusal(err)
 	}

@@ -32,6 +32,18 @@ func totalSize(refs []*eventv1.BlobRef) (size uint64) {
 	return size
 }
 
+// A preparer is a [ModuleTrial] that has a faster way to get the result of link.Prepare.
+type preparer interface {
+	Prepare(module []byte, reviewed bool) (link.Form, error)
+}
+
+func (ma *moduleAdmitter) prepare(module []byte, reviewed bool) (link.Form, error) {
+	if p, ok := ma.trial.(preparer); ok {
+		return p.Prepare(module, reviewed)
+	}
+	return link.Prepare(module, reviewed)
+}
+
 // A trialFunc is the step of an admission that needs an engine.
 type trialFunc func(context.Context, link.Form, *operatorv1.AdmitModuleRequest) (TrialResult, error)
 

@@ -306,7 +306,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		Deleter:      o.deleter,
 		Catalogue:    catalogue{views: &o.views},
 		Counts:       catalogue{views: &o.views},
-		Trial:        trial{box},
+		Trial:        trial{box: box, config: o.cfg.Sandbox},
 		Public:       o.isPublicModule,
 		Ticket:       o.gateway.Honours,
 		MirrorTicket: o.gateway.HonoursMirror,

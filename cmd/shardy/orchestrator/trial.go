@@ -1,20 +1,44 @@
 package orchestrator
 
 import (
+	"bytes"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"iter"
 	"slices"
 
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/memo"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 )
 
 // trial compiles and runs modules as part of their validation. It has its own sandbox process, so
 // that a module that takes very long to compile cannot delay the referee.
-type trial struct{ box *sandbox.Sandbox }
+type trial struct {
+	box    *sandbox.Sandbox
+	config sandbox.Config // Only "shardy dev" has a cache directory.
+}
+
+// minMemoBytes is the size of the smallest module whose admission takes long enough to be cached.
+const minMemoBytes = 4 << 20
+
+// Prepare is link.Prepare with a cache.
+func (t trial) Prepare(module []byte, reviewed bool) (link.Form, error) {
+	if len(module) < minMemoBytes || !link.IsProgram(module) {
+		return link.Prepare(module, reviewed)
+	}
+	form, err := memo.Do(t.config, fmt.Sprint("prepare ", reviewed), [][]byte{module}, func() (link.Form, error) {
+		form, err := link.Prepare(module, reviewed)
+		form.Plain = nil // A program's two forms are equal.
+		return form, err
+	})
+	form.Plain = form.Metered
+	return form, err
+}
 
 var _ operator.SharedTrial = trial{}
 
@@ -47,8 +71,21 @@ func (t trial) TrialWithShared(ctx context.Context, original, rewritten, canary 
 	parts func(context.Context) iter.Seq2[[]byte, error],
 ) (operator.TrialResult, error) {
 	shared := &sandbox.Shared{Size: size, Load: parts}
-	rand.Read(shared.Name[:]) // The sandbox must not take the data for that of an earlier trial.
-	return t.run(ctx, original, rewritten, shared, canary)
+	if t.config.CacheDir == "" || len(rewritten) < minMemoBytes || !bytes.Equal(original, rewritten) {
+		rand.Read(shared.Name[:]) // The sandbox must not take the data for that of an earlier trial.
+		return t.run(ctx, original, rewritten, shared, canary)
+	}
+	hash := sha256.New()
+	for part, err := range parts(ctx) {
+		if err != nil {
+			return trialResult(sandbox.Canary{}, err)
+		}
+		hash.Write(part)
+	}
+	hash.Sum(shared.Name[:0])
+	return memo.Do(t.config, "trial", [][]byte{rewritten, shared.Name[:], canary}, func() (operator.TrialResult, error) {
+		return t.run(ctx, original, rewritten, shared, canary)
+	})
 }
 
 func (t trial) run(ctx context.Context, original, rewritten []byte, shared *sandbox.Shared, canary []byte,

@@ -12,8 +12,8 @@ import (
 )
 
 // cacheFile matches the files that belong to the cache, in its directory and in the engines'
-// subdirectories: blobs and compiled code named by their hash, and partly written temporary files.
-var cacheFile = regexp.MustCompile(`^([0-9a-f]{64}(\.\w*\.tmp)?|\.blob-\w+)$`)
+// subdirectories: blobs, compiled code and results of admission named by a hash, and partly written temporary files.
+var cacheFile = regexp.MustCompile(`^([0-9a-f]{64}(\.\w*\.tmp|\.memo)?|\.blob-\w+)$`)
 
 // TrimCache removes the oldest cache files in dir until they total at most limit bytes. Other files
 // are left alone. A reader that has a file open can finish reading it after its removal. Errors are

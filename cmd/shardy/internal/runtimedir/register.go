@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/memo"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/snapshot"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
@@ -71,7 +72,9 @@ func (b *Built) module(ctx context.Context, box sandbox.Config) ([]byte, error) 
 	if box.Nice == 0 {
 		box.Nice = -1 // A user waits for this run, which would get a tenth of a share of a busy CPU by default.
 	}
-	taken, err := snapshot.Take(ctx, box, bound, shared)
+	taken, err := memo.Do(box, "snapshot", [][]byte{bound, shared.Name[:]}, func() (snapshot.Result, error) {
+		return snapshot.Take(ctx, box, bound, shared)
+	})
 	if err != nil {
 		return nil, err
 	}
