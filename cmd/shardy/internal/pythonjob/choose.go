@@ -19,21 +19,21 @@ func usable(runtimes []*eventv1.Runtime) []*eventv1.Runtime {
 	})
 }
 
-// Provided returns the modules that at least one of the Python runtimes has.
-func Provided(runtimes []*eventv1.Runtime) (modules []string) {
+// NativePackages returns the packages after which runtimes are named, such as pandas. They cannot be sent with a job,
+// unlike their requirements, of which a user may prefer another version.
+func NativePackages(runtimes []*eventv1.Runtime) (names []string) {
 	for _, r := range usable(runtimes) {
-		modules = append(modules, r.Provides...)
+		names = append(names, strings.Split(r.Name, "-")[1:]...)
 	}
-	slices.Sort(modules)
-	return slices.Compact(modules)
+	return names
 }
 
-// Choose returns the name of the smallest of the Python runtimes that have the most of the wanted modules. These are
+// Choose returns the smallest of the Python runtimes that have the most of the wanted modules, or nil. These are
 // the given imports and those of the packages, unless the packages contain them.
 //
 // Many libraries import pandas within a function or a try statement if it is there, so only the statements at the
 // top level of a package's files count. In a single module, which is usually the user's own, all of them count.
-func Choose(runtimes []*eventv1.Runtime, imports []string, packages []File) string {
+func Choose(runtimes []*eventv1.Runtime, imports []string, packages []File) *eventv1.Runtime {
 	wanted := map[string]bool{}
 	imports = slices.Clone(imports)
 	for _, f := range packages {
@@ -57,11 +57,11 @@ func Choose(runtimes []*eventv1.Runtime, imports []string, packages []File) stri
 	}
 	candidates := usable(runtimes)
 	if len(candidates) == 0 {
-		return Runtime
+		return nil
 	}
 	return slices.MinFunc(candidates, func(a, b *eventv1.Runtime) int {
 		return cmp.Or(covered(b)-covered(a), len(a.Provides)-len(b.Provides), cmp.Compare(a.Name, b.Name))
-	}).Name
+	})
 }
 
 // TopModule returns the name of the top-level module or package that the file belongs to.

@@ -32,7 +32,8 @@ func TestChooseTakesSmallestRuntimeWithTheImports(t *testing.T) {
 		if c.pandas {
 			want = "python-pandas"
 		}
-		if got := Choose(runtimes, Imports([]byte(c.script)), []File{{Name: c.file, Data: []byte(c.content)}}); got != want {
+		got := Choose(runtimes, Imports([]byte(c.script)), []File{{Name: c.file, Data: []byte(c.content)}})
+		if got.Name != want {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}

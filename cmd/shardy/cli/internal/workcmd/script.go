@@ -83,7 +83,7 @@ func (s *script) chooseRuntime(ctx context.Context, a *core.App, api *core.Clien
 	if err != nil {
 		return explainNoRuntimes(err)
 	}
-	provided := pythonjob.Provided(listed.Runtimes)
+	provided := pythonjob.Choose(listed.Runtimes, nil, nil).GetProvides()
 	if len(provided) == 0 { // Either this fails with advice, or an earlier "shardy dev" registers its runtime now.
 		res, err := resolveRuntime(ctx, a, api, s.request(pythonjob.Runtime))
 		if err != nil {
@@ -91,24 +91,21 @@ func (s *script) chooseRuntime(ctx context.Context, a *core.App, api *core.Clien
 		}
 		provided = res.Runtime.GetProvides()
 	}
-	site, err := s.readPackages(ctx, provided)
+	s.packages, err = s.readPackages(ctx, slices.Concat(provided, pythonjob.NativePackages(listed.Runtimes)))
 	if err != nil {
 		return err
 	}
-	s.packages = site.Files()
 	imports := append(pythonjob.Imports(s.Data), s.flags.packages...)
 	chosen := pythonjob.Choose(listed.Runtimes, imports, s.packages)
-	res, err := resolveRuntime(ctx, a, api, s.request(chosen))
+	res, err := resolveRuntime(ctx, a, api, s.request(cmp.Or(chosen.GetName(), pythonjob.Runtime)))
 	if err != nil {
 		return err
 	}
-	// A package may require a module that only a larger runtime has, and must then bring it along.
-	if provides := res.Runtime.GetProvides(); len(provides) != len(site.Provided) {
-		site, err = s.readPackages(ctx, provides)
+	if !slices.Equal(res.Runtime.GetProvides(), provided) { // It may satisfy more of the packages' requirements.
+		s.packages, err = s.readPackages(ctx, res.Runtime.GetProvides())
 		if err != nil {
 			return err
 		}
-		s.packages = site.Files()
 	}
 	s.runtime = res
 	return s.checkPackages(a, res.Runtime)
@@ -239,8 +236,8 @@ func isProvided(arg string, provided []string) bool {
 }
 
 // readPackages returns the files of the --package flags, for a runtime with the given modules.
-func (s *script) readPackages(ctx context.Context, provided []string) (*pythonjob.Site, error) {
-	site := &pythonjob.Site{Provided: provided}
+func (s *script) readPackages(ctx context.Context, provided []string) ([]pythonjob.File, error) {
+	site := pythonjob.Site{Provided: provided}
 	for _, arg := range s.flags.packages {
 		if isProvided(arg, provided) {
 			continue
@@ -249,7 +246,7 @@ func (s *script) readPackages(ctx context.Context, provided []string) (*pythonjo
 			return nil, core.Exitf(core.ExitRefused, "--package %s: %w", arg, err)
 		}
 	}
-	return site, nil
+	return site.Files(), nil
 }
 
 // checkPackages refuses packages whose names conflict with the script or the runtime.
