@@ -12,6 +12,9 @@ TARGET_FUEL = 10**10  # about 0.3 seconds
 TARGET_OUTPUT_BYTES = 1 << 20
 MAX_SIZE = 4096
 GROWTH = 16
+STALL = 0.5  # seconds after which a lane with cheap jobs stops waiting for its samples
+FUEL_PER_SECOND = 3 * 10**10
+FUEL_PER_SHARED_BYTE = 300  # Copying shared data into a job takes far more time than its fuel shows.
 SAMPLES = 4
 MAX_WIDTH = 1024
 SPLIT_WAYS = 16
@@ -29,6 +32,7 @@ class Sizer:
     """The batch size for one function."""
 
     fuel_limit: int
+    shared_bytes: int = 0
     size: int = 1  # calls in a batch
     width: int = SAMPLES  # batches that may be sent before the next measurement
     sent: int = 0  # batches that were sent since the last measurement
@@ -36,6 +40,13 @@ class Sizer:
 
     def allowed(self) -> int:
         return max(self.width - self.sent, 0)
+
+    def start_cost(self) -> int:
+        return (self.overhead or 0) + FUEL_PER_SHARED_BYTE * self.shared_bytes
+
+    def stall_seconds(self) -> float:
+        """Return how long to wait for samples. Each further small batch pays the whole cost of starting a job."""
+        return STALL + 8 * self.start_cost() / FUEL_PER_SECOND
 
     def next_size(self, position: int) -> int:
         """Return the size of the batch that begins with the function's call of that number."""
@@ -50,9 +61,10 @@ class Sizer:
             return
         overhead = self.overhead or 0
         # With slow imports, a batch must be long enough to pay for them. It still leaves a margin below the limit.
-        target = min(max(TARGET_FUEL, 4 * overhead), (self.fuel_limit - overhead) // 8)
+        target = min(max(TARGET_FUEL, 4 * self.start_cost()), (self.fuel_limit - overhead) // 8)
         fit = min(min(s.calls * target // max(s.fuel - overhead, 1), s.calls * TARGET_OUTPUT_BYTES // max(s.output_bytes, 1)) for s in measured)
-        proven = max(self.size, GROWTH * max(sample.calls for sample in measured))
+        growth = GROWTH**2 if self.start_cost() > TARGET_FUEL else GROWTH
+        proven = max(self.size, growth * max(sample.calls for sample in measured))
         size = 1 << max(min(fit, proven, MAX_SIZE), 1).bit_length() - 1
         if size > 2 * self.size and size < MAX_SIZE:
             self.width = SAMPLES

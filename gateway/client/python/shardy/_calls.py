@@ -89,7 +89,7 @@ class Function:
             raise TypeError(f"{reprlib.repr(function)} is not callable: pass a function")
         try:
             self._initializer = self._capture.encode_initializer(preparer.initializer) if preparer.initializer else b""
-            self._function = self._capture.encode_function(function, is_closure="<" in self.name)
+            self._function = self._capture.encode_function(function, self.name)
         except (EncodeError, RecursionError) as error:
             raise TransferError(f"{self.name} cannot run in a job: {error}") from None
         self._own_steps = len(self._capture.steps)
@@ -195,7 +195,7 @@ def _divide(steps: Sequence[bytes]) -> tuple[tuple[bytes | int, ...], tuple[byte
 def _name(function: Any) -> str:
     while isinstance(function, functools.partial):
         function = function.func
-    return str(getattr(function, "__qualname__", type(function).__qualname__))
+    return str(getattr(function, "__qualname__", None) or getattr(function, "__name__", type(function).__qualname__))
 
 
 def call_text(name: str, args: Sequence[object], kwargs: Mapping[str, object]) -> str:

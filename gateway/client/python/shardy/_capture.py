@@ -44,7 +44,7 @@ class Capture:
         self.sources: dict[Source, int] = {}
         self.classes: dict[int, Any] = {}  # by step, with the other definitions and constants that a result may name
         self.omissions: list[str] = []  # warnings about values that the job must do without
-        self._modules = modules
+        self.modules = modules
         self._require = require
         self._known: dict[int, tuple[int, object]] = {}  # by id; the object is kept so that its id stays taken
         self._numbered: list[object] = []  # the mutable values in the steps
@@ -65,9 +65,11 @@ class Capture:
     def encode_initializer(self, initializer: object) -> bytes:
         return self._encode_shared(initializer, self._global_numbers)
 
-    def encode_function(self, function: object, *, is_closure: bool) -> bytes:
+    def encode_function(self, function: object, name: str) -> bytes:
         """Encode the function that all arguments are for. A closure's variables share objects with the arguments."""
-        if is_closure:
+        if self._state:
+            self._state.mention([name.rpartition(".")[2]])
+        if "<" in name:
             self._call_numbers = self._global_numbers
         return self._encode_shared(function, self._call_numbers)
 
@@ -87,7 +89,7 @@ class Capture:
         encoder = Encoder(self._describe, numbers)
         data = encoder.encode(value)
         for library in encoder.libraries:
-            if not self._modules.in_base_runtime(library):
+            if not self.modules.in_base_runtime(library):
                 self._describe(sys.modules[library])
             if self._state:
                 self._state.add_library(library)
@@ -103,6 +105,8 @@ class Capture:
         # Functions and classes are created empty and filled afterwards, so that they can refer to each other.
         while queue := self._deferred or self._postponed or self._last:
             queue.popleft()()
+        if self._state:
+            self._state.guessing = False
 
     def step(self, *step: object, makes: object = None) -> int:
         """Append a step, after those for the objects in it, and return its index."""
@@ -144,6 +148,15 @@ class Capture:
         else:
             self.bind(place, *step)
 
+    def withheld(self, place: str) -> object:
+        """Return the placeholder for a value that is not sent."""
+        return _Reference(self.step("withheld", place))
+
+    @staticmethod
+    def by_path(value: object) -> object:
+        """Mark a module whose uses are known from the code. Any other one may have all of its variables read."""
+        return _KnownModule(value) if isinstance(value, types.ModuleType) else value
+
     def omit(self, place: str, problem: str) -> None:
         self.omissions.append(f"jobs do not receive the current value of {place}: {problem}")
 
@@ -152,14 +165,14 @@ class Capture:
         if type(value) in SCALARS and type(value) is not int:
             return ""
         try:
-            Capture(self._modules, self._modules.files_for, trial=True).encode_arguments(value)
+            Capture(self.modules, self.modules.files_for, trial=True).encode_arguments(value)
         except (EncodeError, RecursionError) as error:
             return str(error)
         return ""
 
     def can_import(self, module: str) -> bool:
         try:
-            self._modules.files_for(module, True)
+            self.modules.files_for(module, True)
         except EncodeError:
             return False
         return is_importable(module)
@@ -193,6 +206,10 @@ class Capture:
     def _describe(self, value: Any) -> Any:
         if type(value) is _Reference:
             return value.step
+        if type(value) is _KnownModule:
+            value = value.module
+        elif self._state:
+            self._state.expose(value)
         if id(value) in self._known:
             return self._known[id(value)][0]
         if isinstance(value, types.ModuleType):
@@ -227,7 +244,7 @@ class Capture:
         self._reach(value)
         if module.__name__.startswith("pathlib."):  # The private modules of this package differ between versions.
             module = pathlib
-        return self.step("attribute", module, path, makes=value)
+        return self.step("attribute", _KnownModule(module), path, makes=value)
 
     def _exported(self, value: object, origin: object) -> int | None:
         """Add a step for an object that a library exports, such as mpmath.mp. A copy would not be the one it uses."""
@@ -267,6 +284,8 @@ class Capture:
                 name = next((name for name, kind in vars(types).items() if kind is value), None)
                 if (step := self._by_name(value, "types", name)) is not None:
                     return step
+            if reducer := copyreg.dispatch_table.get(type(value)):  # SymPy's undefined functions are such classes.
+                return self.step("constant", *reducer(value)[:2], makes=value)
             with self.within(f"the class {value.__qualname__}"):
                 return _classes.capture(self, value)
         if isinstance(value, types.FunctionType):
@@ -289,6 +308,8 @@ class Capture:
 
     def _method(self, method: Any) -> Any:
         owner = getattr(method, "__objclass__", None) if isinstance(method, _DESCRIPTORS) else method.__self__
+        if self._state:
+            self._state.mention([method.__name__])
         # Functions such as random.gauss are methods of a hidden instance, whose state must not travel.
         for module in (getattr(method, "__module__", None), type(owner).__module__, getattr(owner, "__name__", None)):
             if (step := self._by_name(method, module, method.__name__)) is not None:
@@ -306,7 +327,7 @@ class Capture:
         module = sys.modules.get(function.__globals__.get("__name__", ""))
         # If the job imports the function's module anyway, both must see the same globals.
         if module and is_own(module.__name__) and self._state and self._state.has_reached(module):
-            namespace = _Reference(self.step("globals", module))
+            namespace = _Reference(self.step("globals", _KnownModule(module)))
             self._globals.update((namespace.step, variable) for variable in source.global_names)
             self._reach(function)
         else:
@@ -325,20 +346,22 @@ class Capture:
     def _fill_function(self, function: types.FunctionType, source: Source, namespace: "_Reference", cells: dict[str, types.CellType]) -> None:
         name = function.__qualname__
         if self._state:
-            self._state.add_code(function)
+            self._state.when_called(name, functools.partial(self._state.add_code, function))
         self.when_mentioned(_classes.ANNOTATION_WORDS, lambda: _classes.capture_annotations(self, function))
         for variable in source.global_names:
-            if variable in function.__globals__ and variable != "__name__" and (namespace.step, variable) not in self._globals:
-                self._globals.add((namespace.step, variable))
-                value = function.__globals__[variable]
-                self.bind(f"the global {variable!r} of {name}", "global", namespace, variable, value)
+            if variable in function.__globals__ and variable != "__name__":
+                send = functools.partial(self._global, function, namespace, variable)
+                if self._state and self._state.is_credential(variable, function.__globals__[variable]):
+                    self._state.when_called(name, send)
+                else:
+                    send()
             self._submodules(function.__globals__.get(variable), source)
         for variable, cell in cells.items():
             try:
                 value = cell.cell_contents
             except ValueError:
                 continue  # The variable has no value yet, here as in the job.
-            self.bind(f"the variable {variable!r} of {name}", "set", cell, {"cell_contents": value})
+            self.bind(f"the variable {variable!r} of {name}", "set", cell, {"cell_contents": self.by_path(value)})
             self._submodules(value, source)
         attributes = {"__qualname__": name, "__name__": function.__name__, "__defaults__": function.__defaults__, "__kwdefaults__": function.__kwdefaults__}
         attributes |= {key: value for key, value in vars(function).items() if not key.startswith("__")}
@@ -349,13 +372,28 @@ class Capture:
         with self.within(f"an import in {name}"):
             self._imports(function, source, namespace)
 
+    def _global(self, function: types.FunctionType, namespace: "_Reference", variable: str) -> None:
+        if (namespace.step, variable) in self._globals:
+            return
+        value = function.__globals__[variable]
+        place = f"the global {variable!r} of {function.__qualname__}"
+        step = "global", namespace, variable
+        if self._state and self._state.guessing and self._state.is_credential(variable, value):
+            self.bind(place, *step, self.withheld(place))
+            return
+        self._globals.add((namespace.step, variable))
+        if self._state and is_own(type(value).__module__):  # as after "from config import settings"
+            self._state.bind_settings(place, step, value)
+        else:
+            self.bind(place, *step, self.by_path(value))
+
     def _submodules(self, package: object, source: Source) -> None:
         """Import the submodules that the source may reach as attributes, as in xml.etree.ElementTree."""
         if isinstance(package, types.ModuleType) and "__path__" in vars(package):
             for name in sorted(source.attribute_names):
                 module = vars(package).get(name)
                 if isinstance(module, types.ModuleType) and module.__name__ == f"{package.__name__}.{name}":
-                    self._describe(module)
+                    self._describe(_KnownModule(module))
                     self._submodules(module, source)
 
     def _imports(self, function: types.FunctionType, source: Source, namespace: "_Reference") -> None:
@@ -385,6 +423,11 @@ class Capture:
 @dataclasses.dataclass(frozen=True)
 class _Reference:
     step: int
+
+
+@dataclasses.dataclass(frozen=True)
+class _KnownModule:
+    module: types.ModuleType
 
 
 def _is_named(value: object, module: str, path: str) -> bool:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from ._codec import EncodeError
 from ._layout import is_python_class
+from ._modules import is_importable
 
 if TYPE_CHECKING:
     from ._capture import Capture
@@ -29,7 +30,6 @@ _DERIVED = frozenset(
 )
 _GENERATING_MODULES = ("dataclasses", "collections", "typing", "enum")
 _GENERATED_METHODS = frozenset("__new__ __init__ __repr__ __eq__ __hash__ __lt__ __le__ __gt__ __ge__ __setattr__ __delattr__".split())
-_METACLASSES: tuple[object, ...] = (type, abc.ABCMeta, type(typing.Protocol))
 
 
 def capture(into: "Capture", cls: type) -> int:
@@ -75,14 +75,16 @@ def _capture_fields(into: "Capture", cls: Any, names: list[str]) -> None:
 def _create(into: "Capture", cls: type) -> int:
     if not is_python_class(cls):
         raise EncodeError("it has native code and cannot be imported by its name")
-    if type(cls) not in _METACLASSES:
+    metaclass = abc.ABCMeta if type(cls) is type(typing.Protocol) else type(cls)  # type: ignore[comparison-overlap]
+    # A library's metaclass may keep state outside of the class, which its attributes would not bring along.
+    if any(is_importable(base.__module__) for base in metaclass.__mro__ if base not in (type, abc.ABCMeta, object)):
         raise EncodeError(f"it has the metaclass {type(cls).__qualname__}; define it at the top level of a module that the job can import")
     generic: tuple[object, ...] = (typing.Generic, typing.Protocol)
     bases = tuple(base for base in cls.__bases__ if base not in generic)
     body: dict[str, object] = {"__qualname__": cls.__qualname__}
     if "__slots__" in vars(cls) and "__dataclass_fields__" not in vars(cls):
         body["__slots__"] = vars(cls)["__slots__"]
-    return into.step("class", cls.__name__, bases, type if type(cls) is type else abc.ABCMeta, body, bases != cls.__bases__, makes=cls)
+    return into.step("class", cls.__name__, bases, metaclass, body, bases != cls.__bases__, makes=cls)
 
 
 def _is_generated(cls: type, name: str, value: Any) -> bool:

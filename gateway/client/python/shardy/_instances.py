@@ -15,7 +15,7 @@ import types
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from . import _layout
+from . import _expressions, _layout
 from ._codec import SCALARS, DecodeError, Reader
 from ._compounds import COMPOUNDS
 from ._modules import is_importable, is_own
@@ -80,7 +80,8 @@ class ResultReader(Reader):
         for part in path.split("."):
             # Reading any attribute of a lazy module would load it.
             found = vars(found).get(part) if issubclass(type(found), type) or type(found) is types.ModuleType else None
-        return found if issubclass(type(found), type) and found.__module__ == module else None
+        home = str(found.__module__) if issubclass(type(found), type) else ""
+        return found if home and module in (home, home.partition(".")[0]) else None
 
     def resolve(self, reference: Any) -> Any:
         if type(reference) is not tuple or type(reference[0]) is not str:
@@ -88,6 +89,8 @@ class ResultReader(Reader):
         form, name, content = reference
         if form == "value":
             return content
+        if form == "expression":
+            return self._expression(content)
         found = self._require(name)
         if form == "member" and isinstance(found, enum.EnumMeta):
             return _member(found, content)
@@ -129,6 +132,15 @@ class ResultReader(Reader):
             _check_attribute(cls, name)
             self._attributes.add((cls, name))
         _layout.set_attribute(target, name, value)
+
+    def _expression(self, tree: Any) -> Any:
+        if "sympy" not in self._shipped and "sympy/__init__.py" not in self._shipped:
+            raise DecodeError("the result has an expression of SymPy, which the function does not use")
+        self.library("sympy")
+        try:
+            return _expressions.build(tree)
+        except Exception as error:  # SymPy has its own exception classes.
+            raise DecodeError(f"an expression cannot be built: {str(error)[:200]!a}") from None
 
     def _require(self, name: Any) -> Any:
         found = self.find(name)

@@ -22,7 +22,7 @@ from ._job_snapshot import Snapshot
 from ._job_state import is_generator
 from ._job_text import Piece, Printed
 from ._job_watch import Watch
-from ._pages import write_page
+from ._pages import with_lengths, write_page
 from ._rebuild import Builder
 
 CODE_FILE = "shardy/code"
@@ -66,6 +66,8 @@ class _Batch:
         self._errors: dict[int, Any] = {}
         self._texts: dict[int, list[Piece]] = {}
         self._seeder = Seeder(settings["traits"], *settings["seeds"])
+        if settings["client_seeded"] and "numpy.random" in sys.modules:
+            self._seeder.watch_numpy()
         self._printed = Printed(settings["log_level"])
         self._watch = Watch(settings["packages"], watch_hash="hash" in settings["traits"])
         sys.setrecursionlimit(max(sys.getrecursionlimit(), settings["recursion_limit"]))
@@ -127,6 +129,8 @@ class _Batch:
         start = len(self._values)
         done = 0
         checked = 0  # These calls are known to have started from the saved state.
+        if not calls:  # Every batch compares the large values, so that counts as a cost of starting it.
+            snapshot.restore_rare()
         while done < len(calls):
             self._run_call(target, *calls[done])
             done += 1
@@ -152,6 +156,8 @@ class _Batch:
         except BaseException as error:
             value = 0
             self._errors[len(self._values)] = self._describer.error(error)
+        if self._seeder.used_numpy():
+            self._watch.note("client seed", "")
         self._finish(value)
 
     def _discard(self, start: int) -> None:
@@ -166,9 +172,7 @@ class _Batch:
         if self._printed.truncated:
             self._watch.note("text", "")
         self._large_steps.clear()
-        notes = encode((self._watch.notes(), self._texts))
-        results = encode((self._values, self._errors))
-        return [results, len(results).to_bytes(4, "little"), notes, len(notes).to_bytes(4, "little")]
+        return with_lengths(encode((self._values, self._errors)), encode((self._watch.notes(), self._texts)))
 
     def _initialize(self, initializer: bytes | int, first: bool) -> None:
         function = self._load(initializer)

@@ -17,6 +17,8 @@ class Seeder:
         self._seed = seed
         self._entropy = entropy
         self._ordinal = 0
+        self._watches_numpy = False
+        self._numpy_start: object = None
         seed_generator = random.Random.seed
 
         def seed_from_urandom(generator: random.Random, a: Any = None, version: int = 2) -> None:
@@ -35,6 +37,8 @@ class Seeder:
             random.seed(self._seed << 128 | ordinal)
         if "numpy.random" in self._generators and (generator := sys.modules.get("numpy.random")):
             generator.seed([random.getrandbits(32) for _ in range(4)])
+        if self._watches_numpy:
+            self._numpy_start = _numpy_state()
 
     def has_drawn(self) -> bool:
         """Report whether os.urandom was called since begin, as it is for a generator without a seed."""
@@ -42,13 +46,33 @@ class Seeder:
 
     def state(self) -> object:
         """Return a value that changes whenever a global generator does."""
-        if generator := sys.modules.get("numpy.random"):
-            _, key, position, *_ = generator.get_state()
-            return random.getstate(), key.tobytes(), position
-        return random.getstate()
+        return random.getstate(), _numpy_state()
+
+    def watch_numpy(self) -> None:
+        """Make used_numpy work, which costs some time in each call."""
+        module = vars(sys.modules["numpy.random"])
+        seed = module["seed"]
+
+        def seed_in_call(*args: Any, **kwargs: Any) -> None:
+            self._numpy_start = None
+            seed(*args, **kwargs)
+
+        module["seed"] = seed_in_call
+        self._watches_numpy = True
+
+    def used_numpy(self) -> bool:
+        """Report whether the call has drawn from NumPy's global generator without seeding it."""
+        return self._numpy_start is not None and self._numpy_start != _numpy_state()
 
     def _urandom(self, size: int, /) -> bytes:
         if size < 0:
             raise ValueError("negative argument not allowed")
         self._draws += 1
         return hashlib.shake_128(b"%x %x %x" % (self._entropy, self._ordinal, self._draws)).digest(size)
+
+
+def _numpy_state() -> object:
+    if generator := sys.modules.get("numpy.random"):
+        _, key, position, *_ = generator.get_state()
+        return key.tobytes(), position
+    return None

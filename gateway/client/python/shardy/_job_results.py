@@ -6,6 +6,7 @@ import enum
 import errno
 import functools
 import os
+import sys
 import traceback
 import types
 from collections.abc import Mapping
@@ -13,6 +14,7 @@ from typing import Any
 
 from . import _layout
 from ._codec import EncodeError, encode, type_name
+from ._job_state import is_a
 from ._layout import Parts
 from ._rebuild import MODULE
 
@@ -62,9 +64,15 @@ class Describer:
             return self._steps[id(definition)]
         if definition.__module__ == MODULE or "<" in definition.__qualname__:
             return None
+        top = str(definition.__module__).partition(".")[0]
+        for module in (definition.__module__, top):  # Only the package exports a class that it makes at run time.
+            if getattr(sys.modules.get(module), definition.__qualname__, None) is definition:
+                return module, definition.__qualname__
         return definition.__module__, definition.__qualname__
 
     def _describe(self, value: Any) -> Any:
+        if is_a(value, "sympy", "Basic") or is_a(value, "sympy", "MatrixBase"):
+            return "expression", None, _split_expression(value)
         is_definition = id(value) in self._steps or isinstance(value, type | types.FunctionType)
         name = self._name(value if is_definition else type(value))
         if name is None:
@@ -75,8 +83,11 @@ class Describer:
             return "member", name, value._value_ if isinstance(value, enum.Flag) else value._name_
         if type(value) in (dt.datetime, dt.time):
             return "value", None, _with_fixed_offset(value)
-        if isinstance(value, str) and type(value).__module__ == "bs4.element":  # It refers to its whole document.
-            return "value", None, str.__str__(value)
+        if is_a(value, "bs4", "Tag"):
+            raise EncodeError("it contains a tag of Beautiful Soup; return str(tag), or its text and attributes")
+        if type(value).__module__ == "bs4.element" and isinstance(value, str | list | dict):
+            # These subclasses refer to their whole document or to its parser.
+            return "value", None, str.__str__(value) if isinstance(value, str) else value.copy()
         return self._instance(value, name)
 
     def _instance(self, value: Any, name: object) -> Any:
@@ -101,6 +112,15 @@ class Describer:
                 if isinstance(getattr(kind, key, None), functools.cached_property):
                     del parts.attributes[key]
         return parts
+
+
+def _split_expression(value: object) -> Any:
+    from . import _expressions  # Only jobs with SymPy receive it.
+
+    try:
+        return _expressions.split(value)
+    except ValueError as error:
+        raise EncodeError(str(error)) from None
 
 
 def _with_fixed_offset(value: Any) -> Any:

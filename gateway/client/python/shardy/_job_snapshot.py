@@ -196,6 +196,8 @@ def _is_ignored(value: Any) -> bool:
     kind = type(value)
     if issubclass(kind, _IGNORED) or kind.__module__.partition(".")[0] in _IGNORED_PACKAGES:
         return True
+    if is_a(value, "sympy", "Basic"):
+        return True
     if is_a(value, "numpy", "generic"):
         return not is_a(value, "numpy", "void")
     return is_a(value, "numpy", "dtype") or type_name(value) in ("numpy.ufunc", "numpy._ArrayFunctionDispatcher")

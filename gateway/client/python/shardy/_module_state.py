@@ -1,14 +1,19 @@
 """Sends the state that a fresh import in the job would lack.
 
 The client cannot tell which values have changed since a module was imported. For the user's own modules it therefore
-sends every variable that the function's code can reach by name, and no other, because the others may be secret. For a
-library it sends what the text of the program changes, and the settings in _library_state.
+sends every variable that the function's code uses, and no other, because the others may be secret. For a library it
+sends what the text of the program changes, and the settings in _library_state.
+
+Some uses cannot be decided from the code: getattr may receive any name, and a library may call any method. These are
+followed last, as guesses. A guess sends a placeholder for a possible credential, which fails the call that uses it.
 """
 
 import enum
 import functools
 import importlib.util
 import linecache
+import os
+import re
 import sys
 import types
 from collections.abc import Callable, Collection, Iterable
@@ -16,14 +21,19 @@ from typing import TYPE_CHECKING, Any
 
 from . import _layout
 from ._changes import Changes, changes_in
+from ._codec import SCALARS
 from ._library_state import LIBRARY_SETTINGS
 from ._modules import is_importable, is_own
+from ._packages import module_name
+from ._secrets import Secrets
 from ._source import names_in, notebook_cells
 
 if TYPE_CHECKING:
     from ._capture import Capture
 
-_COMPUTED_ACCESS = frozenset({"getattr", "vars", "__dict__", "attrgetter"})
+_COMPUTED_ACCESS = ("getattr", "vars", "__dict__", "attrgetter", "getmembers", "eval", "exec")
+_COMPUTED_IMPORT = ("__import__", "import_module", "modules")
+_CONSTRUCTORS = ("__init__", "__new__", "__post_init__")
 _PROCESS_MODULES = ("os", "sys", "logging", "tempfile", "multiprocessing", "random", "shardy")
 _ABSENT = object()
 
@@ -33,7 +43,11 @@ class ModuleState:
 
     def __init__(self, capture: "Capture") -> None:
         self._capture = capture
+        self.guessing = False  # All certain uses in the value that is being encoded have been followed.
         self._mentioned: set[str] = set()
+        self._named: set[str] = set()  # the words and the strings of the code that is not a guess
+        self._exposed: set[str] = set()
+        self._redacted: dict[int, tuple[object, object]] = {}  # by id, a value and its copy without credentials
         self._waiting: dict[str, list[Callable[[], object]]] = {}  # by the word that starts them
         self._reached: dict[int, object] = {}  # by id
         self._sent: set[tuple[int, str]] = set()  # the id of an owner, and an attribute
@@ -77,21 +91,78 @@ class ModuleState:
             for action in self._waiting.pop(word, ()):
                 action()
 
+    def when_called(self, method: str, action: Callable[[], object]) -> None:
+        """Run the action for a function with that qualified name: as a guess if it is a method that no code names."""
+        owner, _, name = method.rpartition(".")
+        if not owner or method.endswith(">") or owner.endswith(">") or (name[:2] == "__" and name not in _CONSTRUCTORS):
+            action()
+            return
+        once = functools.cache(action)
+        self.when_mentioned((name, owner.rpartition(".")[2]) if name in _CONSTRUCTORS else (name,), once)
+        self._guess(once)
+
+    def _guess(self, action: Callable[..., object], *args: object) -> None:
+        def run() -> None:
+            self.guessing = True
+            action(*args)
+
+        self._capture.later(run, last=True)
+
     def add_code(self, function: types.FunctionType) -> None:
         """Take note of a function that runs in the job, however it gets there."""
         names = names_in(function.__code__)
         self.mention(names.words)
-        module = str(function.__globals__.get("__name__"))
-        if is_own(module) or not is_importable(module):
+        is_generated = function.__code__.co_filename == "<string>"  # The methods of a dataclass name all its fields.
+        if not self.guessing and not is_generated:
+            self._named.update(names.words, names.strings)
+        home = str(function.__globals__.get("__name__"))
+        if is_own(home) or not is_importable(home):
             self._read(function.__code__.co_filename)
         for name in names.imports:
-            package = function.__globals__.get("__package__")
-            if len(name) - len(name.lstrip(".")) <= len(package.split(".") if package else ()):
-                self.reach(sys.modules.get(importlib.util.resolve_name(name, package)))
-        for name in names.passed:
-            owner = function.__globals__.get(name)
-            if isinstance(owner, types.ModuleType) and is_own(owner.__name__):
-                self.when_mentioned(_COMPUTED_ACCESS, functools.partial(self._send_all, owner))
+            self._follow_import(_absolute(name, function))
+        for name, *attributes in names.import_paths:
+            self._use(sys.modules.get(_absolute(name, function)), attributes)
+        cells = dict(zip(function.__code__.co_freevars, function.__closure__ or (), strict=True))
+        for name, *attributes in names.paths:
+            if name in cells:
+                self._use(None if cells[name] == types.CellType() else cells[name].cell_contents, attributes)
+            elif is_own(home) and self.has_reached(sys.modules[home]):
+                self._use(sys.modules[home], [name, *attributes])
+            else:
+                self._use(function.__globals__.get(name), attributes)
+
+    def _follow_import(self, name: str) -> None:
+        """A module that only the job imports has no code here, so any word in its source may be a use."""
+        if name in sys.modules or not name:
+            self.reach(sys.modules.get(name))
+            return
+        for file, source in self._capture.modules.files_for(name, False).items():
+            if module := sys.modules.get(module_name(file)):
+                self.expose(module)
+            else:
+                self._guess(self.mention, re.findall(r"\w+", source.decode(errors="replace")))
+
+    def _use(self, owner: Any, attributes: Iterable[str]) -> None:
+        """Send the variables along a path such as package.settings.RATE."""
+        for name in attributes:
+            if not _is_own_module(owner):
+                return
+            self.reach(owner)
+            if name not in vars(owner):
+                self.reach(vars(owner).get("__getattr__"))
+                self._follow_import(f"{owner.__name__}.{name}" if "__path__" in vars(owner) else "")
+            self._send_variable(owner, name)
+            owner = vars(owner).get(name)
+        self.expose(owner)
+
+    def expose(self, module: Any) -> None:
+        """Note a module that is used as a value, after which any attribute in the code may be one of its variables."""
+        if not _is_own_module(module) or module.__name__ in self._exposed:
+            return
+        self._exposed.add(module.__name__)
+        self.reach(module)
+        for name in list(vars(module)):
+            self.when_mentioned((name, *_COMPUTED_ACCESS), functools.partial(self._guess, self._use, module, [name]))
 
     def reach(self, value: Any) -> None:
         """Follow a module, a class or a function that the job gets from an import."""
@@ -120,6 +191,7 @@ class ModuleState:
 
     def _reach_code(self, values: Iterable[Any]) -> None:
         for value in values:
+            self.expose(value)
             if _is_code(value):
                 self.reach(value)
 
@@ -128,8 +200,7 @@ class ModuleState:
             self.add_library(module.__name__)
             return
         self.reach(sys.modules.get(module.__name__.rpartition(".")[0]))
-        for name in list(vars(module)):
-            self.when_mentioned((name,), functools.partial(self._send_variable, module, name))
+        self.when_mentioned(_COMPUTED_IMPORT, functools.partial(self.expose, module))
 
     def _follow_class(self, cls: type) -> None:
         self.reach(sys.modules.get(cls.__module__))
@@ -140,9 +211,11 @@ class ModuleState:
             if _is_from_script(value) or (callable(value) and self.is_assigned(name)):
                 self._send(cls, name, value)
             elif _is_code(value):
-                self.reach(value)
+                self.when_called(f"{cls.__name__}.{name}", functools.partial(self.reach, value))
             elif not (name[0] == name[-1] == "_" or name == "_abc_impl" or isinstance(cls, enum.EnumMeta)):
-                self.when_mentioned((name, *_COMPUTED_ACCESS), functools.partial(self._send, cls, name, value))
+                send = functools.partial(self._send, cls, name, value)
+                self.when_mentioned((name,), send)
+                self.when_mentioned(_COMPUTED_ACCESS, functools.partial(self._guess, send))
 
     def _follow_function(self, function: types.FunctionType) -> None:
         self.reach(vars(function).get("__wrapped__"))
@@ -157,8 +230,9 @@ class ModuleState:
         if module is None or not is_own(module.__name__):
             return
         self.add_code(function)
-        if "globals" in names_in(function.__code__).loaded:
-            self._send_all(module)
+        if not {"globals", "eval", "exec"}.isdisjoint(names_in(function.__code__).loaded):
+            for name in list(vars(module)):
+                self._guess(self._use, module, [name])
         self._reach_code(cell.cell_contents for cell in function.__closure__ or () if cell != types.CellType())
         for name, value in list(vars(function).items()):
             if not name.startswith("__") and not callable(value):
@@ -170,10 +244,6 @@ class ModuleState:
             self._reach_code(values)
             if not variables.isdisjoint(map(id, values)):
                 self._send(function, name, getattr(function, name))
-
-    def _send_all(self, module: types.ModuleType) -> None:
-        for name in list(vars(module)):
-            self._send_variable(module, name)
 
     def _send_variable(self, module: types.ModuleType, name: str) -> None:
         value = vars(module).get(name, _ABSENT)
@@ -191,15 +261,44 @@ class ModuleState:
     def _send(self, owner: Any, name: str, value: object) -> None:
         if (id(owner), name) in self._sent or not self._capture.has_name(owner):
             return
-        self._sent.add((id(owner), name))
         place = f"{owner.__name__}.{name}"
+        step = "setting", self._capture.by_path(owner), name, False
+        if self.guessing and self._secrets.is_suspect(name, value, _source_around(owner)):
+            self._capture.bind(place, *step, self._capture.withheld(place))
+            return
+        self._sent.add((id(owner), name))
         if problem := self._capture.problem(value):
             # The job's import makes its own lock or connection, but other settings may be stored beside one.
-            if isinstance(value, dict | list) or is_own(type(value).__module__) or _is_from_script(value):
+            is_setting = isinstance(value, dict | list) or is_own(type(value).__module__) or self.is_assigned(name)
+            if is_setting or _is_from_script(value):
                 self._capture.omit(place, problem)
             self.reach(value)
         else:
-            self._capture.bind(place, "setting", owner, name, value, False)
+            self.bind_settings(place, step, value)
+
+    @functools.cached_property
+    def _secrets(self) -> Secrets:
+        return Secrets(os.environ)
+
+    def is_credential(self, name: str, value: object) -> bool:
+        return type(value) in (str, bytes) and self._secrets.is_credential(name, value)
+
+    def bind_settings(self, place: str, step: tuple[object, ...], value: object) -> None:
+        """Store a value, without those credentials in it that no code names."""
+
+        def substitute(name: str, entry: object) -> object:
+            return entry if name in self._named else self._capture.withheld(f"{name} in {place}")
+
+        def bind() -> None:
+            if id(value) not in self._redacted:
+                self._redacted[id(value)] = value, self._secrets.replace(value, substitute)
+            self._capture.bind(place, *step, self._redacted[id(value)][1])
+
+        if type(value) in SCALARS or self._secrets.replace(value, lambda *_: None) is value:
+            self._capture.bind(place, *step, value)
+        else:
+            self._capture.bind(place, "value", type(value))  # Its methods may name a credential.
+            self._capture.later(bind, last=True)
 
     def add_library(self, module: str) -> None:
         top = module.partition(".")[0]
@@ -243,10 +342,13 @@ class ModuleState:
             self._send_effects(value, path)
         elif action == "assign" or isinstance(value, dict | list | set):
             self._sent.add((id(root), rest))
+            step = "setting", root, rest, action == "mutate"
+            if rest.rpartition(".")[2] not in self._named and self._secrets.is_suspect(rest, value, ""):
+                value = self._capture.withheld(path)
             if problem := self._capture.problem((root, value)):
                 self._capture.omit(path, problem)
             else:
-                self._capture.bind(path, "setting", root, rest, value, action == "mutate")
+                self.bind_settings(path, step, value)
 
     def _send_effects(self, setter: object, path: str) -> None:
         """Send the variables that a library's function, such as set_precision, changes directly."""
@@ -258,6 +360,23 @@ class ModuleState:
             names = names_in(setter.__code__)
             for name in (*names.stored, *names.loaded):
                 self._send_path("assign" if name in names.stored else "mutate", f"{setter.__module__}.{name}")
+
+
+def _absolute(module: str, function: types.FunctionType) -> str:
+    """Return the name of a module that a function imports, or "" if that import fails."""
+    try:
+        return importlib.util.resolve_name(module, function.__globals__.get("__package__"))
+    except ImportError:
+        return ""
+
+
+def _source_around(owner: Any) -> str:
+    module = owner if isinstance(owner, types.ModuleType) else sys.modules[owner.__module__]
+    return "".join(linecache.getlines(vars(module).get("__file__") or ""))
+
+
+def _is_own_module(value: object) -> bool:
+    return isinstance(value, types.ModuleType) and is_own(value.__name__)
 
 
 def _is_code(value: object) -> bool:

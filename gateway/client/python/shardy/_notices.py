@@ -19,6 +19,7 @@ from ._errors import PlatformWarning
 from ._job_text import MAX_PRINTED, PIECE_COST, Piece
 from ._job_watch import MAX_DETAIL, MAX_DETAILS
 from ._native import ADVICE, refusal
+from ._pages import split_last
 from ._text import escape, escape_lines
 
 MAX_PENDING_BYTES = 16 << 20
@@ -37,6 +38,8 @@ _MESSAGES = {
     "text": f"printed more than {MAX_PRINTED >> 20} MiB in one call, and the rest was discarded: return the text",
     "seed": "has an initializer that seeds or uses a global random generator, but each call is seeded again: "
     "pass Executor(seed=...), or seed the generator in the function",
+    "client seed": "used NumPy's global generator, which does not follow the client's numpy.random.seed: "
+    "pass Executor(seed=...) for repeatable numbers, or seed the generator in the function",
     "global": "changed {}, but every call starts from the submitted values: "
     "return the change, or keep a cache with functools.cache or an initializer",
     "generator": "used the shared random generator in {}, which starts again in every call, so that calls draw "
@@ -48,8 +51,8 @@ _MESSAGES = {
 
 def split_notes(output: bytes, calls: int) -> tuple[bytes, Notes, dict[int, list[Piece]]]:
     """Return a batch's encoded results, its notes, and the printed text by position."""
-    size = int.from_bytes(output[-4:], "little")
-    report = decode(output[-4 - size : -4])
+    results, last = split_last(output)
+    report = decode(last)
     if type(report) is not tuple or tuple(map(type, report)) != (dict, dict):
         raise DecodeError("the output has no notes")
     notes, printed = report
@@ -57,7 +60,7 @@ def split_notes(output: bytes, calls: int) -> tuple[bytes, Notes, dict[int, list
         raise DecodeError("the output has a malformed note")
     if not all(type(at) is int and 0 <= at < calls and _is_text(pieces) for at, pieces in printed.items()):
         raise DecodeError("the output has malformed text")
-    return output[: -4 - size], notes, printed
+    return results, notes, printed
 
 
 def _are_details(details: object) -> bool:

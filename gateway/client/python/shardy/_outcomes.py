@@ -12,6 +12,7 @@ from ._calls import Setup
 from ._codec import DecodeError, decode
 from ._errors import Error
 from ._instances import ResultReader, is_catchable, is_users
+from ._pages import split_last
 from ._source import Source
 from ._text import escape, escape_lines
 
@@ -79,10 +80,7 @@ def _nearest_class(names: list[Any], reader: ResultReader) -> Any:
 
 def split_output(output: bytes, calls: int) -> tuple[list[Any], dict[int, Any]]:
     """Return a batch's values, which are numbers or encodings, and the descriptions of its exceptions by position."""
-    size = int.from_bytes(output[-4:], "little")
-    if size + 4 > len(output):
-        raise DecodeError("the output ends before the results; the function may have called os._exit")
-    batch = decode(output[-4 - size : -4])
+    batch = decode(split_last(output)[1])
     if type(batch) is not tuple or tuple(map(type, batch)) != (list, dict):
         raise DecodeError("the output is not a list of results")
     values, errors = batch

@@ -16,6 +16,19 @@ MAX_PAGES = 32
 TRAILER = struct.Struct("<III")
 
 
+def with_lengths(*parts: bytes) -> list[bytes]:
+    """Follow each part with its length."""
+    return [piece for part in parts for piece in (part, len(part).to_bytes(4, "little"))]
+
+
+def split_last(output: bytes) -> tuple[bytes, bytes]:
+    """Return the earlier parts with their lengths, and the last part."""
+    start = len(output) - 4 - int.from_bytes(output[-4:], "little")
+    if start < 0:
+        raise DecodeError("a part of the output has the wrong length")
+    return output[:start], output[start:-4]
+
+
 def write_page(parts: Sequence[bytes], number: int, page_bytes: int) -> Iterator[bytes | memoryview]:
     """Yield one page of the joined parts and its trailer, without copying them."""
     count = -(-sum(map(len, parts)) // page_bytes)

@@ -4,6 +4,7 @@ The client sends a list of steps. Each is a tuple whose first element names a me
 later steps and the arguments of calls refer to it by the step's index.
 """
 
+import abc
 import builtins
 import dataclasses
 import functools
@@ -20,6 +21,27 @@ from ._library_state import LIBRARY_SETTINGS
 
 # Definitions from the client appear in this module, wherever they were made.
 MODULE = "__main__"
+
+
+class WithheldError(BaseException):
+    """It is not an Exception, so that the function does not catch it and continue without the value."""
+
+
+class WithheldSecret:
+    """Stands for a value that the client has not sent, and fails the call that uses it."""
+
+    def __init__(self, place: str) -> None:
+        self._place = place
+
+    def __deepcopy__(self, _: object) -> "WithheldSecret":
+        return self
+
+    def __getattr__(self, *_: object) -> Any:
+        cause = f"{self._place} may be a credential, and was not sent because the function does not name it"
+        raise WithheldError(f"{cause}: if workers may read it, use it by name in the function")
+
+    __add__ = __radd__ = __mul__ = __mod__ = __eq__ = __lt__ = __gt__ = __hash__ = __len__ = __getitem__ = __getattr__
+    __repr__ = __format__ = __int__ = __float__ = __fspath__ = __buffer__ = __reduce_ex__ = __getattr__
 
 
 class Builder(Reader):
@@ -42,7 +64,7 @@ class Builder(Reader):
             name, *arguments = decoder.decode()
             self.known += decoder.numbered
             made = getattr(self, "step_" + name)(*arguments)
-            if made is not None and name not in ("value", "namespace", "globals", "cell", "import"):
+            if made is not None and name not in ("value", "withheld", "namespace", "globals", "cell", "import"):
                 self.steps[id(made)] = len(self._objects)
                 self.definitions.append(made)
             self._objects.append(made)
@@ -100,7 +122,7 @@ class Builder(Reader):
         self.imported.append((owner.__name__, value))
         return value
 
-    def step_setting(self, root: Any, path: str, value: Any, in_place: bool) -> None:
+    def step_setting(self, root: Any, path: str, in_place: bool, value: Any) -> None:
         *parents, name = path.split(".")
         owner = functools.reduce(getattr, parents, root)
         self.settings.append((owner, name))
@@ -134,6 +156,9 @@ class Builder(Reader):
     def step_value(self, value: Any) -> Any:
         return value
 
+    def step_withheld(self, place: str) -> WithheldSecret:
+        return WithheldSecret(place)
+
     def step_namespace(self) -> dict[str, Any]:
         return {"__name__": MODULE, "__builtins__": builtins}  # C code imports modules through its caller's __builtins__.
 
@@ -161,7 +186,9 @@ class Builder(Reader):
     def step_class(self, name: str, bases: tuple[type, ...], metaclass: Any, body: dict[str, Any], generic: bool) -> Any:
         if generic:
             body["__class_getitem__"] = classmethod(types.GenericAlias)
-        return metaclass(name, bases, {"__module__": MODULE, **body})
+        # The constructor of the script's own metaclass has already run, and its effects travel as values.
+        plain: Any = abc.ABCMeta if issubclass(metaclass, abc.ABCMeta) else type
+        return plain.__new__(metaclass, name, bases, {"__module__": MODULE, **body})
 
     def step_namedtuple(self, name: str, fields: tuple[str, ...], defaults: tuple[Any, ...]) -> Any:
         return namedtuple(name, fields, rename=True, defaults=defaults, module=MODULE)

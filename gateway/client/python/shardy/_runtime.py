@@ -5,7 +5,7 @@ import itertools
 import json
 import sys
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from importlib import resources
 from typing import Any
@@ -23,7 +23,7 @@ from ._packages import Files, module_name, top_module
 from ._pipeline import Pipeline, abandon
 from ._process import PerProcess
 from ._report import Totals
-from ._seeds import Seeds
+from ._seeds import Seeds, has_seeded_numpy
 from ._stop import Stop
 from ._waiting import Wait
 from ._wire import BlobRef, Message
@@ -41,6 +41,8 @@ PAGE_MARGIN = 4 << 10  # for the trailer, and for bytes that the function writes
 VALUE_MODULES = """_arrays.py _codec.py _compounds.py _job_results.py _job_snapshot.py _job_state.py _layout.py
 _library_state.py _rebuild.py""".split()
 JOB_MODULES = ("_job.py", "_job_random.py", "_job_text.py", "_job_watch.py", "_pages.py")
+# Workers compile all that is sent, so these modules go only to the jobs that have their library.
+LIBRARY_MODULES = {"sympy": "_expressions.py"}
 MAIN = "shardy_job.py"
 
 
@@ -52,9 +54,9 @@ def record(kind: bytes, name: str, data: bytes) -> bytes:
 _COMPILE_JOB = record(b"J", "", b'{"mode": "compile"}')
 
 
-def _support_files() -> Files:
+def _support_files(further: Iterable[str] = ()) -> Files:
     package = resources.files("shardy")
-    files = {f"shardy/{name}": package.joinpath(name).read_bytes() for name in (*VALUE_MODULES, *JOB_MODULES)}
+    files = {f"shardy/{name}": package.joinpath(name).read_bytes() for name in (*VALUE_MODULES, *JOB_MODULES, *further)}
     return {**files, "shardy/__init__.py": package.joinpath("_job_init.py").read_bytes(), MAIN: b"from shardy._job import main\nmain()\n"}
 
 
@@ -84,6 +86,7 @@ def job_settings(code: Code, packages: Files, seeds: Seeds, page_bytes: int) -> 
         "large_steps": len(code.large_steps),
         "traits": code.traits,
         "seeds": seeds.for_job(code.traits),
+        "client_seeded": "numpy.random" in code.traits and seeds.is_default() and has_seeded_numpy(),
         "packages": set(map(top_module, packages)),
         "modules": [module_name(file) for file, _ in code.files],
         "log_level": code.log_level,
@@ -115,7 +118,6 @@ class Runtime:
         self.provides = base.provides
         self.fuel_limit = int(options.fuel or base.template["fuelLimit"])
         self.totals = Totals()  # of all pipelines that run the interpreters
-        self._support = _support_files()
         # A runtime's lock is held during a compilation, so that concurrent waves do not repeat it.
         self._locks: PerProcess[dict[str, threading.Lock]] = PerProcess(dict)
         self._stored: dict[tuple[Any, ...], list[BlobRef]] = {}  # by runtime and files
@@ -140,7 +142,9 @@ class Runtime:
         values = b"".join(record(b"F", f"{CODE_FILE}{index}", step) for index, step in enumerate(code.large_steps))
         last = record(b"F", CODE_FILE, job_settings(code, packages, seeds, self._page_bytes(stop)))
         last += record(b"J", "", json.dumps({"mode": "script", "main": MAIN}).encode())
-        shared = self._store(runtime, (self._support, packages, dict(code.files)), stop)
+        libraries = runtime.provides.union(map(top_module, packages))
+        support = _support_files(name for library, name in LIBRARY_MODULES.items() if library in libraries)
+        shared = self._store(runtime, (support, packages, dict(code.files)), stop)
         shared += _content.store(self._channel, _content.pieces(values) + _content.pieces(last), stop)
         memory = _memory_for(runtime.memory_bytes, sum(ref.size for ref in shared), len(values), large)
         template = _with_shared(self._template_with(runtime, self._memory_bytes or memory, stop), shared)

@@ -9,7 +9,7 @@ import time
 import weakref
 from typing import Any
 
-from ._batching import Sample, Sizer
+from ._batching import STALL, Sample, Sizer
 from ._calls import Code
 from ._channel import Channel, log
 from ._errors import APIError, CorrectedError, Error
@@ -33,7 +33,6 @@ WAVE_BYTES = 32 << 20
 WAVE_BATCHES = 1024
 WAVE_CALLS = 1 << 17
 LINGER = 0.002  # seconds for which a loop of submit can fill a wave
-STALL = 0.5  # seconds after which a lane stops waiting for its samples
 BATCHES_PER_WORKER = 8
 MAX_RECOVERIES = 2
 NAMED_CORRECTIONS = 10
@@ -50,7 +49,7 @@ class Lane:
 
     def __init__(self, scheduler: "Scheduler", code: Code, fuel_limit: int) -> None:
         self.code = code
-        self.sizer = Sizer(fuel_limit)
+        self.sizer = Sizer(fuel_limit, shared_bytes=sum(map(len, code.large_steps)))
         self.waiting: collections.deque[Future[Any]] = collections.deque()
         self.retries: collections.deque[Batch] = collections.deque()
         self.waves: set[Wave] = set()
@@ -65,6 +64,12 @@ class Lane:
 
     def is_idle(self) -> bool:
         return not (self.waiting or self.retries or self.waves)
+
+    def is_stalled(self, now: float) -> bool:
+        """Report whether the samples are slow because of their calls, and not because workers are still starting."""
+        if not (self.waiting and self.template) or any(wave.is_probing() for wave in self.waves):
+            return False
+        return now - self.last_sent >= self.sizer.stall_seconds()
 
     def take_batches(self) -> list[Batch]:
         """Remove the batches of the next wave from the waiting calls."""
@@ -103,6 +108,11 @@ class Lane:
 
     def take_retries(self) -> list[Batch]:
         return [self.retries.popleft() for _ in range(min(len(self.retries), WAVE_BATCHES))]
+
+    def started(self, fuel: int) -> None:
+        with self._scheduler.changed:
+            self.sizer.overhead = fuel
+            self.last_sent = time.monotonic()
 
     def measured(self, samples: list[Sample]) -> None:
         with self._scheduler.changed:
@@ -247,7 +257,7 @@ class Scheduler:
                     self.changed.notify_all()
                     return
                 self.changed.wait(STALL)
-                stalled = [lane for lane in self._lanes.values() if lane.waiting and lane.template and time.monotonic() - lane.last_sent >= STALL]
+                stalled = [lane for lane in self._lanes.values() if lane.is_stalled(time.monotonic())]
             if stalled:
                 self._relieve(stalled)
 

@@ -21,6 +21,9 @@ class Seeds:
     generators: int
     entropy: int  # for code that asks for unique values, as uuid4 does
 
+    def is_default(self) -> bool:
+        return self.generators != self.entropy
+
     def for_job(self, traits: Collection[str]) -> tuple[int, int]:
         """Return the seeds of the generators and of os.urandom. One that the code does not use would prevent reuse."""
         generators = self.generators if "random" in traits else 0
@@ -34,6 +37,12 @@ def choose_seeds(seed: int | Default | None) -> Seeds:
     if seed is None or _is_child():  # The children of one process would all count from the same number.
         return Seeds(generators=fresh, entropy=fresh)
     return Seeds(generators=next(_numbers) << 128, entropy=fresh)  # The shift avoids the seeds that users choose.
+
+
+def has_seeded_numpy() -> bool:
+    """Report whether the program has called numpy.random.seed, whose effect a forked process would inherit."""
+    generator = getattr(sys.modules.get("numpy.random.mtrand"), "_rand", None)
+    return generator is not None and generator._bit_generator._seed_seq is None
 
 
 def _is_child() -> bool:

@@ -17,6 +17,7 @@ from ._codec import EncodeError
 
 Definition = ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
 
+_GLOBAL_LOADS = ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS")
 # In getattr(module, "NAME") and getattr(module, "NAME", 0), one of these operations follows the string.
 _AFTER_LITERAL_NAME = ("CALL", "PRECALL", "LOAD_CONST", "LOAD_SMALL_INT")
 
@@ -47,7 +48,9 @@ class Names:
 
     loaded: tuple[str, ...]  # globals
     stored: tuple[str, ...]  # globals
-    passed: tuple[str, ...]  # the globals that are used as a whole, and not only for a named attribute
+    paths: tuple[tuple[str, ...], ...]  # each a global or a free variable, and the attributes that are read from it
+    import_paths: tuple[tuple[str, ...], ...]  # the same, beginning with a module that the function imports
+    strings: frozenset[str]
     words: tuple[str, ...]  # globals, attributes, and the strings that getattr may receive
     imports: tuple[str, ...]
 
@@ -121,27 +124,70 @@ def _nested_codes(code: types.CodeType) -> Iterator[types.CodeType]:
 def names_in(code: types.CodeType) -> Names:
     codes = list(_nested_codes(code))
     operations = [i for nested in codes for i in dis.get_instructions(nested) if i.opname != "EXTENDED_ARG"]
-    loaded, passed, imports = set(), set(), set()
+    loaded = {i.argval for i in operations if i.opname in _GLOBAL_LOADS}
+    imports = {_imported_name(operations, at) for at, i in enumerate(operations) if i.opname == "IMPORT_NAME"}
+    aliases = list(_aliases(operations))
+    paths = set()
+    import_paths = set()
     for at, operation in enumerate(operations):
-        if operation.opname in ("LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS"):
-            loaded.add(operation.argval)
-            after = operations[at + 1]
-            if after.opname not in ("LOAD_ATTR", "LOAD_METHOD", "LOAD_CONST") or after.argval == "__dict__":
-                passed.add(operation.argval)
-            elif after.opname == "LOAD_CONST" and not operations[at + 2].opname.startswith(_AFTER_LITERAL_NAME):
-                passed.add(operation.argval)
-        elif operation.opname == "IMPORT_NAME":
-            imports.add("." * operations[at - 2].argval + operation.argval)
+        for path in _paths(operations, at):
+            if operation.opname in _GLOBAL_LOADS or path[0] in code.co_freevars:
+                paths.add(path)
+            import_paths |= {origin + path[1:] for alias, origin in aliases if alias == path[0]}
+    strings = frozenset(text for nested in codes for text in nested.co_consts if type(text) is str)
     words = {name for nested in codes for name in nested.co_names}
     if not words.isdisjoint(("getattr", "hasattr", "attrgetter")):
-        words.update(text for nested in codes for text in nested.co_consts if type(text) is str)
+        words |= strings
+    stored = {i.argval for i in operations if i.opname == "STORE_GLOBAL"}
+    import_paths |= {origin for alias, origin in aliases if alias in stored}  # Other functions can read these.
     return Names(
         loaded=tuple(sorted(loaded)),
-        stored=tuple(sorted({i.argval for i in operations if i.opname == "STORE_GLOBAL"})),
-        passed=tuple(sorted(passed)),
+        stored=tuple(sorted(stored)),
+        paths=tuple(sorted(paths)),
+        import_paths=tuple(sorted(import_paths)),
+        strings=strings,
         words=tuple(sorted(words)),
         imports=tuple(sorted(imports)),
     )
+
+
+def _variables(operation: dis.Instruction) -> tuple[str, ...]:
+    """From Python 3.13 on, one operation can load or store two variables."""
+    return operation.argval if type(operation.argval) is tuple else (operation.argval,)
+
+
+def _paths(operations: list[dis.Instruction], at: int) -> Iterator[tuple[str, ...]]:
+    """Yield each variable that an operation loads, with the attributes that the next operations read from it."""
+    name = operations[at].opname
+    if not (name in _GLOBAL_LOADS or "LOAD_FAST" in name or (name.startswith("LOAD_") and name.endswith("DEREF"))):
+        return
+    *others, last = _variables(operations[at])
+    yield from ((other,) for other in others)
+    end = at + 1
+    while operations[end].opname in ("LOAD_ATTR", "LOAD_METHOD") and operations[end].argval != "__dict__":
+        end += 1
+    if operations[at - 1].argval in ("getattr", "hasattr") and operations[end].opname == "LOAD_CONST":
+        end += operations[end + 1].opname.startswith(_AFTER_LITERAL_NAME)
+    yield last, *(str(operation.argval) for operation in operations[at + 1 : end])
+
+
+def _imported_name(operations: list[dis.Instruction], at: int) -> str:
+    return str("." * operations[at - 2].argval + operations[at].argval)
+
+
+def _aliases(operations: list[dis.Instruction]) -> Iterator[tuple[str, tuple[str, ...]]]:
+    """Yield each variable that an import statement sets, with a module and possibly one of its attributes."""
+    origin: tuple[str, ...] = ()
+    for at, operation in enumerate(operations):
+        if operation.opname == "IMPORT_NAME":
+            module = _imported_name(operations, at)
+            has_members = operations[at - 1].argval is not None
+            origin = (module.partition(".")[0],)
+        elif operation.opname == "IMPORT_FROM":
+            origin = (module, operation.argval) if has_members else (module,)
+        elif origin and operation.opname.startswith("STORE_"):
+            yield _variables(operation)[0], origin
+            origin = ()
 
 
 def _uses_own_name_as_global(code: types.CodeType, class_name: str) -> bool:

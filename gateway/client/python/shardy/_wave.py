@@ -40,6 +40,7 @@ class Owner(Protocol):
     notices: Notices
 
     def grow(self, template: Message, stop: Stop) -> bool: ...
+    def started(self, fuel: int) -> None: ...
     def measured(self, samples: list[Sample]) -> None: ...
     def retry(self, batches: list[Batch]) -> None: ...
     def corrected(self, pipeline: str, chunk: int, call: str) -> None: ...
@@ -143,6 +144,10 @@ class Wave:
         """Return the number of batches for which no outcome has arrived."""
         return len(self._batches) - len(self._arrived)
 
+    def is_probing(self) -> bool:
+        """Report whether the wave has an empty batch whose fuel is not known yet."""
+        return not self._batches[0] and 0 in self._unmeasured
+
     def _note_arrival(self, result: Result) -> None:
         self._arrived.add(result.chunk)
         if result.chunk in self._unmeasured:
@@ -182,6 +187,8 @@ class Wave:
         if result._ref:
             job = self._channel.call("JobService/GetJob", {"id": result.job}, stop=self.stop, patient=True)["job"]
             self._samples.append(Sample(calls, int(job.get("verdict", {}).get("fuel", self._fuel_limit)), result._ref.size))
+            if not calls:
+                self._owner.started(self._samples[-1].fuel)
         elif calls:
             self._samples.append(Sample(calls, self._fuel_limit, 0))
         self._unmeasured.remove(result.chunk)

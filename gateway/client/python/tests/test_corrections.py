@@ -11,7 +11,7 @@ import shardy
 from shardy._codec import encode
 from shardy._hold import may_release
 from shardy._options import pipeline_spec
-from shardy._pages import write_page
+from shardy._pages import with_lengths, write_page
 from shardy._progress import parse_progress
 from shardy._report import Totals
 from shardy._stop import Stop
@@ -24,8 +24,8 @@ ALL_CHECKED = {"chunks": 2, "checked": 2, "sampled": 2, "confidencePercent": 95}
 
 
 def output(value: int) -> bytes:
-    parts = [encode(([value], {})), encode(({}, {}))]
-    return b"".join(write_page([part + len(part).to_bytes(4, "little") for part in parts], 0, 1 << 20))
+    parts = with_lengths(encode(([value], {})), encode(({}, {})))
+    return b"".join(write_page(parts, 0, 1 << 20))
 
 
 class ScriptedChannel:

@@ -52,6 +52,12 @@ class BatchSizeTest(unittest.TestCase):
     def test_slow_imports_make_batches_longer(self) -> None:
         self.assertEqual(self.settled_size(TARGET_FUEL, overhead=2 * TARGET_FUEL), 8)
 
+    def test_large_shared_value_makes_batches_grow_faster(self) -> None:
+        for shared_bytes, size in ((0, 16), (10**8, 256)):
+            sizer = Sizer(10**12, shared_bytes=shared_bytes)
+            sizer.observe([Sample(0, 10**9, 0), Sample(1, 10**9 + 10**8, 1)])
+            self.assertEqual(sizer.size, size)
+
     def test_split_keeps_every_call_once(self) -> None:
         for calls in (2, 16, 17, 4095):
             parts = split(calls)

@@ -9,12 +9,11 @@ import warnings
 from shardy._codec import DecodeError, encode
 from shardy._job_text import MAX_PRINTED
 from shardy._notices import Notices, split_notes
-from shardy._pages import join_pages, read_page, write_page
+from shardy._pages import join_pages, read_page, with_lengths, write_page
 
 
 def with_length(value: object) -> list[bytes]:
-    data = encode(value)
-    return [data, len(data).to_bytes(4, "little")]
+    return with_lengths(encode(value))
 
 
 class OutputTest(unittest.TestCase):

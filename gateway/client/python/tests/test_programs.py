@@ -23,7 +23,7 @@ from . import deployment
 
 LOCAL_IMPORT = "from concurrent.futures import ProcessPoolExecutor"
 REMOTE_IMPORT = "from shardy import Executor as ProcessPoolExecutor"
-PACKAGES = "PIL bs4 dateutil jinja2 networkx pandas scipy sklearn sympy tqdm yaml".split()
+PACKAGES = "PIL bs4 dask dateutil jinja2 joblib networkx pandas scipy sklearn sympy tqdm yaml".split()
 CONCURRENT_PROGRAMS = 2
 
 
