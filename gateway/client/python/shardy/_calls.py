@@ -53,7 +53,7 @@ class Setup:
     code: Code
     steps: tuple[bytes | int, ...]
     function: bytes | int
-    classes: Mapping[int, Any] = field(hash=False)  # the classes, functions and constants that a result may name, by step
+    classes: Mapping[int, Any] = field(hash=False)  # the definitions and constants that a result may name, by step
     initializer: bytes | int = b""
 
 

@@ -75,7 +75,7 @@ def _capture_fields(into: "Capture", cls: Any, names: list[str]) -> None:
 def _create(into: "Capture", cls: type) -> int:
     if not is_python_class(cls):
         raise EncodeError("it has native code and cannot be imported by its name")
-    metaclass = abc.ABCMeta if type(cls) is type(typing.Protocol) else type(cls)  # type: ignore[comparison-overlap]
+    metaclass: Any = abc.ABCMeta if type(cls) is type(typing.Protocol) else type(cls)  # type: ignore[comparison-overlap]
     # A library's metaclass may keep state outside of the class, which its attributes would not bring along.
     if any(is_importable(base.__module__) for base in metaclass.__mro__ if base not in (type, abc.ABCMeta, object)):
         raise EncodeError(f"it has the metaclass {type(cls).__qualname__}; define it at the top level of a module that the job can import")

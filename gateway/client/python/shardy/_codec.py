@@ -80,7 +80,9 @@ class Reader:
 
 def type_name(value: object) -> str:
     kind = type(value)
-    return kind.__qualname__ if kind.__module__ in ("builtins", "__main__") else f"{kind.__module__}.{kind.__qualname__}"
+    if kind.__module__ in ("builtins", "__main__"):
+        return kind.__qualname__
+    return f"{kind.__module__}.{kind.__qualname__}"
 
 
 def _refuse_object(value: object) -> Any:
@@ -157,7 +159,7 @@ class Encoder:
             elif kind is int:
                 size = value.bit_length() // 8 + 1
                 if size > MAX_INT_BYTES:
-                    raise EncodeError(f"an integer has {size} bytes, and the limit is {MAX_INT_BYTES}: send it as bytes")
+                    raise EncodeError(f"an integer has {size} bytes, and the limit is {MAX_INT_BYTES}: send its bytes")
                 out += b"I" + _COUNT.pack(size) + value.to_bytes(size, "little", signed=True)
             elif depth >= MAX_DEPTH:
                 raise EncodeError(f"a value contains itself, or is nested more than {MAX_DEPTH} levels deep")
@@ -464,7 +466,9 @@ class Decoder:
                 parts = [getattr(key, name) for name in _compared_fields(kind)]
             self._charge(len(parts) + (int.bit_length(key) >> 11 if issubclass(kind, int) else 0))
             pending += parts
-        if len(keys) > MAX_COLLISIONS and sum(n * n for n in Counter(map(hash, keys)).values()) > MAX_COLLISIONS * len(keys):
+        if len(keys) <= MAX_COLLISIONS:
+            return
+        if sum(n * n for n in Counter(map(hash, keys)).values()) > MAX_COLLISIONS * len(keys):
             raise DecodeError("too many keys of a set or a dict have the same hash")
 
     def _charge(self, work: int) -> None:

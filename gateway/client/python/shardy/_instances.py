@@ -78,8 +78,10 @@ class ResultReader(Reader):
         if name == ("re", "PatternError"):  # Older versions have only the other name.
             path = "error"
         for part in path.split("."):
-            # Reading any attribute of a lazy module would load it.
-            found = vars(found).get(part) if issubclass(type(found), type) or type(found) is types.ModuleType else None
+            if issubclass(type(found), types.ModuleType):  # Reading any attribute of a lazy module would load it.
+                found = _layout.dict_of(found).get(part)
+            else:
+                found = vars(found).get(part) if issubclass(type(found), type) else None
         home = str(found.__module__) if issubclass(type(found), type) else ""
         return found if home and module in (home, home.partition(".")[0]) else None
 

@@ -64,11 +64,12 @@ class Describer:
             return self._steps[id(definition)]
         if definition.__module__ == MODULE or "<" in definition.__qualname__:
             return None
+        name = definition.__qualname__
         top = str(definition.__module__).partition(".")[0]
         for module in (definition.__module__, top):  # Only the package exports a class that it makes at run time.
-            if getattr(sys.modules.get(module), definition.__qualname__, None) is definition:
-                return module, definition.__qualname__
-        return definition.__module__, definition.__qualname__
+            if getattr(sys.modules.get(module), name, None) is definition:
+                return module, name
+        return definition.__module__, name
 
     def _describe(self, value: Any) -> Any:
         if is_a(value, "sympy", "Basic") or is_a(value, "sympy", "MatrixBase"):

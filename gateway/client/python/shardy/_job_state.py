@@ -17,7 +17,7 @@ BYTES_PER_ITEM = 32  # Comparing this many bytes takes about as long as comparin
 
 
 class State:
-    """The state of one object, as a tuple of references. label names the global through which it was reached, if any."""
+    """The state of one object, as a tuple of references. label names the global that leads to it, if any."""
 
     __slots__ = ("target", "saved", "label")
     note = "global"

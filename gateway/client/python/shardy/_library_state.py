@@ -16,6 +16,7 @@ class LibrarySetting:
         self.write = write
 
 
+_WARNINGS = (RuntimeWarning, UserWarning)  # Deprecations are omitted, because they depend on versions.
 _PRINT_OPTIONS = {
     "precision": 8,
     "threshold": 1000,
@@ -71,6 +72,18 @@ def _write_csv(csv: Any, value: tuple[int, dict[str, Any]]) -> None:
         csv.register_dialect(name, **options)
 
 
+def _read_filters(warnings: Any) -> list[bool]:
+    """Report for each of _WARNINGS whether it is raised as an exception."""
+    general = [(action, kind) for action, message, kind, module, _ in warnings.filters if not (message or module)]
+    return [next((action for action, base in general if issubclass(kind, base)), "") == "error" for kind in _WARNINGS]
+
+
+def _write_filters(warnings: Any, raised: list[bool]) -> None:
+    for kind, was_error, is_error in zip(_WARNINGS, _read_filters(warnings), raised, strict=True):
+        if is_error != was_error:
+            warnings.simplefilter("error" if is_error else "default", kind)
+
+
 # The keys are modules.
 LIBRARY_SETTINGS = {
     "decimal": LibrarySetting(
@@ -96,6 +109,12 @@ LIBRARY_SETTINGS = {
         default=4300,
         read=lambda sys: sys.get_int_max_str_digits() if hasattr(sys, "get_int_max_str_digits") else 0,
         write=lambda sys, digits: sys.set_int_max_str_digits(digits),
+    ),
+    "warnings": LibrarySetting(
+        words="filterwarnings simplefilter",
+        default=[False] * len(_WARNINGS),
+        read=_read_filters,
+        write=_write_filters,
     ),
     "csv": LibrarySetting(
         words="field_size_limit register_dialect",

@@ -59,6 +59,7 @@ class ModuleState:
         """Add the settings that can affect any function."""
         self.add_library("decimal")
         self.add_library("sys")
+        self.add_library("warnings")
 
     def is_assigned(self, name: str) -> bool:
         return any(name in changes.assigned for changes in self._files.values())

@@ -70,7 +70,9 @@ def _are_details(details: object) -> bool:
 
 
 def _is_text(pieces: object) -> bool:
-    if type(pieces) is not list or any(type(p) is not tuple or tuple(map(type, p)) != (str, int, bytes) for p in pieces):
+    if type(pieces) is not list:
+        return False
+    if any(type(p) is not tuple or tuple(map(type, p)) != (str, int, bytes) for p in pieces):
         return False
     plausible = all(len(name) <= MAX_DETAIL and 0 <= level < 1 << 16 for name, level, _ in pieces)
     return plausible and _size(pieces) <= MAX_PRINTED + PIECE_COST
@@ -173,7 +175,7 @@ def _is_installed(module: str) -> bool:
 
 def _may_exist(path: str) -> bool:
     """Report whether the client has a path. A job's working directory also stands for those of the user's modules."""
-    if path.replace("\\", "/").startswith(("//", "/??/", "/net/")):  # Looking would contact a host of a worker's choice.
+    if path.replace("\\", "/").startswith(("//", "/??/", "/net/")):  # Looking would contact a worker's chosen host.
         return True
     places = {os.path.join(directory, path) for directory in ("", *sys.path)}
     return any(map(os.path.lexists, places))

@@ -68,7 +68,8 @@ def _collect(package: object, entries: Iterable[tuple[str, bytes]]) -> Files:
             )
         if size > MAX_BYTES or len(files) > MAX_FILES:
             raise TransferError(
-                f"the packages exceed {MAX_BYTES >> 20} MiB or {MAX_FILES} files at {package}: use fewer or smaller ones"
+                f"the packages exceed {MAX_BYTES >> 20} MiB or {MAX_FILES} files at {package}: "
+                "use fewer or smaller ones"
             )
     return files
 
@@ -111,7 +112,8 @@ def _read_path(path: Path) -> Iterator[tuple[str, bytes]]:
     if not path.is_dir():
         if path.exists() and path.suffix != ".py" and not NATIVE.search(path.name):
             raise TransferError(
-                f"{path} is neither a directory, a .py file nor a wheel; `pip wheel` builds a wheel from a source archive"
+                f"{path} is neither a directory, a .py file nor a wheel; "
+                "`pip wheel` builds a wheel from a source archive"
             )
         yield path.name, path.read_bytes()
     elif not regular and any(path.glob("*.dist-info")):

@@ -56,7 +56,9 @@ _COMPILE_JOB = record(b"J", "", b'{"mode": "compile"}')
 
 def _support_files(further: Iterable[str] = ()) -> Files:
     package = resources.files("shardy")
-    files = {f"shardy/{name}": package.joinpath(name).read_bytes() for name in (*VALUE_MODULES, *JOB_MODULES, *further)}
+    names = *VALUE_MODULES, *JOB_MODULES, *further
+    prefix = b"from __future__ import annotations; "  # Every job would otherwise spend time on evaluating them.
+    files = {f"shardy/{name}": prefix + package.joinpath(name).read_bytes() for name in names}
     return {**files, "shardy/__init__.py": package.joinpath("_job_init.py").read_bytes(), MAIN: b"from shardy._job import main\nmain()\n"}
 
 
@@ -105,7 +107,7 @@ class _Resolved:
 
 
 class Runtime:
-    """The interpreters of a deployment. provides and fuel_limit describe the base one. It is safe for concurrent use."""
+    """A deployment's interpreters. provides and fuel_limit describe the base one. It is safe for concurrent use."""
 
     def __init__(self, channel: Channel, options: Options, memory_bytes: int) -> None:
         self._channel = channel

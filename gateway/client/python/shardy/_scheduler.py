@@ -310,12 +310,13 @@ class Scheduler:
                     if attempt and lane.template is template:  # Otherwise another wave has replaced it.
                         lane.template = None
                         self.runtime.refresh()
-                    packages = self._packages.files(lane.code.installed)
                     template = lane.template
                     if template is None:
+                        packages = self._packages.files(lane.code.installed)
                         template = self.runtime.template(lane.code, packages, self._seeds, lane.large, wave.stop)
                     lane.template = template
-                wave.run(pipeline_spec(self._options, template) | {"name": self._options.name or lane.code.name[-60:]}, self._hold, self.runtime.totals)
+                spec = pipeline_spec(self._options, template) | {"name": self._options.name or lane.code.name[-60:]}
+                wave.run(spec, self._hold, self.runtime.totals)
                 return
             except APIError as error:
                 if error.reason not in LOST or attempt == MAX_RECOVERIES:

@@ -55,7 +55,8 @@ def encode_batch(batch: Batch, last: Batch) -> bytes:
         assert setup is not None
         calls = list(members)
         ordinals = [call._ordinal for call in calls]
-        groups.append((list(setup.steps), setup.initializer, setup.function, ordinals, [call._argument for call in calls]))
+        arguments = [call._argument for call in calls]
+        groups.append((list(setup.steps), setup.initializer, setup.function, ordinals, arguments))
     return encode((0, groups))
 
 
@@ -101,7 +102,8 @@ class Wave:
         self._totals = totals
         self._stop_if_unwanted()
         self.stop.check()
-        chunks = self._chunks = self._chunks or [Chunk(encode_batch(batch, self._batches[-1])) for batch in self._batches]
+        chunks = self._chunks or [Chunk(encode_batch(batch, self._batches[-1])) for batch in self._batches]
+        self._chunks = chunks
         # The submission is not interrupted, because only its response tells which pipeline to cancel.
         pipeline = _submit.submit(self._channel, {**spec, "maxFailures": len(chunks)}, chunks, Stop(), patient=True)["id"]
         totals.submitted(len(chunks))
@@ -253,7 +255,8 @@ class Wave:
         self._totals.ended(len(chunks), hold.status.report)
         if hold.status.state != "completed":
             raise DecodeError(f"pipeline {submitted}, which computes the rest of this large result, did not complete")
-        return join_pages([first, *(read_page(results.pop(at)._read(self.stop))[0] for at in sorted(results))], checksum)
+        others = [read_page(results.pop(at)._read(self.stop))[0] for at in sorted(results)]
+        return join_pages([first, *others], checksum)
 
     def _decode(self, call: Future[Any], job: str, value: Any, description: object) -> tuple[Any, Exception | None]:
         assert call._setup is not None

@@ -47,7 +47,8 @@ class CodecTest(unittest.TestCase):
             data = bytearray(encode(values.generate(rng)))
             for _ in range(rng.randint(1, 3)):
                 at = rng.randrange(len(data) + 1)
-                data[at : at + rng.randrange(3)] = rng.choice([rng.randbytes(rng.randrange(3)), bytes([rng.choice(b"ifubINTltdszQDcxkorR")])])
+                tag = bytes([rng.choice(b"ifubINTltdszQDcxkorR")])
+                data[at : at + rng.randrange(3)] = rng.choice([rng.randbytes(rng.randrange(3)), tag])
             try:
                 decode(bytes(data))
             except DecodeError:
@@ -125,4 +126,5 @@ class CodecTest(unittest.TestCase):
         for name, kind in _CATCHABLE.items():
             error = remote_error((name, [name], "a\x1b", encode((1,)), "", {}), "f()", "job", setup_with(), ())
             self.assertEqual((isinstance(error, kind), str(error), error.args), (True, "a\\x1b", (1,)))
-        self.assertNotIsInstance(remote_error(("SystemExit", ["SystemExit"], "", encode(()), "", {}), "f()", "job", setup_with(), ()), SystemExit)
+        error = remote_error(("SystemExit", ["SystemExit"], "", encode(()), "", {}), "f()", "job", setup_with(), ())
+        self.assertNotIsInstance(error, SystemExit)

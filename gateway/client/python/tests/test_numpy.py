@@ -50,7 +50,8 @@ class NumPyTest(unittest.TestCase):
 
     def test_refusal_names_the_value(self) -> None:
         cursor = np.nditer(np.ones(1))
-        with self.assertRaisesRegex(shardy.TransferError, "the variable 'cursor' of .*nditer cannot be sent; create it inside"):
+        message = "the variable 'cursor' of .*nditer cannot be sent; create it inside"
+        with self.assertRaisesRegex(shardy.TransferError, message):
             self.pool.submit(lambda: next(cursor))
         with self.assertRaisesRegex(shardy.TransferError, r"has objects; .* tolist\(\)"):
             self.pool.submit(len, np.zeros(1, "i4,O"))
