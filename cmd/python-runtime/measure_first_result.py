@@ -24,7 +24,7 @@ with Executor(Client(sys.argv[1])) as pool:
 """
 
 
-def first_result_seconds(directory: Path) -> float:
+def first_result_seconds(directory: Path, registered: bool) -> float:
     address = directory / "address"
     program = directory / "program.py"
     program.write_text(PROGRAM)
@@ -35,8 +35,11 @@ def first_result_seconds(directory: Path) -> float:
                 if dev.poll() is not None:
                     sys.exit(f"shardy dev ended with status {dev.returncode}")
                 time.sleep(0.01)
+            url = "http://" + address.read_text().strip()
+            if registered:
+                subprocess.run([command[0], "--address", url, "runtime", "add"], check=True, capture_output=True)
             begin = time.monotonic()
-            arguments = [sys.executable, str(program), "http://" + address.read_text().strip()]
+            arguments = [sys.executable, str(program), url]
             environment = os.environ | {"PYTHONPATH": str(CLIENT)}
             with subprocess.Popen(arguments, env=environment, stdout=subprocess.PIPE) as client:
                 if client.stdout is None or client.stdout.readline() != b"49\n":
@@ -48,5 +51,7 @@ def first_result_seconds(directory: Path) -> float:
 
 if __name__ == "__main__":
     for number in range(ROUNDS):
-        with tempfile.TemporaryDirectory() as scratch:
-            print(f"round {number + 1}: {first_result_seconds(Path(scratch)):.1f} s", flush=True)
+        with tempfile.TemporaryDirectory() as first, tempfile.TemporaryDirectory() as second:
+            alone = first_result_seconds(Path(first), registered=False)
+            added = first_result_seconds(Path(second), registered=True)
+        print(f"round {number + 1}: {alone:.1f} s, or {added:.1f} s after `shardy runtime add`", flush=True)

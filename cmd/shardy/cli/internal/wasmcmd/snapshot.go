@@ -53,10 +53,7 @@ func wasmSnapshot(a *core.App) *cobra.Command {
 			} else if err != nil {
 				return err
 			}
-			if len(taken.Program) > workcmd.MaxModule {
-				return core.Exitf(core.ExitRefused, "%s: the snapshot has %d bytes, but a program may have %d: do less in shardy_init",
-					args[0], len(taken.Program), workcmd.MaxModule)
-			}
+			noteOperatorSize(a, taken.Program)
 			out, err := a.OpenOutput(ctx, to)
 			if err != nil {
 				return err

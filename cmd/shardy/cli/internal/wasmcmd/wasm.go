@@ -48,7 +48,9 @@ type lintResult struct {
 func prepareModule(
 	a *core.App, file string, p *workcmd.ProgramFlags,
 ) (original, rewritten []byte, l lintResult, err error) {
-	if original, err = a.ReadInput(file, workcmd.MaxModule); err != nil {
+	original, err = a.ReadInput(file, workcmd.MaxModule)
+	noteOperatorSize(a, original)
+	if err != nil {
 		return nil, nil, l, err
 	}
 	if original, err = workcmd.BindProgram(a, file, original, p); err != nil {
@@ -322,4 +324,12 @@ func bench(ctx context.Context, box *sandbox.Sandbox, task sandbox.Task, runs in
 	m.SlowestMs = took[len(took)-1]
 	m.FuelPerMs = float64(m.Fuel) / max(m.MedianMs, 0.001)
 	return m, nil
+}
+
+// noteOperatorSize warns about a program that works locally, but that a client's token cannot admit.
+func noteOperatorSize(a *core.App, program []byte) {
+	if len(program) > link.MaxProgram {
+		a.AddNotes(fmt.Sprintf("the program has more than %s, so only an operator can admit it",
+			core.FormatBytes(link.MaxProgram)))
+	}
 }

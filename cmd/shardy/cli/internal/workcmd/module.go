@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -14,7 +15,7 @@ import (
 // MaxModule is the maximum size of a module, and MaxCanary that of the input on which the
 // orchestrator test-runs a module before admitting it. Both are in bytes.
 const (
-	MaxModule = 32 << 20
+	MaxModule = link.MaxRuntime
 	MaxCanary = 64 << 10
 )
 
