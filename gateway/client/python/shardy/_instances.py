@@ -33,6 +33,8 @@ _DATA_CLASSES = {
     *(complex, list, tuple, set, frozenset, dict, types.SimpleNamespace, *argparse.Namespace.__mro__[:-1]),
     *(getattr(collections, name) for name in collections.__all__ if name != "namedtuple"),
 }
+# These classes only hold data, and programs get them from functions without ever naming them.
+_PACKAGE_CONTAINERS = {"mpmath": ("matrix",), "networkx": ("Graph", "DiGraph", "MultiGraph", "MultiDiGraph")}
 # Raising these would end the client's iterators, or would look like an event of the client itself.
 _CONTROL_ERRORS = (StopIteration, StopAsyncIteration)
 _CONTROL_PACKAGES = ("asyncio", "concurrent", "shardy")
@@ -170,6 +172,8 @@ class ResultReader(Reader):
         return f"which the function does not mention: return its data, or use the name {cls.__name__} in the function"
 
     def _is_chosen(self, cls: type) -> bool:
+        if cls.__name__ in _PACKAGE_CONTAINERS.get(cls.__module__.partition(".")[0], ()):
+            return True
         return cls in self._sent.values() or any(cls.__name__ in source.attribute_names for source in self._sources)
 
 
