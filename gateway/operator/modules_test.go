@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -101,5 +102,15 @@ func TestClientSeesOnlyItsOwnCanaryFuel(t *testing.T) {
 	list, err := dial(w, "bob").ListModules(t.Context(), &operatorv1.ListModulesRequest{})
 	if err != nil || len(list.Modules) != 1 || list.Modules[0].CanaryFuel != 0 {
 		t.Errorf("list: %v, %v", list, err)
+	}
+}
+
+func TestOnlyStaffMaySendModuleOfARuntimesSize(t *testing.T) {
+	w := startWithTrial(t, func(string) (int, error) { return 1, nil })
+	large := &operatorv1.AdmitModuleRequest{Module: make([]byte, 55<<20)}
+	for token, want := range map[string]string{"alice": "must be 1 byte to 32 MiB long", "ops": "wasm: "} {
+		if _, err := dial(w, token).AdmitModule(t.Context(), large); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: got %v, want %q", token, err, want)
+		}
 	}
 }

@@ -125,12 +125,11 @@ func TestEveryTenantCanUseARuntimeEvenAfterADeletion(t *testing.T) {
 func TestVariantOfARuntimeBelongsToItsTenant(t *testing.T) {
 	w, wantTrial := startWithTrials(t)
 	base := addRuntime(t, w)
-	wantTrial("library|canary")
 	request := &resolveRequest{Name: "echo", Shared: mustPut(t, dial(w, "alice"), "words"), Program: &operatorv1.Program{
 		Data: []*operatorv1.DataFile{{Name: "secret", Content: []byte("x")}, {Name: "words", SharedBytes: 5}},
 	}}
 	variant := resolveAndRun(t, w, "alice", request)
-	wantTrial("librarywords|")
+	wantTrial("library|canary") // The variant has the same code, so only the runtime itself was tried.
 	if bytes.Equal(variant.Module, base.Module) || variant.MinMemoryBytes != 81<<20 || len(variant.Shared) != 3 {
 		t.Errorf("got %v, want another module with 81 MiB and three blobs", variant)
 	}

@@ -73,6 +73,10 @@ func TestProviderFollowsBuildsUntilAnOperatorAddsARuntime(t *testing.T) {
 	expect("echo", "preparing")
 	expect("echo", "runtime.json: unexpected EOF")
 	build(t, dir, echoManifest)
+	listed, err := api.ListRuntimes(t.Context(), &operatorv1.ListRuntimesRequest{})
+	if all := listed.GetRuntimes(); len(all) != 1 || all[0].Name != "echo" || all[0].Module != nil {
+		t.Fatalf("the list is %v, want the built runtime without a module (error: %v)", all, err)
+	}
 	expect("../"+filepath.Base(root)+"/echo", "no such runtime")
 	expect("echo", "preparing")
 	expect("echo", "version 1")
