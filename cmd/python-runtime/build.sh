@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
-# build.sh [--no-numpy] [DIR] builds the Python runtime and installs it in DIR: python.wasm, lib.zip and runtime.json. It does
-# nothing if DIR was built from the same inputs. The default DIR is the one in which shardy looks for the runtime. The exit status
-# is 3 if a source package cannot be downloaded.
+# build.sh [--no-numpy | --runtime NAME] [DIR] builds a Python runtime and installs it in DIR: python.wasm, lib.zip and
+# runtime.json. NAME is python, the default, or python-pandas. The script does nothing if DIR was built from the same
+# inputs. The default DIR is the one in which shardy looks for the runtime. The exit status is 3 if a source package
+# cannot be downloaded.
 #
 #   DEBIAN_MIRROR  the Debian mirror that has the source packages; the default is the one that apt uses
 #   BUILD_PYTHON   a native CPython 3.13.5; by default it is installed with micromamba
@@ -13,23 +14,38 @@ shopt -s inherit_errexit
 export LC_ALL=C SOURCE_DATE_EPOCH=0 PATH=$PATH:/usr/sbin # Debian installs zic there.
 
 readonly version=3.13.5 cxx_libraries=/usr/lib/llvm-19/lib/wasm32-wasi
-packages=(pillow sqlite3 tzdata)
-with_numpy=true
-if [[ ${1:-} == --no-numpy ]]; then
-	with_numpy=false
-	shift
-else
-	packages=(numpy "${packages[@]}")
-fi
+# These are the packages of each runtime. A package follows those that it requires.
+declare -rA runtimes=(
+	[python]="numpy pillow sqlite3 tzdata"
+	[python-pandas]="numpy pillow sqlite3 tzdata dateutil pytz pandas"
+)
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 user_cache=${XDG_CACHE_HOME:-$HOME/.cache}
 cache=$(realpath -m "$user_cache/shardy/python-build")
-target=$(realpath -m "${1:-${SHARDY_RUNTIMES:-$user_cache/shardy/runtimes}/python}")
 
 say() { echo "python-runtime: $*" >&2; }
 fail() {
 	say "$@"
 	exit 1
+}
+
+# parse_arguments ARGUMENT... sets runtime, with_numpy, packages and target.
+parse_arguments() {
+	runtime=python
+	with_numpy=true
+	if [[ ${1:-} == --no-numpy ]]; then
+		with_numpy=false
+		shift
+	elif [[ ${1:-} == --runtime && -n ${2:-} ]]; then
+		runtime=$2
+		shift 2
+	fi
+	[[ $# -le 1 && ${1:-} != -* ]] || fail "usage: build.sh [--no-numpy | --runtime NAME] [DIR]"
+	local names=${runtimes[$runtime]:-}
+	[[ -n $names ]] || fail "there is no runtime '$runtime'; name one of: ${!runtimes[*]}"
+	$with_numpy || names=${names#numpy }
+	read -ra packages <<<"$names"
+	target=$(realpath -m "${1:-${SHARDY_RUNTIMES:-$user_cache/shardy/runtimes}/$runtime}")
 }
 
 check_tools() {
@@ -63,6 +79,15 @@ package_files() (
 	cd "$here"
 	find packages/package.sh "packages/$1" "${@:2}" -type f | sort
 )
+
+requirements() { [[ ! -f $here/packages/$1/requires.txt ]] || cat "$here/packages/$1/requires.txt"; }
+
+# package_directory NAME prints the directory in which a package is compiled.
+package_directory() {
+	local name files
+	mapfile -t files < <(for name in "$1" $(requirements "$1"); do package_files "$name" -maxdepth 1; done)
+	echo "$cache/$1-$(hash_inputs "${compile_inputs[@]}" "${files[@]}")"
+}
 
 # The target is deleted when it is replaced, so it must not be a directory with other content.
 check_target() {
@@ -156,7 +181,8 @@ link_program() (
 	done
 	"${cc[@]}" -nostartfiles "$1"/driver/*.o "${libraries[@]}" lib/*.a \
 		-ldl -lwasi-emulated-{signal,getpid,process-clocks} \
-		-Wl,-z,stack-size=2097152,--stack-first,--strip-debug,--wrap=open,--wrap=stat -o "$1/python.wasm"
+		-Wl,-z,stack-size=2097152,--stack-first,--strip-debug,--fatal-warnings \
+		-Wl,--wrap={open,stat,time,gettimeofday,clock_gettime,PyExpat_XML_SetHashSalt} -o "$1/python.wasm"
 	rm -r "$1/driver"
 )
 
@@ -174,7 +200,7 @@ sys.exit(ctypes.CDLL(None).renameat2(AT_FDCWD, new, AT_FDCWD, old, RENAME_EXCHAN
 
 is_current() { [[ -f $target/inputs.hash && $(<"$target/inputs.hash") == "$inputs" && -f $target/python.wasm && -f $target/lib.zip && -f $target/runtime.json ]]; }
 
-[[ $# -le 1 && ${1:-} != -* ]] || fail "usage: build.sh [--no-numpy] [DIR]"
+parse_arguments "$@"
 check_tools
 compile_inputs=(sources.txt compile.sh call-depth.patch)
 mapfile -t package_inputs < <(for name in "${packages[@]}"; do package_files "$name"; done)
@@ -194,16 +220,16 @@ objects=$cache/objects-$(hash_inputs "${compile_inputs[@]}")
 compile "CPython $version" "$objects" sources.txt compile.sh
 compiled=() # the directories of the compiled packages
 for name in "${packages[@]}"; do
-	mapfile -t package_inputs < <(package_files "$name" -maxdepth 1)
-	compiled+=("$cache/$name-$(hash_inputs "${compile_inputs[@]}" "${package_inputs[@]}")")
-	compile "$name" "${compiled[-1]}" "packages/$name/sources.txt" "packages/$name/compile.sh" "$objects"
+	mapfile -t required < <(for other in $(requirements "$name"); do package_directory "$other"; done)
+	compiled+=("$(package_directory "$name")")
+	compile "$name" "${compiled[-1]}" "packages/$name"/{sources.txt,compile.sh} "$objects" "${required[@]}"
 done
 
 staging=$(mktemp -d "$(dirname "$target")/.python-runtime.XXXXXX")
 trap 'rm -rf "$staging" "$staging.old"' EXIT
 chmod 755 "$staging"
 link_program "$staging"
-PYTHONHASHSEED=0 "$python" -B -s "$here/package_runtime.py" "$objects" "$staging" "${compiled[@]}"
+PYTHONHASHSEED=0 "$python" -B -s "$here/package_runtime.py" "$runtime" "$objects" "$staging" "${compiled[@]}"
 echo "$inputs" >"$staging/inputs.hash"
 install_runtime
 say "installed $target"

@@ -1,4 +1,4 @@
-"""package_runtime.py OBJECTS OUT [PACKAGE...] writes lib.zip, runtime.json and NOTICES.txt to the directory OUT.
+"""package_runtime.py NAME OBJECTS OUT [PACKAGE...] writes lib.zip, runtime.json and NOTICES.txt to the directory OUT.
 
 OBJECTS is the directory of compile.sh, and each PACKAGE that of a package's compile.sh. This script must run on the
 same version of Python as the jobs, since it compiles bytecode.
@@ -101,14 +101,14 @@ def write_library(entries: dict[str, bytes], out: Path, compression: int) -> Non
             archive.writestr(zipfile.ZipInfo(name), content, compression, 9)
 
 
-def write_manifest(modules: set[str], out: Path) -> None:
+def write_manifest(name: str, modules: set[str], out: Path) -> None:
     manifest = {
-        "name": "python",
+        "name": name,
         "version": platform.python_version(),
         "protocol": 1,
         "program": "python.wasm",
         "data": ["lib.zip"],
-        "memory_mib": 128,
+        "memory_mib": 256 if "pandas" in modules else 128,
         "fuel": 10**12,
         "provides": sorted(modules),
     }
@@ -124,7 +124,7 @@ def write_notices(objects: Path, packages: tuple[Path, ...], out: Path) -> None:
     out.write_bytes(base + b"".join((package / "notices.txt").read_bytes() for package in packages))
 
 
-def main(objects: Path, out: Path, *packages: Path) -> None:
+def main(name: str, objects: Path, out: Path, *packages: Path) -> None:
     here = Path(__file__).parent
     private = compile_tree(here, f"{RUNNER}/*.py") | read_configuration(objects)
     library = compile_tree(objects / "source/Lib", "**/*.py", OMITTED)
@@ -133,9 +133,9 @@ def main(objects: Path, out: Path, *packages: Path) -> None:
         library |= read_bytecode(package)
     write_library(library | private, out / "lib.zip", zipfile.ZIP_DEFLATED)
     modules = set(map(top_level_name, library)) | builtin_modules(objects, packages) | FROZEN
-    write_manifest(modules - REPLACEABLE, out / "runtime.json")
+    write_manifest(name, modules - REPLACEABLE, out / "runtime.json")
     write_notices(objects, packages, out / "NOTICES.txt")
 
 
 if __name__ == "__main__":
-    main(*map(Path, sys.argv[1:]))
+    main(sys.argv[1], *map(Path, sys.argv[2:]))

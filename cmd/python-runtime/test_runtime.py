@@ -17,7 +17,6 @@ from typing import Any, NamedTuple
 
 SHARDY = os.environ.get("SHARDY", "shardy")
 RUNTIME = Path(os.environ.get("PYTHON_RUNTIME", ""))
-SETTINGS = ["--data", f"lib.zip={RUNTIME / 'lib.zip'}", "--memory", "128"]
 TESTDATA = Path(__file__).parent / "testdata"
 
 scratch = tempfile.TemporaryDirectory()
@@ -30,10 +29,15 @@ class Result(NamedTuple):
     stderr: str  # the job's standard error, and the command's report with the exit status
 
 
+def settings(memory_mib: int = 0) -> list[str]:
+    memory_mib = memory_mib or json.loads((RUNTIME / "runtime.json").read_text())["memory_mib"]
+    return ["--data", f"lib.zip={RUNTIME / 'lib.zip'}", "--memory", str(memory_mib)]
+
+
 def setUpModule() -> None:
     if not (RUNTIME / "runtime.json").is_file():
         raise RuntimeError(f"PYTHON_RUNTIME is {str(RUNTIME)!r}, which has no runtime.json; set it to the directory that build.sh has installed")
-    subprocess.run([SHARDY, "wasm", "snapshot", RUNTIME / "python.wasm", *SETTINGS, "-o", SNAPSHOT], check=True)
+    subprocess.run([SHARDY, "wasm", "snapshot", RUNTIME / "python.wasm", *settings(), "-o", SNAPSHOT], check=True)
 
 
 def tearDownModule() -> None:
@@ -52,10 +56,11 @@ def job(**fields: Any) -> bytes:
     return record(b"J", b"", json.dumps({"mode": "script", "main": "main.py"} | fields).encode())
 
 
-def run(data: bytes, program: Path = SNAPSHOT) -> Result:
+def run(data: bytes, program: Path = SNAPSHOT, memory_mib: int = 0, fuel: int = 10**12) -> Result:
     path = Path(scratch.name, "input")
     path.write_bytes(data)
-    done = subprocess.run([SHARDY, "wasm", "run", program, *SETTINGS, "--fuel", "1e12", "--input", path], capture_output=True)
+    limits = [*settings(memory_mib), "--fuel", str(fuel), "--run-timeout", "1h"]
+    done = subprocess.run([SHARDY, "wasm", "run", program, *limits, "--input", path], capture_output=True)
     return Result(done.returncode == 0, done.stdout, done.stderr.decode(errors="replace"))
 
 
@@ -257,6 +262,19 @@ class PackageTest(RuntimeTest):
         self.assertEqual(first, again)
         self.assertNotEqual(first, other)
 
+    def test_readings_of_the_date_are_counted(self) -> None:
+        source = """
+            import _shardy, datetime, sqlite3, xml.etree.ElementTree as tree
+            def reads(function, *args):
+                before = _shardy.date_readings()
+                function(*args)
+                return _shardy.date_readings() > before
+            query = sqlite3.connect("").execute
+            assert reads(query, "select unixepoch()") and reads(datetime.datetime.now)
+            assert not reads(query, "select random(), date('2024-01-01')") and not reads(tree.fromstring, "<a/>")
+        """
+        self.output(run_script(source))
+
     def test_job_may_send_its_own_time_zones(self) -> None:
         self.assertNotIn("tzdata", json.loads((RUNTIME / "runtime.json").read_text())["provides"])
         files = file("tzdata/__init__.py", "") + file("tzdata/zones", "Own/Zone")
@@ -306,6 +324,23 @@ class NumPyTest(RuntimeTest):
                 for use in uses:
                     with unittest.TestCase().assertRaisesRegex(IndexError, str(i[0]), msg=use):
                         exec(use)
+        """
+        self.output(run_script(source))
+
+    def test_errors_that_numpy_detects_are_raised(self) -> None:
+        source = """
+            import numpy as np, unittest, warnings
+            check = unittest.TestCase()
+            singular = np.ones((2, 2))
+            with warnings.catch_warnings(action="error"):
+                check.assertRaises(np.linalg.LinAlgError, np.linalg.solve, singular, [1, 2])
+                check.assertRaises(np.linalg.LinAlgError, np.linalg.inv, [singular, np.eye(2)])
+                check.assertRaises(np.linalg.LinAlgError, np.linalg.cholesky, -singular)
+                check.assertRaises(np.linalg.LinAlgError, np.linalg.svd, np.full((3, 3), np.nan))
+                assert np.linalg.inv(np.eye(2)).trace() == 2
+            with check.assertWarnsRegex(RuntimeWarning, "np.isfinite"), np.errstate(all="raise"):
+                check.assertRaises(FloatingPointError, np.floor_divide, [1], [0])
+                check.assertRaises(FloatingPointError, lambda: np.int64(2**62) * 2)
         """
         self.output(run_script(source))
 

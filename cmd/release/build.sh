@@ -59,9 +59,9 @@ build_wheel() {
 	"$python" -m pip wheel --quiet --no-index --no-deps --no-build-isolation --wheel-dir "$files" "$work/client"
 }
 
-# build_runtime NAME [FLAG...] builds a runtime, and packs its directory.
+# build_runtime NAME builds a runtime, and packs its directory.
 build_runtime() {
-	cmd/python-runtime/build.sh "${@:2}" "$runtimes/$1"
+	cmd/python-runtime/build.sh --runtime "$1" "$runtimes/$1"
 	tar -czf "$files/shardy-runtime-$1_$version.tar.gz" --sort=name --owner=0 --group=0 \
 		--mtime="@$SOURCE_DATE_EPOCH" -C "$runtimes" "$1"
 }
@@ -95,6 +95,7 @@ mkdir "$files"
 
 build_wheel
 build_runtime python
+build_runtime python-pandas
 build_binaries
 (cd "$files" && sha256sum -- *) >"$work/checksums.txt"
 mv "$work/checksums.txt" "$files"

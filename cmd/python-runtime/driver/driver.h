@@ -10,6 +10,9 @@ PyObject *unpack_files(PyObject *module, PyObject *directory);
 // copy_input writes a part of standard input to an empty file. If it returns false, errno is set.
 bool copy_input(int fd, long long offset, long long size);
 
+// clock.c
+PyObject *date_readings(PyObject *module, PyObject *unused);
+
 // packages.c
 void register_packages(void);
 

@@ -2,7 +2,8 @@
 # Each package's compile.sh includes this file. build.sh runs "compile.sh ARCHIVES OBJECTS" in an empty directory, with
 # BUILD_PYTHON and JOBS set. ARCHIVES has the files of the package's sources.txt, and OBJECTS is the compiled CPython.
 #
-# A package depends only on CPython, so a runtime can be linked from any set of packages. Its results are:
+# If a package is compiled against others, its requires.txt names them, and their directories are further arguments.
+# The results of a package are:
 #
 #   package.a    the native code, if there is any
 #   modules.txt  the full names of the extension modules, which become built-in because WASI has no dynamic linking

@@ -11,7 +11,7 @@ import sys
 
 import _shardy
 
-from . import bytecode, memoise, pbkdf2, protocol, script
+from . import bytecode, float_errors, memoise, pbkdf2, protocol, script
 
 # Every task pays for the modules that it imports beyond these, and a little for the size of the snapshot.
 PRELOADED = """
@@ -20,16 +20,25 @@ PRELOADED = """
     inspect itertools json linecache math operator pathlib random re statistics string struct tempfile textwrap time tokenize
     traceback types typing unicodedata warnings zlib
 """.split()
-PRELOADED_NUMPY = ["numpy", "numpy.fft", "numpy.random"]
+# These modules are imported if the runtime has the package.
+PRELOADED_WITH = {
+    "numpy": "numpy numpy.fft numpy.random",
+    "pandas": """
+        numpy.rec pandas pandas.core.methods.to_dict pandas.core.reshape.reshape pandas.io.formats.csvs
+        pandas.io.formats.string
+    """,
+}
 
 
 def initialise() -> None:
     """Do all that does not depend on the input. The snapshot is taken afterwards."""
     for name in PRELOADED:
         importlib.import_module(name)
-    if importlib.util.find_spec("numpy"):
-        for name in PRELOADED_NUMPY:
+    for package in filter(importlib.util.find_spec, PRELOADED_WITH):
+        for name in PRELOADED_WITH[package].split():
             importlib.import_module(name)
+    if "numpy" in sys.modules:
+        float_errors.install()
     site.setquit()
     site.sethelper()
     vars(functools)["_lru_cache_wrapper"] = memoise.lru_cache_wrapper

@@ -76,6 +76,7 @@ cp "$here/matrix_product.h" source/numpy/_core/src/common
 add_notices
 printf 'numpy.%s\n' "${modules[@]//\//.}" >modules.txt
 echo -L/usr/lib/llvm-19/lib/wasm32-wasi -lc++ -lc++abi -lc-printscan-long-double >link.txt
+echo -Wl,--wrap=npy_{{get,clear}_floatstatus_barrier,set_floatstatus_{divbyzero,overflow,underflow,invalid}} >>link.txt
 mkdir bin
 printf '#!/bin/sh\nexec "%s" "%s" "$@"\n' "$BUILD_PYTHON" "$root/cython/cython.py" >bin/cython
 chmod +x bin/cython
