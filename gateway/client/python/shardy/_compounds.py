@@ -7,12 +7,12 @@ does not. Functions raise ValueError to refuse a value.
 import datetime as dt
 import functools
 import numbers
-import re
 import sys
 from collections.abc import Callable
 from typing import Any
 
-from . import _arrays
+from . import _arrays, _columns, _frames, _times
+from ._times import zone_key
 
 MAX_FACTOR_BITS = 1 << 16  # Fractions and ranges divide their parts, which takes quadratic time.
 
@@ -49,7 +49,7 @@ def compound_name(value: Any) -> str:
 def _class_name(cls: type) -> str:
     """Other classes of a library, such as PosixPath, count as their base. A user's subclass does not."""
     library = str(cls.__module__).partition(".")[0]
-    for base in cls.__mro__ if library in ("numpy", "pathlib", "PIL") else (cls,):
+    for base in cls.__mro__ if library in ("numpy", "pandas", "pathlib", "PIL", "pytz") else (cls,):
         name = base.__name__
         if library == "numpy" and name in ("generic", "MaskedConstant"):
             return "ndarray" if name == "generic" else "masked"
@@ -71,12 +71,6 @@ def _text(value: object) -> tuple[str]:
 def _split_offset(zone: dt.timezone) -> tuple[Any, ...]:
     offset = zone.utcoffset(None)
     return offset, "" if zone.tzname(None) == dt.timezone(offset).tzname(None) else zone.tzname(None)
-
-
-def _zone_key(key: str | None) -> str:
-    if not key or not re.fullmatch(r"[\w+-]{1,32}(/[\w+-]{1,32}){0,3}", key, re.ASCII):
-        raise ValueError("the time zone needs a key such as Europe/Paris")
-    return key
 
 
 def _build_random(cls: Any, state: tuple[Any, ...]) -> Any:
@@ -170,7 +164,7 @@ COMPOUNDS: dict[str, Compound] = {
         split=lambda v: (v.date(), v.timetz()),
         build=lambda cls, day, time: cls.combine(day, time),
     ),
-    "ZoneInfo": Compound("zoneinfo", (str,), lambda v: (_zone_key(v.key),), lambda cls, key: cls(_zone_key(key))),
+    "ZoneInfo": Compound("zoneinfo", (str,), lambda v: (zone_key(v.key),), lambda cls, key: cls(zone_key(key))),
     "struct_time": Compound("time", (tuple,), lambda v: ((*v, v.tm_zone, v.tm_gmtoff),)),
     "Path": Compound("pathlib", (str,), lambda v: (v.as_posix(),)),
     "PurePosixPath": Compound("pathlib", (str,), _text),
@@ -244,6 +238,67 @@ COMPOUNDS: dict[str, Compound] = {
         types=(object, int, float),
         split=_arrays.split_legacy,
         build=_arrays.build_legacy,
+        mutable=True,
+    ),
+    "DstTzInfo": Compound(
+        module="pytz.tzinfo",
+        types=(str, dt.timedelta, dt.timedelta, str),
+        split=lambda v: (v.zone, v._utcoffset, v._dst, v._tzname),
+        build=_times.build_pytz,
+    ),
+    "NAType": Compound("pandas._libs.missing", (), lambda _: ()),
+    "NaTType": Compound("pandas._libs", (), lambda _: (), lambda _: sys.modules["pandas"].NaT),
+    "Timestamp": Compound("pandas", (int, str, object), _times.split_timestamp, _times.build_timestamp),
+    "Timedelta": Compound("pandas", (int, str), lambda v: (int(v.asm8.view("i8")), v.unit), _times.build_timedelta),
+    "BaseOffset": Compound("pandas.tseries.offsets", (str, int, bool, dict), _times.split_offset, _times.build_offset),
+    "Period": Compound(
+        module="pandas",
+        types=(int, object),
+        split=lambda v: (v.ordinal, v.freq),
+        build=lambda cls, ordinal, frequency: cls(ordinal=ordinal, freq=_times.only_offset(frequency)),
+    ),
+    "Interval": Compound("pandas", (object, object, str), lambda v: (v.left, v.right, v.closed)),
+    "ExtensionDtype": Compound(
+        module="pandas.api.extensions",
+        types=(tuple,),
+        split=lambda v: (_columns.split_dtype(v),),
+        build=lambda _, parts: _columns.build_dtype(parts),
+    ),
+    "ExtensionArray": Compound(
+        module="pandas.api.extensions",
+        types=(tuple,),
+        split=lambda v: (_columns.split_values(v),),
+        build=lambda _, parts: _columns.build_values(parts),
+        mutable=True,
+    ),
+    "FrozenList": Compound("pandas.core.indexes.frozen", (list,), lambda v: (list(v),)),
+    "Index": Compound("pandas", (tuple, object), _frames.split_index, _frames.build_index, mutable=True),
+    "RangeIndex": Compound(
+        module="pandas",
+        types=(range, object, bytes),
+        split=_frames.split_range_index,
+        build=_frames.build_range_index,
+        mutable=True,
+    ),
+    "MultiIndex": Compound(
+        module="pandas",
+        types=(list, list, list, (int, _NONE)),
+        split=_frames.split_multi_index,
+        build=_frames.build_multi_index,
+        mutable=True,
+    ),
+    "Series": Compound(
+        module="pandas",
+        types=(tuple, object, object, dict, bool),
+        split=_frames.split_series,
+        build=_frames.build_series,
+        mutable=True,
+    ),
+    "DataFrame": Compound(
+        module="pandas",
+        types=(list, object, object, dict, bool),
+        split=_frames.split_frame,
+        build=_frames.build_frame,
         mutable=True,
     ),
 }

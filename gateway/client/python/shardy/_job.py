@@ -16,6 +16,7 @@ from collections.abc import Callable
 from typing import Any
 
 from ._codec import decode, encode
+from ._job_pandas import watch_pandas
 from ._job_random import Seeder
 from ._job_results import Describer
 from ._job_snapshot import Snapshot
@@ -70,6 +71,8 @@ class _Batch:
             self._seeder.watch_numpy()
         self._printed = Printed(settings["log_level"])
         self._watch = Watch(settings["packages"], watch_hash="hash" in settings["traits"])
+        if "pandas" in settings["traits"]:
+            watch_pandas(self._watch.note)
         sys.setrecursionlimit(max(sys.getrecursionlimit(), settings["recursion_limit"]))
 
     def run(self, steps: Any, initializer: Any, function: Any, ordinals: list[int], arguments: list[Any]) -> None:

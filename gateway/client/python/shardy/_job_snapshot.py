@@ -23,6 +23,7 @@ from typing import Any
 
 from . import _layout
 from ._codec import SCALARS, type_name
+from ._job_pandas import Structure, has_structure
 from ._job_state import Attribute, Instance, Items, Pairs, State, Value, Variables, fingerprint, is_a, native_state
 from ._library_state import LIBRARY_SETTINGS
 from ._rebuild import MODULE, Builder
@@ -144,6 +145,8 @@ class _Walk:
         elif issubclass(kind, type | types.ModuleType):
             if self.is_own(value):
                 self._variables(value if isinstance(value, type) else vars(value))
+        elif has_structure(value):
+            self.keep(Structure(value), label, quiet, near)
         elif not _is_ignored(value):
             self._object(value, label, quiet, near)
 
@@ -196,7 +199,7 @@ def _is_ignored(value: Any) -> bool:
     kind = type(value)
     if issubclass(kind, _IGNORED) or kind.__module__.partition(".")[0] in _IGNORED_PACKAGES:
         return True
-    if is_a(value, "sympy", "Basic"):
+    if is_a(value, "sympy", "Basic") or kind.__module__.startswith("pandas._libs.tslibs."):
         return True
     if is_a(value, "numpy", "generic"):
         return not is_a(value, "numpy", "void")

@@ -27,9 +27,11 @@ _QUIET = frozenset(
     mimetypes queue sysconfig tempfile threading tqdm traceback warnings zipimport zoneinfo""".split()
 )
 _QUIET_CLOCK = _QUIET | {"gzip", "tarfile", "zipfile"}
+_CSV_PARSER = "pandas.io.parsers.c_parser_wrapper"  # It measures its own phases.
 _CLOCKS = "time monotonic perf_counter process_time thread_time clock_gettime".split()
 # These functions read the clock unless they have an argument at that position.
 _CONVERSIONS = {"asctime": 0, "ctime": 0, "gmtime": 0, "localtime": 0, "strftime": 1}
+_FLOAT_ACTIONS = ("raise", "call", "log", "print")
 _CREATIONS = {"os.mkdir": 0, "os.rename": 1, "sqlite3.connect": 0}  # the position of the path in an audit event
 _FILE_EVENTS = frozenset({"open", "os.listdir", "os.scandir", "os.remove", "os.rmdir", *_CREATIONS})
 _MACHINE = {
@@ -40,6 +42,8 @@ _MACHINE_REPORTERS = ("multiprocessing", "platform", "socket")  # They pass such
 
 _read_clock = time.monotonic_ns
 _stat = os.stat
+# The runtime counts the readings of the date, including those by C code. With an older one, only ticks reveal them.
+_date_readings = getattr(sys.modules.get("_shardy"), "date_readings", int)
 
 
 class _Wrapper:
@@ -63,6 +67,7 @@ class Watch:
         self._notes: dict[str, dict[str, None]] = {}
         self._written: dict[str, bool] = {}  # for each path since the last sweep, whether it was new
         self._explained = _read_clock()  # All readings of the clock up to this time are accounted for.
+        self._explained_dates = _date_readings()
         for name in (*_CLOCKS, *(f"{name}_ns" for name in _CLOCKS), *_CONVERSIONS, "sleep"):
             if hasattr(time, name):
                 _Wrapper(time, name, self._time)
@@ -73,6 +78,7 @@ class Watch:
         for module, names in _MACHINE.items():
             self._watch_attributes(sys.modules[module], names.split())
         self._watch_environment()
+        self._watch_float_errors()
         sys.meta_path.append(self)
         self._watch_files()
 
@@ -127,12 +133,13 @@ class Watch:
 
     def _time(self, function: Any, *args: Any) -> Any:
         name = function.__name__
-        if name == "localtime" and sys._getframe(2).f_globals.get("__name__") == "zipfile":
+        caller = sys._getframe(2).f_globals.get("__name__")
+        if name == "localtime" and caller == "zipfile":
             return function(max(args[0], ZIP_EPOCH))
         position = _CONVERSIONS.get(name, len(args))
         if "clock" in self._notes or (position < len(args) and args[position] is not None):
             return function(*args)
-        if name != "sleep" and self._origin(_QUIET_CLOCK):
+        if name != "sleep" and caller != _CSV_PARSER and self._origin(_QUIET_CLOCK):
             self.note("clock", "")
             os.write(2, CLOCK_HINT)  # A loop that waits for a time ends without fuel, and so without notes.
         self._check_ticks()
@@ -140,11 +147,14 @@ class Watch:
             return function(*args)
         finally:
             self._explained = _read_clock()
+            self._explained_dates = _date_readings()
 
     def _check_ticks(self) -> None:
         """Note readings of the clock by C code, such as datetime.now, which cannot be replaced."""
         if _read_clock() - self._explained > TICK_NS:
             self.note("ticks", "")
+        if _date_readings() > self._explained_dates:
+            self.note("clock", "")
 
     def _hash(self, function: Any, value: object) -> Any:
         result = function(value)
@@ -188,6 +198,22 @@ class Watch:
 
         kind.__getitem__ = get_variable
         kind.__iter__ = list_variables
+
+    def _watch_float_errors(self) -> None:
+        """Wrap the function through which errstate and seterr make their settings, in place of the runtime's warning."""
+        module: Any = sys.modules.get("numpy._core._ufunc_config")
+        if not hasattr(module, "_make_extobj"):
+            return
+        make = getattr(module._make_extobj, "__wrapped__", module._make_extobj)
+
+        def make_settings(**options: Any) -> Any:
+            if any(action in options.values() for action in _FLOAT_ACTIONS):
+                caller = str(sys._getframe(2).f_globals.get("__name__"))
+                if caller.partition(".")[0] not in ("numpy", "pandas"):
+                    self.note("float errors", "")
+            return make(**options)
+
+        module._make_extobj = make_settings
 
     def _watch_files(self) -> None:
         def audit(event: str, args: tuple[Any, ...]) -> None:

@@ -1,7 +1,12 @@
 """Lists the settings that libraries keep behind functions. This module runs in the client and in jobs."""
 
+import functools
+import importlib
+import sys
 from collections.abc import Callable
 from typing import Any
+
+from ._times import pandas_major
 
 
 class LibrarySetting:
@@ -17,6 +22,7 @@ class LibrarySetting:
 
 
 _WARNINGS = (RuntimeWarning, UserWarning)  # Deprecations are omitted, because they depend on versions.
+_JOB_YEAR = 1970
 _PRINT_OPTIONS = {
     "precision": 8,
     "threshold": 1000,
@@ -84,6 +90,55 @@ def _write_filters(warnings: Any, raised: list[bool]) -> None:
             warnings.simplefilter("error" if is_error else "default", kind)
 
 
+def _read_numpy(numpy: Any) -> tuple[dict[str, Any], dict[str, str]]:
+    return {name: value for name, value in numpy.get_printoptions().items() if name in _PRINT_OPTIONS}, numpy.geterr()
+
+
+def _write_numpy(numpy: Any, value: tuple[dict[str, Any], dict[str, str]]) -> None:
+    numpy.set_printoptions(**value[0])
+    numpy.seterr(**value[1])
+
+
+def _read_year(_: Any) -> int:
+    """dateutil completes a year of two digits from the year in which its parser was imported."""
+    parser = sys.modules.get("dateutil.parser")
+    return int(parser.DEFAULTPARSER.info._year) if parser else _JOB_YEAR
+
+
+def _write_year(_: Any, year: int) -> None:
+    info = importlib.import_module("dateutil.parser").DEFAULTPARSER.info
+    info._year = year
+    info._century = year // 100 * 100
+
+
+def _changed_options(pandas: Any) -> dict[str, Any]:
+    """get_option would warn of each deprecated option."""
+    config = pandas._config.config
+    changed = {}
+    for name, option in config._registered_options.items():
+        value = functools.reduce(dict.__getitem__, name.split("."), config._global_config)
+        if value != option.defval and not name.startswith(("plotting.", "future.infer_string")):
+            changed[name] = value
+    return changed
+
+
+def _read_pandas(pandas: Any) -> tuple[dict[str, Any], int]:
+    options = _changed_options(pandas)
+    if pandas_major() >= 3:  # These bring the job's version nearer to it.
+        options |= {"mode.copy_on_write": True, "future.no_silent_downcasting": True}
+    return options, _read_year(pandas)
+
+
+def _write_pandas(pandas: Any, value: tuple[dict[str, Any], int]) -> None:
+    options, year = value
+    for name in _changed_options(pandas):
+        pandas.reset_option(name)
+    for name, option in options.items():
+        if name in pandas._config.config._registered_options:  # The client warns if its version is another.
+            pandas.set_option(name, option)
+    _write_year(pandas, year)
+
+
 # The keys are modules.
 LIBRARY_SETTINGS = {
     "decimal": LibrarySetting(
@@ -93,11 +148,13 @@ LIBRARY_SETTINGS = {
         write=_write_context,
     ),
     "numpy": LibrarySetting(
-        words="set_printoptions",
-        default=_PRINT_OPTIONS,
-        read=lambda numpy: {name: value for name, value in numpy.get_printoptions().items() if name in _PRINT_OPTIONS},
-        write=lambda numpy, options: numpy.set_printoptions(**options),
+        words="set_printoptions seterr",
+        default=(_PRINT_OPTIONS, {"divide": "warn", "over": "warn", "under": "ignore", "invalid": "warn"}),
+        read=_read_numpy,
+        write=_write_numpy,
     ),
+    "pandas": LibrarySetting(words="", default=({}, _JOB_YEAR), read=_read_pandas, write=_write_pandas),
+    "dateutil": LibrarySetting(words="", default=_JOB_YEAR, read=_read_year, write=_write_year),
     "mpmath": LibrarySetting(
         words="dps prec",
         default=(53, 53),

@@ -6,6 +6,7 @@ import itertools
 import logging
 import math
 import os
+import re
 import sys
 import threading
 import time
@@ -15,6 +16,7 @@ from collections.abc import Collection, Iterator, Mapping
 
 from ._choice import RUNTIME_OF
 from ._codec import DecodeError, decode
+from ._columns import infers_text
 from ._errors import PlatformWarning
 from ._job_text import MAX_PRINTED, PIECE_COST, Piece
 from ._job_watch import MAX_DETAIL, MAX_DETAILS
@@ -45,6 +47,12 @@ _MESSAGES = {
     "generator": "used the shared random generator in {}, which starts again in every call, so that calls draw "
     "the same numbers: pass each call its own generator or seed",
     "local time": "may convert local times, but a job's time zone is UTC: give each time an explicit zone",
+    "float errors": "ran with np.errstate or np.seterr, which do not detect errors of floating-point arithmetic "
+    "in a job: check the result with np.isfinite",
+    "pandas": "ran with pandas {0}, whose dtypes and defaults differ from those of this program's version: "
+    "install pandas=={0} to get the same results locally",
+    "ties": "sorted equal numbers with pandas, whose order then depends on the CPU: "
+    "pass kind='stable' to sort_values and sort_index, and sort=False to value_counts",
     "C long": "may use a native format of struct or array that has 32 bits in a job: use 'q' or 'Q'",
 }
 
@@ -154,6 +162,9 @@ class Notices:
             elif kind == "environment":
                 if detail.isprintable() and detail in os.environ:
                     yield detail
+            elif kind == "pandas":
+                if _differs_from_own_pandas(detail):
+                    yield detail
             elif kind == "module":
                 yield from self._missing_module(detail)
             elif kind != "path" or _may_exist(detail):
@@ -171,6 +182,14 @@ class Notices:
 
 def _is_installed(module: str) -> bool:
     return module.isidentifier() and importlib.machinery.PathFinder.find_spec(module) is not None
+
+
+def _differs_from_own_pandas(version: str) -> bool:
+    """Version 2.3 differs from 2.2 only in corrections, unless the program enables the text dtype of version 3."""
+    if "pandas" not in sys.modules or not re.fullmatch(r"[0-9.]{3,16}", version):
+        return False
+    releases = {".".join(text.split(".")[:2]) for text in (version, sys.modules["pandas"].__version__)}
+    return len(releases) > 1 and (releases != {"2.2", "2.3"} or infers_text())
 
 
 def _may_exist(path: str) -> bool:

@@ -39,7 +39,7 @@ LARGE_MEMORY = 512 << 20  # the most that a deployment allows by default
 PAGE_BYTES = 16 << 20
 PAGE_MARGIN = 4 << 10  # for the trailer, and for bytes that the function writes to the descriptor
 VALUE_MODULES = """_arrays.py _codec.py _compounds.py _job_results.py _job_snapshot.py _job_state.py _layout.py
-_library_state.py _rebuild.py""".split()
+_library_state.py _rebuild.py _columns.py _frames.py _job_pandas.py _times.py""".split()
 JOB_MODULES = ("_job.py", "_job_random.py", "_job_text.py", "_job_watch.py", "_pages.py")
 # Workers compile all that is sent, so these modules go only to the jobs that have their library.
 LIBRARY_MODULES = {"sympy": "_expressions.py"}

@@ -12,6 +12,7 @@ _WORDS = {
     "entropy": (b"uuid", b"secrets", b"urandom", b"SystemRandom"),
     "now": (b".now", b"utcnow", b"'now'", b'"now"', b"\0now", b"today", b"CURRENT_", b"current_time", b"current_date"),
     "logging": (b"logging",),
+    "pandas": (b"pandas",),
 }
 # Packages have these in code that few programs run, so only the user's code is searched for them.
 _OWN_PATTERNS = {

@@ -12,6 +12,7 @@ import os
 import platform
 import random
 import re
+import sqlite3
 import sys
 import tempfile
 import time
@@ -48,6 +49,7 @@ class WarningTest(unittest.TestCase):
             ("clock", datetime.datetime.now),
             ("clock", time.perf_counter),
             ("clock", lambda: time.strftime("%Y")),
+            ("clock", lambda: sqlite3.connect(":memory:").execute("select date()").fetchall()),
             ("(PATH)", lambda: "PATH" in os.environ),
             ("environment", lambda: dict(os.environ)),
             (here, lambda: os.path.isdir(here)),
@@ -61,6 +63,15 @@ class WarningTest(unittest.TestCase):
             with self.subTest(words):
                 found = self.warnings_of(function)
                 self.assertEqual([words in message for message in found], [True], found)
+
+    def test_differences_of_numpy_raise_warnings(self) -> None:
+        deployment.require_numpy()
+        np = importlib.import_module("numpy")
+        self.assertIn("clock", self.warnings_of(lambda: np.datetime64("NOW"))[0])
+        self.assertIn("np.isfinite", self.warnings_of(lambda: np.seterr(divide="raise"))[0])
+        with np.errstate(all="raise"):
+            self.assertIn("np.isfinite", self.warnings_of(lambda: np.ones(1) / 0)[0])
+        self.assertEqual(self.warnings_of(lambda: (np.seterr(all="ignore"), np.linalg.inv(np.eye(2)))), [])
 
     def test_initializer_that_seeds_raises_a_warning(self) -> None:
         self.assertIn("Executor(seed=", self.warnings_of(random.random, initializer=random.seed, initargs=[1])[0])

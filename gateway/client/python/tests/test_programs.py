@@ -35,8 +35,8 @@ class Program:
     text: str
 
 
-def read_programs() -> Iterator[Program]:
-    for file in sorted(Path(__file__).with_name("programs").glob("*.txt")):
+def read_programs(pattern: str = "*.txt") -> Iterator[Program]:
+    for file in sorted(Path(__file__).with_name("programs").glob(pattern)):
         for section in re.split(r"(?m)^-- ", file.read_text("utf-8"))[1:]:
             header, _, text = section.partition("\n")
             name, outcome, *words = header.split()
