@@ -72,6 +72,9 @@ class Reader:
     def set_state(self, target: Any, state: Any) -> None:
         raise DecodeError("the state of an object is not allowed here")
 
+    def adapt(self, compound: Any) -> Any:
+        return compound
+
     def library(self, name: str) -> Any:
         if name not in sys.modules:
             raise DecodeError(f"the value has a type of {name}: import {name} first, or return built-in types")
@@ -391,7 +394,7 @@ class Decoder:
                 raise DecodeError(f"a {name} has a part of the wrong type")
         cls = getattr(self._reader.library(compound.module), name)
         try:
-            value = compound.build(cls, *parts)
+            value = self._reader.adapt(compound.build(cls, *parts))
         except Exception as error:  # Libraries have their own exception classes, whose text may quote the input.
             if isinstance(error, MemoryError):
                 raise

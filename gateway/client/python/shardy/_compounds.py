@@ -6,12 +6,13 @@ does not. Functions raise ValueError to refuse a value.
 
 import datetime as dt
 import functools
+import importlib
 import numbers
 import sys
 from collections.abc import Callable
 from typing import Any
 
-from . import _arrays, _columns, _frames, _times
+from . import _arrays, _times
 from ._times import zone_key
 
 MAX_FACTOR_BITS = 1 << 16  # Fractions and ranges divide their parts, which takes quadratic time.
@@ -56,6 +57,11 @@ def _class_name(cls: type) -> str:
         if name in COMPOUNDS and getattr(sys.modules.get(COMPOUNDS[name].module), name, None) is base:
             return name
     return ""
+
+
+def _lazy(module: str, function: str) -> Callable[..., Any]:
+    """Return a function of a module that only the jobs with its library receive."""
+    return lambda *args: getattr(importlib.import_module(f"{__package__}.{module}"), function)(*args)
 
 
 def _small(*parts: int) -> tuple[int, ...]:
@@ -261,44 +267,50 @@ COMPOUNDS: dict[str, Compound] = {
     "ExtensionDtype": Compound(
         module="pandas.api.extensions",
         types=(tuple,),
-        split=lambda v: (_columns.split_dtype(v),),
-        build=lambda _, parts: _columns.build_dtype(parts),
+        split=lambda v: (_lazy("_columns", "split_dtype")(v),),
+        build=lambda _, parts: _lazy("_columns", "build_dtype")(parts),
     ),
     "ExtensionArray": Compound(
         module="pandas.api.extensions",
         types=(tuple,),
-        split=lambda v: (_columns.split_values(v),),
-        build=lambda _, parts: _columns.build_values(parts),
+        split=lambda v: (_lazy("_columns", "split_values")(v),),
+        build=lambda _, parts: _lazy("_columns", "build_values")(parts),
         mutable=True,
     ),
     "FrozenList": Compound("pandas.core.indexes.frozen", (list,), lambda v: (list(v),)),
-    "Index": Compound("pandas", (tuple, object), _frames.split_index, _frames.build_index, mutable=True),
+    "Index": Compound(
+        module="pandas",
+        types=(tuple, object),
+        split=_lazy("_frames", "split_index"),
+        build=_lazy("_frames", "build_index"),
+        mutable=True,
+    ),
     "RangeIndex": Compound(
         module="pandas",
         types=(range, object, bytes),
-        split=_frames.split_range_index,
-        build=_frames.build_range_index,
+        split=_lazy("_frames", "split_range_index"),
+        build=_lazy("_frames", "build_range_index"),
         mutable=True,
     ),
     "MultiIndex": Compound(
         module="pandas",
         types=(list, list, list, (int, _NONE)),
-        split=_frames.split_multi_index,
-        build=_frames.build_multi_index,
+        split=_lazy("_frames", "split_multi_index"),
+        build=_lazy("_frames", "build_multi_index"),
         mutable=True,
     ),
     "Series": Compound(
         module="pandas",
         types=(tuple, object, object, dict, bool),
-        split=_frames.split_series,
-        build=_frames.build_series,
+        split=_lazy("_frames", "split_series"),
+        build=_lazy("_frames", "build_series"),
         mutable=True,
     ),
     "DataFrame": Compound(
         module="pandas",
         types=(list, object, object, dict, bool),
-        split=_frames.split_frame,
-        build=_frames.build_frame,
+        split=_lazy("_frames", "split_frame"),
+        build=_lazy("_frames", "build_frame"),
         mutable=True,
     ),
 }

@@ -18,6 +18,7 @@ from typing import Any
 from . import _expressions, _layout
 from ._codec import SCALARS, DecodeError, Reader
 from ._compounds import COMPOUNDS
+from ._job_state import is_a
 from ._modules import is_importable, is_own
 from ._source import Source
 from ._text import escape, escape_lines
@@ -136,6 +137,11 @@ class ResultReader(Reader):
             _check_attribute(cls, name)
             self._attributes.add((cls, name))
         _layout.set_attribute(target, name, value)
+
+    def adapt(self, compound: Any) -> Any:
+        """From mpmath 1.4 on, a number that returns from a process pool is rounded to the receiver's precision."""
+        is_rounded = is_a(compound, "mpmath", "mpf") and "__reduce__" in _layout.pickling_hooks(type(compound))
+        return +compound if is_rounded else compound
 
     def _expression(self, tree: Any) -> Any:
         if "sympy" not in self._shipped and "sympy/__init__.py" not in self._shipped:

@@ -151,7 +151,7 @@ class Watch:
 
     def _check_ticks(self) -> None:
         """Note readings of the clock by C code, such as datetime.now, which cannot be replaced."""
-        if _read_clock() - self._explained > TICK_NS:
+        if _date_readings is int and _read_clock() - self._explained > TICK_NS:
             self.note("ticks", "")
         if _date_readings() > self._explained_dates:
             self.note("clock", "")

@@ -5,7 +5,7 @@ import itertools
 import json
 import sys
 import threading
-from collections.abc import Iterable, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 from importlib import resources
 from typing import Any
@@ -38,11 +38,10 @@ FREE_FILE_BYTES = 16 << 20  # Files up to this size fit into the runtime's memor
 LARGE_MEMORY = 512 << 20  # the most that a deployment allows by default
 PAGE_BYTES = 16 << 20
 PAGE_MARGIN = 4 << 10  # for the trailer, and for bytes that the function writes to the descriptor
-VALUE_MODULES = """_arrays.py _codec.py _compounds.py _job_results.py _job_snapshot.py _job_state.py _layout.py
-_library_state.py _rebuild.py _columns.py _frames.py _job_pandas.py _times.py""".split()
-JOB_MODULES = ("_job.py", "_job_random.py", "_job_text.py", "_job_watch.py", "_pages.py")
+JOB_MODULES = """_arrays _codec _compounds _job _job_pandas _job_random _job_results _job_snapshot _job_state _job_text
+_job_watch _layout _library_state _pages _rebuild _times""".split()
 # Workers compile all that is sent, so these modules go only to the jobs that have their library.
-LIBRARY_MODULES = {"sympy": "_expressions.py"}
+LIBRARY_MODULES = {"_columns": "pandas", "_frames": "pandas", "_expressions": "sympy"}
 MAIN = "shardy_job.py"
 
 
@@ -54,11 +53,11 @@ def record(kind: bytes, name: str, data: bytes) -> bytes:
 _COMPILE_JOB = record(b"J", "", b'{"mode": "compile"}')
 
 
-def _support_files(further: Iterable[str] = ()) -> Files:
+def _support_files(libraries: Collection[str] = ()) -> Files:
     package = resources.files("shardy")
-    names = *VALUE_MODULES, *JOB_MODULES, *further
+    names = JOB_MODULES + [name for name, library in LIBRARY_MODULES.items() if library in libraries]
     prefix = b"from __future__ import annotations; "  # Every job would otherwise spend time on evaluating them.
-    files = {f"shardy/{name}": prefix + package.joinpath(name).read_bytes() for name in names}
+    files = {f"shardy/{name}.py": prefix + package.joinpath(f"{name}.py").read_bytes() for name in names}
     return {**files, "shardy/__init__.py": package.joinpath("_job_init.py").read_bytes(), MAIN: b"from shardy._job import main\nmain()\n"}
 
 
@@ -144,8 +143,7 @@ class Runtime:
         values = b"".join(record(b"F", f"{CODE_FILE}{index}", step) for index, step in enumerate(code.large_steps))
         last = record(b"F", CODE_FILE, job_settings(code, packages, seeds, self._page_bytes(stop)))
         last += record(b"J", "", json.dumps({"mode": "script", "main": MAIN}).encode())
-        libraries = runtime.provides.union(map(top_module, packages))
-        support = _support_files(name for library, name in LIBRARY_MODULES.items() if library in libraries)
+        support = _support_files(runtime.provides.union(map(top_module, packages)))
         shared = self._store(runtime, (support, packages, dict(code.files)), stop)
         shared += _content.store(self._channel, _content.pieces(values) + _content.pieces(last), stop)
         memory = _memory_for(runtime.memory_bytes, sum(ref.size for ref in shared), len(values), large)
