@@ -47,8 +47,8 @@ _MESSAGES = {
     "generator": "used the shared random generator in {}, which starts again in every call, so that calls draw "
     "the same numbers: pass each call its own generator or seed",
     "local time": "may convert local times, but a job's time zone is UTC: give each time an explicit zone",
-    "float errors": "ran with np.errstate or np.seterr, which do not detect errors of floating-point arithmetic "
-    "in a job: check the result with np.isfinite",
+    "float errors": "asked np.errstate, np.seterr or a warnings filter to raise floating-point errors, "
+    "which a job does not detect: check the result with np.isfinite",
     "pandas": "ran with pandas {0}, whose dtypes and defaults differ from those of this program's version: "
     "install pandas=={0} to get the same results locally",
     "ties": "sorted equal numbers with pandas, whose order then depends on the CPU: "
@@ -120,6 +120,8 @@ class Notices:
         found = dict(notes)
         if "ticks" in notes and "now" in traits:  # Some C libraries also read the clock to seed a hash table.
             found["clock"] = [""]
+        if "strict" in traits and "numpy.random" in traits:
+            found["float errors"] = [""]
         found["local time"] = [""] if "local time" in traits and (time.timezone or time.daylight) else []
         found["C long"] = [""] if "C long" in traits else []
         with self._lock:

@@ -18,6 +18,7 @@ _WORDS = {
 _OWN_PATTERNS = {
     "hash": re.compile(rb"\bhash\b"),
     "local time": re.compile(rb"\.fromtimestamp\([^,\n]*\n|\.(astimezone|timestamp)\(\)|\b(localtime|mktime|ctime)\("),
+    "strict": re.compile(rb"""(simplefilter\(|filterwarnings\(|action=)["']error["'](\)|.*RuntimeWarning)"""),
     "C long": re.compile(rb"""(\barray|pack|pack_from|pack_into|calcsize|Struct)\(["']@?[\w ]*[lLnNP][\w ]*["']"""),
 }
 

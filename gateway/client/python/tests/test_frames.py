@@ -37,7 +37,7 @@ class FramesTest(unittest.TestCase):
                 frames.assert_same(decode(encode(value)), value)
 
     def test_refusal_names_the_type(self) -> None:
-        cases = {"Sparse": self.pd.arrays.SparseArray([1]), "FramesTest": [self]}
+        cases: dict[str, Any] = {"Sparse": self.pd.arrays.SparseArray([1]), "FramesTest": [self]}
         for name, column in cases.items():
             with self.subTest(name), self.assertRaisesRegex(EncodeError, name):
                 encode(self.pd.DataFrame({"a": column}))
