@@ -200,7 +200,7 @@ class Watch:
         kind.__iter__ = list_variables
 
     def _watch_float_errors(self) -> None:
-        """Wrap the function through which errstate and seterr make their settings, in place of the runtime's warning."""
+        """Wrap the function through which errstate and seterr make their settings, without the runtime's warning."""
         module: Any = sys.modules.get("numpy._core._ufunc_config")
         if not hasattr(module, "_make_extobj"):
             return
