@@ -71,6 +71,9 @@ class _Batch:
             self._seeder.watch_numpy()
         self._printed = Printed(settings["log_level"])
         self._watch = Watch(settings["packages"], watch_hash="hash" in settings["traits"])
+        numpy = sys.modules.get("numpy")
+        if "indexes" in settings["traits"] and numpy and numpy.zeros(1).argsort().itemsize < 8:
+            self._watch.note("old runtime", "")
         if "pandas" in settings["traits"]:
             watch_pandas(self._watch.note)
         sys.setrecursionlimit(max(sys.getrecursionlimit(), settings["recursion_limit"]))

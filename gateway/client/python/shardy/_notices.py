@@ -46,6 +46,8 @@ _MESSAGES = {
     "return the change, or keep a cache with functools.cache or an initializer",
     "generator": "used the shared random generator in {}, which starts again in every call, so that calls draw "
     "the same numbers: pass each call its own generator or seed",
+    "old runtime": "ran on an old runtime, whose NumPy has indexes and counts of 32 bits and raises no error for a "
+    "singular matrix: have the operator replace it with one from `cmd/python-runtime/build.sh`",
     "local time": "may convert local times, but a job's time zone is UTC: give each time an explicit zone",
     "float errors": "asked np.errstate, np.seterr or a warnings filter to raise floating-point errors, "
     "which a job does not detect: check the result with np.isfinite",

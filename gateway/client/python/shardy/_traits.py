@@ -11,6 +11,10 @@ _WORDS = {
     "numpy.random": (b"numpy", b"pandas"),
     "entropy": (b"uuid", b"secrets", b"urandom", b"SystemRandom"),
     "now": (b".now", b"utcnow", b"'now'", b'"now"', b"\0now", b"today", b"CURRENT_", b"current_time", b"current_date"),
+    "indexes": (
+        *b"argmax argmin argpartition argsort argwhere bincount digitize lexsort linalg nonzero searchsorted".split(),
+        *b".histogram .indices( .unique( .where( _indices( ravel_".split(),
+    ),
     "logging": (b"logging",),
     "pandas": (b"pandas",),
 }
