@@ -46,7 +46,7 @@ class FramesTest(unittest.TestCase):
         one = self.np.array([1], "i4")
         index = self.pd.Index([7])
         longer = self.pd.RangeIndex(2)
-        cases = [
+        cases: list[Any] = [
             ("Series", ("plain", one), longer, None, {}, True),
             ("DataFrame", [([1], ("plain", one))], index, index, {}, True),
             ("DataFrame", [([0], ("plain", one))], longer, index, {}, True),

@@ -69,7 +69,12 @@ class WarningTest(unittest.TestCase):
         np = importlib.import_module("numpy")
         self.assertIn("clock", self.warnings_of(lambda: np.datetime64("NOW"))[0])
         self.assertIn("np.isfinite", self.warnings_of(lambda: np.seterr(divide="raise"))[0])
-        self.assertIn("np.isfinite", self.warnings_of(lambda: (warnings.simplefilter("error"), np.log(0)))[0])
+
+        def strict_logarithm() -> object:
+            warnings.simplefilter("error")
+            return np.log(0)
+
+        self.assertIn("np.isfinite", self.warnings_of(strict_logarithm)[0])
         with np.errstate(all="raise"):
             self.assertIn("np.isfinite", self.warnings_of(lambda: np.ones(1) / 0)[0])
         self.assertEqual(self.warnings_of(lambda: (np.seterr(all="ignore"), np.linalg.inv(np.eye(2)))), [])
