@@ -15,6 +15,9 @@ copied := add_minutes_to_datetimestruct get_datetime_metadata_from_dtype get_dat
 renames := $(foreach name,$(copied),-D$(name)=pandas_$(name))
 $(libs)/src/datetime/%.o $(libs)/src/vendored/numpy/%.o: flags += $(renames)
 
+# JSON of the default depth would exhaust the budget of nested WebAssembly calls, which ends the job.
+$(libs)/src/vendored/ujson/%.o: flags += -DJSON_MAX_RECURSION_DEPTH=200 -DJSON_MAX_OBJECT_DEPTH=200
+
 .SECONDARY:
 
 ../package.a: $(cython_sources:.pyx=.o) $(c_sources:.c=.o)
