@@ -111,7 +111,7 @@ func TestProgramHashIsTiedToRewriterVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "7 b542f1dbb5106b0a075259623d604816f74db9d4292748f2ebf72f755cbb161c"
+	const want = "7 a8c493cbe34d96aac51fba8d243eb714361f13ac5d966a8f6efd80f0a5acadc9"
 	if got := fmt.Sprintf("%d %x", wasm.RewriterVersion, wasm.Name(form.Metered)); got != want {
 		t.Errorf("version and name are %s, want %s: a new name needs a new RewriterVersion", got, want)
 	}

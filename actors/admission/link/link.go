@@ -34,6 +34,18 @@ const (
 	maxDepth = 1200
 )
 
+// sharedExport is the name of an optional function of a program, which returns a constant address in its initial
+// memory. The contents of the shared files are then at that address when the program starts, and take no other memory.
+// The program must have no data segment above it.
+const sharedExport = "shardy_shared_address"
+
+// The last words of the image, by their distance in bytes from its end.
+const (
+	firstPagesWord = 12
+	maxPagesWord   = 8
+	addressWord    = 4 // the image's own address
+)
+
 // IsProgram reports whether a module is a program that must be linked: it exports _start or has
 // imports, and does not export shardy_run.
 func IsProgram(b []byte) bool {
@@ -191,7 +203,7 @@ func Memory(program []byte) (uint64, error) {
 }
 
 // buildImage sets l.image, l.texts and l.notes. The parts that the code refers to follow the settings, so that their
-// distance from the host's state is the same for all settings. The last word holds the image's own address.
+// distance from the host's state is the same for all settings.
 func (l *linker) buildImage() {
 	l.image = newImage(l.settings)
 	l.image.align()
@@ -209,14 +221,18 @@ func (l *linker) buildImage() {
 		}
 		l.notes[i.name] = l.image.add([]byte(explainUnsupported(i.name) + "\x00"))
 	}
-	l.image.add(make([]byte, 4))
+	l.image.add(make([]byte, firstPagesWord))
 	l.image.align()
-	l.image.pointers = append(l.image.pointers, len(l.image.bytes)-4)
+	l.image.put(len(l.image.bytes)-firstPagesWord, l.pages, l.maxPages)
+	l.image.pointers = append(l.image.pointers, len(l.image.bytes)-addressWord)
 }
 
 // sizeMemory sets l.size, the size of the linked module's memory.
 func (l *linker) sizeMemory() {
-	size := uint64(len(l.image.bytes)) + l.image.shared
+	size := uint64(len(l.image.bytes))
+	if _, inPlace := l.exports[sharedExport]; !inPlace {
+		size += l.image.shared
+	}
 	given := uint32(min(size, 2*MaxMemory) >> 16)
 	begin := l.pages + given
 	l.size = max(defaultPages, begin+headroomPages)
@@ -306,13 +322,15 @@ func (l *linker) hostFunction(f function) []byte {
 		case "base":
 			out = u32(append(out, globalGet), l.state)
 		case "image":
-			out = append(l.appendAddress(out, uint32(len(l.image.bytes)-4)), i32Load, 2, 0)
+			out = l.appendLoad(out, addressWord)
 		case "texts":
 			out = l.appendAddress(out, l.texts)
 		case "pages":
-			out = signed(append(out, i32Const), int64(l.pages))
+			out = l.appendLoad(out, firstPagesWord)
 		case "most":
-			out = signed(append(out, i32Const), int64(int32(l.maxPages)))
+			out = l.appendLoad(out, maxPagesWord)
+		case "shared":
+			out = l.appendSharedAddress(out)
 		case "exited":
 			out = u32(append(out, i32Const, 1, globalSet), l.exited)
 		case "start":
@@ -339,4 +357,21 @@ func (l *linker) appendAddress(b []byte, offset uint32) []byte {
 	b = u32(append(b, globalGet), l.state)
 	b = signed(append(b, i32Const), int64(int32(uint32(len(l.image.bytes))-offset)))
 	return append(b, i32Sub)
+}
+
+// appendLoad appends code that pushes one of the last words of the image.
+func (l *linker) appendLoad(b []byte, word uint32) []byte {
+	return append(l.appendAddress(b, uint32(len(l.image.bytes))-word), i32Load, 2, 0)
+}
+
+// appendSharedAddress appends code that pushes the result of sharedExport, or 0.
+func (l *linker) appendSharedAddress(b []byte) []byte {
+	e, ok := l.exports[sharedExport]
+	if !ok {
+		return append(b, i32Const, 0)
+	}
+	if e.kind != 0 || l.signatureOf(e.index) != (signature{results: "\x7f"}) {
+		fail(wasm.ErrExports, "%s must be a function that has no parameters and returns an i32", sharedExport)
+	}
+	return u32(append(b, call), l.index(e.index))
 }

@@ -24,7 +24,8 @@ import (
 //   - Version 6 has a WASI host with a writable file system, accepts programs that import
 //     unsupported WASI calls or shardy.call_depth_left, and adds the settings OKStatuses, ChunkEnv
 //     and OutputFiles.
-//   - Version 7 links a program so that its code does not depend on its settings, and accepts larger programs.
+//   - Version 7 links a program so that its code does not depend on its settings, accepts larger programs,
+//     and honours the export shardy_shared_address.
 const RewriterVersion = 7
 
 // FuelGlobal is the name of the exported mutable i64 that Rewrite adds. The host sets it to the

@@ -8,8 +8,18 @@ static NORETURN void refuse_chunk(void) {
 }
 
 EXPORT("shardy_alloc") u32 shardy_alloc(u32 n) {
-  if (n > image()) refuse_chunk();
-  return (image() - n) & ~15u;
+  u32 wanted = shared_address();
+  if ((u64)wanted + n > image()) refuse_chunk();
+  return wanted ? wanted : (image() - n) & ~15u;
+}
+
+// separate_chunk moves the chunk out of the program's own memory, where it has arrived behind the shared data.
+static void separate_chunk(void) {
+  u32 to = (image() - S->size) & ~15u, own = first_pages() << 16;
+  if (S->input > own || to < own) refuse_chunk();
+  move(to, S->input, S->size);
+  zero(S->input, min(S->size, to - S->input));
+  S->input = to;
 }
 
 // read_chunk_env finds the variables at the start of the chunk (see ChunkEnv in settings.go), and returns the address after them.
@@ -33,9 +43,9 @@ static u32 read_chunk_env(void) {
 // divide_memory sets the limits of the program and of the heap. The program cannot take the space for an output of about the
 // chunk's size plus 4 MiB, so it can still print after it has allocated all that it could. Standard output starts with all of
 // that space, and most programs therefore never make it move.
-static void divide_memory(void) {
+static void divide_memory(u32 end) {
   u32 reserved = min(S->size + 4 * MIB, 16 * MIB);
-  S->floor = S->ceiling = S->dirty = S->shared & ~15u;
+  S->floor = S->ceiling = S->dirty = end & ~15u;
   S->pages = first_pages();
   if (S->ceiling < reserved + (S->pages << 16)) refuse_chunk();
   S->most = (S->ceiling - reserved + 0xffff) >> 16;
@@ -49,9 +59,11 @@ EXPORT("shardy_run") u64 shardy_run(u32 input, u32 n) {
   S->shared = input;
   S->input = input + IMAGE->shared;
   S->size = n - IMAGE->shared;
-  divide_memory();
+  u32 in_place = shared_address();
+  if (in_place) separate_chunk();
+  divide_memory(in_place ? S->input : input);
   N(STDIN)->content.at = IMAGE->flags & CHUNK_ENV ? read_chunk_env() : S->input;
-  N(STDIN)->content.size = input + n - N(STDIN)->content.at;
+  N(STDIN)->content.size = S->input + S->size - N(STDIN)->content.at;
   open_as(0, STDIN, 1, 0);
   open_as(1, STDOUT, 0, 1);
   open_as(2, STDERR, 0, 1);

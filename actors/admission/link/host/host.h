@@ -25,6 +25,7 @@ CONSTANT("image") u32 image(void);       // address of the image, below the stat
 CONSTANT("texts") u32 texts(void);       // distance by which the linker has moved the host's strings
 CONSTANT("pages") u32 first_pages(void); // the program's initial memory size
 CONSTANT("most") u32 most_pages(void);   // the program's maximum memory size, or 0 if it has none
+IMPORT("shared") u32 shared_address(void); // where the program wants its shared data, or 0; see sharedExport in link.go
 IMPORT("start") void start(void);
 IMPORT("exited") void set_exited(void); // sets the global that makes every function return
 
