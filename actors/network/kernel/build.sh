@@ -7,7 +7,8 @@ compile="clang-19 --target=wasm32 -std=gnu17 -O3 -mllvm -disable-lsr -Wall -Wext
 object=$(mktemp)
 trap 'rm -f "$object"' EXIT
 # The general steps need -fwrapv. It would slow down the float32 steps in kernel.c, because it keeps
-# constant offsets from being folded into loads and stores.
-$compile -c -o "$object" c/kernel.c
+# constant offsets from being folded into loads and stores. A vectorised loop would compare
+# addresses, on which the fuel of these steps must not depend.
+$compile -fno-vectorize -c -o "$object" c/kernel.c
 $compile -fwrapv -Wl,--no-entry,--strip-all,--stack-first,-z,stack-size=65536,--initial-memory=4194304,--max-memory=4194304 \
 	-o "${1:-kernel.wasm}" c/*.S "$object" $(ls c/*.c | grep -v c/kernel.c) /usr/lib/wasm32-wasi/libc.a

@@ -113,7 +113,7 @@ func encode(variants []*section, all weights, numbered numbering) *Plan {
 		heap = max(heap, b.heapSize())
 	}
 	words = align(words)
-	workAt := words + all.size()
+	workAt := align(words + all.size())
 	total := workAt + work + heap + slack
 	if int64(total)*4 > math.MaxInt32 {
 		fail("one sample needs %d MiB of memory, but the limit is 2 GiB", int64(total)>>18)

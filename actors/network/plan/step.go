@@ -203,6 +203,9 @@ func (w weights) size() int {
 
 func (w *weights) add(v []float32) (at int) {
 	at = (w.size() + 3) &^ 3
+	if len(v) >= 16 { // A vector that spans two cache lines is slow to load.
+		at = align(at)
+	}
 	*w = append(*w, weightBlock{at, v})
 	return at
 }

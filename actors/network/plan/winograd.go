@@ -11,9 +11,9 @@ import (
 
 const (
 	minTiledChannels = 32   // with fewer, the transforms take much of the time that is saved
-	maxTiledChannels = 1024 // WIDTH in c/products.h
+	maxTiledChannels = 1024 // WIDTH in c/temporary.h
 	tileBatch        = 32   // the most tiles whose products are computed together
-	tileRows         = 4    // ROWS in c/products.h
+	tileRows         = 4    // ROWS in c/temporary.h
 	tileSkew         = 16   // SKEW in c/winograd.h
 
 	// Transformed weights take at most maxTransformedWords, and only as much as keeps the whole

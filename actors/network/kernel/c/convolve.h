@@ -18,9 +18,10 @@ static KERNEL void convolve_groups(const Convolve *o, const f32 *x, u32 words, c
   Product p = {
     .x = x, .w = from(o->weights, times(all, terms)), .bias = from(o->bias, all), .y = into(o->y, times(rows, o->out)),
     .rows = rows, .terms = terms, .columns = columns, .xs = o->groups * words, .ys = o->out,
-    .f = &o->f, .window = pointwise ? 0 : o, .to = to, .scales = to && to->scaled ? from(to->scales, all) : zeroes,
+    .f = &o->f, .window = pointwise ? 0 : o, .to = to, .scales = to && to->scaled ? from(to->scales, all) : ZEROES,
   };
   for (u32 g = 0; g < o->groups; g++, p.x += words, p.w += wide * terms, p.bias += wide, p.scales += wide, p.y += columns) multiply_blocks(&p);
+  CLEAR(product);
 }
 
 static KERNEL void convolve(const Convolve *o) {

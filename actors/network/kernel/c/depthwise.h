@@ -1,8 +1,7 @@
 // Depthwise convolution, in which each channel has its own kernel. A band of rows is copied with
 // its padding, eight channels at a time, so that every load is at a constant offset from the
 // previous one.
-enum { BAND = 1 << 15, BAND_ROWS = 16 }; // BAND is bandSize in plan/convolve.go
-static f32 band[BAND];
+enum { BAND_ROWS = 16 };
 
 // deep_row computes n <= 4 channels of one output row, four pixels at a time. The rows of x that
 // the kernel covers are line words apart.
@@ -58,10 +57,10 @@ static KERNEL void convolve_deep(const Convolve *o, const f32 *x, const f32 *w, 
     for (u32 c = 0; c < o->in; c += 4) {
       if (c % PANEL == 0) for (u32 r = 0; r < (count - 1) * o->sh + reach; r++) {
         u32 iy = oy * o->sh + r - o->top;
-        fill_band_row(band + r * wide * PANEL, wide, o->left, x + (i * o->h + iy) * o->w * o->in + c, iy < o->h ? o->w : 0, o->in);
+        fill_band_row(TEMPORARY->band + r * wide * PANEL, wide, o->left, x + (i * o->h + iy) * o->w * o->in + c, iy < o->h ? o->w : 0, o->in);
       }
       for (u32 r = 0, n = o->in - c; r < count; r++) {
-        const f32 *b = band + r * o->sh * wide * PANEL + c % PANEL;
+        const f32 *b = TEMPORARY->band + r * o->sh * wide * PANEL + c % PANEL;
         f32 *to = y + r * o->ow * o->out + c;
         if (usual == 0x311) deep_three(o, b, line, w + c, bias + c, to, n);
         else if (usual == 0x511) deep_five(o, b, line, w + c, bias + c, to, n);
@@ -73,4 +72,5 @@ static KERNEL void convolve_deep(const Convolve *o, const f32 *x, const f32 *w, 
     activate_all(y, count * o->ow * o->out, &o->f);
     y += count * o->ow * o->out;
   }
+  CLEAR(band);
 }

@@ -3,11 +3,13 @@
 // inputs, and a result that of all outputs, as plan.Port describes. A plan without inputs runs once.
 #include "tensor.h"
 #include "functions.h"
+#include "temporary.h"
 #include "products.h"
 #include "depthwise.h"
 #include "convolve.h"
 #include "winograd.h"
 #include "elements.h"
+#include "widen.h"
 
 // The size of a port is in words. The PIXELS bit in it marks an input of bytes, and the VARIABLE bit
 // an output that is described by the Tensor at its address.
@@ -16,7 +18,7 @@ enum { PIXELS = 1u << 31, VARIABLE = 1u << 30 };
 
 #define STEP(code, type, f) case code: if (words != sizeof(type) / 4) __builtin_trap(); f((const type *)args); break;
 // step returns the number of following steps to skip.
-static u32 step(u32 code, u32 words, const u32 *args) {
+static KERNEL u32 step(u32 code, u32 words, const u32 *args) {
   switch (code) {
   STEP(1, Convolve, convolve)
   STEP(2, Multiply, multiply)
@@ -30,9 +32,36 @@ static u32 step(u32 code, u32 words, const u32 *args) {
   case 10: return general((const Call *)args);
   STEP(11, Whole, convolve_whole)
   STEP(12, Winograd, convolve_winograd)
+  STEP(13, Widen, widen)
   default: __builtin_trap();
   }
   return 0;
+}
+
+static inline const u32 *next_step(const u32 *s) { return s + 2 + s[1]; }
+static inline int has_native_form(u32 code) { return code < 8 || code > 10; }
+
+// compute_steps computes one step that has a native form, or else all steps up to the next one that has.
+static KERNEL const u32 *compute_steps(const u32 *s, const u32 *end, u8 *stack) {
+  if (has_native_form(s[0])) {
+    step(s[0], s[1], s + 2);
+    __builtin_memset(stack - STEP_STACK, 0, STEP_STACK);
+    return next_step(s);
+  }
+  ONCE for (u32 skip = 0; s < end && (skip || !has_native_form(s[0])); s = next_step(s))
+    skip = skip ? skip - 1 : step(s[0], s[1], s + 2);
+  return s;
+}
+
+const u32 *offer_steps(const u32 *first, const u32 *end, u8 *stack); // in offer.S
+
+// run_steps computes count steps. A native worker takes the fuel between two offers as the cost of the step between
+// them, so that cost MUST NOT depend on addresses or on the values of tensors.
+static KERNEL void run_steps(const u32 *s, u32 count) {
+  const u32 *end = s;
+  ONCE while (count--) end = next_step(end);
+  u8 *stack = __builtin_frame_address(0);
+  ONCE while ((s = offer_steps(s, end, stack)) < end) s = compute_steps(s, end, stack);
 }
 
 // read_input reads one input of a sample. Bytes are read into the end of the input's buffer and
@@ -66,6 +95,7 @@ enum { FROM_FILE, FROM_STDIN };
 static void read_plan(void) {
   Head h;
   take(&h, 0, sizeof h);
+  if (h.magic == FROM_FILE && HEAD->magic) return; // The host has honoured shardy_shared_address.
   i32 file = 0, embedded = h.magic > FROM_STDIN;
   if (h.magic == FROM_FILE && path_open(3, 0, "data/plan", 9, 0, 2, 0, 0, &file)) __builtin_trap();
   if (!embedded && !read_all(file, &h, sizeof h)) __builtin_trap();
@@ -74,6 +104,8 @@ static void read_plan(void) {
   if (embedded) take((Head *)PLAN + 1, sizeof h, h.work * 4 - sizeof h);
   else if (!read_all(file, (Head *)PLAN + 1, h.work * 4 - sizeof h)) __builtin_trap();
 }
+
+__attribute__((export_name("shardy_shared_address"))) u32 shared_address(void) { return PLAN; }
 
 // A variant computes samples of one size. Its input ports, output ports and steps start at "at".
 typedef struct { u32 at, inputs, outputs, steps; } Variant;
@@ -106,8 +138,7 @@ static int compute_sample(void) {
     if (i || HEAD->numbered_samples) __builtin_trap(); // truncated sample
     return 0;
   }
-  const u32 *s = (const u32 *)(out + v->outputs);
-  for (u32 i = 0, skip = 0; i < v->steps; i++, s += 2 + s[1]) skip = skip ? skip - 1 : step(s[0], s[1], s + 2);
+  run_steps((const u32 *)(out + v->outputs), v->steps);
   if (HEAD->numbered_results) write_all(1, &number, 4);
   for (u32 i = 0; i < v->outputs; i++) write_output(out + i);
   return v->inputs || HEAD->numbered_samples;

@@ -2,16 +2,10 @@
 // kernel tap, then by channel, and the bias last. The division into blocks does not affect that
 // order. Weights are stored in panels of eight columns (output channels).
 enum {
-  ROWS = 4, PANEL = 8, // the sums that are accumulated in registers
-  DEPTH = 192,         // terms per block; their packed inputs stay in the first-level cache
   CACHED = 80 << 10,   // weights per block; they stay in the second-level cache
-  WIDTH = 1024,        // the most columns per block
   HEIGHT = 256,        // rows per block
   TERMS = 1 << 15,     // maxTerms in plan/product.go
 };
-
-static m4 packed[ROWS * DEPTH];   // the inputs of four rows, interleaved, each splatted to a vector
-static f32 zeroes[WIDTH + SLACK]; // the padding outside an image, and a missing bias
 
 typedef struct {
   u32 x, weights, bias, y, n, h, w, in, kh, kw, sh, sw, top, left, dh, dw, oh, ow, out, groups, deep;
@@ -40,7 +34,7 @@ static inline m4 splat_word(const f32 *p) {
   return (m4){word, word, word, word};
 }
 
-// pack appends n words of each of four rows to packed.
+// pack appends n words of each of four rows to PACKED.
 static KERNEL m4 *pack(m4 *to, const f32 *a, const f32 *b, const f32 *c, const f32 *d, u32 n) {
   // The highest offsets come first, so that wazero needs only one bounds check per pointer.
   ONCE for (; n >= 4; n -= 4, to += 4 * ROWS, a += 4, b += 4, c += 4, d += 4) FULLY for (int k = 3; k >= 0; k--)
@@ -64,11 +58,11 @@ static KERNEL void pack_window(const Product *p, u32 row, u32 term, u32 n) {
   u32 run = p->terms / (o->kh * o->kw), runs = o->kw;
   if (inside && o->dw == 1 && run == p->xs) run *= runs, runs = 1;
   u32 skip = term % run, kx = term / run % runs, ky = term / run / runs;
-  for (m4 *to = packed; n; skip = 0) {
+  for (m4 *to = PACKED; n; skip = 0) {
     const f32 *x[ROWS];
     FULLY for (u32 r = 0; r < ROWS; r++) {
       u32 iy = top[r] + ky * o->dh, ix = left[r] + kx * o->dw;
-      x[r] = iy < o->h && ix < o->w ? first[r] + (iy * o->w + ix) * p->xs + skip : zeroes;
+      x[r] = iy < o->h && ix < o->w ? first[r] + (iy * o->w + ix) * p->xs + skip : ZEROES;
     }
     u32 count = fewer(run - skip, n);
     to = pack(to, x[0], x[1], x[2], x[3], count), n -= count;
@@ -92,10 +86,10 @@ void sum_floats(const Tiles *t), sum_integers(const Tiles *t); // in tile.S
 
 // sum_last_panel computes the n < 8 columns that follow the full panels of t.
 static KERNEL void sum_last_panel(const Product *p, const Tiles *t, u32 n) {
-  static f32 all[ROWS][PANEL];
+  f32 (*all)[PANEL] = TEMPORARY->product.last_panel;
   u32 column = t->width / 4;
   if (t->resume) FULLY for (u32 r = 0; r < ROWS; r++) STORE(all[r], LOAD(t->y[r] + column)), STORE(all[r] + 4, LOAD(t->y[r] + column + 4));
-  Tiles last = {packed, t->w + column * p->terms, t->terms, 0, sizeof *all, t->resume, t->bias + column, {all[0], all[1], all[2], all[3]}};
+  Tiles last = {PACKED, t->w + column * p->terms, t->terms, 0, sizeof *all, t->resume, t->bias + column, {all[0], all[1], all[2], all[3]}};
   p->to ? sum_integers(&last) : sum_floats(&last);
   ONCE for (u32 r = 0; r < ROWS; r++) {
     store(t->y[r] + column, LOAD(all[r]), n);
@@ -116,8 +110,8 @@ static KERNEL void convert_sums(f32 *y, u32 n, const Requantization *to, const f
 static KERNEL void multiply_rows(const Product *p, u32 row, u32 column, u32 columns, u32 term, u32 terms) {
   u32 rows = fewer(p->rows - row, ROWS), last = term + terms == p->terms;
   Tiles t = {
-    .packed = packed, .w = p->w + column * p->terms + term * PANEL, .terms = terms, .gap = (p->terms - terms) * PANEL * 4,
-    .width = columns / PANEL * PANEL * 4, .resume = term, .bias = last && p->bias ? p->bias + column : zeroes,
+    .packed = PACKED, .w = p->w + column * p->terms + term * PANEL, .terms = terms, .gap = (p->terms - terms) * PANEL * 4,
+    .width = columns / PANEL * PANEL * 4, .resume = term, .bias = last && p->bias ? p->bias + column : ZEROES,
   };
   const f32 *x[ROWS];
   f32 **y = t.y;
@@ -126,7 +120,7 @@ static KERNEL void multiply_rows(const Product *p, u32 row, u32 column, u32 colu
     x[r] = p->x + at * p->xs + term, y[r] = p->y + at * p->ys + column;
   }
   if (p->window) pack_window(p, row, term, terms);
-  else pack(packed, x[0], x[1], x[2], x[3], terms);
+  else pack(PACKED, x[0], x[1], x[2], x[3], terms);
   if (t.width) p->to ? sum_integers(&t) : sum_floats(&t);
   if (columns % PANEL) sum_last_panel(p, &t, columns % PANEL);
   if (!last) return;
@@ -164,4 +158,5 @@ static KERNEL void multiply(const Multiply *o) {
     }
     multiply_blocks(&(Product){.x = x, .w = w, .y = y, .rows = o->m, .terms = o->k, .columns = n, .xs = o->k, .ys = n, .f = &o->f});
   }
+  CLEAR(product);
 }

@@ -7,11 +7,7 @@
 // for m = 4. With A B = 1 the rounding errors are smaller than with 1 and 2.
 #define POINT_A 0.70710678f
 #define POINT_B 1.41421356f
-enum {
-  SIDE = 6,  // the most points along one axis
-  CHUNK = 64, // channels that are transformed at once
-  SKEW = 16, // words added to the stride between points, so that they fall into different cache sets
-};
+enum { SKEW = 16 }; // words added to the stride between points, so that they fall into different cache sets
 typedef enum { OF_KERNEL, OF_INPUT, OF_SUMS } Transform;
 
 // transform_line applies a transform along one axis.
@@ -39,7 +35,6 @@ static INLINE void transform_line(Transform kind, u32 m, const v4 *x, v4 *y) {
 
 // A Grid holds the addresses of a square of vectors, such as the channels of the pixels of a tile.
 typedef f32 *Grid[SIDE][SIDE];
-static f32 half_transformed[SIDE][SIDE][CHUNK];
 
 // transform applies a transform along both axes to n words, a multiple of 4. The bias is added to
 // sums.
@@ -51,7 +46,7 @@ static INLINE void transform(Transform kind, u32 m, Grid sources, Grid targets, 
     u32 end = fewer(start + CHUNK, n);
     ONCE for (u32 j = 0; j < before; j++) {
       FULLY for (u32 i = 0; i < SIDE; i++) if (i < before) p[i] = sources[i][j];
-      f32 *half = half_transformed[0][j];
+      f32 *half = TEMPORARY->tile.half_transformed[0][j];
       ONCE for (u32 k = start; k < end; k += 4, half += 4) {
         FULLY for (u32 i = 0; i < SIDE; i++) if (i < before) x[i] = LOAD(p[i] + k);
         transform_line(kind, m, x, y);
@@ -60,7 +55,7 @@ static INLINE void transform(Transform kind, u32 m, Grid sources, Grid targets, 
     }
     ONCE for (u32 i = 0; i < after; i++) {
       FULLY for (u32 j = 0; j < SIDE; j++) if (j < after) p[j] = targets[i][j];
-      const f32 *half = half_transformed[i][0];
+      const f32 *half = TEMPORARY->tile.half_transformed[i][0];
       ONCE for (u32 k = start; k < end; k += 4, half += 4) {
         FULLY for (u32 j = SIDE; j-- > 0;) if (j < before) x[j] = LOAD(half + j * CHUNK);
         transform_line(kind, m, x, y);
@@ -114,20 +109,19 @@ static KERNEL void read_tile(const Winograd *t, Tile at, const f32 *x, f32 *to) 
   Grid pixels, points;
   ONCE for (u32 i = 0; i < t->m + 2; i++) ONCE for (u32 j = 0; j < t->m + 2; j++) {
     u32 iy = at.y + i - o->top, ix = at.x + j - o->left;
-    pixels[i][j] = iy < o->h && ix < o->w ? (f32 *)x + ((at.image * o->h + iy) * o->w + ix) * o->in : zeroes;
+    pixels[i][j] = iy < o->h && ix < o->w ? (f32 *)x + ((at.image * o->h + iy) * o->w + ix) * o->in : ZEROES;
   }
   fill_grid(points, t->m + 2, to, o->in + SKEW);
   transform_input(t->m, pixels, points, o->in, 0);
 }
 
 static KERNEL void write_tile(const Winograd *t, Tile at, const f32 *sums, const f32 *bias, f32 *y) {
-  static f32 outside[WIDTH]; // receives the pixels beyond the edge of the image
   const Convolve *o = &t->c;
   u32 rows = fewer(t->m, o->oh - at.y), columns = fewer(t->m, o->ow - at.x);
   y += ((at.image * o->oh + at.y) * o->ow + at.x) * o->out;
   Grid points, pixels;
   ONCE for (u32 i = 0; i < t->m; i++) ONCE for (u32 j = 0; j < t->m; j++)
-    pixels[i][j] = i < rows && j < columns ? y + (i * o->ow + j) * o->out : outside;
+    pixels[i][j] = i < rows && j < columns ? y + (i * o->ow + j) * o->out : TEMPORARY->tile.outside;
   fill_grid(points, t->m + 2, sums, o->out + SKEW);
   transform_sums(t->m, points, pixels, o->out, bias);
   ONCE for (u32 i = 0; i < rows; i++) activate_all(pixels[i][0], columns * o->out, &o->f);
@@ -160,4 +154,6 @@ static KERNEL void convolve_winograd(const Winograd *t) {
     for (u32 i = 0; i < points; i++, p.x += o->in + SKEW, p.w += kernel_stride(o), p.y += o->out + SKEW) multiply_blocks(&p);
     for (u32 i = 0; i < n; i++) write_tile(t, tile_at(t, first + i), sums + i * ys, bias, y);
   }
+  CLEAR(product);
+  CLEAR(tile);
 }
