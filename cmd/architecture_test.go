@@ -64,6 +64,7 @@ var importers = map[string][]string{
 	"github.com/tetratelabs/wazero":     {"gateway/agent/sandbox"},
 	"github.com/bytecodealliance":       {"gateway/agent/sandbox"},
 	"github.com/elastic/go-seccomp-bpf": {"gateway/agent/sandbox"},
+	"github.com/mmcloughlin/avo":        {"gateway/agent/sandbox/internal/vector/generate"},
 	"github.com/landlock-lsm":           {"gateway/agent/sandbox"},
 	"github.com/ebitengine/purego":      {"gateway/agent/gpu"},
 	"connectrpc.com":                    {"gateway/operator", "gateway/client", "proto", "cmd"},

@@ -161,10 +161,11 @@ type childConfig struct {
 	compileSeconds uint32
 	nice           uint32
 	caching        bool
+	vectorLevel    byte
 	engine         string
 }
 
-const childConfigSize = 33
+const childConfigSize = 34
 
 func (c Config) encode() []byte {
 	b := make([]byte, 0, childConfigSize+len(c.Engine))
@@ -174,7 +175,7 @@ func (c Config) encode() []byte {
 	b = binary.LittleEndian.AppendUint64(b, c.MaxPayload)
 	b = binary.LittleEndian.AppendUint32(b, wholeSeconds(c.CompileTimeout))
 	b = binary.LittleEndian.AppendUint32(b, uint32(c.Nice))
-	b = append(b, byte(min(len(c.CacheDir), 1)))
+	b = append(b, byte(min(len(c.CacheDir), 1)), vectorLevel())
 	return append(b, c.Engine...)
 }
 
@@ -190,6 +191,7 @@ func decodeChildConfig(b []byte) (childConfig, error) {
 		compileSeconds: binary.LittleEndian.Uint32(b[24:]),
 		nice:           binary.LittleEndian.Uint32(b[28:]),
 		caching:        b[32] != 0,
+		vectorLevel:    b[33],
 		engine:         string(b[childConfigSize:]),
 	}, nil
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/internal/native"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/internal/vector"
 )
 
 // Wazero is the name of the engine that every build includes.
@@ -37,7 +39,8 @@ type compiler interface {
 type code interface {
 	// instantiate creates an instance without calling _start. It fails with ErrMemory or ErrABI.
 	// If initial is not nil, it grows the memory to initial.pages, and any further growth MUST fail.
-	instantiate(initial *initialState) (instance, error)
+	// If offer is nil, a module with imports MUST be refused.
+	instantiate(initial *initialState, offer offerFunc) (instance, error)
 	close()
 }
 
@@ -100,6 +103,7 @@ const fuelGlobal = "__shardy_fuel"
 type engine struct {
 	config      childConfig
 	cache       *nativeCode
+	vectors     *vector.Set // nil if the CPU has no wide vectors
 	compiler    compiler
 	interpreter compiler // nil until a task needs it
 	modules     map[[32]byte]*module
@@ -128,6 +132,7 @@ func newEngine(cfg childConfig) (*engine, error) {
 	return &engine{
 		config:   cfg,
 		cache:    cache,
+		vectors:  vectorSet(cfg.vectorLevel),
 		compiler: c,
 		modules:  map[[32]byte]*module{},
 		programs: map[[32]byte]*program{},
@@ -182,12 +187,17 @@ func (e *engine) jobFor(r runRequest) (*job, error) {
 		return j, nil
 	}
 	e.closeKept() // the memory limit allows for only one instance
-	instance, err := code.instantiate(m.initial)
+	j := &job{}
+	var offer offerFunc
+	if m.adapted && !r.interpreter {
+		j.steps = m.steps
+		offer = j.offer
+	}
+	instance, err := code.instantiate(m.initial, offer)
 	if err != nil {
 		return nil, err
 	}
-	j, err := bind(instance)
-	if err != nil {
+	if err := j.bind(instance); err != nil {
 		instance.close()
 		return nil, err
 	}
@@ -215,6 +225,9 @@ type job struct {
 	fuel         counter // nil unless that export is a mutable i64
 	state        global  // for a module built from a WASI program, the address of its WASI state; otherwise nil
 
+	steps  *native.Runner // nil unless the instance offers steps; see offer.go
+	offers int
+
 	// These fields are set by prepareReset.
 	resetGlobals func(args ...uint64) (uint64, error)
 	initial      *initialState
@@ -224,27 +237,25 @@ type job struct {
 // The binary encodings of value types, from which signatures are built.
 const i32, i64 = "\x7f", "\x7e"
 
-func bind(instance instance) (*job, error) {
-	j := &job{
-		instance: instance,
-		alloc:    instance.function("shardy_alloc", i32, i32),
-		start:    instance.function("shardy_run", i32+i32, i64),
-		state:    instance.global(link.StateGlobal),
-	}
+func (j *job) bind(instance instance) error {
+	j.instance = instance
+	j.alloc = instance.function("shardy_alloc", i32, i32)
+	j.start = instance.function("shardy_run", i32+i32, i64)
+	j.state = instance.global(link.StateGlobal)
 	switch _, ok := instance.memory(); {
 	case !ok:
-		return nil, fmt.Errorf("%w: no exported memory", ErrABI)
+		return fmt.Errorf("%w: no exported memory", ErrABI)
 	case j.alloc == nil:
-		return nil, fmt.Errorf("%w: no shardy_alloc(i32) -> i32", ErrABI)
+		return fmt.Errorf("%w: no shardy_alloc(i32) -> i32", ErrABI)
 	case j.start == nil:
-		return nil, fmt.Errorf("%w: no shardy_run(i32, i32) -> i64", ErrABI)
+		return fmt.Errorf("%w: no shardy_run(i32, i32) -> i64", ErrABI)
 	}
 	found := instance.global(fuelGlobal)
 	j.metered = found != nil
 	if fuel, ok := found.(counter); ok && fuel.Type() == i64[0] {
 		j.fuel = fuel
 	}
-	return j, nil
+	return nil
 }
 
 func (j *job) memory() memory {
@@ -262,6 +273,9 @@ func (j *job) execute(r runRequest) (Result, error) {
 		return Result{}, fmt.Errorf("%w: no %s", ErrUnmetered, fuelGlobal)
 	case !r.unmetered:
 		j.fuel.Set(r.fuel)
+	}
+	if j.steps != nil {
+		defer j.steps.Release()
 	}
 	size := uint64(len(r.shared) + len(r.input))
 	at, err := j.alloc(size)

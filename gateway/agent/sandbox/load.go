@@ -5,6 +5,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/internal/native"
 )
 
 // A module's memory size, data and settings are not compiled: the engine applies them to each instance. The variants
@@ -13,7 +14,8 @@ import (
 // module is a loaded module.
 type module struct {
 	*program
-	initial *initialState // nil if the module could not be separated, so that its program includes the state
+	initial *initialState  // nil if the module could not be separated, so that its program includes the state
+	steps   *native.Runner // nil unless the program is adapted
 }
 
 // initialState is the part of a module that is not code. See wasm.Parts.
@@ -27,6 +29,7 @@ type initialState struct {
 type program struct {
 	source      []byte
 	reusable    bool // source exports wasm.ResetFunction
+	adapted     bool // compiled has the import of package native; interpreted never has
 	compiled    code
 	interpreted code // nil until a task needs it
 	users       int  // the number of loaded modules
@@ -66,6 +69,9 @@ func (e *engine) load(name [32]byte, bytes []byte) error {
 		}
 		e.programs[codeName] = m.program
 	}
+	if m.adapted {
+		m.steps = native.NewRunner(e.vectors)
+	}
 	m.users++
 	e.modules[name] = m
 	return nil
@@ -73,10 +79,17 @@ func (e *engine) load(name [32]byte, bytes []byte) error {
 
 func (e *engine) compile(p *program) (err error) {
 	e.closeKept() // the compiler may need its memory
-	p.compiled, err = e.compiler.compile(p.source)
+	var source []byte
+	if e.vectors != nil && p.reusable {
+		source, p.adapted = native.Adapt(p.source)
+	}
+	if !p.adapted {
+		source = p.source
+	}
+	p.compiled, err = e.compiler.compile(source)
 	if err != nil && e.cache.offered != nil { // an unusable cache entry must not fail the module
 		e.cache.offered = nil
-		p.compiled, err = e.compiler.compile(p.source)
+		p.compiled, err = e.compiler.compile(source)
 	}
 	return err
 }

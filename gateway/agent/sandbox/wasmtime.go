@@ -82,9 +82,15 @@ type wasmtimeCode struct {
 
 func (c *wasmtimeCode) close() { c.module.Close() }
 
-func (c *wasmtimeCode) instantiate(initial *initialState) (instance, error) {
+func (c *wasmtimeCode) instantiate(initial *initialState, offer offerFunc) (instance, error) {
 	store := wasmtime.NewStore(c.engine)
-	i, err := wasmtime.NewInstance(store, c.module, nil)
+	var imports []wasmtime.AsExtern
+	if offer != nil {
+		imports = append(imports, wasmtime.WrapFunc(store, func(first, end, stack int32) int32 {
+			return int32(offer(uint32(first), uint32(end), uint32(stack)))
+		}))
+	}
+	i, err := wasmtime.NewInstance(store, c.module, imports)
 	if err != nil {
 		store.Close()
 		return nil, engineError(err, ErrABI)

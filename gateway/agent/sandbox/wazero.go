@@ -11,6 +11,8 @@ import (
 	"github.com/tetratelabs/wazero"
 	"github.com/tetratelabs/wazero/api"
 	"github.com/tetratelabs/wazero/experimental"
+
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/internal/native"
 )
 
 // sharedAllocator serves both the compiler and the interpreter. An allocator keeps one freed memory
@@ -32,7 +34,19 @@ func newWazero(cfg childConfig, cache *nativeCode) (compiler, error) {
 		config = config.WithCompilationCache(c.cache)
 	}
 	c.runtime = wazero.NewRuntimeWithConfig(context.Background(), config)
-	return c, nil
+	word := api.ValueTypeI32
+	_, err := c.runtime.NewHostModuleBuilder(native.ImportModule).NewFunctionBuilder().
+		WithGoFunction(api.GoFunc(wazeroOffer), []api.ValueType{word, word, word}, []api.ValueType{word}).
+		Export(native.ImportName).Instantiate(context.Background())
+	return c, err
+}
+
+// offerKey is the key of an instance's offerFunc in the context of its calls.
+type offerKey struct{}
+
+func wazeroOffer(ctx context.Context, values []uint64) {
+	offer := ctx.Value(offerKey{}).(offerFunc)
+	values[0] = uint64(offer(uint32(values[0]), uint32(values[1]), uint32(values[2])))
 }
 
 // wazeroCache returns a compilation cache that is backed by code. wazero's API offers only a
@@ -84,12 +98,15 @@ type wazeroCode struct {
 
 func (c *wazeroCode) close() { _ = c.compiled.Close(context.Background()) }
 
-func (c *wazeroCode) instantiate(initial *initialState) (i instance, err error) {
+func (c *wazeroCode) instantiate(initial *initialState, offer offerFunc) (i instance, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = engineError(p, ErrMemory) // wazero panics if the allocator returns no memory
 		}
 	}()
+	if offer == nil && len(c.compiled.ImportedFunctions()) > 0 {
+		return nil, fmt.Errorf("%w: the module has imports", ErrABI)
+	}
 	allocator := sharedAllocator
 	if initial != nil {
 		allocator = experimental.MemoryAllocatorFunc(func(_, _ uint64) experimental.LinearMemory {
@@ -107,10 +124,13 @@ func (c *wazeroCode) instantiate(initial *initialState) (i instance, err error) 
 			return nil, fmt.Errorf("%w: cannot allocate %d pages", ErrMemory, initial.pages)
 		}
 	}
-	return wazeroInstance{m}, nil
+	return wazeroInstance{Module: m, offer: offer}, nil
 }
 
-type wazeroInstance struct{ api.Module }
+type wazeroInstance struct {
+	api.Module
+	offer offerFunc
+}
 
 func (i wazeroInstance) close() { _ = i.Close(context.Background()) }
 
@@ -138,13 +158,14 @@ func (i wazeroInstance) function(name, params, results string) func(args ...uint
 	if f == nil || string(f.Definition().ParamTypes()) != params || string(f.Definition().ResultTypes()) != results {
 		return nil
 	}
+	ctx := context.WithValue(context.Background(), offerKey{}, i.offer)
 	return func(args ...uint64) (ret uint64, err error) {
 		defer func() {
 			if p := recover(); p != nil {
 				err = engineError(p, ErrCrashed)
 			}
 		}()
-		returned, err := f.Call(context.Background(), args...)
+		returned, err := f.Call(ctx, args...)
 		if err != nil {
 			return 0, wazeroFailure(err)
 		}

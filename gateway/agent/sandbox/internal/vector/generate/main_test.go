@@ -1,0 +1,25 @@
+package main
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+)
+
+func TestAssemblyIsCurrentAndPortable(t *testing.T) {
+	files, err := generate()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range files {
+		if got, err := os.ReadFile(filepath.Join("..", name)); !bytes.Equal(got, want) {
+			t.Errorf("%s is outdated: run go generate (read error: %v)", name, err)
+		}
+	}
+	// The register allocator does not know that a CPU without AVX-512 has only 16 vector registers.
+	if found := regexp.MustCompile(`AVX512|\b([XY](1[6-9]|[23]\d)|[ZK]\d+)\b`).Find(files["avx2_amd64.s"]); found != nil {
+		t.Errorf("the code for AVX2 uses %s", found)
+	}
+}

@@ -1,0 +1,161 @@
+package sandbox
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/network/kernel"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/internal/native"
+)
+
+// networkModule returns the interpreter for a shared plan of planWords, which thus also fills the working memory.
+func networkModule(t testing.TB) []byte {
+	program, memory, err := kernel.Program(make([]byte, kernel.MaxInside+1), 4*planWords)
+	if err != nil {
+		t.Fatal(err)
+	}
+	files := []link.File{{Name: kernel.File, Shared: 4 * planWords}}
+	program, err = link.Bind(program, link.Settings{Memory: memory + 5<<20, Files: files})
+	if err != nil {
+		t.Fatal(err)
+	}
+	form, err := link.Prepare(program, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return form.Metered
+}
+
+func TestOnlyTheInterpreterIsAdapted(t *testing.T) {
+	_, parts := separate([32]byte{}, networkModule(t))
+	code, _ := parts.Code()
+	if _, ok := native.Adapt(code); !ok {
+		t.Fatalf("the interpreter has changed: set knownCode to %s, and run FuzzNativeSteps", native.CodeHash(code))
+	}
+	code[len(code)/2]++
+	if _, ok := native.Adapt(code); ok {
+		t.Error("other code was adapted")
+	}
+}
+
+// A comparison has an engine for each vector level. The first one runs the module unchanged.
+type comparison struct {
+	name    [32]byte
+	engines []*engine
+}
+
+func newComparison(t testing.TB) *comparison {
+	if vectorLevel() == 0 {
+		t.Skip("this CPU has no wide vectors")
+	}
+	module := networkModule(t)
+	c := &comparison{name: wasm.Name(module)}
+	for level := range vectorLevel() + 1 {
+		e, err := newEngine(childConfig{engine: testEngine, maxPages: 1024, vectorLevel: level})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(e.close)
+		if err := e.load(c.name, module); err != nil {
+			t.Fatal(err)
+		}
+		c.engines = append(c.engines, e)
+	}
+	return c
+}
+
+// run requires the same status and fuel from all engines, and after a success the same bytes in the whole memory.
+func (c *comparison) run(t *testing.T, plan []uint32, fuel uint64, damage func(memory)) (want Result) {
+	t.Helper()
+	shared, _ := binary.Append(nil, binary.LittleEndian, plan)
+	request := runRequest{module: c.name, shared: shared, fuel: fuel}
+	var wantMemory memory
+	for level, e := range c.engines {
+		j, err := e.jobFor(request)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer j.instance.close()
+		damage(j.memory())
+		got, err := j.execute(request)
+		if level == 0 {
+			want = got
+			wantMemory = j.memory()
+		}
+		if err != nil || got.Status != want.Status || got.FuelUsed != want.FuelUsed || level > 0 && j.steps.Diverged {
+			t.Fatalf("level %d: got %+v, %v, want %+v and no divergence, for %v", level, got, err, want, plan[12:14+plan[13]])
+		}
+		if got.Status != OK || bytes.Equal(j.memory(), wantMemory) {
+			continue
+		}
+		for at, b := range j.memory() {
+			if b != wantMemory[at] {
+				t.Fatalf("level %d: the memory differs at %#x after %v", level, at, plan[12:14+plan[13]])
+			}
+		}
+	}
+	return want
+}
+
+// try runs a random step with three placements. A non-zero mode changes one argument, or the state around the plan.
+func (c *comparison) try(t *testing.T, seed uint64, mode, argument uint8, value uint32) {
+	random := rand.New(rand.NewPCG(seed, 1))
+	plan := testPlan(stepCodes[seed%uint64(len(stepCodes))], seed, random, func(step int, arguments []int) {
+		chosen := &arguments[int(argument)%len(arguments)]
+		switch {
+		case mode == 1, mode == 2 && step > 0:
+			*chosen = int(value)
+		case mode == 3 && step > 0: // Two ranges overlap.
+			*chosen = arguments[value%4] + int(int16(value>>2))
+		}
+	})
+	fillTensors(plan[planWorkAt:], random)
+	// A plan can have left anything in the stack, in the constants and in the temporary memory.
+	damage := func(m memory) {
+		source := rand.NewChaCha8([32]byte{byte(value)})
+		source.Read(m[60<<10 : 96<<10])
+		temporary := m[4<<20-256<<10 : 4<<20]
+		if mode != 4 {
+			temporary = temporary[4160:] // The first part must be zero.
+		}
+		source.Read(temporary)
+	}
+	used := c.run(t, plan, 1e8, damage).FuelUsed
+	if mode == 5 {
+		c.run(t, plan, used-uint64(value)%used, damage)
+	}
+}
+
+func TestNativeStepsEqualTheModule(t *testing.T) {
+	c := newComparison(t)
+	rounds := 60
+	if testing.Short() {
+		rounds = 8
+	}
+	runner := c.engines[1].modules[c.name].steps
+	for i, code := range stepCodes {
+		runner.Replaced = 0
+		for round := range rounds {
+			c.try(t, uint64(round*len(stepCodes)+i), 0, 0, 0)
+		}
+		if runner.Replaced < rounds/4 {
+			t.Errorf("only %d steps of code %d were replaced in %d plans", runner.Replaced, code, rounds)
+		}
+	}
+}
+
+func FuzzNativeSteps(f *testing.F) {
+	c := newComparison(f)
+	values := []uint32{0, 1, 12, planWorkAt - 1, planWords - 17, 1 << 16, 1 << 29, 1 << 30, 1 << 31, 1<<32 - 1, 0x7fc00001}
+	random := rand.New(rand.NewPCG(1, 2))
+	for seed := range uint64(100) {
+		f.Add(seed, uint8(1+random.IntN(5)), uint8(random.Uint32()), values[random.IntN(len(values))])
+	}
+	f.Fuzz(func(t *testing.T, seed uint64, mode, argument uint8, value uint32) {
+		c.try(t, seed, mode%6, argument, value)
+	})
+}
