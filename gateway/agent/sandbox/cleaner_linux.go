@@ -6,6 +6,8 @@ import (
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
 const (
@@ -35,11 +37,19 @@ type cleaner struct {
 // clear removes everything that was written to a memory, which must be a private mapping. Each page
 // then holds zeros or, if the engine mapped it from a file, its initial contents. If clear reports
 // false, the memory may still hold data.
-func (c *cleaner) clear(memory []byte) bool {
-	if len(memory) == 0 || len(memory)%pageSize != 0 || !c.choosePages(memory) {
+//
+// The spared range, which consists of whole pages, stays as it is.
+func (c *cleaner) clear(memory []byte, spared wasm.Range) bool {
+	first := int(spared.Start) / pageSize
+	end := int(spared.End) / pageSize
+	if len(memory) == 0 || len(memory)%pageSize != 0 || !c.choosePages(memory, first, end) {
 		return false
 	}
-	for keep := c.keep; len(keep) > 0; {
+	return clearPages(memory, c.keep[:first]) && clearPages(memory[spared.End:], c.keep[end:])
+}
+
+func clearPages(memory, keep []byte) bool {
+	for len(keep) > 0 {
 		n := bytes.IndexByte(keep, keep[0]^1)
 		if n < 0 {
 			n = len(keep)
@@ -54,8 +64,8 @@ func (c *cleaner) clear(memory []byte) bool {
 	return true
 }
 
-// choosePages sets c.keep.
-func (c *cleaner) choosePages(memory []byte) bool {
+// choosePages sets c.keep. The pages from first to end do not count.
+func (c *cleaner) choosePages(memory []byte, first, end int) bool {
 	if c.keep == nil {
 		c.keep = make([]byte, len(memory)/pageSize)
 	}
@@ -64,6 +74,7 @@ func (c *cleaner) choosePages(memory []byte) bool {
 	if errno != 0 {
 		return false
 	}
+	clear(c.keep[first:end])
 	if bytes.Count(c.keep, []byte{1})*pageSize > maxResident {
 		clear(c.keep)
 		c.tasks = 0

@@ -5,6 +5,8 @@ import (
 	"testing"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
 func TestCleanerKeepsOnlyPagesInUse(t *testing.T) {
@@ -23,7 +25,7 @@ func TestCleanerKeepsOnlyPagesInUse(t *testing.T) {
 			}
 			memory[at] = 1
 		}
-		if !c.clear(memory) {
+		if !c.clear(memory, wasm.Range{}) {
 			t.Fatal("the cleaner failed")
 		}
 		return bytes.Count(c.keep, []byte{1}) * pageSize

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/internal/native"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/internal/vector"
 )
@@ -161,7 +162,7 @@ func (e *engine) run(r runRequest, report func(Result) error) error {
 	if err == nil {
 		err = report(result)
 	}
-	if err == nil && result.Status == OK && j.reset() {
+	if err == nil && result.Status == OK && j.reset(r.shared) {
 		e.kept = j
 	} else {
 		j.instance.close()
@@ -182,7 +183,7 @@ func (e *engine) jobFor(r runRequest) (*job, error) {
 	kind := instanceKind{module: m, code: code}
 	repeated := kind == e.last
 	e.last = kind
-	if j := e.kept; j != nil && repeated {
+	if j := e.kept; j != nil && repeated && uint64(len(r.shared)) >= j.weights.End-j.weights.Start {
 		e.kept = nil
 		return j, nil
 	}
@@ -204,7 +205,7 @@ func (e *engine) jobFor(r runRequest) (*job, error) {
 	if m.initial != nil {
 		m.initial.apply(instance)
 	}
-	if repeated && m.reusable { // a reset would be wasted on a module that runs only once
+	if m.adapted || repeated && m.reusable { // a reset would be wasted on a module that runs only once
 		j.prepareReset(m)
 	}
 	return j, nil
@@ -232,6 +233,7 @@ type job struct {
 	resetGlobals func(args ...uint64) (uint64, error)
 	initial      *initialState
 	cleaner      cleaner
+	weights      wasm.Range // set by reset
 }
 
 // The binary encodings of value types, from which signatures are built.

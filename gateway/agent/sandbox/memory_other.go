@@ -2,7 +2,11 @@
 
 package sandbox
 
-import "github.com/tetratelabs/wazero/experimental"
+import (
+	"github.com/tetratelabs/wazero/experimental"
+
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+)
 
 // newAllocator returns an allocator of linear memories on the Go heap.
 func newAllocator() experimental.MemoryAllocator {
@@ -33,4 +37,4 @@ func adviseHugePages([]byte) {}
 // cleaner cannot tell here which pages a task has used, so every task gets a new instance.
 type cleaner struct{}
 
-func (cleaner) clear([]byte) bool { return false }
+func (cleaner) clear([]byte, wasm.Range) bool { return false }

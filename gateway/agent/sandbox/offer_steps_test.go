@@ -87,7 +87,7 @@ func (m *stepMaker) arguments(code int) []int {
 	case 5:
 		return append(m.operands(2), m.upTo(40), m.upTo(140), m.oneOf(1, 1, 1, 3), m.oneOf(0, 0, 0, 1))
 	case 6:
-		sizes := []int{m.upTo(10), m.oneOf(m.upTo(12), m.upTo(700)), m.oneOf(1, 1, 1, 3)}
+		sizes := []int{m.upTo(10), m.oneOf(m.upTo(12), m.upTo(1500)), m.oneOf(1, 1, 1, 3)}
 		return slices.Concat([]int{m.IntN(5)}, m.operands(2), sizes, m.activation())
 	case 7:
 		return slices.Concat(m.operands(2), m.window(m.upTo(40)), []int{m.IntN(2), m.IntN(2)}, m.activation())

@@ -66,7 +66,10 @@ func (w *walk) advance() {
 	}
 }
 
-// gatherRow fills y with the elements of x that are stride words apart.
+// gatherRow fills y with the elements of x that are stride words apart. Inlined, its loop would not keep its
+// variables in registers.
+//
+//go:noinline
 func gatherRow(y, x []float32, at, stride int) {
 	if stride == 1 {
 		copy(y, x[at:])
@@ -91,21 +94,42 @@ func (o *copying) declare(s *step) {
 }
 
 func (o *copying) compute(s *step) bool {
+	planes := o.n
+	planes[inner-1] = 1
 	w := newWalk(&o.n, &o.xs, &o.ys)
-	n := int(o.n[inner])
-	xs := int(o.xs[inner])
-	ys := int(o.ys[inner])
-	for range size(o.n[:inner]...) {
-		if ys == 1 {
-			gatherRow(s.y[w.at[1]:][:n], s.x, w.at[0], xs)
-		} else {
-			for i := range n {
-				s.y[w.at[1]+i*ys] = s.x[w.at[0]+i*xs]
-			}
-		}
+	w.n = &planes
+	for range size(planes[:inner]...) {
+		o.copyPlane(s, w.at[0], w.at[1])
 		w.advance()
 	}
 	return true
+}
+
+// copyPlane copies along the two innermost axes. A transposition takes a few columns at a time, whose cache lines serve
+// many rows. That changes the order of the stores, so the rows of y must not overlap.
+func (o *copying) copyPlane(s *step, from, to int) {
+	n := int(o.n[inner])
+	xs := int(o.xs[inner])
+	ys := int(o.ys[inner])
+	block := n
+	if xs != 1 && ys == 1 && int(o.ys[inner-1]) >= n {
+		block = 64
+	}
+	for column := 0; column < n; column += block {
+		x := from + column*xs
+		y := to + column
+		for range o.n[inner-1] {
+			if ys == 1 {
+				gatherRow(s.y[y:][:min(block, n-column)], s.x, x, xs)
+			} else {
+				for i := range n {
+					s.y[y+i*ys] = s.x[x+i*xs]
+				}
+			}
+			x += int(o.xs[inner-1])
+			y += int(o.ys[inner-1])
+		}
+	}
 }
 
 // takeFirst is FIRST in elements.h. The four operators of arithmetic have the codes of vector.Operator there.

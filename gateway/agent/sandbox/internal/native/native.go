@@ -86,7 +86,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli) // CPUs have an instruction f
 // checksum covers the outputs of the step.
 func (s *step) checksum() (sum uint32) {
 	for _, r := range s.outputs {
-		sum = crc32.Update(sum, castagnoli, s.memory[planAt+4*r.start:planAt+4*r.end])
+		sum = crc32.Update(sum, castagnoli, s.memory[PlanAt+4*r.start:PlanAt+4*r.end])
 	}
 	return sum
 }

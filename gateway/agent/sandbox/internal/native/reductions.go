@@ -40,6 +40,24 @@ func (s *step) reduceRow(op vector.Operator, x []float32) float32 {
 	return apply(op, apply(op, all[0], all[2]), apply(op, all[1], all[3]))
 }
 
+// reduceLongRow is like reduceRow, but faster for an extreme. The order of the comparisons matters only for the sign of a
+// zero, and for a NaN that starts a lane.
+func (s *step) reduceLongRow(op vector.Operator, x []float32) float32 {
+	const width = 256
+	if op == vector.Add || len(x) < 2*width || s.hasNaN(x[:width]) {
+		return s.reduceRow(op, x)
+	}
+	all := s.buffer(0, width)
+	copy(all, x)
+	for part := range slices.Chunk(x, width) {
+		s.set.Combine(op, all[:len(part)], all, part)
+	}
+	if extreme := s.reduceRow(op, all); extreme != 0 {
+		return extreme
+	}
+	return s.reduceRow(op, x)
+}
+
 const mean = 1
 
 // reductions has the operators of the first reductions in elements.h.
@@ -59,7 +77,7 @@ func (o *reduce) declare(s *step) {
 
 func (o *reduce) compute(s *step) bool {
 	for i := range s.y {
-		s.y[i] = s.reduceRow(reductions[o.op], s.x[i*int(o.n):][:o.n])
+		s.y[i] = s.reduceLongRow(reductions[o.op], s.x[i*int(o.n):][:o.n])
 	}
 	if o.op == mean {
 		s.set.CombineScalar(vector.Divide, s.y, s.y, float32(o.n))

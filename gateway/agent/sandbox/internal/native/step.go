@@ -10,8 +10,8 @@ import (
 
 // The layout of the interpreter's memory in bytes; see memory.h and temporary.h.
 const (
-	planAt    = 4 << 20
-	zeroesAt  = planAt - 256<<10
+	PlanAt    = 4 << 20
+	zeroesAt  = PlanAt - 256<<10
 	productAt = zeroesAt + 4*(1024+slack)
 	tileAt    = productAt + 4*192*16 + 4*8*4
 	bandAt    = tileAt + 4*(6*6*64+1024)
@@ -85,10 +85,10 @@ var blank [productAt - zeroesAt]byte
 
 // attach checks the state on which all steps depend. An earlier step of a malformed plan may have damaged it.
 func (s *step) attach(memory []byte, stack uint32) bool {
-	if len(memory) < planAt+4*headWords || stack < stepStack || stack > zeroesAt {
+	if len(memory) < PlanAt+4*headWords || stack < stepStack || stack > zeroesAt {
 		return false
 	}
-	head := view[uint32](memory[planAt:])
+	head := view[uint32](memory[PlanAt:])
 	workAt := size(head[workWord])
 	total := size(head[totalWord])
 	if workAt < headWords || workAt+slack > total || total > min(len(head), tooLarge-1) {
@@ -104,7 +104,7 @@ func (s *step) attach(memory []byte, stack uint32) bool {
 // decode reads the step at an address in bytes, and reports whether it can be computed.
 func (s *step) decode(address uint32) bool {
 	constant := view[uint32](s.plan[:s.workAt])
-	at := int((address - planAt) / 4)
+	at := int((address - PlanAt) / 4)
 	if address%4 != 0 || at < headWords || at+2 > len(constant) {
 		return false
 	}
