@@ -2,13 +2,17 @@ package inferbench
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
+	"fmt"
 	"iter"
 	"math"
 	"math/rand/v2"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -37,8 +41,8 @@ func TestMain(m *testing.M) {
 }
 
 // BenchmarkNetworks runs the metered module of each network in the directory SHARDY_NETWORKS on
-// every engine. It reports the sandbox's least CPU time for one more sample, and the remaining time
-// of a chunk, which is mostly spent on loading the weights. All engines must give the same bits.
+// every engine, in turns with onnxruntime. It reports the medians of the sandbox's CPU time for one more sample, of its
+// ratio to onnxruntime's, and of the remaining time of a chunk. All engines must give the same bits.
 func BenchmarkNetworks(b *testing.B) {
 	dir := os.Getenv("SHARDY_NETWORKS")
 	if dir == "" {
@@ -51,6 +55,7 @@ func BenchmarkNetworks(b *testing.B) {
 	for _, file := range files {
 		b.Run(strings.TrimSuffix(filepath.Base(file), ".onnx"), func(b *testing.B) {
 			j := newJob(b, planNetwork(b, file))
+			j.file = file
 			for _, engine := range sandbox.Engines() {
 				b.Run(engine, func(b *testing.B) { j.measure(b, engine) })
 			}
@@ -99,6 +104,7 @@ func randomSample(p *plan.Plan) (sample []byte) {
 
 // A job is a network in the form in which a worker receives it.
 type job struct {
+	file           string
 	plan           *plan.Plan
 	module         []byte
 	shared         *sandbox.Shared
@@ -111,10 +117,9 @@ func newJob(b *testing.B, p *plan.Plan) *job {
 		b.Fatal(err)
 	}
 	j := &job{plan: p, sample: randomSample(p)}
-	settings := link.Settings{Memory: memory + 32<<20}
+	settings := link.Settings{Memory: memory + 128<<20}
 	if size := len(p.Bytes); size > kernel.MaxInside {
 		settings.Files = []link.File{{Name: kernel.File, Shared: uint32(size)}}
-		settings.Memory += uint64(size)
 		j.shared = &sandbox.Shared{Name: sha256.Sum256(p.Bytes), Size: uint64(size), Load: func(context.Context) iter.Seq2[[]byte, error] {
 			return func(yield func([]byte, error) bool) {
 				for part := range slices.Chunk(p.Bytes, 16<<20) {
@@ -139,6 +144,7 @@ func (j *job) measure(b *testing.B, engine string) {
 	clock := childClock(b)
 	run := func(samples int) (time.Duration, uint64) {
 		task := sandbox.Task{Module: name, Shared: j.shared, Input: bytes.Repeat(j.sample, samples), FuelLimit: sandbox.MaxFuel}
+		task.MaxOutput = 64 << 20
 		start := clock()
 		res := must(box.Run(b.Context(), task))(b)
 		took := clock() - start
@@ -150,17 +156,50 @@ func (j *job) measure(b *testing.B, engine string) {
 		}
 		return took, res.FuelUsed
 	}
-	short, long, fuel := time.Duration(math.MaxInt64), time.Duration(math.MaxInt64), uint64(0)
+	reference := startReference(b, j.file)
+	first, _ := run(1)
+	run(2)
+	var samples, ratios, chunks []float64
+	var fuel uint64
 	for b.Loop() {
+		empty, _ := run(0)
 		one, oneFuel := run(1)
 		more, moreFuel := run(1 + extraSamples)
-		short, long, fuel = min(short, one), min(long, more), (moreFuel-oneFuel)/extraSamples
+		perSample := (more - one).Seconds() / extraSamples
+		samples = append(samples, perSample)
+		ratios = append(ratios, perSample/reference())
+		chunks = append(chunks, max(empty.Seconds(), one.Seconds()-perSample))
+		fuel = (moreFuel - oneFuel) / extraSamples
 	}
-	perSample := (long - short) / extraSamples
 	b.ReportMetric(0, "ns/op")
-	b.ReportMetric(1000*perSample.Seconds(), "ms/sample")
-	b.ReportMetric(1000*(short-perSample).Seconds(), "ms/chunk")
+	b.ReportMetric(1000*first.Seconds(), "ms/first")
+	b.ReportMetric(1000*median(samples), "ms/sample")
+	b.ReportMetric(1000*median(chunks), "ms/chunk")
+	b.ReportMetric(median(ratios), "x-onnxruntime")
 	b.ReportMetric(100*float64(fuel)/float64(j.plan.Fuel()), "%-of-estimated-fuel")
+}
+
+func median(values []float64) float64 { return slices.Sorted(slices.Values(values))[len(values)/2] }
+
+// startReference returns a function that measures onnxruntime's CPU seconds for one sample.
+func startReference(b *testing.B, file string) func() float64 {
+	cmd := exec.Command(cmp.Or(os.Getenv("ONNX_PYTHON"), "python3"), "models.py", "time", file)
+	cmd.Stderr = os.Stderr
+	in := must(cmd.StdinPipe())(b)
+	out := must(cmd.StdoutPipe())(b)
+	if err := cmd.Start(); err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() {
+		if err := errors.Join(in.Close(), cmd.Wait()); err != nil {
+			b.Error(err)
+		}
+	})
+	return func() (seconds float64) {
+		must(fmt.Fprintln(in, extraSamples))(b)
+		must(fmt.Fscanln(out, &seconds))(b)
+		return seconds
+	}
 }
 
 // childClock returns a function that reads the CPU time of this process's only child.

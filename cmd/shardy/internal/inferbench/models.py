@@ -1,12 +1,13 @@
 """Exports the networks of the benchmark, and times onnxruntime on them.
 
     python models.py export DIRECTORY   # needs torch, torchvision, transformers and onnxruntime
-    python models.py time DIRECTORY     # needs only onnxruntime
+    python models.py time FILE          # needs only onnxruntime
 
 The weights are random, because they do not affect the speed.
 """
 
 import argparse
+import sys
 import time
 from pathlib import Path
 from typing import Any
@@ -139,11 +140,15 @@ def export_encoders(directory: Path) -> None:
     quantize_dynamic(directory / "minilm.onnx", directory / "minilm-int8.onnx")
 
 
-def fastest(file: Path, runs: int) -> float:
-    """Returns the least CPU time in seconds that onnxruntime needs for one sample."""
+def open_session(file: Path) -> Any:
     options = onnxruntime.SessionOptions()
     options.intra_op_num_threads = options.inter_op_num_threads = 1
-    session = onnxruntime.InferenceSession(file, options, providers=["CPUExecutionProvider"])
+    return onnxruntime.InferenceSession(file, options, providers=["CPUExecutionProvider"])
+
+
+def time_samples(file: Path) -> None:
+    """Prints the CPU seconds per sample for each line of standard input, which has a number of samples."""
+    session = open_session(file)
     random = np.random.default_rng(1)
     sample: dict[str, Any] = {}
     for port in session.get_inputs():
@@ -153,27 +158,25 @@ def fastest(file: Path, runs: int) -> float:
             sample[port.name] = np.ones((1, TOKENS), np.int64)
         else:
             sample[port.name] = random.standard_normal([1, *port.shape[1:]], np.float32)
-    times = []
-    for _ in range(runs):
-        start = time.process_time()
+    for line in sys.stdin:
         session.run(None, sample)
-        times.append(time.process_time() - start)
-    return min(times)
+        start = time.process_time()
+        for _ in range(int(line)):
+            session.run(None, sample)
+        print((time.process_time() - start) / int(line), flush=True)
 
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawTextHelpFormatter)
     parser.add_argument("action", choices=["export", "time"])
-    parser.add_argument("directory", type=Path)
-    parser.add_argument("--runs", type=int, default=20, help="number of runs per network")
+    parser.add_argument("path", type=Path)
     arguments = parser.parse_args()
     if arguments.action == "export":
-        arguments.directory.mkdir(parents=True, exist_ok=True)
-        export_image_models(arguments.directory)
-        export_encoders(arguments.directory)
-        return
-    for file in sorted(arguments.directory.glob("*.onnx")):
-        print(f"{file.stem}\t{1000 * fastest(file, arguments.runs):.1f} ms")
+        arguments.path.mkdir(parents=True, exist_ok=True)
+        export_image_models(arguments.path)
+        export_encoders(arguments.path)
+    else:
+        time_samples(arguments.path)
 
 
 if __name__ == "__main__":
