@@ -2,6 +2,8 @@ package cli
 
 import (
 	"bytes"
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -20,6 +22,10 @@ const tinyTokenizer = `{
 // padding is large, so that a result shows any use of it. The output "total" is the sum of the
 // vectors including padding, which only exact lengths get right.
 func tokenNetwork(length any, outputs ...string) []byte {
+	return tokenGraph(length, outputs...).Bytes()
+}
+
+func tokenGraph(length any, outputs ...string) onnxtest.Graph {
 	g := onnxtest.Graph{
 		Nodes: []onnxtest.Node{
 			{Op: "Gather", In: "words input_ids", Out: "a"},
@@ -39,7 +45,7 @@ func tokenNetwork(length any, outputs ...string) []byte {
 	for _, name := range outputs {
 		g.Outputs = append(g.Outputs, onnxtest.In(name))
 	}
-	return g.Bytes()
+	return g
 }
 
 // labelNetwork has no attention mask, and returns the larger of two sums over all tokens. Padding
@@ -100,12 +106,70 @@ func TestInferTexts(t *testing.T) {
 		}
 	}
 
-	t.Log("a table of positions that is not recognised by its name")
-	s.write("unnamed.onnx", bytes.ReplaceAll(tokenNetwork("length", "last_hidden_state"), []byte("position_embeddings"), []byte("table_of_ten_places")))
+	t.Log("a table of positions that is recognised neither by its name nor by its indices")
+	g := tokenGraph("length", "last_hidden_state")
+	g.Nodes[1].In = "position_embeddings hidden"
+	g.Nodes = slices.Insert(g.Nodes, 0, onnxtest.Node{Op: "Abs", In: "position_ids", Out: "hidden"})
+	s.write("unnamed.onnx", bytes.ReplaceAll(g.Bytes(), []byte("position_embeddings"), []byte("table_of_ten_places")))
 	const unnamed = "unnamed.onnx --pool mean --timeout 15m"
 	s.expect(t, 1, "sample 3 (line 3) fails in", textCommand(unnamed)...)
 	s.expect(t, 0, "\n1,5,2\n2,6,0\n4,6,0\n", textCommand(unnamed+" --max-failures 1")...)
 	s.expect(t, 0, means, textCommand(unnamed+" --max-tokens 10")...)
+
+	t.Log("unreadable and failing texts share one limit")
+	s.write("mixed.txt", []byte("\xff\n"+strings.Repeat("dog ", 20)+"\ncat"))
+	s.expect(t, 1, "sample 2 (line 2) fails in", textCommand(unnamed+" --input mixed.txt --max-failures 1")...)
+	s.expect(t, 0, "_1\n3,6,0\n", textCommand(unnamed+" --input mixed.txt --max-failures 2")...)
+}
+
+func TestInferPairs(t *testing.T) {
+	soaktest.SkipShort(t)
+	s := newTextScript(t)
+	s.step([]string{"workers", "compute"})
+	g := onnxtest.Graph{
+		Outputs: []onnxtest.Port{onnxtest.In("y")},
+		Nodes: []onnxtest.Node{
+			{Op: "Mul", In: "token_type_ids ten", Out: "a"}, {Op: "Add", In: "a input_ids", Out: "y"},
+		},
+		Weights: map[string]onnxtest.Tensor{"ten": onnxtest.Ints(10)},
+	}
+	for _, name := range []string{"input_ids", "token_type_ids"} {
+		g.Inputs = append(g.Inputs, onnxtest.Typed(name, onnx.Int64, "batch", "length"))
+	}
+	s.write("pairs.onnx", g.Bytes())
+	s.write("pairs.csv", []byte("passage,query\ndog dog dog dog,cat\n"))
+	s.write("pairs.jsonl", []byte(`{"passage": "dog dog dog dog", "query": "cat"}`))
+	for _, file := range []string{"pairs.csv", "pairs.jsonl"} {
+		s.expect(t, 0, "[[1,3,2,15,15,15,12]]",
+			textCommand("pairs.onnx --columns query,passage --max-tokens 7 --format json --input "+file)...)
+	}
+}
+
+func TestInferReadsTextConfiguration(t *testing.T) {
+	soaktest.SkipShort(t)
+	s := newTextScript(t)
+	s.step([]string{"workers", "compute"})
+	s.write("m/onnx/model.onnx", tokenNetwork("length", "last_hidden_state"))
+	const modules = `[{"type": "models.Transformer"}, {"type": "models.Pooling", "path": "p"}, {"type": "models.%s"}]`
+	s.write("m/modules.json", fmt.Appendf(nil, modules, "Normalize"))
+	s.write("m/p/config.json", []byte(`{"pooling_mode_cls_token": true, "pooling_mode_mean_tokens": false}`))
+	s.write("m/sentence_bert_config.json", []byte(`{"max_seq_length": 4, "do_lower_case": true}`))
+	s.write("tokenizer.json", []byte(strings.Replace(tinyTokenizer, "Lowercase", "NFC", 1)))
+	run := func(code int, want, flags string) {
+		t.Helper()
+		s.expect(t, code, want, textCommand("m/onnx/model.onnx --timeout 15m "+flags)...)
+	}
+	run(0, "\n1,0.6,0.8\n", "")
+	run(0, "\n1,5,2\n2,6,0\n3,9,-3\n", "--pool mean --normalize=false")
+	run(0, "at most 6 tokens (--max-tokens)", "--max-tokens 6 --pool none --format json")
+	run(2, "combine them with --pool", "--model-config none")
+	s.write("m/p/config.json", []byte(`{"pooling_mode": ["mean", "max"]}`))
+	run(4, `the pooling "mean and max" of`, "")
+	s.write("m/modules.json", fmt.Appendf(nil, modules, "Dense"))
+	run(4, `the module "Dense" of`, "")
+	run(0, `warning: the embeddings are computed without the module "Dense"`, "--pool mean")
+	s.write("m/modules.json", []byte("[{"))
+	run(2, "--model-config none", "")
 }
 
 func TestInferTextsRefusals(t *testing.T) {

@@ -2,21 +2,22 @@ package dataset
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"io"
 	"path/filepath"
+	"slices"
 	"strings"
-	"unicode/utf8"
-
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
 )
 
 // A Corpus is a file of texts: one per line, one per row of a table, or one per JSON document. Its
 // texts are read on demand.
 type Corpus struct {
 	Notes []string // what was assumed about the file's format
+	Texts int      // per sample: 1, or 2 for pairs
 
 	original *inputFile
 	in       *inputFile // in UTF-8
@@ -24,17 +25,20 @@ type Corpus struct {
 	start    position
 	readFrom func(position) textReader
 
-	count int
-	index []position // of every textsPerEntry-th text
+	count   int // without the skipped texts
+	skipped []SkippedSample
+	index   []position // of every textsPerEntry-th text
 }
 
 const textsPerEntry = 16
 
-// A textRecord is one text of a corpus.
+// A textRecord is one text or pair of a corpus.
 type textRecord struct {
-	text, id string
-	line     int
-	end      position
+	texts  []string
+	id     string
+	broken error // why the record cannot be used; the next one can still be read
+	line   int
+	end    position
 }
 
 // A textReader returns the next text, or io.EOF.
@@ -48,7 +52,7 @@ func OpenCorpus(name string, stdin io.Reader, o TableOptions) (*Corpus, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Corpus{original: file}
+	c := &Corpus{original: file, Texts: 1}
 	if err := c.open(o); err != nil {
 		return nil, errors.Join(err, c.Close())
 	}
@@ -72,12 +76,12 @@ func (c *Corpus) open(o TableOptions) (err error) {
 	extension := filepath.Ext(strings.TrimSuffix(strings.ToLower(c.in.name), ".gz"))
 	hasColumns := len(o.Columns) > 0 || o.IDColumn != "" || o.Header != ""
 	switch {
-	case len(o.Columns) > 1 || o.Decimal != "":
-		return inputErrorf("with --tokenizer, --columns must name one column of texts, and --decimal does not apply")
+	case len(o.Columns) > 2 || o.Decimal != "":
+		return inputErrorf("with --tokenizer, --columns must name one or two columns, and --decimal does not apply")
 	case extension == ".jsonl" || extension == ".ndjson" || extension == ".json" || hasColumns && bytes.HasPrefix(head[c.start.offset:], []byte("{")):
 		c.openDocuments(o)
 	case extension == ".csv" || extension == ".tsv" || hasColumns:
-		return c.openTable(head, extension == ".tsv", o)
+		return c.openTable(extension == ".tsv", o)
 	case bytes.Count(head, []byte("\r")) > 1 && !bytes.Contains(head, []byte("\n")):
 		return inputErrorf("the lines of %s end in carriage returns: save it with line feeds", c.in.name)
 	default:
@@ -89,8 +93,7 @@ func (c *Corpus) open(o TableOptions) (err error) {
 	return nil
 }
 
-// decodeCorpus decompresses a file and converts it from UTF-16, where either is necessary. Unlike
-// for a table, no other encoding is assumed, because a wrong guess would change the results.
+// decodeCorpus decompresses a file and converts it from UTF-16, where either is necessary.
 func decodeCorpus(in *inputFile) (*inputFile, error) {
 	in, err := decompress(in)
 	if err != nil {
@@ -102,7 +105,7 @@ func decodeCorpus(in *inputFile) (*inputFile, error) {
 		return nil, err
 	case bytes.HasPrefix(head, []byte("\xff\xfe\x00\x00")):
 	case bytes.HasPrefix(head, []byte("\xff\xfe")), bytes.HasPrefix(head, []byte("\xfe\xff")):
-		return in.derive(transform.NewReader(in.from(0), unicode.UTF16(unicode.LittleEndian, unicode.ExpectBOM).NewDecoder()))
+		return fromUTF16(in)
 	case bytes.HasPrefix(head, []byte(arrayMagic)), bytes.HasPrefix(head, []byte("PK\x03\x04")), bytes.HasPrefix(head, []byte("PAR1\x15")):
 	case bytes.Count(head, []byte{0}) <= len(head)/8: // UTF-16 without a byte-order mark has more
 		return in, nil
@@ -110,34 +113,55 @@ func decodeCorpus(in *inputFile) (*inputFile, error) {
 	return nil, inputErrorf("%s is not text in UTF-8, or in UTF-16 with a byte-order mark, which --tokenizer requires", in.name)
 }
 
-// Scan calls f with every text, in order, and adds the text's line to an error that f returns. It
-// must be called once, before [Corpus.Samples].
-func (c *Corpus) Scan(f func(text string) error) error {
+// Scan calls f with every text or pair, in order. It skips up to maxFailures that cannot be read or for which f returns
+// an error. It must be called once, before [Corpus.Samples].
+func (c *Corpus) Scan(ctx context.Context, maxFailures int, f func(texts []string) error) error {
 	at := c.start
-	for next := c.readFrom(at); ; c.count++ {
+	next := c.readFrom(at)
+	for ctx.Err() == nil {
 		r, err := next()
 		switch {
-		case errors.Is(err, io.EOF) && c.count == 0:
-			return inputErrorf("%s has no texts", c.in.name)
-		case errors.Is(err, io.EOF):
+		case errors.Is(err, io.EOF) && c.count > 0:
 			return nil
+		case errors.Is(err, io.EOF) && len(c.skipped) > 0:
+			return inputErrorf("no text can be read: %w", c.skipped[0].Reason)
+		case errors.Is(err, io.EOF):
+			return inputErrorf("%s has no texts", c.in.name)
 		case err != nil:
 			return err
-		case !utf8.ValidString(r.text) || !utf8.ValidString(r.id):
-			return c.invalidUTF8(r.line)
+		case r.broken == nil:
+			if err := f(r.texts); err != nil {
+				r.broken = fmt.Errorf("line %d: %w", r.line, err)
+			}
 		}
-		if err := f(r.text); err != nil {
-			return inputErrorf("%s: line %d: %w", c.in.name, r.line, err)
-		}
-		if c.count%textsPerEntry == 0 {
-			c.index = append(c.index, at)
+		if r.broken == nil {
+			if c.count%textsPerEntry == 0 {
+				c.index = append(c.index, at)
+			}
+			c.count++
+		} else if err := c.skip(r, maxFailures); err != nil {
+			return err
 		}
 		at = r.end
 	}
+	return ctx.Err()
 }
 
-func (c *Corpus) invalidUTF8(line int) error {
-	return inputErrorf("%s: line %d is not valid UTF-8: save the file as UTF-8", c.in.name, line)
+func (c *Corpus) skip(r textRecord, maxFailures int) error {
+	reason := fmt.Errorf("%s: %w", c.in.name, r.broken)
+	switch {
+	case maxFailures == 0:
+		return inputErrorf("%w (--max-failures N skips up to N such texts)", reason)
+	case len(c.skipped) == maxFailures:
+		return inputErrorf("more texts are broken than --max-failures %d allows: %w", maxFailures, reason)
+	}
+	c.skipped = append(c.skipped, SkippedSample{Reason: reason, index: c.count + len(c.skipped), line: r.line})
+	return nil
+}
+
+func (c *Corpus) isSkipped(line int) bool {
+	_, found := slices.BinarySearchFunc(c.skipped, line, func(s SkippedSample, line int) int { return s.line - line })
+	return found
 }
 
 // each calls f with count texts from first on.
@@ -145,6 +169,10 @@ func (c *Corpus) each(first, count int, f func(i int, r textRecord) error) error
 	next := c.readFrom(c.index[first/textsPerEntry])
 	for i := first - first%textsPerEntry; i < first+count; i++ {
 		r, err := next()
+		for err == nil && c.isSkipped(r.line) {
+			r, err = next()
+		}
+		err = cmp.Or(err, r.broken)
 		if err == nil && i >= first {
 			err = f(i, r)
 		}
@@ -157,11 +185,11 @@ func (c *Corpus) each(first, count int, f func(i int, r textRecord) error) error
 
 // Samples returns the texts as samples. The function encode appends the sample for text i, and must
 // be safe for concurrent use.
-func (c *Corpus) Samples(encode func(to []byte, i int, text string) ([]byte, error)) *Samples {
-	s := &Samples{Count: c.count, idColumn: c.idColumn}
+func (c *Corpus) Samples(encode func(to []byte, i int, texts []string) ([]byte, error)) *Samples {
+	s := &Samples{Count: c.count, Skipped: c.skipped, idColumn: c.idColumn}
 	s.Read = func(at, count int) (all []byte, err error) {
 		err = c.each(at, count, func(i int, r textRecord) (err error) {
-			all, err = encode(all, i, r.text)
+			all, err = encode(all, i, r.texts)
 			return err
 		})
 		return all, err

@@ -1,15 +1,22 @@
 package dataset
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 )
 
 // readCorpus returns each text of a file with its description, as the samples yield them one by one.
 func readCorpus(t testing.TB, name, content string, o TableOptions) (string, error) {
+	return readBrokenCorpus(t, name, content, o, 0)
+}
+
+// readBrokenCorpus is readCorpus with --max-failures. The tokenizer refuses the text "refused".
+func readBrokenCorpus(t testing.TB, name, content string, o TableOptions, maxFailures int) (string, error) {
 	path := filepath.Join(t.TempDir(), name)
 	if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
 		t.Fatal(err)
@@ -20,10 +27,19 @@ func readCorpus(t testing.TB, name, content string, o TableOptions) (string, err
 	}
 	defer c.Close()
 	var scanned []string
-	if err := c.Scan(func(text string) error { scanned = append(scanned, text); return nil }); err != nil {
+	err = c.Scan(t.Context(), maxFailures, func(texts []string) error {
+		if texts[0] == "refused" {
+			return errors.New("no tokens")
+		}
+		scanned = append(scanned, strings.Join(texts, "+"))
+		return nil
+	})
+	if err != nil {
 		return "", err
 	}
-	s := c.Samples(func(to []byte, _ int, text string) ([]byte, error) { return append(to, text...), nil })
+	s := c.Samples(func(to []byte, _ int, texts []string) ([]byte, error) {
+		return append(to, strings.Join(texts, "+")...), nil
+	})
 	var all strings.Builder
 	for i := range s.Count {
 		text, err := s.Read(i, 1)
@@ -53,10 +69,10 @@ var corpusCases = []struct {
 	{"a.tsv", "text\na, b\n", TableOptions{Header: "yes"}, `sample 1 (line 2): "a, b"`},
 	{"a.tsv", "id\ttext\n1\t\"a\n\"\"b\"\n", TableOptions{IDColumn: "id"}, `(line 2): "a\n\"b"`},
 	{"a.tsv", "id\ttext\n1\t\"a\"\n\n" + strings.Repeat("2\t5\" tall\r\n", 20), TableOptions{IDColumn: "id"}, `(line 2): "\"a\""; sample "2" (line 4): "5\" tall"`},
-	{"a.tsv", "id\ttext\n1\t\"a\nb\"c\n", TableOptions{IDColumn: "id"}, "line 3 has 1 cells"},
+	{"a.tsv", "id\ttext\n1\t\"a\nb\"c\n", TableOptions{IDColumn: "id"}, "line 3 has 1 value"},
 	{"a.txt", `{"text":"a"}`, TableOptions{}, "begins with a JSON object"},
 	{"a.csv", "id,text\n1,a\n", TableOptions{}, "name the column of texts with --columns"},
-	{"a.csv", "id,text\n1,a\n2,a,b\n", TableOptions{Columns: []string{"text"}}, "line 3 has 3 cells"},
+	{"a.csv", "id,text\n1,a\n2,a,b\n", TableOptions{Columns: []string{"text"}}, "line 3 has 3 values"},
 	{"a.csv", "text\na\n\nb\n", TableOptions{Header: "yes"}, "line 3 is blank"},
 	{"a.jsonl", `{"n":9007199254740993,"text":"a\nb"}` + "\n\n" + `{"n":"7","text":""}`, TableOptions{IDColumn: "n"}, `"9007199254740993" (line 1): "a\nb"; sample "7" (line 3): ""`},
 	{"a.jsonl", `{"body":"a","text":null}`, TableOptions{}, `line 1 has no string in a field "text"`},
@@ -75,6 +91,50 @@ func TestCorpus(t *testing.T) {
 	}
 }
 
+func TestTablesOfTextsAreReadLikeOtherTables(t *testing.T) {
+	for _, content := range []string{
+		"Export of May\n\nid,query,body\n7,a,café\n",
+		"Export of May;;\n;;\nid;query;body\n7;a;café\n",
+		"# written by a script\nid,query,body\n7,a,café\n",
+		"id,query,body\n7,a,café,\n",
+		"id,query,body,\r7,a,café\r",
+		"id,query,body\n,,\n7,a,café\n,,\n",
+		"id,query,body\n7,a,caf\xe9\n",
+		"ID, Body, Query\n7, \"café\", a\n",
+	} {
+		got, err := readCorpus(t, "a.csv", content, TableOptions{Columns: []string{"query", "body"}, IDColumn: "id"})
+		if err != nil || !strings.Contains(got, `: "a+café"`) || strings.Count(got, "sample ") != 1 {
+			t.Errorf("%q: got %s, %v", content, got, err)
+		}
+	}
+	got, err := readCorpus(t, "a.csv", "# Heading\nb\n", TableOptions{Header: "no"})
+	if !strings.HasPrefix(got, `sample 1 (line 1): "# Heading"`) {
+		t.Errorf("a text in Markdown: got %s, %v", got, err)
+	}
+}
+
+func TestBrokenTextsAreSkipped(t *testing.T) {
+	long := strings.Repeat("x", maxTextBytes+10_000)
+	for name, content := range map[string]string{
+		"a.txt":   "\xff\n" + strings.Repeat("é\n", 16) + long + "\nrefused\nlast",
+		"a.csv":   "text\na,b\n" + strings.Repeat("é\n", 16) + "\xff\n" + long + "\nlast",
+		"a.jsonl": "{\n" + strings.Repeat(`{"text":"é"}`+"\n", 16) + "{}\n\xff\n" + `{"text":"last"}`,
+	} {
+		var o TableOptions
+		if name == "a.csv" {
+			o.Header = "yes"
+		}
+		got, err := readBrokenCorpus(t, name, content, o, 3)
+		if !regexp.MustCompile(`^sample 2 .* sample 17 [^;]*; sample 20 [^;]*"last"`).MatchString(got) {
+			t.Errorf("%s: got %.900s, %v", name, got, err)
+		}
+		_, err = readBrokenCorpus(t, name, content, o, 2)
+		if err == nil || !strings.Contains(err.Error(), "than --max-failures 2 allows") {
+			t.Errorf("%s: got %v", name, err)
+		}
+	}
+}
+
 // FuzzCorpus checks that reading a text from the index gives what the scan saw.
 func FuzzCorpus(f *testing.F) {
 	for _, c := range corpusCases {
@@ -85,5 +145,8 @@ func FuzzCorpus(f *testing.F) {
 		_, _ = readCorpus(t, "a.csv", content, TableOptions{Columns: []string{"1"}, Header: "no"})
 		_, _ = readCorpus(t, "a.tsv", content, TableOptions{Columns: []string{"1"}, Header: "yes"})
 		_, _ = readCorpus(t, "a.jsonl", content, TableOptions{})
+		for _, name := range []string{"a.csv", "a.tsv", "a.jsonl"} {
+			_, _ = readBrokenCorpus(t, name, content, TableOptions{Columns: []string{"id", "text"}}, 5)
+		}
 	})
 }

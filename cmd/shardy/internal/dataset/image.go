@@ -25,7 +25,7 @@ type imageFile struct {
 }
 
 // ReadImages returns one sample per image file. names has the display name of each file. Up to
-// [ImageOptions.MaxFailures] files that cannot be read are left out, and listed in [ImageTarget.Skipped].
+// [ImageOptions.MaxFailures] files that cannot be read are left out, and listed in [Samples.Skipped].
 func (r *Reader) ReadImages(paths, names []string) (*Samples, error) {
 	list := imageList{maxFailures: r.Images.MaxFailures}
 	for i, path := range paths {
@@ -51,8 +51,9 @@ func (r *Reader) ReadImages(paths, names []string) (*Samples, error) {
 			return nil, err
 		}
 	}
-	t.files, t.Skipped = list.files, list.skipped
-	s := &Samples{Count: len(t.files), Images: t, Read: t.read}
+	t.files = list.files
+	slices.SortFunc(list.skipped, func(a, b SkippedSample) int { return a.index - b.index })
+	s := &Samples{Count: len(t.files), Images: t, Read: t.read, Skipped: list.skipped}
 	for _, f := range t.files {
 		s.names = append(s.names, f.name)
 	}
@@ -67,7 +68,7 @@ func (r *Reader) ReadImages(paths, names []string) (*Samples, error) {
 // An imageList has the files of a run that are not known to be broken.
 type imageList struct {
 	files       []imageFile
-	skipped     []error
+	skipped     []SkippedSample
 	maxFailures int
 }
 
@@ -81,7 +82,7 @@ func (l *imageList) filter(check func(*imageFile) error) error {
 			case err == nil:
 				kept = append(kept, files[i])
 			case len(l.skipped) < l.maxFailures:
-				l.skipped = append(l.skipped, err)
+				l.skipped = append(l.skipped, SkippedSample{Reason: err, index: files[i].index})
 			case l.maxFailures > 0:
 				return inputErrorf("more files are broken than --max-failures %d allows: %w", l.maxFailures, err)
 			default:
@@ -90,7 +91,7 @@ func (l *imageList) filter(check func(*imageFile) error) error {
 		}
 	}
 	if l.files = kept; len(kept) == 0 {
-		return inputErrorf("no image can be read: %w", l.skipped[0])
+		return inputErrorf("no image can be read: %w", l.skipped[0].Reason)
 	}
 	return nil
 }
@@ -122,7 +123,7 @@ func inParallel(n int, do func(i int) error) []error {
 func (t *ImageTarget) read(at, count int) ([]byte, error) {
 	samples := make([][]byte, count)
 	for _, err := range inParallel(count, func(i int) error {
-		return t.files[at+i].decode(func(m *raster.Image) { samples[i] = t.encode(t.canvas.Render(m)) })
+		return t.files[at+i].decode(func(m *raster.Image) { samples[i] = t.encode(t.canvasOf(at + i).Render(m)) })
 	}) {
 		if err != nil {
 			return nil, withSkipHint(err, len(t.files))

@@ -3,12 +3,15 @@ package dataset
 import (
 	"cmp"
 	"encoding/hex"
+	"fmt"
+	"image"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/modelconfig"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/raster"
 )
 
@@ -18,48 +21,164 @@ type ImageOptions struct {
 	Pixels, Colors, Fit, Background string
 	Mean, Deviation                 []float32 // in the order of the network's channels
 	MaxFailures                     int       // the number of broken files that may be skipped
-	Boxes                           bool      // use the defaults for a detector
+	Boxes                           bool      // the network is a detector
+	Lines                           bool      // the network reads lines of text
+	ToImages                        bool      // the results are written as images
+
+	// Config is from the model's files, and Family is usual for such a network. A flag takes precedence over Config,
+	// that over the model's metadata, and that over Family.
+	Config, Family modelconfig.Image
 }
 
-// configure sets the value range, channel order, fit and background from the options and the model's metadata.
+// configure sets the value range, channel order, fit and background, and records where each choice comes from.
 func (t *ImageTarget) configure(metadata map[string]string, o ImageOptions) (err error) {
-	switch colors := strings.ToLower(o.Colors); colors {
-	case "":
-		t.bgr = strings.HasPrefix(metadataValue(metadata, "Image.BitmapPixelFormat"), "bgr")
-	case "rgb", "bgr":
-		t.bgr = colors == "bgr"
-	default:
-		return inputErrorf("--colors %s: want rgb or bgr", o.Colors)
-	}
-	switch t.canvas.Fit = raster.Fit(o.Fit); {
-	case slices.Contains(raster.Fits, t.canvas.Fit):
-	case o.Fit != "":
-		return inputErrorf("--fit %s: want crop, stretch, pad, letterbox or imagenet", o.Fit)
-	case o.Boxes:
-		t.canvas.Fit = raster.Letterbox
-	case o.Pixels == "imagenet":
-		t.canvas.Fit = raster.ImageNet
-	default:
-		t.canvas.Fit = raster.Crop
-	}
-	if t.canvas.Background, err = parseBackground(o.Background); err != nil {
+	t.options = o
+	t.warnings = slices.Clone(o.Config.Warnings)
+	t.canvas.Background, err = parseBackground(o.Background)
+	if err != nil {
 		return err
 	}
-	ranges := map[string]string{"normalized_0_1": "0..1", "normalized_1_1": "-1..1", "nominalrange_0_255": "0..255"}
-	switch o.Pixels = cmp.Or(o.Pixels, ranges[metadataValue(metadata, "Image.NominalPixelRange")]); {
-	case o.Pixels != "":
-	case t.port.Type.Whole():
-		o.Pixels = "0..255"
-	case o.Mean != nil || o.Boxes:
-		o.Pixels = "0..1"
-	default:
-		return inputErrorf("the model does not specify its range of pixel values: set --pixels to 0..1, -1..1, 0..255 or imagenet (for torchvision models)")
+	sources := []modelconfig.Image{o.Config, fromMetadata(metadata), o.Family}
+	if err := cmp.Or(t.chooseFit(o), t.chooseColors(o, sources)); err != nil {
+		return err
 	}
+	return t.chooseValues(o, sources)
+}
+
+func fromMetadata(metadata map[string]string) modelconfig.Image {
+	ranges := map[string]string{"normalized_0_1": "0..1", "normalized_1_1": "-1..1", "nominalrange_0_255": "0..255"}
+	m := modelconfig.Image{Source: "metadata", Pixels: ranges[metadataValue(metadata, "Image.NominalPixelRange")]}
+	if strings.HasPrefix(metadataValue(metadata, "Image.BitmapPixelFormat"), "bgr") {
+		m.Colors = "bgr"
+	}
+	return m
+}
+
+func (t *ImageTarget) chooseFit(o ImageOptions) error {
+	c := &t.canvas
+	c.Filter = o.Config.Filter
+	source := "default"
+	switch {
+	case o.Fit != "":
+		c.Fit = raster.Fit(o.Fit)
+		source = "--fit"
+	case o.Config.Fit != "" && c.Size.X > 0:
+		c.Fit = o.Config.Fit
+		c.Scaled = o.Config.Scaled
+		source = o.Config.Source
+	case o.Family.Fit != "":
+		c.Fit = o.Family.Fit
+		source = o.Family.Source
+	case o.ToImages || c.Size.X == 0:
+		c.Fit = raster.Stretch
+	case o.Pixels == "imagenet":
+		c.Fit = raster.ImageNet
+	default:
+		c.Fit = raster.Crop
+	}
+	if !slices.Contains(raster.Fits, c.Fit) {
+		return inputErrorf("--fit %s: want crop, stretch, pad, letterbox or imagenet", o.Fit)
+	}
+	if want := o.Config.Size; want.X > 0 && want != c.Size {
+		t.warnings = append(t.warnings, fmt.Sprintf("%s is for images of %s, but the network receives %s",
+			o.Config.Source, formatSize(want), formatSize(c.Size)))
+		c.Scaled = image.Pt((c.Scaled.X*c.Size.X+want.X-1)/want.X, (c.Scaled.Y*c.Size.Y+want.Y-1)/want.Y)
+	}
+	fit := fmt.Sprintf("%s to %s", c.Fit, formatSize(c.Size))
+	if c.Scaled.X > 0 && c.Scaled != c.Size {
+		fit = fmt.Sprintf("%s to %s and keep the central %s", c.Fit, formatSize(c.Scaled), formatSize(c.Size))
+	}
+	t.choices = append(t.choices, fmt.Sprintf("%s (%s), %s", fit, source, c.Filter))
+	return nil
+}
+
+func (t *ImageTarget) chooseColors(o ImageOptions, sources []modelconfig.Image) error {
+	chosen := modelconfig.Image{Source: "default", Colors: "rgb"}
+	if o.Colors != "" {
+		chosen = modelconfig.Image{Source: "--colors", Colors: strings.ToLower(o.Colors)}
+	} else if i := slices.IndexFunc(sources, func(m modelconfig.Image) bool { return m.Colors != "" }); i >= 0 {
+		chosen = sources[i]
+	}
+	if chosen.Colors != "rgb" && chosen.Colors != "bgr" {
+		return inputErrorf("--colors %s: want rgb or bgr", o.Colors)
+	}
+	t.bgr = chosen.Colors == "bgr"
+	if t.canvas.Channels > 1 {
+		t.choices = append(t.choices, chosen.Colors+" ("+chosen.Source+")")
+	}
+	return nil
+}
+
+// valueSource returns the source of the range. A mean is relative to its range, so no other source supplies one.
+func (t *ImageTarget) valueSource(o ImageOptions, sources []modelconfig.Image) (modelconfig.Image, error) {
+	if o.Pixels != "" {
+		return modelconfig.Image{Source: "--pixels", Pixels: o.Pixels}, nil
+	}
+	for _, m := range sources {
+		assumed := m.Source == o.Family.Source
+		switch {
+		case m.Pixels == "":
+		case t.port.Type.Whole() && (assumed || m.Source == o.Config.Source): // Such a network normalises its input.
+		case assumed && (o.Mean != nil || o.Deviation != nil):
+		case assumed:
+			t.warnings = append(t.warnings, m.Warnings...)
+			return m, nil
+		default:
+			return m, nil
+		}
+	}
+	switch {
+	case t.port.Type.Whole():
+		return modelconfig.Image{Source: "default for integers", Pixels: "0..255"}, nil
+	case o.Mean != nil || o.Boxes:
+		return modelconfig.Image{Source: "default", Pixels: "0..1"}, nil
+	}
+	return modelconfig.Image{}, inputErrorf("the model does not specify its range of pixel values: " +
+		"set --pixels to 0..1, -1..1, 0..255 or imagenet (for torchvision models)")
+}
+
+func (t *ImageTarget) chooseValues(o ImageOptions, sources []modelconfig.Image) error {
+	m, err := t.valueSource(o, sources)
+	if err != nil {
+		return err
+	}
+	o.Pixels = m.Pixels
+	choice := "pixels " + m.Pixels
+	choose := func(flag string, given, configured []float32) []float32 {
+		values := given
+		if given != nil {
+			m.Source += ", --" + flag
+		} else {
+			values = t.inChannelOrder(configured)
+		}
+		if values != nil {
+			choice += fmt.Sprintf(", %s %v", flag, values)
+		}
+		return values
+	}
+	o.Mean = choose("mean", o.Mean, m.Mean)
+	o.Deviation = choose("std", o.Deviation, m.Deviation)
+	t.choices = append(t.choices, choice+" ("+m.Source+")")
 	if err := t.setNormalisation(o); err != nil {
 		return err
 	}
 	return t.checkWholeValues(o.Pixels)
 }
+
+// inChannelOrder converts values for red, green and blue to the network's order, or to one value if they are equal.
+func (t *ImageTarget) inChannelOrder(rgb []float32) []float32 {
+	if len(rgb) > 0 && slices.Min(rgb) == slices.Max(rgb) {
+		return rgb[:1]
+	}
+	values := slices.Clone(rgb)
+	if t.bgr {
+		slices.Reverse(values)
+	}
+	return values
+}
+
+// String describes how the images are prepared, and the source of each choice.
+func (t *ImageTarget) String() string { return strings.Join(t.choices, "; ") }
 
 // metadataValue looks up a key regardless of its case, and returns the value in lower case.
 func metadataValue(metadata map[string]string, key string) string {

@@ -11,15 +11,17 @@ import (
 
 // An ImageTarget converts the images of a run to the size, layout and value range that a network expects.
 type ImageTarget struct {
-	Skipped []error // has the reason for each file that is left out
-
 	files        []imageFile // one per sample
 	port         plan.Port
-	canvas       raster.Canvas
+	canvas       raster.Canvas // a side of 0 depends on the image
 	channelsLast bool
 	bgr          bool
 	deep         bool // some images have 16 bits, and the network's input can hold them
 	normalisation
+
+	options  ImageOptions
+	choices  []string // for String
+	warnings []string // about the choices
 }
 
 // normalisation maps black to low and white to low+span, and then standardises each channel.

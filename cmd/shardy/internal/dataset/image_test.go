@@ -15,6 +15,8 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/modelconfig"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/raster"
 )
 
 // pngRow returns a PNG file with one row of pixels. It has 16 bits if deep is set.
@@ -78,6 +80,7 @@ func networkValues(t *testing.T, s *Samples) (values []float64) {
 func TestImageValues(t *testing.T) {
 	two := pngRow(t, false, color.NRGBA{10, 20, 30, 255}, color.NRGBA{40, 50, 60, 255})
 	red, ink := pngRow(t, false, color.NRGBA{255, 0, 0, 255}), pngRow(t, false, color.NRGBA{}, color.NRGBA{A: 255})
+	yolo := ImageOptions{Boxes: true, Family: modelconfig.Image{Fit: raster.Letterbox}}
 	dark := pngRow(t, true, color.Gray16{200})
 	planes, dot, grey := []int{1, 3, 1, 2}, []int{1, 3, 1, 1}, []int{1, 1, 1, 1}
 	for name, c := range map[string]struct {
@@ -93,7 +96,7 @@ func TestImageValues(t *testing.T) {
 		"mean bgr":      {onnx.Float32, dot, ImageOptions{Pixels: "0..255", Colors: "bgr", Mean: []float32{1, 2, 3}}, [][]byte{red}, []float64{-1, -2, 252}},
 		"white":         {onnx.Float32, planes, ImageOptions{Pixels: "0..1"}, [][]byte{ink}, []float64{1, 0, 1, 0, 1, 0}},
 		"background":    {onnx.Uint8, planes, ImageOptions{Background: "#010203"}, [][]byte{ink}, []float64{1, 0, 2, 0, 3, 0}},
-		"detector":      {onnx.Float32, []int{1, 1, 2, 2}, ImageOptions{Boxes: true}, [][]byte{ink}, []float64{1, 0, 114.0 / 255, 114.0 / 255}},
+		"detector":      {onnx.Float32, []int{1, 1, 2, 2}, yolo, [][]byte{ink}, []float64{1, 0, 114.0 / 255, 114.0 / 255}},
 		"16 and 8 bits": {onnx.Float32, grey, ImageOptions{Pixels: "0..1"}, [][]byte{red, dark}, []float64{76.0 / 255, 200.0 / 65535}},
 		"uint16":        {onnx.Uint16, grey, ImageOptions{Pixels: "0..65535"}, [][]byte{dark}, []float64{200}},
 		"16 bits to 8":  {onnx.Uint8, grey, ImageOptions{}, [][]byte{dark}, []float64{1}},
@@ -137,8 +140,8 @@ func TestBrokenImagesAreSkipped(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := networkValues(t, s); !slices.Equal(got, []float64{255, 0}) || s.Name(0) != "b" || s.Name(1) != "d" || len(s.Images.Skipped) != 2 {
-		t.Errorf("got the values %v, the names %s and %s, and skipped %v", got, s.Name(0), s.Name(1), s.Images.Skipped)
+	if got := networkValues(t, s); !slices.Equal(got, []float64{255, 0}) || s.Name(0) != "b" || s.Name(1) != "d" || len(s.Skipped) != 2 {
+		t.Errorf("got the values %v, the names %s and %s, and skipped %v", got, s.Name(0), s.Name(1), s.Skipped)
 	}
 	for limit, want := range []string{"c is not an image", "than --max-failures 1 allows: a is corrupt"} {
 		if _, err := read(limit, files...); err == nil || !strings.Contains(err.Error(), want) {

@@ -59,6 +59,7 @@ func openSource(in *inputFile, table TableOptions) (src source, err error) {
 		err = spreadsheetError(in.name)
 	case raster.Format(head) != "":
 		src = imageSource{in}
+		_, err = CheckImage(in.Name(), in.name) // A sound must not get advice on the size of images.
 	default:
 		return openTable(in, head, table)
 	}
@@ -89,6 +90,12 @@ func decompress(in *inputFile) (*inputFile, error) {
 // no entry in given, and whose shape the file determines.
 func (in *Input) Shapes(inputs []onnx.Value, given map[string][]int) (map[string][]int, error) {
 	return in.source.shapes(inputs, given)
+}
+
+// IsImage reports whether the file is an image.
+func (in *Input) IsImage() bool {
+	_, ok := in.source.(imageSource)
+	return ok
 }
 
 // Close closes the file and removes its temporary files.

@@ -15,13 +15,16 @@ import (
 
 // ResultOptions configures a [ResultWriter].
 type ResultOptions struct {
-	Format      string // "csv", "tsv", "json", "npy" or "npz"; if empty, the extension of FileName decides
+	Format      string // "csv", "tsv", "json", "npy", "npz" or "png"; if empty, the extension of FileName decides
 	FileName    string // the name of the output file
 	Top         int    // the number of best classes per sample; 0 writes all numbers, and a negative value selects the default
 	ClassesFile string // a file with one class name or letter per line; may be empty unless Text is set
 	Text        bool   // decode each output as a line of text; see DecodeLine
 
 	Boxes *boxes.Decoder // if set, the outputs are written as the boxes that it finds, and ClassesFile is not read
+
+	Pixels   string // the value of --output-pixels
+	Operator string // computes the first output
 }
 
 // A ResultWriter formats the network's outputs for each sample as they arrive. Its exported fields
@@ -32,8 +35,11 @@ type ResultWriter struct {
 	PaddedCount int // number of results including the padding that follows the last sample
 	// Skipped lists, in ascending order, the samples that have no result.
 	Skipped []int
+	// PNG is nil unless that is the format.
+	PNG *PNGWriter
 
 	ports   []plan.Port
+	portsOf func(sample int) []plan.Port // nil if all samples have the same
 	samples *Samples
 	layout  layout // nil until Begin, unless an option selects one
 	// defaultTop is set if the user has not chosen between the best class and all scores.
@@ -69,6 +75,12 @@ func NewResultWriter(outputs []plan.Port, o ResultOptions) (r *ResultWriter, err
 		return nil, err
 	}
 	switch {
+	case r.Format == "png" && (o.Boxes != nil || o.Text || o.Top > 0 || o.ClassesFile != ""):
+		err = inputErrorf("--boxes, --text, --top and --classes require the csv or json format")
+	case r.Format == "png":
+		r.PNG, err = newPNGWriter(outputs, o)
+	case o.Pixels != "":
+		err = inputErrorf("--output-pixels requires the png format")
 	case o.Boxes != nil && r.writesArrays():
 		err = inputErrorf("--boxes requires the csv or json format")
 	case o.Boxes != nil:
@@ -94,28 +106,48 @@ func NewResultWriter(outputs []plan.Port, o ResultOptions) (r *ResultWriter, err
 // unwrittenExtensions are the extensions of common formats that a user may expect, but that this
 // package does not write.
 var unwrittenExtensions = strings.Fields("7z arrow avro bin bz2 db feather gz h5 hdf5 html jpeg jpg mat msgpack ods onnx orc " +
-	"parquet pb pdf pickle pkl png pq pt pth rds safetensors sqlite tar tgz tif tiff wav webp xls xlsx xml xz yaml yml zip zst")
+	"parquet pb pdf pickle pkl pq pt pth rds safetensors sqlite tar tgz tif tiff wav webp xls xlsx xml xz yaml yml zip zst")
 
 func resultFormat(o ResultOptions) (string, error) {
-	formats := []string{"csv", "tsv", "json", "npy", "npz"}
+	formats := []string{"csv", "tsv", "json", "npy", "npz", "png"}
 	extension := strings.TrimPrefix(strings.ToLower(filepath.Ext(o.FileName)), ".")
 	switch {
 	case slices.Contains(formats, cmp.Or(o.Format, extension)):
 		return cmp.Or(o.Format, extension), nil
 	case o.Format != "":
-		return "", inputErrorf("--format %s: want csv, tsv, json, npy or npz", o.Format)
+		return "", inputErrorf("--format %s: want csv, tsv, json, npy, npz or png", o.Format)
 	case extension == "jsonl" || extension == "ndjson":
 		return "json", nil
 	case slices.Contains(unwrittenExtensions, extension):
-		return "", inputErrorf("--output %s: results cannot be written as .%s: use .csv, .tsv, .jsonl, .npy or .npz, or set --format", o.FileName, extension)
+		return "", inputErrorf("--output %s: results cannot be written as .%s: "+
+			"use .csv, .tsv, .jsonl, .npy, .npz or .png, or set --format", o.FileName, extension)
 	}
 	return "csv", nil
 }
 
-// IsJSON reports whether the options select the only format that holds outputs of varying shape.
+// IsJSON reports whether the options select the only format that holds any output of varying shape.
 func (o ResultOptions) IsJSON() bool {
 	format, err := resultFormat(o)
 	return err == nil && format == "json"
+}
+
+// IsPNG reports whether the options select images.
+func (o ResultOptions) IsPNG() bool {
+	format, err := resultFormat(o)
+	return err == nil && format == "png"
+}
+
+// VaryShapes says that the shapes of the outputs differ between samples. It must be called before Begin, and refuses a
+// format that cannot hold them.
+func (r *ResultWriter) VaryShapes(portsOf func(sample int) []plan.Port) error {
+	_, isLine := r.layout.(lineLayout)
+	if !isLine && r.PNG == nil && (r.Format != "json" || r.layout != nil) {
+		return inputErrorf("the shapes of the outputs depend on the size of each image: " +
+			"write all values with --format json or png, decode them with --text, or fix the --size")
+	}
+	r.portsOf = portsOf
+	r.defaultTop = false
+	return nil
 }
 
 func (r *ResultWriter) writesArrays() bool { return r.Format == "npy" || r.Format == "npz" }
@@ -145,7 +177,7 @@ func (r *ResultWriter) CheckSkipping() error {
 // those given to [NewResultWriter]. It must be called before Write.
 func (r *ResultWriter) Begin(s *Samples, ports []plan.Port) {
 	r.samples, r.ports = s, ports
-	r.splitter = NewSplitter(ports, r.writeNext)
+	r.resetSplitter()
 	if l, ok := r.layout.(*boxLayout); ok {
 		l.samples = s
 	}
@@ -163,21 +195,35 @@ func (r *ResultWriter) Reset(out io.Writer) error {
 	err := r.Close()
 	r.Out = out
 	r.sink = nil
-	r.skipped = 0
 	r.written = 0
-	r.splitter = NewSplitter(r.ports, r.writeNext)
+	r.resetSplitter()
 	return err
 }
 
 // Write consumes the outputs of the chunks, which must be written in order.
 func (r *ResultWriter) Write(data []byte) (int, error) { return r.splitter.Write(data) }
 
-// writeNext writes the result at the given position in the stream.
-func (r *ResultWriter) writeNext(position int, outputs []Tensor) error {
+func (r *ResultWriter) resetSplitter() {
+	r.skipped = 0
+	r.splitter = NewSplitter(r.ports, r.writeNext)
+	if r.portsOf != nil {
+		r.splitter.portsOf = func(position int) []plan.Port {
+			return r.portsOf(min(r.sampleAt(position), r.samples.Count-1)) // writeNext refuses a surplus result.
+		}
+	}
+}
+
+// sampleAt returns the sample whose result has the given position in the stream. Positions must not decrease.
+func (r *ResultWriter) sampleAt(position int) int {
 	for r.skipped < len(r.Skipped) && r.Skipped[r.skipped] == position+r.skipped {
 		r.skipped++
 	}
-	switch i := position + r.skipped; {
+	return position + r.skipped
+}
+
+// writeNext writes the result at the given position in the stream.
+func (r *ResultWriter) writeNext(position int, outputs []Tensor) error {
+	switch i := r.sampleAt(position); {
 	case i < r.samples.Count:
 		return r.WriteResult(i, outputs)
 	case i < r.PaddedCount:
@@ -211,6 +257,8 @@ func (r *ResultWriter) openSink() (err error) {
 		r.sink, err = newNPYSink(r.buffered, r.ports[0], r.samples)
 	case "npz":
 		r.sink, err = newNPZSink(r.buffered, r.ports, r.samples, r.Skipped)
+	case "png":
+		r.sink = r.PNG.open(r.buffered)
 	case "json":
 		r.sink = newJSONSink(r.buffered, r.layout, r.samples)
 	default:

@@ -182,7 +182,7 @@ func (z *npzSink) finish() error {
 			return err
 		}
 	}
-	if s := z.samples; s.idColumn != "" || s.names != nil || len(z.skipped) > 0 {
+	if s := z.samples; s.idColumn != "" || s.names != nil || len(z.skipped)+len(s.Skipped) > 0 {
 		if err := z.writeNames(); err != nil {
 			return err
 		}

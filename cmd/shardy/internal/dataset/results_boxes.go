@@ -28,11 +28,12 @@ type detection struct {
 
 // original returns the size of sample i and its placement on the network's input. An array has the size of that input.
 func (l *boxLayout) original(i int) (image.Point, raster.Placement) {
-	size, fit := l.decoder.Size(), raster.Stretch
 	if t := l.samples.Images; t != nil {
-		size, fit = t.files[i].header.Size, t.canvas.Fit
+		size := t.files[i].header.Size
+		return size, t.canvas.Place(size)
 	}
-	return size, fit.Place(size, l.decoder.Size())
+	size := l.decoder.Size()
+	return size, raster.Stretch.Place(size, size)
 }
 
 func (l *boxLayout) detections(i int, outputs []Tensor) ([]detection, error) {

@@ -94,7 +94,7 @@ func TestResultsOfVariableShapeAndRefusals(t *testing.T) {
 		{classifier[1:2], ResultOptions{Top: 5}, littleEndian([]float32{float32(math.NaN()), -1}), "1,'=a,-1\n1,z,NaN\n"},
 		{classifier, ResultOptions{FileName: "a.npy"}, "", "use an .npz file"},
 		{classifier, ResultOptions{FileName: "a.parquet"}, "", "cannot be written as .parquet"},
-		{classifier, ResultOptions{Format: "xml"}, "", "want csv, tsv, json, npy or npz"},
+		{classifier, ResultOptions{Format: "xml"}, "", "want csv, tsv, json, npy, npz or png"},
 	} {
 		got, err := writeResults(c.ports, &Samples{Count: 1}, c.options, c.stream)
 		if err != nil {

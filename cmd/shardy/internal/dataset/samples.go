@@ -2,6 +2,7 @@ package dataset
 
 import (
 	"fmt"
+	"sort"
 	"strconv"
 )
 
@@ -13,20 +14,28 @@ type Samples struct {
 	names       []string // display names; if nil, samples are numbered from 1
 	// Read returns count samples, starting at index at, encoded as workers receive them. It is safe
 	// for concurrent use.
-	Read   func(at, count int) ([]byte, error)
-	Images *ImageTarget // nil unless the samples are images
-	Notes  []string     // warnings about ignored parts of the input
+	Read    func(at, count int) ([]byte, error)
+	Images  *ImageTarget    // nil unless the samples are images
+	Notes   []string        // warnings about ignored parts of the input
+	Skipped []SkippedSample // in the order of the input; Count does not include them
 
 	// origin returns the line and the id of sample i. It is nil unless the samples are lines of a file.
 	origin   func(i int) (line int, id string, err error)
 	idColumn string // the heading of the ids; empty if the samples have none
 }
 
+// A SkippedSample is an image or a text that cannot be read.
+type SkippedSample struct {
+	Reason error
+	index  int // in the input
+	line   int // 0 for an image
+}
+
 // Name returns the name of sample i for messages: its id, its file name or its number.
 func (s *Samples) Name(i int) string {
 	name, err := s.resultName(i)
 	if err != nil {
-		return strconv.Itoa(i + 1)
+		return strconv.Itoa(s.inputIndex(i) + 1)
 	}
 	return name
 }
@@ -40,24 +49,16 @@ func (s *Samples) resultName(i int) (string, error) {
 	case s.names != nil:
 		return s.names[i], nil
 	}
-	return strconv.Itoa(i + 1), nil
+	return strconv.Itoa(s.inputIndex(i) + 1), nil
 }
 
-// inputIndex returns the index of sample i in the input, in which skipped images count too.
+// inputIndex returns the index of sample i in the input, in which skipped samples count too.
 func (s *Samples) inputIndex(i int) int {
-	if s.Images != nil {
-		return s.Images.files[i].index
-	}
-	return i
+	return i + sort.Search(len(s.Skipped), func(k int) bool { return s.Skipped[k].index-k > i })
 }
 
-// inputCount returns the number of samples in the input, including skipped images.
-func (s *Samples) inputCount() int {
-	if s.Images != nil {
-		return s.Count + len(s.Images.Skipped)
-	}
-	return s.Count
-}
+// inputCount returns the number of samples in the input, including skipped ones.
+func (s *Samples) inputCount() int { return s.Count + len(s.Skipped) }
 
 // Describe identifies sample i so that a user can find it in the input, for example as
 // `sample "A17" (line 5)`, "sample 4 (line 5)" or "sample 4".

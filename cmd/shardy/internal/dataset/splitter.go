@@ -24,6 +24,7 @@ type Splitter struct {
 	partial []byte // the start of an incomplete result
 	next    int
 	handle  func(i int, outputs []Tensor) error
+	portsOf func(i int) []plan.Port // if not nil, it gives the ports of result i, which differ only in their shapes
 }
 
 // NewSplitter returns a splitter that calls handle with the index of each result and one tensor per
@@ -73,6 +74,10 @@ func (s *Splitter) decode(data []byte) (int, error) {
 	at := 0
 	for i := range s.outputs {
 		t := &s.outputs[i]
+		if s.portsOf != nil {
+			t.Port = s.portsOf(s.next)[i]
+			t.Dims = t.Port.Dims
+		}
 		if t.Port.Variable {
 			n, err := t.decodeShape(data[at:])
 			if n == 0 {

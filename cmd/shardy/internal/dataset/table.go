@@ -34,19 +34,24 @@ func (o TableOptions) CheckUnused(name string) error {
 	return nil
 }
 
-// namesColumns reports whether an option refers to a column by name, which implies a header.
-func (o TableOptions) namesColumns() bool {
-	isName := func(s string) bool { return !positionRange.MatchString(s) }
-	return o.IDColumn != "" && isName(o.IDColumn) || slices.ContainsFunc(o.Columns, isName)
+// namedColumns returns the columns to which the options refer by name, which implies a header.
+func (o TableOptions) namedColumns() (named []tableInput) {
+	for _, s := range append([]string{o.IDColumn}, o.Columns...) {
+		if s != "" && !positionRange.MatchString(s) {
+			named = append(named, tableInput{name: s, width: 1})
+		}
+	}
+	return named
 }
 
 // tableSource is a text file with one sample per row.
 type tableSource struct {
-	in        *inputFile // in UTF-8
-	options   TableOptions
-	delimiter rune
-	sample    []record // the first records
-	notes     []string
+	in      *inputFile // in UTF-8
+	options TableOptions
+	dialect
+	texts  bool     // the cells are texts for a tokenizer
+	sample []record // the first records
+	notes  []string
 }
 
 func openTable(original *inputFile, head []byte, o TableOptions) (source, error) {
@@ -66,7 +71,7 @@ func openTable(original *inputFile, head []byte, o TableOptions) (source, error)
 	}
 	var start position
 	t.delimiter, start = detectDelimiter(in, head)
-	t.sample, err = newRecordReader(in, t.delimiter, start).sample()
+	t.sample, err = newRecordReader(in, t.dialect, start).sample()
 	return t, err
 }
 
@@ -86,7 +91,7 @@ func (t *tableSource) form(inputs []tableInput) (f tableForm, err error) {
 	} else {
 		f.columns = &columnSet{width: t.widthWithoutHeader(f.samples, inputs)}
 	}
-	if err := f.checkWidth(&f.samples[0]); err != nil {
+	if err := f.checkWidth(&f.samples[0]); err != nil && !t.texts { // A row of texts may be skipped.
 		return f, inputErrorf("%s: %w", t.in.name, err)
 	}
 	if f.assignment, err = f.columns.assign(inputs, t.options); err != nil {
@@ -175,7 +180,7 @@ func (t *tableSource) samples(r *Reader) (*Samples, error) {
 	if err != nil {
 		return nil, err
 	}
-	rows := &tableRows{tableForm: f, in: t.in, delimiter: t.delimiter}
+	rows := &tableRows{tableForm: f, in: t.in, dialect: t.dialect}
 	for _, p := range r.Inputs {
 		rows.encoders = append(rows.encoders, newCellEncoder(p, decimalMark(t.options.Decimal)))
 	}
@@ -183,13 +188,18 @@ func (t *tableSource) samples(r *Reader) (*Samples, error) {
 	if err := scan.run(); err != nil {
 		return nil, err
 	}
-	s := &Samples{Count: rows.count, Read: rows.read, origin: rows.origin}
+	s := &Samples{Count: rows.count, Read: rows.read, origin: rows.origin, idColumn: f.idHeading()}
 	s.Notes = slices.Concat(t.notes, t.topNotes(f.tableTop), f.assignment.notes, scan.notes())
-	if f.id >= 0 {
-		if f.header != nil {
-			s.idColumn = f.columns.names[f.id]
-		}
-		s.idColumn = cmp.Or(s.idColumn, "sample")
-	}
 	return s, nil
+}
+
+// idHeading returns the heading of the ids in the results, or "" if the samples have none.
+func (f *tableForm) idHeading() string {
+	switch {
+	case f.id < 0:
+		return ""
+	case f.header == nil:
+		return "sample"
+	}
+	return cmp.Or(f.columns.names[f.id], "sample")
 }

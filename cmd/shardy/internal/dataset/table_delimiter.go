@@ -26,7 +26,8 @@ func detectDelimiter(in *inputFile, head []byte) (delimiter rune, start position
 	delimiter = ','
 	best := 0
 	for _, candidate := range []rune{'\t', ';', ',', '|', blanks} {
-		records, _ := newRecordReader(in, candidate, start).sample() // a wrong delimiter can misplace quotes
+		// A wrong delimiter can misplace quotes.
+		records, _ := newRecordReader(in, dialect{delimiter: candidate}, start).sample()
 		switch {
 		case candidate == ',' && isColumnOfDecimalCommas(records):
 			return ';', start

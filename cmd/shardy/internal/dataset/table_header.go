@@ -34,10 +34,16 @@ type tableTop struct {
 
 // findTop separates titles, comments and the header from the samples.
 func (t *tableSource) findTop(inputs []tableInput) (top tableTop, err error) {
+	named := t.options.namedColumns()
+	if named != nil {
+		inputs = named // These names identify the header.
+	}
+	// Without a header, a comment cannot be told from a text that begins with a heading in Markdown.
+	hasComments := !t.texts || t.options.Header != "no"
 	records := t.sample
 	var comment *record
 	width, _ := commonWidth(slices.DeleteFunc(slices.Clone(records), isComment))
-	for len(records) > 0 && isComment(records[0]) {
+	for hasComments && len(records) > 0 && isComment(records[0]) {
 		if r := records[0]; t.delimiter != blanks && width > 1 && len(r.cells) == width && slices.ContainsFunc(r.cells, isNumber) {
 			break // a sample whose first cell begins with "#"
 		}
@@ -58,7 +64,7 @@ func (t *tableSource) findTop(inputs []tableInput) (top tableTop, err error) {
 		top.header = &record{cells: slices.Clone(comment.cells), line: comment.line}
 		top.header.cells[0] = strings.TrimPrefix(comment.cells[0], commentPrefix)
 		top.skipped--
-	case kind == headerRow || t.options.Header == "yes" || t.options.namesColumns():
+	case kind == headerRow || t.options.Header == "yes" || named != nil:
 		top.header, records = &records[0], records[1:]
 	case kind == unclearRow:
 		return top, inputErrorf("%s: line %d (%s) may be a header or a sample: set --header to yes or no", t.in.name, records[0].line, listNames(records[0].cells))

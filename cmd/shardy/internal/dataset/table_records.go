@@ -45,25 +45,37 @@ func filledWidth(cells []string) int {
 	return n
 }
 
+// A dialect says how the lines of a table are divided into cells.
+type dialect struct {
+	delimiter  rune
+	unquoted   bool // a quote is an ordinary character
+	keepSpaces bool // the spaces after a delimiter belong to the cell
+}
+
 // A recordReader reads the records of a table from a given position.
 type recordReader struct {
+	dialect
 	name   string
 	source *lineEndReader
-	csv    *csv.Reader   // nil if the delimiter is blanks
-	lines  *bufio.Reader // nil unless the delimiter is blanks
+	csv    *csv.Reader   // nil if the table has no quotes
+	lines  *bufio.Reader // nil unless csv is
 	origin position
 	next   position
 }
 
-func newRecordReader(in *inputFile, delimiter rune, at position) *recordReader {
-	r := &recordReader{name: in.name, source: &lineEndReader{from: bufio.NewReader(in.from(at.offset))}, origin: at, next: at}
-	if delimiter == blanks {
+func newRecordReader(in *inputFile, d dialect, at position) *recordReader {
+	source := &lineEndReader{from: bufio.NewReader(in.from(at.offset)), keepReturns: d.unquoted}
+	r := &recordReader{dialect: d, name: in.name, source: source, origin: at, next: at}
+	if d.delimiter == blanks || d.unquoted {
 		r.lines = bufio.NewReader(r.source)
 		return r
 	}
 	r.csv = csv.NewReader(r.source)
+	r.csv.Comma = d.delimiter
+	r.csv.FieldsPerRecord = -1
+	r.csv.ReuseRecord = true
 	// Trimming would also remove the tabs around an empty cell.
-	r.csv.Comma, r.csv.FieldsPerRecord, r.csv.TrimLeadingSpace, r.csv.ReuseRecord = delimiter, -1, delimiter != '\t', true
+	r.csv.TrimLeadingSpace = d.delimiter != '\t' && !d.keepSpaces
 	return r
 }
 
@@ -75,7 +87,7 @@ func (r *recordReader) read() (rec record, err error) {
 		if r.csv != nil {
 			rec.cells, rec.line, err = r.readCSV()
 		} else {
-			rec.cells, rec.line, err = r.readBlanks()
+			rec.cells, rec.line, err = r.readUnquoted()
 		}
 	}
 	if e, ok := errors.AsType[*csv.ParseError](err); ok {
@@ -102,12 +114,16 @@ func (r *recordReader) readCSV() (cells []string, line int, err error) {
 	return cells, r.origin.lines + line, nil
 }
 
-func (r *recordReader) readBlanks() (cells []string, line int, err error) {
+func (r *recordReader) readUnquoted() (cells []string, line int, err error) {
 	text, err := r.lines.ReadString('\n')
 	if err != nil && (text == "" || !errors.Is(err, io.EOF)) {
 		return nil, 0, err
 	}
 	r.next = position{r.next.offset + int64(len(text)), r.next.lines + 1}
+	text = strings.TrimSuffix(strings.TrimSuffix(text, "\n"), "\r")
+	if r.delimiter != blanks && text != "" {
+		return strings.Split(text, string(r.delimiter)), r.next.lines, nil
+	}
 	if cells = strings.Fields(text); len(cells) > 1 && cells[0] == "#" {
 		cells = cells[1:]
 		cells[0] = commentPrefix + cells[0]
@@ -141,6 +157,7 @@ var errLongRecord = fmt.Errorf("a row is longer than %d MiB: check for an unclos
 // change offsets.
 type lineEndReader struct {
 	from        *bufio.Reader
+	keepReturns bool // without quotes, a carriage return in a text cannot be told from the end of a line
 	quoted      bool
 	sinceRecord int // bytes read since the reader's user has reset this field
 }
@@ -155,7 +172,7 @@ func (r *lineEndReader) Read(p []byte) (int, error) {
 		switch {
 		case c == '"':
 			r.quoted = !r.quoted
-		case c == '\r' && !r.quoted:
+		case c == '\r' && !r.quoted && !r.keepReturns:
 			following := p[i+1 : n]
 			if len(following) == 0 {
 				following, _ = r.from.Peek(1) // the next Read returns the error again

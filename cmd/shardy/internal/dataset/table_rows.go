@@ -15,11 +15,11 @@ const indexIntervalBytes = 64 << 10
 // tableRows gives random access to the samples of a table, after a [tableScan] has indexed them.
 type tableRows struct {
 	tableForm
-	in        *inputFile
-	delimiter rune
-	encoders  []*cellEncoder // of each input
-	count     int
-	index     []indexEntry
+	in *inputFile
+	dialect
+	encoders []*cellEncoder // of each input; nil for texts, whose rows a Corpus checks and reads
+	count    int
+	index    []indexEntry
 
 	mu      sync.Mutex  // guards the fields below
 	cached  int         // the first sample in origins
@@ -79,7 +79,7 @@ func (t *tableRows) entryOf(sample int) int {
 // each calls f with the records of the samples from first to end-1.
 func (t *tableRows) each(first, end int, f func(*record) error) error {
 	entry := t.index[t.entryOf(first)]
-	records := newRecordReader(t.in, t.delimiter, entry.at)
+	records := newRecordReader(t.in, t.dialect, entry.at)
 	for sample := entry.sample; sample < end; {
 		r, err := records.read()
 		if err == nil && r.isEmpty() {

@@ -37,7 +37,7 @@ func (t *tally) add(r *record, column int) {
 
 func (s *tableScan) run() error {
 	s.allInputs = s.columns.except(slices.Concat(s.inputs...)...) == nil
-	records := newRecordReader(s.in, s.delimiter, s.samples[0].start)
+	records := newRecordReader(s.in, s.dialect, s.samples[0].start)
 	for {
 		r, err := records.read()
 		if errors.Is(err, io.EOF) {
@@ -63,13 +63,18 @@ func (s *tableScan) add(r *record) (err error) {
 	}
 	if s.empty.count > 0 && s.allInputs {
 		// Spreadsheets write such rows as spacing, and pandas for a sample without values.
-		return fmt.Errorf("line %d has only delimiters, and may be a sample of missing values: write NA there or remove the line", s.empty.first.line)
+		return fmt.Errorf("line %d has only delimiters, and may be a sample of missing values: "+
+			"write %s there or remove the line", s.empty.first.line, s.placeholder())
 	}
 	if s.columns.width == 1 && r.followsBlankLine() && (s.count > 0 || s.header != nil) {
-		return fmt.Errorf("line %d is blank, which in a table of one column may be a missing value: write NA there or remove the line", r.start.lines+1)
+		return fmt.Errorf("line %d is blank, which in a table of one column may be a missing value: "+
+			"write %s there or remove the line", r.start.lines+1, s.placeholder())
 	}
-	if s.buffer, err = s.appendSample(s.buffer[:0], r); err != nil {
-		return err
+	if s.encoders != nil {
+		s.buffer, err = s.appendSample(s.buffer[:0], r)
+		if err != nil {
+			return err
+		}
 	}
 	s.observe(r)
 	if len(s.index) == 0 || r.start.offset-s.index[len(s.index)-1].at.offset >= indexIntervalBytes {
@@ -78,6 +83,17 @@ func (s *tableScan) add(r *record) (err error) {
 	s.count++
 	s.last = record{cells: append(s.last.cells[:0], r.cells...), line: r.line}
 	return nil
+}
+
+// placeholder returns what the user can write in a row that is meant as a sample without values.
+func (s *tableScan) placeholder() string {
+	switch {
+	case s.encoders != nil:
+		return "NA"
+	case s.columns.width == 1:
+		return `""`
+	}
+	return "a text"
 }
 
 // observe records the cells of a valid sample that deserve a note or decide the decimal mark.
@@ -102,8 +118,11 @@ var totalsLabel = regexp.MustCompile(`(?i)^\s*((grand )?totals?|sum):?\s*$`)
 
 // checkTotals refuses a last row that a spreadsheet has labelled as the sum of the others.
 func (s *tableScan) checkTotals() error {
+	if s.count < 2 {
+		return nil
+	}
 	label := s.last.cells[0]
-	if s.count > 1 && totalsLabel.MatchString(label) && !slices.Contains(slices.Concat(s.inputs...), 0) {
+	if totalsLabel.MatchString(label) && !slices.Contains(slices.Concat(s.inputs...), 0) {
 		return fmt.Errorf("line %d begins with %s, so it may hold totals and not a sample: remove the row, or rename it", s.last.line, quote(label))
 	}
 	return nil

@@ -47,11 +47,23 @@ func (f Fit) Place(size, canvas image.Point) Placement {
 		p.To = centred(image.Pt(max(nearest(float64(size.X)*scale), 1), max(nearest(float64(size.Y)*scale), 1)), canvas)
 	case ImageNet:
 		least := image.Pt(nearest(float64(canvas.X)*256/224), nearest(float64(canvas.Y)*256/224))
-		scaled := image.Pt(max(least.X, least.Y*size.X/size.Y), max(least.Y, least.X*size.Y/size.X))
+		scaled := grownToRatio(least, size)
 		margin := image.Pt(nearest(float64(scaled.X-canvas.X)/2), nearest(float64(scaled.Y-canvas.Y)/2))
 		p.To = image.Rectangle{Max: scaled}.Sub(margin)
 	}
 	return p
+}
+
+// Place returns the placement of an image of the given size.
+func (c Canvas) Place(size image.Point) Placement {
+	scaled := c.Scaled
+	if scaled == (image.Point{}) {
+		return c.Fit.Place(size, c.Size)
+	}
+	if c.Fit == Crop {
+		scaled = grownToRatio(scaled, size)
+	}
+	return Placement{From: image.Rectangle{Max: size}, To: centred(scaled, c.Size)}
 }
 
 // ToImage converts a position on the canvas to one in the upright image. The origin of both is the outer corner of the
@@ -64,6 +76,11 @@ func (p Placement) ToImage(x, y float64) (float64, float64) {
 // shrunkToRatio shortens one side of size so that it has the aspect ratio of other.
 func shrunkToRatio(size, other image.Point) image.Point {
 	return image.Pt(min(size.X, max(size.Y*other.X/other.Y, 1)), min(size.Y, max(size.X*other.Y/other.X, 1)))
+}
+
+// grownToRatio lengthens one side of size so that it has the aspect ratio of other.
+func grownToRatio(size, other image.Point) image.Point {
+	return image.Pt(max(size.X, size.Y*other.X/other.Y), max(size.Y, size.X*other.Y/other.X))
 }
 
 func centred(inner, outer image.Point) image.Rectangle {

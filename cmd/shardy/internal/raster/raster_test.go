@@ -55,7 +55,9 @@ func TestRenderMatchesPillow(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got := Canvas{image.Pt(c.Width, c.Height), len(want) / c.Width / c.Height, c.Fit, white}.Render(mustDecode(t, c.File))
+		got := Canvas{
+			Size: image.Pt(c.Width, c.Height), Channels: len(want) / c.Width / c.Height, Fit: c.Fit, Background: white,
+		}.Render(mustDecode(t, c.File))
 		var worst float64
 		for i, v := range want {
 			worst = max(worst, math.Abs(float64(got[i])-float64(v)))
@@ -68,7 +70,7 @@ func TestRenderMatchesPillow(t *testing.T) {
 
 func TestSixteenBitsAreKept(t *testing.T) {
 	for _, name := range []string{"deep.png", "deep.tiff"} {
-		got := Canvas{image.Pt(3, 1), 1, Stretch, white}.Render(mustDecode(t, name))
+		got := Canvas{Size: image.Pt(3, 1), Channels: 1, Fit: Stretch, Background: white}.Render(mustDecode(t, name))
 		for i, want := range []float64{0, 200, 65535} {
 			if math.Abs(float64(got[i])*257-want) > 0.05 {
 				t.Errorf("%s: pixel %d is %v, want %v", name, i, got[i]*257, want)
@@ -141,7 +143,7 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			return
 		}
-		for _, v := range (Canvas{image.Pt(7, 5), 3, Fits[int(fit)%len(Fits)], white}).Render(m) {
+		for _, v := range (Canvas{Size: image.Pt(7, 5), Channels: 3, Fit: Fits[int(fit)%len(Fits)], Background: white}).Render(m) {
 			if !(v >= 0 && v <= 255.01) {
 				t.Fatalf("a pixel has the level %v", v)
 			}

@@ -12,12 +12,16 @@ type Canvas struct {
 	Channels   int // 1 for grey, or 3 for red, green and blue
 	Fit        Fit
 	Background [3]uint8 // the colour behind transparent pixels
+	Filter     Filter
+	// Scaled, unless it is zero, is the size to which Stretch scales an image, or which Crop makes it cover. The canvas
+	// then shows the centre. Hugging Face's image processors work like this.
+	Scaled image.Point
 }
 
 // Render returns the upright image on the canvas, row by row and with the channels last. The values are from 0 to 255.
 // They are whole numbers unless the image has 16 bits.
 func (c Canvas) Render(m *Image) []float32 {
-	o, p := m.Orientation, c.Fit.Place(m.Size, c.Size)
+	o, p := m.Orientation, c.Place(m.Size)
 	// The filter is symmetric, so the image is scaled as it is stored, and only the small result is rotated.
 	to := o.storedRect(p.To, c.Size)
 	visible := to.Intersect(image.Rectangle{Max: o.Size(c.Size)})
@@ -39,7 +43,8 @@ func (c Canvas) Render(m *Image) []float32 {
 // It reads one row at a time, so that its memory does not grow with the image's height.
 func (c Canvas) scale(m *Image, from, to, visible image.Rectangle) []float64 {
 	part := visible.Sub(to.Min)
-	columns, rows := filters(from.Dx(), to.Dx(), part.Min.X, part.Max.X, m.Deep), filters(from.Dy(), to.Dy(), part.Min.Y, part.Max.Y, m.Deep)
+	columns := c.Filter.along(from.Dx(), to.Dx(), part.Min.X, part.Max.X, m.Deep)
+	rows := c.Filter.along(from.Dy(), to.Dy(), part.Min.Y, part.Max.Y, m.Deep)
 	source, line := make([]float32, 3*from.Dx()), make([]float64, len(columns)*c.Channels)
 	out := make([]float64, len(rows)*len(line))
 	done := 0 // the number of complete output rows
@@ -67,10 +72,11 @@ func (c Canvas) scale(m *Image, from, to, visible image.Rectangle) []float64 {
 
 // quantise rounds values to whole levels unless the image has 16 bits. Pillow does so after each step.
 func (m *Image) quantise(values []float64) {
-	if !m.Deep {
-		for i, v := range values {
-			values[i] = math.Floor(v + 0.5)
+	for i, v := range values {
+		if !m.Deep {
+			v = math.Floor(v + 0.5)
 		}
+		values[i] = min(max(v, 0), 255) // A filter with negative weights overshoots at edges.
 	}
 }
 
@@ -109,16 +115,17 @@ type filter struct {
 
 func (f filter) end() int { return f.first + len(f.weights) }
 
-// filters returns the filters of the output pixels from first to end, for an axis that is scaled from in to out pixels.
-// Each is a triangle, which is widened when the axis shrinks in order to prevent aliasing.
-func filters(in, out, first, end int, deep bool) []filter {
+// along returns the filters of the output pixels from first to end, for an axis that is scaled from in to out pixels.
+// Each is widened when the axis shrinks in order to prevent aliasing.
+func (kind Filter) along(in, out, first, end int, deep bool) []filter {
 	scale := float64(in) / float64(out)
-	radius := max(scale, 1)
+	widening := max(scale, 1)
+	radius := kind.radius() * widening
 	all := make([]filter, 0, end-first)
 	for i := first; i < end; i++ {
 		centre := (float64(i) + 0.5) * scale
 		low, high := max(int(centre-radius+0.5), 0), min(int(centre+radius+0.5), in)
-		height := func(j int) float64 { return max(1-math.Abs(float64(j)+0.5-centre)/radius, 0) }
+		height := func(j int) float64 { return kind.weight(math.Abs(float64(j)+0.5-centre) / widening) }
 		var sum float64
 		for j := low; j < high; j++ {
 			sum += height(j)

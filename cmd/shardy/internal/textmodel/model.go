@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/modelconfig"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenize"
 )
 
@@ -51,29 +52,40 @@ type Model struct {
 	// FixedLength is the number of tokens that the network requires, or 0 if it accepts any.
 	FixedLength int
 
-	tokenizer   *tokenize.Tokenizer
-	pooling     Pooling
-	vocabulary  int    // rows in the table of token embeddings, or 0 if that was not found
+	tokenizer *tokenize.Tokenizer
+	pooling   Pooling
+	options   Options
+	tables
 	limit       int    // the number of tokens to which texts are truncated
 	limitSource string // what sets the limit, for messages
 }
 
-// New checks that a network takes tokens. maxTokens is the value of --max-tokens, or 0.
-func New(network *onnx.Model, t *tokenize.Tokenizer, maxTokens int) (*Model, error) {
-	m := &Model{Network: network, tokenizer: t, vocabulary: vocabularySize(network.Graph)}
+// Options says how texts are tokenised.
+type Options struct {
+	Texts     int              // per sample: 1, or 2 for pairs
+	MaxTokens int              // the value of --max-tokens, or 0
+	Config    modelconfig.Text // of which the limit and the case apply here
+}
+
+// New checks that a network takes tokens.
+func New(network *onnx.Model, t *tokenize.Tokenizer, o Options) (*Model, error) {
+	m := &Model{Network: network, tokenizer: t, options: o, tables: findTables(network.Graph)}
+	if err := t.CheckPairs(); err != nil && o.Texts == 2 {
+		return nil, fmt.Errorf("the tokenizer cannot encode pairs: %w", err)
+	}
 	if err := m.checkInputs(); err != nil {
 		return nil, err
 	}
 	if _, known := t.PadID(); m.FixedLength > 0 && !known && !m.has(attentionMask) {
 		return nil, fmt.Errorf("the network takes exactly %d tokens and no attention_mask, but the tokenizer has no padding token: save it with padding enabled", m.FixedLength)
 	}
-	if rows := positions(network.Graph); m.has(positionIDs) && rows%256 == robertaOffset {
+	if rows := m.positions; m.has(positionIDs) && rows%256 == robertaOffset {
 		return nil, fmt.Errorf("the network has %d positions, so its position_ids may start at 0 or at %d: export it without that input", rows, robertaOffset)
 	}
 	if m.FixedLength > 0 && t.PadsLeft {
 		return nil, fmt.Errorf("the network takes exactly %d tokens and the tokenizer pads on the left, which is not supported: export the network with a dynamic length", m.FixedLength)
 	}
-	return m, m.chooseLimit(maxTokens)
+	return m, m.chooseLimit(o.MaxTokens)
 }
 
 func (m *Model) has(r role) bool {
@@ -102,25 +114,40 @@ func (m *Model) checkInputs() error {
 	return nil
 }
 
-// chooseLimit sets the length at which texts are truncated. The flag replaces the tokenizer's limit,
+// chooseLimit sets the length at which texts are truncated. The flag replaces the limit of a file,
 // and neither may exceed the network's.
 func (m *Model) chooseLimit(maxTokens int) error {
-	m.limit, m.limitSource = cmp.Or(m.FixedLength, positions(m.Network.Graph)), "the network"
+	m.limit, m.limitSource = cmp.Or(m.FixedLength, m.positions), "the network"
 	if m.limit == 0 || m.limit > maxLength {
 		m.limit, m.limitSource = maxLength, "shardy infer"
 	}
-	switch fromFile := m.tokenizer.MaxTokens; {
+	fromFile := cmp.Or(m.options.Config.MaxTokens, m.tokenizer.MaxTokens)
+	file := cmp.Or(m.options.Config.MaxTokensFile, "the tokenizer file")
+	switch {
 	case maxTokens > m.limit:
 		return fmt.Errorf("--max-tokens %d: %s takes at most %d", maxTokens, m.limitSource, m.limit)
 	case maxTokens > 0:
 		m.limit, m.limitSource = maxTokens, "--max-tokens"
 	case fromFile > 0 && fromFile < m.limit:
-		m.limit, m.limitSource = fromFile, "the tokenizer file, which --max-tokens overrides"
+		m.limit = fromFile
+		m.limitSource = file + ", which --max-tokens overrides"
 	}
-	if special := m.tokenizer.SpecialTokens(); m.limit <= special {
+	if special := m.tokenizer.SpecialTokens(m.options.Texts); m.limit <= special {
 		return fmt.Errorf("the tokenizer adds %d special tokens, so no text fits in %d, the limit of %s", special, m.limit, m.limitSource)
 	}
 	return nil
+}
+
+// String describes how texts are tokenised.
+func (m *Model) String() string {
+	text := fmt.Sprintf("at most %d tokens (%s)", m.limit, m.limitSource)
+	if m.options.Texts == 2 {
+		text = "pairs of " + text
+	}
+	if file := m.options.Config.LowerCaseFile; file != "" {
+		text += "; lower case (" + file + ")"
+	}
+	return text
 }
 
 // Sizes returns the shapes of the network's inputs for each of the given lengths.
@@ -140,50 +167,6 @@ func (m *Model) Sizes(lengths ...int) (all []map[string][]int) {
 		all = append(all, sizes)
 	}
 	return all
-}
-
-// vocabularySize returns the number of rows of the table in which the network looks up input_ids,
-// or 0 if there is none.
-func vocabularySize(g *onnx.Graph) int {
-	isIDs := map[string]bool{"input_ids": true}
-	for _, n := range g.Nodes {
-		switch {
-		case len(n.Inputs) == 0 || len(n.Outputs) == 0:
-		case n.Op == "Reshape" || n.Op == "Cast" || n.Op == "Identity":
-			isIDs[n.Outputs[0]] = isIDs[n.Inputs[0]]
-		case n.Op == "Gather" && len(n.Inputs) == 2 && isIDs[n.Inputs[1]] && tableRows(g, n.Inputs[0]) > 0:
-			return tableRows(g, n.Inputs[0])
-		}
-	}
-	return 0
-}
-
-func tableRows(g *onnx.Graph, name string) int {
-	if t := g.Weights[name]; t != nil && len(t.Dims) == 2 {
-		return int(t.Dims[0])
-	}
-	return 0
-}
-
-// positions returns the number of tokens for which the network has a position embedding, or 0 if it
-// has no such table. It goes by the names that Hugging Face's models give the table. If it misses
-// one, a text that is too long fails on the lookup.
-func positions(g *onnx.Graph) (rows int) {
-	counted := map[string]bool{} // the values that are derived from a CumSum
-	for _, n := range g.Nodes {
-		derived := n.Op == "CumSum" || slices.ContainsFunc(n.Inputs, func(name string) bool { return counted[name] })
-		for _, name := range n.Outputs {
-			counted[name] = derived && name != ""
-		}
-		if len(n.Inputs) == 0 || !strings.Contains(n.Inputs[0], "position_embedding") && !strings.Contains(n.Inputs[0], "wpe.weight") {
-			continue
-		}
-		if derived { // RoBERTa and MPNet count the tokens, and start after the ID of their padding token.
-			return max(tableRows(g, n.Inputs[0])-robertaOffset, 0)
-		}
-		rows = max(rows, tableRows(g, n.Inputs[0]))
-	}
-	return rows
 }
 
 // robertaOffset is the position of the first token in RoBERTa.

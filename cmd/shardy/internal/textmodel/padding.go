@@ -6,29 +6,36 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenize"
 )
 
 // A PaddingTest finds out whether padding changes a network's results. It does in a network without
 // an attention mask, with a convolution over the tokens, or with a head that reads the last position.
 type PaddingTest struct {
-	model *Model
-	ids   []int32
+	model  *Model
+	tokens tokenize.Encoding
 }
 
-// NewPaddingTest returns a test that computes the first few tokens of a text.
-func (m *Model) NewPaddingTest(text string) (*PaddingTest, error) {
-	ids, _, err := m.tokenizer.Encode(text, min(m.tokenizer.SpecialTokens()+3, m.limit))
-	return &PaddingTest{m, ids}, err
+// NewPaddingTest returns a test that computes a few tokens of the first text. It keeps both ends, because a network
+// may look for the special tokens there.
+func (t *Texts) NewPaddingTest() *PaddingTest {
+	const head, tail = 3, 2
+	e := t.first
+	if n := len(e.IDs); n > head+tail {
+		e.IDs = slices.Concat(e.IDs[:head], e.IDs[n-tail:])
+		e.Types = slices.Concat(e.Types[:head], e.Types[n-tail:])
+	}
+	return &PaddingTest{model: t.model, tokens: e}
 }
 
 // Lengths returns the lengths of the variants that the test needs.
 func (t *PaddingTest) Lengths() []int {
-	return []int{len(t.ids), len(t.ids) + 3}
+	return []int{len(t.tokens.IDs), len(t.tokens.IDs) + 3}
 }
 
 // Samples returns the text without and with padding, as samples for the first stage of the plan.
 func (t *PaddingTest) Samples(p *plan.Plan) []byte {
-	return t.model.appendSample(t.model.appendSample(nil, p, 0, t.ids), p, 1, t.ids)
+	return t.model.appendSample(t.model.appendSample(nil, p, 0, t.tokens), p, 1, t.tokens)
 }
 
 // Passes reports whether the results of the two samples show that padding changes only the rounding.

@@ -9,6 +9,9 @@ import (
 	"slices"
 	"unicode"
 
+	"golang.org/x/text/cases"
+	"golang.org/x/text/language"
+
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenize"
 	"github.com/shardy-network/orchestrator/events/phrase"
@@ -17,8 +20,9 @@ import (
 // Texts records the lengths of a corpus's texts, and assigns each to a variant of the plan.
 type Texts struct {
 	model   *Model
-	tokens  []uint16 // of each text, after truncation
-	lengths []int    // of each variant, in ascending order
+	tokens  []uint16          // of each text, after truncation
+	lengths []int             // of each variant, in ascending order
+	first   tokenize.Encoding // of the first text that is not empty, if there is one
 
 	truncated, withNewCharacters int
 }
@@ -26,31 +30,42 @@ type Texts struct {
 // NewTexts returns an empty list of texts for a model.
 func (m *Model) NewTexts() *Texts { return &Texts{model: m} }
 
-// tokenize returns the tokens of a text, which the network can compute.
-func (m *Model) tokenize(text string) (ids []int32, truncated bool, err error) {
-	if ids, truncated, err = m.tokenizer.Encode(text, m.limit); err != nil {
-		return nil, false, err
+// tokenize returns the tokens of a text or a pair, which the network can compute.
+func (m *Model) tokenize(texts []string) (tokenize.Encoding, error) {
+	if m.options.Config.LowerCaseFile != "" {
+		texts = slices.Clone(texts)
+		for i, text := range texts {
+			texts[i] = cases.Lower(language.Und).String(text)
+		}
 	}
-	if len(ids) == 0 {
-		return nil, false, errors.New("the text has no tokens, and the tokenizer adds none: remove it")
+	e, err := m.tokenizer.Encode(m.limit, texts...)
+	if err != nil {
+		return e, err
 	}
-	if id := slices.Max(ids); m.vocabulary > 0 && int(id) >= m.vocabulary {
-		return nil, false, fmt.Errorf("the text has the token %d, but the network knows only %d tokens: use the tokenizer with which it was trained", id, m.vocabulary)
+	if len(e.IDs) == 0 {
+		return e, errors.New("the text has no tokens, and the tokenizer adds none: remove it")
 	}
-	return ids, truncated, nil
+	if id := slices.Max(e.IDs); m.vocabulary > 0 && int(id) >= m.vocabulary {
+		return e, fmt.Errorf("the text has the token %d, but the network knows only %d tokens: "+
+			"use the tokenizer with which it was trained", id, m.vocabulary)
+	}
+	return e, nil
 }
 
-// Add checks the next text and records its length.
-func (t *Texts) Add(text string) error {
-	ids, truncated, err := t.model.tokenize(text)
+// Add checks the next text or pair. It records the length unless it returns an error.
+func (t *Texts) Add(texts []string) error {
+	e, err := t.model.tokenize(texts)
 	if err != nil {
 		return err
 	}
-	t.tokens = append(t.tokens, uint16(len(ids)))
-	if truncated {
+	if len(t.first.IDs) <= t.model.tokenizer.SpecialTokens(len(texts)) {
+		t.first = e
+	}
+	t.tokens = append(t.tokens, uint16(len(e.IDs)))
+	if e.Truncated {
 		t.truncated++
 	}
-	if tokenize.HasNewCharacters(text) {
+	if slices.ContainsFunc(texts, tokenize.HasNewCharacters) {
 		t.withNewCharacters++
 	}
 	return nil
@@ -115,25 +130,24 @@ func (t *Texts) Tokens() (tokens, padding int64) {
 }
 
 // AppendSample appends text i as a sample for p, the first stage of the plan.
-func (t *Texts) AppendSample(to []byte, p *plan.Plan, i int, text string) ([]byte, error) {
-	ids, _, err := t.model.tokenize(text)
+func (t *Texts) AppendSample(to []byte, p *plan.Plan, i int, texts []string) ([]byte, error) {
+	e, err := t.model.tokenize(texts)
 	if err != nil {
 		return nil, err
 	}
-	if len(ids) != int(t.tokens[i]) {
-		return nil, fmt.Errorf("text %d has %d tokens instead of %d", i+1, len(ids), t.tokens[i])
+	if len(e.IDs) != int(t.tokens[i]) {
+		return nil, fmt.Errorf("text %d has %d tokens instead of %d", i+1, len(e.IDs), t.tokens[i])
 	}
-	return t.model.appendSample(to, p, t.Variant(i), ids), nil
+	return t.model.appendSample(to, p, t.Variant(i), e), nil
 }
 
-func (m *Model) appendSample(to []byte, p *plan.Plan, variant int, ids []int32) []byte {
-	types := m.tokenizer.TypeIDs(len(ids))
+func (m *Model) appendSample(to []byte, p *plan.Plan, variant int, e tokenize.Encoding) []byte {
 	for _, port := range p.Variants[variant].Inputs {
 		r := roles[port.Name]
 		for at := range port.Count() {
 			x := int32(variant)
 			if port.Name != plan.VariantPort {
-				x = m.element(r, at, ids, types)
+				x = m.element(r, at, e.IDs, e.Types)
 			}
 			switch port.Encoding {
 			case plan.Int64:

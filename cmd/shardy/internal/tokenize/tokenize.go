@@ -14,7 +14,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"unicode/utf8"
 )
 
 // A Tokenizer converts texts to token IDs. It is safe for concurrent use.
@@ -29,7 +28,8 @@ type Tokenizer struct {
 	normalize                   normalizer
 	split                       preTokenizer
 	model                       model
-	template                    template
+	templates                   templates
+	strategy                    string // says which text of a pair is truncated
 	truncateLeft                bool
 	padID                       int32 // -1 if there is no padding token
 }
@@ -68,10 +68,11 @@ func Parse(data []byte) (*Tokenizer, error) {
 	t.normalize, errs[0] = parseNormalizer(f.Normalizer)
 	t.split, errs[1] = parsePreTokenizer(f.PreTokenizer, isNull(f.Normalizer))
 	t.model, errs[2] = parseModel(f.Model)
-	t.template, errs[3] = parseTemplate(f.PostProcessor)
+	t.templates, errs[3] = parseTemplate(f.PostProcessor)
 	if c := f.Truncation; c != nil {
 		t.MaxTokens, t.truncateLeft = c.MaxLength, c.Direction == "Left"
-		if c.Strategy == "OnlySecond" || c.MaxLength < 1 {
+		t.strategy = c.Strategy
+		if !slices.Contains([]string{"", longestFirst, onlyFirst, onlySecond}, c.Strategy) || c.MaxLength < 1 {
 			errs[4] = fmt.Errorf("truncation to %d tokens with the strategy %q is not supported", c.MaxLength, c.Strategy)
 		}
 	}
@@ -99,46 +100,6 @@ func (f *file) padID() int32 {
 
 // PadID returns the ID of the padding token. It returns 0 and false if there is none.
 func (t *Tokenizer) PadID() (id int32, ok bool) { return max(t.padID, 0), t.padID >= 0 }
-
-// SpecialTokens returns the number of tokens, such as [CLS], that are added to every text.
-func (t *Tokenizer) SpecialTokens() int { return len(t.template.before) + len(t.template.after) }
-
-// Encode returns the token IDs of a text, including the special tokens. If limit is positive, it
-// truncates the text so that there are at most that many, and reports whether it did. Such a limit
-// must exceed [Tokenizer.SpecialTokens].
-func (t *Tokenizer) Encode(text string, limit int) (ids []int32, truncated bool, err error) {
-	if !utf8.ValidString(text) {
-		return nil, false, errors.New("the text is not valid UTF-8")
-	}
-	words, err := t.words(text)
-	if err != nil {
-		return nil, false, err
-	}
-	keep := limit - t.SpecialTokens()
-	for _, w := range words {
-		if limit > 0 && len(ids) > keep && !t.truncateLeft {
-			break
-		}
-		if w.added {
-			ids = append(ids, w.id)
-		} else if ids, err = t.model.appendTokens(ids, w.text); err != nil {
-			return nil, false, err
-		}
-	}
-	switch truncated = limit > 0 && len(ids) > keep; {
-	case truncated && t.truncateLeft:
-		ids = ids[len(ids)-keep:]
-	case truncated:
-		ids = ids[:keep]
-	}
-	return slices.Concat(t.template.before, ids, t.template.after), truncated, nil
-}
-
-// TypeIDs returns the token type IDs of a text for which Encode has returned n tokens.
-func (t *Tokenizer) TypeIDs(n int) []int32 {
-	p := t.template
-	return slices.Concat(p.beforeTypes, slices.Repeat([]int32{p.textType}, n-t.SpecialTokens()), p.afterTypes)
-}
 
 // A piece is a part of a text: either an added token or text that is not empty.
 type piece struct {

@@ -22,6 +22,12 @@ type record struct {
 		Name       string
 		Tokenizer  json.RawMessage
 		IDs, Types [][]int32
+		Pairs      []struct {
+			Texts               [2]int // indices
+			Limit               int
+			Strategy, Direction string
+			IDs, Types          []int32 // nil if the pair cannot be truncated
+		}
 	}
 }
 
@@ -60,18 +66,36 @@ func TestTokensEqualTheReference(t *testing.T) {
 		t.Run(c.Name, func(t *testing.T) {
 			tok, wrong := mustParse(t, c.Tokenizer), 0
 			for i, text := range r.Texts {
-				ids, _, err := tok.Encode(text, tok.MaxTokens)
-				if err == nil && slices.Equal(ids, c.IDs[i]) && slices.Equal(tok.TypeIDs(len(ids)), c.Types[i]) {
+				e, err := tok.Encode(tok.MaxTokens, text)
+				if err == nil && slices.Equal(e.IDs, c.IDs[i]) && slices.Equal(e.Types, c.Types[i]) {
 					continue
 				}
 				if wrong++; wrong <= 3 {
-					t.Errorf("%+q: %v\n got %v\nwant %v with the types %v", text, err, ids, c.IDs[i], c.Types[i])
+					t.Errorf("%+q: %v\n got %v\nwant %v with the types %v", text, err, e, c.IDs[i], c.Types[i])
 				}
 			}
 			if wrong > 0 {
 				t.Errorf("%d of %d texts differ", wrong, len(r.Texts))
 			}
 		})
+	}
+}
+
+func TestPairsEqualTheReference(t *testing.T) {
+	r := readRecord(t)
+	for _, c := range r.Cases {
+		tok := mustParse(t, c.Tokenizer)
+		if len(c.Pairs) == 0 {
+			t.Errorf("%s has no pairs", c.Name)
+		}
+		for _, p := range c.Pairs {
+			tok.strategy = p.Strategy
+			tok.truncateLeft = p.Direction == "Left"
+			e, err := tok.Encode(p.Limit, r.Texts[p.Texts[0]], r.Texts[p.Texts[1]])
+			if !slices.Equal(e.IDs, p.IDs) || !slices.Equal(e.Types, p.Types) {
+				t.Errorf("%s: got %v (%v), want %+v", c.Name, e, err, p)
+			}
+		}
 	}
 }
 
@@ -83,9 +107,9 @@ func TestLongRunsAreTruncated(t *testing.T) {
 		}
 		tok := mustParse(t, c.Tokenizer)
 		for _, run := range []string{"a", " ", "\u0301"} {
-			ids, truncated, err := tok.Encode(strings.Repeat(run, 50_000)+strings.Repeat(" the fox", 8), 8)
-			if err != nil || !truncated || len(ids) != 8 {
-				t.Errorf("%s, run of %+q: %d tokens, truncated %t, %v", c.Name, run, len(ids), truncated, err)
+			e, err := tok.Encode(8, strings.Repeat(run, 50_000)+strings.Repeat(" the fox", 8))
+			if err != nil || !e.Truncated || len(e.IDs) != 8 {
+				t.Errorf("%s, run of %+q: %d tokens, truncated %t, %v", c.Name, run, len(e.IDs), e.Truncated, err)
 			}
 		}
 	}
@@ -138,9 +162,12 @@ func FuzzTokenizer(f *testing.F) {
 		if err != nil {
 			return
 		}
-		limit := tok.SpecialTokens() + 4
-		if ids, _, err := tok.Encode(text, limit); err == nil && (len(ids) > limit || len(tok.TypeIDs(len(ids))) != len(ids)) {
-			t.Errorf("%d tokens with a limit of %d", len(ids), limit)
+		for _, texts := range [][]string{{text}, {text, text[len(text)/2:]}} {
+			limit := tok.SpecialTokens(len(texts)) + 4
+			e, err := tok.Encode(limit, texts...)
+			if err == nil && (len(e.IDs) > limit || len(e.Types) != len(e.IDs)) {
+				t.Errorf("%d tokens with a limit of %d", len(e.IDs), limit)
+			}
 		}
 	})
 }

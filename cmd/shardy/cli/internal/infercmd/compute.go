@@ -105,8 +105,7 @@ func (w *workload) omitBadSamples(ctx context.Context, a *core.App, api *core.Cl
 			if bad = append(bad, sample); len(bad) > maxFailures {
 				return core.Exitf(core.ExitFailed, "more samples fail than --max-failures allows: %s", reason)
 			}
-			a.Notes = append(a.Notes, "skipped: "+reason) // for --json
-			a.Logf("skipped: %s", reason)
+			report(a, "skipped: "+reason)
 			return nil
 		})
 		if err != nil {

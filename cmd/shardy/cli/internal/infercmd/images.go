@@ -5,7 +5,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
-	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
 // imageFlags has the names of the flags that addImageFlags adds.
@@ -13,9 +12,15 @@ var imageFlags = []string{"pixels", "colors", "fit", "background", "mean", "std"
 
 func addImageFlags(o *dataset.ImageOptions, c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&o.Pixels, "pixels", "", "range of pixel values that the network expects: 0..1, -1..1, 0..255, 0..65535 or imagenet (default: from the model's metadata)")
-	f.StringVar(&o.Colors, "colors", "", "colour channel order: rgb or bgr (default: from the model's metadata, otherwise rgb)")
-	f.StringVar(&o.Fit, "fit", "", "how to fit an image to the input: crop, stretch, pad (with black), letterbox (with grey) or imagenet (default: letterbox with --boxes, imagenet with --pixels imagenet, otherwise crop)")
+	f.StringVar(&o.Pixels, "pixels", "",
+		"range of pixel values that the network expects: 0..1, -1..1, 0..255, 0..65535 or imagenet "+
+			"(default: from --model-config or the model's metadata)")
+	f.StringVar(&o.Colors, "colors", "", "colour channel order: rgb or bgr "+
+		"(default: from --model-config or the model's metadata, otherwise rgb)")
+	f.StringVar(&o.Fit, "fit", "",
+		"how to fit an image to the input: crop, stretch, pad (with black), letterbox (with grey) or imagenet "+
+			"(default: from --model-config or --box-format, stretch for png results or an open width, "+
+			"imagenet with --pixels imagenet, otherwise crop)")
 	f.StringVar(&o.Background, "background", "white", "colour behind transparent pixels: white, black, R,G,B or #RRGGBB")
 	f.Float32SliceVar(&o.Mean, "mean", nil, "mean to subtract from pixel values, one for all channels or one per channel in the order of --colors, for example 0.485,0.456,0.406")
 	f.Float32SliceVar(&o.Deviation, "std", nil, "standard deviation to divide pixel values by after subtracting --mean")
@@ -41,14 +46,7 @@ func readImageDirectory(a *core.App, r *dataset.Reader, f *inferFlags) (*dataset
 	if err != nil {
 		return nil, err
 	}
-	for _, reason := range s.Images.Skipped {
-		text := "skipped: " + reason.Error()
-		a.Notes = append(a.Notes, text) // for --json
-		a.Logf("%s", text)
-	}
-	if n := len(s.Images.Skipped); n > 0 {
-		a.Logf("%d of %s skipped", n, phrase.Count(len(files), "file"))
-	}
+	reportSkipped(a, s, "file")
 	a.AddNotes(s.Notes...)
 	return s, nil
 }

@@ -28,6 +28,8 @@ type inferFlags struct {
 	gpu     bool
 
 	chunkSamples int
+	configDir    string
+	outputPixels string
 }
 
 // Command returns the "shardy infer" command.
@@ -45,6 +47,8 @@ func Command(a *core.App) *cobra.Command {
 			"  shardy infer mobilenet.onnx --input photos/ --pixels imagenet --classes names.txt -o labels.csv\n" +
 			"  shardy infer yolo.onnx --input photos/ --boxes -o boxes.jsonl\n" +
 			"  shardy infer minilm.onnx --tokenizer tokenizer.json --input sentences.txt --pool mean -o embeddings.npy\n" +
+			"  shardy infer reranker.onnx --tokenizer tokenizer.json --input pairs.csv --columns query,passage\n" +
+			"  shardy infer upscaler.onnx --input photos/ --pixels 0..1 --format png -o large/\n" +
 			"  shardy infer iris.onnx --input flowers.csv --format json",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			if err := f.check(); err != nil {
@@ -72,10 +76,23 @@ func (f *inferFlags) check() error {
 		return core.Usagef("--stages %d: want 1 to %d", f.Stages, maxStages)
 	case f.Changed("chunk-samples") && f.chunkSamples < 1:
 		return core.Usagef("--chunk-samples %d: want a positive number", f.chunkSamples)
+	case f.configDir != "" && f.configDir != "none" && !isDir(f.configDir):
+		return core.Usagef("--model-config %s: want a directory, or none", f.configDir)
 	case f.gpu && f.Stages > 1:
 		return core.Usagef("--card cannot be combined with --stages: a kernel contains the whole network")
 	}
 	return cmp.Or(f.checkTokenFlags(), f.checkBoxFlags())
+}
+
+func (f *inferFlags) resultOptions() dataset.ResultOptions {
+	return dataset.ResultOptions{
+		Format:      f.format,
+		FileName:    f.Output,
+		Top:         f.top,
+		ClassesFile: f.classes,
+		Text:        f.text,
+		Pixels:      f.outputPixels,
+	}
 }
 
 func (f *inferFlags) addTo(c *cobra.Command) {
@@ -83,15 +100,23 @@ func (f *inferFlags) addTo(c *cobra.Command) {
 	fl.StringVar(&f.Input, "input", "",
 		"samples: an image, a directory of images, a NumPy array, a CSV file or a file of texts; - for stdin")
 	core.HiddenFlag(c, &f.Hidden)
-	core.OutputFlag(c, &f.Output, "output", "o", "-", "output file, or - for stdout")
+	core.OutputOrDirFlag(c, &f.Output, "output", "o", "-",
+		"output file, or - for stdout; a directory with --format png", f.writesDirectory)
 	fl.StringVar(&f.format, "format", "",
-		"output format: csv, tsv, json, npy or npz (default: from the output file's extension, otherwise csv)")
+		"output format: csv, tsv, json, npy, npz or png (default: from the output file's extension, otherwise csv)")
+	fl.StringVar(&f.outputPixels, "output-pixels", "",
+		"how the png format converts values: 0..1, -1..1 or 0..255 for black to white, minmax, sigmoid, or classes "+
+			"(default: from the network and --pixels)")
 	fl.StringArrayVar(&f.Sizes, "size", nil,
-		"shape of an input with dynamic dimensions, for example 1x3x224x224 or NAME=1x3x224x224 (may be repeated; default: from the array or table)")
+		"shape of an input with dynamic dimensions, for example 1x3x224x224, NAME=1x3x224x224, or 1x3x48xW for "+
+			"the width that each image needs (may be repeated; default: from the samples or --model-config)")
 	fl.StringArrayVar(&f.Fixed, "set", nil,
 		"set an input to the same value for all samples, as NAME=NUMBER, for example a sampling rate (may be repeated)")
 	fl.StringSliceVar(&f.Outputs, "outputs", nil,
 		"compute only these outputs of the network, as `NAME,NAME` (default: all)")
+	fl.StringVar(&f.configDir, "model-config", "",
+		"directory of Hugging Face's files such as modules.json and preprocessor_config.json, or none "+
+			"(default: that of the model, the parent of onnx/, or that of the tokenizer)")
 	fl.IntVar(&f.top, "top", -1,
 		"write only this many highest-scoring classes per sample; 0 writes all values; -1 means 1 for an image classifier, otherwise 0")
 	fl.StringVar(&f.classes, "classes", "", "file of class names, one per line")
@@ -110,8 +135,8 @@ func (f *inferFlags) addTo(c *cobra.Command) {
 		"compile a quantised network to a kernel for GPUs (graphics cards); workers without a GPU take longer to run it")
 	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the model's file name)")
 	flaggroup.Add(c, flaggroup.Common, "input", "output", "format", "top", "classes")
-	flaggroup.Add(c, "Model", "size", "set", "outputs", "stages", "chunk-samples", "card")
-	flaggroup.Add(c, "Image", "hidden", "text", "pixels", "colors", "fit", "background", "mean", "std")
+	flaggroup.Add(c, "Model", "model-config", "size", "set", "outputs", "stages", "chunk-samples", "card")
+	flaggroup.Add(c, "Image", "hidden", "text", "pixels", "colors", "fit", "background", "mean", "std", "output-pixels")
 	flaggroup.Add(c, "Object Detection", "boxes", "min-score", "iou", "box-format", "box-units")
 	flaggroup.Add(c, "Text", "tokenizer", "pool", "normalize", "max-tokens")
 	flaggroup.Add(c, "Table", "columns", "id-column", "header", "decimal")

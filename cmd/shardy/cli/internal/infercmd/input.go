@@ -45,7 +45,10 @@ func (n *Network) sampleReader(f *inferFlags) *dataset.Reader {
 
 // readSamples returns the samples of in, or those of the directory --input if in is nil.
 func readSamples(a *core.App, n *Network, in *dataset.Input, f *inferFlags) (*dataset.Samples, error) {
-	r := n.sampleReader(f)
+	return n.readWith(a, n.sampleReader(f), in, f)
+}
+
+func (n *Network) readWith(a *core.App, r *dataset.Reader, in *dataset.Input, f *inferFlags) (*dataset.Samples, error) {
 	if in == nil {
 		return readImageDirectory(a, r, f)
 	}

@@ -39,6 +39,8 @@ type Network struct {
 	batchSize     int
 	wholeBatchErr error // why the input does not consist of whole batches
 	hasSamples    bool  // the plan is for the samples of --input
+
+	states []string // the inputs that seem to hold a recurrent state
 }
 
 // NetworkOptions holds the values of --size, --set, --outputs and --stages.
@@ -72,6 +74,7 @@ func NewNetwork(file string, data []byte, o NetworkOptions) (n *Network, err err
 	if n.model, err = onnx.Read(data); err != nil {
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
 	}
+	n.states = stateInputs(n.model)
 	if n.sizes, err = parseSizes(n.model, o.Sizes); err != nil {
 		return nil, err
 	}
@@ -113,10 +116,16 @@ func parseSizes(m *onnx.Model, sizes []string) (map[string][]int, error) {
 		}
 		for part := range strings.SplitSeq(strings.ReplaceAll(text, "×", "x"), "x") {
 			n, err := strconv.Atoi(strings.TrimSpace(part))
-			if err != nil || n < 1 {
+			if part != "W" && (err != nil || n < 1) {
 				return nil, core.Usagef("--size %s: want positive integers separated by x, as in 1x3x224x224", s)
 			}
 			dims[name] = append(dims[name], n)
+		}
+		if hasOpenWidth(s) {
+			if err := narrowInput(m.Graph, name, dims[name]); err != nil {
+				return nil, core.Usagef("--size %s: %w", s, err)
+			}
+			delete(dims, name)
 		}
 	}
 	return dims, nil

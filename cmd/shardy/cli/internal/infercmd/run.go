@@ -28,6 +28,7 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 	if n.planErr != nil && !n.lacksShape() {
 		return n.planError()
 	}
+	warn(a, n.stateWarnings()...)
 	if f.tokens.tokenizer != "" {
 		return inferTexts(ctx, a, n, f)
 	}
@@ -40,38 +41,74 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 	if in != nil {
 		defer func() { err = errors.Join(err, in.Close()) }()
 	}
-	if err := n.chooseBatching(in, f); err != nil {
-		return err
-	}
-	detector, err := newDetector(a, n, f)
+	s, writer, err := n.prepareSamples(a, in, f)
 	if err != nil {
 		return err
-	}
-	detector = n.reduceDetector(detector, f.gpu)
-	if n.planErr != nil {
-		return n.planError()
-	}
-	writer, err := dataset.NewResultWriter(n.plan.Outputs, dataset.ResultOptions{Format: f.format, FileName: f.Output, Top: f.top, ClassesFile: f.classes, Text: f.text, Boxes: detector})
-	if err != nil {
-		return err
-	}
-	if f.text {
-		n.ReduceToTopClass()
-	}
-	s, err := readSamples(a, n, in, f)
-	if err != nil {
-		return n.suggestTokenizer(err)
 	}
 	defer func() { err = errors.Join(err, writer.Close()) }()
-	if err := n.planForSamples(s, f); err != nil {
-		return err
-	}
 	prepared()
 	return n.run(ctx, a, s, writer, f)
 }
 
+// prepareSamples reads the samples of in, or those of a directory if in is nil, and plans the network for them.
+func (n *Network) prepareSamples(
+	a *core.App, in *dataset.Input, f *inferFlags,
+) (*dataset.Samples, *dataset.ResultWriter, error) {
+	if in == nil || in.IsImage() {
+		if err := n.configureImages(a, f); err != nil {
+			return nil, nil, err
+		}
+		if port, ok := n.openImagePort(f); ok {
+			return n.prepareImageSizes(a, in, port, f)
+		}
+	}
+	if err := n.chooseBatching(in, f); err != nil {
+		return nil, nil, err
+	}
+	writer, err := n.newWriter(a, f)
+	if err != nil {
+		return nil, nil, err
+	}
+	s, err := readSamples(a, n, in, f)
+	if err != nil {
+		return nil, nil, n.suggestTokenizer(err)
+	}
+	return s, writer, n.planForSamples(s, f)
+}
+
+// newWriter returns the writer for the planned outputs, and reduces them to what it needs.
+func (n *Network) newWriter(a *core.App, f *inferFlags) (*dataset.ResultWriter, error) {
+	detector, err := newDetector(a, n, f)
+	if err != nil {
+		return nil, err
+	}
+	if detector != nil {
+		f.Family = detector.UsualImages()
+	}
+	options := f.resultOptions()
+	options.Boxes = n.reduceDetector(detector, f.gpu)
+	if n.planErr != nil {
+		return nil, n.planError()
+	}
+	options.Operator = computingOperator(n.model.Graph, n.model.Graph.Outputs[0].Name)
+	writer, err := dataset.NewResultWriter(n.plan.Outputs, options)
+	if err == nil && f.text {
+		n.ReduceToTopClass()
+	}
+	return writer, err
+}
+
 // run computes the samples and writes their results.
 func (n *Network) run(ctx context.Context, a *core.App, s *dataset.Samples, writer *dataset.ResultWriter, f *inferFlags) error {
+	if s.Images != nil {
+		report(a, "images: "+s.Images.String())
+		warn(a, s.Images.Warnings()...)
+	}
+	if writer.PNG != nil {
+		if err := preparePNG(ctx, a, writer.PNG, s, f); err != nil {
+			return err
+		}
+	}
 	writer.Begin(s, n.plan.Outputs)
 	if f.maxFailures > 0 {
 		if err := writer.CheckSkipping(); err != nil {
@@ -88,6 +125,9 @@ func (n *Network) run(ctx context.Context, a *core.App, s *dataset.Samples, writ
 	}
 	if done.OutputBytes, err = n.download(ctx, a, api, done.ID, writer, s.Count, f.Output); err != nil {
 		return err
+	}
+	if writer.PNG != nil {
+		warn(a, writer.PNG.Warnings()...)
 	}
 	count := s.Count - len(writer.Skipped)
 	if a.JSON {
@@ -133,10 +173,7 @@ func (n *Network) compute(ctx context.Context, a *core.App, api *core.Client, s 
 	if err != nil {
 		return done, err
 	}
-	maxFailures := int(f.maxFailures)
-	if s.Images != nil {
-		maxFailures -= len(s.Images.Skipped)
-	}
+	maxFailures := int(f.maxFailures) - len(s.Skipped)
 	if n.batchSize > 0 {
 		maxFailures = 0 // Omitting a batch would also omit its good samples.
 	}
@@ -148,7 +185,7 @@ func (n *Network) compute(ctx context.Context, a *core.App, api *core.Client, s 
 // download writes the results of a pipeline with count samples to the named file, and returns the size
 // of its output in bytes.
 func (n *Network) download(ctx context.Context, a *core.App, api *core.Client, id string, writer *dataset.ResultWriter, count int, file string) (size uint64, err error) {
-	return workcmd.ConvertOutputs(ctx, a, api, id, file, func(out io.Writer, download func(io.Writer) error) error {
+	convert := func(out io.Writer, download func(io.Writer) error) error {
 		if err := writer.Reset(out); err != nil {
 			return err
 		}
@@ -156,7 +193,11 @@ func (n *Network) download(ctx context.Context, a *core.App, api *core.Client, i
 			return err
 		}
 		return writer.Finish()
-	})
+	}
+	if writer.PNG != nil && writer.PNG.Save != nil {
+		return workcmd.ConvertToFiles(ctx, a, api, id, convert)
+	}
+	return workcmd.ConvertOutputs(ctx, a, api, id, file, convert)
 }
 
 // ComputeNetwork runs n on image samples as a pipeline with the given flags, and calls handle with

@@ -1,11 +1,9 @@
 package infercmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -15,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/modelconfig"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/textmodel"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/tokenize"
 	"github.com/shardy-network/orchestrator/events/phrase"
@@ -30,12 +29,29 @@ type tokenFlags struct {
 	maxTokens int
 }
 
+// noPooling is the value of --pool that overrides the model's configuration.
+const noPooling = "none"
+
+func isPooling(name string) bool { return slices.Contains(textmodel.Poolings, textmodel.Pooling(name)) }
+
+// tokenizerFile returns the file that --tokenizer names or contains.
+func (t tokenFlags) tokenizerFile() string {
+	if isDir(t.tokenizer) {
+		return filepath.Join(t.tokenizer, "tokenizer.json")
+	}
+	return t.tokenizer
+}
+
 func addTokenFlags(t *tokenFlags, c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&t.tokenizer, "tokenizer", "", "the network's tokenizer.json from Hugging Face; --input then has one text per line, row or JSON document")
-	f.StringVar(&t.pooling, "pool", "", "combine the vectors of a text's tokens into one embedding: mean, cls, max or last (for a pool of workers, see --worker-pool)")
-	f.BoolVar(&t.normalize, "normalize", false, "scale each text's embedding to a length of 1")
-	f.IntVar(&t.maxTokens, "max-tokens", 0, "truncate each text to this many tokens, including special tokens (default: the limit of the tokenizer or the network)")
+	f.StringVar(&t.tokenizer, "tokenizer", "", "the network's tokenizer.json from Hugging Face; "+
+		"--input then has one text per line, row or JSON document, or a pair in two --columns")
+	f.StringVar(&t.pooling, "pool", "", "combine the vectors of a text's tokens into one embedding: "+
+		"mean, cls, max, last or none (default: from --model-config; for a pool of workers, see --worker-pool)")
+	f.BoolVar(&t.normalize, "normalize", false,
+		"scale each text's embedding to a length of 1 (default: from --model-config)")
+	f.IntVar(&t.maxTokens, "max-tokens", 0, "truncate each text to this many tokens, including special tokens "+
+		"(default: the limit of --model-config, the tokenizer or the network)")
 }
 
 // checkTokenFlags refuses flags that need --tokenizer, or that contradict it.
@@ -43,8 +59,9 @@ func (f *inferFlags) checkTokenFlags() error {
 	t := f.tokens
 	// In other commands, --pool restricts work to a pool of workers. Work must not be submitted
 	// without that restriction because the flag was taken for something else.
-	if f.Changed("pool") && (t.tokenizer == "" || !slices.Contains(textmodel.Poolings, textmodel.Pooling(t.pooling))) {
-		return core.Usagef("--pool %s: want mean, cls, max or last, together with --tokenizer; to restrict the work to a pool of workers, use --worker-pool", t.pooling)
+	if f.Changed("pool") && (t.tokenizer == "" || !isPooling(t.pooling) && t.pooling != noPooling) {
+		return core.Usagef("--pool %s: want mean, cls, max, last or none, together with --tokenizer; "+
+			"to restrict the work to a pool of workers, use --worker-pool", t.pooling)
 	}
 	switch {
 	case t.tokenizer == "" && (t.normalize || f.Changed("max-tokens")):
@@ -53,7 +70,7 @@ func (f *inferFlags) checkTokenFlags() error {
 		return nil
 	case f.Changed("max-tokens") && t.maxTokens < 1:
 		return core.Usagef("--max-tokens %d: want a positive number", t.maxTokens)
-	case t.pooling != "" && len(f.Outputs) > 1:
+	case isPooling(t.pooling) && len(f.Outputs) > 1:
 		return core.Usagef("--pool %s writes only the embedding: name one output with --outputs, not %d", t.pooling, len(f.Outputs))
 	case f.Input == "":
 		return core.Usagef("--tokenizer requires --input, a file of texts")
@@ -78,17 +95,14 @@ func (n *Network) suggestTokenizer(err error) error {
 // A textNetwork is a network whose samples are texts.
 type textNetwork struct {
 	*Network
-	text *textmodel.Model
+	text   *textmodel.Model
+	config modelconfig.Text
 }
 
 // inferTexts is the counterpart of infer for --tokenizer.
 func inferTexts(ctx context.Context, a *core.App, network *Network, f *inferFlags) (err error) {
-	if info, err := os.Stat(f.Input); err == nil && info.IsDir() {
+	if isDir(f.Input) {
 		return core.Usagef("--input %s is a directory, but --tokenizer needs one file of texts", f.Input)
-	}
-	n, err := newTextNetwork(a, network, f.tokens)
-	if err != nil {
-		return err
 	}
 	corpus, err := dataset.OpenCorpus(f.Input, a.In, f.table)
 	if err != nil {
@@ -96,11 +110,15 @@ func inferTexts(ctx context.Context, a *core.App, network *Network, f *inferFlag
 	}
 	defer func() { err = errors.Join(err, corpus.Close()) }()
 	a.AddNotes(corpus.Notes...)
-	options := dataset.ResultOptions{Format: f.format, FileName: f.Output, Top: f.top, ClassesFile: f.classes}
+	n, err := newTextNetwork(a, network, f, corpus.Texts)
+	if err != nil {
+		return err
+	}
+	options := f.resultOptions()
 	if err := n.chooseOutputs(a, f, options); err != nil {
 		return err
 	}
-	s, err := n.readTexts(ctx, a, corpus)
+	s, err := n.readTexts(ctx, a, corpus, int(f.maxFailures))
 	if err != nil {
 		return err
 	}
@@ -112,11 +130,9 @@ func inferTexts(ctx context.Context, a *core.App, network *Network, f *inferFlag
 	return n.run(ctx, a, s, writer, f)
 }
 
-func newTextNetwork(a *core.App, n *Network, f tokenFlags) (*textNetwork, error) {
-	file := f.tokenizer
-	if info, err := os.Stat(file); err == nil && info.IsDir() {
-		file = filepath.Join(file, "tokenizer.json")
-	}
+// newTextNetwork reads the tokenizer and the configuration. texts is the number of texts in a sample.
+func newTextNetwork(a *core.App, n *Network, f *inferFlags, texts int) (*textNetwork, error) {
+	file := f.tokens.tokenizerFile()
 	data, err := a.ReadInput(file, maxTokenizerBytes)
 	if err != nil {
 		return nil, err
@@ -125,12 +141,18 @@ func newTextNetwork(a *core.App, n *Network, f tokenFlags) (*textNetwork, error)
 	if err != nil {
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
 	}
-	model, err := textmodel.New(n.model, tokenizer, f.maxTokens)
+	config, err := configFiles(a, n.file, f).Text()
+	if err != nil {
+		return nil, configError(err)
+	}
+	warn(a, config.Warnings...)
+	options := textmodel.Options{Texts: texts, MaxTokens: f.tokens.maxTokens, Config: config}
+	model, err := textmodel.New(n.model, tokenizer, options)
 	if err != nil {
 		return nil, core.Usagef("%s: %w", n.file, err)
 	}
 	n.hasSamples = true
-	return &textNetwork{n, model}, nil
+	return &textNetwork{Network: n, text: model, config: config}, nil
 }
 
 // planLengths plans the network with one variant for each length.
@@ -141,19 +163,18 @@ func (n *textNetwork) planLengths(lengths ...int) error {
 }
 
 // readTexts checks all texts, plans the network for their lengths, and returns them as samples.
-func (n *textNetwork) readTexts(ctx context.Context, a *core.App, corpus *dataset.Corpus) (*dataset.Samples, error) {
-	texts, first := n.text.NewTexts(), ""
-	err := corpus.Scan(func(text string) error {
-		first = cmp.Or(first, text)
-		return cmp.Or(ctx.Err(), texts.Add(text))
-	})
+func (n *textNetwork) readTexts(
+	ctx context.Context, a *core.App, corpus *dataset.Corpus, maxFailures int,
+) (*dataset.Samples, error) {
+	texts := n.text.NewTexts()
+	err := corpus.Scan(ctx, maxFailures, texts.Add)
 	if err != nil {
-		return nil, cmp.Or(ctx.Err(), err)
+		return nil, err
 	}
 	a.AddNotes(texts.Notes()...)
 	padding := true
 	if n.text.FixedLength == 0 {
-		if padding, err = n.ignoresPadding(ctx, first); err != nil {
+		if padding, err = n.ignoresPadding(ctx, texts.NewPaddingTest()); err != nil {
 			return nil, err
 		}
 	}
@@ -167,18 +188,17 @@ func (n *textNetwork) readTexts(ctx context.Context, a *core.App, corpus *datase
 	tokens, padded := texts.Tokens()
 	a.Logf("%s and %.1f%% padding, in %s", phrase.Count(int(tokens), "token"), 100*float64(padded)/float64(tokens), phrase.Count(len(lengths), "length"))
 	n.variantOf = texts.Variant
-	return corpus.Samples(func(to []byte, i int, text string) ([]byte, error) {
+	s := corpus.Samples(func(to []byte, i int, text []string) ([]byte, error) {
 		return texts.AppendSample(to, n.stages[0].plan, i, text)
-	}), nil
+	})
+	reportSkipped(a, s, "text")
+	return s, nil
 }
 
 // ignoresPadding computes the start of a text on this machine, with and without padding, and reports
 // whether the results are the same.
-func (n *textNetwork) ignoresPadding(ctx context.Context, text string) (bool, error) {
-	test, err := n.text.NewPaddingTest(text)
-	if err == nil {
-		err = n.planLengths(test.Lengths()...)
-	}
+func (n *textNetwork) ignoresPadding(ctx context.Context, test *textmodel.PaddingTest) (bool, error) {
+	err := n.planLengths(test.Lengths()...)
 	if err != nil {
 		return false, err
 	}

@@ -1,9 +1,12 @@
 package infercmd
 
 import (
+	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/textmodel"
@@ -16,20 +19,72 @@ type outputKinds struct {
 	vectors  []string // those of perToken that have one vector per token
 }
 
-// chooseOutputs extends the network so that no output has padding, and applies --pool and --normalize.
-func (n *textNetwork) chooseOutputs(a *core.App, f *inferFlags, results dataset.ResultOptions) (err error) {
-	if f.tokens.pooling != "" {
-		err = n.pool(textmodel.Pooling(f.tokens.pooling))
-	} else {
+// sentenceEmbedding is the output of an export that includes all modules of sentence-transformers.
+const sentenceEmbedding = "sentence_embedding"
+
+// chooseOutputs extends the network so that no output has padding, applies the pooling and the normalisation, and
+// reports the choices.
+func (n *textNetwork) chooseOutputs(a *core.App, f *inferFlags, results dataset.ResultOptions) error {
+	embedding, err := n.embed(a, f)
+	if err == nil && embedding == "" {
 		err = n.keepUnpooled(a, results.IsJSON() && !f.tokens.normalize, len(f.Outputs) > 0)
 	}
-	if err != nil || !f.tokens.normalize {
+	if err != nil {
 		return err
 	}
-	if err := n.text.Normalize(); err != nil {
-		return core.Usagef("%w", err)
+	normalizedBy := ""
+	if f.tokens.normalize {
+		normalizedBy = "--normalize"
+	} else if embedding != "" && !f.Changed("normalize") {
+		normalizedBy = n.config.NormalizeFile
 	}
+	length := "no normalisation"
+	if normalizedBy != "" {
+		if err := n.text.Normalize(); err != nil {
+			return core.Usagef("%w", err)
+		}
+		length = "normalised (" + normalizedBy + ")"
+	}
+	report(a, fmt.Sprintf("texts: %s; %s; %s", n.text, cmp.Or(embedding, "no pooling"), length))
 	return nil
+}
+
+// embed reduces the outputs to one embedding if the flags or the configuration ask for that. It returns a description
+// of the embedding, or "" if it has changed nothing.
+func (n *textNetwork) embed(a *core.App, f *inferFlags) (string, error) {
+	c := n.config
+	modules := strings.Join(c.OtherModules, " and ")
+	isEmbedding := func(v onnx.Value) bool { return v.Name == sentenceEmbedding }
+	switch kind := f.tokens.pooling; {
+	case isPooling(kind):
+		if c.PoolingFile != "" && c.Pooling != kind {
+			warn(a, fmt.Sprintf("--pool %s overrides the pooling %q of %s", kind, c.Pooling, c.PoolingFile))
+		}
+		if modules != "" {
+			warn(a, "the embeddings are computed without "+modules)
+		}
+		return kind + " pooling (--pool)", n.pool(textmodel.Pooling(kind))
+	case kind == noPooling || len(f.Outputs) > 0 || c.PoolingFile == "" && modules == "":
+		return "", nil
+	case slices.ContainsFunc(n.text.Network.Graph.Outputs, isEmbedding):
+		return "the network's own " + sentenceEmbedding, n.selectOutputs(sentenceEmbedding)
+	}
+	if n.text.TokenVectors() == "" {
+		kinds, err := n.classifyOutputs()
+		if err != nil {
+			return "", err
+		}
+		if len(kinds.vectors) == 0 {
+			warn(a, cmp.Or(c.PoolingFile, modules)+" is not applied, because no output has a vector for each token")
+			return "", nil
+		}
+	}
+	if modules != "" || !isPooling(c.Pooling) {
+		return "", core.Exitf(core.ExitRefused,
+			"%s cannot be applied: export the model with the output %s, or compute another embedding with --pool",
+			cmp.Or(modules, fmt.Sprintf("the pooling %q of %s", c.Pooling, c.PoolingFile)), sentenceEmbedding)
+	}
+	return c.Pooling + " pooling (" + c.PoolingFile + ")", n.pool(textmodel.Pooling(c.Pooling))
 }
 
 func (n *textNetwork) pool(kind textmodel.Pooling) error {

@@ -68,6 +68,24 @@ func ConvertOutputs(ctx context.Context, a *core.App, api *core.Client, id, name
 	return size, err
 }
 
+// ConvertToFiles is like [ConvertOutputs] for a converter that writes files of its own. After a correction, it is
+// called again and must replace them.
+func ConvertToFiles(
+	ctx context.Context, a *core.App, api *core.Client, id string, convert Converter,
+) (size uint64, err error) {
+	defer a.Waiting("the download of the output")()
+	s := outputSource{app: a, api: api, id: id}
+	for {
+		err = convert(io.Discard, func(to io.Writer) (err error) {
+			size, err = s.stream(ctx, to, nil)
+			return err
+		})
+		if core.Reason(err) != reasonCorrected {
+			return size, err
+		}
+	}
+}
+
 // stream writes the outputs in chunk order and returns their total size. If onChunk is not nil, each
 // write belongs to one chunk, and onChunk receives its number first.
 func (s outputSource) stream(ctx context.Context, to io.Writer, onChunk func(uint32)) (uint64, error) {

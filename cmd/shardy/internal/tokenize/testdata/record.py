@@ -104,8 +104,8 @@ def bert(lowercase: bool, accents: bool | None = None, clean: bool = True) -> Js
     )
 
 
-def template(single: str) -> Json:
-    processor = tokenizers.processors.TemplateProcessing(single=single, special_tokens=[("<s>", 1), ("</s>", 2)])
+def template(single: str, pair: str | None = None) -> Json:
+    processor = tokenizers.processors.TemplateProcessing(single, pair, special_tokens=[("<s>", 1), ("</s>", 2)])
     result: Json = json.loads(processor.__getstate__())
     return result
 
@@ -151,7 +151,7 @@ def train(model: str, normalizer: Json | None, splitter: Json | None, **o: Any) 
 
 
 def families() -> Iterator[tuple[str, Json]]:
-    both = template("<s> $A </s>")
+    both = template("<s> $A </s>", "<s> $A </s> $B:1 </s>:1")
     ends: Json = {"cls": ["<s>", 1], "sep": ["</s>", 2]}
     roberta = part("RobertaProcessing", trim_offsets=True, add_prefix_space=False) | ends
     words, nfc = part("BertPreTokenizer"), part("NFC")
@@ -236,7 +236,7 @@ def families() -> Iterator[tuple[str, Json]]:
             "Unigram",
             normalizers(mapped, part("Strip", strip_left=False, strip_right=True), spaces),
             part("Metaspace", replacement="▁", add_prefix_space=True),
-            post=template("$A:1 </s>:2"),
+            post=template("$A:1 </s>:2", "$B:0 </s>:2 $A:1"),
         ),
     )
     yield (
@@ -305,6 +305,24 @@ def random_text(rng: random.Random) -> str:
     return "".join(parts)
 
 
+def pairs(config: Json, texts: list[str], rng: random.Random) -> Iterator[Json]:
+    """Encodes random pairs with every kind of truncation."""
+    tokenizer = load(config | {"padding": None})
+    for strategy in ["longest_first"] * 30 + ["only_first", "only_second"] * 5:
+        first, second = rng.choices(range(len(texts)), k=2)
+        limit, direction = rng.randint(5, 40), rng.choice(["left", "right"])
+        tokenizer.enable_truncation(limit, strategy=strategy, direction=direction)
+        case: Json = {"texts": [first, second], "limit": limit}
+        case |= {"strategy": strategy.title().replace("_", ""), "direction": direction.title()}
+        try:
+            encoding = tokenizer.encode(texts[first], texts[second])
+            case |= {"ids": encoding.ids, "types": encoding.type_ids}
+        except Exception as error:
+            if "Truncation error" not in str(error):
+                raise
+        yield case
+
+
 def main() -> None:
     rng = random.Random(1)
     count = int(sys.argv[2]) if len(sys.argv) > 2 else 150
@@ -316,6 +334,7 @@ def main() -> None:
         encodings = load(config | {"padding": None}).encode_batch(texts)
         ids, types = [e.ids for e in encodings], [e.type_ids for e in encodings]
         cases.append({"name": name, "tokenizer": config, "ids": ids, "types": types})
+        cases[-1]["pairs"] = list(pairs(config, texts, rng))
     record = {"version": tokenizers.__version__, "texts": texts, "cases": cases}
     data = json.dumps(record, separators=(",", ":")).encode()
     Path(sys.argv[1]).write_bytes(gzip.compress(data, mtime=0))

@@ -1,0 +1,59 @@
+package infercmd
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/modelconfig"
+)
+
+const maxConfigBytes = 16 << 20
+
+// configFiles returns the configuration in --model-config, or else that beside the model or its tokenizer.
+func configFiles(a *core.App, model string, f *inferFlags) modelconfig.Files {
+	files := modelconfig.Files{Read: func(path string) ([]byte, error) {
+		info, err := os.Stat(path)
+		if err != nil {
+			return nil, err
+		}
+		if !info.Mode().IsRegular() { // Reading a pipe could block.
+			return nil, errors.New("not a regular file")
+		}
+		return a.ReadInput(path, maxConfigBytes)
+	}}
+	switch f.configDir {
+	case "none":
+	case "":
+		files.Dirs = slices.Concat(configDirs(model), configDirs(f.tokens.tokenizerFile()))
+	default:
+		files.Dirs = []string{f.configDir}
+	}
+	return files
+}
+
+// configDirs returns the directory of a file. Hugging Face's repositories keep exports in a directory named onnx, whose
+// parent is added.
+func configDirs(file string) []string {
+	if file == "" || file == "-" {
+		return nil
+	}
+	dir := filepath.Dir(file)
+	absolute, err := filepath.Abs(dir)
+	if err == nil && strings.EqualFold(filepath.Base(absolute), "onnx") {
+		return []string{dir, filepath.Join(dir, "..")}
+	}
+	return []string{dir}
+}
+
+func configError(err error) error {
+	return core.Usagef("%w: correct the file, or ignore the configuration with --model-config none", err)
+}
+
+func isDir(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && info.IsDir()
+}
