@@ -2,7 +2,7 @@
 // combines it with a plan to make a job. Every machine computes the same bits, because sums have a
 // fixed order and the program uses no operation whose rounding depends on the CPU.
 //
-// A plan includes the network's weights, and its size is limited to [MaxPlan].
+// A plan includes the network's weights, so a large one is shared data of the job.
 package kernel
 
 import (
@@ -23,8 +23,7 @@ const (
 	// program reads a larger plan from a data file named File.
 	MaxInside = 16 << 20
 	File      = "plan"
-	// MaxPlan is the size in bytes of the largest plan, including its weights. It is the amount of
-	// data that a job can be given in addition to its program.
+	// MaxPlan is the size in bytes of the largest plan that [Program] accepts, including its weights.
 	MaxPlan = 256 << 20
 )
 
@@ -47,6 +46,11 @@ func Program(plan []byte, needs int64) (module []byte, memory uint64, err error)
 	}
 	module, memory = withSegment(plan, needs)
 	return module, memory, nil
+}
+
+// Shared is like [Program] for a plan of any size that the job receives as the data file [File].
+func Shared(needs int64) (module []byte, memory uint64) {
+	return withSegment(header(fromFile), needs)
 }
 
 // Interpreter is like [Program], but the program reads its plan from the start of standard input.

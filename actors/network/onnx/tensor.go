@@ -154,6 +154,32 @@ func (t *Tensor) Attach(name string, file []byte) error {
 	return nil
 }
 
+// Bytes returns the values in their own type, in little-endian order. The result is usually a part of
+// the file, and the caller must not modify it. Errors are of type *Error.
+func (t *Tensor) Bytes() ([]byte, error) {
+	if err := t.checkNumeric(); err != nil {
+		return nil, err
+	}
+	width := widths[t.Type]
+	if t.raw != nil {
+		return t.raw, nil
+	}
+	if t.fixed != nil {
+		return t.fixed[:t.count*width], nil
+	}
+	out := make([]byte, t.count*width+8)
+	rest := t.varints
+	for i := range t.count {
+		v, n := protowire.ConsumeVarint(rest)
+		if n < 0 {
+			return nil, &Error{Detail: "a weight is damaged"}
+		}
+		rest = rest[n:]
+		binary.LittleEndian.PutUint64(out[i*width:], v) // The next value overwrites the excess.
+	}
+	return out[:t.count*width], nil
+}
+
 // Floats returns the values as float32. Errors are of type *Error.
 func (t *Tensor) Floats() ([]float32, error) {
 	if err := t.checkNumeric(); err != nil {

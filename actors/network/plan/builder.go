@@ -38,7 +38,8 @@ type builder struct {
 	opset       int64
 	steps       []*step
 	weights     weights
-	placed      map[*float32]weightBlock // constants already among the weights, keyed by their first element
+	placed      map[blockID]int // the offsets of the blocks that are among the weights
+	stored      map[*onnx.Tensor]*storedArray
 	values      map[string]*value
 	uses        map[string]int
 	lowered     int // number of nodes translated into steps so far
@@ -93,7 +94,11 @@ func (b *builder) wholeSection() *section {
 func build(m *onnx.Model, o Options) *builder {
 	b := &builder{
 		opset: m.Opset, mlOpset: m.Opsets["ai.onnx.ml"], integerSums: o.integerSums, evaluate: o.Evaluate, cache: o.cache,
-		placed: map[*float32]weightBlock{}, values: map[string]*value{}, strings: &stringTable{numbers: map[string]int64{}},
+		placed: map[blockID]int{}, values: map[string]*value{}, strings: &stringTable{numbers: map[string]int64{}},
+	}
+	b.stored = map[*onnx.Tensor]*storedArray{}
+	if o.cache != nil {
+		b.stored = o.cache.stored
 	}
 	b.cachedConstants(m.Graph)
 	for name := range o.Sizes {
@@ -123,12 +128,13 @@ func build(m *onnx.Model, o Options) *builder {
 	if o.cache == nil { // Variants share their working memory, so they can keep nothing in it.
 		b.applyTilings()
 	}
+	b.narrowWeights(o.MaxWidenedBytes)
 	return b
 }
 
 func (b *builder) output(declared onnx.Value, asFloat32 bool) port {
 	name := declared.Name
-	v := b.values[name]
+	v := b.decode(b.values[name])
 	switch {
 	case v == nil:
 		fail("no node produces the output %q", name)
@@ -182,7 +188,7 @@ func names(in []onnx.Value) string {
 
 func (b *builder) constants(g *onnx.Graph) {
 	for _, name := range slices.Sorted(maps.Keys(g.Weights)) { // The order determines the numbers of strings.
-		b.values[name] = b.decodeWeight(fmt.Sprintf("weight %q", name), g.Weights[name])
+		b.values[name] = b.weight(fmt.Sprintf("weight %q", name), g.Weights[name])
 	}
 }
 

@@ -13,6 +13,7 @@ type weightCache struct {
 	decoded map[string]value // by name
 	arrays  map[any]bool     // the first elements of the values in decoded
 	derived map[derivation]any
+	stored  map[*onnx.Tensor]*storedArray
 }
 
 // A derivation identifies the result of a function of a view of a weight.
@@ -22,7 +23,12 @@ type derivation struct {
 }
 
 func newWeightCache() *weightCache {
-	return &weightCache{decoded: map[string]value{}, arrays: map[any]bool{}, derived: map[derivation]any{}}
+	return &weightCache{
+		decoded: map[string]value{},
+		arrays:  map[any]bool{},
+		derived: map[derivation]any{},
+		stored:  map[*onnx.Tensor]*storedArray{},
+	}
 }
 
 // firstElement identifies the array of which a constant is a view. It returns nil if there is none.
@@ -62,9 +68,16 @@ func (b *builder) cachedConstants(g *onnx.Graph) {
 
 // derive returns the result of the named function, which may depend only on v and on the parameters.
 // It calls compute unless v is a view of a weight for which an earlier variant has done so. Other
-// constants are new in each variant, and would only fill the cache.
+// constants are new in each variant, and would only fill the cache. A stored constant keeps its own
+// results, and needs no cache.
 func derive[T any, P int64 | float64](c *weightCache, function string, v *value, parameters [][]P, compute func() T) T {
-	if c == nil || !c.arrays[firstElement(v)] {
+	var results map[derivation]any
+	switch {
+	case v != nil && v.stored != nil:
+		results = v.stored.derived
+	case c != nil && c.arrays[firstElement(v)]:
+		results = c.derived
+	default:
 		return compute()
 	}
 	var encoded []byte
@@ -72,10 +85,10 @@ func derive[T any, P int64 | float64](c *weightCache, function string, v *value,
 		encoded, _ = binary.Append(binary.AppendUvarint(encoded, uint64(len(p))), binary.LittleEndian, p) // P has a fixed size
 	}
 	key := derivation{firstElement(v), function, fmt.Sprint(v.kind, v.offset, v.dims, v.strides), string(encoded)}
-	result, ok := c.derived[key].(T)
+	result, ok := results[key].(T)
 	if !ok {
 		result = compute()
-		c.derived[key] = result
+		results[key] = result
 	}
 	return result
 }

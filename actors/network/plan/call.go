@@ -83,6 +83,7 @@ func (b *builder) lower(n *onnx.Node) {
 // results lowers the node as the named operator, or evaluates it if its inputs are constant. An output
 // that is not supported is missing or nil.
 func (c *call) results(name string) []*value {
+	c.decodeInputs(name)
 	form := c.lowering(name)
 	if out, ok := c.evaluated(form); ok {
 		return out

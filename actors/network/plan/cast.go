@@ -31,6 +31,8 @@ func (b *builder) converted(x *value, to onnx.Type) *value {
 		return x
 	case !supportedType(to) || to == onnx.String || x.kind == onnx.String:
 		fail("casting from %s to %s is not supported", x.kind, to)
+	case x.stored != nil && computedType(to) == onnx.Float32:
+		return castStored(x, to)
 	case x.constant():
 		return convertConstant(x, to)
 	case x.encoding == Float32 && !x.isVariable() && to == onnx.Float32:
@@ -60,6 +62,7 @@ func widens(from, to onnx.Type) bool {
 
 // convertConstant gives the same results as cast in c/arithmetic.c.
 func convertConstant(x *value, to onnx.Type) *value {
+	x = x.decoded()
 	y := &value{kind: computedType(to), dims: x.dims, strides: rowMajor(x.dims)}
 	switch {
 	case to == onnx.Float32:

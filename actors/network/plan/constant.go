@@ -11,7 +11,7 @@ func (c *call) constant() *value {
 	for name, a := range c.node.Attributes {
 		switch {
 		case a.Tensor != nil && name == "value":
-			return c.decodeWeight(c.node.Describe(), a.Tensor)
+			return c.weight(c.node.Describe(), a.Tensor)
 		case name == "value_float":
 			return scalar(a.Float)
 		case name == "value_floats":

@@ -117,7 +117,7 @@ func (c *call) lowerSubgraph(g *onnx.Graph, name string) (out []*value) {
 		c.lower(n)
 	}
 	for _, o := range g.Outputs {
-		v := c.values[o.Name]
+		v := c.decode(c.values[o.Name])
 		if v == nil {
 			fail("no node produces %q in the %s", o.Name, name)
 		}

@@ -119,7 +119,7 @@ func (c *call) conv() *value {
 		fail("kernel_shape %v does not match weights of shape %v", k, w.dims)
 	}
 	if x.rank() == 5 {
-		return c.biased(c.convolveDepth(x, w, c.int("group", 1), c.spans(x.dims[2:], w.dims[2:])))
+		return c.biased(c.convolveDepth(x, c.decode(w), c.int("group", 1), c.spans(x.dims[2:], w.dims[2:])))
 	}
 	win := c.window(x.dims[2:], w.dims[2:])
 	return c.biased(fromImage(c.convolve(asImage(x), asImage(w), c.int("group", 1), win), x.rank()))
@@ -157,11 +157,18 @@ func (b *builder) convolve(x, w *value, groups int, win window) *value {
 	}
 	x = b.arranged(x, channelsLast(4))
 	y := b.newValue(onnx.Float32, []int{x.dims[0], out, win.out[0], win.out[1]}, channelsLast(4))
-	numbers := w.allFloats()
-	f := &foldableWeights{at: 1, convolution: true, largest: largestMagnitude(numbers)}
+	depthwise := groups == in && out == in && in > 1 && fitsBand(win)
+	f := &foldableWeights{convolution: true}
+	var numbers []float32
+	if w.stored != nil && !depthwise {
+		f.panels = storedPanels{w: w, groups: groups}
+		f.largest = derive[float64, int64](nil, "largest", w, nil, w.stored.largestMagnitude)
+	} else {
+		numbers = w.allFloats()
+		f.largest = largestMagnitude(numbers)
+	}
 	f.scale, f.bias = identityScale(out)
 	weight := func(o, tap, c int) float64 { return float64(numbers[(o*each+c)*taps+tap]) * f.scale[o] }
-	depthwise := groups == in && out == in && in > 1 && fitsBand(win)
 	if depthwise { // every channel has its own kernel
 		f.pack = func(_, bias []float64) (weights, biases []float32) {
 			wide := (out + 3) &^ 3

@@ -26,6 +26,7 @@ func (b *builder) newValue(kind onnx.Type, dims, order []int) *value {
 // asFloats converts an integer constant to float32, which is the only type that steps can read. It
 // returns other values unchanged.
 func (v *value) asFloats() *value {
+	v = v.decoded()
 	if !v.constant() || v.floats != nil {
 		return v
 	}

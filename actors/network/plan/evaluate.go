@@ -23,7 +23,10 @@ func (c *call) evaluated(lower func(c *call) []*value) ([]*value, bool) {
 	if c.evaluate == nil || slices.ContainsFunc(c.in, (*value).isComputed) || slices.ContainsFunc(c.in, (*value).isSequence) || hasSubgraph(c.node) {
 		return nil, false
 	}
-	b := &builder{opset: c.opset, mlOpset: c.mlOpset, strings: c.strings, placed: map[*float32]weightBlock{}, uses: c.uses, node: c.node}
+	b := &builder{
+		opset: c.opset, mlOpset: c.mlOpset, strings: c.strings, stored: c.stored, placed: map[blockID]int{},
+		uses: c.uses, node: c.node,
+	}
 	out := lower(&call{builder: b, node: c.node, in: slices.Clone(c.in)})
 	given, produced := 0, 0
 	for _, v := range c.in {

@@ -84,6 +84,10 @@ func (c *call) gather() *value {
 			at[i] += int64(x.dims[a])
 		}
 	}
+	if x.isTable(a) && size(x.dims) > maxDecodedTable {
+		return c.gathered(x, which, a)
+	}
+	x = c.decode(x)
 	if step, ok := constantStep(at); ok {
 		cut := slices.Clone(x.dims)
 		cut[a] = len(at)

@@ -79,6 +79,12 @@ func (b *builder) generalAll(op generalOp, results []result, in []*value, parame
 	return out
 }
 
+// appendParameters adds parameters that are locations to the most recent step, which is a general one.
+func (b *builder) appendParameters(locations ...arg) {
+	s := b.steps[len(b.steps)-1]
+	s.args = append(s.args, locations...)
+}
+
 // addGeneralWork accounts for n element operations that a general step performs besides writing
 // its results. The work of a plan determines its fuel.
 func (b *builder) addGeneralWork(n int) { b.work += generalCost * int64(n) }

@@ -58,20 +58,31 @@ const maxExactInt = 1 << 24
 // maxSum returns the largest possible magnitude of a sum, given that inputs differ from their zero
 // point by at most 255.
 func (q *integerProduct) maxSum() (largest int64) {
-	out := q.w.dims[0]
-	n := size(q.w.dims[1:])
-	all := q.w.allInts()
-	for o := range out {
-		sum := int64(0)
-		for _, w := range all[o*n : (o+1)*n] {
-			sum += 255 * max(w-q.weightZeros[o], q.weightZeros[o]-w)
-		}
+	for o, sum := range q.magnitudes() {
+		sum *= 255
 		if q.bias != nil {
 			sum += max(q.bias[o], -q.bias[o])
 		}
 		largest = max(largest, sum)
 	}
 	return largest
+}
+
+// isStored reports whether the weights are a stored constant of 8-bit integers.
+func (q *integerProduct) isStored() bool { return q.w.stored != nil && q.w.kind.Whole() }
+
+// magnitudes returns, for each output channel, the sum of the distances of its weights from its zero point.
+func (q *integerProduct) magnitudes() []int64 {
+	if q.isStored() {
+		return storedPanels{w: q.w}.magnitudes(q.weightZeros)
+	}
+	sums := make([]int64, q.w.dims[0])
+	n := size(q.w.dims[1:])
+	for i, w := range q.w.allInts() {
+		distance := w - q.weightZeros[i/n]
+		sums[i/n] += max(distance, -distance)
+	}
+	return sums
 }
 
 // convolveQuantized lowers a quantised convolution of an image with four axes.
@@ -124,18 +135,29 @@ func (b *builder) emitIntegerProduct(x, y *value, q *integerProduct, shape []arg
 	if x.kind != onnx.Uint8 && x.kind != onnx.Int8 {
 		fail("the input has type %s, but must be quantised to 8 bits", x.kind)
 	}
-	parameters := [][]int64{q.weightZeros, q.bias, {int64(shape[15].n)}}
-	p := derive(b.cache, "integer product", q.w, parameters, func() packedWeights { return newPacked(q.pack(shape[15].n)) })
-	weights, biases := p.weights, p.biases
-	args := append([]arg{b.operand(x), b.constantAt(weights), b.constantAt(biases), {in: y.in}}, shape...)
+	in := shape[3].n
+	groups := shape[15].n
+	parameters := [][]int64{q.weightZeros, q.bias, {int64(groups)}}
+	var weights weightBlock
+	var narrow *narrowForm
+	if q.isStored() {
+		panels := storedPanels{w: q.w, groups: groups}
+		weights.deferred = panels.pairs(q.weightZeros, 0, 2)
+		narrow = panels.narrowPairs(weights.deferred, q.weightZeros)
+	} else {
+		weights.numbers = derive(b.cache, "integer product", q.w, parameters, func() []float32 {
+			return q.packWeights(groups)
+		})
+	}
+	args := append([]arg{b.operand(x), b.blockAt(weights), b.constantAt(q.packBiases(groups)), {in: y.in}}, shape...)
 	s := b.emit(stepIntegerProduct, y.in, args...).withActivation()
+	s.narrow = narrow
 	zero := q.zero
 	if zero == nil {
 		zero = scalar(0)
 	}
 	s.args = append(s.args, b.operand(zero.asFloats()))
 	// The program converts the input to pairs of 16-bit channels in a scratch buffer.
-	in, groups := shape[3].n, shape[15].n
 	pairs := arg{in: &buffer{size: size(x.dims) / in * groups * ((in/groups + 1) / 2)}}
 	if q.to == nil {
 		s.args = append(s.args, word(0), word(0), word(0), word(0), word(0), pairs)
@@ -143,22 +165,17 @@ func (b *builder) emitIntegerProduct(x, y *value, q *integerProduct, shape []arg
 		return
 	}
 	least, span := quantizedRange(q.to.kind)
-	// requantisation factors, padded like the biases to a multiple of panel for each group
-	wide := make([]float32, len(biases))
-	each := q.w.dims[0] / shape[15].n
-	for o, by := range q.to.by {
-		wide[o/each*padded(each)+o%each] = by
-	}
-	s.args = append(s.args, word(1), b.constantAt(wide), bits(q.to.zero), bits(least), bits(least+span), pairs)
+	factors := packChannels(groups, len(q.to.by), func(o int) float32 { return q.to.by[o] })
+	s.args = append(s.args, word(1), b.constantAt(factors), bits(q.to.zero), bits(least), bits(least+span), pairs)
 	s.act = 0 // nothing can be fused after the rounding
 	y.kind = q.to.kind
 }
 
 func padded(n int) int { return (n + panel - 1) / panel * panel }
 
-// pack returns the weights and biases in the layout of packPanels. Each word holds the 16-bit
+// packWeights returns the weights in the layout of packPanels. Each word holds the 16-bit
 // weights of two adjacent input channels.
-func (q *integerProduct) pack(groups int) (weights, biases []float32) {
+func (q *integerProduct) packWeights(groups int) (weights []float32) {
 	out, in := q.w.dims[0]/groups, q.w.dims[1]
 	taps, all := size(q.w.dims[2:]), q.w.allInts()
 	for g := range groups {
@@ -177,16 +194,19 @@ func (q *integerProduct) pack(groups int) (weights, biases []float32) {
 					}
 				}
 			}
-			for j := range panel {
-				bias := int64(0)
-				if p+j < out && q.bias != nil {
-					bias = q.bias[g*out+p+j]
-				}
-				biases = append(biases, math.Float32frombits(uint32(int32(bias))))
-			}
 		}
 	}
-	return weights, biases
+	return weights
+}
+
+// packBiases returns the biases as 32-bit integers.
+func (q *integerProduct) packBiases(groups int) []float32 {
+	return packChannels(groups, q.w.dims[0], func(o int) float32 {
+		if q.bias == nil {
+			return 0
+		}
+		return math.Float32frombits(uint32(q.bias[o]))
+	})
 }
 
 // convolveInFloats is like convolveQuantized but uses float32. The caller must ensure that every

@@ -100,5 +100,5 @@ func (l *Listing) Weights(at Arg) []float32 {
 		return nil
 	}
 	p := l.weights[l.weights.block(at.N)]
-	return p.numbers[at.N-p.at:]
+	return p.allNumbers()[at.N-p.at:]
 }

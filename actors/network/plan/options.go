@@ -14,6 +14,10 @@ type Options struct {
 	// The planner uses it for nodes whose inputs are all constant. If it is nil, only common
 	// arithmetic on shapes is evaluated at planning time.
 	Evaluate func(*Plan) ([]byte, error)
+	// MaxWidenedBytes limits the size to which the plan widens the 8-bit and 16-bit weights of products.
+	// If they would exceed it, they keep their type and are widened for each sample, which is slower and
+	// gives the same bits. Zero means no limit.
+	MaxWidenedBytes int64
 
 	float32Ports bool         // encode all ports as float32, for Make, MakeForPixels, Prepare and List
 	integerSums  bool         // always sum quantised values as integers; see List
@@ -33,6 +37,7 @@ func (o Options) Prepare(m *onnx.Model) (*Network, error) {
 // are encoded as float32.
 func (o Options) List(m *onnx.Model) (*Listing, error) {
 	o.integerSums = true
+	o.MaxWidenedBytes = 0
 	return catchError(func() *Listing {
 		b := build(m, o)
 		for _, ports := range [][]port{b.inputs, b.outputs} {

@@ -65,6 +65,8 @@ type Plan struct {
 	// Variants describes, without Bytes, each input size of a plan from [Options.PrepareVariants].
 	// The ports and the work of the plan itself are then those of its last variant.
 	Variants []*Plan
+
+	image image // replaces Bytes in a plan from [Network.Split]
 }
 
 // Fuel estimates the fuel for one sample. Measured networks use 60 to 90% of it. A convolution that
@@ -98,10 +100,10 @@ type section struct {
 }
 
 // encode returns the plan that has the section as its only variant.
-func (b *section) encode() *Plan { return encode([]*section{b}, b.weights, numbering{}) }
+func (b *section) encode() *Plan { return encode([]*section{b}, b.weights, numbering{}).withBytes() }
 
-// encode returns a plan in the layout that kernel.c reads: a header, a table of the variants, the
-// ports and steps of each variant, and the weights. The variants share the working memory.
+// encode returns a plan without Bytes, in the layout that kernel.c reads: a header, a table of the
+// variants, the ports and steps of each variant, and the weights. The variants share the working memory.
 func encode(variants []*section, all weights, numbered numbering) *Plan {
 	table := headWords + variantWords*len(variants)
 	words := table
@@ -118,7 +120,8 @@ func encode(variants []*section, all weights, numbered numbering) *Plan {
 	if int64(total)*4 > math.MaxInt32 {
 		fail("one sample needs %d MiB of memory, but the limit is 2 GiB", int64(total)>>18)
 	}
-	p := &Plan{Bytes: make([]byte, 0, 4*workAt), MemoryBytes: int64(total) * 4}
+	p := &Plan{MemoryBytes: int64(total) * 4}
+	p.image = image{head: make([]byte, 0, 4*words), weights: all, size: 4 * workAt}
 	p.put(Magic, words, workAt, total, len(variants), int(boolToInt(numbered.samples)),
 		int(boolToInt(numbered.results)), workAt+work)
 	at := table
@@ -141,14 +144,7 @@ func encode(variants []*section, all weights, numbered numbering) *Plan {
 			p.Variants = append(p.Variants, v)
 		}
 	}
-	out := p.Bytes
-	for _, w := range all {
-		out = out[:4*(words+w.at)] // the alignment gaps are zero
-		for _, x := range w.numbers {
-			out = binary.LittleEndian.AppendUint32(out, math.Float32bits(x))
-		}
-	}
-	p.Bytes = out[:4*workAt]
+	p.image.head = p.image.head[:4*words]
 	return p
 }
 
@@ -163,7 +159,7 @@ func (b *section) words() int {
 
 func (p *Plan) put(words ...int) {
 	for _, x := range words {
-		p.Bytes = binary.LittleEndian.AppendUint32(p.Bytes, uint32(int32(x)))
+		p.image.head = binary.LittleEndian.AppendUint32(p.image.head, uint32(int32(x)))
 	}
 }
 

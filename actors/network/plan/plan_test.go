@@ -76,8 +76,7 @@ func TestStepsAreFused(t *testing.T) {
 	}
 }
 
-// Weights are most of a network. They are decoded, packed and written into the plan, and must not
-// be copied beyond that.
+// Weights are most of a network. They are written into the plan, and must not be copied beyond that.
 func TestWeightsAreNotCopied(t *testing.T) {
 	const n = 1024
 	m := read(t, one("MatMul", "x w", nil, map[string]Tensor{"w": Floats([]int{n, n}, make([]float32, n*n)...)}, 1, n))
@@ -91,7 +90,7 @@ func TestWeightsAreNotCopied(t *testing.T) {
 		t.Fatal(err)
 	}
 	runtime.ReadMemStats(&after)
-	if times := float64(after.TotalAlloc-before.TotalAlloc) / (4 * n * n); times > 3.5 {
-		t.Errorf("planning allocated %.1f times the size of the weights, want at most 3.5", times)
+	if times := float64(after.TotalAlloc-before.TotalAlloc) / (4 * n * n); times > 1.2 {
+		t.Errorf("planning allocated %.1f times the size of the weights, want at most 1.2", times)
 	}
 }

@@ -23,7 +23,7 @@ func (b *builder) addPanelWork(rows, columns, taps, termsPerTap int) {
 func packPanels(groups, out, taps, in int, w func(o, tap, c int) float64, bias []float64) (weights, biases []float32) {
 	each := out / groups
 	wide := (each + panel - 1) / panel * panel
-	weights, biases = make([]float32, 0, groups*wide*taps*in), make([]float32, 0, groups*wide)
+	weights = make([]float32, 0, groups*wide*taps*in)
 	for g := range groups {
 		for p := 0; p < each; p += panel {
 			for t := range taps {
@@ -37,30 +37,38 @@ func packPanels(groups, out, taps, in int, w func(o, tap, c int) float64, bias [
 					}
 				}
 			}
-			for j := range panel {
-				x := 0.0
-				if p+j < each {
-					x = bias[g*each+p+j]
-				}
-				biases = append(biases, float32(x))
-			}
 		}
 	}
-	return weights, biases
+	return weights, packBiases(groups, bias)
+}
+
+func packBiases(groups int, bias []float64) []float32 {
+	return packChannels(groups, len(bias), func(o int) float32 { return float32(bias[o]) })
 }
 
 // pack adds the weights of all convolutions and matrix products to the plan. It runs last, when no
 // more operations can be folded into them.
 func (b *builder) pack() {
 	for _, s := range b.steps {
-		if f := s.weights; f != nil {
-			if f.weights == nil {
-				p := derive(b.cache, "dense", f.matrix, [][]float64{f.scale, f.bias}, func() packedWeights { return newPacked(f.pack(f.scale, f.bias)) })
-				f.weights, f.biases = p.weights, p.biases
-				f.pack, f.matrix = nil, nil // release the unpacked weights that the closure holds
-			}
-			s.args[f.at], s.args[f.at+1] = b.constantAt(f.weights), b.constantAt(f.biases)
+		f := s.weights
+		switch {
+		case f == nil:
+			continue
+		case f.panels.w != nil:
+			f.weights.deferred = f.panels.floats(f.scale)
+			f.biases = packBiases(f.panels.groups, f.bias)
+			s.narrow = f.panels.narrowFloats(f.scale)
+		case f.pack != nil:
+			p := derive(b.cache, "dense", f.matrix, [][]float64{f.scale, f.bias}, func() packedWeights {
+				return newPacked(f.pack(f.scale, f.bias))
+			})
+			f.weights.numbers = p.weights
+			f.biases = p.biases
+			f.pack = nil // The closure holds the unpacked weights.
+			f.matrix = nil
 		}
+		s.args[weightsArg] = b.blockAt(f.weights)
+		s.args[biasesArg] = b.constantAt(f.biases)
 	}
 }
 
@@ -85,7 +93,10 @@ func (b *builder) dense(x, w *value) *value { return b.denseWithWeights(x, w.dim
 
 func denseWeights(w *value) *foldableWeights {
 	k, n := w.dims[0], w.dims[1]
-	f := &foldableWeights{at: 1, matrix: w}
+	f := &foldableWeights{matrix: w}
+	if w.stored != nil {
+		f.panels = storedPanels{w: transposed(w), groups: 1}
+	}
 	f.scale, f.bias = identityScale(n)
 	f.pack = func(scale, bias []float64) ([]float32, []float32) {
 		all := w.allFloats()
@@ -163,7 +174,7 @@ func (b *builder) product(x, y *value) *value {
 	}
 	var out *value
 	if y.constant() && y.rank() == 2 && !x.constant() {
-		out = b.dense(x, y.asFloats())
+		out = b.dense(x, y)
 	} else {
 		out = b.multiply(x, y)
 	}

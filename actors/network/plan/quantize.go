@@ -109,6 +109,12 @@ func (c *call) dequantizeLinear() *value {
 	if zero != nil {
 		zero = c.alongAxis(zero, x)
 	}
+	if zero == nil {
+		zero = scalar(0).as(x.kind)
+	}
+	if x.stored != nil && x.kind.Whole() && scale.constant() && zero.constant() && zero.kind == x.kind {
+		return dequantizeStored(x, scale, zero)
+	}
 	return c.dequantized(x, scale, zero)
 }
 

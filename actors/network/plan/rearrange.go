@@ -126,7 +126,7 @@ func (c *call) generalPad() *value {
 func (c *call) generalGather() *value { return c.gathered(c.arg(0), c.arg(1), c.int("axis", 0)) }
 
 // gathered selects elements of x along an axis. The step checks that the indices are in range.
-func (b *builder) gathered(x, indices *value, a int) *value {
+func (c *call) gathered(x, indices *value, a int) *value {
 	if !indices.kind.Whole() || indices.kind == onnx.String {
 		fail("the indices have the type %s, but must be integers", indices.kind)
 	}
@@ -134,7 +134,10 @@ func (b *builder) gathered(x, indices *value, a int) *value {
 		a := axis(a, x.rank())
 		return slices.Concat(x.dims[:a], indices.dims, x.dims[a+1:])
 	}, x, indices)
-	return b.general(opGather, out, []*value{x, indices}, a)
+	if x.isTable(a) {
+		return c.selectRows(x, indices, out)
+	}
+	return c.general(opGather, out, []*value{x, indices}, a)
 }
 
 func (c *call) needsGeneralWhere() bool {

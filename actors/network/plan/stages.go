@@ -64,7 +64,7 @@ func (n *Network) measure() {
 			if a.weight && len(seen) > 0 {
 				if at := n.b.weights.block(a.n); !seen[at] {
 					seen[at] = true
-					sum += int64(len(n.b.weights[at].numbers))
+					sum += int64(n.b.weights[at].words())
 				}
 			}
 		}
@@ -77,7 +77,7 @@ func (n *Network) measure() {
 // next stage.
 func (n *Network) cuts(stages int) []int {
 	steps := len(n.b.steps)
-	if stages > steps {
+	if stages > max(steps, 1) {
 		fail("cannot split the network into %d stages, because it has only %d steps", stages, steps)
 	}
 	total, out := n.weightsBefore[steps], []int{0}
@@ -113,12 +113,19 @@ func (n *Network) canCut(step int) bool {
 
 // Stages splits the network into the given number of stages and returns their plans.
 func (n *Network) Stages(stages int) ([]*Plan, error) {
+	plans, err := n.Split(stages)
+	for _, p := range plans {
+		p.withBytes()
+	}
+	return plans, err
+}
+
+// Split is like [Network.Stages], but the plans have no Bytes, and so take little time and memory. Read
+// them with [Plan.ReadAt].
+func (n *Network) Split(stages int) ([]*Plan, error) {
 	return catchError(func() (plans []*Plan) {
 		if n.variants != nil {
 			return n.variantStages(stages)
-		}
-		if stages == 1 {
-			return []*Plan{n.b.wholeSection().encode()}
 		}
 		for _, s := range n.sections(n.cuts(stages)) {
 			var used weightSet
@@ -165,11 +172,17 @@ type weightSet struct {
 
 // A blockID identifies the memory of a weight block.
 type blockID struct {
-	first *float32
-	size  int
+	first    *float32
+	size     int
+	deferred *deferredBlock
 }
 
-func (w weightBlock) id() blockID { return blockID{&w.numbers[0], len(w.numbers)} }
+func (w weightBlock) id() blockID {
+	if w.deferred != nil {
+		return blockID{deferred: w.deferred}
+	}
+	return blockID{first: &w.numbers[0], size: len(w.numbers)}
+}
 
 // add adds the weights that the section's steps use, and relocates the section to them.
 func (set *weightSet) add(s *section) {
@@ -186,7 +199,7 @@ func (set *weightSet) add(s *section) {
 			}
 			w := s.weights[s.weights.block(a.n)]
 			if _, ok := set.offsets[w.id()]; !ok {
-				set.offsets[w.id()] = set.weights.add(w.numbers)
+				set.offsets[w.id()] = set.weights.add(w)
 			}
 		}
 	}
@@ -197,4 +210,7 @@ func (set *weightSet) add(s *section) {
 }
 
 // WeightBytes returns the size of the network's weights in bytes.
-func (n *Network) WeightBytes() uint64 { return 4 * uint64(n.b.weights.size()) }
+func (n *Network) WeightBytes() uint64 {
+	steps := len(n.b.steps)
+	return 4 * uint64(n.weightsBefore[steps]-int64(steps))
+}

@@ -22,6 +22,7 @@ const (
 	stepGeneral
 	stepIntegerProduct
 	stepWinograd
+	stepWiden
 )
 
 // arg is an argument of a step: an integer, or an offset in a buffer or in the weights.
@@ -93,7 +94,8 @@ type step struct {
 	weights  *foldableWeights // the step's own weights, if it is a convolution or a product with a constant matrix
 	foldInto *foldableWeights // weights into which a following constant operation can be folded; usually the step's own
 	tiling   *tiling          // set if the step is a convolution for which Winograd's algorithm is faster
-	guarded  bool             // an earlier step may skip this one, so no stage may start here
+	guarded  bool             // no stage may start here, because an earlier step may skip this one or widens its weights
+	narrow   *narrowForm      // set if the step is a product whose weights can stay in a narrower type
 	scratch  int              // words of the heap that a general step may use while it runs
 
 	operations, work int64      // totals of all earlier steps
@@ -106,15 +108,22 @@ type step struct {
 type foldableWeights struct {
 	scale, bias []float64 // per output channel
 	pack        func(scale, bias []float64) (weights, biases []float32)
-	at          int // index in args of the weight address, which the bias address follows
+	panels      storedPanels // replaces pack if its constant is not nil
 
 	convolution bool    // false for a matrix product, into which only one bias is folded
 	largest     float64 // the largest magnitude among a convolution's weights, before scaling
 	// matrix is the constant of a matrix product, on which pack depends besides its arguments.
 	matrix *value
 
-	weights, biases []float32 // the result of pack
+	weights weightBlock // the result of packing
+	biases  []float32
 }
+
+// These are the indices in a product's arguments of the addresses of its weights and biases.
+const (
+	weightsArg = 1
+	biasesArg  = 2
+)
 
 func (s *step) hasActivation() bool { return s.act > 0 && s.args[s.act].n != actNone }
 
@@ -172,14 +181,18 @@ const maxSteps = 200_000
 // constantAt adds v to the weights, unless the same slice is already there, and returns its
 // location.
 func (b *builder) constantAt(v []float32) arg {
-	if len(v) == 0 {
+	return b.blockAt(weightBlock{numbers: v})
+}
+
+func (b *builder) blockAt(w weightBlock) arg {
+	if w.words() == 0 {
 		return arg{weight: true}
 	}
-	if at, ok := b.placed[&v[0]]; ok && len(at.numbers) == len(v) {
-		return arg{n: at.at, weight: true}
+	at, ok := b.placed[w.id()]
+	if !ok {
+		at = b.weights.add(w)
+		b.placed[w.id()] = at
 	}
-	at := b.weights.add(v)
-	b.placed[&v[0]] = weightBlock{at, v}
 	return arg{n: at, weight: true}
 }
 
@@ -189,8 +202,16 @@ type weights []weightBlock
 
 // weightBlock is one constant and its offset, in elements, among the weights.
 type weightBlock struct {
-	at      int
-	numbers []float32
+	at       int
+	numbers  []float32
+	deferred *deferredBlock // replaces numbers if it is not nil
+}
+
+func (w weightBlock) words() int {
+	if w.deferred != nil {
+		return w.deferred.words()
+	}
+	return len(w.numbers)
 }
 
 func (w weights) size() int {
@@ -198,15 +219,16 @@ func (w weights) size() int {
 		return 0
 	}
 	last := w[len(w)-1]
-	return last.at + len(last.numbers)
+	return last.at + last.words()
 }
 
-func (w *weights) add(v []float32) (at int) {
+func (w *weights) add(block weightBlock) (at int) {
 	at = (w.size() + 3) &^ 3
-	if len(v) >= 16 { // A vector that spans two cache lines is slow to load.
+	if block.words() >= 16 { // A vector that spans two cache lines is slow to load.
 		at = align(at)
 	}
-	*w = append(*w, weightBlock{at, v})
+	block.at = at
+	*w = append(*w, block)
 	return at
 }
 

@@ -87,7 +87,7 @@ func (b *builder) transposeByBlocks(x, w *value) *value {
 	in, out, kh, kw := w.dims[0], w.dims[1], w.dims[2], w.dims[3]
 	taps, all := kh*kw, w.allFloats()
 	n, h, width := x.dims[0], x.dims[2], x.dims[3]
-	f := &foldableWeights{at: 1, convolution: true, largest: largestMagnitude(all)}
+	f := &foldableWeights{convolution: true, largest: largestMagnitude(all)}
 	f.scale, f.bias = identityScale(out)
 	f.pack = func(scale, bias []float64) ([]float32, []float32) {
 		weight := func(o, _, c int) float64 { return float64(all[(c*out+o%out)*taps+o/out]) * scale[o%out] }

@@ -27,9 +27,10 @@ type value struct {
 	strides []int // in elements, for each axis; 0 for a broadcast axis
 	offset  int
 	in      *buffer
-	floats  []float32 // data of a floating-point constant
-	ints    []int64   // data of an integer, boolean or string constant
-	doubles []float64 // data of a float64 constant
+	floats  []float32    // data of a floating-point constant
+	ints    []int64      // data of an integer, boolean or string constant
+	doubles []float64    // data of a float64 constant
+	stored  *storedArray // data of a constant that is not decoded; see stored.go
 	// encoding is the form of the elements in the buffer. It is either EncodingOf(kind) or Float32.
 	// Offsets and strides count elements, not words.
 	encoding       Encoding
@@ -233,6 +234,8 @@ func (v *value) allFloats() []float32 {
 		switch {
 		case v.floats != nil:
 			out[i] = v.floats[at]
+		case v.stored != nil:
+			out[i] = v.stored.float(at)
 		case v.doubles != nil:
 			out[i] = float32(v.doubles[at])
 		case v.kind == onnx.Uint64:
@@ -269,6 +272,8 @@ func (v *value) number(at int) float64 {
 	switch {
 	case v.floats != nil:
 		return float64(v.floats[at])
+	case v.stored != nil:
+		return float64(v.stored.float(at))
 	case v.doubles != nil:
 		return v.doubles[at]
 	case v.kind == onnx.Uint64:

@@ -60,23 +60,23 @@ func (known blocksByContent) intern(numbers []float32) []float32 {
 // other references to them.
 func (b *builder) shareWeights(known blocksByContent) {
 	for i, w := range b.weights {
-		b.weights[i].numbers = known.intern(w.numbers)
+		if w.deferred == nil {
+			b.weights[i].numbers = known.intern(w.numbers)
+		}
 	}
 	b.placed, b.cache = nil, nil
 	for _, s := range b.steps {
 		s.weights, s.foldInto = nil, nil
+		s.narrow = nil
 	}
 }
 
-// variantStages implements [Network.Stages] for a network with variants.
+// variantStages implements [Network.Split] for a network with variants.
 func (n *Network) variantStages(stages int) (plans []*Plan) {
+	cuts := n.cuts(stages)
 	byStage := make([][]*section, stages)
 	for _, v := range n.variants {
-		cuts := []int{0, len(v.b.steps)}
-		if stages > 1 {
-			cuts = v.cutsLike(n, stages)
-		}
-		for i, s := range v.sections(cuts) {
+		for i, s := range v.sections(v.cutsLike(n, cuts)) {
 			byStage[i] = append(byStage[i], s)
 		}
 	}
@@ -92,9 +92,10 @@ func (n *Network) variantStages(stages int) (plans []*Plan) {
 
 // cutsLike returns cuts at the same nodes as those of another variant, so that the stages of both
 // need the same weights. If there are no such cuts, it returns the network's own.
-func (n *Network) cutsLike(other *Network, stages int) []int {
+func (n *Network) cutsLike(other *Network, otherCuts []int) []int {
+	stages := len(otherCuts) - 1
 	cuts := []int{0}
-	for _, theirs := range other.cuts(stages)[1:stages] {
+	for _, theirs := range otherCuts[1:stages] {
 		sameNode := func(s *step) bool { return s.nodeName() == other.b.steps[theirs].nodeName() }
 		first := slices.IndexFunc(n.b.steps, sameNode)
 		at := first + theirs - slices.IndexFunc(other.b.steps, sameNode)

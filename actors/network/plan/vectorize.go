@@ -77,7 +77,7 @@ func (c *call) scanVectorized(g *onnx.Graph, carried int) (out []*value) {
 		}
 	}
 	for _, o := range g.Outputs {
-		out = append(out, c.markShared(c.values[o.Name]))
+		out = append(out, c.markShared(c.decode(c.values[o.Name])))
 	}
 	c.undefine(g)
 	return out

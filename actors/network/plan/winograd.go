@@ -68,7 +68,7 @@ func (b *builder) applyTilings() {
 	var steps []*step
 	for _, s := range b.steps {
 		// The program checks its inputs against a similar limit, so the transforms cannot overflow.
-		if s.tiling != nil && largestMagnitude(s.weights.weights) < 1<<40 {
+		if s.tiling != nil && s.weights.largestScaled() < 1<<40 {
 			steps = append(steps, s)
 		}
 	}
@@ -77,7 +77,7 @@ func (b *builder) applyTilings() {
 	}
 	slices.SortStableFunc(steps, func(x, y *step) int { return cmp.Compare(y.tiling.pixels, x.tiling.pixels) })
 	whole := b.wholeSection()
-	// A job holds two copies of the weights.
+	// With an orchestrator of an earlier release, a job holds two copies of the weights.
 	free := min(maxTransformedWords, maxTiledNetworkWords-2*b.weights.size()-whole.allocateBuffers()-whole.heapSize())
 	for _, s := range steps {
 		if t := s.tiling; t.kernelWords() <= free {
@@ -86,6 +86,11 @@ func (b *builder) applyTilings() {
 			s.code, s.args = stepWinograd, append(s.args, word(t.side), word(t.batch()), arg{in: kernels}, arg{in: scratch}, word(0))
 		}
 	}
+}
+
+// largestScaled returns a bound on the magnitudes of a convolution's packed weights.
+func (f *foldableWeights) largestScaled() float64 {
+	return f.largest * max(slices.Max(f.scale), -slices.Min(f.scale))
 }
 
 // savedOperations returns the multiplications and additions that the section's tilings avoid.

@@ -180,7 +180,7 @@ KERNEL Walk broadcast_walk(const Tensor *x, const Tensor *y, const Tensor *z) {
 
 // Each family of operators has a range of codes; see plan/general.go.
 void arithmetic(const Call *c), rearrange(const Call *c), machine_learning(const Call *c);
-void indexing(const Call *c), detection(const Call *c);
+void indexing(const Call *c), detection(const Call *c), stored_weights(const Call *c);
 
 u32 general(const Call *c) {
   node = c->node, heap_high = HEAD->total - SLACK;
@@ -195,6 +195,7 @@ u32 general(const Call *c) {
   case 3: machine_learning(c); break;
   case 4: indexing(c); break;
   case 5: detection(c); break;
+  case 6: stored_weights(c); break;
   default: __builtin_trap();
   }
   return 0;
