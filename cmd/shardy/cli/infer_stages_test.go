@@ -18,6 +18,7 @@ func TestInferInStages(t *testing.T) {
 	s.write("x.npy", infertest.FloatArray(infertest.Sequence(120), 40))
 	s.expect(t, 0, "stages:      3, with", "infer", "deep.onnx", "--stages", "3")
 	s.expect(t, 2, "want 1 to 16", "infer", "deep.onnx", "--stages", "17")
+	s.expect(t, 2, "want 16 to 2048 MiB", "infer", "deep.onnx", "--memory", "4096")
 	var want string
 	for _, n := range []int{1, 3} {
 		s.expect(t, 0, fmt.Sprintf("stage %d/%d", n, n), "infer", "deep.onnx", "--input", "x.npy", "--stages", fmt.Sprint(n), "--timeout", "15m")

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"fmt"
 	"path/filepath"
-	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/network/kernel"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
@@ -67,7 +67,7 @@ func (w *workload) batch(f *workcmd.RunFlags) (b workcmd.Batch, err error) {
 	}
 	first := works[0]
 	b.Module = first.Module
-	b.SharedData.InMemory = first.Shared
+	b.SharedData = first.Shared
 	f.Fuel = first.Fuel
 	f.Memory = first.Memory
 	b.LaterStages = works[1:]
@@ -104,12 +104,12 @@ func (n *Network) stageWork(largest []cost, c capacity, f *workcmd.RunFlags) (al
 	for i, s := range n.stages {
 		set := s.settings(largest[i], n.jobMemory)
 		w := workcmd.StageWork{Fuel: f.Fuel, Memory: f.Memory}
-		w.Module, err = link.Bind(s.program, set)
-		if err != nil {
-			return nil, core.Exitf(core.ExitRefused, "%s: %w", n.file, &memoryError{needs: set.Memory})
+		w.Module, w.Shared, err = n.program(s)
+		if err == nil {
+			w.Module, err = link.Bind(w.Module, set)
 		}
-		if len(set.Files) > 0 {
-			w.Shared = slices.Collect(slices.Chunk(s.plan.Bytes, workcmd.PartBytes))
+		if err != nil {
+			return nil, core.Exitf(core.ExitRefused, "%s: %w", n.file, err)
 		}
 		if !f.Changed("fuel") {
 			w.Fuel = min(startFuel+fuelMargin*largest[i].fuel, c.job.fuel)
@@ -120,4 +120,28 @@ func (n *Network) stageWork(largest []cost, c capacity, f *workcmd.RunFlags) (al
 		all = append(all, w)
 	}
 	return all, nil
+}
+
+// program returns a stage's program and shared data. The parts of the latter are encoded one at a time,
+// while they are uploaded.
+func (n *Network) program(s stage) (program []byte, shared workcmd.Chunks, err error) {
+	if !s.isShared() {
+		encoded, err := n.readPlan(s, 0, kernel.MaxInside)
+		if err == nil {
+			program, _, err = kernel.Program(encoded, s.plan.MemoryBytes)
+		}
+		return program, shared, err
+	}
+	for rest := s.plan.Size(); rest > 0; rest -= workcmd.PartBytes {
+		shared.Sizes = append(shared.Sizes, int(min(rest, workcmd.PartBytes)))
+	}
+	shared.Load = func(i int) ([]byte, error) { return n.readPlan(s, int64(i)*workcmd.PartBytes, workcmd.PartBytes) }
+	program, _ = kernel.Shared(s.plan.MemoryBytes)
+	return program, shared, nil
+}
+
+// readPlan returns up to limit bytes of a stage's encoded plan.
+func (n *Network) readPlan(s stage, offset, limit int64) ([]byte, error) {
+	part := make([]byte, min(limit, s.plan.Size()-offset))
+	return part, n.local.Files.ReadPart(s.plan, part, offset)
 }

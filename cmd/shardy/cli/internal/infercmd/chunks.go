@@ -23,6 +23,9 @@ const (
 	chunkInput    = 1 << 20 // a worker on a slow link receives this within seconds
 	chunkOutput   = 4 << 20
 	minChunks     = 16 // a small input is cut into at least this many chunks, unless minChunkFuel prevents it
+
+	heavyStageBytes = 128 << 20
+	heavyChunkFuel  = 1 << 35 // replaces chunkFuel if a stage has more than heavyStageBytes of weights
 )
 
 // A cost is the bytes of input and output and the estimated fuel of some samples in one stage.
@@ -106,9 +109,13 @@ func readCapacity(ctx context.Context, api *core.Client, f *workcmd.RunFlags) (c
 }
 
 // targetFuel returns the fuel at which a chunk aims.
-func (c capacity) targetFuel() uint64 {
+func (c capacity) targetFuel(n *Network) uint64 {
 	if c.slow {
 		return slowChunkFuel >> c.halvings
+	}
+	// With very large weights, loading them would take longer than a chunk of the usual size.
+	if _, weights, _ := largestNeeds(n.stages); weights > heavyStageBytes {
+		return heavyChunkFuel >> c.halvings
 	}
 	return chunkFuel >> c.halvings
 }
@@ -120,8 +127,12 @@ func (c *capacity) fitToFleet(a *core.App, n *Network, s *dataset.Samples, f *wo
 	if err != nil {
 		return err
 	}
-	present := workcmd.Sizing{Halvings: workcmd.Halvings(c.status, c.targetFuel()), Workers: c.workers, Slow: c.slow}
-	kept := f.KeepSizing(a, c.status, present, "--chunk-samples", n.stages[0].plan.Bytes, first,
+	start, err := n.readPlan(n.stages[0], 0, 1<<20) // This suffices to tell networks apart.
+	if err != nil {
+		return err
+	}
+	present := workcmd.Sizing{Halvings: workcmd.Halvings(c.status, c.targetFuel(n)), Workers: c.workers, Slow: c.slow}
+	kept := f.KeepSizing(a, c.status, present, "--chunk-samples", start, first,
 		fmt.Append(nil, bits.Len(uint(s.Count))))
 	c.halvings = kept.Halvings
 	c.workers = kept.Workers
@@ -165,9 +176,9 @@ func (n *Network) chunkLimits(c capacity, count int, costOf costFunc, perChunk i
 	var l chunkLimits
 	for i, s := range n.stages {
 		// Every job begins by copying the weights, which should be a small part of its work.
-		least := max(minChunkFuel, ceilPowerOfTwo(4*uint64(len(s.plan.Bytes))))
+		least := max(minChunkFuel, ceilPowerOfTwo(4*uint64(s.plan.Size())))
 		share := floorPowerOfTwo(slices.Max(totals) / max(minChunks, ceilPowerOfTwo(uint64(2*c.workers))))
-		target := cost{in: chunkInput, out: chunkOutput, fuel: c.targetFuel()}
+		target := cost{in: chunkInput, out: chunkOutput, fuel: c.targetFuel(n)}
 		if i > 0 {
 			target.in = chunkOutput
 		}

@@ -94,7 +94,7 @@ func (n *Network) describe(found assessment) networkDescription {
 		for _, s := range n.stages {
 			d.Memory = max(d.Memory, s.memory)
 		}
-		if err := n.checkGPUSupport(); err != nil {
+		if err := n.local.Files.Use(n.checkGPUSupport); err != nil {
 			d.WhyNoCard = err.Error()
 		}
 		d.Card = d.WhyNoCard == ""

@@ -183,7 +183,11 @@ func (w *familyWorker) admit(t *testing.T, program []byte) [32]byte {
 // load returns a function that computes a chunk. If the size of an output is only an estimate, it
 // runs the program that workers would receive, whose memory depends on that estimate.
 func (w *familyWorker) load(t *testing.T, p *plan.Plan, program []byte, fuel uint64) func(chunk []byte) sandbox.Result {
-	name, prefix := w.interpreter, p.Bytes
+	name := w.interpreter
+	prefix := make([]byte, p.Size())
+	if _, err := p.ReadAt(prefix, 0); err != nil {
+		t.Fatal(err)
+	}
 	if slices.ContainsFunc(p.Outputs, func(out plan.Port) bool { return out.Variable }) {
 		name, prefix = w.admit(t, program), nil
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
@@ -58,6 +59,7 @@ func Command(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			defer n.Close()
 			n.maxOutput = f.MaxOutput
 			if f.Input == "" {
 				return describeNetwork(a, n, &f)
@@ -74,6 +76,10 @@ func (f *inferFlags) check() error {
 	switch {
 	case f.Stages < 0 || f.Stages > maxStages:
 		return core.Usagef("--stages %d: want 1 to %d", f.Stages, maxStages)
+	case f.Changed("memory") && (f.JobMiB < minJobMemory>>20 || f.JobMiB > link.MaxMemory>>20):
+		return core.Usagef("--memory %d: want %d to %d MiB", f.JobMiB, minJobMemory>>20, link.MaxMemory>>20)
+	case f.Changed("memory") && f.gpu:
+		return core.Usagef("--card cannot be combined with --memory: a kernel's memory follows from the network")
 	case f.Changed("chunk-samples") && f.chunkSamples < 1:
 		return core.Usagef("--chunk-samples %d: want a positive number", f.chunkSamples)
 	case f.configDir != "" && f.configDir != "none" && !isDir(f.configDir):
@@ -129,13 +135,15 @@ func (f *inferFlags) addTo(c *cobra.Command) {
 		"maximum number of samples that may be broken or fail, and be omitted from the output")
 	fl.IntVar(&f.Stages, "stages", 0,
 		"split the network into this many pipeline stages, each with its own weights (0: as many as are needed to fit a job's memory)")
+	fl.Uint64Var(&f.JobMiB, "memory", defaultJobMemory>>20,
+		"maximum memory of a job, in MiB; a network that needs more is split into stages")
 	fl.IntVar(&f.chunkSamples, "chunk-samples", 0,
 		"number of samples per chunk, as far as a job can take them (default: from the network, the input and the connected workers)")
 	fl.BoolVar(&f.gpu, "card", false,
 		"compile a quantised network to a kernel for GPUs (graphics cards); workers without a GPU take longer to run it")
 	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the model's file name)")
 	flaggroup.Add(c, flaggroup.Common, "input", "output", "format", "top", "classes")
-	flaggroup.Add(c, "Model", "model-config", "size", "set", "outputs", "stages", "chunk-samples", "card")
+	flaggroup.Add(c, "Model", "model-config", "size", "set", "outputs", "stages", "memory", "chunk-samples", "card")
 	flaggroup.Add(c, "Image", "hidden", "text", "pixels", "colors", "fit", "background", "mean", "std", "output-pixels")
 	flaggroup.Add(c, "Object Detection", "boxes", "min-score", "iou", "box-format", "box-units")
 	flaggroup.Add(c, "Text", "tokenizer", "pool", "normalize", "max-tokens")

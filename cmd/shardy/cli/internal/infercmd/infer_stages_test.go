@@ -2,8 +2,11 @@ package infercmd
 
 import (
 	"bytes"
+	"fmt"
+	"strings"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/network/kernel"
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
@@ -79,6 +82,64 @@ func TestStageCountFollowsMemory(t *testing.T) {
 		n := &Network{model: m, jobMemory: memory}
 		if n.makePlan(nil); len(n.stages) != want || (n.planErr == nil) != (want > 0) {
 			t.Errorf("%d MiB: got %d stages, want %d: %v", memory>>20, len(n.stages), want, n.planErr)
+		}
+	}
+}
+
+// With an orchestrator of an earlier release, a network gets memory for two copies of its weights, or is
+// refused for that reason.
+func TestEarlierOrchestratorNeedsTwoCopies(t *testing.T) {
+	t.Parallel()
+	const width = 2100 // 17 MiB of weights
+	model := onnxtest.Graph{
+		Inputs:  infertest.Ports{onnxtest.In("x", 1, width)},
+		Outputs: infertest.Ports{onnxtest.In("y")},
+		Nodes:   infertest.Nodes{{Op: "MatMul", In: "x w", Out: "y"}},
+		Weights: infertest.Weights{"w": onnxtest.Floats([]int{width, width}, make([]float32, width*width)...)},
+	}.Bytes()
+	n, err := NewNetwork("wide.onnx", model, NetworkOptions{JobMiB: 32})
+	if err != nil || n.planError() != nil {
+		t.Fatal(err, n.planError())
+	}
+	if err := n.planTwoCopies(); err == nil || !strings.Contains(err.Error(), "upgrade the orchestrator") {
+		t.Errorf("got %v, want a refusal that names the orchestrator", err)
+	}
+	n.jobMemory = defaultJobMemory
+	if err := n.planTwoCopies(); err != nil {
+		t.Fatal(err)
+	}
+	if got := n.stages[0].settings(cost{}, n.jobMemory).Memory; got < 2*uint64(len(model)) {
+		t.Errorf("a job has %d bytes, too few for two copies", got)
+	}
+	if _, err := link.Prepare([]byte(emptyProgram), false); err != nil {
+		t.Errorf("the program that reveals the release is refused: %v", err)
+	}
+}
+
+// If stages would pass too much data to each other, the refusal names the memory with which the network runs.
+func TestRefusalNamesSufficientMemory(t *testing.T) {
+	t.Parallel()
+	const rows, width = 2100, 2100 // 17 MiB for each weight, and for each intermediate result
+	w := onnxtest.Floats([]int{width, width}, make([]float32, width*width)...)
+	model := onnxtest.Graph{
+		Inputs:  infertest.Ports{onnxtest.In("x", rows, 1)},
+		Outputs: infertest.Ports{onnxtest.In("y")},
+		Nodes: infertest.Nodes{
+			{Op: "Add", In: "x t", Out: "a"},
+			{Op: "MatMul", In: "a u", Out: "b"},
+			{Op: "MatMul", In: "b v", Out: "c"},
+			{Op: "MatMul", In: "c w", Out: "d"},
+			{Op: "ReduceMax", In: "d", Out: "y"},
+		},
+		Weights: infertest.Weights{"t": w, "u": w, "v": w, "w": w},
+	}.Bytes()
+	for memory, want := range map[uint64]string{100: "per sample to each other: set --memory 128 ", 128: "<nil>"} {
+		n, err := NewNetwork("wide.onnx", model, NetworkOptions{JobMiB: memory})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(n.planError()); !strings.Contains(got, want) {
+			t.Errorf("%d MiB: got %s, want %q", memory, got, want)
 		}
 	}
 }

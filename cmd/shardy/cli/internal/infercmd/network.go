@@ -1,6 +1,7 @@
 package infercmd
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,8 +11,10 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/localplan"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/mapped"
 )
 
 // A Network is an ONNX model with its execution plan, or with the reason why it could not be
@@ -23,11 +26,13 @@ type Network struct {
 	model           *onnx.Model
 	plan            *plan.Plan // summary of all stages: inputs, outputs and total work
 	stages          []stage
+	whole           *plan.Network // the network before it was split into stages
+	twoCopies       bool          // a job holds a shared plan twice; see fitToOrchestrator
 	planErr         error
 	sizes           map[string][]int // input shapes from --size
 	pixels          *plan.Pixels     // pixel normalisation; nil unless the input is images
 	requestedStages int              // 0 means as many as necessary
-	local           localplan.Runner // evaluates the constant parts of the network
+	local           localplan.Runner // evaluates the constant parts of the network, and has its open files
 	jobMemory       uint64           // memory available to a job, in bytes
 	maxOutput       uint64           // the value of --max-output
 	// variants, if not nil, replaces sizes with the input shapes of each variant of the plan. variantOf
@@ -43,34 +48,67 @@ type Network struct {
 	states []string // the inputs that seem to hold a recurrent state
 }
 
-// NetworkOptions holds the values of --size, --set, --outputs and --stages.
+// NetworkOptions holds the values of --size, --set, --outputs, --stages and --memory.
 type NetworkOptions struct {
 	Sizes, Fixed, Outputs []string
 	Stages                int
+	JobMiB                uint64 // 0 selects the default
 }
 
 // OpenNetwork reads and plans a model. An unsupported model is not an error, because it can still
 // be described; an invalid file is.
 func OpenNetwork(a *core.App, file string, o NetworkOptions) (*Network, error) {
-	data, err := a.ReadInput(file, onnx.MaxBytes)
+	files := new(mapped.Files)
+	data, err := readModel(a, files, file)
 	if err != nil {
 		return nil, err
 	}
-	n, err := NewNetwork(file, data, o)
-	if err != nil {
-		return nil, err
+	var n *Network
+	err = files.Use(func() (err error) {
+		n, err = newNetwork(file, data, files, o)
+		return err
+	})
+	for i := 0; err == nil && i < len(n.weightFiles); i++ {
+		err = a.DeclareInput(n.weightFiles[i])
 	}
-	for _, path := range n.weightFiles {
-		if err := a.DeclareInput(path); err != nil {
-			return nil, err
-		}
+	if err != nil {
+		_ = files.Close() // They were only read.
+		return nil, err
 	}
 	return n, nil
 }
 
+// readModel returns the contents of a model file, which it adds to files if it is a regular one.
+func readModel(a *core.App, files *mapped.Files, file string) ([]byte, error) {
+	info, err := os.Stat(file)
+	if file == "-" || err != nil || !info.Mode().IsRegular() {
+		return a.ReadInput(file, onnx.MaxBytes)
+	}
+	if info.Size() > onnx.MaxBytes {
+		return nil, core.Usagef("%s exceeds the size limit of %s", file, core.FormatBytes(onnx.MaxBytes))
+	}
+	if err := a.DeclareInput(file); err != nil {
+		return nil, err
+	}
+	return files.Open(file)
+}
+
+// Close closes the model's files. The network must not be used afterwards.
+func (n *Network) Close() error { return n.local.Files.Close() }
+
 // NewNetwork is like [OpenNetwork], but takes the contents of the model file.
-func NewNetwork(file string, data []byte, o NetworkOptions) (n *Network, err error) {
-	n = &Network{file: file, bytes: len(data), requestedStages: o.Stages, jobMemory: defaultJobMemory}
+func NewNetwork(file string, data []byte, o NetworkOptions) (*Network, error) {
+	return newNetwork(file, data, new(mapped.Files), o)
+}
+
+func newNetwork(file string, data []byte, files *mapped.Files, o NetworkOptions) (n *Network, err error) {
+	n = &Network{
+		file:            file,
+		bytes:           len(data),
+		requestedStages: o.Stages,
+		jobMemory:       cmp.Or(o.JobMiB<<20, defaultJobMemory),
+		local:           localplan.Runner{Files: files, CacheDir: cachedir.Resolve("", "compiled")},
+	}
 	if n.model, err = onnx.Read(data); err != nil {
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
 	}
@@ -84,8 +122,9 @@ func NewNetwork(file string, data []byte, o NetworkOptions) (n *Network, err err
 	if err := selectOutputs(n.model, o.Outputs); err != nil {
 		return nil, err
 	}
-	if weights := n.model.Graph.Parameters() * 4; weights > maxWeights {
-		n.planErr = fmt.Errorf("the network has %s of weights; the limit is %s", core.FormatBytes(uint64(weights)), core.FormatBytes(maxWeights))
+	if count := n.model.Graph.Parameters(); count > maxParameters {
+		n.planErr = fmt.Errorf("the network has %s parameters; the limit is %s",
+			formatCount(count), formatCount(maxParameters))
 		return n, nil
 	}
 	if err := n.attachWeights(); err != nil {
@@ -206,10 +245,10 @@ func (n *Network) attachWeights() error {
 			switch {
 			case err != nil:
 				return fmt.Errorf("the external weight file %s is missing: put it next to the model", w.File)
-			case !info.Mode().IsRegular() || info.Size() > 2*maxWeights:
+			case !info.Mode().IsRegular() || info.Size() > maxWeights:
 				return fmt.Errorf("the external weight file %s (%s) must be a regular file with at most %s of weights", w.File, core.FormatBytes(uint64(info.Size())), core.FormatBytes(maxWeights))
 			}
-			if data, err = os.ReadFile(path); err != nil {
+			if data, err = n.local.Files.Open(path); err != nil {
 				return err
 			}
 			loaded[w.File], n.weightFiles = data, append(n.weightFiles, path)

@@ -189,8 +189,9 @@ func TestLargeNetwork(t *testing.T) {
 	if err != nil || network.planErr != nil {
 		t.Fatal(err, network.planErr)
 	}
+	defer network.Close()
 	works, err := network.stageWork(network.sampleCosts()(0), defaultCapacity, &workcmd.RunFlags{})
-	if err != nil || len(works) != 1 || len(works[0].Module) > 1<<20 || len(works[0].Shared) != 2 {
+	if err != nil || len(works) != 1 || len(works[0].Module) > 1<<20 || works[0].Shared.Count() != 2 {
 		t.Fatal(works, err)
 	}
 	box, err := sandbox.New(sandbox.Config{})
@@ -198,7 +199,15 @@ func TestLargeNetwork(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer box.Close()
-	got := infertest.DecodeFloats(runInSandbox(t, box, works[0].Module, infertest.EncodeFloats(infertest.Sequence(n)), works[0].Shared...))
+	parts := make([][]byte, 2)
+	for i := range parts {
+		parts[i], err = works[0].Shared.Chunk(i)
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	sample := infertest.EncodeFloats(infertest.Sequence(n))
+	got := infertest.DecodeFloats(runInSandbox(t, box, works[0].Module, sample, parts...))
 	for i, x := range got {
 		if x != float32(2*(i+1)) {
 			t.Fatalf("got wrong value %g at index %d", x, i)

@@ -151,6 +151,9 @@ func (n *Network) planForSamples(s *dataset.Samples, f *inferFlags) error {
 // compute has the workers compute the samples. It tells the writer which results to expect.
 func (n *Network) compute(ctx context.Context, a *core.App, api *core.Client, s *dataset.Samples, writer *dataset.ResultWriter, f *inferFlags) (done workcmd.RunResult, err error) {
 	c, err := readCapacity(ctx, api, &f.RunFlags)
+	if err == nil && !f.gpu {
+		err = n.fitToOrchestrator(ctx, api, c)
+	}
 	if err == nil {
 		err = c.check(n)
 	}
@@ -159,7 +162,11 @@ func (n *Network) compute(ctx context.Context, a *core.App, api *core.Client, s 
 	}
 	if f.gpu {
 		var b workcmd.Batch
-		if b, writer.PaddedCount, err = n.gpuBatch(n.stageSamples(s), c, f.chunkSamples, &f.RunFlags); err != nil {
+		err := n.local.Files.Use(func() (err error) {
+			b, writer.PaddedCount, err = n.gpuBatch(n.stageSamples(s), c, f.chunkSamples, &f.RunFlags)
+			return err
+		})
+		if err != nil {
 			return done, err
 		}
 		return workcmd.Compute(ctx, a, api, b, &f.RunFlags)
@@ -208,6 +215,9 @@ func ComputeNetwork(ctx context.Context, a *core.App, api *core.Client, n *Netwo
 		return done, err
 	}
 	c, err := readCapacity(ctx, api, &f)
+	if err == nil {
+		err = n.fitToOrchestrator(ctx, api, c)
+	}
 	if err != nil {
 		return done, err
 	}

@@ -1,22 +1,28 @@
 package infercmd
 
 import (
-	"errors"
+	"cmp"
+	"context"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/network/kernel"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 )
 
 const (
-	maxStages  = 16      // per pipeline
-	maxWeights = 1 << 30 // bytes of weights per network; planning takes several times as much memory on this machine
+	maxStages     = 16            // per pipeline
+	maxParameters = 2_000_000_000 // about as many as the stages can hold in float32
+	maxWeights    = 8 << 30       // bytes in an external weight file
 
 	defaultJobMemory = 512 << 20 // a worker's default memory limit; larger networks are split into stages
+	minJobMemory     = 16 << 20  // the lowest --memory
 	defaultMaxOutput = 16 << 20  // a job's output limit in bytes, unless --max-output raises it
 	minWorkerMemory  = 64 << 20  // every worker has this much
 	workerMaxOutput  = 64 << 20  // the highest --max-output that a worker accepts by default
@@ -24,41 +30,31 @@ const (
 
 // A stage is a part of a network that fits in a job's memory. Most networks have only one.
 type stage struct {
-	plan    *plan.Plan
-	program []byte
-	memory  uint64 // bytes that the program needs, excluding its input and output
+	plan      *plan.Plan
+	memory    uint64 // bytes that the program needs, excluding its input and output
+	twoCopies bool   // see Network
 }
 
-// makePlan plans the network and compiles one program per stage. It splits the network if it does
-// not fit in a job's memory. On failure it sets n.planErr.
+// makePlan plans the network, and splits it if it does not fit in a job's memory. On failure it sets
+// n.planErr.
 func (n *Network) makePlan(pixels *plan.Pixels) {
-	n.plan, n.stages, n.pixels = nil, nil, pixels
+	n.plan = nil
+	n.stages = nil
+	n.whole = nil
+	n.pixels = pixels
 	defer n.local.Close()
-	whole, err := n.prepare()
-	if n.planErr = err; err != nil {
+	n.planErr = n.local.Files.Use(func() (err error) {
+		n.whole, err = n.prepare()
+		return err
+	})
+	if n.planErr != nil {
 		return
 	}
-	if n.requestedStages > 0 {
-		n.planErr = n.splitStages(whole, n.requestedStages)
-		return
+	stages, err := n.chooseStages()
+	if err == nil {
+		err = n.setStages(stages)
 	}
-	count := 1
-	if all := 2 * whole.WeightBytes(); all > n.jobMemory { // a job holds two copies of the weights
-		count += int(all / n.jobMemory)
-	}
-	var first error
-	for ; count <= maxStages; count++ {
-		if n.planErr = n.splitStages(whole, count); n.planErr == nil {
-			return
-		}
-		if first == nil {
-			first = n.planErr
-		}
-		if memErr, ok := errors.AsType[*memoryError](n.planErr); !ok || memErr.withoutWeights > n.jobMemory {
-			break // smaller stages would not help
-		}
-	}
-	n.planErr = first
+	n.planErr = err
 }
 
 func (n *Network) prepare() (*plan.Network, error) {
@@ -70,45 +66,146 @@ func (n *Network) prepare() (*plan.Network, error) {
 
 // planOptions returns the options for planning the network. Close n.local after planning.
 func (n *Network) planOptions() plan.Options {
-	return plan.Options{Sizes: n.sizes, Pixels: n.pixels, Evaluate: n.local.Evaluate}
+	return plan.Options{
+		Sizes:           n.sizes,
+		Pixels:          n.pixels,
+		Evaluate:        n.local.Evaluate,
+		MaxWidenedBytes: int64(min(n.jobMemory, defaultJobMemory) / 4),
+	}
 }
 
-// A memoryError reports that a stage does not fit in a job's memory.
-type memoryError struct{ needs, withoutWeights uint64 } // the stage's memory in bytes, with and without its weights
+// A memoryError reports that a network does not fit in a job's memory.
+type memoryError struct {
+	needs, has uint64 // in bytes; needs is the least of all usable splits, or 0 if there is none
+	stages     int    // the value of --stages
+	wideCuts   bool   // a split that fits passes too much data between its stages
+}
 
 func (e *memoryError) Error() string {
-	return fmt.Sprintf("a sample needs %s of memory, but a job has only %s", core.FormatBytes(e.needs), core.FormatBytes(defaultJobMemory))
+	text := fmt.Sprintf("the weights and one sample need %s of memory, but a job has only %s",
+		core.FormatBytes(e.needs), core.FormatBytes(e.has))
+	if e.needs == 0 {
+		text = fmt.Sprintf("a stage would have more than %s of weights", core.FormatBytes(job.MaxSharedBytes))
+	}
+	if e.wideCuts {
+		text += fmt.Sprintf(", and smaller stages would pass more than %s per sample to each other",
+			core.FormatBytes(workcmd.MaxInput))
+	}
+	var remedies []string
+	if e.stages > 0 {
+		remedies = append(remedies, "omit --stages")
+	}
+	if e.needs > 0 && e.needs <= link.MaxMemory {
+		remedies = append(remedies, fmt.Sprintf("set --memory %d if the orchestrator and the workers allow that much",
+			ceilPowerOfTwo(e.needs)>>20))
+	}
+	return text + ": " + cmp.Or(strings.Join(remedies, ", or "), "use a smaller network or smaller samples")
 }
 
-func (n *Network) splitStages(whole *plan.Network, count int) error {
-	plans, err := whole.Stages(count)
-	if err != nil {
-		return err
+// stageCounts returns the numbers of stages to try, in order.
+func (n *Network) stageCounts() (counts []int) {
+	if n.requestedStages > 0 {
+		return []int{n.requestedStages}
 	}
-	var stages []stage
-	all := &plan.Plan{Inputs: plans[0].Inputs, Outputs: plans[count-1].Outputs}
+	// The counts that are too low for the weights come last. They only show how much memory would suffice.
+	tooLow := int(n.whole.WeightBytes() / n.jobMemory)
+	for i := range maxStages {
+		counts = append(counts, (tooLow+i)%maxStages+1)
+	}
+	return counts
+}
+
+// chooseStages returns the fewest stages that stay within the limits of a job.
+func (n *Network) chooseStages() ([]stage, error) {
+	refusal := &memoryError{has: n.jobMemory, stages: n.requestedStages}
+	var splitErr error
+	canSplit := false
+	for _, count := range n.stageCounts() {
+		stages, err := n.split(count)
+		if err != nil {
+			splitErr = cmp.Or(splitErr, err)
+			continue
+		}
+		canSplit = true
+		memory, weights, passed := largestNeeds(stages)
+		switch {
+		case weights > job.MaxSharedBytes:
+		case passed > workcmd.MaxInput && n.requestedStages == 0: // Otherwise sizeObstacles reports it.
+			refusal.wideCuts = refusal.wideCuts || memory <= n.jobMemory
+		case memory <= n.jobMemory:
+			return stages, nil
+		default:
+			refusal.needs = min(cmp.Or(refusal.needs, memory), memory)
+		}
+	}
+	if !canSplit || refusal.needs == 0 && splitErr != nil {
+		return nil, splitErr
+	}
+	return nil, refusal
+}
+
+// largestNeeds returns the most bytes that any stage needs for one sample: of memory, of weights, and of
+// input from the previous stage.
+func largestNeeds(stages []stage) (memory, weights, passed uint64) {
+	for i, s := range stages {
+		memory = max(memory, s.jobMemory(s.cost()))
+		weights = max(weights, uint64(s.plan.Size()))
+		if i > 0 {
+			passed = max(passed, s.cost().in)
+		}
+	}
+	return memory, weights, passed
+}
+
+func (n *Network) split(count int) (stages []stage, err error) {
+	plans, err := n.whole.Split(count)
 	for _, p := range plans {
-		s := stage{plan: p}
-		if len(p.Bytes) > kernel.MaxPlan {
-			return &memoryError{needs: 2 * uint64(len(p.Bytes))}
-		}
-		if s.program, s.memory, err = kernel.Program(p.Bytes, p.MemoryBytes); err != nil {
-			return err
-		}
-		if needs := s.jobMemory(s.cost()); needs > n.jobMemory {
-			return &memoryError{needs, needs - min(needs, 2*uint64(len(p.Bytes)))}
-		}
-		stages = append(stages, s)
-		all.Steps, all.Operations, all.Work = all.Steps+p.Steps, all.Operations+p.Operations, all.Work+p.Work
+		_, memory := kernel.Shared(p.MemoryBytes) // An embedded plan needs the same.
+		stages = append(stages, stage{plan: p, memory: memory, twoCopies: n.twoCopies})
+	}
+	return stages, err
+}
+
+func (n *Network) setStages(stages []stage) error {
+	all := &plan.Plan{Inputs: stages[0].plan.Inputs, Outputs: stages[len(stages)-1].plan.Outputs}
+	for _, s := range stages {
+		all.Steps += s.plan.Steps
+		all.Operations += s.plan.Operations
+		all.Work += s.plan.Work
 	}
 	if n.batchSize > 0 {
 		if err := unbatch(all, n.batchSize); err != nil {
 			return err
 		}
 	}
-	n.plan, n.stages = all, stages
+	n.plan = all
+	n.stages = stages
 	return nil
 }
+
+// computeLocally computes a few small samples on this machine. The sandbox holds several copies of a
+// stage's weights, so the stages are much smaller than those for workers, if the network allows that.
+func (n *Network) computeLocally(ctx context.Context, data []byte) ([]byte, error) {
+	const stageBytes = 8 << 20
+	count := int(n.whole.WeightBytes()/stageBytes) + 1
+	plans, err := n.whole.Split(count)
+	for err != nil && count > 1 {
+		count /= 2
+		plans, err = n.whole.Split(count)
+	}
+	debug.FreeOSMemory() // A large tokenizer leaves as much garbage as the sandbox needs memory.
+	defer n.local.Close()
+	for _, p := range plans {
+		data, err = n.local.Run(ctx, p, data)
+		if err != nil {
+			break
+		}
+	}
+	return data, err
+}
+
+// isShared reports whether the stage's plan is too large to embed in the program.
+func (s *stage) isShared() bool { return s.plan.Size() > kernel.MaxInside }
 
 // formatStages describes the stages: their number, the size of their weights, and the data passed
 // between them.
@@ -119,7 +216,7 @@ func (n *Network) formatStages() string {
 		if i > 0 {
 			text.WriteString(",")
 		}
-		text.WriteString(" " + core.FormatBytes(uint64(len(s.plan.Bytes))))
+		text.WriteString(" " + core.FormatBytes(uint64(s.plan.Size())))
 	}
 	text.WriteString(" of weights;")
 	for i, s := range n.stages[1:] {
@@ -155,8 +252,8 @@ func (s *stage) jobMemory(c cost) uint64 {
 	// needs spare space to grow in.
 	reserved := min(c.in+4<<20, 16<<20)
 	memory := s.memory + c.in + max(reserved, c.out+c.out/4) + 1<<20
-	if len(s.plan.Bytes) > kernel.MaxInside {
-		memory += uint64(len(s.plan.Bytes)) // the plan is in memory twice: as a file, and as the working copy
+	if s.isShared() && s.twoCopies {
+		memory += uint64(s.plan.Size())
 	}
 	return memory
 }
@@ -177,8 +274,8 @@ func (s *stage) settings(c cost, maxMemory uint64) link.Settings {
 		c.out = max(c.out, defaultMaxOutput) // The size of such an output is only an estimate.
 	}
 	set := link.Settings{Memory: min(s.jobMemory(c), maxMemory)}
-	if size := len(s.plan.Bytes); size > kernel.MaxInside {
-		set.Files = []link.File{{Name: kernel.File, Shared: uint32(size)}}
+	if s.isShared() {
+		set.Files = []link.File{{Name: kernel.File, Shared: uint32(s.plan.Size())}}
 	}
 	return set
 }

@@ -202,12 +202,9 @@ func (n *textNetwork) ignoresPadding(ctx context.Context, test *textmodel.Paddin
 	if err != nil {
 		return false, err
 	}
-	defer n.local.Close()
-	data := test.Samples(n.stages[0].plan)
-	for _, s := range n.stages {
-		if data, err = n.local.Run(ctx, s.plan, data); err != nil {
-			return false, core.Exitf(core.ExitRefused, "%s cannot compute the first text: %w", n.file, err)
-		}
+	data, err := n.computeLocally(ctx, test.Samples(n.stages[0].plan))
+	if err != nil {
+		return false, core.Exitf(core.ExitRefused, "%s cannot compute the first text: %w", n.file, err)
 	}
 	var results [2][]float32
 	_, err = dataset.NewSplitter(n.plan.Outputs, func(i int, outputs []dataset.Tensor) error {

@@ -27,7 +27,7 @@ var inheritedFlags = []string{"fuel", "min-memory", "min-tier"}
 // StageWork describes the module and the resources of a pipeline stage after the first.
 type StageWork struct {
 	Module       []byte
-	Shared       [][]byte // data that all chunks of the stage share
+	Shared       Chunks // data that all chunks of the stage share
 	Fuel, Memory uint64
 
 	local *localStage // set if the stage runs a file of the user's; it then has the shared data
@@ -149,7 +149,7 @@ func prepareLaterStages(
 	for i, w := range b.LaterStages {
 		stage := &eventv1.StageSpec{Name: fmt.Sprint("part ", i+2)}
 		options := f.Options
-		shared := &Chunks{InMemory: w.Shared}
+		shared := &w.Shared
 		if s := w.local; s != nil {
 			name := core.OneLine(filepath.Base(s.file))
 			stage.Name = strings.ToValidUTF8(name[:min(len(name), maxStageName)], "")
