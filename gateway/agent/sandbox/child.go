@@ -206,6 +206,7 @@ func (s *childServer) handle(kind byte, payload []byte) error {
 		if len(payload) != 8 || binary.LittleEndian.Uint64(payload) > MaxShared {
 			return fmt.Errorf("%w: share frame of %d bytes", ErrProtocol, len(payload))
 		}
+		s.engine.forgetWeights()
 		s.shared = nil
 		runtime.GC() // the old and the new data may not both fit into memory
 		s.shared = make([]byte, 0, binary.LittleEndian.Uint64(payload))

@@ -165,7 +165,7 @@ func (e *engine) run(r runRequest, report func(Result) error) error {
 	if err == nil && result.Status == OK && j.reset(r.shared) {
 		e.kept = j
 	} else {
-		j.instance.close()
+		j.close()
 	}
 	return err
 }
@@ -180,10 +180,13 @@ func (e *engine) jobFor(r runRequest) (*job, error) {
 	if err != nil {
 		return nil, err
 	}
+	if len(r.shared) == 0 {
+		e.forgetWeights()
+	}
 	kind := instanceKind{module: m, code: code}
 	repeated := kind == e.last
 	e.last = kind
-	if j := e.kept; j != nil && repeated && uint64(len(r.shared)) >= j.weights.End-j.weights.Start {
+	if j := e.kept; j != nil && repeated {
 		e.kept = nil
 		return j, nil
 	}
@@ -213,7 +216,7 @@ func (e *engine) jobFor(r runRequest) (*job, error) {
 
 func (e *engine) closeKept() {
 	if e.kept != nil {
-		e.kept.instance.close()
+		e.kept.close()
 		e.kept = nil
 	}
 }
@@ -233,7 +236,7 @@ type job struct {
 	resetGlobals func(args ...uint64) (uint64, error)
 	initial      *initialState
 	cleaner      cleaner
-	weights      wasm.Range // set by reset
+	weights      wasm.Range // the protected pages; see weights.go
 }
 
 // The binary encodings of value types, from which signatures are built.
@@ -289,7 +292,8 @@ func (j *job) execute(r runRequest) (Result, error) {
 	if !ok {
 		return j.result(BadOutput, r, fmt.Sprintf("shardy_alloc(%d) returned %d, outside the memory", size, at)), nil
 	}
-	copy(input[copy(input, r.shared):], r.input)
+	j.copyShared(input, r.shared)
+	copy(input[len(r.shared):], r.input)
 	ret, err := j.start(at, size)
 	if err != nil {
 		return j.trapped(err, r)
@@ -347,6 +351,8 @@ func (j *job) trapped(err error, r runRequest) (Result, error) {
 	switch {
 	case !ok:
 		return Result{}, err
+	case t == trapMemory && j.keepsWeights(): // wasmtime reports a write to a protected page as a trap.
+		return Result{}, errWeightsWritten
 	case j.fuel != nil && int64(j.fuel.Get()) < 0:
 		return j.withProgramErrors(j.result(OutOfFuel, r, fmt.Sprintf("fuel limit %d used up", r.fuel))), nil
 	}

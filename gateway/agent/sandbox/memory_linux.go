@@ -71,3 +71,12 @@ func (m *linearMemory) Free() {
 	}
 	_ = unix.Munmap(region)
 }
+
+// setWritable changes the protection of whole pages, and reports whether it could.
+func setWritable(pages []byte, writable bool) bool {
+	protection := unix.PROT_READ
+	if writable {
+		protection |= unix.PROT_WRITE
+	}
+	return unix.Mprotect(pages, protection) == nil
+}

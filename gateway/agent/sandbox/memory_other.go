@@ -38,3 +38,5 @@ func adviseHugePages([]byte) {}
 type cleaner struct{}
 
 func (cleaner) clear([]byte, wasm.Range) bool { return false }
+
+func setWritable([]byte, bool) bool { return false }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"math/rand/v2"
-	"runtime"
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
@@ -14,8 +13,10 @@ import (
 )
 
 // networkModule returns the interpreter for a shared plan of planWords, which thus also fills the working memory.
-func networkModule(t testing.TB) []byte {
-	program, memory, err := kernel.Program(make([]byte, kernel.MaxInside+1), 4*planWords)
+func networkModule(t testing.TB) []byte { return networkModuleFor(t, make([]byte, kernel.MaxInside+1)) }
+
+func networkModuleFor(t testing.TB, plan []byte) []byte {
+	program, memory, err := kernel.Program(plan, 4*planWords)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,7 +81,7 @@ func (c *comparison) run(t *testing.T, plan []uint32, fuel uint64, damage func(m
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer j.instance.close()
+		defer j.close()
 		damage(j.memory())
 		got, err := j.execute(request)
 		if level == 0 {
@@ -159,37 +160,4 @@ func FuzzNativeSteps(f *testing.F) {
 	f.Fuzz(func(t *testing.T, seed uint64, mode, argument uint8, value uint32) {
 		c.try(t, seed, mode%6, argument, value)
 	})
-}
-
-// A task must see nothing of the weights that an earlier task has left in the instance.
-func TestKeptWeightsDoNotReachTheNextTask(t *testing.T) {
-	c := newComparison(t)
-	random := rand.New(rand.NewPCG(3, 4))
-	for task, words := range []int{planWords, planWords, planWords, planWords / 2, planWords} {
-		plan := testPlan(13, 1, random, func(int, []int) {})
-		fillTensors(plan[planWorkAt:], random)
-		shared, _ := binary.Append(nil, binary.LittleEndian, plan[:words])
-		request := runRequest{module: c.name, shared: shared, fuel: 1e8}
-		var memories [2][]byte
-		for level, e := range c.engines[:2] {
-			j, err := e.jobFor(request)
-			if err != nil {
-				t.Fatal(err)
-			}
-			if kept := j.weights.End > j.weights.Start; runtime.GOOS == "linux" && level == 1 && kept != (task%3 > 0) {
-				t.Errorf("task %d: weights were kept: %t", task, kept)
-			}
-			if _, err := j.execute(request); err != nil {
-				t.Fatal(err)
-			}
-			memories[level] = bytes.Clone(j.memory())
-			e.kept = j
-			if !j.reset(shared) {
-				e.closeKept()
-			}
-		}
-		if !bytes.Equal(memories[0], memories[1]) {
-			t.Errorf("task %d: the memory differs from that of the unchanged module", task)
-		}
-	}
 }

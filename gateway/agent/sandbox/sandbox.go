@@ -13,6 +13,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"iter"
 	"os"
@@ -185,6 +186,16 @@ func (s *Sandbox) Run(ctx context.Context, t Task) (Result, error) {
 	if !ok {
 		return Result{}, fmt.Errorf("%w: %x", ErrNotLoaded, t.Module)
 	}
+	mayKeepWeights := t.Shared != nil && s.child != nil && s.child.shared == t.Shared.Name
+	result, err := s.run(ctx, t, module)
+	if mayKeepWeights && (errors.Is(err, ErrCrashed) || errors.Is(err, ErrKilled)) { // See weights.go.
+		return s.run(ctx, t, module)
+	}
+	return result, err
+}
+
+// run makes one attempt at a task. The caller holds s.token.
+func (s *Sandbox) run(ctx context.Context, t Task, module []byte) (Result, error) {
 	if err := s.load(ctx, t.Module, module); err != nil {
 		return Result{}, err
 	}

@@ -1,6 +1,7 @@
 package native
 
 import (
+	"encoding/binary"
 	"math"
 	"slices"
 	"unsafe"
@@ -21,14 +22,27 @@ const (
 
 // The layout of a plan in words.
 const (
-	headWords = 8
-	workWord  = 2 // the header's field with the start of the working memory
-	totalWord = 3
-	slack     = 16 // words at the end that no range may include
+	headWords   = 8
+	weightsWord = 1 // the header's field with the start of the weights
+	workWord    = 2 // the same for the working memory
+	totalWord   = 3
+	slack       = 16 // words at the end that no range may include
 
 	// tooLarge exceeds every number of words in a memory. Sizes saturate at it.
 	tooLarge = 1 << 29
 )
+
+// Weights returns the addresses of the whole 64 KiB pages that a shared plan fills with weights. start is not less than
+// end if there are none.
+func Weights(plan []byte) (start, end uint64) {
+	const page = 64 << 10
+	if len(plan) < 4*headWords {
+		return 0, 0
+	}
+	start = 4 * uint64(binary.LittleEndian.Uint32(plan[4*weightsWord:]))
+	end = min(4*uint64(binary.LittleEndian.Uint32(plan[4*workWord:])), uint64(len(plan)))
+	return PlanAt + (start+page-1)/page*page, PlanAt + end/page*page
+}
 
 // A shape is the words of a step, with zeros in place of its addresses.
 type shape [35]uint32
