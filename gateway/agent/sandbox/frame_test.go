@@ -53,7 +53,7 @@ func TestConfig(t *testing.T) {
 	got, err := decodeChildConfig(full.encode())
 	want := childConfig{
 		memoryLimit: 2 << 30, maxPages: 8192, maxModuleBytes: 64 << 20, maxPayload: 64 << 20,
-		compileSeconds: 10, nice: 3, engine: Wazero, caching: true,
+		compileSeconds: 10, nice: 3, engine: Wazero, caching: true, vectorLevel: vectorLevel(),
 	}
 	if err != nil || got != want {
 		t.Errorf("%v: got %+v, want %+v", err, got, want)
