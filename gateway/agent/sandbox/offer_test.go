@@ -65,6 +65,9 @@ func newComparison(t testing.TB) *comparison {
 		if err := e.load(c.name, module); err != nil {
 			t.Fatal(err)
 		}
+		if level > 0 && !e.modules[c.name].adapted {
+			t.Fatal("the interpreter is not the known code; see TestOnlyTheInterpreterIsAdapted")
+		}
 		c.engines = append(c.engines, e)
 	}
 	return c

@@ -16,7 +16,7 @@ const (
 
 // knownCode is the hash of the interpreter's code, as admission links and meters it. Before it is changed, this package
 // must be brought in line with the interpreter, which the sandbox's FuzzNativeSteps checks.
-const knownCode = "914e584576e4a86b711c78bb5321cc6cb10ba42ee702cc58587693d23367ef6e"
+const knownCode = "570ec535c3c328632ffdd9f80c8e802af434cb53bbe60a974cd46131277df045"
 
 const (
 	headerBytes  = 8
