@@ -34,24 +34,25 @@ func (p port) describe() Port {
 
 // builder translates the nodes of a network into steps and collects their weights.
 type builder struct {
-	mlOpset     int64 // version of the domain ai.onnx.ml
-	opset       int64
-	steps       []*step
-	weights     weights
-	placed      map[blockID]int // the offsets of the blocks that are among the weights
-	stored      map[*onnx.Tensor]*storedArray
-	values      map[string]*value
-	uses        map[string]int
-	lowered     int // number of nodes translated into steps so far
-	inputs      []port
-	outputs     []port
-	operations  int64
-	work        int64
-	integerSums bool                        // see Options
-	evaluate    func(*Plan) ([]byte, error) // see Options
-	cache       *weightCache                // see Options
-	strings     *stringTable
-	node        *onnx.Node // node that is being translated into steps
+	mlOpset      int64 // version of the domain ai.onnx.ml
+	opset        int64
+	steps        []*step
+	weights      weights
+	placed       map[blockID]int // the offsets of the blocks that are among the weights
+	stored       map[*onnx.Tensor]*storedArray
+	decodedCount int // elements of stored constants that were decoded
+	values       map[string]*value
+	uses         map[string]int
+	lowered      int // number of nodes translated into steps so far
+	inputs       []port
+	outputs      []port
+	operations   int64
+	work         int64
+	integerSums  bool                        // see Options
+	evaluate     func(*Plan) ([]byte, error) // see Options
+	cache        *weightCache                // see Options
+	strings      *stringTable
+	node         *onnx.Node // node that is being translated into steps
 }
 
 // Make plans a network for samples whose inputs have the given sizes. An input that is not in sizes

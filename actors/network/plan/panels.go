@@ -1,6 +1,7 @@
 package plan
 
 import (
+	"bytes"
 	"encoding/binary"
 	"math"
 	"slices"
@@ -85,36 +86,45 @@ func (p storedPanels) floats(scale []float64) *deferredBlock {
 }
 
 // pairs returns the panels of an integer product, as [integerProduct.packWeights] does. Each weight
-// minus its channel's zero point, plus the offset, takes width bytes. The padding equals the offset.
+// minus its channel's zero point, plus the offset, takes width bytes. The padding equals the offset,
+// which must be 0 unless the width is 1.
 func (p storedPanels) pairs(zeros []int64, offset int64, width int) *deferredBlock {
-	s := p.w.stored
 	in := p.w.dims[1]
 	paddedIn := in + in%2
 	parameters := [][]int64{zeros, {int64(p.groups), offset, int64(width)}}
 	return derive(nil, "integer panels", p.w, parameters, func() *deferredBlock {
 		return p.block(p.terms()/in*paddedIn*width, func(to []byte, first, n int, terms []int) {
+			if offset != 0 && (n < panel || in < paddedIn) {
+				copy(to, bytes.Repeat([]byte{byte(offset)}, len(to)))
+			}
 			for tap := range slices.Chunk(terms, in) {
-				for channels := range slices.Chunk(tap, 2) {
-					var row [2 * panel]int64
-					for c, term := range channels {
-						at := p.start(first) + term
-						for j, zero := range zeros[first:][:n] {
-							row[2*j+c] = s.integer(at) - zero
-							at += p.w.strides[0]
-						}
-					}
-					for j, x := range &row {
-						if width == 1 {
-							to[j] = byte(x + offset)
-						} else {
-							binary.LittleEndian.PutUint16(to[2*j:], uint16(x+offset))
-						}
-					}
-					to = to[len(row)*width:]
+				for c, term := range tap {
+					row := to[(c/2*2*panel+c%2)*width:]
+					p.putDifferences(row, width, p.start(first)+term, zeros[first:][:n], offset)
 				}
+				to = to[paddedIn*panel*width:]
 			}
 		})
 	})
+}
+
+// putDifferences writes one term of a panel into every second element of row; see pairs.
+func (p storedPanels) putDifferences(row []byte, width, at int, zeros []int64, offset int64) {
+	data := p.w.stored.data
+	stride := p.w.strides[0]
+	flip := byte(0)
+	if p.w.kind == onnx.Int8 { // Flipping the sign bit adds 128 to a signed byte.
+		flip = 128
+		offset -= 128
+	}
+	for j, zero := range zeros {
+		x := int64(data[at+j*stride]^flip) - zero + offset
+		if width == 1 {
+			row[2*j] = byte(x)
+		} else {
+			binary.LittleEndian.PutUint16(row[4*j:], uint16(x))
+		}
+	}
 }
 
 // magnitudes returns, for each output channel of an integer product, the sum of the distances of its

@@ -94,3 +94,16 @@ func TestWeightsAreNotCopied(t *testing.T) {
 		t.Errorf("planning allocated %.1f times the size of the weights, want at most 1.2", times)
 	}
 }
+
+// A weight that would take gigabytes to decode is refused before that.
+func TestDecodingIsLimited(t *testing.T) {
+	const n = 1<<29 + 1
+	weights := map[string]Tensor{"w": {Dims: []int{n}, Type: int64(onnx.Int8), File: "w.bin"}}
+	m := read(t, one("Abs", "w", nil, weights, 1))
+	if err := m.Graph.Weights["w"].Attach("w", make([]byte, n)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := plan.Make(m, nil); err == nil || !strings.Contains(err.Error(), "fold the network's constants") {
+		t.Errorf("got %v, want a refusal with advice", err)
+	}
+}

@@ -17,6 +17,9 @@ import (
 // minStored is the number of elements from which a weight is a stored constant.
 const minStored = 1 << 14
 
+// maxDecoded limits the decoded elements of all stored constants, and with them the planner's memory.
+const maxDecoded = 1 << 29
+
 // storedWidths has the size in bytes of an element, for each type that a stored constant can have.
 var storedWidths = map[onnx.Type]int{onnx.Float32: 4, onnx.Float16: 2, onnx.Uint8: 1, onnx.Int8: 1}
 
@@ -53,6 +56,7 @@ type storedArray struct {
 	toFloat16     bool // the elements are finally rounded to float16
 
 	derived map[derivation]any // see derive
+	counted bool               // the array is part of a builder's decodedCount
 }
 
 // weight returns a tensor of the network as a constant, which is stored if it is large.
@@ -135,8 +139,19 @@ func (v *value) decoded() *value {
 
 // decode is like [value.decoded], and lets the variants share what they derive from the result.
 func (b *builder) decode(v *value) *value {
+	if v == nil || v.stored == nil {
+		return v
+	}
+	if s := v.stored; !s.counted {
+		s.counted = true
+		b.decodedCount += len(s.data) / s.width
+	}
+	if b.decodedCount > maxDecoded {
+		fail("more than %d million weights are read by operators other than products, convolutions and Gather: "+
+			"fold the network's constants when you export it", maxDecoded/1_000_000)
+	}
 	w := v.decoded()
-	if w != v && b.cache != nil {
+	if b.cache != nil {
 		b.cache.arrays[firstElement(w)] = true
 	}
 	return w
@@ -157,6 +172,7 @@ func (v *value) withConversion(name string, parameters [][]float64, add func(*st
 	w.stored = derive(nil, name, v, parameters, func() *storedArray {
 		s := *v.stored
 		s.derived = map[derivation]any{}
+		s.counted = false
 		add(&s)
 		return &s
 	})

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"path/filepath"
+	"runtime"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/network/kernel"
@@ -135,7 +136,10 @@ func (n *Network) program(s stage) (program []byte, shared workcmd.Chunks, err e
 	for rest := s.plan.Size(); rest > 0; rest -= workcmd.PartBytes {
 		shared.Sizes = append(shared.Sizes, int(min(rest, workcmd.PartBytes)))
 	}
-	shared.Load = func(i int) ([]byte, error) { return n.readPlan(s, int64(i)*workcmd.PartBytes, workcmd.PartBytes) }
+	shared.Load = func(i int) ([]byte, error) {
+		runtime.GC() // The copies of earlier parts would otherwise double the heap.
+		return n.readPlan(s, int64(i)*workcmd.PartBytes, workcmd.PartBytes)
+	}
 	program, _ = kernel.Shared(s.plan.MemoryBytes)
 	return program, shared, nil
 }

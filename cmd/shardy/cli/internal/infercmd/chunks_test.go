@@ -93,3 +93,17 @@ func TestModuleDoesNotDependOnInput(t *testing.T) {
 		t.Errorf("%d and %d bytes of memory", few.Memory, many.Memory)
 	}
 }
+
+func TestHeavyStagesGetLargerChunks(t *testing.T) {
+	t.Parallel()
+	const count = 1024
+	costOf := func(int) []cost { return []cost{{in: 1, out: 1, fuel: chunkFuel}} }
+	weights := make([]byte, heavyStageBytes+1)
+	for size, want := range map[int]int{heavyStageBytes: count, heavyStageBytes + 1: count / 8} {
+		n := &Network{stages: []stage{{plan: &plan.Plan{Bytes: weights[:size]}}}, jobMemory: defaultJobMemory}
+		chunks, err := n.cut(count, costOf, n.chunkLimits(defaultCapacity, count, costOf, 0))
+		if err != nil || len(chunks) != want {
+			t.Errorf("%d bytes of weights: got %d chunks, want %d (error: %v)", size, len(chunks), want, err)
+		}
+	}
+}

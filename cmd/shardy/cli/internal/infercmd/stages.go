@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"runtime/debug"
 	"slices"
 	"strings"
 
@@ -186,14 +185,13 @@ func (n *Network) setStages(stages []stage) error {
 // computeLocally computes a few small samples on this machine. The sandbox holds several copies of a
 // stage's weights, so the stages are much smaller than those for workers, if the network allows that.
 func (n *Network) computeLocally(ctx context.Context, data []byte) ([]byte, error) {
-	const stageBytes = 8 << 20
+	const stageBytes = 4 << 20
 	count := int(n.whole.WeightBytes()/stageBytes) + 1
 	plans, err := n.whole.Split(count)
 	for err != nil && count > 1 {
 		count /= 2
 		plans, err = n.whole.Split(count)
 	}
-	debug.FreeOSMemory() // A large tokenizer leaves as much garbage as the sandbox needs memory.
 	defer n.local.Close()
 	for _, p := range plans {
 		data, err = n.local.Run(ctx, p, data)

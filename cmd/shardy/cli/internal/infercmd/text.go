@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -141,6 +142,7 @@ func newTextNetwork(a *core.App, n *Network, f *inferFlags, texts int) (*textNet
 	if err != nil {
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
 	}
+	debug.FreeOSMemory() // The garbage from a multilingual vocabulary is as large as a small model.
 	config, err := configFiles(a, n.file, f).Text()
 	if err != nil {
 		return nil, configError(err)
