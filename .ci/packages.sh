@@ -11,6 +11,7 @@ packages_of() {
     cmd | cmd/shardy/e2e/single) owner=deploy ;;
     cmd/shardy) owner=manual ;;
     actors/network/* | gateway/agent/gpu | cmd/shardy/cli | cmd/shardy/internal/localplan | cmd/shardy/internal/dataset) owner=models ;;
+    cmd/shardy/e2e/models) owner=models ;;
     cmd/shardy/e2e/windows) owner=platforms ;;
     cmd/shardy/e2e/python) owner=python ;;
     mesh* | actors/ledger* | cmd/shardy/e2e/federation) owner=ledger ;;

@@ -64,8 +64,10 @@ func (n *Network) sizeObstacles() (all []error) {
 	}
 	for i := 1; i < len(n.stages); i++ {
 		if passed := n.stages[i].cost().in; passed > workcmd.MaxInput {
-			all = append(all, fmt.Errorf("stage %d passes %s per sample to the next, but a job's input is limited to %s: omit --stages",
-				i, core.FormatBytes(passed), core.FormatBytes(workcmd.MaxInput)))
+			all = append(all, fmt.Errorf(
+				"stage %d passes %s per sample to the next, but a job's input is limited to %s: omit --stages",
+				i, core.FormatBytes(passed), core.FormatBytes(workcmd.MaxInput),
+			))
 		}
 	}
 	limit := cmp.Or(n.maxOutput, defaultMaxOutput)
