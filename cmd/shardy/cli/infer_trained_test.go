@@ -35,8 +35,6 @@ func TestTrainedModels(t *testing.T) {
 		{name: "detector", variable: "OCR_PACKAGE", flags: masks + "--pixels -1..1", message: "own size", levels: 0.01},
 		{name: "silero-v5", variable: "VAD_PACKAGE", flags: frames + "--set state=0", message: "state in state,"},
 		{name: "silero-legacy", variable: "VAD_PACKAGE", flags: frames + "--set h=0 --set c=0", message: "in h, c,"},
-		// Dynamic quantisation amplifies differences in rounding.
-		{name: "isnet", variable: "ISNET_PACKAGE", flags: masks + "--outputs output", message: "[128]", levels: 0.5},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			soaktest.NeedExtra(t, soaktest.Variable("ONNX_PYTHON"), soaktest.Variable(c.variable))

@@ -143,7 +143,8 @@ func FuzzDecode(f *testing.F) {
 		if err != nil {
 			return
 		}
-		for _, v := range (Canvas{Size: image.Pt(7, 5), Channels: 3, Fit: Fits[int(fit)%len(Fits)], Background: white}).Render(m) {
+		c := Canvas{Size: image.Pt(7, 5), Channels: 3, Fit: Fits[int(fit)%len(Fits)], Background: white}
+		for _, v := range c.Render(m) {
 			if !(v >= 0 && v <= 255.01) {
 				t.Fatalf("a pixel has the level %v", v)
 			}
