@@ -206,10 +206,10 @@ func (e *engine) jobFor(r runRequest) (*job, error) {
 		return nil, err
 	}
 	if m.initial != nil {
-		m.initial.apply(instance)
+		j.bindState(m.initial)
 	}
 	if m.adapted || repeated && m.reusable { // a reset would be wasted on a module that runs only once
-		j.prepareReset(m)
+		j.prepareReset()
 	}
 	return j, nil
 }
@@ -232,9 +232,12 @@ type job struct {
 	steps  *native.Runner // nil unless the instance offers steps; see offer.go
 	offers int
 
+	// These fields are set by bindState.
+	data      []wasm.Segment
+	variables []variable
+
 	// These fields are set by prepareReset.
 	resetGlobals func(args ...uint64) (uint64, error)
-	initial      *initialState
 	cleaner      cleaner
 	weights      wasm.Range // the protected pages; see weights.go
 }

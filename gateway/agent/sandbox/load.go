@@ -79,12 +79,9 @@ func (e *engine) load(name [32]byte, bytes []byte) error {
 
 func (e *engine) compile(p *program) (err error) {
 	e.closeKept() // the compiler may need its memory
-	var source []byte
+	source := p.source
 	if e.vectors != nil && p.reusable {
 		source, p.adapted = native.Adapt(p.source)
-	}
-	if !p.adapted {
-		source = p.source
 	}
 	p.compiled, err = e.compiler.compile(source)
 	if err != nil && e.cache.offered != nil { // an unusable cache entry must not fail the module
@@ -138,13 +135,28 @@ func (e *engine) codeFor(p *program, r runRequest) (code, error) {
 	return p.interpreted, nil
 }
 
-// apply gives the state to an instance whose memory holds only zeros.
-func (s *initialState) apply(i instance) {
-	memory, _ := i.memory()
-	for _, segment := range s.data {
+// A variable is a global of an instance, with its initial value.
+type variable struct {
+	global counter
+	value  uint64
+}
+
+// bindState gives a new instance its initial state. It keeps the globals, because every reset sets them again.
+func (j *job) bindState(initial *initialState) {
+	j.data = initial.data
+	for name, value := range initial.variables {
+		j.variables = append(j.variables, variable{global: j.instance.global(name).(counter), value: uint64(value)})
+	}
+	j.writeState()
+}
+
+// writeState writes the initial state into an instance whose memory has been cleared.
+func (j *job) writeState() {
+	memory := j.memory()
+	for _, segment := range j.data {
 		copy(memory[segment.Address:], segment.Bytes)
 	}
-	for name, value := range s.variables {
-		i.global(name).(counter).Set(uint64(value))
+	for _, v := range j.variables {
+		v.global.Set(v.value)
 	}
 }

@@ -11,9 +11,8 @@ import (
 // accepts are kept, and their state consists of the globals, which wasm.ResetFunction restores, and
 // the memory, which is cleared and then filled from the module's data.
 
-// prepareReset enables reset. The instance must be a new one of m, which must be reusable.
-func (j *job) prepareReset(m *module) {
-	j.initial = m.initial
+// prepareReset enables reset. The instance's program must be reusable.
+func (j *job) prepareReset() {
 	j.resetGlobals = j.instance.function(wasm.ResetFunction, "", i32)
 }
 
@@ -25,6 +24,6 @@ func (j *job) reset(shared []byte) bool {
 		return false
 	}
 	_, err := j.resetGlobals()
-	j.initial.apply(j.instance)
+	j.writeState()
 	return err == nil
 }

@@ -30,7 +30,7 @@ func (j *job) keepWeights(shared []byte) {
 	overlaps := func(s wasm.Segment) bool {
 		return uint64(s.Address) < end && uint64(s.Address)+uint64(len(s.Bytes)) > start
 	}
-	if start >= end || state < end+mebibyte || state > uint64(len(memory)) || slices.ContainsFunc(j.initial.data, overlaps) {
+	if start >= end || state < end+mebibyte || state > uint64(len(memory)) || slices.ContainsFunc(j.data, overlaps) {
 		return
 	}
 	copy(memory[start:end], shared[start-native.PlanAt:]) // The task may have changed them.

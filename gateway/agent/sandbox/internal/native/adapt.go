@@ -45,10 +45,10 @@ func CodeHash(code []byte) string {
 }
 
 // Adapt returns the interpreter with an import in place of its first function, which takes that function's index. It
-// reports false for any other code.
+// returns any other code unchanged, and reports false.
 func Adapt(code []byte) ([]byte, bool) {
 	if CodeHash(code) != knownCode {
-		return nil, false
+		return code, false
 	}
 	out := slices.Clone(code[:headerBytes])
 	for id, body := range sections(code) {
