@@ -99,8 +99,9 @@ class Installed:
     def _add(self, key: str, files: Files) -> None:
         sources = {name: data for name, data in files.items() if name.endswith(".py")}
         self._modules[key] = set(map(top_module, sources))
-        self._traits[key] = package_traits(b"\n".join(sources.values()))
+        text = b"\n".join([b"", *sources.values()])  # _RUNTIME_IMPORT needs a line break before the first line too.
+        self._traits[key] = package_traits(text)
         self._files[key] = without_native(files)
         # Following the imports of a large package takes seconds.
-        if len(self._files[key]) < len(files) or _RUNTIME_IMPORT.search(b"\n".join([b"", *sources.values()])):
+        if len(self._files[key]) < len(files) or _RUNTIME_IMPORT.search(text):
             self._imports[key] = NativeImports(files, self._provided)
