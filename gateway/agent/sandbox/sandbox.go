@@ -165,6 +165,21 @@ func (s *Sandbox) Load(ctx context.Context, name [32]byte, module []byte) error 
 	return s.load(ctx, name, module)
 }
 
+// Reload compiles a loaded module again if the child has been replaced. Run does that too, but the end of its context
+// would then discard the compilation. Reload returns ErrNotLoaded, or the errors of Load.
+func (s *Sandbox) Reload(ctx context.Context, name [32]byte) error {
+	ctx, done, err := s.acquire(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	module, ok := s.modules.use(name)
+	if !ok {
+		return fmt.Errorf("%w: %x", ErrNotLoaded, name)
+	}
+	return s.load(ctx, name, module)
+}
+
 // Run runs a task in the child and waits for it. If the error is nil, the Result is determined by
 // the module and the task alone.
 //
@@ -261,6 +276,9 @@ func (s *Sandbox) checkTask(t Task) (Task, error) {
 // acquire locks the sandbox by receiving s.token. It returns a context that also ends when the
 // sandbox is closed, and a function that releases the lock.
 func (s *Sandbox) acquire(ctx context.Context) (context.Context, func(), error) {
+	if ctx.Err() != nil { // The select could choose the token, and the first exchange would then kill the child.
+		return nil, nil, context.Cause(ctx)
+	}
 	select {
 	case <-s.token:
 	case <-ctx.Done():

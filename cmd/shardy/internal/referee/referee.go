@@ -63,6 +63,7 @@ type Referee struct {
 	budget    *cpuBudget
 	shortRun  time.Duration // the time limit of RunShort in the sandbox
 	sandboxMu sync.Mutex    // held while the sandbox runs
+	loadTime  time.Duration // the sandbox's time for the latest module that a sample had to load; guarded by sandboxMu
 	public    moduleSet     // modules that Referee.trace has generated and is asking workers to run; see IsPublic
 
 	longBox    *sandbox.Sandbox
@@ -242,8 +243,8 @@ func (r *Referee) loadModule(ctx context.Context, box *sandbox.Sandbox, spec *ev
 		return errors.New("job names no module or input")
 	}
 	name := [32]byte(spec.Module)
-	if box.Loaded(name) {
-		return nil
+	if err := box.Reload(ctx, name); !errors.Is(err, sandbox.ErrNotLoaded) {
+		return err
 	}
 	module, err := r.blobs.Get(ctx, name)
 	if err != nil {

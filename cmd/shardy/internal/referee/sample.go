@@ -1,6 +1,7 @@
 package referee
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -44,7 +45,9 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 	var res sandbox.Result
 	err := r.loadModule(ctx, box, q.Spec)
 	if err == nil {
-		res, err = r.compute(wanted, box, q.Spec, limit)
+		running, stop := withGrace(ctx, wanted, r.graceFor(q, box.TimeUsed()-before))
+		defer stop()
+		res, err = r.compute(running, box, q.Spec, limit)
 	}
 	a := sample.Answer{Used: box.TimeUsed() - before + checkOverhead}
 	a.Delayed = max(time.Since(began)-a.Used, 0)
@@ -65,4 +68,28 @@ func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sampl
 		}
 	}
 	return a
+}
+
+// graceFor returns how long a run continues when it is no longer wanted. Stopping it discards the compiled module, so
+// finishing it is cheaper for as long as a compilation takes. A long run has no grace, because it is also stopped for
+// disputes. For a short run, the caller holds r.sandboxMu.
+func (r *Referee) graceFor(q sample.Request, loadTime time.Duration) time.Duration {
+	if q.Long {
+		return 0
+	}
+	r.loadTime = cmp.Or(loadTime, r.loadTime)
+	return r.loadTime
+}
+
+// withGrace returns a context that ends with ctx, or some time after wanted. It has already ended if wanted has.
+func withGrace(ctx, wanted context.Context, grace time.Duration) (context.Context, func()) {
+	if wanted.Err() != nil {
+		return wanted, func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	unregister := context.AfterFunc(wanted, func() { time.AfterFunc(grace, cancel) })
+	return ctx, func() {
+		unregister()
+		cancel()
+	}
 }

@@ -1,10 +1,14 @@
 package referee
 
 import (
+	"context"
+	"errors"
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
 func TestSamplesShareWhatOtherRunsLeave(t *testing.T) {
@@ -36,5 +40,56 @@ func TestLongChunkOfASampleIsComputed(t *testing.T) {
 	}
 	if a := r.RunSample(t.Context(), t.Context(), sample.Request{Spec: chunk(1e8), Long: true}); a.Ruling.GetFuel() != 1e8 {
 		t.Errorf("in the long sandbox: %+v", a)
+	}
+}
+
+// interruptingStore calls a function whenever the referee reads a blob.
+type interruptingStore struct {
+	host.Blobs
+	interrupt func()
+}
+
+func (s interruptingStore) Get(ctx context.Context, name [32]byte) ([]byte, error) {
+	s.interrupt()
+	return s.Blobs.Get(ctx, name)
+}
+
+// Compiling an interpreter takes longer than a short pipeline waits for its sample. If the end of each pipeline
+// discarded the compilation, none of them would be checked.
+func TestAbandonedSampleLeavesTheModuleCompiled(t *testing.T) {
+	r, chunk := newEndless(t)
+	brief := sample.Request{Spec: chunk(1000)}
+	endless := sample.Request{Spec: chunk(1e14)}
+	blobs := r.blobs
+	abandon := func(q sample.Request) {
+		wanted, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		r.blobs = interruptingStore{Blobs: blobs, interrupt: cancel}
+		r.RunSample(t.Context(), wanted, q)
+	}
+	isCompiled := func() bool {
+		before := r.box.TimeUsed()
+		err := r.box.Reload(t.Context(), [32]byte(brief.Spec.Module))
+		return err == nil && r.box.TimeUsed() == before
+	}
+
+	abandon(endless)
+	if !isCompiled() {
+		t.Error("the module is lost if its sample ends during the compilation")
+	}
+	r.loadTime = time.Hour
+	abandon(sample.Request{Spec: chunk(1e8)})
+	if !isCompiled() {
+		t.Error("the module is lost although finishing the run was cheaper than compiling it")
+	}
+
+	r.loadTime = 10 * time.Millisecond
+	r.shortRun = time.Hour
+	abandon(endless)
+	if _, err := r.compute(t.Context(), r.box, endless.Spec, time.Millisecond); !errors.Is(err, sandbox.ErrTimeout) {
+		t.Fatalf("got %v, want a timeout, which replaces the child", err)
+	}
+	if err := r.loadModule(t.Context(), r.box, brief.Spec); err != nil || !isCompiled() {
+		t.Errorf("a new child compiles the module only in the run, which the sample's end interrupts (%v)", err)
 	}
 }
