@@ -83,7 +83,8 @@ func (ma *moduleAdmitter) findModule(ctx context.Context, original [32]byte) (*e
 func (ma *moduleAdmitter) admit(
 	ctx context.Context, req *operatorv1.AdmitModuleRequest, try trialFunc,
 ) (*eventv1.ModuleAdmitted, *TrialResult, error) {
-	at := moduleAddress(sha256.Sum256(req.Module))
+	sum := sha256.Sum256(req.Module)
+	at := moduleAddress(sum)
 	// Trials can take minutes on a busy machine, and a known module does not wait for them.
 	known, stands, err := ma.standingModule(ctx, at)
 	if stands || err != nil {
@@ -98,7 +99,7 @@ func (ma *moduleAdmitter) admit(
 	if stands || err != nil {
 		return known, nil, err
 	}
-	cmd, err := ma.validateModule(ctx, req, try, known != nil)
+	cmd, err := ma.validateModule(ctx, req, sum, try, known != nil)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -156,9 +157,8 @@ func moduleVerdict(v any) (*eventv1.ModuleAdmitted, error) {
 // validateModule validates a module and returns the command that records the verdict. again says that it was
 // admitted before, and then deleted.
 func (ma *moduleAdmitter) validateModule(
-	ctx context.Context, req *operatorv1.AdmitModuleRequest, try trialFunc, again bool,
+	ctx context.Context, req *operatorv1.AdmitModuleRequest, sum [32]byte, try trialFunc, again bool,
 ) (*eventv1.Command, error) {
-	sum := sha256.Sum256(req.Module)
 	cmd := &eventv1.Command{}
 	admit, err := ma.tryModule(ctx, req, try)
 	if r, ok := errors.AsType[*ModuleRefusal](err); ok {

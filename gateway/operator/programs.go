@@ -90,8 +90,8 @@ func (ma *moduleAdmitter) readUpload(ctx context.Context, sum []byte) ([]byte, e
 	if err != nil {
 		return nil, err
 	}
-	if ref.Size > MaxModuleBytes {
-		return nil, invalidField("sha256", "names content of more than 32 MiB")
+	if limit := moduleLimit(ctx); ref.Size > uint64(limit) {
+		return nil, invalidField("sha256", fmt.Sprintf("names content of more than %d MiB", limit>>20))
 	}
 	program, err := ma.readProgram(ctx, ref)
 	if isLost(err) {
