@@ -182,7 +182,7 @@ link_program() (
 	"${cc[@]}" -nostartfiles "$1"/driver/*.o "${libraries[@]}" lib/*.a \
 		-ldl -lwasi-emulated-{signal,getpid,process-clocks} \
 		-Wl,-z,stack-size=2097152,--stack-first,--strip-debug,--fatal-warnings \
-		-Wl,--wrap={open,stat,time,gettimeofday,clock_gettime,PyExpat_XML_SetHashSalt} -o "$1/python.wasm"
+		-Wl,--wrap={open,stat,time,gettimeofday,clock_gettime,wcsftime,PyExpat_XML_SetHashSalt} -o "$1/python.wasm"
 	rm -r "$1/driver"
 )
 
@@ -202,7 +202,7 @@ is_current() { [[ -f $target/inputs.hash && $(<"$target/inputs.hash") == "$input
 
 parse_arguments "$@"
 check_tools
-compile_inputs=(sources.txt compile.sh call-depth.patch)
+compile_inputs=(sources.txt compile.sh call-depth.patch integers.patch)
 mapfile -t package_inputs < <(for name in "${packages[@]}"; do package_files "$name"; done)
 inputs=$(cd "$here" &&
 	hash_inputs "${compile_inputs[@]}" "${package_inputs[@]}" build.sh package_runtime.py driver/* shardy_runner/*.py)

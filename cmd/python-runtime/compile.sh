@@ -66,7 +66,7 @@ unpack source "$archives"/python3.13_3.13.5.orig.tar.xz
 unpack zlib "$archives"/zlib_1.3.dfsg+really1.3.1.orig.tar.gz
 unpack bzip2 "$archives"/bzip2_1.0.8.orig.tar.gz
 unpack xz "$archives"/xz-utils_5.8.1.orig.tar.xz
-patch -d source -p1 --fuzz=0 <"$here/call-depth.patch"
+cat "$here"/{call-depth,integers}.patch | patch -d source -p1 --fuzz=0
 
 mkdir lib
 library zlib z -DHAVE_UNISTD_H {adler32,compress,crc32,deflate,gzlib,gzread,infback,inffast,inflate,inftrees,trees,uncompr,zutil}.c

@@ -256,6 +256,9 @@ class PackageTest(RuntimeTest):
     def test_sqlite_time_zones_and_pbkdf2_equal_those_of_native_python(self) -> None:
         self.assert_native_output("library_cases.py")
 
+    def test_hashes_and_the_order_of_sets_equal_those_of_native_python(self) -> None:
+        self.assert_native_output("hash_cases.py")
+
     def test_sqlite_random_numbers_depend_on_the_chunk(self) -> None:
         source = "import sqlite3; print(*sqlite3.connect('').execute('select random()'))"
         first, again, other = (self.output(run_script(source, chunk)) for chunk in (b"1", b"1", b"2"))

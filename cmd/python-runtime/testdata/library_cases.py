@@ -1,4 +1,4 @@
-"""Prints results of sqlite3, zoneinfo and hashlib. A job must print the same as a native Python."""
+"""Prints results of sqlite3, zoneinfo, strftime and hashlib. A job must print the same as a native Python."""
 
 import hashlib
 import sqlite3
@@ -51,6 +51,11 @@ for name in ("Europe/Nowhere", "Nowhere/Berlin"):
         zoneinfo.ZoneInfo(name)
     except zoneinfo.ZoneInfoNotFoundError as error:
         print(error)
+
+for moment in (datetime(2024, 3, 5, 4, 7, 9), datetime(1999, 12, 31, 23, 59)):
+    for flag in ("", "-", "_", "0", "^", "#", "6", "_6"):
+        print(flag, [moment.strftime(f"<%{flag}{letter}>") for letter in "aAbBcCdDeFgGhHIjklmMnpPrRStTuUVwWxXyYQ"])
+    print(moment.strftime("%Ey %Od %%d, 50% of 100%"), len(moment.strftime("%c" * 200)))
 
 for name in ("md5", "sha1", "SHA256", "sha512", "sha3_256", "unknown"):
     for size, iterations, length in ((0, 1, None), (64, 50, 7), (200, 3, 150), (1, 0, 1), (1, 1, 0)):

@@ -19,6 +19,9 @@ np.where([True, False], 1, 2**40)
 np.dot([100_000, 1], [100_000, 1])
 np.einsum("i,i", np.arange(3000), np.arange(3000))
 np.array([1.5, 3e10]).astype(int)
+[np.array([-200.5, -1, 300.9, 7e4], f).astype(i) for f in "fd" for i in "bBhHiIq"]
+np.array([-1, 1e19]).astype(np.uint64)
+np.random.default_rng(1).choice(10**10, 3, replace=False)
 np.linspace(0, 1e10, 3, dtype=int)
 """
 
@@ -80,6 +83,9 @@ SERIES.flat[SERIES.argsort()]
 """
 
 FLOATS = """
+np.linalg.eigh(np.random.default_rng(2).normal(size=(5, 6, 6)))[1]
+np.linalg.svd(np.random.default_rng(2).normal(size=(5, 6, 6)))[0]
+list(set(zip(SERIES, np.arange(8) << 40)))
 MATRIX @ MATRIX.T
 np.linalg.solve(MATRIX, [1, 2, 3])
 np.linalg.svd(MATRIX)[1]

@@ -40,6 +40,11 @@ redirect_headers() {
 	export _PYTHON_SYSCONFIGDATA_NAME=target_sysconfig PYTHONPATH=$root/bin
 }
 
+# Cython assumes that a hash has the size of a pointer, which ../../integers.patch changes.
+widen_hashes() {
+	sed -i -E 's/(#define __Pyx_PyInt_(From|As)Hash_t) .*/\1 PyLong_\2LongLong/' cython/Cython/Utility/ModuleSetupCode.c
+}
+
 # Only the objects are built, and they need not be position-independent.
 # shellcheck disable=SC2016 # Ninja expands the variables.
 compile_modules() (
@@ -71,6 +76,7 @@ add_notices() (
 
 unpack source numpy
 unpack cython cython
+widen_hashes
 apply_patches source
 cp "$here/matrix_product.h" source/numpy/_core/src/common
 add_notices
