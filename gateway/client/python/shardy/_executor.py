@@ -22,7 +22,6 @@ from ._hold import HOLD_SECONDS, check_hold
 from ._installed import Installed
 from ._options import Options
 from ._packages import read_packages
-from ._pipeline import CANCEL_TIMEOUT
 from ._process import PerProcess
 from ._report import Report
 from ._runtime import Runtime
@@ -165,7 +164,7 @@ class Executor(concurrent.futures.Executor):
         if not wait:
             return
         try:
-            self._scheduler.get().join(2 * CANCEL_TIMEOUT if cancel else None)
+            self._scheduler.get().join(cancel)
         except KeyboardInterrupt:
             self._scheduler.get().cancel_all()
             raise

@@ -35,6 +35,7 @@ WAVE_CALLS = 1 << 17
 LINGER = 0.002  # seconds for which a loop of submit can fill a wave
 BATCHES_PER_WORKER = 8
 MAX_RECOVERIES = 2
+STOP_SECONDS = 2 * CANCEL_TIMEOUT  # A wave must finish its submission before it can cancel the pipeline.
 NAMED_CORRECTIONS = 10
 # These reasons say that a restore or a deletion has removed something that the executor remembers.
 LOST = frozenset({"RESTORED", "BLOB_UNKNOWN", "MODULE_UNKNOWN"})
@@ -220,12 +221,14 @@ class Scheduler:
         with self.changed:
             self.changed.notify_all()
 
-    def join(self, timeout: float | None = None) -> None:
-        """Wait until all calls are done and their pipelines have ended."""
+    def join(self, cancelled: bool) -> None:
+        """Wait until all calls are done and their pipelines have ended. After cancel_all, the wait is limited."""
         if self._in_callback():
             raise RuntimeError("a future's callback cannot wait for its executor: pass wait=False")
         with self.changed:
-            self.changed.wait_for(lambda: not self._dispatching, timeout)
+            ended = self.changed.wait_for(lambda: not self._dispatching, STOP_SECONDS if cancelled else None)
+        if not ended:
+            log.warning('cancelled calls may still be running; find their pipelines with "shardy pipeline list"')
 
     def _in_callback(self) -> bool:
         return hasattr(self._local, "wave")
@@ -235,7 +238,7 @@ class Scheduler:
         if os.getpid() != self._pid:  # The child of a fork inherits the handler, but the calls are its parent's.
             return
         self.cancel_all()
-        self.join(CANCEL_TIMEOUT)
+        self.join(cancelled=True)
 
     def _lane(self, code: Code) -> Lane:
         lane = self._lanes.get(code)

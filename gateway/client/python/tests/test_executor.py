@@ -229,7 +229,7 @@ class ExecutorTest(unittest.TestCase):
             self.pool.submit(__import__("ssl").create_default_context)
 
     def test_timeout_cancel_and_shutdown(self) -> None:
-        pool = self.executor(options=shardy.Options(name="endless", fuel=3e10, reuse=False))
+        pool = self.executor(options=shardy.Options(name="endless", fuel=1e13, reuse=False))
         future = pool.submit(lambda: max(itertools.count()))
         with self.assertRaises(concurrent.futures.TimeoutError):
             future.result(timeout=0.01)
@@ -256,7 +256,7 @@ class ExecutorTest(unittest.TestCase):
             main="""
             import itertools, shardy, signal
             signal.signal(signal.SIGINT, signal.default_int_handler)
-            pool = shardy.Executor(options=shardy.Options(name="interrupted", fuel=3e10))
+            pool = shardy.Executor(options=shardy.Options(name="interrupted", fuel=1e13))
             print(pool.submit(lambda: max(itertools.count())).result())
             """
         )
