@@ -256,7 +256,7 @@ def _pack(items: list[Any]) -> bytes:
 def _ordered(members: Collection[Any]) -> Collection[Any]:
     """Sort the members of a set if their order differs between processes, so that verdicts are reused."""
     kinds = set(map(type, members))
-    if kinds <= {int, float}:
+    if kinds <= {int, float} or all(map(_layout.has_fixed_hash, members)):
         return members
     return sorted(members) if kinds == {str} else sorted(members, key=_sort_key)
 
@@ -348,7 +348,7 @@ class Decoder:
             fill = functools.partial(self._fill, self._number(_MUTABLE[tag]()))
             return self._each(self._count(1) * (2 if tag == b"d" else 1), depth, fill)
         if tag == b"z":
-            return self._each(self._count(1), depth, lambda items: frozenset(self._fill(set(), items)))
+            return self._each(self._count(1), depth, self._frozenset)
         if tag == b"Q" or tag == b"D":
             block = self._block(8)
             return self._number(list(struct.unpack(f"<{len(block) // 8}{'q' if tag == b'Q' else 'd'}", block)))
@@ -370,6 +370,10 @@ class Decoder:
             item = self._value(depth)
             items.append((yield item) if type(item) is GeneratorType else item)
         return finish(items)
+
+    def _frozenset(self, items: list[Any]) -> frozenset[Any]:
+        self._fill(set(), items)  # This checks the cost of the hashes. A copy of the set would not have pickle's order.
+        return frozenset(items)
 
     def _number(self, value: Any) -> Any:
         if not self._in_compound:

@@ -86,7 +86,7 @@ class Describer:
             return "value", None, _with_fixed_offset(value)
         if is_a(value, "bs4", "Tag"):
             raise EncodeError("it contains a tag of Beautiful Soup; return str(tag), or its text and attributes")
-        if type(value).__module__ == "bs4.element" and isinstance(value, str | list | dict):
+        if type(value).__module__ in ("bs4.element", "configparser") and isinstance(value, str | list | dict):
             # These subclasses refer to their whole document or to its parser.
             return "value", None, str.__str__(value) if isinstance(value, str) else value.copy()
         return self._instance(value, name)

@@ -12,6 +12,8 @@ import types
 from collections.abc import Callable, Collection
 from typing import Any
 
+from ._layout import has_fixed_hash
+
 MAX_DETAILS = 4096  # of each kind
 MAX_DETAIL = 1024  # characters
 TICK_NS = 1000  # A job's clock advances by this much with each reading.
@@ -34,6 +36,7 @@ _CONVERSIONS = {"asctime": 0, "ctime": 0, "gmtime": 0, "localtime": 0, "strftime
 _FLOAT_ACTIONS = ("raise", "call", "log", "print")
 _CREATIONS = {"os.mkdir": 0, "os.rename": 1, "sqlite3.connect": 0}  # the position of the path in an audit event
 _FILE_EVENTS = frozenset({"open", "os.listdir", "os.scandir", "os.remove", "os.rmdir", *_CREATIONS})
+_SORT_EVENTS = frozenset({"numpy.argsort", "numpy.argpartition"})  # The runtime's NumPy raises these.
 _MACHINE = {
     "os": "cpu_count getpid process_cpu_count uname",
     "sys": "argv executable getsizeof maxsize platform version",
@@ -80,7 +83,7 @@ class Watch:
         self._watch_environment()
         self._watch_float_errors()
         sys.meta_path.append(self)
-        self._watch_files()
+        self._watch_events()
 
     def note(self, kind: str, detail: str) -> None:
         details = self._notes.setdefault(kind, {})
@@ -159,9 +162,11 @@ class Watch:
     def _hash(self, function: Any, value: object) -> Any:
         result = function(value)
         caller = sys._getframe(2).f_code.co_name
-        same = type(value) is int and result == value
-        if caller != "__hash__" and not same and self._origin((), through=True) == "user":
-            self.note("machine", "hash()")
+        if caller == "__hash__" or (type(value) is int and result == value):
+            return result
+        same = sys.hash_info.width == 64 and has_fixed_hash(value)  # Older runtimes have hashes of 32 bits.
+        if not same and self._origin((), through=True) == "user":
+            self.note("hash", "")
         return result
 
     def _watch_attributes(self, module: types.ModuleType, names: list[str]) -> None:
@@ -215,10 +220,13 @@ class Watch:
 
         module._make_extobj = make_settings
 
-    def _watch_files(self) -> None:
+    def _watch_events(self) -> None:
         def audit(event: str, args: tuple[Any, ...]) -> None:
             if event in _FILE_EVENTS:
                 self._file_event(event, args)
+            elif event in _SORT_EVENTS and "order" not in self._notes and not _is_internal_sort(sys._getframe(1)):
+                if event == "numpy.argpartition" or _has_ties(*args):
+                    self.note("order", event)
 
         sys.addaudithook(audit)
 
@@ -244,6 +252,27 @@ class Watch:
     def _look_for(self, path: str) -> None:
         if path and path not in self._written and not _exists(path) and self._origin(_QUIET):
             self.note("path", _relative(path))
+
+
+def _is_internal_sort(frame: types.FrameType) -> bool:
+    """The sorts inside NumPy do not depend on the order of ties, and _job_pandas watches those of pandas."""
+    while frame.f_back and frame.f_globals.get("__name__") == "numpy._core.fromnumeric":
+        frame = frame.f_back
+    return str(frame.f_globals.get("__name__")).partition(".")[0] in ("numpy", "pandas")
+
+
+def _has_ties(array: Any, order: Any, axis: int) -> bool:
+    """Report whether a sort has found equal numbers of a type that NumPy sorts with the CPU's vector instructions."""
+    if array.dtype.kind not in "iuf" or array.itemsize < 4 or array.size < 2:
+        return False
+    numpy = sys.modules["numpy"]
+    array = numpy.asarray(array)
+    order = numpy.asarray(order)
+    if array.ndim == 1 or axis < -array.ndim:  # The latter stands for None.
+        keys = array.ravel()[order.ravel()]
+    else:
+        keys = numpy.take_along_axis(array, order, axis).swapaxes(0, axis)
+    return bool((keys[1:] == keys[:-1]).any())
 
 
 def _absolute(path: Any) -> str:

@@ -2,6 +2,7 @@
 
 import copyreg
 import functools
+import numbers
 import types
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Collection
@@ -105,6 +106,20 @@ def attributes_of(value: Any) -> dict[str, Any]:
             if type(getattr(value, name)) is kind:
                 attributes[name] = getattr(value, name)
     return attributes
+
+
+def has_fixed_hash(value: Any, levels: int = 4) -> bool:
+    """Report whether a value consists only of numbers, so that its hash is the same in every 64-bit process."""
+    method = type(value).__hash__
+    if method is tuple.__hash__ or method is frozenset.__hash__:
+        parts = value
+    elif value is None or isinstance(value, numbers.Number):
+        return True
+    elif isinstance(method, types.FunctionType) and (attributes := attributes_of(value)):
+        parts = attributes.values()
+    else:
+        return False
+    return levels > 0 and all(type(part) is int or has_fixed_hash(part, levels - 1) for part in parts)
 
 
 def take_apart(value: Any) -> Parts:

@@ -36,6 +36,7 @@ _MESSAGES = {
     "or name the package that contains it in Executor(packages=[...])",
     "file": "left the file {} behind, which is discarded with the job: return its content, and write it on the client",
     "machine": "used {}, which differs on a job's 32-bit machine: compute it on the client, and pass it as an argument",
+    "hash": "used hash() of a value whose hash differs in a job, such as a string: use zlib.crc32 or hashlib",
     "module": "tried to import a module that the job lacks: {}",
     "text": f"printed more than {MAX_PRINTED >> 20} MiB in one call, and the rest was discarded: return the text",
     "seed": "has an initializer that seeds or uses a global random generator, but each call is seeded again: "
@@ -55,6 +56,7 @@ _MESSAGES = {
     "install pandas=={0} to get the same results locally",
     "ties": "sorted equal numbers with pandas, whose order then depends on the CPU: "
     "pass kind='stable' to sort_values and sort_index, and sort=False to value_counts",
+    "order": "got an order from {} that depends on the CPU: use argsort with kind='stable' if the order matters",
     "C long": "may use a native format of struct or array that has 32 bits in a job: use 'q' or 'Q'",
 }
 

@@ -9,6 +9,7 @@ import importlib.util
 import io
 import logging
 import os
+import pickle
 import platform
 import random
 import re
@@ -56,7 +57,7 @@ class WarningTest(unittest.TestCase):
             ("path '.'", lambda: list(Path().glob("*.csv"))),
             ("out.txt", lambda: Path("out.txt").write_text("x")),
             ("os.uname", lambda: platform.system()),
-            ("hash()", lambda: hash((1, 2))),
+            ("hash()", lambda: hash((1, "a"))),
             ("discarded", lambda: print("x" * (2 << 20), file=sys.stderr)),
         ]
         for words, function in cases:
@@ -78,6 +79,24 @@ class WarningTest(unittest.TestCase):
         with np.errstate(all="raise"):
             self.assertIn("np.isfinite", self.warnings_of(lambda: np.ones(1) / 0)[0])
         self.assertEqual(self.warnings_of(lambda: (np.seterr(all="ignore"), np.linalg.inv(np.eye(2)))), [])
+
+    def test_order_that_depends_on_the_cpu_raises_a_warning(self) -> None:
+        deployment.require_numpy()
+        np = importlib.import_module("numpy")
+        rows = np.array([[1, 2], [1, 3]])
+        self.assertIn("numpy.argsort", self.warnings_of(lambda: np.argsort(rows, axis=0))[0])
+        self.assertIn("numpy.argsort", self.warnings_of(lambda: rows.argsort(axis=None))[0])
+        self.assertIn("numpy.argpartition", self.warnings_of(lambda: np.argpartition(rows, 1))[0])
+        fixed = self.warnings_of(lambda: (rows.argsort(), rows.argsort(0, "stable"), np.unique_inverse(rows)))
+        self.assertEqual(fixed, [])
+
+    def test_sets_of_numbers_have_the_order_that_pickle_gives_them(self) -> None:
+        cells = [(x, y / 2) for x in range(9) for y in range(-5, 4)]
+        with executor() as pool:
+            for kind in (set, frozenset):
+                want = list(pickle.loads(pickle.dumps(kind(cells))))
+                self.assertEqual(pool.submit(list, kind(cells)).result(), want)
+                self.assertEqual(list(pool.submit(kind, cells).result()), want)
 
     def test_initializer_that_seeds_raises_a_warning(self) -> None:
         self.assertIn("Executor(seed=", self.warnings_of(random.random, initializer=random.seed, initargs=[1])[0])
