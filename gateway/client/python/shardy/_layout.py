@@ -110,7 +110,7 @@ def attributes_of(value: Any) -> dict[str, Any]:
 
 def has_fixed_hash(value: Any, levels: int = 4) -> bool:
     """Report whether a value consists only of numbers, so that its hash is the same in every 64-bit process."""
-    method = type(value).__hash__
+    method: object = type(value).__hash__
     if method is tuple.__hash__ or method is frozenset.__hash__:
         parts = value
     elif value is None or isinstance(value, numbers.Number):
