@@ -63,16 +63,19 @@ func TestTabLifecycle(t *testing.T) {
 	s.AwaitVerified(tasks)
 	tab.Await(`Number(document.getElementById("recorded").textContent) >= 40`)
 	tab.Await(`Number(document.getElementById("agreed").textContent) >= 40 && document.getElementById("contradicted").textContent === "0"`)
-	tab.Await(`Number(document.getElementById("receipts").textContent) >= 1`)
-	file := tab.Download(`document.getElementById("save-receipts").click()`, key[:16]+".receipts")
 	var saved struct {
 		Receipts []struct {
 			Kind, Worker string
 			Attested     bool
 		}
 	}
-	s.RunJSON(0, "worker", "receipts", "--receipts-dir", file).JSON(t, &saved)
-	if len(saved.Receipts) < 40 || saved.Receipts[0].Kind != "recorded" || saved.Receipts[0].Worker != key || !saved.Receipts[0].Attested {
+	// One stored receipt covers the results of five seconds, so a slow run needs several.
+	for stored := 1; len(saved.Receipts) < len(tasks); stored++ {
+		tab.Await(fmt.Sprintf(`Number(document.getElementById("receipts").textContent) >= %d`, stored))
+		file := tab.Download(`document.getElementById("save-receipts").click()`, key[:16]+".receipts")
+		s.RunJSON(0, "worker", "receipts", "--receipts-dir", file).JSON(t, &saved)
+	}
+	if saved.Receipts[0].Kind != "recorded" || saved.Receipts[0].Worker != key || !saved.Receipts[0].Attested {
 		t.Errorf("unexpected saved receipts: %+v", saved.Receipts)
 	}
 

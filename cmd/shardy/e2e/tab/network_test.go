@@ -1,0 +1,57 @@
+package tab
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
+	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
+)
+
+// A tab runs a network's module unchanged, while the other worker replaces its steps with native kernels. They agree
+// only if both the output and the fuel are equal.
+func TestTabAgreesWithNativeKernels(t *testing.T) {
+	soaktest.Only(t)
+	const width, samples = 70, 60
+	browser := browsertest.Start(t)
+	s := site.Open(t, site.QuickPolicy())
+	s.StartWorkers(1, "--memory", "256")
+	tab := join(s, browser)
+	awaitState(tab, "Ready", "Working")
+	s.AwaitIdle(2)
+
+	random := rand.New(rand.NewPCG(1, 2))
+	numbers := func(n int) (values []float32) {
+		for range n {
+			values = append(values, float32(random.NormFloat64()/3))
+		}
+		return values
+	}
+	network := onnxtest.Graph{
+		Inputs:  []onnxtest.Port{onnxtest.In("x", 1, width)},
+		Outputs: []onnxtest.Port{onnxtest.In("y", 1, width)},
+		Weights: map[string]onnxtest.Tensor{"w": onnxtest.Floats([]int{width, width}, numbers(width*width)...)},
+		Nodes: []onnxtest.Node{
+			{Op: "MatMul", In: "x w", Out: "sums"},
+			{Op: "Erf", In: "sums", Out: "hidden"},
+			{Op: "MatMul", In: "hidden w", Out: "scores"},
+			{Op: "Softmax", In: "scores", Out: "y"},
+		},
+	}
+	var table []byte
+	toRow := strings.NewReplacer("[", "", " ", ",", "]", "\n")
+	for range samples {
+		table = append(table, toRow.Replace(fmt.Sprint(numbers(width)))...)
+	}
+	s.MustRun("infer", s.WriteFile("net.onnx", network.Bytes()), "--input", s.WriteFile("x.csv", table), "--chunk-samples", "10")
+
+	tab.Await(`Number(document.getElementById("agreed").textContent) >= 6`)
+	s.Stop()
+	if contradicted := s.ReadHistory().Contradicted(); len(contradicted) > 0 {
+		t.Errorf("verdicts contradicted these workers: %v", contradicted)
+	}
+}
