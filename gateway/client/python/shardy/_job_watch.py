@@ -12,6 +12,7 @@ import types
 from collections.abc import Callable, Collection
 from typing import Any
 
+from ._job_numpy import DECOMPOSITIONS, SORT_EVENTS, has_arbitrary_vectors, is_arbitrary_order
 from ._layout import has_fixed_hash
 
 MAX_DETAILS = 4096  # of each kind
@@ -36,7 +37,6 @@ _CONVERSIONS = {"asctime": 0, "ctime": 0, "gmtime": 0, "localtime": 0, "strftime
 _FLOAT_ACTIONS = ("raise", "call", "log", "print")
 _CREATIONS = {"os.mkdir": 0, "os.rename": 1, "sqlite3.connect": 0}  # the position of the path in an audit event
 _FILE_EVENTS = frozenset({"open", "os.listdir", "os.scandir", "os.remove", "os.rmdir", *_CREATIONS})
-_SORT_EVENTS = frozenset({"numpy.argsort", "numpy.argpartition"})  # The runtime's NumPy raises these.
 _MACHINE = {
     "os": "cpu_count getpid process_cpu_count uname",
     "sys": "argv executable getsizeof maxsize platform version",
@@ -78,6 +78,9 @@ class Watch:
             _Wrapper(os, name, self._status)
         if watch_hash:
             _Wrapper(builtins, "hash", self._hash)
+        if "numpy.linalg" in sys.modules:
+            for name in DECOMPOSITIONS:
+                _Wrapper(sys.modules["numpy.linalg"], name, self._decompose)
         for module, names in _MACHINE.items():
             self._watch_attributes(sys.modules[module], names.split())
         self._watch_environment()
@@ -169,6 +172,12 @@ class Watch:
             self.note("hash", "")
         return result
 
+    def _decompose(self, function: Any, *args: Any, **kwargs: Any) -> Any:
+        result = function(*args, **kwargs)
+        if "vectors" not in self._notes and has_arbitrary_vectors(function.__name__, result):
+            self.note("vectors", function.__name__)
+        return result
+
     def _watch_attributes(self, module: types.ModuleType, names: list[str]) -> None:
         """Remove attributes from a module, so that reading them calls its __getattr__."""
         values = {name: vars(module).pop(name) for name in names if name in vars(module)}
@@ -224,9 +233,8 @@ class Watch:
         def audit(event: str, args: tuple[Any, ...]) -> None:
             if event in _FILE_EVENTS:
                 self._file_event(event, args)
-            elif event in _SORT_EVENTS and "order" not in self._notes and not _is_internal_sort(sys._getframe(1)):
-                if event == "numpy.argpartition" or _has_ties(*args):
-                    self.note("order", event)
+            elif event in SORT_EVENTS and "order" not in self._notes and is_arbitrary_order(sys._getframe(1), event, args):
+                self.note("order", event)
 
         sys.addaudithook(audit)
 
@@ -235,6 +243,8 @@ class Watch:
         return function(path, *args, **kwargs)
 
     def _file_event(self, event: str, args: tuple[Any, ...]) -> None:
+        if event == "sqlite3.connect" and args[0] == "":  # This names a temporary database.
+            return
         path = _absolute(args[_CREATIONS.get(event, 0)])
         if not path or path.startswith(("/dev/", _SUPPORT)):
             return
@@ -252,27 +262,6 @@ class Watch:
     def _look_for(self, path: str) -> None:
         if path and path not in self._written and not _exists(path) and self._origin(_QUIET):
             self.note("path", _relative(path))
-
-
-def _is_internal_sort(frame: types.FrameType) -> bool:
-    """The sorts inside NumPy do not depend on the order of ties, and _job_pandas watches those of pandas."""
-    while frame.f_back and frame.f_globals.get("__name__") == "numpy._core.fromnumeric":
-        frame = frame.f_back
-    return str(frame.f_globals.get("__name__")).partition(".")[0] in ("numpy", "pandas")
-
-
-def _has_ties(array: Any, order: Any, axis: int) -> bool:
-    """Report whether a sort has found equal numbers of a type that NumPy sorts with the CPU's vector instructions."""
-    if array.dtype.kind not in "iuf" or array.itemsize < 4 or array.size < 2:
-        return False
-    numpy = sys.modules["numpy"]
-    array = numpy.asarray(array)
-    order = numpy.asarray(order)
-    if array.ndim == 1 or axis < -array.ndim:  # The latter stands for None.
-        keys = array.ravel()[order.ravel()]
-    else:
-        keys = numpy.take_along_axis(array, order, axis).swapaxes(0, axis)
-    return bool((keys[1:] == keys[:-1]).any())
 
 
 def _absolute(path: Any) -> str:

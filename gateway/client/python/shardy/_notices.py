@@ -57,6 +57,8 @@ _MESSAGES = {
     "ties": "sorted equal numbers with pandas, whose order then depends on the CPU: "
     "pass kind='stable' to sort_values and sort_index, and sort=False to value_counts",
     "order": "got an order from {} that depends on the CPU: use argsort with kind='stable' if the order matters",
+    "vectors": "got vectors from numpy.linalg.{} whose signs or basis depend on the CPU: if that matters, "
+    "use eigh in place of eig, and method='cholesky' in a generator's multivariate_normal",
     "C long": "may use a native format of struct or array that has 32 bits in a job: use 'q' or 'Q'",
 }
 

@@ -90,6 +90,20 @@ class WarningTest(unittest.TestCase):
         fixed = self.warnings_of(lambda: (rows.argsort(), rows.argsort(0, "stable"), np.unique_inverse(rows)))
         self.assertEqual(fixed, [])
 
+    def test_vectors_that_depend_on_the_cpu_raise_a_warning(self) -> None:
+        deployment.require_numpy()
+        np = importlib.import_module("numpy")
+        repeated = np.eye(3) + 1
+        distinct = np.diag([1, 2, 3]) + 1
+
+        def draw(covariance: Any, method: str = "svd") -> object:
+            return np.random.default_rng(1).multivariate_normal(np.zeros(3), covariance, method=method)
+
+        self.assertIn("linalg.svd", self.warnings_of(lambda: draw(repeated))[0])
+        self.assertIn("linalg.eig", self.warnings_of(lambda: np.linalg.eig(distinct))[0])
+        fixed = self.warnings_of(lambda: (draw(repeated, "cholesky"), draw(np.eye(3)), draw(distinct, "eigh")))
+        self.assertEqual(fixed, [])
+
     def test_sets_of_numbers_have_the_order_that_pickle_gives_them(self) -> None:
         cells = [(x, y / 2) for x in range(9) for y in range(-5, 4)]
         with executor() as pool:
@@ -105,6 +119,7 @@ class WarningTest(unittest.TestCase):
         def work() -> object:
             logging.getLogger("today").warning("a record has a time and a process ID")
             time.sleep(1)
+            sqlite3.connect("").close()
             with tempfile.TemporaryDirectory() as directory:
                 Path(directory, "a.gz").write_bytes(gzip.compress(b"a"))
             day = datetime.datetime.strptime("2024", "%Y").strftime("%A")
