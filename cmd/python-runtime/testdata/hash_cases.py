@@ -27,6 +27,7 @@ kinds: list[list[Any]] = [
     [(x, (y, -x)) for x in range(30) for y in range(30)],
     [frozenset(integers[:n]) for n in range(40)],
     [Point(n, 0.5) for n in integers],
+    [range(n, n + 9, 2) for n in integers],
 ]
 for values in kinds:
     positions = {value: at for at, value in enumerate(values)}
