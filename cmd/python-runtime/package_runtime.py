@@ -32,7 +32,7 @@ UNCHECKED_HASH = (1).to_bytes(4, "little")  # the flags of PEP 552
 
 # The licence files below OBJECTS. LLVM's libraries need none, because their licence exempts compiled programs.
 LICENCES = {
-    "CPython, modified for Shardy by call-depth.patch": "source/LICENSE",
+    "CPython, modified for Shardy by call-depth.patch and integers.patch": "source/LICENSE",
     "Software that CPython incorporates": "source/Doc/license.rst",
     "Expat": "source/Modules/expat/COPYING",
     "zlib": "zlib/LICENSE",
