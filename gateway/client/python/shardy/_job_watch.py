@@ -233,8 +233,9 @@ class Watch:
         def audit(event: str, args: tuple[Any, ...]) -> None:
             if event in _FILE_EVENTS:
                 self._file_event(event, args)
-            elif event in SORT_EVENTS and "order" not in self._notes and is_arbitrary_order(sys._getframe(1), event, args):
-                self.note("order", event)
+            elif event in SORT_EVENTS and "order" not in self._notes:
+                if is_arbitrary_order(sys._getframe(1), event, args):
+                    self.note("order", event)
 
         sys.addaudithook(audit)
 
