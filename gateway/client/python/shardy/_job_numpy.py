@@ -10,7 +10,7 @@ EQUAL_WITHIN = 1e-10  # relative to the largest eigenvalue
 
 
 def is_arbitrary_order(caller: types.FrameType, event: str, args: tuple[Any, ...]) -> bool:
-    return not _is_internal_sort(caller) and (event == "numpy.argpartition" or _has_ties(*args))
+    return not _is_internal_sort(caller) and (event == "numpy.argpartition" or has_ties(*args))
 
 
 def has_arbitrary_vectors(decomposition: str, result: Any) -> bool:
@@ -34,9 +34,9 @@ def _is_internal_sort(frame: types.FrameType) -> bool:
     return str(frame.f_globals.get("__name__")).partition(".")[0] in ("numpy", "pandas")
 
 
-def _has_ties(array: Any, order: Any, axis: int) -> bool:
+def has_ties(array: Any, order: Any, axis: int) -> bool:
     """Report whether a sort has found equal numbers of a type that NumPy sorts with the CPU's vector instructions."""
-    if array.dtype.kind not in "iuf" or array.itemsize < 4 or array.size < 2:
+    if array.dtype.kind not in "iuf" or array.dtype.itemsize < 4 or array.size < 2:
         return False
     numpy = sys.modules["numpy"]
     array = numpy.asarray(array)

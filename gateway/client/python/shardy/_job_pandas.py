@@ -4,6 +4,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
+from ._job_numpy import has_ties
 from ._job_state import State, is_a
 
 _ARRAY_PARTS = ("_ndarray", "_data", "_mask", "_left", "_right", "_dtype", "_sparse_values")
@@ -50,10 +51,8 @@ def watch_pandas(note: Callable[[str, str], None]) -> None:
     def watched_argsort(items: Any, kind: str = "quicksort", *args: Any, **kwargs: Any) -> Any:
         order = argsort(items, kind, *args, **kwargs)
         dtype = getattr(items, "dtype", None)
-        if kind == "quicksort" and isinstance(dtype, numpy.dtype) and dtype.kind in "iuf" and dtype.itemsize >= 4:
-            keys = numpy.asarray(items)[order]
-            if (keys[1:] == keys[:-1]).any():
-                note("ties", "")
+        if kind == "quicksort" and isinstance(dtype, numpy.dtype) and has_ties(items, order, 0):
+            note("ties", "")
         return order
 
     for name in _SORTING_MODULES:
