@@ -165,7 +165,7 @@ class Watch:
     def _hash(self, function: Any, value: object) -> Any:
         result = function(value)
         caller = sys._getframe(2).f_code.co_name
-        if caller == "__hash__" or (type(value) is int and result == value):
+        if "hash" in self._notes or caller == "__hash__" or (type(value) is int and result == value):
             return result
         same = sys.hash_info.width == 64 and has_fixed_hash(value)  # Older runtimes have hashes of 32 bits.
         if not same and self._origin((), through=True) == "user":
