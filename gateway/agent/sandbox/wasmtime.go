@@ -8,7 +8,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/bytecodealliance/wasmtime-go/v44"
+	"github.com/bytecodealliance/wasmtime-go/v48"
 )
 
 // Wasmtime is the name of the faster engine. It is included in builds with -tags wasmtime, which
@@ -28,6 +28,12 @@ func newWasmtime(cfg childConfig, cache *nativeCode) (compiler, error) {
 	// A 1 MiB stack fits into a thread's stack, which has at least 2 MiB. It is also what browsers
 	// provide, and validated modules need less.
 	config.SetMaxWasmStack(mebibyte)
+	// Modules are WebAssembly 2.0. wasmtime enables later proposals by default, and some of them relax the type rules,
+	// so a trial would pass a module that other engines refuse.
+	config.SetWasmGC(false)
+	config.SetWasmFunctionReferences(false)
+	config.SetWasmExceptions(false)
+	config.SetWasmWideArithmetic(false)
 	config.SetWasmRelaxedSIMD(false)
 	config.SetWasmThreads(false)
 	config.SetWasmMemory64(false)
