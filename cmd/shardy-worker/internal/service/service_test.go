@@ -86,3 +86,10 @@ func TestDefinitionExistsOnlyWhileInstalled(t *testing.T) {
 		check("uninstall again", s.Uninstall(works), false, false)
 	}
 }
+
+func TestUnitRestartsAfterEveryFailure(t *testing.T) {
+	unit, err := defineUnit(awkward)
+	if err != nil || !bytes.Contains(unit, []byte("Restart=on-failure")) || bytes.Contains(unit, []byte("ExitStatus")) {
+		t.Errorf("got %s, %v", unit, err)
+	}
+}

@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// With KillMode=mixed only the worker receives SIGTERM, so that its sandboxes can finish their tasks. Exit code 2
-// means a wrong flag, which a restart would not repair.
+// With KillMode=mixed only the worker receives SIGTERM, so that its sandboxes can finish their tasks. Every exit code
+// but 0 causes a restart. That includes 2, because the Go runtime uses it for a crash as we do for a wrong flag.
 const unitFormat = `[Unit]
 Description=Shardy worker
 
@@ -20,7 +20,6 @@ WorkingDirectory=%s/
 Environment=%s
 Restart=on-failure
 RestartSec=30
-RestartPreventExitStatus=2
 KillMode=mixed
 
 [Install]
