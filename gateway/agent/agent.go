@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net"
+	"net/url"
 	"runtime"
 	"strings"
 	"sync"
@@ -15,6 +17,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/crew"
+	"github.com/shardy-network/orchestrator/actors/x/miscompile"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/x/backoff"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
@@ -129,6 +132,7 @@ func (a *Agent) Run(ctx context.Context) error {
 	a.tasks.startRunners(func() { runners.Go(func() { a.tasks.runLoop(runCtx) }) })
 	defer a.writers.Close()
 	defer a.blobs.mirrors.CloseIdleConnections()
+	defer a.blobs.routes.closeIdleConnections()
 	defer a.blobs.stopLoads()
 	defer runners.Wait()
 	defer a.tasks.close()
@@ -278,7 +282,7 @@ func (a *Agent) buildProfile(ctx context.Context) error {
 	setDefault(&p.Cores, uint32(a.cfg.Runners))
 	setDefault(&p.Arch, runtime.GOARCH)
 	setDefault(&p.Os, runtime.GOOS)
-	setDefault(&p.Engine, "wazero")
+	setDefault(&p.Engine, miscompile.Engine(p.Arch))
 	setDefault(&p.Agent, a.cfg.Version)
 	p.SharedData = true
 	if !a.gpuRunner.selfTest(ctx) {
@@ -324,14 +328,19 @@ func (a *Agent) connect(ctx context.Context, addr gatewayAddr) (*session, error)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
+	u, err := url.Parse(addr.base)
+	if err != nil {
+		return nil, err
+	}
 	s := &session{
+		url:       u,
 		agent:     a,
 		addr:      addr,
 		reader:    wire.NewOrchestratorReader(a.cfg.MaxPayload),
 		paceCheck: make(chan struct{}, 1),
 		acks:      make(map[uint64]struct{}),
 	}
-	dial, err := a.dialer(ctx, addr)
+	dial, err := s.dialer(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -344,9 +353,17 @@ func (a *Agent) connect(ctx context.Context, addr gatewayAddr) (*session, error)
 	return s, nil
 }
 
-func (a *Agent) dialer(ctx context.Context, addr gatewayAddr) (mirror.DialFunc, error) {
-	if a.cfg.PublicOnly {
-		return mirror.NewGuard("", false).Dialer(ctx, addr.base)
+// dialer returns the function that opens the session's connection, and notes where that ends.
+func (s *session) dialer(ctx context.Context) (mirror.DialFunc, error) {
+	dial, err := s.agent.blobs.routes.dialer(ctx, s.url)
+	if err != nil {
+		return nil, err
 	}
-	return a.cfg.Dial, nil
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		conn, err := dial(ctx, network, address)
+		if err == nil {
+			s.private = mirror.IsPrivatePeer(s.url.Hostname(), address, conn.RemoteAddr())
+		}
+		return conn, err
+	}, nil
 }

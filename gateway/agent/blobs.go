@@ -27,12 +27,14 @@ var ErrBlob = errors.New("agent: downloaded blob does not match its SHA-256")
 type blobStore struct {
 	cfg      Config
 	gateways *gatewayList
+	routes   *routes
+	client   *http.Client // for orchestrators
 	mirrors  transport
 	ranking  mirror.Ranking
 	// onDownload is called when a request for a blob starts, and at every reportInterval during it.
 	onDownload func(name [32]byte)
 
-	traffic    atomic.Int64 // the bytes of all downloads and sessions
+	traffic    atomic.Int64 // the bytes of all requests and sessions
 	unfinished unfinishedDownload
 	loaders    sync.WaitGroup      // goroutines that load modules
 	loading    *semaphore.Weighted // see maxLoads
@@ -60,19 +62,25 @@ type transport interface {
 }
 
 func newBlobStore(cfg Config) *blobStore {
-	guard := mirror.NewGuard(cfg.Server, cfg.PrivateMirrors)
-	if cfg.PublicOnly {
-		guard = mirror.NewGuard("", false)
-		cfg.HTTP = &http.Client{Transport: guard}
+	l := &blobStore{
+		cfg:        cfg,
+		gateways:   newGatewayList(cfg),
+		onDownload: func([32]byte) {},
+		cached:     make(map[[32]byte][]byte),
+		loads:      make(map[[32]byte]*moduleLoad),
+		locks:      make(map[[32]byte]*blobLock),
+		loading:    semaphore.NewWeighted(maxLoads),
 	}
-	if cfg.HTTP == nil {
-		cfg.HTTP = &http.Client{Transport: guard.Redirects(http.DefaultTransport)}
+	exceptions := mirror.GuardConfig{Traffic: &l.traffic}
+	if !cfg.PublicOnly {
+		exceptions.Server = cfg.Server
+		exceptions.AllowPrivate = cfg.PrivateMirrors
 	}
-	return &blobStore{
-		cfg: cfg, gateways: newGatewayList(cfg), mirrors: guard, onDownload: func([32]byte) {},
-		cached: make(map[[32]byte][]byte), loads: make(map[[32]byte]*moduleLoad), locks: make(map[[32]byte]*blobLock),
-		loading: semaphore.NewWeighted(maxLoads),
-	}
+	guard := mirror.NewGuard(exceptions)
+	l.mirrors = guard
+	l.routes = newRoutes(cfg, &l.traffic)
+	l.client = l.routes.client(guard)
+	return l
 }
 
 // get returns a blob from memory, from disk or from the network.

@@ -37,8 +37,9 @@ type Config struct {
 	// OnlyNamed restricts the worker to Server and Servers. Advertised gateway addresses are
 	// ignored.
 	OnlyNamed bool
-	// PrivateMirrors lets the orchestrator name mirrors on the worker's own network. By default a mirror
-	// needs https and a public address, or else the IP address that Server states.
+	// PrivateMirrors lets the orchestrator name mirrors and gateways on the worker's own network. By default a mirror
+	// needs https and a public address, or else the IP address that Server states. An advertised gateway needs a public
+	// address, unless the worker has reached Server or one of Servers at a private one.
 	PrivateMirrors bool
 	// PublicOnly is for a Server that the worker's owner has not chosen. Every connection then needs TLS and a
 	// public address, also one to an advertised gateway or a mirror. It overrides PrivateMirrors, HTTP and Dial.
@@ -122,9 +123,11 @@ type Config struct {
 	// OnSession, if set, is called each time the orchestrator admits the worker.
 	OnSession func(tier uint32)
 	// HTTP downloads blobs from orchestrators, but never from mirrors. The default client follows a
-	// redirect to another host only if a mirror could have that address.
+	// redirect to another host only if a mirror could have that address. With a Transport of its own, an advertised
+	// address is checked before the request instead of at the connection, and Status counts only response bodies.
 	HTTP *http.Client
-	// Dial, if set, opens the network connection of a session. Default: TCP.
+	// Dial, if set, opens the network connection of a session. An advertised address is checked before the call.
+	// Default: TCP.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Log defaults to slog.Default.
 	Log *slog.Logger

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/gateway/x/mirror"
+	"github.com/shardy-network/orchestrator/gateway/x/traffic"
 )
 
 const (
@@ -166,13 +167,12 @@ func (d *download) request(ctx context.Context, source string) error {
 	defer watcher.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	body := &countingReader{total: &d.store.traffic}
-	watcher.Go(func() { cancel(d.watch(ctx, source, &body.bytes)) })
+	var received atomic.Int64
+	watcher.Go(func() { cancel(d.watch(ctx, source, &received)) })
 	resp, err := d.send(ctx, source)
 	if err == nil {
 		defer resp.Body.Close()
-		body.Reader = resp.Body
-		err = d.receive(resp.StatusCode, body)
+		err = d.receive(resp.StatusCode, traffic.Body(resp.Body, &received))
 	}
 	if err == nil {
 		return nil
@@ -192,7 +192,7 @@ func (d *download) send(ctx context.Context, source string) (*http.Response, err
 	if source == mirror.Orchestrator {
 		address = d.gateways[0].base + "/blob/"
 		ticket = d.ref.ticket
-		do = d.store.cfg.HTTP.Do
+		do = d.store.client.Do
 	}
 	address += hex.EncodeToString(d.ref.name[:])
 	if ticket != "" {
@@ -280,17 +280,4 @@ func (d *download) watch(ctx context.Context, source string, received *atomic.In
 		inWindow = max(inWindow-mirror.SlowBytes, 0) // A fast start makes up for a short pause.
 	}
 	return errStalled
-}
-
-type countingReader struct {
-	io.Reader
-	bytes atomic.Int64
-	total *atomic.Int64 // shared with other readers
-}
-
-func (r *countingReader) Read(p []byte) (int, error) {
-	n, err := r.Reader.Read(p)
-	r.bytes.Add(int64(n))
-	r.total.Add(int64(n))
-	return n, err
 }

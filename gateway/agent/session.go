@@ -6,6 +6,7 @@ import (
 	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/hex"
+	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,10 +21,12 @@ import (
 
 // session is one connection to the orchestrator.
 type session struct {
-	agent  *Agent
-	addr   gatewayAddr
-	conn   *socket.Conn
-	reader *wire.Reader[*workerv1.FromOrchestrator] // owned by the reading goroutine
+	agent   *Agent
+	addr    gatewayAddr
+	url     *url.URL // addr.base, parsed
+	private bool     // the connection ends in a private network
+	conn    *socket.Conn
+	reader  *wire.Reader[*workerv1.FromOrchestrator] // owned by the reading goroutine
 	// buffer for messages other than payloads; owned by the reading goroutine
 	meta           bytes.Buffer
 	challenge      *workerv1.Challenge // nil until sendHello has received it
@@ -161,6 +164,7 @@ func (s *session) handshake() error {
 		a.cfg.Payment.Connected(welcome.GetPool() != "")
 	}
 	a.tasks.resume(p.Held, welcome.GetResume())
+	a.blobs.routes.welcomed(s.url, s.private)
 	a.gateways.learn(welcome.GetDoors(), s.serverKey)
 	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_ProfileV2{ProfileV2: &workerv1.ProfileV2{Profile: a.profile}}})
 	return nil

@@ -3,12 +3,9 @@ package offer
 import (
 	"bytes"
 	"cmp"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
-
-	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -36,18 +33,17 @@ type Directory struct {
 type entry struct {
 	offer   *ledgerv1.WorkOffer
 	renewed time.Time // when offer first arrived
-	balance uint64    // 0 for an account that is barred
+	balance uint64    // see Funds
 	height  uint64    // the block that proves balance
 }
 
 // NewDirectory returns an empty directory for the ledger with the given encoded genesis.
 func NewDirectory(genesis []byte) (*Directory, error) {
-	g := new(ledgerv1.Genesis)
-	if proto.Unmarshal(genesis, g) != nil || g.ChainId == "" || len(g.Validators) == 0 {
-		return nil, errors.New("not a genesis; ask an operator for the file that it passes to serve --mesh-genesis")
+	g, err := ParseGenesis(genesis)
+	if err != nil {
+		return nil, err
 	}
-	validators := &ledgerv1.ValidatorSet{Version: 1, Validators: g.Validators}
-	return &Directory{genesis: g, client: light.Client{Chain: g.ChainId, Validators: validators}}, nil
+	return &Directory{genesis: g, client: NewClient(g)}, nil
 }
 
 // ValidatorsVersion returns the version after which a source should list the changes of the validators.
@@ -121,25 +117,13 @@ func (d *Directory) provenBalance(key []byte, proof *ledgerv1.AccountProof) (bal
 		return 0, 0, fmt.Errorf("%w: it is for another account", light.ErrProof)
 	}
 	if len(proof.Certificate) == 0 { // Nobody signs block 0, whose balances are in the genesis.
-		return d.endowment(key), 0, nil
+		return Funds(Endowed(d.genesis, key)), 0, nil
 	}
 	account, header, err := d.client.Account(proof)
 	if err != nil {
 		return 0, 0, err
 	}
-	if account.GetTombstoned() || account.GetJailedUntil() > header.Height {
-		return 0, header.Height, nil
-	}
-	return account.GetBalance(), header.Height, nil
-}
-
-func (d *Directory) endowment(key []byte) uint64 {
-	for _, e := range d.genesis.Endowments {
-		if bytes.Equal(e.Key, key) {
-			return e.Balance
-		}
-	}
-	return 0
+	return Funds(account), header.Height, nil
 }
 
 // funds returns the balance of an operator that is present and can pay for a result, and otherwise 0.

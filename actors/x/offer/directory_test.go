@@ -28,7 +28,8 @@ func encode(m proto.Message) []byte {
 }
 
 func newDirectory(t *testing.T) *Directory {
-	d, err := NewDirectory(encode(&ledgerv1.Genesis{ChainId: "c", Validators: []*ledgerv1.Validator{{Key: public(1)}}}))
+	g := &ledgerv1.Genesis{ChainId: "c", Params: &ledgerv1.Params{}, Validators: []*ledgerv1.Validator{{Key: public(1)}}}
+	d, err := NewDirectory(encode(g))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,9 +51,13 @@ func prove(version byte, height uint64, key trie.Hash, value proto.Message) *led
 }
 
 func answer(version byte, height, balance uint64) *ledgerv1.OperatorDirectory {
+	return answerWith(version, height, &ledgerv1.Account{Balance: balance})
+}
+
+func answerWith(version byte, height uint64, state *ledgerv1.Account) *ledgerv1.OperatorDirectory {
 	o := &ledgerv1.WorkOffer{AtUs: start.UnixMicro(), Endpoint: "https://a.example", PriceLeast: 10}
 	Sign("c", o, keyOf(operatorKey))
-	p := prove(version, height, seal.AccountKey(o.Key), &ledgerv1.Account{Balance: balance})
+	p := prove(version, height, seal.AccountKey(o.Key), state)
 	account := &ledgerv1.AccountProof{Header: p.Header, Certificate: p.Certificate, Account: o.Key, Proof: p.Proof}
 	return &ledgerv1.OperatorDirectory{Operators: []*ledgerv1.ListedOperator{{Offer: o, Account: account}}}
 }
@@ -119,4 +124,13 @@ func FuzzMerge(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestJailedOperatorIsFundedUnlessTombstoned(t *testing.T) {
+	for _, tombstoned := range []bool{false, true} {
+		a := answerWith(1, 5, &ledgerv1.Account{Balance: 10, JailedUntil: 100, Tombstoned: tombstoned})
+		if got := funded(newDirectory(t), a, 0); (len(got) == 0) != tombstoned {
+			t.Errorf("tombstoned %t: got %v", tombstoned, got)
+		}
+	}
 }

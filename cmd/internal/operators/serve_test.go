@@ -115,7 +115,7 @@ func (n *network) expect(t *testing.T, up, want string) {
 }
 
 func (n *network) discovery(t *testing.T, file string) *Discovery {
-	g := &ledgerv1.Genesis{ChainId: "c", Validators: []*ledgerv1.Validator{{Key: public('v')}}}
+	g := &ledgerv1.Genesis{ChainId: "c", Params: &ledgerv1.Params{}, Validators: []*ledgerv1.Validator{{Key: public('v')}}}
 	for i, name := range []byte("edcbax") {
 		g.Endowments = append(g.Endowments, &ledgerv1.Endowment{Key: public(name), Balance: 4 << (2 * i)})
 	}

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/encoding/protojson"
@@ -38,6 +39,8 @@ type Discovery struct {
 	// SeedTransport carries the requests to Seeds, and Transport all others. Unless AllowPrivate is set, Transport
 	// MUST connect only to public addresses. No redirect is followed.
 	SeedTransport, Transport http.RoundTripper
+	// Traffic holds the bytes that both transports have sent and received.
+	Traffic *atomic.Int64
 }
 
 // sources are the orchestrators that a worker asks for operators.

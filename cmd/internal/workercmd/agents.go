@@ -106,6 +106,9 @@ func (s *agentSet) Traffic() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	total := s.endedTraffic
+	if d := s.operators.Discovery; d != nil {
+		total += d.Traffic.Load()
+	}
 	for _, a := range s.agents {
 		total += a.Status().Bytes
 	}

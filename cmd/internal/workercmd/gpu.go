@@ -49,10 +49,9 @@ func (f *workerFlags) openGPU(ctx context.Context, cfg *agent.Config) (closeGPU 
 	return device.Close, nil
 }
 
-// runBrowser runs a headless browser as an additional worker if --gpu browser is set. It restarts
-// the browser after a failure, with backoff, until ctx ends. The returned function waits for the
-// browser to exit.
-func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger, g *guest.Governor) (wait func(), err error) {
+// startBrowser runs a headless browser as an additional worker if --gpu browser is set. It restarts the browser after
+// a failure, with backoff, until ctx ends or stop is called. stop waits for the browser to drain and exit.
+func (f *workerFlags) startBrowser(ctx context.Context, log *slog.Logger, g *guest.Governor) (stop func(), err error) {
 	if f.gpu != cmdline.Browser {
 		return func() {}, nil
 	}
@@ -60,6 +59,7 @@ func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger, g *guest
 	if err != nil {
 		return nil, err
 	}
+	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	running.Go(func() {
 		for pause := time.Second; ctx.Err() == nil; pause = min(2*pause, time.Minute) {
@@ -83,7 +83,10 @@ func (f *workerFlags) runBrowser(ctx context.Context, log *slog.Logger, g *guest
 			_ = ctxtime.Sleep(ctx, pause) // the loop condition checks ctx
 		}
 	})
-	return running.Wait, nil
+	return func() {
+		cancel()
+		running.Wait()
+	}, nil
 }
 
 // runUnlessPaused waits until the worker is not paused, and runs the browser until it is. A browser cannot be

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 
 	"github.com/spf13/cobra"
 
@@ -22,6 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/redact"
 	"github.com/shardy-network/orchestrator/gateway/written"
 	"github.com/shardy-network/orchestrator/gateway/x/mirror"
+	"github.com/shardy-network/orchestrator/gateway/x/traffic"
 )
 
 const maxGenesisBytes = 16 * mebibyte
@@ -177,14 +178,16 @@ func (f *operatorFlags) discovery(
 	if err != nil {
 		return nil, err
 	}
+	total := new(atomic.Int64)
 	return &operators.Discovery{
 		Directory:     directory,
 		Seeds:         seeds,
 		File:          file,
 		Limit:         f.limit,
 		AllowPrivate:  f.allowPrivate,
-		SeedTransport: http.DefaultTransport,
-		Transport:     mirror.NewGuard("", f.allowPrivate),
+		SeedTransport: traffic.DefaultTransport(total),
+		Transport:     mirror.NewGuard(mirror.GuardConfig{AllowPrivate: f.allowPrivate, Traffic: total}),
+		Traffic:       total,
 	}, nil
 }
 

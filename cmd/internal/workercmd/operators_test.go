@@ -2,15 +2,21 @@ package workercmd
 
 import (
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/x/fairshare"
 	"github.com/shardy-network/orchestrator/cmd/internal/operators"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/x/pay"
+	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
 func chooseFrom(t *testing.T, args string) (operators.Config, error) {
@@ -69,4 +75,31 @@ func FuzzParseOperator(f *testing.F) {
 			t.Fatalf("accepted %+v", o)
 		}
 	})
+}
+
+func TestDiscoveryCountsTowardsTheDataLimit(t *testing.T) {
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	genesis := &ledgerv1.Genesis{ChainId: "c", Params: &ledgerv1.Params{}, Validators: []*ledgerv1.Validator{{}}}
+	encoded, _ := proto.Marshal(genesis)
+	file := filepath.Join(t.TempDir(), "genesis")
+	if err := os.WriteFile(file, encoded, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	served, err := chooseFrom(t, "--mesh-allow-private --mesh-bootstrap "+server.URL+" --mesh-genesis "+file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	agents := &agentSet{operators: served}
+	for i, transport := range []http.RoundTripper{served.Discovery.SeedTransport, served.Discovery.Transport} {
+		before := agents.Traffic()
+		response, err := (&http.Client{Transport: transport}).Get(server.URL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		response.Body.Close()
+		if agents.Traffic() == before {
+			t.Errorf("transport %d counts nothing", i)
+		}
+	}
 }

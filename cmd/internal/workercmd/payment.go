@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/actors/x/offer"
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/gateway/written"
 	"github.com/shardy-network/orchestrator/gateway/x/pay"
@@ -65,7 +66,7 @@ func (f *workerFlags) wallet(cmd *cobra.Command, key ed25519.PrivateKey) (_ *pay
 	}
 	encoded, err := written.File(file, maxGenesisBytes)
 	if err == nil {
-		w.Genesis, err = pay.ParseGenesis(encoded)
+		w.Genesis, err = offer.ParseGenesis(encoded)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("genesis %s: %w", file, err)

@@ -63,7 +63,7 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.ownerKeyFile, "owner-key-file", "",
 		"file with the private key of this worker's owner; workers with the same owner never check each other's results")
 	flags.BoolVar(&f.privateMirrors, "private-mirrors", false,
-		"also download from mirrors at private addresses; this lets the operator direct requests into your network")
+		"also use mirrors and cluster members at private addresses; the operator can then reach into your network")
 	flags.StringVar(&f.invitation, "invitation", "", "invitation to a pool (prefer --invitation-file or env "+
 		invitationVariable+", because other users can see command lines)")
 	flags.StringVar(&f.invitationFile, "invitation-file", "", "file with an invitation to a pool")
@@ -155,6 +155,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		Nice:               f.nice,
 		MaxModuleMemory:    max(f.memoryMiB, 64) * mebibyte,
 		RequireConfinement: f.requireConfinement,
+		Log:                log,
 	}
 	if err := box.Validate(); err != nil {
 		return cmdline.Usage(err)
@@ -232,11 +233,11 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	log.Info("worker", "key", fmt.Sprintf("%x", cfg.Key.Public()), "server", namedServers(served),
 		"sandboxes", governor.Report().Cores,
 		"engine", f.engine, "confinement", confinement.String())
-	wait, err := f.runBrowser(cmd.Context(), log, governor)
+	stopBrowser, err := f.startBrowser(cmd.Context(), log, governor)
 	if err != nil {
 		return err
 	}
-	defer wait()
+	defer stopBrowser()
 	defer quitAtSecondInterrupt(cmd.Context(), agents)()
 	ctx, stop := context.WithCancel(cmd.Context())
 	defer stop()

@@ -9,8 +9,11 @@ import (
 	"net/netip"
 	"net/url"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/shardy-network/orchestrator/gateway/x/traffic"
 )
 
 // ErrPrivate means that a request was not sent, because it might have reached the worker's own network.
@@ -40,18 +43,31 @@ func isPublic(ip netip.Addr) bool {
 	return !slices.ContainsFunc(reserved, func(p netip.Prefix) bool { return p.Contains(ip) })
 }
 
+// GuardConfig lists the exceptions of a Guard. The zero value has none.
+type GuardConfig struct {
+	// Server is an orchestrator URL that the worker's owner has configured. If it states an IP address, that address is
+	// exempt.
+	Server string
+	// AllowPrivate permits every request.
+	AllowPrivate bool
+	// AllowPlaintext permits requests to public addresses without TLS.
+	AllowPlaintext bool
+	// Traffic, if set, counts the bytes of RoundTrip's connections.
+	Traffic *atomic.Int64
+}
+
 // A Guard is an http.RoundTripper for URLs that an operator has chosen. It connects only to public
 // addresses. It also requires TLS, because a device on the worker's network can have a public address.
 type Guard struct {
-	allowPrivate bool
-	server       netip.Addr      // is exempt, because the worker's owner has named it
-	open         *http.Transport // uses the environment's proxy
-	public       *http.Transport // checks each address as it connects, so that DNS cannot change it afterwards
+	cfg        GuardConfig
+	dialPublic DialFunc
+	server     netip.Addr      // is exempt, because the worker's owner has named it
+	open       *http.Transport // uses the environment's proxy
+	public     *http.Transport // checks each address as it connects, so that DNS cannot change it afterwards
 }
 
-// NewGuard returns the guard of a worker whose owner has configured the given orchestrator URL. If
-// allowPrivate is set, it permits every request.
-func NewGuard(server string, allowPrivate bool) *Guard {
+// NewGuard returns a guard with its own connections.
+func NewGuard(cfg GuardConfig) *Guard {
 	dialer := &net.Dialer{Timeout: time.Minute, Control: func(_, address string, _ syscall.RawConn) error {
 		to, err := netip.ParseAddrPort(address)
 		if err != nil || !isPublic(to.Addr()) {
@@ -60,7 +76,8 @@ func NewGuard(server string, allowPrivate bool) *Guard {
 		return nil
 	}}
 	g := &Guard{
-		allowPrivate: allowPrivate,
+		cfg:        cfg,
+		dialPublic: dialer.DialContext,
 		open: &http.Transport{
 			Proxy:               http.ProxyFromEnvironment,
 			TLSHandshakeTimeout: time.Minute,
@@ -72,7 +89,11 @@ func NewGuard(server string, allowPrivate bool) *Guard {
 			IdleConnTimeout:     time.Minute,
 		},
 	}
-	if u, err := url.Parse(server); err == nil {
+	if cfg.Traffic != nil {
+		traffic.Count(g.open, cfg.Traffic)
+		traffic.Count(g.public, cfg.Traffic)
+	}
+	if u, err := url.Parse(cfg.Server); err == nil {
 		g.server = literalAddress(u.Hostname())
 	}
 	return g
@@ -103,7 +124,7 @@ func (g *Guard) Dialer(ctx context.Context, base string) (DialFunc, error) {
 	if t == g.open {
 		return new(net.Dialer).DialContext, nil
 	}
-	return t.DialContext, nil
+	return g.dialPublic, nil
 }
 
 // MayBePublic reports whether a URL can pass a guard, as far as that is known without resolving its name.
@@ -119,10 +140,10 @@ func MayBePublic(base string) bool {
 // transport returns the transport that may carry a request.
 func (g *Guard) transport(r *http.Request) (*http.Transport, error) {
 	host := r.URL.Hostname()
-	if g.allowPrivate || g.server.IsValid() && g.server == literalAddress(host) {
+	if g.cfg.AllowPrivate || g.server.IsValid() && g.server == literalAddress(host) {
 		return g.open, nil
 	}
-	if r.URL.Scheme != "https" {
+	if r.URL.Scheme != "https" && !g.cfg.AllowPlaintext {
 		return nil, fmt.Errorf("%s: %w", host, ErrPrivate)
 	}
 	proxy, err := g.open.Proxy(r)
@@ -133,15 +154,37 @@ func (g *Guard) transport(r *http.Request) (*http.Transport, error) {
 		return g.public, nil
 	}
 	// The proxy resolves the name again. If it gets a private address then, the server at that address
-	// has no certificate for the name, and receives no request.
-	ips, err := net.DefaultResolver.LookupNetIP(r.Context(), "ip", host)
-	if err != nil {
+	// has no certificate for the name, and receives no request. A plaintext request lacks that protection.
+	if err := CheckHost(r.Context(), host); err != nil {
 		return nil, err
 	}
-	if slices.ContainsFunc(ips, func(ip netip.Addr) bool { return !isPublic(ip) }) {
-		return nil, fmt.Errorf("%s: %w", host, ErrPrivate)
-	}
 	return g.open, nil
+}
+
+// CheckHost returns ErrPrivate unless all addresses of a host are public now. It is for a connection that a Guard does
+// not open itself, and is weaker, because the name may resolve differently afterwards.
+func CheckHost(ctx context.Context, host string) error {
+	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(ips, func(ip netip.Addr) bool { return !isPublic(ip) }) {
+		return fmt.Errorf("%s: %w", host, ErrPrivate)
+	}
+	return nil
+}
+
+// IsPrivatePeer reports whether a connection to host, for which the address dialed was opened and reached remote, is
+// known to end in a private network. It makes no DNS query, because the host's operator could answer that differently.
+func IsPrivatePeer(host, dialed string, remote net.Addr) bool {
+	if ip := literalAddress(host); ip.IsValid() {
+		return !isPublic(ip)
+	}
+	if dialedHost, _, _ := net.SplitHostPort(dialed); dialedHost != host { // remote is a proxy.
+		return false
+	}
+	tcp, ok := remote.(*net.TCPAddr)
+	return !ok || !isPublic(tcp.AddrPort().Addr())
 }
 
 // CloseIdleConnections closes the connections that carry no request.

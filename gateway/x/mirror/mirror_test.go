@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"errors"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -45,8 +46,8 @@ func TestGuardKeepsRequestsFromPrivateAddresses(t *testing.T) {
 	redirecting := httptest.NewServer(http.RedirectHandler(private.URL, http.StatusFound))
 	defer redirecting.Close()
 	secure := strings.Replace(private.URL, "http", "https", 1)
-	stranger := NewGuard("https://shardy.example", false)
-	proxied := NewGuard("https://shardy.example", false)
+	stranger := NewGuard(GuardConfig{Server: "https://shardy.example"})
+	proxied := NewGuard(GuardConfig{Server: "https://shardy.example"})
 	proxied.open.Proxy = func(*http.Request) (*url.URL, error) { return url.Parse(redirecting.URL) }
 	for name, c := range map[string]struct {
 		transport http.RoundTripper
@@ -58,8 +59,8 @@ func TestGuardKeepsRequestsFromPrivateAddresses(t *testing.T) {
 		"a name":               {transport: stranger, url: strings.Replace(secure, "127.0.0.1", "localhost", 1), want: ErrPrivate},
 		"a proxy":              {transport: proxied, url: secure, want: ErrPrivate},
 		"a redirect":           {transport: stranger.Redirects(redirecting.Client().Transport), url: redirecting.URL, want: ErrPrivate},
-		"allowed":              {transport: NewGuard("https://shardy.example", true), url: private.URL},
-		"the server's address": {transport: NewGuard(redirecting.URL, false), url: private.URL},
+		"allowed":              {transport: NewGuard(GuardConfig{AllowPrivate: true}), url: private.URL},
+		"the server's address": {transport: NewGuard(GuardConfig{Server: redirecting.URL}), url: private.URL},
 	} {
 		res, err := (&http.Client{Transport: c.transport}).Get(c.url)
 		if err == nil {
@@ -67,6 +68,23 @@ func TestGuardKeepsRequestsFromPrivateAddresses(t *testing.T) {
 		}
 		if !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)
+		}
+	}
+}
+
+func TestIsPrivatePeer(t *testing.T) {
+	for _, c := range []struct {
+		host, dialed, remote string
+		want                 bool
+	}{
+		{host: "a.example", dialed: "a.example:80", remote: "10.0.0.1", want: true},
+		{host: "a.example", dialed: "a.example:80", remote: "203.0.113.1"},
+		{host: "a.example", dialed: "proxy.example:80", remote: "10.0.0.1"},
+		{host: "203.0.113.1", dialed: "proxy.example:80", remote: "10.0.0.1"},
+		{host: "10.0.0.2", dialed: "proxy.example:80", remote: "10.0.0.1", want: true},
+	} {
+		if IsPrivatePeer(c.host, c.dialed, &net.TCPAddr{IP: net.ParseIP(c.remote)}) != c.want {
+			t.Errorf("wrong for %+v", c)
 		}
 	}
 }

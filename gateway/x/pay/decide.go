@@ -6,7 +6,8 @@ import (
 	"time"
 )
 
-// The browser worker applies the same rules, in gateway/browser/src/debt.ts.
+// The browser worker applies the same rules, in gateway/browser/src/debt.ts. Both are tested with
+// testdata/debts.json.
 const (
 	// DefaultTimeout is the default of Policy.Timeout.
 	DefaultTimeout = 10 * time.Minute

@@ -10,7 +10,6 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
-	"sync/atomic"
 	"time"
 )
 
@@ -23,11 +22,10 @@ const (
 
 // Link connects a Watcher to the agent that works for one operator.
 type Link struct {
-	HTTP    *http.Client
-	Server  func() string       // returns the base URL of the orchestrator in use
-	Stop    func(reason string) // keeps the agent from taking tasks, until it is called with ""
-	Traffic *atomic.Int64       // counts the bytes of the requests and answers
-	Log     *slog.Logger
+	HTTP   *http.Client
+	Server func() string       // returns the base URL of the orchestrator in use
+	Stop   func(reason string) // keeps the agent from taking tasks, until it is called with ""
+	Log    *slog.Logger
 }
 
 // errNoTerms means that the orchestrator has no ledger, or is of a release without terms.
@@ -52,30 +50,32 @@ func (l Link) fetchTerms(ctx context.Context, query url.Values) (*Terms, error) 
 	return t, nil
 }
 
-// submit sends a transaction, and returns nil if the orchestrator reports that it has succeeded.
-func (l Link) submit(ctx context.Context, transaction []byte) error {
+// submit sends a transaction, and returns nil if the orchestrator reports that it has succeeded. block is the
+// height at which the ledger has executed or refused it, or 0 if that is unknown.
+func (l Link) submit(ctx context.Context, transaction []byte) (block uint64, err error) {
 	request, err := json.Marshal(map[string]any{"transaction": transaction, "waitMs": blockWait.Milliseconds()})
 	if err != nil {
-		return err
+		return 0, err
 	}
 	status, body, err := l.request(ctx, http.MethodPost, submitPath, request)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	var answer struct {
 		Message string
+		Height  uint64 `json:",string"`
 		Receipt struct{ Code, Detail string }
 	}
 	if json.Unmarshal(body, &answer) != nil || status != http.StatusOK {
-		return fmt.Errorf("the orchestrator answered with status %d: %.200q", status, answer.Message)
+		return 0, fmt.Errorf("the orchestrator answered with status %d: %.200q", status, answer.Message)
 	}
 	switch answer.Receipt.Code {
 	case "RECEIPT_CODE_OK":
-		return nil
+		return answer.Height, nil
 	case "":
-		return errors.New("the transfer is not in a block yet")
+		return 0, errors.New("the transfer is not in a block yet")
 	}
-	return fmt.Errorf("the ledger refused the transfer: %.200q", answer.Receipt.Detail)
+	return answer.Height, fmt.Errorf("the ledger refused the transfer: %.200q", answer.Receipt.Detail)
 }
 
 func (l Link) request(ctx context.Context, method, path string, body []byte) (status int, answer []byte, err error) {
@@ -94,6 +94,5 @@ func (l Link) request(ctx context.Context, method, path string, body []byte) (st
 	}
 	defer res.Body.Close()
 	answer, err = io.ReadAll(io.LimitReader(res.Body, maxAnswerBytes))
-	l.Traffic.Add(int64(len(path) + len(body) + len(answer)))
 	return res.StatusCode, answer, err
 }

@@ -1,7 +1,6 @@
 package pay
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 	"github.com/shardy-network/orchestrator/actors/ledger/trie"
+	"github.com/shardy-network/orchestrator/actors/x/offer"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -45,6 +45,7 @@ func NewLedger(chain string, height uint64, params *ledgerv1.Params, operator, w
 		Fee:         params.GetFee(),
 		Window:      params.GetWindowBlocks(),
 		TreasuryPPM: params.GetTreasuryPpm(),
+		Funds:       offer.Funds(operator),
 		Balance:     worker.GetBalance(),
 		Stake:       worker.GetStake(),
 		Earned:      worker.GetEarned(),
@@ -52,19 +53,7 @@ func NewLedger(chain string, height uint64, params *ledgerv1.Params, operator, w
 	for _, part := range worker.GetUnbonding() {
 		l.Stake += part.GetAmount()
 	}
-	if !operator.GetTombstoned() {
-		l.Funds = operator.GetBalance()
-	}
 	return l
-}
-
-// ParseGenesis decodes a genesis file, and checks the fields that a worker uses.
-func ParseGenesis(encoded []byte) (*ledgerv1.Genesis, error) {
-	g := new(ledgerv1.Genesis)
-	if proto.Unmarshal(encoded, g) != nil || g.ChainId == "" || g.Params == nil || len(g.Validators) == 0 {
-		return nil, errors.New("the file is not the genesis of a ledger")
-	}
-	return g, nil
 }
 
 // verifier checks proofs against a genesis. It is not safe for concurrent use.
@@ -74,8 +63,7 @@ type verifier struct {
 }
 
 func newVerifier(g *ledgerv1.Genesis) *verifier {
-	validators := &ledgerv1.ValidatorSet{Version: 1, Validators: g.Validators}
-	return &verifier{genesis: g, client: light.Client{Chain: g.ChainId, Validators: validators}}
+	return &verifier{genesis: g, client: offer.NewClient(g)}
 }
 
 // verify returns the values that p proves.
@@ -89,7 +77,8 @@ func (v *verifier) verify(q Query, p *Proofs) (Ledger, error) {
 		return Ledger{}, err
 	}
 	if header.Height == 0 { // The first block has no certificate, but the genesis itself states its accounts.
-		return NewLedger(header.ChainId, 0, v.genesis.Params, v.endowed(q.Operator), v.endowed(q.Worker)), nil
+		g := v.genesis
+		return NewLedger(header.ChainId, 0, g.Params, offer.Endowed(g, q.Operator), offer.Endowed(g, q.Worker)), nil
 	}
 	if err := v.follow(header.ValidatorsVersion, p.Changes); err != nil {
 		return Ledger{}, err
@@ -123,14 +112,4 @@ func (v *verifier) follow(version uint64, encoded [][]byte) error {
 		}
 	}
 	return v.client.FollowTo(version, changes)
-}
-
-// endowed returns an account as the genesis creates it, or nil.
-func (v *verifier) endowed(key []byte) *ledgerv1.Account {
-	for _, e := range v.genesis.Endowments {
-		if bytes.Equal(e.Key, key) {
-			return &ledgerv1.Account{Balance: e.Balance, Stake: e.Stake}
-		}
-	}
-	return nil
 }

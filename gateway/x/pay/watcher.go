@@ -242,7 +242,7 @@ func (w *Watcher) enforce(link Link, objection string) {
 func (w *Watcher) payOut(ctx context.Context, link Link, l Ledger) {
 	w.payoutInterval = min(max(2*w.payoutInterval, firstInterval), lastInterval)
 	w.payoutAt = time.Now().Add(w.payoutInterval)
-	amount, err := w.wallet.forward(l, func(transaction []byte) error { return link.submit(ctx, transaction) })
+	amount, err := w.wallet.forward(l, func(signed []byte) (uint64, error) { return link.submit(ctx, signed) })
 	if err != nil {
 		link.Log.Warn("the payout is not confirmed; keep the worker's key file", "error", err)
 	} else if amount > 0 {

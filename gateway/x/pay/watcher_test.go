@@ -12,7 +12,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -45,11 +44,10 @@ func play(t *testing.T, name string, wallet *Wallet, status int, script func(*sc
 			s.terms.Price = &Price{PerMegafuel: 10, Least: 1000}
 			s.terms.Ledger = Ledger{Chain: "lab", Height: 7, Fee: 100, Window: 600, Funds: million}
 			link := Link{
-				HTTP:    &http.Client{Transport: s},
-				Server:  func() string { return "http://127.0.0.1" },
-				Stop:    func(reason string) { s.locked(func() { s.stopped = reason }) },
-				Traffic: new(atomic.Int64),
-				Log:     slog.New(slog.DiscardHandler),
+				HTTP:   &http.Client{Transport: s},
+				Server: func() string { return "http://127.0.0.1" },
+				Stop:   func(reason string) { s.locked(func() { s.stopped = reason }) },
+				Log:    slog.New(slog.DiscardHandler),
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			var running sync.WaitGroup
