@@ -1,48 +1,53 @@
 package browser
 
 import (
+	"bytes"
+	"os/exec"
 	"testing"
 
+	"github.com/evanw/esbuild/pkg/api"
+
 	"github.com/shardy-network/orchestrator/events/soaktest"
-	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 )
 
-// debtScript returns one character for each minute: "." while the worker works, and "x" while it
-// objects. The operator pays all results so far in the minutes that pays selects.
+// debtScript plays the native worker's cases, and prints those that differ.
 const debtScript = `
 import { Debt } from "./debt";
-globalThis.minutes = (pays, held) => {
-  const price = { perMegafuel: 10, least: 1000, most: Infinity };
+import { fetchTerms } from "./terms";
+import { cases, terms } from "../../x/pay/testdata/debts.json";
+
+for (const c of cases) {
+  const price = { ...terms.price, ...c.terms?.price };
+  const ledger = { ...terms.ledger, ...c.terms?.ledger };
+  globalThis.fetch = async (url: string): Promise<Response> => {
+    const jobs = new URLSearchParams(url).getAll("job").length;
+    ledger.job_settled = !c.unsettled && jobs > 0;
+    return Response.json({ ...c.terms, price, ledger }, { status: jobs > 8 ? 400 : 200 });
+  };
+  const minPrice = c.min_price ?? 0;
   const debt = new Debt();
-  let terms = { price, held, treasuryShare: 0, fee: 100n, funds: 1000000n, earned: 0n };
-  let worth = 0n, states = "";
-  debt.observe(terms);
-  for (let minute = 0; minute < 20; minute++) {
-    if (!debt.objection(0)) {
-      debt.record(20);
-      worth += 20000n;
-    }
-    if (pays(minute)) terms = { ...terms, earned: worth };
-    debt.observe(terms);
-    debt.advance(60000);
-    states += debt.objection(0) ? "x" : ".";
+  let states = "";
+  debt.observe(await fetchTerms("key"));
+  for (let minute = 0; minute < c.want.length; minute++) {
+    for (let n = 0; n < 20 && !debt.objection(minPrice); n++) debt.record("job", 1e9, minPrice);
+    ledger.earned = String(Number(ledger.earned) + (c.pays[minute] ?? c.pays.at(-1)));
+    debt.observe(await fetchTerms("key", debt.jobs));
+    debt.advance(60_000);
+    states += debt.objection(minPrice) ? "x" : ".";
   }
-  return states;
-};
+  if (states === c.want) continue;
+  console.log(c.name + ": got " + states + ", want " + c.want);
+  process.exitCode = 1;
+}
 `
 
-func TestUnpaidTabStopsUntilItIsPaid(t *testing.T) {
-	soaktest.SkipShort(t)
+func TestSharedDebtCases(t *testing.T) {
+	soaktest.Need(t, soaktest.Programs("node"))
 	t.Parallel()
-	tab := openScript(t, debtScript)
-	for script, want := range map[string]string{
-		"minutes(m => true)":        "....................",
-		"minutes(m => false)":       "..........x.xx.xxxx.",
-		"minutes(m => m > 15)":      "..........x.xx.x....",
-		"minutes(m => false, true)": "....................",
-	} {
-		if got := browsertest.Say[string](tab, script); got != want {
-			t.Errorf("%s = %s, want %s", script, got, want)
-		}
+	source := &api.StdinOptions{Contents: debtScript, ResolveDir: "src", Loader: api.LoaderTS}
+	node := exec.CommandContext(t.Context(), "node", "--input-type=module")
+	node.Stdin = bytes.NewReader(bundle(t, api.BuildOptions{Stdin: source, Format: api.FormatESModule}))
+	if out, err := node.CombinedOutput(); err != nil {
+		t.Errorf("%v:\n%s", err, out)
 	}
 }

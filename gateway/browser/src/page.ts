@@ -43,7 +43,8 @@ class Page {
     const { thread, samples } = document.documentElement.dataset;
     this.gpu = new GPUBackend(thread!, samples!, onChange);
     this.gpu.enabled = this.settings.card;
-    this.taskTable = new TaskTable(identity, this.blobs, this.pool, this.gpu, onChange);
+    const onResult = (job: string, fuel: bigint): void => this.payment.record(job, fuel);
+    this.taskTable = new TaskTable(identity, this.blobs, this.pool, this.gpu, onChange, onResult);
     this.worker = new WorkerConnection({
       identity, onChange, displayName, taskTable: this.taskTable, blobs: this.blobs, pool: this.pool, gpu: this.gpu, threads: () => this.settings.threads,
       claim: { mflops: 4000, memory: maxModuleMemory(), cores: this.settings.threads, os: "", engine: engine() },
@@ -51,7 +52,6 @@ class Page {
       declinesWork: () => this.payment.stopReason !== "",
     });
     this.payment = new Payment(identity, {
-      recorded: () => this.taskTable.counts.recorded,
       inPool: () => this.worker.poolName !== "",
       onChange: () => {
         this.worker.updateCredits();

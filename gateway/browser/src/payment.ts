@@ -20,7 +20,6 @@ const lastPayoutInterval = 1_800_000;
 
 /** PaidWorker is the part of the worker that payment depends on. */
 export interface PaidWorker {
-  recorded(): number;
   /** inPool reports whether the worker computes for a pool, whose work is never paid. */
   inPool(): boolean;
   /** onChange is called when Payment.stopReason has changed. */
@@ -31,7 +30,6 @@ export class Payment {
   /** stopReason says why the worker must take no tasks, or is "". */
   stopReason = "Reading the operator's terms.";
   private readonly debt = new Debt();
-  private counted = 0; // the recorded results that debt has seen
   private fetchedAt = -Infinity;
   private changing = false; // the last request failed, or the balance has just changed
   private payoutAt = 0; // the earliest time of the next payout
@@ -72,7 +70,6 @@ export class Payment {
   private async run(): Promise<never> {
     for (let last = performance.now(); ;) {
       const now = performance.now();
-      this.countResults();
       const busy = this.debt.results > 0 || this.changing || this.stopReason;
       if (this.payoutWanted || now - this.fetchedAt >= (busy ? busyInterval : idleInterval)) await this.refresh(now);
       this.debt.advance(now - last);
@@ -82,10 +79,9 @@ export class Payment {
     }
   }
 
-  private countResults(): void {
-    const recorded = this.worker.recorded();
-    if (!this.worker.inPool()) this.debt.record(recorded - this.counted);
-    this.counted = recorded;
+  /** record notes a result that the worker has computed. */
+  record(job: string, fuel: bigint): void {
+    if (!this.worker.inPool()) this.debt.record(job, Number(fuel), Number(localStorage.getItem(stored.minPrice)));
   }
 
   private async refresh(now: number): Promise<void> {
@@ -94,7 +90,7 @@ export class Payment {
     this.fetchedAt = now;
     let terms: Terms | undefined;
     try {
-      terms = await fetchTerms(this.identity.name);
+      terms = await fetchTerms(this.identity.name, this.debt.jobs);
     } catch (e) {
       this.changing = true;
       return setText("price", `The price and the balance cannot be read at the moment: ${e}`);
@@ -102,7 +98,6 @@ export class Payment {
     this.changing = terms?.balance !== this.debt.terms?.balance;
     showTerms(terms);
     if (!terms) return;
-    this.countResults();
     this.debt.observe(terms);
     if (terms.balance + terms.stake > 0n) localStorage.setItem(stored.funded, this.identity.name);
     if (wanted || now >= this.payoutAt && terms.balance >= 10n * terms.fee) await this.payOut(terms, now);

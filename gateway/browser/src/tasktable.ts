@@ -51,6 +51,7 @@ export class TaskTable {
     private readonly pool: ThreadPool,
     private readonly gpu: GPUBackend,
     private readonly onChange: () => void,
+    private readonly onResult?: (job: string, fuel: bigint) => void,
   ) {}
 
   get held(): bigint[] {
@@ -123,6 +124,7 @@ export class TaskTable {
       task.state = "returned";
       this.counts.returned++;
       this.counts.fuel += result.fuel;
+      this.onResult?.(a.job, result.fuel);
       this.meter.ran(result.output.length, took);
       this.sender?.adjustCredits();
     } catch (e) {

@@ -3,9 +3,12 @@ import type { Identity } from "./identity";
 import { hex, sha256 } from "./signed";
 import { type Bytes, encode, join, utf8 } from "./wire";
 
+/** Price is the price of one result, in micro-units. */
+export interface Price { perMegafuel: number; least: number; most: number }
+
 /** Terms is the operator's offer and the worker's account. Amounts are in micro-units. */
 export interface Terms {
-  price: { perMegafuel: number; least: number; most: number } | undefined;
+  price: Price | undefined;
   stalled: boolean;
   escrowed: boolean;
   held: boolean;
@@ -17,14 +20,17 @@ export interface Terms {
   balance: bigint;
   stake: bigint;
   earned: bigint;
+  jobSettled: boolean; // the operator has settled one of the jobs in the request
 }
 
 const requestTimeout = 15_000; // ms
 const transferLife = 100; // blocks
 
 /** fetchTerms returns the terms for a worker's key, or undefined if the operator has no ledger. */
-export async function fetchTerms(worker: string): Promise<Terms | undefined> {
-  const response = await fetch(`/worker/terms?worker=${worker}`, { signal: AbortSignal.timeout(requestTimeout) });
+export async function fetchTerms(worker: string, jobs: string[] = []): Promise<Terms | undefined> {
+  const query = new URLSearchParams({ worker });
+  for (const job of jobs) query.append("job", job);
+  const response = await fetch(`/worker/terms?${query}`, { signal: AbortSignal.timeout(requestTimeout) });
   if (response.status === 204 || response.status === 404) return undefined;
   if (!response.ok) throw new Error(`the orchestrator answered with status ${response.status}`);
   const { price, stalled, escrowed, held, ledger } = await response.json();
@@ -36,12 +42,13 @@ export async function fetchTerms(worker: string): Promise<Terms | undefined> {
     held,
     chain: ledger.chain,
     validUntil: BigInt(ledger.height) + BigInt(Math.min(Number(ledger.window), transferLife)),
-    treasuryShare: Number(ledger.treasury_ppm) / 1e6,
+    treasuryShare: Math.min(Number(ledger.treasury_ppm) / 1e6, 1),
     fee: BigInt(ledger.fee),
     funds: BigInt(ledger.funds),
     balance: BigInt(ledger.balance),
     stake: BigInt(ledger.stake),
     earned: BigInt(ledger.earned),
+    jobSettled: ledger.job_settled,
   };
 }
 
