@@ -71,6 +71,7 @@ func TestScriptsRunAsVerifiedJobs(t *testing.T) {
 	p.StartWorkers(2, "--memory", "512", "--cache-dir", filepath.Join(p.LogDir, "compiled"))
 	p.checkStagesAndSettings()
 	p.checkPackages()
+	p.checkCredentials()
 	p.checkFailures()
 	p.checkOneModuleServedAll()
 	p.checkDataAndOutputFiles()
@@ -101,11 +102,28 @@ func (p project) checkPackages() {
 	p.output("metres True\n", "run job/label.py --input numbers.txt --package job/units")
 	p.write("job/run.json", `{"input": "../numbers.txt", "split": "lines=2", "stages": [{"program": "label.py", "package": ["units"]}]}`)
 	p.output("metres True\nmetres True\n", "run job/run.json", "1 reused")
+	// The referee does not check jobs of this kind, so the orchestrator refuses the bound on their bytecode.
+	p.output("metres True\n", "run job/label.py --input numbers.txt --package job/units --kind stress", "votes alone")
 
 	p.write("fast/_core.so", "")
 	p.expect(4, "run square.py --input numbers.txt --package fast", "--package fast: fast/_core.so is native code")
 	p.write("json.py", "")
 	p.expect(2, "run square.py --input numbers.txt --package json.py", "has its own module json")
+}
+
+func (p project) checkCredentials() {
+	p.write("app/__init__.py", "API_KEY = 'abcd1234'\n")
+	p.write("app/prod.env", "PASSWORD=tiger\n")
+	p.write("app/.env", "PASSWORD=tiger\n")
+	p.write("exists.py", "import os, sys\nprint(*map(os.path.exists, sys.stdin.read().split()))\n")
+	p.write("paths.txt", "app/prod.env app/.env\n")
+	const run = "run exists.py --input paths.txt --package app"
+	p.output("False False\n", run, "API_KEY in app/__init__.py", "credentials: app/prod.env", "can read: app/__init__.py")
+	p.output("True False\n", run+" --credentials send")
+	if r := p.expect(4, run+" --credentials refuse", "API_KEY in app/__init__.py"); strings.Contains(r.ErrOut, "abcd1234") {
+		p.Errorf("the refusal shows the key: %s", r.ErrOut)
+	}
+	p.expect(4, "run square.py --then app/__init__.py --input numbers.txt --credentials refuse", "API_KEY")
 }
 
 func (p project) checkFailures() {

@@ -32,8 +32,15 @@ var nativeFile = regexp.MustCompile(`(?i)\.(so(\.\d+)*|pyd|dylib|dll)$`)
 type Site struct {
 	Provided []string // the runtime's modules, which satisfy the requirements of packages
 
-	files map[string][]byte
-	size  int64
+	files     map[string][]byte
+	size      int64
+	installed []string // the top-level files and directories that pip has installed
+}
+
+// IsInstalled reports whether a file belongs to an installed package, as opposed to the user's own project.
+func (s *Site) IsInstalled(name string) bool {
+	top, _, _ := strings.Cut(name, "/")
+	return slices.Contains(s.installed, top)
 }
 
 // Files returns the files, sorted by name.
@@ -72,6 +79,9 @@ func (s *Site) addPath(p string) error {
 		return err
 	}
 	name := filepath.Base(absolute)
+	if parent := filepath.Base(filepath.Dir(absolute)); parent == "site-packages" || parent == "dist-packages" {
+		s.installed = append(s.installed, name)
+	}
 	switch {
 	case info.IsDir():
 		return s.addDirectory(os.DirFS(p), name)
@@ -91,6 +101,8 @@ func (s *Site) addDirectory(dir fs.FS, name string) error {
 	switch regular := has("__init__.py"); {
 	case strings.HasSuffix(name, ".dist-info"), strings.HasSuffix(name, ".egg-info"):
 	case !regular && has("*.dist-info"):
+		tops, _ := fs.Glob(dir, "*") // The pattern is well-formed.
+		s.installed = append(s.installed, tops...)
 		return s.addTree(dir, func(file string) string { return file })
 	case !regular && (has("pyproject.toml") || has("setup.py")):
 		return errors.New("the directory is a project: name the package's own directory in it, or its wheel")

@@ -31,6 +31,8 @@ type computation struct {
 	// output holds the flags with which another command would download the same output. It is nil if the caller
 	// converts the output, so that no other command can.
 	output *outputFlags
+	// implicitBound says that the user has not requested the bound in flags, which is therefore not announced.
+	implicitBound bool
 
 	result    RunResult
 	ended     *operatorv1.Pipeline // the last state of the pipeline, once it has ended
@@ -69,7 +71,9 @@ func (c *computation) run(ctx context.Context) error {
 	} else {
 		a.Logf("pipeline %s: computing while the input is read", c.result.ID)
 	}
-	c.result.Estimate = announceBound(ctx, a, c.api, c.result.ID, spec)
+	if !c.implicitBound {
+		c.result.Estimate = announceBound(ctx, a, c.api, c.result.ID, spec)
+	}
 	c.result.Notes = a.Notes
 	if c.flags.detach {
 		done := a.Waiting("the rest of the input")

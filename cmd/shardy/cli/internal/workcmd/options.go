@@ -177,7 +177,7 @@ func (o *Options) applyPolicy(stages []*eventv1.StageSpec) {
 }
 
 // forPackages returns the options of the pipeline that compiles a script's packages. The user's limits are meant for
-// the script, so it has those of the runtime's template, and no chunk may be omitted.
+// the script, so it has those of the runtime's template, and no chunk may be omitted or stay unchecked.
 func (o *Options) forPackages(runtime *eventv1.JobSpec) Options {
 	compile := *o
 	compile.Fuel = runtime.GetFuelLimit()
@@ -185,9 +185,7 @@ func (o *Options) forPackages(runtime *eventv1.JobSpec) Options {
 	compile.MaxOutput = 0
 	compile.failures = 0
 	compile.requestID = "" // The ID belongs to the script's own pipeline.
-	if o.maxWrong > 0 {    // Every chunk of the script's run depends on this code, so the referee must check all of it.
-		compile.maxWrong = 1
-	}
+	compile.maxWrong = checkAll
 	return compile
 }
 

@@ -21,3 +21,10 @@ func TestPackagesOfLaterStagesAreCompiledInThePoolAndChecked(t *testing.T) {
 		t.Errorf("the run has the bound %d, want %d", read.maxWrong, flags.maxWrong)
 	}
 }
+
+func TestPackagesAreCheckedInFullWithoutARequestedBound(t *testing.T) {
+	compile := new(Options).forPackages(nil)
+	if got := compile.policy().GetMaxWrongPerMillion(); got != 1 {
+		t.Errorf("the packages have the bound %d, want 1", got)
+	}
+}

@@ -34,6 +34,7 @@ type RunFlags struct {
 	headerOnce            bool
 	stages                stageFlags
 	packages              []string
+	credentials           credentialsFlag
 	later                 []*localStage          // the stages after the first
 	FlagChanged           func(flag string) bool // implements Changed; nil if there is no command line
 }
@@ -113,12 +114,13 @@ func (f *RunFlags) command() *cobra.Command {
 	flaggroup.Add(c, "Input and Output", "header-line", "delimiter", "no-quotes", "header-once", "hidden")
 	flaggroup.Add(c, "Stage", "then", "reduce")
 	f.addProgramFlags(c)
+	c.Flags().Var(&f.credentials, "credentials", credentialsUsage)
 	f.AddPipelineFlags(c, "pool")
 	fuel := c.Flags().Lookup("fuel")
 	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program, the runtime's limit for a script, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
 	fuel.DefValue = "0" // pflag leaves a default of "0" out of the help.
 	flaggroup.Add(c, flaggroup.Common, "input", "output", "chunk-size", "split", "arg", "detach")
-	flaggroup.Add(c, "Program", "canary", "package")
+	flaggroup.Add(c, "Program", "canary", "package", "credentials")
 	flaggroup.Add(c, "Submission", "max-failures", "name")
 	f.FlagChanged = c.Flags().Changed
 	return c

@@ -87,6 +87,7 @@ func (f *RunFlags) addStage(file string, feed eventv1.StageFeed) (*localStage, *
 	core.HiddenFlag(c, &s.flags.Hidden) // It applies to the directories of --data.
 	s.flags.Options = f.Options
 	s.flags.Hidden = f.Hidden
+	s.flags.credentials = f.credentials
 	s.flags.MaxOutput = 0
 	inherited := slices.DeleteFunc(slices.Clone(inheritedFlags), func(flag string) bool { return !f.Changed(flag) })
 	s.flags.FlagChanged = func(flag string) bool { return c.Flags().Changed(flag) || slices.Contains(inherited, flag) }

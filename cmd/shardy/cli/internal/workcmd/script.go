@@ -91,21 +91,25 @@ func (s *script) chooseRuntime(ctx context.Context, a *core.App, api *core.Clien
 		}
 		provided = res.Runtime.GetProvides()
 	}
-	s.packages, err = s.readPackages(ctx, slices.Concat(provided, pythonjob.NativePackages(listed.Runtimes)))
+	site, err := s.readPackages(ctx, slices.Concat(provided, pythonjob.NativePackages(listed.Runtimes)))
 	if err != nil {
 		return err
 	}
 	imports := append(pythonjob.Imports(s.Data), s.flags.packages...)
-	chosen := pythonjob.Choose(listed.Runtimes, imports, s.packages)
+	chosen := pythonjob.Choose(listed.Runtimes, imports, site.Files())
 	res, err := resolveRuntime(ctx, a, api, s.request(cmp.Or(chosen.GetName(), pythonjob.Runtime)))
 	if err != nil {
 		return err
 	}
 	if !slices.Equal(res.Runtime.GetProvides(), provided) { // It may satisfy more of the packages' requirements.
-		s.packages, err = s.readPackages(ctx, res.Runtime.GetProvides())
+		site, err = s.readPackages(ctx, res.Runtime.GetProvides())
 		if err != nil {
 			return err
 		}
+	}
+	s.packages, err = s.disclose(a, site)
+	if err != nil {
+		return err
 	}
 	s.runtime = res
 	return s.checkPackages(a, res.Runtime)
@@ -123,10 +127,11 @@ func (s *script) template(ctx context.Context, a *core.App, api *core.Client) (*
 	}
 	runtime := s.runtime
 	request := s.request(runtime.Runtime.GetName())
-	packages, err := s.compilePackages(ctx, a, api, runtime)
+	bytecode, err := s.bytecode(ctx, a, api, runtime.Template)
 	if err != nil {
 		return nil, err
 	}
+	packages := append(pythonjob.Encode(s.packages), bytecode...)
 	request.Shared, err = Upload(ctx, a, api, &f.SharedData)
 	if err != nil {
 		return nil, fmt.Errorf("shared data: %w", err)
@@ -195,40 +200,6 @@ func resolveRuntime(
 	}
 }
 
-// compilePackages returns the records of the script's packages, followed by those of their bytecode. A pipeline of
-// the runtime compiles them, under the same pool and rules as the script's own jobs.
-func (s *script) compilePackages(
-	ctx context.Context, a *core.App, api *core.Client, runtime *operatorv1.ResolveRuntimeResponse,
-) ([]byte, error) {
-	records := bytes.NewBuffer(pythonjob.Encode(s.packages))
-	sources := pythonjob.SourceChunks(s.packages)
-	if len(sources) == 0 {
-		return records.Bytes(), nil
-	}
-	f := &RunFlags{Options: s.flags.forPackages(runtime.Template)}
-	work, err := f.jobSpec(runtime.Template.GetModule())
-	if err != nil {
-		return nil, err
-	}
-	job, err := Upload(ctx, a, api, &Chunks{InMemory: [][]byte{pythonjob.CompileJob()}})
-	if err != nil {
-		return nil, err
-	}
-	work.Shared = slices.Concat(runtime.Template.GetShared(), job)
-	a.Logf("compiling the packages of %s", s.Name)
-	c := &computation{
-		app:   a,
-		api:   api,
-		flags: f,
-		batch: Batch{Title: "packages of " + s.Name, work: work, Chunks: Chunks{InMemory: sources}},
-	}
-	if err := c.run(ctx); err != nil {
-		return nil, fmt.Errorf("compile the packages: %w", err)
-	}
-	compiled, err := ReadOutputs(ctx, a, api, c.result.ID)
-	return append(records.Bytes(), compiled...), err
-}
-
 // isProvided reports whether the value of a --package flag names a module of the runtime.
 func isProvided(arg string, provided []string) bool {
 	_, err := os.Stat(arg)
@@ -236,8 +207,8 @@ func isProvided(arg string, provided []string) bool {
 }
 
 // readPackages returns the files of the --package flags, for a runtime with the given modules.
-func (s *script) readPackages(ctx context.Context, provided []string) ([]pythonjob.File, error) {
-	site := pythonjob.Site{Provided: provided}
+func (s *script) readPackages(ctx context.Context, provided []string) (*pythonjob.Site, error) {
+	site := &pythonjob.Site{Provided: provided}
 	for _, arg := range s.flags.packages {
 		if isProvided(arg, provided) {
 			continue
@@ -246,7 +217,7 @@ func (s *script) readPackages(ctx context.Context, provided []string) ([]pythonj
 			return nil, core.Exitf(core.ExitRefused, "--package %s: %w", arg, err)
 		}
 	}
-	return site.Files(), nil
+	return site, nil
 }
 
 // checkPackages refuses packages whose names conflict with the script or the runtime.
