@@ -1,17 +1,23 @@
 """A backend that runs the tasks of joblib.Parallel through an Executor."""
 
 import concurrent.futures
-import functools
+import copy
+import dataclasses
 import importlib
+import inspect
 import itertools
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from ._executor import Executor
+from ._options import Options
 
 # joblib keeps two groups of tasks open for each job, and does not use a backend that has only one job.
 MIN_JOBS = 16
 GROUP_TASKS = 64
+
+# joblib passes these to every backend. They concern local processes.
+_LOCAL_ARGUMENTS = ("context", "max_nbytes", "mmap_mode", "prefer", "require", "temp_folder", "verbose")
 
 Group = concurrent.futures.Future[list[concurrent.futures.Future[Any]]]
 
@@ -19,8 +25,22 @@ Group = concurrent.futures.Future[list[concurrent.futures.Future[Any]]]
 def register_joblib(**arguments: Any) -> None:
     """Register the joblib backend "shardy", which needs joblib 1.3 or later. The arguments are those of Executor."""
     parallel = importlib.import_module("joblib.parallel")
-    body = {"make_executor": staticmethod(functools.partial(Executor, **arguments))}
+    body = {"registered": _merged({}, arguments)}
     parallel.register_parallel_backend("shardy", type("ShardyBackend", (_Backend, parallel.ParallelBackendBase), body))
+
+
+def _merged(outer: Mapping[str, Any], inner: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the arguments of Executor, of which the inner ones take precedence. They cannot drop a pool or a tenant."""
+    for name in inner:
+        if name not in inspect.signature(Executor).parameters:
+            is_option = any(field.name == name for field in dataclasses.fields(Options))
+            remedy = f"pass options=shardy.Options({name}=...)" if is_option else "it takes those of shardy.Executor"
+            raise TypeError(f"the joblib backend shardy has no argument {name!r}: {remedy}")
+    merged = {**outer, **inner}
+    if old := outer.get("options"):
+        new = merged["options"] or old
+        merged["options"] = dataclasses.replace(new, pool=new.pool or old.pool, tenant=new.tenant or old.tenant)
+    return merged
 
 
 class _Backend:
@@ -28,8 +48,32 @@ class _Backend:
 
     default_n_jobs = -1
     supports_retrieve_callback = True
-    make_executor: Callable[[], Executor]
-    _executor: Executor | None = None
+    parallel: Any = None
+    registered: Mapping[str, Any]  # the arguments of register_joblib
+
+    def __init__(self, nesting_level: int | None = None, inner_max_num_threads: int | None = None, **arguments: Any) -> None:
+        """Receive the arguments of parallel_config."""
+        base: Any = super()
+        base.__init__(nesting_level=nesting_level, inner_max_num_threads=inner_max_num_threads)
+        # Within parallel_config, Parallel(backend="shardy") creates another backend, which must keep the pool.
+        active, _ = importlib.import_module("joblib.parallel").get_active_backend()
+        outer = active._configured if isinstance(active, _Backend) else {}
+        self._configured: dict[str, Any] = _merged(_merged(self.registered, outer), arguments)
+        self._arguments = self._configured
+        self._executor: Executor | None = None
+
+    def configure(self, n_jobs: int | None = 1, parallel: Any = None, **arguments: Any) -> int:
+        """Receive the arguments of Parallel."""
+        # All instances of Parallel within one parallel_config get the same backend, and several may be open at once.
+        # Each is therefore told to continue with a copy, so that its tasks never run with the pool of another.
+        if parallel is not None and parallel is not self.parallel:
+            own = copy.copy(self)
+            own.parallel = parallel
+            own._executor = None
+            raise importlib.import_module("joblib.parallel").FallbackToBackend(own)
+        given = {name: value for name, value in arguments.items() if name not in _LOCAL_ARGUMENTS}
+        self._arguments = _merged(self._configured, given)
+        return self.effective_n_jobs(n_jobs)
 
     def effective_n_jobs(self, n_jobs: int | None) -> int:
         if n_jobs == 0:
@@ -44,7 +88,7 @@ class _Backend:
         group: Group = concurrent.futures.Future()
         group.add_done_callback(callback)
         try:
-            self._executor = self._executor or self.make_executor()
+            self._executor = self._executor or Executor(**self._arguments)
             calls: list[concurrent.futures.Future[Any]]
             calls = [self._executor.submit(function, *args, **kwargs) for function, args, kwargs in func.items]
         except Exception as error:  # joblib also submits from callbacks, where an exception would be lost.
