@@ -13,11 +13,13 @@ import sys
 from concurrent.futures import as_completed, wait
 
 from ._client import Client, Program
+from ._disclosure import Preview
 from ._errors import (
     APIError,
     ConfigError,
     ConflictError,
     CorrectedError,
+    CredentialWarning,
     DataError,
     Error,
     FailedPreconditionError,
@@ -52,6 +54,7 @@ __all__ = [
     "ConfigError",
     "ConflictError",
     "CorrectedError",
+    "CredentialWarning",
     "DataError",
     "Error",
     "Executor",
@@ -66,6 +69,7 @@ __all__ = [
     "Pipeline",
     "PipelineError",
     "PlatformWarning",
+    "Preview",
     "Program",
     "Progress",
     "RemoteError",

@@ -1,8 +1,10 @@
 """Turns calls into the data that jobs receive. It needs no connection."""
 
+import collections
 import contextlib
 import functools
 import importlib
+import os
 import reprlib
 import sys
 import warnings
@@ -10,25 +12,32 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from ._capture import Capture
+from ._capture import ARGUMENTS, Capture
 from ._choice import BASE
 from ._codec import EncodeError, encode
 from ._compounds import COMPOUNDS
-from ._errors import PlatformWarning, TransferError
+from ._disclosure import Disclosure, Mode, Preview
+from ._errors import CredentialWarning, PlatformWarning, TransferError
 from ._installed import Installed
 from ._job import SEPARATE
 from ._modules import Modules
 from ._notices import log_level, user_level
-from ._packages import Files
+from ._packages import Files, top_module
+from ._secrets import Secrets, looks_secret, text_of
 from ._source import Source
+from ._text import listing
 from ._traits import own_traits, package_traits
+from ._withholding import Withholding
 
 MAX_SMALL_STEP = 4 << 10  # A larger step is shared data, so that it is not repeated in every chunk.
 MAX_SMALL_STEPS = 64 << 10
 MAX_NAME_STEP = 256  # A step up to this size may name a library's function, such as os.urandom.
 MAX_ARGUMENT_STEPS = 256
+MAX_CREDENTIALS = 4096  # in the arguments of one Function
+MAX_WARNED = 4096
 MAX_ARGUMENT_BYTES = 12 << 20  # Larger arguments are shared data, because they do not fit into a chunk.
 
+_ENUMERATIONS = ("values", "items", "getattr", "astuple")  # With these, code reaches values that it does not name.
 _VALUE_LIBRARIES = sorted({compound.module for compound in COMPOUNDS.values()} | {"pandas", "sympy"})
 
 
@@ -44,6 +53,7 @@ class Code:
     installed: frozenset[str] = frozenset()  # the top-level modules of packages that the base runtime lacks
     log_level: int = 0
     runtime: str = BASE
+    redacted: tuple[tuple[str, bytes], ...] = ()  # the files of listed packages from which credentials were removed
 
 
 @dataclass(frozen=True)
@@ -53,18 +63,35 @@ class Setup:
     code: Code
     steps: tuple[bytes | int, ...]
     function: bytes | int
-    classes: Mapping[int, Any] = field(hash=False)  # the definitions and constants that a result may name, by step
+    classes: Mapping[int, Any] = field(hash=False)  # the definitions and constants that a result may name, by step or key
     initializer: bytes | int = b""
 
 
 class Preparer:
     """Prepares the functions of one executor."""
 
-    def __init__(self, provided: Collection[str], installed: Installed, initializer: object = None) -> None:
+    def __init__(
+        self, provided: Collection[str], installed: Installed, initializer: object = None, credentials: Mode = "warn"
+    ) -> None:
+        self.credentials = credentials
         self.modules = Modules(provided, installed)
         self.installed = installed
         self.initializer = initializer
         self._warned: set[str] = set()
+        self._disclosed: set[str] = set()  # the places of the credentials that the user was warned of
+
+    def permit(self, function: str, places: Collection[str]) -> None:
+        """Warn of the credentials that are about to be sent, or refuse them."""
+        new = [place for place in places if place not in self._disclosed]
+        if not new or self.credentials == "send":
+            return
+        found = f"what looks like a credential, and workers can read all that is sent: {listing(new)}"
+        if self.credentials == "refuse":
+            raise TransferError(f"{function} would send {found}; remove it, or pass Executor(credentials='warn')")
+        remedy = "Executor(credentials='refuse') prevents such calls"
+        warnings.warn(f"{function} sends {found}; {remedy}", CredentialWarning, stacklevel=user_level())
+        if len(self._disclosed) < MAX_WARNED:  # A warning that is an exception must also stop the next attempt.
+            self._disclosed.update(new)
 
     def warn_once(self, messages: Sequence[str]) -> None:
         for message in messages:
@@ -82,8 +109,9 @@ class Function:
         self._imports: set[str] = set()  # top-level modules
         self._traits = frozenset[str]()
         self._large_arguments: list[bytes] = []  # They end the large steps, and have negative indexes.
-        self._capture = Capture(preparer.modules, self._require)
-        self._setup: Setup | None = None
+        self._arguments: list[bytes] = []  # those that were encoded since the last setup
+        self._withholding = Withholding(_secrets_of_program(), enabled=preparer.credentials != "send")
+        self._capture = Capture(preparer.modules, self._require, self._withholding)
         self.name = _name(function)
         if not callable(function):
             raise TypeError(f"{reprlib.repr(function)} is not callable: pass a function")
@@ -93,10 +121,16 @@ class Function:
         except (EncodeError, RecursionError) as error:
             raise TransferError(f"{self.name} cannot run in a job: {error}") from None
         self._own_steps = len(self._capture.steps)
+        self._own_credentials = self._credentials()
+
+    def _credentials(self) -> int:
+        return len(self._withholding.keys) + len(self._withholding.sent)
 
     def is_full(self) -> bool:
         """Report whether further arguments need a new Function, because every batch runs the steps of all earlier ones."""
-        return bool(self._large_arguments) or len(self._capture.steps) > 2 * self._own_steps + MAX_ARGUMENT_STEPS
+        if self._large_arguments or self._credentials() > 2 * self._own_credentials + MAX_CREDENTIALS:
+            return True
+        return len(self._capture.steps) > 2 * self._own_steps + MAX_ARGUMENT_STEPS
 
     def argument(self, args: tuple[Any, ...], kwargs: Mapping[str, Any]) -> int | float | bytes:
         """Encode the arguments of a call. A single number stands for itself, which is much faster to decode."""
@@ -104,6 +138,7 @@ class Function:
             only = args[0]
             if type(only) is float or (type(only) is int and only.bit_length() < 64):
                 return only
+        self._withholding.named.update(kwargs)  # A keyword is passed on purpose, possibly to code that is not read.
         try:
             data = self._capture.encode_arguments((args, kwargs))
             if len(data) > MAX_ARGUMENT_BYTES:
@@ -111,45 +146,88 @@ class Function:
                 data = SEPARATE + encode((list(map(self._separate, args)), keywords))
         except (EncodeError, RecursionError) as error:
             raise TransferError(f"the arguments of {call_text(self.name, args, kwargs)} cannot be sent: {error}") from None
+        self._withholding.groups.clear()
+        self._arguments.append(data)
         return data
 
     def setup(self) -> Setup:
-        """Return the setup for the arguments that were encoded so far."""
-        capture = self._capture
-        self._preparer.warn_once(capture.omissions)
-        if self._setup is None or len(self._setup.steps) != len(capture.steps):
-            (*steps, initializer, function), large = _divide([*capture.steps, self._initializer, self._function])
-            try:
-                code = self._code((*large, *self._large_arguments))
-            except EncodeError as error:
-                raise TransferError(f"{self.name} cannot run in a job: {error}") from None
-            self._preparer.installed.announce(code.installed, code.runtime)
-            self._import_value_types()
-            self._setup = Setup(
-                code=code,
-                steps=tuple(steps),
-                function=function,
-                classes=dict(capture.classes),
-                initializer=initializer if self._initializer else b"",
-            )
-        return self._setup
+        """Return the setup for the arguments that were encoded so far, after telling the user what it discloses."""
+        preparer = self._preparer
+        preparer.warn_once(self._capture.omissions)
+        setup, disclosure = self._assemble()
+        preparer.permit(self.name, disclosure.sent)
+        named = self._withholding.named
+        if disclosure.withheld and "type" in named and not named.isdisjoint(_ENUMERATIONS):
+            cause = f"{self.name} may apply type() to the placeholder for {next(iter(disclosure.withheld))}"
+            preparer.warn_once([f"{cause}, which is withheld as a credential: use isinstance, or remove the value"])
+        code = setup.code
+        preparer.installed.announce(code.installed, code.runtime, [*dict(code.files), *preparer.modules.own_listed])
+        self._import_value_types()
+        self._arguments.clear()
+        return setup
 
-    def _code(self, large_steps: tuple[bytes, ...]) -> Code:
+    def preview(self) -> Preview:
+        setup, disclosure = self._assemble()
+        code = setup.code
+        installed = self._preparer.installed
+        packages = sent_packages(code, installed.files(code.installed), installed.provided_by(code.runtime))
+        sizes = collections.Counter[str]()
+        for place, data in self._values():
+            sizes[place] += len(data)
+        return Preview(
+            runtime=code.runtime,
+            files=dict(code.files) | packages,
+            sources=[(source.name, source.text) for source in code.sources],
+            values=dict(+sizes),
+            withheld=list(disclosure.withheld),
+            credentials=list(disclosure.sent),
+        )
+
+    def _values(self) -> list[tuple[str, bytes]]:
+        """Return the encoded values with their places. Small arguments are joined, which makes searching them fast."""
+        arguments = [(ARGUMENTS, data) for data in (b"\0".join(self._arguments), *self._large_arguments)]
+        return [*zip(self._capture.places, self._capture.steps, strict=True), *arguments]
+
+    def _assemble(self) -> tuple[Setup, Disclosure]:
+        capture = self._capture
+        disclosure = Disclosure(self._withholding)
+        modules = {name: data for name, data in self._files.items() if not name.endswith("/")}
+        sources, files = disclosure.redact(list(capture.sources), self._preparer.modules.own_listed | modules)
+        capture.set_credentials(disclosure.released, disclosure.withheld_files)
+        (*steps, initializer, function), large = _divide([*capture.steps, self._initializer, self._function])
+        try:
+            code = self._code(sources, files, (*large, *self._large_arguments))
+        except EncodeError as error:
+            raise TransferError(f"{self.name} cannot run in a job: {error}") from None
+        disclosure.search_values(self._values()[1:])  # The first step has only credentials that are accounted for.
+        disclosure.search_code(sources, files, self._preparer.installed.files_with_keys(code.installed))
+        setup = Setup(
+            code=code,
+            steps=tuple(steps),
+            function=function,
+            classes=capture.classes | {key: held.value for held, key in self._withholding.keys.items()},
+            initializer=initializer if self._initializer else b"",
+        )
+        return setup, disclosure
+
+    def _code(self, sources: tuple[Source, ...], own_files: Files, large_steps: tuple[bytes, ...]) -> Code:
         installed = frozenset(name[:-1] for name in self._files if name.endswith("/"))
-        files = {name: data for name, data in self._files.items() if not name.endswith("/")}
-        texts = [*files.values(), *(source.text.encode(errors="replace") for source in self._capture.sources)]
+        listed = self._preparer.modules.own_listed
+        files = {name: data for name, data in own_files.items() if name not in listed}
+        texts = [*files.values(), *(source.text.encode(errors="replace") for source in sources)]
         names = b"".join(step for step in self._capture.steps if len(step) < MAX_NAME_STEP)
         traits = self._traits.union(*map(own_traits, texts), package_traits(names))
         traits |= self._preparer.installed.traits(installed)
         return Code(
             name=self.name,
-            sources=tuple(self._capture.sources),
+            sources=sources,
             large_steps=large_steps,
             files=tuple(sorted(files.items())),
             traits=traits,
             installed=installed,
             log_level=log_level() if "logging" in traits else 0,
             runtime=self._preparer.installed.runtime(installed),
+            redacted=tuple((name, own_files[name]) for name, data in listed.items() if own_files[name] != data),
         )
 
     def _separate(self, argument: object) -> bytes | int:
@@ -158,7 +236,6 @@ class Function:
         if len(data) <= MAX_SMALL_STEPS:
             return data
         self._large_arguments.insert(0, data)
-        self._setup = None
         return -len(self._large_arguments)
 
     def _require(self, module: str, required: bool) -> None:
@@ -175,6 +252,20 @@ class Function:
             if not submodule or any(submodule in source.attribute_names for source in self._capture.sources):
                 with contextlib.suppress(ImportError):  # The function may return only built-in types.
                     importlib.import_module(library)
+
+
+def sent_packages(code: Code, packages: Files, provided: Collection[str]) -> Files:
+    """Return the files of packages as a job receives them, given the modules that its runtime provides."""
+    return {name: data for name, data in (packages | dict(code.redacted)).items() if top_module(name) not in provided}
+
+
+def _secrets_of_program() -> Secrets:
+    """Return the credentials of the environment and of the script's globals, which a call may pass without a name."""
+    secrets = Secrets(os.environ)
+    for name, value in list(getattr(sys.modules.get("__main__"), "__dict__", {}).items()):
+        if (text := text_of(value)) and looks_secret(name, text):
+            secrets.remember(text, name)
+    return secrets
 
 
 def _divide(steps: Sequence[bytes]) -> tuple[tuple[bytes | int, ...], tuple[bytes, ...]]:

@@ -17,15 +17,19 @@ import pathlib
 import re
 import sys
 import types
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any
 
 from . import _classes, _objects
-from ._codec import SCALARS, EncodeError, Encoder, type_name
+from ._codec import SCALARS, EncodeError, encode, type_name
 from ._module_state import ModuleState
 from ._modules import Modules, is_importable, is_own
 from ._objects import call
 from ._source import Source, source_of
+from ._withholding import Held, Withholding, WithholdingEncoder
+
+DEFINITIONS = "the definitions"
+ARGUMENTS = "the arguments"
 
 _CACHE_WRAPPER = type(functools.lru_cache(len))
 _METHODS = (types.MethodType, types.BuiltinMethodType, types.MethodWrapperType)
@@ -39,8 +43,12 @@ class Capture:
     whether a value can be sent, and ignores the state of modules.
     """
 
-    def __init__(self, modules: Modules, require: Callable[[str, bool], object], *, trial: bool = False) -> None:
-        self.steps: list[bytes] = []
+    def __init__(
+        self, modules: Modules, require: Callable[[str, bool], object], withholding: Withholding, *, trial: bool = False
+    ) -> None:
+        self.withholding = withholding
+        self.steps = [b""]  # set_credentials supplies the first.
+        self.places = [DEFINITIONS]  # for each step, the value of the user's that it holds
         self.sources: dict[Source, int] = {}
         self.classes: dict[int, Any] = {}  # by step, with the other definitions and constants that a result may name
         self.omissions: list[str] = []  # warnings about values that the job must do without
@@ -62,8 +70,12 @@ class Capture:
         if self._state:
             self._state.start()
 
+    def set_credentials(self, released: Mapping[int, object], withheld_files: Collection[str]) -> None:
+        # The step has only tuples, because the job would number a mutable value.
+        self.steps[0] = encode(("credentials", tuple(released.items()), tuple(withheld_files)))
+
     def encode_initializer(self, initializer: object) -> bytes:
-        return self._encode_shared(initializer, self._global_numbers)
+        return self._encode_shared(initializer, self._global_numbers, "the initializer")
 
     def encode_function(self, function: object, name: str) -> bytes:
         """Encode the function that all arguments are for. A closure's variables share objects with the arguments."""
@@ -71,22 +83,22 @@ class Capture:
             self._state.mention([name.rpartition(".")[2]])
         if "<" in name:
             self._call_numbers = self._global_numbers
-        return self._encode_shared(function, self._call_numbers)
+        return self._encode_shared(function, self._call_numbers, f"the values bound to {name}")
 
     def encode_arguments(self, value: object) -> bytes:
-        data, _ = self._encode(value, self._call_numbers)
+        data, _ = self._encode(value, self._call_numbers, ARGUMENTS)
         self._finish()
         return data
 
-    def _encode_shared(self, value: object, numbers: dict[int, int]) -> bytes:
-        data, numbered = self._encode(("value", value), numbers)
+    def _encode_shared(self, value: object, numbers: dict[int, int], place: str) -> bytes:
+        data, numbered = self._encode(("value", value), numbers, place)
         self._finish()
         if not numbers.keys().isdisjoint(map(id, numbered)):  # A global has turned out to share an object with it.
-            data, numbered = self._encode(("value", value), numbers)
-        return self.encode_arguments(_Reference(self._append(data, numbered, numbers)))
+            data, numbered = self._encode(("value", value), numbers, place)
+        return self.encode_arguments(_Reference(self._append(data, numbered, numbers, place)))
 
-    def _encode(self, value: object, numbers: dict[int, int]) -> tuple[bytes, list[object]]:
-        encoder = Encoder(self._describe, numbers)
+    def _encode(self, value: object, numbers: dict[int, int], place: str) -> tuple[bytes, list[object]]:
+        encoder = WithholdingEncoder(self._describe, numbers, self.withholding, place)
         data = encoder.encode(value)
         for library in encoder.libraries:
             if not self.modules.in_base_runtime(library):
@@ -95,10 +107,11 @@ class Capture:
                 self._state.add_library(library)
         return data, encoder.numbered
 
-    def _append(self, data: bytes, numbered: list[object], numbers: dict[int, int]) -> int:
+    def _append(self, data: bytes, numbered: list[object], numbers: dict[int, int], place: str) -> int:
         numbers.update(zip(map(id, numbered), itertools.count(len(self._numbered))))
         self._numbered += numbered
         self.steps.append(data)
+        self.places.append(place)
         return len(self.steps) - 1
 
     def _finish(self) -> None:
@@ -110,7 +123,7 @@ class Capture:
 
     def step(self, *step: object, makes: object = None) -> int:
         """Append a step, after those for the objects in it, and return its index."""
-        index = self._append(*self._encode(step, self._global_numbers), self._global_numbers)
+        index = self._append(*self._encode(step, self._global_numbers, DEFINITIONS), self._global_numbers, DEFINITIONS)
         if makes is not None:
             self._known[id(makes)] = index, makes
             if _can_return(makes):
@@ -132,12 +145,12 @@ class Capture:
         def add(may_wait: bool) -> None:
             before = self._constructions
             with self.within(place):
-                data, numbered = self._encode(step, self._global_numbers)
+                data, numbered = self._encode(step, self._global_numbers, place)
             # A method such as __setstate__ needs its own globals, which are found later and so must be stored earlier.
             if may_wait and self._constructions > before and (self._deferred or self._postponed):
                 self._postponed.appendleft(lambda: add(may_wait=False))
             else:
-                self._append(data, numbered, self._global_numbers)
+                self._append(data, numbered, self._global_numbers, place)
 
         self.later(lambda: add(may_wait=True))
 
@@ -147,10 +160,6 @@ class Capture:
             self.omit(place, problem)
         else:
             self.bind(place, *step)
-
-    def withheld(self, place: str) -> object:
-        """Return the placeholder for a value that is not sent."""
-        return _Reference(self.step("withheld", place))
 
     @staticmethod
     def by_path(value: object) -> object:
@@ -165,7 +174,8 @@ class Capture:
         if type(value) in SCALARS and type(value) is not int:
             return ""
         try:
-            Capture(self.modules, self.modules.files_for, trial=True).encode_arguments(value)
+            withholding = Withholding(self.withholding.secrets, enabled=False)
+            Capture(self.modules, self.modules.files_for, withholding, trial=True).encode_arguments(value)
         except (EncodeError, RecursionError) as error:
             return str(error)
         return ""
@@ -206,6 +216,8 @@ class Capture:
     def _describe(self, value: Any) -> Any:
         if type(value) is _Reference:
             return value.step
+        if type(value) is Held:
+            return self.withholding.reference(value)
         if type(value) is _KnownModule:
             value = value.module
         elif self._state:
@@ -350,20 +362,22 @@ class Capture:
         self.when_mentioned(_classes.ANNOTATION_WORDS, lambda: _classes.capture_annotations(self, function))
         for variable in source.global_names:
             if variable in function.__globals__ and variable != "__name__":
-                send = functools.partial(self._global, function, namespace, variable)
-                if self._state and self._state.is_credential(variable, function.__globals__[variable]):
-                    self._state.when_called(name, send)
-                else:
-                    send()
+                self._global(function, namespace, variable)
             self._submodules(function.__globals__.get(variable), source)
         for variable, cell in cells.items():
             try:
                 value = cell.cell_contents
             except ValueError:
                 continue  # The variable has no value yet, here as in the job.
-            self.bind(f"the variable {variable!r} of {name}", "set", cell, {"cell_contents": self.by_path(value)})
+            content = self.withholding.examine(variable, self.by_path(value), f"the closure of {name}")
+            self.bind(f"the variable {variable!r} of {name}", "set", cell, {"cell_contents": content})
             self._submodules(value, source)
-        attributes = {"__qualname__": name, "__name__": function.__name__, "__defaults__": function.__defaults__, "__kwdefaults__": function.__kwdefaults__}
+        attributes = {
+            "__qualname__": name,
+            "__name__": function.__name__,
+            "__defaults__": self._defaults(function),
+            "__kwdefaults__": function.__kwdefaults__,
+        }
         attributes |= {key: value for key, value in vars(function).items() if not key.startswith("__")}
         self.bind(f"a default or an attribute of {name}", "set", function, attributes)
         if "__wrapped__" in vars(function):
@@ -372,20 +386,22 @@ class Capture:
         with self.within(f"an import in {name}"):
             self._imports(function, source, namespace)
 
+    def _defaults(self, function: types.FunctionType) -> tuple[object, ...] | None:
+        if not function.__defaults__:
+            return function.__defaults__
+        code = function.__code__
+        names = itertools.chain(reversed(code.co_varnames[: code.co_argcount]), itertools.repeat(""))
+        pairs = zip(names, reversed(function.__defaults__), strict=False)
+        place = f"the defaults of {function.__qualname__}"
+        return tuple(self.withholding.examine(name, value, place) for name, value in pairs)[::-1]
+
     def _global(self, function: types.FunctionType, namespace: "_Reference", variable: str) -> None:
         if (namespace.step, variable) in self._globals:
             return
-        value = function.__globals__[variable]
-        place = f"the global {variable!r} of {function.__qualname__}"
-        step = "global", namespace, variable
-        if self._state and self._state.guessing and self._state.is_credential(variable, value):
-            self.bind(place, *step, self.withheld(place))
-            return
         self._globals.add((namespace.step, variable))
-        if self._state and is_own(type(value).__module__):  # as after "from config import settings"
-            self._state.bind_settings(place, step, value)
-        else:
-            self.bind(place, *step, self.by_path(value))
+        name = function.__qualname__
+        value = self.withholding.examine(variable, function.__globals__[variable], f"the globals of {name}")
+        self.bind(f"the global {variable!r} of {name}", "global", namespace, variable, self.by_path(value))
 
     def _submodules(self, package: object, source: Source) -> None:
         """Import the submodules that the source may reach as attributes, as in xml.etree.ElementTree."""

@@ -41,7 +41,8 @@ def capture(into: "Capture", cls: type) -> int:
     attributes = {name: value for name, value in vars(cls).items() if name not in _DERIVED and not _is_generated(cls, name, value)}
     if cls.__bases__ == (tuple,) and hasattr(cls, "_field_defaults"):
         fields: tuple[str, ...] = vars(cls)["_fields"]
-        step = into.step("namedtuple", cls.__name__, fields, tuple(cls._field_defaults.values()), makes=cls)
+        defaults = tuple(into.withholding.examine(name, value, cls.__name__) for name, value in cls._field_defaults.items())
+        step = into.step("namedtuple", cls.__name__, fields, defaults, makes=cls)
         attributes = {name: value for name, value in attributes.items() if name not in (*fields, "_fields", "_field_defaults", "__new__")}
     else:
         step = _create(into, cls)
@@ -120,6 +121,7 @@ def _capture_dataclass(into: "Capture", cls: Any, attributes: dict[str, Any]) ->
     for name, field in cls.__dataclass_fields__.items():
         if id(field) not in inherited and field._field_type.name != "_FIELD_CLASSVAR":
             options = {key: getattr(field, key) for key in ("default", "default_factory", "init", "repr", "hash", "compare", "kw_only")}
+            options["default"] = into.withholding.examine(name, field.default, cls.__name__)
             fields.append((name, field._field_type.name == "_FIELD_INITVAR", {k: v for k, v in options.items() if v is not dataclasses.MISSING}))
             attributes.pop(name, None)
     _set_attributes(into, cls, attributes)

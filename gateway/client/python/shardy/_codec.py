@@ -196,9 +196,13 @@ class Encoder:
             self._out += packed
             return self._each((), depth)
         self._out += _TAGS[kind] + _COUNT.pack(len(value))
-        if kind is dict:
-            return self._each(itertools.chain.from_iterable(value.items()), depth)
-        return self._each(value if kind is list else _ordered(value), depth)
+        return self._each(self._members(value), depth)
+
+    def _members(self, value: Any) -> Iterable[Any]:
+        """Return the content of a list, a set or a dict, whose keys and values alternate."""
+        if type(value) is dict:
+            return itertools.chain.from_iterable(value.items())
+        return value if type(value) is list else _ordered(value)
 
     def _other(self, value: Any, depth: int) -> _Task:
         if name := compound_name(value):

@@ -21,6 +21,10 @@ class PlatformWarning(RuntimeWarning):
     """A call depended on the job's clock, environment, files or machine, so its result may differ from a local one."""
 
 
+class CredentialWarning(RuntimeWarning):
+    """A call is about to send something that looks like a credential. Workers can read all that is sent."""
+
+
 class ConfigError(Error):
     """An address, a token, a CA file or the CLI's config file is unusable."""
 

@@ -11,12 +11,13 @@ import threading
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from types import TracebackType
-from typing import Any, ParamSpec, TypeVar
+from typing import Any, ParamSpec, TypeVar, get_args
 
 from ._batching import MAX_SIZE
 from ._calls import Function, Preparer, Setup
 from ._choice import RUNTIME_OF
 from ._client import Client
+from ._disclosure import Mode, Preview
 from ._future import Future
 from ._hold import HOLD_SECONDS, check_hold
 from ._installed import Installed
@@ -46,6 +47,9 @@ class Executor(concurrent.futures.Executor):
     default they differ between the executors of a process, and with None also between runs.
     Outcomes wait for the referee's checks. hold limits that wait, in seconds, while their pipeline is still computing and has
     neither a bound nor a caught worker.
+
+    A value that looks like a credential is withheld unless the code needs it. credentials says what happens then: "warn"
+    raises a CredentialWarning before the upload, and "refuse" a TransferError. "send" neither withholds nor warns.
     """
 
     def __init__(
@@ -62,7 +66,10 @@ class Executor(concurrent.futures.Executor):
         memory_bytes: int = 0,
         seed: int | Default | None = Default.SEED,
         hold: float = HOLD_SECONDS,
+        credentials: Mode = "warn",
     ) -> None:
+        if credentials not in get_args(Mode):  # The value is not shown, because it may be a real credential.
+            raise ValueError("credentials must be 'warn', 'refuse' or 'send'; pass a token to shardy.Client")
         check_hold(hold)
         if client is not None and not isinstance(client, Client):
             if max_workers is not None or not hasattr(client, "__index__"):
@@ -93,9 +100,9 @@ class Executor(concurrent.futures.Executor):
         )
         self._totals = runtime.totals
         self._submissions = itertools.count()
-        self._lock = PerProcess(threading.RLock)
-        self._preparer = PerProcess(lambda: Preparer(runtime.provides, installed, initialize))  # guarded by _lock
-        self._last_setup: Setup | None = None  # guarded by _lock
+        self._lock = PerProcess(threading.RLock)  # It guards the fields below.
+        self._preparer = PerProcess(lambda: Preparer(runtime.provides, installed, initialize, credentials))
+        self._last_setup: Setup | None = None
 
     def __enter__(self) -> "Executor":
         return self
@@ -123,6 +130,13 @@ class Executor(concurrent.futures.Executor):
             future: Future[T] = Future(args, kwargs, function.argument(args, kwargs), next(self._submissions) << ITEM_BITS)
         self._queue(function, [future])
         return future
+
+    def preview(self, fn: Callable[P, object], /, *args: P.args, **kwargs: P.kwargs) -> Preview:
+        """Return all that submit would send for the same arguments, and send none of it."""
+        with self._lock.get():
+            function = Function(self._preparer.get(), fn)
+            function.argument(args, kwargs)
+            return function.preview()
 
     def submit_all(self, fn: Callable[..., T], *iterables: Iterable[Any]) -> list[Future[T]]:
         """Schedule the calls of map(fn, *iterables), and return their futures. The function is captured only once."""

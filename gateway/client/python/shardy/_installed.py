@@ -9,6 +9,8 @@ from ._codec import EncodeError
 from ._errors import TransferError
 from ._native import ADVICE, NativeImports, refusal
 from ._packages import Files, read_installed, top_module, without_native
+from ._secrets import has_key
+from ._text import listing
 from ._traits import package_traits
 
 _RUNTIME_IMPORT = re.compile(rf"\n(?:import|from) (?:[\w. ]+, *)*(?:{'|'.join(RUNTIME_OF)})\b".encode())
@@ -37,6 +39,7 @@ class Installed:
         self._modules: dict[str, set[str]] = {}  # the top-level modules in the files
         self._traits: dict[str, frozenset[str]] = {}
         self._imports: dict[str, NativeImports] = {}
+        self._keys: dict[str, list[str]] = {}  # the files that contain a key
         self._add("", listed)
 
     def in_runtime(self, top: str) -> bool:
@@ -80,12 +83,19 @@ class Installed:
         tops = self._requested.union(modules)
         return self._traits[""].union(*(self._traits.get(top, package_traits(top.encode())) for top in tops))
 
-    def announce(self, modules: Collection[str], runtime: str) -> None:
-        """Tell the user of each package that is sent without being listed, once in a process."""
-        sent = set[str]().union(*(self._modules.get(top, ()) for top in modules))
-        if new := sent - self._catalog[runtime] - _announced:
-            _announced.update(new)
-            log.warning("sending these installed packages, which workers can read: %s", ", ".join(sorted(new)))
+    def files_with_keys(self, modules: Collection[str]) -> list[str]:
+        return [name for top in ("", *sorted(modules)) for name in self._keys.get(top, ())]
+
+    def provided_by(self, runtime: str) -> frozenset[str]:
+        return self._catalog[runtime]
+
+    def announce(self, modules: Collection[str], runtime: str, own_files: Collection[str]) -> None:
+        """Tell the user of their own files, and of each package that is sent without being listed, once in a process."""
+        sent = set[str]().union(*(self._modules.get(top, ()) for top in modules)) - self._catalog[runtime]
+        for kind, names in (("installed packages", sent), ("files of yours", set(own_files))):
+            if new := names - _announced:
+                _announced.update(new)
+                log.warning(f"sending these {kind}, which workers can read: %s", listing(sorted(new)))
 
     def _read(self, top: str) -> None:
         if top in ADVICE:
@@ -102,6 +112,7 @@ class Installed:
         text = b"\n".join([b"", *sources.values()])  # _RUNTIME_IMPORT needs a line break before the first line too.
         self._traits[key] = package_traits(text)
         self._files[key] = without_native(files)
+        self._keys[key] = [name for name, data in files.items() if has_key(data)]
         # Following the imports of a large package takes seconds.
         if len(self._files[key]) < len(files) or _RUNTIME_IMPORT.search(text):
             self._imports[key] = NativeImports(files, self._provided)

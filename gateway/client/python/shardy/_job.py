@@ -23,6 +23,7 @@ from ._job_snapshot import Snapshot
 from ._job_state import is_generator
 from ._job_text import Piece, Printed
 from ._job_watch import Watch
+from ._job_withheld import WithheldError, install, uses
 from ._pages import with_lengths, write_page
 from ._rebuild import Builder
 
@@ -71,6 +72,7 @@ class _Batch:
             self._seeder.watch_numpy()
         self._printed = Printed(settings["log_level"])
         self._watch = Watch(settings["packages"], watch_hash="hash" in settings["traits"])
+        install(self._watch.note)
         numpy = sys.modules.get("numpy")
         if "indexes" in settings["traits"] and numpy and numpy.zeros(1).argsort().itemsize < 8:
             self._watch.note("old runtime", "")
@@ -89,7 +91,7 @@ class _Batch:
             except BaseException as error:
                 self._stale = True
                 self._discard(start + done)
-                description = self._describer.error(error)
+                description = self._describe_error(error)
                 for _ in arguments[done:]:
                     self._errors[len(self._values)] = description
                     self._finish(0)
@@ -159,12 +161,19 @@ class _Batch:
             value = self._call(target, argument)
             if type(value) is not float and (type(value) is not int or value.bit_length() > 63):
                 value = self._describer.result(value)
+            uses.check()
         except BaseException as error:
             value = 0
-            self._errors[len(self._values)] = self._describer.error(error)
+            self._errors[len(self._values)] = self._describe_error(error)
         if self._seeder.used_numpy():
             self._watch.note("client seed", "")
         self._finish(value)
+
+    def _describe_error(self, error: BaseException) -> Any:
+        try:
+            return self._describer.error(uses.cause(error))
+        except WithheldError as use:  # The exception's message contains a withheld value.
+            return self._describer.error(uses.cause(use))
 
     def _discard(self, start: int) -> None:
         """Forget the outcomes from a position on."""

@@ -15,6 +15,7 @@ from typing import Any
 from . import _layout
 from ._codec import EncodeError, encode, type_name
 from ._job_state import is_a
+from ._job_withheld import WithheldSecret
 from ._layout import Parts
 from ._rebuild import MODULE
 
@@ -72,6 +73,8 @@ class Describer:
         return definition.__module__, name
 
     def _describe(self, value: Any) -> Any:
+        if type(value) is WithheldSecret:
+            return "name", value._key or value._use(), None
         if is_a(value, "sympy", "Basic") or is_a(value, "sympy", "MatrixBase"):
             return "expression", None, _split_expression(value)
         is_definition = id(value) in self._steps or isinstance(value, type | types.FunctionType)

@@ -12,7 +12,6 @@ import enum
 import functools
 import importlib.util
 import linecache
-import os
 import re
 import sys
 import types
@@ -21,12 +20,12 @@ from typing import TYPE_CHECKING, Any
 
 from . import _layout
 from ._changes import Changes, changes_in
-from ._codec import SCALARS
 from ._library_state import LIBRARY_SETTINGS
 from ._modules import is_importable, is_own
 from ._packages import module_name
-from ._secrets import Secrets
+from ._secrets import text_of
 from ._source import names_in, notebook_cells
+from ._withholding import Held
 
 if TYPE_CHECKING:
     from ._capture import Capture
@@ -45,9 +44,9 @@ class ModuleState:
         self._capture = capture
         self.guessing = False  # All certain uses in the value that is being encoded have been followed.
         self._mentioned: set[str] = set()
-        self._named: set[str] = set()  # the words and the strings of the code that is not a guess
+        self._named = capture.withholding.named
+        self._secrets = capture.withholding.secrets
         self._exposed: set[str] = set()
-        self._redacted: dict[int, tuple[object, object]] = {}  # by id, a value and its copy without credentials
         self._waiting: dict[str, list[Callable[[], object]]] = {}  # by the word that starts them
         self._reached: dict[int, object] = {}  # by id
         self._sent: set[tuple[int, str]] = set()  # the id of an owner, and an attribute
@@ -115,7 +114,7 @@ class ModuleState:
         self.mention(names.words)
         is_generated = function.__code__.co_filename == "<string>"  # The methods of a dataclass name all its fields.
         if not self.guessing and not is_generated:
-            self._named.update(names.words, names.strings)
+            self._named.update(names.words, names.keys, {function.__code__.co_name}.difference(_CONSTRUCTORS))
         home = str(function.__globals__.get("__name__"))
         if is_own(home) or not is_importable(home):
             self._read(function.__code__.co_filename)
@@ -265,7 +264,7 @@ class ModuleState:
         place = f"{owner.__name__}.{name}"
         step = "setting", self._capture.by_path(owner), name, False
         if self.guessing and self._secrets.is_suspect(name, value, _source_around(owner)):
-            self._capture.bind(place, *step, self._capture.withheld(place))
+            self._capture.bind(place, *step, Held(value, place, (), self._secrets.is_credential(name, text_of(value))))
             return
         self._sent.add((id(owner), name))
         if problem := self._capture.problem(value):
@@ -275,31 +274,7 @@ class ModuleState:
                 self._capture.omit(place, problem)
             self.reach(value)
         else:
-            self.bind_settings(place, step, value)
-
-    @functools.cached_property
-    def _secrets(self) -> Secrets:
-        return Secrets(os.environ)
-
-    def is_credential(self, name: str, value: object) -> bool:
-        return type(value) in (str, bytes) and self._secrets.is_credential(name, value)
-
-    def bind_settings(self, place: str, step: tuple[object, ...], value: object) -> None:
-        """Store a value, without those credentials in it that no code names."""
-
-        def substitute(name: str, entry: object) -> object:
-            return entry if name in self._named else self._capture.withheld(f"{name} in {place}")
-
-        def bind() -> None:
-            if id(value) not in self._redacted:
-                self._redacted[id(value)] = value, self._secrets.replace(value, substitute)
-            self._capture.bind(place, *step, self._redacted[id(value)][1])
-
-        if type(value) in SCALARS or self._secrets.replace(value, lambda *_: None) is value:
-            self._capture.bind(place, *step, value)
-        else:
-            self._capture.bind(place, "value", type(value))  # Its methods may name a credential.
-            self._capture.later(bind, last=True)
+            self._capture.bind(place, *step, self._capture.withholding.examine(name, value, owner.__name__))
 
     def add_library(self, module: str) -> None:
         top = module.partition(".")[0]
@@ -344,12 +319,14 @@ class ModuleState:
         elif action == "assign" or isinstance(value, dict | list | set):
             self._sent.add((id(root), rest))
             step = "setting", root, rest, action == "mutate"
-            if rest.rpartition(".")[2] not in self._named and self._secrets.is_suspect(rest, value, ""):
-                value = self._capture.withheld(path)
+            owner, _, name = path.rpartition(".")
             if problem := self._capture.problem((root, value)):
                 self._capture.omit(path, problem)
+            elif self._secrets.is_suspect(rest, value, ""):
+                held = Held(value, path, (name,), self._secrets.is_credential(name, text_of(value)))
+                self._capture.bind(path, *step, held)
             else:
-                self.bind_settings(path, step, value)
+                self._capture.bind(path, *step, self._capture.withholding.examine(name, value, owner))
 
     def _send_effects(self, setter: object, path: str) -> None:
         """Send the variables that a library's function, such as set_precision, changes directly."""

@@ -11,7 +11,7 @@ from pathlib import Path
 from ._codec import EncodeError
 from ._installed import Installed
 from ._native import ADVICE, refusal
-from ._packages import Files
+from ._packages import Files, top_module
 from ._source import Import, imports_of, parse
 
 # A stamp identifies the version of a file or a directory: its path, its time of modification and its size.
@@ -55,6 +55,13 @@ class Modules:
 
     def in_base_runtime(self, name: str) -> bool:
         return name.partition(".")[0] in self._provided
+
+    @functools.cached_property
+    def own_listed(self) -> Files:
+        """The files of those listed packages that are the user's own, as opposed to installed ones."""
+        tops = {top for top in self._installed.listed if top.isidentifier()}
+        own = {top for top in tops if not ((spec := _find_spec(top)) and _is_installed(spec))}
+        return {name: data for name, data in self._installed.files(()).items() if top_module(name) in own}
 
     def files_for(self, name: str, required: bool) -> Files:
         """Return the user's files that importing the module needs. If the import is required and would fail, raise EncodeError."""

@@ -59,6 +59,8 @@ _MESSAGES = {
     "order": "got an order from {} that depends on the CPU: use argsort with kind='stable' if the order matters",
     "vectors": "got vectors from numpy.linalg.{} whose signs or basis depend on the CPU: if that matters, "
     "use eigh in place of eig, and method='cholesky' in a generator's multivariate_normal",
+    "withheld": "got a TypeError, possibly because {} was withheld as a credential: "
+    "if workers may read it, use it by name in the function",
     "C long": "may use a native format of struct or array that has 32 bits in a job: use 'q' or 'Q'",
 }
 

@@ -17,31 +17,11 @@ from typing import Any
 
 from . import _layout
 from ._codec import SCALARS, Decoder, Reader
+from ._job_withheld import WithheldSecret, uses
 from ._library_state import LIBRARY_SETTINGS
 
 # Definitions from the client appear in this module, wherever they were made.
 MODULE = "__main__"
-
-
-class WithheldError(BaseException):
-    """It is not an Exception, so that the function does not catch it and continue without the value."""
-
-
-class WithheldSecret:
-    """Stands for a value that the client has not sent, and fails the call that uses it."""
-
-    def __init__(self, place: str) -> None:
-        self._place = place
-
-    def __deepcopy__(self, _: object) -> "WithheldSecret":
-        return self
-
-    def __getattr__(self, *_: object) -> Any:
-        cause = f"{self._place} may be a credential, and was not sent because the function does not name it"
-        raise WithheldError(f"{cause}: if workers may read it, use it by name in the function")
-
-    __add__ = __radd__ = __mul__ = __mod__ = __eq__ = __lt__ = __gt__ = __hash__ = __len__ = __getitem__ = __getattr__
-    __repr__ = __format__ = __int__ = __float__ = __fspath__ = __buffer__ = __reduce_ex__ = __getattr__
 
 
 class Builder(Reader):
@@ -50,6 +30,7 @@ class Builder(Reader):
         self._large_steps = large_steps
         self._codes: dict[int, types.CodeType] = {}
         self._objects: list[Any] = []
+        self._released: dict[int, Any] = {}  # the credentials that were sent, by their keys
         self.known: list[Any] = []
         self.steps: dict[int, int] = {}  # of the definitions and constants, by id
         self.definitions: list[Any] = []
@@ -64,7 +45,7 @@ class Builder(Reader):
             name, *arguments = decoder.decode()
             self.known += decoder.numbered
             made = getattr(self, "step_" + name)(*arguments)
-            if made is not None and name not in ("value", "withheld", "namespace", "globals", "cell", "import"):
+            if made is not None and name not in ("value", "namespace", "globals", "cell", "import"):
                 self.steps[id(made)] = len(self._objects)
                 self.definitions.append(made)
             self._objects.append(made)
@@ -84,7 +65,10 @@ class Builder(Reader):
         return Decoder(self._large_steps[data] if isinstance(data, int) else data, self)
 
     def resolve(self, reference: Any) -> Any:
-        return self._objects[reference]
+        if type(reference) is int:
+            return self._objects[reference]
+        place, is_bytes, key = reference
+        return self._released.get(key) or WithheldSecret(place, is_bytes, key)
 
     def create(self, head: Any) -> Any:
         if len(head) == 2:
@@ -156,8 +140,9 @@ class Builder(Reader):
     def step_value(self, value: Any) -> Any:
         return value
 
-    def step_withheld(self, place: str) -> WithheldSecret:
-        return WithheldSecret(place)
+    def step_credentials(self, released: tuple[tuple[int, Any], ...], withheld_files: tuple[str, ...]) -> None:
+        self._released = dict(released)
+        uses.watch_files(withheld_files)
 
     def step_namespace(self) -> dict[str, Any]:
         return {"__name__": MODULE, "__builtins__": builtins}  # C code imports modules through its caller's __builtins__.

@@ -47,7 +47,13 @@ class Totals:
         self._lock = PerProcess(threading.Lock)  # It guards the fields below.
         self._pipelines = 0
         self._unbounded = 0  # pipelines that have not completed, or have no sampled chunk
+        self._void = False
         self._sum = Report(max_wrong_per_million=0, confidence_percent=100)
+
+    def void(self) -> None:
+        """Claim no bound, because the jobs run unchecked bytecode. A later policy may still give them a sample."""
+        with self._lock.get():
+            self._void = True
 
     def submitted(self, chunks: int) -> None:
         with self._lock.get():
@@ -75,7 +81,7 @@ class Totals:
 
     def report(self) -> Report:
         with self._lock.get():
-            if self._unbounded or not self._pipelines:
+            if self._void or self._unbounded or not self._pipelines:
                 return replace(self._sum, max_wrong_per_million=UNBOUNDED, confidence_percent=0)
             return self._sum
 
@@ -85,6 +91,8 @@ class Totals:
             checked = f"checked {total.sampled:,} of {total.chunks:,} chunks"
             if not total.sampled:
                 text = VOTES_ALONE
+            elif self._void:
+                text = f"{checked} at random, but not the bytecode that they run: the result rests on votes alone"
             elif self._unbounded:
                 text = f"{checked} at random: the results of {self._unbounded:,} of {self._pipelines:,} pipelines rest on votes alone"
             elif total.max_wrong_per_million:

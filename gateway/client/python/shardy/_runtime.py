@@ -11,8 +11,8 @@ from importlib import resources
 from typing import Any
 
 from . import _content, _submit
-from ._calls import Code
-from ._channel import Channel, Kind
+from ._calls import Code, sent_packages
+from ._channel import Channel, Kind, log
 from ._choice import BASE, RUNTIME_OF, Catalog, is_python
 from ._codec import encode
 from ._errors import APIError, FailedPreconditionError, InvalidArgumentError, NotFoundError, TransferError
@@ -32,6 +32,7 @@ PROTOCOL = 1
 PREPARING_POLL = 0.05
 COMPILE_CHUNK_BYTES = 1 << 20
 MAX_COMPILE_CHUNKS = 16  # Each adds two shared blobs.
+CHECK_ALL = 1  # The referee can establish this bound, in wrong chunks per million, only by computing every chunk.
 MAX_SHARED = 64
 MAX_COMPILED = 64  # sets of files whose references are remembered
 FREE_FILE_BYTES = 16 << 20  # Files up to this size fit into the runtime's memory.
@@ -39,7 +40,7 @@ LARGE_MEMORY = 512 << 20  # the most that a deployment allows by default
 PAGE_BYTES = 16 << 20
 PAGE_MARGIN = 4 << 10  # for the trailer, and for bytes that the function writes to the descriptor
 JOB_MODULES = """_arrays _codec _compounds _job _job_numpy _job_pandas _job_random _job_results _job_snapshot _job_state
-_job_text _job_watch _layout _library_state _pages _rebuild _times""".split()
+_job_text _job_watch _job_withheld _layout _library_state _pages _rebuild _times""".split()
 # Workers compile all that is sent, so these modules go only to the jobs that have their library.
 LIBRARY_MODULES = {"_columns": "pandas", "_frames": "pandas", "_expressions": "sympy"}
 MAIN = "shardy_job.py"
@@ -138,7 +139,7 @@ class Runtime:
     def template(self, code: Code, packages: Files, seeds: Seeds, large: bool, stop: Stop) -> Message:
         """Upload and compile all that the code needs, and return its JobSpec. large selects LARGE_MEMORY."""
         runtime = self._resolve(code.runtime, 0, stop)
-        packages = {name: data for name, data in packages.items() if top_module(name) not in runtime.provides}
+        packages = sent_packages(code, packages, runtime.provides)
         # The values have blobs of their own, so that other settings or an edited function do not upload them again.
         values = b"".join(record(b"F", f"{CODE_FILE}{index}", step) for index, step in enumerate(code.large_steps))
         last = record(b"F", CODE_FILE, job_settings(code, packages, seeds, self._page_bytes(stop)))
@@ -202,21 +203,42 @@ class Runtime:
         return [*itertools.chain(*refs.values())]
 
     def _compile(self, runtime: _Resolved, chunks: list[bytes], stop: Stop) -> list[BlobRef]:
-        """Have the job's own interpreter compile the files. The client passes the bytecode on without reading it."""
+        """Have the job's own interpreter compile the files. The client passes the bytecode on without reading it.
+
+        Every call runs this bytecode, and so does the referee when it checks a call. A sample of the calls thus proves
+        nothing unless the referee has confirmed all of it. If it has not, there is none, and jobs read the sources.
+        """
         if not chunks:
             return []
-        options = replace(self._options, name="compile Python files", fuel=0, max_output_bytes=0)
-        spec = pipeline_spec(options, _with_shared(runtime.template, [BlobRef.of(_COMPILE_JOB)]))
         channel = self._channel.operation()
-        pipeline = _submit.submit(channel, spec, [Chunk(chunk) for chunk in chunks], Stop(), patient=True)["id"]
+        pipeline = self._submit_compilation(channel, runtime, chunks)
         try:
             refs, final = Pipeline(channel, pipeline, owned=True)._output_refs(stop)
-            self.totals.submitted(len(chunks))  # Wrong bytecode would affect every call.
-            self.totals.ended(len(chunks), final.report)
-            return refs
         finally:
             if stop.is_set():
                 abandon(self._channel, pipeline, "the calls were cancelled")
+        if final.report is None:  # The deployment takes no samples, so the calls rest on votes as the bytecode does.
+            self.totals.void()
+        elif final.report.checked < len(chunks):
+            log.warning("the referee cannot check bytecode, so each job compiles its imports: give it a CPU budget")
+            return []
+        return refs
+
+    def _submit_compilation(self, channel: Channel, runtime: _Resolved, chunks: list[bytes]) -> str:
+        """Request a check of every chunk, which includes those whose verdicts are reused."""
+        options = replace(self._options, name="compile Python files", fuel=0, max_output_bytes=0)
+        template = _with_shared(runtime.template, [BlobRef.of(_COMPILE_JOB)])
+
+        def submit(bound: int) -> str:
+            spec = pipeline_spec(replace(options, max_wrong_per_million=bound), template)
+            return str(_submit.submit(channel, spec, list(map(Chunk, chunks)), Stop(), patient=True, quiet=True)["id"])
+
+        try:
+            return submit(CHECK_ALL)
+        except (InvalidArgumentError, FailedPreconditionError):
+            if options.max_wrong_per_million:
+                raise
+        return submit(0)  # A deployment without a referee refuses every bound. Any other refusal recurs.
 
     def _resolve(self, name: str, memory_bytes: int, stop: Stop) -> _Resolved:
         if known := self._resolved.get((name, memory_bytes)):

@@ -1,74 +1,168 @@
-"""Recognises credentials among the values that a call may be able to reach, but does not name."""
+"""Recognises credentials by their names, their formats, and the values of the environment.
 
+cmd/shardy/internal/pythonjob has the same rules for files, and both are tested with tests/credentials.txt.
+"""
+
+import enum
+import functools
 import re
-import types
-from collections.abc import Callable, Mapping
-from typing import Any
+from collections.abc import Collection, Iterator, Mapping
 
-from . import _layout
-
+MIN_PASSWORD = 4
 MIN_LENGTH = 8  # A shorter value may equal a variable of the environment by chance.
-MAX_ENTRIES = 256  # Settings are small, and data is not searched.
-MAX_LEVELS = 3
-MAX_OBJECTS = 64
+MAX_LENGTH = 16 << 10  # A longer value is data, even if it contains a credential.
+MIN_WORDS = 17  # entries of a table of words
+MAX_SETTINGS = 256  # entries of a configuration
+MAX_NAME = 80
+MAX_DERIVED = 512  # A value up to this length is a credential if it contains one, as a header or a URL does.
+MAX_KNOWN = 32  # Each known value costs one pass over all that is sent.
+MAX_SETTINGS_BYTES = 64 << 10  # A larger text is data, in which a word such as "password" means nothing.
 
-_CREDENTIAL = re.compile("auth(?!or)|credential|dsn|key|passphrase|passw|secret|token", re.IGNORECASE)
+# Each pattern begins with a literal, which makes a search many times faster than one for their union.
+_KEY_FORMATS = (
+    r"-----BEGIN [A-Z ]{0,20}PRIVATE KEY[A-Z ]{0,6}-----[\s\\rn]{1,20}[\w+/-]{8}",
+    r"sk(?<![\w/-]sk)(?:-(?=[\w-]{0,60}\d)(?=[\w-]{0,60}[^\W_]{10})|_live_|_test_)[\w-]{16,}",
+    r"g(?:h[opsur]_[^\W_]{30}|ithub_pat_\w{30}|lpat-[\w-]{20})",
+    r"A(?<![\w+/]A)(?:[KS]IA(?![A-Z]{16})(?!\w{9}EXAMPLE)[A-Z0-9]{16}|Iza[\w-]{35})",
+    r"xox[abprs]-\d[\w-]{16}",
+    r"hf_(?<![\w-]hf_)[^\W_]{34}",
+)
+# The documentation of many libraries has examples of these: a URL with a password, and a JSON Web Token.
+_COMMON_FORMATS = (
+    r"://[\w.%+-]{0,64}:(?!(?i:pass|passwd|password|pwd|secret|x+|\*+)@|[$<{]|%[s(])[^\0- /@\"']{3,128}@[\w\[]",
+    r"eyJ[\w-]{10,512}\.eyJ[\w-]{10,4096}\.[\w-]{16}",
+)
+_KEY_SEARCHES = tuple(re.compile(pattern.encode()) for pattern in _KEY_FORMATS)
+_SEARCHES = _KEY_SEARCHES + tuple(re.compile(pattern.encode()) for pattern in _COMMON_FORMATS)
+_FORMAT = re.compile(rf"\s?(?:Bearer |[\w+:]{{2,30}}(?=://))?(?:{'|'.join(_KEY_FORMATS + _COMMON_FORMATS)})", re.ASCII)
+
+# Every name with a hint contains one of these. Looking for them first saves most of the time for ordinary data.
+_ANY_STEM = re.compile("pass|pw|secret|key|token|auth|cred|dsn|cookie")
+_WORD_BREAK = re.compile(r"(?<=[a-z])(?=[A-Z])|[ .-]")
+_STRONG_NAME = re.compile(
+    r"(password|passwd|passphrase|secret|(db|smtp|mail|admin|user|ftp|sql)_?(pass|pwd|pw)"
+    r"|(api|access|secret|private|signing|encryption|license|auth)_?key|(api|access|auth|refresh|bearer|bot)_?token)s?"
+    r"(_?(\d+|prod|dev|test|live|old|new))?$"
+)
+_WEAK_NAME = re.compile(r"(^|_)(token|key|auth|authorization|credential|cred|dsn|pass|pwd|cookie)s?$")
+_DATA_KEY = re.compile(r"(^|(^|_)(cache|sort|primary|foreign|partition|row|group|object|s3|hash|public|join)_)keys?$")
+_ANY_WORD = re.compile("auth(?!or)|credential|dsn|key|passphrase|passw|secret|token", re.IGNORECASE)
+_RANDOM = re.compile(r"(?:(?:Bearer|Basic|Token) )?(?=.*\d)(?=.*[A-Za-z])(?!/|.*\.[a-z]{2,7}$)[\w+/=.:-]{16,}", re.ASCII)
+_TEMPLATE = re.compile(r"<.*>|\$?\{.*\}|%\(.*\)s|\$[A-Z_]+|[A-Z]+(_[A-Z]+)+|.*[:?] ?|[x*.]+|(?i:none|null|true|false)")
+_SETTING = re.compile(
+    r"""(?<![\w-])([\w-]{3,80})["']?[ \t]{0,40}[:=][ \t]{0,40}(?=["']([^"'\n]{4,512})["']|([^\s"';&]{4,512})\r?(?:$|[;&]))""",
+    re.ASCII | re.MULTILINE,
+)
+
+
+class Hint(enum.IntEnum):
+    """How strongly a name suggests a credential."""
+
+    NONE = 0
+    DATA = 1  # as "key" and "cache_key", whose values are often hashes
+    WEAK = 2  # as "token", whose value may be a word of a text
+    STRONG = 3  # as "password" and "api_key"
+
+
+@functools.lru_cache(maxsize=4096)
+def hint_of(name: str) -> Hint:
+    if not _ANY_STEM.search(name[-MAX_NAME:].lower()):
+        return Hint.NONE
+    words = _words(name[-MAX_NAME:])
+    if _STRONG_NAME.search(words):
+        return Hint.STRONG
+    if not _WEAK_NAME.search(words):
+        return Hint.NONE
+    return Hint.DATA if _DATA_KEY.search(words) and name != "KEY" else Hint.WEAK
+
+
+def _words(name: str) -> str:
+    return _WORD_BREAK.sub("_", name).lower().strip("_")
+
+
+def text_of(value: object) -> str:
+    """Return the text of a value that could be a credential, and "" for any other."""
+    if type(value) is bytes and len(value) <= MAX_LENGTH:
+        return value.decode("latin-1")
+    return value if type(value) is str and len(value) <= MAX_LENGTH else ""
+
+
+def looks_secret(name: str, text: str, outer: str = "") -> bool:
+    """Report whether a text looks like a credential. outer is the name of its container or its module."""
+    if len(text) < MIN_PASSWORD:
+        return False
+    if _FORMAT.match(text):
+        return True
+    hint = hint_of(name)
+    if hint is Hint.STRONG:
+        return _words(text) not in _words(name) and not _TEMPLATE.fullmatch(text)
+    return (hint is Hint.WEAK or hint_of(outer) >= Hint.WEAK) and bool(_RANDOM.fullmatch(text))
+
+
+def is_vocabulary(keys: Collection[object]) -> bool:
+    """Report whether a dict may be a table of words, in which "password" is a word like any other."""
+    return len(keys) > MAX_SETTINGS or (len(keys) >= MIN_WORDS and all(map(is_words, keys)))
+
+
+def is_words(value: object) -> bool:
+    """Report whether a value is a text, or a list of texts, that has only letters and spaces."""
+    texts = value if type(value) is list or type(value) is tuple else (value,)
+    return all(type(text) is str and text.replace(" ", "").isalpha() for text in texts)
+
+
+def has_key(data: bytes) -> bool:
+    """Report whether data has a credential in one of the formats that documentation rarely shows."""
+    return any(pattern.search(data) for pattern in _KEY_SEARCHES)
+
+
+def formatted_in(data: bytes) -> Iterator[bytes]:
+    """Yield the beginnings of the credentials that have a known format."""
+    for pattern in _SEARCHES:
+        for match in pattern.finditer(data):
+            yield match[0]
+
+
+def setting_in(data: bytes) -> str:
+    """Return the name of a credential in a text such as JSON, YAML or NAME=VALUE, or ""."""
+    if len(data) > MAX_SETTINGS_BYTES or not (b"=" in data or b":" in data):
+        return ""
+    lines = (line for line in data.decode("latin-1").split("\n") if _ANY_STEM.search(line.lower()))
+    for name, quoted, bare in _SETTING.findall("\n".join(lines)):
+        if looks_secret(name, quoted or bare):
+            return str(name)
+    return ""
 
 
 class Secrets:
+    """Also recognises the credentials of the environment, and those that it is told of, under any name."""
+
     def __init__(self, environment: Mapping[str, str]) -> None:
-        long = {name: value for name, value in environment.items() if len(value) >= MIN_LENGTH}
-        self._values = set(long.values())
-        self._credentials = [value for name, value in long.items() if _CREDENTIAL.search(name)]
+        self.known: dict[str, str] = {}  # the origins of credentials, by their text
+        self._environment = {name: value for name, value in environment.items() if len(value) >= MIN_LENGTH}
+        self._values = {value for value in self._environment.values() if not value.startswith("/")}
+        for name, value in self._environment.items():
+            if looks_secret(name, text_of(value)) or (hint_of(name) and value in self._values and name != "PWD"):
+                self.remember(value, f"the environment variable {name}")
+
+    def remember(self, text: str, origin: str) -> None:
+        is_common = len(text) < 2 * MIN_LENGTH and (text.isalpha() or text.isdigit())  # as "postgres" is
+        if len(text) >= MIN_LENGTH and not is_common and len(self.known) < MAX_KNOWN:
+            self.known.setdefault(text, origin)
+
+    def is_credential(self, name: str, text: str, outer: str = "") -> bool:
+        if looks_secret(name, text, outer) or (text in self._values and (hint_of(name) or _RANDOM.fullmatch(text))):
+            return True
+        if MIN_LENGTH <= len(text) <= MAX_DERIVED:
+            for known in self.known:
+                if known in text:
+                    return True
+        return False
+
+    def is_variable(self, name: str, text: str) -> bool:
+        """Report whether an entry is a copy of an environment variable, which may be private whatever its name."""
+        return self._environment.get(name) == text
 
     def is_suspect(self, name: str, value: object, source: str) -> bool:
-        """Report whether a variable may be a credential. source is that of its module, which workers read anyway."""
-        text = _text(value)
-        if text in source:
-            return False
-        return bool(_CREDENTIAL.search(name)) or text in self._values or self.is_credential(name, value)
-
-    def is_credential(self, name: str, value: object) -> bool:
-        """Report whether a value comes from the environment, and has a credential's name here or there."""
-        text = _text(value)
-        if text in self._values and _CREDENTIAL.search(name):
-            return True
-        return any(credential in text for credential in self._credentials)
-
-    def replace(self, value: Any, substitute: Callable[[str, Any], Any]) -> Any:
-        """Return a dict or a plain instance with substitutes for its credentials. It is a copy only if it differs."""
-        budget = iter(range(MAX_OBJECTS))
-
-        def visit(name: object, item: Any, levels: int) -> Any:
-            if type(name) is str and self.is_credential(name, item):
-                return substitute(name, item)
-            old = _entries(item) if levels else {}
-            if not 0 < len(old) <= MAX_ENTRIES or next(budget, None) is None:
-                return item
-            new = {key: visit(key, entry, levels - 1) for key, entry in old.items()}
-            return item if all(new[key] is old[key] for key in old) else _with_entries(type(item), new)
-
-        return visit(None, value, MAX_LEVELS)
-
-
-def _text(value: object) -> str:
-    if type(value) is bytes and len(value) < 1 << 16:
-        return value.decode(errors="replace")
-    return value if type(value) is str else ""
-
-
-def _entries(value: Any) -> dict[Any, Any]:
-    cls: Any = type(value)
-    if cls is dict:
-        return value  # type: ignore[no-any-return]
-    is_plain = _layout.base_of(cls) in (object, types.SimpleNamespace) and not _layout.pickling_hooks(cls)
-    return _layout.attributes_of(value) if is_plain else {}
-
-
-def _with_entries(cls: type, entries: dict[Any, Any]) -> Any:
-    if cls is dict:
-        return entries
-    made = _layout.create(cls, None)
-    for name, value in entries.items():
-        _layout.set_attribute(made, name, value)
-    return made
+        """Apply a wider rule, for a variable that no code is known to use. source is that of its module."""
+        text = text_of(value)
+        return text not in source and (bool(_ANY_WORD.search(name)) or text in self._environment.values())

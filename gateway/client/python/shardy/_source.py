@@ -7,6 +7,7 @@ import contextlib
 import dis
 import functools
 import linecache
+import re
 import sys
 import types
 import warnings
@@ -33,6 +34,7 @@ class Import:
 class Source:
     """The source of one function. text compiles alone, with the function inside nesting other definitions that declare its free variables."""
 
+    name: str
     text: str
     nesting: int
     filename: str
@@ -50,7 +52,7 @@ class Names:
     stored: tuple[str, ...]  # globals
     paths: tuple[tuple[str, ...], ...]  # each a global or a free variable, and the attributes that are read from it
     import_paths: tuple[tuple[str, ...], ...]  # the same, beginning with a module that the function imports
-    strings: frozenset[str]
+    keys: frozenset[str]  # the strings, the fields of templates, and the parameters and free variables that are read
     words: tuple[str, ...]  # globals, attributes, and the strings that getattr may receive
     imports: tuple[str, ...]
 
@@ -78,6 +80,7 @@ def _source_of(code: types.CodeType, filename: str) -> Source:
     if headers and _uses_own_name_as_global(code, class_name):
         headers.append(f"{indent}global {code.co_name}")
     return Source(
+        name=code.co_name,
         text="\n".join([*headers, body, ""]),
         nesting=nesting,
         filename=filename,
@@ -145,10 +148,23 @@ def names_in(code: types.CodeType) -> Names:
         stored=tuple(sorted(stored)),
         paths=tuple(sorted(paths)),
         import_paths=tuple(sorted(import_paths)),
-        strings=strings,
+        keys=frozenset(_keys(code, operations)),
         words=tuple(sorted(words)),
         imports=tuple(sorted(imports)),
     )
+
+
+def _keys(code: types.CodeType, operations: list[dis.Instruction]) -> Iterator[str]:
+    """Yield the names, other than those of globals and attributes, by which a function may receive a value."""
+    received = {*code.co_varnames[: code.co_argcount + code.co_kwonlyargcount], *code.co_freevars}
+    for operation in operations:
+        if "LOAD_FAST" in operation.opname or operation.opname.endswith("DEREF"):
+            yield from received.intersection(_variables(operation))
+    for constant in (constant for nested in _nested_codes(code) for constant in nested.co_consts):
+        for text in constant if type(constant) in (tuple, frozenset) else (constant,):
+            if type(text) is str:
+                yield text
+                yield from re.findall(r"(?:\{ ?(?:\w*[.\[])?|%\(|\$)(\w+)", text)
 
 
 def _variables(operation: dis.Instruction) -> tuple[str, ...]:

@@ -14,8 +14,13 @@ from ._text import escape
 from ._wire import BlobRef, Message, manifest_ref
 
 
-def submit(channel: Channel, spec: Message, chunks: Sequence[Chunk], stop: Stop, *, patient: bool = False) -> Message:
-    """Submit a pipeline with its first chunks, and return the SubmitPipelineResponse. It takes effect at most once."""
+def submit(
+    channel: Channel, spec: Message, chunks: Sequence[Chunk], stop: Stop, *, patient: bool = False, quiet: bool = False
+) -> Message:
+    """Submit a pipeline with its first chunks, and return the SubmitPipelineResponse. It takes effect at most once.
+
+    quiet omits the messages about a bound, for one that the user has not requested.
+    """
     request_id = spec.get("requestId") or os.urandom(16).hex()
     request = {"spec": {**spec, "requestId": request_id}, "inputs": chunk_inputs(channel, chunks, stop)}
     # A release without pools would ignore the pool and give the work to any worker. It lacks this procedure.
@@ -30,7 +35,7 @@ def submit(channel: Channel, spec: Message, chunks: Sequence[Chunk], stop: Stop,
         if spec["pool"] and error.code == "unimplemented":
             raise FailedPreconditionError("the orchestrator runs a release without pools: upgrade it", "failed_precondition", "NO_POOLS") from None
         raise
-    if bound := spec["stages"][0]["policy"]["maxWrongPerMillion"]:
+    if not quiet and (bound := spec["stages"][0]["policy"]["maxWrongPerMillion"]):
         _report_bound(channel, response["id"], bound, stop)
     return response
 

@@ -11,3 +11,8 @@ def escape(text: str, keep: str = "") -> str:
 def escape_lines(text: str) -> str:
     """Escape text, but keep its line feeds and tabs."""
     return escape(text, "\n\t")
+
+
+def listing(names: list[str], limit: int = 30) -> str:
+    rest = f", and {len(names) - limit:,} more (see Executor.preview)" if len(names) > limit else ""
+    return ", ".join(names[:limit]) + rest

@@ -131,8 +131,8 @@ class Deployment:
             output, errors = process.communicate(timeout=TIMEOUT)
         finally:
             process.kill()
-        # A slow machine causes notices of waits, and installed packages have their own. Any other line is a fault.
-        notices = "waiting for ", "sending these installed packages"
+        # A slow machine causes notices of waits, and the files that are sent have their own. Any other line is a fault.
+        notices = "waiting for ", "sending these "
         if process.returncode or any(not line.startswith(notices) for line in errors.splitlines()):
             raise AssertionError(f"python {' '.join(args)} exited with {process.returncode}:\n{output}{errors}")
         return output

@@ -5,7 +5,10 @@ import contextlib
 import os
 import re
 import unittest
+import warnings
 from unittest import mock
+
+import shardy
 
 from . import deployment
 
@@ -36,7 +39,7 @@ def upload():
     return API_KEY
 """
 MAIN = """
-import json, os, types, settings, shardy
+import json, os, types, warnings, settings, shardy
 from settings import options
 from shardy._channel import Channel
 
@@ -46,6 +49,7 @@ def record(channel, procedure, request, *args, call=Channel.call, **keywords):
     return call(channel, procedure, request, *args, **keywords)
 
 Channel.call = record
+warnings.simplefilter("ignore", shardy.CredentialWarning)  # test_credentials examines them.
 TOKEN = settings.API_KEY = settings.TABLE["token"] = options.password = os.environ["SERVICE"]
 settings.RATE = settings.TABLE["rate"] = options.rate = 3
 settings.name = "unrelated name"
@@ -104,3 +108,22 @@ class PrivacyTest(unittest.TestCase):
     def test_credential_that_the_code_names_is_sent(self) -> None:
         uses = "settings.upload()", "settings.Model().key", "settings.TABLE['token']", "options.password", "TOKEN"
         self.assertEqual(self.run_calls(*(f"lambda: len({use})" for use in uses)), (["16"] * len(uses), {"key"}))
+
+    def test_nothing_is_uploaded_by_a_preview_or_after_a_refusal(self) -> None:
+        client = deployment.with_runtime().client()
+        settings = {"api_key": "abcd1234", "password": "efgh5678"}
+
+        def measure() -> int:
+            return len(settings["api_key"])
+
+        with mock.patch.object(type(client._channel), "call", autospec=True, side_effect=type(client._channel).call) as call:
+            with shardy.Executor(client, credentials="refuse") as pool:
+                preview = pool.preview(measure)
+                self.assertRaisesRegex(shardy.TransferError, "api_key", pool.submit, measure)
+            with shardy.Executor(client) as pool, warnings.catch_warnings():
+                warnings.simplefilter("error", shardy.CredentialWarning)
+                for _ in range(2):
+                    self.assertRaises(shardy.CredentialWarning, pool.submit, measure)
+        self.assertEqual({one.args[1].partition("/")[0] for one in call.call_args_list}, {"RuntimeService"})
+        self.assertRegex(str(preview), "(?s)source: measure.*'settings'.*withheld: password in.*is sent: api_key in")
+        self.assertNotRegex(str(preview), "abcd1234|efgh5678")

@@ -4,21 +4,16 @@ import collections
 import dataclasses
 import functools
 import importlib
-import subprocess
 import sys
 import unittest
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import Any
 from unittest import mock
 
-from shardy import _calls, _codec, _installed, _job, _notices, _outcomes, _pages, _runtime, _seeds
+from shardy import _codec
 
 from . import deployment
-
-
-def prepare(function: Callable[..., Any]) -> _calls.Function:
-    provided = sys.stdlib_module_names
-    return _calls.Function(_calls.Preparer(provided, _installed.Installed(provided, {})), function)
+from .native import prepare, run_batch
 
 
 def sent_bytes(function: Callable[..., Any], *args: object) -> bytes:
@@ -26,26 +21,6 @@ def sent_bytes(function: Callable[..., Any], *args: object) -> bytes:
     argument = prepared.argument(args, {})
     setup = prepared.setup()
     return _codec.encode((argument, setup.steps, setup.function, setup.code.large_steps))
-
-
-def run_batch(function: Callable[..., Any], items: Iterable[Any]) -> tuple[list[Any], _notices.Notes]:
-    prepared = prepare(function)
-    arguments = [prepared.argument((item,), {}) for item in items]
-    setup = prepared.setup()
-    settings = _runtime.job_settings(setup.code, {}, _seeds.choose_seeds(0), 1 << 24)
-    files = {**_runtime._support_files(), **dict(setup.code.files), _job.CODE_FILE: settings}
-    files.update((f"{_job.CODE_FILE}{at}", step) for at, step in enumerate(setup.code.large_steps))
-    root = deployment.directory()
-    (root / "shardy").mkdir()
-    for name, data in files.items():
-        (root / name).write_bytes(data)
-    chunk = _codec.encode((0, [(setup.steps, b"", setup.function, list(range(len(arguments))), arguments)]))
-    output = subprocess.check_output([sys.executable, "-B", _runtime.MAIN], cwd=root, input=chunk)
-    results, notes, _ = _notices.split_notes(_pages.read_page(output)[0], len(arguments))
-    values, errors = _outcomes.split_output(results, len(arguments))
-    for error in errors.values():
-        raise _outcomes.remote_error(error, "a call", "", setup, ())
-    return [_outcomes.decode_value(value, setup, ()) if type(value) is bytes else value for value in values], notes
 
 
 class StateTest(unittest.TestCase):

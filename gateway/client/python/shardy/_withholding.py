@@ -1,0 +1,124 @@
+"""Withholds the credentials in a call's values.
+
+A credential is sent only if the code that the call reaches names it. That is known only when all values have been
+encoded, because any of them may bring more code. The encoding therefore has a key in the credential's place, and the
+first step of the setup supplies the values of the keys that have turned out to be needed.
+"""
+
+import functools
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from ._codec import Encoder, Hook
+from ._layout import Parts
+from ._modules import is_importable, is_own
+from ._secrets import MAX_NAME, Hint, Secrets, formatted_in, hint_of, is_vocabulary, is_words, text_of
+
+MAX_GROUP = 16  # A larger container is data, even under a name such as "tokens".
+
+_EXAMINED = frozenset({str, bytes, list, tuple, dict})
+
+
+@dataclass(frozen=True)
+class Held:
+    """A value that is sent only if the code has one of the names."""
+
+    value: Any
+    place: str
+    names: tuple[str, ...]
+    is_credential: bool = True  # Otherwise it is only private, and is sent without a warning.
+
+
+class Withholding:
+    """The credentials in the values of one function and its arguments. Unless it is enabled, all of them are sent."""
+
+    def __init__(self, secrets: Secrets, enabled: bool) -> None:
+        self.secrets = secrets
+        self.enabled = enabled
+        self.named: set[str] = set()  # the words of the code that the call certainly reaches
+        self.keys: dict[Held, int] = {}  # They are negative, so that they differ from the indexes of steps.
+        self.sent: set[Held] = set()  # the values that needed no key
+        # These containers have a name such as "api_keys". By its id, each is kept with that name and its readers.
+        self.groups: dict[int, tuple[str, tuple[str, ...], object]] = {}
+
+    def is_needed(self, held: Held) -> bool:
+        return not self.enabled or not self.named.isdisjoint(held.names)
+
+    def examine(self, name: str, value: Any, place: str, outer: str = "", readers: tuple[str, ...] = ()) -> Any:
+        """Return the value, or a Held for it. place describes its container, and readers are methods that may use it."""
+        if text := text_of(value):
+            is_credential = self.secrets.is_credential(name, text, outer)
+            if is_credential or self.secrets.is_variable(name, text):
+                return Held(value, f"{printable(name)} in {place}", (name, outer or name, *readers), is_credential)
+        elif type(value) in (list, tuple, dict) and 0 < len(value) <= MAX_GROUP and hint_of(name) >= Hint.WEAK:
+            if type(value) is tuple:
+                return tuple(self.examine(name, item, place, outer, readers) for item in value)
+            self.groups.setdefault(id(value), (name, readers, value))
+        return value
+
+    def reference(self, held: Held) -> tuple[str, bool, int]:
+        """Return the arguments of the job's placeholder."""
+        return held.place, type(held.value) is bytes, self.keys.setdefault(held, -1 - len(self.keys))
+
+
+def printable(name: str) -> str:
+    """Return a name for a message. The key of a dict may itself be a credential."""
+    is_plain = 0 < len(name) <= MAX_NAME and name.isprintable() and not any(formatted_in(name.encode()))
+    return name if is_plain else "a value"
+
+
+class WithholdingEncoder(Encoder):
+    """Passes the credentials among entries and attributes to the hook as Held. It changes and copies no container."""
+
+    def __init__(self, hook: Hook, known: Mapping[int, int], withholding: Withholding, place: str) -> None:
+        super().__init__(hook, known)
+        self._withholding = withholding
+        self._place = place
+
+    def _members(self, value: Any) -> Iterable[Any]:
+        if self._in_compound:  # Its parts cannot have references.
+            return super()._members(value)
+        group, readers, _ = self._withholding.groups.get(id(value), ("", (), None))
+        if type(value) is dict:
+            return self._entries(value.items(), group, is_vocabulary(value))
+        return [self._examine(group, item, "", readers) for item in value] if group else super()._members(value)
+
+    def _object(self, tag: bytes, value: Any, parts: Parts, depth: int) -> Any:
+        kind: Any = type(value)
+        readers = _library_methods(kind)
+        parts.attributes = {name: self._examine(name, item, "", readers) for name, item in parts.attributes.items()}
+        if issubclass(kind, dict):
+            items = iter(parts.items)
+            parts.items = list(self._entries(zip(items, items, strict=True), "", is_vocabulary(dict.keys(value))))
+        elif issubclass(kind, tuple) and hasattr(value, "_field_defaults") and len(parts.head) == 2:
+            parts.head = kind, tuple(map(self._examine, value._fields, parts.head[1]))
+        elif kind is functools.partial:  # Its keywords are passed on purpose, like those of a call.
+            found = (self._withholding.examine(name, item, self._place) for name, item in value.keywords.items())
+            self._withholding.sent.update(held for held in found if type(held) is Held)
+        return super()._object(tag, value, parts, depth)
+
+    def _entries(self, pairs: Iterable[tuple[Any, Any]], outer: str, has_words: bool) -> Iterator[Any]:
+        for key, item in pairs:
+            yield key
+            if type(item) not in _EXAMINED or (has_words and is_words(key) and is_words(item)):
+                yield item
+            else:
+                yield self._examine(key, item, outer)
+
+    def _examine(self, name: object, value: Any, outer: str = "", readers: tuple[str, ...] = ()) -> Any:
+        if type(name) is not str or name.startswith("__"):  # No code can be expected to name these.
+            return value
+        held = self._withholding.examine(name, value, self._place, outer, readers)
+        if held is value or type(held) is not Held or not self._withholding.is_needed(held):
+            return held
+        self._withholding.sent.add(held)
+        return value
+
+
+@functools.lru_cache(maxsize=256)
+def _library_methods(cls: type) -> tuple[str, ...]:
+    """Return the public methods that a class has from libraries. Their code is not read, and may use any attribute."""
+    modules = {base: str(base.__module__) for base in cls.__mro__}
+    bases = [base for base, name in modules.items() if name != "builtins" and is_importable(name) and not is_own(name)]
+    return tuple(name for base in bases for name, value in vars(base).items() if name[:1] != "_" and callable(value))
