@@ -16,6 +16,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/keepalive"
+
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 // maxMessage is the maximum size in bytes of a message to or from a server.
@@ -73,7 +75,7 @@ func newDialer(cfg *esdb.Configuration, network Network) (*dialer, error) {
 	}
 	t := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: cfg.RootCAs, InsecureSkipVerify: cfg.SkipCertificateVerification}
 	if cfg.UserCertFile != "" {
-		cert, err := tls.LoadX509KeyPair(cfg.UserCertFile, cfg.UserKeyFile)
+		cert, err := written.KeyPair(cfg.UserCertFile, cfg.UserKeyFile)
 		if err != nil {
 			return nil, fmt.Errorf("%w: user certificate: %w", ErrURI, err)
 		}

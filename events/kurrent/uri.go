@@ -1,6 +1,7 @@
 package kurrent
 
 import (
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net/url"
@@ -9,6 +10,8 @@ import (
 	"strings"
 
 	"github.com/EventStore/EventStore-Client-Go/v4/esdb"
+
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 // ErrURI is returned for an invalid connection string. The error text never quotes the string,
@@ -52,7 +55,7 @@ func parseURI(uri string) (*esdb.Configuration, error) {
 	default:
 		return nil, fmt.Errorf("%w: the scheme must be esdb, esdb+discover, kurrentdb or kurrentdb+discover", ErrURI)
 	}
-	rest, err := checkSettings(rest)
+	rest, caFile, err := checkSettings(rest)
 	if err != nil {
 		return nil, err
 	}
@@ -64,36 +67,52 @@ func parseURI(uri string) (*esdb.Configuration, error) {
 		return nil, fmt.Errorf("%w: userCertFile and userKeyFile must be set together", ErrURI)
 	}
 	cfg.Logger = nil
+	if caFile == "" {
+		return cfg, nil
+	}
+	pem, err := written.PEM(caFile)
+	if err != nil {
+		return nil, fmt.Errorf("%w: setting tlsCaFile: %w", ErrURI, err)
+	}
+	cfg.RootCAs = x509.NewCertPool()
+	if !cfg.RootCAs.AppendCertsFromPEM(pem) {
+		return nil, fmt.Errorf("%w: setting tlsCaFile: the file has no certificate in PEM format", ErrURI)
+	}
 	return cfg, nil
 }
 
 // checkSettings validates the settings in the part of a connection string after the scheme, and
-// returns that part without the ignored settings.
-func checkSettings(rest string) (string, error) {
+// returns that part without the ignored settings. It returns tlsCaFile separately, because the client
+// library would read a file of any size.
+func checkSettings(rest string) (_, caFile string, _ error) {
 	if strings.Contains(rest, "#") {
-		return "", fmt.Errorf("%w: it contains an unescaped #", ErrURI)
+		return "", "", fmt.Errorf("%w: it contains an unescaped #", ErrURI)
 	}
 	hosts, query, _ := strings.Cut(rest, "?")
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return "", fmt.Errorf("%w: settings must have the form key=value", ErrURI)
+		return "", "", fmt.Errorf("%w: settings must have the form key=value", ErrURI)
 	}
 	for key, vs := range values {
 		check, ok := settings[strings.ToLower(key)]
 		if !ok || len(vs) != 1 {
-			return "", fmt.Errorf("%w: a setting is unknown or given twice", ErrURI)
+			return "", "", fmt.Errorf("%w: a setting is unknown or given twice", ErrURI)
 		}
 		if err := check(vs[0]); err != nil {
-			return "", fmt.Errorf("%w: setting %s: %w", ErrURI, key, err)
+			return "", "", fmt.Errorf("%w: setting %s: %w", ErrURI, key, err)
+		}
+		if strings.EqualFold(key, "tlsCaFile") {
+			caFile = vs[0]
+			delete(values, key)
 		}
 		if ignoredSettings[strings.ToLower(key)] {
 			delete(values, key)
 		}
 	}
 	if len(values) == 0 {
-		return hosts, nil
+		return hosts, caFile, nil
 	}
-	return hosts + "?" + values.Encode(), nil
+	return hosts + "?" + values.Encode(), caFile, nil
 }
 
 func oneOf(words ...string) func(string) error {

@@ -50,12 +50,16 @@ func Fields(data []byte) (map[string]Field, error) {
 		return nil, describeJSONError(text, err)
 	}
 	fields := map[string]Field{}
+	line := 1
+	counted := int64(0) // the offset up to which lines have been counted
 	for d.PeekKind() != '}' {
 		token, err := d.ReadToken()
 		if err != nil {
 			return nil, describeJSONError(text, err)
 		}
-		name, line := token.String(), 1+bytes.Count(text[:d.InputOffset()], []byte("\n"))
+		name := token.String()
+		line += bytes.Count(text[counted:d.InputOffset()], []byte("\n"))
+		counted = d.InputOffset()
 		value, err := d.ReadValue()
 		if err != nil {
 			return nil, describeJSONError(text, err)

@@ -11,8 +11,6 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
-	"io"
-	"os"
 	"regexp"
 	"strings"
 	"unicode/utf8"
@@ -23,23 +21,6 @@ import (
 
 // ErrText is wrapped by errors for input that is not text or does not have the expected form.
 var ErrText = errors.New("cannot be read")
-
-// ErrTooLarge is wrapped by the error for a file that exceeds its size limit.
-var ErrTooLarge = errors.New("too large")
-
-// File reads a file of at most limit bytes.
-func File(name string, limit int64) ([]byte, error) {
-	f, err := os.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, limit+1))
-	if err == nil && int64(len(data)) > limit {
-		return nil, fmt.Errorf("%s is %w: more than %d bytes", name, ErrTooLarge, limit)
-	}
-	return data, err
-}
 
 // Text converts data to UTF-8 without a byte-order mark. It does not change line endings.
 func Text(data []byte) ([]byte, error) {

@@ -23,6 +23,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/launch"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
@@ -212,7 +213,7 @@ func (d *session) prepare() error {
 	}
 	if _, err := os.Stat(orchestrator.LogDir(d.dir)); err == nil {
 		return fmt.Errorf("%w: --data-dir %s already contains a log; choose a new directory, or inspect this one with: shardy serve --data-dir %s",
-			ErrFlags, d.dir, d.dir)
+			ErrFlags, d.dir, quoting.Shell(d.dir))
 	}
 	logs := filepath.Join(d.dir, "processes")
 	if err := os.MkdirAll(logs, 0o700); err != nil {

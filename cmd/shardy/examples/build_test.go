@@ -29,12 +29,14 @@ var buildArgs = map[string][]string{
 
 // build compiles a source file and returns the module. It skips the test if the compiler is
 // missing.
-func build(t *testing.T, source string, extraArgs []string) []byte {
+func build(t *testing.T, source string, extraArgs []string, env ...string) []byte {
 	t.Helper()
 	soaktest.Need(t, soaktest.Programs("clang-19", "wasm-ld-19"))
 	out := filepath.Join(t.TempDir(), "out.wasm")
 	args := append([]string{extraArgs[0], source, out}, extraArgs[1:]...)
-	if text, err := exec.CommandContext(t.Context(), "./build.sh", args...).CombinedOutput(); err != nil {
+	cmd := exec.CommandContext(t.Context(), "./build.sh", args...)
+	cmd.Env = append(os.Environ(), env...)
+	if text, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, text)
 	}
 	b, err := os.ReadFile(out)
@@ -56,7 +58,7 @@ func TestModulesMatchTheirSourcesAndTheLock(t *testing.T) {
 			if !*rewrite && (err != nil || sha256.Sum256(Module(name)) != want) {
 				t.Errorf("module hash = %x, want %x from the lock (error: %v)", sha256.Sum256(Module(name)), want, err)
 			}
-			b := build(t, "c/"+name+".c", buildArgs[name])
+			b := build(t, "c/"+name+".c", buildArgs[name], "LOCKED_LAYOUT=1")
 			if *rewrite {
 				lines = append(lines, fmt.Sprintf("%x  %s\n", sha256.Sum256(b), name))
 				if err := os.WriteFile("wasm/"+name+".wasm", b, 0o644); err != nil {
@@ -103,5 +105,34 @@ func TestTemplate(t *testing.T) {
 	r, err = box.Run(t.Context(), sandbox.Task{Module: wasm.Name(code), Input: chunk[:5], FuelLimit: 10_000})
 	if err != nil || r.Status != sandbox.Trap {
 		t.Errorf("short chunk: %v, %s", err, r.Status)
+	}
+}
+
+func TestStackOverflowOfAModuleTraps(t *testing.T) {
+	soaktest.SkipShort(t)
+	source := filepath.Join(t.TempDir(), "stack.c")
+	const program = `static volatile char global[200000];
+__attribute__((export_name("shardy_alloc"))) int alloc(int size) { return (int)global + size; }
+__attribute__((export_name("shardy_run"))) long long run(int at, int size) {
+	volatile char local[100000];
+	local[size] = at;
+	return local[size] & global[size];
+}`
+	if err := os.WriteFile(source, []byte(program), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	box := newSandbox(t)
+	for flag, want := range map[string]sandbox.Status{"-O3": sandbox.Trap, "-Wl,-z,stack-size=524288": sandbox.OK} {
+		code, err := wasm.Rewrite(build(t, source, []string{"1048576", flag}), wasm.Options{})
+		if err == nil {
+			err = box.Load(t.Context(), wasm.Name(code), code)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		r, err := box.Run(t.Context(), sandbox.Task{Module: wasm.Name(code), Input: []byte{1}, FuelLimit: 10_000})
+		if err != nil || r.Status != want {
+			t.Errorf("with %s: got %s, %v, want %s", flag, r.Status, err, want)
+		}
 	}
 }

@@ -39,7 +39,10 @@ func Sources() []Source {
 		{
 			Name: "factor", About: "find prime factors: an ordinary program in C", Split: "lines", File: "factor.c",
 			Needs: "clang 19 with wasi-libc (Debian: clang-19 lld-19 wasi-libc libclang-rt-19-dev-wasm32)",
-			Build: []string{"clang-19", "--target=wasm32-wasi", "--sysroot=/usr", "-O2", "-s", "-o", "factor.wasm", "factor.c"},
+			Build: []string{
+				"clang-19", "--target=wasm32-wasi", "--sysroot=/usr", "-O2", "-Wl,--stack-first,-z,stack-size=8388608",
+				"-s", "-o", "factor.wasm", "factor.c",
+			},
 		},
 		{
 			Name: "sudoku", About: "solve sudokus: an ordinary program in Rust", Split: "lines", File: "sudoku.rs",

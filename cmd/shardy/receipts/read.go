@@ -7,13 +7,13 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/gateway/written"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -59,23 +59,20 @@ func Read(dir string, do func(*workerv1.KeptReceipt) bool) (torn int, err error)
 	return torn, nil
 }
 
-// maxFileBytes is the maximum number of bytes read from one file.
+// maxFileBytes is the size above which a file cannot be a segment.
 const maxFileBytes = 1 << 30
 
 // readSegment calls do for the receipts in one file. It skips receipts that are not from the
 // orchestrator with the given hexadecimal key, unless key is empty. It reports whether the file is
 // truncated or corrupt.
 func readSegment(path, key string, do func(*workerv1.KeptReceipt) bool) (torn bool, err error) {
-	f, err := os.Open(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	data, err := written.File(path, maxFileBytes)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
 		return false, nil // the segment was pruned in the meantime
-	}
-	if err != nil {
-		return false, err
-	}
-	defer f.Close()
-	data, err := io.ReadAll(io.LimitReader(f, maxFileBytes))
-	if err != nil {
+	case errors.Is(err, written.ErrTooLarge):
+		return true, nil
+	case err != nil:
 		return false, err
 	}
 	orchestrator, err := hex.DecodeString(key)

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/events/durable"
+	"github.com/shardy-network/orchestrator/gateway/written"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -221,13 +222,16 @@ func (s *Store) rotate(f *segmentWriter, more int64) error {
 // resume reopens a segment left by an earlier run, if it ends with a complete entry and is no
 // larger than capacity.
 func (f *segmentWriter) resume(path string, capacity int64) (bool, error) {
-	data, err := os.ReadFile(path)
+	data, err := written.File(path, capacity)
+	if errors.Is(err, written.ErrTooLarge) {
+		return false, nil // a full segment is left unchanged
+	}
 	if err != nil {
 		return false, err
 	}
 	end, err := entries(data, func(*workerv1.KeptReceipt) bool { return true })
-	if err != nil || int64(end) > capacity {
-		return false, nil // a torn or full segment is left unchanged
+	if err != nil {
+		return false, nil // a torn segment is left unchanged
 	}
 	file, err := os.OpenFile(path, os.O_APPEND|os.O_WRONLY, 0o600)
 	if err != nil {

@@ -17,6 +17,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 // Path is the URL path below which the archives are served.
@@ -81,7 +83,7 @@ func readFile(name string) ([]byte, error) {
 	if !info.Mode().IsRegular() || info.Size() > maxFileBytes {
 		return nil, fmt.Errorf("%s: want a regular file of at most %d MiB", name, maxFileBytes>>20)
 	}
-	return os.ReadFile(name)
+	return written.File(name, maxFileBytes)
 }
 
 // parseChecksums returns the worker archives in the output of sha256sum.

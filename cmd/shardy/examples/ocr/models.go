@@ -8,6 +8,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 // The npm package that contains the networks.
@@ -46,7 +48,7 @@ func Verify(dir string) (assets string, err error) {
 	}
 	for line := range strings.Lines(lock) {
 		want, name, _ := strings.Cut(strings.TrimSpace(line), "  ")
-		data, err := os.ReadFile(filepath.Join(assets, name))
+		data, err := written.File(filepath.Join(assets, name), 2*Size)
 		if err != nil {
 			return "", err
 		}

@@ -35,7 +35,7 @@ func (p progress) save(dir string) error {
 // readProgress returns the state of the unfinished restore in a data directory, or the zero value.
 func readProgress(dir string) (p progress, _ error) {
 	name := filepath.Join(dir, deployment.RestoreFile)
-	data, err := os.ReadFile(name)
+	data, err := written.File(name, deployment.MaxFileBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, nil
 	}

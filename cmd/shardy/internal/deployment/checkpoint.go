@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/events/durable"
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 // CheckpointFile names the copy of the latest published checkpoint, both in a data directory and in
@@ -28,7 +29,7 @@ func (s Stores) Published(ctx context.Context) (all [][]byte, _ error) {
 		return nil, nil
 	}
 	name := filepath.Join(s.Dir, CheckpointFile)
-	signed, err := os.ReadFile(name)
+	signed, err := written.File(name, MaxFileBytes)
 	switch {
 	case err == nil:
 		if _, err := parseCheckpoint(signed); err != nil {

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"iter"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -18,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/durable"
 	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 // formatFile holds the format of a data directory.
@@ -55,7 +55,7 @@ func RefuseNewerDir(dir string) error {
 		return nil
 	}
 	name := filepath.Join(dir, formatFile)
-	data, err := os.ReadFile(name)
+	data, err := written.File(name, MaxFileBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -78,7 +78,7 @@ func RecordFormat(dir string) error {
 	own := format{Rules: actors.Rules, Facts: slices.Sorted(slices.Values(events.Types()))}
 	data, _ := json.Marshal(own) // cannot fail
 	// A restart must not need free space.
-	if old, err := os.ReadFile(name); err == nil && bytes.Equal(old, data) {
+	if old, err := written.File(name, MaxFileBytes); err == nil && bytes.Equal(old, data) {
 		return nil
 	}
 	return durable.Replace(name, data)

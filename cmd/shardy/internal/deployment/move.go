@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/durable"
 	"github.com/shardy-network/orchestrator/events/x/logread"
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 // MoveState is the type of an event in events.MoveStream. The last one says whether an orchestrator may
@@ -169,7 +170,7 @@ func FollowMove(dir string, m Move) error {
 		return nil
 	}
 	name := filepath.Join(dir, moveFile)
-	if seen, err := os.ReadFile(name); string(seen) == m.ID || err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if seen, err := written.File(name, MaxFileBytes); string(seen) == m.ID || err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
 	indexes := []string{OpenWorkFile, UsageFile, ContributionsFile, HoldingsDir, retentionFile}

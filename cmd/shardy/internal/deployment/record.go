@@ -7,14 +7,17 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/durable"
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
+
+// MaxFileBytes limits the size of the files that describe a data directory.
+const MaxFileBytes = 1 << 20
 
 // ID is the identity of a deployment.
 type ID [16]byte
@@ -84,7 +87,7 @@ func readDir(dir string) (record, error) {
 		return record{}, nil
 	}
 	name := filepath.Join(dir, dirRecordFile)
-	data, err := os.ReadFile(name)
+	data, err := written.File(name, MaxFileBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return record{}, nil
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/actors/rooms"
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -176,8 +177,8 @@ func (s Stores) checkKey(ctx context.Context, key ed25519.PrivateKey, lost bool)
 		return nil
 	}
 	return fmt.Errorf("%w: the log has lost events, and %s lacks the deployment's key, which must sign the record of that. Copy the deployment's "+
-		"*.key files there first. Only if they are lost, create a key with `shardy genesis key --data-dir %[2]s` and remove %s from the blob store",
-		ErrMismatch, s.Dir, CheckpointFile)
+		"*.key files there first. Only if they are lost, create a key with `shardy genesis key --data-dir %s` and remove %s from the blob store",
+		ErrMismatch, s.Dir, quoting.Shell(s.Dir), CheckpointFile)
 }
 
 // lacks reports whether the log does not begin with the events of a checkpoint.

@@ -3,12 +3,16 @@
 package mapped
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"runtime/debug"
+	"syscall"
+
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 // MinBytes is the size from which a file is mapped. A smaller one is read.
@@ -31,16 +35,43 @@ func (s *Files) Open(path string) ([]byte, error) {
 	}
 	info, err := f.Stat()
 	if err == nil && info.Size() >= MinBytes {
-		// Some file systems cannot map files.
-		if data, err := mapFile(f, int(info.Size())); err == nil {
+		data, err := mapFile(f, int(info.Size()))
+		if err == nil {
 			s.open = append(s.open, mapping{file: f, info: info, data: data})
 			return data, nil
 		}
+		// Some file systems cannot map files, so the file is read instead. Without address space, that would crash.
+		if errors.Is(err, syscall.ENOMEM) {
+			return nil, errors.Join(fmt.Errorf("%s has %d bytes: %w", path, info.Size(), err), f.Close())
+		}
 	}
+	defer f.Close()
+	if err != nil {
+		return nil, err
+	}
+	return written.Read(f, path, info.Size())
+}
+
+// Spool is like [Files.Open] for a stream of at most limit bytes. It copies a large one to a temporary file, so that a
+// stream which exceeds the limit does not fill the memory first.
+func (s *Files) Spool(r io.Reader, name string, limit int64) ([]byte, error) {
+	head, err := io.ReadAll(io.LimitReader(r, min(MinBytes, limit)))
+	if err != nil || int64(len(head)) < min(MinBytes, limit) {
+		return head, err
+	}
+	f, err := os.CreateTemp("", "shardy-input-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.Remove(f.Name()) // A mapping outlasts the file's name.
+	size, err := io.Copy(f, io.LimitReader(io.MultiReader(bytes.NewReader(head), r), limit+1))
 	if err := errors.Join(err, f.Close()); err != nil {
 		return nil, err
 	}
-	return os.ReadFile(path)
+	if size > limit {
+		return nil, fmt.Errorf("%s is %w: more than %d bytes", name, written.ErrTooLarge, limit)
+	}
+	return s.Open(f.Name())
 }
 
 // Use calls read, which may read the files in the calling goroutine, and then releases the memory that

@@ -13,8 +13,12 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/gateway/written"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
+
+// maxManifestBytes limits the size of a manifest.
+const maxManifestBytes = 1 << 20
 
 // ManifestFile is the name of the file that describes a runtime's directory.
 const ManifestFile = "runtime.json"
@@ -78,7 +82,7 @@ type Built struct {
 
 func readManifest(dir string) (manifest, error) {
 	file := filepath.Join(dir, ManifestFile)
-	text, err := os.ReadFile(file)
+	text, err := written.File(file, maxManifestBytes)
 	if errors.Is(err, fs.ErrNotExist) {
 		return manifest{}, fmt.Errorf("%s: %w", dir, ErrNotBuilt)
 	} else if err != nil {
@@ -131,5 +135,5 @@ func readFile(dir, name string, limit int64) ([]byte, error) {
 	if info, err := os.Stat(file); err == nil && (!info.Mode().IsRegular() || info.Size() > limit) {
 		return nil, fmt.Errorf("%s is not a regular file of at most %d bytes", file, limit)
 	}
-	return os.ReadFile(file)
+	return written.File(file, limit)
 }

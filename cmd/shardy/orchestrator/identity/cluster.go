@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/events/durable"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
@@ -97,7 +98,7 @@ func NewCluster(dataDir string) (*Cluster, error) {
 
 func readKey(dir, file string) (key [32]byte, err error) {
 	name := filepath.Join(dir, file)
-	kept, err := os.ReadFile(name)
+	kept, err := written.File(name, maxKeyBytes)
 	if err == nil && len(kept) != len(key) {
 		err = fmt.Errorf("%w: %s has %d bytes, want %d", ErrKeyFile, name, len(kept), len(key))
 	}
@@ -164,7 +165,7 @@ func ReadCluster(file string) (*Cluster, error) {
 		return nil, err
 	}
 	if runtime.GOOS != "windows" && info.Mode().Perm()&0o007 != 0 {
-		return nil, fmt.Errorf("%w: chmod 600 %s", ErrClusterOpen, file)
+		return nil, fmt.Errorf("%w: chmod 600 %s", ErrClusterOpen, quoting.Shell(file))
 	}
 	data, err := written.File(file, maxClusterBytes)
 	if errors.Is(err, written.ErrTooLarge) {

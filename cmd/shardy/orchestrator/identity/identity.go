@@ -11,11 +11,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/shardy-network/orchestrator/events/durable"
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
+
+// maxKeyBytes limits the size of a key file.
+const maxKeyBytes = 4 << 10
 
 // ErrKeyFile reports a malformed key file.
 var ErrKeyFile = errors.New("malformed key file")
@@ -43,7 +46,7 @@ func Secret(dir, file string) ([]byte, error) {
 		return key, nil
 	}
 	name := filepath.Join(dir, file)
-	kept, err := os.ReadFile(name)
+	kept, err := written.File(name, maxKeyBytes)
 	switch {
 	case err == nil && len(kept) == len(key):
 		return kept, nil

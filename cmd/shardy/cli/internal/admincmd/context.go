@@ -2,7 +2,6 @@ package admincmd
 
 import (
 	"context"
-	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -52,7 +51,7 @@ func contextAdd(a *core.App) *cobra.Command {
 			s.Address = strings.Join(all, ",")
 			s.Token = a.Flags.Token
 			if stdin {
-				data, err := io.ReadAll(io.LimitReader(a.In, 4096))
+				data, err := a.ReadInput("-", core.MaxKeyFile)
 				if err != nil {
 					return err
 				}

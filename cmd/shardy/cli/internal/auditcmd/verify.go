@@ -67,7 +67,7 @@ func (f *treeFlags) publicKey() (ed25519.PublicKey, error) {
 	if f.log.Dir == "" {
 		return nil, nil
 	}
-	seed, err := os.ReadFile(filepath.Join(f.log.Dir, "server.key"))
+	seed, err := written.File(filepath.Join(f.log.Dir, "server.key"), core.MaxKeyFile)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	}

@@ -3,6 +3,8 @@ package core
 import (
 	"errors"
 	"fmt"
+	"io"
+	"os"
 	"strconv"
 	"strings"
 	"time"
@@ -85,4 +87,35 @@ func (a *App) ReadBinary(name string, limit int64) ([]byte, error) {
 		return nil, Exitf(ExitRefused, "%s: %w", name, err)
 	}
 	return data, nil
+}
+
+// ReadInput reads the named file, or stdin for "-". It returns a usage error if there are more than
+// limit bytes.
+func (a *App) ReadInput(name string, limit int64) ([]byte, error) {
+	return a.ReadInputWith(written.Read, name, limit)
+}
+
+// A BoundedReader is a function with the contract of [written.Read].
+type BoundedReader func(r io.Reader, name string, limit int64) ([]byte, error)
+
+// ReadInputWith is like [App.ReadInput], but lets read decide where the content is kept.
+func (a *App) ReadInputWith(read BoundedReader, name string, limit int64) ([]byte, error) {
+	if err := a.DeclareInput(name); err != nil {
+		return nil, err
+	}
+	var r io.Reader = a.In
+	if name != "-" {
+		f, err := os.Open(name)
+		if err != nil {
+			return nil, err
+		}
+		defer f.Close()
+		r = f
+	}
+	defer a.Waiting(fmt.Sprintf("the end of the input %q", name))()
+	data, err := read(r, name, limit)
+	if errors.Is(err, written.ErrTooLarge) {
+		return nil, Usagef("%s exceeds the size limit of %s", name, FormatBytes(uint64(limit)))
+	}
+	return data, err
 }

@@ -5,7 +5,6 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
-	"io"
 	"os"
 	"strings"
 	"text/tabwriter"
@@ -201,27 +200,4 @@ func (a *App) Confirm(format string, args ...any) error {
 		return Exitf(ExitFailed, "not confirmed")
 	}
 	return nil
-}
-
-// ReadInput reads the named file, or stdin for "-". It returns a usage error if there are more than
-// limit bytes.
-func (a *App) ReadInput(name string, limit int64) ([]byte, error) {
-	if err := a.DeclareInput(name); err != nil {
-		return nil, err
-	}
-	var r io.Reader = a.In
-	if name != "-" {
-		f, err := os.Open(name)
-		if err != nil {
-			return nil, err
-		}
-		defer f.Close()
-		r = f
-	}
-	defer a.Waiting(fmt.Sprintf("the end of the input %q", name))()
-	data, err := io.ReadAll(io.LimitReader(r, limit+1))
-	if err == nil && int64(len(data)) > limit {
-		err = Usagef("%s exceeds the size limit of %s", name, FormatBytes(uint64(limit)))
-	}
-	return data, err
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/infercmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
@@ -151,7 +152,7 @@ func (p *scan) text() string {
 }
 
 func (p *scan) result() pageResult {
-	out := pageResult{Page: p.name, Lines: []lineResult{}}
+	out := pageResult{Page: quoting.UTF8(p.name), Lines: []lineResult{}}
 	for _, row := range ocr.Rows(p.lines) {
 		for _, l := range row {
 			one := lineResult{Text: l.Text, Score: l.Score}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples/ocr"
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 // ocrModels returns the directory that holds the OCR networks: the given one, the cached one, or a
@@ -112,7 +113,7 @@ func unpackModels(file, to string) error {
 		if !slices.Contains(wanted, name) || head.Typeflag != tar.TypeReg {
 			continue
 		}
-		data, err := io.ReadAll(io.LimitReader(r, 2*ocr.Size))
+		data, err := written.Read(r, name, 2*ocr.Size)
 		if err != nil {
 			return err
 		}

@@ -78,11 +78,11 @@ func OpenNetwork(a *core.App, file string, o NetworkOptions) (*Network, error) {
 	return n, nil
 }
 
-// readModel returns the contents of a model file, which it adds to files if it is a regular one.
+// readModel returns the contents of a model file, which it adds to files.
 func readModel(a *core.App, files *mapped.Files, file string) ([]byte, error) {
 	info, err := os.Stat(file)
 	if file == "-" || err != nil || !info.Mode().IsRegular() {
-		return a.ReadInput(file, onnx.MaxBytes)
+		return a.ReadInputWith(files.Spool, file, onnx.MaxBytes)
 	}
 	if info.Size() > onnx.MaxBytes {
 		return nil, core.Usagef("%s exceeds the size limit of %s", file, core.FormatBytes(onnx.MaxBytes))

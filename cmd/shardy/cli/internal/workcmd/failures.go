@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -117,7 +118,7 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 		}
 		a.Logf("to download a failed chunk: %s", CommandLine(a, "dlq payload %s -o chunk.bin", repeating.Job))
 		if r.module != "" && repeating.Stage == 0 && repeating.Status != eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL {
-			a.Logf("to run it on this machine: shardy wasm run %s --input chunk.bin", shellWord(r.module))
+			a.Logf("to run it on this machine: shardy wasm run %s --input chunk.bin", quoting.Shell(r.module))
 		}
 	}
 	limit := r.higherLimit(ctx, repeating)
@@ -127,7 +128,7 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 	resumable := p.Resumable && r.output != nil
 	switch {
 	case resumable && (repeating == nil || limit != ""):
-		a.Logf("to compute the rest: %s", CommandLine(a, "pipeline resume %s%s%s", p.Id, limit, r.output.arguments()))
+		a.Logf("to compute the rest: %s", CommandLine(a, "pipeline resume %s%s%s", p.Id, shellText(limit), r.output.arguments()))
 	case limit != "":
 		a.Logf("add%s and run %s", limit, r.again)
 	case repeating != nil:

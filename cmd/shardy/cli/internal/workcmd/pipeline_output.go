@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/client"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -27,8 +28,8 @@ func (f *outputFlags) addFlags(c *cobra.Command, defaultTo, usage string) {
 func (f outputFlags) toDir() bool { return f.files || f.archives }
 
 // arguments returns the flags as they would be typed, with a leading space.
-func (f outputFlags) arguments() string {
-	text := " -o " + shellWord(f.to)
+func (f outputFlags) arguments() shellText {
+	text := " -o " + quoting.Shell(f.to)
 	switch {
 	case f.toDir() && (f.to == "" || f.to == "-"):
 		text = " -o DIRECTORY"
@@ -43,7 +44,7 @@ func (f outputFlags) arguments() string {
 			text += flag.name
 		}
 	}
-	return text
+	return shellText(text)
 }
 
 // check reports an output that cannot be written, before any work is done.

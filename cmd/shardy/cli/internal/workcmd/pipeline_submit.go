@@ -48,8 +48,8 @@ func pipelineSubmit(a *core.App) *cobra.Command {
 				return err
 			}
 			return core.ExplainRepeat(run(ctx, a, file, module, f), func(id string) string {
-				return fmt.Sprintf("to repeat it safely, run `shardy run %s --detach --request-id %s%s`",
-					args[0], id, options.overrideArguments())
+				return fmt.Sprintf("to repeat it safely, run `%s`", CommandLine(a, "run %s --detach --request-id %s%s",
+					args[0], id, shellText(options.overrideArguments())))
 			})
 		}),
 	}

@@ -4,17 +4,22 @@ import (
 	"bytes"
 	"fmt"
 	"path/filepath"
-	"regexp"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 )
 
+// stackFlags give a program the 8 MiB of stack that it has on Linux, below its globals, so that an overflow traps. By
+// default, the linker puts 64 KiB above the globals, which an overflow overwrites silently. rustc puts the stack first
+// by itself, and Go checks its stacks.
+const stackFlags = "-Wl,--stack-first,-z,stack-size=8388608"
+
 // The commands that compile a source file, the second argument, to a program, the first.
 const (
-	buildC    = "clang-19 --target=wasm32-wasi --sysroot=/usr -O2 -o %s %s"
-	buildCPP  = "clang++-19 --target=wasm32-wasi --sysroot=/usr -O2 -fno-exceptions -o %s %s"
+	buildC    = "clang-19 --target=wasm32-wasi --sysroot=/usr -O2 " + stackFlags + " -o %s %s"
+	buildCPP  = "clang++-19 --target=wasm32-wasi --sysroot=/usr -O2 -fno-exceptions " + stackFlags + " -o %s %s"
 	buildGo   = "GOOS=wasip1 GOARCH=wasm go build -o %s %s"
 	buildRust = "rustc --target wasm32-wasip1 -O -o %s %s"
 )
@@ -65,17 +70,17 @@ func refuseUncompiled(file string, content []byte) error {
 			file, format, rebuildAdvice(stem, content))
 	}
 	if l, ok := languages[strings.ToLower(extension)]; ok {
-		out := shellWord(stem + ".wasm")
+		out := quoting.Shell(stem + ".wasm")
 		return core.Exitf(core.ExitRefused, "%s is %s source code: build it with `%s`, and pass %s instead",
-			file, l.name, fmt.Sprintf(l.build, out, shellWord(file)), out)
+			file, l.name, fmt.Sprintf(l.build, out, quoting.Shell(file)), out)
 	}
 	if pythonjob.IsScript(file, content) {
-		return core.Exitf(core.ExitRefused, "%s is a Python script, which needs a deployment's runtime: use `shardy run %s`", file, shellWord(file))
+		return core.Exitf(core.ExitRefused, "%s is a Python script, which needs a deployment's runtime: use `shardy run %s`", file, quoting.Shell(file))
 	}
 	if bytes.HasPrefix(content, []byte("#!")) || scriptExtensions[extension] {
 		name := filepath.Base(file)
 		return core.Exitf(core.ExitRefused, "%s is a script, but a job must be WebAssembly: pass a build of its interpreter for WASI preview 1 "+
-			"instead, as in `INTERPRETER.wasm --data %s --arg %s`", file, shellWord(name+"="+file), shellWord("/data/"+name))
+			"instead, as in `INTERPRETER.wasm --data %s --arg %s`", file, quoting.Shell(name+"="+file), quoting.Shell("/data/"+name))
 	}
 	return nil
 }
@@ -84,24 +89,14 @@ func refuseUncompiled(file string, content []byte) error {
 // by strings that compilers leave in it.
 func rebuildAdvice(stem string, executable []byte) string {
 	has := func(text string) bool { return bytes.Contains(executable, []byte(text)) }
-	out := shellWord(stem + ".wasm")
+	out := quoting.Shell(stem + ".wasm")
 	switch {
 	case has("\xff Go buildinf:"):
 		return fmt.Sprintf("with `"+buildGo+"`", out, ".")
 	case has("rust_begin_unwind"), has("RUST_BACKTRACE"):
-		return fmt.Sprintf("with `"+buildRust+"` or `cargo build --release --target wasm32-wasip1`", out, shellWord(stem+".rs"))
+		return fmt.Sprintf("with `"+buildRust+"` or `cargo build --release --target wasm32-wasip1`", out, quoting.Shell(stem+".rs"))
 	case has("libstdc++"), has("libc++"):
-		return fmt.Sprintf("with `"+buildCPP+"`", out, shellWord(stem+".cpp"))
+		return fmt.Sprintf("with `"+buildCPP+"`", out, quoting.Shell(stem+".cpp"))
 	}
-	return fmt.Sprintf("for WASI preview 1; for C, the command is `"+buildC+"`", out, shellWord(stem+".c"))
-}
-
-var plainWord = regexp.MustCompile(`^[\w./=+,:@-]+$`)
-
-// shellWord quotes text for a POSIX shell, if it needs that.
-func shellWord(text string) string {
-	if plainWord.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+	return fmt.Sprintf("for WASI preview 1; for C, the command is `"+buildC+"`", out, quoting.Shell(stem+".c"))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 )
 
@@ -65,7 +66,8 @@ func (f *RunFlags) checkInputIsFile(a *core.App, file string, typed []string) er
 		args = append(args, "--output", output)
 	}
 	for i, arg := range args {
-		args[i] = shellWord(arg)
+		args[i] = quoting.Shell(arg)
 	}
-	return core.Usagef("%s is a directory; to process each of its files: %s", f.Input, CommandLine(a, "run %s", strings.Join(args, " ")))
+	return core.Usagef("%s is a directory; to process each of its files: %s", f.Input,
+		CommandLine(a, "run %s", shellText(strings.Join(args, " "))))
 }

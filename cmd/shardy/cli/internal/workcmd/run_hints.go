@@ -3,33 +3,19 @@ package workcmd
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/shardy-network/orchestrator/cmd/internal/redact"
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
-
-// CommandLine returns a shardy command line to suggest to the user. It repeats the --context and
-// --address of this invocation, so that the command reaches the same orchestrator.
-func CommandLine(a *core.App, format string, args ...any) string {
-	line := "shardy "
-	if a.Flags.Context != "" {
-		line += "--context " + a.Flags.Context + " "
-	}
-	if a.Flags.Address != "" {
-		line += "--address " + redact.Passwords(a.Flags.Address) + " "
-	}
-	return line + fmt.Sprintf(format, args...)
-}
 
 // hintDelay is how long work may make no progress before the command explains why.
 const hintDelay = 2 * time.Second
@@ -129,7 +115,7 @@ func workerHint(ctx context.Context, a *core.App, api *core.Client) string {
 	if err != nil {
 		return "to start one, run: shardy worker"
 	}
-	return "to start one, run: shardy worker --server " + r.Address.Value
+	return "to start one, run: shardy worker --server " + quoting.Shell(r.Address.Value)
 }
 
 // startExplainingWaits runs explainWaits in the background until stop is called. It does nothing

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/runtimedir"
@@ -74,7 +75,7 @@ func readRuntime(args []string) (_ *runtimedir.Built, err error) {
 	built, err := runtimedir.Read(dir)
 	if errors.Is(err, runtimedir.ErrNotBuilt) {
 		return nil, core.Exitf(core.ExitNotFound, "%w: in Shardy's repository, run `cmd/python-runtime/build.sh %s`",
-			err, shellWord(dir))
+			err, quoting.Shell(dir))
 	}
 	return built, err
 }

@@ -12,8 +12,12 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/cachedir"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/written"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
+
+// maxSizingBytes limits the size of a file that holds a [Sizing].
+const maxSizingBytes = 4 << 10
 
 const (
 	// maxHalvings limits how far short stays reduce a chunk. It also limits what workers achieve by leaving on purpose.
@@ -94,7 +98,7 @@ func sizingFile(dir string, work [][]byte) string {
 
 // readSizing reports false if the file is missing or damaged.
 func readSizing(name string) (s Sizing, ok bool) {
-	data, err := os.ReadFile(name)
+	data, err := written.File(name, maxSizingBytes)
 	if err != nil || json.Unmarshal(data, &s) != nil {
 		return s, false
 	}

@@ -8,6 +8,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/events/manifest"
 )
 
@@ -32,21 +33,7 @@ func (p *Chunks) origin(i int) string {
 
 // escapeOrigin writes each byte of a control character or of invalid UTF-8 as \xNN. Other text stays as it
 // is, because the origin of a file serves as its name.
-func escapeOrigin(text string) string {
-	var b strings.Builder
-	for text != "" {
-		r, n := utf8.DecodeRuneInString(text)
-		if unicode.IsControl(r) || r == utf8.RuneError && n == 1 {
-			for _, c := range []byte(text[:n]) {
-				fmt.Fprintf(&b, `\x%02x`, c)
-			}
-		} else {
-			b.WriteString(text[:n])
-		}
-		text = text[n:]
-	}
-	return b.String()
-}
+func escapeOrigin(text string) string { return quoting.Escape(text, unicode.IsControl) }
 
 // isAlteredOrigin reports whether an origin may have been escaped or shortened.
 func isAlteredOrigin(origin string) bool {
