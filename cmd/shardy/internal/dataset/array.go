@@ -174,6 +174,9 @@ func (s *arraySource) samples(r *Reader) (*Samples, error) {
 		case i > 0 && n != count:
 			return nil, inputErrorf("%s has %d samples, but the previous input has %d", a.name, n, count)
 		}
+		if err := a.makeRowMajor(s.in); err != nil {
+			return nil, err
+		}
 		if err := in.checkValues(); err != nil {
 			return nil, err
 		}

@@ -1,20 +1,29 @@
 package dataset
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
-	"os"
+	"errors"
 	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
+
+// maxNamesBytes limits the size of a file of names.
+const maxNamesBytes = 64 << 20
 
 // ReadNames returns the lines of a text file, without a byte order mark or line endings.
 func ReadNames(file string) ([]string, error) {
-	data, err := os.ReadFile(file)
+	data, err := written.File(file, maxNamesBytes)
+	if errors.Is(err, written.ErrTooLarge) || bytes.Count(data, []byte("\n")) > maxSampleValues {
+		return nil, inputErrorf("%s is too large for a list of names: the limits are %d MiB and %d lines",
+			file, maxNamesBytes>>20, maxSampleValues)
+	}
 	text := strings.ReplaceAll(strings.TrimPrefix(string(data), "\ufeff"), "\r\n", "\n")
 	return strings.Split(strings.TrimSuffix(text, "\n"), "\n"), err
 }

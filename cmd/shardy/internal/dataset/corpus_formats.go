@@ -80,7 +80,10 @@ func (c *Corpus) openDocuments(o TableOptions) {
 // decodeDocument replaces the text of r, which is a JSON object, with the named fields.
 func (c *Corpus) decodeDocument(r *textRecord, names []string) error {
 	var fields map[string]json.RawMessage
-	if json.Unmarshal([]byte(r.texts[0]), &fields) != nil {
+	if err := json.Unmarshal([]byte(r.texts[0]), &fields); err != nil {
+		if strings.Contains(err.Error(), "exceeded max depth") { // Package json has no type for this error.
+			return fmt.Errorf("line %d is nested too deeply: remove the fields with more than 10,000 levels", r.line)
+		}
 		return fmt.Errorf("line %d is not a JSON object: put one object on each line", r.line)
 	}
 	missing := func(kind, name, flag string) error {

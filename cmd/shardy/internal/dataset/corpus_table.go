@@ -17,7 +17,7 @@ func (c *Corpus) openTable(tabs bool, o TableOptions) error {
 	if err != nil && !errors.Is(err, errMixedEncodings) { // Scan finds the invalid rows, and may skip them.
 		return err
 	}
-	t := &tableSource{in: in, options: o, texts: true}
+	t := &tableSource{in: in, options: o, dialect: dialect{texts: true}}
 	if note != "" {
 		t.notes = []string{note}
 	}
@@ -55,7 +55,7 @@ func (t *tableSource) sampleTexts(tabs bool) error {
 		return err
 	}
 	var start position
-	t.delimiter, start = detectDelimiter(t.in, head)
+	t.delimiter, start = t.detectDelimiter(t.in, head)
 	if tabs {
 		t.delimiter = '\t'
 	} else if t.delimiter == blanks {

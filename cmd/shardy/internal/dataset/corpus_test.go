@@ -77,6 +77,7 @@ var corpusCases = []struct {
 	{"a.jsonl", `{"n":9007199254740993,"text":"a\nb"}` + "\n\n" + `{"n":"7","text":""}`, TableOptions{IDColumn: "n"}, `"9007199254740993" (line 1): "a\nb"; sample "7" (line 3): ""`},
 	{"a.jsonl", `{"body":"a","text":null}`, TableOptions{}, `line 1 has no string in a field "text"`},
 	{"a.json", `["a"]`, TableOptions{}, "line 1 is not a JSON object"},
+	{"a.json", `{"a":` + strings.Repeat("[", 10_001) + strings.Repeat("]", 10_001) + "}", TableOptions{}, "too deeply"},
 }
 
 func TestCorpus(t *testing.T) {

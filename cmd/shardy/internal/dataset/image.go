@@ -62,7 +62,7 @@ func (r *Reader) ReadImages(paths, names []string) (*Samples, error) {
 			s.Notes = append(s.Notes, fmt.Sprintf("images with 16 bits, such as %s, are rounded to 8 bits because the network's input is %s", t.files[i].name, t.port.Type))
 		}
 	}
-	return s, nil
+	return s, s.checkNames()
 }
 
 // An imageList has the files of a run that are not known to be broken.

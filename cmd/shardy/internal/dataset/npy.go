@@ -78,7 +78,9 @@ type array struct {
 	name  string
 	order binary.ByteOrder
 	dims  []int
-	data  io.ReaderAt // the elements in row-major order
+	data  io.ReaderAt
+	// columnMajor is set while the elements are not in row-major order; see [array.makeRowMajor].
+	columnMajor bool
 }
 
 func openArray(name string, src io.ReaderAt, size int64) (*array, error) {
@@ -93,17 +95,7 @@ func openArray(name string, src io.ReaderAt, size int64) (*array, error) {
 	if size-offset != int64(elementCount(a.dims))*int64(a.width) {
 		return nil, inputErrorf("%s: an array of shape %s does not match the %d bytes of data: the file is truncated or corrupt", name, FormatDims(a.dims), size-offset)
 	}
-	if arrayFortranOrder.MatchString(head) && len(a.dims) > 1 {
-		// A row is scattered over the whole file, so the array is read into memory.
-		if size > maxBufferedBytes {
-			return nil, inputErrorf("%s: an array of this size must be saved in row-major order: use numpy.ascontiguousarray", name)
-		}
-		data, err := a.read(0, elementCount(a.dims))
-		if err != nil {
-			return nil, err
-		}
-		a.data = bytes.NewReader(toRowMajor(a.dims, a.width, data))
-	}
+	a.columnMajor = arrayFortranOrder.MatchString(head) && len(a.dims) > 1
 	return a, nil
 }
 
@@ -231,25 +223,4 @@ func (a *array) text(b []byte) string {
 		b = []byte(string(runes))
 	}
 	return string(bytes.TrimRight(b, "\x00"))
-}
-
-// toRowMajor converts an array with elements of the given width from column-major to row-major order.
-func toRowMajor(dims []int, width int, from []byte) []byte {
-	to := make([]byte, 0, len(from))
-	index := make([]int, len(dims))
-	for len(to) < len(from) {
-		at, step := 0, width
-		for a, d := range dims {
-			at += index[a] * step
-			step *= d
-		}
-		to = append(to, from[at:at+width]...)
-		for a := len(dims) - 1; a >= 0; a-- {
-			if index[a]++; index[a] < dims[a] {
-				break
-			}
-			index[a] = 0
-		}
-	}
-	return to
 }

@@ -223,7 +223,7 @@ func (z *npzSink) eachName(f func(name string) error) error {
 		if _, skipped := slices.BinarySearch(z.skipped, i); skipped {
 			continue
 		}
-		name, err := z.samples.resultName(i)
+		name, err := z.samples.unicodeName(i)
 		if err == nil {
 			err = f(name)
 		}

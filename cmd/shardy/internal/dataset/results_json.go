@@ -26,7 +26,7 @@ func (j *jsonSink) write(i int, outputs []Tensor) error {
 	if err != nil {
 		return err
 	}
-	if fields["sample"], err = j.samples.resultName(i); err != nil {
+	if fields["sample"], err = j.samples.unicodeName(i); err != nil {
 		return err
 	}
 	return j.out.Encode(fields)

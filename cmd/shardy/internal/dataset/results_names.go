@@ -4,6 +4,8 @@ import (
 	"path/filepath"
 	"strings"
 	"unicode"
+
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 )
 
 // maxFileNameBytes leaves space for the suffix of a temporary file within the usual limit of 255.
@@ -13,7 +15,7 @@ const maxFileNameBytes = 200
 // extension, unless only that distinguishes it from another. An id that is not a plain file name is refused.
 func (s *Samples) FileNames(extension string) ([]string, error) {
 	// Some file systems ignore case and Unicode normalisation.
-	key := func(name string) string { return strings.ToLower(canonicalString(name)) }
+	key := func(name string) string { return strings.ToLower(canonicalString(quoting.UTF8(name))) }
 	stem := func(name string) string { return strings.TrimSuffix(name, filepath.Ext(name)) }
 	stems := map[string]int{}
 	for _, name := range s.names {

@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"sort"
 	"strconv"
+	"unicode/utf8"
+
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 )
 
 // Samples is the input of a network. The data is read on demand, chunk by chunk, so that little of
@@ -50,6 +53,38 @@ func (s *Samples) resultName(i int) (string, error) {
 		return s.names[i], nil
 	}
 	return strconv.Itoa(s.inputIndex(i) + 1), nil
+}
+
+// unicodeName is like resultName, for a format that cannot hold the bytes of a file name that is not UTF-8.
+func (s *Samples) unicodeName(i int) (string, error) {
+	name, err := s.resultName(i)
+	return quoting.UTF8(name), err
+}
+
+// checkNames adds a note if a file name is not UTF-8. It returns an error if another file has the escaped name.
+func (s *Samples) checkNames() error {
+	escaped := map[string]bool{}
+	for _, name := range s.names {
+		if !utf8.ValidString(name) {
+			if len(escaped) == 0 {
+				s.Notes = append(s.Notes, fmt.Sprintf(
+					`file names that are not UTF-8, such as %q, have \xNN for those bytes in JSON and .npz results`, name,
+				))
+			}
+			escaped[quoting.UTF8(name)] = false
+		}
+	}
+	for _, name := range s.names {
+		name = quoting.UTF8(name)
+		taken, ok := escaped[name]
+		if taken {
+			return inputErrorf("two files would both be called %s, because a name is not UTF-8: rename one", name)
+		}
+		if ok {
+			escaped[name] = true
+		}
+	}
+	return nil
 }
 
 // inputIndex returns the index of sample i in the input, in which skipped samples count too.

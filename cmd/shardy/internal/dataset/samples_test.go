@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
@@ -71,11 +70,5 @@ func TestColumnMajorArray(t *testing.T) {
 	head := "{'descr': '>i2', 'fortran_order': True, 'shape': (2, 3), }\n"
 	file := append(binary.LittleEndian.AppendUint16([]byte(arrayMagic+"\x01\x00"), uint16(len(head))), head...)
 	file = append(file, 0, 1, 0, 4, 0, 2, 0, 5, 0, 3, 0, 6)
-	a, err := openArray("x", bytes.NewReader(file), int64(len(file)))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got, err := (arrayInput{a, newEncoder(plan.Port{})}).encode(1, 4); err != nil || !slices.Equal(infertest.DecodeFloats(got), []float32{2, 3, 4, 5}) {
-		t.Errorf("encode(1, 4) = %v, %v, want [2 3 4 5]", got, err)
-	}
+	checkReads(t, []readCase{{file: string(file), ports: floatPorts(3), want: "1 2 3|4 5 6"}})
 }

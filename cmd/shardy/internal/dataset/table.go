@@ -7,13 +7,16 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// TableOptions says how a table is read. The fields hold the values of the flags --columns,
+// TableOptions says how a table is read. The first fields hold the values of the flags --columns,
 // --id-column, --header and --decimal of "shardy infer", and are empty by default.
 type TableOptions struct {
 	Columns  []string // names, positions from 1, or ranges of positions such as "2-5"
 	IDColumn string   // a name or a position
 	Header   string   // "yes" or "no"
 	Decimal  string   // "point" or "comma"
+
+	// Values is the most values that the network can take from a row. A much larger row is refused.
+	Values int
 }
 
 func (o TableOptions) validate() error {
@@ -49,7 +52,6 @@ type tableSource struct {
 	in      *inputFile // in UTF-8
 	options TableOptions
 	dialect
-	texts  bool     // the cells are texts for a tokenizer
 	sample []record // the first records
 	notes  []string
 }
@@ -65,12 +67,12 @@ func openTable(original *inputFile, head []byte, o TableOptions) (source, error)
 	if head, err = in.head(); err != nil {
 		return nil, err
 	}
-	t := &tableSource{in: in, options: o}
+	t := &tableSource{in: in, options: o, dialect: dialect{values: o.Values}}
 	if note != "" {
 		t.notes = []string{note}
 	}
 	var start position
-	t.delimiter, start = detectDelimiter(in, head)
+	t.delimiter, start = t.detectDelimiter(in, head)
 	t.sample, err = newRecordReader(in, t.dialect, start).sample()
 	return t, err
 }

@@ -14,7 +14,7 @@ var (
 )
 
 // detectDelimiter returns the delimiter of a table and the position of its first line.
-func detectDelimiter(in *inputFile, head []byte) (delimiter rune, start position) {
+func (d dialect) detectDelimiter(in *inputFile, head []byte) (delimiter rune, start position) {
 	if bytes.HasPrefix(head, []byte(byteOrderMark)) {
 		start.offset = int64(len(byteOrderMark))
 	}
@@ -26,8 +26,9 @@ func detectDelimiter(in *inputFile, head []byte) (delimiter rune, start position
 	delimiter = ','
 	best := 0
 	for _, candidate := range []rune{'\t', ';', ',', '|', blanks} {
+		d.delimiter = candidate
 		// A wrong delimiter can misplace quotes.
-		records, _ := newRecordReader(in, dialect{delimiter: candidate}, start).sample()
+		records, _ := newRecordReader(in, d, start).sample()
 		switch {
 		case candidate == ',' && isColumnOfDecimalCommas(records):
 			return ';', start

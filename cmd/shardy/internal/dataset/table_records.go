@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"encoding/csv"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -13,9 +12,6 @@ import (
 // blanks is the delimiter of a table whose cells are separated by any number of spaces, as
 // numpy.savetxt writes it. Such a table has no quotes.
 const blanks = ' '
-
-// maxRecordBytes limits a row, so that an unclosed quote cannot load the whole file into memory.
-const maxRecordBytes = 128 << 20
 
 // A position is a place between two lines of a file.
 type position struct {
@@ -50,7 +46,11 @@ type dialect struct {
 	delimiter  rune
 	unquoted   bool // a quote is an ordinary character
 	keepSpaces bool // the spaces after a delimiter belong to the cell
+	texts      bool // the cells are texts for a tokenizer
+	values     int  // see [TableOptions.Values]
 }
+
+func (d dialect) hasQuotes() bool { return d.delimiter != blanks && !d.unquoted }
 
 // A recordReader reads the records of a table from a given position.
 type recordReader struct {
@@ -64,9 +64,10 @@ type recordReader struct {
 }
 
 func newRecordReader(in *inputFile, d dialect, at position) *recordReader {
-	source := &lineEndReader{from: bufio.NewReader(in.from(at.offset)), keepReturns: d.unquoted}
+	source := &lineEndReader{from: bufio.NewReader(in.from(at.offset)), dialect: d}
 	r := &recordReader{dialect: d, name: in.name, source: source, origin: at, next: at}
-	if d.delimiter == blanks || d.unquoted {
+	source.checkRow = func() error { return d.checkRow(in.from(r.next.offset)) }
+	if !d.hasQuotes() {
 		r.lines = bufio.NewReader(r.source)
 		return r
 	}
@@ -93,8 +94,8 @@ func (r *recordReader) read() (rec record, err error) {
 	if e, ok := errors.AsType[*csv.ParseError](err); ok {
 		return rec, inputErrorf("%s: line %d has a misplaced or unclosed quote: put the whole cell in quotes, and double any quote in it", r.name, r.origin.lines+e.StartLine)
 	}
-	if errors.Is(err, errLongRecord) {
-		return rec, inputErrorf("%s: after line %d, %w", r.name, r.next.lines, err)
+	if errors.Is(err, errLargeRow) {
+		return rec, inputErrorf("%s: at line %d, %w", r.name, r.next.lines+1, err)
 	}
 	return rec, err
 }
@@ -151,28 +152,34 @@ func (r *recordReader) sample() (records []record, err error) {
 	return records, nil
 }
 
-var errLongRecord = fmt.Errorf("a row is longer than %d MiB: check for an unclosed quote", maxRecordBytes>>20)
-
 // lineEndReader replaces a carriage return that ends a line on its own by a line feed. It does not
 // change offsets.
 type lineEndReader struct {
 	from        *bufio.Reader
-	keepReturns bool // without quotes, a carriage return in a text cannot be told from the end of a line
+	dialect     dialect
 	quoted      bool
 	sinceRecord int // bytes read since the reader's user has reset this field
+
+	checkRow func() error // is called once for a row that exceeds longRowBytes
+	refusal  error        // its result
 }
 
 func (r *lineEndReader) Read(p []byte) (int, error) {
-	if r.sinceRecord > maxRecordBytes {
-		return 0, errLongRecord
-	}
 	n, err := r.from.Read(p)
+	wasShort := r.sinceRecord <= longRowBytes
 	r.sinceRecord += n
+	if wasShort && r.sinceRecord > longRowBytes {
+		r.refusal = r.checkRow()
+	}
+	if r.refusal != nil {
+		return 0, r.refusal
+	}
 	for i, c := range p[:n] {
 		switch {
-		case c == '"':
+		case c == '"' && r.dialect.hasQuotes():
 			r.quoted = !r.quoted
-		case c == '\r' && !r.quoted && !r.keepReturns:
+		// Without quotes, a carriage return in a text cannot be told from the end of a line.
+		case c == '\r' && !r.quoted && !r.dialect.unquoted:
 			following := p[i+1 : n]
 			if len(following) == 0 {
 				following, _ = r.from.Peek(1) // the next Read returns the error again

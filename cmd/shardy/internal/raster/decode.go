@@ -6,6 +6,7 @@ import (
 	"image"
 	"image/color"
 	"io"
+	"runtime/debug"
 	"strings"
 )
 
@@ -14,6 +15,9 @@ const (
 	MaxPixels = 200_000_000
 	maxSide   = 1 << 18
 )
+
+// largePixels is the size from which an image takes much longer to decode than a garbage collection.
+const largePixels = 16_000_000
 
 // A Header describes an image file.
 type Header struct {
@@ -72,6 +76,10 @@ func Decode(r *io.SectionReader) (*Image, error) {
 	h, err := ReadHeader(r)
 	if err != nil {
 		return nil, err
+	}
+	if h.Size.X*h.Size.Y >= largePixels {
+		// The collector lets the heap double, so earlier images would otherwise stay in memory beside this one.
+		debug.FreeOSMemory()
 	}
 	stored, err := codecs[h.format].decode(io.NewSectionReader(r, 0, r.Size()))
 	if err != nil {

@@ -24,6 +24,7 @@ func openInput(a *core.App, n *Network, f *inferFlags) (*dataset.Input, error) {
 			return nil, f.table.CheckUnused(f.Input)
 		}
 	}
+	f.table.Values = dataset.RowValues(plan.Inputs(n.model))
 	in, err := dataset.Open(f.Input, a.In, f.table)
 	if err != nil {
 		return nil, err
