@@ -163,6 +163,12 @@ func TestInferReadsTextConfiguration(t *testing.T) {
 	run(0, "\n1,5,2\n2,6,0\n3,9,-3\n", "--pool mean --normalize=false")
 	run(0, "at most 6 tokens (--max-tokens)", "--max-tokens 6 --pool none --format json")
 	run(2, "combine them with --pool", "--model-config none")
+	s.write("m/config_sentence_transformers.json", []byte(`{"truncate_dim": 1}`))
+	run(0, "\n1,0.6\n", "")
+	run(0, "\n1,1\n", "--normalize")
+	s.write("m/config_sentence_transformers.json", []byte(`{"truncate_dim": 64}`))
+	s.write("m/tokenizer_config.json", []byte(`{"truncation_side": "left"}`))
+	run(0, "\n1,9,8\n", "--max-tokens 3 --pool max --normalize=false") // "Cats" keeps its second token.
 	s.write("m/p/config.json", []byte(`{"pooling_mode": ["mean", "max"]}`))
 	run(4, `the pooling "mean and max" of`, "")
 	s.write("m/modules.json", fmt.Appendf(nil, modules, "Dense"))

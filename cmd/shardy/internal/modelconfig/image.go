@@ -6,14 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"image"
-	"maps"
 	"math"
-	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/raster"
-	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
 // Image says how a model's images are prepared. A zero field makes no choice.
@@ -101,16 +98,35 @@ func (n *numbers) UnmarshalJSON(data []byte) error {
 // pillowFilters has the filters by their numbers in Pillow.
 var pillowFilters = map[int]raster.Filter{1: raster.Lanczos, 2: raster.Bilinear, 3: raster.Bicubic}
 
-// Image reads preprocessor_config.json. The result is zero if there is no such file.
+// imageSettings returns the settings of the image processor, and their file. Since version 5, transformers saves those
+// of a model for several kinds of input, such as CLIP, within processor_config.json, and prefers that file.
+func (f Files) imageSettings() (s settings, path string, err error) {
+	for _, dir := range f.Dirs {
+		one := Files{Dirs: []string{dir}, Read: f.Read}
+		var composite struct {
+			Image settings `json:"image_processor"`
+		}
+		path, err = one.decode("processor_config.json", &composite)
+		if err != nil || composite.Image != nil {
+			return composite.Image, path, err
+		}
+		path, err = one.decode("preprocessor_config.json", &s)
+		if err != nil || path != "" {
+			break
+		}
+	}
+	return s, path, err
+}
+
+// Image reads the configuration of the image processor. The result is zero if there is none.
 func (f Files) Image() (m Image, err error) {
-	var data json.RawMessage
-	m.Source, err = f.decode("preprocessor_config.json", &data)
+	var s settings
+	s, m.Source, err = f.imageSettings()
 	if m.Source == "" {
 		return m, err
 	}
 	p := processor{Resize: true, Resample: 2, Factor: 1.0 / 255}
-	var settings map[string]any
-	err = cmp.Or(json.Unmarshal(data, &p), json.Unmarshal(data, &settings))
+	err = s.take(&p)
 	if err == nil {
 		err = m.setValues(p)
 	}
@@ -123,18 +139,7 @@ func (f Files) Image() (m Image, err error) {
 	if !known {
 		unapplied = append(unapplied, "resample")
 	}
-	for field := range reflect.TypeFor[processor]().Fields() {
-		delete(settings, field.Tag.Get("json"))
-	}
-	for _, key := range slices.Sorted(maps.Keys(settings)) {
-		if v := settings[key]; v != nil && v != false && !slices.Contains(harmlessSettings, key) {
-			unapplied = append(unapplied, key)
-		}
-	}
-	if unapplied != nil {
-		m.Warnings = append(m.Warnings, fmt.Sprintf("these settings of %s cannot be applied: %s",
-			m.Source, phrase.Clip(strings.Join(unapplied, ", "), 400)))
-	}
+	m.Warnings = warnUnapplied(m.Warnings, m.Source, append(unapplied, s.rest(harmlessSettings)...))
 	return m, nil
 }
 
@@ -166,7 +171,7 @@ func (m *Image) setValues(p processor) error {
 		m.Mean = p.Mean
 		m.Deviation = p.Deviation
 	}
-	if math.Abs(float64(p.Factor)*255-1) < 1e-6 {
+	if math.Abs(float64(float64(p.Factor)*255)-1) < 1e-6 {
 		m.Pixels = "0..1"
 		return nil
 	}

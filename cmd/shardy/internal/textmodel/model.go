@@ -64,12 +64,15 @@ type Model struct {
 type Options struct {
 	Texts     int              // per sample: 1, or 2 for pairs
 	MaxTokens int              // the value of --max-tokens, or 0
-	Config    modelconfig.Text // of which the limit and the case apply here
+	Config    modelconfig.Text // of which the limit, the side of truncation and the case apply here
 }
 
 // New checks that a network takes tokens.
 func New(network *onnx.Model, t *tokenize.Tokenizer, o Options) (*Model, error) {
 	m := &Model{Network: network, tokenizer: t, options: o, tables: findTables(network.Graph)}
+	if o.Config.TruncationFile != "" {
+		t.TruncatesLeft = o.Config.TruncatesLeft
+	}
 	if err := t.CheckPairs(); err != nil && o.Texts == 2 {
 		return nil, fmt.Errorf("the tokenizer cannot encode pairs: %w", err)
 	}
@@ -143,6 +146,9 @@ func (m *Model) String() string {
 	text := fmt.Sprintf("at most %d tokens (%s)", m.limit, m.limitSource)
 	if m.options.Texts == 2 {
 		text = "pairs of " + text
+	}
+	if m.tokenizer.TruncatesLeft {
+		text += "; truncated on the left (" + cmp.Or(m.options.Config.TruncationFile, "the tokenizer file") + ")"
 	}
 	if file := m.options.Config.LowerCaseFile; file != "" {
 		text += "; lower case (" + file + ")"

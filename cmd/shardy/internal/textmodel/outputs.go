@@ -67,6 +67,16 @@ func (m *Model) Normalize() error {
 	return nil
 }
 
+// CutDimensions keeps at most the first count elements along the last axis of the network's only output.
+func (m *Model) CutDimensions(count int) {
+	e := m.extend()
+	name := e.Outputs[0].Name
+	vector := e.asFloat32(e.takeOver(name))
+	end := e.constant(onnx.Int64, float64(count))
+	lastAxis := e.constant(onnx.Int64, -1)
+	e.Outputs[0] = e.output(name, e.node("Slice", nil, vector, e.constant(onnx.Int64, 0), end, lastAxis))
+}
+
 // CutToLength removes the padding from the named outputs, whose second axis has the tokens.
 func (m *Model) CutToLength(outputs []string) {
 	e := m.extend()

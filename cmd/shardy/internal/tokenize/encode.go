@@ -42,7 +42,7 @@ func (t *Tokenizer) SpecialTokens(texts int) (count int) {
 // most that many. Such a limit must exceed [Tokenizer.SpecialTokens].
 func (t *Tokenizer) Encode(limit int, texts ...string) (e Encoding, err error) {
 	enough := 0
-	if len(texts) == 1 && !t.truncateLeft { // The division of a pair depends on which text is longer.
+	if len(texts) == 1 && !t.TruncatesLeft { // The division of a pair depends on which text is longer.
 		enough = limit
 	}
 	if len(texts) == 2 && t.templates.pairErr != nil {
@@ -120,7 +120,7 @@ func (t *Tokenizer) truncate(tokens [2][]int32, keep int) ([2][]int32, error) {
 }
 
 func (t *Tokenizer) shorten(ids []int32, length int) []int32 {
-	if t.truncateLeft {
+	if t.TruncatesLeft {
 		return ids[len(ids)-length:]
 	}
 	return ids[:length]

@@ -23,6 +23,8 @@ type Tokenizer struct {
 	MaxTokens int
 	// PadsLeft is set if the file puts padding before the text.
 	PadsLeft bool
+	// TruncatesLeft is set if a long text loses its beginning. It may be changed before the first text is encoded.
+	TruncatesLeft bool
 
 	rawTokens, normalizedTokens addedTokens // matched before and after normalisation
 	normalize                   normalizer
@@ -30,8 +32,7 @@ type Tokenizer struct {
 	model                       model
 	templates                   templates
 	strategy                    string // says which text of a pair is truncated
-	truncateLeft                bool
-	padID                       int32 // -1 if there is no padding token
+	padID                       int32  // -1 if there is no padding token
 }
 
 // file is the content of tokenizer.json, without the decoder.
@@ -70,7 +71,8 @@ func Parse(data []byte) (*Tokenizer, error) {
 	t.model, errs[2] = parseModel(f.Model)
 	t.templates, errs[3] = parseTemplate(f.PostProcessor)
 	if c := f.Truncation; c != nil {
-		t.MaxTokens, t.truncateLeft = c.MaxLength, c.Direction == "Left"
+		t.MaxTokens = c.MaxLength
+		t.TruncatesLeft = c.Direction == "Left"
 		t.strategy = c.Strategy
 		if !slices.Contains([]string{"", longestFirst, onlyFirst, onlySecond}, c.Strategy) || c.MaxLength < 1 {
 			errs[4] = fmt.Errorf("truncation to %d tokens with the strategy %q is not supported", c.MaxLength, c.Strategy)

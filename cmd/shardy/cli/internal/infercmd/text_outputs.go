@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/textmodel"
+	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
 // outputKinds lists the names of a network's outputs by their relation to the tokens.
@@ -32,21 +33,36 @@ func (n *textNetwork) chooseOutputs(a *core.App, f *inferFlags, results dataset.
 	if err != nil {
 		return err
 	}
-	normalizedBy := ""
-	if f.tokens.normalize {
-		normalizedBy = "--normalize"
-	} else if embedding != "" && !f.Changed("normalize") {
-		normalizedBy = n.config.NormalizeFile
+	steps, err := n.finishEmbedding(a, f, embedding != "")
+	if err != nil {
+		return core.Usagef("%w", err)
 	}
-	length := "no normalisation"
-	if normalizedBy != "" {
-		if err := n.text.Normalize(); err != nil {
-			return core.Usagef("%w", err)
-		}
-		length = "normalised (" + normalizedBy + ")"
-	}
-	report(a, fmt.Sprintf("texts: %s; %s; %s", n.text, cmp.Or(embedding, "no pooling"), length))
+	report(a, fmt.Sprintf("texts: %s; %s; %s", n.text, cmp.Or(embedding, "no pooling"), strings.Join(steps, "; ")))
 	return nil
+}
+
+// finishEmbedding normalises and cuts the output, and describes these steps. As in sentence-transformers, the model's
+// own normalisation precedes the cut, and one that the user asks for follows it.
+func (n *textNetwork) finishEmbedding(a *core.App, f *inferFlags, isEmbedding bool) (steps []string, err error) {
+	c := n.config
+	if isEmbedding && c.NormalizeFile != "" && !f.Changed("normalize") {
+		if err := n.text.Normalize(); err != nil {
+			return nil, err
+		}
+		steps = append(steps, "normalised ("+c.NormalizeFile+")")
+	} else if !f.tokens.normalize {
+		steps = append(steps, "no normalisation")
+	}
+	if c.Dimensions > 0 && isEmbedding {
+		n.text.CutDimensions(c.Dimensions)
+		steps = append(steps, fmt.Sprintf("cut to %s (%s)", phrase.Count(c.Dimensions, "dimension"), c.DimensionsFile))
+	} else if c.Dimensions > 0 {
+		warn(a, "truncate_dim of "+c.DimensionsFile+" is not applied, because the outputs are not pooled")
+	}
+	if f.tokens.normalize {
+		return append(steps, "normalised (--normalize)"), n.text.Normalize()
+	}
+	return steps, nil
 }
 
 // embed reduces the outputs to one embedding if the flags or the configuration ask for that. It returns a description
