@@ -250,7 +250,7 @@ func (t *ImageTarget) checkWholeValues(pixels string) error {
 	}[t.port.Type]
 	for c := range t.canvas.Channels {
 		by, black := t.linear(c)
-		white := black + 255*by
+		white := black + float32(255*by)
 		whole := by == float32(int(by)) && black == float32(int(black))
 		if !whole || bounded && (min(black, white) < limits[0] || max(black, white) > limits[1]) {
 			remedy := "--pixels 0..255"

@@ -104,7 +104,7 @@ func (t *ImageTarget) encode(levels []float32) []byte {
 			if width == 1 {
 				to[0] = byte(level + 0.5)
 			} else {
-				t.put(to, float64(level)*float64(by)+float64(shift))
+				t.put(to, float64(float64(level)*float64(by))+float64(shift))
 			}
 		}
 	}

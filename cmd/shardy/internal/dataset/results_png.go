@@ -105,7 +105,7 @@ func (w *PNGWriter) defaultScaling(l pixelLayout) string {
 	case t != nil && t.canvas.Channels == l.channels: // An upscaler or a filter keeps the range of its input.
 		by, black := t.linear(0)
 		for name, r := range pixelRanges {
-			if math.Abs(float64(black)-r[0])+math.Abs(float64(black+255*by)-r[1]) < 0.02 {
+			if math.Abs(float64(black)-r[0])+math.Abs(float64(black+float32(255*by))-r[1]) < 0.02 {
 				return name
 			}
 		}

@@ -27,10 +27,25 @@ func (kind Filter) weight(x float64) float64 {
 	case kind == Bilinear || x == 0:
 		return 1 - x
 	case kind == Lanczos:
-		x *= math.Pi
-		return 3 * math.Sin(x) * math.Sin(x/3) / (x * x)
+		angle := x * math.Pi
+		return 3 * sinPi(x) * sinPi(x/3) / (angle * angle)
 	case x < 1: // the Catmull-Rom spline
-		return (1.5*x-2.5)*x*x + 1
+		return float64((float64(1.5*x)-2.5)*x*x) + 1
 	}
-	return ((2.5-0.5*x)*x-4)*x + 2
+	return float64((float64((2.5-float64(0.5*x))*x)-4)*x) + 2
+}
+
+// sinPi returns the sine of x times pi. Unlike math.Sin, it gives the same bits on every CPU.
+func sinPi(x float64) float64 {
+	const lastPower = 23 // Up to pi/2, the later terms of the Taylor series are below 1e-20.
+	halfTurns := math.Round(x)
+	angle := (x - halfTurns) * math.Pi
+	if int(halfTurns)%2 != 0 {
+		angle = -angle
+	}
+	sum := 1.0
+	for n := lastPower; n > 1; n -= 2 {
+		sum = 1 - sum*angle*angle/float64(n*(n-1))
+	}
+	return angle * sum
 }

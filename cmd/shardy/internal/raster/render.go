@@ -62,7 +62,7 @@ func (c Canvas) scale(m *Image, from, to, visible image.Rectangle) []float64 {
 		for i := done; i < len(rows) && rows[i].first <= y; i++ {
 			weight, sums := rows[i].weights[y-rows[i].first], out[i*len(line):][:len(line)]
 			for j, v := range line {
-				sums[j] += weight * v
+				sums[j] += float64(weight * v)
 			}
 		}
 	}
@@ -85,7 +85,9 @@ func scaleColour(line []float64, rgb []float32, columns []filter) {
 		var r, g, b float64
 		for i, weight := range f.weights {
 			p := rgb[3*(f.first+i):][:3]
-			r, g, b = r+weight*float64(p[0]), g+weight*float64(p[1]), b+weight*float64(p[2])
+			r += float64(weight * float64(p[0]))
+			g += float64(weight * float64(p[1]))
+			b += float64(weight * float64(p[2]))
 		}
 		line[3*x], line[3*x+1], line[3*x+2] = r, g, b
 	}
@@ -102,7 +104,7 @@ func scaleGrey(line []float64, rgb []float32, columns []filter, deep bool) {
 	for x, f := range columns {
 		line[x] = 0
 		for i, weight := range f.weights {
-			line[x] += weight * float64(levels[f.first+i])
+			line[x] += float64(weight * float64(levels[f.first+i]))
 		}
 	}
 }
@@ -120,10 +122,10 @@ func (f filter) end() int { return f.first + len(f.weights) }
 func (kind Filter) along(in, out, first, end int, deep bool) []filter {
 	scale := float64(in) / float64(out)
 	widening := max(scale, 1)
-	radius := kind.radius() * widening
+	radius := float64(kind.radius() * widening)
 	all := make([]filter, 0, end-first)
 	for i := first; i < end; i++ {
-		centre := (float64(i) + 0.5) * scale
+		centre := float64((float64(i) + 0.5) * scale)
 		low, high := max(int(centre-radius+0.5), 0), min(int(centre+radius+0.5), in)
 		height := func(j int) float64 { return kind.weight(math.Abs(float64(j)+0.5-centre) / widening) }
 		var sum float64

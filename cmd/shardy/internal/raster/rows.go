@@ -43,7 +43,7 @@ func composite(rgb []float32, alpha uint8, background [3]uint8) {
 		return
 	}
 	for c, b := range background {
-		rgb[c] = round((rgb[c]*float32(alpha) + float32(b)*float32(255-alpha)) / 255)
+		rgb[c] = round((float32(rgb[c]*float32(alpha)) + float32(float32(b)*float32(255-alpha))) / 255)
 	}
 }
 
@@ -72,8 +72,10 @@ func (m *Image) readYCbCr(rgb []float32, s *image.YCbCr, x, y int) {
 		cr := (9*int(s.Cr[near+own]) + 3*int(s.Cr[near+other]) + 3*int(s.Cr[far+own]) + int(s.Cr[far+other]) + 8) >> 4
 		p := rgb[3*i : 3*i+3]
 		if limited {
-			l, u, v := 1.164*(float32(luma)-16), float32(cb-128), float32(cr-128)
-			p[0], p[1], p[2] = level(l+1.596*v), level(l-0.392*u-0.813*v), level(l+2.017*u)
+			l, u, v := float32(1.164*(float32(luma)-16)), float32(cb-128), float32(cr-128)
+			p[0] = level(l + float32(1.596*v))
+			p[1] = level(l - float32(0.392*u) - float32(0.813*v))
+			p[2] = level(l + float32(2.017*u))
 		} else {
 			r, g, b := color.YCbCrToRGB(luma, uint8(cb), uint8(cr))
 			p[0], p[1], p[2] = float32(r), float32(g), float32(b)
@@ -88,4 +90,6 @@ func chromaNeighbour(i, n int) int { return min(max(i/2+2*(i%2)-1, 0), (n-1)/2) 
 func level(v float32) float32 { return round(min(max(v, 0), 255)) }
 
 // grey returns the luma of a colour, with the weights of BT.601.
-func grey(r, g, b float32) float32 { return (19595*r + 38470*g + 7471*b) / 65536 }
+func grey(r, g, b float32) float32 {
+	return float32((float32(19595*r) + float32(38470*g) + float32(7471*b)) / 65536)
+}
