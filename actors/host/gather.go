@@ -31,12 +31,15 @@ const parallelJoins = 4
 // gather prepares the input of a stage from the outputs of the previous one, and starts the stage.
 func (c *chunkRunner) gather(x actors.GatherStage) error {
 	chunks := x.Outputs
+	limit := c.host.cfg.Policy().GetMaxInputBytes()
 	var err error
 	switch {
 	case x.Recut:
-		chunks, err = c.recut(x.Outputs, x.ChunkBytes)
+		chunks, err = c.recut(x.Outputs, x.ChunkBytes, limit)
 	case x.Reduce:
-		chunks, err = c.joinGroups(x.Outputs, x.ChunkBytes)
+		chunks, err = c.joinGroups(x.Outputs, x.ChunkBytes, limit)
+	default:
+		err = checkChunkSizes(chunks, limit)
 	}
 	if err != nil {
 		return fmt.Errorf("gather for stage %d: %w", x.Stage, err)
@@ -71,25 +74,35 @@ func (c *chunkRunner) putManifest(chunks []*eventv1.BlobRef) (*eventv1.ChunkPart
 	return &eventv1.ChunkPart{Manifest: ref, Chunks: uint32(len(chunks))}, err
 }
 
+// checkChunkSizes returns an error if an output is too large to be a chunk. Its job could otherwise wait for ever for a
+// worker that accepts it.
+func checkChunkSizes(outputs []*eventv1.BlobRef, limit uint64) error {
+	for _, ref := range outputs {
+		if ref.Size > limit {
+			return fmt.Errorf("an output of the previous stage has %d bytes, but the deployment's max_input_bytes is %d: "+
+				"split the input into smaller chunks", ref.Size, limit)
+		}
+	}
+	return nil
+}
+
 // recut concatenates the outputs and cuts the result into chunks of size bytes. If size is 0, or all
 // outputs are empty, the result is one chunk.
-func (c *chunkRunner) recut(outputs []*eventv1.BlobRef, size uint64) ([]*eventv1.BlobRef, error) {
-	var joined []byte
-	for _, ref := range outputs {
-		if uint64(len(joined))+ref.Size > maxGatherBytes {
-			return nil, fmt.Errorf("the joined outputs exceed the limit of %d bytes", maxGatherBytes)
-		}
-		data, err := c.get(ref)
-		if err != nil {
-			return nil, err
-		}
-		joined = append(joined, data...)
-	}
-	if size == 0 {
-		size = uint64(len(joined))
-	}
-	if size > 0 && uint64(len(joined))/size >= maxGatherCuts {
+func (c *chunkRunner) recut(outputs []*eventv1.BlobRef, size, limit uint64) ([]*eventv1.BlobRef, error) {
+	total := totalSize(outputs)
+	size = min(cmp.Or(size, total), total)
+	switch {
+	case total > maxGatherBytes:
+		return nil, fmt.Errorf("the joined outputs exceed the limit of %d bytes", maxGatherBytes)
+	case size > limit:
+		return nil, fmt.Errorf("the joined outputs make a chunk of %d bytes, but the deployment's max_input_bytes is %d: "+
+			"give the stage a chunk-size within that limit, or use a reduction", size, limit)
+	case size > 0 && total/size >= maxGatherCuts:
 		return nil, fmt.Errorf("the joined outputs make %d or more chunks; use a larger chunk size", maxGatherCuts)
+	}
+	joined, err := c.concatenate(outputs)
+	if err != nil {
+		return nil, err
 	}
 	var chunks []*eventv1.BlobRef
 	for len(joined) > 0 || len(chunks) == 0 {
@@ -104,8 +117,7 @@ func (c *chunkRunner) recut(outputs []*eventv1.BlobRef, size uint64) ([]*eventv1
 }
 
 // joinGroups divides the outputs into groups of up to size bytes, and concatenates each into one chunk.
-func (c *chunkRunner) joinGroups(outputs []*eventv1.BlobRef, size uint64) ([]*eventv1.BlobRef, error) {
-	limit := c.host.cfg.Policy().GetMaxInputBytes()
+func (c *chunkRunner) joinGroups(outputs []*eventv1.BlobRef, size, limit uint64) ([]*eventv1.BlobRef, error) {
 	groups := pipelines.ReduceGroups(outputs, min(cmp.Or(size, defaultGroupBytes), limit))
 	chunks := make([]*eventv1.BlobRef, len(groups))
 	joins, ctx := errgroup.WithContext(c.host.ctx)
@@ -124,15 +136,27 @@ func (c *chunkRunner) joinGroups(outputs []*eventv1.BlobRef, size uint64) ([]*ev
 }
 
 func (c *chunkRunner) join(outputs []*eventv1.BlobRef, limit uint64) (*eventv1.BlobRef, error) {
-	size := uint64(0)
-	for _, ref := range outputs {
-		size += ref.Size
-	}
+	size := totalSize(outputs)
 	if size > limit {
 		return nil, fmt.Errorf("%d consecutive outputs have %d bytes, but the deployment's max_input_bytes is %d: a reduction needs smaller outputs",
 			len(outputs), size, limit)
 	}
-	joined := make([]byte, 0, size)
+	joined, err := c.concatenate(outputs)
+	if err != nil {
+		return nil, err
+	}
+	return c.put(joined)
+}
+
+func totalSize(outputs []*eventv1.BlobRef) (size uint64) {
+	for _, ref := range outputs {
+		size += ref.Size
+	}
+	return size
+}
+
+func (c *chunkRunner) concatenate(outputs []*eventv1.BlobRef) ([]byte, error) {
+	joined := make([]byte, 0, totalSize(outputs))
 	for _, ref := range outputs {
 		data, err := c.get(ref)
 		if err != nil {
@@ -140,5 +164,5 @@ func (c *chunkRunner) join(outputs []*eventv1.BlobRef, limit uint64) (*eventv1.B
 		}
 		joined = append(joined, data...)
 	}
-	return c.put(joined)
+	return joined, nil
 }
