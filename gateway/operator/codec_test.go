@@ -79,7 +79,9 @@ func TestCheckJSONErrors(t *testing.T) {
 		{&operatorv1.SubmitJobsRequest{}, `{"jobs":[` + many(256, "{}") + `]}`, ""},
 		{&operatorv1.SubmitJobsRequest{}, `{"jobs":[` + many(257, "{}") + `]}`, "jobs: must have at most 256 entries"},
 		{&operatorv1.SubmitJobsRequest{}, `{"jobs":[{"spec":{"output":{"shape":[` + many(65, "1") + `]}}}]}`, "jobs[0].spec.output.shape: must have at most 64 entries"},
-		{&operatorv1.SubmitJobsRequest{}, `[]`, "request: must be a single value, not an object or a list"},
+		{&operatorv1.SubmitJobsRequest{}, `[]`, "request: must be an object, not a list"},
+		{&operatorv1.SubmitPipelineRequest{}, `{"spec":[[[]]]}`, "spec: must be an object, not a list"},
+		{&operatorv1.DiscardDeadLettersRequest{}, `{"ids":{"ids":{}}}`, "ids.ids: must be a list, not an object"},
 	} {
 		err := checkJSON([]byte(c.text), c.message.ProtoReflect().Descriptor())
 		got := ""

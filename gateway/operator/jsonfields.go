@@ -25,6 +25,9 @@ func checkJSON(data []byte, m protoreflect.MessageDescriptor) error {
 type jsonReader struct{ *jsontext.Decoder }
 
 func (r jsonReader) message(m protoreflect.MessageDescriptor) error {
+	if r.PeekKind() == '[' {
+		return r.errorAtPath("must be an object, not a list")
+	}
 	if r.PeekKind() != '{' {
 		return r.scalar()
 	}
@@ -49,6 +52,9 @@ func (r jsonReader) message(m protoreflect.MessageDescriptor) error {
 }
 
 func (r jsonReader) field(f protoreflect.FieldDescriptor) error {
+	if f.IsList() && r.PeekKind() == '{' {
+		return r.errorAtPath("must be a list, not an object")
+	}
 	if !f.IsList() || r.PeekKind() != '[' {
 		return r.value(f)
 	}
