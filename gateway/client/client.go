@@ -8,6 +8,7 @@
 //     to repeat moves on only if it was certainly not delivered.
 //   - While an orchestrator reports that its event log is unavailable, as during an election, a call is
 //     retried for up to 30 seconds. A call that is not safe to repeat is retried only if it had no effect.
+//   - A call that exceeds a rate limit waits and is repeated, for up to ten minutes.
 //   - A submission takes effect at most once. If it has no request ID, the client gives it a random one.
 //     If it fails but may have been accepted, the error is an [*UnknownOutcomeError] with that ID.
 //   - A submission that names a pool fails at an orchestrator without pools, and is never run unrestricted.
@@ -59,8 +60,9 @@ type Config struct {
 	// Interceptors wrap each call, including its failover.
 	Interceptors []connect.Interceptor
 	// Notify receives a message for the user when a call is retried because the event log is unavailable,
-	// when a connection has been down for two seconds, when either outage has ended, and after a restore. It
-	// may be called from any goroutine. The message may contain text from the server.
+	// when a connection has been down for two seconds, when either outage has ended, after a restore, and
+	// when the client first meets a rate limit. It may be called from any goroutine.
+	// The message may contain text from the server.
 	Notify func(message string)
 	// StopAtRestore makes every call fail with the reason RESTORED once the deployment has been restored from a
 	// backup. It suits a client whose calls all belong to one task. By default, new operations succeed.
@@ -110,6 +112,7 @@ type Client struct {
 	answered  atomic.Bool  // an orchestrator has responded to this client
 	served    atomic.Bool  // it has done more than to confirm that a stream is open
 	submitted atomic.Bool  // an orchestrator has accepted work from this client
+	throttled atomic.Bool  // the user has been told of a limit on requests
 	outages   atomic.Int32 // the number of reported outages that have not ended
 }
 
@@ -134,7 +137,7 @@ func New(cfg Config) (*Client, error) {
 	h := routingClient{Client: calls, addresses: &c.addresses}
 	at := c.addresses.all[0]
 	opts := connect.WithInterceptors(append(slices.Clip(cfg.Interceptors),
-		connect.UnaryInterceptorFunc(failover{Client: c, transport: transport}.intercept), retryLedgerReads)...)
+		connect.UnaryInterceptorFunc(failover{Client: c, transport: transport}.intercept))...)
 	c.PoolServiceClient = op.NewPoolServiceClient(h, at, connect.WithInterceptors(explainNoPools), opts)
 	c.JobServiceClient = restrictingJobClient{
 		JobServiceClient: op.NewJobServiceClient(h, at, opts),

@@ -114,7 +114,7 @@ func (f failover) wrap(next connect.UnaryFunc, observe failureObserver) connect.
 			if !last && isAdmission(req) {
 				call = f.ifResponsive(at, call)
 			}
-			res, err := callAddress(ctx, at, !last && expectsQuickResponse(req), call, req)
+			res, err := f.callThrottled(ctx, at, !last && expectsQuickResponse(req), call, req)
 			if err == nil {
 				f.answered.Store(true)
 				f.served.Store(true)
@@ -283,22 +283,3 @@ func isAdmission(req connect.AnyRequest) bool {
 func isLedgerProcedure(procedure string) bool {
 	return strings.HasPrefix(procedure, "/"+op.LedgerServiceName+"/")
 }
-
-// retryLedgerReads retries, with backoff, ledger reads that exceeded the server's rate limit.
-// Verifying a ledger reads every block, so it can reach that limit in normal use.
-var retryLedgerReads = connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connect.UnaryFunc {
-	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
-		for wait := 100 * time.Millisecond; ; wait = min(2*wait, 2*time.Second) {
-			res, err := next(ctx, req)
-			if connect.CodeOf(err) != connect.CodeResourceExhausted ||
-				req.Spec().IdempotencyLevel != connect.IdempotencyNoSideEffects ||
-				!isLedgerProcedure(req.Spec().Procedure) || isRefusal(err) {
-				return res, err
-			}
-			if ctxtime.Sleep(ctx,
-				max(wait, min(detail[*errdetails.RetryInfo](err).GetRetryDelay().AsDuration(), 30*time.Second))) != nil {
-				return nil, context.Cause(ctx)
-			}
-		}
-	}
-})

@@ -38,6 +38,7 @@ func (c *Client) transferRetries(err error) retryPolicy {
 		return transientRetries(reconnectTimeout)
 	case isTransient(err):
 		return transientRetries(retryTimeout)
+	case isOverload(err): // A throttle has already waited for it.
 	case isConnectionError(err) && c.answered.Load():
 		return reconnects
 	}
@@ -48,6 +49,7 @@ func (c *Client) transferRetries(err error) retryPolicy {
 type outage struct {
 	since    time.Time
 	backoff  time.Duration
+	retryAt  time.Time // the end of the current pause
 	reported bool
 	ended    string // from the policy under which the outage was reported
 }
@@ -69,7 +71,12 @@ func (o *outage) backOff(c *Client, p retryPolicy, workStatus string, err error)
 	if elapsed >= p.reportDelay {
 		o.report(c, p, workStatus, err)
 	}
+	// Concurrent uploads fail together. They share one pause, which would otherwise double for each of them.
+	if rest := time.Until(o.retryAt); rest > 0 {
+		return rest, true
+	}
 	o.backoff = min(max(2*o.backoff, initialBackoff), p.maxBackoff)
+	o.retryAt = time.Now().Add(o.backoff)
 	return o.backoff, true
 }
 

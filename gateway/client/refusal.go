@@ -33,11 +33,12 @@ func isPermanent(status int) bool {
 }
 
 // checkResponse closes res and returns an error that wraps an [httpRefusal] if res is such a
-// response. Otherwise it returns nil.
+// response. It reports a proxy's rate limit like that of an orchestrator. Otherwise it returns nil.
 func checkResponse(req *http.Request, res *http.Response) error {
 	contentType := res.Header.Get("Content-Type")
 	webPage := res.StatusCode == http.StatusOK && strings.HasPrefix(contentType, "text/html")
-	if !webPage && !isPermanent(res.StatusCode) {
+	limited := res.StatusCode == http.StatusTooManyRequests
+	if !webPage && !limited && !isPermanent(res.StatusCode) {
 		return nil
 	}
 	body, _ := io.ReadAll(io.LimitReader(res.Body, maxRefusalBytes)) // The status alone is enough if reading fails.
@@ -53,6 +54,9 @@ func checkResponse(req *http.Request, res *http.Response) error {
 	text := fmt.Sprintf("%s answered HTTP %d %s", req.URL.Host, res.StatusCode, http.StatusText(res.StatusCode))
 	if line, _, _ := strings.Cut(string(body), "\n"); line != "" && strings.HasPrefix(contentType, "text/plain") {
 		text += fmt.Sprintf(" (%.200q)", line)
+	}
+	if limited {
+		return withReason(connect.CodeResourceExhausted, "RATE", errors.New(text))
 	}
 	code, remedy := refusalRemedy(req, res)
 	return connect.NewError(code, httpRefusal(text+": "+remedy))

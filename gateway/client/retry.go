@@ -43,8 +43,7 @@ func (f failover) retryTransient(attempt connect.UnaryFunc) connect.UnaryFunc {
 		defer o.abandon(c)
 		next := f.wrap(attempt, func(err error) bool { return o.addressFailed(c, transientRetries(retryTimeout), "", began, err) })
 		res, err := next(ctx, req)
-		// The retries of many callers may exceed a limit that their first attempts did not.
-		for retried := false; isTransient(err) || retried && isOverload(err); retried = true {
+		for isTransient(err) {
 			if !isIdempotent(req) && !wasNotExecuted(err) {
 				return nil, err
 			}

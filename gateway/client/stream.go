@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"slices"
 	"time"
 
 	"connectrpc.com/connect"
@@ -88,6 +89,7 @@ type resumedStream[T any] struct {
 	client   *Client
 	open     Opener[T]
 	outage   outage
+	throttle throttle
 	failures allFailedError // of the addresses that were tried since the last backoff
 	refused  bool           // an orchestrator has ended the stream with an error during this outage
 	opened   time.Time      // when the current connection began
@@ -98,6 +100,7 @@ type resumedStream[T any] struct {
 // may send the same ones and then fail at every attempt.
 func (s *resumedStream[T]) endOutage() {
 	s.outage.reset(s.client)
+	s.throttle = throttle{}
 	s.failures, s.refused = allFailedError{}, false
 }
 
@@ -121,6 +124,13 @@ func (s *resumedStream[T]) receive(ctx context.Context, do func(*T) bool) error 
 		more := s.addressFailed(err)
 		_, allTried := errors.AsType[*allFailedError](err) // A unary call inside open has already tried every address.
 		if more && !allTried && len(s.failures.errs) < len(c.addresses.all) {
+			continue
+		}
+		if i := slices.IndexFunc(s.failures.errs, isOverload); i >= 0 {
+			if err := s.throttle.wait(ctx, c, s.failures.errs[i]); err != nil {
+				return err
+			}
+			s.failures = allFailedError{}
 			continue
 		}
 		if !allTried && len(c.addresses.all) > 1 {

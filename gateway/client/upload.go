@@ -324,13 +324,10 @@ func (u *uploader) awaitRetry(ctx context.Context, err error) (again bool, _ err
 	if ctx.Err() == nil {
 		pause, again = u.outage.backOff(u.client, u.client.transferRetries(err), uploadStatus, err)
 	}
-	switch {
-	case again && isTransient(err): // The pauses of concurrent uploads must not add up.
+	if again { // The pauses of concurrent uploads must not add up.
 		u.outageMu.Unlock()
 		_ = ctxtime.Sleep(ctx, pause)
 		u.outageMu.Lock()
-	case again: // The other uploads wait during the backoff.
-		_ = ctxtime.Sleep(ctx, pause)
 	}
 	if again && ctx.Err() != nil {
 		again, err = false, interruptedRetry(ctx, err)
