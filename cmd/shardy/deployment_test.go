@@ -60,3 +60,11 @@ func TestDeploymentFilesUseValidCommands(t *testing.T) {
 		}
 	}
 }
+
+// The Debian package ships this unit and installs the binary in /usr/bin, but the manual builds it in /usr/local/bin.
+func TestPackagedUnitNamesNoDirectory(t *testing.T) {
+	text, err := os.ReadFile("../../docs/deploy/shardy.service")
+	if err != nil || !strings.Contains(string(text), "\nExecStart=shardy ") {
+		t.Errorf("the unit does not let systemd find the binary (error: %v)", err)
+	}
+}
