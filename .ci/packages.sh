@@ -13,6 +13,7 @@ packages_of() {
     actors/network/* | gateway/agent/gpu | cmd/shardy/cli | cmd/shardy/internal/localplan | cmd/shardy/internal/dataset) owner=models ;;
     cmd/shardy/e2e/models) owner=models ;;
     cmd/shardy/e2e/windows) owner=platforms ;;
+    cmd/shardy/e2e/engines) owner=engines ;;
     cmd/shardy/e2e/python) owner=python ;;
     mesh* | actors/ledger* | cmd/shardy/e2e/federation) owner=ledger ;;
     *) owner=soak ;;

@@ -84,6 +84,7 @@ install_linters() {
 
 install_buf() { on_path from_npm @bufbuild/buf@1.75.0; }
 install_chromium() { debian chromium fonts-liberation; }
+install_engine_tools() { debian csmith libcsmith-dev qemu-user wabt; }
 install_goreleaser() { on_path from_conda goreleaser=2.11; }
 install_nginx() { program nginx nginx-light; }
 install_promtool() { on_path unpack_debian prometheus; }

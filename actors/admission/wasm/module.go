@@ -21,6 +21,9 @@ func isValueType(t byte) bool { return t >= typeV128 && t <= typeI32 || isRefTyp
 
 func isRefType(t byte) bool { return t == typeFuncRef || t == typeExternRef }
 
+// headerBytes is the size of the magic number and the version.
+const headerBytes = 8
+
 // Section identifiers.
 const (
 	sectionCustom    = 0
@@ -73,6 +76,7 @@ type module struct {
 	pages        uint32
 	memory       bool
 	globals      int
+	floatGlobals bool       // some global is not an integer
 	variables    []variable // the mutable globals
 	exports      map[string]export
 	addressTaken []bool // for each function, whether a table, a global or a ref.func refers to it
@@ -293,7 +297,9 @@ func (m *module) readMemory(c *cursor, limits Limits) {
 func (m *module) readGlobals(c *cursor, limits Limits) {
 	m.globals = c.count(limits.Globals, ErrComplex, "globals")
 	for i := range m.globals {
-		if t := c.byte(); c.ok() && !isValueType(t) {
+		t := c.byte()
+		m.floatGlobals = m.floatGlobals || !isInteger(t)
+		if c.ok() && !isValueType(t) {
 			c.fail(ErrUnsupported, "%s", feature.Type(t))
 		}
 		mutable := c.byte()

@@ -25,8 +25,10 @@ const (
 	opGlobalSet    = 0x24
 	opTableGet     = 0x25
 	opTableSet     = 0x26
+	opI32Load      = 0x28
 	opF32Load      = 0x2a
 	opF64Load      = 0x2b
+	opI64Store     = 0x37
 	opF32Store     = 0x38
 	opF64Store     = 0x39
 	opMemorySize   = 0x3f
@@ -35,13 +37,26 @@ const (
 	opI64Const     = 0x42
 	opF32Const     = 0x43
 	opF64Const     = 0x44
+	opI32IsZero    = 0x45
+	opI32NotEqual  = 0x47
+	opI64NotEqual  = 0x52
 	opI64LessS     = 0x53
 	opF32Equal     = 0x5b
 	opF64Equal     = 0x61
+	opI32Popcnt    = 0x69
+	opI32Sub       = 0x6b
+	opI32Mul       = 0x6c
+	opI32RemS      = 0x6f
+	opI32RemU      = 0x70
+	opI64Popcnt    = 0x7b
 	opI64Sub       = 0x7d
+	opI64Mul       = 0x7e
+	opI64RemS      = 0x81
+	opI64RemU      = 0x82
 	opI64ShrU      = 0x88
 	opF32Copysign  = 0x98
 	opF64Copysign  = 0xa6
+	opI32Wrap      = 0xa7
 	opI64ExtendU   = 0xad
 	opI32Reinterp  = 0xbc
 	opI64Reinterp  = 0xbd
@@ -51,6 +66,8 @@ const (
 	opMisc         = 0xfc
 	opVector       = 0xfd
 	opAtomic       = 0xfe
+
+	remainderAfterDivision = 2 // the distance from each division's opcode to that of its remainder
 
 	miscMemoryInit = 8
 	miscDataDrop   = 9

@@ -21,7 +21,7 @@ type Options struct {
 // function and every loop iteration, at one unit for each instruction up to the next charge,
 // counting both arms of an if. Bulk memory and table operations cost one more unit for every 64
 // bytes or elements. Custom sections are dropped. The same input and options always give the same
-// output.
+// output. It is [Portable], unless it would then exceed the size limit.
 //
 // The module cannot access the fuel counter, because Lint has checked that it refers only to its
 // own globals and locals.
@@ -58,6 +58,8 @@ func Rewrite(b []byte, options Options) ([]byte, error) {
 	if len(out) > limits.RewrittenBytes {
 		return nil, refuse(ErrTooLarge, -1, "rewritten module size of %d bytes exceeds the limit of %d", len(out), limits.RewrittenBytes)
 	}
+	// A module that would become too large stays as it is, and the sandbox makes it portable.
+	out, _ = MakePortable(out, limits.RewrittenBytes)
 	return out, nil
 }
 

@@ -26,7 +26,8 @@ import (
 //     and OutputFiles.
 //   - Version 7 links a program so that its code does not depend on its settings, accepts larger programs,
 //     and honours the export shardy_shared_address.
-const RewriterVersion = 7
+//   - Version 8 avoids the code that wazero miscompiles; see MakePortable.
+const RewriterVersion = 8
 
 // FuelGlobal is the name of the exported mutable i64 that Rewrite adds. The host sets it to the
 // fuel limit after instantiation, and the amount by which it decreases is the fuel used. The module

@@ -3,6 +3,7 @@ package sandbox
 import (
 	"context"
 	"errors"
+	"os"
 	"testing"
 	"time"
 
@@ -119,6 +120,9 @@ func open(t testing.TB, cfg Config) *Sandbox {
 	t.Helper()
 	if cfg.Engine == "" {
 		cfg.Engine = testEngine
+	}
+	if emulator := os.Getenv("SANDBOX_EMULATOR"); emulator != "" && cfg.Command == nil { // See .ci/suites/engines.
+		cfg.Command = []string{emulator, os.Args[0], Argument}
 	}
 	if cfg.CompileTimeout == 0 {
 		cfg.CompileTimeout = time.Minute // the machine may be busy

@@ -229,7 +229,7 @@ func (s *childServer) handle(kind byte, payload []byte) error {
 			return err
 		}
 		err = s.engine.run(r, func(v Result) error {
-			return s.send(frameVerdict, encodeVerdict(v), v.Output)
+			return s.send(frameVerdict, []byte{byte(s.engine.fallbacks(r))}, encodeVerdict(v), v.Output)
 		})
 		if errors.Is(err, errPipe) || err == nil {
 			return err

@@ -3,6 +3,7 @@ package sandbox
 import (
 	"encoding/binary"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -74,6 +75,8 @@ type Config struct {
 	CacheBytes int64
 	// RequireConfinement refuses to use a child that lacks a part of its [Confinement].
 	RequireConfinement bool
+	// Log receives the reasons why a model runs without native kernels, each once for a module. Default: none.
+	Log *slog.Logger
 }
 
 // Validate reports the first value that is out of range.

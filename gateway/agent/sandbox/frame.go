@@ -23,7 +23,7 @@ const (
 	// the response to all requests but R. For C it holds the Confinement, for L one byte if there is a
 	// new cache entry, and for F the next part of that entry, or nothing at its end.
 	frameDone byte = 'K'
-	// the response to R: status, fuel, the sizes of the detail and of the standard error, those two
+	// the response to R: a native.Fallback, status, fuel, the sizes of the detail and of the standard error, those two
 	// texts, and the output
 	frameVerdict byte = 'V'
 	frameError   byte = 'E' // code, text

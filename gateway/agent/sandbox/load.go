@@ -80,8 +80,12 @@ func (e *engine) load(name [32]byte, bytes []byte) error {
 func (e *engine) compile(p *program) (err error) {
 	e.closeKept() // the compiler may need its memory
 	source := p.source
-	if e.vectors != nil && p.reusable {
-		source, p.adapted = native.Adapt(p.source)
+	if e.config.engine == Wazero {
+		source = codeForWazero(source)
+	}
+	p.adapted = e.vectors != nil && p.reusable && native.IsKnown(p.source)
+	if p.adapted {
+		source = native.Adapt(source)
 	}
 	p.compiled, err = e.compiler.compile(source)
 	if err != nil && e.cache.offered != nil { // an unusable cache entry must not fail the module

@@ -35,11 +35,11 @@ func networkModuleFor(t testing.TB, plan []byte) []byte {
 func TestOnlyTheInterpreterIsAdapted(t *testing.T) {
 	_, parts := separate([32]byte{}, networkModule(t))
 	code, _ := parts.Code()
-	if _, ok := native.Adapt(code); !ok {
+	if !native.IsKnown(code) {
 		t.Fatalf("the interpreter has changed: set knownCode to %s, and run FuzzNativeSteps", native.CodeHash(code))
 	}
 	code[len(code)/2]++
-	if _, ok := native.Adapt(code); ok {
+	if native.IsKnown(code) {
 		t.Error("other code was adapted")
 	}
 }
@@ -91,7 +91,8 @@ func (c *comparison) run(t *testing.T, plan []uint32, fuel uint64, damage func(m
 			want = got
 			wantMemory = j.memory()
 		}
-		if err != nil || got.Status != want.Status || got.FuelUsed != want.FuelUsed || level > 0 && j.steps.Diverged {
+		diverged := level > 0 && j.steps.Fallbacks&native.Divergence != 0
+		if err != nil || got.Status != want.Status || got.FuelUsed != want.FuelUsed || diverged {
 			t.Fatalf("level %d: got %+v, %v, want %+v and no divergence, for %v", level, got, err, want, plan[12:14+plan[13]])
 		}
 		if got.Status != OK || bytes.Equal(j.memory(), wantMemory) {

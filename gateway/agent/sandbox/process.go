@@ -55,7 +55,7 @@ func startChild(cfg Config, group *processGroup) (*child, error) {
 		writer: bufio.NewWriter(requestWriter(inWrite)),
 		reader: bufio.NewReaderSize(outRead, 64<<10),
 		stderr: &prefixBuffer{},
-		limit:  max(entryPart, cfg.MaxPayload+verdictHeaderSize+maxDetail+max(maxErrorText, link.StateBytes)),
+		limit:  max(entryPart, cfg.MaxPayload+1+verdictHeaderSize+maxDetail+max(maxErrorText, link.StateBytes)),
 		loaded: map[[32]byte]bool{},
 		exited: make(chan struct{}),
 	}

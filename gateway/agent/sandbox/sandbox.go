@@ -20,6 +20,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox/internal/native"
 )
 
 // Status is the outcome of running a module on an input. Every status is deterministic, so honest
@@ -223,7 +225,11 @@ func (s *Sandbox) run(ctx context.Context, t Task, module []byte) (Result, error
 	if err != nil {
 		return Result{}, fmt.Errorf("run: %w", err)
 	}
-	return decodeVerdict(reply)
+	if len(reply) == 0 {
+		return Result{}, fmt.Errorf("%w: empty verdict", ErrProtocol)
+	}
+	s.logFallbacks(ctx, t.Module, native.Fallback(reply[0]))
+	return decodeVerdict(reply[1:])
 }
 
 // Loaded reports whether a module can be run without loading it first. It does not wait for a

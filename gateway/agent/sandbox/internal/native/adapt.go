@@ -44,12 +44,12 @@ func CodeHash(code []byte) string {
 	return hex.EncodeToString(hash.Sum(nil))
 }
 
-// Adapt returns the interpreter with an import in place of its first function, which takes that function's index. It
-// returns any other code unchanged, and reports false.
-func Adapt(code []byte) ([]byte, bool) {
-	if CodeHash(code) != knownCode {
-		return code, false
-	}
+// IsKnown reports whether code is that of the interpreter.
+func IsKnown(code []byte) bool { return CodeHash(code) == knownCode }
+
+// Adapt returns the interpreter with an import in place of its first function, which takes that function's index.
+// code MUST be known, or be the result of wasm.MakePortable for known code.
+func Adapt(code []byte) []byte {
 	out := slices.Clone(code[:headerBytes])
 	for id, body := range sections(code) {
 		if id == functionSection || id == codeSection {
@@ -65,7 +65,7 @@ func Adapt(code []byte) ([]byte, bool) {
 		}
 		out = appendSection(out, id, body)
 	}
-	return out, true
+	return out
 }
 
 // sections yields the sections of a module that package wasm has encoded.

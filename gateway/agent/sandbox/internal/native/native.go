@@ -28,8 +28,8 @@ type Runner struct {
 	costs map[shape]int64
 	trial *trial // set while the module computes the first step of a shape
 
-	Replaced int  // the number of steps that the module did not have to compute
-	Diverged bool // a native result has differed from the module's
+	Replaced  int      // the number of steps that the module did not have to compute
+	Fallbacks Fallback // the reasons so far for which it had to compute others
 
 	step
 }
@@ -56,17 +56,31 @@ func (r *Runner) Release() {
 func (r *Runner) Offer(memory []byte, fuel int64, first, end, stack uint32) (uint32, int64) {
 	fuel -= offerFuel
 	if r.trial != nil {
-		r.Diverged = r.checksum() != r.trial.checksum
+		if r.checksum() != r.trial.checksum {
+			r.Fallbacks |= Divergence
+		}
 		r.costs[r.shape] = r.trial.fuel - fuel
 		r.trial = nil
 	}
-	if r.Diverged || !r.attach(memory, stack) {
+	if r.Fallbacks&Divergence != 0 {
+		return first, fuel
+	}
+	if !r.attach(memory, stack) {
+		r.Fallbacks |= DamagedMemory
 		return first, fuel
 	}
 	for first < end && r.decode(first) {
 		cost, known := r.costs[r.shape]
 		// The fuel must also bound the time for a shape whose cost is not known yet.
-		if cost > fuel || !known && (r.work > float64(fuel) || len(r.costs) == maxShapes) || !r.operation.compute(&r.step) {
+		if cost > fuel || !known && r.work > float64(fuel) {
+			break
+		}
+		if !known && len(r.costs) == maxShapes {
+			r.Fallbacks |= ManyShapes
+			break
+		}
+		if !r.operation.compute(&r.step) {
+			r.Fallbacks |= SpecialValues
 			break
 		}
 		if !known {

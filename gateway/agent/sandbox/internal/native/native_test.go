@@ -31,7 +31,7 @@ func TestStepIsReplacedOnlyAfterTheModuleAgreed(t *testing.T) {
 		}
 		plan[64] = c.result
 		next, fuel = r.Offer(memory, fuel-500, second, end, stack)
-		if next != c.next || fuel != c.fuel || (plan[96] != 0) != (next == end) || r.Diverged == (next == end) {
+		if next != c.next || fuel != c.fuel || (plan[96] != 0) != (next == end) || (r.Fallbacks == Divergence) == (next == end) {
 			t.Errorf("%+v: got the step %d, %d fuel and the result %#x", c, next, fuel, plan[96])
 		}
 	}
