@@ -44,7 +44,9 @@ var (
 		`|(api|access|secret|private|signing|encryption|license|auth)_?key|(api|access|auth|refresh|bearer|bot)_?token)s?` +
 		`(_?(\d+|prod|dev|test|live|old|new))?$`)
 	weakName = regexp.MustCompile(`(^|_)(token|key|auth|authorization|credential|cred|dsn|pass|pwd|cookie)s?$`)
-	dataKey  = regexp.MustCompile(`(^|(^|_)(cache|sort|primary|foreign|partition|row|group|object|s3|hash|public|join)_)keys?$`)
+	dataKey  = regexp.MustCompile(
+		`(^|(^|_)(cache|sort|primary|foreign|partition|row|group|object|s3|hash|public|join)_)keys?$`,
+	)
 	random   = regexp.MustCompile(`^((Bearer|Basic|Token) )?[\w+/=.:-]{16,}$`)
 	ordinary = regexp.MustCompile(`^\D*$|^[^A-Za-z]*$|^/|\.[a-z]{2,7}$`)
 	template = regexp.MustCompile(

@@ -63,7 +63,7 @@ class Setup:
     code: Code
     steps: tuple[bytes | int, ...]
     function: bytes | int
-    classes: Mapping[int, Any] = field(hash=False)  # the definitions and constants that a result may name, by step or key
+    classes: Mapping[int, Any] = field(hash=False)  # the objects that a result may name, by step or by key
     initializer: bytes | int = b""
 
 
@@ -205,7 +205,7 @@ class Function:
             code=code,
             steps=tuple(steps),
             function=function,
-            classes=capture.classes | {key: held.value for held, key in self._withholding.keys.items()},
+            classes=capture.classes | self._withholding.restorable(),
             initializer=initializer if self._initializer else b"",
         )
         return setup, disclosure

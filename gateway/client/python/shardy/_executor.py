@@ -48,8 +48,8 @@ class Executor(concurrent.futures.Executor):
     Outcomes wait for the referee's checks. hold limits that wait, in seconds, while their pipeline is still computing and has
     neither a bound nor a caught worker.
 
-    A value that looks like a credential is withheld unless the code needs it. credentials says what happens then: "warn"
-    raises a CredentialWarning before the upload, and "refuse" a TransferError. "send" neither withholds nor warns.
+    A value that looks like a credential is withheld unless the code needs it. credentials says what happens then:
+    "warn" raises a CredentialWarning before the upload, and "refuse" a TransferError. "send" withholds nothing.
     """
 
     def __init__(

@@ -90,7 +90,7 @@ class Installed:
         return self._catalog[runtime]
 
     def announce(self, modules: Collection[str], runtime: str, own_files: Collection[str]) -> None:
-        """Tell the user of their own files, and of each package that is sent without being listed, once in a process."""
+        """Tell the user of own files, and of each package that is sent without being listed, once in a process."""
         sent = set[str]().union(*(self._modules.get(top, ()) for top in modules)) - self._catalog[runtime]
         for kind, names in (("installed packages", sent), ("files of yours", set(own_files))):
             if new := names - _announced:

@@ -30,7 +30,7 @@ def register_joblib(**arguments: Any) -> None:
 
 
 def _merged(outer: Mapping[str, Any], inner: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the arguments of Executor, of which the inner ones take precedence. They cannot drop a pool or a tenant."""
+    """Merge arguments of Executor. The inner ones take precedence, but cannot drop a pool or a tenant."""
     for name in inner:
         if name not in inspect.signature(Executor).parameters:
             is_option = any(field.name == name for field in dataclasses.fields(Options))
@@ -51,7 +51,9 @@ class _Backend:
     parallel: Any = None
     registered: Mapping[str, Any]  # the arguments of register_joblib
 
-    def __init__(self, nesting_level: int | None = None, inner_max_num_threads: int | None = None, **arguments: Any) -> None:
+    def __init__(
+        self, nesting_level: int | None = None, inner_max_num_threads: int | None = None, **arguments: Any
+    ) -> None:
         """Receive the arguments of parallel_config."""
         base: Any = super()
         base.__init__(nesting_level=nesting_level, inner_max_num_threads=inner_max_num_threads)

@@ -129,7 +129,9 @@ def _names_given(node: ast.AST, parent: ast.AST, parents: Mapping[ast.AST, ast.A
             return [name]
         case ast.Tuple(elts=items) if isinstance(outer := parents[parent], ast.Assign) and parent is outer.value:
             unpacked = [t.elts for t in outer.targets if isinstance(t, ast.Tuple) and _is_unpacked(t, parent)]
-            return [_name_of(name) for names in unpacked for name, item in zip(names, items, strict=True) if item is node]
+            return [
+                _name_of(name) for names in unpacked for name, item in zip(names, items, strict=True) if item is node
+            ]
         case ast.arguments():
             parameters = reversed([*parent.posonlyargs, *parent.args, *parent.kwonlyargs])
             defaults = reversed([*parent.defaults, *parent.kw_defaults])
@@ -170,7 +172,7 @@ class _Program:
         self._named = named
         self._parents: dict[ast.AST, ast.AST] = {}
         self._running: set[ast.AST] = set()
-        self._waiting: dict[str, list[tuple[ast.AST, str]]] = collections.defaultdict(list)  # by the word that runs them
+        self._waiting: dict[str, list[tuple[ast.AST, str]]] = collections.defaultdict(list)  # by function name
         self._parameters: dict[str, list[str]] = {}  # of the program's own functions and classes
         pending: list[tuple[ast.AST, str]] = []  # Each node has the name of the class around it.
         for tree in trees:
@@ -187,7 +189,9 @@ class _Program:
         children = list(ast.iter_child_nodes(node))
         if isinstance(node, ast.ClassDef):
             owner = node.name
-            self._parameters[owner] = [_name_of(field.target) for field in node.body if isinstance(field, ast.AnnAssign)]
+            self._parameters[owner] = [
+                _name_of(field.target) for field in node.body if isinstance(field, ast.AnnAssign)
+            ]
         elif isinstance(node, _FUNCTIONS) and not self._define(node, owner):
             children = [node.args, *node.decorator_list]
         elif isinstance(node, ast.If) and ast.unparse(node.test) == "__name__ == '__main__'":
@@ -206,7 +210,9 @@ class _Program:
         self._parameters[owner if node.name == "__init__" else node.name] = parameters
         words = (node.name, owner) if is_constructor else (node.name,)
         # Python calls special methods without their names, and "_" wraps the source of a nested function.
-        if (node.name.endswith("_") and not is_constructor) or any(w in self._named or w in self.mentions for w in words):
+        if (node.name.endswith("_") and not is_constructor) or any(
+            w in self._named or w in self.mentions for w in words
+        ):
             return True
         for word in words:
             self._waiting[word] += [(statement, owner) for statement in node.body]
@@ -307,5 +313,7 @@ def _rewrite(tree: _Tree, replacements: Mapping[ast.AST, str]) -> str:
         first = node.lineno - 1
         last = (node.end_lineno or node.lineno) - 1
         call = f"({replacements[node]}".encode() + b"\n" * (last - first) + b"))"
-        lines[first : last + 1] = (lines[first][: node.col_offset] + call + lines[last][node.end_col_offset :]).split(b"\n")
+        lines[first : last + 1] = (lines[first][: node.col_offset] + call + lines[last][node.end_col_offset :]).split(
+            b"\n"
+        )
     return b"\n".join(lines).decode()

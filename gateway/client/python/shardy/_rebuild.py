@@ -67,8 +67,8 @@ class Builder(Reader):
     def resolve(self, reference: Any) -> Any:
         if type(reference) is int:
             return self._objects[reference]
-        place, is_bytes, key = reference
-        return self._released.get(key) or WithheldSecret(place, is_bytes, key)
+        place, is_bytes, key, is_restorable = reference
+        return self._released.get(key) or WithheldSecret(place, is_bytes, key if is_restorable else 0)
 
     def create(self, head: Any) -> Any:
         if len(head) == 2:

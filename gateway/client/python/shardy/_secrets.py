@@ -47,10 +47,13 @@ _STRONG_NAME = re.compile(
 _WEAK_NAME = re.compile(r"(^|_)(token|key|auth|authorization|credential|cred|dsn|pass|pwd|cookie)s?$")
 _DATA_KEY = re.compile(r"(^|(^|_)(cache|sort|primary|foreign|partition|row|group|object|s3|hash|public|join)_)keys?$")
 _ANY_WORD = re.compile("auth(?!or)|credential|dsn|key|passphrase|passw|secret|token", re.IGNORECASE)
-_RANDOM = re.compile(r"(?:(?:Bearer|Basic|Token) )?(?=.*\d)(?=.*[A-Za-z])(?!/|.*\.[a-z]{2,7}$)[\w+/=.:-]{16,}", re.ASCII)
+_RANDOM = re.compile(
+    r"(?:(?:Bearer|Basic|Token) )?(?=.*\d)(?=.*[A-Za-z])(?!/|.*\.[a-z]{2,7}$)[\w+/=.:-]{16,}", re.ASCII
+)
 _TEMPLATE = re.compile(r"<.*>|\$?\{.*\}|%\(.*\)s|\$[A-Z_]+|[A-Z]+(_[A-Z]+)+|.*[:?] ?|[x*.]+|(?i:none|null|true|false)")
 _SETTING = re.compile(
-    r"""(?<![\w-])([\w-]{3,80})["']?[ \t]{0,40}[:=][ \t]{0,40}(?=["']([^"'\n]{4,512})["']|([^\s"';&]{4,512})\r?(?:$|[;&]))""",
+    r"""(?<![\w-])([\w-]{3,80})["']?[ \t]{0,40}[:=][ \t]{0,40}"""
+    r"""(?=["']([^"'\n]{4,512})["']|([^\s"';&]{4,512})\r?(?:$|[;&]))""",
     re.ASCII | re.MULTILINE,
 )
 

@@ -46,7 +46,7 @@ class Withholding:
         return not self.enabled or not self.named.isdisjoint(held.names)
 
     def examine(self, name: str, value: Any, place: str, outer: str = "", readers: tuple[str, ...] = ()) -> Any:
-        """Return the value, or a Held for it. place describes its container, and readers are methods that may use it."""
+        """Return the value, or a Held for it. place describes its container. The methods in readers may use it."""
         if text := text_of(value):
             is_credential = self.secrets.is_credential(name, text, outer)
             if is_credential or self.secrets.is_variable(name, text):
@@ -57,9 +57,13 @@ class Withholding:
             self.groups.setdefault(id(value), (name, readers, value))
         return value
 
-    def reference(self, held: Held) -> tuple[str, bool, int]:
-        """Return the arguments of the job's placeholder."""
-        return held.place, type(held.value) is bytes, self.keys.setdefault(held, -1 - len(self.keys))
+    def reference(self, held: Held) -> tuple[str, bool, int, bool]:
+        """Return the place of a value, whether it is bytes, its key, and whether a result may contain it."""
+        return held.place, type(held.value) is bytes, self.keys.setdefault(held, -1 - len(self.keys)), bool(held.names)
+
+    def restorable(self) -> dict[int, Any]:
+        """Return the values that a result may contain, by key. A variable that was only guessed at has no names."""
+        return {key: held.value for held, key in self.keys.items() if held.names}
 
 
 def printable(name: str) -> str:

@@ -20,7 +20,9 @@ def run_batch(function: Callable[..., Any], items: Iterable[Any]) -> tuple[list[
     return run_prepared(prepare(function), items, [])
 
 
-def run_prepared(prepared: _calls.Function, items: Iterable[Any], sent: list[bytes]) -> tuple[list[Any], _notices.Notes]:
+def run_prepared(
+    prepared: _calls.Function, items: Iterable[Any], sent: list[bytes]
+) -> tuple[list[Any], _notices.Notes]:
     """Run the calls as one batch, and append all that the job receives to sent."""
     arguments = [prepared.argument((item,), {}) for item in items]
     setup = prepared.setup()

@@ -22,7 +22,7 @@ SECRET = "Zq8-invented-41"  # Only a name reveals it. In a program, "§" stands 
 KEY = "ghp_" + "q7" * 18  # Its format reveals it. In a program, "¶" stands for it.
 IMPORTS = "import collections, configparser, copy, dataclasses, functools, json, os, re, types\nitem = 21\n"
 DOUBLE = "import settings\nf = lambda x: settings.RATE * x\n---- settings.py\nimport dataclasses, os\nRATE = 2\n"
-PACKAGE = "from app import f\n---- app/db.json\n{\"password\": §}\n---- app/__init__.py\nimport pathlib\n"
+PACKAGE = 'from app import f\n---- app/db.json\n{"password": §}\n---- app/__init__.py\nimport pathlib\n'
 
 UNUSED = [
     DOUBLE + "API_KEY = §",
@@ -37,7 +37,8 @@ UNUSED = [
     DOUBLE + "def publish():\n  import credentials\n  print(credentials.PASSWORD)\n---- credentials.py\nPASSWORD = §",
     "import config\nconfig.V['API_KEY'] = §\nf = lambda x: config.V['n'] * x\n---- config.py\nV = {'n': 2}",
     "os.environ['ANYTHING'] = §\nENV = dict(os.environ)\nf = lambda x: ENV.get('RATE', 2) * x",
-    "C = {'a': [{'b': {'c': {'api_keys': [§], 'auth': ('me', '¶')}}}], 'n': 2}\nf = lambda x: copy.deepcopy(C)['n'] * x",
+    "C = {'a': [{'b': {'c': {'api_keys': [§], 'auth': ('me', '¶')}}}], 'n': 2}\n"
+    "f = lambda x: copy.deepcopy(C)['n'] * x",
     "C = {'n': 2, 'secret': §}\nf = lambda x: x * sum(v for v in C.values() if not isinstance(v, str))",
     "C = configparser.ConfigParser()\nC['a'] = {'n': '2', 'password': §}\nf = lambda x: C.getint('a', 'n') * x",
     "class S:\n  def __init__(self): self.api_key = §\n  def go(self, x): return 2 * x\nf = S().go",
@@ -93,7 +94,9 @@ def run(program: str, **arguments: Any) -> Outcome:
             warnings.simplefilter("always")
             script = runpy.run_path(str(root / "main.py"))
             try:
-                prepared = native.prepare(script["f"], [str(root / "app")] if "---- app" in program else [], **arguments)
+                prepared = native.prepare(
+                    script["f"], [str(root / "app")] if "---- app" in program else [], **arguments
+                )
                 (value,), notes = native.run_prepared(prepared, [script["item"]], sent)
             except shardy.Error as error:
                 value = error

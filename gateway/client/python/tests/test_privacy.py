@@ -116,7 +116,9 @@ class PrivacyTest(unittest.TestCase):
         def measure() -> int:
             return len(settings["api_key"])
 
-        with mock.patch.object(type(client._channel), "call", autospec=True, side_effect=type(client._channel).call) as call:
+        with mock.patch.object(
+            type(client._channel), "call", autospec=True, side_effect=type(client._channel).call
+        ) as call:
             with shardy.Executor(client, credentials="refuse") as pool:
                 preview = pool.preview(measure)
                 self.assertRaisesRegex(shardy.TransferError, "api_key", pool.submit, measure)

@@ -22,7 +22,9 @@ const checkAll = 1
 // proves nothing unless the referee has confirmed all of the bytecode, including that of reused verdicts. If it has
 // not, there is none, and jobs read the sources. The exception is a deployment that takes no samples: its runs state
 // that they rest on votes alone, which is also true of their bytecode.
-func (s *script) bytecode(ctx context.Context, a *core.App, api *core.Client, runtime *eventv1.JobSpec) ([]byte, error) {
+func (s *script) bytecode(
+	ctx context.Context, a *core.App, api *core.Client, runtime *eventv1.JobSpec,
+) ([]byte, error) {
 	sources := pythonjob.SourceChunks(s.packages)
 	if len(sources) == 0 {
 		return nil, nil
