@@ -43,13 +43,6 @@ var accessRoles = map[Role]access.Roles{
 // internalAdmin is the caller of the reads that the API makes for itself.
 var internalAdmin = &caller{Principal: access.Principal{Role: access.Admin}}
 
-// canAccess reports whether the caller may see this tenant's jobs, pipelines and other resources. A program that calls
-// the API's methods without [API.Act] has no role, and is not limited to tenants. Over the network, a caller without a
-// role reaches only the public procedures.
-func (c *caller) canAccess(tenant string) bool {
-	return c.Role == 0 || c.SeesTenant(tenant)
-}
-
 type callerKey struct{}
 
 func withCaller(ctx context.Context, c *caller) context.Context {
@@ -57,7 +50,7 @@ func withCaller(ctx context.Context, c *caller) context.Context {
 }
 
 // callerOf returns the caller that was authenticated for this request. If there is none, it returns
-// a caller without a role.
+// a caller without a role, which has no rights.
 func callerOf(ctx context.Context) *caller {
 	if c, ok := ctx.Value(callerKey{}).(*caller); ok {
 		return c

@@ -1,7 +1,9 @@
 package operator
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"net/http"
 	"slices"
 
@@ -92,6 +94,9 @@ func (a *API) WhileValid(ctx context.Context, id string) (context.Context, conte
 
 // Act returns a context for calling the API's methods on the bearer's behalf. It fails if the
 // bearer's role or rate limit does not allow the procedure.
+//
+// A method that is called without such a context treats its caller like a request without a token. It
+// refuses all but the public procedures, unless no tokens are configured.
 func (a *API) Act(ctx context.Context, b *Bearer, procedure string) (context.Context, error) {
 	if b == nil || b.caller == nil {
 		return nil, toConnect(errNoToken)
@@ -103,6 +108,23 @@ func (a *API) Act(ctx context.Context, b *Bearer, procedure string) (context.Con
 		return nil, toConnect(err)
 	}
 	return withCaller(ctx, b.caller), nil
+}
+
+// authorizeLocal checks the role of a caller in this process, and returns a context that has a caller.
+func (a *API) authorizeLocal(ctx context.Context, procedure string) (context.Context, error) {
+	c, ok := ctx.Value(callerKey{}).(*caller)
+	if !ok {
+		c = cmp.Or(a.auth.localAdmin, anonymousCaller)
+		ctx = withCaller(ctx, c)
+	}
+	roles := procedures[procedure].roles
+	switch {
+	case c.Is(roles) || roles&access.Anonymous != 0:
+		return ctx, nil
+	case c.Role == 0:
+		return nil, fmt.Errorf("%w: the call has no role; pass a context from API.Act", errRole)
+	}
+	return nil, errRole
 }
 
 // Protect wraps a handler so that it requires the token of an admin, operator or viewer: the roles

@@ -11,7 +11,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -168,11 +167,6 @@ func (w *bulkSelection) explicitIDs() ([]string, error) {
 func (svc *deadLetterService) applyBulk(
 	ctx context.Context, which bulkSelection, reason string, dry bool, act bulkAction,
 ) ([]*operatorv1.DeadLetterOutcome, string, error) {
-	if !callerOf(ctx).Is(access.Submitters) {
-		// The caller is in this process and did not get its context from Act, which checks the
-		// role.
-		return nil, "", errRole
-	}
 	if err := checkReason(reason, !dry); err != nil {
 		return nil, "", err
 	}

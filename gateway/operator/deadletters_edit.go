@@ -14,7 +14,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/x/access"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -43,11 +42,6 @@ func (svc *deadLetterService) EditDeadLetter(
 	ctx context.Context, req *operatorv1.EditDeadLetterRequest,
 ) (*operatorv1.EditDeadLetterResponse, error) {
 	c := callerOf(ctx)
-	if !c.Is(access.Submitters) {
-		// The caller is in this process and did not get its context from Act, which checks the
-		// role.
-		return nil, errRole
-	}
 	if err := checkReason(req.Reason, !req.DryRun); err != nil {
 		return nil, err
 	}

@@ -188,7 +188,7 @@ func (svc *deletionService) GetDeletion(
 	if err != nil {
 		return nil, err
 	}
-	if s.Phase == deletion.Absent || !c.canAccess(s.Request.Tenant) {
+	if s.Phase == deletion.Absent || !c.SeesTenant(s.Request.Tenant) {
 		return nil, fmt.Errorf("%w: deletion-%s", errNotFound, req.Id)
 	}
 	return &operatorv1.GetDeletionResponse{Deletion: c.withhold(deletionOf(&s))}, nil

@@ -148,7 +148,7 @@ func (er *entityReader) readJob(ctx context.Context, c *caller, id string) (*job
 	if err != nil {
 		return nil, err
 	}
-	if v.job.Spec == nil || !c.canAccess(v.job.Spec.Tenant) {
+	if v.job.Spec == nil || !c.SeesTenant(v.job.Spec.Tenant) {
 		return nil, fmt.Errorf("%w: %s", errNotFound, stream)
 	}
 	return v, nil
@@ -166,7 +166,7 @@ func (er *entityReader) jobSpec(ctx context.Context, c *caller, id string) (*eve
 		return nil, err
 	}
 	spec := submitted.GetSpec()
-	if spec == nil || !c.canAccess(spec.Tenant) {
+	if spec == nil || !c.SeesTenant(spec.Tenant) {
 		return nil, fmt.Errorf("%w: %s", errNotFound, at.Stream())
 	}
 	return spec, nil

@@ -58,7 +58,7 @@ func (c *caller) tenantFilter(asked string) ([]string, error) {
 	if err := checkTenant(asked); err != nil {
 		return nil, err
 	}
-	if !c.canAccess(asked) {
+	if !c.SeesTenant(asked) {
 		return nil, errTenant
 	}
 	return []string{asked}, nil

@@ -311,7 +311,7 @@ func (er *entityReader) foldSpan(ctx context.Context, c *caller, v *pipelineView
 	if err != nil {
 		return err
 	}
-	if v.spec == nil || !c.canAccess(v.p.Tenant) {
+	if v.spec == nil || !c.SeesTenant(v.p.Tenant) {
 		return fmt.Errorf("%w: %s", errNotFound, stream)
 	}
 	return nil

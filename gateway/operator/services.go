@@ -28,6 +28,9 @@ var services = []*service{
 
 // localServices holds the services whose procedures are also methods of [API], for callers in this process. A service
 // that is only called over the network is not listed here: the handler function of its declaration creates it.
+//
+// The services leave the check of roles to their callers. Their procedures are therefore shadowed by the methods in
+// local_generated.go, which TestLocalMethods generates.
 type localServices struct {
 	*auditService
 	*jobService

@@ -94,7 +94,7 @@ func (c *caller) resolveTenant(asked string) (string, error) {
 	if err := checkTenant(asked); err != nil {
 		return "", err
 	}
-	if !c.canAccess(asked) {
+	if !c.SeesTenant(asked) {
 		return "", errTenant
 	}
 	return asked, nil

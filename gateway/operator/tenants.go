@@ -54,5 +54,5 @@ func (svc *jobService) ownsJob(ctx context.Context, c *caller, job string) (bool
 		tenant = spec.Tenant
 		svc.jobTenants.byJob.Add(job, tenant)
 	}
-	return c.canAccess(tenant), nil
+	return c.SeesTenant(tenant), nil
 }

@@ -6,11 +6,11 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
-	"os"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/gateway/operator"
+	"github.com/shardy-network/orchestrator/gateway/written"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	"github.com/shardy-network/orchestrator/mesh/node"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
@@ -81,7 +81,7 @@ func (l ledgerAPI) Await(ctx context.Context, id ledger.Hash) (operator.LedgerOu
 // Genesis returns the genesis after checking it against the header of block 0. It reads the file on
 // every call, since calls are rare.
 func (l ledgerAPI) Genesis() ([]byte, error) {
-	encoded, err := os.ReadFile(l.genesis)
+	encoded, err := written.File(l.genesis, ledger.MaxGenesisBytes)
 	if err != nil {
 		return nil, fmt.Errorf("genesis: %w", err)
 	}
@@ -189,7 +189,7 @@ func (s dashboardLedger) ListAccounts(ctx context.Context, req *operatorv1.ListA
 }
 
 func (s dashboardLedger) GetMesh(ctx context.Context, req *operatorv1.GetMeshRequest) (*operatorv1.GetMeshResponse, error) {
-	return callForDashboard(ctx, s.api.GetMesh, req)
+	return callForDashboard(s.api.ViewTenants(ctx, nil), s.api.GetMesh, req)
 }
 
 func callForDashboard[Req, Res any](ctx context.Context, method func(context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
