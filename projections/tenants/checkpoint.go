@@ -13,7 +13,7 @@ import (
 )
 
 // checkpointFormat MUST change whenever a figure changes its meaning, so that the figures are computed again.
-const checkpointFormat = "usage 2"
+const checkpointFormat = "usage 3"
 
 // A checkpoint is saved in the gob encoding.
 type checkpoint struct {

@@ -49,7 +49,7 @@ type Counts struct {
 	BytesIn, BytesOut                                    uint64
 }
 
-// Fuel returns the fuel that counts towards the quota. It is decided by verdicts, so a worker cannot inflate it.
+// Fuel returns the fuel that counts towards the quota. It is decided by verdicts.
 func (c Counts) Fuel() uint64 { return sum(c.VerifiedFuel, c.FailedFuel) }
 
 func (c Counts) plus(o Counts) Counts {
@@ -207,12 +207,14 @@ func (u *Usage) Apply(ctx context.Context, batch []events.Record, upTo events.Po
 
 // An endedJob holds what a fact about a job that is no longer open does not say itself.
 type endedJob struct {
-	tenant string
-	input  uint64
-	atUs   int64
+	tenant     string
+	input      uint64
+	atUs       int64
+	overcharge uint64 // the fuel by which a corrected verdict was too high
 }
 
-// lookUp reads the tenants of the jobs that are requeued or reused. The result is keyed by the index in the batch.
+// lookUp reads the tenants of the jobs that are requeued, reused or corrected.
+// The result is keyed by the index in the batch.
 func (u *Usage) lookUp(ctx context.Context, batch []events.Record, facts []events.Fact) (map[int]endedJob, error) {
 	found := map[int]endedJob{}
 	for i, fact := range facts {
@@ -223,6 +225,15 @@ func (u *Usage) lookUp(ctx context.Context, batch []events.Record, facts []event
 				return nil, err
 			}
 			found[i] = endedJob{tenant: spec.GetTenant(), input: spec.GetInput().GetSize(), atUs: f.AtUs}
+		case *eventv1.TaskVerified, *eventv1.JobDeadLettered:
+			if !events.Corrects(f) {
+				continue
+			}
+			ended, err := readOvercharge(ctx, u.log, &batch[i])
+			if err != nil {
+				return nil, err
+			}
+			found[i] = ended
 		case *eventv1.VerdictReused:
 			name, ok := u.pipelines.Get(f.Pipeline)
 			if !ok { // A verdict is reused only within its tenant.
@@ -251,6 +262,7 @@ func readSpec(ctx context.Context, log projections.StreamReader, stream string) 
 }
 
 func (u *Usage) apply(id string, fact events.Fact, ended endedJob) {
+	u.refund(ended)
 	switch f := fact.(type) {
 	case *eventv1.TenantChanged:
 		u.settings[f.Tenant] = f
@@ -316,7 +328,7 @@ func (j openJob) failedFuel(f *eventv1.JobDeadLettered) uint64 {
 	return 0
 }
 
-// end ends a round of a job. A verdict that corrects an earlier one finds the job ended, and changes no figure.
+// end ends a round of a job. A verdict that corrects an earlier one finds the job ended; see refund.
 func (u *Usage) end(id string, atUs int64, c Counts) {
 	if j, open := u.jobs[id]; open {
 		c.ReplicaFuel = j.ReplicaFuel

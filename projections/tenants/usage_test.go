@@ -78,7 +78,7 @@ func TestUsageSurvivesRestartsAndDamage(t *testing.T) {
 	}
 	at := morning.UnixMicro()
 	log.write("job-good", replica(2, ok, 5), &eventv1.TaskVerified{Fuel: 5, Output: &eventv1.BlobRef{Size: 3}, AtUs: at},
-		&eventv1.TaskVerified{Fuel: 6, Corrects: true, AtUs: at})
+		&eventv1.RefereeDecided{Fuel: 6, Again: true}, &eventv1.TaskVerified{Fuel: 6, Corrects: true, AtUs: at})
 	log.write("job-good", &eventv1.VerdictReused{Pipeline: "p"}) // The command's time is 0.
 	log.write("job-bad", replica(2, trap, 7),
 		&eventv1.JobDeadLettered{Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED, Agreeing: []uint32{1, 2}, AtUs: at},
@@ -195,4 +195,23 @@ func TestStoredBytesSuspendTenantWithoutOpenJob(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestCorrectionRefundsInventedFuel(t *testing.T) {
+	log := newLog(t)
+	charged := tenants.Day(1).Time()
+	later := tenants.Day(2).Time().UnixMicro()
+	for id, correction := range map[string]events.Fact{
+		"job-verified": &eventv1.TaskVerified{Fuel: 5, Corrects: true, AtUs: later},
+		"job-failed":   &eventv1.JobDeadLettered{Corrects: true, AtUs: later},
+	} {
+		log.write(id, submitted("acme", charged), &eventv1.TaskVerified{Fuel: 5000, AtUs: charged.UnixMicro()})
+		log.write(id, &eventv1.RefereeDecided{Fuel: 5, Again: true}, correction)
+	}
+	q := openQuotas(t, log, "")
+	catchUp(t, q)
+	days, _ := q.Usage.Days("acme", 0, 2)
+	if total := q.Usage.Status("acme").Total; len(days) != 1 || days[1].Fuel() != 10 || total != days[1] {
+		t.Errorf("got %+v and the total %+v, want 10 units of fuel on day 1", days, total)
+	}
 }
