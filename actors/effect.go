@@ -128,6 +128,8 @@ type Referee struct {
 	// Failure is set if the votes say that the module fails. If Brief is set too, and the referee has
 	// confirmed another failure in the job's pipeline, they stand unless it answers within a few seconds.
 	Failure, Brief bool
+	// ClaimedFuel is set if the votes have decided, and the run only checks the fuel that they claim.
+	ClaimedFuel uint64
 }
 
 // A Candidate is one of the distinct results of a job.

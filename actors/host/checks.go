@@ -60,6 +60,7 @@ func newChecks(h *Host) *checks.Checks {
 	return checks.New(checks.Config{
 		Log: c.Log, Node: c.Node, Logger: c.Logger, Policy: c.Policy, Referee: c.Referee, RefereeQueue: c.RefereeQueue,
 		RefereeRuns: c.RefereeRuns, RingerKey: c.RingerKey, Agreed: c.Agreed, Caught: c.Caught, Paid: c.Paid, Blobs: c.Blobs,
+		Restores:  c.Restores,
 		Confirmed: func(x actors.CountWork) { h.workCounts.count(x) },
 	}, checksHost{h})
 }

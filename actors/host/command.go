@@ -154,12 +154,17 @@ const (
 	stateGuessed
 )
 
+// decideCommand completes a request with the rules in force and the host's inputs, and passes it to the entity.
+func (e *entityActor) decideCommand(req *request) (actors.Decision, error) {
+	req.rules = e.parent.host.Rules()
+	e.hooks.prepare(e, req)
+	return e.entity.Decide(req.rules, req.cmd)
+}
+
 // decide decides a request on the loaded state and appends its facts.
 func (e *entityActor) decide(req *request, source stateSource) (*actors.Decision, error) {
 	for range maxConflicts {
-		e.hooks.prepare(e, req.cmd)
-		req.rules = e.parent.host.Rules()
-		d, refusal := e.entity.Decide(req.rules, req.cmd)
+		d, refusal := e.decideCommand(req)
 		var leave func()
 		if refusal == nil && len(d.Facts) > 0 {
 			leave, refusal = e.passGate(d.Facts)

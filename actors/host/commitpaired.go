@@ -103,8 +103,7 @@ func (s *syncCommitter) handlePair(e *entityActor, reqs ...*request) {
 // decideTogether decides the requests in order and applies their facts, until one yields none.
 func (e *entityActor) decideTogether(reqs []*request) (decided []pairedDecision, drafts []events.Draft) {
 	for _, req := range reqs {
-		req.rules = e.parent.host.Rules()
-		d, err := e.entity.Decide(req.rules, req.cmd)
+		d, err := e.decideCommand(req)
 		if err != nil || len(d.Facts) == 0 {
 			break
 		}

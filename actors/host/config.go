@@ -59,6 +59,10 @@ type Config struct {
 	// If it is empty, there are no ringers, and every verdict of a job with an allowance is
 	// checked.
 	RingerKey []byte
+	// Restores names the log's restores from backups, oldest first, each with a text that no other
+	// restore has. The lost part of a log may have revealed selections that are open again, so all
+	// selections depend on the last name too.
+	Restores []string
 
 	// Agreed returns the IDs of the latest jobs in which the worker's result agreed with the
 	// verdict. most limits their number. The referee checks those verdicts again when it has found

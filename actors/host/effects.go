@@ -103,7 +103,7 @@ func (h *Host) runExternalEffects(effects []actors.Effect, task *taskContext) {
 		case actors.SettleChunk, actors.DeliverCorrection, actors.CountWork:
 			h.addToBatch(effect, task)
 		case actors.Referee:
-			h.checks.Referees.Request(x)
+			h.checks.Request(x)
 		case actors.SubmitChunks, actors.CancelChunks, actors.GatherStage, actors.RecomputeChunks, actors.CancelJobs:
 			h.chunks.add(x)
 		}

@@ -7,14 +7,13 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // hooks connect the entities of one type to the services that the host keeps in memory for them. Most types need none.
 // All methods run on the entity's goroutine, and MUST NOT block.
 type hooks interface {
 	// prepare adds to a command the inputs that the host supplies. It is called before each decision.
-	prepare(e *entityActor, cmd *eventv1.Command)
+	prepare(e *entityActor, req *request)
 	// refuse answers a request that the entity has refused.
 	refuse(e *entityActor, req *request, refusal error)
 	// appended is called when the state includes the facts of a decision.
@@ -40,7 +39,7 @@ func hooksFor(entityType string) hooks {
 
 type noHooks struct{}
 
-func (noHooks) prepare(*entityActor, *eventv1.Command)             {}
+func (noHooks) prepare(*entityActor, *request)                     {}
 func (noHooks) refuse(_ *entityActor, req *request, refusal error) { req.reply(nil, refusal) }
 func (noHooks) appended(*entityActor, []events.Fact)               {}
 func (noHooks) afterEffect(*entityActor, actors.Effect)            {}
@@ -49,15 +48,17 @@ func (noHooks) beforeEffects(*entityActor, []actors.Effect, bool) func(*entityAc
 	return nil
 }
 
-// jobHooks keep the accounts of allowances, and give a job's slots what they need to deliver tasks.
+// jobHooks select verdicts for the referee's checks, and give a job's slots what they need to deliver tasks.
 type jobHooks struct{ noHooks }
 
-func (jobHooks) prepare(e *entityActor, cmd *eventv1.Command) {
-	e.parent.host.checks.Allowances.Draw(e.entity, cmd)
+func (jobHooks) prepare(e *entityActor, req *request) {
+	e.parent.host.checks.Allowances.Draw(e.entity, req.cmd)
+	e.parent.host.checks.FuelClaims.Prepare(e.entity, req.cmd, req.rules)
 }
 
 func (jobHooks) appended(e *entityActor, facts []events.Fact) {
 	e.parent.host.checks.Allowances.Appended(e.entity, facts)
+	e.parent.host.checks.FuelClaims.Appended(e.entity, facts)
 }
 
 func (jobHooks) beforeEffects(e *entityActor, effects []actors.Effect, repeated bool) func(*entityActor, *request) {

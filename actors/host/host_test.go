@@ -154,10 +154,12 @@ func (f *fixture) ack(t actors.Task) {
 	f.host.Tell(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_AckTask{AckTask: &eventv1.AckTask{Token: t.Token}}}, nil)
 }
 
-func (f *fixture) finish(t actors.Task, output string) {
+func (f *fixture) finish(t actors.Task, output string) { f.finishWithFuel(t, output, 7) }
+
+func (f *fixture) finishWithFuel(t actors.Task, output string, fuel uint64) {
 	sum := sha256.Sum256([]byte(output))
 	f.host.Tell(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: &eventv1.ReturnResult{
-		Token: t.Token, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: 7,
+		Token: t.Token, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: fuel,
 		Output: &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(output))},
 	}}}, nil)
 }

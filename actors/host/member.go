@@ -1,7 +1,6 @@
 package host
 
 import (
-	"context"
 	"slices"
 	"time"
 
@@ -172,7 +171,11 @@ func (m *member) receiveClerk(ctx actor.Context) {
 			}
 		})
 	case *clusterv1.Explained:
-		m.questions.HandleExplained(msg)
+		m.questions.HandleAnswer(msg.Question, msg.Lines)
+	case *clusterv1.FindVerdicts:
+		h.pool.Go(func() { m.Send(from, &clusterv1.VerdictsFound{Question: msg.Question, Jobs: m.findVerdicts(msg)}) })
+	case *clusterv1.VerdictsFound:
+		m.questions.HandleAnswer(msg.Question, msg.Jobs)
 	}
 }
 
@@ -203,15 +206,6 @@ func (m *member) receiveRequest(s *shard, from *actor.PID, msg *clusterv1.Order)
 		return
 	}
 	h.route(req)
-}
-
-// explain asks the member that owns a job why the job waits.
-func (m *member) explain(ctx context.Context, job string) ([]string, error) {
-	owner := m.outbox.Owner(m.host.shardOfJob(job))
-	if owner == "" {
-		return []string{"the cluster member that owned this job is gone, and another member is taking it over"}, nil
-	}
-	return m.questions.Explain(ctx, job, func(q *clusterv1.Explain) { m.Send(owner, q) })
 }
 
 // reloadAfterLateWrite reloads a job or pipeline to which a previous owner has written after this

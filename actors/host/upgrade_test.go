@@ -99,6 +99,12 @@ func (f *fixture) submitPipeline(name string, chunks int, more bool) error {
 }
 
 func (f *fixture) submitPipelineUnder(rules *eventv1.JobPolicy, name string, chunks int, more bool) error {
+	return f.submitSampledPipeline(nil, rules, name, chunks, more)
+}
+
+func (f *fixture) submitSampledPipeline(
+	sample *eventv1.SampleSpec, rules *eventv1.JobPolicy, name string, chunks int, more bool,
+) error {
 	_, cmd := submission(0)
 	template, manifest := cmd.GetSubmitJob().Spec, make([]*eventv1.BlobRef, chunks)
 	for i := range manifest {
@@ -111,7 +117,7 @@ func (f *fixture) submitPipelineUnder(rules *eventv1.JobPolicy, name string, chu
 	}
 	_, err = f.host.Do(f.t.Context(), actors.PipelineAddress(events.DeriveEntityID([]byte(name))), &eventv1.Command{
 		Kind: &eventv1.Command_SubmitPipeline{SubmitPipeline: &eventv1.SubmitPipeline{Spec: &eventv1.PipelineSpec{
-			Manifest: part.Manifest, Chunks: part.Chunks, MoreChunks: more, PrefixedJobs: true,
+			Manifest: part.Manifest, Chunks: part.Chunks, MoreChunks: more, PrefixedJobs: true, Sample: sample,
 			Stages: []*eventv1.StageSpec{{Template: template, Policy: rules}},
 		}}},
 	})

@@ -137,7 +137,7 @@ func (s State) recordReplica(c *eventv1.RecordReplica, atUs int64) (actors.Decis
 		return s.closeSlot(&eventv1.ReplicaFailed{
 			Slot:   c.Slot,
 			Reason: eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED,
-		}, c.Draw, atUs)
+		}, c, atUs)
 	}
 	if effects := s.round().supersedeEarlier(c.Slot); len(effects) > 0 {
 		return actors.Decision{Effects: effects}, nil
@@ -146,7 +146,7 @@ func (s State) recordReplica(c *eventv1.RecordReplica, atUs int64) (actors.Decis
 		Slot: c.Slot, Attempt: c.Attempt, Worker: c.Worker, Group: c.Group, Status: c.Status, Output: c.Output,
 		Fuel: c.Fuel, RunMs: c.RunMs, Misfit: c.Misfit, Diagnosis: c.Diagnosis,
 	}
-	return s.closeSlot(fact, c.Draw, atUs)
+	return s.closeSlot(fact, c, atUs)
 }
 
 func (s State) recordFailure(c *eventv1.RecordFailure, atUs int64) (actors.Decision, error) {
@@ -157,7 +157,7 @@ func (s State) recordFailure(c *eventv1.RecordFailure, atUs int64) (actors.Decis
 	if c.Reason == 0 || eventv1.SlotFailure_name[int32(c.Reason)] == "" {
 		return actors.Decision{}, fmt.Errorf("%w: slot failure %d is unknown", ErrInvalid, c.Reason)
 	}
-	return s.closeSlot(&eventv1.ReplicaFailed{Slot: c.Slot, Reason: c.Reason}, c.Draw, atUs)
+	return s.closeSlot(&eventv1.ReplicaFailed{Slot: c.Slot, Reason: c.Reason}, c, atUs)
 }
 
 // checkClosable returns an error if the slot is not open. If the slot was already closed in the
@@ -178,9 +178,15 @@ func (s *State) checkClosable(n uint32, as SlotPhase) (repeated bool, err error)
 	return false, nil
 }
 
+// checkInputs are the fields of a command with which the host selects the verdict for a check.
+type checkInputs interface {
+	GetDraw() *eventv1.Draw
+	GetFuelThreshold() uint64
+}
+
 // closeSlot returns the fact that closes a slot and, if it was the wave's last open slot, the facts
 // that conclude the wave.
-func (s State) closeSlot(fact events.Fact, draw *eventv1.Draw, atUs int64) (actors.Decision, error) {
+func (s State) closeSlot(fact events.Fact, c checkInputs, atUs int64) (actors.Decision, error) {
 	if s.Pending > 1 {
 		return actors.Decision{Facts: []events.Fact{fact}}, nil
 	}
@@ -189,7 +195,9 @@ func (s State) closeSlot(fact events.Fact, draw *eventv1.Draw, atUs int64) (acto
 		return actors.Decision{}, err
 	}
 	facts := append(make([]events.Fact, 0, 3), fact)
-	return actors.Decision{Facts: after.ballot(atUs).conclude(facts, draw)}, nil
+	b := after.ballot(atUs)
+	b.fuelThreshold = c.GetFuelThreshold()
+	return actors.Decision{Facts: b.conclude(facts, c.GetDraw())}, nil
 }
 
 func (s State) cancel(c *eventv1.CancelJob, atUs int64) (actors.Decision, error) {

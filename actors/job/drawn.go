@@ -56,12 +56,18 @@ func (b ballot) drawCheck(v *quorum.Verdict, draw *eventv1.Draw) (request events
 // account grew while the check was queued. It concludes the wave again with the same random draw
 // and the new balance. Without this, checks that wait for the referee would keep the balance low
 // and so cause ever more checks.
+//
+// The check of a claim of fuel is skipped if other results have made the claim plausible. The wave is
+// then concluded with its unchanged draw, and without a threshold.
 func (ru *ruling) recordSpared(c *eventv1.RecordReferee) (actors.Decision, error) {
-	if ru.purpose != forDraw || ru.referee.request.Draw == nil {
+	draw := ru.referee.request.GetDraw()
+	switch {
+	case ru.purpose == forDraw && draw != nil:
+		draw = proto.CloneOf(draw)
+		draw.Balance = c.Balance
+	case ru.purpose != forFuel:
 		return actors.Decision{}, malformed("referee outcome: only a check that was selected by a draw can be spared")
 	}
-	draw := proto.CloneOf(ru.referee.request.GetDraw())
-	draw.Balance = c.Balance
 	return actors.Decision{Facts: ru.conclude([]events.Fact{&eventv1.RefereeDecided{Outcome: c.Outcome}}, draw)}, nil
 }
 
@@ -71,14 +77,22 @@ func (ru *ruling) retryCheck(c *eventv1.RecordReferee) (d actors.Decision, ok bo
 	r := ru.referee.request
 	// A check that enforces a bound on wrong results cannot be skipped, so it waits until the referee has a budget.
 	boundedFailure := r.GetFailure() && ru.spec.Sampling == eventv1.Sampling_SAMPLING_BOUNDED
-	required := r.GetDrawn() || boundedFailure
+	selected := r.GetDrawn() || r.GetFuelClaim()
+	required := selected || boundedFailure
 	switch {
 	case required && c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
 		return retryRefereeLater(ru.atUs), true
-	case r.GetDrawn() && c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED && ru.referee.asked < maxChecks:
+	case selected && c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED && ru.referee.asked < maxChecks:
 		return actors.Decision{Facts: []events.Fact{
 			&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail},
-			&eventv1.RefereeRequested{Why: "the check failed", Drawn: true, Price: r.Price, Backing: r.Backing, Draw: r.Draw},
+			&eventv1.RefereeRequested{
+				Why:       "the check failed",
+				Drawn:     r.Drawn,
+				FuelClaim: r.FuelClaim,
+				Price:     r.Price,
+				Backing:   r.Backing,
+				Draw:      r.Draw,
+			},
 		}}, true
 	}
 	return actors.Decision{}, false

@@ -22,7 +22,7 @@ func (s State) Candidates() []actors.Candidate {
 	if len(r.GetSpots()) > 0 {
 		return s.acceptedCandidate()
 	}
-	dispute := s.Phase == Open && !r.GetDrawn() && !r.GetFailure()
+	dispute := s.Phase == Open && !r.GetDrawn() && !r.GetFailure() && !r.GetFuelClaim()
 	if !dispute || r.GetWhole() || hasAllowance(s.Policy) {
 		return nil
 	}

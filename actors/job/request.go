@@ -27,6 +27,7 @@ const (
 	forDispute          // The votes did not decide.
 	forDraw             // The allowance has selected the votes for a check before they take effect.
 	forFailure          // The votes say that the module fails.
+	forFuel             // The fuel that the votes claim is checked before they take effect.
 	forReview           // The verdict is in doubt, or is in a pipeline's sample.
 	forOutvoted         // The verdict contradicts a worker.
 	forSpots            // Some parts of the verdict are checked.
@@ -48,6 +49,8 @@ func (s *State) purpose() purpose {
 		return forDraw
 	case r.GetFailure():
 		return forFailure
+	case r.GetFuelClaim():
+		return forFuel
 	}
 	return forDispute
 }
@@ -101,6 +104,10 @@ func (s *State) askReferee() actors.Referee {
 	case forFailure:
 		ask.Failure = true
 		ask.Brief = s.Spec.Sampling == eventv1.Sampling_SAMPLING_TIMED
+	case forFuel:
+		if votes := s.Tally().Votes; len(votes) > 0 {
+			ask.ClaimedFuel = votes[0].Fuel
+		}
 	}
 	return ask
 }

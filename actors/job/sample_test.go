@@ -48,3 +48,38 @@ func TestRefereeChecksAnAgreedFailure(t *testing.T) {
 		}
 	}
 }
+
+func TestRefereeChecksAClaimAtTheThreshold(t *testing.T) {
+	f := submitted()
+	f.Spec.Pipeline = id
+	f.Spec.Sampling = eventv1.Sampling_SAMPLING_BOUNDED
+	claimed := replica(0, "x").Fuel
+	voted := func(threshold uint64) *story.Story {
+		last := replica(1, "x")
+		last.FuelThreshold = threshold
+		return story.Of(t, &job.EntityType, id).Given(f).When(replica(0, "x")).When(last)
+	}
+	without := func(outcome eventv1.RefereeOutcome) *eventv1.RecordReferee {
+		return &eventv1.RecordReferee{Outcome: outcome}
+	}
+	failed := without(eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED)
+	request := actors.Referee{Job: id, Spec: f.Spec, ClaimedFuel: claimed}
+
+	voted(claimed+1).ThenTypes("ReplicaReturned", "TaskVerified")
+	voted(claimed).ThenTypes("ReplicaReturned", "RefereeRequested").Effects(request).
+		When(without(eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET)).ThenTypes().
+		When(failed).Effects(request).
+		When(failed).Effects(request).
+		When(failed).ThenTypes("RefereeDecided", "JobDeadLettered")
+
+	spared := voted(claimed).When(without(eventv1.RefereeOutcome_REFEREE_OUTCOME_SPARED)).State().(job.State)
+	if spared.Phase != job.Verified || spared.Checked() {
+		t.Errorf("after a skipped check: %v, checked: %t", spared.Phase, spared.Checked())
+	}
+	cheaper := referee("x")
+	cheaper.Fuel = claimed - 1
+	v := voted(claimed).When(cheaper).State().(job.State).Verdict
+	if v.GetFuel() != cheaper.Fuel || len(v.Agreeing) > 0 || len(v.Contradicted) != 2 {
+		t.Errorf("after a refuted claim: %v", v)
+	}
+}

@@ -19,6 +19,8 @@ type ballot struct {
 	spec   *eventv1.JobSpec
 	policy *eventv1.JobPolicy
 	atUs   int64 // the time of the command, which a verdict records
+
+	fuelThreshold uint64 // see RecordReplica.fuel_threshold
 }
 
 func (s *State) ballot(atUs int64) ballot {
@@ -83,6 +85,13 @@ func (b ballot) verdictOrCheck(v *quorum.Verdict, basis eventv1.VerdictBasis, dr
 		return &eventv1.RefereeRequested{Why: "the votes say that the module fails", Failure: true}
 	case v.Outcome == quorum.Failed:
 		return b.votedFailure(v)
+	case b.fuelThreshold > 0 && w.Fuel >= b.fuelThreshold && mayAskReferee(b.policy):
+		return &eventv1.RefereeRequested{
+			Why:       "the pipeline's other results do not make the claimed fuel plausible",
+			FuelClaim: true,
+			Backing:   draw.GetBacking(),
+			Draw:      draw,
+		}
 	}
 	fact := verified(w, v.Contradicted(), basis, b.atUs)
 	fact.CheckedPerMillion = often

@@ -26,6 +26,8 @@ type jobHistory struct {
 	requeues int
 	verdict  events.Fact   // latest verdict, possibly of an earlier round
 	tally    verdictTotals // totals over all verdicts
+
+	fuelClaim bool // the referee was asked to check the claimed fuel
 }
 
 // slotOutcome is the result or the failure of one slot.
@@ -79,6 +81,7 @@ func (h *jobHistory) apply(f events.Fact) {
 			h.outcomes = append(h.outcomes, slotOutcome{slot: f.Slot, failed: reason})
 		}
 	case *eventv1.RefereeRequested:
+		h.fuelClaim = h.fuelClaim || f.FuelClaim
 		if f.Drawn {
 			h.recordDraw(true)
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -61,6 +62,9 @@ func (h *jobHistory) simulate(p *eventv1.JobPolicy, known truth) (simulation, er
 			}
 			cmd = h.outcomes[used].command(slot)
 			h.addDraw(&a.state, cmd)
+			if h.fuelClaim {
+				sample.SetFuelThreshold(cmd, 1)
+			}
 			used++
 		}
 		if err != nil {

@@ -26,7 +26,11 @@
 // all draws of all stages is less than 5%.
 //
 // The argument assumes that the referee computes correctly, and that workers can read neither the
-// key nor the log, which shows the checks that have been made. It neglects two indirect signals:
-// checks delay the referee's other rulings, and one that confirms a chunk can lead to the quarantine
-// of a worker that was outvoted there.
+// key nor the log, which shows the checks that have been made. A restore can reopen a stage whose key
+// is public, so the secret MUST change with every restore. The planner then lacks the key of the open
+// draw, and makes a new one.
+//
+// The argument neglects three indirect signals. Checks delay the referee's other rulings, they add to
+// the public size of the log, and one that confirms a chunk can lead to the quarantine of a worker
+// that was outvoted there.
 package sample

@@ -102,7 +102,7 @@ func Referee(outcome eventv1.RefereeOutcome, detail string, refutedSlots []uint3
 	case eventv1.RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT:
 		return fmt.Sprintf("the referee ran part of the chunk%s and found that part correct", parenthesis(detail))
 	case eventv1.RefereeOutcome_REFEREE_OUTCOME_SPARED:
-		return "the check was skipped, because the allowance had grown while the check was queued"
+		return "the check was skipped, because other verdicts had made it unnecessary while it was queued"
 	}
 	return "the referee produced no result: " + phrase.Of(outcome) + parenthesis(detail)
 }

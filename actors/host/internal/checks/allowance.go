@@ -1,6 +1,7 @@
 package checks
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"sync"
@@ -238,8 +239,8 @@ func (a *Allowances) openDraws(ctx context.Context) error {
 		return err
 	}
 	was, _ := state.(allowance.State)
-	next := allowance.KeyOf(a.cfg.RingerKey, a.id, was.Openings+1)
-	if err := a.commitKey(ctx, next, was.Openings); err != nil {
+	next := allowance.KeyOf(a.cfg.secret(), a.id, was.Openings+1)
+	if err := a.commitKey(ctx, next, was); err != nil {
 		return err
 	}
 	a.mu.Lock()
@@ -255,26 +256,26 @@ func (a *Allowances) openDraws(ctx context.Context) error {
 	return nil
 }
 
-// commitKey records the hash of the next key and publishes the previous key, whose serial number is
-// last.
-func (a *Allowances) commitKey(ctx context.Context, next allowance.Key, last uint32) error {
+// commitKey records the hash of the next key, and publishes the key that the entity has used so far.
+func (a *Allowances) commitKey(ctx context.Context, next allowance.Key, was allowance.State) error {
 	sum := next.Commitment()
-	c := &eventv1.OpenDraws{Commitment: sum[:]}
-	if last > 0 {
-		key := allowance.KeyOf(a.cfg.RingerKey, a.id, last)
-		c.LastKey = key[:]
-	}
-	open := func() error {
-		_, err := a.host.Do(ctx, a.Address(), &eventv1.Command{Kind: &eventv1.Command_OpenDraws{OpenDraws: c}})
-		return err
-	}
-	err := open()
-	if errors.Is(err, allowance.ErrWrongKey) {
+	c := &eventv1.OpenDraws{Commitment: sum[:], LastKey: a.keyInUse(was)}
+	if was.Openings > 0 && c.LastKey == nil {
 		a.cfg.Logger.Warn("the previous draw key is lost; its draws cannot be audited", "node", a.id)
-		c.LastKey = nil
-		err = open()
 	}
+	_, err := a.host.Do(ctx, a.Address(), &eventv1.Command{Kind: &eventv1.Command_OpenDraws{OpenDraws: c}})
 	return err
+}
+
+// keyInUse returns the key that matches the entity's commitment, or nil. It may date from before a restore.
+func (a *Allowances) keyInUse(s allowance.State) []byte {
+	for restores := range len(a.cfg.Restores) + 1 {
+		key := allowance.KeyOf(a.cfg.secretAfter(restores), a.id, s.Openings)
+		if sum := key.Commitment(); bytes.Equal(sum[:], s.Commitment) {
+			return key[:]
+		}
+	}
+	return nil
 }
 
 // save records the accounts that have shrunk or grown considerably. If final is set, it records all

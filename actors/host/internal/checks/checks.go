@@ -2,6 +2,7 @@
 // the referee.
 //
 //   - Samples has the referee check a sample of each pipeline, and has the results of caught workers computed again.
+//   - FuelClaims has the referee check the results that claim implausibly much fuel, in pipelines with a bound.
 //   - Allowances keeps the accounts that bound the accepted wrong results, and randomly selects the verdicts that
 //     the referee checks.
 //   - Ringers issues verified jobs again to test other workers, and requests spot checks, in which the referee
@@ -59,6 +60,7 @@ type Config struct {
 	RefereeQueue int
 	RefereeRuns  int
 	RingerKey    []byte
+	Restores     []string
 	Agreed       func(ctx context.Context, worker []byte, most int) ([]string, error)
 	Caught       func(ctx context.Context, after events.Position, current bool) ([][]byte, events.Position, error)
 	Paid         bool
@@ -82,6 +84,7 @@ type blobSizer interface {
 // Checks holds the checks of one host.
 type Checks struct {
 	Samples    *Samples
+	FuelClaims *FuelClaims
 	Allowances *Allowances
 	Referees   *Referees
 	Ringers    *Ringers
@@ -96,8 +99,18 @@ func New(cfg Config, host Host) *Checks {
 	c.Allowances = newAllowances(&cfg, host, c.lookBack)
 	c.Referees = newReferees(&cfg, host, c.Allowances)
 	c.Samples = newSamples(&cfg, host, c.Referees)
+	c.FuelClaims = newFuelClaims(host, c.Referees)
 	c.Ringers = newRingers(&cfg, host, c.Referees)
 	return c
+}
+
+// Request queues a job's request for the referee.
+func (c *Checks) Request(x actors.Referee) {
+	if x.ClaimedFuel > 0 && c.Referees.cfg.Referee != nil {
+		c.FuelClaims.request(x)
+		return
+	}
+	c.Referees.Request(x)
 }
 
 // Run does the background work. It returns when ctx is done and all its goroutines have ended.
@@ -105,7 +118,7 @@ func (c *Checks) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	for _, run := range []func(context.Context){
 		c.Samples.run, c.Allowances.run, c.Allowances.standings.run, c.Referees.run, c.Ringers.run, c.Failures.run,
-		c.lookBack.run,
+		c.lookBack.run, c.FuelClaims.run,
 	} {
 		wg.Go(func() { run(ctx) })
 	}

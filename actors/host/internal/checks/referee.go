@@ -195,15 +195,25 @@ func (r *Referees) runLong(ctx context.Context, x request) {
 		r.record(x.Job, notInTime())
 		return
 	}
-	ctx, stop := context.WithCancel(ctx)
+	ctx, stop := r.untilCancelled(ctx, x.Job)
 	defer stop()
-	r.wg.Go(func() {
-		defer stop()
-		for ctxtime.Sleep(ctx, cancelPoll) == nil && !r.cancelled(ctx, x.Job) {
-		}
-	})
 	if verdict := r.cfg.Referee.(LongRunner).RunLong(ctx, x.Spec); ctx.Err() == nil {
 		r.recordRun(x, verdict)
+	}
+}
+
+// untilCancelled returns a context that ends soon after a job is cancelled. The caller MUST call stop.
+func (r *Referees) untilCancelled(ctx context.Context, job string) (_ context.Context, stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var polling sync.WaitGroup
+	polling.Go(func() {
+		defer cancel()
+		for ctxtime.Sleep(ctx, cancelPoll) == nil && !r.cancelled(ctx, job) {
+		}
+	})
+	return ctx, func() {
+		cancel()
+		polling.Wait()
 	}
 }
 

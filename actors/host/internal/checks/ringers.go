@@ -35,7 +35,7 @@ const ringerQueueSize = 1024
 func newRingers(cfg *Config, host Host, referees *Referees) *Ringers {
 	r := &Ringers{cfg: cfg, host: host, referees: referees}
 	if len(cfg.RingerKey) > 0 {
-		r.key = ringer.NewKey(cfg.RingerKey)
+		r.key = ringer.NewKey(cfg.secret())
 		r.queue = make(chan string, ringerQueueSize)
 	}
 	return r

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"math"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -22,8 +21,6 @@ const (
 	maxSamplerPause = 2 * time.Second
 	// maxRecording is the number of a pipeline's checks that may wait for their jobs' appends.
 	maxRecording = 32
-	// usageHalfLife is the time after which the CPU time that a sample has used counts half.
-	usageHalfLife = time.Minute
 )
 
 // A sampler is the shell around the sample.Planner of one pipeline. One goroutine owns its fields.
@@ -41,15 +38,13 @@ type sampler struct {
 	caughtAfter events.Position // the catches up to this position are known; 0 before the first look
 	checksAt    time.Duration   // no check starts before this time
 	commandsAt  time.Duration   // the same for commands
-	long        bool            // see sample.Request
-	used        time.Duration   // see sample.Request; as of usedAt
-	usedAt      time.Duration
+	usage       refereeUsage
 }
 
 func newSampler(s *Samples, id string, view sample.View, views <-chan sample.View) *sampler {
 	cfg := sample.Config{
 		Pipeline:     id,
-		Secret:       s.cfg.RingerKey,
+		Secret:       s.cfg.secret(),
 		Referees:     s.referees.machines(),
 		WrongResults: int(admission.QuarantineRules(s.cfg.Policy().GetAdmission().GetQuarantine()).WrongResults),
 	}
@@ -172,20 +167,14 @@ func (s *sampler) startChecks(ctx context.Context) {
 			return
 		}
 		s.computing++
-		c := runningCheck{Check: check, request: sample.Request{Long: s.long, Used: s.recentUse()}}
+		c := runningCheck{Check: check, request: s.usage.request()}
 		s.samples.wg.Go(func() { s.runCheck(ctx, c) })
 	}
 }
 
-func (s *sampler) recentUse() time.Duration {
-	return time.Duration(float64(s.used) * math.Exp2(-float64(s.now()-s.usedAt)/float64(usageHalfLife)))
-}
-
 func (s *sampler) afterRun(c runningCheck) {
 	s.computing--
-	s.long = c.answer.Long
-	s.used = s.recentUse() + c.answer.Used
-	s.usedAt = s.now()
+	s.usage.add(c.answer)
 	s.planner.Spend(c.answer)
 	switch {
 	case c.hasResult():

@@ -2,36 +2,34 @@ package forward
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
-
-	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
-// explainTimeout is how long another member may take to explain why a job waits.
-const explainTimeout = 2 * time.Second
+// ErrNoAnswer is returned if another member does not answer a question in time.
+var ErrNoAnswer = errors.New("the cluster member does not respond")
 
-// Questions tracks the Explain messages that this member has sent to others. Unlike requests, they are not resent. The
-// zero value is ready for concurrent use.
+// Questions tracks the questions that this member has sent to others, whose answers are lists of strings. Unlike
+// requests, they are not resent. The zero value is ready for concurrent use.
 type Questions struct {
 	mu   sync.Mutex
 	last uint64                   // the ID of the latest question; guarded by mu
 	open map[uint64]chan []string // by ID; guarded by mu
 }
 
-// Explain asks the owner of a job, through send, why the job waits. If the owner does not reply in time, the
-// explanation says so.
-func (q *Questions) Explain(ctx context.Context, job string, send func(*clusterv1.Explain)) ([]string, error) {
+// Ask calls send with the ID of a new question, and waits up to limit for the answer.
+func (q *Questions) Ask(ctx context.Context, limit time.Duration, send func(id uint64)) ([]string, error) {
 	id, answer := q.add()
 	defer q.remove(id)
-	send(&clusterv1.Explain{Question: id, Job: job})
-	timeout := time.NewTimer(explainTimeout)
+	send(id)
+	timeout := time.NewTimer(limit)
 	defer timeout.Stop()
 	select {
 	case lines := <-answer:
 		return lines, nil
 	case <-timeout.C:
-		return []string{"the cluster member that owns this job does not respond"}, nil
+		return nil, ErrNoAnswer
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -55,12 +53,12 @@ func (q *Questions) remove(id uint64) {
 	delete(q.open, id)
 }
 
-// HandleExplained passes a reply to the call of Explain that waits for it, if there still is one.
-func (q *Questions) HandleExplained(m *clusterv1.Explained) {
+// HandleAnswer passes an answer to the call of Ask that waits for it, if there still is one.
+func (q *Questions) HandleAnswer(id uint64, lines []string) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if answer := q.open[m.Question]; answer != nil {
-		delete(q.open, m.Question)
-		answer <- m.Lines
+	if answer := q.open[id]; answer != nil {
+		delete(q.open, id)
+		answer <- lines
 	}
 }

@@ -30,6 +30,7 @@ const (
 type checkJobs struct {
 	host      Host // set by Referee.Attach
 	trusted   [][]byte
+	secret    []byte
 	connected func(worker []byte, pool string) bool
 	policy    func() *eventv1.Policy
 	logger    *slog.Logger
@@ -44,7 +45,7 @@ type checkJobs struct {
 func newCheckJobs(cfg Config) *checkJobs {
 	return &checkJobs{
 		trusted: cfg.TrustedWorkers, connected: cfg.Connected, policy: cfg.Policy, logger: cfg.Logger,
-		waiting: map[string][]chan struct{}{},
+		secret: cfg.Secret, waiting: map[string][]chan struct{}{},
 	}
 }
 
@@ -106,12 +107,13 @@ func (j *checkJobs) compute(
 		return nil, ""
 	}
 	// The job ID is derived from the spec, so a check that is requested again after a restart is
-	// not computed twice.
+	// not computed twice. A worker knows the spec, and anyone can ask for a proof that a stream exists,
+	// so without the secret the ID would reveal which chunks are checked.
 	content, err := proto.MarshalOptions{Deterministic: true}.Marshal(check.Spec)
 	if err != nil {
 		return nil, ""
 	}
-	to := actors.JobAddress(events.DeriveEntityID([]byte("check"), content))
+	to := actors.JobAddress(events.DeriveEntityID([]byte("check"), j.secret, content))
 	for {
 		ruling, deleted := j.submit(ctx, to, check, connected)
 		if !deleted {

@@ -38,3 +38,15 @@ func TestDeletedCheckIsReplaced(t *testing.T) {
 		host.deleted[id] = true
 	}
 }
+
+func TestCheckIDDependsOnTheSecret(t *testing.T) {
+	id := func(secret string) string {
+		checks := newCheckJobs(Config{Policy: policy.Default, Secret: []byte(secret)})
+		checks.host = computedChecks{}
+		_, id := checks.compute(t.Context(), &eventv1.JobSpec{FuelLimit: 1}, func() bool { return true })
+		return id
+	}
+	if first, again, other := id("a"), id("a"), id("b"); first != again || first == other {
+		t.Errorf("got %s, after a restart %s, and with another secret %s", first, again, other)
+	}
+}

@@ -37,6 +37,8 @@ type Config struct {
 	// TrustedWorkers are the public keys of the operator's own workers, which compute whole chunks
 	// for the referee.
 	TrustedWorkers [][]byte
+	// Secret keeps workers from deriving the IDs of the jobs that the referee submits.
+	Secret []byte
 	// Connected reports whether a worker is connected to this process, and may compute the jobs of
 	// the named pool. The empty name stands for unrestricted jobs.
 	Connected func(worker []byte, pool string) bool

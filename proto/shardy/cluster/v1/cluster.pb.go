@@ -49,6 +49,8 @@ type Parcel struct {
 	//	*Parcel_Retire
 	//	*Parcel_Explain
 	//	*Parcel_Explained
+	//	*Parcel_FindVerdicts
+	//	*Parcel_VerdictsFound
 	Message       isParcel_Message `protobuf_oneof:"message"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -276,6 +278,24 @@ func (x *Parcel) GetExplained() *Explained {
 	return nil
 }
 
+func (x *Parcel) GetFindVerdicts() *FindVerdicts {
+	if x != nil {
+		if x, ok := x.Message.(*Parcel_FindVerdicts); ok {
+			return x.FindVerdicts
+		}
+	}
+	return nil
+}
+
+func (x *Parcel) GetVerdictsFound() *VerdictsFound {
+	if x != nil {
+		if x, ok := x.Message.(*Parcel_VerdictsFound); ok {
+			return x.VerdictsFound
+		}
+	}
+	return nil
+}
+
 type isParcel_Message interface {
 	isParcel_Message()
 }
@@ -356,6 +376,14 @@ type Parcel_Explained struct {
 	Explained *Explained `protobuf:"bytes,21,opt,name=explained,proto3,oneof"`
 }
 
+type Parcel_FindVerdicts struct {
+	FindVerdicts *FindVerdicts `protobuf:"bytes,22,opt,name=find_verdicts,json=findVerdicts,proto3,oneof"`
+}
+
+type Parcel_VerdictsFound struct {
+	VerdictsFound *VerdictsFound `protobuf:"bytes,23,opt,name=verdicts_found,json=verdictsFound,proto3,oneof"`
+}
+
 func (*Parcel_Watch) isParcel_Message() {}
 
 func (*Parcel_Unwatch) isParcel_Message() {}
@@ -393,6 +421,10 @@ func (*Parcel_Retire) isParcel_Message() {}
 func (*Parcel_Explain) isParcel_Message() {}
 
 func (*Parcel_Explained) isParcel_Message() {}
+
+func (*Parcel_FindVerdicts) isParcel_Message() {}
+
+func (*Parcel_VerdictsFound) isParcel_Message() {}
 
 // Watch asks for a Terminated message when the receiving actor stops. Parcel.from names the
 // watcher.
@@ -1379,6 +1411,121 @@ func (x *Explained) GetLines() []string {
 	return nil
 }
 
+// FindVerdicts asks a member with a read model for jobs whose verdicts may be reused. Members know
+// it from rules version 7 on.
+type FindVerdicts struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Question      uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"` // Request id, repeated in VerdictsFound.
+	Keys          [][]byte               `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`          // The reuse keys, of 16 bytes each.
+	Current       bool                   `protobuf:"varint,3,opt,name=current,proto3" json:"current,omitempty"`   // The answer should include the latest verdicts.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FindVerdicts) Reset() {
+	*x = FindVerdicts{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FindVerdicts) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FindVerdicts) ProtoMessage() {}
+
+func (x *FindVerdicts) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FindVerdicts.ProtoReflect.Descriptor instead.
+func (*FindVerdicts) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *FindVerdicts) GetQuestion() uint64 {
+	if x != nil {
+		return x.Question
+	}
+	return 0
+}
+
+func (x *FindVerdicts) GetKeys() [][]byte {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *FindVerdicts) GetCurrent() bool {
+	if x != nil {
+		return x.Current
+	}
+	return false
+}
+
+// VerdictsFound is the reply to FindVerdicts.
+type VerdictsFound struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Question      uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"`
+	Jobs          []string               `protobuf:"bytes,2,rep,name=jobs,proto3" json:"jobs,omitempty"` // A job id or "" for each key. The list is empty if the lookup has failed.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerdictsFound) Reset() {
+	*x = VerdictsFound{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerdictsFound) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerdictsFound) ProtoMessage() {}
+
+func (x *VerdictsFound) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerdictsFound.ProtoReflect.Descriptor instead.
+func (*VerdictsFound) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *VerdictsFound) GetQuestion() uint64 {
+	if x != nil {
+		return x.Question
+	}
+	return 0
+}
+
+func (x *VerdictsFound) GetJobs() []string {
+	if x != nil {
+		return x.Jobs
+	}
+	return nil
+}
+
 // Retire asks a member to hand over its shards and workers, and to stay out of the cluster until it
 // is restarted.
 type Retire struct {
@@ -1389,7 +1536,7 @@ type Retire struct {
 
 func (x *Retire) Reset() {
 	*x = Retire{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1401,7 +1548,7 @@ func (x *Retire) String() string {
 func (*Retire) ProtoMessage() {}
 
 func (x *Retire) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1414,7 +1561,7 @@ func (x *Retire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retire.ProtoReflect.Descriptor instead.
 func (*Retire) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 // Released announces that the sender has stopped writing to these shards.
@@ -1427,7 +1574,7 @@ type Released struct {
 
 func (x *Released) Reset() {
 	*x = Released{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1439,7 +1586,7 @@ func (x *Released) String() string {
 func (*Released) ProtoMessage() {}
 
 func (x *Released) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1452,7 +1599,7 @@ func (x *Released) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Released.ProtoReflect.Descriptor instead.
 func (*Released) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Released) GetShards() []uint32 {
@@ -1475,7 +1622,7 @@ type Borrow struct {
 
 func (x *Borrow) Reset() {
 	*x = Borrow{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1487,7 +1634,7 @@ func (x *Borrow) String() string {
 func (*Borrow) ProtoMessage() {}
 
 func (x *Borrow) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1500,7 +1647,7 @@ func (x *Borrow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Borrow.ProtoReflect.Descriptor instead.
 func (*Borrow) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Borrow) GetWants() []*Want {
@@ -1535,7 +1682,7 @@ type WorkerClass struct {
 
 func (x *WorkerClass) Reset() {
 	*x = WorkerClass{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1547,7 +1694,7 @@ func (x *WorkerClass) String() string {
 func (*WorkerClass) ProtoMessage() {}
 
 func (x *WorkerClass) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1560,7 +1707,7 @@ func (x *WorkerClass) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerClass.ProtoReflect.Descriptor instead.
 func (*WorkerClass) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *WorkerClass) GetWorker() *Loan {
@@ -1585,13 +1732,14 @@ type Want struct {
 	Spec          *v1.JobSpec            `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`                       // Has only the fields that are used to select a worker.
 	Barred        []*Party               `protobuf:"bytes,4,rep,name=barred,proto3" json:"barred,omitempty"`                   // Workers that must not take the slot.
 	SinceUs       int64                  `protobuf:"varint,5,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"` // Time since which the job has been waiting for workers.
+	Module        []byte                 `protobuf:"bytes,6,opt,name=module,proto3" json:"module,omitempty"`                   // It is not in spec, where earlier releases would take it for the mark of a job of their own.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +1751,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +1764,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Want) GetJob() string {
@@ -1654,6 +1802,13 @@ func (x *Want) GetSinceUs() int64 {
 	return 0
 }
 
+func (x *Want) GetModule() []byte {
+	if x != nil {
+		return x.Module
+	}
+	return nil
+}
+
 // Party is a worker and its identity group.
 type Party struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1665,7 +1820,7 @@ type Party struct {
 
 func (x *Party) Reset() {
 	*x = Party{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1677,7 +1832,7 @@ func (x *Party) String() string {
 func (*Party) ProtoMessage() {}
 
 func (x *Party) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1690,7 +1845,7 @@ func (x *Party) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Party.ProtoReflect.Descriptor instead.
 func (*Party) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Party) GetWorker() []byte {
@@ -1723,7 +1878,7 @@ type Lend struct {
 
 func (x *Lend) Reset() {
 	*x = Lend{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1735,7 +1890,7 @@ func (x *Lend) String() string {
 func (*Lend) ProtoMessage() {}
 
 func (x *Lend) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1748,7 +1903,7 @@ func (x *Lend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lend.ProtoReflect.Descriptor instead.
 func (*Lend) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Lend) GetLoans() []*Loan {
@@ -1805,13 +1960,14 @@ type Loan struct {
 	GpuMops          uint64                 `protobuf:"varint,23,opt,name=gpu_mops,json=gpuMops,proto3" json:"gpu_mops,omitempty"`                                // Measured speed of its GPU in millions of operations per second.
 	NetworkCores     uint32                 `protobuf:"varint,24,opt,name=network_cores,json=networkCores,proto3" json:"network_cores,omitempty"`                 // The number of challenges that the worker's network has computed in parallel.
 	NetworkFuelPerMs uint64                 `protobuf:"varint,25,opt,name=network_fuel_per_ms,json=networkFuelPerMs,proto3" json:"network_fuel_per_ms,omitempty"` // Their total speed.
+	PortableOnly     bool                   `protobuf:"varint,26,opt,name=portable_only,json=portableOnly,proto3" json:"portable_only,omitempty"`                 // The worker miscompiles the modules that are not portable.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
 
 func (x *Loan) Reset() {
 	*x = Loan{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1823,7 +1979,7 @@ func (x *Loan) String() string {
 func (*Loan) ProtoMessage() {}
 
 func (x *Loan) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1836,7 +1992,7 @@ func (x *Loan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loan.ProtoReflect.Descriptor instead.
 func (*Loan) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Loan) GetId() uint64 {
@@ -1951,6 +2107,13 @@ func (x *Loan) GetNetworkFuelPerMs() uint64 {
 	return 0
 }
 
+func (x *Loan) GetPortableOnly() bool {
+	if x != nil {
+		return x.PortableOnly
+	}
+	return false
+}
+
 // GiveBack returns loans to their lender.
 type GiveBack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1961,7 +2124,7 @@ type GiveBack struct {
 
 func (x *GiveBack) Reset() {
 	*x = GiveBack{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1973,7 +2136,7 @@ func (x *GiveBack) String() string {
 func (*GiveBack) ProtoMessage() {}
 
 func (x *GiveBack) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1986,7 +2149,7 @@ func (x *GiveBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveBack.ProtoReflect.Descriptor instead.
 func (*GiveBack) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *GiveBack) GetLoans() []uint64 {
@@ -2016,7 +2179,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2028,7 +2191,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2041,7 +2204,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Task) GetJob() string {
@@ -2131,7 +2294,7 @@ type Deliver struct {
 
 func (x *Deliver) Reset() {
 	*x = Deliver{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2143,7 +2306,7 @@ func (x *Deliver) String() string {
 func (*Deliver) ProtoMessage() {}
 
 func (x *Deliver) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2156,7 +2319,7 @@ func (x *Deliver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deliver.ProtoReflect.Descriptor instead.
 func (*Deliver) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Deliver) GetTask() *Task {
@@ -2178,7 +2341,7 @@ type Recall struct {
 
 func (x *Recall) Reset() {
 	*x = Recall{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2190,7 +2353,7 @@ func (x *Recall) String() string {
 func (*Recall) ProtoMessage() {}
 
 func (x *Recall) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2203,7 +2366,7 @@ func (x *Recall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recall.ProtoReflect.Descriptor instead.
 func (*Recall) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Recall) GetWorker() []byte {
@@ -2238,7 +2401,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2250,7 +2413,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2263,7 +2426,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Restore) GetTasks() []*Task {
@@ -2285,7 +2448,7 @@ type Restored struct {
 
 func (x *Restored) Reset() {
 	*x = Restored{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2297,7 +2460,7 @@ func (x *Restored) String() string {
 func (*Restored) ProtoMessage() {}
 
 func (x *Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2310,7 +2473,7 @@ func (x *Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restored.ProtoReflect.Descriptor instead.
 func (*Restored) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *Restored) GetTokens() []uint64 {
@@ -2340,7 +2503,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2352,7 +2515,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2365,7 +2528,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{29}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *Resume) GetWorker() []byte {
@@ -2401,7 +2564,7 @@ type Resumed struct {
 
 func (x *Resumed) Reset() {
 	*x = Resumed{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2413,7 +2576,7 @@ func (x *Resumed) String() string {
 func (*Resumed) ProtoMessage() {}
 
 func (x *Resumed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[30]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2426,7 +2589,7 @@ func (x *Resumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resumed.ProtoReflect.Descriptor instead.
 func (*Resumed) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{30}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *Resumed) GetWorker() []byte {
@@ -2454,7 +2617,7 @@ var File_shardy_cluster_v1_cluster_proto protoreflect.FileDescriptor
 
 const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\n" +
-	"\x1fshardy/cluster/v1/cluster.proto\x12\x11shardy.cluster.v1\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a shardy/event/v1/deployment.proto\x1a\x1eshardy/event/v1/envelope.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xcb\b\n" +
+	"\x1fshardy/cluster/v1/cluster.proto\x12\x11shardy.cluster.v1\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a shardy/event/v1/deployment.proto\x1a\x1eshardy/event/v1/envelope.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xde\t\n" +
 	"\x06Parcel\x12\x0e\n" +
 	"\x02to\x18\x01 \x01(\tR\x02to\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\tR\x04from\x120\n" +
@@ -2479,7 +2642,9 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\aresumed\x18\x12 \x01(\v2\x1a.shardy.cluster.v1.ResumedH\x00R\aresumed\x123\n" +
 	"\x06retire\x18\x13 \x01(\v2\x19.shardy.cluster.v1.RetireH\x00R\x06retire\x126\n" +
 	"\aexplain\x18\x14 \x01(\v2\x1a.shardy.cluster.v1.ExplainH\x00R\aexplain\x12<\n" +
-	"\texplained\x18\x15 \x01(\v2\x1c.shardy.cluster.v1.ExplainedH\x00R\texplainedB\t\n" +
+	"\texplained\x18\x15 \x01(\v2\x1c.shardy.cluster.v1.ExplainedH\x00R\texplained\x12F\n" +
+	"\rfind_verdicts\x18\x16 \x01(\v2\x1f.shardy.cluster.v1.FindVerdictsH\x00R\ffindVerdicts\x12I\n" +
+	"\x0everdicts_found\x18\x17 \x01(\v2 .shardy.cluster.v1.VerdictsFoundH\x00R\rverdictsFoundB\t\n" +
 	"\amessage\"\a\n" +
 	"\x05Watch\"\t\n" +
 	"\aUnwatch\"&\n" +
@@ -2551,7 +2716,14 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x03job\x18\x02 \x01(\tR\x03job\"=\n" +
 	"\tExplained\x12\x1a\n" +
 	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x14\n" +
-	"\x05lines\x18\x02 \x03(\tR\x05lines\"\b\n" +
+	"\x05lines\x18\x02 \x03(\tR\x05lines\"X\n" +
+	"\fFindVerdicts\x12\x1a\n" +
+	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x12\n" +
+	"\x04keys\x18\x02 \x03(\fR\x04keys\x12\x18\n" +
+	"\acurrent\x18\x03 \x01(\bR\acurrent\"?\n" +
+	"\rVerdictsFound\x12\x1a\n" +
+	"\bquestion\x18\x01 \x01(\x04R\bquestion\x12\x12\n" +
+	"\x04jobs\x18\x02 \x03(\tR\x04jobs\"\b\n" +
 	"\x06Retire\"\"\n" +
 	"\bReleased\x12\x16\n" +
 	"\x06shards\x18\x01 \x03(\rR\x06shards\"\x87\x01\n" +
@@ -2561,13 +2733,14 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\aclasses\x18\x03 \x03(\v2\x1e.shardy.cluster.v1.WorkerClassR\aclasses\"Z\n" +
 	"\vWorkerClass\x12/\n" +
 	"\x06worker\x18\x01 \x01(\v2\x17.shardy.cluster.v1.LoanR\x06worker\x12\x1a\n" +
-	"\bnetworks\x18\x02 \x01(\x01R\bnetworks\"\xa7\x01\n" +
+	"\bnetworks\x18\x02 \x01(\x01R\bnetworks\"\xbf\x01\n" +
 	"\x04Want\x12\x10\n" +
 	"\x03job\x18\x01 \x01(\tR\x03job\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\rR\x04slot\x12,\n" +
 	"\x04spec\x18\x03 \x01(\v2\x18.shardy.event.v1.JobSpecR\x04spec\x120\n" +
 	"\x06barred\x18\x04 \x03(\v2\x18.shardy.cluster.v1.PartyR\x06barred\x12\x19\n" +
-	"\bsince_us\x18\x05 \x01(\x03R\asinceUs\"5\n" +
+	"\bsince_us\x18\x05 \x01(\x03R\asinceUs\x12\x16\n" +
+	"\x06module\x18\x06 \x01(\fR\x06module\"5\n" +
 	"\x05Party\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\"\x94\x01\n" +
@@ -2576,7 +2749,7 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\x03may\x18\x02 \x03(\tR\x03may\x12\x12\n" +
 	"\x04gone\x18\x03 \x03(\fR\x04gone\x12\x14\n" +
 	"\x05ended\x18\x04 \x03(\x04R\x05ended\x12!\n" +
-	"\fserved_pools\x18\x05 \x03(\tR\vservedPools\"\xd2\x03\n" +
+	"\fserved_pools\x18\x05 \x03(\tR\vservedPools\"\xf7\x03\n" +
 	"\x04Loan\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\fR\x06worker\x12\x14\n" +
@@ -2596,7 +2769,8 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\vindependent\x18\x16 \x01(\bR\vindependent\x12\x19\n" +
 	"\bgpu_mops\x18\x17 \x01(\x04R\agpuMops\x12#\n" +
 	"\rnetwork_cores\x18\x18 \x01(\rR\fnetworkCores\x12-\n" +
-	"\x13network_fuel_per_ms\x18\x19 \x01(\x04R\x10networkFuelPerMs\" \n" +
+	"\x13network_fuel_per_ms\x18\x19 \x01(\x04R\x10networkFuelPerMs\x12#\n" +
+	"\rportable_only\x18\x1a \x01(\bR\fportableOnly\" \n" +
 	"\bGiveBack\x12\x14\n" +
 	"\x05loans\x18\x01 \x03(\x04R\x05loans\"\xdc\x02\n" +
 	"\x04Task\x12\x10\n" +
@@ -2644,7 +2818,7 @@ func file_shardy_cluster_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_shardy_cluster_v1_cluster_proto_rawDescData
 }
 
-var file_shardy_cluster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_shardy_cluster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 33)
 var file_shardy_cluster_v1_cluster_proto_goTypes = []any{
 	(*Parcel)(nil),               // 0: shardy.cluster.v1.Parcel
 	(*Watch)(nil),                // 1: shardy.cluster.v1.Watch
@@ -2661,33 +2835,35 @@ var file_shardy_cluster_v1_cluster_proto_goTypes = []any{
 	(*Returned)(nil),             // 12: shardy.cluster.v1.Returned
 	(*Explain)(nil),              // 13: shardy.cluster.v1.Explain
 	(*Explained)(nil),            // 14: shardy.cluster.v1.Explained
-	(*Retire)(nil),               // 15: shardy.cluster.v1.Retire
-	(*Released)(nil),             // 16: shardy.cluster.v1.Released
-	(*Borrow)(nil),               // 17: shardy.cluster.v1.Borrow
-	(*WorkerClass)(nil),          // 18: shardy.cluster.v1.WorkerClass
-	(*Want)(nil),                 // 19: shardy.cluster.v1.Want
-	(*Party)(nil),                // 20: shardy.cluster.v1.Party
-	(*Lend)(nil),                 // 21: shardy.cluster.v1.Lend
-	(*Loan)(nil),                 // 22: shardy.cluster.v1.Loan
-	(*GiveBack)(nil),             // 23: shardy.cluster.v1.GiveBack
-	(*Task)(nil),                 // 24: shardy.cluster.v1.Task
-	(*Deliver)(nil),              // 25: shardy.cluster.v1.Deliver
-	(*Recall)(nil),               // 26: shardy.cluster.v1.Recall
-	(*Restore)(nil),              // 27: shardy.cluster.v1.Restore
-	(*Restored)(nil),             // 28: shardy.cluster.v1.Restored
-	(*Resume)(nil),               // 29: shardy.cluster.v1.Resume
-	(*Resumed)(nil),              // 30: shardy.cluster.v1.Resumed
-	(*v1.MemberId)(nil),          // 31: shardy.event.v1.MemberId
-	(*v1.Command)(nil),           // 32: shardy.event.v1.Command
-	(*v1.ModuleAdmitted)(nil),    // 33: shardy.event.v1.ModuleAdmitted
-	(*v1.ModuleRefused)(nil),     // 34: shardy.event.v1.ModuleRefused
-	(*v1.Profile)(nil),           // 35: shardy.event.v1.Profile
-	(*v1.Proven)(nil),            // 36: shardy.event.v1.Proven
-	(v1.RejectionReason)(0),      // 37: shardy.event.v1.RejectionReason
-	(*v1.WorkerQuarantined)(nil), // 38: shardy.event.v1.WorkerQuarantined
-	(v1.RejectReason)(0),         // 39: shardy.event.v1.RejectReason
-	(*v1.JobSpec)(nil),           // 40: shardy.event.v1.JobSpec
-	(*v1.JobPolicy)(nil),         // 41: shardy.event.v1.JobPolicy
+	(*FindVerdicts)(nil),         // 15: shardy.cluster.v1.FindVerdicts
+	(*VerdictsFound)(nil),        // 16: shardy.cluster.v1.VerdictsFound
+	(*Retire)(nil),               // 17: shardy.cluster.v1.Retire
+	(*Released)(nil),             // 18: shardy.cluster.v1.Released
+	(*Borrow)(nil),               // 19: shardy.cluster.v1.Borrow
+	(*WorkerClass)(nil),          // 20: shardy.cluster.v1.WorkerClass
+	(*Want)(nil),                 // 21: shardy.cluster.v1.Want
+	(*Party)(nil),                // 22: shardy.cluster.v1.Party
+	(*Lend)(nil),                 // 23: shardy.cluster.v1.Lend
+	(*Loan)(nil),                 // 24: shardy.cluster.v1.Loan
+	(*GiveBack)(nil),             // 25: shardy.cluster.v1.GiveBack
+	(*Task)(nil),                 // 26: shardy.cluster.v1.Task
+	(*Deliver)(nil),              // 27: shardy.cluster.v1.Deliver
+	(*Recall)(nil),               // 28: shardy.cluster.v1.Recall
+	(*Restore)(nil),              // 29: shardy.cluster.v1.Restore
+	(*Restored)(nil),             // 30: shardy.cluster.v1.Restored
+	(*Resume)(nil),               // 31: shardy.cluster.v1.Resume
+	(*Resumed)(nil),              // 32: shardy.cluster.v1.Resumed
+	(*v1.MemberId)(nil),          // 33: shardy.event.v1.MemberId
+	(*v1.Command)(nil),           // 34: shardy.event.v1.Command
+	(*v1.ModuleAdmitted)(nil),    // 35: shardy.event.v1.ModuleAdmitted
+	(*v1.ModuleRefused)(nil),     // 36: shardy.event.v1.ModuleRefused
+	(*v1.Profile)(nil),           // 37: shardy.event.v1.Profile
+	(*v1.Proven)(nil),            // 38: shardy.event.v1.Proven
+	(v1.RejectionReason)(0),      // 39: shardy.event.v1.RejectionReason
+	(*v1.WorkerQuarantined)(nil), // 40: shardy.event.v1.WorkerQuarantined
+	(v1.RejectReason)(0),         // 41: shardy.event.v1.RejectReason
+	(*v1.JobSpec)(nil),           // 42: shardy.event.v1.JobSpec
+	(*v1.JobPolicy)(nil),         // 43: shardy.event.v1.JobPolicy
 }
 var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	1,  // 0: shardy.cluster.v1.Parcel.watch:type_name -> shardy.cluster.v1.Watch
@@ -2696,52 +2872,54 @@ var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	4,  // 3: shardy.cluster.v1.Parcel.beat:type_name -> shardy.cluster.v1.Beat
 	5,  // 4: shardy.cluster.v1.Parcel.order:type_name -> shardy.cluster.v1.Order
 	6,  // 5: shardy.cluster.v1.Parcel.answer:type_name -> shardy.cluster.v1.Answer
-	16, // 6: shardy.cluster.v1.Parcel.released:type_name -> shardy.cluster.v1.Released
-	17, // 7: shardy.cluster.v1.Parcel.borrow:type_name -> shardy.cluster.v1.Borrow
-	21, // 8: shardy.cluster.v1.Parcel.lend:type_name -> shardy.cluster.v1.Lend
-	23, // 9: shardy.cluster.v1.Parcel.give_back:type_name -> shardy.cluster.v1.GiveBack
-	25, // 10: shardy.cluster.v1.Parcel.deliver:type_name -> shardy.cluster.v1.Deliver
-	26, // 11: shardy.cluster.v1.Parcel.recall:type_name -> shardy.cluster.v1.Recall
-	27, // 12: shardy.cluster.v1.Parcel.restore:type_name -> shardy.cluster.v1.Restore
-	28, // 13: shardy.cluster.v1.Parcel.restored:type_name -> shardy.cluster.v1.Restored
-	29, // 14: shardy.cluster.v1.Parcel.resume:type_name -> shardy.cluster.v1.Resume
-	30, // 15: shardy.cluster.v1.Parcel.resumed:type_name -> shardy.cluster.v1.Resumed
-	15, // 16: shardy.cluster.v1.Parcel.retire:type_name -> shardy.cluster.v1.Retire
+	18, // 6: shardy.cluster.v1.Parcel.released:type_name -> shardy.cluster.v1.Released
+	19, // 7: shardy.cluster.v1.Parcel.borrow:type_name -> shardy.cluster.v1.Borrow
+	23, // 8: shardy.cluster.v1.Parcel.lend:type_name -> shardy.cluster.v1.Lend
+	25, // 9: shardy.cluster.v1.Parcel.give_back:type_name -> shardy.cluster.v1.GiveBack
+	27, // 10: shardy.cluster.v1.Parcel.deliver:type_name -> shardy.cluster.v1.Deliver
+	28, // 11: shardy.cluster.v1.Parcel.recall:type_name -> shardy.cluster.v1.Recall
+	29, // 12: shardy.cluster.v1.Parcel.restore:type_name -> shardy.cluster.v1.Restore
+	30, // 13: shardy.cluster.v1.Parcel.restored:type_name -> shardy.cluster.v1.Restored
+	31, // 14: shardy.cluster.v1.Parcel.resume:type_name -> shardy.cluster.v1.Resume
+	32, // 15: shardy.cluster.v1.Parcel.resumed:type_name -> shardy.cluster.v1.Resumed
+	17, // 16: shardy.cluster.v1.Parcel.retire:type_name -> shardy.cluster.v1.Retire
 	13, // 17: shardy.cluster.v1.Parcel.explain:type_name -> shardy.cluster.v1.Explain
 	14, // 18: shardy.cluster.v1.Parcel.explained:type_name -> shardy.cluster.v1.Explained
-	31, // 19: shardy.cluster.v1.Beat.who:type_name -> shardy.event.v1.MemberId
-	32, // 20: shardy.cluster.v1.Order.command:type_name -> shardy.event.v1.Command
-	7,  // 21: shardy.cluster.v1.Answer.refusal:type_name -> shardy.cluster.v1.Refusal
-	8,  // 22: shardy.cluster.v1.Answer.job:type_name -> shardy.cluster.v1.Submitted
-	8,  // 23: shardy.cluster.v1.Answer.pipeline:type_name -> shardy.cluster.v1.Submitted
-	9,  // 24: shardy.cluster.v1.Answer.connected:type_name -> shardy.cluster.v1.Connected
-	10, // 25: shardy.cluster.v1.Answer.admission:type_name -> shardy.cluster.v1.Admission
-	12, // 26: shardy.cluster.v1.Answer.returned:type_name -> shardy.cluster.v1.Returned
-	33, // 27: shardy.cluster.v1.Answer.module_admitted:type_name -> shardy.event.v1.ModuleAdmitted
-	34, // 28: shardy.cluster.v1.Answer.module_refused:type_name -> shardy.event.v1.ModuleRefused
-	11, // 29: shardy.cluster.v1.Answer.standing:type_name -> shardy.cluster.v1.Standing
-	35, // 30: shardy.cluster.v1.Connected.profile:type_name -> shardy.event.v1.Profile
-	36, // 31: shardy.cluster.v1.Connected.proven:type_name -> shardy.event.v1.Proven
-	36, // 32: shardy.cluster.v1.Admission.proven:type_name -> shardy.event.v1.Proven
-	37, // 33: shardy.cluster.v1.Admission.rejection:type_name -> shardy.event.v1.RejectionReason
-	38, // 34: shardy.cluster.v1.Standing.quarantine:type_name -> shardy.event.v1.WorkerQuarantined
-	39, // 35: shardy.cluster.v1.Returned.reject:type_name -> shardy.event.v1.RejectReason
-	19, // 36: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
-	18, // 37: shardy.cluster.v1.Borrow.classes:type_name -> shardy.cluster.v1.WorkerClass
-	22, // 38: shardy.cluster.v1.WorkerClass.worker:type_name -> shardy.cluster.v1.Loan
-	40, // 39: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
-	20, // 40: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
-	22, // 41: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
-	40, // 42: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
-	41, // 43: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
-	24, // 44: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
-	24, // 45: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
-	24, // 46: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
-	47, // [47:47] is the sub-list for method output_type
-	47, // [47:47] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	15, // 19: shardy.cluster.v1.Parcel.find_verdicts:type_name -> shardy.cluster.v1.FindVerdicts
+	16, // 20: shardy.cluster.v1.Parcel.verdicts_found:type_name -> shardy.cluster.v1.VerdictsFound
+	33, // 21: shardy.cluster.v1.Beat.who:type_name -> shardy.event.v1.MemberId
+	34, // 22: shardy.cluster.v1.Order.command:type_name -> shardy.event.v1.Command
+	7,  // 23: shardy.cluster.v1.Answer.refusal:type_name -> shardy.cluster.v1.Refusal
+	8,  // 24: shardy.cluster.v1.Answer.job:type_name -> shardy.cluster.v1.Submitted
+	8,  // 25: shardy.cluster.v1.Answer.pipeline:type_name -> shardy.cluster.v1.Submitted
+	9,  // 26: shardy.cluster.v1.Answer.connected:type_name -> shardy.cluster.v1.Connected
+	10, // 27: shardy.cluster.v1.Answer.admission:type_name -> shardy.cluster.v1.Admission
+	12, // 28: shardy.cluster.v1.Answer.returned:type_name -> shardy.cluster.v1.Returned
+	35, // 29: shardy.cluster.v1.Answer.module_admitted:type_name -> shardy.event.v1.ModuleAdmitted
+	36, // 30: shardy.cluster.v1.Answer.module_refused:type_name -> shardy.event.v1.ModuleRefused
+	11, // 31: shardy.cluster.v1.Answer.standing:type_name -> shardy.cluster.v1.Standing
+	37, // 32: shardy.cluster.v1.Connected.profile:type_name -> shardy.event.v1.Profile
+	38, // 33: shardy.cluster.v1.Connected.proven:type_name -> shardy.event.v1.Proven
+	38, // 34: shardy.cluster.v1.Admission.proven:type_name -> shardy.event.v1.Proven
+	39, // 35: shardy.cluster.v1.Admission.rejection:type_name -> shardy.event.v1.RejectionReason
+	40, // 36: shardy.cluster.v1.Standing.quarantine:type_name -> shardy.event.v1.WorkerQuarantined
+	41, // 37: shardy.cluster.v1.Returned.reject:type_name -> shardy.event.v1.RejectReason
+	21, // 38: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
+	20, // 39: shardy.cluster.v1.Borrow.classes:type_name -> shardy.cluster.v1.WorkerClass
+	24, // 40: shardy.cluster.v1.WorkerClass.worker:type_name -> shardy.cluster.v1.Loan
+	42, // 41: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
+	22, // 42: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
+	24, // 43: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
+	42, // 44: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
+	43, // 45: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
+	26, // 46: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
+	26, // 47: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
+	26, // 48: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
+	49, // [49:49] is the sub-list for method output_type
+	49, // [49:49] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_shardy_cluster_v1_cluster_proto_init() }
@@ -2769,6 +2947,8 @@ func file_shardy_cluster_v1_cluster_proto_init() {
 		(*Parcel_Retire)(nil),
 		(*Parcel_Explain)(nil),
 		(*Parcel_Explained)(nil),
+		(*Parcel_FindVerdicts)(nil),
+		(*Parcel_VerdictsFound)(nil),
 	}
 	file_shardy_cluster_v1_cluster_proto_msgTypes[6].OneofWrappers = []any{
 		(*Answer_Job)(nil),
@@ -2786,7 +2966,7 @@ func file_shardy_cluster_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_cluster_v1_cluster_proto_rawDesc), len(file_shardy_cluster_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   31,
+			NumMessages:   33,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -529,7 +529,7 @@ const (
 	RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET   RefereeOutcome = 2
 	RefereeOutcome_REFEREE_OUTCOME_FAILED      RefereeOutcome = 3 // The sandbox timed out or crashed, so the referee has no result.
 	// The check was skipped. While it waited in the referee's queue, the allowance's balance had
-	// grown so that the same Draw no longer selected it.
+	// grown so that the same Draw no longer selected it, or other results had made the claimed fuel plausible.
 	RefereeOutcome_REFEREE_OUTCOME_SPARED RefereeOutcome = 4
 	// The referee computed part of the chunk, and the results that differ in that part are wrong.
 	RefereeOutcome_REFEREE_OUTCOME_REFUTED    RefereeOutcome = 5
@@ -2146,7 +2146,9 @@ type RefereeRequested struct {
 	Outvoted bool   `protobuf:"varint,9,opt,name=outvoted,proto3" json:"outvoted,omitempty"` // See ReviewJob.outvoted. The request is dropped if the referee has no CPU budget.
 	Sample   string `protobuf:"bytes,10,opt,name=sample,proto3" json:"sample,omitempty"`     // See ReviewJob.sample.
 	// The votes say that the module fails. They stand if the referee cannot compute the chunk soon.
-	Failure       bool `protobuf:"varint,11,opt,name=failure,proto3" json:"failure,omitempty"`
+	Failure bool `protobuf:"varint,11,opt,name=failure,proto3" json:"failure,omitempty"`
+	// The votes have decided, but the fuel that they claim is checked before it is paid for.
+	FuelClaim     bool `protobuf:"varint,12,opt,name=fuel_claim,json=fuelClaim,proto3" json:"fuel_claim,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2254,6 +2256,13 @@ func (x *RefereeRequested) GetSample() string {
 func (x *RefereeRequested) GetFailure() bool {
 	if x != nil {
 		return x.Failure
+	}
+	return false
+}
+
+func (x *RefereeRequested) GetFuelClaim() bool {
+	if x != nil {
+		return x.FuelClaim
 	}
 	return false
 }
@@ -3027,18 +3036,21 @@ func (x *SubmitJob) GetFirstSlot() uint32 {
 }
 
 type RecordReplica struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
-	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Worker        []byte                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
-	Group         string                 `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`   // The worker's identity group (its owner and address prefix).
-	Status        ResultStatus           `protobuf:"varint,5,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
-	Output        *BlobRef               `protobuf:"bytes,6,opt,name=output,proto3" json:"output,omitempty"`
-	Fuel          uint64                 `protobuf:"varint,7,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	RunMs         uint32                 `protobuf:"varint,8,opt,name=run_ms,json=runMs,proto3" json:"run_ms,omitempty"`
-	Misfit        OutputMisfit           `protobuf:"varint,9,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // How the output violates the job's OutputSpec, if it does.
-	Draw          *Draw                  `protobuf:"bytes,10,opt,name=draw,proto3" json:"draw,omitempty"`                                       // Set if the job has an allowance and this is the last result of its wave.
-	Diagnosis     *Diagnosis             `protobuf:"bytes,11,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Slot      uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
+	Attempt   uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Worker    []byte                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
+	Group     string                 `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`   // The worker's identity group (its owner and address prefix).
+	Status    ResultStatus           `protobuf:"varint,5,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
+	Output    *BlobRef               `protobuf:"bytes,6,opt,name=output,proto3" json:"output,omitempty"`
+	Fuel      uint64                 `protobuf:"varint,7,opt,name=fuel,proto3" json:"fuel,omitempty"`
+	RunMs     uint32                 `protobuf:"varint,8,opt,name=run_ms,json=runMs,proto3" json:"run_ms,omitempty"`
+	Misfit    OutputMisfit           `protobuf:"varint,9,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // How the output violates the job's OutputSpec, if it does.
+	Draw      *Draw                  `protobuf:"bytes,10,opt,name=draw,proto3" json:"draw,omitempty"`                                       // Set if the job has an allowance and this is the last result of its wave.
+	Diagnosis *Diagnosis             `protobuf:"bytes,11,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
+	// If this is not 0, the referee checks a result that claims at least this much fuel before it is
+	// accepted. The host sets it in the last result of a wave if the job's pipeline has a bound.
+	FuelThreshold uint64 `protobuf:"varint,12,opt,name=fuel_threshold,json=fuelThreshold,proto3" json:"fuel_threshold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3150,11 +3162,19 @@ func (x *RecordReplica) GetDiagnosis() *Diagnosis {
 	return nil
 }
 
+func (x *RecordReplica) GetFuelThreshold() uint64 {
+	if x != nil {
+		return x.FuelThreshold
+	}
+	return 0
+}
+
 type RecordFailure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
 	Reason        SlotFailure            `protobuf:"varint,2,opt,name=reason,proto3,enum=shardy.event.v1.SlotFailure" json:"reason,omitempty"`
 	Draw          *Draw                  `protobuf:"bytes,3,opt,name=draw,proto3" json:"draw,omitempty"`
+	FuelThreshold uint64                 `protobuf:"varint,4,opt,name=fuel_threshold,json=fuelThreshold,proto3" json:"fuel_threshold,omitempty"` // See RecordReplica.fuel_threshold.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3208,6 +3228,13 @@ func (x *RecordFailure) GetDraw() *Draw {
 		return x.Draw
 	}
 	return nil
+}
+
+func (x *RecordFailure) GetFuelThreshold() uint64 {
+	if x != nil {
+		return x.FuelThreshold
+	}
+	return 0
 }
 
 type RecordReferee struct {
@@ -3966,7 +3993,7 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"elapsed_ms\x18\x02 \x01(\rR\telapsedMs\x12\x19\n" +
 	"\busual_ms\x18\x03 \x01(\rR\ausualMs\x12\x16\n" +
-	"\x06groups\x18\x04 \x01(\rR\x06groups\"\xbf\x02\n" +
+	"\x06groups\x18\x04 \x01(\rR\x06groups\"\xde\x02\n" +
 	"\x10RefereeRequested\x12\x10\n" +
 	"\x03why\x18\x01 \x01(\tR\x03why\x12\x14\n" +
 	"\x05drawn\x18\x02 \x01(\bR\x05drawn\x12\x14\n" +
@@ -3979,7 +4006,9 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\boutvoted\x18\t \x01(\bR\boutvoted\x12\x16\n" +
 	"\x06sample\x18\n" +
 	" \x01(\tR\x06sample\x12\x18\n" +
-	"\afailure\x18\v \x01(\bR\afailure\"\xf6\x03\n" +
+	"\afailure\x18\v \x01(\bR\afailure\x12\x1d\n" +
+	"\n" +
+	"fuel_claim\x18\f \x01(\bR\tfuelClaim\"\xf6\x03\n" +
 	"\x0eRefereeDecided\x129\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x1f.shardy.event.v1.RefereeOutcomeR\aoutcome\x125\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x1d.shardy.event.v1.ResultStatusR\x06status\x120\n" +
@@ -4049,7 +4078,7 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x04spec\x18\x01 \x01(\v2\x18.shardy.event.v1.JobSpecR\x04spec\x122\n" +
 	"\x06policy\x18\x02 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\x12\x1d\n" +
 	"\n" +
-	"first_slot\x18\x03 \x01(\rR\tfirstSlot\"\x9b\x03\n" +
+	"first_slot\x18\x03 \x01(\rR\tfirstSlot\"\xc2\x03\n" +
 	"\rRecordReplica\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -4062,11 +4091,13 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x06misfit\x18\t \x01(\x0e2\x1d.shardy.event.v1.OutputMisfitR\x06misfit\x12)\n" +
 	"\x04draw\x18\n" +
 	" \x01(\v2\x15.shardy.event.v1.DrawR\x04draw\x128\n" +
-	"\tdiagnosis\x18\v \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\"\x84\x01\n" +
+	"\tdiagnosis\x18\v \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\x12%\n" +
+	"\x0efuel_threshold\x18\f \x01(\x04R\rfuelThreshold\"\xab\x01\n" +
 	"\rRecordFailure\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x124\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x1c.shardy.event.v1.SlotFailureR\x06reason\x12)\n" +
-	"\x04draw\x18\x03 \x01(\v2\x15.shardy.event.v1.DrawR\x04draw\"\xab\x03\n" +
+	"\x04draw\x18\x03 \x01(\v2\x15.shardy.event.v1.DrawR\x04draw\x12%\n" +
+	"\x0efuel_threshold\x18\x04 \x01(\x04R\rfuelThreshold\"\xab\x03\n" +
 	"\rRecordReferee\x129\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x1f.shardy.event.v1.RefereeOutcomeR\aoutcome\x125\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x1d.shardy.event.v1.ResultStatusR\x06status\x120\n" +

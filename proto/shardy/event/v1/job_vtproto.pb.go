@@ -1160,6 +1160,11 @@ func (m *RecordReplica) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.FuelThreshold != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.FuelThreshold))
+		i--
+		dAtA[i] = 0x60
+	}
 	if m.Diagnosis != nil {
 		size, err := m.Diagnosis.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -1737,6 +1742,9 @@ func (m *RecordReplica) SizeVT() (n int) {
 	if m.Diagnosis != nil {
 		l = m.Diagnosis.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.FuelThreshold != 0 {
+		n += 1 + protohelpers.SizeOfVarint(uint64(m.FuelThreshold))
 	}
 	n += len(m.unknownFields)
 	return n
