@@ -90,6 +90,25 @@ func (a *API) limitAnonymous(next http.Handler) http.Handler {
 	})
 }
 
+// routeLimits are the limits of [API.Limit]. They allow for the browsers of a whole campus behind one address.
+var routeLimits = AnonymousLimits{Requests: 4096, RequestsAddress: 512}
+
+// Limit wraps a handler that is served beside the API. It bounds the handler's concurrent requests, in total and for
+// each address, and disconnects clients that stop sending or reading. Each call returns a handler with its own counts.
+func (a *API) Limit(next http.Handler) http.Handler {
+	clients := newAnonymousClients(routeLimits)
+	refusal := connect.NewErrorWriter(connect.WithRequireConnectProtocolHeader())
+	return withIOTimeouts(a.shared.cfg, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		v, err := clients.begin(a.shared.deps.Address(r))
+		if err != nil {
+			refuseEarly(refusal, w, r, errBusy)
+			return
+		}
+		defer v.end()
+		next.ServeHTTP(w, r)
+	}))
+}
+
 // withIOTimeouts limits the time for reading a request's body and for each write of the response.
 func withIOTimeouts(cfg Config, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

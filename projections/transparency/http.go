@@ -32,13 +32,14 @@ const (
 // Proofs are JSON, with hashes in base64. Without a size, an inclusion proof refers to the latest
 // checkpoint, which the response includes. A hash reveals nothing about a record unless the client
 // can guess the whole record. A request by stream and revision reveals whether that record exists.
-func (t *Tree) Handler() http.Handler { return t.HandlerWithholding(nil) }
+func (t *Tree) Handler() http.Handler { return t.HandlerHiding(nil) }
 
-// HandlerWithholding is like Handler, but answers a request by stream and revision as if the record
-// did not exist if withhold reports true for it. Calls of withhold count towards the limit on
-// concurrent requests, so it may read the log. It may be nil.
-func (t *Tree) HandlerWithholding(withhold func(context.Context, events.Record) (bool, error)) http.Handler {
-	s := &server{t: t, withhold: withhold, slots: make(chan struct{}, maxConcurrentRequests)}
+// HandlerHiding is like Handler, but answers a request by stream and revision as if the record did
+// not exist if hide reports true. The record is then not looked up, so that the time of the answer
+// does not depend on its existence. Calls of hide count towards the limit on concurrent requests, so
+// it may read the log. It may be nil.
+func (t *Tree) HandlerHiding(hide func(ctx context.Context, stream string, rev uint64) (bool, error)) http.Handler {
+	s := &server{t: t, hide: hide, slots: make(chan struct{}, maxConcurrentRequests)}
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /checkpoint", s.checkpoint)
 	mux.HandleFunc("GET /tile/", s.limited(s.tile))
@@ -48,20 +49,42 @@ func (t *Tree) HandlerWithholding(withhold func(context.Context, events.Record) 
 }
 
 type server struct {
-	t        *Tree
-	slots    chan struct{}
-	withhold func(context.Context, events.Record) (bool, error) // may be nil
+	t     *Tree
+	slots chan struct{}
+	hide  func(ctx context.Context, stream string, rev uint64) (bool, error) // may be nil
 }
 
-func (s *server) limited(next func(http.ResponseWriter, *http.Request) error) http.HandlerFunc {
-	return func(w http.ResponseWriter, r *http.Request) {
+// A response is the answer to a successful request.
+type response struct {
+	contentType  string
+	cacheControl string
+	body         []byte
+}
+
+func (res response) write(w http.ResponseWriter) {
+	w.Header().Set("Content-Type", res.contentType)
+	w.Header().Set("Cache-Control", res.cacheControl)
+	w.Write(res.body) // an error means that the client has disconnected
+}
+
+// limited computes a response within the limit on concurrent requests. It writes the response outside
+// that limit, because a few clients that do not read could otherwise stop all others.
+func (s *server) limited(respond func(*http.Request) (response, error)) http.HandlerFunc {
+	withSlot := func(r *http.Request) (response, error) {
 		select {
 		case s.slots <- struct{}{}:
 			defer func() { <-s.slots }()
+			return respond(r)
 		case <-r.Context().Done():
-			return
+			return response{}, r.Context().Err()
 		}
-		if err := next(w, r); err != nil && r.Context().Err() == nil {
+	}
+	return func(w http.ResponseWriter, r *http.Request) {
+		res, err := withSlot(r)
+		switch {
+		case err == nil:
+			res.write(w)
+		case r.Context().Err() == nil:
 			s.writeError(w, err)
 		}
 	}
@@ -73,24 +96,19 @@ func (s *server) checkpoint(w http.ResponseWriter, _ *http.Request) {
 		s.writeError(w, err)
 		return
 	}
-	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	w.Header().Set("Cache-Control", "no-cache")
-	w.Write(signed) // an error means that the client has disconnected
+	response{contentType: "text/plain; charset=utf-8", cacheControl: "no-cache", body: signed}.write(w)
 }
 
-func (s *server) tile(w http.ResponseWriter, r *http.Request) error {
+func (s *server) tile(r *http.Request) (response, error) {
 	level, n, width, err := parseTilePath(r.URL.Path)
 	if err != nil {
-		return err
+		return response{}, err
 	}
 	data, err := s.t.Tile(r.Context(), level, n, width)
 	if err != nil {
-		return err
+		return response{}, err
 	}
-	w.Header().Set("Content-Type", "application/octet-stream")
-	w.Header().Set("Cache-Control", cacheForever)
-	w.Write(data)
-	return nil
+	return response{contentType: "application/octet-stream", cacheControl: cacheForever, body: data}, nil
 }
 
 // errPath is returned for a malformed tile path.
@@ -119,11 +137,11 @@ type inclusionResponse struct {
 	Checkpoint string      `json:"checkpoint,omitempty"` // the signed checkpoint for Size
 }
 
-func (s *server) inclusion(w http.ResponseWriter, r *http.Request) error {
+func (s *server) inclusion(r *http.Request) (response, error) {
 	q := r.URL.Query()
 	index, err := s.index(r.Context(), q)
 	if err != nil {
-		return err
+		return response{}, err
 	}
 	var a inclusionResponse
 	var p Proof
@@ -131,7 +149,7 @@ func (s *server) inclusion(w http.ResponseWriter, r *http.Request) error {
 	if q.Has("size") {
 		size, perr := parameter(q, "size")
 		if perr != nil {
-			return perr
+			return response{}, perr
 		}
 		cache = cacheForever
 		p, err = s.t.ProveAt(r.Context(), index, size)
@@ -141,20 +159,20 @@ func (s *server) inclusion(w http.ResponseWriter, r *http.Request) error {
 		a.Checkpoint = string(signed)
 	}
 	if err != nil {
-		return err
+		return response{}, err
 	}
 	h, err := s.t.published()
 	if err != nil {
-		return err
+		return response{}, err
 	}
 	a.Leaf, err = s.t.publishedTiles(r.Context(), h).leaf(index)
 	if err != nil {
-		return err
+		return response{}, err
 	}
 	a.Index = p.Index
 	a.Size = p.Size
 	a.Hashes = append([]tlog.Hash{}, p.Hashes...)
-	return writeJSON(w, cache, a)
+	return jsonResponse(cache, a)
 }
 
 // index returns the index of the leaf that the query identifies.
@@ -182,20 +200,19 @@ func (s *server) index(ctx context.Context, q url.Values) (int64, error) {
 	return 0, errParameter("position")
 }
 
-// find is like Tree.find, but does not find a record that is withheld.
+// find is like Tree.find, but does not find a record that is hidden.
 func (s *server) find(ctx context.Context, stream string, rev uint64) (events.Record, error) {
-	r, err := s.t.find(ctx, stream, rev)
-	if err != nil || s.withhold == nil {
-		return r, err
+	if s.hide == nil || events.CheckStream(stream) != nil {
+		return s.t.find(ctx, stream, rev)
 	}
-	withheld, err := s.withhold(ctx, r)
+	hidden, err := s.hide(ctx, stream, rev)
 	if err != nil {
 		return events.Record{}, err
 	}
-	if withheld {
+	if hidden {
 		return events.Record{}, errNoRecord(stream, rev)
 	}
-	return r, nil
+	return s.t.find(ctx, stream, rev)
 }
 
 // consistencyResponse is the JSON form of a consistency proof.
@@ -205,21 +222,21 @@ type consistencyResponse struct {
 	Hashes []tlog.Hash `json:"hashes"`
 }
 
-func (s *server) consistency(w http.ResponseWriter, r *http.Request) error {
+func (s *server) consistency(r *http.Request) (response, error) {
 	q := r.URL.Query()
 	from, err := parameter(q, "from")
 	if err != nil {
-		return err
+		return response{}, err
 	}
 	to, err := parameter(q, "to")
 	if err != nil {
-		return err
+		return response{}, err
 	}
 	p, err := s.t.Consistency(r.Context(), from, to)
 	if err != nil {
-		return err
+		return response{}, err
 	}
-	return writeJSON(w, cacheForever, consistencyResponse{
+	return jsonResponse(cacheForever, consistencyResponse{
 		From:   p.From,
 		To:     p.To,
 		Hashes: append([]tlog.Hash{}, p.Hashes...),
@@ -239,15 +256,9 @@ func parameter(q url.Values, key string) (int64, error) {
 	return n, nil
 }
 
-func writeJSON(w http.ResponseWriter, cache string, v any) error {
+func jsonResponse(cache string, v any) (response, error) {
 	b, err := json.Marshal(v)
-	if err != nil {
-		return err
-	}
-	w.Header().Set("Content-Type", "application/json")
-	w.Header().Set("Cache-Control", cache)
-	w.Write(append(b, '\n'))
-	return nil
+	return response{contentType: "application/json", cacheControl: cache, body: append(b, '\n')}, err
 }
 
 // writeError sends an error response. It is the only function that maps errors to HTTP statuses.

@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/http/httputil"
 	"net/url"
-	"slices"
 
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -19,26 +18,25 @@ const forwardedHeader = "Shardy-Forwarded-By"
 // ledgerServices are the services that only the member with the ledger node can serve.
 var ledgerServices = []string{"/" + op.LedgerServiceName + "/", "/" + op.MeshServiceName + "/"}
 
-// These services, calls and pages can be served only by a full node, which is a member that keeps
-// the read model and the log's Merkle tree.
-var (
-	fullNodeServices = []string{"/" + op.DeadLetterServiceName + "/", "/" + op.AuditServiceName + "/"}
-	fullNodeCalls    = []string{
-		op.JobServiceListJobsProcedure, op.PipelineServiceListPipelinesProcedure, op.WorkerServiceListWorkersProcedure,
-		op.SystemServiceGetStatusProcedure,
-	}
-	fullNodePages = []string{"GET /checkpoint", "GET /tile/", "GET /proof/", "/"}
-)
+// fullNodeCalls are the services and procedures that can be served only by a full node, which is a
+// member that keeps the read model and the log's Merkle tree.
+var fullNodeCalls = []string{
+	"/" + op.DeadLetterServiceName + "/", "/" + op.AuditServiceName + "/",
+	op.JobServiceListJobsProcedure, op.PipelineServiceListPipelinesProcedure, op.WorkerServiceListWorkersProcedure,
+	op.SystemServiceGetStatusProcedure,
+}
 
-// forwardToFullNodes registers handlers that forward requests for lists, the dashboard and proofs
-// to a member that keeps the read model and the Merkle tree.
-func (p *clusterNode) forwardToFullNodes(mux *http.ServeMux, api http.Handler) {
-	calls := p.forward(api, p.fullNodeURL)
-	for _, path := range fullNodeCalls {
-		mux.Handle(path, calls)
+// addForwardedCalls registers the calls of the API for which another member has the necessary data.
+func (o *Orchestrator) addForwardedCalls(routes routeTable) {
+	if o.cluster != nil && o.ledger.node == nil {
+		for _, path := range ledgerServices {
+			routes[path] = o.cluster.forward(o.api, o.cluster.ledgerURL)
+		}
 	}
-	for _, path := range fullNodePages {
-		mux.Handle(path, p.forwardPages())
+	if o.cfg.lean() {
+		for _, path := range fullNodeCalls {
+			routes[path] = o.cluster.forward(o.api, o.cluster.fullNodeURL)
+		}
 	}
 }
 
@@ -47,25 +45,6 @@ func (p *clusterNode) forwardPages() http.Handler {
 	return p.forward(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, operator.ErrNoFullNode.Error(), http.StatusServiceUnavailable)
 	}), p.fullNodeURL)
-}
-
-// services returns a function that picks the handler for an API service: the local API, or a proxy
-// to a member that has the necessary data.
-func (o *Orchestrator) services() func(path string) http.Handler {
-	if o.cluster == nil {
-		return func(string) http.Handler { return o.api }
-	}
-	ledger := o.cluster.forward(o.api, o.cluster.ledgerURL)
-	fullNode := o.cluster.forward(o.api, o.cluster.fullNodeURL)
-	return func(path string) http.Handler {
-		switch {
-		case o.ledger.node == nil && slices.Contains(ledgerServices, path):
-			return ledger
-		case o.cfg.lean() && slices.Contains(fullNodeServices, path):
-			return fullNode
-		}
-		return o.api
-	}
 }
 
 // forward returns a handler that proxies requests to the member whose URL the function to returns.
@@ -115,14 +94,9 @@ func (p *clusterNode) fullNodeURL() *url.URL {
 // pickPeer returns the API URL of another member, chosen at random among those that match and are
 // responsive. It returns nil if there is none.
 func (p *clusterNode) pickPeer(match func(*eventv1.MemberJoined) bool) *url.URL {
-	s, me := p.member.List()
-	peers := p.member.Peers()
 	var found []*url.URL
-	for _, m := range s.Members {
-		if m.Run == me || !match(m.Seat) || !peers[m.Node].Heard {
-			continue
-		}
-		if u, err := url.Parse(m.Seat.GetApiUrl()); err == nil && u.Host != "" {
+	for _, m := range p.responsivePeers(match) {
+		if u, err := url.Parse(m.GetApiUrl()); err == nil && u.Host != "" {
 			found = append(found, u)
 		}
 	}
@@ -130,4 +104,16 @@ func (p *clusterNode) pickPeer(match func(*eventv1.MemberJoined) bool) *url.URL 
 		return nil
 	}
 	return found[rand.IntN(len(found))]
+}
+
+// responsivePeers returns the other members that match, and whose heartbeats arrive.
+func (p *clusterNode) responsivePeers(match func(*eventv1.MemberJoined) bool) (found []*eventv1.MemberJoined) {
+	s, me := p.member.List()
+	peers := p.member.Peers()
+	for _, m := range s.Members {
+		if m.Run != me && match(m.Seat) && peers[m.Node].Heard {
+			found = append(found, m.Seat)
+		}
+	}
+	return found
 }

@@ -2,15 +2,14 @@ package orchestrator
 
 import (
 	"fmt"
-	"net/http"
 
 	"github.com/shardy-network/orchestrator/gateway/browser"
 	"github.com/shardy-network/orchestrator/gateway/x/workeroffer"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
 )
 
-// serveJoinPage registers the page that turns a browser tab into a worker.
-func (o *Orchestrator) serveJoinPage(mux *http.ServeMux) error {
+// addJoinPage registers the page that turns a browser tab into a worker.
+func (o *Orchestrator) addJoinPage(routes routeTable) error {
 	release, err := o.cfg.openRelease()
 	if err != nil {
 		return err
@@ -28,8 +27,8 @@ func (o *Orchestrator) serveJoinPage(mux *http.ServeMux) error {
 	if err != nil {
 		return err
 	}
-	mux.Handle("GET "+browser.Path, page)
-	mux.Handle("GET "+browser.Path+"/", page)
+	routes["GET "+browser.Path] = page
+	routes["GET "+browser.Path+"/"] = page
 	return nil
 }
 

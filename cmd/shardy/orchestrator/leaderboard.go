@@ -32,10 +32,10 @@ func (o *Orchestrator) hasLeaderboard() bool {
 	return !o.cfg.NoLeaderboard && !o.policy.requiresInvitation()
 }
 
-// serveContributions registers the leaderboard and the workers' own records, which need no token.
-func (o *Orchestrator) serveContributions(mux *http.ServeMux) {
+// addContributions registers the leaderboard and the workers' own records, which need no token.
+func (o *Orchestrator) addContributions(routes routeTable) {
 	page, records := o.contributionHandlers()
-	mux.Handle("GET "+ownrecord.Path, records)
+	routes["GET "+ownrecord.Path] = records
 	ifPublic := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !o.hasLeaderboard() {
 			http.Error(w, "this orchestrator has no public leaderboard", http.StatusNotFound)
@@ -43,8 +43,8 @@ func (o *Orchestrator) serveContributions(mux *http.ServeMux) {
 		}
 		page.ServeHTTP(w, r)
 	})
-	mux.Handle("GET "+fleetpage.Path, ifPublic)
-	mux.Handle("GET "+fleetpage.Path+"/", ifPublic)
+	routes["GET "+fleetpage.Path] = ifPublic
+	routes["GET "+fleetpage.Path+"/"] = ifPublic
 }
 
 func (o *Orchestrator) contributionHandlers() (page, records http.Handler) {

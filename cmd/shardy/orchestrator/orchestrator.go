@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,7 +16,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/deleter"
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 	"github.com/shardy-network/orchestrator/actors/rooms"
-	"github.com/shardy-network/orchestrator/actors/x/offer"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/referee"
@@ -28,12 +26,9 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/x/download"
-	"github.com/shardy-network/orchestrator/gateway/x/pay"
-	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/projections/dashboard"
 	"github.com/shardy-network/orchestrator/projections/metrics"
 	"github.com/shardy-network/orchestrator/projections/pools"
-	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -147,6 +142,7 @@ const admissionNice = 3
 func (o *Orchestrator) sandbox(nice int) (*sandbox.Sandbox, error) {
 	cfg := o.cfg.Sandbox
 	cfg.CPUTime = true
+	cfg.Log = o.cfg.Logger
 	if cfg.Nice == 0 {
 		cfg.Nice = nice
 	}
@@ -192,6 +188,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		CPUPerMinute: func() time.Duration {
 			return time.Duration(min(o.policy.Load().RefereeCpuMsPerMinute, 1<<40)) * time.Millisecond
 		},
+		Secret:         ringerKey,
 		TrustedWorkers: o.cfg.Door.Referees,
 		Connected:      func(worker []byte, pool string) bool { return o.gateway.Serves(worker, pool) },
 	})
@@ -203,20 +200,16 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		Log: o.storage.log, Rooms: rooms.Of, Courier: courier{o}, Blobs: content, Referee: ref, Fence: fence,
 		Policy: o.policy.Load, RingerKey: ringerKey, Node: o.cfg.Node, Logger: o.cfg.Logger,
 		ReconnectGrace: time.Duration(p.ReconnectGraceMs) * time.Millisecond,
+		Restores:       o.storage.origins,
 		Agreed:         o.views.agreedJobs,
 		Caught:         o.views.caughtWorkers,
+		FindVerdicts:   o.verdictFinder(),
+		Distrusted:     o.views.open.Distrusted,
 		Written:        o.views.runner.Written,
 		Gate:           o.gate,
 		AdmitChunks:    o.views.quotas.AdmitChunks,
 		RefereeRuns:    ref.Concurrency(),
 		Paid:           o.ledger.node != nil || o.cluster != nil, // in a cluster, another member may run the ledger node
-	}
-	if o.views.model != nil {
-		cfg.FindVerdicts = verdictFinder{
-			views: &o.views,
-			index: readmodel.NewVerdictIndex(o.views.model, o.views.runner),
-		}.find
-		cfg.Distrusted = o.views.open.Distrusted
 	}
 	if o.cluster != nil {
 		cfg.Cluster = &host.Cluster{
@@ -367,37 +360,16 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 	if err != nil {
 		return err
 	}
-	mux := http.NewServeMux()
-	mux.Handle("GET /ws/worker", o.gateway)
-	mux.Handle("GET "+pay.Path, o.termsHandler())
-	mux.Handle("GET /metrics", o.api.Protect(o.metrics))
-	if o.cfg.lean() {
-		o.cluster.forwardToFullNodes(mux, o.api)
-	} else {
-		tree := o.api.Local(withholdChecks(o.views.tree, o.storage.log, o.views.mayBeRunning))
-		for _, path := range []string{"GET /checkpoint", "GET /tile/", "GET /proof/"} {
-			mux.Handle(path, tree)
-		}
-		mux.Handle("/", o.dashboard)
+	routes, err := o.routes()
+	if err != nil {
+		return err
 	}
-	serves := o.services()
-	for _, path := range operator.Paths() {
-		if handler := serves(path); strings.Contains(path, "/blob/") {
-			mux.Handle(path, shareBlobs(o.cfg.Door.Origins, o.gateway.WatchDownloads(handler)))
-		} else {
-			mux.Handle(path, handler)
-		}
+	mux := http.NewServeMux()
+	for pattern, handler := range routes {
+		mux.Handle(pattern, handler)
 	}
 	if o.ledger.node != nil {
-		mux.Handle("GET "+mesh.BootstrapPath, o.api.Local(o.ledger.node.Mesh().BootstrapHandler()))
-		mux.Handle("GET "+offer.Path, newDirectoryHandler(&o.ledger))
 		o.ledger.announceEndpoint(o.listener.Addr().String())
-	}
-	o.serveContributions(mux)
-	if !o.cfg.NoBrowsers {
-		if err := o.serveJoinPage(mux); err != nil {
-			return err
-		}
 	}
 	o.server = operator.NewServer(mux)
 	o.server.ConnContext = download.ConnContext

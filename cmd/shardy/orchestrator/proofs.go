@@ -3,43 +3,45 @@ package orchestrator
 import (
 	"context"
 	"net/http"
-	"slices"
+	"strings"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/x/logread"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// withholdChecks keeps the samples of running pipelines secret. Proofs are public, and a worker knows the
-// IDs of its jobs, so the length of a job's stream would tell it whether the referee has checked that
-// job. Until the pipeline has ended, a lookup by stream answers as if the check had not been recorded.
-func withholdChecks(
-	tree *transparency.Tree, log events.Log, running func(ctx context.Context, pipeline string) bool,
-) http.Handler {
-	return tree.HandlerWithholding(func(ctx context.Context, r events.Record) (bool, error) {
-		pipeline, err := sampledBy(ctx, log, r.Stream, r.Rev)
-		return pipeline != "" && running(ctx, pipeline), err
+// withholdChecks keeps the samples of pipelines secret. Proofs are public, and a worker knows the IDs of its jobs, so
+// the length of a job's stream would tell it whether the referee has checked that job. A lookup by stream therefore
+// finds no record that follows the verdict of a pipeline's job. Hiding only the check would leave a visible gap.
+//
+// The records stay hidden when the pipeline has ended, because its draw continues if it is resumed, or if the operator
+// returns to a copy of the disk. Anyone who has such a record can request its proof by position.
+func withholdChecks(tree *transparency.Tree, log events.Log) http.Handler {
+	return tree.HandlerHiding(func(ctx context.Context, stream string, rev uint64) (bool, error) {
+		if !strings.HasPrefix(stream, actors.JobType+"-") {
+			return false, nil
+		}
+		return followsChunkVerdict(ctx, log, stream, rev)
 	})
 }
 
-// sampledBy returns the ID of a pipeline if the record is the request or the finding of one of its checks.
-func sampledBy(ctx context.Context, log events.Log, stream string, rev uint64) (string, error) {
-	for e, err := range logread.Required(log, stream).Entries(ctx, events.Span{From: max(rev, 1) - 1, Limit: 2}) {
-		if err != nil {
-			return "", err
+// followsChunkVerdict reports whether a job belongs to a pipeline, and was verified before the given revision. It
+// reads no further than the verdict, and the limits on a job's rounds and replicas bound the records before that.
+func followsChunkVerdict(ctx context.Context, log events.Log, stream string, rev uint64) (bool, error) {
+	for e, err := range logread.Required(log, stream).Entries(ctx, events.Span{}) {
+		if err != nil || e.Rev >= rev {
+			return false, err
 		}
-		if e.Rev > rev {
-			break
-		}
-		if request, ok := e.Fact.(*eventv1.RefereeRequested); ok && request.Sample != "" {
-			return request.Sample, nil
+		switch f := e.Fact.(type) {
+		case *eventv1.JobSubmitted:
+			if f.Spec.GetPipeline() == "" {
+				return false, nil
+			}
+		case *eventv1.TaskVerified:
+			return true, nil
 		}
 	}
-	return "", nil
-}
-
-// mayBeRunning reports false if a pipeline is known to have ended.
-func (v *views) mayBeRunning(ctx context.Context, pipeline string) bool {
-	return v.awaitOpenWork(ctx) != nil || slices.Contains(v.open.OpenPipelines(), pipeline)
+	return false, nil
 }

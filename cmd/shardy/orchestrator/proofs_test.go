@@ -21,7 +21,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-func TestProofsDoNotShowTheChecksOfARunningPipeline(t *testing.T) {
+func TestProofsDoNotShowTheChecksOfAPipeline(t *testing.T) {
 	log := memlog.New()
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	tree, err := transparency.Open(t.Context(), t.TempDir(), log, key, transparency.Options{})
@@ -30,37 +30,41 @@ func TestProofsDoNotShowTheChecksOfARunningPipeline(t *testing.T) {
 	}
 	defer tree.Close()
 	var records byte
-	record := func(fact events.Fact) {
+	record := func(stream string, fact events.Fact) {
 		records++
 		data, err := proto.Marshal(fact)
 		if err == nil {
-			_, err = log.Append(t.Context(), "job-a", events.Any, events.Draft{ID: [16]byte{records}, Type: events.TypeOf(fact), Data: data})
+			_, err = log.Append(t.Context(), stream, events.Any, events.Draft{ID: [16]byte{records}, Type: events.TypeOf(fact), Data: data})
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	answers := func(h http.Handler) (all string) {
-		for rev := range 4 {
+	answers := func(h http.Handler, stream string) (all string) {
+		for rev := range 6 {
 			w := httptest.NewRecorder()
-			h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, fmt.Sprint("/proof/inclusion?stream=job-a&revision=", rev), nil))
+			h.ServeHTTP(w, httptest.NewRequest(http.MethodGet, fmt.Sprint("/proof/inclusion?stream=", stream, "&revision=", rev), nil))
 			all += fmt.Sprintln(w.Code, w.Header(), w.Body)
 		}
 		return all
 	}
-	running := "p"
-	public := withholdChecks(tree, log, func(_ context.Context, id string) bool { return id == running })
+	public := withholdChecks(tree, log)
 
-	record(&eventv1.TaskVerified{})
-	unchecked := answers(public)
-	record(&eventv1.RefereeRequested{Again: true, Sample: "p"})
-	record(&eventv1.RefereeDecided{Again: true, Confirms: true})
-	if got := answers(public); got != unchecked {
+	record("job-a", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Pipeline: "p"}})
+	record("job-a", &eventv1.TaskVerified{})
+	unchecked := answers(tree.Handler(), "job-a")
+	record("job-a", &eventv1.RefereeRequested{Again: true, Sample: "p"})
+	record("job-a", &eventv1.RefereeDecided{Again: true, Confirms: true})
+	record("job-a", &eventv1.VerdictReused{Pipeline: "q"})
+	if got := answers(public, "job-a"); got != unchecked || got == answers(tree.Handler(), "job-a") {
 		t.Errorf("before the check:\n%safter it:\n%s", unchecked, got)
 	}
-	running = ""
-	if got := answers(public); got == unchecked || got != answers(tree.Handler()) {
-		t.Errorf("the check is still withheld after the pipeline has ended:\n%s", got)
+
+	record("job-b", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{}})
+	record("job-b", &eventv1.TaskVerified{})
+	record("job-b", &eventv1.RefereeRequested{Again: true})
+	if got := answers(public, "job-b"); got != answers(tree.Handler(), "job-b") {
+		t.Errorf("a record of a job without a pipeline is withheld:\n%s", got)
 	}
 }
 
@@ -92,7 +96,7 @@ func TestPublicProofsLimitTheirReadsOfTheLog(t *testing.T) {
 			t.Fatal(err)
 		}
 		stalled := &stalledLog{Log: log}
-		public := withholdChecks(tree, stalled, func(context.Context, string) bool { return true })
+		public := withholdChecks(tree, stalled)
 		ctx, cancel := context.WithCancel(t.Context())
 		var requests sync.WaitGroup
 		for range 50 {

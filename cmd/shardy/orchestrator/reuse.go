@@ -5,24 +5,41 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// A verdictFinder proposes verdicts for reuse.
-type verdictFinder struct {
-	views *views
-	index *readmodel.VerdictIndex
+// findVerdictsRules is the first rules version whose members look up verdicts for others.
+const findVerdictsRules = 7
+
+// verdictFinder returns the function for host.Config.FindVerdicts. An index that lags only costs a computation, but a
+// ban that is missed can cause a wrong output. The wait for the bans therefore has no time limit.
+func (o *Orchestrator) verdictFinder() func(context.Context, []job.ReuseKey, bool) ([]string, error) {
+	find := o.cluster.findVerdicts
+	if !o.cfg.lean() {
+		find = readmodel.NewVerdictIndex(o.views.model, o.views.runner).FindVerdicts
+	}
+	return func(ctx context.Context, keys []job.ReuseKey, current bool) ([]string, error) {
+		if current {
+			if err := o.views.awaitOpenWork(ctx); err != nil {
+				return nil, err
+			}
+		}
+		return find(ctx, keys, current)
+	}
 }
 
-// find implements host.Config.FindVerdicts. An index that lags only costs a computation, but a ban
-// that is missed can cause a wrong output. The wait for the bans therefore has no time limit.
-func (f verdictFinder) find(ctx context.Context, keys []job.ReuseKey, current bool) ([]string, error) {
-	if current {
-		if err := f.views.awaitOpenWork(ctx); err != nil {
-			return nil, err
-		}
+// findVerdicts asks another member, which has a read model.
+func (p *clusterNode) findVerdicts(ctx context.Context, keys []job.ReuseKey, current bool) ([]string, error) {
+	peers := p.responsivePeers(func(m *eventv1.MemberJoined) bool {
+		return !m.GetLean() && m.GetRules() >= findVerdictsRules
+	})
+	if len(peers) == 0 {
+		return nil, operator.ErrNoFullNode
 	}
-	return f.index.FindVerdicts(ctx, keys, current)
+	// Only a pipeline's first lookup waits for the index, so the later ones should reach the same member.
+	return p.host.FindVerdictsAt(ctx, peers[0].GetPeerId(), keys, current)
 }
 
 // caughtWorkers implements host.Config.Caught.

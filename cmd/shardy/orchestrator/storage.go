@@ -31,6 +31,7 @@ type storage struct {
 	move      deployment.Move       // the log's last move
 	beginning events.Position       // precedes all events of the deployment
 	restored  *transparency.Restore // the log's last restore, or nil; it cannot change while the log is served
+	origins   []string              // the origins of the checkpoints after each restore, oldest first
 }
 
 // open opens the data directory, the log and the blob store. The caller must call bind before it appends to the log.
@@ -69,14 +70,15 @@ func (s *storage) open(ctx context.Context, readers bucketReaders) (err error) {
 	return nil
 }
 
-// readRestore reads the log's last restore.
+// readRestore reads the log's restores.
 func (s *storage) readRestore(ctx context.Context) error {
 	all, _, err := transparency.Restores(ctx, s.log, s.key.Public().(ed25519.PublicKey))
 	if err != nil {
 		return err
 	}
-	if len(all) > 0 {
-		s.restored = &all[len(all)-1]
+	for _, restore := range all {
+		s.restored = &restore
+		s.origins = append(s.origins, restore.Origin)
 	}
 	return nil
 }

@@ -72,3 +72,23 @@ func TestLeanMember(t *testing.T) {
 	tc.awaitFullMembership()
 	tc.stopAndCheck()
 }
+
+// Three of the four members are lean, so one of them almost certainly owns one of the pipelines.
+func TestLeanMembersReuseVerdicts(t *testing.T) {
+	t.Parallel()
+	const repetitions, chunks = 5, 3
+	c := newCluster(t, false)
+	c.addNode()
+	for range 3 {
+		c.addNode("--lean")
+	}
+	c.start()
+	c.startWorkers(2)
+	run := c.NewMarkedRun(site.Rand(t))
+	for range 1 + repetitions {
+		c.RunMarked(run)
+	}
+	if got := c.stopAndCheck().Counts["VerdictReused"]; got != repetitions*chunks {
+		t.Errorf("%d verdicts were reused, want %d", got, repetitions*chunks)
+	}
+}
