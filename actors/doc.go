@@ -15,6 +15,9 @@
 // entities follow, in that order, when the facts are durable. The documentation of package host
 // explains why this is safe.
 //
+// The directory also has the compilers, which are pure too: admission/wasm and admission/link rewrite
+// WebAssembly, admission/kernel compiles WGSL, and the packages below network compile ONNX models.
+//
 // Other programs should use only gateway/client, gateway/agent, events and events/kurrent, with the messages below
 // proto. The released names of the other packages stay, but are not meant for new use. Packages below a directory
 // named x are not offered at all: they are shared by the top-level directories, and may change in any release.
