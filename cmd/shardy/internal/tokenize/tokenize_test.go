@@ -90,7 +90,7 @@ func TestPairsEqualTheReference(t *testing.T) {
 		}
 		for _, p := range c.Pairs {
 			tok.strategy = p.Strategy
-			tok.truncateLeft = p.Direction == "Left"
+			tok.TruncatesLeft = p.Direction == "Left"
 			e, err := tok.Encode(p.Limit, r.Texts[p.Texts[0]], r.Texts[p.Texts[1]])
 			if !slices.Equal(e.IDs, p.IDs) || !slices.Equal(e.Types, p.Types) {
 				t.Errorf("%s: got %v (%v), want %+v", c.Name, e, err, p)
