@@ -1,28 +1,39 @@
 package cli
 
 import (
+	"crypto/sha256"
 	"regexp"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 func TestStageAboveTheInputLimitFails(t *testing.T) {
 	soaktest.SkipShort(t)
 	s := newScript(t)
-	s.step([]string{"workers", "compute"})
-	s.expect(t, 0, "max_input_bytes", "policy", "show")
-	s.write("policy.json", regexp.MustCompile(`("max_input_bytes":\s*)"\d+"`).ReplaceAll([]byte(s.out), []byte(`$1"10"`)))
+	output := make([]byte, 16<<20+1)
+	if _, err := s.world.Blobs.Put(t.Context(), output); err != nil {
+		t.Fatal(err)
+	}
+	sum := sha256.Sum256(output)
+	s.world.Do(func(w *operatortest.World, task actors.Task) {
+		w.Return(task, eventv1.ResultStatus_RESULT_STATUS_OK, &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(output))})
+	})
+	s.expect(t, 0, "max_output_bytes", "policy", "show")
+	outputLimit := regexp.MustCompile(`("max_output_bytes":\s*)"\d+"`)
+	s.write("policy.json", outputLimit.ReplaceAll([]byte(s.out), []byte(`$1"20000000"`)))
 	s.expect(t, 0, "", "policy", "set", "policy.json", "--reason", "test", "--yes")
 	s.write("in.txt", []byte("a\n"))
-	s.write("title", []byte("123456789")) // The program puts it before its output.
 	run := func(code int, want, feed string) {
 		t.Helper()
-		s.write("p.json", []byte(`{"input": "in.txt", "stages": [{"program": "program.wasm", "data": {"title": "title"}},
-			{"program": "program.wasm", "feed": `+feed+`}]}`))
-		s.expect(t, code, want, "run", "p.json", "--timeout", "15m")
+		const stage = `"program": "echo.wasm", "max-output": 20000000`
+		s.write("p.json", []byte(`{"input": "in.txt", "stages": [{`+stage+`}, {`+stage+`, "feed": `+feed+`}]}`))
+		s.expect(t, code, want, "run", "p.json", "-o", "out", "--timeout", "15m")
 	}
-	run(1, "max_input_bytes is 10", `"each"`)
-	run(1, "max_input_bytes is 10", `"gather"`)
-	run(0, "123456789A", `"gather", "chunk-size": 10`)
+	run(1, "max_input_bytes is 16777216", `"each"`)
+	run(1, "max_input_bytes is 16777216", `"gather"`)
+	run(0, "2/2 verified", `"gather", "chunk-size": 16777216`)
 }
