@@ -245,7 +245,10 @@ func (u *uploader) send(ctx context.Context, it *item) error {
 		return context.Cause(ctx)
 	}
 	defer u.senders.Release(1)
-	known := u.probe(ctx, it.sum)
+	known, err := u.probe(ctx, it.sum)
+	if err != nil {
+		return err
+	}
 	if !known {
 		err := u.retry(ctx, func(ctx context.Context) error {
 			_, err := u.client.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: it.data, Pipeline: u.pipeline})
@@ -267,17 +270,20 @@ func (u *uploader) send(ctx context.Context, it *item) error {
 
 // probe reports whether another batch has stored a chunk in the meantime, or whether an orchestrator
 // without FindBlobs has it.
-func (u *uploader) probe(ctx context.Context, sum [32]byte) bool {
+func (u *uploader) probe(ctx context.Context, sum [32]byte) (bool, error) {
 	u.mu.Lock()
 	known, ask := u.seen[sum], u.probing && u.probeMisses < maxProbeMisses
 	u.mu.Unlock()
 	if known || !ask {
-		return known
+		return known, nil
 	}
 	// The upload that follows is retried, so a probe does not spend time on further addresses during an outage.
 	observe := u.observer()
 	ctx = withOwnRetries(ctx, func(err error) bool { return observe(err) && !isTransient(err) })
 	res, err := u.client.PutBlob(ctx, &operatorv1.PutBlobRequest{Sha256: sum[:]})
+	if isOverload(err) { // The probe has waited for as long as the upload would.
+		return false, err
+	}
 	// A still older orchestrator does not understand the probe and stores an empty blob instead.
 	known = err == nil && bytes.Equal(res.GetRef().GetSha256(), sum[:])
 	u.mu.Lock()
@@ -285,7 +291,7 @@ func (u *uploader) probe(ctx context.Context, sum [32]byte) bool {
 	if u.probeMisses++; known {
 		u.probeMisses = 0
 	}
-	return known
+	return known, nil
 }
 
 const uploadStatus = "the upload is not complete, "
