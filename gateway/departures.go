@@ -61,6 +61,34 @@ func (ws *workState) startLateRecording(token uint64) *task {
 	return t
 }
 
+// recallOverdueTasks enforces the deadline of lapsed tasks that the worker has resumed. Their slots have no timer for
+// them, so they would otherwise keep a core busy, and keep Gateway.Drain waiting, until their slots close.
+//
+// A task that comes from another member does not say whether it has lapsed, so this applies to every inherited task.
+// It gets its whole time limit again, any extension for transfers, and SettleTimeout as a margin, so a slot that has a
+// timer acts first. Time before resumedAt, the end of this process's last pause, does not count.
+func (s *session) recallOverdueTasks(now, resumedAt time.Time) {
+	var overdue []uint64
+	cutoff := now.Add(-s.gw.cfg.SettleTimeout)
+	s.work.mu.Lock()
+	for token, t := range s.work.tasks.inFlight {
+		if t.inherited.IsZero() {
+			continue
+		}
+		ran := min(cutoff.Sub(t.inherited), cutoff.Sub(resumedAt))
+		if ran > time.Duration(t.ExecutionTimeoutMs)*time.Millisecond && t.deadline.Before(cutoff) {
+			overdue = append(overdue, token)
+		}
+	}
+	s.work.mu.Unlock()
+	if len(overdue) == 0 || s.gw.inPauseGrace() {
+		return
+	}
+	for _, token := range overdue {
+		s.recall(token, "the resumed task has exceeded its time limit", false)
+	}
+}
+
 // departure describes a task of a worker that is leaving now.
 func (c *workerConn) departure(t *task) *eventv1.Departure {
 	since := func(at time.Time) uint32 { return uint32(min(time.Since(at).Milliseconds(), math.MaxUint32)) }

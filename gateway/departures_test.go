@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
 func TestDepartureUsesNoAttemptAndKeepsResultsValid(t *testing.T) {
@@ -53,7 +54,33 @@ func TestResultAfterATimeoutIsAcceptedInTheSameSession(t *testing.T) {
 	f.finish(m)
 }
 
-// The slots of lapsed tasks have no deadlines for them, so nothing else ends the wait for these tasks.
+func TestResumedLapsedTaskIsRecalledAfterItsTimeLimit(t *testing.T) {
+	t.Parallel()
+	bubbletest.Run(t, func(t *testing.T) {
+		r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) {
+			c.DropGrace = time.Millisecond
+			c.SettleTimeout = time.Second
+			c.PingInterval = time.Second
+		})
+		r.host.executionTimeout = 20 * time.Second
+		w, _ := r.join(t, nil)
+		w = w.returnWithLapsedTasks()
+		begin := time.Now()
+		var cancelled []uint64
+		for len(cancelled) < 2 {
+			m, _ := w.await("cancel", func(m *workerv1.FromOrchestrator) bool { return m.GetTaskCancel() != nil })
+			cancelled = append(cancelled, m.GetTaskCancel().GetTokens()...)
+			if waited := time.Since(begin); waited < 20*time.Second || waited > 23*time.Second {
+				t.Errorf("a task was recalled after %s", waited)
+			}
+		}
+		_ = w.conn.Close()
+		if _, resumed := r.join(t, w.key, cancelled...); len(resumed) > 0 {
+			t.Errorf("resumed %v again", resumed)
+		}
+	})
+}
+
 func TestLapsedTasksDoNotDelayABenchmarkForEver(t *testing.T) {
 	t.Parallel()
 	for _, cause := range []string{"recheck", "expiry"} {

@@ -23,6 +23,7 @@ func (g *Gateway) sweep() {
 			resumedAt, _ := g.lastPause()
 			scratch = g.sessions.eachInShard(shard, scratch, func(s *session) {
 				s.checkLiveness(resumedAt)
+				s.recallOverdueTasks(now, resumedAt)
 				s.work.updateChunkLimit()
 			})
 			if now.Sub(renewed) >= g.cfg.CommandTimeout {

@@ -20,6 +20,10 @@ type task struct {
 	unsent      bool          // the task was lost when a connection broke, and has to be sent again
 	uploadAtAck time.Duration // the session's total upload time when the task was acknowledged
 
+	// inherited is the time at which the task arrived here already acknowledged, and is zero for all other tasks. Such a
+	// task may have lapsed; see recallOverdueTasks.
+	inherited time.Time
+
 	started   bool               // see taskTable.startQueued
 	since     time.Time          // when it started or, until then, when it was first added to a table
 	departure *eventv1.Departure // set when its session ends

@@ -87,6 +87,9 @@ func (ws *workState) addTaskLocked(t *task) {
 	if t.deadline.IsZero() && !t.Acked {
 		t.setDeadline(time.UnixMicro(t.AckDeadlineUs), time.Now())
 	}
+	if t.deadline.IsZero() && t.inherited.IsZero() {
+		t.inherited = time.Now()
+	}
 	ws.tasks.add(t)
 	ws.watchTrialLocked()
 	ws.in.allowOutput(min(t.Spec.GetOutput().GetMaxBytes(), ws.gw.cfg.MaxFrameTier3))
