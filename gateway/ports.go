@@ -36,6 +36,17 @@ type transferObserver interface {
 	WorkerTransferred(key []byte, bytesPerSecond uint64, moving bool)
 }
 
+// creditObserver is an optional extension of Orchestrator, with the rules of its Worker methods.
+type creditObserver interface {
+	// WorkerWithheld receives the reason for which the gateway gives a worker no credits, or "" if it has none.
+	WorkerWithheld(key []byte, reason string)
+}
+
+// demandSource is an optional extension of Orchestrator. Without it, benchmarks do not yield to waiting work.
+type demandSource interface {
+	DemandFor(ctx context.Context, w dispatch.Worker) (dispatch.Demand, error)
+}
+
 // weightUser is an optional extension of Orchestrator.
 type weightUser interface {
 	// UsesWeights reports whether the throughput of networks should be measured. It MUST NOT block.

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/worker"
+	"github.com/shardy-network/orchestrator/actors/x/miscompile"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -67,7 +68,7 @@ func (q *qualifier) benchmarkAndAdmit() error {
 	cfg := q.gw.cfg.Benchmark
 	begin := time.Now()
 	tests := 1
-	err := q.bench.runFirst()
+	err := q.runFirst()
 	for pause := range cfg.admissionPauses() {
 		failure := cmp.Or(err, q.bench.progress.predictRejection(q.profile, q.gw.deps.Admission()))
 		if !q.bench.isRetryable(failure) {
@@ -77,7 +78,7 @@ func (q *qualifier) benchmarkAndAdmit() error {
 			return err
 		}
 		tests++
-		err = q.bench.runFirst()
+		err = q.runFirst()
 	}
 	if err == nil {
 		err = q.admit(q.gw.deps.Admission())
@@ -96,9 +97,11 @@ const firstBenchmarkTime = time.Second
 
 // runFirst tests the worker for the first tier. A worker is easiest to measure before it has tasks, so one that passes
 // quickly continues with the other challenges if the budget allows it. A recheck sends those that remain.
-func (b *benchmarker) runFirst() error {
+func (q *qualifier) runFirst() error {
+	b := &q.bench
 	policy := b.gw.deps.Admission()
 	begin := time.Now()
+	defer q.noteBenchmark(begin)
 	allowed := sync.OnceValue(b.gw.benchmarks.allowFullBenchmark)
 	more := func() bool { return time.Since(begin) < firstBenchmarkTime && allowed() }
 	err := b.run(policy, more)
@@ -175,6 +178,7 @@ func (s *session) startWork(v worker.AdmitReply) {
 		GPUMops:     v.Proven.GetGpuMops(),
 		Referee:     slices.ContainsFunc(s.gw.cfg.Referees, func(key []byte) bool { return bytes.Equal(key, s.key[:]) }),
 	}
+	d.PortableOnly = miscompile.Affects(s.profile)
 	s.phase.Store(uint32(wire.PhaseWork))
 	// Admitted is sent before the dispatcher is notified, so that it precedes the first task.
 	s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Admitted{Admitted: &workerv1.Admitted{
@@ -227,8 +231,8 @@ func (q *qualifier) waitForTasks(n int, limit <-chan time.Time) bool {
 // finishTasks pauses the worker until its next admission, and waits until it has at most n tasks. It reports false if
 // the session has ended.
 //
-// A slot recalls its task at the deadline, but it has no deadline for a lapsed task that the worker has resumed. The
-// wait therefore also ends when every task has had the time to run and to be recorded.
+// Every task is recalled after its deadline, but the recall is lost if the slot's cluster member dies. The wait
+// therefore also ends when every task has had the time to run and to be recorded.
 func (q *qualifier) finishTasks(n int) bool {
 	if !q.work.pause() {
 		return false

@@ -9,6 +9,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/shardy-network/orchestrator/actors/admission"
+	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/events/x/backoff"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -19,6 +20,9 @@ import (
 //
 // A challenge waits for a sandbox behind the worker's tasks, and that wait is part of the measured
 // time. A slow answer therefore means something only if the worker was paused and had a free core.
+//
+// On a busy machine, a recheck takes many seconds and does not prove the claims, so it is repeated. Rechecks therefore
+// yield to work, before they start and between their challenges. See minRest.
 
 // errStillBusy ends a repeated benchmark of a worker whose tasks take too long to wait for.
 var errStillBusy = errors.New("gateway: the worker is still busy with its tasks")
@@ -41,6 +45,10 @@ type recheckSchedule struct {
 	since  time.Time   // the first admission in this session
 	count  int         // rechecks that have started since the worker last reached its claims
 	timer  *time.Timer // starts the next recheck; nil until first needed
+
+	ended       time.Time     // the end of the last benchmark or recheck
+	took        time.Duration // the time that its challenges needed
+	untestedGPU bool          // the worker claims a GPU that has not been measured
 }
 
 const (
@@ -54,6 +62,56 @@ const (
 	// gpuDrainTime limits the wait for the tasks that may be using a GPU that is to be measured.
 	gpuDrainTime = 5 * time.Second
 )
+
+// The time between two benchmarks of a worker is a multiple of the duration of the first.
+const (
+	restFactor        = 3  // Benchmarks take at most a quarter of the time.
+	workingRestFactor = 19 // Benchmarks take at most a twentieth of the time.
+	// minWorkingRest lets a short run finish without any benchmark.
+	minWorkingRest = time.Minute
+)
+
+// minRest returns the time that must lie between a benchmark of the given duration and a recheck.
+//
+// A worker that always has work is still measured now and then, because its speed also sets its deadlines and share.
+// An idle one rests too, because its challenges slow down whatever keeps its machine busy. That may be other workers,
+// or the orchestrator itself while it compiles a module.
+func minRest(d dispatch.Demand, took time.Duration) time.Duration {
+	switch {
+	case d.Higher && !d.Current:
+		return 0
+	case d.Current && !d.Higher:
+		return max(workingRestFactor*took, minWorkingRest)
+	}
+	return restFactor * took
+}
+
+// noteBenchmark records the end of a benchmark that began at the given time.
+func (q *qualifier) noteBenchmark(begin time.Time) {
+	q.work.mu.Lock()
+	defer q.work.mu.Unlock()
+	q.rechecks.ended = time.Now()
+	q.rechecks.took = time.Since(begin)
+}
+
+// hasRested reports whether the present demand allows a recheck that starts, or has started, at the given time.
+func (q *qualifier) hasRested(start time.Time) bool {
+	source, ok := q.gw.deps.Orchestrator.(demandSource)
+	if !ok {
+		return true
+	}
+	q.work.mu.Lock()
+	w := q.work.status.worker
+	last := q.rechecks
+	q.work.mu.Unlock()
+	demand, err := source.DemandFor(q.gw.ctx, w)
+	if err != nil { // The orchestrator is stopping.
+		return false
+	}
+	// Kernels also run without a GPU, so they never wait for its measurement, although they gain much from it.
+	demand.Higher = demand.Higher || last.untestedGPU
+	return start.Sub(last.ended) >= minRest(demand, last.took)
+}
 
 // benchmarkBudget divides the CPU time for challenges between all sessions. It is safe for concurrent use.
 type benchmarkBudget struct {
@@ -104,18 +162,23 @@ func (q *qualifier) setRechecksWanted(wanted bool) {
 	defer q.work.mu.Unlock()
 	if q.rechecks.since.IsZero() {
 		q.rechecks.since = time.Now()
+		q.rechecks.ended = q.rechecks.since // The worker may have been admitted with earlier results.
 	}
 	q.rechecks.wanted = wanted
+	q.rechecks.untestedGPU = q.bench.progress.needsGPUTest(q.profile)
 	if !wanted {
 		q.rechecks.stop()
 		q.rechecks.count = 0
 	}
 }
 
-// recheck benchmarks an admitted worker again if the budget allows it, and is rescheduled otherwise.
+// recheck benchmarks an admitted worker again if the budget and the demand allow it, and is rescheduled otherwise.
 // The worker keeps its earlier results unless it answers wrongly.
 func (q *qualifier) recheck() {
-	if q.awaitsFirstTask() || !q.beginRecheck() {
+	start := time.Now()
+	// The budget comes first, so that a crowd which waits for it does not keep asking the dispatcher.
+	exhausted := q.gw.benchmarks.fullBenchmarks.Tokens() < 1
+	if exhausted || q.awaitsFirstTask() || !q.hasRested(start) || !q.beginRecheck() {
 		q.scheduleRecheck()
 		return
 	}
@@ -124,10 +187,13 @@ func (q *qualifier) recheck() {
 		return
 	}
 	b := &q.bench
-	err := b.run(q.gw.deps.Admission(), func() bool { return true })
-	if err == nil && b.progress.needsGPUTest(q.profile) && q.waitForTasks(0, time.After(gpuDrainTime)) {
+	begin := time.Now()
+	more := func() bool { return q.hasRested(start) } // The next recheck sends the challenges that remain.
+	err := b.run(q.gw.deps.Admission(), more)
+	if err == nil && b.progress.needsGPUTest(q.profile) && more() && q.waitForTasks(0, time.After(gpuDrainTime)) {
 		err = b.measureGPU()
 	}
+	q.noteBenchmark(begin)
 	q.readmit(err)
 }
 

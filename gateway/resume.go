@@ -98,7 +98,11 @@ func (s *session) handOverTo(next *session) {
 // the tasks that the worker holds must keep counting against its credits.
 func (s *session) revokeEarlierCredits() {
 	o := s.gw.deps.Orchestrator
-	if !s.work.updateStatus(func(*workStatus) { o.WorkerCredits(s.key[:], 0) }) {
+	revoke := func(w *workStatus) {
+		o.WorkerCredits(s.key[:], 0)
+		w.published.withheld = "" // The replaced session may have overwritten the reason.
+	}
+	if !s.work.updateStatus(revoke) {
 		s.gw.sessions.ifAbsent(s.key, func() { o.WorkerGone(s.key[:]) })
 	}
 }

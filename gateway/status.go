@@ -39,6 +39,7 @@ type workStatus struct {
 type publishedStatus struct {
 	worker   bool // the dispatcher has the current workStatus.worker
 	credits  uint32
+	withheld string
 	draining bool
 }
 
@@ -54,10 +55,26 @@ func (w *workStatus) beginBenchmark() bool {
 	return true
 }
 
+// withheld returns the reason for which the gateway keeps all tasks from the worker, or "". Users read it after a
+// number of workers, in the explanation of a waiting job.
+func (w *workStatus) withheld() string {
+	switch {
+	case w.unresponsive:
+		return "not responding (a task was not acknowledged)"
+	case !w.admitted() && !w.benchmarking:
+		return "reconnecting"
+	case !w.admitted() || w.paused:
+		return "being benchmarked"
+	case w.trial.active && w.trial.left == 0 && !w.worker.Referee:
+		return "on trial until earlier results are verified"
+	}
+	return ""
+}
+
 // usableCredits returns the number of tasks that the dispatcher may assign to the worker at once.
 func (w *workStatus) usableCredits() uint32 {
 	switch {
-	case !w.admitted() || w.unresponsive || w.paused:
+	case w.withheld() != "":
 		return 0
 	case w.trial.active && !w.worker.Referee:
 		return min(w.credits, w.trial.left)
@@ -99,6 +116,11 @@ func (w *workStatus) publish(o Orchestrator, key []byte) {
 	if credits != w.published.credits {
 		o.WorkerCredits(key, credits)
 	}
+	reason := w.withheld()
+	if observer, ok := o.(creditObserver); ok && reason != w.published.withheld {
+		observer.WorkerWithheld(key, reason)
+	}
+	w.published.withheld = reason
 	w.published.credits = credits
 	w.published.draining = w.draining
 }

@@ -132,6 +132,9 @@ func (ro *roster) setCredits(w *worker, n uint32) {
 	}
 	ro.stays.noteCredits(w, n, ro.clock.nowUs)
 	w.credits = n
+	if n > 0 {
+		w.withheld = ""
+	}
 	ro.fleet.changes++
 }
 

@@ -269,6 +269,16 @@ func (h *Host) WorkerCredits(key []byte, n uint32) {
 	h.toDispatcher(&workerCredits{key: key, n: n})
 }
 
+// WorkerWithheld tells the dispatcher why a worker has no credits. See dispatch.Matcher.Withheld.
+func (h *Host) WorkerWithheld(key []byte, reason string) {
+	h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) { m.Withheld(key, reason) }))
+}
+
+// DemandFor returns the demand for a worker among the jobs that this process's dispatcher knows.
+func (h *Host) DemandFor(ctx context.Context, w dispatch.Worker) (dispatch.Demand, error) {
+	return query(ctx, h, func(d *dispatcher) dispatch.Demand { return d.matcher.Demand(w) })
+}
+
 // WorkerDrain stops or resumes dispatching to a worker. The worker may finish the tasks that it
 // has.
 func (h *Host) WorkerDrain(key []byte, on bool) {
