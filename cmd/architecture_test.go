@@ -348,7 +348,7 @@ func TestPackageLayout(t *testing.T) {
 			n++
 		}
 		docs[s.dir] = n
-		generated := strings.HasSuffix(s.file, ".pb.go") || strings.HasSuffix(s.file, ".connect.go")
+		generated := ast.IsGenerated(s.ast)
 		if s.lines > 700 && !generated {
 			t.Errorf("%s has %d lines, more than the limit of 700; split it by subject", s.file, s.lines)
 		}
