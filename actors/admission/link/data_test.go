@@ -111,7 +111,7 @@ func TestProgramHashIsTiedToRewriterVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "7 a8c493cbe34d96aac51fba8d243eb714361f13ac5d966a8f6efd80f0a5acadc9"
+	const want = "8 503e70e558c7f84460a2bfacf5bd2093c6c219ee90ac353420ce9f4b03e63c6c"
 	if got := fmt.Sprintf("%d %x", wasm.RewriterVersion, wasm.Name(form.Metered)); got != want {
 		t.Errorf("version and name are %s, want %s: a new name needs a new RewriterVersion", got, want)
 	}

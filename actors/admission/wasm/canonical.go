@@ -7,6 +7,12 @@ package wasm
 // produced it shows whether it holds f32 or f64 values. planRepairs follows each vector from that
 // instruction to the points where its bits become observable.
 
+// These instructions push the canonical NaN.
+var (
+	canonicalF32 = []byte{opF32Const, 0, 0, 0xc0, 0x7f}
+	canonicalF64 = []byte{opF64Const, 0, 0, 0, 0, 0, 0, 0xf8, 0x7f}
+)
+
 // planNaN appends an edit that canonicalises the scalar on top of the stack, if instruction i would
 // expose the bits of a NaN.
 func planNaN(edits []edit, i instruction) []edit {

@@ -231,9 +231,9 @@ func (e editor) apply(b []byte, t edit) []byte {
 		b = appendU32(append(b, opLocalGet), e.bulk)
 		return e.storeCounter(append(b, opI64ExtendU, opI64Const, 6, opI64ShrU, opI64Sub))
 	case editF32:
-		return scalarNaN(b, e.f32, []byte{opF32Const, 0, 0, 0xc0, 0x7f}, opF32Equal)
+		return scalarNaN(b, e.f32, canonicalF32, opF32Equal)
 	case editF64:
-		return scalarNaN(b, e.f64, []byte{opF64Const, 0, 0, 0, 0, 0, 0, 0xf8, 0x7f}, opF64Equal)
+		return scalarNaN(b, e.f64, canonicalF64, opF64Equal)
 	}
 	if t.local != onStack {
 		b = appendU32(append(b, opLocalGet), uint32(t.local))

@@ -38,6 +38,13 @@ func TestCustomSectionDoesNotHideARemainder(t *testing.T) {
 // FuzzMakePortable checks that every module that passes Lint can be made portable, and that nothing else panics.
 func FuzzMakePortable(f *testing.F) {
 	addSeeds(f)
+	for _, b := range shipped(f) {
+		metered, err := Rewrite(b, Options{CanonicalNaN: true})
+		if err != nil || !Portable(metered) {
+			f.Fatalf("a rewritten example is not portable: %v", err)
+		}
+		f.Add(metered)
+	}
 	f.Add(withRunBody("\x00", droppedRemainder).bytes())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		out, ok := MakePortable(b, 64<<20)

@@ -42,6 +42,9 @@ func (m *module) portableBody(f int) ([]byte, error) {
 		case i.op == opI32RemS, i.op == opI32RemU, i.op == opI64RemS, i.op == opI64RemU:
 			hasRemainder = true
 			replacement = appendRemainder(nil, i.op, uint32(locals), mayBeMinusOne(c.b, previous))
+		case i.op == opLocalTee, i.op == opLocalSet:
+			replacement = reverseScalarNaN(c, i)
+			floats.seen = floats.seen || c.at != i.end
 		case i.op == opI32Popcnt:
 			replacement = []byte{opI64ExtendU, opI64Popcnt, opI32Wrap}
 		case beforePrevious.op == opBlock && previous.op == opEnd && bytes.HasPrefix(c.b[i.end:], blockBoundary):
@@ -50,7 +53,7 @@ func (m *module) portableBody(f int) ([]byte, error) {
 		}
 		if replacement != nil {
 			out = append(append(out, c.b[copied:i.at]...), replacement...)
-			copied = i.end
+			copied = c.at
 		}
 		beforePrevious = previous
 		previous = i
@@ -62,6 +65,29 @@ func (m *module) portableBody(f int) ([]byte, error) {
 		declarations = append(incrementLength(incrementLength(declarations)), 2, typeI32, 2, typeI64)
 	}
 	return slices.Concat(declarations, out, c.b[copied:]), nil
+}
+
+// reverseScalarNaN moves c past the code of scalarNaN, if that starts with i, and returns x != x ? NaN : x in its place.
+// It also moves past code that has this form already. A select whose first operand is a constant is safe, and a basic
+// block for every stored float would make large functions compile many times more slowly.
+func reverseScalarNaN(c *cursor, i instruction) []byte {
+	nan, equal := canonicalF32, byte(opF32Equal)
+	if bytes.HasPrefix(c.b[i.end:], canonicalF64) {
+		nan, equal = canonicalF64, opF64Equal
+	} else if !bytes.HasPrefix(c.b[i.end:], nan) {
+		return nil
+	}
+	get := appendU32([]byte{opLocalGet}, i.arg)
+	notEqual := equal + 1
+	reversed := slices.Concat(appendU32([]byte{opLocalSet}, i.arg), nan, get, get, get, []byte{notEqual, opSelect})
+	if original := scalarNaN(nil, i.arg, nan, equal); bytes.HasPrefix(c.b[i.at:], original) {
+		c.at = i.at + len(original)
+		return reversed
+	}
+	if bytes.HasPrefix(c.b[i.at:], reversed) {
+		c.at = i.at + len(reversed)
+	}
+	return nil
 }
 
 // isSequence reports whether wazero may compile an instruction to a sequence that reads an operand after it has begun

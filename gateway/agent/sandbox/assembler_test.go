@@ -116,13 +116,21 @@ func metered(t testing.TB, a assembler) []byte {
 	return code
 }
 
+// emulatedChild returns the child's command if the tests run in an emulator, as in .ci/suites/engines, and else nil.
+func emulatedChild() []string {
+	if emulator := os.Getenv("SANDBOX_EMULATOR"); emulator != "" {
+		return []string{emulator, os.Args[0], Argument}
+	}
+	return nil
+}
+
 func open(t testing.TB, cfg Config) *Sandbox {
 	t.Helper()
 	if cfg.Engine == "" {
 		cfg.Engine = testEngine
 	}
-	if emulator := os.Getenv("SANDBOX_EMULATOR"); emulator != "" && cfg.Command == nil { // See .ci/suites/engines.
-		cfg.Command = []string{emulator, os.Args[0], Argument}
+	if cfg.Command == nil {
+		cfg.Command = emulatedChild()
 	}
 	if cfg.CompileTimeout == 0 {
 		cfg.CompileTimeout = time.Minute // the machine may be busy

@@ -28,7 +28,7 @@ func sharedSandbox(t *testing.T) *Sandbox {
 	shared.Lock()
 	defer shared.Unlock()
 	if shared.box == nil {
-		box, err := New(Config{Engine: testEngine, MaxModules: 4})
+		box, err := New(Config{Engine: testEngine, Command: emulatedChild(), MaxModules: 4})
 		if err != nil {
 			t.Fatal(err)
 		}
