@@ -112,7 +112,7 @@ func (m *Matcher) Classes() (classes []Class) {
 		if c := p.cap; !c.borrowed && !c.independent && !c.referee {
 			classes = append(classes, Class{Networks: float64(p.tally.networks) / unit, Worker: Worker{
 				Tier: uint32(c.tier), MemoryBytes: maxSizeOf(c.memory), ChunkBytes: maxSizeOf(c.chunk), SharedData: c.shared,
-				Pool: c.pool, Exclusive: c.exclusive,
+				Pool: c.pool, Exclusive: c.exclusive, PortableOnly: c.portableOnly,
 			}})
 		}
 	}

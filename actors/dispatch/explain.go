@@ -3,6 +3,7 @@ package dispatch
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -144,7 +145,12 @@ func (sl *slot) heldFor(nowUs int64) string {
 // obstacles counts the connected workers by the reason why they have not received a job's waiting
 // slot.
 type obstacles struct {
-	pool, tier, referee, other, memory, chunk, shared, quarantined, draining, paused, late, barred, lost, unproven, unsuited, busy, idle int
+	outdated int
+
+	pool, tier, referee, other, memory, chunk, shared, quarantined, draining int
+	paused, late, barred, lost, unproven, unsuited, busy, idle               int
+
+	withheld map[string]int // by the reason of Matcher.Withheld
 }
 
 // explainWait describes why a job is waiting.
@@ -165,7 +171,7 @@ func (m *Matcher) explainWait(j *job) string {
 			idle = "idle (at the limit of their share)"
 		}
 	}
-	var t obstacles
+	t := obstacles{withheld: map[string]int{}}
 	for _, w := range m.roster.workers {
 		if w.connected {
 			t.add(w, n, &b, applySoft)
@@ -193,6 +199,9 @@ func (m *Matcher) explainWait(j *job) string {
 		refereeMismatch = "not among the operator's referee machines"
 	}
 	var parts []string
+	for _, reason := range slices.Sorted(maps.Keys(t.withheld)) {
+		parts = append(parts, fmt.Sprintf("%d %s", t.withheld[reason], reason))
+	}
 	for _, p := range [...]struct {
 		n    int
 		text string
@@ -202,9 +211,10 @@ func (m *Matcher) explainWait(j *job) string {
 		{n: t.memory, text: "with too little memory"},
 		{n: t.chunk, text: "with a chunk size limit below the input's size"},
 		{n: t.shared, text: "without support for shared data"},
+		{n: t.outdated, text: "in need of an upgrade (their release may compute this module wrongly on ARM64)"},
 		{n: t.quarantined, text: "quarantined"},
 		{n: t.draining, text: "draining"},
-		{n: t.paused, text: "paused (0 credits)"},
+		{n: t.paused, text: "asking for no tasks (paused by the owner, or objecting to the pay)"},
 		{n: t.late, text: "held back after a task was late"},
 		{n: t.barred, text: "excluded (same worker, owner or network as another replica)"},
 		{n: t.lost, text: "excluded after losing a slot of this job"},
@@ -241,11 +251,15 @@ func (t *obstacles) add(w *worker, n requirement, b *exclusions, applySoft bool)
 		t.chunk++
 	case n.shared && !w.cap.shared:
 		t.shared++
+	case w.cap.portableOnly && !n.portable:
+		t.outdated++
 	case w.draining && w.quarantined:
 		t.quarantined++
 	case w.draining:
 		t.draining++
-	case w.credits == 0:
+	case w.credits == 0 && w.withheld != "":
+		t.withheld[w.withheld]++
+	case w.credits == 0 && !w.cap.borrowed: // A borrowed worker has credits only while they are lent.
 		t.paused++
 	case b.excludes(w, false):
 		t.barred++

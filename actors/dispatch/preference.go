@@ -143,7 +143,7 @@ func (pr *preferences) longestAwaited() (longest traits) {
 func (pr *preferences) book(j *job, w *worker) {
 	c := w.peers
 	power := float64(c.tally.power) / unit * float64(w.claimedCores) / float64(c.claimedCores)
-	if j.terms.kernel {
+	if j.terms.class.Kernel {
 		power *= float64(int(1) << w.cap.gpu)
 	}
 	lengthUs := 1000 * int64(pr.watch.lengthMs(j.terms))

@@ -107,13 +107,13 @@ func (p *progress) onTrial() bool { return p != nil && p.stalls > 0 }
 func (p *progress) hasFreeCore() bool { return p == nil || p.running.len < max(p.cores, 1) }
 
 // track starts to measure a slot that w has received. The placeholder for a credit that a cluster
-// member has lent has no module. It is only charged to its tenant, as a fixed part of the worker.
+// member has lent is only charged to its tenant, as a fixed part of the worker.
 func (m *Matcher) track(j *job, sl *slot, w *worker, restored bool) {
 	sl.usage.end(false, m.clock.nowUs)
 	if j.terms != unknownTerms {
 		sl.usage.begin(m.shares.account(j.terms.tenant, m.clock.nowUs))
 	}
-	if j.terms.module == "" || w.gone {
+	if j.foreign || j.terms.module == "" || w.gone {
 		sl.usage.start(w.creditRate(), m.clock.nowUs)
 		return
 	}

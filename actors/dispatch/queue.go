@@ -18,6 +18,7 @@ type requirement struct {
 	foreign             bool // see SeekForeign
 	started             bool // see job.started
 	kernel              bool // a GPU can compute the job
+	portable            bool // its module is known to be portable
 	unverified          bool // the job's result is not decided by votes, so it does not matter who computes it
 	pool                string
 	traits              traits // see preferences.traitsFor
@@ -33,7 +34,8 @@ func requirementOf(j *job) requirement {
 		referee:    j.terms.kind == eventv1.JobKind_JOB_KIND_CHECK && j.terms.only == "",
 		pool:       j.terms.pool,
 		started:    j.started(),
-		kernel:     j.terms.kernel,
+		kernel:     j.terms.class.Kernel,
+		portable:   j.terms.class.Portable,
 		unverified: j.terms.kind == eventv1.JobKind_JOB_KIND_CHECK || j.terms.kind == eventv1.JobKind_JOB_KIND_STRESS,
 	}
 }

@@ -12,7 +12,9 @@ type terms struct {
 	termsKey
 	shared []*eventv1.BlobRef // the blobs of the job's shared data, whose hash is termsKey.data
 	cohort *cohort            // caches watch.cohortOf
-	kernel bool               // see Matcher.Classify
+
+	class      ModuleClass
+	classified bool
 }
 
 // termsKey is the comparable part of terms.
@@ -42,14 +44,16 @@ var unknownTerms = new(terms)
 // maxTerms limits the number of interned terms. Clearing the table does not affect existing jobs.
 const maxTerms = 1024
 
-// A termsTable interns the terms of recent jobs, and knows which of their modules are kernels.
+// A termsTable interns the terms of recent jobs, and knows the classes of their modules.
 type termsTable struct {
 	interned map[termsKey]*terms
-	kernels  map[string]bool // by module; see Matcher.Classify
+	classes  map[string]ModuleClass // by module
+
+	portabilityMatters bool // see Matcher.NeedsPortability
 }
 
 func newTermsTable() termsTable {
-	return termsTable{interned: make(map[termsKey]*terms), kernels: make(map[string]bool)}
+	return termsTable{interned: make(map[termsKey]*terms), classes: make(map[string]ModuleClass)}
 }
 
 func (tt *termsTable) termsOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *terms {
@@ -83,7 +87,9 @@ func (tt *termsTable) termsOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *term
 		t = &terms{termsKey: c, shared: spec.GetShared()}
 		tt.interned[c] = t
 	}
-	t.kernel = t.kernel || tt.kernels[c.module]
+	if !t.classified {
+		t.class, t.classified = tt.classes[c.module]
+	}
 	return t
 }
 
@@ -96,10 +102,10 @@ func (j *job) spec() *eventv1.JobSpec {
 	}
 }
 
-// classify records whether a module is a kernel, for the terms that are looked up from now on.
-func (tt *termsTable) classify(module string, kernel bool) {
-	if len(tt.kernels) >= maxClassified {
-		clear(tt.kernels)
+// classify records the class of a module, for the terms that are looked up from now on.
+func (tt *termsTable) classify(module string, class ModuleClass) {
+	if len(tt.classes) >= maxClassified {
+		clear(tt.classes)
 	}
-	tt.kernels[module] = kernel
+	tt.classes[module] = class
 }

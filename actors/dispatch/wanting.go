@@ -15,6 +15,7 @@ type Want struct {
 	Spec    *eventv1.JobSpec
 	Barred  []actors.Holder // workers that must not take it
 	SinceUs int64
+	Module  []byte
 }
 
 // Wanting returns at most limit slots that no idle worker can take. The tenants contribute one job
@@ -106,6 +107,7 @@ func (j *job) appendWants(wants []Want, limit int) []Want {
 				Spec:    j.spec(),
 				Barred:  barred,
 				SinceUs: j.since,
+				Module:  []byte(j.terms.module),
 			})
 		}
 	}

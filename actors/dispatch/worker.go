@@ -30,6 +30,8 @@ type Worker struct {
 	GPUMops     uint64 // measured speed of its GPU; 0 if it has none
 	// Throughput is measured for the worker's whole network. Without it, the network counts as one core.
 	Throughput Throughput
+	// PortableOnly limits the worker to the modules that wasm.Portable accepts, because it miscompiles others.
+	PortableOnly bool
 }
 
 // claimedCores returns the upper limit on the worker's cores. A loan does not include the worker's claim, so
@@ -59,7 +61,8 @@ type worker struct {
 	draining     bool
 	gone         bool // its session has ended; a later session of the same worker gets a new worker struct
 
-	quarantined, hasOwner bool // see Worker
+	quarantined, hasOwner bool   // see Worker
+	withheld              string // see Matcher.Withheld
 
 	peers    *workerGroup // its group within its bucket; nil if the worker is not in a bucket
 	memberAt int          // index in peers.members
@@ -74,6 +77,7 @@ type capacity struct {
 	borrowed            bool
 	exclusive           bool
 	independent         bool
+	portableOnly        bool
 	gpu                 uint8 // see gpuDoublings
 	pool                string
 	lacks               traits
@@ -83,7 +87,7 @@ type capacity struct {
 func (c capacity) meets(n requirement) bool {
 	largeEnough := c.tier >= n.tier && c.memory >= n.memory && c.chunk >= n.chunk
 	switch {
-	case !largeEnough, n.shared && !c.shared, c.referee != n.referee:
+	case !largeEnough, n.shared && !c.shared, c.referee != n.referee, c.portableOnly && !n.portable:
 		return false
 	case c.borrowed && n.foreign: // A member can lend only its own workers.
 		return false
@@ -101,7 +105,7 @@ func compareCapacity(a, b *bucket) int {
 		cmp.Compare(a.cap.pool, b.cap.pool), compareBool(a.cap.exclusive, b.cap.exclusive),
 		compareBool(a.cap.borrowed, b.cap.borrowed),
 		compareBool(a.cap.independent, b.cap.independent), cmp.Compare(a.cap.gpu, b.cap.gpu),
-		cmp.Compare(a.cap.lacks, b.cap.lacks))
+		cmp.Compare(a.cap.lacks, b.cap.lacks), compareBool(a.cap.portableOnly, b.cap.portableOnly))
 }
 
 func compareBool(a, b bool) int {
@@ -159,21 +163,23 @@ type workerGroup struct {
 // Ready records that a worker is connected and has passed the benchmark, or updates its properties.
 func (m *Matcher) Ready(r Worker) {
 	key := string(r.Key)
+	m.terms.portabilityMatters = m.terms.portabilityMatters || r.PortableOnly
 	m.roster.connect(m.roster.worker(key, m.watch.workers[key]), r)
 }
 
 func capacityOf(r Worker) capacity {
 	return capacity{
-		tier:        uint8(min(r.Tier, 255)),
-		memory:      sizeClassFloor(r.MemoryBytes),
-		chunk:       sizeClassFloor(r.ChunkBytes),
-		gpu:         gpuDoublings(r),
-		shared:      r.SharedData,
-		referee:     r.Referee,
-		borrowed:    r.Borrowed,
-		exclusive:   r.Exclusive,
-		independent: r.Independent,
-		pool:        r.Pool,
+		tier:         uint8(min(r.Tier, 255)),
+		memory:       sizeClassFloor(r.MemoryBytes),
+		chunk:        sizeClassFloor(r.ChunkBytes),
+		gpu:          gpuDoublings(r),
+		shared:       r.SharedData,
+		referee:      r.Referee,
+		borrowed:     r.Borrowed,
+		exclusive:    r.Exclusive,
+		independent:  r.Independent,
+		portableOnly: r.PortableOnly,
+		pool:         r.Pool,
 	}
 }
 
@@ -182,6 +188,14 @@ func capacityOf(r Worker) capacity {
 func (m *Matcher) Credits(key []byte, n uint32) {
 	if w := m.roster.connectedWorker(key); w != nil {
 		m.roster.changeCredits(w, n)
+	}
+}
+
+// Withheld records why a worker's gateway has set its credits to 0, as a phrase that follows a number of workers in an
+// explanation. Without a reason, the worker itself has asked for no tasks. The reason lasts until it has credits again.
+func (m *Matcher) Withheld(key []byte, reason string) {
+	if w := m.roster.connectedWorker(key); w != nil {
+		w.withheld = reason
 	}
 }
 

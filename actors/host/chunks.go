@@ -22,7 +22,8 @@ import (
 // pipeline run in order, one at a time. Each pipeline with pending effects has one goroutine, which
 // ends when the pipeline's queue is empty.
 type chunkRunner struct {
-	host *Host
+	host        *Host
+	portability *portability
 
 	mu           sync.Mutex
 	waiting      map[string][]actors.Effect // by pipeline; the entry exists while the pipeline's goroutine runs
@@ -35,7 +36,7 @@ type chunkRunner struct {
 const maxJobCommands = 1024
 
 func newChunkRunner(h *Host) *chunkRunner {
-	return &chunkRunner{host: h, waiting: map[string][]actors.Effect{}}
+	return &chunkRunner{host: h, portability: newPortability(h), waiting: map[string][]actors.Effect{}}
 }
 
 func (c *chunkRunner) add(x actors.Effect) {

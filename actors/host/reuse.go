@@ -93,7 +93,7 @@ func (c *chunkRunner) usableVerdicts(jobs []string) (indexes []int) {
 	return indexes
 }
 
-var errDistrusted = errors.New("it was withdrawn, or depends on a worker that has been banned or caught")
+var errDistrusted = errors.New("it was withdrawn, or depends on a worker that was banned, caught or outdated")
 
 // checkVerdict checks the conditions for reuse that a job cannot know from its own facts: that its
 // workers are still trusted, and that its output is still stored and intact.
@@ -110,7 +110,10 @@ func (c *chunkRunner) checkVerdict(id string) error {
 		return err
 	}
 	state := entity.Look().(*job.State)
-	distrusted := func(worker []byte) bool { return h.cfg.Distrusted != nil && h.cfg.Distrusted(worker, submitted) }
+	distrusted := func(worker []byte) bool {
+		return h.cfg.Distrusted != nil && h.cfg.Distrusted(worker, submitted) ||
+			c.portability.doubts(worker, state.Spec.Module, submitted)
+	}
 	if !state.StandsWithout(distrusted) {
 		return errDistrusted
 	}

@@ -2,6 +2,7 @@ package host
 
 import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 )
 
@@ -9,8 +10,8 @@ import (
 // not block.
 func (h *Host) UsesWeights() bool { return h.usesWeights.Load() }
 
-// updateWeights refreshes the result of UsesWeights, and tells the matcher whether a waiting module is a kernel. A
-// module that cannot be read counts as an ordinary one.
+// updateWeights refreshes the result of UsesWeights, and tells the matcher the class of a waiting module. A module that
+// cannot be read counts as neither a kernel nor portable.
 func (h *Host) updateWeights() {
 	name, err := query(h.ctx, h, func(d *dispatcher) []byte {
 		h.usesWeights.Store(d.matcher.UsesWeights())
@@ -19,7 +20,9 @@ func (h *Host) updateWeights() {
 	if err != nil || len(name) != 32 || h.cfg.Blobs == nil {
 		return
 	}
-	module, err := h.cfg.Blobs.Get(h.ctx, [32]byte(name))
-	isKernel := err == nil && kernel.Of(module) != nil
-	h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) { m.Classify(name, isKernel) }))
+	var class dispatch.ModuleClass
+	if module, err := h.cfg.Blobs.Get(h.ctx, [32]byte(name)); err == nil {
+		class = dispatch.ModuleClass{Kernel: kernel.Of(module) != nil, Portable: wasm.Portable(module)}
+	}
+	h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) { m.SetClass(name, class) }))
 }

@@ -1,8 +1,11 @@
 package lending
 
 import (
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // maxClasses limits the classes of workers in one announcement.
@@ -45,6 +48,7 @@ func loanOf(id uint64, w dispatch.Worker) *clusterv1.Loan {
 		Pool:             w.Pool,
 		Exclusive:        w.Exclusive,
 		Independent:      w.Independent,
+		PortableOnly:     w.PortableOnly,
 		GpuMops:          w.GPUMops,
 		NetworkCores:     w.Throughput.Cores,
 		NetworkFuelPerMs: w.Throughput.FuelPerMs,
@@ -54,19 +58,30 @@ func loanOf(id uint64, w dispatch.Worker) *clusterv1.Loan {
 // workerOf returns the worker of a loan, without credits.
 func workerOf(x *clusterv1.Loan) dispatch.Worker {
 	return dispatch.Worker{
-		Key:         x.GetWorker(),
-		Group:       x.GetGroup(),
-		Tier:        x.GetTier(),
-		MemoryBytes: x.GetMemoryBytes(),
-		ChunkBytes:  x.GetChunkBytes(),
-		MFlops:      x.GetMflops(),
-		FuelPerMs:   x.GetFuelPerMs(),
-		SharedData:  x.GetSharedData(),
-		Referee:     x.GetReferee(),
-		Pool:        x.GetPool(),
-		Exclusive:   x.GetExclusive(),
-		Independent: x.GetIndependent(),
-		GPUMops:     x.GetGpuMops(),
-		Throughput:  dispatch.Throughput{Cores: x.GetNetworkCores(), FuelPerMs: x.GetNetworkFuelPerMs()},
+		Key:          x.GetWorker(),
+		Group:        x.GetGroup(),
+		Tier:         x.GetTier(),
+		MemoryBytes:  x.GetMemoryBytes(),
+		ChunkBytes:   x.GetChunkBytes(),
+		MFlops:       x.GetMflops(),
+		FuelPerMs:    x.GetFuelPerMs(),
+		SharedData:   x.GetSharedData(),
+		Referee:      x.GetReferee(),
+		Pool:         x.GetPool(),
+		Exclusive:    x.GetExclusive(),
+		Independent:  x.GetIndependent(),
+		PortableOnly: x.GetPortableOnly(),
+		GPUMops:      x.GetGpuMops(),
+		Throughput:   dispatch.Throughput{Cores: x.GetNetworkCores(), FuelPerMs: x.GetNetworkFuelPerMs()},
 	}
+}
+
+// specOf returns the spec of another member's slot. It names the module if that decides which workers may be lent.
+func (l *Loans) specOf(w *clusterv1.Want) *eventv1.JobSpec {
+	if !l.matcher.NeedsPortability() {
+		return w.Spec
+	}
+	spec := &eventv1.JobSpec{Module: w.Module}
+	proto.Merge(spec, w.Spec)
+	return spec
 }

@@ -88,6 +88,7 @@ type loan struct {
 type announcement struct {
 	barred  map[string][]actors.Holder
 	classes []*clusterv1.WorkerClass // the member's workers
+	named   bool                     // the placeholders name their modules; see specOf
 	expires time.Time
 }
 
@@ -160,7 +161,7 @@ func (l *Loans) announce(now time.Time) {
 	l.announcedAt = now
 	var announced []*clusterv1.Want
 	for _, w := range wants {
-		x := &clusterv1.Want{Job: w.Job, Slot: w.Number, Spec: w.Spec, SinceUs: w.SinceUs}
+		x := &clusterv1.Want{Job: w.Job, Slot: w.Number, Spec: w.Spec, SinceUs: w.SinceUs, Module: w.Module}
 		for _, b := range w.Barred {
 			x.Barred = append(x.Barred, &clusterv1.Party{Worker: b.Worker, Group: b.Group})
 		}
@@ -315,23 +316,27 @@ func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 		}
 	}
 	var before map[string][]actors.Holder
+	named := l.matcher.NeedsPortability()
+	stale := false
 	if w := l.announced[from]; w != nil {
 		before = w.barred
+		stale = w.named != named
 	}
 	barred := make(map[string][]actors.Holder, len(m.Wants))
 	lacking := map[string]bool{} // the pools of the slots for which no worker is eligible
 	for _, w := range m.Wants[:min(len(m.Wants), maxAnnounced)] {
 		name := fmt.Sprint(foreignPrefix, from, foreignPrefix, w.Job, foreignPrefix, w.Slot)
-		seek := actors.Seek{Job: name, Spec: w.Spec, Slots: []uint32{0}, SinceUs: w.SinceUs + localPreference.Microseconds()}
+		spec := l.specOf(w)
+		seek := actors.Seek{Job: name, Spec: spec, Slots: []uint32{0}, SinceUs: w.SinceUs + localPreference.Microseconds()}
 		for _, b := range w.Barred {
 			seek.Barred = append(seek.Barred, actors.Holder{Worker: b.Worker, Group: b.Group})
 		}
 		barred[name] = seek.Barred
-		if old, queued := before[name]; !queued || !slices.EqualFunc(old, seek.Barred, sameParty) {
+		if old, queued := before[name]; !queued || stale || !slices.EqualFunc(old, seek.Barred, sameParty) {
 			l.matcher.Forget(name) // Seek only adds to a job's barred workers.
 			l.matcher.SeekForeign(seek)
 		}
-		if !l.matcher.Anyone(w.Spec, seek.Barred) {
+		if !l.matcher.Anyone(spec, seek.Barred) {
 			lacking[w.Spec.GetPool()] = true
 		} else if !slices.Contains(answer.May, w.Job) {
 			answer.May = append(answer.May, w.Job)
@@ -345,7 +350,7 @@ func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 			l.matcher.Forget(name)
 		}
 	}
-	l.announced[from] = &announcement{barred: barred, classes: m.Classes, expires: expires}
+	l.announced[from] = &announcement{barred: barred, classes: m.Classes, expires: expires, named: named}
 	if len(answer.May)+len(answer.Ended)+len(answer.ServedPools) > 0 {
 		l.host.Send(from, answer)
 	}

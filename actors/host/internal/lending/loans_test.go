@@ -116,3 +116,20 @@ func TestSlotTimesOutOnlyWhileSomeMemberServesItsPool(t *testing.T) {
 	owner.Tick(time.Now().Add(2 * leaseTime))
 	check("after it has left", 0)
 }
+
+func TestWorkerThatMiscompilesIsLentOnlyForPortableModules(t *testing.T) {
+	worker := workerOf(loanOf(1, dispatch.Worker{Key: []byte("local"), Tier: 1, PortableOnly: true}))
+	worker.Credits = 1
+	for want, portable := range []bool{false, true} {
+		matcher := dispatch.New(dispatch.Config{})
+		loans := New(silentHost{}, matcher, 1, nil)
+		borrow := &clusterv1.Borrow{Wants: []*clusterv1.Want{{Job: "job", Spec: &eventv1.JobSpec{}, Module: []byte("m")}}}
+		loans.HandleBorrow("peer", borrow)
+		matcher.Ready(worker)
+		loans.HandleBorrow("peer", borrow)
+		matcher.SetClass(matcher.Unclassified(), dispatch.ModuleClass{Portable: portable})
+		if got := len(matcher.Match(0, 0, 1)); got != want {
+			t.Errorf("portable is %t: %d slots were placed, want %d", portable, got, want)
+		}
+	}
+}
