@@ -41,7 +41,7 @@ def capture(into: "Capture", cls: type) -> int:
     attributes = {name: value for name, value in vars(cls).items() if name not in _DERIVED and not _is_generated(cls, name, value)}
     if cls.__bases__ == (tuple,) and hasattr(cls, "_field_defaults"):
         fields: tuple[str, ...] = vars(cls)["_fields"]
-        defaults = tuple(into.withholding.examine(*pair, cls.__name__) for pair in cls._field_defaults.items())
+        defaults = tuple(into.withholding.examine(k, v, cls.__name__) for k, v in cls._field_defaults.items())
         step = into.step("namedtuple", cls.__name__, fields, defaults, makes=cls)
         attributes = {name: value for name, value in attributes.items() if name not in (*fields, "_fields", "_field_defaults", "__new__")}
     else:

@@ -31,7 +31,7 @@ type computation struct {
 	// output holds the flags with which another command would download the same output. It is nil if the caller
 	// converts the output, so that no other command can.
 	output *outputFlags
-	// implicitBound says that the user has not requested the bound in flags, which is therefore not announced.
+	// implicitBound says that the user has not requested the bound in flags, and needs no warning about it.
 	implicitBound bool
 
 	result    RunResult
