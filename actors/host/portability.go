@@ -2,9 +2,9 @@ package host
 
 import (
 	"math"
-	"sync"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
@@ -21,7 +21,7 @@ const portabilityEntries = 4096
 // is safe for concurrent use.
 type portability struct {
 	host    *Host
-	reading sync.Mutex                 // keeps the parallel checks of a pipeline from each reading its module
+	reading singleflight.Group         // keeps the parallel checks of a pipeline from each reading its module
 	modules *lru.Cache[[32]byte, bool] // the results of wasm.Portable
 	workers *lru.Cache[string, engineHistory]
 }
@@ -63,13 +63,17 @@ func (p *portability) doubts(worker, module []byte, since events.Position) bool 
 }
 
 func (p *portability) isPortable(name [32]byte) bool {
-	p.reading.Lock()
-	defer p.reading.Unlock()
-	portable, known := p.modules.Get(name)
-	if !known {
-		module, err := p.host.cfg.Blobs.Get(p.host.ctx, name)
-		portable = err == nil && wasm.Portable(module)
-		p.modules.Add(name, portable)
+	if portable, known := p.modules.Get(name); known {
+		return portable
 	}
-	return portable
+	portable, _, _ := p.reading.Do(string(name[:]), func() (any, error) {
+		module, err := p.host.cfg.Blobs.Get(p.host.ctx, name)
+		if err != nil {
+			return false, nil // The next call tries again.
+		}
+		portable := wasm.Portable(module)
+		p.modules.Add(name, portable)
+		return portable, nil
+	})
+	return portable.(bool)
 }
