@@ -8,8 +8,9 @@ import (
 )
 
 // interpreterCode is the SHA-256 of the code section of the network interpreter, as rewriter version 7 meters it. It
-// stays unchanged, because released workers use their native kernels only for exactly this code. wazero's ARM64
-// code for it keeps every quotient in a register. Do not update the hash: a changed interpreter needs no exception.
+// stays unchanged and counts as portable, because released workers use their native kernels only for exactly this code.
+// wazero's ARM64 code for it has none of the known faults. Do not update the hash: a changed interpreter needs no
+// exception.
 const interpreterCode = "7b7cf2c802875be7fafd9b481f684019a76a85af502302bbac35d353ce6f9456"
 
 // unlimited accepts every module that Rewrite can have produced, under any limits.

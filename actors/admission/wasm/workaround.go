@@ -10,11 +10,11 @@ import (
 //
 //   - On ARM64, a remainder is a division and a multiply-subtract. If registers are scarce between the two, wazero
 //     reloads a quotient that it has never stored. The module therefore spells the steps out.
-//   - On ARM64, i32.popcnt counts all 64 bits of a register, whose upper half is set after a signed load. The operand is
-//     therefore extended first.
-//   - On ARM64 and x86, many instructions become sequences that write a temporary register twice. If the end of the basic
-//     block, or a call in it, wants an operand in that register, wazero reloads it there and loses the temporary. Such
-//     an instruction therefore gets a basic block of its own.
+//   - On ARM64, i32.popcnt counts all 64 bits of a register, whose upper half is set after a signed load. The operand
+//     is therefore extended first.
+//   - On ARM64 and x86, many instructions become sequences that write a temporary register twice. If the end of the
+//     basic block, or a call in it, wants an operand in that register, wazero reloads it there and loses the temporary.
+//     Such an instruction therefore gets a basic block of its own.
 
 // blockBoundary is an empty block. wazero starts a new basic block after it, and other engines remove it.
 var blockBoundary = []byte{opBlock, 0x40, opEnd}
