@@ -33,28 +33,48 @@ var (
 	// In source code, a value without quotes is an expression. A name may have an annotation, or be that of a variable
 	// of the environment, followed by its default.
 	sourceSetting = regexp.MustCompile(
-		`(?:([\w-]+)["']?\]?\s*(?::\s*\w+\s*=|[:=])|(?:getenv|environ\.get)\(["'](\w+)["'],)[ \t]*[rb]?["']([^"'\n]{4,})["']`,
+		`(?:([\w-]+)["']?\]?\s*(?::\s*\w+\s*=|[:=])|(?:getenv|environ\.get|setdefault|putenv|add_header)` +
+			`\(["']([\w-]+)["'],|["']--([\w-]+)["'],[^()]*?\bdefault\s*=)[ \t]*[rb]?["']([^"'\n]{4,})["']`,
 	)
-	dataSetting = regexp.MustCompile(
-		`(?m)([\w-]+)["']?[ \t]*[:=][ \t]*(?:["']([^"'\n]{4,})["']|([^\s"';&]{4,})\r?(?:$|[;&]))`,
+	quoted = regexp.MustCompile(`"[^"\n]*"|'[^'\n]*'`)
+	pair   = regexp.MustCompile(`(?:^|[^\w])[(\[]\s*["']([\w-]+)["'],\s*b?["']([^"'\n]+)["']\s*[)\]]`)
+	login  = regexp.MustCompile(
+		`(?i)(?:(?:\b|_)(?:auth|login|cred|credential)s?["']?\s*[:=]\s*[(\[]|(?:\blogin|BasicAuth)\()` +
+			`[^,()\n]+,\s*b?["']([^"'\n]+)["']\s*[)\]]`,
 	)
+	group = regexp.MustCompile(`([\w-]+[sS])["']?\s*[:=]\s*\{([^{}]*)\}`)
+
+	settingName  = regexp.MustCompile(`([\w-]+)["']?[ \t]*[:=][ \t]*`)
+	settingValue = regexp.MustCompile(
+		`^(?:["']([^"'\n]{4,})["']|([^\s"';&]{4,})(?:[ \t\r]*(?m:$)|[;&]|["']\B|[ \t]+(?:[#;]|\w+=)))`,
+	)
+	punctuation = regexp.MustCompile(`[[:punct:]\d]`)
 
 	wordBreak  = regexp.MustCompile(`([a-z])([A-Z])|[ .-]`)
 	strongName = regexp.MustCompile(`(password|passwd|passphrase|secret|(db|smtp|mail|admin|user|ftp|sql)_?(pass|pwd|pw)` +
 		`|(api|access|secret|private|signing|encryption|license|auth)_?key|(api|access|auth|refresh|bearer|bot)_?token)s?` +
-		`(_?(\d+|prod|dev|test|live|old|new))?$`)
-	weakName = regexp.MustCompile(`(^|_)(token|key|auth|authorization|credential|cred|dsn|pass|pwd|cookie)s?$`)
+		`(_?(\d+|prod|dev|test|live|old|new))?(_|$)`)
+	// With one of these endings, a name describes a credential and does not hold it.
+	description = regexp.MustCompile(
+		`(^|_)(file|filename|path|dir|name|length|len|size|count|id|url|uri|type|field|column|col|header|label|prompt` +
+			`|hint|message|msg|error|pattern|regex|format|policy|prefix|suffix|var|env|char|algorithm|at|date)s?$`,
+	)
+	weakName = regexp.MustCompile(`(^|_)(token|key|auth|authorization|credential|cred|dsn|pass|pwd|cookie)s?(_|$)`)
 	dataKey  = regexp.MustCompile(
 		`(^|(^|_)(cache|sort|primary|foreign|partition|row|group|object|s3|hash|public|join)_)keys?$`,
 	)
 	random   = regexp.MustCompile(`^((Bearer|Basic|Token) )?[\w+/=.:-]{16,}$`)
 	ordinary = regexp.MustCompile(`^\D*$|^[^A-Za-z]*$|^/|\.[a-z]{2,7}$`)
 	template = regexp.MustCompile(
-		`^(<.*>|\$?\{.*\}|%\(.*\)s|\$[A-Z_]+|[A-Z]+(_[A-Z]+)+|.*[:?] ?|[x*.]+|(?i:none|null|true|false))$`,
+		`^(<.*>|\$?\{.*\}|%\(.*\)s|\$[A-Z_]+|[A-Z]+(_[A-Z]+)+|[x*.]+|(?i:none|null|true|false)` +
+			`|.*[:?] |[A-Za-z ]+:|(?i:.*(password|passphrase|secret| key| token)[:?]))$`,
 	)
 
-	// With these functions, code may read a file that it does not name.
-	listsFiles = regexp.MustCompile(`(glob|iterdir|listdir|scandir|walk)\(`)
+	// Code may read a file that it does not name if it lists a directory, finds its own one, or passes anything but
+	// one literal to a function that opens files.
+	computesPaths = regexp.MustCompile(`(glob|iterdir|listdir|scandir|walk|joinpath|path\.join|chdir)\(` +
+		`|__file__|__path__|resources|pkgutil` +
+		`|(open|Path|\bread(_\w+)?|\bload_\w+|loadtxt|_file|dotenv_values)\(\s*([^\s\d"')]|["'][^"']*["']\s*[^\s,)])`)
 )
 
 // A Disclosure says what a script and its packages reveal to workers. It never holds the value of a credential.
@@ -101,11 +121,20 @@ func (d *Disclosure) add(what, where string) {
 	}
 }
 
+// mayBeRead errs towards true, because a script may take a missing file for an optional one and print a wrong result.
 func mayBeRead(file string, sources []byte) bool {
 	if path.Ext(file) == ".py" || strings.HasSuffix(path.Dir(file), "-info") { // Python itself reads these.
 		return true
 	}
-	return bytes.Contains(sources, []byte(stem(file))) || listsFiles.Match(sources)
+	parts := []string{regexp.QuoteMeta(stem(file))}
+	if ext := path.Ext(file); ext != "" {
+		parts = append(parts, `(["'}*]|%s)`+regexp.QuoteMeta(ext)) // as in f"{name}.ini"
+	}
+	for directory := range strings.SplitSeq(path.Dir(file), "/") {
+		parts = append(parts, `["'/]`+regexp.QuoteMeta(directory)+`(/?["']|/[\w-]*[{%])`)
+	}
+	mentioned, err := regexp.Match(strings.Join(parts, "|"), sources) // It fails for a name that is not UTF-8.
+	return err != nil || mentioned || computesPaths.Match(sources)
 }
 
 func stem(file string) string { return strings.TrimSuffix(path.Base(file), path.Ext(file)) }
@@ -128,23 +157,79 @@ func (f File) Credential() string {
 func sourceCredential(source []byte) string {
 	var names []string
 	for _, m := range sourceSetting.FindAllStringSubmatch(string(source), -1) {
-		if name := m[1] + m[2]; looksSecret(name, m[3]) {
+		if name := m[1] + m[2] + m[3]; looksSecret(name, m[4]) {
 			names = append(names, name)
 		}
 	}
-	return describeCredentials(names, source)
+	for _, literal := range quoted.FindAllString(string(source), -1) {
+		names = append(names, secretSettings(literal[1:len(literal)-1])...)
+	}
+	return describeCredentials(append(names, secretsInContainers(string(source))...), source)
 }
 
-func dataCredential(data []byte) string {
-	var names []string
-	if len(data) <= maxSettingsBytes {
-		for _, m := range dataSetting.FindAllStringSubmatch(string(data), -1) {
-			if looksSecret(m[1], m[2]+m[3]) {
+// secretsInContainers finds ("password", value), auth=(user, value) and passwords={user: value}.
+func secretsInContainers(source string) (names []string) {
+	for _, m := range pair.FindAllStringSubmatch(source, -1) {
+		// A pair such as ("password", "created_at") lists columns or words.
+		if looksSecret(m[1], m[2]) && punctuation.MatchString(strings.ReplaceAll(m[2], "_", "")) {
+			names = append(names, m[1])
+		}
+	}
+	for _, m := range login.FindAllStringSubmatch(source, -1) {
+		if looksSecret("password", m[1]) {
+			names = append(names, "password")
+		}
+	}
+	return append(names, secretGroups(source)...)
+}
+
+func secretGroups(source string) (names []string) {
+	for _, m := range group.FindAllStringSubmatch(source, -1) {
+		for _, entry := range sourceSetting.FindAllStringSubmatch(m[2], -1) {
+			if looksSecret(m[1], entry[4]) && !description.MatchString(snakeCase(entry[1])) {
 				names = append(names, m[1])
 			}
 		}
 	}
-	return describeCredentials(names, data)
+	return names
+}
+
+func dataCredential(data []byte) string {
+	if len(data) > maxSettingsBytes {
+		return describeCredentials(nil, data)
+	}
+	return describeCredentials(append(secretSettings(string(data)), secretGroups(string(data))...), data)
+}
+
+// secretSettings returns the names of the credentials in a text such as JSON, YAML or NAME=VALUE. A value may contain
+// further settings, as a connection string does.
+func secretSettings(text string) (names []string) {
+	const maxValue = 512
+	settings := settingName.FindAllStringSubmatchIndex(text, -1)
+	onlyWords := isVocabulary(text, settings)
+	for _, at := range settings {
+		name := text[at[2]:at[3]]
+		m := settingValue.FindStringSubmatch(text[at[1]:min(at[1]+maxValue, len(text))])
+		if m != nil && looksSecret(name, m[1]+m[2]) && (!onlyWords || punctuation.MatchString(m[1]+m[2])) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// isVocabulary reports whether a text is a table of words, given the matches of settingName in it. A configuration of
+// that size has a number or a compound name.
+func isVocabulary(text string, settings [][]int) bool {
+	const minWords = 17
+	words := map[string]bool{}
+	for _, at := range settings {
+		name := text[at[2]:at[3]]
+		if punctuation.MatchString(name) {
+			return false
+		}
+		words[name] = true
+	}
+	return len(words) >= minWords && !strings.ContainsAny(text, "0123456789")
 }
 
 // describeCredentials joins the names of settings. If there are none, it looks for the known formats.
@@ -181,7 +266,7 @@ func keyIn(data []byte) string {
 func looksSecret(name, value string) bool {
 	const minPassword = 4
 	switch words := snakeCase(name); {
-	case len(value) < minPassword:
+	case len(value) < minPassword, description.MatchString(words):
 		return false
 	case strongName.MatchString(words):
 		return !strings.Contains(words, snakeCase(value)) && !template.MatchString(value)

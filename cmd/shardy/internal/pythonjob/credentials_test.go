@@ -18,7 +18,11 @@ func TestCredentialsAreRecognisedAsInThePythonClient(t *testing.T) {
 		if fields[0] == "#" {
 			continue
 		}
-		for name, form := range map[string]string{"a.py": "%s: str = '%s'\n", "a.json": `{"%s": "%s"}`} {
+		forms := map[string]string{"a.py": "%s: str = '%s'\n", "a.json": `{"%s": "%s"}`}
+		if strings.Contains(fields[1], ".") {
+			forms = map[string]string{fields[1]: "%[2]s"}
+		}
+		for name, form := range forms {
 			f := File{Name: name, Data: fmt.Appendf(nil, form, fields[1], fields[2])}
 			if got := f.Credential(); (got != "") != (fields[0] == "secret") || strings.Contains(got, fields[2]) {
 				t.Errorf("%s: got %q for a value that is %s", f.Data, got, fields[0])
@@ -42,6 +46,24 @@ func TestOnlyUnreferencedCredentialFilesAreWithheld(t *testing.T) {
 	}
 	if !slices.Equal(d.Withheld, []string{"app/api_key.txt", "app/prod.env"}) || len(d.Packages) != 3 || len(d.Own) != 2 {
 		t.Errorf("withheld %q, and sent %d files including %q", d.Withheld, len(d.Packages), d.Own)
+	}
+}
+
+func TestFileWithComputedNameIsSentWithAWarning(t *testing.T) {
+	files := []File{{Name: "app/conf/prod.ini", Data: []byte("password = tiger\n")}}
+	for source, sent := range map[string]int{
+		`ConfigParser().read(f"app/conf/{name}.ini")`: 1,
+		`library.settings(name + ".ini")`:             1,
+		`library.Loader("app/conf")`:                  1,
+		`open(input())`:                               1,
+		`library.settings(__file__)`:                  1,
+		`import app; json.loads(sys.stdin.read())`:    0,
+		`open("app/rates.ini").read(100)`:             0,
+	} {
+		d := Disclose(Script{File: File{Name: "main", Data: []byte(source)}}, files, func(string) bool { return false })
+		if len(d.Packages) != sent || len(d.Credentials) != sent {
+			t.Errorf("%s: sent %d files with the warnings %q, want %d", source, len(d.Packages), d.Credentials, sent)
+		}
 	}
 }
 

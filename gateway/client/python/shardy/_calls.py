@@ -12,10 +12,11 @@ from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from ._capture import ARGUMENTS, Capture
+from ._capture import Capture
 from ._choice import BASE
 from ._codec import EncodeError, encode
 from ._compounds import COMPOUNDS
+from ._consumption import Consumption
 from ._disclosure import Disclosure, Mode, Preview
 from ._errors import CredentialWarning, PlatformWarning, TransferError
 from ._installed import Installed
@@ -24,10 +25,10 @@ from ._modules import Modules
 from ._notices import log_level, user_level
 from ._packages import Files, top_module
 from ._secrets import Secrets, looks_secret, text_of
-from ._source import Source
+from ._source import Source, names_in
 from ._text import listing
 from ._traits import own_traits, package_traits
-from ._withholding import Withholding
+from ._withholding import ARGUMENTS, Withholding
 
 MAX_SMALL_STEP = 4 << 10  # A larger step is shared data, so that it is not repeated in every chunk.
 MAX_SMALL_STEPS = 64 << 10
@@ -37,7 +38,6 @@ MAX_CREDENTIALS = 4096  # in the arguments of one Function
 MAX_WARNED = 4096
 MAX_ARGUMENT_BYTES = 12 << 20  # Larger arguments are shared data, because they do not fit into a chunk.
 
-_ENUMERATIONS = ("values", "items", "getattr", "astuple")  # With these, code reaches values that it does not name.
 _VALUE_LIBRARIES = sorted({compound.module for compound in COMPOUNDS.values()} | {"pandas", "sympy"})
 
 
@@ -110,6 +110,8 @@ class Function:
         self._traits = frozenset[str]()
         self._large_arguments: list[bytes] = []  # They end the large steps, and have negative indexes.
         self._arguments: list[bytes] = []  # those that were encoded since the last setup
+        self._callable = function
+        self._passed: dict[int | str, list[Any]] = {}  # their values, by position or keyword, once a value is held
         self._withholding = Withholding(_secrets_of_program(), enabled=preparer.credentials != "send")
         self._capture = Capture(preparer.modules, self._require, self._withholding)
         self.name = _name(function)
@@ -148,6 +150,9 @@ class Function:
             raise TransferError(f"the arguments of {call_text(self.name, args, kwargs)} cannot be sent: {error}") from None
         self._withholding.groups.clear()
         self._arguments.append(data)
+        if self._withholding.keys:
+            for parameter, value in (dict(enumerate(args)) | dict(kwargs)).items():
+                self._passed.setdefault(parameter, []).append(value)
         return data
 
     def setup(self) -> Setup:
@@ -156,14 +161,15 @@ class Function:
         preparer.warn_once(self._capture.omissions)
         setup, disclosure = self._assemble()
         preparer.permit(self.name, disclosure.sent)
-        named = self._withholding.named
-        if disclosure.withheld and "type" in named and not named.isdisjoint(_ENUMERATIONS):
+        functions = self._withholding.functions
+        if disclosure.withheld and any("type" in names_in(function.__code__).loaded for function in functions):
             cause = f"{self.name} may apply type() to the placeholder for {next(iter(disclosure.withheld))}"
             preparer.warn_once([f"{cause}, which is withheld as a credential: use isinstance, or remove the value"])
         code = setup.code
         preparer.installed.announce(code.installed, code.runtime, [*dict(code.files), *preparer.modules.own_listed])
         self._import_value_types()
         self._arguments.clear()
+        self._passed.clear()
         return setup
 
     def preview(self) -> Preview:
@@ -188,7 +194,23 @@ class Function:
         arguments = [(ARGUMENTS, data) for data in (b"\0".join(self._arguments), *self._large_arguments)]
         return [*zip(self._capture.places, self._capture.steps, strict=True), *arguments]
 
+    def _release_consumed(self) -> None:
+        """Mark the held values that the code uses without their names as needed."""
+        withholding = self._withholding
+        if all(map(withholding.is_needed, withholding.keys)):
+            return
+        uses = Consumption(withholding.secrets)
+        args = [values for parameter, values in self._passed.items() if isinstance(parameter, int)]
+        keywords = {parameter: values for parameter, values in self._passed.items() if isinstance(parameter, str)}
+        uses.call(self._preparer.initializer, [], {})
+        uses.call(self._callable, args, keywords)
+        for function in withholding.functions:
+            if function not in uses.visits:
+                uses.call(function, [], {})
+        withholding.consumed.update(held.value for held in withholding.keys if held.value in uses.texts)
+
     def _assemble(self) -> tuple[Setup, Disclosure]:
+        self._release_consumed()
         capture = self._capture
         disclosure = Disclosure(self._withholding)
         modules = {name: data for name, data in self._files.items() if not name.endswith("/")}

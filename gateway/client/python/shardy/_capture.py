@@ -26,10 +26,9 @@ from ._module_state import ModuleState
 from ._modules import Modules, is_importable, is_own
 from ._objects import call
 from ._source import Source, source_of
-from ._withholding import Held, Withholding, WithholdingEncoder
+from ._withholding import ARGUMENTS, Held, Withholding, WithholdingEncoder
 
 DEFINITIONS = "the definitions"
-ARGUMENTS = "the arguments"
 
 _CACHE_WRAPPER = type(functools.lru_cache(len))
 _METHODS = (types.MethodType, types.BuiltinMethodType, types.MethodWrapperType)

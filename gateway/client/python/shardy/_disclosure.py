@@ -39,16 +39,13 @@ class Disclosure:
         self._withholding = withholding
         self._secrets = withholding.secrets
         self._reported: set[bytes] = set()  # the texts that self.sent accounts for
-        for held in sorted(withholding.sent, key=lambda held: held.place):
+        self.released.update((key, held.value) for held, key in withholding.keys.items() if withholding.is_needed(held))
+        for held in (*sorted(withholding.sent, key=lambda held: held.place), *withholding.keys):
+            is_sent = held in withholding.sent or withholding.is_needed(held)
             if held.is_credential:
-                self._add(held.place, text_of(held.value), is_sent=True)
-        for held, key in withholding.keys.items():
-            if withholding.is_needed(held):
-                self.released[key] = held.value
-            if held.is_credential:
-                self._add(held.place, text_of(held.value), is_sent=key in self.released)
-            elif key not in self.released:
-                self.withheld[held.place] = None
+                self._add(held.place, text_of(held.value), is_sent)
+            elif withholding.needs_warning(held):
+                (self.sent if is_sent else self.withheld)[held.place] = None
 
     def redact(self, sources: Sequence[Source], files: Files) -> tuple[tuple[Source, ...], Files]:
         """Return the user's functions and files without the credentials that the job does not need."""

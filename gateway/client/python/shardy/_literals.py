@@ -15,14 +15,17 @@ import tokenize
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
+from ._consumption import COPIES, ENUMERATIONS, INSPECTIONS
 from ._job_withheld import FACTORY
-from ._secrets import formatted_in, is_vocabulary, is_words, looks_secret, setting_in, text_of
+from ._secrets import formatted_in, is_vocabulary, is_words, looks_secret, name_in_pair, setting_in, text_of
 from ._source import parse
 from ._withholding import printable
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 _RECORDS = ("dict", "SimpleNamespace", "Namespace", "OrderedDict")  # They store their keywords.
 _LOOKUPS = ("get", "getenv")  # They return their second argument.
+_SETTERS = ("setdefault", "putenv", "add_header")  # They take a name and a value.
+_LOGINS = ("login", "HTTPBasicAuth", "BasicAuth")  # They take a user and a password.
 _CONTAINERS = (ast.List, ast.Tuple, ast.BoolOp, ast.IfExp, ast.FormattedValue, ast.JoinedStr)
 
 
@@ -88,12 +91,29 @@ def _candidates(tree: _Tree) -> Iterator[tuple[ast.AST, str, object]]:
         if not isinstance(node, ast.Constant) or isinstance(parent, ast.Expr) or not (text := text_of(node.value)):
             continue
         names = [*_labels(node, tree.parents), "", ""]
+        if label := _label_beside(node, tree.parents, names[0]):
+            names.insert(0, label)
         if node in in_vocabulary and is_words((names[0], text)):
             continue
         name = "" if isinstance(parent, ast.JoinedStr | ast.BinOp) else names[0]  # A part may be a mere prefix.
         data = text.encode(errors="replace")
         if looks_secret(name, text, names[1] or module) or any(formatted_in(data)) or setting_in(data):
             yield node, names[0], node.value
+
+
+def _label_beside(node: ast.Constant, parents: Mapping[ast.AST, ast.AST], container: str) -> str:
+    """Return the name that a neighbour gives to a literal: the first item of a pair, or the flag of an option."""
+    match parent := parents[node]:
+        case ast.Tuple(elts=[first, second]) | ast.List(elts=[first, second]) if second is node:
+            label = _name_of(first) if isinstance(first, ast.Constant) else ""
+            return name_in_pair(container, label, node.value)
+        case ast.Call(func=function, args=[first, second]) if second is node and _name_of(function) in _SETTERS:
+            return _name_of(first)
+        case ast.Call(func=function, args=[_, second]) if second is node and _name_of(function) in _LOGINS:
+            return "password"
+        case ast.keyword(arg="default") if isinstance(call := parents[parent], ast.Call):
+            return next((flag[2:] for flag in map(_name_of, call.args) if flag.startswith("--")), "")
+    return ""
 
 
 def _name_of(node: ast.AST | None) -> str:
@@ -267,14 +287,21 @@ class _Program:
             node = parent
 
     def _is_read_whole(self, container: str) -> bool:
-        """Report whether the top level of a module may use all entries of a container, as a loop over them does."""
+        """Report whether running code may use all entries of a container, as a loop over them does."""
         for node in self._reads(container):
             parent = self._parents[node]
-            selects = isinstance(parent, ast.Subscript | ast.Attribute) and _name_of(parent) not in ("items", "values")
+            selects = isinstance(parent, ast.Subscript | ast.Attribute) and _name_of(parent) not in ENUMERATIONS
             if not selects and self._destinations(node) is None:
-                if not any(isinstance(outer, _FUNCTIONS) for outer in self._around(node)):
+                if _consumes(parent) or not any(isinstance(outer, _FUNCTIONS) for outer in self._around(node)):
                     return True
         return False
+
+
+def _consumes(parent: ast.AST) -> bool:
+    """Report whether an expression uses all of the container in it, given that it selects no entry."""
+    if isinstance(parent, ast.Call):
+        return _name_of(parent.func) not in (*COPIES, *INSPECTIONS)
+    return isinstance(parent, ast.Attribute | ast.keyword | ast.FormattedValue)
 
 
 def _is_enum(node: ast.AST) -> bool:

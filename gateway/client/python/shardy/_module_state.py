@@ -114,6 +114,7 @@ class ModuleState:
         self.mention(names.words)
         is_generated = function.__code__.co_filename == "<string>"  # The methods of a dataclass name all its fields.
         if not self.guessing and not is_generated:
+            self._capture.withholding.functions[function] = None
             self._named.update(names.words, names.keys, {function.__code__.co_name}.difference(_CONSTRUCTORS))
         home = str(function.__globals__.get("__name__"))
         if is_own(home) or not is_importable(home):

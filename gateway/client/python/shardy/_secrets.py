@@ -42,18 +42,31 @@ _WORD_BREAK = re.compile(r"(?<=[a-z])(?=[A-Z])|[ .-]")
 _STRONG_NAME = re.compile(
     r"(password|passwd|passphrase|secret|(db|smtp|mail|admin|user|ftp|sql)_?(pass|pwd|pw)"
     r"|(api|access|secret|private|signing|encryption|license|auth)_?key|(api|access|auth|refresh|bearer|bot)_?token)s?"
-    r"(_?(\d+|prod|dev|test|live|old|new))?$"
+    r"(_?(\d+|prod|dev|test|live|old|new))?(_|$)"
 )
-_WEAK_NAME = re.compile(r"(^|_)(token|key|auth|authorization|credential|cred|dsn|pass|pwd|cookie)s?$")
+# With one of these endings, a name describes a credential and does not hold it.
+_DESCRIPTION = re.compile(
+    r"(^|_)(file|filename|path|dir|name|length|len|size|count|id|url|uri|type|field|column|col|header|label|prompt"
+    r"|hint|message|msg|error|pattern|regex|format|policy|prefix|suffix|var|env|char|algorithm|at|date)s?$"
+)
+_LOGIN = re.compile(r"(^|_)(auth|login|cred|credential)s?$", re.IGNORECASE)
+_WEAK_NAME = re.compile(r"(^|_)(token|key|auth|authorization|credential|cred|dsn|pass|pwd|cookie)s?(_|$)")
 _DATA_KEY = re.compile(r"(^|(^|_)(cache|sort|primary|foreign|partition|row|group|object|s3|hash|public|join)_)keys?$")
 _ANY_WORD = re.compile("auth(?!or)|credential|dsn|key|passphrase|passw|secret|token", re.IGNORECASE)
 _RANDOM = re.compile(
     r"(?:(?:Bearer|Basic|Token) )?(?=.*\d)(?=.*[A-Za-z])(?!/|.*\.[a-z]{2,7}$)[\w+/=.:-]{16,}", re.ASCII
 )
-_TEMPLATE = re.compile(r"<.*>|\$?\{.*\}|%\(.*\)s|\$[A-Z_]+|[A-Z]+(_[A-Z]+)+|.*[:?] ?|[x*.]+|(?i:none|null|true|false)")
+_TEMPLATE = re.compile(
+    r"<.*>|\$?\{.*\}|%\(.*\)s|\$[A-Z_]+|[A-Z]+(_[A-Z]+)+|[x*.]+|(?i:none|null|true|false)"
+    r"|.*[:?] |[A-Za-z ]+:|(?i:.*(password|passphrase|secret| key| token)[:?])"  # a prompt
+)
+_SETTING_NAME = re.compile(rb"""(?<![\w-])([\w-]+)["']?[ \t]*[:=]""")
+_GROUP = re.compile(r"""(?<![\w-])([\w-]+[sS])["']?\s*[:=]\s*\{([^{}]*)\}""")
+_ENTRY = re.compile(r"""(?<![\w-])([\w-]+)["']?\s*[:=][ \t]*["']([^"'\n]{4,})["']""")
+_PUNCTUATION = re.compile(r"[!-@\[-`{-~]")
 _SETTING = re.compile(
     r"""(?<![\w-])([\w-]{3,80})["']?[ \t]{0,40}[:=][ \t]{0,40}"""
-    r"""(?=["']([^"'\n]{4,512})["']|([^\s"';&]{4,512})\r?(?:$|[;&]))""",
+    r"""(?=["']([^"'\n]{4,512})["']|([^\s"';&]{4,512})(?:[ \t\r]*$|[;&]|["'](?!\w)|[ \t]+(?:[#;]|\w+=)))""",
     re.ASCII | re.MULTILINE,
 )
 
@@ -72,11 +85,17 @@ def hint_of(name: str) -> Hint:
     if not _ANY_STEM.search(name[-MAX_NAME:].lower()):
         return Hint.NONE
     words = _words(name[-MAX_NAME:])
+    if _DESCRIPTION.search(words):
+        return Hint.NONE
     if _STRONG_NAME.search(words):
         return Hint.STRONG
     if not _WEAK_NAME.search(words):
         return Hint.NONE
     return Hint.DATA if _DATA_KEY.search(words) and name != "KEY" else Hint.WEAK
+
+
+def _describes(name: str) -> bool:
+    return bool(_DESCRIPTION.search(_words(name)))
 
 
 def _words(name: str) -> str:
@@ -99,7 +118,19 @@ def looks_secret(name: str, text: str, outer: str = "") -> bool:
     hint = hint_of(name)
     if hint is Hint.STRONG:
         return _words(text) not in _words(name) and not _TEMPLATE.fullmatch(text)
+    if hint_of(outer) is Hint.STRONG and outer[-1] in "sS" and not _describes(name):
+        return looks_secret(outer, text)  # as in {"passwords": {"ann": ...}}
     return (hint is Hint.WEAK or hint_of(outer) >= Hint.WEAK) and bool(_RANDOM.fullmatch(text))
+
+
+def name_in_pair(container: str, first: object, second: object) -> str:
+    """Return the name of the second item in auth=(user, password) or ("password", value), and "" for other pairs."""
+    if type(first) is not str:
+        return ""
+    if _LOGIN.search(container):
+        return "password"
+    # A pair such as ("password", "created_at") lists columns or words.
+    return first if hint_of(first) >= Hint.WEAK and not is_words(text_of(second).replace("_", "")) else ""
 
 
 def is_vocabulary(keys: Collection[object]) -> bool:
@@ -129,11 +160,21 @@ def setting_in(data: bytes) -> str:
     """Return the name of a credential in a text such as JSON, YAML or NAME=VALUE, or ""."""
     if len(data) > MAX_SETTINGS_BYTES or not (b"=" in data or b":" in data):
         return ""
-    lines = (line for line in data.decode("latin-1").split("\n") if _ANY_STEM.search(line.lower()))
+    text = data.decode("latin-1")
+    lines = [line for line in text.split("\n") if _ANY_STEM.search(line.lower())]
     for name, quoted, bare in _SETTING.findall("\n".join(lines)):
-        if looks_secret(name, quoted or bare):
+        if looks_secret(name, quoted or bare) and (_PUNCTUATION.search(quoted or bare) or not _has_only_words(data)):
             return str(name)
+    for group, entries in _GROUP.findall(text) if lines else ():
+        if any(looks_secret("", value, group) for name, value in _ENTRY.findall(entries) if not _describes(name)):
+            return str(group)
     return ""
+
+
+def _has_only_words(data: bytes) -> bool:
+    """Report whether a text is a table of words. A configuration of that size has a number or a compound name."""
+    names = _SETTING_NAME.findall(data)
+    return len(set(names)) >= MIN_WORDS and all(map(bytes.isalpha, names)) and not re.search(rb"\d", data)
 
 
 class Secrets:
@@ -143,8 +184,10 @@ class Secrets:
         self.known: dict[str, str] = {}  # the origins of credentials, by their text
         self._environment = {name: value for name, value in environment.items() if len(value) >= MIN_LENGTH}
         self._values = {value for value in self._environment.values() if not value.startswith("/")}
+        self._private = [value for name, value in self._environment.items() if _ANY_WORD.search(name)]
+        self._paths = set(self._environment.values()) - self._values
         for name, value in self._environment.items():
-            if looks_secret(name, text_of(value)) or (hint_of(name) and value in self._values and name != "PWD"):
+            if looks_secret(name, text_of(value)) or (hint_of(name) >= Hint.WEAK and value in self._values):
                 self.remember(value, f"the environment variable {name}")
 
     def remember(self, text: str, origin: str) -> None:
@@ -156,16 +199,29 @@ class Secrets:
         if looks_secret(name, text, outer) or (text in self._values and (hint_of(name) or _RANDOM.fullmatch(text))):
             return True
         if MIN_LENGTH <= len(text) <= MAX_DERIVED:
+            if "=" in text and setting_in(text.encode(errors="replace")):  # as in a connection string
+                return True
             for known in self.known:
                 if known in text:
                     return True
         return False
 
-    def is_variable(self, name: str, text: str) -> bool:
-        """Report whether an entry is a copy of an environment variable, which may be private whatever its name."""
-        return self._environment.get(name) == text
+    def is_certain(self, name: str, text: str, outer: str) -> bool:
+        """Report whether a credential has better evidence than an ambiguous name or an ordinary variable."""
+        if Hint.STRONG in (hint_of(name), hint_of(outer)) or _FORMAT.match(text) or text.startswith("Bearer "):
+            return True
+        return any(known in text for known in self.known if known in self._private and _RANDOM.fullmatch(known))
+
+    def is_private(self, name: str, text: str) -> bool:
+        """Report whether a text comes from the environment, with the same name or a suspect one here or there."""
+        if text in self._values or text in self._paths:
+            if self._environment.get(name) == text or _ANY_WORD.search(name):
+                return True
+        return any(map(text.__contains__, self._private))
 
     def is_suspect(self, name: str, value: object, source: str) -> bool:
         """Apply a wider rule, for a variable that no code is known to use. source is that of its module."""
         text = text_of(value)
-        return text not in source and (bool(_ANY_WORD.search(name)) or text in self._environment.values())
+        if text in source:
+            return False
+        return bool(_ANY_WORD.search(name)) or text in self._environment.values() or self.is_private(name, text)

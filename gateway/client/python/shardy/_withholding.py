@@ -1,11 +1,12 @@
 """Withholds the credentials in a call's values.
 
-A credential is sent only if the code that the call reaches names it. That is known only when all values have been
-encoded, because any of them may bring more code. The encoding therefore has a key in the credential's place, and the
-first step of the setup supplies the values of the keys that have turned out to be needed.
+A credential is sent only if the code that the call reaches names it or visibly uses it. That is known only when all
+values have been encoded, because any of them may bring more code. The encoding therefore has a key in the credential's
+place, and the first step of the setup supplies the values of the keys that have turned out to be needed.
 """
 
 import functools
+import types
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -13,8 +14,9 @@ from typing import Any
 from ._codec import Encoder, Hook
 from ._layout import Parts
 from ._modules import is_importable, is_own
-from ._secrets import MAX_NAME, Hint, Secrets, formatted_in, hint_of, is_vocabulary, is_words, text_of
+from ._secrets import MAX_NAME, MAX_SETTINGS, Hint, Secrets, formatted_in, hint_of, is_vocabulary, is_words, name_in_pair, text_of
 
+ARGUMENTS = "the arguments"
 MAX_GROUP = 16  # A larger container is data, even under a name such as "tokens".
 
 _EXAMINED = frozenset({str, bytes, list, tuple, dict})
@@ -27,7 +29,8 @@ class Held:
     value: Any
     place: str
     names: tuple[str, ...]
-    is_credential: bool = True  # Otherwise it is only private, and is sent without a warning.
+    is_credential: bool = True  # Otherwise it is only private, and code that names it causes no warning.
+    is_doubtful: bool = False  # It is in an argument and may be ordinary data, so it is always sent.
 
 
 class Withholding:
@@ -37,25 +40,42 @@ class Withholding:
         self.secrets = secrets
         self.enabled = enabled
         self.named: set[str] = set()  # the words of the code that the call certainly reaches
+        self.functions: dict[types.FunctionType, None] = {}  # that code
+        self.consumed: set[str | bytes] = set()  # the texts that it uses, with or without their names
         self.keys: dict[Held, int] = {}  # They are negative, so that they differ from the indexes of steps.
         self.sent: set[Held] = set()  # the values that needed no key
         # These containers have a name such as "api_keys". By its id, each is kept with that name and its readers.
         self.groups: dict[int, tuple[str, tuple[str, ...], object]] = {}
 
     def is_needed(self, held: Held) -> bool:
-        return not self.enabled or not self.named.isdisjoint(held.names)
+        is_consumed = bool(held.names) and held.value in self.consumed
+        return not self.enabled or held.is_doubtful or is_consumed or not self.named.isdisjoint(held.names)
+
+    def needs_warning(self, held: Held) -> bool:
+        return held.is_credential or self.named.isdisjoint(held.names)
 
     def examine(self, name: str, value: Any, place: str, outer: str = "", readers: tuple[str, ...] = ()) -> Any:
-        """Return the value, or a Held for it. place describes its container. The methods in readers may use it."""
+        """Return the value, or a Held for it. place describes its container. Code that names a reader may use it."""
         if text := text_of(value):
             is_credential = self.secrets.is_credential(name, text, outer)
-            if is_credential or self.secrets.is_variable(name, text):
-                return Held(value, f"{printable(name)} in {place}", (name, outer or name, *readers), is_credential)
-        elif type(value) in (list, tuple, dict) and 0 < len(value) <= MAX_GROUP and hint_of(name) >= Hint.WEAK:
-            if type(value) is tuple:
-                return tuple(self.examine(name, item, place, outer, readers) for item in value)
-            self.groups.setdefault(id(value), (name, readers, value))
+            if is_credential or self.secrets.is_private(name, text):
+                # Code that reads C["auth"]["user"] does not need the password beside it.
+                names = (name, outer if outer and not (hint_of(outer) and hint_of(name)) else name, *readers)
+                is_doubtful = place == ARGUMENTS and not self.secrets.is_certain(name, text, outer)
+                return Held(value, f"{printable(name)} in {place}", names, is_credential, is_doubtful)
+        elif type(value) in (list, tuple, dict) and 0 < len(value) <= MAX_SETTINGS:
+            is_group = hint_of(name) >= (Hint.WEAK if len(value) <= MAX_GROUP else Hint.STRONG)
+            if is_group or _has_pair(name, value):
+                if type(value) is tuple:
+                    return tuple(self.examine_items(name, value, place, readers))
+                self.groups.setdefault(id(value), (name, readers, value))
         return value
+
+    def examine_items(self, name: str, items: Any, place: str, readers: tuple[str, ...]) -> list[Any]:
+        if len(items) == 2 and (second := name_in_pair(name, *items)):
+            first = self.examine(name, items[0], place, "", readers)
+            return [first, self.examine(second, items[1], place, "", (name or second, *readers))]
+        return [self.examine(name, item, place, "", readers) for item in items]
 
     def reference(self, held: Held) -> tuple[str, bool, int, bool]:
         """Return the place of a value, whether it is bytes, its key, and whether a result may contain it."""
@@ -64,6 +84,13 @@ class Withholding:
     def restorable(self) -> dict[int, Any]:
         """Return the values that a result may contain, by key. A variable that was only guessed at has no names."""
         return {key: held.value for held, key in self.keys.items() if held.names}
+
+
+def _has_pair(name: str, items: Any) -> bool:
+    """Report whether a small sequence is a pair that may have a credential, or contains one."""
+    if type(items) not in (list, tuple) or not 0 < len(items) <= MAX_GROUP or type(items[0]) not in _EXAMINED:
+        return False
+    return any(type(one) in (list, tuple) and len(one) == 2 and name_in_pair(name, *one) for one in (items, *items))
 
 
 def printable(name: str) -> str:
@@ -86,7 +113,9 @@ class WithholdingEncoder(Encoder):
         group, readers, _ = self._withholding.groups.get(id(value), ("", (), None))
         if type(value) is dict:
             return self._entries(value.items(), group, is_vocabulary(value))
-        return [self._examine(group, item, "", readers) for item in value] if group else super()._members(value)
+        if group or _has_pair("", value):
+            return map(self._settle, self._withholding.examine_items(group, value, self._place, readers))
+        return super()._members(value)
 
     def _object(self, tag: bytes, value: Any, parts: Parts, depth: int) -> Any:
         kind: Any = type(value)
@@ -105,19 +134,28 @@ class WithholdingEncoder(Encoder):
     def _entries(self, pairs: Iterable[tuple[Any, Any]], outer: str, has_words: bool) -> Iterator[Any]:
         for key, item in pairs:
             yield key
-            if type(item) not in _EXAMINED or (has_words and is_words(key) and is_words(item)):
+            if type(item) not in _EXAMINED:
+                yield item
+            elif has_words and is_words(key) and is_words(item) and not self._is_private(key, item):
                 yield item
             else:
                 yield self._examine(key, item, outer)
 
     def _examine(self, name: object, value: Any, outer: str = "", readers: tuple[str, ...] = ()) -> Any:
-        if type(name) is not str or name.startswith("__"):  # No code can be expected to name these.
+        # No code can be expected to name these.
+        if type(name) is not str or (name[:2] == name[-2:] == "__"):
             return value
-        held = self._withholding.examine(name, value, self._place, outer, readers)
-        if held is value or type(held) is not Held or not self._withholding.is_needed(held):
-            return held
-        self._withholding.sent.add(held)
-        return value
+        return self._settle(self._withholding.examine(name, value, self._place, outer, readers))
+
+    def _is_private(self, name: object, value: object) -> bool:
+        return self._withholding.secrets.is_private(str(name), text_of(value))
+
+    def _settle(self, value: Any) -> Any:
+        """Return the text of a Held that is already known to be needed, and any other value as it is."""
+        if type(value) is not Held or not self._withholding.is_needed(value):
+            return value
+        self._withholding.sent.add(value)
+        return value.value
 
 
 @functools.lru_cache(maxsize=256)

@@ -39,7 +39,21 @@ UNUSED = [
     "os.environ['ANYTHING'] = §\nENV = dict(os.environ)\nf = lambda x: ENV.get('RATE', 2) * x",
     "C = {'a': [{'b': {'c': {'api_keys': [§], 'auth': ('me', '¶')}}}], 'n': 2}\n"
     "f = lambda x: copy.deepcopy(C)['n'] * x",
-    "C = {'n': 2, 'secret': §}\nf = lambda x: x * sum(v for v in C.values() if not isinstance(v, str))",
+    *(
+        form.replace("ENTRY", entry)
+        for form in ("C = {'n': 2, ENTRY}\nf = lambda x: C['n'] * int(str(x))", DOUBLE + "C = {ENTRY}")
+        for entry in (
+            "'PASSWORD_DB': §",
+            "'passwords': {'ann': §}",
+            "'auth': ('me', §)",
+            "'p': [('password', §)], 'q': [['Authorization', 'Bearer ¶']]",
+            "'db': 'host=db password=Zq8-invented-41 dbname=y'",
+        )
+    ),
+    "os.environ['MYKEYFILE'] = §\nC = {'n': 2, 'a': 600 * 'a' + §}\nf = lambda x: C['n'] * x",
+    "C = {'auth': {'n': 2, 'password': §}}\nf = lambda x: C['auth']['n'] * x",
+    "C = {'a': [2], 'secret': §}\ndef g(c): return sum(c['a'])\nf = lambda x: g(dict(C)) * x",
+    "item = [{'n': 42, 'secret': §}]\nf = lambda rows: sum(i + row['n'] for i, row in enumerate(rows))",
     "C = configparser.ConfigParser()\nC['a'] = {'n': '2', 'password': §}\nf = lambda x: C.getint('a', 'n') * x",
     "class S:\n  def __init__(self): self.api_key = §\n  def go(self, x): return 2 * x\nf = S().go",
     "@dataclasses.dataclass\nclass S:\n  n: int = 2\n  secret: str = §\nf = lambda x: S().n * x",
@@ -51,6 +65,26 @@ UNUSED = [
 ]
 # Each program returns 42, and has the words of its warning.
 NEEDED = {
+    **{
+        form.replace("USE", use): "secret in"
+        for form in (
+            "K = 'secret'\nC = {K: §}\nf = lambda x: USE and 42",
+            "K = 'secret'\nitem = [{K: §}]\ndef g(C): return USE and 42\ndef f(rows):\n  for r in rows: return g(r)",
+            "from s import f\n---- s.py\nimport json\nK = 'secret'\nC = {'secret': §}\ndef f(x): return USE and 42",
+        )
+        for use in (
+            "json.dumps({'c': C})",
+            "f'{C}'",
+            "(lambda **k: str(k))(**C)",
+            "[len(v) for v in C.values()]",
+            "len(C[K])",
+            "all([type(C[k]) is str for k in C])",
+        )
+    },
+    "item = {'customer_key': 2 * §}\nf = lambda r: eval('str(r)') and 42": "customer_key in the arguments",
+    "os.environ['MODE'] = §\nitem = {'MODE': §}\nf = lambda r: eval('str(r)') and 42": "MODE in the arguments",
+    "os.environ['SORT_KEY'] = §\nitem = {'q': 'by ' + §}\nf = lambda r: str(r) and 42": "q in the arguments",
+    "os.environ['MODEL'] = 2 * §\nC = {'model': 2 * §}\nf = lambda x: str(C) and 42": "model in the global",
     "import s\nf = lambda x: len(s.API_KEY) + 27\n---- s.py\nAPI_KEY = §": "API_KEY in s.py",
     "def f(x):\n  import s\n  return s.g()\n---- s.py\nSECRET = §\ndef g(): return len(SECRET) + 27": "SECRET in s.py",
     DOUBLE + "SECRET = §\nDATA = SECRET.encode()": "SECRET in settings.py",
@@ -68,9 +102,11 @@ NEEDED = {
     "item = os.environ['MY_SECRET'] = §\nf = lambda x: 42": "MY_SECRET in the arguments",
     PACKAGE + "def f(x): return len(pathlib.Path(__file__).with_name('db.json').read_text()) + 11": "app/db.json",
 }
-USES = "len(v)|v == ''|v != ''|v <= ''|'a' in v|f'{v}'|'%s' % v|v.upper()|str(C)|{v}|list(v)|int(v)|(v + 'a')[0]"
-NATIVE_USES = "''.join([v])|v in 'abc'|json.dumps(C)|re.match('a', v)|'a'.startswith(v)|str.upper(v)"
-CATCHING = "C = {'secret': §}\ndef f(x):\n  v, = C.values()\n  try: USE\n  except BaseException: pass\n  return 0"
+USES = "len(v)|v == ''|v != ''|v <= ''|'a' in v|f'{v}'|'%s' % v|v.upper()|str([v])|{v}|list(v)|int(v)|(v + 'a')[0]"
+NATIVE_USES = "''.join([v])|v in 'abc'|json.dumps([v])|re.match('a', v)|'a'.startswith(v)|str.upper(v)"
+CATCHING = (  # The key is computed, so the client cannot see the use.
+    "C = {'secret': §}\ndef f(x):\n  v = C['SECRET'.lower()]\n  try: USE\n  except BaseException: pass\n  return 0"
+)
 
 
 @dataclass
@@ -116,7 +152,11 @@ class CredentialsTest(unittest.TestCase):
     def test_examples_are_classified(self) -> None:
         for line in Path(__file__).with_name("credentials.txt").read_text().replace("~", "").splitlines():
             verdict, name, value = line.split(" ", 2)
-            if verdict != "#":
+            if name.endswith(".py"):
+                self.assertEqual(_literals.has_credentials(name, value), verdict == "secret", line)
+            elif "." in name:
+                self.assertEqual(bool(_secrets.setting_in(value.encode())), verdict == "secret", line)
+            elif verdict != "#":
                 data = f'{{"{name}": "{value}"}}'.encode()
                 in_file = bool(_secrets.setting_in(data)) or any(_secrets.formatted_in(data))
                 self.assertEqual([_secrets.looks_secret(name, value), in_file], [verdict == "secret"] * 2, line)
@@ -156,6 +196,10 @@ class CredentialsTest(unittest.TestCase):
         program = f"from words import f\nitem = 'password'\n---- words.py\nT = {table}\n"
         outcome = run(program + "def f(word): return T[word].title(), len(str(T))", credentials="refuse")
         self.assertEqual(outcome, Outcome(("Mot De Passe", len(str(table))), "", False))
+
+    def test_word_under_a_computed_key_is_sent(self) -> None:
+        outcome = run("T = {'password': 'Passwort'}\nitem = 'Password'\nf = lambda word: T[word.lower()].upper()")
+        self.assertEqual(outcome.value, "PASSWORT")
 
     def test_send_withholds_nothing(self) -> None:
         self.assertEqual(run(CATCHING.replace("USE", "return len(v)"), credentials="send"), Outcome(15, "", True))
