@@ -1,65 +1,39 @@
 package host
 
 import (
-	"math"
-
 	lru "github.com/hashicorp/golang-lru/v2"
 	"golang.org/x/sync/singleflight"
 
-	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
-	"github.com/shardy-network/orchestrator/actors/x/miscompile"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/x/logread"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// portabilityEntries is the size of each cache of a portability.
-const portabilityEntries = 4096
+const (
+	// portableRules is the first rules version under which the referee compiles every module correctly, and outdated
+	// ARM64 workers receive only portable ones.
+	portableRules = 7
+	// portabilityEntries is the number of modules whose portability is remembered.
+	portabilityEntries = 4096
+)
 
-// portability finds the votes that an earlier release accepted from workers that may have miscompiled the module. It
-// is safe for concurrent use.
+// portability finds the jobs that an earlier release may have miscompiled. The log does not say which engine and CPU
+// the referee had, so even its own results are in doubt. It is safe for concurrent use.
 type portability struct {
 	host    *Host
 	reading singleflight.Group         // keeps the parallel checks of a pipeline from each reading its module
 	modules *lru.Cache[[32]byte, bool] // the results of wasm.Portable
-	workers *lru.Cache[string, engineHistory]
 }
-
-// engineHistory summarises the profiles in a worker's stream.
-type engineHistory struct {
-	next          uint64          // the first revision that has not been read
-	affectedUntil events.Position // the position of its upgrade, stillAffected, or 0 if it never needed one
-}
-
-const stillAffected = events.Position(math.MaxInt64)
 
 func newPortability(h *Host) *portability {
 	p := &portability{host: h}
 	p.modules, _ = lru.New[[32]byte, bool](portabilityEntries) // New fails only for a size below 1.
-	p.workers, _ = lru.New[string, engineHistory](portabilityEntries)
 	return p
 }
 
-// doubts reports whether a worker may have miscompiled a module after a log position, or whether that is unknown.
-func (p *portability) doubts(worker, module []byte, since events.Position) bool {
-	if p.isPortable([32]byte(module)) {
-		return false
-	}
-	history, _ := p.workers.Get(string(worker))
-	stream := logread.Optional(p.host.cfg.Log, actors.WorkerAddress(worker).Stream())
-	err := stream.CatchUp(p.host.ctx, history.next, func(e logread.Entry) error {
-		history.next = e.Rev + 1
-		switch f, ok := e.Fact.(*eventv1.ProfileReported); {
-		case ok && miscompile.Affects(f.Profile):
-			history.affectedUntil = stillAffected
-		case ok:
-			history.affectedUntil = min(history.affectedUntil, e.Pos)
-		}
-		return nil
-	})
-	p.workers.Add(string(worker), history)
-	return err != nil || history.affectedUntil > since
+// doubts reports whether a job's module may have been miscompiled, given the first record of its stream.
+func (p *portability) doubts(submission events.Record, module []byte) bool {
+	envelope, err := events.DecodeEnvelope(submission)
+	return (err != nil || envelope.GetRules() < portableRules) && !p.isPortable([32]byte(module))
 }
 
 func (p *portability) isPortable(name [32]byte) bool {

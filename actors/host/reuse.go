@@ -93,17 +93,20 @@ func (c *chunkRunner) usableVerdicts(jobs []string) (indexes []int) {
 	return indexes
 }
 
-var errDistrusted = errors.New("it was withdrawn, or depends on a worker that was banned, caught or outdated")
+var (
+	errDistrusted  = errors.New("it was withdrawn, or depends on a worker that has been banned or caught")
+	errMiscompiled = errors.New("an earlier release may have miscompiled its module")
+)
 
 // checkVerdict checks the conditions for reuse that a job cannot know from its own facts: that its
-// workers are still trusted, and that its output is still stored and intact.
+// workers and their engines are still trusted, and that its output is still stored and intact.
 func (c *chunkRunner) checkVerdict(id string) error {
 	h := c.host
 	entity := job.EntityType.Open(id)
-	var submitted events.Position
+	var submission events.Record
 	_, err := fold(h.ctx, h.cfg.Log, actors.JobAddress(id).Stream(), entity, func(r events.Record) {
 		if r.Rev == 0 {
-			submitted = r.Pos
+			submission = r
 		}
 	})
 	if err != nil {
@@ -111,11 +114,13 @@ func (c *chunkRunner) checkVerdict(id string) error {
 	}
 	state := entity.Look().(*job.State)
 	distrusted := func(worker []byte) bool {
-		return h.cfg.Distrusted != nil && h.cfg.Distrusted(worker, submitted) ||
-			c.portability.doubts(worker, state.Spec.Module, submitted)
+		return h.cfg.Distrusted != nil && h.cfg.Distrusted(worker, submission.Pos)
 	}
 	if !state.StandsWithout(distrusted) {
 		return errDistrusted
+	}
+	if c.portability.doubts(submission, state.Spec.Module) {
+		return errMiscompiled
 	}
 	if state.Verdict.Output.GetSize() == 0 {
 		return nil

@@ -11,7 +11,7 @@ import (
 func (h *Host) UsesWeights() bool { return h.usesWeights.Load() }
 
 // updateWeights refreshes the result of UsesWeights, and tells the matcher the class of a waiting module. A module that
-// cannot be read counts as neither a kernel nor portable.
+// is lost counts as neither a kernel nor portable.
 func (h *Host) updateWeights() {
 	name, err := query(h.ctx, h, func(d *dispatcher) []byte {
 		h.usesWeights.Store(d.matcher.UsesWeights())
@@ -21,8 +21,11 @@ func (h *Host) updateWeights() {
 		return
 	}
 	var class dispatch.ModuleClass
-	if module, err := h.cfg.Blobs.Get(h.ctx, [32]byte(name)); err == nil {
+	switch module, err := h.cfg.Blobs.Get(h.ctx, [32]byte(name)); {
+	case err == nil:
 		class = dispatch.ModuleClass{Kernel: kernel.Of(module) != nil, Portable: wasm.Portable(module)}
+	case unavailable(err):
+		return // The next call tries again.
 	}
 	h.toDispatcher(matcherUpdate(func(m *dispatch.Matcher) { m.SetClass(name, class) }))
 }

@@ -53,11 +53,11 @@ func TestRefereeChecksAClaimAtTheThreshold(t *testing.T) {
 	f := submitted()
 	f.Spec.Pipeline = id
 	f.Spec.Sampling = eventv1.Sampling_SAMPLING_BOUNDED
-	claimed := replica(0, "x").Fuel
+	claimed := replicaCommand(0, "x").Fuel
 	voted := func(threshold uint64) *story.Story {
-		last := replica(1, "x")
+		last := replicaCommand(1, "x")
 		last.FuelThreshold = threshold
-		return story.Of(t, &job.EntityType, id).Given(f).When(replica(0, "x")).When(last)
+		return story.Of(t, &job.EntityType, id).Given(f).When(replicaCommand(0, "x")).When(last)
 	}
 	without := func(outcome eventv1.RefereeOutcome) *eventv1.RecordReferee {
 		return &eventv1.RecordReferee{Outcome: outcome}
