@@ -32,6 +32,10 @@ func (s *Settler) escrowAmount(price uint64, replicas int) uint64 {
 // onVerdict queues the operations for a verdict: a payment to the agreeing workers and possibly a
 // slash of the contradicted ones.
 func (s *Settler) onVerdict(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
+	if j.Pipeline != "" && len(f.Agreeing) == 0 { // The referee has refuted all results before they were accepted.
+		s.state.Forfeited += uint64(len(f.Contradicted))
+		return
+	}
 	d := &ledgerv1.Decision{
 		Job: j.Id, Module: j.Module, Input: j.Input, Checksum: f.Checksum, Basis: f.Basis,
 		Referee: f.Basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, FirstSlot: j.FirstSlot,

@@ -66,9 +66,14 @@ func (s *Settler) validUntil() uint64 {
 // nextBatch removes from the queue as many ready operations as fit into one transaction.
 func (s *Settler) nextBatch() (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 	size, full := 0, false
+	var paid []*ledgerv1.Deed
 	s.state.Queue = slices.DeleteFunc(s.state.Queue, func(d *ledgerv1.Deed) bool {
 		if full || d.NotBefore > s.state.Height {
 			return false
+		}
+		if s.isSettled(d) {
+			paid = append(paid, d)
+			return true
 		}
 		more := actions(d)
 		n := 0
@@ -82,7 +87,16 @@ func (s *Settler) nextBatch() (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 		ops, acts = append(ops, d), append(acts, more...)
 		return true
 	})
+	for _, d := range paid {
+		s.markDone(d)
+	}
 	return ops, acts
+}
+
+// isSettled reports whether an operation is the payment or the escrow of a job that the ledger has paid.
+func (s *Settler) isSettled(d *ledgerv1.Deed) bool {
+	funds := d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY || d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW
+	return funds && s.config.Settled != nil && s.config.Settled(d.Job)
 }
 
 // salt derives a transaction's salt from its operations, so that the same operations produce the

@@ -93,6 +93,10 @@ type Config struct {
 	// Life is the maximum number of blocks for which a transaction is valid; it is valid for at
 	// least half as many. 0 means 100. Life must not exceed the chain's window_blocks.
 	Life uint64
+	// Settled, if set, reports whether the ledger has paid a job of this sender. A Settler that reads its
+	// log again, as after a restore, then skips that payment. Otherwise it learns of each one from a
+	// failed transaction, which costs a fee.
+	Settled func(job string) bool
 }
 
 // Validate returns an error that wraps ErrConfig if c is invalid.

@@ -17,7 +17,7 @@ var (
 	ErrForeign   = errors.New("settlement state file belongs to another installation")
 	ErrForgotten = errors.New("settlement state is older than the ledger's settlement records")
 	ErrRebuild   = errors.New("settlement cannot be rebuilt, because it would pay again; to start over, remove its state file while the process is stopped")
-	ErrAnchor    = errors.New("log contradicts its anchor on the ledger")
+	ErrAnchor    = errors.New("log contradicts its anchor on the ledger, as it also does after a restore")
 )
 
 // Config configures a Settlement. A zero number or duration selects the default.
@@ -123,6 +123,7 @@ func (c Config) settlerConfig() (settle.Config, error) {
 		Chain: state.Chain(), Sender: c.Key.Public().(ed25519.PublicKey), Prices: c.Prices, Ahead: c.Ahead,
 		BonusPpm: p.StakeBonusPpm, SlashOnQuorum: p.SlashOnQuorum, Life: life,
 	}
+	rules.Settled = func(job string) bool { return c.Ledger.State().Settled(rules.Sender, job) != nil }
 	if err := rules.Validate(); err != nil {
 		return settle.Config{}, fmt.Errorf("%w: %w", ErrConfig, err)
 	}

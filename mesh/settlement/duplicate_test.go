@@ -50,3 +50,22 @@ func TestRebuiltTransactionDoesNotWaitForPastReceipt(t *testing.T) {
 		t.Errorf("%+v", st)
 	}
 }
+
+// A restored orchestrator has no state file, and reads its log again.
+func TestPaidJobsAreNotSubmittedAgain(t *testing.T) {
+	sc := newScene(t, 10_000_000, nil, nil)
+	for _, id := range []string{"a", "b", "c"} {
+		sc.job(id, quorum, 2, 0)
+	}
+	sc.finish()
+	sc.job("new", quorum, 2, 0)
+	sc.storage.file = nil
+	sc.chain.submits = 0
+	sc.start()
+	sc.applyLog(99)
+	sc.finishOnIdleChain()
+	sc.expectPayments(1)
+	if st := sc.s.Status(); st.Paid != 4 || sc.chain.submits != 1 {
+		t.Errorf("after %d submissions, want 1: %+v", sc.chain.submits, st)
+	}
+}

@@ -291,7 +291,7 @@ func TestSkippedBlocks(t *testing.T) {
 	sc.chain.pool = again // A third party replays the transaction, which has no effect.
 	sc.finish()
 	sc.expectPayments(1)
-	if st := sc.s.Status(); st.Paid != 1 || st.Refused != 0 || sc.chain.codes[ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED] != 1 {
+	if st := sc.s.Status(); st.Paid != 1 || st.Refused != 0 || sc.chain.codes[ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED] != 0 {
 		t.Errorf("%+v, %v", st, sc.chain.codes)
 	}
 }
