@@ -43,7 +43,12 @@ func (v *jobView) explain(slots []*slotView) []string {
 			enumName(j.DeadLetter.GetReason().String(), "DEAD_LETTER_REASON_"), j.DeadLetter.GetDetail()))
 	case operatorv1.JobState_JOB_STATE_OPEN:
 		if v.awaitingReferee {
-			lines = append(lines, "open: the referee is computing the job, or is waiting for CPU budget (referee_cpu_ms_per_minute)")
+			line := "open: the referee is compiling the module, computing the job, " +
+				"or waiting for CPU budget (referee_cpu_ms_per_minute)"
+			if v.checksFuel {
+				line += "; it checks a stage's first result, and results with unusually much fuel, before they count"
+			}
+			lines = append(lines, line)
 			break
 		}
 		lines = append(lines, "open: no verdict yet")

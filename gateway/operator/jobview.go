@@ -21,6 +21,7 @@ type jobView struct {
 	endSlot         uint32 // one past the highest slot number ever opened
 	deadAtUs        int64
 	awaitingReferee bool // the referee was asked to decide the job and has not answered
+	checksFuel      bool // that request only checks the claimed fuel
 	spares          []*eventv1.SpareOpened
 	rounds          []*operatorv1.DeadLetterRound
 	reusedBy        []string // the pipelines that have reused the verdict
@@ -52,6 +53,7 @@ func (v *jobView) apply(f events.Fact, atUs int64) {
 		v.spares = append(v.spares, f)
 	case *eventv1.RefereeRequested:
 		v.awaitingReferee = !f.Again
+		v.checksFuel = f.FuelClaim
 	case *eventv1.RefereeDecided:
 		v.awaitingReferee = false
 	case *eventv1.TaskVerified:

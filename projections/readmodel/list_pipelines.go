@@ -15,7 +15,8 @@ import (
 const (
 	pipelineColumns = `p.seq, p.id, p.position, p.state, p.name, p.tenant, p.stage, p.stages, p.submitted, p.ended, p.detail, p.by_whom,
 		p.output_bytes, coalesce(s.chunks, 0), coalesce(s.settled, 0), (SELECT coalesce(sum(failed), 0) FROM stages WHERE pipeline = p.seq), coalesce(s.failed, 0), coalesce(s.started, 0),
-		(SELECT coalesce(sum(reused), 0) FROM stages WHERE pipeline = p.seq), p.resumptions, p.more_chunks, p.tainted, p.report`
+		(SELECT coalesce(sum(reused), 0) FROM stages WHERE pipeline = p.seq), p.resumptions, p.more_chunks, p.tainted, p.report,
+		p.begun`
 	pipelineFrom = ` FROM pipelines p LEFT JOIN stages s ON s.pipeline = p.seq AND s.stage = p.stage `
 	pipelineRest = ` AND submitted >= ?4 AND submitted < ?5 AND seq < ?1 AND seq >= ?2 ORDER BY seq DESC LIMIT ?3`
 
@@ -23,7 +24,7 @@ const (
 	walkPipelinesState  = `SELECT seq FROM pipelines INDEXED BY pipelines_state WHERE state = ?6` + pipelineRest
 	walkPipelinesTenant = `SELECT seq FROM pipelines INDEXED BY pipelines_tenant WHERE tenant = ?7 AND state = ?6` + pipelineRest
 	fetchPipeline       = `SELECT ` + pipelineColumns + pipelineFrom + `WHERE p.seq = ?`
-	pipelineByID        = `SELECT ` + pipelineColumns + `, p.begun, p.caught` + pipelineFrom + `WHERE p.id = ?`
+	pipelineByID        = `SELECT ` + pipelineColumns + `, p.caught` + pipelineFrom + `WHERE p.id = ?`
 )
 
 var pipelineStates = []operatorv1.PipelineState{
@@ -31,13 +32,25 @@ var pipelineStates = []operatorv1.PipelineState{
 	operatorv1.PipelineState_PIPELINE_STATE_FAILED, operatorv1.PipelineState_PIPELINE_STATE_CANCELLED,
 }
 
+// pipelineSpec returns the spec in a row of pipelineColumns, which is empty if it cannot be decoded.
+func (r row) pipelineSpec() *eventv1.PipelineSpec {
+	var f eventv1.PipelineSubmitted
+	if proto.Unmarshal(r.blob(23), &f) != nil || f.Spec == nil {
+		return new(eventv1.PipelineSpec)
+	}
+	return f.Spec
+}
+
 func (r row) pipeline() PipelineRow {
+	spec := r.pipelineSpec()
 	return PipelineRow{
 		ID: r.text(1), Position: events.Position(r.int(2)), State: operatorv1.PipelineState(r.int(3)), Name: r.text(4), Tenant: r.text(5),
 		Stage: r.u32(6), Stages: r.u32(7), Submitted: timeOf(r.int(8)), Ended: timeOf(r.int(9)), Detail: r.text(10), By: r.text(11),
 		OutputBytes: uint64(r.int(12)), Chunks: r.u32(13), Settled: r.u32(14), Failed: r.u32(15), StageFailed: r.u32(16), StageStarted: timeOf(r.int(17)),
 		Reused: r.u32(18), Resumptions: r.u32(19), MoreChunks: r.int(20) != 0, Tainted: r.int(21) != 0,
 		Sample: shownReport(r.blob(22), operatorv1.PipelineState(r.int(3))),
+		Pool:   spec.Pool,
+		Bound:  spec.GetSample().GetMaxWrongPerMillion(),
 	}
 }
 
@@ -142,17 +155,14 @@ func countInto[K comparable](ctx context.Context, c *conn, counts map[K]int64, k
 
 // Pipeline returns the pipeline with the given ID, or ErrNotFound.
 func (m *Model) Pipeline(ctx context.Context, id string) (*Pipeline, error) {
-	p := &Pipeline{Spec: new(eventv1.PipelineSpec)}
+	p := new(Pipeline)
 	started := map[uint32]Stage{}
 	err := m.read(ctx, func(c *conn) error {
 		var seq int64
 		found, err := c.one(ctx, pipelineByID, []any{id}, func(r row) {
 			seq, p.PipelineRow = r.int(0), r.pipeline()
 			p.Caught = slices.Collect(slices.Chunk(r.blob(24), ed25519.PublicKeySize))
-			var f eventv1.PipelineSubmitted
-			if proto.Unmarshal(r.blob(23), &f) == nil && f.GetSpec() != nil {
-				p.Spec = f.GetSpec()
-			}
+			p.Spec = r.pipelineSpec()
 		})
 		if err == nil && !found {
 			err = ErrNotFound

@@ -160,6 +160,8 @@ type PipelineRow struct {
 	// Sample is nil if the pipeline has no sample. Unless the pipeline has completed, it shows the
 	// progress of the checks and claims no bound.
 	Sample *eventv1.SampleReport
+	Bound  uint32 // the requested max_wrong_per_million, or 0
+	Pool   string
 }
 
 // Pipeline is a pipeline with its stages.

@@ -40,7 +40,7 @@ func (c Cost) String() string {
 	if c.Stages > 1 {
 		text += ", another sample for each later stage"
 	}
-	text += ", and more if a worker lies; "
+	text += ", and more if a worker lies or the chunks differ greatly in length; "
 	const remedy = "trusted workers (serve --referee) or a higher referee_cpu_ms_per_minute"
 	switch {
 	case c.Referees > 0:

@@ -122,6 +122,9 @@ func (c catalogue) Pipelines(ctx context.Context, q readmodel.PipelineQuery) ([]
 			OutputBytes: p.OutputBytes,
 			Sample:      p.Sample,
 			Statement:   p.Statement(),
+			Pool:        p.Pool,
+
+			RequestedMaxWrongPerMillion: p.Bound,
 		}
 	})
 }

@@ -13,7 +13,7 @@ func TestBoundHoldsAgainstColluders(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 2, false)
 	c.startWorkers(2, "--dishonest", "collude")
-	run := c.NewMarkedRun(site.Rand(t), "--redundancy", "1", "--max-wrong-per-million", "1000")
+	run := c.NewLongMarkedRun(site.Rand(t), 9, "--redundancy", "1", "--max-wrong-per-million", "1000")
 	c.RunMarked(run)
 	first := run.ID
 	c.Addr = c.nodes[1].addr

@@ -13,11 +13,12 @@ import (
 func TestAuditVerifiesStatementOfCorrectedRun(t *testing.T) {
 	s := site.Open(t, withoutQuarantine())
 	s.StartWorkers(2, "--dishonest", "collude")
-	run := s.NewMarkedRun(site.Rand(t))
+	run := s.NewLongMarkedRun(site.Rand(t), 9)
 	var done struct{ ID string }
 	s.MustRun(append(run.Args(), "--max-wrong-per-million", "1")...).JSON(t, &done)
-	const want = "checked 3 of 3 chunks"
+	const want = "checked 12 of 12 chunks"
 	s.AwaitListed(want, "pipeline", "list", "--json")
+	s.AwaitListed(`"requested_max_wrong_per_million":1`, "pipeline", "list", "--json")
 	var served, audited audit.PipelineStory
 	s.MustRun("audit", "explain", done.ID, "--json").JSON(t, &served)
 	s.MustRun("pipeline", "delete", done.ID, "--yes")

@@ -24,6 +24,13 @@ type MarkedRun struct {
 // NewMarkedRun prepares a run with small chunks, which are staged or packed, and a large one.
 func (s *Site) NewMarkedRun(rng *rand.Rand, flags ...string) *MarkedRun {
 	s.Helper()
+	return s.NewLongMarkedRun(rng, 0, flags...)
+}
+
+// NewLongMarkedRun is like NewMarkedRun, but adds further small chunks to the three. In a run with a bound, the
+// referee would otherwise compute every chunk before its verdict, because no two have similar fuel.
+func (s *Site) NewLongMarkedRun(rng *rand.Rand, further int, flags ...string) *MarkedRun {
+	s.Helper()
 	r := &MarkedRun{output: filepath.Join(s.TempDir(), "output")}
 	marked := func(size int) []byte {
 		data := make([]byte, size)
@@ -35,7 +42,7 @@ func (s *Site) NewMarkedRun(rng *rand.Rand, flags ...string) *MarkedRun {
 	}
 	title := marked(1 << 10)
 	var input []byte
-	for _, size := range []int{300, 5000, 100_000} {
+	for _, size := range append(slices.Repeat([]int{300}, 1+further), 5000, 100_000) {
 		line := append(marked(size), '\n')
 		input, r.want = append(input, line...), slices.Concat(r.want, title, line)
 	}
