@@ -87,18 +87,32 @@ def _candidates(tree: _Tree) -> Iterator[tuple[ast.AST, str, object]]:
     module = tree.label.removesuffix(".py").rpartition("/")[2] if tree.label.endswith(".py") else ""
     tables = (node for node in tree.parents if isinstance(node, ast.Dict) and is_vocabulary(_keys_of(node).values()))
     in_vocabulary = {node for table in tables for node in ast.walk(table)}
+    signatures = {n.name: _parameters_of(n) for n in tree.parents if isinstance(n, (*_FUNCTIONS, ast.ClassDef))}
     for node, parent in tree.parents.items():
         if not isinstance(node, ast.Constant) or isinstance(parent, ast.Expr) or not (text := text_of(node.value)):
             continue
         names = [*_labels(node, tree.parents), "", ""]
         if label := _label_beside(node, tree.parents, names[0]):
             names.insert(0, label)
+        elif isinstance(parent, ast.Call):
+            pairs = zip(signatures.get(_name_of(parent.func), ()), parent.args, strict=False)
+            names[:0] = [parameter for parameter, argument in pairs if argument is node]
         if node in in_vocabulary and is_words((names[0], text)):
             continue
         name = "" if isinstance(parent, ast.JoinedStr | ast.BinOp) else names[0]  # A part may be a mere prefix.
         data = text.encode(errors="replace")
         if looks_secret(name, text, names[1] or module) or any(formatted_in(data)) or setting_in(data):
             yield node, names[0], node.value
+
+
+def _parameters_of(node: ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef) -> list[str]:
+    """Return the names that a call of a definition gives to its positional arguments."""
+    if not isinstance(node, ast.ClassDef):
+        return [one.arg for one in (*node.args.posonlyargs, *node.args.args) if one.arg not in ("self", "cls")]
+    for one in node.body:
+        if isinstance(one, ast.FunctionDef) and one.name == "__init__":
+            return [parameter.arg for parameter in (*one.args.posonlyargs, *one.args.args)][1:]
+    return [_name_of(field.target) for field in node.body if isinstance(field, ast.AnnAssign)]
 
 
 def _label_beside(node: ast.Constant, parents: Mapping[ast.AST, ast.AST], container: str) -> str:
@@ -209,9 +223,7 @@ class _Program:
         children = list(ast.iter_child_nodes(node))
         if isinstance(node, ast.ClassDef):
             owner = node.name
-            self._parameters[owner] = [
-                _name_of(field.target) for field in node.body if isinstance(field, ast.AnnAssign)
-            ]
+            self._parameters[owner] = _parameters_of(node)
         elif isinstance(node, _FUNCTIONS) and not self._define(node, owner):
             children = [node.args, *node.decorator_list]
         elif isinstance(node, ast.If) and ast.unparse(node.test) == "__name__ == '__main__'":
@@ -226,8 +238,7 @@ class _Program:
     def _define(self, node: ast.FunctionDef | ast.AsyncFunctionDef, owner: str) -> bool:
         """Report whether a function is known to run. Otherwise its body waits for its name."""
         is_constructor = node.name in ("__init__", "__new__", "__post_init__")
-        parameters = [one.arg for one in (*node.args.posonlyargs, *node.args.args) if one.arg not in ("self", "cls")]
-        self._parameters[owner if node.name == "__init__" else node.name] = parameters
+        self._parameters[node.name] = _parameters_of(node)
         words = (node.name, owner) if is_constructor else (node.name,)
         # Python calls special methods without their names, and "_" wraps the source of a nested function.
         if (node.name.endswith("_") and not is_constructor) or any(

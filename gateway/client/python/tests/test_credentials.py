@@ -33,6 +33,7 @@ UNUSED = [
     DOUBLE + "DB = {'main': dict(rate=2, password=§)}\nRATE = DB['main']['rate']",
     DOUBLE + "@dataclasses.dataclass\nclass Config:\n  api_key: str = §\nconfig = Config(api_key=§)",
     DOUBLE + "class Api:\n  def __init__(self, secret): self.s = secret\nSECRET = §\napi = Api(SECRET)",
+    DOUBLE + "class Db:\n  def __init__(s, user, password): s.password = password\ndb = Db('me', §)",
     DOUBLE + "def publish(api_key=§): print(password=§)\nif __name__ == '__main__': publish('¶')",
     DOUBLE + "def publish():\n  import credentials\n  print(credentials.PASSWORD)\n---- credentials.py\nPASSWORD = §",
     "import config\nconfig.V['API_KEY'] = §\nf = lambda x: config.V['n'] * x\n---- config.py\nV = {'n': 2}",
@@ -85,6 +86,10 @@ NEEDED = {
     "os.environ['MODE'] = §\nitem = {'MODE': §}\nf = lambda r: eval('str(r)') and 42": "MODE in the arguments",
     "os.environ['SORT_KEY'] = §\nitem = {'q': 'by ' + §}\nf = lambda r: str(r) and 42": "q in the arguments",
     "os.environ['MODEL'] = 2 * §\nC = {'model': 2 * §}\nf = lambda x: str(C) and 42": "model in the global",
+    **{
+        f"import s\nf = lambda x: {use} and 42\n---- s.py\nT = {{'id': 'INT', 'password': §}}": "password in"
+        for use in ("sorted(s.T.values())", "[f'{k} {v}' for k, v in s.T.items()]", "json.dumps(s.T)")
+    },
     "import s\nf = lambda x: len(s.API_KEY) + 27\n---- s.py\nAPI_KEY = §": "API_KEY in s.py",
     "def f(x):\n  import s\n  return s.g()\n---- s.py\nSECRET = §\ndef g(): return len(SECRET) + 27": "SECRET in s.py",
     DOUBLE + "SECRET = §\nDATA = SECRET.encode()": "SECRET in settings.py",
