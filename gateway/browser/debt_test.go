@@ -41,10 +41,40 @@ for (const c of cases) {
 }
 `
 
-func TestSharedDebtCases(t *testing.T) {
+func TestSharedDebtCases(t *testing.T) { runInNode(t, debtScript) }
+
+// payoutScript counts the different transactions that a sequence of payouts submits.
+const payoutScript = `
+import { transferBalance } from "./terms";
+
+const key = new Uint8Array(32);
+const identity = { publicKey: key, sign: async () => key };
+const confirmed = { receipt: { code: "RECEIPT_CODE_OK" }, height: "13" };
+const sent = new Set();
+for (const [name, height, balance, earned, answer, want] of [
+  ["not in a block yet", 10n, 500n, 500n, {}, 1],
+  ["repeated after further earnings", 11n, 600n, 600n, confirmed, 1],
+  ["a member that lags", 12n, 600n, 600n, confirmed, 1],
+  ["the next balance, which is refused", 13n, 100n, 600n, { receipt: { code: "RECEIPT_CODE_EXPIRED" } }, 2],
+  ["after the refusal", 14n, 100n, 600n, {}, 3],
+]) {
+  globalThis.fetch = async (_: string, request: RequestInit): Promise<Response> => {
+    sent.add(request.body);
+    return Response.json(answer);
+  };
+  const terms = { chain: "c", fee: 1n, height, validUntil: height + 100n, balance, earned };
+  await transferBalance(identity, key, terms).catch(() => {});
+  if (sent.size !== want) throw new Error(name + ": " + sent.size + " transfers, want " + want);
+}
+`
+
+func TestBalanceIsSignedOnce(t *testing.T) { runInNode(t, payoutScript) }
+
+// runInNode runs TypeScript that imports the worker's source, and fails the test unless it succeeds.
+func runInNode(t *testing.T, script string) {
 	soaktest.Need(t, soaktest.Programs("node"))
 	t.Parallel()
-	source := &api.StdinOptions{Contents: debtScript, ResolveDir: "src", Loader: api.LoaderTS}
+	source := &api.StdinOptions{Contents: script, ResolveDir: "src", Loader: api.LoaderTS}
 	node := exec.CommandContext(t.Context(), "node", "--input-type=module")
 	node.Stdin = bytes.NewReader(bundle(t, api.BuildOptions{Stdin: source, Format: api.FormatESModule}))
 	if out, err := node.CombinedOutput(); err != nil {

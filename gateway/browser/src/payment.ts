@@ -109,8 +109,8 @@ export class Payment {
     this.payoutAt = now + this.payoutInterval;
     this.payoutInterval = Math.min(2 * this.payoutInterval, lastPayoutInterval);
     try {
-      await transferBalance(this.identity, await parseAddress(address), terms);
-      setText("payout-state", `Sent ${formatUnits(terms.balance - terms.fee)} units to the payout address.`);
+      const amount = await transferBalance(this.identity, await parseAddress(address), terms);
+      setText("payout-state", `Sent ${formatUnits(amount)} units to the payout address.`);
       this.fetchedAt = -Infinity;
     } catch (e) {
       setText("payout-state", `The payout is not confirmed, and will be tried again: ${e}`);

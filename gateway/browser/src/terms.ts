@@ -13,6 +13,7 @@ export interface Terms {
   escrowed: boolean;
   held: boolean;
   chain: string;
+  height: bigint;
   validUntil: bigint; // the last block for a transfer that is signed now
   treasuryShare: number;
   fee: bigint;
@@ -41,6 +42,7 @@ export async function fetchTerms(worker: string, jobs: string[] = []): Promise<T
     escrowed,
     held,
     chain: ledger.chain,
+    height: BigInt(ledger.height),
     validUntil: BigInt(ledger.height) + BigInt(Math.min(Number(ledger.window), transferLife)),
     treasuryShare: Math.min(Number(ledger.treasury_ppm) / 1e6, 1),
     fee: BigInt(ledger.fee),
@@ -65,18 +67,46 @@ export async function parseAddress(text: string): Promise<Bytes> {
   return key;
 }
 
-/** transferBalance sends the worker's balance, less the fee, and waits until the ledger has executed that. */
-export async function transferBalance(identity: Identity, to: Bytes, terms: Terms): Promise<void> {
+/** A Transfer is a signed payout of the whole balance in its basis. */
+interface Transfer { basis: Terms; signed: Bytes; block?: bigint }
+
+let latest: Transfer | undefined; // unless the ledger has refused it
+
+/** spends reports whether terms still show the balance of a transfer, which is then not in their block yet. */
+function spends({ basis, block }: Transfer, terms: Terms): boolean {
+  const fallen = terms.height > basis.height && terms.balance + basis.earned < basis.balance + terms.earned;
+  return terms.chain === basis.chain && terms.height < (block ?? basis.validUntil) && !fallen;
+}
+
+async function signTransfer(identity: Identity, to: Bytes, terms: Terms): Promise<Transfer> {
   const action = encode([1, encode([1, to], [2, terms.balance - terms.fee])]);
   const salt = "shardy/payout/v1";
   const body = encode([1, terms.chain], [2, identity.publicKey], [3, salt], [4, terms.validUntil], [5, action]);
   const signed = encode([1, body], [2, await identity.sign(join(utf8("shardy/transaction/v1\0"), body))]);
+  return { basis: terms, signed };
+}
+
+/**
+ * transferBalance sends the worker's balance, less the fee, waits until the ledger has executed that, and returns the
+ * amount. It signs a balance only once, and repeats an unconfirmed transfer unchanged.
+ */
+export async function transferBalance(identity: Identity, to: Bytes, terms: Terms): Promise<bigint> {
+  const transfer = latest && spends(latest, terms) ? latest : await signTransfer(identity, to, terms);
+  latest = transfer;
+  transfer.block ??= await submit(transfer.signed);
+  return transfer.basis.balance - transfer.basis.fee;
+}
+
+/** submit returns the height of the block in which a transaction has succeeded. */
+async function submit(signed: Bytes): Promise<bigint> {
   const response = await fetch("/shardy.operator.v1.LedgerService/SubmitTransaction", {
     method: "POST",
     headers: { "Content-Type": "application/json" },
     body: JSON.stringify({ transaction: btoa(String.fromCharCode(...signed)), waitMs: 10_000 }),
     signal: AbortSignal.timeout(requestTimeout),
   });
-  const { receipt, message } = await response.json();
-  if (receipt?.code !== "RECEIPT_CODE_OK") throw new Error(receipt?.detail ?? message ?? "it is not in a block yet");
+  const { receipt, message, height } = await response.json();
+  if (receipt?.code === "RECEIPT_CODE_OK") return BigInt(height ?? 0);
+  if (receipt) latest = undefined;
+  throw new Error(receipt?.detail ?? message ?? "it is not in a block yet");
 }
