@@ -88,7 +88,10 @@ func isTransient(err error) bool {
 }
 
 // isOverload reports whether an orchestrator has refused a call because it receives too many.
-func isOverload(err error) bool { return Reason(err) == "RATE" || Reason(err) == "BUSY" }
+func isOverload(err error) bool {
+	reason := Reason(err)
+	return reason == "RATE" || reason == "BUSY" || reason == "STREAMS"
+}
 
 func unavailableBecause(reason string, cause error) error {
 	return withReason(connect.CodeUnavailable, reason, cause)

@@ -16,7 +16,8 @@ var errRate = serverError(connect.CodeResourceExhausted, "RATE", nil)
 func TestRateLimitIsNotAnOutage(t *testing.T) {
 	for name, call := range retriedCalls {
 		for addresses := 1; addresses <= 2; addresses++ {
-			for _, refusal := range []error{errRate, serverError(connect.CodeResourceExhausted, "BUSY", nil)} {
+			for _, reason := range []string{"RATE", "BUSY", "STREAMS"} {
+				refusal := serverError(connect.CodeResourceExhausted, reason, nil)
 				bubbletest.Run(t, func(t *testing.T) {
 					e := &election{err: refusal, lasts: 40 * time.Second}
 					err := call(t.Context(), e.dial(t, addresses))
