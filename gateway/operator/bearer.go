@@ -111,10 +111,10 @@ func (a *API) Act(ctx context.Context, b *Bearer, procedure string) (context.Con
 }
 
 // authorizeLocal checks the role of a caller in this process, and returns a context that has a caller.
-func (a *API) authorizeLocal(ctx context.Context, procedure string) (context.Context, error) {
+func (a *localCalls) authorizeLocal(ctx context.Context, procedure string) (context.Context, error) {
 	c, ok := ctx.Value(callerKey{}).(*caller)
 	if !ok {
-		c = cmp.Or(a.auth.localAdmin, anonymousCaller)
+		c = cmp.Or(a.localAdmin, anonymousCaller)
 		ctx = withCaller(ctx, c)
 	}
 	roles := procedures[procedure].roles

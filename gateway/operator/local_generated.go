@@ -12,7 +12,7 @@ import (
 )
 
 // ExplainVerdict calls the procedure of that name in AuditService. See [API.Act] for the context.
-func (a *API) ExplainVerdict(ctx context.Context, req *operatorv1.ExplainVerdictRequest) (*operatorv1.ExplainVerdictResponse, error) {
+func (a *localCalls) ExplainVerdict(ctx context.Context, req *operatorv1.ExplainVerdictRequest) (*operatorv1.ExplainVerdictResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.AuditServiceExplainVerdictProcedure)
 	if err != nil {
 		return nil, err
@@ -21,7 +21,7 @@ func (a *API) ExplainVerdict(ctx context.Context, req *operatorv1.ExplainVerdict
 }
 
 // GetBundle calls the procedure of that name in AuditService. See [API.Act] for the context.
-func (a *API) GetBundle(ctx context.Context, req *operatorv1.GetBundleRequest, stream *connect.ServerStream[operatorv1.GetBundleResponse]) error {
+func (a *localCalls) GetBundle(ctx context.Context, req *operatorv1.GetBundleRequest, stream *connect.ServerStream[operatorv1.GetBundleResponse]) error {
 	ctx, err := a.authorizeLocal(ctx, op.AuditServiceGetBundleProcedure)
 	if err != nil {
 		return err
@@ -30,7 +30,7 @@ func (a *API) GetBundle(ctx context.Context, req *operatorv1.GetBundleRequest, s
 }
 
 // BeginBackup calls the procedure of that name in BackupService. See [API.Act] for the context.
-func (a *API) BeginBackup(ctx context.Context, req *operatorv1.BeginBackupRequest) (*operatorv1.BeginBackupResponse, error) {
+func (a *localCalls) BeginBackup(ctx context.Context, req *operatorv1.BeginBackupRequest) (*operatorv1.BeginBackupResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.BackupServiceBeginBackupProcedure)
 	if err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ func (a *API) BeginBackup(ctx context.Context, req *operatorv1.BeginBackupReques
 }
 
 // FinishBackup calls the procedure of that name in BackupService. See [API.Act] for the context.
-func (a *API) FinishBackup(ctx context.Context, req *operatorv1.FinishBackupRequest) (*operatorv1.FinishBackupResponse, error) {
+func (a *localCalls) FinishBackup(ctx context.Context, req *operatorv1.FinishBackupRequest) (*operatorv1.FinishBackupResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.BackupServiceFinishBackupProcedure)
 	if err != nil {
 		return nil, err
@@ -48,7 +48,7 @@ func (a *API) FinishBackup(ctx context.Context, req *operatorv1.FinishBackupRequ
 }
 
 // ListBackups calls the procedure of that name in BackupService. See [API.Act] for the context.
-func (a *API) ListBackups(ctx context.Context, req *operatorv1.ListBackupsRequest) (*operatorv1.ListBackupsResponse, error) {
+func (a *localCalls) ListBackups(ctx context.Context, req *operatorv1.ListBackupsRequest) (*operatorv1.ListBackupsResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.BackupServiceListBackupsProcedure)
 	if err != nil {
 		return nil, err
@@ -57,7 +57,7 @@ func (a *API) ListBackups(ctx context.Context, req *operatorv1.ListBackupsReques
 }
 
 // ReadBackupContent calls the procedure of that name in BackupService. See [API.Act] for the context.
-func (a *API) ReadBackupContent(ctx context.Context, req *operatorv1.ReadBackupContentRequest) (*operatorv1.ReadBackupContentResponse, error) {
+func (a *localCalls) ReadBackupContent(ctx context.Context, req *operatorv1.ReadBackupContentRequest) (*operatorv1.ReadBackupContentResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.BackupServiceReadBackupContentProcedure)
 	if err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func (a *API) ReadBackupContent(ctx context.Context, req *operatorv1.ReadBackupC
 }
 
 // ReadBackupRecords calls the procedure of that name in BackupService. See [API.Act] for the context.
-func (a *API) ReadBackupRecords(ctx context.Context, req *operatorv1.ReadBackupRecordsRequest) (*operatorv1.ReadBackupRecordsResponse, error) {
+func (a *localCalls) ReadBackupRecords(ctx context.Context, req *operatorv1.ReadBackupRecordsRequest) (*operatorv1.ReadBackupRecordsResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.BackupServiceReadBackupRecordsProcedure)
 	if err != nil {
 		return nil, err
@@ -75,7 +75,7 @@ func (a *API) ReadBackupRecords(ctx context.Context, req *operatorv1.ReadBackupR
 }
 
 // RequestBackup calls the procedure of that name in BackupService. See [API.Act] for the context.
-func (a *API) RequestBackup(ctx context.Context, req *operatorv1.RequestBackupRequest) (*operatorv1.RequestBackupResponse, error) {
+func (a *localCalls) RequestBackup(ctx context.Context, req *operatorv1.RequestBackupRequest) (*operatorv1.RequestBackupResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.BackupServiceRequestBackupProcedure)
 	if err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func (a *API) RequestBackup(ctx context.Context, req *operatorv1.RequestBackupRe
 }
 
 // DrainNode calls the procedure of that name in ClusterService. See [API.Act] for the context.
-func (a *API) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequest) (*operatorv1.DrainNodeResponse, error) {
+func (a *localCalls) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequest) (*operatorv1.DrainNodeResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.ClusterServiceDrainNodeProcedure)
 	if err != nil {
 		return nil, err
@@ -93,7 +93,7 @@ func (a *API) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequest) (
 }
 
 // GetCluster calls the procedure of that name in ClusterService. See [API.Act] for the context.
-func (a *API) GetCluster(ctx context.Context, req *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
+func (a *localCalls) GetCluster(ctx context.Context, req *operatorv1.GetClusterRequest) (*operatorv1.GetClusterResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.ClusterServiceGetClusterProcedure)
 	if err != nil {
 		return nil, err
@@ -102,7 +102,7 @@ func (a *API) GetCluster(ctx context.Context, req *operatorv1.GetClusterRequest)
 }
 
 // FindBlobs calls the procedure of that name in ContentService. See [API.Act] for the context.
-func (a *API) FindBlobs(ctx context.Context, req *operatorv1.FindBlobsRequest) (*operatorv1.FindBlobsResponse, error) {
+func (a *localCalls) FindBlobs(ctx context.Context, req *operatorv1.FindBlobsRequest) (*operatorv1.FindBlobsResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.ContentServiceFindBlobsProcedure)
 	if err != nil {
 		return nil, err
@@ -111,7 +111,7 @@ func (a *API) FindBlobs(ctx context.Context, req *operatorv1.FindBlobsRequest) (
 }
 
 // PutBlobs calls the procedure of that name in ContentService. See [API.Act] for the context.
-func (a *API) PutBlobs(ctx context.Context, req *operatorv1.PutBlobsRequest) (*operatorv1.PutBlobsResponse, error) {
+func (a *localCalls) PutBlobs(ctx context.Context, req *operatorv1.PutBlobsRequest) (*operatorv1.PutBlobsResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.ContentServicePutBlobsProcedure)
 	if err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func (a *API) PutBlobs(ctx context.Context, req *operatorv1.PutBlobsRequest) (*o
 }
 
 // DescribeDeadLetter calls the procedure of that name in DeadLetterService. See [API.Act] for the context.
-func (a *API) DescribeDeadLetter(ctx context.Context, req *operatorv1.DescribeDeadLetterRequest) (*operatorv1.DescribeDeadLetterResponse, error) {
+func (a *localCalls) DescribeDeadLetter(ctx context.Context, req *operatorv1.DescribeDeadLetterRequest) (*operatorv1.DescribeDeadLetterResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.DeadLetterServiceDescribeDeadLetterProcedure)
 	if err != nil {
 		return nil, err
@@ -129,7 +129,7 @@ func (a *API) DescribeDeadLetter(ctx context.Context, req *operatorv1.DescribeDe
 }
 
 // DiscardDeadLetters calls the procedure of that name in DeadLetterService. See [API.Act] for the context.
-func (a *API) DiscardDeadLetters(ctx context.Context, req *operatorv1.DiscardDeadLettersRequest) (*operatorv1.DiscardDeadLettersResponse, error) {
+func (a *localCalls) DiscardDeadLetters(ctx context.Context, req *operatorv1.DiscardDeadLettersRequest) (*operatorv1.DiscardDeadLettersResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.DeadLetterServiceDiscardDeadLettersProcedure)
 	if err != nil {
 		return nil, err
@@ -138,7 +138,7 @@ func (a *API) DiscardDeadLetters(ctx context.Context, req *operatorv1.DiscardDea
 }
 
 // DownloadPayload calls the procedure of that name in DeadLetterService. See [API.Act] for the context.
-func (a *API) DownloadPayload(ctx context.Context, req *operatorv1.DownloadPayloadRequest, stream *connect.ServerStream[operatorv1.DownloadPayloadResponse]) error {
+func (a *localCalls) DownloadPayload(ctx context.Context, req *operatorv1.DownloadPayloadRequest, stream *connect.ServerStream[operatorv1.DownloadPayloadResponse]) error {
 	ctx, err := a.authorizeLocal(ctx, op.DeadLetterServiceDownloadPayloadProcedure)
 	if err != nil {
 		return err
@@ -147,7 +147,7 @@ func (a *API) DownloadPayload(ctx context.Context, req *operatorv1.DownloadPaylo
 }
 
 // EditDeadLetter calls the procedure of that name in DeadLetterService. See [API.Act] for the context.
-func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetterRequest) (*operatorv1.EditDeadLetterResponse, error) {
+func (a *localCalls) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetterRequest) (*operatorv1.EditDeadLetterResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.DeadLetterServiceEditDeadLetterProcedure)
 	if err != nil {
 		return nil, err
@@ -156,7 +156,7 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 }
 
 // ListDeadLetters calls the procedure of that name in DeadLetterService. See [API.Act] for the context.
-func (a *API) ListDeadLetters(ctx context.Context, req *operatorv1.ListDeadLettersRequest) (*operatorv1.ListDeadLettersResponse, error) {
+func (a *localCalls) ListDeadLetters(ctx context.Context, req *operatorv1.ListDeadLettersRequest) (*operatorv1.ListDeadLettersResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.DeadLetterServiceListDeadLettersProcedure)
 	if err != nil {
 		return nil, err
@@ -165,7 +165,7 @@ func (a *API) ListDeadLetters(ctx context.Context, req *operatorv1.ListDeadLette
 }
 
 // RequeueDeadLetters calls the procedure of that name in DeadLetterService. See [API.Act] for the context.
-func (a *API) RequeueDeadLetters(ctx context.Context, req *operatorv1.RequeueDeadLettersRequest) (*operatorv1.RequeueDeadLettersResponse, error) {
+func (a *localCalls) RequeueDeadLetters(ctx context.Context, req *operatorv1.RequeueDeadLettersRequest) (*operatorv1.RequeueDeadLettersResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.DeadLetterServiceRequeueDeadLettersProcedure)
 	if err != nil {
 		return nil, err
@@ -174,7 +174,7 @@ func (a *API) RequeueDeadLetters(ctx context.Context, req *operatorv1.RequeueDea
 }
 
 // DeleteContent calls the procedure of that name in DeletionService. See [API.Act] for the context.
-func (a *API) DeleteContent(ctx context.Context, req *operatorv1.DeleteContentRequest) (*operatorv1.DeleteContentResponse, error) {
+func (a *localCalls) DeleteContent(ctx context.Context, req *operatorv1.DeleteContentRequest) (*operatorv1.DeleteContentResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.DeletionServiceDeleteContentProcedure)
 	if err != nil {
 		return nil, err
@@ -183,7 +183,7 @@ func (a *API) DeleteContent(ctx context.Context, req *operatorv1.DeleteContentRe
 }
 
 // GetDeletion calls the procedure of that name in DeletionService. See [API.Act] for the context.
-func (a *API) GetDeletion(ctx context.Context, req *operatorv1.GetDeletionRequest) (*operatorv1.GetDeletionResponse, error) {
+func (a *localCalls) GetDeletion(ctx context.Context, req *operatorv1.GetDeletionRequest) (*operatorv1.GetDeletionResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.DeletionServiceGetDeletionProcedure)
 	if err != nil {
 		return nil, err
@@ -192,7 +192,7 @@ func (a *API) GetDeletion(ctx context.Context, req *operatorv1.GetDeletionReques
 }
 
 // ListDeletions calls the procedure of that name in DeletionService. See [API.Act] for the context.
-func (a *API) ListDeletions(ctx context.Context, req *operatorv1.ListDeletionsRequest) (*operatorv1.ListDeletionsResponse, error) {
+func (a *localCalls) ListDeletions(ctx context.Context, req *operatorv1.ListDeletionsRequest) (*operatorv1.ListDeletionsResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.DeletionServiceListDeletionsProcedure)
 	if err != nil {
 		return nil, err
@@ -201,7 +201,7 @@ func (a *API) ListDeletions(ctx context.Context, req *operatorv1.ListDeletionsRe
 }
 
 // ReadEvents calls the procedure of that name in EventService. See [API.Act] for the context.
-func (a *API) ReadEvents(ctx context.Context, req *operatorv1.ReadEventsRequest, stream *connect.ServerStream[operatorv1.ReadEventsResponse]) error {
+func (a *localCalls) ReadEvents(ctx context.Context, req *operatorv1.ReadEventsRequest, stream *connect.ServerStream[operatorv1.ReadEventsResponse]) error {
 	ctx, err := a.authorizeLocal(ctx, op.EventServiceReadEventsProcedure)
 	if err != nil {
 		return err
@@ -210,7 +210,7 @@ func (a *API) ReadEvents(ctx context.Context, req *operatorv1.ReadEventsRequest,
 }
 
 // CancelJob calls the procedure of that name in JobService. See [API.Act] for the context.
-func (a *API) CancelJob(ctx context.Context, req *operatorv1.CancelJobRequest) (*operatorv1.CancelJobResponse, error) {
+func (a *localCalls) CancelJob(ctx context.Context, req *operatorv1.CancelJobRequest) (*operatorv1.CancelJobResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.JobServiceCancelJobProcedure)
 	if err != nil {
 		return nil, err
@@ -219,7 +219,7 @@ func (a *API) CancelJob(ctx context.Context, req *operatorv1.CancelJobRequest) (
 }
 
 // DownloadResult calls the procedure of that name in JobService. See [API.Act] for the context.
-func (a *API) DownloadResult(ctx context.Context, req *operatorv1.DownloadResultRequest, stream *connect.ServerStream[operatorv1.DownloadResultResponse]) error {
+func (a *localCalls) DownloadResult(ctx context.Context, req *operatorv1.DownloadResultRequest, stream *connect.ServerStream[operatorv1.DownloadResultResponse]) error {
 	ctx, err := a.authorizeLocal(ctx, op.JobServiceDownloadResultProcedure)
 	if err != nil {
 		return err
@@ -228,7 +228,7 @@ func (a *API) DownloadResult(ctx context.Context, req *operatorv1.DownloadResult
 }
 
 // ExplainJob calls the procedure of that name in JobService. See [API.Act] for the context.
-func (a *API) ExplainJob(ctx context.Context, req *operatorv1.ExplainJobRequest) (*operatorv1.ExplainJobResponse, error) {
+func (a *localCalls) ExplainJob(ctx context.Context, req *operatorv1.ExplainJobRequest) (*operatorv1.ExplainJobResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.JobServiceExplainJobProcedure)
 	if err != nil {
 		return nil, err
@@ -237,7 +237,7 @@ func (a *API) ExplainJob(ctx context.Context, req *operatorv1.ExplainJobRequest)
 }
 
 // GetJob calls the procedure of that name in JobService. See [API.Act] for the context.
-func (a *API) GetJob(ctx context.Context, req *operatorv1.GetJobRequest) (*operatorv1.GetJobResponse, error) {
+func (a *localCalls) GetJob(ctx context.Context, req *operatorv1.GetJobRequest) (*operatorv1.GetJobResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.JobServiceGetJobProcedure)
 	if err != nil {
 		return nil, err
@@ -246,7 +246,7 @@ func (a *API) GetJob(ctx context.Context, req *operatorv1.GetJobRequest) (*opera
 }
 
 // ListJobs calls the procedure of that name in JobService. See [API.Act] for the context.
-func (a *API) ListJobs(ctx context.Context, req *operatorv1.ListJobsRequest) (*operatorv1.ListJobsResponse, error) {
+func (a *localCalls) ListJobs(ctx context.Context, req *operatorv1.ListJobsRequest) (*operatorv1.ListJobsResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.JobServiceListJobsProcedure)
 	if err != nil {
 		return nil, err
@@ -255,7 +255,7 @@ func (a *API) ListJobs(ctx context.Context, req *operatorv1.ListJobsRequest) (*o
 }
 
 // SubmitJobs calls the procedure of that name in JobService. See [API.Act] for the context.
-func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
+func (a *localCalls) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.JobServiceSubmitJobsProcedure)
 	if err != nil {
 		return nil, err
@@ -264,7 +264,7 @@ func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest)
 }
 
 // WatchJobs calls the procedure of that name in JobService. See [API.Act] for the context.
-func (a *API) WatchJobs(ctx context.Context, req *operatorv1.WatchJobsRequest, stream *connect.ServerStream[operatorv1.WatchJobsResponse]) error {
+func (a *localCalls) WatchJobs(ctx context.Context, req *operatorv1.WatchJobsRequest, stream *connect.ServerStream[operatorv1.WatchJobsResponse]) error {
 	ctx, err := a.authorizeLocal(ctx, op.JobServiceWatchJobsProcedure)
 	if err != nil {
 		return err
@@ -273,7 +273,7 @@ func (a *API) WatchJobs(ctx context.Context, req *operatorv1.WatchJobsRequest, s
 }
 
 // RunJobs calls the procedure of that name in JobStreamService. See [API.Act] for the context.
-func (a *API) RunJobs(ctx context.Context, stream *runStream) error {
+func (a *localCalls) RunJobs(ctx context.Context, stream *runStream) error {
 	ctx, err := a.authorizeLocal(ctx, op.JobStreamServiceRunJobsProcedure)
 	if err != nil {
 		return err
@@ -282,7 +282,7 @@ func (a *API) RunJobs(ctx context.Context, stream *runStream) error {
 }
 
 // GetBlock calls the procedure of that name in LedgerService. See [API.Act] for the context.
-func (a *API) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*operatorv1.GetBlockResponse, error) {
+func (a *localCalls) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*operatorv1.GetBlockResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.LedgerServiceGetBlockProcedure)
 	if err != nil {
 		return nil, err
@@ -291,7 +291,7 @@ func (a *API) GetBlock(ctx context.Context, req *operatorv1.GetBlockRequest) (*o
 }
 
 // GetBlocks calls the procedure of that name in LedgerService. See [API.Act] for the context.
-func (a *API) GetBlocks(ctx context.Context, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
+func (a *localCalls) GetBlocks(ctx context.Context, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.LedgerServiceGetBlocksProcedure)
 	if err != nil {
 		return nil, err
@@ -300,7 +300,7 @@ func (a *API) GetBlocks(ctx context.Context, req *operatorv1.GetBlocksRequest) (
 }
 
 // GetGenesis calls the procedure of that name in LedgerService. See [API.Act] for the context.
-func (a *API) GetGenesis(ctx context.Context, req *operatorv1.GetGenesisRequest) (*operatorv1.GetGenesisResponse, error) {
+func (a *localCalls) GetGenesis(ctx context.Context, req *operatorv1.GetGenesisRequest) (*operatorv1.GetGenesisResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.LedgerServiceGetGenesisProcedure)
 	if err != nil {
 		return nil, err
@@ -309,7 +309,7 @@ func (a *API) GetGenesis(ctx context.Context, req *operatorv1.GetGenesisRequest)
 }
 
 // GetLedger calls the procedure of that name in LedgerService. See [API.Act] for the context.
-func (a *API) GetLedger(ctx context.Context, req *operatorv1.GetLedgerRequest) (*operatorv1.GetLedgerResponse, error) {
+func (a *localCalls) GetLedger(ctx context.Context, req *operatorv1.GetLedgerRequest) (*operatorv1.GetLedgerResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.LedgerServiceGetLedgerProcedure)
 	if err != nil {
 		return nil, err
@@ -318,7 +318,7 @@ func (a *API) GetLedger(ctx context.Context, req *operatorv1.GetLedgerRequest) (
 }
 
 // GetProof calls the procedure of that name in LedgerService. See [API.Act] for the context.
-func (a *API) GetProof(ctx context.Context, req *operatorv1.GetProofRequest) (*operatorv1.GetProofResponse, error) {
+func (a *localCalls) GetProof(ctx context.Context, req *operatorv1.GetProofRequest) (*operatorv1.GetProofResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.LedgerServiceGetProofProcedure)
 	if err != nil {
 		return nil, err
@@ -327,7 +327,7 @@ func (a *API) GetProof(ctx context.Context, req *operatorv1.GetProofRequest) (*o
 }
 
 // GetTransaction calls the procedure of that name in LedgerService. See [API.Act] for the context.
-func (a *API) GetTransaction(ctx context.Context, req *operatorv1.GetTransactionRequest) (*operatorv1.GetTransactionResponse, error) {
+func (a *localCalls) GetTransaction(ctx context.Context, req *operatorv1.GetTransactionRequest) (*operatorv1.GetTransactionResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.LedgerServiceGetTransactionProcedure)
 	if err != nil {
 		return nil, err
@@ -336,7 +336,7 @@ func (a *API) GetTransaction(ctx context.Context, req *operatorv1.GetTransaction
 }
 
 // ListAccounts calls the procedure of that name in LedgerService. See [API.Act] for the context.
-func (a *API) ListAccounts(ctx context.Context, req *operatorv1.ListAccountsRequest) (*operatorv1.ListAccountsResponse, error) {
+func (a *localCalls) ListAccounts(ctx context.Context, req *operatorv1.ListAccountsRequest) (*operatorv1.ListAccountsResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.LedgerServiceListAccountsProcedure)
 	if err != nil {
 		return nil, err
@@ -345,7 +345,7 @@ func (a *API) ListAccounts(ctx context.Context, req *operatorv1.ListAccountsRequ
 }
 
 // ListBlocks calls the procedure of that name in LedgerService. See [API.Act] for the context.
-func (a *API) ListBlocks(ctx context.Context, req *operatorv1.ListBlocksRequest) (*operatorv1.ListBlocksResponse, error) {
+func (a *localCalls) ListBlocks(ctx context.Context, req *operatorv1.ListBlocksRequest) (*operatorv1.ListBlocksResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.LedgerServiceListBlocksProcedure)
 	if err != nil {
 		return nil, err
@@ -354,7 +354,7 @@ func (a *API) ListBlocks(ctx context.Context, req *operatorv1.ListBlocksRequest)
 }
 
 // ListTransactions calls the procedure of that name in LedgerService. See [API.Act] for the context.
-func (a *API) ListTransactions(ctx context.Context, req *operatorv1.ListTransactionsRequest) (*operatorv1.ListTransactionsResponse, error) {
+func (a *localCalls) ListTransactions(ctx context.Context, req *operatorv1.ListTransactionsRequest) (*operatorv1.ListTransactionsResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.LedgerServiceListTransactionsProcedure)
 	if err != nil {
 		return nil, err
@@ -363,7 +363,7 @@ func (a *API) ListTransactions(ctx context.Context, req *operatorv1.ListTransact
 }
 
 // ListValidatorChanges calls the procedure of that name in LedgerService. See [API.Act] for the context.
-func (a *API) ListValidatorChanges(ctx context.Context, req *operatorv1.ListValidatorChangesRequest) (*operatorv1.ListValidatorChangesResponse, error) {
+func (a *localCalls) ListValidatorChanges(ctx context.Context, req *operatorv1.ListValidatorChangesRequest) (*operatorv1.ListValidatorChangesResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.LedgerServiceListValidatorChangesProcedure)
 	if err != nil {
 		return nil, err
@@ -372,7 +372,7 @@ func (a *API) ListValidatorChanges(ctx context.Context, req *operatorv1.ListVali
 }
 
 // SubmitTransaction calls the procedure of that name in LedgerService. See [API.Act] for the context.
-func (a *API) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTransactionRequest) (*operatorv1.SubmitTransactionResponse, error) {
+func (a *localCalls) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTransactionRequest) (*operatorv1.SubmitTransactionResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.LedgerServiceSubmitTransactionProcedure)
 	if err != nil {
 		return nil, err
@@ -381,7 +381,7 @@ func (a *API) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTrans
 }
 
 // GetMesh calls the procedure of that name in MeshService. See [API.Act] for the context.
-func (a *API) GetMesh(ctx context.Context, req *operatorv1.GetMeshRequest) (*operatorv1.GetMeshResponse, error) {
+func (a *localCalls) GetMesh(ctx context.Context, req *operatorv1.GetMeshRequest) (*operatorv1.GetMeshResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.MeshServiceGetMeshProcedure)
 	if err != nil {
 		return nil, err
@@ -390,7 +390,7 @@ func (a *API) GetMesh(ctx context.Context, req *operatorv1.GetMeshRequest) (*ope
 }
 
 // AdmitModule calls the procedure of that name in ModuleService. See [API.Act] for the context.
-func (a *API) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*operatorv1.AdmitModuleResponse, error) {
+func (a *localCalls) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*operatorv1.AdmitModuleResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.ModuleServiceAdmitModuleProcedure)
 	if err != nil {
 		return nil, err
@@ -399,7 +399,7 @@ func (a *API) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleReques
 }
 
 // ListModules calls the procedure of that name in ModuleService. See [API.Act] for the context.
-func (a *API) ListModules(ctx context.Context, req *operatorv1.ListModulesRequest) (*operatorv1.ListModulesResponse, error) {
+func (a *localCalls) ListModules(ctx context.Context, req *operatorv1.ListModulesRequest) (*operatorv1.ListModulesResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.ModuleServiceListModulesProcedure)
 	if err != nil {
 		return nil, err
@@ -408,7 +408,7 @@ func (a *API) ListModules(ctx context.Context, req *operatorv1.ListModulesReques
 }
 
 // PutBlob calls the procedure of that name in ModuleService. See [API.Act] for the context.
-func (a *API) PutBlob(ctx context.Context, req *operatorv1.PutBlobRequest) (*operatorv1.PutBlobResponse, error) {
+func (a *localCalls) PutBlob(ctx context.Context, req *operatorv1.PutBlobRequest) (*operatorv1.PutBlobResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.ModuleServicePutBlobProcedure)
 	if err != nil {
 		return nil, err
@@ -417,7 +417,7 @@ func (a *API) PutBlob(ctx context.Context, req *operatorv1.PutBlobRequest) (*ope
 }
 
 // AddChunks calls the procedure of that name in PipelineInputService. See [API.Act] for the context.
-func (a *API) AddChunks(ctx context.Context, req *operatorv1.AddChunksRequest) (*operatorv1.AddChunksResponse, error) {
+func (a *localCalls) AddChunks(ctx context.Context, req *operatorv1.AddChunksRequest) (*operatorv1.AddChunksResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PipelineInputServiceAddChunksProcedure)
 	if err != nil {
 		return nil, err
@@ -426,7 +426,7 @@ func (a *API) AddChunks(ctx context.Context, req *operatorv1.AddChunksRequest) (
 }
 
 // ListFailedChunks calls the procedure of that name in PipelineOutcomeService. See [API.Act] for the context.
-func (a *API) ListFailedChunks(ctx context.Context, req *operatorv1.ListFailedChunksRequest) (*operatorv1.ListFailedChunksResponse, error) {
+func (a *localCalls) ListFailedChunks(ctx context.Context, req *operatorv1.ListFailedChunksRequest) (*operatorv1.ListFailedChunksResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PipelineOutcomeServiceListFailedChunksProcedure)
 	if err != nil {
 		return nil, err
@@ -435,7 +435,7 @@ func (a *API) ListFailedChunks(ctx context.Context, req *operatorv1.ListFailedCh
 }
 
 // ResumePipeline calls the procedure of that name in PipelineOutcomeService. See [API.Act] for the context.
-func (a *API) ResumePipeline(ctx context.Context, req *operatorv1.ResumePipelineRequest) (*operatorv1.ResumePipelineResponse, error) {
+func (a *localCalls) ResumePipeline(ctx context.Context, req *operatorv1.ResumePipelineRequest) (*operatorv1.ResumePipelineResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PipelineOutcomeServiceResumePipelineProcedure)
 	if err != nil {
 		return nil, err
@@ -444,7 +444,7 @@ func (a *API) ResumePipeline(ctx context.Context, req *operatorv1.ResumePipeline
 }
 
 // WatchResults calls the procedure of that name in PipelineOutcomeService. See [API.Act] for the context.
-func (a *API) WatchResults(ctx context.Context, req *operatorv1.WatchResultsRequest, stream *connect.ServerStream[operatorv1.WatchResultsResponse]) error {
+func (a *localCalls) WatchResults(ctx context.Context, req *operatorv1.WatchResultsRequest, stream *connect.ServerStream[operatorv1.WatchResultsResponse]) error {
 	ctx, err := a.authorizeLocal(ctx, op.PipelineOutcomeServiceWatchResultsProcedure)
 	if err != nil {
 		return err
@@ -453,7 +453,7 @@ func (a *API) WatchResults(ctx context.Context, req *operatorv1.WatchResultsRequ
 }
 
 // CancelPipeline calls the procedure of that name in PipelineService. See [API.Act] for the context.
-func (a *API) CancelPipeline(ctx context.Context, req *operatorv1.CancelPipelineRequest) (*operatorv1.CancelPipelineResponse, error) {
+func (a *localCalls) CancelPipeline(ctx context.Context, req *operatorv1.CancelPipelineRequest) (*operatorv1.CancelPipelineResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PipelineServiceCancelPipelineProcedure)
 	if err != nil {
 		return nil, err
@@ -462,7 +462,7 @@ func (a *API) CancelPipeline(ctx context.Context, req *operatorv1.CancelPipeline
 }
 
 // DownloadOutput calls the procedure of that name in PipelineService. See [API.Act] for the context.
-func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutputRequest, stream *connect.ServerStream[operatorv1.DownloadOutputResponse]) error {
+func (a *localCalls) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutputRequest, stream *connect.ServerStream[operatorv1.DownloadOutputResponse]) error {
 	ctx, err := a.authorizeLocal(ctx, op.PipelineServiceDownloadOutputProcedure)
 	if err != nil {
 		return err
@@ -471,7 +471,7 @@ func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutput
 }
 
 // GetPipeline calls the procedure of that name in PipelineService. See [API.Act] for the context.
-func (a *API) GetPipeline(ctx context.Context, req *operatorv1.GetPipelineRequest) (*operatorv1.GetPipelineResponse, error) {
+func (a *localCalls) GetPipeline(ctx context.Context, req *operatorv1.GetPipelineRequest) (*operatorv1.GetPipelineResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PipelineServiceGetPipelineProcedure)
 	if err != nil {
 		return nil, err
@@ -480,7 +480,7 @@ func (a *API) GetPipeline(ctx context.Context, req *operatorv1.GetPipelineReques
 }
 
 // ListPipelines calls the procedure of that name in PipelineService. See [API.Act] for the context.
-func (a *API) ListPipelines(ctx context.Context, req *operatorv1.ListPipelinesRequest) (*operatorv1.ListPipelinesResponse, error) {
+func (a *localCalls) ListPipelines(ctx context.Context, req *operatorv1.ListPipelinesRequest) (*operatorv1.ListPipelinesResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PipelineServiceListPipelinesProcedure)
 	if err != nil {
 		return nil, err
@@ -489,7 +489,7 @@ func (a *API) ListPipelines(ctx context.Context, req *operatorv1.ListPipelinesRe
 }
 
 // SubmitPipeline calls the procedure of that name in PipelineService. See [API.Act] for the context.
-func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (*operatorv1.SubmitPipelineResponse, error) {
+func (a *localCalls) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (*operatorv1.SubmitPipelineResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PipelineServiceSubmitPipelineProcedure)
 	if err != nil {
 		return nil, err
@@ -498,7 +498,7 @@ func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipeline
 }
 
 // WatchPipeline calls the procedure of that name in PipelineService. See [API.Act] for the context.
-func (a *API) WatchPipeline(ctx context.Context, req *operatorv1.WatchPipelineRequest, stream *connect.ServerStream[operatorv1.WatchPipelineResponse]) error {
+func (a *localCalls) WatchPipeline(ctx context.Context, req *operatorv1.WatchPipelineRequest, stream *connect.ServerStream[operatorv1.WatchPipelineResponse]) error {
 	ctx, err := a.authorizeLocal(ctx, op.PipelineServiceWatchPipelineProcedure)
 	if err != nil {
 		return err
@@ -507,7 +507,7 @@ func (a *API) WatchPipeline(ctx context.Context, req *operatorv1.WatchPipelineRe
 }
 
 // ChangePool calls the procedure of that name in PoolService. See [API.Act] for the context.
-func (a *API) ChangePool(ctx context.Context, req *operatorv1.ChangePoolRequest) (*operatorv1.ChangePoolResponse, error) {
+func (a *localCalls) ChangePool(ctx context.Context, req *operatorv1.ChangePoolRequest) (*operatorv1.ChangePoolResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PoolServiceChangePoolProcedure)
 	if err != nil {
 		return nil, err
@@ -516,7 +516,7 @@ func (a *API) ChangePool(ctx context.Context, req *operatorv1.ChangePoolRequest)
 }
 
 // CreatePool calls the procedure of that name in PoolService. See [API.Act] for the context.
-func (a *API) CreatePool(ctx context.Context, req *operatorv1.CreatePoolRequest) (*operatorv1.CreatePoolResponse, error) {
+func (a *localCalls) CreatePool(ctx context.Context, req *operatorv1.CreatePoolRequest) (*operatorv1.CreatePoolResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PoolServiceCreatePoolProcedure)
 	if err != nil {
 		return nil, err
@@ -525,7 +525,7 @@ func (a *API) CreatePool(ctx context.Context, req *operatorv1.CreatePoolRequest)
 }
 
 // GetPool calls the procedure of that name in PoolService. See [API.Act] for the context.
-func (a *API) GetPool(ctx context.Context, req *operatorv1.GetPoolRequest) (*operatorv1.GetPoolResponse, error) {
+func (a *localCalls) GetPool(ctx context.Context, req *operatorv1.GetPoolRequest) (*operatorv1.GetPoolResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PoolServiceGetPoolProcedure)
 	if err != nil {
 		return nil, err
@@ -534,7 +534,7 @@ func (a *API) GetPool(ctx context.Context, req *operatorv1.GetPoolRequest) (*ope
 }
 
 // IssueInvitation calls the procedure of that name in PoolService. See [API.Act] for the context.
-func (a *API) IssueInvitation(ctx context.Context, req *operatorv1.IssueInvitationRequest) (*operatorv1.IssueInvitationResponse, error) {
+func (a *localCalls) IssueInvitation(ctx context.Context, req *operatorv1.IssueInvitationRequest) (*operatorv1.IssueInvitationResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PoolServiceIssueInvitationProcedure)
 	if err != nil {
 		return nil, err
@@ -543,7 +543,7 @@ func (a *API) IssueInvitation(ctx context.Context, req *operatorv1.IssueInvitati
 }
 
 // ListPools calls the procedure of that name in PoolService. See [API.Act] for the context.
-func (a *API) ListPools(ctx context.Context, req *operatorv1.ListPoolsRequest) (*operatorv1.ListPoolsResponse, error) {
+func (a *localCalls) ListPools(ctx context.Context, req *operatorv1.ListPoolsRequest) (*operatorv1.ListPoolsResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PoolServiceListPoolsProcedure)
 	if err != nil {
 		return nil, err
@@ -552,7 +552,7 @@ func (a *API) ListPools(ctx context.Context, req *operatorv1.ListPoolsRequest) (
 }
 
 // RemoveWorker calls the procedure of that name in PoolService. See [API.Act] for the context.
-func (a *API) RemoveWorker(ctx context.Context, req *operatorv1.RemoveWorkerRequest) (*operatorv1.RemoveWorkerResponse, error) {
+func (a *localCalls) RemoveWorker(ctx context.Context, req *operatorv1.RemoveWorkerRequest) (*operatorv1.RemoveWorkerResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PoolServiceRemoveWorkerProcedure)
 	if err != nil {
 		return nil, err
@@ -561,7 +561,7 @@ func (a *API) RemoveWorker(ctx context.Context, req *operatorv1.RemoveWorkerRequ
 }
 
 // RequireInvitation calls the procedure of that name in PoolService. See [API.Act] for the context.
-func (a *API) RequireInvitation(ctx context.Context, req *operatorv1.RequireInvitationRequest) (*operatorv1.RequireInvitationResponse, error) {
+func (a *localCalls) RequireInvitation(ctx context.Context, req *operatorv1.RequireInvitationRequest) (*operatorv1.RequireInvitationResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PoolServiceRequireInvitationProcedure)
 	if err != nil {
 		return nil, err
@@ -570,7 +570,7 @@ func (a *API) RequireInvitation(ctx context.Context, req *operatorv1.RequireInvi
 }
 
 // RevokeInvitation calls the procedure of that name in PoolService. See [API.Act] for the context.
-func (a *API) RevokeInvitation(ctx context.Context, req *operatorv1.RevokeInvitationRequest) (*operatorv1.RevokeInvitationResponse, error) {
+func (a *localCalls) RevokeInvitation(ctx context.Context, req *operatorv1.RevokeInvitationRequest) (*operatorv1.RevokeInvitationResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PoolServiceRevokeInvitationProcedure)
 	if err != nil {
 		return nil, err
@@ -579,7 +579,7 @@ func (a *API) RevokeInvitation(ctx context.Context, req *operatorv1.RevokeInvita
 }
 
 // SubmitRestrictedJobs calls the procedure of that name in PoolService. See [API.Act] for the context.
-func (a *API) SubmitRestrictedJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
+func (a *localCalls) SubmitRestrictedJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PoolServiceSubmitRestrictedJobsProcedure)
 	if err != nil {
 		return nil, err
@@ -588,7 +588,7 @@ func (a *API) SubmitRestrictedJobs(ctx context.Context, req *operatorv1.SubmitJo
 }
 
 // SubmitRestrictedPipeline calls the procedure of that name in PoolService. See [API.Act] for the context.
-func (a *API) SubmitRestrictedPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (*operatorv1.SubmitPipelineResponse, error) {
+func (a *localCalls) SubmitRestrictedPipeline(ctx context.Context, req *operatorv1.SubmitPipelineRequest) (*operatorv1.SubmitPipelineResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.PoolServiceSubmitRestrictedPipelineProcedure)
 	if err != nil {
 		return nil, err
@@ -597,7 +597,7 @@ func (a *API) SubmitRestrictedPipeline(ctx context.Context, req *operatorv1.Subm
 }
 
 // AddRuntime calls the procedure of that name in RuntimeService. See [API.Act] for the context.
-func (a *API) AddRuntime(ctx context.Context, req *operatorv1.AddRuntimeRequest) (*operatorv1.AddRuntimeResponse, error) {
+func (a *localCalls) AddRuntime(ctx context.Context, req *operatorv1.AddRuntimeRequest) (*operatorv1.AddRuntimeResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.RuntimeServiceAddRuntimeProcedure)
 	if err != nil {
 		return nil, err
@@ -606,7 +606,7 @@ func (a *API) AddRuntime(ctx context.Context, req *operatorv1.AddRuntimeRequest)
 }
 
 // ListRuntimes calls the procedure of that name in RuntimeService. See [API.Act] for the context.
-func (a *API) ListRuntimes(ctx context.Context, req *operatorv1.ListRuntimesRequest) (*operatorv1.ListRuntimesResponse, error) {
+func (a *localCalls) ListRuntimes(ctx context.Context, req *operatorv1.ListRuntimesRequest) (*operatorv1.ListRuntimesResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.RuntimeServiceListRuntimesProcedure)
 	if err != nil {
 		return nil, err
@@ -615,7 +615,7 @@ func (a *API) ListRuntimes(ctx context.Context, req *operatorv1.ListRuntimesRequ
 }
 
 // ResolveRuntime calls the procedure of that name in RuntimeService. See [API.Act] for the context.
-func (a *API) ResolveRuntime(ctx context.Context, req *operatorv1.ResolveRuntimeRequest) (*operatorv1.ResolveRuntimeResponse, error) {
+func (a *localCalls) ResolveRuntime(ctx context.Context, req *operatorv1.ResolveRuntimeRequest) (*operatorv1.ResolveRuntimeResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.RuntimeServiceResolveRuntimeProcedure)
 	if err != nil {
 		return nil, err
@@ -624,7 +624,7 @@ func (a *API) ResolveRuntime(ctx context.Context, req *operatorv1.ResolveRuntime
 }
 
 // ChangePolicy calls the procedure of that name in SystemService. See [API.Act] for the context.
-func (a *API) ChangePolicy(ctx context.Context, req *operatorv1.ChangePolicyRequest) (*operatorv1.ChangePolicyResponse, error) {
+func (a *localCalls) ChangePolicy(ctx context.Context, req *operatorv1.ChangePolicyRequest) (*operatorv1.ChangePolicyResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.SystemServiceChangePolicyProcedure)
 	if err != nil {
 		return nil, err
@@ -633,7 +633,7 @@ func (a *API) ChangePolicy(ctx context.Context, req *operatorv1.ChangePolicyRequ
 }
 
 // GetPolicy calls the procedure of that name in SystemService. See [API.Act] for the context.
-func (a *API) GetPolicy(ctx context.Context, req *operatorv1.GetPolicyRequest) (*operatorv1.GetPolicyResponse, error) {
+func (a *localCalls) GetPolicy(ctx context.Context, req *operatorv1.GetPolicyRequest) (*operatorv1.GetPolicyResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.SystemServiceGetPolicyProcedure)
 	if err != nil {
 		return nil, err
@@ -642,7 +642,7 @@ func (a *API) GetPolicy(ctx context.Context, req *operatorv1.GetPolicyRequest) (
 }
 
 // GetStatus calls the procedure of that name in SystemService. See [API.Act] for the context.
-func (a *API) GetStatus(ctx context.Context, req *operatorv1.GetStatusRequest) (*operatorv1.GetStatusResponse, error) {
+func (a *localCalls) GetStatus(ctx context.Context, req *operatorv1.GetStatusRequest) (*operatorv1.GetStatusResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.SystemServiceGetStatusProcedure)
 	if err != nil {
 		return nil, err
@@ -651,7 +651,7 @@ func (a *API) GetStatus(ctx context.Context, req *operatorv1.GetStatusRequest) (
 }
 
 // ChangeTenant calls the procedure of that name in TenantService. See [API.Act] for the context.
-func (a *API) ChangeTenant(ctx context.Context, req *operatorv1.ChangeTenantRequest) (*operatorv1.ChangeTenantResponse, error) {
+func (a *localCalls) ChangeTenant(ctx context.Context, req *operatorv1.ChangeTenantRequest) (*operatorv1.ChangeTenantResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.TenantServiceChangeTenantProcedure)
 	if err != nil {
 		return nil, err
@@ -660,7 +660,7 @@ func (a *API) ChangeTenant(ctx context.Context, req *operatorv1.ChangeTenantRequ
 }
 
 // GetTenant calls the procedure of that name in TenantService. See [API.Act] for the context.
-func (a *API) GetTenant(ctx context.Context, req *operatorv1.GetTenantRequest) (*operatorv1.GetTenantResponse, error) {
+func (a *localCalls) GetTenant(ctx context.Context, req *operatorv1.GetTenantRequest) (*operatorv1.GetTenantResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.TenantServiceGetTenantProcedure)
 	if err != nil {
 		return nil, err
@@ -669,7 +669,7 @@ func (a *API) GetTenant(ctx context.Context, req *operatorv1.GetTenantRequest) (
 }
 
 // GetUsage calls the procedure of that name in TenantService. See [API.Act] for the context.
-func (a *API) GetUsage(ctx context.Context, req *operatorv1.GetUsageRequest) (*operatorv1.GetUsageResponse, error) {
+func (a *localCalls) GetUsage(ctx context.Context, req *operatorv1.GetUsageRequest) (*operatorv1.GetUsageResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.TenantServiceGetUsageProcedure)
 	if err != nil {
 		return nil, err
@@ -678,7 +678,7 @@ func (a *API) GetUsage(ctx context.Context, req *operatorv1.GetUsageRequest) (*o
 }
 
 // ListTenants calls the procedure of that name in TenantService. See [API.Act] for the context.
-func (a *API) ListTenants(ctx context.Context, req *operatorv1.ListTenantsRequest) (*operatorv1.ListTenantsResponse, error) {
+func (a *localCalls) ListTenants(ctx context.Context, req *operatorv1.ListTenantsRequest) (*operatorv1.ListTenantsResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.TenantServiceListTenantsProcedure)
 	if err != nil {
 		return nil, err
@@ -687,7 +687,7 @@ func (a *API) ListTenants(ctx context.Context, req *operatorv1.ListTenantsReques
 }
 
 // CreateToken calls the procedure of that name in TokenService. See [API.Act] for the context.
-func (a *API) CreateToken(ctx context.Context, req *operatorv1.CreateTokenRequest) (*operatorv1.CreateTokenResponse, error) {
+func (a *localCalls) CreateToken(ctx context.Context, req *operatorv1.CreateTokenRequest) (*operatorv1.CreateTokenResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.TokenServiceCreateTokenProcedure)
 	if err != nil {
 		return nil, err
@@ -696,7 +696,7 @@ func (a *API) CreateToken(ctx context.Context, req *operatorv1.CreateTokenReques
 }
 
 // ListTokens calls the procedure of that name in TokenService. See [API.Act] for the context.
-func (a *API) ListTokens(ctx context.Context, req *operatorv1.ListTokensRequest) (*operatorv1.ListTokensResponse, error) {
+func (a *localCalls) ListTokens(ctx context.Context, req *operatorv1.ListTokensRequest) (*operatorv1.ListTokensResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.TokenServiceListTokensProcedure)
 	if err != nil {
 		return nil, err
@@ -705,7 +705,7 @@ func (a *API) ListTokens(ctx context.Context, req *operatorv1.ListTokensRequest)
 }
 
 // RevokeToken calls the procedure of that name in TokenService. See [API.Act] for the context.
-func (a *API) RevokeToken(ctx context.Context, req *operatorv1.RevokeTokenRequest) (*operatorv1.RevokeTokenResponse, error) {
+func (a *localCalls) RevokeToken(ctx context.Context, req *operatorv1.RevokeTokenRequest) (*operatorv1.RevokeTokenResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.TokenServiceRevokeTokenProcedure)
 	if err != nil {
 		return nil, err
@@ -714,7 +714,7 @@ func (a *API) RevokeToken(ctx context.Context, req *operatorv1.RevokeTokenReques
 }
 
 // BanWorker calls the procedure of that name in WorkerService. See [API.Act] for the context.
-func (a *API) BanWorker(ctx context.Context, req *operatorv1.BanWorkerRequest) (*operatorv1.BanWorkerResponse, error) {
+func (a *localCalls) BanWorker(ctx context.Context, req *operatorv1.BanWorkerRequest) (*operatorv1.BanWorkerResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.WorkerServiceBanWorkerProcedure)
 	if err != nil {
 		return nil, err
@@ -723,7 +723,7 @@ func (a *API) BanWorker(ctx context.Context, req *operatorv1.BanWorkerRequest) (
 }
 
 // DrainWorker calls the procedure of that name in WorkerService. See [API.Act] for the context.
-func (a *API) DrainWorker(ctx context.Context, req *operatorv1.DrainWorkerRequest) (*operatorv1.DrainWorkerResponse, error) {
+func (a *localCalls) DrainWorker(ctx context.Context, req *operatorv1.DrainWorkerRequest) (*operatorv1.DrainWorkerResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.WorkerServiceDrainWorkerProcedure)
 	if err != nil {
 		return nil, err
@@ -732,7 +732,7 @@ func (a *API) DrainWorker(ctx context.Context, req *operatorv1.DrainWorkerReques
 }
 
 // GetWorker calls the procedure of that name in WorkerService. See [API.Act] for the context.
-func (a *API) GetWorker(ctx context.Context, req *operatorv1.GetWorkerRequest) (*operatorv1.GetWorkerResponse, error) {
+func (a *localCalls) GetWorker(ctx context.Context, req *operatorv1.GetWorkerRequest) (*operatorv1.GetWorkerResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.WorkerServiceGetWorkerProcedure)
 	if err != nil {
 		return nil, err
@@ -741,7 +741,7 @@ func (a *API) GetWorker(ctx context.Context, req *operatorv1.GetWorkerRequest) (
 }
 
 // ListWorkers calls the procedure of that name in WorkerService. See [API.Act] for the context.
-func (a *API) ListWorkers(ctx context.Context, req *operatorv1.ListWorkersRequest) (*operatorv1.ListWorkersResponse, error) {
+func (a *localCalls) ListWorkers(ctx context.Context, req *operatorv1.ListWorkersRequest) (*operatorv1.ListWorkersResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.WorkerServiceListWorkersProcedure)
 	if err != nil {
 		return nil, err
@@ -750,7 +750,7 @@ func (a *API) ListWorkers(ctx context.Context, req *operatorv1.ListWorkersReques
 }
 
 // ReinstateWorker calls the procedure of that name in WorkerService. See [API.Act] for the context.
-func (a *API) ReinstateWorker(ctx context.Context, req *operatorv1.ReinstateWorkerRequest) (*operatorv1.ReinstateWorkerResponse, error) {
+func (a *localCalls) ReinstateWorker(ctx context.Context, req *operatorv1.ReinstateWorkerRequest) (*operatorv1.ReinstateWorkerResponse, error) {
 	ctx, err := a.authorizeLocal(ctx, op.WorkerServiceReinstateWorkerProcedure)
 	if err != nil {
 		return nil, err

@@ -54,7 +54,7 @@ import (
 
 const localMethod = `
 // %[2]s calls the procedure of that name in %[1]s. See [API.Act] for the context.
-func (a *API) %[2]s(ctx context.Context, %[3]s) %[4]s {
+func (a *localCalls) %[2]s(ctx context.Context, %[3]s) %[4]s {
 	ctx, err := a.authorizeLocal(ctx, op.%[1]s%[2]sProcedure)
 	if err != nil {
 		return %[5]s

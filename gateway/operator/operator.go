@@ -38,7 +38,7 @@ import (
 // API is the HTTP handler for all services. Serve it with NewServer. Close it before shutting the
 // server down, so that open streams end with an error.
 type API struct {
-	localServices
+	*localCalls
 
 	shared   *components
 	auth     *authenticator
@@ -84,7 +84,7 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 	if deps.Runtimes != nil {
 		provide = a.provideRuntime
 	}
-	a.localServices = newLocalServices(shared, provide)
+	a.localCalls = &localCalls{localServices: newLocalServices(shared, provide), localAdmin: a.auth.localAdmin}
 	a.stop = sync.OnceFunc(deps.Orchestrator.Observe(shared.observe)) // Observe before loading, so that no fact is missed.
 	if err := a.load(ctx); err != nil {
 		a.Close()

@@ -26,11 +26,15 @@ var services = []*service{
 	&ledgerServiceDecl,
 }
 
+// localCalls checks the roles of callers in this process, which the services leave to their callers. Its methods
+// shadow the services' procedures. They are in local_generated.go, which TestLocalMethods generates.
+type localCalls struct {
+	localServices
+	localAdmin *caller // see authenticator.localAdmin
+}
+
 // localServices holds the services whose procedures are also methods of [API], for callers in this process. A service
 // that is only called over the network is not listed here: the handler function of its declaration creates it.
-//
-// The services leave the check of roles to their callers. Their procedures are therefore shadowed by the methods in
-// local_generated.go, which TestLocalMethods generates.
 type localServices struct {
 	*auditService
 	*jobService
