@@ -127,6 +127,31 @@ func TestCensoringLeader(t *testing.T) {
 	net.checkAgreement(nodes)
 }
 
+// TestLostForwarding gives a transaction to one follower, and drops its forwarded copies until that
+// follower has requested a new leader, which no other validator does.
+func TestLostForwarding(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	net := newNetwork(t, 4, nil)
+	nodes := net.startAll()
+	net.submit(nodes, toyTx(0))
+	net.awaitTxs(nodes, toyTxs(0, 1))
+	var complained atomic.Bool
+	net.x.Alter(func(_, _ Key, frame []byte) [][]byte {
+		if m, _, err := decodeFrame(frame, MaxTxBytes); err == nil && m.GetViewChange() != nil {
+			complained.Store(true)
+		}
+		if frame[0] == frameTransaction && !complained.Load() {
+			return nil
+		}
+		return [][]byte{frame}
+	})
+	txs := toyTxs(1, 1)
+	net.submit(without(nodes, net.leader())[:1], txs...)
+	net.awaitTxs(nodes, txs)
+	net.checkAgreement(nodes)
+}
+
 // TestNewLeaderProposesItsBacklog checks that a new leader proposes the transactions that it
 // accepted while there was no leader, without any being forwarded to it.
 func TestNewLeaderProposesItsBacklog(t *testing.T) {

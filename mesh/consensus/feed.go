@@ -40,7 +40,9 @@ func (in *instance) feedLoop() {
 	defer close(in.feedDone)
 	ticker := time.NewTicker(in.engine.cfg.feedEvery())
 	defer ticker.Stop()
-	var offeredUpTo, cutoff, decision uint64
+	heartbeat := time.NewTicker(in.engine.cfg.Heartbeat)
+	defer heartbeat.Stop()
+	var offeredUpTo, cutoff, overdueUpTo, decision uint64
 	for {
 		select {
 		case <-in.ctx.Done():
@@ -50,6 +52,10 @@ func (in *instance) feedLoop() {
 				continue
 			}
 			cutoff = in.engine.pending.last()
+		case <-heartbeat.C:
+			in.forwardAgain(overdueUpTo)
+			overdueUpTo = offeredUpTo
+			continue
 		case <-ticker.C:
 			decision = in.checkProgress(decision)
 			in.retransmit()
@@ -60,15 +66,38 @@ func (in *instance) feedLoop() {
 	}
 }
 
-// maxReoffered bounds the number of transactions that offerAgain passes to SmartBFT per tick.
-const maxReoffered = 256
+// maxRetried bounds the number of transactions in one call of offerAgain or forwardAgain.
+const maxRetried = 256
+
+// oldestPending returns at most maxRetried of the pending transactions numbered up to last.
+func (in *instance) oldestPending(last uint64) []pendingTx {
+	waiting := in.engine.pending.between(0, last)
+	return waiting[:min(len(waiting), maxRetried)]
+}
+
+// forwardAgain sends the leader the oldest pending transactions numbered up to overdueUpTo, until
+// they fill a block. SmartBFT forwards a transaction only once, and the leader loses it if the
+// frame is dropped or its instance restarts. If no other validator has the transaction, nobody
+// joins this one's request for a new leader, so it would stay pending for ever.
+func (in *instance) forwardAgain(overdueUpTo uint64) {
+	leader := in.members.leader(in.view.Load())
+	if leader == in.node {
+		return
+	}
+	sent := 0
+	for _, tx := range in.oldestPending(overdueUpTo) {
+		in.SendTransaction(leader, tx.tx)
+		if sent += len(tx.tx); sent >= in.engine.cfg.BatchBytes {
+			return
+		}
+	}
+}
 
 // offerAgain retries adding the oldest pending transactions to SmartBFT's pool, because SmartBFT
 // may not have been ready or its pool may have been full the first time. It considers those
 // numbered up to offeredUpTo. SmartBFT ignores duplicates.
 func (in *instance) offerAgain(offeredUpTo uint64) {
-	waiting := in.engine.pending.between(0, offeredUpTo)
-	in.offerAll(waiting[:min(len(waiting), maxReoffered)])
+	in.offerAll(in.oldestPending(offeredUpTo))
 }
 
 // offerAll adds txs to SmartBFT's pool, and returns early if the instance stops.
