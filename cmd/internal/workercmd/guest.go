@@ -102,6 +102,9 @@ func (f *workerFlags) openState(log *slog.Logger) (dir string, _ *control.Endpoi
 	endpoint, err := control.Listen(dir)
 	switch {
 	case err == nil:
+		if !endpoint.Listens() {
+			log.Warn(control.ErrNoSockets.Error())
+		}
 		return dir, endpoint, nil
 	case f.guest.stateDir != "":
 		return "", nil, fmt.Errorf("--state-dir: %w", err)
@@ -145,7 +148,7 @@ func (f *workerFlags) govern(cmd *cobra.Command, agents *agentSet) (_ *guest.Gov
 	}
 	running.Go(func() { g.Run(ctx) })
 	running.Go(func() { f.guest.present(ctx, g, log) })
-	if endpoint != nil {
+	if endpoint != nil && endpoint.Listens() {
 		running.Go(func() { endpoint.Serve(ctx, controlHandler(g)) })
 	}
 	return g, stop, nil

@@ -14,6 +14,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"syscall"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/ctxtime"
@@ -32,14 +33,22 @@ const (
 // ErrNotRunning means that no worker listens in the directory.
 var ErrNotRunning = errors.New("no worker is running")
 
+// ErrNoSockets means that no command can reach a worker on this system, such as Windows Server 2016 or Wine.
+var ErrNoSockets = errors.New("pause, resume, finish and status need Unix sockets, which this system does not offer")
+
+func lacksSockets(err error) bool {
+	const onWindows = syscall.Errno(10047) // WSAEAFNOSUPPORT
+	return errors.Is(err, syscall.EAFNOSUPPORT) || errors.Is(err, onWindows)
+}
+
 // An Endpoint is a listening socket, and the exclusive use of its directory.
 type Endpoint struct {
 	socket   string
 	lock     *os.File
-	listener *net.UnixListener
+	listener *net.UnixListener // nil on a system without Unix sockets
 }
 
-// Listen creates dir if necessary, locks it and listens in it.
+// Listen creates dir if necessary, locks it, and listens in it if the system has Unix sockets.
 func Listen(dir string) (*Endpoint, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -64,12 +73,18 @@ func Listen(dir string) (*Endpoint, error) {
 		e.listener, err = net.ListenUnix("unix", &net.UnixAddr{Name: path, Net: "unix"})
 		return err
 	})
+	if lacksSockets(err) {
+		return e, nil
+	}
 	if err != nil {
 		return nil, errors.Join(err, durable.Unlock(e.lock))
 	}
 	e.listener.SetUnlinkOnClose(false)
 	return e, nil
 }
+
+// Listens reports whether the endpoint has a socket, which Serve requires.
+func (e *Endpoint) Listens() bool { return e.listener != nil }
 
 // withSocketPath calls use with a path of the socket. If the real one is too long, it leads through a temporary link.
 func withSocketPath(dir string, use func(path string) error) error {
@@ -126,7 +141,9 @@ func serveConn(conn net.Conn, handle func(string) any) {
 
 // Close removes the socket and releases the directory.
 func (e *Endpoint) Close() {
-	_ = e.listener.Close()
+	if e.Listens() {
+		_ = e.listener.Close()
+	}
 	_ = os.Remove(e.socket)
 	_ = durable.Unlock(e.lock)
 }
@@ -138,6 +155,9 @@ func Ask(dir, request string, answer any) error {
 		conn, err = net.DialTimeout("unix", path, answerTimeout)
 		return err
 	})
+	if lacksSockets(err) {
+		return ErrNoSockets
+	}
 	if errors.Is(err, os.ErrPermission) {
 		return fmt.Errorf("only the worker's own user can control it: %w", err)
 	}

@@ -117,7 +117,8 @@ func (exe binary) testWorkerAndClient(t *testing.T) {
 	s.StartWorkers(1) // With only two workers, each verdict needs the one on Windows to agree.
 	cache := t.TempDir()
 	worker := exe.start(s, "windows", "worker", "--server", s.URL(), "--sandboxes", "1", "--mflops", "300", "--memory", "64", "--nice", "0",
-		"--cache-dir", windowsPath(cache))
+		"--cache-dir", windowsPath(cache),
+		"--state-dir", windowsPath(t.TempDir())) // The worker must accept it, although Wine has no Unix sockets.
 	s.AwaitIdle(2)
 	pipeline, want := exe.checkRun(s)
 	exe.checkDirectories(s, want)
