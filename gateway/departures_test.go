@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway"
+	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -44,6 +45,16 @@ func TestDepartureUsesNoAttemptAndKeepsResultsValid(t *testing.T) {
 	if _, resume := r.join(t, w.key, tokens...); !slices.Equal(resume, tokens[1:]) {
 		t.Errorf("resumed %v, want %v", resume, tokens[1:])
 	}
+}
+
+func TestTaskThatCrossesADrainIsHandedBack(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	w, _ := r.join(t, nil)
+	w.assign("job", r.spec(t, []byte("a")))
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{}}})
+	w.conn.End(wire.CloseCode(0), "drained", time.Second)
+	r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_DRAINED)
 }
 
 func TestResultAfterATimeoutIsAcceptedInTheSameSession(t *testing.T) {

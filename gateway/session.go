@@ -193,7 +193,10 @@ func (s *session) handleBrokenConn(err error) {
 
 // handlePeerClose ends the session because the worker closed the connection, and answers the close
 // frame.
-func (s *session) handlePeerClose(err error) { s.handleDisconnect(err, 0) }
+func (s *session) handlePeerClose(err error) {
+	s.work.handBackUnseenTasks()
+	s.handleDisconnect(err, 0)
+}
 
 func (s *session) handleDisconnect(err error, grace time.Duration) {
 	if s.unregister(eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, "", grace) {
