@@ -4,9 +4,11 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/durable"
@@ -84,3 +86,20 @@ func goBuild(output string, flags []string) error {
 	}
 	return nil
 }
+
+// packageDir is the directory in which go test has started this process.
+var packageDir, _ = os.Getwd()
+
+// dependOnSources lists the product's directories. go test reuses a result until the test binary, or something that a
+// running test has read, changes. It does not see what Build reads, and would otherwise report a pass for older code.
+var dependOnSources = sync.OnceFunc(func() {
+	for root := packageDir; root != filepath.Dir(root); root = filepath.Dir(root) {
+		if _, err := os.Stat(filepath.Join(root, "go.mod")); err != nil {
+			continue
+		}
+		for _, dir := range []string{"actors", "cmd", "events", "gateway", "mesh", "projections", "proto"} {
+			_ = filepath.WalkDir(filepath.Join(root, dir), func(string, fs.DirEntry, error) error { return nil })
+		}
+		return
+	}
+})

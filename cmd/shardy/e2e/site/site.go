@@ -87,6 +87,7 @@ func Open(t *testing.T, p *eventv1.Policy, flags ...string) *Site {
 // New returns a site without starting any process.
 func New(t *testing.T, p *eventv1.Policy, flags ...string) *Site {
 	t.Helper()
+	dependOnSources()
 	s := &Site{T: t, Dir: filepath.Join(t.TempDir(), "data"), LogDir: t.TempDir(), Addr: FreeAddress(t)}
 	text, err := protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(p) // A policy file must set every field.
 	s.Must(err)
