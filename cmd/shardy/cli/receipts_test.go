@@ -308,6 +308,13 @@ func TestReceiptsOfRefusalsAreListed(t *testing.T) {
 	if out := c.shardy(core.ExitOK, "--receipts-dir", c.dir+"/nowhere"); !strings.HasPrefix(out, "TIME") {
 		t.Errorf("missing directory: %s", out)
 	}
+	zeros := filepath.Join(c.dir, "zeros")
+	if err := os.WriteFile(zeros, make([]byte, 4096), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if out := c.shardy(core.ExitUsage, "--receipts-dir", zeros); !strings.Contains(out, "no readable receipt") {
+		t.Errorf("a file of zeros: %s", out)
+	}
 }
 
 // TestReceiptsOfPrunedBlocks checks that an orchestrator that has pruned a block can still prove

@@ -95,7 +95,8 @@ func entries(data []byte, do func(*workerv1.KeptReceipt) bool) (end int, err err
 			return end, fmt.Errorf("%w: at %d", ErrTorn, end)
 		}
 		size := binary.BigEndian.Uint32(rest)
-		if size > MaxEntry || int(size) > len(rest)-headerSize {
+		// Zeros, as a power failure can leave them, would pass for an empty entry with a valid checksum.
+		if size == 0 || size > MaxEntry || int(size) > len(rest)-headerSize {
 			return end, fmt.Errorf("%w: at %d", ErrTorn, end)
 		}
 		body := rest[headerSize : headerSize+int(size)]

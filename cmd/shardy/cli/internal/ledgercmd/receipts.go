@@ -79,8 +79,9 @@ func loadReceipts(a *core.App, f receiptFlags) ([]*ledgerverify.ReceiptRow, erro
 		dir = receipts.Beside(f.keyFile)
 	}
 	var rows []*ledgerverify.ReceiptRow
-	invalid := 0
+	entries, invalid := 0, 0
 	torn, err := receipts.Read(dir, func(k *workerv1.KeptReceipt) bool {
+		entries++
 		more, ok := ledgerverify.ReceiptRows(k)
 		if !ok {
 			invalid++
@@ -94,6 +95,9 @@ func loadReceipts(a *core.App, f receiptFlags) ([]*ledgerverify.ReceiptRow, erro
 	})
 	if err != nil {
 		return nil, err
+	}
+	if torn > 0 && entries == 0 {
+		return nil, core.Usagef("%s has no readable receipt: it is damaged, or holds other data", dir)
 	}
 	if torn > 0 {
 		a.Logf("%d files in %s end with an incomplete receipt, possibly after a crash", torn, dir)
