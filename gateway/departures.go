@@ -95,24 +95,6 @@ func (c *workerConn) departure(t *task) *eventv1.Departure {
 	return &eventv1.Departure{Started: t.started, ElapsedMs: since(t.since), ConnectedMs: since(c.began)}
 }
 
-// handBackUnseenTasks gives back the unacknowledged tasks of a worker that has drained and closed its connection. They
-// were still on their way, so it could not return them itself, and their slots must not suspect a crash.
-func (ws *workState) handBackUnseenTasks() {
-	var unseen []uint64
-	ws.mu.Lock()
-	for token, t := range ws.tasks.inFlight {
-		if ws.status.leaving && !t.acked {
-			unseen = append(unseen, token)
-		}
-	}
-	ws.mu.Unlock()
-	for _, token := range unseen {
-		if t, ok := ws.deleteTask(token); ok {
-			ws.stripFailedTask(t.Task, "the worker left before the task arrived", ws.departure(t))
-		}
-	}
-}
-
 // stripEnded gives back a task of a session that has ended.
 func (cs *commandSender) stripEnded(t *task, why eventv1.StripReason, detail string) {
 	c := &eventv1.StripSlot{Token: t.Token, Reason: why, Detail: detail}
@@ -127,6 +109,15 @@ func (cs *commandSender) stripEnded(t *task, why eventv1.StripReason, detail str
 
 // stripAbsent is like stripEnded for a worker that has not reconnected, and may still be computing.
 func (g *Gateway) stripAbsent(t *task, why eventv1.StripReason, detail string) {
+	if t.crossedDrain && why == eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED {
+		g.commands.sendStrip(t.Task, &eventv1.StripSlot{
+			Token:     t.Token,
+			Reason:    eventv1.StripReason_STRIP_REASON_DRAINED,
+			Detail:    "the worker left before the task arrived",
+			Departure: &eventv1.Departure{ConnectedMs: t.departure.GetConnectedMs()},
+		})
+		return
+	}
 	if why == eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED || why == eventv1.StripReason_STRIP_REASON_NOT_RESUMED {
 		g.lapsed.add(t.Task)
 	}

@@ -194,7 +194,6 @@ func (s *session) handleBrokenConn(err error) {
 // handlePeerClose ends the session because the worker closed the connection, and answers the close
 // frame.
 func (s *session) handlePeerClose(err error) {
-	s.work.handBackUnseenTasks()
 	s.handleDisconnect(err, 0)
 }
 
@@ -255,6 +254,7 @@ func (s *session) markEnded(grace time.Duration) (tasks map[uint64]*task, awaite
 	tasks = s.work.tasks.takeInFlight()
 	for _, t := range tasks {
 		t.departure = s.departure(t)
+		t.crossedDrain = s.work.status.leaving && !t.acked
 	}
 	s.work.orphans.discardAll(s.gw.budget)
 	s.receipts.stop()

@@ -27,6 +27,9 @@ type task struct {
 	started   bool               // see taskTable.startQueued
 	since     time.Time          // when it started or, until then, when it was first added to a table
 	departure *eventv1.Departure // set when its session ends
+	// crossedDrain is set if the task was still on its way when its worker drained and left. The worker could not hand
+	// it back, and its slot must not suspect a crash.
+	crossedDrain bool
 }
 
 // updated returns a new task that combines t's delivery state with the latest version of the

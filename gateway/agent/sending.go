@@ -57,14 +57,8 @@ func (s *session) gather() {
 	for tokens := range slices.Chunk(acks, wire.MaxTokens) {
 		s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: tokens}}})
 	}
-	for _, r := range results {
-		b, err := wire.AppendFromWorker(nil, &workerv1.FromWorker{
-			Kind: &workerv1.FromWorker_TaskResult{TaskResult: r.message},
-		})
-		if err != nil || s.conn.Send(b, r.payload) != nil {
-			_ = s.conn.Close() // The next session sends the result again.
-			return
-		}
+	for _, r := range results { // If this fails, the next session sends the results again.
+		s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: r.message}}, r.payload)
 	}
 }
 

@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"net"
+	"errors"
 	"bytes"
 	"context"
 	"crypto/ed25519"
@@ -305,12 +307,14 @@ func (s *session) runBenchmark(ctx context.Context, c *workerv1.BenchmarkChallen
 	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_BenchmarkAnswer{BenchmarkAnswer: a}})
 }
 
-func (s *session) send(m *workerv1.FromWorker) {
+// send queues a message and its payload, and closes the connection if that fails. A connection that is already ending
+// stays open, because closing it would drop its last messages, such as the tasks that a drain has handed back.
+func (s *session) send(m *workerv1.FromWorker, payload ...[]byte) {
 	b, err := wire.AppendFromWorker(nil, m)
 	if err == nil {
-		err = s.conn.Send(b)
+		err = s.conn.Send(append([][]byte{b}, payload...)...)
 	}
-	if err != nil {
+	if err != nil && !errors.Is(err, socket.ErrCloseSent) && !errors.Is(err, net.ErrClosed) {
 		_ = s.conn.Close()
 	}
 }
