@@ -124,6 +124,10 @@ func (p project) checkCredentials() {
 		p.Errorf("the refusal shows the key: %s", r.ErrOut)
 	}
 	p.expect(4, "run square.py --then app/__init__.py --input numbers.txt --credentials refuse", "API_KEY")
+
+	p.write("model/weights", strings.Repeat("x", 2<<20))
+	p.write("model/prod.env", "PASSWORD=tiger\n")
+	p.expect(4, "run square.py --input numbers.txt --data m=model --credentials refuse", "PASSWORD in --data m/prod.env")
 }
 
 func (p project) checkFailures() {

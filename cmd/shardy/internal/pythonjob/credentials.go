@@ -95,7 +95,7 @@ func Disclose(script Script, packages []File, installed func(name string) bool) 
 		}
 	}
 	d.add(sourceCredential(script.Data), script.Name)
-	d.add(dataCredential([]byte(strings.Join(script.Args, "\n"))), "the arguments")
+	d.add(dataCredential(argumentSettings(script.Args)), "the arguments")
 	d.add(dataCredential([]byte(strings.Join(script.Env, "\n"))), "the environment")
 	for _, f := range packages {
 		if installed(f.Name) {
@@ -113,6 +113,18 @@ func Disclose(script Script, packages []File, installed func(name string) bool) 
 		d.Own = append(d.Own, f.Name)
 	}
 	return d
+}
+
+// argumentSettings returns the arguments on separate lines, and also "--flag=value" for a flag and the word after it.
+func argumentSettings(args []string) []byte {
+	lines := slices.Clone(args)
+	for i := 1; i < len(args); i++ {
+		flag := args[i-1]
+		if strings.HasPrefix(flag, "-") && !strings.Contains(flag, "=") && !strings.HasPrefix(args[i], "-") {
+			lines = append(lines, flag+"="+args[i])
+		}
+	}
+	return []byte(strings.Join(lines, "\n"))
 }
 
 func (d *Disclosure) add(what, where string) {

@@ -67,6 +67,14 @@ func TestFileWithComputedNameIsSentWithAWarning(t *testing.T) {
 	}
 }
 
+func TestPasswordIsFoundInArguments(t *testing.T) {
+	for line, want := range map[string]int{"--password=hunter2": 1, "--password hunter2": 1, "--password --verbose": 0} {
+		if d := Disclose(Script{Args: strings.Fields(line)}, nil, nil); len(d.Credentials) != want {
+			t.Errorf("%s: got the credentials %q, want %d", line, d.Credentials, want)
+		}
+	}
+}
+
 func FuzzKeyIsFoundInAnyFile(f *testing.F) {
 	f.Add("a.py", "password = '", "'")
 	f.Add("a.bin", "\xff://", "@")

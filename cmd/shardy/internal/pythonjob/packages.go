@@ -4,9 +4,9 @@ import (
 	"archive/zip"
 	"bytes"
 	"context"
+	"encoding/csv"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"maps"
 	"os"
@@ -16,6 +16,8 @@ import (
 	"slices"
 	"strings"
 	"unicode/utf8"
+
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 // These are the limits of all packages of a job together, and of one source file, which must fit into a chunk.
@@ -34,13 +36,33 @@ type Site struct {
 
 	files     map[string][]byte
 	size      int64
-	installed []string // the top-level files and directories that pip has installed
+	installed map[string]bool // the files, and the top-level directories, that pip has installed
 }
 
 // IsInstalled reports whether a file belongs to an installed package, as opposed to the user's own project.
 func (s *Site) IsInstalled(name string) bool {
 	top, _, _ := strings.Cut(name, "/")
-	return slices.Contains(s.installed, top)
+	return s.installed[name] || s.installed[top]
+}
+
+func (s *Site) markInstalled(name string) {
+	if s.installed == nil {
+		s.installed = map[string]bool{}
+	}
+	s.installed[name] = true
+}
+
+// markRecorded marks the files that pip has listed in a directory's RECORD files. After `pip install --target .`, the
+// user's own files are beside them. A file that a damaged list omits is searched more closely, which does no harm.
+func (s *Site) markRecorded(dir fs.FS) {
+	lists, _ := fs.Glob(dir, "*.dist-info/RECORD") // The pattern is well-formed.
+	for _, list := range lists {
+		s.markInstalled(path.Dir(list))
+		rows, _ := csv.NewReader(bytes.NewReader(s.files[list])).ReadAll()
+		for _, row := range rows {
+			s.markInstalled(row[0])
+		}
+	}
 }
 
 // Files returns the files, sorted by name.
@@ -80,7 +102,7 @@ func (s *Site) addPath(p string) error {
 	}
 	name := filepath.Base(absolute)
 	if parent := filepath.Base(filepath.Dir(absolute)); parent == "site-packages" || parent == "dist-packages" {
-		s.installed = append(s.installed, name)
+		s.markInstalled(name)
 	}
 	switch {
 	case info.IsDir():
@@ -101,9 +123,9 @@ func (s *Site) addDirectory(dir fs.FS, name string) error {
 	switch regular := has("__init__.py"); {
 	case strings.HasSuffix(name, ".dist-info"), strings.HasSuffix(name, ".egg-info"):
 	case !regular && has("*.dist-info"):
-		tops, _ := fs.Glob(dir, "*") // The pattern is well-formed.
-		s.installed = append(s.installed, tops...)
-		return s.addTree(dir, func(file string) string { return file })
+		err := s.addTree(dir, func(file string) string { return file })
+		s.markRecorded(dir)
+		return err
 	case !regular && (has("pyproject.toml") || has("setup.py")):
 		return errors.New("the directory is a project: name the package's own directory in it, or its wheel")
 	case strings.ContainsAny(name, " -."):
@@ -160,7 +182,10 @@ func (s *Site) addFile(tree fs.FS, file, name string) error {
 	case path.Ext(name) == ".py" && info.Size() > maxSourceBytes:
 		return fmt.Errorf("%s has %d bytes, but a source file may have %d", name, info.Size(), maxSourceBytes)
 	}
-	data, err := readAtMost(tree, file, maxPackageBytes+1)
+	data, err := readPackageFile(tree, file)
+	if errors.Is(err, written.ErrTooLarge) {
+		return fmt.Errorf("%w: pass large data with --data", err)
+	}
 	if err != nil {
 		return err
 	}
@@ -180,11 +205,11 @@ func (s *Site) addFile(tree fs.FS, file, name string) error {
 	return nil
 }
 
-func readAtMost(tree fs.FS, file string, limit int64) ([]byte, error) {
+func readPackageFile(tree fs.FS, file string) ([]byte, error) {
 	f, err := tree.Open(file)
 	if err != nil {
 		return nil, err
 	}
 	defer f.Close()
-	return io.ReadAll(io.LimitReader(f, limit))
+	return written.Read(f, file, maxPackageBytes)
 }

@@ -139,3 +139,16 @@ func FuzzWheel(f *testing.F) {
 		}
 	})
 }
+
+func TestOwnFilesBesideInstalledPackagesAreNotInstalled(t *testing.T) {
+	enterProject(t)
+	var site pythonjob.Site
+	if err := site.Add(t.Context(), "site"); err != nil {
+		t.Fatal(err)
+	}
+	for name, want := range map[string]bool{"dates/__init__.py": true, "report.py": false} {
+		if got := site.IsInstalled(name); got != want {
+			t.Errorf("IsInstalled(%q) is %t, want %t", name, got, want)
+		}
+	}
+}

@@ -24,7 +24,7 @@ from ._job import SEPARATE
 from ._modules import Modules
 from ._notices import log_level, user_level
 from ._packages import Files, top_module
-from ._secrets import Secrets, looks_secret, text_of
+from ._secrets import Secrets, looks_secret, searchable_groups, text_of
 from ._source import Source, names_in
 from ._text import listing
 from ._traits import own_traits, package_traits
@@ -185,13 +185,13 @@ class Function:
             files=dict(code.files) | packages,
             sources=[(source.name, source.text) for source in code.sources],
             values=dict(+sizes),
-            withheld=list(disclosure.withheld),
+            withheld=[*disclosure.withheld, *disclosure.removed_comments],
             credentials=list(disclosure.sent),
         )
 
     def _values(self) -> list[tuple[str, bytes]]:
         """Return the encoded values with their places. Small arguments are joined, which makes searching them fast."""
-        arguments = [(ARGUMENTS, data) for data in (b"\0".join(self._arguments), *self._large_arguments)]
+        arguments = [(ARGUMENTS, data) for data in (*searchable_groups(self._arguments), *self._large_arguments)]
         return [*zip(self._capture.places, self._capture.steps, strict=True), *arguments]
 
     def _release_consumed(self) -> None:

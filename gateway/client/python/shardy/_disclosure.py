@@ -17,7 +17,6 @@ from ._withholding import Withholding
 
 Mode = Literal["warn", "refuse", "send"]
 
-IDENTIFYING_BYTES = 19  # No match of an open-ended format is shorter, and what follows a text may extend its match.
 MAX_SEARCHED = 1 << 16
 
 _KEY_SUFFIXES = (".p12", ".pfx", ".jks", ".keystore")
@@ -35,6 +34,7 @@ class Disclosure:
         self.sent: dict[str, None] = {}
         self.withheld: dict[str, None] = {}
         self.withheld_files: list[str] = []
+        self.removed_comments: Sequence[str] = ()
         self.released: dict[int, Any] = {}  # the values that the job receives, by their keys
         self._withholding = withholding
         self._secrets = withholding.secrets
@@ -70,6 +70,7 @@ class Disclosure:
             self._add(literal.place, literal.text, literal.is_sent or not enabled)
         if not enabled:
             return tuple(sources), files
+        self.removed_comments = redaction.comments
         for (name, old), new in zip(modules.items(), redaction.texts, strict=False):
             if new != old:
                 files[name] = new.encode(tokenize.detect_encoding(io.BytesIO(files[name]).readline)[0])
@@ -96,23 +97,26 @@ class Disclosure:
             key = hash(data), known_hash, settings
             if key in _clean or place in self.sent:
                 continue
-            found = {text[:IDENTIFYING_BYTES]: "a key or a password" for text in formatted_in(data)}
-            found |= {text[:IDENTIFYING_BYTES]: f"the value of {known[text]}" for text in known if text in data}
-            if settings and not found and (name := setting_in(data)):
-                found[name.encode()] = name
-            self.sent.update((f"{what} in {place}", None) for text, what in found.items() if text not in self._reported)
+            rest = data
+            for text in sorted(self._reported, key=len, reverse=True):
+                rest = rest.replace(text, b"\n")
+            found = [f"the value of {origin}" for text, origin in known.items() if text in rest]
+            if not found and any(formatted_in(rest)):
+                found.append("a key or a password")
+            if settings and not found and (name := setting_in(rest)):
+                found.append(name)
+            self.sent.update((f"{what} in {place}", None) for what in found)
             if len(_clean) >= MAX_SEARCHED:
                 _clean.clear()
-            if not found:
+            if not found and rest == data:
                 _clean.add(key)
 
     def _add(self, place: str, text: str, is_sent: bool) -> None:
         if place not in self.sent and place not in self.withheld:
             self._secrets.remember(text, place)  # A copy may be where it has no name.
         (self.sent if is_sent else self.withheld)[place] = None
-        if is_sent:
-            data = text.encode(errors="replace")
-            self._reported.update(found[:IDENTIFYING_BYTES] for found in (data, *formatted_in(data)))
+        if is_sent and text:
+            self._reported.add(text.encode(errors="replace"))
 
 
 @functools.lru_cache(maxsize=4096)
@@ -147,7 +151,7 @@ class Preview:
     files: Mapping[str, bytes]  # the modules and the files of packages, as workers would receive them
     sources: Sequence[tuple[str, str]]  # the name and the text of each function that travels as source
     values: Mapping[str, int]  # the encoded sizes in bytes, by place
-    withheld: Sequence[str]  # the places of the values and files that stay on the client
+    withheld: Sequence[str]  # the places of the values, files and comments that stay on the client
     credentials: Sequence[str]  # the places of the credentials that would be sent
 
     def __repr__(self) -> str:

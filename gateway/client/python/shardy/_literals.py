@@ -40,6 +40,7 @@ class Literal:
 class Redaction:
     texts: tuple[str, ...]
     literals: tuple[Literal, ...]
+    comments: tuple[str, ...]  # the places of the comments that were removed
 
 
 class _Tree:
@@ -57,7 +58,8 @@ class _Tree:
 
 @functools.lru_cache(maxsize=4096)  # The user's code is examined at every submission.
 def has_credentials(label: str, text: str) -> bool:
-    return any(_secret_comments(text)) or any(_candidates(_Tree(label, text)))
+    tree = _Tree(label, text)
+    return any(_secret_comments(text)) or any(_candidates(tree)) or any(_docstring_settings(tree))
 
 
 @functools.lru_cache(maxsize=16)
@@ -74,7 +76,9 @@ def redact(sources: tuple[tuple[str, str], ...], named: frozenset[str]) -> Redac
             literals.append(Literal(place, text_of(value), is_sent=not replaced))
             for one in replaced:
                 replacements[one] = f"{FACTORY}({place!a}, {one is node and type(value) is bytes}"
-    return Redaction(tuple(_rewrite(tree, replacements) for tree in trees), tuple(literals))
+        literals += _docstring_settings(tree)
+    comments = [f"the comment in line {c.start[0]} of {t.label}" for t in trees for c in _secret_comments(t.text)]
+    return Redaction(tuple(_rewrite(tree, replacements) for tree in trees), tuple(literals), tuple(comments))
 
 
 @functools.lru_cache(maxsize=16)
@@ -103,6 +107,16 @@ def _candidates(tree: _Tree) -> Iterator[tuple[ast.AST, str, object]]:
         data = text.encode(errors="replace")
         if looks_secret(name, text, names[1] or module) or any(formatted_in(data)) or setting_in(data):
             yield node, names[0], node.value
+
+
+def _docstring_settings(tree: _Tree) -> Iterator[Literal]:
+    """Find assignments in docstrings, and in code that triple quotes disable. A line "name: text" describes a name."""
+    for node, parent in tree.parents.items():
+        if isinstance(node, ast.Constant) and isinstance(parent, ast.Expr):
+            text = text_of(node.value)
+            assignments = "\n".join(line for line in text.split("\n") if re.search(r"""=|:\s*["']""", line))
+            if name := setting_in(assignments.encode(errors="replace")):
+                yield Literal(f"{printable(name)} in a docstring of {tree.label}", text, is_sent=True)
 
 
 def _parameters_of(node: ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef) -> list[str]:

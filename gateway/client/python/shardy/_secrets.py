@@ -6,7 +6,7 @@ cmd/shardy/internal/pythonjob has the same rules for files, and both are tested 
 import enum
 import functools
 import re
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 
 MIN_PASSWORD = 4
 MIN_LENGTH = 8  # A shorter value may equal a variable of the environment by chance.
@@ -169,6 +169,17 @@ def setting_in(data: bytes) -> str:
         if any(looks_secret("", value, group) for name, value in _ENTRY.findall(entries) if not _describes(name)):
             return str(group)
     return ""
+
+
+def searchable_groups(parts: Iterable[bytes]) -> Iterator[bytes]:
+    """Join small parts, but not beyond the size that setting_in searches."""
+    group = bytearray()
+    for part in parts:
+        if group and len(group) + len(part) >= MAX_SETTINGS_BYTES:
+            yield bytes(group)
+            group.clear()
+        group += b"\n" + part if group else part
+    yield bytes(group)
 
 
 def _has_only_words(data: bytes) -> bool:

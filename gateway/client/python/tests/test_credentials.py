@@ -26,6 +26,7 @@ PACKAGE = 'from app import f\n---- app/db.json\n{"password": §}\n---- app/__ini
 
 UNUSED = [
     DOUBLE + "API_KEY = §",
+    DOUBLE + "def login(password):\n  '''Log in.\n\n  password: string\n  '''",
     DOUBLE + "NAME, PASSWORD = 'é', b§  # an old one: ¶",
     DOUBLE + "VALUE = ('¶'\n  '')\nCOPY = VALUE",
     DOUBLE + "VALUE = os.getenv('NO_SUCH_PASSWORD', §)\nif not VALUE: raise ValueError",
@@ -95,6 +96,8 @@ NEEDED = {
     DOUBLE + "SECRET = §\nDATA = SECRET.encode()": "SECRET in settings.py",
     DOUBLE + "C = {'secret': §}\nTEXT = repr(C)": "secret in settings.py",
     DOUBLE + "def g():\n  'Use ¶.'": "the file settings.py",
+    DOUBLE + "'''\nPASSWORD = §\n'''": "PASSWORD in a docstring of settings.py",
+    "TOKEN = '¶'[:-1] + 'x'\nitem = [bytearray(b'a ¶')]\nf = lambda x: TOKEN and 42": "in the arguments",
     "PASSWORD = §\nf = lambda x: len(PASSWORD) + 27": "PASSWORD in the globals",
     "def make(secret): return lambda x: len(secret) + 27\nf = make(§)": "secret in the closure",
     "def f(x, secret=§): return len(secret) + 27": "secret in the defaults",
@@ -181,6 +184,20 @@ class CredentialsTest(unittest.TestCase):
                 for message in (warned.warnings, str(refused.value)):
                     self.assertIn(words, message)
                     self.assertNotRegex(message, f"{SECRET}|{KEY[:10]}")
+
+    def test_setting_is_found_among_many_arguments(self) -> None:
+        prepared = native.prepare(len, credentials="refuse")
+        for text in ["x" * 1000] * 100 + [f'{{"password": "{SECRET}"}}']:
+            prepared.argument((text,), {})
+        with self.assertRaisesRegex(shardy.TransferError, "password in the arguments"):
+            prepared.setup()
+
+    def test_preview_lists_a_removed_comment(self) -> None:
+        package = deployment.directory() / "notes"
+        package.mkdir()
+        (package / "__init__.py").write_text(f"RATE = 2\n# PASSWORD = '{SECRET}'\n")
+        preview = native.prepare(len, [str(package)]).preview()
+        self.assertEqual(preview.withheld, ["the comment in line 2 of notes/__init__.py"])
 
     def test_caught_use_fails_the_call(self) -> None:
         # Jobs have Python 3.13, whichever version runs this test.

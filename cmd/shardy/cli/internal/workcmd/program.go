@@ -35,6 +35,8 @@ type ProgramFlags struct {
 	// SharedData holds the parts of the large --data files, which all chunks share. It is complete
 	// when BindProgram returns.
 	SharedData Chunks
+	// smallShared locates the small files in SharedData, which belong to large directories, by their names.
+	smallShared map[string]extent
 }
 
 // AddFlags adds the flags to c. The caller adds --hidden, which may apply to its input too.

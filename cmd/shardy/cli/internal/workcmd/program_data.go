@@ -25,6 +25,7 @@ type dataReader struct {
 
 	files            []link.File
 	parts            []dataPart
+	smallShared      map[string]extent
 	embedded, shared uint64 // in bytes; embedded includes the program
 }
 
@@ -52,6 +53,8 @@ func (p dataPart) read() ([]byte, error) {
 // readDataFiles returns the files for a program of the given size, and sets p.SharedData.
 func readDataFiles(a *core.App, p *ProgramFlags, program int) ([]link.File, error) {
 	r := &dataReader{app: a, embedAll: p.embedAll, hidden: p.hidden(), embedded: uint64(program)}
+	r.smallShared = map[string]extent{}
+	p.smallShared = r.smallShared
 	for _, d := range p.data {
 		name, path, _ := strings.Cut(d, "=")
 		if name == "" || path == "" || path == "-" {
@@ -153,6 +156,9 @@ func (r *dataReader) share(name, path string, size, modTime int64, pack bool) er
 	}
 	if len(r.parts) > job.MaxShared {
 		return core.Usagef("the large files have more than %d parts: put them into one directory, and give that with --data", job.MaxShared)
+	}
+	if size <= maxEmbeddedFile {
+		r.smallShared[name] = extent{file: path, size: int(size), modTime: modTime}
 	}
 	r.files = append(r.files, link.File{Name: name, Shared: uint32(size)})
 	return nil

@@ -39,7 +39,15 @@ func (s *script) disclose(a *core.App, site *pythonjob.Site) ([]pythonjob.File, 
 	}
 	d := pythonjob.Disclose(s.Script, site.Files(), site.IsInstalled)
 	for _, data := range s.variant.Data {
-		if what := (pythonjob.File{Name: data.Name, Data: data.Content}).Credential(); what != "" {
+		file := pythonjob.File{Name: data.Name, Data: data.Content}
+		if shared, ok := s.flags.smallShared[data.Name]; ok {
+			var err error
+			file.Data, err = shared.read()
+			if err != nil {
+				return nil, err
+			}
+		}
+		if what := file.Credential(); what != "" {
 			d.Credentials = append(d.Credentials, what+" in --data "+data.Name)
 		}
 	}
