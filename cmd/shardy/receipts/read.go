@@ -91,11 +91,14 @@ func readSegment(path, key string, do func(*workerv1.KeptReceipt) bool) (torn bo
 func entries(data []byte, do func(*workerv1.KeptReceipt) bool) (end int, err error) {
 	for end < len(data) {
 		rest := data[end:]
+		// A power failure can leave zeros. Earlier releases took them for empty entries, and appended after them.
+		for len(rest) >= headerSize && [headerSize]byte(rest) == [headerSize]byte{} {
+			rest = rest[headerSize:]
+		}
 		if len(rest) < headerSize {
 			return end, fmt.Errorf("%w: at %d", ErrTorn, end)
 		}
 		size := binary.BigEndian.Uint32(rest)
-		// Zeros, as a power failure can leave them, would pass for an empty entry with a valid checksum.
 		if size == 0 || size > MaxEntry || int(size) > len(rest)-headerSize {
 			return end, fmt.Errorf("%w: at %d", ErrTorn, end)
 		}
@@ -104,7 +107,7 @@ func entries(data []byte, do func(*workerv1.KeptReceipt) bool) (end int, err err
 		if crc32.Checksum(body, castagnoli) != binary.BigEndian.Uint32(rest[4:]) || proto.Unmarshal(body, k) != nil {
 			return end, fmt.Errorf("%w: at %d", ErrTorn, end)
 		}
-		end += headerSize + int(size)
+		end = len(data) - len(rest) + headerSize + int(size)
 		if !do(k) {
 			return end, nil
 		}

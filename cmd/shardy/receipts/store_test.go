@@ -233,6 +233,19 @@ func TestEveryEntryReadsBack(t *testing.T) {
 	})
 }
 
+func TestEntriesAfterZerosAreRead(t *testing.T) {
+	entry, _ := encode(receipt(1, "x"))
+	zeros := make([]byte, 3*headerSize)
+	found := 0
+	end, err := entries(bytes.Join([][]byte{entry, entry, nil}, zeros), func(*workerv1.KeptReceipt) bool {
+		found++
+		return true
+	})
+	if found != 2 || end != 2*len(entry)+len(zeros) || !errors.Is(err, ErrTorn) {
+		t.Errorf("got %d entries up to offset %d, and %v; want both, and a torn end", found, end, err)
+	}
+}
+
 func FuzzEntries(f *testing.F) {
 	entry, _ := encode(receipt(1, "x"))
 	f.Add(entry)

@@ -1,6 +1,7 @@
 package ledgercmd
 
 import (
+	"os"
 	"context"
 	"slices"
 	"strings"
@@ -96,7 +97,7 @@ func loadReceipts(a *core.App, f receiptFlags) ([]*ledgerverify.ReceiptRow, erro
 	if err != nil {
 		return nil, err
 	}
-	if torn > 0 && entries == 0 {
+	if info, err := os.Stat(dir); err == nil && !info.IsDir() && torn > 0 && entries == 0 {
 		return nil, core.Usagef("%s has no readable receipt: it is damaged, or holds other data", dir)
 	}
 	if torn > 0 {
