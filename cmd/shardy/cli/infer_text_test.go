@@ -200,4 +200,7 @@ func TestInferTextsRefusals(t *testing.T) {
 	} {
 		s.expect(t, 2, want, textCommand(args)...)
 	}
+	s.write("left/model.onnx", tokenNetwork(8, "last_hidden_state"))
+	s.write("left/tokenizer_config.json", []byte(`{"padding_side": "left"}`))
+	s.expect(t, 2, "pads on the left", textCommand("left/model.onnx --pool mean")...)
 }

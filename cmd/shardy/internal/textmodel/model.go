@@ -73,6 +73,9 @@ func New(network *onnx.Model, t *tokenize.Tokenizer, o Options) (*Model, error) 
 	if o.Config.TruncationFile != "" {
 		t.TruncatesLeft = o.Config.TruncatesLeft
 	}
+	if o.Config.PadsLeftFile != "" {
+		t.PadsLeft = true
+	}
 	if err := t.CheckPairs(); err != nil && o.Texts == 2 {
 		return nil, fmt.Errorf("the tokenizer cannot encode pairs: %w", err)
 	}

@@ -153,9 +153,6 @@ func newTextNetwork(a *core.App, n *Network, f *inferFlags, texts int) (*textNet
 	if err != nil {
 		return nil, core.Usagef("%s: %w", n.file, err)
 	}
-	if model.FixedLength > 0 && config.PadsLeftFile != "" {
-		warn(a, config.PadsLeftFile+" pads on the left, but texts are padded on the right to the network's length")
-	}
 	n.hasSamples = true
 	return &textNetwork{Network: n, text: model, config: config}, nil
 }
