@@ -57,6 +57,9 @@ for (const [name, height, balance, earned, answer, want] of [
   ["a member that lags", 12n, 600n, 600n, confirmed, 1],
   ["the next balance, which is refused", 13n, 100n, 600n, { receipt: { code: "RECEIPT_CODE_EXPIRED" } }, 2],
   ["after the refusal", 14n, 100n, 600n, {}, 3],
+  ["an invented height", 9000n, 100n, 600n, confirmed, 4],
+  ["the real height, and an invented block", 200n, 100n, 600n, { ...confirmed, height: "9000" }, 5],
+  ["after that transfer has expired", 300n, 100n, 600n, {}, 6],
 ]) {
   globalThis.fetch = async (_: string, request: RequestInit): Promise<Response> => {
     sent.add(request.body);

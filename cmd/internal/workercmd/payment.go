@@ -77,8 +77,9 @@ func (f *workerFlags) wallet(cmd *cobra.Command, key ed25519.PrivateKey) (_ *pay
 // browserStorage returns the same choices as the page at /join stores them.
 func (f *paymentFlags) browserStorage() map[string]string {
 	return map[string]string{
-		"shardy payout":    strings.TrimSpace(f.payout),
-		"shardy min-price": strconv.FormatUint(f.policy.MinPrice, 10),
-		"shardy volunteer": strconv.FormatBool(f.policy.Volunteer),
+		"shardy payout":      strings.TrimSpace(f.payout),
+		"shardy min-price":   strconv.FormatUint(f.policy.MinPrice, 10),
+		"shardy volunteer":   strconv.FormatBool(f.policy.Volunteer),
+		"shardy pay-timeout": strconv.FormatInt(f.policy.Timeout.Milliseconds(), 10),
 	}
 }

@@ -5,8 +5,8 @@ import { formatUnits, type Price, type Terms } from "./terms";
 const megafuel = 1e6;
 const maxJobs = 8;
 const minUnpaid = 10;
-const timeout = 600_000; // ms, like all times here
-const heldTimeout = 144 * timeout;
+const defaultTimeout = 600_000; // ms, like all times here
+const heldFactor = 144;
 const firstPause = 60_000;
 const lastPause = 3_600_000;
 
@@ -57,11 +57,11 @@ export class Debt {
     this.jobs = [];
   }
 
-  advance(elapsed: number): void {
+  advance(elapsed: number, timeout: number = defaultTimeout): void {
     if (this.left > elapsed) this.left -= elapsed;
     else if (this.left > 0) this.forgetResults();
     else if (this.results < minUnpaid) return;
-    else if (this.terms?.held && this.held < heldTimeout) this.held += elapsed;
+    else if (this.terms?.held && this.held < heldFactor * timeout) this.held += elapsed;
     else if (this.waited < timeout) this.waited += elapsed;
     else this.left = this.pause = Math.min(Math.max(2 * this.pause, firstPause), lastPause);
   }

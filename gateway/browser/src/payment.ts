@@ -4,16 +4,19 @@ import { type Identity, loadIdentity } from "./identity";
 import { fetchTerms, formatUnits, parseAddress, type Terms, transferBalance } from "./terms";
 import { element, setText } from "./view";
 
-/** The names in localStorage. The headless worker also writes the first three. */
+/** The names in localStorage. The headless worker also writes the first four. */
 const stored = {
   payout: "shardy payout",
   minPrice: "shardy min-price",
   volunteer: "shardy volunteer",
+  timeout: "shardy pay-timeout", // in milliseconds
   funded: "shardy funded key", // the last key that was seen with money
 };
 
 const tick = 1000; // ms, like all times here
-const busyInterval = 5000;
+// While a payment is expected, the terms are read at an interval that grows to lastBusyInterval.
+const firstBusyInterval = 5000;
+const lastBusyInterval = 30_000;
 const idleInterval = 60_000;
 const firstPayoutInterval = 10_000;
 const lastPayoutInterval = 1_800_000;
@@ -31,6 +34,7 @@ export class Payment {
   stopReason = "Reading the operator's terms.";
   private readonly debt = new Debt();
   private fetchedAt = -Infinity;
+  private busySince = 0; // the last time at which no payment was expected, or the reason to stop changed
   private changing = false; // the last request failed, or the balance has just changed
   private payoutAt = 0; // the earliest time of the next payout
   private payoutInterval = firstPayoutInterval;
@@ -71,8 +75,10 @@ export class Payment {
     for (let last = performance.now(); ;) {
       const now = performance.now();
       const busy = this.debt.results > 0 || this.changing || this.stopReason;
+      if (!busy) this.busySince = now;
+      const busyInterval = Math.min(Math.max((now - this.busySince) / 4, firstBusyInterval), lastBusyInterval);
       if (this.payoutWanted || now - this.fetchedAt >= (busy ? busyInterval : idleInterval)) await this.refresh(now);
-      this.debt.advance(now - last);
+      this.debt.advance(now - last, Number(localStorage.getItem(stored.timeout)) || undefined);
       last = now;
       this.decide();
       await new Promise((resolve) => setTimeout(resolve, tick));
@@ -124,6 +130,7 @@ export class Payment {
     const reason = localStorage.getItem(stored.volunteer) === "true" ? "" : objection;
     if (reason === this.stopReason) return;
     this.stopReason = reason;
+    this.busySince = performance.now();
     this.worker.onChange();
   }
 

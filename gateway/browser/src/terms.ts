@@ -75,7 +75,9 @@ let latest: Transfer | undefined; // unless the ledger has refused it
 /** spends reports whether terms still show the balance of a transfer, which is then not in their block yet. */
 function spends({ basis, block }: Transfer, terms: Terms): boolean {
   const fallen = terms.height > basis.height && terms.balance + basis.earned < basis.balance + terms.earned;
-  return terms.chain === basis.chain && terms.height < (block ?? basis.validUntil) && !fallen;
+  const until = block !== undefined && block > basis.height && block < basis.validUntil ? block : basis.validUntil;
+  const invented = terms.height + BigInt(transferLife) < basis.height; // Such a height must not end all payouts.
+  return terms.chain === basis.chain && terms.height < until && !invented && !fallen;
 }
 
 async function signTransfer(identity: Identity, to: Bytes, terms: Terms): Promise<Transfer> {
