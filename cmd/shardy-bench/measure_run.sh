@@ -15,6 +15,7 @@ cd "$work"
 build() {
 	go build -o words "$source/docs/examples/words/main.go"
 	GOOS=wasip1 GOARCH=wasm go build -o words.wasm "$source/docs/examples/words/main.go"
+	GOOS=wasip1 GOARCH=wasm go build -o sum.wasm "$source/docs/examples/sum/main.go"
 	cat >lengths.c <<-'END'
 		#include <stdio.h>
 		#include <string.h>
@@ -73,6 +74,22 @@ measure() {
 	done
 }
 
+# measure_reuse prints the times of a staged word count of 100 MB, and of its repetition after one line has changed.
+measure_reuse() {
+	new_input 100
+	on_workers words --reduce sum.wasm
+	for _ in $(seq $rounds); do
+		new_input 500000
+		printf 'staged words of 100 MB, seconds at first and after a change: '
+		{
+			time on_workers words --reduce sum.wasm
+			sed -i '250000s/$/ changed/' input
+			time on_workers words --reduce sum.wasm
+		} 2>&1 | paste -s
+	done
+	./words <input | cmp - output
+}
+
 build
 start_fleet
 measure "words of 20 MB" 100000 words
@@ -80,3 +97,4 @@ measure "line lengths of 200 MB" 1000000 lengths
 cmp output native
 measure "$tiny_chunks chunks of one line" $tiny_chunks lengths --chunk-size 1
 cmp output native
+measure_reuse

@@ -1,13 +1,13 @@
 package agent
 
 import (
-	"net"
-	"errors"
 	"bytes"
 	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/hex"
+	"errors"
+	"net"
 	"net/url"
 	"sync"
 	"sync/atomic"

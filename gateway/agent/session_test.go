@@ -15,7 +15,7 @@ import (
 
 // relocatedConn is a loopback connection that reports another address for its peer.
 type relocatedConn struct {
-	net.Conn
+	*net.TCPConn
 	peer net.IP
 }
 
@@ -33,7 +33,8 @@ func openSilentSession(t *testing.T, peer string) *session {
 	cfg := Config{Server: "http://shardy.invalid", Key: make([]byte, 64), Runner: &stubRunner{}}
 	cfg.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) {
 		conn, err := new(net.Dialer).DialContext(ctx, network, server.Listener.Addr().String())
-		return relocatedConn{Conn: conn, peer: net.ParseIP(peer)}, err
+		tcp, _ := conn.(*net.TCPConn)
+		return relocatedConn{TCPConn: tcp, peer: net.ParseIP(peer)}, err
 	}
 	a, err := New(cfg)
 	if err != nil {
@@ -59,7 +60,7 @@ func TestSessionKnowsWhetherItsServerIsPrivate(t *testing.T) {
 func TestMessageAfterADrainKeepsTheConnectionOpen(t *testing.T) {
 	s := openSilentSession(t, "127.0.0.1")
 	s.conn.End(wire.CloseCode(0), "drained", time.Minute)
-	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{}}})
+	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{1}}}})
 	select {
 	case <-s.conn.Closed():
 		t.Error("the connection was closed before the orchestrator had read its last messages")

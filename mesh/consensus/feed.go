@@ -87,7 +87,8 @@ func (in *instance) forwardAgain(overdueUpTo uint64) {
 	sent := 0
 	for _, tx := range in.oldestPending(overdueUpTo) {
 		in.SendTransaction(leader, tx.tx)
-		if sent += len(tx.tx); sent >= in.engine.cfg.BatchBytes {
+		sent += len(tx.tx)
+		if sent >= in.engine.cfg.BatchBytes {
 			return
 		}
 	}

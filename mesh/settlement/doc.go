@@ -31,10 +31,10 @@
 // # Starting without a state file
 //
 // Without a file, the log is processed from the start and its verdicts are paid. Most may have been
-// paid before; the ledger rejects those with ALREADY_SETTLED, and they count as paid. Only jobs
-// whose settlement record has expired could be paid twice. Log records that predate the state file
-// are therefore skipped if they are older than the ledger's settlement records. Records older than
-// Config.Since are always skipped. Status.Passed counts both.
+// paid before; those count as paid once the local ledger shows them, or rejects them with
+// ALREADY_SETTLED. Only jobs whose settlement record has expired could be paid twice. Log records
+// that predate the state file are therefore skipped if they are older than the ledger's settlement
+// records. Records older than Config.Since are always skipped. Status.Passed counts both.
 //
 // How far back the ledger's records reach is known only once the local chain has a block from about
 // the time when the state file was created, because the chain may have been lost together with the

@@ -296,6 +296,30 @@ func TestSkippedBlocks(t *testing.T) {
 	}
 }
 
+// TestPaymentOvertakenByAnEarlierOne loses the state file while a payment waits for its block.
+func TestPaymentOvertakenByAnEarlierOne(t *testing.T) {
+	sc := newScene(t, 10_000_000, nil, nil)
+	sc.job("j", quorum, 2, 0)
+	sc.applyLog(99)
+	sc.sendOnce()
+	earlier := sc.chain.pool
+	sc.chain.pool = nil
+	sc.job("k", quorum, 2, 0) // The next transaction differs, and is therefore no mere replay.
+	sc.chain.block()
+	sc.storage.file = nil
+	sc.start()
+	sc.follow()
+	sc.applyLog(99)
+	sc.sendOnce()
+	sc.chain.pool = append(earlier, sc.chain.pool...)
+	sc.finish()
+	sc.expectPayments(1)
+	rejected := sc.chain.codes[ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED]
+	if st := sc.s.Status(); st.Paid != 2 || st.Refused != 0 || rejected != 1 {
+		t.Errorf("%+v, %v", st, sc.chain.codes)
+	}
+}
+
 // TestSnapshotBlock checks a payment in the snapshot's own block, whose receipts are unavailable.
 func TestSnapshotBlock(t *testing.T) {
 	sc := newScene(t, 10_000_000, nil, nil)

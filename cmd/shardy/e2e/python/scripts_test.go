@@ -40,8 +40,10 @@ func (p project) output(want, command string, texts ...string) {
 	}
 }
 
-func open(t *testing.T) project {
-	p := project{site.Open(t, site.QuickPolicy())}
+func open(t *testing.T) project { return enter(t, site.Open(t, site.QuickPolicy())) }
+
+func enter(t *testing.T, s *site.Site) project {
+	p := project{s}
 	t.Chdir(t.TempDir())
 	p.write("numbers.txt", "1\n2\n3\n4\n")
 	p.write("square.py", "import sys\nfor line in sys.stdin:\n    print(int(line) ** 2)\n")
@@ -77,6 +79,18 @@ func TestScriptsRunAsVerifiedJobs(t *testing.T) {
 	p.checkDataAndOutputFiles()
 	p.Stop()
 	p.CheckLog()
+}
+
+func TestUncheckedBytecodeIsNotUsed(t *testing.T) {
+	soaktest.NeedExtra(t, soaktest.Variable("PYTHON_RUNTIME"))
+	policy := site.QuickPolicy()
+	policy.RefereeCpuMsPerMinute = 0
+	p := enter(t, site.Open(t, policy))
+	p.expect(0, "runtime add "+os.Getenv("PYTHON_RUNTIME"))
+	p.StartWorkers(2, "--memory", "512", "--cache-dir", filepath.Join(p.LogDir, "compiled"))
+	p.write("units.py", "NAME = 'metres'\n")
+	p.write("label.py", "import os, units\nprint(units.NAME, os.path.exists(units.__cached__))\n")
+	p.output("metres False\n", "run label.py --input numbers.txt --package units.py", "cannot check bytecode")
 }
 
 func (p project) checkStagesAndSettings() {

@@ -56,11 +56,7 @@ func cacheDir(flags []string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	goMod, err := exec.Command("go", "env", "GOMOD").Output()
-	if err != nil {
-		return "", err
-	}
-	key := sha256.Sum256(fmt.Appendf(goMod, "%q", flags))
+	key := sha256.Sum256(fmt.Appendf(nil, "%s %q", moduleRoot, flags))
 	dir := filepath.Join(base, "shardy-e2e", fmt.Sprintf("%x", key[:8]))
 	return dir, os.MkdirAll(dir, 0o700)
 }
@@ -87,19 +83,21 @@ func goBuild(output string, flags []string) error {
 	return nil
 }
 
-// packageDir is the directory in which go test has started this process.
-var packageDir, _ = os.Getwd()
+// moduleRoot is the directory of go.mod. It is found before any test changes the working directory.
+var moduleRoot = func() string {
+	dir, _ := os.Getwd()
+	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
+		if _, err := os.Stat(filepath.Join(dir, "go.mod")); err == nil {
+			break
+		}
+	}
+	return dir
+}()
 
 // dependOnSources lists the product's directories. go test reuses a result until the test binary, or something that a
 // running test has read, changes. It does not see what Build reads, and would otherwise report a pass for older code.
 var dependOnSources = sync.OnceFunc(func() {
-	for root := packageDir; root != filepath.Dir(root); root = filepath.Dir(root) {
-		if _, err := os.Stat(filepath.Join(root, "go.mod")); err != nil {
-			continue
-		}
-		for _, dir := range []string{"actors", "cmd", "events", "gateway", "mesh", "projections", "proto"} {
-			_ = filepath.WalkDir(filepath.Join(root, dir), func(string, fs.DirEntry, error) error { return nil })
-		}
-		return
+	for _, dir := range []string{"actors", "cmd", "events", "gateway", "mesh", "projections", "proto"} {
+		_ = filepath.WalkDir(filepath.Join(moduleRoot, dir), func(string, fs.DirEntry, error) error { return nil })
 	}
 })

@@ -108,6 +108,7 @@ func (s *Site) ShardyEnv(env []string, args ...string) Result {
 // Command runs the shardy binary with additional environment variables and waits for it to exit.
 func Command(t testing.TB, env []string, args ...string) Result {
 	t.Helper()
+	dependOnSources()
 	ctx, cancel := context.WithTimeout(t.Context(), Timeout(60*time.Second))
 	defer cancel()
 	c := exec.CommandContext(ctx, Binary, args...)

@@ -117,8 +117,7 @@ func (exe binary) testWorkerAndClient(t *testing.T) {
 	s.StartWorkers(1) // With only two workers, each verdict needs the one on Windows to agree.
 	cache := t.TempDir()
 	worker := exe.start(s, "windows", "worker", "--server", s.URL(), "--sandboxes", "1", "--mflops", "300", "--memory", "64", "--nice", "0",
-		"--cache-dir", windowsPath(cache),
-		"--state-dir", windowsPath(t.TempDir())) // The worker must accept it, although Wine has no Unix sockets.
+		"--cache-dir", windowsPath(cache))
 	s.AwaitIdle(2)
 	pipeline, want := exe.checkRun(s)
 	exe.checkDirectories(s, want)
@@ -138,6 +137,11 @@ func (exe binary) testWorkerAndClient(t *testing.T) {
 	log := strings.Join(s.Group.LastLines("windows", 1000), "\n")
 	if !strings.Contains(log, "confinement=job-object") || strings.Count(log, "incomplete confinement") != 1 || strings.Contains(log, "cannot") {
 		t.Errorf("the worker's log must show its confinement, warn about it once, and report no failure:\n%s", log)
+	}
+	status := exe.run(t, nil, "worker", "status")
+	const sockets = "need Unix sockets" // Only some versions of Wine have them.
+	if strings.Contains(log, sockets) != strings.Contains(status.ErrOut, sockets) || strings.Contains(log, "--state-dir") {
+		t.Errorf("the worker must keep its state directory, and warn if commands cannot reach it:\n%s\n%s", log, status.ErrOut)
 	}
 	if entries, _ := filepath.Glob(filepath.Join(cache, "wazero-*", strings.Repeat("?", 64))); len(entries) == 0 {
 		t.Error("the worker cached no compiled code")

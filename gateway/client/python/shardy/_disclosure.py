@@ -92,13 +92,14 @@ class Disclosure:
         With settings, the parts may contain the text of a configuration.
         """
         known = {text.encode(errors="replace"): origin for text, origin in self._secrets.known.items()}
+        reported = sorted(self._reported, key=len, reverse=True)
         known_hash = hash(tuple(known))
         for place, data in parts:
             key = hash(data), known_hash, settings
             if key in _clean or place in self.sent:
                 continue
             rest = data
-            for text in sorted(self._reported, key=len, reverse=True):
+            for text in reported:
                 rest = rest.replace(text, b"\n")
             found = [f"the value of {origin}" for text, origin in known.items() if text in rest]
             if not found and any(formatted_in(rest)):

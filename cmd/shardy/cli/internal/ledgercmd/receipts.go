@@ -1,8 +1,8 @@
 package ledgercmd
 
 import (
-	"os"
 	"context"
+	"os"
 	"slices"
 	"strings"
 
