@@ -49,12 +49,20 @@ func TestDepartureUsesNoAttemptAndKeepsResultsValid(t *testing.T) {
 
 func TestTaskThatCrossesADrainIsHandedBack(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, nil)
-	w, _ := r.join(t, nil)
-	w.assign("job", r.spec(t, []byte("a")))
-	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{}}})
-	w.conn.End(wire.CloseCode(0), "drained", time.Second)
-	r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_DRAINED)
+	for name, end := range map[string]func(*scriptedWorker){
+		"close frame": func(w *scriptedWorker) { w.conn.End(wire.CloseCode(0), "drained", time.Second) },
+		"reset":       func(w *scriptedWorker) { _ = w.conn.Close() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, nil)
+			w, _ := r.join(t, nil)
+			w.assign("job", r.spec(t, []byte("a")))
+			w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{}}})
+			r.host.eventually(t, "draining", func() bool { return r.host.draining[string(w.public())] })
+			end(w)
+			r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_DRAINED)
+		})
+	}
 }
 
 func TestResultAfterATimeoutIsAcceptedInTheSameSession(t *testing.T) {

@@ -89,7 +89,8 @@ func TestDeliberateDisconnectGetsNoGracePeriod(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, longDropGrace)
 			w, _ := r.join(t, nil)
-			w.assign("job", r.spec(t, []byte("a")))
+			task, _ := w.assign("job", r.spec(t, []byte("a")))
+			w.sendAck(task.GetToken())
 			end(w)
 			r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
 		})
