@@ -110,7 +110,7 @@ func Parse(text []byte) (k *Kernel, err error) {
 	k.check(p.at())
 	k.code = k.compile()
 	k.plan = k.buildPlan(string(text))
-	k.plain = k.code.encode(k.code.plainExports(), false)
+	k.plain = k.code.encode(false)
 	if k.info, err = wasm.Lint(k.plain, wasm.Limits{}); err != nil {
 		fail(position{1, 1}, "the kernel is too large to run on a CPU: %v", err)
 	}

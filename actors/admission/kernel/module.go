@@ -1,85 +1,56 @@
 package kernel
 
 import (
-	"encoding/binary"
-	"slices"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
 // module collects the parts of a WebAssembly module.
 type module struct {
-	types     [][]byte
-	functions [][]byte // type index of each function
-	bodies    [][]byte
-	data      [][]byte
-}
-
-type export struct {
-	name  string
-	kind  byte
-	index uint32
+	signatures []wasmbin.Signature // of each function
+	bodies     [][]byte
+	data       []wasmbin.Segment
 }
 
 // add adds a function with body c and returns the cost of calling it. The arguments parameters and
 // own are its numbers of i32 parameters and i32 locals. If scratch is set, the function also gets
 // the scratch locals that built-ins and inlined calls need.
 func (m *module) add(c *code, parameters int, results []byte, own int, scratch bool) uint64 {
-	m.functions = append(m.functions, m.typeOf(parameters, results))
+	m.signatures = append(m.signatures, signature(parameters, results))
 	m.bodies = append(m.bodies, m.body(c, own, scratch))
 	return c.cost + 2 // one unit for the call and one for the final end
 }
 
-func (m *module) typeOf(parameters int, results []byte) []byte {
-	t := append([]byte{0x60}, sized(slices.Repeat([]byte{typeWord}, parameters))...)
-	t = append(t, sized(results)...)
-	at := slices.IndexFunc(m.types, func(other []byte) bool { return slices.Equal(other, t) })
-	if at < 0 {
-		at = len(m.types)
-		m.types = append(m.types, t)
-	}
-	return binary.AppendUvarint(nil, uint64(at))
+func signature(parameters int, results []byte) wasmbin.Signature {
+	return wasmbin.Signature{Params: strings.Repeat(wasmbin.Types(typeWord), parameters), Results: string(results)}
 }
 
 // body returns an encoded function body: the local declarations followed by the code.
 func (m *module) body(c *code, own int, scratch bool) []byte {
-	locals := []byte{1}
+	locals := []wasmbin.Locals{{Count: uint32(own), Type: typeWord}}
 	if scratch {
-		locals[0] = 3
-		own += scratchWords
+		locals[0].Count += scratchWords
+		locals = append(locals, wasmbin.Locals{Count: 1, Type: typeVector})
+		locals = append(locals, wasmbin.Locals{Count: inlinedValues, Type: typeWord})
 	}
-	locals = append(binary.AppendUvarint(locals, uint64(own)), typeWord)
-	if scratch {
-		locals = append(locals, 1, typeVector, inlinedValues, typeWord)
-	}
-	return sized(slices.Concat(locals, c.bytes, []byte{opEnd}))
+	return wasmbin.Asm(c.bytes).Body(locals...)
 }
 
 // encode returns the twin (the module that runs the kernel on a CPU) as a WebAssembly binary. If
 // counted is set, the binary includes the global variable for fuel.
-func (t *twin) encode(exports []export, counted bool) []byte {
-	size := binary.AppendUvarint(nil, (uint64(t.top)+0xffff)>>16)
-	out := []byte("\x00asm\x01\x00\x00\x00")
-	out = append(out, section(1, vector(t.types))...)
-	out = append(out, section(3, vector(t.functions))...)
-	out = append(out, section(5, slices.Concat([]byte{1, 1}, size, size))...)
+func (t *twin) encode(counted bool) []byte {
+	m := &wasmbin.Module{Memory: wasmbin.FixedSize(uint32((uint64(t.top) + 0xffff) >> 16)), Data: t.data}
+	for f, body := range t.bodies {
+		m.AddFunction(t.signatures[f], body)
+	}
+	run := m.AddFunction(signature(2, []byte{typeLong}), t.body(&t.run, runLocals, false))
+	m.SetExport("memory", wasmbin.MemoryKind, 0)
+	m.SetExport("shardy_alloc", wasmbin.FunctionKind, run-1)
+	m.SetExport("shardy_run", wasmbin.FunctionKind, run)
 	if counted {
-		out = append(out, section(6, []byte{1, typeLong, 1, opConst64, 0, opEnd})...)
+		m.SetExport(wasm.FuelGlobal, wasmbin.GlobalKind, m.AddVariable(typeLong))
 	}
-	var names [][]byte
-	for _, e := range exports {
-		names = append(names, binary.AppendUvarint(append(sized([]byte(e.name)), e.kind), uint64(e.index)))
-	}
-	out = append(out, section(7, vector(names))...)
-	out = append(out, section(10, vector(append(slices.Clip(t.bodies), t.body(&t.run, runLocals, false))))...)
-	if len(t.data) > 0 {
-		out = append(out, section(11, vector(t.data))...)
-	}
-	return out
+	return m.Encode()
 }
-
-func section(id byte, content []byte) []byte { return append([]byte{id}, sized(content)...) }
-
-func vector(items [][]byte) []byte {
-	return append(binary.AppendUvarint(nil, uint64(len(items))), slices.Concat(items...)...)
-}
-
-func sized(b []byte) []byte { return append(binary.AppendUvarint(nil, uint64(len(b))), b...) }

@@ -2,26 +2,23 @@ package kernel
 
 import (
 	"bytes"
-	"encoding/binary"
 	"encoding/json"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
 // PlanIn returns the JSON [Plan] that is embedded in a module, or nil if the module has none and so
 // was not compiled from a kernel.
 func PlanIn(module []byte) []byte {
-	rest := module[min(8, len(module)):]
-	for len(rest) > 1 {
-		size, n := binary.Uvarint(rest[1:])
-		if n <= 0 || size > uint64(len(rest)-1-n) {
-			return nil
+	plan, _ := wasmbin.Catch(func() []byte {
+		for s := range wasmbin.Sections(module) {
+			if s.Name == Section {
+				return s.Rest()
+			}
 		}
-		id, body := rest[0], rest[1+n:][:size]
-		rest = rest[1+n+int(size):]
-		if text, ok := bytes.CutPrefix(body, sized([]byte(Section))); ok && id == 0 {
-			return text
-		}
-	}
-	return nil
+		return nil
+	})
+	return plan
 }
 
 // Of returns the kernel that module was compiled from. It compiles the source in the module's plan

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
 // base is the address of the first buffer in the WebAssembly module's memory.
@@ -36,12 +37,11 @@ func (k *Kernel) compile() *twin {
 	}
 	for _, v := range k.tables {
 		t.allocate(v)
-		segment := append(wasm.AppendSigned([]byte{0, opConst}, int64(v.offset)), opEnd)
 		var words []byte
 		for _, word := range v.words {
 			words = binary.LittleEndian.AppendUint32(words, word)
 		}
-		t.data = append(t.data, append(segment, sized(words)...))
+		t.data = append(t.data, wasmbin.Segment{Address: v.offset, Bytes: words})
 	}
 	for _, v := range k.shared {
 		t.allocate(v)
@@ -159,7 +159,6 @@ func (t *twin) addJobInterface(k *Kernel) {
 		f.dispatch(&t.run)
 	}
 	k.finish(&t.run)
-	t.functions = append(t.functions, t.typeOf(2, []byte{typeLong}))
 }
 
 // allocFunction returns the body of shardy_alloc. It returns the address of the input, and traps
@@ -197,7 +196,7 @@ func (f *function) dispatch(run *code) {
 // front, so that the fuel is the same for every input and also on a GPU.
 func (k *Kernel) Twin() (plain, metered []byte, info wasm.Info) {
 	metered = k.metered(k.code.run, k.plan.Cost)
-	return k.plain, append(metered, section(0, append(sized([]byte(Section)), k.plan.encode()...))...), k.info
+	return k.plain, wasmbin.Asm(metered).Custom(Section, k.plan.encode()), k.info
 }
 
 // metered returns a module whose shardy_run charges cost and then executes run.
@@ -215,10 +214,5 @@ func (k *Kernel) metered(run code, cost uint64) []byte {
 	charge.end()
 	t := *k.code
 	t.run.bytes = append(charge.bytes, run.bytes...)
-	return t.encode(append(t.plainExports(), export{wasm.FuelGlobal, 3, 0}), true)
-}
-
-func (t *twin) plainExports() []export {
-	run := uint32(len(t.functions) - 1)
-	return []export{{"memory", 2, 0}, {"shardy_alloc", 0, run - 1}, {"shardy_run", 0, run}}
+	return t.encode(true)
 }

@@ -9,49 +9,37 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // withData returns a program with 4 MiB of memory whose _start function runs code.
-func withData(segments []segment, counted bool, code ...byte) []byte {
-	module := []byte(header)
-	section := func(id byte, data []byte) { module = append(u32(append(module, id), uint32(len(data))), data...) }
-	section(1, []byte{1, 0x60, 0, 0})
-	section(3, []byte{1, 0})
-	section(5, []byte{1, 0, 64})
-	section(7, append(text([]byte{1}, "_start"), 0, 0))
-	data := u32(nil, uint32(len(segments)))
-	if counted {
-		section(12, data)
-	}
-	section(10, text([]byte{1}, "\x00"+string(code)+"\x0b"))
-	for _, s := range segments {
-		data = appendSegment(data, s)
-	}
-	section(11, data)
-	return module
+func withData(segments []wasmbin.Segment, counted bool, code ...byte) []byte {
+	m := &wasmbin.Module{Memory: &wasmbin.Size{Min: 64}, Data: segments, DataCount: counted}
+	m.SetExport("_start", wasmbin.FunctionKind, m.AddFunction(wasmbin.Signature{}, asm(code).Body()))
+	return m.Encode()
 }
 
-// initialMemory applies a data section in order, as an engine does. It returns the first size bytes and the number of segments.
-func initialMemory(section []byte, size int64) (memory []byte, count uint32) {
+func segment(at int64, data []byte) wasmbin.Segment {
+	return wasmbin.Segment{Address: uint32(at), Bytes: data}
+}
+
+// initialMemory applies segments in order, as an engine does. It returns the first size bytes and their number.
+func initialMemory(segments []wasmbin.Segment, size uint32) (memory []byte, count int) {
 	memory = make([]byte, size)
-	r := &reader{b: section}
-	count = r.u32()
-	for range count {
-		r.readBytes(2)
-		at := r.signed()
-		r.byte()
-		copy(memory[min(at, size):], r.readBytes(r.u32()))
+	for _, s := range segments {
+		copy(memory[min(s.Address, size):], s.Bytes)
 	}
-	return memory, count
+	return memory, len(segments)
 }
 
 // A program may use all the segments that browsers accept, in any order and too far apart to be joined cheaply.
 func TestProgramWithMaxSegments(t *testing.T) {
 	soaktest.SkipShort(t)
-	segments := make([]segment, maxSegments)
+	segments := make([]wasmbin.Segment, maxSegments)
 	for i := range segments {
-		segments[i] = segment{int64((i + 500) % maxSegments * 30), []byte{byte(i) | 1}}
+		segments[i] = segment(int64((i+500)%maxSegments*30), []byte{byte(i) | 1})
 	}
 	for _, counted := range []bool{false, true} {
 		program := withData(segments, counted)
@@ -59,8 +47,8 @@ func TestProgramWithMaxSegments(t *testing.T) {
 		if err != nil {
 			t.Fatalf("data count section %v: %v", counted, err)
 		}
-		want, _ := initialMemory(parse(program).raw[11], 4<<20)
-		got, count := initialMemory(parse(form.Metered).raw[11], 4<<20)
+		want, _ := initialMemory(parse(program).Data, 4<<20)
+		got, count := initialMemory(parse(form.Metered).Data, 4<<20)
 		if count > 100_000 || !bytes.Equal(got, want) {
 			t.Errorf("data count section %v: %d segments, same memory: %v", counted, count, bytes.Equal(got, want))
 		}
@@ -69,35 +57,35 @@ func TestProgramWithMaxSegments(t *testing.T) {
 
 func TestLinkingKeepsInitialMemory(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		segments := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) segment {
-			return segment{rapid.Int64Range(0, 400).Draw(t, "at"), rapid.SliceOfN(rapid.Byte(), 0, 5).Draw(t, "data")}
+		segments := rapid.SliceOfN(rapid.Custom(func(t *rapid.T) wasmbin.Segment {
+			return segment(rapid.Int64Range(0, 400).Draw(t, "at"), rapid.SliceOfN(rapid.Byte(), 0, 5).Draw(t, "data"))
 		}), 0, 12).Draw(t, "segments")
 		program := withData(segments, rapid.Bool().Draw(t, "counted"))
 		linked, err := Link(program, DefaultTurn)
 		if err != nil {
 			t.Fatal(err)
 		}
-		want, _ := initialMemory(parse(program).raw[11], 512)
-		if got, _ := initialMemory(parse(linked).raw[11], 512); !bytes.Equal(got, want) {
+		want, _ := initialMemory(parse(program).Data, 512)
+		if got, _ := initialMemory(parse(linked).Data, 512); !bytes.Equal(got, want) {
 			t.Fatalf("memory is %x, want %x", got, want)
 		}
 	})
 }
 
 func TestSegmentsNamedByCodeAreNotJoined(t *testing.T) {
-	linked, err := Link(withData([]segment{{0, []byte("a")}, {1, []byte("b")}}, true, misc, dataDrop, 1), DefaultTurn)
+	linked, err := Link(withData([]wasmbin.Segment{segment(0, []byte("a")), segment(1, []byte("b"))}, true, op.Misc, op.DataDrop, 1), DefaultTurn)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, count := initialMemory(parse(linked).raw[11], 2); count != 3 {
+	if _, count := initialMemory(parse(linked).Data, 2); count != 3 {
 		t.Errorf("%d segments, want the program's two and the arguments", count)
 	}
 }
 
 func TestJoinedDataIsBounded(t *testing.T) {
-	segments := make([]segment, 2*maxSegments)
+	segments := make([]wasmbin.Segment, 2*maxSegments)
 	for i := range segments {
-		segments[i] = segment{int64(i) * 20_000, []byte{1}}
+		segments[i] = segment(int64(i)*20_000, []byte{1})
 	}
 	if _, err := Link(withData(segments, false), DefaultTurn); !errors.Is(err, wasm.ErrTooLarge) {
 		t.Errorf("got %v, want a refusal instead of 2 GB of zeros", err)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
 // The image is the data that the WASI host starts with: a header, the nodes of the file system, and
@@ -93,7 +94,7 @@ func (t *fileTree) attach(i uint32) {
 func (t *fileTree) add(n node) uint32 {
 	i := uint32(len(t.nodes))
 	if i > tmpNode+1+MaxDataEntries { // /data itself is not counted
-		fail(wasm.ErrTooLarge, "the files and directories below /data exceed the limit of %d", MaxDataEntries)
+		wasmbin.Fail(wasm.ErrTooLarge, "the files and directories below /data exceed the limit of %d", MaxDataEntries)
 	}
 	t.nodes = append(t.nodes, n)
 	t.attach(i)
@@ -116,9 +117,9 @@ func (t *fileTree) addFile(f File) {
 		case found == 0:
 			parent = t.add(node{name: name, parent: parent, kind: typeDirectory})
 		case last != (t.nodes[found].kind == typeFile):
-			fail(wasm.ErrMalformed, "%q is both a file and a directory", strings.Join(names[1:i+1], "/"))
+			wasmbin.Fail(wasm.ErrMalformed, "%q is both a file and a directory", strings.Join(names[1:i+1], "/"))
 		case last:
-			fail(wasm.ErrMalformed, "duplicate file name %q", f.Name)
+			wasmbin.Fail(wasm.ErrMalformed, "duplicate file name %q", f.Name)
 		default:
 			parent = found
 		}

@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/shardy-network/orchestrator/actors/admission/internal/feature"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin/feature"
 )
 
 // maxUnsupported bounds the number of distinct imports that fail at run time, each of which adds a
@@ -28,17 +29,17 @@ func explainUnsupported(name string) string {
 // refuseImports fails on the first import that is neither from WASI preview 1 nor the depth query,
 // and names the function that calls it.
 func (l *linker) refuseImports() {
-	for i, im := range l.imports {
+	for i, im := range l.Imports {
 		switch {
-		case im.isDepthQuery():
-		case im.module == "wasi" && im.name == "thread-spawn":
-			fail(wasm.ErrThreads, "%s: %s", l.describeImport(uint32(i)), feature.Threads)
-		case im.module == "gojs" || im.module == "go":
-			fail(ErrImport, "the program is built for a browser (it imports %s %s): build it with GOOS=wasip1", im.module, im.name)
-		case im.module == "wasi_unstable":
-			fail(ErrImport, "the program is built for an early version of WASI: build it for preview 1 (wasip1)")
-		case im.module != "wasi_snapshot_preview1":
-			fail(ErrImport, "%s: only WASI preview 1 imports are available", l.describeImport(uint32(i)))
+		case isDepthQuery(im):
+		case im.Module == "wasi" && im.Name == "thread-spawn":
+			wasmbin.Fail(wasm.ErrThreads, "%s: %s", l.describeImport(uint32(i)), feature.Threads)
+		case im.Module == "gojs" || im.Module == "go":
+			wasmbin.Fail(ErrImport, "the program is built for a browser (it imports %s %s): build it with GOOS=wasip1", im.Module, im.Name)
+		case im.Module == "wasi_unstable":
+			wasmbin.Fail(ErrImport, "the program is built for an early version of WASI: build it for preview 1 (wasip1)")
+		case im.Module != "wasi_snapshot_preview1":
+			wasmbin.Fail(ErrImport, "%s: only WASI preview 1 imports are available", l.describeImport(uint32(i)))
 		}
 	}
 }
@@ -46,19 +47,12 @@ func (l *linker) refuseImports() {
 // describeImport describes the use of an import for an error message. It names the nearest caller
 // that belongs to the program itself and not to a library.
 func (l *linker) describeImport(imported uint32) string {
-	importName := l.imports[imported].module + " " + l.imports[imported].name
-	callers := make([][]uint32, l.functionCount())
-	for f := range l.functions {
-		l.instructions(l.functions[f], func(i instruction, _ *reader) {
-			if i.op == call {
-				callers[i.arg] = append(callers[i.arg], uint32(len(l.imports)+f))
-			}
-		})
-	}
-	names := l.functionNames()
+	importName := l.Imports[imported].Module + " " + l.Imports[imported].Name
+	callers := l.calls.Reversed()
+	names := l.FunctionNames()
 	name := func(f uint32) string {
 		if n := names[f]; n != "" {
-			return n
+			return fmt.Sprintf("%.200s", n)
 		}
 		return fmt.Sprintf("function %d", f)
 	}
@@ -68,20 +62,20 @@ func (l *linker) describeImport(imported uint32) string {
 	first, library := "", ""
 	for pending := []uint32{imported}; len(pending) > 0; pending = pending[1:] {
 		for _, c := range callers[pending[0]] {
-			if seen[c] {
+			if seen[c] || int(c) >= l.FunctionCount() { // Indirect calls would lead to unrelated functions.
 				continue
 			}
 			seen[c] = true
 			if first == "" {
 				first = name(c)
 			}
-			if library == "" && l.compiler == "go" && !strings.HasPrefix(names[c], "syscall.") && !strings.HasPrefix(names[c], "internal/") {
+			if library == "" && l.isGo && !strings.HasPrefix(names[c], "syscall.") && !strings.HasPrefix(names[c], "internal/") {
 				library = names[c]
 			}
 			switch own := isProgramFunction(names[c]); {
 			// Outside Go, the name may be that of a C library function, so name its caller too, as
 			// in "serve calls pthread_create (wasi thread-spawn)".
-			case own && l.compiler != "go" && len(callers[c]) > 0 && names[callers[c][0]] != "":
+			case own && !l.isGo && len(callers[c]) > 0 && names[callers[c][0]] != "":
 				return fmt.Sprintf("%s calls %s (%s)", name(callers[c][0]), name(c), importName)
 			case own:
 				return fmt.Sprintf("%s calls %s", name(c), importName)
@@ -108,28 +102,4 @@ func isProgramFunction(n string) bool {
 	// A path that starts with a domain, as in example.org/module.Function, is outside Go's standard
 	// library.
 	return n != "" && n[0] != '_' && (!strings.Contains(n, ".") || slash && strings.Contains(path, "."))
-}
-
-// functionNames parses the name section. The names are used only in messages, so a malformed
-// section yields the names that were read before the error.
-func (l *linker) functionNames() map[uint32]string {
-	names := map[uint32]string{}
-	_, _ = catchRefusal(func() bool {
-		for r := (&reader{b: l.names}); !r.done(); {
-			id, s := r.byte(), reader{}
-			if s.b = r.readBytes(r.u32()); id != 1 {
-				continue
-			}
-			for range s.u32() {
-				f := s.u32()
-				name := s.text()
-				if len(name) > 200 {
-					name = name[:200]
-				}
-				names[f] = strings.ToValidUTF8(name, "?")
-			}
-		}
-		return true
-	})
-	return names
 }

@@ -4,6 +4,8 @@ import (
 	"errors"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
 )
 
 // The exports of a program that takes part in a snapshot. Each is a function without parameters and results.
@@ -29,24 +31,23 @@ const (
 
 // HasInitialiser reports whether a program exports shardy_init.
 func HasInitialiser(program []byte) bool {
-	yes, _ := catchRefusal(func() bool { return parse(program).procedure(initExport) != nil })
+	yes, _ := wasmbin.Catch(func() bool { return parse(program).hasProcedure(initExport) })
 	return yes
 }
 
 // Initialiser returns a job module that runs a program's initialiser, with the program's settings. Run it on
 // [InitialiserInput], and pass its output to [Snapshot]. Errors are of type *wasm.Error.
 func Initialiser(program []byte) (Form, error) {
-	job, err := catchRefusal(func() []byte {
+	job, err := wasmbin.Catch(func() []byte {
 		m := parse(program)
 		m.checkSnapshotSupport()
 		m.startWith(reactorExport, initExport)
-		l := newLinker(m.encode())
-		l.unwindDepth = DefaultTurn
-		job := parse(l.link())
-		run := job.exports["shardy_run"]
-		run.index = job.addFunction(job.functions[run.index].signature, l.stateReporter(run.index))
-		job.exports["shardy_run"] = run
-		return job.encode()
+		l := newLinker(m.encodeProgram())
+		l.link()
+		run, _ := l.Export("shardy_run")
+		reporter := l.AddFunction(l.SignatureOf(run.Index), l.stateReporter(run.Index, m.Globals))
+		l.SetExport(run.Name, run.Kind, reporter)
+		return l.encodeProgram()
 	})
 	if err != nil {
 		return Form{}, err
@@ -54,102 +55,67 @@ func Initialiser(program []byte) (Form, error) {
 	return meterLinked(job, false)
 }
 
-// procedure returns the exported function with a name, or nil if there is no such export.
-func (m *module) procedure(name string) *export {
-	e, ok := m.exports[name]
-	if !ok {
-		return nil
-	}
-	if e.kind != 0 || m.signatureOf(e.index) != (signature{}) {
-		fail(wasm.ErrExports, "%s must be a function without parameters and results", name)
-	}
-	return &e
-}
-
 // startWith exports as _start a new function that calls those of the named exports that exist, in order.
-func (m *module) startWith(names ...string) {
-	code := []byte{0}
+func (m module) startWith(names ...string) {
+	var code asm
 	for _, name := range names {
-		if e := m.procedure(name); e != nil {
-			code = u32(append(code, call), e.index)
+		if f, ok := m.procedure(name); ok {
+			code = code.Call(f)
 		}
 	}
-	m.exports["_start"] = export{index: m.addFunction(m.byType[signature{}], append(code, end))}
+	m.SetExport("_start", wasmbin.FunctionKind, m.AddFunction(wasmbin.Signature{}, code.Body()))
 }
 
 // checkSnapshotSupport refuses a program that has state outside its memory and its numeric globals.
-func (m *module) checkSnapshotSupport() {
+func (m module) checkSnapshotSupport() {
 	switch {
-	case m.compiler == "go":
-		fail(ErrSnapshot, "the runtime of a Go program seeds its random numbers once, so that all chunks would get the same ones")
-	case m.procedure(initExport) == nil:
-		fail(ErrSnapshot, "the program does not export the function %s", initExport)
-	case m.procedure("_start") == nil:
-		fail(ErrSnapshot, "the program does not export the function _start, which every task runs")
+	case m.isGo:
+		wasmbin.Fail(ErrSnapshot, "the runtime of a Go program seeds its random numbers once, so that all chunks would get the same ones")
+	case !m.hasProcedure(initExport):
+		wasmbin.Fail(ErrSnapshot, "the program does not export the function %s", initExport)
+	case !m.hasProcedure("_start"):
+		wasmbin.Fail(ErrSnapshot, "the program does not export the function _start, which every task runs")
 	case m.usesSegmentIndices():
-		fail(ErrSnapshot, "the program uses passive data segments")
+		wasmbin.Fail(ErrSnapshot, "the program uses passive data segments")
+	case m.Contains((*wasmbin.Instruction).ChangesTable):
+		wasmbin.Fail(ErrSnapshot, "the program can change a table")
+	case m.Memory == nil:
+		wasmbin.Fail(wasm.ErrMemory, "the program does not define a memory")
 	}
-	for _, f := range m.functions {
-		m.instructions(f, func(i instruction, _ *reader) {
-			if i.op == tableSet || i.op == misc && i.arg > memoryFill && i.arg != tableSize {
-				fail(ErrSnapshot, "the program can change a table")
-			}
-		})
-	}
-	for _, g := range m.readGlobals() {
-		if _, numeric := numericTypes[g.kind]; g.mutable && !numeric {
-			fail(ErrSnapshot, "the program has a variable that holds a reference")
+	for _, g := range m.Globals {
+		if g.Mutable && !wasmbin.IsNumeric(g.Type) {
+			wasmbin.Fail(ErrSnapshot, "the program has a variable that holds a reference")
 		}
 	}
 }
 
-// numericTypes maps a value type to the instruction that stores it.
-var numericTypes = map[byte][]byte{0x7f: {i32Store}, 0x7e: {i64Store}, 0x7d: {f32Store}, 0x7c: {f64Store}, 0x7b: {vector, v128Store}}
-
-// A global is an entry of the global section.
-type global struct {
-	kind    byte // its value type
-	mutable bool
-	entry   []byte // the whole encoding
-}
-
-func (m *module) readGlobals() (all []global) {
-	r := &reader{b: m.raw[6]}
-	if r.done() {
-		return nil
-	}
-	for range r.u32() {
-		begin := r.at
-		g := global{kind: r.byte(), mutable: r.byte() != 0}
-		for r.instruction().op != end {
-		}
-		g.entry = r.b[begin:r.at]
-		all = append(all, g)
-	}
-	return all
+// stores has the instruction that stores each numeric type.
+var stores = map[byte]asm{
+	wasmbin.I32:  {op.I32Store},
+	wasmbin.I64:  {op.I64Store},
+	wasmbin.F32:  {op.F32Store},
+	wasmbin.F64:  {op.F64Store},
+	wasmbin.V128: {op.Vector, op.VecStore},
 }
 
 // stateReporter returns the body of a function that calls run, the host's shardy_run, and then returns the state
 // in place of the output. It writes behind the program's memory, where the host keeps megabytes free for the output.
-func (l *linker) stateReporter(run uint32) []byte {
+func (l *linker) stateReporter(run uint32, globals []wasmbin.Global) []byte {
 	const result, base = 2, 3 // the locals that follow the two parameters
-	b := u32([]byte{2, 1, 0x7e, 1, 0x7f, localGet, 0, localGet, 1, call}, run)
-	b = signed(append(b, localSet, result, i32Const), int64(int32(l.stateAddress())))
-	b = append(b, i32Load, 0, statePages, i32Const, 16, i32Shl, localSet, base)
-	b = signed(append(b, localGet, base, i32Const), int64(int32(l.stateAddress())))
-	b = append(signed(append(b, i32Const), StateBytes), misc, memoryCopy, 0, 0)
-	save := func(slot int, get byte, index uint32, kind byte) {
-		b = append(u32(append(b, localGet, base, get), index), numericTypes[kind]...)
-		b = u32(append(b, 0), uint32(StateBytes+slot*slotBytes))
+	b := asm{}.Get(0).Get(1).Call(run).Set(result)
+	b = b.I32(l.stateAddress()).Op(op.I32Load, 0, statePages).I32(16).Op(op.I32Shl).Set(base)
+	b = b.Get(base).I32(l.stateAddress()).I32(StateBytes).Op(op.Misc, op.MemoryCopy, 0, 0)
+	offset := func(slot int) uint32 { return uint32(StateBytes + slot*slotBytes) }
+	save := func(slot int, get byte, index uint32, t byte) {
+		b = b.Get(base).Index(get, index).Op(stores[t]...).Op(0).U32(offset(slot))
 	}
-	save(resultSlot, localGet, result, 0x7e)
-	save(exitedSlot, globalGet, l.exited, 0x7f)
-	globals := l.readGlobals()
+	save(resultSlot, op.LocalGet, result, wasmbin.I64)
+	save(exitedSlot, op.GlobalGet, l.exited, wasmbin.I32)
 	for i, g := range globals {
-		if g.mutable {
-			save(firstGlobalSlot+i, globalGet, uint32(i), g.kind)
+		if g.Mutable {
+			save(firstGlobalSlot+i, op.GlobalGet, uint32(i), g.Type)
 		}
 	}
-	b = signed(append(b, localGet, base, i32Const), int64(StateBytes+(firstGlobalSlot+len(globals))*slotBytes))
-	return append(b, i32Add, i64ExtendU, end)
+	b = b.Get(base).I32(offset(firstGlobalSlot+len(globals))).Op(op.I32Add, op.I64ExtendU)
+	return b.Body(wasmbin.Locals{Count: 1, Type: wasmbin.I64}, wasmbin.Locals{Count: 1, Type: wasmbin.I32})
 }

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -34,10 +36,10 @@ func TestRefusals(t *testing.T) {
 		{"caller", bytes.Replace(program(t, "listen"), []byte("1\x0bsock_accept"), []byte("2\x0bsock_accept"), 1), ErrImport, "serve calls accept (wasi_snapshot_preview2 sock_accept)"},
 		{"foreign import", bytes.Replace(echo, []byte("_snapshot_preview1"), []byte("_snapshot_preview3"), 1), ErrImport, "only WASI preview 1"},
 		{"library", bytes.Replace(echo, []byte("_start"), []byte("_Start"), 1), wasm.ErrExports, "build a command"},
-		{"component", []byte(component), wasm.ErrUnsupported, "build the program for WASI preview 1"},
+		{"component", []byte(wasmbin.ComponentHeader), wasm.ErrUnsupported, "build the program for WASI preview 1"},
 		{"text", []byte("#!/bin/sh"), wasm.ErrMalformed, "no WebAssembly"},
 		{"half", echo[:len(echo)/2], wasm.ErrMalformed, "unexpected end"},
-		{"large", append([]byte(header), make([]byte, MaxRuntime)...), wasm.ErrTooLarge, "limit"},
+		{"large", append([]byte(wasmbin.Header), make([]byte, MaxRuntime)...), wasm.ErrTooLarge, "limit"},
 	} {
 		_, err := Link(c.program, DefaultTurn)
 		if !errors.Is(err, c.kind) || !strings.Contains(err.Error(), c.text) {
@@ -65,13 +67,13 @@ func TestUnsupportedFeaturesAreNamed(t *testing.T) {
 		{"\x01\x60\x01\x63\x00\x00", memory, "", "WasmGC"},
 	} {
 		for _, exports := range []string{"\x01\x06_start\x00\x00", "\x03\x06memory\x02\x00\x0cshardy_alloc\x00\x01\x0ashardy_run\x00\x02"} {
-			module := []byte(header)
-			section := func(id byte, data string) { module = text(append(module, id), data) }
+			module := asm(wasmbin.Header)
+			section := func(id byte, data string) { module = module.Section(id, []byte(data)) }
 			section(1, "\x03"+c.types[1:]+"\x60\x01\x7f\x01\x7f\x60\x02\x7f\x7f\x01\x7e")
 			section(3, "\x03\x00\x01\x02")
 			section(5, c.memory)
 			section(7, exports)
-			section(10, string(text([]byte{3}, "\x00"+c.code+"\x0b"))+"\x03\x00\x00\x0b\x03\x00\x00\x0b")
+			section(10, string(asm{3}.Text("\x00"+c.code+"\x0b"))+"\x03\x00\x00\x0b\x03\x00\x00\x0b")
 			if _, err := Prepare(module, false); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("program %v: got %v, want %q", IsProgram(module), err, c.want)
 			}
@@ -179,18 +181,13 @@ func TestSettingsAreBounded(t *testing.T) {
 // calls would grow a thousandfold.
 func TestLinkedSizeIsBounded(t *testing.T) {
 	soaktest.SkipShort(t)
-	results := strings.Repeat("\x7b", 1000)
-	module := []byte(header)
-	section := func(id byte, data []byte) { module = append(u32(append(module, id), uint32(len(data))), data...) }
-	types := append([]byte{3}, 0x60, 0, 0, 0x60, 1, 0x7f, 0)
-	section(1, text(append(types, 0x60, 0), results))
-	section(2, append(text(text([]byte{1}, "wasi_snapshot_preview1"), "proc_exit"), 0, 1))
-	section(3, []byte{2, 0, 2})
-	section(5, []byte{1, 0, 1})
-	section(7, append(text([]byte{1}, "_start"), 0, 1))
-	body := append([]byte{0}, bytes.Repeat([]byte{i32Const, 0, call, 0}, 50_000)...)
-	body = append(body, unreachable, end)
-	section(10, append(u32([]byte{2, 2, 0, end}, uint32(len(body))), body...))
+	m := &wasmbin.Module{Memory: &wasmbin.Size{Min: 1}}
+	exit := m.TypeIndex(wasmbin.Signature{Params: i32})
+	m.Imports = []wasmbin.Import{{Module: "wasi_snapshot_preview1", Name: "proc_exit", Type: exit}}
+	m.SetExport("_start", wasmbin.FunctionKind, m.AddFunction(wasmbin.Signature{}, asm{}.Body()))
+	body := asm(bytes.Repeat(asm{}.I32(0).Call(0), 50_000)).Op(op.Unreachable).Body()
+	m.AddFunction(wasmbin.Signature{Results: strings.Repeat(wasmbin.Types(wasmbin.V128), 1000)}, body)
+	module := m.Encode()
 	if _, err := Link(module, DefaultTurn); !errors.Is(err, wasm.ErrTooLarge) {
 		t.Errorf("%v", err)
 	}
@@ -218,6 +215,9 @@ func FuzzPrepare(f *testing.F) {
 				t.Fatalf("untyped error: %v", err)
 			}
 			return
+		}
+		if form.Program && checkPasses(t, b) != nil {
+			t.Fatal("the passes refuse a program that Prepare accepts")
 		}
 		if again, err := Prepare(b, false); err != nil || !bytes.Equal(again.Metered, form.Metered) {
 			t.Fatalf("the second Prepare gave a different result (error: %v)", err)
@@ -252,15 +252,41 @@ func TestMemory(t *testing.T) {
 // The linker does not copy the host's globals or table, and it moves the one data segment, which
 // holds the strings of the macro TEXT. Any other data would form a second segment.
 func TestHostHasNoGlobalsOrTable(t *testing.T) {
-	h := parse(host)
-	if h.raw[9] != nil || h.raw[11][0] != 1 {
+	h := wasmbin.Decode(host, wasmbin.Dialect{})
+	if len(h.Elements) != 0 || len(h.Data) != 1 {
 		t.Error("the host has a table, or data other than its strings")
 	}
-	for f := range h.functions {
-		h.instructions(h.functions[f], func(i instruction, _ *reader) {
-			if i.op == globalGet || i.op == globalSet || i.op == callIndirect {
-				t.Errorf("function %d has instruction %#x", f, i.op)
-			}
-		})
+	for _, opcode := range []byte{op.GlobalGet, op.GlobalSet, op.CallIndirect, op.MemorySize, op.MemoryGrow} {
+		if h.Contains(func(i *wasmbin.Instruction) bool { return i.Op == opcode }) {
+			t.Errorf("the host has the instruction %#x", opcode)
+		}
 	}
+}
+
+// Each of these programs would be valid after linking, and could then defeat the limit on its depth.
+func TestProgramCannotReferToWhatTheLinkerAdds(t *testing.T) {
+	for want, code := range map[string]asm{
+		"global index 0":   asm{}.I32(0).SetGlobal(0),
+		"label 1":          asm{}.Call(0).Op(op.Br, 1),
+		"function index 1": asm{}.Call(1),
+		"trailing bytes":   asm{}.Call(0).Op(op.End, op.Block, op.Void),
+	} {
+		if _, err := Link(withData(nil, false, code...), DefaultTurn); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
+}
+
+// checkPasses fails the test if a pass leaves an invalid module. It returns the linker's refusal.
+func checkPasses(t *testing.T, program []byte) error {
+	return wasmbin.Try(func() {
+		l := newLinker(program)
+		for _, p := range passes {
+			p.run(l)
+			err := wasmbin.Try(func() { wasmbin.Decode(l.Encode(), l.Dialect).Check() })
+			if err != nil && !errors.Is(err, wasm.ErrComplex) {
+				t.Fatalf("after the pass %q: %v", p.name, err)
+			}
+		}
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
 // settingsSection is the name of the custom section that holds a program's Settings. They are part
@@ -104,20 +105,20 @@ func Bind(program []byte, s Settings) ([]byte, error) {
 	if s.Empty() {
 		return program, nil
 	}
-	data := text(nil, settingsSection)
+	var data asm
 	for _, list := range [][]string{s.Args, s.Env} {
-		data = u32(data, uint32(len(list)))
+		data = data.U32(uint32(len(list)))
 		for _, v := range list {
-			data = text(data, v)
+			data = data.Text(v)
 		}
 	}
-	data = u32(data, uint32((min(s.Memory, MaxMemory+1)+65535)>>16))
+	data = data.U32(uint32((min(s.Memory, MaxMemory+1) + 65535) >> 16))
 	if s.Lenient {
 		data = append(data, 1)
 	} else {
 		data = append(data, 0)
 	}
-	data = u32(data, uint32(len(s.Files)))
+	data = data.U32(uint32(len(s.Files)))
 	size := len(program)
 	limit := MaxProgram
 	if size > MaxProgram {
@@ -129,30 +130,28 @@ func Bind(program []byte, s Settings) ([]byte, error) {
 			detail := fmt.Sprintf("the program and its files together exceed %d MiB", limit>>20)
 			return nil, &wasm.Error{Kind: wasm.ErrTooLarge, Offset: -1, Detail: detail}
 		}
-		data = u32(text(text(data, f.Name), string(f.Data)), f.Shared)
+		data = data.Text(f.Name).Sized(f.Data).U32(f.Shared)
 	}
 	if s.extended() { // other settings keep the encoding, and so the hash, that they have always had
-		data = text(append(data, s.flags()), string(s.OKStatuses))
+		data = data.Op(s.flags()).Sized(s.OKStatuses)
 	}
-	if _, err := catchRefusal(func() *fileTree { return newFileTree(readSettings(data[len(settingsSection)+1:])) }); err != nil {
+	if err := wasmbin.Try(func() { newFileTree(readSettings(data)) }); err != nil {
 		return nil, err
 	}
-	out := append(make([]byte, 0, len(program)+len(data)+8), program...)
-	return append(u32(append(out, 0), uint32(len(data))), data...), nil
+	return slices.Concat(program, []byte(asm{}.Custom(settingsSection, data))), nil
 }
 
 // Unbind is the inverse of [Bind]. A program without settings is returned unchanged, with empty
 // settings. The results may share memory with bound. Errors are of type *wasm.Error.
 func Unbind(bound []byte) (program []byte, s Settings, err error) {
-	program, err = catchRefusal(func() []byte {
-		checkHeader(bound)
+	program, err = wasmbin.Catch(func() []byte {
 		var from, to int // the last settings section, which is the one that the linker uses
 		var settings []byte
-		for r := (&reader{b: bound, at: len(header)}); !r.done(); {
-			begin := r.at
-			id := r.byte()
-			if section := (&reader{b: r.readBytes(r.u32())}); id == 0 && section.text() == settingsSection {
-				from, to, settings = begin, r.at, section.b[section.at:]
+		for section := range wasmbin.Sections(bound) {
+			if section.Name == settingsSection {
+				from = section.Start
+				to = section.Base + len(section.Data)
+				settings = section.Rest()
 			}
 		}
 		s = readSettings(settings)
@@ -171,59 +170,59 @@ func readSettings(data []byte) (s Settings) {
 	if data == nil {
 		return s
 	}
-	r := &reader{b: data}
+	r := &wasmbin.Reader{Data: data}
 	size := 0
 	for _, list := range []*[]string{&s.Args, &s.Env} {
-		n := r.u32()
+		n := r.U32()
 		if n > MaxArguments {
-			fail(wasm.ErrTooLarge, "%d arguments or environment variables exceed the limit of %d", n, MaxArguments)
+			wasmbin.Fail(wasm.ErrTooLarge, "%d arguments or environment variables exceed the limit of %d", n, MaxArguments)
 		}
 		for range n {
-			v := r.text()
+			v := r.Text()
 			for i := range len(v) {
 				if v[i] == 0 {
-					fail(wasm.ErrMalformed, "an argument or environment variable contains a zero byte")
+					wasmbin.Fail(wasm.ErrMalformed, "an argument or environment variable contains a zero byte")
 				}
 			}
 			if size += len(v) + 1; size > MaxArgumentBytes {
-				fail(wasm.ErrTooLarge, "arguments and environment variables together exceed %d bytes", MaxArgumentBytes)
+				wasmbin.Fail(wasm.ErrTooLarge, "arguments and environment variables together exceed %d bytes", MaxArgumentBytes)
 			}
 			*list = append(*list, v)
 		}
 	}
-	if s.Memory = uint64(r.u32()) << 16; s.Memory > MaxMemory {
-		fail(wasm.ErrTooLarge, "the requested memory exceeds the limit of %d MiB", MaxMemory>>20)
+	if s.Memory = uint64(r.U32()) << 16; s.Memory > MaxMemory {
+		wasmbin.Fail(wasm.ErrTooLarge, "the requested memory exceeds the limit of %d MiB", MaxMemory>>20)
 	}
-	s.Lenient = r.byte() != 0
+	s.Lenient = r.Byte() != 0
 	s.Files = readFiles(r)
-	if r.done() {
+	if r.Done() {
 		return s
 	}
-	flags := r.byte()
+	flags := r.Byte()
 	s.ChunkEnv, s.OutputFiles = flags&flagChunkEnv != 0, flags&flagOutputFiles != 0
-	if n := r.u32(); n > 256 {
-		fail(wasm.ErrTooLarge, "%d accepted exit statuses exceed the limit of 256", n)
+	if n := r.U32(); n > 256 {
+		wasmbin.Fail(wasm.ErrTooLarge, "%d accepted exit statuses exceed the limit of 256", n)
 	} else if n > 0 {
-		s.OKStatuses = r.readBytes(n)
+		s.OKStatuses = r.Bytes(n)
 	}
-	if flags != s.flags() || !r.done() {
-		fail(wasm.ErrUnsupported, "the program has settings from a later release")
+	if flags != s.flags() || !r.Done() {
+		wasmbin.Fail(wasm.ErrUnsupported, "the program has settings from a later release")
 	}
 	return s
 }
 
-func readFiles(r *reader) (files []File) {
-	n := r.u32()
+func readFiles(r *wasmbin.Reader) (files []File) {
+	n := r.U32()
 	if n > MaxDataEntries {
-		fail(wasm.ErrTooLarge, "%d files exceed the limit of %d", n, MaxDataEntries)
+		wasmbin.Fail(wasm.ErrTooLarge, "%d files exceed the limit of %d", n, MaxDataEntries)
 	}
 	for range n {
-		f := File{Name: r.text(), Data: r.readBytes(r.u32()), Shared: r.u32()}
+		f := File{Name: r.Text(), Data: r.Bytes(r.U32()), Shared: r.U32()}
 		switch {
 		case f.Shared > MaxMemory || f.Shared > 0 && len(f.Data) > 0:
-			fail(wasm.ErrTooLarge, "file %q is both embedded and shared, or is larger than %d MiB", f.Name, MaxMemory>>20)
+			wasmbin.Fail(wasm.ErrTooLarge, "file %q is both embedded and shared, or is larger than %d MiB", f.Name, MaxMemory>>20)
 		case !validPath(f.Name):
-			fail(wasm.ErrMalformed, "invalid file name %.300q: want a relative path such as a/b, of at most %d bytes and without . or ..", f.Name, maxPath)
+			wasmbin.Fail(wasm.ErrMalformed, "invalid file name %.300q: want a relative path such as a/b, of at most %d bytes and without . or ..", f.Name, maxPath)
 		}
 		files = append(files, f)
 	}

@@ -8,38 +8,38 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
 )
 
 // withInitialiser returns the program "echo" with an initialiser that has the given instructions, after edit has changed it.
-func withInitialiser(t testing.TB, code []byte, edit func(*module)) []byte {
+func withInitialiser(t testing.TB, code []byte, edit func(module)) []byte {
 	m := parse(program(t, "echo"))
-	m.exports[initExport] = export{index: m.addFunction(m.byType[signature{}], append(append([]byte{0}, code...), end))}
+	m.SetExport(initExport, wasmbin.FunctionKind, m.AddFunction(wasmbin.Signature{}, asm(code).Body()))
 	edit(m)
-	return m.encode()
+	return m.Encode()
 }
 
 // cleanOutput returns the output of an initialiser that has changed nothing in the host.
 func cleanOutput(program []byte) []byte {
 	m := parse(program)
-	output := make([]byte, int(m.pages)<<16+StateBytes+(firstGlobalSlot+int(m.globals))*slotBytes)
+	output := make([]byte, int(m.Memory.Min)<<16+StateBytes+(firstGlobalSlot+len(m.Globals))*slotBytes)
 	for fd, node := range []uint32{stdinNode, stdoutNode, stderrNode, rootNode} {
-		binary.LittleEndian.PutUint32(output[int(m.pages)<<16+stateDescriptors+fd*descriptorBytes+8:], node)
+		binary.LittleEndian.PutUint32(output[int(m.Memory.Min)<<16+stateDescriptors+fd*descriptorBytes+8:], node)
 	}
 	return output
 }
 
-func addGlobal(m *module, entry ...byte) { m.raw[6] = append(withOneMore(m.raw[6]), entry...) }
-
 func TestProgramsWithoutASnapshotAreRefusedBeforeTheyRun(t *testing.T) {
-	unchanged := func(*module) {}
+	unchanged := func(module) {}
 	for want, program := range map[string][]byte{
 		"does not export the function shardy_init": program(t, "echo"),
-		"does not export the function _start":      withInitialiser(t, nil, func(m *module) { delete(m.exports, "_start") }),
-		"without parameters and results":           withInitialiser(t, nil, func(m *module) { m.exports[initExport] = m.exports["memory"] }),
-		"can change a table":                       withInitialiser(t, []byte{i32Const, 0, 0xd0, 0x70, tableSet, 0}, unchanged),
-		"passive data segments":                    withInitialiser(t, []byte{misc, dataDrop, 0}, func(m *module) { m.raw[12] = []byte{1} }),
-		"holds a reference":                        withInitialiser(t, nil, func(m *module) { addGlobal(m, 0x70, 1, 0xd0, 0x70, end) }),
-		"Go program":                               appendSection(withInitialiser(t, nil, unchanged), 0, text(nil, "go:buildid")),
+		"does not export the function _start":      withInitialiser(t, nil, func(m module) { m.DeleteExports("_start") }),
+		"without parameters and results":           withInitialiser(t, nil, func(m module) { m.SetExport(initExport, wasmbin.MemoryKind, 0) }),
+		"can change a table":                       withInitialiser(t, asm{}.I32(0).Zero(wasmbin.FuncRef).Op(op.TableSet, 0), unchanged),
+		"passive data segments":                    withInitialiser(t, []byte{op.Misc, op.DataDrop, 0}, func(m module) { m.DataCount = true }),
+		"holds a reference":                        withInitialiser(t, nil, func(m module) { m.AddVariable(wasmbin.FuncRef) }),
+		"Go program":                               asm(withInitialiser(t, nil, unchanged)).Custom("go:buildid", nil),
 	} {
 		if _, err := Initialiser(program); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
@@ -49,9 +49,9 @@ func TestProgramsWithoutASnapshotAreRefusedBeforeTheyRun(t *testing.T) {
 
 func TestSnapshotKeepsTheBitsOfEveryNumericType(t *testing.T) {
 	kinds := []byte{0x7f, 0x7e, 0x7d, 0x7c, 0x7b}
-	program := withInitialiser(t, nil, func(m *module) {
+	program := withInitialiser(t, nil, func(m module) {
 		for _, kind := range kinds {
-			addGlobal(m, append(appendPlaceholder([]byte{kind, 1}, kind, 0), end)...)
+			m.AddVariable(kind)
 		}
 	})
 	if _, err := Initialiser(program); err != nil {
@@ -65,14 +65,14 @@ func TestSnapshotKeepsTheBitsOfEveryNumericType(t *testing.T) {
 	}
 	ones := strings.Repeat("\xff", 16)
 	want := "\x7f\x01\x41\x7f\x0b" + "\x7e\x01\x42\x7f\x0b" + "\x7d\x01\x43" + ones[:4] + "\x0b" + "\x7c\x01\x44" + ones[:8] + "\x0b" + "\x7b\x01\xfd\x0c" + ones + "\x0b"
-	if got := parse(snapshot).raw[6]; !bytes.HasSuffix(got, []byte(want)) {
-		t.Errorf("got the globals %x, want them to end with %x", got, want)
+	if !bytes.Contains(snapshot, []byte(want)) {
+		t.Errorf("got the globals %v, want them to end with %x", parse(snapshot).Globals, want)
 	}
 }
 
 // FuzzSnapshot checks that Initialiser and Snapshot return only typed errors, for any program and any change to its output.
 func FuzzSnapshot(f *testing.F) {
-	seed := withInitialiser(f, nil, func(*module) {})
+	seed := withInitialiser(f, nil, func(module) {})
 	clean := cleanOutput(seed)
 	f.Add(seed, uint32(0), []byte{})
 	f.Add(seed, uint32(len(clean)-1), []byte{1, 2})

@@ -3,6 +3,8 @@ package wasm
 import (
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
 // A large function pays only for the blocks that it reaches. A small one is charged as a whole, as
@@ -18,10 +20,9 @@ func TestBlocksAreChargedSeparately(t *testing.T) {
 		{"block too small to charge", "\x41\x00\x04\x40\x01\x0b" + arm + arm + "\x0b", []int64{4, 301}},
 		{"a small function", "\x41\x00\x04\x40" + short + "\x05" + short + "\x0b\x01\x0b", []int64{187}},
 	} {
-		edits, _, err := (&module{}).planBody(&cursor{b: []byte(c.body)}, 0, Options{Blocks: true}, false)
-		if err != nil {
-			t.Fatalf("%s: %v", c.name, err)
-		}
+		var m wasmbin.Module
+		m.AddFunction(wasmbin.Signature{}, []byte("\x00"+c.body))
+		edits, _ := planBody(m.Code(0), Options{Blocks: true}, false)
 		var got []int64
 		for _, e := range edits {
 			if e.kind == editCharge || e.kind == editChargeUnchecked {

@@ -2,12 +2,12 @@ package wasm
 
 import (
 	"errors"
-	"maps"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
 // sections holds the sections of a test module by identifier.
@@ -15,11 +15,11 @@ type sections map[byte]string
 
 func job() sections {
 	return sections{
-		sectionType:     vec("\x60\x01\x7f\x01\x7f", "\x60\x02\x7f\x7f\x01\x7e", "\x60\x00\x00"),
-		sectionFunction: "\x02\x00\x01",
-		sectionMemory:   "\x01\x01\x02\x02",
-		sectionExport:   vec(named("memory")+"\x02\x00", named("shardy_alloc")+"\x00\x00", named("shardy_run")+"\x00\x01"),
-		sectionCode:     vec(named("\x00\x41\x80\x08\x0b"), named("\x00\x42\x00\x0b")),
+		wasmbin.TypeSection:     vec("\x60\x01\x7f\x01\x7f", "\x60\x02\x7f\x7f\x01\x7e", "\x60\x00\x00"),
+		wasmbin.FunctionSection: "\x02\x00\x01",
+		wasmbin.MemorySection:   "\x01\x01\x02\x02",
+		wasmbin.ExportSection:   vec(named("memory")+"\x02\x00", named("shardy_alloc")+"\x00\x00", named("shardy_run")+"\x00\x01"),
+		wasmbin.CodeSection:     vec(named("\x00\x41\x80\x08\x0b"), named("\x00\x42\x00\x0b")),
 	}
 }
 
@@ -40,14 +40,15 @@ func jobWith(changes sections) sections {
 // withRunBody returns a job module whose shardy_run has the given locals and runs the given
 // instructions before it returns.
 func withRunBody(locals, instructions string) sections {
-	return jobWith(sections{sectionCode: vec(named("\x00\x41\x80\x08\x0b"), named(locals+instructions+"\x42\x00\x0b"))})
+	return jobWith(sections{wasmbin.CodeSection: vec(named("\x00\x41\x80\x08\x0b"), named(locals+instructions+"\x42\x00\x0b"))})
 }
 
 func (s sections) bytes() []byte {
-	b := []byte("\x00asm\x01\x00\x00\x00")
-	ids := slices.SortedFunc(maps.Keys(s), func(x, y byte) int { return rank[x] - rank[y] })
-	for _, id := range ids {
-		b = appendSection(b, id, []byte(s[id]))
+	b := wasmbin.Asm(wasmbin.Header)
+	for _, id := range wasmbin.SectionOrder {
+		if content, ok := s[id]; ok {
+			b = b.Section(id, []byte(content))
+		}
 	}
 	return b
 }
@@ -55,7 +56,7 @@ func (s sections) bytes() []byte {
 // vec encodes items as a WebAssembly vector.
 func vec(items ...string) string {
 	var b strings.Builder
-	b.WriteString(string(appendU32(nil, uint32(len(items)))))
+	b.WriteString(string(wasmbin.Asm{}.U32(uint32(len(items)))))
 	for _, i := range items {
 		b.WriteString(i)
 	}
@@ -63,7 +64,7 @@ func vec(items ...string) string {
 }
 
 // named encodes a length-prefixed string.
-func named(s string) string { return string(appendU32(nil, uint32(len(s)))) + s }
+func named(s string) string { return string(wasmbin.Asm{}.U32(uint32(len(s)))) + s }
 
 // shipped returns the example modules that are embedded in the shardy binary.
 func shipped(t testing.TB) map[string][]byte {

@@ -1,140 +1,117 @@
 package wasm
 
-import "github.com/shardy-network/orchestrator/actors/admission/internal/feature"
+import (
+	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
+)
 
 // Lint checks that a module follows the rules for jobs and returns a description of it. Errors are
 // of type *Error. Lint does not panic on any input.
 func Lint(b []byte, limits Limits) (Info, error) {
-	m, err := parse(b, limits.withDefaults())
-	if err != nil {
-		return Info{}, err
-	}
-	return m.lint(limits.withDefaults())
+	limits = limits.withDefaults()
+	return wasmbin.Catch(func() Info { return lint(decode(b, limits), limits) })
 }
 
-func (m *module) lint(limits Limits) (Info, error) {
-	if !m.memory {
-		return Info{}, refuse(ErrMemory, -1, "the module declares no memory")
+func lint(m *wasmbin.Module, limits Limits) Info {
+	if _, taken := m.Export(FuelGlobal); taken {
+		wasmbin.Fail(ErrReserved, "%s", FuelGlobal)
 	}
-	if err := m.checkInterface(); err != nil {
-		return Info{}, err
-	}
-	info := Info{Class: Integer, MemoryPages: m.pages, Functions: len(m.functions)}
-	graph := newCallGraph(m)
-	for i := range m.bodies {
-		if err := m.lintBody(i, limits, &info, graph); err != nil {
-			return Info{}, err
-		}
+	checkInterface(m)
+	info := Info{Class: Integer, MemoryPages: m.Memory.Max, Functions: len(m.Functions)}
+	for f := range m.Functions {
+		lintBody(m, f, limits, &info)
 	}
 	if limits.Counted {
-		return info, nil
+		return info
 	}
-	depth, slots, err := graph.longestChain()
-	if err != nil {
-		return Info{}, err
+	longest := longestChain(m)
+	if longest.calls > limits.CallDepth {
+		wasmbin.Fail(ErrComplex, "call depth of %d exceeds the limit of %d", longest.calls, limits.CallDepth)
 	}
-	if depth > limits.CallDepth {
-		return Info{}, refuse(ErrComplex, -1, "call depth of %d exceeds the limit of %d", depth, limits.CallDepth)
-	}
-	if slots > limits.StackSlots {
-		return Info{}, refuse(ErrComplex, -1, "%d locals on one call chain exceed the limit of %d", slots, limits.StackSlots)
-	}
-	info.CallDepth = depth
-	return info, nil
+	checkCount(ErrComplex, longest.locals, limits.StackSlots, "locals on one call chain")
+	info.CallDepth = longest.calls
+	return info
 }
 
-// checkInterface checks that the module has the three exports of version 1 of the job interface.
-func (m *module) checkInterface() error {
-	memory, ok := m.exports["memory"]
-	if !ok || memory.kind != 2 {
-		return refuse(ErrExports, -1, "the module must export its memory as \"memory\"")
-	}
-	for _, f := range []struct {
-		name, text string
-		want       signature
-	}{
-		{"shardy_alloc", "(i32) -> i32", signature{"\x7f", "\x7f"}},
-		{"shardy_run", "(i32, i32) -> i64", signature{"\x7f\x7f", "\x7e"}},
-	} {
-		e, ok := m.exports[f.name]
-		if !ok || e.kind != 0 || m.types[m.functions[e.index]] != f.want {
-			return refuse(ErrExports, -1, "the module must export the function %s%s", f.name, f.text)
-		}
-	}
-	return nil
-}
-
-// lintBody checks the body of function f, and records its statistics in info and its calls in
-// graph.
-func (m *module) lintBody(f int, limits Limits, info *Info, graph *callGraph) error {
-	c, locals, err := m.openBody(f, limits)
-	if err != nil {
-		return err
-	}
-	graph.slots[f] = locals
+// lintBody checks the body of function f, and records its statistics in info.
+func lintBody(m *wasmbin.Module, f int, limits Limits, info *Info) {
+	c := m.Code(f)
+	checkCount(ErrComplex, max(c.Locals, len(c.Declared)), limits.Locals, "locals")
 	loops := 0
 	for depth := 1; depth > 0; {
-		i := m.decode(c, locals)
-		if !c.ok() {
-			return c.err
-		}
+		i := c.Next()
 		info.Instructions++
-		switch i.op {
-		case opBlock, opIf, opLoop:
-			depth++
-			if i.op == opLoop {
-				loops++
-			}
-		case opEnd:
-			depth--
-		case opCall:
-			graph.call(f, i.arg)
-		case opCallIndirect:
-			graph.callIndirect(f, m.types[i.arg])
-		case opRefFunc:
-			m.addressTaken[i.arg] = true
-		}
 		info.classify(i)
+		switch i.Op {
+		case op.Loop:
+			loops++
+			depth++
+		case op.Block, op.If:
+			depth++
+		case op.End:
+			depth--
+		case op.Misc:
+			if i.Sub == op.TableGrow && slices.ContainsFunc(m.Tables, func(t wasmbin.Table) bool { return !t.IsFixed() }) {
+				wasmbin.Fail(ErrTable, "table.grow requires every table to have equal minimum and maximum sizes")
+			}
+		}
 		if depth > limits.Nesting {
-			return refuse(ErrComplex, m.bodies[f].at+i.at, "block nesting depth of %d exceeds the limit of %d", depth, limits.Nesting)
+			wasmbin.FailAt(c.Base+i.At, ErrComplex, "block nesting depth of %d exceeds the limit of %d", depth, limits.Nesting)
 		}
 	}
-	if !c.done() {
-		return refuse(ErrMalformed, m.bodies[f].at+c.at, "function %d has trailing bytes", f)
+	if !c.Done() {
+		wasmbin.FailAt(c.Base+c.At, ErrMalformed, "function %d has trailing bytes", f)
 	}
 	info.Loops += loops
 	if loops > limits.LoopsPerFunction || info.Loops > limits.Loops {
-		return refuse(ErrComplex, m.bodies[f].at, "too many loops: %d in function %d (limit %d), %d in the module (limit %d)",
+		wasmbin.FailAt(c.Base, ErrComplex, "too many loops: %d in function %d (limit %d), %d in the module (limit %d)",
 			loops, f, limits.LoopsPerFunction, info.Loops, limits.Loops)
 	}
-	return nil
 }
 
-// openBody reads the local declarations of function f. It returns a cursor at the first instruction
-// and the number of locals, including parameters.
-func (m *module) openBody(f int, limits Limits) (c *cursor, locals int, err error) {
-	c = &cursor{b: m.bodies[f].code, base: m.bodies[f].at}
-	total := uint64(len(m.types[m.functions[f]].params))
-	for range c.count(limits.Locals, ErrComplex, "local declarations") {
-		total += uint64(c.u32())
-		if t := c.byte(); c.ok() && !isValueType(t) {
-			c.fail(ErrUnsupported, "%s", feature.Type(t))
+// A chain has the greatest number of functions, and the greatest number of locals, on some chains of calls.
+type chain struct{ calls, locals int }
+
+func (c chain) or(other chain) chain {
+	return chain{calls: max(c.calls, other.calls), locals: max(c.locals, other.locals)}
+}
+
+// longestChain refuses recursion. It ignores unreachable code, because compilers leave some behind: Rust keeps its
+// panic formatting, which is recursive.
+func longestChain(m *wasmbin.Module) (longest chain) {
+	g := m.CallGraph().Graph
+	reachable := g.Reachable(exportedFunctions(m))
+	from := make([]chain, len(g))
+	for _, component := range g.Components() {
+		node := int(slices.Min(component))
+		if !reachable[node] {
+			continue
 		}
-		if total > uint64(limits.Locals) {
-			c.fail(ErrComplex, "%d locals exceed the limit of %d", total, limits.Locals)
+		if g.IsCycle(component) {
+			wasmbin.FailAt(m.Functions[node].At, ErrRecursion, "function %d is recursive", node)
 		}
+		for _, callee := range g[node] {
+			from[node] = from[node].or(from[callee])
+		}
+		if node < len(m.Functions) {
+			from[node].calls++
+			from[node].locals += m.Code(node).Locals
+		}
+		longest = longest.or(from[node])
 	}
-	return c, int(min(total, uint64(limits.Locals))), c.err
+	return longest
 }
 
-func (info *Info) classify(i instruction) {
+func (info *Info) classify(i *wasmbin.Instruction) {
 	switch {
-	case i.op == opVector:
+	case i.Op == op.Vector:
 		info.SIMD = true
-		if isVectorFloat(i.sub) {
+		if isVectorFloat(i.Sub) {
 			info.Class = FloatVector
 		}
-	case isScalarFloat(i.op), i.op == opMisc && i.sub < miscMemoryInit:
+	case isScalarFloat(i.Op), i.Op == op.Misc && i.Sub < op.MemoryInit:
 		if info.Class == Integer {
 			info.Class = Float
 		}

@@ -3,6 +3,8 @@ package wasm
 import (
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
 func TestShippedModulesPass(t *testing.T) {
@@ -20,20 +22,20 @@ func TestShippedModulesPass(t *testing.T) {
 func TestLintAccepts(t *testing.T) {
 	for name, m := range map[string]sections{
 		"plain":             job(),
-		"multi-value":       jobWith(sections{sectionType: vec("\x60\x01\x7f\x01\x7f", "\x60\x02\x7f\x7f\x01\x7e", "\x60\x00\x02\x7f\x7f")}),
+		"multi-value":       jobWith(sections{wasmbin.TypeSection: vec("\x60\x01\x7f\x01\x7f", "\x60\x02\x7f\x7f\x01\x7e", "\x60\x00\x02\x7f\x7f")}),
 		"block with a type": withRunBody("\x00", "\x02\x7f\x41\x00\x0b\x1a"),
 		"sign extension":    withRunBody("\x00", "\x41\x00\xc0\x1a"),
 		"bulk memory":       withRunBody("\x00", "\x41\x00\x41\x00\x41\x00\xfc\x0b\x00"),
 		"saturating":        withRunBody("\x00", "\x43\x00\x00\x00\x00\xfc\x00\x1a"),
 		"vectors":           withRunBody("\x00", "\x41\x00\xfd\x0f\xfd\x15\x0f\x1a"),
 		"null reference":    withRunBody("\x00", "\xd0\x70\xd1\x1a"),
-		"passive data":      jobWith(sections{sectionData: vec("\x01" + named("abc"))}),
-		"data":              jobWith(sections{sectionData: vec("\x00\x41\x80\x08\x0b" + named("abc"))}),
+		"passive data":      jobWith(sections{wasmbin.DataSection: vec("\x01" + named("abc"))}),
+		"data":              jobWith(sections{wasmbin.DataSection: vec("\x00\x41\x80\x08\x0b" + named("abc"))}),
 		"unreachable recursion": jobWith(sections{
-			sectionFunction: "\x03\x00\x01\x00",
-			sectionCode:     vec(named("\x00\x41\x80\x08\x0b"), named("\x00\x42\x00\x0b"), named("\x00\x41\x00\x10\x02\x0b")),
+			wasmbin.FunctionSection: "\x03\x00\x01\x00",
+			wasmbin.CodeSection:     vec(named("\x00\x41\x80\x08\x0b"), named("\x00\x42\x00\x0b"), named("\x00\x41\x00\x10\x02\x0b")),
 		}),
-		"typed data":            jobWith(sections{sectionData: vec("\x02\x00\x41\x00\x0b" + named("abc"))}),
+		"typed data":            jobWith(sections{wasmbin.DataSection: vec("\x02\x00\x41\x00\x0b" + named("abc"))}),
 		"elements 0":            withTable("\x00\x41\x00\x0b\x01\x00"),
 		"elements 1":            withTable("\x01\x00\x01\x00"),
 		"elements 2":            withTable("\x02\x00\x41\x00\x0b\x00\x01\x00"),
@@ -42,7 +44,7 @@ func TestLintAccepts(t *testing.T) {
 		"elements 5":            withTable("\x05\x70\x01\xd0\x70\x0b"),
 		"elements 6":            withTable("\x06\x00\x41\x00\x0b\x70\x01\xd2\x00\x0b"),
 		"elements 7":            withTable("\x07\x70\x01\xd2\x00\x0b"),
-		"globals of every type": jobWith(sections{sectionGlobal: vec("\x7f\x01\x41\x00\x0b", "\x7e\x00\x42\x00\x0b", "\x7d\x00\x43\x00\x00\x00\x00\x0b", "\x7c\x00\x44\x00\x00\x00\x00\x00\x00\x00\x00\x0b", "\x7b\x00\xfd\x0c"+strings.Repeat("\x00", 16)+"\x0b", "\x70\x00\xd2\x00\x0b", "\x6f\x00\xd0\x6f\x0b")}),
+		"globals of every type": jobWith(sections{wasmbin.GlobalSection: vec("\x7f\x01\x41\x00\x0b", "\x7e\x00\x42\x00\x0b", "\x7d\x00\x43\x00\x00\x00\x00\x0b", "\x7c\x00\x44\x00\x00\x00\x00\x00\x00\x00\x00\x0b", "\x7b\x00\xfd\x0c"+strings.Repeat("\x00", 16)+"\x0b", "\x70\x00\xd2\x00\x0b", "\x6f\x00\xd0\x6f\x0b")}),
 	} {
 		if _, err := Lint(m.bytes(), Limits{}); err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -54,36 +56,36 @@ func TestLintAccepts(t *testing.T) {
 }
 
 func withTable(segment string) sections {
-	return jobWith(sections{sectionTable: "\x01\x70\x01\x02\x02", sectionElement: vec(segment)})
+	return jobWith(sections{wasmbin.TableSection: "\x01\x70\x01\x02\x02", wasmbin.ElementSection: vec(segment)})
 }
 
 func TestLintRefuses(t *testing.T) {
 	many := func(text string, n int) string { return strings.Repeat(text, n) }
 	recursive := vec(named("\x00\x41\x00\x10\x00\x0b"), named("\x00\x42\x00\x0b"))
 	indirect := withRunBody("\x00", "\x41\x00\x41\x00\x11\x00\x00\x1a")
-	indirect[sectionTable] = "\x01\x70\x01\x02\x02"
-	indirect[sectionElement] = vec("\x00\x41\x00\x0b\x01\x01")
-	indirect[sectionCode] = vec(named("\x00\x41\x80\x08\x0b"), named("\x00\x41\x00\x41\x00\x41\x00\x11\x01\x00\x0b"))
+	indirect[wasmbin.TableSection] = "\x01\x70\x01\x02\x02"
+	indirect[wasmbin.ElementSection] = vec("\x00\x41\x00\x0b\x01\x01")
+	indirect[wasmbin.CodeSection] = vec(named("\x00\x41\x80\x08\x0b"), named("\x00\x41\x00\x41\x00\x41\x00\x11\x01\x00\x0b"))
 	for _, c := range []struct {
 		name string
 		m    sections
 		kind error
 	}{
-		{"import", jobWith(sections{sectionImport: vec(named("env") + named("clock") + "\x00\x02")}), ErrImports},
-		{"start", jobWith(sections{sectionStart: "\x00"}), ErrStart},
-		{"no memory", jobWith(sections{sectionMemory: ""}), ErrMemory},
-		{"two memories", jobWith(sections{sectionMemory: "\x02\x01\x01\x01\x01\x01\x01"}), ErrMemory},
-		{"unbounded memory", jobWith(sections{sectionMemory: "\x01\x00\x01"}), ErrMemory},
-		{"growing memory", jobWith(sections{sectionMemory: "\x01\x01\x01\x02"}), ErrMemory},
-		{"shared memory", jobWith(sections{sectionMemory: "\x01\x03\x01\x01"}), ErrThreads},
-		{"64-bit memory", jobWith(sections{sectionMemory: "\x01\x05\x01\x01"}), ErrUnsupported},
-		{"giant memory", jobWith(sections{sectionMemory: "\x01\x01\x80\x80\x04\x80\x80\x04"}), ErrTooLarge},
-		{"no exports", jobWith(sections{sectionExport: vec()}), ErrExports},
-		{"wrong signature", jobWith(sections{sectionFunction: "\x02\x00\x00"}), ErrExports},
-		{"no exported memory", jobWith(sections{sectionExport: vec(named("shardy_alloc")+"\x00\x00", named("shardy_run")+"\x00\x01")}), ErrExports},
-		{"reserved name", jobWith(sections{sectionExport: vec(named(FuelGlobal) + "\x00\x00")}), ErrReserved},
-		{"duplicate export", jobWith(sections{sectionExport: vec(named("memory")+"\x02\x00", named("memory")+"\x02\x00")}), ErrMalformed},
-		{"recursion", jobWith(sections{sectionCode: recursive}), ErrRecursion},
+		{"import", jobWith(sections{wasmbin.ImportSection: vec(named("env") + named("clock") + "\x00\x02")}), ErrImports},
+		{"start", jobWith(sections{wasmbin.StartSection: "\x00"}), ErrStart},
+		{"no memory", jobWith(sections{wasmbin.MemorySection: ""}), ErrMemory},
+		{"two memories", jobWith(sections{wasmbin.MemorySection: "\x02\x01\x01\x01\x01\x01\x01"}), ErrMemory},
+		{"unbounded memory", jobWith(sections{wasmbin.MemorySection: "\x01\x00\x01"}), ErrMemory},
+		{"growing memory", jobWith(sections{wasmbin.MemorySection: "\x01\x01\x01\x02"}), ErrMemory},
+		{"shared memory", jobWith(sections{wasmbin.MemorySection: "\x01\x03\x01\x01"}), ErrThreads},
+		{"64-bit memory", jobWith(sections{wasmbin.MemorySection: "\x01\x05\x01\x01"}), ErrUnsupported},
+		{"giant memory", jobWith(sections{wasmbin.MemorySection: "\x01\x01\x80\x80\x04\x80\x80\x04"}), ErrTooLarge},
+		{"no exports", jobWith(sections{wasmbin.ExportSection: vec()}), ErrExports},
+		{"wrong signature", jobWith(sections{wasmbin.FunctionSection: "\x02\x00\x00"}), ErrExports},
+		{"no exported memory", jobWith(sections{wasmbin.ExportSection: vec(named("shardy_alloc")+"\x00\x00", named("shardy_run")+"\x00\x01")}), ErrExports},
+		{"reserved name", jobWith(sections{wasmbin.ExportSection: vec(named(FuelGlobal) + "\x00\x00")}), ErrReserved},
+		{"duplicate export", jobWith(sections{wasmbin.ExportSection: vec(named("memory")+"\x02\x00", named("memory")+"\x02\x00")}), ErrMalformed},
+		{"recursion", jobWith(sections{wasmbin.CodeSection: recursive}), ErrRecursion},
 		{"indirect recursion", indirect, ErrRecursion},
 		{"atomics", withRunBody("\x00", "\xfe\x03\x00"), ErrThreads},
 		{"relaxed SIMD", withRunBody("\x00", "\xfd\x80\x02"), ErrRelaxedSIMD},
@@ -103,14 +105,14 @@ func TestLintRefuses(t *testing.T) {
 		{"deep blocks", withRunBody("\x00", many("\x02\x40", 501)+many("\x0b", 501)), ErrComplex},
 		{"giant body", withRunBody("\x00", many("\x01", 256<<10)), ErrComplex},
 		{"giant module", withRunBody("\x00", many("\x01", 1<<20)), ErrTooLarge},
-		{"data out of bounds", jobWith(sections{sectionData: vec("\x00\x41\xfe\xff\x07\x0b" + named("abc"))}), ErrSegment},
+		{"data out of bounds", jobWith(sections{wasmbin.DataSection: vec("\x00\x41\xfe\xff\x07\x0b" + named("abc"))}), ErrSegment},
 		{"elements out of bounds", withTable("\x00\x41\x02\x0b\x01\x00"), ErrSegment},
-		{"global in a constant", jobWith(sections{sectionGlobal: vec("\x7f\x00\x23\x00\x0b")}), ErrUnsupported},
+		{"global in a constant", jobWith(sections{wasmbin.GlobalSection: vec("\x7f\x00\x23\x00\x0b")}), ErrUnsupported},
 		{"growing table", tableGrow(), ErrTable},
-		{"data count", jobWith(sections{sectionDataCount: "\x02", sectionData: vec("\x01" + named("abc"))}), ErrMalformed},
-		{"trailing bytes", jobWith(sections{sectionFunction: "\x02\x00\x01\x00"}), ErrMalformed},
-		{"missing body", jobWith(sections{sectionCode: vec(named("\x00\x41\x00\x0b"))}), ErrMalformed},
-		{"unterminated body", jobWith(sections{sectionCode: vec(named("\x00\x41\x00"), named("\x00\x42\x00\x0b"))}), ErrMalformed},
+		{"data count", jobWith(sections{wasmbin.DataCountSection: "\x02", wasmbin.DataSection: vec("\x01" + named("abc"))}), ErrMalformed},
+		{"trailing bytes", jobWith(sections{wasmbin.FunctionSection: "\x02\x00\x01\x00"}), ErrMalformed},
+		{"missing body", jobWith(sections{wasmbin.CodeSection: vec(named("\x00\x41\x00\x0b"))}), ErrMalformed},
+		{"unterminated body", jobWith(sections{wasmbin.CodeSection: vec(named("\x00\x41\x00"), named("\x00\x42\x00\x0b"))}), ErrMalformed},
 		{"code after the end", withRunBody("\x00", "\x42\x00\x0b"), ErrMalformed},
 	} {
 		_, err := Lint(c.m.bytes(), Limits{})
@@ -124,7 +126,7 @@ func TestLintRefuses(t *testing.T) {
 
 func tableGrow() sections {
 	m := withRunBody("\x00", "\xd0\x70\x41\x01\xfc\x0f\x00\x1a")
-	m[sectionTable] = "\x01\x70\x01\x02\x03"
+	m[wasmbin.TableSection] = "\x01\x70\x01\x02\x03"
 	return m
 }
 
@@ -136,11 +138,11 @@ func TestCallChainsAreBounded(t *testing.T) {
 			functions = append(functions, "\x02")
 			body := "\x01\x0a\x7f\x0b" // ten locals
 			if i < n-1 {
-				body = "\x01\x0a\x7f\x10" + string(appendU32(nil, uint32(i+3))) + "\x0b"
+				body = "\x01\x0a\x7f\x10" + string(wasmbin.Asm{}.U32(uint32(i+3))) + "\x0b"
 			}
 			bodies = append(bodies, named(body))
 		}
-		m[sectionFunction], m[sectionCode] = vec(functions...), vec(bodies...)
+		m[wasmbin.FunctionSection], m[wasmbin.CodeSection] = vec(functions...), vec(bodies...)
 		return m.bytes()
 	}
 	info, err := Lint(chain(127), Limits{})

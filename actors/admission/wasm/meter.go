@@ -1,6 +1,11 @@
 package wasm
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
+)
 
 // An edit describes code to insert into a function body.
 type edit struct {
@@ -50,57 +55,42 @@ type editor struct {
 	vector    uint32
 }
 
-func (m *module) rewriteBody(f int, options Options, limits Limits) ([]byte, error) {
-	c, locals, err := m.openBody(f, limits)
-	if err != nil {
-		return nil, err
-	}
-	begin := c.at
-	edits, vectors, err := m.planBody(c, locals, options, m.isExported(f))
-	if err != nil {
-		return nil, err
-	}
-	if vectors && options.CanonicalNaN {
-		edits = append(edits, m.planVectors(f, begin, locals, options.First)...)
-		slices.SortStableFunc(edits, func(a, b edit) int { return a.at - b.at })
-	}
-	groups := []byte{1, typeI64, 1, typeI32}
-	if options.CanonicalNaN {
-		groups = append(groups, 1, typeF32, 1, typeF64)
-		if vectors {
-			groups = append(groups, 1, typeV128)
+// meter adds the fuel counter and the canonicalisation of NaNs. Both are planned on the original code, so that neither
+// is charged for the other.
+func meter(m *wasmbin.Module, options Options) {
+	counter := m.AddVariable(wasmbin.I64)
+	m.SetExport(FuelGlobal, wasmbin.GlobalKind, counter)
+	exported := exportedFunctions(m)
+	m.Edit(len(m.Functions), func(f int, body *wasmbin.Editor) {
+		edits, vectors := planBody(body.Code, options, slices.Contains(exported, uint32(f)))
+		e := editor{counter: counter, remaining: body.AddLocals(1, wasmbin.I64), bulk: body.AddLocals(1, wasmbin.I32)}
+		if options.CanonicalNaN {
+			e.f32 = body.AddLocals(1, wasmbin.F32)
+			e.f64 = body.AddLocals(1, wasmbin.F64)
 		}
-	}
-	base := uint32(locals)
-	e := editor{uint32(m.globals), base, base + 1, base + 2, base + 3, base + 4}
-
-	code := m.bodies[f].code
-	head := &cursor{b: code[:begin]}
-	count := head.u32()
-	out := make([]byte, 0, len(code)+len(groups)+20*len(edits))
-	out = appendU32(out, count+uint32(len(groups)/2))
-	out = append(append(out, head.b[head.at:]...), groups...)
-	at := begin
-	for _, edit := range edits {
-		out = append(out, code[at:edit.at]...)
-		out = e.apply(out, edit)
-		at = edit.at
-	}
-	return append(out, code[at:]...), nil
+		if options.CanonicalNaN && vectors {
+			e.vector = body.AddLocals(1, wasmbin.V128)
+			edits = append(edits, planVectors(m, f, options.First)...)
+			slices.SortStableFunc(edits, func(a, b edit) int { return a.at - b.at })
+		}
+		for _, edit := range edits {
+			body.Insert(edit.at, e.apply(body.Asm(), edit))
+		}
+	})
 }
 
 // planBody returns the edits for a function body and reports whether it uses vectors. It charges
 // basic blocks separately if Options.Blocks is set, the function is not exported, and the function
 // or one of its loop iterations costs more than maxRegionCost.
-func (m *module) planBody(c *cursor, locals int, options Options, exported bool) (edits []edit, vectors bool, err error) {
-	begin := c.at
+func planBody(c *wasmbin.Code, options Options, exported bool) (edits []edit, vectors bool) {
 	p := planner{canonical: options.CanonicalNaN, exported: options.Blocks && exported}
-	edits, vectors, err = m.plan(c, locals, p)
-	if err != nil || !options.Blocks || exported || maxCharge(edits) <= maxRegionCost {
-		return edits, vectors, err
+	edits, vectors = p.plan(c)
+	if !options.Blocks || exported || maxCharge(edits) <= maxRegionCost {
+		return edits, vectors
 	}
-	c.at, p.blocks = begin, true
-	return m.plan(c, locals, p)
+	c.At = c.Begin
+	p.blocks = true
+	return p.plan(c)
 }
 
 // maxCharge returns the highest cost among the edits.
@@ -125,8 +115,8 @@ type planner struct {
 // enclosing region. A region starts at the function entry or at a loop header, and continues after
 // any inner loops. If p.blocks is set, code that follows a branch or a join point is charged only
 // when it is reached.
-func (m *module) plan(c *cursor, locals int, p planner) (edits []edit, vectors bool, err error) {
-	edits = append(edits, edit{at: c.at, kind: editCharge, cost: 1})
+func (p planner) plan(c *wasmbin.Code) (edits []edit, vectors bool) {
+	edits = append(edits, edit{at: c.At, kind: editCharge, cost: 1})
 	regions := []int{0} // for every open block, the index of its region's charge
 	current := 0        // index of the charge that instructions are being added to
 	closeBlock := func(region int) {
@@ -138,64 +128,52 @@ func (m *module) plan(c *cursor, locals int, p planner) (edits []edit, vectors b
 	}
 	for len(regions) > 0 {
 		region := regions[len(regions)-1]
-		i := m.decode(c, locals)
-		if !c.ok() {
-			return nil, false, c.err
-		}
+		i := c.Next()
 		// When blocks are charged separately, block and end cost no fuel. They are only labels, and
 		// a jump table needs a pair of them for each of its targets.
-		if !p.blocks || i.op != opBlock && i.op != opEnd {
+		if !p.blocks || i.Op != op.Block && i.Op != op.End {
 			edits[current].cost++
 		}
-		vectors = vectors || i.op == opVector
+		vectors = vectors || i.Op == op.Vector
 		if p.canonical {
 			edits = planNaN(edits, i)
 		}
 		switch {
-		case i.op == opLoop:
+		case i.Op == op.Loop:
 			closeBlock(region)
 			current = len(edits)
 			regions = append(regions, current)
-			edits = append(edits, edit{at: i.end, kind: editCharge, cost: 1})
+			edits = append(edits, edit{at: i.End, kind: editCharge, cost: 1})
 			continue
-		case i.op == opBlock, i.op == opIf:
+		case i.Op == op.Block, i.Op == op.If:
 			regions = append(regions, region)
-		case i.op == opEnd:
+		case i.Op == op.End:
 			if regions = regions[:len(regions)-1]; len(regions) == 0 {
 				closeBlock(0)
 				continue
 			}
 			closeBlock(region)
 			current = regions[len(regions)-1]
-		case i.op == opMisc && isBulk(i.sub):
-			edits = append(edits, edit{at: i.at, kind: editChargeBulk})
-		case p.exported && (i.op == opCall || i.op == opCallIndirect):
-			edits = append(edits, edit{at: i.end, kind: editCheck})
+		case i.Op == op.Misc && isBulk(i.Sub):
+			edits = append(edits, edit{at: i.At, kind: editChargeBulk})
+		case p.exported && i.IsCall():
+			edits = append(edits, edit{at: i.End, kind: editCheck})
 		}
-		if p.blocks && endsBlock(i.op) {
+		if p.blocks && endsBlock(i.Op) {
 			closeBlock(regions[len(regions)-1])
 			current = len(edits)
-			edits = append(edits, edit{at: i.end, kind: editChargeUnchecked, cost: 1})
+			edits = append(edits, edit{at: i.End, kind: editChargeUnchecked, cost: 1})
 		}
 	}
-	return edits, vectors, nil
+	return edits, vectors
 }
 
-// endsBlock reports whether op ends a basic block, that is, whether the code after it may run a
+// endsBlock reports whether opcode ends a basic block, that is, whether the code after it may run a
 // different number of times than the code before it.
-func endsBlock(op byte) bool {
-	switch op {
-	case opIf, opElse, opEnd, opBrIf, opBr, opBrTable, opReturn, opUnreachable:
+func endsBlock(opcode byte) bool {
+	switch opcode {
+	case op.If, op.Else, op.End, op.BrIf, op.Br, op.BrTable, op.Return, op.Unreachable:
 		return true
-	}
-	return false
-}
-
-func (m *module) isExported(f int) bool {
-	for _, e := range m.exports {
-		if e.kind == exportFunction && int64(e.index) == int64(f) {
-			return true
-		}
 	}
 	return false
 }
@@ -204,56 +182,50 @@ func (m *module) isExported(f int) bool {
 // of the stack.
 func isBulk(sub uint32) bool {
 	switch sub {
-	case miscMemoryInit, miscMemoryCopy, miscMemoryFill, miscTableInit, miscTableCopy, miscTableGrow, miscTableFill:
+	case op.MemoryInit, op.MemoryCopy, op.MemoryFill, op.TableInit, op.TableCopy, op.TableGrow, op.TableFill:
 		return true
 	}
 	return false
 }
 
-func (e editor) apply(b []byte, t edit) []byte {
+func (e editor) apply(b wasmbin.Asm, t edit) wasmbin.Asm {
 	switch t.kind {
 	case editCharge:
-		b = appendU32(append(b, opGlobalGet), e.counter)
-		b = AppendSigned(append(b, opI64Const), t.cost)
-		return e.storeCounter(append(b, opI64Sub))
+		return e.storeCounter(b.GetGlobal(e.counter).I64(t.cost).Op(op.I64Sub))
 	case editChargeUnchecked:
-		b = appendU32(append(b, opGlobalGet), e.counter)
-		b = AppendSigned(append(b, opI64Const), t.cost)
-		return appendU32(append(b, opI64Sub, opGlobalSet), e.counter)
+		return b.GetGlobal(e.counter).I64(t.cost).Op(op.I64Sub).SetGlobal(e.counter)
 	case editNone:
 		return b
 	case editCheck:
-		b = appendU32(append(b, opGlobalGet), e.counter)
-		return append(b, opI64Const, 0, opI64LessS, opIf, 0x40, opUnreachable, opEnd)
+		return trapIfNegative(b.GetGlobal(e.counter))
 	case editChargeBulk:
-		b = appendU32(append(b, opLocalTee), e.bulk)
-		b = appendU32(append(b, opGlobalGet), e.counter)
-		b = appendU32(append(b, opLocalGet), e.bulk)
-		return e.storeCounter(append(b, opI64ExtendU, opI64Const, 6, opI64ShrU, opI64Sub))
+		b = b.Tee(e.bulk).GetGlobal(e.counter).Get(e.bulk)
+		return e.storeCounter(b.Op(op.I64ExtendU).I64(6).Op(op.I64ShrU, op.I64Sub))
 	case editF32:
-		return scalarNaN(b, e.f32, canonicalF32, opF32Equal)
+		return scalarNaN(b, e.f32, canonicalF32, op.F32Equal)
 	case editF64:
-		return scalarNaN(b, e.f64, canonicalF64, opF64Equal)
+		return scalarNaN(b, e.f64, canonicalF64, op.F64Equal)
 	}
 	if t.local != onStack {
-		b = appendU32(append(b, opLocalGet), uint32(t.local))
+		b = b.Get(uint32(t.local))
 	}
 	if t.kind == editVectorF32 {
-		b = vectorNaN(b, e.vector, []byte{0, 0, 0xc0, 0x7f, 0, 0, 0xc0, 0x7f}, vecF32Equal)
+		b = vectorNaN(b, e.vector, []byte{0, 0, 0xc0, 0x7f, 0, 0, 0xc0, 0x7f}, op.VecF32Equal)
 	} else {
-		b = vectorNaN(b, e.vector, []byte{0, 0, 0, 0, 0, 0, 0xf8, 0x7f}, vecF64Equal)
+		b = vectorNaN(b, e.vector, []byte{0, 0, 0, 0, 0, 0, 0xf8, 0x7f}, op.VecF64Equal)
 	}
 	if t.local != onStack {
-		b = appendU32(append(b, opLocalSet), uint32(t.local))
+		b = b.Set(uint32(t.local))
 	}
 	return b
 }
 
 // storeCounter appends code that stores the value on top of the stack in the fuel counter and traps
 // if it is negative.
-func (e editor) storeCounter(b []byte) []byte {
-	b = appendU32(append(b, opLocalTee), e.remaining)
-	b = appendU32(append(b, opGlobalSet), e.counter)
-	b = appendU32(append(b, opLocalGet), e.remaining)
-	return append(b, opI64Const, 0, opI64LessS, opIf, 0x40, opUnreachable, opEnd)
+func (e editor) storeCounter(b wasmbin.Asm) wasmbin.Asm {
+	return trapIfNegative(b.Tee(e.remaining).SetGlobal(e.counter).Get(e.remaining))
+}
+
+func trapIfNegative(b wasmbin.Asm) wasmbin.Asm {
+	return b.I64(0).Op(op.I64LessS, op.If, op.Void, op.Unreachable, op.End)
 }

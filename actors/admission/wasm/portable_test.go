@@ -3,6 +3,8 @@ package wasm
 import (
 	"bytes"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
 const droppedRemainder = "\x20\x00\x20\x01\x6f\x1a"
@@ -22,13 +24,9 @@ func TestModuleAtTheSizeLimitKeepsItsRemainders(t *testing.T) {
 // Without its custom section, the result would be shorter than this module.
 func TestCustomSectionDoesNotHideARemainder(t *testing.T) {
 	b := withRunBody("\x00", droppedRemainder).bytes()
-	var m module
-	if err := m.split(b); err != nil {
-		t.Fatal(err)
-	}
-	padded := bytes.Clone(b[:headerBytes])
-	for _, s := range m.sections {
-		padded = appendSection(appendSection(padded, sectionCustom, make([]byte, 100)), s.id, s.data)
+	padded := wasmbin.Asm(wasmbin.Header)
+	for s := range wasmbin.Sections(b) {
+		padded = padded.Custom("", make([]byte, 100)).Section(s.ID, s.Data)
 	}
 	if Portable(padded) {
 		t.Error("the module counts as portable")

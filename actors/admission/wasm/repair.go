@@ -3,21 +3,17 @@ package wasm
 import (
 	"cmp"
 	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
 // planRepairs returns the edits that canonicalise ("repair") the NaNs in the vectors of function f.
 // It places them as late as possible and outside loops where it can. It returns false if the
 // analysis exceeds its budget or the code is invalid.
-func (m *module) planRepairs(f int, begin int, locals int) ([]edit, bool) {
-	code := m.bodies[f].code
-	t := newTracer(m, m.types[m.functions[f]].params, code)
-	t.frames[0].results = len(m.types[m.functions[f]].results)
-	for c := (&cursor{b: code, at: begin}); len(t.frames) > 0 && !t.failed; {
-		i := m.decode(c, locals)
-		if !c.ok() {
-			return nil, false
-		}
-		t.step(i, code)
+func planRepairs(m *wasmbin.Module, f int) ([]edit, bool) {
+	t := newTracer(m, m.Code(f))
+	for len(t.frames) > 0 && !t.failed {
+		t.step(t.code.Next())
 	}
 	if t.failed || !t.propagate() {
 		return nil, false

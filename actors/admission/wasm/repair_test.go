@@ -5,6 +5,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
 )
 
 // Vectors are canonicalised where their bits become observable, and outside loops where possible.
@@ -35,10 +38,7 @@ func TestNaNRepairPlacement(t *testing.T) {
 		{"never reached", "\x00" + sum + store, []int{0}, nil},
 		{"passed by a branch", "\x02\x7b" + x + x + "\xfd\xe4\x01\x0c\x00\x0b" + toX, []int{0}, []int{0}},
 	} {
-		m, err := parse(withRunBody("\x01\x01\x7b", c.body).bytes(), Limits{}.withDefaults())
-		if err != nil {
-			t.Fatalf("%s: %v", c.name, err)
-		}
+		m := decode(withRunBody("\x01\x01\x7b", c.body).bytes(), Limits{}.withDefaults())
 		for _, first := range []bool{true, false} {
 			want := c.now
 			if first {
@@ -52,19 +52,19 @@ func TestNaNRepairPlacement(t *testing.T) {
 }
 
 // repairLoopDepths returns the loop depth of each point at which shardy_run canonicalises a vector.
-func repairLoopDepths(m *module, first bool) (loops []int) {
-	c, locals, _ := m.openBody(1, Limits{}.withDefaults())
-	edits := m.planVectors(1, c.at, locals, first)
+func repairLoopDepths(m *wasmbin.Module, first bool) (loops []int) {
+	c := m.Code(1)
+	edits := planVectors(m, 1, first)
 	var open []bool
-	for !c.done() {
-		i := m.decode(c, locals)
-		switch i.op {
-		case opBlock, opIf, opLoop:
-			open = append(open, i.op == opLoop)
-		case opEnd:
+	for !c.Done() {
+		i := c.Next()
+		switch i.Op {
+		case op.Block, op.If, op.Loop:
+			open = append(open, i.Op == op.Loop)
+		case op.End:
 			open = open[:max(len(open)-1, 0)]
 		}
-		for ; len(edits) > 0 && edits[0].at <= i.end; edits = edits[1:] {
+		for ; len(edits) > 0 && edits[0].at <= i.End; edits = edits[1:] {
 			n := 0
 			for _, isLoop := range open {
 				if isLoop {
@@ -87,13 +87,9 @@ func TestShippedModulesCanBeTraced(t *testing.T) {
 	}
 	all["challenge"] = b
 	for name, b := range all {
-		m, err := parse(b, Limits{}.withDefaults())
-		if err != nil {
-			t.Fatal(err)
-		}
-		for f := range m.bodies {
-			c, locals, _ := m.openBody(f, Limits{}.withDefaults())
-			if _, ok := m.planRepairs(f, c.at, locals); !ok {
+		m := decode(b, Limits{}.withDefaults())
+		for f := range m.Functions {
+			if _, ok := planRepairs(m, f); !ok {
 				t.Errorf("%s: tracing function %d failed", name, f)
 			}
 		}
@@ -104,12 +100,8 @@ func TestShippedModulesCanBeTraced(t *testing.T) {
 func TestTracingIsBounded(t *testing.T) {
 	body := strings.Repeat("\x02\x40\x20\x00\x0d\x00\x0b", 3000) + "\x20\x02\x20\x02\xfd\xe4\x01\x21\x02"
 	m := withRunBody("\x01\x84\x07\x7b", body).bytes() // 900 vector locals
-	p, err := parse(m, Limits{}.withDefaults())
-	if err != nil {
-		t.Fatal(err)
-	}
-	c, locals, _ := p.openBody(1, Limits{}.withDefaults())
-	if _, ok := p.planRepairs(1, c.at, locals); ok {
+	p := decode(m, Limits{}.withDefaults())
+	if _, ok := planRepairs(p, 1); ok {
 		t.Error("tracing succeeded, want it to exceed its budget")
 	}
 	if got := repairLoopDepths(p, false); len(got) != 1 {

@@ -3,6 +3,9 @@ package wasm
 import (
 	"cmp"
 	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
 )
 
 // ResetFunction is the name of the export that [Reusable] adds. Its type is () -> i32, and its
@@ -28,64 +31,53 @@ const maxDataGap = 256
 // The copy is valid only if the
 // module is, because the module cannot refer to the added type and function.
 func Reusable(b []byte, limits Limits) (reusable []byte, data []Range, ok bool) {
-	limits = limits.withDefaults()
-	m, err := parseAs(b, limits, true)
-	if err != nil || m.checkInterface() != nil || m.changesTablesOrSegments(limits) {
+	m, ok := decodeJob(b, limits)
+	if !ok || !addReset(m) {
 		return nil, nil, false
 	}
-	if slices.ContainsFunc(m.variables, func(v variable) bool { return len(v.initial) > 0 && v.initial[0] == opRefFunc }) {
-		return nil, nil, false
-	}
-	if _, taken := m.exports[ResetFunction]; taken {
-		return nil, nil, false
-	}
-	reset := m.resetBody()
-	added := map[byte][]byte{ // checkInterface implies that these sections exist
-		sectionType:     {0x60, 0, 1, typeI32},
-		sectionFunction: appendU32(nil, uint32(len(m.types))),
-		sectionExport:   appendExport(nil, ResetFunction, exportFunction, uint32(len(m.functions))),
-		sectionCode:     append(appendU32(nil, uint32(len(reset))), reset...),
-	}
-	out := append(make([]byte, 0, len(b)+len(reset)+64), b[:8]...)
-	for _, s := range m.sections {
-		if entry, ok := added[s.id]; ok {
-			s.data = append(incrementLength(s.data), entry...)
-		}
-		out = appendSection(out, s.id, s.data)
-	}
-	for _, s := range m.segments {
-		if s.active {
-			data = append(data, Range{Start: uint64(s.Address), End: uint64(s.Address) + uint64(len(s.Bytes))})
+	for _, s := range m.Data {
+		if !s.Passive {
+			data = append(data, Range{Start: uint64(s.Address), End: s.End()})
 		}
 	}
-	return out, joinRanges(data), true
+	return m.Encode(), joinRanges(data), true
 }
 
-// changesTablesOrSegments reports whether an instruction can change state other than the memory and
-// the globals. It also reports true for ref.func, and for code that it cannot decode.
-func (m *module) changesTablesOrSegments(limits Limits) bool {
-	for f := range m.bodies {
-		c, locals, _ := m.openBody(f, limits) // the cursor keeps the error
-		for !c.done() {
-			if i := m.decode(c, locals); i.op == opTableSet || i.op == opRefFunc || i.op == opMisc && i.sub > miscMemoryInit &&
-				i.sub != miscMemoryCopy && i.sub != miscMemoryFill && i.sub != miscTableSize {
-				return true
-			}
-		}
-		if !c.ok() {
-			return true
-		}
-	}
-	return false
+// decodeJob reports false if Lint would refuse the sections of a module for any reason but the fuel counter.
+func decodeJob(b []byte, limits Limits) (m *wasmbin.Module, ok bool) {
+	err := wasmbin.Try(func() {
+		m = decode(b, limits.withDefaults())
+		checkInterface(m)
+	})
+	return m, err == nil
 }
 
-// resetBody returns the body of ResetFunction.
-func (m *module) resetBody() []byte {
-	b := []byte{0} // no locals
-	for _, v := range m.variables {
-		b = appendU32(append(append(b, v.initial...), opGlobalSet), v.index)
+// addReset adds ResetFunction, and reports false if the module is not reusable.
+func addReset(m *wasmbin.Module) bool {
+	other, err := wasmbin.Catch(func() bool { return m.Contains(hasLastingEffect) })
+	if _, taken := m.Export(ResetFunction); taken || other || err != nil {
+		return false
 	}
-	return append(b, opI32Const, 0, opEnd)
+	var reset wasmbin.Asm
+	for i, g := range m.Globals {
+		if !g.Mutable {
+			continue
+		}
+		if _, refers := g.Function(); refers {
+			return false
+		}
+		reset = reset.Op(g.Init...).SetGlobal(uint32(i))
+	}
+	// The type is new even if the module has an equal one, because workers know the interpreter by a hash of this form.
+	m.Types = append(m.Types, wasmbin.Signature{Results: wasmbin.Types(wasmbin.I32)})
+	m.Functions = append(m.Functions, wasmbin.Function{Type: uint32(len(m.Types) - 1), Body: reset.I32(0).Body()})
+	m.SetExport(ResetFunction, wasmbin.FunctionKind, uint32(len(m.Functions)-1))
+	return true
+}
+
+// hasLastingEffect reports whether an instruction changes state other than the memory and the globals, or is ref.func.
+func hasLastingEffect(i *wasmbin.Instruction) bool {
+	return i.ChangesTable() || i.Op == op.RefFunc || i.Op == op.Misc && i.Sub == op.DataDrop
 }
 
 // joinRanges sorts ranges and joins those that overlap or are at most maxDataGap apart.

@@ -3,6 +3,8 @@ package wasm
 import (
 	"slices"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
 func TestModulesWithOtherStateAreNotReusable(t *testing.T) {
@@ -27,8 +29,8 @@ func TestModulesWithOtherStateAreNotReusable(t *testing.T) {
 		{"a block of the type that would be added", "\x02\x03\x0b", false},
 	} {
 		m := withRunBody("\x00", c.instructions)
-		m[sectionTable], m[sectionElement] = vec("\x70\x01\x01\x01"), vec("\x01\x00\x00")
-		m[sectionDataCount], m[sectionData] = "\x01", vec("\x01\x00")
+		m[wasmbin.TableSection], m[wasmbin.ElementSection] = vec("\x70\x01\x01\x01"), vec("\x01\x00\x00")
+		m[wasmbin.DataCountSection], m[wasmbin.DataSection] = "\x01", vec("\x01\x00")
 		if _, _, got := Reusable(m.bytes(), Limits{}); got != c.want {
 			t.Errorf("%s: reusable is %v, want %v", c.name, got, c.want)
 		}
@@ -41,7 +43,7 @@ func TestUntrustedResetAndGrowingMemoryAreNotReusable(t *testing.T) {
 	if !ok {
 		t.Fatal("a plain module is not reusable")
 	}
-	for name, b := range map[string][]byte{"own reset": once, "growing": jobWith(sections{sectionMemory: "\x01\x01\x01\x02"}).bytes()} {
+	for name, b := range map[string][]byte{"own reset": once, "growing": jobWith(sections{wasmbin.MemorySection: "\x01\x01\x01\x02"}).bytes()} {
 		if _, _, ok := Reusable(b, Limits{}); ok {
 			t.Errorf("%s: the module is reusable", name)
 		}
@@ -52,7 +54,7 @@ func TestDataRangesAreSortedAndJoined(t *testing.T) {
 	active := func(at int64, data string) string {
 		return "\x00\x41" + string(AppendSigned(nil, at)) + "\x0b" + named(data)
 	}
-	m := jobWith(sections{sectionData: vec(active(5000, "long segment"), active(10, "ab"), "\x01"+named("passive"), active(5001, "x"), active(200, "c"))})
+	m := jobWith(sections{wasmbin.DataSection: vec(active(5000, "long segment"), active(10, "ab"), "\x01"+named("passive"), active(5001, "x"), active(200, "c"))})
 	_, got, _ := Reusable(m.bytes(), Limits{})
 	if want := []Range{{10, 201}, {5000, 5012}}; !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
@@ -69,13 +71,12 @@ func FuzzReusable(f *testing.F) {
 			return
 		}
 		wide := Limits{ModuleBytes: 2 << 20, Types: 3000, Functions: 3000, Exports: 200}.withDefaults()
-		before, _ := parseAs(b, wide, true)
-		after, err := parseAs(out, wide, true)
-		if err != nil || int(after.exports[ResetFunction].index) != len(before.functions) {
-			t.Fatalf("the output lacks the added function: %v", err)
+		after := decode(out, wide)
+		if e, _ := after.Export(ResetFunction); int(e.Index) != len(decode(b, wide).Functions) {
+			t.Fatal("the output lacks the added function")
 		}
 		for _, r := range data {
-			if r.Start > r.End || r.End > uint64(after.pages)<<16 {
+			if r.Start > r.End || r.End > uint64(after.Memory.Max)<<16 {
 				t.Fatalf("range %v lies outside the memory", r)
 			}
 		}

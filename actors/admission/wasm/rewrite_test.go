@@ -5,6 +5,8 @@ import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
 // TestMeteredBytes pins the exact bytes of a metered function. Changing them requires a new
@@ -19,10 +21,10 @@ func TestMeteredBytes(t *testing.T) {
 		return "\x23\x00\x42" + cost + "\x7d\x22" + local + "\x24\x00\x20" + local + "\x42\x00\x53\x04\x40\x00\x0b"
 	}
 	want := jobWith(sections{
-		sectionGlobal: vec("\x7e\x01\x42\x00\x0b"),
-		sectionExport: vec(named("memory")+"\x02\x00", named("shardy_alloc")+"\x00\x00", named("shardy_run")+"\x00\x01",
+		wasmbin.GlobalSection: vec("\x7e\x01\x42\x00\x0b"),
+		wasmbin.ExportSection: vec(named("memory")+"\x02\x00", named("shardy_alloc")+"\x00\x00", named("shardy_run")+"\x00\x01",
 			named(FuelGlobal)+"\x03\x00"),
-		sectionCode: vec(
+		wasmbin.CodeSection: vec(
 			named("\x02\x01\x7e\x01\x7f"+charge("\x01", "\x03")+"\x41\x80\x08\x0b"),
 			named("\x02\x01\x7e\x01\x7f"+charge("\x02", "\x04")+"\x03\x40"+charge("\x02", "\x03")+"\x01\x0b\x42\x00\x0b"),
 		),

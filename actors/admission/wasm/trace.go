@@ -1,6 +1,11 @@
 package wasm
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
+)
 
 // nanState is a set of guarantees about how a vector relates to its exact value, which is the value
 // that it would have if every NaN were canonicalised as soon as it is produced.
@@ -41,7 +46,8 @@ const onStack = -1
 // tracer follows the data flow of vectors through a function. The entry values[0] stands for every
 // value that needs no canonicalisation.
 type tracer struct {
-	m       *module
+	m       *wasmbin.Module
+	code    *wasmbin.Code
 	locals  []int   // indices of the locals of vector type
 	slots   []int   // for every local, its index in locals, or -1
 	current []int32 // current value of each vector local
@@ -57,7 +63,7 @@ type tracer struct {
 
 // frame is an open block, loop or if on the tracer's control stack.
 type frame struct {
-	op              byte // opBlock for the function body too
+	opcode          byte // op.Block for the function body too
 	dead            bool // the block is in unreachable code
 	height          int  // stack height below the block's parameters
 	params, results int
@@ -73,26 +79,17 @@ type edge struct {
 	loops  int
 }
 
-func newTracer(m *module, params string, code []byte) *tracer {
-	t := &tracer{m: m, values: make([]value, 1), budget: min(16*len(code)+1<<10, 1<<22), frames: []frame{{op: opBlock}}}
+func newTracer(m *wasmbin.Module, c *wasmbin.Code) *tracer {
+	t := &tracer{m: m, code: c, values: make([]value, 1), budget: min(16*len(c.Data)+1<<10, 1<<22)}
+	t.frames = []frame{{opcode: op.Block, results: len(c.Results)}}
 	t.values[0].state = isExact | likeF32 | likeF64
-	add := func(kind byte) {
+	for local := range c.Locals {
 		slot := -1
-		if kind == typeV128 {
+		if c.LocalType(uint32(local)) == wasmbin.V128 {
 			slot = len(t.locals)
-			t.locals = append(t.locals, len(t.slots))
+			t.locals = append(t.locals, local)
 		}
 		t.slots = append(t.slots, slot)
-	}
-	for i := range len(params) {
-		add(params[i])
-	}
-	c := &cursor{b: code}
-	for range c.u32() {
-		n := c.u32()
-		for kind := c.byte(); n > 0; n-- {
-			add(kind)
-		}
 	}
 	t.current = make([]int32, len(t.locals))
 	return t
@@ -160,48 +157,47 @@ func (t *tracer) escape(n int) {
 }
 
 // step traces one instruction.
-func (t *tracer) step(i instruction, code []byte) {
-	switch i.op {
-	case opBlock, opLoop, opIf:
+func (t *tracer) step(i *wasmbin.Instruction) {
+	switch i.Op {
+	case op.Block, op.Loop, op.If:
 		t.beginBlock(i)
 		return
-	case opElse:
+	case op.Else:
 		t.beginElse(i)
 		return
-	case opEnd:
+	case op.End:
 		t.endBlock(i)
 		return
 	}
 	if t.dead {
 		return
 	}
-	switch i.op {
-	case opBr:
-		t.branch(i.arg, i.at)
+	switch i.Op {
+	case op.Br:
+		t.branch(i.Index, i.At)
 		t.dead = true
-	case opBrIf:
+	case op.BrIf:
 		t.pop()
-		t.branch(i.arg, i.at)
-	case opBrTable:
+		t.branch(i.Index, i.At)
+	case op.BrTable:
 		t.pop()
-		c := &cursor{b: code, at: i.at + 1}
-		for range uint64(c.u32()) + 1 {
-			t.branch(c.u32(), i.at)
+		for _, label := range t.code.Labels {
+			t.branch(label, i.At)
 		}
 		t.dead = true
-	case opReturn:
+	case op.Return:
 		t.escape(t.frames[0].results)
 		t.dead = true
-	case opUnreachable:
+	case op.Unreachable:
 		t.dead = true
-	case opLocalGet:
-		t.push(t.getLocal(i.arg), i.end)
-	case opLocalSet:
-		t.setLocal(i.arg, t.pop().value)
-	case opLocalTee:
+	case op.LocalGet:
+		t.push(t.getLocal(i.Index), i.End)
+	case op.LocalSet:
+		t.setLocal(i.Index, t.pop().value)
+	case op.LocalTee:
 		u := t.pop()
-		t.setLocal(i.arg, u.value)
-		t.push(u.value, i.end)
+		t.setLocal(i.Index, u.value)
+		t.push(u.value, i.End)
 	default:
 		t.compute(i)
 	}
@@ -220,33 +216,34 @@ func (t *tracer) setLocal(local uint32, v int32) {
 	}
 }
 
-func (t *tracer) compute(i instruction) {
+func (t *tracer) compute(i *wasmbin.Instruction) {
 	need, result := isExact, nanState(0)
-	if i.op == opVector {
-		switch nanInsensitiveType(i.sub) {
-		case typeF32:
+	if i.Op == op.Vector {
+		switch nanInsensitiveType(i.Sub) {
+		case wasmbin.F32:
 			need = likeF32
-		case typeF64:
+		case wasmbin.F64:
 			need = likeF64
 		}
-		switch nanResult(i.sub) {
-		case typeF32:
+		switch nanResult(i.Sub) {
+		case wasmbin.F32:
 			result = fixableF32 | likeF32
-		case typeF64:
+		case wasmbin.F64:
 			result = fixableF64 | likeF64
 		}
 	}
-	pops, pushes := t.m.stackEffect(i)
+	effect := t.code.Effect(i)
+	pops, pushes := len(effect.Params), len(effect.Results)
 	t.spend(pops + pushes)
 	for range pops {
 		t.require(t.pop(), need)
 	}
 	v := int32(0)
 	if result != 0 {
-		v = t.add(value{state: result, at: i.end, loops: t.loops})
+		v = t.add(value{state: result, at: i.End, loops: t.loops})
 	}
 	for range pushes {
-		t.push(v, i.end)
+		t.push(v, i.End)
 	}
 }
 
@@ -255,25 +252,25 @@ func (t *tracer) newEdge(at int) edge {
 	return edge{slices.Clone(t.current), at, t.loops}
 }
 
-func (t *tracer) beginBlock(i instruction) {
+func (t *tracer) beginBlock(i *wasmbin.Instruction) {
 	if t.dead {
 		t.frames = append(t.frames, frame{dead: true})
 		return
 	}
-	if i.op == opIf {
+	if i.Op == op.If {
 		t.pop()
 	}
-	f := frame{op: i.op}
-	f.params, f.results = t.m.arity(i.block)
+	s := t.m.BlockSignature(i.Value)
+	f := frame{opcode: i.Op, params: len(s.Params), results: len(s.Results)}
 	t.escape(f.params)
 	f.height = max(len(t.stack)-f.params, 0)
-	switch i.op {
-	case opIf:
-		f.entry = t.newEdge(i.at)
-	case opLoop:
+	switch i.Op {
+	case op.If:
+		f.entry = t.newEdge(i.At)
+	case op.Loop:
 		f.first = int32(len(t.values))
 		for slot, v := range t.current {
-			t.current[slot] = t.add(value{state: anyState, inputs: []use{{value: v, at: i.at, local: t.locals[slot], loops: t.loops}}})
+			t.current[slot] = t.add(value{state: anyState, inputs: []use{{value: v, at: i.At, local: t.locals[slot], loops: t.loops}}})
 		}
 		t.loops++
 	}
@@ -288,7 +285,7 @@ func (t *tracer) branch(label uint32, at int) {
 	}
 	index := len(t.frames) - 1 - int(label)
 	f := &t.frames[index]
-	if f.op != opLoop {
+	if f.opcode != op.Loop {
 		t.escape(f.results)
 		if index > 0 {
 			f.incoming = append(f.incoming, t.newEdge(at))
@@ -304,16 +301,16 @@ func (t *tracer) branch(label uint32, at int) {
 	}
 }
 
-func (t *tracer) beginElse(i instruction) {
+func (t *tracer) beginElse(i *wasmbin.Instruction) {
 	f := &t.frames[len(t.frames)-1]
-	if f.dead || f.op != opIf {
+	if f.dead || f.opcode != op.If {
 		t.failed = t.failed || !f.dead
 		return
 	}
 	if !t.dead {
-		t.branch(0, i.at)
+		t.branch(0, i.At)
 	}
-	f.op, t.current, t.dead = opElse, f.entry.locals, false
+	f.opcode, t.current, t.dead = op.Else, f.entry.locals, false
 	t.restore(f.height, f.params)
 }
 
@@ -327,7 +324,7 @@ func (t *tracer) restore(height, values int) {
 	}
 }
 
-func (t *tracer) endBlock(i instruction) {
+func (t *tracer) endBlock(i *wasmbin.Instruction) {
 	f := t.frames[len(t.frames)-1]
 	if f.dead {
 		t.frames = t.frames[:len(t.frames)-1]
@@ -337,15 +334,15 @@ func (t *tracer) endBlock(i instruction) {
 		t.failed = t.failed || len(t.stack) != f.height+f.results
 		t.escape(f.results)
 	}
-	if f.op == opLoop {
+	if f.opcode == op.Loop {
 		t.closeLoop(f)
 		t.frames = t.frames[:len(t.frames)-1]
 		return
 	}
 	if !t.dead {
-		f.incoming = append(f.incoming, t.newEdge(i.at))
+		f.incoming = append(f.incoming, t.newEdge(i.At))
 	}
-	if f.op == opIf { // an if without else
+	if f.opcode == op.If { // an if without else
 		f.incoming = append(f.incoming, f.entry)
 	}
 	t.frames = t.frames[:len(t.frames)-1]

@@ -10,7 +10,8 @@ package wasm
 import (
 	"crypto/sha256"
 	"errors"
-	"fmt"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
 // RewriterVersion identifies the combined rules of Lint, Rewrite and the packages link and kernel.
@@ -37,46 +38,24 @@ const FuelGlobal = "__shardy_fuel"
 // Reasons for rejecting a module. Every error from this package is an *Error that wraps one of
 // them.
 var (
-	ErrMalformed   = errors.New("wasm: malformed module")
-	ErrUnsupported = errors.New("wasm: feature is not part of WebAssembly 2.0")
-	ErrTooLarge    = errors.New("wasm: too large")
-	ErrComplex     = errors.New("wasm: too complex")
+	ErrMalformed   = wasmbin.ErrMalformed
+	ErrUnsupported = wasmbin.ErrUnsupported
+	ErrTooLarge    = wasmbin.ErrTooLarge
+	ErrComplex     = wasmbin.ErrComplex
 	ErrImports     = errors.New("wasm: imports are not allowed")
-	ErrMemory      = errors.New("wasm: exactly one memory of fixed size is required")
+	ErrMemory      = wasmbin.ErrMemory
 	ErrTable       = errors.New("wasm: table is not allowed")
 	ErrStart       = errors.New("wasm: start function is not allowed")
 	ErrExports     = errors.New("wasm: job interface is not exported")
 	ErrSegment     = errors.New("wasm: segment is out of bounds of its memory or table")
 	ErrRecursion   = errors.New("wasm: recursion is not allowed")
-	ErrThreads     = errors.New("wasm: threads are not allowed")
-	ErrRelaxedSIMD = errors.New("wasm: relaxed SIMD is not deterministic")
+	ErrThreads     = wasmbin.ErrThreads
+	ErrRelaxedSIMD = wasmbin.ErrRelaxedSIMD
 	ErrReserved    = errors.New("wasm: export name is reserved")
 )
 
 // Error describes why a module was rejected and where.
-type Error struct {
-	Kind   error  // one of the Err variables
-	Offset int    // byte offset in the module, or -1 if the error concerns the whole module
-	Detail string // may be empty
-}
-
-func (e *Error) Error() string {
-	text := e.Kind.Error()
-	if e.Detail != "" {
-		text += ": " + e.Detail
-	}
-	if e.Offset >= 0 {
-		text += fmt.Sprintf(" (at byte %d)", e.Offset)
-	}
-	return text
-}
-
-// Unwrap returns e.Kind.
-func (e *Error) Unwrap() error { return e.Kind }
-
-func refuse(kind error, offset int, format string, args ...any) error {
-	return &Error{Kind: kind, Offset: offset, Detail: fmt.Sprintf(format, args...)}
-}
+type Error = wasmbin.Error
 
 // Class describes the kinds of numbers that a module computes with.
 type Class byte
@@ -157,3 +136,6 @@ func orDefault[T int | uint32](field *T, value T) {
 // Name returns the SHA-256 hash that identifies a module throughout the system. A validated module
 // is identified by the hash of its rewritten bytes.
 func Name(module []byte) [32]byte { return sha256.Sum256(module) }
+
+// AppendSigned appends v to b in signed LEB128 encoding.
+func AppendSigned(b []byte, v int64) []byte { return wasmbin.Asm(b).Signed(v) }

@@ -3,6 +3,9 @@ package wasm
 import (
 	"bytes"
 	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
 )
 
 // wazero 1.12.0 miscompiles some instructions. All workers with the same kind of CPU then return the same wrong result,
@@ -17,86 +20,72 @@ import (
 //     Such an instruction therefore gets a basic block of its own.
 
 // blockBoundary is an empty block. wazero starts a new basic block after it, and other engines remove it.
-var blockBoundary = []byte{opBlock, 0x40, opEnd}
+var blockBoundary = []byte{op.Block, op.Void, op.End}
 
-// portableBody returns the body of function f with the workarounds. Applying it again changes nothing.
-func (m *module) portableBody(f int) ([]byte, error) {
-	c, locals, err := m.openBody(f, unlimited)
-	if err != nil {
-		return nil, err
-	}
-	declarations := c.b[:c.at]
-	var out []byte
-	var previous, beforePrevious instruction
-	var hasRemainder bool
-	floats := m.newFloatFinder(f, declarations)
-	copied := c.at
-	for !c.done() {
-		i := m.decode(c, locals)
-		if !c.ok() {
-			return nil, c.err
+// addWorkarounds rewrites every function. Applying it again changes nothing.
+func addWorkarounds(m *wasmbin.Module) {
+	floatGlobals := slices.ContainsFunc(m.Globals, func(g wasmbin.Global) bool { return !isInteger(g.Type) })
+	m.Edit(len(m.Functions), func(_ int, e *wasmbin.Editor) {
+		var previous wasmbin.Instruction
+		var beforePrevious byte
+		var hasRemainder bool
+		floats := floatFinder{code: e.Code, globals: floatGlobals}
+		for !e.Done() {
+			i := e.Next()
+			floats.visit(i)
+			switch {
+			case i.Op == op.I32RemS, i.Op == op.I32RemU, i.Op == op.I64RemS, i.Op == op.I64RemU:
+				hasRemainder = true
+				e.Replace(i, appendRemainder(e.Asm(), i.Op, uint32(e.Locals), mayBeMinusOne(&previous)))
+			case i.Op == op.LocalTee, i.Op == op.LocalSet:
+				reverseScalarNaN(e, i)
+				floats.seen = floats.seen || e.At != i.End
+			case i.Op == op.I32Popcnt:
+				e.Replace(i, e.Asm().Op(op.I64ExtendU, op.I64Popcnt, op.I32Wrap))
+			case beforePrevious == op.Block && previous.Op == op.End && bytes.HasPrefix(e.Rest(), blockBoundary):
+			case isSequence(i), (i.Op == op.Select || i.Op == op.SelectTyped) && floats.mayBeOnTop():
+				e.Insert(i.At, blockBoundary)
+				e.Insert(i.End, blockBoundary)
+			}
+			beforePrevious = previous.Op
+			previous.Op = i.Op
+			previous.Value = i.Value
 		}
-		floats.visit(i)
-		var replacement []byte
-		switch {
-		case i.op == opI32RemS, i.op == opI32RemU, i.op == opI64RemS, i.op == opI64RemU:
-			hasRemainder = true
-			replacement = appendRemainder(nil, i.op, uint32(locals), mayBeMinusOne(c.b, previous))
-		case i.op == opLocalTee, i.op == opLocalSet:
-			replacement = reverseScalarNaN(c, i)
-			floats.seen = floats.seen || c.at != i.end
-		case i.op == opI32Popcnt:
-			replacement = []byte{opI64ExtendU, opI64Popcnt, opI32Wrap}
-		case beforePrevious.op == opBlock && previous.op == opEnd && bytes.HasPrefix(c.b[i.end:], blockBoundary):
-		case isSequence(i), (i.op == opSelect || i.op == opSelectTyped) && floats.mayBeOnTop(c.b[i.end:]):
-			replacement = slices.Concat(blockBoundary, c.b[i.at:i.end], blockBoundary)
+		if hasRemainder {
+			e.AddLocals(2, wasmbin.I32)
+			e.AddLocals(2, wasmbin.I64)
 		}
-		if replacement != nil {
-			out = append(append(out, c.b[copied:i.at]...), replacement...)
-			copied = c.at
-		}
-		beforePrevious = previous
-		previous = i
-	}
-	if out == nil {
-		return c.b, nil
-	}
-	if hasRemainder {
-		declarations = append(incrementLength(incrementLength(declarations)), 2, typeI32, 2, typeI64)
-	}
-	return slices.Concat(declarations, out, c.b[copied:]), nil
+	})
 }
 
-// reverseScalarNaN moves c past the code of scalarNaN, if that starts with i, and returns x != x ? NaN : x in its place.
+// reverseScalarNaN moves e past the code of scalarNaN, if that starts with i, and puts x != x ? NaN : x in its place.
 // It also moves past code that has this form already. A select whose first operand is a constant is safe, and a basic
 // block for every stored float would make large functions compile many times more slowly.
-func reverseScalarNaN(c *cursor, i instruction) []byte {
-	nan, equal := canonicalF32, byte(opF32Equal)
-	if bytes.HasPrefix(c.b[i.end:], canonicalF64) {
-		nan, equal = canonicalF64, opF64Equal
-	} else if !bytes.HasPrefix(c.b[i.end:], nan) {
-		return nil
+func reverseScalarNaN(e *wasmbin.Editor, i *wasmbin.Instruction) {
+	nan, equal := canonicalF32, byte(op.F32Equal)
+	if bytes.HasPrefix(e.Rest(), canonicalF64) {
+		nan, equal = canonicalF64, op.F64Equal
+	} else if !bytes.HasPrefix(e.Rest(), nan) {
+		return
 	}
-	get := appendU32([]byte{opLocalGet}, i.arg)
+	x := i.Index
 	notEqual := equal + 1
-	reversed := slices.Concat(appendU32([]byte{opLocalSet}, i.arg), nan, get, get, get, []byte{notEqual, opSelect})
-	if original := scalarNaN(nil, i.arg, nan, equal); bytes.HasPrefix(c.b[i.at:], original) {
-		c.at = i.at + len(original)
-		return reversed
+	reversed := e.Asm().Set(x).Op(nan...).Get(x).Get(x).Get(x).Op(notEqual, op.Select)
+	if original := scalarNaN(nil, x, nan, equal); bytes.HasPrefix(e.Data[i.At:], original) {
+		e.At = i.At + len(original)
+		e.Splice(i.At, e.At, reversed)
+	} else if bytes.HasPrefix(e.Data[i.At:], reversed) {
+		e.At = i.At + len(reversed)
 	}
-	if bytes.HasPrefix(c.b[i.at:], reversed) {
-		c.at = i.at + len(reversed)
-	}
-	return nil
 }
 
 // isSequence reports whether wazero may compile an instruction to a sequence that reads an operand after it has begun
 // to write a temporary. The same holds for a select of floats or vectors.
-func isSequence(i instruction) bool {
-	if i.op == opVector {
-		return i.sub > vecConst && !simpleVector[i.sub]
+func isSequence(i *wasmbin.Instruction) bool {
+	if i.Op == op.Vector {
+		return i.Sub > op.VecConst && !simpleVector[i.Sub]
 	}
-	return i.op == opF32Copysign || i.op == opF64Copysign
+	return i.Op == op.F32Copysign || i.Op == op.F64Copysign
 }
 
 // simpleVector is the set of frequent vector operations that are not such sequences.
@@ -110,34 +99,27 @@ var simpleVector = set(
 	0x76, 0x77, 0x78, 0x79, 0x96, 0x97, 0x98, 0x99, 0xb6, 0xb7, 0xb8, 0xb9, // integer min and max
 	0x0f, 0x10, 0x11, 0x12, // integer splat
 	0x15, 0x16, 0x18, 0x19, 0x1b, 0x1d, 0x58, 0x59, 0x5a, 0x5b, // extract and store an integer lane
-	vecShuffle, vecF32Splat, vecF64Splat, vecF32Equal, vecF64Equal,
+	op.VecShuffle, op.VecF32Splat, op.VecF64Splat, op.VecF32Equal, op.VecF64Equal,
 )
 
 // mayBeMinusOne reports whether the top of the stack can be -1 after instruction i.
-func mayBeMinusOne(code []byte, i instruction) bool {
-	operand := cursor{b: code, at: i.at + 1}
-	return i.op != opI32Const && i.op != opI64Const || operand.signed(64) == -1
+func mayBeMinusOne(i *wasmbin.Instruction) bool {
+	return i.Op != op.I32Const && i.Op != op.I64Const || i.Value == -1
 }
 
-// appendRemainder appends x - x/y*y in place of the remainder instruction op. The division traps on zero as op does.
+// appendRemainder appends x - x/y*y in place of the remainder instruction. Both trap on a divisor of zero.
 // The locals from scratch on are two i32 and two i64.
-func appendRemainder(b []byte, op byte, scratch uint32, minusOne bool) []byte {
-	var constant, notEqual, multiply, subtract byte = opI32Const, opI32NotEqual, opI32Mul, opI32Sub
-	if op >= opI64RemS {
-		constant, notEqual, multiply, subtract = opI64Const, opI64NotEqual, opI64Mul, opI64Sub
+func appendRemainder(b wasmbin.Asm, opcode byte, scratch uint32, minusOne bool) wasmbin.Asm {
+	const afterDivision = op.I32RemS - op.I32DivS // the distance from each division to its remainder
+	var constant, notEqual, multiply, subtract byte = op.I32Const, op.I32NotEqual, op.I32Mul, op.I32Sub
+	if opcode >= op.I64RemS {
+		constant, notEqual, multiply, subtract = op.I64Const, op.I64NotEqual, op.I64Mul, op.I64Sub
 		scratch += 2
 	}
 	x, y := scratch, scratch+1
-	if minusOne && (op == opI32RemS || op == opI64RemS) {
+	if minusOne && (opcode == op.I32RemS || opcode == op.I64RemS) {
 		// The least integer has a remainder by -1, but no quotient. The divisor 1 gives the same remainders.
-		b = appendU32(append(b, opLocalTee), y)
-		b = appendU32(append(b, constant, 1, opLocalGet), y)
-		b = append(AppendSigned(append(b, constant), -1), notEqual, opSelect)
+		b = b.Tee(y).Op(constant, 1).Get(y).Op(constant).Signed(-1).Op(notEqual, op.Select)
 	}
-	b = appendU32(append(b, opLocalSet), y)
-	b = appendU32(append(b, opLocalTee), x)
-	b = appendU32(append(b, opLocalGet), x)
-	b = appendU32(append(b, opLocalGet), y)
-	b = appendU32(append(b, op-remainderAfterDivision, opLocalGet), y)
-	return append(b, multiply, subtract)
+	return b.Set(y).Tee(x).Get(x).Get(y).Op(opcode-afterDivision).Get(y).Op(multiply, subtract)
 }

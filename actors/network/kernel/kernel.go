@@ -7,9 +7,10 @@ package kernel
 
 import (
 	_ "embed"
-	"encoding/binary"
 	"fmt"
 	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
 //go:embed kernel.wasm
@@ -71,37 +72,9 @@ func header(source byte) []byte { return append([]byte{source}, make([]byte, hea
 // withSegment returns the program with data as its first data segment, which is passive.
 func withSegment(data []byte, needs int64) (module []byte, memory uint64) {
 	memory = uint64(planAt+needs+page-1) / page * page
-	module = append(make([]byte, 0, len(program)+len(data)+64), program[:8]...)
-	var code []byte
-	for rest := program[8:]; len(rest) > 0; {
-		id := rest[0]
-		size, n := binary.Uvarint(rest[1:])
-		body := rest[1+n : 1+n+int(size)]
-		rest = rest[1+n+int(size):]
-		switch id {
-		case memorySection: // one memory of fixed size
-			module = section(module, id, binary.AppendUvarint(binary.AppendUvarint([]byte{1, 1}, memory/page), memory/page))
-		case codeSection:
-			code = body
-		case dataSection: // The number of segments must precede the code.
-			own, n := binary.Uvarint(body)
-			count := binary.AppendUvarint(nil, own+1)
-			module = section(section(module, dataCountSection, count), codeSection, code)
-			module = section(module, id, slices.Concat(count, binary.AppendUvarint([]byte{1}, uint64(len(data))), data, body[n:]))
-		default:
-			module = section(module, id, body)
-		}
-	}
-	return module, memory
+	m := wasmbin.Decode(program, wasmbin.Dialect{})
+	m.Memory = wasmbin.FixedSize(uint32(memory / page))
+	m.DataCount = true
+	m.Data = slices.Insert(m.Data, 0, wasmbin.Segment{Passive: true, Bytes: data})
+	return m.Encode(), memory
 }
-
-func section(to []byte, id byte, body []byte) []byte {
-	return append(binary.AppendUvarint(append(to, id), uint64(len(body))), body...)
-}
-
-const (
-	memorySection    = 5
-	codeSection      = 10
-	dataSection      = 11
-	dataCountSection = 12
-)
