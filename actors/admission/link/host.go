@@ -3,6 +3,7 @@ package link
 import (
 	_ "embed"
 
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
 )
@@ -17,6 +18,9 @@ func (l *linker) addHost() {
 	l.pinned = l.AddVariable(wasmbin.I32)
 	l.state = l.AddVariable(wasmbin.I32)
 	l.Globals[l.state].Init = asm{}.I32(l.stateAddress())
+	if !l.frozen {
+		l.startFuel = l.AddVariable(wasmbin.I64)
+	}
 	l.host.Edit(len(l.host.Functions), func(_ int, e *wasmbin.Editor) {
 		for !e.Done() {
 			if i := e.Next(); i.Op == op.Call {
@@ -27,6 +31,9 @@ func (l *linker) addHost() {
 	for _, f := range l.host.Functions {
 		l.AddFunction(l.host.Types[f.Type], f.Body)
 	}
+	if !l.frozen {
+		l.AddFunction(wasmbin.Signature{Results: i64}, asm{}.I64(0).Body()) // See fuelQuery.
+	}
 	for _, i := range l.Imports {
 		l.targets = append(l.targets, l.resolveImport(i))
 	}
@@ -34,6 +41,9 @@ func (l *linker) addHost() {
 
 // fromHost converts the index of a function that the host defines.
 func (l *linker) fromHost(f uint32) uint32 { return l.IndexOf(l.own + int(f) - len(l.host.Imports)) }
+
+// fuelQuery returns the index of wasm.FuelFunction, which follows the host's functions.
+func (l *linker) fuelQuery() uint32 { return l.IndexOf(l.own + len(l.host.Functions)) }
 
 func (l *linker) hostExport(name string) uint32 {
 	e, ok := l.host.Export(name)
@@ -63,6 +73,10 @@ func (l *linker) appendHostCall(b asm, f uint32) asm {
 		return l.appendSharedAddress(b)
 	case "exited":
 		return b.I32(1).SetGlobal(l.exited)
+	case "top":
+		return l.appendLoad(b, addressWord)
+	case "fuel":
+		return b.GetGlobal(l.startFuel).Call(l.fuelQuery()).Op(op.I64Sub)
 	case "start":
 		return l.appendStart(b)
 	default:
@@ -72,6 +86,9 @@ func (l *linker) appendHostCall(b asm, f uint32) asm {
 
 // appendStart appends code that runs the program.
 func (l *linker) appendStart(b asm) asm {
+	if !l.frozen {
+		b = b.Call(l.fuelQuery()).SetGlobal(l.startFuel)
+	}
 	if l.Start != nil {
 		b = b.Call(*l.Start)
 	}
@@ -143,6 +160,9 @@ func (l *linker) bindToHost() {
 		l.SetExport(name, wasmbin.FunctionKind, l.finalIndex(l.hostExport(name)))
 	}
 	l.SetExport(StateGlobal, wasmbin.GlobalKind, l.state)
+	if !l.frozen {
+		l.SetExport(wasm.FuelFunction, wasmbin.FunctionKind, l.finalIndex(l.fuelQuery()))
+	}
 	l.Imports = nil
 	l.Start = nil
 	l.Custom = nil

@@ -50,7 +50,8 @@ type linker struct {
 	host        *wasmbin.Module
 	settings    Settings
 	unwindDepth uint32
-	own         int // the number of the program's own functions, which precede the added ones
+	frozen      bool // the program is the network interpreter; see interpreter.go
+	own         int  // the number of the program's own functions, which precede the added ones
 
 	// validate sets this field. It describes the program as it was submitted.
 	calls *wasmbin.CallGraph
@@ -65,10 +66,16 @@ type linker struct {
 	targets               []uint32 // the function that implements each import
 	depth, exited, pinned uint32   // indices of the added globals
 	state                 uint32   // index of StateGlobal
+	startFuel             uint32   // the global that holds the remaining fuel at the start, where the program cannot read it
 }
 
 func newLinker(program []byte) *linker {
-	l := &linker{module: parse(program), host: wasmbin.Decode(host, wasmbin.Dialect{})}
+	l := &linker{module: parse(program), frozen: isInterpreter(program)}
+	hostCode := host
+	if l.frozen {
+		hostCode = version7Host
+	}
+	l.host = wasmbin.Decode(hostCode, wasmbin.Dialect{})
 	l.settings = readSettings(l.CustomData(settingsSection))
 	l.unwindDepth = DefaultTurn
 	l.own = len(l.Functions)

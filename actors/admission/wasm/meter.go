@@ -60,6 +60,12 @@ type editor struct {
 func meter(m *wasmbin.Module, options Options) {
 	counter := m.AddVariable(wasmbin.I64)
 	m.SetExport(FuelGlobal, wasmbin.GlobalKind, counter)
+	query, linked := m.ExportedFunction(FuelFunction, wasmbin.Signature{Results: wasmbin.Types(wasmbin.I64)})
+	linked = linked && options.Limits.Counted
+	if linked {
+		m.Functions[query].Body = wasmbin.Asm{}.GetGlobal(counter).Body()
+		m.DeleteExports(FuelFunction)
+	}
 	exported := exportedFunctions(m)
 	m.Edit(len(m.Functions), func(f int, body *wasmbin.Editor) {
 		edits, vectors := planBody(body.Code, options, slices.Contains(exported, uint32(f)))

@@ -1,11 +1,6 @@
 package wasm
 
-import (
-	"crypto/sha256"
-	"fmt"
-
-	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
-)
+import "github.com/shardy-network/orchestrator/actors/x/wasmbin"
 
 // interpreterCode is the SHA-256 of the code section of the network interpreter, as rewriter version 7 meters it. It
 // stays unchanged and counts as portable, because released workers use their native kernels only for exactly this code.
@@ -28,7 +23,7 @@ func MakePortable(b []byte, maxBytes int) ([]byte, bool) {
 		if len(m.Functions) == 0 {
 			return nil
 		}
-		if isInterpreter(b) {
+		if wasmbin.HasCode(b, interpreterCode) {
 			return b
 		}
 		spare := maxBytes - len(b)
@@ -46,14 +41,4 @@ func MakePortable(b []byte, maxBytes int) ([]byte, bool) {
 		return b, false
 	}
 	return portable, true
-}
-
-func isInterpreter(module []byte) bool {
-	const maxBytes = 1 << 20 // Larger code need not be hashed.
-	for s := range wasmbin.Sections(module) {
-		if s.ID == wasmbin.CodeSection && len(s.Data) <= maxBytes {
-			return fmt.Sprintf("%x", sha256.Sum256(s.Data)) == interpreterCode
-		}
-	}
-	return false
 }

@@ -28,12 +28,18 @@ import (
 //   - Version 7 links a program so that its code does not depend on its settings, accepts larger programs,
 //     and honours the export shardy_shared_address.
 //   - Version 8 avoids the code that wazero miscompiles; see MakePortable.
-const RewriterVersion = 8
+//   - Version 9 validates a program before linking it, lowers exceptions, checks the stack, counts the sizes of frames
+//     instead of calls, and has a WASI host with a working directory and clocks that follow the fuel.
+const RewriterVersion = 9
 
 // FuelGlobal is the name of the exported mutable i64 that Rewrite adds. The host sets it to the
 // fuel limit after instantiation, and the amount by which it decreases is the fuel used. The module
 // traps once it is negative.
 const FuelGlobal = "__shardy_fuel"
+
+// FuelFunction is the name of an export of the type () -> i64 that package link adds. With Limits.Counted, Rewrite
+// makes it return the fuel counter. The linker lets a program see only differences, which do not depend on the limit.
+const FuelFunction = "__shardy_fuel_left"
 
 // Reasons for rejecting a module. Every error from this package is an *Error that wraps one of
 // them.

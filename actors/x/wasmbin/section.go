@@ -2,6 +2,8 @@ package wasmbin
 
 import (
 	"bytes"
+	"crypto/sha256"
+	"fmt"
 	"iter"
 
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin/feature"
@@ -66,6 +68,16 @@ func Sections(module []byte) iter.Seq[Section] {
 			}
 		}
 	}
+}
+
+// HasCode reports whether a module's code section has at most 1 MiB, and the given SHA-256 in hexadecimal.
+func HasCode(module []byte, hash string) bool {
+	for s := range Sections(module) {
+		if s.ID == CodeSection && len(s.Data) <= 1<<20 {
+			return fmt.Sprintf("%x", sha256.Sum256(s.Data)) == hash
+		}
+	}
+	return false
 }
 
 // Section appends a section with the given content.

@@ -34,8 +34,11 @@ void refuse(u32 reason, u32 text) {
 }
 
 EXPORT("deep") void deep(void) {
-  refuse(DEPTH, TEXT("call depth exceeds 1,200, the recursion limit for programs that are not compiled by Go"));
+  refuse(DEPTH, TEXT("stack overflow: the calls are nested too deeply for a job; replace the recursion with a loop"));
 }
+
+// The linker's own checks call this with a text from the image.
+EXPORT("fail") void fail(u32 text) { refuse(OTHER, text); }
 
 void fail_with_status(u32 status) {
   S->exited = 1;

@@ -9,13 +9,13 @@ static NORETURN void refuse_chunk(void) {
 
 EXPORT("shardy_alloc") u32 shardy_alloc(u32 n) {
   u32 wanted = shared_address();
-  if ((u64)wanted + n > image()) refuse_chunk();
-  return wanted ? wanted : (image() - n) & ~15u;
+  if ((u64)wanted + n > top()) refuse_chunk();
+  return wanted ? wanted : (top() - n) & ~15u;
 }
 
 // separate_chunk moves the chunk out of the program's own memory, where it has arrived behind the shared data.
 static void separate_chunk(void) {
-  u32 to = (image() - S->size) & ~15u, own = first_pages() << 16;
+  u32 to = (top() - S->size) & ~15u, own = first_pages() << 16;
   if (S->input > own || to < own) refuse_chunk();
   move(to, S->input, S->size);
   zero(S->input, min(S->size, to - S->input));

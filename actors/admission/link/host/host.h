@@ -22,10 +22,12 @@ typedef long long i64;
 // The linker replaces calls to these imports with constants or inline code, such as a call to the program's _start.
 CONSTANT("base") u32 base(void);         // address of the state, at the top of the memory
 CONSTANT("image") u32 image(void);       // address of the image, below the state
+CONSTANT("top") u32 top(void);           // end of the input, below the image and any stack that the linker has moved
 CONSTANT("texts") u32 texts(void);       // distance by which the linker has moved the host's strings
 CONSTANT("pages") u32 first_pages(void); // the program's initial memory size
 CONSTANT("most") u32 most_pages(void);   // the program's maximum memory size, or 0 if it has none
 IMPORT("shared") u32 shared_address(void); // where the program wants its shared data, or 0; see sharedExport in link.go
+IMPORT("fuel") u64 fuel_used(void);        // fuel since the call of start
 IMPORT("start") void start(void);
 IMPORT("exited") void set_exited(void); // sets the global that makes every function return
 
