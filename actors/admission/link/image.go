@@ -9,17 +9,20 @@ import (
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
-// The image is the data that the WASI host starts with: a header, the nodes of the file system, and
-// the bytes that those refer to. Its layout and the constants below are those of host/host.h.
+// The image is the data that the WASI host starts with: a header, the nodes of the file system, the extras, and
+// the bytes that the nodes refer to. Its layout and the constants below are those of host/host.h.
 const (
 	imageHeaderBytes = 72
 	nodeBytes        = 52
+	extrasBytes      = 656
 
 	typeDevice, typeDirectory, typeFile = 2, 3, 4
 
-	nodeMutable, nodeShared, nodeStream = 1, 2, 4
+	nodeMutable, nodeShared, nodeStream, nodeGiven = 1, 2, 4, 8
 
 	rootNode, stdinNode, stdoutNode, stderrNode, outNode, devNode, tmpNode = 1, 2, 3, 4, 6, 7, 8
+
+	fixedNodes = 11 // the number of nodes that every image has
 )
 
 // node is a file or a directory that exists when the program starts.
@@ -29,6 +32,7 @@ type node struct {
 	kind, flags byte
 	data        []byte
 	at, size    uint32 // the position of a shared file in the shared data
+	original    uint32 // for a copy in the working directory, the node below /data
 	children    []uint32
 	slot        uint32
 	branch      [2]uint32
@@ -53,19 +57,50 @@ func newFileTree(s Settings) *fileTree {
 		outNode: {name: "out", kind: typeDirectory, flags: nodeMutable},
 		devNode: {name: "dev", parent: rootNode, kind: typeDirectory},
 		tmpNode: {name: "tmp", parent: rootNode, kind: typeDirectory, flags: nodeMutable},
+		{name: "random", parent: devNode, kind: typeDevice},
+		{name: "urandom", parent: devNode, kind: typeDevice},
 	}}
 	if s.OutputFiles {
 		t.nodes[outNode].parent = rootNode
 	}
-	for i := uint32(rootNode + 1); i <= tmpNode; i++ {
+	for i := uint32(rootNode + 1); i < fixedNodes; i++ {
 		if t.nodes[i].parent != 0 {
 			t.attach(i)
 		}
 	}
 	for _, f := range s.Files {
 		t.addFile(f)
+		if len(t.nodes) > fixedNodes+1+MaxDataEntries { // /data itself is not counted
+			wasmbin.Fail(wasm.ErrTooLarge, "the files and directories below /data exceed the limit of %d", MaxDataEntries)
+		}
 	}
 	return t
+}
+
+// IsReserved reports whether a name in a program's working directory belongs to the WASI host. A [File] whose path
+// begins with such an element has no copy there.
+func IsReserved(name string) bool {
+	return name == "data" || name == "dev" || name == "out" || name == "tmp"
+}
+
+// makeWorkingDirectory makes the root writable, and gives it a copy of the entries of /data.
+func (t *fileTree) makeWorkingDirectory() {
+	t.nodes[rootNode].flags = nodeMutable
+	for _, i := range t.nodes[*t.find(rootNode, "data")].children {
+		if !IsReserved(t.nodes[i].name) {
+			t.addCopy(i, rootNode)
+		}
+	}
+}
+
+// addCopy copies a node and its descendants. The host copies a file's content when the program changes it.
+func (t *fileTree) addCopy(original, parent uint32) {
+	n := t.nodes[original]
+	flags := n.flags | nodeMutable | nodeGiven
+	added := t.add(node{name: n.name, parent: parent, kind: n.kind, flags: flags, original: original})
+	for _, child := range n.children {
+		t.addCopy(child, added)
+	}
 }
 
 // find returns the link that refers to a directory's child, or that would if the child existed. It
@@ -93,9 +128,6 @@ func (t *fileTree) attach(i uint32) {
 
 func (t *fileTree) add(n node) uint32 {
 	i := uint32(len(t.nodes))
-	if i > tmpNode+1+MaxDataEntries { // /data itself is not counted
-		wasmbin.Fail(wasm.ErrTooLarge, "the files and directories below /data exceed the limit of %d", MaxDataEntries)
-	}
 	t.nodes = append(t.nodes, n)
 	t.attach(i)
 	return i
@@ -133,9 +165,18 @@ type image struct {
 	shared   uint64 // size of the shared data
 }
 
-func newImage(s Settings) *image {
+func newImage(s Settings, e environment) *image {
 	t := newFileTree(s)
-	m := &image{bytes: make([]byte, imageHeaderBytes+nodeBytes*len(t.nodes)), shared: t.shared}
+	if !e.readOnlyRoot {
+		t.makeWorkingDirectory()
+	}
+	extras := nodeOffset(uint32(len(t.nodes)))
+	m := &image{bytes: make([]byte, extras+extrasBytes), shared: t.shared}
+	binary.LittleEndian.PutUint64(m.bytes[extras:], e.elapsed)
+	data := *t.find(rootNode, "data")
+	if nested := *t.find(data, "data"); t.nodes[nested].kind == typeDirectory && !e.readOnlyRoot {
+		m.put(extras+8, data, nested)
+	}
 	for i, list := range [][]string{append([]string{"program"}, s.Args...), s.Env} {
 		var all []byte
 		for _, v := range list {
@@ -144,24 +185,32 @@ func newImage(s Settings) *image {
 		m.put(12*i, uint32(len(list)), uint32(len(all)))
 		m.point(12*i+8, all)
 	}
-	m.put(24, uint32(s.flags()), uint32(t.shared), uint32(len(t.nodes)), t.names)
+	m.put(24, uint32(s.flags())|e.flags, uint32(t.shared), uint32(len(t.nodes)), t.names)
 	for _, status := range append([]uint8{0}, s.OKStatuses...) {
 		m.bytes[40+status/8] |= 1 << (status % 8)
 	}
 	for i, n := range t.nodes {
-		m.putNode(imageHeaderBytes+nodeBytes*i, n)
+		m.putNode(nodeOffset(uint32(i)), n)
 	}
 	return m
 }
+
+func nodeOffset(i uint32) int { return imageHeaderBytes + nodeBytes*int(i) }
 
 func (m *image) putNode(at int, n node) {
 	content := n.data
 	for _, child := range n.children {
 		content = binary.LittleEndian.AppendUint32(content, child)
 	}
-	if n.flags&nodeShared != 0 {
+	switch {
+	case n.original != 0 && n.kind == typeFile:
+		copy(m.bytes[at:at+8], m.bytes[nodeOffset(n.original):]) // the content's position and size
+		if n.flags&nodeShared == 0 {
+			m.pointers = append(m.pointers, at)
+		}
+	case n.flags&nodeShared != 0:
 		m.put(at, n.at, n.size)
-	} else {
+	default:
 		m.point(at, content)
 		m.put(at+4, uint32(len(content)))
 	}

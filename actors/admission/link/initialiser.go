@@ -43,6 +43,7 @@ func Initialiser(program []byte) (Form, error) {
 		m.checkSnapshotSupport()
 		m.startWith(reactorExport, initExport)
 		l := newLinker(m.encodeProgram())
+		l.initialising = true
 		l.link()
 		run, _ := l.Export("shardy_run")
 		reporter := l.AddFunction(l.SignatureOf(run.Index), l.stateReporter(run.Index, m.Globals))
@@ -110,7 +111,7 @@ func (l *linker) stateReporter(run uint32, globals []wasmbin.Global) []byte {
 		b = b.Get(base).Index(get, index).Op(stores[t]...).Op(0).U32(offset(slot))
 	}
 	save(resultSlot, op.LocalGet, result, wasmbin.I64)
-	save(exitedSlot, op.GlobalGet, l.exited, wasmbin.I32)
+	save(exitedSlot, op.GlobalGet, l.unwinding, wasmbin.I32)
 	for i, g := range globals {
 		if g.Mutable {
 			save(firstGlobalSlot+i, op.GlobalGet, uint32(i), g.Type)

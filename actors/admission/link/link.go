@@ -1,7 +1,7 @@
 // Package link converts an ordinary program, a WASI preview 1 command, into a job module. It links
 // a deterministic WASI host (host/host.h) into the module, gives it a fixed-size memory within
-// which the program's own memory can grow, limits the call depth, and makes proc_exit(0) unwind to
-// shardy_run. The result has no imports and exports the job interface. It is then linted, metered
+// which the program's own memory can grow, limits the stack and the call depth, and lowers exits and
+// exceptions. The result has no imports and exports the job interface. It is then linted, metered
 // and test-run like any other module.
 //
 // [Initialiser] and [Snapshot] move a program's start-up out of its tasks.
@@ -47,26 +47,33 @@ func Link(program []byte, turn uint32) ([]byte, error) {
 // WASI implementation that is linked into it.
 type linker struct {
 	module
-	host        *wasmbin.Module
-	settings    Settings
-	unwindDepth uint32
-	frozen      bool // the program is the network interpreter; see interpreter.go
-	own         int  // the number of the program's own functions, which precede the added ones
+	host         *wasmbin.Module
+	settings     Settings
+	unwindDepth  uint32
+	frozen       bool // the program is the network interpreter; see interpreter.go
+	initialising bool // the result is the job of Initialiser
+	own          int  // the number of the program's own functions, which precede the added ones
 
-	// validate sets this field. It describes the program as it was submitted.
-	calls *wasmbin.CallGraph
+	// validate sets these fields. They describe the program as it was submitted.
+	calls        *wasmbin.CallGraph
+	operandBytes []int // by function
+
+	stack stack
 
 	// layOutMemory sets these fields.
 	size  uint32            // memory size in pages
 	image *image            // stored below the host's state
 	texts uint32            // offset in the image of the host's address 0, which locates its strings
-	notes map[string]uint32 // offset in the image of the explanation of each unsupported import
+	notes map[string]uint32 // offset in the image of the linker's messages, and of that for each unsupported import
 
 	// addHost sets these fields.
-	targets               []uint32 // the function that implements each import
-	depth, exited, pinned uint32   // indices of the added globals
-	state                 uint32   // index of StateGlobal
-	startFuel             uint32   // the global that holds the remaining fuel at the start, where the program cannot read it
+	targets   []uint32 // the function that implements each import
+	depth     uint32   // the global with the cost of the open calls
+	pinned    uint32   // the global with the number of pinned calls; see pinGoCalls
+	unwinding uint32   // the global with the reason for unwinding
+	payload   uint32   // the global with the value of the exception in flight
+	state     uint32   // index of StateGlobal
+	startFuel uint32   // the global that holds the remaining fuel at the start, where the program cannot read it
 }
 
 func newLinker(program []byte) *linker {

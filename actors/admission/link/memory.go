@@ -18,6 +18,7 @@ const sharedExport = "shardy_shared_address"
 
 // The last words of the image, by their distance in bytes from its end.
 const (
+	topWord        = 16 // the end of the input
 	firstPagesWord = 12
 	maxPagesWord   = 8
 	addressWord    = 4 // the image's own address
@@ -28,6 +29,7 @@ const (
 func Memory(program []byte) (uint64, error) {
 	return wasmbin.Catch(func() uint64 {
 		l := newLinker(program)
+		l.findStack()
 		l.buildImage()
 		l.sizeMemory()
 		return uint64(l.size) << 16
@@ -37,7 +39,7 @@ func Memory(program []byte) (uint64, error) {
 // buildImage sets l.image, l.texts and l.notes. The parts that the code refers to follow the settings, so that their
 // distance from the host's state is the same for all settings.
 func (l *linker) buildImage() {
-	l.image = newImage(l.settings)
+	l.image = newImage(l.settings, l.environment())
 	l.image.align()
 	texts := l.host.Data[0] // A test checks that there is exactly one.
 	l.texts = l.image.add(texts.Bytes) - texts.Address
@@ -50,6 +52,12 @@ func (l *linker) buildImage() {
 			wasmbin.Fail(ErrImport, "the program imports more than %d functions that WASI preview 1 does not define", maxUnsupported)
 		}
 		l.notes[i.Name] = l.image.add([]byte(explainUnsupported(i.Name) + "\x00"))
+	}
+	if !l.frozen {
+		for _, note := range []string{stackNote, uncaughtNote} {
+			l.notes[note] = l.image.add([]byte(note + "\x00"))
+		}
+		l.image.add(make([]byte, topWord-firstPagesWord))
 	}
 	l.image.add(make([]byte, firstPagesWord))
 	l.image.align()
@@ -65,12 +73,19 @@ func (l *linker) sizeMemory() {
 	}
 	given := uint32(min(size, 2*MaxMemory) >> 16)
 	begin := l.Memory.Min + given
+	if l.stack.ownBytes > movedStackBytes {
+		begin += l.stack.ownBytes >> 16
+	}
 	l.size = max(defaultPages, begin+headroomPages)
 	if l.settings.Memory > 0 {
 		l.size = uint32(l.settings.Memory >> 16)
 	}
 	if l.Memory.Min > MaxMemory>>16 || l.size > MaxMemory>>16 {
 		wasmbin.Fail(wasm.ErrTooLarge, "the program and its files need %d MiB of memory at start, but a job can have at most %d MiB", begin>>4, MaxMemory>>20)
+	}
+	if l.stack.kind == movedStack {
+		l.stack.bytes = max(min(movedStackBytes, l.size<<16/movedStackShare), l.stack.ownBytes+redZoneBytes) &^ (stackAlign - 1)
+		begin = l.Memory.Min + given + l.stack.bytes>>16
 	}
 	if begin+1 >= l.size {
 		wasmbin.Fail(wasm.ErrTooLarge, "the program needs %d KiB of memory at start, which leaves too little of the job's %d KiB: raise --memory", begin<<6, l.size<<6)
@@ -80,7 +95,7 @@ func (l *linker) sizeMemory() {
 // stateAddress returns the address of the WASI host's state, which is at the end of the memory.
 func (l *linker) stateAddress() uint32 { return l.size<<16 - StateBytes }
 
-// imageAddress returns the address of the image. The input chunk is placed below it.
+// imageAddress returns the address of the image. A moved stack and the input are placed below it.
 func (l *linker) imageAddress() uint32 { return l.stateAddress() - uint32(len(l.image.bytes)) }
 
 // appendAddress appends code that pushes the address of an offset in the image. It derives the address from
@@ -111,6 +126,9 @@ func (l *linker) layOutMemory() {
 	l.buildImage()
 	l.sizeMemory()
 	l.image.relocate(l.imageAddress())
+	if !l.frozen {
+		l.image.put(len(l.image.bytes)-topWord, l.imageAddress()-l.stack.bytes)
+	}
 	l.Memory = wasmbin.FixedSize(l.size)
 	l.Data = append(l.joinedData(), wasmbin.Segment{Address: l.imageAddress(), Bytes: l.image.bytes})
 }

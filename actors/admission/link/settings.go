@@ -25,15 +25,16 @@ type Settings struct {
 	// Lenient has no effect since wasm.RewriterVersion 6. Earlier versions refuse a program that
 	// imports functions for networking or for modifying files unless it is set.
 	Lenient bool
-	// Files are the files that the program can read in /data. Like the other settings, [Bind] makes
-	// them part of the program's bytes.
+	// Files are the files that the program can read in /data, and of which its working directory has
+	// copies. Like the other settings, [Bind] makes them part of the program's bytes.
 	Files []File
 	// OKStatuses are the exit statuses that count as success in addition to 0.
 	OKStatuses []uint8
 	// ChunkEnv states that every chunk begins with environment variables, as [ChunkEnv] encodes them.
 	ChunkEnv bool
 	// OutputFiles gives the program the writable directory /out. The job's result is then a tar
-	// archive of the files in it, with standard output as the member "stdout" unless it is empty.
+	// archive of the files that the program has written there or in its working directory,
+	// with standard output as the member "stdout" unless it is empty.
 	OutputFiles bool
 }
 

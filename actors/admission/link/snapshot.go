@@ -17,7 +17,7 @@ const snapshotBlock = 1024
 // program, which may differ from those of that job.
 //
 // The state of the WASI host is not saved, so Snapshot refuses an initialiser that has changed it in a way
-// that a task could notice, except for the clock. An initialiser may draw random numbers only if the program
+// that a task could notice. Only the clocks go on. An initialiser may draw random numbers only if the program
 // exports shardy_reseed, which the result calls before _start. Errors are of type *wasm.Error.
 func Snapshot(program, output []byte) ([]byte, error) {
 	return wasmbin.Catch(func() []byte {
@@ -36,6 +36,9 @@ func Snapshot(program, output []byte) ([]byte, error) {
 		m.startWith(reseedExport, "_start")
 		m.DeleteExports(reactorExport, initExport, reseedExport)
 		snapshot := m.encodeProgram()
+		if elapsed := state[stateElapsed:][:8]; binary.LittleEndian.Uint64(elapsed) != 0 {
+			snapshot = asm(snapshot).Custom(clockSection, elapsed)
+		}
 		if len(snapshot) > MaxRuntime {
 			wasmbin.Fail(wasm.ErrTooLarge, "the snapshot has %d bytes, but a program may have %d: do less in %s", len(snapshot), MaxRuntime, initExport)
 		}
@@ -53,8 +56,8 @@ func checkHostState(state, slots []byte, reseeds bool) {
 		wasmbin.Fail(ErrSnapshot, "%s writes to standard output", initExport)
 	case word(state, stateDescriptors) != 0:
 		wasmbin.Fail(ErrSnapshot, "%s reads standard input, which differs for each chunk", initExport)
-	case word(state, stateCreated) != 0:
-		wasmbin.Fail(ErrSnapshot, "%s creates a file or a directory", initExport)
+	case state[stateChanged] != 0:
+		wasmbin.Fail(ErrSnapshot, "%s creates a file or a directory, or changes one", initExport)
 	case word(state, stateSeeded) != 0 && !reseeds:
 		wasmbin.Fail(ErrSnapshot, "%s draws random numbers, so that all chunks would get the same ones: export a function %s that seeds its generators again",
 			initExport, reseedExport)

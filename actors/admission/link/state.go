@@ -22,9 +22,10 @@ const (
 // The offsets of the fields of struct state that a snapshot needs, and the size of struct descriptor.
 const (
 	statePages       = 36
+	stateElapsed     = 48
 	stateDescriptors = stateHead + 2*stderrKeep
 	stateSeeded      = stateDescriptors + maxDescriptors*descriptorBytes
-	stateCreated     = stateSeeded + 24 // nodes.size
+	stateChanged     = 7505
 
 	maxDescriptors  = 256
 	descriptorBytes = 12
@@ -33,7 +34,16 @@ const (
 // End describes how a program failed.
 type End struct {
 	Why    string // the reason, or empty if the program trapped and no call had been denied
-	Errors string // the start and the end of standard error
+	Errors string // the start and the end of standard error, and after a failure the end of standard output
+}
+
+// outputHeading is the line that precedes the end of standard output in End.Errors.
+const outputHeading = "[standard output ends with]\n"
+
+// SplitErrors divides a text like End.Errors into standard error and the end of standard output.
+func SplitErrors(text string) (stderr, stdout string) {
+	stderr, stdout, _ = strings.Cut(text, outputHeading)
+	return stderr, stdout
 }
 
 // Cause returns the cause of a run that ended with a trap, given the engine's name for the trap. The

@@ -1,5 +1,6 @@
-// This file packs the files below /out into a tar archive in GNU format. The program has ended by then, so the archive overwrites
-// its memory from address 0. Members are in the order of their directories' slots, and have no times or owners.
+// This file packs the output files, which are those that the program has written below /out or in the working
+// directory, into a tar archive in GNU format. The program has ended by then, so the archive overwrites its memory from
+// address 0. Members are in the order of their directories' slots, and have no times or owners.
 #include "host.h"
 
 enum { BLOCK = 512, NAME_FIELD = 100, PATH_MAX = 1024 };
@@ -38,13 +39,13 @@ static void put_checksum(u32 header) {
   AT(u8, header + 155) = ' ';
 }
 
-// Standard output is named as if it were in /out.
-static u32 parent_of(u32 node) { return node == STDOUT ? OUT : N(node)->parent; }
+// Standard output and the entries of the working directory are named as if they were in /out.
+static u32 parent_of(u32 node) { return node == STDOUT || N(node)->parent == ROOT ? OUT : N(node)->parent; }
 
 static u32 path_size(u32 node) {
   u32 size = 0;
   for (; node != OUT; node = parent_of(node))
-    if ((size += N(node)->name.size + 1) > PATH_MAX + 1) refuse(OTHER, TEXT("the path of a file below /out is longer than 1,024 bytes"));
+    if ((size += N(node)->name.size + 1) > PATH_MAX + 1) refuse(OTHER, TEXT("the path of an output file is longer than 1,024 bytes"));
   return size - 1;
 }
 
@@ -79,29 +80,64 @@ static u32 put_file(u32 at, u32 node) {
   return end;
 }
 
+// next_output returns the output file below top that follows a node, or NOTHING.
+static u32 next_output(u32 node, u32 top) {
+  do node = successor(node, top);
+  while (node && (is_directory(node) || N(node)->flags & GIVEN));
+  return node;
+}
+
+static u32 namesake(u32 directory, u32 node) { return child(directory, N(node)->name.at, N(node)->name.size); }
+
+// entry_of returns the entry of the working directory that is or contains a node.
+static u32 entry_of(u32 node) {
+  while (N(node)->parent != ROOT) node = N(node)->parent;
+  return node;
+}
+
+// MENTION writes a line that ends with a node's name to standard error. A cause must not contain the name, because
+// viewers can read it.
+#define MENTION(text, node) mention(TEXT(text), sizeof text - 1, node)
+static void mention(u32 text, u32 size, u32 node) {
+  if (S->open_line) keep_errors(TEXT("\n"), 1);
+  keep_errors(text, size);
+  keep_errors(N(node)->name.at, N(node)->name.size);
+  keep_errors(TEXT("\n"), 1);
+}
+
+static void refuse_equal_names(void) {
+  u32 printed = N(STDOUT)->content.size;
+  if (printed && namesake(OUT, STDOUT))
+    refuse(OTHER, TEXT("the program wrote both /out/stdout and standard output, which --output-files stores under "
+                       "that name: rename the file"));
+  for (u32 node = next_output(ROOT, ROOT); node; node = next_output(node, ROOT)) {
+    u32 entry = entry_of(node);
+    if (!namesake(OUT, entry) && !(printed && entry == namesake(ROOT, STDOUT))) continue;
+    MENTION("shardy: two outputs are named ", entry);
+    refuse(OTHER, TEXT("an output in the working directory has the name of one in /out, or of standard output: "
+                       "rename it"));
+  }
+}
+
+// report_discarded_files ends a run without --output-files. If the program has printed nothing, the files that it has
+// left in the working directory must be its result, and an empty output would be wrong.
+void report_discarded_files(void) {
+  if (!S->changed) return;
+  u32 node = next_output(ROOT, ROOT);
+  while (node && !N(node)->content.size) node = next_output(node, ROOT);
+  if (!node) return;
+  MENTION("shardy: without --output-files, the files in the working directory are discarded, such as ", entry_of(node));
+  if (!N(STDOUT)->content.size)
+    refuse(OTHER, TEXT("the program printed nothing, but wrote files in its working directory: add --output-files"));
+}
+
 // write_archive returns the size of the archive.
 u32 write_archive(void) {
-  u32 at = 0;
-  if (N(STDOUT)->content.size) {
-    if (child(OUT, N(STDOUT)->name.at, N(STDOUT)->name.size))
-      refuse(OTHER, TEXT("the program wrote both /out/stdout and standard output, which --output-files stores under that name: rename the file"));
-    at = put_file(at, STDOUT);
-  }
-  for (u32 directory = OUT, slot = 0;;) {
-    if (slot < N(directory)->content.size / 4) {
-      u32 node = SLOT(directory, slot++);
-      if (node & VACANT) continue;
-      if (is_directory(node))
-        directory = node, slot = 0;
-      else
-        at = put_file(at, node);
-    } else if (directory != OUT) {
-      slot = N(directory)->slot + 1;
-      directory = N(directory)->parent;
-    } else {
-      break;
-    }
-  }
+  refuse_equal_names();
+  remove_excerpt();
+  u32 at = N(STDOUT)->content.size ? put_file(0, STDOUT) : 0;
+  for (u32 node = next_output(OUT, OUT); node; node = next_output(node, OUT)) at = put_file(at, node);
+  for (u32 node = next_output(ROOT, ROOT); node; node = next_output(node, ROOT)) at = put_file(at, node);
   u32 end = claim(at, 2 * BLOCK);
   zero(at, 2 * BLOCK);
   return end;

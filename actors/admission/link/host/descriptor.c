@@ -18,15 +18,9 @@ static u32 size_of(u32 node) { return is_directory(node) || N(node)->flags & STR
 static void extend(u32 node, u64 size) {
   u32 before = N(node)->content.size;
   if (size <= before) return;
+  adopt(node, before);
   resize(content_of(node), size);
   zero(N(node)->content.at + before, size - before);
-}
-
-static void keep_errors(u32 from, u32 size) {
-  for (u32 i = 0; i < size; i++, S->errors++) {
-    u32 at = S->errors;
-    *(at < KEEP ? &S->head[at] : &S->tail[at % KEEP]) = AT(u8, from + i);
-  }
 }
 
 static u32 write_at(u32 node, u64 at, u32 iov, u32 n) {
@@ -34,13 +28,15 @@ static u32 write_at(u32 node, u64 at, u32 iov, u32 n) {
   for (; n; n--, iov += 8) {
     u32 from = AT(u32, iov), size = AT(u32, iov + 4);
     total += size;
-    if (node == STDERR) keep_errors(from, size);
-    if (node == STDERR || node == NUL || !size) continue;
+    if (node == STDERR && size) keep_errors(from, size);
+    if (node == STDERR || N(node)->type == DEVICE || !size) continue;
+    adopt(node, ~0u);
     if (at > N(node)->content.size) extend(node, at);
     if (at + size > N(node)->content.size) resize(content_of(node), at + size);
     move(N(node)->content.at + at, from, size);
     at += size;
   }
+  if (node == STDOUT) keep_output(total);
   return total;
 }
 
@@ -67,6 +63,7 @@ static u32 resize_error(u32 fd) { return !can_write(fd) ? BADF : N(node_of(fd))-
 EXPORT("fd_filestat_set_size") u32 fd_filestat_set_size(u32 fd, u64 size) {
   if (resize_error(fd)) return resize_error(fd);
   if ((i64)size < 0) return INVAL;
+  adopt(node_of(fd), size);
   extend(node_of(fd), size);
   resize(content_of(node_of(fd)), size);
   return SUCCESS;
@@ -89,8 +86,13 @@ static u32 read_at(u32 node, u64 offset, u32 iov, u32 n) {
   u32 total = 0, end = N(node)->content.size, begin = N(node)->content.at + (N(node)->flags & SHARED ? S->shared : 0);
   u32 at = offset < end ? offset : end;
   for (; n; n--, iov += 8) {
-    u32 size = min(AT(u32, iov + 4), end - at);
-    move(AT(u32, iov), begin + at, size);
+    u32 size = AT(u32, iov + 4);
+    if (is_random(node)) {
+      random_get(AT(u32, iov), size);
+    } else {
+      size = min(size, end - at);
+      move(AT(u32, iov), begin + at, size);
+    }
     at += size;
     total += size;
   }

@@ -106,11 +106,12 @@ static NORETURN void exhausted(u32 owner) {
 
 static void grow(u32 owner, u32 size) {
   u32 limit = S->pages << 16;
+  u32 held = buffer_of(owner)->capacity ? aligned(buffer_of(owner)->size) : 0;
   if ((u64)limit + capacity_for(size) + TRAILER > S->floor) {
-    if (!compact(limit, aligned(size) - aligned(buffer_of(owner)->size) + 2 * TRAILER)) exhausted(owner);
+    if (!compact(limit, aligned(size) - held + 2 * TRAILER)) exhausted(owner);
     if (buffer_of(owner)->capacity) return widen(owner, capacity_for(size));
   }
-  u32 from = buffer_of(owner)->at, kept = buffer_of(owner)->size;
+  u32 from = buffer_of(owner)->at, kept = min(buffer_of(owner)->size, size);
   release(owner);
   allocate(owner, capacity_for(size));
   move(S->floor, from, kept);

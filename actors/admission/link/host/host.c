@@ -71,6 +71,8 @@ EXPORT("shardy_run") u64 shardy_run(u32 input, u32 n) {
   S->fds[PREOPENED].preopened = 1;
   start();
   if (IMAGE->flags & OUTPUT_FILES) return write_archive();
+  report_discarded_files();
+  remove_excerpt();
   return (u64)N(STDOUT)->content.at << 32 | N(STDOUT)->content.size;
 }
 

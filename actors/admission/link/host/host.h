@@ -1,6 +1,6 @@
-// The deterministic WASI preview 1 host that is linked into a program. The clock is a counter, random numbers are seeded from
-// the chunk, standard input is the chunk and standard output is the result. The host must not need a stack, a table or any
-// data other than that of TEXT.
+// The deterministic WASI preview 1 host that is linked into a program. Clocks follow the fuel, their origins and
+// random numbers derive from the chunk, standard input is the chunk and standard output is the result. The host must
+// not need a stack, a table or any data other than that of TEXT.
 //
 // From address 0 upwards, the memory holds the program's own memory, free space, the heap of the host (heap.c), the input,
 // the image that the linker has prepared (image.go) and `struct state`. The program and the heap grow towards each other.
@@ -39,9 +39,10 @@ enum {
   ROFS = 69, SPIPE = 70,
 };
 enum { DEVICE = 2, DIRECTORY = 3, FILE = 4 }; // file types
-enum { KEEP = 2048, FDS = 256, NAME_MAX = 255, CAUSE_MAX = 256, NOTE_MAX = 220 };
+enum { KEEP = 2048, FDS = 256, NAME_MAX = 255, CAUSE_MAX = 256, NOTE_MAX = 220, EXCERPT = 640 };
 
 // A buffer is a range of bytes. It is a region of the heap if its capacity is not 0, and any allocation may then move it.
+// Otherwise its bytes lie in the image or the input, and resize copies them into the heap.
 struct buffer {
   u32 at, size, capacity;
 };
@@ -62,10 +63,12 @@ _Static_assert(sizeof(struct node) == 52, "image.go encodes nodes");
 #define VACANT 0x80000000u
 
 // Flags of a node. The content of a SHARED file is at an offset in the shared data. A STREAM cannot be read or rewound.
-enum { MUTABLE = 1, SHARED = 2, STREAM = 4 };
+// A GIVEN node is the working directory's copy of one in /data, and has been neither changed nor moved. Its content is
+// still that of the original, so adopt must precede any change.
+enum { MUTABLE = 1, SHARED = 2, STREAM = 4, GIVEN = 8 };
 
 // The nodes that every image begins with. Without the setting for output files, OUT has no parent.
-enum { NOTHING, ROOT, STDIN, STDOUT, STDERR, NUL, OUT };
+enum { NOTHING, ROOT, STDIN, STDOUT, STDERR, NUL, OUT, DEV, TMP, RANDOM, URANDOM, FIXED_NODES };
 
 // image.go writes this header, which is followed by the nodes that exist at the start.
 struct image {
@@ -78,7 +81,19 @@ struct image {
   struct node nodes[];
 };
 _Static_assert(sizeof(struct image) == 72, "image.go encodes the header");
-enum { CHUNK_ENV = 1, OUTPUT_FILES = 2 };
+
+// Flags of the image. The chunk of a BATCHED program may hold several calls, whose results must not depend on each
+// other: its clocks only count their readings, and it has no random devices and no excerpt of its output. The program
+// can clear that flag; see UNBATCH in clock.c. An INITIALISER runs before a snapshot is taken.
+enum { CHUNK_ENV = 1, OUTPUT_FILES = 2, BATCHED = 4, INITIALISER = 8 };
+
+// The extras follow the nodes, because the header must stay readable for version7.wasm.
+struct __attribute__((packed, aligned(4))) extras {
+  u64 elapsed;         // for a snapshot, the initialiser's last value of state.elapsed
+  u32 data, nested;    // the directories /data and /data/data if the latter exists, and otherwise NOTHING
+  u8 covered[EXCERPT]; // the bytes of standard error that the excerpt has overwritten
+};
+_Static_assert(sizeof(struct extras) == 656, "image.go encodes the extras");
 
 struct __attribute__((packed, aligned(4))) descriptor {
   u64 at; // the file offset, which may lie past the end
@@ -88,14 +103,14 @@ struct __attribute__((packed, aligned(4))) descriptor {
 // Workers of every release read exited, code, errors, refused, head, tail and cause (state.go), so those must stay where they are.
 struct state {
   u32 exited, code;   // whether proc_exit was called with a failing status, and the status
-  u32 errors;         // bytes written to standard error: the first KEEP are in head, the last KEEP of the others in tail
+  u32 errors;         // size of the text of errors.c: the first KEEP are in head, the last KEEP of the others in tail
   u32 shared;         // address of the shared data
   u32 input, size;    // address and size of the chunk, including its environment variables
   u32 floor, ceiling; // bounds of the heap
   u32 dirty;          // the lowest floor so far; free space below it is still zero
   u32 pages, most;    // current and maximum memory size as the program sees it
   u32 refused;        // failure reason if the host itself trapped, or 0
-  u64 now, seed;
+  u64 elapsed, seed;  // nanoseconds since the start, as of the last use of a clock; the state of random_get
   u8 head[KEEP], tail[KEEP];
   struct descriptor fds[FDS];
   u32 seeded;          // whether seed has been derived from the chunk
@@ -106,7 +121,12 @@ struct state {
   // walk leaves the last element of a path here, with the directory in which it was sought and whether a slash follows it.
   u32 directory, name, name_size, slash;
   u8 note[NOTE_MAX + 1]; // describes the last call that was denied; zero-terminated
-  u8 padding[427];
+  u8 changed;            // whether the program has changed the file system
+  u8 binary, open_line;  // whether standard output is not text, and whether standard error ends within a line
+  u32 written, excerpt;  // size of standard error; position of the excerpt after its heading, or 0
+  u64 waited;            // nanoseconds that have passed without using fuel
+  u64 hash;              // of the chunk, or 0 before it is needed
+  u8 padding[396];
   u32 cause_size;
   u8 cause[CAUSE_MAX];
 };
@@ -114,10 +134,12 @@ _Static_assert(sizeof(struct state) == 8192, "the state must have StateBytes");
 _Static_assert(__builtin_offsetof(struct state, refused) == 44 && __builtin_offsetof(struct state, head) == 64 &&
                    __builtin_offsetof(struct state, cause) == 8192 - CAUSE_MAX, "workers rely on these offsets");
 _Static_assert(__builtin_offsetof(struct state, pages) == 36 && __builtin_offsetof(struct state, seeded) == 7232 &&
-                   __builtin_offsetof(struct state, nodes.size) == 7256, "snapshot.go reads these fields");
+                   __builtin_offsetof(struct state, changed) == 7505 && __builtin_offsetof(struct state, elapsed) == 48,
+               "snapshot.go reads these fields");
 
 #define S ((volatile struct state *)base())
 #define IMAGE ((volatile struct image *)image())
+#define EXTRAS ((volatile struct extras *)&IMAGE->nodes[IMAGE->count])
 #define AT(type, p) (*(volatile type *)(p))
 
 INLINE volatile struct node *N(u32 node) {
@@ -131,6 +153,15 @@ INLINE void move(u32 to, u32 from, u32 n) { __builtin_memmove((void *)to, (void 
 INLINE void zero(u32 at, u32 n) { __builtin_memset((void *)at, 0, n); }
 INLINE u32 node_of(u32 fd) { return fd < FDS ? S->fds[fd].node : NOTHING; }
 INLINE u32 is_directory(u32 node) { return N(node)->type == DIRECTORY; }
+INLINE u32 is_random(u32 node) { return node == RANDOM || node == URANDOM; }
+
+// clock.c
+u32 random_get(u32 p, u32 n);
+
+// errors.c
+void keep_errors(u32 from, u32 size);
+void keep_output(u32 added);
+void remove_excerpt(void);
 
 // failure.c
 enum { OUTPUT = 1, MEMORY = 2, DEPTH = 3, NO_SHARED_DATA = 4, OTHER = 5 }; // reasons; see hostFailures in state.go
@@ -154,6 +185,8 @@ u32 create(u32 directory, u32 name, u32 size, u32 type);
 void attach(u32 node, u32 directory, u32 name, u32 size);
 void detach(u32 node);
 void collect(u32 node);
+void adopt(u32 node, u64 limit);
+u32 successor(u32 node, u32 top);
 
 // descriptor.c
 void open_as(u32 fd, u32 node, u32 readable, u32 writable);
@@ -162,3 +195,4 @@ u32 stat(u32 node, u32 p);
 
 // archive.c
 u32 write_archive(void);
+void report_discarded_files(void);

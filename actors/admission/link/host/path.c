@@ -10,6 +10,14 @@ static u32 dots(void) {
   return size <= 2 && AT(u8, S->name) == '.' && AT(u8, S->name + size - 1) == '.' ? size : 0;
 }
 
+// look_up returns the node that a name in a directory stands for. A --data directory that is itself named "data" cannot
+// be copied into the working directory, so data/x stands for /data/data/x unless /data/x exists.
+static u32 look_up(u32 directory, u32 name, u32 size) {
+  u32 node = child(directory, name, size);
+  if (!node && directory == EXTRAS->data) return child(EXTRAS->nested, name, size);
+  return is_random(node) && IMAGE->flags & BATCHED ? NOTHING : node;
+}
+
 // walk resolves a path relative to a descriptor. It returns the node, NOTHING if only the last element is missing, or a negated
 // error number.
 static int walk(u32 fd, u32 path, u32 n) {
@@ -31,7 +39,7 @@ static int walk(u32 fd, u32 path, u32 n) {
     S->slash = path < end;
     if (dots() == 1) continue;
     if (!N(node)->parent) return -NOENT; // the directory has been removed
-    node = dots() ? N(node)->parent : child(node, name, path - name);
+    node = dots() ? N(node)->parent : look_up(node, name, path - name);
     if (node && S->slash && !is_directory(node)) return -NOTDIR;
   }
   return node;
@@ -39,14 +47,25 @@ static int walk(u32 fd, u32 path, u32 n) {
 static u32 walk_error(int node) { return node < 0 ? -node : node ? SUCCESS : NOENT; }
 
 static u32 is_mutable(u32 node) { return N(node)->flags & MUTABLE; }
+static u32 is_fixed(u32 node) { return node < FIXED_NODES || !is_mutable(node); }
+
+// needs_output_files reports whether the last walk has ended at /out, and that directory does not exist.
+static u32 needs_output_files(void) {
+  if (IMAGE->flags & OUTPUT_FILES || S->directory != ROOT || S->name_size != 3) return 0;
+  return AT(u16, S->name) == ('o' | 'u' << 8) && AT(u8, S->name + 2) == 't';
+}
 
 // deny records that the program may not change the path that it has just walked.
 static u32 deny(u32 fd, u32 path, u32 n) {
   u32 reason = TEXT("only /tmp is writable");
-  if (IMAGE->flags & OUTPUT_FILES)
-    reason = TEXT("only /tmp and /out are writable");
-  else if (S->directory == ROOT && S->name_size == 3 && AT(u16, S->name) == ('o' | 'u' << 8) && AT(u8, S->name + 2) == 't')
+  if (needs_output_files())
     reason = TEXT("/out exists only with --output-files");
+  else if (is_mutable(ROOT) && S->directory == ROOT)
+    reason = TEXT("the names data, dev, out and tmp are reserved");
+  else if (is_mutable(ROOT))
+    reason = TEXT("/data and /dev are read-only");
+  else if (IMAGE->flags & OUTPUT_FILES)
+    reason = TEXT("only /tmp and /out are writable");
   note_path(node_of(fd) == ROOT, path, n, reason);
   return ROFS;
 }
@@ -54,7 +73,8 @@ static u32 deny(u32 fd, u32 path, u32 n) {
 // walk_to_create is like walk, but fails if the path is missing and cannot be created.
 static int walk_to_create(u32 fd, u32 path, u32 n) {
   int node = walk(fd, path, n);
-  if ((node && node != -NOENT) || !S->directory || is_mutable(S->directory)) return node;
+  if ((node && node != -NOENT) || !S->directory) return node;
+  if (is_mutable(S->directory) && !needs_output_files()) return node;
   deny(fd, path, n);
   return node ? node : -ROFS;
 }
@@ -62,11 +82,11 @@ static int walk_to_create(u32 fd, u32 path, u32 n) {
 // removal_error returns the reason why the result of a walk cannot be taken out of its directory, if there is one.
 static u32 removal_error(int node, u32 fd, u32 path, u32 n) {
   if (node <= 0) return walk_error(node);
-  if (!is_mutable(N(node)->parent)) return deny(fd, path, n);
+  if (is_fixed(node)) return deny(fd, path, n);
   return !S->name_size || dots() ? INVAL : SUCCESS;
 }
 
-static u32 is_device(u32 node) { return node >= STDIN && node <= NUL; }
+static u32 is_device(u32 node) { return N(node)->parent == DEV; }
 
 EXPORT("path_open") u32 path_open(u32 fd, u32 look, u32 path, u32 n, u32 how, u64 rights, u64 inherit, u32 flags, u32 p) {
   u32 free = 0, write = !!(rights & RIGHT_WRITE);
@@ -82,12 +102,16 @@ EXPORT("path_open") u32 path_open(u32 fd, u32 look, u32 path, u32 n, u32 how, u6
   } else if (how & O_CREAT && how & O_EXCL) {
     return EXIST;
   } else if (is_directory(node)) {
+    if (how & O_CREAT && is_fixed(node) && is_mutable(ROOT)) deny(fd, path, n);
     if (write || how & (O_CREAT | O_TRUNC)) return ISDIR;
   } else if (how & O_DIRECTORY) {
     return NOTDIR;
   } else if (!is_device(node) && (write || how & O_TRUNC)) {
     if (!is_mutable(node)) return deny(fd, path, n);
-    if (how & O_TRUNC) release(content_of(node));
+    if (how & O_TRUNC) {
+      adopt(node, 0);
+      release(content_of(node));
+    }
   }
   open_as(free, node, !write || rights & RIGHT_READ, write && node != STDIN);
   AT(u32, p) = free;
@@ -147,6 +171,8 @@ EXPORT("path_rename") u32 path_rename(u32 fd, u32 path, u32 n, u32 new_fd, u32 n
   if (contains(node, S->directory)) return INVAL;
   if (old && contains(old, node)) return NOTEMPTY;
   if (old && (error = remove(old, is_directory(node)))) return error;
+  if (N(node)->flags & GIVEN)
+    for (u32 moved = node; moved; moved = successor(moved, node)) adopt(moved, ~0u);
   detach(node);
   attach(node, S->directory, S->name, S->name_size);
   return SUCCESS;

@@ -23,6 +23,7 @@ u32 child(u32 directory, u32 name, u32 size) { return *find(directory, name, siz
 
 // attach enters a node without a parent into a directory, under a name that is not in use. The name must not be in the heap.
 void attach(u32 node, u32 directory, u32 name, u32 size) {
+  S->changed = 1;
   resize(name_of(node), size);
   move(N(node)->name.at, name, size);
   u32 slot = N(directory)->vacancy;
@@ -42,6 +43,7 @@ void attach(u32 node, u32 directory, u32 name, u32 size) {
 
 // detach removes a node from its directory. The other children keep their slots, so a listing in progress misses none of them.
 void detach(u32 node) {
+  S->changed = 1;
   volatile struct node *n = N(node), *parent = N(n->parent);
   volatile u32 *link = find(n->parent, n->name.at, n->name.size), *last = link;
   while (N(*last)->branch[0] || N(*last)->branch[1]) last = &N(*last)->branch[!N(*last)->branch[0]];
@@ -84,4 +86,26 @@ void collect(u32 node) {
   release(name_of(node));
   N(node)->slot = S->unused;
   S->unused = node;
+}
+
+// adopt turns a GIVEN node into one of the program's own. A file keeps at most limit bytes.
+void adopt(u32 node, u64 limit) {
+  volatile struct node *n = N(node); // A GIVEN node is in the image, and does not move.
+  if (!(n->flags & GIVEN)) return;
+  S->changed = 1;
+  if (n->flags & SHARED) n->content.at += S->shared;
+  n->flags = MUTABLE;
+  if (n->type == FILE) resize(content_of(node), limit < n->content.size ? limit : n->content.size);
+}
+
+// successor returns the next node below top in preorder, or NOTHING. It omits /data, /dev, /out and /tmp.
+u32 successor(u32 node, u32 top) {
+  for (u32 slot = 0;; node = N(node)->parent) {
+    while (is_directory(node) && slot < N(node)->content.size / 4) {
+      u32 next = SLOT(node, slot++);
+      if (!(next & VACANT) && next >= FIXED_NODES && N(next)->flags & MUTABLE) return next;
+    }
+    if (node == top) return NOTHING;
+    slot = N(node)->slot + 1;
+  }
 }
