@@ -36,7 +36,7 @@ func (l *linker) goEntries() map[uint32]int64 {
 // l.unwindDepth. It traps beyond maxCalls, and returns 0 while the stack holds a pinned call. Otherwise it stores the
 // address at which to resume, and returns goUnwinds.
 func (l *linker) addGoUnwinder() uint32 {
-	const stackPointer, pc, block = 0, 0, 1
+	const pc, block = 0, 1
 	b := l.trapBeyond(nil, maxCalls)
 	b = b.GetGlobal(l.pinned).Op(op.If, op.Void).I32(0).Op(op.Return, op.End)
 	b = b.GetGlobal(stackPointer).I32(8).Op(op.I32Sub)
@@ -57,7 +57,7 @@ func (l *linker) pinGoCalls() {
 	if !l.isGo {
 		return
 	}
-	copyPointer := asm{}.GetGlobal(0).Set(1)
+	copyPointer := asm{}.GetGlobal(stackPointer).Set(1)
 	trap := asm{op.If, op.Void, op.Unreachable, op.End}
 	l.Edit(l.own, func(_ int, e *wasmbin.Editor) {
 		for !e.Done() {

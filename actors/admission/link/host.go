@@ -2,6 +2,7 @@ package link
 
 import (
 	_ "embed"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
@@ -14,12 +15,14 @@ var host []byte
 // addHost adds the host's functions and globals, and a stub for each import that the host lacks.
 func (l *linker) addHost() {
 	l.depth = l.AddVariable(wasmbin.I32)
-	l.exited = l.AddVariable(wasmbin.I32)
+	l.unwinding = l.AddVariable(wasmbin.I32)
 	l.pinned = l.AddVariable(wasmbin.I32)
 	l.state = l.AddVariable(wasmbin.I32)
 	l.Globals[l.state].Init = asm{}.I32(l.stateAddress())
 	if !l.frozen {
 		l.startFuel = l.AddVariable(wasmbin.I64)
+		l.payload = l.AddVariable(wasmbin.I32)
+		l.stack.limit = l.AddVariable(wasmbin.I32)
 	}
 	l.host.Edit(len(l.host.Functions), func(_ int, e *wasmbin.Editor) {
 		for !e.Done() {
@@ -72,9 +75,9 @@ func (l *linker) appendHostCall(b asm, f uint32) asm {
 	case "shared":
 		return l.appendSharedAddress(b)
 	case "exited":
-		return b.I32(1).SetGlobal(l.exited)
+		return b.I32(exiting).SetGlobal(l.unwinding)
 	case "top":
-		return l.appendLoad(b, addressWord)
+		return l.appendLoad(b, topWord)
 	case "fuel":
 		return b.GetGlobal(l.startFuel).Call(l.fuelQuery()).Op(op.I64Sub)
 	case "start":
@@ -89,16 +92,34 @@ func (l *linker) appendStart(b asm) asm {
 	if !l.frozen {
 		b = b.Call(l.fuelQuery()).SetGlobal(l.startFuel)
 	}
-	if l.Start != nil {
-		b = b.Call(*l.Start)
+	if l.stack.kind == movedStack {
+		b = l.appendLoad(b, addressWord).SetGlobal(stackPointer)
+		b = l.appendLoad(b, topWord).I32(redZoneBytes).Op(op.I32Add).SetGlobal(l.stack.limit)
 	}
 	start, _ := l.procedure("_start")
-	return b.Call(start)
+	if l.Start != nil {
+		b = b.Call(*l.Start).GetGlobal(l.unwinding).Op(op.I32IsZero, op.If, op.Void).Call(start).Op(op.End)
+	} else {
+		b = b.Call(start)
+	}
+	if l.UsesExceptions {
+		b = l.appendUncaught(b)
+	}
+	if l.stack.kind == movedStack { // A snapshot must not keep the moved stack's address.
+		b = b.Op(l.Globals[stackPointer].Init...).SetGlobal(stackPointer)
+	}
+	return b
 }
 
 // resolveImport returns the function that implements an import. If the host has none, it adds one.
 func (l *linker) resolveImport(i wasmbin.Import) uint32 {
+	if slices.Contains(jobInterface, i.Name) { // A recursion through the host would escape the limit on the depth.
+		wasmbin.Fail(ErrImport, "%s is not a function of WASI preview 1", i.Name)
+	}
 	s := l.Types[i.Type]
+	if s != s.WithoutExceptions() {
+		wasmbin.Fail(ErrImport, "import %s takes or returns an exception", i.Name)
+	}
 	if f, ok := l.host.ExportedFunction(i.Name, s); ok {
 		return l.fromHost(f)
 	}
@@ -109,7 +130,7 @@ func (l *linker) resolveImport(i wasmbin.Import) uint32 {
 		if s != (wasmbin.Signature{Results: i32}) {
 			wasmbin.Fail(ErrImport, "import %s must have no parameters and return an i32", i.Name)
 		}
-		return l.AddFunction(s, l.depthQuery())
+		return l.AddFunction(s, asm{op.Unreachable}.Body()) // limitDepth supplies the body.
 	}
 	const enosys = 52
 	stub := l.appendAddress(nil, l.notes[i.Name]).Call(l.hostExport("note"))

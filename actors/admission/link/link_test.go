@@ -52,8 +52,6 @@ func TestRefusals(t *testing.T) {
 func TestUnsupportedFeaturesAreNamed(t *testing.T) {
 	const none, memory = "\x01\x60\x00\x00", "\x01\x01\x01\x01"
 	for _, c := range []struct{ types, memory, code, want string }{
-		{none, memory, "\x06\x40\x0b", "exception handling: build with -fno-exceptions"},
-		{none, memory, "\x1f\x40\x00\x0b", "exception handling"},
 		{none, memory, "\x12\x00", "tail calls: build with -mno-tail-call"},
 		{none, memory, "\xfe\x03\x00", "-mno-atomics"},
 		{none, "\x01\x03\x01\x01", "", "-pthread"},

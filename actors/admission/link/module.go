@@ -25,7 +25,7 @@ type module struct {
 }
 
 func parse(program []byte) module {
-	m := wasmbin.Decode(program, wasmbin.Dialect{OtherImport: refuseOtherImport})
+	m := wasmbin.Decode(program, wasmbin.Dialect{Exceptions: true, OtherImport: refuseOtherImport})
 	return module{Module: m, isGo: m.CustomData("go:buildid") != nil}
 }
 

@@ -14,9 +14,11 @@ type pass struct {
 // passes lists the steps in their order. Functions keep their indices until the last one.
 var passes = []pass{
 	{name: "validate", run: (*linker).validate},
+	{name: "find the stack", run: (*linker).findStack},
 	{name: "lay out the memory", run: (*linker).layOutMemory},
 	{name: "add the host", run: (*linker).addHost},
 	{name: "unwind", run: (*linker).unwind},
+	{name: "check the stack", run: (*linker).checkStack},
 	{name: "pin Go's calls", run: (*linker).pinGoCalls},
 	// The returns that unwind has added must also restore the depth.
 	{name: "limit the depth", run: (*linker).limitDepth},
@@ -37,5 +39,6 @@ func (l *linker) validate() {
 	if _, ok := l.ExportedFunction("_start", wasmbin.Signature{}); !ok {
 		wasmbin.Fail(wasm.ErrExports, "the program does not export _start: build a command, not a library")
 	}
-	l.Check()
+	l.operandBytes = l.Check()
+	l.checkTags()
 }

@@ -18,8 +18,8 @@ var typeNames = map[byte]string{
 	FuncRef: "funcref", ExternRef: "externref", ExnRef: "exnref", anyType: "any",
 }
 
-// Check completes the validation that [Decode] has begun. It returns the greatest number of operands that each
-// function has on its stack.
+// Check completes the validation that [Decode] has begun. For each function, it returns the most bytes that its
+// operands can take, at 8 for each one, or 16 once there has been a vector.
 func (m *Module) Check() (operands []int) {
 	for _, s := range m.Types {
 		if max(len(s.Params), len(s.Results)) > maxArity {
@@ -39,10 +39,14 @@ func (m *Module) Check() (operands []int) {
 	var k Checker
 	for f := range m.Functions {
 		c := m.Code(f)
+		width := 8
 		for k.Reset(c); len(k.frames) > 0; {
 			i := c.Next()
 			k.Step(i)
-			operands[f] = max(operands[f], len(k.Operands))
+			if n := len(k.Operands); n > 0 && k.Operands[n-1] == V128 {
+				width = 16
+			}
+			operands[f] = max(operands[f], width*len(k.Operands))
 			if i.Op == op.RefFunc && !declared[i.Index] {
 				k.fail("ref.func refers to function %d, which is not declared", i.Index)
 			}

@@ -122,11 +122,14 @@ func (m *Module) needExceptions(r *Reader) {
 	if !m.Dialect.Exceptions {
 		r.fail(ErrUnsupported, "%s", feature.Exceptions)
 	}
+	m.UsesExceptions = true
 }
 
 func (m *Module) valueType(r *Reader) byte {
 	t := r.Byte()
-	if !IsNumeric(t) && t != FuncRef && t != ExternRef && (t != ExnRef || !m.Dialect.Exceptions) {
+	if t == ExnRef {
+		m.needExceptions(r)
+	} else if !IsNumeric(t) && t != FuncRef && t != ExternRef {
 		r.fail(ErrUnsupported, "%s", feature.Type(t))
 	}
 	return t

@@ -38,6 +38,16 @@ func (e *Editor) AddLocals(count uint32, t byte) uint32 {
 	return e.next - count
 }
 
+// RetypeLocals gives another type to the declared locals of one type.
+func (e *Editor) RetypeLocals(from, to byte) {
+	for n, l := range e.Declared {
+		if l.Type == from {
+			e.Declared[n].Type = to
+			e.changed = true
+		}
+	}
+}
+
 // Splice puts code in place of the bytes between two offsets.
 func (e *Editor) Splice(from, to int, code Asm) {
 	e.out = append(append(e.out, e.Data[e.copied:from]...), code...)
@@ -58,3 +68,19 @@ func (e *Editor) Replace(i *Instruction, code Asm) { e.Splice(i.At, i.End, code)
 
 // Growth returns the number of bytes that editors have added to the instructions.
 func (m *Module) Growth() int { return m.growth }
+
+// RemoveExceptions removes the tags, and turns references to exceptions into i64, outside the bodies of functions.
+func (m *Module) RemoveExceptions() {
+	for n, s := range m.Types {
+		m.Types[n] = s.WithoutExceptions()
+	}
+	for n, g := range m.Globals {
+		if g.Type == ExnRef {
+			m.Globals[n] = Global{Type: I64, Mutable: g.Mutable, Init: Asm{}.I64(0)}
+		}
+	}
+	m.Exports = slices.DeleteFunc(m.Exports, func(e Export) bool { return e.Kind == TagKind })
+	m.Tags = nil
+	m.typeIndex = nil
+	m.Dialect.Exceptions = false
+}

@@ -72,7 +72,7 @@ func (a Asm) flag(set bool) Asm {
 }
 
 func (s Signature) encode(a Asm) Asm { return a.Op(functionType).Text(s.Params).Text(s.Results) }
-func (i Import) encode(a Asm) Asm { return a.Text(i.Module).Text(i.Name).Index(FunctionKind, i.Type) }
+func (i Import) encode(a Asm) Asm    { return a.Text(i.Module).Text(i.Name).Index(FunctionKind, i.Type) }
 
 func (g Global) encode(a Asm) Asm { return a.Op(g.Type).flag(g.Mutable).Op(g.Init...).Op(op.End) }
 func (e Export) encode(a Asm) Asm { return a.Text(e.Name).Index(e.Kind, e.Index) }

@@ -55,6 +55,8 @@ type Module struct {
 	Data      []Segment
 	Custom    []Custom
 
+	// UsesExceptions is set once any part of exception handling has been read. It is final after Check.
+	UsesExceptions bool
 	// MaxGrowth limits the bytes that editors may add to the code in total. Zero means no limit.
 	MaxGrowth int
 

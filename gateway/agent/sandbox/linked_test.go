@@ -42,11 +42,12 @@ var goPrograms = struct {
 
 // cProgram compiles a file in testdata with wasi-libc, or skips the test if the toolchain is
 // missing.
-func cProgram(t *testing.T, name string) []byte {
+func cProgram(t *testing.T, name string, flags ...string) []byte {
 	t.Helper()
 	soaktest.Need(t, soaktest.WASICompiler())
 	out := filepath.Join(t.TempDir(), "program.wasm")
-	return compiled(t, exec.CommandContext(t.Context(), "clang-19", "--target=wasm32-wasi", "--sysroot=/usr", "-O2", "-o", out, "testdata/"+name), out)
+	args := append([]string{"--target=wasm32-wasi", "--sysroot=/usr", "-O2", "-o", out, "testdata/" + name}, flags...)
+	return compiled(t, exec.CommandContext(t.Context(), "clang-19", args...), out)
 }
 
 func compiled(t testing.TB, cmd *exec.Cmd, out string) []byte {
@@ -123,8 +124,8 @@ func TestLinkedC(t *testing.T) {
 	}
 	runLinked(t, open(t, Config{}), form.Metered, []linkedRun{
 		{input: "2\n-1.5\n1e3\n", output: "-1.5\n2\n1000\n3 numbers, sum 830.19437786555989\n"},
-		{input: "deep 1000\n", output: "deep 1001\n0 numbers, sum 0\n"},
-		{input: "deep 1300\n", detail: "call depth exceeds 1,200, the recursion limit for programs that are not compiled by Go"},
+		{input: "deep 2500\n", output: "deep 2501\n0 numbers, sum 0\n"},
+		{input: "deep 5000\n", detail: "stack overflow: the calls are nested too deeply for a job; replace the recursion with a loop"},
 		{input: "exit 0\n", output: "left\n"}, // exits from inside main
 		{input: "exit 3\n", detail: "exit status 3", errors: "leaving as told: exit 3\n"},
 		{input: strings.Repeat(" ", 62<<20), detail: "the chunk and the program do not fit in memory: use smaller chunks or raise --memory"},

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"time"
 )
@@ -84,10 +85,22 @@ func (s *Sandbox) trial(
 	}
 	task.Interpreter = true
 	check, err := s.Run(ctx, task)
+	// The interpreter stops at 2,000 frames, and a program may nest more. The runs are then compared up to that point.
+	for errors.Is(err, ErrStackOverflow) && first == name && task.FuelLimit > 0 {
+		task.FuelLimit /= 4
+		check, err = s.Run(ctx, task)
+	}
 	if err != nil {
 		return Canary{}, fmt.Errorf("interpreter: %w", err)
 	}
 	r := canary.Result
+	if task.FuelLimit != fuel {
+		task.Interpreter = false
+		r, err = s.Run(ctx, task)
+		if err != nil {
+			return Canary{}, fmt.Errorf("compiler: %w", err)
+		}
+	}
 	if r.Status != check.Status || r.FuelUsed != check.FuelUsed || !bytes.Equal(r.Output, check.Output) {
 		return Canary{}, fmt.Errorf("%w: compiler %s after %d units, interpreter %s after %d",
 			ErrDiverged, r.Status, r.FuelUsed, check.Status, check.FuelUsed)

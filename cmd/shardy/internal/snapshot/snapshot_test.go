@@ -114,7 +114,7 @@ func TestStateThatCannotBeSavedIsRefused(t *testing.T) {
 
 func TestProgramCanUseItsWholeCallDepthWithoutTrapping(t *testing.T) {
 	got := runner(t, compile(t))("depth").Output
-	if levels, _ := strconv.Atoi(strings.TrimSpace(string(got))); levels < 1190 || levels > 1200 {
-		t.Errorf("got %q levels, want nearly 1,200", got)
+	if levels, _ := strconv.Atoi(strings.TrimSpace(string(got))); levels < 2500 || levels > 4000 {
+		t.Errorf("got %q levels, want about 3,000", got)
 	}
 }
