@@ -56,7 +56,7 @@ func TestCsmithPrograms(t *testing.T) {
 		tool(t, dir, nil, "csmith", "--seed", fmt.Sprint(seed), "--no-argc", "--max-funcs", "5", "-o", "program.c")
 		flags := []string{
 			"--target=wasm32-wasi", "--sysroot=/usr", "-I/usr/include/csmith", "-w", "-s",
-			"-Wl,--stack-first,-z,stack-size=1048576", "-o", "program.wasm", "program.c",
+			"-o", "program.wasm", "program.c",
 		}
 		tool(t, dir, nil, "clang-19", append(flags, levels[seed%uint64(len(levels))]...)...)
 		program, err := os.ReadFile(filepath.Join(dir, "program.wasm"))

@@ -72,7 +72,8 @@ func inSandbox(t *testing.T, name string, cfg sandbox.Config) engine {
 }
 
 func inV8(t *testing.T, name string, flags ...string) engine {
-	cmd := exec.CommandContext(t.Context(), "node", append(flags, "testdata/serve.mjs")...)
+	const stack = "--stack-size=500" // in KiB, as for a worker thread in Chromium
+	cmd := exec.CommandContext(t.Context(), "node", append(flags, stack, "testdata/serve.mjs")...)
 	cmd.Stderr = os.Stderr
 	tasks, err := cmd.StdinPipe()
 	check(t, err)

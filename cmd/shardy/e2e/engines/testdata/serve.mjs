@@ -16,6 +16,7 @@ function run(task) {
     const output = Buffer.from(memory.buffer, Number(range >> 32n), Number(range & 0xffffffffn));
     return { Status: OK, FuelUsed: used(), Output: output.toString("base64") };
   } catch (error) {
+    if (error instanceof RangeError) return { Detail: error.message }; // The stack has overflowed.
     if (!(error instanceof WebAssembly.RuntimeError)) throw error;
     return { Status: fuel.value < 0n ? OUT_OF_FUEL : TRAP, FuelUsed: used() };
   }
