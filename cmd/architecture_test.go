@@ -61,7 +61,7 @@ var importers = map[string][]string{
 	"go.opentelemetry.io":               {"projections/traces"},
 	"github.com/chromedp":               {"gateway/browser", "projections/dashboard", "cmd"},
 	"github.com/evanw/esbuild":          {"gateway/browser"},
-	"github.com/tetratelabs/wazero":     {"gateway/agent/sandbox"},
+	"github.com/tetratelabs/wazero":     {"gateway/agent/sandbox", "cmd/shardy/internal/toolchain"},
 	"github.com/bytecodealliance":       {"gateway/agent/sandbox"},
 	"github.com/elastic/go-seccomp-bpf": {"gateway/agent/sandbox"},
 	"github.com/mmcloughlin/avo":        {"gateway/agent/sandbox/internal/vector/generate"},

@@ -22,12 +22,9 @@ declare -rA runtimes=(
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 user_cache=${XDG_CACHE_HOME:-$HOME/.cache}
 cache=$(realpath -m "$user_cache/shardy/python-build")
-
-say() { echo "python-runtime: $*" >&2; }
-fail() {
-	say "$@"
-	exit 1
-}
+product=python-runtime
+# shellcheck source=cmd/internal/sysroot/debian.sh
+. "$here/../internal/sysroot/debian.sh"
 
 # parse_arguments ARGUMENT... sets runtime, with_numpy, packages and target.
 parse_arguments() {
@@ -49,30 +46,15 @@ parse_arguments() {
 }
 
 check_tools() {
-	local missing=() pair
-	for pair in clang-19:clang-19 wasm-ld-19:lld-19 llvm-ar-19:llvm-19 make:make patch:patch curl:curl \
-		xz:xz-utils dpkg-deb:dpkg flock:util-linux tclsh:tcl zic:libc-bin; do
-		command -v "${pair%:*}" >/dev/null || missing+=("${pair#*:}")
-	done
-	if ! command -v clang-19 >/dev/null || [[ ! -f $(clang-19 --target=wasm32-wasi -print-libgcc-file-name) ]]; then
-		missing+=(libclang-rt-19-dev-wasm32)
-	fi
+	local missing
+	mapfile -t missing < <(missing_packages make:make patch:patch tclsh:tcl zic:libc-bin)
 	if $with_numpy; then
 		command -v ninja >/dev/null || missing+=(ninja-build)
 		[[ -f $cxx_libraries/libc++.a ]] || missing+=(libc++-19-dev-wasm32)
 		[[ -f $cxx_libraries/libc++abi.a ]] || missing+=(libc++abi-19-dev-wasm32)
 	fi
-	((${#missing[@]} == 0)) || fail "build tools are missing; install them with: sudo apt-get install ${missing[*]}"
+	refuse_missing "${missing[@]}"
 }
-
-# hash_inputs FILE... prints a hash of the compiler's version and of the files, whose names are relative to this script.
-hash_inputs() (
-	cd "$here"
-	{
-		clang-19 --version | sed -n 1p
-		sha256sum "$@"
-	} | sha256sum | cut -c1-32
-)
 
 # package_files NAME [OPTION...] lists the files of a package. The options are those of find.
 package_files() (
@@ -95,35 +77,6 @@ check_target() {
 		fail "$target exists and is not a runtime that this script built; name a new or empty directory"
 }
 
-debian_mirror() {
-	local mirror=${DEBIAN_MIRROR:-}
-	if [[ -z $mirror ]] && command -v apt-get >/dev/null; then
-		# shellcheck disable=SC2016 # apt expands the field.
-		mirror=$(apt-get indextargets --format '$(REPO_URI)' 'Label: Debian' | sed -n '/^http/{p;q}')
-	fi
-	[[ -n $mirror ]] || fail "apt knows no Debian mirror; run apt-get update, or set DEBIAN_MIRROR to the URL of a mirror"
-	echo "${mirror%/}"
-}
-
-has_hash() { [[ -f $1 && $(sha256sum <"$1") == "$2  -" ]]; }
-
-# download_sources LIST downloads the files that LIST names.
-download_sources() {
-	local hash path file url
-	mkdir -p "$cache/archives"
-	while read -r hash path; do
-		file=$cache/archives/${path##*/}
-		has_hash "$file" "$hash" && continue
-		url=$(debian_mirror)/${path//+/%2b}
-		say "downloading ${path##*/}"
-		if ! curl --fail --silent --show-error --location --retry 3 --output "$file" "$url"; then
-			say "cannot download $url; set DEBIAN_MIRROR to a mirror or an archive that has Debian 13"
-			exit 3
-		fi
-		has_hash "$file" "$hash" || fail "$url does not have the SHA-256 hash $hash; set DEBIAN_MIRROR to another mirror"
-	done <"$here/$1"
-}
-
 # The native Python compiles the bytecode, and another patch level would produce different bytes.
 find_build_python() {
 	local python=${BUILD_PYTHON:-$cache/python-$version/bin/python3} found
@@ -135,25 +88,6 @@ find_build_python() {
 	found=$("$python" -c 'import platform; print(platform.python_version())') || fail "cannot run $python; set BUILD_PYTHON to a Python $version"
 	[[ $found == "$version" ]] || fail "$python is Python $found; set BUILD_PYTHON to a Python $version"
 	"$python" -c 'import sys; print(sys.executable)'
-}
-
-# compile NAME DIRECTORY SOURCES SCRIPT [ARGUMENT...] runs the script in the directory, unless it has completed there before. The
-# directory's name ends with the hash of its inputs, and it replaces those with other hashes.
-compile() {
-	local name=$1 directory=$2 sources=$3 script=$4
-	shift 4
-	[[ -f $directory/complete ]] && return
-	download_sources "$sources"
-	rm -rf "${directory%-*}"-*
-	mkdir "$directory"
-	say "compiling $name, which may take a few minutes"
-	# The user's CFLAGS and similar variables would change the result.
-	if ! (cd "$directory" && env -i PATH="$PATH" LC_ALL=C SOURCE_DATE_EPOCH=0 BUILD_PYTHON="$python" JOBS="${JOBS:-$(nproc)}" \
-		"$here/$script" "$cache/archives" "$@" >"$directory.log" 2>&1); then
-		tail -n 30 "$directory.log" >&2
-		fail "the compilation failed; see $directory.log"
-	fi
-	touch "$directory/complete"
 }
 
 # list_modules prints the packages' extension modules in the form that driver/packages.c includes.
@@ -212,9 +146,8 @@ if is_current; then
 fi
 check_target
 
-mkdir -p "$cache" "$(dirname "$target")"
-exec {lock}>"$cache/lock"
-flock "$lock"
+mkdir -p "$(dirname "$target")"
+lock_cache
 python=$(find_build_python)
 objects=$cache/objects-$(hash_inputs "${compile_inputs[@]}")
 compile "CPython $version" "$objects" sources.txt compile.sh

@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/admincmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/auditcmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/buildcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/examplecmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/infercmd"
@@ -66,6 +67,7 @@ func newRoot(
 	add(groupWork, workcmd.RunCommand(a), infercmd.Command(a), examplecmd.Command(a), workcmd.JobCommand(a),
 		workcmd.PipelineCommand(a), workcmd.ModuleCommand(a), workcmd.RuntimeCommand(a), wasmcmd.WasmCommand(a),
 		wasmcmd.GPUCommand(a))
+	add(groupWork, buildcmd.Commands(a)...)
 	add(groupOperate, admincmd.WorkerCommand(a, ledgercmd.WorkerCommands(a)...), workcmd.DLQCommand(a),
 		admincmd.PolicyCommand(a), admincmd.StatusCommand(a), admincmd.ClusterCommand(a))
 	add(groupOperate, admincmd.TokenCommand(a), admincmd.TenantCommand(a, workcmd.TenantDeleteCommand(a)),

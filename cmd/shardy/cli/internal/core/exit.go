@@ -41,6 +41,11 @@ func Exitf(code int, format string, args ...any) error {
 	return &cmdline.ExitError{Code: code, Err: fmt.Errorf(format, args...)}
 }
 
+// A Status is the exit status of another program, which shardy passes on without a message.
+type Status int
+
+func (s Status) Error() string { return fmt.Sprintf("exit status %d", int(s)) }
+
 // inTimeError is a timeout that ended a command before --timeout had expired.
 type inTimeError struct{ error }
 
@@ -124,6 +129,9 @@ type reasoner interface {
 
 // ReportError prints err to stderr and returns its exit code.
 func (a *App) ReportError(err error) int {
+	if status, ok := errors.AsType[Status](err); ok {
+		return int(status)
+	}
 	message := redact.Text(err.Error())
 	f := jsonError{Error: message, Exit: ExitCode(err)}
 	_, inTime := errors.AsType[inTimeError](err)

@@ -37,7 +37,7 @@ func wasmSnapshot(a *core.App) *cobra.Command {
 			if a.JSON && to == "-" {
 				return core.Usagef("--json uses stdout: specify a file for the program with --output")
 			}
-			module, err := a.ReadInput(args[0], workcmd.MaxModule)
+			module, err := workcmd.ReadModule(ctx, a, args[0])
 			if err != nil {
 				return err
 			}

@@ -46,9 +46,9 @@ type lintResult struct {
 
 // prepareModule reads a module, then validates and rewrites it as an orchestrator does on upload.
 func prepareModule(
-	a *core.App, file string, p *workcmd.ProgramFlags,
+	ctx context.Context, a *core.App, file string, p *workcmd.ProgramFlags,
 ) (original, rewritten []byte, l lintResult, err error) {
-	original, err = a.ReadInput(file, workcmd.MaxModule)
+	original, err = workcmd.ReadModule(ctx, a, file)
 	noteOperatorSize(a, original)
 	if err != nil {
 		return nil, nil, l, err
@@ -80,8 +80,8 @@ func wasmLint(a *core.App) *cobra.Command {
 		Short:   "Validate a module and show its resource needs and whether it uses floating point",
 		Args:    cobra.ExactArgs(1),
 		Example: "  shardy wasm lint primes.wasm",
-		RunE: a.RunE(func(_ context.Context, args []string) error {
-			_, _, l, err := prepareModule(a, args[0], &program)
+		RunE: a.RunE(func(ctx context.Context, args []string) error {
+			_, _, l, err := prepareModule(ctx, a, args[0], &program)
 			if err != nil {
 				return err
 			}
@@ -144,7 +144,7 @@ func openSandbox(ctx context.Context, a *core.App, r *sandboxFlags) (*sandbox.Sa
 	if info, err := os.Stat(r.input); r.input != "-" && err == nil && info.IsDir() {
 		return nil, sandbox.Task{}, core.Usagef("--input %s is a directory: name one file in it, or process all of them with `shardy run --split files`", r.input)
 	}
-	_, rewritten, l, err := prepareModule(a, r.file, &r.ProgramFlags)
+	_, rewritten, l, err := prepareModule(ctx, a, r.file, &r.ProgramFlags)
 	if err != nil {
 		return nil, sandbox.Task{}, err
 	}

@@ -40,7 +40,7 @@ func moduleAdmit(a *core.App) *cobra.Command {
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			req := &operatorv1.AdmitModuleRequest{Reviewed: reviewed}
 			var err error
-			req.Module, err = a.ReadInput(args[0], MaxModule)
+			req.Module, err = ReadModule(ctx, a, args[0])
 			if err != nil {
 				return err
 			}

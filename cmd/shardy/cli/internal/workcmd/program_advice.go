@@ -11,25 +11,16 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 )
 
-// stackFlags give a program the 8 MiB of stack that it has on Linux, below its globals, so that an overflow traps. By
-// default, the linker puts 64 KiB above the globals, which an overflow overwrites silently. rustc puts the stack first
-// by itself, and Go checks its stacks.
-const stackFlags = "-Wl,--stack-first,-z,stack-size=8388608"
-
 // The commands that compile a source file, the second argument, to a program, the first.
 const (
-	buildC    = "clang-19 --target=wasm32-wasi --sysroot=/usr -O2 " + stackFlags + " -o %s %s"
-	buildCPP  = "clang++-19 --target=wasm32-wasi --sysroot=/usr -O2 -fno-exceptions " + stackFlags + " -o %s %s"
+	buildC    = "shardy cc -O2 -o %s %s"
+	buildCPP  = "shardy c++ -O2 -o %s %s"
 	buildGo   = "GOOS=wasip1 GOARCH=wasm go build -o %s %s"
 	buildRust = "rustc --target wasm32-wasip1 -O -o %s %s"
 )
 
-// languages maps the extension of a source file to its language and build command.
+// languages maps the extension of a source file to its language and build command. [ReadModule] compiles C and C++.
 var languages = map[string]struct{ name, build string }{
-	".c":   {"C", buildC},
-	".cc":  {"C++", buildCPP},
-	".cpp": {"C++", buildCPP},
-	".cxx": {"C++", buildCPP},
 	".go":  {"Go", buildGo},
 	".rs":  {"Rust", buildRust},
 	".wat": {"WebAssembly text", "wat2wasm -o %s %s"},
@@ -96,7 +87,8 @@ func rebuildAdvice(stem string, executable []byte) string {
 	case has("rust_begin_unwind"), has("RUST_BACKTRACE"):
 		return fmt.Sprintf("with `"+buildRust+"` or `cargo build --release --target wasm32-wasip1`", out, quoting.Shell(stem+".rs"))
 	case has("libstdc++"), has("libc++"):
-		return fmt.Sprintf("with `"+buildCPP+"`", out, quoting.Shell(stem+".cpp"))
+		return fmt.Sprintf("with `"+buildCPP+"` or `shardy build make`", out, quoting.Shell(stem+".cpp"))
 	}
-	return fmt.Sprintf("for WASI preview 1; for C, the command is `"+buildC+"`", out, quoting.Shell(stem+".c"))
+	return fmt.Sprintf("for WASI preview 1; for C, the command is `"+buildC+"` or `shardy build make`",
+		out, quoting.Shell(stem+".c"))
 }

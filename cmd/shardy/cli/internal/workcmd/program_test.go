@@ -89,8 +89,8 @@ func TestIgnoredSettingsAreRefused(t *testing.T) {
 
 func TestUncompiledFilesGetABuildCommand(t *testing.T) {
 	for _, c := range []struct{ file, content, want string }{
-		{"src/my count.c", "", " -o 'my count.wasm' 'src/my count.c'`"},
-		{"a.cpp", "", "clang++-19 --target=wasm32-wasi --sysroot=/usr -O2 -fno-exceptions " + stackFlags + " -o a.wasm a.cpp"},
+		{"src/my count.rs", "", " -o 'my count.wasm' 'src/my count.rs'`"},
+		{"a", "\x7fELF libstdc++", "`shardy c++ -O2 -o a.wasm a.cpp` or `shardy build make`"},
 		{"a.go", "", "GOOS=wasip1 GOARCH=wasm go build -o a.wasm a.go"},
 		{"a.rs", "", "rustc --target wasm32-wasip1 -O -o a.wasm a.rs"},
 		{"tool", "#!/bin/sh", "--data tool=tool --arg /data/tool"},
@@ -102,7 +102,7 @@ func TestUncompiledFilesGetABuildCommand(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", c.file, err, c.want)
 		}
 	}
-	if err := refuseUncompiled("misnamed.c", []byte("\x00asm")); err != nil {
+	if err := refuseUncompiled("misnamed.rs", []byte("\x00asm")); err != nil {
 		t.Errorf("a module was refused because of its name: %v", err)
 	}
 }

@@ -66,7 +66,7 @@ func RunCommand(a *core.App) *cobra.Command {
 	f := new(RunFlags)
 	c := f.command()
 	c.RunE = func(c *cobra.Command, args []string) error {
-		data, err := a.ReadInput(args[0], MaxModule)
+		data, err := ReadModule(c.Context(), a, args[0])
 		if err != nil { // Usage errors, which App.RunE finds, take precedence.
 			return a.RunE(func(context.Context, []string) error { return err })(c, args)
 		}
@@ -182,7 +182,7 @@ func (f *RunFlags) readPipelineFile(
 	if f.Name == "" && name != "-" {
 		f.Name = base
 	}
-	module, err = a.ReadInput(file, MaxModule)
+	module, err = ReadModule(c.Context(), a, file)
 	return file, module, err
 }
 
@@ -347,7 +347,7 @@ func readBatch(
 	}
 	b.SharedData, b.program = f.SharedData, b.script != nil || link.IsProgram(b.Module)
 	for _, s := range f.later {
-		w, err := s.read(a)
+		w, err := s.read(ctx, a)
 		if err != nil {
 			return b, err
 		}

@@ -116,11 +116,11 @@ func (f *RunFlags) joinsOutputs() bool {
 }
 
 // read reads the stage's module and applies its settings and defaults.
-func (s *localStage) read(a *core.App) (w StageWork, err error) {
+func (s *localStage) read(ctx context.Context, a *core.App) (w StageWork, err error) {
 	if s.file == "-" || s.file == "" {
 		return w, core.Usagef("a later stage cannot read its module from %q: specify a file", s.file)
 	}
-	w.Module, err = a.ReadInput(s.file, MaxModule)
+	w.Module, err = ReadModule(ctx, a, s.file)
 	if err != nil {
 		return w, err
 	}

@@ -1,0 +1,2 @@
+/* Programs rely on glibc's including this header. */
+#include <sys/cdefs.h>

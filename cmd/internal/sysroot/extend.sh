@@ -1,0 +1,91 @@
+#!/usr/bin/env bash
+# extend.sh adds the parts of Linux that programs expect to the sysroot in the directory "root", which compile.sh wrote.
+set -euo pipefail
+shopt -s extglob
+here=$(dirname "${BASH_SOURCE[0]}")
+readonly lib=root/lib/wasm32-wasi
+
+# wasi-libc keeps musl's declarations of what WASI lacks, behind a condition. A function that is declared here and not
+# defined in libc/ is an error of the link.
+reveal_declarations() (
+	cd root/include
+	local hidden='^#ifdef __wasilibc_unmodified_upstream'
+	sed -i -E -e "s,$hidden( /\* WASI (has no|libc doesn't build).*)?\$,#if 1," -e 's/defined\(_REENTRANT\)/1/' \
+		{limits,malloc,pthread,sched,signal,stdio,stdlib,time,unistd}.h sys/{stat,time}.h
+	sed -i "s,$hidden.*,#if 1," sys/resource.h
+	sed -i 's/(defined __wasilibc_use_wasip2)/1/' sys/socket.h
+	sed -i -E -e 's/defined\(_WASI_EMULATED_\w+\)/1/' -e 's/^#ifdef _WASI_EMULATED_\w+/#if 1/' \
+		-e 's/^#ifndef _WASI_EMULATED_\w+/#if 0/' ./*.h sys/*.h bits/*.h
+	sed -i 's/unsigned char sigset_t/unsigned long long sigset_t/' __typedef_sigset_t.h
+)
+
+add_headers() {
+	local name
+	cp -r "$here"/include/* root/include
+	(cd "$here/additions" && find . -type f) | while read -r name; do
+		cat "$here/additions/$name" >>"root/include/$name"
+	done
+	intrinsics mmintrin mmx
+	intrinsics xmmintrin sse2 # GCC's header includes that of SSE2 too.
+	intrinsics emmintrin sse2
+	intrinsics pmmintrin sse3
+	intrinsics tmmintrin ssse3
+	intrinsics smmintrin sse4.2
+	intrinsics nmmintrin sse4.2
+	intrinsics immintrin avx2 fma
+	intrinsics x86intrin avx2 fma
+}
+
+# intrinsics HEADER SET... writes a header that includes SIMDe's instruction sets. SIMDe must not see the macros that
+# announce them to the program, or it would use the instructions of x86.
+intrinsics() {
+	local macro macros=(__{SSE,SSE2,SSE3,SSSE3,SSE4_1,SSE4_2}__)
+	echo '#pragma once'
+	for macro in "${macros[@]}"; do printf '#pragma push_macro("%s")\n#undef %s\n' "$macro" "$macro"; done
+	echo '#define SIMDE_ENABLE_NATIVE_ALIASES'
+	printf '#include <simde/x86/%s.h>\n' "${@:2}"
+	echo '#include <scalar_intrinsics.h>'
+	printf '#pragma pop_macro("%s")\n' "${macros[@]}"
+} >"root/include/x86/$1.h"
+
+# Old programs declare main, srand and qsort wrongly or not at all. The linker can adapt a call to a different signature
+# only if both sides are bitcode.
+compile_library() {
+	local cc=(clang-19 --target=wasm32-wasi --sysroot=root -O2 -Wall -Werror -D_GNU_SOURCE -c -fwasm-exceptions
+		-mllvm -wasm-enable-sjlj -msimd128 -mbulk-memory -mnontrapping-fptoint -msign-ext)
+	cp -r "$here/libc" . # The objects must not depend on the path of the sources.
+	"${cc[@]}" -flto libc/@(start|main|random|qsort).c
+	"${cc[@]}" libc/!(start|main|random|qsort).c
+}
+
+# merge_library adds the objects to libc.a, and removes the members that define the same symbols.
+merge_library() {
+	local object
+	llvm-ar-19 x "$lib/libc-printscan-long-double.a"
+	llvm-ar-19 x "$lib/libsetjmp.a"
+	llvm-ar-19 x "$lib/libdl.a"
+	llvm-ar-19 x "$lib/libwasi-emulated-signal.a" psignal.o strsignal.o
+	llvm-nm-19 --extern-only --defined-only --just-symbol-name ./*.o >symbols.txt
+	llvm-nm-19 --extern-only --defined-only --print-file-name --quiet "$lib/libc.a" |
+		awk -F '[: ]' 'NR == FNR { ours[$0]; next } $NF in ours { print $2 }' symbols.txt - | sort -u |
+		xargs llvm-ar-19 dD "$lib/libc.a"
+	for object in *.o; do mv "$object" "shardy-$object"; done
+	llvm-ar-19 qsD "$lib/libc.a" ./*.o
+}
+
+# Makefiles name these libraries, whose content is in libc.a or libc++.a.
+add_empty_libraries() {
+	local name
+	for name in atomic c++abi c++fs dl gcc gcc_s gomp nsl omp stdc++ stdc++fs supc++ setjmp c-printscan-long-double \
+		wasi-emulated-{getpid,mman,process-clocks,pthread,signal}; do
+		echo '!<arch>' >"$lib/lib$name.a"
+	done
+	mkdir root/lib/pkgconfig
+	printf 'Name: zlib\nDescription: zlib\nVersion: 1.3.1\nLibs: -lz\n' >root/lib/pkgconfig/zlib.pc
+}
+
+reveal_declarations
+add_headers
+compile_library
+merge_library
+add_empty_libraries

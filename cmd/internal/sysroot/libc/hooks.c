@@ -1,0 +1,33 @@
+// Nothing can interrupt a program, so timers and other threads get their turn when it reads a clock, sleeps or yields.
+// The linker directs the C library's calls to the functions whose names begin with __wrap_.
+#include "internal.h"
+#include <wasi/api.h>
+
+void (*__shardy_on_clock)(void);
+void (*__shardy_on_yield)(void);
+
+typeof(__wasi_clock_time_get) __real___wasi_clock_time_get;
+typeof(__wasi_poll_oneoff) __real___wasi_poll_oneoff;
+
+uint64_t __shardy_now(void) {
+  uint64_t now;
+  if (__real___wasi_clock_time_get(__WASI_CLOCKID_MONOTONIC, 1, &now)) abort();
+  return now;
+}
+
+__wasi_errno_t __wrap___wasi_clock_time_get(__wasi_clockid_t clock, uint64_t precision, uint64_t *now) {
+  if (__shardy_on_clock) __shardy_on_clock();
+  return __real___wasi_clock_time_get(clock, precision, now);
+}
+
+__wasi_errno_t __wrap___wasi_poll_oneoff(const __wasi_subscription_t *in, __wasi_event_t *out, size_t n, size_t *done) {
+  if (__shardy_on_yield) __shardy_on_yield();
+  __wasi_errno_t error = __real___wasi_poll_oneoff(in, out, n, done);
+  if (__shardy_on_clock) __shardy_on_clock();
+  return error;
+}
+
+WEAK int sched_yield(void) {
+  if (__shardy_on_yield) __shardy_on_yield();
+  return 0;
+}

@@ -1,0 +1,42 @@
+// This header has the declarations that the files of this directory share.
+#pragma once
+#include <errno.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdlib.h>
+#include <string.h>
+#include <time.h>
+#include <unistd.h>
+
+// A program may define its own function with the name of a library function.
+#define WEAK __attribute__((weak))
+
+enum { NANOSECONDS = 1000000000 };
+
+static inline int fail_with(int error) {
+  errno = error;
+  return -1;
+}
+
+// __shardy_note writes a line to standard error, and __shardy_fail then ends the program.
+void __shardy_note(const char *subject, const char *text);
+_Noreturn void __shardy_fail(const char *subject, const char *text);
+
+// __shardy_allocate returns zeroed memory, or ends the program.
+void *__shardy_allocate(size_t size);
+
+// __shardy_now returns the time of the monotonic clock in nanoseconds, without calling __shardy_on_clock.
+uint64_t __shardy_now(void);
+
+// These hooks are set while there is a timer, and once there is a second thread. A program without them does not link
+// their code.
+extern void (*__shardy_on_clock)(void);
+extern void (*__shardy_on_yield)(void);
+
+// __shardy_new_locals returns the initial values of the thread-local variables, for the caller to free.
+// __shardy_swap_locals exchanges such values with the current ones.
+char *__shardy_new_locals(void);
+void __shardy_swap_locals(char *values);
+
+// __shardy_wait runs other threads until the condition holds. It returns 0, or ETIMEDOUT if there is a deadline.
+int __shardy_wait(const char *function, bool (*holds)(void *), void *argument, const struct timespec *deadline);

@@ -1,0 +1,51 @@
+package workcmd
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os/exec"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/toolchain"
+)
+
+// ReadModule reads a file that the user has named as a module or a program. It compiles C and C++ source, and removes
+// the launcher from a program of "shardy build".
+func ReadModule(ctx context.Context, a *core.App, file string) ([]byte, error) {
+	content, err := a.ReadInput(file, MaxModule)
+	if err != nil || toolchain.LanguageOf(file) == "" || bytes.HasPrefix(content, []byte("\x00asm")) {
+		return toolchain.WithoutLauncher(content), err
+	}
+	messages := &lineLogger{app: a}
+	program, err := toolchain.Toolchain{Out: messages, Err: messages}.CompileFile(ctx, file)
+	_, rejected := errors.AsType[*exec.ExitError](err)
+	switch {
+	case ctx.Err() != nil:
+		return nil, ctx.Err()
+	case rejected:
+		return nil, core.Exitf(core.ExitRefused, "%s does not compile: if it needs other files or options, "+
+			"build it with `shardy cc`, `shardy c++` or `shardy build`", file)
+	case err != nil:
+		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
+	}
+	return program, nil
+}
+
+// A lineLogger logs each complete line that is written to it.
+type lineLogger struct {
+	app     *core.App
+	partial []byte
+}
+
+func (l *lineLogger) Write(text []byte) (int, error) {
+	l.partial = append(l.partial, text...)
+	for {
+		line, rest, complete := bytes.Cut(l.partial, []byte("\n"))
+		if !complete {
+			return len(text), nil
+		}
+		l.app.Logf("%s", line)
+		l.partial = rest
+	}
+}

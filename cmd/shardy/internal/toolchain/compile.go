@@ -1,0 +1,184 @@
+package toolchain
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/gateway/written"
+)
+
+const target = "--target=wasm32-wasi"
+
+// maxProgramBytes limits the size of a linked program that is read back.
+const maxProgramBytes = 1 << 30
+
+var commonFlags = []string{
+	target, "-msimd128", "-mbulk-memory", "-mnontrapping-fptoint", "-msign-ext",
+	"-fwasm-exceptions", "-mllvm", "-wasm-enable-sjlj",
+	"-femulated-tls", // See threadLocals.
+	"-D__unix__", "-D__unix", "-D__shardy__",
+	"-Qunused-arguments", "-Wno-unknown-warning-option", "-Wno-ignored-optimization-argument",
+	"-Werror=shift-count-overflow", // An expression such as 1L << 40 has no value if long has 32 bits.
+}
+
+// cFlags accept the old C that GCC accepted until version 14.
+var cFlags = []string{
+	"-Wno-error=implicit-function-declaration", "-Wno-error=implicit-int", "-Wno-error=int-conversion",
+	"-Wno-error=incompatible-function-pointer-types", "-Wno-error=return-type", "-Wno-deprecated-non-prototype",
+}
+
+// cxxFlags accept what GCC and its library still do.
+var cxxFlags = []string{
+	"-Wno-register", "-Wno-error=c++11-narrowing", "-Wno-reserved-user-defined-literal", "-fno-strict-return",
+	"-Wno-error=dynamic-exception-spec", "-Wno-vla-cxx-extension",
+	"-D_LIBCPP_ENABLE_CXX17_REMOVED_AUTO_PTR", "-D_LIBCPP_ENABLE_CXX17_REMOVED_BINDERS",
+	"-D_LIBCPP_ENABLE_CXX17_REMOVED_RANDOM_SHUFFLE", "-D_LIBCPP_ENABLE_CXX17_REMOVED_UNARY_BINARY_FUNCTION",
+}
+
+// compilerArgs returns the arguments with which clang compiles one source file.
+func (r *request) compilerArgs(root string, source input) []string {
+	include := filepath.Join(root, "include")
+	args := slices.Concat(commonFlags, sseMacros[:2], []string{"--sysroot=" + root})
+	if source.language.isCXX() {
+		args = append(args, cxxFlags...)
+		args = append(args, "-stdlib++-isystem", filepath.Join(include, "c++", "v1"))
+	} else {
+		args = append(args, cFlags...)
+	}
+	// In WebAssembly, a call traps unless it has the exact type of the function. Old C often declares functions wrongly
+	// or not at all, and the linker can adapt such calls only in bitcode.
+	if source.language == C && r.goal != text {
+		args = append(args, "-flto")
+	}
+	args = append(args, r.flags...)
+	if r.hasCommons(source) {
+		args = append(args, "-fcommon", "-flto")
+	}
+	return append(args, "-isystem", filepath.Join(include, "x86"), "-x", string(source.language), source.word)
+}
+
+func (r *request) hasCommons(source input) bool {
+	return r.common && source.language == C && r.goal != text
+}
+
+// Compile runs a command line of gcc or g++.
+func (t Toolchain) Compile(ctx context.Context, command Language, args []string) error {
+	r, err := parse(command, args)
+	if err != nil {
+		return err
+	}
+	printSysroot := slices.Contains(r.flags, "-print-sysroot")
+	if !r.hasFiles && !printSysroot { // This is a query such as --version.
+		return t.run(ctx, "clang", append(r.flags, target)...)
+	}
+	root, err := t.sysroot(ctx)
+	switch {
+	case err != nil:
+		return err
+	case printSysroot:
+		_, err = fmt.Fprintln(t.Out, root)
+		return err
+	case r.goal >= object:
+		return t.compileEach(ctx, &r, root, command)
+	}
+	return t.compileAndLink(ctx, &r, root)
+}
+
+func (t Toolchain) compileEach(ctx context.Context, r *request, root string, command Language) error {
+	sources := slices.DeleteFunc(slices.Clone(r.inputs), func(in input) bool { return in.language == "" })
+	switch {
+	case len(sources) == 0:
+		return fmt.Errorf("no argument is a source file: write -x %s before a file with an unusual name", command)
+	case len(sources) > 1 && r.output != "":
+		return errors.New("-o names one output, but there are several source files and nothing is linked")
+	}
+	for _, source := range sources {
+		if err := t.compileOne(ctx, r, root, source, r.output); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func objectName(source string) string {
+	return strings.TrimSuffix(filepath.Base(source), filepath.Ext(source)) + ".o"
+}
+
+func (t Toolchain) compileOne(ctx context.Context, r *request, root string, source input, output string) error {
+	args := append(r.compilerArgs(root, source), "-c")
+	if output != "" {
+		args = append(args, "-o", output)
+	}
+	if err := t.run(ctx, "clang", args...); err != nil || !r.hasCommons(source) {
+		return err
+	}
+	return t.weakenCommons(ctx, cmp.Or(output, objectName(source.word)))
+}
+
+// weakenCommons turns the common symbols of a bitcode file, which the linker does not merge, into weak ones.
+func (t Toolchain) weakenCommons(ctx context.Context, file string) error {
+	var listing bytes.Buffer
+	t.Out = &listing
+	if err := t.run(ctx, "llvm-dis", file, "-o", "-"); err != nil {
+		return err
+	}
+	var edited bytes.Buffer
+	for line := range strings.Lines(listing.String()) {
+		name, rest, found := strings.Cut(line, " = common ")
+		if found && !strings.Contains(name, " ") {
+			line = name + " = weak " + rest
+		}
+		edited.WriteString(line)
+	}
+	t.In = &edited
+	return t.run(ctx, "llvm-as", "-o", file)
+}
+
+func (t Toolchain) compileAndLink(ctx context.Context, r *request, root string) error {
+	scratch, err := os.MkdirTemp("", "shardy-cc-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(scratch)
+	var inputs []string
+	for i, in := range r.inputs {
+		switch {
+		case in.language == "":
+			inputs = append(inputs, in.word)
+		case r.output != "" && filepath.Clean(in.word) == filepath.Clean(r.output):
+			return fmt.Errorf("-o %s would overwrite a source file", r.output)
+		case strings.HasSuffix(string(in.language), "-header"): // Makefiles pass all prerequisites, which GCC allows.
+		default:
+			compiled := filepath.Join(scratch, fmt.Sprint(i, "-", objectName(in.word)))
+			if err := t.compileOne(ctx, r, root, in, compiled); err != nil {
+				return err
+			}
+			inputs = append(inputs, compiled)
+		}
+	}
+	return t.link(ctx, r, root, inputs, scratch)
+}
+
+// CompileFile compiles a program that consists of one source file, with optimisation and OpenMP, and returns it.
+func (t Toolchain) CompileFile(ctx context.Context, file string) ([]byte, error) {
+	dir, err := os.MkdirTemp("", "shardy-program-")
+	if err != nil {
+		return nil, err
+	}
+	defer os.RemoveAll(dir)
+	if strings.ContainsAny(file[:1], "-@") {
+		file = "./" + file
+	}
+	output := filepath.Join(dir, "program.wasm")
+	if err := t.Compile(ctx, LanguageOf(file), []string{"-O2", "-fopenmp", "-o", output, file}); err != nil {
+		return nil, err
+	}
+	return written.File(output, maxProgramBytes)
+}

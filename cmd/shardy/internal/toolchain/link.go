@@ -1,0 +1,135 @@
+package toolchain
+
+import (
+	"cmp"
+	"context"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/gateway/written"
+)
+
+// reactorFlag asks for a program without main.
+const reactorFlag = "-mexec-model=reactor"
+
+// codeFlags repeat those of commonFlags that the linker needs to compile bitcode.
+var codeFlags = []string{
+	"-mllvm", "-wasm-enable-eh", "-mllvm", "-exception-model=wasm", "-mllvm", "-wasm-enable-sjlj",
+	"-mllvm", "-emulated-tls",
+}
+
+// The stack has the size that it has on Linux, and lies below the globals so that an overflow traps. The names of the
+// functions stay for stack traces.
+var programFlags = []string{"--stack-first", "-z", "stack-size=8388608", "--strip-debug", "--keep-section=name"}
+
+// wrappedCalls are the calls of WASI that descriptors.c and hooks.c of the sysroot intercept.
+var wrappedCalls = []string{
+	"fd_read", "fd_write", "fd_pread", "fd_pwrite", "fd_seek", "fd_tell", "fd_fdstat_get", "fd_fdstat_set_flags",
+	"fd_filestat_get", "fd_filestat_set_size", "fd_close", "fd_renumber", "clock_time_get", "poll_oneoff",
+}
+
+// linkerArgs returns the arguments that link a program, except for the names of the outputs.
+func (r *request) linkerArgs(root string, inputs []string) []string {
+	lib := filepath.Join(root, "lib", "wasm32-wasi")
+	args := slices.Concat(codeFlags, programFlags)
+	for _, call := range wrappedCalls {
+		args = append(args, "--wrap=__wasi_"+call)
+	}
+	if slices.Contains(r.flags, reactorFlag) {
+		args = append(args, filepath.Join(lib, "crt1-reactor.o"), "--entry=_initialize")
+	} else {
+		args = append(args, filepath.Join(lib, "crt1-command.o"))
+	}
+	if r.cxx {
+		args = append(args, "--export=shardy_uncaught")
+	}
+	if r.executable {
+		args = append(args, "--export=__shardy_enter_directory")
+	}
+	return slices.Concat(args, inputs, []string{"-L" + lib, "-lz", "-lc++", "-lc", "-lcompiler_rt"})
+}
+
+func (t Toolchain) link(ctx context.Context, r *request, root string, inputs []string, scratch string) error {
+	output := cmp.Or(r.output, "a.out")
+	if info, err := os.Lstat(output); err == nil && info.Mode().IsRegular() {
+		if err := os.Remove(output); err != nil {
+			return err
+		}
+	}
+	switch r.goal {
+	case relocatable:
+		return t.run(ctx, "wasm-ld", slices.Concat(codeFlags, inputs, []string{"--relocatable", "-o", output})...)
+	case sharedLibrary:
+		members := slices.DeleteFunc(inputs, func(in string) bool { return strings.HasPrefix(in, "-") || isShared(in) })
+		return t.run(ctx, "llvm-ar", append([]string{"qcsLD", output}, members...)...)
+	}
+	module, err := t.linkProgram(ctx, r.linkerArgs(root, withSharedLibraries(inputs, exists)), scratch)
+	if err != nil {
+		return err
+	}
+	if r.executable && filepath.Ext(output) != ".wasm" {
+		self, err := os.Executable()
+		if err != nil {
+			return err
+		}
+		module = append(launcher(self), module...)
+	}
+	return os.WriteFile(output, module, 0o777)
+}
+
+func (t Toolchain) linkProgram(ctx context.Context, args []string, scratch string) ([]byte, error) {
+	output := filepath.Join(scratch, "program")
+	mapFile := filepath.Join(scratch, "map")
+	var removed strings.Builder
+	t.Out = &removed
+	if err := t.run(ctx, "wasm-ld", append(args, "--print-gc-sections", "-Map="+mapFile, "-o", output)...); err != nil {
+		return nil, err
+	}
+	module, err := written.File(output, maxProgramBytes)
+	if err != nil {
+		return nil, err
+	}
+	layout, err := written.File(mapFile, maxProgramBytes)
+	if err != nil {
+		return nil, err
+	}
+	return module, listThreadLocals(module, threadLocals(removed.String(), string(layout)))
+}
+
+var isShared = words(`[^-].*\.so(\.[0-9]+)*`)
+
+// withSharedLibraries makes the linker include all of each shared library once, so that its constructors run. A job is
+// one module, so -shared has written an archive.
+func withSharedLibraries(inputs []string, exists func(string) bool) (args []string) {
+	seen := map[string]bool{}
+	for _, in := range inputs {
+		if name, ok := strings.CutPrefix(in, "-l"); ok {
+			in = cmp.Or(findLibrary(name, inputs, exists), in)
+		}
+		if !isShared(in) {
+			args = append(args, in)
+		} else if !seen[in] {
+			seen[in] = true
+			args = append(args, "--whole-archive", in, "--no-whole-archive")
+		}
+	}
+	return args
+}
+
+// findLibrary returns the path of a library in the directories of the -L options, or "".
+func findLibrary(name string, inputs []string, exists func(string) bool) string {
+	for _, in := range inputs {
+		dir, ok := strings.CutPrefix(in, "-L")
+		if !ok {
+			continue
+		}
+		for _, extension := range []string{".a", ".so"} {
+			if path := filepath.Join(dir, "lib"+name+extension); exists(path) {
+				return path
+			}
+		}
+	}
+	return ""
+}
