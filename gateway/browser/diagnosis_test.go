@@ -109,7 +109,8 @@ int main(void) {
   int how = getchar();
   fputs("bad record", stderr);
   if (how == 'o') return printf("%200s", "") < 0;
-  fopen("/a.txt", "w");
+  puts("step 7");
+  fopen("/dev/a", "w");
   if (how == 't') return *(volatile int *)0xfffffff0;
   return 3;
 }
@@ -134,12 +135,16 @@ func TestDiagnosisOfRealProgram(t *testing.T) {
 		t.Fatal(err)
 	}
 	tab := openScript(t, runProgram)
-	const note = ", after writing to /a.txt failed: only /tmp is writable"
+	const note = ", after writing to /dev/a failed: /data and /dev are read-only"
 	for input, cause := range map[string]string{
 		"exit": "exit status 3" + note, "trap": "memory access out of bounds" + note, "output": "output of 200 bytes, limit 100",
 	} {
-		if got := browsertest.Say[string](tab, fmt.Sprintf("runProgram('%x', %q)", form.Metered, input)); got != cause+"|bad record" {
-			t.Errorf("%s: got %q, want %q with standard error", input, got, cause)
+		want := cause + "|bad record"
+		if input != "output" {
+			want += "\n[standard output ends with]\nstep 7\n"
+		}
+		if got := browsertest.Say[string](tab, fmt.Sprintf("runProgram('%x', %q)", form.Metered, input)); got != want {
+			t.Errorf("%s: got %q, want %q", input, got, want)
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"net/http"
@@ -165,6 +166,24 @@ func (svc *deadLetterService) DescribeDeadLetter(
 
 // payloads lists the job's input and outputs. An entry includes the blob reference only if the
 // caller may read the blob.
+// dependency returns the job's module or the blob of its shared data that has a hash. As in an audit bundle, a caller
+// who may read the input may read these too.
+func (svc *deadLetterService) dependency(ctx context.Context, v *jobView, hash []byte) (*eventv1.BlobRef, error) {
+	for _, ref := range v.job.Spec.Shared {
+		if bytes.Equal(ref.Sha256, hash) {
+			return ref, nil
+		}
+	}
+	if len(hash) != 32 || !bytes.Equal(v.job.Spec.Module, hash) {
+		return nil, fmt.Errorf("%w: job %s has no module or shared data with the hash %.32x", errNotFound, v.job.Id, hash)
+	}
+	module, size, err := svc.content.blobs.Open(ctx, [32]byte(hash)) // A spec lacks the size of its module.
+	if err != nil {
+		return nil, openError(hash, err)
+	}
+	return &eventv1.BlobRef{Sha256: hash, Size: uint64(size)}, module.Close()
+}
+
 func (v *jobView) payloads(c *caller) []*operatorv1.DeadLetterPayload {
 	show := func(p *operatorv1.DeadLetterPayload, ref *eventv1.BlobRef, readable bool) *operatorv1.DeadLetterPayload {
 		p.Readable = readable && v.job.Deleted == nil
@@ -190,7 +209,7 @@ func (v *jobView) canReadOutputs(c *caller) bool {
 	return c.SeesResults(secrecy.Ends(v.job.State))
 }
 
-// DownloadPayload streams the input of a dead letter, or the output of one of its slots.
+// DownloadPayload streams the input, the module or a shared blob of a dead letter, or the output of one of its slots.
 func (svc *deadLetterService) DownloadPayload(
 	ctx context.Context, req *operatorv1.DownloadPayloadRequest,
 	out *connect.ServerStream[operatorv1.DownloadPayloadResponse],
@@ -214,10 +233,24 @@ func (svc *deadLetterService) ReadPayload(
 		return v.notDeadLetterError()
 	}
 	ref, err := v.payload(c, req.Slot)
+	if err == nil && req.Slot == nil && len(req.Sha256) > 0 {
+		ref, err = svc.dependency(ctx, v, req.Sha256)
+	}
 	if err != nil {
 		return err
 	}
 	return svc.entities.orDeleted(ctx, actors.JobAddress(req.Id), svc.content.sendContent(ctx, ref, send))
+}
+
+// dependency returns the job's module or the blob of its shared data that has a hash. As in an audit bundle, a caller
+// who may read the input may read these too.
+func (v *jobView) dependency(hash []byte) (*eventv1.BlobRef, error) {
+	for _, ref := range append([]*eventv1.BlobRef{{Sha256: v.job.Spec.Module}}, v.job.Spec.Shared...) {
+		if bytes.Equal(ref.Sha256, hash) {
+			return ref, nil
+		}
+	}
+	return nil, fmt.Errorf("%w: job %s has no module or shared data with the hash %.32x", errNotFound, v.job.Id, hash)
 }
 
 func (v *jobView) payload(c *caller, slot *uint32) (*eventv1.BlobRef, error) {

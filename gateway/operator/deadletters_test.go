@@ -3,6 +3,7 @@ package operator_test
 import (
 	"bytes"
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"slices"
 	"strings"
@@ -167,6 +168,11 @@ func payload(t *testing.T, c clients, id string, slot ...uint32) (string, error)
 	if len(slot) > 0 {
 		req.Slot = &slot[0]
 	}
+	return requestPayload(t, c, req)
+}
+
+func requestPayload(t *testing.T, c clients, req *operatorv1.DownloadPayloadRequest) (string, error) {
+	t.Helper()
 	down, err := c.DownloadPayload(t.Context(), req)
 	if err != nil {
 		return "", err
@@ -210,6 +216,15 @@ func TestPayloadsOfDeadLetters(t *testing.T) {
 	if got, err := payload(t, root, id, 0); err != nil || got != "slot 0" {
 		t.Errorf("an admin reads %q, %v", got, err)
 	}
+	code := &operatorv1.DownloadPayloadRequest{Id: id, Sha256: module}
+	if got, err := requestPayload(t, alice, code); err != nil || sha256.Sum256([]byte(got)) != [32]byte(module) {
+		t.Errorf("module: %.20q, %v", got, err)
+	}
+	_, err = requestPayload(t, eye, code)
+	wantCode(t, "a viewer's module", err, connect.CodePermissionDenied, "ROLE")
+	output := sha256.Sum256([]byte("slot 0"))
+	_, err = requestPayload(t, alice, &operatorv1.DownloadPayloadRequest{Id: id, Sha256: output[:]})
+	wantCode(t, "other content", err, connect.CodeNotFound, "NOT_FOUND")
 	_, err = payload(t, root, id, 77)
 	wantCode(t, "no such slot", err, connect.CodeNotFound, "NOT_FOUND")
 	d, err := alice.DescribeDeadLetter(t.Context(), &operatorv1.DescribeDeadLetterRequest{Id: id})

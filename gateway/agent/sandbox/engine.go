@@ -356,10 +356,15 @@ func (j *job) trapped(err error, r runRequest) (Result, error) {
 		return Result{}, err
 	case t == trapMemory && j.keepsWeights(): // wasmtime reports a write to a protected page as a trap.
 		return Result{}, errWeightsWritten
-	case j.fuel != nil && int64(j.fuel.Get()) < 0:
-		return j.withProgramErrors(j.result(OutOfFuel, r, fmt.Sprintf("fuel limit %d used up", r.fuel))), nil
 	}
-	return j.withProgramErrors(j.result(Trap, r, string(t))), nil
+	result := j.result(Trap, r, string(t))
+	if j.fuel != nil && int64(j.fuel.Get()) < 0 {
+		result = j.result(OutOfFuel, r, fmt.Sprintf("fuel limit %d used up", r.fuel))
+	}
+	if traced, ok := errors.AsType[tracedTrap](err); ok && r.trace {
+		result.Trace = traced.functions[:min(len(traced.functions), MaxTrace)]
+	}
+	return j.withProgramErrors(result), nil
 }
 
 // engineError converts an engine's error or panic. The result wraps ErrMemory if the text indicates a

@@ -23,8 +23,8 @@ const (
 	// the response to all requests but R. For C it holds the Confinement, for L one byte if there is a
 	// new cache entry, and for F the next part of that entry, or nothing at its end.
 	frameDone byte = 'K'
-	// the response to R: a native.Fallback, status, fuel, the sizes of the detail and of the standard error, those two
-	// texts, and the output
+	// the response to R: a native.Fallback, status, fuel, the sizes of the detail and of the standard error, the length of
+	// the trace, those two texts, the trace, and the output
 	frameVerdict byte = 'V'
 	frameError   byte = 'E' // code, text
 )
@@ -32,7 +32,8 @@ const (
 const (
 	frameHeaderSize   = 5
 	runHeaderSize     = 32 + 1 + 8 + 8 + 4
-	verdictHeaderSize = 1 + 8 + 2 + 2
+	verdictHeaderSize = 1 + 8 + 2 + 2 + 1
+	functionIndexSize = 4
 	maxDetail         = 1024
 	maxErrorText      = 4096
 
@@ -40,6 +41,7 @@ const (
 	flagUnmetered   = 2
 	flagShared      = 4
 	flagKeepErrors  = 8
+	flagTrace       = 16
 )
 
 func writeFrame(w io.Writer, kind byte, parts ...[]byte) error {
@@ -104,6 +106,9 @@ func (t Task) header() []byte {
 	if t.KeepErrors {
 		flags |= flagKeepErrors
 	}
+	if t.Trace {
+		flags |= flagTrace
+	}
 	b = append(b, flags)
 	b = binary.LittleEndian.AppendUint64(b, t.FuelLimit)
 	b = binary.LittleEndian.AppendUint64(b, t.MaxOutput)
@@ -117,6 +122,7 @@ type runRequest struct {
 	unmetered   bool
 	withShared  bool
 	keepErrors  bool
+	trace       bool
 	fuel        uint64
 	maxOutput   uint64
 	seconds     uint32
@@ -133,6 +139,7 @@ func decodeRun(b []byte) (runRequest, error) {
 		unmetered:   b[32]&flagUnmetered != 0,
 		withShared:  b[32]&flagShared != 0,
 		keepErrors:  b[32]&flagKeepErrors != 0,
+		trace:       b[32]&flagTrace != 0,
 		fuel:        binary.LittleEndian.Uint64(b[33:]),
 		maxOutput:   binary.LittleEndian.Uint64(b[41:]),
 		seconds:     binary.LittleEndian.Uint32(b[49:]),
@@ -153,7 +160,12 @@ func encodeVerdict(r Result) []byte {
 	b = binary.LittleEndian.AppendUint64(b, r.FuelUsed)
 	b = binary.LittleEndian.AppendUint16(b, uint16(len(detail)))
 	b = binary.LittleEndian.AppendUint16(b, uint16(len(r.Errors)))
-	return append(append(b, detail...), r.Errors...)
+	b = append(b, byte(len(r.Trace)))
+	b = append(append(b, detail...), r.Errors...)
+	for _, f := range r.Trace {
+		b = binary.LittleEndian.AppendUint32(b, f)
+	}
+	return b
 }
 
 func decodeVerdict(b []byte) (Result, error) {
@@ -163,16 +175,20 @@ func decodeVerdict(b []byte) (Result, error) {
 	r := Result{Status: Status(b[0]), FuelUsed: binary.LittleEndian.Uint64(b[1:])}
 	detail := int(binary.LittleEndian.Uint16(b[9:]))
 	stderr := int(binary.LittleEndian.Uint16(b[11:]))
+	trace := int(b[13])
 	rest := b[verdictHeaderSize:]
-	output := len(rest) - detail - stderr
+	output := len(rest) - detail - stderr - trace*functionIndexSize
 	if r.Status < OK || r.Status > BadOutput || detail > maxDetail || stderr > link.StateBytes || output < 0 ||
-		r.Status != OK && output > 0 {
+		trace > MaxTrace || r.Status != OK && output > 0 {
 		return Result{}, fmt.Errorf("%w: malformed verdict", ErrProtocol)
 	}
 	r.Detail = string(rest[:detail])
 	r.Errors = string(rest[detail:][:stderr])
+	for i := range trace {
+		r.Trace = append(r.Trace, binary.LittleEndian.Uint32(rest[detail+stderr+i*functionIndexSize:]))
+	}
 	if r.Status == OK {
-		r.Output = rest[detail+stderr:]
+		r.Output = rest[len(rest)-output:]
 	}
 	return r, nil
 }

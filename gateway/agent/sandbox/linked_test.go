@@ -132,7 +132,7 @@ func TestLinkedC(t *testing.T) {
 	})
 }
 
-// A program can read its files in /data, and write only in /tmp.
+// A program can read its files in /data, but not change them there.
 func TestLinkedFiles(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
@@ -162,12 +162,19 @@ data/deep/er false 1
 data/none false 0
 data/words.txt false 11
 data/Ä b false 20971520
+deep true 0
+deep/er false 1
 dev true 0
 dev/null false 0
+dev/random false 0
 dev/stderr false 0
 dev/stdin false 0
 dev/stdout false 0
+dev/urandom false 0
+none false 0
 tmp true 0
+words.txt false 11
+Ä b false 20971520
 /data/words.txt: "hello", "world" at 6 <nil>
 data/Ä b: "01234", "56789" at 20971515 <nil>
 /data/../data/./words.txt: "hello", "world" at 6 <nil>

@@ -22,7 +22,13 @@ func scratch(t *testing.T, settings link.Settings) func(commands string) Result 
 	t.Helper()
 	soaktest.SkipShort(t)
 	t.Parallel()
-	program, err := link.Bind(cProgram(t, "scratch/scratch.c"), settings)
+	return commandRunner(t, cProgram(t, "scratch/scratch.c"), settings, Task{FuelLimit: 1e11})
+}
+
+// commandRunner loads a program, and returns a function that runs it with the limits and the shared data of task.
+func commandRunner(t *testing.T, program []byte, settings link.Settings, task Task) func(commands string) Result {
+	t.Helper()
+	program, err := link.Bind(program, settings)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -34,9 +40,13 @@ func scratch(t *testing.T, settings link.Settings) func(commands string) Result 
 	if err := s.Load(t.Context(), name, form.Metered); err != nil {
 		t.Fatal(err)
 	}
+	task.Module = name
+	task.MaxOutput = 64 * mebibyte
+	task.KeepErrors = true
 	return func(commands string) Result {
 		t.Helper()
-		r, err := s.Run(t.Context(), Task{Module: name, Input: []byte(commands + "\n"), FuelLimit: 1e11, MaxOutput: 64 * mebibyte, KeepErrors: true})
+		task.Input = []byte(commands + "\n")
+		r, err := s.Run(t.Context(), task)
 		if err != nil {
 			t.Fatalf("%.60q: %v", commands, err)
 		}
@@ -69,14 +79,14 @@ func TestFailureNamesTheLastDeniedCall(t *testing.T) {
 		{input: "accept\nabort", detail: "unreachable, after sock_accept failed: a job has no network access"},
 		{input: "abort", detail: "unreachable"},
 		{input: "exit 2147483648", detail: "exit status -2147483648"},
-		{input: "accept\nwrite a.txt x", detail: "exit status 9, after writing to /a.txt failed: only /tmp is writable"},
-		{input: "write /data/d/a x", detail: "exit status 9, after writing to /data/d/a failed: only /tmp is writable"},
+		{input: "accept\nwrite dev/a x", detail: "exit status 9, after writing to /dev/a failed: /data and /dev are read-only"},
+		{input: "write /data/d/a x", detail: "exit status 9, after writing to /data/d/a failed: /data and /dev are read-only"},
 		{input: "write /out/a x", detail: "exit status 9, after writing to /out/a failed: /out exists only with --output-files"},
 		{input: "mkdir /out", detail: "exit status 9, after writing to /out failed: /out exists only with --output-files"},
 		{input: "write /tmp/missing/a x", detail: "exit status 9"},
 		{
-			input:  "write /\x1b" + strings.Repeat("x", 200) + " x",
-			detail: "exit status 9, after writing to /?" + strings.Repeat("x", 99) + "... failed: only /tmp is writable",
+			input:  "write /dev/\x1b" + strings.Repeat("x", 200) + " x",
+			detail: "exit status 9, after writing to /dev/?" + strings.Repeat("x", 95) + "... failed: /data and /dev are read-only",
 		},
 		{input: "claim 99", detail: "exit status 9, after memory.grow failed: the program is out of memory; raise --memory"},
 	})
@@ -167,9 +177,9 @@ func TestOutputFiles(t *testing.T) {
 	}
 	checkRuns(t, run, []linkedRun{
 		{input: "write /out/stdout x\nenv X", detail: "the program wrote both /out/stdout and standard output, which --output-files stores under that name: rename the file"},
-		{input: mkdirs + "write /out/" + deep + "later x", detail: "the path of a file below /out is longer than 1,024 bytes"},
+		{input: mkdirs + "write /out/" + deep + "later x", detail: "the path of an output file is longer than 1,024 bytes"},
 		{input: "size /out/a 40000000", detail: "the output files and their archive do not fit in memory: write less, or raise --memory; --max-output also limits the output"},
-		{input: "write /a x", detail: "exit status 9, after writing to /a failed: only /tmp and /out are writable"},
+		{input: "write out x", detail: "exit status 9, after writing to /out failed: the names data, dev, out and tmp are reserved"},
 	})
 }
 

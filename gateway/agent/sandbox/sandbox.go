@@ -83,6 +83,8 @@ type Task struct {
 	Interpreter bool
 	// KeepErrors sets Result.Errors for a run that succeeds, too.
 	KeepErrors bool
+	// Trace requests Result.Trace.
+	Trace bool
 }
 
 // MaxShared is the maximum size of shared data, in bytes. The module's memory must be larger than
@@ -104,7 +106,12 @@ type Result struct {
 	FuelUsed uint64 // equals the limit if Status is OutOfFuel
 	Output   []byte // set when Status is OK; owned by the caller
 	Detail   string // human-readable; the same on every machine, but not part of any checksum
-	Errors   string // the beginning and end of a WASI program's standard error, if it failed or Task.KeepErrors is set
+	// Errors is the beginning and end of a WASI program's standard error, if it failed or Task.KeepErrors is set. After
+	// a failure, the end of standard output follows; see link.SplitErrors.
+	Errors string
+	// Trace holds the indices of the innermost functions that were active when a WASI program trapped or ran out of
+	// fuel, innermost first. Unlike the other fields, it may depend on the engine.
+	Trace []uint32
 }
 
 // Sandbox runs tasks in one child process, which is started on first use and replaced after a

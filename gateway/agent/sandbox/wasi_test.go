@@ -122,7 +122,7 @@ var likeWazero = map[string][]wasiCall{
 		do("path_filestat_get", closedFD, 1, "data", bufAt), do("path_readlink", closedFD, "data", bufAt, 9, outAt), read(-1, 1), read(1<<20, 1),
 	},
 	"changes to directories": {
-		do("path_create_directory", rootFD, "new"), do("path_remove_directory", rootFD, "data"), do("path_unlink_file", rootFD, "data/a"),
+		do("path_create_directory", rootFD, "data/new"), do("path_remove_directory", rootFD, "data"), do("path_unlink_file", rootFD, "data/a"),
 		do("path_rename", rootFD, "data/a", rootFD, "b"),
 		do("path_filestat_set_times", rootFD, 1, "data/a", 0, 0, 1),
 	},
@@ -146,7 +146,7 @@ var likeNode = map[string][]wasiCall{
 		do("fd_filestat_get", 0, bufAt), do("fd_fdstat_get", 0, bufAt),
 	},
 	"list a directory": {
-		openDir("data"), do("fd_readdir", firstFD, bufAt, 200, 0, outAt), do("fd_readdir", rootFD, bufAt, 200, 0, outAt),
+		openDir("data"), do("fd_readdir", firstFD, bufAt, 200, 0, outAt),
 		do("fd_readdir", firstFD, bufAt, 24, 0, outAt), do("fd_prestat_dir_name", rootFD, bufAt, 9),
 	},
 	"open for writing": {
@@ -163,14 +163,15 @@ var deliberate = map[string]struct {
 	calls []wasiCall
 	want  string
 }{
-	"every change outside /tmp fails as on a read-only file system": {
+	"every change in /data fails as on a read-only file system": {
 		calls(openAt(rootFD, "data/a", 0, rightWrite), openAt(rootFD, "data/b", oCreate, rightWrite), openAt(rootFD, "data/a", oTruncate, 0),
 			openFile("data/a"), do("fd_allocate", firstFD, 0, 99), do("fd_filestat_set_size", firstFD, 0),
 			do("fd_filestat_set_times", firstFD, 0, 0, 1), do("fd_pwrite", firstFD, written("x"), 0, outAt)),
 		"EROFS; EROFS; EROFS; ok 4; EBADF; EBADF; EROFS; EBADF",
 	},
-	"nothing moves into or out of /tmp, which cannot be removed": {
-		calls(create("tmp/a"), rename("tmp/a", "a"), rename("tmp/a", "data/a"), rename("data/a", "tmp/b"), rename("tmp", "tmp/d"), rmdir("tmp"), unlink("dev/null")),
+	"the working directory has copies of the data files": {calls(list(rootFD)), "ok 136 [a:4 data:3 dev:3 empty:4 tmp:3]"},
+	"nothing moves into or out of /data, and /tmp cannot be removed": {
+		calls(create("tmp/a"), rename("tmp/a", "dev/a"), rename("tmp/a", "data/a"), rename("data/a", "tmp/b"), rename("tmp", "tmp/d"), rmdir("tmp"), unlink("dev/null")),
 		"ok 4; EROFS; EROFS; EROFS; EROFS; EROFS; EROFS",
 	},
 	"there are no links": {
@@ -207,8 +208,9 @@ var deliberate = map[string]struct {
 		"ok 4; ENOTDIR; ENAMETOOLONG; EBADF; ok 0; ok type 4 flags 4; ok #2 type 1 errno 0",
 	},
 	"waiting takes no time, and moves the clock to the deadline": {
-		calls(poll(subscription{timeout: 3600 * second, absolute: 1}),
-			poll(subscription{timeout: 1}, subscription{timeout: 3600 * second, absolute: 1}, subscription{timeout: 3601 * second, absolute: 1})),
+		calls(poll(subscription{id: 2, timeout: 3600 * second, absolute: 1}),
+			poll(subscription{timeout: 1}, subscription{id: 2, timeout: 3600 * second, absolute: 1},
+				subscription{id: 2, timeout: 3601 * second, absolute: 1})),
 		"ok #1 type 0 errno 0; ok #2 type 0 errno 0",
 	},
 	"a pointer outside the memory traps, as the specification says": {

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"runtime"
 
 	"github.com/bytecodealliance/wasmtime-go/v48"
 )
@@ -228,8 +229,19 @@ var wasmtimeTraps = map[wasmtime.TrapCode]error{
 }
 
 func wasmtimeFailure(err error) error {
-	if t, ok := errors.AsType[*wasmtime.Trap](err); ok && t.Code() != nil && wasmtimeTraps[*t.Code()] != nil {
-		return wasmtimeTraps[*t.Code()]
+	t, ok := errors.AsType[*wasmtime.Trap](err)
+	if !ok || t.Code() == nil || wasmtimeTraps[*t.Code()] == nil {
+		return fmt.Errorf("%w: %.256s", ErrCrashed, err)
 	}
-	return fmt.Errorf("%w: %.256s", ErrCrashed, err)
+	failure := wasmtimeTraps[*t.Code()]
+	kind, ok := errors.AsType[trap](failure)
+	if !ok {
+		return failure
+	}
+	traced := tracedTrap{trap: kind}
+	for _, frame := range t.Frames() {
+		traced.functions = append(traced.functions, frame.FuncIndex())
+	}
+	runtime.KeepAlive(t) // The frames point into the trap, which a finalizer frees.
+	return traced
 }

@@ -176,12 +176,12 @@ func (i wazeroInstance) function(name, params, results string) func(args ...uint
 // wazeroFailure converts the error of a call to a trap or a worker failure. The trap constants use
 // wazero's texts.
 func wazeroFailure(err error) error {
-	text, _, _ := strings.Cut(err.Error(), "\n")
+	text, trace, _ := strings.Cut(err.Error(), "\n")
 	text, _ = strings.CutPrefix(text, "wasm error: ")
 	text = strings.TrimSpace(text)
 	switch t := trap(text); t {
 	case trapUnreachable, trapOverflow, trapDivision, trapConversion, trapMemory, trapTable, trapSignature:
-		return t
+		return tracedTrap{trap: t, functions: parseWazeroTrace(trace)}
 	case "stack overflow":
 		return ErrStackOverflow
 	}

@@ -118,3 +118,18 @@ func TestProgramCanUseItsWholeCallDepthWithoutTrapping(t *testing.T) {
 		t.Errorf("got %q levels, want about 3,000", got)
 	}
 }
+
+func TestClocksGoOnAfterTheInitialiser(t *testing.T) {
+	run := runner(t, must(take(t, compile(t, reactor...), "clock")).Program)
+	for spaces := range 20 {
+		if got := run("clock" + strings.Repeat(" ", spaces)).Output; string(got) != "1 0\n" {
+			t.Errorf("got %q, want a later date and no second of uptime since the initialiser", got)
+		}
+	}
+}
+
+func TestInitialiserMayNotChangeADataFile(t *testing.T) {
+	if _, err := take(t, compile(t), "change"); err == nil || !strings.Contains(err.Error(), "changes one") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -2917,7 +2917,7 @@ type Program struct {
 	// Each chunk begins with its own environment variables: zero or more NAME=VALUE strings, each
 	// followed by a zero byte, and then another zero byte. Standard input holds the rest.
 	ChunkEnv      bool `protobuf:"varint,6,opt,name=chunk_env,json=chunkEnv,proto3" json:"chunk_env,omitempty"`
-	OutputFiles   bool `protobuf:"varint,7,opt,name=output_files,json=outputFiles,proto3" json:"output_files,omitempty"` // The result is a tar archive of the files that the program writes below /out.
+	OutputFiles   bool `protobuf:"varint,7,opt,name=output_files,json=outputFiles,proto3" json:"output_files,omitempty"` // The result is a tar archive of the files written in the working directory or /out.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4596,6 +4596,7 @@ type DownloadPayloadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Slot          *uint32                `protobuf:"varint,2,opt,name=slot,proto3,oneof" json:"slot,omitempty"` // Selects this slot's output. If unset, the input is downloaded.
+	Sha256        []byte                 `protobuf:"bytes,3,opt,name=sha256,proto3" json:"sha256,omitempty"`    // Without a slot, selects the job's module or a blob of its shared data instead of the input.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4642,6 +4643,13 @@ func (x *DownloadPayloadRequest) GetSlot() uint32 {
 		return *x.Slot
 	}
 	return 0
+}
+
+func (x *DownloadPayloadRequest) GetSha256() []byte {
+	if x != nil {
+		return x.Sha256
+	}
+	return nil
 }
 
 type DownloadPayloadResponse struct {
@@ -7014,10 +7022,11 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x05input\x18\x01 \x01(\bR\x05input\x12\x12\n" +
 	"\x04slot\x18\x02 \x01(\rR\x04slot\x12*\n" +
 	"\x03ref\x18\x03 \x01(\v2\x18.shardy.event.v1.BlobRefR\x03ref\x12\x1a\n" +
-	"\breadable\x18\x04 \x01(\bR\breadable\"J\n" +
+	"\breadable\x18\x04 \x01(\bR\breadable\"b\n" +
 	"\x16DownloadPayloadRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x17\n" +
-	"\x04slot\x18\x02 \x01(\rH\x00R\x04slot\x88\x01\x01B\a\n" +
+	"\x04slot\x18\x02 \x01(\rH\x00R\x04slot\x88\x01\x01\x12\x16\n" +
+	"\x06sha256\x18\x03 \x01(\fR\x06sha256B\a\n" +
 	"\x05_slot\"-\n" +
 	"\x17DownloadPayloadResponse\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"!\n" +

@@ -1,6 +1,7 @@
 package wasmcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -44,7 +45,9 @@ func wasmSnapshot(a *core.App) *cobra.Command {
 			if module, err = workcmd.BindProgram(a, args[0], module, &program); err != nil {
 				return err
 			}
-			box := sandbox.Config{Engine: engine, RunTimeout: timeout, CacheDir: cachedir.Resolve(cacheDir, "compiled")}
+			box := sandbox.Config{
+				Engine: engine, RunTimeout: cmp.Or(timeout, noTimeout), CacheDir: cachedir.Resolve(cacheDir, "compiled"),
+			}
 			defer a.Waiting("the program to compile and run its initialiser")()
 			taken, err := snapshot.Take(ctx, box, module, workcmd.SharedData(&program.SharedData))
 			if refusal, ok := errors.AsType[*snapshot.Refusal](err); ok {

@@ -1,12 +1,11 @@
 package wasmcmd
 
 import (
+	"cmp"
 	"context"
-	"crypto/sha256"
+	"errors"
 	"fmt"
-	"os"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -107,9 +106,12 @@ type sandboxFlags struct {
 	interpreter     bool
 	engine          string
 	cacheDir        string
+	job             string // the dead letter that replaces input
+	changed         func(flag string) bool
 }
 
 func (r *sandboxFlags) addFlags(c *cobra.Command) {
+	r.changed = c.Flags().Changed
 	r.ProgramFlags.AddFlags(c)
 	workcmd.AddHiddenFlag(c)
 	c.Flags().StringVar(&r.input, "input", "-", "input file, or - for stdin")
@@ -123,7 +125,8 @@ func (r *sandboxFlags) addFlags(c *cobra.Command) {
 
 // addSandboxFlags adds the flags that configure a local sandbox.
 func addSandboxFlags(c *cobra.Command, engine, cacheDir *string, timeout *time.Duration) {
-	c.Flags().DurationVar(timeout, "run-timeout", time.Minute, "kill the sandbox if a run takes longer than this")
+	c.Flags().DurationVar(timeout, "run-timeout", 0,
+		"kill the sandbox if a run takes longer than this (default: only the fuel limits a run)")
 	daemon.EngineFlag(c, engine)
 	c.Flags().StringVar(cacheDir, "cache-dir", "",
 		"directory for compiled code, up to 1 GiB; the value none disables the cache (default: the user's cache directory)")
@@ -136,123 +139,33 @@ const (
 	maxOutput = 1 << 30
 )
 
-// openSandbox starts a sandbox, loads the module into it, and returns the task to run.
-func openSandbox(ctx context.Context, a *core.App, r *sandboxFlags) (*sandbox.Sandbox, sandbox.Task, error) {
-	if r.maxOutput > maxOutput {
-		return nil, sandbox.Task{}, core.Usagef("--max-output %d exceeds the maximum of %d", r.maxOutput, maxOutput)
+// noTimeout stands for a --run-timeout of 0, because a sandbox always has a time limit.
+const noTimeout = 365 * 24 * time.Hour
+
+// explainTimeout adds the remedy to the error of a run that has exceeded its time limit.
+func explainTimeout(err error) error {
+	if errors.Is(err, sandbox.ErrTimeout) {
+		return fmt.Errorf("%w; raise or omit --run-timeout", err)
 	}
-	if info, err := os.Stat(r.input); r.input != "-" && err == nil && info.IsDir() {
-		return nil, sandbox.Task{}, core.Usagef("--input %s is a directory: name one file in it, or process all of them with `shardy run --split files`", r.input)
-	}
-	_, rewritten, l, err := prepareModule(ctx, a, r.file, &r.ProgramFlags)
-	if err != nil {
-		return nil, sandbox.Task{}, err
-	}
-	input, err := a.ReadInput(r.input, maxInput)
-	if err != nil {
-		return nil, sandbox.Task{}, err
-	}
-	input = r.WithChunkEnv(input, workcmd.InputName(r.input), 0)
+	return err
+}
+
+// openSandbox starts a sandbox, and loads the task's module into it.
+func (r *sandboxFlags) openSandbox(ctx context.Context, a *core.App, t *localTask) (*sandbox.Sandbox, error) {
 	box, err := sandbox.New(sandbox.Config{
-		Engine: r.engine, RunTimeout: r.timeout, MaxModuleMemory: max(l.MemoryBytes, 1<<26),
-		MaxPayload: max(uint64(len(input)), r.maxOutput, sandbox.DefaultMaxOutput),
+		Engine: r.engine, RunTimeout: cmp.Or(r.timeout, noTimeout), MaxModuleMemory: max(t.memory, 1<<26),
+		MaxPayload: max(uint64(len(t.Input)), t.MaxOutput, sandbox.DefaultMaxOutput),
 		CacheDir:   cachedir.Resolve(r.cacheDir, "compiled"), // not a worker's cache, whose size limit may be higher
 	})
 	if err != nil {
-		return nil, sandbox.Task{}, core.Usage(err)
+		return nil, core.Usage(err)
 	}
-	name := sha256.Sum256(rewritten)
 	defer a.Waiting("the module to compile")()
-	if err := box.Load(ctx, name, rewritten); err != nil {
+	if err := box.Load(ctx, t.Module, t.rewritten); err != nil {
 		box.Close()
-		return nil, sandbox.Task{}, core.Exitf(core.ExitRefused, "%s: %w", r.file, err)
+		return nil, core.Exitf(core.ExitRefused, "%s: %w", cmp.Or(r.file, "the job's module"), err)
 	}
-	return box, sandbox.Task{
-		Module: name, Shared: workcmd.SharedData(&r.SharedData), Input: input, FuelLimit: r.fuel, MaxOutput: r.maxOutput,
-		Timeout: r.timeout, Interpreter: r.interpreter,
-	}, nil
-}
-
-// runResult is the --json output of "wasm run".
-type runResult struct {
-	Status      string  `json:"status"`
-	Fuel        uint64  `json:"fuel"`
-	Seconds     float64 `json:"seconds"`
-	InputBytes  int     `json:"input_bytes"`
-	OutputBytes int     `json:"output_bytes"`
-	Output      string  `json:"output_sha256"`
-	Detail      string  `json:"detail,omitempty"`
-}
-
-func wasmRun(a *core.App) *cobra.Command {
-	var r sandboxFlags
-	var outputFile string
-	c := &cobra.Command{
-		Use: "run FILE", Short: "Run a module on one input in a sandbox", Args: cobra.ExactArgs(1),
-		Example: "  shardy wasm run primes.wasm --input chunk.bin --output out.bin",
-		RunE: a.RunE(func(ctx context.Context, args []string) error {
-			r.file = args[0]
-			if a.JSON && outputFile == "-" {
-				outputFile = ""
-			}
-			box, task, err := openSandbox(ctx, a, &r)
-			if err != nil {
-				return err
-			}
-			defer box.Close()
-			task.KeepErrors = true
-			begin := time.Now()
-			res, err := box.Run(ctx, task)
-			if err != nil {
-				return err
-			}
-			sum := sha256.Sum256(res.Output)
-			o := runResult{
-				Status: res.Status.String(), Fuel: res.FuelUsed, Seconds: time.Since(begin).Seconds(), Detail: res.Detail,
-				InputBytes: len(task.Input), OutputBytes: len(res.Output), Output: core.Hex(sum[:]),
-			}
-			return reportRun(ctx, a, o, res, outputFile)
-		}),
-	}
-	r.addFlags(c)
-	core.OutputFlag(c, &outputFile, "output", "o", "-", "output file, or - for stdout")
-	flaggroup.Add(c, flaggroup.Common, "output")
-	return c
-}
-
-func reportRun(ctx context.Context, a *core.App, o runResult, res sandbox.Result, to string) error {
-	if res.Status == sandbox.OK && to != "" {
-		out, err := a.OpenOutput(ctx, to)
-		if err != nil {
-			return err
-		}
-		if err := out.Finish(core.WriteAll(out, res.Output)); err != nil {
-			return err
-		}
-	}
-	if a.JSON {
-		if err := a.PrintJSON(o); err != nil {
-			return err
-		}
-	}
-	a.Logf("%s: %d fuel, %.3f s, %d bytes, sha256 %s", o.Status, o.Fuel, o.Seconds, o.OutputBytes, o.Output)
-	workcmd.PrintStderr(a, res.Errors)
-	if res.Status != sandbox.OK {
-		return runFailure(res)
-	}
-	return nil
-}
-
-// runFailure returns the error for a run that did not succeed.
-func runFailure(res sandbox.Result) error {
-	remedy := ""
-	switch {
-	case res.Status == sandbox.OutOfFuel:
-		remedy = "; raise --fuel"
-	case res.Status == sandbox.BadOutput && strings.HasPrefix(res.Detail, "output of "):
-		remedy = "; raise --max-output"
-	}
-	return core.Exitf(core.ExitFailed, "the module ended with %s: %s%s", res.Status, res.Detail, remedy)
+	return box, nil
 }
 
 // benchResult is the --json output of "wasm bench".
@@ -277,12 +190,16 @@ func wasmBench(a *core.App) *cobra.Command {
 				return core.Usagef("--runs %d: want 1 to 100,000", runs)
 			}
 			r.file = args[0]
-			box, task, err := openSandbox(ctx, a, &r)
+			task, err := r.readTask(ctx, a)
+			if err != nil {
+				return err
+			}
+			box, err := r.openSandbox(ctx, a, task)
 			if err != nil {
 				return err
 			}
 			defer box.Close()
-			m, err := bench(ctx, box, task, runs)
+			m, err := bench(ctx, box, task.Task, runs)
 			if err != nil {
 				return err
 			}
@@ -307,7 +224,7 @@ func bench(ctx context.Context, box *sandbox.Sandbox, task sandbox.Task, runs in
 		begin := time.Now()
 		res, err := box.Run(ctx, task)
 		if err != nil {
-			return m, err
+			return m, explainTimeout(err)
 		}
 		if res.Status != sandbox.OK {
 			return m, runFailure(res)

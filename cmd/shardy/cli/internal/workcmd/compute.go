@@ -141,7 +141,7 @@ func (c *computation) firstTemplate(ctx context.Context) (*eventv1.JobSpec, erro
 	}
 	work, admitted, err := admitWork(ctx, a, c.api, b.File,
 		&operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary}, &b.SharedData, &c.flags.Options)
-	const presentHost = 6 // the last wasm.RewriterVersion that changed the behaviour of the WASI host
+	const presentHost = 9 // the last wasm.RewriterVersion that changed the behaviour of the WASI host
 	if err == nil && b.program && admitted.Rewriter < presentHost {
 		a.Logf("%s was admitted by an earlier release and keeps the WASI host of that release. An upgraded orchestrator admits it "+
 			"again if it changes, for example with --env REVISION=2", b.File)
@@ -367,8 +367,8 @@ func (c *computation) explain(ctx context.Context, err error) {
 			again:    c.flags.again(),
 			explain:  c.batch.Explain,
 		}
-		if c.output != nil && !c.batch.program {
-			report.module = c.batch.File
+		if c.output != nil {
+			report.programs = localPrograms(c.batch, c.flags)
 		}
 		report.print(ctx)
 		c.result.Notes = a.Notes

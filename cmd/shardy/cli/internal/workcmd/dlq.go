@@ -195,11 +195,8 @@ func describeDeadLetter(a *core.App, res *operatorv1.DescribeDeadLetterResponse)
 	})
 }
 
-// downloadPayload downloads the input of a dead letter, or the output of one of its slots, to a
-// writer.
-func downloadPayload(
-	ctx context.Context, a *core.App, api *core.Client, req *operatorv1.DownloadPayloadRequest, to io.Writer,
-) error {
+// DownloadPayload writes a part of a dead letter to a writer.
+func DownloadPayload(ctx context.Context, api *core.Client, req *operatorv1.DownloadPayloadRequest, to io.Writer) error {
 	_, err := client.Download(ctx, api.Client, to,
 		func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadPayloadResponse], error) {
 			return api.DownloadPayload(ctx, req)
@@ -226,7 +223,7 @@ func dlqPayload(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return out.Finish(downloadPayload(ctx, a, api, req, out))
+			return out.Finish(DownloadPayload(ctx, api, req, out))
 		})
 	core.OutputFlag(c, &to, "out", "o", "-", "file to write, - for stdout")
 	c.Flags().Uint32Var(&slot, "output", 0,

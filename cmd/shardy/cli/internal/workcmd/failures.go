@@ -1,6 +1,7 @@
 package workcmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -37,7 +38,8 @@ func pipelineFailures(a *core.App) *cobra.Command {
 				return err
 			}
 			return core.PrintList(a, "failed_chunks", rows, next, "STAGE CHUNK INPUT JOB CAUSE STDERR", func(c *operatorv1.FailedChunk) []any {
-				text := strings.TrimRight(c.Stderr, "\r\n")
+				stderr, stdout := link.SplitErrors(c.Stderr)
+				text := strings.TrimRight(cmp.Or(stderr, stdout), "\r\n")
 				return []any{c.Stage + 1, c.Chunk, c.Origin, c.Job, c.Cause, text[strings.LastIndexByte(text, '\n')+1:]}
 			})
 		}),
@@ -53,7 +55,7 @@ type failureReport struct {
 	pipeline *operatorv1.Pipeline
 	output   *outputFlags                         // see computation.output
 	again    string                               // names the command that submits the work again
-	module   string                               // the file of the first stage, if "wasm run" needs no flags for it
+	programs map[uint32]shellText                 // see localPrograms
 	explain  func(*operatorv1.FailedChunk) string // see Batch.Explain
 }
 
@@ -77,6 +79,7 @@ func (r failureReport) print(ctx context.Context) {
 			a.Logf("%s", text)
 			PrintStderr(a, stderr)
 		}
+		r.printRepetition(failed)
 		if res.NextPageToken != "" {
 			a.Logf("further chunks have failed; to list them: %s", CommandLine(a, "pipeline failures %s --limit 0", p.Id))
 		}
@@ -84,6 +87,38 @@ func (r failureReport) print(ctx context.Context) {
 	if p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && !a.JSON {
 		r.printSteps(ctx, failed)
 	}
+}
+
+// printRepetition prints the command that repeats the first chunk on which the module itself has failed.
+func (r failureReport) printRepetition(failed []*operatorv1.FailedChunk) {
+	for _, c := range failed {
+		if c.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED && r.explanation(c) == "" {
+			command := CommandLine(r.app, "wasm run%s --job %s", r.programs[c.Stage], c.Job)
+			r.app.Logf("to repeat chunk %d on this machine: %s", c.Chunk, command)
+			return
+		}
+	}
+}
+
+// localPrograms returns the arguments for "wasm run", with a leading space, of each stage that runs a WASI program from
+// a file. The file has the names for a stack trace, and the user can try a correction with the same command.
+func localPrograms(b Batch, f *RunFlags) map[uint32]shellText {
+	programs := map[uint32]shellText{}
+	add := func(stage int, file string, module []byte, flags *RunFlags) {
+		if strings.HasPrefix(file, "-") || !link.IsProgram(module) {
+			return
+		}
+		for _, word := range append([]string{file}, flags.Arguments()...) {
+			programs[uint32(stage)] += shellText(" " + quoting.Shell(word))
+		}
+	}
+	add(0, b.File, b.Module, f)
+	for i, w := range b.LaterStages {
+		if w.local != nil {
+			add(i+1, w.local.file, w.Module, w.local.flags)
+		}
+	}
+	return programs
 }
 
 func (r failureReport) explanation(c *operatorv1.FailedChunk) string {
@@ -117,9 +152,6 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 			return
 		}
 		a.Logf("to download a failed chunk: %s", CommandLine(a, "dlq payload %s -o chunk.bin", repeating.Job))
-		if r.module != "" && repeating.Stage == 0 && repeating.Status != eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL {
-			a.Logf("to run it on this machine: shardy wasm run %s --input chunk.bin", quoting.Shell(r.module))
-		}
 	}
 	limit := r.higherLimit(ctx, repeating)
 	if r.output != nil && p.Settled > p.Failed && (p.Resumable || p.MoreChunks) && !r.output.toDir() {

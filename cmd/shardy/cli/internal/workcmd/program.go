@@ -47,7 +47,8 @@ func (p *ProgramFlags) AddFlags(c *cobra.Command) {
 		"exit statuses of a WASI program that count as success besides 0, for example 1 for a program like grep")
 	f.BoolVar(&p.chunkEnv, "chunk-env", false,
 		"give a WASI program the name of its input file in SHARDY_FILE and its chunk's number in SHARDY_CHUNK")
-	f.BoolVar(&p.outputFiles, "output-files", false, "make the files that a WASI program writes below /out its result")
+	f.BoolVar(&p.outputFiles, "output-files", false,
+		"make the files that a WASI program writes in its working directory or below /out its result")
 	p.AddLenientFlag(c)
 	flaggroup.Add(c, "Program", "ok-status", "chunk-env", "output-files", "lenient")
 }
@@ -58,7 +59,8 @@ func (p *ProgramFlags) AddStartFlags(c *cobra.Command) {
 	f.StringArrayVar(&p.args, "arg", nil, "command-line argument for a WASI program (repeatable)")
 	f.StringArrayVar(&p.env, "env", nil, "environment variable for a WASI program, as NAME=VALUE (repeatable)")
 	f.StringArrayVar(&p.data, "data", nil,
-		"file or directory for all chunks, as NAME=PATH: a program reads it at /data/NAME, and a kernel reads a file in its buffer NAME (repeatable)")
+		"file or directory for all chunks, as NAME=PATH: a program reads it at NAME or /data/NAME, "+
+			"a script at /data/NAME, and a kernel reads a file in its buffer NAME (repeatable)")
 	p.hidden = func() bool {
 		hidden, err := f.GetBool("hidden")
 		return hidden && err == nil
@@ -79,6 +81,32 @@ func AddHiddenFlag(c *cobra.Command) {
 func (p *ProgramFlags) AddLenientFlag(c *cobra.Command) {
 	c.Flags().BoolVar(&p.lenient, "lenient", false,
 		"only for orchestrators of earlier releases: admit a program that contains unsupported calls, as is now the default")
+}
+
+// Arguments returns the command-line arguments that give the flags their present values.
+func (p *ProgramFlags) Arguments() (words []string) {
+	add := func(flag string, values ...string) {
+		for _, v := range values {
+			words = append(words, flag, v)
+		}
+	}
+	addIf := func(set bool, more ...string) {
+		if set {
+			words = append(words, more...)
+		}
+	}
+	add("--arg", p.args...)
+	add("--env", p.env...)
+	add("--data", p.data...)
+	for _, status := range p.okStatuses {
+		add("--ok-status", strconv.Itoa(int(status)))
+	}
+	addIf(p.memory > 0, "--memory", strconv.FormatUint(p.memory, 10))
+	addIf(len(p.data) > 0 && p.hidden(), "--hidden")
+	addIf(p.chunkEnv, "--chunk-env")
+	addIf(p.outputFiles, "--output-files")
+	addIf(p.lenient, "--lenient")
+	return words
 }
 
 // settings returns the settings that the flags describe, without the files and Lenient.
@@ -131,6 +159,12 @@ func BindProgram(a *core.App, file string, module []byte, p *ProgramFlags) ([]by
 		s.Files, err = readDataFiles(a, p, len(module))
 		if err != nil {
 			return nil, err
+		}
+	}
+	for _, d := range p.data {
+		name, _, _ := strings.Cut(d, "=")
+		if top, _, _ := strings.Cut(name, "/"); link.IsReserved(top) {
+			a.AddNotes("the name " + top + " is reserved in the working directory, so use the path /data/" + name)
 		}
 	}
 	bound, err := link.Bind(module, s)
@@ -204,8 +238,18 @@ func SharedData(p *Chunks) *sandbox.Shared {
 // the lines in the middle are omitted.
 const maxErrorLines = 40
 
-// PrintStderr prints the captured stderr of a program, quoted and limited to [maxErrorLines].
+// PrintStderr prints the captured stderr of a program, and the end of its standard output if the text has it.
 func PrintStderr(a *core.App, text string) {
+	stderr, stdout := link.SplitErrors(text)
+	printQuoted(a, stderr)
+	if stdout != "" {
+		a.Logf("  standard output ends with:")
+		printQuoted(a, stdout)
+	}
+}
+
+// printQuoted prints at most [maxErrorLines] of a program's text.
+func printQuoted(a *core.App, text string) {
 	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
 	for i, l := range lines {
 		switch {

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <time.h>
 #include <unistd.h>
 
 #define EXPORT(name) __attribute__((export_name(name)))
@@ -15,6 +16,14 @@ static unsigned *table, seed, constructed;
 
 __attribute__((constructor)) static void construct(void) { constructed += getenv("PATH") == NULL; }
 
+static time_t first_date, first_uptime;
+
+static time_t uptime(void) {
+  struct timespec t;
+  clock_gettime(CLOCK_MONOTONIC, &t);
+  return t.tv_sec;
+}
+
 static int is(const char *action) { return getenv("ACTION") && !strcmp(getenv("ACTION"), action); }
 
 EXPORT("shardy_init") void init(void) {
@@ -24,6 +33,8 @@ EXPORT("shardy_init") void init(void) {
   table = malloc(SIZE * sizeof *table); // This grows the memory.
   for (unsigned i = 0; i < SIZE; i++) table[i] = i < 1000 ? factor * i * i : 0;
   if (is("random")) getentropy(&seed, sizeof seed);
+  if (is("clock")) sleep(100), first_date = time(0), first_uptime = uptime();
+  if (is("change")) close(open("factor", O_TRUNC | O_WRONLY));
   if (is("read")) getchar();
   if (is("write")) write(1, "x", 1);
   if (is("create")) close(open("/tmp/f", O_CREAT | O_WRONLY, 0));
@@ -47,6 +58,7 @@ static int run(void) {
   char word[20];
   while (scanf("%19s", word) == 1) {
     if (!strcmp(word, "seed")) printf("%u\n", seed);
+    else if (!strcmp(word, "clock")) printf("%d %d\n", time(0) >= first_date, (int)(uptime() - first_uptime));
     else if (!strcmp(word, "depth")) printf("%d\n", descend());
     else if (!strcmp(word, "constructed")) printf("%u\n", constructed);
     else printf("%u\n", table[atoi(word)]++);

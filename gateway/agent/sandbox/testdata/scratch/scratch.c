@@ -86,6 +86,15 @@ int main(void) {
     } else if (sscanf(line, "write %s %s", path, text) == 2) {
       FILE *f = fopen(path, "w");
       CHECK(f && fputs(text, f) >= 0 && !fclose(f));
+    } else if (sscanf(line, "append %s %s", path, text) == 2) {
+      FILE *f = fopen(path, "a");
+      CHECK(f && fputs(text, f) >= 0 && !fclose(f));
+    } else if (sscanf(line, "touch %s", path)) {
+      CHECK(!close(open(path, O_RDWR)));
+    } else if (sscanf(line, "remove %s", path)) {
+      CHECK(!remove(path));
+    } else if (!strcmp(line, "spin\n")) {
+      for (;;) write(1, "again\n", 6);
     } else if (sscanf(line, "size %s %u", path, &a) == 2) {
       CHECK(!ftruncate(open(path, O_WRONLY | O_CREAT, 0600), a));
     } else if (sscanf(line, "mkdir %s", path)) {

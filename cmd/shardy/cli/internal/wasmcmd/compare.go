@@ -1,0 +1,63 @@
+package wasmcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/nativerun"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+)
+
+var usualCauses = []string{
+	"long, size_t and pointers have 32 bits in a job: use int64_t or long long for large values",
+	"rand, random and C++'s distributions give other numbers for the same seed: use drand48 or your own generator",
+	"a job has its own clock and /dev/urandom: pass a fixed seed, and print times to standard error",
+	"exp, sin and the like, long double and fused multiply-add may round the last digit differently",
+	"qsort, std::sort and hash tables may order elements differently, and threads run one after another",
+	"the program reads uninitialised or invalid memory: build it natively with -fsanitize=address,undefined",
+}
+
+// compare runs the native build on the task, and reports how its result differs from res, if it does.
+func (r *runFlags) compare(
+	ctx context.Context, a *core.App, task *localTask, res sandbox.Result,
+) (*nativerun.Difference, error) {
+	_, settings, err := link.Unbind(task.original)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, cmp.Or(r.timeout, noTimeout), sandbox.ErrTimeout)
+	defer cancel()
+	done := a.Waiting("the native build to end")
+	native, err := nativerun.Run(ctx, r.native, settings, task.Task)
+	done()
+	if err != nil {
+		return nil, fmt.Errorf("--compare %s: %w", r.native, explainTimeout(err))
+	}
+	job, err := nativerun.FromJob(settings, res)
+	if err != nil {
+		return nil, err
+	}
+	if native.Failure != "" {
+		a.Logf("the native build has failed: %s", native.Failure)
+		workcmd.PrintStderr(a, native.Stderr)
+	}
+	d := nativerun.Compare(job, native)
+	if d == nil {
+		if native.Failure == "" {
+			a.Logf("the native build gives the same result")
+		}
+		return nil, nil
+	}
+	a.Logf("the first difference is in %s:", d.Where)
+	a.Logf("  job:    %s", d.Job)
+	a.Logf("  native: %s", d.Native)
+	a.Logf("the usual causes are:")
+	for _, cause := range usualCauses {
+		a.Logf("  - %s", cause)
+	}
+	return d, nil
+}

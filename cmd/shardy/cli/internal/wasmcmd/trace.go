@@ -1,0 +1,68 @@
+package wasmcmd
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+)
+
+// A stackTrace lists the program's functions that were active when it crashed or ran out of fuel, innermost first.
+type stackTrace struct {
+	functions           []string
+	stripped, truncated bool
+}
+
+// newStackTrace names the frames of a result, given the program as it was before linking.
+func newStackTrace(program []byte, res sandbox.Result) (t stackTrace) {
+	if len(res.Trace) == 0 || strings.HasPrefix(res.Detail, "exit status ") || !link.IsProgram(program) {
+		return t
+	}
+	m, err := wasmbin.Catch(func() *wasmbin.Module { return wasmbin.Decode(program, wasmbin.Dialect{Exceptions: true}) })
+	if err != nil {
+		return t
+	}
+	names, _ := wasmbin.Catch(m.FunctionNames) // A program may have a malformed name section.
+	t.stripped = len(names) == 0
+	t.truncated = len(res.Trace) == sandbox.MaxTrace
+	for _, f := range res.Trace {
+		if int(f) >= len(m.Functions) { // Admission has added the function.
+			continue
+		}
+		index := f + uint32(len(m.Imports)) // Linking has removed the imports.
+		name := fmt.Sprintf("%.300s", names[index])
+		if name == "" {
+			name = fmt.Sprint("function ", index)
+		}
+		t.functions = append(t.functions, name)
+	}
+	return t
+}
+
+func (t stackTrace) print(a *core.App) {
+	if len(t.functions) == 0 {
+		return
+	}
+	a.Logf("stack trace, innermost call first:")
+	for rest := t.functions; len(rest) > 0; {
+		calls := 1
+		for calls < len(rest) && rest[calls] == rest[0] {
+			calls++
+		}
+		line := core.OneLine(rest[0])
+		if calls > 1 {
+			line += fmt.Sprintf(" (%d calls)", calls)
+		}
+		a.Logf("  %s", line)
+		rest = rest[calls:]
+	}
+	if t.truncated {
+		a.Logf("  ...")
+	}
+	if t.stripped {
+		a.Logf("the program has no function names: build it with -g, and without -s or strip")
+	}
+}

@@ -1,0 +1,144 @@
+// Package nativerun runs the native build of a program with the input, settings and files of a task, and compares the
+// two results. The build runs in a temporary directory, with the user's rights and without a sandbox.
+package nativerun
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+)
+
+const (
+	keptErrors = 2048 // bytes of standard error
+	// pipeTimeout is how long the children of a build that has ended may keep its outputs open.
+	pipeTimeout = 10 * time.Second
+)
+
+// Find returns the absolute path of an executable. A file in the current directory precedes one in PATH.
+func Find(name string) (string, error) {
+	if info, err := os.Stat(name); err == nil && !info.IsDir() && filepath.Base(name) == name {
+		name = "." + string(filepath.Separator) + name
+	}
+	path, err := exec.LookPath(name)
+	if err != nil {
+		return "", err
+	}
+	return filepath.Abs(path)
+}
+
+// Run runs the executable at an absolute path. A failure of the program itself is part of the Outcome.
+func Run(ctx context.Context, path string, s link.Settings, task sandbox.Task) (Outcome, error) {
+	temp, err := os.MkdirTemp("", "shardy-compare-")
+	if err != nil {
+		return Outcome{}, err
+	}
+	defer os.RemoveAll(temp)
+	dir := directory{path: filepath.Join(temp, "work"), given: map[string]bool{}}
+	if err := dir.fill(ctx, s, task.Shared); err != nil {
+		return Outcome{}, err
+	}
+	var chunkEnv []string
+	if s.ChunkEnv {
+		chunkEnv, task.Input = cutChunkEnv(task.Input)
+	}
+	input := filepath.Join(temp, "input") // A job's standard input is seekable, so a pipe would not do.
+	if err := os.WriteFile(input, task.Input, 0o600); err != nil {
+		return Outcome{}, err
+	}
+	stdin, err := os.Open(input)
+	if err != nil {
+		return Outcome{}, err
+	}
+	defer stdin.Close()
+	cmd := exec.CommandContext(ctx, path, relativePaths(s.Args)...)
+	cmd.Dir = dir.path
+	cmd.Env = slices.Concat(cmd.Environ(), []string{"LC_ALL=C", "TZ=UTC"}, relativePaths(s.Env), chunkEnv)
+	cmd.Stdin = stdin
+	limit := int(cmp.Or(task.MaxOutput, sandbox.DefaultMaxOutput))
+	o, err := execute(cmd, s.OKStatuses, limit)
+	if err == nil && o.Failure == "" && s.OutputFiles {
+		err = dir.collect(o.Outputs, limit)
+	}
+	return o, cmp.Or(context.Cause(ctx), err)
+}
+
+func execute(cmd *exec.Cmd, okStatuses []uint8, limit int) (Outcome, error) {
+	stdout := &limitedBuffer{limit: limit}
+	var stderr tailBuffer
+	cmd.Stdout = stdout
+	cmd.Stderr = &stderr
+	cmd.WaitDelay = pipeTimeout
+	err := cmd.Run()
+	if stdout.exceeded {
+		return Outcome{}, errTooLarge
+	}
+	o := Outcome{Stderr: string(stderr), Outputs: map[string][]byte{stdoutName: stdout.data}}
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	if !ok {
+		return o, err
+	}
+	if !slices.ContainsFunc(okStatuses, func(status uint8) bool { return int(status) == exit.ExitCode() }) {
+		o.Failure = exit.Error()
+	}
+	return o, nil
+}
+
+// jobPath matches /data or /out at the start of an argument, of a short option's value, or after an equals sign.
+var jobPath = regexp.MustCompile(`(^|^-\w|=)/(data|out)(/|$)`)
+
+// relativePaths makes the paths of a job's directories relative, because the native build does not run in /.
+func relativePaths(texts []string) (relative []string) {
+	for _, text := range texts {
+		relative = append(relative, jobPath.ReplaceAllString(text, "$1$2$3"))
+	}
+	return relative
+}
+
+// cutChunkEnv is the inverse of link.ChunkEnv.
+func cutChunkEnv(chunk []byte) (variables []string, input []byte) {
+	for {
+		variable, rest, _ := bytes.Cut(chunk, []byte{0})
+		if len(variable) == 0 {
+			return variables, rest
+		}
+		variables = append(variables, string(variable))
+		chunk = rest
+	}
+}
+
+var errTooLarge = errors.New("the native build's output exceeds the job's limit: raise --max-output")
+
+// A limitedBuffer refuses to grow beyond limit bytes.
+type limitedBuffer struct {
+	data     []byte
+	limit    int
+	exceeded bool
+}
+
+func (b *limitedBuffer) Write(p []byte) (int, error) {
+	if len(b.data)+len(p) > b.limit {
+		b.exceeded = true
+		return 0, errTooLarge
+	}
+	b.data = append(b.data, p...)
+	return len(p), nil
+}
+
+// A tailBuffer keeps the last keptErrors bytes.
+type tailBuffer []byte
+
+func (b *tailBuffer) Write(p []byte) (int, error) {
+	*b = append(*b, p...)
+	*b = (*b)[max(len(*b)-keptErrors, 0):]
+	return len(p), nil
+}
