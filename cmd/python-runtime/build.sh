@@ -22,7 +22,7 @@ declare -rA runtimes=(
 here=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 user_cache=${XDG_CACHE_HOME:-$HOME/.cache}
 cache=$(realpath -m "$user_cache/shardy/python-build")
-product=python-runtime
+product="python-runtime"
 # shellcheck source=cmd/internal/sysroot/debian.sh
 . "$here/../internal/sysroot/debian.sh"
 

@@ -19,6 +19,27 @@ reveal_declarations() (
 	sed -i 's/unsigned char sigset_t/unsigned long long sigset_t/' __typedef_sigset_t.h
 )
 
+# Where the standard leaves a result open, libc++ is given that of GCC's library.
+match_gcc() (
+	cd root/include/c++/v1
+	local ops='_IterOps<_ClassicAlgPolicy> '
+	sed -i 's/typedef minstd_rand /typedef minstd_rand0 /' __random/default_random_engine.h
+	sed -i -e 's/= __v \* __fp;/= __fp * __u;/' -e 's/= __u \* __fp;/= __fp * __v;/' __random/normal_distribution.h
+	sed -i -e '/^#include <__config>/a #include <__linux/random.h>' -e '/const _UIntType __rp =/i \
+  if (sizeof(_IntType) <= 8) return __p.a() + std::__linux_draw(__g, uint64_t(__p.b()) - uint64_t(__p.a()));' \
+		__random/uniform_int_distribution.h
+	sed -i -e "/__rs_default __g =/i return std::__linux_random_shuffle<$ops>(__first, __last, __linux_rand_below);" \
+		-e "/for (--__last; /i return std::__linux_random_shuffle<$ops>(__first, __last, __rand);" \
+		-e '/__d  = __last/a return std::__linux_shuffle<_IterOps<_AlgPolicy> >(__first, __d, __g), __last;' \
+		__algorithm/shuffle.h
+	sed -i -e '/^#include <__config>/a #include <__linux/sort.h>' -e 's/std::__sort_dispatch</std::__linux_sort</' \
+		__algorithm/sort.h
+	# A heap prefers the right one of two equal children, and does not count the element that a pop displaces.
+	sed -i -E 's/__comp\(\*__child_i, (\*\(__child_i \+ difference_type\(1\)\))\)/!__comp(\1, *__child_i)/' \
+		__algorithm/sift_down.h
+	sed -i -E 's/(std::__floyd_sift_down.*__len)\)/__len == 2 ? __first : \1 - 1)/' __algorithm/pop_heap.h
+)
+
 add_headers() {
 	local name
 	cp -r "$here"/include/* root/include
@@ -43,6 +64,7 @@ intrinsics() {
 	echo '#pragma once'
 	for macro in "${macros[@]}"; do printf '#pragma push_macro("%s")\n#undef %s\n' "$macro" "$macro"; done
 	echo '#define SIMDE_ENABLE_NATIVE_ALIASES'
+	echo '#define SIMDE_FLOAT16_API SIMDE_FLOAT16_API_PORTABLE'
 	printf '#include <simde/x86/%s.h>\n' "${@:2}"
 	echo '#include <scalar_intrinsics.h>'
 	printf '#pragma pop_macro("%s")\n' "${macros[@]}"
@@ -85,6 +107,7 @@ add_empty_libraries() {
 }
 
 reveal_declarations
+match_gcc
 add_headers
 compile_library
 merge_library

@@ -23,7 +23,7 @@ import (
 	"runtime"
 )
 
-//go:embed *.sh sources.txt config_site.h additions include libc
+//go:embed *.sh sources.txt config_site.h additions all:include libc
 var inputs embed.FS
 
 // Name returns the name of the sysroot's directory.
@@ -40,7 +40,8 @@ func Name() (string, error) {
 	return fmt.Sprintf("sysroot-%.8x", hash.Sum(nil)), err
 }
 
-// Build builds the sysroot as dir, and reports its progress. Concurrent calls wait for one build, even across processes.
+// Build builds the sysroot as dir, and reports its progress. Concurrent calls wait for one build, even across
+// processes.
 func Build(ctx context.Context, dir string, progress io.Writer) error {
 	remedy := "unpack this release's shardy-sysroot archive in " + filepath.Dir(dir)
 	if runtime.GOOS != "linux" {

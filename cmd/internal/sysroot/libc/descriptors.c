@@ -1,5 +1,5 @@
-// WASI cannot duplicate a descriptor. A duplicate is therefore a descriptor of /dev/null, which reserves the number, and
-// the calls that use it are directed to the original. The linker directs the C library to the __wrap_ functions.
+// WASI cannot duplicate a descriptor. A duplicate is therefore a descriptor of /dev/null, which reserves the number,
+// and the calls that use it are directed to the original. The linker directs the C library to the __wrap_ functions.
 #include "internal.h"
 #include <fcntl.h>
 #include <wasi/api.h>

@@ -1,5 +1,6 @@
-// Without shared memory, the compiler turns thread-local variables into global ones. Each thread must still have its own
-// values, so they are exchanged when another thread runs. `shardy cc` lists the variables in this table after the link.
+// Without shared memory, the compiler turns thread-local variables into global ones. Each thread must still have its
+// own values, so they are exchanged when another thread runs. `shardy cc` lists the variables in this table after the
+// link.
 #include "internal.h"
 
 enum { VARIABLES = 512 };

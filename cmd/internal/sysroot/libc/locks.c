@@ -55,7 +55,9 @@ struct waiter {
   unsigned seen;
 };
 
-static bool is_signalled(void *waiter) { return *((struct waiter *)waiter)->signals != ((struct waiter *)waiter)->seen; }
+static bool is_signalled(void *waiter) {
+  return *((struct waiter *)waiter)->signals != ((struct waiter *)waiter)->seen;
+}
 
 WEAK int pthread_cond_init(pthread_cond_t *c, const pthread_condattr_t *attributes) { return *(unsigned *)c = 0; }
 WEAK int pthread_cond_destroy(pthread_cond_t *c) { return 0; }

@@ -54,7 +54,9 @@ static struct mapping **find(char *address) {
   return m;
 }
 
-WEAK int msync(void *start, size_t size, int flags) { return *find(start) ? write_back(*find(start)) : fail_with(ENOMEM); }
+WEAK int msync(void *start, size_t size, int flags) {
+  return *find(start) ? write_back(*find(start)) : fail_with(ENOMEM);
+}
 
 // A mapping stays allocated if only a part of it is unmapped.
 WEAK int munmap(void *start, size_t size) {

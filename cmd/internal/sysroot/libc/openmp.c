@@ -2,8 +2,8 @@
 // wrong, because private variables would then be shared.
 //
 // A team has one member, unless the program has asked for more. It may then divide the work by their numbers without
-// checking how many it got, so they all run, one after another. Such a team shrinks to one if its first member shows that
-// the size does not matter: by asking for it, or by leaving the division of a loop to the runtime.
+// checking how many it got, so they all run, one after another. Such a team shrinks to one if its first member shows
+// that the size does not matter: by asking for it, or by leaving the division of a loop to the runtime.
 #include "internal.h"
 #include <limits.h>
 #include <omp.h>

@@ -1,5 +1,5 @@
-// This file gives rand and random the sequences that they have on Linux with glibc. The generator is the additive one of
-// BSD, x[i] = x[i-31] + x[i-3] by default, seeded by the generator of Park and Miller.
+// This file gives rand and random the sequences that they have on Linux with glibc. The generator is the additive one
+// of BSD, x[i] = x[i-31] + x[i-3] by default, seeded by the generator of Park and Miller.
 #include "internal.h"
 
 enum { KINDS = 5, DEFAULT_KIND = 3 };

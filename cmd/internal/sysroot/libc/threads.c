@@ -1,6 +1,6 @@
-// This file runs threads one after another, on one stack. A new thread starts when a running one waits, sleeps or yields,
-// and is called by it. The caller cannot continue until that thread has ended, so a thread that in turn waits for its
-// caller ends the program. Every run that completes is one that real threads could have had.
+// This file runs threads one after another, on one stack. A new thread starts when a running one waits, sleeps or
+// yields, and is called by it. The caller cannot continue until that thread has ended, so a thread that in turn waits
+// for its caller ends the program. Every run that completes is one that real threads could have had.
 #include "internal.h"
 #include <limits.h>
 #include <pthread.h>
@@ -105,7 +105,8 @@ int __shardy_wait(const char *function, bool (*holds)(void *), void *argument, c
   return ETIMEDOUT;
 }
 
-WEAK int pthread_create(pthread_t *thread, const pthread_attr_t *attributes, void *(*function)(void *), void *argument) {
+WEAK int pthread_create(pthread_t *thread, const pthread_attr_t *attributes,
+                        void *(*function)(void *), void *argument) {
   int state = PTHREAD_CREATE_JOINABLE;
   if (attributes) pthread_attr_getdetachstate(attributes, &state);
   pthread_t t = malloc(sizeof *t);
@@ -171,6 +172,10 @@ WEAK int pthread_setconcurrency(int level) { return 0; }
 WEAK int pthread_setcancelstate(int state, int *old) { return 0; }
 WEAK int pthread_setcanceltype(int type, int *old) { return 0; }
 WEAK int pthread_atfork(void (*before)(void), void (*parent)(void), void (*child)(void)) { return 0; }
+
+// The pthread_attr_init of wasi-libc takes this lock.
+void __acquire_ptc(void) {}
+void __release_ptc(void) {}
 
 void _pthread_cleanup_push(struct __ptcb *cleanup, void (*function)(void *), void *argument) {
   *cleanup = (struct __ptcb){.__f = function, .__x = argument, .__next = current->cleanups};

@@ -24,6 +24,10 @@ var commonFlags = []string{
 	"-fwasm-exceptions", "-mllvm", "-wasm-enable-sjlj",
 	"-femulated-tls", // See threadLocals.
 	"-D__unix__", "-D__unix", "-D__shardy__",
+	// Programs apply these functions for long to uint64_t, which would lose its upper half.
+	"-D__builtin_popcountl(x)=(sizeof((x)+0)>4?__builtin_popcountll(x):__builtin_popcount(x))",
+	"-D__builtin_clzl(x)=(sizeof((x)+0)>4?__builtin_clzll(x):__builtin_clz(x))",
+	"-D__builtin_ctzl=__builtin_ctzll",
 	"-Qunused-arguments", "-Wno-unknown-warning-option", "-Wno-ignored-optimization-argument",
 	"-Werror=shift-count-overflow", // An expression such as 1L << 40 has no value if long has 32 bits.
 }
@@ -116,7 +120,10 @@ func (t Toolchain) compileOne(ctx context.Context, r *request, root string, sour
 	if output != "" {
 		args = append(args, "-o", output)
 	}
-	if err := t.run(ctx, "clang", args...); err != nil || !r.hasCommons(source) {
+	if r.goal == text || source.word == "-" { // Standard input and output cannot be used twice.
+		return t.run(ctx, "clang", args...)
+	}
+	if err := t.compileWithFormats(ctx, args); err != nil || !r.hasCommons(source) {
 		return err
 	}
 	return t.weakenCommons(ctx, cmp.Or(output, objectName(source.word)))

@@ -53,7 +53,7 @@ func listThreadLocals(module []byte, variables []variable) error {
 		return nil
 	}
 	if len(variables) > maxLocals {
-		return fmt.Errorf("the program has %d thread-local variables, but at most %d are supported", len(variables), maxLocals)
+		return fmt.Errorf("the program has %d thread-local variables, but the limit is %d", len(variables), maxLocals)
 	}
 	_, err := binary.Encode(module[at+len(localsMarker):], binary.LittleEndian, variables)
 	return err

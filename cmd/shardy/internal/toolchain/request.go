@@ -179,6 +179,8 @@ func (r *request) addOption(option, value string) {
 		r.executable = true
 	case option == "-fcommon", option == "-fno-common":
 		r.common = option == "-fcommon"
+	case option == "-w": // It would override formatFlags.
+		r.flags = append(r.flags, "-Wno-everything")
 	case option == "-shared", option == "-r":
 	case slices.Contains([]string{"-I", "-isystem", "-L"}, option) && isHostDirectory(path.Clean(value)):
 	case option == "-L", option == "-l":

@@ -1,0 +1,113 @@
+package toolchain
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/gateway/written"
+)
+
+// On 64-bit Linux, it is right to print an int64_t with %ld, or a size_t with %llu. Here the sizes differ, so printf
+// would print that argument and all later ones wrongly. clang's warning says which conversion fits, so the file is
+// compiled again from a corrected copy.
+
+// formatFlags make clang report those corrections.
+var formatFlags = []string{"-Wformat", "-Wno-error=format", "-fdiagnostics-parseable-fixits"}
+
+var (
+	fixLine    = regexp.MustCompile(`(?m)^fix-it:(".*"):\{(\d+):(\d+)-\d+:(\d+)\}:"(.*)"\r?\n`)
+	conversion = regexp.MustCompile(`^(%[-+ #'0-9.*$]*)(ll|[ljztLq]?)([diouxX])$`)
+)
+
+// A fix is clang's replacement for an integer conversion. Its line and its columns count from 0.
+type fix struct {
+	line, from, to int
+	length         string // the length modifier that fits the argument
+}
+
+// parseFixes returns the fixes in clang's messages, by file.
+func parseFixes(messages string) map[string][]fix {
+	fixes := map[string][]fix{}
+	for _, m := range fixLine.FindAllStringSubmatch(messages, -1) {
+		var line, from, to int
+		_, numberErr := fmt.Sscan(strings.Join(m[2:5], " "), &line, &from, &to)
+		file, err := strconv.Unquote(m[1])
+		proposed := conversion.FindStringSubmatch(m[5])
+		if numberErr == nil && err == nil && proposed != nil && 0 < line && 0 < from && from < to {
+			fixes[file] = append(fixes[file], fix{line: line - 1, from: from - 1, to: to - 1, length: proposed[2]})
+		}
+	}
+	return fixes
+}
+
+func is64Bits(length string) bool { return slices.Contains([]string{"ll", "j", "L", "q"}, length) }
+
+// applyFixes changes the length modifiers that have the wrong size, and nothing else.
+func applyFixes(source string, fixes []fix) string {
+	lines := strings.SplitAfter(source, "\n")
+	// A change moves the later columns of its line. A template is reported for each of its instances.
+	fixes = slices.SortedFunc(slices.Values(fixes), func(a, b fix) int { return cmp.Or(b.line-a.line, b.from-a.from) })
+	for _, f := range slices.CompactFunc(fixes, func(a, b fix) bool { return a.line == b.line && a.from == b.from }) {
+		if f.line >= len(lines) || f.to > len(lines[f.line]) {
+			continue
+		}
+		line := lines[f.line]
+		if old := conversion.FindStringSubmatch(line[f.from:f.to]); old != nil && is64Bits(old[2]) != is64Bits(f.length) {
+			lines[f.line] = line[:f.from] + old[1] + f.length + old[3] + line[f.to:]
+		}
+	}
+	return strings.Join(lines, "")
+}
+
+// correctedCopies writes the corrected files to dir, and returns the arguments with which clang reads them instead.
+func correctedCopies(dir string, fixes map[string][]fix) (args []string, err error) {
+	for file := range fixes {
+		source, err := written.File(file, maxProgramBytes)
+		if err != nil { // A #line directive may name any file. The warning then stays.
+			continue
+		}
+		corrected := applyFixes(string(source), fixes[file])
+		if corrected == string(source) {
+			continue
+		}
+		path := filepath.Join(dir, strconv.Itoa(len(args)))
+		if err := os.WriteFile(path, []byte(corrected), 0o600); err != nil {
+			return nil, err
+		}
+		args = append(args, "-Xclang", "-remap-file", "-Xclang", file+";"+path)
+	}
+	return args, nil
+}
+
+// compileWithFormats runs clang, and runs it again if formats need to be corrected.
+func (t Toolchain) compileWithFormats(ctx context.Context, args []string) error {
+	var messages bytes.Buffer
+	first := t
+	first.Err = &messages
+	failure := first.run(ctx, "clang", slices.Concat(args, formatFlags)...)
+	if fixes := parseFixes(messages.String()); failure == nil && len(fixes) > 0 {
+		dir, err := os.MkdirTemp("", "shardy-formats-")
+		if err != nil {
+			return err
+		}
+		defer os.RemoveAll(dir)
+		copies, err := correctedCopies(dir, fixes)
+		if err != nil {
+			return err
+		}
+		if len(copies) > 0 {
+			return t.run(ctx, "clang", slices.Concat(args, copies)...)
+		}
+	}
+	_, err := io.WriteString(t.Err, fixLine.ReplaceAllString(messages.String(), ""))
+	return cmp.Or(failure, err)
+}

@@ -1,0 +1,121 @@
+package toolchain
+
+import (
+	"bytes"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestParseKeepsOnlyPortableOptions(t *testing.T) {
+	for _, c := range []struct{ line, flags, inputs string }{
+		{"-O3 -march=native -m64 -g -pthread -fPIC -Werror a.c -lm", "-O3", "a.c:c -lm:"},
+		{"-I/usr/include/ -I /usr/include/eigen3 -L/usr/lib/x86_64-linux-gnu -L lib", "-I /usr/include/eigen3", "-Llib:"},
+		{"-Wl,-rpath -Wl,/x,-E,-z,relro,-z,stack-size=16 -Xlinker --as-needed a.o", "", "-z: stack-size=16: a.o:"},
+		{"-x c++ a.txt -xnone b.c c.cc", "", "a.txt:c++ b.c:c c.cc:c++"},
+		{"-MF a.c -D X -flto=auto --param x=1 -mllvm -x", "-MF a.c -D X -flto -mllvm -x", ""},
+		{"-msse3", "-D__SSE__ -D__SSE2__ -D__SSE3__", ""},
+	} {
+		r, err := parse(C, strings.Fields(c.line))
+		var inputs []string
+		for _, in := range r.inputs {
+			inputs = append(inputs, in.word+":"+string(in.language))
+		}
+		if err != nil || strings.Join(r.flags, " ") != c.flags || strings.Join(inputs, " ") != c.inputs {
+			t.Errorf("%s: got %q and %q, %v; want %q and %q", c.line, r.flags, inputs, err, c.flags, c.inputs)
+		}
+	}
+	if _, err := parse(C, []string{"a.c", "-o"}); err == nil {
+		t.Error("-o was accepted without a value")
+	}
+}
+
+func TestSharedLibraryIsLinkedWholeAndOnce(t *testing.T) {
+	got := withSharedLibraries([]string{"-lx", "-L.", "libx.so", "-lm"}, func(p string) bool { return p == "libx.so" })
+	if want := strings.Fields("--whole-archive libx.so --no-whole-archive -L. -lm"); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestMissingCompilerNamesItsInstallation(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	t.Setenv("SHARDY_RUNTIMES", t.TempDir())
+	_, err := Toolchain{}.CompileFile(t.Context(), "a.c")
+	if !errors.Is(err, ErrMissing) || !strings.Contains(err.Error(), " install ") {
+		t.Errorf("got %v", err)
+	}
+}
+
+const (
+	sampleRemoved = "removing unused section my lib.a(a.o):(.data.__emutls_v.x)\n"
+	sampleLayout  = `  800400        0       1c         my lib.a(a.o):(.bss.x)
+  800400        0       1c                 x
+  800420     24ff        4         b.o:(.data.x)
+`
+)
+
+func TestThreadLocalsAreToldFromGlobalsOfTheSameName(t *testing.T) {
+	if got := threadLocals(sampleRemoved, sampleLayout); !slices.Equal(got, []variable{{Address: 0x800400, Size: 28}}) {
+		t.Errorf("got %x", got)
+	}
+}
+
+func FuzzThreadLocals(f *testing.F) {
+	f.Add(sampleRemoved, sampleLayout)
+	f.Fuzz(func(t *testing.T, removed, layout string) {
+		if slices.ContainsFunc(threadLocals(removed, layout), func(v variable) bool { return v.Size == 0 }) {
+			t.Error("an empty variable would end the table")
+		}
+	})
+}
+
+func FuzzParse(f *testing.F) {
+	f.Add("-O2 -xc - -o a -Wl,-z,now,-rpath  -L. -lm")
+	f.Fuzz(func(t *testing.T, line string) {
+		r, err := parse(CXX, append([]string{"first.c"}, strings.Split(line, " ")...))
+		if err == nil && r.inputs[0] != (input{word: "first.c", language: CXX}) {
+			t.Errorf("later arguments changed the first file: %v", r.inputs)
+		}
+	})
+}
+
+func FuzzLauncher(f *testing.F) {
+	f.Add(launcher("/bin/shardy"))
+	f.Fuzz(func(t *testing.T, rest []byte) {
+		module := append([]byte("\x00asm"), rest...)
+		for _, file := range [][]byte{module, append(launcher("/my bin/shardy"), module...)} {
+			if got := WithoutLauncher(file); !bytes.Equal(got, module) {
+				t.Errorf("got %q, want %q", got, module)
+			}
+		}
+		if got := WithoutLauncher(rest); !bytes.Equal(got, rest) && !bytes.HasPrefix(got, module[:4]) {
+			t.Errorf("a script became %q", got)
+		}
+	})
+}
+
+const (
+	sampleSource = "\n\"%-4ld %lu %llx\"\n"
+	sampleFixes  = `fix-it:"a.c":{2:2-2:7}:"%-4llu"
+fix-it:"a.c":{2:8-2:11}:"%d"
+fix-it:"a.c":{2:12-2:16}:"%zx"
+fix-it:"a.c":{2:2-2:7}:"%-4llu"
+`
+)
+
+func TestFixesChangeOnlySizes(t *testing.T) {
+	if got, want := applyFixes(sampleSource, parseFixes(sampleFixes)["a.c"]), "\n\"%-4lld %lu %zx\"\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func FuzzFixes(f *testing.F) {
+	f.Add(sampleSource, sampleFixes)
+	withoutLengths := strings.NewReplacer("l", "", "j", "", "z", "", "t", "", "L", "", "q", "").Replace
+	f.Fuzz(func(t *testing.T, source, messages string) {
+		if got := applyFixes(source, parseFixes(messages)["a.c"]); withoutLengths(got) != withoutLengths(source) {
+			t.Errorf("%q became %q", source, got)
+		}
+	})
+}
