@@ -79,7 +79,9 @@ func (l *linker) appendHostCall(b asm, f uint32) asm {
 	case "top":
 		return l.appendLoad(b, topWord)
 	case "fuel":
-		return b.GetGlobal(l.startFuel).Call(l.fuelQuery()).Op(op.I64Sub)
+		// sharedExport runs before the start, and would otherwise learn the fuel limit.
+		b = b.I64(0).GetGlobal(l.startFuel).Call(l.fuelQuery()).Op(op.I64Sub)
+		return b.GetGlobal(l.startFuel).Op(op.I64IsZero, op.Select)
 	case "start":
 		return l.appendStart(b)
 	default:

@@ -8,6 +8,7 @@ import (
 
 const (
 	defaultPages  = 1024 // default memory size, in 64 KiB pages
+	usualMaxPages = 8192 // what orchestrators and workers allow by default
 	headroomPages = 512  // the default is raised to leave this many pages beyond the program's initial memory and files
 )
 
@@ -73,10 +74,10 @@ func (l *linker) sizeMemory() {
 	}
 	given := uint32(min(size, 2*MaxMemory) >> 16)
 	begin := l.Memory.Min + given
-	if l.stack.ownBytes > movedStackBytes {
-		begin += l.stack.ownBytes >> 16
-	}
 	l.size = max(defaultPages, begin+headroomPages)
+	if with := begin + headroomPages + l.stack.ownBytes>>16; l.stack.ownBytes > movedStackBytes && with <= usualMaxPages {
+		l.size = max(l.size, with)
+	}
 	if l.settings.Memory > 0 {
 		l.size = uint32(l.settings.Memory >> 16)
 	}
@@ -84,8 +85,12 @@ func (l *linker) sizeMemory() {
 		wasmbin.Fail(wasm.ErrTooLarge, "the program and its files need %d MiB of memory at start, but a job can have at most %d MiB", begin>>4, MaxMemory>>20)
 	}
 	if l.stack.kind == movedStack {
-		l.stack.bytes = max(min(movedStackBytes, l.size<<16/movedStackShare), l.stack.ownBytes+redZoneBytes) &^ (stackAlign - 1)
-		begin = l.Memory.Min + given + l.stack.bytes>>16
+		l.stack.bytes = min(movedStackBytes, l.size<<16/movedStackShare)
+		// The bound on the program's own stack may include its global arrays, so it must not take the last memory.
+		if own := l.stack.ownBytes; begin+own>>16+headroomPages/2 <= l.size {
+			l.stack.bytes = max(l.stack.bytes, (own+redZoneBytes)&^(stackAlign-1))
+		}
+		begin += l.stack.bytes >> 16
 	}
 	if begin+1 >= l.size {
 		wasmbin.Fail(wasm.ErrTooLarge, "the program needs %d KiB of memory at start, which leaves too little of the job's %d KiB: raise --memory", begin<<6, l.size<<6)

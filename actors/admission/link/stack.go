@@ -2,6 +2,7 @@ package link
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
@@ -52,7 +53,7 @@ const (
 
 // findStack sets l.stack. A module does not state its layout, and data segments are no evidence: they omit variables
 // that start as zero, and those of a snapshot cover the stack. The loads from constant addresses show on which side the
-// global variables lie, and where they end, because those of the C library come last.
+// global variables lie, and roughly where they end, because those of the C library usually come last.
 func (l *linker) findStack() {
 	if l.isGo || l.frozen || len(l.Globals) == 0 {
 		return
@@ -133,7 +134,7 @@ func (l *linker) checkStack() {
 	}
 	overflow := l.AddFunction(wasmbin.Signature{}, l.appendAddress(nil, l.notes[stackNote]).Call(l.hostExport("fail")).Body())
 	failIf := asm{op.If, op.Void}.Call(overflow).Op(op.Unreachable, op.End)
-	allocate := l.addStackAllocator(failIf)
+	allocate, allocateIfLikely := l.addStackAllocators(failIf)
 	l.Edit(l.own, func(f int, e *wasmbin.Editor) {
 		if l.stack.uses[f] == unused {
 			return
@@ -152,10 +153,12 @@ func (l *linker) checkStack() {
 				if !isRelease {
 					e.Insert(i.End, l.appendBelowLimit(e.Asm().GetGlobal(stackPointer)).Op(failIf...))
 				}
-			case i.Op == op.I32Sub && (mayAllocate || left.fromStack && right.constant <= 0 && isAllocation(e.Code, i.End)):
+			case i.Op == op.I32Sub && left.fromStack && right.constant <= 0 && isAllocation(e.Code, i.End):
 				e.Replace(i, e.Asm().Call(allocate))
+			case i.Op == op.I32Sub && mayAllocate:
+				e.Replace(i, e.Asm().Call(allocateIfLikely))
 			case i.Op == op.I32Add && mayAllocate && right.constant < 0:
-				e.Replace(i, e.Asm().Op(op.Drop).I32(uint32(-right.constant)).Call(allocate))
+				e.Replace(i, e.Asm().Op(op.Drop).I32(uint32(-right.constant)).Call(allocateIfLikely))
 			}
 			isRelease = i.Op == op.I32Add && right.constant > 0
 			flow.step(i)
@@ -172,15 +175,24 @@ func (l *linker) appendBelowLimit(b asm) asm {
 	return b.GetGlobal(l.stack.limit).Op(op.I32LessS)
 }
 
-// addStackAllocator adds a function that subtracts a size from an address, and checks the result if that address is
-// in the free part of the stack. A size that is slightly negative comes from other arithmetic. Any other negative one
-// exceeds 2 GiB, and could lead to a valid address.
-func (l *linker) addStackAllocator(failIf asm) uint32 {
+// addStackAllocators adds two functions that subtract a size from an address. The first checks the result, and also
+// refuses a size above 2 GiB, which could lead to a valid address. The second does so only if its operands suit an
+// allocation: both are aligned, the address is in the free part of a moved stack, and the size is neither an address
+// in that stack nor slightly negative.
+func (l *linker) addStackAllocators(failIf asm) (certain, ifLikely uint32) {
 	const address, size = 0, 1
 	const slightlyNegative = 1<<32 - 1<<20
-	b := l.appendBelowLimit(asm{op.Block, op.Void}.Get(address)).Op(op.BrIf, 0)
+	signature := wasmbin.Signature{Params: i32 + i32, Results: i32}
+	difference := asm{}.Get(address).Get(size).Op(op.I32Sub)
+	b := l.appendBelowLimit(slices.Clone(difference)).Get(size).I32(0).Op(op.I32LessS, op.I32Or)
+	certain = l.AddFunction(signature, b.Op(failIf...).Op(difference...).Body())
+
+	b = slices.Clone(difference) // Each branch returns it.
+	b = b.Get(address).Get(size).Op(op.I32Or).I32(stackAlign-1).Op(op.I32And, op.BrIf, 0)
+	b = l.appendBelowLimit(b.Get(address)).Op(op.BrIf, 0)
 	b = b.Get(address).GetGlobal(stackPointer).Op(op.I32GreaterU, op.BrIf, 0)
-	b = l.appendBelowLimit(b.Get(address).Get(size).Op(op.I32Sub))
-	b = b.Get(size).I32(slightlyNegative).Op(op.I32LessS, op.I32Or).Op(failIf...).Op(op.End)
-	return l.AddFunction(wasmbin.Signature{Params: i32 + i32, Results: i32}, b.Get(address).Get(size).Op(op.I32Sub).Body())
+	b = b.Get(size).I32(slightlyNegative).Op(op.I32GreaterU, op.BrIf, 0)
+	b = l.appendBelowLimit(b.Get(size)).Get(size).GetGlobal(stackPointer)
+	b = b.Op(op.I32GreaterU, op.I32Or, op.I32IsZero, op.BrIf, 0)
+	return certain, l.AddFunction(signature, b.Op(op.Drop).Get(address).Get(size).Call(certain).Body())
 }

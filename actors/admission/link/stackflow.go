@@ -51,10 +51,16 @@ func (f *stackFlow) step(i *wasmbin.Instruction) {
 		f.assign(i.Index, right)
 	case op.I32Shl:
 		result.aligned = left.aligned || right.constant == 0 || 1<<(right.constant&31)%stackAlign == 0
-	case op.I32Add, op.I32Sub, op.I32Mul, op.I32And:
+	case op.I32Add, op.I32Sub:
+		result.fromStack = left.fromStack && (right.aligned || i.Op == op.I32Sub)
+		result.aligned = left.aligned && right.aligned
+	case op.I32Mul, op.I32And:
 		result.fromStack = left.fromStack && right.aligned
-		isSum := i.Op == op.I32Add || i.Op == op.I32Sub
-		result.aligned = left.aligned && right.aligned || !isSum && (left.aligned || right.aligned)
+		result.aligned = left.aligned || right.aligned
+	case op.I32Or:
+		result.aligned = left.aligned && right.aligned
+	case op.Select:
+		result.aligned = left.aligned || f.operand(2).aligned
 	}
 	effect := f.code.Effect(i)
 	f.operands = f.operands[:max(len(f.operands)-len(effect.Params), 0)]

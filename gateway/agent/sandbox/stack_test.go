@@ -17,8 +17,10 @@ const (
 	leafArray
 	wideArray
 	callerArray
+	twoArrays
 	repeatedAlloca
 	nestedArrays
+	pointerDistance
 	floodFill
 )
 
@@ -37,14 +39,19 @@ func TestStackOverflowNeverGivesAResult(t *testing.T) {
 	const first = "-Wl,--stack-first,-z,stack-size=8388608"
 	for _, flags := range []string{"-O0", "-O2 -s", "-Oz", first} {
 		module := stackProgram(t, flags)
-		runLinked(t, s, module, []linkedRun{{input: fmt.Sprint(fixedArray, 100_000), output: "5 0"}})
+		runLinked(t, s, module, []linkedRun{
+			{input: fmt.Sprint(fixedArray, 100_000), output: "5 0"},
+			{input: fmt.Sprint(pointerDistance, 65_535), output: "16 0"},
+		})
 		for way := hugeArray; way <= nestedArrays; way++ {
 			if way != hugeArray {
 				runLinked(t, s, module, []linkedRun{{input: fmt.Sprint(way, 128_000), output: "5 0"}})
 			}
 			for _, size := range []uint32{9_600_000, 4_280_000_000} {
 				got, err := s.Run(t.Context(), Task{Module: wasm.Name(module), Input: fmt.Append(nil, way, size), FuelLimit: 1e9})
-				named := strings.HasPrefix(got.Detail, "stack overflow") || flags == first && way == repeatedAlloca
+				// Below a stack that comes first, the access itself traps, and that may precede the check.
+				named := strings.HasPrefix(got.Detail, "stack overflow") ||
+					flags == first && (way == twoArrays || way == repeatedAlloca) && got.Detail == string(trapMemory)
 				if err != nil || got.Status != Trap || !named {
 					t.Errorf("%s, way %d, %d bytes: got %q, %q, %v", flags, way, size, got.Output, got.Detail, err)
 				}

@@ -29,6 +29,16 @@ SEPARATE int caller(unsigned n) {
   volatile char v[n];
   return SUM(v, n) * leaf(16) / 5;
 }
+SEPARATE int two(unsigned n) {
+  volatile char v[n > 1000000 ? 40000000 : 1600], w[n % 7 + 2];
+  return SUM(v, 1600) * SUM(w, 2) / 5;
+}
+SEPARATE int distance(unsigned n) {
+  _Alignas(32) volatile char v[64];
+  volatile char *p = v;
+  for (; n; n /= 2) *p++ = n % 2;
+  return p - v;
+}
 SEPARATE int repeated(unsigned n) {
   volatile char *v = 0;
   for (unsigned i = 0; i < n; i += 1000) *(v = alloca(1000)) = 0;
@@ -50,7 +60,7 @@ SEPARATE static int flood(unsigned x, unsigned y, unsigned n) {
 int fill(unsigned n) { return flood(0, 0, n); }
 
 int main(void) {
-  int (*ways[])(unsigned) = {fixed, huge, leaf, wide, caller, repeated, nested, fill};
+  int (*ways[])(unsigned) = {fixed, huge, leaf, wide, caller, two, repeated, nested, distance, fill};
   unsigned way, n, sum = 0;
   if (scanf("%u %u", &way, &n) != 2) return 1;
   int result = ways[way](n);
