@@ -4,7 +4,7 @@
 #
 #   CC_OS_ARCH       a C compiler for another target, such as CC_linux_arm64; its binaries then include wasmtime
 #   PYTHON           a Python with pip and setuptools 70.1 or later; the default is python3
-#   SHARDY_RUNTIMES  the directory in which the runtimes are built, or already were
+#   SHARDY_RUNTIMES  the directory in which the runtimes and the sysroot are built, or already were
 #   MAINTAINER       the maintainer of the Debian package
 set -euo pipefail
 shopt -s inherit_errexit nullglob
@@ -59,11 +59,24 @@ build_wheel() {
 	"$python" -m pip wheel --quiet --no-index --no-deps --no-build-isolation --wheel-dir "$files" "$work/client"
 }
 
-# build_runtime NAME builds a runtime, and packs its directory.
+# pack NAME DIRECTORY adds an archive of the directory to the release.
+pack() {
+	tar -czf "$files/$1_$version.tar.gz" --sort=name --owner=0 --group=0 --mtime="@$SOURCE_DATE_EPOCH" \
+		-C "${2%/*}" "${2##*/}"
+}
+
 build_runtime() {
 	cmd/python-runtime/build.sh --runtime "$1" "$runtimes/$1"
-	tar -czf "$files/shardy-runtime-$1_$version.tar.gz" --sort=name --owner=0 --group=0 \
-		--mtime="@$SOURCE_DATE_EPOCH" -C "$runtimes" "$1"
+	pack "shardy-runtime-$1" "$runtimes/$1"
+}
+
+# build_sysroot packs the sysroot of `shardy cc`, and copies it for the Debian package.
+build_sysroot() {
+	local sysroot
+	sysroot=$(SHARDY_RUNTIMES=$runtimes go run ./cmd/shardy cc -print-sysroot)
+	pack shardy-sysroot "$sysroot"
+	mkdir "$work/share"
+	cp -r "$sysroot" "$work/share"
 }
 
 (($# >= 2)) || fail "usage: build.sh VERSION DIR [OS/ARCH...]"
@@ -96,6 +109,7 @@ mkdir "$files"
 build_wheel
 build_runtime python
 build_runtime python-pandas
+build_sysroot
 build_binaries
 (cd "$files" && sha256sum -- *) >"$work/checksums.txt"
 mv "$work/checksums.txt" "$files"

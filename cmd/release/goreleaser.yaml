@@ -51,7 +51,9 @@ nfpms:
     section: net
     dependencies: ["@LIBC@", libgcc-s1]
     recommends: [ca-certificates]
+    suggests: [clang-19, lld-19, llvm-19]
     contents:
+      - {src: "@WORK@/share", dst: /usr/share/shardy, type: tree}
       - {src: "@WORK@/linux_{{ .Arch }}/NOTICES.txt", dst: /usr/share/doc/shardy/copyright}
       - {src: docs/deploy, dst: /usr/share/doc/shardy/examples, type: tree}
 

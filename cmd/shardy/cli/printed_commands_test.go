@@ -1,9 +1,6 @@
 package cli
 
 import (
-	"bytes"
-	"fmt"
-	"os"
 	"os/exec"
 	"regexp"
 	"strconv"
@@ -36,42 +33,5 @@ func TestPrintedCommandsKeepPathsWhole(t *testing.T) {
 				t.Errorf("no word begins with %q:\n%s", path, s.out)
 			}
 		}
-	}
-}
-
-// stackProgram fills as many bytes of its stack as its input says, and then prints the sum of a global array.
-const stackProgram = `#include <stdio.h>
-static volatile char global[200000];
-int main(void) {
-	int size, sum = 0;
-	if (scanf("%d", &size) != 1) return 1;
-	volatile char *local = (char *)__builtin_alloca(size);
-	for (int i = 0; i < size; i++) local[i] = 1;
-	for (int i = 0; i < 200000; i++) sum += global[i];
-	printf("sum %d\n", sum);
-}`
-
-func TestAdvisedBuildProtectsTheGlobals(t *testing.T) {
-	soaktest.SkipShort(t)
-	soaktest.Need(t, soaktest.WASICompiler())
-	manual, err := os.ReadFile("../../../docs/reference/modules.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := newScript(t)
-	for _, source := range []string{"count.c", "count.cpp"} {
-		s.write(source, []byte(stackProgram))
-		s.expect(t, 4, "build it with `", "wasm", "run", source)
-		advice := strings.Split(s.err, "`")[1]
-		if !bytes.Contains(manual, []byte(advice)) {
-			t.Errorf("the manual lacks the command %s", advice)
-		}
-		bash(t, advice+" -nostdlib++") // The C++ library is not among the basic tools.
-		for _, size := range []int{100_000, 8_000_000} {
-			s.write("size", fmt.Append(nil, size))
-			s.expect(t, 0, "sum 0\n", "wasm", "run", "count.wasm", "--input", "size")
-		}
-		s.write("size", fmt.Append(nil, 8<<20+50_000))
-		s.expect(t, 1, "out of bounds", "wasm", "run", "count.wasm", "--input", "size")
 	}
 }

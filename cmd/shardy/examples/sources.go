@@ -25,7 +25,7 @@ type Source struct {
 	Split string   // how the input is split into chunks, as for --split
 	File  string   // name of the source file
 	Build []string // command that builds Name.wasm; leading NAME=VALUE words set environment variables
-	Or    []string // fallback if Build fails; before Rust 1.78 the target had another name
+	Or    []string // fallback if Build fails, for Rust before 1.78 or for the system's own wasi-libc
 	Needs string   // tools that the build requires
 }
 
@@ -38,8 +38,9 @@ func Sources() []Source {
 		},
 		{
 			Name: "factor", About: "find prime factors: an ordinary program in C", Split: "lines", File: "factor.c",
-			Needs: "clang 19 with wasi-libc (Debian: clang-19 lld-19 wasi-libc libclang-rt-19-dev-wasm32)",
-			Build: []string{
+			Needs: "shardy in PATH, and clang 19 (Debian: clang-19 lld-19 llvm-19 libclang-rt-19-dev-wasm32)",
+			Build: []string{"shardy", "cc", "-O2", "-o", "factor.wasm", "factor.c"},
+			Or: []string{
 				"clang-19", "--target=wasm32-wasi", "--sysroot=/usr", "-O2", "-Wl,--stack-first,-z,stack-size=8388608",
 				"-s", "-o", "factor.wasm", "factor.c",
 			},

@@ -8,7 +8,7 @@ enum { MICROSECONDS = 1000000, TICKS = 100, PAGE_KIB = 64, OPEN_FILES = 256 };
 
 static uint64_t microseconds(void) {
   struct timespec now;
-  clock_gettime(CLOCK_MONOTONIC, &now);
+  clock_gettime(CLOCK_PROCESS_CPUTIME_ID, &now);
   return now.tv_sec * MICROSECONDS + now.tv_nsec / 1000;
 }
 

@@ -1,7 +1,7 @@
 // Reads one number per line and prints its prime factors, like factor(1). To run it as a job,
 // build it with wasi-libc:
 //
-//   clang-19 --target=wasm32-wasi --sysroot=/usr -O2 -Wl,--stack-first,-z,stack-size=8388608 -s -o factor.wasm factor.c
+//   shardy cc -O2 -o factor.wasm factor.c
 //   shardy run factor.wasm --input input.txt --split lines
 #include <errno.h>
 #include <inttypes.h>

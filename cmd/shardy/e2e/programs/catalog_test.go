@@ -1,0 +1,84 @@
+package programs
+
+// A program is a source package of Debian, with a workload.
+type program struct {
+	name   string // the name of the package in testdata/sources.txt
+	build  string // the shell command of both builds
+	binary string
+	// prepare is a shell command that creates further files, with the native program as $0 and its sources in $1.
+	prepare string
+	args    string
+	env     []string // for the native program
+	input   string
+	files   map[string]string
+	result  string // the file with the result, if that is not the standard output
+	ignore  string // a regular expression for the text that depends on the time or on the program's path
+}
+
+func catalog() []program {
+	reference := genome(300_000)
+	withReference := map[string]string{"ref.fa": fasta(reference)}
+	return []program{
+		{name: "lua5.4", build: "make -j2 linux", binary: "src/lua", args: "-", input: luaScript},
+		{
+			// FastTree has no Makefile. This is the command from its source.
+			name: "fasttree", build: "gcc -Wall -O3 -finline-functions -funroll-loops -o FastTree fasttree.c -lm",
+			binary: "FastTree", args: "-nt -quiet", input: family(60, 600),
+		},
+		{
+			// The default build chooses its code with the instruction CPUID.
+			name: "minimap2", build: "make -j2 sse2only=1", binary: "minimap2",
+			args: "-c ref.fa -", input: reads(reference, 600, 3000), files: withReference,
+		},
+		{
+			name: "scrm", build: "./bootstrap && make -j2 scrm", binary: "scrm",
+			args: "20 600 -t 10 -r 40 100000 -seed 1", ignore: `\A.*`,
+			// On a CPU with FMA, glibc rounds one of the 1,025 logarithms in scrm's table differently, and a long run
+			// diverges. A job has the native result of the other CPUs.
+			env: []string{"GLIBC_TUNABLES=glibc.cpu.hwcaps=-FMA,-FMA4,-AVX2"},
+		},
+		{
+			name: "fairymax", build: "make fairymax fairydir=.", binary: "fairymax", prepare: `cp "$1/data/fmax.ini" .`,
+			// The first moves of a game are random, so the search begins later.
+			args:   "18",
+			input:  "xboard\nnew\nforce\ne2e4\ne7e5\ng1f3\nb8c6\nf1c4\nf8c5\nc2c3\ng8f6\nst 1000\nsd 7\npost\ngo\nquit\n",
+			ignore: `(?m)^#.*|^ *\d+ +-?\d+ +\d+`,
+		},
+		{name: "seqtk", build: "make", binary: "seqtk", args: "comp -", input: reads(reference, 4000, 3000)},
+		{
+			name: "bwa", build: "make -j2", binary: "bwa", prepare: `"$0" index ref.fa`,
+			args: "mem ref.fa -", input: reads(reference, 4000, 150), files: withReference, ignore: `@PG.*`,
+		},
+		{
+			// GCC takes minutes to optimise the 25 MB of tables in training.c.
+			name: "prodigal", build: "make training.o CFLAGS= && make", binary: "prodigal",
+			args: "-q -i ref.fa", files: withReference,
+		},
+		{name: "picosat", build: "./configure.sh && make picosat", binary: "picosat", input: formula(230)},
+		{
+			// The build runs a first bc, which compiles the library of the second.
+			name: "bc", build: "./configure && make -j2 -C lib && make -C bc", binary: "bc/bc",
+			args: "-l", input: "scale=1200\n4*a(1)\n",
+		},
+		{
+			name: "qhull", build: "cmake -B out && cmake --build out -j2 --target qhull", binary: "out/qhull",
+			args: "d Qt i", input: "3 15000\n" + points(15000, false),
+		},
+		{name: "cadical", build: "./configure && make -j2 cadical", binary: "build/cadical", args: "-q", input: formula(230)},
+
+		{name: "cliquer", build: "make cl", binary: "cl", args: "-q -q -", input: graph(400, 44_000)},
+		{
+			name: "cd-hit", build: "make -j2 cd-hit-est", binary: "cd-hit-est", args: "-i a.fa -o out",
+			files: map[string]string{"a.fa": family(600, 600)}, result: "out.clstr",
+		},
+		{
+			// The source lacks a header that the library of GCC once included.
+			name: "probcons", build: "make probcons CXX='g++ -include string.h'", binary: "probcons", args: "a.fa",
+			files: map[string]string{"a.fa": family(8, 250)},
+		},
+		{
+			name: "voro++", build: "make -j2 -C src", binary: "src/voro++", args: "0 1 0 1 0 1 points",
+			files: map[string]string{"points": points(15000, true)}, result: "points.vol",
+		},
+	}
+}

@@ -1,0 +1,152 @@
+package programs
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+)
+
+// toolchainVersion returns text that changes with everything that `shardy build` contributes to a program.
+func toolchainVersion(t testing.TB) string {
+	return output(t, "", "", site.Binary, "cc", "-print-sysroot") + output(t, "", "", site.Binary, "cc", "--version") +
+		output(t, "../../internal/toolchain", "", "sh", "-c", "ls *.go | grep -v _test | xargs sha256sum")
+}
+
+// compile returns the directory of a build, which is kept until the source, the command or the version changes.
+func (p program) compile(t testing.TB, kind, version string, wrapper ...string) string {
+	cache := os.Getenv(cacheVariable)
+	archive := regexp.MustCompile(regexp.QuoteMeta(p.name) + `_.*`).FindString(readFile(t, "testdata/sources.txt"))
+	parent := filepath.Join(cache, p.name, kind)
+	dir := filepath.Join(parent, fmt.Sprintf("%.8x", sha256.Sum256([]byte(archive+p.build+version))))
+	if _, err := os.Stat(dir + ".complete"); err == nil {
+		return dir
+	}
+	output(t, "", "", "testdata/download.sh", cache)
+	output(t, "", "", "rm", "-rf", parent)
+	output(t, "", "", "mkdir", "-p", dir)
+	output(t, dir, "", "tar", "--strip-components=1", "-xf", filepath.Join(cache, "archives", archive))
+	output(t, dir, "", append(wrapper, "sh", "-c", p.build)...)
+	output(t, "", "", "touch", dir+".complete")
+	return dir
+}
+
+// A workload is a program that is ready to run in both forms.
+type workload struct {
+	program
+	dir    string
+	native []string // the command
+	job    []string // the arguments of `shardy wasm run`
+}
+
+func (p program) workload(t testing.TB) workload {
+	sources := p.compile(t, "native", output(t, "", "", "gcc", "--version"))
+	built := p.compile(t, "job", toolchainVersion(t), site.Binary, "build")
+	w := workload{
+		program: p,
+		dir:     writeFiles(t, p.files),
+		native:  []string{filepath.Join(sources, p.binary)},
+		job:     []string{filepath.Join(built, p.binary), "--memory=256", "--ok-status=10,20"},
+	}
+	output(t, w.dir, "", "sh", "-c", p.prepare, w.native[0], sources)
+	for name := range strings.FieldsSeq(output(t, w.dir, "", "ls")) {
+		w.job = append(w.job, "--data="+name+"="+name)
+	}
+	for arg := range strings.FieldsSeq(p.args) {
+		w.native = append(w.native, arg)
+		w.job = append(w.job, "--arg="+arg)
+	}
+	if p.result != "" {
+		w.job = append(w.job, "--output-files")
+	}
+	return w
+}
+
+func cpuTime(p *os.ProcessState) time.Duration { return p.UserTime() + p.SystemTime() }
+
+func (w workload) runNative(t testing.TB) (string, time.Duration) {
+	c := command(t, w.dir, w.input, w.native...)
+	c.Env = append(os.Environ(), w.env...)
+	out, err := c.Output()
+	if !slices.Contains([]int{0, 10, 20}, c.ProcessState.ExitCode()) { // SAT solvers answer with 10 or 20.
+		t.Fatalf("%v: %v\n%s", w.native, err, out)
+	}
+	if w.result != "" {
+		return readFile(t, w.dir, w.result), cpuTime(c.ProcessState)
+	}
+	return string(out), cpuTime(c.ProcessState)
+}
+
+func (w workload) runJob(t testing.TB) string {
+	out := output(t, w.dir, w.input, append([]string{site.Binary, "wasm", "run"}, w.job...)...)
+	if w.result != "" {
+		return output(t, w.dir, out, "tar", "-xO", w.result)
+	}
+	return out
+}
+
+func TestDebianProgramsGiveNativeResults(t *testing.T) {
+	needTools(t)
+	for _, p := range catalog() {
+		t.Run(p.name, func(t *testing.T) {
+			w := p.workload(t)
+			native, took := w.runNative(t)
+			t.Logf("the native program wrote %d bytes in %v", len(native), took)
+			ignored := regexp.MustCompile(p.ignore)
+			checkEqual(t, ignored.ReplaceAllString(w.runJob(t), ""), ignored.ReplaceAllString(native, ""))
+		})
+	}
+}
+
+// jobTime returns the CPU time of one run. It is the difference between two commands that differ only in their number
+// of runs, so it includes neither admission nor compilation.
+func (w workload) jobTime(b *testing.B, engine string) time.Duration {
+	measure := func(runs string) time.Duration {
+		args := []string{site.Binary, "wasm", "bench", "--engine", engine, "--runs", runs}
+		c := command(b, w.dir, w.input, append(args, w.job...)...)
+		if out, err := c.CombinedOutput(); err != nil {
+			b.Fatalf("%v: %v\n%s", c.Args, err, out)
+		}
+		return cpuTime(c.ProcessState)
+	}
+	// This run fills the cache of compiled code.
+	output(b, w.dir, w.input, append([]string{site.Binary, "wasm", "run", "--engine", engine}, w.job...)...)
+	return (measure("4") - measure("1")) / 3
+}
+
+// BenchmarkAgainstNative reports each program's CPU time as a multiple of its native one, which it measures just before
+// and after. E2E_BINARY must name a binary with wasmtime.
+func BenchmarkAgainstNative(b *testing.B) {
+	needTools(b)
+	for _, engine := range []string{"wazero", "wasmtime"} {
+		var logSum, count float64
+		for _, p := range catalog() {
+			b.Run(engine+"/"+p.name, func(b *testing.B) {
+				w := p.workload(b)
+				var job, native time.Duration
+				for b.Loop() {
+					_, before := w.runNative(b)
+					job += w.jobTime(b, engine)
+					_, after := w.runNative(b)
+					native += (before + after) / 2
+				}
+				ratio := job.Seconds() / native.Seconds()
+				b.ReportMetric(0, "ns/op")
+				b.ReportMetric(ratio, "times-native")
+				logSum += math.Log(ratio)
+				count++
+			})
+		}
+		if count > 0 {
+			fmt.Printf("%s: the geometric mean of %.0f programs is %.2f\n", engine, count, math.Exp(logSum/count))
+		}
+	}
+}

@@ -1,0 +1,155 @@
+package programs
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+)
+
+func TestSourceFilesGiveNativeResults(t *testing.T) {
+	needTools(t)
+	files, err := os.ReadDir("testdata/same")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, file := range files {
+		name := file.Name()
+		t.Run(name, func(t *testing.T) {
+			dir := writeFiles(t, map[string]string{name: readFile(t, "testdata/same", name)})
+			output(t, dir, "", "gcc", "-fopenmp", name, "-lz", "-lm", "-lstdc++")
+			checkEqual(t, output(t, dir, "", site.Binary, "wasm", "run", name), output(t, dir, "", "./a.out"))
+		})
+	}
+}
+
+func TestFailuresNameTheirCause(t *testing.T) {
+	needTools(t)
+	const waiting = "threads wait for each other"
+	// The thread answers the main thread, and then waits for it in the given way.
+	dialogue := func(wait string) string {
+		return `#include <pthread.h>
+			#include <semaphore.h>
+			sem_t a, b;
+			void *f(void *p) { sem_post(&a); ` + wait + `; return 0; }
+			int main() { pthread_t t; pthread_create(&t, 0, f, 0); sem_wait(&a); sem_post(&b); pthread_join(t, 0); }`
+	}
+	for _, c := range []struct{ file, source, want string }{
+		{"wait.c", dialogue("sem_wait(&b)"), waiting},
+		{"poll.c", dialogue("while (sem_trywait(&b))"), waiting},
+		{"timeout.c", dialogue("sem_timedwait(&b, &(struct timespec){time(0) + 9})"), waiting},
+		{"barrier.c", `#include <omp.h>
+			int v[2];
+			int main() {
+			#pragma omp parallel num_threads(2)
+			{ v[omp_get_thread_num()] = 1;
+			#pragma omp barrier
+			} }`, waiting},
+		{"system.c", `int main() { system("sort a"); }`, "sort a: a job cannot start other processes"},
+		{"throw.cpp", "#include <stdexcept>\n" + `int main() { throw std::range_error("far"); }`, "std::range_error: far"},
+		{"shift.c", "int main(int n, char **v) { return n > 1L << 40; }", "shift count >= width of type"},
+		{"host.c", "#include <gnu/libc-version.h>\nint main() {}", "host.c does not compile"},
+	} {
+		t.Run(c.file, func(t *testing.T) {
+			dir := writeFiles(t, map[string]string{c.file: c.source})
+			r := site.Command(t, nil, "wasm", "run", filepath.Join(dir, c.file))
+			if r.Code == 0 || !strings.Contains(r.ErrOut, c.want) {
+				t.Errorf("exit status %d, want a failure with %q:\n%s", r.Code, c.want, r.ErrOut)
+			}
+		})
+	}
+}
+
+func TestBuildSystems(t *testing.T) {
+	needTools(t)
+	// This is old C: the variable is defined twice, and two functions are called without a declaration.
+	files := map[string]string{
+		"main.c": "#include <stdio.h>\n" + `int n; void main() { srand(2); set(6); printf("%d %d\n", n, rand()); }`,
+		"set.c":  "#include \"factor.h\"\nint n; void set(v) int v; { n = v * FACTOR; }",
+		"generate.cpp": "#include <fstream>\n" +
+			`int main(int, char **v) { std::ofstream(v[1]) << "#define FACTOR 7\n"; }`,
+		"Makefile": "all:\n\tg++ -o generate generate.cpp && ./generate factor.h\n" +
+			"\tgcc -fcommon -O2 -march=native -m64 -fPIC -I/usr/include -c set.c && ar rc libset.a set.o && ranlib libset.a\n" +
+			"\tgcc -fcommon -O2 -static -rdynamic -pthread -o p main.c -L. -Wl,-z,relro,--start-group -lset -Wl,--end-group " +
+			"-lrt -ldl -lgomp && strip p\n",
+		"CMakeLists.txt": `cmake_minimum_required(VERSION 3.21)
+			project(p C CXX)
+			find_package(ZLIB REQUIRED)
+			find_package(Threads REQUIRED)
+			find_package(OpenMP REQUIRED)
+			add_compile_options(-fcommon)
+			add_executable(generate generate.cpp)
+			add_custom_command(OUTPUT factor.h COMMAND generate factor.h)
+			add_library(set SHARED set.c factor.h)
+			add_executable(p main.c)
+			target_link_libraries(p set ZLIB::ZLIB Threads::Threads OpenMP::OpenMP_C)`,
+		"configure.ac": `AC_INIT([p], [1])
+			AC_PROG_CC
+			AC_CHECK_FUNCS([sqrt qsort mkstemp], [], [AC_MSG_ERROR([not found])])
+			AC_CHECK_FUNC([epoll_create], [AC_MSG_ERROR([found])])
+			AC_RUN_IFELSE([AC_LANG_PROGRAM([], [return 3;])], [AC_MSG_ERROR([succeeded])], [:])
+			AC_CHECK_SIZEOF([long])
+			$CC -fcommon -o p main.c set.c "-DFACTOR=($ac_cv_sizeof_long + 3)"`,
+	}
+	for name, script := range map[string]string{
+		"make":     `"$0" build make`,
+		"cmake":    `"$0" build cmake . && make`,
+		"autoconf": `touch factor.h && autoconf && ./configure CC="$0 cc"`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			dir := writeFiles(t, files)
+			output(t, dir, "", "sh", "-c", script, site.Binary)
+			checkEqual(t, output(t, dir, "", site.Binary, "wasm", "run", "p"), "42 1505335290\n")
+		})
+	}
+}
+
+// A module's name is its hash, so results are reused only if the same source gives the same bytes.
+func TestCompilationIsReproducible(t *testing.T) {
+	needTools(t)
+	lint := func() string { return output(t, "testdata/same", "", site.Binary, "wasm", "lint", "pthreads.c") }
+	checkEqual(t, lint(), lint())
+}
+
+// stackProgram fills as many bytes of its stack as its input says, and then prints the sum of a global array.
+const stackProgram = `#include <stdio.h>
+static volatile char global[200000];
+int main(void) {
+	int size, sum = 0;
+	if (scanf("%d", &size) != 1) return 1;
+	volatile char *local = (char *)__builtin_alloca(size);
+	for (int i = 0; i < size; i++) local[i] = 1;
+	for (int i = 0; i < 200000; i++) sum += global[i];
+	printf("sum %d\n", sum);
+}`
+
+func TestStackHasEightMiBAndProtectsTheGlobals(t *testing.T) {
+	needTools(t)
+	for _, source := range []string{"count.c", "count.cpp"} {
+		dir := writeFiles(t, map[string]string{source: stackProgram})
+		for _, size := range []string{"100000", "8000000"} {
+			checkEqual(t, output(t, dir, size, site.Binary, "wasm", "run", source), "sum 0\n")
+		}
+		out, err := command(t, dir, "8438608", site.Binary, "wasm", "run", source).CombinedOutput()
+		if err == nil || !strings.Contains(string(out), "stack") {
+			t.Errorf("%s: an overflow gave %v: %s", source, err, out)
+		}
+	}
+}
+
+func TestRunCompilesEveryStage(t *testing.T) {
+	needTools(t)
+	dir := writeFiles(t, map[string]string{
+		"input":    "6\n",
+		"square.c": "#include <stdio.h>\n" + `int main() { int n; scanf("%d", &n); printf("%d\n", n * n); }`,
+		"add.cpp": "#include <stdio.h>\n" +
+			`int main() { int n; scanf("%d", &n); try { throw n; } catch (int m) { printf("%d\n", m + 6); } }`,
+	})
+	s := site.Open(t, site.QuickPolicy())
+	s.StartWorkers(2)
+	got := output(t, dir, "", site.Binary, "--address", s.URL(),
+		"run", "square.c", "--then", "add.cpp", "--input", "input")
+	checkEqual(t, got, "42\n")
+}
