@@ -1,6 +1,7 @@
 package wasm
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -20,24 +21,39 @@ func TestBlocksAreChargedSeparately(t *testing.T) {
 		{"block too small to charge", "\x41\x00\x04\x40\x01\x0b" + arm + arm + "\x0b", []int64{4, 301}},
 		{"a small function", "\x41\x00\x04\x40" + short + "\x05" + short + "\x0b\x01\x0b", []int64{187}},
 	} {
-		var m wasmbin.Module
-		m.AddFunction(wasmbin.Signature{}, []byte("\x00"+c.body))
-		edits, _ := planBody(m.Code(0), Options{Blocks: true}, false)
-		var got []int64
-		for _, e := range edits {
-			if e.kind == editCharge || e.kind == editChargeUnchecked {
-				got = append(got, e.cost)
-			}
-		}
-		if len(got) != len(c.charges) {
+		if got := chargesOf(c.body, false); !slices.Equal(got, c.charges) {
 			t.Errorf("%s: charges %d, want %d", c.name, got, c.charges)
-			continue
 		}
-		for i := range got {
-			if got[i] != c.charges[i] {
-				t.Errorf("%s: charges %d, want %d", c.name, got, c.charges)
-				break
-			}
+	}
+}
+
+func chargesOf(body string, merges bool) (charges []int64) {
+	var m wasmbin.Module
+	m.AddFunction(wasmbin.Signature{}, []byte("\x00"+body))
+	p := planner{options: Options{Blocks: true}, merges: merges}
+	edits, _ := p.planBody(m.Code(0))
+	for _, e := range edits {
+		if e.kind == editCharge || e.kind == editChargeUnchecked {
+			charges = append(charges, e.cost)
+		}
+	}
+	return charges
+}
+
+// A charge that may be skipped, or that lies outside the block's loop, must not pay for it.
+func TestSmallBlocksAreMergedIntoTheirDominators(t *testing.T) {
+	const ifs, elses, loop, end = "\x41\x00\x04\x40", "\x05", "\x03\x40", "\x0b"
+	large, small := strings.Repeat("\x01", 300), strings.Repeat("\x01", 20)
+	for name, c := range map[string]struct {
+		body    string
+		charges []int64
+	}{
+		"after an arm":     {body: ifs + large + elses + small + end + small + end, charges: []int64{3 + 10 + 10, 302}},
+		"in a loop":        {body: large + loop + ifs + small + end + end + end, charges: []int64{302, 3 + 10}},
+		"beyond the limit": {body: large + strings.Repeat(ifs+small+end, 3) + end, charges: []int64{303 + 11 + 11, 21}},
+	} {
+		if got := chargesOf(c.body, true); !slices.Equal(got, c.charges) {
+			t.Errorf("%s: charges %d, want %d", name, got, c.charges)
 		}
 	}
 }
