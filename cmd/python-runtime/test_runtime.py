@@ -92,6 +92,21 @@ class ScriptTest(RuntimeTest):
         result = run_script(source, b"B=" + b"x" * 9000 + b"\0B=2=3\0\0" + "größe".encode(), args=["-v", "é"], env=["A=1", "B=1"], chunk_env=True)
         self.assertEqual(self.output(result).decode(), "__main__ /tmp/site/main.py ['main.py', '-v', 'é'] 1 2=3 größe\n")
 
+    def test_only_a_batch_has_a_clock_that_ignores_the_chunk(self) -> None:
+        source = "import gzip, time; print(int(time.time()), gzip.compress(b'', mtime=None))"
+        batch = file("shardy_job.py", source) + job(main="shardy_job.py")
+        self.assertEqual(self.output(run(batch + b"1")), self.output(run(batch + b"2")))
+        self.assertNotEqual(self.output(run_script(source, b"1")), self.output(run_script(source, b"2")))
+
+    def test_time_limit_arrives(self) -> None:
+        source = """
+            import time
+            end = time.monotonic() + 0.05
+            while time.monotonic() < end:
+                sum(range(20000))
+        """
+        self.output(run(file("main.py", source) + job(), fuel=10**9))
+
     def test_stdin_is_exactly_the_chunk(self) -> None:
         source = """
             import fileinput, os, sys

@@ -4,6 +4,7 @@
 
 #include <sys/time.h>
 #include <time.h>
+#include <wasi/api.h>
 
 static unsigned long long readings;
 
@@ -28,6 +29,14 @@ int __wrap_clock_gettime(clockid_t clock, struct timespec *result) {
 }
 
 PyObject *date_readings(PyObject *module, PyObject *unused) { return PyLong_FromUnsignedLongLong(readings); }
+
+// See UNBATCH in actors/admission/link/host/clock.c. Every host answers that there is no such clock.
+PyObject *unbatch(PyObject *module, PyObject *unused) {
+  enum { UNBATCH = 0x53484459 };
+  __wasi_timestamp_t resolution;
+  (void)__wasi_clock_res_get(UNBATCH, &resolution);
+  Py_RETURN_NONE;
+}
 
 // With a fixed seed for hashes, Python gives Expat the salt 0, and Expat then derives one from the date.
 int __real_PyExpat_XML_SetHashSalt(void *parser, unsigned long salt);

@@ -12,6 +12,7 @@ bool copy_input(int fd, long long offset, long long size);
 
 // clock.c
 PyObject *date_readings(PyObject *module, PyObject *unused);
+PyObject *unbatch(PyObject *module, PyObject *unused);
 
 // packages.c
 void register_packages(void);

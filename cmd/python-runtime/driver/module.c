@@ -33,6 +33,7 @@ static PyMethodDef methods[] = {
     {"release_memory", release_memory, METH_NOARGS, "Free the memory that reserve_memory has set aside."},
     {"add_recursion_allowance", add_recursion_allowance, METH_O, "Change the number of Python frames that are left before the recursion limit."},
     {"date_readings", date_readings, METH_NOARGS, "Return how often the date has been read from the clock."},
+    {"unbatch", unbatch, METH_NOARGS, "Switch to the clocks of ordinary programs, which depend on the whole chunk."},
     {NULL},
 };
 

@@ -13,6 +13,8 @@ from typing import Any
 import _shardy
 
 SITE = "/tmp/site"
+# The executor of every release runs this file. Its chunks are batches of calls, which must not affect each other.
+BATCH_MAIN = "shardy_job.py"
 
 MalformedInput: type[Exception] = _shardy.MalformedInput
 

@@ -33,6 +33,8 @@ def run(job: protocol.ScriptJob, chunk_offset: int) -> int:
 
 
 def _prepare_process(job: protocol.ScriptJob, chunk_offset: int) -> None:
+    if job.main != protocol.BATCH_MAIN:
+        _shardy.unbatch()
     os.environ.update(job.env)
     if job.chunk_env:
         variables, chunk_offset = protocol.read_chunk_env(chunk_offset)

@@ -43,7 +43,7 @@ JOB_MODULES = """_arrays _codec _compounds _job _job_numpy _job_pandas _job_rand
 _job_text _job_watch _job_withheld _layout _library_state _pages _rebuild _times""".split()
 # Workers compile all that is sent, so these modules go only to the jobs that have their library.
 LIBRARY_MODULES = {"_columns": "pandas", "_frames": "pandas", "_expressions": "sympy"}
-MAIN = "shardy_job.py"
+MAIN = "shardy_job.py"  # By this name, the runtime knows that the clock must not depend on the chunk.
 
 
 def record(kind: bytes, name: str, data: bytes) -> bytes:
