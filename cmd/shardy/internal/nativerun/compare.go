@@ -42,7 +42,7 @@ func FromJob(s link.Settings, res sandbox.Result) (Outcome, error) {
 			return o, nil
 		}
 		if err == nil {
-			o.Outputs[member.Name], err = io.ReadAll(archive)
+			o.Outputs[member.Name], err = io.ReadAll(io.LimitReader(archive, int64(len(res.Output))))
 		}
 		if err != nil {
 			return o, fmt.Errorf("read the output files: %w", err)
