@@ -143,7 +143,7 @@ func writeCommand(page *strings.Builder, c *cobra.Command) {
 	}
 	for _, sub := range c.Commands() {
 		if sub.IsAvailableCommand() {
-			anchor := strings.ReplaceAll(sub.CommandPath(), " ", "-")
+			anchor := strings.NewReplacer(" ", "-", "+", "").Replace(sub.CommandPath())
 			fmt.Fprintf(page, "| [%s](#%s) | %s |\n", sub.Name(), anchor, escapeMarkdown(sub.Short))
 		}
 	}

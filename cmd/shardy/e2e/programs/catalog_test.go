@@ -68,8 +68,8 @@ func catalog() []program {
 
 		{name: "cliquer", build: "make cl", binary: "cl", args: "-q -q -", input: graph(400, 44_000)},
 		{
-			name: "cd-hit", build: "make -j2 cd-hit-est", binary: "cd-hit-est", args: "-i a.fa -o out",
-			files: map[string]string{"a.fa": family(600, 600)}, result: "out.clstr",
+			name: "cd-hit", build: "make -j2 cd-hit-est", binary: "cd-hit-est", args: "-i a.fa -o clusters",
+			files: map[string]string{"a.fa": family(600, 600)}, result: "clusters.clstr",
 		},
 		{
 			// The source lacks a header that the library of GCC once included.
