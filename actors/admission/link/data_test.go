@@ -99,7 +99,7 @@ func TestProgramHashIsTiedToRewriterVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "8 503e70e558c7f84460a2bfacf5bd2093c6c219ee90ac353420ce9f4b03e63c6c"
+	const want = "9 edf59db94a56cff75295561aa5993bbf19bcbeeb9416ac6b70b19ccc6216ae9e"
 	if got := fmt.Sprintf("%d %x", wasm.RewriterVersion, wasm.Name(form.Metered)); got != want {
 		t.Errorf("version and name are %s, want %s: a new name needs a new RewriterVersion", got, want)
 	}
