@@ -3,6 +3,10 @@
 __BEGIN_DECLS
 #define AI_PASSIVE 1
 #define AI_CANONNAME 2
+#define NI_NUMERICHOST 1
+#define NI_NUMERICSERV 2
+#define NI_MAXHOST 1025
+#define NI_MAXSERV 32
 #define EAI_NONAME (-2)
 #define EAI_FAIL (-4)
 struct addrinfo {
@@ -19,6 +23,7 @@ struct hostent {
 };
 #define h_addr h_addr_list[0]
 int getaddrinfo(const char *, const char *, const struct addrinfo *, struct addrinfo **);
+int getnameinfo(const struct sockaddr *, socklen_t, char *, socklen_t, char *, socklen_t, int);
 void freeaddrinfo(struct addrinfo *);
 const char *gai_strerror(int);
 struct hostent *gethostbyname(const char *);

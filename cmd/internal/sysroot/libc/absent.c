@@ -3,6 +3,7 @@
 #include "internal.h"
 #include <execinfo.h>
 #include <fenv.h>
+#include <ifaddrs.h>
 #include <netdb.h>
 #include <stdio.h>
 #include <sys/mman.h>
@@ -53,6 +54,12 @@ WEAK int setsockopt(int fd, int level, int name, const void *value, socklen_t si
 WEAK int getaddrinfo(const char *host, const char *port, const struct addrinfo *hints, struct addrinfo **found) {
   return EAI_FAIL;
 }
+WEAK int getnameinfo(const struct sockaddr *address, socklen_t size, char *host, socklen_t host_size, char *port,
+                     socklen_t port_size, int flags) {
+  return EAI_FAIL;
+}
+WEAK int getifaddrs(struct ifaddrs **found) { return fail_with(ENOSYS); }
+WEAK void freeifaddrs(struct ifaddrs *found) {}
 WEAK void freeaddrinfo(struct addrinfo *found) {}
 WEAK const char *gai_strerror(int error) { return no_network; }
 WEAK struct hostent *gethostbyname(const char *host) { return NULL; }

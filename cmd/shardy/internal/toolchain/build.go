@@ -62,7 +62,7 @@ func buildVariables(tools, root, path string) []string {
 	}
 	return []string{
 		"PATH=" + tools + ":" + path,
-		"CC=" + prefix + "cc", "CXX=" + prefix + "c++",
+		"CC=" + prefix + "gcc", "CXX=" + prefix + "g++", // Some scripts optimise only if they know the name.
 		"AR=" + prefix + "ar", "RANLIB=" + prefix + "ranlib", "NM=" + prefix + "nm", "STRIP=" + prefix + "strip",
 		"PKG_CONFIG_LIBDIR=" + filepath.Join(root, "lib", "pkgconfig"), "PKG_CONFIG_PATH=",
 		"CMAKE_TOOLCHAIN_FILE=" + filepath.Join(tools, "toolchain.cmake"),

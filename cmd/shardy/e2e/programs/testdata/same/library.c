@@ -105,6 +105,9 @@ static void signals(void) {
 
 int main(int argc, char **argv, char **environment) {
   printf("%d %d\n", argc, clock() < CLOCKS_PER_SEC);
+  static char text[2000];
+  for (int i = 0; i < 300; i++) sprintf(text, "%s %d", text, i);
+  puts(text);
   random_numbers();
   sorting();
   options();
