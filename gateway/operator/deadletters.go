@@ -166,24 +166,6 @@ func (svc *deadLetterService) DescribeDeadLetter(
 
 // payloads lists the job's input and outputs. An entry includes the blob reference only if the
 // caller may read the blob.
-// dependency returns the job's module or the blob of its shared data that has a hash. As in an audit bundle, a caller
-// who may read the input may read these too.
-func (svc *deadLetterService) dependency(ctx context.Context, v *jobView, hash []byte) (*eventv1.BlobRef, error) {
-	for _, ref := range v.job.Spec.Shared {
-		if bytes.Equal(ref.Sha256, hash) {
-			return ref, nil
-		}
-	}
-	if len(hash) != 32 || !bytes.Equal(v.job.Spec.Module, hash) {
-		return nil, fmt.Errorf("%w: job %s has no module or shared data with the hash %.32x", errNotFound, v.job.Id, hash)
-	}
-	module, size, err := svc.content.blobs.Open(ctx, [32]byte(hash)) // A spec lacks the size of its module.
-	if err != nil {
-		return nil, openError(hash, err)
-	}
-	return &eventv1.BlobRef{Sha256: hash, Size: uint64(size)}, module.Close()
-}
-
 func (v *jobView) payloads(c *caller) []*operatorv1.DeadLetterPayload {
 	show := func(p *operatorv1.DeadLetterPayload, ref *eventv1.BlobRef, readable bool) *operatorv1.DeadLetterPayload {
 		p.Readable = readable && v.job.Deleted == nil
@@ -244,13 +226,20 @@ func (svc *deadLetterService) ReadPayload(
 
 // dependency returns the job's module or the blob of its shared data that has a hash. As in an audit bundle, a caller
 // who may read the input may read these too.
-func (v *jobView) dependency(hash []byte) (*eventv1.BlobRef, error) {
-	for _, ref := range append([]*eventv1.BlobRef{{Sha256: v.job.Spec.Module}}, v.job.Spec.Shared...) {
+func (svc *deadLetterService) dependency(ctx context.Context, v *jobView, hash []byte) (*eventv1.BlobRef, error) {
+	for _, ref := range v.job.Spec.Shared {
 		if bytes.Equal(ref.Sha256, hash) {
 			return ref, nil
 		}
 	}
-	return nil, fmt.Errorf("%w: job %s has no module or shared data with the hash %.32x", errNotFound, v.job.Id, hash)
+	if len(hash) != 32 || !bytes.Equal(v.job.Spec.Module, hash) {
+		return nil, fmt.Errorf("%w: job %s has no module or shared data with the hash %.32x", errNotFound, v.job.Id, hash)
+	}
+	module, size, err := svc.content.blobs.Open(ctx, [32]byte(hash)) // A spec lacks the size of its module.
+	if err != nil {
+		return nil, openError(hash, err)
+	}
+	return &eventv1.BlobRef{Sha256: hash, Size: uint64(size)}, module.Close()
 }
 
 func (v *jobView) payload(c *caller, slot *uint32) (*eventv1.BlobRef, error) {
