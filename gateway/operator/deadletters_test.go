@@ -222,6 +222,8 @@ func TestPayloadsOfDeadLetters(t *testing.T) {
 	}
 	_, err = requestPayload(t, eye, code)
 	wantCode(t, "a viewer's module", err, connect.CodePermissionDenied, "ROLE")
+	_, err = requestPayload(t, bob, code)
+	wantCode(t, "another tenant's module", err, connect.CodeNotFound, "NOT_FOUND")
 	output := sha256.Sum256([]byte("slot 0"))
 	_, err = requestPayload(t, alice, &operatorv1.DownloadPayloadRequest{Id: id, Sha256: output[:]})
 	wantCode(t, "other content", err, connect.CodeNotFound, "NOT_FOUND")

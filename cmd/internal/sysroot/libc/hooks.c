@@ -1,4 +1,5 @@
-// Nothing can interrupt a program, so timers and other threads get their turn when it reads a clock, sleeps or yields.
+// Nothing can interrupt a program, so timers and other threads get their turn when it sleeps or yields, and timers also
+// when it reads a clock.
 // The linker directs the C library's calls to the functions whose names begin with __wrap_.
 #include "internal.h"
 #include <wasi/api.h>

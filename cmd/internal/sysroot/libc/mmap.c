@@ -1,4 +1,4 @@
-// A mapping is a copy of the file. A shared, writable one is written back by msync, munmap and exit.
+// A mapping is a copy of the file. The changes to a shared, writable one are written back by msync, munmap and exit.
 #include "internal.h"
 #include <sys/mman.h>
 #include <sys/stat.h>
@@ -8,6 +8,8 @@ enum { ALIGNMENT = 4096 };
 static struct mapping {
   struct mapping *next;
   char *start;
+  char *written; // the content at the last write, so that writes to the file by other means are not undone
+  bool shared;
   size_t size;
   int fd; // It is -1 unless the mapping is written back.
   off_t offset;
@@ -18,7 +20,13 @@ static int write_back(const struct mapping *m) {
   if (m->fd < 0) return 0;
   if (fstat(m->fd, &file)) return -1;
   off_t size = file.st_size - m->offset < m->size ? file.st_size - m->offset : m->size;
-  return size <= 0 || pwrite(m->fd, m->start, size, m->offset) == size ? 0 : -1;
+  for (off_t end = 0; end < size; end++) {
+    off_t begin = end;
+    while (end < size && m->start[end] != m->written[end]) end++;
+    if (end > begin && pwrite(m->fd, m->start + begin, end - begin, m->offset + begin) != end - begin) return -1;
+  }
+  memcpy(m->written, m->start, m->size);
+  return 0;
 }
 
 __attribute__((destructor)) static void write_all_back(void) {
@@ -33,9 +41,12 @@ static int fill(struct mapping *m, int protection, int flags, int fd) {
   memset(m->start, 0, m->size + 1); // Programs rely on a zero after the end of a text file.
   if (flags & MAP_ANONYMOUS) return 0;
   if (pread(fd, m->start, m->size, m->offset) < 0) return -1;
-  if (!(flags & MAP_SHARED && protection & PROT_WRITE)) return 0;
+  m->shared = flags & MAP_SHARED;
+  if (!(m->shared && protection & PROT_WRITE)) return 0;
   m->fd = dup(fd);
-  return m->fd < 0 ? -1 : 0;
+  if (m->fd < 0) return -1;
+  m->written = memcpy(__shardy_allocate(m->size), m->start, m->size);
+  return 0;
 }
 
 WEAK void *mmap(void *hint, size_t size, int protection, int flags, int fd, off_t offset) {
@@ -66,12 +77,19 @@ WEAK int munmap(void *start, size_t size) {
   if (start != m->start || size < m->size) return 0;
   *link = m->next;
   if (m->fd >= 0) close(m->fd);
+  free(m->written);
   free(m->start);
   free(m);
   return 0;
 }
 
-WEAK int mprotect(void *start, size_t size, int protection) { return protection & PROT_EXEC ? fail_with(EACCES) : 0; }
+WEAK int mprotect(void *start, size_t size, int protection) {
+  struct mapping *m = *find(start);
+  if (m && m->shared && m->fd < 0 && protection & PROT_WRITE)
+    __shardy_fail(__func__, "a shared mapping of a file cannot become writable; map it with PROT_WRITE");
+  return protection & PROT_EXEC ? fail_with(EACCES) : 0;
+}
+
 WEAK int madvise(void *start, size_t size, int advice) { return advice == MADV_DONTNEED ? fail_with(EINVAL) : 0; }
 WEAK int posix_madvise(void *start, size_t size, int advice) { return 0; }
 WEAK int mlock(const void *start, size_t size) { return 0; }

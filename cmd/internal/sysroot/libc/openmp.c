@@ -15,6 +15,7 @@ static struct team {
   int level, size, member;
   bool knows_member; // The first member has asked for its number.
   bool knows_size;   // A member was told a size above one.
+  bool adapts;       // The region has asked for the size, or has left a loop to the runtime.
   bool has_loop;     // The loop with the following bounds has yet to be handed out.
   int64_t lower, upper, stride;
 } outermost = {.size = 1}, *team = &outermost;
@@ -87,7 +88,7 @@ void __kmpc_end_serialized_parallel(void *at, int id) {
 }
 
 void __kmpc_fork_call(void *at, int count, void *body, ...) {
-  int size = team->level || told_one ? 1 : next_size ?: default_size;
+  int size = team->level ? 1 : next_size ?: default_size;
   if (count >= MAX_SHARED) __shardy_fail("OpenMP", "a region shares more than 63 variables; build without -fopenmp");
   if (size > MAX_MEMBERS) __shardy_fail("OpenMP", "a team has more than 1,024 threads");
   void *shared[MAX_SHARED];
@@ -96,11 +97,14 @@ void __kmpc_fork_call(void *at, int count, void *body, ...) {
   for (int i = 0; i < count; i++) shared[i] = va_arg(arguments, void *);
   va_end(arguments);
   __kmpc_serialized_parallel(at, 0);
-  for (team->size = size; team->member < team->size; team->member++) {
+  for (team->size = told_one ? 1 : size; team->member < team->size; team->member++) {
     swap_locals();
     call(body, count, shared);
     swap_locals();
   }
+  if (team->size < size && team->knows_member && !(team->adapts && dynamic))
+    __shardy_fail("OpenMP", "a region may divide its work among several threads, but could have only one; "
+                            "use the program's option for a single thread");
   __kmpc_end_serialized_parallel(at, 0);
 }
 
@@ -110,15 +114,20 @@ void __kmpc_barrier(void *at, int id) {
 }
 
 // The only member gets all iterations of a loop as one chunk.
+static void take_loop(void) {
+  shrink();
+  team->adapts = true;
+}
+
 #define LOOPS(suffix, T, S)                                                                                          \
   void __kmpc_for_static_init_##suffix(void *at, int id, int schedule, int *last, T *lower, T *upper, S *stride,     \
                                        S step, S chunk) {                                                            \
-    shrink();                                                                                                        \
+    take_loop();                                                                                                     \
     *last = true;                                                                                                    \
     *stride = *upper - *lower + 1;                                                                                   \
   }                                                                                                                  \
   void __kmpc_dispatch_init_##suffix(void *at, int id, int schedule, T lower, T upper, S stride, S chunk) {          \
-    shrink();                                                                                                        \
+    take_loop();                                                                                                     \
     team->has_loop = true;                                                                                           \
     team->lower = lower;                                                                                             \
     team->upper = upper;                                                                                             \
@@ -220,6 +229,7 @@ WEAK int omp_get_num_threads(void) {
     told_one = true;
     shrink();
   }
+  team->adapts = true;
   team->knows_size = team->size > 1;
   return team->size;
 }
@@ -230,7 +240,7 @@ WEAK int omp_get_thread_num(void) {
 }
 
 WEAK void omp_set_num_threads(int size) { default_size = size > 0 ? size : 1; }
-WEAK int omp_get_max_threads(void) { return default_size; }
+WEAK int omp_get_max_threads(void) { return told_one ? 1 : default_size; }
 WEAK int omp_get_thread_limit(void) { return MAX_MEMBERS; }
 WEAK int omp_get_num_procs(void) { return 1; }
 WEAK int omp_in_parallel(void) { return team->size > 1; }

@@ -21,6 +21,8 @@ struct __pthread {
   void *(*function)(void *);
   void *value; // the argument, and later the result
   bool ended, detached;
+  bool cancelled;
+  int cancel_state;
   bool (*awaited)(void *); // If it is not null, the thread is blocked until it holds.
   void *awaited_argument;
   unsigned yields;
@@ -88,6 +90,7 @@ static _Noreturn void fail_waiting(const char *function) {
 // number of threads that each sleep once would pile up on the stack.
 static void yield(void) {
   enum { BRIEF = 100 };
+  pthread_testcancel();
   current->yields++;
   while (queue && (!current->caller || current->yields > BRIEF)) run_next();
   if (current->yields > MAX_YIELDS && caller_could_continue()) fail_waiting("sleep or yield");
@@ -155,12 +158,22 @@ WEAK void pthread_exit(void *result) {
   exit(0);
 }
 
-static void *cancelled(void *argument) { return PTHREAD_CANCELED; }
-
-// Only a thread that has not started can be cancelled.
+// Only a thread that has not started can be cancelled. It runs until it sleeps, yields or tests for that.
 WEAK int pthread_cancel(pthread_t t) {
   if (!t->ended && (t->caller || t == &main_thread)) fail_waiting(__func__);
-  t->function = cancelled;
+  t->cancelled = true;
+  return 0;
+}
+
+WEAK void pthread_testcancel(void) {
+  if (!current->cancelled || current->cancel_state != PTHREAD_CANCEL_ENABLE) return;
+  current->cancelled = false;
+  pthread_exit(PTHREAD_CANCELED);
+}
+
+WEAK int pthread_setcancelstate(int state, int *old) {
+  if (old) *old = current->cancel_state;
+  current->cancel_state = state;
   return 0;
 }
 
@@ -169,7 +182,6 @@ WEAK int pthread_setname_np(pthread_t t, const char *name) { return 0; }
 WEAK int pthread_setaffinity_np(pthread_t t, size_t size, const cpu_set_t *set) { return 0; }
 WEAK int pthread_attr_setscope(pthread_attr_t *attributes, int scope) { return 0; }
 WEAK int pthread_setconcurrency(int level) { return 0; }
-WEAK int pthread_setcancelstate(int state, int *old) { return 0; }
 WEAK int pthread_setcanceltype(int type, int *old) { return 0; }
 WEAK int pthread_atfork(void (*before)(void), void (*parent)(void), void (*child)(void)) { return 0; }
 

@@ -47,6 +47,23 @@ func TestFailuresNameTheirCause(t *testing.T) {
 			{ v[omp_get_thread_num()] = 1;
 			#pragma omp barrier
 			} }`, waiting},
+		{"single.c", `#include <omp.h>
+			int v[2];
+			int main() {
+			#pragma omp parallel num_threads(2)
+			{
+			#pragma omp barrier
+			v[omp_get_thread_num()] = 1; } }`, "could have only one"},
+		{"size.c", `#include <omp.h>
+			int v[2];
+			int main() {
+			#pragma omp parallel num_threads(2)
+			v[0] = omp_get_num_threads();
+			#pragma omp parallel num_threads(2)
+			v[omp_get_thread_num()] = 1; }`, "could have only one"},
+		{"mixed.cpp", `#include <stdio.h>
+			template <class T> void show(T v) { printf("%ld", v); }
+			int main() { show(1L); show(1LL); }`, "both 32 and 64 bits"},
 		{"system.c", `int main() { system("sort a"); }`, "sort a: a job cannot start other processes"},
 		{"throw.cpp", "#include <stdexcept>\n" + `int main() { throw std::range_error("far"); }`, "std::range_error: far"},
 		{"shift.c", "int main(int n, char **v) { return n > 1L << 40; }", "shift count >= width of type"},

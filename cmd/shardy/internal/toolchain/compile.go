@@ -123,10 +123,15 @@ func (t Toolchain) compileOne(ctx context.Context, r *request, root string, sour
 	if r.goal == text || source.word == "-" { // Standard input and output cannot be used twice.
 		return t.run(ctx, "clang", args...)
 	}
-	if err := t.compileWithFormats(ctx, args); err != nil || !r.hasCommons(source) {
+	output = cmp.Or(output, objectName(source.word))
+	err := t.compileWithFormats(ctx, args)
+	if errors.Is(err, errMixedFormat) { // make would take the object for a finished one.
+		return errors.Join(err, removeOutput(output))
+	}
+	if err != nil || !r.hasCommons(source) {
 		return err
 	}
-	return t.weakenCommons(ctx, cmp.Or(output, objectName(source.word)))
+	return t.weakenCommons(ctx, output)
 }
 
 // weakenCommons turns the common symbols of a bitcode file, which the linker does not merge, into weak ones.

@@ -1,9 +1,9 @@
 package toolchain
 
 import (
-	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"os"
@@ -27,6 +27,8 @@ var (
 	fixLine    = regexp.MustCompile(`(?m)^fix-it:(".*"):\{(\d+):(\d+)-\d+:(\d+)\}:"(.*)"\r?\n`)
 	conversion = regexp.MustCompile(`^(%[-+ #'0-9.*$]*)(ll|[ljztLq]?)([diouxX])$`)
 )
+
+var errMixedFormat = errors.New("one format gets integers of both 32 and 64 bits: cast them to long long")
 
 // A fix is clang's replacement for an integer conversion. Its line and its columns count from 0.
 type fix struct {
@@ -68,46 +70,52 @@ func applyFixes(source string, fixes []fix) string {
 	return strings.Join(lines, "")
 }
 
-// correctedCopies writes the corrected files to dir, and returns the arguments with which clang reads them instead.
-func correctedCopies(dir string, fixes map[string][]fix) (args []string, err error) {
+// correctedSources returns the files that the fixes change. It reads a file unless known has its content.
+func correctedSources(fixes map[string][]fix, known map[string]string) map[string]string {
+	changed := map[string]string{}
 	for file := range fixes {
-		source, err := written.File(file, maxProgramBytes)
-		if err != nil { // A #line directive may name any file. The warning then stays.
-			continue
+		source, ok := known[file]
+		if !ok {
+			data, _ := written.File(file, maxProgramBytes) // A #line directive may name any file. The warning then stays.
+			source = string(data)
 		}
-		corrected := applyFixes(string(source), fixes[file])
-		if corrected == string(source) {
-			continue
+		if corrected := applyFixes(source, fixes[file]); corrected != source {
+			changed[file] = corrected
 		}
-		path := filepath.Join(dir, strconv.Itoa(len(args)))
-		if err := os.WriteFile(path, []byte(corrected), 0o600); err != nil {
-			return nil, err
-		}
-		args = append(args, "-Xclang", "-remap-file", "-Xclang", file+";"+path)
 	}
-	return args, nil
+	return changed
 }
 
 // compileWithFormats runs clang, and runs it again if formats need to be corrected.
 func (t Toolchain) compileWithFormats(ctx context.Context, args []string) error {
-	var messages bytes.Buffer
-	first := t
-	first.Err = &messages
-	failure := first.run(ctx, "clang", slices.Concat(args, formatFlags)...)
-	if fixes := parseFixes(messages.String()); failure == nil && len(fixes) > 0 {
-		dir, err := os.MkdirTemp("", "shardy-formats-")
-		if err != nil {
-			return err
-		}
-		defer os.RemoveAll(dir)
-		copies, err := correctedCopies(dir, fixes)
-		if err != nil {
-			return err
-		}
-		if len(copies) > 0 {
-			return t.run(ctx, "clang", slices.Concat(args, copies)...)
+	messages, failure := t.compileSources(ctx, args, nil)
+	if corrected := correctedSources(parseFixes(messages), nil); failure == nil && len(corrected) > 0 {
+		messages, failure = t.compileSources(ctx, args, corrected)
+		if failure == nil && len(correctedSources(parseFixes(messages), corrected)) > 0 {
+			failure = errMixedFormat
 		}
 	}
-	_, err := io.WriteString(t.Err, fixLine.ReplaceAllString(messages.String(), ""))
+	_, err := io.WriteString(t.Err, fixLine.ReplaceAllString(messages, ""))
 	return cmp.Or(failure, err)
+}
+
+// compileSources runs clang with the given contents in place of some files, and returns its messages.
+func (t Toolchain) compileSources(ctx context.Context, args []string, sources map[string]string) (string, error) {
+	dir, err := os.MkdirTemp("", "shardy-formats-")
+	if err != nil {
+		return "", err
+	}
+	defer os.RemoveAll(dir)
+	args = slices.Concat(args, formatFlags)
+	for file, source := range sources {
+		path := filepath.Join(dir, strconv.Itoa(len(args)))
+		if err := os.WriteFile(path, []byte(source), 0o600); err != nil {
+			return "", err
+		}
+		args = append(args, "-Xclang", "-remap-file", "-Xclang", file+";"+path)
+	}
+	var messages strings.Builder
+	t.Err = &messages
+	err = t.run(ctx, "clang", args...)
+	return messages.String(), err
 }

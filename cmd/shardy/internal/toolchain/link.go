@@ -51,12 +51,18 @@ func (r *request) linkerArgs(root string, inputs []string) []string {
 	return slices.Concat(args, inputs, []string{"-L" + lib, "-lz", "-lc++", "-lc", "-lcompiler_rt"})
 }
 
+// removeOutput removes a regular file, but leaves anything else, such as a device.
+func removeOutput(path string) error {
+	if info, err := os.Lstat(path); err == nil && info.Mode().IsRegular() {
+		return os.Remove(path)
+	}
+	return nil
+}
+
 func (t Toolchain) link(ctx context.Context, r *request, root string, inputs []string, scratch string) error {
 	output := cmp.Or(r.output, "a.out")
-	if info, err := os.Lstat(output); err == nil && info.Mode().IsRegular() {
-		if err := os.Remove(output); err != nil {
-			return err
-		}
+	if err := removeOutput(output); err != nil {
+		return err
 	}
 	switch r.goal {
 	case relocatable:

@@ -14,10 +14,10 @@ import (
 
 var usualCauses = []string{
 	"long, size_t and pointers have 32 bits in a job: use int64_t or long long for large values",
-	"rand, random and C++'s distributions give other numbers for the same seed: use drand48 or your own generator",
+	"rand and qsort differ unless `shardy cc` has built the program, and some of C++'s distributions always do",
 	"a job has its own clock and /dev/urandom: pass a fixed seed, and print times to standard error",
 	"exp, sin and the like, long double and fused multiply-add may round the last digit differently",
-	"qsort, std::sort and hash tables may order elements differently, and threads run one after another",
+	"hash tables and the evaluation of arguments may have another order, and threads run one after another",
 	"the program reads uninitialised or invalid memory: build it natively with -fsanitize=address,undefined",
 }
 
