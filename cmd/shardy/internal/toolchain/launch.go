@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"strings"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/tetratelabs/wazero/imports/wasi_snapshot_preview1"
 	"github.com/tetratelabs/wazero/sys"
 
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
@@ -48,6 +50,7 @@ func (t Toolchain) Launch(ctx context.Context, args []string) (int, error) {
 	if err != nil {
 		return 0, fmt.Errorf("%s: %w", args[0], err)
 	}
+	module, _ = wasm.MakePortable(module, math.MaxInt) // It fails only for a module that the engine refuses too.
 	config, err := t.processConfig(args)
 	if err != nil {
 		return 0, err

@@ -25,14 +25,14 @@ func newStackTrace(program []byte, res sandbox.Result) (t stackTrace) {
 	if err != nil {
 		return t
 	}
-	names, _ := wasmbin.Catch(m.FunctionNames) // A program may have a malformed name section.
+	names := m.FunctionNames()
 	t.stripped = len(names) == 0
 	t.truncated = len(res.Trace) == sandbox.MaxTrace
 	for _, f := range res.Trace {
 		if int(f) >= len(m.Functions) { // Admission has added the function.
 			continue
 		}
-		index := f + uint32(len(m.Imports)) // Linking has removed the imports.
+		index := m.IndexOf(int(f)) // Linking has removed the imports.
 		name := fmt.Sprintf("%.300s", names[index])
 		if name == "" {
 			name = fmt.Sprint("function ", index)
