@@ -30,6 +30,7 @@ const (
 func Memory(program []byte) (uint64, error) {
 	return wasmbin.Catch(func() uint64 {
 		l := newLinker(program)
+		l.calls = l.CallGraph()
 		l.findStack()
 		l.buildImage()
 		l.sizeMemory()
@@ -90,6 +91,7 @@ func (l *linker) sizeMemory() {
 		if own := l.stack.ownBytes; begin+own>>16+headroomPages/2 <= l.size {
 			l.stack.bytes = max(l.stack.bytes, (own+redZoneBytes)&^(stackAlign-1))
 		}
+		l.stack.bytes = min(l.stack.bytes, (l.stack.needBytes+redZoneBytes)&^(stackAlign-1))
 		begin += l.stack.bytes >> 16
 	}
 	if begin+1 >= l.size {

@@ -17,8 +17,9 @@ const (
 	stackPointer = 0 // the index of the global
 	stackAlign   = 16
 
-	movedStackBytes = 8 << 20 // as on Linux
-	movedStackShare = 8       // A moved stack takes at most this fraction of the memory, unless the program's is larger.
+	defaultStackBytes = 64 << 10 // that of LLVM's linker
+	movedStackBytes   = 8 << 20  // as on Linux
+	movedStackShare   = 8        // A moved stack takes at most this fraction of the memory, unless the program's is larger.
 	// redZoneBytes is kept free below a moved stack. A function without calls uses up to 128 bytes without a check.
 	redZoneBytes = 1024
 
@@ -36,11 +37,12 @@ const (
 
 // A stack describes the program's stack.
 type stack struct {
-	kind     stackKind
-	ownBytes uint32     // an upper bound on the size with which a moved stack was linked
-	bytes    uint32     // the size of a moved stack
-	limit    uint32     // the global with the lowest address of a moved stack
-	uses     []stackUse // by function
+	kind      stackKind
+	needBytes uint32     // an upper bound on the use of a moved stack
+	ownBytes  uint32     // an upper bound on the size with which a moved stack was linked
+	bytes     uint32     // the size of a moved stack
+	limit     uint32     // the global with the lowest address of a moved stack
+	uses      []stackUse // by function
 }
 
 type stackUse byte
@@ -73,7 +75,8 @@ func (l *linker) findStack() {
 		l.stack.kind = firstStack
 	case !switchesStacks:
 		l.stack.kind = movedStack
-		l.stack.ownBytes = survey.top - survey.highest
+		l.stack.needBytes = max(l.stackNeed(), defaultStackBytes)
+		l.stack.ownBytes = min(survey.top-survey.highest, l.stack.needBytes)
 	}
 }
 

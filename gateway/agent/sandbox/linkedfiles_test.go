@@ -102,8 +102,8 @@ func TestOutputAndFilesShareTheMemory(t *testing.T) {
 		{input: "claim 40\nsize /tmp/a 30000000", detail: full},
 		{input: "size /tmp/a 30000000\nclaim 40", detail: "exit status 9, after memory.grow failed: the program is out of memory; raise --memory"},
 		{input: "fill 100 307200\nclean\nclaim 56", output: "100\n"},
-		// The program can take all but 4 MiB, and still print afterwards.
-		{input: "hoard\nprint 4063232", output: printed(4063232), errors: "960 pages"},
+		// The program can take all but 4 MiB and its moved stack, and still print afterwards.
+		{input: "hoard\nprint 4063232", output: printed(4063232), errors: "959 pages"},
 		// A reused instance starts with an empty /tmp.
 		{input: "write /tmp/a x\ncat /tmp/a", output: "x"},
 		{input: "write /tmp/b x\nclean", output: "1\n"},
