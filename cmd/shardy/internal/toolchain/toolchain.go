@@ -20,7 +20,7 @@ import (
 )
 
 // ErrMissing reports that a program of LLVM is not installed.
-var ErrMissing = errors.New("C and C++ programs need clang 19")
+var ErrMissing = errors.New("compiling C or C++ needs clang 19")
 
 // A Toolchain runs the compiler and the other tools with these standard streams. When a tool fails, it has written the
 // cause to Err, and the error is an [exec.ExitError].
