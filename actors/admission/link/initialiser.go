@@ -38,7 +38,7 @@ func HasInitialiser(program []byte) bool {
 // Initialiser returns a job module that runs a program's initialiser, with the program's settings. Run it on
 // [InitialiserInput], and pass its output to [Snapshot]. Errors are of type *wasm.Error.
 func Initialiser(program []byte) (Form, error) {
-	job, err := wasmbin.Catch(func() []byte {
+	job, err := wasmbin.CatchAs[wasm.Error](func() []byte {
 		m := parse(program)
 		m.checkSnapshotSupport()
 		m.startWith(reactorExport, initExport)

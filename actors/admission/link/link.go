@@ -32,7 +32,7 @@ const DefaultTurn = 600
 // package wasm or ErrImport. The turn argument should be DefaultTurn; tests pass smaller values to
 // check that it does not affect results.
 func Link(program []byte, turn uint32) ([]byte, error) {
-	return wasmbin.Catch(func() []byte {
+	return wasmbin.CatchAs[wasm.Error](func() []byte {
 		if len(program) > MaxRuntime {
 			wasmbin.Fail(wasm.ErrTooLarge, "program size of %d bytes exceeds the limit of %d", len(program), MaxRuntime)
 		}

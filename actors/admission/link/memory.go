@@ -28,7 +28,7 @@ const (
 // Memory returns the size in bytes of the memory that a program has after linking. Its errors are
 // like those of Link.
 func Memory(program []byte) (uint64, error) {
-	return wasmbin.Catch(func() uint64 {
+	return wasmbin.CatchAs[wasm.Error](func() uint64 {
 		l := newLinker(program)
 		l.calls = l.CallGraph()
 		l.findStack()

@@ -136,7 +136,7 @@ func Bind(program []byte, s Settings) ([]byte, error) {
 	if s.extended() { // other settings keep the encoding, and so the hash, that they have always had
 		data = data.Op(s.flags()).Sized(s.OKStatuses)
 	}
-	if err := wasmbin.Try(func() { newFileTree(readSettings(data)) }); err != nil {
+	if _, err := wasmbin.CatchAs[wasm.Error](func() *fileTree { return newFileTree(readSettings(data)) }); err != nil {
 		return nil, err
 	}
 	return slices.Concat(program, []byte(asm{}.Custom(settingsSection, data))), nil
@@ -145,7 +145,7 @@ func Bind(program []byte, s Settings) ([]byte, error) {
 // Unbind is the inverse of [Bind]. A program without settings is returned unchanged, with empty
 // settings. The results may share memory with bound. Errors are of type *wasm.Error.
 func Unbind(bound []byte) (program []byte, s Settings, err error) {
-	program, err = wasmbin.Catch(func() []byte {
+	program, err = wasmbin.CatchAs[wasm.Error](func() []byte {
 		var from, to int // the last settings section, which is the one that the linker uses
 		var settings []byte
 		for section := range wasmbin.Sections(bound) {

@@ -20,7 +20,7 @@ const snapshotBlock = 1024
 // that a task could notice. Only the clocks go on. An initialiser may draw random numbers only if the program
 // exports shardy_reseed, which the result calls before _start. Errors are of type *wasm.Error.
 func Snapshot(program, output []byte) ([]byte, error) {
-	return wasmbin.Catch(func() []byte {
+	return wasmbin.CatchAs[wasm.Error](func() []byte {
 		m := parse(program)
 		m.checkSnapshotSupport()
 		size := len(output) - StateBytes - (firstGlobalSlot+len(m.Globals))*slotBytes

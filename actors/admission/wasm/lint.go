@@ -11,7 +11,7 @@ import (
 // of type *Error. Lint does not panic on any input.
 func Lint(b []byte, limits Limits) (Info, error) {
 	limits = limits.withDefaults()
-	return wasmbin.Catch(func() Info { return lint(decode(b, limits), limits) })
+	return wasmbin.CatchAs[Error](func() Info { return lint(decode(b, limits), limits) })
 }
 
 func lint(m *wasmbin.Module, limits Limits) Info {

@@ -29,7 +29,7 @@ type Options struct {
 // own globals and locals.
 func Rewrite(b []byte, options Options) ([]byte, error) {
 	limits := options.Limits.withDefaults()
-	out, err := wasmbin.Catch(func() []byte {
+	out, err := wasmbin.CatchAs[Error](func() []byte {
 		m := decode(b, limits)
 		lint(m, limits)
 		m.MaxGrowth = limits.RewrittenBytes

@@ -61,7 +61,16 @@ var (
 )
 
 // Error describes why a module was rejected and where.
-type Error = wasmbin.Error
+type Error struct {
+	Kind   error  // one of the Err variables
+	Offset int    // byte offset in the module, or -1 if the error concerns the whole module
+	Detail string // may be empty
+}
+
+func (e *Error) Error() string { return (*wasmbin.Error)(e).Error() }
+
+// Unwrap returns e.Kind.
+func (e *Error) Unwrap() error { return e.Kind }
 
 // Class describes the kinds of numbers that a module computes with.
 type Class byte

@@ -51,6 +51,30 @@ func Catch[T any](do func() T) (v T, err error) {
 	return v, err
 }
 
+// errorFields matches the types that have the fields of [Error].
+type errorFields interface {
+	~struct {
+		Kind   error
+		Offset int
+		Detail string
+	}
+}
+
+type errorPointer[E any] interface {
+	*E
+	error
+}
+
+// CatchAs is like [Catch] for a package that has promised its own type of error.
+func CatchAs[E errorFields, P errorPointer[E], T any](do func() T) (T, error) {
+	v, err := Catch(do)
+	if refusal, ok := errors.AsType[*Error](err); ok {
+		own := E(*refusal)
+		return v, P(&own)
+	}
+	return v, nil
+}
+
 // Try is like [Catch] for a function without a result.
 func Try(do func()) (err error) {
 	defer func() {
