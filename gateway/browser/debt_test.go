@@ -73,6 +73,56 @@ for (const [name, height, balance, earned, answer, want] of [
 
 func TestBalanceIsSignedOnce(t *testing.T) { runInNode(t, payoutScript) }
 
+// unpaidTabScript runs the page's section on payment in simulated time, for an operator that never pays.
+const unpaidTabScript = `
+import { Payment } from "./payment";
+import { terms } from "../../x/pay/testdata/debts.json";
+
+let now = 0, requests = 0, onTimer;
+const nextTimer = () => new Promise((resolve) => onTimer = resolve);
+const define = (name, value) => Object.defineProperty(globalThis, name, { value });
+define("performance", { now: () => now });
+define("setTimeout", (wake, delay) => onTimer({ wake, delay }));
+define("addEventListener", () => {});
+define("document", { getElementById: () => ({}) });
+define("localStorage", { getItem: (name) => name === "shardy pay-timeout" ? "40000" : null, setItem() {} });
+define("fetch", async () => {
+  requests++;
+  return { ok: true, status: 200, json: async () => terms, text: async () => JSON.stringify(terms) };
+});
+
+let timer = nextTimer();
+const payment = new Payment({ name: "key" }, { inPool: () => false, onChange() {} });
+async function requestsIn(seconds) {
+  await timer;
+  requests = 0;
+  for (const end = now + 1000 * seconds; now < end; await timer) {
+    const { wake, delay } = await timer;
+    now += delay;
+    timer = nextTimer();
+    wake();
+  }
+  return requests;
+}
+function expect(name, got, want) {
+  if (got !== want) throw new Error(name + ": got " + got + ", want " + want);
+}
+
+await requestsIn(10);
+expect("requests of an idle tab", await requestsIn(600), 10);
+payment.record("job", 1000000000n);
+expect("requests just after a result", await requestsIn(20), 4);
+await requestsIn(120);
+expect("requests while a payment stays out", await requestsIn(600), 20);
+for (let n = 0; n < 10; n++) payment.record("job", 1000000000n);
+await requestsIn(39);
+expect("objection before the timeout", payment.stopReason, "");
+await requestsIn(3);
+expect("objection after the timeout", payment.stopReason.includes("stopped paying"), true);
+`
+
+func TestUnpaidTabPollsLessOftenAndStopsAtItsTimeout(t *testing.T) { runInNode(t, unpaidTabScript) }
+
 // runInNode runs TypeScript that imports the worker's source, and fails the test unless it succeeds.
 func runInNode(t *testing.T, script string) {
 	soaktest.Need(t, soaktest.Programs("node"))

@@ -89,7 +89,7 @@ func (t *tableSource) hasValidQuotes(start position) bool {
 	for records := newRecordReader(t.in, t.dialect, start); ; {
 		if _, err := records.read(); err != nil {
 			_, malformed := errors.AsType[*InputError](err)
-			return !malformed
+			return !malformed || errors.Is(err, errManyCells)
 		}
 	}
 }

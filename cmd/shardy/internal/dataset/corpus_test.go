@@ -114,6 +114,16 @@ func TestTablesOfTextsAreReadLikeOtherTables(t *testing.T) {
 	}
 }
 
+func TestTooManyCellsDoNotDisableQuotes(t *testing.T) {
+	content := "id\tbody\n" + strings.Repeat("1\t\"a\"\n", 200)
+	// Without the rules for quotes, this row would be many short ones.
+	row := strings.Repeat("\"a\nb\"\t", spareCells+100)
+	got, err := readCorpus(t, "a.tsv", content+"2\t"+row+"c\n", TableOptions{Columns: []string{"body"}})
+	if !errors.Is(err, errManyCells) {
+		t.Errorf("got %.100s, %v", got, err)
+	}
+}
+
 func TestBrokenTextsAreSkipped(t *testing.T) {
 	long := strings.Repeat("x", maxTextBytes+10_000)
 	for name, content := range map[string]string{

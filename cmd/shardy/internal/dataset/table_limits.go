@@ -34,7 +34,10 @@ func RowValues(inputs []onnx.Value) (total int) {
 	return min(total, maxSampleValues)
 }
 
-var errLargeRow = errors.New("a row is too large")
+var (
+	errLargeRow  = errors.New("a row is too large")
+	errManyCells = fmt.Errorf("%w", errLargeRow) // Unlike too many bytes, an unclosed quote cannot cause this.
+)
 
 // checkRow returns an error that wraps errLargeRow if the first row of from exceeds a limit. It counts every possible
 // delimiter, so that a row is refused even while the table's own is unknown.
@@ -66,7 +69,7 @@ func (d dialect) checkRow(from io.Reader) error {
 			delimiters[c]++
 		}
 		if delimiters[c] >= maxCells {
-			return fmt.Errorf("%w, with more than %d cells: put each sample on a line of its own", errLargeRow, maxCells)
+			return fmt.Errorf("%w, with more than %d cells: put each sample on a line of its own", errManyCells, maxCells)
 		}
 		previous = c
 	}

@@ -17,7 +17,7 @@ type Text struct {
 	MaxTokens     int
 	MaxTokensFile string
 	LowerCaseFile string
-	PadsLeftFile  string
+	PadsLeft      bool
 	// TruncatesLeft is set if a long text loses its beginning instead of its end.
 	TruncatesLeft  bool
 	TruncationFile string
@@ -96,7 +96,7 @@ func (t *Text) readTokenizer(f Files) error {
 	}
 	t.setLimit(config.Length, path)
 	if config.Padding == "left" {
-		t.PadsLeftFile = path
+		t.PadsLeft = true
 	}
 	switch config.Truncation {
 	case "":

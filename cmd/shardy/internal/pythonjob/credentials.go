@@ -88,10 +88,12 @@ type Disclosure struct {
 // Disclose examines a script and its packages. installed reports whether a file belongs to an installed package, whose
 // documentation often has invented passwords. Such a file is only searched for keys, and is never withheld.
 func Disclose(script Script, packages []File, installed func(name string) bool) (d Disclosure) {
-	sources := slices.Concat(script.Data, []byte(strings.Join(slices.Concat(script.Args, script.Env), "\n")))
+	// The sources are kept by wheel, because a wheel finds no files but its own unless the user's code names them.
+	settings := strings.Join(slices.Concat(script.Args, script.Env), "\n")
+	sources := map[string][]byte{"": slices.Concat(script.Data, []byte(settings))}
 	for _, f := range packages {
 		if path.Ext(f.Name) == ".py" && !installed(f.Name) {
-			sources = append(sources, f.Data...)
+			sources[f.Wheel] = append(sources[f.Wheel], f.Data...)
 		}
 	}
 	d.add(sourceCredential(script.Data), script.Name)
@@ -104,7 +106,7 @@ func Disclose(script Script, packages []File, installed func(name string) bool) 
 			continue
 		}
 		what := f.Credential()
-		if what != "" && !mayBeRead(f.Name, sources) {
+		if what != "" && !mayBeRead(f.Name, sources[""]) && !mayBeRead(f.Name, sources[f.Wheel]) {
 			d.Withheld = append(d.Withheld, f.Name)
 			continue
 		}

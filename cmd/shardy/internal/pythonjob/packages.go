@@ -35,6 +35,7 @@ type Site struct {
 	Provided []string // the runtime's modules, which satisfy the requirements of packages
 
 	files     map[string][]byte
+	wheels    map[string]string // File.Wheel by File.Name
 	size      int64
 	installed map[string]bool // the files, and the top-level directories, that pip has installed
 }
@@ -68,7 +69,7 @@ func (s *Site) markRecorded(dir fs.FS) {
 // Files returns the files, sorted by name.
 func (s *Site) Files() (files []File) {
 	for _, name := range slices.Sorted(maps.Keys(s.files)) {
-		files = append(files, File{name, s.files[name]})
+		files = append(files, File{Name: name, Data: s.files[name], Wheel: s.wheels[name]})
 	}
 	return files
 }
@@ -143,7 +144,14 @@ func (s *Site) addWheel(p string) error {
 		return fmt.Errorf("%s is not a wheel: %w", p, err)
 	}
 	defer wheel.Close()
-	return s.addTree(wheel, func(file string) string { return wheelData.ReplaceAllString(file, "") })
+	if s.wheels == nil {
+		s.wheels = map[string]string{}
+	}
+	return s.addTree(wheel, func(file string) string {
+		name := wheelData.ReplaceAllString(file, "")
+		s.wheels[name] = p
+		return name
+	})
 }
 
 // addTree adds the files of a tree, each under the name that rename returns.

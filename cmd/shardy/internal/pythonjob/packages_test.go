@@ -3,9 +3,11 @@ package pythonjob_test
 import (
 	"archive/zip"
 	"bytes"
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/fstest"
@@ -150,5 +152,27 @@ func TestOwnFilesBesideInstalledPackagesAreNotInstalled(t *testing.T) {
 		if got := site.IsInstalled(name); got != want {
 			t.Errorf("IsInstalled(%q) is %t, want %t", name, got, want)
 		}
+	}
+}
+
+func TestWheelReadsOnlyItsOwnCredentialFiles(t *testing.T) {
+	enterProject(t)
+	var site pythonjob.Site
+	if err := errors.Join(site.Add(t.Context(), "pure.whl"), site.Add(t.Context(), "geo")); err != nil {
+		t.Fatal(err)
+	}
+	files := site.Files()
+	for i, f := range files {
+		switch f.Name {
+		case "p/__init__.py":
+			files[i].Data = []byte("settings(__file__)")
+		case "q.py", "geo/data/zones.txt":
+			files[i].Name += ".ini"
+			files[i].Data = []byte("password = tiger\n")
+		}
+	}
+	d := pythonjob.Disclose(pythonjob.Script{}, files, site.IsInstalled)
+	if !slices.Equal(d.Withheld, []string{"geo/data/zones.txt.ini"}) || len(d.Credentials) != 1 {
+		t.Errorf("withheld %q, and sent %q", d.Withheld, d.Credentials)
 	}
 }

@@ -32,8 +32,9 @@ func IsScript(name string, content []byte) bool {
 
 // A File is a file on a job's import path.
 type File struct {
-	Name string // a relative path with slashes
-	Data []byte
+	Name  string // a relative path with slashes
+	Data  []byte
+	Wheel string // the path of the wheel that contains the file, if any
 }
 
 // A Script is a file that runs as __main__, with the chunk as its standard input.
@@ -60,7 +61,8 @@ func CompileJob() []byte { return appendJob(nil, job{Mode: "compile"}) }
 
 // Canary returns a complete input for the runtime's trial run.
 func Canary() []byte {
-	return Script{File: File{"canary.py", []byte("import colorsys, random\nprint(colorsys.rgb_to_hsv(random.random(), 0.5, 0.25))\n")}}.Encode()
+	const source = "import colorsys, random\nprint(colorsys.rgb_to_hsv(random.random(), 0.5, 0.25))\n"
+	return Script{File: File{Name: "canary.py", Data: []byte(source)}}.Encode()
 }
 
 // Encode returns the records of files.

@@ -37,9 +37,14 @@ func TestScriptsAreRecognised(t *testing.T) {
 
 func TestPackageHasTheSameSourceChunksBesideOthers(t *testing.T) {
 	large := []byte(strings.Repeat("#", 600<<10))
-	own := []pythonjob.File{{"b/1.py", large}, {"b/2.py", []byte("x")}, {"b/3.py", large}, {"b/table.csv", large}}
+	own := []pythonjob.File{
+		{Name: "b/1.py", Data: large},
+		{Name: "b/2.py", Data: []byte("x")},
+		{Name: "b/3.py", Data: large},
+		{Name: "b/table.csv", Data: large},
+	}
 	alone := pythonjob.SourceChunks(own)
-	beside := pythonjob.SourceChunks(append([]pythonjob.File{{"a.py", nil}}, own...))
+	beside := pythonjob.SourceChunks(append([]pythonjob.File{{Name: "a.py"}}, own...))
 	if len(alone) != 2 || len(beside) != 3 || !bytes.Equal(bytes.Join(beside[1:], nil), pythonjob.Encode(own[:3])) || !bytes.Equal(alone[0], beside[1]) {
 		t.Errorf("got %d chunks alone, and %d beside a module; want the same 2 of all source files, and one more", len(alone), len(beside))
 	}

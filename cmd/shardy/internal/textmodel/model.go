@@ -73,7 +73,7 @@ func New(network *onnx.Model, t *tokenize.Tokenizer, o Options) (*Model, error) 
 	if o.Config.TruncationFile != "" {
 		t.TruncatesLeft = o.Config.TruncatesLeft
 	}
-	if o.Config.PadsLeftFile != "" {
+	if o.Config.PadsLeft {
 		t.PadsLeft = true
 	}
 	if err := t.CheckPairs(); err != nil && o.Texts == 2 {

@@ -49,6 +49,7 @@ class _Tree:
     def __init__(self, label: str, text: str) -> None:
         self.label = label
         self.text = text
+        self.secret_comments = list(_secret_comments(text))
         try:
             self.root = parse(text)
         except (SyntaxError, ValueError, RecursionError):  # Packages contain such files without importing them.
@@ -59,7 +60,7 @@ class _Tree:
 @functools.lru_cache(maxsize=4096)  # The user's code is examined at every submission.
 def has_credentials(label: str, text: str) -> bool:
     tree = _Tree(label, text)
-    return any(_secret_comments(text)) or any(_candidates(tree)) or any(_docstring_settings(tree))
+    return any(tree.secret_comments) or any(_candidates(tree)) or any(_docstring_settings(tree))
 
 
 @functools.lru_cache(maxsize=16)
@@ -77,7 +78,7 @@ def redact(sources: tuple[tuple[str, str], ...], named: frozenset[str]) -> Redac
             for one in replaced:
                 replacements[one] = f"{FACTORY}({place!a}, {one is node and type(value) is bytes}"
         literals += _docstring_settings(tree)
-    comments = [f"the comment in line {c.start[0]} of {t.label}" for t in trees for c in _secret_comments(t.text)]
+    comments = [f"the comment in line {c.start[0]} of {t.label}" for t in trees for c in t.secret_comments]
     return Redaction(tuple(_rewrite(tree, replacements) for tree in trees), tuple(literals), tuple(comments))
 
 
@@ -350,7 +351,7 @@ def _secret_comments(text: str) -> Iterator[tokenize.TokenInfo]:
 def _rewrite(tree: _Tree, replacements: Mapping[ast.AST, str]) -> str:
     """Replace expressions with calls, which lack their closing parenthesis. All lines keep their numbers."""
     texts = tree.text.split("\n")
-    for comment in _secret_comments(tree.text):
+    for comment in tree.secret_comments:
         row, column = comment.start
         texts[row - 1] = texts[row - 1][:column]
     lines = [text.encode() for text in texts]  # The columns of nodes count bytes.
