@@ -1,5 +1,7 @@
 package kernel
 
+import "github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
+
 const (
 	scratchWords  = 5 // i32 scratch locals, which precede the vector local
 	inlinedValues = 4 // locals for the arguments of an inlined call, which follow the vector local
@@ -13,16 +15,16 @@ func (c *code) builtin(name string, kind kind, count int) {
 		return
 	case "bool":
 		c.word(0)
-		c.op(opNotEqual)
+		c.op(op.I32NotEqual)
 		return
 	case "countOneBits":
-		c.op(opOnes)
+		c.op(op.I32Popcnt)
 		return
 	case "countLeadingZeros":
-		c.op(opLeading)
+		c.op(op.I32Clz)
 		return
 	case "countTrailingZeros":
-		c.op(opTrailing)
+		c.op(op.I32Ctz)
 		return
 	}
 	for i := count - 1; i >= 0; i-- {
@@ -32,18 +34,18 @@ func (c *code) builtin(name string, kind kind, count int) {
 	u := unsigned(kind)
 	switch name {
 	case "min":
-		c.pick(x, y, opLess+u)
+		c.pick(x, y, op.I32LessS+u)
 	case "max":
-		c.pick(x, y, opGreater+u)
+		c.pick(x, y, op.I32GreaterS+u)
 	case "clamp":
-		c.pick(x, y, opGreater+u)
+		c.pick(x, y, op.I32GreaterS+u)
 		c.set(x)
-		c.pick(x, z, opLess+u)
+		c.pick(x, z, op.I32LessS+u)
 	case "select":
 		c.get(y)
 		c.get(x)
 		c.get(z)
-		c.op(opSelect)
+		c.op(op.Select)
 	case "abs":
 		c.abs(x, u)
 	case "firstLeadingBit":
@@ -63,14 +65,14 @@ func (c *code) builtin(name string, kind kind, count int) {
 	}
 }
 
-// pick emits code that pushes a if "a op b" holds, and b otherwise.
-func (c *code) pick(a, b uint32, op byte) {
+// pick emits code that pushes a if the comparison of a with b holds, and b otherwise.
+func (c *code) pick(a, b uint32, comparison byte) {
 	c.get(a)
 	c.get(b)
 	c.get(a)
 	c.get(b)
-	c.op(op)
-	c.op(opSelect)
+	c.op(comparison)
+	c.op(op.Select)
 }
 
 func (c *code) abs(x uint32, unsigned byte) {
@@ -80,12 +82,12 @@ func (c *code) abs(x uint32, unsigned byte) {
 	}
 	c.word(0)
 	c.get(x)
-	c.op(opSubtract)
+	c.op(op.I32Sub)
 	c.get(x)
 	c.get(x)
 	c.word(0)
-	c.op(opLess)
-	c.op(opSelect)
+	c.op(op.I32LessS)
+	c.op(op.Select)
 }
 
 func (c *code) firstLeadingBit(x uint32, unsigned byte) {
@@ -94,11 +96,11 @@ func (c *code) firstLeadingBit(x uint32, unsigned byte) {
 	if unsigned == 0 { // for a negative number, find the first zero bit
 		c.get(x)
 		c.word(31)
-		c.op(opRight)
-		c.op(opXor)
+		c.op(op.I32ShrS)
+		c.op(op.I32Xor)
 	}
-	c.op(opLeading)
-	c.op(opSubtract)
+	c.op(op.I32Clz)
+	c.op(op.I32Sub)
 }
 
 // extractBits emits code that extracts count bits starting at offset. Both are clamped to the 32
@@ -107,27 +109,27 @@ func (c *code) extractBits(x, offset, count uint32, unsigned byte) {
 	rest := c.scratch + 3
 	c.word(32)
 	c.set(rest)
-	c.pick(offset, rest, opLess+1)
+	c.pick(offset, rest, op.I32LessS+1)
 	c.set(offset)
 	c.word(32)
 	c.get(offset)
-	c.op(opSubtract)
+	c.op(op.I32Sub)
 	c.set(rest)
-	c.pick(count, rest, opLess+1)
+	c.pick(count, rest, op.I32LessS+1)
 	c.set(count)
 	c.word(0)
 	c.get(x)
 	c.get(rest)
 	c.get(count)
-	c.op(opSubtract)
-	c.op(opLeft)
+	c.op(op.I32Sub)
+	c.op(op.I32Shl)
 	c.word(32)
 	c.get(count)
-	c.op(opSubtract)
-	c.op(opRight + unsigned)
+	c.op(op.I32Sub)
+	c.op(op.I32ShrS + unsigned)
 	c.get(count)
-	c.op(opIsZero)
-	c.op(opSelect)
+	c.op(op.I32IsZero)
+	c.op(op.Select)
 }
 
 // dot emits code for the dot product of two words of four bytes each.
@@ -135,15 +137,15 @@ func (c *code) dot(x, y uint32, extend byte) {
 	vector := c.scratch + scratchWords
 	for _, v := range []uint32{x, y} {
 		c.get(v)
-		c.op(opVector, 0x11)         // i32x4.splat
-		c.op(opVector, extend, 0x01) // i16x8.extend_low_i8x16
+		c.op(op.Vector, 0x11)         // i32x4.splat
+		c.op(op.Vector, extend, 0x01) // i16x8.extend_low_i8x16
 	}
-	c.op(opVector, 0xba, 0x01) // i32x4.dot_i16x8_s
-	c.number(opTee, vector)
-	c.op(opVector, 0x1b, 0) // i32x4.extract_lane
+	c.op(op.Vector, 0xba, 0x01) // i32x4.dot_i16x8_s
+	c.number(op.LocalTee, vector)
+	c.op(op.Vector, 0x1b, 0) // i32x4.extract_lane
 	c.get(vector)
-	c.op(opVector, 0x1b, 1)
-	c.op(opAdd)
+	c.op(op.Vector, 0x1b, 1)
+	c.op(op.I32Add)
 }
 
 // quotient emits code for x / y. As in WGSL, the result is x for a division by zero and for the
@@ -153,22 +155,22 @@ func (c *code) quotient(x, y uint32, unsigned byte) {
 	c.word(1)
 	c.get(y)
 	c.get(y)
-	c.op(opIsZero)
+	c.op(op.I32IsZero)
 	if unsigned == 0 {
 		c.get(x)
 		c.word(1 << 31)
-		c.op(opEqual)
+		c.op(op.I32Equal)
 		c.get(y)
 		c.word(^uint32(0))
-		c.op(opEqual)
-		c.op(opAnd)
-		c.op(opOr)
+		c.op(op.I32Equal)
+		c.op(op.I32And)
+		c.op(op.I32Or)
 	}
-	c.op(opSelect)
+	c.op(op.Select)
 	c.set(one)
 	c.get(x)
 	c.get(one)
-	c.op(opDivide + unsigned)
+	c.op(op.I32DivS + unsigned)
 }
 
 // remainder emits code for x % y. As in WGSL, the result is 0 where the quotient is undefined.
@@ -178,7 +180,7 @@ func (c *code) remainder(x, y uint32, unsigned byte) {
 	c.word(1)
 	c.get(y)
 	c.get(y)
-	c.op(opIsZero)
-	c.op(opSelect)
-	c.op(opRemainder + unsigned)
+	c.op(op.I32IsZero)
+	c.op(op.Select)
+	c.op(op.I32RemS + unsigned)
 }

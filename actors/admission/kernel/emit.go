@@ -1,5 +1,7 @@
 package kernel
 
+import "github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
+
 // maxInlinedSize is the largest number of expressions in a function that is inlined at its call
 // sites. WebAssembly engines do not inline calls themselves.
 const maxInlinedSize = 32
@@ -22,7 +24,7 @@ func (c *code) address(e *expression) {
 		c.builtin("min", u32, 2)
 	}
 	c.word(2)
-	c.op(opLeft)
+	c.op(op.I32Shl)
 	c.addFrameOffset(e.v)
 }
 
@@ -31,7 +33,7 @@ func (c *code) address(e *expression) {
 func (c *code) addFrameOffset(v *variable) {
 	if v.inFrame {
 		c.get(c.frame)
-		c.op(opAdd)
+		c.op(op.I32Add)
 	}
 }
 
@@ -45,7 +47,7 @@ func (c *code) value(e *expression) {
 		return
 	case "index", "load":
 		c.address(e)
-		c.memory(opLoad, e.v)
+		c.memory(op.I32Load, e.v)
 		return
 	case "1-":
 		c.word(0)
@@ -55,12 +57,12 @@ func (c *code) value(e *expression) {
 	}
 	switch e.op {
 	case "1-":
-		c.op(opSubtract)
+		c.op(op.I32Sub)
 	case "1~":
 		c.word(^uint32(0))
-		c.op(opXor)
+		c.op(op.I32Xor)
 	case "1!":
-		c.op(opIsZero)
+		c.op(op.I32IsZero)
 	case "call":
 		if e.f != nil {
 			c.call(e.f)
@@ -79,7 +81,7 @@ func (c *code) value(e *expression) {
 // call emits a call to f with its arguments on the stack, or inlines f if it is small.
 func (c *code) call(f *function) {
 	if len(f.body) > 1 || f.calls > 1 || f.expanded > maxInlinedSize || len(f.parameters) > inlinedValues {
-		c.number(opCall, f.number)
+		c.number(op.Call, f.number)
 		c.cost += f.cost
 		return
 	}
@@ -111,31 +113,31 @@ func (c *code) statement(s *statement) {
 		}
 		c.address(s.target)
 		c.value(s.value)
-		c.memory(opStore, s.target.v)
+		c.memory(op.I32Store, s.target.v)
 	case "if":
 		c.value(s.value)
-		c.open(opIf)
+		c.open(op.If)
 		c.block(s.body)
 		if len(s.elseBody) > 0 {
-			c.op(opElse)
+			c.op(op.Else)
 			c.block(s.elseBody)
 		}
 		c.end()
 	case "for":
 		c.loop(s)
 	case "break":
-		c.branch(opBranch, c.loops[len(c.loops)-1][0])
+		c.branch(op.Br, c.loops[len(c.loops)-1][0])
 	case "continue":
-		c.branch(opBranch, c.loops[len(c.loops)-1][1])
+		c.branch(op.Br, c.loops[len(c.loops)-1][1])
 	case "return":
 		if c.exitDepth > 0 {
-			c.branch(opBranch, c.exitDepth)
+			c.branch(op.Br, c.exitDepth)
 			return
 		}
 		if s.value != nil {
 			c.value(s.value)
 		}
-		c.op(opReturn)
+		c.op(op.Return)
 	default:
 		c.atomic(s)
 	}
@@ -160,7 +162,7 @@ func (c *code) clear(v *variable) {
 	c.addFrameOffset(v)
 	c.word(0)
 	c.word(size)
-	c.op(opBulk, 11, 0) // memory.fill
+	c.op(op.Misc, 11, 0) // memory.fill
 	c.cost += uint64(size >> 6)
 }
 
@@ -168,11 +170,11 @@ func (c *code) loop(s *statement) {
 	v := c.localIndex(s.v)
 	c.word(uint32(s.v.lo))
 	c.set(v)
-	c.open(opBlock)
+	c.open(op.Block)
 	breakDepth := c.depth
 	c.repeat(s.trips, func() {
 		header := c.depth
-		c.open(opBlock)
+		c.open(op.Block)
 		c.loops = append(c.loops, [2]int{breakDepth, c.depth})
 		if s.hasBarrier {
 			c.parts(s.body)
@@ -183,8 +185,8 @@ func (c *code) loop(s *statement) {
 		c.end()
 		c.increment(v, uint32(s.step))
 		c.word(uint32(s.last))
-		c.op(opLessEqual)
-		c.branch(opBranchIf, header)
+		c.op(op.I32AtMostS)
+		c.branch(op.BrIf, header)
 	})
 	c.end()
 }
@@ -194,7 +196,7 @@ func (c *code) loop(s *statement) {
 func (c *code) atomic(s *statement) {
 	c.address(s.target)
 	c.address(s.target)
-	c.memory(opLoad, s.target.v)
+	c.memory(op.I32Load, s.target.v)
 	c.value(s.value)
 	switch s.op {
 	case "atomicMin":
@@ -202,7 +204,7 @@ func (c *code) atomic(s *statement) {
 	case "atomicMax":
 		c.builtin("max", s.target.kind, 2)
 	default:
-		c.op(map[string]byte{"atomicAdd": opAdd, "atomicSub": opSubtract, "atomicAnd": opAnd, "atomicOr": opOr, "atomicXor": opXor}[s.op])
+		c.op(map[string]byte{"atomicAdd": op.I32Add, "atomicSub": op.I32Sub, "atomicAnd": op.I32And, "atomicOr": op.I32Or, "atomicXor": op.I32Xor}[s.op])
 	}
-	c.memory(opStore, s.target.v)
+	c.memory(op.I32Store, s.target.v)
 }

@@ -1,5 +1,7 @@
 package kernel
 
+import "github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
+
 // This file implements barriers by loop fission. Instead of running each invocation to completion,
 // the generated WebAssembly runs the code between two barriers for all invocations before it
 // continues, and runs a loop that contains a barrier once for the whole workgroup. Each invocation
@@ -124,13 +126,13 @@ func (c *code) part(body []*statement) {
 		if c.entry.frameSize > 0 {
 			c.get(index)
 			c.word(c.entry.frameSize)
-			c.op(opMultiply)
+			c.op(op.I32Mul)
 			c.set(c.frame)
 		}
 		for _, v := range words {
 			if !fresh[v] {
 				c.get(c.frame)
-				c.memory(opLoad, v)
+				c.memory(op.I32Load, v)
 				c.set(c.localIndex(v))
 			}
 		}
@@ -141,7 +143,7 @@ func (c *code) part(body []*statement) {
 			if changed[v] {
 				c.get(c.frame)
 				c.get(c.localIndex(v))
-				c.memory(opStore, v)
+				c.memory(op.I32Store, v)
 			}
 		}
 	})

@@ -24,16 +24,16 @@ func (m *module) add(c *code, parameters int, results []byte, own int, scratch b
 }
 
 func signature(parameters int, results []byte) wasmbin.Signature {
-	return wasmbin.Signature{Params: strings.Repeat(wasmbin.Types(typeWord), parameters), Results: string(results)}
+	return wasmbin.Signature{Params: strings.Repeat(wasmbin.Types(wasmbin.I32), parameters), Results: string(results)}
 }
 
 // body returns an encoded function body: the local declarations followed by the code.
 func (m *module) body(c *code, own int, scratch bool) []byte {
-	locals := []wasmbin.Locals{{Count: uint32(own), Type: typeWord}}
+	locals := []wasmbin.Locals{{Count: uint32(own), Type: wasmbin.I32}}
 	if scratch {
 		locals[0].Count += scratchWords
-		locals = append(locals, wasmbin.Locals{Count: 1, Type: typeVector})
-		locals = append(locals, wasmbin.Locals{Count: inlinedValues, Type: typeWord})
+		locals = append(locals, wasmbin.Locals{Count: 1, Type: wasmbin.V128})
+		locals = append(locals, wasmbin.Locals{Count: inlinedValues, Type: wasmbin.I32})
 	}
 	return wasmbin.Asm(c.bytes).Body(locals...)
 }
@@ -45,12 +45,12 @@ func (t *twin) encode(counted bool) []byte {
 	for f, body := range t.bodies {
 		m.AddFunction(t.signatures[f], body)
 	}
-	run := m.AddFunction(signature(2, []byte{typeLong}), t.body(&t.run, runLocals, false))
+	run := m.AddFunction(signature(2, []byte{wasmbin.I64}), t.body(&t.run, runLocals, false))
 	m.SetExport("memory", wasmbin.MemoryKind, 0)
 	m.SetExport("shardy_alloc", wasmbin.FunctionKind, run-1)
 	m.SetExport("shardy_run", wasmbin.FunctionKind, run)
 	if counted {
-		m.SetExport(wasm.FuelGlobal, wasmbin.GlobalKind, m.AddVariable(typeLong))
+		m.SetExport(wasm.FuelGlobal, wasmbin.GlobalKind, m.AddVariable(wasmbin.I64))
 	}
 	return m.Encode()
 }

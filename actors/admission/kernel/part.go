@@ -3,6 +3,8 @@ package kernel
 import (
 	"bytes"
 	"encoding/binary"
+
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
 )
 
 // maxWriters is the largest number of workgroups that are reported as possible writers of a word.
@@ -108,6 +110,6 @@ func (f *function) callWorkgroup(run *code, at [3]uint32) {
 	for _, id := range at {
 		run.word(id)
 	}
-	run.number(opCall, f.number)
+	run.number(op.Call, f.number)
 	run.cost += f.cost
 }

@@ -5,6 +5,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
+	"github.com/shardy-network/orchestrator/actors/x/wasmbin/op"
 )
 
 // base is the address of the first buffer in the WebAssembly module's memory.
@@ -83,8 +84,8 @@ func (t *twin) function(f *function) {
 	}
 	var results []byte
 	if f.result != void {
-		results = []byte{typeWord}
-		c.op(opUnreachable) // never reached, because the last statement returns
+		results = []byte{wasmbin.I32}
+		c.op(op.Unreachable) // never reached, because the last statement returns
 	}
 	f.cost = t.add(c, parameters, results, own, true)
 	t.size += len(c.bytes)
@@ -124,9 +125,9 @@ func (c *code) forEachInvocation(f *function, do func()) {
 	setGlobalID := func(axis uint32) {
 		c.get(group + axis)
 		c.word(f.size[axis])
-		c.op(opMultiply)
+		c.op(op.I32Mul)
 		c.get(inner + axis)
-		c.op(opAdd)
+		c.op(op.I32Add)
 		c.set(global + axis)
 	}
 	c.count(inner+2, f.size[2], func() {
@@ -135,12 +136,12 @@ func (c *code) forEachInvocation(f *function, do func()) {
 			setGlobalID(1)
 			c.count(inner, f.size[0], func() {
 				setGlobalID(0)
-				c.open(opBlock)
+				c.open(op.Block)
 				c.exitDepth = c.depth
 				do()
 				c.end()
 				c.increment(index, 1)
-				c.op(opDrop)
+				c.op(op.Drop)
 			})
 		})
 	})
@@ -154,7 +155,7 @@ func (k *Kernel) finish(run *code) {
 
 // addJobInterface adds the functions of version 1 of the job interface.
 func (t *twin) addJobInterface(k *Kernel) {
-	t.add(allocFunction(k.Input()), 1, []byte{typeWord}, 0, false)
+	t.add(allocFunction(k.Input()), 1, []byte{wasmbin.I32}, 0, false)
 	for _, f := range k.passes {
 		f.dispatch(&t.run)
 	}
@@ -167,9 +168,9 @@ func allocFunction(input int) *code {
 	alloc := &code{}
 	alloc.get(0)
 	alloc.word(uint32(input))
-	alloc.op(opNotEqual)
-	alloc.open(opIf)
-	alloc.op(opUnreachable)
+	alloc.op(op.I32NotEqual)
+	alloc.open(op.If)
+	alloc.op(op.Unreachable)
 	alloc.end()
 	alloc.word(base)
 	return alloc
@@ -183,7 +184,7 @@ func (f *function) dispatch(run *code) {
 				for axis := range uint32(3) {
 					run.get(2 + axis)
 				}
-				run.number(opCall, f.number)
+				run.number(op.Call, f.number)
 				run.cost += f.cost
 			})
 		})
@@ -202,15 +203,15 @@ func (k *Kernel) Twin() (plain, metered []byte, info wasm.Info) {
 // metered returns a module whose shardy_run charges cost and then executes run.
 func (k *Kernel) metered(run code, cost uint64) []byte {
 	charge := &code{}
-	charge.number(opGlobalGet, 0)
+	charge.number(op.GlobalGet, 0)
 	charge.long(cost)
-	charge.op(opSubtract64)
-	charge.number(opGlobalSet, 0)
-	charge.number(opGlobalGet, 0)
+	charge.op(op.I64Sub)
+	charge.number(op.GlobalSet, 0)
+	charge.number(op.GlobalGet, 0)
 	charge.long(0)
-	charge.op(opLess64)
-	charge.open(opIf)
-	charge.op(opUnreachable)
+	charge.op(op.I64LessS)
+	charge.open(op.If)
+	charge.op(op.Unreachable)
 	charge.end()
 	t := *k.code
 	t.run.bytes = append(charge.bytes, run.bytes...)

@@ -51,12 +51,17 @@ const (
 	I32Equal     = 0x46
 	I32NotEqual  = 0x47
 	I32LessS     = 0x48
+	I32GreaterS  = 0x4a
 	I32GreaterU  = 0x4b
+	I32AtMostS   = 0x4c
+	I32AtLeastS  = 0x4e
 	I64IsZero    = 0x50
 	I64NotEqual  = 0x52
 	I64LessS     = 0x53
 	F32Equal     = 0x5b
 	F64Equal     = 0x61
+	I32Clz       = 0x67
+	I32Ctz       = 0x68
 	I32Popcnt    = 0x69
 	I32Add       = 0x6a
 	I32Sub       = 0x6b
@@ -66,7 +71,9 @@ const (
 	I32RemU      = 0x70
 	I32And       = 0x71
 	I32Or        = 0x72
+	I32Xor       = 0x73
 	I32Shl       = 0x74
+	I32ShrS      = 0x75
 	I64Popcnt    = 0x7b
 	I64Sub       = 0x7d
 	I64Mul       = 0x7e
