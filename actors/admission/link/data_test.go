@@ -99,7 +99,7 @@ func TestProgramHashIsTiedToRewriterVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "9 645340fb67cc75b809d68800cfaf6882e676a1f10a1341e79b131c6945009cad"
+	const want = "10 d2a63b6f0a89986d3d6e479791756fa7e11f49e2b76513878fb03e5bfcf663f0"
 	if got := fmt.Sprintf("%d %x", wasm.RewriterVersion, wasm.Name(form.Metered)); got != want {
 		t.Errorf("version and name are %s, want %s: a new name needs a new RewriterVersion", got, want)
 	}

@@ -1,6 +1,7 @@
 package link
 
 import (
+	"cmp"
 	"encoding/binary"
 	"slices"
 
@@ -19,17 +20,45 @@ const (
 
 // An environment holds the properties of the WASI host that follow from the program and not from its settings.
 type environment struct {
-	flags        uint32
-	readOnlyRoot bool   // the program does not use / as its working directory
-	elapsed      uint64 // nanoseconds that had passed when the program's initialiser last read a clock
+	flags     uint32
+	directory string // the writable working directory, or "" if the host provides none
+	elapsed   uint64 // nanoseconds that had passed when the program's initialiser last read a clock
 }
 
-func (l *linker) environment() environment {
-	e := environment{readOnlyRoot: l.frozen}
-	if l.isPythonRuntime() {
+// directoryExport marks a program that enters /work when it starts, as those of `shardy cc` do. WASI has no working
+// directory, so every other program is in /, where some names are taken.
+const directoryExport = "shardy_enter_directory"
+
+// WorkingDirectory returns the directory in which a program starts: "/work" or "/".
+func WorkingDirectory(program []byte) string {
+	path, _ := wasmbin.Catch(func() string { return parse(program).workingDirectory() })
+	return cmp.Or(path, "/")
+}
+
+func (m module) workingDirectory() string {
+	if _, ok := m.Export(directoryExport); ok {
+		return "/work"
+	}
+	return "/"
+}
+
+// OpensFiles reports whether a program is known to have code that opens files. Go's runtime always has, so the result
+// for a Go program is false.
+func OpensFiles(program []byte) bool {
+	yes, _ := wasmbin.Catch(func() bool {
+		m := parse(program)
+		return !m.isGo && slices.ContainsFunc(m.Imports, func(i wasmbin.Import) bool { return i.Name == "path_open" })
+	})
+	return yes
+}
+
+func (l *linker) environment() (e environment) {
+	switch {
+	case l.isPythonRuntime():
 		// Python works in /tmp/site. A path elsewhere is meant for the user's machine, so writing to it must fail.
-		e.readOnlyRoot = true
 		e.flags |= flagBatched
+	case !l.frozen:
+		e.directory = l.workingDirectory()
 	}
 	if l.initialising {
 		e.flags |= flagInitialiser

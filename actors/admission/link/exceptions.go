@@ -32,6 +32,22 @@ const (
 	uncaughtNote   = "an exception that it did not catch"
 )
 
+// LowerExceptions returns a program in WebAssembly 2.0, for an engine that has its own WASI. An exception that the
+// program does not catch is reported, and ends in a trap.
+func LowerExceptions(program []byte) ([]byte, error) {
+	return wasmbin.CatchAs[wasm.Error](func() []byte {
+		l := newLinker(program)
+		l.validate()
+		l.unwinding = l.AddVariable(wasmbin.I32)
+		l.payload = l.AddVariable(wasmbin.I32)
+		l.unwind()
+		start, _ := l.procedure("_start")
+		body := l.appendUncaught(asm{}.Call(start), nil).Body()
+		l.SetExport("_start", wasmbin.FunctionKind, l.AddFunction(wasmbin.Signature{}, body))
+		return l.Encode()
+	})
+}
+
 func (l *linker) checkTags() {
 	for tag := range l.Tags {
 		if payload := l.Payload(uint32(tag)); payload != "" && payload != i32 {
@@ -44,10 +60,9 @@ func (l *linker) checkTags() {
 }
 
 // appendUncaught appends code that fails the job if an exception has left the program. Like a native terminate
-// handler, the function that reports it may exit instead.
-func (l *linker) appendUncaught(b asm) asm {
-	b = b.GetGlobal(l.unwinding).I32(exiting).Op(op.I32GreaterU, op.If, op.Void)
-	b = l.appendAddress(b, l.notes[uncaughtNote]).Call(l.hostExport("note"))
+// handler, the function that reports it may exit instead. The code in note runs first.
+func (l *linker) appendUncaught(b, note asm) asm {
+	b = b.GetGlobal(l.unwinding).I32(exiting).Op(op.I32GreaterU, op.If, op.Void).Op(note...)
 	if report, ok := l.exceptionReporter(); ok {
 		b = b.I32(running).SetGlobal(l.unwinding).GetGlobal(l.payload).Call(report)
 		b = b.GetGlobal(l.unwinding).I32(exiting).Op(op.I32Equal, op.BrIf, 0)
@@ -107,7 +122,6 @@ func (u *unwinder) lower(i *wasmbin.Instruction) {
 }
 
 func (u *unwinder) open(b asm, i *wasmbin.Instruction) asm {
-	signature := u.BlockSignature(i.Value).WithoutExceptions()
 	u.height++
 	s := scope{label: u.height, pad: u.scope(0).pad, caught: u.scope(0).caught}
 	s.isTry = i.Op == op.Try || i.Op == op.TryTable
@@ -117,13 +131,31 @@ func (u *unwinder) open(b asm, i *wasmbin.Instruction) asm {
 	if s.isTry {
 		u.height++
 		s.pad = u.height
-		b = b.Op(op.Block).Signed(u.BlockType(signature)).Op(op.Block)
-		signature.Results = ""
+		b = b.Op(op.Block).Signed(u.lowerType(blockType{original: i.Value})).Op(op.Block)
 	} else {
 		b = b.Op(i.Op)
 	}
 	u.scopes = append(u.scopes, s)
-	return b.Signed(u.BlockType(signature))
+	return b.Signed(u.lowerType(blockType{original: i.Value, withoutResults: s.isTry}))
+}
+
+type blockType struct {
+	original       int64
+	withoutResults bool
+}
+
+// lowerType remembers its results, because a type can have thousands of values and a block has only three bytes.
+func (u *unwinder) lowerType(t blockType) int64 {
+	lowered, ok := u.blockTypes[t]
+	if !ok {
+		signature := u.BlockSignature(t.original).WithoutExceptions()
+		if t.withoutResults {
+			signature.Results = ""
+		}
+		lowered = u.BlockType(signature)
+		u.blockTypes[t] = lowered
+	}
+	return lowered
 }
 
 // catch ends the body of a try block or its previous handler, and begins a handler.

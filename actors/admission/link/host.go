@@ -105,7 +105,7 @@ func (l *linker) appendStart(b asm) asm {
 		b = b.Call(start)
 	}
 	if l.UsesExceptions {
-		b = l.appendUncaught(b)
+		b = l.appendUncaught(b, l.appendAddress(nil, l.notes[uncaughtNote]).Call(l.hostExport("note")))
 	}
 	if l.stack.kind == movedStack { // A snapshot must not keep the moved stack's address.
 		b = b.Op(l.Globals[stackPointer].Init...).SetGlobal(stackPointer)

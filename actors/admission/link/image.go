@@ -14,7 +14,7 @@ import (
 const (
 	imageHeaderBytes = 72
 	nodeBytes        = 52
-	extrasBytes      = 656
+	extrasBytes      = 660
 
 	typeDevice, typeDirectory, typeFile = 2, 3, 4
 
@@ -77,20 +77,25 @@ func newFileTree(s Settings) *fileTree {
 	return t
 }
 
-// IsReserved reports whether a name in a program's working directory belongs to the WASI host. A [File] whose path
-// begins with such an element has no copy there.
+// IsReserved reports whether a name in the root directory belongs to the WASI host. If that is the [WorkingDirectory], a
+// [File] whose path begins with such an element has no copy there.
 func IsReserved(name string) bool {
 	return name == "data" || name == "dev" || name == "out" || name == "tmp"
 }
 
-// makeWorkingDirectory makes the root writable, and gives it a copy of the entries of /data.
-func (t *fileTree) makeWorkingDirectory() {
-	t.nodes[rootNode].flags = nodeMutable
+// makeWorkingDirectory returns a writable directory with a copy of the entries of /data.
+func (t *fileTree) makeWorkingDirectory(path string) uint32 {
+	work := uint32(rootNode)
+	if path != "/" {
+		work = t.add(node{name: path[1:], parent: rootNode, kind: typeDirectory})
+	}
+	t.nodes[work].flags = nodeMutable
 	for _, i := range t.nodes[*t.find(rootNode, "data")].children {
-		if !IsReserved(t.nodes[i].name) {
-			t.addCopy(i, rootNode)
+		if work != rootNode || !IsReserved(t.nodes[i].name) {
+			t.addCopy(i, work)
 		}
 	}
+	return work
 }
 
 // addCopy copies a node and its descendants. The host copies a file's content when the program changes it.
@@ -167,16 +172,18 @@ type image struct {
 
 func newImage(s Settings, e environment) *image {
 	t := newFileTree(s)
-	if !e.readOnlyRoot {
-		t.makeWorkingDirectory()
+	work := uint32(rootNode)
+	if e.directory != "" {
+		work = t.makeWorkingDirectory(e.directory)
 	}
 	extras := nodeOffset(uint32(len(t.nodes)))
 	m := &image{bytes: make([]byte, extras+extrasBytes), shared: t.shared}
 	binary.LittleEndian.PutUint64(m.bytes[extras:], e.elapsed)
 	data := *t.find(rootNode, "data")
-	if nested := *t.find(data, "data"); t.nodes[nested].kind == typeDirectory && !e.readOnlyRoot {
+	if nested := *t.find(data, "data"); t.nodes[nested].kind == typeDirectory && e.directory == "/" {
 		m.put(extras+8, data, nested)
 	}
+	m.put(extras+16, work)
 	for i, list := range [][]string{append([]string{"program"}, s.Args...), s.Env} {
 		var all []byte
 		for _, v := range list {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -188,6 +189,29 @@ func TestLinkedSizeIsBounded(t *testing.T) {
 	module := m.Encode()
 	if _, err := Link(module, DefaultTurn); !errors.Is(err, wasm.ErrTooLarge) {
 		t.Errorf("%v", err)
+	}
+}
+
+func TestStubsOfImportsAreBounded(t *testing.T) {
+	m := &wasmbin.Module{Memory: &wasmbin.Size{Min: 1}}
+	wide := m.TypeIndex(wasmbin.Signature{Results: strings.Repeat(wasmbin.Types(wasmbin.V128), 1000)})
+	m.Imports = slices.Repeat([]wasmbin.Import{{Module: "wasi_snapshot_preview1", Name: "other", Type: wide}}, 4000)
+	m.SetExport("_start", wasmbin.FunctionKind, m.AddFunction(wasmbin.Signature{}, asm{}.Body()))
+	if _, err := Link(m.Encode(), DefaultTurn); !errors.Is(err, wasm.ErrTooLarge) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestOnlyTheStackPointerIsMoved(t *testing.T) {
+	for named, want := range []stackKind{movedStack, noStack} {
+		global := wasmbin.Global{Type: wasmbin.I32, Mutable: true, Init: asm{}.I32(4096)}
+		m := &wasmbin.Module{Memory: &wasmbin.Size{Min: 1}, Globals: []wasmbin.Global{global, global}}
+		names := asm{}.Section(7, asm{1, byte(named)}.Text("__stack_pointer"))
+		l := newLinker(asm(m.Encode()).Custom(wasmbin.NameSection, names))
+		l.findStack()
+		if l.stack.kind != want {
+			t.Errorf("with the name on global %d, got kind %d", named, l.stack.kind)
+		}
 	}
 }
 

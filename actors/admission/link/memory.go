@@ -30,7 +30,6 @@ const (
 func Memory(program []byte) (uint64, error) {
 	return wasmbin.CatchAs[wasm.Error](func() uint64 {
 		l := newLinker(program)
-		l.calls = l.CallGraph()
 		l.findStack()
 		l.buildImage()
 		l.sizeMemory()

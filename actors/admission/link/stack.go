@@ -1,7 +1,6 @@
 package link
 
 import (
-	"bytes"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
@@ -24,7 +23,7 @@ const (
 	redZoneBytes = 1024
 
 	stackNote = "stack overflow: the local variables exceed the program's stack; allocate large arrays with malloc, " +
-		"or link with -Wl,--stack-first,-z,stack-size=BYTES"
+		"raise --memory, or link with -Wl,--stack-first,-z,stack-size=BYTES"
 )
 
 type stackKind byte
@@ -64,7 +63,7 @@ func (l *linker) findStack() {
 	if g.Type != wasmbin.I32 || !g.Mutable || g.I32() == 0 || g.I32()%stackAlign != 0 {
 		return
 	}
-	survey := stackSurvey{top: g.I32(), isStack: bytes.Contains(l.CustomData(wasmbin.NameSection), []byte("__stack_pointer"))}
+	survey := stackSurvey{top: g.I32(), isStack: l.GlobalNames()[stackPointer] == "__stack_pointer"}
 	for f := range l.Functions {
 		l.stack.uses = append(l.stack.uses, survey.visit(l.Code(f)))
 	}
@@ -121,6 +120,9 @@ func (s *stackSurvey) visit(c *wasmbin.Code) (use stackUse) {
 // drops it instead.
 func isAllocation(c *wasmbin.Code, at int) bool {
 	next := c.Peek(at)
+	if mask := c.Peek(next.End); next.Op == op.I32Const && next.Value < 0 && mask.Op == op.I32And { // an alignment
+		next = c.Peek(mask.End)
+	}
 	if next.Op == op.LocalTee {
 		next = c.Peek(next.End)
 		if next.Op == op.Drop {
@@ -147,7 +149,14 @@ func (l *linker) checkStack() {
 		for !e.Done() {
 			i := e.Next()
 			left, right := flow.operand(1), flow.operand(0)
-			mayAllocate := left.fromStack && right.aligned && l.stack.kind == movedStack && l.stack.uses[f] == unpublished
+			// The optimiser moves the subtraction of v[i - 1024*n] to the array's address, ahead of a loop.
+			isIndex := left.lastArray && left.block != flow.block && right.scaled
+			mayAllocate := left.fromStack && right.aligned && !isIndex &&
+				l.stack.kind == movedStack && l.stack.uses[f] == unpublished
+			mayBeAddress := uint32(1)
+			if right.constant != 0 || right.scaled || right.rounded && !right.fromStack {
+				mayBeAddress = 0
+			}
 			switch {
 			case i.Op == op.GlobalGet && i.Index == stackPointer:
 				e.Replace(i, e.Asm().GetGlobal(stackPointer)) // The shorter encoding makes up for the size of the checks.
@@ -159,9 +168,9 @@ func (l *linker) checkStack() {
 			case i.Op == op.I32Sub && left.fromStack && right.constant <= 0 && isAllocation(e.Code, i.End):
 				e.Replace(i, e.Asm().Call(allocate))
 			case i.Op == op.I32Sub && mayAllocate:
-				e.Replace(i, e.Asm().Call(allocateIfLikely))
+				e.Replace(i, e.Asm().I32(mayBeAddress).Call(allocateIfLikely))
 			case i.Op == op.I32Add && mayAllocate && right.constant < 0:
-				e.Replace(i, e.Asm().Op(op.Drop).I32(uint32(-right.constant)).Call(allocateIfLikely))
+				e.Replace(i, e.Asm().Op(op.Drop).I32(uint32(-right.constant)).I32(mayBeAddress).Call(allocateIfLikely))
 			}
 			isRelease = i.Op == op.I32Add && right.constant > 0
 			flow.step(i)
@@ -180,10 +189,10 @@ func (l *linker) appendBelowLimit(b asm) asm {
 
 // addStackAllocators adds two functions that subtract a size from an address. The first checks the result, and also
 // refuses a size above 2 GiB, which could lead to a valid address. The second does so only if its operands suit an
-// allocation: both are aligned, the address is in the free part of a moved stack, and the size is neither an address
-// in that stack nor slightly negative.
+// allocation: both are aligned, the address is in the free part of a moved stack, and the size is not slightly
+// negative. If its third parameter is 1, the size must not be an address in that stack either.
 func (l *linker) addStackAllocators(failIf asm) (certain, ifLikely uint32) {
-	const address, size = 0, 1
+	const address, size, mayBeAddress = 0, 1, 2
 	const slightlyNegative = 1<<32 - 1<<20
 	signature := wasmbin.Signature{Params: i32 + i32, Results: i32}
 	difference := asm{}.Get(address).Get(size).Op(op.I32Sub)
@@ -196,6 +205,7 @@ func (l *linker) addStackAllocators(failIf asm) (certain, ifLikely uint32) {
 	b = b.Get(address).GetGlobal(stackPointer).Op(op.I32GreaterU, op.BrIf, 0)
 	b = b.Get(size).I32(slightlyNegative).Op(op.I32GreaterU, op.BrIf, 0)
 	b = l.appendBelowLimit(b.Get(size)).Get(size).GetGlobal(stackPointer)
-	b = b.Op(op.I32GreaterU, op.I32Or, op.I32IsZero, op.BrIf, 0)
+	b = b.Op(op.I32GreaterU, op.I32Or, op.I32IsZero).Get(mayBeAddress).Op(op.I32And, op.BrIf, 0)
+	signature.Params += i32
 	return certain, l.AddFunction(signature, b.Op(op.Drop).Get(address).Get(size).Call(certain).Body())
 }

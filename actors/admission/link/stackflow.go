@@ -18,6 +18,9 @@ type stackFlow struct {
 type stackValue struct {
 	fromStack bool  // it may be the stack pointer after any number of allocations
 	aligned   bool  // it may have been computed as a multiple of stackAlign
+	rounded   bool  // it has been rounded to such a multiple, as the size of an array is
+	scaled    bool  // it is a product or the result of a shift
+	lastArray bool  // it is an allocation whose stack pointer was dropped, because no later block needs it
 	constant  int32 // its value if that is known, and otherwise 0
 	block     int   // for a local, the block in which constant holds
 }
@@ -50,13 +53,17 @@ func (f *stackFlow) step(i *wasmbin.Instruction) {
 		result = right
 		f.assign(i.Index, right)
 	case op.I32Shl:
+		result.scaled = true
 		result.aligned = left.aligned || right.constant == 0 || 1<<(right.constant&31)%stackAlign == 0
 	case op.I32Add, op.I32Sub:
 		result.fromStack = left.fromStack && (right.aligned || i.Op == op.I32Sub)
 		result.aligned = left.aligned && right.aligned
+		result.lastArray = i.Op == op.I32Sub && isAllocation(f.code, i.End)
 	case op.I32Mul, op.I32And:
 		result.fromStack = left.fromStack && right.aligned
 		result.aligned = left.aligned || right.aligned
+		result.rounded = i.Op == op.I32And && right.constant != 0 && right.aligned
+		result.scaled = i.Op == op.I32Mul
 	case op.I32Or:
 		result.aligned = left.aligned && right.aligned
 	case op.Select:
@@ -80,6 +87,7 @@ func (f *stackFlow) assign(local uint32, v stackValue) {
 	if f.locals == nil {
 		f.locals = map[uint32]stackValue{}
 	}
+	v.lastArray = v.lastArray && !old.fromStack
 	v.fromStack = v.fromStack || old.fromStack
 	v.aligned = v.aligned || old.aligned
 	v.block = f.block

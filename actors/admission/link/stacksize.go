@@ -11,6 +11,9 @@ import (
 // Each function is active at most once, unless it is recursive, and the limit on the depth bounds those.
 func (l *linker) stackNeed() uint32 {
 	const unbounded = math.MaxInt32
+	if l.calls == nil { // Memory does not validate, and needs the graph only here.
+		l.calls = l.CallGraph()
+	}
 	var sum, largestRecursive int64
 	for _, component := range l.calls.Components() {
 		for _, node := range component {

@@ -26,7 +26,7 @@ func (l *linker) unwind() {
 			sources = append(sources, uint32(f))
 		}
 	}
-	u := unwinder{linker: l, mayUnwind: l.calls.Reversed().Reachable(sources)}
+	u := unwinder{linker: l, mayUnwind: l.calls.Reversed().Reachable(sources), blockTypes: map[blockType]int64{}}
 	l.Edit(l.own, func(_ int, e *wasmbin.Editor) { u.rewrite(e) })
 	l.RemoveExceptions()
 }
@@ -34,7 +34,8 @@ func (l *linker) unwind() {
 // An unwinder rewrites one function at a time.
 type unwinder struct {
 	*linker
-	mayUnwind []bool // by node of the call graph
+	mayUnwind  []bool // by node of the call graph
+	blockTypes map[blockType]int64
 
 	e      *wasmbin.Editor
 	types  wasmbin.Checker // It is used only if the program has exceptions.

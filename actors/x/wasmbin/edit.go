@@ -53,8 +53,11 @@ func (e *Editor) Splice(from, to int, code Asm) {
 	e.out = append(append(e.out, e.Data[e.copied:from]...), code...)
 	e.copied = to
 	e.changed = true
-	m := e.module
-	m.growth += len(code) - (to - from)
+	e.module.grow(len(code) - (to - from))
+}
+
+func (m *Module) grow(bytes int) {
+	m.growth += bytes
 	if m.MaxGrowth > 0 && m.growth > m.MaxGrowth {
 		Fail(ErrTooLarge, "rewriting adds more than %d bytes to the code", m.MaxGrowth)
 	}
@@ -66,7 +69,7 @@ func (e *Editor) Insert(at int, code Asm) { e.Splice(at, at, code) }
 // Replace puts code in place of an instruction.
 func (e *Editor) Replace(i *Instruction, code Asm) { e.Splice(i.At, i.End, code) }
 
-// Growth returns the number of bytes that editors have added to the instructions.
+// Growth returns the number of bytes that have been added to the code.
 func (m *Module) Growth() int { return m.growth }
 
 // RemoveExceptions removes the tags, and turns references to exceptions into i64, outside the bodies of functions.

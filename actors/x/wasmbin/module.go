@@ -57,7 +57,7 @@ type Module struct {
 
 	// UsesExceptions is set once any part of exception handling has been read. It is final after Check.
 	UsesExceptions bool
-	// MaxGrowth limits the bytes that editors may add to the code in total. Zero means no limit.
+	// MaxGrowth limits the bytes that may be added to the code in total. Zero means no limit.
 	MaxGrowth int
 
 	growth    int
@@ -103,7 +103,7 @@ type Global struct {
 }
 
 // I32 returns the initial value of a global of that type.
-func (g Global) I32() uint32 { return uint32((&Reader{Data: g.Init, At: 1}).signed(32)) }
+func (g Global) I32() uint32 { return uint32((&Reader{Data: g.Init, At: 1}).I32()) }
 
 // Function returns the function to which the global initially refers, if any.
 func (g Global) Function() (uint32, bool) {
@@ -193,6 +193,7 @@ func (m *Module) TypeIndex(s Signature) uint32 {
 
 // AddFunction adds a function, and returns its index.
 func (m *Module) AddFunction(s Signature, body []byte) uint32 {
+	m.grow(len(body))
 	m.Functions = append(m.Functions, Function{Type: m.TypeIndex(s), Body: body})
 	return uint32(m.FunctionCount() - 1)
 }
@@ -245,19 +246,29 @@ const NameSection = "name"
 
 // FunctionNames returns the names of the functions, by their indices. They have no effect on a module's validity, so a
 // malformed section yields the names before the error.
-func (m *Module) FunctionNames() map[uint32]string {
-	const functionsSubsection = 1
+func (m *Module) FunctionNames() map[uint32]string { return m.names(functionNames, m.FunctionCount()) }
+
+// GlobalNames is like FunctionNames, for the globals.
+func (m *Module) GlobalNames() map[uint32]string { return m.names(globalNames, len(m.Globals)) }
+
+// These are the identifiers of subsections of NameSection.
+const (
+	functionNames = 1
+	globalNames   = 7
+)
+
+func (m *Module) names(subsection byte, count int) map[uint32]string {
 	names := map[uint32]string{}
 	_ = Try(func() {
 		for r := (Reader{Data: m.CustomData(NameSection)}); !r.Done(); {
 			id := r.Byte()
 			s := r.part()
-			if id != functionsSubsection {
+			if id != subsection {
 				continue
 			}
 			for range s.U32() {
-				f := s.index(m.FunctionCount(), "function")
-				names[f] = s.name()
+				i := s.index(count, "name")
+				names[i] = s.name()
 			}
 		}
 	})

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# compile.sh ARCHIVES compiles the libraries of others, unchanged, into the directory "root" below the current one.
+# compile.sh ARCHIVES compiles the libraries of others into the directory "root" below the current one.
 # build.sh runs it, and keeps the result until this file, config_site.h or sources.txt changes.
 set -euo pipefail
 shopt -s extglob
@@ -37,6 +37,17 @@ copy_files() {
 	cp "$here/config_site.h" root/include/c++/v1/__config_site
 }
 
+# As in GCC's library, a stream accepts a float that underflows, and ends one at any letter but that of the exponent.
+patch_streams() {
+	sed -i -e '/_Tp __num_get_float(/,/^}/s/== ERANGE/== ERANGE \&\& (__ld > 1 || __ld < -1)/' \
+		-e "/char __x = __src\[__f\];/a if (__x > '9' && __x != 'e' && __x != 'E') return -1;" root/include/c++/v1/locale
+}
+
+# Programs take the count of a difference of system_clock for nanoseconds.
+patch_clock() {
+	sed -i 's/typedef microseconds duration/typedef nanoseconds duration/' root/include/c++/v1/__chrono/system_clock.h
+}
+
 notice() { printf '==== %s\n\n%s\n\n' "$1" "$(<"$2")"; }
 
 write_notices() {
@@ -70,6 +81,8 @@ compile_libraries() {
 
 unpack_sources
 copy_files
+patch_streams
+patch_clock
 write_notices
 compile_libraries
 rm -r libc zlib simde llvm

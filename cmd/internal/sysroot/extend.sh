@@ -34,6 +34,14 @@ match_gcc() (
 		__algorithm/shuffle.h
 	sed -i -e '/^#include <__config>/a #include <__linux/sort.h>' -e 's/std::__sort_dispatch</std::__linux_sort</' \
 		__algorithm/sort.h
+	sed -i 's|return __sp / __base;|return __sp < __base ? __sp / __base : 1 - numeric_limits<_RealType>::epsilon() / 2;|' \
+		__random/generate_canonical.h
+	sed -i -e '/^\/\/ sqrt/a #include <__linux/complex.h>' \
+		-e 's/return std::polar(std::sqrt(std::abs(__x)), .*/return std::__linux_sqrt(__x);/' \
+		-e '/ pow(const complex<_Tp>& __x, const _Up& __y)/,/^}/s/pow(res.*/__linux_pow(result_type(__x), __y);/' complex
+	# The results of mt19937 and minstd_rand have these types.
+	sed -i -E '/(fast|FAST)(16|32)/s/(int|INT)(16|32)_/\164_/' ../../bits/stdint.h
+	sed -i -E '/FAST(16|32)/s/"h?/"ll/' ../../inttypes.h
 	# A heap prefers the right one of two equal children, and does not count the element that a pop displaces.
 	sed -i -E 's/__comp\(\*__child_i, (\*\(__child_i \+ difference_type\(1\)\))\)/!__comp(\1, *__child_i)/' \
 		__algorithm/sift_down.h

@@ -197,5 +197,8 @@ func decodeError(b []byte) error {
 	if len(b) == 0 || errorCodes[b[0]] == nil {
 		return fmt.Errorf("%w: malformed error", ErrProtocol)
 	}
+	if known := errorCodes[b[0]]; string(b[1:]) == known.Error() {
+		return known
+	}
 	return fmt.Errorf("%w: %.1024s", errorCodes[b[0]], b[1:])
 }

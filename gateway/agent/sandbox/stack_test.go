@@ -16,11 +16,13 @@ const (
 	hugeArray
 	leafArray
 	wideArray
+	alignedArray
 	callerArray
 	twoArrays
 	repeatedAlloca
 	nestedArrays
 	pointerDistance
+	segmentedSieve
 	floodFill
 )
 
@@ -42,12 +44,13 @@ func TestStackOverflowNeverGivesAResult(t *testing.T) {
 		runLinked(t, s, module, []linkedRun{
 			{input: fmt.Sprint(fixedArray, 100_000), output: "5 0"},
 			{input: fmt.Sprint(pointerDistance, 65_535), output: "16 0"},
+			{input: fmt.Sprint(segmentedSieve, 20_000), output: "142 0"},
 		})
 		for way := hugeArray; way <= nestedArrays; way++ {
 			if way != hugeArray {
 				runLinked(t, s, module, []linkedRun{{input: fmt.Sprint(way, 128_000), output: "5 0"}})
 			}
-			for _, size := range []uint32{9_600_000, 4_280_000_000} {
+			for _, size := range []uint32{9_600_000, 62_000_000, 4_280_000_000} {
 				got, err := s.Run(t.Context(), Task{Module: wasm.Name(module), Input: fmt.Append(nil, way, size), FuelLimit: 1e9})
 				// Below a stack that comes first, the access itself traps, and that may precede the check.
 				named := strings.HasPrefix(got.Detail, "stack overflow") ||

@@ -40,7 +40,7 @@ static void put_checksum(u32 header) {
 }
 
 // Standard output and the entries of the working directory are named as if they were in /out.
-static u32 parent_of(u32 node) { return node == STDOUT || N(node)->parent == ROOT ? OUT : N(node)->parent; }
+static u32 parent_of(u32 node) { return node == STDOUT || N(node)->parent == WORK ? OUT : N(node)->parent; }
 
 static u32 path_size(u32 node) {
   u32 size = 0;
@@ -91,7 +91,7 @@ static u32 namesake(u32 directory, u32 node) { return child(directory, N(node)->
 
 // entry_of returns the entry of the working directory that is or contains a node.
 static u32 entry_of(u32 node) {
-  while (N(node)->parent != ROOT) node = N(node)->parent;
+  while (N(node)->parent != WORK) node = N(node)->parent;
   return node;
 }
 
@@ -110,9 +110,9 @@ static void refuse_equal_names(void) {
   if (printed && namesake(OUT, STDOUT))
     refuse(OTHER, TEXT("the program wrote both /out/stdout and standard output, which --output-files stores under "
                        "that name: rename the file"));
-  for (u32 node = next_output(ROOT, ROOT); node; node = next_output(node, ROOT)) {
+  for (u32 node = next_output(WORK, WORK); node; node = next_output(node, WORK)) {
     u32 entry = entry_of(node);
-    if (!namesake(OUT, entry) && !(printed && entry == namesake(ROOT, STDOUT))) continue;
+    if (!namesake(OUT, entry) && !(printed && entry == namesake(WORK, STDOUT))) continue;
     MENTION("shardy: two outputs are named ", entry);
     refuse(OTHER, TEXT("an output in the working directory has the name of one in /out, or of standard output: "
                        "rename it"));
@@ -123,8 +123,8 @@ static void refuse_equal_names(void) {
 // left in the working directory must be its result, and an empty output would be wrong.
 void report_discarded_files(void) {
   if (!S->changed) return;
-  u32 node = next_output(ROOT, ROOT);
-  while (node && !N(node)->content.size) node = next_output(node, ROOT);
+  u32 node = next_output(WORK, WORK);
+  while (node && !N(node)->content.size) node = next_output(node, WORK);
   if (!node) return;
   MENTION("shardy: without --output-files, the files in the working directory are discarded, such as ", entry_of(node));
   if (!N(STDOUT)->content.size)
@@ -137,7 +137,7 @@ u32 write_archive(void) {
   remove_excerpt();
   u32 at = N(STDOUT)->content.size ? put_file(0, STDOUT) : 0;
   for (u32 node = next_output(OUT, OUT); node; node = next_output(node, OUT)) at = put_file(at, node);
-  for (u32 node = next_output(ROOT, ROOT); node; node = next_output(node, ROOT)) at = put_file(at, node);
+  for (u32 node = next_output(WORK, WORK); node; node = next_output(node, WORK)) at = put_file(at, node);
   u32 end = claim(at, 2 * BLOCK);
   zero(at, 2 * BLOCK);
   return end;

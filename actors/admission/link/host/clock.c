@@ -53,8 +53,14 @@ static void advance(u64 wait) {
   S->elapsed = S->waited + (IMAGE->flags & BATCHED ? 0 : EXTRAS->elapsed + fuel_used() / FUEL_PER_NANOSECOND);
 }
 
+#define DATE_WARNING "shardy: the initialiser reads the date; a seed from it is the same in every task\n"
+
 EXPORT("clock_time_get") u32 clock_time_get(u32 id, u64 precision, u32 p) {
   if (id >= CLOCKS) return INVAL;
+  if (id == REALTIME && (IMAGE->flags & (INITIALISER | BATCHED)) == INITIALISER && !S->read_date) {
+    S->read_date = 1;
+    keep_errors(TEXT(DATE_WARNING), sizeof DATE_WARNING - 1);
+  }
   u64 first = origin(id);
   advance(TICK);
   AT(u64, p) = first + S->elapsed;

@@ -91,9 +91,10 @@ enum { CHUNK_ENV = 1, OUTPUT_FILES = 2, BATCHED = 4, INITIALISER = 8 };
 struct __attribute__((packed, aligned(4))) extras {
   u64 elapsed;         // for a snapshot, the initialiser's last value of state.elapsed
   u32 data, nested;    // the directories /data and /data/data if the latter exists, and otherwise NOTHING
+  u32 work;            // the working directory, which is / or /work
   u8 covered[EXCERPT]; // the bytes of standard error that the excerpt has overwritten
 };
-_Static_assert(sizeof(struct extras) == 656, "image.go encodes the extras");
+_Static_assert(sizeof(struct extras) == 660, "image.go encodes the extras");
 
 struct __attribute__((packed, aligned(4))) descriptor {
   u64 at; // the file offset, which may lie past the end
@@ -126,7 +127,8 @@ struct state {
   u32 written, excerpt;  // size of standard error; position of the excerpt after its heading, or 0
   u64 waited;            // nanoseconds that have passed without using fuel
   u64 hash;              // of the chunk, or 0 before it is needed
-  u8 padding[396];
+  u8 read_date;          // whether an initialiser has been warned of that
+  u8 padding[395];
   u32 cause_size;
   u8 cause[CAUSE_MAX];
 };
@@ -140,6 +142,7 @@ _Static_assert(__builtin_offsetof(struct state, pages) == 36 && __builtin_offset
 #define S ((volatile struct state *)base())
 #define IMAGE ((volatile struct image *)image())
 #define EXTRAS ((volatile struct extras *)&IMAGE->nodes[IMAGE->count])
+#define WORK (EXTRAS->work)
 #define AT(type, p) (*(volatile type *)(p))
 
 INLINE volatile struct node *N(u32 node) {

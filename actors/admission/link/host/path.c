@@ -11,7 +11,7 @@ static u32 dots(void) {
 }
 
 // look_up returns the node that a name in a directory stands for. A --data directory that is itself named "data" cannot
-// be copied into the working directory, so data/x stands for /data/data/x unless /data/x exists.
+// be copied into a working directory of /, so data/x stands for /data/data/x unless /data/x exists.
 static u32 look_up(u32 directory, u32 name, u32 size) {
   u32 node = child(directory, name, size);
   if (!node && directory == EXTRAS->data) return child(EXTRAS->nested, name, size);
@@ -47,7 +47,7 @@ static int walk(u32 fd, u32 path, u32 n) {
 static u32 walk_error(int node) { return node < 0 ? -node : node ? SUCCESS : NOENT; }
 
 static u32 is_mutable(u32 node) { return N(node)->flags & MUTABLE; }
-static u32 is_fixed(u32 node) { return node < FIXED_NODES || !is_mutable(node); }
+static u32 is_fixed(u32 node) { return node < FIXED_NODES || node == WORK || !is_mutable(node); }
 
 // needs_output_files reports whether the last walk has ended at /out, and that directory does not exist.
 static u32 needs_output_files(void) {
@@ -64,6 +64,8 @@ static u32 deny(u32 fd, u32 path, u32 n) {
     reason = TEXT("the names data, dev, out and tmp are reserved");
   else if (is_mutable(ROOT))
     reason = TEXT("/data and /dev are read-only");
+  else if (WORK != ROOT)
+    reason = TEXT("write in the working directory or in /tmp");
   else if (IMAGE->flags & OUTPUT_FILES)
     reason = TEXT("only /tmp and /out are writable");
   note_path(node_of(fd) == ROOT, path, n, reason);

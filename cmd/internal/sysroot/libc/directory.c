@@ -1,7 +1,9 @@
-// WASI has no working directory, so a program that runs during a build is told the one of its caller.
+// WASI has no working directory. A job gets /work if it exports this function, and a program that runs during a build is
+// told the directory of its caller. Under any other host, the program stays in /.
 #include "internal.h"
 
-__attribute__((constructor(101))) void __shardy_enter_directory(void) {
+__attribute__((constructor(101))) void shardy_enter_directory(void) {
   const char *directory = getenv("SHARDY_BUILD_DIRECTORY");
-  if (directory && chdir(directory)) __shardy_fail(directory, "cannot enter the working directory");
+  if (chdir(directory ?: "/work") && directory) __shardy_fail(directory, "cannot enter the working directory");
+  errno = 0;
 }

@@ -4,8 +4,8 @@
 #include "internal.h"
 #include <wasi/api.h>
 
-void (*__shardy_on_clock)(void);
-void (*__shardy_on_yield)(void);
+uint64_t (*__shardy_on_clock)(void);
+void (*__shardy_on_yield)(uint64_t nanoseconds);
 
 typeof(__wasi_clock_time_get) __real___wasi_clock_time_get;
 typeof(__wasi_poll_oneoff) __real___wasi_poll_oneoff;
@@ -25,14 +25,44 @@ __wasi_errno_t __wrap___wasi_clock_time_get(__wasi_clockid_t clock, uint64_t pre
   return 0;
 }
 
+// duration returns the nanoseconds for which a subscription waits.
+static uint64_t duration(const __wasi_subscription_t *s) {
+  if (s->u.tag != __WASI_EVENTTYPE_CLOCK) return 0;
+  uint64_t now = 0, end = s->u.u.clock.timeout;
+  if (s->u.u.clock.flags && __real___wasi_clock_time_get(s->u.u.clock.id, 1, &now)) return 0;
+  return end > now ? end - now : 0;
+}
+
 __wasi_errno_t __wrap___wasi_poll_oneoff(const __wasi_subscription_t *in, __wasi_event_t *out, size_t n, size_t *done) {
-  if (__shardy_on_yield) __shardy_on_yield();
+  if (__shardy_on_yield) __shardy_on_yield(n == 1 ? duration(in) : 0);
   __wasi_errno_t error = __real___wasi_poll_oneoff(in, out, n, done);
   if (__shardy_on_clock) __shardy_on_clock();
   return error;
 }
 
+static struct timespec timespec(uint64_t t) { return (struct timespec){t / NANOSECONDS, t % NANOSECONDS}; }
+
+WEAK int nanosleep(const struct timespec *time, struct timespec *rest) {
+  uint64_t wanted = time->tv_sec * (uint64_t)NANOSECONDS + time->tv_nsec;
+  uint64_t limit = __shardy_on_clock ? __shardy_on_clock() : 0;
+  bool interrupted = limit && limit < wanted;
+  struct timespec actual = interrupted ? timespec(limit) : *time;
+  int error = clock_nanosleep(CLOCK_MONOTONIC, 0, &actual, NULL) ?: interrupted ? EINTR : 0;
+  if (interrupted && rest) *rest = timespec(wanted - limit);
+  return error ? fail_with(error) : 0;
+}
+
+WEAK unsigned sleep(unsigned seconds) {
+  struct timespec time = {seconds};
+  return nanosleep(&time, &time) ? time.tv_sec : 0;
+}
+
+WEAK int usleep(useconds_t microseconds) {
+  struct timespec time = timespec(microseconds * 1000ULL);
+  return nanosleep(&time, NULL);
+}
+
 WEAK int sched_yield(void) {
-  if (__shardy_on_yield) __shardy_on_yield();
+  if (__shardy_on_yield) __shardy_on_yield(0);
   return 0;
 }

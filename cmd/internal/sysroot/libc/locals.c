@@ -1,32 +1,42 @@
-// Without shared memory, the compiler turns thread-local variables into global ones. Each thread must still have its
-// own values, so they are exchanged when another thread runs. `shardy cc` lists the variables in this table after the
-// link.
+// Without shared memory, the compiler turns thread-local variables into global ones, which the main thread uses. Every
+// other thread has copies in the heap. After the link, `shardy cc` lists the variables in this table, and makes the code
+// add a variable's displacement to its address.
 #include "internal.h"
 
-enum { VARIABLES = 512 };
+enum { VARIABLES = 512, MAX_ALIGNMENT = 4096 };
 static volatile struct {
   char marker[24];
   struct { char *address; size_t size; } variables[VARIABLES + 1];
+  uintptr_t displacements[VARIABLES];
 } table = {.marker = "shardy.thread_locals.v1"};
 
-static char *initial;
-static size_t total;
+static char *initial, *current;
+static size_t offsets[VARIABLES], total, alignment = 16;
 
-__attribute__((constructor(101))) static void keep_initial_values(void) {
-  for (int i = 0; table.variables[i].size; i++) total += table.variables[i].size;
-  char *to = initial = __shardy_allocate(total);
-  for (int i = 0; table.variables[i].size; i++) to = mempcpy(to, table.variables[i].address, table.variables[i].size);
+static char *allocate_copies(void) {
+  char *locals = aligned_alloc(alignment, __builtin_align_up(total + 1, alignment));
+  if (!locals) __shardy_fail("out of memory", "raise --memory");
+  return locals;
 }
 
-char *__shardy_new_locals(void) { return memcpy(__shardy_allocate(total), initial, total); }
-
-void __shardy_swap_locals(char *values) {
+__attribute__((constructor(101))) static void keep_initial_values(void) {
   for (int i = 0; table.variables[i].size; i++) {
-    char *variable = table.variables[i].address;
-    for (size_t left = table.variables[i].size; left; left--) {
-      char byte = *variable;
-      *variable++ = *values;
-      *values++ = byte;
-    }
+    size_t needed = 1 << __builtin_ctz((uintptr_t)table.variables[i].address | MAX_ALIGNMENT);
+    if (needed > alignment) alignment = needed;
+    offsets[i] = __builtin_align_up(total, needed);
+    total = offsets[i] + table.variables[i].size;
   }
+  initial = allocate_copies();
+  for (int i = 0; table.variables[i].size; i++)
+    memcpy(initial + offsets[i], table.variables[i].address, table.variables[i].size);
+}
+
+char *__shardy_new_locals(void) { return memcpy(allocate_copies(), initial, total); }
+
+char *__shardy_use_locals(char *locals) {
+  for (int i = 0; table.variables[i].size; i++)
+    table.displacements[i] = locals ? (uintptr_t)locals + offsets[i] - (uintptr_t)table.variables[i].address : 0;
+  char *previous = current;
+  current = locals;
+  return previous;
 }

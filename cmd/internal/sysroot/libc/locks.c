@@ -59,7 +59,16 @@ static bool is_signalled(void *waiter) {
   return *((struct waiter *)waiter)->signals != ((struct waiter *)waiter)->seen;
 }
 
-WEAK int pthread_cond_init(pthread_cond_t *c, const pthread_condattr_t *attributes) { return *(unsigned *)c = 0; }
+struct condition {
+  unsigned signals;
+  bool monotonic; // Its deadlines are those of CLOCK_MONOTONIC.
+};
+
+WEAK int pthread_cond_init(pthread_cond_t *c, const pthread_condattr_t *attributes) {
+  *(struct condition *)c = (struct condition){.monotonic = attributes && attributes->__attr << 1};
+  return 0;
+}
+
 WEAK int pthread_cond_destroy(pthread_cond_t *c) { return 0; }
 WEAK int pthread_cond_signal(pthread_cond_t *c) { return pthread_cond_broadcast(c); }
 WEAK int pthread_cond_wait(pthread_cond_t *c, pthread_mutex_t *m) { return pthread_cond_timedwait(c, m, NULL); }
@@ -71,6 +80,13 @@ WEAK int pthread_cond_broadcast(pthread_cond_t *c) {
 
 WEAK int pthread_cond_timedwait(pthread_cond_t *c, pthread_mutex_t *m, deadline end) {
   struct waiter waiter = {.signals = (unsigned *)c, .seen = *(unsigned *)c};
+  struct timespec real;
+  if (end && ((struct condition *)c)->monotonic) {
+    clock_gettime(CLOCK_REALTIME, &real);
+    int64_t time = (real.tv_sec + end->tv_sec) * NANOSECONDS + real.tv_nsec + end->tv_nsec - __shardy_now();
+    real = (struct timespec){time / NANOSECONDS, time % NANOSECONDS};
+    end = &real;
+  }
   pthread_mutex_unlock(m);
   int error = __shardy_wait("pthread_cond_wait", is_signalled, &waiter, end);
   pthread_mutex_lock(m);

@@ -9,7 +9,7 @@ static struct mapping {
   struct mapping *next;
   char *start;
   char *written; // the content at the last write, so that writes to the file by other means are not undone
-  bool shared;
+  bool shared, anonymous;
   size_t size;
   int fd; // It is -1 unless the mapping is written back.
   off_t offset;
@@ -39,6 +39,7 @@ static int fill(struct mapping *m, int protection, int flags, int fd) {
   m->start = aligned_alloc(ALIGNMENT, m->size + (m->size < SIZE_MAX));
   if (!m->start) return fail_with(ENOMEM);
   memset(m->start, 0, m->size + 1); // Programs rely on a zero after the end of a text file.
+  m->anonymous = flags & MAP_ANONYMOUS && !(flags & MAP_SHARED);
   if (flags & MAP_ANONYMOUS) return 0;
   if (pread(fd, m->start, m->size, m->offset) < 0) return -1;
   m->shared = flags & MAP_SHARED;
@@ -90,7 +91,15 @@ WEAK int mprotect(void *start, size_t size, int protection) {
   return protection & PROT_EXEC ? fail_with(EACCES) : 0;
 }
 
-WEAK int madvise(void *start, size_t size, int advice) { return advice == MADV_DONTNEED ? fail_with(EINVAL) : 0; }
+WEAK int madvise(void *start, size_t size, int advice) {
+  if (advice != MADV_DONTNEED) return 0;
+  struct mapping *m = *find(start);
+  if (!m || !m->anonymous) return fail_with(EINVAL);
+  size_t rest = m->start + m->size - (char *)start;
+  memset(start, 0, size < rest ? size : rest);
+  return 0;
+}
+
 WEAK int posix_madvise(void *start, size_t size, int advice) { return 0; }
 WEAK int mlock(const void *start, size_t size) { return 0; }
 WEAK int munlock(const void *start, size_t size) { return 0; }

@@ -95,7 +95,7 @@ struct __jmp_buf_tag *__shardy_restore_mask(jmp_buf buffer) {
 enum { TIMERS = 3 };
 static struct { uint64_t due, interval; } timers[TIMERS];
 
-static void fire_timers(void) {
+static uint64_t fire_timers(void) {
   static const int signals[TIMERS] = {SIGALRM, SIGVTALRM, SIGPROF};
   uint64_t now = __shardy_now();
   for (int i = 0; i < TIMERS; i++) {
@@ -103,6 +103,8 @@ static void fire_timers(void) {
     timers[i].due = timers[i].interval ? now + timers[i].interval : 0;
     raise(signals[i]);
   }
+  bool interrupts = actions[SIGALRM].sa_handler != SIG_IGN && !(blocked & bit(SIGALRM));
+  return interrupts && timers[ITIMER_REAL].due > now ? timers[ITIMER_REAL].due - now : 0;
 }
 
 static uint64_t nanoseconds(struct timeval t) { return t.tv_sec * NANOSECONDS + t.tv_usec * 1000; }

@@ -9,6 +9,8 @@
 // A thread that yields this often while its caller could continue is taken to be polling for that caller.
 enum { MAX_YIELDS = 1000000, KEYS = 128, DESTRUCTOR_ROUNDS = 4 };
 
+static const uint64_t FOREVER = UINT64_MAX;
+
 struct destructor {
   struct destructor *next;
   void (*function)(void *);
@@ -26,6 +28,7 @@ struct __pthread {
   bool (*awaited)(void *); // If it is not null, the thread is blocked until it holds.
   void *awaited_argument;
   unsigned yields;
+  uint64_t pause; // the nanoseconds for which the thread sleeps, or waits at most
   jmp_buf exit;
   struct __ptcb *cleanups;
   struct destructor *destructors;
@@ -60,24 +63,23 @@ static void run_next(void) {
   queue = t->next;
   if (!queue) queue_end = &queue;
   int error = errno;
-  char *locals = __shardy_new_locals();
-  __shardy_swap_locals(locals);
+  char *own_locals = __shardy_use_locals(__shardy_new_locals());
   t->caller = current;
   current = t;
   if (!setjmp(t->exit)) t->value = t->function(t->value);
   destroy_locals();
   destroy_specific();
   current = t->caller;
-  __shardy_swap_locals(locals);
-  free(locals);
+  free(__shardy_use_locals(own_locals));
   errno = error;
   t->ended = true;
   if (t->detached) free(t);
 }
 
-static bool caller_could_continue(void) {
+// caller_could_continue reports whether a thread below the current one is ready, or pauses for at most the given time.
+static bool caller_could_continue(uint64_t within) {
   for (pthread_t t = current->caller; t; t = t->caller)
-    if (!t->awaited || t->awaited(t->awaited_argument)) return true;
+    if (t->pause <= within || (t->awaited && t->awaited(t->awaited_argument))) return true;
   return false;
 }
 
@@ -88,22 +90,36 @@ static _Noreturn void fail_waiting(const char *function) {
 
 // A thread that only pauses starts the others only if it is the main thread or keeps pausing. Otherwise, any
 // number of threads that each sleep once would pile up on the stack.
-static void yield(void) {
-  enum { BRIEF = 100 };
+//
+// A thread that sleeps for long may be a watchdog, which must not wake before the others have had their time.
+static void yield(uint64_t nanoseconds) {
+  enum { BRIEF = 100, MUCH_LONGER = 10 };
   pthread_testcancel();
   current->yields++;
-  while (queue && (!current->caller || current->yields > BRIEF)) run_next();
-  if (current->yields > MAX_YIELDS && caller_could_continue()) fail_waiting("sleep or yield");
+  current->pause = nanoseconds;
+  bool watches = nanoseconds >= NANOSECONDS && !(current->caller && current->caller->awaited_argument == current);
+  while (queue && (!current->caller || current->yields > BRIEF || watches)) run_next();
+  if (watches && caller_could_continue(nanoseconds / MUCH_LONGER)) fail_waiting("sleep");
+  if (current->yields > MAX_YIELDS && caller_could_continue(FOREVER - 1)) fail_waiting("sleep or yield");
+}
+
+static uint64_t time_until(const struct timespec *deadline) {
+  struct timespec now;
+  clock_gettime(CLOCK_REALTIME, &now);
+  double left = 1e9 * (deadline->tv_sec - now.tv_sec) + (deadline->tv_nsec - now.tv_nsec);
+  return left < 0 ? 0 : left < 1e18 ? left : 1e18;
 }
 
 int __shardy_wait(const char *function, bool (*holds)(void *), void *argument, const struct timespec *deadline) {
-  current->awaited = deadline ? NULL : holds;
+  current->awaited = holds;
   current->awaited_argument = argument;
+  current->pause = deadline ? time_until(deadline) : FOREVER;
   while (queue && !holds(argument)) run_next();
   current->awaited = NULL;
+  current->awaited_argument = NULL;
   if (holds(argument)) return 0;
   // A timeout would be wrong if a real thread could have prevented it.
-  if (!deadline || caller_could_continue()) fail_waiting(function);
+  if (!deadline || caller_could_continue(FOREVER - 1)) fail_waiting(function);
   clock_nanosleep(CLOCK_REALTIME, TIMER_ABSTIME, deadline, NULL);
   return ETIMEDOUT;
 }
@@ -154,6 +170,7 @@ WEAK void pthread_exit(void *result) {
   while (current->cleanups) _pthread_cleanup_pop(current->cleanups, true);
   current->value = result;
   if (current->caller) longjmp(current->exit, 1);
+  current->pause = FOREVER;
   while (queue) run_next();
   exit(0);
 }

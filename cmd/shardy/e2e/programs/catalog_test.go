@@ -12,7 +12,7 @@ type program struct {
 	input   string
 	files   map[string]string
 	result  string // the file with the result, if that is not the standard output
-	ignore  string // a regular expression for the text that depends on the time or on the program's path
+	ignore  string // a regular expression for the text that depends on the time or on the program's path; group 1 stays
 }
 
 func catalog() []program {
@@ -42,7 +42,7 @@ func catalog() []program {
 			// The first moves of a game are random, so the search begins later.
 			args:   "18",
 			input:  "xboard\nnew\nforce\ne2e4\ne7e5\ng1f3\nb8c6\nf1c4\nf8c5\nc2c3\ng8f6\nst 1000\nsd 7\npost\ngo\nquit\n",
-			ignore: `(?m)^#.*|^ *\d+ +-?\d+ +\d+`,
+			ignore: `(?m)^#.*|^( *\d+ +-?\d+) +\d+`,
 		},
 		{name: "seqtk", build: "make", binary: "seqtk", args: "comp -", input: reads(reference, 4000, 3000)},
 		{
@@ -68,8 +68,8 @@ func catalog() []program {
 
 		{name: "cliquer", build: "make cl", binary: "cl", args: "-q -q -", input: graph(400, 44_000)},
 		{
-			name: "cd-hit", build: "make -j2 cd-hit-est", binary: "cd-hit-est", args: "-i a.fa -o clusters",
-			files: map[string]string{"a.fa": family(600, 600)}, result: "clusters.clstr",
+			name: "cd-hit", build: "make -j2 cd-hit-est", binary: "cd-hit-est", args: "-i a.fa -o out",
+			files: map[string]string{"a.fa": family(600, 600)}, result: "out.clstr",
 		},
 		{
 			// The source lacks a header that the library of GCC once included.

@@ -101,7 +101,7 @@ func TestDebianProgramsGiveNativeResults(t *testing.T) {
 			native, took := w.runNative(t)
 			t.Logf("the native program wrote %d bytes in %v", len(native), took)
 			ignored := regexp.MustCompile(p.ignore)
-			checkEqual(t, ignored.ReplaceAllString(w.runJob(t), ""), ignored.ReplaceAllString(native, ""))
+			checkEqual(t, ignored.ReplaceAllString(w.runJob(t), "$1"), ignored.ReplaceAllString(native, "$1"))
 		})
 	}
 }

@@ -40,11 +40,28 @@ func TestFailuresNameTheirCause(t *testing.T) {
 		{"wait.c", dialogue("sem_wait(&b)"), waiting},
 		{"poll.c", dialogue("while (sem_trywait(&b))"), waiting},
 		{"timeout.c", dialogue("sem_timedwait(&b, &(struct timespec){time(0) + 9})"), waiting},
+		{"watchdog.cpp", `#include <future>
+			volatile bool stop;
+			int main() {
+				std::thread([] { std::this_thread::sleep_for(std::chrono::seconds(60)); stop = true; }).detach();
+				std::async(std::launch::async, [] { return stop; }).get();
+			}`, waiting},
+		{
+			"memory.cpp", `#include <sstream>
+			int main() { std::ostringstream s; for (int i = 0; i < 100; i++) s << std::string(1000000, 'x'); }`,
+			"raise --memory",
+		},
+		{"scan.c", `#include <stdio.h>
+			#define READ(v) scanf("%ld", &v)
+			int main() { long long v; READ(v); }`, "does not fit its integer"},
+		{"undeclared.c", `int main(int n, char **v) { return qsort(1.5, n); }`, "a call of qsort will trap"},
 		{"barrier.c", `#include <omp.h>
 			int v[2];
 			int main() {
 			#pragma omp parallel num_threads(2)
 			{ v[omp_get_thread_num()] = 1;
+			#pragma omp barrier
+			v[1 - omp_get_thread_num()]++;
 			#pragma omp barrier
 			} }`, waiting},
 		{"single.c", `#include <omp.h>
@@ -52,12 +69,15 @@ func TestFailuresNameTheirCause(t *testing.T) {
 			int main() {
 			#pragma omp parallel num_threads(2)
 			{
-			#pragma omp barrier
-			v[omp_get_thread_num()] = 1; } }`, "could have only one"},
+			for (int i = 0; i < 2; i++)
+			#pragma omp single
+			v[i]++;
+			v[omp_get_thread_num()] = 1; } }`, waiting},
 		{"size.c", `#include <omp.h>
 			int v[2];
 			int main() {
 			#pragma omp parallel num_threads(2)
+			#pragma omp single
 			v[0] = omp_get_num_threads();
 			#pragma omp parallel num_threads(2)
 			v[omp_get_thread_num()] = 1; }`, "could have only one"},
@@ -86,11 +106,12 @@ func TestBuildSystems(t *testing.T) {
 		"main.c": "#include <stdio.h>\n" + `int n; void main() { srand(2); set(6); printf("%d %d\n", n, rand()); }`,
 		"set.c":  "#include \"factor.h\"\nint n; void set(v) int v; { n = v * FACTOR; }",
 		"generate.cpp": "#include <fstream>\n" +
-			`int main(int, char **v) { std::ofstream(v[1]) << "#define FACTOR 7\n"; }`,
+			`int main(int, char **v) { try { throw 7; } catch (int n) { std::ofstream(v[1]) << "#define FACTOR " << n; } }`,
+		"options": "-fcommon '-O2' -MMD",
 		"Makefile": "all:\n\tg++ -o generate generate.cpp && ./generate factor.h\n" +
-			"\tgcc -fcommon -O2 -march=native -m64 -fPIC -I/usr/include -c set.c && ar rc libset.a set.o && ranlib libset.a\n" +
+			"\tgcc @options -march=native -m64 -fPIC -I/usr/include -c set.c && ar rc libset.a set.o && ranlib libset.a\n" +
 			"\tgcc -fcommon -O2 -static -rdynamic -pthread -o p main.c -L. -Wl,-z,relro,--start-group -lset -Wl,--end-group " +
-			"-lrt -ldl -lgomp && strip p\n",
+			"-lrt -ldl -lgomp && strip p && grep '^set.o: set.c factor.h' set.d\n",
 		"CMakeLists.txt": `cmake_minimum_required(VERSION 3.21)
 			project(p C CXX)
 			find_package(ZLIB REQUIRED)
@@ -150,7 +171,7 @@ func TestStackHasEightMiBAndProtectsTheGlobals(t *testing.T) {
 			checkEqual(t, output(t, dir, size, site.Binary, "wasm", "run", source), "sum 0\n")
 		}
 		out, err := command(t, dir, "8438608", site.Binary, "wasm", "run", source).CombinedOutput()
-		if err == nil || !strings.Contains(string(out), "stack") {
+		if err == nil || !strings.Contains(string(out), "stack overflow") {
 			t.Errorf("%s: an overflow gave %v: %s", source, err, out)
 		}
 	}
@@ -169,4 +190,42 @@ func TestRunCompilesEveryStage(t *testing.T) {
 	got := output(t, dir, "", site.Binary, "--address", s.URL(),
 		"run", "square.c", "--then", "add.cpp", "--input", "input")
 	checkEqual(t, got, "42\n")
+}
+
+func TestCommonVariableMustHaveOneSize(t *testing.T) {
+	needTools(t)
+	dir := writeFiles(t, map[string]string{
+		"main.c":  "struct { int a[2]; } v; int main() { return v.a[1]; }",
+		"same.c":  "struct { char c; } other; struct { unsigned a[2]; } v;",
+		"large.c": "struct { int a[99]; } v;",
+	})
+	output(t, dir, "", site.Binary, "cc", "-fcommon", "main.c", "same.c")
+	out, err := command(t, dir, "", site.Binary, "cc", "-fcommon", "main.c", "large.c").CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "v has different types") {
+		t.Errorf("got %v: %s", err, out)
+	}
+}
+
+func TestWorkingDirectoryHasNoReservedNames(t *testing.T) {
+	needTools(t)
+	dir := writeFiles(t, map[string]string{"given": "7", "names.c": `#include <stdio.h>
+		#include <sys/stat.h>
+		int main(int n, char **v) {
+			int a = getc(fopen("data/in", "r")), b = getc(fopen(v[1], "r"));
+			mkdir("tmp", 0700);
+			for (int i = 2; i < n; i++) fprintf(fopen(v[i], "w"), "%c%c", a, b);
+			puts("done");
+		}`})
+	output(t, dir, "", "gcc", "names.c")
+	args := strings.Fields("names.c --data data/in=given --arg /data/data/in --arg out --arg data/new --arg tmp/x")
+	local := []string{site.Binary, "wasm", "run", "--compare=a.out", "--output-files"}
+	archive := output(t, dir, "", append(local, args...)...)
+	checkEqual(t, output(t, dir, archive, "tar", "-t"), "stdout\ndata/new\ntmp/x\nout\n")
+
+	s := site.Open(t, site.QuickPolicy())
+	s.StartWorkers(2)
+	out, err := command(t, dir, "x", append([]string{site.Binary, "--address", s.URL(), "run"}, args...)...).CombinedOutput()
+	if err != nil || !strings.Contains(string(out), "add --output-files") {
+		t.Errorf("a run that discards files gave %v: %s", err, out)
+	}
 }

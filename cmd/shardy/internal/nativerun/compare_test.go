@@ -30,7 +30,7 @@ func TestCompareNamesTheFirstDifference(t *testing.T) {
 }
 
 func TestOnlyPathsOfAJobBecomeRelative(t *testing.T) {
-	got := relativePaths([]string{"/data/a", "--to=/out", "-i/data/a", "/database", "a/data/b"})
+	got := directory{}.relativePaths([]string{"/data/a", "--to=/out", "-i/data/a", "/database", "a/data/b"})
 	if want := []string{"data/a", "--to=out", "-idata/a", "/database", "a/data/b"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}

@@ -16,19 +16,21 @@ import (
 // givenTime is the modification time of the data files, by which collect tells whether the build has written to one.
 var givenTime = time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 
-// A directory is the native build's working directory, which resembles the root of a job's file system.
+// A directory resembles the root of a job's file system.
 type directory struct {
 	path  string
+	work  string          // the working directory, relative to path: "" or a name that ends in a slash
 	given map[string]bool // the names of the data files
 }
 
 // fill creates the directory. It holds copies, so the build cannot change the user's data files through it.
 func (d directory) fill(ctx context.Context, s link.Settings, shared *sandbox.Shared) error {
-	if err := os.MkdirAll(filepath.Join(d.path, "tmp"), 0o700); err != nil {
-		return err
-	}
+	names := []string{"tmp", d.work}
 	if s.OutputFiles {
-		if err := os.Mkdir(filepath.Join(d.path, "out"), 0o700); err != nil {
+		names = append(names, "out")
+	}
+	for _, name := range names {
+		if err := os.MkdirAll(filepath.Join(d.path, name), 0o700); err != nil {
 			return err
 		}
 	}
@@ -46,8 +48,8 @@ func (d directory) fill(ctx context.Context, s link.Settings, shared *sandbox.Sh
 		}
 		err := d.give("data/"+f.Name, f.Data)
 		top, _, nested := strings.Cut(f.Name, "/")
-		if err == nil && (!link.IsReserved(top) || top == "data" && nested && !d.given[f.Name]) {
-			err = d.give(f.Name, f.Data)
+		if err == nil && (d.work != "" || !link.IsReserved(top) || top == "data" && nested && !d.given[f.Name]) {
+			err = d.give(d.work+f.Name, f.Data)
 		}
 		if err != nil {
 			return err
@@ -101,7 +103,10 @@ func (d directory) collect(outputs map[string][]byte, limit int) error {
 			return errTooLarge
 		}
 		limit -= int(info.Size())
-		member := strings.TrimPrefix(name, "out/")
+		member, inOut := strings.CutPrefix(name, "out/")
+		if !inOut {
+			member = strings.TrimPrefix(name, d.work)
+		}
 		if len(outputs[member]) > 0 {
 			return fmt.Errorf("the native build has two outputs named %q", member)
 		}

@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
@@ -36,14 +37,16 @@ func Find(name string) (string, error) {
 	return filepath.Abs(path)
 }
 
-// Run runs the executable at an absolute path. A failure of the program itself is part of the Outcome.
-func Run(ctx context.Context, path string, s link.Settings, task sandbox.Task) (Outcome, error) {
+// Run runs the executable at an absolute path, in the counterpart of the job's working directory. A failure of the
+// program itself is part of the Outcome.
+func Run(ctx context.Context, path, workingDirectory string, s link.Settings, task sandbox.Task) (Outcome, error) {
 	temp, err := os.MkdirTemp("", "shardy-compare-")
 	if err != nil {
 		return Outcome{}, err
 	}
 	defer os.RemoveAll(temp)
-	dir := directory{path: filepath.Join(temp, "work"), given: map[string]bool{}}
+	dir := directory{path: filepath.Join(temp, "root"), given: map[string]bool{}}
+	dir.work = strings.TrimLeft(workingDirectory+"/", "/")
 	if err := dir.fill(ctx, s, task.Shared); err != nil {
 		return Outcome{}, err
 	}
@@ -60,9 +63,9 @@ func Run(ctx context.Context, path string, s link.Settings, task sandbox.Task) (
 		return Outcome{}, err
 	}
 	defer stdin.Close()
-	cmd := exec.CommandContext(ctx, path, relativePaths(s.Args)...)
-	cmd.Dir = dir.path
-	cmd.Env = slices.Concat(cmd.Environ(), []string{"LC_ALL=C", "TZ=UTC"}, relativePaths(s.Env), chunkEnv)
+	cmd := exec.CommandContext(ctx, path, dir.relativePaths(s.Args)...)
+	cmd.Dir = filepath.Join(dir.path, dir.work)
+	cmd.Env = slices.Concat(cmd.Environ(), []string{"LC_ALL=C", "TZ=UTC"}, dir.relativePaths(s.Env), chunkEnv)
 	cmd.Stdin = stdin
 	limit := int(cmp.Or(task.MaxOutput, sandbox.DefaultMaxOutput))
 	o, err := execute(cmd, s.OKStatuses, limit)
@@ -97,9 +100,10 @@ func execute(cmd *exec.Cmd, okStatuses []uint8, limit int) (Outcome, error) {
 var jobPath = regexp.MustCompile(`(^|^-\w|=)/(data|out)(/|$)`)
 
 // relativePaths makes the paths of a job's directories relative, because the native build does not run in /.
-func relativePaths(texts []string) (relative []string) {
+func (d directory) relativePaths(texts []string) (relative []string) {
+	up := strings.Repeat("../", strings.Count(d.work, "/"))
 	for _, text := range texts {
-		relative = append(relative, jobPath.ReplaceAllString(text, "$1$2$3"))
+		relative = append(relative, jobPath.ReplaceAllString(text, "${1}"+up+"$2$3"))
 	}
 	return relative
 }

@@ -18,6 +18,7 @@ const maxState = 1 << 30
 type Result struct {
 	Program []byte // an ordinary program without settings
 	Fuel    uint64 // the fuel that the initialiser has used
+	Stderr  string // the beginning and the end of its standard error
 }
 
 // A Refusal is the error for a program that is itself the reason why there is no snapshot.
@@ -53,7 +54,7 @@ func Take(ctx context.Context, cfg sandbox.Config, bound []byte, shared *sandbox
 	if program, err = link.Snapshot(program, res.Output); err != nil {
 		return Result{}, &Refusal{err, res.Errors}
 	}
-	return Result{program, res.FuelUsed}, nil
+	return Result{Program: program, Fuel: res.FuelUsed, Stderr: res.Errors}, nil
 }
 
 func run(ctx context.Context, cfg sandbox.Config, job link.Form, shared *sandbox.Shared) (sandbox.Result, error) {

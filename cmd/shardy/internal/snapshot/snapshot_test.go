@@ -133,3 +133,12 @@ func TestInitialiserMayNotChangeADataFile(t *testing.T) {
 		t.Errorf("got %v", err)
 	}
 }
+
+func TestReadingTheDateDrawsAWarning(t *testing.T) {
+	program := compile(t, reactor...)
+	for action, want := range map[string]bool{"clock": true, "": false} {
+		if got := must(take(t, program, action)).Stderr; strings.Contains(got, "the same in every task") != want {
+			t.Errorf("%q: got %q", action, got)
+		}
+	}
+}

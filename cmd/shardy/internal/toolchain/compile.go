@@ -1,7 +1,6 @@
 package toolchain
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -27,7 +26,7 @@ var commonFlags = []string{
 	// Programs apply these functions for long to uint64_t, which would lose its upper half.
 	"-D__builtin_popcountl(x)=(sizeof((x)+0)>4?__builtin_popcountll(x):__builtin_popcount(x))",
 	"-D__builtin_clzl(x)=(sizeof((x)+0)>4?__builtin_clzll(x):__builtin_clz(x))",
-	"-D__builtin_ctzl=__builtin_ctzll",
+	"-D__builtin_ctzl=__builtin_ctzll", "-D__builtin_ffsl=__builtin_ffsll", "-D__builtin_parityl=__builtin_parityll",
 	"-Qunused-arguments", "-Wno-unknown-warning-option", "-Wno-ignored-optimization-argument",
 	"-Werror=shift-count-overflow", // An expression such as 1L << 40 has no value if long has 32 bits.
 }
@@ -46,7 +45,7 @@ var cxxFlags = []string{
 	"-D_LIBCPP_ENABLE_CXX17_REMOVED_RANDOM_SHUFFLE", "-D_LIBCPP_ENABLE_CXX17_REMOVED_UNARY_BINARY_FUNCTION",
 }
 
-// compilerArgs returns the arguments with which clang compiles one source file.
+// compilerArgs returns the options with which clang compiles one source file.
 func (r *request) compilerArgs(root string, source input) []string {
 	include := filepath.Join(root, "include")
 	args := slices.Concat(commonFlags, sseMacros[:2], []string{"--sysroot=" + root})
@@ -62,18 +61,18 @@ func (r *request) compilerArgs(root string, source input) []string {
 		args = append(args, "-flto")
 	}
 	args = append(args, r.flags...)
-	if r.hasCommons(source) {
-		args = append(args, "-fcommon", "-flto")
+	if r.common && source.language == C && r.goal != text {
+		args = append(args, "-fcommon")
 	}
-	return append(args, "-isystem", filepath.Join(include, "x86"), "-x", string(source.language), source.word)
-}
-
-func (r *request) hasCommons(source input) bool {
-	return r.common && source.language == C && r.goal != text
+	return append(args, "-isystem", filepath.Join(include, "x86"))
 }
 
 // Compile runs a command line of gcc or g++.
 func (t Toolchain) Compile(ctx context.Context, command Language, args []string) error {
+	args, err := expandResponseFiles(args)
+	if err != nil {
+		return err
+	}
 	r, err := parse(command, args)
 	if err != nil {
 		return err
@@ -115,42 +114,30 @@ func objectName(source string) string {
 	return strings.TrimSuffix(filepath.Base(source), filepath.Ext(source)) + ".o"
 }
 
+// compileOne compiles a file in two steps, between which it edits the listing; see adaptListing.
 func (t Toolchain) compileOne(ctx context.Context, r *request, root string, source input, output string) error {
 	args := append(r.compilerArgs(root, source), "-c")
-	if output != "" {
-		args = append(args, "-o", output)
-	}
-	if r.goal == text || source.word == "-" { // Standard input and output cannot be used twice.
-		return t.run(ctx, "clang", args...)
-	}
-	output = cmp.Or(output, objectName(source.word))
-	err := t.compileWithFormats(ctx, args)
-	if errors.Is(err, errMixedFormat) { // make would take the object for a finished one.
-		return errors.Join(err, removeOutput(output))
-	}
-	if err != nil || !r.hasCommons(source) {
-		return err
-	}
-	return t.weakenCommons(ctx, output)
-}
-
-// weakenCommons turns the common symbols of a bitcode file, which the linker does not merge, into weak ones.
-func (t Toolchain) weakenCommons(ctx context.Context, file string) error {
-	var listing bytes.Buffer
-	t.Out = &listing
-	if err := t.run(ctx, "llvm-dis", file, "-o", "-"); err != nil {
-		return err
-	}
-	var edited bytes.Buffer
-	for line := range strings.Lines(listing.String()) {
-		name, rest, found := strings.Cut(line, " = common ")
-		if found && !strings.Contains(name, " ") {
-			line = name + " = weak " + rest
+	file := []string{"-x", string(source.language), source.word}
+	if r.goal == text || output == "-" || source.language != C && source.language != CXX {
+		if output != "" {
+			args = append(args, "-o", output)
 		}
-		edited.WriteString(line)
+		return t.run(ctx, "clang", append(args, file...)...)
 	}
-	t.In = &edited
-	return t.run(ctx, "llvm-as", "-o", file)
+	// The listing goes to the object's own file, because -MD derives its names from that.
+	output = cmp.Or(output, objectName(source.word))
+	args = append(args, "-o", output)
+	err := t.compileWithFormats(ctx, slices.Concat(args, listingFlags, file))
+	var listing []byte
+	if err == nil {
+		listing, err = written.File(output, maxProgramBytes)
+	}
+	// make would take the listing for a finished object.
+	if err := cmp.Or(err, removeOutput(output)); err != nil {
+		return err
+	}
+	t.In = strings.NewReader(adaptListing(string(listing)))
+	return t.run(ctx, "clang", append(args, "-Wno-override-module", "-x", "ir", "-")...)
 }
 
 func (t Toolchain) compileAndLink(ctx context.Context, r *request, root string) error {

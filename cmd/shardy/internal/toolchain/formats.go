@@ -18,15 +18,22 @@ import (
 
 // On 64-bit Linux, it is right to print an int64_t with %ld, or a size_t with %llu. Here the sizes differ, so printf
 // would print that argument and all later ones wrongly. clang's warning says which conversion fits, so the file is
-// compiled again from a corrected copy.
+// compiled again from a corrected copy. Only the source has the types that scanf's pointers refer to, and the formats
+// that pass through gettext. correctCall handles the others.
 
 // formatFlags make clang report those corrections.
-var formatFlags = []string{"-Wformat", "-Wno-error=format", "-fdiagnostics-parseable-fixits"}
+var formatFlags = []string{"-Wformat", "-Wno-error=format", "-fdiagnostics-parseable-fixits", "-fno-color-diagnostics"}
 
 var (
 	fixLine    = regexp.MustCompile(`(?m)^fix-it:(".*"):\{(\d+):(\d+)-\d+:(\d+)\}:"(.*)"\r?\n`)
 	conversion = regexp.MustCompile(`^(%[-+ #'0-9.*$]*)(ll|[ljztLq]?)([diouxX])$`)
 )
+
+// narrowScan matches the warning that scanf would store into half of an integer, or beyond it.
+var narrowScan = regexp.MustCompile(`specifies type '(unsigned )?long \*' but the argument has type .*long long \*'` +
+	`|specifies type '(unsigned )?long long \*' but the argument has type .*'(unsigned )?long \*'`)
+
+var errNarrowScan = errors.New("a format of scanf does not fit its integer, because long has 32 bits: see the warning")
 
 var errMixedFormat = errors.New("one format gets integers of both 32 and 64 bits: cast them to long long")
 
@@ -94,6 +101,9 @@ func (t Toolchain) compileWithFormats(ctx context.Context, args []string) error 
 		if failure == nil && len(correctedSources(parseFixes(messages), corrected)) > 0 {
 			failure = errMixedFormat
 		}
+	}
+	if failure == nil && narrowScan.MatchString(messages) {
+		failure = errNarrowScan
 	}
 	_, err := io.WriteString(t.Err, fixLine.ReplaceAllString(messages, ""))
 	return cmp.Or(failure, err)

@@ -14,6 +14,7 @@ import (
 	"github.com/tetratelabs/wazero/imports/wasi_snapshot_preview1"
 	"github.com/tetratelabs/wazero/sys"
 
+	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
@@ -46,7 +47,7 @@ func (t Toolchain) Launch(ctx context.Context, args []string) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	module, err := withoutExceptions(WithoutLauncher(file))
+	module, err := link.LowerExceptions(WithoutLauncher(file))
 	if err != nil {
 		return 0, fmt.Errorf("%s: %w", args[0], err)
 	}
@@ -65,7 +66,7 @@ func (t Toolchain) Launch(ctx context.Context, args []string) (int, error) {
 		return int(exit.ExitCode()), nil
 	}
 	if err != nil {
-		return 0, fmt.Errorf("%s: %w", args[0], explainThrow(err))
+		return 0, fmt.Errorf("%s: %w", args[0], err)
 	}
 	return 0, nil
 }

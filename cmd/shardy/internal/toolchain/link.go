@@ -1,10 +1,13 @@
 package toolchain
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -22,7 +25,9 @@ var codeFlags = []string{
 
 // The stack has the size that it has on Linux, and lies below the globals so that an overflow traps. The names of the
 // functions stay for stack traces.
-var programFlags = []string{"--stack-first", "-z", "stack-size=8388608", "--strip-debug", "--keep-section=name"}
+var programFlags = []string{
+	"--stack-first", "-z", "stack-size=8388608", "--strip-debug", "--keep-section=name", "--export=shardy_enter_directory",
+}
 
 // wrappedCalls are the calls of WASI that descriptors.c and hooks.c of the sysroot intercept.
 var wrappedCalls = []string{
@@ -34,6 +39,7 @@ var wrappedCalls = []string{
 func (r *request) linkerArgs(root string, inputs []string) []string {
 	lib := filepath.Join(root, "lib", "wasm32-wasi")
 	args := slices.Concat(codeFlags, programFlags)
+	args = append(args, "--wrap=fopen", "--wrap=freopen") // See append.c.
 	for _, call := range wrappedCalls {
 		args = append(args, "--wrap=__wasi_"+call)
 	}
@@ -44,9 +50,6 @@ func (r *request) linkerArgs(root string, inputs []string) []string {
 	}
 	if r.cxx {
 		args = append(args, "--export=shardy_uncaught")
-	}
-	if r.executable {
-		args = append(args, "--export=__shardy_enter_directory")
 	}
 	return slices.Concat(args, inputs, []string{"-L" + lib, "-lz", "-lc++", "-lc", "-lcompiler_rt"})
 }
@@ -85,23 +88,40 @@ func (t Toolchain) link(ctx context.Context, r *request, root string, inputs []s
 	return os.WriteFile(output, module, 0o777)
 }
 
+// invalidCall matches, in the linker's map, the stub for a call that link-time optimisation could not adapt.
+var invalidCall = regexp.MustCompile(`\(\.L(\w+)_bitcast_invalid\)`)
+
 func (t Toolchain) linkProgram(ctx context.Context, args []string, scratch string) ([]byte, error) {
+	module, locals, err := t.runLinker(ctx, args, scratch)
+	if err != nil || len(locals) == 0 || !bytes.Contains(module, []byte(localsMarker)) {
+		return module, err
+	}
+	// Only a program with threads gets this option, with which the linker crashes on some undefined weak variables.
+	module, locals, err = t.runLinker(ctx, append(args, "--emit-relocs"), scratch)
+	if err != nil {
+		return nil, err
+	}
+	return separateThreadLocals(module, locals)
+}
+
+// runLinker returns a program and its thread-local variables.
+func (t Toolchain) runLinker(ctx context.Context, args []string, scratch string) ([]byte, []variable, error) {
 	output := filepath.Join(scratch, "program")
 	mapFile := filepath.Join(scratch, "map")
 	var removed strings.Builder
 	t.Out = &removed
 	if err := t.run(ctx, "wasm-ld", append(args, "--print-gc-sections", "-Map="+mapFile, "-o", output)...); err != nil {
-		return nil, err
-	}
-	module, err := written.File(output, maxProgramBytes)
-	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	layout, err := written.File(mapFile, maxProgramBytes)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return module, listThreadLocals(module, threadLocals(removed.String(), string(layout)))
+	for _, m := range invalidCall.FindAllSubmatch(layout, -1) {
+		fmt.Fprintf(t.Err, "warning: function signature mismatch: a call of %s will trap; declare it correctly\n", m[1])
+	}
+	module, err := written.File(output, maxProgramBytes)
+	return module, threadLocals(removed.String(), string(layout)), err
 }
 
 var isShared = words(`[^-].*\.so(\.[0-9]+)*`)

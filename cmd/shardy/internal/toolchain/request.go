@@ -81,7 +81,7 @@ var (
 	// These options tune the code for a CPU, concern ELF or debuggers, or exist only in GCC. -Werror is among them,
 	// because code that GCC accepts in silence draws warnings from clang.
 	isNativeOption = words(`-m.* -g.* -s -pg? -pthreads? -static(-.*)? -shared-libgcc -rdynamic -(no-)?pie -Werror -Wa,.*
-		--param.* -arch -target --target=.* --sysroot.* -isysroot -stdlib=.* -specs=.*
+		--param.* -arch -target --target=.* --sysroot.* -isysroot -stdlib=.* -specs=.* --?save-temps.*
 		-f(no-)?(pic|PIC|pie|PIE|plt|stack-protector.*|stack-clash-protection|cf-protection.*|semantic-interposition)
 		-f(no-)?(use-ld=.*|use-linker-plugin|fat-lto-objects|lto-partition=.*|whole-program|permissive|openmp-simd)
 		-f(no-)?(tree-.*|ipa-.*|graphite.*|loop-.*|sched.*|gcse.*|align-.*|var-tracking.*|vect-cost-model.*|cse-.*)

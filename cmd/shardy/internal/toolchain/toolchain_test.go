@@ -119,3 +119,23 @@ func FuzzFixes(f *testing.F) {
 		}
 	})
 }
+
+func FuzzListing(f *testing.F) {
+	f.Add(`@s = constant [4 x i8] c"%ld\00"` + "\n  call void (ptr, ...) @f(ptr @s, i64 1)\n  %1 = fptoui float %0 to i8\n")
+	f.Add("%struct.a = type { i32, [2 x %struct.a] }\n@v = common hidden global %struct.a zeroinitializer, align 4\n")
+	f.Fuzz(func(t *testing.T, listing string) {
+		if got := adaptListing(listing); commonLine.MatchString(got) {
+			t.Errorf("a common symbol remains in %q", got)
+		}
+	})
+}
+
+func FuzzResponseWords(f *testing.F) {
+	f.Add(`-DX="a 'b\"`, "'rest")
+	escape := strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace
+	f.Fuzz(func(t *testing.T, word, rest string) {
+		if got := responseWords([]byte(` -c  "` + escape(word) + "\"\n" + rest)); got[0] != "-c" || got[1] != word {
+			t.Errorf("got %q, want %q second", got, word)
+		}
+	})
+}

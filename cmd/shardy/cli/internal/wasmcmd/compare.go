@@ -32,7 +32,7 @@ func (r *runFlags) compare(
 	ctx, cancel := context.WithTimeoutCause(ctx, cmp.Or(r.timeout, noTimeout), sandbox.ErrTimeout)
 	defer cancel()
 	done := a.Waiting("the native build to end")
-	native, err := nativerun.Run(ctx, r.native, settings, task.Task)
+	native, err := nativerun.Run(ctx, r.native, link.WorkingDirectory(task.original), settings, task.Task)
 	done()
 	if err != nil {
 		return nil, fmt.Errorf("--compare %s: %w", r.native, explainTimeout(err))

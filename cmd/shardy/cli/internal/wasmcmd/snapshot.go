@@ -56,6 +56,7 @@ func wasmSnapshot(a *core.App) *cobra.Command {
 			} else if err != nil {
 				return err
 			}
+			workcmd.PrintStderr(a, taken.Stderr)
 			noteOperatorSize(a, taken.Program)
 			out, err := a.OpenOutput(ctx, to)
 			if err != nil {

@@ -60,7 +60,7 @@ func (t stackTrace) print(a *core.App) {
 		rest = rest[calls:]
 	}
 	if t.truncated {
-		a.Logf("  ...")
+		a.Logf("  ... (the trace omits the outer calls)")
 	}
 	if t.stripped {
 		a.Logf("the program has no function names: build it with -g, and without -s or strip")

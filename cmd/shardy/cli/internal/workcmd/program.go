@@ -163,7 +163,7 @@ func BindProgram(a *core.App, file string, module []byte, p *ProgramFlags) ([]by
 	}
 	for _, d := range p.data {
 		name, _, _ := strings.Cut(d, "=")
-		if top, _, _ := strings.Cut(name, "/"); link.IsReserved(top) {
+		if top, _, _ := strings.Cut(name, "/"); link.IsReserved(top) && link.WorkingDirectory(module) == "/" {
 			a.AddNotes("the name " + top + " is reserved in the working directory, so use the path /data/" + name)
 		}
 	}

@@ -393,6 +393,9 @@ func (f *RunFlags) configure(a *core.App, file string, module []byte) (bound []b
 	}
 	if bound, err = BindProgram(a, file, module, &f.ProgramFlags); err == nil && link.IsProgram(bound) {
 		f.applyProgramDefaults(bound)
+		if !f.outputFiles && link.OpensFiles(module) { // A worker does not report the files that it discards.
+			a.Logf("only the standard output of %s is kept: if it writes results to files, add --output-files", file)
+		}
 	}
 	return bound, chunk, err
 }

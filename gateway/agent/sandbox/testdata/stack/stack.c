@@ -25,6 +25,20 @@ SEPARATE int wide(unsigned n) {
   volatile struct { char bytes[32]; } v[n / 32];
   return SUM((volatile char *)v, n);
 }
+SEPARATE int aligned(unsigned n) {
+  _Alignas(32) volatile char v[n];
+  return SUM(v, n);
+}
+// The optimiser subtracts the start of the segment from the array's address, which resembles an allocation.
+SEPARATE int sieve(unsigned segment) {
+  int first = segment * 1024, n = segment / 20, count = 0;
+  char v[n];
+  for (int i = 0; i < n; i++) v[i] = i | 1;
+  for (int p = 2; p < 50; p++)
+    for (int j = (first + p - 1) / p * p; j < first + n; j += p) v[j - first] = 0;
+  for (int i = 0; i < n; i++) count += !!v[i];
+  return count;
+}
 SEPARATE int caller(unsigned n) {
   volatile char v[n];
   return SUM(v, n) * leaf(16) / 5;
@@ -60,7 +74,7 @@ SEPARATE static int flood(unsigned x, unsigned y, unsigned n) {
 int fill(unsigned n) { return flood(0, 0, n); }
 
 int main(void) {
-  int (*ways[])(unsigned) = {fixed, huge, leaf, wide, caller, two, repeated, nested, distance, fill};
+  int (*ways[])(unsigned) = {fixed, huge, leaf, wide, aligned, caller, two, repeated, nested, distance, sieve, fill};
   unsigned way, n, sum = 0;
   if (scanf("%u %u", &way, &n) != 2) return 1;
   int result = ways[way](n);
