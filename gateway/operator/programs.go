@@ -63,7 +63,14 @@ func (ma *moduleAdmitter) admitProgram(
 
 // settingsOf converts a request's settings. The linker checks their sizes.
 func settingsOf(p *operatorv1.Program) (link.Settings, error) {
-	s := link.Settings{Args: p.Args, Env: p.Env, Memory: p.MemoryBytes, ChunkEnv: p.ChunkEnv, OutputFiles: p.OutputFiles}
+	s := link.Settings{
+		Args:        p.Args,
+		Env:         p.Env,
+		Memory:      p.MemoryBytes,
+		ChunkEnv:    p.ChunkEnv,
+		OutputFiles: p.OutputFiles,
+		KeepStderr:  p.KeepStderr,
+	}
 	for i, v := range p.Env {
 		if name, _, ok := strings.Cut(v, "="); !ok || name == "" {
 			return s, invalidField(fmt.Sprintf("program.env[%d]", i), "must have the form NAME=VALUE")

@@ -168,7 +168,7 @@ func (svc *runtimeService) ResolveRuntime(
 	p := req.Program
 	if len(p.GetArgs())+len(p.GetEnv())+len(p.GetOkStatuses()) > 0 || p.GetChunkEnv() {
 		return nil, invalidField("program",
-			"may have only memory_bytes, data and output_files; a job sends the other settings with its code")
+			"may have only memory_bytes, data, output_files and keep_stderr; a job sends the other settings with its code")
 	}
 	if err := svc.content.checkTrialData(ctx, req.Shared); err != nil {
 		return nil, err
@@ -238,5 +238,6 @@ func (svc *runtimeService) runtimeVariant(
 			s.Memory = cmp.Or(added.Memory, r.MemoryBytes+size/mebibyte*mebibyte)
 			s.Files = slices.Concat(s.Files, added.Files)
 			s.OutputFiles = added.OutputFiles
+			s.KeepStderr = added.KeepStderr
 		})
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/x/chunkheader"
 	"github.com/shardy-network/orchestrator/actors/x/wasmbin"
 )
 
@@ -31,11 +32,15 @@ type Settings struct {
 	// OKStatuses are the exit statuses that count as success in addition to 0.
 	OKStatuses []uint8
 	// ChunkEnv states that every chunk begins with environment variables, as [ChunkEnv] encodes them.
+	// Since wasm.RewriterVersion 10, arguments and files may be among them; see docs/reference/modules.md.
 	ChunkEnv bool
 	// OutputFiles gives the program the writable directory /out. The job's result is then a tar
 	// archive of the files that the program has written there or in its working directory,
 	// with standard output as the member "stdout" unless it is empty.
 	OutputFiles bool
+	// KeepStderr makes the result such an archive too, and adds standard error as the member "stderr" unless it is
+	// empty. Without OutputFiles, the archive has only the two streams.
+	KeepStderr bool
 }
 
 // File is a file below the directory /data.
@@ -54,18 +59,12 @@ func (s Settings) Empty() bool {
 }
 
 // extended reports whether s has a setting that the linker ignored before wasm.RewriterVersion 6.
-func (s Settings) extended() bool { return len(s.OKStatuses) > 0 || s.ChunkEnv || s.OutputFiles }
+func (s Settings) extended() bool { return len(s.OKStatuses) > 0 || s.flags() != 0 }
 
 // ChunkEnv returns the bytes with which a chunk must begin if Settings.ChunkEnv is set: each
 // variable followed by a zero byte, and then one more zero byte. A variable must have the form
 // NAME=VALUE and contain no zero byte.
-func ChunkEnv(vars []string) []byte {
-	var prefix []byte
-	for _, v := range vars {
-		prefix = append(append(prefix, v...), 0)
-	}
-	return append(prefix, 0)
-}
+func ChunkEnv(vars []string) []byte { return chunkheader.Header{Env: vars}.Append(nil) }
 
 // Limits on settings.
 const (
@@ -88,6 +87,7 @@ const (
 const (
 	flagChunkEnv    = 1
 	flagOutputFiles = 2
+	flagKeepStderr  = 16 // The bits between belong to the environment.
 )
 
 func (s Settings) flags() (flags byte) {
@@ -96,6 +96,9 @@ func (s Settings) flags() (flags byte) {
 	}
 	if s.OutputFiles {
 		flags |= flagOutputFiles
+	}
+	if s.KeepStderr {
+		flags |= flagKeepStderr
 	}
 	return flags
 }
@@ -200,7 +203,9 @@ func readSettings(data []byte) (s Settings) {
 		return s
 	}
 	flags := r.Byte()
-	s.ChunkEnv, s.OutputFiles = flags&flagChunkEnv != 0, flags&flagOutputFiles != 0
+	s.ChunkEnv = flags&flagChunkEnv != 0
+	s.OutputFiles = flags&flagOutputFiles != 0
+	s.KeepStderr = flags&flagKeepStderr != 0
 	if n := r.U32(); n > 256 {
 		wasmbin.Fail(wasm.ErrTooLarge, "%d accepted exit statuses exceed the limit of 256", n)
 	} else if n > 0 {
@@ -252,6 +257,8 @@ func (s Settings) IgnoredBy(rewriter uint32) (field, flag string) {
 		return "chunk_env", "--chunk-env"
 	case s.OutputFiles:
 		return "output_files", "--output-files"
+	case s.KeepStderr: // Versions 6 to 9 refuse it.
+		return "keep_stderr", "--keep-stderr"
 	}
 	return "", ""
 }

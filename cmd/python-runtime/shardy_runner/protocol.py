@@ -30,6 +30,18 @@ class ScriptJob:
     chunk_env: bool
 
 
+@dataclass
+class Header:
+    """The settings of one task."""
+
+    env: dict[str, str]
+    args: list[str]
+    files: dict[str, bytes]
+
+    def is_of_sweep(self) -> bool:
+        return bool(self.args or self.files) or any(name.startswith("SHARDY_PARAM_") for name in self.env)
+
+
 class CompileJob:
     """Compile the files in the chunk to bytecode."""
 
@@ -85,24 +97,34 @@ def _parse_variable(text: str) -> tuple[str, str]:
     return name, value
 
 
-def read_chunk_env(offset: int) -> tuple[dict[str, str], int]:
-    """Return the variables at the start of the chunk, and the offset that follows them."""
-    variables: dict[str, str] = {}
-    pending = b""
+def read_header(offset: int) -> tuple[Header, int]:
+    """Return the header at the start of the chunk, and the offset that follows it. actors/x/chunkheader defines it."""
+    header = Header({}, [], {})
     while True:
-        text, zero, rest = pending.partition(b"\0")
-        if not zero:
-            more = os.pread(0, 4096 + len(pending), offset + len(pending))
-            if not more:
-                raise MalformedInput("with chunk_env, the chunk must begin with NAME=VALUE strings, each followed by a zero byte, and one more zero byte")
-            pending += more
-            continue
-        offset += len(text) + 1
+        text, offset = _read_string(offset)
         if not text:
-            return variables, offset
-        name, value = _parse_variable(os.fsdecode(text))
-        variables[name] = value
-        pending = rest
+            return header, offset
+        if text.startswith("=a"):
+            header.args.append(text[2:])
+        elif text.startswith("=f"):
+            size = int.from_bytes(os.pread(0, 4, offset), "little")
+            if offset + 4 + size > os.fstat(0).st_size or {"", ".", ".."} & set(text[2:].split("/")):
+                raise MalformedInput(f"the chunk's file {text[2:100]!r} is truncated or has an invalid name")
+            header.files[text[2:]] = os.pread(0, size, offset + 4)
+            offset += 4 + size
+        else:
+            name, value = _parse_variable(text)
+            header.env[name] = value
+
+
+def _read_string(offset: int) -> tuple[str, int]:
+    data = b""
+    while (end := data.find(0)) < 0:
+        more = os.pread(0, 256 + len(data), offset + len(data))
+        if not more:
+            raise MalformedInput("with chunk_env, the chunk must begin with NAME=VALUE strings, each followed by a zero byte, and one more zero byte")
+        data += more
+    return os.fsdecode(data[:end]), offset + end + 1
 
 
 def read_files(offset: int) -> Iterator[tuple[str, bytes]]:

@@ -7,7 +7,7 @@ from types import ModuleType, TracebackType
 
 import _shardy
 
-from . import protocol, shutdown
+from . import files, protocol, shutdown
 
 MEMORY_HINT = "The job is out of memory: raise --memory, or use smaller chunks."
 
@@ -17,7 +17,11 @@ _UNSHADOWED_ORIGINS = ("built-in", "frozen")
 
 def run(job: protocol.ScriptJob, chunk_offset: int) -> int:
     """Run the script, and return the job's exit status."""
-    _prepare_process(job, chunk_offset)
+    header = protocol.Header({}, [], {})
+    if job.chunk_env:
+        header, chunk_offset = protocol.read_header(chunk_offset)
+    code = files.listing() if header.is_of_sweep() and os.path.isdir(files.OUT) else None
+    _prepare_process(job, header, chunk_offset)
     preloaded = set(sys.modules) - {"__main__"}
     try:
         _execute(f"{protocol.SITE}/{job.main}")
@@ -29,19 +33,24 @@ def run(job: protocol.ScriptJob, chunk_offset: int) -> int:
         status = _report(error, job.ok_statuses)
     _shardy.release_memory()
     flushed = shutdown.finalise(preloaded)
+    if code is not None and status == 0:
+        try:
+            files.collect(code, header.files)
+        except OSError as error:
+            _print_error(f"A file of the working directory cannot be moved to {files.OUT}; rename it: {error}")
+            return 1
     return status if flushed else status or 120  # CPython uses 120 too.
 
 
-def _prepare_process(job: protocol.ScriptJob, chunk_offset: int) -> None:
+def _prepare_process(job: protocol.ScriptJob, header: protocol.Header, chunk_offset: int) -> None:
     if job.main != protocol.BATCH_MAIN:
         _shardy.unbatch()
     os.environ.update(job.env)
-    if job.chunk_env:
-        variables, chunk_offset = protocol.read_chunk_env(chunk_offset)
-        os.environ.update(variables)
+    os.environ.update(header.env)
+    files.give(header.files)
     _shardy.replace_stdin(chunk_offset)
     os.chdir(protocol.SITE)
-    sys.argv[:] = [job.main, *job.args]
+    sys.argv[:] = [job.main, *job.args, *header.args]
     sys.orig_argv[:] = ["python", *sys.argv]
     for directory in dict.fromkeys((protocol.SITE, os.path.dirname(f"{protocol.SITE}/{job.main}"))):
         sys.path.insert(0, directory)

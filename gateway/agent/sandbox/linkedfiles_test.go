@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/x/chunkheader"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -194,6 +195,36 @@ func TestChunkEnv(t *testing.T) {
 		{input: "B\x00\x00", detail: malformed},
 		{input: "=x\x00\x00", detail: malformed},
 	})
+}
+
+func TestFilesInTheChunk(t *testing.T) {
+	run := scratch(t, link.Settings{ChunkEnv: true, OutputFiles: true, Files: []link.File{{Name: "d/a", Data: []byte("old")}}})
+	header := func(paths ...string) string {
+		var h chunkheader.Header
+		for _, path := range paths {
+			h.Files = append(h.Files, chunkheader.File{Path: path, Data: []byte("<" + path + ">")})
+		}
+		return string(h.Append(nil))
+	}
+	r := run(header("d/a", "e/f/b", "c") + "cat d/a\ncat /data/d/a\nwrite c new\nrename e g")
+	if got := members(t, r.Output); !slices.Equal(got, []string{"stdout=<d/a>old", "g/f/b=<e/f/b>", "c=new"}) {
+		t.Errorf("got %q, %s", got, r.Detail)
+	}
+	for _, path := range []string{"", "/a", "a/", "../a", "d", "d/a/b", "data/x", "dev/stdout", strings.Repeat("x", 256)} {
+		if r := run(header(path)); !strings.Contains(r.Detail, "invalid or reserved name") {
+			t.Errorf("%q: got %q", path, r.Detail)
+		}
+	}
+	// The host and the Go package agree on all truncations and small changes of a header.
+	valid := "=aarg\x00A=b\x00" + header("x")
+	for i := range len(valid) {
+		for _, chunk := range []string{valid[:i], valid[:i] + "\xff" + valid[i+1:]} {
+			_, _, err := chunkheader.Cut([]byte(chunk + "\n"))
+			if r := run(chunk); strings.HasPrefix(r.Detail, "with --chunk-env") != (err != nil) {
+				t.Errorf("%q: got %q and %v", chunk, r.Detail, err)
+			}
+		}
+	}
 }
 
 func TestOKStatuses(t *testing.T) {

@@ -39,8 +39,8 @@ static void put_checksum(u32 header) {
   AT(u8, header + 155) = ' ';
 }
 
-// Standard output and the entries of the working directory are named as if they were in /out.
-static u32 parent_of(u32 node) { return node == STDOUT || N(node)->parent == WORK ? OUT : N(node)->parent; }
+// The standard streams and the entries of the working directory are named as if they were in /out.
+static u32 parent_of(u32 node) { return N(node)->flags & STREAM || N(node)->parent == WORK ? OUT : N(node)->parent; }
 
 static u32 path_size(u32 node) {
   u32 size = 0;
@@ -110,6 +110,8 @@ static void refuse_equal_names(void) {
   if (printed && namesake(OUT, STDOUT))
     refuse(OTHER, TEXT("the program wrote both /out/stdout and standard output, which --output-files stores under "
                        "that name: rename the file"));
+  if (N(STDERR)->content.size && (namesake(OUT, STDERR) || namesake(WORK, STDERR)))
+    refuse(OTHER, TEXT("a file is named stderr, and --keep-stderr stores standard error under that name: rename the file"));
   for (u32 node = next_output(WORK, WORK); node; node = next_output(node, WORK)) {
     u32 entry = entry_of(node);
     if (!namesake(OUT, entry) && !(printed && entry == namesake(WORK, STDOUT))) continue;
@@ -133,11 +135,15 @@ void report_discarded_files(void) {
 
 // write_archive returns the size of the archive.
 u32 write_archive(void) {
-  refuse_equal_names();
+  u32 files = IMAGE->flags & OUTPUT_FILES;
+  if (files) refuse_equal_names();
   remove_excerpt();
   u32 at = N(STDOUT)->content.size ? put_file(0, STDOUT) : 0;
-  for (u32 node = next_output(OUT, OUT); node; node = next_output(node, OUT)) at = put_file(at, node);
-  for (u32 node = next_output(WORK, WORK); node; node = next_output(node, WORK)) at = put_file(at, node);
+  if (N(STDERR)->content.size) at = put_file(at, STDERR);
+  if (files) {
+    for (u32 node = next_output(OUT, OUT); node; node = next_output(node, OUT)) at = put_file(at, node);
+    for (u32 node = next_output(WORK, WORK); node; node = next_output(node, WORK)) at = put_file(at, node);
+  }
   u32 end = claim(at, 2 * BLOCK);
   zero(at, 2 * BLOCK);
   return end;

@@ -29,7 +29,7 @@ static u32 write_at(u32 node, u64 at, u32 iov, u32 n) {
     u32 from = AT(u32, iov), size = AT(u32, iov + 4);
     total += size;
     if (node == STDERR && size) keep_errors(from, size);
-    if (node == STDERR || N(node)->type == DEVICE || !size) continue;
+    if ((node == STDERR && !(IMAGE->flags & KEEP_STDERR)) || N(node)->type == DEVICE || !size) continue;
     adopt(node, ~0u);
     if (at > N(node)->content.size) extend(node, at);
     if (at + size > N(node)->content.size) resize(content_of(node), at + size);
@@ -45,7 +45,7 @@ INLINE u32 can_write(u32 fd) { return fd < FDS && S->fds[fd].writable; }
 EXPORT("fd_write") u32 fd_write(u32 fd, u32 iov, u32 n, u32 p) {
   if (!can_write(fd)) return BADF;
   u32 node = S->fds[fd].node;
-  u64 at = S->fds[fd].append || node == STDOUT ? N(node)->content.size : S->fds[fd].at;
+  u64 at = S->fds[fd].append || N(node)->flags & STREAM ? N(node)->content.size : S->fds[fd].at;
   u32 total = AT(u32, p) = write_at(node, at, iov, n);
   if (total && node != NUL) S->fds[fd].at = at + total;
   return SUCCESS;

@@ -22,24 +22,6 @@ static void separate_chunk(void) {
   S->input = to;
 }
 
-// read_chunk_env finds the variables at the start of the chunk (see ChunkEnv in settings.go), and returns the address after them.
-static u32 read_chunk_env(void) {
-  u32 end = S->input + S->size;
-  for (u32 at = S->input; at < end; at++) {
-    if (!AT(u8, at)) {
-      S->env.at = S->input;
-      S->env.size = at - S->input;
-      return at + 1;
-    }
-    u32 name = at;
-    while (at < end && AT(u8, at) && AT(u8, at) != '=') at++;
-    if (at == name || at == end || !AT(u8, at)) break;
-    while (at < end && AT(u8, at)) at++;
-    S->env.count++;
-  }
-  refuse(OTHER, TEXT("with --chunk-env, the input must begin with NAME=VALUE strings, each followed by a zero byte, and then one more zero byte"));
-}
-
 // divide_memory sets the limits of the program and of the heap. The program cannot take the space for an output of about the
 // chunk's size plus 4 MiB, so it can still print after it has allocated all that it could. Standard output starts with all of
 // that space, and most programs therefore never make it move.
@@ -62,7 +44,7 @@ EXPORT("shardy_run") u64 shardy_run(u32 input, u32 n) {
   u32 in_place = shared_address();
   if (in_place) separate_chunk();
   divide_memory(in_place ? S->input : input);
-  N(STDIN)->content.at = IMAGE->flags & CHUNK_ENV ? read_chunk_env() : S->input;
+  N(STDIN)->content.at = IMAGE->flags & CHUNK_ENV ? read_header() : S->input;
   N(STDIN)->content.size = S->input + S->size - N(STDIN)->content.at;
   open_as(0, STDIN, 1, 0);
   open_as(1, STDOUT, 0, 1);
@@ -70,8 +52,8 @@ EXPORT("shardy_run") u64 shardy_run(u32 input, u32 n) {
   open_as(PREOPENED, ROOT, 1, 0);
   S->fds[PREOPENED].preopened = 1;
   start();
-  if (IMAGE->flags & OUTPUT_FILES) return write_archive();
-  report_discarded_files();
+  if (!(IMAGE->flags & OUTPUT_FILES)) report_discarded_files();
+  if (IMAGE->flags & (OUTPUT_FILES | KEEP_STDERR)) return write_archive();
   remove_excerpt();
   return (u64)N(STDOUT)->content.at << 32 | N(STDOUT)->content.size;
 }
@@ -91,12 +73,13 @@ static void list(volatile struct strings *strings, u32 v, u32 buf) {
 }
 
 EXPORT("args_sizes_get") u32 args_sizes_get(u32 n, u32 size) {
-  AT(u32, n) = IMAGE->args.count;
-  AT(u32, size) = IMAGE->args.size;
+  AT(u32, n) = IMAGE->args.count + S->args.count;
+  AT(u32, size) = IMAGE->args.size + S->args.size;
   return SUCCESS;
 }
 EXPORT("args_get") u32 args_get(u32 v, u32 buf) {
   list(&IMAGE->args, v, buf);
+  list_entries(&S->args, v + 4 * IMAGE->args.count, buf + IMAGE->args.size);
   return SUCCESS;
 }
 EXPORT("environ_sizes_get") u32 environ_sizes_get(u32 n, u32 size) {
@@ -106,6 +89,6 @@ EXPORT("environ_sizes_get") u32 environ_sizes_get(u32 n, u32 size) {
 }
 EXPORT("environ_get") u32 environ_get(u32 v, u32 buf) {
   list(&IMAGE->env, v, buf);
-  list(&S->env, v + 4 * IMAGE->env.count, buf + IMAGE->env.size);
+  list_entries(&S->env, v + 4 * IMAGE->env.count, buf + IMAGE->env.size);
   return SUCCESS;
 }

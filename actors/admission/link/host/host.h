@@ -63,8 +63,8 @@ _Static_assert(sizeof(struct node) == 52, "image.go encodes nodes");
 #define VACANT 0x80000000u
 
 // Flags of a node. The content of a SHARED file is at an offset in the shared data. A STREAM cannot be read or rewound.
-// A GIVEN node is the working directory's copy of one in /data, and has been neither changed nor moved. Its content is
-// still that of the original, so adopt must precede any change.
+// A GIVEN node is the working directory's copy of one in /data or in the chunk, and has been neither changed nor
+// moved. Its content is still that of the original, so adopt must precede any change.
 enum { MUTABLE = 1, SHARED = 2, STREAM = 4, GIVEN = 8 };
 
 // The nodes that every image begins with. Without the setting for output files, OUT has no parent.
@@ -85,7 +85,7 @@ _Static_assert(sizeof(struct image) == 72, "image.go encodes the header");
 // Flags of the image. The chunk of a BATCHED program may hold several calls, whose results must not depend on each
 // other: its clocks only count their readings, and it has no random devices and no excerpt of its output. The program
 // can clear that flag; see UNBATCH in clock.c. An INITIALISER runs before a snapshot is taken.
-enum { CHUNK_ENV = 1, OUTPUT_FILES = 2, BATCHED = 4, INITIALISER = 8 };
+enum { CHUNK_ENV = 1, OUTPUT_FILES = 2, BATCHED = 4, INITIALISER = 8, KEEP_STDERR = 16 };
 
 // The extras follow the nodes, because the header must stay readable for version7.wasm.
 struct __attribute__((packed, aligned(4))) extras {
@@ -106,7 +106,7 @@ struct state {
   u32 exited, code;   // whether proc_exit was called with a failing status, and the status
   u32 errors;         // size of the text of errors.c: the first KEEP are in head, the last KEEP of the others in tail
   u32 shared;         // address of the shared data
-  u32 input, size;    // address and size of the chunk, including its environment variables
+  u32 input, size;    // address and size of the chunk, including its header
   u32 floor, ceiling; // bounds of the heap
   u32 dirty;          // the lowest floor so far; free space below it is still zero
   u32 pages, most;    // current and maximum memory size as the program sees it
@@ -128,7 +128,8 @@ struct state {
   u64 waited;            // nanoseconds that have passed without using fuel
   u64 hash;              // of the chunk, or 0 before it is needed
   u8 read_date;          // whether an initialiser has been warned of that
-  u8 padding[395];
+  struct strings args;   // the chunk's arguments
+  u8 padding[380];
   u32 cause_size;
   u8 cause[CAUSE_MAX];
 };
@@ -172,6 +173,10 @@ NORETURN void refuse(u32 reason, u32 text);
 NORETURN void fail_with_status(u32 status);
 void note(u32 text);
 void note_path(u32 absolute, u32 path, u32 size, u32 reason);
+
+// header.c
+u32 read_header(void);
+void list_entries(volatile struct strings *strings, u32 v, u32 buf);
 
 // heap.c. An owner identifies a buffer.
 enum { HOLE, NODES };

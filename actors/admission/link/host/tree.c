@@ -90,7 +90,7 @@ void collect(u32 node) {
 
 // adopt turns a GIVEN node into one of the program's own. A file keeps at most limit bytes.
 void adopt(u32 node, u64 limit) {
-  volatile struct node *n = N(node); // A GIVEN node is in the image, and does not move.
+  volatile struct node *n = N(node);
   if (!(n->flags & GIVEN)) return;
   S->changed = 1;
   if (n->flags & SHARED) n->content.at += S->shared;

@@ -32,7 +32,7 @@ func FromJob(s link.Settings, res sandbox.Result) (Outcome, error) {
 	if res.Status != sandbox.OK {
 		return Outcome{Failure: res.Detail}, nil
 	}
-	if !s.OutputFiles {
+	if !s.OutputFiles && !s.KeepStderr {
 		return Outcome{Outputs: map[string][]byte{stdoutName: res.Output}}, nil
 	}
 	o := Outcome{Outputs: map[string][]byte{stdoutName: nil}}
@@ -41,7 +41,7 @@ func FromJob(s link.Settings, res sandbox.Result) (Outcome, error) {
 		if errors.Is(err, io.EOF) {
 			return o, nil
 		}
-		if err == nil {
+		if err == nil && (!s.KeepStderr || member.Name != "stderr") {
 			o.Outputs[member.Name], err = io.ReadAll(io.LimitReader(archive, int64(len(res.Output))))
 		}
 		if err != nil {

@@ -1,11 +1,8 @@
 package nativerun
 
 import (
-	"bytes"
 	"slices"
 	"testing"
-
-	"github.com/shardy-network/orchestrator/actors/admission/link"
 )
 
 func wrote(name, content string) Outcome {
@@ -41,16 +38,6 @@ func FuzzCompare(f *testing.F) {
 	f.Fuzz(func(t *testing.T, a, b string) {
 		if d := Compare(wrote("f", a), wrote("f", b)); (d == nil) != (a == b) || d != nil && d.Job == d.Native {
 			t.Errorf("got %+v", d)
-		}
-	})
-}
-
-func FuzzCutChunkEnv(f *testing.F) {
-	f.Add([]byte("A=b\x00\x00rest\x00"))
-	f.Fuzz(func(t *testing.T, chunk []byte) {
-		variables, input := cutChunkEnv(chunk)
-		if !bytes.HasPrefix(append(link.ChunkEnv(variables), input...), chunk) {
-			t.Errorf("got %q and %q", variables, input)
 		}
 	})
 }

@@ -3,7 +3,6 @@
 package nativerun
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -16,6 +15,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/x/chunkheader"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -50,9 +50,17 @@ func Run(ctx context.Context, path, workingDirectory string, s link.Settings, ta
 	if err := dir.fill(ctx, s, task.Shared); err != nil {
 		return Outcome{}, err
 	}
-	var chunkEnv []string
+	var header chunkheader.Header
 	if s.ChunkEnv {
-		chunkEnv, task.Input = cutChunkEnv(task.Input)
+		header, task.Input, err = chunkheader.Cut(task.Input)
+		if err != nil {
+			return Outcome{}, err
+		}
+	}
+	for _, f := range header.Files {
+		if err := dir.give(dir.work+f.Path, f.Data); err != nil {
+			return Outcome{}, err
+		}
 	}
 	input := filepath.Join(temp, "input") // A job's standard input is seekable, so a pipe would not do.
 	if err := os.WriteFile(input, task.Input, 0o600); err != nil {
@@ -63,9 +71,9 @@ func Run(ctx context.Context, path, workingDirectory string, s link.Settings, ta
 		return Outcome{}, err
 	}
 	defer stdin.Close()
-	cmd := exec.CommandContext(ctx, path, dir.relativePaths(s.Args)...)
+	cmd := exec.CommandContext(ctx, path, dir.relativePaths(slices.Concat(s.Args, header.Args))...)
 	cmd.Dir = filepath.Join(dir.path, dir.work)
-	cmd.Env = slices.Concat(cmd.Environ(), []string{"LC_ALL=C", "TZ=UTC"}, dir.relativePaths(s.Env), chunkEnv)
+	cmd.Env = slices.Concat(cmd.Environ(), []string{"LC_ALL=C", "TZ=UTC"}, dir.relativePaths(slices.Concat(s.Env, header.Env)))
 	cmd.Stdin = stdin
 	limit := int(cmp.Or(task.MaxOutput, sandbox.DefaultMaxOutput))
 	o, err := execute(cmd, s.OKStatuses, limit)
@@ -106,18 +114,6 @@ func (d directory) relativePaths(texts []string) (relative []string) {
 		relative = append(relative, jobPath.ReplaceAllString(text, "${1}"+up+"$2$3"))
 	}
 	return relative
-}
-
-// cutChunkEnv is the inverse of link.ChunkEnv.
-func cutChunkEnv(chunk []byte) (variables []string, input []byte) {
-	for {
-		variable, rest, _ := bytes.Cut(chunk, []byte{0})
-		if len(variable) == 0 {
-			return variables, rest
-		}
-		variables = append(variables, string(variable))
-		chunk = rest
-	}
 }
 
 var errTooLarge = errors.New("the native build's output exceeds the job's limit: raise --max-output")

@@ -2916,8 +2916,10 @@ type Program struct {
 	OkStatuses  []uint32               `protobuf:"varint,5,rep,packed,name=ok_statuses,json=okStatuses,proto3" json:"ok_statuses,omitempty"` // Exit statuses from 1 to 255 that count as success, like 0.
 	// Each chunk begins with its own environment variables: zero or more NAME=VALUE strings, each
 	// followed by a zero byte, and then another zero byte. Standard input holds the rest.
+	// Arguments and files may be among them; see docs/reference/modules.md.
 	ChunkEnv      bool `protobuf:"varint,6,opt,name=chunk_env,json=chunkEnv,proto3" json:"chunk_env,omitempty"`
 	OutputFiles   bool `protobuf:"varint,7,opt,name=output_files,json=outputFiles,proto3" json:"output_files,omitempty"` // The result is a tar archive of the files written in the working directory or /out.
+	KeepStderr    bool `protobuf:"varint,8,opt,name=keep_stderr,json=keepStderr,proto3" json:"keep_stderr,omitempty"`    // The result is a tar archive that has the members stdout and stderr, unless they are empty.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2997,6 +2999,13 @@ func (x *Program) GetChunkEnv() bool {
 func (x *Program) GetOutputFiles() bool {
 	if x != nil {
 		return x.OutputFiles
+	}
+	return false
+}
+
+func (x *Program) GetKeepStderr() bool {
+	if x != nil {
+		return x.KeepStderr
 	}
 	return false
 }
@@ -6894,7 +6903,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\breviewed\x18\x03 \x01(\bR\breviewed\x125\n" +
 	"\aprogram\x18\x04 \x01(\v2\x1b.shardy.operator.v1.ProgramR\aprogram\x12\x16\n" +
 	"\x06sha256\x18\x05 \x01(\fR\x06sha256\x120\n" +
-	"\x06shared\x18\x06 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06shared\"\xe5\x01\n" +
+	"\x06shared\x18\x06 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06shared\"\x86\x02\n" +
 	"\aProgram\x12\x12\n" +
 	"\x04args\x18\x01 \x03(\tR\x04args\x12\x10\n" +
 	"\x03env\x18\x02 \x03(\tR\x03env\x120\n" +
@@ -6903,7 +6912,9 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\vok_statuses\x18\x05 \x03(\rR\n" +
 	"okStatuses\x12\x1b\n" +
 	"\tchunk_env\x18\x06 \x01(\bR\bchunkEnv\x12!\n" +
-	"\foutput_files\x18\a \x01(\bR\voutputFiles\"[\n" +
+	"\foutput_files\x18\a \x01(\bR\voutputFiles\x12\x1f\n" +
+	"\vkeep_stderr\x18\b \x01(\bR\n" +
+	"keepStderr\"[\n" +
 	"\bDataFile\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\acontent\x18\x02 \x01(\fR\acontent\x12!\n" +
