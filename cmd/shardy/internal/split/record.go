@@ -10,6 +10,9 @@ type dialect struct {
 	cr         bool      // a CR that is not followed by LF also ends a line
 	quotes     bool      // a field may be quoted, and may then contain line ends
 	delimiters [256]bool // the bytes after which a field starts
+
+	layout      Layout
+	recordStart string
 }
 
 // record is the extent of a record or of consecutive records, including the last line end.
@@ -68,7 +71,7 @@ func (d *dialect) lineEnd(text []byte, atEOF bool) int {
 // plainLines returns the lines at the start of text that need no parsing: each is a whole record, and has
 // neither a quote nor a NUL byte. Finding them together is much faster than one by one.
 func (d *dialect) plainLines(text []byte) []byte {
-	if d.cr {
+	if d.cr || d.layout != "" {
 		return nil
 	}
 	if d.quotes {

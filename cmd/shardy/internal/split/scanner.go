@@ -1,4 +1,4 @@
-// Package split cuts a stream of text into chunks of whole lines or whole CSV records.
+// Package split cuts a stream of text into chunks of whole lines, CSV records or records of several lines.
 //
 // Chunks are consecutive ranges of the input. Only a UTF-8 byte-order mark and the lines above a CSV header are in none
 // of them, and [Scanner.Notes] reports the latter. Input that is not text, or whose records could be read in two ways,
@@ -46,9 +46,11 @@ type Options struct {
 	Halvings uint8
 	// Length is the size of the input in bytes. It may be 0 if the input exceeds both 12 MiB and Size,
 	// because it then has no effect.
-	Length  int64
-	Records int  // if positive, the number of records in each chunk but the last; Size is then ignored
-	CSV     bool // cut between records instead of lines
+	Length      int64
+	Records     int    // if positive, the number of records in each chunk but the last; Size is then ignored
+	Layout      Layout // if set, cut between such records instead of lines
+	RecordStart string // see Marked
+	CSV         bool   // cut between records instead of lines
 	// HeaderLine is the header's line number, counted from 1. If it is 0, the first non-blank line is
 	// used and must look like a header.
 	HeaderLine int
@@ -93,6 +95,11 @@ func NewScanner(r io.Reader, o Options) (*Scanner, error) {
 		if err := s.readHeader(); err != nil {
 			return nil, err
 		}
+	}
+	s.dialect.layout = o.Layout
+	s.dialect.recordStart = o.RecordStart
+	if !o.CSV && o.Layout == "" {
+		s.warnOfLayout()
 	}
 	s.search = s.newSearch()
 	return s, nil
@@ -189,7 +196,7 @@ func (s *Scanner) fill() {
 func (s *Scanner) record(before record) (record, error) {
 	at, line := before.size, s.line+before.lines
 	for {
-		r, err := s.dialect.scan(s.buf[at:], s.atEOF(), nil)
+		r, err := s.scan(s.buf[at:])
 		switch {
 		case bytes.IndexByte(s.buf[at:at+r.size], 0) >= 0:
 			return r, refuseNUL(line)
@@ -197,6 +204,8 @@ func (s *Scanner) record(before record) (record, error) {
 			return r, s.refuseLong(line)
 		case err == nil:
 			return r, nil
+		case !errors.Is(err, errIncomplete) && s.opts.Layout != "":
+			return r, refuse("--split %s: the record on line %d %v", s.opts.Layout, line, err)
 		case !errors.Is(err, errIncomplete):
 			return r, refuse("the record on line %d %v: double each quote inside a quoted field, or add --no-quotes if fields "+
 				"are never quoted, or name the delimiter with --delimiter", line, err)
@@ -207,7 +216,18 @@ func (s *Scanner) record(before record) (record, error) {
 	}
 }
 
+func (s *Scanner) scan(text []byte) (record, error) {
+	if s.opts.Layout != "" {
+		return s.dialect.scanLayout(text, s.atEOF())
+	}
+	return s.dialect.scan(text, s.atEOF(), nil)
+}
+
 func (s *Scanner) refuseLong(line int) error {
+	if s.opts.Layout != "" {
+		return refuse("--split %s: the record on line %d exceeds the maximum chunk size of %.1f MiB: pass so large a file with --data",
+			s.opts.Layout, line, float64(s.opts.MaxChunk)/(1<<20))
+	}
 	remedy := ": use --split bytes=N to split inside lines"
 	if s.dialect.quotes {
 		remedy = ": is a quote left open? If fields are never quoted, add --no-quotes"
