@@ -24,6 +24,9 @@ var wantOutput = map[string][]string{
 
 	"docs/tutorials/function.md": {"the longest sequence has 261 steps", "21.1 km\n42.2 km"},
 	"docs/tutorials/model.md":    {"200 samples computed and verified", "0001-ankle-boot.png,ankle boot,45450"},
+	"docs/tutorials/sweep.md": {
+		"60 tasks", "0.15,1,ok,5771,679,292\n0.15,2,ok,6154,725,335", "60 reused", ",no outbreak\n-1,5000,failed: exit status 2",
+	},
 	"docs/tutorials/program.md": {
 		"2\n3\n5\n7\n", "1229 primes.txt", "connected", `"seven" is not a number`, "exit code 1",
 		" reused, ", "1230 primes.txt",
@@ -121,7 +124,7 @@ func runPage(t *testing.T, root, bin, page string, blocks []string) {
 		if strings.Contains(b, "secrets.sh") {
 			soaktest.Need(t, soaktest.Programs("openssl"))
 		}
-		if strings.Contains(b, "npm install") {
+		if strings.Contains(b, "npm install") || strings.Contains(b, "shardy c++") {
 			soaktest.NeedDownloads(t)
 		}
 		for line := range strings.Lines(b) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -57,8 +58,11 @@ func didYouMean(prefix string, names []string) string {
 // the arguments from c.Use.
 func argumentError(c *cobra.Command, args []string, err error) string {
 	names := strings.Fields(c.Use)[1:]
+	dash := slices.Index(names, "[--")
 	many := strings.HasSuffix(c.Use, "...]") || strings.HasSuffix(c.Use, "...")
 	switch {
+	case dash >= 0 && len(args) > dash:
+		return fmt.Sprintf("unexpected argument %q (usage: %s %s)", args[dash], c.CommandPath(), strings.Join(names, " "))
 	case len(args) < len(names) && !strings.HasPrefix(names[len(args)], "["):
 		return fmt.Sprintf("missing argument %s (usage: %s %s)", names[len(args)], c.CommandPath(), strings.Join(names, " "))
 	// The command is runnable but also has subcommands, so the argument is probably a mistyped one.

@@ -77,6 +77,7 @@ func TestScriptsRunAsVerifiedJobs(t *testing.T) {
 	p.checkFailures()
 	p.checkOneModuleServedAll()
 	p.checkDataAndOutputFiles()
+	p.checkSweep()
 	p.Stop()
 	p.CheckLog()
 }
@@ -172,5 +173,18 @@ func (p project) checkDataAndOutputFiles() {
 	got, err := os.ReadFile("out/0/sizes")
 	if want := fmt.Sprintf("[%d, 8]", 2<<20); string(got) != want {
 		p.Errorf("got %q, %v; want %q", got, err, want)
+	}
+}
+
+func (p project) checkSweep() {
+	p.write("solve.py", "import sys\nprint(sum(map(int, open(sys.argv[1]))) * int(sys.argv[2]))\n"+
+		"print('not converged', file=sys.stderr)\nopen('log', 'w').write('done')\n")
+	p.expect(0, "run solve.py --param in=numbers.txt --path in --param k=-1,2 --keep-stderr --output-files -o solved -- {in} {k}")
+	table, err := os.ReadFile("solved/results.csv")
+	if string(table) != "in,k,status,output,stderr,directory\nnumbers.txt,-1,ok,-10,not converged,0\nnumbers.txt,2,ok,20,not converged,1\n" {
+		p.Errorf("got the table %q, %v", table, err)
+	}
+	if names, _ := filepath.Glob("solved/1/*"); strings.Join(names, " ") != "solved/1/log solved/1/stderr solved/1/stdout" {
+		p.Errorf("got the files %q", names)
 	}
 }

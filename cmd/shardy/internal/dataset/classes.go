@@ -85,7 +85,7 @@ func (*classLayout) columns() []string { return []string{"class", "score"} }
 
 func (l *classLayout) rows(_ int, outputs []Tensor) (rows [][]string, _ error) {
 	for _, c := range l.best(&outputs[0]) {
-		rows = append(rows, []string{textCell(l.name(c)), outputs[0].Text(c)})
+		rows = append(rows, []string{TextCell(l.name(c)), outputs[0].Text(c)})
 	}
 	return rows, nil
 }

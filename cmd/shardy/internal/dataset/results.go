@@ -56,7 +56,7 @@ type ResultWriter struct {
 // sink adds the sample's name to both.
 type layout interface {
 	columns() []string
-	// rows returns cells that are ready to be written: text must have passed through textCell.
+	// rows returns cells that are ready to be written: text must have passed through TextCell.
 	rows(i int, outputs []Tensor) ([][]string, error)
 	fields(i int, outputs []Tensor) (map[string]any, error)
 }

@@ -79,7 +79,7 @@ func (*boxLayout) columns() []string {
 func (l *boxLayout) rows(i int, outputs []Tensor) (rows [][]string, _ error) {
 	all, err := l.detections(i, outputs)
 	for _, d := range all {
-		row := []string{textCell(d.Class), strconv.Itoa(d.ClassID), formatNumber(d.Score)}
+		row := []string{TextCell(d.Class), strconv.Itoa(d.ClassID), formatNumber(d.Score)}
 		for _, x := range []float64{d.X1, d.Y1, d.X2, d.Y2} {
 			row = append(row, strconv.FormatFloat(x, 'f', -1, 64))
 		}

@@ -26,7 +26,7 @@ func newTableSink(w io.Writer, format string, l layout, s *Samples) (*tableSink,
 	}
 	header := append([]string{cmp.Or(s.idColumn, "sample")}, l.columns()...)
 	for i, name := range header {
-		header[i] = textCell(name)
+		header[i] = TextCell(name)
 	}
 	return &tableSink{out, l, s}, out.Write(header)
 }
@@ -41,7 +41,7 @@ func (t *tableSink) write(i int, outputs []Tensor) error {
 		return err
 	}
 	for _, row := range rows {
-		if err := t.out.Write(append([]string{textCell(name)}, row...)); err != nil {
+		if err := t.out.Write(append([]string{TextCell(name)}, row...)); err != nil {
 			return err
 		}
 	}
@@ -53,11 +53,11 @@ func (t *tableSink) finish() error {
 	return t.out.Error()
 }
 
-var signedNumber = regexp.MustCompile(`^[+-](\d+\.?\d*|\.\d+)([eE][+-]?\d+)?$`)
+var signedNumber = regexp.MustCompile(`^[+-]((\d+\.?\d*|\.\d+)([eE][+-]?\d+)?|(?i:inf|infinity|nan)) *$`)
 
-// textCell puts an apostrophe before text that a spreadsheet would evaluate as a formula. It leaves
+// TextCell puts an apostrophe before text that a spreadsheet would evaluate as a formula. It leaves
 // a plain number, such as the label -1, as it is.
-func textCell(text string) string {
+func TextCell(text string) string {
 	start := strings.TrimLeft(text, " \n")
 	if start == "" || !strings.Contains("=+-@\t\r", start[:1]) || signedNumber.MatchString(start) {
 		return text
@@ -94,7 +94,7 @@ func (outputLayout) rows(_ int, outputs []Tensor) ([][]string, error) {
 		for i := range t.Len() {
 			cell := t.Text(i)
 			if t.Port.Type == onnx.String {
-				cell = textCell(cell)
+				cell = TextCell(cell)
 			}
 			row = append(row, cell)
 		}

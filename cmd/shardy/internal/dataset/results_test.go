@@ -62,13 +62,13 @@ func TestResultsAsText(t *testing.T) {
 
 func TestTextStaysTextInSpreadsheets(t *testing.T) {
 	for _, text := range []string{"=1+1", "+A1", "-1+1", "@SUM(A1)", "\tx", "\r=1", " =1", "-"} {
-		if got := textCell(text); got != "'"+text {
-			t.Errorf("textCell(%q) = %q", text, got)
+		if got := TextCell(text); got != "'"+text {
+			t.Errorf("TextCell(%q) = %q", text, got)
 		}
 	}
 	for _, text := range []string{"", "a=b", "007", "-1", "+1.5e3", "é"} {
-		if got := textCell(text); got != text {
-			t.Errorf("textCell(%q) = %q", text, got)
+		if got := TextCell(text); got != text {
+			t.Errorf("TextCell(%q) = %q", text, got)
 		}
 	}
 }

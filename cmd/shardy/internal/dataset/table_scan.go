@@ -21,6 +21,7 @@ type tableScan struct {
 	missing, unknown, empty tally // missing numbers, strings that the network lacks, and empty rows
 	last                    record
 	buffer                  []byte
+	visit                   func(*record) error // if set, is called for each sample
 }
 
 // A tally counts cells or rows of one kind, and remembers the first.
@@ -73,6 +74,11 @@ func (s *tableScan) add(r *record) (err error) {
 	if s.encoders != nil {
 		s.buffer, err = s.appendSample(s.buffer[:0], r)
 		if err != nil {
+			return err
+		}
+	}
+	if s.visit != nil {
+		if err := s.visit(r); err != nil {
 			return err
 		}
 	}

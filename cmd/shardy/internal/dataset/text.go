@@ -78,7 +78,7 @@ func (lineLayout) columns() []string { return []string{"text", "score"} }
 
 func (l lineLayout) rows(_ int, outputs []Tensor) ([][]string, error) {
 	text, score, err := l.decode(outputs)
-	return [][]string{{textCell(text), formatNumber(score)}}, err
+	return [][]string{{TextCell(text), formatNumber(score)}}, err
 }
 
 func (l lineLayout) fields(_ int, outputs []Tensor) (map[string]any, error) {

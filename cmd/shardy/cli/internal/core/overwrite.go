@@ -155,7 +155,7 @@ func isWithin(path, dir string) bool {
 // These lists classify the flags that name input, in all commands that have them.
 var (
 	// inputFlags name the data to process. They may not be repeated, because only the last value would count.
-	inputFlags = []string{"input", "canary", "classes", "fork", "check", "verify"}
+	inputFlags = []string{"input", "params", "stdin-template", "canary", "classes", "fork", "check", "verify"}
 	// otherFileFlags name further files that a command reads.
 	otherFileFlags = []string{"genesis", "key", "key-file", "receipts-dir"}
 	// inputDirFlags name directories whose files are opened by other packages, and so are not

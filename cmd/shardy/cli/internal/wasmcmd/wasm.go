@@ -119,7 +119,8 @@ func (r *sandboxFlags) addFlags(c *cobra.Command) {
 	c.Flags().Uint64Var(&r.maxOutput, "max-output", sandbox.DefaultMaxOutput, "maximum size of the output, in bytes")
 	addSandboxFlags(c, &r.engine, &r.cacheDir, &r.timeout)
 	c.Flags().BoolVar(&r.interpreter, "interpreter", false, "use the interpreter, which is about 300 times slower")
-	flaggroup.Add(c, flaggroup.Common, "input", "fuel", "arg")
+	workcmd.AddTimeLimitFlag(c.Flags())
+	flaggroup.Add(c, flaggroup.Common, "input", "fuel", "time-limit", "arg")
 	flaggroup.Add(c, "Sandbox", "max-output", "interpreter")
 }
 

@@ -3,6 +3,10 @@ package workcmd
 import (
 	"fmt"
 	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/cmd/internal/redact"
@@ -30,4 +34,75 @@ func CommandLine(a *core.App, format string, args ...any) string {
 		}
 	}
 	return line + fmt.Sprintf(format, args...)
+}
+
+func shellWords(words []string) shellText {
+	quoted := make([]string, len(words))
+	for i, word := range words {
+		quoted[i] = quoting.Shell(word)
+	}
+	return shellText(strings.Join(quoted, " "))
+}
+
+// A typedRun is a "shardy run" as the user has typed it.
+type typedRun struct {
+	file  string
+	flags []typedFlag
+	args  []string // after "--"
+}
+
+type typedFlag struct {
+	name  string
+	words []string
+}
+
+// typedFlags returns the flags that were set on c, without those that are secret or that CommandLine adds.
+func (f *RunFlags) typedFlags(c *cobra.Command) (flags []typedFlag) {
+	add := func(name string, words ...string) { flags = append(flags, typedFlag{name: name, words: words}) }
+	c.Flags().Visit(func(flag *pflag.Flag) {
+		values := []string{flag.Value.String()}
+		if list, ok := flag.Value.(pflag.SliceValue); ok {
+			values = list.GetSlice()
+		}
+		for _, v := range values {
+			switch name := flag.Name; {
+			case slices.Contains([]string{"reduce", "address", "context", "token"}, name):
+			case name == "fuel" && c.Flags().Changed("time-limit"):
+			case flag.NoOptDefVal == "":
+				add(name, "--"+name, v)
+			case v == flag.NoOptDefVal:
+				add(name, "--"+name)
+			default:
+				add(name, "--"+name+"="+v)
+			}
+		}
+	})
+	for _, module := range f.stages.reduce { // It must follow --then.
+		add("reduce", "--reduce", module)
+	}
+	return flags
+}
+
+// line returns the command without the named flags, and with further words.
+func (t typedRun) line(a *core.App, without []string, more ...string) string {
+	words := []string{t.file}
+	for _, flag := range t.flags {
+		if !slices.Contains(without, flag.name) {
+			words = append(words, flag.words...)
+		}
+	}
+	words = append(words, more...)
+	if len(t.args) > 0 {
+		words = slices.Concat(words, []string{"--"}, t.args)
+	}
+	return CommandLine(a, "run %s", shellWords(words))
+}
+
+// with returns the command that reuses the verified chunks, and computes the others with another value of a flag.
+func (t typedRun) with(a *core.App, flag, value string) string {
+	without := []string{strings.TrimPrefix(flag, "--"), "request-id", "no-reuse"}
+	if flag == "--fuel" || flag == "--time-limit" {
+		without = append(without, "fuel", "time-limit")
+	}
+	return t.line(a, without, flag, value)
 }

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/actors/x/chunkheader"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/client"
@@ -31,6 +32,8 @@ type computation struct {
 	// output holds the flags with which another command would download the same output. It is nil if the caller
 	// converts the output, so that no other command can.
 	output *outputFlags
+	// attachID, if set, is the request ID with which the same command waits for this pipeline and writes its output.
+	attachID string
 	// implicitBound says that the user has not requested the bound in flags, and needs no warning about it.
 	implicitBound bool
 
@@ -141,6 +144,10 @@ func (c *computation) firstTemplate(ctx context.Context) (*eventv1.JobSpec, erro
 	}
 	work, admitted, err := admitWork(ctx, a, c.api, b.File,
 		&operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary}, &b.SharedData, &c.flags.Options)
+	if err == nil && b.tasks != nil && admitted.Rewriter < chunkheader.Rewriter {
+		return nil, core.Exitf(core.ExitRefused, "%s was admitted by an earlier release, which has no sweeps: upgrade the "+
+			"orchestrator, and then change a setting so that it is admitted again, for example with --memory 65", b.File)
+	}
 	const presentHost = 9 // the last wasm.RewriterVersion that changed the behaviour of the WASI host
 	if err == nil && b.program && admitted.Rewriter < presentHost {
 		a.Logf("%s was admitted by an earlier release and keeps the WASI host of that release. An upgraded orchestrator admits it "+
@@ -170,6 +177,7 @@ func (c *computation) prepare(ctx context.Context, work *eventv1.JobSpec) (*even
 	}
 	stages := append([]*eventv1.StageSpec{{Name: "run", Template: work}}, later...)
 	spec := f.pipelineSpec(b.Title, stages)
+	spec.RequestId = cmp.Or(c.attachID, spec.RequestId)
 	spec.MaxFailures = cmp.Or(b.MaxFailures, spec.MaxFailures)
 	return spec, nil
 }
@@ -271,7 +279,10 @@ func (c *computation) await(ctx context.Context) error {
 	if c.download != nil && source.follow {
 		group.Go(func() error {
 			c.result.OutputBytes, downloadErr = c.download(groupCtx, source)
-			err := unlessReason(downloadErr, "UNENDED")
+			if hasStopped(downloadErr) {
+				return nil
+			}
+			err := downloadErr
 			if err != nil && !readerHasLeft(err) && core.Reason(err) != reasonRestored {
 				awaitInput(groupCtx, inputDone, func() {
 					bar.note(fmt.Sprintf("the download failed, but the upload continues: %s", err))
@@ -291,7 +302,7 @@ func (c *computation) await(ctx context.Context) error {
 	if err == nil && c.download != nil && !source.follow {
 		c.result.OutputBytes, downloadErr = c.download(ctx, source)
 	}
-	if err == nil && core.Reason(downloadErr) == "UNENDED" { // A correction has failed the pipeline after it completed.
+	if err == nil && hasStopped(downloadErr) { // A correction has failed the pipeline after it completed.
 		err = c.noteEnd(c.api.Wait(ctx, id, nil))
 	}
 	if err == nil {
@@ -367,7 +378,11 @@ func (c *computation) explain(ctx context.Context, err error) {
 			again:    c.flags.again(),
 			explain:  c.batch.Explain,
 		}
-		if c.output != nil {
+		if c.flags.typed.file != "" {
+			report.typed = &c.flags.typed
+			report.tasks = c.batch.Count()
+			report.attach = c.attachCommand()
+			report.inTime = c.flags.Changed("time-limit") || c.flags.isSweep() && !c.flags.Changed("fuel")
 			report.programs = localPrograms(c.batch, c.flags)
 		}
 		report.print(ctx)
@@ -381,8 +396,10 @@ func (c *computation) explain(ctx context.Context, err error) {
 		elsewhere.to = ""
 		a.Logf("the output is still on the orchestrator; to download it: %s",
 			CommandLine(a, "pipeline output %s%s", id, elsewhere.arguments()))
+	case c.ended.GetState() == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && c.attachID != "":
+		a.Logf("the output is still on the orchestrator; to download it: %s", c.attachCommand())
 	case c.ended == nil && c.input.Complete():
-		reportStillRunning(a, id)
+		reportStillRunning(a, id, c.attachCommand())
 	}
 }
 
@@ -392,4 +409,18 @@ func unlessReason(err error, reason string) error {
 		return nil
 	}
 	return err
+}
+
+// hasStopped reports whether a download has ended because its pipeline has failed or was cancelled.
+func hasStopped(err error) bool {
+	_, ended := errors.AsType[*client.EndedError](err)
+	return ended || core.Reason(err) == "UNENDED"
+}
+
+// attachCommand returns the command for attachID, or "" if that is not set.
+func (c *computation) attachCommand() string {
+	if c.attachID == "" {
+		return ""
+	}
+	return c.flags.typed.line(c.app, []string{"detach", "request-id", "timeout"}, "--request-id", c.attachID)
 }

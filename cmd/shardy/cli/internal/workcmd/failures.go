@@ -57,6 +57,12 @@ type failureReport struct {
 	again    string                               // names the command that submits the work again
 	programs map[uint32]shellText                 // see localPrograms
 	explain  func(*operatorv1.FailedChunk) string // see Batch.Explain
+
+	// These are set only by "shardy run".
+	typed  *typedRun
+	tasks  int
+	attach string // see computation.attachCommand
+	inTime bool   // suggest --time-limit instead of --fuel
 }
 
 // print describes the first failed chunks and, unless the pipeline has completed, the next steps.
@@ -84,10 +90,29 @@ func (r failureReport) print(ctx context.Context) {
 			a.Logf("further chunks have failed; to list them: %s", CommandLine(a, "pipeline failures %s --limit 0", p.Id))
 		}
 	}
-	if p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && !a.JSON {
+	switch {
+	case a.JSON:
+	case p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
 		r.printSteps(ctx, failed)
+	case r.typed != nil:
+		r.printHigherLimit(ctx, failed)
 	}
 }
+
+// printHigherLimit prints the command that computes the chunks which a completed pipeline has omitted at a limit.
+func (r failureReport) printHigherLimit(ctx context.Context, failed []*operatorv1.FailedChunk) {
+	i := slices.IndexFunc(failed, func(c *operatorv1.FailedChunk) bool {
+		return c.Status == eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL || c.Stage == 0 && lacksMemory(c)
+	})
+	if i < 0 {
+		return
+	}
+	if limit := strings.Fields(r.higherLimit(ctx, failed[i])); len(limit) > 0 {
+		r.app.Logf("to run with a higher limit: %s", r.typed.with(r.app, limit[0], limit[1]))
+	}
+}
+
+func lacksMemory(c *operatorv1.FailedChunk) bool { return strings.Contains(c.Cause, "--memory") }
 
 // printRepetition prints the command that repeats the first chunk on which the module itself has failed.
 func (r failureReport) printRepetition(failed []*operatorv1.FailedChunk) {
@@ -157,6 +182,10 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 	if r.output != nil && p.Settled > p.Failed && (p.Resumable || p.MoreChunks) && !r.output.toDir() {
 		a.Logf("to download the verified outputs: %s", CommandLine(a, "pipeline output %s --partial%s", p.Id, r.output.arguments()))
 	}
+	if r.attach != "" {
+		r.printSweepSteps(repeating != nil, limit)
+		return
+	}
 	resumable := p.Resumable && r.output != nil
 	switch {
 	case resumable && (repeating == nil || limit != ""):
@@ -168,6 +197,22 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 		if resumable && repeating.InputChunk != nil && p.Chunks > p.Failed {
 			a.Logf("to omit the failed chunks instead: %s", CommandLine(a, "pipeline resume %s --max-failures %d%s", p.Id, p.Failed, r.output.arguments()))
 		}
+	}
+}
+
+// printSweepSteps ends printSteps for a table, which only the original command can write.
+func (r failureReport) printSweepSteps(repeats bool, limit string) {
+	a, p := r.app, r.pipeline
+	resume := func(flags string) string {
+		return CommandLine(a, "pipeline resume %s%s --detach", p.Id, shellText(flags)) + " && " + r.attach
+	}
+	switch words := strings.Fields(limit); {
+	case limit != "" && (!p.Resumable || words[0] == "--fuel" || words[0] == "--time-limit"):
+		a.Logf("to compute the rest: %s", r.typed.with(a, words[0], words[1]))
+	case p.Resumable && (limit != "" || !repeats): // With other memory, a new pipeline could reuse nothing.
+		a.Logf("to compute the rest: %s", resume(limit))
+	case repeats:
+		a.Logf("to get a table with rows for the failed tasks: %s", r.typed.with(a, "--max-failures", fmt.Sprint(r.tasks)))
 	}
 }
 
@@ -183,20 +228,25 @@ func (r failureReport) higherLimit(ctx context.Context, c *operatorv1.FailedChun
 		return ""
 	}
 	raise := func(flag string, had, factor, most uint64) string {
+		format := func(n uint64) string { return fmt.Sprint(n) }
+		if flag == "--fuel" && r.inTime {
+			flag = "--time-limit"
+			format = fuelAsTime
+		}
 		if had >= most {
-			r.app.Logf("%s cannot be raised above %d here: use smaller chunks", flag, most)
+			r.app.Logf("%s cannot be raised above %s here: use smaller chunks", flag, format(most))
 			return ""
 		}
-		return fmt.Sprintf(" %s %d", flag, min(factor*had, most))
+		return " " + flag + " " + format(min(factor*had, most))
 	}
 	spec := job.Job.GetSpec()
 	switch {
 	case c.Status == eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL:
 		return raise("--fuel", c.FuelLimit, 10, policy.Policy.GetMaxFuel())
-	case r.output == nil: // The command has derived the other limits itself.
+	case r.output == nil && r.typed == nil: // The command has derived the other limits itself.
 	case c.Status == eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT && spec.GetOutput().GetMaxBytes() > 0:
 		return raise("--max-output", spec.Output.MaxBytes, 16, policy.Policy.GetMaxOutputBytes())
-	case strings.Contains(c.Cause, "--memory"):
+	case lacksMemory(c):
 		had := max(spec.GetMinMemoryBytes()>>20, defaultMemoryMiB)
 		if had > usualMaxMemoryMiB {
 			return raise("--memory", had, 2, link.MaxMemory>>20)

@@ -54,6 +54,7 @@ func (o *Options) addJobFlags(c *cobra.Command, poolName string) {
 	f := c.Flags()
 	f.Uint64Var(&o.Fuel, "fuel", 1_000_000_000,
 		"maximum fuel per chunk, for example 2e9; one unit is about one instruction")
+	AddTimeLimitFlag(f)
 	f.Uint32Var(&o.Tier, "min-tier", 0,
 		"minimum worker tier, by measured speed and memory: 1 (lowest) to 3 (default: any tier)")
 	f.Uint64Var(&o.Memory, "min-memory", 0, "minimum worker memory, in bytes")
@@ -74,7 +75,7 @@ func (o *Options) addJobFlags(c *cobra.Command, poolName string) {
 	f.StringArrayVar(&o.labels, "label", nil, "attach a label, as KEY=VALUE (repeatable)")
 	f.StringVar(&o.requestID, "request-id", "",
 		"idempotency key; repeating a submission with the same key returns the original ID")
-	flaggroup.Add(c, "Resource", "fuel", "min-tier", "min-memory", "max-output")
+	flaggroup.Add(c, "Resource", "fuel", "time-limit", "min-tier", "min-memory", "max-output")
 	flaggroup.Add(c, "Verification", "kind", "redundancy", "max-wrong-per-million", "value", "in-turn")
 	flaggroup.Add(c, "Submission", "priority", "tenant", poolName, "title", "label", "request-id")
 }

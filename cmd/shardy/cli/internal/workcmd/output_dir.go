@@ -130,20 +130,29 @@ func (w *dirWriter) apply(ctx context.Context, r *operatorv1.ChunkResult) error 
 }
 
 func (w *dirWriter) writeResult(ctx context.Context, name string, r *operatorv1.ChunkResult) error {
-	if uint64(len(r.Data)) == r.Output.Size {
-		return w.write(ctx, name, r.Data)
-	}
-	var data bytes.Buffer
-	_, err := client.Download(ctx, w.api.Client, &data, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadResultResponse], error) {
-		return w.api.DownloadResult(ctx, &operatorv1.DownloadResultRequest{Id: r.Job})
-	}, (*operatorv1.DownloadResultResponse).GetData)
-	if unlessReason(err, "UNDECIDED") != nil {
+	data, err := readResult(ctx, w.api, r)
+	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	if sum := sha256.Sum256(data.Bytes()); !bytes.Equal(sum[:], r.Output.Sha256) {
-		return contentError{fmt.Errorf("%s: the verdict of job %s has changed: download the output again", name, r.Job)}
+	return w.write(ctx, name, data)
+}
+
+// readResult returns the output of a chunk that has one.
+func readResult(ctx context.Context, api *core.Client, r *operatorv1.ChunkResult) ([]byte, error) {
+	if uint64(len(r.Data)) == r.Output.Size {
+		return r.Data, nil
 	}
-	return w.write(ctx, name, data.Bytes())
+	var data bytes.Buffer
+	_, err := client.Download(ctx, api.Client, &data, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadResultResponse], error) {
+		return api.DownloadResult(ctx, &operatorv1.DownloadResultRequest{Id: r.Job})
+	}, (*operatorv1.DownloadResultResponse).GetData)
+	if unlessReason(err, "UNDECIDED") != nil {
+		return nil, err
+	}
+	if sum := sha256.Sum256(data.Bytes()); !bytes.Equal(sum[:], r.Output.Sha256) {
+		return nil, contentError{fmt.Errorf("the verdict of job %s has changed: download the output again", r.Job)}
+	}
+	return data.Bytes(), nil
 }
 
 // downloadInOrder is download for an orchestrator of an earlier release, which sends only the joined

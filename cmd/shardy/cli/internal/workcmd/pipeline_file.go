@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
 	"github.com/shardy-network/orchestrator/gateway/written"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -33,6 +34,7 @@ type fileStage struct {
 	program    string
 	feed       eventv1.StageFeed
 	chunkBytes uint64
+	dashed     bool // the arguments have the key "--"
 	settings   []setting
 }
 
@@ -41,11 +43,11 @@ type setting struct{ flag, value string }
 
 var (
 	// notInFile lists the flags of "shardy run" that are not keys.
-	notInFile = []string{"then", "reduce", "detach"}
+	notInFile = []string{"then", "reduce", "detach", "dry-run"}
 	// pathKeys have a path as their value.
-	pathKeys = []string{"program", "input", "output", "canary"}
+	pathKeys = []string{"program", "input", "output", "canary", "params", "stdin-template"}
 	// pairKeys have NAME=VALUE pairs as their values, which can be written as an object.
-	pairKeys = []string{"env", "data", "label"}
+	pairKeys = []string{"env", "data", "label", "param", "template"}
 
 	feeds = map[string]eventv1.StageFeed{
 		"each":   eventv1.StageFeed_STAGE_FEED_EACH,
@@ -127,7 +129,7 @@ func stageKeys() *pflag.FlagSet {
 }
 
 func flagName(key string) string {
-	if key == "args" {
+	if key == "args" || key == "--" {
 		return "arg"
 	}
 	return key
@@ -164,6 +166,10 @@ func parseStage(stage *written.Value, dir string, first bool) (s fileStage, err 
 		if !first && v.Key == "chunk-env" {
 			return s, v.Errorf("only the chunks of the first stage have a file name and a number: remove this key")
 		}
+		s.dashed = s.dashed || v.Key == "--"
+		if !first && s.dashed {
+			return s, v.Errorf(`only the first stage has placeholders: use the key "args"`)
+		}
 		if v.Key == "feed" {
 			s.feed = feeds[v.Text]
 			if s.feed == 0 {
@@ -193,8 +199,8 @@ func appendSettings(settings []setting, keys *pflag.FlagSet, member *written.Val
 		slices.Sort(known)
 		return nil, member.Errorf("unknown key; the keys here are %s", strings.Join(known, ", "))
 	}
-	if flag.Changed {
-		return nil, member.Errorf(`"arg" and "args" are the same key: remove one`)
+	if flag.Changed && flag.Name == "arg" {
+		return nil, member.Errorf(`"--", "arg" and "args" are the same key: remove one`)
 	}
 	flag.Changed = true
 	values, pairs := []*written.Value{member}, member.Kind == written.Object && slices.Contains(pairKeys, flag.Name)
@@ -207,6 +213,9 @@ func appendSettings(settings []setting, keys *pflag.FlagSet, member *written.Val
 	}
 	for _, v := range values {
 		text, err := flagText(flag, v)
+		if pairs && flag.Name == "param" && v.Kind != written.String {
+			text, err = paramValues(v)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -216,7 +225,7 @@ func appendSettings(settings []setting, keys *pflag.FlagSet, member *written.Val
 			}
 			text = v.Key + "=" + text
 		}
-		if name, path, ok := strings.Cut(text, "="); ok && flag.Name == "data" {
+		if name, path, ok := strings.Cut(text, "="); ok && (flag.Name == "data" || flag.Name == "template") {
 			text = name + "=" + resolve(dir, path)
 		} else if slices.Contains(pathKeys, flag.Name) || flag.Name == "package" && isPackagePath(dir, text) {
 			text = resolve(dir, text)
@@ -224,9 +233,29 @@ func appendSettings(settings []setting, keys *pflag.FlagSet, member *written.Val
 		if err := flag.Value.Set(text); err != nil {
 			return nil, v.Errorf("%s", strings.TrimPrefix(err.Error(), written.ErrText.Error()+": "))
 		}
-		settings = append(settings, setting{flag: flag.Name, value: text})
+		s := setting{flag: flag.Name, value: text}
+		if s.flag == "time-limit" { // Either flag overrides the other at an outer level.
+			s = setting{flag: "fuel", value: keys.Lookup("fuel").Value.String()}
+		}
+		settings = append(settings, s)
 	}
 	return settings, nil
+}
+
+// paramValues returns a JSON list of values, or a single one, as --param takes it.
+func paramValues(list *written.Value) (string, error) {
+	items := list.Items
+	if list.Kind != written.List {
+		items = []*written.Value{list}
+	}
+	var quoted []string
+	for _, v := range items {
+		if v.Kind != written.String && v.Kind != written.Number && v.Kind != written.Bool {
+			return "", v.Errorf("want a string, a number, true or false")
+		}
+		quoted = append(quoted, sweep.Quote(v.Text))
+	}
+	return strings.Join(quoted, ","), nil
 }
 
 // isPackagePath reports whether the value of the key "package" is a path, as opposed to the name of an installed
@@ -278,6 +307,7 @@ func (p pipelineFile) apply(f *RunFlags, flags *pflag.FlagSet) (program string, 
 			}
 		}
 	}
+	f.sweep.dashed = f.sweep.dashed || p.stages[0].dashed
 	set(flags, p.settings, typed)
 	typedForAll := slices.DeleteFunc(slices.Clone(typed), func(name string) bool {
 		return !slices.Contains(inheritedFlags, name)

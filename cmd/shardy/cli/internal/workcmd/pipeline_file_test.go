@@ -67,7 +67,7 @@ func TestFlagsOverridePipelineFile(t *testing.T) {
 
 func TestEveryProgramFlagIsKeyOfStage(t *testing.T) {
 	new(RunFlags).stageCommand().Flags().VisitAll(func(flag *pflag.Flag) {
-		values := []string{`true`, `1`, `"a"`, `[1]`, `["a=b"]`}
+		values := []string{`true`, `1`, `"1s"`, `[1]`, `["a=b"]`}
 		if !slices.ContainsFunc(values, func(value string) bool {
 			stage := `{"program": "a", "` + flag.Name + `": ` + value + `}`
 			if flag.Name == "chunk-env" { // Later stages refuse it.

@@ -50,13 +50,14 @@ func pipelineResume(a *core.App) *cobra.Command {
 		})
 	output.addFlags(c, "", "file to write when the pipeline has completed, - for stdout (default: no download)")
 	c.Flags().Uint64Var(&req.FuelLimit, "fuel", 0, "maximum fuel per chunk, for example 2e11 (default: unchanged)")
+	AddTimeLimitFlag(c.Flags())
 	c.Flags().Uint64Var(&memory, "memory", 0, "memory of a WASI program, in MiB (default: unchanged)")
 	c.Flags().Uint64Var(&req.MaxOutputBytes, "max-output", 0,
 		"maximum size of a chunk's output, in bytes (default: unchanged)")
 	c.Flags().Uint32Var(&failures, "max-failures", 0,
 		"maximum number of chunks that may fail and be omitted from the output (default: unchanged)")
 	c.Flags().BoolVar(&detach, "detach", false, "exit without waiting")
-	flaggroup.Add(c, flaggroup.Common, "fuel", "memory", "max-output", "max-failures", "detach")
+	flaggroup.Add(c, flaggroup.Common, "fuel", "time-limit", "memory", "max-output", "max-failures", "detach")
 	flaggroup.Add(c, "Output", "output", "header-once", "files", "output-files")
 	return c
 }
@@ -79,7 +80,7 @@ func awaitResumed(ctx context.Context, s outputSource, output outputFlags) (*ope
 	p, err := watchPipeline(ctx, a, s.api, s.id, newProgress(a))
 	if _, ended := errors.AsType[*client.EndedError](err); err != nil && !ended {
 		if core.Reason(err) != reasonRestored {
-			reportStillRunning(a, s.id)
+			reportStillRunning(a, s.id, "")
 		}
 		return nil, err
 	}

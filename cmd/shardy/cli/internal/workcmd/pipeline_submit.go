@@ -18,7 +18,8 @@ import (
 
 func pipelineSubmit(a *core.App) *cobra.Command {
 	var options Options
-	cmd := &cobra.Command{
+	var cmd *cobra.Command
+	cmd = &cobra.Command{
 		Use: "submit FILE", Short: "Submit a pipeline that is defined in a JSON file", Args: cobra.ExactArgs(1),
 		Long: "Submit a pipeline and print its ID. FILE is either a pipeline file that names local programs and input, which is\n" +
 			"submitted as by \"shardy run FILE --detach\", or a SubmitPipelineRequest in protobuf JSON format (bytes are base64).",
@@ -40,13 +41,14 @@ func pipelineSubmit(a *core.App) *cobra.Command {
 			c := f.command()
 			cmdline.ReadNumbers(c)
 			f.detach = true
-			file, module, err := f.readStages(a, c, args[0], data)
+			file, module, err := f.readStages(a, c, args, data)
 			if err != nil {
 				return err
 			}
 			if err := options.overrideStages(f, args[0]); err != nil {
 				return err
 			}
+			f.typed.flags = append(f.typed.flags, f.typedFlags(cmd)...)
 			return core.ExplainRepeat(run(ctx, a, file, module, f), func(id string) string {
 				return fmt.Sprintf("to repeat it safely, run `%s`", CommandLine(a, "run %s --detach --request-id %s%s",
 					args[0], id, shellText(options.overrideArguments())))

@@ -28,6 +28,9 @@ type ProgramFlags struct {
 	memory                         uint64
 	okStatuses                     []uint
 	chunkEnv, outputFiles, lenient bool
+	keepStderr                     bool
+	// inChunks says that a sweep has moved args and env into the header of each chunk.
+	inChunks bool
 
 	// hidden reports whether a --data directory includes names that begin with a dot.
 	hidden   func() bool
@@ -49,8 +52,10 @@ func (p *ProgramFlags) AddFlags(c *cobra.Command) {
 		"give a WASI program the name of its input file in SHARDY_FILE and its chunk's number in SHARDY_CHUNK")
 	f.BoolVar(&p.outputFiles, "output-files", false,
 		"make the files that a WASI program writes in its working directory or below /out its result")
+	f.BoolVar(&p.keepStderr, "keep-stderr", false,
+		"make standard error part of the result: a column in a sweep, and otherwise a file beside standard output")
 	p.AddLenientFlag(c)
-	flaggroup.Add(c, "Program", "ok-status", "chunk-env", "output-files", "lenient")
+	flaggroup.Add(c, "Program", "ok-status", "chunk-env", "output-files", "keep-stderr", "lenient")
 }
 
 // AddStartFlags adds only the flags that concern neither the chunk nor the result.
@@ -103,7 +108,8 @@ func (p *ProgramFlags) Arguments() (words []string) {
 	}
 	addIf(p.memory > 0, "--memory", strconv.FormatUint(p.memory, 10))
 	addIf(len(p.data) > 0 && p.hidden(), "--hidden")
-	addIf(p.chunkEnv, "--chunk-env")
+	addIf(p.chunkEnv || p.inChunks, "--chunk-env")
+	addIf(p.keepStderr, "--keep-stderr")
 	addIf(p.outputFiles, "--output-files")
 	addIf(p.lenient, "--lenient")
 	return words
@@ -111,7 +117,14 @@ func (p *ProgramFlags) Arguments() (words []string) {
 
 // settings returns the settings that the flags describe, without the files and Lenient.
 func (p *ProgramFlags) settings() (link.Settings, error) {
-	s := link.Settings{Args: p.args, Env: p.env, Memory: p.memory << 20, ChunkEnv: p.chunkEnv, OutputFiles: p.outputFiles}
+	s := link.Settings{
+		Args:        p.args,
+		Env:         p.env,
+		Memory:      p.memory << 20,
+		ChunkEnv:    p.chunkEnv || p.inChunks,
+		OutputFiles: p.outputFiles,
+		KeepStderr:  p.keepStderr,
+	}
 	for _, e := range p.env {
 		name, _, ok := strings.Cut(e, "=")
 		if !ok || name == "" {
@@ -152,7 +165,7 @@ func BindProgram(a *core.App, file string, module []byte, p *ProgramFlags) ([]by
 		if s.Empty() && len(p.data) == 0 {
 			return module, nil
 		}
-		return nil, core.Usagef("%s is not a WASI program: --arg, --env, --data, --memory, --ok-status, --chunk-env and --output-files apply only to WASI programs", file)
+		return nil, core.Usagef("%s is not a WASI program: --arg, --env, --data, --memory, --ok-status, --chunk-env, --keep-stderr and --output-files apply only to WASI programs", file)
 	}
 	s.Lenient = p.lenient
 	if len(p.data) > 0 {
@@ -180,7 +193,11 @@ func (p *ProgramFlags) WithChunkEnv(chunk []byte, file string, number int) []byt
 	if !p.chunkEnv {
 		return chunk
 	}
-	return append(link.ChunkEnv([]string{"SHARDY_FILE=" + file, "SHARDY_CHUNK=" + strconv.Itoa(number)}), chunk...)
+	header := link.ChunkEnv([]string{"SHARDY_FILE=" + file, "SHARDY_CHUNK=" + strconv.Itoa(number)})
+	if p.inChunks { // The chunk continues the header, and ends it.
+		header = header[:len(header)-1]
+	}
+	return append(header, chunk...)
 }
 
 // InputName returns the value of SHARDY_FILE for an input that is one file: its name without the

@@ -1,6 +1,7 @@
 package workcmd
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,13 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/shardy-network/orchestrator/actors/admission/kernel"
-	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
-	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // RunFlags are the flags of "shardy run".
@@ -25,7 +21,11 @@ type RunFlags struct {
 	Options
 	ProgramFlags
 	split                 string
+	recordStart           string
 	csv                   csvFlags
+	sweep                 sweepFlags
+	dryRun                bool
+	typed                 typedRun
 	Hidden                bool
 	Input, Output, canary string
 	chunk                 uint64
@@ -50,7 +50,10 @@ An ordinary program built for WASI (GOOS=wasip1 GOARCH=wasm go build) reads its 
 writes its result to standard output. So does a Python script, which needs the deployment's Python runtime (see
 shardy runtime). For a WGSL kernel, the size of its buffers determines the chunk size.
 
-With --split lines or csv, input that is compressed with gzip, zstd or bzip2 is decompressed.
+The program's arguments follow "--". With --param or --params, the run is a parameter sweep: it needs no input,
+{NAME} stands for each task's value, and the output is a table. With --split files, {file} names each task's file.
+
+When text is split into lines or records, input that is compressed with gzip, zstd or bzip2 is decompressed.
 
 The flags --then and --reduce add stages. A program's settings (--arg, --env, --data, --memory and others) and
 --max-output apply to the first stage only, and --fuel to all. To set more, give a pipeline file instead of MODULE.
@@ -71,7 +74,7 @@ func RunCommand(a *core.App) *cobra.Command {
 			return a.RunE(func(context.Context, []string) error { return err })(c, args)
 		}
 		// A pipeline file sets flags, so it is read before App.RunE checks the files that they name.
-		file, module, err := f.readStages(a, c, args[0], data)
+		file, module, err := f.readStages(a, c, args, data)
 		if err != nil {
 			return err
 		}
@@ -83,11 +86,12 @@ func RunCommand(a *core.App) *cobra.Command {
 // command returns "shardy run" with flags that set f, and without an action.
 func (f *RunFlags) command() *cobra.Command {
 	c := &cobra.Command{
-		Use:   "run MODULE",
+		Use:   "run MODULE [-- ARGUMENT...]",
 		Short: "Run a program, Python script, module or GPU kernel over an input split into chunks",
 		Long:  runHelp,
-		Args:  cobra.ExactArgs(1),
+		Args:  moduleAndArguments,
 		Example: "  shardy run count.wasm --input corpus.txt --split lines --arg -v\n" +
+			"  shardy run sim.wasm --param rate=0.1,0.2 --param seed=1..100 -o results.csv -- -r {rate} -s {seed}\n" +
 			"  shardy run clean.py --input events.jsonl --split lines --package dateutil -o clean.jsonl\n" +
 			"  shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin\n" +
 			"  shardy run map.wasm --then filter.wasm --reduce sum.wasm --input corpus.gz --split lines\n" +
@@ -96,12 +100,14 @@ func (f *RunFlags) command() *cobra.Command {
 	c.Flags().StringVar(&f.Input, "input", "-", "input file, or directory with --split files; - for stdin")
 	core.OutputOrDirFlag(c, &f.Output,
 		"output", "o", "-", "file to write, - for stdout; a directory with --split files or --output-files",
-		func() bool { return f.outputFlags().toDir() })
+		f.outputIsDir)
 	c.Flags().Uint64Var(&f.chunk, "chunk-size", 0,
 		"chunk size in bytes, which is a maximum with --split lines or csv (0 for a single chunk, or for an automatic size with --split)")
 	c.Flags().StringVar(&f.split,
-		"split", "", "how to split the input: lines; csv (repeats the header in each chunk); lines=N or csv=N (N records per chunk); bytes=N; or files (one chunk per file in a directory)")
+		"split", "", "how to split the input: lines; csv (repeats the header in each chunk); fasta, fastq, sdf or records; any of those with =N (N records per chunk); bytes=N; or files (one chunk per file in a directory)")
+	c.Flags().StringVar(&f.recordStart, "record-start", "", "with --split records: the text with which the first line of each record begins")
 	f.csv.addFlags(c)
+	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "print the number of tasks and the first command lines, and submit nothing")
 	addHeaderOnceFlag(c, &f.headerOnce)
 	f.stages.addFlags(c)
 	core.HiddenFlag(c, &f.Hidden)
@@ -111,7 +117,8 @@ func (f *RunFlags) command() *cobra.Command {
 		"maximum number of chunks that may fail and be omitted from the output; if more fail, the pipeline fails until it is resumed")
 	c.Flags().StringVar(&f.Name, "name", "", "name of the pipeline (default: the module's file name)")
 	c.Flags().BoolVar(&f.detach, "detach", false, "upload the input, print the pipeline's ID and exit without waiting")
-	flaggroup.Add(c, "Input and Output", "header-line", "delimiter", "no-quotes", "header-once", "hidden")
+	flaggroup.Add(c, "Input and Output", "header-line", "delimiter", "no-quotes", "record-start", "header-once", "hidden")
+	f.sweep.addFlags(c)
 	flaggroup.Add(c, "Stage", "then", "reduce")
 	f.addProgramFlags(c)
 	c.Flags().Var(&f.credentials, "credentials", credentialsUsage)
@@ -121,7 +128,7 @@ func (f *RunFlags) command() *cobra.Command {
 	fuel.DefValue = "0" // pflag leaves a default of "0" out of the help.
 	flaggroup.Add(c, flaggroup.Common, "input", "output", "chunk-size", "split", "arg", "detach")
 	flaggroup.Add(c, "Program", "canary", "package", "credentials")
-	flaggroup.Add(c, "Submission", "max-failures", "name")
+	flaggroup.Add(c, "Submission", "max-failures", "name", "dry-run")
 	f.FlagChanged = c.Flags().Changed
 	return c
 }
@@ -147,12 +154,16 @@ func (f *RunFlags) again() string {
 }
 
 // readStages completes f, whose command is c, with the stages of its flags or of a pipeline file.
-// name and data are the command's argument and its content. It returns the file and the module of
+// args are the command's arguments, and data is the content of the first. It returns the file and the module of
 // the first stage.
 func (f *RunFlags) readStages(
-	a *core.App, c *cobra.Command, name string, data []byte,
+	a *core.App, c *cobra.Command, args []string, data []byte,
 ) (file string, module []byte, err error) {
-	typed := typedArguments(c)
+	name := args[0]
+	f.typed = typedRun{file: name, flags: f.typedFlags(c), args: args[1:]}
+	if err := f.setArguments(c.Flags(), args[1:]); err != nil {
+		return "", nil, err
+	}
 	file, module = name, data
 	if isPipelineFile(name, data) {
 		file, module, err = f.readPipelineFile(a, c, name, data)
@@ -162,7 +173,7 @@ func (f *RunFlags) readStages(
 	if err != nil {
 		return "", nil, err
 	}
-	return file, module, f.checkInputIsFile(a, name, typed)
+	return file, module, cmp.Or(f.checkInputIsFile(a), f.checkSweepFlags())
 }
 
 func (f *RunFlags) readPipelineFile(
@@ -172,6 +183,9 @@ func (f *RunFlags) readPipelineFile(
 		return "", nil, core.Usagef("--then and --reduce cannot extend a pipeline file: add the stage to %s", name)
 	}
 	dir, base := filepath.Split(name)
+	if !f.Changed("param") {
+		f.sweep.paramDir = dir
+	}
 	p, err := parsePipelineFile(data, dir)
 	if err == nil {
 		file, err = p.apply(f, c.Flags())
@@ -201,56 +215,21 @@ type RunResult struct {
 	Checks
 }
 
-// A Batch is a module together with the chunks to run it on. Canary is the input on which the
-// orchestrator test-runs the module before admitting it.
-type Batch struct {
-	Title          string
-	File           string // path of the module
-	Module, Canary []byte
-	program        bool   // whether the module is the user's own WASI program or script
-	SharedData     Chunks // data that all chunks share
-	// At most one of script and work is set. It then replaces Module, Canary and SharedData.
-	script      *script
-	work        *eventv1.JobSpec // a template whose module is admitted and whose shared data is stored
-	LaterStages []StageWork
-	// SizeAdvice, if set, ends the warning that no worker accepts the largest chunk.
-	SizeAdvice string
-	// Explain, if set, returns the part of the input that has made a chunk fail and the cause, or "" if it
-	// cannot tell.
-	Explain func(*operatorv1.FailedChunk) string
-	// MaxFailures, if not 0, replaces --max-failures. The caller then deals with up to that many failed
-	// chunks: they are neither reported nor an error, even if no chunk is left.
-	MaxFailures uint32
-	Chunks
-}
-
-// fileOf returns the name of the file that chunk i was made from, or "" for standard input.
-func (b *Batch) fileOf(i int, f *RunFlags) string {
-	if b.Names != nil {
-		return b.Names[i]
-	}
-	return InputName(f.Input)
-}
-
 // outputFlags returns the form of the output. The last stage decides whether its outputs are archives.
 func (f *RunFlags) outputFlags() outputFlags {
-	last := f
-	if n := len(f.later); n > 0 {
-		last = f.later[n-1].flags
-	}
+	last := f.lastStage()
 	return outputFlags{
 		to:         f.Output,
 		headerOnce: f.headerOnce,
 		files:      f.split == "files" && !f.joinsOutputs(),
-		archives:   last.outputFiles,
+		archives:   last.outputFiles || last.keepStderr,
 	}
 }
 
 // run runs the module, which was read from file, and the later stages of f.
 func run(ctx context.Context, a *core.App, file string, module []byte, f *RunFlags) error {
-	output := f.outputFlags()
 	switch {
-	case a.JSON && !f.detach && (f.Output == "-" || f.Output == ""):
+	case a.JSON && !f.detach && !f.dryRun && (f.Output == "-" || f.Output == ""):
 		return core.Usagef("--json uses stdout: specify a file for the output with --output")
 	case f.Input == "-" && f.canary == "-":
 		return core.Usagef("--input and --canary cannot both read stdin: specify a file for one of them")
@@ -259,46 +238,66 @@ func run(ctx context.Context, a *core.App, file string, module []byte, f *RunFla
 	if err != nil {
 		return err
 	}
+	defer f.sweep.close()
 	b, err := readBatch(ctx, a, api, file, module, f)
 	if err != nil {
 		return err
 	}
 	a.AddNotes(b.notes...)
-	if output.files && f.Output != "-" && f.Output != "" {
-		if err := a.DeclareOutputFiles(f.Output, b.Names, f.Input); err != nil {
+	var table *sweepOutput
+	if f.hasTable() {
+		table, err = newSweepOutput(a, f, b.tasks.Grid)
+		if err != nil {
 			return err
 		}
 	}
-	if !f.detach {
-		if err := output.check(); err != nil {
-			return err
-		}
+	if f.dryRun {
+		return printDryRun(a, &b, f)
 	}
 	// With this handler, a write to a closed stdout fails instead of killing the process, which can then
 	// cancel the pipeline or say that it continues.
 	brokenPipe := make(chan os.Signal, 1)
 	signal.Notify(brokenPipe, syscall.SIGPIPE)
 	defer signal.Stop(brokenPipe)
-	c := &computation{app: a, api: api, batch: b, flags: f, output: &output}
-	if output.toDir() && !f.detach {
-		err = c.runToDir(ctx)
+	c := &computation{app: a, api: api, batch: b, flags: f}
+	if table != nil {
+		err = c.runToTable(ctx, table)
 	} else {
-		c.download = func(ctx context.Context, s outputSource) (uint64, error) {
-			s.headerOnce = f.headerOnce
-			return s.toFile(ctx, f.Output)
-		}
-		err = c.run(ctx)
+		err = c.runToOutput(ctx, f.outputFlags())
 	}
-	if err != nil {
+	if err != nil || !a.JSON && !f.detach {
 		return err
 	}
-	if f.detach && (f.headerOnce || output.toDir()) {
-		a.Logf("to download the output: %s", CommandLine(a, "pipeline output %s --follow%s", c.result.ID, output.arguments()))
+	return printRun(a, c.result)
+}
+
+// runToOutput is computation.run for outputs that are written as they are.
+func (c *computation) runToOutput(ctx context.Context, output outputFlags) error {
+	a, f := c.app, c.flags
+	c.output = &output
+	if output.files && f.Output != "-" && f.Output != "" {
+		if err := a.DeclareOutputFiles(f.Output, c.batch.Names, f.Input); err != nil {
+			return err
+		}
 	}
-	if a.JSON || f.detach {
-		return printRun(a, c.result)
+	if f.detach {
+		err := c.run(ctx)
+		if err == nil && (f.headerOnce || output.toDir()) {
+			a.Logf("to download the output: %s", CommandLine(a, "pipeline output %s --follow%s", c.result.ID, output.arguments()))
+		}
+		return err
 	}
-	return nil
+	if err := output.check(); err != nil {
+		return err
+	}
+	if output.toDir() {
+		return c.runToDir(ctx)
+	}
+	c.download = func(ctx context.Context, s outputSource) (uint64, error) {
+		s.headerOnce = f.headerOnce
+		return s.toFile(ctx, f.Output)
+	}
+	return c.run(ctx)
 }
 
 // checkOutputSpace writes and removes a 64 KiB file where the output will go, so that a full or
@@ -325,93 +324,6 @@ func checkOutputSpace(name string, isDir bool) error {
 	}
 	_, err = f.Write(make([]byte, 64<<10))
 	return errors.Join(err, f.Close(), os.Remove(f.Name()))
-}
-
-func readBatch(
-	ctx context.Context, a *core.App, api *core.Client, file string, module []byte, f *RunFlags,
-) (b Batch, err error) {
-	defer a.Waiting("the input to be read")()
-	b.File = file
-	b.Title = f.Name
-	if b.Title == "" {
-		b.Title = filepath.Base(file)
-	}
-	var chunk int
-	if pythonjob.IsScript(file, module) {
-		b.script, err = readScript(a, file, module, f)
-	} else {
-		b.Module, chunk, err = f.configure(a, file, module)
-	}
-	if err != nil {
-		return b, err
-	}
-	b.SharedData, b.program = f.SharedData, b.script != nil || link.IsProgram(b.Module)
-	for _, s := range f.later {
-		w, err := s.read(ctx, a)
-		if err != nil {
-			return b, err
-		}
-		b.LaterStages = append(b.LaterStages, w)
-	}
-	halvings := func(in Input) (uint8, error) { return b.textHalvings(ctx, a, api, f, in) }
-	b.Chunks, err = splitInput(a, f, halvings)
-	if err != nil {
-		return b, err
-	}
-	if chunk > 0 {
-		if err := b.checkKernel(chunk); err != nil {
-			return b, err
-		}
-	}
-	b.Canary, err = b.readCanary(a, f)
-	b.Canary = f.WithChunkEnv(b.Canary, b.fileOf(0, f), 0)
-	b.Canary = b.Canary[:min(len(b.Canary), MaxCanary)]
-	return b, err
-}
-
-// readCanary returns the file of --canary, or else the first chunk.
-func (b *Batch) readCanary(a *core.App, f *RunFlags) ([]byte, error) {
-	switch {
-	case f.canary != "":
-		return a.ReadInput(f.canary, MaxCanary)
-	case b.pipe != nil:
-		return b.pipe.first, nil
-	}
-	return b.Chunk(0)
-}
-
-// configure returns the module with a program's settings, and gives the flags that are not set the
-// defaults for this module. chunk is the size in bytes that a kernel requires, and otherwise 0.
-func (f *RunFlags) configure(a *core.App, file string, module []byte) (bound []byte, chunk int, err error) {
-	if len(f.packages) > 0 {
-		return nil, 0, core.Usagef("--package applies only to Python scripts, but %s is not one", file)
-	}
-	if kernel.Is(module) {
-		if chunk, err = applyKernelDefaults(a, file, module, f); err != nil {
-			return nil, 0, err
-		}
-	}
-	if bound, err = BindProgram(a, file, module, &f.ProgramFlags); err == nil && link.IsProgram(bound) {
-		f.applyProgramDefaults(bound)
-		if !f.outputFiles && link.OpensFiles(module) { // A worker does not report the files that it discards.
-			a.Logf("only the standard output of %s is kept: if it writes results to files, add --output-files", file)
-		}
-	}
-	return bound, chunk, err
-}
-
-// applyProgramDefaults sets the fuel and minimum memory that a WASI program needs, unless flags set
-// them.
-func (f *RunFlags) applyProgramDefaults(program []byte) {
-	if !f.Changed("fuel") {
-		f.Fuel = ProgramFuel
-	}
-	memory, err := link.Memory(program)
-	// Every worker has 64 MiB, so less need not be requested. An error is ignored here, because the
-	// orchestrator reports it when it validates the module.
-	if err == nil && memory > 64<<20 && !f.Changed("min-memory") {
-		f.Memory = memory
-	}
 }
 
 func printRun(a *core.App, r RunResult) error {

@@ -210,9 +210,10 @@ func reportRestored(a *core.App, id string) {
 
 // reportStillRunning tells a user who stopped waiting that the pipeline continues, and how to
 // manage it.
-func reportStillRunning(a *core.App, id string) {
+// download, if not empty, replaces the usual command for the output.
+func reportStillRunning(a *core.App, id, download string) {
 	a.Logf("the pipeline continues to run on the orchestrator")
 	a.Logf("  follow it:       %s", CommandLine(a, "pipeline watch %s", id))
-	a.Logf("  get its output:  %s", CommandLine(a, "pipeline output %s --follow -o FILE", id))
+	a.Logf("  get its output:  %s", cmp.Or(download, CommandLine(a, "pipeline output %s --follow -o FILE", id)))
 	a.Logf("  cancel it:       %s", CommandLine(a, "pipeline cancel %s", id))
 }

@@ -22,7 +22,7 @@ import (
 const maxStageName = 128
 
 // inheritedFlags apply to all stages, unless a stage of a pipeline file has its own value.
-var inheritedFlags = []string{"fuel", "min-memory", "min-tier"}
+var inheritedFlags = []string{"fuel", "time-limit", "min-memory", "min-tier"}
 
 // StageWork describes the module and the resources of a pipeline stage after the first.
 type StageWork struct {
@@ -107,6 +107,14 @@ func (f *RunFlags) stageCommand() *cobra.Command {
 	}
 	cmdline.ReadNumbers(c)
 	return c
+}
+
+// lastStage returns the flags of the stage that produces the output.
+func (f *RunFlags) lastStage() *RunFlags {
+	if n := len(f.later); n > 0 {
+		return f.later[n-1].flags
+	}
+	return f
 }
 
 // joinsOutputs reports whether a stage concatenates outputs, so that the last outputs do not

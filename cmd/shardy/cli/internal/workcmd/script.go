@@ -60,7 +60,11 @@ func readScript(a *core.App, file string, source []byte, f *RunFlags) (*script, 
 			return nil, err
 		}
 	}
-	s := &script{flags: f, variant: &operatorv1.Program{MemoryBytes: set.Memory, OutputFiles: set.OutputFiles}}
+	s := &script{flags: f, variant: &operatorv1.Program{
+		MemoryBytes: set.Memory,
+		OutputFiles: set.OutputFiles,
+		KeepStderr:  set.KeepStderr,
+	}}
 	s.Script = pythonjob.Script{
 		File:       pythonjob.File{Name: name, Data: source},
 		Args:       set.Args,

@@ -12,19 +12,22 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
 )
 
 // MaxChunks is the maximum number of chunks in a pipeline's input.
 const MaxChunks = pipeline.MaxStageChunks
 
 // Chunks is an input that has been split. The chunks come from exactly one source: a pipe,
-// InMemory, a cut input, extents of files, or Load.
+// InMemory, a cut input, extents of files, the tasks of a sweep, or Load.
 type Chunks struct {
 	pipe     *pipe // if set, yields the chunks sequentially and the other sources are unused
 	InMemory [][]byte
 	Names    []string // file of each chunk, relative to the input directory; nil unless a directory was split
 	extents  []extent
 	cut      *cutInput
+	tasks    *sweep.Plan
 	source   string   // base name of the file that pipe or cut reads, if it has one
 	notes    []string // messages about input that was skipped or changed
 	Sizes    []int    // sizes of the chunks that Load produces on demand
@@ -43,6 +46,9 @@ type extent struct {
 
 // Count returns the number of chunks. It is 0 for a pipe, whose length is unknown.
 func (p *Chunks) Count() int {
+	if p.tasks != nil {
+		return p.tasks.Len
+	}
 	if p.cut != nil {
 		return p.cut.count()
 	}
@@ -51,6 +57,9 @@ func (p *Chunks) Count() int {
 
 // Size returns the size of chunk i in bytes.
 func (p *Chunks) Size(i int) int {
+	if p.tasks != nil {
+		return p.tasks.Size(i)
+	}
 	if p.InMemory != nil {
 		return len(p.InMemory[i])
 	}
@@ -76,6 +85,9 @@ func (p *Chunks) largest() (n int) {
 
 // Chunk returns the content of chunk i.
 func (p *Chunks) Chunk(i int) ([]byte, error) {
+	if p.tasks != nil {
+		return p.tasks.Chunk(i)
+	}
 	if p.InMemory != nil {
 		return p.InMemory[i], nil
 	}
@@ -179,11 +191,12 @@ func readStream(r io.Reader) (in Input, err error) {
 // of records per chunk. The numbers are 0 if they are not given.
 func (f *RunFlags) parseSplit() (mode string, size uint64, records int, err error) {
 	mode, number, counted := strings.Cut(f.split, "=")
+	isText := mode == "lines" || mode == "csv" || slices.Contains(split.Layouts, split.Layout(mode))
 	switch {
-	case !counted && slices.Contains([]string{"", "lines", "csv", "files"}, mode):
+	case !counted && (isText || mode == "" || mode == "files"):
 		return mode, f.chunk, 0, nil
-	case !counted || !slices.Contains([]string{"bytes", "lines", "csv"}, mode):
-		return "", 0, 0, core.Usagef("--split %s: want lines, lines=N, csv, csv=N, bytes=N or files", f.split)
+	case !counted || !isText && mode != "bytes":
+		return "", 0, 0, core.Usagef("--split %s: want lines, csv, fasta, fastq, sdf or records, each optionally with =N, or bytes=N or files", f.split)
 	}
 	number, err = cmdline.PlainWhole(number)
 	if err != nil {
@@ -210,10 +223,25 @@ func splitInput(a *core.App, f *RunFlags, halvings func(Input) (uint8, error)) (
 		return p, err
 	}
 	text.Records = records
+	text.RecordStart = f.recordStart
+	if slices.Contains(split.Layouts, split.Layout(mode)) {
+		text.Layout = split.Layout(mode)
+	}
+	if (text.Layout == split.Marked) != (f.recordStart != "") {
+		return p, core.Usagef("--split records and --record-start require each other")
+	}
 	if mode == "files" {
 		return splitDir(a, f.Input, f.Hidden)
 	}
-	in, err := openInput(a, f.Input)
+	// A command line can be a program's whole input.
+	optional := f.sweep.dashed && f.split == "" && !f.Changed("input")
+	var in Input
+	if !optional || !core.IsTerminal(a.In) {
+		in, err = openInput(a, f.Input)
+	}
+	if err == nil && optional && in.Size == 0 {
+		return Chunks{InMemory: [][]byte{{}}}, nil
+	}
 	if err == nil && mode != "" {
 		in, err = in.decompressed()
 	}
@@ -277,18 +305,21 @@ func splitDir(a *core.App, dir string, hidden bool) (p Chunks, err error) {
 			return p, core.Usagef("%s is %s, which exceeds the maximum chunk size of %s",
 				f.Path, core.FormatBytes(uint64(f.Info.Size())), core.FormatBytes(MaxInput))
 		}
-		opened, err := os.Open(f.Path) // Report an unreadable file before any other is uploaded.
+		e, err := wholeFile(f)
 		if err != nil {
 			return p, err
 		}
-		opened.Close()
-		p.extents = append(p.extents, extent{
-			file:    f.Path,
-			offset:  0,
-			size:    int(f.Info.Size()),
-			modTime: f.Info.ModTime().UnixNano(),
-		})
+		p.extents = append(p.extents, e)
 		p.Names = append(p.Names, f.Name)
 	}
 	return p, nil
+}
+
+// wholeFile returns the extent of a file. It reports an unreadable one before any other is uploaded.
+func wholeFile(f core.DirFile) (extent, error) {
+	opened, err := os.Open(f.Path)
+	if err != nil {
+		return extent{}, err
+	}
+	return extent{file: f.Path, size: int(f.Info.Size()), modTime: f.Info.ModTime().UnixNano()}, opened.Close()
 }

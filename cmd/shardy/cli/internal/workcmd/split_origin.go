@@ -12,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/manifest"
 )
 
-// origin returns the file, the lines or the bytes that chunk i was made from, or "" if they are
+// origin returns the file, the parameters, the lines or the bytes that chunk i was made from, or "" if they are
 // unknown. It is UTF-8 without control characters, of at most manifest.MaxOrigin bytes. For a pipe, i must be the chunk that
 // all has yielded last.
 func (p *Chunks) origin(i int) string {
@@ -20,6 +20,8 @@ func (p *Chunks) origin(i int) string {
 	switch {
 	case i < len(p.Names):
 		text = filepath.ToSlash(p.Names[i])
+	case p.tasks != nil:
+		text = p.tasks.Describe(i)
 	case p.pipe != nil:
 		text = p.pipe.span.in(p.source)
 	case p.cut != nil:

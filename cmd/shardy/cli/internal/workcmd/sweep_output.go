@@ -1,0 +1,234 @@
+package workcmd
+
+import (
+	"archive/tar"
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
+	"github.com/shardy-network/orchestrator/events/phrase"
+)
+
+// A sweepOutput collects the outcomes of a sweep's tasks while they run, and writes the table and the directories once
+// the pipeline has completed. Corrections thus never leave a wrong row, even in a pipe.
+type sweepOutput struct {
+	app       *core.App
+	table     sweep.Table
+	file, dir string // see RunFlags.tableOutput
+	archives  bool
+
+	// store holds for each task the cause of its failure, or "", and then its standard error or its output.
+	store   *sweep.Store
+	summary sweep.Summary
+}
+
+// newSweepOutput returns the output that the flags describe. It does not touch any file.
+func newSweepOutput(a *core.App, f *RunFlags, grid *sweep.Grid) (o *sweepOutput, err error) {
+	last := f.lastStage()
+	o = &sweepOutput{app: a, archives: last.outputFiles || last.keepStderr}
+	o.file, o.dir = f.tableOutput()
+	o.table = sweep.Table{Grid: grid, Stderr: last.keepStderr}
+	switch o.dir {
+	case "":
+	case f.Output:
+		o.table.Directory = "."
+	default:
+		o.table.Directory = filepath.Base(o.dir)
+	}
+	o.table.Format, err = f.sweep.tableFormat(o.file)
+	if err != nil {
+		return nil, err
+	}
+	o.table.Parser, err = sweep.NewParser(f.sweep.parse)
+	if err := cmp.Or(err, o.table.Validate()); err != nil {
+		return nil, core.Usage(err)
+	}
+	return o, nil
+}
+
+// open reports an output that cannot be written, and creates the store. That may grow as large as the output, so it is
+// on the same file system.
+func (o *sweepOutput) open(input string) (err error) {
+	if o.dir != "" {
+		if err := cmp.Or(o.app.DeclareOutputFiles(o.dir, nil, input), o.app.DeclareOutput(o.file)); err != nil {
+			return err
+		}
+		if err := (outputFlags{to: o.dir, archives: true}).check(); err != nil {
+			return err
+		}
+	}
+	if err := checkOutputSpace(o.file, false); err != nil {
+		return err
+	}
+	dir := ""
+	if to, err := core.FindDestination(o.file); err == nil && !to.Direct && o.file != "-" && o.file != "" {
+		dir = core.DirOf(to.Name)
+	}
+	o.store, err = sweep.NewStore(dir)
+	return err
+}
+
+// runToTable is run for an output that is a table.
+func (c *computation) runToTable(ctx context.Context, o *sweepOutput) error {
+	c.attachID = cmp.Or(c.flags.requestID, "sweep-"+strings.ToLower(rand.Text()))
+	if c.flags.detach {
+		err := c.run(ctx)
+		if err == nil {
+			c.app.Logf("to write the table: %s", c.attachCommand())
+		}
+		return err
+	}
+	if err := o.open(c.flags.Input); err != nil {
+		return err
+	}
+	defer o.store.Close()
+	c.download = o.download
+	if err := c.run(ctx); err != nil {
+		return err
+	}
+	if n := o.summary.Encoded; n > 0 {
+		c.app.AddNotes(fmt.Sprintf("the table has %s that is not UTF-8 text, written as %s followed by base64",
+			"content in "+phrase.Count(n, "cell"), sweep.BinaryPrefix))
+		c.result.Notes = c.app.Notes
+	}
+	if n := o.summary.Unparsed; n > 0 {
+		return core.Exitf(core.ExitFailed, "--parse cannot read %s, which the table has in the column \"output\"; the first is that of %s",
+			phrase.Count(n, "output"), o.summary.FirstUnparsed)
+	}
+	return nil
+}
+
+// download implements computation.download.
+func (o *sweepOutput) download(ctx context.Context, s outputSource) (size uint64, err error) {
+	err = o.collect(ctx, s)
+	_, changed := errors.AsType[contentError](err)
+	for again := changed; again || core.Reason(err) == reasonCorrected; again = false {
+		if err := awaitEnd(ctx, s.api, s.id); err != nil {
+			return 0, err
+		}
+		err = o.collect(ctx, s)
+	}
+	if err != nil {
+		return 0, err
+	}
+	if err := o.writeDirectories(ctx); err != nil {
+		return 0, err
+	}
+	out, err := o.app.OpenOutput(ctx, o.file)
+	if err != nil {
+		return 0, err
+	}
+	o.summary, err = o.table.Write(out, o.outcome)
+	return o.summary.Bytes, out.Finish(err)
+}
+
+// collect fills the store. It returns a contentError if an outcome has changed while it was read.
+func (o *sweepOutput) collect(ctx context.Context, s outputSource) error {
+	known := make([]bool, o.table.Grid.Len)
+	o.store.Reset(len(known))
+	put := func(task *uint32, texts ...string) error {
+		if task == nil || int64(*task) >= int64(len(known)) {
+			return core.Exitf(core.ExitFailed, "the pipeline has an outcome that belongs to none of the %d tasks", len(known))
+		}
+		known[*task] = texts != nil
+		return o.store.Put(int(*task), texts...)
+	}
+	for r, err := range s.api.Results(ctx, s.id) {
+		var texts []string
+		if err == nil && r.Output != nil {
+			var data []byte
+			data, err = readResult(ctx, s.api, r)
+			texts = []string{"", string(data)}
+		}
+		if err != nil {
+			return err
+		}
+		if err := put(r.InputChunk, texts...); err != nil {
+			return err
+		}
+	}
+	p, err := s.api.Wait(ctx, s.id, nil)
+	if err != nil {
+		return err
+	}
+	if p.Failed > 0 {
+		for c, err := range s.api.FailedChunks(ctx, s.id) {
+			if err != nil {
+				return err
+			}
+			stderr, _ := link.SplitErrors(c.Stderr)
+			if err := put(c.InputChunk, cmp.Or(c.Cause, "unknown cause"), stderr); err != nil {
+				return err
+			}
+		}
+	}
+	if task := slices.Index(known, false); task >= 0 {
+		return contentError{fmt.Errorf("the outcome of %s has changed: run the command again", o.table.Grid.Describe(task))}
+	}
+	return nil
+}
+
+// writeDirectories replaces the directories of an earlier run. Their numbers may now stand for other tasks, so the
+// earlier table is emptied first.
+func (o *sweepOutput) writeDirectories(ctx context.Context) error {
+	if o.dir == "" {
+		return nil
+	}
+	if info, err := os.Stat(o.file); err == nil && info.Mode().IsRegular() {
+		if err := core.WriteFile(ctx, o.file, nil); err != nil {
+			return err
+		}
+	}
+	w := &dirWriter{app: o.app, dir: o.dir, archives: true}
+	if err := w.removeOtherNumbers(); err != nil {
+		return err
+	}
+	for task := range o.table.Grid.Len {
+		stored, err := o.store.Get(task)
+		if err == nil && stored[0] == "" {
+			err = w.write(ctx, strconv.Itoa(task), []byte(stored[1]))
+		}
+		if err := cmp.Or(err, context.Cause(ctx)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (o *sweepOutput) outcome(task int) (outcome sweep.Outcome, err error) {
+	stored, err := o.store.Get(task)
+	switch {
+	case err != nil:
+		return outcome, err
+	case stored[0] != "":
+		return sweep.Outcome{Failure: stored[0], Stderr: stored[1]}, nil
+	case !o.archives:
+		return sweep.Outcome{Stdout: stored[1]}, nil
+	}
+	streams := map[string]*string{"stdout": &outcome.Stdout, "stderr": &outcome.Stderr}
+	for archive := tar.NewReader(strings.NewReader(stored[1])); ; {
+		member, err := archive.Next()
+		if errors.Is(err, io.EOF) {
+			return outcome, nil
+		}
+		if err == nil && streams[member.Name] != nil {
+			var data []byte
+			data, err = io.ReadAll(io.LimitReader(archive, int64(len(stored[1]))))
+			*streams[member.Name] = string(data)
+		}
+		if err != nil {
+			return outcome, fmt.Errorf("the output of %s is not an archive: %w", o.table.Grid.Describe(task), err)
+		}
+	}
+}

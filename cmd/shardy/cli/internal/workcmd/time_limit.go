@@ -1,0 +1,64 @@
+package workcmd
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+)
+
+// fuelPerNanosecond is the rate of a job's clocks; see actors/admission/link/host/clock.c.
+const fuelPerNanosecond = 10
+
+// AddTimeLimitFlag adds --time-limit, which sets the flag --fuel of the same set.
+func AddTimeLimitFlag(flags *pflag.FlagSet) {
+	fuel := flags.Lookup("fuel")
+	limit := &timeLimit{flags: flags}
+	fuel.Value = &fuelValue{Value: fuel.Value, limit: limit}
+	flags.Var(limit, "time-limit", "set --fuel as a `duration` such as 90s, 10m or 2h, at 1e10 a second; slow workers take longer")
+}
+
+var errTwoLimits = errors.New("--fuel and --time-limit set the same limit: omit one of them")
+
+type timeLimit struct {
+	flags *pflag.FlagSet
+	text  string
+}
+
+func (t *timeLimit) String() string { return t.text }
+func (t *timeLimit) Type() string   { return "string" }
+
+func (t *timeLimit) Set(text string) error {
+	d, err := time.ParseDuration(text)
+	if err != nil || d <= 0 || d > math.MaxInt64/fuelPerNanosecond {
+		return errors.New("want a positive duration with a unit, such as 90s, 10m or 1h30m")
+	}
+	if t.text == "" && t.flags.Changed("fuel") {
+		return errTwoLimits
+	}
+	t.text = ""
+	err = t.flags.Set("fuel", fmt.Sprint(d.Nanoseconds()*fuelPerNanosecond))
+	t.text = text
+	return err
+}
+
+// fuelValue refuses --fuel after --time-limit.
+type fuelValue struct {
+	pflag.Value
+	limit *timeLimit
+}
+
+func (f *fuelValue) Set(text string) error {
+	if f.limit.text != "" {
+		return errTwoLimits
+	}
+	return f.Value.Set(text)
+}
+
+// fuelAsTime returns the value of --time-limit for an amount of fuel.
+func fuelAsTime(fuel uint64) string {
+	return strings.NewReplacer("h0m0s", "h", "m0s", "m", "µ", "u").Replace(time.Duration(fuel / fuelPerNanosecond).String())
+}

@@ -1,0 +1,184 @@
+package sweep
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
+)
+
+// A File is a file that a task may receive.
+type File struct {
+	// Path is relative and has slashes. In the result of [Command.Open], it is the path below the directory, or ""
+	// for a single file.
+	Path string
+	Size int64
+	Read func() ([]byte, error)
+
+	source string // the user's file, or "" for a template
+}
+
+// An attachment is what a task receives for a value that is a path.
+type attachment struct {
+	value string // the path for the program
+	files []File
+}
+
+// relocated is the directory for the files that cannot keep their paths. It has a subdirectory for each parameter.
+const relocated = "task-files"
+
+// attach adds the files that the task does not have yet. Two parameters may name the same one.
+func (t *task) attach(a attachment) {
+	sources := map[string]string{}
+	for _, f := range t.files {
+		sources[f.Path] = f.source
+	}
+	for _, f := range a.files {
+		if sources[f.Path] != f.source {
+			t.add(f)
+		}
+	}
+}
+
+// attachFiles finds the files for all values that are paths.
+func (p *Plan) attachFiles() error {
+	c := p.command
+	p.attachments = make([]map[string]attachment, len(p.Names))
+	for _, name := range c.Paths {
+		param := slices.Index(p.Names, name)
+		if param < 0 || name == FileParam && c.Files != nil {
+			return fmt.Errorf("--path %s: want the name of a --param, or of a column of --params", name)
+		}
+		p.attachments[param] = map[string]attachment{}
+		if err := p.attachValues(param); err != nil {
+			return fmt.Errorf("--path %s: %w", name, err)
+		}
+	}
+	switch param := slices.Index(p.Names, FileParam); {
+	case c.Files == nil:
+	case p.used[param]:
+		p.attachments[param] = map[string]attachment{}
+		for name, f := range c.Files {
+			p.attachments[param][name] = p.place(param, name, "--input/"+name, []File{f})
+		}
+	case p.stdin.texts != nil:
+		return errors.New("each file of --split files is standard input, unless {file} names it: use {file}, or omit --stdin-template")
+	default:
+		p.stdinParam = param
+	}
+	return nil
+}
+
+func (p *Plan) attachValues(param int) error {
+	for _, axis := range p.axes {
+		column := slices.Index(axis.Names, p.Names[param])
+		for i := 0; column >= 0 && i < axis.Len; i++ {
+			values, err := axis.Values(i)
+			if err != nil {
+				return err
+			}
+			value := values[column]
+			if _, known := p.attachments[param][value]; known {
+				continue
+			}
+			source, err := locate(axis.Dir, value)
+			if err != nil {
+				return err
+			}
+			files, err := p.command.Open(source)
+			if err != nil {
+				return err
+			}
+			p.attachments[param][value] = p.place(param, value, source, files)
+		}
+	}
+	return nil
+}
+
+// locate returns the file that a path from a file in dir names. People write such paths relative to that file or to the
+// current directory, so either is accepted if it is unambiguous.
+func locate(dir, name string) (string, error) {
+	if name == "" {
+		return "", errors.New("a value is empty: want the path of a file or a directory")
+	}
+	if dir == "" || filepath.IsAbs(name) {
+		return name, nil
+	}
+	beside, besideErr := os.Stat(dir + name)
+	here, hereErr := os.Stat(name)
+	switch {
+	case hereErr != nil:
+		return dir + name, nil
+	case errors.Is(besideErr, fs.ErrNotExist):
+		return name, nil
+	case besideErr == nil && !os.SameFile(beside, here):
+		return "", fmt.Errorf("both %s and %s exist: write an absolute path, or run the command in %s", dir+name, name, dir)
+	}
+	return dir + name, nil
+}
+
+// place chooses the paths of a value's files in the task. They keep the value if they can.
+func (p *Plan) place(param int, value, source string, files []File) attachment {
+	a := attachment{value: filepath.ToSlash(value)}
+	isTaken := func(f File) bool { return p.command.IsTaken(path.Join(a.value, f.Path)) }
+	switch {
+	case !IsRelative(a.value) || slices.ContainsFunc(files, isTaken):
+		a.value = path.Join(relocated, path.Clean("/"+p.Names[param]), path.Base(path.Clean("/"+a.value)))
+		if strings.HasSuffix(value, "/") {
+			a.value += "/"
+		}
+	case strings.HasPrefix(value, "-"): // The program would take it for an option.
+		a.value = "./" + a.value
+	}
+	for _, f := range files {
+		f.source = filepath.Join(source, f.Path)
+		f.Path = path.Join(a.value, f.Path)
+		a.files = append(a.files, f)
+	}
+	return a
+}
+
+// IsRelative reports whether a path with slashes stays within the working directory.
+func IsRelative(name string) bool {
+	return filepath.IsLocal(name) && !slices.Contains(strings.Split(name, "/"), "..")
+}
+
+// checkDistinct refuses files of which one would replace another, or one of its directories.
+func checkDistinct(files []File) error {
+	count := map[string]int{}
+	for _, f := range files {
+		count[f.Path]++
+	}
+	for _, f := range files {
+		for name := f.Path; name != "."; name = path.Dir(name) {
+			if count[name] > 1 || count[name] == 1 && name != f.Path {
+				return fmt.Errorf("two of the task's files or directories are named %s: rename one", name)
+			}
+		}
+	}
+	return nil
+}
+
+// noteUnsent tells a user who may expect a file to be sent because a value of the first task names it.
+func (p *Plan) noteUnsent() {
+	for _, axis := range p.axes {
+		values, _ := axis.Values(0) // NewPlan has read them before.
+		for i, value := range values {
+			param := slices.Index(p.Names, axis.Names[i])
+			if !p.used[param] || p.attachments[param] != nil {
+				continue
+			}
+			source, _ := locate(axis.Dir, value)
+			if info, err := os.Stat(source); err == nil && info.Mode().IsRegular() {
+				p.Notes = append(p.Notes, fmt.Sprintf("%s is passed as a text: to send that file to the workers, add --path %s",
+					value, quoting.Shell(axis.Names[i])))
+			}
+		}
+	}
+}
