@@ -5,8 +5,9 @@ import os
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
-from . import _content, _settings, _submit
+from . import _content, _settings, _submit, _sweep
 from ._channel import Channel, Kind
 from ._errors import APIError
 from ._inputs import Input, Parts, chunks_of, variables
@@ -28,6 +29,9 @@ class Program:
     name: str
     chunk_env: bool = False
     _shared: tuple[BlobRef, ...] = field(default=(), repr=False)
+    _output_files: bool = field(default=False, repr=False, compare=False)
+    _keep_stderr: bool = field(default=False, repr=False, compare=False)
+    _data_names: tuple[str, ...] = field(default=(), repr=False, compare=False)
 
 
 class Client:
@@ -68,6 +72,7 @@ class Client:
         ok_statuses: Sequence[int] = (),
         chunk_env: bool = False,
         output_files: bool = False,
+        keep_stderr: bool = False,
     ) -> Program:
         """Admit a program or a module, given as bytes or as a path. The other arguments are a program's settings."""
         if isinstance(args, str):
@@ -83,8 +88,11 @@ class Client:
             "chunkEnv": chunk_env,
             "outputFiles": output_files,
         }
+        if keep_stderr:  # Earlier orchestrators refuse the field.
+            settings["keepStderr"] = True
         admitted = self._admit(code, {"program": settings} if any(settings.values()) else {})
-        return Program(from_base64(admitted["module"]["name"]).hex(), chunk_env, tuple(shared))
+        names = tuple(name.partition("/")[0] for name in data or ())
+        return Program(from_base64(admitted["module"]["name"]).hex(), chunk_env, tuple(shared), output_files, keep_stderr, names)
 
     def submit(self, program: Program, input: Input, options: Options | None = None, *, max_failures: int = 0, request_id: str = "") -> Pipeline:
         """Start a pipeline with one job for each chunk. A background thread reads and uploads the input after its first part.
@@ -114,6 +122,36 @@ class Client:
             if progress:
                 pipeline.wait(progress)
             return pipeline.read()
+
+    def sweep(
+        self,
+        program: Program | bytes | str | os.PathLike[str],
+        params: _sweep.Params,
+        args: Sequence[str] = (),
+        *,
+        env: Mapping[str, str] | None = None,
+        stdin: str | bytes = b"",
+        templates: Mapping[str, str] | None = None,
+        options: Options | None = None,
+        max_failures: int = 0,
+        progress: Callable[[Progress], object] | None = None,
+    ) -> list[dict[str, Any]]:
+        """Run a program for each combination of a dict's values, or for each dict of a list. Return the rows in order.
+
+        {name} stands for a value in args, env, templates and a stdin of type str. The file of a pathlib.Path is sent with its task.
+        Each row has the parameters, "status" and "output", and "stderr" and "files" if the program was admitted to return them.
+        """
+        if isinstance(args, str) or not all(isinstance(arg, str) for arg in args):
+            raise TypeError(f"args is {args!r}: pass a list of strings")
+        rows = _sweep.rows_of(params)
+        if not isinstance(program, Program):
+            program = self.admit(program, chunk_env=True)
+        command = _sweep.Command(args, env or {}, stdin, templates or {}, program._data_names)
+        with self.submit(program, map(command.chunk, rows), options, max_failures=max_failures) as pipeline:
+            pipeline.wait(progress)
+            for row, result in zip(rows, pipeline.results(ordered=True), strict=True):
+                row.update(_sweep.columns(result, output_files=program._output_files, keep_stderr=program._keep_stderr))
+        return rows
 
     def pipeline(self, id: str) -> Pipeline:
         """Attach to an existing pipeline. An interruption does not cancel it."""

@@ -4,7 +4,7 @@ import contextlib
 import io
 import os
 import unicodedata
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import IO
 
@@ -21,11 +21,13 @@ Source = bytes | str | os.PathLike[str] | IO[bytes] | io.BufferedIOBase
 
 @dataclass(frozen=True)
 class Chunk:
-    """The input of one job. origin names it in results and failures. env needs a program with chunk_env."""
+    """The input of one job. origin names it in results and failures. env, args and files need a program with chunk_env."""
 
     data: bytes
     origin: str = ""
     env: Mapping[str, str] = field(default_factory=dict)
+    args: Sequence[str] = ()  # They follow those of the program.
+    files: Mapping[str, bytes] = field(default_factory=dict)  # by their paths in the working directory
 
 
 Input = bytes | os.PathLike[str] | Iterable[bytes | str | os.PathLike[str] | Chunk]
@@ -105,12 +107,28 @@ def chunks_of(given: Input, chunk_env: bool) -> Iterator[Chunk]:
         raise TypeError(f"the input is a {type(given).__name__}, which is ambiguous: pass bytes, a pathlib.Path, split_lines(...) or split_bytes(...)")
     for index, item in enumerate([given] if isinstance(given, bytes | bytearray | os.PathLike) else given):
         chunk = _as_chunk(item, index)
-        if chunk.env and not chunk_env:
-            raise ValueError(f"chunk {index} has variables, but the program does not read them: admit it with chunk_env=True")
-        data = "".join(f"{v}\0" for v in variables(chunk.env)).encode() + b"\0" + chunk.data if chunk_env else chunk.data
+        if (chunk.env or chunk.args or chunk.files) and not chunk_env:
+            raise ValueError(f"chunk {index} has variables, arguments or files, but the program does not read them: admit it with chunk_env=True")
+        data = _header(chunk) + chunk.data if chunk_env else chunk.data
         if len(data) > MAX_CHUNK_BYTES:
             raise ValueError(f"{chunk.origin or f'chunk {index}'} exceeds {MAX_CHUNK_BYTES} bytes: split it with split_lines or split_bytes")
         yield Chunk(data, _clean_origin(chunk.origin))
+
+
+def _header(chunk: Chunk) -> bytes:
+    """Encode the settings of a chunk, as the Go package actors/x/chunkheader defines it."""
+    if isinstance(chunk.args, str) or any("\0" in arg for arg in chunk.args):
+        raise ValueError(f"args is {chunk.args!r}: want a list of strings without zero bytes")
+    entries = [_entry(text) for text in (*variables(chunk.env), *(f"=a{arg}" for arg in chunk.args))]
+    for path, content in chunk.files.items():
+        if "\0" in path or {"", ".", ".."} & set(path.split("/")):
+            raise ValueError(f"the file name {path!r} is invalid: want a relative path such as a/b, without . or ..")
+        entries += [_entry(f"=f{path}"), len(content).to_bytes(4, "little"), content]
+    return b"".join(entries) + b"\0"
+
+
+def _entry(text: str) -> bytes:
+    return text.encode(errors="surrogateescape") + b"\0"
 
 
 def variables(env: Mapping[str, str]) -> list[str]:

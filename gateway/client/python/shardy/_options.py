@@ -1,8 +1,11 @@
 """The options of a submission."""
 
+import math
 from dataclasses import dataclass
 
 from ._wire import Message
+
+FUEL_PER_SECOND = 10**10  # the rate of a job's clocks
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -15,6 +18,7 @@ class Options:
     pool: str = ""  # Only members of this pool receive the work.
     priority: int = 0
     fuel: int | float = 0  # for each chunk; a whole number, which may be written as 1e12
+    time_limit: float = 0  # sets fuel in seconds, at 1e10 a second
     max_output_bytes: int = 0  # for each chunk
     min_tier: int = 0
     reuse: bool = True  # A chunk takes the tenant's earlier verdict for the same computation.
@@ -26,7 +30,15 @@ class Options:
     in_turn: bool = False
 
     def __post_init__(self) -> None:
-        whole_fuel(self.fuel)
+        fuel_limit(self.fuel, self.time_limit)
+
+
+def fuel_limit(fuel: int | float, time_limit: float) -> int:
+    if fuel and time_limit:
+        raise ValueError("fuel and time_limit set the same limit: pass one of them")
+    if not 0 <= time_limit < 1e9:
+        raise ValueError(f"time_limit is {time_limit}: want a number of seconds that is not negative")
+    return whole_fuel(fuel) or math.ceil(time_limit * FUEL_PER_SECOND)
 
 
 def whole_fuel(fuel: int | float) -> int:
@@ -40,8 +52,8 @@ def pipeline_spec(options: Options, template: Message) -> Message:
     job = {**template, "priority": options.priority, "minTier": options.min_tier}
     if options.title:
         job["title"] = options.title
-    if options.fuel:
-        job["fuelLimit"] = str(whole_fuel(options.fuel))
+    if fuel := fuel_limit(options.fuel, options.time_limit):
+        job["fuelLimit"] = str(fuel)
     if options.max_output_bytes:
         job["output"] = {"maxBytes": options.max_output_bytes}
     policy = {

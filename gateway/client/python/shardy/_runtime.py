@@ -18,7 +18,7 @@ from ._codec import encode
 from ._errors import APIError, FailedPreconditionError, InvalidArgumentError, NotFoundError, TransferError
 from ._inputs import MAX_CHUNK_BYTES, Chunk
 from ._job import CODE_FILE
-from ._options import Options, pipeline_spec
+from ._options import Options, fuel_limit, pipeline_spec
 from ._packages import Files, module_name, top_module
 from ._pipeline import Pipeline, abandon
 from ._process import PerProcess
@@ -118,7 +118,7 @@ class Runtime:
         self._catalog: Catalog = {}
         base = self._resolve(BASE, 0, Stop())
         self.provides = base.provides
-        self.fuel_limit = int(options.fuel or base.template["fuelLimit"])
+        self.fuel_limit = fuel_limit(options.fuel, options.time_limit) or int(base.template["fuelLimit"])
         self.totals = Totals()  # of all pipelines that run the interpreters
         # A runtime's lock is held during a compilation, so that concurrent waves do not repeat it.
         self._locks: PerProcess[dict[str, threading.Lock]] = PerProcess(dict)
@@ -226,7 +226,7 @@ class Runtime:
 
     def _submit_compilation(self, channel: Channel, runtime: _Resolved, chunks: list[bytes]) -> str:
         """Request a check of every chunk, which includes those whose verdicts are reused."""
-        options = replace(self._options, name="compile Python files", fuel=0, max_output_bytes=0)
+        options = replace(self._options, name="compile Python files", fuel=0, time_limit=0, max_output_bytes=0)
         template = _with_shared(runtime.template, [BlobRef.of(_COMPILE_JOB)])
 
         def submit(bound: int) -> str:
