@@ -33,8 +33,8 @@ def collect(code: set[str], given: dict[str, bytes]) -> None:
         source, target = f"{SITE}/{name}", f"{OUT}/{name}"
         if name in given and _read(source) == given[name]:
             continue
-        if os.path.exists(target):  # The script has chosen this output itself.
-            continue
+        if os.path.exists(target) and _read(target) != _read(source):
+            raise FileExistsError(f"{target} exists")
         os.makedirs(os.path.dirname(target), exist_ok=True)
         os.rename(source, target)
 

@@ -89,6 +89,9 @@ func (u sweepUser) checkFiles() {
 	u.shell(0, solve+"--input in --split files --param k=1 --chunk-env -- cat /dev/stdin {k} env SHARDY_FILE", "file,k,status,output\nc,1,ok,C1c\n")
 	u.shell(0, "for a in x,y,z z,x; do "+solve+"--param a=$a --output-files -o t.csv -- save {a}; done; cat t.csv t-files/*/*",
 		"a,status,output,directory\nz,ok,,t-files/0\nx,ok,,t-files/1\nzx")
+	u.shell(2, solve+"--param a=1 --data x=t-files/1/saved --output-files -o t.csv", "", "would overwrite")
+	u.shell(2, solve+"--param a=1 --output-files -o t.jsonl", "", "belong to the table t.csv")
+	u.shell(0, "test -s t.csv; cat t-files/*/*", "zx")
 	// A failure in the first stage changes the numbers of the later chunks.
 	u.shell(0, `echo '{"param": {"m": [0.10, "/dev/stdin"]}, "stdin-template": "t", "max-failures": 1, "time-limit": "1s", "stages": [
 		{"program": "../solver.wasm", "--": ["cat", "{m}"]}, {"program": "../solver.wasm", "args": ["{m}", "cat", "/dev/stdin"]}]}' >study/p.json
@@ -113,15 +116,17 @@ func (u sweepUser) checkFailures() {
 	u.shell(0, advice(failed, "higher limit")+"; cat t.csv", "n,status,output\n1,ok,\n2000001,ok,\n")
 	failed = u.shell(1, solve+"--param n=1,100 -- allocate {n}", "", "--memory 256")
 	u.shell(0, advice(failed, "to compute the rest"), "n,status,output\n1,ok,\n100,ok,\n")
+	u.shell(1, solve+"--param a=x --max-failures 1 -- cat {a}", "a,status,output\nx,failed: exit status 3,\n")
 	u.shell(1, solve+"--param a=x --parse json -- {a}", "a,status,output\nx,unparsed: it is not a sequence of JSON objects,x\n", "a=x")
 }
 
 func (u sweepUser) checkRefusals() {
 	for flags, message := range map[string]string{
-		"--param a=1 -- {b}":                          "unknown placeholder {b}",
-		"-- {b}":                                      "unknown placeholder {b}",
-		"--param a=1 2":                               `unexpected argument "2"`,
-		"--param a=1..1e6 --param b=1..1e6":           "1000000000000 combinations",
+		"--param a=1 -- {b}":                "unknown placeholder {b}",
+		"-- {b}":                            "unknown placeholder {b}",
+		"--param a=1 2":                     `unexpected argument "2"`,
+		"--param a=1..1e6 --param b=1..1e6": "1000000000000 combinations",
+		"--param m=1 --data d=in --template d/c=study/t -- cat /data/d/c": "cannot change",
 		"--param status=1":                            "rename the parameter",
 		"--param m=none --path m":                     "none: no such file",
 		"--params study/cases.csv -o study/cases.csv": "would overwrite",

@@ -89,7 +89,7 @@ func (d *dialect) scanLayout(text []byte, atEOF bool) (r record, err error) {
 func (c *lineCursor) takeHeading(mark string) error {
 	c.takeBlank()
 	if !c.startsWith(mark) {
-		return fmt.Errorf("begins with %.40q instead of %q", bytes.TrimRight(c.line, "\r\n"), mark)
+		return fmt.Errorf("begins with %.40q instead of %q: remove any text before the record", bytes.TrimRight(c.line, "\r\n"), mark)
 	}
 	c.take()
 	return nil
@@ -100,6 +100,9 @@ func (c *lineCursor) takeMarked(mark string) error {
 		return err
 	}
 	c.takeUntil(mark)
+	if bytes.Contains(c.text[:c.taken.size], []byte("\n\ufeff"+mark)) { // Joining files leaves their marks within.
+		return errors.New("is followed by a byte-order mark, which hides the next record: remove it")
+	}
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"io"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"unicode/utf8"
 
@@ -49,7 +50,7 @@ func newEncoder(to io.Writer, format Format, names []string) *encoder {
 	escape := jsonString
 	if format != JSONLines {
 		e.csv = csv.NewWriter(e.buffer)
-		escape = dataset.TextCell
+		escape = textCell
 	}
 	if format == TSV {
 		e.csv.Comma = '\t'
@@ -76,7 +77,7 @@ func (e *encoder) write(row []cell) error {
 		case e.csv == nil:
 			texts[i] = e.names[i] + ":" + jsonString(c.text)
 		case c != null:
-			texts[i] = dataset.TextCell(c.text)
+			texts[i] = textCell(c.text)
 		}
 	}
 	if e.csv != nil {
@@ -96,4 +97,15 @@ func (e *encoder) flush() error {
 func jsonString(text string) string {
 	quoted, _ := json.Marshal(text) // Every string can be encoded.
 	return string(quoted)
+}
+
+// innerCall matches a formula with a function or a link that begins within a cell. A spreadsheet that expects
+// semicolons ignores the commas and quotes, and starts a new cell there.
+var innerCall = regexp.MustCompile(`([;\r\n])([ "]*[-+=@][^;\r\n]*[(|!])`)
+
+func textCell(text string) string {
+	if strings.ContainsAny(text, "(|!") {
+		text = innerCall.ReplaceAllString(text, "$1'$2")
+	}
+	return dataset.TextCell(text)
 }

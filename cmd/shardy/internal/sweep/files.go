@@ -9,8 +9,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 )
 
 // A File is a file that a task may receive.
@@ -163,22 +161,4 @@ func checkDistinct(files []File) error {
 		}
 	}
 	return nil
-}
-
-// noteUnsent tells a user who may expect a file to be sent because a value of the first task names it.
-func (p *Plan) noteUnsent() {
-	for _, axis := range p.axes {
-		values, _ := axis.Values(0) // NewPlan has read them before.
-		for i, value := range values {
-			param := slices.Index(p.Names, axis.Names[i])
-			if !p.used[param] || p.attachments[param] != nil {
-				continue
-			}
-			source, _ := locate(axis.Dir, value)
-			if info, err := os.Stat(source); err == nil && info.Mode().IsRegular() {
-				p.Notes = append(p.Notes, fmt.Sprintf("%s is passed as a text: to send that file to the workers, add --path %s",
-					value, quoting.Shell(axis.Names[i])))
-			}
-		}
-	}
 }

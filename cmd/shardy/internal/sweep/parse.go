@@ -113,6 +113,8 @@ func readMembers(d *json.Decoder) (names []string, cells []cell, err error) {
 	return names, cells, err
 }
 
+var spacedNumbers = regexp.MustCompile(`^[-+]?[\d.]+([eE][-+]?\d+)? +[-+]?[\d.]`)
+
 // parseCSV reads rows with the given names, or below a header if those are nil.
 func parseCSV(output string, names []string, row rowFunc) error {
 	read := recordReader(output, len(names))
@@ -123,14 +125,21 @@ func parseCSV(output string, names []string, row rowFunc) error {
 			return nil
 		case err != nil:
 			return err
+		case strings.HasPrefix(texts[0], "# "):
+			return fmt.Errorf("row %d is a comment: print comments to standard error", n)
 		case names == nil:
 			names = trimmed(texts)
+			if err := checkUnique(names); err != nil {
+				return err
+			}
 			if err := checkHeader(names); err != nil {
 				return fmt.Errorf("its first line is no header, because %w: name the columns with --parse csv=NAME,NAME", err)
 			}
 			err = row(names, nil)
 		case len(texts) != len(names):
 			return fmt.Errorf("row %d has %s instead of %d", n, phrase.Count(len(texts), "value"), len(names))
+		case len(names) == 1 && spacedNumbers.MatchString(texts[0]):
+			return errors.New("its values are separated by spaces: print only rows, and name the columns with --parse csv=NAME,NAME")
 		case n == 1 && slices.Equal(texts, names):
 			return errors.New("it has a header: use --parse csv")
 		default:
@@ -189,7 +198,7 @@ func trimmed(texts []string) []string {
 
 func checkHeader(names []string) error {
 	for _, name := range names {
-		if _, err := strconv.ParseFloat(name, 64); err == nil && strings.ContainsAny(name, "0123456789") {
+		if _, err := strconv.ParseFloat(name, 64); err == nil && strings.ContainsAny(name, "0123456789") || spacedNumbers.MatchString(name) {
 			return fmt.Errorf("%.40q is a number", name)
 		}
 	}

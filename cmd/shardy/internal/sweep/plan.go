@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/shardy-network/orchestrator/actors/x/chunkheader"
 	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
 	"github.com/shardy-network/orchestrator/events/phrase"
@@ -96,7 +94,12 @@ func NewPlan(ctx context.Context, g *Grid, c Command, maxChunk int) (*Plan, erro
 	}
 	p.noteUnused()
 	p.noteUnsent()
-	return p, p.noteRepetitions()
+	for _, axis := range g.axes {
+		if err := p.noteValues(axis); err != nil {
+			return nil, err
+		}
+	}
+	return p, nil
 }
 
 func (p *Plan) parseTemplates() (firstErr error) {
@@ -132,39 +135,6 @@ func (p *Plan) parseTemplates() (firstErr error) {
 		}
 	}
 	return firstErr
-}
-
-func (p *Plan) noteUnused() {
-	var unused []string
-	for i, name := range p.Names {
-		if !p.used[i] && i != p.stdinParam && p.attachments[i] == nil {
-			unused = append(unused, name)
-		}
-	}
-	if len(unused) > 0 {
-		p.Notes = append(p.Notes, fmt.Sprintf("no placeholder uses {%s}: the program gets such a value only in a variable, as in %s",
-			phrase.Clip(strings.Join(unused, "}, {"), 300), VariablePrefix+unused[0]))
-	}
-}
-
-// noteRepetitions warns of equal tasks, which the user may take for independent replicates.
-func (p *Plan) noteRepetitions() error {
-	for _, axis := range p.axes {
-		hashes := make([]uint64, axis.Len)
-		for i := range hashes {
-			values, err := axis.Values(i)
-			if err != nil {
-				return err
-			}
-			hashes[i] = xxhash.Sum64String(strings.Join(values, "\x00"))
-		}
-		slices.Sort(hashes)
-		if len(slices.Compact(hashes)) < axis.Len {
-			p.Notes = append(p.Notes, fmt.Sprintf("some values of %s are repeated, and equal tasks draw the same random numbers: "+
-				"for replicates, add a parameter such as --param replicate=1..10", phrase.Clip(strings.Join(axis.Names, ", "), 100)))
-		}
-	}
-	return nil
 }
 
 // A task is a chunk whose files have not been read.

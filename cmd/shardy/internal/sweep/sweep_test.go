@@ -61,6 +61,8 @@ func TestParseParam(t *testing.T) {
 		"1..5..0":   "error: does not lead",
 		"1...5":     "error: not a range",
 		"1..1e99":   "error: at most",
+		"[1,2]":     "error: write a list",
+		"1:5":       "error: write a list",
 		"1,":        "error: missing",
 		"1, 2":      "error: space",
 		`"1`:        "error: quote",
@@ -139,6 +141,8 @@ func TestTableAxis(t *testing.T) {
 	}
 	got, err := readTable("a\n0,5\n2\n", "comma")
 	check(t, "decimal commas", got, err, "a: 0.5|2")
+	got, err = readTable("a;b\n1.000;0,5\n", "comma")
+	check(t, "grouped digits", got, err, "error: thousands")
 }
 
 func FuzzTableAxis(f *testing.F) {
@@ -179,6 +183,7 @@ func TestTable(t *testing.T) {
 			"1,ok,-1.5e3\n2,ok,'=1+1\n3,failed: exit status 1,\n4,ok,\n5,ok,\"a\nb\"\n6,ok,\"data:;base64,/wo=\"\n",
 		write(CSV, "json", `{"n": 1.10, "@x": NaN}`, `{"y": "+a nan"} {"y": [ 1 ]}`): "n,status,output.n,'@x,y\n" +
 			"1,ok,1.10,NaN,\n2,ok,,,'+a nan\n2,ok,,,[1]\n",
+		write(CSV, "", "1;-2;=F(x)"):                  "n,status,output\n1,ok,1;-2;'=F(x)\n",
 		write(TSV, "csv", "a,b\n", "b;a\n1;-2\n", ""): "n\tstatus\tb\ta\n1\tok\t\t\n2\tok\t1\t-2\n3\tok\t\t\n",
 		write(CSV, "csv=a,b", " 1  2\n", "3\n"):       "n,status,a,b,output\n1,ok,1,2,\n2,unparsed: row 1 has 1 value instead of 2,,,3\n",
 		write(JSONLines, "csv=a,b", "-1,=x\n", "fail"): `{"n":1,"status":"ok","a":-1,"b":"=x"}` + "\n" +
@@ -188,7 +193,7 @@ func TestTable(t *testing.T) {
 			t.Errorf("got\n%swant\n%s", got, want)
 		}
 	}
-	for _, output := range []string{"1,2\n3,4\n", "diverged\n"} {
+	for _, output := range []string{"1,2\n3,4\n", "diverged\n", "x y\n1 2\n", "1 2\nx\n", "# a, b\nt,y\n3,4\n"} {
 		if got := write(CSV, "csv", output); !strings.Contains(got, "unparsed") {
 			t.Errorf("%q was taken for a header: %s", output, got)
 		}
@@ -211,4 +216,13 @@ func FuzzTable(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestDoubtfulValuesGetANote(t *testing.T) {
+	for values, want := range map[string]string{"3,#3.5": "misread", `"1,200.5"`: "misread", "1..3,2": "repeated", "a,b": ""} {
+		notes := strings.Join(must(NewPlan(t.Context(), grid("r="+values), Command{Args: []string{"{r}"}}, 1000)).Notes, "")
+		if !strings.Contains(notes, want) || want == "" && notes != "" {
+			t.Errorf("%s: got %q", values, notes)
+		}
+	}
 }

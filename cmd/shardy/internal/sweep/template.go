@@ -21,8 +21,9 @@ type Template struct {
 var (
 	braced   = regexp.MustCompile(`(\{+)([^{}\n]*)(\}+)`)
 	nameLike = regexp.MustCompile(`^[\pL_][\pL\pN_. -]*$`)
-	// These match the habits of other tools: { rate }, {rate:.2f}, {file/}, and a whole argument {} or {1}.
-	decorated  = regexp.MustCompile(`^ *([^ :/!]+)(?:[:/!][^ ,]*)? *$`)
+	// These match the habits of other tools: { rate }, {rate:.2f}, {file/}, {rate*2}, and a whole argument {} or {1}.
+	formatted  = regexp.MustCompile(`^ *[\pL_][\pL\pN_]*(: ?[<>+]?[0-9.]*[deEfgs])? *$`)
+	decorated  = regexp.MustCompile(`^ *([\pL\pN_]+)(?:[:!][^ ,]*| *[-+*/][^,;]*)$`)
 	positional = regexp.MustCompile(`^\{+[0-9./#]*\}+$`)
 )
 
@@ -68,7 +69,10 @@ func ParseTemplate(text string, names []string) (t Template, err error) {
 }
 
 func isPlaceholder(text string, names []string) bool {
-	if slices.Contains(names, text) || nameLike.MatchString(text) {
+	simplify := func(s string) string { return strings.ToLower(strings.ReplaceAll(s, " ", "")) }
+	simple := simplify(text)
+	resembles := func(name string) bool { return simplify(name) == simple }
+	if nameLike.MatchString(text) || formatted.MatchString(text) || slices.ContainsFunc(names, resembles) {
 		return true
 	}
 	m := decorated.FindStringSubmatch(text)

@@ -18,12 +18,18 @@ type series struct {
 	value func(i int) string
 }
 
+// foreignList matches lists and ranges as other languages write them.
+var foreignList = regexp.MustCompile(`^([\[({][^\])}]*,[^\[({]*[\])}]|[\d.]+([:; ][\d.]+)+|\d{1,3}-\d+)$`)
+
 // ParseParam parses NAME=VALUES. The values are separated by commas, and each is a text, a text in double quotes, or a
 // range FIRST..LAST or FIRST..LAST..STEP.
 func ParseParam(text string) (Axis, error) {
 	name, rest, ok := strings.Cut(text, "=")
 	if !ok || name == "" || name != strings.TrimSpace(name) {
 		return Axis{}, errors.New("want NAME=VALUES, such as rate=0.1,0.2 or seed=1..100")
+	}
+	if foreignList.MatchString(rest) {
+		return Axis{}, errors.New("write a list as 1,2,3 and a range as 1..5; if this is one value, put it in double quotes")
 	}
 	axis := Axis{Names: []string{name}}
 	var items []series
@@ -125,8 +131,9 @@ func parseRange(text string) (series, error) {
 }
 
 var (
-	commaNumber = regexp.MustCompile(`^\s*[-+]?(\d+|\d{1,3}(\.\d{3})+),\d+([eE][-+]?\d+)?\s*$`)
-	toPoint     = strings.NewReplacer(".", "", ",", ".")
+	commaNumber   = regexp.MustCompile(`^\s*[-+]?(\d*|\d{1,3}(\.\d{3})+),\d+([eE][-+]?\d+)?\s*$`)
+	groupedNumber = regexp.MustCompile(`^\s*[-+]?[1-9]\d{0,2}(\.\d{3})+\s*$`)
+	toPoint       = strings.NewReplacer(".", "", ",", ".")
 )
 
 // TableAxis copies the rows of a table to an empty store, because the user may edit the file while the tasks run.
@@ -142,12 +149,15 @@ func TableAxis(rows *dataset.Rows, decimal string, store *Store) (Axis, error) {
 		}
 		for i, cell := range cells {
 			switch {
+			case decimal == "comma" && groupedNumber.MatchString(cell):
+				return fmt.Errorf("the point in %q may separate thousands: remove it, or write a decimal comma", cell)
 			case decimal == "point" || !strings.Contains(cell, ",") || !commaNumber.MatchString(cell):
 			case decimal == "comma":
 				cells[i] = toPoint.Replace(cell)
 			default: // atof would read 0,5 as 0.
 				return fmt.Errorf("%q may have a decimal comma, which most programs misread: "+
-					"--decimal comma passes it with a point, and --decimal point passes it unchanged", cell)
+					"--decimal comma passes it with a point, and --decimal point passes it unchanged; "+
+					"if it separates thousands, remove it", cell)
 			}
 		}
 		axis.Len++

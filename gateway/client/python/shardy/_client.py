@@ -143,6 +143,8 @@ class Client:
         """
         if isinstance(args, str) or not all(isinstance(arg, str) for arg in args):
             raise TypeError(f"args is {args!r}: pass a list of strings")
+        if isinstance(program, str | os.PathLike) and Path(program).suffix == ".py":
+            raise ValueError(f"{program} is a script: sweep it with `shardy run`, or map its function with shardy.Executor")
         rows = _sweep.rows_of(params)
         if not isinstance(program, Program):
             program = self.admit(program, chunk_env=True)

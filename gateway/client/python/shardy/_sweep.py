@@ -24,7 +24,8 @@ Params = Mapping[str, Iterable[object]] | Iterable[Mapping[str, object]]
 
 _BRACED = re.compile(r"(?<!\{)(\{+)([^{}\n]*)(\}+)")
 _NAME_LIKE = re.compile(r"[^\W\d][\w. -]*")
-_DECORATED = re.compile(r" *([^ :/!]+)(?:[:/!][^ ,]*)? *")
+_FORMATTED = re.compile(r" *[^\W\d]\w*(: ?[<>+]?[0-9.]*[deEfgs])? *")
+_DECORATED = re.compile(r" *(\w+)(?:[:!][^ ,]*| *[-+*/][^,;]*)")
 _POSITIONAL = re.compile(r"\{+[0-9./#]*\}+")
 
 
@@ -44,6 +45,8 @@ def rows_of(params: Params) -> list[dict[str, Any]]:
         raise ValueError("the sweep has no tasks: give every parameter at least one value")
     if taken := OWN_KEYS & {name for row in rows for name in row}:
         raise ValueError(f"the results have their own key {min(taken)!r}: rename the parameter")
+    for path in {os.fspath(value) for row in rows for value in row.values() if isinstance(value, os.PathLike)}:
+        open(path, "rb").close()  # A missing file is reported before any task is computed.
     return rows
 
 
@@ -61,8 +64,7 @@ def fill(template: str, values: Mapping[str, str]) -> str:
 
     def replace(match: re.Match[str]) -> str:
         opening, name, closing = match.groups()
-        decorated = _DECORATED.fullmatch(name)
-        if not (name in values or _NAME_LIKE.fullmatch(name) or (decorated and decorated[1] in values) or _POSITIONAL.fullmatch(template)):
+        if not (_is_placeholder(name, values) or _POSITIONAL.fullmatch(template)):
             return match[0]
         pairs = min(len(opening), len(closing))
         if pairs % 2 and name not in values:
@@ -71,6 +73,13 @@ def fill(template: str, values: Mapping[str, str]) -> str:
         return opening[removed:] + (values[name] if pairs % 2 else name) + closing[removed:]
 
     return _BRACED.sub(replace, template)
+
+
+def _is_placeholder(text: str, names: Collection[str]) -> bool:
+    if _NAME_LIKE.fullmatch(text) or _FORMATTED.fullmatch(text) or text.replace(" ", "").lower() in (name.replace(" ", "").lower() for name in names):
+        return True
+    decorated = _DECORATED.fullmatch(text)
+    return decorated is not None and decorated[1] in names
 
 
 @dataclass(frozen=True)

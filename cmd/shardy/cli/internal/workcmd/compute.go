@@ -396,7 +396,7 @@ func (c *computation) explain(ctx context.Context, err error) {
 		elsewhere.to = ""
 		a.Logf("the output is still on the orchestrator; to download it: %s",
 			CommandLine(a, "pipeline output %s%s", id, elsewhere.arguments()))
-	case c.ended.GetState() == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && c.attachID != "":
+	case c.ended.GetState() == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && c.attachID != "" && c.input.Complete():
 		a.Logf("the output is still on the orchestrator; to download it: %s", c.attachCommand())
 	case c.ended == nil && c.input.Complete():
 		reportStillRunning(a, id, c.attachCommand())

@@ -172,6 +172,9 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 		return c.Stage == p.Stage && c.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED
 	}); i >= 0 {
 		repeating = failed[i]
+		if r.explanation(repeating) != "" && r.typed != nil {
+			return // The explanation has the remedy.
+		}
 		if r.explanation(repeating) != "" {
 			a.Logf("correct the input or see --max-failures, and run %s; verified chunks are reused", r.again)
 			return
@@ -211,7 +214,7 @@ func (r failureReport) printSweepSteps(repeats bool, limit string) {
 		a.Logf("to compute the rest: %s", r.typed.with(a, words[0], words[1]))
 	case p.Resumable && (limit != "" || !repeats): // With other memory, a new pipeline could reuse nothing.
 		a.Logf("to compute the rest: %s", resume(limit))
-	case repeats:
+	case repeats && int(p.Failed) < r.tasks:
 		a.Logf("to get a table with rows for the failed tasks: %s", r.typed.with(a, "--max-failures", fmt.Sprint(r.tasks)))
 	}
 }

@@ -199,8 +199,14 @@ func (w *dirWriter) write(ctx context.Context, name string, data []byte) error {
 
 // remove deletes the named output, if it exists. It refuses to delete an input of the command.
 func (w *dirWriter) remove(name string) error {
-	path := filepath.Join(w.dir, name)
-	err := filepath.WalkDir(path, func(file string, entry fs.DirEntry, err error) error {
+	if err := w.checkRemovable(name); err != nil {
+		return err
+	}
+	return os.RemoveAll(filepath.Join(w.dir, name))
+}
+
+func (w *dirWriter) checkRemovable(name string) error {
+	err := filepath.WalkDir(filepath.Join(w.dir, name), func(file string, entry fs.DirEntry, err error) error {
 		switch {
 		case err != nil:
 			return err
@@ -214,10 +220,7 @@ func (w *dirWriter) remove(name string) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
-	if err != nil {
-		return err
-	}
-	return os.RemoveAll(path)
+	return err
 }
 
 // removeStale deletes what an earlier run has written for the chunks of an ended pipeline that have now

@@ -75,7 +75,8 @@ func TestEveryProgramFlagIsKeyOfStage(t *testing.T) {
 				return err == nil && f.Changed(flag.Name)
 			}
 			f, _, err := applyPipelineFile(`{"stages": [` + stage + `,` + stage + `]}`)
-			return err == nil && f.Changed(flag.Name) && f.later[0].flags.Changed(flag.Name)
+			name := strings.Replace(flag.Name, "time-limit", "fuel", 1)
+			return err == nil && f.Changed(name) && f.later[0].flags.Changed(name)
 		}) {
 			t.Errorf("%s takes none of %s", flag.Name, values)
 		}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -183,10 +184,12 @@ func (f *RunFlags) readPipelineFile(
 		return "", nil, core.Usagef("--then and --reduce cannot extend a pipeline file: add the stage to %s", name)
 	}
 	dir, base := filepath.Split(name)
+	p, err := parsePipelineFile(data, dir)
 	if !f.Changed("param") {
 		f.sweep.paramDir = dir
+	} else if slices.ContainsFunc(p.settings, func(s setting) bool { return s.flag == "param" }) {
+		a.AddNotes("--param replaces all parameters of the key \"param\" in " + name)
 	}
-	p, err := parsePipelineFile(data, dir)
 	if err == nil {
 		file, err = p.apply(f, c.Flags())
 	}

@@ -60,7 +60,8 @@ func (f *RunFlags) isSweep() bool {
 // hasTable reports whether the output is a table of the tasks.
 func (f *RunFlags) hasTable() bool {
 	s := &f.sweep
-	return !f.joinsOutputs() && (s.hasParameters() || f.isSweep() && s.format+s.parse != "")
+	asksForTable := s.format+s.parse != "" || sweep.FormatOf(f.Output) != ""
+	return !f.joinsOutputs() && (s.hasParameters() || f.isSweep() && asksForTable)
 }
 
 // moduleAndArguments checks the positional arguments of "shardy run".
@@ -104,7 +105,11 @@ func (f *RunFlags) checkSweepFlags() error {
 		}):
 		return core.Usagef("--keep-stderr would change the input of a later stage: set it only for a last stage that does not reduce")
 	case !f.isSweep():
-	case f.split != "" && f.split != "files" || f.chunk != 0 || f.csv != csvFlags{} || f.recordStart != "":
+	case f.csv != csvFlags{}:
+		return core.Usagef("--header-line, --delimiter and --no-quotes apply to --split csv: the form of --params is detected, and .tsv means tabs")
+	case len(sweep.Placeholders(f.Output)) > 0:
+		return core.Usagef("--output has no placeholders: --output-files gives each task a directory")
+	case f.split != "" && f.split != "files" || f.chunk != 0 || f.recordStart != "":
 		return core.Usagef("a sweep cannot cut its input: give all of it to each task with --input or --data, or use --split files")
 	case f.Changed("input") && f.split == "" && s.stdin != "":
 		return core.Usagef("--input and --stdin-template both give standard input: omit one of them")

@@ -126,6 +126,10 @@ func (r *sweepReader) readTexts() (err error) {
 		if r.isReserved(target) {
 			return core.Usagef("--template %q: that name is reserved in the working directory: choose another", pair)
 		}
+		if r.overlapsData(target) && r.readsOriginal(target) {
+			return core.Usagef("--template %q cannot change /data/%s: let the program open the relative path, "+
+				"or choose a name outside of --data", pair, target)
+		}
 		if err := r.readTemplate("--template", file, target); err != nil {
 			return err
 		}
@@ -166,7 +170,7 @@ func (r *sweepReader) readAxes() (axes []sweep.Axis, files []string, err error) 
 	}
 	if f.split == "files" {
 		dir, err := splitDir(r.app, f.Input, f.Hidden)
-		if err != nil {
+		if err := cmp.Or(r.checkOutside(f.Input), err); err != nil {
 			return nil, nil, err
 		}
 		files = dir.Names
@@ -233,6 +237,7 @@ func (r *sweepReader) open(name string) (files []sweep.File, err error) {
 	case err != nil:
 	case info.IsDir():
 		listed, err = r.app.ListFiles(name, r.flags.Hidden)
+		err = cmp.Or(r.checkOutside(name), err)
 	case info.Mode().IsRegular():
 		err = r.app.DeclareInput(name)
 	default:
@@ -254,6 +259,14 @@ func (r *sweepReader) open(name string) (files []sweep.File, err error) {
 	return files, nil
 }
 
+// checkOutside refuses an output in an input directory, from which the next run would upload it.
+func (r *sweepReader) checkOutside(dir string) error {
+	if r.flags.Output == "-" || r.flags.Output == "" {
+		return nil
+	}
+	return r.app.DeclareOutputFiles(r.flags.Output, nil, dir)
+}
+
 func (r *sweepReader) isReserved(name string) bool {
 	top, _, _ := strings.Cut(name, "/")
 	return top == r.script || r.inRoot && link.IsReserved(top)
@@ -261,9 +274,16 @@ func (r *sweepReader) isReserved(name string) bool {
 
 // isTaken implements sweep.Command.IsTaken. A task's file must not replace shared data, or a module that a script imports.
 func (r *sweepReader) isTaken(name string) bool {
-	if r.isReserved(name) || r.script != "" && path.Ext(name) == ".py" {
-		return true
-	}
+	return r.isReserved(name) || r.script != "" && path.Ext(name) == ".py" || r.overlapsData(name)
+}
+
+// readsOriginal reports whether the program would open a file below /data instead of its copy in the working directory.
+func (r *sweepReader) readsOriginal(name string) bool {
+	top, _, _ := strings.Cut(name, "/")
+	return r.script != "" || strings.Contains(strings.Join(slices.Concat(r.command.Args, r.command.Env), "\n"), "/data/"+top)
+}
+
+func (r *sweepReader) overlapsData(name string) bool {
 	return slices.ContainsFunc(r.flags.data, func(pair string) bool {
 		shared, _, _ := strings.Cut(pair, "=")
 		shared = path.Clean(shared)

@@ -8,10 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
@@ -29,8 +27,9 @@ type sweepOutput struct {
 	archives  bool
 
 	// store holds for each task the cause of its failure, or "", and then its standard error or its output.
-	store   *sweep.Store
-	summary sweep.Summary
+	store     *sweep.Store
+	summary   sweep.Summary
+	allFailed bool
 }
 
 // newSweepOutput returns the output that the flags describe. It does not touch any file.
@@ -41,12 +40,14 @@ func newSweepOutput(a *core.App, f *RunFlags, grid *sweep.Grid) (o *sweepOutput,
 	o.table = sweep.Table{Grid: grid, Stderr: last.keepStderr}
 	switch o.dir {
 	case "":
+	case "-":
+		return nil, CheckOutputDir(o.dir)
 	case f.Output:
 		o.table.Directory = "."
 	default:
 		o.table.Directory = filepath.Base(o.dir)
 	}
-	o.table.Format, err = f.sweep.tableFormat(o.file)
+	o.table.Format, err = f.sweep.tableFormat(f.Output)
 	if err != nil {
 		return nil, err
 	}
@@ -59,12 +60,9 @@ func newSweepOutput(a *core.App, f *RunFlags, grid *sweep.Grid) (o *sweepOutput,
 
 // open reports an output that cannot be written, and creates the store. That may grow as large as the output, so it is
 // on the same file system.
-func (o *sweepOutput) open(input string) (err error) {
+func (o *sweepOutput) open() (err error) {
 	if o.dir != "" {
-		if err := cmp.Or(o.app.DeclareOutputFiles(o.dir, nil, input), o.app.DeclareOutput(o.file)); err != nil {
-			return err
-		}
-		if err := (outputFlags{to: o.dir, archives: true}).check(); err != nil {
+		if err := o.claimDirectory(); err != nil {
 			return err
 		}
 	}
@@ -86,15 +84,22 @@ func (c *computation) runToTable(ctx context.Context, o *sweepOutput) error {
 		err := c.run(ctx)
 		if err == nil {
 			c.app.Logf("to write the table: %s", c.attachCommand())
+			c.app.Logf("it needs the same parameters, files and standard input")
 		}
 		return err
 	}
-	if err := o.open(c.flags.Input); err != nil {
+	if err := o.open(); err != nil {
 		return err
 	}
 	defer o.store.Close()
 	c.download = o.download
 	if err := c.run(ctx); err != nil {
+		// A pipeline without any output fails. Its table lists the causes, but must not replace earlier results.
+		o.allFailed = int(min(c.result.Failed, c.flags.failures)) == o.table.Grid.Len
+		if o.allFailed && !isRegular(o.file) {
+			_, tableErr := o.download(ctx, outputSource{app: c.app, api: c.api, id: c.result.ID})
+			return errors.Join(err, tableErr)
+		}
 		return err
 	}
 	if n := o.summary.Encoded; n > 0 {
@@ -122,14 +127,14 @@ func (o *sweepOutput) download(ctx context.Context, s outputSource) (size uint64
 	if err != nil {
 		return 0, err
 	}
-	if err := o.writeDirectories(ctx); err != nil {
-		return 0, err
-	}
 	out, err := o.app.OpenOutput(ctx, o.file)
 	if err != nil {
 		return 0, err
 	}
 	o.summary, err = o.table.Write(out, o.outcome)
+	if err == nil && o.dir != "" {
+		err = o.writeDirectories(ctx)
+	}
 	return o.summary.Bytes, out.Finish(err)
 }
 
@@ -159,7 +164,7 @@ func (o *sweepOutput) collect(ctx context.Context, s outputSource) error {
 		}
 	}
 	p, err := s.api.Wait(ctx, s.id, nil)
-	if err != nil {
+	if err != nil && (!o.allFailed || p == nil) {
 		return err
 	}
 	if p.Failed > 0 {
@@ -175,33 +180,6 @@ func (o *sweepOutput) collect(ctx context.Context, s outputSource) error {
 	}
 	if task := slices.Index(known, false); task >= 0 {
 		return contentError{fmt.Errorf("the outcome of %s has changed: run the command again", o.table.Grid.Describe(task))}
-	}
-	return nil
-}
-
-// writeDirectories replaces the directories of an earlier run. Their numbers may now stand for other tasks, so the
-// earlier table is emptied first.
-func (o *sweepOutput) writeDirectories(ctx context.Context) error {
-	if o.dir == "" {
-		return nil
-	}
-	if info, err := os.Stat(o.file); err == nil && info.Mode().IsRegular() {
-		if err := core.WriteFile(ctx, o.file, nil); err != nil {
-			return err
-		}
-	}
-	w := &dirWriter{app: o.app, dir: o.dir, archives: true}
-	if err := w.removeOtherNumbers(); err != nil {
-		return err
-	}
-	for task := range o.table.Grid.Len {
-		stored, err := o.store.Get(task)
-		if err == nil && stored[0] == "" {
-			err = w.write(ctx, strconv.Itoa(task), []byte(stored[1]))
-		}
-		if err := cmp.Or(err, context.Cause(ctx)); err != nil {
-			return err
-		}
 	}
 	return nil
 }
