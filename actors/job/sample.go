@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -62,6 +62,6 @@ func (s *State) addVoters(report *eventv1.SettledJob) {
 		outvoted = s.DeadLetter.Contradicted
 	}
 	report.Checked = s.Checked()
-	report.Voters = sample.Voters(s.round().workers(agreeing))
-	report.Dissenters = sample.Voters(s.round().workers(outvoted))
+	report.Voters = chunkstate.EncodeVoters(s.round().workers(agreeing))
+	report.Dissenters = chunkstate.EncodeVoters(s.round().workers(outvoted))
 }

@@ -83,34 +83,13 @@ func (ch *checks) hasSubject(fact events.Fact) bool {
 	return stage < ch.Stages() && !slices.ContainsFunc(chunks, unsettled)
 }
 
-// resume prepares the checks for a resumption of the current stage. The jobs of the open recomputations were
-// cancelled when the pipeline stopped, so they are given up, and the planner can request new ones.
-func (ch *checks) resume(current uint32) {
-	if ch.Stages() == 0 {
-		return
-	}
-	for stage := range ch.Stages() {
-		ch.Abandon(stage, ch.Recomputing(stage))
-	}
-	ch.Reopen(current)
-}
-
-// apply applies a fact for which hasSubject is true. The other arguments determine the IDs of new jobs.
-func (ch *checks) apply(fact events.Fact, ids jobIDs, resumptions uint32) {
+// apply applies a fact for which hasSubject is true. It leaves the chunks' records to the caller.
+func (ch *checks) apply(fact events.Fact) {
 	switch f := fact.(type) {
 	case *eventv1.SampleDrawn:
 		ch.Draw(f)
-	case *eventv1.ChunksChecked:
-		ch.Confirm(f.Stage, f.Chunks)
 	case *eventv1.WorkersDistrusted:
 		ch.Distrust(f.Workers)
-	case *eventv1.RecomputationStarted:
-		ch.Recompute(f.Stage, f.Chunks, func(chunk, nth uint32) string {
-			return ids.recomputation(resumptions, f.Stage, chunk, nth)
-		})
-	case *eventv1.RecomputationEnded:
-		ch.Abandon(f.Stage, f.Undecided)
-		ch.Settle(f.Stage, f.Jobs)
 	case *eventv1.SampleClosed:
 		ch.Close(f.Stage, cmp.Or(f.Report.Stages[f.Stage], new(eventv1.StageSample)))
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -17,7 +18,7 @@ type Claim struct {
 
 // Reopened maps each chunk of a stage whose job was requeued or replaced to the job and round that
 // are now responsible for it. For every other chunk, that is round 1 of the job that the pipeline
-// submitted. The map is copied on write.
+// submitted. It is derived from the chunks' records, and copied on write.
 type Reopened map[uint32]Claim
 
 // claimOf returns the job and round that a report comes from.
@@ -27,66 +28,31 @@ func claimOf(j *eventv1.SettledJob) Claim { return Claim{Job: j.Job, Round: max(
 // [State] on which that depends. They do not include the pipeline's phase, so callers check whether the stage
 // still accepts reports.
 type claims struct {
-	ids         jobIDs
-	stage       uint32
-	submitted   uint32
-	resumptions uint32
-	resumable   bool // see State.underRules4
-	results     Results
-	reopened    Reopened
+	chunkstate.Position
+	submitted uint32
+	resumable bool // see State.underRules4
+	results   Results
 }
 
 func (s *State) claims() claims {
-	return claims{
-		ids:         s.jobIDs(),
-		stage:       s.Stage,
-		submitted:   s.Submitted,
-		resumptions: s.Resumptions,
-		resumable:   s.underRules4(),
-		results:     s.Results,
-		reopened:    s.Reopened,
-	}
-}
-
-// with returns a copy of the reopened chunks with the given claims added.
-func (cl claims) with(chunks []*eventv1.ReopenedChunk) Reopened {
-	next := make(Reopened, len(cl.reopened)+len(chunks))
-	maps.Copy(next, cl.reopened)
-	for _, c := range chunks {
-		claim := Claim{Job: c.GetJob(), Round: c.GetRound()}
-		if claim.Job == cl.ids.original(cl.stage, c.GetChunk()) {
-			claim.Job = ""
-		}
-		next[c.GetChunk()] = claim
-	}
-	return next
+	return claims{Position: s.chunkPosition(), submitted: s.Submitted, resumable: s.underRules4(), results: s.Results}
 }
 
 // of returns the job and round that are currently responsible for a chunk of the stage.
 func (cl claims) of(chunk uint32) Claim {
-	if c, ok := cl.reopened[chunk]; ok {
-		return c
-	}
-	resumptions := cl.resumptions
-	if cl.results.Settled(chunk) && !cl.results.reused(chunk) {
-		resumptions = uint32(cl.results.source(chunk))
-	}
-	if resumptions == 0 {
-		return Claim{Round: 1}
-	}
-	return Claim{Job: cl.ids.resumed(resumptions, cl.stage, chunk), Round: 1}
+	return Claim(cl.Responsible(chunkstate.Ref{Stage: cl.Stage, Chunk: chunk}, cl.results.table.At(chunk)))
 }
 
 // isResponsible reports whether a report comes from the job that may set its chunk's outcome. A
 // chunk takes a reused verdict only while it waits for a job that no user has touched. Afterwards
 // it accepts only the correction of a reused verdict.
 func (cl claims) isResponsible(j *eventv1.SettledJob) bool {
-	if cl.results.reused(j.Chunk) {
+	r := cl.results.table.At(j.Chunk)
+	if r.Reused {
 		return j.Reused != "" && j.Corrected
 	}
 	if j.Reused != "" {
-		_, claimed := cl.reopened[j.Chunk]
-		return !claimed && !cl.results.Settled(j.Chunk)
+		return !r.Claimed() && !r.Settled
 	}
 	return cl.of(j.Chunk) == claimOf(j)
 }
@@ -99,7 +65,7 @@ func (cl claims) isSuccessor(claim Claim, j *eventv1.SettledJob) bool {
 	if reported.Job == claim.Job {
 		return reported.Round > claim.Round
 	}
-	return j.ReplacedRound >= claim.Round && j.Replaces == cl.ids.resolve(cl.stage, j.Chunk, claim.Job)
+	return j.ReplacedRound >= claim.Round && j.Replaces == cl.IDs.Resolve(cl.Stage, j.Chunk, claim.Job)
 }
 
 // transfer returns a fact that lists the chunks for which a later round or a replacement job
@@ -107,7 +73,7 @@ func (cl claims) isSuccessor(claim Claim, j *eventv1.SettledJob) bool {
 // output or another job is responsible for it.
 func (cl claims) transfer(jobs []*eventv1.SettledJob) *eventv1.ChunksReopened {
 	next := Reopened{}
-	fact := &eventv1.ChunksReopened{Stage: cl.stage}
+	fact := &eventv1.ChunksReopened{Stage: cl.Stage}
 	for _, j := range jobs {
 		if j.Chunk >= cl.submitted || j.Reused != "" {
 			continue
@@ -123,13 +89,13 @@ func (cl claims) transfer(jobs []*eventv1.SettledJob) *eventv1.ChunksReopened {
 		case cl.results.Output(j.Chunk) == nil && cl.isSuccessor(claim, j):
 			next[j.Chunk] = reported
 		case j.Open:
-			fact.Unneeded = append(fact.Unneeded, cl.ids.resolve(cl.stage, j.Chunk, reported.Job))
+			fact.Unneeded = append(fact.Unneeded, cl.IDs.Resolve(cl.Stage, j.Chunk, reported.Job))
 		}
 	}
 	for _, chunk := range slices.Sorted(maps.Keys(next)) {
 		c := next[chunk]
 		fact.Chunks = append(fact.Chunks, &eventv1.ReopenedChunk{
-			Chunk: chunk, Job: cl.ids.resolve(cl.stage, chunk, c.Job), Round: c.Round, Hole: cl.results.Failed(chunk),
+			Chunk: chunk, Job: cl.IDs.Resolve(cl.Stage, chunk, c.Job), Round: c.Round, Hole: cl.results.Failed(chunk),
 		})
 	}
 	return fact
@@ -140,11 +106,11 @@ func (cl claims) transfer(jobs []*eventv1.SettledJob) *eventv1.ChunksReopened {
 // a range reaches a requeued original job, so that job is left out here.
 func (cl claims) claimedJobs() []string {
 	var jobs []string
-	for _, chunk := range slices.Sorted(maps.Keys(cl.reopened)) {
-		c := cl.reopened[chunk]
+	for chunk, r := range cl.results.table.All() {
+		c := r.History().Claim
 		reachedByRange := c.Job == "" && !cl.resumable
-		if !reachedByRange && !cl.results.Settled(chunk) {
-			jobs = append(jobs, cl.ids.resolve(cl.stage, chunk, c.Job))
+		if r.Claimed() && !r.Settled && !reachedByRange {
+			jobs = append(jobs, cl.IDs.Resolve(cl.Stage, chunk, c.Job))
 		}
 	}
 	return jobs
@@ -154,8 +120,7 @@ func (cl claims) claimedJobs() []string {
 // resumed, it leaves out the chunks of requeued and edited jobs, which may be from before a resumption.
 func (cl claims) unclaimed() []Range {
 	return cl.results.open(cl.submitted, func(chunk uint32) bool {
-		_, claimed := cl.reopened[chunk]
-		return claimed && cl.resumable
+		return cl.results.table.At(chunk).Claimed() && cl.resumable
 	})
 }
 

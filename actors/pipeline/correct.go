@@ -5,7 +5,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -82,7 +81,7 @@ func (cs correctionSet) withoutWithdrawn(c *eventv1.SettleJobs) *eventv1.SettleJ
 // consumed reports whether the outputs of a stage have been passed on as the input of the next one.
 func (s *State) consumed(stage uint32) bool { return stage != s.Stage || s.Phase == Gathering }
 
-// correct appends to facts what follows from outputs that were recorded and have changed since. It also returns
+// correct appends to facts what follows from new or changed outcomes. It also returns
 // the state after all the facts.
 //
 // An output that nothing has consumed is replaced, even in the result of a completed pipeline. Otherwise later
@@ -113,28 +112,4 @@ func (s *State) correct(
 	end := after.conclude(anyFailed(changed.Jobs))
 	after, err = after.with(end)
 	return append(facts, end...), after, err
-}
-
-// settleLate handles reports for a stage that is not running. Only a correction can still change the pipeline.
-// Without one, the jobs that are still open are cancelled.
-func (s *State) settleLate(c *eventv1.SettleJobs) (actors.Decision, error) {
-	changed := &eventv1.JobsSettled{Stage: c.Stage}
-	wrong := slices.IndexFunc(c.Jobs, (*eventv1.SettledJob).GetCorrected)
-	outputsUnused := s.stopped() && !s.keepsOutputs()
-	switch {
-	case wrong < 0 || outputsUnused || c.Stage > s.Stage:
-	case s.consumed(c.Stage):
-		// Only a pipeline with a sample keeps the results of earlier stages, so the report is not compared with them.
-		changed.Jobs = c.Jobs[wrong : wrong+1]
-	default:
-		changed.Jobs = s.newOutcomes(c.Jobs)
-	}
-	if len(changed.Jobs) == 0 {
-		return actors.Decision{Effects: s.cancelLateJobs(c)}, nil
-	}
-	facts, _, err := s.correct(nil, changed, false)
-	if err != nil {
-		return actors.Decision{}, err
-	}
-	return actors.Decision{Facts: facts}, nil
 }

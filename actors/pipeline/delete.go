@@ -21,7 +21,8 @@ func (s *State) deleteContent(c *eventv1.DeleteContent) (actors.Decision, error)
 func (s *State) decideDeleted(cmd *eventv1.Command) (actors.Decision, error) {
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_SettleJobs:
-		return actors.Decision{Effects: s.cancelLateJobs(k.SettleJobs)}, nil
+		late, reason := s.reopen(k.SettleJobs)
+		return actors.Decision{Effects: cancelAll(late.Unneeded, reason)}, nil
 	case *eventv1.Command_SubmitPipeline, *eventv1.Command_AddChunks, *eventv1.Command_ResumePipeline:
 		return actors.Decision{}, actors.Deleted(s.Deleted)
 	case *eventv1.Command_CancelPipeline:

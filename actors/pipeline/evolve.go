@@ -17,6 +17,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 			return s, fmt.Errorf("pipeline %s: %w: submitted twice", s.ID, events.ErrMalformed)
 		}
 		s.Spec = f.Spec
+		s.position = position{stages: f.Spec.GetStages()}
 		s.Window = Window
 		s.MaxFailures = f.Spec.GetMaxFailures()
 	case *eventv1.PipelineRestricted: // It only repeats the spec's pool.
@@ -24,7 +25,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		if err := s.startChecks(f.Stage); err != nil {
 			return s, err
 		}
-		s.Work = s.position.advance(f, s.Spec, s.Work)
+		s.Work = s.position.advance(f)
 		s.Phase = Running
 		s.Stage = f.Stage
 		s.Manifest = f.Manifest
@@ -91,41 +92,19 @@ func (s State) applySettled(f *eventv1.JobsSettled) (State, error) {
 		}
 	}
 	s.corrections = s.corrections.with(f)
-	s.setResults(s.Results.with(f.Jobs, s.Resumptions))
-	s.settleChecks(f.Jobs)
+	s.changeChunks(f)
 	s.fillWindow()
 	return s, nil
-}
-
-// setResults replaces the stage's results and updates the counters.
-func (s *State) setResults(r Results) {
-	s.Failures = s.Failures - s.Results.failures + r.failures
-	s.Results = r
-	s.Settled = r.settled
 }
 
 // applyReopened removes the recorded outcomes of chunks whose jobs were requeued or replaced, and
 // records the job that is now responsible for each.
 func (s State) applyReopened(f *eventv1.ChunksReopened) (State, error) {
-	if len(f.Chunks) == 0 {
-		return s, nil
-	}
-	chunks := make([]uint32, 0, len(f.Chunks))
 	for _, c := range f.Chunks {
 		if c.GetChunk() >= MaxStageChunks || c.GetRound() == 0 || events.CheckEntityID(c.GetJob()) != nil {
 			return s, fmt.Errorf("pipeline %s: %w: reopened chunk %d", s.ID, events.ErrMalformed, c.GetChunk())
 		}
-		chunks = append(chunks, c.Chunk)
 	}
-	s.Reopened = s.claims().with(f.Chunks)
-	s.unsettle(chunks)
+	s.changeChunks(f)
 	return s, nil
-}
-
-// unsettle removes the outcomes of chunks.
-func (s *State) unsettle(chunks []uint32) {
-	s.setResults(s.Results.without(chunks))
-	if s.checks.Stages() > 0 {
-		s.checks.Unsettle(s.Stage, chunks)
-	}
 }

@@ -27,7 +27,7 @@ func React(s State, facts []events.Fact) []actors.Effect {
 	for _, fact := range facts {
 		switch f := fact.(type) {
 		case *eventv1.ChunksReopened:
-			effects = append(effects, cancelSuperseded(f.Unneeded)...)
+			effects = append(effects, cancelAll(f.Unneeded, superseded)...)
 		case *eventv1.StageStarted:
 			// Latest covers only the last fact, but a stage starts with one fact for each of its parts.
 			latest.From = 0
@@ -101,7 +101,7 @@ func (s *State) reuses() bool { return s.underRules4() && !s.Spec.GetNoReuse() }
 // gather returns the effect that prepares the next stage's input from the outputs of this one.
 func (s *State) gather() actors.Effect {
 	g := actors.GatherStage{Pipeline: s.ID, Stage: s.Stage + 1, Outputs: s.Outputs(), Rewinds: s.rewind.count}
-	switch next := s.position.next(s.Spec, s.Work); next.GetFeed() {
+	switch next := s.position.next(); next.GetFeed() {
 	case eventv1.StageFeed_STAGE_FEED_GATHER:
 		g.Recut = true
 		g.ChunkBytes = next.ChunkBytes

@@ -9,7 +9,7 @@ func (s *State) submitRecomputations(stage uint32, chunks []uint32) actors.Effec
 		c := s.checks.Chunk(stage, n)
 		x.Jobs = append(x.Jobs, actors.Recomputation{
 			Job:      c.History().Next,
-			Original: s.jobIDs().resolve(stage, n, c.Job),
+			Original: s.jobIDs().Resolve(stage, n, c.Job),
 			Chunk:    n,
 			Number:   c.History().Recomputations,
 			Barred:   s.checks.Barred(),

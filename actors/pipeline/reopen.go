@@ -5,27 +5,33 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// cancelSuperseded returns the effects that cancel jobs whose chunk has an output or is claimed by
-// another job. The reason is recorded in each job's stream.
-func cancelSuperseded(jobs []string) []actors.Effect {
+// superseded is the reason to cancel a job whose chunk has an output or is claimed by another job.
+const superseded = "the pipeline no longer needs this job for its chunk"
+
+// cancelAll returns the effects that cancel jobs. The reason is recorded in each job's stream.
+func cancelAll(jobs []string, reason string) []actors.Effect {
 	var effects []actors.Effect
 	for _, job := range jobs {
-		effects = append(effects, cancel(job, "the pipeline no longer needs this job for its chunk"))
+		effects = append(effects, cancel(job, reason))
 	}
 	return effects
 }
 
-// cancelLateJobs returns the effects that cancel open jobs of a stage that is not running.
-func (s *State) cancelLateJobs(c *eventv1.SettleJobs) []actors.Effect {
-	reason := "the pipeline's stage has ended"
+// reopen returns the claims that requeued and edited jobs gain, and the reason why the others are not needed.
+func (s *State) reopen(c *eventv1.SettleJobs) (_ *eventv1.ChunksReopened, reason string) {
+	if s.acceptsOpenJobs(c.Stage) {
+		return s.claims().transfer(c.Jobs), superseded
+	}
+	late := &eventv1.ChunksReopened{Stage: c.Stage}
+	for _, j := range c.Jobs {
+		if j.Open {
+			late.Unneeded = append(late.Unneeded, s.jobIDs().Resolve(c.Stage, j.Chunk, j.Job))
+		}
+	}
 	if s.Phase >= Completed {
-		reason = "the pipeline has ended"
+		return late, "the pipeline has ended"
 	}
-	var effects []actors.Effect
-	for _, job := range s.jobIDs().openJobs(c) {
-		effects = append(effects, cancel(job, reason))
-	}
-	return effects
+	return late, "the pipeline's stage has ended"
 }
 
 // acceptsOpenJobs reports whether a requeued or edited job can still fill a hole in the stage.

@@ -2,7 +2,6 @@ package pipeline
 
 import (
 	"fmt"
-	"maps"
 
 	"google.golang.org/protobuf/proto"
 
@@ -59,7 +58,7 @@ func (s State) resume(c *eventv1.ResumePipeline) (actors.Decision, error) {
 	if !isText(c.By, MaxText) {
 		return actors.Decision{}, malformed("by: want at most %d bytes of UTF-8", MaxText)
 	}
-	if earlier := s.Failures - s.Results.failures; c.MaxFailures < earlier {
+	if earlier := s.Failures - s.Results.table.Failed; c.MaxFailures < earlier {
 		return actors.Decision{}, malformed("max_failures %d: %d chunks of earlier stages have failed, and cannot be retried", c.MaxFailures, earlier)
 	}
 	if c.Template != nil {
@@ -81,79 +80,28 @@ func (s State) resumeWith(facts []events.Fact, resumed *eventv1.PipelineResumed)
 	return actors.Decision{Facts: append(append(facts, resumed), s.conclude(false)...)}, nil
 }
 
-// settleStopped handles reports that arrive after the pipeline has stopped. It records their
-// outcomes, so that no verified work is lost. A failed pipeline resumes when one of its dead letters
-// is requeued or edited.
-func (s State) settleStopped(c *eventv1.SettleJobs) (d actors.Decision, err error) {
-	reopened := &eventv1.ChunksReopened{}
-	if s.acceptsOpenJobs(c.Stage) {
-		reopened = s.claims().transfer(c.Jobs)
-		d.Effects = cancelSuperseded(reopened.Unneeded)
-	} else {
-		d.Effects = s.cancelLateJobs(c)
-	}
-	if len(reopened.Chunks) > 0 {
-		d.Facts = append(d.Facts, reopened)
-		if s, err = s.applyReopened(reopened); err != nil {
-			return actors.Decision{}, err
-		}
-	}
-	outcomes := &eventv1.JobsSettled{Stage: s.Stage}
-	for _, j := range s.newOutcomes(c.Jobs) {
-		// A pipeline cancels its open jobs when it stops, and their chunks must stay open for a resumption. A failed
-		// pipeline lets requeued and edited jobs finish, so the cancellation of one of those is an outcome.
-		cancelled := !j.Verified && j.Reason == 0
-		_, claimed := s.Reopened[j.Chunk]
-		allowedToFinish := claimed && s.Phase == Failed
-		if !cancelled || allowedToFinish {
-			outcomes.Jobs = append(outcomes.Jobs, j)
-		}
-	}
-	if len(outcomes.Jobs) > 0 {
-		d.Facts = append(d.Facts, outcomes)
-		if s, err = s.applySettled(outcomes); err != nil {
-			return actors.Decision{}, err
-		}
-	}
-	switch {
-	case len(reopened.Chunks) > 0:
-		return s.resumeWith(d.Facts, &eventv1.PipelineResumed{MaxFailures: s.MaxFailures})
-	case len(d.Facts) == 0:
-		return d, nil
-	case len(reopened.Unneeded) > 0:
-		d.Facts = append([]events.Fact{reopened}, d.Facts...)
-	}
-	return actors.Decision{Facts: d.Facts}, nil
-}
-
 // applyResumed returns the state after a resumption. The jobs that a user has requeued or edited keep
 // their chunks, unless they were cancelled with the pipeline or are retried.
 func (s State) applyResumed(f *eventv1.PipelineResumed) State {
-	reopened := maps.Clone(s.Reopened)
-	if s.Phase == Cancelled {
-		maps.DeleteFunc(reopened, func(chunk uint32, _ Claim) bool { return !s.Results.Settled(chunk) })
-	}
 	s.retried = nil
-	if f.Retries {
-		failed := s.Results.failed(s.Submitted)
-		for _, chunk := range failed {
-			if !s.Results.reused(chunk) && len(s.retried) < maxDiscards {
-				s.retried = append(s.retried, s.jobIDs().resolve(s.Stage, chunk, s.claims().of(chunk).Job))
-			}
-			delete(reopened, chunk)
+	for chunk, r := range s.Results.table.All() {
+		if f.Retries && r.Failed() && !r.Reused && len(s.retried) < maxDiscards {
+			s.retried = append(s.retried, s.jobIDs().Resolve(s.Stage, chunk, s.claims().of(chunk).Job))
 		}
-		s.unsettle(failed)
 	}
+	s.changeChunks(f)
 	if f.Template != nil {
 		s.Work = withTemplate(s.Work, f.Template)
+		s.position.amend(s.Work)
 	}
 	s.Phase = Running
 	s.Detail = ""
 	s.By = ""
-	s.Reopened = reopened
 	s.MaxFailures = f.MaxFailures
 	s.Resumptions++
-	s.checks.resume(s.Stage)
+	if s.checks.Stages() > 0 {
+		s.checks.Reopen(s.Stage)
+	}
 	s.fillWindow()
 	return s
 }

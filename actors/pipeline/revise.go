@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -31,46 +31,22 @@ func (s *State) newRevision(stage uint32) *revision {
 	}
 }
 
-// settleSampled handles the reports of jobs. Those about chunks without an outcome take the same path as in other
-// pipelines.
-func (s State) settleSampled(c *eventv1.SettleJobs) (actors.Decision, error) {
-	for _, j := range c.Jobs {
-		if err := checkSettled(j); err != nil {
-			return actors.Decision{}, err
-		}
-	}
-	r := s.newRevision(c.Stage)
+// takeReports returns the reports that the revision has not dealt with.
+func (r *revision) takeReports(c *eventv1.SettleJobs) *eventv1.SettleJobs {
 	rest := &eventv1.SettleJobs{Stage: c.Stage}
-	for _, j := range s.corrections.withoutKnown(c).Jobs {
+	for _, j := range c.Jobs {
 		if !r.takeReport(j) {
 			rest.Jobs = append(rest.Jobs, j)
 		}
 	}
-	facts, after, err := r.decide()
-	if err != nil {
-		return actors.Decision{}, err
-	}
-	d, err := after.settleReports(rest)
-	if err != nil || len(facts) == 0 {
-		return d, err
-	}
-	// The effects of a decision with facts come from React, which sees only those facts. The jobs to cancel must
-	// therefore be recorded in one.
-	if len(d.Effects) > 0 {
-		unneeded := &eventv1.ChunksReopened{Stage: c.Stage}
-		for _, cancellation := range d.Effects {
-			unneeded.Unneeded = append(unneeded.Unneeded, cancellation.(actors.Tell).To.ID)
-		}
-		facts = slices.Insert(facts, 0, events.Fact(unneeded))
-	}
-	return actors.Decision{Facts: append(facts, d.Facts...)}, nil
+	return rest
 }
 
 // takeReport reports whether the revision has dealt with a job's report, by adding it or by dropping it as
 // stale. The other reports fill or reopen a chunk as they would without a sample.
 func (r *revision) takeReport(j *eventv1.SettledJob) bool {
 	s := r.s
-	c := s.checks.Chunk(r.stage, j.Chunk)
+	c := s.chunk(r.stage, j.Chunk)
 	switch {
 	case j.Open:
 		return false
@@ -83,13 +59,13 @@ func (r *revision) takeReport(j *eventv1.SettledJob) bool {
 		reusedBeforeRewind := j.Reused != "" && j.Resumption < s.rewind.resumptions
 		return r.stage != s.Stage || reusedBeforeRewind
 	}
-	claim := s.atStage(r.stage).claims().of(j.Chunk)
+	claim := Claim(s.atStage(r.stage).chunkPosition().Responsible(chunkstate.Ref{Stage: r.stage, Chunk: j.Chunk}, c))
 	if j.Reused == "" && !c.Verified && s.acceptsOpenJobs(r.stage) && s.claims().isSuccessor(claim, j) {
 		return false // The chunk's dead letter was requeued or edited.
 	}
 	earlierRound := j.Reused == "" && j.Job == claim.Job && claimOf(j).Round < claim.Round
 	if j.Corrected && !earlierRound {
-		r.addFinding(s.jobIDs().resolve(r.stage, j.Chunk, cmp.Or(j.Reused, j.Job)), j)
+		r.addFinding(s.jobIDs().Of(r.stage, j), j)
 	}
 	return true
 }
@@ -99,10 +75,10 @@ func (r *revision) takeReport(j *eventv1.SettledJob) bool {
 // unchecked, and the job is its current one or the one that a recomputation has replaced.
 func (r *revision) addFinding(job string, outcome *eventv1.SettledJob) {
 	n := outcome.Chunk
-	c := r.s.checks.Chunk(r.stage, n)
+	c := r.s.chunk(r.stage, n)
 	h := c.History()
-	own := job == r.s.jobIDs().resolve(r.stage, n, c.Job)
-	previous := h.Replaced && outcome.Checked && job == r.s.jobIDs().resolve(r.stage, n, h.Previous)
+	own := job == r.s.jobIDs().Resolve(r.stage, n, c.Job)
+	previous := h.Replaced && outcome.Checked && job == r.s.jobIDs().Resolve(r.stage, n, h.Previous)
 	if c.Settled && !c.Checked && (own || previous) && !r.s.Tainted {
 		r.findings[n] = outcome
 	}
@@ -124,14 +100,14 @@ func (r *revision) compare() (facts []events.Fact, changed *eventv1.JobsSettled)
 	for _, n := range r.chunks() {
 		outcome := r.outcome(n)
 		finding := r.findings[n] != nil
-		if open := r.s.checks.Chunk(r.stage, n).History().Next; finding && open != "" {
+		if open := r.s.chunk(r.stage, n).History().Next; finding && open != "" {
 			checked.Unneeded = append(checked.Unneeded, open)
 		}
 		hasVerdict := outcome.Verified || outcome.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED
 		switch {
 		case !finding && !hasVerdict:
 			ended.Undecided = append(ended.Undecided, n)
-		case !proto.Equal(outcome.Output, r.s.atStage(r.stage).Results.Output(n)):
+		case !proto.Equal(outcome.Output, r.s.chunk(r.stage, n).Output()):
 			outcome.Corrected = true
 			changed.Jobs = append(changed.Jobs, outcome)
 		case finding:
@@ -177,33 +153,15 @@ func (r *revision) outcome(n uint32) *eventv1.SettledJob {
 		// remembered, so that the repetition does not undo the retry.
 		outcome.CorrectedInRound = max(j.Round, 1)
 	}
-	c := r.s.checks.Chunk(r.stage, n)
+	c := r.s.chunk(r.stage, n)
 	switch {
 	case r.findings[n] == nil:
 		outcome.Job = j.Job
 		outcome.Recomputation = c.History().Recomputations
-	case r.s.atStage(r.stage).Results.reused(n) && !c.History().Replaced:
+	case c.Reused && !c.History().Replaced:
 		outcome.Reused = c.Job
 	default:
 		outcome.Job = c.Job
 	}
 	return outcome
-}
-
-// settleChecks records outcomes for the sample. A recomputation that has left a hole gets the claim
-// to its chunk, so that a user can requeue or edit it.
-func (s *State) settleChecks(jobs []*eventv1.SettledJob) {
-	if s.checks.Stages() == 0 {
-		return
-	}
-	s.checks.Settle(s.Stage, jobs)
-	var holes []*eventv1.ReopenedChunk
-	for _, j := range jobs {
-		if !j.GetVerified() && s.checks.Chunk(s.Stage, j.GetChunk()).History().Replaced {
-			holes = append(holes, &eventv1.ReopenedChunk{Chunk: j.GetChunk(), Job: j.GetJob(), Round: 1})
-		}
-	}
-	if len(holes) > 0 {
-		s.Reopened = s.claims().with(holes)
-	}
 }

@@ -11,7 +11,7 @@ import (
 
 // rewindState lets a pipeline with a sample return to a stage that has completed.
 type rewindState struct {
-	earlier []State // the state at the end of each earlier stage
+	earlier []State // the state at the end of each earlier stage, without its records
 	count   uint32
 	// resumptions is the value of State.Resumptions after the latest rewind. A rewind changes the inputs of the
 	// later stages, so a verdict that one of their chunks reused before it may belong to another input.
@@ -37,6 +37,7 @@ func (s *State) startChecks(stage uint32) error {
 	case stage > 0:
 		ended := *s
 		ended.checks = checks{}
+		ended.Results = Results{}
 		s.rewind.earlier = append(slices.Clip(s.rewind.earlier), ended)
 	}
 	s.checks.StartStage()
@@ -48,7 +49,7 @@ func (s *State) rewindFact(stage uint32) events.Fact {
 	return &eventv1.PipelineRewound{
 		Stage:    stage,
 		Chunks:   at.Chunks,
-		Stages:   stage + 1 + at.position.later(at.Spec),
+		Stages:   stage + 1 + at.position.later(),
 		Failures: at.Failures,
 	}
 }
@@ -62,6 +63,8 @@ func (s State) rewoundTo(stage uint32) State {
 	next.MaxFailures = s.MaxFailures
 	next.Resumptions = s.Resumptions + 1
 	next.corrections = s.corrections
+	next.position.stages = s.position.stages
+	next.Results.table = s.checks.Chunks(stage)
 	next.checks = s.checks
 	next.checks.Reopen(stage)
 	next.rewind = rewindState{

@@ -27,10 +27,10 @@ func (s *State) SampleView() (v sample.View, ok bool) {
 		Chunks:      s.Chunks,
 		MoreChunks:  s.InputDeadlineUs != 0,
 		Complete:    s.complete(),
-		LaterStages: s.position.later(s.Spec),
+		LaterStages: s.position.later(),
 		Window:      s.Window,
 		Resumptions: s.Resumptions,
-		JobID:       s.jobIDs().resolve,
+		IDs:         s.jobIDs(),
 	}, true
 }
 
@@ -89,7 +89,7 @@ func (s State) closeSample(c *eventv1.CloseSample) actors.Decision {
 	}
 	stage := report.Stages[s.Stage]
 	if bound := s.Spec.Sample.MaxWrongPerMillion; bound > 0 &&
-		stage.MaxWrongPerMillion > s.checks.Share(bound, s.position.later(s.Spec)) {
+		stage.MaxWrongPerMillion > s.checks.Share(bound, s.position.later()) {
 		return actors.Decision{}
 	}
 	s.checks.Close(s.Stage, stage)
@@ -106,6 +106,7 @@ func (s State) applySample(fact events.Fact) (State, error) {
 	if f, ok := fact.(*eventv1.PipelineRewound); ok {
 		return s.rewoundTo(f.Stage), nil
 	}
-	s.checks.apply(fact, s.jobIDs(), s.Resumptions)
+	s.checks.apply(fact)
+	s.changeChunks(fact)
 	return s, nil
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/story"
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -24,7 +25,7 @@ func withSample(bound uint32) *eventv1.PipelineSpec {
 func awaitingSample(t *testing.T, bound uint32) (s *story.Story, order []uint32) {
 	jobs := verifiedRange(0, 10)
 	for _, j := range jobs {
-		j.Voters = sample.Voters([][]byte{workerKey(byte(j.Chunk))})
+		j.Voters = chunkstate.EncodeVoters([][]byte{workerKey(byte(j.Chunk))})
 		order = append(order, j.Chunk)
 	}
 	slices.SortFunc(order, func(a, b uint32) int { return cmp.Compare(drawKey.Rank(a), drawKey.Rank(b)) })
@@ -116,4 +117,21 @@ func TestRewindIgnoresTheDiscardedStage(t *testing.T) {
 		When(start(1)).ThenTypes("StageStarted").
 		When(settle(1, verified(0), reusing(verified(0)))).Nothing().
 		When(settle(1, current)).ThenTypes("JobsSettled")
+}
+
+func TestRewindKeepsTheLimitsOfAResumption(t *testing.T) {
+	p := resumable(1, stage(each), stage(each))
+	p.Sample = new(eventv1.SampleSpec)
+	start := func(rewinds uint32) *eventv1.StartStage {
+		return &eventv1.StartStage{Stage: 1, Manifest: ref(rewinds), Chunks: 1, Rewinds: rewinds}
+	}
+	raised := stage(each).Template
+	raised.FuelLimit = 999_999
+	s := submitted(t, p).When(settle(0, verified(0))).When(&eventv1.CloseSample{}).When(start(0)).
+		When(settle(1, dead(0))).When(&eventv1.ResumePipeline{Template: raised}).
+		When(settle(0, corrected(0, 7))).ThenTypes("PipelineRewound", "JobsSettled").
+		When(&eventv1.CloseSample{}).When(start(1))
+	if got := stateOf(s).Work.Template.FuelLimit; got != raised.FuelLimit {
+		t.Errorf("the second stage has the limit %d again", got)
+	}
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/story"
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -133,7 +134,7 @@ func (w *sampledWorld) submit(x actors.SubmitChunks, n uint32) {
 func (w *sampledWorld) compute(job string, stage uint32, input *eventv1.BlobRef, report *eventv1.SettledJob) {
 	if w.jobs[job] == nil {
 		worker := byte(w.random.IntN(modelWorkers))
-		report.Voters = sample.Voters([][]byte{workerKey(worker)})
+		report.Voters = chunkstate.EncodeVoters([][]byte{workerKey(worker)})
 		switch luck := w.random.IntN(12); {
 		case report.Recomputation > 0 && luck == 11:
 			report.Reason = eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED

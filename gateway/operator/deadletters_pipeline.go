@@ -70,16 +70,17 @@ func (b *pipelineCache) checkChunkOpen(ctx context.Context, v *jobView, successo
 		return fmt.Errorf("%w: %s has continued without chunk %d of stage %d",
 			errStageOver, spec.Pipeline, spec.Chunk, spec.Stage)
 	}
-	if p.irregular[spec.Chunk] != nil {
+	record := p.irregular[spec.Chunk]
+	if record.Verified {
 		return fmt.Errorf("%w: chunk %d already has an output", errChunk, spec.Chunk)
 	}
-	job := p.currentJob(spec.Chunk)
+	job := p.currentJob(p.p.Stage, spec.Chunk)
 	superseded := job != v.job.Id && job != successor
 	if superseded && spec.Recomputation > 0 {
 		return fmt.Errorf("%w: this recomputation has not changed the outcome of chunk %d; see job %s",
 			errChunk, spec.Chunk, job)
 	}
-	if superseded && (p.p.Resumptions > 0 || p.claims[spec.Chunk].Job != "") {
+	if superseded && (p.p.Resumptions > 0 || record.Claimed() || record.Job != "" && !record.Reused) {
 		return fmt.Errorf("%w: job %s now computes chunk %d", errChunk, job, spec.Chunk)
 	}
 	if p.stopped() {

@@ -75,14 +75,14 @@ func (svc *pipelineOutcomeService) failedPage(
 	// Adding a view may evict another, so it follows the fold, which has checked that the caller may see the pipeline.
 	svc.failures.Add(id, shared)
 	origins := newOriginReader(svc.content, v)
-	for stage := fromStage; int64(stage) < int64(len(v.failed)); stage, fromChunk = stage+1, 0 {
+	for stage := fromStage; stage <= v.p.Stage; stage, fromChunk = stage+1, 0 {
 		holes := v.sortedHoles(stage)
 		first, _ := slices.BinarySearch(holes, fromChunk)
 		for _, chunk := range holes[first:] {
 			if len(chunks) == limit {
 				return chunks, fmt.Sprint(stage, chunk), nil
 			}
-			failed := &operatorv1.FailedChunk{Stage: stage, Chunk: chunk, Job: v.failed[stage][chunk]}
+			failed := &operatorv1.FailedChunk{Stage: stage, Chunk: chunk, Job: v.currentJob(stage, chunk)}
 			failed.InputChunk, failed.Origin, err = origins.of(ctx, stage, chunk)
 			if err != nil {
 				return nil, "", err

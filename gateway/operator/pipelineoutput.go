@@ -141,7 +141,8 @@ func (c *outputCursor) next(ctx context.Context) (chunk uint32, output *eventv1.
 			c.rev = min(c.rev, c.dropped)
 			c.dropped = math.MaxUint64
 		}
-		output, known := c.view.irregular[c.chunk]
+		record, known := c.view.irregular[c.chunk]
+		output := record.Output()
 		if !known {
 			output, known = c.early[c.chunk]
 		}

@@ -139,7 +139,7 @@ func (svc *pipelineOutcomeService) readResults(
 				b := resultBatch{rev: r.Rev}
 				for _, j := range settled.Jobs {
 					latest, changed := current.irregular[j.Chunk]
-					if changed && j.Verified && r.Rev < current.next && !proto.Equal(latest, j.Output) {
+					if changed && j.Verified && r.Rev < current.next && !proto.Equal(latest.Output(), j.Output) {
 						continue
 					}
 					b.results = append(b.results, &operatorv1.ChunkResult{

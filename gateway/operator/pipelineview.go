@@ -4,13 +4,13 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -22,8 +22,6 @@ type pipelineView struct {
 	next      uint64                // next revision to read
 	spec      *eventv1.PipelineSpec // nil until the submission has been read
 	input     []*eventv1.ChunkPart  // the parts of the first stage
-	failed    []map[uint32]string   // for each stage so far, the jobs of its failed chunks
-	sorted    map[uint32][]uint32   // by stage, the results of sortedHoles that are still valid
 	stageView                       // the current stage
 	earlier   []stageView           // the stages before it, to which the pipeline may return
 	// corrected lists, in the order of the changes, the chunks from which a download that has passed them would be wrong:
@@ -39,15 +37,16 @@ type pipelineView struct {
 // A stageView is the part of a pipelineView that concerns one stage.
 type stageView struct {
 	firstRev uint64 // Earlier facts with the stage's number belong to a stage that was discarded.
-	// irregular holds the present output, or nil, of each chunk that has failed, or was reopened or corrected. The view
-	// keeps no other outputs, so that its size does not grow with the pipeline.
-	irregular map[uint32]*eventv1.BlobRef
-	claims    map[uint32]pipeline.Claim // the job responsible for each chunk that was reopened
-	reused    uint32                    // the number of chunks that took an earlier verdict
+	// irregular holds the record of each chunk that has failed, or was reopened or corrected. The view keeps no others,
+	// so that its size does not grow with the pipeline.
+	irregular map[uint32]chunkstate.Record
+	counts    chunkstate.Counts // Only Settled and Failed are complete.
+	holes     []uint32          // the result of sortedHoles, while it is valid
+	reused    uint32            // the number of chunks that took an earlier verdict
 }
 
 func newStageView(firstRev uint64) stageView {
-	return stageView{firstRev: firstRev, irregular: map[uint32]*eventv1.BlobRef{}, claims: map[uint32]pipeline.Claim{}}
+	return stageView{firstRev: firstRev, irregular: map[uint32]chunkstate.Record{}}
 }
 
 // A discard is a return from the last stage to an earlier one. It is zero if there was none.
@@ -57,7 +56,7 @@ type discard struct {
 }
 
 func newPipelineView(id string) *pipelineView {
-	return &pipelineView{p: &operatorv1.Pipeline{Id: id}, sorted: map[uint32][]uint32{}, stageView: newStageView(0)}
+	return &pipelineView{p: &operatorv1.Pipeline{Id: id}, stageView: newStageView(0)}
 }
 
 // snapshot returns a copy of the pipeline that later facts do not modify.
@@ -70,7 +69,14 @@ func (v *pipelineView) snapshot() *operatorv1.Pipeline {
 // apply folds the fact at revision v.next.
 func (v *pipelineView) apply(f events.Fact, atUs int64) {
 	p := v.p
-	defer v.sample.apply(f, v)
+	if settled, ok := f.(*eventv1.JobsSettled); ok && settled.Stage != p.Stage {
+		v.startStage(settled.Stage)
+	}
+	for _, c := range v.position().Changes(f, v.records) {
+		v.change(c)
+		v.sample.change(c, v)
+	}
+	v.sample.apply(f)
 	end := func(state operatorv1.PipelineState, detail string) {
 		p.State = state
 		p.EndedUs = atUs
@@ -96,21 +102,8 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 		v.addPart(&eventv1.ChunkPart{Manifest: f.Manifest, Chunks: f.Chunks}, f.InputDeadlineUs)
 	case *eventv1.ChunksAdded:
 		v.addPart(f.Part, f.InputDeadlineUs)
-	case *eventv1.JobsSettled:
-		if f.Stage != p.Stage {
-			v.startStage(f.Stage)
-		}
-		for _, j := range f.Jobs {
-			v.settle(j)
-		}
-	case *eventv1.ChunksReopened:
-		for _, c := range f.Chunks {
-			v.claims[c.Chunk] = pipeline.Claim{Job: c.Job, Round: c.Round}
-			v.irregular[c.Chunk] = nil
-			v.removeHole(c.Chunk)
-		}
 	case *eventv1.PipelineResumed:
-		v.resume(f)
+		v.resume()
 	case *eventv1.PipelineRewound:
 		v.rewind(f)
 	case *eventv1.StageCompleted:
@@ -137,71 +130,75 @@ func (v *pipelineView) addPart(part *eventv1.ChunkPart, deadlineUs int64) {
 	}
 }
 
-func (v *pipelineView) settle(j *eventv1.SettledJob) {
-	if wasHole := v.removeHole(j.Chunk); wasHole || !j.Corrected {
-		v.p.Settled++
-	}
-	if j.Corrected && v.inLastStage() || v.stopped() && (j.Corrected || j.Verified) {
-		v.corrected = append(v.corrected, j.Chunk)
-	}
-	if j.Reused != "" && !j.Corrected {
-		v.p.Reused++
-		v.reused++
-	}
-	if !j.Verified && j.Corrected && j.Job != "" && v.spec.GetSample() != nil { // The job may be a recomputation.
-		v.claims[j.Chunk] = pipeline.Claim{Job: j.Job}
-	}
-	if !j.Verified {
-		v.p.Failed++
-		v.holes()[j.Chunk] = v.jobOf(j)
-		delete(v.sorted, v.p.Stage)
-		v.irregular[j.Chunk] = nil
-	} else if _, ok := v.irregular[j.Chunk]; ok || j.Corrected {
-		v.irregular[j.Chunk] = j.Output
+func (v *pipelineView) position() chunkstate.Position {
+	return chunkstate.Position{
+		IDs:         chunkstate.IDs{Pipeline: v.p.Id, Prefixed: v.spec.GetPrefixedJobs()},
+		Stage:       v.p.Stage,
+		Resumptions: v.p.Resumptions,
+		Cancelled:   v.p.State == operatorv1.PipelineState_PIPELINE_STATE_CANCELLED,
 	}
 }
 
-// holes returns the jobs of the current stage's failed chunks.
-func (v *pipelineView) holes() map[uint32]string {
-	for len(v.failed) <= int(v.p.Stage) {
-		v.failed = append(v.failed, map[uint32]string{})
+func (v *pipelineView) records(yield func(chunkstate.Ref, chunkstate.Record) bool) {
+	for chunk, r := range v.irregular {
+		if !yield(chunkstate.Ref{Stage: v.p.Stage, Chunk: chunk}, r) {
+			return
+		}
 	}
-	return v.failed[v.p.Stage]
+}
+
+// change follows the changes of outcomes, which always concern the current stage.
+func (v *pipelineView) change(c chunkstate.Change) {
+	if c.Kind != chunkstate.Settled && c.Kind != chunkstate.Reopened {
+		return
+	}
+	old, known := v.irregular[c.Chunk]
+	if !known {
+		old = c.Presumed()
+	}
+	r := old.Apply(c)
+	corrected := c.Outcome.GetCorrected()
+	if known || corrected || !r.Verified {
+		v.irregular[c.Chunk] = r
+		v.holes = nil
+	}
+	earlierFailures := v.p.Failed - v.counts.Failed
+	v.counts.Replace(old, r)
+	v.p.Settled = v.counts.Settled
+	v.p.Failed = earlierFailures + v.counts.Failed
+	if corrected && v.inLastStage() || v.stopped() && (corrected || r.Verified) {
+		v.corrected = append(v.corrected, c.Chunk)
+	}
+	if c.TakesVerdict() {
+		v.p.Reused++
+		v.reused++
+	}
+}
+
+// at returns the view of a stage that has started.
+func (v *pipelineView) at(stage uint32) *stageView {
+	if stage < v.p.Stage && int64(stage) < int64(len(v.earlier)) {
+		return &v.earlier[stage]
+	}
+	return &v.stageView
 }
 
 // sortedHoles returns the failed chunks of a stage in ascending order. The caller must not modify them.
 func (v *pipelineView) sortedHoles(stage uint32) []uint32 {
-	holes, ok := v.sorted[stage]
-	if !ok && int64(stage) < int64(len(v.failed)) {
-		holes = slices.Sorted(maps.Keys(v.failed[stage]))
-		v.sorted[stage] = holes
-	}
-	return holes
-}
-
-// removeHole makes a failed chunk unsettled. It reports false if the chunk has not failed.
-func (v *pipelineView) removeHole(chunk uint32) bool {
-	if _, ok := v.holes()[chunk]; !ok {
-		return false
-	}
-	delete(v.holes(), chunk)
-	delete(v.sorted, v.p.Stage)
-	v.p.Settled--
-	v.p.Failed--
-	return true
-}
-
-func (v *pipelineView) resume(f *eventv1.PipelineResumed) {
-	p := v.p
-	if f.Retries {
-		for chunk := range v.holes() {
-			v.removeHole(chunk)
-			delete(v.claims, chunk)
+	s := v.at(stage)
+	if s.holes == nil && s.counts.Failed > 0 {
+		for chunk, r := range s.irregular {
+			if r.Failed() {
+				s.holes = append(s.holes, chunk)
+			}
 		}
+		slices.Sort(s.holes)
 	}
-	if p.State == operatorv1.PipelineState_PIPELINE_STATE_CANCELLED {
-		clear(v.claims)
-	}
+	return s.holes
+}
+
+func (v *pipelineView) resume() {
+	p := v.p
 	p.State = operatorv1.PipelineState_PIPELINE_STATE_RUNNING
 	p.EndedUs = 0
 	p.Detail = ""
@@ -212,21 +209,17 @@ func (v *pipelineView) resume(f *eventv1.PipelineResumed) {
 
 // jobOf returns the ID of the job that an outcome of the current stage comes from.
 func (v *pipelineView) jobOf(j *eventv1.SettledJob) string {
-	if id := cmp.Or(j.Reused, j.Job, v.claims[j.Chunk].Job); id != "" {
-		return id
-	}
-	return pipeline.ChunkJobID(v.p.Id, v.spec.GetPrefixedJobs(), v.p.Stage, j.Chunk)
+	return v.position().IDs.Resolve(v.p.Stage, j.Chunk, cmp.Or(j.Reused, j.Job, v.irregular[j.Chunk].Job))
 }
 
-// currentJob returns the ID of the job that has, or last had, the task of computing a chunk of the current stage.
-func (v *pipelineView) currentJob(chunk uint32) string {
-	if id := v.claims[chunk].Job; id != "" {
-		return id
+// currentJob returns the ID of the job that has, or last had, the task of computing a chunk that has no output.
+func (v *pipelineView) currentJob(stage, chunk uint32) string {
+	at := v.position()
+	r := v.at(stage).irregular[chunk]
+	if r.Failed() {
+		return at.IDs.Resolve(stage, chunk, r.Job)
 	}
-	if stage := int(v.p.Stage); stage < len(v.failed) && v.failed[stage][chunk] != "" {
-		return v.failed[stage][chunk]
-	}
-	return pipeline.ResumedJobID(v.p.Id, v.spec.GetPrefixedJobs(), v.p.Resumptions, v.p.Stage, chunk)
+	return at.IDs.Resolve(stage, chunk, at.Responsible(chunkstate.Ref{Stage: stage, Chunk: chunk}, r).Job)
 }
 
 func (v *pipelineView) inLastStage() bool { return v.p.Stage+1 == v.p.Stages }
@@ -284,8 +277,6 @@ func (v *pipelineView) rewind(f *eventv1.PipelineRewound) {
 		v.stageView = v.earlier[last]
 		v.earlier = v.earlier[:last]
 	}
-	v.failed = v.failed[:min(len(v.failed), int(f.Stage)+1)]
-	clear(v.sorted)
 	v.idle = false
 	p.Stage = f.Stage
 	p.Stages = f.Stages

@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
@@ -40,29 +41,14 @@ func (s *sampleView) stage(n uint32) *stageChecks {
 	return &s.stages[n]
 }
 
-// apply folds a fact that the rest of v has already folded.
-func (s *sampleView) apply(f events.Fact, v *pipelineView) {
+// apply folds the part of a fact that concerns no single chunk.
+func (s *sampleView) apply(f events.Fact) {
 	switch f := f.(type) {
 	case *eventv1.PipelineSubmitted:
 		s.spec = f.Spec.GetSample()
-	case *eventv1.JobsSettled:
-		s.stage(f.Stage).outputs = v.p.Settled - uint32(len(v.holes()))
-		s.stage(f.Stage).settle(f.Jobs)
-		s.countCorrections(f.Jobs, v.p.State)
-	case *eventv1.ChunksChecked:
-		s.stage(f.Stage).checked += uint32(len(f.Chunks))
-		s.stage(f.Stage).endRecomputations(f.Chunks)
 	case *eventv1.WorkersDistrusted:
 		s.caught += uint32(len(f.Workers))
 		s.lied = true
-	case *eventv1.RecomputationStarted:
-		s.recomputed += uint32(len(f.Chunks))
-		for _, chunk := range f.Chunks {
-			s.stage(f.Stage).recomputing[chunk] = true
-		}
-	case *eventv1.RecomputationEnded:
-		s.stage(f.Stage).settle(f.Jobs)
-		s.stage(f.Stage).endRecomputations(f.Undecided)
 	case *eventv1.PipelineRewound:
 		s.stages = s.stages[:min(len(s.stages), int(f.Stage)+1)]
 		s.lied = true
@@ -75,31 +61,24 @@ func (s *sampleView) apply(f events.Fact, v *pipelineView) {
 	}
 }
 
-func (s *sampleView) countCorrections(jobs []*eventv1.SettledJob, state operatorv1.PipelineState) {
-	for _, j := range jobs {
-		if !j.Corrected {
-			continue
-		}
+// change follows a change that the rest of v has already applied.
+func (s *sampleView) change(c chunkstate.Change, v *pipelineView) {
+	stage := s.stage(c.Stage)
+	stage.outputs = v.at(c.Stage).counts.Verified()
+	delete(stage.recomputing, c.Chunk)
+	if c.Kind == chunkstate.Recomputing {
+		stage.recomputing[c.Chunk] = true
+		s.recomputed++
+	}
+	if c.ChecksOutput() {
+		stage.checked++
+	}
+	if c.Outcome.GetCorrected() {
 		s.wrong++
-		s.lied = s.lied || j.Checked // The correction can arrive before its workers are distrusted.
-		if state == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
+		s.lied = s.lied || c.Outcome.Checked // The correction can arrive before its workers are distrusted.
+		if v.p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
 			s.late++
 		}
-	}
-}
-
-func (c *stageChecks) settle(jobs []*eventv1.SettledJob) {
-	for _, j := range jobs {
-		delete(c.recomputing, j.Chunk)
-		if j.Checked && j.Verified {
-			c.checked++
-		}
-	}
-}
-
-func (c *stageChecks) endRecomputations(chunks []uint32) {
-	for _, chunk := range chunks {
-		delete(c.recomputing, chunk)
 	}
 }
 

@@ -1,7 +1,6 @@
 package audit
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -9,8 +8,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/pipeline"
-	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/events/x/logread"
@@ -150,7 +148,7 @@ func (v *sampleVerifier) settle(ctx context.Context, r *events.Record, stage uin
 		if j.Recomputation > 0 {
 			c.previous = c.job
 		}
-		c.job = cmp.Or(j.Reused, j.Job, pipeline.ChunkJobID(v.id, v.prefixed, stage, j.Chunk))
+		c.job = chunkstate.IDs{Pipeline: v.id, Prefixed: v.prefixed}.Of(stage, j)
 		c.output = string(j.Output.GetSha256())
 		chunks[j.Chunk] = c
 		if err := v.verifyOutcome(ctx, r, stage, j, c); err != nil {
@@ -272,6 +270,6 @@ func (j *jobOutcomes) addVerdict(output *eventv1.BlobRef, agreeing []uint32) {
 	}
 	j.verdicts = append(j.verdicts, votedOutcome{
 		output: string(output.GetSha256()),
-		voters: string(sample.Voters(voters)),
+		voters: string(chunkstate.EncodeVoters(voters)),
 	})
 }

@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -89,6 +90,7 @@ func (b *batch) foldPipeline(id string, fact events.Fact) {
 	if p == nil || p.state != running && !followsEnd(p, fact) {
 		return
 	}
+	changes := b.changeChunks(p, fact)
 	switch f := fact.(type) {
 	case *eventv1.StageStarted:
 		p.stage, p.moreChunks = f.GetStage(), f.GetInputDeadlineUs() != 0
@@ -107,10 +109,6 @@ func (b *batch) foldPipeline(id string, fact events.Fact) {
 		if s := p.at(f.GetStage()); s != nil {
 			s.chunks, s.touched = s.chunks+f.GetPart().GetChunks(), true
 		}
-	case *eventv1.JobsSettled:
-		b.settled(p, f)
-	case *eventv1.ChunksReopened:
-		b.reopened(p, f)
 	case *eventv1.StageCompleted:
 		if s := p.at(f.GetStage()); s != nil {
 			s.completed, s.touched = b.at, true
@@ -127,13 +125,12 @@ func (b *batch) foldPipeline(id string, fact events.Fact) {
 		b.resumed(p, f)
 	case *eventv1.PipelineRewound:
 		b.rewound(p, f)
-	case *eventv1.RecomputationEnded:
-		b.recomputed(p, f)
+	case *eventv1.JobsSettled, *eventv1.ChunksReopened, *eventv1.RecomputationEnded:
 	case *eventv1.ChunksChecked, *eventv1.WorkersDistrusted, *eventv1.RecomputationStarted, *eventv1.SampleClosed:
 	default:
 		return
 	}
-	p.updateReport(fact)
+	p.updateReport(fact, changes)
 	b.touchPipeline(p)
 }
 
@@ -160,13 +157,6 @@ func (b *batch) resumed(p *pipeline, f *eventv1.PipelineResumed) {
 		return
 	}
 	s.completed, s.touched = 0, true
-	if !f.GetRetries() {
-		return
-	}
-	for chunk := range b.holesOf(p, s) {
-		b.removeHole(p, s, chunk)
-		s.settled--
-	}
 }
 
 // amendSpec applies the new limits of a resumption to the stored spec.
@@ -247,78 +237,62 @@ func (b *batch) holesOf(p *pipeline, s *stage) map[uint32]bool {
 	return s.holes
 }
 
-// settled counts the chunks whose jobs have ended. A chunk whose job was not verified becomes a
-// hole (a chunk without output). It stops being one if a later fact reports its job as verified.
-func (b *batch) settled(p *pipeline, f *eventv1.JobsSettled) {
-	s := p.at(f.GetStage())
-	if s == nil {
-		return
+// hole is all that the read model knows of the record of a failed chunk.
+var hole = chunkstate.Record{Settled: true}
+
+// changeChunks applies a fact to the counts, the holes and the chunks' jobs, and returns its changes.
+func (b *batch) changeChunks(p *pipeline, fact events.Fact) []chunkstate.Change {
+	at := chunkstate.Position{Stage: p.stage} // Without the pipeline's ID, claims keep the full names of their jobs.
+	if f, ok := fact.(interface{ GetStage() uint32 }); ok {
+		at.Stage = f.GetStage()
 	}
-	holes := b.holesOf(p, s)
-	if holes == nil {
-		return
-	}
-	s.touched = true
-	for _, j := range f.GetJobs() {
-		hole := holes[j.GetChunk()]
-		b.noteOutcome(p, s, j, hole)
-		switch {
-		case hole && j.GetVerified():
-			b.removeHole(p, s, j.GetChunk())
-		case j.GetCorrected() && !j.GetVerified() && !hole:
-			holes[j.GetChunk()] = true
-			s.failed++
-			b.holes = append(b.holes, holeChange{p.seq, s.stage, j.GetChunk(), true})
-		case j.GetCorrected():
-		case !hole && j.GetVerified():
-			s.settled++
-		case !hole:
-			holes[j.GetChunk()] = true
-			s.settled++
-			s.failed++
-			b.holes = append(b.holes, holeChange{p.seq, s.stage, j.GetChunk(), true})
+	changes := at.Changes(fact, func(yield func(chunkstate.Ref, chunkstate.Record) bool) {
+		if s := p.at(p.stage); s != nil {
+			for chunk := range b.holesOf(p, s) {
+				if !yield(chunkstate.Ref{Stage: p.stage, Chunk: chunk}, hole) {
+					return
+				}
+			}
+		}
+	})
+	for _, c := range changes {
+		if s := p.at(c.Stage); s != nil && b.holesOf(p, s) != nil {
+			b.changeChunk(p, s, c)
 		}
 	}
+	return changes
 }
 
-// noteOutcome stores an outcome that cannot be read from the chunk's first job, because it is reused
-// or replaces an earlier one. That job may keep its wrong verdict.
-func (b *batch) noteOutcome(p *pipeline, s *stage, j *eventv1.SettledJob, wasHole bool) {
-	c := chunkJob{
-		pipeline: p.seq, stage: s.stage, chunk: j.GetChunk(), job: cmp.Or(j.GetReused(), j.GetJob()), output: j.GetOutput(),
-		reused: j.GetReused() != "", corrected: j.GetCorrected() || wasHole && j.GetVerified() && p.report != nil,
+func (b *batch) changeChunk(p *pipeline, s *stage, c chunkstate.Change) {
+	old := c.Presumed()
+	if s.holes[c.Chunk] {
+		old = hole
 	}
-	if c.reused && !j.GetCorrected() {
+	r := old.Apply(c)
+	counts := chunkstate.Counts{Settled: s.settled, Failed: s.failed}
+	counts.Replace(old, r)
+	s.settled = counts.Settled
+	s.failed = counts.Failed
+	s.touched = true
+	if c.TakesVerdict() {
 		s.reused++
 	}
-	if c.reused || c.corrected {
-		b.chunkJobs = append(b.chunkJobs, c)
-	}
-}
-
-func (b *batch) removeHole(p *pipeline, s *stage, chunk uint32) {
-	delete(s.holes, chunk)
-	s.failed--
-	b.holes = append(b.holes, holeChange{p.seq, s.stage, chunk, false})
-}
-
-// reopened marks dead-lettered chunks that are being retried as pending again, so that they count
-// as neither ended nor failed.
-func (b *batch) reopened(p *pipeline, f *eventv1.ChunksReopened) {
-	s := p.at(f.GetStage())
-	if s == nil {
-		return
-	}
-	holes := b.holesOf(p, s)
-	if holes == nil {
-		return
-	}
-	s.touched = true
-	for _, c := range f.GetChunks() {
-		b.chunkJobs = append(b.chunkJobs, chunkJob{pipeline: p.seq, stage: s.stage, chunk: c.GetChunk(), job: c.GetJob()})
-		if holes[c.GetChunk()] {
-			b.removeHole(p, s, c.GetChunk())
-			s.settled--
+	if r.Failed() != old.Failed() {
+		s.holes[c.Chunk] = true
+		if !r.Failed() {
+			delete(s.holes, c.Chunk)
 		}
+		b.holes = append(b.holes, holeChange{p.seq, s.stage, c.Chunk, r.Failed()})
+	}
+
+	// A row is needed if the chunk's first job does not have its outcome. That job may keep a wrong verdict.
+	row := chunkJob{pipeline: p.seq, stage: s.stage, chunk: c.Chunk, job: cmp.Or(r.Job, c.Claim.Job)}
+	if c.Kind == chunkstate.Settled {
+		row.output = c.Outcome.GetOutput()
+		row.reused = r.Reused
+		row.corrected = c.Outcome.GetCorrected() || old.Failed() && r.Verified && p.report != nil
+	}
+	if row.reused || row.corrected || c.Kind == chunkstate.Recomputed || c.Claim.Job != "" {
+		b.chunkJobs = append(b.chunkJobs, row)
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -24,20 +25,14 @@ const (
 
 // updateReport counts the progress of the checks, after the fact was applied to the stages. The
 // pipeline's own report replaces these counts at the end of each stage.
-func (p *pipeline) updateReport(fact events.Fact) {
+func (p *pipeline) updateReport(fact events.Fact, changes []chunkstate.Change) {
 	r := p.report
 	if r == nil {
 		return
 	}
 	switch f := fact.(type) {
-	case *eventv1.JobsSettled:
-		p.countOutcomes(f.Jobs)
-	case *eventv1.RecomputationEnded:
-		p.countOutcomes(f.Jobs)
-	case *eventv1.ChunksChecked:
-		r.Checked += uint32(len(f.Chunks))
-	case *eventv1.RecomputationStarted:
-		r.Recomputed += uint32(len(f.Chunks))
+	case *eventv1.JobsSettled, *eventv1.RecomputationEnded, *eventv1.ChunksChecked, *eventv1.RecomputationStarted:
+		p.countChanges(changes)
 	case *eventv1.WorkersDistrusted:
 		r.CaughtWorkers += uint32(len(f.Workers))
 		for _, key := range f.Workers {
@@ -52,19 +47,22 @@ func (p *pipeline) updateReport(fact events.Fact) {
 				r.Checked += s.Checked
 			}
 		}
-		p.countOutcomes(nil)
+		p.countChanges(nil)
 	case *eventv1.SampleClosed:
 		p.report = proto.CloneOf(f.Report) // Other projections share the fact.
 	}
 }
 
-func (p *pipeline) countOutcomes(jobs []*eventv1.SettledJob) {
+func (p *pipeline) countChanges(changes []chunkstate.Change) {
 	r := p.report
-	for _, j := range jobs {
-		if j.GetChecked() && j.GetVerified() {
+	for _, c := range changes {
+		if c.ChecksOutput() {
 			r.Checked++
 		}
-		if j.GetCorrected() {
+		if c.Kind == chunkstate.Recomputing {
+			r.Recomputed++
+		}
+		if c.Outcome.GetCorrected() {
 			r.Wrong++
 		}
 	}
@@ -101,13 +99,6 @@ func (p *PipelineRow) Statement() string {
 		return sample.Statement(p.Sample)
 	}
 	return sample.Unfinished(p.Sample)
-}
-
-// recomputed links chunks to the jobs on which their unchanged outcomes now rest.
-func (b *batch) recomputed(p *pipeline, f *eventv1.RecomputationEnded) {
-	for _, j := range f.Jobs {
-		b.chunkJobs = append(b.chunkJobs, chunkJob{pipeline: p.seq, stage: f.Stage, chunk: j.GetChunk(), job: j.GetJob()})
-	}
 }
 
 // rewound returns to an earlier stage, and forgets the later ones.

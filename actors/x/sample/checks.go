@@ -41,7 +41,7 @@ type Check struct {
 	Jobs []string
 }
 
-func (c Check) ref() ref { return ref{stage: c.Stage, chunk: c.Chunk} }
+func (c Check) ref() ref { return ref{Stage: c.Stage, Chunk: c.Chunk} }
 
 // Next returns the most urgent check, if there is one. The caller MUST pass it to Done, Postpone or Fail.
 func (p *Planner) Next(now time.Duration) (check Check, ok bool) {
@@ -59,9 +59,9 @@ func (p *Planner) Next(now time.Duration) (check Check, ok bool) {
 	}
 	p.busy[at] = true
 	c := p.chunk(at)
-	check = Check{Stage: at.stage, Chunk: at.chunk, Jobs: []string{p.view.JobID(at.stage, at.chunk, c.Job)}}
+	check = Check{Stage: at.Stage, Chunk: at.Chunk, Jobs: []string{p.view.IDs.Resolve(at.Stage, at.Chunk, c.Job)}}
 	if h := c.History(); h.Replaced {
-		check.Jobs = append(check.Jobs, p.view.JobID(at.stage, at.chunk, h.Previous))
+		check.Jobs = append(check.Jobs, p.view.IDs.Resolve(at.Stage, at.Chunk, h.Previous))
 	}
 	return check, true
 }
@@ -69,7 +69,7 @@ func (p *Planner) Next(now time.Duration) (check Check, ok bool) {
 // Done reports the referee's output, which is nil if the module fails. The check's jobs have recorded it.
 func (p *Planner) Done(c Check, output *eventv1.BlobRef, now time.Duration) {
 	p.turn = !p.turn
-	for v := range p.chunk(c.ref()).History().dissenters.all() {
+	for v := range p.chunk(c.ref()).History().Dissenters.All() {
 		p.suspects.worker(v).disputes++
 	}
 	result := &eventv1.ChunkCheck{Chunk: c.Chunk, Job: c.Jobs[0], Output: output}
@@ -84,7 +84,7 @@ func (p *Planner) Spend(a Answer) {
 
 // Postpone returns a check that has not run.
 func (p *Planner) Postpone(c Check) {
-	for v := range p.chunk(c.ref()).voters.all() {
+	for v := range p.chunk(c.ref()).Voters.All() {
 		if p.view.Run.wrong > 0 && !p.suspects.worker(v).screened {
 			p.suspects.unscreened.push(v)
 		}
@@ -136,7 +136,7 @@ func (p *Planner) nextSuspect(now time.Duration) (at ref, ok bool) {
 
 // worthResolving reports whether checking a disputed chunk can catch a worker, or lead to its quarantine.
 func (p *Planner) worthResolving(at ref) bool {
-	return p.mayCheck(at) && p.chunk(at).History().dissenters.any(func(v voter) bool {
+	return p.mayCheck(at) && p.chunk(at).History().Dissenters.Any(func(v voter) bool {
 		_, caught := p.caught[v]
 		return !caught || p.suspects.worker(v).disputes+1 < p.cfg.WrongResults
 	})
@@ -168,8 +168,8 @@ func (p *Planner) nextDrawn(now time.Duration) (ref, bool) {
 		return ref{}, false
 	}
 	stage := p.stage()
-	chunk, ok := p.order.first(p.lastRank(now), func(n uint32) bool { return p.mayCheck(ref{stage: stage, chunk: n}) })
-	return ref{stage: stage, chunk: chunk}, ok
+	chunk, ok := p.order.first(p.lastRank(now), func(n uint32) bool { return p.mayCheck(ref{Stage: stage, Chunk: n}) })
+	return ref{Stage: stage, Chunk: chunk}, ok
 }
 
 // skipsVoidSample reports whether a stage with a bound gives up its void draw without checking the rest
@@ -191,7 +191,7 @@ func (p *Planner) lastRank(now time.Duration) uint64 {
 	case !p.waiting:
 		return expectedRank(v.Chunks, p.boundedSize(v.Chunks))
 	}
-	return p.order.nthRank(s, p.boundedSize(s.verified))
+	return p.order.nthRank(s, p.boundedSize(s.Verified()))
 }
 
 func (p *Planner) timedSize(now time.Duration) uint32 {

@@ -47,7 +47,7 @@ func (p *Planner) Command(now time.Duration) *eventv1.Command {
 	switch {
 	case p.waiting && p.cfg.Referees == 0:
 		return p.close(nil)
-	case p.waiting && s.checked == s.verified:
+	case p.waiting && s.Checked == s.Verified():
 		return p.close(p.key())
 	case p.needsDraw(now):
 		return p.draw()
@@ -116,7 +116,7 @@ func (p *Planner) recordChecks() *eventv1.Command {
 		}
 		c.Checks = append(c.Checks, f.result)
 		// The pipeline ignores the result if the chunk has another job by now, and it then needs another check.
-		p.release(ref{stage: f.stage, chunk: f.result.Chunk})
+		p.release(ref{Stage: f.stage, Chunk: f.result.Chunk})
 	}
 	p.finished = rest
 	return &eventv1.Command{Kind: &eventv1.Command_RecordChecks{RecordChecks: c}}
@@ -131,17 +131,17 @@ func (p *Planner) mayRecompute(at ref) bool {
 func (p *Planner) recompute() *eventv1.RecomputeChunks {
 	space := int(p.view.Window)
 	for _, s := range p.view.Run.stages {
-		space -= int(s.recomputing)
+		space -= int(s.Recomputing)
 	}
 	c := new(eventv1.RecomputeChunks)
 	for len(c.Chunks) < min(space, maxBatch) {
 		at, ok := p.suspects.forWorkers.first(p.mayRecompute)
-		if !ok || len(c.Chunks) > 0 && at.stage != c.Stage {
+		if !ok || len(c.Chunks) > 0 && at.Stage != c.Stage {
 			break
 		}
 		p.suspects.forWorkers = p.suspects.forWorkers[1:]
-		c.Stage = at.stage
-		c.Chunks = append(c.Chunks, at.chunk)
+		c.Stage = at.Stage
+		c.Chunks = append(c.Chunks, at.Chunk)
 	}
 	return c
 }
@@ -166,7 +166,7 @@ func (p *Planner) needsDraw(now time.Duration) bool {
 	if p.view.Bound == 0 {
 		gap /= 8 // Only the checks for the last draw count, and there is little time for them at the end.
 	}
-	return !p.view.Complete && s.verified >= p.drawnAt+gap+minRedrawGap && !p.hasSuspect(now)
+	return !p.view.Complete && s.Verified() >= p.drawnAt+gap+minRedrawGap && !p.hasSuspect(now)
 }
 
 // key returns the key of the stage's draw, or nil if the planner does not know it.

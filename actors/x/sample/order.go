@@ -4,6 +4,8 @@ import (
 	"container/heap"
 	"math"
 	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 )
 
 // An order holds the unchecked outputs of a stage by their rank in a draw.
@@ -21,13 +23,13 @@ type ranked struct {
 
 func newOrder(key Key, s *stage) *order {
 	o := &order{key: key, draw: s.draw.GetDraw()}
-	for n, c := range s.settled() {
+	for n, c := range s.All() {
 		o.add(n, c)
 	}
 	return o
 }
 
-func (o *order) add(n uint32, c Chunk) {
+func (o *order) add(n uint32, c chunkstate.Record) {
 	if c.Verified && !c.Checked {
 		o.waiting = append(o.waiting, ranked{rank: o.key.Rank(n), chunk: n})
 		heap.Fix(&o.waiting, len(o.waiting)-1)
@@ -47,11 +49,11 @@ func (o *order) first(limit uint64, wanted func(chunk uint32) bool) (chunk uint3
 
 // nthRank returns the highest rank in a sample of n outputs.
 func (o *order) nthRank(s *stage, n uint32) uint64 {
-	if n >= s.verified {
+	if n >= s.Verified() {
 		return math.MaxUint64
 	}
 	if o.ranks == nil {
-		for chunk, c := range s.settled() {
+		for chunk, c := range s.All() {
 			if c.Verified {
 				o.ranks = append(o.ranks, o.key.Rank(chunk))
 			}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -17,8 +18,7 @@ type View struct {
 	LaterStages uint32 // the least number of stages that follow
 	Window      uint32 // the limit on open recomputations
 	Resumptions uint32
-	// JobID returns the ID of a job that a [Chunk] names.
-	JobID func(stage, chunk uint32, job string) string
+	IDs         chunkstate.IDs
 }
 
 // Config configures a [Planner].
@@ -118,7 +118,7 @@ func (p *Planner) followDraw() {
 	key := KeyOf(p.cfg.Secret, p.cfg.Pipeline, s.draw.GetDraw())
 	if p.view.Run.IsKey(key[:]) {
 		p.order = newOrder(key, s)
-		p.drawnAt = s.verified
+		p.drawnAt = s.Verified()
 		p.drawnAtEnd = p.view.Complete
 	}
 }
@@ -132,44 +132,36 @@ func (p *Planner) endWait(now time.Duration) {
 
 // noteChanges indexes the chunks of a stage that differ from those of an earlier state.
 func (p *Planner) noteChanges(old *Run, stage uint32, now time.Duration) {
-	var before []*page
+	var before chunkstate.Table
 	if stage < old.Stages() {
-		before = old.stages[stage].pages
+		before = old.Chunks(stage)
 	}
-	for i, chunks := range p.view.Run.stages[stage].pages {
-		if chunks == nil || i < len(before) && before[i] == chunks {
-			continue
+	for n, c := range p.view.Run.Chunks(stage).Since(before) {
+		at := ref{Stage: stage, Chunk: n}
+		was := before.At(n)
+		if !c.Checked {
+			p.progressed = now
 		}
-		for j, c := range chunks {
-			at := ref{stage: stage, chunk: uint32(i*pageSize + j)}
-			was := old.Chunk(stage, at.chunk)
-			if was == c {
-				continue
-			}
-			if !c.Checked {
-				p.progressed = now
-			}
-			if p.order != nil && was.Verified != c.Verified {
-				p.order.ranks = nil
-			}
-			p.suspects.noteVotes(at, was, c, p.caught)
-			p.enqueue(at)
+		if p.order != nil && was.Verified != c.Verified {
+			p.order.ranks = nil
 		}
+		p.suspects.noteVotes(at, was, c, p.caught)
+		p.enqueue(at)
 	}
 }
 
 // enqueue puts a chunk in the queues that its state calls for.
 func (p *Planner) enqueue(at ref) {
 	p.suspects.noteTrust(&p.view.Run, at)
-	if p.order != nil && at.stage == p.stage() {
-		p.order.add(at.chunk, p.chunk(at))
+	if p.order != nil && at.Stage == p.stage() {
+		p.order.add(at.Chunk, p.chunk(at))
 	}
 }
 
 // Catch reports workers that were banned or that the referee has caught, in any job.
 func (p *Planner) Catch(workers [][]byte) {
 	for _, key := range workers {
-		v := voterOf(key)
+		v := chunkstate.VoterOf(key)
 		if _, known := p.caught[v]; known {
 			continue
 		}
@@ -183,5 +175,5 @@ func (p *Planner) Catch(workers [][]byte) {
 // Waits reports whether a stage waits only for its sample to be closed.
 func (p *Planner) Waits(stage uint32) bool { return p.waiting && stage == p.stage() }
 
-func (p *Planner) stage() uint32      { return p.view.Run.Stages() - 1 }
-func (p *Planner) chunk(at ref) Chunk { return p.view.Run.Chunk(at.stage, at.chunk) }
+func (p *Planner) stage() uint32                  { return p.view.Run.Stages() - 1 }
+func (p *Planner) chunk(at ref) chunkstate.Record { return p.view.Run.Chunk(at.Stage, at.Chunk) }

@@ -6,6 +6,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -25,6 +26,14 @@ type Run struct {
 	recomputed uint32
 }
 
+// A stage holds the chunks of one stage, and its draw.
+type stage struct {
+	chunkstate.Table
+	draw   *eventv1.SampleDrawn // the latest, or nil
+	void   bool                 // that draw cannot support a statement
+	report *eventv1.StageSample // set when the sample is closed
+}
+
 // Stages returns the number of stages that have started.
 func (r *Run) Stages() uint32 { return uint32(len(r.stages)) }
 
@@ -35,18 +44,18 @@ func (r *Run) Draws() uint32 { return r.draws }
 func (r *Run) Barred() []*eventv1.Party { return r.barred }
 
 // Chunk returns the record of a chunk, which is zero if there is no such chunk.
-func (r *Run) Chunk(stage, n uint32) Chunk {
+func (r *Run) Chunk(stage, n uint32) chunkstate.Record {
 	if stage >= r.Stages() {
-		return Chunk{}
+		return chunkstate.Record{}
 	}
-	return r.stages[stage].chunk(n)
+	return r.stages[stage].At(n)
 }
 
 // Closed reports whether the current stage's sample is closed.
 func (r *Run) Closed() bool { return len(r.stages) > 0 && r.current().report != nil }
 
 // Distrusts reports whether the pipeline distrusts a worker.
-func (r *Run) Distrusts(worker []byte) bool { return r.distrusts(voterOf(worker)) }
+func (r *Run) Distrusts(worker []byte) bool { return r.distrusts(chunkstate.VoterOf(worker)) }
 
 func (r *Run) distrusts(v voter) bool {
 	_, found := slices.BinarySearch(r.distrusted, v)
@@ -54,14 +63,14 @@ func (r *Run) distrusts(v voter) bool {
 }
 
 // Distrusted reports whether a chunk's outcome depends on a distrusted worker.
-func (r *Run) Distrusted(c Chunk) bool { return !c.Checked && c.voters.any(r.distrusts) }
+func (r *Run) Distrusted(c chunkstate.Record) bool { return !c.Checked && c.Voters.Any(r.distrusts) }
 
 // Recomputing returns the chunks of a stage that have an open recomputation.
 func (r *Run) Recomputing(stage uint32) (chunks []uint32) {
-	if r.stages[stage].recomputing == 0 {
+	if r.stages[stage].Recomputing == 0 {
 		return nil
 	}
-	for n, c := range r.stages[stage].settled() {
+	for n, c := range r.stages[stage].All() {
 		if c.History().Next != "" {
 			chunks = append(chunks, n)
 		}
@@ -88,48 +97,24 @@ func (r *Run) Reopen(stage uint32) {
 	s.report = nil
 }
 
-// Settle records outcomes. A correction replaces a different outcome.
-func (r *Run) Settle(stage uint32, jobs []*eventv1.SettledJob) {
-	e := r.own(stage).edit()
-	for _, j := range jobs {
-		old := e.chunk(j.GetChunk())
-		h := old.History()
-		h.Next = ""
-		h.dissenters = voterList(j.GetDissenters())
-		if j.GetRecomputation() > 0 {
-			h.Replaced = true
-			h.Previous = old.Job
+// Chunks returns the records of a stage.
+func (r *Run) Chunks(stage uint32) chunkstate.Table { return r.stages[stage].Table }
+
+// Apply applies changes of one stage, and returns its records.
+func (r *Run) Apply(stage uint32, changes []chunkstate.Change) chunkstate.Table {
+	s := r.own(stage)
+	for _, c := range changes {
+		if c.Kind == chunkstate.Recomputing {
+			r.recomputed++
 		}
-		if j.GetCorrected() {
+		if c.Outcome.GetCorrected() {
 			r.wrong++
-			h.dissenters += old.voters
 			// A distrusted result is replaced whatever its rank, so its replacement reveals nothing about the draw.
-			e.void = e.void || !r.Distrusted(old)
+			s.void = s.void || !r.Distrusted(s.At(c.Chunk))
 		}
-		e.set(j.GetChunk(), Chunk{
-			Job:      cmp.Or(j.GetReused(), j.GetJob()),
-			voters:   voterList(j.GetVoters()),
-			Settled:  true,
-			Verified: j.GetVerified(),
-			Checked:  j.GetChecked(),
-		}, h)
 	}
-}
-
-// Unsettle removes the outcomes of chunks.
-func (r *Run) Unsettle(stage uint32, chunks []uint32) {
-	e := r.own(stage).edit()
-	for _, n := range chunks {
-		e.set(n, Chunk{}, History{Recomputations: e.chunk(n).History().Recomputations})
-	}
-}
-
-// Confirm records that the referee has confirmed the outcomes of chunks.
-func (r *Run) Confirm(stage uint32, chunks []uint32) {
-	e := r.own(stage).edit()
-	for _, n := range chunks {
-		e.endRecomputation(n, true)
-	}
+	s.Table = s.With(changes)
+	return s.Table
 }
 
 // Distrust adds distrusted workers. That makes the draw void, because only their unchecked results
@@ -138,7 +123,7 @@ func (r *Run) Distrust(workers [][]byte) {
 	r.distrusted = slices.Clone(r.distrusted)
 	r.barred = slices.Clip(r.barred)
 	for _, key := range workers {
-		v := voterOf(key)
+		v := chunkstate.VoterOf(key)
 		if at, found := slices.BinarySearch(r.distrusted, v); !found {
 			r.distrusted = slices.Insert(r.distrusted, at, v)
 			r.barred = append(r.barred, &eventv1.Party{Worker: key})
@@ -146,27 +131,6 @@ func (r *Run) Distrust(workers [][]byte) {
 	}
 	r.barred = r.barred[max(len(r.barred)-maxBarred, 0):]
 	r.own(r.Stages() - 1).void = true
-}
-
-// Recompute opens a recomputation for each chunk. id names a chunk's nth one.
-func (r *Run) Recompute(stage uint32, chunks []uint32, id func(chunk, nth uint32) string) {
-	e := r.own(stage).edit()
-	for _, n := range chunks {
-		c := e.chunk(n)
-		h := c.History()
-		h.Recomputations++
-		h.Next = id(n, h.Recomputations)
-		e.set(n, c, h)
-		r.recomputed++
-	}
-}
-
-// Abandon forgets the open recomputations of chunks, which stay distrusted.
-func (r *Run) Abandon(stage uint32, chunks []uint32) {
-	e := r.own(stage).edit()
-	for _, n := range chunks {
-		e.endRecomputation(n, false)
-	}
 }
 
 // Draw records a draw.
@@ -199,7 +163,7 @@ func (r *Run) Trusted() bool {
 		return true
 	}
 	for i := range r.stages {
-		for _, c := range r.stages[i].settled() {
+		for _, c := range r.stages[i].All() {
 			if r.Distrusted(c) {
 				return false
 			}
@@ -212,12 +176,12 @@ func (r *Run) Trusted() bool {
 // a key, it claims no sample. It returns nil if the key is wrong or the draw is void.
 func (r *Run) Report(key []byte) *eventv1.SampleReport {
 	s := r.current()
-	last := &eventv1.StageSample{Stage: r.Stages() - 1, Chunks: s.verified, Checked: s.checked, Draw: s.draw.GetDraw()}
+	last := &eventv1.StageSample{Stage: r.Stages() - 1, Chunks: s.Verified(), Checked: s.Checked, Draw: s.draw.GetDraw()}
 	switch {
 	case len(key) > 0 && !r.IsKey(key):
 		return nil
-	case s.checked == s.verified:
-		last.Sampled = s.verified
+	case s.Checked == s.Verified():
+		last.Sampled = s.Verified()
 	case len(key) == 0:
 	case s.void:
 		return nil
@@ -246,13 +210,15 @@ func (r *Run) Report(key []byte) *eventv1.SampleReport {
 // sampled returns the number of outputs that precede the first unchecked one in the order of a draw.
 func (s *stage) sampled(key Key) (count uint32) {
 	first := uint64(math.MaxUint64)
-	for n, c := range s.settled() {
+	for n, c := range s.All() {
 		if c.Verified && !c.Checked {
 			first = min(first, key.Rank(n))
 		}
 	}
-	for n, c := range s.settled() {
-		count += one(c.Verified && c.Checked && key.Rank(n) < first)
+	for n, c := range s.All() {
+		if c.Verified && c.Checked && key.Rank(n) < first {
+			count++
+		}
 	}
 	return count
 }

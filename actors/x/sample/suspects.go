@@ -1,9 +1,15 @@
 package sample
 
-import "slices"
+import (
+	"slices"
 
-// A ref identifies a chunk of a pipeline.
-type ref struct{ stage, chunk uint32 }
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
+)
+
+type (
+	ref   = chunkstate.Ref
+	voter = chunkstate.Voter
+)
 
 // A queue holds work that may become unnecessary while it waits.
 type queue[T any] []T
@@ -54,8 +60,8 @@ func (s *suspects) worker(v voter) *workerRecord {
 }
 
 // noteVotes indexes a chunk that has changed. caught holds the keys of the workers that were caught anywhere.
-func (s *suspects) noteVotes(at ref, old, c Chunk, caught map[voter][]byte) {
-	for v := range c.voters.all() {
+func (s *suspects) noteVotes(at ref, old, c chunkstate.Record, caught map[voter][]byte) {
+	for v := range c.Voters.All() {
 		w := s.worker(v)
 		w.screened = w.screened || c.Checked
 		if len(w.chunks) == 0 {
@@ -64,7 +70,7 @@ func (s *suspects) noteVotes(at ref, old, c Chunk, caught map[voter][]byte) {
 				s.pending = append(s.pending, key)
 			}
 		}
-		if c.voters != old.voters {
+		if c.Voters != old.Voters {
 			w.chunks = append(w.chunks, at)
 		}
 	}
@@ -72,8 +78,8 @@ func (s *suspects) noteVotes(at ref, old, c Chunk, caught map[voter][]byte) {
 
 // noteTrust queues a chunk if it is distrusted or disputed.
 func (s *suspects) noteTrust(r *Run, at ref) {
-	c := r.Chunk(at.stage, at.chunk)
-	if !c.Checked && c.History().dissenters != "" {
+	c := r.Chunk(at.Stage, at.Chunk)
+	if !c.Checked && c.History().Dissenters != "" {
 		s.disputed.push(at)
 	}
 	if !r.Distrusted(c) {
@@ -89,7 +95,7 @@ func (s *suspects) noteTrust(r *Run, at ref) {
 func (s *suspects) noteDistrust(r *Run) {
 	for _, key := range s.pending {
 		if r.Distrusts(key) {
-			for _, at := range s.worker(voterOf(key)).chunks {
+			for _, at := range s.worker(chunkstate.VoterOf(key)).chunks {
 				s.noteTrust(r, at)
 			}
 		}

@@ -4,15 +4,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // drawnPlanner returns the planner of a stage whose 500 chunks have outputs, but which is not complete yet.
 func drawnPlanner(bound uint32) (*Planner, View) {
-	v := View{Bound: bound, Chunks: 501, JobID: func(_, _ uint32, job string) string { return job }}
+	v := View{Bound: bound, Chunks: 501}
 	v.Run.StartStage()
 	for n := range uint32(500) {
-		v.Run.Settle(0, []*eventv1.SettledJob{{Chunk: n, Verified: true}})
+		v.Run.Apply(0, chunkstate.Position{}.Changes(&eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{{Chunk: n, Verified: true}}}, nil))
 	}
 	v.Run.Draw(&eventv1.SampleDrawn{Draw: 1, Commitment: KeyOf(nil, "", 1).Commitment()})
 	return NewPlanner(Config{Referees: 1}, v), v

@@ -7,7 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/x/logread"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -86,8 +86,9 @@ func (x *Index) changesOfChunks(
 	var changes []change
 	changed := map[string]bool{} // Several chunks may have reused one job.
 	for _, o := range outcomes {
-		original := pipeline.ChunkJobID(id, true, stage, o.GetChunk())
-		current := cmp.Or(o.GetReused(), o.GetJob(), original)
+		ids := chunkstate.IDs{Pipeline: id, Prefixed: true}
+		original := ids.Submitted(0, stage, o.GetChunk())
+		current := ids.Of(stage, o)
 		jobs := slices.Concat([]string{current, original}, p.jobs[chunk{stage: stage, number: o.GetChunk()}])
 		found, err := x.compareJobs(ctx, slices.Compact(jobs), o, r.Pos)
 		if err != nil {
