@@ -32,7 +32,8 @@ import (
 // Version 6 adds the referee's sample of a pipeline. The referee's findings name the workers that it has caught.
 // A slot does not count a worker's ordinary departure as a failed attempt, and may accept a late result.
 //
-// Version 7 lets the referee check the fuel that a result claims before the result is accepted.
+// Version 7 lets the referee check the fuel that a result claims before the result is accepted. A sample covers
+// failed chunks, and a completed pipeline can be checked again.
 const Rules = 7
 
 // ErrUnknownFact is returned by Evolve for a fact that the entity type does not know, such as one

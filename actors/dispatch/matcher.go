@@ -55,6 +55,7 @@
 // so colluders who answer instantly cannot shorten it unless they are two thirds of the groups. It is unknown until
 // two thirds of the groups with such a task have finished one, and also eight groups or two thirds of the fleet. A
 // task is late after three times the usual time, with allowances for a slow benchmark, a large input and downloads.
+// In a stage with too few tasks for that, the time of the fuel limit stands in once the job has another result.
 // Workers do not report when a task starts, so a worker's oldest tasks, one for each core, count as running.
 //
 // A late task that is queued is taken back if its worker has stalled or two thirds of the groups have a free core,
@@ -119,8 +120,9 @@ func (c Config) resolved() Config {
 type Matcher struct {
 	// The matcher itself owns the jobs and the states of their slots.
 	jobs    map[string]*job
-	arrived uint64 // the number of jobs added so far; the source of job.seq, which orders jobs of equal age
-	placed  uint64 // the number of placements so far
+	avoided map[string][]string // by pipeline; see Avoid
+	arrived uint64              // the number of jobs added so far; the source of job.seq, which orders jobs of equal age
+	placed  uint64              // the number of placements so far
 
 	// These parts use no other part.
 	clock     *clock
@@ -206,6 +208,7 @@ type job struct {
 // eligible worker.
 type jobHistory struct {
 	used     []identity // workers that returned a slot or must not get one
+	avoided  []string   // see Matcher.Avoid; shared with other jobs
 	excluded []string   // keys of workers that lost a slot, most recent last
 	excused  []string   // see Matcher.Excuse
 	// strandedSinceUs is when the job was first found to have no eligible worker; valid if
@@ -317,6 +320,9 @@ func (m *Matcher) Seek(s actors.Seek) {
 	for _, key := range s.Excluded {
 		h := j.mutableHistory()
 		h.excluded = appendRecent(h.excluded, string(key))
+	}
+	if keys := m.avoided[j.terms.pipeline]; keys != nil {
+		j.mutableHistory().avoided = keys
 	}
 	if j.endangered() {
 		m.stays.needEstablished(m.clock.nowUs)

@@ -151,7 +151,7 @@ func (j *job) exclusions() exclusions {
 		add(p)
 	}
 	b.groups, b.keys = distinct(b.groups), distinct(b.keys)
-	b.soft = distinct(slices.Clone(j.history().excluded))
+	b.soft = distinct(slices.Concat(j.history().excluded, j.history().avoided))
 	b.only = j.terms.only
 	return b
 }

@@ -233,7 +233,12 @@ func (c *stragglerCheck) judge(t *task) (late lateTask, ok bool) {
 			t.cohort.recalled = true
 			c.watch.unmeasured = append(c.watch.unmeasured, t.job.id)
 		}
-		return late, false
+		small := t.job.terms.pipeline != "" && t.cohort.placed < minGroups
+		if !small || !t.started || !t.job.returned || p.fuelPerMs == 0 {
+			return late, false
+		}
+		// A run of a few chunks never has enough results. No worker can shorten the time of the whole fuel limit.
+		u = usualTime{ms: runMs(t.job.terms.fuel, p.fuelPerMs), groups: 1}
 	}
 	usualMs, elapsedMs := u.ms, t.elapsedMs(c.nowUs)
 	if elapsedMs < policy.LateAfterMs(usualMs) || t.job.decided { // Most tasks end here, before their job is read.

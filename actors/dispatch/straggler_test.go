@@ -324,3 +324,16 @@ func BenchmarkStragglers(b *testing.B) {
 		s.Stragglers(s.nowMs*1000, nil)
 	}
 }
+
+func TestSingleChunkGetsASpareByItsFuelLimit(t *testing.T) {
+	s := newStage(t, "a")
+	s.edit = func(x *actors.Seek) {
+		x.Spec.Pipeline = "p"
+		x.Spec.FuelLimit = 10_000 * 1000 // ten seconds
+		x.Used = []actors.Holder{holder(1, "z")}
+	}
+	s.submit(1)
+	s.connect("b", 1000)
+	s.expectLate(29_000, "")
+	s.expectLate(35_000, "spare a")
+}

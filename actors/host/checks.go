@@ -6,6 +6,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/allowance"
 	"github.com/shardy-network/orchestrator/actors/host/internal/checks"
+	"github.com/shardy-network/orchestrator/actors/x/sample"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -89,4 +90,26 @@ func (h checksHost) HasEligibleWorker(
 	ctx context.Context, spec *eventv1.JobSpec, barred []actors.Holder,
 ) (bool, error) {
 	return query(ctx, h.Host, func(d *dispatcher) bool { return d.matcher.Anyone(spec, barred) })
+}
+
+func (h checksHost) ChunkSpec(x actors.SubmitChunks) (*eventv1.JobSpec, error) {
+	manifest, err := h.chunks.get(x.Manifest)
+	if err != nil {
+		return nil, err
+	}
+	inputs, err := chunksOf(manifest, x.From-x.First, x.To-x.First)
+	if err != nil {
+		return nil, err
+	}
+	return sample.ChunkSpec(x, x.From, inputs[0]), nil
+}
+
+// avoidWorkers is the dispatcher's message for dispatch.Matcher.Avoid.
+type avoidWorkers struct {
+	pipeline string
+	workers  []*eventv1.Party
+}
+
+func (h checksHost) Avoid(pipeline string, workers []*eventv1.Party) {
+	h.toDispatcher(&avoidWorkers{pipeline: pipeline, workers: workers})
 }

@@ -136,15 +136,7 @@ func (c *chunkRunner) submit(x actors.SubmitChunks) error {
 	for inputs := range slices.Chunk(chunks, maxJobCommands) {
 		specs := make([]*eventv1.JobSpec, len(inputs))
 		for i, input := range inputs {
-			spec := proto.CloneOf(x.Work.Template)
-			spec.Input = input
-			spec.Pipeline = x.Pipeline
-			spec.Stage = x.Stage
-			spec.Chunk = next
-			spec.Tenant = x.Spec.Tenant
-			spec.Sampling = sample.Mode(x.Spec)
-			specs[i] = spec
-			spec.Resumption = x.Resumption
+			specs[i] = sample.ChunkSpec(x, next, input)
 			next++
 		}
 		if wanted, err := c.submitAdmitted(x, c.reuseVerdicts(x, specs)); !wanted || err != nil {

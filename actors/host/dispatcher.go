@@ -106,6 +106,8 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 	case *recoveredJob:
 		d.requireKey(m.seek.Policy)
 		d.enqueueRecovered(m)
+	case *avoidWorkers:
+		d.matcher.Avoid(m.pipeline, m.workers)
 	case *newDrawKey:
 		d.useKey(m)
 	case keyWaitExpired:

@@ -67,6 +67,12 @@ var declaration = &declare.Entity{
 		declare.Command[*eventv1.ChangeWindow]{Rules: 4, Earlier: declare.Skip},
 		declare.Command[*eventv1.ResumePipeline]{
 			Rules: 4,
+			Downgrade: func(c *eventv1.ResumePipeline, rules uint32) error {
+				if rules < 7 && len(c.Distrusted) > 0 {
+					return fmt.Errorf("a recheck: %w", declare.ErrUpgrading)
+				}
+				return nil
+			},
 			Secrets: func(c *eventv1.ResumePipeline) declare.Secrets {
 				return declare.Secrets{Spec: &c.Template}
 			},
@@ -117,6 +123,9 @@ func downgradeSubmitPipeline(c *eventv1.SubmitPipeline, rules uint32) error {
 	hasTitle := func(s *eventv1.StageSpec) bool { return s.GetTemplate().GetTitle() != "" }
 	if rules < 6 && slices.ContainsFunc(spec.Stages, hasTitle) {
 		return fmt.Errorf("a pipeline with a title: %w", declare.ErrUpgrading)
+	}
+	if rules < 7 && spec.Sample != nil {
+		spec.Sample.CoversOmissions = false
 	}
 	if rules < 6 && spec.Sample != nil {
 		// Under the old rules, a requested bound is the allowance of the jobs, if their policy has one.

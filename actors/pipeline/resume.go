@@ -52,11 +52,14 @@ func (s State) resume(c *eventv1.ResumePipeline) (actors.Decision, error) {
 	if c.Resumptions < s.Resumptions {
 		return actors.Decision{}, nil
 	}
-	if err := s.CheckResumable(); err != nil {
-		return actors.Decision{}, err
-	}
 	if !isText(c.By, MaxText) {
 		return actors.Decision{}, malformed("by: want at most %d bytes of UTF-8", MaxText)
+	}
+	if len(c.Distrusted) > 0 {
+		return s.recheck(c)
+	}
+	if err := s.CheckResumable(); err != nil {
+		return actors.Decision{}, err
 	}
 	if earlier := s.Failures - s.Results.table.Failed; c.MaxFailures < earlier {
 		return actors.Decision{}, malformed("max_failures %d: %d chunks of earlier stages have failed, and cannot be retried", c.MaxFailures, earlier)

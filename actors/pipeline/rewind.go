@@ -40,7 +40,7 @@ func (s *State) startChecks(stage uint32) error {
 		ended.Results = Results{}
 		s.rewind.earlier = append(slices.Clip(s.rewind.earlier), ended)
 	}
-	s.checks.StartStage()
+	s.checks.StartStage(s.Spec.Sample)
 	return nil
 }
 

@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
@@ -31,7 +32,34 @@ func (s *State) SampleView() (v sample.View, ok bool) {
 		Window:      s.Window,
 		Resumptions: s.Resumptions,
 		IDs:         s.jobIDs(),
+		Submission:  s.submissions(),
 	}, true
+}
+
+// submissions returns a function that gives the effect which would submit a chunk of the current stage.
+func (s *State) submissions() func(chunk uint32) actors.SubmitChunks {
+	stage := *s
+	return func(chunk uint32) actors.SubmitChunks {
+		return stage.submitChunks(nil, Range{From: chunk, To: chunk + 1}, false)[0].(actors.SubmitChunks)
+	}
+}
+
+// Suspects returns the number of outcomes that depend on any of the workers and that the referee has not computed, and
+// the workers that have such an outcome. A pipeline without a sample does not know its workers.
+func (s *State) Suspects(workers [][]byte) (chunks uint32, involved [][]byte) {
+	return s.checks.Suspects(workers)
+}
+
+// recheck makes a completed pipeline distrust workers. It then runs until it has replaced their outcomes and has a new sample.
+func (s State) recheck(c *eventv1.ResumePipeline) (actors.Decision, error) {
+	if s.Phase != Completed || !s.sampled() || s.Resumptions >= MaxResumptions || c.Template != nil {
+		return actors.Decision{}, fmt.Errorf("%w: only a completed pipeline with a sample can be checked again", ErrNotResumable)
+	}
+	d, err := s.checks.decideDistrust(&eventv1.DistrustWorkers{Workers: c.Distrusted})
+	if len(d.Facts) > 0 {
+		d.Facts = slices.Insert(d.Facts, 0, events.Fact(&eventv1.PipelineResumed{By: c.By, MaxFailures: s.MaxFailures}))
+	}
+	return d, err
 }
 
 // decideSample handles the planner's commands.
@@ -89,7 +117,7 @@ func (s State) closeSample(c *eventv1.CloseSample) actors.Decision {
 	}
 	stage := report.Stages[s.Stage]
 	if bound := s.Spec.Sample.MaxWrongPerMillion; bound > 0 &&
-		stage.MaxWrongPerMillion > s.checks.Share(bound, s.position.later()) {
+		(stage.MaxWrongPerMillion > s.checks.Share(bound, s.position.later()) || report.UnconfirmedOmissions > 0) {
 		return actors.Decision{}
 	}
 	s.checks.Close(s.Stage, stage)

@@ -187,7 +187,10 @@ func (w *sampledWorld) startCheck() {
 		return
 	}
 	planner := w.planner
-	check, ok := planner.Next(w.now)
+	check, ok := planner.NextEarly()
+	if !ok {
+		check, ok = planner.Next(w.now)
+	}
 	if !ok {
 		return
 	}
@@ -196,6 +199,10 @@ func (w *sampledWorld) startCheck() {
 		w.checking = false
 		if w.random.IntN(2) == 0 {
 			planner.Postpone(check)
+			return
+		}
+		if check.Submission != nil {
+			planner.Hold(check, sample.Early{})
 			return
 		}
 		w.review(check.Jobs[len(check.Jobs)-1])
@@ -235,9 +242,19 @@ func (w *sampledWorld) run() {
 	}
 	p := resumable(uint32(len(inputs)), slices.Repeat([]*eventv1.StageSpec{stage(each)}, 1+w.random.IntN(3))...)
 	p.Manifest = w.manifest(inputs)
-	p.Sample = &eventv1.SampleSpec{MaxWrongPerMillion: w.random.Uint32N(4) / 3}
+	p.Sample = &eventv1.SampleSpec{MaxWrongPerMillion: w.random.Uint32N(4) / 3, CoversOmissions: w.random.IntN(4) > 0}
 	p.MaxFailures = w.random.Uint32N(2) * 3
 	w.do(story.Command(0, &eventv1.SubmitPipeline{Spec: p}))
+	w.finish(p, len(inputs))
+	w.caught = append(w.caught, workerKey(0))
+	if _, involved := w.state.Suspects(w.caught); len(involved) > 0 && !w.state.Tainted {
+		w.do(story.Command(0, &eventv1.ResumePipeline{Resumptions: w.state.Resumptions, Distrusted: involved}))
+	}
+	w.finish(p, len(inputs))
+}
+
+// finish runs the pipeline until it has completed, and checks its outputs.
+func (w *sampledWorld) finish(p *eventv1.PipelineSpec, inputs int) {
 	for steps := 0; w.state.Phase != pipeline.Completed; steps++ {
 		if w.state.Tainted {
 			return
@@ -248,8 +265,11 @@ func (w *sampledWorld) run() {
 		w.step()
 	}
 	outputs := w.state.Outputs()
-	if len(outputs)+int(w.state.Failures) != len(inputs) {
-		w.t.Errorf("%d inputs gave %d outputs and %d failures", len(inputs), len(outputs), w.state.Failures)
+	if len(outputs)+int(w.state.Failures) != inputs {
+		w.t.Errorf("%d inputs gave %d outputs and %d failures", inputs, len(outputs), w.state.Failures)
+	}
+	if p.Sample.CoversOmissions && p.Sample.MaxWrongPerMillion > 0 && w.state.Failures > 0 {
+		w.t.Errorf("a bound allowed %d false failures", w.state.Failures)
 	}
 	for i, output := range outputs {
 		for _, liar := range w.liars[string(output.Sha256)] {

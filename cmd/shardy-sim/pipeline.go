@@ -95,7 +95,7 @@ func (r *pipelineRun) spec() *eventv1.PipelineSpec {
 		Chunks:       uint32(r.setup.chunks),
 		PrefixedJobs: true,
 		NoReuse:      true,
-		Sample:       &eventv1.SampleSpec{MaxWrongPerMillion: r.setup.bound},
+		Sample:       &eventv1.SampleSpec{MaxWrongPerMillion: r.setup.bound, CoversOmissions: true},
 	}
 }
 

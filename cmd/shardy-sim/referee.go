@@ -103,13 +103,14 @@ func (r *referee) decide(x actors.Referee) {
 
 // sample queues a check for a sample that has recently used the given CPU time. It later calls done
 // with 0 if it has computed the chunk, and otherwise with the time until the budget allows that.
-func (r *referee) sample(usedUs float64, done func(waitUs int64)) {
+func (r *referee) sample(usedUs float64, begins func(), done func(waitUs int64)) {
 	r.samples = append(r.samples, func() {
 		reserve := r.rest.perMinute * usedUs / (usedUs + r.rest.perMinute)
 		if wait := r.rest.waitUs(r.host.nowUs, reserve); wait > 0 {
 			r.host.schedule(0, func() { done(wait) })
 			return
 		}
+		begins()
 		r.compute(0, func() {
 			r.spend(&r.rest, r.taskUs+checkOverheadUs)
 			done(0)

@@ -68,17 +68,21 @@ func (s *sampler) advance() {
 }
 
 func (s *sampler) startChecks() {
+	for check, ok := s.planner.NextEarly(); ok; check, ok = s.planner.NextEarly() {
+		s.computing++
+		s.host.schedule(0, func() { s.record(check) })
+	}
 	for s.computing < s.referee.cores() && s.host.nowUs >= s.checksAtUs {
 		check, ok := s.planner.Next(s.now())
 		if !ok {
 			return
 		}
 		s.computing++
-		if s.host.job(check.Jobs[0]).Checked() {
+		if check.Submission == nil && s.host.job(check.Jobs[0]).Checked() {
 			s.host.schedule(0, func() { s.record(check) })
 			continue
 		}
-		s.referee.sample(s.recentUse(), func(waitUs int64) { s.afterRun(check, waitUs) })
+		s.referee.sample(s.recentUse(), s.planner.RunBegins, func(waitUs int64) { s.afterRun(check, waitUs) })
 	}
 }
 
@@ -95,7 +99,14 @@ func (s *sampler) afterRun(check sample.Check, waitUs int64) {
 	}
 	s.usedUs = s.recentUse() + float64(s.referee.taskUs+checkOverheadUs)
 	s.usedAtUs = s.host.nowUs
-	s.record(check)
+	s.planner.RunEnds(false, s.now())
+	if check.Submission == nil {
+		s.record(check)
+		return
+	}
+	s.computing--
+	s.planner.Hold(check, sample.Early{Ruling: rightRuling})
+	s.advance()
 }
 
 func (s *sampler) record(check sample.Check) {

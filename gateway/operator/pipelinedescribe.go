@@ -2,7 +2,12 @@ package operator
 
 import (
 	"context"
+	"fmt"
 
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/tenants"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -12,6 +17,8 @@ type pipelineDescriber struct {
 	quotas   *tenants.Quotas // may be nil
 	referees int
 	policies *policyCache
+	entities *entityReader
+	caught   func(context.Context, events.Position, bool) ([][]byte, events.Position, error) // may be nil
 }
 
 func newPipelineDescriber(c *components) *pipelineDescriber {
@@ -19,6 +26,8 @@ func newPipelineDescriber(c *components) *pipelineDescriber {
 		quotas:   c.deps.Quotas,
 		referees: c.deps.Referees,
 		policies: c.policies,
+		entities: c.entities,
+		caught:   c.deps.Caught,
 	}
 }
 
@@ -39,6 +48,15 @@ func (pd *pipelineDescriber) describePipeline(ctx context.Context, v *pipelineVi
 			p.Detail = "waiting for the chunks of caught workers to be computed again"
 		}
 	}
+	chunks, workers, err := pd.suspects(ctx, v, false)
+	if err != nil {
+		return nil, err
+	}
+	p.SuspectChunks = chunks
+	if chunks > 0 {
+		p.Statement += fmt.Sprintf("; but it has %s of %s caught or banned since then: run shardy pipeline recheck %s",
+			phrase.Count(int(chunks), "unchecked result"), phrase.Count(len(workers), "worker"), p.Id)
+	}
 	if p.RequestedMaxWrongPerMillion == 0 {
 		return p, nil
 	}
@@ -51,4 +69,24 @@ func (pd *pipelineDescriber) describePipeline(ctx context.Context, v *pipelineVi
 	cost.Referees = pd.referees
 	p.Estimate = cost.String()
 	return p, nil
+}
+
+// suspects returns the result of pipeline.State.Suspects for a completed pipeline and the workers that were caught since
+// its submission. With current, it waits for the latest catches.
+func (pd *pipelineDescriber) suspects(ctx context.Context, v *pipelineView, current bool) (chunks uint32, workers [][]byte, err error) {
+	report := v.sample.closed
+	if pd.caught == nil || v.p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED || v.p.Deleted != nil ||
+		report.GetChecked() == report.GetChunks() {
+		return 0, nil, nil
+	}
+	caught, _, err := pd.caught(ctx, v.submitted, current)
+	if err != nil || len(caught) == 0 {
+		return 0, nil, err
+	}
+	s, err := foldEntity(ctx, pd.entities, actors.PipelineAddress(v.p.Id), &pipeline.EntityType)
+	if err != nil {
+		return 0, nil, err
+	}
+	chunks, workers = s.Suspects(caught)
+	return chunks, workers, nil
 }

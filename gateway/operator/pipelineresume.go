@@ -3,6 +3,7 @@ package operator
 import (
 	"cmp"
 	"context"
+	"fmt"
 
 	"google.golang.org/protobuf/proto"
 
@@ -27,26 +28,20 @@ func (svc *pipelineOutcomeService) ResumePipeline(
 	if err != nil {
 		return nil, err
 	}
-	if err := s.CheckResumable(); err != nil {
-		return nil, err
-	}
-	release, err := svc.quotas.Begin().Admit(ctx, tenants.Demand{Tenant: s.Spec.GetTenant(), Work: true})
-	defer release()
-	if err != nil {
-		return nil, err
-	}
 	resume := &eventv1.ResumePipeline{
 		By:          c.name,
 		Resumptions: s.Resumptions,
 		MaxFailures: *cmp.Or(req.MaxFailures, &s.MaxFailures),
 	}
-	resume.Template, err = svc.changeTemplate(ctx, c, s.Work.GetTemplate(), req)
-	if err != nil {
-		return nil, err
+	if req.Recheck {
+		resume.Distrusted, err = svc.workersToRecheck(ctx, &s, req)
+	} else {
+		err = s.CheckResumable()
 	}
-	if _, err := svc.orchestrator.Do(ctx, at, &eventv1.Command{
-		Kind: &eventv1.Command_ResumePipeline{ResumePipeline: resume},
-	}); err != nil {
+	if err == nil && (!req.Recheck || len(resume.Distrusted) > 0) {
+		err = svc.resume(ctx, &s, req, resume)
+	}
+	if err != nil {
 		return nil, err
 	}
 	v, err := svc.entities.readPipeline(ctx, c, req.Id)
@@ -55,6 +50,43 @@ func (svc *pipelineOutcomeService) ResumePipeline(
 	}
 	p, err := svc.describer.describePipeline(ctx, v)
 	return &operatorv1.ResumePipelineResponse{Pipeline: p}, err
+}
+
+func (svc *pipelineOutcomeService) resume(
+	ctx context.Context, s *pipeline.State, req *operatorv1.ResumePipelineRequest, resume *eventv1.ResumePipeline,
+) error {
+	release, err := svc.quotas.Begin().Admit(ctx, tenants.Demand{Tenant: s.Spec.GetTenant(), Work: true})
+	defer release()
+	if err != nil {
+		return err
+	}
+	resume.Template, err = svc.changeTemplate(ctx, callerOf(ctx), s.Work.GetTemplate(), req)
+	if err != nil {
+		return err
+	}
+	_, err = svc.orchestrator.Do(ctx, actors.PipelineAddress(s.ID), &eventv1.Command{
+		Kind: &eventv1.Command_ResumePipeline{ResumePipeline: resume},
+	})
+	return err
+}
+
+func (svc *pipelineOutcomeService) workersToRecheck(
+	ctx context.Context, s *pipeline.State, req *operatorv1.ResumePipelineRequest,
+) ([][]byte, error) {
+	switch {
+	case !proto.Equal(req, &operatorv1.ResumePipelineRequest{Id: req.Id, Recheck: true}):
+		return nil, invalidField("recheck", "cannot be combined with new limits")
+	case s.Deleted != nil:
+		return nil, actors.Deleted(s.Deleted)
+	case s.Phase != pipeline.Completed || s.Spec.GetSample() == nil:
+		return nil, fmt.Errorf("%w: only a completed pipeline with a sample can be checked again", pipeline.ErrNotResumable)
+	}
+	v, err := svc.entities.readPipeline(ctx, callerOf(ctx), req.Id)
+	if err != nil {
+		return nil, err
+	}
+	_, workers, err := svc.describer.suspects(ctx, v, true)
+	return workers, err
 }
 
 // changeTemplate returns a stage's template with the request's limits, or nil if it sets none.

@@ -45,5 +45,5 @@ func (svc *pipelineService) chooseSample(
 		return nil, invalidField(boundField, "cannot be established, because the referee has no CPU budget: "+
 			"an operator can raise the policy's referee_cpu_ms_per_minute and restart, or name trusted workers with serve --referee")
 	}
-	return &eventv1.SampleSpec{MaxWrongPerMillion: bound}, nil
+	return &eventv1.SampleSpec{MaxWrongPerMillion: bound, CoversOmissions: true}, nil
 }

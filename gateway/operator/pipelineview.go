@@ -21,6 +21,7 @@ type pipelineView struct {
 	p         *operatorv1.Pipeline
 	next      uint64                // next revision to read
 	spec      *eventv1.PipelineSpec // nil until the submission has been read
+	submitted events.Position       // set by foldSpan
 	input     []*eventv1.ChunkPart  // the parts of the first stage
 	stageView                       // the current stage
 	earlier   []stageView           // the stages before it, to which the pipeline may return
@@ -201,6 +202,7 @@ func (v *pipelineView) resume() {
 	p := v.p
 	p.State = operatorv1.PipelineState_PIPELINE_STATE_RUNNING
 	p.EndedUs = 0
+	p.OutputBytes = 0
 	p.Detail = ""
 	p.Resumable = false
 	p.Resumptions++
@@ -296,6 +298,7 @@ func (er *entityReader) foldSpan(ctx context.Context, c *caller, v *pipelineView
 	stream := actors.PipelineAddress(v.p.Id).Stream()
 	err := er.readFacts(ctx, stream, span, func(f events.Fact, r events.Record) bool {
 		v.apply(f, r.Time.UnixMicro())
+		v.submitted = cmp.Or(v.submitted, r.Pos)
 		v.next = r.Rev + 1
 		return true
 	})

@@ -58,6 +58,7 @@ func (s *sampleView) apply(f events.Fact) {
 		}
 	case *eventv1.SampleClosed:
 		s.closed = f.Report
+		s.late = 0 // The report of a recheck includes them.
 	}
 }
 

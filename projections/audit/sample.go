@@ -213,7 +213,7 @@ type jobOutcomes struct {
 	workers         map[uint32][]byte // by slot
 	verdicts        []votedOutcome
 	rulings         []string // the outputs of the referee's whole runs
-	recordsNoChecks bool     // the job was deleted, or has been a dead letter
+	recordsNoChecks bool     // the job was deleted or cancelled, or has been a dead letter
 }
 
 type votedOutcome struct{ output, voters string }
@@ -250,7 +250,7 @@ func (j *jobOutcomes) apply(fact events.Fact) {
 	case *eventv1.JobDeadLettered:
 		j.addVerdict(nil, f.Agreeing)
 		j.recordsNoChecks = true
-	case *eventv1.ContentDeleted:
+	case *eventv1.ContentDeleted, *eventv1.JobCancelled:
 		j.recordsNoChecks = true
 	case *eventv1.RefereeDecided:
 		switch {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -39,11 +40,14 @@ type Check struct {
 	// Jobs are the jobs whose verdicts the result confirms or refutes. They have the same computation,
 	// and the first is the one on which the chunk's outcome rests.
 	Jobs []string
+	// Submission is set if the chunk has no outcome yet. Its job may not exist, and the result goes to [Planner.Hold].
+	Submission *actors.SubmitChunks
+	Early      *Early // the result of such a check, if there was one
 }
 
 func (c Check) ref() ref { return ref{Stage: c.Stage, Chunk: c.Chunk} }
 
-// Next returns the most urgent check, if there is one. The caller MUST pass it to Done, Postpone or Fail.
+// Next returns the most urgent check, if there is one. The caller MUST pass it to Done, Hold, Postpone or Fail.
 func (p *Planner) Next(now time.Duration) (check Check, ok bool) {
 	if p.cfg.Referees == 0 || p.view.Run.Closed() || p.outOfTime(now) {
 		return check, false
@@ -57,18 +61,44 @@ func (p *Planner) Next(now time.Duration) (check Check, ok bool) {
 	if !ok {
 		return check, false
 	}
+	return p.begin(at), true
+}
+
+func (p *Planner) begin(at ref) Check {
 	p.busy[at] = true
 	c := p.chunk(at)
-	check = Check{Stage: at.Stage, Chunk: at.Chunk, Jobs: []string{p.view.IDs.Resolve(at.Stage, at.Chunk, c.Job)}}
-	if h := c.History(); h.Replaced {
-		check.Jobs = append(check.Jobs, p.view.IDs.Resolve(at.Stage, at.Chunk, h.Previous))
+	ids := p.view.IDs
+	check := Check{Stage: at.Stage, Chunk: at.Chunk, Early: p.early.byChunk[at]}
+	if !c.Settled {
+		check.Submission = new(p.view.Submission(at.Chunk))
+		check.Jobs = []string{ids.Submitted(p.view.Resumptions, at.Stage, at.Chunk)}
+		return check
 	}
-	return check, true
+	check.Jobs = []string{ids.Resolve(at.Stage, at.Chunk, c.Job)}
+	if h := c.History(); h.Replaced {
+		check.Jobs = append(check.Jobs, ids.Resolve(at.Stage, at.Chunk, h.Previous))
+	}
+	return check
+}
+
+// RunBegins reports that the referee has begun to compute a chunk. RunEnds MUST follow.
+func (p *Planner) RunBegins() { p.running++ }
+
+// RunEnds reports the end of that run. interrupted says that it must be repeated.
+func (p *Planner) RunEnds(interrupted bool, now time.Duration) {
+	p.running--
+	p.nextRunBy = now + minWait
+	if interrupted {
+		p.nextRunBy = now + restartWait
+	}
 }
 
 // Done reports the referee's output, which is nil if the module fails. The check's jobs have recorded it.
 func (p *Planner) Done(c Check, output *eventv1.BlobRef, now time.Duration) {
-	p.turn = !p.turn
+	if c.Early == nil {
+		p.turn = !p.turn
+	}
+	p.early.remove(c.ref())
 	for v := range p.chunk(c.ref()).History().Dissenters.All() {
 		p.suspects.worker(v).disputes++
 	}
@@ -97,6 +127,9 @@ func (p *Planner) Postpone(c Check) {
 func (p *Planner) Fail(c Check, why string) {
 	at := c.ref()
 	p.failures[at]++
+	if p.failures[at] >= maxFailures {
+		p.early.remove(at)
+	}
 	needed := p.view.Bound > 0 || p.suspects.distrusted[at] && !p.mayRecompute(at) && p.chunk(at).History().Next == ""
 	if p.failures[at] >= maxFailures && needed {
 		p.failed = fmt.Sprintf("the referee cannot compute chunk %d of stage %d: %.200q", c.Chunk, c.Stage, why)
@@ -112,7 +145,18 @@ func (p *Planner) release(at ref) {
 // mayCheck reports whether a chunk that is not distrusted is worth a check.
 func (p *Planner) mayCheck(at ref) bool {
 	c := p.chunk(at)
-	return c.Verified && !c.Checked && !p.busy[at] && !p.suspects.distrusted[at] && p.failures[at] < maxFailures
+	return p.view.Run.current().covers(c) && !c.Checked && !p.suspects.distrusted[at] && p.mayRun(at)
+}
+
+// mayCheckEarly reports whether a drawn chunk is computed before it has an outcome. A void draw only serves to catch
+// workers, which checks of their present results do sooner. An edited job may have another input.
+func (p *Planner) mayCheckEarly(at ref) bool {
+	c := p.chunk(at)
+	return !c.Settled && !c.Claimed() && !p.view.Run.current().void && p.failures[at] == 0 && p.mayRun(at)
+}
+
+func (p *Planner) mayRun(at ref) bool {
+	return !p.busy[at] && p.early.byChunk[at] == nil && p.failures[at] < maxFailures
 }
 
 // nextSuspect returns a chunk that deserves a check outside the draw.
@@ -123,6 +167,9 @@ func (p *Planner) nextSuspect(now time.Duration) (at ref, ok bool) {
 	}
 	if !ok {
 		at, ok = s.disputed.first(p.worthResolving)
+	}
+	if !ok {
+		at, ok = s.omitted.first(func(at ref) bool { return p.chunk(at).Failed() && p.mayCheck(at) })
 	}
 	if !ok && p.view.Run.wrong > 0 {
 		// After a lie, one check of each worker finds those that always lie far sooner than the draw would.
@@ -168,7 +215,10 @@ func (p *Planner) nextDrawn(now time.Duration) (ref, bool) {
 		return ref{}, false
 	}
 	stage := p.stage()
-	chunk, ok := p.order.first(p.lastRank(now), func(n uint32) bool { return p.mayCheck(ref{Stage: stage, Chunk: n}) })
+	chunk, ok := p.order.first(p.lastRank(now), func(n uint32) bool {
+		at := ref{Stage: stage, Chunk: n}
+		return p.mayCheck(at) || p.mayCheckEarly(at)
+	})
 	return ref{Stage: stage, Chunk: chunk}, ok
 }
 
@@ -191,7 +241,8 @@ func (p *Planner) lastRank(now time.Duration) uint64 {
 	case !p.waiting:
 		return expectedRank(v.Chunks, p.boundedSize(v.Chunks))
 	}
-	return p.order.nthRank(s, p.boundedSize(s.Verified()))
+	chunks, _ := s.covered()
+	return p.order.nthRank(s, p.boundedSize(chunks))
 }
 
 func (p *Planner) timedSize(now time.Duration) uint32 {

@@ -13,6 +13,8 @@ const (
 	// A pipeline without a bound waits for the referee for a twentieth of its run time, or for minWait.
 	minWait     = 2 * time.Second
 	waitDivisor = 20
+	// restartWait is how long a stage without any check waits for the repetition of a run that was interrupted.
+	restartWait = time.Minute
 	// maxRecomputations is how often workers compute a chunk again before it is left to the referee.
 	maxRecomputations = 3
 	// maxBatch limits the chunks or workers in one command.
@@ -44,14 +46,15 @@ func (p *Planner) Command(now time.Duration) *eventv1.Command {
 		return &eventv1.Command{Kind: &eventv1.Command_RecomputeChunks{RecomputeChunks: c}}
 	}
 	s := p.view.Run.current()
+	chunks, checked := s.covered()
 	switch {
 	case p.waiting && p.cfg.Referees == 0:
 		return p.close(nil)
-	case p.waiting && s.Checked == s.Verified():
+	case p.waiting && checked == chunks:
 		return p.close(p.key())
 	case p.needsDraw(now):
 		return p.draw()
-	case p.waiting && !s.void && (p.outOfTime(now) || p.idle(now)):
+	case p.waiting && !s.void && len(p.early.byChunk) == 0 && (p.outOfTime(now) || p.idle(now)):
 		return p.close(p.key())
 	}
 	return nil
@@ -84,7 +87,20 @@ func (p *Planner) outOfTime(now time.Duration) bool {
 	if p.view.LaterStages > 0 {
 		limit /= 2
 	}
-	return now-p.waitBegan >= limit
+	return now-p.waitBegan >= limit && !p.awaitsFirstCheck(now)
+}
+
+// awaitsFirstCheck reports whether the sample is still empty although the referee is working on it. The time limit
+// follows from the run time, which liars can make as short as they like, so it does not apply then.
+func (p *Planner) awaitsFirstCheck(now time.Duration) bool {
+	s := p.view.Run.current()
+	if p.order == nil || s.void || p.running <= 0 && now >= p.nextRunBy {
+		return false
+	}
+	at := ref{Stage: p.stage(), Chunk: p.order.lowest.chunk}
+	c := p.chunk(at)
+	isFirst := func(f finishedCheck) bool { return f.stage == at.Stage && f.result.Chunk == at.Chunk }
+	return s.covers(c) && !c.Checked && p.failures[at] < maxFailures && !slices.ContainsFunc(p.finished, isFirst)
 }
 
 // idle reports whether no check is running or wanted.

@@ -4,16 +4,16 @@ import (
 	"container/heap"
 	"math"
 	"slices"
-
-	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 )
 
-// An order holds the unchecked outputs of a stage by their rank in a draw.
+// An order holds the unchecked chunks of a stage by their rank in a draw, whether or not they have an outcome yet.
 type order struct {
 	key     Key
 	draw    uint32
+	lowest  ranked   // of all chunks
 	waiting rankHeap // some of these may have been checked since
-	ranks   []uint64 // of all outputs, sorted; nil until they are needed, and after one was added or removed
+	queued  []bool   // by chunk, whether it is in waiting
+	ranks   []uint64 // of all covered chunks, sorted; nil until they are needed, and after one was added or removed
 }
 
 type ranked struct {
@@ -21,40 +21,53 @@ type ranked struct {
 	chunk uint32
 }
 
-func newOrder(key Key, s *stage) *order {
-	o := &order{key: key, draw: s.draw.GetDraw()}
-	for n, c := range s.All() {
-		o.add(n, c)
-	}
-	return o
+func newOrder(key Key, draw uint32) *order {
+	return &order{key: key, draw: draw, lowest: ranked{rank: math.MaxUint64}}
 }
 
-func (o *order) add(n uint32, c chunkstate.Record) {
-	if c.Verified && !c.Checked {
-		o.waiting = append(o.waiting, ranked{rank: o.key.Rank(n), chunk: n})
-		heap.Fix(&o.waiting, len(o.waiting)-1)
+// extend adds the chunks by which the stage has grown.
+func (o *order) extend(chunks uint32) {
+	for n := uint32(len(o.queued)); n < chunks; n++ {
+		o.queued = append(o.queued, false)
+		o.add(n)
 	}
 }
 
-// first returns the wanted chunk with the lowest rank, if that is at most limit. It drops the chunks before it.
+func (o *order) add(n uint32) {
+	if int64(n) >= int64(len(o.queued)) || o.queued[n] {
+		return
+	}
+	r := ranked{rank: o.key.Rank(n), chunk: n}
+	if r.rank < o.lowest.rank {
+		o.lowest = r
+	}
+	o.queued[n] = true
+	o.waiting = append(o.waiting, r)
+	heap.Fix(&o.waiting, len(o.waiting)-1)
+}
+
+// first returns the wanted chunk with the lowest rank, if that is at most limit or the lowest of all. It drops the
+// chunks before it.
 func (o *order) first(limit uint64, wanted func(chunk uint32) bool) (chunk uint32, ok bool) {
-	for len(o.waiting) > 0 && o.waiting[0].rank <= limit {
-		if wanted(o.waiting[0].chunk) {
-			return o.waiting[0].chunk, true
+	for len(o.waiting) > 0 && o.waiting[0].rank <= max(limit, o.lowest.rank) {
+		chunk = o.waiting[0].chunk
+		if wanted(chunk) {
+			return chunk, true
 		}
+		o.queued[chunk] = false
 		heap.Pop(&o.waiting)
 	}
 	return 0, false
 }
 
-// nthRank returns the highest rank in a sample of n outputs.
+// nthRank returns the highest rank in a sample of n chunks.
 func (o *order) nthRank(s *stage, n uint32) uint64 {
-	if n >= s.Verified() {
+	if chunks, _ := s.covered(); n >= chunks {
 		return math.MaxUint64
 	}
 	if o.ranks == nil {
 		for chunk, c := range s.All() {
-			if c.Verified {
+			if s.covers(c) {
 				o.ranks = append(o.ranks, o.key.Rank(chunk))
 			}
 		}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -19,6 +20,8 @@ type View struct {
 	Window      uint32 // the limit on open recomputations
 	Resumptions uint32
 	IDs         chunkstate.IDs
+	// Submission returns the effect that submits a chunk of the current stage. It is safe for concurrent use.
+	Submission func(chunk uint32) actors.SubmitChunks
 }
 
 // Config configures a [Planner].
@@ -47,10 +50,13 @@ type Planner struct {
 	turn       bool // the draw, and not a suspect, has the next check
 
 	busy     map[ref]bool // the chunks that Next has returned, until their results are in a command
+	early    earlyResults
 	finished []finishedCheck
 	failures map[ref]int
 	failed   string // why the pipeline must fail
 
+	running          int           // the runs that the referee has begun and not ended
+	nextRunBy        time.Duration // until then, the referee is expected to begin another
 	cpuUsed, cpuWait time.Duration // the sums of Answer.Used and Answer.Delayed
 
 	waiting    bool          // the stage waits only for the referee
@@ -87,6 +93,9 @@ func (p *Planner) Reset(now time.Duration) {
 func (p *Planner) Observe(v View, now time.Duration) {
 	old := p.view
 	p.view = v
+	if v.Resumptions != old.Resumptions || v.Run.Stages() != p.early.stages {
+		p.early = earlyResults{stages: v.Run.Stages(), byChunk: map[ref]*Early{}}
+	}
 	if v.Resumptions != old.Resumptions {
 		p.Reset(now)
 		return
@@ -103,6 +112,9 @@ func (p *Planner) Observe(v View, now time.Duration) {
 		p.endWait(now)
 		p.followDraw()
 	}
+	if p.order != nil {
+		p.order.extend(v.Chunks)
+	}
 	switch ready := v.Complete && !r.Closed() && len(p.suspects.distrusted) == 0; {
 	case !ready:
 		p.endWait(now)
@@ -117,7 +129,7 @@ func (p *Planner) followDraw() {
 	s := p.view.Run.current()
 	key := KeyOf(p.cfg.Secret, p.cfg.Pipeline, s.draw.GetDraw())
 	if p.view.Run.IsKey(key[:]) {
-		p.order = newOrder(key, s)
+		p.order = newOrder(key, s.draw.Draw)
 		p.drawnAt = s.Verified()
 		p.drawnAtEnd = p.view.Complete
 	}
@@ -142,7 +154,7 @@ func (p *Planner) noteChanges(old *Run, stage uint32, now time.Duration) {
 		if !c.Checked {
 			p.progressed = now
 		}
-		if p.order != nil && was.Verified != c.Verified {
+		if p.order != nil && (was.Verified != c.Verified || was.Settled != c.Settled) {
 			p.order.ranks = nil
 		}
 		p.suspects.noteVotes(at, was, c, p.caught)
@@ -153,8 +165,13 @@ func (p *Planner) noteChanges(old *Run, stage uint32, now time.Duration) {
 // enqueue puts a chunk in the queues that its state calls for.
 func (p *Planner) enqueue(at ref) {
 	p.suspects.noteTrust(&p.view.Run, at)
-	if p.order != nil && at.Stage == p.stage() {
-		p.order.add(at.Chunk, p.chunk(at))
+	c := p.chunk(at)
+	p.early.note(at, c)
+	if c.Failed() && p.view.Bound > 0 {
+		p.suspects.omitted.push(at)
+	}
+	if p.order != nil && at.Stage == p.stage() && !c.Checked {
+		p.order.add(at.Chunk)
 	}
 }
 

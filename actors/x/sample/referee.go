@@ -1,6 +1,7 @@
 package sample
 
 import (
+	"context"
 	"time"
 
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -10,18 +11,37 @@ import (
 type Request struct {
 	Spec     *eventv1.JobSpec
 	Accepted *eventv1.BlobRef // the accepted output, which is already stored
+	// Early is set if the chunk has no outcome yet. The output is then not stored; see Answer.Store.
+	Early bool
+	// Interrupted is set if the previous run was stopped in favour of other work. This one then runs to its end.
+	Interrupted bool
+	// Begins, if not nil, is called before a run that takes about as long as on a worker.
+	Begins func()
 	// Long is set if the pipeline's last chunk was too long for the sandbox of short runs.
 	Long bool
-	// Used is the CPU time that the pipeline's sample has used recently. The more that is, the more
-	// of the budget it leaves to other pipelines.
+	// Used is the CPU time that the pipeline and its tenant have used recently. The more that is, the more
+	// of the budget it leaves to others.
 	Used time.Duration
+}
+
+// Next returns the request that follows an answer, without its chunk.
+func (a Answer) Next() Request { return Request{Long: a.Long, Interrupted: a.Interrupted} }
+
+// Later returns the answer to a request that has not run.
+func (q Request) Later(wait time.Duration) Answer {
+	return Answer{Wait: wait, Long: q.Long, Interrupted: q.Interrupted}
 }
 
 // An Answer is the referee's reply to a [Request].
 type Answer struct {
-	Ruling  *eventv1.RecordReferee // nil if the request must be repeated
-	Wait    time.Duration          // without a ruling, the time until the budget allows that
-	Long    bool                   // the value for the next request
-	Used    time.Duration          // the CPU time of this run
-	Delayed time.Duration          // the further time that the run took
+	Ruling      *eventv1.RecordReferee      // nil if the request must be repeated
+	Wait        time.Duration               // without a ruling, the time until the budget allows that
+	Store       func(context.Context) error // stores the output of an early request
+	Interrupted bool                        // the value for the next request
+	Long        bool                        // the value for the next request
+	Used        time.Duration               // the CPU time of this run
+	Delayed     time.Duration               // the further time that the run took
 }
+
+// Stored is the value of Answer.Store for an output that is stored already.
+func Stored(context.Context) error { return nil }

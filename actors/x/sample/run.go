@@ -29,9 +29,21 @@ type Run struct {
 // A stage holds the chunks of one stage, and its draw.
 type stage struct {
 	chunkstate.Table
-	draw   *eventv1.SampleDrawn // the latest, or nil
-	void   bool                 // that draw cannot support a statement
-	report *eventv1.StageSample // set when the sample is closed
+	coversOmissions bool                 // see SampleSpec
+	draw            *eventv1.SampleDrawn // the latest, or nil
+	void            bool                 // that draw cannot support a statement
+	report          *eventv1.StageSample // set when the sample is closed
+}
+
+// covers reports whether the stage's statement is about a chunk.
+func (s *stage) covers(c chunkstate.Record) bool { return c.Verified || c.Settled && s.coversOmissions }
+
+// covered returns the number of those chunks, and of the ones among them that the referee has computed.
+func (s *stage) covered() (chunks, checked uint32) {
+	if s.coversOmissions {
+		return s.Settled, s.Checked + s.CheckedFailures
+	}
+	return s.Verified(), s.Checked
 }
 
 // Stages returns the number of stages that have started.
@@ -87,7 +99,9 @@ func (r *Run) own(stage uint32) *stage {
 }
 
 // StartStage adds a stage.
-func (r *Run) StartStage() { r.stages = append(slices.Clip(r.stages), stage{}) }
+func (r *Run) StartStage(spec *eventv1.SampleSpec) {
+	r.stages = append(slices.Clip(r.stages), stage{coversOmissions: spec.GetCoversOmissions()})
+}
 
 // Reopen discards the stages after the given one. If that one was closed, its key is public, so it needs a new draw.
 func (r *Run) Reopen(stage uint32) {
@@ -172,16 +186,46 @@ func (r *Run) Trusted() bool {
 	return true
 }
 
+// Suspects returns the number of unchecked outcomes that depend on any of the workers, and the keys of those that have one.
+func (r *Run) Suspects(workers [][]byte) (chunks uint32, involved [][]byte) {
+	found := make(map[voter]bool, len(workers))
+	for _, key := range workers {
+		found[chunkstate.VoterOf(key)] = false
+	}
+	for i := range r.stages {
+		for _, c := range r.stages[i].All() {
+			suspect := false
+			for v := range c.Voters.All() {
+				if _, listed := found[v]; listed && !c.Checked {
+					found[v] = true
+					suspect = true
+				}
+			}
+			if suspect {
+				chunks++
+			}
+		}
+	}
+	for _, key := range workers {
+		if v := chunkstate.VoterOf(key); found[v] {
+			involved = append(involved, key)
+			found[v] = false // The list may repeat a worker.
+		}
+	}
+	return chunks, involved
+}
+
 // Report returns what the checks have established, given the key of the current stage's draw. Without
 // a key, it claims no sample. It returns nil if the key is wrong or the draw is void.
 func (r *Run) Report(key []byte) *eventv1.SampleReport {
 	s := r.current()
-	last := &eventv1.StageSample{Stage: r.Stages() - 1, Chunks: s.Verified(), Checked: s.Checked, Draw: s.draw.GetDraw()}
+	last := &eventv1.StageSample{Stage: r.Stages() - 1, Draw: s.draw.GetDraw()}
+	last.Chunks, last.Checked = s.covered()
 	switch {
 	case len(key) > 0 && !r.IsKey(key):
 		return nil
-	case s.Checked == s.Verified():
-		last.Sampled = s.Verified()
+	case last.Checked == last.Chunks:
+		last.Sampled = last.Chunks
 	case len(key) == 0:
 	case s.void:
 		return nil
@@ -202,21 +246,25 @@ func (r *Run) Report(key []byte) *eventv1.SampleReport {
 		report.Chunks += part.Chunks
 		report.Checked += part.Checked
 		report.Sampled += part.Sampled
+		if s := &r.stages[i]; s.coversOmissions {
+			report.Omitted += s.Failed
+			report.UnconfirmedOmissions += s.Failed - s.CheckedFailures
+		}
 		report.MaxWrongPerMillion = min(report.MaxWrongPerMillion+part.MaxWrongPerMillion, Unbounded)
 	}
 	return report
 }
 
-// sampled returns the number of outputs that precede the first unchecked one in the order of a draw.
+// sampled returns the number of covered chunks that precede the first unchecked one in the order of a draw.
 func (s *stage) sampled(key Key) (count uint32) {
 	first := uint64(math.MaxUint64)
 	for n, c := range s.All() {
-		if c.Verified && !c.Checked {
+		if s.covers(c) && !c.Checked {
 			first = min(first, key.Rank(n))
 		}
 	}
 	for n, c := range s.All() {
-		if c.Verified && c.Checked && key.Rank(n) < first {
+		if s.covers(c) && c.Checked && key.Rank(n) < first {
 			count++
 		}
 	}

@@ -18,6 +18,19 @@ func Mode(p *eventv1.PipelineSpec) eventv1.Sampling {
 	return eventv1.Sampling_SAMPLING_BOUNDED
 }
 
+// ChunkSpec returns the spec of the job that an effect submits for a chunk.
+func ChunkSpec(x actors.SubmitChunks, chunk uint32, input *eventv1.BlobRef) *eventv1.JobSpec {
+	spec := proto.CloneOf(x.Work.Template)
+	spec.Input = input
+	spec.Pipeline = x.Pipeline
+	spec.Stage = x.Stage
+	spec.Chunk = chunk
+	spec.Tenant = x.Spec.Tenant
+	spec.Sampling = Mode(x.Spec)
+	spec.Resumption = x.Resumption
+	return spec
+}
+
 // RecomputationSpec returns the spec of a job that repeats the computation of an original job. That
 // may be an edited job, or one of another pipeline whose verdict was reused.
 func RecomputationSpec(x actors.RecomputeChunks, r actors.Recomputation, original *eventv1.JobSpec) *eventv1.JobSpec {

@@ -12,6 +12,12 @@ import (
 // sample has a nil report.
 func Statement(r *eventv1.SampleReport) string {
 	text := describeChecks(r)
+	switch omitted := "; that includes " + count(r.GetOmitted(), "failed chunk"); {
+	case r.GetUnconfirmedOmissions() > 0:
+		text += fmt.Sprintf("%s, of which the referee has not confirmed %s", omitted, grouped(r.UnconfirmedOmissions))
+	case r.GetOmitted() > 0:
+		text += omitted + ", which the referee has confirmed"
+	}
 	if r.GetCaughtWorkers() > 0 || r.GetWrong() > 0 {
 		text += fmt.Sprintf("; earlier, caught %s, recomputed %s and replaced %s",
 			count(r.CaughtWorkers, "worker"), count(r.Recomputed, "chunk"), count(r.Wrong, "result"))

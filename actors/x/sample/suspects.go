@@ -37,6 +37,7 @@ type suspects struct {
 	forWorkers queue[ref]   // distrusted chunks that may need a recomputation
 	forReferee queue[ref]   // distrusted chunks, in case no worker recomputes them
 	disputed   queue[ref]   // chunks for which workers have returned different outcomes
+	omitted    queue[ref]   // failed chunks of a pipeline with a bound
 	unscreened queue[voter] // workers of which the referee may not have checked any result
 }
 

@@ -1,17 +1,20 @@
 package sample
 
 import (
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
+	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // drawnPlanner returns the planner of a stage whose 500 chunks have outputs, but which is not complete yet.
 func drawnPlanner(bound uint32) (*Planner, View) {
-	v := View{Bound: bound, Chunks: 501}
-	v.Run.StartStage()
+	v := View{Bound: bound, Chunks: 500}
+	v.Run.StartStage(nil)
 	for n := range uint32(500) {
 		v.Run.Apply(0, chunkstate.Position{}.Changes(&eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{{Chunk: n, Verified: true}}}, nil))
 	}
@@ -46,5 +49,83 @@ func TestSampleIsSmallerOnABusyMachine(t *testing.T) {
 	idle, busy := checks(Answer{Used: time.Minute}), checks(Answer{Used: time.Minute, Delayed: time.Minute})
 	if idle != 500 || busy < 30 || busy > 70 {
 		t.Errorf("%d checks on an idle machine and %d on a busy one, want 500 and about 50", idle, busy)
+	}
+}
+
+// A sampledStage is a planner with the view that its commands change.
+type sampledStage struct {
+	*Planner
+	view View
+}
+
+func newSampledStage(chunks uint32) *sampledStage {
+	v := View{Chunks: chunks, Submission: func(uint32) actors.SubmitChunks { return actors.SubmitChunks{} }}
+	v.Run.StartStage(&eventv1.SampleSpec{CoversOmissions: true})
+	v.Run.Draw(&eventv1.SampleDrawn{Draw: 1, Commitment: KeyOf(nil, "", 1).Commitment()})
+	return &sampledStage{Planner: NewPlanner(Config{Referees: 1}, v), view: v}
+}
+
+func (s *sampledStage) apply(fact events.Fact) {
+	s.view.Run.Apply(0, chunkstate.Position{}.Changes(fact, nil))
+	s.Observe(s.view, 0)
+}
+
+// settleAll gives the first chunks an output, and lets the others fail.
+func (s *sampledStage) settleAll(outputs uint32) {
+	for n := range s.view.Chunks {
+		s.view.Complete = n+1 == s.view.Chunks
+		s.apply(&eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{{Chunk: n, Verified: n < outputs}}})
+	}
+}
+
+// finish confirms the early results, and returns the report if the sample then closes.
+func (s *sampledStage) finish(now time.Duration) *eventv1.SampleReport {
+	for check, ok := s.NextEarly(); ok; check, ok = s.NextEarly() {
+		s.Done(check, nil, now)
+	}
+	cmd := s.Command(now)
+	for ; cmd.GetRecordChecks() != nil; cmd = s.Command(now) {
+		for _, check := range cmd.GetRecordChecks().Checks {
+			s.apply(&eventv1.ChunksChecked{Chunks: []uint32{check.Chunk}})
+		}
+	}
+	if cmd.GetCloseSample() == nil {
+		return nil
+	}
+	return s.view.Run.Report(cmd.GetCloseSample().Key)
+}
+
+func TestEveryEarlyCheckCounts(t *testing.T) {
+	s := newSampledStage(50)
+	for range 10 {
+		check, _ := s.Next(0)
+		s.Hold(check, Early{})
+	}
+	s.settleAll(9)
+	if cmd := s.Command(time.Hour); cmd != nil {
+		t.Errorf("got %v before the results were compared", cmd)
+	}
+	const want = "checked 10 of 50 chunks at random, 0 wrong: fewer than 26% are wrong, with 95% confidence; " +
+		"that includes 41 failed chunks, of which the referee has not confirmed 3"
+	if got := Statement(s.finish(time.Hour)); !strings.HasPrefix(got, want) {
+		t.Error(got)
+	}
+}
+
+func TestInstantAnswersWaitForACheckThatHasBegun(t *testing.T) {
+	s := newSampledStage(20)
+	check, _ := s.Next(0)
+	s.settleAll(20)
+	if r := s.finish(minWait); r == nil || r.Sampled != 0 {
+		t.Errorf("with a busy referee: got %v", r)
+	}
+	s.RunBegins()
+	if r := s.finish(time.Hour); r != nil {
+		t.Errorf("during the check: got %v", r)
+	}
+	s.RunEnds(false, time.Hour)
+	s.Hold(check, Early{})
+	if r := s.finish(time.Hour); r.GetSampled() != 1 {
+		t.Errorf("after the check: got %v", r)
 	}
 }

@@ -27,6 +27,7 @@ func (o *Orchestrator) forgetErased(sums [][32]byte) {
 	if o.gateway != nil { // It is nil during startup, when no cache has content.
 		o.gateway.ForgetInputs(sums)
 	}
+	o.refereeCache().Erase(sums)
 	for _, box := range o.sandboxes {
 		for _, sum := range sums {
 			box.Forget(sum)

@@ -139,11 +139,12 @@ const admissionNice = 3
 // sandbox creates a sandbox that lives as long as the orchestrator. Its memory limit for modules is
 // the larger of the limits configured for sandboxes and the API. nice
 // applies unless the configuration sets a nice value; 0 selects the sandbox's default.
-func (o *Orchestrator) sandbox(nice int) (*sandbox.Sandbox, error) {
+func (o *Orchestrator) sandbox(nice int, cache referee.CodeCache) (*sandbox.Sandbox, error) {
 	cfg := o.cfg.Sandbox
 	cfg.CPUTime = true
 	cfg.Log = o.cfg.Logger
-	if cfg.Nice == 0 {
+	cfg.CacheDir = cmp.Or(cfg.CacheDir, string(cache))
+	if cfg.Nice == 0 || nice == idleNice {
 		cfg.Nice = nice
 	}
 	cfg.MaxModuleMemory = max(cfg.MaxModuleMemory, o.cfg.API.MaxModuleMemory)
@@ -166,14 +167,6 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 	if err := o.policy.read(ctx, o.storage.log); err != nil {
 		return err
 	}
-	box, err := o.sandbox(0)
-	if err != nil {
-		return err
-	}
-	longBox, err := o.sandbox(0)
-	if err != nil {
-		return err
-	}
 	ringerKey, err := identity.Secret(o.cfg.DataDir, identity.RingerKey)
 	if err != nil {
 		return err
@@ -183,15 +176,10 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 	if o.cluster != nil {
 		content = retryingStore{blobStore{o.gate.Store()}}
 	}
-	ref := referee.New(referee.Config{
-		Sandbox: box, LongSandbox: longBox, Blobs: content, Policy: o.policy.Load, Logger: o.cfg.Logger,
-		CPUPerMinute: func() time.Duration {
-			return time.Duration(min(o.policy.Load().RefereeCpuMsPerMinute, 1<<40)) * time.Millisecond
-		},
-		Secret:         ringerKey,
-		TrustedWorkers: o.cfg.Door.Referees,
-		Connected:      func(worker []byte, pool string) bool { return o.gateway.Serves(worker, pool) },
-	})
+	ref, err := o.newReferee(content, ringerKey)
+	if err != nil {
+		return err
+	}
 	var fence events.Atomic
 	if o.member != nil {
 		fence, _ = o.storage.log.(events.Atomic)
@@ -288,7 +276,7 @@ func (o *Orchestrator) buildGateway(context.Context) error {
 }
 
 func (o *Orchestrator) buildAPI(ctx context.Context) error {
-	box, err := o.sandbox(admissionNice)
+	box, err := o.sandbox(admissionNice, "")
 	if err != nil {
 		return err
 	}
@@ -313,6 +301,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 		Pools:        o.pools,
 		PublicModule: o.servesModule,
 		Runtimes:     o.cfg.Runtimes,
+		Caught:       o.views.caughtWorkers,
 		Referees:     len(o.cfg.Door.Referees),
 		Live: func(key []byte) (operator.Live, bool) {
 			credits, held, ok := o.gateway.Live(key)

@@ -127,7 +127,8 @@ type Sandbox struct {
 
 	group   *processGroup
 	modules *moduleSet
-	used    atomic.Int64 // in nanoseconds; see TimeUsed
+	used    atomic.Int64                         // in nanoseconds; see TimeUsed
+	meter   atomic.Pointer[func() time.Duration] // see TimeRunning; nil between requests
 
 	mu     sync.Mutex
 	closed bool

@@ -21,15 +21,27 @@ const (
 // Config.CPUTime has an effect, and elapsed time otherwise.
 func (s *Sandbox) TimeUsed() time.Duration { return time.Duration(s.used.Load()) }
 
+// TimeRunning is like [Sandbox.TimeUsed] for the request in progress.
+func (s *Sandbox) TimeRunning() time.Duration {
+	if meter := s.meter.Load(); meter != nil {
+		return (*meter)()
+	}
+	return 0
+}
+
 // startMeter returns a function that adds the child's time since this call to s.used. The caller holds s.token.
 func (s *Sandbox) startMeter() (stop func()) {
-	c := s.child
-	if s.cfg.CPUTime && hasCPUClock {
-		before := c.cpuTime()
-		return func() { s.used.Add(int64(max(c.cpuTime()-before, 0))) }
-	}
 	begin := time.Now()
-	return func() { s.used.Add(int64(time.Since(begin))) }
+	meter := func() time.Duration { return time.Since(begin) }
+	if c := s.child; s.cfg.CPUTime && hasCPUClock {
+		before := c.cpuTime()
+		meter = func() time.Duration { return max(c.cpuTime()-before, 0) }
+	}
+	s.meter.Store(&meter)
+	return func() {
+		s.used.Add(int64(meter()))
+		s.meter.Store(nil)
+	}
 }
 
 // withLimit returns a context that ends with ErrTimeout after limit, by the clock that Config.CPUTime selects.

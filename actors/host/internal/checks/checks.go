@@ -45,6 +45,10 @@ type Host interface {
 	// UseKey makes the dispatcher seed its placements with a new secret key, whose serial number is
 	// opening. It does not block.
 	UseKey(key allowance.Key, opening uint32)
+	// ChunkSpec returns the spec of the one job that an effect submits.
+	ChunkSpec(x actors.SubmitChunks) (*eventv1.JobSpec, error)
+	// Avoid calls the dispatcher's method of that name. It does not block.
+	Avoid(pipeline string, workers []*eventv1.Party)
 	// HasEligibleWorker reports whether a connected worker that is not barred could run the job.
 	HasEligibleWorker(ctx context.Context, spec *eventv1.JobSpec, barred []actors.Holder) (bool, error)
 }

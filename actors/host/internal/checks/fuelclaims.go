@@ -123,7 +123,7 @@ func (f *FuelClaims) request(x actors.Referee) {
 
 // serve answers the claims of a stage until none is waiting.
 func (f *FuelClaims) serve(stage stageID) {
-	var usage refereeUsage
+	var q sample.Request
 	for f.ctx.Err() == nil {
 		plausible, next := f.take(stage)
 		for _, id := range plausible {
@@ -132,7 +132,7 @@ func (f *FuelClaims) serve(stage stageID) {
 		if next == nil {
 			return
 		}
-		if !f.check(next, &usage) {
+		if !f.check(next, &q) {
 			f.request(*next)
 		}
 	}
@@ -160,7 +160,7 @@ func (f *FuelClaims) take(stage stageID) (plausible []string, next *actors.Refer
 }
 
 // check computes a chunk and passes the result to its job. It returns false if that must be tried again.
-func (f *FuelClaims) check(x *actors.Referee, usage *refereeUsage) bool {
+func (f *FuelClaims) check(x *actors.Referee, q *sample.Request) bool {
 	to := actors.JobAddress(x.Job)
 	state, _, _ := f.host.Inspect(f.ctx, to) // A job that cannot be read is assumed to need the run.
 	if s, _ := state.(job.State); s.Phase > job.Open || !f.host.Near(to) {
@@ -168,10 +168,9 @@ func (f *FuelClaims) check(x *actors.Referee, usage *refereeUsage) bool {
 	}
 	ctx, stop := f.referees.untilCancelled(f.ctx, x.Job)
 	defer stop()
-	q := usage.request()
 	q.Spec = x.Spec
-	answer := f.referees.runSample(ctx, q)
-	usage.add(answer)
+	answer := f.referees.runSample(f.ctx, ctx, *q)
+	*q = answer.Next()
 	if answer.Ruling == nil || ctx.Err() != nil {
 		_ = ctxtime.Sleep(ctx, min(answer.Wait, maxSamplerPause)) // The caller notices a shutdown.
 		return false

@@ -16,7 +16,7 @@ import (
 )
 
 // Referees queues the requests for the referee and runs them: disputes first, then random checks,
-// then reviews of accepted verdicts and the samples of pipelines. A request that finds its queue full gets the outcome
+// then reviews of accepted verdicts. The samples of pipelines get as much time as all of those. A request that finds its queue full gets the outcome
 // NO_BUDGET. A disputed job then becomes a dead letter, which is better than waiting for ever, and
 // a random check is requested again.
 //
@@ -26,6 +26,7 @@ type Referees struct {
 	cfg        *Config
 	host       Host
 	allowances *Allowances
+	usage      *usage
 	wg         sync.WaitGroup // the goroutines that run starts, directly or through refute
 
 	short, long refereeQueues
@@ -67,6 +68,10 @@ const (
 	cancelPoll = 10 * time.Second
 	// briefWait is how long a brief request waits for the referee.
 	briefWait = 5 * time.Second
+	// sampleGap is how long a sampler may take to send its next request before it loses its turn.
+	sampleGap = 20 * time.Millisecond
+	// maxSampleCredit limits the time for which samples precede other requests.
+	maxSampleCredit = 5 * time.Second
 	// maxFailingPipelines limits Referees.failing. Forgetting a pipeline costs one more full run.
 	maxFailingPipelines = 1024
 )
@@ -96,7 +101,7 @@ type Spotter interface {
 func newReferees(cfg *Config, host Host, allowances *Allowances) *Referees {
 	failing, _ := lru.New[string, struct{}](maxFailingPipelines) // It fails only for a size below 1.
 	return &Referees{
-		cfg: cfg, host: host, allowances: allowances, failing: failing,
+		cfg: cfg, host: host, allowances: allowances, failing: failing, usage: newUsage(),
 		short: newRefereeQueues(cfg.RefereeQueue), long: newRefereeQueues(cfg.RefereeQueue),
 		refuting: make(chan struct{}, maxConcurrentRefutes),
 	}
@@ -152,13 +157,22 @@ func (r *Referees) run(ctx context.Context) {
 
 // work passes the requests that are still wanted to handle, until ctx is done.
 func (r *Referees) work(ctx context.Context, q refereeQueues, handle func(context.Context, request)) {
+	var credit time.Duration // the time that other requests have had in excess of samples
+	var gap time.Duration
 	for ctx.Err() == nil {
-		x, ok := q.next(ctx)
+		x, ok := q.owedSample(credit, gap)
+		if !ok {
+			x, ok = q.next(ctx)
+		}
 		if !ok {
 			return
 		}
+		began := time.Now()
+		gap = 0
 		if x.run != nil {
 			x.run(ctx)
+			gap = sampleGap
+			credit = max(credit-time.Since(began)-time.Millisecond, 0)
 			continue
 		}
 		if balance, wanted := r.allowances.stillWanted(&x.Referee); !wanted {
@@ -166,6 +180,26 @@ func (r *Referees) work(ctx context.Context, q refereeQueues, handle func(contex
 			continue
 		}
 		handle(ctx, x)
+		r.usage.charge(x.Spec, time.Since(began))
+		credit = min(credit+time.Since(began), maxSampleCredit)
+	}
+}
+
+// owedSample returns a sample's request if samples have credit, and one is waiting or arrives within gap.
+func (q refereeQueues) owedSample(credit, gap time.Duration) (x request, ok bool) {
+	if credit == 0 {
+		return x, false
+	}
+	select {
+	case x = <-q.samples:
+		return x, true
+	default:
+	}
+	select {
+	case x = <-q.samples:
+		return x, true
+	case <-time.After(gap):
+		return x, false
 	}
 }
 

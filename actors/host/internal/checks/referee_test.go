@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -137,6 +138,37 @@ func TestVotedFailuresWaitForTheRefereeUntilItConfirmsOne(t *testing.T) {
 		}
 		if !slices.Equal(h.rulings, want) {
 			t.Errorf("got  %q\nwant %q", h.rulings, want)
+		}
+	})
+}
+
+// slowSamples takes half an hour for a sample's chunk.
+type slowSamples struct{ timedReferee }
+
+func (slowSamples) Machines() int { return 1 }
+
+func (slowSamples) RunSample(_, wanted context.Context, q sample.Request) sample.Answer {
+	if ctxtime.Sleep(wanted, 30*time.Minute) != nil {
+		return q.Later(0)
+	}
+	return sample.Answer{Ruling: new(eventv1.RecordReferee)}
+}
+
+func TestLongCheckIsInterruptedOnlyOnce(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		cfg := Config{Referee: slowSamples{}, RefereeQueue: 100, RefereeRuns: 1, Policy: func() *eventv1.Policy { return nil }}
+		r := New(cfg, &rulingRecorder{begin: time.Now()}).Referees
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		go r.run(ctx)
+		go func() {
+			for ctxtime.Sleep(ctx, time.Minute) == nil {
+				r.Request(actors.Referee{Job: "dispute", Spec: &eventv1.JobSpec{Tenant: "long"}})
+			}
+		}()
+		first := r.runSample(ctx, ctx, sample.Request{Long: true})
+		if second := r.runSample(ctx, ctx, first.Next()); first.Ruling != nil || second.Ruling == nil {
+			t.Errorf("got %+v and then %+v", first, second)
 		}
 	})
 }

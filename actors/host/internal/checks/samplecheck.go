@@ -3,7 +3,7 @@ package checks
 import (
 	"context"
 	"errors"
-	"time"
+	"sync"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
@@ -17,6 +17,8 @@ type runningCheck struct {
 	sample.Check
 	request sample.Request
 	answer  sample.Answer
+	ran     bool     // the referee was asked
+	begun   bool     // the sampler was told that the run has begun
 	caught  [][]byte // the workers of the first job that the result refutes
 	err     error    // of recording the result
 }
@@ -41,6 +43,18 @@ func (s *sampler) runCheck(ctx context.Context, c runningCheck) {
 		case <-ctx.Done():
 		}
 	}
+	c.request.Begins = sync.OnceFunc(func() {
+		c.begun = true
+		report(s.begun)
+	})
+	if c.Submission != nil {
+		s.computeEarly(ctx, &c)
+		report(s.computed)
+		if ctx.Err() == nil || !c.hasResult() {
+			return
+		}
+		c.Early = new(c.early()) // The planner has ended, and cannot compare the result any more.
+	}
 	s.compute(ctx, &c)
 	report(s.computed)
 	// After the pipeline has ended, a result matters only if it corrects a verdict.
@@ -59,18 +73,37 @@ func (s *sampler) runCheck(ctx context.Context, c runningCheck) {
 	report(s.recorded)
 }
 
-// compute sets the check's answer, and the workers that it refutes.
-func (s *sampler) compute(ctx context.Context, c *runningCheck) {
-	state, _, err := s.samples.host.Inspect(ctx, actors.JobAddress(c.Jobs[0]))
+func (c *runningCheck) early() sample.Early {
+	return sample.Early{Spec: c.request.Spec, Ruling: c.answer.Ruling, Store: c.answer.Store}
+}
+
+func (s *sampler) ask(ctx context.Context, c *runningCheck) {
+	c.ran = true
+	c.answer = s.samples.referees.runSample(s.samples.ctx, ctx, c.request)
+}
+
+// computeEarly sets the answer for a chunk without an outcome.
+func (s *sampler) computeEarly(ctx context.Context, c *runningCheck) {
+	spec, err := s.samples.host.ChunkSpec(*c.Submission)
 	if err != nil {
-		c.answer = sample.Answer{Wait: samplerTick, Long: c.request.Long}
+		c.answer.Ruling = &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: err.Error()}
 		return
 	}
-	j := state.(job.State)
-	c.request.Spec = j.Spec
-	c.request.Accepted = j.Verdict.GetOutput()
-	if j.Phase == job.Verified && j.Checked() && j.Deleted == nil {
-		c.answer.Long = c.request.Long
+	c.request.Spec = spec
+	c.request.Early = true
+	s.ask(ctx, c)
+}
+
+// compute sets the check's answer, and the workers that it refutes.
+func (s *sampler) compute(ctx context.Context, c *runningCheck) {
+	state, _, err := s.samples.host.Inspect(s.samples.ctx, actors.JobAddress(c.Jobs[0]))
+	j, _ := state.(job.State)
+	if err != nil || j.Spec == nil || c.Submission != nil && (j.Phase != job.Verified || j.Deleted != nil) {
+		c.answer = c.request.Later(samplerTick)
+		return
+	}
+	switch e := c.Early; {
+	case j.Phase == job.Verified && j.Checked() && j.Deleted == nil:
 		c.answer.Ruling = &eventv1.RecordReferee{
 			Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED,
 			Status:  eventv1.ResultStatus_RESULT_STATUS_OK,
@@ -78,8 +111,14 @@ func (s *sampler) compute(ctx context.Context, c *runningCheck) {
 			Fuel:    j.Verdict.Fuel,
 		}
 		return
+	case e != nil && e.Decides(j.Spec, j.Verdict) && (e.Confirms(j.Verdict) || e.Store != nil && e.Store(s.samples.ctx) == nil):
+		c.answer.Ruling = e.Ruling
+	default:
+		c.request.Spec = j.Spec
+		c.request.Early = false
+		c.request.Accepted = j.Verdict.GetOutput()
+		s.ask(ctx, c)
 	}
-	c.answer = s.samples.referees.runSample(ctx, c.request)
 	if !c.hasResult() {
 		return
 	}
@@ -89,62 +128,4 @@ func (s *sampler) compute(ctx context.Context, c *runningCheck) {
 			c.caught = append(c.caught, slot.Result.Worker)
 		}
 	}
-}
-
-// A SampleRunner is a Referee with a budget for samples. The orchestrator's referee documents its methods.
-type SampleRunner interface {
-	Machines() int
-	RunSample(ctx, wanted context.Context, q sample.Request) sample.Answer
-}
-
-// sampleGrace is how long a run goes on when it is no longer wanted. Stopping it restarts the sandbox.
-const sampleGrace = time.Second
-
-func (r *Referees) machines() int {
-	switch referee := r.cfg.Referee.(type) {
-	case nil:
-		return 0
-	case SampleRunner:
-		return referee.Machines()
-	}
-	return 1
-}
-
-// runSample waits until the referee has nothing more urgent to do, and computes a chunk. The waiting
-// pipelines take turns. A long run gives way to any other request for its sandbox.
-func (r *Referees) runSample(wanted context.Context, q sample.Request) sample.Answer {
-	queues := r.short
-	if q.Long {
-		queues = r.long
-	}
-	answer := make(chan sample.Answer, 1)
-	run := func(ctx context.Context) {
-		running, stop := context.WithCancel(ctx)
-		defer stop()
-		defer context.AfterFunc(wanted, func() { time.AfterFunc(sampleGrace, stop) })()
-		if q.Long {
-			r.longSample.Store(&stop)
-			if queues.waiting() > 0 {
-				stop()
-			}
-		}
-		answer <- r.answer(ctx, running, q)
-	}
-	select {
-	case queues.samples <- request{run: run}:
-		return <-answer
-	case <-wanted.Done():
-		return sample.Answer{}
-	}
-}
-
-func (r *Referees) answer(ctx, wanted context.Context, q sample.Request) sample.Answer {
-	if runner, ok := r.cfg.Referee.(SampleRunner); ok {
-		return runner.RunSample(ctx, wanted, q)
-	}
-	ruling := r.cfg.Referee.Run(wanted, q.Spec, true)
-	if ruling.GetOutcome() == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET {
-		return sample.Answer{Wait: maxSamplerPause}
-	}
-	return sample.Answer{Ruling: ruling}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -31,14 +32,17 @@ type sampler struct {
 	began    time.Time
 	views    <-chan sample.View
 
-	// Each check has a goroutine, which sends to computed and then, if it has a result, to recorded.
-	computed, recorded   chan runningCheck
-	computing, recording int
+	// Each check has a goroutine. It sends to begun if the referee runs it, then to computed, and to recorded once the
+	// jobs have its result. A check with an early result counts as recording from the start.
+	begun, computed, recorded chan runningCheck
+	computing, recording      int
+	avoided                   []*eventv1.Party // the workers that the dispatcher avoids
 
 	caughtAfter events.Position // the catches up to this position are known; 0 before the first look
 	checksAt    time.Duration   // no check starts before this time
 	commandsAt  time.Duration   // the same for commands
-	usage       refereeUsage
+	earlyAt     time.Duration   // the same for checks with early results
+	next        sample.Request  // the next request, without its chunk
 }
 
 func newSampler(s *Samples, id string, view sample.View, views <-chan sample.View) *sampler {
@@ -57,6 +61,7 @@ func newSampler(s *Samples, id string, view sample.View, views <-chan sample.Vie
 		planner:  sample.NewPlanner(cfg, view),
 		began:    time.Now(),
 		views:    views,
+		begun:    make(chan runningCheck, s.referees.sampleRuns()), // The sandbox need not wait for the sampler.
 		computed: make(chan runningCheck),
 		recorded: make(chan runningCheck),
 	}
@@ -67,12 +72,15 @@ func (s *sampler) now() time.Duration { return time.Since(s.began) }
 func (s *sampler) run(ctx context.Context) {
 	tick := time.NewTicker(samplerTick)
 	defer tick.Stop()
+	defer s.avoid(nil)
 	for ctx.Err() == nil {
 		s.sendCommands(ctx)
 		s.startChecks(ctx)
 		select {
 		case view := <-s.views:
-			s.planner.Observe(view, s.now())
+			s.observe(view)
+		case <-s.begun:
+			s.planner.RunBegins()
 		case c := <-s.computed:
 			s.afterRun(c)
 		case c := <-s.recorded:
@@ -85,10 +93,22 @@ func (s *sampler) run(ctx context.Context) {
 	}
 }
 
+func (s *sampler) observe(view sample.View) {
+	s.planner.Observe(view, s.now())
+	s.avoid(view.Run.Barred())
+}
+
+func (s *sampler) avoid(workers []*eventv1.Party) {
+	if !slices.Equal(workers, s.avoided) {
+		s.avoided = workers
+		s.samples.host.Avoid(s.pipeline.ID, workers)
+	}
+}
+
 func (s *sampler) observeLatest() {
 	select {
 	case view := <-s.views:
-		s.planner.Observe(view, s.now())
+		s.observe(view)
 	default:
 	}
 }
@@ -161,31 +181,65 @@ func (s *sampler) learnCatches(ctx context.Context, current bool) error {
 // startChecks starts no more checks than the referee can run at once. Further ones could overtake
 // each other, and the sample counts only up to the first chunk that is missing.
 func (s *sampler) startChecks(ctx context.Context) {
-	for s.computing < s.samples.cfg.RefereeRuns && s.recording < maxRecording && s.now() >= s.checksAt {
+	for s.recording < maxRecording && s.now() >= s.earlyAt {
+		check, ok := s.planner.NextEarly()
+		if !ok {
+			break
+		}
+		s.start(ctx, check)
+	}
+	for s.computing < s.samples.referees.sampleRuns() && s.recording < maxRecording && s.now() >= s.checksAt {
 		check, ok := s.planner.Next(s.now())
 		if !ok {
 			return
 		}
-		s.computing++
-		c := runningCheck{Check: check, request: s.usage.request()}
-		s.samples.wg.Go(func() { s.runCheck(ctx, c) })
+		s.start(ctx, check)
+	}
+}
+
+func (s *sampler) start(ctx context.Context, check sample.Check) {
+	*s.counter(check)++
+	c := runningCheck{Check: check, request: s.next}
+	s.samples.wg.Go(func() { s.runCheck(ctx, c) })
+}
+
+// counter returns the count that includes a check until it is computed.
+func (s *sampler) counter(c sample.Check) *int {
+	if c.Early != nil {
+		return &s.recording
+	}
+	return &s.computing
+}
+
+// pause delays the next checks of the same kind.
+func (s *sampler) pause(c sample.Check, d time.Duration) {
+	s.checksAt = s.now() + d
+	if c.Early != nil {
+		s.earlyAt = s.checksAt
 	}
 }
 
 func (s *sampler) afterRun(c runningCheck) {
-	s.computing--
-	s.usage.add(c.answer)
-	s.planner.Spend(c.answer)
+	*s.counter(c.Check)--
+	if c.ran {
+		s.next = c.answer.Next()
+		s.planner.Spend(c.answer)
+	}
+	if c.begun {
+		s.planner.RunEnds(c.answer.Ruling == nil, s.now())
+	}
 	switch {
+	case c.hasResult() && c.Submission != nil:
+		s.planner.Hold(c.Check, c.early())
 	case c.hasResult():
 		s.recording++
 	case c.answer.Ruling == nil:
 		s.planner.Postpone(c.Check)
-		s.checksAt = s.now() + min(c.answer.Wait, maxSamplerPause)
+		s.pause(c.Check, min(c.answer.Wait, maxSamplerPause))
 	default:
 		s.samples.cfg.Logger.Warn("the referee cannot check a chunk", "job", c.Jobs[0], "reason", c.answer.Ruling.Detail)
 		s.planner.Fail(c.Check, c.answer.Ruling.Detail)
-		s.checksAt = s.now() + maxSamplerPause
+		s.pause(c.Check, maxSamplerPause)
 	}
 }
 
@@ -194,7 +248,7 @@ func (s *sampler) afterRecord(c runningCheck) {
 	s.planner.Catch(c.caught)
 	if c.err != nil {
 		s.planner.Postpone(c.Check)
-		s.checksAt = s.now() + samplerTick
+		s.pause(c.Check, samplerTick)
 		return
 	}
 	s.planner.Done(c.Check, c.output(), s.now())

@@ -34,3 +34,19 @@ func TestAuditVerifiesStatementOfCorrectedRun(t *testing.T) {
 		t.Errorf("the replay lacks the statement:\n%s", out)
 	}
 }
+
+func TestRecheckRepairsTheRunOfBannedWorkers(t *testing.T) {
+	p := withoutQuarantine()
+	p.RefereeCpuMsPerMinute = 0 // The sample would correct the verdicts.
+	u := newSweepUser(t, site.Open(t, p))
+	colluders := u.StartWorkers(2, "--dishonest", "collude")
+	u.shell(0, "seq 3 >in; "+solve+"--input in --split lines=1 -o out -- cat /dev/stdin; ! cmp -s in out", "", "no time for a check")
+	u.MustRun("worker", "ban", colluders[0].Key, "--reason", "wrong results", "--yes")
+	u.MustRun("worker", "ban", colluders[1].Key, "--reason", "wrong results", "--yes")
+	u.AwaitListed("3 unchecked results of 2 workers", "pipeline", "recheck", "--dry-run", "--json")
+	u.AwaitAdmitted(u.StartWorker("honest-1", u.Addr), u.StartWorker("honest-2", u.Addr))
+	_, download, _ := strings.Cut(u.shell(0, "shardy pipeline recheck >list", "", "had 3 wrong results"), "or run ")
+	u.shell(0, download+"cat FILE; shardy pipeline recheck --json | grep -c suspect_chunks || true", "1\n2\n3\n0\n")
+	u.Stop()
+	u.CheckLog()
+}

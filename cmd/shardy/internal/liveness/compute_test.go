@@ -50,20 +50,7 @@ func compute(ctx context.Context, in []byte) (agent.Result, error) {
 }
 
 // runner is a worker's sandbox. A test can make its next task fail, hang or return a wrong result.
-type runner struct {
-	fails, hangs, lies atomic.Bool
-	forgedJob          *atomic.Value // see simulation.forgedJob
-}
-
-// colludes reports whether the task belongs to the first job with a colluded input. Workers that also
-// lied in its recomputations would be quarantined, for longer than the test waits.
-func (r *runner) colludes(t agent.Task) bool {
-	if !colluded(t.Input) {
-		return false
-	}
-	r.forgedJob.CompareAndSwap(nil, t.Job)
-	return r.forgedJob.Load() == t.Job
-}
+type runner struct{ fails, hangs, lies atomic.Bool }
 
 func (*runner) Load(context.Context, [32]byte, []byte) error { return nil }
 
@@ -82,7 +69,7 @@ func (r *runner) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 		return agent.Result{}, errors.New("the sandbox hung")
 	}
 	result, err := compute(ctx, t.Input)
-	if r.colludes(t) {
+	if colluded(t.Input) {
 		return agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: fuel, Output: forgedOutput}, err
 	}
 	if len(result.Output) > 0 && r.lies.Swap(false) {

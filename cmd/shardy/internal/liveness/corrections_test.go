@@ -19,7 +19,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// collusionMark is part of the input for whose first job all workers return forgedOutput.
+// collusionMark is part of every input for which all workers return forgedOutput.
 const collusionMark = "collude"
 
 var forgedOutput = input("forged", 0, false)

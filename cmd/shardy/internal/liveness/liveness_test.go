@@ -88,10 +88,9 @@ type simulation struct {
 	challenges challenges
 
 	logCalls  atomic.Int64
-	colluding atomic.Bool  // set once correctVerdict has begun
-	forgedJob atomic.Value // the ID of the job in which the workers collude
-	accepted  sync.Map     // the acknowledged submissions, keyed by actors.Address
-	listMu    sync.Mutex   // guards the list of each process
+	colluding atomic.Bool // set once correctVerdict has begun
+	accepted  sync.Map    // the acknowledged submissions, keyed by actors.Address
+	listMu    sync.Mutex  // guards the list of each process
 }
 
 func simulate(t *testing.T, seed uint64, shape topology) {
@@ -146,7 +145,6 @@ func newSimulation(t *testing.T, shape topology, random *rand.Rand) *simulation 
 	for i := range 4 + random.IntN(2) {
 		w := &worker{name: fmt.Sprint("worker-", i), runners: 1 + random.IntN(2), servers: slices.Clone(urls)}
 		w.key = keyOf(w.name)
-		w.runner.forgedJob = &s.forgedJob
 		random.Shuffle(nodes, func(i, j int) { w.servers[i], w.servers[j] = w.servers[j], w.servers[i] })
 		w.servers = w.servers[:1+random.IntN(nodes)] // The worker learns the other addresses from its server.
 		s.workers = append(s.workers, w)

@@ -85,7 +85,7 @@ func (s *simulation) submitPipeline(random *rand.Rand) {
 	}
 	spec := &eventv1.PipelineSpec{Manifest: parts[0].Manifest, Chunks: parts[0].Chunks, MoreChunks: len(parts) > 1, PrefixedJobs: true}
 	spec.Stages = s.stages(random)
-	spec.Sample = pick(random, []*eventv1.SampleSpec{nil, {}, {}, {MaxWrongPerMillion: 1000}})
+	spec.Sample = pick(random, []*eventv1.SampleSpec{nil, {}, {CoversOmissions: true}, {MaxWrongPerMillion: 1000, CoversOmissions: true}})
 	to := actors.PipelineAddress(newID(random))
 	s.submit(random, to, &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{SubmitPipeline: &eventv1.SubmitPipeline{Spec: spec}}})
 	for i, part := range parts[1:] {

@@ -18,6 +18,8 @@ type cpuBudget struct {
 	// rest is the budget of samples, which also pays for all that this one pays for. Samples thus get
 	// only the time that is left, and their debts delay no other run. It is nil in that budget itself.
 	rest *cpuBudget
+	// reserved is the half of the budget that samples may use when the other runs leave less. This one pays for that too.
+	reserved *cpuBudget
 
 	mu   sync.Mutex
 	used time.Duration // the time that the bucket lacks; guarded by mu
@@ -27,7 +29,30 @@ type cpuBudget struct {
 const never = time.Duration(math.MaxInt64)
 
 func newCPUBudget(perMinute func() time.Duration) *cpuBudget {
-	return &cpuBudget{perMinute: perMinute, rest: &cpuBudget{perMinute: perMinute}}
+	half := func() time.Duration { return perMinute() / 2 }
+	return &cpuBudget{perMinute: perMinute, rest: &cpuBudget{perMinute: perMinute}, reserved: &cpuBudget{perMinute: half}}
+}
+
+// forSample returns the time until a sample with the given recent use may run, and the function that pays for its run.
+func (b *cpuBudget) forSample(used time.Duration) (wait time.Duration, spend func(time.Duration)) {
+	payer := b.rest
+	wait = b.rest.delay(time.Now(), b.rest.reserveFor(used))
+	if reservedWait := b.reserved.delay(time.Now(), b.reserved.reserveFor(used)); reservedWait < wait {
+		payer = b
+		wait = reservedWait
+		b.delay(time.Now(), 0) // A later refill for the time before this run would cancel the charge.
+	}
+	return wait, func(d time.Duration) {
+		payer.spend(d)
+		// A sample that has had the whole budget to itself must not owe the reserved half for all that time.
+		b.reserved.spend(min(d, b.rest.debt()-b.reserved.debt()))
+	}
+}
+
+func (b *cpuBudget) debt() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.used
 }
 
 // reserveFor returns the part of the budget that a sample must leave, given its recent use. It grows

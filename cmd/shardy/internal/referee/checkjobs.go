@@ -87,10 +87,12 @@ func (j *checkJobs) subscribe(id string) (done <-chan struct{}, unsubscribe func
 // runOnTrustedWorker computes a chunk on a trusted worker. It returns nil if none computed it. For
 // a job with a pool, the worker must be a member.
 func (j *checkJobs) runOnTrustedWorker(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee {
-	ruling, _ := j.compute(ctx, spec, func() bool {
-		return slices.ContainsFunc(j.trusted, func(worker []byte) bool { return j.connected(worker, spec.GetPool()) })
-	})
+	ruling, _ := j.compute(ctx, spec, func() bool { return j.hasTrustedWorker(spec) })
 	return ruling
+}
+
+func (j *checkJobs) hasTrustedWorker(spec *eventv1.JobSpec) bool {
+	return slices.ContainsFunc(j.trusted, func(worker []byte) bool { return j.connected(worker, spec.GetPool()) })
 }
 
 // compute submits a check and waits for it for as long as connected reports that an eligible worker

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
+	"slices"
 	"sync"
 	"time"
 
@@ -30,6 +31,11 @@ type Config struct {
 	Sandbox *sandbox.Sandbox
 	// LongSandbox is a second sandbox, for [Referee.RunLong]. The referee does not close it.
 	LongSandbox *sandbox.Sandbox
+	// IdleSandboxes have the lowest priority, and compute samples while UseIdleCores returns true.
+	IdleSandboxes []*sandbox.Sandbox
+	UseIdleCores  func() bool
+	// Cache is the directory in which the sandboxes keep compiled code, or empty.
+	Cache CodeCache
 	// Blobs holds modules, inputs and outputs.
 	Blobs host.Blobs
 	// CPUPerMinute returns how long each of the two sandboxes may run per minute, on average.
@@ -71,7 +77,9 @@ type Referee struct {
 	longBox    *sandbox.Sandbox
 	longBudget *cpuBudget
 
-	divisible *lru.Cache[[32]byte, bool] // results of HasSpots, by module
+	idle  *idleCores
+	cache CodeCache
+	kinds *lru.Cache[[32]byte, moduleKind]
 }
 
 var (
@@ -83,10 +91,12 @@ var (
 
 // New returns a referee. Call [Referee.Attach] before using it.
 func New(cfg Config) *Referee {
-	divisible, _ := lru.New[[32]byte, bool](divisibleCacheSize) // fails only for a size below 1
+	kinds, _ := lru.New[[32]byte, moduleKind](maxKinds) // fails only for a size below 1
 	return &Referee{
 		jobs: newCheckJobs(cfg), box: cfg.Sandbox, blobs: cfg.Blobs, budget: newCPUBudget(cfg.CPUPerMinute),
-		shortRun: shortRun, longBox: cfg.LongSandbox, longBudget: newCPUBudget(cfg.CPUPerMinute), divisible: divisible,
+		shortRun: shortRun, longBox: cfg.LongSandbox, longBudget: newCPUBudget(cfg.CPUPerMinute), kinds: kinds,
+		cache: cfg.Cache,
+		idle:  &idleCores{count: len(cfg.IdleSandboxes), free: slices.Clone(cfg.IdleSandboxes), enabled: cfg.UseIdleCores},
 	}
 }
 
@@ -252,7 +262,7 @@ func (r *Referee) loadModule(ctx context.Context, box *sandbox.Sandbox, spec *ev
 	if err != nil {
 		return fmt.Errorf("module: %w", err)
 	}
-	return box.Load(ctx, name, module)
+	return r.cache.load(name, func() error { return box.Load(ctx, name, module) })
 }
 
 // compute runs a chunk whose module is loaded.

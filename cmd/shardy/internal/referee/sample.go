@@ -21,53 +21,80 @@ func (r *Referee) Machines() int {
 	return len(r.jobs.trusted)
 }
 
-// RunSample computes a chunk for a pipeline's sample, with the CPU time that other runs leave. It does
+// RunSample computes a chunk for a pipeline's sample, within the budget of samples. It does
 // not wait for the budget. It stops when wanted ends, but first finishes compiling the module, unless
 // ctx ends too. Otherwise a large module would never be ready for pipelines that are short.
 func (r *Referee) RunSample(ctx, wanted context.Context, q sample.Request) sample.Answer {
-	if ruling := r.jobs.runOnTrustedWorker(wanted, q.Spec); ruling != nil {
-		return sample.Answer{Ruling: ruling}
+	if r.jobs.hasTrustedWorker(q.Spec) {
+		r.announce(ctx, q)
+		if ruling := r.jobs.runOnTrustedWorker(wanted, q.Spec); ruling != nil {
+			return sample.Answer{Ruling: ruling, Store: sample.Stored}
+		}
 	}
-	box, budget := r.longBox, r.longBudget.rest
-	limit := r.longRun()
+	box, limit := r.longBox, r.longRun()
 	if !q.Long {
-		box, budget = r.box, r.budget.rest
-		limit = r.shortRun
+		box, limit = r.box, r.shortRun
 		r.sandboxMu.Lock()
 		defer r.sandboxMu.Unlock()
 	}
-	if wait := budget.delay(time.Now(), budget.reserveFor(q.Used)); wait > 0 || wanted.Err() != nil {
-		return sample.Answer{Wait: wait, Long: q.Long}
+	wait, spend := r.budgetOf(q).forSample(q.Used)
+	if wait > 0 || wanted.Err() != nil {
+		return q.Later(wait)
 	}
+	a, err := r.runSample(ctx, wanted, box, q, limit, func(loadTime time.Duration) time.Duration { return r.graceFor(q, loadTime) })
+	if !q.Long && errors.Is(err, sandbox.ErrTimeout) {
+		_, spend = r.longBudget.forSample(q.Used)
+		a.Ruling = nil
+		a.Long = true
+	}
+	spend(a.Used)
+	return a
+}
 
+func (r *Referee) budgetOf(q sample.Request) *cpuBudget {
+	if q.Long {
+		return r.longBudget
+	}
+	return r.budget
+}
+
+// announce calls q.Begins, except for a GPU kernel, which may take a thousand times as long on a CPU.
+func (r *Referee) announce(ctx context.Context, q sample.Request) {
+	if q.Begins != nil && !r.kindOf(ctx, q.Spec).kernel {
+		q.Begins()
+	}
+}
+
+// runSample computes a chunk in a sandbox that no one else uses meanwhile. It also returns the run's error.
+func (r *Referee) runSample(
+	ctx, wanted context.Context, box *sandbox.Sandbox, q sample.Request, limit time.Duration,
+	grace func(loadTime time.Duration) time.Duration,
+) (a sample.Answer, err error) {
+	r.announce(ctx, q)
 	began := time.Now()
 	before := box.TimeUsed()
 	var res sandbox.Result
-	err := r.loadModule(ctx, box, q.Spec)
+	err = r.loadModule(ctx, box, q.Spec)
+	loadTime := box.TimeUsed() - before
 	if err == nil {
-		running, stop := withGrace(ctx, wanted, r.graceFor(q, box.TimeUsed()-before))
+		running, stop := withGrace(ctx, wanted, grace(loadTime))
 		defer stop()
 		res, err = r.compute(running, box, q.Spec, limit)
 	}
-	a := sample.Answer{Used: box.TimeUsed() - before + checkOverhead}
+	a.Used = box.TimeUsed() - before + checkOverhead
 	a.Delayed = max(time.Since(began)-a.Used, 0)
-	if !q.Long && errors.Is(err, sandbox.ErrTimeout) {
-		r.longBudget.rest.spend(a.Used)
-		a.Long = true
-		return a
-	}
-	budget.spend(a.Used)
-	a.Long = q.Long && (err != nil || a.Used >= r.shortRun)
-	if wanted.Err() != nil {
-		return a
+	a.Long = a.Used-loadTime >= r.shortRun || q.Long && err != nil
+	if err != nil && (wanted.Err() != nil || ctx.Err() != nil) {
+		return a, err
 	}
 	a.Ruling = newRuling(q.Spec, res, err)
-	if err == nil && string(a.Ruling.Output.Sha256) != string(q.Accepted.GetSha256()) {
-		if err := r.store(ctx, res); err != nil {
+	a.Store = func(ctx context.Context) error { return r.store(ctx, res) }
+	if err == nil && !q.Early && string(a.Ruling.Output.Sha256) != string(q.Accepted.GetSha256()) {
+		if err := a.Store(ctx); err != nil {
 			a.Ruling = newRuling(q.Spec, res, err)
 		}
 	}
-	return a
+	return a, err
 }
 
 // graceFor returns how long a run continues when it is no longer wanted. Stopping it discards the compiled module, so

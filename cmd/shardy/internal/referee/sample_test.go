@@ -3,11 +3,13 @@ package referee
 import (
 	"context"
 	"errors"
+	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/events/bubbletest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -17,13 +19,15 @@ func TestSamplesShareWhatOtherRunsLeave(t *testing.T) {
 		return r.RunSample(t.Context(), t.Context(), sample.Request{Spec: chunk(1000), Used: used})
 	}
 	r.budget.spend(40 * time.Second)
+	r.budget.reserved.spend(20 * time.Second)
 	if a := run(time.Hour); a.Ruling != nil || a.Wait == 0 {
 		t.Errorf("a sample that has used much: %+v, want a wait", a)
 	}
 	if a := run(0); a.Ruling.GetFuel() != 1000 || a.Used == 0 {
 		t.Errorf("a new sample: %+v, want a result", a)
 	}
-	r.budget.rest.spend(time.Hour)
+	_, spend := r.budget.forSample(0)
+	spend(time.Hour)
 	if a := run(0); a.Ruling != nil {
 		t.Errorf("a sample ran without a budget: %+v", a)
 	}
@@ -91,5 +95,61 @@ func TestAbandonedSampleLeavesTheModuleCompiled(t *testing.T) {
 	}
 	if err := r.loadModule(t.Context(), r.box, brief.Spec); err != nil || !isCompiled() {
 		t.Errorf("a new child compiles the module only in the run, which the sample's end interrupts (%v)", err)
+	}
+}
+
+func TestSamplesKeepHalfOfTheBudget(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		b := newCPUBudget(constant(12 * time.Second))
+		var samples, others int
+		for range 6000 {
+			if b.delay(time.Now(), 0) == 0 {
+				b.spend(time.Second)
+				others++
+			}
+			if wait, spend := b.forSample(10 * time.Second); wait == 0 {
+				spend(time.Second)
+				samples++
+			}
+			time.Sleep(time.Second)
+		}
+		if min(samples, others) < 580 || samples+others > 1230 {
+			t.Errorf("of 1,200 seconds, samples got %d and other runs %d", samples, others)
+		}
+	})
+}
+
+func TestIdleCoreNeedsNoBudget(t *testing.T) {
+	r, chunk := newEndless(t)
+	enabled := true
+	r.idle = &idleCores{count: 1, free: []*sandbox.Sandbox{newSandbox(t)}, enabled: func() bool { return enabled }}
+	_, spend := r.budget.forSample(0)
+	spend(time.Hour)
+	q := sample.Request{Spec: chunk(1000)}
+	if a, _ := r.RunIdle(t.Context(), t.Context(), q); a.Ruling.GetFuel() != 1000 {
+		t.Errorf("got %+v", a)
+	}
+	enabled = false
+	if _, ok := r.RunIdle(t.Context(), t.Context(), q); ok {
+		t.Error("the operator's budget was exceeded")
+	}
+}
+
+func TestCompiledCodeGoesWithItsModule(t *testing.T) {
+	r, chunk := newEndless(t)
+	r.cache = CodeCache(filepath.Join(t.TempDir(), "compiled"))
+	box, err := sandbox.New(sandbox.Config{CacheDir: string(r.cache)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer box.Close()
+	if err := r.loadModule(t.Context(), box, chunk(1)); err != nil {
+		t.Fatal(err)
+	}
+	for _, sum := range [][32]byte{{1}, [32]byte(chunk(1).Module)} {
+		r.cache.Erase([][32]byte{sum})
+		if code, _ := filepath.Glob(string(r.cache) + "/wazero*/*"); (len(code) > 0) != (sum == [32]byte{1}) {
+			t.Errorf("after the erasure of %.4x, the cache has %q", sum, code)
+		}
 	}
 }

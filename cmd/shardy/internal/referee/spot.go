@@ -10,29 +10,39 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// divisibleCacheSize is the maximum number of modules for which the result of HasSpots is cached.
-const divisibleCacheSize = 1024
+// maxKinds is the number of modules whose kind is cached.
+const maxKinds = 1024
+
+type moduleKind struct {
+	kernel    bool
+	divisible bool // its workgroups can be computed individually
+}
 
 // HasSpots reports whether [Referee.Spot] can check a job, that is, whether its module is a GPU
 // kernel whose workgroups can be computed individually.
 func (r *Referee) HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool {
+	return r.kindOf(ctx, spec).divisible
+}
+
+func (r *Referee) kindOf(ctx context.Context, spec *eventv1.JobSpec) (kind moduleKind) {
 	if _, ok := proof.InputOf(spec); !ok || len(spec.GetModule()) != 32 {
-		return false
+		return kind
 	}
 	name := [32]byte(spec.Module)
-	has, known := r.divisible.Get(name)
+	kind, known := r.kinds.Get(name)
 	if known {
-		return has
+		return kind
 	}
 	module, err := r.blobs.Get(ctx, name)
 	if err != nil {
-		return false
+		return kind
 	}
 	if k := kernel.Of(module); k != nil {
-		_, has = k.Writers(0)
+		kind.kernel = true
+		_, kind.divisible = k.Writers(0)
 	}
-	r.divisible.Add(name, has)
-	return has
+	r.kinds.Add(name, kind)
+	return kind
 }
 
 // Spot checks the accepted result of a kernel by computing a few workgroups chosen by seed. It does

@@ -291,8 +291,11 @@ type SampleSpec struct {
 	// The pipeline completes only when its samples have established this bound on the share of wrong
 	// chunks. With 0, it waits for the referee only briefly.
 	MaxWrongPerMillion uint32 `protobuf:"varint,1,opt,name=max_wrong_per_million,json=maxWrongPerMillion,proto3" json:"max_wrong_per_million,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The samples are drawn from the failed chunks too, and a bound requires that the referee has confirmed every
+	// failure. The orchestrator sets this from rules version 7 on.
+	CoversOmissions bool `protobuf:"varint,2,opt,name=covers_omissions,json=coversOmissions,proto3" json:"covers_omissions,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *SampleSpec) Reset() {
@@ -330,6 +333,13 @@ func (x *SampleSpec) GetMaxWrongPerMillion() uint32 {
 		return x.MaxWrongPerMillion
 	}
 	return 0
+}
+
+func (x *SampleSpec) GetCoversOmissions() bool {
+	if x != nil {
+		return x.CoversOmissions
+	}
+	return false
 }
 
 // ChunkManifest lists consecutive inputs of a stage. It is stored as a blob.
@@ -1702,11 +1712,13 @@ func (x *CancelPipeline) GetReason() string {
 
 // ResumePipeline continues a pipeline that has failed or was cancelled, and retries its failed chunks.
 type ResumePipeline struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`                    // The caller that made the request.
-	Resumptions   uint32                 `protobuf:"varint,2,opt,name=resumptions,proto3" json:"resumptions,omitempty"` // The number of earlier resumptions that the caller has seen.
-	Template      *JobSpec               `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`        // See PipelineResumed.template.
-	MaxFailures   uint32                 `protobuf:"varint,4,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	By          string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`                    // The caller that made the request.
+	Resumptions uint32                 `protobuf:"varint,2,opt,name=resumptions,proto3" json:"resumptions,omitempty"` // The number of earlier resumptions that the caller has seen.
+	Template    *JobSpec               `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`        // See PipelineResumed.template.
+	MaxFailures uint32                 `protobuf:"varint,4,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"`
+	// If set, the pipeline has completed, and runs again to replace the outcomes that depend on these workers.
+	Distrusted    [][]byte `protobuf:"bytes,5,rep,name=distrusted,proto3" json:"distrusted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1767,6 +1779,13 @@ func (x *ResumePipeline) GetMaxFailures() uint32 {
 		return x.MaxFailures
 	}
 	return 0
+}
+
+func (x *ResumePipeline) GetDistrusted() [][]byte {
+	if x != nil {
+		return x.Distrusted
+	}
+	return nil
 }
 
 // ReopenPipeline makes a pipeline repeat its pending effects. It writes no fact.
@@ -1833,10 +1852,11 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\bno_reuse\x18\n" +
 	" \x01(\bR\anoReuse\x12\x12\n" +
 	"\x04pool\x18\x14 \x01(\tR\x04pool\x123\n" +
-	"\x06sample\x18\v \x01(\v2\x1b.shardy.event.v1.SampleSpecR\x06sample\"?\n" +
+	"\x06sample\x18\v \x01(\v2\x1b.shardy.event.v1.SampleSpecR\x06sample\"j\n" +
 	"\n" +
 	"SampleSpec\x121\n" +
-	"\x15max_wrong_per_million\x18\x01 \x01(\rR\x12maxWrongPerMillion\"[\n" +
+	"\x15max_wrong_per_million\x18\x01 \x01(\rR\x12maxWrongPerMillion\x12)\n" +
+	"\x10covers_omissions\x18\x02 \x01(\bR\x0fcoversOmissions\"[\n" +
 	"\rChunkManifest\x120\n" +
 	"\x06chunks\x18\x01 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06chunks\x12\x18\n" +
 	"\aorigins\x18\x02 \x03(\tR\aorigins\"Y\n" +
@@ -1932,12 +1952,15 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\x06detail\x18\x01 \x01(\tR\x06detail\"8\n" +
 	"\x0eCancelPipeline\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x9b\x01\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xbb\x01\n" +
 	"\x0eResumePipeline\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12 \n" +
 	"\vresumptions\x18\x02 \x01(\rR\vresumptions\x124\n" +
 	"\btemplate\x18\x03 \x01(\v2\x18.shardy.event.v1.JobSpecR\btemplate\x12!\n" +
-	"\fmax_failures\x18\x04 \x01(\rR\vmaxFailures\"\x10\n" +
+	"\fmax_failures\x18\x04 \x01(\rR\vmaxFailures\x12\x1e\n" +
+	"\n" +
+	"distrusted\x18\x05 \x03(\fR\n" +
+	"distrusted\"\x10\n" +
 	"\x0eReopenPipeline*j\n" +
 	"\tStageFeed\x12\x1a\n" +
 	"\x16STAGE_FEED_UNSPECIFIED\x10\x00\x12\x13\n" +

@@ -24,7 +24,7 @@ const (
 // SampleReport says how well a pipeline was checked. Its counts cover all stages.
 type SampleReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Chunks        uint32                 `protobuf:"varint,1,opt,name=chunks,proto3" json:"chunks,omitempty"`         // Number of chunks with an output.
+	Chunks        uint32                 `protobuf:"varint,1,opt,name=chunks,proto3" json:"chunks,omitempty"`         // Number of chunks with an output, and of omitted ones.
 	Checked       uint32                 `protobuf:"varint,2,opt,name=checked,proto3" json:"checked,omitempty"`       // Number of those that the referee has computed, for any reason.
 	Sampled       uint32                 `protobuf:"varint,3,opt,name=sampled,proto3" json:"sampled,omitempty"`       // Number of those that form the random samples on which the bound rests. None of them was wrong.
 	Wrong         uint32                 `protobuf:"varint,4,opt,name=wrong,proto3" json:"wrong,omitempty"`           // Number of accepted results that were replaced by different ones.
@@ -32,11 +32,13 @@ type SampleReport struct {
 	CaughtWorkers uint32                 `protobuf:"varint,6,opt,name=caught_workers,json=caughtWorkers,proto3" json:"caught_workers,omitempty"`
 	// The bound on the share of wrong chunks: the sum of the stages' bounds. It is 0 if the referee
 	// has computed every chunk, and 1,000,000 if nothing is known.
-	MaxWrongPerMillion uint32         `protobuf:"varint,7,opt,name=max_wrong_per_million,json=maxWrongPerMillion,proto3" json:"max_wrong_per_million,omitempty"`
-	ConfidencePercent  uint32         `protobuf:"varint,8,opt,name=confidence_percent,json=confidencePercent,proto3" json:"confidence_percent,omitempty"` // The least probability that the bounds of all stages hold.
-	Stages             []*StageSample `protobuf:"bytes,9,rep,name=stages,proto3" json:"stages,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	MaxWrongPerMillion   uint32         `protobuf:"varint,7,opt,name=max_wrong_per_million,json=maxWrongPerMillion,proto3" json:"max_wrong_per_million,omitempty"`
+	ConfidencePercent    uint32         `protobuf:"varint,8,opt,name=confidence_percent,json=confidencePercent,proto3" json:"confidence_percent,omitempty"` // The least probability that the bounds of all stages hold.
+	Stages               []*StageSample `protobuf:"bytes,9,rep,name=stages,proto3" json:"stages,omitempty"`
+	Omitted              uint32         `protobuf:"varint,10,opt,name=omitted,proto3" json:"omitted,omitempty"`                                                       // Number of chunks that have failed. It is 0 without SampleSpec.covers_omissions.
+	UnconfirmedOmissions uint32         `protobuf:"varint,11,opt,name=unconfirmed_omissions,json=unconfirmedOmissions,proto3" json:"unconfirmed_omissions,omitempty"` // Number of those that the referee has not computed.
+	unknownFields        protoimpl.UnknownFields
+	sizeCache            protoimpl.SizeCache
 }
 
 func (x *SampleReport) Reset() {
@@ -130,6 +132,20 @@ func (x *SampleReport) GetStages() []*StageSample {
 		return x.Stages
 	}
 	return nil
+}
+
+func (x *SampleReport) GetOmitted() uint32 {
+	if x != nil {
+		return x.Omitted
+	}
+	return 0
+}
+
+func (x *SampleReport) GetUnconfirmedOmissions() uint32 {
+	if x != nil {
+		return x.UnconfirmedOmissions
+	}
+	return 0
 }
 
 // StageSample is the part of a SampleReport for one stage.
@@ -974,7 +990,7 @@ var File_shardy_event_v1_sample_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_sample_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardy/event/v1/sample.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\"\xcf\x02\n" +
+	"\x1cshardy/event/v1/sample.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\"\x9e\x03\n" +
 	"\fSampleReport\x12\x16\n" +
 	"\x06chunks\x18\x01 \x01(\rR\x06chunks\x12\x18\n" +
 	"\achecked\x18\x02 \x01(\rR\achecked\x12\x18\n" +
@@ -986,7 +1002,10 @@ const file_shardy_event_v1_sample_proto_rawDesc = "" +
 	"\x0ecaught_workers\x18\x06 \x01(\rR\rcaughtWorkers\x121\n" +
 	"\x15max_wrong_per_million\x18\a \x01(\rR\x12maxWrongPerMillion\x12-\n" +
 	"\x12confidence_percent\x18\b \x01(\rR\x11confidencePercent\x124\n" +
-	"\x06stages\x18\t \x03(\v2\x1c.shardy.event.v1.StageSampleR\x06stages\"\xb6\x01\n" +
+	"\x06stages\x18\t \x03(\v2\x1c.shardy.event.v1.StageSampleR\x06stages\x12\x18\n" +
+	"\aomitted\x18\n" +
+	" \x01(\rR\aomitted\x123\n" +
+	"\x15unconfirmed_omissions\x18\v \x01(\rR\x14unconfirmedOmissions\"\xb6\x01\n" +
 	"\vStageSample\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x12\x16\n" +
 	"\x06chunks\x18\x02 \x01(\rR\x06chunks\x12\x18\n" +

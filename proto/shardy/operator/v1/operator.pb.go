@@ -1853,7 +1853,10 @@ type Pipeline struct {
 	Estimate                    string           `protobuf:"bytes,34,opt,name=estimate,proto3" json:"estimate,omitempty"`                                                                                 // Roughly what that bound costs, in words. ListPipelines does not set this.
 	// The number of times that the pipeline has returned to an earlier stage with a wrong output. The
 	// results of its later stages were then discarded. ListPipelines does not set this.
-	Rewinds       uint32 `protobuf:"varint,35,opt,name=rewinds,proto3" json:"rewinds,omitempty"`
+	Rewinds uint32 `protobuf:"varint,35,opt,name=rewinds,proto3" json:"rewinds,omitempty"`
+	// The number of unchecked outcomes of a completed pipeline that depend on workers which have since been caught or
+	// banned. ListPipelines does not set this.
+	SuspectChunks uint32 `protobuf:"varint,36,opt,name=suspect_chunks,json=suspectChunks,proto3" json:"suspect_chunks,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2052,6 +2055,13 @@ func (x *Pipeline) GetEstimate() string {
 func (x *Pipeline) GetRewinds() uint32 {
 	if x != nil {
 		return x.Rewinds
+	}
+	return 0
+}
+
+func (x *Pipeline) GetSuspectChunks() uint32 {
+	if x != nil {
+		return x.SuspectChunks
 	}
 	return 0
 }
@@ -6820,7 +6830,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x06origin\x18\x03 \x01(\tR\x06origin\"Z\n" +
 	"\x16SubmitPipelineResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
-	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\x89\x06\n" +
+	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\xb0\x06\n" +
 	"\bPipeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x127\n" +
 	"\x05state\x18\x02 \x01(\x0e2!.shardy.operator.v1.PipelineStateR\x05state\x12\x12\n" +
@@ -6847,7 +6857,8 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\tstatement\x18  \x01(\tR\tstatement\x12D\n" +
 	"\x1frequested_max_wrong_per_million\x18! \x01(\rR\x1brequestedMaxWrongPerMillion\x12\x1a\n" +
 	"\bestimate\x18\" \x01(\tR\bestimate\x12\x18\n" +
-	"\arewinds\x18# \x01(\rR\arewinds\"$\n" +
+	"\arewinds\x18# \x01(\rR\arewinds\x12%\n" +
+	"\x0esuspect_chunks\x18$ \x01(\rR\rsuspectChunks\"$\n" +
 	"\x12GetPipelineRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"O\n" +
 	"\x13GetPipelineResponse\x128\n" +

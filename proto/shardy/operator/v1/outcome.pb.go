@@ -463,8 +463,11 @@ type ResumePipelineRequest struct {
 	MemoryBytes    uint64                 `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"` // See Program.memory_bytes.
 	MaxOutputBytes uint64                 `protobuf:"varint,4,opt,name=max_output_bytes,json=maxOutputBytes,proto3" json:"max_output_bytes,omitempty"`
 	MaxFailures    *uint32                `protobuf:"varint,5,opt,name=max_failures,json=maxFailures,proto3,oneof" json:"max_failures,omitempty"` // See PipelineSpec.max_failures.
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Compute the suspect chunks of a completed pipeline again, and take a new sample. No limit may be set. Nothing
+	// happens if there are no such chunks.
+	Recheck       bool `protobuf:"varint,6,opt,name=recheck,proto3" json:"recheck,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ResumePipelineRequest) Reset() {
@@ -530,6 +533,13 @@ func (x *ResumePipelineRequest) GetMaxFailures() uint32 {
 		return *x.MaxFailures
 	}
 	return 0
+}
+
+func (x *ResumePipelineRequest) GetRecheck() bool {
+	if x != nil {
+		return x.Recheck
+	}
+	return false
 }
 
 type ResumePipelineResponse struct {
@@ -620,14 +630,15 @@ const file_shardy_operator_v1_outcome_proto_rawDesc = "" +
 	"\n" +
 	"fuel_limit\x18\n" +
 	" \x01(\x04R\tfuelLimitB\x0e\n" +
-	"\f_input_chunk\"\xcc\x01\n" +
+	"\f_input_chunk\"\xe6\x01\n" +
 	"\x15ResumePipelineRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1d\n" +
 	"\n" +
 	"fuel_limit\x18\x02 \x01(\x04R\tfuelLimit\x12!\n" +
 	"\fmemory_bytes\x18\x03 \x01(\x04R\vmemoryBytes\x12(\n" +
 	"\x10max_output_bytes\x18\x04 \x01(\x04R\x0emaxOutputBytes\x12&\n" +
-	"\fmax_failures\x18\x05 \x01(\rH\x00R\vmaxFailures\x88\x01\x01B\x0f\n" +
+	"\fmax_failures\x18\x05 \x01(\rH\x00R\vmaxFailures\x88\x01\x01\x12\x18\n" +
+	"\arecheck\x18\x06 \x01(\bR\arecheckB\x0f\n" +
 	"\r_max_failures\"R\n" +
 	"\x16ResumePipelineResponse\x128\n" +
 	"\bpipeline\x18\x01 \x01(\v2\x1c.shardy.operator.v1.PipelineR\bpipeline2\xda\x02\n" +

@@ -2,6 +2,7 @@ package workcmd
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 
 	"github.com/spf13/cobra"
@@ -125,6 +126,10 @@ func pipelineOutput(a *core.App) *cobra.Command {
 			p := endedPipeline(ctx, api, id)
 			if p != nil && a.JSON && output.to != "-" && output.to != "" {
 				return a.PrintJSON(checksOf(p))
+			}
+			if p != nil && a.JSON { // The output has taken stdout.
+				line, _ := json.Marshal(checksOf(p)) // It has only strings and valid JSON.
+				a.LogLine(string(line))
 			}
 			printStatement(a, p)
 			return nil

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"google.golang.org/protobuf/encoding/protojson"
 
@@ -76,6 +77,11 @@ func statementOf(p *operatorv1.Pipeline) string {
 func printStatement(a *core.App, p *operatorv1.Pipeline) {
 	if text := statementOf(p); text != "" {
 		a.Logf("%s", text)
+	}
+	unchecked := func(s *eventv1.StageSample) bool { return s.Sampled == 0 }
+	if slices.ContainsFunc(p.GetSample().GetStages(), unchecked) {
+		warn(a, "the referee had no time for a check: --max-wrong-per-million makes a run wait for it, "+
+			"and an operator can add trusted workers with serve --referee")
 	}
 }
 

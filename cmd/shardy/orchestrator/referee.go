@@ -1,0 +1,58 @@
+package orchestrator
+
+import (
+	"runtime"
+	"slices"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors/host"
+	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/referee"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+)
+
+const (
+	idleNice = 19
+	// maxIdleCores limits the referee's sandboxes for idle cores, each of which may take the memory of a job.
+	maxIdleCores = 4
+)
+
+// refereeCache returns the referee's own directory for compiled code, unless all sandboxes have a configured one.
+func (o *Orchestrator) refereeCache() referee.CodeCache {
+	if o.cfg.Sandbox.CacheDir != "" || o.cfg.DataDir == "" {
+		return ""
+	}
+	return referee.CodeCache(o.cfg.inDataDir("compiled"))
+}
+
+func (o *Orchestrator) newReferee(content host.Blobs, secret []byte) (*referee.Referee, error) {
+	nices := []int{0, 0}         // for short and long runs
+	if runtime.GOOS == "linux" { // Elsewhere, a sandbox cannot tell whether it gets any CPU time.
+		nices = append(nices, slices.Repeat([]int{idleNice}, min(max(runtime.GOMAXPROCS(0)-1, 1), maxIdleCores))...)
+	}
+	var boxes []*sandbox.Sandbox
+	for _, nice := range nices {
+		box, err := o.sandbox(nice, o.refereeCache())
+		if err != nil {
+			return nil, err
+		}
+		boxes = append(boxes, box)
+	}
+	defaultBudget := policy.Default().RefereeCpuMsPerMinute
+	return referee.New(referee.Config{
+		Sandbox:       boxes[0],
+		LongSandbox:   boxes[1],
+		IdleSandboxes: boxes[2:],
+		UseIdleCores:  func() bool { return o.policy.Load().RefereeCpuMsPerMinute == defaultBudget },
+		CPUPerMinute: func() time.Duration {
+			return time.Duration(min(o.policy.Load().RefereeCpuMsPerMinute, 1<<40)) * time.Millisecond
+		},
+		Cache:          o.refereeCache(),
+		Blobs:          content,
+		Policy:         o.policy.Load,
+		Logger:         o.cfg.Logger,
+		Secret:         secret,
+		TrustedWorkers: o.cfg.Door.Referees,
+		Connected:      func(worker []byte, pool string) bool { return o.gateway.Serves(worker, pool) },
+	}), nil
+}
