@@ -1,6 +1,6 @@
 """Chooses the sizes of batches from the fuel of earlier ones.
 
-Calls are sent in waves, each of which is one pipeline. The first batches of a wave are its samples, and the next wave follows
+Calls are sent in waves, each of which is a part of a pipeline. The first batches of a wave are its samples, and the next wave follows
 once their fuel is known. Fuel is deterministic, sizes are powers of two, and a batch ends at a multiple of its size, so a
 repeated run makes mostly the same chunks and reuses their verdicts.
 """
@@ -17,6 +17,7 @@ FUEL_PER_SECOND = 3 * 10**10
 FUEL_PER_SHARED_BYTE = 300  # Copying shared data into a job takes far more time than its fuel shows.
 SAMPLES = 4
 MAX_WIDTH = 1024
+LAST_WAVE_CALLS = 256
 SPLIT_WAYS = 16
 
 
@@ -38,8 +39,14 @@ class Sizer:
     sent: int = 0  # batches that were sent since the last measurement
     overhead: int | None = None  # the fuel of an empty batch
 
-    def allowed(self) -> int:
-        return max(self.width - self.sent, 0)
+    def allowed(self, waiting: int) -> int:
+        """Return the number of batches that may be sent now, given the number of waiting calls."""
+        allowed = max(self.width - self.sent, 0)
+        # The referee has time for few slow calls, and chooses them best once it knows them all. Further measurements
+        # could save only a few jobs.
+        if allowed and self.size == 1 and self.width > SAMPLES and waiting <= LAST_WAVE_CALLS:
+            return waiting
+        return allowed
 
     def start_cost(self) -> int:
         return (self.overhead or 0) + FUEL_PER_SHARED_BYTE * self.shared_bytes

@@ -18,7 +18,7 @@ from ._calls import Function, Preparer, Setup
 from ._choice import RUNTIME_OF
 from ._client import Client
 from ._disclosure import Mode, Preview
-from ._future import Future
+from ._future import ITEM_BITS, Future
 from ._hold import HOLD_SECONDS, check_hold
 from ._installed import Installed
 from ._options import Options
@@ -32,7 +32,6 @@ from ._seeds import Default, choose_seeds
 P = ParamSpec("P")
 T = TypeVar("T")
 
-ITEM_BITS = 32  # An ordinal is the number of the submit or map, followed by the item's index in so many bits.
 SLICE_BYTES = 32 << 20
 
 
@@ -142,11 +141,14 @@ class Executor(concurrent.futures.Executor):
         """Schedule the calls of map(fn, *iterables), and return their futures. The function is captured only once."""
         futures: list[Future[T]] = []
         try:
-            for part in self._slices(fn, iterables, MAX_SIZE):
+            for part in self._slices(fn, iterables, MAX_SIZE, eager=True):
                 futures += part
         except BaseException:
             _cancel(futures)
             raise
+        finally:
+            if futures:
+                self._scheduler.get().end_map(futures[0])
         return futures
 
     def map(
@@ -163,7 +165,7 @@ class Executor(concurrent.futures.Executor):
         if buffersize < 1:
             raise ValueError(f"buffersize is {buffersize}: want None or at least 1")
         step = min(-(-buffersize // 2), MAX_SIZE)
-        slices = self._slices(fn, iterables, step)
+        slices = self._slices(fn, iterables, step, eager=False)
         return self._results(collections.deque(next(slices, ())), slices, buffersize - step, deadline)
 
     def shutdown(self, wait: bool = True, *, cancel_futures: bool = False) -> None:
@@ -190,8 +192,11 @@ class Executor(concurrent.futures.Executor):
         if self._scheduler.get().corrections:
             raise self._scheduler.get().correction()
 
-    def _slices(self, fn: Callable[..., T], iterables: Sequence[Iterable[Any]], size: int) -> Iterator[list[Future[T]]]:
-        """Queue the calls in slices, so that workers start while later items are read, and yield the futures of each."""
+    def _slices(self, fn: Callable[..., T], iterables: Sequence[Iterable[Any]], size: int, eager: bool) -> Iterator[list[Future[T]]]:
+        """Queue the calls in slices, so that workers start while later items are read, and yield the futures of each.
+
+        eager says that the caller takes all slices without waiting for a result, and then calls end_map.
+        """
         if not iterables:
             raise TypeError("map needs at least one iterable")
         with self._lock.get():
@@ -204,7 +209,7 @@ class Executor(concurrent.futures.Executor):
             futures.append(Future(args, {}, argument, ordinal))
             held += len(argument) if type(argument) is bytes else 0
             if len(futures) == size or held >= SLICE_BYTES or function.is_full():
-                self._queue(function, futures)
+                self._queue(function, futures, more=eager)
                 if function.is_full():
                     with self._lock.get():
                         function = Function(self._preparer.get(), fn)
@@ -214,7 +219,7 @@ class Executor(concurrent.futures.Executor):
             self._queue(function, futures)
             yield futures
 
-    def _queue(self, function: Function, futures: list[Future[Any]]) -> None:
+    def _queue(self, function: Function, futures: list[Future[Any]], more: bool = False) -> None:
         with self._lock.get():
             setup, last = function.setup(), self._last_setup
             # Equal setups and equal code become one object, so that a loop of submit keeps one copy of a large value.
@@ -225,7 +230,7 @@ class Executor(concurrent.futures.Executor):
         for future in futures:
             future._setup = setup
             future._notices = notices
-        self._scheduler.get().add(setup.code, futures)
+        self._scheduler.get().add(setup.code, futures, more)
 
     def _results(
         self, futures: collections.deque[Future[T]], slices: Iterator[list[Future[T]]], refill_at: int, deadline: float | None

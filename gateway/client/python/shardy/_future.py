@@ -11,6 +11,8 @@ from ._notices import Notices
 
 T = TypeVar("T")
 
+ITEM_BITS = 32  # An ordinal is the number of the submit or map, followed by the item's index in so many bits.
+
 
 class Future(concurrent.futures.Future[T]):
     """The result of a call. It can be cancelled until it is done, so running() is always false."""
@@ -28,7 +30,7 @@ class Future(concurrent.futures.Future[T]):
         self._argument = argument
         self._ordinal = ordinal  # It identifies the call within its executor, and seeds its random numbers.
         self._setup: Setup | None = None
-        self._on_cancel: Callable[[], None] | None = None  # set while the call is in a wave
+        self._on_cancel: Callable[[], None] | None = None  # set while the call is open in a run
         self._pid = os.getpid()
 
     def result(self, timeout: float | None = None) -> T:

@@ -53,11 +53,16 @@ class Hold:
         self._next_status = 0.0
         self.status = read_progress(channel, pipeline, stop)
 
-    def early(self, arrived: Callable[[Result], None] = lambda _: None) -> Generator[Result, None, None]:
-        """Follow the pipeline to its end, and yield the results that cannot wait for that, and their corrections."""
+    def early(
+        self, arrived: Callable[[Result], None] = lambda _: None, tick: Callable[[], None] = lambda: None
+    ) -> Generator[Result, None, None]:
+        """Follow the pipeline to its end, and yield the results that cannot wait for that, and their corrections.
+
+        arrived sees each result before it is held. tick is called regularly, and may end the wait with an exception.
+        """
         while True:
             try:
-                yield from self._follow(arrived)
+                yield from self._follow(arrived, tick)
                 break
             except CorrectedError:  # The pipeline has returned to an earlier stage.
                 if self._delivered:
@@ -74,10 +79,11 @@ class Hold:
             if not (unproven and result.ok):
                 yield result
 
-    def _follow(self, arrived: Callable[[Result], None]) -> Iterator[Result]:
+    def _follow(self, arrived: Callable[[Result], None], tick: Callable[[], None]) -> Iterator[Result]:
         at_once = self.status.state == "running" and not self.status.max_wrong_per_million and not (self._seconds and self.status.report)
         with contextlib.closing(_watch_with_ticks(self._channel, self._pipeline, self._stop)) as results:
             for result in results:
+                tick()
                 if result:
                     arrived(result)
                     if at_once or result.chunk in self._delivered:

@@ -61,8 +61,13 @@ class Totals:
             self._unbounded += 1
             self._sum = replace(self._sum, chunks=self._sum.chunks + chunks)
 
+    def added(self, chunks: int) -> None:
+        """Count further chunks of a submitted pipeline."""
+        with self._lock.get():
+            self._sum = replace(self._sum, chunks=self._sum.chunks + chunks)
+
     def ended(self, chunks: int, report: Report | None) -> None:
-        """Add the report of a pipeline that was submitted with so many chunks."""
+        """Add the report of a pipeline for which so many chunks were counted."""
         if report is None:
             return
         with self._lock.get():
@@ -97,7 +102,10 @@ class Totals:
                 text = f"{checked} at random: the results of {self._unbounded:,} of {self._pipelines:,} pipelines rest on votes alone"
             elif total.max_wrong_per_million:
                 bound = f"fewer than {total.max_wrong_per_million / 10_000:g}% are wrong"
-                text = f"{checked} at random, 0 wrong: in each pipeline, {bound}, with {total.confidence_percent}% confidence for that pipeline"
+                bound += f", with {total.confidence_percent}% confidence"
+                if self._pipelines > 1:
+                    bound = f"in each pipeline, {bound} for that pipeline"
+                text = f"{checked} at random, 0 wrong: {bound}"
             else:
                 text = f"{checked}, 0 wrong: the referee has confirmed them all"
         return f"{text}; earlier, replaced {total.wrong:,} of the results" if total.wrong else text

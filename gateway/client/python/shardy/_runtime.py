@@ -120,7 +120,7 @@ class Runtime:
         self.provides = base.provides
         self.fuel_limit = fuel_limit(options.fuel, options.time_limit) or int(base.template["fuelLimit"])
         self.totals = Totals()  # of all pipelines that run the interpreters
-        # A runtime's lock is held during a compilation, so that concurrent waves do not repeat it.
+        # A runtime's lock is held during a compilation, so that concurrent runs do not repeat it.
         self._locks: PerProcess[dict[str, threading.Lock]] = PerProcess(dict)
         self._stored: dict[tuple[Any, ...], list[BlobRef]] = {}  # by runtime and files
 

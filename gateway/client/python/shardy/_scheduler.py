@@ -1,4 +1,8 @@
-"""Groups an executor's calls into batches and waves, and runs each wave in a thread."""
+"""Groups an executor's calls into batches, waves and runs, and follows each run in a thread.
+
+A run is one pipeline, and so has one sample. It takes the calls that are waiting when it begins, the rest of their maps,
+and retries. Its results may be held until it completes, so the end of its input MUST NOT depend on their delivery.
+"""
 
 import atexit
 import collections
@@ -13,18 +17,20 @@ from ._batching import STALL, Sample, Sizer
 from ._calls import Code
 from ._channel import Channel, log
 from ._errors import APIError, CorrectedError, Error
-from ._future import Future
+from ._future import ITEM_BITS, Future
 from ._installed import Installed
 from ._notices import Notices
 from ._options import Options, pipeline_spec
 from ._pipeline import CANCEL_TIMEOUT
+from ._run import Run
 from ._runtime import Runtime
 from ._seeds import Seeds
 from ._stop import Stop
-from ._wave import Batch, Wave
+from ._wave import Batch
 from ._wire import Message
 
-MAX_WAVES = 64  # Each has a stream, and a token may have 256.
+MAX_RUNS = 64  # Each has a stream, and a token may have 256.
+MAX_RUNNING_BYTES = 2 << 30
 MAX_WAITING_CALLS = 1 << 17
 MAX_WAITING_BYTES = 256 << 20
 MAX_LANES = 64  # Idle lanes beyond this number are forgotten.
@@ -32,10 +38,14 @@ BATCH_BYTES = 512 << 10
 WAVE_BYTES = 32 << 20
 WAVE_BATCHES = 1024
 WAVE_CALLS = 1 << 17
+RUN_BYTES = 256 << 20  # A run keeps its input, because it must send it again after a restore.
+RUN_BATCHES = 1 << 16  # A pipeline can have that many parts.
+CALL_BYTES = 100  # the memory that a run needs for each call beyond its arguments
+READ_SECONDS = 1.0  # the time for which an idle run waits for a map's next slice, whose items may depend on its results
 LINGER = 0.002  # seconds for which a loop of submit can fill a wave
 BATCHES_PER_WORKER = 8
 MAX_RECOVERIES = 2
-STOP_SECONDS = 2 * CANCEL_TIMEOUT  # A wave must finish its submission before it can cancel the pipeline.
+STOP_SECONDS = 2 * CANCEL_TIMEOUT  # A run must finish its submission before it can cancel the pipeline.
 NAMED_CORRECTIONS = 10
 # These reasons say that a restore or a deletion has removed something that the executor remembers.
 LOST = frozenset({"RESTORED", "BLOB_UNKNOWN", "MODULE_UNKNOWN"})
@@ -43,6 +53,10 @@ LOST = frozenset({"RESTORED", "BLOB_UNKNOWN", "MODULE_UNKNOWN"})
 
 def _size(call: Future[Any]) -> int:
     return len(call._argument) if type(call._argument) is bytes else 8
+
+
+def _submission(call: Future[Any]) -> int:
+    return call._ordinal >> ITEM_BITS
 
 
 class Lane:
@@ -53,7 +67,9 @@ class Lane:
         self.sizer = Sizer(fuel_limit, shared_bytes=sum(map(len, code.large_steps)))
         self.waiting: collections.deque[Future[Any]] = collections.deque()
         self.retries: collections.deque[Batch] = collections.deque()
-        self.waves: set[Wave] = set()
+        self.runs: set[Run] = set()
+        self.newest = 0  # the highest number of a submission so far
+        self.admitted = 0  # the value of newest when the latest run began
         self.position = 0  # the number of calls that have left waiting
         self.last_sent = 0.0
         self.probed = False  # The empty batch has been sent.
@@ -64,19 +80,28 @@ class Lane:
         self._scheduler = scheduler
 
     def is_idle(self) -> bool:
-        return not (self.waiting or self.retries or self.waves)
+        return not (self.waiting or self.retries or self.runs)
+
+    def filling(self) -> Run | None:
+        """Return the run whose input has not ended. There is at most one."""
+        return next((run for run in self.runs if run.input.more), None)
+
+    def next_is_admitted(self) -> bool:
+        """Report whether a call is waiting, and belongs to the latest run."""
+        return bool(self.waiting) and _submission(self.waiting[0]) <= self.admitted
 
     def is_stalled(self, now: float) -> bool:
         """Report whether the samples are slow because of their calls, and not because workers are still starting."""
-        if not (self.waiting and self.template) or any(wave.is_probing() for wave in self.waves):
+        if not (self.waiting and self.template) or any(run.is_probing() for run in self.runs):
             return False
         return now - self.last_sent >= self.sizer.stall_seconds()
 
-    def take_batches(self) -> list[Batch]:
-        """Remove the batches of the next wave from the waiting calls."""
+    def take_batches(self) -> tuple[list[Batch], int]:
+        """Remove the batches of the next wave from the waiting calls, and return them with their size."""
         batches: list[Batch] = []
         size = calls = 0
-        while self.waiting and len(batches) < min(self.sizer.allowed(), WAVE_BATCHES) and size < WAVE_BYTES and calls < WAVE_CALLS:
+        allowed = min(self.sizer.allowed(len(self.waiting)), WAVE_BATCHES)
+        while self.next_is_admitted() and len(batches) < allowed and size < WAVE_BYTES and calls < WAVE_CALLS:
             batch, batch_bytes = self._take_batch()
             if batch:
                 batches.append(batch)
@@ -85,7 +110,7 @@ class Lane:
         if batches and self.waiting and not self.probed:
             self.probed = True
             batches.insert(0, [])
-        return batches
+        return batches, size + CALL_BYTES * calls
 
     def _take_batch(self) -> tuple[Batch, int]:
         batch: Batch = []
@@ -97,7 +122,7 @@ class Lane:
                 setup = call._setup
                 parts = (*setup.steps, setup.initializer, setup.function)
                 size += sum(len(part) if type(part) is bytes else 9 for part in parts)
-            if batch and size > BATCH_BYTES:
+            if (batch and size > BATCH_BYTES) or _submission(call) > self.admitted:
                 break
             self.waiting.popleft()
             self.position += 1
@@ -107,8 +132,9 @@ class Lane:
                 batch.append(call)
         return batch, size
 
-    def take_retries(self) -> list[Batch]:
-        return [self.retries.popleft() for _ in range(min(len(self.retries), WAVE_BATCHES))]
+    def take_retries(self) -> tuple[list[Batch], int]:
+        batches = [self.retries.popleft() for _ in range(min(len(self.retries), WAVE_BATCHES))]
+        return batches, sum(_size(call) + CALL_BYTES for batch in batches for call in batch)
 
     def started(self, fuel: int) -> None:
         with self._scheduler.changed:
@@ -122,17 +148,26 @@ class Lane:
 
     def retry(self, batches: list[Batch]) -> None:
         with self._scheduler.changed:
-            self.retries += batches
-            self._scheduler.changed.notify_all()
+            if not self._scheduler.cancelled:
+                self.retries += batches
+                self._scheduler.changed.notify_all()
+                return
+        for batch in batches:  # cancel_all has missed them, because they were neither open nor waiting.
+            for call in batch:
+                call.cancel()
 
     def grow(self, template: Message, stop: Stop) -> bool:
-        """Give later waves more memory than the template has, if that is possible."""
+        """Give later runs more memory than the template has, if that is possible."""
         if not self._scheduler.runtime.can_grow(self.code.runtime, template, stop):
             return False
         with self.template_lock:
-            if not self.large:
-                self.large = True
-                self.template = None
+            if self.large:
+                return True
+            self.large = True
+            self.template = None
+        with self._scheduler.changed:
+            if run := self.filling():  # A pipeline has only one template.
+                run.input.end()
         return True
 
     def corrected(self, pipeline: str, chunk: int, call: str) -> None:
@@ -172,12 +207,17 @@ class Scheduler:
         self.waiting_calls = 0
         self.waiting_bytes = 0
         self._lanes: dict[Code, Lane] = {}
-        self._waves = 0
+        self._runs: set[Run] = set()
+        self._reading: dict[int, tuple[Lane, float]] = {}  # by submission, the lane and the time of an incomplete map's latest slice
+        self.cancelled = False  # cancel_all was called.
         self._dispatching = False
         self._closed = False
 
-    def add(self, code: Code, calls: Batch) -> None:
-        """Queue calls. This blocks while too many are waiting, except in a callback, on which the others may depend."""
+    def add(self, code: Code, calls: Batch, more: bool) -> None:
+        """Queue calls. This blocks while too many are waiting, except in a callback, on which the others may depend.
+
+        more says that further calls of the same map follow, until end_map is called.
+        """
         with self.changed:
             if not self._in_callback():
                 self.changed.wait_for(lambda: self.waiting_calls < MAX_WAITING_CALLS and self.waiting_bytes < MAX_WAITING_BYTES)
@@ -187,12 +227,21 @@ class Scheduler:
             if not lane.waiting:
                 self.changed.notify_all()
             lane.waiting += calls
+            lane.newest = max(lane.newest, _submission(calls[0]))
+            if more:
+                self._reading[_submission(calls[0])] = lane, time.monotonic()
             self.waiting_calls += len(calls)
             self.waiting_bytes += sum(map(_size, calls))
             if not self._dispatching:
                 threading.Thread(target=self._dispatch, name="shardy-dispatcher", daemon=True).start()
                 self._dispatching = True
                 atexit.register(self._cancel_at_exit)
+
+    def end_map(self, call: Future[Any]) -> None:
+        """Record that the map to which a call belongs has no further ones."""
+        with self.changed:
+            if self._reading.pop(_submission(call), None):
+                self.changed.notify_all()
 
     def correction(self) -> CorrectedError:
         """Return the error that names the corrections."""
@@ -210,14 +259,15 @@ class Scheduler:
 
     def cancel_all(self) -> None:
         with self.changed:
+            self.cancelled = True
             lanes = self._lanes.values()
             calls = [call for lane in lanes for batch in (lane.waiting, *lane.retries) for call in batch]
-            waves = [wave for lane in lanes for wave in lane.waves]
-            calls += [call for wave in waves for batch in list(wave.open.values()) for call in batch]
+            runs = list(self._runs)
+            calls += [call for run in runs for batch in run.open.values() for call in batch]
         for call in calls:
             call.cancel()
-        for wave in waves:
-            wave.stop.set()
+        for run in runs:
+            run.cancel()
         with self.changed:
             self.changed.notify_all()
 
@@ -231,7 +281,7 @@ class Scheduler:
             log.warning('cancelled calls may still be running; find their pipelines with "shardy pipeline list"')
 
     def _in_callback(self) -> bool:
-        return hasattr(self._local, "wave")
+        return hasattr(self._local, "run")
 
     def _cancel_at_exit(self) -> None:
         """Cancel the remaining calls. They have no effects, and nobody can read their results."""
@@ -253,7 +303,7 @@ class Scheduler:
             time.sleep(LINGER)
             with self.changed:
                 for lane in self._lanes.values():
-                    self._start_waves(lane)
+                    self._send_waves(lane)
                 if all(lane.is_idle() for lane in self._lanes.values()):
                     self._dispatching = False
                     atexit.unregister(self._cancel_at_exit)
@@ -266,60 +316,84 @@ class Scheduler:
 
     def _relieve(self, lanes: list[Lane]) -> None:
         capacity = 0
-        with contextlib.suppress(Error, TimeoutError):  # The waves report an outage.
+        with contextlib.suppress(Error, TimeoutError):  # The runs report an outage.
             tiers = self._channel.call("SystemService/GetStatus", {}, stop=Stop(CANCEL_TIMEOUT)).get("workers", ())
             capacity = BATCHES_PER_WORKER * sum(tier.get("connected", 0) for tier in tiers)
         with self.changed:
             for lane in lanes:
                 lane.last_sent = time.monotonic()
-                lane.sizer.stalled(sum(wave.computing() for wave in lane.waves), capacity)
+                lane.sizer.stalled(sum(run.computing() for run in lane.runs), capacity)
 
-    def _start_waves(self, lane: Lane) -> None:
-        if not lane.waves:
-            lane.sizer.sent = 0  # A wave that has failed or was cancelled reports no samples.
-        while self._waves < MAX_WAVES:
-            retries = lane.take_retries()
-            batches = retries or lane.take_batches()
-            self.changed.notify_all()
-            if not batches:
+    def _send_waves(self, lane: Lane) -> None:
+        if all(run.is_blocked() or not run.is_measuring() for run in lane.runs):
+            lane.sizer.sent = min(lane.sizer.sent, 0)  # A run that has failed, was cancelled or is blocked reports no samples.
+        while True:
+            run = lane.filling()
+            if run and not self._continues(lane, run):
+                run.input.end()
+                run = None
+            if not run:
+                if len(self._runs) >= MAX_RUNS or sum(other.bytes for other in self._runs) >= MAX_RUNNING_BYTES:
+                    return
+                lane.admitted = lane.newest
+            position = lane.position
+            retried = bool(lane.retries)
+            batches, size = lane.take_retries() if retried else lane.take_batches()
+            if batches:
+                run = run or self._start_run(lane)
+                run.add(batches, size, retried)
+                lane.last_sent = time.monotonic()
+            elif lane.position == position:  # Otherwise cancelled calls were removed, which may end the input.
                 return
-            shipped = self._packages.files(lane.code.installed).keys() | dict(lane.code.files).keys()
-            shipped |= lane.code.installed
-            wave = Wave(self._channel, lane, batches, shipped, self.runtime.fuel_limit, sampled=not retries)
-            lane.waves.add(wave)
-            lane.last_sent = time.monotonic()
-            self._waves += 1
-            threading.Thread(target=self._run, args=(lane, wave), name="shardy-wave", daemon=True).start()
+            self.changed.notify_all()
 
-    def _run(self, lane: Lane, wave: Wave) -> None:
-        self._local.wave = wave
+    def _continues(self, lane: Lane, run: Run) -> bool:
+        """Decide whether a run's input stays open. It ends early, because the referee wastes checks on one that grows."""
+        if run.bytes >= RUN_BYTES or run.chunks >= RUN_BATCHES or run.is_blocked():
+            return False
+        if lane.retries or lane.waiting:
+            return bool(lane.retries) or lane.next_is_admitted()
+        slices = [at for submission, (other, at) in self._reading.items() if other is lane and submission <= lane.admitted]
+        return run.expects_retries() or any(run.computing() or time.monotonic() - at < READ_SECONDS for at in slices)
+
+    def _start_run(self, lane: Lane) -> Run:
+        shipped = self._packages.files(lane.code.installed).keys() | dict(lane.code.files).keys()
+        shipped |= lane.code.installed
+        run = Run(self._channel, lane, self.changed, shipped, self.runtime.fuel_limit, self.runtime.totals)
+        lane.runs.add(run)
+        self._runs.add(run)
+        threading.Thread(target=self._follow, args=(lane, run), name="shardy-run", daemon=True).start()
+        return run
+
+    def _follow(self, lane: Lane, run: Run) -> None:
+        self._local.run = run
         try:
-            self._compute(lane, wave)
+            self._compute(lane, run)
         except BaseException as error:
-            wave.fail(error)
+            run.fail(error)
         finally:
-            wave.release()
+            run.finish()
             with self.changed:
-                lane.waves.remove(wave)
-                self._waves -= 1
+                lane.runs.remove(run)
+                self._runs.remove(run)
                 self.changed.notify_all()
 
-    def _compute(self, lane: Lane, wave: Wave) -> None:
-        """Run a wave. Calls have no effects, so it is repeated if the orchestrator has lost the wave or its code."""
+    def _compute(self, lane: Lane, run: Run) -> None:
+        """Compute a run. Calls have no effects, so it is repeated if the orchestrator has lost the pipeline or its code."""
         template = None
         for attempt in range(MAX_RECOVERIES + 1):
             try:
                 with lane.template_lock:
-                    if attempt and lane.template is template:  # Otherwise another wave has replaced it.
+                    if attempt and lane.template is template:  # Otherwise another run has replaced it.
                         lane.template = None
                         self.runtime.refresh()
                     template = lane.template
                     if template is None:
                         packages = self._packages.files(lane.code.installed)
-                        template = self.runtime.template(lane.code, packages, self._seeds, lane.large, wave.stop)
+                        template = self.runtime.template(lane.code, packages, self._seeds, lane.large, run.stop)
                     lane.template = template
                 spec = pipeline_spec(self._options, template) | {"name": self._options.name or lane.code.name[-60:]}
-                wave.run(spec, self._hold, self.runtime.totals)
+                run.compute(spec, self._hold)
                 return
             except APIError as error:
                 if error.reason not in LOST or attempt == MAX_RECOVERIES:

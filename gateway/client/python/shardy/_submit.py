@@ -68,12 +68,18 @@ def skip_known(parts: Parts, known: Sequence[Message]) -> None:
             raise ConflictError(message, "already_exists", "REQUEST_CONFLICT")
 
 
+def add(channel: Channel, pipeline: str, first: int, chunks: Sequence[Chunk], more: bool, stop: Stop) -> None:
+    """Add one part after the first chunks. Without more, it ends the input, and may be empty."""
+    inputs = chunk_inputs(channel, chunks, stop, pipeline)
+    channel.call("PipelineInputService/AddChunks", {"id": pipeline, "first": first, "inputs": inputs, "more": more}, Kind.UPLOAD, stop)
+
+
 def add_rest(channel: Channel, pipeline: str, parts: Parts, stop: Stop) -> None:
     """Add the remaining parts, and end the input."""
     while True:
         first = parts.taken
-        inputs = chunk_inputs(channel, parts.take_part(), stop, pipeline)
-        channel.call("PipelineInputService/AddChunks", {"id": pipeline, "first": first, "inputs": inputs, "more": parts.more}, Kind.UPLOAD, stop)
+        chunks = parts.take_part()
+        add(channel, pipeline, first, chunks, parts.more, stop)
         if not parts.more:
             return
 

@@ -1,0 +1,231 @@
+"""Tests how an executor's calls are divided into pipelines, with an orchestrator that computes abs at once."""
+
+import concurrent.futures
+import itertools
+import math
+import queue
+import threading
+import unittest
+import weakref
+from collections.abc import Iterator
+from typing import Any
+from unittest import mock
+
+import shardy
+from shardy import _scheduler
+from shardy._batching import MAX_SIZE, TARGET_FUEL
+from shardy._codec import decode, encode
+from shardy._pages import with_lengths, write_page
+from shardy._stop import Stop
+from shardy._wire import BlobRef, Message, from_base64, to_base64
+
+from . import test_corrections
+from .deployment import wait_for
+
+TIMEOUT = 60
+TRAPS = -1  # A batch with this item fails.
+HANGS = -2  # A batch with this item gets no result.
+
+
+class FakePipeline:
+    def __init__(self, spec: Message) -> None:
+        self.bound = spec["stages"][0]["policy"]["maxWrongPerMillion"]
+        self.state = "RUNNING"
+        self.more = True
+        self.parts = 0
+        self.batches: list[list[int]] = []
+        self.settled = 0
+        self.results: queue.SimpleQueue[Message] = queue.SimpleQueue()
+
+    def add(self, chunks: list[bytes], more: bool) -> None:
+        assert self.more and (chunks or not more)
+        self.parts += 1
+        for data in chunks:
+            items = [item for group in decode(data)[1] for item in group[-1]]
+            self.batches.append(items)
+            if HANGS not in items:
+                self.answer(len(self.batches) - 1, items)
+                self.settled += 1
+        self.more = more
+        if not more and self.settled == len(self.batches):
+            self.state = "COMPLETED"
+
+    def answer(self, chunk: int, values: list[int]) -> None:
+        """Send a result, whose job is named after its number of calls."""
+        data = b"".join(write_page(with_lengths(encode((values, {})), encode(({}, {}))), 0, 1 << 20))
+        content = {} if TRAPS in values else {"output": BlobRef.of(data).message(), "data": to_base64(data)}
+        self.results.put({"results": [{"chunk": chunk, "job": str(len(values)), **content}]})
+
+
+class FakeOrchestrator(test_corrections.ScriptedChannel):
+    def __init__(self, batch_calls: int = 4, **sample: int) -> None:
+        self.fuel = TARGET_FUEL // batch_calls
+        self.sample = {"sampled": 10, "maxWrongPerMillion": 250_000, "confidencePercent": 95, **sample}
+        self.pipelines: list[FakePipeline] = []
+        self.refusals: list[Exception] = []  # for the next calls of AddChunks
+        self.blobs: dict[BlobRef, bytes] = {}
+        self.lock = threading.Lock()
+
+    def call(self, *args: Any, **_: object) -> Message:
+        with self.lock:
+            return self.serve(args[0].partition("/")[2], args[1]) or {}
+
+    def serve(self, procedure: str, request: Message) -> Message | None:
+        chunks = [from_base64(c["data"]) if "data" in c else self.blobs[BlobRef.parse(c["ref"])] for c in request.get("inputs", ())]
+        number = int(request.get("id", 0))
+        match procedure:
+            case "FindBlobs":
+                return {"found": [False] * len(request["sha256"])}
+            case "PutBlobs":
+                self.blobs.update({BlobRef.of(data): data for data in map(from_base64, request["data"])})
+            case "SubmitPipeline":
+                self.pipelines.append(FakePipeline(request["spec"]))
+                self.pipelines[-1].add(chunks, request["spec"]["moreChunks"])
+                return {"id": str(len(self.pipelines) - 1)}
+            case "AddChunks":
+                if self.refusals:
+                    raise self.refusals.pop()
+                assert request["first"] == len(self.pipelines[number].batches)
+                self.pipelines[number].add(chunks, request["more"])
+            case "CancelPipeline":
+                self.pipelines[number].state = "CANCELLED"
+            case "GetJob":
+                return {"job": {"verdict": {"fuel": number * self.fuel}, "deadLetter": {"status": "RESULT_STATUS_TRAP"}}}
+            case "GetPipeline":
+                p = self.pipelines[number]
+                status = {"state": f"PIPELINE_STATE_{p.state}", "chunks": len(p.batches), "settled": p.settled, "moreChunks": p.more}
+                return {"pipeline": {**status, "requestedMaxWrongPerMillion": p.bound, "sample": {"chunks": len(p.batches), **self.sample}}}
+        return None
+
+    def stream(self, *args: Any) -> Iterator[Message]:
+        pipeline = self.pipelines[int(args[1]()["id"])]
+        stop: Stop = args[2]
+        while pipeline.state == "RUNNING" or not pipeline.results.empty():
+            try:
+                yield pipeline.results.get(timeout=0.005)
+            except queue.Empty:
+                stop.check()
+
+    def states(self) -> list[str]:
+        return [pipeline.state for pipeline in self.pipelines]
+
+
+class RunTest(unittest.TestCase):
+    def check_map(self, pool: shardy.Executor, count: int, buffersize: int | None = None) -> None:
+        self.assertEqual(list(pool.map(abs, range(count), timeout=TIMEOUT, buffersize=buffersize)), list(range(count)))
+
+    def test_map_has_one_pipeline_and_one_statement(self) -> None:
+        for hold, bound in ((0, 0), (3, 0), (math.inf, 0), (0, 250_000)):
+            site = FakeOrchestrator()
+            with site.executor(hold, max_wrong_per_million=bound) as pool:
+                self.check_map(pool, 500)
+            self.assertEqual(site.states(), ["COMPLETED"])
+            self.assertGreater(site.pipelines[0].parts, 2)
+            self.assertEqual(pool.statement, "checked 10 of 129 chunks at random, 0 wrong: fewer than 25% are wrong, with 95% confidence")
+
+    def test_input_ends_with_the_last_wave(self) -> None:
+        for count, parts in ((1, 1), (200, 2)):
+            site = FakeOrchestrator(batch_calls=1)
+            with site.executor(math.inf) as pool:
+                self.check_map(pool, count)
+            self.assertEqual([pipeline.parts for pipeline in site.pipelines], [parts])
+
+    @mock.patch.object(_scheduler, "READ_SECONDS", math.inf)
+    def test_pipeline_waits_for_the_items_of_its_map(self) -> None:
+        site = FakeOrchestrator(MAX_SIZE)
+
+        def items() -> Iterator[int]:
+            for sent in (MAX_SIZE, 2 * MAX_SIZE):
+                yield from range(MAX_SIZE)
+                wait_for(lambda: sum(len(batch) for p in site.pipelines for batch in p.batches) == sent, "the slice")  # noqa: B023
+
+        with site.executor(math.inf) as pool:
+            self.assertEqual(list(pool.map(abs, items(), timeout=TIMEOUT)), 2 * list(range(MAX_SIZE)))
+        self.assertEqual(site.states(), ["COMPLETED"])
+
+    def test_items_may_depend_on_held_results(self) -> None:
+        site = FakeOrchestrator(MAX_SIZE)
+
+        def items() -> Iterator[int]:
+            yield from range(MAX_SIZE)
+            wait_for(lambda: site.states() == ["COMPLETED"], "the end of the first pipeline")
+            yield pool.submit(abs, MAX_SIZE).result(TIMEOUT)
+
+        with site.executor(math.inf) as pool:
+            self.assertEqual(list(pool.map(abs, items(), timeout=TIMEOUT)), list(range(MAX_SIZE + 1)))
+            self.check_map(pool, 100, buffersize=10)
+
+    def test_map_does_not_wait_for_a_later_one(self) -> None:
+        site = FakeOrchestrator()
+        with site.executor(math.inf) as pool:
+            with site.lock:
+                first = pool.map(abs, range(99), timeout=TIMEOUT)
+                wait_for(lambda: pool._scheduler.get()._runs, "the first run")
+                later = pool.submit(abs, HANGS)
+            self.assertEqual(list(first), list(range(99)))
+            later.cancel()
+
+    def test_callback_may_wait_for_a_call_behind_its_map(self) -> None:
+        site = FakeOrchestrator()
+        inner = concurrent.futures.Future[int]()
+        with site.executor(0) as pool:
+            with site.lock:
+                futures = pool.submit_all(abs, range(500))
+                futures[0].add_done_callback(lambda _: inner.set_result(pool.submit(abs, 7).result(TIMEOUT)))
+            self.assertEqual(inner.result(TIMEOUT), 7)
+        self.assertEqual([future.result() for future in futures], list(range(500)))
+
+    def test_retries_join_the_pipeline_or_share_another(self) -> None:
+        for failing, pipelines in (({70}, 1), ({2800, 2900, 2999}, 2)):
+            site = FakeOrchestrator(batch_calls=64)
+            with site.executor(math.inf) as pool:
+                futures = pool.submit_all(abs, [TRAPS if n in failing else n for n in range(3000)])
+                self.assertEqual({n for n, future in enumerate(futures) if future.exception(TIMEOUT) or future.result() != n}, failing)
+            self.assertEqual(site.states(), ["COMPLETED"] * pipelines)
+
+    def test_cancellation_ends_an_open_input(self) -> None:
+        site = FakeOrchestrator()
+        with site.executor(3) as pool:
+            futures = pool.submit_all(abs, [HANGS] * 4 + [5] * 50)
+            wait_for(site.states, "the pipeline")
+            for future in futures[:4]:
+                future.cancel()
+            self.assertEqual([future.result(TIMEOUT) for future in futures[4:]], [5] * 50)
+        self.assertEqual(site.states(), ["CANCELLED", "COMPLETED"])
+
+    def test_refused_wave_fails_only_its_own_calls(self) -> None:
+        site = FakeOrchestrator()
+        refusal = shardy.ResourceExhaustedError("over the quota")
+        site.refusals = [refusal]
+        with site.executor(3) as pool:
+            errors = [future.exception(TIMEOUT) for future in pool.submit_all(abs, range(100))]
+        self.assertEqual([error for error, _ in itertools.groupby(errors)], [None, refusal, None])
+        self.assertEqual(site.states(), ["COMPLETED"] * 2)
+
+    def test_waves_are_sent_again_after_a_restore(self) -> None:
+        site = FakeOrchestrator()
+        site.refusals = [shardy.APIError("restored", reason="RESTORED")] * 2
+        with site.executor(0) as pool, self.assertLogs("shardy"):
+            self.check_map(pool, 100)
+        self.assertNotIn("RUNNING", site.states())
+
+    @mock.patch.object(_scheduler, "RUN_BYTES", 10_000)
+    def test_large_input_continues_in_another_pipeline(self) -> None:
+        with FakeOrchestrator().executor(math.inf) as pool:
+            self.check_map(pool, 1000)
+        self.assertIn("in each pipeline", pool.statement)
+
+    def test_delivered_calls_are_freed_and_still_corrected(self) -> None:
+        site = FakeOrchestrator()
+        pool = site.executor(0)
+        futures = pool.submit_all(abs, [*range(300), HANGS])
+        self.assertEqual(futures[5].result(TIMEOUT), 5)
+        dropped = weakref.ref(futures.pop(5))
+        wait_for(lambda: dropped() is None and not site.pipelines[0].more, "the future to be freed")
+        pipeline = site.pipelines[0]
+        with self.assertLogs("shardy"), self.assertRaisesRegex(shardy.CorrectedError, "a call of abs in chunk 5 "):
+            pipeline.answer(5, [40, 50, 60, 70])
+            pipeline.answer(len(pipeline.batches) - 1, [2])
+            pipeline.state = "COMPLETED"
+            pool.shutdown()
+        self.assertEqual([future.result() for future in futures[3:8]], [3, 40, 60, 70, 8])
