@@ -35,6 +35,7 @@ from ._errors import (
     UnauthenticatedError,
     UnavailableError,
     UnknownOutcomeError,
+    VerificationWarning,
 )
 from ._executor import Executor
 from ._future import Future
@@ -80,6 +81,7 @@ __all__ = [
     "UnauthenticatedError",
     "UnavailableError",
     "UnknownOutcomeError",
+    "VerificationWarning",
     "as_completed",
     "register_joblib",
     "split_bytes",

@@ -25,6 +25,10 @@ class CredentialWarning(RuntimeWarning):
     """A call is about to send something that looks like a credential. Workers can read all that is sent."""
 
 
+class VerificationWarning(RuntimeWarning):
+    """A result rests on votes alone, so workers that collude could have falsified it."""
+
+
 class ConfigError(Error):
     """An address, a token, a CA file or the CLI's config file is unusable."""
 

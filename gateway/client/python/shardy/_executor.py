@@ -252,6 +252,7 @@ class Executor(concurrent.futures.Executor):
                 if not ended.wait(None if deadline is None else deadline - time.monotonic()):
                     raise concurrent.futures.TimeoutError("the referee is still checking the results")
             self._check_corrections()
+            self._scheduler.get().notices.show(ordinal=-1)  # These are only the warnings.
         finally:
             _cancel(futures)
 

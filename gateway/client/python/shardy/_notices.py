@@ -17,7 +17,7 @@ from collections.abc import Collection, Iterator, Mapping
 from ._choice import RUNTIME_OF
 from ._codec import DecodeError, decode
 from ._columns import infers_text
-from ._errors import PlatformWarning
+from ._errors import PlatformWarning, VerificationWarning
 from ._job_text import MAX_PRINTED, PIECE_COST, Piece
 from ._job_watch import MAX_DETAIL, MAX_DETAILS
 from ._native import ADVICE, refusal
@@ -119,7 +119,7 @@ class Notices:
         self._pid = os.getpid()
         self._lock = threading.RLock()  # It guards the fields below.
         self._warned: set[str] = set()
-        self._warnings: list[str] = []
+        self._warnings: list[Warning] = []
         self._texts: list[tuple[int, int, list[Piece]]] = []  # a heap, by ordinal and arrival
         self._arrivals = itertools.count()
         self._text_bytes = 0
@@ -139,7 +139,14 @@ class Notices:
                 detail = next(self._differences(kind, found.get(kind, [])), None)
                 if detail is not None:
                     self._warned.add(kind)
-                    self._warnings.append(f"{function} {message.format(escape(detail))}")
+                    self._warnings.append(PlatformWarning(f"{function} {message.format(escape(detail))}"))
+
+    def add_unverified(self, message: str) -> None:
+        """Keep the first message that is not empty as a VerificationWarning."""
+        with self._lock:
+            if message and "unverified" not in self._warned:
+                self._warned.add("unverified")
+                self._warnings.append(VerificationWarning(message))
 
     def add_text(self, ordinal: int, pieces: list[Piece]) -> None:
         with self._lock:
@@ -155,7 +162,7 @@ class Notices:
         with self._lock:
             self._print(ordinal)
             while self._warnings:
-                warnings.warn(self._warnings.pop(0), PlatformWarning, stacklevel=user_level())
+                warnings.warn(self._warnings.pop(0), stacklevel=user_level())
 
     def _print(self, ordinal: float) -> None:
         while self._texts and self._texts[0][0] <= ordinal:

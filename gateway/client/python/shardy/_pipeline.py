@@ -5,19 +5,22 @@ import contextlib
 import itertools
 import os
 import threading
+import warnings
 from collections.abc import Callable, Generator, Iterator
 from types import TracebackType
 
 from . import _submit
 from ._channel import Channel, Kind, log
-from ._errors import APIError, Error, Failure, NotFoundError, PipelineError
+from ._errors import APIError, Error, Failure, NotFoundError, PipelineError, VerificationWarning
 from ._explain import pipeline_wait
 from ._hold import HOLD_SECONDS, Hold, check_hold
 from ._inputs import Parts
+from ._notices import user_level
 from ._options import whole_fuel
 from ._order import Reorderer
 from ._process import PerProcess
 from ._progress import Progress, parse_progress, read_progress
+from ._report import warning_for
 from ._results import Result, job_failure, list_failures, watch
 from ._stop import Stop, Stopped
 from ._wire import BlobRef
@@ -46,6 +49,7 @@ class Pipeline:
         self._owned = owned  # Nobody else would continue the pipeline, so an interruption cancels it.
         self._upload: threading.Thread | None = None
         self._upload_stop = Stop()
+        self._warned = False
         self._lock = PerProcess(threading.Lock)
         self._upload_error: BaseException | None = None  # guarded by _lock
         self._readers: set[Stop] = set()  # the calls to interrupt if the upload fails; guarded by _lock
@@ -79,7 +83,9 @@ class Pipeline:
                     if (state := parse_progress(message["pipeline"])) != last and progress:
                         progress(state)
                     last = state
-            return self._require_completed(last or self._status(stop), stop)
+            final = self._require_completed(last or self._status(stop), stop)
+            self._warn_if_unverified(final)
+            return final
 
     def results(self, *, ordered: bool = False, timeout: float | None = None, hold: float = HOLD_SECONDS) -> Generator[Result, None, None]:
         """Yield the results as they complete, or in the order of the chunks. Raise PipelineError unless the pipeline completes.
@@ -98,6 +104,7 @@ class Pipeline:
                 yield result
             self._require_completed(final, stop)
             log.info("pipeline %s: %s", self.id, final.statement)
+            self._warn_if_unverified(final)
 
     def read(self, timeout: float | None = None) -> bytes:
         """Wait for the end, and return the outputs in order. A failed chunk raises an error, also within max_failures."""
@@ -144,6 +151,12 @@ class Pipeline:
                 held.add(result)
                 yield from held.ready(result.chunk)
         return hold.status
+
+    def _warn_if_unverified(self, final: Progress) -> None:
+        message = warning_for(final.report)
+        if message and not self._warned:
+            self._warned = True
+            warnings.warn(message, VerificationWarning, stacklevel=user_level())
 
     def _is_inherited(self) -> bool:
         """Report whether the handle came through a fork. The parent still uploads the input and reads the results."""

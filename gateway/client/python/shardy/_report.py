@@ -7,14 +7,21 @@ from ._process import PerProcess
 from ._wire import Message
 
 UNBOUNDED = 1_000_000
+WEAKEST_BOUND = 990_000  # As in the orchestrator's statements, a higher bound counts as none.
 VOTES_ALONE = "checked no chunk at random: the result rests on votes alone"
+
+_WARNING = "results rest on votes alone, because "
+_REQUEST_BOUND = "pass options=shardy.Options(max_wrong_per_million=50_000) to wait for a bound of 5%"
+TOO_FEW_CHECKS = f"{_WARNING}the referee has checked too few of them: {_REQUEST_BOUND}"
+NOT_COMPLETED = f"{_WARNING}their pipeline did not complete: let all calls finish, or {_REQUEST_BOUND}"
+NO_SAMPLE = f"{_WARNING}the deployment or the pool takes no samples: ask its operator to enable the referee"
 
 
 @dataclass(frozen=True)
 class Report:
     """The referee's checks of a pipeline. It claims no bound until the pipeline has completed."""
 
-    chunks: int = 0  # those with an output
+    chunks: int = 0  # including those that have failed
     checked: int = 0  # those that the referee has computed, for any reason
     sampled: int = 0  # those in the random sample on which the bound rests
     wrong: int = 0  # results that were replaced
@@ -22,6 +29,8 @@ class Report:
     caught_workers: int = 0
     max_wrong_per_million: int = UNBOUNDED  # 0 if the referee has computed every chunk
     confidence_percent: int = 0
+    omitted: int = 0  # chunks that have failed
+    unconfirmed_omissions: int = 0  # those whose failure the referee has not confirmed
 
 
 def parse_report(message: Message, completed: bool) -> Report:
@@ -34,7 +43,16 @@ def parse_report(message: Message, completed: bool) -> Report:
         caught_workers=message.get("caughtWorkers", 0),
         max_wrong_per_million=message.get("maxWrongPerMillion", 0) if completed and message.get("sampled") else UNBOUNDED,
         confidence_percent=message.get("confidencePercent", 0),
+        omitted=message.get("omitted", 0),
+        unconfirmed_omissions=message.get("unconfirmedOmissions", 0),
     )
+
+
+def warning_for(report: Report | None) -> str:
+    """Return the text of the VerificationWarning for a pipeline that has completed, or "" if it needs none."""
+    if report is None:
+        return NO_SAMPLE
+    return TOO_FEW_CHECKS if report.chunks and report.max_wrong_per_million > WEAKEST_BOUND else ""
 
 
 class Totals:
@@ -46,7 +64,7 @@ class Totals:
     def __init__(self) -> None:
         self._lock = PerProcess(threading.Lock)  # It guards the fields below.
         self._pipelines = 0
-        self._unbounded = 0  # pipelines that have not completed, or have no sampled chunk
+        self._unbounded = 0  # pipelines that have not completed, or have too few sampled chunks
         self._void = False
         self._sum = Report(max_wrong_per_million=0, confidence_percent=100)
 
@@ -72,7 +90,7 @@ class Totals:
             return
         with self._lock.get():
             old = self._sum
-            self._unbounded -= report.max_wrong_per_million < UNBOUNDED
+            self._unbounded -= report.max_wrong_per_million <= WEAKEST_BOUND
             self._sum = Report(
                 chunks=old.chunks - chunks + report.chunks,
                 checked=old.checked + report.checked,
@@ -82,7 +100,14 @@ class Totals:
                 caught_workers=max(old.caught_workers, report.caught_workers),
                 max_wrong_per_million=max(old.max_wrong_per_million, report.max_wrong_per_million),
                 confidence_percent=min(old.confidence_percent, report.confidence_percent),
+                omitted=old.omitted + report.omitted,
+                unconfirmed_omissions=old.unconfirmed_omissions + report.unconfirmed_omissions,
             )
+
+    def warning_for(self, report: Report | None) -> str:
+        """Like the function of that name, but a sample does not count if the bytecode had none."""
+        with self._lock.get():
+            return warning_for(None if self._void else report)
 
     def report(self) -> Report:
         with self._lock.get():
@@ -98,6 +123,8 @@ class Totals:
                 text = VOTES_ALONE
             elif self._void:
                 text = f"{checked} at random, but not the bytecode that they run: the result rests on votes alone"
+            elif self._unbounded and self._pipelines == 1:
+                text = f"{checked} at random, which gives no bound: the result rests on votes alone"
             elif self._unbounded:
                 text = f"{checked} at random: the results of {self._unbounded:,} of {self._pipelines:,} pipelines rest on votes alone"
             elif total.max_wrong_per_million:
@@ -106,6 +133,10 @@ class Totals:
                 if self._pipelines > 1:
                     bound = f"in each pipeline, {bound} for that pipeline"
                 text = f"{checked} at random, 0 wrong: {bound}"
+            elif total.unconfirmed_omissions:
+                text = f"{checked}, 0 wrong"
             else:
                 text = f"{checked}, 0 wrong: the referee has confirmed them all"
+        if total.unconfirmed_omissions:
+            text += f"; {total.omitted:,} failed, and the referee has not confirmed {total.unconfirmed_omissions:,} of these failures"
         return f"{text}; earlier, replaced {total.wrong:,} of the results" if total.wrong else text

@@ -25,7 +25,7 @@ from ._notices import Notices, split_notes
 from ._outcomes import RemoteError, decode_value, remote_error, split_output
 from ._pages import MAX_PAGES, join_pages, read_page
 from ._pipeline import Pipeline, abandon
-from ._report import Totals
+from ._report import NOT_COMPLETED, Totals
 from ._results import Result, job_failure
 from ._stop import Stop, Stopped
 from ._wave import Batch, Input, Upload, Wave
@@ -83,6 +83,7 @@ class Run:
         self._delivered: dict[int, _Delivery] = {}  # by chunk, for those that are not open
         self._retries: list[Batch] = []  # those that the owner has not received yet
         self._settling_since = math.inf  # the time at which the current call's callbacks began
+        self._warning = NOT_COMPLETED  # It applies to the delivered outputs if the run ends now.
         self._changed = changed  # It guards changes of the fields below.
         self.input = Input(changed)
         self.open: dict[int, Batch] = {}  # the batches without an outcome, by chunk
@@ -186,6 +187,8 @@ class Run:
 
     def finish(self) -> None:
         """Announce that no further correction will arrive."""
+        if any(delivery.output and any(delivery.calls) for delivery in self._delivered.values()):
+            self._owner.notices.add_unverified(self._warning)
         self._ended.set()
 
     def _note_arrival(self, result: Result) -> None:
@@ -212,11 +215,17 @@ class Run:
 
     def _receive_rest(self, pipeline: str, hold: Hold) -> None:
         report = hold.status.report
+        if hold.status.state == "completed":
+            self._warning = self._totals.warning_for(report)
         # A pipeline that was cancelled may still have the outputs of a caught worker.
         suspect = hold.status.state != "completed" and report and report.caught_workers
         for result in hold.rest():
-            if not (suspect and result.ok):
-                self._receive(pipeline, result)
+            if result.ok:
+                if suspect:
+                    continue
+                if self.open.get(result.chunk):
+                    self._owner.notices.add_unverified(self._warning)
+            self._receive(pipeline, result)
 
     def _receive(self, pipeline: str, result: Result) -> None:
         if result.chunk not in self.open:
@@ -290,8 +299,7 @@ class Run:
             if retry:
                 self._split(batch)
                 return
-            for call in batch:
-                yield call, None, _unreadable(call, result.job, error)
+            yield from [(call, None, _unreadable(call, result.job, error)) for call in batch]
             return
         self._owner.notices.add_notes(self._owner.code.name, self._owner.code.traits, notes)
         for position, (call, value) in enumerate(zip(calls, values, strict=True)):
@@ -336,6 +344,7 @@ class Run:
         self._totals.ended(len(chunks), hold.status.report)
         if hold.status.state != "completed":
             raise DecodeError(f"pipeline {submitted}, which computes the rest of this large result, did not complete")
+        self._owner.notices.add_unverified(self._totals.warning_for(hold.status.report))
         others = [read_page(results.pop(at)._read(self.stop))[0] for at in sorted(results)]
         return join_pages([first, *others], checksum)
 

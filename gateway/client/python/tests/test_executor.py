@@ -51,6 +51,16 @@ class ExecutorTest(unittest.TestCase):
         self.assertEqual(list(self.pool.map(pow, [2, 3, 4], [100, 2])), [2**100, 9])
         self.assertEqual(list(self.pool.map(abs, [])), [])
 
+    def test_map_is_one_pipeline(self) -> None:
+        for bound in (0, 200_000):
+            name = f"one map with the bound {bound}"
+            with self.executor(options=shardy.Options(name=name, max_wrong_per_million=bound), max_tasks_per_child=4) as pool:
+                self.assertEqual(list(pool.map(abs, range(120))), list(range(120)))
+            listed = self.site.call("PipelineService/GetPipeline", id=self.site.wait_for_pipeline(name, "completed"))["pipeline"]
+            self.assertGreaterEqual(listed["chunks"], 30)
+            self.assertEqual((pool.report.chunks, pool.report.sampled), (listed["chunks"], listed["sample"]["sampled"]))
+            self.assertLessEqual(pool.report.max_wrong_per_million, bound or 990_000)
+
     def test_loop_of_submit_is_batched_and_captures_each_value(self) -> None:
         futures = {self.pool.submit(lambda: n + 1): n for n in range(1000)}  # noqa: B023
         self.assertEqual({futures[future]: future.result() for future in concurrent.futures.as_completed(futures)}, {n: n + 1 for n in range(1000)})  # type: ignore[index]

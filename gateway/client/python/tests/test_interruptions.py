@@ -70,8 +70,11 @@ class InterruptionTest(unittest.TestCase):
                 site.call("WorkerService/BanWorker", key=worker["key"], reason="keeps the next call open")
             call = pool.submit(abs, -2)
             site.wait_for_pipeline("abs", "running")
+            mapped = pool.map(hex, range(100))  # Its input is still open at the restore.
+            site.wait_for_pipeline("hex", "running")
             site.stop()
             site.cli("restore", f"{files}/backup", "--data-dir", f"{files}/new")
             self.addCleanup(deployment.Deployment(*dev, f"{files}/new", listen=site.address).stop)
             self.assertEqual(call.result(), 2)
+            self.assertEqual(list(mapped), list(map(hex, range(100))))
         self.assertIn("restored from a backup", "".join(logs.output))

@@ -1,18 +1,20 @@
-"""Tests how an executor's calls are divided into pipelines, with an orchestrator that computes abs at once."""
+"""Tests how an executor's calls are divided into pipelines, with an orchestrator that returns each item at once."""
 
 import concurrent.futures
+import importlib.util
 import itertools
 import math
 import queue
 import threading
 import unittest
+import warnings
 import weakref
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 from unittest import mock
 
 import shardy
-from shardy import _scheduler
+from shardy import _joblib, _scheduler
 from shardy._batching import MAX_SIZE, TARGET_FUEL
 from shardy._codec import decode, encode
 from shardy._pages import with_lengths, write_page
@@ -229,3 +231,63 @@ class RunTest(unittest.TestCase):
             pipeline.state = "COMPLETED"
             pool.shutdown()
         self.assertEqual([future.result() for future in futures[3:8]], [3, 40, 60, 70, 8])
+
+
+class VerificationTest(unittest.TestCase):
+    def check_warns(self, action: Callable[[], object], *patterns: str) -> None:
+        with warnings.catch_warnings(record=True) as caught:
+            warnings.simplefilter("always")
+            action()
+        messages = [str(warning.message) for warning in caught if warning.category is shardy.VerificationWarning]
+        self.assertEqual(len(messages), len(patterns), messages)
+        for message, pattern in zip(messages, patterns, strict=True):
+            self.assertRegex(message, pattern)
+
+    def check_maps(self, site: FakeOrchestrator, hold: float, *patterns: str) -> None:
+        pool = site.executor(hold)
+        self.check_warns(lambda: list(pool.map(abs, range(50))), *patterns)
+        self.assertEqual("votes alone" in pool.statement, bool(patterns))
+        self.check_warns(lambda: list(pool.map(abs, range(50))))
+        self.check_warns(pool.shutdown)
+
+    def test_map_warns_once_without_a_bound(self) -> None:
+        for hold in (0, 3):
+            self.check_maps(FakeOrchestrator(), hold)
+            self.check_maps(FakeOrchestrator(sampled=0), hold, "votes alone.*max_wrong_per_million")
+            self.check_maps(FakeOrchestrator(maxWrongPerMillion=995_000), hold, "too few")
+
+    def test_cancellation_warns_only_after_a_delivery(self) -> None:
+        pool = FakeOrchestrator().executor(0)
+        pool.submit(abs, HANGS)
+        self.check_warns(lambda: pool.shutdown(cancel_futures=True))
+        pool = FakeOrchestrator().executor(0)
+        pool.submit_all(abs, [1, HANGS])[0].result(TIMEOUT)
+        self.check_warns(lambda: pool.shutdown(cancel_futures=True), "did not complete")
+
+    def test_failed_call_does_not_warn(self) -> None:
+        channel = test_corrections.ScriptedChannel()
+        channel.send(0, None)
+        channel.script.put("FAILED")  # A pipeline fails if all its chunks do.
+        pool = channel.executor(3)
+        self.check_warns(pool.submit(abs, 1).exception)
+        self.check_warns(pool.shutdown)
+
+    @unittest.skipUnless(importlib.util.find_spec("joblib"), "this Python lacks joblib")
+    def test_joblib_warns_once(self) -> None:
+        joblib = importlib.import_module("joblib")
+        shardy.register_joblib()
+        tasks = [joblib.delayed(abs)(n) for n in range(2500)]
+        with mock.patch.object(_joblib, "Executor", lambda: FakeOrchestrator(64, sampled=0).executor(math.inf)):
+            self.check_warns(lambda: self.assertEqual(joblib.Parallel(backend="shardy")(tasks), list(range(2500))), "votes alone")
+
+    def test_pipeline_without_a_sample_warns_once(self) -> None:
+        status = {"pipeline": {"state": "PIPELINE_STATE_COMPLETED"}}
+        channel = mock.Mock(call=lambda *_, **__: status, stream=lambda *_: (message for message in [status]))
+        self.check_warns(shardy.Pipeline(channel, "P", owned=False).read, "enable the referee")
+
+    def test_unconfirmed_omissions_are_stated(self) -> None:
+        with FakeOrchestrator(sampled=2, maxWrongPerMillion=0, omitted=2, unconfirmedOmissions=1).executor(3) as pool:
+            for _ in range(2):
+                shardy.wait(pool.submit_all(abs, [1, TRAPS, TRAPS]))
+        self.assertEqual((pool.report.omitted, pool.report.unconfirmed_omissions), (4, 2))
+        self.assertEqual(pool.statement, "checked 4 of 6 chunks, 0 wrong; 4 failed, and the referee has not confirmed 2 of these failures")
