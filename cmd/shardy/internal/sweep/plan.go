@@ -60,6 +60,7 @@ type Plan struct {
 	attachments []map[string]attachment // by parameter and value; nil for a parameter that is not a path
 	stdinParam  int                     // the parameter whose file is standard input, or -1
 	sizes       []int32
+	maxChunk    int
 }
 
 // named is the template of a variable or a file.
@@ -70,7 +71,7 @@ type named struct {
 
 // NewPlan checks every task, so that nothing is computed if one of them is invalid or has more than maxChunk bytes.
 func NewPlan(ctx context.Context, g *Grid, c Command, maxChunk int) (*Plan, error) {
-	p := &Plan{Grid: g, command: c, used: make([]bool, len(g.Names)), stdinParam: -1}
+	p := &Plan{Grid: g, command: c, used: make([]bool, len(g.Names)), stdinParam: -1, maxChunk: maxChunk}
 	for i := range g.Names {
 		p.sorted = append(p.sorted, i)
 	}
@@ -166,6 +167,9 @@ func (p *Plan) task(number int) (t task, err error) {
 		}
 		t.Env = append(t.Env, VariablePrefix+p.Names[i]+"="+values[i])
 	}
+	if p.commandSize(values) > p.maxChunk { // Many placeholders for a long value could otherwise fill the memory.
+		return t, errors.New("the task's arguments and variables exceed the size of a chunk: pass long values as files")
+	}
 	for _, v := range p.env {
 		t.Env = append(t.Env, v.name+"="+v.Fill(values))
 	}
@@ -180,6 +184,17 @@ func (p *Plan) task(number int) (t task, err error) {
 		t.stdin = p.command.Files[values[p.stdinParam]]
 	}
 	return t, nil
+}
+
+// commandSize returns the size of the arguments and of the values of --env, with their placeholders replaced.
+func (p *Plan) commandSize(values []string) (n int) {
+	for _, v := range p.env {
+		n += v.size(values)
+	}
+	for _, arg := range p.args {
+		n += arg.size(values)
+	}
+	return n
 }
 
 func (p *Plan) measure(number int) (int64, error) {
