@@ -1,0 +1,240 @@
+package provenance
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+)
+
+// OutputsSuffix, after the name of a provenance file, names the file with the outputs that no subject holds as they are.
+const OutputsSuffix = ".outputs"
+
+// openRegular opens a file and returns its size. It refuses pipes and devices first, because opening those may block.
+func openRegular(name string) (*os.File, int64, error) {
+	info, err := os.Stat(name)
+	if err != nil {
+		return nil, 0, err
+	}
+	if !info.Mode().IsRegular() {
+		return nil, 0, Uncheckedf("%s is not a regular file", name)
+	}
+	f, err := os.Open(name)
+	return f, info.Size(), err
+}
+
+// HashFile returns the digest of a regular file.
+func HashFile(ctx context.Context, name string) (Sum, error) {
+	f, size, err := openRegular(name)
+	if err != nil {
+		return Sum{}, err
+	}
+	defer f.Close()
+	defer context.AfterFunc(ctx, func() { f.Close() })()
+	h := sha256.New()
+	n, err := io.Copy(h, io.LimitReader(f, size+1))
+	if err == nil && n != size { // Files in /proc claim to be empty.
+		err = Uncheckedf("%s changed while it was being read", name)
+	}
+	return Sum(h.Sum(nil)), cmp.Or(context.Cause(ctx), err)
+}
+
+// CheckFiles compares files with their digests. It does not reveal the actual digest of a file, because a statement
+// can name any file on this machine.
+func CheckFiles(ctx context.Context, files []File) error {
+	for _, f := range files {
+		sum, err := HashFile(ctx, f.Name)
+		if err != nil {
+			return err
+		}
+		if sum != f.Digest.SHA256 {
+			return Differencef("%s differs from its recorded digest", f.Name)
+		}
+	}
+	return nil
+}
+
+// Outputs provides the claimed outcome of each chunk.
+type Outputs struct {
+	List []Output
+	// Read returns the content of an output that has not failed.
+	Read func(chunk int) ([]byte, error)
+}
+
+// Each calls do for the outputs that have not failed, in order.
+func (o Outputs) Each(do func(chunk int, data []byte) error) error {
+	for i, output := range o.List {
+		if output.Failure != "" {
+			continue
+		}
+		data, err := o.Read(i)
+		if err != nil {
+			return err
+		}
+		if err := do(i, data); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// subjectsBySum returns the names of the subjects. An output that equals one of them is not stored again.
+func (s *Statement) subjectsBySum() map[Sum]string {
+	names := map[Sum]string{}
+	for _, f := range s.Subject {
+		names[f.Digest.SHA256] = f.Name
+	}
+	return names
+}
+
+// Unstored returns the chunks whose outputs must be concatenated in the file with the [OutputsSuffix].
+func (s *Statement) Unstored() (chunks []int) {
+	subjects := s.subjectsBySum()
+	for i, output := range s.Outputs {
+		if !s.Concatenated && output.Size > 0 && subjects[output.SHA256] == "" {
+			chunks = append(chunks, i)
+		}
+	}
+	return chunks
+}
+
+// storedOutputs returns the outputs of the statement in a provenance file. Each read compares one with its digest.
+func (s *Statement) storedOutputs(ctx context.Context, file string) Outputs {
+	joined := file + OutputsSuffix
+	subjects := s.subjectsBySum()
+	if s.Concatenated {
+		joined = s.Subject[0].Name
+		clear(subjects)
+	}
+	offsets := make([]int64, len(s.Outputs))
+	end := int64(0)
+	for i, output := range s.Outputs {
+		if subjects[output.SHA256] == "" {
+			offsets[i] = end
+			end += int64(output.Size)
+		}
+	}
+	return Outputs{List: s.Outputs, Read: func(chunk int) ([]byte, error) {
+		want := s.Outputs[chunk]
+		name := cmp.Or(subjects[want.SHA256], joined)
+		data, err := readPart(name, offsets[chunk], int64(want.Size))
+		if errors.Is(err, io.EOF) || err == nil && sha256.Sum256(data) != want.SHA256 {
+			err = Differencef("the output of chunk %d in %s differs from its recorded digest", chunk, name)
+		}
+		return data, cmp.Or(context.Cause(ctx), err)
+	}}
+}
+
+func readPart(name string, offset, size int64) ([]byte, error) {
+	if size == 0 {
+		return nil, nil
+	}
+	f, total, err := openRegular(name)
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	if offset+size > total {
+		return nil, io.EOF
+	}
+	data := make([]byte, size)
+	_, err = f.ReadAt(data, offset)
+	return data, err
+}
+
+// A Converter adds to files all that a command writes for some outputs. It MUST NOT write to those files, and MUST
+// refuse an output that would displace the results of other chunks.
+type Converter func(outputs Outputs, files *Files) error
+
+// Files holds the digests of the files that a command would write.
+type Files struct {
+	sums     map[string]Sum
+	dir      string          // the output directory, if there is one
+	reserved map[string]bool // the paths in dir that belong to a chunk
+}
+
+// Convert returns the files for some outputs.
+func (convert Converter) Convert(outputs Outputs) (*Files, error) {
+	files := &Files{sums: map[string]Sum{}, reserved: map[string]bool{}}
+	return files, convert(outputs, files)
+}
+
+// Write adds a file with the content that write produces.
+func (f *Files) Write(name string, write func(io.Writer) error) error {
+	if !IsRelative(name) || len(f.sums) == maxItems {
+		return Uncheckedf("the output has more than %d files, or one whose path is absolute or not UTF-8", maxItems)
+	}
+	h := sha256.New()
+	err := write(h)
+	f.sums[filepath.Clean(name)] = Sum(h.Sum(nil))
+	return err
+}
+
+// Copy adds a file with the content of r.
+func (f *Files) Copy(name string, r io.Reader) error {
+	return f.Write(name, func(w io.Writer) error {
+		_, err := io.Copy(w, r)
+		return err
+	})
+}
+
+// Reserve declares that a path in the output directory belongs to a chunk, even if that has failed. A file at or below
+// that path would be taken for a result, so it must be one.
+func (f *Files) Reserve(dir, name string) {
+	f.dir = dir
+	f.reserved[filepath.Clean(name)] = true
+}
+
+// List returns the files, sorted by name.
+func (f *Files) List() List[File] {
+	list := List[File]{}
+	for _, name := range slices.Sorted(maps.Keys(f.sums)) {
+		list = append(list, NewFile(name, f.sums[name]))
+	}
+	return list
+}
+
+// compare returns a difference unless the subjects are exactly these files.
+func (f *Files) compare(subjects []File) error {
+	rest := maps.Clone(f.sums)
+	for _, subject := range subjects {
+		name := filepath.FromSlash(subject.Name)
+		if rest[name] != subject.Digest.SHA256 {
+			return Differencef("%s does not follow from the outputs of the chunks", subject.Name)
+		}
+		delete(rest, name)
+	}
+	if len(rest) > 0 {
+		return Differencef("the subjects lack %d of the files that follow from the outputs of the chunks", len(rest))
+	}
+	return nil
+}
+
+// countOthers returns the number of visible files in the output directory that belong to no chunk.
+func (f *Files) countOthers(ctx context.Context) (n int, err error) {
+	if f.dir == "" {
+		return 0, nil
+	}
+	err = fs.WalkDir(os.DirFS(f.dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		path := filepath.Join(f.dir, name)
+		if err != nil || entry.IsDir() || f.sums[path].valid() {
+			return cmp.Or(context.Cause(ctx), err)
+		}
+		for above := filepath.FromSlash(name); above != "."; above = filepath.Dir(above) {
+			if f.reserved[above] {
+				return Differencef("%s is among the results, but no chunk has produced it", path)
+			}
+		}
+		if name[0] != '.' {
+			n++
+		}
+		return nil
+	})
+	return n, err
+}

@@ -1,0 +1,64 @@
+package provenance
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/events/phrase"
+)
+
+// An Error is the reason why a statement was not confirmed. Its text has no content of any file.
+type Error struct {
+	// Differs says that the statement is false. Otherwise, this release or this machine cannot tell.
+	Differs bool
+	text    string
+}
+
+func (e *Error) Error() string { return e.text }
+
+// FailureReason returns the reason for --json.
+func (e *Error) FailureReason() string {
+	if e.Differs {
+		return "DIFFERENCE"
+	}
+	return "NOT_CHECKED"
+}
+
+// Differencef returns the error for a false statement.
+func Differencef(format string, args ...any) error {
+	return &Error{Differs: true, text: fmt.Sprintf(format, args...)}
+}
+
+// Uncheckedf returns the error for a statement that cannot be checked.
+func Uncheckedf(format string, args ...any) error { return &Error{text: fmt.Sprintf(format, args...)} }
+
+// A Report describes a check that has found no difference.
+type Report struct {
+	Inputs             []string `json:"inputs"` // set by the caller of Verify
+	Outputs            []string `json:"outputs"`
+	Chunks             int      `json:"chunks"`
+	Checked            int      `json:"checked"`
+	Omitted            int      `json:"omitted"`
+	MaxWrongPerMillion uint32   `json:"max_wrong_per_million"`
+	Statement          string   `json:"statement"`
+	Unchecked          []string `json:"unchecked,omitempty"`
+	Notes              []string `json:"notes,omitempty"`
+}
+
+// conclude sets the bound and the statement.
+func (r *Report) conclude() {
+	r.MaxWrongPerMillion = sample.Bound(uint32(r.Chunks), uint32(r.Checked), firstDraw)
+	r.Statement = fmt.Sprintf("computed %d of %s", r.Checked, phrase.Count(r.Chunks, "chunk"))
+	const perTenthOfPercent = sample.Unbounded / 1000
+	tenths := (r.MaxWrongPerMillion + perTenthOfPercent - 1) / perTenthOfPercent // Rounding down would claim too much.
+	switch r.MaxWrongPerMillion {
+	case 0:
+		r.Statement += ", 0 wrong: this machine has confirmed them all"
+	case sample.Unbounded:
+		r.Statement += " at random, 0 wrong, which is too few for a bound: raise --sample"
+	default:
+		r.Statement += fmt.Sprintf(" at random, 0 wrong: fewer than %s%% are wrong, with %d%% confidence",
+			strconv.FormatFloat(float64(tenths)/10, 'f', -1, 64), sample.ConfidencePercent)
+	}
+}

@@ -1,0 +1,285 @@
+package provenance
+
+import (
+	"cmp"
+	"context"
+	cryptorand "crypto/rand"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"iter"
+	"math/rand/v2"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/shardy-network/orchestrator/actors/x/sample"
+	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/client"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+const (
+	// defaultBound is the share of wrong chunks, per million, that the default sample excludes.
+	defaultBound = 50_000
+	// firstDraw is the only draw, because a check ends at the first difference.
+	firstDraw = 1
+)
+
+// Work is what this machine has derived from the command and the inputs of a statement.
+type Work struct {
+	Stages  []*Program
+	Chunks  iter.Seq[client.Chunk] // Their origins must not have the content of a file.
+	Convert Converter
+	Notes   []string
+}
+
+// Options configures [Verify].
+type Options struct {
+	Machine
+	File     string   // the absolute path of the provenance file
+	Sample   uint32   // the number of chunks to compute; 0 selects a default
+	Versions Versions // of this release
+}
+
+// A verifier holds the state of one check.
+type verifier struct {
+	claim   *Statement
+	work    Work
+	options Options
+	report  Report
+	// otherRelease and otherCode, if not empty, are reasons why an honest run may have other chunks and files than
+	// this machine derives, or other outputs than it computes.
+	otherRelease, otherCode string
+}
+
+// Verify checks the subjects of a statement, in its directory. The caller has compared its inputs, and has derived the
+// work from nothing else. If the error is nil, at least one chunk was computed.
+func Verify(ctx context.Context, s *Statement, w Work, o Options) (Report, error) {
+	v := &verifier{claim: s, work: w, options: o}
+	v.report = Report{Outputs: []string{}, Chunks: len(s.Chunks), Notes: w.Notes}
+	for _, subject := range s.Subject {
+		v.report.Outputs = append(v.report.Outputs, subject.Name)
+	}
+	v.report.Checked = min(len(s.Chunks), int(cmp.Or(o.Sample, sample.Size(uint32(len(s.Chunks)), defaultBound, firstDraw))))
+	if s.Versions.Client != o.Versions.Client {
+		v.otherRelease = fmt.Sprintf("the file was written by release %.80q, and this is %q", s.Versions.Client, o.Versions.Client)
+	}
+	for _, step := range []func(context.Context) error{v.compareStages, v.checkSubjects, v.checkChunks} {
+		if err := step(ctx); err != nil {
+			return Report{}, err
+		}
+	}
+	if v.otherCode != "" {
+		v.report.Notes = append(v.report.Notes, v.otherCode+"; the computed outputs are equal all the same")
+	}
+	if v.report.Omitted > 0 {
+		v.report.Unchecked = append(v.report.Unchecked, "the recorded causes and standard error of the omitted chunks")
+	}
+	v.report.conclude()
+	return v.report, nil
+}
+
+// unless makes a difference inconclusive if there is a reason for which an honest run may have it.
+func unless(reason string, err error) error {
+	if e, ok := errors.AsType[*Error](err); !ok || !e.Differs || reason == "" {
+		return err
+	}
+	return Uncheckedf("cannot reproduce the run: %v, but %s: check it with the recorded versions before you rely on it", err, reason)
+}
+
+func (v *verifier) compareStages(context.Context) error {
+	recorded := v.claim.Stages
+	if len(recorded) != len(v.work.Stages) {
+		v.otherCode = v.otherRelease
+		if v.otherRelease == "" {
+			return Differencef("the command has %s, but the file has %d", phrase.Count(len(v.work.Stages), "stage"), len(recorded))
+		}
+		return nil
+	}
+	for i, p := range v.work.Stages {
+		switch want := recorded[i]; {
+		case p.Stage == want:
+		case v.otherRelease != "":
+			v.otherCode = v.otherRelease
+		case p.Program != want.Program:
+			return Differencef("the program or the settings of stage %d differ from the recorded ones", i+1)
+		case p.Runtime.Name != "" && (p.Runtime != want.Runtime || p.Module != want.Module || p.Fuel != want.Fuel):
+			v.otherCode = fmt.Sprintf("stage %d ran with another build or fuel limit of the runtime %s %.40q",
+				i+1, p.Runtime.Name, want.Runtime.Version)
+		case p.Module != want.Module:
+			v.otherCode = fmt.Sprintf("an orchestrator of release %.80q has prepared the module of stage %d differently",
+				v.claim.Versions.Orchestrator, i+1)
+		default:
+			return Differencef("the shared data or the fuel limit of stage %d differs from the recorded one", i+1)
+		}
+	}
+	return nil
+}
+
+func (v *verifier) joins() bool { return slices.ContainsFunc(v.work.Stages, (*Program).Joins) }
+
+// checkSubjects checks that the output files follow from the claimed outputs of the chunks.
+func (v *verifier) checkSubjects(ctx context.Context) error {
+	s := v.claim
+	if !v.joins() && len(s.Outputs) != len(s.Chunks) {
+		return Differencef("the file has %s for %s", phrase.Count(len(s.Outputs), "output"), phrase.Count(len(s.Chunks), "chunk"))
+	}
+	outputs := s.storedOutputs(ctx, v.options.File)
+	if err := outputs.Each(func(int, []byte) error { return nil }); err != nil { // Unlike CheckFiles, this names the chunk.
+		return err
+	}
+	if err := CheckFiles(ctx, s.Subject); err != nil {
+		return err
+	}
+	files, err := v.work.Convert.Convert(outputs)
+	if err := cmp.Or(err, files.compare(s.Subject)); err != nil {
+		return unless(v.otherRelease, err)
+	}
+	others, err := files.countOthers(ctx)
+	if others > 0 {
+		v.report.Unchecked = append(v.report.Unchecked, fmt.Sprintf("%s in %s", phrase.Count(others, "other file"), files.dir))
+	}
+	return err
+}
+
+// checkChunks compares all chunks with their digests, and computes the sample.
+func (v *verifier) checkChunks(ctx context.Context) error {
+	// The deployment's limit is unknown. A file may only raise the default, because a lower one would excuse omissions.
+	limit := uint64(sandbox.DefaultMaxOutput)
+	for _, output := range v.claim.Outputs {
+		limit = max(limit, output.Size)
+		if output.Failure != "" {
+			v.report.Omitted++
+		}
+	}
+	for _, p := range v.work.Stages {
+		p.MaxOutput = cmp.Or(p.MaxOutput, limit)
+	}
+	boxes, err := v.options.open(v.work.Stages...)
+	if err != nil {
+		return err
+	}
+	defer boxes.close()
+	if v.joins() {
+		return v.checkJoined(ctx, boxes)
+	}
+	return v.computeSample(ctx, boxes, v.work.Stages, v.compareResult)
+}
+
+// draw marks size of the chunks, uniformly at random. The author of a statement cannot predict which.
+func draw(chunks, size int) []bool {
+	var seed [32]byte
+	cryptorand.Read(seed[:])
+	drawn := make([]bool, chunks)
+	for _, i := range rand.New(rand.NewChaCha8(seed)).Perm(chunks)[:size] {
+		drawn[i] = true
+	}
+	return drawn
+}
+
+// computeSample reads the input once, and passes the result of each drawn chunk to handle, concurrently.
+func (v *verifier) computeSample(
+	ctx context.Context, boxes pool, stages []*Program, handle func(chunk int, name string, res sandbox.Result) error,
+) error {
+	drawn := draw(len(v.claim.Chunks), v.report.Checked)
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(cap(boxes) + 1) // One goroutine reads.
+	group.Go(func() error {
+		return v.eachChunk(ctx, func(i int, name string, data []byte) {
+			if !drawn[i] {
+				return
+			}
+			group.Go(func() error {
+				res, err := boxes.run(ctx, data, stages...)
+				if err != nil {
+					return err
+				}
+				return handle(i, name, res)
+			})
+		})
+	})
+	return group.Wait()
+}
+
+// eachChunk calls do for each chunk of the input, and returns an error unless they are exactly the recorded ones.
+func (v *verifier) eachChunk(ctx context.Context, do func(i int, name string, data []byte)) error {
+	recorded := v.claim.Chunks
+	i := 0
+	for chunk := range v.work.Chunks {
+		data, err := chunk.Read()
+		if err := cmp.Or(context.Cause(ctx), err); err != nil {
+			return err
+		}
+		name := fmt.Sprint("chunk ", i)
+		if chunk.Origin != "" {
+			name += " (" + chunk.Origin + ")"
+		}
+		if i == len(recorded) || sha256.Sum256(data) != recorded[i] {
+			return unless(v.otherRelease, Differencef("the input of %s is not the recorded one", name))
+		}
+		do(i, name, data)
+		i++
+	}
+	if i < len(recorded) {
+		return unless(v.otherRelease, Differencef("the input has %s, but the file has %d", phrase.Count(i, "chunk"), len(recorded)))
+	}
+	return nil
+}
+
+func (v *verifier) compareResult(chunk int, name string, res sandbox.Result) (err error) {
+	want := v.claim.Outputs[chunk]
+	switch omitted, failed := want.Failure != "", res.Status != sandbox.OK; {
+	case omitted && !failed:
+		err = Differencef("%s was omitted as failed, but it succeeds on this machine", name)
+	case failed && !omitted:
+		err = Differencef("%s has an output, but it ends with %s on this machine", name, res.Status)
+	case !failed && sha256.Sum256(res.Output) != want.SHA256:
+		err = Differencef("%s has another output on this machine", name)
+	}
+	return unless(v.otherCode, err)
+}
+
+// checkJoined computes a whole pipeline. One wrong chunk can change all that a later stage joins, so a sample would say
+// nothing about the subjects.
+func (v *verifier) checkJoined(ctx context.Context, boxes pool) error {
+	if v.report.Checked < v.report.Chunks {
+		return Uncheckedf("the files match their digests, but no chunk was checked: a stage joins intermediate outputs, "+
+			"which were not kept; to compute the whole run, set --sample %d", v.report.Chunks)
+	}
+	l := v.options.newLevel(v.report.Chunks)
+	err := v.computeSample(ctx, boxes, v.work.Stages[:1], func(i int, _ string, res sandbox.Result) error { return l.put(i, res) })
+	for _, p := range v.work.Stages[1:] {
+		if err == nil {
+			l, err = v.computeStage(ctx, boxes, p, l)
+		}
+	}
+	if err == nil && len(l.results) != len(v.claim.Outputs) {
+		err = Differencef("the last stage has %s, but the file has %d", phrase.Count(len(l.results), "chunk"), len(v.claim.Outputs))
+	}
+	for i := 0; err == nil && i < len(l.results); i++ {
+		err = v.compareResult(i, fmt.Sprintf("chunk %d of the last stage", i), l.results[i])
+	}
+	return unless(v.otherCode, err)
+}
+
+// computeStage returns the results of a later stage, given those of the previous one.
+func (v *verifier) computeStage(ctx context.Context, boxes pool, p *Program, l *level) (*level, error) {
+	outputs := l.outputs()
+	v.report.Omitted += len(l.results) - len(outputs)
+	for {
+		chunks, err := p.feed(outputs)
+		if err != nil {
+			return nil, err
+		}
+		l, err = v.options.runLevel(ctx, boxes, p, chunks)
+		if err != nil || p.Feed != eventv1.StageFeed_STAGE_FEED_REDUCE || len(chunks) <= 1 {
+			return l, err
+		}
+		outputs = l.outputs()
+		if len(outputs) < len(chunks) {
+			return nil, Differencef("a chunk of a reduction fails on this machine")
+		}
+	}
+}
