@@ -33,6 +33,7 @@ var wantOutput = map[string][]string{
 	},
 
 	"docs/how-to/audit.md":        {"664,579 primes", "sound: no faults found", "verdict:   clean", "matches"},
+	"docs/how-to/verify.md":       {"computed 20 of 60 chunks at random, 0 wrong", "results.csv differs", "exit code 1"},
 	"docs/how-to/backup.md":       {"restored:", "verdict:   clean"},
 	"docs/how-to/cluster.md":      {"664,579 primes", "late writes:"},
 	"docs/how-to/dead-letters.md": {"out of fuel at the limit of 10000000", "1000 walks match", ": replaced by "},

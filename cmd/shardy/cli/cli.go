@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/infercmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/ledgercmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/verifycmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/wasmcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 )
@@ -75,7 +76,7 @@ func newRoot(
 	add(groupOperate, admincmd.PoolCommand(a))
 	add(groupOperate, logcmd.BackupCommand(a), logcmd.RestoreCommand(a))
 	add(groupInspect, workcmd.DeletionCommand(a), admincmd.AssignmentCommand(a), admincmd.EventCommand(a),
-		logcmd.Command(a), auditcmd.Command(a))
+		logcmd.Command(a), auditcmd.Command(a), verifycmd.Command(a))
 	add(groupLedger, ledgercmd.LedgerCommand(a), ledgercmd.GenesisCommand(a), admincmd.MeshCommand(a))
 	add(groupSelf, admincmd.ContextCommand(a), admincmd.VersionCommand(a))
 	core.TrackInputFlags(root)

@@ -267,9 +267,14 @@ func (r *ResultWriter) openSink() (err error) {
 	return err
 }
 
+// HasWritten reports whether exactly that many results have arrived, and no part of another.
+func (r *ResultWriter) HasWritten(results int) bool {
+	return len(r.splitter.partial) == 0 && r.written == results
+}
+
 // Finish checks that all results have arrived and flushes the output.
 func (r *ResultWriter) Finish() error {
-	if len(r.splitter.partial) > 0 || r.written != r.samples.Count-len(r.Skipped) {
+	if !r.HasWritten(r.samples.Count - len(r.Skipped)) {
 		return errResultCount
 	}
 	if err := r.openSink(); err != nil {

@@ -154,11 +154,14 @@ func (s *Site) addWheel(p string) error {
 	})
 }
 
+// IsOmitted reports whether jobs do not receive a file or directory of a package that has this name.
+func IsOmitted(name string) bool { return strings.HasPrefix(name, ".") || name == "__pycache__" }
+
 // addTree adds the files of a tree, each under the name that rename returns.
 func (s *Site) addTree(tree fs.FS, rename func(file string) string) error {
 	found := false
 	err := fs.WalkDir(tree, ".", func(file string, d fs.DirEntry, err error) error {
-		omitted := file != "." && err == nil && (d.Name()[0] == '.' || d.Name() == "__pycache__")
+		omitted := file != "." && err == nil && IsOmitted(d.Name())
 		switch {
 		case err != nil:
 			return err

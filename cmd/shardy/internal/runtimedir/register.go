@@ -52,6 +52,28 @@ func (b *Built) Register(ctx context.Context, api API, box sandbox.Config) (*eve
 	return res.GetRuntime(), err
 }
 
+// A Local runtime has what [Built.Register] would send, for jobs that run on this machine.
+type Local struct {
+	*eventv1.Runtime          // without a module
+	Program          []byte   // with its settings
+	Parts            [][]byte // of the shared data
+}
+
+// Local initialises the runtime as Register does.
+func (b *Built) Local(ctx context.Context, box sandbox.Config) (*Local, error) {
+	module, err := b.module(ctx, box)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", b.Program, err)
+	}
+	l := &Local{Runtime: b.describe(), Program: module}
+	for part := range slices.Chunk(b.shared, operator.MaxBlobBytes) {
+		sum := sha256.Sum256(part)
+		l.Shared = append(l.Shared, &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(part))})
+		l.Parts = append(l.Parts, part)
+	}
+	return l, nil
+}
+
 // module returns the program to admit, with its settings.
 func (b *Built) module(ctx context.Context, box sandbox.Config) ([]byte, error) {
 	bound, err := link.Bind(b.program, b.settings)

@@ -22,6 +22,8 @@ type App struct {
 
 	Files FileGuard
 	Notes []string // messages about input that was skipped or changed
+	// OnlyFiles says that the work must follow from the declared input files, without a native compiler or Python.
+	OnlyFiles bool
 
 	logMu sync.Mutex // serialises the lines that LogLine writes
 	waits waits      // guarded by logMu

@@ -68,6 +68,9 @@ func (a *App) ListFiles(dir string, hidden bool) (files []DirFile, err error) {
 		}
 		return nil
 	}
+	if err := a.DeclareInput(dir); err != nil {
+		return nil, err
+	}
 	err = walk(dir, "")
 	return files, err
 }

@@ -19,7 +19,26 @@ import (
 // or a device may be both input and output.
 //
 // The zero value is ready to use. It is not safe for concurrent use.
-type FileGuard struct{ inputs, outputs fileSet }
+type FileGuard struct {
+	inputs, outputs fileSet
+	names           []string                            // see InputNames
+	admit           func(name string, known bool) error // see Seal
+}
+
+// stdinName stands for a file to which the shell has redirected standard input.
+const stdinName = "file on stdin"
+
+// InputNames returns the sorted paths, with slashes, of the files and directories that were declared as inputs.
+func (g *FileGuard) InputNames() []string {
+	return slices.Compact(slices.Sorted(slices.Values(g.names)))
+}
+
+// Seal empties InputNames, and lets admit refuse each later declaration of an input. known says that it is a directory,
+// or a regular file that has been declared before.
+func (g *FileGuard) Seal(admit func(name string, known bool) error) {
+	g.admit = admit
+	g.names = nil
+}
 
 // fileSet holds files by their [fileNumber].
 type fileSet map[uint64][]namedFile
@@ -54,6 +73,15 @@ func overwriteError(output, input string) error {
 func (g *FileGuard) addInput(name string, info fs.FileInfo) error {
 	if output, ok := g.outputs.find(info); ok {
 		return overwriteError(output, name)
+	}
+	if g.admit != nil {
+		_, known := g.inputs.find(info)
+		if err := g.admit(name, known || info.IsDir()); err != nil {
+			return err
+		}
+	}
+	if name != stdinName {
+		g.names = append(g.names, filepath.ToSlash(name))
 	}
 	g.inputs.add(name, info)
 	return nil
@@ -96,7 +124,7 @@ func declare(add func(string, fs.FileInfo) error, name string, stream any, strea
 // DeclareInput declares an input file of the command. It returns an error if the file is also an
 // output.
 func (a *App) DeclareInput(name string) error {
-	return declare(a.Files.addInput, name, a.In, "file on stdin")
+	return declare(a.Files.addInput, name, a.In, stdinName)
 }
 
 // DeclareOutput declares an output file of the command. It returns an error if the file is also an
@@ -113,7 +141,7 @@ func (a *App) CheckNotInput(name string) error {
 // DeclareOutputFiles declares the named files in dir as outputs. It returns an error if dir is the
 // input directory or lies inside it, because the next run would take the outputs for inputs.
 func (a *App) DeclareOutputFiles(dir string, names []string, input string) error {
-	if isWithin(dir, input) {
+	if IsWithin(dir, input) {
 		return Usagef("the output directory %s is the input directory %s or lies inside it, where outputs would overwrite inputs: "+
 			"choose a directory outside it", dir, input)
 	}
@@ -125,8 +153,8 @@ func (a *App) DeclareOutputFiles(dir string, names []string, input string) error
 	return nil
 }
 
-// isWithin reports whether path, which need not exist yet, is the directory dir or lies below it.
-func isWithin(path, dir string) bool {
+// IsWithin reports whether path, which need not exist yet, is the directory dir or lies below it.
+func IsWithin(path, dir string) bool {
 	want, err := os.Stat(dir)
 	if err != nil || !want.IsDir() {
 		return false
@@ -226,7 +254,7 @@ func checkInputDirs(c *cobra.Command, output string) error {
 		return nil // there is no file to replace
 	}
 	for _, name := range inputDirFlags {
-		if f := c.Flags().Lookup(name); f != nil && isWithin(target, f.Value.String()) {
+		if f := c.Flags().Lookup(name); f != nil && IsWithin(target, f.Value.String()) {
 			return Usagef("writing to %s would overwrite a file of --%s %s: choose another output", output, name, f.Value)
 		}
 	}

@@ -51,24 +51,32 @@ func Command(a *core.App) *cobra.Command {
 			"  shardy infer reranker.onnx --tokenizer tokenizer.json --input pairs.csv --columns query,passage\n" +
 			"  shardy infer upscaler.onnx --input photos/ --pixels 0..1 --format png -o large/\n" +
 			"  shardy infer iris.onnx --input flowers.csv --format json",
-		RunE: a.RunE(func(ctx context.Context, args []string) error {
-			if err := f.check(); err != nil {
-				return err
-			}
-			n, err := OpenNetwork(a, args[0], f.NetworkOptions)
-			if err != nil {
-				return err
-			}
-			defer n.Close()
-			n.maxOutput = f.MaxOutput
-			if f.Input == "" {
-				return describeNetwork(a, n, &f)
-			}
-			return infer(ctx, a, n, &f)
-		}),
 	}
+	c.RunE = a.RunE(func(ctx context.Context, args []string) error {
+		if err := f.startRecording(a, c, args); err != nil {
+			return err
+		}
+		return f.execute(ctx, a, args[0])
+	})
 	f.addTo(c)
 	return c
+}
+
+// execute computes or describes the network in a file.
+func (f *inferFlags) execute(ctx context.Context, a *core.App, model string) error {
+	if err := f.check(); err != nil {
+		return err
+	}
+	n, err := OpenNetwork(a, model, f.NetworkOptions)
+	if err != nil {
+		return err
+	}
+	defer n.Close()
+	n.maxOutput = f.MaxOutput
+	if f.Input == "" {
+		return describeNetwork(a, n, f)
+	}
+	return infer(ctx, a, n, f)
 }
 
 // check refuses flags that are invalid for any network.
@@ -149,6 +157,7 @@ func (f *inferFlags) addTo(c *cobra.Command) {
 	flaggroup.Add(c, "Text", "tokenizer", "pool", "normalize", "max-tokens")
 	flaggroup.Add(c, "Table", "columns", "id-column", "header", "decimal")
 	f.AddPipelineFlags(c, "worker-pool")
+	f.AddProvenanceFlag(c)
 	flaggroup.Add(c, "Submission", "max-failures", "name")
 	fuel := fl.Lookup("fuel")
 	// pflag leaves a default of "0" out of the help.

@@ -29,6 +29,9 @@ func preparePNG(ctx context.Context, a *core.App, w *dataset.PNGWriter, s *datas
 		}
 		return nil
 	}
+	if f.Replay != nil { // It writes no files.
+		return nil
+	}
 	names, err := s.FileNames(".png")
 	if err != nil {
 		return err

@@ -115,11 +115,14 @@ func (n *Network) run(ctx context.Context, a *core.App, s *dataset.Samples, writ
 			return err
 		}
 	}
+	if f.Replay != nil {
+		return n.replay(ctx, a, s, writer, f)
+	}
 	api, err := a.Dial()
 	if err != nil {
 		return err
 	}
-	done, err := n.compute(ctx, a, api, s, writer, f)
+	w, done, err := n.compute(ctx, a, api, s, writer, f)
 	if err != nil {
 		return err
 	}
@@ -128,6 +131,11 @@ func (n *Network) run(ctx context.Context, a *core.App, s *dataset.Samples, writ
 	}
 	if writer.PNG != nil {
 		warn(a, writer.PNG.Warnings()...)
+	}
+	if f.Recorder != nil {
+		if err := w.record(ctx, a, api, done.ID, writer, f); err != nil {
+			return err
+		}
 	}
 	count := s.Count - len(writer.Skipped)
 	if a.JSON {
@@ -149,7 +157,7 @@ func (n *Network) planForSamples(s *dataset.Samples, f *inferFlags) error {
 }
 
 // compute has the workers compute the samples. It tells the writer which results to expect.
-func (n *Network) compute(ctx context.Context, a *core.App, api *core.Client, s *dataset.Samples, writer *dataset.ResultWriter, f *inferFlags) (done workcmd.RunResult, err error) {
+func (n *Network) compute(ctx context.Context, a *core.App, api *core.Client, s *dataset.Samples, writer *dataset.ResultWriter, f *inferFlags) (w *workload, done workcmd.RunResult, err error) {
 	c, err := readCapacity(ctx, api, &f.RunFlags)
 	if err == nil && !f.gpu {
 		err = n.fitToOrchestrator(ctx, api, c)
@@ -158,41 +166,66 @@ func (n *Network) compute(ctx context.Context, a *core.App, api *core.Client, s 
 		err = c.check(n)
 	}
 	if err != nil {
-		return done, err
+		return w, done, err
 	}
 	if f.gpu {
-		var b workcmd.Batch
-		err := n.local.Files.Use(func() (err error) {
-			b, writer.PaddedCount, err = n.gpuBatch(n.stageSamples(s), c, f.chunkSamples, &f.RunFlags)
-			return err
-		})
-		if err != nil {
-			return done, err
+		w, b, err := n.gpuWorkload(s, c, writer, f)
+		if err == nil {
+			done, err = workcmd.Compute(ctx, a, api, b, &f.RunFlags)
 		}
-		return workcmd.Compute(ctx, a, api, b, &f.RunFlags)
+		return w, done, err
 	}
 	if f.chunkSamples == 0 && s.MaxPerChunk == 0 {
 		if err := c.fitToFleet(a, n, s, &f.RunFlags); err != nil {
-			return done, err
+			return w, done, err
 		}
 	}
-	w, err := n.newWorkload(s, c, f.chunkSamples)
+	w, err = n.newWorkload(s, c, f.chunkSamples)
 	if err != nil {
-		return done, err
+		return w, done, err
 	}
-	maxFailures := int(f.maxFailures) - len(s.Skipped)
-	if n.batchSize > 0 {
-		maxFailures = 0 // Omitting a batch would also omit its good samples.
-	}
-	done, err = w.compute(ctx, a, api, f.RunFlags, maxFailures)
+	done, err = w.compute(ctx, a, api, f.RunFlags, w.maxOmitted(f))
 	writer.Skipped = w.omitted
-	return done, err
+	return w, done, err
+}
+
+// maxOmitted returns the number of samples that may fail in the network.
+func (w *workload) maxOmitted(f *inferFlags) int {
+	if w.network.batchSize > 0 {
+		return 0 // Omitting a batch would also omit its good samples.
+	}
+	return int(f.maxFailures) - len(w.given.Skipped)
+}
+
+// gpuWorkload returns the batch for --card, and a workload whose chunks include the padding and have no costs.
+func (n *Network) gpuWorkload(
+	s *dataset.Samples, c capacity, writer *dataset.ResultWriter, f *inferFlags,
+) (w *workload, b workcmd.Batch, err error) {
+	w = &workload{network: n, samples: n.stageSamples(s), given: s, capacity: c}
+	err = n.local.Files.Use(func() (err error) {
+		b, writer.PaddedCount, err = n.gpuBatch(w.samples, c, f.chunkSamples, &f.RunFlags)
+		return err
+	})
+	for i := range b.Count() {
+		count := writer.PaddedCount / b.Count()
+		w.chunks = append(w.chunks, chunk{first: i * count, count: count})
+	}
+	return w, b, err
 }
 
 // download writes the results of a pipeline with count samples to the named file, and returns the size
 // of its output in bytes.
 func (n *Network) download(ctx context.Context, a *core.App, api *core.Client, id string, writer *dataset.ResultWriter, count int, file string) (size uint64, err error) {
-	convert := func(out io.Writer, download func(io.Writer) error) error {
+	convert := n.converter(writer, count)
+	if writer.PNG != nil && writer.PNG.Save != nil {
+		return workcmd.ConvertToFiles(ctx, a, api, id, convert)
+	}
+	return workcmd.ConvertOutputs(ctx, a, api, id, file, convert)
+}
+
+// converter returns the function that writes the results of count samples.
+func (n *Network) converter(writer *dataset.ResultWriter, count int) workcmd.Converter {
+	return func(out io.Writer, download func(io.Writer) error) error {
 		if err := writer.Reset(out); err != nil {
 			return err
 		}
@@ -201,10 +234,6 @@ func (n *Network) download(ctx context.Context, a *core.App, api *core.Client, i
 		}
 		return writer.Finish()
 	}
-	if writer.PNG != nil && writer.PNG.Save != nil {
-		return workcmd.ConvertToFiles(ctx, a, api, id, convert)
-	}
-	return workcmd.ConvertOutputs(ctx, a, api, id, file, convert)
 }
 
 // ComputeNetwork runs n on image samples as a pipeline with the given flags, and calls handle with

@@ -87,7 +87,14 @@ func readBatch(
 		if f.dryRun { // It needs no orchestrator.
 			return 0, nil
 		}
-		return b.textHalvings(ctx, a, api, f, in)
+		if f.Replay != nil {
+			return min(f.Replay.Recorded.Choices.Halvings, maxHalvings), nil
+		}
+		n, err := b.textHalvings(ctx, a, api, f, in)
+		if f.Recorder != nil {
+			f.Recorder.Choices.Halvings = n
+		}
+		return n, err
 	}
 	if b.tasks == nil {
 		b.Chunks, err = splitInput(a, f, halvings)

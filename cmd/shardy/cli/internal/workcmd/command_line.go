@@ -49,6 +49,8 @@ type typedRun struct {
 	file  string
 	flags []typedFlag
 	args  []string // after "--"
+
+	recorded []string // see RecordedCommand
 }
 
 type typedFlag struct {

@@ -189,10 +189,17 @@ func (c *computation) submit(ctx context.Context, spec *eventv1.PipelineSpec) (e
 	if !c.streaming && chunks.Count() > pipeline.MaxChunks {
 		return core.Usagef("the input has %d chunks, but this orchestrator's release accepts 100,000: set a larger --chunk-size", chunks.Count())
 	}
+	input := c.batch.submitted(c.flags)
+	if r := c.flags.Recorder; r != nil {
+		input, err = r.begin(ctx, c, spec, input)
+		if err != nil {
+			return err
+		}
+	}
 	defer c.app.Waiting("the first chunks of the input")()
 	c.upload = chunks.newProgress(c.app)
 	defer c.upload.finish()
-	c.input, err = c.api.Submit(ctx, spec, c.withChunkEnv(chunks.forClient()), c.upload.add)
+	c.input, err = c.api.Submit(ctx, spec, input, c.upload.add)
 	if err != nil {
 		return err
 	}
@@ -202,15 +209,16 @@ func (c *computation) submit(ctx context.Context, spec *eventv1.PipelineSpec) (e
 	return nil
 }
 
-// withChunkEnv puts the variables of --chunk-env before each chunk.
-func (c *computation) withChunkEnv(chunks iter.Seq[client.Chunk]) iter.Seq[client.Chunk] {
-	if !c.flags.chunkEnv {
+// submitted yields the chunks as jobs receive them, which is after the variables of --chunk-env.
+func (b *Batch) submitted(f *RunFlags) iter.Seq[client.Chunk] {
+	chunks := b.forClient()
+	if !f.chunkEnv {
 		return chunks
 	}
 	return func(yield func(client.Chunk) bool) {
 		i := 0
 		for chunk := range chunks {
-			env := c.flags.WithChunkEnv(nil, c.batch.fileOf(i, c.flags), i)
+			env := f.WithChunkEnv(nil, b.fileOf(i, f), i)
 			read := chunk.Read
 			chunk.Size += len(env)
 			i++

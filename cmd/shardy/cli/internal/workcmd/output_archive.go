@@ -45,12 +45,23 @@ func replaceWithArchive(dir string, archive []byte, removeOld func() error) erro
 	})
 }
 
-// unpack creates dir with the files and directories of a tar archive. A program can return any
-// bytes, so other entries, names outside dir, and files larger than the archive are refused.
+// unpack creates dir with the files and directories of a tar archive.
 func unpack(dir string, archive []byte) error {
 	if err := os.Mkdir(dir, 0o755); err != nil {
 		return err
 	}
+	return walkArchive(archive, func(h *tar.Header, content io.Reader) error {
+		path := filepath.Join(dir, h.Name)
+		if h.Typeflag == tar.TypeDir {
+			return os.MkdirAll(path, 0o755)
+		}
+		return createFile(path, content)
+	})
+}
+
+// walkArchive calls visit for the files and directories of a tar archive. A program can return any bytes, so other
+// entries, names outside the archive's directory, and files larger than the archive are refused.
+func walkArchive(archive []byte, visit func(h *tar.Header, content io.Reader) error) error {
 	entries, left := tar.NewReader(bytes.NewReader(archive)), int64(len(archive))
 	for {
 		h, err := entries.Next()
@@ -60,14 +71,11 @@ func unpack(dir string, archive []byte) error {
 		if err != nil {
 			return fmt.Errorf("the output is not an archive of files, as --output-files makes it: %w", err)
 		}
-		path := filepath.Join(dir, h.Name)
 		switch left -= max(h.Size, 0); {
 		case !filepath.IsLocal(h.Name) || left < 0:
 			err = fmt.Errorf("the output has the file %q, which lies outside its directory or is too large", h.Name)
-		case h.Typeflag == tar.TypeDir:
-			err = os.MkdirAll(path, 0o755)
-		case h.Typeflag == tar.TypeReg:
-			err = createFile(path, entries)
+		case h.Typeflag == tar.TypeDir || h.Typeflag == tar.TypeReg:
+			err = visit(h, entries)
 		default:
 			err = fmt.Errorf("the output has %q, which is neither a file nor a directory", h.Name)
 		}

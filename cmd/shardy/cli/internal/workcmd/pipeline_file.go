@@ -45,7 +45,7 @@ var (
 	// notInFile lists the flags of "shardy run" that are not keys.
 	notInFile = []string{"then", "reduce", "detach", "dry-run"}
 	// pathKeys have a path as their value.
-	pathKeys = []string{"program", "input", "output", "canary", "params", "stdin-template"}
+	pathKeys = []string{"program", "input", "output", "canary", "params", "stdin-template", "provenance"}
 	// pairKeys have NAME=VALUE pairs as their values, which can be written as an object.
 	pairKeys = []string{"env", "data", "label", "param", "template"}
 

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/toolchain"
 )
 
@@ -14,8 +15,11 @@ import (
 // the launcher from a program of "shardy build".
 func ReadModule(ctx context.Context, a *core.App, file string) ([]byte, error) {
 	content, err := a.ReadInput(file, MaxModule)
-	if err != nil || toolchain.LanguageOf(file) == "" || bytes.HasPrefix(content, []byte("\x00asm")) {
+	if err != nil || !isSource(file, content) {
 		return toolchain.WithoutLauncher(content), err
+	}
+	if a.OnlyFiles {
+		return nil, needsCompiler(file)
 	}
 	messages := &lineLogger{app: a}
 	program, err := toolchain.Toolchain{Out: messages, Err: messages}.CompileFile(ctx, file)
@@ -30,6 +34,17 @@ func ReadModule(ctx context.Context, a *core.App, file string) ([]byte, error) {
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
 	}
 	return program, nil
+}
+
+func isSource(file string, content []byte) bool {
+	return toolchain.LanguageOf(file) != "" && !bytes.HasPrefix(content, []byte("\x00asm"))
+}
+
+// needsCompiler refuses a source file, whose module depends on this machine's compiler and headers.
+func needsCompiler(file string) error {
+	return core.Usage(provenance.Uncheckedf(
+		"a provenance file needs a compiled program: build a .wasm file from %s with `shardy cc` or `shardy c++`", file,
+	))
 }
 
 // A lineLogger logs each complete line that is written to it.

@@ -15,6 +15,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/toolchain"
 )
 
 // RunFlags are the flags of "shardy run".
@@ -38,6 +39,10 @@ type RunFlags struct {
 	credentials           credentialsFlag
 	later                 []*localStage          // the stages after the first
 	FlagChanged           func(flag string) bool // implements Changed; nil if there is no command line
+
+	provenance string
+	Recorder   *Recorder // set by StartRecording, if there is a provenance file to write
+	Replay     *Replay   // set if the flags come from a provenance file
 }
 
 // Changed reports whether a flag was set on the command line.
@@ -124,6 +129,7 @@ func (f *RunFlags) command() *cobra.Command {
 	f.addProgramFlags(c)
 	c.Flags().Var(&f.credentials, "credentials", credentialsUsage)
 	f.AddPipelineFlags(c, "pool")
+	f.AddProvenanceFlag(c)
 	fuel := c.Flags().Lookup("fuel")
 	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program, the runtime's limit for a script, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
 	fuel.DefValue = "0" // pflag leaves a default of "0" out of the help.
@@ -162,6 +168,7 @@ func (f *RunFlags) readStages(
 ) (file string, module []byte, err error) {
 	name := args[0]
 	f.typed = typedRun{file: name, flags: f.typedFlags(c), args: args[1:]}
+	f.typed.recorded = f.RecordedCommand(c, args, "pool", nil)
 	if err := f.setArguments(c.Flags(), args[1:]); err != nil {
 		return "", nil, err
 	}
@@ -237,22 +244,23 @@ func run(ctx context.Context, a *core.App, file string, module []byte, f *RunFla
 	case f.Input == "-" && f.canary == "-":
 		return core.Usagef("--input and --canary cannot both read stdin: specify a file for one of them")
 	}
+	if err := f.StartRecording(a, f.typed.recorded); err != nil {
+		return err
+	}
+	if f.Recorder != nil && toolchain.LanguageOf(file) != "" {
+		return needsCompiler(file)
+	}
+	if f.Recorder != nil && file == "-" {
+		return errUnrecordedStdin
+	}
 	api, err := a.Dial()
 	if err != nil {
 		return err
 	}
 	defer f.sweep.close()
-	b, err := readBatch(ctx, a, api, file, module, f)
+	b, table, err := readRun(ctx, a, api, file, module, f)
 	if err != nil {
 		return err
-	}
-	a.AddNotes(b.notes...)
-	var table *sweepOutput
-	if f.hasTable() {
-		table, err = newSweepOutput(a, f, b.tasks.Grid)
-		if err != nil {
-			return err
-		}
 	}
 	if f.dryRun {
 		return printDryRun(a, &b, f)
@@ -268,10 +276,28 @@ func run(ctx context.Context, a *core.App, file string, module []byte, f *RunFla
 	} else {
 		err = c.runToOutput(ctx, f.outputFlags())
 	}
+	if err == nil && f.Recorder != nil {
+		err = f.Recorder.Finish(ctx, a, api, c.result.ID, b.converter(f, table))
+	}
 	if err != nil || !a.JSON && !f.detach {
 		return err
 	}
 	return printRun(a, c.result)
+}
+
+// readRun returns the batch of a run, and its output if that is a table. A replay needs no api.
+func readRun(
+	ctx context.Context, a *core.App, api *core.Client, file string, module []byte, f *RunFlags,
+) (b Batch, table *sweepOutput, err error) {
+	b, err = readBatch(ctx, a, api, file, module, f)
+	if err != nil {
+		return b, nil, err
+	}
+	a.AddNotes(b.notes...)
+	if f.hasTable() {
+		table, err = newSweepOutput(a, f, b.tasks.Grid)
+	}
+	return b, table, err
 }
 
 // runToOutput is computation.run for outputs that are written as they are.

@@ -34,6 +34,8 @@ type script struct {
 	// These fields are set by chooseRuntime.
 	runtime  *operatorv1.ResolveRuntimeResponse
 	packages []pythonjob.File
+
+	compiled bool // jobs receive the bytecode of the packages
 }
 
 // readScript returns the script in a file, with the settings of f.
@@ -95,7 +97,7 @@ func (s *script) chooseRuntime(ctx context.Context, a *core.App, api *core.Clien
 		}
 		provided = res.Runtime.GetProvides()
 	}
-	site, err := s.readPackages(ctx, slices.Concat(provided, pythonjob.NativePackages(listed.Runtimes)))
+	site, err := s.readPackages(ctx, a, slices.Concat(provided, pythonjob.NativePackages(listed.Runtimes)))
 	if err != nil {
 		return err
 	}
@@ -106,7 +108,7 @@ func (s *script) chooseRuntime(ctx context.Context, a *core.App, api *core.Clien
 		return err
 	}
 	if !slices.Equal(res.Runtime.GetProvides(), provided) { // It may satisfy more of the packages' requirements.
-		site, err = s.readPackages(ctx, res.Runtime.GetProvides())
+		site, err = s.readPackages(ctx, a, res.Runtime.GetProvides())
 		if err != nil {
 			return err
 		}
@@ -135,6 +137,7 @@ func (s *script) template(ctx context.Context, a *core.App, api *core.Client) (*
 	if err != nil {
 		return nil, err
 	}
+	s.compiled = len(bytecode) > 0
 	packages := append(pythonjob.Encode(s.packages), bytecode...)
 	request.Shared, err = Upload(ctx, a, api, &f.SharedData)
 	if err != nil {
@@ -157,11 +160,16 @@ func (s *script) template(ctx context.Context, a *core.App, api *core.Client) (*
 	if !f.Changed("min-memory") {
 		work.MinMemoryBytes = runtime.Template.GetMinMemoryBytes()
 	}
-	// The script has its own blob, so that a change to it leaves those of the packages as they are.
-	blobs := slices.AppendSeq(slices.Collect(slices.Chunk(packages, PartBytes)), slices.Chunk(s.Encode(), PartBytes))
-	code, err := Upload(ctx, a, api, &Chunks{InMemory: blobs})
+	code, err := Upload(ctx, a, api, s.code(packages))
 	work.Shared = slices.Concat(runtime.Template.GetShared(), code)
 	return work, err
+}
+
+// code returns the last parts of the shared data. The script has its own, so that a change to it leaves those of the
+// packages as they are.
+func (s *script) code(packages []byte) *Chunks {
+	parts := slices.Collect(slices.Chunk(packages, PartBytes))
+	return &Chunks{InMemory: slices.AppendSeq(parts, slices.Chunk(s.Encode(), PartBytes))}
 }
 
 // memory returns the memory in bytes for a script whose packages have the given size, or 0 if the default is enough.
@@ -211,11 +219,16 @@ func isProvided(arg string, provided []string) bool {
 }
 
 // readPackages returns the files of the --package flags, for a runtime with the given modules.
-func (s *script) readPackages(ctx context.Context, provided []string) (*pythonjob.Site, error) {
+func (s *script) readPackages(ctx context.Context, a *core.App, provided []string) (*pythonjob.Site, error) {
 	site := &pythonjob.Site{Provided: provided}
 	for _, arg := range s.flags.packages {
 		if isProvided(arg, provided) {
 			continue
+		}
+		if a.OnlyFiles {
+			if err := declarePackage(a, arg); err != nil {
+				return nil, core.Usagef("--package %s: %w", arg, err)
+			}
 		}
 		if err := site.Add(ctx, arg); err != nil {
 			return nil, core.Exitf(core.ExitRefused, "--package %s: %w", arg, err)

@@ -18,6 +18,9 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
+// unknownCause describes a failure for which the orchestrator has given no cause.
+const unknownCause = "unknown cause"
+
 // A sweepOutput collects the outcomes of a sweep's tasks while they run, and writes the table and the directories once
 // the pipeline has completed. Corrections thus never leave a wrong row, even in a pipe.
 type sweepOutput struct {
@@ -173,7 +176,7 @@ func (o *sweepOutput) collect(ctx context.Context, s outputSource) error {
 				return err
 			}
 			stderr, _ := link.SplitErrors(c.Stderr)
-			if err := put(c.InputChunk, cmp.Or(c.Cause, "unknown cause"), stderr); err != nil {
+			if err := put(c.InputChunk, cmp.Or(c.Cause, unknownCause), stderr); err != nil {
 				return err
 			}
 		}
@@ -191,18 +194,24 @@ func (o *sweepOutput) outcome(task int) (outcome sweep.Outcome, err error) {
 		return outcome, err
 	case stored[0] != "":
 		return sweep.Outcome{Failure: stored[0], Stderr: stored[1]}, nil
-	case !o.archives:
-		return sweep.Outcome{Stdout: stored[1]}, nil
+	}
+	return o.success(task, stored[1])
+}
+
+// success returns the outcome of a task that has an output.
+func (o *sweepOutput) success(task int, output string) (outcome sweep.Outcome, err error) {
+	if !o.archives {
+		return sweep.Outcome{Stdout: output}, nil
 	}
 	streams := map[string]*string{"stdout": &outcome.Stdout, "stderr": &outcome.Stderr}
-	for archive := tar.NewReader(strings.NewReader(stored[1])); ; {
+	for archive := tar.NewReader(strings.NewReader(output)); ; {
 		member, err := archive.Next()
 		if errors.Is(err, io.EOF) {
 			return outcome, nil
 		}
 		if err == nil && streams[member.Name] != nil {
 			var data []byte
-			data, err = io.ReadAll(io.LimitReader(archive, int64(len(stored[1]))))
+			data, err = io.ReadAll(io.LimitReader(archive, int64(len(output))))
 			*streams[member.Name] = string(data)
 		}
 		if err != nil {

@@ -1,0 +1,312 @@
+package workcmd
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/cmd/internal/cmdline"
+	"github.com/shardy-network/orchestrator/cmd/internal/flaggroup"
+	"github.com/shardy-network/orchestrator/cmd/internal/quoting"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
+	"github.com/shardy-network/orchestrator/gateway/client"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// A Recorder collects the provenance of a command. If that submits several pipelines, it describes the last.
+type Recorder struct {
+	provenance.Statement
+	file   string
+	chunks []*provenance.Sum // each is set when its chunk is read
+	joins  bool              // see RunFlags.joinsOutputs
+	stderr bool              // the output shows the standard error of failed tasks
+}
+
+// AddProvenanceFlag adds --provenance.
+func (f *RunFlags) AddProvenanceFlag(c *cobra.Command) {
+	core.OutputFlag(c, &f.provenance, "provenance", "", "",
+		"write the digests of the run to this `FILE`, with which shardy verify checks the output on any machine")
+	flaggroup.Add(c, "Verification", "provenance")
+}
+
+// ReleaseVersions returns the versions of this program.
+func ReleaseVersions() provenance.Versions {
+	return provenance.Versions{Client: cmdline.ReadBuildInfo().Version, Rewriter: wasm.RewriterVersion}
+}
+
+// StartRecording sets f.Recorder if --provenance is set. It refuses a command that another machine could not repeat.
+func (f *RunFlags) StartRecording(a *core.App, command []string) error {
+	switch {
+	case f.provenance == "" || f.dryRun:
+		return nil
+	case f.detach:
+		return core.Usagef("--provenance needs the output: omit --detach, or repeat the command later with the same --request-id")
+	case f.provenance == "-" || f.Output == "-" || !provenance.IsRelative(f.Output):
+		return core.Usagef("--provenance needs a file, and an --output with a relative path")
+	case !utf8.ValidString(strings.Join(command, " ")):
+		return core.Usagef("--provenance needs a command line in UTF-8")
+	case slices.Contains(command[:2], "-"):
+		return errUnrecordedStdin
+	}
+	r := &Recorder{file: f.provenance, joins: f.joinsOutputs(), stderr: f.hasTable() && f.lastStage().keepStderr}
+	r.Command = command
+	r.Versions = ReleaseVersions()
+	if err := cmp.Or(r.locate(f.Output), a.DeclareOutput(r.file+provenance.OutputsSuffix)); err != nil {
+		return err
+	}
+	if core.IsTerminal(a.In) {
+		a.In = strings.NewReader("")
+	}
+	a.In = emptyStdin{a.In}
+	a.OnlyFiles = true
+	f.Recorder = r
+	return nil
+}
+
+var errUnrecordedStdin = core.Usagef("--provenance cannot describe standard input: save it to a file, and name that")
+
+// emptyStdin refuses standard input unless it is empty, as it is for a program that takes only arguments.
+type emptyStdin struct{ in io.Reader }
+
+func (s emptyStdin) Read(p []byte) (int, error) {
+	n, err := s.in.Read(p)
+	if n > 0 {
+		return 0, errUnrecordedStdin
+	}
+	return 0, err
+}
+
+// locate sets r.Directory. A path that leads up and then down again would reveal the names of private directories.
+func (r *Recorder) locate(output string) error {
+	here, hereErr := realPath(".")
+	there, err := realPath(core.DirOf(r.file))
+	if err := cmp.Or(hereErr, err); err != nil {
+		return err
+	}
+	dir, err := filepath.Rel(there, here)
+	if err != nil || !filepath.IsLocal(dir) && filepath.Base(dir) != ".." {
+		return core.Usagef("--provenance %s: want a file in, below or above the current directory", r.file)
+	}
+	own := filepath.Join(there, filepath.Base(r.file))
+	if to := filepath.Join(here, output); to == own || to == own+provenance.OutputsSuffix {
+		return core.Usagef("--provenance would overwrite the output %s: choose another file", output)
+	}
+	if info, err := os.Stat(output); err == nil && !info.IsDir() && !info.Mode().IsRegular() {
+		return core.Usagef("--provenance needs an --output that is a regular file or a directory")
+	}
+	r.Directory = filepath.ToSlash(dir)
+	return nil
+}
+
+func realPath(name string) (string, error) {
+	name, err := filepath.Abs(name)
+	if err != nil {
+		return "", err
+	}
+	return filepath.EvalSymlinks(name)
+}
+
+// begin records a pipeline that is about to be submitted, and returns its chunks, which it hashes as they are read.
+func (r *Recorder) begin(
+	ctx context.Context, c *computation, spec *eventv1.PipelineSpec, chunks iter.Seq[client.Chunk],
+) (iter.Seq[client.Chunk], error) {
+	r.Stages = nil
+	for i, stage := range c.batch.stages(c.flags) {
+		work := spec.Stages[i].Template
+		recorded := stage.describe()
+		copy(recorded.Module[:], work.Module)
+		recorded.Shared = provenance.SumOfParts(work.Shared)
+		recorded.Fuel = work.FuelLimit
+		r.Stages = append(r.Stages, recorded)
+	}
+	r.chunks = nil
+	return func(yield func(client.Chunk) bool) {
+		for chunk := range chunks {
+			sum := new(provenance.Sum)
+			r.chunks = append(r.chunks, sum)
+			read := chunk.Read
+			chunk.Read = func() ([]byte, error) {
+				data, err := read()
+				*sum = sha256.Sum256(data)
+				return data, err
+			}
+			if !yield(chunk) {
+				return
+			}
+		}
+	}, r.hashInputs(ctx, c.app, c.flags.Output)
+}
+
+// hashInputs records the input files. It runs before the work does, because the user may edit them meanwhile.
+func (r *Recorder) hashInputs(ctx context.Context, a *core.App, output string) error {
+	if r.Inputs != nil {
+		return nil
+	}
+	defer a.Waiting("the digests of the input files")()
+	for _, name := range a.Files.InputNames() {
+		if !provenance.IsRelative(name) {
+			return core.Usagef("--provenance records only relative paths in UTF-8: name %s by one, or by a symbolic link", name)
+		}
+		if info, err := os.Stat(name); err == nil && info.IsDir() {
+			if core.IsWithin(r.file, name) || core.IsWithin(output, name) {
+				return core.Usagef("--provenance or --output would change the input directory %s: choose a path outside it", name)
+			}
+			continue
+		}
+		sum, err := provenance.HashFile(ctx, name)
+		if err != nil {
+			return fmt.Errorf("--provenance: %w", err)
+		}
+		r.Inputs = append(r.Inputs, provenance.NewFile(name, sum))
+	}
+	return nil
+}
+
+// Finish writes the provenance of a completed pipeline, whose output the command has written as convert describes.
+func (r *Recorder) Finish(ctx context.Context, a *core.App, api *core.Client, id string, convert provenance.Converter) error {
+	defer a.Waiting("the provenance file to be written")()
+	r.Pipeline = id
+	for _, sum := range r.chunks {
+		r.Chunks = append(r.Chunks, *sum)
+	}
+	if err := r.write(ctx, a, api, convert); err != nil {
+		return fmt.Errorf("the output is complete, but %s was not written: %w; the same command reuses the verified chunks", r.file, err)
+	}
+	a.Logf("to check the output on any machine: shardy verify %s", quoting.Shell(r.file))
+	return nil
+}
+
+func (r *Recorder) write(ctx context.Context, a *core.App, api *core.Client, convert provenance.Converter) error {
+	status, err := api.GetStatus(ctx, &operatorv1.GetStatusRequest{})
+	if err != nil {
+		return err
+	}
+	r.Versions.Orchestrator = status.Version
+	store, err := sweep.NewStore(core.DirOf(r.file))
+	if err != nil {
+		return err
+	}
+	defer store.Close()
+	if err := r.download(ctx, api, store); err != nil {
+		return err
+	}
+	outputs := provenance.Outputs{List: r.Outputs, Read: func(chunk int) ([]byte, error) {
+		texts, err := store.Get(chunk)
+		return []byte(strings.Join(texts, "")), cmp.Or(context.Cause(ctx), err)
+	}}
+	if err := r.findSubjects(ctx, outputs, convert); err != nil {
+		return err
+	}
+	data, err := r.Encode()
+	if err != nil {
+		return err
+	}
+	if err := r.writeOutputs(ctx, a, outputs); err != nil {
+		return err
+	}
+	return core.WriteFile(ctx, r.file, data)
+}
+
+// download sets r.Outputs, and stores their content.
+func (r *Recorder) download(ctx context.Context, api *core.Client, store *sweep.Store) error {
+	put := func(input *uint32, chunk uint32, output provenance.Output, data []byte) error {
+		if input != nil && !r.joins {
+			chunk = *input
+		}
+		if chunk >= MaxChunks {
+			return errors.New("the pipeline has an outcome that belongs to none of its chunks")
+		}
+		for len(r.Outputs) <= int(chunk) {
+			r.Outputs = append(r.Outputs, provenance.Output{})
+		}
+		r.Outputs[chunk] = output
+		return store.Put(int(chunk), string(data))
+	}
+	for res, err := range api.Results(ctx, r.Pipeline) {
+		output := provenance.Output{Failure: unknownCause}
+		var data []byte
+		if err == nil && res.Output != nil {
+			data, err = readResult(ctx, api, res)
+			output = provenance.Output{SHA256: sha256.Sum256(data), Size: uint64(len(data))}
+		}
+		if _, replaced := errors.AsType[contentError](err); replaced { // The correction follows.
+			continue
+		}
+		if err != nil {
+			return err
+		}
+		if err := put(res.InputChunk, res.Chunk, output, data); err != nil {
+			return err
+		}
+	}
+	if r.joins { // The failures of earlier stages belong to no output.
+		return nil
+	}
+	for c, err := range api.FailedChunks(ctx, r.Pipeline) {
+		if err != nil {
+			return err
+		}
+		output := provenance.Output{Failure: cmp.Or(c.Cause, unknownCause)}
+		if r.stderr {
+			output.Stderr, _ = link.SplitErrors(c.Stderr)
+		}
+		if err := put(c.InputChunk, c.Chunk, output, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// findSubjects sets r.Subject. It reads the files, because an output may have been corrected after it was written.
+func (r *Recorder) findSubjects(ctx context.Context, outputs provenance.Outputs, convert provenance.Converter) error {
+	files, err := convert.Convert(outputs)
+	if err != nil {
+		return err
+	}
+	r.Subject = files.List()
+	if len(r.Subject) == 1 {
+		joined := sha256.New()
+		if err := concatenate(outputs, joined, false); err != nil {
+			return err
+		}
+		r.Concatenated = provenance.Sum(joined.Sum(nil)) == r.Subject[0].Digest.SHA256
+	}
+	return provenance.CheckFiles(ctx, r.Subject)
+}
+
+// writeOutputs keeps the outputs that cannot be read from the subjects.
+func (r *Recorder) writeOutputs(ctx context.Context, a *core.App, outputs provenance.Outputs) error {
+	chunks := r.Unstored()
+	if len(chunks) == 0 {
+		return nil
+	}
+	name := r.file + provenance.OutputsSuffix
+	out, err := core.OpenFile(ctx, name)
+	if err != nil {
+		return err
+	}
+	for _, chunk := range chunks {
+		data, err := outputs.Read(chunk)
+		if err := cmp.Or(err, core.WriteAll(out, data)); err != nil {
+			return out.Finish(err)
+		}
+	}
+	a.Logf("%s has the outputs before their conversion: keep it beside %s", name, r.file)
+	return out.Finish(nil)
+}

@@ -1,0 +1,153 @@
+package workcmd
+
+import (
+	"context"
+	"crypto/sha256"
+	"slices"
+	"sync"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
+	"github.com/shardy-network/orchestrator/gateway/client"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// A Replay derives the work of a recorded command, without an orchestrator and without writing its output.
+type Replay struct {
+	Recorded *provenance.Run // untrusted
+	Machine  provenance.Machine
+	Runtimes string // the absolute path of the directory with this machine's runtimes
+	// Check receives the work, which is valid only during the call.
+	Check func(provenance.Work) error
+}
+
+// ReplayRun replays "shardy run".
+func ReplayRun(ctx context.Context, a *core.App, r *Replay) error {
+	f := &RunFlags{Replay: r}
+	c := f.command()
+	c.SetContext(ctx)
+	args, err := ParseRecorded(c, r.Recorded.Command)
+	if err != nil {
+		return err
+	}
+	data, err := ReadModule(ctx, a, args[0])
+	if err != nil {
+		return err
+	}
+	file, module, err := f.readStages(a, c, args, data)
+	if err != nil {
+		return err
+	}
+	defer f.sweep.close()
+	b, table, err := readRun(ctx, a, nil, file, module, f)
+	if err != nil {
+		return err
+	}
+	work, err := r.Work(ctx, a, &b, f)
+	if err != nil {
+		return err
+	}
+	work.Convert = b.converter(f, table)
+	return r.Check(work)
+}
+
+// Work prepares the stages of a batch on this machine. The caller sets the converter.
+func (r *Replay) Work(ctx context.Context, a *core.App, b *Batch, f *RunFlags) (w provenance.Work, err error) {
+	for i, stage := range b.stages(f) {
+		p := &stage.Program
+		switch {
+		case stage.script == nil:
+			p.Program = stage.describe().Program
+			err = p.Prepare(stage.module)
+			if err == nil {
+				err = share(p, stage.shared)
+			}
+		case i < len(r.Recorded.Stages):
+			err = stage.script.replay(ctx, a, r, r.Recorded.Stages[i].Runtime, p)
+		default:
+			err = provenance.Differencef("the file does not describe stage %d", i+1)
+		}
+		if err != nil {
+			return w, err
+		}
+		w.Stages = append(w.Stages, p)
+	}
+	w.Chunks = func(yield func(client.Chunk) bool) {
+		for chunk := range b.submitted(f) {
+			if f.sweep.table != "" { // The origin has the content of a row.
+				chunk.Origin = ""
+			}
+			if !yield(chunk) {
+				return
+			}
+		}
+	}
+	return w, nil
+}
+
+// A batchStage is any stage of a batch. It has either a module or a script.
+type batchStage struct {
+	provenance.Program // has the limits and the feed
+	module             []byte
+	shared             *Chunks
+	script             *script
+}
+
+func (b *Batch) stages(f *RunFlags) []*batchStage {
+	first := &batchStage{module: b.Module, shared: &b.SharedData, script: b.script}
+	first.Fuel = f.Fuel
+	first.MaxOutput = f.MaxOutput
+	all := []*batchStage{first}
+	for _, w := range b.LaterStages {
+		s := &batchStage{module: w.Module, shared: &w.Shared}
+		s.Fuel = w.Fuel
+		s.MaxOutput = f.MaxOutput
+		if l := w.local; l != nil {
+			s.shared = &l.flags.SharedData
+			s.script = l.script
+			s.Fuel = l.flags.Fuel
+			s.MaxOutput = l.flags.MaxOutput
+			s.Feed = l.feed
+			s.ChunkBytes = l.chunkBytes
+		}
+		all = append(all, s)
+	}
+	return all
+}
+
+// describe returns the program and the runtime of the stage.
+func (s *batchStage) describe() provenance.Stage {
+	if s.script != nil {
+		return s.script.describe(s.script.runtime.Runtime)
+	}
+	return provenance.Stage{Program: sha256.Sum256(s.module)}
+}
+
+// share makes the concatenation of some lists of parts the shared data of a program.
+func share(p *provenance.Program, lists ...*Chunks) error {
+	var refs []*eventv1.BlobRef
+	var reads []func() ([]byte, error)
+	var reading sync.Mutex // Several sandboxes load the data, but a network encodes one part at a time.
+	all := &Chunks{Load: func(i int) ([]byte, error) {
+		reading.Lock()
+		defer reading.Unlock()
+		return reads[i]()
+	}}
+	for _, list := range lists {
+		for size, read := range list.all() {
+			part, err := read()
+			if err != nil {
+				return err
+			}
+			refs = slices.Concat(refs, provenance.Refs(part))
+			reads = append(reads, read)
+			all.Sizes = append(all.Sizes, size)
+		}
+	}
+	p.Shared = provenance.SumOfParts(refs)
+	p.Data = SharedData(all)
+	if p.Data != nil {
+		p.Data.Name = p.Shared // A sandbox runs several stages.
+	}
+	return nil
+}

@@ -1,0 +1,326 @@
+package cli
+
+import (
+	"bytes"
+	"compress/gzip"
+	"crypto/sha256"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/network/onnx"
+	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
+	"github.com/shardy-network/orchestrator/events/soaktest"
+)
+
+const allConfirmed = "0 wrong: this machine has confirmed them all"
+
+// A recording is a directory in which runs write the provenance file p.json.
+type recording struct{ *script }
+
+func newRecording(t *testing.T) recording { return startRecording(newScript(t)) }
+
+func startRecording(s *script) recording {
+	soaktest.SkipShort(s.t)
+	s.step([]string{"workers", "compute"})
+	s.write("in.txt", []byte("one\ntwo\nsix\n"))
+	s.write("parts/a", []byte("a\n"))
+	s.write("parts/deep/b", []byte("b\n"))
+	s.write("parts/empty", nil)
+	return recording{s}
+}
+
+func (r recording) must(err error) {
+	r.t.Helper()
+	if err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+// record runs a command, and checks that its provenance is confirmed.
+func (r recording) record(command string) {
+	r.t.Helper()
+	verb, rest, _ := strings.Cut(command, " ")
+	r.check(verb+" --provenance p.json --timeout 15m "+rest, 0, "shardy verify p.json")
+	r.verify(0, allConfirmed)
+}
+
+func (r recording) verify(code int, want string, flags ...string) {
+	r.t.Helper()
+	r.expect(r.t, code, want, append([]string{"verify", "p.json", "--address", r.env["GONE"]}, flags...)...)
+}
+
+// tampered checks a copy of the directory after a change.
+func (r recording) tampered(code int, want string, change func(*provenance.Statement), flags ...string) {
+	r.t.Helper()
+	original := r.dir
+	r.dir = r.t.TempDir()
+	defer func() { r.dir = original }()
+	r.must(os.CopyFS(r.dir, os.DirFS(original)))
+	s, err := provenance.Parse([]byte(r.read("p.json")))
+	r.must(err)
+	change(s)
+	data, err := s.Encode()
+	r.must(err)
+	r.write("p.json", data)
+	r.expect(r.t, code, want, append([]string{"verify", r.path("p.json")}, flags...)...)
+}
+
+// edit returns a change that writes a file, and leaves its digest as it is.
+func (r recording) edit(name, content string) func(*provenance.Statement) {
+	return func(*provenance.Statement) { r.write(name, []byte(content)) }
+}
+
+// forge returns a change that replaces a file and its digest and, if any are given, the outputs of all chunks.
+func (r recording) forge(name, content string, outputs ...string) func(*provenance.Statement) {
+	return func(s *provenance.Statement) {
+		r.write(name, []byte(content))
+		for _, files := range [][]provenance.File{s.Inputs, s.Subject} {
+			if i := slices.IndexFunc(files, func(f provenance.File) bool { return f.Name == name }); i >= 0 {
+				files[i].Digest.SHA256 = sha256.Sum256([]byte(content))
+			}
+		}
+		if outputs == nil {
+			return
+		}
+		r.write("p.json.outputs", []byte(strings.Join(outputs, "")))
+		s.Outputs = nil
+		for _, output := range outputs {
+			s.Outputs = append(s.Outputs, provenance.Output{SHA256: sha256.Sum256([]byte(output)), Size: uint64(len(output))})
+		}
+	}
+}
+
+func TestVerifyFindsTampering(t *testing.T) {
+	r := newRecording(t)
+	r.record("run program.wasm --input in.txt --split lines=1 -o out.txt")
+	r.tampered(0, allConfirmed, func(*provenance.Statement) {})
+	r.verify(0, "computed 2 of 3 chunks at random, 0 wrong: fewer than 66.7% are wrong", "--sample", "2")
+	r.verify(0, `"outputs":["out.txt"],"chunks":3,"checked":3,"omitted":0,"max_wrong_per_million":0`, "--json")
+	r.verify(2, "positive", "--sample", "0")
+	r.verify(4, "raise --memory", "--memory", "100")
+
+	r.tampered(1, "in.txt differs", r.edit("in.txt", "one\nten\nsix\n"))
+	r.tampered(1, "program.wasm differs", r.edit("program.wasm", r.read("listen.wasm")))
+	r.tampered(1, "the output of chunk 1 in out.txt differs", r.edit("out.txt", "ONE\nTEN\nSIX\n"))
+	r.tampered(1, `"reason":"DIFFERENCE"`, r.edit("out.txt", "ONE\nTWO\nSIX\nTEN\n"), "--json")
+	r.tampered(3, "in.txt is missing", func(*provenance.Statement) { r.must(os.Remove(r.path("in.txt"))) })
+
+	wrong := r.forge("out.txt", "ONE\nTEN\nSIX\n", "ONE\n", "TEN\n", "SIX\n")
+	r.tampered(1, "chunk 1 (in.txt line 2) has another output", wrong)
+	r.tampered(1, "the input of chunk 1", r.forge("in.txt", "one\nten\nsix\n"))
+	r.tampered(1, "the program or the settings", r.forge("program.wasm", r.read("listen.wasm")))
+	r.tampered(1, "out.txt does not follow", r.forge("out.txt", "ONE\nTWO\nSIX\nTEN\n"))
+	r.tampered(1, "the number of outputs is 2", func(s *provenance.Statement) {
+		r.forge("out.txt", "ONE\nTWO\n", "ONE\n", "TWO\n")(s)
+		s.Chunks = s.Chunks[:2]
+	})
+	omit := func(s *provenance.Statement) {
+		r.forge("out.txt", "ONE\nSIX\n")(s)
+		s.Outputs[1] = provenance.Output{Failure: "out of fuel"}
+	}
+	r.tampered(1, "chunk 1 (in.txt line 2) was omitted as failed", omit)
+
+	t.Log("recorded versions and limits excuse nothing")
+	otherRelease := func(s *provenance.Statement) {
+		s.Versions.Client = "v0.0.1"
+		s.Stages[0].Module[0]++
+		s.Stages[0].Fuel = 1
+	}
+	r.tampered(0, "equal all the same", otherRelease)
+	for _, change := range []func(*provenance.Statement){wrong, omit} {
+		r.tampered(4, "cannot reproduce the run: chunk 1", func(s *provenance.Statement) {
+			otherRelease(s)
+			change(s)
+		})
+	}
+
+	t.Log("workers that agree on a wrong output")
+	r.step([]string{"workers", "echo"})
+	r.check("run program.wasm --input parts/a -o out.txt --provenance p.json", 0, "")
+	r.verify(1, "has another output")
+}
+
+func TestVerifyConfinesTheCommand(t *testing.T) {
+	r := newRecording(t)
+	r.record("run echo.wasm --input in.txt -o out.txt")
+	r.write("private.json", []byte(`{"confidential": 1}`))
+	r.write("a.c", []byte("int main(void) {}"))
+	r.write("large", bytes.Repeat([]byte("a"), 8<<20))
+	command := func(line string, listed ...string) func(*provenance.Statement) {
+		return func(s *provenance.Statement) {
+			s.Command = strings.Fields(line)
+			for _, name := range listed {
+				s.Inputs = append(s.Inputs, provenance.NewFile(name, sha256.Sum256([]byte(r.read(name)))))
+			}
+		}
+	}
+	r.tampered(1, "not among the recorded inputs", command("run echo.wasm --input private.json"))
+	r.tampered(1, "not among the recorded inputs", command("infer echo.wasm --input in.txt --classes private.json"))
+	r.tampered(4, "needs a compiled program", command("run a.c", "a.c"))
+	r.tampered(4, "cannot check the command", command("wasm run echo.wasm"))
+	r.tampered(4, "--input is repeated", command("run echo.wasm --input parts/a --input in.txt -o out.txt"))
+	r.tampered(4, "has no input", command("infer echo.wasm"))
+	r.tampered(0, "not checked: a.c", command("run echo.wasm --input in.txt -o out.txt", "a.c"))
+	r.tampered(4, "confidential", command("run private.json", "private.json"), "--details")
+	r.tampered(4, "--details shows the cause", command("run private.json", "private.json"))
+	if strings.Contains(r.out+r.err, "confidential") {
+		t.Errorf("a file was quoted: %s", r.err)
+	}
+	sweep := "run program.wasm --param a=" + strings.Repeat("x", 1<<13)
+	r.tampered(4, "exceed the size of a chunk", command(sweep+" -- "+strings.Repeat("{a}", 1<<13), "program.wasm"), "--details")
+	r.tampered(4, "raise --memory", command(sweep+strings.Repeat(" --template t=large", 20), "program.wasm", "large"), "--memory", "100")
+
+	r.write("p.json", []byte(strings.Replace(r.read("p.json"), `"--output","out.txt"`, `"--output","new","--provenance","new"`, 1)))
+	r.verify(1, "does not follow")
+	if _, err := os.Stat("new"); err == nil {
+		t.Error("verify has written a file")
+	}
+	r.write("p.json", []byte("{}"))
+	r.verify(4, "not a valid provenance file")
+}
+
+func TestProvenanceRefusesWhatCannotBeRepeated(t *testing.T) {
+	r := newRecording(t)
+	for flags, want := range map[string]string{
+		"--input in.txt":                                          "an --output",
+		"--input in.txt -o out --detach":                          "omit --detach",
+		"--input in.txt -o p.json":                                "would overwrite",
+		"--input in.txt -o p.json.outputs":                        "would overwrite",
+		"-o out":                                                  "standard input",
+		"-o out --input " + r.path("in.txt"):                      "only relative paths",
+		"-o out --input in.txt --provenance in.txt":               "would overwrite",
+		"-o dir --input parts --split files --provenance parts/p": "input directory",
+	} {
+		r.in = []byte("text")
+		r.check("run echo.wasm --provenance p.json "+flags, 2, want)
+	}
+	r.expectNothingSubmitted()
+}
+
+func TestProvenanceHasNothingPrivate(t *testing.T) {
+	r := newRecording(t)
+	r.check("run echo.wasm --input in.txt -o out --token alice --tenant alice --label a=alice --name alice --request-id alice "+
+		"--address "+r.world.URL+" --provenance "+r.path("parts/p.json"), 0, "")
+	for _, private := range []string{"alice", r.dir, r.world.URL} {
+		if text := r.read("parts/p.json"); strings.Contains(text, private) {
+			t.Errorf("%s is in %s", private, text)
+		}
+	}
+	r.check("verify parts/p.json", 0, "command: cd .. && shardy run echo.wasm --input in.txt --output out\n")
+}
+
+func TestVerifyConvertedOutputs(t *testing.T) {
+	r := newRecording(t)
+	for range 2 { // The second run attaches to the first.
+		r.record("run echo.wasm --input in.txt --split csv=1 --header-once -o once.csv --request-id once")
+	}
+	r.tampered(1, "does not follow", r.forge("once.csv", "ten\ntwo\nsix\n"))
+	r.tampered(1, "chunk 1 in", r.edit("p.json.outputs", "one\ntwo\n"))
+
+	r.record("run program.wasm --input parts --split files --chunk-env --data title=in.txt -o made")
+	r.tampered(1, "made/deep/b differs", r.edit("made/deep/b", "C\n"))
+	r.tampered(1, "reads parts/new", r.edit("parts/new", ""))
+	r.tampered(0, "not checked: 1 other file in made", r.edit("made/new", ""))
+
+	r.write("rows.csv", []byte("word,file\nx,parts/a\ny,parts/deep\n"))
+	r.write("text", []byte("{word}\n"))
+	const sweep = "run program.wasm --params rows.csv --path file --stdin-template text "
+	r.record(sweep + "--parse csv=loud -o table.csv")
+	table := strings.Replace(r.read("table.csv"), "Y", "Z", 1)
+	r.tampered(1, "does not follow", r.forge("table.csv", table))
+	r.tampered(1, "chunk 1 has another output", r.forge("table.csv", table, "X\n", "Z\n"))
+	r.tampered(1, "the input of chunk 1", r.forge("parts/deep/b", "c\n"))
+
+	r.record(sweep + "--output-files --keep-stderr -o tasks")
+	r.tampered(1, "does not follow", r.forge("tasks/1/stdout", "Z\n"))
+	r.tampered(1, "no chunk has produced it", r.edit("tasks/1/more", ""))
+	r.tampered(1, "the subjects lack 1", func(s *provenance.Statement) { s.Subject = s.Subject[1:] })
+
+	r.record("run program.wasm -o nothing --time-limit 1s -- quiet")
+}
+
+func TestVerifyCountsTheChunksOfACompressedInput(t *testing.T) {
+	r := newRecording(t)
+	var packed bytes.Buffer
+	w := gzip.NewWriter(&packed)
+	_, err := w.Write(bytes.Repeat([]byte(strings.Repeat("a", 1023)+"\n"), 17<<10)) // Only a pipe can hold this much.
+	r.must(err)
+	r.must(w.Close())
+	r.write("in.gz", packed.Bytes())
+	r.record("run program.wasm --input in.gz --split lines=4096 -o out")
+	r.tampered(1, "the input of chunk 1", func(s *provenance.Statement) {
+		first := r.read("out")[:4<<20]
+		r.forge("out", first, first)(s)
+		s.Chunks = s.Chunks[:1]
+	})
+}
+
+func TestVerifyStages(t *testing.T) {
+	r := newRecording(t)
+	r.record("run program.wasm --then echo.wasm --input in.txt --split lines -o out")
+	r.write("work/stages.json", []byte(`{"input": "../in.txt", "split": "lines=1", "output": "out", "stages": [
+		{"program": "../echo.wasm"},
+		{"program": "../program.wasm", "feed": "gather", "chunk-size": 2},
+		{"program": "../program.wasm", "feed": "reduce", "chunk-size": 4, "data": {"title": "../parts/a"}}]}`))
+	r.record("run work/stages.json")
+	r.verify(4, "no chunk was checked", "--sample", "2")
+	r.tampered(1, "chunk 0 of the last stage has another output", r.forge("work/out", "TEN", "TEN"))
+}
+
+func TestVerifyModels(t *testing.T) {
+	r := newRecording(t)
+	r.write("words.onnx", onnxtest.Graph{
+		Inputs:  []onnxtest.Port{onnxtest.Typed("id", onnx.Int64, "batch", 1)},
+		Outputs: []onnxtest.Port{onnxtest.In("y")},
+		Nodes:   []onnxtest.Node{{Op: "Gather", In: "w id", Out: "y"}},
+		Weights: map[string]onnxtest.Tensor{"w": onnxtest.Floats([]int{3}, 10, 20, 30)},
+	}.Bytes())
+	r.write("ids.csv", []byte("\"a,b\",c\n0,0\n7,0\n1,0\n2,0\n"))
+	r.record(`infer words.onnx --input ids.csv --columns "a,b" --chunk-samples 2 --max-failures 2 -o y.csv`)
+	floats := func(v ...float32) string { return string(infertest.EncodeFloats(v)) }
+	const wrong = "sample,y\n1,10\n3,20\n4,31\n"
+	r.tampered(1, "does not follow", r.forge("y.csv", wrong))
+	r.tampered(1, "chunk 1 has another output", r.forge("y.csv", wrong, floats(10), floats(20, 31)))
+	r.tampered(1, "one result for each", r.forge("y.csv", r.read("y.csv"), floats(10, 20), floats(30)))
+	r.tampered(1, "sample 3 was omitted", func(s *provenance.Statement) { s.Choices.Omitted = []int{1, 2} })
+	r.tampered(1, "cannot omit", func(s *provenance.Statement) { s.Choices.Omitted = []int{-1} })
+	r.tampered(1, "the fuel limit", func(s *provenance.Statement) { s.Choices = provenance.Choices{} })
+	r.tampered(1, "the program or the settings", r.forge("words.onnx", strings.Replace(r.read("words.onnx"), floats(30), floats(31), 1)))
+
+	r.write("x.csv", []byte("1,2\n3,-4\n100,0.2\n"))
+	r.write("halved.onnx", infertest.HalvingNetwork.Bytes())
+	r.record("infer halved.onnx --input x.csv --card --chunk-samples 2 -o y.npz")
+	negate := func(dims ...any) []byte {
+		return onnxtest.Graph{
+			Inputs:  []onnxtest.Port{onnxtest.In("x", dims...)},
+			Outputs: []onnxtest.Port{onnxtest.In("y")},
+			Nodes:   []onnxtest.Node{{Op: "Neg", In: "x", Out: "a"}, {Op: "Neg", In: "a", Out: "y"}},
+		}.Bytes()
+	}
+	r.write("batch.onnx", negate(2, 2))
+	r.record("infer batch.onnx --input x.csv --chunk-samples 1 -o y.npy")
+
+	r.write("copy.onnx", negate("batch", 3, "height", "width"))
+	r.writeGradient(t, "photos/a.png", 9, 5)
+	r.writeGradient(t, "photos/deep/c.png", 3, 3)
+	r.record("infer copy.onnx --input photos --pixels 0..1 --mean 0.48145466 --std 0.26862954 --output-pixels minmax " +
+		"--stages 2 --format png -o images")
+	r.tampered(1, "does not follow", r.forge("images/a.png", r.read("images/deep/c.png")))
+	r.tampered(1, "not among the recorded inputs", r.edit("preprocessor_config.json", "{}"))
+}
+
+func TestVerifyTexts(t *testing.T) {
+	r := startRecording(newTextScript(t))
+	r.record(strings.Join(textCommand("tokens.onnx --chunk-samples 3 -o y.jsonl"), " "))
+}
+
+// People publish provenance files, so every later release must confirm these. Do not regenerate them.
+func TestVerifyFilesOfTheFirstFormat(t *testing.T) {
+	s := &script{t: t}
+	s.check("verify testdata/provenance-v1/split.json", 0, allConfirmed)
+	s.check("verify testdata/provenance-v1/sweep.json", 0, allConfirmed)
+}
