@@ -11,10 +11,14 @@ import (
 	"strconv"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
 // tableMarker holds the path of the table that names the numbered directories beside it, relative to itself.
 const tableMarker = ".shardy-table"
+
+// maxMarkerBytes limits the path in tableMarker.
+const maxMarkerBytes = 4 << 10
 
 // claimDirectory refuses a directory whose content must not be replaced.
 func (o *sweepOutput) claimDirectory() error {
@@ -34,7 +38,7 @@ func (o *sweepOutput) claimDirectory() error {
 		return err
 	}
 	marker := filepath.Join(o.dir, tableMarker)
-	if earlier, err := os.ReadFile(marker); err == nil && string(earlier) != own {
+	if earlier, err := written.File(marker, maxMarkerBytes); err == nil && string(earlier) != own {
 		table := filepath.Join(o.dir, string(earlier))
 		if _, err := os.Stat(table); err == nil {
 			return core.Usagef("the directories in %s belong to the table %s: remove that, or choose another --output", o.dir, table)
