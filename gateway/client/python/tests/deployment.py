@@ -101,13 +101,6 @@ class Deployment:
         with shardy.Client(self.address) as client:
             return client._channel.call(procedure, request)
 
-    def lift_referee_budget(self) -> None:
-        """The referee checks a job of each of the tests' many small pipelines, which exhausts its default budget."""
-        policy = json.loads(self.cli("policy", "show")) | {"referee_cpu_ms_per_minute": 600_000}
-        file = self.directory / "policy.json"
-        file.write_text(json.dumps(policy))
-        self.cli("policy", "set", str(file), "--reason", "tests", "--yes")
-
     def wait_for_workers(self, count: int) -> None:
         wait_for(lambda: sum(t.get("connected", 0) for t in self.call("SystemService/GetStatus").get("workers", ()) if t.get("tier")) >= count, "workers")
 
@@ -149,6 +142,4 @@ def with_liar() -> Deployment:
 @functools.cache
 def with_runtime() -> Deployment:
     """Return the shared deployment that has the Python runtime and two workers."""
-    site = Deployment("dev", "--workers", "2", env={"SHARDY_RUNTIMES": os.path.dirname(_runtime())})
-    site.lift_referee_budget()
-    return site
+    return Deployment("dev", "--workers", "2", env={"SHARDY_RUNTIMES": os.path.dirname(_runtime())})
