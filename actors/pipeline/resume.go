@@ -97,6 +97,9 @@ func (s State) applyResumed(f *eventv1.PipelineResumed) State {
 		s.Work = withTemplate(s.Work, f.Template)
 		s.position.amend(s.Work)
 	}
+	if s.Phase == Completed && s.checks.Stages() > 0 {
+		s.checks.KeepSize()
+	}
 	s.Phase = Running
 	s.Detail = ""
 	s.By = ""

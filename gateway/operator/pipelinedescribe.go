@@ -3,9 +3,11 @@ package operator
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/tenants"
@@ -76,11 +78,12 @@ func (pd *pipelineDescriber) describePipeline(ctx context.Context, v *pipelineVi
 func (pd *pipelineDescriber) suspects(ctx context.Context, v *pipelineView, current bool) (chunks uint32, workers [][]byte, err error) {
 	report := v.sample.closed
 	if pd.caught == nil || v.p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED || v.p.Deleted != nil ||
-		report.GetChecked() == report.GetChunks() {
+		report.GetChecked() == report.GetChunks() && v.p.Failed == 0 {
 		return 0, nil, nil
 	}
 	caught, _, err := pd.caught(ctx, v.submitted, current)
-	if err != nil || len(caught) == 0 {
+	hasVoted := func(key []byte) bool { return v.sample.voters[chunkstate.VoterOf(key)] }
+	if err != nil || !slices.ContainsFunc(caught, hasVoted) {
 		return 0, nil, err
 	}
 	s, err := foldEntity(ctx, pd.entities, actors.PipelineAddress(v.p.Id), &pipeline.EntityType)

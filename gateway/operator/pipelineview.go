@@ -57,7 +57,11 @@ type discard struct {
 }
 
 func newPipelineView(id string) *pipelineView {
-	return &pipelineView{p: &operatorv1.Pipeline{Id: id}, stageView: newStageView(0)}
+	return &pipelineView{
+		p:         &operatorv1.Pipeline{Id: id},
+		stageView: newStageView(0),
+		sample:    sampleView{voters: map[chunkstate.Voter]bool{}},
+	}
 }
 
 // snapshot returns a copy of the pipeline that later facts do not modify.

@@ -19,7 +19,8 @@ import (
 type sampleView struct {
 	spec   *eventv1.SampleSpec // nil if the pipeline has no sample
 	stages []stageChecks
-	closed *eventv1.SampleReport // the report of the last SampleClosed
+	voters map[chunkstate.Voter]bool // all workers on which an outcome has rested
+	closed *eventv1.SampleReport     // the report of the last SampleClosed
 
 	caught, recomputed, wrong uint32 // see SampleReport
 	late                      int    // the number of corrections since the pipeline completed
@@ -70,6 +71,9 @@ func (s *sampleView) change(c chunkstate.Change, v *pipelineView) {
 	if c.Kind == chunkstate.Recomputing {
 		stage.recomputing[c.Chunk] = true
 		s.recomputed++
+	}
+	for voter := range chunkstate.Voters(c.Outcome.GetVoters()).All() {
+		s.voters[voter] = true
 	}
 	if c.ChecksOutput() {
 		stage.checked++

@@ -5,6 +5,8 @@ import "sort"
 const (
 	// Unbounded is the bound, in wrong chunks per million, that says nothing.
 	Unbounded = 1_000_000
+	// WeakestBound is the highest bound that a statement gives.
+	WeakestBound = 990_000
 	// ConfidencePercent is the least probability that a report is true.
 	ConfidencePercent = 95
 )

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -36,7 +37,7 @@ const (
 
 // A Check asks the referee to compute a chunk.
 type Check struct {
-	Stage, Chunk uint32
+	chunkstate.Ref
 	// Jobs are the jobs whose verdicts the result confirms or refutes. They have the same computation,
 	// and the first is the one on which the chunk's outcome rests.
 	Jobs []string
@@ -44,8 +45,6 @@ type Check struct {
 	Submission *actors.SubmitChunks
 	Early      *Early // the result of such a check, if there was one
 }
-
-func (c Check) ref() ref { return ref{Stage: c.Stage, Chunk: c.Chunk} }
 
 // Next returns the most urgent check, if there is one. The caller MUST pass it to Done, Hold, Postpone or Fail.
 func (p *Planner) Next(now time.Duration) (check Check, ok bool) {
@@ -68,7 +67,7 @@ func (p *Planner) begin(at ref) Check {
 	p.busy[at] = true
 	c := p.chunk(at)
 	ids := p.view.IDs
-	check := Check{Stage: at.Stage, Chunk: at.Chunk, Early: p.early.byChunk[at]}
+	check := Check{Ref: at, Early: p.early.byChunk[at]}
 	if !c.Settled {
 		check.Submission = new(p.view.Submission(at.Chunk))
 		check.Jobs = []string{ids.Submitted(p.view.Resumptions, at.Stage, at.Chunk)}
@@ -98,8 +97,11 @@ func (p *Planner) Done(c Check, output *eventv1.BlobRef, now time.Duration) {
 	if c.Early == nil {
 		p.turn = !p.turn
 	}
-	p.early.remove(c.ref())
-	for v := range p.chunk(c.ref()).History().Dissenters.All() {
+	p.early.remove(c.Ref)
+	if p.order != nil {
+		p.order.done++
+	}
+	for v := range p.chunk(c.Ref).History().Dissenters.All() {
 		p.suspects.worker(v).disputes++
 	}
 	result := &eventv1.ChunkCheck{Chunk: c.Chunk, Job: c.Jobs[0], Output: output}
@@ -114,23 +116,24 @@ func (p *Planner) Spend(a Answer) {
 
 // Postpone returns a check that has not run.
 func (p *Planner) Postpone(c Check) {
-	for v := range p.chunk(c.ref()).Voters.All() {
+	for v := range p.chunk(c.Ref).Voters.All() {
 		if p.view.Run.wrong > 0 && !p.suspects.worker(v).screened {
 			p.suspects.unscreened.push(v)
 		}
 	}
-	p.release(c.ref())
+	p.release(c.Ref)
 }
 
 // Fail returns a check whose run has failed. If that keeps happening, the sample ends at this chunk,
 // and a pipeline that cannot do without the check fails.
 func (p *Planner) Fail(c Check, why string) {
-	at := c.ref()
+	at := c.Ref
 	p.failures[at]++
 	if p.failures[at] >= maxFailures {
 		p.early.remove(at)
 	}
-	needed := p.view.Bound > 0 || p.suspects.distrusted[at] && !p.mayRecompute(at) && p.chunk(at).History().Next == ""
+	refuted := c.Early != nil // The chunk runs again only if that result differs.
+	needed := p.view.Bound > 0 || refuted || p.suspects.distrusted[at] && !p.mayRecompute(at) && p.chunk(at).History().Next == ""
 	if p.failures[at] >= maxFailures && needed {
 		p.failed = fmt.Sprintf("the referee cannot compute chunk %d of stage %d: %.200q", c.Chunk, c.Stage, why)
 	}
@@ -152,7 +155,8 @@ func (p *Planner) mayCheck(at ref) bool {
 // workers, which checks of their present results do sooner. An edited job may have another input.
 func (p *Planner) mayCheckEarly(at ref) bool {
 	c := p.chunk(at)
-	return !c.Settled && !c.Claimed() && !p.view.Run.current().void && p.failures[at] == 0 && p.mayRun(at)
+	return !c.Settled && !c.Claimed() && !p.view.Run.current().void && p.failures[at] == 0 && p.mayRun(at) &&
+		len(p.early.byChunk) < maxEarlyResults
 }
 
 func (p *Planner) mayRun(at ref) bool {
@@ -256,7 +260,7 @@ func (p *Planner) timedSize(now time.Duration) uint32 {
 	case busy && p.cpuUsed > freeCPU && !p.waiting && p.cfg.Referees == 1:
 		size = min(size, uint64(p.view.Chunks/busyDivisor+1))
 	}
-	return uint32(min(size, uint64(p.view.Chunks)))
+	return uint32(min(max(size, uint64(p.view.Run.current().wanted)), uint64(p.view.Chunks)))
 }
 
 // A sizeCache holds the latest result of boundedSize.

@@ -77,6 +77,9 @@ func (p *Planner) outOfTime(now time.Duration) bool {
 	if !p.waiting || p.view.Bound > 0 {
 		return false
 	}
+	if s := p.view.Run.current(); !s.void && p.order != nil && p.order.done < s.wanted {
+		return false
+	}
 	limit := max(minWait, p.runTime(now)/waitDivisor)
 	switch r := &p.view.Run; {
 	case len(r.distrusted) == 0:

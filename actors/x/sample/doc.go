@@ -24,7 +24,7 @@
 //
 // The referee may compute a chunk before its outcome arrives, and compares the two then. A rank depends
 // only on the key and the chunk's number, and the sample is determined when the stage closes. Chunks that
-// the client adds meanwhile thus take their places in the same order, and can only shorten the sample.
+// the client adds meanwhile thus take their places in the same order, provided that the client does not know it.
 // A failed chunk is drawn like any other, and is wrong if the referee gets an output.
 //
 // The first draw of a pipeline has a risk of 4.5%, and draw d after it 0.5% / (d (d-1)). The sum over

@@ -1,8 +1,6 @@
 package sample
 
 import (
-	"context"
-
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
@@ -13,12 +11,15 @@ import (
 // correct a wrong one, and without it the referee computes that chunk again.
 const maxEarlyBytes = 32 << 20
 
-// An Early is the referee's result for a chunk that had no outcome yet. It stays in memory, where no worker can learn of
-// it, and becomes a check when the outcome arrives.
+// maxEarlyResults limits their number, which would otherwise grow while a pipeline waits for workers.
+const maxEarlyResults = 10_000
+
+// An Early is the referee's result for a chunk that had no outcome yet. It waits in the planner's memory,
+// and becomes a check when the outcome arrives.
 type Early struct {
 	Spec   *eventv1.JobSpec
 	Ruling *eventv1.RecordReferee
-	Store  func(context.Context) error // see Answer.Store; nil if the output was dropped
+	Store  func() error // see Answer.Store; nil if the output was dropped
 }
 
 // Decides reports whether the result is also that of a job, which may be an edited one or a reused one with other limits.
@@ -44,14 +45,14 @@ func (e *Early) size() uint64 {
 	return e.Ruling.GetOutput().GetSize()
 }
 
-// earlyResults holds those of the current stage. The stage cannot close while there are any, because they may refute
-// its outcomes.
+// earlyResults holds those of a pipeline. No stage can close while there are any, because they may refute an outcome.
 type earlyResults struct {
-	stages  uint32 // the number of stages that have started
 	byChunk map[ref]*Early
 	bytes   uint64
 	ready   queue[ref] // chunks that may have an outcome by now
 }
+
+func newEarlyResults() earlyResults { return earlyResults{byChunk: map[ref]*Early{}} }
 
 func (e *earlyResults) remove(at ref) {
 	e.bytes -= e.byChunk[at].size()
@@ -71,15 +72,15 @@ func (e *earlyResults) note(at ref, c chunkstate.Record) {
 
 // Hold reports the result of a check that had Submission set.
 func (p *Planner) Hold(c Check, result Early) {
-	if c.Stage == p.stage() && c.Submission.Resumption == p.view.Resumptions {
+	if c.Submission.Resumption == p.view.Resumptions {
 		if p.early.bytes+result.size() > maxEarlyBytes {
 			result.Store = nil
 		}
-		p.early.byChunk[c.ref()] = &result
+		p.early.byChunk[c.Ref] = &result
 		p.early.bytes += result.size()
 	}
 	p.turn = !p.turn
-	p.release(c.ref())
+	p.release(c.Ref)
 }
 
 // NextEarly is like [Planner.Next] for the checks whose results the referee already has.

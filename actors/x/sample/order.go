@@ -10,6 +10,7 @@ import (
 type order struct {
 	key     Key
 	draw    uint32
+	done    uint32   // the checks that have ended since the draw
 	lowest  ranked   // of all chunks
 	waiting rankHeap // some of these may have been checked since
 	queued  []bool   // by chunk, whether it is in waiting

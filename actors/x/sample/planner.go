@@ -73,7 +73,7 @@ type finishedCheck struct {
 
 // NewPlanner returns a planner for a pipeline with the given state.
 func NewPlanner(cfg Config, v View) *Planner {
-	p := &Planner{cfg: cfg, view: v, caught: map[voter][]byte{}, busy: map[ref]bool{}}
+	p := &Planner{cfg: cfg, view: v, caught: map[voter][]byte{}, busy: map[ref]bool{}, early: newEarlyResults()}
 	p.Reset(0)
 	return p
 }
@@ -93,10 +93,8 @@ func (p *Planner) Reset(now time.Duration) {
 func (p *Planner) Observe(v View, now time.Duration) {
 	old := p.view
 	p.view = v
-	if v.Resumptions != old.Resumptions || v.Run.Stages() != p.early.stages {
-		p.early = earlyResults{stages: v.Run.Stages(), byChunk: map[ref]*Early{}}
-	}
 	if v.Resumptions != old.Resumptions {
+		p.early = newEarlyResults()
 		p.Reset(now)
 		return
 	}
@@ -121,6 +119,7 @@ func (p *Planner) Observe(v View, now time.Duration) {
 	case !p.waiting:
 		p.waiting = true
 		p.waitBegan = now
+		p.nextRunBy = max(p.nextRunBy, now+minWait) // Earlier stages and draws may have used up the time limit.
 	}
 }
 

@@ -1,7 +1,6 @@
 package sample
 
 import (
-	"context"
 	"time"
 
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -34,14 +33,14 @@ func (q Request) Later(wait time.Duration) Answer {
 
 // An Answer is the referee's reply to a [Request].
 type Answer struct {
-	Ruling      *eventv1.RecordReferee      // nil if the request must be repeated
-	Wait        time.Duration               // without a ruling, the time until the budget allows that
-	Store       func(context.Context) error // stores the output of an early request
-	Interrupted bool                        // the value for the next request
-	Long        bool                        // the value for the next request
-	Used        time.Duration               // the CPU time of this run
-	Delayed     time.Duration               // the further time that the run took
+	Ruling      *eventv1.RecordReferee // nil if the request must be repeated
+	Wait        time.Duration          // without a ruling, the time until the budget allows that
+	Store       func() error           // stores the output of an early request
+	Interrupted bool                   // the value for the next request
+	Long        bool                   // the value for the next request
+	Used        time.Duration          // the CPU time of this run
+	Delayed     time.Duration          // the further time that the run took
 }
 
 // Stored is the value of Answer.Store for an output that is stored already.
-func Stored(context.Context) error { return nil }
+func Stored() error { return nil }

@@ -33,6 +33,7 @@ type stage struct {
 	draw            *eventv1.SampleDrawn // the latest, or nil
 	void            bool                 // that draw cannot support a statement
 	report          *eventv1.StageSample // set when the sample is closed
+	wanted          uint32               // see KeepSize
 }
 
 // covers reports whether the stage's statement is about a chunk.
@@ -109,6 +110,13 @@ func (r *Run) Reopen(stage uint32) {
 	s := r.own(stage)
 	s.void = s.void || s.report != nil
 	s.report = nil
+}
+
+// KeepSize makes the current stage, once it is reopened, wait for as many checks as its closed sample has. The time limit
+// would otherwise replace the statement of a long run by that of a few seconds.
+func (r *Run) KeepSize() {
+	s := r.own(r.Stages() - 1)
+	s.wanted = s.report.GetSampled()
 }
 
 // Chunks returns the records of a stage.

@@ -52,7 +52,7 @@ func describeSample(chunks, sampled, perMillion uint32) string {
 	switch {
 	case sampled == 0:
 		return "checked no chunk at random: the result rests on votes alone"
-	case perMillion > Unbounded/100*99:
+	case perMillion > WeakestBound:
 		return checked + " at random, 0 wrong, which is too few for a bound: the result rests on votes alone"
 	case sampled == chunks:
 		return checked + ", 0 wrong: the referee has confirmed them all"

@@ -129,3 +129,30 @@ func TestInstantAnswersWaitForACheckThatHasBegun(t *testing.T) {
 		t.Errorf("after the check: got %v", r)
 	}
 }
+
+func TestEarlyResultOutlivesItsStage(t *testing.T) {
+	s := newSampledStage(2)
+	check, _ := s.Next(0)
+	s.settleAll(2)
+	s.view.Run.StartStage(nil)
+	s.Observe(s.view, 0)
+	s.Hold(check, Early{})
+	if late, ok := s.NextEarly(); !ok || late.Ref != check.Ref {
+		t.Errorf("got %v, %t", late, ok)
+	}
+}
+
+func TestRecheckWaitsForASampleOfTheOldSize(t *testing.T) {
+	s := newSampledStage(50)
+	s.view.Run.Close(0, &eventv1.StageSample{Sampled: 10})
+	s.view.Run.KeepSize()
+	s.view.Run.Reopen(0)
+	s.view.Run.Draw(&eventv1.SampleDrawn{Draw: 2, Commitment: KeyOf(nil, "", 2).Commitment()})
+	s.settleAll(50)
+	for check, ok := s.Next(time.Hour); ok; check, ok = s.Next(time.Hour) {
+		s.Done(check, nil, time.Hour)
+	}
+	if r := s.finish(time.Hour); r.GetSampled() != 10 {
+		t.Errorf("got %v", r)
+	}
+}

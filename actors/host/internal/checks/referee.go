@@ -16,9 +16,10 @@ import (
 )
 
 // Referees queues the requests for the referee and runs them: disputes first, then random checks,
-// then reviews of accepted verdicts. The samples of pipelines get as much time as all of those. A request that finds its queue full gets the outcome
-// NO_BUDGET. A disputed job then becomes a dead letter, which is better than waiting for ever, and
-// a random check is requested again.
+// then reviews of accepted verdicts. The samples of pipelines get as much time as all of those.
+//
+// A request that finds its queue full gets the outcome NO_BUDGET. A disputed job then becomes a dead
+// letter, which is better than waiting for ever, and a random check is requested again.
 //
 // A request whose chunk turns out to be long moves to a second set of queues, which one goroutine
 // serves in the same order.

@@ -111,7 +111,7 @@ func (s *sampler) compute(ctx context.Context, c *runningCheck) {
 			Fuel:    j.Verdict.Fuel,
 		}
 		return
-	case e != nil && e.Decides(j.Spec, j.Verdict) && (e.Confirms(j.Verdict) || e.Store != nil && e.Store(s.samples.ctx) == nil):
+	case e != nil && e.Decides(j.Spec, j.Verdict) && (e.Confirms(j.Verdict) || e.Store != nil && e.Store() == nil):
 		c.answer.Ruling = e.Ruling
 	default:
 		c.request.Spec = j.Spec

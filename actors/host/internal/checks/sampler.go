@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission"
+	"github.com/shardy-network/orchestrator/actors/x/chunkstate"
 	"github.com/shardy-network/orchestrator/actors/x/sample"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/x/logread"
@@ -42,7 +43,9 @@ type sampler struct {
 	checksAt    time.Duration   // no check starts before this time
 	commandsAt  time.Duration   // the same for commands
 	earlyAt     time.Duration   // the same for checks with early results
-	next        sample.Request  // the next request, without its chunk
+	long        bool            // the latest chunk was long
+	// postponed holds the flags for the next request of each chunk that must be repeated.
+	postponed map[chunkstate.Ref]sample.Request
 }
 
 func newSampler(s *Samples, id string, view sample.View, views <-chan sample.View) *sampler {
@@ -56,14 +59,15 @@ func newSampler(s *Samples, id string, view sample.View, views <-chan sample.Vie
 		cfg.Secret = []byte(rand.Text())
 	}
 	return &sampler{
-		samples:  s,
-		pipeline: actors.PipelineAddress(id),
-		planner:  sample.NewPlanner(cfg, view),
-		began:    time.Now(),
-		views:    views,
-		begun:    make(chan runningCheck, s.referees.sampleRuns()), // The sandbox need not wait for the sampler.
-		computed: make(chan runningCheck),
-		recorded: make(chan runningCheck),
+		samples:   s,
+		pipeline:  actors.PipelineAddress(id),
+		planner:   sample.NewPlanner(cfg, view),
+		began:     time.Now(),
+		views:     views,
+		begun:     make(chan runningCheck, s.referees.sampleRuns()), // The sandbox need not wait for the sampler.
+		postponed: map[chunkstate.Ref]sample.Request{},
+		computed:  make(chan runningCheck),
+		recorded:  make(chan runningCheck),
 	}
 }
 
@@ -199,7 +203,9 @@ func (s *sampler) startChecks(ctx context.Context) {
 
 func (s *sampler) start(ctx context.Context, check sample.Check) {
 	*s.counter(check)++
-	c := runningCheck{Check: check, request: s.next}
+	c := runningCheck{Check: check, request: s.postponed[check.Ref]}
+	c.request.Long = c.request.Long || s.long
+	delete(s.postponed, check.Ref)
 	s.samples.wg.Go(func() { s.runCheck(ctx, c) })
 }
 
@@ -222,7 +228,7 @@ func (s *sampler) pause(c sample.Check, d time.Duration) {
 func (s *sampler) afterRun(c runningCheck) {
 	*s.counter(c.Check)--
 	if c.ran {
-		s.next = c.answer.Next()
+		s.long = c.answer.Long
 		s.planner.Spend(c.answer)
 	}
 	if c.begun {
@@ -234,6 +240,7 @@ func (s *sampler) afterRun(c runningCheck) {
 	case c.hasResult():
 		s.recording++
 	case c.answer.Ruling == nil:
+		s.postponed[c.Ref] = c.answer.Next()
 		s.planner.Postpone(c.Check)
 		s.pause(c.Check, min(c.answer.Wait, maxSamplerPause))
 	default:

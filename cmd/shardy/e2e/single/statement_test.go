@@ -40,7 +40,7 @@ func TestRecheckRepairsTheRunOfBannedWorkers(t *testing.T) {
 	p.RefereeCpuMsPerMinute = 0 // The sample would correct the verdicts.
 	u := newSweepUser(t, site.Open(t, p))
 	colluders := u.StartWorkers(2, "--dishonest", "collude")
-	u.shell(0, "seq 3 >in; "+solve+"--input in --split lines=1 -o out -- cat /dev/stdin; ! cmp -s in out", "", "no time for a check")
+	u.shell(0, "seq 3 >in; "+solve+"--input in --split lines=1 -o out -- cat /dev/stdin; ! cmp -s in out", "", "no time for enough checks")
 	u.MustRun("worker", "ban", colluders[0].Key, "--reason", "wrong results", "--yes")
 	u.MustRun("worker", "ban", colluders[1].Key, "--reason", "wrong results", "--yes")
 	u.AwaitListed("3 unchecked results of 2 workers", "pipeline", "recheck", "--dry-run", "--json")

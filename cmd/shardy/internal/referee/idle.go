@@ -62,11 +62,11 @@ func (r *Referee) IdleCores() int {
 	return r.idle.count
 }
 
-// RunIdle is like [Referee.RunSample], but uses only the CPU time that no other process wants. It takes the chunks for
-// which the budget is used up, and those that may be long, and otherwise reports false. If the machine turns out to be
-// busy, it interrupts the run as soon as the budget can pay for it.
+// RunIdle is like [Referee.RunSample], but uses only the CPU time that no other process wants. It takes a chunk if the
+// budget is used up, the short sandbox is occupied or the chunk may be long, and otherwise reports false. If the machine
+// turns out to be busy, it interrupts the run as soon as the budget can pay for it.
 func (r *Referee) RunIdle(ctx, wanted context.Context, q sample.Request) (a sample.Answer, ok bool) {
-	if r.IdleCores() == 0 || q.Interrupted || r.jobs.hasTrustedWorker(q.Spec) || len(q.Spec.GetModule()) != sha256.Size {
+	if r.IdleCores() == 0 || r.jobs.hasTrustedWorker(q.Spec) || len(q.Spec.GetModule()) != sha256.Size {
 		return a, false
 	}
 	hasBudget := func() bool {
@@ -74,10 +74,10 @@ func (r *Referee) RunIdle(ctx, wanted context.Context, q sample.Request) (a samp
 		return wait == 0
 	}
 	mayBeLong := q.Long || q.Spec.FuelLimit > longFuel && !r.box.Loaded([32]byte(q.Spec.Module))
-	if hasBudget() && !mayBeLong {
+	if hasBudget() && (q.Interrupted || !mayBeLong && !r.isOccupied()) {
 		return a, false
 	}
-	box := r.idle.take(hasBudget())
+	box := r.idle.take(hasBudget() || q.Interrupted)
 	if box == nil {
 		return a, false
 	}
@@ -86,7 +86,7 @@ func (r *Referee) RunIdle(ctx, wanted context.Context, q sample.Request) (a samp
 	began := time.Now()
 	before := box.TimeUsed()
 	watch.Go(func() {
-		for ctxtime.Sleep(running, starvedPoll) == nil {
+		for !q.Interrupted && ctxtime.Sleep(running, starvedPoll) == nil {
 			used := box.TimeRunning() + box.TimeUsed() - before
 			if time.Since(began) > starvedAfter+starvedFactor*used && hasBudget() {
 				stop()
@@ -99,4 +99,12 @@ func (r *Referee) RunIdle(ctx, wanted context.Context, q sample.Request) (a samp
 	watch.Wait()
 	r.idle.release(box, a.Interrupted || a.Delayed > starvedFactor*a.Used)
 	return a, true
+}
+
+func (r *Referee) isOccupied() bool {
+	if !r.sandboxMu.TryLock() {
+		return true
+	}
+	r.sandboxMu.Unlock()
+	return false
 }

@@ -13,6 +13,9 @@ import (
 // checkOverhead is charged for the orchestrator's own work on a check, which exceeds that of a tiny chunk.
 const checkOverhead = time.Millisecond
 
+// storeTimeout limits the storing of an early result. If it fails, the chunk is computed again.
+const storeTimeout = 10 * time.Second
+
 // Machines returns the number of machines that compute for the referee, including this one if it has a budget.
 func (r *Referee) Machines() int {
 	if r.budget.perMinute() > 0 {
@@ -88,9 +91,13 @@ func (r *Referee) runSample(
 		return a, err
 	}
 	a.Ruling = newRuling(q.Spec, res, err)
-	a.Store = func(ctx context.Context) error { return r.store(ctx, res) }
+	a.Store = func() error { // It may be called long after this run.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), storeTimeout)
+		defer cancel()
+		return r.store(ctx, res)
+	}
 	if err == nil && !q.Early && string(a.Ruling.Output.Sha256) != string(q.Accepted.GetSha256()) {
-		if err := a.Store(ctx); err != nil {
+		if err := r.store(ctx, res); err != nil {
 			a.Ruling = newRuling(q.Spec, res, err)
 		}
 	}

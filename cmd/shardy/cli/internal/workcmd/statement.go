@@ -78,9 +78,9 @@ func printStatement(a *core.App, p *operatorv1.Pipeline) {
 	if text := statementOf(p); text != "" {
 		a.Logf("%s", text)
 	}
-	unchecked := func(s *eventv1.StageSample) bool { return s.Sampled == 0 }
+	unchecked := func(s *eventv1.StageSample) bool { return s.MaxWrongPerMillion > sample.WeakestBound }
 	if slices.ContainsFunc(p.GetSample().GetStages(), unchecked) {
-		warn(a, "the referee had no time for a check: --max-wrong-per-million makes a run wait for it, "+
+		warn(a, "the referee had no time for enough checks: --max-wrong-per-million makes a run wait for it, "+
 			"and an operator can add trusted workers with serve --referee")
 	}
 }
