@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"compress/gzip"
 	"crypto/sha256"
+	"fmt"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -96,7 +98,7 @@ func (r recording) forge(name, content string, outputs ...string) func(*provenan
 
 func TestVerifyFindsTampering(t *testing.T) {
 	r := newRecording(t)
-	r.record("run program.wasm --input in.txt --split lines=1 -o out.txt")
+	r.record("run program.wasm --input in.txt --split lines=1 --max-failures 1 -o out.txt")
 	r.tampered(0, allConfirmed, func(*provenance.Statement) {})
 	r.verify(0, "computed 2 of 3 chunks at random, 0 wrong: fewer than 66.7% are wrong", "--sample", "2")
 	r.verify(0, `"outputs":["out.txt"],"chunks":3,"checked":3,"omitted":0,"max_wrong_per_million":0`, "--json")
@@ -123,6 +125,34 @@ func TestVerifyFindsTampering(t *testing.T) {
 		s.Outputs[1] = provenance.Output{Failure: "out of fuel"}
 	}
 	r.tampered(1, "chunk 1 (in.txt line 2) was omitted as failed", omit)
+	r.tampered(1, "more than the command's --max-failures 0", func(s *provenance.Statement) {
+		omit(s)
+		s.Command[slices.Index(s.Command, "--max-failures")+1] = "0"
+	})
+	r.tampered(4, "limited each output to 3 bytes", func(s *provenance.Statement) {
+		omit(s)
+		if s.OutputLimit == 0 || s.Versions.Revision == "" {
+			t.Error("the output limit or the revision was not recorded")
+		}
+		s.OutputLimit = 3
+	})
+	r.tampered(4, `revision "other"`, func(s *provenance.Statement) {
+		s.Chunks[0][0]++
+		s.Versions.Revision = "other"
+	})
+	r.tampered(4, "rewriter 1)", func(s *provenance.Statement) {
+		s.Chunks[0][0]++
+		s.Versions.Rewriter = 1
+	})
+	decoy := func(s *provenance.Statement) {
+		s.Directory = ".c"
+		for _, name := range []string{"program.wasm", "in.txt", "out.txt"} {
+			r.write(".c/"+name, []byte(r.read(name)))
+		}
+	}
+	r.tampered(0, "outputs: .c/out.txt", decoy)
+	r.tampered(0, `"inputs":[".c/in.txt",".c/program.wasm"],"outputs":[".c/out.txt"]`, decoy, "--json")
+	r.tampered(3, `in the recorded directory "parts"`, func(s *provenance.Statement) { s.Directory = "parts" })
 
 	t.Log("recorded versions and limits excuse nothing")
 	otherRelease := func(s *provenance.Statement) {
@@ -158,8 +188,8 @@ func TestVerifyConfinesTheCommand(t *testing.T) {
 			}
 		}
 	}
-	r.tampered(1, "not among the recorded inputs", command("run echo.wasm --input private.json"))
-	r.tampered(1, "not among the recorded inputs", command("infer echo.wasm --input in.txt --classes private.json"))
+	r.tampered(1, "not among the recorded inputs", command("run echo.wasm --input private.json -o out"))
+	r.tampered(1, "not among the recorded inputs", command("infer echo.wasm --input in.txt --classes private.json -o out"))
 	r.tampered(4, "needs a compiled program", command("run a.c", "a.c"))
 	r.tampered(4, "cannot check the command", command("wasm run echo.wasm"))
 	r.tampered(4, "--input is repeated", command("run echo.wasm --input parts/a --input in.txt -o out.txt"))
@@ -170,11 +200,42 @@ func TestVerifyConfinesTheCommand(t *testing.T) {
 	if strings.Contains(r.out+r.err, "confidential") {
 		t.Errorf("a file was quoted: %s", r.err)
 	}
-	sweep := "run program.wasm --param a=" + strings.Repeat("x", 1<<13)
+	sweep := "run program.wasm -o out --param a=" + strings.Repeat("x", 1<<13)
 	r.tampered(4, "exceed the size of a chunk", command(sweep+" -- "+strings.Repeat("{a}", 1<<13), "program.wasm"), "--details")
 	r.tampered(4, "raise --memory", command(sweep+strings.Repeat(" --template t=large", 20), "program.wasm", "large"), "--memory", "100")
 
-	r.write("p.json", []byte(strings.Replace(r.read("p.json"), `"--output","out.txt"`, `"--output","new","--provenance","new"`, 1)))
+	r.must(os.Symlink("parts/deep", "l"))
+	r.write("absolute.json", fmt.Appendf(nil, `{"input": %q, "split": "files", "stages": [{"program": "echo.wasm"}]}`, r.path("parts")))
+	r.tampered(4, "only relative paths", command("run absolute.json -o dir", "absolute.json"))
+	const echo = "run echo.wasm --input in.txt "
+	for line, want := range map[string]string{
+		echo: "needs an --output",
+		echo + "-o out.txt --name --reduce=evil.wasm":       "--name is never recorded",
+		echo + "-o out.txt --dry-run":                       "never recorded",
+		echo + "-o out.txt --detach":                        "never recorded",
+		echo + "-o out.txt --provenance new":                "never recorded",
+		echo + "-o out.txt --data d=" + r.path("parts"):     "only relative paths",
+		echo + `-o out.txt --reduce \\.\a.wasm`:             "only relative paths",
+		echo + "-o l/../out.txt":                            "after a symbolic link",
+		"run a.py -o out --package l/../x.py":               "after a symbolic link",
+		"infer echo.wasm --input in.txt -o out --classes -": "standard input",
+	} {
+		r.tampered(4, want, command(line))
+	}
+	r.tampered(0, "inputs: echo.wasm, in.txt", command("run echo.wasm --input ./in.txt -o out.txt"))
+	outside := "../" + filepath.Base(r.dir) + "/parts"
+	r.tampered(1, "--details names it", command("run echo.wasm --split files -o dir --input "+outside))
+
+	honest := r.read("p.json")
+	for _, edit := range [][2]string{
+		{`"subject":`, `"subject":[],"subject":`},
+		{`"subject":`, `"subject":[],"Subject":`},
+		{`"sha256":`, `"\u017fha256":`},
+	} {
+		r.write("p.json", []byte(strings.Replace(honest, edit[0], edit[1], 1)))
+		r.verify(4, "a duplicate key")
+	}
+	r.write("p.json", []byte(strings.Replace(honest, `"--output","out.txt"`, `"--output","new"`, 1)))
 	r.verify(1, "does not follow")
 	if _, err := os.Stat("new"); err == nil {
 		t.Error("verify has written a file")
@@ -185,6 +246,9 @@ func TestVerifyConfinesTheCommand(t *testing.T) {
 
 func TestProvenanceRefusesWhatCannotBeRepeated(t *testing.T) {
 	r := newRecording(t)
+	r.must(os.Symlink("parts/deep", "l"))
+	r.must(os.Symlink("p.json", "alias"))
+	r.must(os.Mkdir("t-files", 0o755))
 	for flags, want := range map[string]string{
 		"--input in.txt":                                          "an --output",
 		"--input in.txt -o out --detach":                          "omit --detach",
@@ -198,6 +262,21 @@ func TestProvenanceRefusesWhatCannotBeRepeated(t *testing.T) {
 		r.in = []byte("text")
 		r.check("run echo.wasm --provenance p.json "+flags, 2, want)
 	}
+	for _, flags := range []string{
+		"-o alias",
+		"-o l/p --provenance parts/deep/p",
+		"--output-files -o t-files/ --provenance t-files/results.csv",
+		"--output-files -o t.csv --provenance t-files/p",
+	} {
+		r.check("run program.wasm --provenance p.json --param a=1 "+flags+" -- {a}", 2, "change the output")
+	}
+	r.write("a.py", []byte("import x\n"))
+	r.check("run echo.wasm --provenance p.json --input in.txt -o l/../out", 2, "after a symbolic link")
+	r.check("run a.py --provenance p.json --package l/../x.py -o out", 2, "after a symbolic link")
+	r.check("infer echo.wasm --provenance p.json --input in.txt --classes - -o out", 2, "standard input")
+	r.in = nil
+	r.write("-", []byte("text"))
+	r.check("run program.wasm --provenance p.json --param a=- --path a -o t.csv -- {a}", 2, "standard input")
 	r.expectNothingSubmitted()
 }
 
@@ -220,6 +299,7 @@ func TestVerifyConvertedOutputs(t *testing.T) {
 	}
 	r.tampered(1, "does not follow", r.forge("once.csv", "ten\ntwo\nsix\n"))
 	r.tampered(1, "chunk 1 in", r.edit("p.json.outputs", "one\ntwo\n"))
+	r.tampered(1, "data after the output", r.edit("p.json.outputs", r.read("p.json.outputs")+"x"))
 
 	r.record("run program.wasm --input parts --split files --chunk-env --data title=in.txt -o made")
 	r.tampered(1, "made/deep/b differs", r.edit("made/deep/b", "C\n"))
@@ -238,6 +318,7 @@ func TestVerifyConvertedOutputs(t *testing.T) {
 	r.record(sweep + "--output-files --keep-stderr -o tasks")
 	r.tampered(1, "does not follow", r.forge("tasks/1/stdout", "Z\n"))
 	r.tampered(1, "no chunk has produced it", r.edit("tasks/1/more", ""))
+	r.tampered(0, "not checked: 1 other file in tasks", r.edit("tasks/1/.DS_Store", ""))
 	r.tampered(1, "the subjects lack 1", func(s *provenance.Statement) { s.Subject = s.Subject[1:] })
 
 	r.record("run program.wasm -o nothing --time-limit 1s -- quiet")
@@ -257,6 +338,18 @@ func TestVerifyCountsTheChunksOfACompressedInput(t *testing.T) {
 		r.forge("out", first, first)(s)
 		s.Chunks = s.Chunks[:1]
 	})
+}
+
+func TestVerifyDoesNotBlameAResumedRun(t *testing.T) {
+	r := newRecording(t)
+	const run = "run program.wasm --input in.txt --fuel 1000 -o out --request-id low --provenance p.json --timeout 15m"
+	r.step([]string{"workers", "starve"})
+	r.check(run, 1, "pipeline resume")
+	_, advice, _ := strings.Cut(r.err, "pipeline resume ")
+	r.step([]string{"workers", "compute"})
+	r.check("pipeline resume "+firstWord(advice)+" --fuel 1e9 -o out --timeout 15m", 0, "")
+	r.check(run, 0, "shardy verify p.json")
+	r.verify(4, "the pipeline was resumed")
 }
 
 func TestVerifyStages(t *testing.T) {

@@ -11,10 +11,34 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 )
 
 // OutputsSuffix, after the name of a provenance file, names the file with the outputs that no subject holds as they are.
 const OutputsSuffix = ".outputs"
+
+// maxPathBytes is the limit of a path on Linux.
+const maxPathBytes = 4096
+
+// CheckPath refuses a path that another machine cannot follow, or that names another file once it is cleaned.
+func CheckPath(name string) error {
+	if name == "-" {
+		return Uncheckedf("a provenance file cannot describe standard input: save it to a file, and name that")
+	}
+	if !IsRelative(name) || len(name) > maxPathBytes {
+		return Uncheckedf("a provenance file has only relative paths in UTF-8: name %.200s by one, or by a symbolic link", name)
+	}
+	dir := "."
+	for element := range strings.SplitSeq(filepath.ToSlash(name), "/") {
+		if element == ".." {
+			if info, err := os.Lstat(dir); err != nil || !info.IsDir() {
+				return Uncheckedf(`%.200s has ".." after a symbolic link or a missing directory: name the file directly`, name)
+			}
+		}
+		dir = filepath.Join(dir, element)
+	}
+	return nil
+}
 
 // openRegular opens a file and returns its size. It refuses pipes and devices first, because opening those may block.
 func openRegular(name string) (*os.File, int64, error) {
@@ -216,7 +240,7 @@ func (f *Files) compare(subjects []File) error {
 	return nil
 }
 
-// countOthers returns the number of visible files in the output directory that belong to no chunk.
+// countOthers returns the number of files in the output directory that belong to no chunk, without the command's markers.
 func (f *Files) countOthers(ctx context.Context) (n int, err error) {
 	if f.dir == "" {
 		return 0, nil
@@ -230,8 +254,11 @@ func (f *Files) countOthers(ctx context.Context) (n int, err error) {
 			if f.reserved[above] {
 				return Differencef("%s is among the results, but no chunk has produced it", path)
 			}
+			if filepath.Base(above)[0] == '.' { // File managers add hidden files to any directory.
+				break
+			}
 		}
-		if name[0] != '.' {
+		if !strings.HasPrefix(name, ".shardy-") {
 			n++
 		}
 		return nil

@@ -61,14 +61,33 @@ type Run struct {
 	Outputs List[Output] `json:"outputs"`
 	// Concatenated says that the only subject consists of the outputs, so that they are stored nowhere else.
 	Concatenated bool `json:"concatenated,omitempty"`
+	// OutputLimit is the deployment's max_output_bytes, and Resumed says that the pipeline was resumed, perhaps with
+	// other limits than the command's. They can explain a difference, but are never applied.
+	OutputLimit uint64 `json:"outputLimit,omitempty"`
+	Resumed     bool   `json:"resumed,omitempty"`
+}
+
+// Locate makes a path of the command relative to the provenance file. It does not clean the result, which would change
+// its meaning if ".." follows a symbolic link.
+func (r *Run) Locate(name string) string {
+	if r.Directory == "." {
+		return name
+	}
+	return r.Directory + "/" + name
 }
 
 // Versions identifies the software that determines the result.
 type Versions struct {
 	// Client is the release that has cut the input, planned a network and converted the outputs.
 	Client       string `json:"client"`
-	Rewriter     uint32 `json:"rewriter"` // wasm.RewriterVersion of that release
+	Revision     string `json:"revision,omitempty"` // its commit, or else the digest of its executable
+	Rewriter     uint32 `json:"rewriter"`           // wasm.RewriterVersion of that release
 	Orchestrator string `json:"orchestrator"`
+}
+
+// client describes the client's build in a message.
+func (v Versions) client() string {
+	return fmt.Sprintf("%.80q (revision %.12q, rewriter %d)", v.Client, v.Revision, v.Rewriter)
 }
 
 // Choices holds what the command has learnt from the deployment. Only Halvings applies to "shardy run".
@@ -199,6 +218,8 @@ func Parse(data []byte) (*Statement, error) {
 		return nil, errors.New("this release does not know the statement's predicateType: use the release that wrote it")
 	case err != nil || s.Type != StatementType || s.PredicateType == "" || !s.valid():
 		return nil, errors.New("this is not a valid provenance file")
+	case !hasExactKeys(data):
+		return nil, errors.New("this is not a valid provenance file: it has a duplicate key, a key in the wrong case, too many keys or invalid UTF-8")
 	}
 	return s, nil
 }

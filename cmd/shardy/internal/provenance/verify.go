@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"iter"
 	"math/rand/v2"
+	"os"
+	"path/filepath"
 	"slices"
 
 	"golang.org/x/sync/errgroup"
@@ -33,6 +35,8 @@ type Work struct {
 	Chunks  iter.Seq[client.Chunk] // Their origins must not have the content of a file.
 	Convert Converter
 	Notes   []string
+	// MaxFailures is the number of chunks that the command may omit, in all stages together.
+	MaxFailures uint32
 }
 
 // Options configures [Verify].
@@ -52,6 +56,8 @@ type verifier struct {
 	// otherRelease and otherCode, if not empty, are reasons why an honest run may have other chunks and files than
 	// this machine derives, or other outputs than it computes.
 	otherRelease, otherCode string
+	// resumed and otherLimit, if not empty, are reasons why other chunks may have failed in an honest run.
+	resumed, otherLimit string
 }
 
 // Verify checks the subjects of a statement, in its directory. The caller has compared its inputs, and has derived the
@@ -60,13 +66,11 @@ func Verify(ctx context.Context, s *Statement, w Work, o Options) (Report, error
 	v := &verifier{claim: s, work: w, options: o}
 	v.report = Report{Outputs: []string{}, Chunks: len(s.Chunks), Notes: w.Notes}
 	for _, subject := range s.Subject {
-		v.report.Outputs = append(v.report.Outputs, subject.Name)
+		v.report.Outputs = append(v.report.Outputs, s.Locate(subject.Name))
 	}
 	v.report.Checked = min(len(s.Chunks), int(cmp.Or(o.Sample, sample.Size(uint32(len(s.Chunks)), defaultBound, firstDraw))))
-	if s.Versions.Client != o.Versions.Client {
-		v.otherRelease = fmt.Sprintf("the file was written by release %.80q, and this is %q", s.Versions.Client, o.Versions.Client)
-	}
-	for _, step := range []func(context.Context) error{v.compareStages, v.checkSubjects, v.checkChunks} {
+	v.findReasons()
+	for _, step := range []func(context.Context) error{v.compareStages, v.checkSubjects, v.checkOutputsFile, v.checkChunks} {
 		if err := step(ctx); err != nil {
 			return Report{}, err
 		}
@@ -81,12 +85,27 @@ func Verify(ctx context.Context, s *Statement, w Work, o Options) (Report, error
 	return v.report, nil
 }
 
+// findReasons notes how the recorded release and limits differ from those of this check.
+func (v *verifier) findReasons() {
+	s := v.claim
+	if recorded, own := s.Versions.client(), v.options.Versions.client(); recorded != own {
+		v.otherRelease = fmt.Sprintf("the file was written by release %s, and this is %s", recorded, own)
+	}
+	if s.Resumed {
+		v.resumed = "the pipeline was resumed, perhaps with other limits"
+	}
+	v.otherLimit = v.resumed
+	if s.OutputLimit != 0 && s.OutputLimit != sandbox.DefaultMaxOutput {
+		v.otherLimit = cmp.Or(v.resumed, fmt.Sprintf("the deployment has limited each output to %d bytes", s.OutputLimit))
+	}
+}
+
 // unless makes a difference inconclusive if there is a reason for which an honest run may have it.
 func unless(reason string, err error) error {
 	if e, ok := errors.AsType[*Error](err); !ok || !e.Differs || reason == "" {
 		return err
 	}
-	return Uncheckedf("cannot reproduce the run: %v, but %s: check it with the recorded versions before you rely on it", err, reason)
+	return Uncheckedf("cannot reproduce the run: %v, but %s: check it with the run's versions and limits before you rely on it", err, reason)
 }
 
 func (v *verifier) compareStages(context.Context) error {
@@ -139,20 +158,52 @@ func (v *verifier) checkSubjects(ctx context.Context) error {
 	}
 	others, err := files.countOthers(ctx)
 	if others > 0 {
-		v.report.Unchecked = append(v.report.Unchecked, fmt.Sprintf("%s in %s", phrase.Count(others, "other file"), files.dir))
+		v.report.Unchecked = append(v.report.Unchecked, fmt.Sprintf("%s in %s", phrase.Count(others, "other file"), s.Locate(files.dir)))
 	}
 	return err
 }
 
+// checkOutputsFile looks for bytes that belong to no chunk. checkSubjects has read all others.
+func (v *verifier) checkOutputsFile(context.Context) error {
+	size := int64(0)
+	for _, chunk := range v.claim.Unstored() {
+		size += int64(v.claim.Outputs[chunk].Size)
+	}
+	name := v.options.File + OutputsSuffix
+	switch info, err := os.Stat(name); {
+	case size == 0:
+		if err == nil { // An earlier run may have left it.
+			v.report.Unchecked = append(v.report.Unchecked, filepath.Base(name)+", which this run does not need")
+		}
+	case err != nil:
+		return err
+	case info.Size() != size:
+		return Differencef("%s has data after the output of the last chunk", name)
+	}
+	return nil
+}
+
+// checkOmissions compares the omissions that are known so far with the command's limit.
+func (v *verifier) checkOmissions() error {
+	if uint64(v.report.Omitted) <= uint64(v.work.MaxFailures) {
+		return nil
+	}
+	return unless(v.resumed, Differencef("the output omits %s, more than the command's --max-failures %d",
+		phrase.Count(v.report.Omitted, "chunk"), v.work.MaxFailures))
+}
+
 // checkChunks compares all chunks with their digests, and computes the sample.
 func (v *verifier) checkChunks(ctx context.Context) error {
-	// The deployment's limit is unknown. A file may only raise the default, because a lower one would excuse omissions.
+	// The recorded limit is untrusted. A file may only raise the default, because a lower one would excuse omissions.
 	limit := uint64(sandbox.DefaultMaxOutput)
 	for _, output := range v.claim.Outputs {
 		limit = max(limit, output.Size)
 		if output.Failure != "" {
 			v.report.Omitted++
 		}
+	}
+	if err := v.checkOmissions(); err != nil {
+		return err
 	}
 	for _, p := range v.work.Stages {
 		p.MaxOutput = cmp.Or(p.MaxOutput, limit)
@@ -232,9 +283,9 @@ func (v *verifier) compareResult(chunk int, name string, res sandbox.Result) (er
 	want := v.claim.Outputs[chunk]
 	switch omitted, failed := want.Failure != "", res.Status != sandbox.OK; {
 	case omitted && !failed:
-		err = Differencef("%s was omitted as failed, but it succeeds on this machine", name)
+		err = unless(v.otherLimit, Differencef("%s was omitted as failed, but it succeeds on this machine", name))
 	case failed && !omitted:
-		err = Differencef("%s has an output, but it ends with %s on this machine", name, res.Status)
+		err = unless(v.otherLimit, Differencef("%s has an output, but it ends with %s on this machine", name, res.Status))
 	case !failed && sha256.Sum256(res.Output) != want.SHA256:
 		err = Differencef("%s has another output on this machine", name)
 	}
@@ -261,7 +312,7 @@ func (v *verifier) checkJoined(ctx context.Context, boxes pool) error {
 	for i := 0; err == nil && i < len(l.results); i++ {
 		err = v.compareResult(i, fmt.Sprintf("chunk %d of the last stage", i), l.results[i])
 	}
-	return unless(v.otherCode, err)
+	return unless(cmp.Or(v.otherCode, v.otherLimit), cmp.Or(err, v.checkOmissions()))
 }
 
 // computeStage returns the results of a later stage, given those of the previous one.

@@ -111,7 +111,8 @@ func (s *Site) addPath(p string) error {
 	case strings.HasSuffix(name, ".whl"):
 		return s.addWheel(p)
 	case strings.HasSuffix(name, ".py"), nativeFile.MatchString(name):
-		return s.addFile(os.DirFS(filepath.Dir(absolute)), name, name)
+		dir, _ := filepath.Split(p) // The cleaned path names another file if ".." follows a symbolic link.
+		return s.addFile(os.DirFS(dir+"."), name, name)
 	}
 	return fmt.Errorf("%s is neither a directory, a .py file nor a wheel; `pip wheel` builds a wheel from a source archive", p)
 }

@@ -21,6 +21,7 @@ import (
 // The zero value is ready to use. It is not safe for concurrent use.
 type FileGuard struct {
 	inputs, outputs fileSet
+	sealed          fileSet                             // the inputs before Seal
 	names           []string                            // see InputNames
 	admit           func(name string, known bool) error // see Seal
 }
@@ -33,11 +34,19 @@ func (g *FileGuard) InputNames() []string {
 	return slices.Compact(slices.Sorted(slices.Values(g.names)))
 }
 
-// Seal empties InputNames, and lets admit refuse each later declaration of an input. known says that it is a directory,
+// Seal forgets the inputs, and lets admit refuse each later declaration of an input. known says that it is a directory,
 // or a regular file that has been declared before.
 func (g *FileGuard) Seal(admit func(name string, known bool) error) {
 	g.admit = admit
 	g.names = nil
+	g.sealed = g.inputs
+	g.inputs = nil
+}
+
+// IsInput reports whether a regular file was declared as an input, by any of its names.
+func (g *FileGuard) IsInput(name string) bool {
+	info, err := os.Stat(name)
+	return err == nil && g.checkNotInput(name, info) != nil
 }
 
 // fileSet holds files by their [fileNumber].
@@ -75,7 +84,7 @@ func (g *FileGuard) addInput(name string, info fs.FileInfo) error {
 		return overwriteError(output, name)
 	}
 	if g.admit != nil {
-		_, known := g.inputs.find(info)
+		_, known := g.sealed.find(info)
 		if err := g.admit(name, known || info.IsDir()); err != nil {
 			return err
 		}

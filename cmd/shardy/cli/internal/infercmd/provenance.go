@@ -67,14 +67,14 @@ func Replay(ctx context.Context, a *core.App, r *workcmd.Replay) error {
 	f.Replay = r
 	c := &cobra.Command{Args: cobra.ExactArgs(1)}
 	f.addTo(c)
-	args, err := workcmd.ParseRecorded(c, r.Recorded.Command)
+	args, err := f.ParseRecorded(c, r.Recorded.Command, "worker-pool")
 	if err != nil {
 		return err
 	}
 	if f.Input == "" {
 		return provenance.Uncheckedf("the recorded command has no input")
 	}
-	if err := cmp.Or(a.DeclareInput(f.Input), a.DeclareInput(f.classes)); err != nil {
+	if err := cmp.Or(f.CheckRecordedOutput(), a.DeclareInput(f.Input), a.DeclareInput(f.classes)); err != nil {
 		return err
 	}
 	return f.execute(ctx, a, args[0])

@@ -5,12 +5,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"runtime/metrics"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -86,7 +86,11 @@ func (f *flags) verify(ctx context.Context, a *core.App, file string) error {
 	defer a.Waiting("the files to be compared and the sample to be computed")()
 	report, err := f.check(ctx, a, file, s)
 	if err != nil {
-		return cmp.Or(context.Cause(ctx), f.explain(err))
+		err = f.explain(err)
+		if s.Directory != "." {
+			err = fmt.Errorf("in the recorded directory %.200q: %w", s.Directory, err)
+		}
+		return cmp.Or(context.Cause(ctx), err)
 	}
 	return result{Directory: s.Directory, Command: s.Command, Report: report}.print(a)
 }
@@ -112,7 +116,7 @@ func (f *flags) check(ctx context.Context, a *core.App, file string, s *provenan
 		return report, err
 	}
 	defer func() { err = cmp.Or(err, os.Chdir(start)) }()
-	confined, err := f.confine(ctx, a, s.Inputs)
+	confined, err := f.confine(ctx, a, s)
 	if err != nil {
 		return report, err
 	}
@@ -138,21 +142,25 @@ func absolute(dir, name string) string {
 }
 
 // confine compares the inputs with their digests, and returns an App that can read no other file.
-func (f *flags) confine(ctx context.Context, a *core.App, inputs []provenance.File) (*core.App, error) {
-	if err := provenance.CheckFiles(ctx, inputs); err != nil {
+func (f *flags) confine(ctx context.Context, a *core.App, s *provenance.Statement) (*core.App, error) {
+	if err := provenance.CheckFiles(ctx, s.Inputs); err != nil {
 		return nil, err
 	}
 	confined := &core.App{In: strings.NewReader(""), Out: io.Discard, Err: io.Discard, OnlyFiles: true}
 	if f.details && !a.JSON {
 		confined.Err = a.Err
 	}
-	for _, input := range inputs {
+	for _, input := range s.Inputs {
 		if err := confined.DeclareInput(input.Name); err != nil {
 			return nil, err
 		}
 	}
 	confined.Files.Seal(func(name string, known bool) error {
-		switch {
+		switch err := provenance.CheckPath(name); {
+		case err != nil:
+			return err
+		case !known && !f.details && !filepath.IsLocal(s.Locate(name)): // The name may come from a private directory.
+			return provenance.Differencef("the command reads a file that is not among the recorded inputs: --details names it")
 		case !known:
 			return provenance.Differencef("the command reads %s, which is not among the recorded inputs", name)
 		case heapBytes()>>20 > uint64(f.memoryMiB): // Each file has a limit, but a command can name it many times.
@@ -171,12 +179,11 @@ func heapBytes() uint64 {
 
 // reportInputs separates the inputs that the command has read from those that the statement merely lists.
 func reportInputs(report *provenance.Report, s *provenance.Statement, confined *core.App) {
-	read := confined.Files.InputNames()
 	for _, input := range s.Inputs {
-		if _, found := slices.BinarySearch(read, input.Name); found {
-			report.Inputs = append(report.Inputs, input.Name)
+		if confined.Files.IsInput(input.Name) {
+			report.Inputs = append(report.Inputs, s.Locate(input.Name))
 		} else {
-			report.Unchecked = append(report.Unchecked, input.Name+", which the command does not read")
+			report.Unchecked = append(report.Unchecked, s.Locate(input.Name)+", which the command does not read")
 		}
 	}
 	if n := len(confined.Notes); n > 0 {

@@ -50,7 +50,7 @@ type typedRun struct {
 	flags []typedFlag
 	args  []string // after "--"
 
-	recorded []string // see RecordedCommand
+	recorded CommandRecord
 }
 
 type typedFlag struct {
@@ -58,15 +58,18 @@ type typedFlag struct {
 	words []string
 }
 
+func flagValues(flag *pflag.Flag) []string {
+	if list, ok := flag.Value.(pflag.SliceValue); ok {
+		return list.GetSlice()
+	}
+	return []string{flag.Value.String()}
+}
+
 // typedFlags returns the flags that were set on c, without those that are secret or that CommandLine adds.
 func (f *RunFlags) typedFlags(c *cobra.Command) (flags []typedFlag) {
 	add := func(name string, words ...string) { flags = append(flags, typedFlag{name: name, words: words}) }
 	c.Flags().Visit(func(flag *pflag.Flag) {
-		values := []string{flag.Value.String()}
-		if list, ok := flag.Value.(pflag.SliceValue); ok {
-			values = list.GetSlice()
-		}
-		for _, v := range values {
+		for _, v := range flagValues(flag) {
 			switch name := flag.Name; {
 			case slices.Contains([]string{"reduce", "address", "context", "token"}, name):
 			case name == "fuel" && c.Flags().Changed("time-limit"):

@@ -4,14 +4,15 @@ import (
 	"cmp"
 	"context"
 	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"iter"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
+	"sync"
 	"unicode/utf8"
 
 	"github.com/spf13/cobra"
@@ -47,27 +48,42 @@ func (f *RunFlags) AddProvenanceFlag(c *cobra.Command) {
 
 // ReleaseVersions returns the versions of this program.
 func ReleaseVersions() provenance.Versions {
-	return provenance.Versions{Client: cmdline.ReadBuildInfo().Version, Rewriter: wasm.RewriterVersion}
+	return provenance.Versions{Client: cmdline.ReadBuildInfo().Version, Revision: revision(), Rewriter: wasm.RewriterVersion}
 }
 
+// revision distinguishes builds of one version. If no commit describes the build, as after "go run", its digest does.
+var revision = sync.OnceValue(func() string {
+	build := cmdline.ReadBuildInfo()
+	executable, err := os.Executable()
+	if err != nil || build.Version != "(devel)" && !build.Modified {
+		return build.Revision
+	}
+	sum, err := provenance.HashFile(context.Background(), executable)
+	if err != nil {
+		return build.Revision
+	}
+	return hex.EncodeToString(sum[:])
+})
+
 // StartRecording sets f.Recorder if --provenance is set. It refuses a command that another machine could not repeat.
-func (f *RunFlags) StartRecording(a *core.App, command []string) error {
+func (f *RunFlags) StartRecording(a *core.App, command CommandRecord) error {
 	switch {
 	case f.provenance == "" || f.dryRun:
 		return nil
 	case f.detach:
 		return core.Usagef("--provenance needs the output: omit --detach, or repeat the command later with the same --request-id")
-	case f.provenance == "-" || f.Output == "-" || !provenance.IsRelative(f.Output):
-		return core.Usagef("--provenance needs a file, and an --output with a relative path")
-	case !utf8.ValidString(strings.Join(command, " ")):
+	case f.provenance == "-":
+		return core.Usagef("--provenance needs a file, not standard output")
+	case !utf8.ValidString(strings.Join(command.words, " ")):
 		return core.Usagef("--provenance needs a command line in UTF-8")
-	case slices.Contains(command[:2], "-"):
-		return errUnrecordedStdin
+	}
+	if err := cmp.Or(f.CheckRecordedOutput(), checkPaths(command.paths)); err != nil {
+		return core.Usage(err)
 	}
 	r := &Recorder{file: f.provenance, joins: f.joinsOutputs(), stderr: f.hasTable() && f.lastStage().keepStderr}
-	r.Command = command
+	r.Command = command.words
 	r.Versions = ReleaseVersions()
-	if err := cmp.Or(r.locate(f.Output), a.DeclareOutput(r.file+provenance.OutputsSuffix)); err != nil {
+	if err := cmp.Or(r.locate(f.Output), f.checkProvenanceOutside(), a.DeclareOutput(r.file+provenance.OutputsSuffix)); err != nil {
 		return err
 	}
 	if core.IsTerminal(a.In) {
@@ -103,10 +119,6 @@ func (r *Recorder) locate(output string) error {
 	if err != nil || !filepath.IsLocal(dir) && filepath.Base(dir) != ".." {
 		return core.Usagef("--provenance %s: want a file in, below or above the current directory", r.file)
 	}
-	own := filepath.Join(there, filepath.Base(r.file))
-	if to := filepath.Join(here, output); to == own || to == own+provenance.OutputsSuffix {
-		return core.Usagef("--provenance would overwrite the output %s: choose another file", output)
-	}
 	if info, err := os.Stat(output); err == nil && !info.IsDir() && !info.Mode().IsRegular() {
 		return core.Usagef("--provenance needs an --output that is a regular file or a directory")
 	}
@@ -114,11 +126,41 @@ func (r *Recorder) locate(output string) error {
 	return nil
 }
 
+// checkProvenanceOutside refuses a provenance file that is an output or lies in an output directory.
+func (f *RunFlags) checkProvenanceOutside() error {
+	outputs := []string{f.Output}
+	if _, dir := f.tableOutput(); f.hasTable() && dir != "" {
+		outputs = append(outputs, dir)
+	}
+	for _, own := range []string{destination(f.provenance), destination(f.provenance + provenance.OutputsSuffix)} {
+		for _, output := range outputs {
+			// Some file systems ignore case.
+			if strings.EqualFold(own, destination(filepath.Clean(output))) || core.IsWithin(own, output) {
+				return core.Usagef("--provenance would overwrite or change the output %s: choose a file outside it", output)
+			}
+		}
+	}
+	return nil
+}
+
+// destination resolves the symbolic links in the path of a file that need not exist yet, as far as it can.
+func destination(name string) string {
+	if to, err := core.FindDestination(name); err == nil {
+		name = to.Name
+	}
+	if dir, err := realPath(core.DirOf(name)); err == nil {
+		return filepath.Join(dir, filepath.Base(name))
+	}
+	return name
+}
+
+// realPath avoids filepath.Abs, which would remove ".." before the links are resolved.
 func realPath(name string) (string, error) {
-	name, err := filepath.Abs(name)
+	here, err := os.Getwd()
 	if err != nil {
 		return "", err
 	}
+	name = resolve(here+string(filepath.Separator), name)
 	return filepath.EvalSymlinks(name)
 }
 
@@ -160,8 +202,8 @@ func (r *Recorder) hashInputs(ctx context.Context, a *core.App, output string) e
 	}
 	defer a.Waiting("the digests of the input files")()
 	for _, name := range a.Files.InputNames() {
-		if !provenance.IsRelative(name) {
-			return core.Usagef("--provenance records only relative paths in UTF-8: name %s by one, or by a symbolic link", name)
+		if err := provenance.CheckPath(name); err != nil {
+			return core.Usage(err)
 		}
 		if info, err := os.Stat(name); err == nil && info.IsDir() {
 			if core.IsWithin(r.file, name) || core.IsWithin(output, name) {
@@ -192,12 +234,24 @@ func (r *Recorder) Finish(ctx context.Context, a *core.App, api *core.Client, id
 	return nil
 }
 
-func (r *Recorder) write(ctx context.Context, a *core.App, api *core.Client, convert provenance.Converter) error {
-	status, err := api.GetStatus(ctx, &operatorv1.GetStatusRequest{})
-	if err != nil {
+// describeDeployment records what may explain a difference on another machine.
+func (r *Recorder) describeDeployment(ctx context.Context, api *core.Client) error {
+	status, statusErr := api.GetStatus(ctx, &operatorv1.GetStatusRequest{})
+	policy, policyErr := api.GetPolicy(ctx, &operatorv1.GetPolicyRequest{})
+	res, err := api.GetPipeline(ctx, &operatorv1.GetPipelineRequest{Id: r.Pipeline})
+	if err := cmp.Or(statusErr, policyErr, err); err != nil {
 		return err
 	}
 	r.Versions.Orchestrator = status.Version
+	r.OutputLimit = policy.Policy.GetMaxOutputBytes()
+	r.Resumed = res.Pipeline.GetResumptions() > 0
+	return nil
+}
+
+func (r *Recorder) write(ctx context.Context, a *core.App, api *core.Client, convert provenance.Converter) error {
+	if err := r.describeDeployment(ctx, api); err != nil {
+		return err
+	}
 	store, err := sweep.NewStore(core.DirOf(r.file))
 	if err != nil {
 		return err

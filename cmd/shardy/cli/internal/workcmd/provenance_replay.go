@@ -26,7 +26,7 @@ func ReplayRun(ctx context.Context, a *core.App, r *Replay) error {
 	f := &RunFlags{Replay: r}
 	c := f.command()
 	c.SetContext(ctx)
-	args, err := ParseRecorded(c, r.Recorded.Command)
+	args, err := f.ParseRecorded(c, r.Recorded.Command, "pool")
 	if err != nil {
 		return err
 	}
@@ -36,6 +36,9 @@ func ReplayRun(ctx context.Context, a *core.App, r *Replay) error {
 	}
 	file, module, err := f.readStages(a, c, args, data)
 	if err != nil {
+		return err
+	}
+	if err := f.CheckRecordedOutput(); err != nil {
 		return err
 	}
 	defer f.sweep.close()
@@ -72,6 +75,7 @@ func (r *Replay) Work(ctx context.Context, a *core.App, b *Batch, f *RunFlags) (
 		}
 		w.Stages = append(w.Stages, p)
 	}
+	w.MaxFailures = f.failures
 	w.Chunks = func(yield func(client.Chunk) bool) {
 		for chunk := range b.submitted(f) {
 			if f.sweep.table != "" { // The origin has the content of a row.

@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/provenance"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/pythonjob"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/sweep"
 	"github.com/shardy-network/orchestrator/events/phrase"
@@ -231,6 +232,11 @@ func (r *sweepReader) readTable(expected []string) (axis sweep.Axis, err error) 
 
 // open implements sweep.Command.Open.
 func (r *sweepReader) open(name string) (files []sweep.File, err error) {
+	if r.app.OnlyFiles {
+		if err := provenance.CheckPath(name); err != nil {
+			return nil, core.Usage(err)
+		}
+	}
 	info, err := os.Stat(name)
 	listed := []core.DirFile{{Path: name, Info: info}}
 	switch {
