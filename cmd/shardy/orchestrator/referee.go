@@ -1,6 +1,7 @@
 package orchestrator
 
 import (
+	"path/filepath"
 	"runtime"
 	"slices"
 	"time"
@@ -22,7 +23,8 @@ func (o *Orchestrator) refereeCache() referee.CodeCache {
 	if o.cfg.Sandbox.CacheDir != "" || o.cfg.DataDir == "" {
 		return ""
 	}
-	return referee.CodeCache(o.cfg.inDataDir("compiled"))
+	dir, _ := filepath.Abs(o.cfg.inDataDir("compiled")) // It is empty after an error.
+	return referee.CodeCache(dir)
 }
 
 func (o *Orchestrator) newReferee(content host.Blobs, secret []byte) (*referee.Referee, error) {

@@ -80,7 +80,7 @@ func printStatement(a *core.App, p *operatorv1.Pipeline) {
 	}
 	unchecked := func(s *eventv1.StageSample) bool { return s.MaxWrongPerMillion > sample.WeakestBound }
 	if slices.ContainsFunc(p.GetSample().GetStages(), unchecked) {
-		warn(a, "the referee had no time for enough checks: --max-wrong-per-million makes a run wait for it, "+
+		a.Logf("warning: the referee had no time for enough checks: --max-wrong-per-million makes a run wait for it, " +
 			"and an operator can add trusted workers with serve --referee")
 	}
 }
